@@ -131,6 +131,9 @@ func reportFault(s *Strike) actions {
 	var over atomic.Int64 // Unix nanoseconds
 	var reports atomic.Int64
 	a := ruled(s, wire.Rule{Drop: true, Match: match, Gate: func(wire.Packet) bool { return time.Now().UnixNano() < over.Load() }})
+	// The proof is a counter of this very process, and the moment comes from a watch on
+	// its file system: a kill or a power failure meanwhile would take them away.
+	a.owns = true
 	begin, end, bit := a.inject, a.heal, a.bit
 	var stop func() error
 	before := 0.0

@@ -243,7 +243,7 @@ func (s *Strike) aim(ctx context.Context) error {
 		v := s.lab.Look(ctx)
 		roles := scenario.Roles[*Node]{
 			Nodes: s.lab.Nodes(), Voters: v.Voters, Leader: v.Leader,
-			Holder: func(nodes []*Node) (*Node, error) { return s.lab.holder(ctx, nodes) },
+			Holder: func(nodes []*Node) (*Node, error) { return v.holder(ctx, nodes) },
 			Is:     func(n *Node, i int) bool { return n.Name == fmt.Sprintf("node%d", i) },
 		}
 		s.Targets, s.from, s.to, err = roles.Aim(s.rng, s.Step)
@@ -251,8 +251,10 @@ func (s *Strike) aim(ctx context.Context) error {
 	})
 }
 
-// holder is a node that runs attempts; the one with the most.
-func (l *Lab) holder(ctx context.Context, nodes []*Node) (*Node, error) {
+// holder is a node that runs attempts; the one with the most. It is one that has
+// answered: the state counts a dead node's attempts until its lease is over.
+func (v View) holder(ctx context.Context, nodes []*Node) (*Node, error) {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return v.Says[n] == nil })
 	var best *Node
 	most := 0
 	for _, n := range nodes {
