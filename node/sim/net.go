@@ -58,6 +58,11 @@ var errNoWay = errors.New("simulated network: no answer")
 
 // cross takes one message over a way. It returns nil on arrival, else ctx's end.
 func (n *network) cross(ctx context.Context, from, to string) error {
+	return n.travel(ctx, from, to, sleep)
+}
+
+// travel is cross with a choice of how the time on the way passes.
+func (n *network) travel(ctx context.Context, from, to string, pass func(context.Context, time.Duration) bool) error {
 	if from == to {
 		return n.awake(ctx, to)
 	}
@@ -87,7 +92,7 @@ func (n *network) cross(ctx context.Context, from, to string) error {
 				return errNoWay
 			}
 		}
-		if !sleep(ctx, delay) {
+		if !pass(ctx, delay) {
 			return errNoWay
 		}
 		n.mu.Lock()
@@ -136,4 +141,14 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// doze is sleep for a goroutine whose early end nobody waits for. It sees ctx's end
+// up to a second late, and so needs no timer and no select.
+func doze(ctx context.Context, d time.Duration) bool {
+	if d > time.Second {
+		return sleep(ctx, d)
+	}
+	time.Sleep(d)
+	return ctx.Err() == nil
 }

@@ -29,6 +29,7 @@ type raftEnd struct {
 
 	mu   sync.Mutex
 	beat func(raft.RPC) // guarded by mu
+	idle []*courier     // guarded by mu
 }
 
 var (
@@ -54,37 +55,16 @@ func (t *raftEnd) call(target string, req func() any, body []byte) (any, error) 
 	if body != nil {
 		timeout *= 10
 	}
-	patience := time.NewTimer(timeout)
-	defer patience.Stop()
 	if t.w.net.duplicates(way{t.p.host.id, target}) {
 		t.w.group.Go(func() { _, _ = t.deliver(t.ctx, target, req(), body) })
 	}
-	type answer struct {
-		response any
-		err      error
-	}
-	ch := make(chan answer, 1)
-	// The request outlives the sender's patience for a while, as one does that
-	// was on its way when the sender gave up.
-	late, stop := context.WithTimeout(t.ctx, 2*timeout)
-	t.w.group.Go(func() {
-		defer stop()
-		r, err := t.deliver(late, target, req(), body)
-		ch <- answer{r, err}
-	})
-	select {
-	case a := <-ch:
-		return a.response, a.err
-	case <-patience.C:
-	case <-t.ctx.Done():
-	}
-	return nil, errTimeout
+	return t.send(errand{target, req(), body}, timeout)
 }
 
 // deliver brings a request to a process and its answer back.
 func (t *raftEnd) deliver(ctx context.Context, target string, req any, body []byte) (any, error) {
 	from := t.p.host.id
-	if err := t.w.net.cross(ctx, from, target); err != nil {
+	if err := t.w.net.travel(ctx, from, target, doze); err != nil {
 		return nil, err
 	}
 	to := t.w.running(target)
@@ -93,13 +73,13 @@ func (t *raftEnd) deliver(ctx context.Context, target string, req any, body []by
 			<-ctx.Done()
 			return nil, errTimeout
 		}
-		if err := t.w.net.cross(ctx, target, from); err != nil {
+		if err := t.w.net.travel(ctx, target, from, doze); err != nil {
 			return nil, err
 		}
 		return nil, errRefused
 	}
 	response, err := to.raftEnd.handle(ctx, req, body)
-	if lost := t.w.net.cross(ctx, target, from); lost != nil {
+	if lost := t.w.net.travel(ctx, target, from, doze); lost != nil {
 		return nil, lost
 	}
 	return response, err
