@@ -13,6 +13,7 @@
 // A scenario's file runs there too: Play keeps the run in a folder as package run
 // does, and has it judged by the same code.
 //
-// New seeds are spread over the cores, a process and a goroutine each, which end
-// before Run returns.
+// A search runs as many seeds at a time as there are cores (GOMAXPROCS), a process
+// and a goroutine each, which end before Run returns. The caller's goroutine owns
+// the sum and the output.
 package sim

@@ -32,8 +32,12 @@ func (b Binary) Play(ctx context.Context, scn scenario.Scenario, o Options, dir,
 	}
 	began := time.Now()
 	o.Scenario, o.dir = text, dir
-	if _, err := b.Run(ctx, o); err != nil {
+	r, err := b.Run(ctx, o)
+	if err != nil {
 		return res, err
+	}
+	if len(r.Problems) > 0 { // a run that is kept says none but its own crash
+		return res, fmt.Errorf("the simulation has left no history: %s; see where with: %s --trace", r.Problems[0], command)
 	}
 	meta, err := history.LoadRun(dir)
 	if err != nil {

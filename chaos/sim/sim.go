@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,10 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -43,8 +43,6 @@ func FindModule(dir string) (string, error) {
 type Options struct {
 	Module string        // from FindModule
 	Seed   uint64        // this one alone, if not 0
-	Seeds  int           // so many new ones
-	For    time.Duration // or new ones for so long
 	Span   time.Duration // simulated time of faults in one run; 0 = 60 s
 	Trace  bool          // print everything that happens
 	// Without are kinds of faults that are left out of what a seed draws.
@@ -53,47 +51,32 @@ type Options struct {
 	// Scenario is the text of one that says what happens, instead of the seed.
 	Scenario []byte
 
+	// Without Seed and Scenario it is a search. The first of these three that is set
+	// says for how long; seeds that run by then come to their end.
+	Seeds     int           // so many
+	Simulated time.Duration // until so much time was simulated
+	For       time.Duration // of real time
+	From      uint64        // its first seed, which the others follow; 0 draws one
+	// Each, if set, hears of every seed that has ended and of the sum so far, on the
+	// caller's goroutine. Then Out gets what that seed said, if it found something.
+	Each func(one, sum Result)
+
 	dir string // keep the scenario's run there, without a verdict
 }
 
-// Result is what a run of the driver found.
-type Result struct {
-	Seeds     int           `json:"seeds"`
-	Simulated time.Duration `json:"simulated_ns"`
-	Problems  []string      `json:"problems,omitempty"` // as the simulation says them
-	Failed    []uint64      `json:"failed_seeds,omitempty"`
-	// Faults are the kinds that a seed drew, if it ran alone.
-	Faults []string `json:"faults,omitempty"`
-}
+// endless is how much longer than its span a seed may take, on a busy machine, before
+// it is one that does not end. Usually a minute of it takes a second.
+const endless = 10 * time.Minute
 
-// Broken are the names of the checks that found the problems.
-func (r Result) Broken() (names []string) {
-	for _, p := range r.Problems {
-		name, _, _ := strings.Cut(p, " at ")
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
+func (o *Options) span() time.Duration { return cmp.Or(o.Span, time.Minute) }
 
+// flags are those of the test for one seed.
 func (o *Options) flags() []string {
-	if o.Span == 0 {
-		o.Span = time.Minute
-	}
-	args := []string{"-test.run", "^TestSimulation$", "-test.v", "-test.timeout", "0", "-sim.span", o.Span.String()}
-	switch {
-	case o.Scenario != nil: // on standard input
-		args = []string{"-test.run", "^TestScenarios$", "-test.v", "-test.timeout", "0", "-sim.scenario", "-", "-sim.seed", fmt.Sprint(o.Seed)}
-		if o.dir != "" {
-			args = append(args, "-sim.out", o.dir)
-		}
-	case o.Seed != 0:
-		args = append(args, "-sim.seed", fmt.Sprint(o.Seed), "-sim.v")
-	case o.Seeds > 0:
-		args = append(args, "-sim.seeds", fmt.Sprint(o.Seeds))
-	default:
-		args = append(args, "-sim.seconds", fmt.Sprint(max(o.For, time.Second).Seconds()))
+	args := []string{"-test.v", "-sim.seed", fmt.Sprint(o.Seed)}
+	if o.Scenario == nil {
+		args = append(args, "-test.run", "^TestSimulation$", "-sim.v", "-sim.span", o.span().String())
+	} else { // on standard input
+		args = append(args, "-test.run", "^TestScenarios$", "-sim.scenario", "-", "-sim.out", o.dir)
 	}
 	if o.Trace {
 		args = append(args, "-sim.trace")
@@ -117,14 +100,15 @@ func Run(ctx context.Context, o Options) (Result, error) {
 // Binary is the simulation, built to run many times.
 type Binary struct{ dir string }
 
-// Build builds it; Close removes it.
-func Build(ctx context.Context, module string) (Binary, error) {
+// Build builds it, with further flags of the go command; Close removes it.
+func Build(ctx context.Context, module string, flags ...string) (Binary, error) {
 	dir, err := os.MkdirTemp("", "holdfast-sim-")
 	if err != nil {
 		return Binary{}, fmt.Errorf("make a folder for the test binary: %w", err)
 	}
 	b := Binary{dir}
-	if err := build(ctx, module, nil, "test", "-c", "-vet=off", "-o", b.path(), "./node/sim"); err != nil {
+	args := slices.Concat([]string{"test", "-c", "-vet=off", "-o", b.path()}, flags, []string{"./node/sim"})
+	if err := build(ctx, module, nil, args...); err != nil {
 		b.Close()
 		return Binary{}, err
 	}
@@ -133,12 +117,16 @@ func Build(ctx context.Context, module string) (Binary, error) {
 
 func (b Binary) path() string { return filepath.Join(b.dir, "sim.test") }
 
-// Run runs it as the options say.
+// Run runs it as the options say. A broken promise or a crash is in the result, and no
+// error. A search that ends with an error, ctx's too, returns what it had found by then.
 func (b Binary) Run(ctx context.Context, o Options) (Result, error) {
-	if o.Seed == 0 && o.Scenario == nil {
-		return b.spread(ctx, o)
+	switch {
+	case o.Scenario != nil:
+		return execute(ctx, o, b.path(), o.flags())
+	case o.Seed != 0:
+		return execute(ctx, o, b.path(), append(o.flags(), "-test.timeout", (o.span()+endless).String()))
 	}
-	return execute(ctx, o, b.path(), o.flags())
+	return b.search(ctx, o)
 }
 
 // Close removes it.
@@ -182,62 +170,31 @@ func build(ctx context.Context, dir string, env []string, args ...string) error 
 	return nil
 }
 
-// threads is one: see spread.
-const threads = "GOMAXPROCS=1"
-
-// execute lets the test speak for itself, and counts.
+// execute lets the test of one seed speak for itself, and reads what it says.
 func execute(ctx context.Context, o Options, program string, args []string) (Result, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir = filepath.Join(o.Module, "node", "sim")
-	cmd.Env = append(os.Environ(), threads)
+	// A simulated cluster does one thing after the other: further threads only wake
+	// each other. It keeps some ten megabytes, and makes hundreds of garbage.
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400")
+	// Ctrl-C comes by ctx alone. From the terminal it might come first, and look like
+	// a run that ended without a verdict.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Stdin = bytes.NewReader(o.Scenario)
-	var said lines
+	var said strings.Builder
 	cmd.Stdout = io.MultiWriter(o.Out, &said)
 	cmd.Stderr = cmd.Stdout
 	err := cmd.Run()
-	r := said.result()
+	r := read(o.Seed, said.String())
 	var exit *exec.ExitError
 	switch {
-	case ctx.Err() != nil:
-		return r, ctx.Err()
 	case err == nil, errors.As(err, &exit) && len(r.Problems) > 0:
 		return r, nil
-	case errors.As(err, &exit):
-		return r, fmt.Errorf("the simulation ended without a verdict: %w", err)
+	case ctx.Err() != nil:
+		return Result{}, ctx.Err()
+	case exit != nil:
+		first, _, _ := strings.Cut(said.String(), "\n")
+		return Result{}, fmt.Errorf("the simulation of seed %d ended without a verdict: %w; it began with: %s", o.Seed, err, first)
 	}
-	return r, fmt.Errorf("run the simulation: %w", err)
-}
-
-// lines gathers what the test says of problems and of its end.
-type lines struct{ text []byte }
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.text = append(l.text, p...)
-	return len(p), nil
-}
-
-var (
-	problemLine = regexp.MustCompile(`(?m)^\s+\S+_test\.go:\d+: ([a-z -]+ at [0-9.a-zµ]+: .*)$`)
-	repeatLine  = regexp.MustCompile(`-sim\.seed (\d+) -sim\.span`)
-	endLine     = regexp.MustCompile(`(\d+) seeds, (\S+) simulated in`)
-	drawnLine   = regexp.MustCompile(`(?m)^seed \d+: .*: \[("[^\]]*")\]$`)
-)
-
-func (l *lines) result() (r Result) {
-	for _, m := range problemLine.FindAllSubmatch(l.text, -1) {
-		r.Problems = append(r.Problems, string(m[1]))
-	}
-	for _, m := range repeatLine.FindAllSubmatch(l.text, -1) {
-		if seed, err := strconv.ParseUint(string(m[1]), 10, 64); err == nil {
-			r.Failed = append(r.Failed, seed)
-		}
-	}
-	if m := endLine.FindSubmatch(l.text); m != nil {
-		r.Seeds, _ = strconv.Atoi(string(m[1]))
-		r.Simulated, _ = time.ParseDuration(string(m[2]))
-	}
-	if m := drawnLine.FindAllSubmatch(l.text, -1); len(m) == 1 {
-		r.Faults = strings.Split(strings.Trim(string(m[0][1]), `"`), `" "`)
-	}
-	return r
+	return Result{}, fmt.Errorf("run the simulation: %w", err)
 }

@@ -106,18 +106,6 @@ func TestPlay(t *testing.T) {
 	}
 }
 
-func TestReadingProblems(t *testing.T) {
-	var l lines
-	_, _ = l.Write([]byte("    sim_test.go:78: refused at 1m29.795s: x was refused and is there as t629\n" +
-		"    sim_test.go:80: seed 47: 5 nodes\n        repeat it: go test ./node/sim -run 'TestSimulation$' -sim.seed 47 -sim.span 1m0s\n" +
-		"    sim_test.go:82: 12 seeds, 1h30m0s simulated in 1.02s\n"))
-	r := l.result()
-	if !slices.Equal(r.Problems, []string{"refused at 1m29.795s: x was refused and is there as t629"}) ||
-		!slices.Equal(r.Failed, []uint64{47}) || r.Seeds != 12 || r.Simulated != 90*time.Minute {
-		t.Errorf("%+v", r)
-	}
-}
-
 var traceHash = regexp.MustCompile(`trace ([0-9a-f]{16})`)
 
 // The same seed is the same run, twice in two processes.

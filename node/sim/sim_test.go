@@ -134,10 +134,13 @@ func TestSimulation(t *testing.T) {
 	for ; seeds > 0 && ran < seeds || seeds == 0 && time.Since(began).Seconds() < *simSeconds; ran++ {
 		cfg := Draw(first+uint64(ran), *simSpan)
 		cfg.Faults = slices.DeleteFunc(cfg.Faults, func(name string) bool { return slices.Contains(simWithout, name) })
+		if *simVerbose {
+			fmt.Println(cfg) // before it can crash
+		}
 		r := simulate(t, cfg, out)
 		spent += r.Spent
 		if *simVerbose {
-			fmt.Printf("%v\n  trace %016x, %v simulated,%s\n", cfg, r.Trace, r.Spent.Round(time.Millisecond), report(r))
+			fmt.Printf("  trace %016x, %v simulated,%s\n", r.Trace, r.Spent.Round(time.Millisecond), report(r))
 		}
 		if len(r.Problems) == 0 {
 			continue
