@@ -51,13 +51,16 @@ func TestWithoutRoot(t *testing.T) {
 		return out, cmd.ProcessState.ExitCode()
 	}
 
-	out, status := holdfast("run", file, "--seed", "3", "--out", filepath.Join(dir, "run"), "--json")
+	out, status := holdfast("run", file, "--seed", "3", "--after", "2s", "--out", filepath.Join(dir, "run"), "--json")
 	var res Result
 	if err := json.Unmarshal(out, &res); err != nil {
 		t.Fatalf("status %d: %v: %s", status, err, out)
 	}
 	if res.Bit != 2 || !slices.Equal(res.NotExercised, []string{"oom"}) || res.Acked < 20 {
 		t.Errorf("%+v", res)
+	}
+	if want := "holdfast chaos run " + file + " --after 2s --seed 3"; res.Run.Command != want {
+		t.Errorf("to repeat it: %q, want %q", res.Run.Command, want)
 	}
 	for _, v := range res.Judgement.Verdicts {
 		if v.Outcome == check.Violated && v.Kind != check.Recovery {

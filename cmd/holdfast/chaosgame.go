@@ -136,7 +136,7 @@ terminal heals what is broken and ends the run.
 				return &exitError{run.CodeCouldNotRun, err}
 			}
 			if o.scenario != "" {
-				return a.gameScenario(ctx, key, o)
+				return a.gameScenario(ctx, key, o, repeating(c, nil, "scenario", "for", "rate", "key-file", "guard", "profile", "addr", "socket"))
 			}
 			return a.gameFault(ctx, key, gameday.Action(args[0]), o)
 		},

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 
 	"holdfast/chaos/run"
 	"holdfast/chaos/scenario"
@@ -14,7 +13,7 @@ import (
 )
 
 // gameScenario runs a scenario on the cluster of this invocation.
-func (a *app) gameScenario(ctx context.Context, key ed25519.PrivateKey, o gameFlags) error {
+func (a *app) gameScenario(ctx context.Context, key ed25519.PrivateKey, o gameFlags, repeat repeater) error {
 	could := func(err error) error { return &exitError{run.CodeCouldNotRun, err} }
 	scn, err := findScenario(o.scenario)
 	if err != nil {
@@ -57,7 +56,7 @@ func (a *app) gameScenario(ctx context.Context, key ed25519.PrivateKey, o gameFl
 	a.note("run %s on a real cluster with seed %d in %s", scn.Name, o.seed, o.out)
 	res, err := run.Run(ctx, scn, run.Options{
 		Seed: o.seed, Out: o.out, Tell: a.chaosProgress(),
-		Command: fmt.Sprintf("holdfast chaos gameday --scenario %s --seed %d --key-file %s --guard %s", o.scenario, o.seed, o.keyFile, strings.Join(o.guards, ",")),
+		Command: repeat(o.seed),
 		Real:    &run.Real{Client: cl, Token: cfg.Token, Key: key, Guards: o.guards, Rate: o.rate},
 	})
 	if err != nil {

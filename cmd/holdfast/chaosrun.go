@@ -54,10 +54,11 @@ The folder of the run keeps the whole history; its path is printed. Ctrl-C, or
 			if err != nil {
 				return &exitError{run.CodeCouldNotRun, err}
 			}
+			repeat := repeating(c, args, "for", "after", "previous")
 			ctx, stop := untilHangup(c.Context())
 			defer stop()
 			if os.Geteuid() != 0 {
-				return a.chaosRun(ctx, scn, args[0], o)
+				return a.chaosRun(ctx, scn, o, repeat)
 			}
 			// The second process does all of it, in namespaces of its own.
 			inside, status, err := launch.Private()
@@ -71,7 +72,7 @@ The folder of the run keeps the whole history; its path is printed. Ctrl-C, or
 			if !inside {
 				return silently(status)
 			}
-			return a.chaosRun(ctx, scn, args[0], o)
+			return a.chaosRun(ctx, scn, o, repeat)
 		},
 	}
 	f := c.Flags()
@@ -110,7 +111,7 @@ func findScenario(name string) (scenario.Scenario, error) {
 	return scenarios.Get(name)
 }
 
-func (a *app) chaosRun(ctx context.Context, scn scenario.Scenario, name string, o chaosFlags) error {
+func (a *app) chaosRun(ctx context.Context, scn scenario.Scenario, o chaosFlags, repeat repeater) error {
 	could := func(err error) error { return &exitError{run.CodeCouldNotRun, err} }
 	if o.length < 0 || o.after < 0 {
 		return usagef("--for and --after must not be negative")
@@ -149,11 +150,8 @@ func (a *app) chaosRun(ctx context.Context, scn scenario.Scenario, name string, 
 	defer done()
 	opt := run.Options{
 		Binary: binary, Previous: o.previous, Version: version(), Seed: o.seed, Out: o.out,
-		Command: fmt.Sprintf("holdfast chaos run %s --seed %d", name, o.seed),
+		Command: repeat(o.seed),
 		Tell:    a.chaosProgress(),
-	}
-	if o.previous != "" {
-		opt.Command += " --previous " + o.previous
 	}
 	if o.verbose {
 		opt.Log = a.err

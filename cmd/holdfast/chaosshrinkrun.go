@@ -139,7 +139,7 @@ func (a *app) shrinkRun(ctx context.Context, name string, o shrinkFlags) (r shru
 	}
 	r.found(res, o.tries)
 	r.Broken, r.File = s.broken, file
-	r.Command = fmt.Sprintf("holdfast chaos run %s --seed %d", file, s.seed)
+	r.Command = fmt.Sprintf("holdfast chaos run %s --seed %d", shellWord(file), s.seed)
 	if s.dir != "" && r.Failed > 0 {
 		if err := a.addToReport(ctx, s.dir, file); err != nil {
 			a.note("the run's own report does not show it: %v", err)
