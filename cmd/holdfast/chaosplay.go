@@ -25,7 +25,7 @@ type playFlags struct {
 
 // play runs a scenario in simulation, under one seed or under several until one
 // does not hold.
-func (a *app) play(ctx context.Context, o sim.Options, p playFlags) error {
+func (a *app) play(ctx context.Context, o sim.Options, p playFlags, repeat repeater) error {
 	could := func(err error) error { return &exitError{run.CodeCouldNotRun, err} }
 	scn, err := findScenario(p.scenario)
 	if err != nil {
@@ -65,7 +65,7 @@ func (a *app) play(ctx context.Context, o sim.Options, p playFlags) error {
 			dir = newRunFolder(scn.Name+"-sim", seed)
 		}
 		a.note("simulate %s with seed %d in %s", scn.Name, seed, dir)
-		res, err := b.Play(ctx, scn, one, dir, version(), fmt.Sprintf("holdfast chaos sim --scenario %s --seed %d", p.scenario, seed))
+		res, err := b.Play(ctx, scn, one, dir, version(), repeat(seed))
 		switch {
 		case errors.Is(err, context.Canceled):
 			return silently(run.CodeHalted)

@@ -31,7 +31,6 @@ func (p *progress) bar(done, refused, total int) {
 	if !p.on || p.now().Sub(p.shown) < redraw {
 		return
 	}
-	p.shown = p.now()
 	rate := float64(done) / max(p.now().Sub(p.begin).Seconds(), 0.001)
 	line := fmt.Sprintf("%s %d", p.what, done)
 	if total > 0 {
@@ -42,7 +41,13 @@ func (p *progress) bar(done, refused, total int) {
 	if refused > 0 {
 		line += fmt.Sprintf(", %d refused", refused)
 	}
-	fmt.Fprintf(p.app.err, "\r\x1b[K%s  %.0f/s", line, rate)
+	p.show(fmt.Sprintf("%s  %.0f/s", line, rate))
+}
+
+// show replaces the line. The caller has seen that it is on.
+func (p *progress) show(line string) {
+	p.shown = p.now()
+	fmt.Fprint(p.app.err, "\r\x1b[K", line)
 }
 
 // clear removes the line.
