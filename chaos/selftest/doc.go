@@ -10,5 +10,5 @@
 // The selftest needs the module's source and the go command, because the
 // simulation runs on testing/synctest, whose bubbles exist only in tests.
 //
-// It starts no goroutine of its own.
+// Package sim builds and runs it. This one starts no goroutine of its own.
 package selftest

@@ -1,7 +1,6 @@
 package selftest
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -9,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/chaos/sim"
 )
 
 // Options say how to run.
@@ -44,35 +43,21 @@ func Run(ctx context.Context, o Options) ([]Finding, error) {
 	if o.Seeds == 0 {
 		o.Seeds = 10
 	}
-	if o.Span == 0 {
-		o.Span = time.Minute
-	}
-	dir, err := os.MkdirTemp("", "holdfast-selftest-")
+	mutants, err := named(o.Only)
 	if err != nil {
-		return nil, fmt.Errorf("make a folder for the mutants: %w", err)
+		return nil, err
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	if err := sound(ctx, o, dir); err != nil {
+	if err := sound(ctx, o); err != nil {
 		return nil, err
 	}
 	var findings []Finding
-	for _, m := range Mutants() {
-		if len(o.Only) > 0 && !slices.Contains(o.Only, m.Name) {
-			continue
-		}
-		binary, err := build(ctx, o.Module, dir, m)
-		if err != nil {
-			return findings, err
-		}
-		f, err := try(ctx, o, binary, m)
+	for _, m := range mutants {
+		f, err := try(ctx, o, m)
 		if err != nil {
 			return findings, err
 		}
 		findings = append(findings, f)
 		_, _ = fmt.Fprintf(o.Out, "%-28s found in %d of %d seeds: %s\n", m.Name, f.Found, f.Seeds, f.by())
-	}
-	if len(findings) == 0 {
-		return nil, fmt.Errorf("no mutant is called %s", strings.Join(o.Only, ", "))
 	}
 	var missed []string
 	for _, f := range findings {
@@ -86,17 +71,31 @@ func Run(ctx context.Context, o Options) ([]Finding, error) {
 	return findings, nil
 }
 
+// named are the mutants of these names; all of them for none.
+func named(names []string) ([]Mutant, error) {
+	var known []string
+	var mutants []Mutant
+	for _, m := range Mutants() {
+		known = append(known, m.Name)
+		if len(names) == 0 || slices.Contains(names, m.Name) {
+			mutants = append(mutants, m)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("no mutant is called %q; there are: %s", name, strings.Join(known, ", "))
+		}
+	}
+	return mutants, nil
+}
+
 // ErrUnsound says that the product as it is does not pass its own checks, so
 // that what they say of mutants means nothing.
 var ErrUnsound = errors.New("a check fails without any mutant")
 
 // sound runs the product as it is with the seeds that the mutants will get.
-func sound(ctx context.Context, o Options, dir string) error {
-	binary, err := build(ctx, o.Module, dir, Mutant{Name: "none"})
-	if err != nil {
-		return err
-	}
-	f, err := try(ctx, o, binary, Mutant{Name: "none"})
+func sound(ctx context.Context, o Options) error {
+	f, err := try(ctx, o, Mutant{Name: "none"})
 	if err != nil {
 		return err
 	}
@@ -120,26 +119,24 @@ func (m Mutant) Patch(module string) ([]byte, error) {
 }
 
 // build compiles the simulation with a mutant in place of its file.
-func build(ctx context.Context, module, dir string, m Mutant) (string, error) {
+func build(ctx context.Context, module string, m Mutant) (sim.Binary, error) {
+	if m.File == "" {
+		return sim.Build(ctx, module)
+	}
 	module, err := filepath.Abs(module)
 	if err != nil {
-		return "", err
+		return sim.Binary{}, err
 	}
-	binary := filepath.Join(dir, m.Name+".test")
-	args := []string{"test", "-c", "-vet=off", "-o", binary}
-	if m.File != "" {
-		overlay, err := m.overlay(module, dir)
-		if err != nil {
-			return "", err
-		}
-		args = append(args, "-overlay", overlay)
+	dir, err := os.MkdirTemp("", "holdfast-selftest-")
+	if err != nil {
+		return sim.Binary{}, fmt.Errorf("make a folder for its source: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, "./node/sim")...)
-	cmd.Dir = module
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build mutant %s: %w\n%s", m.Name, err, out)
+	defer func() { _ = os.RemoveAll(dir) }()
+	overlay, err := m.overlay(module, dir)
+	if err != nil {
+		return sim.Binary{}, err
 	}
-	return binary, nil
+	return sim.Build(ctx, module, "-overlay", overlay)
 }
 
 // overlay writes the file that puts the mutant in place of the source.
@@ -159,68 +156,28 @@ func (m Mutant) overlay(module, dir string) (string, error) {
 	return overlay, nil
 }
 
-// endless is how long a run may take, on a busy machine, before it is one that
-// does not end. Usually it takes a second.
-const endless = 10 * time.Minute
-
-// try runs a mutant's seeds, each in a process of its own: a mutant may end the
-// process, or never end.
-func try(ctx context.Context, o Options, binary string, m Mutant) (Finding, error) {
+// try builds a mutant and runs its seeds, from 1 on.
+func try(ctx context.Context, o Options, m Mutant) (Finding, error) {
 	f := Finding{Mutant: m, Checks: map[string]int{}}
-	for seed := 1; seed <= o.Seeds; seed++ {
-		cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestSimulation$", "-test.timeout", endless.String(),
-			"-sim.seed", fmt.Sprint(seed), "-sim.span", o.Span.String())
-		out, err := cmd.CombinedOutput()
-		if ctx.Err() != nil {
-			return f, ctx.Err()
+	b, err := build(ctx, o.Module, m)
+	if err != nil {
+		return f, fmt.Errorf("build mutant %s: %w", m.Name, err)
+	}
+	defer b.Close()
+	count := func(one, _ sim.Result) {
+		for _, check := range one.Broken() {
+			f.Checks[check]++
 		}
-		f.Seeds++
-		if err == nil {
-			continue
-		}
-		checks, first := read(out)
-		if len(checks) == 0 {
-			return f, fmt.Errorf("mutant %s, seed %d: the simulation failed without a check's word: %w\n%s", m.Name, seed, err, out)
-		}
-		f.Found++
-		for _, c := range checks {
-			f.Checks[c]++
-		}
-		if f.First == "" {
-			f.First = first
-		}
+	}
+	r, err := b.Run(ctx, sim.Options{Module: o.Module, From: 1, Seeds: o.Seeds, Span: o.Span, Out: io.Discard, Each: count})
+	if err != nil {
+		return f, fmt.Errorf("run mutant %s: %w", m.Name, err)
+	}
+	f.Seeds, f.Found = r.Seeds, len(r.Failed)
+	if f.Found > 0 {
+		f.First = r.Problems[0]
 	}
 	return f, nil
-}
-
-// problem is a line of the simulation's about a promise that was not kept.
-var problem = regexp.MustCompile(`^\s+\S+_test\.go:\d+: ([a-z -]+) at [0-9.a-zµ]+: (.*)$`)
-
-// read takes the checks that noticed something from a run's output.
-func read(out []byte) (checks []string, first string) {
-	lines := bufio.NewScanner(bytes.NewReader(out))
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		line := lines.Text()
-		name, text := "", ""
-		switch match := problem.FindStringSubmatch(line); {
-		case match != nil:
-			name, text = match[1], match[2]
-		case strings.HasPrefix(line, "panic: test timed out"):
-			name, text = "end", "the run does not end"
-		case strings.HasPrefix(line, "panic:"), strings.HasPrefix(line, "fatal error:"):
-			name, text = "crash", line
-		default:
-			continue
-		}
-		if first == "" {
-			first = text
-		}
-		if !slices.Contains(checks, name) {
-			checks = append(checks, name)
-		}
-	}
-	return checks, first
 }
 
 // mostNamed keeps a line of the table readable: a lost vote shows everywhere.

@@ -5,11 +5,11 @@ import (
 	"context"
 	"flag"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/chaos/sim"
 )
 
 var (
@@ -73,35 +73,32 @@ steady: {after: 1s}
 
 // A safeguard that is missing is found through a scenario's file.
 func TestScenarioFindsMutant(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "twice.yaml")
-	if err := os.WriteFile(file, []byte(twice), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	play := func(m Mutant) (string, error) {
-		binary, err := build(t.Context(), module, dir, m)
+	play := func(m Mutant) string {
+		b, err := build(t.Context(), module, m)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, err := exec.CommandContext(t.Context(), binary, "-test.run", "^TestScenarios$", "-sim.scenario", file).CombinedOutput()
-		return string(out), err
+		defer b.Close()
+		var out bytes.Buffer
+		r, err := b.Run(t.Context(), sim.Options{Module: module, Seed: 1, Scenario: []byte(twice), Out: &out})
+		if err != nil {
+			t.Fatalf("%v\n%s", err, &out)
+		}
+		return strings.Join(r.Problems, "\n")
 	}
-	if out, err := play(Mutant{Name: "none"}); err != nil {
-		t.Errorf("the product as it is: %v\n%s", err, out)
+	if found := play(Mutant{Name: "none"}); found != "" {
+		t.Errorf("the product as it is: %s", found)
 	}
 	i := slices.IndexFunc(Mutants(), func(m Mutant) bool { return m.Name == "request-ids-forgotten" })
-	if out, err := play(Mutants()[i]); err == nil || !strings.Contains(out, "took effect twice") {
-		t.Errorf("without the memory of requests: %v\n%s", err, out)
+	if found := play(Mutants()[i]); !strings.Contains(found, "took effect twice") {
+		t.Errorf("without the memory of requests: %q", found)
 	}
 }
 
-func TestReadingARun(t *testing.T) {
-	checks, first := read([]byte("--- FAIL: TestSimulation (0.01s)\n    sim_test.go:79: two leaders at 1m0.5s: n1 and n2 lead in term 3\n    sim_test.go:79: log at 3.2s: x\n" +
-		"    sim_test.go:79: two leaders at 4s: y\n    sim_test.go:81: seed 7: 3 nodes\n"))
-	if !slices.Equal(checks, []string{"two leaders", "log"}) || first != "n1 and n2 lead in term 3" {
-		t.Errorf("%q, %q", checks, first)
-	}
-	if checks, _ := read([]byte("panic: test timed out after 2m\n")); !slices.Equal(checks, []string{"end"}) {
-		t.Errorf("%q", checks)
+// A name that is mistyped does not pass for found beside one that is right.
+func TestUnknownMutant(t *testing.T) {
+	findings, err := Run(t.Context(), Options{Module: module, Only: []string{"map-order", "no-fsink"}, Out: &bytes.Buffer{}})
+	if len(findings) > 0 || err == nil || !strings.Contains(err.Error(), `"no-fsink"; there are: no-fsync, `) {
+		t.Errorf("%v, %v", findings, err)
 	}
 }
