@@ -35,6 +35,7 @@ func (r *runner) judge() error {
 	if err := tally.Save(r.opt.Out); err != nil {
 		return err
 	}
+	r.tell("phase", "", "judge the history") // that of a soak takes minutes
 	return Judge(&r.res)
 }
 
