@@ -198,13 +198,27 @@ func herd(s *Strike) actions {
 	}
 }
 
-// bulk is the size of a task's input that fills the log fast.
-const bulk = 40 << 10
+const (
+	// bulk is the size of a task's input that fills the log fast.
+	bulk = 40 << 10
+	// overflowBytes make every node write a snapshot, which each does after 64 to 96 MiB.
+	// Twice as many fill all disks of a lab, and end its cluster.
+	overflowBytes = 100 << 20
+)
 
-// fillLog submits tasks that fill the log, until a snapshot must be made.
+// fillLog lets the log overflow once, in the background.
 func (s *Strike) fillLog(ctx context.Context) (stop func() error) {
-	i := 0
 	return loop(ctx, func(ctx context.Context) error {
+		s.overflow(ctx)
+		<-ctx.Done()
+		return ctx.Err()
+	})
+}
+
+// overflow submits tasks until overflowBytes are acknowledged, or ctx ends.
+func (s *Strike) overflow(ctx context.Context) {
+	var acked atomic.Int64
+	for i := 0; acked.Load() < overflowBytes && ctx.Err() == nil; {
 		nodes := slices.DeleteFunc(s.lab.Nodes(), func(n *Node) bool { return s.lab.Owned(n) && !slices.Contains(s.Targets, n) })
 		var wg sync.WaitGroup
 		const atOnce = 16
@@ -220,12 +234,13 @@ func (s *Strike) fillLog(ctx context.Context) (stop func() error) {
 				spec, rules := nowhere(bulk)
 				one, cancel := context.WithTimeout(ctx, 5*time.Second)
 				defer cancel()
-				_, _ = s.submit(one, cl, n.Name, key, spec, rules) // recorded
+				if _, err := s.submit(one, cl, n.Name, key, spec, rules); err == nil { // else recorded
+					acked.Add(bulk)
+				}
 			})
 		}
 		wg.Wait()
-		return ctx.Err()
-	})
+	}
 }
 
 // promoteDuringSnapshot adds a node while the log overflows into snapshots, so

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
@@ -182,6 +183,10 @@ func strike(t *testing.T, ctx context.Context, l *Lab, step scenario.Step) {
 func TestFaultsBite(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
+	chosen := regexp.MustCompile("^(" + *only + ")$")
+	if chosen.MatchString("promote-during-snapshot") {
+		t.Run("its filling fits the disks", func(t *testing.T) { overflowFits(t, ctx) })
+	}
 	l := newLab(t, ctx)
 	faults := slices.Clone(scenario.Faults)
 	late := func(f scenario.Fault) int {
@@ -193,7 +198,7 @@ func TestFaultsBite(t *testing.T) {
 	// Snapshots come late.
 	slices.SortStableFunc(faults, func(a, b scenario.Fault) int { return cmp.Compare(late(a), late(b)) })
 	for _, f := range faults {
-		if !regexp.MustCompile("^(" + *only + ")$").MatchString(f.Name) {
+		if !chosen.MatchString(f.Name) {
 			continue
 		}
 		t.Run(f.Name, func(t *testing.T) {
@@ -210,6 +215,22 @@ func TestFaultsBite(t *testing.T) {
 		})
 		if t.Failed() && ctx.Err() != nil {
 			return
+		}
+	}
+}
+
+// Left to itself, as while a node is slow to join, what fills the log is enough for a
+// snapshot on every node and too little to fill their disks.
+func overflowFits(t *testing.T, ctx context.Context) {
+	l := newLab(t, ctx)
+	s := &Strike{lab: l, rng: rand.New(rand.NewPCG(1, 1))}
+	s.overflow(ctx)
+	for _, n := range l.Nodes() {
+		if err := until(ctx, "a snapshot", func() error { _, err := newestSnapshot(n.Dir); return err }); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.serves(ctx, n); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
