@@ -206,6 +206,20 @@ const (
 	overflowBytes = 100 << 20
 )
 
+// submitBulk submits one large task through a node's socket, and says whether it was
+// acknowledged. Why not is in the history.
+func (s *Strike) submitBulk(ctx context.Context, n *Node, key string) bool {
+	cl, err := n.asker.client(n.Dir)
+	if err != nil {
+		return false
+	}
+	spec, rules := nowhere(bulk)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	_, err = s.submit(ctx, cl, n.Name, key, spec, rules)
+	return err == nil
+}
+
 // fillLog lets the log overflow once, in the background.
 func (s *Strike) fillLog(ctx context.Context) (stop func() error) {
 	return loop(ctx, func(ctx context.Context) error {
@@ -227,14 +241,7 @@ func (s *Strike) overflow(ctx context.Context) {
 			key := fmt.Sprintf("bulk-%d-%d", s.rng.Uint64(), i)
 			n := nodes[i%len(nodes)]
 			wg.Go(func() {
-				cl, err := n.asker.client(n.Dir)
-				if err != nil {
-					return
-				}
-				spec, rules := nowhere(bulk)
-				one, cancel := context.WithTimeout(ctx, 5*time.Second)
-				defer cancel()
-				if _, err := s.submit(one, cl, n.Name, key, spec, rules); err == nil { // else recorded
+				if s.submitBulk(ctx, n, key) {
 					acked.Add(bulk)
 				}
 			})

@@ -31,7 +31,7 @@ var (
 
 // someOfEach are faults of every group. All of them take minutes: make chaos
 // tries them, with -fault '.*'.
-const someOfEach = "kill|freeze|deaf|loss|corrupt|disk-write-error|power|flip-byte|clock-jump|transfer|zombie|report-cut|client-twice"
+const someOfEach = "kill|freeze|deaf|loss|corrupt|mtu|disk-write-error|power|flip-byte|clock-jump|transfer|zombie|report-cut|client-twice"
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 

@@ -148,8 +148,26 @@ func worse(s *Strike) actions {
 		r.Kbit = with.Count("kbit")
 	case "mtu":
 		r.MTU = with.Count("bytes")
+		return withLargePackets(s, ruled(s, r))
 	}
 	return ruled(s, r)
+}
+
+// withLargePackets sends large tasks through a target until the fault has bitten.
+// Under a light load every packet is small, and none would be struck.
+func withLargePackets(s *Strike, a actions) actions {
+	bit := a.bit
+	a.bit = func(ctx context.Context) (string, error) {
+		stop := loop(ctx, func(ctx context.Context) error {
+			for _, n := range s.Targets {
+				s.submitBulk(ctx, n, fmt.Sprintf("large-%d", s.rng.Uint64()))
+			}
+			return pass(ctx, time.Second)
+		})
+		defer func() { _ = stop() }() // nothing but this ends it
+		return bit(ctx)
+	}
+	return a
 }
 
 // onLinks matches one link both ways, or every way between nodes that begins
