@@ -185,3 +185,14 @@ func TestPicture(t *testing.T) {
 		t.Error("the picture names an address")
 	}
 }
+
+func TestEndsThatNobodySawAreCounted(t *testing.T) {
+	h := &hand{}
+	h.write("a", "t1", 5).write("b", "t2", 6)
+	h.begin(get("t1")).shows(view("t1", "running", 1, 7))
+	h.phase(history.Settled).begin(get("t2")).shows(view("t2", "expired", 0, 8))
+	v := judged(t, h).Verdict("every-task-ends")
+	if v.Judged != 1 || len(v.Evidence) != 1 || !strings.HasPrefix(v.Evidence[0], "1 more are not judged") {
+		t.Errorf("%+v", v)
+	}
+}

@@ -159,6 +159,7 @@ func checkEnds(j *judge) func() Verdict {
 	}
 	return func() Verdict {
 		settled, ok := j.begun[history.Settled]
+		unseen := 0
 		for _, l := range j.lives {
 			if l.acked == nil || !ok {
 				continue
@@ -168,7 +169,12 @@ func checkEnds(j *judge) func() Verdict {
 			} else if l.read >= settled {
 				v.Judged++
 				v.violate(l.read, l, "still %s", describe(l.views[len(l.views)-1]))
+			} else {
+				unseen++
 			}
+		}
+		if unseen > 0 {
+			v.note("%d more are not judged: no read saw their end, and none showed them after the load", unseen)
 		}
 		return v.end("no task was read after the load was over")
 	}
