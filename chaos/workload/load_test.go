@@ -198,28 +198,59 @@ func TestSweepCoversEveryTask(t *testing.T) {
 	}
 }
 
+// fillPages makes 1,200 tasks, which are two whole pages and a part of one, and ends
+// all but these.
+func (r *rig) fillPages(running ...string) {
+	s := r.client(1)
+	for range 3 {
+		for _, id := range s.submit(r.t.Context(), history.Submit, s.key(), "n1", "cheap", 400) {
+			if !slices.Contains(running, id) {
+				r.srv.Finish(id, 0)
+			}
+		}
+	}
+}
+
+// sweeps sweeps n times more, and tells by its number how often each task was read
+// so far.
+func (r *rig) sweeps(n int) map[uint64]int {
+	for range n {
+		r.sweep.sweep(r.t.Context(), r.t.Context())
+	}
+	read := map[uint64]int{}
+	for _, e := range r.events() {
+		for _, v := range e.Tasks {
+			read[number(v.Task)]++
+		}
+	}
+	return read
+}
+
 // A whole page is read until a sweep begins after every call about its tasks has
 // ended, and then no more.
 func TestSweepReadsWholePagesAgain(t *testing.T) {
 	for give, want := range map[time.Duration]int{time.Hour: 4, time.Nanosecond: 2} {
 		r := newRig(t, 1, func(c *Config) { c.Give = give })
-		s := r.client(1)
-		for range 3 {
-			s.submit(t.Context(), history.Submit, s.key(), "n1", "cheap", 400)
-		}
-		for range 4 {
-			r.sweep.sweep(t.Context(), t.Context())
-		}
-		read := map[uint64]int{}
-		for _, e := range r.events() {
-			for _, v := range e.Tasks {
-				read[number(v.Task)]++
-			}
-		}
+		r.fillPages()
+		read := r.sweeps(4)
 		if read[1] != want || read[1000] != want || read[1200] != 4 {
 			t.Errorf("calls that end within %v: tasks of the two whole pages were read %d and %d times, want %d; of the last page %d, want 4",
 				give, read[1], read[1000], want, read[1200])
 		}
+	}
+}
+
+// After a long run the cluster has forgotten how its first tasks ended: a page is
+// read until that was seen, and the pages after it are not read for its sake.
+func TestSweepWaitsForTheEndOfEveryTask(t *testing.T) {
+	r := newRig(t, 1, func(c *Config) { c.Give = time.Nanosecond })
+	r.fillPages("t7")
+	if read := r.sweeps(4); read[7] != 4 || read[1000] != 2 {
+		t.Errorf("in 4 sweeps a task that runs was read %d times, want 4; the page after it %d times, want 2", read[7], read[1000])
+	}
+	r.srv.Finish("t7", 0)
+	if read := r.sweeps(3); read[7] != 5 {
+		t.Errorf("it was read %d times, want 5: once after its end", read[7])
 	}
 }
 

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/chaos/history"
@@ -15,15 +16,20 @@ const sweepPage = 500
 // sweeper reads every task back with strong lists, page after page as the tasks
 // come. A page is read again in every sweep until one begins after all calls about
 // its tasks have ended: only what is read after its acknowledgement tells that it is
-// not lost, and by the end of a long run the cluster has forgotten it. It belongs to
-// one goroutine at a time.
+// not lost, and by the end of a long run the cluster has forgotten it. For the same
+// reason a page is read until its tasks have ended. It belongs to one goroutine at a
+// time.
 type sweeper struct {
 	l *Load
 	s *session
-	// read is where the pages end that need no further reading, and young are the
+	// read is where the pages end whose calls have all ended, and young are the
 	// ends of the whole pages after it.
 	read  mark
 	young []mark
+	// busy are the beginnings of the pages before read that have a task whose end was
+	// not seen yet. They are read one by one, as a long task must not keep all later
+	// pages young.
+	busy []mark
 }
 
 // mark is where a page ends; the zero one is before the first.
@@ -31,6 +37,7 @@ type mark struct {
 	cursor string
 	number uint64    // of the page's last task
 	since  time.Time // when the page was first found whole
+	ended  bool      // whether all of its tasks had ended then
 }
 
 func newSweeper(l *Load) (*sweeper, error) {
@@ -49,6 +56,13 @@ func (w *sweeper) run(ctx context.Context) {
 // sweep reads on until ctx ends or a page is not whole; calls is for the reads.
 func (w *sweeper) sweep(ctx, calls context.Context) {
 	began := time.Now()
+	w.busy = slices.DeleteFunc(w.busy, func(after mark) bool {
+		if ctx.Err() != nil {
+			return false
+		}
+		end, _ := w.page(calls, after)
+		return end.ended
+	})
 	at := w.read
 	for i := 0; ctx.Err() == nil; i++ {
 		end, whole := w.page(calls, at)
@@ -59,6 +73,9 @@ func (w *sweeper) sweep(ctx, calls context.Context) {
 			w.young = append(w.young, end)
 		}
 		if at = w.young[i]; began.Sub(at.since) > w.l.cfg.Give {
+			if !end.ended {
+				w.busy = append(w.busy, w.read)
+			}
 			w.read, w.young = at, w.young[1:]
 			i--
 		}
@@ -72,7 +89,8 @@ func (w *sweeper) page(ctx context.Context, after mark) (mark, bool) {
 	if list == nil || list.Cursor == "" {
 		return mark{}, false
 	}
-	return mark{list.Cursor, number, time.Now()}, true
+	ended := !slices.ContainsFunc(list.Tasks, func(t client.Task) bool { return !t.Terminal() })
+	return mark{list.Cursor, number, time.Now(), ended}, true
 }
 
 // Settle is Ended, and then Compare.
@@ -120,7 +138,7 @@ func (w *sweeper) settle(ctx context.Context) error {
 		err = pause(ctx, 200*time.Millisecond, fmt.Sprintf("%d tasks and more have not ended", left))
 	}
 	// All that the cluster remembers, whatever has ended.
-	w.read, w.young = mark{}, nil
+	w.read, w.young, w.busy = mark{}, nil, nil
 	calls := context.WithoutCancel(ctx)
 	w.sweep(calls, calls)
 	return err
