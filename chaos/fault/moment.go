@@ -146,7 +146,11 @@ func reportFault(s *Strike) actions {
 		if err != nil {
 			return err
 		}
-		if before, err = sessionEnds(ctx, n); err != nil {
+		// A node that catches up on a busy machine may leave one question unanswered.
+		if err := until(ctx, "its count of sessions", func() (err error) {
+			before, err = sessionEnds(ctx, n)
+			return err
+		}); err != nil {
 			return errors.Join(err, w.close())
 		}
 		stop = loop(ctx, func(ctx context.Context) error {
