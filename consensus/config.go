@@ -87,7 +87,9 @@ type SnapshotPolicy struct {
 	// nodes up to half as many again, so that not all write one at the same
 	// time. The library counts entries, which says nothing under group commit.
 	Bytes int64
-	// Entries is the library's own threshold, the net below: 131,072.
+	// Entries since the last snapshot that ask for one: 32,768. It bounds the time
+	// of a start where entries are small. They are counted when the pause after a
+	// start is over, and by the library every two to four minutes.
 	Entries uint64
 	// Pause is the least time between two snapshots asked for by bytes: 10 s.
 	// After a start the first node waits it once, the next one twice, up to five times.
@@ -108,7 +110,7 @@ const (
 	defaultQueueEntries  = 8
 	defaultQueueCommands = 64 << 10
 	defaultSnapshotBytes = 64 << 20
-	defaultSnapshotCount = 128 << 10
+	defaultSnapshotCount = 32 << 10
 	defaultSnapshotPause = 10 * time.Second
 	defaultTrailingLogs  = 10240
 

@@ -346,6 +346,29 @@ func TestNoSnapshotRightAfterAStart(t *testing.T) {
 	})
 }
 
+// A node that never lives until the library counts its entries takes a snapshot all
+// the same, when there are enough of them since the last.
+func TestShortLivesTakeSnapshotsByCount(t *testing.T) {
+	tune := func(c *Config) { c.Snapshot.Entries = 50 }
+	simulate(t, 1, 1, tune, func(t *testing.T, c *cluster) {
+		c.startAll()
+		var before uint64
+		for life, want := range []bool{false, true, false, true} {
+			for range 30 {
+				c.must(testCommand{Key: "k", Value: "v"})
+			}
+			c.stop(0)
+			nd := c.start(0)
+			elapse(snapshotInterval / 2)
+			end := nd.group.link.newest.end()
+			if took := end > before; took != want {
+				t.Fatalf("life %d, at entry %d after a snapshot at %d: took one: %v, want %v", life, nd.group.AppliedIndex(), before, took, want)
+			}
+			before = end
+		}
+	})
+}
+
 // A follower that is far behind gets a snapshot, and knows what it has applied
 // although the snapshot carries no entries.
 func TestFollowerIsBroughtUpBySnapshot(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 func (g *Group) snapshotByBytes(ctx context.Context) {
 	least := g.cfg.Snapshot.Pause
 	pause(ctx, least*time.Duration(1+min(snapshotTurn(g.id, g.servers()), mostTurns)))
+	g.snapshotLongLog(ctx)
 	wait := least
 	for ctx.Err() == nil { // a select may choose the other case all the same
 		select {
@@ -37,6 +38,24 @@ func (g *Group) snapshotByBytes(ctx context.Context) {
 		}
 		pause(ctx, wait)
 	}
+}
+
+// snapshotLongLog takes a snapshot if the library's threshold of entries is passed.
+// The library itself first looks minutes after a start: a node that never lives so
+// long would replay more with every start.
+func (g *Group) snapshotLongLog(ctx context.Context) {
+	if ctx.Err() != nil || g.sinceSnapshot() < g.cfg.Snapshot.Entries {
+		return
+	}
+	if err := g.Snapshot(ctx); err != nil && ctx.Err() == nil {
+		g.log.Warn("snapshot failed: the log grows until one succeeds", "error", err)
+	}
+}
+
+// sinceSnapshot is how many entries were applied after the newest snapshot.
+func (g *Group) sinceSnapshot() uint64 {
+	applied := g.AppliedIndex()
+	return applied - min(g.link.newest.end(), applied)
 }
 
 // mostTurns bounds how long the last node of a large cluster waits, and with that
@@ -91,9 +110,8 @@ const (
 
 // trail tells the library how many entries the next snapshot leaves in the log.
 func (g *Group) trail() error {
-	since := g.link.newest.end()
 	rc := g.raft.ReloadableConfig()
-	n := trailingLogs(g.cfg.Snapshot.TrailingLogs, g.applier.bytes.Load(), g.AppliedIndex()-min(since, g.AppliedIndex()))
+	n := trailingLogs(g.cfg.Snapshot.TrailingLogs, g.applier.bytes.Load(), g.sinceSnapshot())
 	if n == rc.TrailingLogs {
 		return nil
 	}
