@@ -20,12 +20,15 @@ func diskFull(s *Strike) actions {
 	return actions{
 		owns:   true,
 		inject: func(context.Context) error { return n.disk.Fill() },
-		bit: func(context.Context) (string, error) {
-			room, err := n.disk.Room()
-			if err == nil && room > 0 && n.Alive() {
-				err = fmt.Errorf("%d bytes are free", room)
-			}
-			return "no block is free on " + n.Name, err
+		bit: func(ctx context.Context) (string, error) {
+			return "no block is free on " + n.Name, until(ctx, "a full disk", func() error {
+				room, err := n.disk.Room()
+				if err != nil || room == 0 || !n.Alive() {
+					return err
+				}
+				// The node has removed something meanwhile, as an old snapshot.
+				return errors.Join(fmt.Errorf("%d bytes are free", room), n.disk.Fill())
+			})
 		},
 		heal: func(ctx context.Context) error { return errors.Join(n.disk.Free(), s.revive(ctx)) },
 	}

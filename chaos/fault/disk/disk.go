@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -88,34 +89,50 @@ func (d *Disk) detach() error {
 // fillName is the file that takes all room.
 const fillName = "chaos-fill"
 
-// Fill leaves no free block.
+// Fill leaves no free block. Called again, it takes what has become free since.
 func (d *Disk) Fill() error {
-	f, err := os.OpenFile(filepath.Join(d.Mount, fillName), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(filepath.Join(d.Mount, fillName), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err == nil {
+		err = errors.Join(grow(f), f.Close())
+	}
 	if err != nil {
-		return fmt.Errorf("fill %s: %w", d.Mount, err)
-	}
-	for _, size := range []int{1 << 20, 4 << 10, 1} {
-		for block := make([]byte, size); err == nil; {
-			_, err = f.Write(block)
-		}
-		if !errors.Is(err, syscall.ENOSPC) {
-			break
-		}
-		err = nil
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("fill %s: %w", d.Mount, err)
 	}
 	return nil
 }
 
-// Free gives the room back.
+// grow gives a file all room that there is. It is allocated, not written: on a busy
+// machine writing takes the seconds for which the disk was to be full.
+func grow(f *os.File) error {
+	for step := int64(64 << 20); step > 0; {
+		end, err := f.Seek(0, io.SeekEnd) // a step that failed may have got a part
+		if err == nil {
+			err = unix.Fallocate(int(f.Fd()), 0, end, step)
+		}
+		if errors.Is(err, unix.ENOSPC) {
+			step /= 256
+		} else if err != nil && !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Free gives the room back for good: a power failure would undo a removal that was
+// not synced.
 func (d *Disk) Free() error {
 	err := os.Remove(filepath.Join(d.Mount, fillName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	dir, err := os.Open(d.Mount)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // Room is how many bytes are free.

@@ -99,6 +99,34 @@ func TestFullAndFree(t *testing.T) {
 	put(t, filepath.Join(d.Mount, "again"), "x", true)
 }
 
+func TestFillTakesWhatBecameFree(t *testing.T) {
+	d := newDisk(t)
+	old := filepath.Join(d.Mount, "old")
+	put(t, old, string(make([]byte, 1<<20)), true)
+	if err := errors.Join(d.Fill(), os.Remove(old), d.Fill()); err != nil {
+		t.Fatal(err)
+	}
+	if room, err := d.Room(); err != nil || room != 0 {
+		t.Errorf("%d bytes are free (%v)", room, err)
+	}
+}
+
+// A power failure right after the room was given back must not take it again.
+func TestFreeOutlastsAPowerFailure(t *testing.T) {
+	d := newDisk(t)
+	put(t, filepath.Join(d.Mount, "log"), "", true)
+	if err := d.Fill(); err != nil {
+		t.Fatal(err)
+	}
+	put(t, filepath.Join(d.Mount, "log"), "", true) // commits ext4's journal, as a node's syncs do
+	if err := errors.Join(d.Free(), d.CutPower(), d.Repower(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	if room, err := d.Room(); err != nil || room < 16<<20 {
+		t.Errorf("%d bytes of 32 MiB are free (%v)", room, err)
+	}
+}
+
 func TestFrozen(t *testing.T) {
 	d := newDisk(t)
 	if err := d.Freeze(); err != nil {
