@@ -415,6 +415,29 @@ func TestBeginBlocks(t *testing.T) {
 	l.Note("", "", "late", "", "ok")
 }
 
+// What a start of a node pays for its last file, by the file's size.
+func BenchmarkOpen(b *testing.B) {
+	for _, mib := range []int64{8, 64} {
+		b.Run(fmt.Sprint(mib, "MiB"), func(b *testing.B) {
+			cfg := Config{Dir: b.TempDir(), Key: key, MaxBytes: 1 << 30}
+			l := open(b, cfg)
+			const recordBytes = 290
+			for range mib << 20 / recordBytes {
+				record(b, l, "t123456")
+			}
+			closeLog(b, l)
+			info, err := os.Stat(pathOf(cfg.Dir, 1))
+			if err != nil {
+				b.Fatal(err)
+			}
+			b.SetBytes(info.Size())
+			for b.Loop() {
+				closeLog(b, open(b, cfg))
+			}
+		})
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	r := Record{Seq: 1, Action: "a", Outcome: "ok", Prev: genesis}
 	line, err := r.seal(newMAC(nil))

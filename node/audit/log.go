@@ -14,7 +14,7 @@ import (
 type Config struct {
 	Dir      string        // made if it does not exist, mode 0700
 	Key      []byte        // for the hashes; empty: anyone can compute them
-	MaxBytes int64         // of one file; default 64 MiB
+	MaxBytes int64         // of one file; default 8 MiB, as Open checks the whole of the last
 	MaxFiles int           // older ones are deleted; 0 = all are kept
 	Slots    int           // records on their way at a time; default 8192
 	Sync     time.Duration // between fsyncs; default 200 ms
@@ -64,7 +64,7 @@ func Open(cfg Config) (*Log, error) {
 	def(&cfg.Sync, 200*time.Millisecond)
 	def(&cfg.Retry, time.Second)
 	if cfg.MaxBytes <= 0 {
-		cfg.MaxBytes = 64 << 20
+		cfg.MaxBytes = 8 << 20
 	}
 	if cfg.Slots <= 0 {
 		cfg.Slots = 8192
