@@ -47,15 +47,14 @@ func (r *runner) strike(ctx context.Context, step scenario.Step, seed uint64) {
 			return
 		}
 		r.tap.Count(func(t *scenario.Tally) { t.Skipped++ })
-		r.note("%s on %s was left out: %v", step.Fault, step.On, err)
+		r.note("%s was left out: %v", describe(step), err)
 		return
 	}
 	defer s.Release()
 	id := r.hist.NextID()
 	r.hist.Add(history.Event{Kind: history.Inject, ID: id, Fault: s.Fault()})
 	r.tap.Count(func(t *scenario.Tally) { t.Injected++ })
-	where := fmt.Sprint(s.Names())
-	r.tell("fault", step.Fault, "%s on %s %s", step.Fault, step.On, where)
+	r.tell("fault", step.Fault, "%s", describe(step, s.Names()...))
 
 	bite, cancel := context.WithTimeout(ctx, step.For.D()+biteFor)
 	defer cancel()
@@ -104,5 +103,17 @@ func (r *runner) failed(step scenario.Step, what string, err error) {
 	if errors.As(err, &v) {
 		r.tap.Count(func(t *scenario.Tally) { t.Violations = append(t.Violations, v.What) })
 	}
-	r.note("%s %s on %s: %v", what, step.Fault, step.On, err)
+	r.note("%s %s: %v", what, describe(step), err)
+}
+
+// describe is a step's fault, with the role and the nodes if it has any.
+func describe(step scenario.Step, nodes ...string) string {
+	text := step.Fault
+	if role := step.On.String(); role != "" {
+		text += " on " + role
+	}
+	if len(nodes) > 0 {
+		text += " " + fmt.Sprint(nodes)
+	}
+	return text
 }
