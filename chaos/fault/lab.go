@@ -79,6 +79,10 @@ type Node struct {
 	replaces string
 	binary   string      // of its next start
 	gone     atomic.Bool // for good
+
+	// stopping is held by whoever stops the process, until it stands still or goes on
+	// again: the SIGCONT after a move of its clock would end a pause that began meanwhile.
+	stopping sync.Mutex
 }
 
 // nodeEnv has nodes with short patience, as nobody here has time, and room for

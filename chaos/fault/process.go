@@ -40,14 +40,11 @@ func kill(s *Strike) actions {
 func pause(s *Strike) actions {
 	return actions{
 		owns:   true,
-		inject: func(context.Context) error { return s.each(func(n *Node) error { return n.Pause() }) },
-		bit: func(ctx context.Context) (string, error) {
+		inject: func(ctx context.Context) error { return s.each(func(n *Node) error { return n.standStill(ctx) }) },
+		bit: func(context.Context) (string, error) {
 			for _, n := range s.Targets {
-				if err := until(ctx, n.Name+" to stand still", func() error {
-					_, err := proc.Still(n.PID())
-					return err
-				}); err != nil {
-					return "", err
+				if _, err := proc.Still(n.PID()); err != nil {
+					return "", fmt.Errorf("%s: %w", n.Name, err)
 				}
 			}
 			return "every thread of " + strings.Join(s.Names(), ", ") + " stands still", nil
@@ -58,6 +55,19 @@ func pause(s *Strike) actions {
 			return errors.Join(err, s.revive(ctx))
 		},
 	}
+}
+
+// standStill pauses the node's process, and returns when all its threads have stopped.
+func (n *Node) standStill(ctx context.Context) error {
+	n.stopping.Lock()
+	defer n.stopping.Unlock()
+	if err := n.Pause(); err != nil {
+		return err
+	}
+	return until(ctx, n.Name+" to stand still", func() error {
+		_, err := proc.Still(n.PID())
+		return err
+	})
 }
 
 // zombie is a pause that outlasts the node's lease: the others must have given its
@@ -86,6 +96,7 @@ func zombie(s *Strike) actions {
 func grouped(s *Strike, controller string, set, bit func(*Node, *group.Group) error, unset func(*group.Group) error) actions {
 	groups := make([]*group.Group, len(s.Targets))
 	return actions{
+		owns: true,
 		inject: func(context.Context) error {
 			for i, n := range s.Targets {
 				g, err := group.New(controller, n.PID(), fmt.Sprintf("%s-%d", n.Name, time.Now().UnixNano()))
@@ -127,7 +138,7 @@ func grouped(s *Strike, controller string, set, bit func(*Node, *group.Group) er
 // machine does. Beyond the lease no software on the node can keep a task from
 // an effect after the thaw, so freezes are shorter; see docs/chaos.md.
 func freeze(s *Strike) actions {
-	a := grouped(s, "freezer",
+	return grouped(s, "freezer",
 		func(n *Node, g *group.Group) error {
 			return errors.Join(g.Add(descendants(n.PID())), g.Freeze())
 		},
@@ -139,8 +150,6 @@ func freeze(s *Strike) actions {
 			return err
 		},
 		(*group.Group).Thaw)
-	a.owns = true
-	return a
 }
 
 // descendants are the processes below one.
@@ -172,7 +181,7 @@ func descendants(pid int) []int {
 
 // oom lowers the memory limit below what the node needs for its next step.
 func oom(s *Strike) actions {
-	a := grouped(s, "memory",
+	return grouped(s, "memory",
 		func(_ *Node, g *group.Group) error { return g.LimitMemory(256 << 10) },
 		func(n *Node, g *group.Group) error {
 			if kills, err := g.OOMKills(); err != nil || kills == 0 {
@@ -183,8 +192,6 @@ func oom(s *Strike) actions {
 			}
 			return nil
 		}, nil)
-	a.owns = true
-	return a
 }
 
 func starveCPU(s *Strike) actions {
@@ -210,6 +217,7 @@ func starveDescriptors(s *Strike) actions {
 		return unix.Prlimit(pid, unix.RLIMIT_NOFILE, new, old)
 	}
 	return actions{
+		owns: true,
 		inject: func(ctx context.Context) error {
 			if err := until(ctx, "an answer to a new client", func() error { return greets(ctx, n) }); err != nil {
 				return err

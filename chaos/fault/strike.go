@@ -14,7 +14,8 @@ import (
 )
 
 // ErrBusy tells that another strike owns the process of a node that this one
-// aims at, or that nobody has the role: nothing was done.
+// aims at, that this process has ended, or that nobody has the role: nothing was
+// done.
 var ErrBusy = scenario.ErrVacant
 
 // ErrNoBite tells that nothing shows that a fault bit.
@@ -79,6 +80,11 @@ func (l *Lab) Prepare(ctx context.Context, step scenario.Step, seed uint64) (_ *
 	if s.act.owns {
 		if err := l.claim(s); err != nil {
 			return nil, err
+		}
+		for _, n := range s.Targets {
+			if !n.Alive() { // by itself, as after a fault of its disk, and is not started yet
+				return nil, fmt.Errorf("%w: %s has ended", ErrBusy, n.Name)
+			}
 		}
 	}
 	return s, nil
@@ -191,6 +197,9 @@ func (s *Strike) healed(ctx context.Context) (string, error) {
 
 // serveAgain waits until every target serves.
 func (s *Strike) serveAgain(ctx context.Context) (string, error) {
+	if len(s.Targets) == 0 {
+		return "no node was struck", nil
+	}
 	begun := time.Now()
 	for _, n := range s.Targets {
 		if n.gone.Load() {

@@ -28,9 +28,6 @@ func Shift(pid int, by time.Duration) error {
 	return nil
 }
 
-// Restore gives the process its true clock.
-func Restore(pid int) error { return Shift(pid, 0) }
-
 func shift(pid int, by time.Duration) error {
 	lo, hi, err := vdso(strconv.Itoa(pid))
 	if err != nil {
