@@ -14,6 +14,7 @@ const (
 	apiPatience      = 5 * time.Second
 	requestGrace     = 200 * time.Millisecond // for what waits for a commit at most
 	leavePatience    = time.Second
+	auditPatience    = 3 * time.Second // below releasePatience, or its error would go untold
 )
 
 // Shutdown ends the node politely: no new tasks, leadership moves first,
@@ -127,7 +128,7 @@ func (n *Node) release() error {
 		errs = append(errs, n.outputs.Close())
 	}
 	if n.audit != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), apiPatience)
+		ctx, cancel := context.WithTimeout(context.Background(), auditPatience)
 		errs = append(errs, n.audit.Close(ctx))
 		cancel()
 	}

@@ -360,6 +360,21 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
+// An auditor must hear of records that a full disk never took.
+func TestCloseTellsWhatIsLost(t *testing.T) {
+	var write, sync atomic.Bool
+	write.Store(true)
+	l := open(t, Config{Dir: t.TempDir(), wrap: func(h handle) handle { return breaking{h, &write, &sync} }})
+	for range 3 {
+		l.Note("", "", "get-task", "", "forbidden")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := l.Close(ctx); !errors.Is(err, errDisk) || !strings.Contains(err.Error(), "lacks its last records, 3 or more") {
+		t.Errorf("close on a full disk: %v", err)
+	}
+}
+
 func TestFailedSyncLatches(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"by time":         {Sync: time.Millisecond},

@@ -48,7 +48,9 @@ type Log struct {
 	head   Head
 	news   Head // the last synced that is no witness's
 
-	w writer // the writer goroutine's
+	// The writer goroutine's, and Close's after its end.
+	w         writer
+	unwritten int // records that its last write left
 }
 
 // Open opens or starts the chain in a folder.
@@ -170,7 +172,8 @@ func (l *Log) News() Head {
 }
 
 // Close writes and syncs what was recorded and ends the chain's file. Claims
-// of Begin whose End has not come yet are waited for until ctx ends.
+// of Begin whose End has not come yet are waited for until ctx ends, and so is a
+// disk that takes no records; the error then tells how many are lost.
 func (l *Log) Close(ctx context.Context) error {
 	l.mu.Lock()
 	if l.closed {
@@ -193,6 +196,9 @@ func (l *Log) Close(ctx context.Context) error {
 	}
 	close(l.stop)
 	<-l.done
+	if l.unwritten > 0 {
+		waitErr = fmt.Errorf("the audit log lacks its last records, %d or more: %w", l.unwritten, l.failed)
+	}
 	return errors.Join(waitErr, l.w.close())
 }
 
@@ -224,7 +230,7 @@ func (l *Log) run() {
 			tick, due = nil, true
 		case <-l.stop:
 			held = l.gather(held)
-			l.write(held)
+			l.unwritten = len(held) - l.write(held)
 			return
 		}
 		if len(held) > 0 && retrying && !due {
