@@ -87,7 +87,7 @@ func (l *link) pump() {
 				refuse(rpc, err)
 				continue
 			}
-			if l.agrees(&rpc) {
+			if l.agrees(&rpc) || l.declines(rpc) {
 				continue
 			}
 			if term, behind := l.behind(&rpc); term > 0 && !behind { // before raft, which answers when its disk has the vote
@@ -136,6 +136,7 @@ func (l *link) inspect(rpc *raft.RPC) error {
 		if cmd.LeaderCommitIndex > 0 {
 			l.contacts.heard(cmd, l.applied.index.Load())
 		}
+		rpc.Command = l.uncovered(cmd)
 		return l.log.yield(cmd.Term)
 	case *raft.InstallSnapshotRequest:
 		l.ear.heard.Add(1)
