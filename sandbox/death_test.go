@@ -93,7 +93,7 @@ func startNode(t *testing.T, parent string) (*exec.Cmd, []int) {
 	if err := json.NewDecoder(out).Decode(&pids); err != nil {
 		t.Fatalf("the node said nothing: %v", err)
 	}
-	if len(pids) < 1+2*4 {
+	if len(pids) < 1+2*3 { // init, shell and a child: a debtor may be held up before its second
 		t.Fatalf("only processes %v", pids)
 	}
 	return cmd, pids

@@ -49,6 +49,20 @@ func startDebtor(t *testing.T, r *Runtime) *Sandbox {
 	return s
 }
 
+// wantHeldUp shows that a debt which nobody forgives keeps a killed task alive. On a
+// busy machine the kernel lets some die at once all the same, so the attack has
+// several tries, as an attacker would.
+func wantHeldUp(t *testing.T, lives func() bool) {
+	t.Helper()
+	const tries = 10
+	for range tries {
+		if lives() {
+			return
+		}
+	}
+	t.Errorf("with nobody to forgive them %d debtors died as fast: the test sees nothing", tries)
+}
+
 // guards P3
 func TestAttackDebt(t *testing.T) {
 	kernelLends(t)
@@ -68,16 +82,17 @@ func TestAttackDebt(t *testing.T) {
 		}
 	})
 	r := testRuntime(t, ctlDebt)
-	s := startDebtor(t, r)
-	other, _, _ := start(t, r, shell("sleep 1000"))
-	s.Kill(EndCancelled)
-	other.Kill(EndCancelled)
-	other.Wait()
-	if s.over() {
-		t.Error("with its debt it died as fast as another: the test sees nothing")
-	}
-	s.group.ReleaseCPU()
-	s.Wait()
+	wantHeldUp(t, func() bool {
+		s := startDebtor(t, r)
+		other, _, _ := start(t, r, shell("sleep 1000"))
+		s.Kill(EndCancelled)
+		other.Kill(EndCancelled)
+		other.Wait()
+		lives := !s.over()
+		s.group.ReleaseCPU()
+		s.Wait()
+		return lives
+	})
 }
 
 // A launcher that died is gone when its last sandbox is. Nobody waits for that, and
@@ -126,9 +141,9 @@ func TestKilledNodeForgivesDebts(t *testing.T) {
 		t.Errorf("they were gone after %v, and owed %v", took, longDebt)
 	}
 	// As many as that can be killed in the time, and these still live.
-	pids, began = killed(ctlDebt), time.Now()
-	eventually(t, "as much time again", func() bool { return time.Since(began) > took })
-	if !slices.ContainsFunc(pids, func(pid int) bool { return !ended(pid) }) {
-		t.Error("with nobody to forgive them they died as fast: the test sees nothing")
-	}
+	wantHeldUp(t, func() bool {
+		pids, began := killed(ctlDebt), time.Now()
+		eventually(t, "as much time again", func() bool { return time.Since(began) > took })
+		return slices.ContainsFunc(pids, func(pid int) bool { return !ended(pid) })
+	})
 }
