@@ -54,20 +54,26 @@ func (l *link) uncovered(cmd *raft.AppendEntriesRequest) *raft.AppendEntriesRequ
 	return &own
 }
 
-// passed reports whether the state has had a leader's entry, and later ones.
+// passed reports whether raft has sent the state a leader's entry, and later ones.
 func (l *link) passed(entry position) bool {
 	if entry.index < l.newest.end() {
 		return l.covered(entry)
 	}
 	var e raft.Log
-	return entry.index < l.applied.index.Load() && l.log.GetLog(entry.index, &e) == nil && e.Term == entry.term
+	return entry.index < l.raft.AppliedIndex() && l.log.GetLog(entry.index, &e) == nil && e.Term == entry.term
 }
 
 // declines answers a snapshot that would take the state back as if it were installed,
 // without reading it, and reports whether the request was one.
 func (l *link) declines(rpc raft.RPC) bool {
 	cmd, ok := rpc.Command.(*raft.InstallSnapshotRequest)
-	if !ok || !l.passed(position{cmd.LastLogTerm, cmd.LastLogIndex}) {
+	if !ok {
+		return false
+	}
+	// The request before may still be taking the state past this one. Raft takes one at
+	// a time, and turns an empty one away without a word.
+	l.hand(nil)
+	if !l.passed(position{cmd.LastLogTerm, cmd.LastLogIndex}) {
 		return false
 	}
 	// A leader of a later term tries again; by then its heartbeat has brought that term.

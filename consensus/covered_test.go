@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"holdfast/consensus/memtransport"
+	"holdfast/fsm"
 )
 
 // A follower whose answers are lost applies what it gets, and may drop it from its log.
@@ -63,7 +65,7 @@ func TestFollowerAheadOfWhatItsLeaderKnows(t *testing.T) {
 				if x.leader {
 					term := l.group.Leader().Term
 					for _, of := range []uint64{term - 1, term} {
-						if got := sendSnapshot(t, l, f, of); got.Success != (of == term) || got.Term != term {
+						if got := sendSnapshot(t, l, f, of, 0); got.Success != (of == term) || got.Term != term {
 							t.Errorf("in term %d a leader of term %d is answered %+v", term, of, got)
 						}
 					}
@@ -77,14 +79,96 @@ func TestFollowerAheadOfWhatItsLeaderKnows(t *testing.T) {
 	}
 }
 
-// sendSnapshot sends a node's newest snapshot as the leader of a term does.
-func sendSnapshot(t *testing.T, from, to *testNode, term uint64) (resp raft.InstallSnapshotResponse) {
+// lag is what the two below take, well within the time-out of a request.
+const lag = 20 * time.Millisecond
+
+type laggingSnapshots struct{ raft.SnapshotStore }
+
+func (s laggingSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	elapse(lag)
+	return s.SnapshotStore.Create(v, index, term, c, at, t)
+}
+
+type laggingState struct {
+	StateMachine
+	on *atomic.Bool
+}
+
+func (s laggingState) Apply(index uint64, batch []byte) (fsm.Applied, error) {
+	for s.on.Load() {
+		elapse(lag)
+	}
+	return s.StateMachine.Apply(index, batch)
+}
+
+// A snapshot that a leader has given up on may arrive when the follower is about to pass
+// it: what counts is where the state will be when the snapshot's turn comes.
+//
+// guards P4, P9
+func TestLateSnapshot(t *testing.T) {
+	// Two writes, each with a snapshot behind it; it returns the index of the second.
+	twice := func(t *testing.T, c *cluster, l *testNode) (last uint64) {
+		for _, value := range []string{"old", "new"} {
+			_, last = c.must(testCommand{Key: "k", Value: value})
+			if err := l.group.Snapshot(within(t, time.Minute)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return last
+	}
+	t.Run("behind a newer one", func(t *testing.T) {
+		simulate(t, 3, 3, func(c *Config) { c.Snapshots = laggingSnapshots{c.Snapshots} }, func(t *testing.T, c *cluster) {
+			c.startAll()
+			l := c.leader()
+			f := c.nodes[c.others(l)[0]]
+			c.net.SetFate(func(m memtransport.Message) memtransport.Fate {
+				if r, ok := m.Request.(*raft.AppendEntriesRequest); ok && len(r.Entries) > 0 && string(m.To) == f.id {
+					return memtransport.Drop
+				}
+				return memtransport.Deliver
+			})
+			twice(t, c, l)
+			term := l.group.Leader().Term
+			var newer sync.WaitGroup
+			newer.Go(func() { sendSnapshot(t, l, f, term, 0) })
+			elapse(lag / 2)
+			sendSnapshot(t, l, f, term, 1)
+			newer.Wait()
+			if got := f.state.get("k"); got != "new" {
+				t.Errorf("its state has %q", got)
+			}
+		})
+	})
+	t.Run("behind entries that wait to be applied", func(t *testing.T) {
+		lagging := map[string]*atomic.Bool{}
+		simulate(t, 3, 3, func(c *Config) {
+			lagging[c.ID] = new(atomic.Bool)
+			c.State = laggingState{c.State, lagging[c.ID]}
+		}, func(t *testing.T, c *cluster) {
+			c.startAll()
+			l := c.leader()
+			f := c.nodes[c.others(l)[0]]
+			lagging[f.id].Store(true)
+			last := twice(t, c, l)
+			eventually(t, "the follower to know both committed", func() bool { return f.group.raft.AppliedIndex() >= last })
+			time.AfterFunc(lag/2, func() { lagging[f.id].Store(false) })
+			sendSnapshot(t, l, f, l.group.Leader().Term, 1)
+			elapse(2 * lag)
+			if got := f.state.get("k"); got != "new" {
+				t.Errorf("its state has %q", got)
+			}
+		})
+	})
+}
+
+// sendSnapshot sends a node's snapshot, the newest at age 0, as the leader of a term does.
+func sendSnapshot(t *testing.T, from, to *testNode, term uint64, age int) (resp raft.InstallSnapshotResponse) {
 	t.Helper()
 	list, err := from.snaps.List()
 	if err != nil {
 		t.Fatal(err)
 	}
-	meta, data, err := from.snaps.Open(list[0].ID)
+	meta, data, err := from.snaps.Open(list[age].ID)
 	if err != nil {
 		t.Fatal(err)
 	}

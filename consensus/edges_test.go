@@ -489,6 +489,7 @@ func TestDropTailKeepsWhatMayBeCommitted(t *testing.T) {
 type inTerm uint64
 
 func (t inTerm) CurrentTerm() uint64                      { return uint64(t) }
+func (inTerm) AppliedIndex() uint64                       { return 0 }
 func (inTerm) State() raft.RaftState                      { return raft.Follower }
 func (inTerm) GetConfiguration() raft.ConfigurationFuture { return nil }
 func (inTerm) Stats() map[string]string                   { return nil }

@@ -22,6 +22,7 @@ type Cutter interface {
 type library interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
+	AppliedIndex() uint64
 	GetConfiguration() raft.ConfigurationFuture
 	Stats() map[string]string
 }

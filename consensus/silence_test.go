@@ -161,6 +161,7 @@ type growing struct{ last atomic.Int64 }
 func (g *growing) Stats() map[string]string {
 	return map[string]string{"last_log_term": "3", "last_log_index": strconv.FormatInt(g.last.Load(), 10)}
 }
+func (*growing) AppliedIndex() uint64                       { return 0 }
 func (*growing) State() raft.RaftState                      { return raft.Follower }
 func (*growing) CurrentTerm() uint64                        { return 3 }
 func (*growing) GetConfiguration() raft.ConfigurationFuture { return nil }
