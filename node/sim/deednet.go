@@ -83,8 +83,13 @@ func (s *strike) cutClients() deeds {
 }
 
 func (s *strike) partition() deeds {
-	s.targets = s.p.roles().Nodes
+	roles := s.p.roles()
+	s.targets = roles.Nodes
 	s.rng.Shuffle(len(s.targets), func(i, j int) { s.targets[i], s.targets[j] = s.targets[j], s.targets[i] })
+	// Nobody gossips here, so with the leader as the bridge no message would meet the cut.
+	if last := len(s.targets) - 1; s.step.With["shape"] == "bridge" && last > 0 && s.targets[last] == roles.Leader {
+		s.targets[0], s.targets[last] = s.targets[last], s.targets[0]
+	}
 	place := map[string]int{}
 	for i, h := range s.targets {
 		place[h.id] = i

@@ -62,6 +62,27 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
+// Chance would make the leader every third bridge. Each has a run of its own: a fault
+// that waits for its bite gets one from the next.
+func TestEveryBridgeBites(t *testing.T) {
+	scn, err := scenario.Parse([]byte(`
+name: bridge
+about: One bridge.
+cluster: {nodes: 3}
+workload: {for: 2s}
+schedule: [{at: 500ms, fault: partition, for: 500ms, with: {shape: bridge}}]
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	brief(&scn)
+	for seed := uint64(1); seed <= 6; seed++ {
+		if p := play(t, scn, seed, nil); p.Failed != nil || p.Tally.Bit != 1 {
+			t.Errorf("seed %d: %+v, %v", seed, p.Tally, p.Failed)
+		}
+	}
+}
+
 // outOfTime says whether a run is open for no other reason than a search that had
 // too little processor time: whatever else judges has found nothing.
 func outOfTime(r Played, code int) bool {
