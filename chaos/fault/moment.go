@@ -126,7 +126,7 @@ func reportFault(s *Strike) actions {
 	case "report-twice":
 		match = back
 	case "report-late":
-		length = s.Step.For.D()
+		length = max(s.Step.For.D(), cutFor)
 	}
 	var over atomic.Int64 // Unix nanoseconds
 	var reports atomic.Int64
