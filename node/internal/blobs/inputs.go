@@ -99,16 +99,16 @@ var listInputs = defineMethod("inputs", func(ctx context.Context, s *Store, task
 })
 
 func (s *Store) placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root) error {
-	for done := uint(0); ; {
+	for done, restored := uint(0), false; ; {
 		page, err := listInputs.Call(ctx, a, done)
 		if err != nil {
 			return transferred(err)
 		}
 		for _, in := range page.Inputs {
-			if err := place(a, root, in.Input, in.Snapshot, s.Fetch(ctx, a, in.Manifest)); err != nil {
+			if err := place(a, root, in, restored, s.Fetch(ctx, a, in.Manifest)); err != nil {
 				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), err)
 			}
-			done++
+			done, restored = done+1, restored || in.Snapshot
 		}
 		if !page.More {
 			return nil
@@ -116,7 +116,9 @@ func (s *Store) placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Ro
 	}
 }
 
-func place(a *attempt.Attempt, root *os.Root, in fsm.Input, snapshot bool, content io.Reader) error {
+// place writes one input. It may replace files only if they were restored from a snapshot.
+func place(a *attempt.Attempt, root *os.Root, resolved resolvedInput, replace bool, content io.Reader) error {
+	in := resolved.Input
 	if in.Archive {
 		name := cmp.Or(in.Name, ".")
 		if err := blob.MakeDirs(root, name); err != nil {
@@ -127,11 +129,15 @@ func place(a *attempt.Attempt, root *os.Root, in fsm.Input, snapshot bool, conte
 			return err
 		}
 		defer dir.Close()
-		_, err = blob.Extract(dir, content, blob.ExtractOptions{MaxBytes: WorkDirBytes(a.Spec), Snapshot: snapshot})
+		_, err = blob.Extract(dir, content, blob.ExtractOptions{MaxBytes: WorkDirBytes(a.Spec), Snapshot: resolved.Snapshot, Replace: replace})
 		return err
 	}
 	if in.Name != stdinName {
-		return blob.WriteFile(root, in.Name, fs.FileMode(cmp.Or(in.Mode, 0o644)), content)
+		write := blob.WriteFile
+		if replace {
+			write = blob.ReplaceFile
+		}
+		return write(root, in.Name, fs.FileMode(cmp.Or(in.Mode, 0o644)), content)
 	}
 	name := rand.Text()
 	if err := blob.WriteFile(root, name, 0o444, content); err != nil {
