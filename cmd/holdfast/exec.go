@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,6 +92,9 @@ func (a *app) execCommand(c *cobra.Command, call execCall) *cobra.Command {
 			if err := a.emit(result, func() { a.warnIfAny(result.Message) }); err != nil {
 				return err
 			}
+			if !*stdin && !*tty && !a.json {
+				a.hintUnsentInput()
+			}
 			if network.seen && result.ExitCode != 0 {
 				a.note("the sandbox has no direct network access: create it with --allow-host HOST, and use a program that reads $HTTPS_PROXY")
 			}
@@ -109,8 +113,8 @@ func (d *networkErrorDetector) Write(b []byte) (int, error) {
 }
 
 func (a *app) warnIfAny(text string) {
-	if text != "" {
-		a.warn("%s", clean(text))
+	for line := range strings.Lines(text) {
+		a.warn("%s", clean(strings.TrimSuffix(line, "\n")))
 	}
 }
 

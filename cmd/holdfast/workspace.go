@@ -57,7 +57,8 @@ func (a *app) workspaceCreateCmd() *cobra.Command {
 
 It takes the limits and grants of 'holdfast run'; all its commands share them.
 When idle it is saved and stopped. Restart it with --from and its own name: it
-keeps its limits and grants unless you give any.`,
+keeps its image, limits and grants unless you give any. With --from, inputs
+replace saved files of the same name.`,
 		Example: `  holdfast workspace create dev --input src --memory 2GiB --disk 4GiB
   holdfast workspace create experiment --from dev`,
 	}
@@ -76,6 +77,9 @@ keeps its limits and grants unless you give any.`,
 	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Workspace, error) {
 		if flags.stdin {
 			return nil, usagef("--stdin belongs to 'holdfast workspace exec'")
+		}
+		if f.Changed("idle-timeout") && *idle <= 0 {
+			return nil, usagef("--idle-timeout must be positive, and can be up to 720h")
 		}
 		spec, err := flags.spec(f, nil, nil)
 		if err == nil {
@@ -96,7 +100,10 @@ keeps its limits and grants unless you give any.`,
 			return w, nil
 		}
 		defer a.tellWhyItWaits(ctx, cl, w.Task)()
-		return cl.WaitWorkspace(ctx, w.Name)
+		if w, err = cl.WaitWorkspace(ctx, w.Name); ctx.Err() != nil {
+			a.note("workspace %s will still start; to remove it, run 'holdfast workspace delete %[1]s'", args[0])
+		}
+		return w, err
 	}, func(w *client.Workspace) {
 		a.say("workspace %s is %s as task %s", clean(w.Name), clean(w.State), clean(w.Task))
 	})

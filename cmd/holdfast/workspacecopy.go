@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -32,9 +33,12 @@ replaced. Links that lead out of a copied directory are not copied.`,
 			switch {
 			case (from == "") == (to == ""):
 				return out, usagef("exactly one side must be NAME:PATH; write a local name that has a colon as ./NAME")
+			case slices.Contains(args, "-"):
+				return out, usagef("cp does not read or write standard streams: use 'holdfast workspace exec NAME -i -- ...', or write a file named - as ./-")
 			case from != "":
 				out.Path, err = a.copyFromWorkspace(ctx, cl, from, source, args[1], meter)
 				return out, err
+			case filepath.Base(args[0]) == "..": // like ".", it stands for its contents
 			case target == "." || strings.HasSuffix(args[1], "/"):
 				target = path.Join(target, filepath.Base(args[0]))
 			}

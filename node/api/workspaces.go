@@ -213,8 +213,11 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 // owner gets the old one, if the policy still allows it.
 func (s *server) restartWorkspace(c *call, req client.WorkspaceRequest, old fsm.Workspace, cmd *fsm.CreateWorkspace) (notice string, err error) {
 	cmd.Replaces = old.Task
-	if err := s.pipe.Check(c.Caller, "delete-workspace", workspaceResource(old)); err != nil || req.Spec != nil {
+	if err := s.pipe.Check(c.Caller, "delete-workspace", workspaceResource(old)); err != nil {
 		return "", err
+	}
+	if req.Spec != nil {
+		return "restarted with only the image, limits and grants given now; the previous ones are not kept", nil
 	}
 	var spec fsm.Spec
 	task, ok := s.host.State.Task(old.Task)
@@ -263,10 +266,14 @@ func (s *server) openWorkspace(ctx context.Context, c *call, name string, wait t
 		return nil, err
 	}
 	session, err := s.openAttempt(ctx, w.Task, wait)
-	if err == errTaskEnded {
-		return nil, newProblem(client.CodeConflict, "workspace %s has stopped (%s): restart it with holdfast workspace create %[1]s --from %[1]s", name, s.whyEnded(w.Task))
+	if err != errTaskEnded {
+		return session, err
 	}
-	return session, err
+	format := "workspace %s has stopped (%s): restart it with holdfast workspace create %[1]s --from %[1]s"
+	if task, ok := s.host.State.Task(w.Task); ok && task.EndReason == fsm.EndStartFailed {
+		format = "workspace %s could not start (%s): correct its options and pass them to holdfast workspace create %[1]s --from %[1]s"
+	}
+	return nil, newProblem(client.CodeConflict, format, name, s.whyEnded(w.Task))
 }
 
 func (s *server) waitWorkspace(ctx context.Context, c *call, in *WorkspacePath) (*reply[client.Workspace], error) {

@@ -174,6 +174,16 @@ func TestWorkspaces(t *testing.T) {
 		workspaceCreate(t, c, client.WorkspaceRequest{Name: "idle", From: "idle", IdleTimeout: client.Duration(time.Hour)})
 		workspaceExpect(t, c, "idle", "echo $A; cat input", "kept\ninput")
 	})
+	t.Run("failed start", func(t *testing.T) {
+		workspaceCreate(t, c, client.WorkspaceRequest{Name: "typo", Spec: &client.TaskSpec{Inputs: []client.Input{{Blob: input.Digest, Archive: true}}}})
+		if _, err := c.WaitWorkspace(ctx, "typo"); err == nil || !strings.Contains(err.Error(), "correct its options") {
+			t.Error(err)
+		}
+		if w := workspaceCreate(t, c, client.WorkspaceRequest{Name: "typo", From: "typo", Spec: &client.TaskSpec{}}); !strings.Contains(w.Notice, "not kept") {
+			t.Errorf("%+v", w)
+		}
+		workspaceExpect(t, c, "typo", "true", "")
+	})
 	t.Run("resume", func(t *testing.T) {
 		workspaceExpect(t, c, "dev", "echo saved >state", "")
 		_, err := c.SaveWorkspace(ctx, "dev")
