@@ -155,24 +155,35 @@ func mcpCommands(t *testing.T, n *nodetest.Node) {
 		args[field] = value
 		s.want("run_command", args, "error: ", field)
 	}
+	s.want("run_command", mcpJSON{"command": []string{"true"}, "memory_mib": 1}, "error: ", ": memory_mib")
+	s.want("run_command", mcpJSON{"command": []string{"ls -l"}, "image": nil}, "error: ", "Write a shell line as")
+	s.want("run_command", mcpJSON{"command": mcpShell("exec dd if=/dev/zero of=/dev/null bs=64M count=1"), "memory_mib": 16}, "raise memory_mib")
 	s.want("submit_task", mcpJSON{"command": []string{"true"}, "files": []mcpJSON{{"path": "../x", "content": ""}}}, "error: ", "inside /work")
 }
 
 func mcpWorkspaces(t *testing.T, n *nodetest.Node) {
 	s, a := mcpConnect(t, n, n.Token(t, "submitter"), ""), mcpJSON{"workspace": "a"}
-	s.want("workspace_create", mcpJSON{"workspace": "a", "files": []mcpJSON{{"path": "src/n", "content": "1"}}}, `"state":"running"`)
+	s.want("workspace_create", mcpJSON{"workspace": "a", "files": []mcpJSON{{"path": "src/n", "content": "1", "executable": true}}}, `"state":"running"`)
 	s.want("workspace_write_files", mcpJSON{"workspace": "a", "files": []mcpJSON{{"path": "src/n", "content": "200000"}}}, "ok: ")
-	count := mcpJSON{"workspace": "a", "command": mcpShell("seq $(cat src/n) | tee out; find src/n -mmin -60 >&2; exit 2")}
+	count := mcpJSON{"workspace": "a", "command": mcpShell("seq $(cat src/n) | tee out; find src/n -mmin -60 -perm -100 >&2; exit 2")}
 	s.want("workspace_exec", count, "error: ", `"exit_code":2`, `\n200000\n"`, `"truncated":true`, `"stderr":"src/n\n"`)
 	mcpConnect(t, n, n.Token(t, "submitter"), "").want("workspace_exec", count, "error: ", "not yours")
-	s.want("workspace_create", mcpJSON{"workspace": "b", "from": s.want("workspace_save", a, "ok: ")["save"]}, "ok: ")
+	s.want("workspace_create", mcpJSON{"workspace": "b", "from": s.want("workspace_save", a, "ok: ")["save"], "files": []mcpJSON{{"path": "src/n", "content": "new"}}}, "ok: ")
+	s.want("workspace_read_file", mcpJSON{"workspace": "b", "path": "src/n"}, `"content":"new"`)
 	s.want("workspace_read_file", mcpJSON{"workspace": "b", "path": "/work/out", "offset": 2, "max_bytes": 4}, `"content":"2\n3\n"`, `"more":true`)
 	s.want("workspace_read_file", mcpJSON{"workspace": "b", "path": "typo"}, "error: ", "typo")
 	cursor := s.want("workspace_list", mcpJSON{"limit": 1}, `"workspace":"a"`)["next_cursor"]
 	s.want("workspace_list", mcpJSON{"limit": 1, "cursor": cursor}, `"workspace":"b"`)
 	s.want("workspace_delete", a, "ok: ")
 	s.want("workspace_delete", mcpJSON{"workspace": "b"}, "ok: ")
-	s.want("workspace_save", a, "error: ")
+	s.want("workspace_save", a, "error: ", "see workspace_list")
+
+	id := s.want("workspace_create", mcpJSON{"workspace": "a", "env": mcpJSON{"A": "kept"}}, "ok: ")["task_id"]
+	s.want("cancel_task", mcpJSON{"task_id": id}, "ok: ")
+	s.want("workspace_save", a, "error: ", "workspace_create a from=a")
+	s.want("workspace_create", mcpJSON{"workspace": "a", "from": "a"}, "ok: ")
+	s.want("workspace_exec", mcpJSON{"workspace": "a", "command": []string{"printenv", "A"}}, `"stdout":"kept\n"`)
+	s.want("workspace_delete", a, "ok: ")
 }
 
 func mcpImages(t *testing.T, n loginNode) {
@@ -227,7 +238,7 @@ func mcpAccess(t *testing.T, n *nodetest.Node) {
 	}
 	mcpConnect(t, n, n.Token(t, "submitter"), "").want("cancel_task", others, "error: ", "not yours")
 
-	mcpConnect(t, n, n.Token(t, "submitter"), "").want("run_command", mcpJSON{"command": []string{"true"}, "allow_hosts": []string{n.Addr()}}, "error: ", "policy")
+	mcpConnect(t, n, n.Token(t, "submitter"), "").want("run_command", mcpJSON{"command": []string{"true"}, "allow_hosts": []string{n.Addr()}}, "error: ", "allow_hosts[0]: no rule lets")
 
 	confined := accessToken(t, n.Admin, client.TokenRequest{Role: "admin", Namespace: "agents"}).Secret
 	for _, s := range []mcpSession{mcpConnect(t, n, confined, ""), mcpConnect(t, n, n.AdminToken, "?namespace=agents")} {

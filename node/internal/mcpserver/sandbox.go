@@ -3,9 +3,11 @@ package mcpserver
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
+	"io/fs"
 	"path"
 	"strings"
 	"time"
@@ -23,7 +25,7 @@ type sandboxArgs struct {
 	Credentials map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
 	CPUMillis   int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
 	MemoryMiB   int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`
-	DiskMiB     int64             `json:"disk_mib,omitempty" jsonschema:"Size of /work; default half of the memory limit"`
+	DiskMiB     int64             `json:"disk_mib,omitempty" jsonschema:"Put /work on a disk of this size. By default it is in memory, and holds half of memory_mib"`
 	Processes   int               `json:"processes,omitempty" jsonschema:"Limit on processes and threads"`
 }
 
@@ -32,6 +34,13 @@ type file struct {
 	Content    string `json:"content"`
 	Base64     bool   `json:"base64,omitempty" jsonschema:"The content is base64"`
 	Executable bool   `json:"executable,omitempty"`
+}
+
+// decodedFile is a valid file. Its mode is zero unless it must be executable.
+type decodedFile struct {
+	name    string
+	mode    fs.FileMode
+	content []byte
 }
 
 // spec uploads the files and returns a spec without a command.
@@ -58,28 +67,41 @@ func (c *call) spec(ctx context.Context, a sandboxArgs) (client.TaskSpec, error)
 // relative accepts a path with or without the working directory.
 func relative(name string) string { return strings.TrimPrefix(path.Clean(name), "/work/") }
 
-// pack returns a tar archive. Equal files give equal bytes, as a retry requires.
-func pack(files []file) (_ []byte, err error) {
-	var archive bytes.Buffer
-	w, seen := tar.NewWriter(&archive), map[string]bool{}
+func decodeFiles(files []file) (decoded []decodedFile, err error) {
+	seen := map[string]bool{}
 	for _, f := range files {
-		h, content := tar.Header{Name: relative(f.Path), Mode: 0o644, ModTime: time.Unix(0, 0)}, []byte(f.Content)
-		if h.Name == "." || !blob.ValidName(h.Name) || seen[h.Name] {
+		d := decodedFile{name: relative(f.Path), content: []byte(f.Content)}
+		if d.name == "." || !blob.ValidName(d.name) || seen[d.name] {
 			return nil, fmt.Errorf("file %.200q: each path must be unique and inside /work, such as src/main.py", f.Path)
 		}
-		seen[h.Name] = true
+		seen[d.name] = true
 		if f.Base64 {
-			if content, err = base64.StdEncoding.DecodeString(f.Content); err != nil {
+			if d.content, err = base64.StdEncoding.DecodeString(f.Content); err != nil {
 				return nil, fmt.Errorf("file %q: %w", f.Path, err)
 			}
 		}
-		if h.Size = int64(len(content)); f.Executable {
-			h.Mode = 0o755
+		if f.Executable {
+			d.mode = 0o755
 		}
+		decoded = append(decoded, d)
+	}
+	return decoded, nil
+}
+
+// pack returns a tar archive. Equal files give equal bytes, as a retry requires.
+func pack(files []file) ([]byte, error) {
+	decoded, err := decodeFiles(files)
+	if err != nil {
+		return nil, err
+	}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, f := range decoded {
+		h := tar.Header{Name: f.name, Mode: int64(cmp.Or(f.mode, 0o644)), Size: int64(len(f.content)), ModTime: time.Unix(0, 0)}
 		if err := w.WriteHeader(&h); err != nil {
 			return nil, err
 		}
-		if _, err := w.Write(content); err != nil {
+		if _, err := w.Write(f.content); err != nil {
 			return nil, err
 		}
 	}

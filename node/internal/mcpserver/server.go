@@ -3,8 +3,10 @@ package mcpserver
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"runtime/debug"
 	"slices"
@@ -110,6 +112,7 @@ func (s *Server) intercept(next mcp.MethodHandler) mcp.MethodHandler {
 // callTool audits and measures a call, and turns unfinished work into an MCP task.
 func (s *Server) callTool(ctx context.Context, req *mcp.CallToolRequest, next mcp.MethodHandler) (mcp.Result, error) {
 	caller, name, started, outcome := requestOf(ctx).Caller, req.Params.Name, time.Now(), "error"
+	req.Params.Arguments = withoutNulls(req.Params.Arguments)
 	result, err := next(ctx, methodCallTool, req)
 	if r, ok := result.(*mcp.CallToolResult); ok && err == nil {
 		if pending, ok := errors.AsType[pendingTask](r.GetError()); ok {
@@ -123,6 +126,17 @@ func (s *Server) callTool(ctx context.Context, req *mcp.CallToolRequest, next mc
 	m.calls.WithLabelValues(name, outcome).Inc()
 	m.duration.WithLabelValues(name).Observe(time.Since(started).Seconds())
 	return result, err
+}
+
+// withoutNulls drops null arguments, which some models send for those that they omit.
+func withoutNulls(arguments json.RawMessage) json.RawMessage {
+	var named map[string]json.RawMessage
+	if json.Unmarshal(arguments, &named) != nil || named == nil {
+		return arguments // the SDK validates it
+	}
+	maps.DeleteFunc(named, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
+	kept, _ := json.Marshal(named) // it was just decoded
+	return kept
 }
 
 // tool describes a tool. action is that of the main API route that it calls.
@@ -160,7 +174,7 @@ func addTool[In, Out any](s *Server, t tool, run func(*call, context.Context, In
 		}
 		out, err = run(c, ctx, in)
 		r.unavailable.Store(client.HasCode(err, client.CodeUnavailable))
-		return &mcp.CallToolResult{IsError: c.failed}, out, err
+		return &mcp.CallToolResult{IsError: c.failed}, out, explain(err)
 	})
 }
 
@@ -181,6 +195,9 @@ func inputSchema[In any]() *jsonschema.Schema {
 		}
 		if p.Type == "integer" {
 			p.Minimum, p.Maximum = new(0.0), new(cmp.Or(maximums[name], 1e8))
+		}
+		if name == "workspace" || name == "task_id" {
+			p.MinLength = new(1)
 		}
 	}
 	return schema

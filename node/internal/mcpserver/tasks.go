@@ -22,6 +22,7 @@ const (
 func (s *Server) addTaskTools() {
 	addTool(s, tool{"run_command", "submit-task", `Run a command in a new Linux sandbox and return its exit code and output. ` +
 		`Example: {"command": ["python3", "main.py"], "files": [{"path": "main.py", "content": "print(6*7)"}]}. ` +
+		`It starts in /work if you give files or outputs, and otherwise in /tmp. It cannot see the user's files, and has no network without allow_hosts. ` +
 		`Only the outputs are kept afterwards; use a workspace to run several commands on the same files. ` +
 		`If state is still queued or running, the command continues: call get_task, and do not run it again.`, creates}, (*call).runCommand)
 	addTool(s, tool{"submit_task", "submit-task", "Start a command as run_command does, but return its task_id at once. " +
@@ -51,7 +52,7 @@ type submitArgs struct {
 
 type runArgs struct {
 	submitArgs
-	WaitSeconds *int `json:"wait_seconds,omitempty" jsonschema:"How long this call waits for the command; default 30"`
+	WaitSeconds *int `json:"wait_seconds,omitempty" jsonschema:"How long this call waits for the command; default 30, at most 50"`
 }
 
 type taskArgs struct {
@@ -100,7 +101,8 @@ func (c *call) report(ctx context.Context, t *client.Task) taskReport {
 	}
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
-	r.Message, r.WallSeconds = cmp.Or(t.Result.Message, t.Result.Signal), t.Result.Usage.WallSeconds
+	r.Message, r.WallSeconds = toolTerms.Replace(cmp.Or(t.Result.Message, t.Result.Signal)), t.Result.Usage.WallSeconds
+	r.Hints = hintsFor(t.Result.Reason, t.Result.Message)
 	r.Stdout = c.preview(ctx, &r, "stdout", t.Result.StdoutBytes)
 	r.Stderr = c.preview(ctx, &r, "stderr", t.Result.StderrBytes)
 	if r.Truncated {
@@ -203,7 +205,7 @@ func (c *call) submitTask(ctx context.Context, a submitArgs) (taskSummary, error
 
 type getArgs struct {
 	taskArgs
-	WaitSeconds int `json:"wait_seconds,omitempty" jsonschema:"Wait up to this long for the task to finish; default 0"`
+	WaitSeconds int `json:"wait_seconds,omitempty" jsonschema:"Wait up to this long for the task to finish; default 0, at most 50"`
 }
 
 func (c *call) getTask(ctx context.Context, a getArgs) (taskReport, error) {

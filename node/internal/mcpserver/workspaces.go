@@ -4,23 +4,32 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"reflect"
 	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
 )
 
-// defaultExecTimeout ends a command before most clients give up on the call.
-const defaultExecTimeout = 50 * time.Second
+const (
+	// defaultExecTimeout ends a command before most clients give up on the call.
+	defaultExecTimeout = 50 * time.Second
+	// maxWrites bounds the files of one call, because each is an audited API request.
+	maxWrites = 100
+)
 
 func (s *Server) addWorkspaceTools() {
 	addTool(s, tool{"workspace_create", "create-workspace", "Create a workspace: a sandbox that keeps its files in /work between commands. " +
-		"Use it to install packages, edit files and run tests in several steps. Delete it when you are done.", creates}, (*call).createWorkspace)
+		"Use it to install packages, edit files and run tests in several steps. It has no network without allow_hosts, so name the package " +
+		"registry's hosts now: to change hosts, image or limits later, call workspace_save and create another workspace with from. " +
+		"Delete it when you are done.", creates}, (*call).createWorkspace)
 	addTool(s, tool{name: "workspace_exec", action: "exec-workspace", description: `Run a command in a workspace and return its exit code and the last 8 KiB of stdout and stderr. ` +
 		`Example: {"workspace": "dev", "command": ["sh", "-c", "ls -l"]}. Files persist between commands; cd and variables do not. ` +
-		`For long output, redirect it to a file and page through that with workspace_read_file.`}, (*call).execWorkspace)
-	addTool(s, tool{"workspace_write_files", "write-workspace-file", "Create or replace files in a workspace.", destroys}, (*call).writeFiles)
+		`For long output, redirect it to a file and page through that with workspace_read_file. ` +
+		`Start a server, or work that takes minutes, in the background: ["sh", "-c", "make >log 2>&1 &"].`}, (*call).execWorkspace)
+	addTool(s, tool{"workspace_write_files", "write-workspace-file", "Create or replace files in a workspace. A replaced file keeps its permissions.", destroys}, (*call).writeFiles)
 	addTool(s, tool{"workspace_read_file", "read-workspace-file", "Read a page of a file in a workspace.", reads}, (*call).readFile)
 	addTool(s, tool{"workspace_save", "save-workspace", "Store a workspace's files durably. If its node fails, it resumes from the last save. " +
 		"workspace_create can also start from a save.", creates}, (*call).saveWorkspace)
@@ -48,7 +57,7 @@ func summarizeWorkspace(w *client.Workspace) workspaceSummary {
 type createArgs struct {
 	workspaceArgs
 	sandboxArgs
-	From               string `json:"from,omitempty" jsonschema:"Start with saved files: a save's digest, or a workspace's name. Its own name restarts a stopped workspace"`
+	From               string `json:"from,omitempty" jsonschema:"Start with the files of a save: its digest, or a workspace's name. Its own name restarts a stopped workspace, with its old image, limits and hosts if you give no other argument"`
 	IdleTimeoutSeconds int    `json:"idle_timeout_seconds,omitempty" jsonschema:"Save and stop after this long without use; default 1800"`
 }
 
@@ -57,7 +66,10 @@ func (c *call) createWorkspace(ctx context.Context, a createArgs) (workspaceSumm
 	if err != nil {
 		return workspaceSummary{}, err
 	}
-	req := client.WorkspaceRequest{Name: a.Workspace, Spec: &spec, From: a.From, IdleTimeout: client.Duration(seconds(a.IdleTimeoutSeconds))}
+	req := client.WorkspaceRequest{Name: a.Workspace, From: a.From, IdleTimeout: client.Duration(seconds(a.IdleTimeoutSeconds))}
+	if !reflect.ValueOf(spec).IsZero() { // without one, a restart keeps the old spec
+		req.Spec = &spec
+	}
 	w, err := c.CreateWorkspace(ctx, req, c.once...)
 	if err != nil {
 		return workspaceSummary{}, err
@@ -68,7 +80,9 @@ func (c *call) createWorkspace(ctx context.Context, a createArgs) (workspaceSumm
 	if ctx.Err() != nil { // it exists, and is still queued
 		err = nil
 	}
-	return summarizeWorkspace(cmp.Or(started, w)), err
+	summary := summarizeWorkspace(cmp.Or(started, w))
+	summary.Notice = cmp.Or(summary.Notice, w.Notice)
+	return summary, err
 }
 
 type execArgs struct {
@@ -79,18 +93,32 @@ type execArgs struct {
 	TimeoutSeconds int               `json:"timeout_seconds,omitempty" jsonschema:"Kill the command after this long; default 50. The call lasts as long as the command"`
 }
 
-func (c *call) execWorkspace(ctx context.Context, a execArgs) (*client.ExecResult, error) {
+type execReport struct {
+	ExitCode  int      `json:"exit_code"`
+	Reason    string   `json:"reason" jsonschema:"How it ended, such as exit, timeout or out_of_memory"`
+	Message   string   `json:"message,omitempty" jsonschema:"What went wrong"`
+	Stdout    string   `json:"stdout"`
+	Stderr    string   `json:"stderr"`
+	Truncated bool     `json:"truncated,omitempty" jsonschema:"The start of stdout or stderr is missing"`
+	Notice    string   `json:"notice,omitempty" jsonschema:"What happened to the workspace since the last command"`
+	Hints     []string `json:"hints,omitempty" jsonschema:"What to do next"`
+}
+
+func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error) {
 	r, err := c.ExecWorkspace(ctx, a.Workspace, client.ExecRequest{
 		Command: a.Command, Stdin: a.Stdin, Env: a.Env, WorkDir: a.WorkDir, OutputLimit: previewBytes,
 		Timeout: client.Duration(cmp.Or(seconds(a.TimeoutSeconds), defaultExecTimeout)),
 	}, nil)
-	c.failed = err == nil && r.ExitCode != 0
-	return r, err
+	if err != nil {
+		return execReport{}, err
+	}
+	c.failed = r.ExitCode != 0
+	return execReport{r.ExitCode, r.Reason, toolTerms.Replace(r.Message), r.Stdout, r.Stderr, r.Truncated, r.Notice, hintsFor(r.Reason, r.Message)}, nil
 }
 
 type writeArgs struct {
 	workspaceArgs
-	Files []file `json:"files"`
+	Files []file `json:"files" jsonschema:"Up to 100"`
 }
 
 type writeReport struct {
@@ -98,11 +126,16 @@ type writeReport struct {
 }
 
 func (c *call) writeFiles(ctx context.Context, a writeArgs) (writeReport, error) {
-	archive, err := pack(a.Files)
-	if err == nil {
-		err = c.WriteWorkspaceArchive(ctx, a.Workspace, ".", blob.Bytes(archive))
+	if len(a.Files) > maxWrites {
+		return writeReport{}, fmt.Errorf("too many files: %d (max %d)", len(a.Files), maxWrites)
 	}
-	return writeReport{len(a.Files)}, err
+	files, err := decodeFiles(a.Files)
+	for i, f := range files {
+		if err := c.WriteWorkspaceFile(ctx, a.Workspace, f.name, f.mode, blob.Bytes(f.content)); err != nil {
+			return writeReport{}, fmt.Errorf("%d of %d files were written: %w", i, len(files), err)
+		}
+	}
+	return writeReport{len(files)}, err
 }
 
 type readArgs struct {

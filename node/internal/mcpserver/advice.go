@@ -1,0 +1,57 @@
+package mcpserver
+
+import (
+	"errors"
+	"strings"
+
+	"holdfast/client"
+)
+
+// toolTerms rewrites the API's messages for a model, which knows tools and their
+// arguments, but not the CLI or the fields of a spec.
+var toolTerms = strings.NewReplacer(
+	"holdfast workspace ", "workspace_",
+	"holdfast get ", "get_task ",
+	"--from ", "from=",
+	"--allow-host ", "allow_hosts=",
+	"--memory (resources.memory_bytes)", "memory_mib",
+	"--pids (resources.pids)", "processes",
+	"--disk (disk_bytes)", "disk_mib",
+)
+
+// argumentNames maps the location of an invalid field to the argument that sets it.
+var argumentNames = strings.NewReplacer(
+	"body.", "", "spec.", "", "query.", "", "path.id", "task_id",
+	"resources.memory_bytes", "memory_mib, in bytes",
+	"resources.cpu_millis", "cpu_millis",
+	"resources.pids", "processes",
+	"disk_bytes", "disk_mib, in bytes",
+)
+
+// explain returns an API error in the terms of the tools, and any other unchanged.
+func explain(err error) error {
+	p, ok := errors.AsType[*client.Problem](err)
+	if !ok {
+		return err
+	}
+	lines := []string{p.Detail}
+	if p.Detail == client.SeeErrors {
+		lines = nil
+	}
+	for _, field := range p.Errors {
+		lines = append(lines, argumentNames.Replace(field.Location)+": "+field.Message)
+	}
+	text := strings.Replace(err.Error(), p.Error(), strings.Join(lines, "\n"), 1)
+	return errors.New(toolTerms.Replace(text))
+}
+
+// hintsFor says what to do about the way in which a command ended.
+func hintsFor(reason, message string) []string {
+	switch {
+	case reason == "timeout":
+		return []string{"Raise timeout_seconds if the command needs longer."}
+	case reason == "start_failed" && strings.HasPrefix(message, "command not found"):
+		return []string{`The first element of command must be a program that the sandbox has. Write a shell line as ["sh", "-c", "..."].`}
+	}
+	return nil
+}
