@@ -104,7 +104,8 @@ func mcpOAuth(t *testing.T, n loginNode) {
 	b.submit("decision", "deny")
 	mcpContains(t, b.redirected.Encode(), "error=access_denied", "state=a%26b", "iss=")
 
-	signIn()
+	mcpContains(t, signIn(), `role</option><option value="default">Only default</option><option value="agents">`)
+	mcpContains(t, b.submit("decision", "allow", "namespace", "typo"), "400 Bad", "no role in that namespace")
 	b.submit("decision", "allow", "namespace", "agents")
 	code := b.redirected.Get("code")
 	refused := func(_ *oauth2.Token, err error) {
@@ -124,6 +125,11 @@ func mcpOAuth(t *testing.T, n loginNode) {
 	loginWant(t, client.CodeUnauthenticated, loginErr(n.Client(t, token).Get(ctx, id)))
 	refused(app.Exchange(ctx, code, proof)) // which also ends the session
 	mcpContains(t, mcpPost(t, n.Node, token, mcpListCall), "401 Un")
+
+	n.user(t, "tenant", "none")
+	accessMust(n.Admin.Bind(ctx, client.Binding{Subject: "user:tenant", Role: "submitter", Namespace: "agents"}))(t)
+	b.visit(app.AuthCodeURL("", challenge))
+	mcpContains(t, b.submit("username", "tenant", "password", loginPassword), `Only agents</option><option value="">`)
 
 	secret := accessMust(user.EnrollMFA(ctx, client.MFAEnrollRequest{Method: "totp"}))(t).Secret
 	otp := func(in time.Duration) string { return accessMust(totp.GenerateCode(secret, time.Now().Add(in)))(t) }

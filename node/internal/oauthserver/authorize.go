@@ -184,9 +184,9 @@ func (s *Server) decide(ctx context.Context, c *pipeline.Caller, f *flow, form u
 	switch form.Get("decision") {
 	case "allow":
 		g := f.grant
-		g.ID, g.Expires, g.Namespace = rand.Text(), s.now()+int64(codeTTL), strings.TrimSpace(form.Get("namespace"))
-		if err := fsm.ValidateNamespace(g.Namespace); g.Namespace != "" && err != nil {
-			return s.page(f), &Error{"invalid_request", err.Error()}
+		g.ID, g.Expires, g.Namespace = rand.Text(), s.now()+int64(codeTTL), form.Get("namespace")
+		if p := s.page(f); !slices.Contains(p.Namespaces, g.Namespace) {
+			return p, &Error{"invalid_request", "you have no role in that namespace: choose another"}
 		}
 		code, err := s.seal(ctx, "code", g)
 		if err != nil {

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/pipeline"
 )
 
 //go:embed page.html
@@ -29,13 +31,34 @@ type Page struct {
 	Method    string // the selected second factor
 	Notice    string
 
+	Namespaces []string // see Server.namespaces
+
 	cookie   *http.Cookie
 	redirect string
 }
 
 func (s *Server) page(f *flow) Page {
 	redirect, _ := url.Parse(f.RedirectURI) // shown only after it was validated
-	return Page{Flow: f, Recipient: redirect, Providers: s.users.Providers().Providers}
+	return Page{Flow: f, Recipient: redirect, Providers: s.users.Providers().Providers, Namespaces: s.namespaces(f.User)}
+}
+
+// namespaces lists those to which a user can confine a client, and "" for no limit. The
+// first is preselected: without a role in the default namespace, "" would offer no tools.
+func (s *Server) namespaces(user string) (names []string) {
+	u, ok := fsm.Users.Get(s.host.State, user)
+	c := &pipeline.Caller{Principal: "user:" + user, Groups: u.Groups}
+	if c.SetRole(s.users.Describe(u).Role); !ok || s.host.Pipeline.Resolve(c) != nil {
+		return nil
+	}
+	for n := range fsm.Namespaces.Scan(s.host.State, "", "") {
+		if n.Name != fsm.DefaultNamespace && c.Reaches(n.Name) {
+			names = append(names, n.Name)
+		}
+	}
+	if c.Reaches(fsm.DefaultNamespace) {
+		return append([]string{"", fsm.DefaultNamespace}, names...)
+	}
+	return append(names, "")
 }
 
 // Write sends the page, with an error message unless that is empty.
