@@ -206,7 +206,7 @@ func (s *Sandbox) judge(last report, err error, why EndReason, use cgroup.Usage)
 		res.Message = fmt.Sprintf("%d of its processes were killed because the machine ran out of memory", use.OOMKills)
 	case use.OOMKills > 0 && res.ExitCode != 0:
 		res.Reason = EndOutOfMemory
-		res.Message = fmt.Sprintf("the kernel killed %d processes at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes)
+		res.Message = fmt.Sprintf("the kernel killed %d of its processes at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes)
 	case res.ExitCode != 0 && full(s.scratch):
 		// As with memory: a command that copes with it succeeds.
 		res.Reason, res.Message = EndDiskLimit, "it failed with its scratch directory full"
@@ -224,7 +224,7 @@ func startFailure(r report) string {
 	case stageExec:
 		switch e {
 		case unix.ENOENT:
-			return "command not found: is it in a system directory or a grant, and is its interpreter?"
+			return "command not found: it, and the interpreter of a script, must be on the worker, in the image, or in an input or mount"
 		case unix.EACCES:
 			return "command may not be executed: permission denied"
 		case unix.ENOEXEC:

@@ -30,7 +30,7 @@ func newBench(o options, log io.Writer) (*bench, error) {
 	// A short name: a unix socket's path is bounded by 108 bytes.
 	work, err := os.MkdirTemp(o.dir, "hfbench-")
 	if err != nil {
-		return nil, fmt.Errorf("make a folder for the data: %w", err)
+		return nil, fmt.Errorf("make a directory for the data: %w", err)
 	}
 	return &bench{options: o, work: work, log: log, begun: time.Now()}, nil
 }

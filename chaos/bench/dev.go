@@ -16,7 +16,7 @@ import (
 
 func runDev(ctx context.Context, b *bench) error {
 	b.set.Define(
-		figures.Figure{ID: "dev-ready", What: "holdfast dev, new data folder: ready", Unit: "s", Stat: figures.Median, Bound: figures.AtMost, Target: 1},
+		figures.Figure{ID: "dev-ready", What: "holdfast dev, new data directory: ready", Unit: "s", Stat: figures.Median, Bound: figures.AtMost, Target: 1},
 		figures.Figure{ID: "dev-again", What: "holdfast dev, started again: ready", Unit: "s", Stat: figures.Median, Bound: figures.AtMost, Target: 1},
 		figures.Figure{ID: "dev-cpu", What: "holdfast dev, idle: CPU, part of a core", Unit: "%", Stat: figures.Median, Bound: figures.AtMost, Target: 1},
 		figures.Figure{ID: "dev-memory", What: "holdfast dev, idle: memory of all its processes (PSS)", Unit: "MiB", Stat: figures.Median, Bound: figures.AtMost, Target: 60},

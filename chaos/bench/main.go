@@ -101,7 +101,7 @@ func parse(args []string, help io.Writer) (options, error) {
 	f.StringVar(&o.peer, "peer", "bin/bench-peer", "the load of etcd")
 	f.StringVar(&o.nodeTest, "node-test", "bin/node.test", "the test binary of package node")
 	f.StringVar(&o.boxTest, "sandbox-test", "bin/sandbox.test", "the test binary of package sandbox")
-	f.StringVar(&o.dir, "dir", os.TempDir(), "folder for the data, on the disk that is to be measured")
+	f.StringVar(&o.dir, "dir", os.TempDir(), "directory for the data, on the disk that is to be measured")
 	f.StringVar(&o.out, "out", "bin/bench-results.json", "file for the results; the table is beside it")
 	f.BoolVar(&o.quick, "quick", false, "one short run of everything, to see that it works")
 	f.BoolVar(&o.strict, "strict", false, "fail if a target is not reached")

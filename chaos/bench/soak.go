@@ -24,9 +24,9 @@ func runSoak(ctx context.Context, b *bench) (err error) {
 	span := fmt.Sprintf("soak of %v, %d HTTP clients, %d processes burning a core: ", b.soak, b.soakers, b.hogs)
 	b.set.Define(
 		figures.Figure{ID: "soak-elections", What: span + "elections", Stat: figures.Sum, Bound: figures.AtMost, Target: 0},
-		figures.Figure{ID: "soak-503", What: span + "answers 503", Stat: figures.Sum, Bound: figures.AtMost, Target: 0},
+		figures.Figure{ID: "soak-503", What: span + "responses 503", Stat: figures.Sum, Bound: figures.AtMost, Target: 0},
 		figures.Figure{ID: "soak-failed", What: span + "requests that failed otherwise, admission control (429) aside", Stat: figures.Sum, Bound: figures.AtMost, Target: 0},
-		figures.Figure{ID: "soak-429", What: span + "answers 429 by admission control", Stat: figures.Sum},
+		figures.Figure{ID: "soak-429", What: span + "responses 429 by admission control", Stat: figures.Sum},
 		figures.Figure{ID: "soak-rate", What: span + "requests", Unit: "/s", Stat: figures.Median},
 	)
 	said, err := b.keepLogs("soak")

@@ -145,7 +145,7 @@ func checkLedger(j *judge) func() Verdict {
 		}
 		on[try{l, attempt}] = node
 	}
-	j.onView = append(j.onView, func(l *life, x *history.View, c *call) { place(l, x.Attempt, x.Node, c.ended, "an answer of "+c.node) })
+	j.onView = append(j.onView, func(l *life, x *history.View, c *call) { place(l, x.Attempt, x.Node, c.ended, "a response of "+c.node) })
 	j.onEvent = append(j.onEvent, func(e *history.Event) {
 		if e.Kind == history.Journal {
 			v.Judged++

@@ -21,7 +21,7 @@ const mostPatience = 10 * time.Second
 func checkLinear(j *judge) func() Verdict {
 	v := Verdict{
 		Check: "linearizable", Guards: []string{"P4"}, Kind: Safety, Unit: "tasks with more than one operation",
-		Claim: "every task's submissions, cancels and strong reads have an order that explains all answers",
+		Claim: "every task's submissions, cancels and strong reads have an order that explains all responses",
 	}
 	return func() Verdict {
 		deadline := time.Now().Add(j.opt.Patience)
@@ -49,7 +49,7 @@ func checkLinear(j *judge) func() Verdict {
 				judged += len(l.steps)
 			case porcupine.Illegal:
 				v.Judged++
-				v.violate(l.steps[len(l.steps)-1].c.invoked, l, "no order of its %d operations explains all answers", len(l.steps))
+				v.violate(l.steps[len(l.steps)-1].c.invoked, l, "no order of its %d operations explains all responses", len(l.steps))
 			default:
 				undecided++
 			}

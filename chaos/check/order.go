@@ -41,8 +41,8 @@ const underWay = 100 * time.Millisecond
 // it may. What was acknowledged before the answer's age began must be in it.
 func checkStale(j *judge) func() Verdict {
 	v := Verdict{
-		Check: "stale-within-age", Guards: []string{"P4"}, Kind: Safety, Unit: "stale answers",
-		Claim: "every stale answer had all that was acknowledged before its age began",
+		Check: "stale-within-age", Guards: []string{"P4"}, Kind: Safety, Unit: "stale responses",
+		Claim: "every stale response had all that was acknowledged before its age began",
 	}
 	// acks is the highest index acknowledged so far, by time.
 	type ack struct {
@@ -96,7 +96,7 @@ func checkStale(j *judge) func() Verdict {
 	})
 	return func() Verdict {
 		if v.Judged > 0 {
-			v.note("the oldest answer called itself up to %s old; one was %s older than it said (up to %s is how long the leader's word may be under way)", at(oldest), at(max(0, excess)), at(int64(underWay)))
+			v.note("the oldest response called itself up to %s old; one was %s older than it said (up to %s is how long the leader's word may be under way)", at(oldest), at(max(0, excess)), at(int64(underWay)))
 		}
 		return v.end("there was no stale read")
 	}

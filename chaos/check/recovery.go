@@ -84,10 +84,10 @@ func checkHealthy(j *judge) func() Verdict {
 			v.add(Violation{At: begun, Text: sprint("no write was acknowledged for %s", ms(time.Duration(longest)))})
 		}
 		if probes > 0 {
-			v.note("%d of %d probes had no answer in time", late, probes)
+			v.note("%d of %d probes had no response in time", late, probes)
 		}
 		if float64(late) > j.limits.LateProbes*float64(probes) {
-			v.add(Violation{At: begun, Text: sprint("%d of %d probes had no answer in time, at most one in %.0f may", late, probes, 1/j.limits.LateProbes)})
+			v.add(Violation{At: begun, Text: sprint("%d of %d probes had no response in time, at most one in %.0f may", late, probes, 1/j.limits.LateProbes)})
 		}
 		if lasted+lasted/20 < j.limits.Healthy { // the last write is sent shortly before the end
 			v.undecided("it was watched for %s, want %s", lasted.Round(time.Millisecond), j.limits.Healthy)
@@ -128,7 +128,7 @@ func checkBit(j *judge) func() Verdict {
 		for _, f := range *faults {
 			v.Judged++
 			if f.Bit == 0 {
-				v.add(Violation{At: f.Injected, Text: sprint("%s was injected at %s, and nothing shows that it bit", name(f), at(f.Injected))})
+				v.add(Violation{At: f.Injected, Text: sprint("%s was injected at %s, and nothing shows that it took effect", name(f), at(f.Injected))})
 			}
 		}
 		out := v.end("no fault was injected")

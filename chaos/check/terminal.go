@@ -14,7 +14,7 @@ func checkTerminal(j *judge) func() Verdict {
 	j.onView = append(j.onView, func(l *life, x *history.View, c *call) {
 		for _, y := range l.views { // any of them: an older end can be shown after a newer one
 			if x.Terminal() && y.Terminal() && !sameEnd(x, y) {
-				v.violate(c.ended, l, "%s in one answer and %s in another, by %s", describe(y), describe(x), c.node)
+				v.violate(c.ended, l, "%s in one response and %s in another, by %s", describe(y), describe(x), c.node)
 				return
 			}
 		}

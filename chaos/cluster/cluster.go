@@ -75,7 +75,7 @@ func Start(ctx context.Context, opt Options) (*Cluster, error) {
 	if opt.Dir == "" {
 		dir, err := os.MkdirTemp("", "holdfast-cluster-")
 		if err != nil {
-			return nil, fmt.Errorf("make a folder for the cluster: %w", err)
+			return nil, fmt.Errorf("make a directory for the cluster: %w", err)
 		}
 		c.opt.Dir, c.ownDir = dir, true
 	}

@@ -59,7 +59,7 @@ func Run(ctx context.Context, opt Options) (verdict *Verdict, err error) {
 	}
 	work, err := os.MkdirTemp("", "holdfast-demo-")
 	if err != nil {
-		return nil, fmt.Errorf("make a folder for the demo: %w", err)
+		return nil, fmt.Errorf("make a directory for the demo: %w", err)
 	}
 	var c *cluster.Cluster
 	defer func() {

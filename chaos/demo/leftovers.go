@@ -55,7 +55,7 @@ func groupsOf(c *cluster.Cluster) (names []string) {
 func leftovers(work string, groups []string) error {
 	var errs []error
 	if _, err := os.Lstat(work); !errors.Is(err, fs.ErrNotExist) {
-		errs = append(errs, fmt.Errorf("folder %s is still there", work))
+		errs = append(errs, fmt.Errorf("directory %s is still there", work))
 	}
 	if mounts, err := os.ReadFile("/proc/self/mountinfo"); err != nil {
 		errs = append(errs, err)

@@ -31,7 +31,7 @@ func FindSource() (string, error) {
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	root := strings.TrimSpace(string(out))
 	if err != nil || root == "" {
-		return "", fmt.Errorf("find the Go standard library with go env GOROOT: %w; name a folder with --source", err)
+		return "", fmt.Errorf("find the Go standard library with go env GOROOT: %w; name a directory with --source", err)
 	}
 	return filepath.EvalSymlinks(filepath.Join(root, "src"))
 }

@@ -83,7 +83,7 @@ func TestLeftoversAreFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = leftovers(work, groups)
-	for _, want := range []string{"folder " + work, "process "} {
+	for _, want := range []string{"directory " + work, "process "} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)
 		}

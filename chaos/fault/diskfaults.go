@@ -51,7 +51,7 @@ func supervised(s *Strike, rule calls.Rule) actions {
 			for i, n := range s.Targets {
 				if err := until(ctx, n.Name+" to use its disk", func() error {
 					if active[i].Struck() == 0 {
-						return fmt.Errorf("none of %d calls was struck", n.calls.Seen())
+						return fmt.Errorf("none of %d calls was affected", n.calls.Seen())
 					}
 					return nil
 				}); err != nil {
@@ -59,7 +59,7 @@ func supervised(s *Strike, rule calls.Rule) actions {
 				}
 				total += active[i].Struck()
 			}
-			return fmt.Sprintf("%d calls struck so far", total), nil
+			return fmt.Sprintf("%d calls affected so far", total), nil
 		},
 		heal: func(ctx context.Context) error {
 			for _, a := range active {

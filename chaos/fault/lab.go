@@ -103,7 +103,7 @@ func Start(ctx context.Context, opt Options) (*Lab, error) {
 		}
 		dir, lock, err := newFolder()
 		if err != nil {
-			return nil, fmt.Errorf("make a folder for the cluster: %w", err)
+			return nil, fmt.Errorf("make a directory for the cluster: %w", err)
 		}
 		l.lock = lock
 		l.dir, l.ownDir = dir, true

@@ -36,7 +36,7 @@ func transfer(s *Strike) actions {
 			}
 			return nil
 		},
-		bit: func(context.Context) (string, error) { return fmt.Sprintf("the office moved %d times", done), nil },
+		bit: func(context.Context) (string, error) { return fmt.Sprintf("leadership moved %d times", done), nil },
 	}
 }
 
@@ -231,7 +231,7 @@ func twin(s *Strike) actions {
 		},
 		bit: func(context.Context) (string, error) {
 			if !n.Alive() || n.PID() != pid {
-				return "", &Violation{n.Name + " ended because a second process tried to have its folder"}
+				return "", &Violation{n.Name + " ended because a second process tried to have its directory"}
 			}
 			return "the second process said: " + lastLines(refusal.Error(), 1), nil
 		},

@@ -37,11 +37,11 @@ func ruled(s *Strike, rules ...wire.Rule) actions {
 					n += a.Counts().Bites()
 				}
 				if n == 0 {
-					return fmt.Errorf("no packet was struck")
+					return fmt.Errorf("no packet was affected")
 				}
 				return nil
 			})
-			return fmt.Sprintf("%d packets struck so far", n), err
+			return fmt.Sprintf("%d packets affected so far", n), err
 		},
 		heal: func(context.Context) error {
 			mu.Lock()
@@ -197,7 +197,7 @@ func clientDeaf(s *Strike) actions {
 			return p.SrcPort == nodePortNumber && float64(time.Since(begun)%turn) < share*float64(turn)
 		},
 	})
-	a.healed = func(context.Context) (string, error) { return "answers pass again", nil }
+	a.healed = func(context.Context) (string, error) { return "responses pass again", nil }
 	return a
 }
 

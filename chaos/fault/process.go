@@ -219,7 +219,7 @@ func starveDescriptors(s *Strike) actions {
 	return actions{
 		owns: true,
 		inject: func(ctx context.Context) error {
-			if err := until(ctx, "an answer to a new client", func() error { return greets(ctx, n) }); err != nil {
+			if err := until(ctx, "a response to a new client", func() error { return greets(ctx, n) }); err != nil {
 				return err
 			}
 			pid = n.PID()
@@ -230,7 +230,7 @@ func starveDescriptors(s *Strike) actions {
 		},
 		bit: func(ctx context.Context) (string, error) {
 			// A client's connection is refused a descriptor: no answer comes.
-			return "a new client got no answer", until(ctx, "no descriptor", func() error {
+			return "a new client got no response", until(ctx, "no descriptor", func() error {
 				if greets(ctx, n) == nil {
 					return errors.New("a new client was answered")
 				}

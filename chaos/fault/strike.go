@@ -19,7 +19,7 @@ import (
 var ErrBusy = scenario.ErrVacant
 
 // ErrNoBite tells that nothing shows that a fault bit.
-var ErrNoBite = errors.New("it did not bite")
+var ErrNoBite = errors.New("it had no effect")
 
 // Violation is a promise that was broken where a fault itself looked, as by a
 // node that serves with a damaged log.
@@ -198,7 +198,7 @@ func (s *Strike) healed(ctx context.Context) (string, error) {
 // serveAgain waits until every target serves.
 func (s *Strike) serveAgain(ctx context.Context) (string, error) {
 	if len(s.Targets) == 0 {
-		return "no node was struck", nil
+		return "no node was affected", nil
 	}
 	begun := time.Now()
 	for _, n := range s.Targets {

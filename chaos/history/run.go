@@ -103,7 +103,7 @@ func (r *Run) Save(dir string) (err error) {
 func LoadRun(dir string) (*Run, error) {
 	b, err := os.ReadFile(filepath.Join(dir, RunFile))
 	if err != nil {
-		return nil, fmt.Errorf("read the run: %w; name the folder that a chaos run kept", err)
+		return nil, fmt.Errorf("read the run: %w; name the directory that a chaos run kept", err)
 	}
 	var r Run
 	if err := json.Unmarshal(b, &r); err != nil {

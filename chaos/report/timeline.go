@@ -186,7 +186,7 @@ func (t *timeline) sample(e *history.Event) {
 	class, text := "voter", s.Role
 	switch {
 	case s.Down:
-		class, text = "down", "no answer"
+		class, text = "down", "no response"
 	case s.Role == "leader":
 		class = "leader"
 	case s.Leader == "":

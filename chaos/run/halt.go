@@ -56,7 +56,7 @@ func ours() error {
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || !info.IsDir() || int(st.Uid) != os.Geteuid() || info.Mode().Perm()&0o077 != 0 {
-		return fmt.Errorf("%s is not a folder of this user alone: remove it", registry())
+		return fmt.Errorf("%s is not a directory of this user alone: remove it", registry())
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (r *runner) ordered(ctx context.Context) error {
 	f.muster(st, posts)
 	for _, n := range f.nodes {
 		if n.post == nil {
-			r.tell("note", "", "%s has no guardian, and is not struck", n.Name)
+			r.tell("note", "", "%s has no guardian, and is not affected", n.Name)
 		}
 	}
 	r.field, r.others = f, &others{}

@@ -174,7 +174,7 @@ func TestRealCluster(t *testing.T) {
 		scn.Schedule[0].For = scenario.Duration(9 * time.Minute)
 		healed := false
 		res := run(t, ctx, scn, place, func(l Line) {
-			if l.Fault == "pause" && strings.Contains(l.Text, " bit: ") {
+			if l.Fault == "pause" && strings.Contains(l.Text, " took effect: ") {
 				cancel()
 			}
 			healed = healed || strings.Contains(l.Text, "pause healed: ")

@@ -29,18 +29,18 @@ func listed(title string, names []string) string {
 func openFolder(dir string, tasks bool) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return fmt.Errorf("make the run's folder: %w", err)
+		return fmt.Errorf("make the run's directory: %w", err)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the run's folder: %w", err)
+		return fmt.Errorf("make the run's directory: %w", err)
 	}
 	for at := dir; tasks; at = filepath.Dir(at) {
 		st, err := os.Stat(at)
 		if err != nil {
-			return fmt.Errorf("make the run's folder: %w", err)
+			return fmt.Errorf("make the run's directory: %w", err)
 		}
 		if st.Mode().Perm()&0o001 == 0 {
-			return fmt.Errorf("the run's folder %s: tasks of another user cannot walk through %s; choose --out elsewhere, or chmod o+x", dir, at)
+			return fmt.Errorf("the run's directory %s: tasks of another user cannot walk through %s; choose --out elsewhere, or chmod o+x", dir, at)
 		}
 		if at == filepath.Dir(at) {
 			return nil

@@ -162,7 +162,7 @@ func TestHaltHeals(t *testing.T) {
 	scn.Schedule[1].For = scenario.Duration(9 * time.Minute)
 	res, err := Run(ctx, scn, Options{Binary: program, Seed: 3, Out: folder(t), Tell: func(l Line) {
 		switch {
-		case l.Fault == "isolate" && strings.Contains(l.Text, " bit: "):
+		case l.Fault == "isolate" && strings.Contains(l.Text, " took effect: "):
 			cancel()
 		case l.Fault == "isolate" && strings.Contains(l.Text, " healed: "):
 			healed = true

@@ -66,7 +66,7 @@ func (r *runner) strike(ctx context.Context, step scenario.Step, seed uint64) {
 	if err == nil {
 		r.hist.Add(history.Event{Kind: history.Bit, ID: id, Text: text})
 		r.tap.Count(func(t *scenario.Tally) { t.Bit++ })
-		r.tell("fault", step.Fault, "%s bit: %s", step.Fault, text)
+		r.tell("fault", step.Fault, "%s took effect: %s", step.Fault, text)
 		s.Last(ctx, step.For.D()-time.Since(begun))
 	} else if ctx.Err() == nil {
 		r.failed(step, "inject", err)

@@ -1,5 +1,5 @@
 name: clients-only
-about: Clients lose nodes that see each other, and answers get lost on their way back.
+about: Clients lose nodes that see each other, and responses get lost on their way back.
 guards: [P1, P2, P4]
 workload: {for: 50s, rate: 60}
 random:

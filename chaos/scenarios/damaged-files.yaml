@@ -1,5 +1,5 @@
 name: damaged-files
-about: A flipped bit, a cut end, a lost log and a lost folder; no such node votes under its old identity.
+about: A flipped bit, a truncated file, a lost log and a lost data directory; no such node votes under its old identity.
 guards: [P1, P6]
 workload: {for: 90s, rate: 40}
 random:

@@ -1,5 +1,5 @@
 name: disk-full
-about: A node's disk has no free block; a leader gives up its office and another goes on.
+about: A node's disk has no free block; the leader steps down and another takes over.
 guards: [P1, P12]
 workload: {for: 40s, rate: 60}
 random:

@@ -1,5 +1,5 @@
 name: transfers
-about: The office moves, and moves again, under load.
+about: Leadership is transferred repeatedly under load.
 guards: [P1, P2, P5]
 workload: {for: 30s, rate: 80}
 random:

@@ -129,7 +129,7 @@ func build(ctx context.Context, module string, m Mutant) (sim.Binary, error) {
 	}
 	dir, err := os.MkdirTemp("", "holdfast-selftest-")
 	if err != nil {
-		return sim.Binary{}, fmt.Errorf("make a folder for its source: %w", err)
+		return sim.Binary{}, fmt.Errorf("make a directory for its source: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	overlay, err := m.overlay(module, dir)

@@ -34,7 +34,7 @@ func FindModule(dir string) (string, error) {
 			return at, nil
 		}
 		if at == filepath.Dir(at) {
-			return "", fmt.Errorf("%w, and neither %s nor a folder above it holds that: clone it, and run this there", ErrNoSource, from)
+			return "", fmt.Errorf("%w, and neither %s nor a directory above it holds that: clone it, and run this there", ErrNoSource, from)
 		}
 	}
 }
@@ -104,7 +104,7 @@ type Binary struct{ dir string }
 func Build(ctx context.Context, module string, flags ...string) (Binary, error) {
 	dir, err := os.MkdirTemp("", "holdfast-sim-")
 	if err != nil {
-		return Binary{}, fmt.Errorf("make a folder for the test binary: %w", err)
+		return Binary{}, fmt.Errorf("make a directory for the test binary: %w", err)
 	}
 	b := Binary{dir}
 	args := slices.Concat([]string{"test", "-c", "-vet=off", "-o", b.path()}, flags, []string{"./node/sim"})
@@ -139,7 +139,7 @@ func Replay(ctx context.Context, o Options) (Result, error) {
 	}
 	dir, err := os.MkdirTemp("", "holdfast-replay-")
 	if err != nil {
-		return Result{}, fmt.Errorf("make a folder for the test binary: %w", err)
+		return Result{}, fmt.Errorf("make a directory for the test binary: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	command, err := exact(ctx, o.Module, dir)

@@ -135,9 +135,9 @@ Try it on this machine:
 	_ = root.RegisterFlagCompletionFunc("profile", a.completeProfiles)
 	root.AddGroup(
 		&cobra.Group{ID: "work", Title: "Submit and follow work:"},
-		&cobra.Group{ID: "node", Title: "Be a node:"},
+		&cobra.Group{ID: "node", Title: "Run a node:"},
 		&cobra.Group{ID: "operate", Title: "Operate a cluster:"},
-		&cobra.Group{ID: "self", Title: "This program:"},
+		&cobra.Group{ID: "self", Title: "Sign-in and setup:"},
 	)
 	add := func(groupID string, cmds ...*cobra.Command) {
 		for _, c := range cmds {

@@ -217,7 +217,7 @@ func (a *app) printChaos(out io.Writer, res *run.Result) {
 	for _, w := range res.Why {
 		fmt.Fprintln(out, clean(w))
 	}
-	fmt.Fprintf(out, "%s: %d faults injected, %d bit, %d left out; %d writes acknowledged; the leader changed %d times\n",
+	fmt.Fprintf(out, "%s: %d faults injected, %d took effect, %d skipped; %d writes acknowledged; the leader changed %d times\n",
 		chaosVerdict(res.Code), res.Injected, res.Bit, res.Skipped, res.Acked, res.Elections)
 	fmt.Fprintf(out, "seed %d, report in %s\n", res.Run.Seed, res.Report)
 }

@@ -126,7 +126,7 @@ func (s *strike) transfer() deeds {
 			}
 			return nil
 		},
-		bit: func() string { return fmt.Sprintf("the office moved %d times", moved) },
+		bit: func() string { return fmt.Sprintf("leadership moved %d times", moved) },
 	}
 }
 

@@ -20,7 +20,7 @@ func (s *strike) ruled(r *rule) deeds {
 		inject: func(context.Context) error { net.add(r); return nil },
 		bit: func() string {
 			if n := net.met(r); n > 0 {
-				return fmt.Sprintf("%d messages struck so far", n)
+				return fmt.Sprintf("%d messages affected so far", n)
 			}
 			return ""
 		},

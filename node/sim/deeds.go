@@ -221,7 +221,7 @@ func (s *strike) onDisks(bad, good func(*disk)) deeds {
 			if n == 0 {
 				return ""
 			}
-			return fmt.Sprintf("%d writes struck so far", n)
+			return fmt.Sprintf("%d writes affected so far", n)
 		},
 		heal: func(ctx context.Context) error {
 			for _, d := range disks {

@@ -67,12 +67,12 @@ func (p *player) strike(ctx context.Context, step scenario.Step) {
 		err = act.inject(bite)
 	}
 	if err == nil && act.bit != nil {
-		err = until(bite, "a bite", func() bool { text = act.bit(); return text != "" })
+		err = until(bite, "the fault to take effect", func() bool { text = act.bit(); return text != "" })
 	}
 	if err == nil {
 		h.add(history.Event{Kind: history.Bit, ID: id, Text: text})
 		p.watch.Count(func(t *scenario.Tally) { t.Bit++ })
-		p.w.trace("%s bit: %s", step.Fault, text)
+		p.w.trace("%s took effect: %s", step.Fault, text)
 		sleep(ctx, step.For.D()-time.Since(begun))
 	} else {
 		p.note("inject %s on %s: %v", step.Fault, step.On, err)

@@ -393,7 +393,7 @@ func (w *Worker) finish(a *attempt, result fsm.AttemptResult) {
 func forcedMessage(reason fsm.EndReason) string {
 	switch reason {
 	case fsm.EndTimeout:
-		return "the run timeout passed"
+		return "it ran longer than --timeout (timeouts.run) allows"
 	case fsm.EndLost:
 		return "the worker could not renew its lease and killed the attempt"
 	case fsm.EndShutdown:

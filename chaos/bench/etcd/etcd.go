@@ -193,7 +193,7 @@ func roles(out []byte) (leader, follower string, err error) {
 		}
 	}
 	if err := json.Unmarshal(out, &list); err != nil {
-		return "", "", fmt.Errorf("read etcdctl's answer: %w", err)
+		return "", "", fmt.Errorf("read etcdctl's response: %w", err)
 	}
 	for _, m := range list {
 		switch m.Status.Leader {

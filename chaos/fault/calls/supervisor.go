@@ -74,7 +74,7 @@ type Supervisor struct {
 func New(dir string) (*Supervisor, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
-		return nil, fmt.Errorf("supervise a folder: %w", err)
+		return nil, fmt.Errorf("supervise a directory: %w", err)
 	}
 	s := &Supervisor{dir: dir + "/", done: make(chan struct{})}
 	if err := unix.Pipe2(s.stop[:], unix.O_CLOEXEC); err != nil {
