@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
 )
 
@@ -60,6 +61,14 @@ func init() {
 	})
 }
 
+// actionSummaries describes the actions that have no route of their own.
+var actionSummaries = map[string]string{
+	listAllSessions:     "List other users' sessions",
+	revokeAnySession:    "Revoke another user's session",
+	actionSystemSecrets: "Change the secrets whose names start with system.",
+	manageImages:        "Replace and delete images that others imported",
+}
+
 // actions returns the actions that need a role. One is in its tag's read group if
 // it changes nothing and an auditor holds it, so a backup is not "read-only".
 func (s *server) actions() (list []client.Action) {
@@ -68,8 +77,10 @@ func (s *server) actions() (list []client.Action) {
 			continue
 		}
 		op := s.operations[name]
-		a := client.Action{Name: name, Namespaced: s.pipe.Namespaced(name), Summary: op.summary}
-		if reads, _ := s.pipe.RoleHolds(fsm.RoleAuditor, name); op.tag != "" && reads && !op.mutation {
+		a := client.Action{Name: name, Namespaced: s.pipe.Namespaced(name), Summary: cmp.Or(op.summary, actionSummaries[name])}
+		if reads, _ := s.pipe.RoleHolds(fsm.RoleAuditor, name); pipeline.AdminOnly(name) {
+			a.Summary += " (cannot be delegated)"
+		} else if op.tag != "" && reads && !op.mutation {
 			a.Group = op.tag + ":read"
 		} else if op.tag != "" {
 			a.Group = op.tag + ":write"
@@ -215,6 +226,9 @@ func (s *server) changeBinding(command fsm.CommandType) func(context.Context, *c
 		var b client.Binding
 		if p := decode(in.RawBody, &b); p != nil {
 			return nil, p
+		}
+		if strings.Count(b.Subject, ":") == 1 { // only a provider's groups, group:PROVIDER:NAME, have upper case
+			b.Subject = identity.Normalize(b.Subject)
 		}
 		if strings.HasPrefix(strings.TrimPrefix(b.Subject, "token:"), "hf_") { // its secret must not be recorded
 			return nil, invalidAt("body.subject", "is a whole token: use token:ID, with the ten characters after hf_")
