@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"holdfast/node/internal/pipeline"
@@ -20,14 +21,22 @@ type call struct {
 	slot    slot   // among the short or the long requests
 	w       *response
 	r       *http.Request
+
+	// reach is where the objects of a long request are, which its rechecks read.
+	reach atomic.Pointer[string]
 }
 
-// route is the resource on which a request is authorized before its handler runs.
+// route is the resource on which a request is authorized before its handler runs,
+// and again while a long one does.
 func (c *call) route() pipeline.Resource {
+	r := pipeline.Resource{Name: c.r.URL.Path}
 	if c.Requested != "" {
-		return pipeline.Resource{Name: c.r.URL.Path + "?namespace=" + c.Requested}
+		r.Name += "?namespace=" + c.Requested
 	}
-	return pipeline.Resource{Name: c.r.URL.Path}
+	if reach := c.reach.Load(); reach != nil {
+		r.Namespace = *reach
+	}
+	return r
 }
 
 type callKey struct{}

@@ -93,7 +93,7 @@ func register[I, O any](s *server, op operation, h func(context.Context, *call, 
 		}
 		if op.long && !op.unwatched && !public {
 			var stop func()
-			ctx, stop = s.pipe.Watch(ctx, c.Caller, op.id, c.route())
+			ctx, stop = s.pipe.Watch(ctx, c.Caller, op.id, c.route)
 			defer stop()
 		}
 		var out *O

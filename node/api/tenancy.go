@@ -76,7 +76,20 @@ func namespaceOf(v *fsm.TaskView) string {
 // must be in the request's namespace, unless the request or the object has none and
 // the caller holds the action everywhere.
 func (s *server) sees(c *call, namespace string) bool {
-	return namespace == c.Namespace || (c.Requested == "" || namespace == fsm.AllNamespaces) && s.pipe.Check(c.Caller, c.op.id, everywhere) == nil
+	visible := namespace == c.Namespace || (c.Requested == "" || namespace == fsm.AllNamespaces) && s.pipe.Check(c.Caller, c.op.id, everywhere) == nil
+	if visible && c.op.long {
+		c.extendReach(namespace)
+	}
+	return visible
+}
+
+// extendReach makes a long request depend on its caller's role in a namespace.
+func (c *call) extendReach(namespace string) {
+	if reach := c.reach.Load(); reach == nil {
+		c.reach.Store(new(namespace))
+	} else if *reach != namespace {
+		c.reach.Store(new(fsm.AllNamespaces))
+	}
 }
 
 var everywhere = pipeline.Resource{Namespace: fsm.AllNamespaces}

@@ -94,23 +94,32 @@ func (p *Pipeline) Authenticate(ctx context.Context, cred Credential) (*Caller, 
 func (p *Pipeline) Recheck(ctx context.Context, c *Caller, action string, r Resource) (*Caller, error) {
 	cred := c.Credential
 	cred.Established = true
-	c, err := p.Authenticate(ctx, cred)
+	now, err := p.Authenticate(ctx, cred)
 	if err != nil {
 		return nil, err
 	}
-	return c, p.Authorize(c, action, r)
+	if err := p.Authorize(now, action, r); err != nil {
+		return now, err
+	}
+	// The handler checked the owner only once, against the earlier roles.
+	_, wasOwnOnly := p.Decide(c, action, r)
+	if _, ownOnly := p.Decide(now, action, r); ownOnly && !wasOwnOnly {
+		p.Denied(now, action, r.Name, client.CodeForbidden)
+		return now, Errorf(client.CodeForbidden, "the roles of %s have changed, and now allow %s only on its own objects", now.Principal, action)
+	}
+	return now, nil
 }
 
 // Watch returns a context that is cancelled, with the refusal as its cause,
-// once Recheck fails. The caller must call stop.
-func (p *Pipeline) Watch(ctx context.Context, c *Caller, action string, r Resource) (_ context.Context, stop func()) {
+// once Recheck fails on the current resource. The caller must call stop.
+func (p *Pipeline) Watch(ctx context.Context, c *Caller, action string, resource func() Resource) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		for ctx.Err() == nil {
 			select {
 			case <-time.After(RecheckInterval):
-				if _, err := p.Recheck(ctx, c, action, r); err != nil {
+				if _, err := p.Recheck(ctx, c, action, resource()); err != nil {
 					cancel(err)
 				}
 			case <-ctx.Done():
