@@ -74,10 +74,22 @@ func (m *machine) checkTerms(t *TokenTerms) Result {
 	if t == nil {
 		return Result{}
 	}
+	if most := m.limits.Tokens / tenantShare; t.Delegated && t.Namespace != "" && m.countLiveTokens(t.Namespace) >= most {
+		return refuse(CodeConflict, "namespace %q has too many tokens (max %d): revoke some", t.Namespace, most)
+	}
 	if r := m.RequireNamespace(NamespaceName(t.Namespace)); r.Code != OK || t.CustomRole == "" {
 		return r
 	}
 	return m.RequireRole(t.CustomRole)
+}
+
+func (m *machine) countLiveTokens(namespace string) (n int) {
+	for t := range tokens.Scan(m, "", "") {
+		if t.Terms != nil && t.Terms.Namespace == namespace && (t.Expires == 0 || t.Expires > m.now) {
+			n++
+		}
+	}
+	return n
 }
 
 // dropToken deletes a token and the rows that refer to it.

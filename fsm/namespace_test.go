@@ -1,6 +1,9 @@
 package fsm
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestQuotaHoldsTasksBack(t *testing.T) {
 	for _, name := range []string{"a", DefaultNamespace} {
@@ -61,6 +64,26 @@ func TestDeletedNamespaceLeavesNothing(t *testing.T) {
 	if token || Bindings.Len(r.s) != 1 || len(tasks) != 1 || tasks[0].Shape.Namespace != "ab" || len(usage) != 1 || usage[0] != (TokenUsage{"ab", 5, 9}) {
 		t.Errorf("token %v, bindings %v, tasks %v, usage %v", token, Bindings.List(r.s, ""), tasks, usage)
 	}
+}
+
+func TestTenantCannotUseUpTokensOrBindings(t *testing.T) {
+	r := newLatestRig(t, Limits{Tokens: 10})
+	token := func(id, namespace string) CreateToken {
+		return CreateToken{ID: id, Role: RoleViewer, Hash: [32]byte{1}, Expires: r.now + 60*second, Terms: &TokenTerms{Namespace: namespace, Delegated: true}}
+	}
+	r.ok(CmdPutNamespace, PutNamespace{Name: "a"})
+	r.ok(CmdCreateToken, token("1", "a"))
+	for i := range maxBindings / tenantShare {
+		r.ok(CmdBind, Binding{fmt.Sprint("user:", i), "a", "viewer"})
+	}
+	for namespace, want := range map[string]Code{"a": CodeConflict, DefaultNamespace: OK} {
+		created, bound := r.do(CmdCreateToken, token(namespace, namespace)), r.do(CmdBind, Binding{"user:u", namespace, "viewer"})
+		if created.Code != want || bound.Code != want {
+			t.Errorf("in %s: %+v and %+v, want %v", namespace, created, bound, want)
+		}
+	}
+	r.now += 60 * second
+	r.ok(CmdCreateToken, token("after-expiry", "a"))
 }
 
 func TestNewTokensWaitForLevel2(t *testing.T) {

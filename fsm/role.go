@@ -16,6 +16,9 @@ const (
 	maxCustomRoles        = 1000
 	maxBindings           = 100_000
 	maxBindingsPerSubject = 256 // each request reads its caller's bindings
+
+	// A namespace's admin can use only 1/tenantShare of the cluster's tokens and bindings.
+	tenantShare = 10
 )
 
 // ParseRole returns the built-in role with a name, or RoleNone and false.
@@ -157,8 +160,20 @@ var CmdBind = DefineCommand(49, "bind_role", 2, func(tx *Tx, b *Binding) Result 
 	if Bindings.Len(tx) > maxBindings || len(BindingsOf(tx, b.Subject)) > maxBindingsPerSubject {
 		return refuse(CodeConflict, "too many bindings (max %d per subject, %d in all): remove some", maxBindingsPerSubject, maxBindings)
 	}
+	if most := maxBindings / tenantShare; Bindings.Len(tx) > most && b.Namespace != AllNamespaces && countBindings(tx, b.Namespace) > most {
+		return refuse(CodeConflict, "namespace %q has too many bindings (max %d): remove some, or bind groups", b.Namespace, most)
+	}
 	return Result{}
 })
+
+func countBindings(r Reader, namespace string) (n int) {
+	for b := range Bindings.Scan(r, "", "") {
+		if b.Namespace == namespace {
+			n++
+		}
+	}
+	return n
+}
 
 // CmdUnbind removes a Binding.
 var CmdUnbind = DefineCommand(50, "unbind_role", 2, func(tx *Tx, b *Binding) Result {
