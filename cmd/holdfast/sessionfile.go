@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,9 +25,14 @@ var errNoCredential = errors.New("no API token")
 type sessionFile string
 
 // sessionFile names the file after the cluster's trust anchor, so a session works
-// with any node's address and is never sent to another cluster.
+// with any node's address and is never sent to another cluster. The system's roots
+// vouch only for a name, so with them the addresses identify the cluster.
 func (a *app) sessionFile(cfg client.Config) sessionFile {
-	name := fmt.Sprintf("%.16x.json", sha256.Sum256([]byte(cmp.Or(cfg.CAPin, "certificate:"+string(cfg.CACert)))))
+	cluster := cmp.Or(cfg.CAPin, "certificate:"+string(cfg.CACert))
+	if cfg.SystemRoots {
+		cluster = "addresses:" + strings.Join(slices.Sorted(slices.Values(cfg.Addrs)), ",")
+	}
+	name := fmt.Sprintf("%.16x.json", sha256.Sum256([]byte(cluster)))
 	return sessionFile(filepath.Join(filepath.Dir(a.profilesPath()), "sessions", name))
 }
 
