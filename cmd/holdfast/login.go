@@ -90,6 +90,14 @@ func (a *app) login(ctx context.Context, o loginOptions) error {
 		a.warn("an API token is configured and takes precedence: unset HOLDFAST_TOKEN, or use a profile without a token")
 	} else if err := a.saveFirstProfile(ctx); err != nil {
 		return err
+	} else {
+		_ = a.with(func(cl *client.Client) error { // on failure the next command says it
+			who, err := cl.WhoAmI(ctx)
+			if err == nil {
+				a.warnIfMFAMissing(who)
+			}
+			return err
+		})
 	}
 	return a.emit(map[string]string{"username": r.Username, "session_id": r.SessionID}, func() { a.say("signed in as %s", clean(r.Username)) })
 }
@@ -208,10 +216,14 @@ func (a *app) whoamiCmd() *cobra.Command {
 			t := a.table("PRINCIPAL", "ROLE", "GROUPS", "MFA", "SESSION")
 			t.row(w.Principal, w.Role, strings.Join(u.Groups, ","), strings.Join(u.MFA, ","), w.SessionID)
 			t.printThings(a.out)
-			if w.MFARequired {
-				a.warn("your role requires a second factor: run 'holdfast mfa enroll totp'")
-			}
+			a.warnIfMFAMissing(w)
 		}),
+	}
+}
+
+func (a *app) warnIfMFAMissing(w *client.WhoAmI) {
+	if w.MFARequired {
+		a.warn("your role requires a second factor: run 'holdfast mfa enroll totp'")
 	}
 }
 

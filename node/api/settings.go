@@ -10,6 +10,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/identity"
 	"holdfast/node/internal/settings"
 )
 
@@ -62,6 +63,9 @@ func (s *server) changeSettings(ctx context.Context, c *call, in *bodyInput) (*r
 		}
 		if slices.Contains(names[:i], name) {
 			return nil, invalidAt("body.unset", "%s is named twice", name)
+		}
+		if err := identity.Feature.Of(s.host).CheckRoleNames(ctx, row); err != nil {
+			return nil, err
 		}
 		change.Set = append(change.Set, row)
 	}

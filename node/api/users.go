@@ -136,5 +136,10 @@ func (s *server) revokeSession(ctx context.Context, c *call, in *revokeInput) (*
 		return nil, newProblem(client.CodeNotFound, "no such session: see 'holdfast session list'")
 	}
 	c.target = session.ID + " " + session.User
+	if !own {
+		if err := svc.RequireStepUp(c.Caller); err != nil {
+			return nil, err
+		}
+	}
 	return &emptyOutput{}, svc.Revoke(ctx, c.Caller, session.ID)
 }

@@ -52,6 +52,7 @@ func TestMFA(t *testing.T) {
 	const denied = client.CodeUnauthenticated
 
 	t.Run("required TOTP", func(t *testing.T) {
+		loginWant(t, client.CodeInvalid, loginErr(n.Admin.SetSetting(ctx, "mfa.required_roles", []string{"*", "operators"})))
 		n.set(t, "mfa.required_roles", []string{"operator"})
 		c, _ := n.user(t, "op", "viewer")
 		earlier := n.Client(t, n.login(t, "op").AccessToken)
@@ -112,14 +113,17 @@ func TestMFA(t *testing.T) {
 		loginWant(t, denied, loginErr(n.guest.VerifyMFA(ctx, token, "sms", code)))
 
 		c = n.Client(t, r.AccessToken)
+		_, colleague := n.user(t, "colleague", "viewer")
 		loginWant(t, client.CodeInvalid, c.StepUp(ctx, "sms", code))
 		for _, err := range []error{
 			loginErr(c.CreateToken(ctx, client.TokenRequest{Role: "viewer"})), loginErr(c.SetPolicy(ctx, "")), loginErr(c.RotateKeyring(ctx)),
 			loginErr(c.SetSetting(ctx, "mfa.required_roles", []string{})), c.DeleteUser(ctx, "op"), c.RemoveMFA(ctx, "sms"),
 			loginErr(c.NewRecoveryCodes(ctx)), loginErr(c.EnrollMFA(ctx, client.MFAEnrollRequest{Method: "totp"})),
+			c.DeleteSecret(ctx, "system.twilio"), c.RevokeSession(ctx, colleague.SessionID),
 		} {
 			loginWant(t, client.CodeStepUpRequired, err)
 		}
+		loginWant(t, "", loginErr(c.SetSecret(ctx, "ordinary", client.SecretValue{Value: "value"})))
 		stepUp := func(ctx context.Context, c *client.Client) error { return c.StepUp(ctx, "recovery", recovery.Codes[0]) }
 		c, err = client.New(client.Config{Addrs: []string{n.Addr()}, CAPin: n.CAPin, Token: r.AccessToken, OnStepUp: stepUp})
 		loginWant(t, "", err)

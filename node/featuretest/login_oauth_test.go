@@ -136,6 +136,8 @@ func TestProviderSignIn(t *testing.T) {
 		maps.Copy(p, loginJSON{"type": name, "api_url": m.URL, "client_id": "app", "client_secret": "system.app"})
 	}
 	loginWant(t, "", loginErr(n.Admin.SetSecret(ctx, "system.app", client.SecretValue{Value: "app-secret"})))
+	typo := loginJSON{"type": "google", "issuer": m.URL, "client_id": "app", "rules": []loginJSON{{"domain": "example.com", "role": "veiwer"}}}
+	loginWant(t, client.CodeInvalid, loginErr(n.Admin.SetSetting(ctx, "login.providers", loginJSON{"google": typo})))
 	n.set(t, "login.providers", providers)
 	approve := func(t *testing.T, provider string, account loginJSON) client.OAuthFinish {
 		flow, err := n.guest.StartOAuth(ctx, client.OAuthStart{Provider: provider, RedirectURL: m.URL + "/callback"})

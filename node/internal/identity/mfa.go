@@ -230,6 +230,18 @@ func (s *Service) RequireStepUp(c *pipeline.Caller) error {
 	return pipeline.Errorf(client.CodeStepUpRequired, "this needs a recent authenticator or recovery code: run 'holdfast mfa verify', then try again")
 }
 
+// stepUpForObject covers the admin actions that a handler checks on one object of an
+// everyday route, such as changing a system secret.
+func (s *Service) stepUpForObject(c *pipeline.Caller, action string, r pipeline.Resource) error {
+	if c.Session == "" || r.Kind == "" {
+		return nil
+	}
+	if routine, _ := s.host.Pipeline.RoleHolds(fsm.RoleOperator, action); routine {
+		return nil
+	}
+	return s.RequireStepUp(c)
+}
+
 func (s *Service) roleNeedsMFA(c *pipeline.Caller) bool {
 	required := requiredRoles.Get(s.host.State)
 	return slices.Contains(required, "*") || slices.ContainsFunc(c.Roles, func(h pipeline.HeldRole) bool { return slices.Contains(required, h.Role) })
@@ -245,7 +257,7 @@ func (s *Service) mustEnroll(c *pipeline.Caller) bool {
 
 // enrollmentActions are all that a user may do who lacks a required factor.
 // A watch authorizes each of its reads separately.
-var enrollmentActions = []string{"whoami", "logout", "start-enrollment", "confirm-mfa", "change-password", "list-permissions", "watch"}
+var enrollmentActions = []string{"whoami", "logout", "start-enrollment", "confirm-mfa", "change-password", "list-permissions", "list-namespaces", "watch"}
 
 func (s *Service) requireEnrollment(c *pipeline.Caller, action string, _ pipeline.Resource) error {
 	if s.mustEnroll(c) && !slices.Contains(enrollmentActions, action) {

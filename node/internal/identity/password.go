@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
+	"errors"
 	"strings"
 	"unicode/utf8"
 
@@ -150,7 +151,9 @@ func (s *Service) ChangePassword(ctx context.Context, c *pipeline.Caller, req cl
 		if err := s.RequireStepUp(c); err != nil {
 			return err
 		}
-		if _, err := s.checkPassword(ctx, c, a.Name, req.Current); err != nil {
+		if _, err := s.checkPassword(ctx, c, a.Name, req.Current); errors.Is(err, errBadLogin) {
+			return unauthenticated("the current password is wrong, or the account is temporarily locked")
+		} else if err != nil {
 			return err
 		}
 		return s.setPassword(ctx, a, req.New)

@@ -35,17 +35,8 @@ var (
 	stepUpWindow    = duration("mfa.step_up_window", "How long a second factor allows sensitive changes.", 5*time.Minute, time.Hour)
 
 	lockoutThreshold = settings.Define("login.lockout_threshold", "Failed attempts in a row that lock an account.", 5, settings.Between(1, 100))
-	requiredRoles    = settings.Define("mfa.required_roles", `Roles whose users must use MFA; "*" means all users.`, []string{}, checkRoleNames)
+	requiredRoles    = settings.Define("mfa.required_roles", `Roles whose users must use MFA; "*" means all users.`, []string{}, nil) // see CheckRoleNames
 )
-
-func checkRoleNames(names []string) error {
-	for _, name := range names {
-		if name != "*" && !validName.MatchString(name) {
-			return fmt.Errorf("%.64q is not a role name: use a list such as [admin, operator]", name)
-		}
-	}
-	return nil
-}
 
 func duration(name, description string, fallback, most time.Duration) func(fsm.Reader) time.Duration {
 	s := settings.Define(name, description, client.Duration(fallback), settings.DurationBetween(2*time.Second, most))
@@ -78,7 +69,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	}
 	s.sso = &sso.Client{Secret: notify.Feature.Of(h).Secret, HTTP: s.httpClient, Now: h.Now}
 	h.Pipeline.Identify = s.identifier(h.Pipeline.Identify)
-	h.Pipeline.Guards = append(h.Pipeline.Guards, s.requireEnrollment)
+	h.Pipeline.Guards = append(h.Pipeline.Guards, s.requireEnrollment, s.stepUpForObject)
 	h.Lead(leader.Duty{Name: "sweep expired sessions", Step: s.sweep})
 	return s, nil
 })
