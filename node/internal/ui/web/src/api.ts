@@ -16,8 +16,10 @@ export class ApiError extends Error {
     problem: Problem,
   ) {
     const detail = problem.detail ?? problem.title ?? `the server responded with status ${status}`;
-    const fields = (problem.errors ?? []).filter((e) => !detail.includes(e.message));
-    super([detail, ...fields.map((e) => `${e.location}: ${e.message}`)].join("\n"));
+    const fields = (problem.errors ?? [])
+      .filter((e) => !detail.includes(e.message))
+      .map((e) => [e.location?.replace(/^(body|query|path)\.?/, ""), e.message].filter(Boolean).join(": "));
+    super((detail === "see errors" ? fields : [detail, ...fields]).join("\n"));
     this.code = problem.type?.split(":").pop() ?? "";
   }
 }

@@ -4,6 +4,20 @@ export const count = (n: number, noun: string): string => `${number(n)} ${noun}$
 
 export const words = (identifier: string): string => identifier.replaceAll("_", " ");
 
+export const commaList = (text = ""): string[] =>
+  text
+    .split(",")
+    .map((item) => item.trim())
+    .filter(Boolean);
+
+export const labelList = (labels: Record<string, string> = {}): string =>
+  Object.entries(labels)
+    .map((pair) => pair.join("="))
+    .join(", ");
+
+export const byName = (a: { name?: string }, b: { name?: string }): number =>
+  (a.name ?? "").localeCompare(b.name ?? "", "en", { numeric: true });
+
 export function bytes(n: number): string {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(n, 1)) / 10));
   return `${number(n / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;

@@ -1,6 +1,6 @@
 // One stream, GET /v1/watch, carries every read that the mounted components need.
 import { useLayoutEffect } from "preact/hooks";
-import { ApiError, chunks, forgetSession, type Problem, request } from "./api";
+import { ApiError, call, chunks, forgetSession, type Problem, request } from "./api";
 import { param } from "./router";
 import { Store, useStore } from "./store";
 
@@ -37,6 +37,15 @@ function fail({ store }: Entry, error: ApiError): void {
   store.set({ error, data: temporary ? store.value.data : undefined });
 }
 
+/** A stream carries no response over 4 MiB. */
+function readOnce(entry: Entry, problem: Problem): void {
+  const error = new ApiError(413, { ...problem, detail: "this is too large to update live, so reload the page for news" });
+  call("GET", entry.path).then(
+    (data) => entry.store.set({ data, error }),
+    (e: ApiError) => fail(entry, e),
+  );
+}
+
 async function listen(wanted: Entry[], controller: AbortController): Promise<void> {
   const expire = () => setTimeout(() => controller.abort(), silenceMs);
   const query = new URLSearchParams(wanted.map((e) => ["path", e.path]));
@@ -52,6 +61,7 @@ async function listen(wanted: Entry[], controller: AbortController): Promise<voi
       const event: { path?: string; status: number; body: unknown; stale: boolean } = JSON.parse(text.slice("data: ".length));
       const entry = wanted.find((e) => e.path === event.path);
       if (entry && event.status === 200) entry.store.set({ data: event.body });
+      else if (entry && event.status === 413) readOnce(entry, event.body as Problem);
       else if (entry) fail(entry, new ApiError(event.status, event.body as Problem));
       else if (event.stale) report("stale", "This server cannot reach a quorum.");
       else report("live");
@@ -86,7 +96,13 @@ export function reconnect(delayMs = 0): void {
   timer = window.setTimeout(connect, delayMs);
 }
 
-document.addEventListener("visibilitychange", () => reconnect());
+/** A hidden tab holds no stream: browsers allow only six HTTP/1.1 connections to `holdfast ui`. */
+export const visible = new Store(!document.hidden);
+
+document.addEventListener("visibilitychange", () => {
+  visible.set(!document.hidden);
+  reconnect();
+});
 
 /** Keeps the response to a GET current. False reads nothing. */
 export function useLive<T>(path: string | false): Live<T> {

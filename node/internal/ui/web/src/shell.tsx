@@ -84,6 +84,7 @@ function Namespaces({ page }: { page: string }) {
   useEffect(() => {
     if (fallback) go(here({ namespace: fallback }), true);
   }, [fallback]);
+  if (!current) return null;
   return (
     <label class="field">
       Namespace
@@ -174,10 +175,12 @@ export function Shell() {
         <Namespaces page={page} />
         <Navigation current={view} />
         <footer>
-          <a href={href("account")}>
-            <strong>{me.data?.user?.name ?? me.data?.principal}</strong>
-            <small>Account · {me.data?.role}</small>
-          </a>
+          {me.data && (
+            <a href={href("account")}>
+              <strong>{me.data.user?.name ?? me.data.principal}</strong>
+              <small>Account{me.data.role !== "none" && ` · ${me.data.role}`}</small>
+            </a>
+          )}
           <div class="row">
             <ThemePicker />
             <Button run={signOut}>Sign out</Button>

@@ -42,6 +42,8 @@ export interface ClusterNode {
   used_memory_bytes: number;
   running: number;
   no_tasks?: string;
+  labels?: Record<string, string>;
+  weaker?: string[];
 }
 
 export interface TaskSpec {

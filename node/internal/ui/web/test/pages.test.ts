@@ -42,7 +42,7 @@ const page = await newPage();
 await page.goto(`${origin}/ui/`);
 await signIn(page, "alice");
 
-function check(pages: Record<string, string>): void {
+function check(pages: Record<string, string | RegExp>): void {
   for (const [path, text] of Object.entries(pages)) {
     test(`${path} in light, dark and on a phone`, async () => {
       await page.setViewportSize({ width: 1360, height: 920 });
@@ -66,11 +66,54 @@ check({
   [`tasks/${waiting.id}`]: "Why it waits",
 });
 
+test("a crashed task shows its error output, and a progress bar its last state", async () => {
+  const { id } = await admin("POST", "tasks", shell("crash", "printf '10%%\\r99%%\\r\\nTraceback' >&2; exit 1"));
+  await visit(page, `tasks/${id}`);
+  await see(page, "Traceback", ".log");
+  assert.equal(await page.innerText(".log"), "99%\nTraceback");
+});
+
+test("a step links to its failed tasks", async () => {
+  const { id } = await admin("POST", "jobs", { steps: [{ ...shell("parse", "[ $HOLDFAST_ARRAY_INDEX != 2 ]"), array: "1-3" }] });
+  await visit(page, `jobs/${id}`);
+  await see(page, "2 of 3, 1 failed");
+  await page.getByRole("link", { name: "1 task" }).click();
+  await page.getByRole("link", { name: "parse[1]" }).waitFor({ state: "detached" });
+  await see(page, "parse[2]");
+});
+
+test("a refused form names the field and keeps its input", async () => {
+  await visit(page, "submit");
+  await fill(page, { Command: "true", "Container image": "Not An Image" }, "Submit");
+  await see(page, /^image: "Not An Image"/, "[role=alert]");
+  assert.equal(await page.getByLabel("Command").inputValue(), "true");
+  assertNoErrors(/422/);
+});
+
+test("a hidden tab holds no connection, and its log resumes without a gap", async () => {
+  const { id } = await admin("POST", "tasks", shell("count", "for i in $(seq 600); do echo $i; sleep 0.1; done"));
+  const setHidden = (value: boolean) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, value);
+  await visit(page, `tasks/${id}`);
+  await see(page, "3", ".log");
+  const closed = (path: string) => page.waitForEvent("requestfailed", (r) => r.url().includes(path));
+  await Promise.all([closed("/output"), closed("/watch"), setHidden(true)]);
+  const lines = async () => (await page.innerText(".log")).trim().split("\n");
+  const later = (await lines()).length + 10;
+  await setHidden(false);
+  await see(page, String(later), ".log");
+  assert((await lines()).every((line, i) => line === String(i + 1)));
+  await admin("POST", `tasks/${id}/cancel`);
+});
+
 const forms = {
   schedule: { Name: "cleanup", "Cron expression": "30 2 * * *", Command: "true" },
   workspace: { Name: "agent" },
   role: { Name: "reader", Actions: "list-tasks get-task" },
-  user: { Name: "bob", "New password": password },
+  user: { Name: "bob", Groups: "research, oncall", "New password": password },
 };
 for (const [kind, values] of Object.entries(forms)) {
   test(`create a ${kind}`, async () => {
@@ -109,7 +152,7 @@ check({
   keys: "sha256:",
   policy: "Version 2",
   settings: "rate_limit.auth",
-  users: "bob",
+  users: /bob.*(research, oncall|oncall, research)/,
   roles: "reader",
   sessions: "alice",
   tokens: "admin",
@@ -136,3 +179,11 @@ test("run the security checks", async () => {
 });
 
 check({ "grade/1": "To fix" });
+
+test("the grade's probes do not bury real events", async () => {
+  await visit(page, "events?type=login");
+  await see(page, "user:alice", "td");
+  assert.doesNotMatch(await page.innerText("table"), /probe/);
+  await page.getByLabel("Self-assessment").selectOption("shown");
+  await see(page, "self-assessment probe", "td");
+});

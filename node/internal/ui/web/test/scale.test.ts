@@ -39,6 +39,15 @@ test("a 64 MiB log", async (t) => {
   assertNoErrors();
 });
 
+test("a job whose outputs are too large for the stream", async () => {
+  const { id } = await admin("POST", "jobs", { steps: [{ ...shell("noisy", "head -c 4000 /dev/zero"), array: "1-200" }] });
+  await admin("GET", `jobs/${id}/wait?timeout=60s`);
+  await visit(page, `jobs/${id}`);
+  await see(page, "too large to update live");
+  await see(page, "noisy[1]");
+  assertNoErrors();
+});
+
 async function loadTimeAfter(thousands: number): Promise<number> {
   await page.goto("about:blank");
   const tasks = Array(1000).fill({ ...shell("parked", "true"), constraints: [{ key: "gpu", op: "exists" }] });

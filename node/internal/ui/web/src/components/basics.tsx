@@ -86,11 +86,15 @@ export function Loaded<T>({ from: { data, error }, children }: { from: Live<T>; 
   if (!error) return <Loading />;
   return (
     <div class="empty" role="alert">
-      <strong>{{ 403: "No access", 404: "Not found" }[error.status] ?? "This could not be loaded"}</strong>
+      <strong>
+        {{ 403: "No access", 404: "Not found", 422: "That is not valid" }[error.status] ?? "This could not be loaded"}
+      </strong>
       <p class="muted">{error.message}</p>
-      <button type="button" onClick={() => reconnect()}>
-        Try again
-      </button>
+      {error.status !== 422 && (
+        <button type="button" onClick={() => reconnect()}>
+          Try again
+        </button>
+      )}
     </div>
   );
 }
@@ -101,6 +105,8 @@ const tones = {
   warn: ["queued", "waiting", "pending", "draining", "warning", "stale", "overdue", "paused", "unsealed"],
   bad: ["failed", "fail", "expired", "lost", "critical", "locked", "unreachable", "damaged"],
 };
+
+export type Tone = keyof typeof tones;
 
 export function Badge({ of }: { of: string }) {
   const tone = Object.entries(tones).find(([, states]) => states.includes(of))?.[0] ?? "";
@@ -142,11 +148,11 @@ export function Meter({ used, limit, format }: { used: number; limit?: number; f
   );
 }
 
-export function Stat({ label, value, children }: { label: string; value: Children; children?: Children }) {
+export function Stat({ label, value, tone, children }: { label: string; value: Children; tone?: Tone; children?: Children }) {
   return (
     <div class="card stat">
       <span class="muted">{label}</span>
-      <strong>{value}</strong>
+      <strong class={tone}>{value}</strong>
       <div class="small">{children}</div>
     </div>
   );

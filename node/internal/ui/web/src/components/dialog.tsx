@@ -25,13 +25,20 @@ export function ask(title: string, text: Children, form: FormProps): Promise<boo
   ));
 }
 
+function Copy({ text }: { text: string }) {
+  const [copied, setCopied] = useState(false);
+  return (
+    <Button run={() => navigator.clipboard.writeText(text).then(() => setCopied(true))}>{copied ? "Copied" : "Copy"}</Button>
+  );
+}
+
 export function showOnce(title: string, text: string, secret: string): Promise<boolean> {
   return openDialog(title, (finish) => (
     <>
       <p class="muted">{text}</p>
       <pre class="secret">{secret}</pre>
       <div class="row">
-        <Button run={() => navigator.clipboard.writeText(secret)}>Copy</Button>
+        <Copy text={secret} />
         <button type="button" class="primary" onClick={finish}>
           Done
         </button>

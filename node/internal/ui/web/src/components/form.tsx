@@ -13,6 +13,7 @@ export interface Field {
   autoComplete?: string;
   options?: string[];
   rows?: number;
+  min?: number;
   optional?: boolean;
   half?: boolean;
   hint?: string;

@@ -1,5 +1,5 @@
 import { number } from "../format";
-import { href } from "../router";
+import { here, href } from "../router";
 import type { JobCounts, JobStep } from "../types";
 import { Badge } from "./basics";
 
@@ -19,7 +19,9 @@ export function Progress({ of }: { of: JobCounts }) {
   );
 }
 
-export const stepName = (step: JobStep) => (step.task ? <a href={href(`tasks/${step.task}`)}>{step.name}</a> : step.name);
+export const stepName = (step: JobStep) => (
+  <a href={step.task ? href(`tasks/${step.task}`) : here({ step: step.name, state: "", cursor: "" })}>{step.name}</a>
+);
 
 const box = { width: 216, height: 78 };
 const pitch = { x: 272, y: 102 };

@@ -1,7 +1,9 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, chunks, download, request } from "../api";
 import { bytes } from "../format";
-import { go, here, param } from "../router";
+import { connection, visible } from "../live";
+import { go, here, param, withQuery } from "../router";
+import { useStore } from "../store";
 import type { Task } from "../types";
 import { Card, Empty, Loading, Notice, Tabs } from "./basics";
 import { Button } from "./dialog";
@@ -21,24 +23,32 @@ interface Excerpt {
   error?: string;
 }
 
-/** Reads the window at start, or follows the end. It resumes after a lost connection. */
-async function read(path: string, start: number | undefined, signal: AbortSignal, show: (e: Excerpt) => void): Promise<void> {
-  const follow = start === undefined;
-  const e: Excerpt = { data: new Uint8Array(), end: start ?? 0, total: 0 };
-  let maySkip = follow;
+/** Drops colours, and what a carriage return overwrote, as in a progress bar. */
+const asText = (data: Uint8Array): string =>
+  new TextDecoder()
+    .decode(data)
+    .replace(escapes, "")
+    .split("\n")
+    .map((line) => line.split("\r").findLast(Boolean) ?? "")
+    .join("\n");
+
+/** Fills e's window, or follows the end. It resumes where e stops, also after a lost connection. */
+async function read(path: string, follow: boolean, e: Excerpt, signal: AbortSignal, show: () => void): Promise<void> {
+  let skipped = false;
   while (!signal.aborted && !e.done) {
     try {
-      const response = await request(`${path}&offset=${e.end}&follow=${follow}`, { signal });
+      const consistency = connection.value.state === "stale" ? "stale" : "";
+      const response = await request(withQuery(path, { offset: e.end, follow: String(follow), consistency }), { signal });
       e.total = Number(response.headers.get("Holdfast-Output-Total"));
       e.error = undefined;
-      if (maySkip && e.total > windowBytes) {
-        maySkip = false;
+      skipped = follow && !skipped && e.total - e.end > windowBytes;
+      if (skipped) {
+        e.data = new Uint8Array();
         e.end = e.total - windowBytes;
         await response.body?.cancel();
         continue;
       }
-      maySkip = false;
-      show(e);
+      show();
       for await (const chunk of chunks(response)) {
         const added = follow ? chunk : chunk.subarray(0, windowBytes - e.data.length);
         const joined = new Uint8Array(e.data.length + added.length);
@@ -47,36 +57,40 @@ async function read(path: string, start: number | undefined, signal: AbortSignal
         e.data = joined.subarray(-windowBytes);
         e.end += added.length;
         e.total = Math.max(e.total, e.end);
-        show(e);
+        show();
         if (!follow && e.data.length === windowBytes) break;
       }
       e.done = true;
     } catch (error) {
+      if (signal.aborted) return;
       const { status, message } = error as ApiError;
       e.done = status >= 400 && status < 429;
       e.error = e.done ? message : `Reconnecting: ${message}`;
     }
-    show(e);
+    show();
     if (!e.done) await new Promise((resume) => setTimeout(resume, retryMs));
   }
 }
 
 function Viewer({ path, start }: { path: string; start?: number }) {
   const [excerpt, setExcerpt] = useState<Excerpt>();
+  const latest = useRef<Excerpt>({ data: new Uint8Array(), end: start ?? 0, total: 0 });
   const box = useRef<HTMLPreElement>(null);
   const atEnd = useRef(start === undefined);
+  const shown = useStore(visible);
   useEffect(() => {
+    if (!shown) return;
     const controller = new AbortController();
     let paint = 0;
-    read(path, start, controller.signal, (e) => {
+    read(path, start === undefined, latest.current, controller.signal, () => {
       if (paint) return;
       paint = window.setTimeout(() => {
         paint = 0;
-        setExcerpt({ ...e });
+        setExcerpt({ ...latest.current });
       }, paintMs);
     });
     return () => controller.abort();
-  }, [path, start]);
+  }, [path, start, shown]);
   useLayoutEffect(() => {
     if (atEnd.current) box.current?.scrollTo(0, box.current.scrollHeight);
   });
@@ -104,7 +118,7 @@ function Viewer({ path, start }: { path: string; start?: number }) {
             atEnd.current = el.scrollHeight - el.scrollTop - el.clientHeight < 30;
           }}
         >
-          {new TextDecoder().decode(data).replace(escapes, "")}
+          {asText(data)}
         </pre>
       ) : (
         !error && <Empty title={done ? "Nothing was written to this stream" : "Waiting for output"} />
@@ -131,13 +145,16 @@ export function Log({ task }: { task: Task }) {
         <Empty title={task.finished_at ? "The task never started" : "The task has not started yet"} />
       </Card>
     );
-  const stream = param("stream") === "stderr" ? "stderr" : "stdout";
   const attempt = Number(param("attempt")) || task.attempt;
+  const result = attempt === task.attempt && task.state !== "running" ? task.result : undefined;
+  const onlyErrors = !!result?.stderr_bytes && !result.stdout_bytes;
+  const stream = (param("stream") || (onlyErrors && "stderr")) === "stderr" ? "stderr" : "stdout";
+  const tab = (name: "stdout" | "stderr") => (result ? `${name} · ${bytes(result[`${name}_bytes`])}` : name);
   const path = `/v1/tasks/${task.id}/output?stream=${stream}&attempt=${attempt}`;
   return (
     <Card
       title="Log"
-      note={task.result?.truncated && "Output beyond the task's limit was dropped."}
+      note={result?.truncated && "Output beyond the task's limit was dropped."}
       actions={
         <>
           {task.attempt > 1 && (
@@ -155,8 +172,11 @@ export function Log({ task }: { task: Task }) {
           )}
           <Tabs
             label="Stream"
-            current={stream}
-            links={{ stdout: here({ stream: "", offset: "" }), stderr: here({ stream: "stderr", offset: "" }) }}
+            current={tab(stream)}
+            links={{
+              [tab("stdout")]: here({ stream: "stdout", offset: "" }),
+              [tab("stderr")]: here({ stream: "stderr", offset: "" }),
+            }}
           />
           <Button run={() => download(path, `${task.id}.${attempt}.${stream}.log`)}>Download log</Button>
         </>

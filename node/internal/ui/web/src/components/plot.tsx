@@ -9,9 +9,11 @@ interface Props {
   times: string[];
   series: Record<string, (number | undefined)[]>;
   format: (n: number) => string;
+  /** The end of the scale, if it is fixed. */
+  top?: number;
 }
 
-function options(element: HTMLElement, { series, format }: Props): uPlot.Options {
+function options(element: HTMLElement, { series, format, top }: Props): uPlot.Options {
   const axis = { stroke: () => getComputedStyle(element).color, font: "11px system-ui", ticks: { show: false } };
   const timeLabels: uPlot.Axis.Values = (_, ticks, _axis, _space, step) =>
     ticks.map((t) =>
@@ -24,9 +26,9 @@ function options(element: HTMLElement, { series, format }: Props): uPlot.Options
     width: element.clientWidth,
     height,
     cursor: { y: false, drag: { x: false } },
-    scales: { y: { range: (_, _min, max) => [0, max * 1.1 || 1] } },
+    scales: { y: { range: (_, _min, max) => [0, top ?? (max * 1.1 || 1)] } },
     axes: [
-      { ...axis, size: 26, space: 80, grid: { show: false }, values: timeLabels },
+      { ...axis, size: 26, space: (_, __, min, max) => (max - min < 150 ? 70 : 44), grid: { show: false }, values: timeLabels },
       { ...axis, size: 54, grid: { stroke: "#8883", width: 1 }, values: (_, ticks) => ticks.map(format) },
     ],
     series: [

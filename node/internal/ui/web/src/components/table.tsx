@@ -1,10 +1,9 @@
 import type { ComponentChildren as Children } from "preact";
 import { useState } from "preact/hooks";
+import { number } from "../format";
 import { go, here, param, route, withQuery } from "../router";
 import { Empty, none } from "./basics";
 import { type Field, Input, valuesOf } from "./form";
-
-const rowsPerStep = 100;
 
 interface Props<T> {
   rows: T[] | null;
@@ -14,10 +13,12 @@ interface Props<T> {
   actions?: (row: T) => Children;
   empty: string;
   hint?: Children;
+  /** How many rows to show at first, and to add with each click. */
+  step?: number;
 }
 
-export function Table<T>({ rows, id, columns, actions, empty, hint }: Props<T>) {
-  const [shown, setShown] = useState(rowsPerStep);
+export function Table<T>({ rows, id, columns, actions, empty, hint, step = 100 }: Props<T>) {
+  const [shown, setShown] = useState(step);
   if (!rows?.length) return <Empty title={empty}>{hint}</Empty>;
   return (
     <>
@@ -53,8 +54,8 @@ export function Table<T>({ rows, id, columns, actions, empty, hint }: Props<T>) 
       </table>
       {rows.length > shown && (
         <div class="pager">
-          <button type="button" onClick={() => setShown(shown + rowsPerStep)}>
-            Show more ({rows.length - shown} left)
+          <button type="button" onClick={() => setShown(shown + step)}>
+            Show more ({number(rows.length - shown)} left)
           </button>
         </div>
       )}
@@ -97,7 +98,7 @@ export function Filters({ fields }: { fields: Field[] }) {
       }}
     >
       {fields.map((f) => (
-        <Input key={f.name} {...f} value={param(f.name)} optional />
+        <Input key={f.name} {...f} value={param(f.name) || undefined} optional />
       ))}
       <button type="submit">Filter</button>
       {isFiltered(fields) && (

@@ -1,6 +1,6 @@
-import { useMe } from "../access";
+import { useCan, useMe } from "../access";
 import { call, forgetSession, proxied } from "../api";
-import { Badge, Card, Facts, Page } from "../components/basics";
+import { Badge, Card, Facts, Notice, Page } from "../components/basics";
 import { Ask, Button } from "../components/dialog";
 import type { Field } from "../components/form";
 import { Table } from "../components/table";
@@ -80,6 +80,7 @@ const passwordFields: Field[] = [
 export function Account() {
   const me = useMe().data;
   const user = me?.user;
+  const can = useCan();
   return (
     <Page
       title="Account"
@@ -97,6 +98,9 @@ export function Account() {
         )
       }
     >
+      {me?.role === "none" && !can("list-tasks") && (
+        <Notice tone="info">You have no role in this namespace. Choose another one, or ask an admin for a role.</Notice>
+      )}
       <Card title="Identity">
         <Facts
           of={{

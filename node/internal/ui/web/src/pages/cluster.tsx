@@ -3,7 +3,7 @@ import { Badge, Card, Loaded, Meter, Page, Stat, Time } from "../components/basi
 import { Ask, Button } from "../components/dialog";
 import { Plot } from "../components/plot";
 import { Table } from "../components/table";
-import { bytes, count, duration, number } from "../format";
+import { byName, bytes, count, duration, labelList, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import type { ClusterNode } from "../types";
@@ -40,6 +40,8 @@ function Summary({ status }: { status: Status }) {
   const ready = useNodes().data?.nodes.filter((n) => n.state === "ready") ?? [];
   const name = useNodeName();
   const voters = status.members.filter((m) => m.role !== "replica");
+  const healthy = voters.filter((m) => m.healthy).length;
+  const alarm = !status.leader ? "bad" : undefined;
   const capacity = (label: string, field: "cpu_millis" | "memory_bytes", format: (n: number) => string) => {
     const used = ready.reduce((sum, n) => sum + n[`used_${field}`], 0);
     const limit = ready.reduce((sum, n) => sum + n[field], 0);
@@ -51,11 +53,15 @@ function Summary({ status }: { status: Status }) {
   };
   return (
     <div class="stats">
-      <Stat label="Leader" value={name(status.leader) ?? "None"}>
+      <Stat label="Leader" value={name(status.leader) ?? "None"} tone={alarm}>
         Term {status.term}
       </Stat>
-      <Stat label="Tolerates" value={count(Math.max(0, status.tolerates), "failure")}>
-        {status.leader ? `${voters.filter((m) => m.healthy).length} of ${count(voters.length, "voter")} healthy` : "No quorum"}
+      <Stat
+        label="Tolerates"
+        value={count(Math.max(0, status.tolerates), "failure")}
+        tone={alarm ?? (healthy < voters.length ? "warn" : undefined)}
+      >
+        {status.leader ? `${healthy} of ${count(voters.length, "voter")} healthy` : "No quorum"}
       </Stat>
       <Stat label="Running" value={count(status.running, "task")}>
         {number(status.queued)} queued
@@ -109,7 +115,7 @@ export function Cluster() {
   return (
     <Page
       title="Cluster"
-      note={status.data && `As seen by ${name(status.data.answered_by)}`}
+      note={status.data && `ID ${status.data.cluster_id}, as seen by ${name(status.data.answered_by)}`}
       actions={
         can("transfer-leadership") &&
         members.some((m) => m.role === "voter") && (
@@ -129,9 +135,7 @@ export function Cluster() {
           <Loaded from={nodes}>
             {(d) => (
               <Table
-                rows={d.nodes
-                  .filter((n) => n.state !== "removed")
-                  .sort((a, b) => (a.name ?? "").localeCompare(b.name ?? "", "en", { numeric: true }))}
+                rows={d.nodes.filter((n) => n.state !== "removed").sort(byName)}
                 id={(n) => n.id}
                 empty="No nodes"
                 columns={{
@@ -139,6 +143,7 @@ export function Cluster() {
                     <>
                       <strong title={n.id}>{n.name ?? n.id}</strong>
                       <small>{n.addr}</small>
+                      <small>{labelList(n.labels)}</small>
                     </>
                   ),
                   Role: (n) => <Badge of={n.role} />,
@@ -146,12 +151,13 @@ export function Cluster() {
                     <>
                       <Badge of={unreachable(n) ? "unreachable" : n.state} />
                       <small>{n.no_tasks}</small>
+                      {n.weaker && <small>Isolation lacks {n.weaker.join(", ")}</small>}
                     </>
                   ),
                   Tasks: (n) => number(n.running),
                   CPU: (n) => <Meter used={n.used_cpu_millis} limit={n.cpu_millis} format={cores} />,
                   Memory: (n) => <Meter used={n.used_memory_bytes} limit={n.memory_bytes} format={bytes} />,
-                  Version: (n) => n.version,
+                  Version: (n) => <small>{n.version}</small>,
                 }}
                 actions={(n) => can("drain-node") && <Drain node={n} />}
               />
@@ -160,9 +166,9 @@ export function Cluster() {
         </Card>
       )}
       {activity.data && (
-        <Card title="Elections" note="Since this server started, newest first">
+        <Card title="Elections" note="Since this server started">
           <ol class="timeline">
-            {activity.data.elections.toReversed().map((e) => (
+            {activity.data.elections.map((e) => (
               <li key={e.time} class={e.leader ? "" : "lost"}>
                 <strong>{name(e.leader) ?? "No leader"}</strong>
                 <small>

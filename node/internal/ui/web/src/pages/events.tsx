@@ -1,4 +1,4 @@
-import { useCan } from "../access";
+import { useCan, useNodeName } from "../access";
 import { Badge, Card, Loaded, Notice, Page, Time } from "../components/basics";
 import { Ask } from "../components/dialog";
 import type { Field } from "../components/form";
@@ -29,25 +29,30 @@ const filters: Field[] = [
   { name: "source", label: "Source", placeholder: "IP address" },
 ];
 
+// One security grade causes about 300 events, which would bury the real ones.
+const probesField: Field = { name: "probes", label: "Self-assessment", options: ["hidden", "shown"] };
+
 export function Events() {
+  const nodeName = useNodeName();
   const list = useLive<{ events: SecurityEvent[]; more: boolean; missing?: { node: string; error: string }[] }>(
-    withQuery("/v1/events", { ...filterValues(filters), until: param("cursor") }),
+    withQuery("/v1/events", { ...filterValues(filters), until: param("cursor"), limit: 500 }),
   );
   return (
     <Page title="Events" note="Security events from every server, newest first">
       <Card>
-        <Filters fields={filters} />
+        <Filters fields={[...filters, probesField]} />
         <Loaded from={list}>
           {(d) => (
             <>
               {d.missing?.map((m) => (
                 <Notice key={m.node}>
-                  Events from {m.node} are missing: {m.error}
+                  Events from {nodeName(m.node)} are missing: {m.error}
                 </Notice>
               ))}
               <Table
-                rows={d.events.toReversed()}
+                rows={d.events.filter((e) => !e.probe || param("probes") === "shown").reverse()}
                 empty="No event matches"
+                hint={d.more && "The next page may have some."}
                 columns={{
                   Event: (e) => (
                     <>
@@ -70,7 +75,7 @@ export function Events() {
                       </>
                     ),
                   Outcome: (e) => words(e.outcome ?? ""),
-                  Node: (e) => e.node,
+                  Node: (e) => nodeName(e.node),
                   Time: (e) => <Time at={e.time} />,
                 }}
               />
@@ -131,7 +136,7 @@ export function Alerts() {
                   Alert: (a) => (
                     <>
                       <strong>{a.rule}</strong>
-                      <small>{a.text}</small>
+                      <small>{a.text.replace(`${a.rule}: `, "")}</small>
                     </>
                   ),
                   Severity: (a) => <Badge of={a.severity} />,

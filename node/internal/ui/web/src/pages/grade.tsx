@@ -1,5 +1,5 @@
 import { useCan } from "../access";
-import { Badge, Card, Loaded, Page, Stat, Time } from "../components/basics";
+import { Badge, Card, Empty, Loaded, Notice, Page, Stat, Time, type Tone } from "../components/basics";
 import { Ask } from "../components/dialog";
 import { Plot } from "../components/plot";
 import { Table } from "../components/table";
@@ -29,39 +29,80 @@ interface Assessment extends Score {
   principal: string;
   categories: (Score & { id: string; title: string })[];
   checks?: Check[];
+  warning?: string;
 }
 
 const percent = (n: number) => `${number(n)}%`;
+
+const tones: Record<string, Tone> = { "A+": "good", A: "good", B: "warn", C: "warn", F: "bad" };
 
 function Checks({ title, checks }: { title: string; checks: Check[] }) {
   return (
     checks.length > 0 && (
       <Card title={title}>
         {checks.map((c) => (
-          <details key={c.id} class="check" open={c.status === "fail"}>
-            <summary>
-              <Badge of={c.status} /> {c.title} {c.critical && <span class="muted small">critical</span>}
-            </summary>
-            <p class="muted">{c.evidence}</p>
-            {c.fix && <pre class="secret">{c.fix}</pre>}
-          </details>
+          <div key={c.id} class="check">
+            <Badge of={c.status === "not_applicable" ? "n/a" : c.status} />
+            <div>
+              {c.title} {c.critical && <span class="muted small">(critical)</span>}
+              <small>{c.evidence}</small>
+              {c.fix && <pre class="secret">{c.fix}</pre>}
+            </div>
+          </div>
         ))}
       </Card>
     )
   );
 }
 
-function Report({ id }: { id: string | number }) {
+function History({ grades }: { grades: Assessment[] }) {
+  return (
+    <div class="columns">
+      <Card title="Score over time">
+        <Plot
+          times={grades.map((g) => g.time).reverse()}
+          series={{ Overall: grades.map((g) => g.percent).reverse() }}
+          format={percent}
+          top={100}
+        />
+      </Card>
+      <Card title="History">
+        <Table
+          rows={grades}
+          step={5}
+          empty="No grades"
+          columns={{
+            Assessed: (g) => <a href={href(`grade/${g.id}`)}>{new Date(g.time).toLocaleString()}</a>,
+            Grade: (g) => (
+              <span class="nowrap">
+                <strong>{g.grade}</strong> {percent(g.percent)}
+              </span>
+            ),
+            By: (g) => g.principal,
+          }}
+        />
+      </Card>
+    </div>
+  );
+}
+
+function Report({ id, grades }: { id: string | number; grades: Assessment[] }) {
   return (
     <Loaded from={useLive<Assessment>(`/v1/security/grades/${id}`)}>
       {({ checks = [], ...a }) => (
         <>
+          {a.id < (grades[0]?.id ?? 0) && (
+            <Notice tone="info">
+              This is an earlier assessment. <a href={href("grade")}>Show the latest</a>
+            </Notice>
+          )}
+          {a.warning && <Notice>{a.warning}</Notice>}
           <div class="stats grades">
-            <Stat label="Overall" value={a.grade}>
+            <Stat label="Overall" value={a.grade} tone={tones[a.grade]}>
               {percent(a.percent)} · assessed <Time at={a.time} />
             </Stat>
             {a.categories.map((c) => (
-              <Stat key={c.id} label={c.title} value={c.grade}>
+              <Stat key={c.id} label={c.title} value={c.grade} tone={tones[c.grade]}>
                 {percent(c.percent)}
                 <div class="bar">
                   <i style={{ width: `${c.percent}%` }} />
@@ -70,6 +111,7 @@ function Report({ id }: { id: string | number }) {
             ))}
           </div>
           <Checks title="To fix" checks={checks.filter((c) => c.status === "fail")} />
+          {grades.length > 1 && <History grades={grades} />}
           {a.categories.map(({ id, title }) => (
             <Checks key={id} title={title} checks={checks.filter((c) => c.category === id && c.status !== "fail")} />
           ))}
@@ -99,35 +141,15 @@ export function Grade({ id }: { id?: string }) {
       }
     >
       <Loaded from={list}>
-        {({ grades }) => (
-          <>
-            {grades[0] && <Report id={id ?? grades[0].id} />}
-            <Card title={grades[0] && "History"}>
-              {grades.length > 1 && (
-                <Plot
-                  times={grades.map((g) => g.time).reverse()}
-                  series={{ Overall: grades.map((g) => g.percent).reverse() }}
-                  format={percent}
-                />
-              )}
-              <Table
-                rows={grades}
-                empty="Not assessed yet"
-                hint={
-                  <>
-                    An admin can run the checks here, or with <code>holdfast security grade</code>
-                  </>
-                }
-                columns={{
-                  Assessed: (g) => <a href={href(`grade/${g.id}`)}>{new Date(g.time).toLocaleString()}</a>,
-                  Grade: (g) => <strong>{g.grade}</strong>,
-                  Score: (g) => percent(g.percent),
-                  By: (g) => g.principal,
-                }}
-              />
-            </Card>
-          </>
-        )}
+        {({ grades }) =>
+          grades[0] ? (
+            <Report id={id ?? grades[0].id} grades={grades} />
+          ) : (
+            <Empty title="Not assessed yet">
+              An admin can run the checks here, or with <code>holdfast security grade</code>
+            </Empty>
+          )
+        }
       </Loaded>
     </Page>
   );

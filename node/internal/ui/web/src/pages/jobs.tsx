@@ -1,13 +1,16 @@
+import { useEffect, useRef } from "preact/hooks";
 import { useCan } from "../access";
 import { Badge, Card, Elapsed, Loaded, Page, Time } from "../components/basics";
 import { Ask } from "../components/dialog";
 import type { Field } from "../components/form";
 import { Graph, Progress, stepName } from "../components/graph";
 import { Filters, filterValues, isFiltered, Pager, Table } from "../components/table";
+import { count, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
-import { href, param, withQuery } from "../router";
+import { here, href, param, withQuery } from "../router";
 import type { Job } from "../types";
+import { taskStateField } from "./tasks";
 
 const filters: Field[] = [
   { name: "state", label: "State", options: ["", "waiting", "running", "succeeded", "failed", "cancelled"] },
@@ -98,9 +101,52 @@ interface JobTask {
   stdout?: string;
 }
 
+function JobTasks({ job }: { job: Job }) {
+  const fields: Field[] = [{ name: "step", label: "Step", options: ["", ...job.steps.map((s) => s.name)] }, taskStateField];
+  const state = param("state");
+  const list = useLive<{ tasks: JobTask[]; cursor?: string }>(
+    withQuery(`/v1/jobs/${job.id}/tasks`, { step: param("step"), cursor: param("cursor") }),
+  );
+  // The links of the steps above change this list, which can be off the screen.
+  const anchor = useRef<HTMLDivElement>(null);
+  const selection = param("step") + state;
+  useEffect(() => {
+    if (selection) anchor.current?.scrollIntoView({ block: "center" });
+  }, [selection]);
+  return (
+    <Card title="Tasks">
+      <div ref={anchor}>
+        <Filters fields={fields} />
+      </div>
+      <Loaded from={list}>
+        {(d) => (
+          <>
+            <Table
+              rows={d.tasks.filter((t) => !state || t.state === state)}
+              id={(t) => t.id}
+              empty={isFiltered(fields) ? "No task matches" : "No task has been queued yet"}
+              hint={d.cursor && "The next page may have some."}
+              columns={{
+                Task: (t) => (
+                  <a href={href(`tasks/${t.id}`)}>
+                    <span class="id">{t.id}</span> {t.step}
+                    {t.index !== undefined && `[${t.index}]`}
+                  </a>
+                ),
+                State: (t) => <Badge of={t.state} />,
+                Output: (t) => t.stdout && <code class="clip">{t.stdout}</code>,
+              }}
+            />
+            <Pager next={d.cursor} />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
 export function JobPage({ id }: { id: string }) {
   const job = useLive<Job>(`/v1/jobs/${id}`);
-  const tasks = useLive<{ tasks: JobTask[]; cursor?: string }>(withQuery(`/v1/jobs/${id}/tasks`, { cursor: param("cursor") }));
   return (
     <Page
       title={job.data?.name ?? `Job ${id}`}
@@ -118,7 +164,8 @@ export function JobPage({ id }: { id: string }) {
               title="Steps"
               note={
                 <>
-                  Submitted <Time at={j.submitted_at} /> by {j.owner}
+                  Submitted <Time at={j.submitted_at} /> by {j.owner}, {j.finished_at ? "took" : "running for"}{" "}
+                  <Elapsed from={j.submitted_at} to={j.finished_at} />
                 </>
               }
             >
@@ -135,36 +182,17 @@ export function JobPage({ id }: { id: string }) {
                     </>
                   ),
                   Needs: (s) => s.needs?.join(", "),
-                  Pending: (s) => s.tasks.pending,
-                  Running: (s) => s.tasks.running,
+                  Pending: (s) => s.tasks.pending > 0 && number(s.tasks.pending),
+                  Running: (s) => s.tasks.running > 0 && number(s.tasks.running),
+                  Failed: (s) =>
+                    s.tasks.failed > 0 && (
+                      <a href={here({ step: s.name, state: "failed", cursor: "" })}>{count(s.tasks.failed, "task")}</a>
+                    ),
                   Progress: (s) => <Progress of={s.tasks} />,
                 }}
               />
             </Card>
-            <Card title="Tasks">
-              <Loaded from={tasks}>
-                {(d) => (
-                  <>
-                    <Table
-                      rows={d.tasks}
-                      id={(t) => t.id}
-                      empty="No task has been queued yet"
-                      columns={{
-                        Task: (t) => (
-                          <a href={href(`tasks/${t.id}`)}>
-                            <span class="id">{t.id}</span> {t.step}
-                            {t.index !== undefined && `[${t.index}]`}
-                          </a>
-                        ),
-                        State: (t) => <Badge of={t.state} />,
-                        Output: (t) => t.stdout && <code class="clip">{t.stdout}</code>,
-                      }}
-                    />
-                    <Pager next={d.cursor} />
-                  </>
-                )}
-              </Loaded>
-            </Card>
+            <JobTasks job={j} />
           </>
         )}
       </Loaded>

@@ -2,7 +2,7 @@ import { useCan } from "../access";
 import { Badge, Card, Facts, Loaded, Meter, Page, Time } from "../components/basics";
 import { Ask } from "../components/dialog";
 import { Pager, Table } from "../components/table";
-import { count, number } from "../format";
+import { byName, count, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { param, withQuery } from "../router";
@@ -85,7 +85,7 @@ function Certificates() {
               }}
             />
             <Table
-              rows={ca.nodes}
+              rows={ca.nodes.toSorted(byName)}
               empty="No nodes"
               columns={{
                 Node: (n) => <strong>{n.name}</strong>,

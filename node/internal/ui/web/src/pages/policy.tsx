@@ -62,6 +62,7 @@ function History({ kind }: { kind: Kind }) {
             <Table
               rows={rows}
               id={(r) => r.version}
+              step={5}
               empty="Never changed"
               columns={{
                 Version: (r) => (

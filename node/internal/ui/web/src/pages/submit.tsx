@@ -1,5 +1,6 @@
 import { Loaded, Notice, Page, Tabs } from "../components/basics";
 import { type Field, Form, type Values } from "../components/form";
+import { commaList } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { go, href, param } from "../router";
@@ -14,8 +15,8 @@ export const commandField: Field = {
 };
 
 export const resourceFields: Field[] = [
-  { name: "cpu", label: "CPU cores", type: "number", placeholder: "default", optional: true, half: true },
-  { name: "memory", label: "Memory in MiB", type: "number", placeholder: "default", optional: true, half: true },
+  { name: "cpu", label: "CPU cores", type: "number", min: 0.01, placeholder: "default", optional: true, half: true },
+  { name: "memory", label: "Memory in MiB", type: "number", min: 4, placeholder: "default", optional: true, half: true },
   { name: "image", label: "Container image", placeholder: "none: use the node's programs", optional: true },
 ];
 
@@ -34,7 +35,7 @@ export function specOf(v: Values): TaskSpec {
     image: v.image,
     resources: { cpu_millis: Math.round(Number(v.cpu) * 1000), memory_bytes: Math.round(Number(v.memory) * 2 ** 20) },
     timeouts: { run: v.timeout || undefined },
-    outputs: v.outputs ? v.outputs.split(",").map((path) => path.trim()) : undefined,
+    outputs: v.outputs ? commaList(v.outputs) : undefined,
   };
 }
 
@@ -52,6 +53,14 @@ async function submit(spec: object, key: string): Promise<void> {
   go(href(`${kind}/${id}`));
 }
 
+function parse(text = ""): object {
+  try {
+    return Object(JSON.parse(text));
+  } catch (error) {
+    throw new Error(`${(error as Error).message}\nFor a YAML file, use holdfast submit or holdfast job submit.`);
+  }
+}
+
 function SpecEditor({ spec }: { spec: unknown }) {
   const field = {
     name: "spec",
@@ -60,7 +69,7 @@ function SpecEditor({ spec }: { spec: unknown }) {
     value: JSON.stringify(spec, null, 2),
     hint: "A task, or a job with steps, in JSON.",
   };
-  return <Form verb="Submit" fields={[field]} submit={(v, key) => submit(Object(JSON.parse(v.spec ?? "")), key)} />;
+  return <Form verb="Submit" fields={[field]} submit={(v, key) => submit(parse(v.spec), key)} />;
 }
 
 export function Submit() {

@@ -6,21 +6,42 @@ import { Ask, Button } from "../components/dialog";
 import type { Field } from "../components/form";
 import { Log } from "../components/log";
 import { Filters, filterValues, isFiltered, Pager, Table } from "../components/table";
-import { bytes, commandLine, count, duration, number, toSeconds, words } from "../format";
+import { bytes, commandLine, count, duration, labelList, number, toSeconds, words } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { href, param, withQuery } from "../router";
 import { useStore } from "../store";
 import type { Task } from "../types";
 
+export const taskStateField: Field = {
+  name: "state",
+  label: "State",
+  options: ["", "queued", "running", "succeeded", "failed", "cancelled", "expired"],
+};
+
 const filters: Field[] = [
-  { name: "state", label: "State", options: ["", "queued", "running", "succeeded", "failed", "cancelled", "expired"] },
+  taskStateField,
   { name: "name", label: "Name", placeholder: "exact name" },
   { name: "owner", label: "Owner", placeholder: "user:NAME" },
   { name: "label", label: "Label", placeholder: "key=value" },
 ];
 
-const outcome = ({ result: r }: Task) => r && `${words(r.reason)} ${r.exit_code ?? r.signal ?? ""}`;
+function outcome({ result: r, finished_at }: Task): string | undefined {
+  const text = r && (r.reason === "exit" || r.reason === "signal" ? `${r.reason} ${r.exit_code ?? r.signal}` : words(r.reason));
+  return text && (finished_at ? text : `last attempt: ${text}`);
+}
+
+function Hint() {
+  const id = param("name");
+  if (/^t\d+$/.test(id)) return <a href={href(`tasks/${id}`)}>Open the task with the ID {id}</a>;
+  return isFiltered(filters) ? (
+    "Filters must match exactly."
+  ) : (
+    <>
+      Try <code>holdfast run -- echo hello</code>
+    </>
+  );
+}
 
 const runTime = (t: Task) => t.state !== "queued" && <Elapsed from={t.started_at} to={t.finished_at} />;
 
@@ -53,15 +74,7 @@ export function Tasks() {
                 rows={d.tasks}
                 id={(t) => t.id}
                 empty={isFiltered(filters) ? "No task matches" : "No tasks yet"}
-                hint={
-                  isFiltered(filters) ? (
-                    "Filters must match exactly."
-                  ) : (
-                    <>
-                      Try <code>holdfast run -- echo hello</code>
-                    </>
-                  )
-                }
+                hint={<Hint />}
                 columns={{
                   Task: (t) => (
                     <a class="clip" href={href(`tasks/${t.id}`)}>
@@ -71,6 +84,7 @@ export function Tasks() {
                   ),
                   State: (t) => <Badge of={t.state} />,
                   Result: outcome,
+                  Job: (t) => t.job && <a href={href(`jobs/${t.job}`)}>{t.job}</a>,
                   Owner: (t) => t.owner,
                   Node: (t) => nodeName(t.node),
                   Submitted: (t) => <Time at={t.submitted_at} />,
@@ -88,12 +102,13 @@ export function Tasks() {
 
 function Usage({ task: { spec, result, state, started_at } }: { task: Task }) {
   const now = useStore(clock);
-  const usage = result?.usage.wall_seconds ? result.usage : undefined;
+  // The result of a running task is that of its previous attempt.
+  const usage = state !== "running" && result?.usage.wall_seconds ? result.usage : undefined;
   const elapsed = state === "running" && started_at ? (now - Date.parse(started_at)) / 1000 : undefined;
   const against = (used: number | undefined, limit: number | undefined, format: (n: number) => string) =>
     used === undefined ? limit && `up to ${format(limit)}` : <Meter used={used} limit={limit} format={format} />;
   return (
-    <Card title="Usage and limits" note={!result && "CPU and memory are measured when an attempt ends."}>
+    <Card title="Usage and limits" note={!usage && "CPU and memory are measured when an attempt ends."}>
       <Facts
         of={{
           "Average CPU": against(
@@ -177,7 +192,7 @@ export function TaskPage({ id }: { id: string }) {
                 The next attempt is due <Time at={t.retry_at} />.
               </Notice>
             )}
-            {t.result?.message && <Notice>{t.result.message}</Notice>}
+            {t.result?.message && <Notice tone={t.state === "failed" ? "bad" : "warn"}>{t.result.message}</Notice>}
             <div class="columns">
               <Card title="Details">
                 <Facts
@@ -203,9 +218,7 @@ export function TaskPage({ id }: { id: string }) {
                     ),
                     Attempts:
                       t.attempt > 1 ? `${t.attempt} (${t.failures ?? 0} failed, ${t.lost ?? 0} lost with their node)` : t.attempt,
-                    Labels: Object.entries(t.spec?.labels ?? {})
-                      .map((pair) => pair.join("="))
-                      .join(", "),
+                    Labels: labelList(t.spec?.labels),
                   }}
                 />
               </Card>

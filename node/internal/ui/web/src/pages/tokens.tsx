@@ -2,6 +2,7 @@ import { useCan, usePermissions } from "../access";
 import { Card, Loaded, Page, Time } from "../components/basics";
 import { Ask, showOnce } from "../components/dialog";
 import { Table } from "../components/table";
+import { count } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { useRoleField } from "./roles";
@@ -12,6 +13,7 @@ interface Token {
   role: string;
   namespace?: string;
   expires_at?: string;
+  uses_left?: number;
   rotation_due_at?: string;
   last_used_at?: string;
   restrictions?: { scopes?: string[] };
@@ -57,17 +59,19 @@ export function Tokens() {
                 Role: (t) => (
                   <>
                     {t.role}
-                    <small>{t.restrictions?.scopes?.join(", ")}</small>
+                    <small>
+                      {t.uses_left === undefined ? t.restrictions?.scopes?.join(", ") : `${count(t.uses_left, "use")} left`}
+                    </small>
                   </>
                 ),
-                Namespace: (t) => t.namespace ?? "all",
+                Namespace: (t) => t.uses_left === undefined && (t.namespace ?? "all"),
                 "Last used": (t) => <Time at={t.last_used_at} />,
                 "Rotation due": (t) => <Time at={t.rotation_due_at} />,
                 Expires: (t) => (t.expires_at ? <Time at={t.expires_at} /> : "never"),
               }}
               actions={(t) => (
                 <>
-                  {can("rotate-token") && !["node", "worker"].includes(t.role) && (
+                  {can("rotate-token") && t.uses_left === undefined && (
                     <Ask
                       verb="Rotate"
                       title={`Rotate ${t.name ?? t.id}?`}

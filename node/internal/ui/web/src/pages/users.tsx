@@ -3,6 +3,7 @@ import { Badge, Card, Loaded, Page, Time } from "../components/basics";
 import { Ask, Button } from "../components/dialog";
 import type { Field, Values } from "../components/form";
 import { Table } from "../components/table";
+import { commaList } from "../format";
 import { useLive } from "../live";
 import { change, methodNames } from "../mfa";
 import type { User } from "../types";
@@ -16,14 +17,18 @@ export const newPassword: Field = {
   hint: "At least 15 characters.",
 };
 
+const groupsField: Field = { name: "groups", label: "Groups", placeholder: "such as research, oncall", optional: true };
+
 function Actions({ user: u, role }: { user: User; role: Field }) {
   const can = useCan();
   const path = `/v1/users/${encodeURIComponent(u.name)}`;
+  const groups = u.groups?.join(", ") ?? "";
   const fields: Field[] = [
     ...(u.provider
       ? []
       : [
           { ...role, value: u.role },
+          { ...groupsField, value: groups },
           { ...newPassword, optional: true, placeholder: "unchanged" },
         ]),
     { name: "state", label: "State", options: ["active", "disabled"], value: u.disabled ? "disabled" : "active", half: true },
@@ -32,6 +37,7 @@ function Actions({ user: u, role }: { user: User; role: Field }) {
   const save = (v: Values) =>
     change("PATCH", path, {
       role: v.role === u.role ? undefined : v.role,
+      groups: u.provider || v.groups === groups ? undefined : commaList(v.groups),
       password: v.password || undefined,
       disabled: (v.state === "disabled") === u.disabled ? undefined : !u.disabled,
       reset_mfa: v.mfa === "reset",
@@ -66,8 +72,8 @@ export function Users() {
             primary
             verb="Create user"
             title="New user"
-            fields={[{ name: "name", label: "Name" }, role, newPassword]}
-            submit={(v) => change("POST", "/v1/users", v)}
+            fields={[{ name: "name", label: "Name" }, role, groupsField, newPassword]}
+            submit={(v) => change("POST", "/v1/users", { ...v, groups: commaList(v.groups) })}
           />
         )
       }

@@ -48,10 +48,12 @@ function Exec({ name }: { name: string }) {
           <p role="status">
             {words(result.reason)} {result.exit_code} {result.message} {result.notice} {result.truncated && "(output truncated)"}
           </p>
-          <pre>
-            {result.stdout}
-            {result.stderr}
-          </pre>
+          {(result.stdout || result.stderr) && (
+            <pre class="log">
+              {result.stdout}
+              {result.stderr}
+            </pre>
+          )}
         </>
       )}
     </>
