@@ -50,7 +50,7 @@ temporary accounts, raises no alerts and contacts nothing outside the cluster.`,
 				return usagef("--min %q: use A+, A, B, C or F", minimum)
 			}
 			return a.with(func(cl *client.Client) error {
-				a.note("testing the cluster, which takes between 20 seconds and 2 minutes")
+				a.note("testing the cluster, which takes up to two minutes")
 				g, err := cl.RunSecurityGrade(c.Context())
 				if err != nil {
 					return err

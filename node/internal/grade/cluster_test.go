@@ -130,7 +130,9 @@ func TestInteropGrade(t *testing.T) {
 	}
 
 	c.harden(t)
+	must(c.Admin.SetSetting(ctx, "rate_limit.auth", 5)) // a stricter limit makes checks wait, not fail
 	c.expect(t, "A+", "ssh")
+	must(c.Admin.ChangeSettings(ctx, client.SettingsChange{Unset: []string{"rate_limit.auth"}}))
 
 	c.Stop(t)
 	c.Node = c.all[0]

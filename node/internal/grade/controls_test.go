@@ -178,6 +178,8 @@ func missingAuthControls(t *testing.T, c *cluster, fails failsFunc, withSetting 
 		}
 	}))
 	fails("totp", "a used code", admit("mfa/verify", 401))
+	withSetting("totp", "needs 7 sign-in attempts", "rate_limit.auth", 3)
+	withSetting("revocation", "reached the rate limit", "rate_limit.general", 1)
 	fails("lockout", "locked account", before("login", func(e *exchange) {
 		must(c.Admin.UpdateUser(ctx, firstValue(e), client.UserUpdate{Unlock: true}))
 	}))
@@ -242,7 +244,7 @@ func missingIsolationControls(t *testing.T, c *cluster, fails failsFunc, withSet
 	fails("canary", "in the metric", leakCanary(func(v string) {
 		c.host.Metrics.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "leak", ConstLabels: prometheus.Labels{"value": v}}))
 	}))
-	fails("sealed", "n1 is", grade.Weakness{})
+	fails("sealed", "n1, n2, n3", grade.Weakness{})
 	fails("audit", "n2: ", alterAudit(t, func(b []byte) []byte { return bytes.Replace(b, []byte(`"ok"`), []byte(`"no"`), 1) }))
 	fails("audit", "ends at record 1,", alterAudit(t, func(b []byte) []byte { return b[:bytes.IndexByte(b, '\n')+1] }))
 	fails("alerts", "reach nobody", grade.Weakness{})

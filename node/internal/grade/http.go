@@ -151,5 +151,5 @@ func checkTLS(p *probe) string {
 		require(err != nil, "%s accepted TLS 1.2 or older", server)
 		require(strings.Contains(err.Error(), "protocol version not supported"), "%s did not refuse the version: %v", server, err)
 	}
-	return "TLS 1.3 worked, and 1.0 to 1.2 got a protocol_version alert, on " + some(p.servers)
+	return "TLS 1.3 worked, and 1.0 to 1.2 got a protocol_version alert, on " + some(p.servers, ", ")
 }

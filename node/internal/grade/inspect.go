@@ -128,20 +128,22 @@ func (p *probe) inspectAll(q inspection) string {
 	if group.Wait() != nil {
 		fix = fixNodes
 	}
-	var passed, skipped, failed []string
+	passed, skipped, failed := findings{}, findings{}, findings{}
 	for i, v := range verdicts {
-		switch line := nameOf(nodes[i]) + ": " + clip(v.Evidence); {
-		case v.Status == client.CheckPassed && v.Evidence != "":
-			passed = append(passed, line)
-		case v.Status == client.CheckNotApplicable && nodes[i].CPUMillis == 0:
-			skipped = append(skipped, line)
-		default:
-			failed = append(failed, line)
+		into := failed
+		if v.Status == client.CheckPassed && v.Evidence != "" {
+			into = passed
+		} else if v.Status == client.CheckNotApplicable && nodes[i].CPUMillis == 0 {
+			into = skipped
 		}
+		into.add(nameOf(nodes[i]), clip(v.Evidence))
 	}
-	requireOr(fix, len(failed) == 0, "%s", some(failed))
-	require(len(passed) > 0, "did not run: %s", some(skipped))
-	return some(append(skipped, passed...))
+	requireOr(fix, len(failed) == 0, "%v", failed)
+	require(len(passed) > 0, "did not run: %v", skipped)
+	if len(skipped) > 0 {
+		return fmt.Sprintf("%v; %v", skipped, passed)
+	}
+	return passed.String()
 }
 
 func (s *Service) inspect(ctx context.Context, q inspection) verdict {

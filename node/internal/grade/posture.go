@@ -33,13 +33,13 @@ func checkAdminMFA(p *probe) string {
 			with = append(with, u.Name)
 		}
 	}
-	requireOr("holdfast mfa enroll totp  # as each of them", len(without) == 0, "admins without a second factor: %s", some(without))
+	requireOr("holdfast mfa enroll totp  # as each of them", len(without) == 0, "admins without a second factor: %s", some(without, ", "))
 	if len(with) == 0 {
 		required := setting[[]string](p, "mfa.required_roles")
 		require(slices.Contains(required, "admin") || slices.Contains(required, "*"), "no admin has a second factor, and mfa.required_roles does not demand one")
 		notApplicable("there is no admin user, and mfa.required_roles covers future ones")
 	}
-	return "every admin has a second factor: " + some(with)
+	return "every admin has a second factor: " + some(with, ", ")
 }
 
 func checkFirstToken(p *probe) string {
@@ -67,16 +67,16 @@ func checkRotation(p *probe) string {
 }
 
 func checkSealed(p *probe) string {
-	var sealed, open []string
+	sealed, open := findings{}, findings{}
 	for _, n := range must(p.asAdmin().SealStatus(p.ctx)).Nodes {
 		if n.State == client.SealSealed {
-			sealed = append(sealed, n.Name+" ("+n.Method+")")
+			sealed.add(n.Name, n.Method)
 		} else {
-			open = append(open, n.Name+" is "+n.State)
+			open.add(n.Name, n.State)
 		}
 	}
-	require(len(open) == 0 && len(sealed) > 0, "node %s", some(open))
-	return "every node reports sealed keys: " + some(sealed)
+	require(len(open) == 0 && len(sealed) > 0, "%v", open)
+	return fmt.Sprintf("every node reports sealed keys (%v)", sealed)
 }
 
 // checkAlerts sends nothing to the configured sinks, and reads their record instead.
@@ -105,6 +105,9 @@ func checkAlerts(p *probe) string {
 		d, tried := last[sink.Name]
 		require(tried, "sink %s has no delivery on record", sink.Name)
 		require(d.State == "delivered", "the last delivery to sink %s failed: %s", sink.Name, d.Error)
+		if strings.HasPrefix(sink.URL, "udp:") {
+			sink.Name += " (UDP, so receipt is not confirmed)"
+		}
 		names = append(names, sink.Name)
 	}
 	return "a temporary sink received an alert, and the last delivery to each sink succeeded: " + strings.Join(names, ", ")

@@ -70,12 +70,27 @@ func must[T any](v T, err error) T {
 func clip(text string) string { return fmt.Sprintf("%.600s", strings.ToValidUTF8(text, "?")) }
 
 // some joins the first few items.
-func some(items []string) string {
+func some(items []string, separator string) string {
 	const shown = 5
 	if len(items) > shown {
-		return fmt.Sprintf("%s; and %d more", strings.Join(items[:shown], "; "), len(items)-shown)
+		return fmt.Sprintf("%s%sand %d more", strings.Join(items[:shown], separator), separator, len(items)-shown)
 	}
-	return strings.Join(items, "; ")
+	return strings.Join(items, separator)
+}
+
+// findings maps what was found to the nodes where it was found.
+type findings map[string][]string
+
+func (f findings) add(node, found string) { f[found] = append(f[found], node) }
+
+// String names each finding once, as in "a, b: unsealed; c: unknown".
+func (f findings) String() string {
+	var lines []string
+	for found, nodes := range f {
+		lines = append(lines, some(slices.Sorted(slices.Values(nodes)), ", ")+": "+found)
+	}
+	slices.Sort(lines)
+	return some(lines, "; ")
 }
 
 // probe is one check's access to the cluster. It is not for concurrent use.
@@ -135,7 +150,7 @@ func setting[T any](p *probe, name string) (value T) {
 }
 
 func (p *probe) requireAllServers() {
-	requireOr(fixNodes, len(p.unreachable) == 0, "did not run on %s", some(p.unreachable))
+	requireOr(fixNodes, len(p.unreachable) == 0, "did not run on %s", some(p.unreachable, ", "))
 }
 
 func (p *probe) sleep(d time.Duration) {
@@ -180,6 +195,8 @@ func (p *probe) send(route, token string, body any, headers ...string) response 
 // want requires one of the statuses. The evidence omits the body, which may hold a credential.
 func (r response) want(what string, statuses ...int) response {
 	requireOr(fixNodes, r.status != http.StatusServiceUnavailable, "did not run: %s is unavailable", r.server)
+	requireOr("holdfast settings list  # raise that rate_limit", r.status != http.StatusTooManyRequests || slices.Contains(statuses, r.status),
+		"did not run: %s reached the rate limit %s", r.route, r.header.Get("RateLimit-Policy"))
 	require(slices.Contains(statuses, r.status), "%s: %s on %s returned %d, want %d", what, r.route, r.server, r.status, statuses[0])
 	return r
 }

@@ -39,12 +39,25 @@ func (p *probe) user() *user {
 	return u
 }
 
-// attempt keeps within the sign-in rate limit, which would mask the control under test.
-func (u *user) attempt(step string, body any) response {
-	if u.attempts++; u.limit > 0 && u.attempts > u.limit {
+// plan requires that a check's further attempts fit in a run, which has time for one pause.
+func (u *user) plan(attempts int) {
+	attempts += u.attempts
+	requireOr(fmt.Sprint("holdfast settings set rate_limit.auth ", (attempts+1)/2), u.limit == 0 || attempts <= 2*u.limit,
+		"did not run: it needs %d sign-in attempts, and rate_limit.auth allows %d a minute", attempts, u.limit)
+}
+
+// reserve waits until the sign-in rate limit allows n attempts. A refusal would
+// mask the control under test.
+func (u *user) reserve(n int) {
+	if u.limit > 0 && u.attempts+n > u.limit {
 		u.p.sleep(time.Minute + time.Second)
-		u.attempts = 1
+		u.attempts = 0
 	}
+}
+
+func (u *user) attempt(step string, body any) response {
+	u.reserve(1)
+	u.attempts++
 	return u.p.send("POST /v1/auth/"+step, "", body)
 }
 
@@ -114,7 +127,7 @@ func checkLifetimes(p *probe) string {
 	p.sleep(ttl)
 	p.turn = 0
 	p.send(whoami, short.Secret, nil).want("a token past its lifetime", 401)
-	return fmt.Sprintf("access tokens last %v and sessions %v, also after a refresh; a token for %v expired on time", access, s.Lifetime, ttl)
+	return fmt.Sprintf("access tokens last %.3g minutes and sessions %.3g hours, also after a refresh; a token for %v expired on time", access.Minutes(), s.Lifetime.Hours(), ttl)
 }
 
 func checkRefreshReuse(p *probe) string {
@@ -152,11 +165,15 @@ func checkRevocation(p *probe) string {
 
 func checkTOTP(p *probe) string {
 	u := p.user()
+	u.plan(6)
 	self := p.client(u.AccessToken, "")
 	secret := must(self.EnrollMFA(p.ctx, client.MFAEnrollRequest{Method: "totp"})).Secret
+	u.attempts++ // the confirmation counts
 	must(self.ConfirmMFA(p.ctx, "totp", must(totp.GenerateCode(secret, p.host.Now()))))
 	first, second := u.signIn(), u.signIn()
 	require(first.AccessToken == "", "the password alone signed in a user with MFA")
+	// A pause would let the code expire, and so hide that it works twice.
+	u.reserve(3)
 	code := must(totp.GenerateCode(secret, p.host.Now().Add(30*time.Second)))
 	verify := func(challenge client.LoginResult, code string) response {
 		return u.attempt("mfa/verify", client.MFACode{MFAToken: challenge.MFAToken, Method: "totp", Code: code})
@@ -172,6 +189,7 @@ func checkLockout(p *probe) string {
 	threshold := setting[int](p, "login.lockout_threshold")
 	require(threshold <= 10, "login.lockout_threshold allows %d guesses (max 10)", threshold)
 	u := p.user()
+	u.plan(threshold + 1)
 	for i := range threshold {
 		u.login([]string{u.name, strings.ToUpper(u.name)}[i%2], rand.Text()).want("a wrong password", 401)
 	}
