@@ -58,15 +58,17 @@ func (r *Recorder) run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		now := r.host.Now()
 		leader, term := r.host.LeaderTerm()
+		// Replaying the log after a start or an outage is not throughput.
+		current := leader != "" && (!last.at.IsZero() || r.caughtUp(ctx))
+		now := r.host.Now()
 		r.mu.Lock()
 		if leader != known.Leader || leader != "" && term != known.Term {
 			known = client.Election{Time: now.UTC(), Term: term, Leader: leader}
 			r.history.Elections = keepLast(r.history.Elections, known, maxElections)
 		}
-		if leader == "" {
-			last = reading{} // catching up afterwards is not throughput
+		if !current {
+			last = reading{}
 		} else if tick%secondsPerSample == 0 {
 			next := reading{Counts: r.host.State.Counts(), at: now}
 			next.waits, next.finished = r.host.State.StartLatencies(last.finished, maxLatencies)
@@ -77,6 +79,12 @@ func (r *Recorder) run(ctx context.Context) {
 		}
 		r.mu.Unlock()
 	}
+}
+
+func (r *Recorder) caughtUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return r.host.Barrier(ctx) == nil
 }
 
 func between(from, to reading) client.ActivitySample {
