@@ -22,13 +22,15 @@ function options(element: HTMLElement, { series, format, top }: Props): uPlot.Op
         step >= 86400 ? { month: "short", day: "numeric" } : { timeStyle: step < 60 ? "medium" : "short", hourCycle: "h23" },
       ),
     );
+  // Ticks 30 seconds apart or less have longer labels.
+  const labelSpace: uPlot.Axis.Space = (_, _axis, min, max, width) => ((30 * width) / (max - min) < 44 ? 44 : 70);
   return {
     width: element.clientWidth,
     height,
     cursor: { y: false, drag: { x: false } },
     scales: { y: { range: (_, _min, max) => [0, top ?? (max * 1.1 || 1)] } },
     axes: [
-      { ...axis, size: 26, space: (_, __, min, max) => (max - min < 150 ? 70 : 44), grid: { show: false }, values: timeLabels },
+      { ...axis, size: 26, space: labelSpace, grid: { show: false }, values: timeLabels },
       { ...axis, size: 54, grid: { stroke: "#8883", width: 1 }, values: (_, ticks) => ticks.map(format) },
     ],
     series: [
