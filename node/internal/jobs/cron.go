@@ -10,6 +10,8 @@ import (
 	_ "time/tzdata" // any server may become the leader, with or without zone files
 
 	"github.com/robfig/cron/v3"
+
+	"holdfast/client/units"
 )
 
 // Cron is a cron expression in a time zone.
@@ -43,7 +45,7 @@ func ParseCron(expr, zone string) (*Cron, error) {
 	case strings.Contains(expr, "TZ="):
 		return nil, errors.New("give the time zone separately, not in the cron expression")
 	case len(words) == 2 && words[0] == "@every":
-		every, err := time.ParseDuration(words[1])
+		every, err := units.ParseDuration(words[1])
 		if err != nil || every < time.Second || every > 366*24*time.Hour {
 			return nil, fmt.Errorf("@every needs a duration from 1s to a year, such as 90m, not %q", words[1])
 		}
@@ -58,6 +60,10 @@ func ParseCron(expr, zone string) (*Cron, error) {
 	}
 	const flagBit = 1 << 63 // the library's mark for "*"
 	fields.Hour &^= flagBit
+	// In crontab(5) a date must match both day fields if one starts with "*", as "*/2" does.
+	if len(words) == 5 && (words[2][0] == '*' || words[4][0] == '*') {
+		fields.Dom |= flagBit
+	}
 	if fields.Minute == 0 || fields.Hour == 0 || fields.Next(time.Unix(0, 0).UTC()).IsZero() {
 		return nil, fmt.Errorf("the cron expression %q matches no date", expr)
 	}

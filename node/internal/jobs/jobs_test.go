@@ -60,6 +60,8 @@ func TestCron(t *testing.T) {
 		{"0 12 * * *", "Europe/Berlin", "2040-12-30", "30 12:00+01, 31 12:00+01, 01 12:00+01"},
 		{"0 0 * * 6-7", "UTC", "2027-01-01", "02 00:00+00, 03 00:00+00, 09 00:00+00"},
 		{"0 0 * * 7", "UTC", "2027-01-01", "03 00:00+00, 10 00:00+00, 17 00:00+00"},
+		{"0 0 */2 * mon", "UTC", "2027-01-01", "11 00:00+00, 25 00:00+00, 01 00:00+00"},
+		{"0 0 2 * mon", "UTC", "2027-01-01", "02 00:00+00, 04 00:00+00, 11 00:00+00"},
 	} {
 		cron, err := ParseCron(c.expr, c.zone)
 		if err != nil {
@@ -74,6 +76,9 @@ func TestCron(t *testing.T) {
 		if strings.Join(got, ", ") != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
+	}
+	if cron, err := ParseCron("@every 7d", "UTC"); err != nil || cron.every != 7*24*time.Hour {
+		t.Errorf("@every 7d: %+v, %v", cron, err)
 	}
 	for _, bad := range [][2]string{{"0 0 30 2 *", "UTC"}, {"* * * *", "UTC"}, {"61 * * * *", "UTC"}, {"@every 0s", "UTC"}, {"@daily", "Local"}, {"@daily", "Berlin"}} {
 		if _, err := ParseCron(bad[0], bad[1]); err == nil {
