@@ -100,12 +100,14 @@ type JobTask struct {
 	Index *int64 `json:"index,omitempty" doc:"HOLDFAST_ARRAY_INDEX, in an array"`
 	State string `json:"state" enum:"queued,running,succeeded,failed,cancelled,expired"`
 	// Stdout saves a request per task for short results.
-	Stdout *string `json:"stdout,omitempty" doc:"A finished task's standard output, if it is empty, or at most 4 KiB of text with nothing on stderr; more with logs=true"`
+	Stdout  *string `json:"stdout,omitempty" doc:"A finished task's standard output, if it is empty, or at most 4 KiB of text with nothing on stderr; more with logs=true"`
+	Outputs *Blob   `json:"outputs,omitempty" doc:"With outputs=true, the tar of its declared outputs, if they are stored"`
 }
 
 // JobTaskList is one page of a job's tasks, by step and then by index.
 type JobTaskList struct {
 	Tasks  []JobTask `json:"tasks"`
+	Ticket string    `json:"ticket,omitempty" doc:"With outputs=true, pass it as ticket so that the next page is not another file operation"`
 	Cursor string    `json:"cursor,omitempty" doc:"Pass it as cursor for the next page; empty on the last"`
 }
 
@@ -144,23 +146,30 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter, opts ...CallOption) (*Jo
 
 // JobTasks yields the tasks that a job has created, by step and then by index.
 func (c *Client) JobTasks(ctx context.Context, id string, opts ...CallOption) iter.Seq2[JobTask, error] {
-	return c.jobTasks(ctx, id, nil, opts)
+	return c.jobTasks(ctx, id, "", nil, opts)
 }
 
 // JobLogs is JobTasks for one step, or all if step is empty, with Stdout set for up
 // to 256 KiB of text. Where it is nil, call Output.
 func (c *Client) JobLogs(ctx context.Context, id, step string, opts ...CallOption) iter.Seq2[JobTask, error] {
-	filter := url.Values{"logs": {"true"}}
-	if step != "" {
-		filter.Set("step", step)
-	}
-	return c.jobTasks(ctx, id, filter, opts)
+	return c.jobTasks(ctx, id, step, url.Values{"logs": {"true"}}, opts)
 }
 
-func (c *Client) jobTasks(ctx context.Context, id string, filter url.Values, opts []CallOption) iter.Seq2[JobTask, error] {
+// JobOutputs is JobTasks for one step, or all if step is empty, with Outputs set.
+// Together with their downloads it counts as one file operation, or as none if this
+// client's latest upload was of the job's inputs.
+func (c *Client) JobOutputs(ctx context.Context, id, step string, opts ...CallOption) iter.Seq2[JobTask, error] {
+	ticket, _ := c.uploadTicket.Load().(string)
+	return c.jobTasks(ctx, id, step, url.Values{"outputs": {"true"}, "ticket": {ticket}}, opts)
+}
+
+func (c *Client) jobTasks(ctx context.Context, id, step string, extra url.Values, opts []CallOption) iter.Seq2[JobTask, error] {
 	return func(yield func(JobTask, error) bool) {
 		q := c.readQuery(opts)
-		maps.Copy(q, filter)
+		maps.Copy(q, extra)
+		if step != "" {
+			q.Set("step", step)
+		}
 		for {
 			page, err := getAs[JobTaskList](ctx, c, "list the tasks of job "+id, jobPath(id)+"/tasks", q)
 			if err != nil {
@@ -175,7 +184,9 @@ func (c *Client) jobTasks(ctx context.Context, id string, filter url.Values, opt
 			if page.Cursor == "" {
 				return
 			}
-			q.Set("cursor", page.Cursor)
+			if q.Set("cursor", page.Cursor); page.Ticket != "" {
+				q.Set("ticket", page.Ticket)
+			}
 		}
 	}
 }

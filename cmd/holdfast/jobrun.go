@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -114,6 +113,8 @@ func (a *app) runJob(ctx context.Context, cl *client.Client, flags *stepFlags, t
 	if err == nil && len(task.Outputs) > 0 && j.Tasks.Succeeded > 0 {
 		if _, err = a.jobFiles(ctx, cl, j, "", id); err == nil {
 			a.note("the outputs are in %s", filepath.Join(id, "INDEX"))
+		} else {
+			err = fmt.Errorf("%w\nTry: holdfast job files %s --to DIR", err, id)
 		}
 	}
 	if err != nil {
@@ -213,44 +214,45 @@ func (a *app) jobLogs(ctx context.Context, cl *client.Client, id, step string) e
 // jobFiles downloads the outputs of succeeded tasks into dir/STEP/INDEX, leaving
 // out STEP if there is only one. It returns the number of files.
 func (a *app) jobFiles(ctx context.Context, cl *client.Client, j *client.Job, step, dir string) (files int64, err error) {
-	var ids, dirs, steps []string
-	for t, err := range cl.JobTasks(ctx, j.ID) {
-		if err != nil {
+	var stored, without []client.JobTask
+	hasOutputs := map[string]bool{} // by step
+	for t, err := range cl.JobOutputs(ctx, j.ID, step) {
+		switch {
+		case err != nil:
 			return 0, err
+		case t.State != "succeeded":
+		case t.Outputs == nil:
+			without = append(without, t)
+		default:
+			stored, hasOutputs[t.Step] = append(stored, t), true
 		}
-		if t.State != "succeeded" || step != "" && t.Step != step {
-			continue
-		}
+	}
+	if len(stored) == 0 {
+		return 0, fmt.Errorf("job %s has no stored outputs: no task that succeeded declared any, or they have expired", j.ID)
+	}
+	meter := a.downloadMeter(0)
+	defer meter.clear()
+	for _, t := range stored {
+		meter.total += t.Outputs.Size
+	}
+	for _, t := range stored {
 		to := dir
 		if step == "" && len(j.Steps) > 1 {
 			if to = filepath.Join(to, t.Step); !filepath.IsLocal(t.Step) {
-				return 0, fmt.Errorf("step %q cannot name a directory here: select it with --step", t.Step)
+				return files, fmt.Errorf("step %q cannot name a directory here: select it with --step", t.Step)
 			}
 		}
-		if t.Index != nil {
-			to = filepath.Join(to, strconv.FormatInt(*t.Index, 10))
+		to = filepath.Join(to, arrayIndex(t.Index))
+		got, err := meter.download(ctx, cl, *t.Outputs, nil, to)
+		if err != nil {
+			return files, fmt.Errorf("download the outputs of task %s into %s: %w", t.ID, to, err)
 		}
-		ids, dirs, steps = append(ids, t.ID), append(dirs, to), append(steps, t.Step)
+		files += int64(got.Files)
 	}
-	found, err := cl.Outputs(ctx, ids...)
-	if err == nil && len(found) == 0 {
-		err = fmt.Errorf("job %s has no stored outputs: no task that succeeded declared any, or they have expired", j.ID)
-	}
-	hasOutputs := map[string]bool{}
-	for i, id := range ids {
-		if archive, ok := found[id]; ok {
-			got, err := a.download(ctx, cl, archive, nil, dirs[i])
-			if err != nil {
-				return files, fmt.Errorf("download the outputs of task %s into %s: %w", id, dirs[i], err)
-			}
-			files += int64(got.Files)
-			hasOutputs[steps[i]] = true
+	for _, t := range without {
+		if hasOutputs[t.Step] {
+			return files, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", dir, t.ID)
 		}
 	}
-	for i, id := range ids {
-		if _, ok := found[id]; !ok && hasOutputs[steps[i]] {
-			return files, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", dir, id)
-		}
-	}
-	return files, err
+	return files, nil
 }

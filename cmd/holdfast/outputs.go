@@ -66,9 +66,15 @@ func (a *app) outputFiles(ctx context.Context, cl *client.Client, t *client.Task
 	})
 }
 
+func (a *app) download(ctx context.Context, cl *client.Client, archive client.Blob, outputs []string, dir string) (blob.Stats, error) {
+	meter := a.downloadMeter(archive.Size)
+	defer meter.clear()
+	return meter.download(ctx, cl, archive, outputs, dir)
+}
+
 // download extracts an archive into dir, replacing files of the same names. It
 // changes nothing until the whole archive has arrived and is within outputs.
-func (a *app) download(ctx context.Context, cl *client.Client, archive client.Blob, outputs []string, dir string) (got blob.Stats, err error) {
+func (m *downloadMeter) download(ctx context.Context, cl *client.Client, archive client.Blob, outputs []string, dir string) (got blob.Stats, err error) {
 	r, err := cl.OpenBlob(ctx, archive)
 	if err != nil {
 		return got, err
@@ -99,9 +105,7 @@ func (a *app) download(ctx context.Context, cl *client.Client, archive client.Bl
 	for _, output := range outputs {
 		limits.Paths = append(limits.Paths, path.Clean(output))
 	}
-	meter := &downloadMeter{progress: a.progress("downloading"), total: archive.Size}
-	defer meter.clear()
-	if got, err = blob.Extract(staging, io.TeeReader(r, meter), limits); err != nil {
+	if got, err = blob.Extract(staging, io.TeeReader(r, m), limits); err != nil {
 		return got, err
 	}
 	moves, err := planMerge(staging, root)
@@ -135,9 +139,14 @@ func planMerge(from, to *os.Root) (moves []string, err error) {
 	return moves, err
 }
 
+// downloadMeter shows one progress bar for any number of downloads.
 type downloadMeter struct {
 	*progress
 	done, total int64
+}
+
+func (a *app) downloadMeter(total int64) *downloadMeter {
+	return &downloadMeter{progress: a.progress("downloading"), total: total}
 }
 
 func (m *downloadMeter) Write(p []byte) (int, error) {

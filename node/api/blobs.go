@@ -76,8 +76,8 @@ func init() {
 
 func (b *blobRoutes) store() *blobs.Store { return blobs.Feature.Of(b.host) }
 
-func (b *blobRoutes) countOperation(ctx context.Context, c *call) error {
-	allowance, err := b.pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
+func (s *server) countFileOperation(ctx context.Context, c *call) error {
+	allowance, err := s.pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
 	setRateHeaders(c.w.Header(), allowance)
 	return err
 }
@@ -89,7 +89,7 @@ func (b *blobRoutes) admit(ctx context.Context, c *call, digest, ticket string) 
 	}
 	c.target = digest
 	if !b.store().ValidTicket(ticket, c.Principal, digest) {
-		if err := b.countOperation(ctx, c); err != nil {
+		if err := b.countFileOperation(ctx, c); err != nil {
 			return nil, err
 		}
 	}
@@ -222,7 +222,7 @@ func (b *blobRoutes) getBlob(ctx context.Context, c *call, in *getBlobInput) (*w
 type listOutputsInput struct {
 	ReadParams
 	Tasks  []string `query:"tasks" maxItems:"500" doc:"Task IDs, separated by commas; those without stored outputs are omitted"`
-	Ticket string   `query:"ticket" doc:"For a single task, the ticket of its first input"`
+	Ticket string   `query:"ticket" doc:"For a single task, the ticket of one of its inputs"`
 }
 
 // continuesUpload reports whether a request is for the results of a counted upload.
@@ -235,17 +235,48 @@ func (b *blobRoutes) continuesUpload(c *call, in *listOutputsInput) bool {
 	if task, ok := b.visibleTask(c, id); !ok || fsm.Unmarshal(task.SpecBytes, &spec) != nil {
 		return false
 	}
-	digest := spec.StdinBlob
-	for _, input := range slices.Backward(spec.Inputs) {
-		digest = cmp.Or(input.Blob, digest)
+	return b.ticketIsForInput(c, in.Ticket, &spec)
+}
+
+func (s *server) ticketIsForInput(c *call, ticket string, spec *fsm.Spec) bool {
+	valid := func(digest string) bool {
+		return digest != "" && blobs.Feature.Of(s.host).ValidTicket(ticket, c.Principal, digest)
 	}
-	return b.store().ValidTicket(in.Ticket, c.Principal, digest)
+	return valid(spec.StdinBlob) || slices.ContainsFunc(spec.Inputs, func(in fsm.Input) bool { return valid(in.Blob) })
+}
+
+// jobTicket counts the download of all of a job's outputs as one file operation,
+// unless the given ticket shows that it was counted: it is for the job or an input.
+func (s *server) jobTicket(ctx context.Context, c *call, j *fsm.Job, given string) (string, error) {
+	if err := s.pipe.Check(c.Caller, "list-outputs", pipeline.Resource{Namespace: j.Plan.Namespace}); err != nil {
+		return "", err
+	}
+	store := blobs.Feature.Of(s.host)
+	if store.ValidTicket(given, c.Principal, j.ID.String()) ||
+		slices.ContainsFunc(j.Plan.Steps, func(step fsm.StepPlan) bool { return s.ticketIsForInput(c, given, step.Template()) }) {
+		return given, nil
+	}
+	if err := s.countFileOperation(ctx, c); err != nil {
+		return "", err
+	}
+	return store.Ticket(ctx, c.Principal, j.ID.String())
+}
+
+// storedOutputs returns a task's archive with a ticket to download it, or nil.
+func (s *server) storedOutputs(ctx context.Context, c *call, namespace string, id fsm.TaskID) (*client.Blob, error) {
+	store := blobs.Feature.Of(s.host)
+	found, ok := store.Outputs(namespace, id)
+	if !ok {
+		return nil, nil
+	}
+	ticket, err := store.Ticket(ctx, c.Principal, found.Digest)
+	return &client.Blob{Namespace: namespace, Digest: found.Digest, Size: found.Size, Ticket: ticket}, err
 }
 
 func (b *blobRoutes) listOutputs(ctx context.Context, c *call, in *listOutputsInput) (*reply[client.OutputList], error) {
 	fresh, err := b.barrier(ctx, in.ReadParams)
 	if err == nil && !b.continuesUpload(c, in) {
-		err = b.countOperation(ctx, c)
+		err = b.countFileOperation(ctx, c)
 	}
 	if err != nil {
 		return nil, err
@@ -260,12 +291,10 @@ func (b *blobRoutes) listOutputs(ctx context.Context, c *call, in *listOutputsIn
 		if task, ok := b.visibleTask(c, id); ok {
 			namespace = namespaceOf(task)
 		}
-		if found, ok := b.store().Outputs(namespace, id); ok {
-			ticket, err := b.store().Ticket(ctx, c.Principal, found.Digest)
-			if err != nil {
-				return nil, err
-			}
-			list.Outputs[name] = client.Blob{Namespace: namespace, Digest: found.Digest, Size: found.Size, Ticket: ticket}
+		if found, err := b.storedOutputs(ctx, c, namespace, id); err != nil {
+			return nil, err
+		} else if found != nil {
+			list.Outputs[name] = *found
 		}
 	}
 	return &reply[client.OutputList]{fresh, list}, nil

@@ -246,10 +246,12 @@ func (s *server) listJobs(ctx context.Context, c *call, in *listJobsInput) (*rep
 
 type jobTasksInput struct {
 	ReadParams
-	Step   string `query:"step" doc:"Only the tasks of this step"`
-	Logs   bool   `query:"logs" doc:"Include every stdout that is at most 256 KiB of text; requires get-output"`
-	ID     string `path:"id" example:"j12" maxLength:"24"`
-	Cursor string `query:"cursor" pattern:"^[0-9]{1,9}$" doc:"Cursor from the previous page"`
+	Step    string `query:"step" doc:"Only the tasks of this step"`
+	Logs    bool   `query:"logs" doc:"Include every stdout that is at most 256 KiB of text; requires get-output"`
+	Outputs bool   `query:"outputs" doc:"Include the archives of declared outputs; requires list-outputs, and is a file operation"`
+	Ticket  string `query:"ticket" doc:"With outputs: from the previous page, or from the upload of one of the job's inputs"`
+	ID      string `path:"id" example:"j12" maxLength:"24"`
+	Cursor  string `query:"cursor" pattern:"^[0-9]{1,9}$" doc:"Cursor from the previous page"`
 }
 
 func (s *server) listJobTasks(ctx context.Context, c *call, in *jobTasksInput) (*reply[client.JobTaskList], error) {
@@ -259,6 +261,11 @@ func (s *server) listJobTasks(ctx context.Context, c *call, in *jobTasksInput) (
 	}
 	seesOutput := s.pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) == nil
 	out := &reply[client.JobTaskList]{fresh, client.JobTaskList{Tasks: []client.JobTask{}}}
+	if in.Outputs {
+		if out.Body.Ticket, err = s.jobTicket(ctx, c, &j, in.Ticket); err != nil {
+			return nil, err
+		}
+	}
 	from, _ := strconv.Atoi(in.Cursor) // a position counted over all steps
 	withLogs := in.Logs && s.pipe.Check(c.Caller, "get-output", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) == nil
 	ctx, cancel := context.WithTimeout(ctx, jobLogsPageTime)
@@ -284,6 +291,11 @@ func (s *server) listJobTasks(ctx context.Context, c *call, in *jobTasksInput) (
 				if r := v.Result; withLogs && task.Stdout == nil && v.State.Terminal() && r != nil && r.StdoutBytes <= maxInlineLog {
 					task.Stdout = s.storedStdout(ctx, t.ID)
 					logBytes += r.StdoutBytes
+				}
+			}
+			if in.Outputs {
+				if task.Outputs, err = s.storedOutputs(ctx, c, j.Plan.Namespace, t.ID); err != nil {
+					return nil, err
 				}
 			}
 			out.Body.Tasks = append(out.Body.Tasks, task)

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -180,9 +181,28 @@ func TestBlobs(t *testing.T) {
 		secretOK(t, err)
 		_, err = blobRead(c.OpenBlob(limited, outputs[task.ID]))
 		secretOK(t, err)
-		if status, _ := n.Do(t, "GET", "/v1/blobs/"+made[0].Digest+"?ticket=a.9999999999.00", token, ""); status != 429 {
-			t.Errorf("a second operation got status %d", status)
+
+		step := client.StepSpec{TaskSpec: *task.Spec, Array: "1-2"}
+		job := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step}}))(t)
+		accessMust(c.WaitJob(ctx, job.ID, nil))(t)
+		for element, err := range c.JobOutputs(limited, job.ID, "") {
+			secretOK(t, err)
+			accessMust(blobRead(c.OpenBlob(limited, *element.Outputs)))(t)
 		}
+		pages := "/v1/jobs/" + job.ID + "/tasks?outputs=true&cursor=1"
+		for _, path := range []string{"/v1/blobs/" + made[0].Digest + "?", pages + "&"} {
+			if status, _ := n.Do(t, "GET", path+"ticket=a.9999999999.00", token, ""); status != 429 {
+				t.Errorf("%s, a second operation, got status %d", path, status)
+			}
+		}
+		var page client.JobTaskList
+		for viewer, i := n.Token(t, "viewer"), 0; i < 2; i++ { // only the first page counts
+			status, body := n.Do(t, "GET", pages+"&ticket="+page.Ticket, viewer, "")
+			if json.Unmarshal([]byte(body), &page) != nil || status != 200 || page.Tasks[0].Outputs == nil {
+				t.Fatalf("page %d: status %d, %s", i, status, body)
+			}
+		}
+		secretOK(t, c.DeleteJob(ctx, job.ID))
 	})
 	b, sent := blobUpload(t, c, data)
 	if sent != 0 {
