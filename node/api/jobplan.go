@@ -130,10 +130,32 @@ func (s *server) planNeeds(c *call, job *client.JobSpec, step *client.StepSpec, 
 			plan.Needs = append(plan.Needs, d.need)
 		}
 	}
+	checkSourceOutputs(job, plan.Sources, f)
 	inWorkDir := func(target string) bool { return strings.HasPrefix(target+"/", blobs.WorkDir+"/") }
 	if len(plan.Sources) > 0 && (step.Scratch != nil && inWorkDir(step.Scratch.Target) ||
 		slices.ContainsFunc(step.Mounts, func(m client.Mount) bool { return inWorkDir(m.Target) || m.Target == "" && inWorkDir(m.Source) })) {
 		f.add("inputs_from", "needs %s, which is the target of a mount or the scratch directory", blobs.WorkDir)
+	}
+}
+
+// checkSourceOutputs refuses steps whose outputs would collide in a working
+// directory, which the job would otherwise discover only after running them.
+func checkSourceOutputs(job *client.JobSpec, sources []fsm.StepRef, f *faults) {
+	writers := map[string]string{}
+	for _, ref := range sources {
+		if ref.Job != 0 {
+			continue
+		}
+		step := &job.Steps[ref.Step]
+		for _, output := range step.Outputs {
+			if step.Array != "" || step.Lines != nil || strings.HasSuffix(output, "/") {
+				continue
+			}
+			if other, taken := writers[output]; taken && other != step.Name {
+				f.add("inputs_from", "steps %q and %q both have the output %.200q: rename one, or end it with / if it is a directory to merge", other, step.Name, output)
+			}
+			writers[output] = step.Name
+		}
 	}
 }
 
