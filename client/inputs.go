@@ -96,12 +96,18 @@ func (c *Client) UploadInputs(ctx context.Context, o UploadOptions, specs ...*Ta
 // localInput returns an input with its defaults but without Path, and its content.
 func localInput(in Input, local string) (Input, blob.Source, error) {
 	info, err := os.Stat(local)
+	if err == nil && !info.IsDir() && !in.Archive && strings.HasSuffix(in.Name, "/") { // as in cp
+		in.Name += filepath.Base(in.Path)
+	}
+	unnamed := in.Name == ""
 	in.Name, in.Path = path.Clean(cmp.Or(in.Name, filepath.Base(in.Path))), ""
 	switch {
 	case err != nil:
 		return in, nil, err
 	case in.Blob != "" || in.Task != "":
 		return in, nil, errors.New("path cannot be combined with blob or task")
+	case unnamed && !blob.ValidName(in.Name):
+		return in, nil, fmt.Errorf("it cannot be called %q in the working directory: give it a name, as in --input PATH:NAME", in.Name)
 	case !blob.ValidName(in.Name):
 		return in, nil, fmt.Errorf("its name %q must be a relative path inside the working directory", in.Name)
 	case info.IsDir():

@@ -63,8 +63,9 @@ func NewDiskVolume(ctx context.Context, target, dir string, size int64) (*Volume
 	if err != nil {
 		return nil, fmt.Errorf("reserve %d MiB: %w", size>>20, err)
 	}
+	inodes := max(size/16384, min(size/4096, 1<<17)) // as mke2fs.conf has it: denser up to 512 MiB
 	program, _ := exec.LookPath("mkfs.ext4")
-	mkfs := exec.CommandContext(ctx, cmp.Or(program, "/sbin/mkfs.ext4"), "-qF", "-m0", "-b4096", "-i16384",
+	mkfs := exec.CommandContext(ctx, cmp.Or(program, "/sbin/mkfs.ext4"), "-qF", "-m0", "-b4096", "-N", strconv.FormatInt(inodes, 10),
 		"-O", "^has_journal,^resize_inode", "-E", "nodiscard,lazy_itable_init=1", "/proc/self/fd/3")
 	mkfs.ExtraFiles = []*os.File{image}
 	if out, err := mkfs.CombinedOutput(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -74,6 +75,8 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		return err
 	case errors.Is(err, syscall.ENOSPC):
 		return &worker.SpecError{Err: fmt.Errorf("the inputs do not fit: %s", SizeAdvice(a.Spec))}
+	case errors.Is(err, fs.ErrExist):
+		return &worker.SpecError{Err: fmt.Errorf("%w: inputs may not overwrite each other, so rename one", err)}
 	case err != nil:
 		return &worker.SpecError{Err: err}
 	}
