@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -10,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -21,7 +21,7 @@ const (
 	// MaxChunks lets the digests of a blob's chunks fit in one Raft entry.
 	MaxChunks = 15_000
 
-	parallelChunks = 3 // overlaps reading, the network and fsync
+	parallelChunks = 4 // overlaps reading, the network and fsync
 )
 
 // Errors about a source.
@@ -71,73 +71,126 @@ func Section(r io.ReaderAt, offset, size int64) Source {
 	}
 }
 
+// splitter cuts what is written to it into chunks.
 type splitter struct {
 	buf   []byte
 	count int
-	emit  func([]byte) error
+	// emit takes a chunk and returns the buffer for the next, which may be the same.
+	emit func(data []byte) (next []byte, err error)
 }
 
 func (s *splitter) Write(p []byte) (int, error) {
 	for done := 0; done < len(p); {
-		n := min(len(p)-done, MaxChunkBytes-len(s.buf))
-		s.buf = append(s.buf, p[done:done+n]...)
+		n := copy(s.space(), p[done:])
 		done += n
-		if len(s.buf) == MaxChunkBytes {
-			if err := s.cut(); err != nil {
-				return done, err
-			}
+		if err := s.filled(n); err != nil {
+			return done, err
 		}
 	}
 	return len(p), nil
+}
+
+// ReadFrom lets io.Copy read straight into the chunk.
+func (s *splitter) ReadFrom(r io.Reader) (total int64, err error) {
+	for err == nil {
+		var n int
+		n, err = r.Read(s.space())
+		total += int64(n)
+		if failed := s.filled(n); failed != nil {
+			return total, failed
+		}
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return total, err
+}
+
+// space returns the unused part of the buffer. It starts small, as most blobs are.
+func (s *splitter) space() []byte {
+	if len(s.buf) == cap(s.buf) {
+		s.buf = append(make([]byte, 0, min(max(16*len(s.buf), 16<<10), MaxChunkBytes)), s.buf...)
+	}
+	return s.buf[len(s.buf):cap(s.buf)]
+}
+
+func (s *splitter) filled(n int) error {
+	if s.buf = s.buf[:len(s.buf)+n]; len(s.buf) < MaxChunkBytes {
+		return nil
+	}
+	return s.cut()
 }
 
 func (s *splitter) cut() error {
 	if len(s.buf) == 0 {
 		return nil
 	}
+	data := s.buf
+	s.buf = s.buf[:0]
 	if s.count++; s.count > MaxChunks {
 		return ErrTooLarge
 	}
-	data := s.buf
-	s.buf = s.buf[:0]
-	return s.emit(data)
+	next, err := s.emit(data)
+	s.buf = next[:0]
+	return err
+}
+
+func (s *splitter) split(src Source) error {
+	if err := src(s); err != nil {
+		return err
+	}
+	if s.count == 0 {
+		_, err := s.emit(s.buf)
+		return err
+	}
+	return s.cut()
 }
 
 // Split calls emit with each chunk of src, at least once. The data is valid only
 // during the call.
 func Split(src Source, emit func(data []byte) error) error {
-	s := &splitter{emit: emit}
-	if err := src(s); err != nil {
-		return err
+	s := splitter{emit: func(data []byte) ([]byte, error) { return data, emit(data) }}
+	return s.split(src)
+}
+
+// splitConcurrently is Split where visit may return work on the data, which then
+// runs beside that on other chunks. The data is valid until the work has ended.
+func splitConcurrently(ctx context.Context, src Source, visit func(data []byte) (work func(context.Context) error, err error)) error {
+	group, ctx := errgroup.WithContext(ctx)
+	free := make(chan []byte, parallelChunks)
+	for range parallelChunks {
+		free <- nil
 	}
-	if s.count == 0 {
-		return emit(s.buf)
-	}
-	return s.cut()
+	s := splitter{emit: func(data []byte) ([]byte, error) {
+		work, err := visit(data)
+		if work == nil {
+			return data, cmp.Or(err, ctx.Err())
+		}
+		next := <-free
+		group.Go(func() error {
+			err := work(ctx)
+			if err != nil {
+				data = nil // an abandoned request may still read it
+			}
+			free <- data
+			return err
+		})
+		return next, ctx.Err()
+	}}
+	err := s.split(src)
+	return cmp.Or(group.Wait(), err)
 }
 
 // Scan lists the chunks of src. progress, if not nil, gets the size of each.
 func Scan(ctx context.Context, src Source, progress func(int64)) (chunks []Chunk, err error) {
-	// Chunks take turns in the lanes, so that hashing uses several cores.
-	var lanes [parallelChunks]struct {
-		busy sync.WaitGroup
-		data []byte
-	}
 	var results []*Chunk
-	err = Split(src, func(data []byte) error {
-		lane, result := &lanes[len(results)%len(lanes)], new(Chunk)
-		results = append(results, result)
-		lane.busy.Wait()
-		lane.data = append(lane.data[:0], data...)
-		lane.busy.Go(func() { *result = ChunkOf(lane.data) })
-		if progress != nil {
+	err = splitConcurrently(ctx, src, func(data []byte) (func(context.Context) error, error) {
+		result := new(Chunk)
+		if results = append(results, result); progress != nil {
 			progress(int64(len(data)))
 		}
-		return ctx.Err()
+		return func(context.Context) error { *result = ChunkOf(data); return nil }, nil
 	})
-	for i := range lanes {
-		lanes[i].busy.Wait()
-	}
 	for _, result := range results {
 		chunks = append(chunks, *result)
 	}
@@ -146,29 +199,22 @@ func Scan(ctx context.Context, src Source, progress func(int64)) (chunks []Chunk
 
 // Send reads a scanned source again and calls put, concurrently, for the chunks
 // whose digests it finds in missing and removes from it. The receiver must verify
-// them, since the source may have changed.
+// them, since the source may have changed. The data is valid only during the call.
 func Send(ctx context.Context, src Source, chunks []Chunk, missing map[string]bool, put func(context.Context, Chunk, []byte) error) error {
 	if !slices.ContainsFunc(chunks, func(c Chunk) bool { return missing[c.Digest] }) {
 		return nil
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelChunks)
-	err := Split(src, func(data []byte) error {
+	err := splitConcurrently(ctx, src, func(data []byte) (func(context.Context) error, error) {
 		if len(chunks) == 0 || chunks[0].Size != int64(len(data)) {
-			return ErrChanged
+			return nil, ErrChanged
 		}
 		c := chunks[0]
-		chunks = chunks[1:]
-		if missing[c.Digest] {
-			delete(missing, c.Digest)
-			data := bytes.Clone(data)
-			group.Go(func() error { return put(ctx, c, data) })
+		if chunks = chunks[1:]; !missing[c.Digest] {
+			return nil, nil
 		}
-		return ctx.Err()
+		delete(missing, c.Digest)
+		return func(ctx context.Context) error { return put(ctx, c, data) }, nil
 	})
-	if failed := group.Wait(); failed != nil {
-		return failed
-	}
 	if err == nil && len(chunks) > 0 {
 		return ErrChanged
 	}

@@ -17,21 +17,22 @@ func TestGoldenObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	sealed, _ := hex.AppendDecode(nil, bytes.TrimSpace(text))
-	if got, err := part.open(nil, sealed); err != nil || !bytes.Equal(got, want) {
+	if got, err := part.open(nil, bytes.NewReader(sealed)); err != nil || !bytes.Equal(got, want) {
 		t.Fatalf("opened %d bytes: %v", len(got), err)
 	}
-	if fresh, err := part.seal(want); err != nil || len(fresh) > len(want)/10 {
-		t.Errorf("not compressed: %d bytes, %v", len(fresh), err)
+	var fresh bytes.Buffer
+	if err := part.seal(&fresh, want); err != nil || fresh.Len() > len(want)/10 {
+		t.Errorf("not compressed: %d bytes, %v", fresh.Len(), err)
 	}
 	for i := range sealed {
 		sealed[i] ^= 1
-		if _, err := part.open(nil, sealed); err == nil {
+		if _, err := part.open(nil, bytes.NewReader(sealed)); err == nil {
 			t.Errorf("a change at byte %d went unnoticed", i)
 		}
 		sealed[i] ^= 1
 	}
 	part.Size--
-	if _, err := part.open(nil, sealed); err == nil {
+	if _, err := part.open(nil, bytes.NewReader(sealed)); err == nil {
 		t.Error("the object expanded beyond its recorded size")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,36 +36,34 @@ type Part struct {
 
 var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// borrow returns an empty buffer with space for n bytes, to be put back in buffers.
+// borrow returns an empty buffer with space for n bytes and the overhead of an
+// object, to be put back in buffers.
 func borrow(n int) *bytes.Buffer {
 	buf := buffers.Get().(*bytes.Buffer)
 	buf.Reset()
-	buf.Grow(n + bytes.MinRead)
+	buf.Grow(n + 4096)
 	return buf
 }
 
-// seal returns an object: one S2 block in a sealed stream.
-func (p Part) seal(data []byte) ([]byte, error) {
+// seal writes an object: one S2 block in a sealed stream.
+func (p Part) seal(out io.Writer, data []byte) error {
 	buf := borrow(s2.MaxEncodedLen(len(data)))
 	defer buffers.Put(buf)
-	packed := s2.Encode(buf.AvailableBuffer(), data)
-	out := bytes.NewBuffer(make([]byte, 0, len(packed)+2048))
 	w, err := storage.NewSealWriter(out, p.Key, sealLabel)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	_, err = w.Write(packed)
-	err = errors.Join(err, w.Close())
-	return out.Bytes(), err
+	_, err = w.Write(s2.Encode(buf.AvailableBuffer(), data))
+	return errors.Join(err, w.Close())
 }
 
 // open verifies an object and returns its content, in dst if that is large enough.
-func (p Part) open(dst, sealed []byte) ([]byte, error) {
-	r, err := storage.NewSealReader(bytes.NewReader(sealed), p.Key, sealLabel)
+func (p Part) open(dst []byte, sealed io.Reader) ([]byte, error) {
+	r, err := storage.NewSealReader(sealed, p.Key, sealLabel)
 	if err != nil {
 		return nil, err
 	}
-	buf := borrow(len(sealed))
+	buf := borrow(int(p.Size))
 	defer buffers.Put(buf)
 	if _, err := buf.ReadFrom(r); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"sync"
@@ -116,22 +117,27 @@ func (r *readAhead) WriteTo(w io.Writer) (total int64, err error) {
 	return total, err
 }
 
-// loadLocal reads a chunk from this node's disk into sealed and dst, and deletes a damaged copy.
+// loadLocal reads a chunk from this node's disk into dst, and its object into sealed
+// unless that is nil. It deletes a damaged copy.
 func (s *Store) loadLocal(dst []byte, sealed *bytes.Buffer, p Part) (plain []byte, ok bool) {
 	for _, dir := range []directory{s.objects, s.cache.directory} {
 		f, err := os.Open(dir.path(p.Object))
-		if err == nil {
-			sealed.Reset()
-			sealed.Grow(int(p.Size) + 4096)
-			_, err = sealed.ReadFrom(f)
-			f.Close()
-		}
 		if err != nil {
 			continue
 		}
-		if plain, err = p.open(dst, sealed.Bytes()); err == nil {
+		object := io.Reader(f)
+		if sealed != nil {
+			sealed.Reset()
+			sealed.Grow(int(p.Size) + 4096)
+			object = io.TeeReader(f, sealed)
+		}
+		plain, err = p.open(dst, object)
+		if f.Close(); err == nil {
 			s.cache.used(p.Object, s.host.Now())
 			return plain, true
+		}
+		if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
+			continue
 		}
 		s.host.Log.Warn("deleting a damaged copy of a blob", "file", dir.path(p.Object), "error", err)
 		dir.remove(p.Object)
@@ -156,7 +162,7 @@ func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) 
 		return plain, local.Bytes(), nil
 	}
 	verify := func(sealed []byte) (err error) {
-		plain, err = p.open(dst, sealed)
+		plain, err = p.open(dst, bytes.NewReader(sealed))
 		return err
 	}
 	if b.S3Dir != "" {

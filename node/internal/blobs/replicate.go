@@ -36,6 +36,8 @@ type peerRequest struct {
 	Object string `cbor:"1,keyasint,omitempty"`
 	Data   []byte `cbor:"-"` // follows on the stream, because a frame is copied many times
 	Size   int64  `cbor:"3,keyasint,omitempty"`
+
+	release func() // if set, onMajority calls it once no call uses Data any more
 }
 
 func (s *Store) servePeers() {
@@ -140,13 +142,19 @@ func (s *Store) onMajority(ctx context.Context, method string, req peerRequest) 
 			results <- err
 		})
 	}
+	finish := func() {
+		running.Wait()
+		if cancel(); req.release != nil {
+			req.release()
+		}
+	}
 	defer func() {
 		select {
 		case s.stragglers <- struct{}{}:
-			go func() { running.Wait(); cancel(); <-s.stragglers }()
+			go func() { finish(); <-s.stragglers }()
 		default:
 			cancel()
-			running.Wait()
+			finish()
 		}
 	}()
 	succeeded, failure := 0, errors.New("no voters are known")

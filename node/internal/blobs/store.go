@@ -237,14 +237,15 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	if err != nil {
 		return err
 	}
-	sealed, err := part.seal(data)
-	if err != nil {
+	sealed := borrow(len(data))
+	release := func() { buffers.Put(sealed) }
+	if err := part.seal(sealed, data); err != nil {
 		return err
 	}
 	if s3Setting.Get(s.host.State).URL != "" {
 		b.S3Dir = s.host.ClusterID
-		err = s.putS3(ctx, b, sealed)
-	} else if err = s.onMajority(ctx, methodWrite, peerRequest{Object: b.Object, Data: sealed}); err != nil {
+		err = s.putS3(ctx, b, sealed.Bytes()) // not released: the HTTP client may still read it
+	} else if err = s.onMajority(ctx, methodWrite, peerRequest{Object: b.Object, Data: sealed.Bytes(), release: release}); err != nil {
 		s.objects.remove(b.Object) // other copies are swept
 	}
 	if err != nil {

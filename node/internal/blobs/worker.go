@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -77,16 +78,14 @@ func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Re
 		if err := ctx.Err(); err != nil {
 			return nil, transferred(err)
 		}
-		buf := borrow(0)
-		defer buffers.Put(buf)
-		if plain, ok := s.loadLocal(dst, buf, p); ok {
+		if plain, ok := s.loadLocal(dst, nil, p); ok {
 			return plain, nil
 		}
 		sealed, err := fetchChunk.Call(ctx, a, p.Digest)
 		if err != nil {
 			return nil, transferred(err)
 		}
-		plain, err := p.open(dst, sealed)
+		plain, err := p.open(dst, bytes.NewReader(sealed))
 		if err == nil && !s.objects.has(p.Object) {
 			s.cache.add(p.Object, sealed, m.CacheBytes)
 		}
