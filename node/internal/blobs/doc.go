@@ -16,5 +16,6 @@
 //
 // Every server runs one loop that repairs and sweeps its disk. The leader collects
 // unreferenced blobs, sweeps the bucket and copies logs. A bounded number of writes
-// to slow voters outlive their requests. All locks are leaves.
+// to slow voters outlive their requests, and Fetch loads one chunk ahead.
+// All locks are leaves.
 package blobs

@@ -94,27 +94,37 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// readAhead is a reader that io.Copy drains faster, with memory for a second chunk.
-type readAhead struct{ reader }
-
-// WriteTo loads each chunk while it writes the previous one.
-func (r *readAhead) WriteTo(w io.Writer) (total int64, err error) {
-	var spare []byte
-	for err == nil {
-		data := r.rest
-		r.rest, r.buf, spare = nil, spare, r.buf
-		var loading sync.WaitGroup
-		loading.Go(func() { err = r.next() })
-		n, failed := bytes.NewReader(data).WriteTo(w)
-		loading.Wait()
-		if total += n; failed != nil {
-			return total, failed
+// WriteTo saves io.Copy a buffer.
+func (r *reader) WriteTo(w io.Writer) (total int64, _ error) {
+	for {
+		n, err := bytes.NewReader(r.rest).WriteTo(w)
+		if total, r.rest = total+n, r.rest[n:]; err != nil || len(r.parts) == 0 {
+			return total, err
+		}
+		if err := r.next(); err != nil {
+			return total, err
 		}
 	}
-	if len(r.parts) == 0 {
-		return total, nil
+}
+
+// readAhead makes a new reader load each chunk while the previous one is consumed,
+// at the cost of memory for a second chunk. loading counts the load in progress.
+func (r *reader) readAhead(loading *sync.WaitGroup) {
+	load, started := r.load, false
+	var ahead []byte
+	var failure error
+	r.load = func(dst []byte, p Part) ([]byte, error) {
+		if loading.Wait(); !started {
+			ahead, failure = load(nil, p)
+			started = true
+		}
+		data, err := ahead, failure
+		if ahead = nil; err == nil && len(r.parts) > 1 {
+			following := r.parts[1]
+			loading.Go(func() { ahead, failure = load(dst, following) })
+		}
+		return data, err
 	}
-	return total, err
 }
 
 // loadLocal reads a chunk from this node's disk into dst, and its object into sealed

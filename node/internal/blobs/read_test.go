@@ -4,27 +4,36 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
 func TestReadAhead(t *testing.T) {
+	var loading sync.WaitGroup
+	defer loading.Wait()
+	var loads atomic.Int32
 	open := func(chunks ...string) io.Reader {
-		r := new(readAhead)
+		r := new(reader)
 		for _, c := range chunks {
 			r.parts = append(r.parts, Part{Digest: c})
 		}
 		r.load = func(dst []byte, p Part) ([]byte, error) {
-			if p.Digest == "lost" {
+			if loads.Add(1); p.Digest == "lost" {
 				return nil, errNoCopy
 			}
 			return append(dst[:0], p.Digest...), nil
 		}
+		r.readAhead(&loading)
 		return r
 	}
 	var got strings.Builder
 	r := open("ab", "cd", "", "ef", "g")
 	if _, err := io.CopyN(&got, r, 1); err != nil {
 		t.Fatal(err)
+	}
+	if loading.Wait(); loads.Load() != 2 {
+		t.Errorf("reading the first chunk loaded %d, want it and the next", loads.Load())
 	}
 	if n, err := io.Copy(&got, r); n != 6 || err != nil || got.String() != "abcdefg" {
 		t.Errorf("after a partial read: %q, %d bytes, %v", got.String(), n, err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 
 	"holdfast/client"
 	"holdfast/client/blob"
@@ -73,8 +74,9 @@ func transferred(err error) error {
 }
 
 // Fetch reads a blob in an attempt's namespace on any node, through its cache.
+// Call it from a hook.
 func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Reader {
-	return &readAhead{reader{parts: m.Parts, load: func(dst []byte, p Part) ([]byte, error) {
+	r := &reader{parts: m.Parts, load: func(dst []byte, p Part) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, transferred(err)
 		}
@@ -90,7 +92,13 @@ func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Re
 			s.cache.add(p.Object, sealed, m.CacheBytes)
 		}
 		return plain, transferred(err)
-	}}}
+	}}
+	if len(m.Parts) > 1 {
+		loading := new(sync.WaitGroup)
+		r.readAhead(loading)
+		a.Defer(loading.Wait)
+	}
+	return r
 }
 
 // Save stores a blob in a running attempt's namespace from any node, and returns
