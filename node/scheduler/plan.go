@@ -179,6 +179,7 @@ type pending struct {
 	shape    *fsm.Shape
 	tasks    []fsm.QueuedTask
 	eligible []int // workers that may run it whatever their load; nil = not yet computed
+	ranking  ranking
 	tenant   *tenant
 	holds    bool // its next task has a reservation
 }
@@ -193,6 +194,10 @@ func (p *planner) pick(class *pending) (best int, content []fsm.Content) {
 				class.eligible = append(class.eligible, i)
 			}
 		}
+	}
+	if class.shape.Placement != fsm.Pack && (class.ranking != nil || len(class.tasks) >= rankFrom) &&
+		(p.past.state == nil || len(p.past.state.ContentOf(class.tasks[0].ID)) == 0) {
+		return p.freest(class), nil
 	}
 	best, bestShare, bestCached := -1, 0.0, int64(0)
 	for _, i := range class.eligible {

@@ -175,6 +175,13 @@ func TestPlanProperties(t *testing.T) {
 			if planned[a.Task] || !fits(w, s) {
 				t.Fatalf("assignment %d (%+v) is a repeat or does not fit", i, a)
 			}
+			for _, other := range left {
+				share, chosen := (&worker{*other}).freeShare(), (&worker{*w}).freeShare()
+				if fits(other, s) && (better(s.Placement, share, chosen, other.Running, w.Running) ||
+					share == chosen && other.Running == w.Running && other.ID < w.ID) {
+					t.Fatalf("%s went to %s, but its strategy prefers %s", a.Task, w.ID, other.ID)
+				}
+			}
 			// Whoever should come before, and is not planned, fits nowhere now.
 			for id, other := range shapes {
 				before := other.Priority > s.Priority || other.Priority == s.Priority && id < a.Task
@@ -191,6 +198,7 @@ func TestPlanProperties(t *testing.T) {
 			w.FreeCPUMillis -= int64(s.CPUMillis)
 			w.FreeMemoryBytes -= int64(s.MemoryBytes)
 			w.FreeSlots--
+			w.Running++
 		}
 		if len(plan) < limit {
 			for id, s := range shapes {

@@ -167,11 +167,13 @@ func settled(all []*ends, results []fsm.Result, err error) {
 // foresee adds to a view the room that reports free. Only successes
 // count: the task of another end may come back, and before others.
 func (l *Loop) foresee(view *fsm.PlanView, reports []*ends) {
+	byNode := make(map[fsm.NodeID][]*ends, len(reports))
 	for _, e := range reports {
-		for i := range view.Workers {
-			if w := &view.Workers[i]; w.ID == e.report.Node {
-				l.free(view, w, e.report.Reports)
-			}
+		byNode[e.report.Node] = append(byNode[e.report.Node], e)
+	}
+	for i := range view.Workers {
+		for _, e := range byNode[view.Workers[i].ID] {
+			l.free(view, &view.Workers[i], e.report.Reports)
 		}
 	}
 }
