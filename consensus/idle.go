@@ -10,9 +10,12 @@ import (
 const (
 	// idleAfter requests without news are enough for a follower to know its age.
 	idleAfter = 4
-	// idleParts of a heartbeat timeout pass between requests to an idle follower.
-	// The age that it reports is up to about three times that.
+	// idleParts of a heartbeat timeout may pass before an idle follower hears from
+	// the leader again, by a heartbeat or by a request.
 	idleParts = 8
+	// idlePauses of those are the most between two requests. The age that the
+	// follower reports is up to about three times that.
+	idlePauses = 2
 )
 
 // idler slows replication to followers that are up to date.
@@ -26,6 +29,40 @@ type idler struct {
 	mu      sync.Mutex
 	streaks map[raft.ServerID]int // consecutive requests without news
 	grown   chan struct{}         // closed by wake; nil if nobody waits
+	held    map[raft.ServerID]hold
+}
+
+// hold is a response that is being held back.
+type hold struct {
+	timer  *time.Timer
+	latest time.Time
+}
+
+// begin returns a timer that fires after a pause without heartbeats to the peer.
+func (i *idler) begin(peer raft.ServerID, pause time.Duration) (due <-chan time.Time, end func()) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.held == nil {
+		i.held = map[raft.ServerID]hold{}
+	}
+	h := hold{time.NewTimer(pause), time.Now().Add(idlePauses * pause)}
+	i.held[peer] = h
+	return h.timer.C, func() {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		if h.timer.Stop(); i.held[peer] == h {
+			delete(i.held, peer)
+		}
+	}
+}
+
+// postpone notes that a heartbeat has reached the peer.
+func (i *idler) postpone(peer raft.ServerID, pause time.Duration) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if h, ok := i.held[peer]; ok {
+		h.timer.Reset(min(pause, time.Until(h.latest)))
+	}
 }
 
 func (i *idler) wake() {
@@ -60,7 +97,11 @@ func (i *idler) count(peer raft.ServerID, current bool) <-chan struct{} {
 
 // rest waits if the peer has the whole log and knows that it is committed.
 func (l *link) rest(peer raft.ServerID, q *raft.AppendEntriesRequest, succeeded bool) {
+	pause := l.timing.Heartbeat / idleParts
 	if q.LeaderCommitIndex == 0 { // a heartbeat
+		if succeeded {
+			l.log.idle.postpone(peer, pause)
+		}
 		return
 	}
 	grown := l.log.idle.count(peer, succeeded && len(q.Entries) == 0 && q.LeaderCommitIndex == q.PrevLogEntry)
@@ -71,8 +112,10 @@ func (l *link) rest(peer raft.ServerID, q *raft.AppendEntriesRequest, succeeded 
 	if last, err := l.log.LastIndex(); err != nil || last > q.PrevLogEntry || l.cutOff.Load() {
 		return
 	}
+	due, end := l.log.idle.begin(peer, pause)
+	defer end()
 	select {
 	case <-grown:
-	case <-time.After(l.timing.Heartbeat / idleParts):
+	case <-due:
 	}
 }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -28,12 +29,32 @@ func TestIdleLeaderIsQuietAndWakesAtOnce(t *testing.T) {
 				t.Errorf("%d requests and responses in an idle second", after-before)
 			}
 			for _, n := range c.nodes {
-				if age, ok := n.group.Age(); !ok || age > defaultHeartbeat/2 {
+				if age, ok := n.group.Age(); !ok || age >= defaultHeartbeat {
 					t.Errorf("%s reports an age of %v", n.id, age)
 				}
 			}
 			if took := write(); took > busy+2*defaultCommit {
 				t.Errorf("a write took %v after a pause, and %v without", took, busy)
+			}
+		}
+	})
+}
+
+// A follower hears something after each pause, and a request after two.
+func TestHeartbeatsPostponeIdleRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pause = 100 * time.Millisecond
+		var i idler
+		for heartbeats, want := range []time.Duration{pause, 160 * time.Millisecond, 2 * pause, 2 * pause} {
+			begin := time.Now()
+			due, end := i.begin("a", pause)
+			for range heartbeats {
+				elapse(60 * time.Millisecond)
+				i.postpone("a", pause)
+			}
+			<-due
+			if end(); time.Since(begin) != want || len(i.held) > 0 {
+				t.Errorf("%d heartbeats: held for %v, want %v; %d holds left", heartbeats, time.Since(begin), want, len(i.held))
 			}
 		}
 	})
