@@ -62,6 +62,15 @@ func anyPort(listen string) bool {
 	return err == nil && port == "0"
 }
 
+// transportLimits slows a worker-only node's timers. It keeps no connection warm,
+// and each server responds to the keep-alives of the whole fleet.
+func (n *Node) transportLimits() transport.Limits {
+	if n.workerOnly() {
+		return transport.Limits{KeepAlive: time.Second, Upkeep: time.Second}
+	}
+	return transport.Limits{}
+}
+
 func (n *Node) listenOnce(secret []byte) error {
 	tcp, err := net.Listen("tcp", n.cfg.Listen)
 	if err != nil {
@@ -82,6 +91,7 @@ func (n *Node) listenOnce(secret []byte) error {
 		Certificate: n.cert.Get, PublicCertificate: n.publicCertificate, Roots: n.roots,
 		Revoked:    func(id string) bool { return n.state != nil && n.state.Revoked(fsm.NodeID(id)) },
 		OnEvidence: n.evidence, OnRejected: n.auditRejectedPeers(), ResetSecret: secret, Logger: n.log.Named("transport"),
+		Limits: n.transportLimits(),
 	})
 	if err != nil {
 		return errors.Join(err, tcp.Close())

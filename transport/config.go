@@ -65,7 +65,8 @@ type Limits struct {
 	// of a cluster set it: quic-go raises a remote value below 5 s to 5 s
 	// unless its own is as low.
 	Idle time.Duration
-	// KeepAlive (500 ms): four chances within Idle.
+	// KeepAlive (500 ms): four chances within Idle. Where another keep-alive
+	// suffices or no stream waits in silence, it is doubled: see keepAlive.
 	KeepAlive time.Duration
 	// Handshake (2 s) ends a handshake that hears nothing for this time;
 	// quic-go allows twice this in all.
@@ -200,6 +201,15 @@ func (c *Config) fill() error {
 	return nil
 }
 
+// keepAlive is the period on a dialled connection. A silent Raft or gossip
+// connection is only a spare, which is dialled again if it ends.
+func (m *Mux) keepAlive(class Class) time.Duration {
+	if class == Raft || class == Gossip {
+		return 2 * m.cfg.Limits.KeepAlive
+	}
+	return m.cfg.Limits.KeepAlive
+}
+
 func (m *Mux) quicConfig(dialler bool) *quic.Config {
 	l := &m.cfg.Limits
 	qc := &quic.Config{
@@ -207,7 +217,7 @@ func (m *Mux) quicConfig(dialler bool) *quic.Config {
 		Versions:                       []quic.Version{quic.Version1},
 		HandshakeIdleTimeout:           l.Handshake,
 		MaxIdleTimeout:                 l.Idle,
-		KeepAlivePeriod:                l.KeepAlive,
+		KeepAlivePeriod:                2 * l.KeepAlive, // the dialler sets the pace
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,
 		InitialConnectionReceiveWindow: initialConnWindow,

@@ -162,7 +162,7 @@ func (m *Mux) dial(k dialKey) (*Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, m.cfg.Limits.Dial)
 	defer cancel()
-	q, err := m.handshake(ctx, k.addr, conf)
+	q, err := m.handshake(ctx, k.addr, k.class, conf)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (m *Mux) DialPinned(ctx context.Context, addr string, class Class, pin stri
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Limits.Dial)
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
-	q, err := m.handshake(ctx, addr, m.pinnedTLS(class, pin))
+	q, err := m.handshake(ctx, addr, class, m.pinnedTLS(class, pin))
 	if err != nil {
 		return nil, fmt.Errorf("dial %s by pin: %w", addr, err)
 	}
@@ -214,12 +214,14 @@ func (m *Mux) DialPinned(ctx context.Context, addr string, class Class, pin stri
 	return c, nil
 }
 
-func (m *Mux) handshake(ctx context.Context, addr string, conf *tls.Config) (*quic.Conn, error) {
+func (m *Mux) handshake(ctx context.Context, addr string, class Class, conf *tls.Config) (*quic.Conn, error) {
 	ua, err := m.resolve(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	q, err := m.tr.Dial(ctx, ua, conf, m.quicConfig(true))
+	qc := m.quicConfig(true)
+	qc.KeepAlivePeriod = m.keepAlive(class)
+	q, err := m.tr.Dial(ctx, ua, conf, qc)
 	if errors.Is(err, quic.ErrTransportClosed) {
 		return nil, ErrClosed
 	}
