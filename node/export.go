@@ -23,13 +23,16 @@ type Exported struct {
 // Export writes a portable snapshot, in plaintext, from the data directory of a
 // stopped server. It needs no quorum, and includes the whole log, committed or not.
 func Export(cfg Config, w io.Writer) (*Exported, error) {
+	if folder(cfg.Data).isWorker() {
+		return nil, fmt.Errorf("%s belongs to a worker-only node, which holds no cluster state: export from a server", cfg.Data)
+	}
 	creds, err := folder(cfg.Data).unlock(cfg)
 	if err != nil {
 		return nil, err
 	}
 	store, err := storage.Open(storage.Options{Dir: cfg.Data, Key: creds.storeKey, NodeID: creds.nodeID, ClusterID: creds.clusterID})
 	if errors.Is(err, storage.ErrInUse) {
-		return nil, fmt.Errorf("%w\nStop the node first, or use 'holdfast snapshot save'", err)
+		return nil, fmt.Errorf("%w, or use 'holdfast snapshot save'", err)
 	} else if err != nil {
 		return nil, fmt.Errorf("open the server's log: %w", err)
 	}

@@ -62,6 +62,9 @@ func TestNodesListenOnAllAddresses(t *testing.T) {
 	ready(t, server)
 	cfg = wildcard("worker")
 	requireOK(t, joinInRole(t, server, cfg, "worker"))
+	if _, err := Export(cfg, io.Discard); err == nil || !strings.Contains(err.Error(), "export from a server") {
+		t.Errorf("export from a worker: %v", err)
+	}
 	w := startParts(t, cfg, server.parts)
 	until(t, "gossip", func() error {
 		if !server.members.Load().Alive(w.id) {
