@@ -239,12 +239,13 @@ func (d *deployment) openPool() (*sshpool.Pool, error) {
 	if u, err := user.Current(); err == nil {
 		opt.User = filepath.Base(u.Username) // without a Windows domain
 	}
-	opt.ConfigFiles = []string{filepath.Join(opt.Home, ".ssh", "config"), "/etc/ssh/ssh_config"}
+	opt.ConfigFiles, opt.SystemConfig = []string{filepath.Join(opt.Home, ".ssh", "config")}, "/etc/ssh/ssh_config"
+	opt.Warn = func(err error) { d.warn("%s", clean(err.Error())) }
 	if d.sshConfig != "" {
 		if _, err := os.Stat(d.sshConfig); err != nil {
 			return nil, err
 		}
-		opt.ConfigFiles = []string{d.sshConfig}
+		opt.ConfigFiles, opt.SystemConfig = []string{d.sshConfig}, ""
 	}
 	if d.inTTY && d.errTTY {
 		opt.Confirm, opt.Password = d.board.ask, d.board.askHidden

@@ -225,13 +225,13 @@ func withoutKeyType(algorithms []string, keyType string) []string {
 }
 
 // confirm asks about an unknown key, and adds an accepted one to known_hosts.
-func (h *Host) confirm(unknown *HostKeyError) error {
+func (h *Host) confirm(ctx context.Context, unknown *HostKeyError) error {
 	p := h.pool
 	p.promptMu.Lock()
 	defer p.promptMu.Unlock()
 	question := fmt.Sprintf("Host %s is unknown. Its %s key has the fingerprint\n  %s\nTrust it?", unknown.Host, unknown.Key.Type(), ssh.FingerprintSHA256(unknown.Key))
-	if p.opt.Confirm == nil || !p.opt.Confirm(question) {
-		return unknown
+	if p.opt.Confirm == nil || ctx.Err() != nil || !p.opt.Confirm(question) {
+		return cmp.Or(ctx.Err(), error(unknown))
 	}
 	h.accepted = &Pin{Host: unknown.Host, Key: unknown.Key}
 	path, entry := h.knownHosts[0], *h.accepted

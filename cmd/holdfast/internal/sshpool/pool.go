@@ -31,12 +31,14 @@ var algorithms = ssh.Config{
 
 // Options configure a Pool, which reads only the files that they lead to.
 type Options struct {
-	Home        string   // contains .ssh
-	User        string   // the local user, and the default remote one
-	ConfigFiles []string // in ssh_config format; earlier ones win, and missing ones are skipped
-	GlobalHosts string   // default of GlobalKnownHostsFile
-	AgentSocket string
-	ReadOnly    bool // do not add confirmed keys to known_hosts
+	Home         string   // contains .ssh
+	User         string   // the local user, and the default remote one
+	ConfigFiles  []string // in ssh_config format; earlier ones win, and missing ones are skipped
+	SystemConfig string   // read last; skipped with a warning if its syntax is unsupported
+	Warn         func(error)
+	GlobalHosts  string // default of GlobalKnownHostsFile
+	AgentSocket  string
+	ReadOnly     bool // do not add confirmed keys to known_hosts
 
 	// Confirm and Password are nil without a terminal. Calls never overlap.
 	Confirm  func(question string) bool
@@ -67,6 +69,12 @@ func New(opt Options) (*Pool, error) {
 	configs, err := readConfigs(opt.ConfigFiles)
 	if err != nil {
 		return nil, err
+	}
+	// The user cannot change this file, and Red Hat's has "Match final all".
+	if system, err := readConfigs([]string{opt.SystemConfig}); err == nil {
+		configs = append(configs, system...)
+	} else {
+		opt.Warn(fmt.Errorf("ignoring %w", err))
 	}
 	return &Pool{opt: opt, configs: configs, hosts: map[string]*Host{}, pins: map[string]Pin{}, sudoPasswords: map[string]string{}}, nil
 }
@@ -208,7 +216,7 @@ func (h *Host) login(ctx context.Context) (*ssh.Client, error) {
 		case refused.Host != trust.name: // a jump host
 			return nil, refused
 		case refused.Reason == Unknown:
-			if err := h.confirm(refused); err != nil {
+			if err := h.confirm(ctx, refused); err != nil {
 				return nil, err
 			}
 			trust.accepted = h.accepted

@@ -174,6 +174,39 @@ func TestConfirmedKeyIsRemembered(t *testing.T) {
 	}
 }
 
+func TestInterruptedPromptAsksNoMore(t *testing.T) {
+	f := newFixture(t, &sshtest.Server{})
+	f.target.Fingerprint = ""
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	prompts := 0
+	f.opt.Confirm = func(string) bool { prompts++; interrupt(); return false }
+	h := f.host()
+	first := h.Connect(ctx)
+	waiting := h.confirm(ctx, &HostKeyError{Key: sshtest.NewKey().PublicKey()})
+	if !errors.Is(first, context.Canceled) || !errors.Is(waiting, context.Canceled) || prompts != 1 {
+		t.Errorf("%d prompts, then %v and %v", prompts, first, waiting)
+	}
+}
+
+func TestUnsupportedSystemConfigOnlyWarns(t *testing.T) {
+	f := newFixture(t, &sshtest.Server{})
+	var warning error
+	f.opt.Warn = func(err error) { warning = err }
+	f.opt.SystemConfig = f.write("system", "User admin\n")
+	if h := f.host(); h.user != "admin" || warning != nil {
+		t.Errorf("user %s, warning %v", h.user, warning)
+	}
+	f.write("system", "Match final all\n ForwardX11Trusted yes\n")
+	if check(f.host().Connect(t.Context())); warning == nil {
+		t.Error("no warning")
+	}
+	f.opt.ConfigFiles = []string{f.opt.SystemConfig}
+	if _, err := New(f.opt); err == nil {
+		t.Error("the user's own file was skipped")
+	}
+}
+
 func TestCommandsShareAConnectionAndKeepTheirArguments(t *testing.T) {
 	f := newFixture(t, &sshtest.Server{})
 	_, port, _ := net.SplitHostPort(f.server.Addr)
