@@ -89,6 +89,7 @@ func TestInteropDeployFleet(t *testing.T) {
 	f.cut(2)
 	outage := time.After(20 * time.Second)
 	f.on(0, "! HOLDFAST_ATTEMPTS=1 /usr/local/bin/holdfast nodes")
+	f.deploy("status root@n1 ops@n4", 5, "a majority of its voters must be running")
 	<-outage
 	f.mend(1)
 	f.mend(2)
@@ -106,6 +107,7 @@ func TestInteropDeployFleet(t *testing.T) {
 	// The cluster's pins alone make all hosts known.
 	f.sh("rm .ssh/known_hosts")
 	f.deploy("status ops@n1 ops@n2 ops@n3 ops@n4 ops@n5", 0, "leader")
+	f.deploy("status ops@n4", 5, "no listed server responds")
 
 	f.sh("rm n2/key; ssh-keygen -q -t ed25519 -N '' -f n2/key; echo 10.77.0.2 $(cat n2/key.pub) >.ssh/known_hosts")
 	f.on(1, "kill -HUP 1")

@@ -5,10 +5,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"debug/elf"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+
+	"github.com/pkg/sftp"
 )
 
 type binary struct {
@@ -76,7 +79,9 @@ func (m *machine) upload(ctx context.Context) error {
 		defer cancel()
 		_, _ = m.ssh.Run(ctx, "", "rm", "-fd", "--", dir+"/holdfast", dir) // a leftover only takes space
 	}()
-	if err := m.ssh.Upload(ctx, dir+"/holdfast", &uploadProgress{m: m}); err != nil {
+	if err := m.ssh.Upload(ctx, dir+"/holdfast", &uploadProgress{m: m}); errors.As(err, new(*sftp.StatusError)) {
+		return fmt.Errorf("check the free space in /var/tmp: %w", err) // SFTP does not give the cause
+	} else if err != nil {
 		return err
 	}
 	return m.do(ctx, "stage", dir+"/holdfast", m.binary.checksum)

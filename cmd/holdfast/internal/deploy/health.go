@@ -99,13 +99,17 @@ func (f *Fleet) awaitHealthy(ctx context.Context, m *machine, before client.Node
 }
 
 // awaitCluster waits until the cluster has a leader and passes check.
-func (f *Fleet) awaitCluster(ctx context.Context, check func(client.ClusterStatus) error) (status client.ClusterStatus, err error) {
-	err = poll(ctx, f.opt.HealthTimeout, func() (err error) {
+func (f *Fleet) awaitCluster(ctx context.Context, check func(client.ClusterStatus) error) (client.ClusterStatus, error) {
+	return f.awaitLeader(ctx, f.opt.HealthTimeout, check)
+}
+
+func (f *Fleet) awaitLeader(ctx context.Context, timeout time.Duration, check func(client.ClusterStatus) error) (status client.ClusterStatus, err error) {
+	err = poll(ctx, timeout, func() (err error) {
 		if status, err = f.control.cluster(ctx); err != nil {
 			return err
 		}
 		if status.Leader == "" {
-			return errors.New("the cluster has no leader")
+			return errors.New("the cluster has no leader: a majority of its voters must be running and able to reach each other")
 		}
 		return check(status)
 	})

@@ -4,9 +4,12 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 )
+
+const electionTimeout = 3 * time.Second // twice the longest failover
 
 // Report is the state of the hosts after a run.
 type Report struct {
@@ -40,7 +43,8 @@ func (f *Fleet) Report(ctx context.Context) Report {
 	nodes := map[string]client.Node{}
 	if f.control != nil {
 		var list []client.Node
-		status, err := f.control.cluster(ctx)
+		// Listing the nodes without a leader would retry for a minute.
+		status, err := f.awaitLeader(ctx, electionTimeout, func(client.ClusterStatus) error { return nil })
 		if r.FeatureLevel = status.FeatureLevel; err == nil {
 			list, err = f.control.nodes(ctx)
 		}
@@ -52,6 +56,9 @@ func (f *Fleet) Report(ctx context.Context) Report {
 		}
 	}
 	for _, m := range f.machines {
+		if f.control == nil && m.nodeID != "" && m.PID != 0 {
+			m.notes = append(m.notes, "its process is running, but no listed server responds: list one to see its state")
+		}
 		r.Hosts = append(r.Hosts, m.report(nodes[m.nodeID]))
 	}
 	return r
