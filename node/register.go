@@ -164,7 +164,8 @@ func (n *Node) registerOnce(ctx context.Context, d fsm.Node) error {
 func (n *Node) registerAt(ctx context.Context, id string, d fsm.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, registerPatience)
 	defer cancel()
-	err := n.rpc.Call(ctx, id, methodRegister, d, nil)
+	servers := rpc.Client{Open: n.openServerStream}
+	err := servers.Call(ctx, id, methodRegister, d, nil)
 	var refused *rpc.Error
 	if errors.As(err, &refused) && refused.Code == rpc.CodeNotLeader && refused.Leader != "" && refused.Leader != id {
 		if refused.Leader == n.id {
@@ -173,7 +174,7 @@ func (n *Node) registerAt(ctx context.Context, id string, d fsm.Node) error {
 		if _, known := n.book.get(refused.Leader); !known {
 			n.note(refused.Leader, refused.LeaderAddr)
 		}
-		err = n.rpc.Call(ctx, refused.Leader, methodRegister, d, nil)
+		err = servers.Call(ctx, refused.Leader, methodRegister, d, nil)
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"net"
 	"strings"
 
 	"holdfast/fsm"
@@ -43,6 +44,17 @@ func (n *Node) servePeers(methods *rpc.Server) {
 		n.mux.HandleStream(class, kindRPC, serve)
 		n.mux.AllowWorkers(class, kindRPC)
 	}
+}
+
+// openServerStream is for calls whose response a worker must not give. Until a
+// server has loaded its state, gossip also puts workers into its address book.
+func (n *Node) openServerStream(ctx context.Context, id string) (net.Conn, error) {
+	conn, err := n.openStream(transport.RPC)(ctx, id)
+	if s, ok := conn.(*transport.Stream); err == nil && ok && s.Conn().PeerIsWorker() {
+		s.Abort()
+		return nil, transport.ErrWorker
+	}
+	return conn, err
 }
 
 func (n *Node) answerRoster(context.Context, string, []byte) (any, error) {

@@ -122,6 +122,12 @@ func TestWorkerCertificateRights(t *testing.T) {
 			t.Errorf("snapshot: %v", err)
 		}
 	})
+	t.Run("registering a server", func(t *testing.T) {
+		// The server would take a worker's refusal for its own removal, and exit.
+		if err := server.registerAt(ctx, w.id, fsm.Node{ID: fsm.NodeID(server.id)}); !errors.Is(err, transport.ErrWorker) {
+			t.Errorf("got %v", err)
+		}
+	})
 	t.Run("every method", func(t *testing.T) {
 		own := []string{"roster", "register", "renew", "key_status", "identity.holder", "worker"}
 		methods := server.features.RPC.Methods()
