@@ -89,7 +89,7 @@ func TestInteropDeployFleet(t *testing.T) {
 	f.cut(2)
 	outage := time.After(20 * time.Second)
 	f.on(0, "! HOLDFAST_ATTEMPTS=1 /usr/local/bin/holdfast nodes")
-	f.deploy("status root@n1 ops@n4", 5, "a majority of its voters must be running")
+	f.deploy("status root@n1 ops@n4", 5, "a majority of its voters must be running") // only its pin makes n4 known
 	<-outage
 	f.mend(1)
 	f.mend(2)

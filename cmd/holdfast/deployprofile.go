@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -28,9 +29,15 @@ func (d *deployment) useProfile(ctx context.Context, fromInventory string, fleet
 		return nil
 	}
 	err = d.with(func(cl *client.Client) error {
-		ctx, cancel := context.WithTimeout(ctx, pinFetchTimeout)
-		defer cancel()
-		list, err := cl.HostKeys(ctx)
+		fetch := func(opts ...client.CallOption) (*client.HostKeyList, error) {
+			ctx, cancel := context.WithTimeout(ctx, pinFetchTimeout)
+			defer cancel()
+			return cl.HostKeys(ctx, opts...)
+		}
+		list, err := fetch()
+		if client.IsUnavailable(err) || errors.Is(err, context.DeadlineExceeded) {
+			list, err = fetch(client.Stale(0)) // operators need their hosts most when there is no quorum
+		}
 		if err != nil {
 			return err
 		}
