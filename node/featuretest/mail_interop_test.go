@@ -8,6 +8,7 @@ import (
 	"bufio"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +27,12 @@ import asyncio, email, ssl, sys
 from aiosmtpd.smtp import SMTP, Envelope, Session
 
 class Handler:
+    async def handle_RCPT(self, server: SMTP, session: Session, envelope: Envelope, address: str, options: list[str]) -> str:
+        if address == "gone@example.com":
+            return "550 no such user"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
     async def handle_DATA(self, server: SMTP, session: Session, envelope: Envelope) -> str:
         print(bool(session.authenticated), *envelope.rcpt_tos, email.message_from_bytes(envelope.content)["Subject"], flush=True)
         return "250 OK"
@@ -91,5 +98,26 @@ func TestInteropMail(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s as %q: got %q, want %q", server.URL, server.Username, got, want)
 		}
+	}
+
+	// A rejected address neither silences the others nor repeats their message.
+	eventsSet(t, n, map[string]any{
+		"mail.server":  notify.MailServer{URL: plain, Plaintext: true, From: "holdfast@example.com"},
+		"alerts.sinks": []client.AlertSink{{Name: "mail", Type: "email", To: []string{"gone@example.com", "oncall@example.com"}}},
+		"alerts.rules": []client.AlertRule{{Name: "auth-failures", Threshold: 1}},
+	})
+	n.Do(t, "GET", "/v1/tasks", "wrong", "")
+	nodetest.Eventually(t, func() error {
+		list, err := n.Admin.Alerts(t.Context())
+		eventsOK(t, err)
+		for _, a := range list.Alerts {
+			if a.Rule == "auth-failures" && a.Deliveries[0].State == "failed" && strings.Contains(a.Deliveries[0].Error, "not to gone@example.com") {
+				return nil
+			}
+		}
+		return fmt.Errorf("alerts: %+v", list.Alerts)
+	})
+	if got := next(); got != "False oncall@example.com [holdfast] warning: auth-failures" {
+		t.Errorf("got %q", got)
 	}
 }

@@ -1,6 +1,7 @@
 package alerts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +76,15 @@ func (s *Service) deliver(ctx context.Context, a fsm.Alert, d fsm.AlertDelivery)
 	sinks, err := Sinks.Get(s.host.State), errSinkRemoved
 	if i := slices.IndexFunc(sinks, func(sink client.AlertSink) bool { return sink.Name == d.Sink }); i >= 0 {
 		// The whole sink is the key, so that correcting it closes the circuit.
-		err = s.breakers.Do(ctx, fmt.Sprint(sinks[i]), notify.Timeout, func(ctx context.Context) error { return s.Send(ctx, sinks[i], notification(a)) })
+		var partial error // the sink works, so this must not open the circuit
+		err = s.breakers.Do(ctx, fmt.Sprint(sinks[i]), notify.Timeout, func(ctx context.Context) error {
+			err := s.Send(ctx, sinks[i], notification(a))
+			if errors.Is(err, notify.ErrSomeRecipients) {
+				partial, err = err, nil
+			}
+			return err
+		})
+		err = cmp.Or(err, partial)
 	}
 	if ctx.Err() != nil {
 		return
@@ -84,7 +93,7 @@ func (s *Service) deliver(ctx context.Context, a fsm.Alert, d fsm.AlertDelivery)
 	d = fsm.AlertDelivery{Sink: d.Sink, Attempts: d.Attempts + 1, Done: true}
 	if err != nil {
 		outcome, d.Error, d.RetryAt = "failed", events.Clip(err.Error()), s.host.Leader.Time().Add(pause).UnixNano()
-		d.Done = d.Attempts >= maxAttempts || errors.Is(err, errSinkRemoved)
+		d.Done = d.Attempts >= maxAttempts || errors.Is(err, errSinkRemoved) || errors.Is(err, notify.ErrSomeRecipients)
 		s.host.Log.Warn("an alert was not delivered", "rule", a.Rule, "sink", d.Sink, "will_retry", !d.Done, "error", err)
 	}
 	s.deliveries.WithLabelValues(outcome).Inc()

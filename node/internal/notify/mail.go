@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 
 	"github.com/wneessen/go-mail"
 
@@ -27,6 +28,9 @@ var MailSetting = settings.Define("mail.server", "SMTP server: url, from, userna
 
 // ErrNoMailServer means that the cluster cannot send e-mail.
 var ErrNoMailServer = errors.New("no mail server is configured: an admin must set mail.server")
+
+// ErrSomeRecipients means that sending again would repeat the message for the others.
+var ErrSomeRecipients = errors.New("sent to some recipients")
 
 // Endpoint returns where the server is.
 func (m MailServer) Endpoint() Endpoint { return Endpoint{m.URL, m.CACert} }
@@ -62,7 +66,7 @@ func (s *Service) Mail(ctx context.Context, to, subject, body string) error {
 	}
 	err := s.breakers.Do(ctx, fmt.Sprint(server), Timeout, func(ctx context.Context) error {
 		err := s.MailVia(ctx, server, []string{to}, subject, body)
-		if e, ok := errors.AsType[*mail.SendError](err); ok && e.Reason == mail.ErrSMTPRcptTo {
+		if recipientRejected(err) {
 			rejected, err = err, nil
 		}
 		return err
@@ -70,13 +74,40 @@ func (s *Service) Mail(ctx context.Context, to, subject, body string) error {
 	return cmp.Or(err, rejected)
 }
 
-// MailVia sends plain text, for callers that have their own circuit breaker.
+func recipientRejected(err error) bool {
+	e, ok := errors.AsType[*mail.SendError](err)
+	return ok && e.Reason == mail.ErrSMTPRcptTo
+}
+
+// MailVia sends plain text, for callers that have their own circuit breaker. If
+// only some recipients got it, the error is ErrSomeRecipients.
 func (s *Service) MailVia(ctx context.Context, server MailServer, to []string, subject, body string) error {
 	if server.URL == "" {
 		return ErrNoMailServer
 	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
+	err := s.sendMail(ctx, server, to, subject, body)
+	if len(to) == 1 || !recipientRejected(err) {
+		return err
+	}
+	// The library sends to nobody if the server rejects one recipient.
+	var missed []string
+	for _, address := range to {
+		if s.sendMail(ctx, server, []string{address}, subject, body) != nil {
+			missed = append(missed, address)
+		}
+	}
+	switch len(missed) {
+	case 0:
+		return nil
+	case len(to):
+		return err
+	}
+	return fmt.Errorf("%w, not to %s: %w", ErrSomeRecipients, strings.Join(missed, ", "), err)
+}
+
+func (s *Service) sendMail(ctx context.Context, server MailServer, to []string, subject, body string) error {
 	u, _, config, err := server.Endpoint().parse()
 	msg := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	if err := cmp.Or(err, msg.From(server.From), msg.To(to...)); err != nil {
