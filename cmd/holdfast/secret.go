@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"holdfast/client"
 	"holdfast/client/textfile"
@@ -28,6 +30,11 @@ func (a *app) secretCmd() *cobra.Command {
 a task with 'holdfast run --use-secret NAME' or '--secret-env VAR=NAME'.`,
 	}
 	c.AddCommand(a.secretSetCmd(), a.secretImportCmd(), a.secretListCmd(), a.secretHistoryCmd(), a.secretRollbackCmd(), a.secretDeleteCmd())
+	c.AddCommand(&cobra.Command{ // or the suggestion for "get" would be "set"
+		Use: "get", Aliases: []string{"show"}, Hidden: true, RunE: func(*cobra.Command, []string) error {
+			return usagef("a secret's value is never returned: use it with 'holdfast run --use-secret NAME', or see 'holdfast secret history NAME'")
+		},
+	})
 	return c
 }
 
@@ -63,18 +70,50 @@ A new version keeps the --host, --fallback and --daily-limit of the last one.`,
 	return c
 }
 
-// terminalLineBytes is where a Linux terminal silently truncates a line.
-const terminalLineBytes = 4095
+const (
+	terminalLineBytes = 4095                   // where a Linux terminal silently truncates a line
+	pasteGap          = 100 * time.Millisecond // silence that ends a paste
+)
+
+func (a *app) promptSecretValue(in *input) ([]byte, error) {
+	fmt.Fprint(a.err, "Value (one line, hidden): ")
+	defer fmt.Fprintln(a.err)
+	line, err := in.hidden()
+	switch {
+	case err != nil:
+		return nil, err
+	case discardPaste(in):
+		return nil, usagef("the value has several lines, so nothing was stored: use 'holdfast secret set NAME < FILE'")
+	case len(line) >= terminalLineBytes:
+		return nil, usagef("the terminal may have cut the value short: pipe it in instead")
+	case line == "":
+		return nil, usagef("the value is empty, so nothing was stored")
+	}
+	return []byte(line), nil
+}
+
+// discardPaste consumes what follows a pasted line on a terminal, which the shell
+// would otherwise run and keep in its history. It reports whether there was text.
+func discardPaste(in *input) (found bool) {
+	fd := int(in.from.(*os.File).Fd())
+	state, err := term.MakeRaw(fd) // so that an unfinished last line can be read
+	if err != nil {
+		return false
+	}
+	defer func() { _ = term.Restore(fd, state) }()
+	for buf := make([]byte, maxRead); err == nil; {
+		ctx, cancel := context.WithTimeout(in.ctx, pasteGap)
+		var n int
+		n, err = (&input{ctx, in.from}).Read(buf)
+		cancel()
+		found = found || bytes.ContainsFunc(buf[:n], func(r rune) bool { return r > ' ' })
+	}
+	return found
+}
 
 func (a *app) readSecretValue(raw bool) ([]byte, error) {
 	if in, ok := a.in.(*input); ok && a.inTTY {
-		fmt.Fprint(a.err, "Value (one line, hidden): ")
-		defer fmt.Fprintln(a.err)
-		line, err := in.hidden()
-		if len(line) >= terminalLineBytes {
-			return nil, usagef("the terminal may have cut the value short: pipe it in instead")
-		}
-		return []byte(line), err
+		return a.promptSecretValue(in)
 	}
 	value, err := io.ReadAll(io.LimitReader(a.in, int64(maxSecretFile+len("\r\n")+1)))
 	if err != nil {
@@ -147,7 +186,7 @@ func (a *app) readEnvSecrets(file string) (secrets []client.Secret, err error) {
 		}
 	}
 	if len(secrets) == 0 {
-		return nil, fmt.Errorf("%s has nothing to import: want lines like NAME=value", file)
+		return nil, fmt.Errorf("%s has nothing to import: want lines like NAME=value, with the value filled in", file)
 	}
 	return secrets, nil
 }
