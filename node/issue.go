@@ -5,8 +5,10 @@ import (
 	"crypto/x509"
 	"fmt"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/certs"
+	"holdfast/node/internal/events"
 	"holdfast/node/rpc"
 	"holdfast/transport/pki"
 )
@@ -115,9 +117,26 @@ func (n *Node) recordKeyStatus(ctx context.Context, status fsm.KeyStatus) (fsm.C
 	}
 	// Only a report ends the trust phase, also after the last node behind was removed.
 	stalled := view.Epoch.Phase() == fsm.CATrust && len(view.Waiting) == 0
-	if stored, _ := fsm.KeyStatuses.Get(n.state, string(status.Node)); stored == status && !stalled {
+	stored, known := fsm.KeyStatuses.Get(n.state, string(status.Node))
+	if stored == status && !stalled {
 		return view.Epoch, nil
 	}
 	_, err := n.proposeCommand(ctx, "node:"+string(status.Node), fsm.CmdReportKeys, status)
+	if err == nil && known && (stored.SealState != status.SealState || stored.SealMethod != status.SealMethod) {
+		events.Feature.Of(n.features).Emit(sealEvent(status))
+	}
 	return n.state.CA().Epoch, err
+}
+
+// sealEvent reports a change of a node's seal, which is made on its host and so
+// passes no API that would audit it.
+func sealEvent(status fsm.KeyStatus) client.Event {
+	e := client.Event{
+		Type: "key.changed", Severity: client.SeverityWarning, Principal: "node:" + string(status.Node), Target: string(status.Node),
+		Detail: "the data directory is now " + status.SealState,
+	}
+	if status.SealState == client.SealSealed {
+		e.Severity, e.Detail = client.SeverityInfo, e.Detail+" by "+status.SealMethod
+	}
+	return e
 }
