@@ -170,6 +170,9 @@ func TestBurstAcrossNodesRaisesOneAlert(t *testing.T) {
 	if err != nil || len(list.Events) != 14 || len(list.Missing) != 1 || list.Missing[0].Node != "n1" {
 		t.Fatalf("without n1: %+v, %v", list, err)
 	}
+	if own, err := admin.Events(ctx, client.EventQuery{Types: query.Types, Node: "n2"}); err != nil || len(own.Events) != 14 || len(own.Missing) != 0 {
+		t.Fatalf("n2 alone: %+v, %v", own, err)
+	}
 	awaitAlert(func(d client.AlertDelivery) bool { return d.State == "delivered" })
 	nodes[0].Restart(t)
 	query.Cursor = list.Cursor

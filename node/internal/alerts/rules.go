@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -81,12 +80,10 @@ func rulesOf(state fsm.Reader) (rules []client.AlertRule) {
 	return rules
 }
 
-var typePattern = regexp.MustCompile(`^[a-z_]{1,32}(\.[a-z_]{1,32})?$`)
-
 func checkRule(r client.AlertRule) error {
 	switch {
-	case len(r.Types) == 0 && r.EventSeverity == "", len(r.Types) > 32 || slices.ContainsFunc(r.Types, func(t string) bool { return !typePattern.MatchString(t) }):
-		return errors.New("types must list 1 to 32 event types such as auth.failed, or categories such as auth")
+	case len(r.Types) == 0 && r.EventSeverity == "", len(r.Types) > 32:
+		return errors.New("types must list 1 to 32 event types such as auth.failed, or categories such as auth; 'holdfast alerts rules' names the built-in rules")
 	case r.Threshold < 1 || r.Threshold > maxThreshold:
 		return fmt.Errorf("threshold must be between 1 and %d", maxThreshold)
 	case r.Window < minute/6 || r.Window > 24*hour:
@@ -96,7 +93,7 @@ func checkRule(r client.AlertRule) error {
 	case groupers[r.GroupBy] == nil:
 		return errors.New("group_by must be none, source, principal, namespace, node, target or type")
 	}
-	return cmp.Or(checkSeverity(r.Severity), checkSeverity(r.EventSeverity))
+	return cmp.Or(events.CheckTypes(r.Types), checkSeverity(r.Severity), checkSeverity(r.EventSeverity))
 }
 
 func checkSeverity(severity string) error {

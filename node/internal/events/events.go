@@ -58,8 +58,8 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	return s, nil
 })
 
-// Emit records an event and its audit record without blocking. Type must be a
-// constant of the form noun.verb. Time and node are filled in, and Severity
+// Emit records an event and its audit record without blocking. Type must be
+// listed in knownTypes. Time and node are filled in, and Severity
 // defaults to info. The caller limits the rate of events that anyone can cause.
 func (s *Service) Emit(e client.Event) {
 	target := e.Target

@@ -27,9 +27,12 @@ func Nodes(h *feature.Host) (nodes []fsm.NodeView) {
 // Gather calls an RPC method on all other nodes at once, and local on this one.
 // It returns the responses by node ID, and the nodes that gave none.
 func Gather[T any](ctx context.Context, h *feature.Host, method string, request any, timeout time.Duration, local func(context.Context) (T, error)) (map[string]T, []client.MissingNode) {
+	return gatherFrom(ctx, h, Nodes(h), method, request, timeout, local)
+}
+
+func gatherFrom[T any](ctx context.Context, h *feature.Host, nodes []fsm.NodeView, method string, request any, timeout time.Duration, local func(context.Context) (T, error)) (map[string]T, []client.MissingNode) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	nodes := Nodes(h)
 	values, errs := make([]T, len(nodes)), make([]error, len(nodes))
 	var calls sync.WaitGroup
 	for i, n := range nodes {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -21,15 +22,10 @@ const (
 	MaxLimit = 1000
 )
 
+var errSlowSearch = errors.New("the search took too long: narrow it with --since or --type")
+
 // Severities lists the severities in rising order.
 var Severities = []string{client.SeverityInfo, client.SeverityWarning, client.SeverityCritical}
-
-// HasType reports whether an event has one of the types, where "auth" stands for
-// every auth.* type and an empty list for all.
-func HasType(e client.Event, types []string) bool {
-	category, _, _ := strings.Cut(e.Type, ".")
-	return len(types) == 0 || slices.Contains(types, e.Type) || slices.Contains(types, category)
-}
 
 // AtLeast reports whether a severity reaches another, or the other is empty.
 func AtLeast(severity, least string) bool {
@@ -40,7 +36,7 @@ func matches(q client.EventQuery, e client.Event) bool {
 	is := func(want, got string) bool { return want == "" || want == got }
 	return HasType(e, q.Types) && AtLeast(e.Severity, q.Severity) &&
 		!e.Time.Before(q.Since) && (q.Until.IsZero() || e.Time.Before(q.Until)) &&
-		is(q.Node, e.Node) && is(q.Principal, e.Principal) && is(q.Namespace, e.Namespace) &&
+		is(q.Principal, e.Principal) && is(q.Namespace, e.Namespace) &&
 		(is(q.Source, e.Source) || q.Source == SourceHost(e)) && strings.Contains(e.Target, q.Target)
 }
 
@@ -81,19 +77,21 @@ func (s *Service) Query(ctx context.Context, q client.EventQuery) (list client.E
 			return list, err
 		}
 	}
+	if err := CheckTypes(q.Types); err != nil {
+		return list, pipeline.Errorf(client.CodeInvalid, "%v", err)
+	}
+	nodes := Nodes(s.host)
 	if q.Node != "" {
-		nodes := Nodes(s.host)
-		i := slices.IndexFunc(nodes, func(n fsm.NodeView) bool { return n.Name == q.Node || string(n.ID) == q.Node })
-		if i < 0 {
-			return list, pipeline.Errorf(client.CodeNotFound, "no node %.64q: see 'holdfast nodes'", q.Node)
+		nodes = slices.DeleteFunc(nodes, func(n fsm.NodeView) bool { return n.Name != q.Node && string(n.ID) != q.Node })
+		if len(nodes) == 0 {
+			return list, pipeline.Errorf(client.CodeNotFound, "no server %.64q: see 'holdfast nodes list'; worker-only nodes keep no events", q.Node)
 		}
-		q.Node = cmp.Or(nodes[i].Name, q.Node)
 	}
 	request, err := json.Marshal(q)
 	if err != nil {
 		return list, err
 	}
-	pages, missing := Gather(ctx, s.host, methodQuery, request, callTimeout, func(ctx context.Context) (page, error) {
+	pages, missing := gatherFrom(ctx, s.host, nodes, methodQuery, request, callTimeout, func(ctx context.Context) (page, error) {
 		return s.store.query(ctx, s.host.NodeID, q)
 	})
 	list = client.EventList{Events: []client.Event{}, Missing: missing}
@@ -126,8 +124,6 @@ func (s *Service) serveQuery(ctx context.Context, _ string, body []byte) (any, e
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	return s.store.query(ctx, s.host.NodeID, q)
 }
 
@@ -145,6 +141,8 @@ func addCount(counts []client.EventCount, c client.EventCount) []client.EventCou
 }
 
 func (s *store) query(ctx context.Context, node string, q client.EventQuery) (page, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout-time.Second, errSlowSearch) // in time to tell the caller
+	defer cancel()
 	q.Limit = max(1, min(q.Limit, MaxLimit))
 	_ = s.flush() // a full disk must not hide what is stored
 	names, err := s.list()
@@ -174,7 +172,7 @@ func (s *store) query(ctx context.Context, node string, q client.EventQuery) (pa
 func (s *store) newest(ctx context.Context, names []string, q client.EventQuery) (p page, _ error) {
 	for _, name := range slices.Backward(names) {
 		var found []timedEvent
-		end, err := s.scan(ctx, position{File: name}, func(e client.Event) bool {
+		end, err := s.scan(ctx, position{File: name}, q.Types, func(e client.Event) bool {
 			switch {
 			case !matches(q, e):
 			case q.Summary:
@@ -206,7 +204,7 @@ func (s *store) after(ctx context.Context, names []string, at position, q client
 		if name != at.File {
 			p.End = position{File: name}
 		}
-		p.End, err = s.scan(ctx, p.End, func(e client.Event) bool {
+		p.End, err = s.scan(ctx, p.End, q.Types, func(e client.Event) bool {
 			if p.More = len(p.Events) == q.Limit; !p.More && matches(q, e) {
 				p.Events = append(p.Events, timedEvent{e, e.Time.UnixNano()})
 			}

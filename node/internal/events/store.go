@@ -2,6 +2,7 @@ package events
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -136,8 +138,13 @@ func (s *store) list() (names []string, err error) {
 }
 
 // scan passes a file's events from a position on to each, until it returns
-// false. It skips damaged lines, and returns the position to continue from.
-func (s *store) scan(ctx context.Context, at position, each func(client.Event) bool) (position, error) {
+// false. It skips damaged lines and, without decoding them, those that cannot have
+// one of the types. It returns the position to continue from.
+func (s *store) scan(ctx context.Context, at position, types []string, each func(client.Event) bool) (position, error) {
+	wanted := func(line []byte) bool {
+		_, kind, _ := bytes.Cut(line, []byte(`"type":"`))
+		return len(types) == 0 || slices.ContainsFunc(types, func(t string) bool { return bytes.HasPrefix(kind, []byte(t)) })
+	}
 	f, err := os.Open(filepath.Join(s.dir, at.File))
 	if err != nil {
 		return at, err
@@ -154,13 +161,15 @@ func (s *store) scan(ctx context.Context, at position, each func(client.Event) b
 		if err != nil && err != bufio.ErrBufferFull {
 			return at, err
 		}
-		var e client.Event
-		if json.Unmarshal(line, &e) == nil && e.Type != "" && !each(e) {
-			break
+		if wanted(line) {
+			var e client.Event
+			if json.Unmarshal(line, &e) == nil && e.Type != "" && !each(e) {
+				break
+			}
 		}
 		at.Offset += int64(len(line))
 	}
-	return at, ctx.Err()
+	return at, context.Cause(ctx)
 }
 
 // expire deletes the files whose events are all older than a number of days.

@@ -1,0 +1,64 @@
+package events
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+)
+
+// knownTypes lists every type of event, as does docs/events.md.
+var knownTypes = []string{
+	"access.changed", "access.denied", "access.limited",
+	"audit.expired", "audit.truncated",
+	"auth.expired", "auth.failed",
+	"backup.accessed", "backup.failed",
+	"credential.rejected",
+	"egress.denied", "egress.traffic",
+	"events.dropped",
+	"key.changed",
+	"login.failed", "login.succeeded",
+	"network.cert_expiring", "network.recovered", "network.unreachable",
+	"node.changed", "node.duplicated",
+	"peer.rejected",
+	"policy.changed",
+	"sandbox.killed",
+	"schedule.fired", "schedule.skipped",
+	"secret.changed", "secret.used",
+	"session.refreshed", "session.reused", "session.revoked",
+	"settings.changed",
+	"state.diverged",
+	"user.locked",
+}
+
+// HasType reports whether an event has one of the types, where "auth" stands for
+// every auth.* type and an empty list for all.
+func HasType(e client.Event, types []string) bool {
+	return len(types) == 0 || slices.Contains(types, e.Type) || slices.Contains(types, category(e.Type))
+}
+
+func category(kind string) string {
+	name, _, _ := strings.Cut(kind, ".")
+	return name
+}
+
+// CheckTypes refuses unknown types and categories, with which a search or an alert
+// rule would look as if nothing had happened.
+func CheckTypes(types []string) error {
+	for _, kind := range types {
+		var related, categories []string
+		for _, known := range knownTypes {
+			if categories = append(categories, category(known)); category(known) == category(kind) {
+				related = append(related, known)
+			}
+		}
+		if related == nil {
+			return fmt.Errorf("unknown event type %.64q: the categories are %s", kind, strings.Join(slices.Compact(categories), ", "))
+		}
+		if kind != category(kind) && !slices.Contains(related, kind) {
+			return fmt.Errorf("unknown event type %.64q: choose from %s", kind, strings.Join(related, ", "))
+		}
+	}
+	return nil
+}
