@@ -47,6 +47,7 @@ type Revision struct {
 	Time      time.Time `json:"time,omitzero"`
 	Principal string    `json:"principal,omitempty"`
 	Comment   string    `json:"comment,omitempty"`
+	Changed   []string  `json:"changed,omitempty" doc:"In the history of the settings: those that differ from the previous version"`
 }
 
 // RevisionList is a history, oldest first.

@@ -59,7 +59,10 @@ func (a *app) readSettingsFile(args []string, change *client.SettingsChange) (er
 	if err != nil {
 		return err
 	}
-	return textfile.Unmarshal(args[0], text, &change.Set)
+	if err = textfile.Unmarshal(args[0], text, &change.Set); err == nil && len(change.Set) == 0 {
+		err = fmt.Errorf("%s sets nothing: want lines like 'events.retention_days: 90'", args[0])
+	}
+	return err
 }
 
 func (a *app) settingsChangeCmd(c *cobra.Command, read func([]string, *client.SettingsChange) error) *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,9 +35,13 @@ func (a *app) revisionCmds(of client.Versioned) []*cobra.Command {
 		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.RevisionList, error) {
 			return cl.Revisions(ctx, of)
 		}, func(list *client.RevisionList) {
-			t := a.table("VERSION", "TIME", "PRINCIPAL", "COMMENT")
+			columns := []string{"VERSION", "TIME", "PRINCIPAL", "COMMENT"}
+			if of == client.VersionedSettings {
+				columns = append(columns, "CHANGED")
+			}
+			t := a.table(columns...)
 			for _, r := range list.Revisions {
-				t.row(fmt.Sprint(r.Version), stamp(&r.Time), r.Principal, r.Comment)
+				t.row([]string{fmt.Sprint(r.Version), stamp(&r.Time), r.Principal, r.Comment, strings.Join(r.Changed, ",")}[:len(columns)]...)
 			}
 			t.printThings(a.out)
 		}),

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rogpeppe/go-internal/diff"
@@ -86,10 +87,25 @@ func (v versioned) revision(version uint64) (fsm.Revision, error) {
 func (v versioned) listRevisions(ctx context.Context, _ *call, in *readInput) (*reply[client.RevisionList], error) {
 	fresh, err := v.barrier(ctx, in.ReadParams)
 	list := client.RevisionList{Revisions: []client.Revision{}}
+	var previous fsm.Revision
 	for r := range v.history.Scan(v.host.State, "", "") {
-		list.Revisions = append(list.Revisions, revisionOf(r))
+		out := revisionOf(r)
+		if r.Version == previous.Version+1 { // the oldest may have lost its predecessor
+			out.Changed = changedSettings(previous.Settings, r.Settings)
+		}
+		list.Revisions, previous = append(list.Revisions, out), r
 	}
 	return &reply[client.RevisionList]{fresh, list}, err
+}
+
+func changedSettings(from, to []fsm.Setting) (names []string) {
+	for _, row := range slices.Concat(from, to) {
+		if !slices.Contains(from, row) || !slices.Contains(to, row) {
+			names = append(names, row.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 type revisionDiffInput struct {

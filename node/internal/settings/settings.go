@@ -8,6 +8,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -106,7 +107,7 @@ func Parse(name string, value []byte) (fsm.Setting, error) {
 	row := fsm.Setting{Name: name}
 	def, ok := definitions[name]
 	if !ok {
-		return row, errors.New("unknown setting: see 'holdfast settings list'")
+		return row, unknown(name)
 	}
 	if value == nil {
 		return row, nil
@@ -117,6 +118,19 @@ func Parse(name string, value []byte) (fsm.Setting, error) {
 	}
 	row.JSON = string(text)
 	return row, def.check(text)
+}
+
+// unknown explains the two ways in which dotted names are mistaken for nesting.
+func unknown(name string) error {
+	for _, def := range All() {
+		if strings.HasPrefix(def.Name, name+".") {
+			return fmt.Errorf("unknown setting: write each name in full, such as %s", def.Name)
+		}
+		if field, ok := strings.CutPrefix(name, def.Name+"."); ok {
+			return fmt.Errorf("unknown setting: %s is set as a whole, as in '{%.64s: ...}'", def.Name, field)
+		}
+	}
+	return errors.New("unknown setting: see 'holdfast settings list'")
 }
 
 // marshal writes nil slices and maps as empty ones, because Parse refuses null.
