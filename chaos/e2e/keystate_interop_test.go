@@ -156,7 +156,9 @@ func (k *keyState) rotate() {
 	ring, err := admin.RotateKeyring(k.ctx)
 	k.must(err)
 	kill(k.T, lead)
-	k.Logf("killed the leader with %d values to re-encrypt", ring.Pending)
+	if ring.Pending == 0 || ca.Phase == client.CAReady {
+		k.Fatalf("a rotation ended before the leader was killed: %d values left, CA phase %s", ring.Pending, ca.Phase)
+	}
 	k.await("re-encryption by the next leader", func() bool {
 		ring, err := admin.Keyring(k.ctx)
 		return err == nil && ring.Pending == 0 && ring.Keys[len(ring.Keys)-1].Values >= keyStateSecrets
