@@ -33,6 +33,7 @@ type cell struct {
 	owner   string // of the attempt, or of one before it in the same network namespace; "" is nobody
 
 	scratch *os.File // the folder's mount, to see at the end whether it is full
+	secrets *os.File // the mount at SecretsFolder if it was attached empty; see pool.spare
 	meets   bool     // it has a folder of the host's, with sockets to others perhaps
 
 	mountPoints string // a temporary directory, see overlay
@@ -48,10 +49,12 @@ type grants struct {
 	owner   string
 	volume  *Volume
 	stdin   *os.File
+
+	secretsLater bool // mount SecretsFolder now, and fill it in fit
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.StdinFile}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.StdinFile, false}
 }
 
 // none says whether there is nothing to attach.
@@ -232,12 +235,20 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		files = append(files, os.NewFile(uintptr(fd), m.Source))
 		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable})
 	}
-	if len(g.secrets) > 0 {
-		f, err := openSecrets(g.secrets, c.rt.uidBase+c.uid)
+	if len(g.secrets) > 0 || g.secretsLater {
+		f, err := openSecrets()
 		if err != nil {
 			return files, nil, err
 		}
 		files = append(files, f)
+		if g.secretsLater {
+			c.secrets, err = retain(f)
+		} else {
+			err = fillSecrets(f, g.secrets, c.rt.uidBase+c.uid)
+		}
+		if err != nil {
+			return files, nil, err
+		}
 		targets = append(targets, mountTarget{Target: SecretsFolder, Dir: true})
 	}
 	if g.volume != nil {
@@ -259,13 +270,20 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		}
 		files = append(files, f)
 		targets = append(targets, mountTarget{Target: g.scratch.Target, Dir: true, Writable: true})
-		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
-		if err != nil {
-			return files, nil, fmt.Errorf("retain the scratch directory: %w", err)
+		if c.scratch, err = retain(f); err != nil {
+			return files, nil, err
 		}
-		c.scratch = os.NewFile(uintptr(fd), "scratch")
 	}
 	return files, targets, nil
+}
+
+// retain returns a descriptor of a mount that stays open after the mount is attached.
+func retain(mount *os.File) (*os.File, error) {
+	fd, err := unix.FcntlInt(mount.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("retain a %s mount: %w", mount.Name(), err)
+	}
+	return os.NewFile(uintptr(fd), mount.Name()), nil
 }
 
 func (c *cell) limit(lim Limits) error {
@@ -280,6 +298,12 @@ func (c *cell) limit(lim Limits) error {
 func (c *cell) fit(ctx context.Context, lim Limits, g grants) error {
 	if err := c.limit(lim); err != nil {
 		return err
+	}
+	if c.secrets != nil {
+		if err := fillSecrets(c.secrets, g.secrets, c.rt.uidBase+c.uid); err != nil {
+			return err
+		}
+		g.secrets = nil
 	}
 	req := request{Kind: kindAttach, UID: c.uid, Off: c.rt.off}
 	if lim.TmpBytes != c.tmp {
@@ -334,7 +358,7 @@ func (c *cell) dispose() {
 		}
 		c.pidfd.Close()
 	}
-	closeFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch}, slices.Concat(c.outputs[:], c.inputs[:])...))
+	closeFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch, c.secrets}, slices.Concat(c.outputs[:], c.inputs[:])...))
 	if c.group != nil {
 		leave := c.rt.cgroups.Release
 		// An init that nobody sees may be about to enter; and a socket that the task

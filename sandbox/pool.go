@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,11 @@ type pool struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	dying  sync.WaitGroup // cells that are disposed of beside the latency path
+
+	// spare holds one more cell once a task has had secrets. It has SecretsFolder
+	// mounted already, which takes a new root and longer than the rest of a start.
+	spare     chan *cell
+	wantSpare atomic.Bool
 
 	mu     sync.Mutex // leaf
 	demand demand
@@ -78,7 +84,7 @@ func (d *demand) relax() bool {
 func (r *Runtime) newPool(least, most int) *pool {
 	ctx, cancel := context.WithCancel(context.Background()) // outlives any request; ended by close
 	p := &pool{rt: r, cells: make(chan *cell, most), kick: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
-		demand: demand{least: least, most: most, want: least}, shape: defaultShape}
+		demand: demand{least: least, most: most, want: least}, shape: defaultShape, spare: make(chan *cell, 1)}
 	go p.run(ctx)
 	return p
 }
@@ -132,7 +138,8 @@ func (p *pool) trim() {
 func (p *pool) fill(ctx context.Context, made int) int {
 	for {
 		have, want := len(p.cells), p.wanted()
-		if have >= want || ctx.Err() != nil {
+		spare := have >= want && len(p.spare) == 0 && p.wantSpare.Load()
+		if have >= want && !spare || ctx.Err() != nil {
 			return made
 		}
 		if 2*have >= want { // no hurry: let the task that took one get going
@@ -142,7 +149,7 @@ func (p *pool) fill(ctx context.Context, made int) int {
 		}
 		made++
 		// No ID has an underscore: the names of cold ones cannot meet these.
-		c, err := p.rt.newCell(ctx, fmt.Sprintf("warm_%d", made), p.nextShape(), grants{owner: p.rt.networks.settled()})
+		c, err := p.rt.newCell(ctx, fmt.Sprintf("warm_%d", made), p.nextShape(), grants{owner: p.rt.networks.settled(), secretsLater: spare})
 		if err != nil {
 			if ctx.Err() == nil {
 				p.rt.log.Warn("no warm sandbox; tasks start cold", "error", err)
@@ -150,7 +157,11 @@ func (p *pool) fill(ctx context.Context, made int) int {
 			}
 			return made // until the next start
 		}
-		p.cells <- c // has room: nobody else sends
+		ready := p.cells
+		if spare {
+			ready = p.spare
+		}
+		ready <- c // has room: nobody else sends
 	}
 }
 
@@ -230,10 +241,21 @@ func (p *pool) take(spec Spec) *cell {
 	p.demand.take(time.Now())
 	p.shape = shapeOf(spec.Limits) // tasks come in kinds: the next is most often like the last
 	p.mu.Unlock()
+	// Other mounts may need yet another root, which would lack SecretsFolder.
+	if len(spec.Secrets) > 0 && len(spec.Mounts) == 0 && spec.Scratch == nil && spec.RootFS == "" {
+		p.wantSpare.Store(true)
+		if c := p.takeFrom(p.spare, spec.Owner); c != nil {
+			return c
+		}
+	}
+	return p.takeFrom(p.cells, spec.Owner)
+}
+
+func (p *pool) takeFrom(ready chan *cell, owner string) *cell {
 	for {
 		select {
-		case c := <-p.cells:
-			if c.waits() && (c.owner == "" || c.owner == spec.Owner) {
+		case c := <-ready:
+			if c.waits() && (c.owner == "" || c.owner == owner) {
 				return c
 			}
 			p.dying.Go(c.dispose) // something killed it, or it has the network of another owner
@@ -253,7 +275,7 @@ func (r *Runtime) Stats() Stats {
 	r.mu.Unlock()
 	s := Stats{Warm: r.warmStarts.Load(), Cold: r.coldStarts.Load()}
 	if p != nil {
-		s.Ready = uint64(len(p.cells))
+		s.Ready = uint64(len(p.cells) + len(p.spare))
 	}
 	return s
 }
@@ -262,9 +284,11 @@ func (r *Runtime) Stats() Stats {
 func (p *pool) close() {
 	p.cancel()
 	<-p.done
-	close(p.cells)
-	for c := range p.cells {
-		c.dispose()
+	for _, ready := range []chan *cell{p.cells, p.spare} {
+		close(ready)
+		for c := range ready {
+			c.dispose()
+		}
 	}
 	p.dying.Wait()
 }

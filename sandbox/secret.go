@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -57,26 +58,30 @@ func (s Spec) validSecrets() error {
 	return nil
 }
 
-// openSecrets makes the files on a file system of their own, as a detached
-// mount. It is a ramfs: the pages of a tmpfs may be swapped to a disk. A ramfs
-// has no bound, and needs none, being read-only from here on.
-func openSecrets(secrets []Secret, user int) (*os.File, error) {
-	m, err := newMount("ramfs", 0, [][2]string{{"mode", "0755"}})
-	if err != nil {
-		return nil, err
-	}
+// openSecrets makes an empty file system for the files, as a detached mount. It is a
+// ramfs: the pages of a tmpfs may be swapped to a disk. A ramfs has no bound, and
+// needs none, being read-only before a task runs.
+func openSecrets() (*os.File, error) {
+	return newMount("ramfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC, [][2]string{{"mode", "0755"}})
+}
+
+// fillSecrets writes the files and makes their file system read-only. Unlike a
+// change to the mount, that also works once it is attached in a sandbox.
+func fillSecrets(dir *os.File, secrets []Secret, user int) error {
 	for _, s := range secrets {
-		if err := writeSecret(m, s, user); err != nil {
-			m.Close()
-			return nil, err
+		if err := writeSecret(dir, s, user); err != nil {
+			return err
 		}
 	}
-	attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC}
-	if err := unix.MountSetattr(int(m.Fd()), "", unix.AT_EMPTY_PATH, attr); err != nil {
-		m.Close()
-		return nil, fmt.Errorf("make the secrets read-only: %w", err)
+	fs, err := unix.Fspick(int(dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
+	if err == nil {
+		defer unix.Close(fs)
+		err = errors.Join(unix.FsconfigSetFlag(fs, "ro"), unix.FsconfigReconfigure(fs))
 	}
-	return m, nil
+	if err != nil {
+		return fmt.Errorf("make the secrets read-only: %w", err)
+	}
+	return nil
 }
 
 func writeSecret(dir *os.File, s Secret, user int) error {

@@ -16,13 +16,24 @@ func testSecrets(t *testing.T, r *Runtime) {
 	spec := shell("cd /run/secrets && ls -n a | cut -c1-17 && cat a b && stat -f -c %T . && " +
 		"! (echo x > a || chmod 600 a || rm -f a || echo x > c || cp /bin/true .) 2>/dev/null")
 	spec.Secrets = []Secret{{Name: "a", Value: []byte("first,")}, {Name: "b", Value: []byte("second\n")}}
-	o := runSpec(t, r, spec)
-	wantExit(t, o, 0)
-	if !strings.Contains(o.stdout, "-r-------- 1 1000") || !strings.Contains(o.stdout, "first,second\nramfs\n") {
-		t.Errorf("%s", o)
-	}
-	if o := runSpec(t, r, shell("test ! -e /run/secrets")); o.ExitCode != 0 { // nothing of the last one
-		t.Errorf("%s", o)
+	// After the first, a pool has a spare cell for secrets. Only the last may take it.
+	for i, spec := range []Spec{spec, withMount(spec, hostDir(t, 1234, 0o755, 0o644), "/data", false), spec} {
+		s, out, errs := start(t, r, spec)
+		spare := s.secrets != nil
+		o := outcome{s.Wait(), out.String(), errs.String()}
+		wantExit(t, o, 0)
+		if !strings.Contains(o.stdout, "-r-------- 1 1000") || !strings.Contains(o.stdout, "first,second\nramfs\n") {
+			t.Errorf("%s", o)
+		}
+		if p := r.warm(); p != nil {
+			eventually(t, "a spare cell is ready", func() bool { return len(p.spare) == 1 })
+			if spare != (i == 2) {
+				t.Errorf("task %d took the spare cell: %v", i, spare)
+			}
+		}
+		if o := runSpec(t, r, shell("test ! -e /run/secrets")); o.ExitCode != 0 { // nothing of the last one
+			t.Errorf("%s", o)
+		}
 	}
 }
 
