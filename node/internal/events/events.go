@@ -26,6 +26,10 @@ var (
 const (
 	emittedPrefix = "event:" // of the audit action of an emitted event
 	maxFieldBytes = 400      // MaxLimit events must fit in an RPC frame
+
+	// flushDelay batches writes and keeps them from competing with the task start
+	// that caused the event. A query does not wait for it.
+	flushDelay = 100 * time.Millisecond
 )
 
 // Service is one node's event log.
@@ -114,6 +118,10 @@ func (s *Service) run(ctx context.Context) {
 		case <-expiry.C:
 			s.expire(ctx)
 		case <-s.store.wake:
+			select {
+			case <-time.After(flushDelay):
+			case <-ctx.Done():
+			}
 		case <-ctx.Done():
 		}
 		err := s.store.flush()
