@@ -209,22 +209,26 @@ func BenchmarkWorkspaceExec(b *testing.B) {
 		b.Run(fmt.Sprintf("nodes=%d", size), func(b *testing.B) {
 			nodes, command := secretCluster(b, size), []string{"/bin/true"}
 			workspaceCreate(b, nodes[0].Admin, client.WorkspaceRequest{Name: "bench"})
+			// The same pause precedes each sample: it keeps the last one's teardown out,
+			// but a CPU that has been idle is much slower.
+			begin := func() time.Time { time.Sleep(10 * time.Millisecond); return time.Now() }
 			var execs, tasks []time.Duration
 			for b.Loop() {
-				c, start := nodes[len(execs)%size].Admin, time.Now()
+				c, start := nodes[len(execs)%size].Admin, begin()
 				if r, err := c.ExecWorkspace(b.Context(), "bench", client.ExecRequest{Command: command}, nil); err != nil || r.ExitCode != 0 {
 					b.Fatal(r, err)
 				}
-				execs, start = append(execs, time.Since(start)), time.Now()
+				execs = append(execs, time.Since(start))
+				start = begin()
 				task, err := c.Submit(b.Context(), client.TaskSpec{Command: command})
 				secretOK(b, err)
 				if task, err = c.Wait(b.Context(), task.ID); err != nil || task.State != "succeeded" {
 					b.Fatal(task, err)
 				}
 				tasks = append(tasks, time.Since(start))
-				time.Sleep(10 * time.Millisecond) // keep the task's teardown out of the next sample
 			}
 			b.ReportMetric(secretQuantile(execs, 0.5)/secretQuantile(tasks, 0.5), "exec/task")
+			b.ReportMetric(secretQuantile(execs, 0.5), "exec-ms")
 		})
 	}
 }
