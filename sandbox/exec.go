@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/sandbox/cgroup"
 )
 
 const (
@@ -31,6 +29,7 @@ type Command struct {
 	Command, Env []string
 	WorkDir      string
 
+	NoStdin       bool // standard input is empty; ignored with a terminal
 	Terminal      bool // all output goes to stdout
 	Rows, Columns uint16
 }
@@ -41,10 +40,10 @@ type Process struct {
 	ctx      context.Context
 	stop     func() bool
 	conn     *os.File // to its supervisor
-	stdin    *os.File
+	stdin    *os.File // nil with NoStdin
 	outputs  []*os.File
 	terminal bool
-	before   cgroup.Usage
+	oomKills int64 // before the start
 }
 
 // Exec starts a command under all the isolation and limits of the sandbox. Its
@@ -62,18 +61,20 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the command's socket: %w", err)
 	}
-	if err := unix.SetNonblock(pair[0], true); err != nil {
+	if _, err := unix.FcntlInt(uintptr(pair[0]), unix.F_SETFL, unix.O_NONBLOCK); err != nil {
 		closeAll(pair[:])
 		return nil, err
 	}
-	_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize) // only very long commands need it
+	if len(task) > os.Getpagesize() { // less fits into the smallest buffer
+		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize) // sending reports a lack of space
+	}
 	p := &Process{sandbox: s, ctx: ctx, conn: os.NewFile(uintptr(pair[0]), "exec"), terminal: c.Terminal}
-	p.before, _ = s.usage()
+	s.withGroup(func() { p.oomKills = s.group.OOMKills() })
 	p.stop = context.AfterFunc(ctx, func() { p.conn.Close() })
 	if c.Terminal {
 		err = p.startInTerminal(pair[1], task, c)
 	} else {
-		err = p.startWithPipes(pair[1], task)
+		err = p.startWithPipes(pair[1], task, c.NoStdin)
 	}
 	if err != nil {
 		p.stop()
@@ -83,7 +84,7 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 	return p, nil
 }
 
-func (p *Process) startWithPipes(sock int, task []byte) error {
+func (p *Process) startWithPipes(sock int, task []byte, noStdin bool) error {
 	theirs, user := []int{sock}, p.sandbox.rt.uidBase+p.sandbox.uid
 	defer func() { closeAll(theirs) }()
 	for i := range numStreams {
@@ -96,11 +97,15 @@ func (p *Process) startWithPipes(sock int, task []byte) error {
 		}
 		theirs = append(theirs, ends[1])
 		// Programs reopen /dev/stderr, so the pipe must be theirs.
-		err := errors.Join(unix.SetNonblock(ends[0], true), unix.Fchown(ends[0], user, user))
-		if ours := os.NewFile(uintptr(ends[0]), "exec"); i == 0 {
-			p.stdin = ours
-		} else {
-			p.outputs = append(p.outputs, ours)
+		_, err := unix.FcntlInt(uintptr(ends[0]), unix.F_SETFL, unix.O_NONBLOCK)
+		err = errors.Join(err, unix.Fchown(ends[0], user, user))
+		switch {
+		case i > 0:
+			p.outputs = append(p.outputs, os.NewFile(uintptr(ends[0]), "exec"))
+		case noStdin:
+			unix.Close(ends[0])
+		default:
+			p.stdin = os.NewFile(uintptr(ends[0]), "exec")
 		}
 		if err != nil {
 			return err
@@ -158,14 +163,13 @@ func withFD(f *os.File, use func(fd int)) {
 	}
 }
 
-// usage reads the cgroups while they are still this sandbox's.
-func (s *Sandbox) usage() (use cgroup.Usage, pidsReached bool) {
+// withGroup calls read if the cgroups are still this sandbox's.
+func (s *Sandbox) withGroup(read func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended {
-		return use, false
+	if !s.ended {
+		read()
 	}
-	return s.group.Usage(), s.group.PIDsReached()
 }
 
 // Write sends standard input. It blocks at most until Wait returns.
@@ -251,14 +255,17 @@ func (p *Process) result(rep report, err error) Result {
 		return Result{Reason: EndExit}
 	}
 	res, limits := Result{ExitCode: -1}, p.sandbox.limits
-	use, pidsReached := p.sandbox.usage()
+	var outOfMemory, pidsReached bool
+	p.sandbox.withGroup(func() {
+		outOfMemory, pidsReached = p.sandbox.group.OOMKills() > p.oomKills, p.sandbox.group.PIDsReached()
+	})
 	switch {
 	case err != nil && errors.Is(p.ctx.Err(), context.DeadlineExceeded):
 		res.Reason, res.Message = EndTimeout, "the command timed out"
-	case use.OOMKills > p.before.OOMKills && (err != nil || status.Signal() == unix.SIGKILL || status.ExitStatus() == 128+9):
+	case outOfMemory && (err != nil || status.Signal() == unix.SIGKILL || status.ExitStatus() == 128+9):
 		res.Reason, res.Signal = EndOutOfMemory, "SIGKILL"
 		res.Message = fmt.Sprintf("the task's processes and files together reached its memory limit of %d MiB", limits.MemoryBytes>>20)
-	case pidsReached && (errors.Is(err, unix.ECONNRESET) || unix.Errno(rep.Errno) == unix.EAGAIN || p.stdin == nil && err != nil):
+	case pidsReached && (errors.Is(err, unix.ECONNRESET) || unix.Errno(rep.Errno) == unix.EAGAIN || p.terminal && p.stdin == nil && err != nil):
 		res.Reason, res.Message = EndStartFailed, fmt.Sprintf("the task is at its limit of %d processes, and a command needs two more", limits.PIDs)
 	case err != nil:
 		res.Reason, res.Message = EndLost, "the task ended or was killed before the command finished"

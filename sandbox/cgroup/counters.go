@@ -85,6 +85,16 @@ func (d groupDir) read(file string, buf []byte) ([]byte, error) {
 	return buf[:n], nil
 }
 
+// OOMKills reads only that counter of Usage.
+func (g *Group) OOMKills() (kills int64) {
+	for _, d := range g.dirs {
+		if d.has(Memory) {
+			kills, _ = d.field([...]string{1: "memory.oom_control", 2: "memory.events"}[d.version], "oom_kill")
+		}
+	}
+	return kills
+}
+
 func (d groupDir) number(file string) (int64, bool) {
 	var buf [numberSize]byte
 	b, err := d.read(file, buf[:])

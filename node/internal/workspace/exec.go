@@ -32,7 +32,7 @@ func Lost(err error) *client.ExecResult {
 
 // command adds what the attempt's hooks gave its sandbox, such as proxy variables.
 func (in *instance) command(req Request) sandbox.Command {
-	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path)}
+	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path), NoStdin: req.NoInput}
 	if !path.IsAbs(c.WorkDir) {
 		c.WorkDir = path.Join(cmp.Or(in.Sandbox.WorkDir, "/tmp"), c.WorkDir)
 	}
@@ -58,19 +58,9 @@ func (in *instance) exec(ctx context.Context, req Request, p *peer) client.ExecR
 	if err != nil {
 		return resultOf(sandbox.Result{Reason: sandbox.EndStartFailed, Message: err.Error()})
 	}
-	p.work.Go(func() {
-		for input, ok := p.next(); ok; input, ok = p.next() {
-			if input.Resize != nil {
-				process.Resize(input.Resize.Rows, input.Resize.Columns)
-			}
-			if len(input.Stdin) > 0 {
-				_, _ = process.Write(input.Stdin) // a command need not read its input
-			}
-			if input.EOF {
-				process.CloseStdin()
-			}
-		}
-	})
+	if !req.NoInput {
+		p.work.Go(func() { p.feed(process) })
+	}
 	result := resultOf(process.Wait(output{peer: p}, output{peer: p, stderr: true}))
 	for _, t := range in.denials() {
 		if !slices.Contains(before, t) {
@@ -82,6 +72,21 @@ func (in *instance) exec(ctx context.Context, req Request, p *peer) client.ExecR
 	}
 	result.Message = strings.TrimSpace(result.Message)
 	return result
+}
+
+// feed passes the session's input on to a command.
+func (p *peer) feed(process *sandbox.Process) {
+	for input, ok := p.next(); ok; input, ok = p.next() {
+		if input.Resize != nil {
+			process.Resize(input.Resize.Rows, input.Resize.Columns)
+		}
+		if len(input.Stdin) > 0 {
+			_, _ = process.Write(input.Stdin) // a command need not read its input
+		}
+		if input.EOF {
+			process.CloseStdin()
+		}
+	}
 }
 
 // denials returns what the egress proxy has refused so far, to any process in the sandbox.

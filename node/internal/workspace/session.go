@@ -54,6 +54,7 @@ type Request struct {
 	Terminal *client.TerminalSize `cbor:"6,keyasint,omitempty"`
 	Archive  bool                 `cbor:"7,keyasint,omitempty"`
 	Mode     fs.FileMode          `cbor:"8,keyasint,omitempty"`
+	NoInput  bool                 `cbor:"9,keyasint,omitempty"` // no frames follow; set by Run
 }
 
 // frame goes from the node to the server. An empty one is a heartbeat.
@@ -140,11 +141,14 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	defer cancel(nil)
 	context.AfterFunc(ctx, s.Close)
 	unacknowledged := make(chan struct{}, inputWindow)
-	feeding.Go(func() {
-		if err := s.feed(ctx, req, streams, unacknowledged); err != nil {
-			cancel(err)
-		}
-	})
+	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
+	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection
+		feeding.Go(func() {
+			if err := s.feed(ctx, streams, unacknowledged); err != nil {
+				cancel(err)
+			}
+		})
+	}
 	for {
 		f, err := s.read()
 		switch {
@@ -170,8 +174,8 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 }
 
 // feed returns only errors of Input: after a failed write a result may still arrive.
-func (s *Session) feed(ctx context.Context, req Request, streams Streams, unacknowledged chan<- struct{}) (err error) {
-	open := rpc.WriteFrame(s.conn, req) == nil
+func (s *Session) feed(ctx context.Context, streams Streams, unacknowledged chan<- struct{}) (err error) {
+	open := true
 	send := func(in client.ExecInput) {
 		select {
 		case unacknowledged <- struct{}{}:
