@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/net/http/httpguts"
-
 	"holdfast/client"
 	"holdfast/fsm"
 	_ "holdfast/node/internal/egress" // registers the attempt hook
@@ -118,8 +116,9 @@ func (change secretChange) binding(view fsm.View, namespace string, value []byte
 		return nil, invalidAt("body.host", "is required with a fallback or a daily limit")
 	case strings.HasPrefix(change.Name, secretstore.SystemPrefix):
 		return nil, invalidAt("body.host", "tasks cannot use %q: the name is reserved for the cluster", change.Name)
-	case !httpguts.ValidHeaderFieldValue(text) || text != strings.TrimSpace(text):
-		return nil, invalidAt("body.value", "secret %s is sent in HTTP headers: want one line without surrounding spaces", change.Name)
+	// Hosts echo other bytes in too many encodings to redact.
+	case strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) || text != strings.TrimSpace(text):
+		return nil, invalidAt("body.value", "secret %s is sent in HTTP headers: want one line of ASCII, without surrounding spaces or a byte order mark", change.Name)
 	case change.Fallback != nil && b.Fallback != "":
 		if _, ok := secretstore.BoundTo(view, namespace, b.Fallback, b.Host); !ok || b.Fallback == change.Name {
 			return nil, invalidAt("body.fallback", "want the name of another secret that is bound to %s", b.Host)

@@ -13,6 +13,14 @@ import (
 
 const tokenAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_+/="
 
+// jsonEscapes are the optional ones that the encoders of PHP, Go, Gson and .NET use by default.
+var jsonEscapes = []*strings.Replacer{
+	strings.NewReplacer("/", `\/`),
+	strings.NewReplacer("&", `\u0026`, "<", `\u003c`, ">", `\u003e`),
+	strings.NewReplacer("&", `\u0026`, "<", `\u003c`, ">", `\u003e`, "'", `\u0027`, "=", `\u003d`),
+	strings.NewReplacer("&", `\u0026`, "<", `\u003C`, ">", `\u003E`, "'", `\u0027`, "+", `\u002B`),
+}
+
 // redactor overwrites values with as many asterisks, so Content-Length stays valid.
 type redactor struct {
 	values   []string
@@ -24,7 +32,11 @@ func newRedactor(values []string) *redactor {
 	r := new(redactor)
 	for _, v := range values {
 		quoted := strconv.Quote(v)
-		r.values = append(r.values, v, url.QueryEscape(v), quoted[1:len(quoted)-1], strings.ReplaceAll(v, "/", `\/`))
+		quoted = quoted[1 : len(quoted)-1]
+		r.values = append(r.values, v, url.QueryEscape(v), quoted)
+		for _, escapes := range jsonEscapes {
+			r.values = append(r.values, escapes.Replace(quoted))
+		}
 	}
 	slices.Sort(r.values)
 	r.values = slices.Compact(r.values)

@@ -25,6 +25,15 @@ func TestRedactionAcrossReads(t *testing.T) {
 	}
 }
 
+func TestRedactionOfEscapedJSON(t *testing.T) {
+	r := newRedactor([]string{"a+b/c&d="})
+	for _, echo := range []string{`a+b\/c&d=`, `a+b/c\u0026d=`, `a+b/c\u0026d\u003d`, `a\u002Bb/c\u0026d=`} {
+		if got := r.text(echo); got != strings.Repeat("*", len(echo)) {
+			t.Errorf("%s became %s", echo, got)
+		}
+	}
+}
+
 func TestDelayDoesNotConfirmGuesses(t *testing.T) {
 	r := newRedactor([]string{"sk-secret"})
 	for text, want := range map[string]int{"a sk-s": 4, "a sk-x": 4, "a sk-s\n": 0} {
