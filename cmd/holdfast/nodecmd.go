@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"net/url"
 	"path/filepath"
 	"strings"
 
@@ -246,6 +247,9 @@ precedence, it comes from flags, HOLDFAST_ variables, the file and defaults.`,
 			cfg, err := a.nodeConfig(c.Flags(), &f)
 			if err != nil {
 				return err
+			}
+			if proxy, err := url.Parse(cfg.Sandbox.EgressProxy); err == nil {
+				cfg.Sandbox.EgressProxy = proxy.Redacted()
 			}
 			text, err := configText(cfg)
 			if err != nil {

@@ -11,9 +11,10 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os"
 	"slices"
 	"time"
+
+	"holdfast/client/textfile"
 )
 
 const (
@@ -21,6 +22,7 @@ const (
 	// nextAddressDelay is the head start that each address gets (RFC 8305).
 	nextAddressDelay = 250 * time.Millisecond
 	maxAddresses     = 16
+	maxCAFileBytes   = 4 << 20
 )
 
 // Config holds the node's sandbox.egress_* keys.
@@ -60,7 +62,7 @@ func New(c Config) (*Dialer, error) {
 	}
 	if c.CAFile != "" {
 		var err error
-		if d.ExtraCAs, err = os.ReadFile(c.CAFile); err != nil {
+		if d.ExtraCAs, err = textfile.ReadFile(c.CAFile, maxCAFileBytes); err != nil {
 			return nil, fmt.Errorf("sandbox.egress_ca_file: %w", err)
 		}
 		if d.roots, err = x509.SystemCertPool(); err != nil {
