@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"holdfast/client"
+	"holdfast/node/api"
 	"holdfast/node/internal/relay"
 	"holdfast/transport"
 )
@@ -55,7 +56,10 @@ func (n *Node) serveWorkerClients() error {
 		})
 	})
 	n.asked, n.endAll = context.WithCancel(context.WithoutCancel(n.ctx))
-	n.serveHTTP(routes, n.unix)
+	n.serveHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		api.SetSecurityHeaders(w.Header())
+		routes.ServeHTTP(w, r)
+	}), n.unix)
 	n.serving.Go(func() { relay.ServeTCP(n.asked, n.tcp, n.serverAddrs) })
 	return nil
 }

@@ -50,13 +50,17 @@ func validateOrigins(origins []string) error {
 	return nil
 }
 
-// setHeaders adds the headers of every response. It reports whether the request
-// was a CORS preflight, which it has then answered.
-func (s *server) setHeaders(c *call) (answered bool) {
-	h := c.w.Header()
+// SetSecurityHeaders adds the headers that every response of a node carries.
+func SetSecurityHeaders(h http.Header) {
 	for _, header := range securityHeaders {
 		h[header[0]] = []string{header[1]}
 	}
+}
+
+// setHeaders adds the headers of every response. It reports whether the request
+// was a CORS preflight, which it has then answered.
+func (s *server) setHeaders(c *call) (answered bool) {
+	SetSecurityHeaders(c.w.Header())
 	origin := c.r.Header.Get("Origin")
 	if origin == "" || s.host == nil || !slices.Contains(corsOrigins.Get(s.host.State), origin) {
 		return false

@@ -1,9 +1,12 @@
 package featuretest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client"
+	"holdfast/client/unixsock"
 	"holdfast/consensus/storage"
 	"holdfast/node"
 	"holdfast/node/nodetest"
@@ -88,6 +92,13 @@ func TestWorkerOnlyNode(t *testing.T) {
 	defer local.Close()
 	if _, err := local.Nodes(ctx); err == nil || !strings.Contains(err.Error(), "no cluster rights") {
 		t.Errorf("the worker's socket: %v", err)
+	}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return unixsock.Dial(ctx, w.Socket()) }
+	health, err := (&http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}).Get("http://localhost/healthz")
+	workersMust(t, err)
+	health.Body.Close()
+	if health.Header.Get("X-Frame-Options") != "DENY" {
+		t.Errorf("the worker's socket sends no security headers: %v", health.Header)
 	}
 	if _, err := node.Start(ctx, w.Config, hclog.NewNullLogger()); !errors.Is(err, storage.ErrInUse) {
 		t.Errorf("a second start: %v", err)
