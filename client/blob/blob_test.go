@@ -66,6 +66,9 @@ func TestExtractRefuses(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+	if _, err := Extract(tempRoot(t), strings.NewReader("\x1f\x8b"), ExtractOptions{}); !strings.Contains(fmt.Sprint(err), "uncompressed") {
+		t.Errorf("gzip: %v", err)
+	}
 }
 
 func FuzzLinksStayInside(f *testing.F) {

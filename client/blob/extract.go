@@ -87,6 +87,8 @@ func checkEntry(h *tar.Header, top string, anyLink bool) error {
 			return unsafeEntry(h.Name, "the link to %.200q leads outside the directory", h.Linkname)
 		}
 		return nil
+	case tar.TypeLink:
+		return unsafeEntry(h.Name, "a hard link: make the archive with tar --hard-dereference")
 	}
 	return unsafeEntry(h.Name, "not a regular file, directory or symbolic link")
 }
@@ -116,6 +118,9 @@ func Extract(root *os.Root, r io.Reader, o ExtractOptions) (stats Stats, err err
 		if err == io.EOF {
 			_, err = io.Copy(io.Discard, r) // a reader may verify at its end
 			return stats, err
+		}
+		if stats.entries == 0 && (err == tar.ErrHeader || err == io.ErrUnexpectedEOF) {
+			return stats, fmt.Errorf("not an uncompressed tar archive: %w", err)
 		}
 		if err != nil {
 			return stats, fmt.Errorf("read the tar archive: %w", err)
