@@ -21,7 +21,7 @@ const (
 	// MaxChunks lets the digests of a blob's chunks fit in one Raft entry.
 	MaxChunks = 15_000
 
-	parallelChunks = 4 // overlaps reading, the network and fsync
+	parallelChunks = 3 // overlaps reading, the network and fsync; each costs a server up to 25 MB
 )
 
 // Errors about a source.
