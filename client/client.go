@@ -135,8 +135,8 @@ func (c *Client) openAs(ctx context.Context, addr, token string, r request) (*ht
 	if c.cfg.UnixSocket != "" {
 		host = "localhost"
 	}
-	if strings.Contains(r.path, "//") || strings.HasSuffix(r.path, "/") || strings.Contains(r.path+"/", "/../") {
-		return nil, &permanentError{errors.New("the ID is empty or invalid")}
+	if strings.Contains(r.path, "//") || strings.HasSuffix(r.path, "/") || strings.Contains(r.path+"/", "/../") || strings.Contains(r.path+"/", "/./") {
+		return nil, &permanentError{&Problem{Type: ProblemPrefix + CodeInvalid, Status: http.StatusBadRequest, Title: "the name or ID is empty or invalid"}}
 	}
 	u := c.scheme + "://" + host + r.path
 	if c.cfg.Namespace != "" {

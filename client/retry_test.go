@@ -279,8 +279,8 @@ func TestParseRetryAfter(t *testing.T) {
 
 func TestAnEmptyIDIsNoList(t *testing.T) {
 	c, f := flakyClient(t, 1, nil)
-	for _, id := range []string{"", ".."} {
-		if _, err := c.Get(t.Context(), id); err == nil || len(f.hosts) != 0 {
+	for _, id := range []string{"", ".", ".."} {
+		if _, err := c.Get(t.Context(), id); !IsInvalid(err) || IsUnavailable(err) || len(f.hosts) != 0 {
 			t.Errorf("ID %q: %d requests, %v", id, len(f.hosts), err)
 		}
 	}
