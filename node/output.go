@@ -76,7 +76,7 @@ func (b backend) Output(ctx context.Context, q api.OutputRequest) (io.ReadCloser
 			return r, info, nil
 		}
 	}
-	return nil, api.OutputInfo{}, fmt.Errorf("%w: no node holds the output of attempt %d of task %s", api.ErrNotFound, attempt, q.Task)
+	return nil, api.OutputInfo{}, fmt.Errorf("%w: no reachable node holds the output of attempt %d of task %s: it stays on the node that ran it", api.ErrNotFound, attempt, q.Task)
 }
 
 // outputWait bounds how long a worker's state may take to catch up.

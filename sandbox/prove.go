@@ -210,6 +210,9 @@ func (r *Runtime) runProver(ctx context.Context, c challenge, lim Limits) (Resul
 	if err := ctx.Err(); err != nil {
 		return res, nil, err
 	}
+	if res.Reason == EndLost { // says nothing about the host's isolation
+		return res, nil, fmt.Errorf("the isolation self-test was interrupted: %s", res.Message)
+	}
 	var found []finding
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &found); err != nil {
