@@ -41,6 +41,7 @@ type EventQuery struct {
 	Source       string // with or without a port
 	Namespace    string
 	Target       string // a substring
+	HideProbes   bool   // leave out what the cluster's self-tests caused
 	Limit        int    // default 100, at most 1000; with Cursor, per node
 	Summary      bool   // count the events instead of listing them
 	Cursor       string // from an earlier EventList: only events recorded after it
@@ -87,6 +88,9 @@ func (c *Client) Events(ctx context.Context, q EventQuery) (*EventList, error) {
 	}
 	if q.Limit != 0 {
 		query.Set("limit", strconv.Itoa(q.Limit))
+	}
+	if q.HideProbes {
+		query.Set("hide_probes", "true")
 	}
 	if q.Summary {
 		query.Set("summary", "true")

@@ -18,7 +18,7 @@ func init() { registerCommand("operate", (*app).eventsCmd) }
 func (a *app) eventsCmd() *cobra.Command {
 	var q client.EventQuery
 	var since, until string
-	var follow bool
+	var follow, probes bool
 	c := &cobra.Command{
 		Use: "events", Short: "Search the security events of all nodes", Args: exactArgs(0),
 		Long: `Search the security events of all nodes: refusals, logins, key and policy
@@ -39,6 +39,7 @@ others are shown, and the exit code is 5.`,
 			if q.Until, err = moment(until); err != nil {
 				return usagef("--until %w", err)
 			}
+			q.HideProbes = !probes
 			q.Namespace, _ = c.Flags().GetString("namespace") // a profile's namespace hides no events
 			return a.with(func(cl *client.Client) error {
 				if follow {
@@ -64,6 +65,7 @@ others are shown, and the exit code is 5.`,
 	f.StringVar(&q.Principal, "principal", "", "caused by this principal")
 	f.StringVar(&q.Source, "source", "", "from this network address")
 	f.StringVar(&q.Target, "target", "", "with this text in the target")
+	f.BoolVar(&probes, "probes", false, "include the events that 'holdfast security grade' caused")
 	f.IntVar(&q.Limit, "limit", 100, "number of recent events to show, at most 1000")
 	f.BoolVar(&q.Summary, "summary", false, "count the events by type")
 	f.BoolVarP(&follow, "follow", "f", false, "keep printing new events")

@@ -29,6 +29,7 @@ type eventsInput struct {
 	Source     string    `query:"source" doc:"An address, with or without its port"`
 	Namespace  string    `query:"in_namespace"`
 	Target     string    `query:"target" doc:"A substring of the target"`
+	HideProbes bool      `query:"hide_probes" doc:"Leave out events that the cluster's self-tests caused"`
 	Limit      int       `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"With a cursor, per node"`
 	Summary    bool      `query:"summary" doc:"Count events instead of listing them"`
 	Cursor     string    `query:"cursor" doc:"From an earlier response: only events recorded after it"`
@@ -44,6 +45,7 @@ func (s *server) listEvents(ctx context.Context, _ *call, in *eventsInput) (*rep
 	list, err := events.Feature.Of(s.host).Query(ctx, client.EventQuery{
 		Types: in.Types, Severity: in.Severity, Since: in.Since, Until: in.Until, Node: in.Node, Principal: in.Principal,
 		Source: in.Source, Namespace: in.Namespace, Target: in.Target, Limit: in.Limit, Summary: in.Summary, Cursor: in.Cursor,
+		HideProbes: in.HideProbes,
 	})
 	return &reply[client.EventList]{Body: list}, err
 }

@@ -148,6 +148,9 @@ func TestBurstAcrossNodesRaisesOneAlert(t *testing.T) {
 	if err != nil || len(probes.Events) != 21 || slices.ContainsFunc(probes.Events, func(e client.Event) bool { return !e.Probe }) {
 		t.Fatalf("probes: %+v, %v", probes, err)
 	}
+	if others, err := admin.Events(ctx, client.EventQuery{Types: query.Types, HideProbes: true}); err != nil || len(others.Events) != 0 {
+		t.Errorf("without probes: %+v, %v", others, err)
+	}
 
 	burst("/v1/tasks", nodes[1:], 5) // neither node reaches the threshold alone
 	alert := awaitAlert(func(d client.AlertDelivery) bool { return strings.Contains(d.Error, "502") })

@@ -35,7 +35,12 @@ const probesField: Field = { name: "probes", label: "Self-assessment", options: 
 export function Events() {
   const nodeName = useNodeName();
   const list = useLive<{ events: SecurityEvent[]; more: boolean; missing?: { node: string; error: string }[] }>(
-    withQuery("/v1/events", { ...filterValues(filters), until: param("cursor"), limit: 500 }),
+    withQuery("/v1/events", {
+      ...filterValues(filters),
+      hide_probes: param("probes") === "shown" ? "" : "true",
+      until: param("cursor"),
+      limit: 500,
+    }),
   );
   return (
     <Page title="Events" note="Security events from every server, newest first">
@@ -50,9 +55,8 @@ export function Events() {
                 </Notice>
               ))}
               <Table
-                rows={d.events.filter((e) => !e.probe || param("probes") === "shown").reverse()}
+                rows={[...d.events].reverse()}
                 empty="No event matches"
-                hint={d.more && "The next page may have some."}
                 columns={{
                   Event: (e) => (
                     <>
