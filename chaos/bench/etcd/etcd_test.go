@@ -41,7 +41,7 @@ func TestRoles(t *testing.T) {
 		{"elected", "[" + member("a", "18249187646912138824", "9223372036854775809") + "," + member("b", "9223372036854775809", "9223372036854775809") + "]", "b", "a", ""},
 		{"no leader", "[" + member("a", "1", "0") + "]", "", "", "knows no leader"},
 		{"nobody", "[]", "", "", "no leader"},
-		{"no JSON", "context deadline exceeded", "", "", "answer"},
+		{"no JSON", "context deadline exceeded", "", "", "response"},
 	} {
 		leader, follower, err := roles([]byte(c.out))
 		if leader != c.leader || follower != c.follower || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
