@@ -168,7 +168,7 @@ func (l *limiter) decide(ctx context.Context, q request, w *window, now time.Tim
 	}
 	share := max(1, q.Limit/len(l.servers))
 	if now.Sub(l.unreachable[owner]).Abs() < ownerPause {
-		return w.take(now, share)
+		return w.takeShare(now, share, q.Limit)
 	}
 	if q.Prepay = q.Limit >= prepayMinLimit && w.total >= prepayBatch && !w.prepaying; q.Prepay {
 		w.prepaying = true
@@ -182,11 +182,11 @@ func (l *limiter) decide(ctx context.Context, q request, w *window, now time.Tim
 	switch now = l.now(); {
 	case err != nil:
 		l.unreachable[owner] = now
-		return w.take(now, share)
+		return w.takeShare(now, share, q.Limit)
 	case a.Refused:
 		w.refusedUntil, w.refusedLimit = now.Add(a.Reset), q.Limit
 	default:
-		w.take(now, q.Limit) // counts against this server's share if the owner fails
+		w.take(now, q.Limit) // still counts if the owner fails
 	}
 	return a
 }

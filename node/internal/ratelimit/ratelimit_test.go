@@ -84,6 +84,31 @@ func TestServersShareALimit(t *testing.T) {
 	}
 }
 
+func TestOwnerFailureKeepsTheCallersAllowance(t *testing.T) {
+	now := time.Unix(1000, 0)
+	clock, q := func() time.Time { return now }, request{Key: 7, Limit: 30}
+	for before, want := range map[int]int{15: 10, 26: 4, 30: 0} {
+		owner, l := newLimiter("owner", clock), newLimiter("self", clock)
+		l.listServers = func() []string { return []string{"a", "b", "c"} }
+		l.ask = func(context.Context, string, request) (pipeline.Allowance, error) { return owner.count(q), nil }
+		for range before {
+			l.take(t.Context(), q)
+		}
+		l.ask = func(context.Context, string, request) (a pipeline.Allowance, err error) {
+			return a, errors.New("unreachable")
+		}
+		allowed := 0
+		for range q.Limit {
+			if !l.take(t.Context(), q).Refused {
+				allowed++
+			}
+		}
+		if allowed != want {
+			t.Errorf("after %d requests and the owner's failure, %d more were allowed, want %d", before, allowed, want)
+		}
+	}
+}
+
 func TestManyKeysDoNotResetALimit(t *testing.T) {
 	now := time.Unix(1000, 0)
 	l := newLimiter("a", func() time.Time { return now })

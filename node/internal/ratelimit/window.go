@@ -24,6 +24,8 @@ type window struct {
 	refusedUntil time.Time // by the owner, which need not be asked before then
 	refusedLimit int       // the limit that it applied
 
+	alone *window // the requests that were allowed without the owner
+
 	prepaid   pipeline.Allowance // what is left of the last prepaid batch
 	prepaidAt time.Time
 	prepaying bool // a call for the next batch is in flight
@@ -50,6 +52,23 @@ func (w *window) take(now time.Time, limit int) pipeline.Allowance {
 		w.total++
 	}
 	return pipeline.Allowance{Limit: limit, Remaining: max(0, limit-w.total), Reset: period - now.Sub(w.slots[0].last), Refused: refused}
+}
+
+// takeShare counts a request while the owner is unreachable. Earlier requests count
+// against the limit, not the share: most callers use one server, and a failover must
+// not refuse one that is well within the limit.
+func (w *window) takeShare(now time.Time, share, limit int) pipeline.Allowance {
+	if w.alone == nil {
+		w.alone = new(window)
+	}
+	a := w.alone.take(now, share)
+	if a.Refused {
+		return a
+	}
+	if whole := w.take(now, limit); whole.Refused || whole.Remaining < a.Remaining {
+		return whole
+	}
+	return a
 }
 
 // windows holds the windows of recently used keys.
