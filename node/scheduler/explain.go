@@ -50,12 +50,24 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 		reasons[i] = fmt.Sprintf("%d %s", counts[reasons[i]], reason)
 	}
 	slices.Sort(short)
-	reasons = append(reasons, short...)
+	for len(short) > 0 {
+		reason, same := short[0], 1
+		for same < len(short) && short[same] == reason {
+			same++
+		}
+		if short = short[same:]; same > 1 {
+			reason = fmt.Sprintf("%d %s", same, plural.Replace(reason))
+		}
+		reasons = append(reasons, reason)
+	}
 	if more := len(reasons) - maxReasons; more > 0 {
 		reasons = append(reasons[:maxReasons], fmt.Sprintf("and %d more reasons", more))
 	}
 	return fmt.Sprintf("0 of %d nodes fit: %s", len(view.Workers), strings.Join(reasons, ", "))
 }
+
+// plural turns what lacking says of one node into the rest of a sentence on several.
+var plural = strings.NewReplacer("1 has ", "have ", "1 runs ", "run ")
 
 // lacking names the first capacity that does not suffice on one worker.
 func lacking(w *worker, shape *fsm.Shape) string {

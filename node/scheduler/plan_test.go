@@ -227,6 +227,7 @@ func TestExplain(t *testing.T) {
 		{"nobody", nil, shape, "no node takes tasks: none is registered, or all are draining or lost"},
 		{"it fits", workers, fsm.Shape{}, "3 of 3 nodes fit: it waits for tasks ahead of it"},
 		{"too large", workers[:1], fsm.Shape{CPUMillis: 9000}, "0 of 1 nodes fit: 1 has only 1000 CPU millis, the task wants 9000"},
+		{"the same twice", workers, fsm.Shape{CPUMillis: 9000}, "0 of 3 nodes fit: 3 have only 1000 CPU millis, the task wants 9000"},
 		{"memory", workers[:1], fsm.Shape{MemoryBytes: 9000}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 9000 bytes"},
 		{"much memory", workers[:1], fsm.Shape{MemoryBytes: 3 << 30}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3072 MiB"},
 		{"ability", workers[:1], fsm.Shape{Abilities: []string{"kvm"}}, "0 of 1 nodes fit: 1 lacks ability kvm"},
