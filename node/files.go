@@ -38,7 +38,7 @@ func (n *Node) noFolder(v *fsm.TaskView, attempt uint32) error {
 	}
 	switch {
 	case spec.Scratch == nil || !spec.Scratch.Keep:
-		return fmt.Errorf("%w: task %s did not ask for its directory to be kept (scratch.keep)", api.ErrNotFound, v.ID)
+		return fmt.Errorf("%w: task %s kept no files: run it with --output PATH, or with --scratch and --keep (scratch.keep)", api.ErrNotFound, v.ID)
 	case attempt == 0:
 		return fmt.Errorf("%w: task %s has had no attempt", api.ErrNotFound, v.ID)
 	case attempt == v.Attempt && v.State == fsm.Running:

@@ -209,7 +209,7 @@ func (s *Strike) serveAgain(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	return fmt.Sprintf("%s serve after %s", strings.Join(s.Names(), ", "), time.Since(begun).Round(time.Millisecond)), nil
+	return fmt.Sprintf("%s serving after %s", strings.Join(s.Names(), ", "), time.Since(begun).Round(time.Millisecond)), nil
 }
 
 // recovers waits until a node serves. One that the fault had end itself, late,

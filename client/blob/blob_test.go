@@ -109,7 +109,7 @@ func TestRoundTrip(t *testing.T) {
 	if _, err := Extract(to, &first, ExtractOptions{}); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("overwriting: %v", err)
 	}
-	if err := Pack(from, PackOptions{MaxBytes: 6})(io.Discard); !errors.Is(err, ErrUnsafe) {
+	if err := Pack(from, PackOptions{MaxBytes: 6})(io.Discard); !errors.Is(err, ErrUnsafe) || !errors.Is(err, ErrDoesNotFit) {
 		t.Errorf("packing too much: %v", err)
 	}
 }

@@ -23,6 +23,9 @@ const (
 // ErrUnsafe is wrapped by the errors for entries that are not allowed in an archive.
 var ErrUnsafe = errors.New("unsafe entry")
 
+// ErrDoesNotFit is wrapped, beside ErrUnsafe, when an archive's files exceed MaxBytes.
+var ErrDoesNotFit = errors.New("the files are too large")
+
 func unsafeEntry(name, format string, args ...any) error {
 	return fmt.Errorf("%w %.200q: %s", ErrUnsafe, name, fmt.Sprintf(format, args...))
 }
@@ -42,7 +45,7 @@ func (s *Stats) add(h *tar.Header, maxBytes int64) error {
 		return nil
 	}
 	if maxBytes > 0 && h.Size > maxBytes-s.Bytes {
-		return unsafeEntry(h.Name, "the files expand to more than %d bytes", maxBytes)
+		return fmt.Errorf("%w %.200q: %w (max %d bytes)", ErrUnsafe, h.Name, ErrDoesNotFit, maxBytes)
 	}
 	s.Files++
 	s.Bytes += h.Size

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -130,6 +131,9 @@ func place(a *attempt.Attempt, root *os.Root, resolved resolvedInput, replace bo
 		}
 		defer dir.Close()
 		_, err = blob.Extract(dir, content, blob.ExtractOptions{MaxBytes: WorkDirBytes(a.Spec), Snapshot: resolved.Snapshot, Replace: replace})
+		if errors.Is(err, blob.ErrDoesNotFit) {
+			return fmt.Errorf("%w: if the size is right, raise --disk", err)
+		}
 		return err
 	}
 	if in.Name != stdinName {
