@@ -29,7 +29,7 @@
 // (Config.Warm to Config.WarmMax), with the limits of the last task. Each serves
 // one attempt: other limits are set, grants attached and the size of /tmp changed
 // when the task comes. Where the pool is empty, or fails, or a grant is writable
-// outside of /tmp, the same code runs cold. Once a task has had secrets, one more
+// outside of /tmp, the same code runs cold. While tasks have secrets, one more
 // init waits with an empty file system for them.
 //
 // The scratch folder, if it is to be kept, is read when nothing of the attempt runs

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -26,10 +25,9 @@ type pool struct {
 	done   chan struct{}
 	dying  sync.WaitGroup // cells that are disposed of beside the latency path
 
-	// spare holds one more cell once a task has had secrets. It has SecretsFolder
+	// spare holds one more cell while tasks have secrets. It has SecretsFolder
 	// mounted already, which takes a new root and longer than the rest of a start.
-	spare     chan *cell
-	wantSpare atomic.Bool
+	spare chan *cell
 
 	mu     sync.Mutex // leaf
 	demand demand
@@ -43,6 +41,8 @@ const (
 	// demandDecay is how often the demand is taken down where it fell. A cell
 	// that waits costs memory, one that is removed cost a start for nothing.
 	demandDecay = 2 * time.Second
+	// spareDecays of those without a task that has secrets remove the spare cell.
+	spareDecays = 3
 	// refillPause keeps the filler out of the way of the task that just took a
 	// cell: side by side on two cores they slow each other down by half.
 	refillPause = 5 * time.Millisecond
@@ -58,6 +58,7 @@ type demand struct {
 	begin       time.Time // of the window
 	taken       int       // in the window
 	peak        int       // of the windows since the last relax
+	spare       int       // relaxations until the spare cell is no longer wanted
 }
 
 // take counts one start and returns how many cells to hold.
@@ -76,9 +77,12 @@ func (d *demand) take(now time.Time) int {
 func (d *demand) relax() bool {
 	low := min(d.most, max(d.least, d.peak))
 	d.want = low + max(0, d.want-low)/2
-	d.peak = 0
-	return d.want > d.least
+	d.peak, d.spare = 0, max(0, d.spare-1)
+	return d.raised()
 }
+
+// raised says whether more is wanted than an idle pool holds.
+func (d *demand) raised() bool { return d.want > d.least || d.spare > 0 }
 
 // newPool starts a filler.
 func (r *Runtime) newPool(least, most int) *pool {
@@ -107,7 +111,7 @@ func (p *pool) run(ctx context.Context) {
 				calm.Reset(demandDecay)
 			}
 		}
-		if !running && p.wanted() > p.demand.least {
+		if d := p.current(); !running && d.raised() {
 			running = true
 			calm.Reset(demandDecay)
 		}
@@ -116,14 +120,23 @@ func (p *pool) run(ctx context.Context) {
 	}
 }
 
-func (p *pool) wanted() int {
+func (p *pool) current() demand {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.demand.want
+	return p.demand
 }
+
+func (p *pool) wanted() int { return p.current().want }
 
 // trim removes what is beyond the demand.
 func (p *pool) trim() {
+	if p.current().spare == 0 {
+		select {
+		case c := <-p.spare:
+			c.dispose()
+		default:
+		}
+	}
 	for len(p.cells) > p.wanted() {
 		select {
 		case c := <-p.cells:
@@ -138,7 +151,7 @@ func (p *pool) trim() {
 func (p *pool) fill(ctx context.Context, made int) int {
 	for {
 		have, want := len(p.cells), p.wanted()
-		spare := have >= want && len(p.spare) == 0 && p.wantSpare.Load()
+		spare := have >= want && len(p.spare) == 0 && p.current().spare > 0
 		if have >= want && !spare || ctx.Err() != nil {
 			return made
 		}
@@ -240,10 +253,13 @@ func (p *pool) take(spec Spec) *cell {
 	p.mu.Lock()
 	p.demand.take(time.Now())
 	p.shape = shapeOf(spec.Limits) // tasks come in kinds: the next is most often like the last
-	p.mu.Unlock()
 	// Other mounts may need yet another root, which would lack SecretsFolder.
-	if len(spec.Secrets) > 0 && len(spec.Mounts) == 0 && spec.Scratch == nil && spec.RootFS == "" {
-		p.wantSpare.Store(true)
+	spare := len(spec.Secrets) > 0 && len(spec.Mounts) == 0 && spec.Scratch == nil && spec.RootFS == ""
+	if spare {
+		p.demand.spare = spareDecays
+	}
+	p.mu.Unlock()
+	if spare {
 		if c := p.takeFrom(p.spare, spec.Owner); c != nil {
 			return c
 		}

@@ -17,6 +17,12 @@ func testSecrets(t *testing.T, r *Runtime) {
 		"! (echo x > a || chmod 600 a || rm -f a || echo x > c || cp /bin/true .) 2>/dev/null")
 	spec.Secrets = []Secret{{Name: "a", Value: []byte("first,")}, {Name: "b", Value: []byte("second\n")}}
 	// After the first, a pool has a spare cell for secrets. Only the last may take it.
+	keepSpare := func(decays int) {
+		p := r.warm()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.demand.spare = decays
+	}
 	for i, spec := range []Spec{spec, withMount(spec, hostDir(t, 1234, 0o755, 0o644), "/data", false), spec} {
 		s, out, errs := start(t, r, spec)
 		spare := s.secrets != nil
@@ -27,6 +33,7 @@ func testSecrets(t *testing.T, r *Runtime) {
 		}
 		if p := r.warm(); p != nil {
 			eventually(t, "a spare cell is ready", func() bool { return len(p.spare) == 1 })
+			keepSpare(100) // however slow this host is
 			if spare != (i == 2) {
 				t.Errorf("task %d took the spare cell: %v", i, spare)
 			}
@@ -34,6 +41,10 @@ func testSecrets(t *testing.T, r *Runtime) {
 		if o := runSpec(t, r, shell("test ! -e /run/secrets")); o.ExitCode != 0 { // nothing of the last one
 			t.Errorf("%s", o)
 		}
+	}
+	if p := r.warm(); p != nil {
+		keepSpare(1)
+		eventually(t, "an idle pool drops the spare cell", func() bool { return len(p.spare) == 0 })
 	}
 }
 
