@@ -305,6 +305,9 @@ func (r *runner) loaded(ctx context.Context) error {
 		Writer: r.hist, Seed: r.opt.Seed, Clients: w.Clients, Rate: w.Rate, Mix: w.Mix, Tasks: w.Tasks,
 		ProbeEvery: w.Prober.Every.D(), ProbeTimeout: w.Prober.Timeout.D(),
 	}
+	if w.Users > 0 {
+		cfg.ExtraRest = 8 * time.Second // reading their secrets back runs tasks
+	}
 	if err := r.field.reach(&cfg); err != nil {
 		return err
 	}

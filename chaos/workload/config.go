@@ -52,6 +52,9 @@ type Config struct {
 	// Host, if set, tells what a node holds of its host, nil if that cannot be
 	// seen. See Look.
 	Host func(node string) *history.Counts
+	// ExtraRest prolongs the sampling of hosts after the load, for a run whose own
+	// checks have just filled the nodes' warm pools.
+	ExtraRest time.Duration
 
 	Timeout time.Duration // of one try of a call; default 2 s
 	Give    time.Duration // after which a client gives a call up; default 10 s

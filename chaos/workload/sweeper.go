@@ -194,7 +194,7 @@ func (l *Load) rest(ctx context.Context, samplers []*sampler) error {
 	if l.cfg.Host == nil {
 		return nil // nobody can look
 	}
-	for range restLooks {
+	for range restLooks + int(l.cfg.ExtraRest/restPause) {
 		if err := pause(ctx, restPause, "the nodes' hosts were not looked at to the end"); err != nil {
 			return err
 		}
