@@ -63,7 +63,7 @@ func anyPort(listen string) bool {
 }
 
 // transportLimits slows a worker-only node's timers. It keeps a connection to every
-// server (see keepReverse), so each server responds to the keep-alives of the whole fleet.
+// server (see warmServers), so each server responds to the keep-alives of the whole fleet.
 func (n *Node) transportLimits() transport.Limits {
 	if n.workerOnly() {
 		return transport.Limits{KeepAlive: time.Second, Upkeep: time.Second}
@@ -91,7 +91,7 @@ func (n *Node) listenOnce(secret []byte) error {
 		Certificate: n.cert.Get, PublicCertificate: n.publicCertificate, Roots: n.roots,
 		Revoked:    func(id string) bool { return n.state != nil && n.state.Revoked(fsm.NodeID(id)) },
 		OnEvidence: n.evidence, OnRejected: n.auditRejectedPeers(), ResetSecret: secret, Logger: n.log.Named("transport"),
-		Limits: n.transportLimits(),
+		Limits: n.transportLimits(), ServeDialled: n.workerOnly(),
 	})
 	if err != nil {
 		return errors.Join(err, tcp.Close())

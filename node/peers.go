@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/fsm"
 	"holdfast/transport"
 )
 
@@ -52,10 +53,14 @@ func (n *Node) keepPeers() {
 	}
 }
 
+// callableLevel is the feature level from which a worker-only node serves the
+// connections that it dials.
+const callableLevel = 3
+
 // connect returns a connection to a node. For a worker-only node, which may be
-// behind NAT, that is the one that it has opened, if it has.
+// behind NAT, that is one that it has opened, if it can.
 func (n *Node) connect(ctx context.Context, class transport.Class, id string) (*transport.Conn, error) {
-	if conn := n.mux.ReverseFrom(id); conn != nil {
+	if conn := n.fromWorker(ctx, class, id); conn != nil {
 		return conn, nil
 	}
 	addr, ok := n.resolve(id)
@@ -64,30 +69,57 @@ func (n *Node) connect(ctx context.Context, class transport.Class, id string) (*
 	}
 	conn, err := n.mux.Dial(ctx, addr, class, id)
 	if err != nil {
-		if late := n.mux.ReverseFrom(id); late != nil {
+		if late := n.fromWorker(ctx, class, id); late != nil {
 			return late, nil
 		}
 	}
 	return conn, err
 }
 
-// lostWorkersPerRound leaves most of the mux's dials to live nodes.
-const lostWorkersPerRound = 8
+// fromWorker returns a connection that a worker has opened, or nil. It asks for one of
+// class Bulk when it is needed: a spare from every worker would double the handshakes
+// and keep-alives of a fleet.
+func (n *Node) fromWorker(ctx context.Context, class transport.Class, id string) *transport.Conn {
+	if v, _ := n.state.Node(fsm.NodeID(id)); v.FeatureLevel < callableLevel {
+		return nil
+	}
+	if class == transport.Bulk && n.mux.FromWorker(id, class) == nil && n.mux.FromWorker(id, transport.RPC) != nil {
+		ctx, cancel := context.WithTimeout(ctx, registerPatience)
+		defer cancel()
+		_ = n.rpc.Call(ctx, id, methodCallBack, nil, nil) // without a connection, the caller dials
+	}
+	return n.mux.FromWorker(id, class)
+}
+
+const (
+	// lostWorkersPerRound leaves most of the mux's dials to live nodes.
+	lostWorkersPerRound = 8
+	// lostWorkerCall outlasts two of a worker's searches for the leader.
+	lostWorkerCall = 5 * time.Second
+)
 
 // callLostWorkers dials lost worker-only nodes in turn. One that was stopped while
 // all servers were replaced learns from this where the cluster is.
 func (n *Node) callLostWorkers(round int) {
 	var lost []transport.Peer
 	for _, v := range n.state.Nodes() {
-		if v.Lost && !v.Removed && n.state.IsWorker(v.ID) {
+		if v.Lost && !v.Removed && v.FeatureLevel >= callableLevel && n.state.IsWorker(v.ID) {
 			lost = append(lost, transport.Peer{NodeID: string(v.ID), Addr: v.Addr})
 		}
 	}
-	ended, cancel := context.WithCancel(n.ctx)
-	cancel() // a dial outlives its context
 	for i := range min(len(lost), lostWorkersPerRound) {
 		w := lost[(round*lostWorkersPerRound+i)%len(lost)]
-		_, _ = n.mux.Dial(ended, w.Addr, transport.RPC, w.NodeID)
+		n.work.Go(func() {
+			conn, err := n.mux.Dial(n.ctx, w.Addr, transport.RPC, w.NodeID)
+			if err != nil {
+				return
+			}
+			select {
+			case <-time.After(lostWorkerCall):
+			case <-n.ctx.Done():
+			}
+			_ = conn.Close() // a worker that is back has its own
+		})
 	}
 }
 

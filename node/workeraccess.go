@@ -17,6 +17,8 @@ import (
 const (
 	// methodRoster goes to any server: none -> uplink.Roster.
 	methodRoster = "roster"
+	// methodCallBack goes to a worker, which then has a Bulk connection to the caller: none -> none.
+	methodCallBack = "call_back"
 	// maxContacts is the size up to which replicas fill a roster's contacts: they
 	// may be promoted before the worker asks again.
 	maxContacts = 7
@@ -44,7 +46,6 @@ func (n *Node) servePeers(methods *rpc.Server) {
 		n.mux.HandleStream(class, kindRPC, serve)
 		n.mux.AllowWorkers(class, kindRPC)
 	}
-	n.mux.AcceptReverse()
 }
 
 // openServerStream is for calls whose response a worker must not give. Until a

@@ -100,12 +100,16 @@ func (n *Node) serveServers() (err error) {
 	methods := rpc.NewServer(n.log.Named("rpc"))
 	n.serveIdentity(methods)
 	methods.HandleStream(methodStoredOutput, n.serveStoredOutput)
+	methods.Handle(methodCallBack, func(ctx context.Context, server string, _ []byte) (any, error) {
+		_, err := n.mux.Dial(ctx, n.uplink.Addrs()[server], transport.Bulk, server)
+		return nil, err
+	})
 	serve := func(ctx context.Context, s *transport.Stream) {
 		peer := s.Conn().PeerNodeID()
 		// The mux has refused other workers, but it does not know which servers were removed.
 		methods.ServeStreamIf(ctx, peer, s, func(string) bool { return n.uplink.IsServer(ctx, peer) })
 	}
-	for _, class := range []transport.Class{transport.RPC, transport.Bulk, transport.Reverse} {
+	for _, class := range []transport.Class{transport.RPC, transport.Bulk} {
 		n.mux.HandleStream(class, kindRPC, serve)
 	}
 	n.features = &feature.Host{
@@ -140,26 +144,21 @@ func (n *Node) locateLeader(ctx context.Context) (string, error) {
 		n.fail(fmt.Errorf("%w: %w", ErrRemoved, err))
 	}
 	if err == nil {
-		n.keepReverse()
+		n.warmServers()
 	}
 	return leader, err
 }
 
-// keepReverse keeps a connection to every server, on which that server can call
-// this worker even if it cannot dial it.
-func (n *Node) keepReverse() {
-	ended, cancel := context.WithCancel(n.ctx)
-	cancel() // a dial outlives its context, and Warm would start it up to a second later
+// warmServers keeps a connection to every server, on which that server can call this
+// worker. A new leader also needs no handshake from every worker.
+func (n *Node) warmServers() {
 	var servers []transport.Peer
 	for id, addr := range n.uplink.Addrs() {
-		_, _ = n.mux.Dial(ended, addr, transport.Reverse, id)
-		servers = append(servers, transport.Peer{NodeID: id, Addr: addr, Classes: []transport.Class{transport.Reverse}})
+		servers = append(servers, transport.Peer{NodeID: id, Addr: addr, Classes: []transport.Class{transport.RPC}})
 	}
 	n.mux.Warm(servers)
 }
 
-// keepRoster also keeps a connection to each contact open, so that a new leader
-// does not start its term with a handshake from every worker.
 func (n *Node) keepRoster() {
 	for {
 		if _, err := n.locateLeader(n.ctx); err != nil && n.ctx.Err() == nil {

@@ -50,6 +50,9 @@ type Config struct {
 	// pki.ResetSecret) lets peers learn of a restart with their next packet.
 	// Empty: they learn it from the idle timeout.
 	ResetSecret []byte
+	// ServeDialled gives the HandleStream handlers of RPC and Bulk the streams that
+	// peers open on connections that this node has dialled. See FromWorker.
+	ServeDialled bool
 
 	Now    func() time.Time // nil: time.Now
 	Rand   func() float64   // [0, 1), for jitter; nil: math/rand/v2
@@ -115,7 +118,7 @@ type Limits struct {
 	// (Stream.Authenticated). Each can make this node hold 2.5 MB. Half of them,
 	// at least one, may come from one source.
 	Strangers int
-	// PerNode (64) accepted connections per peer node: five classes, their
+	// PerNode (64) accepted connections per peer node: four classes, their
 	// replacements, and what a crash left behind for Idle.
 	PerNode int
 	// Dials (256) in progress at a time.
@@ -134,7 +137,7 @@ const (
 	// messageStreams are unidirectional: gossip's messages, read one by one.
 	messageStreams = 64
 	// dialledStreams bounds what the accepting side may open towards the
-	// dialler; all classes but Reverse open towards the acceptor.
+	// dialler; the protocols above open towards the acceptor, except with ServeDialled.
 	dialledStreams = 64
 	greetStreams   = 16
 	connIDBytes    = 8 // quic-go's 4 collide too early with thousands of connections

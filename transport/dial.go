@@ -178,9 +178,7 @@ func (m *Mux) dial(k dialKey) (*Conn, error) {
 		c.end(codeNormal, "")
 		return nil, err
 	}
-	if k.class == Reverse {
-		m.serveReverse(c)
-	}
+	m.serveDialled(c)
 	return c, nil
 }
 
@@ -224,7 +222,7 @@ func (m *Mux) handshake(ctx context.Context, addr string, class Class, conf *tls
 	}
 	qc := m.quicConfig(true)
 	qc.KeepAlivePeriod = m.keepAlive(class)
-	if class == Reverse {
+	if m.servesDialled(class) {
 		qc.MaxIncomingStreams = m.cfg.Limits.Streams
 	}
 	q, err := m.tr.Dial(ctx, ua, conf, qc)

@@ -9,8 +9,8 @@
 // congestion window and its flow control, so a snapshot on the connection of
 // the heartbeats would delay them; a snapshot on its own connection cannot.
 //
-// A worker-only node may be behind NAT. It keeps a connection of class Reverse to
-// each server, and the server opens its streams to the worker on that one.
+// A worker-only node may be behind NAT, so a server opens its streams to the worker
+// on the connections that the worker has dialled ([Mux.FromWorker]).
 //
 // # Invariants
 //
@@ -44,7 +44,7 @@
 // # Goroutines and locks
 //
 // Mux owns: one accept loop; one upkeep loop; one goroutine per handler of an
-// accepted or Reverse connection; one short-lived goroutine per dial and per end of a
+// accepted or served connection; one short-lived goroutine per dial and per end of a
 // connection. quic-go owns its own per connection. Mux.mu guards the
 // connection tables and is a leaf lock, as is gate.mu: neither is held while
 // calling quic-go, a handler or a callback.

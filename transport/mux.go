@@ -33,11 +33,11 @@ type Mux struct {
 	closed   bool
 	ln       *quic.Listener
 	conns    map[*Conn]struct{}
-	accepted map[string]int     // connections per peer node
-	reverse  map[string][]*Conn // accepted connections of that class, by peer, oldest first
+	accepted map[string][]*Conn // by peer node, oldest first
 	dials    map[dialKey]*dialling
 	warm     map[dialKey]*warmth
 	busy     chan struct{} // capacity 1: see wakeUpkeep
+	serving  chan struct{} // closed by Serve
 	closing  chan struct{} // closed when Close is done
 	done     chan struct{} // closed when nothing is accepted any more
 	failure  error         // why, unless by Close; written before done is closed
@@ -73,11 +73,11 @@ func Listen(cfg Config) (*Mux, error) {
 		kinds:    map[Class]map[byte]StreamHandler{},
 		slots:    make(chan struct{}, cfg.Limits.Dials),
 		conns:    map[*Conn]struct{}{},
-		accepted: map[string]int{},
-		reverse:  map[string][]*Conn{},
+		accepted: map[string][]*Conn{},
 		dials:    map[dialKey]*dialling{},
 		warm:     map[dialKey]*warmth{},
 		busy:     make(chan struct{}, 1),
+		serving:  make(chan struct{}),
 		closing:  make(chan struct{}),
 		done:     make(chan struct{}),
 	}
@@ -143,6 +143,7 @@ func (m *Mux) Serve() error {
 		return fmt.Errorf("transport: serve on %s: %w", m.Addr(), err)
 	}
 	m.ln = ln
+	close(m.serving)
 	m.wg.Add(1)
 	go m.accept(ln)
 	return nil

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,12 +28,12 @@ func (m *Mux) register(c *Conn) error {
 		m.mu.Unlock()
 		return ErrClosed
 	}
-	if n := m.accepted[c.peer]; c.accepted() && c.peer != "" {
+	if n := len(m.accepted[c.peer]); c.accepted() && c.peer != "" {
 		if n >= m.cfg.Limits.PerNode {
 			m.mu.Unlock()
 			return fmt.Errorf("%w: %d from node %s", ErrTooMany, n, c.peer)
 		}
-		m.accepted[c.peer]++
+		m.accepted[c.peer] = append(m.accepted[c.peer], c)
 	}
 	m.conns[c] = struct{}{}
 	m.wakeUpkeep()
@@ -56,7 +57,8 @@ func (m *Mux) ended(c *Conn) {
 	m.mu.Lock()
 	delete(m.conns, c)
 	if c.accepted() && c.peer != "" {
-		if m.accepted[c.peer]--; m.accepted[c.peer] == 0 {
+		m.accepted[c.peer] = slices.DeleteFunc(m.accepted[c.peer], func(o *Conn) bool { return o == c })
+		if len(m.accepted[c.peer]) == 0 {
 			delete(m.accepted, c.peer)
 		}
 	}
