@@ -1,0 +1,67 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/worker"
+)
+
+// endless runs attempts that end with its context.
+type endless struct {
+	instant
+	over
+	ctx     context.Context
+	started chan struct{}
+}
+
+func (e endless) Start(context.Context, worker.Run, io.Writer, io.Writer) (worker.Sandbox, error) {
+	close(e.started)
+	return e, nil
+}
+
+func (e endless) Wait() worker.Exit {
+	<-e.ctx.Done()
+	return worker.Exit{Reason: fsm.EndExit}
+}
+
+func TestDrainingLeaderHandsOverOnceItCan(t *testing.T) {
+	t.Parallel()
+	ctx, cfg := t.Context(), testConfig(t, "a")
+	cfg.Drain = Duration(time.Hour)
+	if _, err := Init(ctx, cfg); err != nil {
+		t.Fatal(err)
+	}
+	executor := endless{ctx: ctx, started: make(chan struct{})}
+	first := startParts(t, cfg, parts{executor: executor})
+	ready(t, first)
+	admin := socketClient(t, first)
+	token, err := admin.CreateToken(ctx, client.TokenRequest{Role: "node", Uses: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.Submit(ctx, client.TaskSpec{Command: []string{"endless"}}); err != nil {
+		t.Fatal(err)
+	}
+	<-executor.started
+	go func() { _ = first.Shutdown(context.Background()) }() // the cleanup has its result
+
+	for _, name := range []string{"b", "c"} {
+		cfg := testConfig(t, name)
+		if _, err := Join(ctx, cfg, token.Secret, []string{first.Addr()}); err != nil {
+			t.Fatal(err)
+		}
+		startParts(t, cfg, parts{executor: instant{}})
+	}
+	until(t, "another leader", func() error {
+		if l := first.group.Leader(); l.Self || l.ID == "" {
+			return errors.New("the draining node still leads")
+		}
+		return nil
+	})
+}
