@@ -51,11 +51,11 @@ var features = []feature.Feature{
 	alerts.Feature,      // subscribes to events
 	attempt.Methods,     // what the hooks below ask of a server
 	blobs.Feature,       // stores for images, jobs, workspaces and backups
-	images.Feature,
-	jobs.Feature,
-	workspace.Feature,
-	backups.Feature,
-	mcpserver.Feature,
+	images.Feature,      // pulls with secrets, and keeps imports as blobs
+	jobs.Feature,        // runs schedules as their owners, through identity
+	workspace.Feature,   // saves to blobs
+	backups.Feature,     // reads the state and blobs
+	mcpserver.Feature,   // this and e2b translate other protocols for the above
 	e2b.Feature,
 	integrity.Feature, // this and the rest only observe
 	netmon.Responder,
@@ -72,8 +72,8 @@ var attemptHooks = []attempt.Hook{
 	blobs.Hook,     // the working directory, with the inputs
 	workspace.Hook, // needs that directory, and saves it before it is removed
 	egress.Hook,    // the proxy's variables replace an image's
-	jobs.Hook,
-	secrets.Hook, // last: nothing overrides a secret
+	jobs.Hook,      // the HOLDFAST_ variables of jobs and arrays
+	secrets.Hook,   // last: nothing overrides a secret
 }
 
 // requireControls refuses a list without a security control. Nothing else calls
