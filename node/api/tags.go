@@ -39,10 +39,8 @@ func (s *server) leastRole(op operation) string {
 	if op.access.SignedIn {
 		return "any"
 	}
-	for _, role := range []fsm.Role{fsm.RoleViewer, fsm.RoleSubmitter, fsm.RoleOperator, fsm.RoleAuditor} {
-		if holds, _ := s.pipe.RoleHolds(role, op.id); holds {
-			return role.String()
-		}
+	if role, ok := s.pipe.LeastRole(op.id, true); ok {
+		return role.String()
 	}
 	return fsm.RoleAdmin.String()
 }

@@ -88,21 +88,40 @@ func NoNamespace(name string) *Error {
 	return Errorf(client.CodeNotFound, "namespace %q does not exist: see holdfast namespace list", name)
 }
 
+// LeastRole returns the least built-in role that holds an action, if any does.
+// With own, a role that may act only on its own objects is enough.
+func (p *Pipeline) LeastRole(action string, own bool) (fsm.Role, bool) {
+	for _, role := range []fsm.Role{fsm.RoleViewer, fsm.RoleSubmitter, fsm.RoleOperator, fsm.RoleAuditor, fsm.RoleAdmin} {
+		if allowed, ownOnly := p.RoleHolds(role, action); allowed && (own || !ownOnly) {
+			return role, true
+		}
+	}
+	return fsm.RoleNone, false
+}
+
+// neededRole names the role to ask for after a refusal.
+func (p *Pipeline) neededRole(c *Caller, action string, r Resource) string {
+	if role, ok := p.LeastRole(action, r.Kind == "" || r.Owner == c.Principal); ok {
+		return "the " + role.String() + " role"
+	}
+	return "a role that allows it"
+}
+
 // refusal says why no role of the caller allows an action in a namespace.
-func refusal(c *Caller, action, namespace string) error {
+func refusal(c *Caller, action, namespace, needed string) error {
 	switch {
 	case c.Confined != "" && namespace == fsm.AllNamespaces:
-		return Errorf(client.CodeForbidden, "%s is confined to namespace %s, and does not hold %s cluster-wide", c.Principal, c.Confined, action)
+		return Errorf(client.CodeForbidden, "%s is confined to namespace %s, and does not hold %s cluster-wide: ask an admin for a cluster-wide token with %s", c.Principal, c.Confined, action, needed)
 	case c.Confined != "" && namespace != c.Confined:
 		return NoNamespace(namespace)
 	case len(c.Roles) > 1 || c.Role == fsm.RoleNone || c.Session != "":
-		advice := "ask an admin for a role"
+		advice := "ask an admin for " + needed
 		if namespace != fsm.AllNamespaces {
 			advice += ", or select another namespace (see holdfast namespace list)"
 		}
 		return Errorf(client.CodeForbidden, "no role of %s allows %s %s: %s", c.Principal, action, Where(namespace), advice)
 	}
-	return Errorf(client.CodeForbidden, "the role of %s does not allow %s: ask an admin for a token with a higher role", c.Principal, action)
+	return Errorf(client.CodeForbidden, "the role of %s does not allow %s: ask an admin for a token with %s", c.Principal, action, needed)
 }
 
 // ErrMFARequired refuses what a role would allow once its user has a second factor.
@@ -148,7 +167,7 @@ func (p *Pipeline) Check(c *Caller, action string, r Resource) error {
 	case (!allowed || ownOnly && r.Kind != "" && r.Owner != c.Principal) && p.dormantRoleAllows(c, action, r):
 		return ErrMFARequired
 	case !allowed:
-		return refusal(c, action, p.NamespaceOf(c, action, r))
+		return refusal(c, action, p.NamespaceOf(c, action, r), p.neededRole(c, action, r))
 	case !c.inScope(action) && !p.NeedsNoRole(action):
 		return Errorf(client.CodeForbidden, "the scopes of this credential do not include %s", action)
 	case p.State != nil && AdminOnly(action) && !c.IsClusterAdmin():
@@ -160,7 +179,7 @@ func (p *Pipeline) Check(c *Caller, action string, r Resource) error {
 		}
 	}
 	if ownOnly && r.Kind != "" && r.Owner != c.Principal {
-		return Errorf(client.CodeForbidden, "%s %s is not yours: ask its owner, or use a higher role", r.Kind, r.Name)
+		return Errorf(client.CodeForbidden, "%s %s is not yours: ask its owner, or ask an admin for %s", r.Kind, r.Name, p.neededRole(c, action, r))
 	}
 	return nil
 }

@@ -123,6 +123,28 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+func TestRefusalNamesTheLeastRole(t *testing.T) {
+	for _, c := range []struct {
+		role                fsm.Role
+		terms               *fsm.TokenTerms
+		action, owner, want string
+	}{
+		{fsm.RoleNone, nil, "read", "token:t", "ask an admin for the viewer role"},
+		{fsm.RoleViewer, nil, "cancel", "token:t", "a token with the submitter role"},
+		{fsm.RoleViewer, nil, "cancel", "token:u", "a token with the operator role"},
+		{fsm.RoleSubmitter, nil, "cancel", "token:u", "ask its owner, or ask an admin for the operator role"},
+		{fsm.RoleOperator, nil, "change-settings", "", "the admin role"},
+		{fsm.RoleAdmin, &fsm.TokenTerms{Namespace: "a"}, "drain", "", "a cluster-wide token with the operator role"},
+		{fsm.RoleAdmin, nil, "unknown", "", "a role that allows it"},
+	} {
+		r := newTokenRig(t, c.role, c.terms)
+		err := r.Check(r.caller(t, ""), c.action, pipeline.Resource{Kind: "task", Owner: c.owner})
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s, %s: %v, want %q", c.role, c.action, err, c.want)
+		}
+	}
+}
+
 func TestNobodyGrantsMoreThanTheyHold(t *testing.T) {
 	for name, c := range map[string]struct {
 		role             fsm.Role
