@@ -17,6 +17,8 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 	jsonv1 "github.com/go-json-experiment/json/v1"
+
+	"holdfast/client/internal/suggest"
 )
 
 // MaxDepth bounds nesting. The deepest request of the API needs 5; the rest is
@@ -103,7 +105,7 @@ func check(dec *jsontext.Decoder, t reflect.Type, limit int) *Error {
 		}
 		if info.fields != nil {
 			if next = info.fields[name]; next.typ == nil {
-				return &Error{Message: fmt.Sprintf("unknown field %.64q", name)}
+				return &Error{Message: suggest.UnknownField(name, info.fields)}
 			}
 		}
 		if bad := check(dec, next.typ, next.limit); bad != nil {

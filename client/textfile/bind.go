@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"holdfast/client/internal/suggest"
 	"holdfast/client/units"
 )
 
@@ -175,7 +176,7 @@ func bindStruct(n *yaml.Node, v reflect.Value, path string) error {
 			if i := strings.IndexAny(e.key, ":= "); i >= 0 {
 				e.key = e.key[:i+1] + "..."
 			}
-			return errorAt(e.line, join(path, e.key), "unknown field %.64q", e.key)
+			return errorAt(e.line, join(path, e.key), "%s", suggest.UnknownField(e.key, fields))
 		case seen[key]:
 			return errorAt(e.line, "", "key %q appears twice", join(path, key))
 		case !isNull(e.value):
