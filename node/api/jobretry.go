@@ -34,7 +34,7 @@ func (s *server) retryJob(ctx context.Context, c *call, in *retryJobInput) (*rep
 		}
 		if changed && (in.Step == "" || in.Step == step.Name) {
 			spec, f := step.Template(), &faults{prefix: "query."}
-			spec.Shape.MemoryBytes = uint64(within(f, "memory_bytes", in.MemoryBytes, int64(spec.Shape.MemoryBytes), maxMemoryBytes))
+			spec.Shape.MemoryBytes = uint64(memoryRange.within(f, "memory_bytes", in.MemoryBytes, int64(spec.Shape.MemoryBytes)))
 			spec.Shape.RunTimeout = lasting(f, "timeout", timeout, spec.Shape.RunTimeout, fsm.MaxDuration)
 			if in.DiskBytes != 0 {
 				if spec.DiskBytes, spec.Shape.DiskBytes = in.DiskBytes, in.DiskBytes; in.DiskBytes < minDiskBytes {

@@ -247,8 +247,8 @@ func absolute(f *faults, at, p string) {
 func shape(t *client.TaskSpec, f *faults) fsm.Shape {
 	s := fsm.Shape{
 		Priority:     defaultPriority,
-		CPUMillis:    uint32(within(f, "resources.cpu_millis", int64(t.Resources.CPUMillis), defaultCPUMillis, maxCPUMillis)),
-		MemoryBytes:  uint64(within(f, "resources.memory_bytes", t.Resources.MemoryBytes, defaultMemoryBytes, maxMemoryBytes)),
+		CPUMillis:    uint32(cpuRange.within(f, "resources.cpu_millis", int64(t.Resources.CPUMillis), defaultCPUMillis)),
+		MemoryBytes:  uint64(memoryRange.within(f, "resources.memory_bytes", t.Resources.MemoryBytes, defaultMemoryBytes)),
 		QueueTimeout: lasting(f, "timeouts.queue", t.Timeouts.Queue, 0, fsm.MaxDuration),
 		RunTimeout:   lasting(f, "timeouts.run", t.Timeouts.Run, 0, fsm.MaxDuration),
 		RetryLimit:   uint32(within(f, "retry.limit", int64(t.Retry.Limit), 0, maxRetries)),

@@ -15,6 +15,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
+	"holdfast/sandbox"
 )
 
 func decodeSpec(t testing.TB, text string) *client.TaskSpec {
@@ -201,6 +202,23 @@ func TestSpecRefusals(t *testing.T) {
 		}
 		if p.code() != client.CodeInvalid || len(p.Errors) == 0 || p.Errors[0].Location != "body."+c.location {
 			t.Errorf("%.100s: got %v, want a fault at %s", c.text, p, c.location)
+		}
+	}
+}
+
+func TestSpecFaultMessages(t *testing.T) {
+	cpus := fmt.Sprintf("want %d to %d ", sandbox.MinCPUMillis, maxCPUMillis)
+	memory := fmt.Sprintf(" bytes, want 4MiB (%d) to %dPiB", sandbox.MinMemoryBytes, maxMemoryBytes>>50)
+	for field, want := range map[string]string{
+		`"resources":{"cpu_millis":9}`:       "is 9, " + cpus,
+		`"resources":{"cpu_millis":1024001}`: "is 1024001, " + cpus,
+		`"resources":{"memory_bytes":512}`:   "is 512" + memory,
+		`"resources":{"memory_bytes":-1}`:    "is -1" + memory,
+		`"secrets":[{"name":"API_KEY"}]`:     "use_secrets",
+	} {
+		_, p := submission(decodeSpec(t, `{"command":["a"],`+field+`}`), "body.")
+		if p == nil || len(p.Errors) != 1 || !strings.Contains(p.Errors[0].Message, want) {
+			t.Errorf("%s: %v, want %q", field, p, want)
 		}
 	}
 }

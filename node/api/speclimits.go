@@ -93,7 +93,7 @@ func secrets(t *client.TaskSpec, spec *fsm.Spec, f *faults) []fsm.Secret {
 		}
 		switch {
 		case len(s.Value) == 0:
-			f.add(at+"value", "is empty: the API never returns secret values, so supply them again")
+			f.add(at+"value", "is empty: the API never returns secret values, so supply them again, or name a stored secret in use_secrets")
 		case len(s.Value) > maxSecretBytes:
 			f.add(at+"value", "has %d bytes, at most %d", len(s.Value), maxSecretBytes)
 		}

@@ -1,12 +1,33 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 
 	"holdfast/fsm"
 	"holdfast/sandbox"
 )
+
+// resourceRange gives one message for both ends of a range: the API checks the
+// maximum, and the sandbox the minimum.
+type resourceRange struct {
+	most   int64
+	format string
+}
+
+var (
+	cpuRange    = resourceRange{maxCPUMillis, "is %d, want 10 to 1024000 thousandths of a CPU, or 0 for the default"}
+	memoryRange = resourceRange{maxMemoryBytes, "is %d bytes, want 4MiB (4194304) to 1PiB; a number without a unit means bytes"}
+)
+
+func (r resourceRange) within(f *faults, at string, v, def int64) int64 {
+	if v < 0 || v > r.most {
+		f.add(at, r.format, v)
+		return def
+	}
+	return cmp.Or(v, def)
+}
 
 // bySandbox asks the sandbox's own rules, so that what no node could start is
 // refused here and not by the worker, after a wait.
@@ -30,9 +51,14 @@ func bySandbox(spec *fsm.Spec, f *faults) {
 		s.Scratch = &sandbox.Scratch{Target: x.Target, Bytes: x.Bytes, Inodes: int64(x.Inodes)}
 	}
 	err := s.Validate()
-	if bad, ok := errors.AsType[*sandbox.ErrInvalidSpec](err); ok {
+	switch bad, ok := errors.AsType[*sandbox.ErrInvalidSpec](err); {
+	case ok && bad.Field == "Limits.CPUMillis":
+		f.add(placeOf(bad.Field), cpuRange.format, spec.Shape.CPUMillis)
+	case ok && bad.Field == "Limits.MemoryBytes":
+		f.add(placeOf(bad.Field), memoryRange.format, spec.Shape.MemoryBytes)
+	case ok:
 		f.add(placeOf(bad.Field), "%s", strings.Replace(bad.Reason, " of Mounts[", " of mounts[", 1))
-	} else if err != nil {
+	case err != nil:
 		f.add("command", "%s", err)
 	}
 }
