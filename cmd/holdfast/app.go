@@ -186,18 +186,24 @@ func plainFlag(err error) error {
 	return fmt.Errorf("--%s: %q: want %s", bad.GetFlag().Name, bad.GetValue(), want)
 }
 
-// nearFlag suggests the flags that begin as an unknown one does.
+// nearFlag suggests the flags that begin as an unknown one does, or else those
+// that are one edit away.
 func nearFlag(c *cobra.Command, text string) string {
 	given, ok := strings.CutPrefix(text, "unknown flag: --")
 	if !ok || len(given) < 3 {
 		return ""
 	}
 	var near []string
+	names := cobra.Command{SuggestionsMinimumDistance: 1} // cobra measures edit distance only between commands
 	c.Flags().VisitAll(func(f *pflag.Flag) {
+		names.AddCommand(&cobra.Command{Use: "--" + f.Name, RunE: group})
 		if strings.HasPrefix(strings.ReplaceAll(f.Name, "-", ""), given[:3]) {
 			near = append(near, "--"+f.Name)
 		}
 	})
+	if len(near) == 0 {
+		near = names.SuggestionsFor("--" + given)
+	}
 	if len(near) == 0 {
 		return ""
 	}

@@ -128,7 +128,8 @@ func (a *app) hint(err error) string {
 	case errors.Is(err, client.ErrUntrusted):
 		return "Compare the CA pin with the output of 'holdfast cluster status' on a node, and correct the profile or HOLDFAST_CA_PIN.\n" + proxyTrustHint
 	case errors.Is(err, client.ErrConfig) && strings.Contains(err.Error(), "no trust anchor"):
-		return "Ask an admin for the cluster's ca.crt or its pin, and pass --ca-cert or --ca-pin.\n" + proxyTrustHint
+		return "Ask an admin for the cluster's ca.crt or its pin, and pass --ca-cert or --ca-pin.\n" +
+			"--addr or HOLDFAST_ADDR alone does not use the current profile; add --profile NAME to use that profile's CA.\n" + proxyTrustHint
 	case client.IsUnauthenticated(err):
 		return "Give a valid token: HOLDFAST_TOKEN, --token-file, or 'holdfast config set PROFILE --token-file FILE'."
 	case client.HasCode(err, client.CodeGrantDenied):

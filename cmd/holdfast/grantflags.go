@@ -99,8 +99,8 @@ func readSecrets(words []string) ([]client.Secret, error) {
 			return nil, fmt.Errorf("want NAME=FILE; for a stored secret, write --use-secret NAME or --secret-env NAME") // without the word: it may be a value
 		}
 		f, err := os.Open(file)
-		if err != nil {
-			return nil, fmt.Errorf("read the secret %s: %w", name, err)
+		if err != nil { // unwrapped to drop the path, which may be a value
+			return nil, fmt.Errorf("open the file of the secret %s: %w; for a stored secret as a variable, write --secret-env VAR=NAME", name, errors.Unwrap(err))
 		}
 		b, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
 		f.Close()

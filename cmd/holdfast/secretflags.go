@@ -16,6 +16,9 @@ func secretRefFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	variables := f.StringArray("secret-env", nil, "[VAR=]NAME[:optional]: a stored secret as a variable (repeatable)")
 	return func(t *client.TaskSpec) error {
 		for _, word := range *files {
+			if strings.Contains(word, "=") {
+				return errors.New("--use-secret: want NAME; for a stored secret as a variable, write --secret-env VAR=NAME")
+			}
 			name, optional := strings.CutSuffix(word, ":optional")
 			t.UseSecrets = append(t.UseSecrets, client.SecretRef{Name: name, Optional: optional})
 		}

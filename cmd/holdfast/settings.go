@@ -23,7 +23,8 @@ const connectionHelp = `Connection settings, in order of precedence:
      others can read it): HOLDFAST_ADDR, HOLDFAST_SOCKET, HOLDFAST_TOKEN,
      HOLDFAST_TOKEN_FILE, HOLDFAST_CA_PIN, HOLDFAST_CA_CERT, HOLDFAST_PROFILE.
      An address from .env uses only a token from that file or from a flag.
-  3. the current profile, see 'holdfast config'
+  3. the current profile, see 'holdfast config'. An address or socket from 1 or 2
+     skips it: --addr alone does not use its CA or token; --profile NAME does.
   4. the Unix socket of a node on this machine: $HOLDFAST_DATA, a running
      'holdfast dev', /var/lib/holdfast
 Without a token, the session from 'holdfast login' is used.

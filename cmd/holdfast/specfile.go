@@ -42,10 +42,23 @@ func readSpecs(name string, r io.Reader) specReader {
 			return specEntry{}, usagef("%s: it is empty, want task specs as JSON or YAML", name)
 		}
 		empty = false
-		if e, ok := errors.AsType[*textfile.Error](err); ok && e.Skipped {
-			return specEntry{invalid: fileError(e)}, nil
+		if e, ok := errors.AsType[*textfile.Error](err); ok {
+			hintJobFile(e)
+			if e.Skipped {
+				return specEntry{invalid: fileError(e)}, nil
+			}
 		}
 		return specEntry{spec: spec, line: d.Line()}, fileError(err)
+	}
+}
+
+// hintJobFile points to job submit if a task spec has a field that only jobs have.
+func hintJobFile(e *textfile.Error) {
+	switch e.Err.Error() {
+	case `unknown field "steps"`:
+		e.Err = fmt.Errorf("%w; submit a job file with 'holdfast job submit'", e.Err)
+	case `unknown field "array"`, `unknown field "needs"`, `unknown field "lines"`, `unknown field "each_line"`:
+		e.Err = fmt.Errorf("%w; it belongs to a job's step: list the spec under steps, and use 'holdfast job submit'", e.Err)
 	}
 }
 
