@@ -18,7 +18,7 @@ func init() {
 		register(s, operation{
 			id: "test-alerts", access: forAdmin, method: http.MethodPost, path: "/v1/alerts/test", tag: "cluster",
 			summary: "Send a test alert", mutation: true, body: client.AlertTest{}, problems: []string{client.CodeUnavailable, client.CodeNotFound},
-			description: "To the named sink, or to every sink if the body is {}.",
+			description: "Sends the alert to the named sink, or to every sink if the body is {}.",
 		}, s.testAlerts)
 	})
 }

@@ -40,13 +40,13 @@ func init() {
 		register(s, operation{
 			id: "save-backup", access: forAdmin, method: http.MethodGet, path: "/v1/backup", tag: "cluster", mutation: true, long: true,
 			summary: "Save a portable snapshot and the list of its chunks",
-			description: "Two parts: the snapshot, which holds the keyring and so every secret in plaintext, " +
+			description: "The response has two parts: the snapshot, which holds the keyring and so every secret in plaintext, " +
 				"and one JSON line for each chunk of stored content that it lists. This request is audited.",
 			produces: "multipart/mixed", problems: unavailable,
 		}, b.saveBackup)
 		register(s, operation{
 			id: "get-backup-chunk", access: forAdmin, method: http.MethodGet, path: chunkPath, tag: "cluster", long: true, rate: pipeline.RateNone,
-			summary: "Download a chunk for a backup", description: "The content of one chunk of any namespace, in plaintext.",
+			summary: "Download a chunk for a backup", description: "Returns the content of one chunk of any namespace, in plaintext.",
 			produces: octets, problems: []string{client.CodeNotFound, client.CodeUnavailable},
 		}, b.getChunk)
 		register(s, operation{

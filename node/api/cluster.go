@@ -16,7 +16,7 @@ const octets = "application/octet-stream"
 func (s *server) registerCluster() {
 	register(s, operation{
 		id: "get-cluster", method: http.MethodGet, path: "/v1/cluster", tag: "cluster",
-		summary: "Get the cluster's status", description: "The responding node's view. Works without a leader.",
+		summary: "Get the cluster's status", description: "Returns the responding node's view of the cluster. Works without a leader.",
 		problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.getCluster)
 	register(s, operation{
@@ -26,7 +26,7 @@ func (s *server) registerCluster() {
 	register(s, operation{
 		id: "save-snapshot", method: http.MethodGet, path: "/v1/snapshot", tag: "cluster", mutation: true, long: true, produces: octets,
 		summary: "Save a portable snapshot",
-		description: "The whole replicated state in plaintext, including the keyring, which decrypts every secret and stored file: encrypt it before you store it. " +
+		description: "Returns the whole replicated state in plaintext, including the keyring, which decrypts every secret and stored file: encrypt it before you store it. " +
 			"It has no file content. A partial response is not a valid snapshot. This request is audited.",
 		problems: []string{client.CodeUnavailable},
 	}, s.saveSnapshot)
@@ -44,9 +44,9 @@ func (s *server) registerCluster() {
 // clusterInput reads the node's own view unless more is asked for: the status
 // is what is looked at when there is no leader.
 type clusterInput struct {
-	Consistency string `query:"consistency" enum:"linearizable,stale" default:"stale"`
-	MaxAge      string `query:"max_age" maxLength:"32"`
-	MinIndex    uint64 `query:"min_index"`
+	Consistency string `query:"consistency" enum:"linearizable,stale" default:"stale" doc:"stale reads this node's local state and works without a leader; linearizable includes every acknowledged write"`
+	MaxAge      string `query:"max_age" maxLength:"32" doc:"For stale reads: fail if the node's state may be older than this"`
+	MinIndex    uint64 `query:"min_index" doc:"Wait until this node has applied at least this log index"`
 	StateHash   bool   `query:"state_hash" doc:"Include the hash of the state at index; takes time with many tasks"`
 }
 

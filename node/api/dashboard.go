@@ -16,14 +16,14 @@ func init() {
 		register(s, operation{
 			id: "get-activity", access: forViewer, method: http.MethodGet, path: "/v1/cluster/activity", tag: "cluster",
 			summary:     "Recent queue depth, throughput, latency and elections",
-			description: "As the responding server sampled them.",
+			description: "Returns the samples that the responding server took.",
 		}, func(context.Context, *call, *struct{}) (*reply[client.Activity], error) {
 			return &reply[client.Activity]{Body: activity.Feature.Of(s.host).History()}, nil
 		})
 		register(s, operation{
 			id: "list-permissions", access: forSignedIn, method: http.MethodGet, path: "/v1/auth/permissions", tag: "auth",
 			summary:     "List the actions that the caller holds",
-			description: "In the request's namespace.",
+			description: "Returns the caller's actions in the request's namespace.",
 		}, s.listPermissions)
 	})
 }

@@ -16,7 +16,7 @@ func init() {
 		register(s, operation{
 			id: "list-names", access: forSignedIn, method: http.MethodGet, path: "/v1/names", tag: "cluster", rate: pipeline.RateFollowUp, repeated: []string{"id"},
 			summary:     "Look up the names of nodes and tokens",
-			description: "For showing owners and nodes to people. It leaves out a name that several nodes share, and the tokens of namespaces whose tasks the caller cannot list.",
+			description: "Returns display names for owners and nodes. It leaves out a name that several nodes share, and the tokens of namespaces whose tasks the caller cannot list.",
 		}, s.listNames)
 	})
 }

@@ -23,12 +23,12 @@ type eventsInput struct {
 	ReadParams           // accepted but unused: events are not replicated
 	Types      []string  `query:"type" doc:"Types such as auth.failed, or categories such as auth"`
 	Severity   string    `query:"severity" enum:"info,warning,critical" doc:"This severity or higher"`
-	Since      time.Time `query:"since"`
-	Until      time.Time `query:"until"`
+	Since      time.Time `query:"since" doc:"Only events at or after this time, in RFC 3339"`
+	Until      time.Time `query:"until" doc:"Only events before this time, in RFC 3339"`
 	Node       string    `query:"node" doc:"Name or ID"`
-	Principal  string    `query:"principal"`
+	Principal  string    `query:"principal" doc:"Only events of this principal, such as user:alice"`
 	Source     string    `query:"source" doc:"An address, with or without its port"`
-	Namespace  string    `query:"in_namespace"`
+	Namespace  string    `query:"in_namespace" doc:"Only events in this namespace"`
 	Target     string    `query:"target" doc:"A substring of the target"`
 	HideProbes bool      `query:"hide_probes" doc:"Leave out events that the cluster's self-tests caused"`
 	Limit      int       `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"With a cursor, per node"`

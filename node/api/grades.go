@@ -17,12 +17,12 @@ func init() {
 		register(s, operation{
 			id: "list-grades", access: forAuditor, method: http.MethodGet, path: "/v1/security/grades", tag: "security",
 			summary: "List security grades", problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
-			description: "Newest first, without their checks.",
+			description: "Returns the grades newest first, without their checks.",
 		}, s.listGrades)
 		register(s, operation{
 			id: "get-grade", access: forAuditor, method: http.MethodGet, path: "/v1/security/grades/{id}", tag: "security",
 			summary: "Get a security grade with its checks", problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld},
-			description: "The id is that of the list.",
+			description: "Takes an ID from the list of grades.",
 		}, s.getGrade)
 		register(s, operation{
 			id: "run-grade", access: forAdmin, method: http.MethodPost, path: "/v1/security/grades", tag: "security", mutation: true, long: true,

@@ -13,7 +13,7 @@ func init() {
 	addRoutes(func(s *server) {
 		register(s, operation{
 			id: "get-integrity", access: forAuditor, method: http.MethodGet, path: "/v1/cluster/integrity", tag: "cluster",
-			summary: "Get state-hash agreement and the last backup", description: "The responding server's view. Works without a leader.",
+			summary: "Get state-hash agreement and the last backup", description: "Returns the responding server's view of the state hashes and backups. Works without a leader.",
 		}, s.getIntegrity)
 	})
 }

@@ -48,9 +48,9 @@ func init() {
 		register(s, read("list-jobs", "/v1/jobs", "List jobs, newest first").
 			describe("Filter by state, schedule or part of the name."), s.listJobs)
 		register(s, read("get-job", "/v1/jobs/{id}", "Get a job").
-			describe("With the task counts of each step."), s.getJob)
+			describe("Returns the job with the task counts of each step."), s.getJob)
 		register(s, read("list-job-tasks", "/v1/jobs/{id}/tasks", "List a job's tasks by step and index").
-			describe("With short outputs. step selects a step, logs adds up to 256 KiB of each log, and outputs adds their archives."), s.listJobTasks)
+			describe("Returns the tasks with their short outputs. step selects a step, logs adds up to 256 KiB of each log, and outputs adds their archives."), s.listJobTasks)
 		wait := read("wait-job", "/v1/jobs/{id}/wait", "Wait until a job finishes or the timeout expires").
 			describe("Returns the job as it is once timeout has passed.")
 		wait.long = true
@@ -268,10 +268,10 @@ func (s *server) waitJob(ctx context.Context, c *call, in *waitJobInput) (*reply
 
 type listJobsInput struct {
 	ReadParams
-	State    string `query:"state" enum:"waiting,running,succeeded,failed,cancelled"`
+	State    string `query:"state" enum:"waiting,running,succeeded,failed,cancelled" doc:"Only jobs in this state"`
 	Schedule string `query:"schedule" maxLength:"63" doc:"Only the jobs of this schedule"`
 	Search   string `query:"search" maxLength:"128" doc:"Only jobs whose name contains this, ignoring case"`
-	Limit    int    `query:"limit" minimum:"1" maximum:"1000" default:"50"`
+	Limit    int    `query:"limit" minimum:"1" maximum:"1000" default:"50" doc:"Jobs per page"`
 	Cursor   string `query:"cursor" maxLength:"16" doc:"Cursor from the previous page"`
 }
 

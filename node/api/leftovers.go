@@ -24,7 +24,7 @@ func init() {
 		register(s, operation{
 			id: "list-leftovers", access: forAuditor, method: http.MethodGet, path: "/v1/users/{name}/leftovers", tag: "users",
 			summary:     "List what a user leaves behind",
-			description: "The tokens, invitations, schedules and unfinished work of a user and of the tokens that they created, in all namespaces. The user may have been deleted.",
+			description: "Returns the tokens, invitations, schedules and unfinished work of a user and of the tokens that they created, in all namespaces. The user may have been deleted.",
 			problems:    []string{client.CodeUnavailable},
 		}, func(ctx context.Context, c *call, in *userPath) (*reply[client.Leftovers], error) {
 			return s.visitLeftovers(ctx, c, in.Name, false)

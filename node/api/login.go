@@ -72,7 +72,7 @@ func (s *server) registerLogin() {
 		describe("Returns flow and url, and user_code if there is no redirect URL."), svc.StartOAuth)
 	// These carry an unguessable token, and a whole office may share an address.
 	registerAction(s, signInStep("send-mfa-code", "mfa/send", "Send a code by e-mail or SMS", pipeline.RateGeneral).
-		describe("At most three per sign-in."), svc.SendCode)
+		describe("Sends at most three codes per sign-in."), svc.SendCode)
 	registerExchange(s, signInStep("start-assertion", "mfa/passkey", "Get the passkey challenge of a sign-in", pipeline.RateGeneral).
 		describe("Takes mfa_token and returns WebAuthn options."), svc.ChallengePasskey)
 	registerExchange(s, signInStep("finish-oauth", "oauth/finish", "Finish signing in through a provider", pipeline.RateGeneral).
@@ -84,7 +84,7 @@ func (s *server) registerLogin() {
 		})
 	register(s, operation{
 		id: "list-providers", access: forAnyone, method: http.MethodGet, path: "/v1/auth/providers", tag: "auth", summary: "List identity providers",
-		description: "Their names and types.",
+		description: "Returns the name and type of each provider.",
 	}, func(context.Context, *call, *struct{}) (*reply[client.ProviderList], error) {
 		return &reply[client.ProviderList]{Body: svc.Providers()}, nil
 	})
@@ -98,7 +98,7 @@ func (s *server) registerAccount() {
 	svc := identity.Feature.Of(s.host)
 	register(s, operation{
 		id: "whoami", access: forSignedIn, method: http.MethodGet, path: "/v1/auth/whoami", tag: "auth", summary: "Describe the caller",
-		description: "The principal and its roles.",
+		description: "Returns the caller's principal and roles.",
 	}, func(_ context.Context, c *call, _ *struct{}) (*reply[client.WhoAmI], error) {
 		return &reply[client.WhoAmI]{Body: svc.WhoAmI(c.Caller)}, nil
 	})

@@ -49,7 +49,7 @@ func (s *server) registerMCP() {
 	register(s, operation{
 		id: "get-mcp-health", access: forAnyone, method: http.MethodGet, path: "/mcp/health", tag: "mcp",
 		summary: "Whether this server can answer MCP calls", rate: pipeline.RateNone, problems: []string{client.CodeNotFound},
-		description: "200 when ready, 503 when not, and 404 when MCP is turned off.",
+		description: "Responds with 200 when the server is ready for MCP calls, 503 when not, and 404 when MCP is turned off.",
 	}, func(ctx context.Context, c *call, in *struct{}) (*readyOutput, error) {
 		if err := s.requireMCP(); err != nil {
 			return nil, err

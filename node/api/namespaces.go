@@ -20,12 +20,12 @@ func init() {
 		register(s, operation{
 			id: "list-namespaces", access: forSignedIn, method: http.MethodGet, path: "/v1/namespaces", tag: "namespaces",
 			summary: "List the namespaces in which the caller has a role", problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
-			description: "With their quotas.",
+			description: "Returns each namespace with its quota.",
 		}, s.listNamespaces)
 		register(s, operation{
 			id: "create-namespace", access: forAdmin, method: http.MethodPost, path: "/v1/namespaces", tag: "namespaces", status: http.StatusCreated,
 			summary: "Create a namespace", mutation: true, body: client.NamespaceRequest{}, problems: accessProblems,
-			description: "From a name and an optional quota.",
+			description: "Takes the namespace's name and an optional quota.",
 		}, s.createNamespace)
 		register(s, operation{
 			id: "set-namespace-quota", access: forAdmin, method: http.MethodPut, path: "/v1/namespaces/{name}/quota", tag: "namespaces",

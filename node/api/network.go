@@ -18,7 +18,7 @@ func init() {
 		register(s, operation{
 			id: "get-network", access: forOperator, method: http.MethodGet, path: "/v1/network", tag: "cluster", long: true,
 			summary:     "Get each node's checks of its peers and of outside services",
-			description: "Each server's latest round, or a new one with refresh=true.",
+			description: "Returns each server's latest round of checks, or a new one with refresh=true.",
 		}, func(ctx context.Context, _ *call, in *networkInput) (*reply[client.NetworkReport], error) {
 			return &reply[client.NetworkReport]{Body: netmon.Feature.Of(s.host).Report(ctx, in.Refresh)}, nil
 		})

@@ -20,7 +20,7 @@ func (s *server) registerNodes() {
 	register(s, operation{
 		id: "get-node", method: http.MethodGet, path: "/v1/nodes/{id}", tag: "nodes",
 		summary: "Get a node", problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld},
-		description: "With its capacity, labels and abilities.",
+		description: "Returns the node with its capacity, labels and abilities.",
 	}, s.getNode)
 	register(s, operation{
 		id: "drain-node", method: http.MethodPost, path: "/v1/nodes/{id}/drain", tag: "nodes", mutation: true,

@@ -19,9 +19,9 @@ func init() { addRoutes((*server).registerOAuthServer) }
 
 func (s *server) registerOAuthServer() {
 	svc, form := oauthserver.Feature.Of(s.host), []string{"application/x-www-form-urlencoded"}
-	s.oauthJSON(operation{id: "get-mcp-metadata", description: "As in RFC 9728.", path: "/.well-known/oauth-protected-resource/mcp", summary: "Protected resource metadata"}, svc.ResourceMetadata)
-	s.oauthJSON(operation{id: "get-oauth-metadata", description: "As in RFC 8414.", path: "/.well-known/oauth-authorization-server", summary: "Authorization server metadata"}, svc.Metadata)
-	s.oauthJSON(operation{id: "register-client", description: "As in RFC 7591.", path: "/oauth/register", summary: "Register an OAuth client", consumes: []string{jsonType}, status: http.StatusCreated}, svc.Register)
+	s.oauthJSON(operation{id: "get-mcp-metadata", description: "Returns the RFC 9728 metadata of the MCP endpoint.", path: "/.well-known/oauth-protected-resource/mcp", summary: "Protected resource metadata"}, svc.ResourceMetadata)
+	s.oauthJSON(operation{id: "get-oauth-metadata", description: "Returns the RFC 8414 metadata of the cluster's OAuth server.", path: "/.well-known/oauth-authorization-server", summary: "Authorization server metadata"}, svc.Metadata)
+	s.oauthJSON(operation{id: "register-client", description: "Implements the dynamic client registration of RFC 7591.", path: "/oauth/register", summary: "Register an OAuth client", consumes: []string{jsonType}, status: http.StatusCreated}, svc.Register)
 	s.oauthJSON(operation{id: "redeem-grant", description: "A code needs its PKCE verifier.", path: "/oauth/token", summary: "Exchange a code or refresh token", consumes: form}, svc.Token)
 	s.oauthPage(operation{id: "start-authorization", description: "A browser opens it at the start of the authorization code flow.", path: "/oauth/authorize", summary: "Sign-in page for an OAuth client"}, svc.Start)
 	s.oauthPage(operation{id: "submit-authorization", description: "Takes the forms of the sign-in page.", path: "/oauth/authorize", summary: "Sign in or consent", consumes: form}, svc.Submit)

@@ -14,7 +14,7 @@ import (
 func (s *server) registerPolicy() {
 	register(s, operation{
 		id: "get-policy", method: http.MethodGet, path: "/v1/policy", tag: "cluster",
-		summary: "Get the grant policy", description: "The custom and built-in Cedar rules.",
+		summary: "Get the grant policy", description: "Returns the custom and built-in Cedar rules.",
 		problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.getPolicy)
 	register(s, operation{

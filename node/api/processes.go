@@ -36,7 +36,7 @@ func init() {
 			description: "It runs until it exits, times out or is signalled, or the workspace stops. A command that cannot be executed has a result at once.",
 		}), s.startProcess)
 		register(s, insideRoute(http.MethodGet, "/processes", operation{
-			id: "list-processes", summary: "List a workspace's background processes", description: "Those that run and the last 16 that ended, oldest first.",
+			id: "list-processes", summary: "List a workspace's background processes", description: "Returns the running processes and the last 16 that ended, oldest first.",
 		}), func(ctx context.Context, c *call, in *WorkspacePath) (*reply[client.ProcessList], error) {
 			return callWorkspace[client.ProcessList](ctx, s, c, in.Name, workspace.Request{Op: workspace.OpProcesses})
 		})

@@ -31,7 +31,7 @@ func (s *server) registerReads() {
 	register(s, operation{
 		id: "get-task", method: http.MethodGet, path: "/v1/tasks/{id}", tag: "tasks", namespaced: true,
 		summary: "Get a task", problems: readProblems,
-		description: "With its spec and, if it is queued, the reason why it waits.",
+		description: "Returns the task with its spec and, if it is queued, the reason why it waits.",
 	}, s.getTask)
 	register(s, operation{
 		id: "wait-task", method: http.MethodGet, path: "/v1/tasks/{id}/wait", tag: "tasks", namespaced: true, long: true,

@@ -33,15 +33,15 @@ func init() {
 		} {
 			register(s, operation{
 				id: "list-" + v.name + "-history", access: forAuditor, method: http.MethodGet, path: "/v1/" + v.name + "/history", tag: "cluster",
-				summary: "List the versions of the " + v.name, description: "The last 100 are kept.", problems: []string{client.CodeUnavailable},
+				summary: "List the versions of the " + v.name, description: "The last 100 versions are kept.", problems: []string{client.CodeUnavailable},
 			}, v.listRevisions)
 			register(s, operation{
 				id: "diff-" + v.name, access: forAuditor, method: http.MethodGet, path: "/v1/" + v.name + "/diff", tag: "cluster",
-				summary: "Compare two versions of the " + v.name, description: "They are named by from and to.", problems: problems,
+				summary: "Compare two versions of the " + v.name, description: "The parameters from and to select the two versions.", problems: problems,
 			}, v.diffRevisions)
 			register(s, operation{
 				id: "rollback-" + v.name, access: forAdmin, method: http.MethodPost, path: "/v1/" + v.name + "/rollback", tag: "cluster",
-				summary: "Restore an earlier version of the " + v.name, description: "As a new version. The body {} selects the previous one.",
+				summary: "Restore an earlier version of the " + v.name, description: "Stores the earlier content as a new version. The body {} selects the previous version.",
 				mutation: true, body: client.RevisionRollback{}, problems: problems,
 			}, v.rollBack)
 		}

@@ -21,7 +21,7 @@ func init() {
 		register(s, operation{
 			id: "list-actions", access: forSignedIn, method: http.MethodGet, path: "/v1/actions", tag: "roles",
 			summary:     "List the actions that roles and scopes can name",
-			description: "Every route has one, and some actions have no route.",
+			description: "Every route has an action, and some actions have no route.",
 		}, func(context.Context, *call, *struct{}) (*reply[client.ActionList], error) {
 			return &reply[client.ActionList]{Freshness{Index: s.host.State.Index()}, client.ActionList{Actions: s.actions()}}, nil
 		})
@@ -33,12 +33,12 @@ func init() {
 		register(s, operation{
 			id: "list-roles", access: forViewer, namespaced: true, method: http.MethodGet, path: "/v1/roles", tag: "roles",
 			summary: "List built-in and custom roles", problems: readProblems,
-			description: "With their actions.",
+			description: "Returns each role with its actions.",
 		}, s.listRoles)
 		register(s, operation{
 			id: "create-role", access: forAdmin, method: http.MethodPost, path: "/v1/roles", tag: "roles", status: http.StatusCreated,
 			summary: "Create a custom role", mutation: true, body: client.RoleRequest{}, problems: accessProblems,
-			description: "From a name and actions.",
+			description: "Takes the role's name and its actions.",
 		}, func(ctx context.Context, c *call, in *bodyInput) (*reply[client.Role], error) {
 			return s.putRole(ctx, c, &labelBodyInput{Keyed: in.Keyed, RawBody: in.RawBody})
 		})
@@ -55,7 +55,7 @@ func init() {
 		register(s, operation{
 			id: "list-bindings", access: forAuditor, namespaced: true, method: http.MethodGet, path: "/v1/bindings", tag: "roles",
 			summary: "List role bindings", problems: readProblems,
-			description: "Each has a subject, a role and a namespace.",
+			description: "Each binding has a subject, a role and a namespace.",
 		}, s.listBindings)
 		register(s, operation{
 			id: "bind-role", access: forAdmin, namespaced: true, method: http.MethodPost, path: "/v1/bindings", tag: "roles",

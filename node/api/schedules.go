@@ -19,7 +19,7 @@ func init() {
 		register(s, operation{
 			id: "list-schedules", access: forViewer, namespaced: true, method: http.MethodGet, path: "/v1/schedules", tag: "schedules",
 			summary: "List schedules", problems: jobReadProblems,
-			description: "Of the request's namespace.",
+			description: "Returns the schedules of the request's namespace.",
 		}, s.listSchedules)
 		register(s, operation{
 			id: "create-schedule", access: forSubmitter, namespaced: true, method: http.MethodPost, path: "/v1/schedules", tag: "schedules", status: http.StatusCreated,

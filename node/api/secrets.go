@@ -35,22 +35,22 @@ func (s *server) registerSecrets() {
 	register(s, operation{
 		id: "list-secrets", access: forViewer, namespaced: true, method: http.MethodGet, path: "/v1/secrets", tag: "secrets",
 		summary: "List secrets, without their values", problems: reads,
-		description: "1,000 at a time; pass next as after.",
+		description: "Returns up to 1,000 secrets. For the next page, pass the response's next as after.",
 	}, s.listSecrets)
 	register(s, operation{
 		id: "get-secret", access: forViewer, namespaced: true, method: http.MethodGet, path: "/v1/secrets/{name}", tag: "secrets",
 		summary: "Get a secret's history, without its values", problems: reads,
-		description: "With its age and use.",
+		description: "Returns the secret's versions, age and use.",
 	}, s.getSecret)
 	register(s, operation{
 		id: "set-secret", access: forOperator, namespaced: true, method: http.MethodPut, path: "/v1/secrets/{name}", tag: "secrets",
 		summary: "Create a secret or add a version", mutation: true, maxBody: 128 << 10, body: client.SecretValue{}, problems: writes,
-		description: "From value or value_base64.",
+		description: "Takes the secret's content in value or value_base64.",
 	}, s.setSecret)
 	register(s, operation{
 		id: "import-secrets", access: forOperator, namespaced: true, method: http.MethodPost, path: "/v1/secrets", tag: "secrets",
 		summary: "Set many secrets, all or none", mutation: true, maxBody: 1 << 20, body: client.SecretImport{}, problems: writes,
-		description: "Up to 1,000 secrets and 512 KiB.",
+		description: "Accepts up to 1,000 secrets and 512 KiB.",
 	}, s.importSecrets)
 	register(s, operation{
 		id: "rollback-secret", access: forOperator, namespaced: true, method: http.MethodPost, path: "/v1/secrets/{name}/rollback", tag: "secrets",

@@ -19,7 +19,7 @@ func init() {
 		register(s, operation{
 			id: "list-settings", access: forAuditor, method: http.MethodGet, path: "/v1/settings", tag: "cluster",
 			summary: "List the cluster settings", problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
-			description: "With their values, defaults and descriptions.",
+			description: "Returns each setting with its value, default and description.",
 		}, s.listSettings)
 		register(s, operation{
 			id: "change-settings", access: forAdmin, method: http.MethodPost, path: "/v1/settings", tag: "cluster",

@@ -11,30 +11,30 @@ func (s *server) registerSystem() {
 	register(s, operation{
 		id: "get-health", method: http.MethodGet, path: "/healthz", tag: "system",
 		summary:     "Whether the process is alive",
-		description: "200 while it is.",
+		description: "Responds with 200 while the process is alive.",
 	}, func(context.Context, *call, *struct{}) (*healthOutput, error) {
 		return &healthOutput{Body: health{Status: "alive"}}, nil
 	})
 	register(s, operation{
 		id: "get-ready", method: http.MethodGet, path: "/readyz", tag: "system",
 		summary:     "Whether the node should get requests",
-		description: "200 if the node knows a leader, is up to date and is not stopping; otherwise 503 with the reasons.",
+		description: "Responds with 200 if the node knows a leader, is up to date and is not stopping; otherwise 503 with the reasons.",
 	}, s.ready)
 	register(s, operation{
 		id: "get-openapi", method: http.MethodGet, path: "/openapi.json", tag: "system", produces: openAPIJSON,
 		summary:     "The OpenAPI document as JSON",
-		description: "OpenAPI 3.1.",
+		description: "Returns the description of this API in OpenAPI 3.1.",
 	}, s.serveDocument(0))
 	register(s, operation{
 		id: "get-openapi-yaml", method: http.MethodGet, path: "/openapi.yaml", tag: "system", produces: openAPIYAML,
 		summary:     "The OpenAPI document as YAML",
-		description: "OpenAPI 3.1.",
+		description: "Returns the description of this API in OpenAPI 3.1.",
 	}, s.serveDocument(1))
 	metrics := promhttp.HandlerFor(s.cfg.Registry, promhttp.HandlerOpts{})
 	register(s, operation{
 		id: "get-metrics", method: http.MethodGet, path: "/metrics", tag: "system", produces: "text/plain",
 		summary:     "Metrics in Prometheus' format",
-		description: "Of the responding node.",
+		description: "Returns the metrics of the responding node.",
 	}, func(_ context.Context, c *call, _ *struct{}) (*written, error) {
 		metrics.ServeHTTP(c.w, c.r)
 		return nil, nil

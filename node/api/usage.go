@@ -17,7 +17,7 @@ func init() {
 		register(s, operation{
 			id: "get-usage", access: forViewer, namespaced: true, method: http.MethodGet, path: "/v1/usage", tag: "nodes",
 			summary:     "Measure the CPU and memory of a node's running tasks",
-			description: "Those of the request's namespace. Nothing is stored: two responses give the rate of CPU use.",
+			description: "Measures the tasks of the request's namespace. Nothing is stored: two responses give the rate of CPU use.",
 			problems:    []string{client.CodeNotFound, client.CodeUnavailable},
 		}, s.getUsage)
 	})

@@ -22,12 +22,12 @@ func init() {
 		problems := []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable, client.CodeStepUpRequired}
 		register(s, operation{
 			id: "list-users", access: forAuditor, method: http.MethodGet, path: "/v1/users", tag: "users", summary: "List users",
-			description: "Without their credentials.",
+			description: "Returns the users without their credentials.",
 		}, s.listUsers)
 		register(s, operation{
 			id: "create-user", access: forAdmin, method: http.MethodPost, path: "/v1/users", tag: "users", summary: "Create a user",
 			mutation: true, status: http.StatusCreated, body: client.UserRequest{}, problems: problems,
-			description: "From a name, a role, a password and groups.",
+			description: "Takes the user's name, role, password and groups.",
 		}, s.createUser)
 		register(s, operation{
 			id: "update-user", access: forAdmin, method: http.MethodPatch, path: "/v1/users/{name}", tag: "users", summary: "Change, disable or reset a user",
@@ -37,18 +37,18 @@ func init() {
 		register(s, operation{
 			id: "delete-user", access: forAdmin, method: http.MethodDelete, path: "/v1/users/{name}", tag: "users", summary: "Delete a user",
 			mutation: true, status: http.StatusNoContent, problems: problems,
-			description: "Their sessions end.",
+			description: "Also ends the user's sessions.",
 		}, s.deleteUser)
 		s.pipe.Define(listAllSessions, forAuditor)
 		s.pipe.Define(revokeAnySession, forAdmin)
 		register(s, operation{
 			id: "list-sessions", access: forSignedIn, method: http.MethodGet, path: "/v1/sessions", tag: "users", summary: "List sessions",
-			description: "Those of another user need the action list-all-sessions.",
+			description: "Listing another user's sessions needs the action list-all-sessions.",
 		}, s.listSessions)
 		register(s, operation{
 			id: "revoke-session", access: forSignedIn, method: http.MethodDelete, path: "/v1/sessions/{id}", tag: "users", summary: "Revoke a session",
 			mutation: true, status: http.StatusNoContent, problems: problems,
-			description: "That of another user needs the action revoke-any-session.",
+			description: "Revoking another user's session needs the action revoke-any-session.",
 		}, s.revokeSession)
 	})
 }

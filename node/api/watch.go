@@ -42,7 +42,7 @@ func init() {
 		register(s, operation{
 			id: "watch", access: forSignedIn, method: http.MethodGet, path: "/v1/watch", tag: "cluster", long: true,
 			produces: eventStreamType, repeated: []string{"path"}, summary: "Follow the responses of several reads",
-			description: "Server-sent events with path, status and body whenever a response changes, and a heartbeat every second. Each read is authorized on its own.",
+			description: "Sends server-sent events with path, status and body whenever a response changes, and a heartbeat every second. Each read is authorized on its own.",
 		}, (&watches{server: s, open: map[string]int{}}).serve)
 	})
 }

@@ -42,7 +42,7 @@ func init() {
 			return callWorkspace[client.WorkspaceEntry](ctx, s, c, in.Name, workspace.Request{Op: workspace.OpStat, Path: name})
 		})
 		register(s, insideRoute(http.MethodGet, "/files/list", operation{
-			id: "list-workspace-files", summary: "List a directory in a workspace", description: "At most 10,000 entries. Links below the directory are not followed.",
+			id: "list-workspace-files", summary: "List a directory in a workspace", description: "Returns at most 10,000 entries. Links below the directory are not followed.",
 		}), func(ctx context.Context, c *call, in *listFilesInput) (*reply[client.WorkspaceListing], error) {
 			name, err := workspaceFileName("query.path", in.Path)
 			if err != nil {

@@ -44,20 +44,20 @@ func init() {
 			id: "create-workspace", access: forSubmitter, method: http.MethodPost, path: "/v1/workspaces", status: http.StatusCreated,
 			summary: "Create a workspace", mutation: true, body: client.WorkspaceRequest{}, maxBody: s.limits.MaxSpecBody,
 			problems:    []string{client.CodeGrantDenied, client.CodeQueueFull},
-			description: "From a name, and optionally spec, idle_timeout and from.",
+			description: "Takes the workspace's name, and optionally spec, idle_timeout and from.",
 		}), s.createWorkspace)
 		register(s, workspaceRoute(operation{
 			id: "list-workspaces", access: forViewer, method: http.MethodGet, path: "/v1/workspaces", summary: "List workspaces",
-			description: "Including stopped ones.",
+			description: "Includes stopped workspaces.",
 		}), s.listWorkspaces)
 		register(s, workspaceRoute(operation{
 			id: "get-workspace", access: forViewer, method: http.MethodGet, path: "/v1/workspaces/{name}", summary: "Show a workspace",
-			description: "With its state and last save.",
+			description: "Returns the workspace with its state and last save.",
 		}), s.getWorkspace)
 		register(s, workspaceRoute(operation{
 			id: "wait-workspace", access: forViewer, method: http.MethodGet, path: "/v1/workspaces/{name}/wait",
 			summary: "Wait until a workspace takes commands", long: true,
-			description: "For up to 10 minutes.",
+			description: "Waits for up to 10 minutes.",
 		}), s.waitWorkspace)
 		register(s, workspaceRoute(operation{
 			id: "save-workspace", access: forOwnerOrOperator, method: http.MethodPost, path: "/v1/workspaces/{name}/save",

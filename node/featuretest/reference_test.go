@@ -37,6 +37,7 @@ type referenceAPI struct {
 		ID                   string `json:"operationId"`
 		Role                 string `json:"x-least-role"`
 		Summary, Description string
+		Parameters           []struct{ Name, In, Description string }
 	}
 	Components struct{ Schemas map[string]referenceSchema }
 }
@@ -58,6 +59,11 @@ func (api referenceAPI) routes(t *testing.T) string {
 			op := api.Paths[path][method]
 			if op.Summary == "" || op.Description == "" {
 				t.Errorf("operation %s needs a summary and a description", op.ID)
+			}
+			for _, p := range op.Parameters {
+				if p.In != "path" && p.Description == "" && (op.ID != "get-output" || p.Name != "stream") {
+					t.Errorf("parameter %s of operation %s needs a description", p.Name, op.ID)
+				}
 			}
 			rows[op.Tags[0]] += referenceRow("`"+strings.ToUpper(method)+"`", "`"+path+"`", op.Role, "`"+op.ID+"`", op.Summary+". "+op.Description)
 		}
