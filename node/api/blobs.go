@@ -61,7 +61,7 @@ func init() {
 		register(s, operation{
 			id: "get-blob", access: forViewer, method: http.MethodGet, path: "/v1/blobs/{digest}", tag: "storage", namespaced: true,
 			summary: "Download a blob", long: true, rate: pipeline.RateNone, produces: blobType, problems: reads,
-			description: "From offset. Every chunk is verified as it is read.",
+			description: "The download starts at offset. Every chunk is verified as it is read.",
 		}, b.getBlob)
 		register(s, operation{
 			id: "list-outputs", access: forViewer, method: http.MethodGet, path: "/v1/outputs", tag: "storage", namespaced: true,
@@ -71,7 +71,7 @@ func init() {
 		register(s, operation{
 			id: "get-storage", access: forViewer, method: http.MethodGet, path: "/v1/storage", tag: "storage", namespaced: true,
 			summary: "Show storage use and quota", problems: reads,
-			description: "Of the request's namespace.",
+			description: "The figures are those of the request's namespace.",
 		}, b.getStorage)
 		register(s, operation{
 			id: "prune-storage", access: forOperator, method: http.MethodPost, path: "/v1/storage/prune", tag: "storage", namespaced: true,

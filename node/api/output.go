@@ -26,7 +26,7 @@ func (s *server) registerOutput() {
 	register(s, operation{
 		id: "get-output", method: http.MethodGet, path: "/v1/tasks/{id}/output", tag: "tasks", namespaced: true, long: true, produces: "application/octet-stream",
 		summary: "Read a task's output",
-		description: "The bytes as the command wrote them, from the worker that keeps them. Headers: " + attemptHeader + " is the attempt; " +
+		description: "Returns the bytes as the command wrote them. Headers: " + attemptHeader + " is the attempt; " +
 			totalHeader + " is the total size in bytes; " + endedHeader + " is true if no more will come; " + truncatedHeader +
 			" is true if the command wrote more than was kept. With follow the response continues until the attempt ends.",
 		problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld, client.CodeWorkerSilent},
@@ -60,7 +60,7 @@ func (s *server) getFiles(ctx context.Context, c *call, in *filesInput) (*writte
 type outputInput struct {
 	TaskPath
 	ReadParams
-	Stream  string `query:"stream" enum:"stdout,stderr" default:"stdout"`
+	Stream  string `query:"stream" enum:"stdout,stderr" default:"stdout" doc:"Which of the command's streams to read"`
 	Attempt uint32 `query:"attempt" doc:"Default: the latest"`
 	Offset  int64  `query:"offset" minimum:"0" doc:"Bytes to skip"`
 	Follow  bool   `query:"follow" doc:"Wait for more until the attempt ends"`

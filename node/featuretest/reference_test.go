@@ -61,7 +61,7 @@ func (api referenceAPI) routes(t *testing.T) string {
 				t.Errorf("operation %s needs a summary and a description", op.ID)
 			}
 			for _, p := range op.Parameters {
-				if p.In != "path" && p.Description == "" && (op.ID != "get-output" || p.Name != "stream") {
+				if p.In != "path" && p.Description == "" {
 					t.Errorf("parameter %s of operation %s needs a description", p.Name, op.ID)
 				}
 			}
