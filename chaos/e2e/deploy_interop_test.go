@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node"
 )
 
 // Each host is trusted and reached in another way.
@@ -93,6 +94,7 @@ func TestInteropDeployFleet(t *testing.T) {
 	<-outage
 	f.mend(1)
 	f.mend(2)
+	f.everywhere("ip neigh flush all") // a lookup from the outage would fail the next connection
 
 	f.deploy("upgrade -f fleet.yaml --binary next", 130, "resume", signalAt("waiting for 1 running", os.Interrupt))
 	awaitTask("running")
@@ -166,7 +168,7 @@ func TestInteropDeployUpgradesTheRelease(t *testing.T) {
 
 	f.deploy("upgrade"+hosts, -1, "", signalAt("waiting for the node", os.Kill))
 	f.deploy("upgrade"+hosts, 0, "finish upgrade")
-	requireLevel(2)
+	requireLevel(node.FeatureLevel())
 	for _, n := range fleetJSON[client.NodeList](f, "nodes").Nodes {
 		if n.State != "ready" {
 			t.Errorf("%s is %s", n.Name, n.State)
