@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -46,7 +47,7 @@ func (f *Fleet) Report(ctx context.Context) Report {
 		// Listing the nodes without a leader would retry for a minute.
 		status, err := f.awaitLeader(ctx, electionTimeout, func(client.ClusterStatus) error { return nil })
 		if r.FeatureLevel = status.FeatureLevel; err == nil {
-			list, err = f.control.nodes(ctx)
+			list, err = f.registeredNodes(ctx)
 		}
 		if err != nil {
 			f.control.notes = append(f.control.notes, err.Error())
@@ -62,6 +63,25 @@ func (f *Fleet) Report(ctx context.Context) Report {
 		r.Hosts = append(r.Hosts, m.report(nodes[m.nodeID]))
 	}
 	return r
+}
+
+// registerTimeout bounds the wait for a node that this run has started to register.
+const registerTimeout = 10 * time.Second
+
+// registeredNodes lists the nodes. Until a restarted node registers, the cluster has the
+// record of its shutdown, which says that it takes no tasks.
+func (f *Fleet) registeredNodes(ctx context.Context) (list []client.Node, err error) {
+	_ = poll(ctx, registerTimeout, func() error { // after the timeout, the report gives the reason
+		list, err = f.control.nodes(ctx)
+		for _, m := range f.machines {
+			i := slices.IndexFunc(list, func(n client.Node) bool { return n.ID == m.nodeID })
+			if i >= 0 && len(m.actions) > 0 && !f.opt.DryRun && m.report(list[i]).State == "no-tasks" {
+				return errors.New("the node has not registered")
+			}
+		}
+		return nil
+	})
+	return list, err
 }
 
 func (m *machine) report(n client.Node) HostReport {
