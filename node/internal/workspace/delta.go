@@ -31,10 +31,11 @@ const (
 
 // layerIndex says which entries of a layer came from which chunks. It never changes once complete.
 type layerIndex struct {
-	name, namespace string
-	entries         map[string]indexEntry
-	groups          []chunkGroup
-	bytes           int // of memory, roughly; over maxIndexBytes if the index is unusable
+	name    string
+	reader  string // who has been given all of the layer; see origin.Reader
+	entries map[string]indexEntry
+	groups  []chunkGroup
+	bytes   int // of memory, roughly; over maxIndexBytes if the index is unusable
 }
 
 type indexEntry struct {
@@ -142,12 +143,15 @@ func (x *layerIndex) compare(parts []blobs.Part) *delta {
 }
 
 // nearest returns the smallest delta of at most limit bytes, or nil.
-func (d *disk) nearest(namespace string, parts []blobs.Part, limit int64) (best *delta) {
+//
+// A base still holds the files that the delta hides, so only a layer that was unpacked
+// for the same reader qualifies.
+func (d *disk) nearest(reader string, parts []blobs.Part, limit int64) (best *delta) {
 	d.mu.Lock()
 	indexes := slices.Clone(d.indexes)
 	d.mu.Unlock()
 	for _, x := range indexes {
-		if x.namespace != namespace || !exists(d.layer(x.name)) {
+		if reader == "" || x.reader != reader || !exists(d.layer(x.name)) {
 			continue
 		}
 		if c := x.compare(parts); c.bytes <= limit {

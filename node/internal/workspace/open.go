@@ -41,6 +41,9 @@ type origin struct {
 	Manifest     blobs.Manifest `cbor:"5,keyasint"` // only if asked for
 	InputsSaved  bool           `cbor:"6,keyasint,omitempty"`
 	Size         int64          `cbor:"7,keyasint,omitempty"`
+	// Reader identifies the workspace's owner within one lifetime of its namespace.
+	// Older servers leave it empty.
+	Reader string `cbor:"8,keyasint,omitempty"`
 }
 
 func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
@@ -60,6 +63,8 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	state, _ := fsm.WorkspaceStates.Get(view, key)
 	b, _ := fsm.FindBlob(view, w.Namespace, w.Blob)
 	o = origin{Dirty: state.Dirty, InputsCopied: state.InputsCopied, Blob: w.Blob, InputsSaved: state.InputsSaved, Size: b.Size}
+	namespace, _ := fsm.FindNamespace(view, w.Namespace)
+	o.Reader = fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
 	if state.Copy.Node == task.Node {
 		o.Copy = state.Copy.ID
 	}
@@ -218,14 +223,14 @@ func (s *Service) fill(ctx context.Context, in *instance, f *tree, o origin, sav
 		parts, fetch := o.Manifest.Parts, func(parts []blobs.Part) io.Reader {
 			return blobs.Feature.Of(in.Host).Fetch(ctx, in.Attempt, blobs.Manifest{Parts: parts, CacheBytes: o.Manifest.CacheBytes})
 		}
-		near := s.disk.nearest(namespace, parts, min(maxDeltaBytes, o.Size/2, f.size/16))
+		near := s.disk.nearest(o.Reader, parts, min(maxDeltaBytes, o.Size/2, f.size/16))
 		switch {
 		case layered && near != nil && near.load(fetch, f.writable) && s.disk.share(f.id, near.base.name):
 			if wrote, err = true, s.host.Disk.Ensure(near.bytes); err == nil {
 				err = near.apply(upper, f.size)
 			}
 		case layered:
-			err = s.disk.link(ctx, f.id, &layerIndex{name: layer, namespace: namespace}, parts, fetch)
+			err = s.disk.link(ctx, f.id, &layerIndex{name: layer, reader: o.Reader}, parts, fetch)
 		default:
 			if wrote = true; f.onDisk {
 				err = s.host.Disk.Ensure(o.Size)

@@ -129,3 +129,28 @@ func TestRecoveryKeepsRenamedDirectoriesOfTheImage(t *testing.T) {
 		t.Errorf("recovered %q", got)
 	}
 }
+
+func TestRemovedDirectoryRevealsNothing(t *testing.T) {
+	upper, base := t.TempDir(), t.TempDir()
+	scriptIn(t, base, "mkdir -p work/.ssh; echo secret >work/.ssh/id")
+	scriptIn(t, upper, "mkdir -p work/.ssh")
+	w := new(walker)
+	for i, dir := range []string{upper, base} {
+		f, err := os.Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		w.layers[i] = f
+	}
+	w.visit = func(e *entry) error {
+		if e.name != ".ssh" {
+			t.Errorf("the walk found %s", e.name)
+			return nil
+		}
+		return os.Remove(filepath.Join(upper, e.path))
+	}
+	if err := w.walk(); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -56,6 +56,7 @@ type entry struct {
 type directory struct {
 	name  string             // in the archive
 	paths [layerCount]string // in each layer; "" if that does not contribute
+	top   int                // the layer in which its parent found it
 	whole bool               // save all of it, and not only how it differs from the image
 }
 
@@ -117,10 +118,10 @@ func attribute(f *os.File, name string) string {
 }
 
 func (w *walker) walk() error {
-	if err := w.walkDir(directory{".", [layerCount]string{workName, workName, workName}, true}); err != nil {
+	if err := w.walkDir(directory{name: ".", paths: [layerCount]string{workName, workName, workName}, top: -1, whole: true}); err != nil {
 		return err
 	}
-	return w.walkDir(directory{path.Clean(SystemPrefix), [layerCount]string{".", ".", "."}, false})
+	return w.walkDir(directory{name: path.Clean(SystemPrefix), paths: [layerCount]string{".", ".", "."}, top: -1})
 }
 
 func (w *walker) walkDir(d directory) error {
@@ -130,7 +131,7 @@ func (w *walker) walkDir(d directory) error {
 		if err = w.visit(e); err != nil || e.kind != tar.TypeDir {
 			continue
 		}
-		child := directory{name: e.name, whole: d.whole}
+		child := directory{name: e.name, top: e.layer, whole: d.whole}
 		for layer := e.layer; layer < layerCount; layer++ {
 			if d.paths[layer] != "" {
 				child.paths[layer] = path.Join(d.paths[layer], path.Base(e.path))
@@ -149,7 +150,9 @@ func (w *walker) list(d *directory) (entries []entry, err error) {
 			break
 		}
 		f, err := w.open(layer, d.paths[layer], unix.O_DIRECTORY)
-		if errors.Is(err, os.ErrNotExist) {
+		if errors.Is(err, os.ErrNotExist) && layer == d.top {
+			return nil, nil // it has just been removed, and must not reveal what it hid
+		} else if errors.Is(err, os.ErrNotExist) {
 			d.paths[layer] = ""
 			continue
 		} else if err != nil {
