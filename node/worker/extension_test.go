@@ -8,6 +8,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/worker/lease"
+	"holdfast/node/worker/protocol"
 	"holdfast/node/worker/workertest"
 )
 
@@ -110,6 +111,32 @@ func TestRemovalWithExtendedAttempts(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		wantAttempts(t, c, fsm.Running, ids, 2)
+	})
+}
+
+// guards P3: a worker that renews after the state's time has jumped extends its attempts
+// by their apparent age, and the leader cannot know whether the superseded ones have died.
+func TestRemovalWaitsForSupersededAttemptsWithExtensions(t *testing.T) {
+	script := func(protocol.Key) workertest.Script {
+		return workertest.Script{Runs: 100 * time.Hour, Stubborn: true, Dies: 2 * time.Second}
+	}
+	simulate(t, workertest.Config{Script: script, MayBeRemoved: true}, func(t *testing.T, c *workertest.Cluster) {
+		for _, n := range c.Nodes[:2] {
+			c.Do(c.Leader(), fsm.CmdDrainNode, fsm.DrainNode{Node: n.ID, Drain: true})
+		}
+		c.Submit(1, fsm.Shape{CPUMillis: 500, RunTimeout: time.Hour, RetryLimit: 9}, 0)
+		c.Await(time.Second, "it runs", func() bool { return c.Book.Live() == 1 })
+		c.Jump(time.Hour + fsm.RunTimeoutGrace)
+		time.Sleep(simLease / 3) // at least one renewal
+		if n, _ := c.Leader().State.Node("node-2"); n.Superseded != 1 {
+			t.Fatalf("node-2 has %d superseded attempts, want 1", n.Superseded)
+		}
+		c.Cut(2)
+		if err := c.Leader().Keeper.Retire(t.Context(), "node-2"); !errors.Is(err, lease.ErrExtended) {
+			t.Fatalf("retiring it during the extension: %v", err)
+		}
+		time.Sleep(6 * time.Minute) // the default extension is at most five
+		c.Remove(2)
 	})
 }
 
