@@ -156,3 +156,22 @@ func TestGoldenRegistry(t *testing.T) {
 		}
 	}
 }
+
+// The snapshot of a release has a row in each of its tables. A node that restores it
+// must write the same bytes, or its state hash would differ from an older node's.
+// guards P9, P11
+func TestReleasedSnapshotKeepsItsBytes(t *testing.T) {
+	stored := undump(t, fmt.Sprintf("testdata/v%d/snapshot-full.golden", releasedLevel))
+	s := New(Limits{})
+	if err := s.Restore(bytes.NewReader(stored)); err != nil {
+		t.Fatal(err)
+	}
+	for section, def := range tableDefs[:firstTestNumber] {
+		if def != nil && def.level <= releasedLevel && s.View().tree(uint8(section)).Len() == 0 {
+			t.Errorf("the table %s has no row", def.name)
+		}
+	}
+	if !bytes.Equal(write(t, s), stored) {
+		t.Error("the restored state writes another snapshot")
+	}
+}

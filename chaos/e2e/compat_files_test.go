@@ -7,23 +7,22 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/chaos/cluster"
 )
 
 // What the release of feature level 2 added is still there after an upgrade.
 // guards P11
-func TestCompatStoredFiles(t *testing.T) {
-	t.Parallel()
-	released := releasedBinary(t, 2)
-	if !inPrivateNetwork(t) {
-		return
-	}
+func TestCompatStoredFiles(t *testing.T) { eachReleaseFrom(t, 2, storedFiles) }
+
+func storedFiles(t *testing.T, released string, level int) {
 	ctx := bounded(t)
-	c := startReleased(t, ctx, released, 1)
+	c := startReleased(t, ctx, released, cluster.Options{Nodes: 1})
 	old := cliUser{t, ctx, released, scratch(t)}
 	current := cliUser{t, ctx, program, old.home}
 	old.login(c.Cluster)
-	until(t, ctx, "feature level 2", func(ctx context.Context) error {
-		if status(t, ctx, c.Cluster, c.Nodes[0]).FeatureLevel < 2 {
+	until(t, ctx, "the release's feature level", func(ctx context.Context) error {
+		if status(t, ctx, c.Cluster, c.Nodes[0]).FeatureLevel < level {
 			return errors.New("not yet")
 		}
 		return nil
@@ -54,7 +53,7 @@ func TestCompatStoredFiles(t *testing.T) {
 	kill(t, n)
 	c.upgraded[n], n.Env = true, []string{"HOLDFAST_LABELS=upgraded=yes"}
 	restart(t, ctx, c.Cluster, n)
-	awaitNewLevel(t, ctx, c.Cluster, 2)
+	awaitNewLevel(t, ctx, c.Cluster, level)
 
 	current.run("wait", queued)
 	for name, user := range map[string]cliUser{"released": old, "current": current} {

@@ -24,23 +24,31 @@ type releasedCluster struct {
 	upgraded map[*cluster.Node]bool
 }
 
-func startReleased(t *testing.T, ctx context.Context, binary string, nodes int) *releasedCluster {
+func startReleased(t *testing.T, ctx context.Context, binary string, opt cluster.Options) *releasedCluster {
 	t.Helper()
 	c := &releasedCluster{upgraded: map[*cluster.Node]bool{}}
-	c.Cluster = start(t, ctx, cluster.Options{Nodes: nodes, Wrap: func(i int, cmd *exec.Cmd) {
+	opt.Wrap = func(i int, cmd *exec.Cmd) {
 		cmd.Env = append([]string{"HOLDFAST_LABELS=index=" + strconv.Itoa(i)}, cmd.Env...) // Node.Env overrides it
 		if c.Cluster == nil || !c.upgraded[c.Nodes[i]] {
 			cmd.Path = binary
 		}
-	}})
+	}
+	c.Cluster = start(t, ctx, opt)
 	return c
 }
 
 // eachRelease runs a test in a private network for each released version, which is
 // named by its feature level.
 func eachRelease(t *testing.T, test func(t *testing.T, released string, level int)) {
+	eachReleaseFrom(t, 1, test)
+}
+
+const newestReleasedLevel = 3
+
+// eachReleaseFrom is eachRelease for what the release of one level added.
+func eachReleaseFrom(t *testing.T, first int, test func(t *testing.T, released string, level int)) {
 	t.Parallel()
-	for _, level := range []int{1, 2} {
+	for level := first; level <= newestReleasedLevel; level++ {
 		t.Run("level"+strconv.Itoa(level), func(t *testing.T) {
 			t.Parallel()
 			if released := releasedBinary(t, level); inPrivateNetwork(t) {
@@ -196,14 +204,17 @@ func TestCompatStoredData(t *testing.T) { eachRelease(t, storedData) }
 
 func storedData(t *testing.T, released string, level int) {
 	ctx := bounded(t)
-	c := startReleased(t, ctx, released, 1)
+	c := startReleased(t, ctx, released, cluster.Options{Nodes: 1})
 	n := c.Nodes[0]
 	old := cliUser{t, ctx, released, scratch(t)}
 	current := cliUser{t, ctx, program, old.home}
 	old.login(c.Cluster)
 
 	// A restore leaves a Raft snapshot, so half of the data is there and half in the log.
-	path := map[int]string{1: "/srv/*", 2: "/srv"}[level] // only the first release accepts a "*"
+	path := "/srv"
+	if level == 1 {
+		path = "/srv/*" // only the first release accepts a "*"
+	}
 	old.write("rules.cedar", `forbid (principal, action, resource in Path::"`+path+`");`)
 	old.run("policy set rules.cedar")
 	_, inSnapshot := old.populate("snapshot")

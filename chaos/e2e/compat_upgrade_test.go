@@ -20,7 +20,7 @@ func TestCompatRollingUpgrade(t *testing.T) { eachRelease(t, rollingUpgrade) }
 
 func rollingUpgrade(t *testing.T, released string, releasedLevel int) {
 	ctx := bounded(t)
-	c := startReleased(t, ctx, released, 3)
+	c := startReleased(t, ctx, released, cluster.Options{Nodes: 3})
 	cl := dial(t, c.Cluster)
 
 	replace := func(n *cluster.Node, upgraded bool) {
