@@ -7,14 +7,14 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/api"
-	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/archive"
 )
 
 // archivedOutput is Output for a task that has left the state.
 func (n *Node) archivedOutput(ctx context.Context, q api.OutputRequest) (io.ReadCloser, api.OutputInfo, error) {
-	store := blobs.Feature.Of(n.features)
+	store := archive.Feature.Of(n.features)
 	segment, _ := fsm.FindArchived(n.state, q.Task)
-	task, err := store.Archived(ctx, segment.Namespace, q.Task)
+	task, err := store.Find(ctx, segment.Namespace, q.Task)
 	switch {
 	case err != nil:
 		return nil, api.OutputInfo{}, err
@@ -29,6 +29,6 @@ func (n *Node) archivedOutput(ctx context.Context, q api.OutputRequest) (io.Read
 			info.Total = r.StderrBytes
 		}
 	}
-	r, err := store.OpenArchivedLog(ctx, task, q.Stderr, q.Offset)
+	r, err := store.OpenLog(ctx, task, q.Stderr, q.Offset)
 	return io.NopCloser(r), info, err
 }

@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/activity"
 	"holdfast/node/internal/alerts"
+	"holdfast/node/internal/archive"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
@@ -31,7 +32,9 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/ratelimit"
 	"holdfast/node/internal/secrets"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/tokenusage"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
 	"holdfast/node/policy"
 	"holdfast/node/rpc"
@@ -51,8 +54,10 @@ var features = []feature.Feature{
 	alerts.Feature,      // subscribes to events
 	attempt.Methods,     // what the hooks below ask of a server
 	blobs.Feature,       // stores for images, jobs, workspaces and backups
+	archive.Feature,     // keeps finished tasks in blobs
 	images.Feature,      // pulls with secrets, and keeps imports as blobs
 	jobs.Feature,        // runs schedules as their owners, through identity
+	sessions.Feature,    // commands, files and ports in running tasks
 	workspace.Feature,   // saves to blobs
 	backups.Feature,     // reads the state and blobs
 	mcpserver.Feature,   // this and e2b translate other protocols for the above
@@ -69,7 +74,8 @@ var features = []feature.Feature{
 var attemptHooks = []attempt.Hook{
 	grade.Hook,     // before any hook that dials
 	images.Hook,    // early: an image only gives defaults
-	blobs.Hook,     // the working directory, with the inputs
+	workdir.Hook,   // the working directory, with the inputs
+	sessions.Hook,  // further commands for tasks that are not workspaces
 	workspace.Hook, // needs that directory, and saves it before it is removed
 	egress.Hook,    // the proxy's variables replace an image's
 	jobs.Hook,      // the HOLDFAST_ variables of jobs and arrays

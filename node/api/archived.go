@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"holdfast/fsm"
-	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/archive"
 )
 
 // findTask is visibleTask for the state and the archive. It returns nil for a task
@@ -33,7 +33,7 @@ func (s *server) taskIn(ctx context.Context, namespace string, id fsm.TaskID) (*
 	if v, ok := s.host.State.Task(id); ok && namespaceOf(v) == namespace {
 		return v, nil
 	}
-	task, err := blobs.Feature.Of(s.host).Archived(ctx, namespace, id)
+	task, err := archive.Feature.Of(s.host).Find(ctx, namespace, id)
 	if task == nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/archive"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
 )
@@ -218,7 +219,7 @@ func (b *blobRoutes) getBlob(ctx context.Context, c *call, in *getBlobInput) (*w
 		return nil, err
 	}
 	defer release()
-	r, err := b.store().OpenDownload(ctx, c.Namespace, in.Digest, in.Offset)
+	r, err := archive.Feature.Of(b.host).OpenDownload(ctx, c.Namespace, in.Digest, in.Offset)
 	if err != nil {
 		return nil, err
 	}
@@ -273,7 +274,7 @@ func (s *server) jobTicket(ctx context.Context, c *call, j *fsm.Job, given strin
 // storedOutputs returns a task's archive with a ticket to download it, or nil.
 func (s *server) storedOutputs(ctx context.Context, c *call, namespace string, id fsm.TaskID) (*client.Blob, error) {
 	store := blobs.Feature.Of(s.host)
-	found, err := store.FindOutputs(ctx, namespace, id)
+	found, err := archive.Feature.Of(s.host).FindOutputs(ctx, namespace, id)
 	if found == nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/sessions"
 	"holdfast/sandbox"
 )
 
@@ -38,17 +38,17 @@ func init() {
 		}
 		register(s, route("exec-task", "/v1/tasks/{id}/exec", "tasks", "Run a command inside a running task"),
 			func(ctx context.Context, c *call, in *TaskPath) (*reply[client.ExecResult], error) {
-				return s.exec(ctx, c, func() (*workspace.Session, error) { return s.openTask(ctx, c, in.ID) })
+				return s.exec(ctx, c, func() (*sessions.Session, error) { return s.openTask(ctx, c, in.ID) })
 			})
 		register(s, route("exec-workspace", "/v1/workspaces/{name}/exec", "workspaces", "Run a command in a workspace"),
 			func(ctx context.Context, c *call, in *WorkspacePath) (*reply[client.ExecResult], error) {
-				return s.exec(ctx, c, func() (*workspace.Session, error) { return s.openWorkspace(ctx, c, in.Name, attemptWait) })
+				return s.exec(ctx, c, func() (*sessions.Session, error) { return s.openWorkspace(ctx, c, in.Name, attemptWait) })
 			})
 	})
 }
 
 // openAttempt connects to a task's current attempt, waiting for it to start.
-func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Duration) (*workspace.Session, error) {
+func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
 	expired := time.After(wait)
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
 		task, ok := s.host.State.Task(id)
@@ -57,8 +57,8 @@ func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Durat
 		}
 		why := "it is still queued"
 		if task.State == fsm.Running {
-			session, err := workspace.Feature.Of(s.host).Open(ctx, task)
-			if !errors.Is(err, workspace.ErrNotReady) {
+			session, err := sessions.Feature.Of(s.host).Open(ctx, task)
+			if !errors.Is(err, sessions.ErrNotReady) {
 				return session, err
 			}
 			why = err.Error()
@@ -73,7 +73,7 @@ func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Durat
 	}
 }
 
-func (s *server) openTask(ctx context.Context, c *call, name string) (*workspace.Session, error) {
+func (s *server) openTask(ctx context.Context, c *call, name string) (*sessions.Session, error) {
 	id, err := taskID(name)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (s *server) duplexBody(c *call) *idleReader {
 }
 
 // readExecRequest also returns the further input of a streamed request.
-func (s *server) readExecRequest(c *call) (req client.ExecRequest, streams workspace.Streams, p *problem) {
+func (s *server) readExecRequest(c *call) (req client.ExecRequest, streams sessions.Streams, p *problem) {
 	if !accepts([]string{ndjson}, c.r.Header.Get("Content-Type")) {
 		_ = c.w.rc.SetReadDeadline(s.cfg.Now().Add(s.limits.BodyTimeout)) // HTTP/3 has its own timeout
 		raw, err := io.ReadAll(http.MaxBytesReader(nil, c.r.Body, maxExecBytes))
@@ -156,10 +156,10 @@ func (s *server) readExecRequest(c *call) (req client.ExecRequest, streams works
 	return req, streams, p
 }
 
-func checkExec(req *client.ExecRequest) (workspace.Request, *problem) {
+func checkExec(req *client.ExecRequest) (sessions.Request, *problem) {
 	f := &faults{prefix: "body."}
-	out := workspace.Request{
-		Op: workspace.OpExec, Command: req.Command, Path: req.WorkDir, Terminal: req.Terminal,
+	out := sessions.Request{
+		Op: sessions.OpExec, Command: req.Command, Path: req.WorkDir, Terminal: req.Terminal,
 		Env: environment(&client.TaskSpec{Env: req.Env}, f), Timeout: lasting(f, "timeout", req.Timeout, 0, fsm.MaxDuration),
 	}
 	req.OutputLimit = int(within(f, "output_limit_bytes", int64(req.OutputLimit), maxExecBytes, maxExecBytes))
@@ -169,7 +169,7 @@ func checkExec(req *client.ExecRequest) (workspace.Request, *problem) {
 	return out, f.problem()
 }
 
-func (s *server) exec(ctx context.Context, c *call, open func() (*workspace.Session, error)) (*reply[client.ExecResult], error) {
+func (s *server) exec(ctx context.Context, c *call, open func() (*sessions.Session, error)) (*reply[client.ExecResult], error) {
 	req, streams, p := s.readExecRequest(c)
 	if p != nil {
 		return nil, p
@@ -195,7 +195,7 @@ func (s *server) exec(ctx context.Context, c *call, open func() (*workspace.Sess
 		streams.Initial, streams.Output = []byte(req.Stdin), output
 		result, err := session.Run(ctx, command, streams)
 		if err != nil {
-			result = workspace.Lost(err)
+			result = sessions.Lost(err)
 		}
 		result.Attempt, result.Notice = int(session.Task.Attempt), notice
 		c.target += fmt.Sprintf(" exit %d", result.ExitCode)

@@ -13,9 +13,9 @@ import (
 	"holdfast/client/blob"
 	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workdir"
 )
 
 const maxArrayLineBytes = 16 << 10
@@ -164,10 +164,10 @@ func (s *server) planNeeds(ctx context.Context, c *call, job *client.JobSpec, st
 	}
 	checkSourceOutputs(job, plan, f)
 	s.checkArraySources(plan, f)
-	inWorkDir := func(target string) bool { return strings.HasPrefix(target+"/", blobs.WorkDir+"/") }
+	inWorkDir := func(target string) bool { return strings.HasPrefix(target+"/", workdir.Path+"/") }
 	if len(plan.Sources) > 0 && (step.Scratch != nil && inWorkDir(step.Scratch.Target) ||
 		slices.ContainsFunc(step.Mounts, func(m client.Mount) bool { return inWorkDir(m.Target) || m.Target == "" && inWorkDir(m.Source) })) {
-		f.add("inputs_from", "needs %s, which is the target of a mount or the scratch directory", blobs.WorkDir)
+		f.add("inputs_from", "needs %s, which is the target of a mount or the scratch directory", workdir.Path)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"holdfast/client"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/sessions"
 )
 
 func init() {
@@ -28,14 +28,14 @@ type PortPath struct {
 func (s *server) connectPort(ctx context.Context, c *call, in *PortPath) (*written, error) {
 	body := s.duplexBody(c)
 	body.idle = maxIdleTimeout
-	req := workspace.Request{Op: workspace.OpConnect, Port: uint16(in.Port)}
+	req := sessions.Request{Op: sessions.OpConnect, Port: uint16(in.Port)}
 	c.target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)
 	session, err := s.enterWorkspace(ctx, c, in.Name, &req)
 	if err != nil {
 		return nil, err
 	}
 	defer session.Close()
-	_, err = session.Run(ctx, req, workspace.Streams{
+	_, err = session.Run(ctx, req, sessions.Streams{
 		Input: bodyInputs(body), Interrupt: body.end,
 		Connected: func() {
 			c.w.begin(blobType)

@@ -23,7 +23,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/sessions"
 )
 
 // What a workspace serves is untrusted. Each of its ports is an origin of its own, on
@@ -240,7 +240,7 @@ func (s *server) proxyPort(c *call, w fsm.Workspace, port int) {
 			text := fmt.Sprintf("the server on port %d in the workspace did not send a valid HTTP response", port)
 			if e, ok := errors.AsType[*pipeline.Error](err); ok {
 				text = e.Detail
-			} else if errors.Is(err, errTaskEnded) || errors.Is(err, workspace.ErrNotReady) || errors.As(err, &p) {
+			} else if errors.Is(err, errTaskEnded) || errors.Is(err, sessions.ErrNotReady) || errors.As(err, &p) {
 				text = "the workspace is not running: its owner must start the server again"
 			}
 			if c.w.status == 0 {

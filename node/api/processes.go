@@ -15,7 +15,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/sessions"
 )
 
 const maxTagBytes = 128
@@ -38,19 +38,19 @@ func init() {
 		register(s, insideRoute(http.MethodGet, "/processes", operation{
 			id: "list-processes", summary: "List a workspace's background processes", description: "Returns the running processes and the last 16 that ended, oldest first.",
 		}), func(ctx context.Context, c *call, in *WorkspacePath) (*reply[client.ProcessList], error) {
-			return callWorkspace[client.ProcessList](ctx, s, c, in.Name, workspace.Request{Op: workspace.OpProcesses})
+			return callWorkspace[client.ProcessList](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcesses})
 		})
 		register(s, insideRoute(http.MethodGet, "/processes/{process}", operation{
 			id: "get-process", summary: "Show a background process", description: "It has a result once it has ended.",
 		}), func(ctx context.Context, c *call, in *ProcessPath) (*reply[client.Process], error) {
-			return callWorkspace[client.Process](ctx, s, c, in.Name, workspace.Request{Op: workspace.OpProcess, Process: in.Process})
+			return callWorkspace[client.Process](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcess, Process: in.Process})
 		})
 		register(s, insideRoute(http.MethodGet, "/processes/{process}/output", operation{
 			id: "attach-process", produces: ndjson, summary: "Stream a background process's output",
 			description: "Lines have stdout or stderr in base64, and the offset from which to continue after a lost connection. " +
 				"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed.",
 		}), func(ctx context.Context, c *call, in *attachInput) (*written, error) {
-			return nil, s.streamLines(ctx, c, in.Name, workspace.Request{Op: workspace.OpAttach, Process: in.Process, Offset: in.Offset, Follow: in.Follow})
+			return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpAttach, Process: in.Process, Offset: in.Offset, Follow: in.Follow})
 		})
 		register(s, insideRoute(http.MethodPost, "/processes/{process}/signal", operation{
 			id: "signal-process", body: client.SignalRequest{}, summary: "Signal or end a background process",
@@ -104,14 +104,14 @@ func (s *server) decodeChange(c *call, key string, body []byte, v any) (string, 
 
 // enterWorkspace opens a session for a request, and completes it. Whoever may not use
 // the workspace's grants can still read /work, to rescue files, and end processes.
-func (s *server) enterWorkspace(ctx context.Context, c *call, name string, req *workspace.Request) (*workspace.Session, error) {
+func (s *server) enterWorkspace(ctx context.Context, c *call, name string, req *sessions.Request) (*sessions.Session, error) {
 	session, err := s.openWorkspace(ctx, c, name, attemptWait)
 	if err != nil {
 		return nil, err
 	}
 	_, denied := s.holdsGrants(c, session.Task)
 	switch req.Op {
-	case workspace.OpRead, workspace.OpStat, workspace.OpList, workspace.OpWatch, workspace.OpProcesses, workspace.OpProcess, workspace.OpSignal:
+	case sessions.OpRead, sessions.OpStat, sessions.OpList, sessions.OpWatch, sessions.OpProcesses, sessions.OpProcess, sessions.OpSignal:
 	default:
 		if denied != nil {
 			session.Close()
@@ -124,7 +124,7 @@ func (s *server) enterWorkspace(ctx context.Context, c *call, name string, req *
 }
 
 // callWorkspace performs a request that has a single reply.
-func callWorkspace[T any](ctx context.Context, s *server, c *call, name string, req workspace.Request) (*reply[T], error) {
+func callWorkspace[T any](ctx context.Context, s *server, c *call, name string, req sessions.Request) (*reply[T], error) {
 	session, err := s.enterWorkspace(ctx, c, name, &req)
 	if err != nil {
 		return nil, err
@@ -135,14 +135,14 @@ func callWorkspace[T any](ctx context.Context, s *server, c *call, name string, 
 }
 
 // streamLines passes on the JSON lines of a request. The response begins with the first.
-func (s *server) streamLines(ctx context.Context, c *call, name string, req workspace.Request) error {
+func (s *server) streamLines(ctx context.Context, c *call, name string, req sessions.Request) error {
 	session, err := s.enterWorkspace(ctx, c, name, &req)
 	if err != nil {
 		return err
 	}
 	defer session.Close()
 	midLine := false
-	_, err = session.Run(ctx, req, workspace.Streams{Output: func(out client.ExecOutput) error {
+	_, err = session.Run(ctx, req, sessions.Streams{Output: func(out client.ExecOutput) error {
 		text := out.Stdout
 		if len(text) == 0 && (midLine || c.w.status == 0) {
 			return nil
@@ -154,7 +154,7 @@ func (s *server) streamLines(ctx context.Context, c *call, name string, req work
 		_, err := c.w.Write(text)
 		return cmp.Or(err, c.w.Flush())
 	}})
-	if req.Op == workspace.OpWatch && err != nil && c.w.status != 0 && !midLine && ctx.Err() == nil {
+	if req.Op == sessions.OpWatch && err != nil && c.w.status != 0 && !midLine && ctx.Err() == nil {
 		return json.NewEncoder(c.w).Encode(client.FileEvent{Error: asProblem(err).Detail})
 	}
 	return err
@@ -173,7 +173,7 @@ func (s *server) startProcess(ctx context.Context, c *call, in *WorkspaceChange)
 	if len(body.Tag) > maxTagBytes || strings.ContainsFunc(body.Tag, unicode.IsControl) {
 		return nil, invalidAt("body.tag", "must have at most %d bytes, and no control characters", maxTagBytes)
 	}
-	req.Op, req.Key, req.Tag, req.OpenStdin = workspace.OpStart, key, body.Tag, body.OpenStdin
+	req.Op, req.Key, req.Tag, req.OpenStdin = sessions.OpStart, key, body.Tag, body.OpenStdin
 	c.target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, strings.Join(body.Command, " "))
 	out, err := callWorkspace[client.Process](ctx, s, c, in.Name, req)
 	if err == nil {
@@ -188,7 +188,7 @@ func (s *server) signalProcess(ctx context.Context, c *call, in *processChange) 
 	if err != nil {
 		return nil, err
 	}
-	req := workspace.Request{Op: workspace.OpSignal, Key: key, Process: in.Process}
+	req := sessions.Request{Op: sessions.OpSignal, Key: key, Process: in.Process}
 	if body.Signal != "" {
 		req.Signal = "SIG" + strings.TrimPrefix(strings.ToUpper(body.Signal), "SIG")
 		if n, err := strconv.Atoi(body.Signal); err == nil {
@@ -203,7 +203,7 @@ func (s *server) signalProcess(ctx context.Context, c *call, in *processChange) 
 }
 
 func (s *server) writeProcessInput(ctx context.Context, c *call, in *processChange) (*reply[client.Process], error) {
-	req := workspace.Request{Op: workspace.OpInput, Process: in.Process, Input: new(client.ExecInput)}
+	req := sessions.Request{Op: sessions.OpInput, Process: in.Process, Input: new(client.ExecInput)}
 	var err error
 	if req.Key, err = s.decodeChange(c, in.Key, in.RawBody, req.Input); err != nil {
 		return nil, err

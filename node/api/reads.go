@@ -12,6 +12,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/images"
+	"holdfast/node/internal/workdir"
 )
 
 const (
@@ -118,7 +119,7 @@ func (s *server) getTask(ctx context.Context, c *call, in *getInput) (*taskOutpu
 		out.Body.Waiting = s.whyQueued(&spec.Shape)
 	}
 	if view.State == fsm.Queued && s.host.Has(blobs.Feature) {
-		out.Body.Waiting = cmp.Or(blobs.Feature.Of(s.host).Waits(view), out.Body.Waiting)
+		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
 	} else if view.State == fsm.Running && out.Body.Spec != nil && out.Body.Spec.Image != "" {
 		out.Body.Waiting = images.Feature.Of(s.host).Progress(ctx, view)
 	}

@@ -13,6 +13,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workdir"
 )
 
 const (
@@ -73,17 +74,17 @@ func convertFiles(t *client.TaskSpec, spec *fsm.Spec, f *faults) {
 	if spec.StdinBlob = t.StdinBlob; t.StdinBlob != "" && (len(spec.Stdin) > 0 || !fsm.ValidDigest(t.StdinBlob)) {
 		f.add("stdin_blob", "must be a blob's digest, and cannot be combined with stdin")
 	}
-	if !blobs.HasWorkDir(spec) {
+	if !workdir.Needed(spec) {
 		return
 	}
 	const taken = "%s is the working directory of a task with inputs, outputs or a disk: choose another target"
 	for i, m := range spec.Mounts {
-		if blob.Within(m.Target, blobs.WorkDir) {
-			f.add(fmt.Sprintf("mounts[%d].target", i), taken, blobs.WorkDir)
+		if blob.Within(m.Target, workdir.Path) {
+			f.add(fmt.Sprintf("mounts[%d].target", i), taken, workdir.Path)
 		}
 	}
-	if spec.Scratch != nil && blob.Within(spec.Scratch.Target, blobs.WorkDir) {
-		f.add("scratch.target", taken, blobs.WorkDir)
+	if spec.Scratch != nil && blob.Within(spec.Scratch.Target, workdir.Path) {
+		f.add("scratch.target", taken, workdir.Path)
 	}
 }
 
@@ -135,8 +136,8 @@ func admitFiles(s *server, _ string, spec *fsm.Spec, prefix string) *problem {
 		} else if p != nil {
 			return p
 		}
-		if total += b.Size; total > blobs.WorkDirBytes(spec) {
-			return invalidAt(at, "the inputs take at least %d MiB, but %s", total>>20, blobs.SizeAdvice(spec))
+		if total += b.Size; total > workdir.Bytes(spec) {
+			return invalidAt(at, "the inputs take at least %d MiB, but %s", total>>20, workdir.SizeAdvice(spec))
 		}
 	}
 	return nil

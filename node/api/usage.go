@@ -9,7 +9,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/sessions"
 )
 
 func init() {
@@ -55,11 +55,11 @@ func (s *server) getUsage(ctx context.Context, c *call, in *usageInput) (_ *repl
 	if n, ok := s.host.State.Node(node); !ok || n.Removed {
 		return nil, newProblem(client.CodeNotFound, "no node has the ID %q: see holdfast nodes", in.Node)
 	}
-	loads, err := workspace.Feature.Of(s.host).Loads(ctx, node, only)
+	loads, err := sessions.Feature.Of(s.host).Loads(ctx, node, only)
 	if err != nil {
 		return nil, newProblem(client.CodeUnavailable, "the node does not report its usage: it is unreachable, or needs an upgrade")
 	}
-	slices.SortFunc(loads, func(a, b workspace.Load) int { return cmp.Compare(a.Ref.Task, b.Ref.Task) })
+	slices.SortFunc(loads, func(a, b sessions.Load) int { return cmp.Compare(a.Ref.Task, b.Ref.Task) })
 	list := liveUsageList{Tasks: []liveUsage{}}
 	for _, l := range loads {
 		var spec fsm.Spec

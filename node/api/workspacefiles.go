@@ -16,8 +16,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/node/internal/blobs"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workdir"
 )
 
 const readWorkspaceAction = "read-workspace-file"
@@ -39,7 +39,7 @@ func init() {
 			if err != nil {
 				return nil, err
 			}
-			return callWorkspace[client.WorkspaceEntry](ctx, s, c, in.Name, workspace.Request{Op: workspace.OpStat, Path: name})
+			return callWorkspace[client.WorkspaceEntry](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpStat, Path: name})
 		})
 		register(s, insideRoute(http.MethodGet, "/files/list", operation{
 			id: "list-workspace-files", summary: "List a directory in a workspace", description: "Returns at most 10,000 entries. Links below the directory are not followed.",
@@ -48,7 +48,7 @@ func init() {
 			if err != nil {
 				return nil, err
 			}
-			return callWorkspace[client.WorkspaceListing](ctx, s, c, in.Name, workspace.Request{Op: workspace.OpList, Path: name, Depth: in.Depth})
+			return callWorkspace[client.WorkspaceListing](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpList, Path: name, Depth: in.Depth})
 		})
 		register(s, insideRoute(http.MethodGet, "/files/watch", operation{
 			id: "watch-workspace-files", produces: ndjson, summary: "Stream the changes in a workspace's directory",
@@ -58,19 +58,19 @@ func init() {
 			if err != nil {
 				return nil, err
 			}
-			return nil, s.streamLines(ctx, c, in.Name, workspace.Request{Op: workspace.OpWatch, Path: name, Recursive: in.Recursive})
+			return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpWatch, Path: name, Recursive: in.Recursive})
 		})
 		register(s, insideRoute(http.MethodPost, "/files/mkdir", operation{
 			id: "make-workspace-directory", body: client.FileRequest{}, summary: "Create a directory in a workspace", description: "Creates its parents too. It may exist already.",
-		}), s.changeWorkspaceFile(workspace.OpMkdir))
+		}), s.changeWorkspaceFile(sessions.OpMkdir))
 		register(s, insideRoute(http.MethodPost, "/files/move", operation{
 			id: "move-workspace-file", body: client.FileRequest{}, summary: "Move a file or directory in a workspace",
 			description: "Creates the parents of the new name, and replaces a file or empty directory there. Between file systems it runs the workspace's own mv.",
-		}), s.changeWorkspaceFile(workspace.OpMove))
+		}), s.changeWorkspaceFile(sessions.OpMove))
 		register(s, insideRoute(http.MethodPost, "/files/remove", operation{
 			id: "remove-workspace-file", body: client.FileRequest{}, summary: "Remove a file or directory from a workspace",
 			description: "A symbolic link is removed itself. The response describes what was removed.",
-		}), s.changeWorkspaceFile(workspace.OpRemove))
+		}), s.changeWorkspaceFile(sessions.OpRemove))
 	})
 }
 
@@ -99,19 +99,19 @@ type WorkspaceFile struct {
 
 // workspaceFileName returns a clean path that is absolute only if it is outside /work.
 func workspaceFileName(field, name string) (string, error) {
-	clean := path.Clean(strings.TrimPrefix(path.Clean(name)+"/", blobs.WorkDir+"/"))
+	clean := path.Clean(strings.TrimPrefix(path.Clean(name)+"/", workdir.Path+"/"))
 	if !utf8.ValidString(name) || strings.ContainsRune(name, 0) || len(name) >= unix.PathMax || blob.Within(clean, "..") {
-		return "", invalidAt(field, "%.200q must be an absolute path or a relative one inside %s, in UTF-8 and shorter than %d bytes", name, blobs.WorkDir, unix.PathMax)
+		return "", invalidAt(field, "%.200q must be an absolute path or a relative one inside %s, in UTF-8 and shorter than %d bytes", name, workdir.Path, unix.PathMax)
 	}
 	return clean, nil
 }
 
-func (f *WorkspaceFile) request(op workspace.Op) (workspace.Request, error) {
+func (f *WorkspaceFile) request(op sessions.Op) (sessions.Request, error) {
 	name, err := workspaceFileName("query.path", f.Path)
-	return workspace.Request{Op: op, Path: name, Archive: f.Archive}, err
+	return sessions.Request{Op: op, Path: name, Archive: f.Archive}, err
 }
 
-func (s *server) changeWorkspaceFile(op workspace.Op) func(context.Context, *call, *WorkspaceChange) (*reply[client.WorkspaceEntry], error) {
+func (s *server) changeWorkspaceFile(op sessions.Op) func(context.Context, *call, *WorkspaceChange) (*reply[client.WorkspaceEntry], error) {
 	return func(ctx context.Context, c *call, in *WorkspaceChange) (*reply[client.WorkspaceEntry], error) {
 		var body client.FileRequest
 		key, err := s.decodeChange(c, in.Key, in.RawBody, &body)
@@ -120,7 +120,7 @@ func (s *server) changeWorkspaceFile(op workspace.Op) func(context.Context, *cal
 			return nil, err
 		case body.Path == "":
 			return nil, invalidAt("body.path", "is required")
-		case (body.To != "") != (op == workspace.OpMove):
+		case (body.To != "") != (op == sessions.OpMove):
 			return nil, invalidAt("body.to", "is required for a move, and allowed only there")
 		}
 		from, badPath := workspaceFileName("body.path", body.Path)
@@ -128,15 +128,15 @@ func (s *server) changeWorkspaceFile(op workspace.Op) func(context.Context, *cal
 		if err := cmp.Or(badPath, badTo); err != nil {
 			return nil, err
 		}
-		if c.target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, from); op == workspace.OpMove {
+		if c.target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, from); op == sessions.OpMove {
 			c.target += fmt.Sprintf(" to %.200q", to)
 		}
-		return callWorkspace[client.WorkspaceEntry](ctx, s, c, in.Name, workspace.Request{Op: op, Key: key, Path: from, To: to, Recursive: body.Recursive})
+		return callWorkspace[client.WorkspaceEntry](ctx, s, c, in.Name, sessions.Request{Op: op, Key: key, Path: from, To: to, Recursive: body.Recursive})
 	}
 }
 
 func (s *server) readWorkspaceFile(ctx context.Context, c *call, in *WorkspaceFile) (*written, error) {
-	req, err := in.request(workspace.OpRead)
+	req, err := in.request(sessions.OpRead)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (s *server) readWorkspaceFile(ctx context.Context, c *call, in *WorkspaceFi
 		return nil, err
 	}
 	defer session.Close()
-	_, err = session.Run(ctx, req, workspace.Streams{Output: func(out client.ExecOutput) (err error) {
+	_, err = session.Run(ctx, req, sessions.Streams{Output: func(out client.ExecOutput) (err error) {
 		if len(out.Stdout) > 0 {
 			c.w.begin(blobType)
 			_, err = c.w.Write(out.Stdout)
@@ -165,7 +165,7 @@ type writeWorkspaceInput struct {
 
 func (s *server) writeWorkspaceFile(ctx context.Context, c *call, in *writeWorkspaceInput) (*written, error) {
 	body := s.duplexBody(c)
-	req, err := in.request(workspace.OpWrite)
+	req, err := in.request(sessions.OpWrite)
 	if err != nil {
 		return nil, err
 	}
@@ -179,13 +179,13 @@ func (s *server) writeWorkspaceFile(ctx context.Context, c *call, in *writeWorks
 		return nil, err
 	}
 	defer session.Close()
-	_, err = session.Run(ctx, req, workspace.Streams{Interrupt: body.end, Input: bodyInputs(body)})
+	_, err = session.Run(ctx, req, sessions.Streams{Interrupt: body.end, Input: bodyInputs(body)})
 	return &written{}, err
 }
 
 // bodyInputs makes a request's raw body the input of a session.
 func bodyInputs(body *idleReader) func() (client.ExecInput, error) {
-	buf := make([]byte, workspace.ChunkBytes)
+	buf := make([]byte, sessions.ChunkBytes)
 	return func() (client.ExecInput, error) {
 		n, err := body.Read(buf)
 		if body.done(); err != nil && err != io.EOF {

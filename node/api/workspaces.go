@@ -11,9 +11,10 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
 	"holdfast/node/policy"
 )
@@ -124,7 +125,7 @@ func (s *server) showWorkspace(c *call, w fsm.Workspace) client.Workspace {
 	}
 	if spec := s.workspaceSpec(w); spec != nil {
 		shown := specOf(spec)
-		out.Image, out.Resources, out.DiskBytes, out.InMemory = shown.Image, shown.Resources, blobs.WorkDirBytes(spec), spec.DiskBytes == 0
+		out.Image, out.Resources, out.DiskBytes, out.InMemory = shown.Image, shown.Resources, workdir.Bytes(spec), spec.DiskBytes == 0
 	}
 	if len(state.Labels) > 0 {
 		out.Labels = &client.WorkspaceLabels{}
@@ -184,7 +185,7 @@ func (s *server) whyWorkspaceWaits(state fsm.WorkspaceState, task *fsm.TaskView)
 	if home, _ := s.host.State.Node(state.Copy.Node); state.AwaySince != 0 && task.RetryAt != 0 {
 		return fmt.Sprintf("node %s may have unsaved changes; unless it returns soon, the workspace resumes elsewhere", cmp.Or(home.Name, string(home.ID)))
 	}
-	if why := blobs.Feature.Of(s.host).Waits(task); why != "" {
+	if why := workdir.Waits(s.host, task); why != "" {
 		return why
 	}
 	if why := s.whyQueued(task.Shape); !strings.Contains(why, "tasks ahead of it") {
@@ -236,7 +237,7 @@ func (s *server) workspaceNotice(w fsm.Workspace, attempt uint32, fresh bool) st
 }
 
 // sessionNotice is the notice for a command. The first one after a restart also learns of that.
-func (s *server) sessionNotice(session *workspace.Session, spec *fsm.Spec) string {
+func (s *server) sessionNotice(session *sessions.Session, spec *fsm.Spec) string {
 	w, ok := fsm.Workspaces.Get(s.host.State, namespaceOf(session.Task)+"/"+spec.Workspace)
 	if !ok {
 		return ""
@@ -276,7 +277,7 @@ func (s *server) currentWorkspace(c *call, name string) (*reply[client.Workspace
 
 // openWorkspace authorizes the request and connects to the workspace, which it starts
 // if necessary. The response gets the workspace's notice.
-func (s *server) openWorkspace(ctx context.Context, c *call, name string, wait time.Duration) (*workspace.Session, error) {
+func (s *server) openWorkspace(ctx context.Context, c *call, name string, wait time.Duration) (*sessions.Session, error) {
 	w, err := s.findWorkspace(ctx, c, c.op.id, name)
 	if err != nil {
 		return nil, err
@@ -284,7 +285,7 @@ func (s *server) openWorkspace(ctx context.Context, c *call, name string, wait t
 	return s.useWorkspace(ctx, c, w, wait)
 }
 
-func (s *server) useWorkspace(ctx context.Context, c *call, w fsm.Workspace, wait time.Duration) (*workspace.Session, error) {
+func (s *server) useWorkspace(ctx context.Context, c *call, w fsm.Workspace, wait time.Duration) (*sessions.Session, error) {
 	for starts := 0; ; starts++ {
 		session, err := s.connectWorkspace(ctx, c, w, wait)
 		if err != errTaskEnded {
@@ -300,7 +301,7 @@ func (s *server) useWorkspace(ctx context.Context, c *call, w fsm.Workspace, wai
 }
 
 // connectWorkspace returns errTaskEnded for a stopped workspace.
-func (s *server) connectWorkspace(ctx context.Context, c *call, w fsm.Workspace, wait time.Duration) (*workspace.Session, error) {
+func (s *server) connectWorkspace(ctx context.Context, c *call, w fsm.Workspace, wait time.Duration) (*sessions.Session, error) {
 	if task, ok := s.host.State.Task(w.Task); ok && task.State == fsm.Queued && !s.anyNodeSuits(task.Shape) {
 		return nil, newProblem(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, s.whyQueued(task.Shape))
 	}

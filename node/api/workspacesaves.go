@@ -8,6 +8,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workspace"
 )
 
@@ -43,7 +44,7 @@ func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fs
 		return w, "", err
 	}
 	defer session.Close()
-	result, err := session.Run(ctx, workspace.Request{Op: workspace.OpSave}, workspace.Streams{})
+	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave}, sessions.Streams{})
 	if err != nil {
 		return w, "", err
 	}

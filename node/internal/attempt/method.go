@@ -37,6 +37,9 @@ type Task struct {
 	Spec fsm.Spec
 }
 
+// Namespace returns the name of the task's namespace.
+func (t *Task) Namespace() string { return fsm.NamespaceName(t.Shape.Namespace) }
+
 func runningOn(state *fsm.State, node string, ref Ref, orStopping bool) *fsm.TaskView {
 	v, ok := state.Task(ref.Task)
 	if !ok || v.State != fsm.Running && !(orStopping && state.Stopping(ref.Task)) || v.Attempt != ref.Attempt || string(v.Node) != node {

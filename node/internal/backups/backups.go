@@ -22,6 +22,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/settings"
+	"holdfast/node/internal/workdir"
 )
 
 const (
@@ -65,7 +66,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	h.Go(func(ctx context.Context) { s.run(ctx, &s.content) })
 	store := blobs.Feature.Of(h)
 	h.Lead(store.AwaitDuty())
-	h.Leader.Loop.Postpone = store.Postpone
+	h.Leader.Loop.Postpone = func(plan []fsm.Assignment) fsm.PostponeTasks { return workdir.Postpone(h, plan) }
 	return s, nil
 })
 

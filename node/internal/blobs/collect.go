@@ -3,6 +3,7 @@ package blobs
 import (
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +15,12 @@ import (
 
 // Refs is the set of things that must not be collected.
 type Refs struct{ keys map[string]bool }
+
+// NewRefs returns an empty set.
+func NewRefs() *Refs { return &Refs{map[string]bool{}} }
+
+// Keys yields the set's members, as keys of fsm.Blobs or fsm.StoredFiles.
+func (r *Refs) Keys() iter.Seq[string] { return maps.Keys(r.keys) }
 
 // Blob keeps a blob.
 func (r *Refs) Blob(namespace, digest string) { r.keys[namespace+"/"+digest] = true }
@@ -62,7 +69,7 @@ func HoldSpec(hold func(*fsm.Spec, *Refs)) { specHolders = append(specHolders, h
 // references reads the tables before and after the tasks, so that it sees a
 // reference that moves from one to the other meanwhile.
 func references(state *fsm.State) (*Refs, error) {
-	refs := &Refs{map[string]bool{}}
+	refs := NewRefs()
 	tables := func() {
 		for _, hold := range holders {
 			hold(state.View(), refs)
@@ -216,7 +223,7 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 		return err
 	}
 	view := s.host.State.View()
-	m := marker{cutoffs: before, refs: refs, freed: &Refs{map[string]bool{}}}
+	m := marker{cutoffs: before, refs: refs, freed: NewRefs()}
 	release, archived := m.markFiles(s.host.State, view, prefix), m.markArchive(view, prefix)
 	if j := before.job; j != nil {
 		for _, step := range j.Plan.Steps {

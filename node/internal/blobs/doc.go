@@ -1,5 +1,5 @@
-// Package blobs stores task inputs, outputs and logs, and gives an attempt its
-// working directory.
+// Package blobs stores content: task inputs, outputs and logs, images, and the
+// saves of workspaces.
 //
 // A blob is one chunk or a list of chunks (see client/blob). Each chunk is an
 // object: compressed, encrypted with its own key, and stored under a random name

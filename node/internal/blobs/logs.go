@@ -21,7 +21,7 @@ const (
 	logsEvery      = time.Second
 	logsRetry      = 10 * time.Second
 	logsTimeout    = 5 * time.Minute // for one batch
-	logsWindow     = time.Hour       // how long after a task's end copying is attempted
+	LogsWindow     = time.Hour       // how long after a task's end copying is attempted
 	logsBatchTasks = 1000
 	logsBatchBytes = 64 << 20
 )
@@ -83,7 +83,7 @@ func (c *logCopier) step(ctx context.Context) (time.Duration, error) {
 // batches updates the pending tasks and groups those that can be copied now.
 func (c *logCopier) batches() map[logSource][]*fsm.TaskView {
 	state := c.host.State
-	since := c.host.Leader.Time().Add(-logsWindow).UnixNano()
+	since := c.host.Leader.Time().Add(-LogsWindow).UnixNano()
 	finished, cursor := state.FinishedWithLogs(c.cursor, since)
 	c.cursor = cursor
 	maps.DeleteFunc(c.retryAt, func(_ logSource, at time.Time) bool { return time.Now().After(at) })
@@ -114,7 +114,7 @@ var errNoLogs = errors.New("no logs to store")
 
 // copy stores the logs of some tasks as one blob, and returns how many it dealt with.
 func (c *logCopier) copy(ctx context.Context, namespace string, tasks []*fsm.TaskView) (done int, err error) {
-	if err := c.checkQuota(namespace, fsm.Blob{}.Charge()); err != nil {
+	if err := c.CheckQuota(namespace, fsm.Blob{}.Charge()); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, logsTimeout)
@@ -162,7 +162,7 @@ func (b *logBatch) add(ctx context.Context, task *fsm.TaskView) (spans [2]fsm.Lo
 		return spans, err
 	}
 	for i := range spans {
-		size, known := logSize(task, i == 1)
+		size, known := LogSize(task, i == 1)
 		if !known {
 			size = spec.OutputLimitBytes
 		}
@@ -187,9 +187,9 @@ func (b *logBatch) add(ctx context.Context, task *fsm.TaskView) (spans [2]fsm.Lo
 	return spans, nil
 }
 
-// logSize returns the size of a stream of a finished task's last attempt. The
+// LogSize returns the size of a stream of a finished task's last attempt. The
 // result of a cancelled task may be that of an earlier attempt.
-func logSize(task *fsm.TaskView, stderr bool) (size int64, known bool) {
+func LogSize(task *fsm.TaskView, stderr bool) (size int64, known bool) {
 	switch r := task.Result; {
 	case r == nil || task.State == fsm.Cancelled || r.Reason == fsm.EndLost:
 		return 0, false
@@ -205,14 +205,14 @@ func (s *Store) OpenLog(ctx context.Context, task *fsm.TaskView, stderr bool, of
 	if !task.State.Terminal() {
 		return nil, nil
 	}
-	if r := logInResult(task, stderr, offset); r != nil {
+	if r := LogInResult(task, stderr, offset); r != nil {
 		return r, nil
 	}
 	files, _ := s.host.State.FilesOf(fsm.NamespaceName(task.Shape.Namespace), task.ID)
 	if files.Logs == "" {
 		return nil, nil
 	}
-	span := spanOf(files.Streams, stderr, offset)
+	span := SpanOf(files.Streams, stderr, offset)
 	r, err := s.Open(ctx, files.Namespace, files.Logs, span.Offset)
 	if err != nil {
 		s.host.Log.Warn("could not read a stored log", "task", task.ID, "error", err)
@@ -221,17 +221,17 @@ func (s *Store) OpenLog(ctx context.Context, task *fsm.TaskView, stderr bool, of
 	return io.LimitReader(r, span.Size), nil
 }
 
-// logInResult returns a stream if the task's result holds all of it, or else nil.
-func logInResult(task *fsm.TaskView, stderr bool, offset int64) io.Reader {
+// LogInResult returns a stream if the task's result holds all of it, or else nil.
+func LogInResult(task *fsm.TaskView, stderr bool, offset int64) io.Reader {
 	// A timeout without output may have been declared without the worker's report.
-	if size, known := logSize(task, stderr); known && (size == 0 || task.Result.LogsInTail()) && (task.Result.Reason != fsm.EndTimeout || len(task.Result.Tail) > 0) {
+	if size, known := LogSize(task, stderr); known && (size == 0 || task.Result.LogsInTail()) && (task.Result.Reason != fsm.EndTimeout || len(task.Result.Tail) > 0) {
 		return bytes.NewReader(task.Result.Tail[min(offset, size):size])
 	}
 	return nil
 }
 
-// spanOf returns what follows an offset in a stream.
-func spanOf(streams [2]fsm.LogSpan, stderr bool, offset int64) fsm.LogSpan {
+// SpanOf returns what follows an offset in a stream.
+func SpanOf(streams [2]fsm.LogSpan, stderr bool, offset int64) fsm.LogSpan {
 	span := streams[0]
 	if stderr {
 		span = streams[1]

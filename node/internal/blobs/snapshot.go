@@ -2,24 +2,10 @@ package blobs
 
 import (
 	"context"
-	"os"
 
 	"holdfast/client/blob"
 	"holdfast/node/internal/attempt"
 )
-
-// PlaceInputs writes an attempt's inputs into a directory of root.
-func (s *Store) PlaceInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, name string, replace bool) error {
-	dir, err := root.OpenRoot(name)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return s.placeInputs(ctx, a, dir, replace)
-}
-
-// Temporary reports whether another attempt might not meet an error of PlaceInputs or Fetch.
-func Temporary(err error) bool { return temporary(err) }
 
 // SaveLive is Save for content that may change: it reads src only once.
 func (s *Store) SaveLive(ctx context.Context, a *attempt.Attempt, src blob.Source) (string, error) {

@@ -43,7 +43,6 @@ type Store struct {
 	host       *feature.Host
 	objects    directory
 	cache      cache
-	segments   segmentCache
 	bucket     atomic.Pointer[bucket]
 	settled    sync.Map        // object to fsm.Blob, for this server's recent proposals that have an outcome
 	damaged    sync.Map        // S3 objects that failed verification, for an upload to replace
@@ -76,7 +75,6 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 		h.Lead(s.collectDuty())
 		h.Lead(s.bucketDuty())
 		h.Lead(s.logsDuty())
-		h.Lead(s.archiveDuty())
 	}
 	return s, nil
 })
@@ -148,7 +146,7 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 			}
 		}
 	}
-	if err := s.checkQuota(namespace, charge); err != nil {
+	if err := s.CheckQuota(namespace, charge); err != nil {
 		return nil, err
 	}
 	if len(missing) > 1 && s3Setting.Get(view).URL == "" {
@@ -203,7 +201,8 @@ func (s *Store) Usage(namespace string) client.StorageUsage {
 	return u
 }
 
-func (s *Store) checkQuota(namespace string, more int64) error {
+// CheckQuota returns an error if a namespace has no space for more bytes.
+func (s *Store) CheckQuota(namespace string, more int64) error {
 	if u := s.Usage(namespace); more > 0 && u.QuotaBytes > 0 && u.UsedBytes+more > u.QuotaBytes {
 		return s.overQuota(namespace, more)
 	}
@@ -236,7 +235,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 		if lost, err := s.renew(ctx, []fsm.Blob{old}); err != nil || len(lost) == 0 {
 			return err
 		}
-	} else if err := s.checkQuota(namespace, b.Charge()); err != nil {
+	} else if err := s.CheckQuota(namespace, b.Charge()); err != nil {
 		return err
 	}
 	if b.KeyID, err = s.currentKey(ctx); err != nil {
@@ -278,6 +277,11 @@ func (s *Store) record(ctx context.Context, b fsm.Blob, replaces string) error {
 		return s.overQuota(b.Namespace, b.Charge())
 	}
 	return err
+}
+
+// SetTaskFiles records what an attempt has stored.
+func (s *Store) SetTaskFiles(ctx context.Context, files fsm.TaskFiles) error {
+	return s.propose(ctx, fsm.CmdSetTaskFiles, fsm.SetTaskFiles{Put: []fsm.TaskFiles{files}})
 }
 
 // Compose makes a blob of stored chunks.

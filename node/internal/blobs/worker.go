@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/rpc"
+	"holdfast/node/worker"
 )
 
 // AttemptError converts a Store's error for an attempt.Handler to return, so that
@@ -28,15 +29,13 @@ func AttemptError(err error) error {
 	return err
 }
 
-// defineMethod declares a call from a worker that acts in its task's namespace.
-func defineMethod[Req, Resp any](name string, handle func(ctx context.Context, s *Store, task *attempt.Task, req Req) (Resp, error)) *attempt.Method[Req, Resp] {
+// DefineMethod declares a call from a worker that acts in its task's namespace.
+func DefineMethod[Req, Resp any](name string, handle func(ctx context.Context, s *Store, task *attempt.Task, req Req) (Resp, error)) *attempt.Method[Req, Resp] {
 	return attempt.DefineMethod("blobs."+name, func(ctx context.Context, h *feature.Host, task *attempt.Task, req Req) (Resp, error) {
 		resp, err := handle(ctx, Feature.Of(h), task, req)
 		return resp, AttemptError(err)
 	}).Bulk(chunkTimeout)
 }
-
-func namespaceOf(task *attempt.Task) string { return fsm.NamespaceName(task.Shape.Namespace) }
 
 type chunkData struct {
 	Digest string `cbor:"1,keyasint"`
@@ -45,18 +44,18 @@ type chunkData struct {
 
 var (
 	// fetchChunk returns ciphertext, which is useless without a Manifest.
-	fetchChunk = defineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) ([]byte, error) {
-		_, sealed, err := s.load(ctx, nil, namespaceOf(task), digest)
+	fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) ([]byte, error) {
+		_, sealed, err := s.load(ctx, nil, task.Namespace(), digest)
 		return sealed, err
 	})
-	findMissing = defineMethod("missing", func(ctx context.Context, s *Store, task *attempt.Task, chunks []blob.Chunk) ([]string, error) {
-		return s.Missing(ctx, namespaceOf(task), chunks)
+	findMissing = DefineMethod("missing", func(ctx context.Context, s *Store, task *attempt.Task, chunks []blob.Chunk) ([]string, error) {
+		return s.Missing(ctx, task.Namespace(), chunks)
 	}).WhileStopping()
-	sendChunk = defineMethod("put", func(ctx context.Context, s *Store, task *attempt.Task, c chunkData) (struct{}, error) {
-		return struct{}{}, s.PutChunk(ctx, namespaceOf(task), c.Digest, c.Data)
+	sendChunk = DefineMethod("put", func(ctx context.Context, s *Store, task *attempt.Task, c chunkData) (struct{}, error) {
+		return struct{}{}, s.PutChunk(ctx, task.Namespace(), c.Digest, c.Data)
 	}).WhileStopping()
-	composeBlob = defineMethod("compose", func(ctx context.Context, s *Store, task *attempt.Task, chunks []blob.Chunk) (string, error) {
-		b, err := s.Compose(ctx, namespaceOf(task), chunks)
+	composeBlob = DefineMethod("compose", func(ctx context.Context, s *Store, task *attempt.Task, chunks []blob.Chunk) (string, error) {
+		b, err := s.Compose(ctx, task.Namespace(), chunks)
 		return b.Digest, err
 	}).WhileStopping()
 )
@@ -66,11 +65,19 @@ type transferError struct{ error }
 
 func (e transferError) Unwrap() error { return e.error }
 
-func transferred(err error) error {
+// TransferFailure marks the error of a call to the servers for Temporary. It keeps nil.
+func TransferFailure(err error) error {
 	if err == nil {
 		return nil
 	}
 	return transferError{err}
+}
+
+// Temporary reports whether another attempt might not meet an error of a transfer.
+func Temporary(err error) bool {
+	_, transfer := errors.AsType[transferError](err)
+	_, final := errors.AsType[*worker.SpecError](err)
+	return transfer && !final
 }
 
 // Fetch reads a blob in an attempt's namespace on any node, through its cache.
@@ -78,20 +85,20 @@ func transferred(err error) error {
 func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Reader {
 	r := &reader{parts: m.Parts, load: func(dst []byte, p Part) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
-			return nil, transferred(err)
+			return nil, TransferFailure(err)
 		}
 		if plain, ok := s.loadLocal(dst, nil, p); ok {
 			return plain, nil
 		}
 		sealed, err := fetchChunk.Call(ctx, a, p.Digest)
 		if err != nil {
-			return nil, transferred(err)
+			return nil, TransferFailure(err)
 		}
 		plain, err := p.open(dst, bytes.NewReader(sealed))
 		if err == nil && !s.objects.has(p.Object) && s.host.Disk.Ensure(int64(len(sealed))) == nil {
 			s.cache.add(p.Object, sealed, m.CacheBytes)
 		}
-		return plain, transferred(err)
+		return plain, TransferFailure(err)
 	}}
 	if len(m.Parts) > 1 {
 		loading := new(sync.WaitGroup)
@@ -111,7 +118,7 @@ func (s *Store) Save(ctx context.Context, a *attempt.Attempt, src blob.Source) (
 	digests := []string{chunks[0].Digest}
 	if len(chunks) > 1 { // otherwise asking costs as much as sending
 		if digests, err = findMissing.Call(ctx, a, chunks); err != nil {
-			return "", transferred(err)
+			return "", TransferFailure(err)
 		}
 	}
 	missing := map[string]bool{}
@@ -120,11 +127,11 @@ func (s *Store) Save(ctx context.Context, a *attempt.Attempt, src blob.Source) (
 	}
 	err = blob.Send(ctx, src, chunks, missing, func(ctx context.Context, c blob.Chunk, data []byte) error {
 		_, err := sendChunk.Call(ctx, a, chunkData{c.Digest, data})
-		return transferred(err)
+		return TransferFailure(err)
 	})
 	if err != nil || len(chunks) == 1 {
 		return chunks[0].Digest, err
 	}
 	digest, err := composeBlob.Call(ctx, a, chunks)
-	return digest, transferred(err)
+	return digest, TransferFailure(err)
 }

@@ -19,6 +19,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
@@ -166,7 +167,7 @@ func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *
 	}
 	s.unpacks.Inc()
 	if a.Spec.Writable {
-		return sandbox.PrepareWritable(root, blobs.WorkDir)
+		return sandbox.PrepareWritable(root, workdir.Path)
 	}
-	return sandbox.PrepareRootFS(root, blobs.WorkDir, "/scratch")
+	return sandbox.PrepareRootFS(root, workdir.Path, "/scratch")
 }

@@ -15,6 +15,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
 )
 
@@ -31,7 +32,7 @@ const (
 var Hook attempt.Hook = setEnvironment
 
 func init() {
-	blobs.AddInputs(blobs.InputSource{
+	workdir.AddInputs(workdir.InputSource{
 		Applies: func(spec *fsm.Spec) bool { return spec.Element != nil && spec.Element.HasSources },
 		Inputs:  sourceInputs,
 	})

@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
 )
 
 const (
@@ -22,17 +23,17 @@ const (
 
 // Stop saves and stops a workspace from any server, and returns once its task has ended.
 func (s *Service) Stop(ctx context.Context, w fsm.Workspace, why string) error {
-	return s.endAttempt(ctx, w.Task, opStop, why)
+	return s.endAttempt(ctx, w.Task, sessions.OpStop, why)
 }
 
-func (s *Service) endAttempt(ctx context.Context, id fsm.TaskID, op Op, why string) error {
+func (s *Service) endAttempt(ctx context.Context, id fsm.TaskID, op sessions.Op, why string) error {
 	var told uint32
 	var moving fsm.NodeID
 	began := time.Now()
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
 		task, ok := s.host.State.Task(id)
 		switch {
-		case !ok || task.State.Terminal(), op == opMove && (task.State == fsm.Queued || moving != "" && moving != task.Node):
+		case !ok || task.State.Terminal(), op == sessions.OpRelocate && (task.State == fsm.Queued || moving != "" && moving != task.Node):
 			return nil
 		case task.State == fsm.Queued:
 			_, err := s.host.Propose(ctx, "node:"+s.host.NodeID, fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{id}})
@@ -41,14 +42,14 @@ func (s *Service) endAttempt(ctx context.Context, id fsm.TaskID, op Op, why stri
 			}
 		case task.Attempt != told:
 			moving = task.Node
-			session, err := s.Open(ctx, task)
+			session, err := s.sessions.Open(ctx, task)
 			if err == nil {
-				_, err = session.Run(ctx, Request{Op: op, Path: why}, Streams{})
+				_, err = session.Run(ctx, sessions.Request{Op: op, Path: why}, sessions.Streams{})
 				session.Close()
 			}
 			if err == nil {
 				told, pause = task.Attempt, time.Millisecond
-			} else if err != ErrNotReady && err != ErrLost {
+			} else if err != sessions.ErrNotReady && err != sessions.ErrLost {
 				return err
 			} else if time.Since(began) > saveTimeout {
 				return pipeline.Errorf(client.CodeConflict, "task %s cannot be stopped: %s", id, err)
@@ -159,7 +160,9 @@ func (t *tending) step(ctx context.Context) (time.Duration, error) {
 		case expired:
 			act = func(ctx context.Context) error { return t.Stop(ctx, w, "its deadline passed") }
 		case task.State == fsm.Running && nodes[task.Node].Draining:
-			act = func(ctx context.Context) error { return t.endAttempt(ctx, w.Task, opMove, "its node was drained") }
+			act = func(ctx context.Context) error {
+				return t.endAttempt(ctx, w.Task, sessions.OpRelocate, "its node was drained")
+			}
 		default:
 			continue
 		}

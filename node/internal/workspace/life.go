@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,12 +15,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
-)
-
-// The operations that end a workspace's attempt. Request.Path says why.
-const (
-	opStop Op = 20 + iota
-	opMove    // resume on another node
 )
 
 // life is the part of an instance that only workspaces use.
@@ -112,8 +108,8 @@ func (in *instance) changed(now time.Time) {
 	in.unsavedSince, in.awake = cmp.Or(in.unsavedSince, now), true
 }
 
-// beginUse counts a session as one that may change files, until done is called.
-func (in *instance) beginUse() (done func()) {
+// BeginWrite implements sessions.Workspace.
+func (in *instance) BeginWrite() (done func()) {
 	count := func(n int) {
 		in.service.mu.Lock()
 		defer in.service.mu.Unlock()
@@ -198,14 +194,7 @@ func (in *instance) startChore(f func(context.Context)) {
 }
 
 // workspaces returns the running workspaces. The caller holds mu.
-func (s *Service) workspaces() (list []*instance) {
-	for _, in := range s.instances {
-		if in.Spec.Workspace != "" {
-			list = append(list, in)
-		}
-	}
-	return list
-}
+func (s *Service) workspaces() []*instance { return slices.Collect(maps.Values(s.instances)) }
 
 // Drain saves and ends this node's workspaces, so that they resume. It returns when
 // they have ended, or after the grace unless files that are only in memory are

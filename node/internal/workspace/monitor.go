@@ -51,9 +51,10 @@ func (s *Service) look(now time.Time) bool {
 	for _, in := range running {
 		in.observe(now)
 	}
+	available := s.MemoryBytes - s.sessions.ReservedMemory()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, in := range s.overMemory(running) {
+	for _, in := range overMemory(running, available) {
 		in.evict("stopped to free its node's memory", time.Second)
 	}
 	for _, in := range running {
@@ -98,12 +99,10 @@ func (in *instance) retryEviction() {
 
 // overMemory returns the workspaces to stop, so that the others fit into the memory
 // that tasks have not reserved. The caller holds mu.
-func (s *Service) overMemory(running []*instance) (victims []*instance) {
-	excess := -s.MemoryBytes
-	for _, in := range s.instances {
-		if !in.Spec.Durable {
-			excess += int64(in.Spec.Shape.MemoryBytes)
-		} else if !in.evicted && in.ending == nil {
+func overMemory(running []*instance, available int64) (victims []*instance) {
+	excess := -available
+	for _, in := range running {
+		if in.Spec.Durable && !in.evicted && in.ending == nil {
 			excess += in.load.ResidentBytes
 		}
 	}

@@ -36,15 +36,13 @@ func TestMemoryPressureStopsTheLongestIdle(t *testing.T) {
 		in.Spec.Shape.MemoryBytes, in.load.ResidentBytes = 100<<20, mib<<20
 		s.instances[attempt.Ref{Task: fsm.TaskID(len(s.instances))}] = in
 	}
-	add("", 0, 0, 0) // a task counts with its reservation
 	add("empty", 0, 4*time.Hour, 0)
 	add("in-use", 100, 3*time.Hour, 1)
 	add("older", 100, 2*time.Hour, 0)
 	add("newer", 100, time.Hour, 0)
-	for mib, want := range map[int64][]string{400: nil, 399: {"older"}, 250: {"older", "newer"}, 100: {"older", "newer", "in-use"}} {
+	for mib, want := range map[int64][]string{300: nil, 299: {"older"}, 150: {"older", "newer"}, 0: {"older", "newer", "in-use"}} {
 		var got []string
-		s.MemoryBytes = mib << 20
-		for _, in := range s.overMemory(s.workspaces()) {
+		for _, in := range overMemory(s.workspaces(), mib<<20) {
 			got = append(got, in.Spec.Workspace)
 		}
 		if !slices.Equal(got, want) {

@@ -19,6 +19,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
@@ -142,7 +143,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	if err != nil {
 		return err
 	}
-	f := &tree{id: o.Copy, size: blobs.WorkDirBytes(in.Spec), writable: in.Sandbox.Writable}
+	f := &tree{id: o.Copy, size: workdir.Bytes(in.Spec), writable: in.Sandbox.Writable}
 	if f.id != "" && !s.disk.hold(f.id) {
 		return errors.New("the workspace's files are still in use on this node")
 	}
@@ -247,7 +248,7 @@ func (s *Service) fill(ctx context.Context, in *instance, f *tree, o origin, sav
 		err = fmt.Errorf("restore the save: %w", err)
 	} else if inputs {
 		if err = blob.MakeDirs(upper, workName); err == nil {
-			err = blobs.Feature.Of(in.Host).PlaceInputs(ctx, in.Attempt, upper, workName, save || o.Copy == f.id)
+			err = placeInputs(ctx, in.Attempt, upper, save || o.Copy == f.id)
 		}
 	}
 	if err == nil && wrote && f.onDisk { // after a power failure, missing files would be saved as deletions
@@ -257,7 +258,7 @@ func (s *Service) fill(ctx context.Context, in *instance, f *tree, o origin, sav
 	case err == nil || node || blobs.Temporary(err) || ctx.Err() != nil:
 		return err
 	case volume || errors.Is(err, blob.ErrDoesNotFit):
-		err = fmt.Errorf("the files do not fit: %s", blobs.SizeAdvice(in.Spec))
+		err = fmt.Errorf("the files do not fit: %s", workdir.SizeAdvice(in.Spec))
 	}
 	return &worker.SpecError{Err: err}
 }
@@ -265,8 +266,8 @@ func (s *Service) fill(ctx context.Context, in *instance, f *tree, o origin, sav
 // mountTree puts the files into the sandbox's spec.
 func (in *instance) mountTree() {
 	f, spec := in.tree, &in.Sandbox
-	spec.Overlay = &sandbox.Overlay{Volume: f.volume, Dirs: []string{blobs.WorkDir}}
-	if spec.WorkDir = cmp.Or(in.Spec.WorkDir, blobs.WorkDir); f.base != "" {
+	spec.Overlay = &sandbox.Overlay{Volume: f.volume, Dirs: []string{workdir.Path}}
+	if spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path); f.base != "" {
 		spec.Overlay.Layers = []string{f.base}
 	}
 	overlapsHome := func(m sandbox.Mount) bool { return blob.Within(m.Target, HomeDir) || blob.Within(HomeDir, m.Target) }
@@ -282,4 +283,14 @@ func (in *instance) mountTree() {
 		used, _ := f.volume.Used()
 		spec.Limits.MemoryBytes = max(spec.Limits.MemoryBytes-used>>20<<20, sandbox.MinMemoryBytes)
 	}
+}
+
+// placeInputs writes the attempt's inputs into the working directory of a copy.
+func placeInputs(ctx context.Context, a *attempt.Attempt, upper *os.Root, replace bool) error {
+	dir, err := upper.OpenRoot(workName)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return workdir.PlaceInputs(ctx, a, dir, replace)
 }

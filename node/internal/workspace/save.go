@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workdir"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 )
 
 func init() {
-	blobs.AddInputs(blobs.InputSource{
+	workdir.AddInputs(workdir.InputSource{
 		Applies: func(spec *fsm.Spec) bool { return spec.Workspace != "" },
 		Snapshot: func(h *feature.Host, task *attempt.Task) (string, bool) {
 			w, _ := fsm.Workspaces.Get(h.State, attemptOf(task).Key)
@@ -203,7 +204,7 @@ func OmitsSystemFiles(message string) bool { return strings.HasPrefix(message, s
 func (in *instance) saveWhole(ctx context.Context) (omitted string, err error) {
 	var digest string
 	var skipped blob.Skipped
-	src := blob.Pack(in.Sandbox.Volume.Root(), blob.PackOptions{Snapshot: true, Portable: true, MaxBytes: blobs.WorkDirBytes(in.Spec), Unsafe: skipped.Add})
+	src := blob.Pack(in.Sandbox.Volume.Root(), blob.PackOptions{Snapshot: true, Portable: true, MaxBytes: workdir.Bytes(in.Spec), Unsafe: skipped.Add})
 	for range saveTries {
 		skipped = blob.Skipped{}
 		if digest, err = blobs.Feature.Of(in.Host).SaveLive(ctx, in.Attempt, src); !errors.Is(err, blob.ErrChanged) {

@@ -16,6 +16,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
 	"holdfast/sandbox"
 )
@@ -191,7 +192,7 @@ func (s *Service) recoverCopy(ctx context.Context, w fsm.Workspace, row fsm.Work
 	if err := fsm.Unmarshal(row.Spec, &spec); err != nil {
 		return err
 	}
-	end, err := s.fetchCopy(ctx, w.Namespace, left.Node, recovery{left.ID, spec.Writable, blobs.WorkDirBytes(&spec)})
+	end, err := s.fetchCopy(ctx, w.Namespace, left.Node, recovery{left.ID, spec.Writable, workdir.Bytes(&spec)})
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package blobs
+package workdir
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/worker"
 )
 
@@ -39,34 +40,35 @@ func prepareOutput(root *os.Root, output string) error {
 	return nil
 }
 
-var recordOutputs = defineMethod("outputs", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (struct{}, error) {
-	files := fsm.TaskFiles{Namespace: namespaceOf(task), Task: task.ID, Attempt: task.Attempt, Outputs: digest}
-	return struct{}{}, s.propose(ctx, fsm.CmdSetTaskFiles, fsm.SetTaskFiles{Put: []fsm.TaskFiles{files}})
+var recordOutputs = blobs.DefineMethod("outputs", func(ctx context.Context, s *blobs.Store, task *attempt.Task, digest string) (struct{}, error) {
+	files := fsm.TaskFiles{Namespace: task.Namespace(), Task: task.ID, Attempt: task.Attempt, Outputs: digest}
+	return struct{}{}, s.SetTaskFiles(ctx, files)
 }).WhileStopping()
 
-// finish stores the outputs, even of a failed or cancelled command, and withholds
+// storeOutputs stores the outputs, even of a failed or cancelled command, and withholds
 // success unless they are durable.
-func (s *Store) finish(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
+func storeOutputs(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
 	a.StopTimeout()
 	note := func(text string) { exit.Message = strings.TrimPrefix(exit.Message+"; "+text, "; ") }
-	volume, succeeded := a.Sandbox.Volume, exit.Reason == fsm.EndExit && exit.Code == 0
+	volume := a.Sandbox.Volume
+	succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
 	noteFullDisk(a.Spec, volume, exit)
 	var wanted []string
 	for _, output := range a.Spec.Outputs {
 		wanted = append(wanted, path.Clean(output))
 	}
-	found, missing := blob.Glob(volume.Root(), wanted, WorkDir)
+	found, missing := blob.Glob(volume.Root(), wanted, Path)
 	for _, output := range missing {
 		if succeeded && !slices.Contains(a.Spec.OptionalOutputs, output) {
 			exit.Code = exitOutputsFailed
-			note(fmt.Sprintf("the command did not create the output %q in %s", output, WorkDir))
+			note(fmt.Sprintf("the command did not create the output %q in %s", output, Path))
 		}
 	}
 	var skipped blob.Skipped
 	archive := func(w io.Writer) error {
 		skipped = blob.Skipped{}
 		return blob.Pack(volume.Root(), blob.PackOptions{
-			Paths: found, MaxBytes: WorkDirBytes(a.Spec), Unsafe: skipped.Add, Times: true, Portable: true, Dirs: []string{WorkDir},
+			Paths: found, MaxBytes: Bytes(a.Spec), Unsafe: skipped.Add, Times: true, Portable: true, Dirs: []string{Path},
 		})(w)
 	}
 	if len(found) == 0 {
@@ -75,10 +77,10 @@ func (s *Store) finish(ctx context.Context, a *attempt.Attempt, exit *worker.Exi
 		}
 		archive = blob.Bytes(make([]byte, 1024)) // an empty tar, for the tasks that depend on this one
 	}
-	digest, err := s.Save(ctx, a, archive)
+	digest, err := blobs.Feature.Of(a.Host).Save(ctx, a, archive)
 	if err == nil {
 		_, err = recordOutputs.Call(ctx, a, digest)
-		err = transferred(err)
+		err = blobs.TransferFailure(err)
 	}
 	if err != nil {
 		note("the outputs were not stored: " + err.Error())
@@ -86,7 +88,7 @@ func (s *Store) finish(ctx context.Context, a *attempt.Attempt, exit *worker.Exi
 		note("outputs: " + skipped.String())
 	}
 	switch {
-	case succeeded && temporary(err):
+	case succeeded && blobs.Temporary(err):
 		exit.Reason = fsm.EndLost
 	case succeeded && err != nil:
 		exit.Code = exitOutputsFailed

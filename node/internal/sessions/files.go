@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"bufio"
@@ -14,40 +14,24 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
-	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workdir"
 	"holdfast/sandbox"
 )
 
 // The node handles files while the task runs and may swap them, so every access
 // goes through sandbox.Files and none may block on a FIFO.
 
-// Read returns the session's input.
-func (p *peer) Read(b []byte) (int, error) {
-	for len(p.unread.Stdin) == 0 {
-		if p.unread.EOF {
-			return 0, io.EOF
-		}
-		var ok bool
-		if p.unread, ok = p.next(); !ok {
-			return 0, io.ErrUnexpectedEOF
-		}
-	}
-	n := copy(b, p.unread.Stdin)
-	p.unread.Stdin = p.unread.Stdin[n:]
-	return n, nil
-}
-
 // absolute returns a request's path as the sandbox sees it.
 func absolute(name string) string {
 	if path.IsAbs(name) {
 		return name
 	}
-	return path.Join(blobs.WorkDir, name)
+	return path.Join(workdir.Path, name)
 }
 
 // files calls use with the part of the sandbox that the request may reach.
-func (in *instance) files(req Request, use func(*sandbox.Files) error) error {
-	within := blobs.WorkDir
+func (in *target) files(req Request, use func(*sandbox.Files) error) error {
+	within := workdir.Path
 	if req.Anywhere {
 		within = ""
 	}
@@ -57,14 +41,14 @@ func (in *instance) files(req Request, use func(*sandbox.Files) error) error {
 	}
 	switch {
 	case errors.Is(err, unix.EROFS):
-		return fmt.Errorf("%w: use a path in %s or /tmp, or create the workspace with --image and --writable", err, blobs.WorkDir)
+		return fmt.Errorf("%w: use a path in %s or /tmp, or create the workspace with --image and --writable", err, workdir.Path)
 	case errors.Is(err, fs.ErrPermission) && !req.Anywhere:
-		return fmt.Errorf("%w; only those who may run commands in the workspace can reach files outside %s", err, blobs.WorkDir)
+		return fmt.Errorf("%w; only those who may run commands in the workspace can reach files outside %s", err, workdir.Path)
 	}
 	return err
 }
 
-func (in *instance) read(req Request, w io.Writer) error {
+func (in *target) read(req Request, w io.Writer) error {
 	return in.files(req, func(files *sandbox.Files) error {
 		f, err := files.Open(absolute(req.Path), os.O_RDONLY)
 		if err != nil {
@@ -76,7 +60,7 @@ func (in *instance) read(req Request, w io.Writer) error {
 		if err = cmp.Or(err, unix.Fstatfs(int(f.Fd()), &disk)); err != nil {
 			return err
 		}
-		limit := max(blobs.WorkDirBytes(in.Spec), int64(disk.Blocks)*disk.Bsize)
+		limit := max(workdir.Bytes(in.Spec), int64(disk.Blocks)*disk.Bsize)
 		switch {
 		case req.Archive:
 			return writeArchive(w, files, req.Path, info.IsDir(), limit)
@@ -129,7 +113,7 @@ func writeArchive(w io.Writer, files *sandbox.Files, name string, isDir bool, li
 	return buffered.Flush()
 }
 
-func (in *instance) write(req Request, r io.Reader) error {
+func (in *target) write(req Request, r io.Reader) error {
 	return in.files(req, func(files *sandbox.Files) error {
 		dir, err := files.Follow(absolute(req.Path))
 		if err != nil {

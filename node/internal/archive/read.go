@@ -1,4 +1,4 @@
-package blobs
+package archive
 
 import (
 	"bytes"
@@ -9,14 +9,16 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
 )
 
-// ArchivedTask is the record of a finished task. A segment is a CBOR array of them.
-type ArchivedTask struct {
+// Record is what the archive keeps of a finished task. A segment is a CBOR array of them.
+type Record struct {
 	ID          fsm.TaskID         `cbor:"1,keyasint"`
 	Owner       string             `cbor:"2,keyasint,omitempty"`
 	State       fsm.TaskState      `cbor:"3,keyasint"`
@@ -43,8 +45,8 @@ type ArchivedTask struct {
 	namespace string    // set once it is read
 }
 
-func newArchivedTask(t *fsm.TaskView, files fsm.TaskFiles) *ArchivedTask {
-	return &ArchivedTask{
+func newRecord(t *fsm.TaskView, files fsm.TaskFiles) *Record {
+	return &Record{
 		ID: t.ID, Owner: t.Owner, State: t.State, EndReason: t.EndReason, Spec: fsm.WithoutSecrets(t.SpecBytes), Attempt: t.Attempt, Failures: t.Failures,
 		Lost: t.Lost, Node: t.Node, SubmittedAt: t.SubmittedAt, StartedAt: t.StartedAt, FinishedAt: t.FinishedAt, Index: t.Index, Result: t.Result,
 		Outputs: files.Outputs, Logs: files.Logs, Streams: files.Streams, job: t.Shape.Step.Job,
@@ -52,7 +54,7 @@ func newArchivedTask(t *fsm.TaskView, files fsm.TaskFiles) *ArchivedTask {
 }
 
 // View returns the task as the state last showed it.
-func (a *ArchivedTask) View() *fsm.TaskView {
+func (a *Record) View() *fsm.TaskView {
 	var spec fsm.Spec
 	_ = fsm.Unmarshal(a.Spec, &spec) // whoever needs more than the namespace decodes it again
 	spec.Shape.Namespace = fsm.ShapeNamespace(a.namespace)
@@ -73,7 +75,7 @@ type segmentCache struct {
 type loadedSegment struct {
 	key     string
 	loading sync.Mutex // so that its readers share one load
-	records map[fsm.TaskID]*ArchivedTask
+	records map[fsm.TaskID]*Record
 }
 
 func (c *segmentCache) entry(key string) *loadedSegment {
@@ -90,19 +92,20 @@ func (c *segmentCache) entry(key string) *loadedSegment {
 	return e
 }
 
-func decodeSegment(namespace string, data []byte) (map[fsm.TaskID]*ArchivedTask, error) {
-	var list []ArchivedTask
+func decodeSegment(namespace string, data []byte) (map[fsm.TaskID]*Record, error) {
+	var list []Record
 	err := fsm.Unmarshal(data, &list)
-	records := make(map[fsm.TaskID]*ArchivedTask, len(list))
+	records := make(map[fsm.TaskID]*Record, len(list))
 	for i := range list {
-		list[i].namespace, records[list[i].ID] = namespace, &list[i]
+		list[i].namespace = namespace
+		records[list[i].ID] = &list[i]
 	}
 	return records, err
 }
 
-// Archived returns a task of a namespace from the archive, or nil. Tasks only move
+// Find returns a task of a namespace from the archive, or nil. Tasks only move
 // there, so look in the state first. The record is shared and must not be changed.
-func (s *Store) Archived(ctx context.Context, namespace string, id fsm.TaskID) (*ArchivedTask, error) {
+func (s *Archive) Find(ctx context.Context, namespace string, id fsm.TaskID) (*Record, error) {
 	segment, state := fsm.FindArchived(s.host.State, id)
 	if state == 0 || segment.Namespace != namespace {
 		return nil, nil
@@ -126,7 +129,7 @@ func (s *Store) Archived(ctx context.Context, namespace string, id fsm.TaskID) (
 
 // withPresentOwner does for a record what deleting a user does for the tasks in the
 // state. Segments never change, so it is done on every read.
-func (a *ArchivedTask) withPresentOwner(state fsm.Reader) *ArchivedTask {
+func (a *Record) withPresentOwner(state fsm.Reader) *Record {
 	if a == nil {
 		return nil
 	}
@@ -139,18 +142,18 @@ func (a *ArchivedTask) withPresentOwner(state fsm.Reader) *ArchivedTask {
 	return &left
 }
 
-// OpenArchivedLog is OpenLog for an archived task.
-func (s *Store) OpenArchivedLog(ctx context.Context, a *ArchivedTask, stderr bool, offset int64) (io.Reader, error) {
+// OpenLog is blobs.Store.OpenLog for an archived task.
+func (s *Archive) OpenLog(ctx context.Context, a *Record, stderr bool, offset int64) (io.Reader, error) {
 	view := &fsm.TaskView{State: a.State, Result: a.Result}
-	if r := logInResult(view, stderr, offset); r != nil {
+	if r := blobs.LogInResult(view, stderr, offset); r != nil {
 		return r, nil
 	}
-	span := spanOf(a.Streams, stderr, offset)
+	span := blobs.SpanOf(a.Streams, stderr, offset)
 	if a.Logs != "" {
-		r, err := s.Open(ctx, a.namespace, a.Logs, span.Offset)
+		r, err := s.store.Open(ctx, a.namespace, a.Logs, span.Offset)
 		return io.LimitReader(r, span.Size), err
 	}
-	if size, _ := logSize(view, stderr); size > 0 && len(a.LogsData) == 0 {
+	if size, _ := blobs.LogSize(view, stderr); size > 0 && len(a.LogsData) == 0 {
 		return nil, pipeline.Errorf(client.CodeNotFound, "the output of task %s has expired, or could not be copied from its node", a.ID)
 	}
 	return io.NewSectionReader(bytes.NewReader(a.LogsData), span.Offset, span.Size), nil
@@ -160,40 +163,42 @@ func (s *Store) OpenArchivedLog(ctx context.Context, a *ArchivedTask, stderr boo
 // No content has such a SHA-256.
 var embeddedPrefix = strings.Repeat("0", 48)
 
-// StoredOutputs is the tar of a task's declared outputs.
-type StoredOutputs struct {
+// Outputs is the tar of a task's declared outputs.
+type Outputs struct {
 	Digest string // for OpenDownload
 	Size   int64
-	data   []byte // if they are in a segment
+	Data   []byte // if they are in a segment
 }
 
 // FindOutputs returns the outputs of a task, archived or not, or nil.
-func (s *Store) FindOutputs(ctx context.Context, namespace string, id fsm.TaskID) (*StoredOutputs, error) {
-	b, ok := s.Outputs(namespace, id)
+func (s *Archive) FindOutputs(ctx context.Context, namespace string, id fsm.TaskID) (*Outputs, error) {
+	b, ok := s.store.Outputs(namespace, id)
 	if !ok && s.host.State.Forgotten(id) {
-		a, err := s.Archived(ctx, namespace, id)
+		a, err := s.Find(ctx, namespace, id)
 		if a == nil {
 			return nil, err
 		}
 		if len(a.OutputsData) > 0 {
-			return &StoredOutputs{fmt.Sprintf("%s%016x", embeddedPrefix, uint64(id)), int64(len(a.OutputsData)), a.OutputsData}, nil
+			return &Outputs{fmt.Sprintf("%s%016x", embeddedPrefix, uint64(id)), int64(len(a.OutputsData)), a.OutputsData}, nil
 		}
 		b, ok = fsm.Blobs.Get(s.host.State, namespace+"/"+a.Outputs)
 	}
 	if !ok {
 		return nil, nil
 	}
-	return &StoredOutputs{Digest: b.Digest, Size: b.Size}, nil
+	return &Outputs{Digest: b.Digest, Size: b.Size}, nil
 }
 
-// OpenDownload is Open, and also takes the digests of FindOutputs.
-func (s *Store) OpenDownload(ctx context.Context, namespace, digest string, offset int64) (io.Reader, error) {
+// OpenDownload is blobs.Store.Open, and also takes the digests of FindOutputs.
+func (s *Archive) OpenDownload(ctx context.Context, namespace, digest string, offset int64) (io.Reader, error) {
 	if number, ok := strings.CutPrefix(digest, embeddedPrefix); ok {
-		if err := s.barrier(ctx); err != nil {
+		current, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		if err := s.host.Barrier(current); err != nil {
 			return nil, err
 		}
 		id, _ := strconv.ParseUint(number, 16, 64)
-		a, err := s.Archived(ctx, namespace, fsm.TaskID(id))
+		a, err := s.Find(ctx, namespace, fsm.TaskID(id))
 		if err != nil {
 			return nil, err
 		}
@@ -201,5 +206,5 @@ func (s *Store) OpenDownload(ctx context.Context, namespace, digest string, offs
 			return bytes.NewReader(a.OutputsData[min(offset, int64(len(a.OutputsData))):]), nil
 		}
 	}
-	return s.Open(ctx, namespace, digest, offset)
+	return s.store.Open(ctx, namespace, digest, offset)
 }

@@ -1,4 +1,4 @@
-package blobs
+package workdir
 
 import (
 	"cmp"
@@ -12,67 +12,59 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
 
-const (
-	// WorkDir is where a task finds its inputs and leaves its outputs.
-	WorkDir = "/work"
-)
+// Path is where a task finds its inputs and leaves its outputs.
+const Path = "/work"
 
-// maxSpareBytes is the most memory that /tmp leaves to processes when WorkDir is full.
+// maxSpareBytes is the most memory that /tmp leaves to processes when Path is full.
 const maxSpareBytes = 32 << 20
 
 // Hook gives an attempt its working directory, and sets Attempt.Sandbox.Volume.
 var Hook attempt.Hook = prepare
 
-// HasWorkDir reports whether a task gets WorkDir.
-func HasWorkDir(spec *fsm.Spec) bool { return spec.DiskBytes > 0 || hasFiles(spec) }
+// Needed reports whether a task gets Path.
+func Needed(spec *fsm.Spec) bool { return spec.DiskBytes > 0 || hasFiles(spec) }
 
 func hasFiles(spec *fsm.Spec) bool {
 	return len(spec.Inputs)+len(spec.Outputs) > 0 || slices.ContainsFunc(inputSources, func(s InputSource) bool { return s.Applies(spec) })
 }
 
-// WorkDirBytes returns the size of a task's working directory.
-func WorkDirBytes(spec *fsm.Spec) int64 {
+// Bytes returns the size of a task's working directory.
+func Bytes(spec *fsm.Spec) int64 {
 	return cmp.Or(spec.DiskBytes, int64(spec.Shape.MemoryBytes/2), sandbox.DefaultMemoryBytes/2)
 }
 
 // SizeAdvice describes the working directory to a user who needs a larger one.
 func SizeAdvice(spec *fsm.Spec) string {
+	what := "working directory"
 	if spec.Writable {
-		return fmt.Sprintf("the writable root holds %s; request more with --disk (disk_bytes)", mib(WorkDirBytes(spec)))
+		what = "writable root"
 	}
-	return fmt.Sprintf("the working directory holds %s; request more with --disk (disk_bytes)", mib(WorkDirBytes(spec)))
-}
-
-// temporary reports whether another attempt might not meet the error.
-func temporary(err error) bool {
-	_, transfer := errors.AsType[transferError](err)
-	_, final := errors.AsType[*worker.SpecError](err)
-	return transfer && !final
+	return fmt.Sprintf("the %s holds %.1f MiB; request more with --disk (disk_bytes)", what, float64(Bytes(spec))/(1<<20))
 }
 
 func prepare(ctx context.Context, a *attempt.Attempt) error {
-	mounted := HasWorkDir(a.Spec)
+	mounted := Needed(a.Spec)
 	if !mounted && a.Spec.StdinBlob == "" || a.Spec.Durable { // that brings its own volume
 		return nil
 	}
-	s := Feature.Of(a.Host)
-	volume, err := s.newVolume(ctx, a)
+	volume, err := newVolume(ctx, a)
 	if err != nil {
 		return err
 	}
 	a.Defer(func() { volume.Close() })
-	err = s.placeInputs(ctx, a, volume.Root(), false)
+	err = PlaceInputs(ctx, a, volume.Root(), false)
 	for _, output := range a.Spec.Outputs {
 		if err == nil {
 			err = prepareOutput(volume.Root(), output)
 		}
 	}
 	switch {
-	case temporary(err):
+	case blobs.Temporary(err):
 		return err
 	case errors.Is(err, syscall.ENOSPC):
 		return &worker.SpecError{Err: fmt.Errorf("the inputs do not fit: %s", SizeAdvice(a.Spec))}
@@ -92,8 +84,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		}
 	}
 	if mounted {
-		a.Sandbox.Volume, a.Sandbox.WorkDir = volume, cmp.Or(a.Spec.WorkDir, WorkDir)
-		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { s.finish(ctx, a, exit) })
+		a.Sandbox.Volume = volume
+		a.Sandbox.WorkDir = cmp.Or(a.Spec.WorkDir, Path)
+		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { storeOutputs(ctx, a, exit) })
 	}
 	return nil
 }
@@ -113,18 +106,19 @@ func shareMemory(a *attempt.Attempt, volume *sandbox.Volume, mounted bool) {
 // noteFullDisk explains the failure of a command that filled its volume.
 func noteFullDisk(spec *fsm.Spec, volume *sandbox.Volume, exit *worker.Exit) {
 	if _, full := volume.Used(); full && exit.Reason == fsm.EndExit && exit.Code != 0 {
-		exit.Reason, exit.Message = fsm.EndDiskLimit, strings.TrimPrefix(exit.Message+"; "+SizeAdvice(spec), "; ")
+		exit.Reason = fsm.EndDiskLimit
+		exit.Message = strings.TrimPrefix(exit.Message+"; "+SizeAdvice(spec), "; ")
 	}
 }
 
-func (s *Store) newVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error) {
-	size := WorkDirBytes(a.Spec)
+func newVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error) {
+	size := Bytes(a.Spec)
 	if a.Spec.DiskBytes == 0 {
-		return sandbox.NewMemoryVolume(WorkDir, size)
+		return sandbox.NewMemoryVolume(Path, size)
 	}
 	var volume *sandbox.Volume
-	release, err := s.host.Disk.Reserve(size, func() (err error) {
-		volume, err = sandbox.NewDiskVolume(ctx, WorkDir, s.host.DataDir, size)
+	release, err := a.Host.Disk.Reserve(size, func() (err error) {
+		volume, err = sandbox.NewDiskVolume(ctx, Path, a.Host.DataDir, size)
 		return err
 	})
 	if err == nil {
@@ -133,9 +127,10 @@ func (s *Store) newVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Vol
 	}
 	// Another attempt may find space, unless the scheduler cannot count this task's
 	// disk and not even an idle node would have enough.
-	usage, _ := s.host.Disk.Measure()
+	usage, _ := a.Host.Disk.Measure()
 	final := !errors.Is(err, syscall.ENOSPC) || a.Spec.Shape.DiskBytes == 0 && size > usage.TaskBytes
-	if err = fmt.Errorf("create the working directory on disk: %w", err); final {
+	err = fmt.Errorf("create the working directory on disk: %w", err)
+	if final {
 		err = &worker.SpecError{Err: err}
 	}
 	return nil, err

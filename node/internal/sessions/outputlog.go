@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"context"
@@ -87,7 +87,8 @@ func (w logWriter) Write(b []byte) (int, error) {
 				continue
 			}
 			l.start += int64(len(l.chunks[0].data))
-			l.chunks[0], l.chunks = outputChunk{}, l.chunks[1:]
+			l.chunks[0] = outputChunk{}
+			l.chunks = l.chunks[1:]
 		}
 		if n := len(l.chunks); n == 0 || l.chunks[n-1].stderr != w.stderr || len(l.chunks[n-1].data)+len(data) > ChunkBytes/2 {
 			l.chunks = append(l.chunks, outputChunk{stderr: w.stderr})
@@ -105,7 +106,9 @@ func (l *outputLog) read(ctx context.Context, offset int64, follow bool, emit fu
 	defer context.AfterFunc(ctx, func() { l.update(func() {}) })()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	offset, l.awaited, l.readers[&offset] = min(offset, l.end), false, true
+	offset = min(offset, l.end)
+	l.awaited = false
+	l.readers[&offset] = true
 	l.changed.Broadcast()
 	defer l.changed.Broadcast()
 	defer delete(l.readers, &offset)
@@ -134,7 +137,8 @@ func (l *outputLog) at(offset int64) client.ProcessOutput {
 	out := client.ProcessOutput{Dropped: max(0, l.start-offset), Offset: l.start}
 	for _, c := range l.chunks {
 		data := c.data[min(max(0, offset-out.Offset), int64(len(c.data))):]
-		if out.Offset += int64(len(c.data)); len(data) == 0 {
+		out.Offset += int64(len(c.data))
+		if len(data) == 0 {
 			continue
 		}
 		if c.stderr {

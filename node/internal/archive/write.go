@@ -1,4 +1,4 @@
-package blobs
+package archive
 
 import (
 	"cmp"
@@ -13,6 +13,8 @@ import (
 
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
 )
 
@@ -21,12 +23,26 @@ const (
 	archiveRound = 16 * fsm.MaxSegmentTasks // tasks for one scan of the state
 	// A job with this many tasks in a round shares no segment, so deleting it frees them.
 	ownSegmentTasks = 256
-	// recordBytes bounds what an ArchivedTask takes beside its spec, result and content.
+	// recordBytes bounds what a Record takes beside its spec, result and content.
 	recordBytes = 1024
 )
 
+// Archive is a server's access to archived tasks.
+type Archive struct {
+	host     *feature.Host
+	store    *blobs.Store
+	segments segmentCache
+}
+
+// Feature is the archive.
+var Feature = feature.Define(func(h *feature.Host) (*Archive, error) {
+	s := &Archive{host: h, store: blobs.Feature.Of(h)}
+	h.Lead(s.archiveDuty())
+	return s, nil
+})
+
 // archiveDuty moves the finished tasks that the state has no space for into segments.
-func (s *Store) archiveDuty() leader.Duty {
+func (s *Archive) archiveDuty() leader.Duty {
 	return leader.Duty{Name: "archive finished tasks", Step: func(ctx context.Context) (time.Duration, error) {
 		if cluster, _ := s.host.State.Cluster(); cluster.FeatureLevel < fsm.Segments.Level {
 			return archiveEvery, nil
@@ -34,7 +50,7 @@ func (s *Store) archiveDuty() leader.Duty {
 		if !fsm.Archiving(s.host.State) {
 			return archiveEvery, s.host.Leader.Commit(ctx, fsm.CmdArchiveTasks, fsm.ArchiveTasks{})
 		}
-		tasks := s.host.State.ToArchive(archiveRound, s.host.Leader.Time().Add(-logsWindow).UnixNano())
+		tasks := s.host.State.ToArchive(archiveRound, s.host.Leader.Time().Add(-blobs.LogsWindow).UnixNano())
 		if len(tasks) == 0 {
 			return archiveEvery, nil
 		}
@@ -48,7 +64,7 @@ func (s *Store) archiveDuty() leader.Duty {
 }
 
 // planSegments cuts tasks into segments of one chunk each.
-func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*ArchivedTask) {
+func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*Record) {
 	counts := map[fsm.JobID]int{}
 	for _, t := range tasks {
 		counts[t.Shape.Step.Job]++
@@ -73,28 +89,30 @@ func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*Archiv
 		if b, _ := fsm.Blobs.Get(state, files.Namespace+"/"+files.Logs); b.Small {
 			more += files.Streams[0].Size + files.Streams[1].Size
 		}
-		if size += more; i == 0 || size > blob.MaxChunkBytes || owner(t) != owner(tasks[i-1]) || len(segments[len(segments)-1]) == fsm.MaxSegmentTasks {
-			segments, size = append(segments, nil), more
+		size += more
+		if i == 0 || size > blob.MaxChunkBytes || owner(t) != owner(tasks[i-1]) || len(segments[len(segments)-1]) == fsm.MaxSegmentTasks {
+			segments = append(segments, nil)
+			size = more
 		}
-		segments[len(segments)-1] = append(segments[len(segments)-1], newArchivedTask(t, files))
+		segments[len(segments)-1] = append(segments[len(segments)-1], newRecord(t, files))
 	}
 	return segments
 }
 
 // archive stores records as a segment, and removes their tasks from the state.
-func (s *Store) archive(ctx context.Context, namespace string, records []*ArchivedTask) error {
+func (s *Archive) archive(ctx context.Context, namespace string, records []*Record) error {
 	s.embedSmallFiles(ctx, namespace, records)
 	data, err := fsm.Marshal(records)
 	if err != nil {
 		return err
 	}
 	var cmd fsm.ArchiveTasks
-	if err := s.checkQuota(namespace, fsm.Blob{Size: int64(len(data))}.Charge()); err != nil {
+	if err := s.store.CheckQuota(namespace, fsm.Blob{Size: int64(len(data))}.Charge()); err != nil {
 		s.host.Log.Warn("forgetting a namespace's oldest finished tasks: its storage quota has no space to archive them", "namespace", namespace, "tasks", len(records))
 		for _, r := range records {
 			cmd.Discard = append(cmd.Discard, r.ID)
 		}
-	} else if b, err := s.Put(ctx, namespace, blob.Bytes(data)); err != nil {
+	} else if b, err := s.store.Put(ctx, namespace, blob.Bytes(data)); err != nil {
 		return err
 	} else {
 		cmd.Segment = &fsm.Segment{Namespace: namespace, Blob: b.Digest, Groups: groupsOf(records)}
@@ -104,7 +122,7 @@ func (s *Store) archive(ctx context.Context, namespace string, records []*Archiv
 
 // embedSmallFiles moves small outputs and logs into the records, so that their rows
 // can leave the state too. What cannot be read now stays where it is.
-func (s *Store) embedSmallFiles(ctx context.Context, namespace string, records []*ArchivedTask) {
+func (s *Archive) embedSmallFiles(ctx context.Context, namespace string, records []*Record) {
 	loads := map[string]func() ([]byte, error){} // tasks share the blobs of logs
 	load := func(digest string) func() ([]byte, error) {
 		if loads[digest] == nil {
@@ -141,23 +159,24 @@ func (s *Store) embedSmallFiles(ctx context.Context, namespace string, records [
 	_ = group.Wait()
 }
 
-func (s *Store) readAll(ctx context.Context, namespace, digest string) ([]byte, error) {
-	r, err := s.Open(ctx, namespace, digest, 0)
+func (s *Archive) readAll(ctx context.Context, namespace, digest string) ([]byte, error) {
+	r, err := s.store.Open(ctx, namespace, digest, 0)
 	if err != nil {
 		return nil, err
 	}
 	return io.ReadAll(r)
 }
 
-func groupsOf(records []*ArchivedTask) (groups []fsm.SegmentGroup) {
-	order := func(a, b *ArchivedTask) int { return cmp.Or(cmp.Compare(a.job, b.job), cmp.Compare(a.State, b.State)) }
-	records = slices.SortedFunc(slices.Values(records), func(a, b *ArchivedTask) int { return cmp.Or(order(a, b), cmp.Compare(a.ID, b.ID)) })
+func groupsOf(records []*Record) (groups []fsm.SegmentGroup) {
+	order := func(a, b *Record) int { return cmp.Or(cmp.Compare(a.job, b.job), cmp.Compare(a.State, b.State)) }
+	records = slices.SortedFunc(slices.Values(records), func(a, b *Record) int { return cmp.Or(order(a, b), cmp.Compare(a.ID, b.ID)) })
 	for len(records) > 0 {
 		first := records[0]
 		var ids []fsm.TaskID
 		var digests []string
 		for ; len(records) > 0 && order(first, records[0]) == 0; records = records[1:] {
-			ids, digests = append(ids, records[0].ID), append(digests, records[0].Outputs, records[0].Logs)
+			ids = append(ids, records[0].ID)
+			digests = append(digests, records[0].Outputs, records[0].Logs)
 		}
 		digests = slices.DeleteFunc(digests, func(digest string) bool { return digest == "" })
 		slices.Sort(digests)

@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client"
-	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workdir"
 	"holdfast/sandbox"
 )
 
@@ -70,7 +70,7 @@ func describeEntry(files *sandbox.Files, name string) (client.WorkspaceEntry, er
 	return e, nil
 }
 
-func (in *instance) stat(req Request, name string) (e client.WorkspaceEntry, err error) {
+func (in *target) stat(req Request, name string) (e client.WorkspaceEntry, err error) {
 	err = in.files(req, func(files *sandbox.Files) error {
 		e, err = describeEntry(files, absolute(name))
 		return err
@@ -78,7 +78,7 @@ func (in *instance) stat(req Request, name string) (e client.WorkspaceEntry, err
 	return e, err
 }
 
-func (in *instance) list(req Request) (client.WorkspaceListing, error) {
+func (in *target) list(req Request) (client.WorkspaceListing, error) {
 	listing := client.WorkspaceListing{Entries: []client.WorkspaceEntry{}}
 	err := in.files(req, func(files *sandbox.Files) error { return listInto(&listing, files, absolute(req.Path), req.Depth) })
 	return listing, err
@@ -90,26 +90,29 @@ func listInto(listing *client.WorkspaceListing, files *sandbox.Files, name strin
 		return err
 	}
 	names, err := dir.Readdirnames(maxDirEntries)
-	if dir.Close(); err != nil && err != io.EOF {
+	dir.Close()
+	if err != nil && err != io.EOF {
 		return err
 	}
 	slices.Sort(names)
 	for _, child := range names {
-		if listing.Truncated = len(listing.Entries) == maxListed; listing.Truncated {
+		if len(listing.Entries) == maxListed {
+			listing.Truncated = true
 			break
 		}
 		e, err := describeEntry(files, path.Join(name, child))
 		if err != nil {
 			continue // it is gone, or it is /proc
 		}
-		if listing.Entries = append(listing.Entries, e); e.Type == "directory" && depth > 1 {
+		listing.Entries = append(listing.Entries, e)
+		if e.Type == "directory" && depth > 1 {
 			_ = listInto(listing, files, e.Path, depth-1) // one that cannot be read looks empty
 		}
 	}
 	return nil
 }
 
-func (in *instance) mkdir(req Request) (e client.WorkspaceEntry, err error) {
+func (in *target) mkdir(req Request) (e client.WorkspaceEntry, err error) {
 	err = in.files(req, func(files *sandbox.Files) error {
 		created, err := files.MkdirAll(absolute(req.Path))
 		if err == nil {
@@ -121,7 +124,7 @@ func (in *instance) mkdir(req Request) (e client.WorkspaceEntry, err error) {
 	return e, err
 }
 
-func (in *instance) move(ctx context.Context, req Request) (client.WorkspaceEntry, error) {
+func (in *target) move(ctx context.Context, req Request) (client.WorkspaceEntry, error) {
 	from, to := absolute(req.Path), absolute(req.To)
 	err := in.files(req, func(files *sandbox.Files) error {
 		if _, err := describeEntry(files, from); err != nil {
@@ -142,7 +145,7 @@ func (in *instance) move(ctx context.Context, req Request) (client.WorkspaceEntr
 }
 
 // moveByCopying runs the sandbox's own mv, so that the copy counts against its limits.
-func (in *instance) moveByCopying(ctx context.Context, from, to string) error {
+func (in *target) moveByCopying(ctx context.Context, from, to string) error {
 	_, wait, err := in.launch(ctx, Request{Command: []string{"mv", "-fT", from, to}, Path: "/", NoInput: true})
 	if err != nil {
 		return err
@@ -163,9 +166,9 @@ func (w *firstBytes) Write(b []byte) (int, error) {
 }
 
 // remove returns the entry as it was.
-func (in *instance) remove(req Request) (e client.WorkspaceEntry, err error) {
+func (in *target) remove(req Request) (e client.WorkspaceEntry, err error) {
 	name := absolute(req.Path)
-	if name == "/" || name == blobs.WorkDir {
+	if name == "/" || name == workdir.Path {
 		return e, fmt.Errorf("%s cannot be removed: name what is inside it", name)
 	}
 	err = in.files(req, func(files *sandbox.Files) error {

@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const (
 )
 
 // connect joins the session to a port. Its first frame says that the port accepted.
-func (in *instance) connect(ctx context.Context, port uint16, p *peer) error {
+func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
 	if port == sandbox.ProxyPort && in.Sandbox.Proxy != nil { // it adds the workspace's credentials to requests
 		return fmt.Errorf("port %d is the workspace's egress proxy, which only its own commands may use", port)
 	}

@@ -1,4 +1,4 @@
-package blobs
+package archive
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ import (
 // guards P11
 func TestGoldenSegment(t *testing.T) {
 	spec, _ := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Secrets: []fsm.Secret{{Name: "s", Value: []byte("hunter2")}}})
-	want := newArchivedTask(&fsm.TaskView{
+	want := newRecord(&fsm.TaskView{
 		ID: 7, Owner: "user:a", State: fsm.Failed, EndReason: fsm.EndExit, Shape: &fsm.Shape{}, SpecBytes: spec, Attempt: 3, Failures: 2, Lost: 1, Node: "n",
 		SubmittedAt: 10, StartedAt: 11, FinishedAt: 12, Index: 13, Result: &fsm.AttemptResult{Reason: fsm.EndExit, ExitCode: 1, Tail: []byte("ab")},
 	}, fsm.TaskFiles{Outputs: "o", Logs: "l", Streams: [2]fsm.LogSpan{{Size: 1}, {Offset: 1, Size: 1}}})
@@ -36,8 +36,8 @@ func TestNamesakeInheritsNoArchivedTask(t *testing.T) {
 	state, key := statetest.New(t), keyring.NewKey()
 	state.Must(fsm.CmdRotateKey, key)
 	create := fsm.PutUser{User: fsm.User{Name: "u", Revision: "1", Credentials: fsm.Sealed{KeyID: key.ID}}}
-	submitted := func(owner string) *ArchivedTask { return &ArchivedTask{Owner: owner, SubmittedAt: state.Now()} }
-	expect := func(when string, a *ArchivedTask, want string) {
+	submitted := func(owner string) *Record { return &Record{Owner: owner, SubmittedAt: state.Now()} }
+	expect := func(when string, a *Record, want string) {
 		t.Helper()
 		if got := a.withPresentOwner(state).View().Owner; got != want {
 			t.Errorf("%s: the owner is %s, want %s", when, got, want)

@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ func Lost(err error) *client.ExecResult {
 }
 
 // command adds what the attempt's hooks gave its sandbox, such as proxy variables.
-func (in *instance) command(req Request) sandbox.Command {
+func (in *target) command(req Request) sandbox.Command {
 	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path), NoStdin: req.NoInput}
 	if !path.IsAbs(c.WorkDir) {
 		c.WorkDir = path.Join(cmp.Or(in.Sandbox.WorkDir, "/tmp"), c.WorkDir)
@@ -42,12 +42,14 @@ func (in *instance) command(req Request) sandbox.Command {
 		c.Env = append(slices.DeleteFunc(c.Env, func(old string) bool { return strings.HasPrefix(old, prefix) }), entry)
 	}
 	if size := req.Terminal; size != nil {
-		c.Terminal, c.Rows, c.Columns = true, cmp.Or(size.Rows, 24), cmp.Or(size.Columns, 80)
+		c.Terminal = true
+		c.Rows = cmp.Or(size.Rows, 24)
+		c.Columns = cmp.Or(size.Columns, 80)
 	}
 	return c
 }
 
-func (in *instance) exec(ctx context.Context, req Request, p *peer) client.ExecResult {
+func (in *target) exec(ctx context.Context, req Request, p *peer) client.ExecResult {
 	in.executed.Store(true)
 	process, wait, err := in.launch(ctx, req)
 	if err != nil {
@@ -60,7 +62,7 @@ func (in *instance) exec(ctx context.Context, req Request, p *peer) client.ExecR
 }
 
 // launch starts a command. The caller must call wait once.
-func (in *instance) launch(ctx context.Context, req Request) (process *sandbox.Process, wait func(stdout, stderr io.Writer) client.ExecResult, err error) {
+func (in *target) launch(ctx context.Context, req Request) (process *sandbox.Process, wait func(stdout, stderr io.Writer) client.ExecResult, err error) {
 	cancel := func() {}
 	if req.Timeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, req.Timeout)
@@ -102,7 +104,7 @@ func (p *peer) feed(process *sandbox.Process) {
 }
 
 // denials returns what the egress proxy has refused so far, to any process in the sandbox.
-func (in *instance) denials() (denied []client.HostTraffic) {
+func (in *target) denials() (denied []client.HostTraffic) {
 	if in.Traffic == nil {
 		return nil
 	}

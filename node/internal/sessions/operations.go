@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"cmp"
@@ -62,7 +62,7 @@ func (o *operations) once(ctx context.Context, key string, do func() (any, error
 }
 
 // operate performs an operation on a workspace's files, processes or ports.
-func (in *instance) operate(ctx context.Context, req Request, p *peer) (err error) {
+func (in *target) operate(ctx context.Context, req Request, p *peer) (err error) {
 	out := output{peer: p}
 	switch req.Op {
 	case OpRead:
@@ -88,7 +88,7 @@ func (in *instance) operate(ctx context.Context, req Request, p *peer) (err erro
 }
 
 // call performs an operation that has a single reply.
-func (in *instance) call(ctx context.Context, req Request) (any, error) {
+func (in *target) call(ctx context.Context, req Request) (any, error) {
 	switch req.Op {
 	case OpStat:
 		return in.stat(req, req.Path)
@@ -123,7 +123,8 @@ func take(n *atomic.Int32, limit int32, what string) error {
 func (s *Session) Call(ctx context.Context, req Request, reply any) error {
 	var text []byte
 	_, err := s.Run(ctx, req, Streams{Output: func(out client.ExecOutput) error {
-		if text = append(text, out.Stdout...); len(text) > maxReplyBytes {
+		text = append(text, out.Stdout...)
+		if len(text) > maxReplyBytes {
 			return fmt.Errorf("the node's reply exceeds %d bytes", maxReplyBytes)
 		}
 		return nil

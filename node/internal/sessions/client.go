@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"context"
@@ -56,6 +56,12 @@ const (
 	OpSignal
 	OpInput
 	OpConnect
+)
+
+// The operations that end a workspace's attempt. Request.Path says why.
+const (
+	OpStop     Op = 20
+	OpRelocate Op = 21 // resume on another node
 )
 
 // Request is the server's first frame. The rest are client.ExecInput.
@@ -118,7 +124,8 @@ type Session struct {
 
 // Open connects to a running task. The caller must Close the session.
 func (s *Service) Open(ctx context.Context, task *fsm.TaskView) (*Session, error) {
-	session, ref := &Session{Task: task}, attempt.Ref{Task: task.ID, Attempt: task.Attempt}
+	session := &Session{Task: task}
+	ref := attempt.Ref{Task: task.ID, Attempt: task.Attempt}
 	if string(task.Node) == s.host.NodeID {
 		var theirs net.Conn
 		session.conn, theirs = net.Pipe()
@@ -135,7 +142,8 @@ func (s *Service) Open(ctx context.Context, task *fsm.TaskView) (*Session, error
 		}
 	}
 	f, err := session.read()
-	if session.Fresh = f.Fresh; err == nil && f.Err == nil {
+	if err == nil && f.Err == nil {
+		session.Fresh = f.Fresh
 		return session, nil
 	}
 	session.Close()
@@ -229,7 +237,8 @@ func (s *Session) feed(ctx context.Context, streams Streams, unacknowledged chan
 		}
 		last := err != nil || streams.Input == nil
 		in.EOF = in.EOF || last
-		if send(in); last {
+		send(in)
+		if last {
 			break
 		}
 	}

@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"bytes"
@@ -48,7 +48,7 @@ type watcher struct {
 }
 
 // watch writes client.FileEvent as JSON lines, and an empty one when it is ready.
-func (in *instance) watch(ctx context.Context, req Request, out io.Writer) error {
+func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
 	if err := take(&in.ops.watches, maxWatches, "file watches"); err != nil {
 		return err
 	}
@@ -104,7 +104,8 @@ func (w *watcher) add(name string, isNew bool) error {
 		entries, _ = dir.ReadDir(maxDirEntries) // it may be empty or gone
 	}
 	dir.Close()
-	if w.dirs[int32(wd)] = name; err == unix.ENOSPC || len(w.dirs) > maxWatchedDirs {
+	w.dirs[int32(wd)] = name
+	if err == unix.ENOSPC || len(w.dirs) > maxWatchedDirs {
 		return fmt.Errorf("too many directories to watch (max %d): watch a smaller tree", maxWatchedDirs)
 	}
 	for i := 0; err == nil && i < len(entries); i++ {

@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"cmp"
@@ -112,17 +112,19 @@ func (t *processTable) add(p *process) {
 func (t *processTable) finish(p *process, result client.ExecResult, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p.result, p.endedAt = result, now
+	p.result = result
+	p.endedAt = now
 	close(p.done)
 	p.output.close()
-	if t.ended = append(t.ended, p); len(t.ended) > maxEnded {
+	t.ended = append(t.ended, p)
+	if len(t.ended) > maxEnded {
 		t.all = slices.DeleteFunc(t.all, func(p *process) bool { return p == t.ended[0] })
 		t.ended = slices.Delete(t.ended, 0, 1)
 	}
 }
 
 // startProcess leaves one goroutine, which ends with the process or the sandbox.
-func (in *instance) startProcess(req Request) (client.Process, error) {
+func (in *target) startProcess(req Request) (client.Process, error) {
 	t := &in.ops.processes
 	t.starting.Lock()
 	defer t.starting.Unlock()
@@ -157,7 +159,7 @@ func (in *instance) startProcess(req Request) (client.Process, error) {
 	return p.describe(), nil
 }
 
-func (in *instance) controlProcess(ctx context.Context, req Request) (client.Process, error) {
+func (in *target) controlProcess(ctx context.Context, req Request) (client.Process, error) {
 	p, err := in.ops.processes.find(req.Process)
 	switch {
 	case err != nil:
@@ -219,7 +221,7 @@ func (p *process) input(ctx context.Context, in client.ExecInput) error {
 }
 
 // attach writes client.ProcessOutput as JSON lines.
-func (in *instance) attach(ctx context.Context, req Request, w io.Writer) error {
+func (in *target) attach(ctx context.Context, req Request, w io.Writer) error {
 	p, err := in.ops.processes.find(req.Process)
 	if err != nil {
 		return err

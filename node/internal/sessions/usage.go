@@ -1,4 +1,4 @@
-package workspace
+package sessions
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func (s *Service) serveLoads() {
 func (s *Service) localLoads(only fsm.TaskID) (loads []Load) {
 	running := map[attempt.Ref]*sandbox.Sandbox{}
 	s.mu.Lock()
-	for ref, in := range s.instances {
+	for ref, in := range s.targets {
 		if only == 0 || ref.Task == only {
 			running[ref] = in.sandbox
 		}

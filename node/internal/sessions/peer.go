@@ -1,0 +1,96 @@
+package sessions
+
+import (
+	"context"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/client"
+	"holdfast/node/rpc"
+)
+
+// peer is the server at the other end of a session.
+type peer struct {
+	conn    net.Conn
+	sending sync.Mutex
+	work    sync.WaitGroup
+	input   chan client.ExecInput
+	unread  client.ExecInput // see Read
+}
+
+func (p *peer) send(f frame) error {
+	p.sending.Lock()
+	defer p.sending.Unlock()
+	return rpc.WriteFrame(p.conn, f)
+}
+
+func (p *peer) receive(ctx context.Context) {
+	defer close(p.input)
+	for {
+		var in client.ExecInput
+		if rpc.ReadFrame(p.conn, &in) != nil {
+			return
+		}
+		select {
+		case p.input <- in:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (p *peer) next() (client.ExecInput, bool) {
+	in, ok := <-p.input
+	return in, ok && p.send(frame{Ack: true}) == nil
+}
+
+// Read returns the session's input.
+func (p *peer) Read(b []byte) (int, error) {
+	for len(p.unread.Stdin) == 0 {
+		if p.unread.EOF {
+			return 0, io.EOF
+		}
+		var ok bool
+		p.unread, ok = p.next()
+		if !ok {
+			return 0, io.ErrUnexpectedEOF
+		}
+	}
+	n := copy(b, p.unread.Stdin)
+	p.unread.Stdin = p.unread.Stdin[n:]
+	return n, nil
+}
+
+func (p *peer) keepAlive(ctx context.Context) {
+	for tick := time.Tick(heartbeat); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			_ = p.send(frame{}) // receive notices a broken connection
+		}
+	}
+}
+
+// output is an io.Writer for one of a session's outputs.
+type output struct {
+	peer   *peer
+	stderr bool
+}
+
+func (o output) Write(b []byte) (n int, err error) {
+	for chunk := range slices.Chunk(b, ChunkBytes) {
+		out := client.ExecOutput{Stdout: chunk}
+		if o.stderr {
+			out = client.ExecOutput{Stderr: chunk}
+		}
+		if err := o.peer.send(frame{Output: out}); err != nil {
+			return n, err
+		}
+		n += len(chunk)
+	}
+	return n, nil
+}
