@@ -60,6 +60,17 @@ SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdf
 check: lint ## Lint, and run the tests that need no cluster
 	$(GO) test -vet=off -short $(TESTFLAGS) $$($(GO) list ./... | grep -Ev '$(SLOW)') ./chaos/docs
 
+# The time limit of make flakes, a pattern that selects its packages, and its flags for go test.
+FLAKES_SECONDS  ?= 5400
+FLAKES_PACKAGES ?= .
+FLAKES_FLAGS    ?= -race
+TESTED           = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -E '$(FLAKES_PACKAGES)'
+
+.PHONY: flakes
+flakes: deps build ## Repeat the tests beside a busy core, for FLAKES_SECONDS at most
+	@GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) GO='$(GO)' \
+		.ci/flakes $(FLAKES_SECONDS) "$$($(TESTED) | grep -Ev '$(SLOW)')" "$$($(TESTED) | grep -E '$(SLOW)')" $(FLAKES_FLAGS) $(TESTFLAGS)
+
 .PHONY: docs
 docs: ## Write the route, settings and spec references from the code
 	$(GO) test ./node/featuretest -count=1 -run '^TestReferences$$' -update
