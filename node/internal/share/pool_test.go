@@ -1,0 +1,148 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fill takes claims until one is refused.
+func fill(p *Pool, c Claim) (releases []func()) {
+	for {
+		release, err := p.TryTake(c)
+		if err != nil {
+			return releases
+		}
+		releases = append(releases, release)
+	}
+}
+
+// guards P10
+func TestEachNamespaceLeavesSpace(t *testing.T) {
+	p := NewPool("streams", 400)
+	for _, step := range []struct {
+		claim Claim
+		want  int
+	}{
+		{Claim{Namespace: "a", Lasting: true}, 267},
+		{Claim{Namespace: "a"}, 33},
+		{Claim{Namespace: "b"}, 75},
+		{Claim{Namespace: "c", Amount: 5}, 3},
+	} {
+		if got := len(fill(p, step.claim)); got != step.want {
+			t.Errorf("%+v was granted %d times, want %d", step.claim, got, step.want)
+		}
+	}
+	_, err := p.TryTake(Claim{Namespace: "b"})
+	if full, ok := errors.AsType[*FullError](err); !ok || *full != (FullError{Namespace: "b", What: "streams", Held: 75}) {
+		t.Errorf("the refusal is %v", err)
+	}
+}
+
+func TestBurstWaitsInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("commands", 1)
+		first, _ := p.TryTake(Claim{Namespace: "a"})
+		var order []int
+		var waiting sync.WaitGroup
+		for i := range 5 {
+			waiting.Go(func() {
+				release, err := p.Take(t.Context(), Claim{Namespace: "a"}, MaxWait)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				order = append(order, i)
+				release()
+			})
+			synctest.Wait()
+		}
+		first()
+		first()
+		waiting.Wait()
+		if !slices.Equal(order, []int{0, 1, 2, 3, 4}) || p.Used() != 0 {
+			t.Errorf("served in the order %v, and %d are still held", order, p.Used())
+		}
+	})
+}
+
+func TestWaitEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("streams", 12)
+		stream := Claim{Namespace: "a", Lasting: true}
+		fill(p, stream)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancelled := make(chan error)
+		go func() {
+			_, err := p.Take(ctx, stream, MaxWait)
+			cancelled <- err
+		}()
+		synctest.Wait()
+		if _, err := p.TryTake(Claim{Namespace: "a"}); err != nil {
+			t.Errorf("a waiting stream holds up a command: %v", err)
+		}
+		cancel()
+		if err := <-cancelled; !errors.Is(err, context.Canceled) {
+			t.Errorf("a cancelled wait returned %v", err)
+		}
+		began := time.Now()
+		_, err := p.Take(t.Context(), stream, time.Second)
+		if _, full := errors.AsType[*FullError](err); !full || time.Since(began) != time.Second || len(p.waiting) > 0 {
+			t.Errorf("after %v: %v, with %d queues left", time.Since(began), err, len(p.waiting))
+		}
+	})
+}
+
+// However many requests a namespace has waiting, another that keeps asking gets as much.
+func TestBusyNamespacesGetEqualParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity = 70
+		p := NewPool("commands", capacity)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var mu sync.Mutex
+		var clients sync.WaitGroup
+		served := map[string]int{}
+		for i := range 1100 {
+			namespace := "flood"
+			if i >= 1000 {
+				namespace = "busy"
+			}
+			random := rand.New(rand.NewPCG(1, uint64(i)))
+			clients.Go(func() {
+				for ctx.Err() == nil {
+					release, err := p.Take(ctx, Claim{Namespace: namespace}, MaxWait)
+					if err != nil {
+						return
+					}
+					if used := p.Used(); used > capacity {
+						t.Errorf("%d are held", used)
+					}
+					time.Sleep(time.Duration(500+random.IntN(1000)) * time.Millisecond)
+					release()
+					mu.Lock()
+					served[namespace]++
+					mu.Unlock()
+				}
+			})
+		}
+		clients.Wait()
+		if served["busy"] < served["flood"]*9/10 || p.Used() != 0 || len(p.held) > 0 {
+			t.Errorf("served %v, and %v are still held", served, p.held)
+		}
+	})
+}
+
+func TestLargest(t *testing.T) {
+	if got := Largest(map[string]int64{"c": 7, "a": 3, "b": 7}); got != "b" {
+		t.Errorf("the largest is %q", got)
+	}
+	if got := Largest(map[string]int64{"a": 0}); got != "" {
+		t.Errorf("the largest of nothing is %q", got)
+	}
+}
