@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -122,9 +121,6 @@ type objects struct {
 	prefix string
 }
 
-// partBytes is how much of an upload is in memory. S3 takes 10,000 parts.
-const partBytes = 16 << 20
-
 func (o objects) String() string { return "s3://" + path.Join(o.Name, o.prefix) }
 
 func (o objects) key(name string) string { return path.Join(o.prefix, name) }
@@ -134,28 +130,7 @@ func (o objects) put(ctx context.Context, name string, fill func(io.Writer) erro
 	filled := make(chan struct{})
 	go func() { defer close(filled); w.CloseWithError(fill(w)) }()
 	defer func() { r.Close(); <-filled }()
-	var head bytes.Buffer
-	size, err := io.CopyN(&head, r, partBytes)
-	body := io.Reader(bytes.NewReader(head.Bytes()))
-	if err == nil {
-		body, size = io.MultiReader(body, wholeReader{r}), -1
-	} else if err != io.EOF {
-		return err
-	}
-	_, err = o.PutObject(ctx, o.Name, o.key(name), body, size, minio.PutObjectOptions{PartSize: partBytes, SendContentMd5: true})
-	return err
-}
-
-// wholeReader hides the kind of a failure, because the library takes
-// io.ErrUnexpectedEOF for the end of an upload.
-type wholeReader struct{ io.Reader }
-
-func (w wholeReader) Read(p []byte) (int, error) {
-	n, err := w.Reader.Read(p)
-	if err != nil && err != io.EOF {
-		err = errors.New(err.Error())
-	}
-	return n, err
+	return o.PutStream(ctx, o.key(name), r)
 }
 
 func (o objects) get(ctx context.Context, name string) (io.ReadCloser, error) {
@@ -178,5 +153,5 @@ func (o objects) list(ctx context.Context, dir string) (map[string]time.Time, er
 }
 
 func (o objects) remove(ctx context.Context, name string) error {
-	return o.RemoveObject(ctx, o.Name, o.key(name), minio.RemoveObjectOptions{})
+	return o.Remove(ctx, o.key(name))
 }

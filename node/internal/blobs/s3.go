@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -32,7 +31,7 @@ func (b *bucket) close() {
 }
 
 func (b *bucket) remove(ctx context.Context, chunk fsm.Blob) error {
-	return b.RemoveObject(ctx, b.Name, s3Key(chunk), minio.RemoveObjectOptions{})
+	return b.Remove(ctx, s3Key(chunk))
 }
 
 func (s *Store) openBucket() (*bucket, error) {
@@ -61,7 +60,7 @@ func s3Key(b fsm.Blob) string { return "holdfast/" + b.S3Dir + "/" + b.Object }
 func (s *Store) putS3(ctx context.Context, b fsm.Blob, sealed []byte) error {
 	s3, err := s.openBucket()
 	if err == nil {
-		_, err = s3.PutObject(ctx, s3.Name, s3Key(b), bytes.NewReader(sealed), int64(len(sealed)), minio.PutObjectOptions{})
+		err = s3.Put(ctx, s3Key(b), sealed)
 	}
 	if err == nil {
 		return nil

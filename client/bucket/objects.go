@@ -1,0 +1,90 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"io"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+const (
+	// partBytes is how much of an upload is in memory. An object has at most 10,000 parts.
+	partBytes    = 16 << 20
+	abortTimeout = 10 * time.Second
+)
+
+// Put writes an object with a checksum, so that the service refuses what was damaged on the way.
+func (b *Bucket) Put(ctx context.Context, key string, data []byte) error {
+	options := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
+	_, err := b.PutObject(ctx, b.Name, key, bytes.NewReader(data), int64(len(data)), options)
+	return err
+}
+
+// PutStream is Put for content of unknown size. If reading fails, no object appears.
+//
+// It sends the parts itself. For Google Cloud Storage the library would use a single
+// request, and refuses to checksum one of unknown size.
+func (b *Bucket) PutStream(ctx context.Context, key string, r io.Reader) error {
+	var part bytes.Buffer
+	if err := readPart(&part, r); err != nil {
+		return err
+	}
+	if part.Len() < partBytes {
+		return b.Put(ctx, key, part.Bytes())
+	}
+	core := minio.Core{Client: b.Client}
+	upload, err := core.NewMultipartUpload(ctx, b.Name, key, minio.PutObjectOptions{})
+	if err != nil {
+		return err
+	}
+	sent, err := b.putParts(ctx, key, upload, &part, r)
+	if err == nil {
+		_, err = core.CompleteMultipartUpload(ctx, b.Name, key, upload, sent, minio.PutObjectOptions{})
+	}
+	if err != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		defer cancel()
+		_ = core.AbortMultipartUpload(ctx, b.Name, key, upload) // the first error says more
+	}
+	return err
+}
+
+// putParts sends part, and then the rest through the same buffer.
+func (b *Bucket) putParts(ctx context.Context, key, upload string, part *bytes.Buffer, rest io.Reader) (sent []minio.CompletePart, _ error) {
+	core := minio.Core{Client: b.Client}
+	for part.Len() > 0 {
+		number := len(sent) + 1
+		sum := md5.Sum(part.Bytes())
+		options := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(sum[:])}
+		stored, err := core.PutObjectPart(ctx, b.Name, key, upload, number, bytes.NewReader(part.Bytes()), int64(part.Len()), options)
+		if err != nil {
+			return nil, err
+		}
+		sent = append(sent, minio.CompletePart{PartNumber: number, ETag: stored.ETag})
+		if err := readPart(part, rest); err != nil {
+			return nil, err
+		}
+	}
+	return sent, nil
+}
+
+// readPart leaves less than partBytes in part only at the end of r.
+func readPart(part *bytes.Buffer, r io.Reader) error {
+	part.Reset()
+	_, err := part.ReadFrom(io.LimitReader(r, partBytes))
+	return err
+}
+
+// Remove deletes an object, if it exists. Amazon S3 reports success for a missing
+// key, but Google Cloud Storage does not.
+func (b *Bucket) Remove(ctx context.Context, key string) error {
+	err := b.RemoveObject(ctx, b.Name, key, minio.RemoveObjectOptions{})
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+		return nil
+	}
+	return err
+}
