@@ -137,10 +137,16 @@ func TestInteropOIDCSignIn(t *testing.T) {
 	c := start(t, ctx, cluster.Options{Nodes: 1})
 	admin := newPerson(t, ctx, c, "HOLDFAST_TOKEN="+c.AdminToken)
 	admin.run("client-secret", "secret", "set", "system.oidc")
-	admin.run("", "settings", "set", "login.providers", `{corp: {type: oidc, issuer: "http://`+addr+
-		`", client_id: holdfast, client_secret: system.oidc, scopes: [groups], rules: [{group: team-alice, role: operator}]}}`)
 
-	for _, tc := range []struct{ name, browser, account string }{{"browser", "/bin/true", "alice"}, {"headless", "", "alice"}, {"no rule", "/bin/true", "bob"}} {
+	for _, tc := range []struct{ name, client, browser, account string }{
+		{"browser", "holdfast", "/bin/true", "alice"},
+		{"headless", "holdfast", "", "alice"},
+		{"device secret only in the form", "form", "", "alice"},
+		{"device secret only by HTTP Basic", "basic", "", "alice"},
+		{"no rule", "holdfast", "/bin/true", "bob"},
+	} {
+		admin.run("", "settings", "set", "login.providers", `{corp: {type: oidc, issuer: "http://`+addr+`", client_id: `+tc.client+
+			`, client_secret: system.oidc, scopes: [groups], rules: [{group: team-alice, role: operator}]}}`)
 		t.Run(tc.name, func(t *testing.T) {
 			p := newPerson(t, ctx, c, "BROWSER="+tc.browser)
 			cmd := p.command("login", "--provider", "corp")

@@ -157,16 +157,7 @@ func (c *Client) Start(ctx context.Context, p Provider, redirectURL string) (f F
 		f.Verifier = oauth2.GenerateVerifier()
 		options = append(options, oauth2.S256ChallengeOption(f.Verifier))
 	}
-	// RFC 8628, section 3.1: the client authenticates as at the token endpoint. The
-	// presets document only a client ID here.
-	if conn.oauth.Endpoint.AuthStyle == oauth2.AuthStyleInHeader {
-		authenticated := *conn.http
-		authenticated.Transport = basicAuth{conn.http.Transport, conn.ClientID, conn.oauth.ClientSecret}
-		ctx = oidc.ClientContext(ctx, &authenticated)
-	} else if p.Type == generic && conn.oauth.ClientSecret != "" {
-		options = append(options, oauth2.SetAuthURLParam("client_secret", conn.oauth.ClientSecret))
-	}
-	device, err := conn.oauth.DeviceAuth(ctx, options...)
+	device, err := conn.authorizeDevice(ctx, options)
 	if err != nil {
 		return f, prompt, classify(err)
 	}
@@ -176,6 +167,27 @@ func (c *Client) Start(ctx context.Context, p Provider, redirectURL string) (f F
 	prompt = client.OAuthFlow{URL: device.VerificationURI, UserCode: device.UserCode, Interval: int(cmp.Or(device.Interval, 5))}
 	f.DeviceCode = device.DeviceCode
 	return f, prompt, CheckURL(prompt.URL)
+}
+
+// authorizeDevice asks for a device code. A confidential client authenticates here too
+// (RFC 8628, section 3.1), but the presets document only a client ID.
+//
+// The secret goes in the form first, whatever the issuer advertises. Dex ignores HTTP
+// Basic here, and complains only after the user has signed in; an issuer that insists
+// on Basic says so at once. Strict ones refuse a request with both.
+func (c *connection) authorizeDevice(ctx context.Context, options []oauth2.AuthCodeOption) (*oauth2.DeviceAuthResponse, error) {
+	if c.Type != generic || c.oauth.ClientSecret == "" {
+		return c.oauth.DeviceAuth(ctx, options...)
+	}
+	inForm := append(slices.Clone(options), oauth2.SetAuthURLParam("client_secret", c.oauth.ClientSecret))
+	device, err := c.oauth.DeviceAuth(ctx, inForm...)
+	refusal, refused := errors.AsType[*oauth2.RetrieveError](err)
+	if !refused || refusal.Response.StatusCode >= http.StatusTooManyRequests || c.oauth.Endpoint.AuthStyle != oauth2.AuthStyleInHeader {
+		return device, err
+	}
+	authenticated := *c.http
+	authenticated.Transport = basicAuth{c.http.Transport, c.ClientID, c.oauth.ClientSecret}
+	return c.oauth.DeviceAuth(oidc.ClientContext(ctx, &authenticated), options...)
 }
 
 // Finish redeems a flow and returns who signed in.

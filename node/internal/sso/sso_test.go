@@ -39,6 +39,7 @@ type mock struct {
 	discovery object // added to the document
 	account   object // claims of the ID token, or the GitHub user
 	userInfo  any    // claims, or an HTTP status
+	basicOnly bool   // the device endpoint refuses a secret in the form
 
 	started url.Values        // of the authorization or device request
 	clients map[string]string // by path: how the client authenticated
@@ -72,6 +73,8 @@ func (m *mock) respond(h http.Header, r *http.Request) (int, any) {
 		point, _ := m.key.PublicKey.Bytes()
 		encode := base64.RawURLEncoding.EncodeToString
 		return 200, object{"keys": []object{{"kty": "EC", "crv": "P-256", "x": encode(point[1:33]), "y": encode(point[33:])}}}
+	case path == "/device" && m.basicOnly && r.PostForm.Has("client_secret"):
+		return 401, object{"error": "invalid_client"}
 	case path == "/device":
 		m.started = r.PostForm
 		return 200, object{"device_code": "device", "user_code": "ABCD", "verification_uri": base + "/activate"}
@@ -230,13 +233,15 @@ func TestDeviceFlowAuthentication(t *testing.T) {
 		device, token string
 		pkce          bool
 	}{
-		"basic by default": {generic, nil, "basic app secret", "basic app secret", false},
+		"basic by default": {generic, nil, "form app secret", "basic app secret", false},
+		"Dex":              {generic, object{methods: []string{"client_secret_basic"}}, "form app secret", "basic app secret", false},
+		"only basic":       {generic, object{challenges: []string{"S256"}}, "basic app secret", "basic app secret", true},
 		"only post":        {generic, object{methods: []string{"client_secret_post"}}, "form app secret", "form app secret", false},
-		"PKCE":             {generic, object{challenges: []string{"plain", "S256"}}, "basic app secret", "basic app secret", true},
+		"PKCE":             {generic, object{challenges: []string{"plain", "S256"}}, "form app secret", "basic app secret", true},
 		"Google":           {google, object{challenges: []string{"S256"}}, "form app ", "form app secret", false},
 		"Entra":            {microsoft, object{challenges: []string{"S256"}}, "form app ", "form app ", false},
 	} {
-		m := &mock{discovery: c.discovery, userInfo: object{"sub": "sub-app"}}
+		m := &mock{discovery: c.discovery, userInfo: object{"sub": "sub-app"}, basicOnly: strings.HasPrefix(c.device, "basic")}
 		if c.kind == microsoft {
 			m.account = entraAccount(1, 1, nil)
 		}
