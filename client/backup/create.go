@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -36,10 +37,15 @@ type Options struct {
 	// Keep, if positive, deletes all but so many backups of the series afterwards.
 	// An incomplete backup never displaces the newest complete one.
 	Keep int
-	// Recheck reads the chunks that the location has, and replaces damaged ones.
+	// VerifyInterval is the time in which the backups of a series, each taking its share,
+	// read all the chunks that they reuse, and replace damaged ones. 0 is seven days.
+	VerifyInterval time.Duration
+	// Recheck reads all of them now.
 	Recheck  bool
 	Progress Progress
 	Now      func() time.Time // nil is time.Now
+
+	minVerifyBytes int64 // for tests
 }
 
 // Created is the result of Create.
@@ -59,6 +65,8 @@ func Create(ctx context.Context, loc Location, secret sealed.Secret, src Source,
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
+	opt.VerifyInterval = cmp.Or(opt.VerifyInterval, defaultVerifyInterval)
+	opt.minVerifyBytes = cmp.Or(opt.minVerifyBytes, minVerifyBytes)
 	err = locked(ctx, loc, func(ctx context.Context) error {
 		r, err := Open(ctx, loc, secret)
 		if errors.Is(err, ErrNoBackup) {
@@ -105,6 +113,10 @@ func (r *Repository) create(ctx context.Context, src Source, opt Options) (*Crea
 	for at := c.CreatedAt; c.Name == "" || slices.Contains(names, c.Name); at = at.Add(time.Millisecond) {
 		c.Name = at.Format(timeLayout) + "-" + opt.Series
 	}
+	check, err := r.newChecker(ctx, names, c.CreatedAt, opt)
+	if err != nil {
+		return nil, err
+	}
 	var chunks, missing []client.StoredChunk
 	for pass := range maxPasses {
 		sum := sha256.New()
@@ -116,7 +128,7 @@ func (r *Repository) create(ctx context.Context, src Source, opt Options) (*Crea
 			return nil, err
 		}
 		before := len(missing)
-		if missing, err = r.copyChunks(ctx, src, chunks, opt.Recheck, opt.Progress, &c.CopiedBytes); err != nil {
+		if missing, err = r.copyChunks(ctx, src, chunks, check, opt, &c.CopiedBytes); err != nil {
 			_ = r.loc.remove(ctx, stateFile(c.Name)) // or the next deletion of a backup does
 			return nil, err
 		}
@@ -126,41 +138,85 @@ func (r *Repository) create(ctx context.Context, src Source, opt Options) (*Crea
 		}
 	}
 	c.Chunks, c.ContentBytes, c.Missing = len(chunks), sizeOf(chunks), len(missing)
-	if err := r.writeIndex(ctx, c.Info, chunks); err != nil {
+	checked, repaired := check.outcome()
+	c.Repaired = repaired
+	if err := r.writeIndex(ctx, header{c.Info, checked}, chunks); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
-// copyChunks copies what the location lacks, and returns what the source lacks too.
-func (r *Repository) copyChunks(ctx context.Context, src Source, chunks []client.StoredChunk, recheck bool, progress Progress, copied *int64) ([]client.StoredChunk, error) {
+// copyChunks copies what the location lacks or has damaged, and returns what the source lacks too.
+func (r *Repository) copyChunks(ctx context.Context, src Source, chunks []client.StoredChunk, check *checker, opt Options, copied *int64) ([]client.StoredChunk, error) {
 	held, err := r.loc.list(ctx, "chunks")
 	if err != nil {
 		return nil, err
 	}
-	has := func(c client.StoredChunk) bool { _, ok := held[r.chunkFile(c)]; return ok }
-	if !recheck {
-		chunks = slices.DeleteFunc(slices.Clone(chunks), has)
+	reused := map[string]int64{}
+	for _, c := range chunks {
+		file := r.chunkFile(c)
+		if _, ok := held[file]; ok {
+			reused[file] = c.Size
+		} else if check.expected[file] {
+			check.markDamaged(file)
+		}
 	}
+	check.chooseShare(reused, opt.minVerifyBytes)
+
 	var bytes atomic.Int64
 	defer func() { *copied += bytes.Load() }()
-	return eachChunk(ctx, chunks, progress, func(ctx context.Context, c client.StoredChunk) (bool, error) {
-		if has(c) {
-			if _, err := r.readChunk(ctx, c); !unusable(err) {
+	ensure := func(ctx context.Context, c client.StoredChunk) (bool, error) {
+		file := r.chunkFile(c)
+		if _, ok := held[file]; ok {
+			_, err := r.readChunk(ctx, c)
+			if unusable(err) { // a download that was cut looks the same
+				_, err = r.readChunk(ctx, c)
+			}
+			if err == nil {
+				check.markIntact(file)
+			}
+			if !unusable(err) {
 				return true, err
 			}
+			check.markDamaged(file)
 		}
-		data, err := src.ReadChunk(ctx, c)
+		err := r.copyChunk(ctx, src, c)
 		if client.IsNotFound(err) {
 			return false, nil
-		} else if err != nil {
-			return false, err
 		}
-		bytes.Add(c.Size)
-		return true, r.write(ctx, r.chunkFile(c), r.key, func(w io.Writer) error {
-			_, err := w.Write(s2.Encode(nil, data))
-			return err
-		})
+		if err == nil {
+			bytes.Add(c.Size)
+			check.markIntact(file)
+		}
+		return true, err
+	}
+
+	var first, others []client.StoredChunk
+	for _, c := range chunks {
+		file := r.chunkFile(c)
+		if written, ok := held[file]; !ok || check.due(file, written) {
+			first = append(first, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	checkedAll := check.checksAll()
+	missing, err := eachChunk(ctx, first, opt.Progress, ensure)
+	if err != nil || checkedAll || !check.checksAll() {
+		return missing, err
+	}
+	more, err := eachChunk(ctx, others, opt.Progress, ensure) // because some were damaged
+	return append(missing, more...), err
+}
+
+func (r *Repository) copyChunk(ctx context.Context, src Source, c client.StoredChunk) error {
+	data, err := src.ReadChunk(ctx, c)
+	if err != nil {
+		return err
+	}
+	return r.write(ctx, r.chunkFile(c), r.key, func(w io.Writer) error {
+		_, err := w.Write(s2.Encode(nil, data))
+		return err
 	})
 }
 

@@ -16,6 +16,8 @@
 //   - A chunk is deleted only if every index could be read and none lists it.
 //   - One writer works at a time. Readers need no lock and no write access.
 //   - Every chunk that is read is checked against its digest.
+//   - Each backup reads a share of the chunks that it reuses (check.go). It replaces a
+//     damaged one, and never deletes it: the fault may have been on the way.
 //
 // A call copies up to eight chunks at a time and renews its lock from one goroutine;
 // all have ended when it returns. Its mutexes are leaves.

@@ -42,6 +42,14 @@ type Info struct {
 	Chunks       int       `json:"chunks"`
 	ContentBytes int64     `json:"content_bytes"`
 	Missing      int       `json:"missing"` // chunks that the cluster could not supply
+
+	Repaired int `json:"repaired,omitempty"` // chunks that were damaged or gone in the location, and were copied again
+}
+
+// header is the first line of an index.
+type header struct {
+	Info
+	checkState
 }
 
 // Progress is told how many of total bytes have been dealt with. Calls never overlap.
@@ -157,11 +165,12 @@ func ParseName(name string) (at time.Time, series string, ok bool) {
 
 // Stat describes a backup.
 func (r *Repository) Stat(ctx context.Context, name string) (Info, error) {
-	return r.readIndex(ctx, name, nil)
+	h, err := r.readIndex(ctx, name, nil)
+	return h.Info, err
 }
 
 // readIndex also passes each chunk to each, unless that is nil.
-func (r *Repository) readIndex(ctx context.Context, name string, each func(client.StoredChunk)) (info Info, err error) {
+func (r *Repository) readIndex(ctx context.Context, name string, each func(client.StoredChunk)) (info header, err error) {
 	err = r.read(ctx, indexFile(name), r.key, func(in io.Reader) error {
 		lines := json.NewDecoder(in)
 		switch err := lines.Decode(&info); {
@@ -187,7 +196,7 @@ func (r *Repository) readIndex(ctx context.Context, name string, each func(clien
 	return info, nil
 }
 
-func (r *Repository) writeIndex(ctx context.Context, info Info, chunks []client.StoredChunk) error {
+func (r *Repository) writeIndex(ctx context.Context, info header, chunks []client.StoredChunk) error {
 	return r.write(ctx, indexFile(info.Name), r.key, func(w io.Writer) error {
 		buffered := bufio.NewWriter(w) // keeps the first error
 		lines := json.NewEncoder(buffered)

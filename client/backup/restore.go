@@ -28,24 +28,27 @@ type Target interface {
 	RestoreChunk(ctx context.Context, chunk client.StoredChunk, data []byte) error
 }
 
-// Load opens a backup, or the newest if name is empty. ctx also covers reading
-// State. The caller closes it.
-func (r *Repository) Load(ctx context.Context, name string) (*Backup, error) {
+// Load opens a backup. An empty name means Newest without a cluster. ctx also covers
+// reading State. The caller closes it.
+func (r *Repository) Load(ctx context.Context, name string) (_ *Backup, err error) {
+	if name == "" {
+		if name, err = r.Newest(ctx, ""); err != nil {
+			return nil, err
+		}
+	}
 	names, err := Names(ctx, r.loc)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case len(names) == 0:
-		return nil, fmt.Errorf("%s has %w yet", r.loc, ErrNoBackup)
-	case name == "":
-		name = names[len(names)-1]
-	case !slices.Contains(names, name):
+	}
+	if !slices.Contains(names, name) {
 		return nil, fmt.Errorf("%s has %w named %q", r.loc, ErrNoBackup, name)
 	}
 	b := &Backup{repo: r}
-	if b.Info, err = r.readIndex(ctx, name, func(c client.StoredChunk) { b.chunks = append(b.chunks, c) }); err != nil {
+	index, err := r.readIndex(ctx, name, func(c client.StoredChunk) { b.chunks = append(b.chunks, c) })
+	if err != nil {
 		return nil, err
 	}
+	b.Info = index.Info
 	b.State, err = sealed.Check(func() (io.Reader, error) {
 		b.Close()
 		file, err := r.loc.get(ctx, stateFile(name))

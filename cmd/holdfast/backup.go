@@ -97,8 +97,9 @@ func (a *app) backupCreateCmd() *cobra.Command {
 	c := a.atLocation(&cobra.Command{
 		Use: "create LOCATION", Short: "Add a backup of the running cluster to a directory or bucket",
 		Long: `Add a backup while the cluster keeps working. Only content that LOCATION lacks is
-copied, so an interrupted backup resumes. If the cluster has lost some content, the
-rest is backed up and the exit code is 1.`,
+copied, so an interrupted backup resumes. A share of the content that is already
+there is verified, and replaced if it is damaged. If the cluster has lost some
+content, the rest is backed up and the exit code is 1.`,
 		Example: `  holdfast backup create --new-key-file backup.key /srv/backup
   holdfast backup create --key-file backup.key --keep 14 s3://backups/holdfast`,
 	}, func(ctx context.Context, loc backup.Location) error {
@@ -128,6 +129,9 @@ rest is backed up and the exit code is 1.`,
 			if done(); created == nil {
 				return err
 			}
+			if created.Repaired > 0 {
+				a.warn("%d chunks in %s were damaged or gone, and were copied again. Check that storage, and verify the older backups.", created.Repaired, loc)
+			}
 			if created.Missing > 0 {
 				err = errors.Join(err, fmt.Errorf("the backup lacks %d of %d chunks, which the cluster has lost: see 'holdfast cluster status'", created.Missing, created.Chunks))
 			} else if err := cl.RecordBackup(ctx); err != nil {
@@ -143,7 +147,7 @@ rest is backed up and the exit code is 1.`,
 	})
 	keys.add(c.Flags())
 	c.Flags().IntVar(&opt.Keep, "keep", 0, "afterwards keep only this many of the backups that this command made of this cluster (default all)")
-	c.Flags().BoolVar(&opt.Recheck, "recheck", false, "read the content that is already there, and replace what is damaged")
+	c.Flags().BoolVar(&opt.Recheck, "recheck", false, "read all the content that is already there instead of a share, and replace what is damaged")
 	return c
 }
 
@@ -167,14 +171,33 @@ func (a *app) inRepository(c *cobra.Command, run func(context.Context, backup.Lo
 // withBackup is inRepository for a command that works on one backup.
 func (a *app) withBackup(c *cobra.Command, run func(context.Context, *backup.Backup) error) *cobra.Command {
 	name := c.Flags().String("name", "", "the backup, as 'holdfast backup list' shows it (default the newest)")
+	cluster := c.Flags().String("from-cluster", "", "use the newest backup of the cluster with this ID, if LOCATION has several")
 	return a.inRepository(c, func(ctx context.Context, _ backup.Location, repo *backup.Repository) error {
-		b, err := repo.Load(ctx, *name)
+		chosen, err := chooseBackup(ctx, repo, *name, *cluster)
+		if err != nil {
+			return err
+		}
+		b, err := repo.Load(ctx, chosen)
 		if err != nil {
 			return err
 		}
 		defer b.Close()
 		return run(ctx, b)
 	})
+}
+
+func chooseBackup(ctx context.Context, repo *backup.Repository, name, cluster string) (string, error) {
+	if name != "" && cluster != "" {
+		return "", usagef("pass either --name or --from-cluster")
+	}
+	if name != "" {
+		return name, nil
+	}
+	name, err := repo.Newest(ctx, cluster)
+	if _, several := errors.AsType[*backup.SeveralClustersError](err); several {
+		return "", usagef("%w\nChoose one with --from-cluster, or a backup with --name", err)
+	}
+	return name, err
 }
 
 func (a *app) backupListCmd() *cobra.Command {
