@@ -12,7 +12,14 @@ type Problem struct {
 	Status int            `json:"status"`
 	Detail string         `json:"detail,omitempty"`
 	Errors []ProblemField `json:"errors,omitempty" doc:"Errors by location in the request"`
+	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed"`
 }
+
+// The values of Problem.Reason. With either, the request had no effect.
+const (
+	ReasonNoLeader = "no_leader"
+	ReasonNoEffect = "no_effect" // for any other cause
+)
 
 // ProblemField is one fault of a request.
 type ProblemField struct {
@@ -25,6 +32,7 @@ const SeeErrors = "see errors"
 
 // NothingChanged is in the detail of an unavailable problem if the request had no
 // effect for sure. The code is also that of an outcome that the node does not know.
+// It is for people; programs read Problem.Reason.
 const NothingChanged = "nothing was changed"
 
 // ProblemPrefix starts every problem's type.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 )
@@ -30,7 +29,7 @@ func (c *Client) SnapshotSave(ctx context.Context, w io.Writer) (Saved, error) {
 	leaderless := map[string]bool{}
 	err := c.try(ctx, "save a snapshot", func(ctx context.Context, addr string) error {
 		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: "/v1/snapshot"})
-		if a, ok := errors.AsType[*answerError](err); ok && strings.Contains(a.Detail, "has no leader") {
+		if a, ok := errors.AsType[*answerError](err); ok && a.Reason == ReasonNoLeader {
 			// The node has waited for an election, and has no state of its own to offer.
 			if leaderless[addr] || len(leaderless)+1 >= len(c.cfg.Addrs) {
 				return &permanentError{fmt.Errorf("%w\nIf quorum is lost for good, stop a surviving server and run there: holdfast snapshot export --data DIR FILE", err)}
@@ -102,7 +101,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, r io.ReadSeeker, opts ...C
 // refused tells whether a node said that a request had no effect.
 func refused(err error) bool {
 	var a *answerError
-	return errors.As(err, &a) && (a.Status < 500 || strings.Contains(a.Detail, NothingChanged))
+	return errors.As(err, &a) && (a.Status < 500 || a.Reason == ReasonNoLeader || a.Reason == ReasonNoEffect)
 }
 
 // lentReader gives r to one attempt. The transport may go on reading a

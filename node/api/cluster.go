@@ -108,7 +108,8 @@ func (s *server) saveSnapshot(ctx context.Context, c *call, _ *struct{}) (*writt
 		var known error
 		if fresh, known = s.barrier(ctx, ReadParams{Consistency: "stale"}); known != nil || fresh.Age == "" {
 			if s.host.LeaderID() == "" {
-				return nil, newProblem(client.CodeUnavailable, "the cluster has no leader, and this node has had none since it started, so it cannot tell which of its log entries are committed")
+				return nil, newProblem(client.CodeUnavailable, "the cluster has no leader, and this node has had none since it started, so it cannot tell which of its log entries are committed").
+					withReason(client.ReasonNoLeader)
 			}
 			return nil, fmt.Errorf("save a snapshot: %w", err)
 		}

@@ -113,6 +113,11 @@ func invalidAt(location, format string, args ...any) *problem {
 	return p
 }
 
+func (p *problem) withReason(reason string) *problem {
+	p.Reason = reason
+	return p
+}
+
 func (p *problem) withStatus(status int) *problem {
 	p.Status = status
 	return p
@@ -129,7 +134,7 @@ func asProblem(err error) *problem {
 	if e, ok := errors.AsType[*pipeline.Error](err); ok {
 		p := newProblem(e.Code, "%s", e.Detail)
 		p.Title, p.retryAfter, p.cause = cmp.Or(e.Title, p.Title), e.RetryAfter, e.Cause
-		return p
+		return p.withReason(e.Reason)
 	}
 	if e, ok := errors.AsType[*fsm.RefusedError](err); ok {
 		return fromResult(e.Result)
@@ -141,7 +146,7 @@ func asProblem(err error) *problem {
 	case errors.Is(err, ErrWorkerSilent):
 		p = newProblem(client.CodeWorkerSilent, "%s", behind(err, ErrWorkerSilent))
 	case errors.Is(err, ErrNoLeader):
-		p = newProblem(client.CodeUnavailable, "the cluster has no leader right now, and "+client.NothingChanged+": try again")
+		p = newProblem(client.CodeUnavailable, "the cluster has no leader right now, and "+client.NothingChanged+": try again").withReason(client.ReasonNoLeader)
 	case errors.Is(err, ErrStopping):
 		p = newProblem(client.CodeUnavailable, "this node is shutting down: try another one").withEffect(effectUnknown)
 	case errors.Is(err, ErrTooLarge):
@@ -190,7 +195,7 @@ func fromResult(r fsm.Result) *problem {
 	case fsm.CodeNotFound:
 		return newProblem(client.CodeNotFound, "%s", detail("the resource does not exist"))
 	case fsm.CodeUnavailable:
-		return newProblem(client.CodeUnavailable, "%s (%s)", detail("try again shortly"), client.NothingChanged)
+		return newProblem(client.CodeUnavailable, "%s (%s)", detail("try again shortly"), client.NothingChanged).withReason(client.ReasonNoEffect)
 	case fsm.CodeConflict, fsm.CodeExists:
 		return newProblem(client.CodeConflict, "%s", detail("the state no longer allows it"))
 	case fsm.CodeQueueFull:

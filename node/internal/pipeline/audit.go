@@ -44,7 +44,7 @@ const (
 // not happen; otherwise End must be called exactly once.
 func (p *Pipeline) Begin(ctx context.Context) error {
 	if err := p.Audit.Begin(ctx); err != nil {
-		return &Error{Code: client.CodeUnavailable, Cause: err,
+		return &Error{Code: client.CodeUnavailable, Reason: client.ReasonNoEffect, Cause: err,
 			Detail: "this node cannot write its audit log, so that " + client.NothingChanged + ": try another node, and tell its operator"}
 	}
 	return nil

@@ -65,6 +65,7 @@ type Error struct {
 	Code       string // a problem code, such as client.CodeNotFound
 	Title      string // replaces that of the code, where it would mislead
 	Detail     string
+	Reason     string // optional; see client.Problem
 	RetryAfter time.Duration
 	Cause      error     // logged, never shown
 	Allowance  Allowance // of the rate limit that refused, if any
