@@ -27,7 +27,8 @@ type RevokePreviews struct {
 
 func (c *RevokePreviews) validate() error { return ValidateWorkspaceName(c.Workspace) }
 
-// CmdRevokePreviews also drops the revocations that have outlived their links or workspaces.
+// CmdRevokePreviews also drops the revocations that have outlived their workspaces.
+// Below feature level 4 it drops old ones too, although E2B's traffic tokens do not expire.
 var CmdRevokePreviews = DefineCommand(176, "revoke_previews", 3, func(tx *Tx, c *RevokePreviews) Result {
 	key := c.Namespace + "/" + c.Workspace
 	if _, ok := Workspaces.Get(tx, key); !ok {
@@ -36,7 +37,8 @@ var CmdRevokePreviews = DefineCommand(176, "revoke_previews", 3, func(tx *Tx, c 
 	last, _ := PreviewRevocations.Get(tx, key)
 	for r := range PreviewRevocations.Scan(tx, "", "") {
 		old := r.Namespace + "/" + r.Workspace
-		if _, ok := Workspaces.Get(tx, old); !ok || tx.Now()-r.At > 2*int64(MaxPreviewLife) {
+		expired := tx.cluster.Level < 4 && tx.Now()-r.At > 2*int64(MaxPreviewLife)
+		if _, ok := Workspaces.Get(tx, old); !ok || expired {
 			PreviewRevocations.Delete(tx, old)
 		}
 	}

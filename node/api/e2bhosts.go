@@ -82,7 +82,7 @@ func (s *server) privateSandbox(r *http.Request, source, id string) (w fsm.Works
 	if err != nil {
 		return w, nil, err
 	}
-	if !exists {
+	if !exists || !cred.IsFor(w.CreatedAt) {
 		return w, nil, newProblem(client.CodeNotFound, "the sandbox was not found").withStatus(http.StatusBadGateway)
 	}
 	return w, caller, s.mayPreview(caller, w, false)

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 
 	"holdfast/client"
@@ -15,7 +16,7 @@ import (
 )
 
 const (
-	// TrafficHeader carries a sandbox's access token to one of its ports.
+	// TrafficHeader carries a sandbox's traffic token to one of its ports.
 	TrafficHeader = "E2b-Traffic-Access-Token"
 	tokenPurpose  = "e2b access token"
 )
@@ -25,6 +26,21 @@ type Credential struct {
 	Token     string `json:"t"`
 	Namespace string `json:"n,omitempty"`
 	Sandbox   string `json:"s,omitempty"` // if set, the only one that the request may use
+
+	// Of a sandbox's tokens. Those from before feature level 4 have none of these.
+	CreatedAt int64 `json:"c,omitempty"` // the sandbox's, since a later workspace can have its name
+	Traffic   bool  `json:"p,omitempty"` // good only for ports and interpreter contexts
+	Revision  int64 `json:"r,omitempty"` // see fsm.PreviewRevocation
+}
+
+// IsFor reports whether the token is for the sandbox of its name that was created at a time.
+func (c Credential) IsFor(createdAt int64) bool { return c.CreatedAt == 0 || c.CreatedAt == createdAt }
+
+// revoked reports whether the token has ended with its sandbox's previews. An earlier
+// release issued one token for both purposes, so that ends too.
+func (c Credential) revoked(state fsm.Reader) bool {
+	revocation, _ := fsm.PreviewRevocations.Get(state, c.Namespace+"/"+c.Sandbox)
+	return (c.Traffic || c.CreatedAt == 0) && c.Revision < revocation.At
 }
 
 // parseKey reads an API token, or the result of client.E2BKey.
@@ -64,19 +80,57 @@ func (s *Service) Identify(r *http.Request) (Credential, error) {
 		}
 		return cred, nil
 	}
-	var cred Credential
-	keyID, encoded, _ := strings.Cut(sealed, ".")
-	data, _ := base64.RawURLEncoding.DecodeString(encoded) // what is not whole does not open
-	plaintext, err := s.keys.Open(fsm.Sealed{KeyID: keyID, Data: data}, tokenPurpose)
-	if err != nil || json.Unmarshal(plaintext, &cred) != nil {
-		return cred, pipeline.Errorf(client.CodeUnauthenticated, "the sandbox's access token is invalid or out of date: call Sandbox.connect for a new one")
+	cred, ok := s.openToken(sealed)
+	if !ok || cred.revoked(s.host.State) {
+		return Credential{}, pipeline.Errorf(client.CodeUnauthenticated, "the sandbox's token is invalid, revoked or out of date: call Sandbox.connect for a new one")
 	}
 	return cred, nil
 }
 
-// accessToken returns a token that stands for the caller's credential in one sandbox.
-func (c *call) accessToken(ctx context.Context, sandbox string) (string, error) {
-	plaintext, _ := json.Marshal(Credential{c.Token, c.Caller.Namespace, sandbox}) // only strings
-	sealed, err := c.keys.Seal(ctx, plaintext, tokenPurpose)
+func (s *Service) openToken(sealed string) (cred Credential, ok bool) {
+	keyID, encoded, _ := strings.Cut(sealed, ".")
+	data, _ := base64.RawURLEncoding.DecodeString(encoded) // what is not whole does not open
+	plaintext, err := s.keys.Open(fsm.Sealed{KeyID: keyID, Data: data}, tokenPurpose)
+	ok = err == nil && json.Unmarshal(plaintext, &cred) == nil
+	return cred, ok
+}
+
+func (s *Service) sealToken(ctx context.Context, cred Credential) (string, error) {
+	plaintext, _ := json.Marshal(cred) // only strings, numbers and booleans
+	sealed, err := s.keys.Seal(ctx, plaintext, tokenPurpose)
 	return sealed.KeyID + "." + base64.RawURLEncoding.EncodeToString(sealed.Data), err
+}
+
+// tokens returns the two tokens that stand for the caller's credential in one sandbox.
+func (c *call) tokens(ctx context.Context, w *client.Workspace) (access, traffic string, err error) {
+	cred := Credential{Token: c.Token, Namespace: c.Caller.Namespace, Sandbox: w.Name, CreatedAt: w.CreatedAt.UnixNano()}
+	if access, err = c.sealToken(ctx, cred); err != nil {
+		return "", "", err
+	}
+	revocation, _ := fsm.PreviewRevocations.Get(c.host.State, cred.Namespace+"/"+cred.Sandbox)
+	cred.Traffic = true
+	cred.Revision = revocation.At
+	traffic, err = c.sealToken(ctx, cred)
+	return access, traffic, err
+}
+
+// DropCredentials removes what the SDKs authenticate with from a request that goes on to
+// a workspace's port. Applications use the same headers, and their own values stay.
+// isOwn recognizes the cluster's bearer tokens.
+func (s *Service) DropCredentials(h http.Header, isOwn func(authorization string) bool) {
+	h.Del(TrafficHeader)
+	holdsCredential := func(value string) bool {
+		words := strings.Fields(value) // the last may follow a scheme
+		if len(words) == 0 {
+			return false
+		}
+		token := words[len(words)-1]
+		_, sealed := s.openToken(token)
+		return sealed || isOwn("Bearer "+parseKey(token).Token)
+	}
+	for _, name := range []string{"Authorization", "X-Api-Key", "X-Access-Token"} {
+		if slices.ContainsFunc(h[name], holdsCredential) {
+			h.Del(name)
+		}
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -23,7 +24,7 @@ func TestWhichCredentialARequestHas(t *testing.T) {
 	}
 	s := &Service{host: h, keys: keyring.Feature.Of(h)}
 	c := &call{Service: s, Request: Request{Credential: Credential{Token: "hf_t"}, Caller: &pipeline.Caller{Namespace: "ml"}}}
-	access, err := c.accessToken(t.Context(), "box")
+	access, traffic, err := c.tokens(t.Context(), &client.Workspace{Name: "box", CreatedAt: time.Unix(0, 7)})
 	if err != nil || strings.Contains(access, "hf_t") {
 		t.Fatal(access, err)
 	}
@@ -32,11 +33,11 @@ func TestWhichCredentialARequestHas(t *testing.T) {
 		want          *Credential // nil if refused
 	}{
 		"a plain token":         {"X-Api-Key", "hf_t", &Credential{Token: "hf_t"}},
-		"a key in E2B's form":   {"X-Api-Key", client.E2BKey("hf_t", "ml"), &Credential{"hf_t", "ml", ""}},
-		"a bearer token":        {"Authorization", "Bearer hf_t@ml", &Credential{"hf_t", "ml", ""}},
+		"a key in E2B's form":   {"X-Api-Key", client.E2BKey("hf_t", "ml"), &Credential{Token: "hf_t", Namespace: "ml"}},
+		"a bearer token":        {"Authorization", "Bearer hf_t@ml", &Credential{Token: "hf_t", Namespace: "ml"}},
 		"a malformed namespace": {"X-Api-Key", "hf_t@../ml", nil},
-		"an access token":       {"X-Access-Token", access, &Credential{"hf_t", "ml", "box"}},
-		"a traffic token":       {TrafficHeader, access, &Credential{"hf_t", "ml", "box"}},
+		"an access token":       {"X-Access-Token", access, &Credential{Token: "hf_t", Namespace: "ml", Sandbox: "box", CreatedAt: 7}},
+		"a traffic token":       {TrafficHeader, traffic, &Credential{Token: "hf_t", Namespace: "ml", Sandbox: "box", CreatedAt: 7, Traffic: true}},
 		"a truncated token":     {"X-Access-Token", access[:len(access)-4], nil},
 		"an API key as a token": {"X-Access-Token", "hf_t", nil},
 	} {

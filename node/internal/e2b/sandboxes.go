@@ -88,8 +88,7 @@ func (c *call) show(w *client.Workspace) sandbox {
 // open is show with the tokens for using the sandbox.
 func (c *call) open(ctx context.Context, w *client.Workspace) (s sandbox, err error) {
 	s = c.show(w)
-	s.AccessToken, err = c.accessToken(ctx, w.Name)
-	s.TrafficToken = s.AccessToken
+	s.AccessToken, s.TrafficToken, err = c.tokens(ctx, w)
 	return s, err
 }
 
@@ -119,6 +118,13 @@ func (c *call) find(ctx context.Context) (*client.Workspace, error) {
 
 // enter admits a request to the sandbox of its access token, which may resume it.
 func (c *call) enter(ctx context.Context) error {
+	if c.Traffic {
+		return refuse(http.StatusUnauthorized, "the traffic token reaches only ports: this needs the sandbox's access token in the header X-Access-Token")
+	}
+	return c.enterWithEitherToken(ctx)
+}
+
+func (c *call) enterWithEitherToken(ctx context.Context) error {
 	if c.Sandbox == "" {
 		return refuse(http.StatusUnauthorized, "this needs the sandbox's access token in the header X-Access-Token")
 	}
@@ -138,7 +144,7 @@ func (c *call) enter(ctx context.Context) error {
 func (c *call) present(ctx context.Context) (*client.Workspace, error) {
 	w, err := c.API.Workspace(ctx, c.Sandbox)
 	switch {
-	case client.IsNotFound(err):
+	case client.IsNotFound(err), err == nil && !c.IsFor(w.CreatedAt.UnixNano()):
 		return nil, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found")
 	case err != nil:
 		return nil, err

@@ -113,6 +113,15 @@ func routes() *http.ServeMux {
 			return h(c, ctx)
 		})
 	}
+	// The JavaScript SDK sends only the traffic token with these.
+	contexts := func(pattern string, status int, h handler) {
+		handle(pattern, status, func(c *call, ctx context.Context) (any, error) {
+			if err := c.enterWithEitherToken(ctx); err != nil {
+				return nil, err
+			}
+			return h(c, ctx)
+		})
+	}
 	for _, version := range []string{"", "/v2"} {
 		control("POST "+version+"/sandboxes", http.StatusCreated, (*call).create)
 		control("GET "+version+"/sandboxes", http.StatusOK, (*call).list)
@@ -134,10 +143,10 @@ func routes() *http.ServeMux {
 	inside("GET /files", http.StatusOK, (*call).download)
 	inside("POST /files", http.StatusOK, (*call).upload)
 	inside("POST /execute", http.StatusOK, (*call).execute)
-	inside("GET /contexts", http.StatusOK, (*call).listContexts)
-	inside("POST /contexts", http.StatusOK, (*call).createContext)
-	inside("DELETE /contexts/{id}", http.StatusNoContent, (*call).deleteContext)
-	inside("POST /contexts/{id}/restart", http.StatusNoContent, (*call).restartContext)
+	contexts("GET /contexts", http.StatusOK, (*call).listContexts)
+	contexts("POST /contexts", http.StatusOK, (*call).createContext)
+	contexts("DELETE /contexts/{id}", http.StatusNoContent, (*call).deleteContext)
+	contexts("POST /contexts/{id}/restart", http.StatusNoContent, (*call).restartContext)
 	addProcessService(mux)
 	addFilesystemService(mux)
 
