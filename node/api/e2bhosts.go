@@ -97,7 +97,7 @@ func (s *server) publicSandbox(id string) (fsm.Workspace, *pipeline.Caller, erro
 		}
 		label := s.previewHostLabel(w, e2b.PassPort)
 		shown := s.showWorkspace(&call{Caller: &pipeline.Caller{}}, w)
-		if pass, err := openPreviewPass(s.host.State, label, e2b.Pass(&shown)); err == nil && pass.Shared {
+		if pass, err := openPreviewPass(s.host.State, label, e2b.Pass(&shown)); err == nil && pass.Shared && !pass.OnlyLink {
 			if w, creator, err := s.checkPreviewPass(pass, label, e2b.PassPort); err == nil {
 				return w, creator, nil
 			}

@@ -16,6 +16,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
@@ -24,6 +25,9 @@ import (
 
 const (
 	previewAction = "preview-port"
+
+	// previewPassLevel is the feature level from which every server can read all of a previewPass.
+	previewPassLevel = 4
 
 	privateLinkLife    = 2 * time.Minute
 	privatePreviewLife = 12 * time.Hour
@@ -72,6 +76,9 @@ type previewPass struct {
 	ExpiresAt int64  `cbor:"8,keyasint"`
 	Revision  int64  `cbor:"9,keyasint,omitempty"`  // see fsm.PreviewRevocation
 	Ticket    bool   `cbor:"10,keyasint,omitempty"` // in a private link: good only for getting a cookie
+
+	// From previewPassLevel on.
+	OnlyLink bool `cbor:"11,keyasint,omitempty"` // cannot make a sandbox's address public
 }
 
 // previewHostLabel is new for each workspace, also under an old name: a browser keeps
@@ -182,6 +189,9 @@ func (s *server) createPreview(ctx context.Context, c *call, in *previewInput) (
 	pass := previewPass{
 		Namespace: w.Namespace, Workspace: w.Name, Principal: c.Holder(), Confined: c.Confined, Shared: out.Shared,
 		IssuedAt: max(now.UnixNano(), state.Now()), ExpiresAt: out.ExpiresAt.UnixNano(), Revision: revoked.At,
+	}
+	if state.RequireLevel(previewPassLevel, "").Code == fsm.OK {
+		pass.OnlyLink = !e2b.Publishing(ctx)
 	}
 	if out.Shared {
 		c.target += " shared for " + share.String()

@@ -44,12 +44,19 @@ func IsServiceHost(label string) bool {
 // Pass returns the token of the shared preview that makes a sandbox public, if any.
 func Pass(w *client.Workspace) string { return labelsOf(w)[labelPass] }
 
+type publishingKey struct{}
+
+// Publishing reports whether a request for a preview comes from publish. Anybody can give
+// a workspace the name and labels of a deleted sandbox, but publish sees only IDs that
+// this package has made for their owner.
+func Publishing(ctx context.Context) bool { return ctx.Value(publishingKey{}) != nil }
+
 // publish opens a sandbox's ports to whoever knows its ID, if the policy lets the caller share.
 func (c *call) publish(ctx context.Context, w *client.Workspace) error {
 	if c.MaxShare == 0 {
 		return unsupported("public ports while previews.max_share is 0", "send trafficAccessToken")
 	}
-	preview, err := c.API.PreviewWorkspace(ctx, w.Name, PassPort, client.PreviewRequest{Share: c.MaxShare})
+	preview, err := c.API.PreviewWorkspace(context.WithValue(ctx, publishingKey{}, true), w.Name, PassPort, client.PreviewRequest{Share: c.MaxShare})
 	if err != nil {
 		return err
 	}
