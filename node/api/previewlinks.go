@@ -78,7 +78,8 @@ type previewPass struct {
 	Ticket    bool   `cbor:"10,keyasint,omitempty"` // in a private link: good only for getting a cookie
 
 	// From previewPassLevel on.
-	OnlyLink bool `cbor:"11,keyasint,omitempty"` // cannot make a sandbox's address public
+	OnlyLink   bool   `cbor:"11,keyasint,omitempty"` // cannot make a sandbox's address public
+	Credential string `cbor:"12,keyasint,omitempty"` // see identity.Service.CredentialVersion
 }
 
 // previewHostLabel is new for each workspace, also under an old name: a browser keeps
@@ -148,6 +149,8 @@ func (s *server) checkPreviewPass(pass previewPass, label string, port int) (fsm
 		return w, nil, errors.New("the link was revoked")
 	case identity.Feature.Of(s.host).ActAs(creator, pass.IssuedAt) != nil || s.mayPreview(creator, w, pass.Shared) != nil:
 		return w, nil, errors.New("the link's creator has signed out or no longer has access")
+	case pass.Credential != "" && !identity.Feature.Of(s.host).AcceptsVersion(creator, pass.Credential):
+		return w, nil, errors.New("the token or password with which the link was made has been replaced")
 	}
 	return w, creator, nil
 }
@@ -192,6 +195,7 @@ func (s *server) createPreview(ctx context.Context, c *call, in *previewInput) (
 	}
 	if state.RequireLevel(previewPassLevel, "").Code == fsm.OK {
 		pass.OnlyLink = !e2b.Publishing(ctx)
+		pass.Credential = identity.Feature.Of(s.host).CredentialVersion(c.Caller)
 	}
 	if out.Shared {
 		c.target += " shared for " + share.String()

@@ -1,10 +1,12 @@
 package identity
 
 import (
+	"encoding/hex"
 	"errors"
 	"strings"
 
 	"holdfast/fsm"
+	"holdfast/node/auth"
 	"holdfast/node/internal/pipeline"
 )
 
@@ -34,4 +36,33 @@ func (s *Service) ActAs(c *pipeline.Caller, since int64) error {
 		return errors.New("the token has expired")
 	}
 	return nil
+}
+
+// CredentialVersion identifies the secret that a caller has presented: one secret of a
+// token, or a user's credentials until they are next reset. What the caller derives from
+// it, such as a link, keeps the version in secret and must end with it.
+func (s *Service) CredentialVersion(c *pipeline.Caller) string {
+	if c.Token.ID == "" {
+		u, _ := s.userOf(c) // a socket's caller has none
+		return u.Epoch
+	}
+	hash := c.Token.Hash
+	_, bearer, _ := strings.Cut(strings.Join(c.Authorization, ""), " ")
+	if _, secret, err := auth.ParseToken(strings.TrimSpace(bearer)); err == nil {
+		hash = secret.Hash() // during an overlap it may be the previous one
+	}
+	return hex.EncodeToString(hash[:])
+}
+
+// AcceptsVersion reports whether a CredentialVersion is still good for a caller that
+// ActAs has completed. A Session outlasts the changes that its user makes through it.
+func (s *Service) AcceptsVersion(c *pipeline.Caller, version string) bool {
+	if c.Token.ID == "" {
+		u, _ := fsm.Users.Get(s.host.State, strings.TrimPrefix(c.Principal, "user:"))
+		return c.Session != "" || u.Epoch == version
+	}
+	if r := c.Token.Rotation; r != nil && version == hex.EncodeToString(r.Previous[:]) {
+		return s.now() < r.PreviousUntil
+	}
+	return version == hex.EncodeToString(c.Token.Hash[:])
 }
