@@ -73,8 +73,8 @@ func (s *server) serveE2B(ctx context.Context, c *call, _ *e2bInput) (_ *written
 	svc := e2b.Feature.Of(s.host)
 	req := e2b.Request{
 		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.host.State), ":443"), MaxShare: previewMaxShare.Get(s.host.State),
-		Template: func(ctx context.Context, name string) (client.WorkspaceRequest, bool, error) {
-			return s.resolveTemplate(ctx, c.Caller, name)
+		Template: func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+			return s.useTemplate(ctx, c.Caller, name, customize)
 		},
 	}
 	if !e2b.Enabled.Get(s.host.State) {

@@ -98,8 +98,8 @@ func (s *server) admitMCP(ctx context.Context, c *call, in *bodyInput) (_ *mcpse
 		c.w.Header().Set("Retry-After", strconv.Itoa(int(req.RetryAfter.Seconds())))
 	}
 	req.Caller, req.IdempotencyKey = c.Caller, in.Key
-	req.Template = func(ctx context.Context, name string) (client.WorkspaceRequest, error) {
-		start, _, err := s.resolveTemplate(ctx, c.Caller, name)
+	req.Template = func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, error) {
+		start, _, err := s.useTemplate(ctx, c.Caller, name, customize)
 		return start, err
 	}
 	req.API, err = s.clientFor(c.Caller, true)

@@ -148,17 +148,12 @@ func (s *server) deleteTemplate(ctx context.Context, c *call, in *deleteTemplate
 
 // resolveTemplate returns the files and spec that a name stands for. The caller's own
 // save comes before a template, so that nobody else can put something in its place.
-func (s *server) resolveTemplate(ctx context.Context, c *pipeline.Caller, name string) (req client.WorkspaceRequest, publicPorts bool, err error) {
-	defer func() { // callers expect errors as a client gets them
-		if err != nil {
-			err = &asProblem(err).Problem
-		}
-	}()
+func (s *server) resolveTemplate(ctx context.Context, c *pipeline.Caller, name string) (req resolvedTemplate, err error) {
 	if err := s.pipe.Authorize(c, "create-workspace", pipeline.Resource{Name: name}); err != nil {
-		return req, false, err
+		return req, err
 	}
 	if _, err := s.barrier(ctx, ReadParams{}); err != nil {
-		return req, false, err
+		return req, err
 	}
 	name = strings.TrimSuffix(name, ":default") // the tag that E2B implies
 	view := s.host.State.View()
@@ -168,17 +163,19 @@ func (s *server) resolveTemplate(ctx context.Context, c *pipeline.Caller, name s
 	switch {
 	case isSave && (save.Owner == c.Principal || !isTemplate && !builtIn):
 		req.FromSave = name
+		req.author, req.createdAt = save.Owner, save.CreatedAt
 		req.Spec, err = s.savedSpec(c, save)
 	case isTemplate:
 		if save, _ := fsm.WorkspaceSaves.Get(view, c.Namespace+"/"+t.Save); save.Blob != t.Blob {
-			return req, false, pipeline.Errorf(client.CodeConflict, "the save %q of template %q was deleted: create the template again", t.Save, name)
+			return req, pipeline.Errorf(client.CodeConflict, "the save %q of template %q was deleted: create the template again", t.Save, name)
 		}
-		req.From, req.Spec, publicPorts = t.Blob, &client.TaskSpec{}, t.PublicPorts
+		req.From, req.Spec, req.publicPorts = t.Blob, &client.TaskSpec{}, t.PublicPorts
+		req.author, req.createdAt = t.Owner, t.CreatedAt
 		err = json.Unmarshal(t.Spec, req.Spec)
 	case builtIn:
 		req.Spec = &spec
 	default:
 		err = pipeline.Errorf(client.CodeNotFound, "template %.70q does not exist: see holdfast template list, or create it with holdfast template create", name)
 	}
-	return req, publicPorts, err
+	return req, err
 }

@@ -100,10 +100,7 @@ func (c *call) create(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	n.TemplateID = cmp.Or(n.TemplateID, "base")
-	req, public, err := c.Template(ctx, n.TemplateID)
-	if err == nil {
-		err = n.apply(&req)
-	}
+	req, public, err := c.Template(ctx, n.TemplateID, n.apply)
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,8 @@ type Request struct {
 	// MaxShare is the longest time for which a sandbox's ports may be public.
 	MaxShare client.Duration
 	// Template returns the files and spec of a template or snapshot, and whether its ports are public.
-	Template func(ctx context.Context, name string) (client.WorkspaceRequest, bool, error)
+	// All changes to the spec belong in customize, so that Template can judge the result.
+	Template func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error)
 }
 
 // call is a request in progress.

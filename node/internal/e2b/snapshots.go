@@ -47,7 +47,7 @@ func (c *call) listSnapshots(ctx context.Context) (any, error) {
 // findTemplate lets a program that builds a missing template use one that was made for it.
 func (c *call) findTemplate(ctx context.Context) (any, error) {
 	name := c.r.PathValue("id")
-	_, _, err := c.Template(ctx, name)
+	_, _, err := c.Template(ctx, name, nil)
 	return object{"templateID": name, "public": false}, err
 }
 

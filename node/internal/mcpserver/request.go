@@ -33,8 +33,9 @@ const (
 type Request struct {
 	Caller *pipeline.Caller
 	API    *client.Client // acts as Caller
-	// Template returns the files and spec of a template or named save.
-	Template func(ctx context.Context, name string) (client.WorkspaceRequest, error)
+	// Template returns the files and spec of a template or named save. All changes to the
+	// spec belong in customize, so that Template can judge the result.
+	Template func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, error)
 
 	IdempotencyKey string
 	ToolCalls      int           // set by Parse

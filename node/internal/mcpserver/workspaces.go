@@ -75,10 +75,10 @@ func (c *call) createWorkspace(ctx context.Context, a createArgs) (workspaceSumm
 	case a.Template != "" && a.From != "":
 		err = errors.New("give either template or from")
 	case a.Template != "":
-		if req, err = requestOf(ctx).Template(ctx, a.Template); err == nil {
+		req, err = requestOf(ctx).Template(ctx, a.Template, func(template *client.WorkspaceRequest) error {
 			changes, _ := json.Marshal(spec) // only plain data
-			err = json.Unmarshal(changes, req.Spec)
-		}
+			return json.Unmarshal(changes, template.Spec)
+		})
 	case !reflect.ValueOf(spec).IsZero(): // without one, a restart keeps the old spec
 		req.Spec = &spec
 	}

@@ -1,0 +1,106 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/node/internal/identity"
+	"holdfast/node/internal/images"
+	"holdfast/node/internal/pipeline"
+)
+
+// resolvedTemplate is what a template or a named save starts a workspace with.
+type resolvedTemplate struct {
+	client.WorkspaceRequest
+	publicPorts bool
+	author      string // empty if it is built in
+	createdAt   int64
+}
+
+// useTemplate returns a template's request with the caller's changes, and whether its
+// ports are public. Without customize it only looks the template up.
+func (s *server) useTemplate(ctx context.Context, c *pipeline.Caller, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+	t, err := s.resolveTemplate(ctx, c, name)
+	if err != nil {
+		return t.WorkspaceRequest, false, &asProblem(err).Problem // as a client gets it
+	}
+	if customize == nil {
+		return t.WorkspaceRequest, t.publicPorts, nil
+	}
+	image, grants := t.Spec.Image, guardedGrants(t.Spec)
+	if err := customize(&t.WorkspaceRequest); err != nil {
+		return t.WorkspaceRequest, false, err
+	}
+	if t.Spec.Image != image { // the caller's own choice
+		return t.WorkspaceRequest, t.publicPorts, nil
+	}
+	if p := s.trustTemplateImage(ctx, c, &t, grants); p != nil {
+		return t.WorkspaceRequest, false, &p.Problem
+	}
+	return t.WorkspaceRequest, t.publicPorts, nil
+}
+
+// guardedGrants lists, as comparable texts, what locateImage keeps from others' images.
+func guardedGrants(spec *client.TaskSpec) []string {
+	grants := slices.Clone(spec.AllowHosts)
+	add := func(grant any) {
+		text, _ := json.Marshal(grant) // only plain data
+		grants = append(grants, string(text))
+	}
+	for _, mount := range spec.Mounts {
+		add(mount)
+	}
+	for _, credential := range spec.Credentials {
+		add(credential)
+	}
+	for _, secret := range spec.Secrets {
+		add(secret)
+	}
+	return grants
+}
+
+// trustTemplateImage applies the guard of locateImage to an imported image that a
+// template's author has chosen for the caller. A digest then shows no trust of the
+// caller's, and a tag no lack of it. What counts is that the author gains nothing: the
+// image gets only grants that the author could give it. It is then named by digest.
+func (s *server) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t *resolvedTemplate, ownGrants []string) *problem {
+	spec, grants := t.Spec, guardedGrants(t.Spec)
+	if spec.Image == "" || t.author == c.Principal || len(grants) == 0 {
+		return nil
+	}
+	image, err := images.Parse(spec.Image)
+	if err != nil {
+		return invalidAt("body.spec.image", "%s", err)
+	}
+	added := slices.ContainsFunc(grants, func(grant string) bool { return !slices.Contains(ownGrants, grant) })
+	if image.Digest != "" && !added {
+		return nil // the author held these grants for this very image
+	}
+	importer, err := images.Feature.Of(s.host).Locate(ctx, c.Namespace, &image)
+	if err != nil {
+		return asProblem(err)
+	}
+	if importer == "" || importer == c.Principal {
+		return nil
+	}
+	if !s.authorMaySubmit(c.Namespace, t) {
+		return invalidAt("body.spec.image", "was imported by %s and chosen by the template's author %s, who could not run it with these grants: "+
+			"to trust it with them, create a template of your own with the image %s@%s", importer, t.author, image.Name, image.Digest)
+	}
+	spec.Image = image.Name + "@" + image.Digest
+	return nil
+}
+
+// authorMaySubmit reports whether a template's author could now submit its spec.
+func (s *server) authorMaySubmit(namespace string, t *resolvedTemplate) bool {
+	author := &pipeline.Caller{Principal: t.author, Credential: pipeline.Credential{Requested: namespace}}
+	if identity.Feature.Of(s.host).ActAs(author, t.createdAt) != nil || s.pipe.Check(author, "create-workspace", pipeline.Resource{}) != nil {
+		return false
+	}
+	trial := *t.Spec
+	trial.Command = []string{"(template)"}
+	_, p := s.submission(author, &trial, "")
+	return p == nil
+}
