@@ -50,21 +50,27 @@ func (s *Sandbox) Dial(ctx context.Context, port uint16) (conn *net.TCPConn, err
 		return nil, err
 	}
 	defer ns.Close()
-	err = awaitThread(func() error {
-		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("enter the sandbox's network namespace: %w", err)
-		}
+	// A gateway would lend the caller the sandbox's access to the outside.
+	var v4, v6 net.Dialer
+	_, steered := s.steeredPorts.Load(port)
+	if steered {
+		v4.LocalAddr = &net.TCPAddr{IP: unsteeredSource[:]}
+	}
+	err = inNetwork(ns, func() error {
 		// For one literal address, the dialer creates the socket on this thread.
-		var d net.Dialer
-		c, err := d.DialContext(ctx, "tcp4", fmt.Sprintf("127.0.0.1:%d", port))
+		c, err := v4.DialContext(ctx, "tcp4", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {
-			if c, _ = d.DialContext(ctx, "tcp6", fmt.Sprintf("[::1]:%d", port)); c == nil {
+			if c, _ = v6.DialContext(ctx, "tcp6", fmt.Sprintf("[::1]:%d", port)); c == nil {
 				return err
 			}
 		}
 		conn = c.(*net.TCPConn)
 		return nil
 	})
+	if _, steeredNow := s.steeredPorts.Load(port); err == nil && steeredNow != steered {
+		conn.Close()
+		return s.Dial(ctx, port)
+	}
 	return conn, err
 }
 

@@ -111,17 +111,21 @@ func bindReadOnly(from, to string) error {
 	return nil
 }
 
-// etcFiles is all of /etc that is made up. There is no resolv.conf: there is no
-// network.
+// etcFiles is all of /etc that is made up. Without a Gateway, the name server
+// is unreachable, and a lookup fails at once.
 var etcFiles = map[string]string{
 	"passwd":        "root:x:0:0:root:/:/usr/sbin/nologin\ntask:x:1000:1000:task:/tmp:/bin/sh\nnobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n",
 	"group":         "root:x:0:\ntask:x:1000:\nnogroup:x:65534:\n",
 	"hosts":         "127.0.0.1 localhost sandbox\n::1 localhost\n",
 	"hostname":      "sandbox\n",
-	"nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",
+	"nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
+	"resolv.conf":   "nameserver " + GatewayAddress + "\n",
 	// A mounted repository may belong to another user, and whoever mounted it chose it.
 	"gitconfig": "[safe]\n\tdirectory = *\n",
 }
+
+// mountTable is where /etc/mtab leads, as in Docker.
+const mountTable = "/proc/self/mounts"
 
 // etcShared is taken from the host: what programs there need to find their
 // libraries and each other.
@@ -136,6 +140,9 @@ func etc(b *base) error {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o444); err != nil {
 			return err
 		}
+	}
+	if err := os.Symlink(mountTable, dir+"/mtab"); err != nil {
+		return err
 	}
 	for _, name := range etcShared {
 		st, err := os.Stat(b.root + "/etc/" + name)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -29,7 +30,7 @@ type cell struct {
 	outputs [2]*os.File // our ends of stdout and stderr
 	inputs  [2]*os.File // the command's ends
 
-	writable bool // its network namespace has other settings, and is not used again
+	connected atomic.Bool // the node has sockets or routes in its network namespace, which is not used again
 
 	network Network
 	owner   string // of the attempt, or of one before it in the same network namespace; "" is nobody
@@ -112,7 +113,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		streams[0] = g.stdin
 	}
 	files := slices.Concat(streams, procs, granted)
-	c.network, c.writable = g.network, g.writable
+	c.network = g.network
 	if g.network != NetworkNone {
 		if ns := c.rt.networks.take(g.owner); ns != nil {
 			defer ns.Close()

@@ -57,10 +57,10 @@ func testHostFilesAreOutOfReach(t *testing.T, r *Runtime) {
 func TestHostEtcIsNotShown(t *testing.T) { inAllModes(t, testHostEtcIsNotShown) }
 
 func testHostEtcIsNotShown(t *testing.T, r *Runtime) {
-	o := probe(t, r, Spec{}, "open", "/etc/shadow", "/etc/resolv.conf", "/etc/machine-id", "/etc/ssh", "/root", "/home", "/var/lib", "/var/log", "/etc/ssl/private", "/sys/kernel", "/run", "/etc/passwd", "/usr/bin/env")
+	o := probe(t, r, Spec{}, "open", "/etc/shadow", "/etc/machine-id", "/etc/ssh", "/root", "/home", "/var/lib", "/var/log", "/etc/ssl/private", "/sys/kernel", "/run", "/etc/passwd", "/usr/bin/env")
 	wantExit(t, o, 0)
 	got := lines(o.stdout)
-	for _, p := range []string{"/etc/shadow", "/etc/resolv.conf", "/etc/machine-id", "/etc/ssh", "/root", "/home", "/var/lib", "/var/log", "/etc/ssl/private", "/sys/kernel", "/run"} {
+	for _, p := range []string{"/etc/shadow", "/etc/machine-id", "/etc/ssh", "/root", "/home", "/var/lib", "/var/log", "/etc/ssl/private", "/sys/kernel", "/run"} {
 		if !got[p+" ENOENT"] && !(isWritable(r) && p == "/run") {
 			t.Errorf("%s is there: %s", p, o)
 		}

@@ -3,7 +3,8 @@ package sandbox
 import "golang.org/x/sys/unix"
 
 // Network is what a command can reach. Each sandbox has a network namespace of
-// its own while it lives, whatever the class. The only way out is Spec.Proxy.
+// its own while it lives, whatever the class. The only ways out are Spec.Proxy
+// and a Gateway.
 type Network string
 
 // The classes.

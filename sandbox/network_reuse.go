@@ -105,7 +105,7 @@ func (n *networks) close() {
 // leftNetwork opens the cell's network namespace before its init goes, if another
 // attempt may have it.
 func (c *cell) leftNetwork() *os.File {
-	if c.owner == "" || c.network == NetworkNone || c.writable || c.rt.off&ctlNet != 0 || c.pidfd == nil || c.rt.networks.settled() != c.owner {
+	if c.owner == "" || c.network == NetworkNone || c.connected.Load() || c.rt.off&ctlNet != 0 || c.pidfd == nil || c.rt.networks.settled() != c.owner {
 		return nil
 	}
 	fd, err := unix.IoctlRetInt(int(c.pidfd.Fd()), unix.PIDFD_GET_NET_NAMESPACE)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"runtime"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,66 +12,62 @@ import (
 // ProxyPort is the port on the sandbox's own 127.0.0.1 where Spec.Proxy listens.
 const ProxyPort = 3128
 
+// proxyBacklog is short because no cgroup of the task is charged for what waits there.
 const proxyBacklog = 128
 
-// listenProxy opens the proxy's port inside the cell. The node holds the socket,
-// so the sandbox needs no interface or route.
-func (c *cell) listenProxy(serve func(net.Listener)) error {
-	if serve == nil {
+// connect gives Spec.Proxy and Spec.Gateway their sockets. The node holds them, so
+// the sandbox needs no interface that leads out.
+func (s *Sandbox) connect(spec Spec) error {
+	if spec.Proxy == nil && spec.Gateway == nil {
 		return nil
 	}
-	c.owner = "" // never reuse the namespace: the listener may outlive the attempt
-	fd, err := c.socket()
-	if err != nil {
-		return fmt.Errorf("create the proxy's socket: %w", err)
-	}
-	file := os.NewFile(uintptr(fd), "proxy")
-	defer file.Close()
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: ProxyPort}); err != nil {
-		return fmt.Errorf("bind the proxy's socket: %w", err)
-	}
-	if err := unix.Listen(fd, proxyBacklog); err != nil {
-		return fmt.Errorf("listen on the proxy's socket: %w", err)
-	}
-	listener, err := net.FileListener(file)
-	if err == nil {
-		serve(listener)
-	}
-	return err
-}
-
-// socket creates a TCP socket in the cell's network namespace.
-func (c *cell) socket() (fd int, err error) {
-	ns := c.findNetwork()
+	s.connected.Store(true)
+	ns := s.findNetwork()
 	if ns == nil {
-		return -1, errors.New("cannot open the sandbox's network namespace")
+		return errors.New("cannot open the sandbox's network namespace")
 	}
 	defer ns.Close()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		fd, err = socketIn(ns)
-	}()
-	<-done
-	return fd, err
+	return inNetwork(ns, func() error {
+		if spec.Proxy != nil {
+			listener, err := listenTCP([4]byte{127, 0, 0, 1}, ProxyPort)
+			if err != nil {
+				return fmt.Errorf("open the proxy's socket: %w", err)
+			}
+			spec.Proxy(listener)
+		}
+		if spec.Gateway != nil {
+			spec.Gateway(s.newGateway(ns))
+		}
+		return nil
+	})
 }
 
-// socketIn needs its own goroutine: a thread that cannot return to its namespace
-// stays locked, so that it ends with the goroutine.
-func socketIn(ns *os.File) (int, error) {
-	runtime.LockOSThread()
-	home, err := os.Open("/proc/thread-self/ns/net")
-	if err == nil {
-		defer home.Close()
-		err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
-	}
-	if err != nil {
-		runtime.UnlockOSThread()
-		return -1, err
-	}
+// inNetwork calls f on a thread that is in a network namespace, and ends with f.
+func inNetwork(ns *os.File, f func() error) error {
+	return awaitThread(func() error {
+		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
+			return fmt.Errorf("enter the sandbox's network namespace: %w", err)
+		}
+		return f()
+	})
+}
+
+func listenTCP(addr [4]byte, port int) (*net.TCPListener, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
-		runtime.UnlockOSThread()
+	if err != nil {
+		return nil, os.NewSyscallError("socket", err)
 	}
-	return fd, err
+	file := os.NewFile(uintptr(fd), "listener")
+	defer file.Close()
+	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: addr, Port: port}); err != nil {
+		return nil, os.NewSyscallError("bind", err)
+	}
+	if err := unix.Listen(fd, proxyBacklog); err != nil {
+		return nil, os.NewSyscallError("listen", err)
+	}
+	listener, err := net.FileListener(file)
+	if err != nil {
+		return nil, err
+	}
+	return listener.(*net.TCPListener), nil
 }

@@ -102,9 +102,7 @@ func (s *script) root(l *launcher, req request) {
 	s.do("open the user sysctls", unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/sys/user", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0).into(rUserSysctl)
 	if req.Network != NetworkNone {
 		s.stamps()
-		if req.Writable {
-			s.lowPorts()
-		}
+		s.lowPorts()
 	}
 	s.group = ctlMask
 	s.mount("bind /proc/sys", "/proc/sys", "/proc/sys", "", unix.MS_BIND, "")

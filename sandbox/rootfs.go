@@ -32,7 +32,8 @@ func PrepareRootFS(root *os.Root, dirs ...string) error {
 	if info, err := root.Lstat("etc"); err != nil || !info.IsDir() {
 		return err
 	}
-	for _, file := range []string{"hosts", "hostname", "passwd", "group"} {
+	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	for _, file := range []string{"hosts", "hostname", "resolv.conf", "passwd", "group"} {
 		name, text := "etc/"+file, etcFiles[file]
 		if info, err := root.Lstat(name); err == nil && (file == "passwd" || file == "group") {
 			if !info.Mode().IsRegular() || info.Size() > maxCopiedBytes {
@@ -63,7 +64,8 @@ func PrepareWritable(root *os.Root, dirs ...string) error {
 	if info, err := root.Lstat("etc"); err != nil || !info.IsDir() {
 		return err
 	}
-	files := map[string]string{"etc/hosts": etcFiles["hosts"], "etc/hostname": etcFiles["hostname"]}
+	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	files := map[string]string{"etc/hosts": etcFiles["hosts"], "etc/hostname": etcFiles["hostname"], "etc/resolv.conf": etcFiles["resolv.conf"]}
 	if info, err := root.Stat("etc/apt/apt.conf.d"); err == nil && info.IsDir() {
 		// Apt verifies that it has become the user _apt.
 		files["etc/apt/apt.conf.d/00holdfast"] = "APT::Sandbox::User \"root\";\n"

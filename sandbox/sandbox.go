@@ -31,6 +31,8 @@ type Sandbox struct {
 	taskRead atomic.Bool  // see requestExec
 	discards atomic.Int32 // running calls of discard
 
+	steeredPorts sync.Map // every loopback port that a gateway has ever taken; see Dial
+
 	mu       sync.Mutex
 	armed    bool      // open is over, the cell's descriptors may be used
 	released bool      // they may not any more: its cgroups may be another's
@@ -57,7 +59,7 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 	if err := s.openCell(ctx, spec); err != nil {
 		return err
 	}
-	if err := s.listenProxy(spec.Proxy); err != nil {
+	if err := s.connect(spec); err != nil {
 		return err
 	}
 	if err := s.fillStdin(spec.Stdin); err != nil {

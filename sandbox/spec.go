@@ -73,6 +73,9 @@ type Spec struct {
 	// Proxy, if set, gets a listener on the sandbox's ProxyPort before the command
 	// starts, and another if the start is retried. It must not block, and owns them.
 	Proxy func(net.Listener) `json:"-"`
+	// Gateway is like Proxy, for a gateway or the reason why this machine has none. The
+	// sandbox starts either way. Both functions run in its network namespace.
+	Gateway func(*Gateway, error) `json:"-"`
 }
 
 // Scratch is a private writable folder, empty at the start and gone at the end.

@@ -52,7 +52,10 @@ var options = []struct {
 // setOptions allows the common options. The error is that of a kernel without the
 // others, which programs are used to.
 func setOptions() Rule {
-	r := Rule{Default: Errno(unix.ENOPROTOOPT)}
+	r := Rule{Default: Errno(unix.ENOPROTOOPT), Checks: []Check{
+		// glibc's resolver gives up without a queue of errors, which it never reads. Pretend that it has one.
+		when(Errno(0), is(1, low, unix.SOL_IP), is(2, low, unix.IP_RECVERR)),
+	}}
 	for _, o := range options {
 		for _, c := range among(2, o.common) {
 			r.Checks = append(r.Checks, when(RetAllow, is(1, low, o.level), c))

@@ -54,7 +54,7 @@ func TestTaskPolicy(t *testing.T) {
 		{"udp as a stream", unix.SYS_SOCKET, []uint64{unix.AF_INET, stream, unix.IPPROTO_UDP}, noProtocol},
 		{"tcp as packets", unix.SYS_SOCKET, []uint64{unix.AF_INET6, dgram, unix.IPPROTO_TCP}, noProtocol},
 		{"interfaces", unix.SYS_SOCKET, []uint64{unix.AF_NETLINK, unix.SOCK_RAW, 0}, Errno(unix.EOPNOTSUPP)},
-		{"queue of errors", unix.SYS_SETSOCKOPT, []uint64{3, unix.SOL_IP, unix.IP_RECVERR}, Errno(unix.ENOPROTOOPT)},
+		{"queue of errors, without effect", unix.SYS_SETSOCKOPT, []uint64{3, unix.SOL_IP, unix.IP_RECVERR}, Errno(0)},
 		{"queue of errors, newer", unix.SYS_SETSOCKOPT, []uint64{3, unix.SOL_IPV6, unix.IPV6_RECVERR}, Errno(unix.ENOPROTOOPT)},
 		{"time stamps", unix.SYS_SETSOCKOPT, []uint64{3, unix.SOL_SOCKET, unix.SO_TIMESTAMPING}, Errno(unix.ENOPROTOOPT)},
 		{"filter of a socket", unix.SYS_SETSOCKOPT, []uint64{3, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER}, Errno(unix.ENOPROTOOPT)},

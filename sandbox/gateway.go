@@ -1,0 +1,169 @@
+package sandbox
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// GatewayAddress is the name server in a sandbox's /etc/resolv.conf. It is from the
+// range that RFC 2544 reserves, so no real host has it.
+const GatewayAddress = "198.18.0.1"
+
+// listenerPort is one that no program wants: a task cannot bind it beside the gateway.
+const listenerPort = 1
+
+// Gateway receives what a sandbox sends to IPv4 addresses outside its loopback range.
+// Nothing leaves the sandbox unless the gateway's owner passes it on.
+//
+// A route makes every address local to the sandbox's network namespace, and a BPF
+// program on that namespace hands the connections to one listener (steering.go).
+type Gateway struct {
+	// Listener accepts TCP to every port. A connection's local address is the one that was dialled.
+	Listener *net.TCPListener
+	// DNS receives UDP to port 53 of every address, so an image's own resolv.conf works too.
+	// A reply must name the address of its query as its source.
+	DNS *net.UDPConn
+
+	sandbox  *Sandbox
+	steering *steering
+	loopback []netip.AddrPort
+}
+
+// OpenGateway gives a running sandbox that has none a gateway, which the caller must close.
+func (s *Sandbox) OpenGateway() (g *Gateway, err error) {
+	s.connected.Store(true)
+	ns, err := s.openOfInit("ns/net", os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	err = inNetwork(ns, func() (err error) {
+		g, err = s.newGateway(ns)
+		return err
+	})
+	return g, err
+}
+
+// newGateway must run in the network namespace ns.
+func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
+	if s.rt.off&ctlNet != 0 {
+		return nil, errors.New("a gateway needs a network namespace of the sandbox's own")
+	}
+	steering, err := newSteering(ns)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the node needs Linux 5.9 and permission to call bpf", err)
+	}
+	g := &Gateway{sandbox: s, steering: steering}
+	if err := g.listen(); err != nil {
+		g.Close()
+		return nil, err
+	}
+	return g, nil
+}
+
+func (g *Gateway) listen() (err error) {
+	if err := routeAllToLoopback(); err != nil {
+		return fmt.Errorf("add the gateway's route: %w", err)
+	}
+	if g.Listener, err = listenTCP(netip.MustParseAddr(GatewayAddress).As4(), listenerPort); err != nil {
+		return fmt.Errorf("open the gateway's socket: %w", err)
+	}
+	// With SO_REUSEADDR a task can still run a name server of its own.
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
+		return withDescriptor(socket, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
+	}}
+	dns, err := config.ListenPacket(context.Background(), "udp4", "0.0.0.0:53")
+	if err != nil {
+		return fmt.Errorf("open the name server's socket: %w", err)
+	}
+	g.DNS = dns.(*net.UDPConn)
+	return g.steering.add(everythingOutside, g.Listener)
+}
+
+func withDescriptor(socket syscall.RawConn, use func(fd int) error) (err error) {
+	closed := socket.Control(func(fd uintptr) { err = use(int(fd)) })
+	return errors.Join(closed, err)
+}
+
+// SetLoopback has Listener also take the connections to these IPv4 loopback addresses,
+// in place of those of the last call. Sandbox.Dial still reaches the sandbox's own servers.
+// Calls must not overlap with each other or with Close.
+func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
+	for _, addr := range g.loopback {
+		if !slices.Contains(addrs, addr) {
+			g.steering.remove(addr)
+		}
+	}
+	g.loopback = slices.Clone(addrs)
+	for _, addr := range addrs {
+		if !addr.Addr().Is4() || !addr.Addr().IsLoopback() {
+			return fmt.Errorf("%s is not an IPv4 loopback address", addr)
+		}
+		g.sandbox.steeredPorts.Store(addr.Port(), true) // first: see Dial
+		if err := g.steering.add(addr, g.Listener); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close closes both sockets. Connections that were accepted stay open.
+func (g *Gateway) Close() {
+	if g.Listener != nil {
+		g.Listener.Close()
+	}
+	if g.DNS != nil {
+		g.DNS.Close()
+	}
+	g.steering.close()
+}
+
+// routeAllToLoopback is: ip route replace local 0.0.0.0/0 dev lo src 127.0.0.1
+func routeAllToLoopback() error {
+	const loopbackIndex = 1 // in every network namespace
+	request := struct {
+		Header     unix.NlMsghdr
+		Route      unix.RtMsg
+		DeviceAttr unix.RtAttr
+		Device     uint32
+		SourceAttr unix.RtAttr
+		Source     [4]byte
+	}{
+		Header:     unix.NlMsghdr{Type: unix.RTM_NEWROUTE, Flags: unix.NLM_F_REQUEST | unix.NLM_F_ACK | unix.NLM_F_CREATE | unix.NLM_F_REPLACE},
+		Route:      unix.RtMsg{Family: unix.AF_INET, Table: unix.RT_TABLE_LOCAL, Protocol: unix.RTPROT_STATIC, Scope: unix.RT_SCOPE_HOST, Type: unix.RTN_LOCAL},
+		DeviceAttr: unix.RtAttr{Len: unix.SizeofRtAttr + 4, Type: unix.RTA_OIF},
+		Device:     loopbackIndex,
+		SourceAttr: unix.RtAttr{Len: unix.SizeofRtAttr + 4, Type: unix.RTA_PREFSRC},
+		Source:     [4]byte{127, 0, 0, 1},
+	}
+	request.Header.Len = uint32(binary.Size(request))
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	socket := os.NewFile(uintptr(fd), "netlink")
+	defer socket.Close()
+	if err := binary.Write(socket, binary.NativeEndian, request); err != nil {
+		return err
+	}
+	var response struct {
+		Header unix.NlMsghdr
+		Ack    unix.NlMsgerr
+	}
+	if err := binary.Read(socket, binary.NativeEndian, &response); err != nil {
+		return err
+	}
+	if response.Ack.Error != 0 {
+		return unix.Errno(-response.Ack.Error)
+	}
+	return nil
+}

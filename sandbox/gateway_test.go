@@ -1,0 +1,91 @@
+package sandbox
+
+import (
+	"fmt"
+	"io"
+	"net/netip"
+	"strings"
+	"testing"
+)
+
+// greet tells each connection to a gateway the address that it dialled.
+func greet(t *testing.T, g *Gateway) {
+	t.Cleanup(g.Close)
+	go func() {
+		for {
+			conn, err := g.Listener.Accept()
+			if err != nil {
+				return
+			}
+			fmt.Fprintln(conn, "gateway", conn.LocalAddr())
+			conn.Close()
+		}
+	}()
+}
+
+// guards P7
+func TestGateway(t *testing.T) {
+	s := idleSandbox(t, testRuntime(t, 0), Limits{})
+	expect := func(address, want string) {
+		t.Helper()
+		if _, got := execScript(t.Context(), t, s, false, "bash -c 'cat </dev/tcp/"+address+"'"); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", address, got, want)
+		}
+	}
+	expect("198.18.0.9/5432", "unreachable")
+
+	g, err := s.OpenGateway()
+	if err != nil {
+		t.Fatal(err)
+	}
+	greet(t, g)
+	expect("198.18.0.9/5432", "gateway 198.18.0.9:5432")
+	expect("198.19.7.7/22", "gateway 198.19.7.7:22")
+	expect("127.0.0.1/80", "refused")
+
+	const server = `$s = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die; exit if fork; close STDOUT; close STDERR; while ($c = $s->accept) { print $c "own"; close $c }`
+	if res, out := execScript(t.Context(), t, s, false, "perl -MIO::Socket::INET -e '"+server+"'"); res.ExitCode != 0 {
+		t.Fatalf("listen on port 80: %s", out)
+	}
+	expect("127.0.0.1/80", "own")
+	expect("198.18.0.9/80", "gateway")
+
+	if err := g.SetLoopback([]netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:80")}); err != nil {
+		t.Fatal(err)
+	}
+	expect("127.0.0.1/80", "gateway 127.0.0.1:80")
+	expect("127.0.0.1/81", "refused")
+	conn, err := s.Dial(t.Context(), 80)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if got, _ := io.ReadAll(conn); string(got) != "own" {
+		t.Errorf("Dial reached %q, want the sandbox's own server", got)
+	}
+
+	if err := g.SetLoopback(nil); err != nil {
+		t.Fatal(err)
+	}
+	expect("127.0.0.1/80", "own")
+}
+
+func TestNetworkWithAGatewayIsNotReused(t *testing.T) {
+	r := testRuntime(t, 0)
+	for range settledStarts + 4 {
+		spec := shell("true")
+		spec.Owner = "a"
+		spec.Gateway = func(g *Gateway, err error) {
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			g.Close()
+		}
+		wantExit(t, runSpec(t, r, spec), 0)
+	}
+	spec := Spec{Owner: "a", Command: []string{"bash", "-c", ": </dev/tcp/198.18.0.9/80"}}
+	if o := runSpec(t, r, spec); !strings.Contains(o.String(), "unreachable") {
+		t.Errorf("a later task has the route: %s", o)
+	}
+}
