@@ -17,7 +17,7 @@ import (
 func init() {
 	addRoutes(func(s *server) {
 		register(s, workspaceRoute(operation{
-			id: "commit-workspace", access: forOwnerOrOperator, method: http.MethodPost, path: "/v1/workspaces/{name}/commit",
+			id: "commit-workspace", access: forOwner, method: http.MethodPost, path: "/v1/workspaces/{name}/commit",
 			summary:     "Make an image of a writable workspace",
 			description: "Saves the workspace, and imports its image with the changes outside /work as one more layer. Also needs the action import-image.",
 			mutation:    true, long: true, rate: pipeline.RateFiles, body: client.ImageCommit{}, problems: []string{client.CodeStorageFull, client.CodeRegistryFailed},

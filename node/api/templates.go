@@ -82,6 +82,10 @@ func (s *server) createTemplate(ctx context.Context, c *call, in *bodyInput) (*r
 		if !ok {
 			return nil, newProblem(client.CodeNotFound, "save %.70q does not exist: make one with holdfast workspace save NAME --name SAVE", req.Save)
 		}
+		// The template opens these files to the whole namespace.
+		if err := s.authorizeOwned(c, readWorkspaceAction, saveResource(save)); err != nil {
+			return nil, err
+		}
 		changes, _ := json.Marshal(spec) // it was just decoded
 		var err error
 		if spec, err = s.savedSpec(c.Caller, save); err == nil {
