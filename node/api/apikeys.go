@@ -178,6 +178,9 @@ func (s *server) rotateToken(ctx context.Context, c *call, in *rotateTokenInput)
 		return s.rotateOwnToken(ctx, c, body)
 	}
 	c.target = in.ID
+	if err := c.MayIssueCredentials(); err != nil {
+		return nil, err
+	}
 	t, err := s.visibleToken(ctx, c, in.ID)
 	if err != nil {
 		return nil, err

@@ -83,6 +83,9 @@ func (s *server) tokenOf(v fsm.TokenView) client.Token {
 }
 
 func (s *server) createToken(ctx context.Context, c *call, in *bodyInput) (*reply[client.NewToken], error) {
+	if err := c.MayIssueCredentials(); err != nil {
+		return nil, err
+	}
 	var req client.TokenRequest
 	if p := decode(in.RawBody, &req); p != nil {
 		return nil, p

@@ -202,6 +202,12 @@ func (s *Service) UpdateUser(ctx context.Context, c *pipeline.Caller, name strin
 }
 
 func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req client.UserUpdate) error {
+	changesSignIn := req.Password != nil || req.ResetMFA || req.RequireMFA != nil || req.ObjectID != ""
+	if changesSignIn || a.Principal() == c.Principal {
+		if err := c.MayIssueCredentials(); err != nil {
+			return err
+		}
+	}
 	if a.Provider != "" && (req.Role != nil || req.Groups != nil || req.Password != nil) {
 		return invalid("the role, groups and password of %s come from provider %s: change its rules, or bind a role", a.Name, a.Provider)
 	}

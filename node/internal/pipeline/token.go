@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/client"
 	"holdfast/fsm"
 )
 
@@ -36,6 +37,15 @@ func (c *Caller) applyToken(v fsm.View, id string) error {
 
 // Personal reports whether the credential is a personal token.
 func (c *Caller) Personal() bool { return c.Token.Terms != nil && c.Token.Terms.Personal }
+
+// MayIssueCredentials refuses a personal token. It has passed no second factor, and what
+// it issued would outlive its expiry, its revocation and its user's account.
+func (c *Caller) MayIssueCredentials() error {
+	if c.Personal() {
+		return Errorf(client.CodeForbidden, "a personal token cannot create tokens or users, or change how anybody signs in: run 'holdfast login', or use an admin's API token")
+	}
+	return nil
+}
 
 // Holder returns the principal to store with a link or other derived credential, and to
 // pass to Resolve when that is used. It ends with a personal token, unlike Principal.
