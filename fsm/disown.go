@@ -1,5 +1,7 @@
 package fsm
 
+import "strings"
+
 // FormerPrincipal returns the owner of what a deleted user has left behind. Nobody can
 // authenticate as it, so a new user of the same name inherits nothing.
 func FormerPrincipal(user string) string { return "deleted:" + user }
@@ -44,6 +46,28 @@ func (m *machine) disown(user string) {
 			}
 			return old.refs > 0
 		})
+	}
+}
+
+// RetiredRulesLevel is the feature level from which deleting a user changes the policy.
+const RetiredRulesLevel = 4
+
+// retireFromPolicy makes the rules that name a user name FormerPrincipal instead. The
+// history changes too, or a rollback would give them to a new user of that name.
+func (m *machine) retireFromPolicy(user string) {
+	if m.cluster.Level < RetiredRulesLevel {
+		return
+	}
+	from, to := `"`+User{Name: user}.Principal()+`"`, `"`+FormerPrincipal(user)+`"`
+	for r := range PolicyHistory.Scan(m, "", "") {
+		if strings.Contains(r.Policy, from) {
+			r.Policy = strings.ReplaceAll(r.Policy, from, to)
+			PolicyHistory.Put(m, r)
+		}
+	}
+	if strings.Contains(m.cluster.Policy, from) {
+		m.cluster.Policy = strings.ReplaceAll(m.cluster.Policy, from, to)
+		m.changes = append(m.changes, Change{Kind: ChangeCluster})
 	}
 }
 

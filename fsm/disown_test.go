@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"reflect"
 	"testing"
 )
@@ -77,5 +78,19 @@ func TestDisownCoversEveryTableWithOwners(t *testing.T) {
 	}
 	if checked == 0 {
 		t.Error("no table has owners")
+	}
+}
+
+// Nodes of earlier releases must reach the same state.
+func TestDeletingAUserChangesThePolicyFromLevel4(t *testing.T) {
+	const rule = `permit (principal == Principal::"%s", action, resource);`
+	for level, principal := range map[uint32]string{3: "user:u", 4: "deleted:u"} {
+		r := newSessionRig(t)
+		r.s.m.cluster.Level = level
+		r.ok(CmdSetPolicy, SetPolicy{Text: fmt.Sprintf(rule, "user:u")})
+		r.ok(CmdDeleteUser, DeleteUser{"u"})
+		if want := fmt.Sprintf(rule, principal); r.s.Policy() != want || LatestRevision(r.s, PolicyHistory).Policy != want {
+			t.Errorf("at level %d the policy is %s", level, r.s.Policy())
+		}
 	}
 }

@@ -128,7 +128,7 @@ var CmdPutUser = DefineCommand(75, "put_user", 2, func(tx *Tx, c *PutUser) Resul
 })
 
 // DeleteUser deletes a user with their sessions, role bindings and personal tokens.
-// What they own passes to FormerPrincipal.
+// What they own passes to FormerPrincipal, and so do the policy's rules about them.
 type DeleteUser struct {
 	Name string `cbor:"1,keyasint"`
 }
@@ -141,6 +141,7 @@ var CmdDeleteUser = DefineCommand(76, "delete_user", 2, func(tx *Tx, c *DeleteUs
 	Lockouts.Delete(tx, c.Name)
 	endSessions(tx, c.Name, "")
 	DropBindings(tx, "user:"+c.Name)
+	tx.retireFromPolicy(c.Name)
 	tx.disown(c.Name)
 	return Result{}
 })

@@ -64,11 +64,13 @@ func (s *server) visitLeftovers(ctx context.Context, c *call, name string, stop 
 		}
 	}
 	l := &leftovers{server: s, call: c, stop: stop, owners: map[string]bool{user.Principal(): true}, tasks: map[fsm.TaskID]bool{}}
-	if _, exists := fsm.Users.Get(s.host.State, user.Name); !exists {
+	_, exists := fsm.Users.Get(s.host.State, user.Name)
+	if !exists {
 		l.owners[fsm.FormerPrincipal(user.Name)] = true
 	}
 	l.Items, l.Counts = []client.Leftover{}, map[string]int{}
-	l.InPolicy = strings.Contains(s.host.State.Policy(), strconv.Quote(user.Principal()))
+	endsWithUser := exists && s.host.State.RequireLevel(fsm.RetiredRulesLevel, "").Code == fsm.OK
+	l.InPolicy = !endsWithUser && strings.Contains(s.host.State.Policy(), strconv.Quote(user.Principal()))
 	// In this order, so that nothing starts what a later step has stopped.
 	l.credentials(ctx)
 	l.work(ctx)

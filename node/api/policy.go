@@ -5,8 +5,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/policy"
 )
@@ -59,11 +62,30 @@ func (s *server) setPolicy(ctx context.Context, c *call, in *bodyInput) (*reply[
 		}
 	}
 	c.target = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(req.Text)))
+	revived := revivedUsers(s.cfg.Backend.State().Policy(), req.Text)
 	// Applied here first: whoever sets rules and tries them at the same node must
 	// find them in force.
 	index, _, err := s.proposeChange(ctx, c, fsm.CmdSetPolicy, in.Key, fsm.SetPolicy{Text: req.Text})
 	if err != nil {
 		return nil, err
 	}
-	return s.policy(Freshness{Index: index}, req.Text), nil
+	out := s.policy(Freshness{Index: index}, req.Text)
+	if len(revived) > 0 {
+		out.Body.Warning = strings.TrimSpace(out.Body.Warning + " These rules name deleted users, and apply to any new user of the same name: " + strings.Join(revived, ", "))
+	}
+	return out, nil
+}
+
+var formerPrincipalPattern = lazyregexp.New(`"` + fsm.FormerPrincipal("") + `([^"]+)"`)
+
+// revivedUsers returns the users who were deleted under the old rules, and whom the new
+// ones name again, as a file that was not updated does.
+func revivedUsers(old, text string) (names []string) {
+	for _, match := range formerPrincipalPattern().FindAllStringSubmatch(old, -1) {
+		principal := fsm.User{Name: match[1]}.Principal()
+		if strings.Contains(text, `"`+principal+`"`) && !slices.Contains(names, principal) {
+			names = append(names, principal)
+		}
+	}
+	return names
 }
