@@ -32,12 +32,15 @@ type attempt struct {
 
 	startedAt int64 // by the state's time
 
+	beganAt, exitedAt time.Time // of the sandbox and its command, by the worker's clock
+
 	sandbox Sandbox // nil until started
 	cancel  context.CancelFunc
 	timeout *time.Timer
 
 	forced   fsm.EndReason // why we end it; EndNone = it ends by itself
 	graceful bool          // SIGTERM first; only until somebody kills
+	unwanted bool          // lost, superseded or in the way of a shutdown, whatever came first
 
 	result fsm.AttemptResult
 }
@@ -71,6 +74,9 @@ func (a *attempt) signal() {
 // end wishes a running attempt to end. A lost lease beats every other reason,
 // and a kill beats a grace; otherwise the first reason stays.
 func (a *attempt) end(reason fsm.EndReason, graceful bool) {
+	if reason == fsm.EndLost || reason == fsm.EndCancelled || reason == fsm.EndShutdown {
+		a.unwanted = true
+	}
 	first := a.forced == fsm.EndNone
 	if first || reason == fsm.EndLost {
 		a.forced = reason
@@ -242,7 +248,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 			output.OnExceeded(func() { w.exceeded(a) })
 		}
 		var sandbox Sandbox
-		run := Run{Key: a.key, Owner: a.owner, Spec: a.spec, exited: new(func() { w.exited(a) })}
+		run := Run{Key: a.key, Owner: a.owner, Spec: a.spec, worker: w, attempt: a}
 		if s := a.spec.Scratch; s != nil && s.Keep {
 			run.Files = &files{WriteCloser: output.Files(), w: w, a: a}
 		}
@@ -360,19 +366,12 @@ func (w *Worker) exceeded(a *attempt) {
 	}
 }
 
-func (w *Worker) exited(a *attempt) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if a.timeout != nil {
-		a.timeout.Stop()
-	}
-}
-
 // began records a sandbox and catches up with what was wished meanwhile.
 func (w *Worker) began(a *attempt, sandbox Sandbox) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a.sandbox = sandbox
+	a.beganAt = w.cfg.Now()
 	w.failing = time.Time{}
 	if !w.leased() && !w.survives(a) && a.forced == fsm.EndNone {
 		// The deadline passed while it started and the fence has not woken yet.

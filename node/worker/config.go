@@ -130,15 +130,8 @@ type Run struct {
 	// closed when that is whole; nil if the spec does not want it kept.
 	Files io.WriteCloser
 
-	exited *func() // a pointer keeps Run comparable
-}
-
-// StopTimeout says that the command has ended, so that what follows, such as storing
-// its outputs, does not count against the run timeout.
-func (r Run) StopTimeout() {
-	if r.exited != nil {
-		(*r.exited)()
-	}
+	worker  *Worker // nil in tests of an Executor
+	attempt *attempt
 }
 
 // Sandbox is one started attempt.

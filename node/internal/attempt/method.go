@@ -18,7 +18,11 @@ const MethodPrefix = "attempt."
 const (
 	callTimeout = 30 * time.Second // outlasts a failover
 	tryTimeout  = 5 * time.Second  // then the leader is looked up again
-	retryPause  = 50 * time.Millisecond
+
+	// The pause between tries is a tenth of the time so far, within these bounds: short
+	// for a failover, but a long outage must not have every worker resend its chunks at full speed.
+	minRetryPause = 50 * time.Millisecond
+	maxRetryPause = 2 * time.Second
 )
 
 // Ref names an attempt in a request.
@@ -143,6 +147,7 @@ func (m *Method[Req, Resp]) serve(ctx context.Context, h *feature.Host, peer str
 func (m *Method[Req, Resp]) Call(ctx context.Context, a *Attempt, req Req) (Resp, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+m.bulk)
 	defer cancel()
+	began := time.Now()
 	for {
 		resp, err := m.try(ctx, a.Host, request[Req]{a.Ref(), req})
 		refusal, refused := errors.AsType[*rpc.Error](err)
@@ -153,7 +158,7 @@ func (m *Method[Req, Resp]) Call(ctx context.Context, a *Attempt, req Req) (Resp
 			return resp, &worker.SpecError{Err: err}
 		}
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(min(max(time.Since(began)/10, minRetryPause), maxRetryPause)):
 		case <-ctx.Done():
 			return resp, fmt.Errorf("call %s: %w", m.name, err)
 		}

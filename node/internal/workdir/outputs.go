@@ -9,6 +9,9 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client/blob"
 	"holdfast/fsm"
@@ -18,6 +21,8 @@ import (
 )
 
 const exitOutputsFailed = 125 // as when the CLI itself fails
+
+const retryPause = time.Second
 
 // prepareOutput creates an output's parents, and itself if it ends in a slash. An
 // input's link that leads nowhere in the working directory makes way.
@@ -77,11 +82,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
 		}
 		archive = blob.Bytes(make([]byte, 1024)) // an empty tar, for the tasks that depend on this one
 	}
-	digest, err := blobs.Feature.Of(a.Host).Save(ctx, a, archive)
-	if err == nil {
-		_, err = recordOutputs.Call(ctx, a, digest)
-		err = blobs.TransferFailure(err)
-	}
+	err := keepTrying(ctx, a.Host.Log.With("task", a.Key.Task), a.MayRetry, func() error { return saveOutputs(ctx, a, archive) })
 	if err != nil {
 		note("the outputs were not stored: " + err.Error())
 	} else if skipped.Count > 0 {
@@ -93,4 +94,31 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
 	case succeeded && err != nil:
 		exit.Code = exitOutputsFailed
 	}
+}
+
+func saveOutputs(ctx context.Context, a *attempt.Attempt, archive blob.Source) error {
+	digest, err := blobs.Feature.Of(a.Host).Save(ctx, a, archive)
+	if err != nil {
+		return err
+	}
+	_, err = recordOutputs.Call(ctx, a, digest)
+	return blobs.TransferFailure(err)
+}
+
+// keepTrying outlasts an outage of the servers or the bucket, for the attempt's
+// tolerance. Each try already retries for a while, and sends only what is missing.
+func keepTrying(ctx context.Context, log hclog.Logger, mayRetry func() bool, save func() error) error {
+	err := save()
+	for tries := 1; blobs.Temporary(err) && mayRetry(); tries++ {
+		if tries == 1 {
+			log.Warn("keeping a finished task's outputs until they can be stored", "error", err)
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return err
+		}
+		err = save()
+	}
+	return err
 }
