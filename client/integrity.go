@@ -36,6 +36,20 @@ type BackupStatus struct {
 
 	Content       string     `json:"content,omitempty" enum:"directory,s3" doc:"Where scheduled backups with content go; omitted if there are none"`
 	LastContentAt *time.Time `json:"last_content_at,omitempty" doc:"Of the last backup that holds all content"`
+
+	Faults []BackupFault `json:"faults,omitempty" doc:"Of the latest scheduled backups of all servers"`
+
+	Held           []string `json:"held,omitempty" doc:"Settings of a restored backup that are not in force until they are set"`
+	BorrowedChunks int      `json:"borrowed_chunks,omitempty" doc:"Restored chunks that are only in the original cluster's bucket so far"`
+}
+
+// BackupFault is a scheduled backup that failed, or that found damage.
+type BackupFault struct {
+	Target   string    `json:"target" enum:"snapshot,directory,s3"`
+	Node     string    `json:"node,omitempty" doc:"The name of the server that made it"`
+	Since    time.Time `json:"since"`
+	Error    string    `json:"error,omitempty" doc:"Omitted if the backup is complete"`
+	Repaired int       `json:"repaired,omitempty" doc:"Chunks that were damaged or gone in the location, and were copied again"`
 }
 
 // Integrity returns the latest comparison of state hashes and the backup status.

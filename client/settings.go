@@ -16,6 +16,7 @@ type Setting struct {
 	Value       json.RawMessage `json:"value"`
 	Default     json.RawMessage `json:"default"`
 	Overridden  bool            `json:"overridden"`
+	Held        json.RawMessage `json:"held,omitempty" doc:"A restored backup's value, which is not in force until it is set"`
 }
 
 // SettingList is the current version of the cluster settings.

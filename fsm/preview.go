@@ -147,6 +147,11 @@ func describeRow(key string, row any) (kind, name string) {
 		return "role bindings", fmt.Sprintf("%s (%s in %s)", r.Subject, r.Role, r.Namespace)
 	case Job:
 		return "", r.ID.String()
+	case InheritedSetting:
+		if r.Held {
+			return "settings held until a take-over", key
+		}
+		return "settings that stay unused", key
 	case TaskFiles:
 		return "tasks' outputs and logs", ""
 	case Key:

@@ -88,6 +88,7 @@ var CmdChangeSettings = DefineCommand(35, "change_settings", 2, func(tx *Tx, c *
 		}
 	}
 	for _, s := range c.Set {
+		endHold(tx, s.Name)
 		if s.JSON == "" {
 			SettingValues.Delete(tx, s.Name)
 		} else {
@@ -132,7 +133,8 @@ func (m *machine) recordPolicy(principal, comment string) {
 // Two histories cannot be merged. A cluster that has one keeps it, and whatever
 // the backup changed becomes a new version.
 func init() {
-	OnRestore(func(tx *Tx, own, _ View) error {
+	OnRestore(func(tx *Tx, own, backup View) error {
+		holdOutwardSettings(tx, own, backup)
 		for _, history := range []*Table[Revision]{SettingsHistory, PolicyHistory} {
 			if history.Len(own) > 0 {
 				history.store(tx, own.tree(history.Section))

@@ -32,7 +32,7 @@ AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or --instance-ro
 AWS_REGION and AWS_CA_BUNDLE are also used.`,
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
-	c.AddCommand(a.backupCreateCmd(), a.backupListCmd(), a.backupVerifyCmd(), a.backupRestoreCmd())
+	c.AddCommand(a.backupCreateCmd(), a.backupListCmd(), a.backupVerifyCmd(), a.backupRestoreCmd(), a.backupTakeOverCmd())
 	return c
 }
 
@@ -223,6 +223,7 @@ type backupReport struct {
 	backup.Info
 	Unusable  []client.StoredChunk `json:"unusable,omitempty"` // absent or damaged
 	SentBytes int64                `json:"sent_bytes,omitempty"`
+	Held      []string             `json:"held,omitempty"` // settings
 }
 
 func (r backupReport) err(advice string) error {
@@ -263,16 +264,21 @@ func (a *app) backupVerifyCmd() *cobra.Command {
 func (a *app) backupRestoreCmd() *cobra.Command {
 	var flags restoreFlags
 	var contentOnly, incomplete bool
+	const resumeAdvice = "Not all content was copied. To resume, run this command again with --content-only --name %s"
 	c := a.withBackup(&cobra.Command{
 		Use: "restore LOCATION", Short: "Restore the cluster's state and stored files from a backup",
 		Long: `Verify a backup, show what it would remove and revive, and ask. Then replace the
 state as 'holdfast snapshot restore' does, and copy the content back. Work whose
 content has not arrived yet stays queued.
 
+The backup's buckets and alert sinks are used only with --take-over, so a drill
+leaves the original cluster alone. Without it, content goes to this cluster's own
+storage.s3, or to its servers' disks.
+
 With --content-only the state is left alone, and only content that the cluster
 lacks is copied. That resumes an interrupted restore, and repairs lost files.`,
 		Example: `  holdfast backup restore --dry-run --key-file backup.key /srv/backup
-  holdfast backup restore --yes --key-file backup.key s3://backups/holdfast`,
+  holdfast backup restore --yes --take-over --key-file backup.key s3://backups/holdfast`,
 	}, func(ctx context.Context, b *backup.Backup) error {
 		if contentOnly && flags.dryRun {
 			return usagef("--content-only removes and revives nothing, so it takes no --dry-run")
@@ -284,10 +290,16 @@ lacks is copied. That resumes an interrupted restore, and repairs lost files.`,
 				}
 			}
 			r := backupReport{Info: b.Info}
+			if !contentOnly || flags.takeOver {
+				if r.Held, err = a.afterRestore(ctx, cl, flags); err != nil {
+					a.warn(resumeAdvice, b.Name)
+					return err
+				}
+			}
 			progress, done := a.byteProgress("copying")
 			r.SentBytes, r.Unusable, err = b.RestoreContent(ctx, cl, progress)
 			if done(); err != nil {
-				a.warn("Not all content was copied. To resume, run this command again with --content-only --name %s", b.Name)
+				a.warn(resumeAdvice, b.Name)
 				return err
 			}
 			return errors.Join(a.emit(r, func() { a.say("restored backup %s; copied %s of content", r.Name, size(r.SentBytes)) }),

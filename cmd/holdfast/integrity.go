@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,7 +40,8 @@ func (a *app) showIntegrity(v *client.Integrity) {
 			schedule += ", with content to " + v.Backup.Content
 		}
 	}
-	a.fields("State", v.State.Status, "Checked", checked, "Last backup", last, "With content", content, "Backup schedule", schedule, "Backup error", v.Backup.Error)
+	fields := []string{"State", v.State.Status, "Checked", checked, "Last backup", last, "With content", content, "Backup schedule", schedule}
+	a.fields(append(fields, backupProblems(v.Backup)...)...)
 	if len(v.State.Servers) == 0 {
 		return
 	}
@@ -49,4 +51,27 @@ func (a *app) showIntegrity(v *client.Integrity) {
 		t.row(s.Node, s.Version, fmt.Sprintf("%.16s", cmp.Or(s.Hash, "no response")))
 	}
 	t.print(a.out)
+}
+
+// backupProblems returns names and values for app.fields.
+func backupProblems(b client.BackupStatus) (fields []string) {
+	if len(b.Faults) == 0 {
+		fields = append(fields, "Backup error", b.Error)
+	}
+	for _, f := range b.Faults {
+		where := fmt.Sprintf("%s, on %s, since %s", f.Target, cmp.Or(f.Node, "a removed server"), f.Since.Format(time.RFC3339))
+		if f.Error != "" {
+			fields = append(fields, "Backup error", fmt.Sprintf("%s (%s)", f.Error, where))
+		}
+		if f.Repaired > 0 {
+			fields = append(fields, "Backup damage", fmt.Sprintf("%d chunks were copied again: check that storage (%s)", f.Repaired, where))
+		}
+	}
+	if len(b.Held) > 0 {
+		fields = append(fields, "Held settings", strings.Join(b.Held, ", ")+": see 'holdfast backup take-over --help'")
+	}
+	if b.BorrowedChunks > 0 {
+		fields = append(fields, "Still to copy", fmt.Sprintf("%d restored chunks, from the original cluster's bucket", b.BorrowedChunks))
+	}
+	return fields
 }

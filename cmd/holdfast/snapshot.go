@@ -208,7 +208,8 @@ func (a *app) snapshotRestoreCmd() *cobra.Command {
 API tokens, secrets, schedules and settings that only the snapshot has are added,
 even if they have since been deleted or revoked. The cluster keeps its identity
 and nodes. Tasks that were running at snapshot time are queued again, and wait if
-their stored files are missing.
+their stored files are missing. The snapshot's buckets and alert sinks are used
+only with --take-over.
 
 The whole file is verified first. On a terminal this lists what would be removed
 and revived, and asks; otherwise it needs --yes.`,
@@ -236,6 +237,9 @@ and revived, and asks; otherwise it needs --yes.`,
 					return err
 				}
 				if err := cl.SnapshotRestore(c.Context(), in); err != nil {
+					return err
+				}
+				if _, err := a.afterRestore(c.Context(), cl, flags); err != nil {
 					return err
 				}
 				return a.emit(snapshotReport{File: args[0], Bytes: in.Size, SHA256: in.SHA256}, func() { a.say("restored %s, %s", args[0], size(in.Size)) })

@@ -12,15 +12,19 @@ import (
 )
 
 // restoreFlags are those of every command that replaces the cluster's state.
-type restoreFlags struct{ yes, dryRun bool }
+type restoreFlags struct{ yes, dryRun, takeOver bool }
 
 func (r *restoreFlags) add(f *pflag.FlagSet) {
 	f.BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
 	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be removed and revived, and change nothing")
+	f.BoolVar(&r.takeOver, "take-over", false, "this cluster replaces the original: use its buckets and alert sinks")
 }
 
 // reviewRestore shows what restoring state would change, and reports whether to go on.
 func (a *app) reviewRestore(ctx context.Context, cl *client.Client, flags restoreFlags, name string, state io.ReadSeeker) (bool, error) {
+	if !flags.takeOver {
+		a.warnIfNothingIsHeld(ctx, cl)
+	}
 	if flags.dryRun {
 		preview, err := cl.PreviewRestore(ctx, state)
 		if client.IsNotFound(err) {

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/backups"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/integrity"
 )
 
@@ -20,5 +21,6 @@ func init() {
 
 func (s *server) getIntegrity(context.Context, *call, *struct{}) (*reply[client.Integrity], error) {
 	body := client.Integrity{State: integrity.Feature.Of(s.host).Status(), Backup: backups.Feature.Of(s.host).Status()}
+	body.Backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
 	return &reply[client.Integrity]{Freshness{Index: s.host.State.Index()}, body}, nil
 }

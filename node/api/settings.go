@@ -39,6 +39,9 @@ func (s *server) listSettings(ctx context.Context, _ *call, in *readInput) (*rep
 		if row, ok := fsm.SettingValues.Get(view, def.Name); ok {
 			v.Value, v.Overridden = json.RawMessage(row.JSON), true
 		}
+		if row, _ := fsm.InheritedSettings.Get(view, def.Name); row.Held {
+			v.Held = json.RawMessage(row.JSON)
+		}
 		list.Settings = append(list.Settings, v)
 	}
 	return &reply[client.SettingList]{fresh, list}, err

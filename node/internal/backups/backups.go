@@ -18,7 +18,6 @@ import (
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
-	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/settings"
@@ -55,12 +54,13 @@ type Service struct {
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h, dir: filepath.Join(h.DataDir, "backups"), prefix: fmt.Sprintf("%.12s-", h.NodeID)}
 	s.state.backUp, s.content.backUp = s.backUp, s.backUpContent
-	s.state.target = func() any { return s.dir }
-	s.content.target = func() any {
-		if to := s.contentTarget(); to == "" || to == "s3" && h.LeaderID() != h.NodeID {
-			return nil
+	s.state.target = func() target { return target{kind: fsm.BackupSnapshot} }
+	s.content.target = func() target {
+		kind := s.contentTarget()
+		if kind == "" || kind == fsm.BackupBucket && h.LeaderID() != h.NodeID {
+			return target{}
 		}
-		return s3Setting.Get(h.State)
+		return target{kind, s3Setting.Get(h.State)}
 	}
 	h.Go(func(ctx context.Context) { s.run(ctx, &s.state) })
 	h.Go(func(ctx context.Context) { s.run(ctx, &s.content) })
@@ -73,6 +73,8 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 // Status returns the schedule and the cluster's last backup.
 func (s *Service) Status() client.BackupStatus {
 	status := client.BackupStatus{Interval: interval.Get(s.host.State), Content: s.contentTarget()}
+	status.Faults = s.faults()
+	status.Held = fsm.HeldSettings(s.host.State)
 	for _, kind := range []*schedule{&s.content, &s.state} {
 		if failure, _ := kind.failure.Load().(string); failure != "" && status.Interval > 0 {
 			status.Error = failure
@@ -104,52 +106,76 @@ func (s *Service) due(last, now time.Time) bool {
 	return every > 0 && now.Sub(last).Abs() >= every
 }
 
+// target is where a server writes. It is zero if the server does not.
+type target struct {
+	kind   string // such as fsm.BackupSnapshot
+	bucket s3Location
+}
+
+// result describes the newest backup at a target.
+type result struct {
+	at       time.Time
+	repaired int
+}
+
 // schedule is one kind of scheduled backup.
 type schedule struct {
-	// target identifies where this server writes now. It is nil if it does not.
-	target func() any
-	// backUp returns the time of the newest backup there.
-	backUp  func(ctx context.Context, now time.Time) (time.Time, error)
+	target  func() target
+	backUp  func(ctx context.Context, now time.Time) (result, error)
 	failure atomic.Value // a string: why the last backup failed
+
+	// These belong to its goroutine.
+	current     target
+	last        time.Time
+	unpublished *fsm.BackupFault
 }
 
 func (s *Service) run(ctx context.Context, kind *schedule) {
-	var last time.Time
-	var target any
 	for pause := pollInterval; ; {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return
 		}
-		if pause = pollInterval; target != kind.target() {
-			target, last = kind.target(), time.Time{}
-			kind.failure.Store("")
-		}
-		now := s.host.Now().Round(0)
-		// Without a barrier, copies of a stale state would displace good backups.
-		if target == nil || !s.due(last, now) || s.host.Barrier(ctx) != nil || !s.due(last, now) {
-			continue
-		}
-		at, err := kind.backUp(ctx, now)
-		switch {
-		case err == nil:
-			last = at
-			kind.failure.Store("")
-			continue
-		case errors.Is(err, backup.ErrBusy), ctx.Err() != nil:
-			pause = retryInterval
-			continue
-		case errors.As(err, new(incompleteError)):
-			last = at
-		default:
-			pause = retryInterval
-		}
-		if before, _ := kind.failure.Swap(err.Error()).(string); before == "" {
-			s.host.Log.Error("a scheduled backup failed", "error", err)
-			events.Feature.Of(s.host).Emit(client.Event{Type: "backup.failed", Severity: client.SeverityCritical, Principal: "node:" + s.host.NodeID, Detail: err.Error()})
+		pause = s.step(ctx, kind)
+		if kind.unpublished != nil && s.publish(ctx, *kind.unpublished) {
+			kind.unpublished = nil
 		}
 	}
+}
+
+// step makes a backup if one is due, and returns the time until the next step.
+func (s *Service) step(ctx context.Context, kind *schedule) time.Duration {
+	if to := kind.target(); to != kind.current {
+		kind.current = to
+		kind.last = time.Time{}
+		kind.unpublished = nil
+		kind.failure.Store("")
+	}
+	now := s.host.Now().Round(0)
+	// Without a barrier, copies of a stale state would displace good backups.
+	if kind.current.kind == "" || !s.due(kind.last, now) || s.host.Barrier(ctx) != nil || !s.due(kind.last, now) {
+		return pollInterval
+	}
+	latest, err := kind.backUp(ctx, now)
+	if errors.Is(err, backup.ErrBusy) || ctx.Err() != nil {
+		return retryInterval
+	}
+	kind.unpublished = new(s.faultOf(kind.current.kind, latest, err))
+	if err == nil {
+		kind.last = latest.at
+		kind.failure.Store("")
+		return pollInterval
+	}
+	if before, _ := kind.failure.Swap(err.Error()).(string); before == "" {
+		s.host.Log.Error("a scheduled backup failed", "error", err)
+		s.alert("backup.failed", err.Error())
+	}
+	if latest.at.IsZero() {
+		return retryInterval
+	}
+	kind.last = latest.at // it was written, and another would be no better
+	return pollInterval
 }
 
 func (s *Service) path(at time.Time) string {
@@ -181,16 +207,16 @@ func (s *Service) key() (key sealed.Secret, err error) {
 }
 
 // backUp writes a snapshot unless this server has a recent one.
-func (s *Service) backUp(ctx context.Context, now time.Time) (time.Time, error) {
+func (s *Service) backUp(ctx context.Context, now time.Time) (result, error) {
 	if times := s.list(); len(times) > 0 && !s.due(times[len(times)-1], now) {
-		return times[len(times)-1], nil
+		return result{at: times[len(times)-1]}, nil
 	}
 	key, err := s.key()
 	if err == nil {
 		err = s.write(ctx, s.path(now), key)
 	}
 	if err != nil {
-		return now, err
+		return result{}, err
 	}
 	times := s.list()
 	for _, at := range times[:max(0, len(times)-keep.Get(s.host.State))] {
@@ -199,7 +225,7 @@ func (s *Service) backUp(ctx context.Context, now time.Time) (time.Time, error) 
 		}
 	}
 	s.Record(ctx)
-	return now, nil
+	return result{at: now}, nil
 }
 
 func (s *Service) write(ctx context.Context, path string, key sealed.Secret) error {

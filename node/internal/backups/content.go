@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/backup"
 	"holdfast/client/bucket"
+	"holdfast/client/sealed"
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
@@ -33,6 +34,8 @@ var (
 	contentSetting = settings.Define("backup.content", "Whether each server's scheduled backups also hold the stored files.", false, nil)
 	s3Setting      = settings.Define("backup.s3", "An S3-compatible bucket for scheduled backups with the stored files, instead of the servers' disks.",
 		s3Location{}, s3Location.Check)
+	verifySetting = settings.Define("backup.verify_interval", "Time in which scheduled backups read back all the content that they reuse.",
+		client.Duration(7*24*time.Hour), settings.DurationBetween(time.Minute, 365*24*time.Hour))
 )
 
 // contentTarget returns the value of BackupStatus.Content.
@@ -40,9 +43,9 @@ func (s *Service) contentTarget() string {
 	switch {
 	case interval.Get(s.host.State) == 0:
 	case s3Setting.Get(s.host.State).URL != "":
-		return "s3"
+		return fsm.BackupBucket
 	case contentSetting.Get(s.host.State):
-		return "directory"
+		return fsm.BackupDirectory
 	}
 	return ""
 }
@@ -70,54 +73,71 @@ func (s *Service) ReadChunk(ctx context.Context, c client.StoredChunk) ([]byte, 
 }
 
 // backUpContent writes a backup with content if the location's newest is older than
-// the interval, and returns the time of the newest. So servers that share a location,
+// the interval, and describes the newest. So servers that share a location,
 // and successive leaders, keep one schedule.
-func (s *Service) backUpContent(ctx context.Context, now time.Time) (time.Time, error) {
+func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, error) {
 	key, err := s.key()
 	if err != nil {
-		return now, err
+		return result{}, err
 	}
 	dir := filepath.Join(s.dir, "content")
 	loc := backup.Directory(dir, func(n int64) error { return storage.Spare(dir, n) })
 	if target := s3Setting.Get(s.host.State); target.URL != "" {
 		config, err := target.Resolve(s.host)
 		if err != nil {
-			return now, err
+			return result{}, err
 		}
 		b, err := bucket.Open(config)
 		if err != nil {
-			return now, err
+			return result{}, err
 		}
 		defer b.Close()
 		loc = backup.Bucket(b, cmp.Or(target.Prefix, defaultPrefix))
 	}
-	// A restored cluster has these settings too, and must not delete the original's backups.
-	series := fmt.Sprintf("%.8s-scheduled", s.host.ClusterID)
+	// A cluster that takes over the location must not delete the original's backups.
+	series := fmt.Sprintf("%.8s", s.host.ClusterID) + backup.ScheduledSuffix
 	names, err := backup.Names(ctx, loc)
 	if err != nil {
-		return now, fmt.Errorf("list %s: %w", loc, err)
+		return result{}, fmt.Errorf("list %s: %w", loc, err)
 	}
 	for _, name := range slices.Backward(names) {
 		if at, of, _ := backup.ParseName(name); of == series && !s.due(at, now) {
-			return at, nil
+			if info, err := stat(ctx, loc, key, name); err == nil { // otherwise it is no backup
+				return resultOf(info)
+			}
 		}
 	}
-	created, err := backup.Create(ctx, loc, key, s, backup.Options{Series: series, Keep: keep.Get(s.host.State), Now: s.host.Now})
-	if err != nil {
-		return now, err
+	created, err := backup.Create(ctx, loc, key, s, backup.Options{
+		Series: series, Keep: keep.Get(s.host.State), VerifyInterval: time.Duration(verifySetting.Get(s.host.State)), Now: s.host.Now,
+	})
+	if created == nil {
+		return result{}, err
 	}
-	if created.Missing > 0 {
-		return now, incompleteError{created.Info}
+	if created.Repaired > 0 {
+		s.alertDamage(loc, created.Repaired)
 	}
-	s.RecordContent(ctx)
-	return now, nil
+	if created.Missing == 0 {
+		s.RecordContent(ctx)
+	}
+	latest, incomplete := resultOf(created.Info)
+	return latest, errors.Join(incomplete, err)
 }
 
-// incompleteError is a failure that trying again at once would not fix.
-type incompleteError struct{ backup.Info }
+func stat(ctx context.Context, loc backup.Location, key sealed.Secret, name string) (backup.Info, error) {
+	repo, err := backup.Open(ctx, loc, key)
+	if err != nil {
+		return backup.Info{}, err
+	}
+	return repo.Stat(ctx, name)
+}
 
-func (e incompleteError) Error() string {
-	return fmt.Sprintf("backup %s lacks %d of %d chunks, which the cluster has lost: see 'holdfast cluster status'", e.Name, e.Missing, e.Chunks)
+// resultOf returns an error too if the backup is incomplete.
+func resultOf(info backup.Info) (result, error) {
+	r := result{at: info.CreatedAt, repaired: info.Repaired}
+	if info.Missing > 0 {
+		return r, fmt.Errorf("backup %s lacks %d of %d chunks, which the cluster has lost: see 'holdfast cluster status'", info.Name, info.Missing, info.Chunks)
+	}
+	return r, nil
 }
 
 // RecordContent is Record for a backup that holds all content.

@@ -96,6 +96,16 @@ func (s *Setting[T]) Get(r fsm.Reader) T {
 	return v
 }
 
+// Inherited returns the value that a restored backup had; see fsm.InheritedSetting.
+func (s *Setting[T]) Inherited(r fsm.Reader) (v T, ok bool) {
+	row, ok := fsm.InheritedSettings.Get(r, s.Name)
+	if !ok {
+		return v, false
+	}
+	v, err := s.decode([]byte(row.JSON))
+	return v, err == nil
+}
+
 // All returns every definition, sorted by name.
 func All() []Definition {
 	return slices.SortedFunc(maps.Values(definitions), func(a, b Definition) int { return cmp.Compare(a.Name, b.Name) })

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+)
+
+// holdLevel is the feature level from which a restore holds the backup's outward settings.
+const holdLevel = 4
+
+func (a *app) backupTakeOverCmd() *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "take-over", Short: "Use the buckets and alert sinks of the cluster that was restored", Args: exactArgs(0),
+		Long: `A restore holds back the backup's alerts.sinks, backup.s3 and storage.s3, because
+the cluster that made it may still use them. Run this command once this cluster
+replaces that one. To decide for one setting, set or unset it instead.`,
+		Example: "  holdfast backup take-over --yes",
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.with(func(cl *client.Client) error {
+				names, err := a.takeOver(c.Context(), cl, yes)
+				if err != nil {
+					return err
+				}
+				return a.emit(map[string]any{"settings": names}, func() {
+					if len(names) == 0 {
+						a.say("no settings are held")
+						return
+					}
+					a.say("now using %s", strings.Join(names, ", "))
+				})
+			})
+		},
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return c
+}
+
+// heldSettings returns the change that would put the held settings in force.
+func heldSettings(ctx context.Context, cl *client.Client) (names []string, change client.SettingsChange, err error) {
+	list, err := cl.Settings(ctx)
+	if err != nil {
+		return nil, change, err
+	}
+	change = client.SettingsChange{Set: map[string]any{}, IfVersion: &list.Version, Comment: "taken over from the restored cluster"}
+	for _, s := range list.Settings {
+		if s.Held != nil {
+			change.Set[s.Name] = s.Held
+		}
+	}
+	return append([]string{}, slices.Sorted(maps.Keys(change.Set))...), change, nil
+}
+
+// takeOver puts the held settings in force, and returns their names.
+func (a *app) takeOver(ctx context.Context, cl *client.Client, yes bool) ([]string, error) {
+	names, change, err := heldSettings(ctx, cl)
+	if err != nil || len(names) == 0 {
+		return names, err
+	}
+	err = a.confirm(yes, func() (string, error) {
+		for _, name := range names {
+			fmt.Fprintln(a.err, clean(fmt.Sprintf("%s: %s", name, change.Set[name])))
+		}
+		cluster, err := a.thisCluster()
+		return fmt.Sprintf("Let %s write and send alerts there?", cluster), err
+	})
+	if err == nil {
+		_, err = cl.ChangeSettings(ctx, change)
+	}
+	return names, err
+}
+
+// afterRestore takes the held settings over if the flags say so, and otherwise names them.
+func (a *app) afterRestore(ctx context.Context, cl *client.Client, flags restoreFlags) (held []string, err error) {
+	if flags.takeOver {
+		if _, err := a.takeOver(ctx, cl, true); err != nil {
+			return nil, fmt.Errorf("%w\nThe state was restored. Run 'holdfast backup take-over'", err)
+		}
+		return nil, nil
+	}
+	held, _, err = heldSettings(ctx, cl)
+	if err != nil {
+		a.warn("Could not list the settings that the restore holds back; see 'holdfast cluster integrity': %s", clean(err.Error()))
+	} else if len(held) > 0 {
+		a.warn("This cluster does not use the backup's %s.\nIf it replaces the original, run 'holdfast backup take-over'.", strings.Join(held, ", "))
+	}
+	return held, nil
+}
+
+// warnIfNothingIsHeld comes before a restore.
+func (a *app) warnIfNothingIsHeld(ctx context.Context, cl *client.Client) {
+	if status, err := cl.Cluster(ctx); err == nil && status.FeatureLevel < holdLevel {
+		a.warn("At feature level %d, this cluster starts using the backup's buckets and alert sinks at once.", status.FeatureLevel)
+	}
+}
