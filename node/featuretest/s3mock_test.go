@@ -10,13 +10,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
 
-// s3Mock serves the bucket "work" to one access key with its session token.
+// s3Mock serves the bucket "work" to one access key with its session token. It insists on
+// checksums and, like Google Cloud Storage, refuses to delete a missing key.
 type s3Mock struct {
 	*httptest.Server
+	gone    atomic.Bool // the bucket was deleted
 	mu      sync.Mutex
 	objects map[string]s3Object
 }
@@ -43,6 +46,10 @@ func newS3Mock(t *testing.T, accessKey, sessionToken string) *s3Mock {
 		switch {
 		case !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/") || r.Header.Get("X-Amz-Security-Token") != sessionToken:
 			refuse(http.StatusForbidden, "AccessDenied")
+		case m.gone.Load():
+			refuse(http.StatusNotFound, "NoSuchBucket")
+		case r.Method == http.MethodPut && r.Header.Get("Content-MD5") == "":
+			refuse(http.StatusBadRequest, "MissingContentMD5")
 		case r.URL.Query().Has("list-type"):
 			var list struct {
 				XMLName  xml.Name `xml:"ListBucketResult"`
@@ -56,7 +63,7 @@ func newS3Mock(t *testing.T, accessKey, sessionToken string) *s3Mock {
 			_ = xml.NewEncoder(w).Encode(list)
 		case r.Method == http.MethodPut:
 			m.objects[key] = s3Object{key, time.Now().UTC(), body}
-		case r.Method == http.MethodDelete:
+		case r.Method == http.MethodDelete && found:
 			delete(m.objects, key)
 			w.WriteHeader(http.StatusNoContent)
 		case !found:

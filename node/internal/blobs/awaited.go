@@ -16,7 +16,7 @@ func (s *Store) AwaitDuty() leader.Duty {
 		for batch := range slices.Chunk(fsm.AwaitedChunks.List(s.host.State, ""), keysPerCommand) {
 			found, err := filterInParallel(ctx, batch, func(c fsm.AwaitedChunk) bool {
 				b, listed := fsm.Blobs.Get(s.host.State, c.Key)
-				return !listed || s.exists(ctx, b)
+				return !listed || s.exists(ctx, b) || s.borrowed(b) && s.hasS3(ctx, b)
 			})
 			var body fsm.FoundChunks
 			for _, c := range found {

@@ -15,6 +15,8 @@
 //     namespace and the digest, so decryption verifies every read.
 //   - A worker gets only the keys of chunks that its attempts need, and caches
 //     only ciphertext.
+//   - A cluster writes and deletes only in its own directory of a bucket. It copies
+//     what a restore lists in another's (borrowed.go).
 //
 // Every server runs one loop that repairs and sweeps its disk, and one that scrubs
 // it. The leader counts copies, collects unreferenced blobs, sweeps the bucket and

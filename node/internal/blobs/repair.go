@@ -25,6 +25,7 @@ const (
 func (s *Store) maintain(ctx context.Context) {
 	defer s.stopStragglers()
 	defer func() { s.bucket.Load().close() }()
+	defer func() { s.inherited.Load().close() }()
 	var last fsm.View
 	var due time.Time
 	var wasVoter bool

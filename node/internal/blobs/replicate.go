@@ -217,7 +217,7 @@ func (s *Store) stopStragglers() {
 // exists reports whether a chunk is still stored durably.
 func (s *Store) exists(ctx context.Context, b fsm.Blob) bool {
 	if b.S3Dir != "" {
-		return s.hasS3(ctx, b)
+		return !s.borrowed(b) && s.hasS3(ctx, b)
 	}
 	return s.onMajority(ctx, methodHas, peerRequest{Object: b.Object}) == nil
 }

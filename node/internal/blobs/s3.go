@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"path"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -39,11 +41,36 @@ func (s *Store) openBucket() (*bucket, error) {
 	if setting.URL == "" {
 		return nil, errors.New("the content is in S3, but storage.s3 is not set")
 	}
+	return s.connect(setting, &s.bucket)
+}
+
+// bucketsOf returns the buckets that may have a chunk. A borrowed one is in the
+// original cluster's, unless the operator has copied the objects to this one's.
+func (s *Store) bucketsOf(chunk fsm.Blob) (buckets []*bucket, _ error) {
+	own, err := s.openBucket()
+	if err == nil {
+		buckets = append(buckets, own)
+	}
+	setting, _ := s3Setting.Inherited(s.host.State)
+	if s.borrowed(chunk) && setting.URL != "" && setting != s3Setting.Get(s.host.State) {
+		var original *bucket
+		if original, err = s.connect(setting, &s.inherited); err == nil {
+			buckets = append(buckets, original)
+		}
+	}
+	if len(buckets) == 0 {
+		return nil, err
+	}
+	return buckets, nil
+}
+
+// connect reuses the client in a slot for as long as its configuration stays the same.
+func (s *Store) connect(setting S3Config, slot *atomic.Pointer[bucket]) (*bucket, error) {
 	config, err := setting.Resolve(s.host)
 	if err != nil {
 		return nil, err
 	}
-	if b := s.bucket.Load(); b != nil && b.Config == config {
+	if b := slot.Load(); b != nil && b.Config == config {
 		return b, nil
 	}
 	opened, err := s3.Open(config)
@@ -51,7 +78,7 @@ func (s *Store) openBucket() (*bucket, error) {
 		return nil, err
 	}
 	b := &bucket{opened}
-	s.bucket.Swap(b).close()
+	slot.Swap(b).close()
 	return b, nil
 }
 
@@ -65,6 +92,9 @@ func (s *Store) putS3(ctx context.Context, b fsm.Blob, sealed []byte) error {
 	if err == nil {
 		return nil
 	}
+	if !errors.Is(ctx.Err(), context.Canceled) {
+		s.writeFailed.Store(true)
+	}
 	code := client.CodeUnavailable
 	if status := minio.ToErrorResponse(err).StatusCode; s3 == nil || status == http.StatusForbidden || status == http.StatusNotFound {
 		code = client.CodeConflict // retrying cannot help
@@ -73,19 +103,27 @@ func (s *Store) putS3(ctx context.Context, b fsm.Blob, sealed []byte) error {
 }
 
 func (s *Store) hasS3(ctx context.Context, b fsm.Blob) bool {
-	s3, err := s.openBucket()
-	if err == nil {
-		_, err = s3.StatObject(ctx, s3.Name, s3Key(b), minio.StatObjectOptions{})
+	if _, damaged := s.damaged.Load(b.Object); damaged {
+		return false
 	}
-	_, damaged := s.damaged.Load(b.Object)
-	return err == nil && !damaged
+	buckets, _ := s.bucketsOf(b)
+	return slices.ContainsFunc(buckets, func(s3 *bucket) bool {
+		_, err := s3.StatObject(ctx, s3.Name, s3Key(b), minio.StatObjectOptions{})
+		return err == nil
+	})
 }
 
-func (s *Store) getS3(ctx context.Context, b fsm.Blob, verify func([]byte) error) ([]byte, error) {
-	s3, err := s.openBucket()
-	if err != nil {
-		return nil, err
+func (s *Store) getS3(ctx context.Context, b fsm.Blob, verify func([]byte) error) (sealed []byte, _ error) {
+	buckets, err := s.bucketsOf(b)
+	for _, s3 := range buckets {
+		if sealed, err = s.getObject(ctx, s3, b, verify); err == nil {
+			break
+		}
 	}
+	return sealed, err
+}
+
+func (s *Store) getObject(ctx context.Context, s3 *bucket, b fsm.Blob, verify func([]byte) error) ([]byte, error) {
 	object, err := s3.GetObject(ctx, s3.Name, s3Key(b), minio.GetObjectOptions{})
 	if err != nil {
 		return nil, err

@@ -40,19 +40,22 @@ type Store struct {
 	Members func(context.Context) []consensus.Member
 	ReadLog func(ctx context.Context, task *fsm.TaskView, stderr bool) (io.ReadCloser, error)
 
-	host       *feature.Host
-	objects    directory
-	cache      cache
-	bucket     atomic.Pointer[bucket]
-	settled    sync.Map        // object to fsm.Blob, for this server's recent proposals that have an outcome
-	damaged    sync.Map        // S3 objects that failed verification, for an upload to replace
-	stragglers chan struct{}   // one slot for each write that has outlived its request
-	life       context.Context // of those writes
-	stop       context.CancelFunc
-	missing    atomic.Int64  // chunks that this server lacks; negative until they are counted
-	fill       chan struct{} // asks maintain to copy them now
-	census     atomic.Pointer[census]
-	scrubbed   *prometheus.CounterVec
+	host        *feature.Host
+	objects     directory
+	cache       cache
+	bucket      atomic.Pointer[bucket]
+	inherited   atomic.Pointer[bucket] // of the cluster that this one was restored from
+	settled     sync.Map               // object to fsm.Blob, for this server's recent proposals that have an outcome
+	damaged     sync.Map               // S3 objects that failed verification, for an upload to replace
+	stragglers  chan struct{}          // one slot for each write that has outlived its request
+	life        context.Context        // of those writes
+	stop        context.CancelFunc
+	missing     atomic.Int64  // chunks that this server lacks; negative until they are counted
+	fill        chan struct{} // asks maintain to copy them now
+	census      atomic.Pointer[census]
+	writeFailed atomic.Bool // makes the bucket monitor try a write
+	borrowing   atomic.Pointer[borrowedCount]
+	scrubbed    *prometheus.CounterVec
 }
 
 // Feature is the blob store.
@@ -74,6 +77,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 		h.Lead(s.censusDuty())
 		h.Lead(s.collectDuty())
 		h.Lead(s.bucketDuty())
+		h.Lead(s.adoptDuty())
 		h.Lead(s.logsDuty())
 	}
 	return s, nil
@@ -238,7 +242,9 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	} else if err := s.CheckQuota(namespace, b.Charge()); err != nil {
 		return err
 	}
-	if b.KeyID, err = s.currentKey(ctx); err != nil {
+	if s.borrowed(old) {
+		b.KeyID = old.KeyID // a worker may be reading it with a manifest from before
+	} else if b.KeyID, err = s.currentKey(ctx); err != nil {
 		return err
 	}
 	part, err := s.part(b)
