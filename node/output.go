@@ -9,8 +9,11 @@ import (
 	"net"
 	"time"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 	"holdfast/node/rpc"
 	"holdfast/node/worker/outputs"
 	"holdfast/transport"
@@ -203,7 +206,7 @@ func (n *Node) remoteOutput(ctx context.Context, node string, q api.OutputReques
 	if q.Files {
 		method = methodFiles
 	}
-	conn, err := n.bulk.Stream(ctx, node, method, outputRequest{
+	conn, err := n.bulk.SharedStream(ctx, n.outputClaim(q), node, method, outputRequest{
 		Task: uint64(q.Task), Attempt: q.Attempt, Stderr: q.Stderr, Offset: q.Offset, Follow: q.Follow,
 		Index: n.group.AppliedIndex(),
 	})
@@ -226,6 +229,9 @@ func (n *Node) remoteOutput(ctx context.Context, node string, q api.OutputReques
 
 // outputRefused sorts why another node gave no output.
 func outputRefused(node string, err error) error {
+	if full, ok := errors.AsType[*share.FullError](err); ok {
+		return pipeline.Errorf(client.CodeOverloaded, "%s", full)
+	}
 	if remote := new(rpc.Error); !errors.As(err, &remote) && !errors.Is(err, transport.ErrBusy) {
 		return fmt.Errorf("%w: it is on the disk of node %s", api.ErrWorkerSilent, node)
 	}

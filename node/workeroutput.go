@@ -9,9 +9,9 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/api"
+	"holdfast/node/internal/share"
 	"holdfast/node/rpc"
 	"holdfast/node/worker/outputs"
-	"holdfast/transport"
 )
 
 // methodStoredOutput goes to a worker-only node: storedOutputRequest -> outputHead
@@ -37,10 +37,17 @@ func (n *Node) storedOutput(ctx context.Context, node string, q api.OutputReques
 	return n.outputs.Read(ctx, q.Task, q.Attempt, outputs.Stdout, q.Offset, q.Follow)
 }
 
+// outputClaim is what reading an output takes of the streams to its node.
+func (n *Node) outputClaim(q api.OutputRequest) share.Claim {
+	claim := share.Claim{Namespace: fsm.DefaultNamespace, Lasting: q.Follow}
+	if task, ok := n.state.Task(q.Task); ok && task.Shape != nil {
+		claim.Namespace = fsm.NamespaceName(task.Shape.Namespace)
+	}
+	return claim
+}
+
 func (n *Node) fetchStoredOutput(ctx context.Context, node string, q api.OutputRequest) (io.ReadCloser, error) {
-	opening, cancel := context.WithTimeout(ctx, outputWait)
-	defer cancel()
-	conn, err := n.bulk.Stream(opening, node, methodStoredOutput, storedOutputRequest{
+	conn, err := n.bulk.SharedStream(ctx, n.outputClaim(q), node, methodStoredOutput, storedOutputRequest{
 		outputRequest{Task: uint64(q.Task), Attempt: q.Attempt, Stderr: q.Stderr, Offset: q.Offset, Follow: q.Follow}, q.Files,
 	})
 	if err != nil {
@@ -63,7 +70,7 @@ func (n *Node) fetchStoredOutput(ctx context.Context, node string, q api.OutputR
 }
 
 func (n *Node) serveStoredOutput(_ context.Context, _ string, body []byte, conn net.Conn) {
-	stream := conn.(*transport.Stream)
+	stream := conn.(rpc.Abortable)
 	var req storedOutputRequest
 	var r io.ReadCloser
 	err := rpc.Decode(body, &req)

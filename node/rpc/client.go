@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 )
 
@@ -11,13 +12,15 @@ import (
 type Client struct {
 	// Open gives a new stream to a node over an authenticated connection.
 	Open func(ctx context.Context, node string) (net.Conn, error)
+
+	pools sync.Map // by node: the *share.Pool of SharedStream
 }
 
 // Call sends req to a method of a node and reads its answer into resp, which
 // may be nil. Errors of the other side are *Error; any other error means that
 // the outcome is unknown.
 func (c *Client) Call(ctx context.Context, node, method string, req, resp any) error {
-	stream, body, err := c.open(ctx, node, method, req)
+	stream, r, err := c.open(ctx, node, hello{Method: method}, req)
 	if err != nil {
 		return err
 	}
@@ -25,7 +28,7 @@ func (c *Client) Call(ctx context.Context, node, method string, req, resp any) e
 	if resp == nil {
 		return nil
 	}
-	if err := Decode(body, resp); err != nil {
+	if err := Decode(r.Body, resp); err != nil {
 		return fmt.Errorf("rpc: %s on node %s: decode answer: %w", method, node, err)
 	}
 	return nil
@@ -34,13 +37,14 @@ func (c *Client) Call(ctx context.Context, node, method string, req, resp any) e
 // Stream opens a streaming method and returns once the other side accepted
 // it. The caller closes the stream.
 func (c *Client) Stream(ctx context.Context, node, method string, req any) (net.Conn, error) {
-	stream, _, err := c.open(ctx, node, method, req)
+	stream, _, err := c.open(ctx, node, hello{Method: method}, req)
 	return stream, err
 }
 
 // open does the exchange that both kinds begin with: hello, then a reply.
-func (c *Client) open(ctx context.Context, node, method string, req any) (net.Conn, []byte, error) {
-	body, err := encMode.Marshal(req)
+func (c *Client) open(ctx context.Context, node string, h hello, req any) (_ net.Conn, _ *reply, err error) {
+	method := h.Method
+	h.Body, err = encMode.Marshal(req)
 	if err != nil {
 		return nil, nil, fmt.Errorf("rpc: encode %T: %w", req, err)
 	}
@@ -51,7 +55,7 @@ func (c *Client) open(ctx context.Context, node, method string, req any) (net.Co
 	// A cancelled context must unblock a read that no answer will end.
 	stop := context.AfterFunc(ctx, func() { _ = stream.SetDeadline(time.Unix(1, 0)) })
 	var r reply
-	err = WriteFrame(stream, hello{Method: method, Body: body})
+	err = WriteFrame(stream, h)
 	if err == nil {
 		err = ReadFrame(stream, &r)
 	}
@@ -60,7 +64,7 @@ func (c *Client) open(ctx context.Context, node, method string, req any) (net.Co
 	}
 	switch {
 	case err == nil && r.Err == nil:
-		return stream, r.Body, nil
+		return stream, &r, nil
 	case err == nil:
 		err = r.Err
 	case ctx.Err() != nil:

@@ -8,6 +8,9 @@
 // sides close. A streaming method answers with one reply frame (so that the
 // opener knows that it was accepted) and then owns the stream.
 //
-// Goroutines: none of its own. ServeStream runs on its caller's, and a stream
-// that is still open when the context ends is closed under the handler.
+// A tenant's stream counts against its namespace's share (shared.go). It is paced
+// (paced.go) if both the hello and the reply have {3: true}.
+//
+// Goroutines: one at each end of a paced stream, until Close. ServeStream runs on its
+// caller's, and a stream that is still open when the context ends is closed under the handler.
 package rpc

@@ -20,11 +20,13 @@ const helloTimeout = 5 * time.Second
 type hello struct {
 	Method string          `cbor:"1,keyasint"`
 	Body   cbor.RawMessage `cbor:"2,keyasint,omitempty"`
+	Paced  bool            `cbor:"3,keyasint,omitempty"` // asks for a paced stream
 }
 
 type reply struct {
-	Body cbor.RawMessage `cbor:"1,keyasint,omitempty"`
-	Err  *Error          `cbor:"2,keyasint,omitempty"`
+	Body  cbor.RawMessage `cbor:"1,keyasint,omitempty"`
+	Err   *Error          `cbor:"2,keyasint,omitempty"`
+	Paced bool            `cbor:"3,keyasint,omitempty"`
 }
 
 // Unary answers one call of the authenticated node peer.
@@ -84,9 +86,15 @@ func (s *Server) ServeStreamIf(ctx context.Context, peer string, stream net.Conn
 		return
 	}
 	if handle, ok := s.streams[h.Method]; ok {
-		if err := WriteFrame(stream, reply{}); err == nil {
-			handle(ctx, peer, h.Body, stream)
+		if WriteFrame(stream, reply{Paced: h.Paced}) != nil {
+			return
 		}
+		conn := stream
+		if h.Paced {
+			conn = newPacedHandler(ctx, stream)
+			defer conn.Close()
+		}
+		handle(ctx, peer, h.Body, conn)
 		return
 	}
 	handle, ok := s.unary[h.Method]
