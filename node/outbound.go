@@ -16,6 +16,7 @@ func (n *Node) buildHost() (err error) {
 		return err
 	}
 	n.features.Disk = n.disk
+	n.features.MemoryBytes = n.offer.MemoryBytes
 	n.features.Go(n.watchDisk)
 	if n.features.Outbound, err = n.cfg.Sandbox.dialer(); err != nil {
 		return err

@@ -17,13 +17,13 @@ import (
 	"holdfast/node/internal/archive"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 const (
 	blobType = "application/octet-stream"
-	// A transfer holds about three chunks in memory. One principal gets a share of
-	// the slots, so that slow connections cannot take them all.
-	transferSlots, transferSlotsPerPrincipal = 32, 8
+	// A transfer holds about three chunks in memory.
+	transferSlots = 32
 
 	transferWait     = 5 * time.Second // for a slot
 	chunkBodyTimeout = 5 * time.Minute
@@ -32,15 +32,13 @@ const (
 // blobRoutes serves the blob store.
 type blobRoutes struct {
 	*server
-	mu        sync.Mutex
-	transfers map[string]int // by principal
-	total     int
+	transfers *share.Pool
 }
 
 func init() {
 	codes[client.CodeStorageFull] = problemType{http.StatusInsufficientStorage, "Not enough storage"}
 	addRoutes(func(s *server) {
-		b := &blobRoutes{server: s, transfers: map[string]int{}}
+		b := &blobRoutes{server: s, transfers: share.NewPool("file transfers", transferSlots)}
 		writes := []string{client.CodeStorageFull, client.CodeNotFound, client.CodeConflict, client.CodeUnavailable}
 		reads := []string{client.CodeNotFound, client.CodeUnavailable}
 		register(s, operation{
@@ -101,36 +99,11 @@ func (b *blobRoutes) admit(ctx context.Context, c *call, digest, ticket string) 
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferWait)
-	defer cancel()
-	for {
-		if release := b.takeSlot(c); release != nil {
-			return release, nil
-		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return nil, newProblem(client.CodeOverloaded, "too many file transfers are in progress: try again shortly")
-		}
+	release, err = b.transfers.Take(ctx, share.Claim{Namespace: c.Namespace}, transferWait)
+	if err != nil {
+		return nil, asOverloaded(err)
 	}
-}
-
-func (b *blobRoutes) takeSlot(c *call) (release func()) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.total >= transferSlots || b.transfers[c.Principal] >= transferSlotsPerPrincipal {
-		return nil
-	}
-	b.total++
-	b.transfers[c.Principal]++
-	return func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.total--
-		if b.transfers[c.Principal]--; b.transfers[c.Principal] == 0 {
-			delete(b.transfers, c.Principal)
-		}
-	}
+	return release, nil
 }
 
 func (b *blobRoutes) startUpload(ctx context.Context, c *call, in *bodyInput) (*reply[client.UploadPlan], error) {

@@ -17,8 +17,9 @@ type call struct {
 	id      uint64 // of this process's requests, for the log
 	started time.Time
 	op      *opState
-	target  string // for the audit
-	slot    slot   // among the short or the long requests
+	target  string   // for the audit
+	held    []func() // see hold
+	slot    slot     // among the short or the long requests
 	w       *response
 	r       *http.Request
 

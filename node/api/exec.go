@@ -16,6 +16,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
 	"holdfast/sandbox"
 )
 
@@ -33,7 +34,7 @@ func init() {
 				id: id, access: forOwner, method: http.MethodPost, path: path, tag: tag, summary: summary, mutation: true, long: true,
 				description: "Not idempotent. An error status means that the command did not start. With " + ndjson + ", input and output are streamed.",
 				consumes:    []string{jsonType, ndjson}, body: client.ExecRequest{}, maxBody: 1 << 62, problems: []string{client.CodeGrantDenied},
-				rate: pipeline.RateWorkspace,
+				rate: pipeline.RateWorkspace, session: sessions.KindCommand,
 			})
 		}
 		register(s, route("exec-task", "/v1/tasks/{id}/exec", "tasks", "Run a command inside a running task"),
@@ -49,6 +50,7 @@ func init() {
 
 // openAttempt connects to a task's current attempt, waiting for it to start.
 func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
+	kind := cmp.Or(callOf(ctx).op.session, sessions.KindSave)
 	expired := time.After(wait)
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
 		task, ok := s.host.State.Task(id)
@@ -57,7 +59,7 @@ func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Durat
 		}
 		why := "it is still queued"
 		if task.State == fsm.Running {
-			session, err := sessions.Feature.Of(s.host).Open(ctx, task)
+			session, err := sessions.Feature.Of(s.host).OpenKind(ctx, task, kind)
 			if !errors.Is(err, sessions.ErrNotReady) {
 				return session, err
 			}
@@ -202,7 +204,7 @@ func (s *server) exec(ctx context.Context, c *call, open func() (*sessions.Sessi
 		return result
 	}
 	if streams.Input == nil {
-		tail := execTail{limit: req.OutputLimit}
+		tail := s.newExecTail(c, req.OutputLimit)
 		result := run(tail.add)
 		result.Stdout, result.Stderr, result.Truncated = string(tail.stdout), string(tail.stderr), tail.truncated
 		return &reply[client.ExecResult]{Freshness{Index: s.host.State.Index()}, *result}, nil
@@ -215,11 +217,18 @@ func (s *server) exec(ctx context.Context, c *call, open func() (*sessions.Sessi
 	return nil, nil
 }
 
-// execTail keeps the end of a command's outputs.
+// execTail keeps the end of a command's outputs: less of it while its namespace has no memory left.
 type execTail struct {
 	limit          int
+	held           int // bytes of each output
+	hold           func(bytes int) error
 	stdout, stderr []byte
 	truncated      bool
+}
+
+func (s *server) newExecTail(c *call, limit int) *execTail {
+	hold := func(bytes int) error { return s.hold(c, share.Claim{Amount: int64(bytes), Lasting: true}, 0) }
+	return &execTail{limit: limit, held: freeBufferBytes, hold: hold}
 }
 
 func (t *execTail) add(out client.ExecOutput) error {
@@ -228,6 +237,10 @@ func (t *execTail) add(out client.ExecOutput) error {
 }
 
 func (t *execTail) cut(b []byte) []byte {
-	t.truncated = t.truncated || len(b) > t.limit
-	return b[max(0, len(b)-t.limit):]
+	for t.held < min(len(b), t.limit) && t.hold(2*t.held) == nil {
+		t.held *= 2
+	}
+	keep := min(t.held, t.limit)
+	t.truncated = t.truncated || len(b) > keep
+	return b[max(0, len(b)-keep):]
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"holdfast/client/frames"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 const (
@@ -90,7 +92,7 @@ func (f *fastSession) greet(ctx context.Context, room *slot, p *problem) error {
 		f.credential.Established = true
 	}
 	if p == nil {
-		p = room.own(f.caller.Principal)
+		p = room.own(f.caller.Principal, share.Claim{Namespace: cmp.Or(f.caller.Confined, f.caller.Principal), Lasting: true})
 	}
 	return welcome(s, f.conn, p)
 }

@@ -16,6 +16,8 @@ import (
 	"holdfast/client"
 	"holdfast/client/strictjson"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
 	"holdfast/node/policy"
 )
 
@@ -44,6 +46,7 @@ type operation struct {
 
 	namespaced bool               // acts only in c.Namespace; other routes need a cluster-wide role
 	rate       pipeline.RateClass // which cluster-wide limit a request counts against
+	session    sessions.Kind      // of those that it opens to a running task; default KindSave
 }
 
 // written is the output of operations that write their own answer.
@@ -185,7 +188,8 @@ func (s *server) check(c *call) *problem {
 		if p == nil {
 			c.slot.leave()
 			c.slot = long
-			p = c.slot.own(c.Principal)
+			// What is left for brief claims lets a stop through, however busy its namespace is.
+			p = c.slot.own(c.Principal, share.Claim{Namespace: c.tenant(true), Lasting: c.op.session != 0 || !c.op.mutation})
 		}
 		if p != nil {
 			return p
@@ -208,7 +212,7 @@ func (s *server) check(c *call) *problem {
 	if c.r.ContentLength > c.op.maxBody {
 		return newProblem(client.CodeTooLarge, "the body has %d bytes, at most %d are accepted", c.r.ContentLength, c.op.maxBody)
 	}
-	return nil
+	return s.holdBody(c)
 }
 
 func accepts(types []string, ct string) bool {

@@ -13,7 +13,7 @@ import (
 func init() {
 	addRoutes(func(s *server) {
 		register(s, insideRoute(http.MethodPost, "/ports/{port}/connect", operation{
-			id: "connect-port", consumes: []string{blobType}, maxBody: 1 << 62, produces: blobType, summary: "Connect to a TCP port in a workspace",
+			id: "connect-port", session: sessions.KindStream, consumes: []string{blobType}, maxBody: 1 << 62, produces: blobType, summary: "Connect to a TCP port in a workspace",
 			description: "The two bodies are the two directions of the connection, so a proxy must not buffer them. The response begins once the port has accepted.",
 		}), s.connectPort)
 	})

@@ -24,6 +24,7 @@ import (
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
 )
 
 // What a workspace serves is untrusted. Each of its ports is an origin of its own, on
@@ -58,7 +59,7 @@ type previewDialer struct{}
 func newPreviewProxy(s *server) *previewProxy {
 	return &previewProxy{
 		requests: newSlots("preview requests", s.limits.LongInFlight),
-		op:       &opState{operation: operation{id: "preview"}, metrics: s.metrics.of("preview")},
+		op:       &opState{operation: operation{id: "preview", session: sessions.KindStream}, metrics: s.metrics.of("preview")},
 		transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return ctx.Value(previewDialer{}).(func() (net.Conn, error))()
@@ -197,7 +198,7 @@ func (s *server) proxyPort(c *call, w fsm.Workspace, port int) {
 	var p *problem
 	c.slot.leave()
 	if c.slot, p = s.previews.requests.enter(); p == nil {
-		p = cmp.Or(c.slot.own(c.Principal), asProblem(s.pipe.Charge(c.Caller, 1)))
+		p = cmp.Or(c.slot.own(c.Principal, share.Claim{Namespace: w.Namespace}), asProblem(s.pipe.Charge(c.Caller, 1)))
 	}
 	if p != nil {
 		previewError(c, p.Status, "too many preview requests: try again")

@@ -16,14 +16,19 @@ import (
 	"holdfast/client"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
 )
 
-const maxTagBytes = 128
+const (
+	maxTagBytes  = 128
+	listingBytes = 8 << 20 // what a list of files or processes is charged, before its size is known
+)
 
 // insideRoute describes an operation inside a workspace's sandbox. path follows the workspace's own.
 func insideRoute(method, path string, op operation) operation {
 	op.method, op.path, op.access = method, "/v1/workspaces/{name}"+path, forOwner
 	op.mutation, op.long, op.rate = method != http.MethodGet, true, pipeline.RateWorkspace
+	op.session = cmp.Or(op.session, sessions.KindCommand)
 	op.problems = append(op.problems, client.CodeGrantDenied)
 	return workspaceRoute(op)
 }
@@ -46,7 +51,7 @@ func init() {
 			return callWorkspace[client.Process](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcess, Process: in.Process})
 		})
 		register(s, insideRoute(http.MethodGet, "/processes/{process}/output", operation{
-			id: "attach-process", produces: ndjson, summary: "Stream a background process's output",
+			id: "attach-process", session: sessions.KindStream, produces: ndjson, summary: "Stream a background process's output",
 			description: "Lines have stdout or stderr in base64, and the offset from which to continue after a lost connection. " +
 				"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed.",
 		}), func(ctx context.Context, c *call, in *attachInput) (*written, error) {
@@ -125,6 +130,11 @@ func (s *server) enterWorkspace(ctx context.Context, c *call, name string, req *
 
 // callWorkspace performs a request that has a single reply.
 func callWorkspace[T any](ctx context.Context, s *server, c *call, name string, req sessions.Request) (*reply[T], error) {
+	if req.Op == sessions.OpList || req.Op == sessions.OpProcesses {
+		if p := asOverloaded(s.hold(c, share.Claim{Amount: listingBytes}, share.MaxWait)); p != nil {
+			return nil, p
+		}
+	}
 	session, err := s.enterWorkspace(ctx, c, name, &req)
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"holdfast/client"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 // bodyDrain bounds how long net/http may read what a handler left of a body:
@@ -33,6 +34,7 @@ type server struct {
 	pipe    *pipeline.Pipeline
 	short   *slots
 	long    *slots
+	buffers *share.Pool
 	docs    *slots          // of the API's description, which anybody may ask for
 	guests  *slots          // of the public routes of features
 	public  map[string]bool // patterns of the mux that need no credential
@@ -54,14 +56,15 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &server{
-		cfg:    cfg,
-		limits: cfg.Limits,
-		mux:    http.NewServeMux(),
-		guests: newSlots("requests without a credential", cfg.Limits.InFlight),
-		short:  newSlots("requests", cfg.Limits.InFlight),
-		long:   newSlots("long requests", cfg.Limits.LongInFlight),
-		docs:   newSlots("requests for this document", documentsInFlight),
-		public: map[string]bool{},
+		cfg:     cfg,
+		limits:  cfg.Limits,
+		mux:     http.NewServeMux(),
+		guests:  newSlots("requests without a credential", cfg.Limits.InFlight),
+		short:   newSlots("requests", cfg.Limits.InFlight),
+		long:    newSlots("long requests", cfg.Limits.LongInFlight),
+		buffers: share.NewPool("bytes for requests and results", bufferBytes),
+		docs:    newSlots("requests for this document", documentsInFlight),
+		public:  map[string]bool{},
 
 		operations: map[string]operation{},
 	}
@@ -107,7 +110,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.r = r.WithContext(withCall(r.Context(), c))
 	c.Caller = &pipeline.Caller{Credential: pipeline.Credential{Source: s.clientAddress(r), Authorization: r.Header["Authorization"], HTTP: c.r}}
 	defer s.finish(c)
-	defer func() { c.slot.leave() }()
+	defer c.releaseAll()
 	if s.serveE2BHost(c) || s.servePreview(c) {
 		return
 	}
@@ -155,7 +158,7 @@ func (s *server) admit(c *call) *problem {
 	}
 	c.Caller = caller
 	s.countUse(caller, 1)
-	if p := c.slot.own(c.Principal); p != nil {
+	if p := c.slot.own(c.Principal, share.Claim{Namespace: c.tenant(false)}); p != nil {
 		return p
 	}
 	if u.Path != clean {

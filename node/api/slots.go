@@ -4,13 +4,16 @@ import (
 	"sync"
 
 	"holdfast/client"
+	"holdfast/node/internal/share"
 )
 
 // slots bound how many requests of one kind are in hand. A principal gets a quarter
-// of them, so that none can shut out the others with requests that never end.
+// of them, so that none can shut out the others with requests that never end. A
+// namespace, which may have many principals, gets a share.
 type slots struct {
-	kind string // as the refusal names them
-	most int
+	kind    string // as the refusal names them
+	most    int
+	tenants *share.Pool
 
 	mu    sync.Mutex
 	taken int
@@ -18,13 +21,14 @@ type slots struct {
 }
 
 func newSlots(kind string, most int) *slots {
-	return &slots{kind: kind, most: most, owned: map[string]int{}}
+	return &slots{kind: kind, most: most, tenants: share.NewPool(kind, int64(most)), owned: map[string]int{}}
 }
 
 // slot is one request's place. The zero slot is none.
 type slot struct {
-	of    *slots
-	owner string
+	of      *slots
+	owner   string
+	release func() // of the tenant's claim
 }
 
 // enter takes a slot for nobody yet: who asks is found out within it.
@@ -39,17 +43,22 @@ func (s *slots) enter() (slot, *problem) {
 }
 
 // own counts the slot to a principal, or says that he has his share already.
-func (t *slot) own(principal string) *problem {
+func (t *slot) own(principal string, tenant share.Claim) *problem {
 	s := t.of
 	if s == nil {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	share := max(1, s.most/4)
-	if s.owned[principal] >= share {
-		return newProblem(client.CodeOverloaded, "this node has %d %s from %s in flight, the limit for one principal: wait for some to finish, or use more nodes", share, s.kind, principal)
+	quarter := max(1, s.most/4)
+	if s.owned[principal] >= quarter {
+		return newProblem(client.CodeOverloaded, "this node has %d %s from %s in flight, the limit for one principal: wait for some to finish, or use more nodes", quarter, s.kind, principal)
 	}
+	release, err := s.tenants.TryTake(tenant)
+	if err != nil {
+		return asOverloaded(err)
+	}
+	t.release = release
 	s.owned[principal]++
 	t.owner = principal
 	return nil
@@ -64,7 +73,8 @@ func (t *slot) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken--
-	if t.owner != "" {
+	if t.release != nil {
+		t.release()
 		if s.owned[t.owner]--; s.owned[t.owner] == 0 {
 			delete(s.owned, t.owner)
 		}

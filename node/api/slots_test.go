@@ -1,12 +1,14 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/node/internal/share"
 )
 
 // unread is a caller that takes no byte of his answer until he is let go.
@@ -74,7 +76,7 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 	var held []slot
 	for range 2 {
 		one, _ := s.short.enter()
-		if p := one.own("token:ann"); p != nil {
+		if p := one.own("token:ann", share.Claim{Namespace: "token:ann"}); p != nil {
 			t.Fatal(p)
 		}
 		held = append(held, one)
@@ -91,6 +93,28 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 		t.Errorf("after them: %d %s", a.status, a.body)
 	}
 	h.idle()
+}
+
+// guards P10: more tokens do not give a namespace all the slots.
+func TestOneNamespaceHasAShare(t *testing.T) {
+	slots := newSlots("requests", 12)
+	take := func(principal string, tenant share.Claim) bool {
+		one, p := slots.enter()
+		if p == nil {
+			p = one.own(principal, tenant)
+		}
+		if p != nil {
+			one.leave()
+		}
+		return p == nil
+	}
+	taken := 0
+	for take(fmt.Sprint("token:", taken), share.Claim{Namespace: "flood", Lasting: true}) {
+		taken++
+	}
+	if taken != 8 || !take("user:admin", share.Claim{Namespace: "flood"}) || !take("token:bob", share.Claim{Namespace: "other", Lasting: true}) {
+		t.Errorf("one namespace's streams took %d of 12 slots, or left none for a stop and another namespace", taken)
+	}
 }
 
 // idle waits until every slot is free: a caller has his answer before that.

@@ -51,7 +51,7 @@ func init() {
 			return callWorkspace[client.WorkspaceListing](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpList, Path: name, Depth: in.Depth})
 		})
 		register(s, insideRoute(http.MethodGet, "/files/watch", operation{
-			id: "watch-workspace-files", produces: ndjson, summary: "Stream the changes in a workspace's directory",
+			id: "watch-workspace-files", session: sessions.KindStream, produces: ndjson, summary: "Stream the changes in a workspace's directory",
 			description: "The response begins once the directory is watched. Each line has a type (create, write, remove, rename, chmod or overflow) and a path, or is an empty heartbeat. The last has an error.",
 		}), func(ctx context.Context, c *call, in *watchFilesInput) (*written, error) {
 			name, err := workspaceFileName("query.path", in.Path)

@@ -62,6 +62,9 @@ type Host struct {
 	// Disk must be asked before writing much under DataDir.
 	Disk *diskspace.Budget
 
+	// MemoryBytes is what the node offers to tasks.
+	MemoryBytes int64
+
 	loops    []func(context.Context)
 	services map[Feature]any
 }

@@ -14,6 +14,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 	"holdfast/node/rpc"
 )
 
@@ -97,7 +98,8 @@ type frame struct {
 	Output client.ExecOutput `cbor:"1,keyasint,omitempty"`
 	Ack    bool              `cbor:"2,keyasint,omitempty"`
 	Err    *rpc.Error        `cbor:"3,keyasint,omitempty"`
-	Fresh  bool              `cbor:"4,keyasint,omitempty"` // in the first frame
+	Fresh  bool              `cbor:"4,keyasint,omitempty"` // in the frame that accepts the session
+	Queued bool              `cbor:"5,keyasint,omitempty"` // before that one: the session waits for its turn
 
 	Connected bool `cbor:"20,keyasint,omitempty"` // see OpConnect
 }
@@ -122,35 +124,66 @@ type Session struct {
 	conn  net.Conn
 }
 
-// Open connects to a running task. The caller must Close the session.
+// opening is the body of a session's hello.
+type opening struct {
+	attempt.Ref
+	Kind Kind `cbor:"20,keyasint,omitempty"`
+}
+
+// Open is OpenKind for a stop or a move.
 func (s *Service) Open(ctx context.Context, task *fsm.TaskView) (*Session, error) {
-	session := &Session{Task: task}
-	ref := attempt.Ref{Task: task.ID, Attempt: task.Attempt}
-	if string(task.Node) == s.host.NodeID {
-		var theirs net.Conn
-		session.conn, theirs = net.Pipe()
-		go s.serve(ctx, ref, theirs)
-	} else {
-		ctx, cancel := context.WithTimeout(ctx, 2*heartbeat)
-		defer cancel()
-		var err error
-		session.conn, err = s.host.Bulk.Stream(ctx, string(task.Node), method, ref)
-		if e, ok := errors.AsType[*rpc.Error](err); ok && e.Code == rpc.CodeNotFound {
-			return nil, pipeline.Errorf(client.CodeConflict, "node %s does not support exec: upgrade it", task.Node)
-		} else if err != nil {
-			return nil, ErrNotReady
-		}
+	return s.OpenKind(ctx, task, KindStop)
+}
+
+// OpenKind connects to a running task, once its namespace has a turn. The caller must
+// Close the session.
+func (s *Service) OpenKind(ctx context.Context, task *fsm.TaskView, kind Kind) (*Session, error) {
+	conn, err := s.dial(ctx, task, kind)
+	if err != nil {
+		return nil, err
 	}
+	session := &Session{Task: task, conn: conn}
+	defer context.AfterFunc(ctx, session.Close)()
 	f, err := session.read()
+	for err == nil && f.Queued {
+		f, err = session.read()
+	}
 	if err == nil && f.Err == nil {
 		session.Fresh = f.Fresh
 		return session, nil
 	}
 	session.Close()
-	if err != nil || f.Err.Code == rpc.CodeUnavailable {
+	switch {
+	case err != nil || f.Err.Code == rpc.CodeUnavailable:
 		return nil, ErrNotReady
+	case f.Err.Code == rpc.CodeOverloaded:
+		return nil, pipeline.Errorf(client.CodeOverloaded, "%.1000s", f.Err.Message)
 	}
 	return nil, refusal(f.Err)
+}
+
+func (s *Service) dial(ctx context.Context, task *fsm.TaskView, kind Kind) (net.Conn, error) {
+	o := opening{Ref: attempt.Ref{Task: task.ID, Attempt: task.Attempt}, Kind: kind}
+	if string(task.Node) == s.host.NodeID {
+		ours, theirs := net.Pipe()
+		go s.serve(ctx, o, theirs)
+		return ours, nil
+	}
+	peers := s.host.Bulk
+	if kind.control() {
+		peers = s.host.Peers
+	}
+	conn, err := peers.SharedStream(ctx, kind.claim(fsm.NamespaceName(task.Shape.Namespace)), string(task.Node), method, o)
+	if full, ok := errors.AsType[*share.FullError](err); ok {
+		return nil, pipeline.Errorf(client.CodeOverloaded, "%s", full)
+	}
+	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Code == rpc.CodeNotFound {
+		return nil, pipeline.Errorf(client.CodeConflict, "node %s does not support exec: upgrade it", task.Node)
+	}
+	if err != nil {
+		return nil, ErrNotReady
+	}
+	return conn, nil
 }
 
 // Close ends the session and kills its command.

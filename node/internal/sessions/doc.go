@@ -4,11 +4,15 @@
 // A server authorizes a request and opens a Session to the node that runs the
 // attempt. Nothing happens until that node has accepted the session, so opening can
 // be retried and a command still runs at most once. The node acknowledges input, so
-// a command that does not read cannot stall the connection between the two.
+// a command that does not read cannot stall the connection between the two. Output
+// is paced by package rpc for the same reason.
+//
+// Sessions, and all that they make a node hold, count against their namespace's
+// shares (shares.go). A session that does not fit waits for its turn.
 //
 // The package knows nothing of saves. It tells a workspace's life cycle about each
 // session, and passes requests to save or stop on to it, through Workspace.
 //
-// A session has up to five goroutines on the node and one more on the server, all
+// A session has up to six goroutines on the node and two more on the server, all
 // ending with it. Service.mu is never held during a call of a Workspace.
 package sessions

@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	maxListed     = 10_000
-	maxDirEntries = 200_000 // read from one directory
+	maxListed      = 10_000
+	maxListedBytes = 4 << 20 // of paths and the targets of links
+	maxDirEntries  = 200_000 // read from one directory
 )
 
 func typeName(mode fs.FileMode) string {
@@ -78,13 +79,18 @@ func (in *target) stat(req Request, name string) (e client.WorkspaceEntry, err e
 	return e, err
 }
 
-func (in *target) list(req Request) (client.WorkspaceListing, error) {
-	listing := client.WorkspaceListing{Entries: []client.WorkspaceEntry{}}
-	err := in.files(req, func(files *sandbox.Files) error { return listInto(&listing, files, absolute(req.Path), req.Depth) })
-	return listing, err
+type boundedListing struct {
+	client.WorkspaceListing
+	bytes int
 }
 
-func listInto(listing *client.WorkspaceListing, files *sandbox.Files, name string, depth int) error {
+func (in *target) list(req Request) (client.WorkspaceListing, error) {
+	listing := boundedListing{WorkspaceListing: client.WorkspaceListing{Entries: []client.WorkspaceEntry{}}}
+	err := in.files(req, func(files *sandbox.Files) error { return listInto(&listing, files, absolute(req.Path), req.Depth) })
+	return listing.WorkspaceListing, err
+}
+
+func listInto(listing *boundedListing, files *sandbox.Files, name string, depth int) error {
 	dir, err := files.Open(name, os.O_RDONLY|unix.O_DIRECTORY)
 	if err != nil {
 		return err
@@ -95,8 +101,12 @@ func listInto(listing *client.WorkspaceListing, files *sandbox.Files, name strin
 		return err
 	}
 	slices.Sort(names)
+	if most := maxListed - len(listing.Entries); len(names) > most { // each level of the tree holds its names
+		names = slices.Clone(names[:most])
+		listing.Truncated = true
+	}
 	for _, child := range names {
-		if len(listing.Entries) == maxListed {
+		if len(listing.Entries) == maxListed || listing.bytes > maxListedBytes {
 			listing.Truncated = true
 			break
 		}
@@ -105,6 +115,7 @@ func listInto(listing *client.WorkspaceListing, files *sandbox.Files, name strin
 			continue // it is gone, or it is /proc
 		}
 		listing.Entries = append(listing.Entries, e)
+		listing.bytes += len(e.Path) + len(e.Target)
 		if e.Type == "directory" && depth > 1 {
 			_ = listInto(listing, files, e.Path, depth-1) // one that cannot be read looks empty
 		}

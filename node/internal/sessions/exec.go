@@ -3,6 +3,7 @@ package sessions
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"path"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client"
+	"holdfast/node/internal/share"
 	"holdfast/sandbox"
 )
 
@@ -50,6 +52,10 @@ func (in *target) command(req Request) sandbox.Command {
 }
 
 func (in *target) exec(ctx context.Context, req Request, p *peer) client.ExecResult {
+	if !awaitTurn(ctx, in.commands, share.MaxWait) {
+		return resultOf(sandbox.Result{Reason: sandbox.EndStartFailed, Message: fmt.Sprintf("the task runs %d commands, the most at one time: wait for one to finish", maxCommands)})
+	}
+	defer in.commands.Release(1)
 	in.executed.Store(true)
 	process, wait, err := in.launch(ctx, req)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 
 const (
 	retainedBytes = 256 << 10
-	chunkOverhead = 64 // bounds the memory of output that alternates between the streams
+	outputStep    = 32 << 10 // what a log starts with, and grows by while its namespace has memory left
+	chunkOverhead = 64       // bounds the memory of output that alternates between the streams
 
 	// firstReaderWait lets whoever starts a process attach before output is dropped.
 	firstReaderWait = 5 * time.Second
@@ -28,8 +29,13 @@ type outputLog struct {
 	end     int64
 	closed  bool
 
+	limit    int // of the retained bytes
+	grow     func(bytes int64) (release func(), err error)
+	releases []func()
+
 	readers  map[*int64]bool // their offsets
 	awaited  bool            // the first reader
+	finished bool            // a reader got to the end of the closed log
 	released bool            // no writer waits any more
 }
 
@@ -38,8 +44,8 @@ type outputChunk struct {
 	stderr bool
 }
 
-func newOutputLog() *outputLog {
-	l := &outputLog{readers: map[*int64]bool{}, awaited: true}
+func newOutputLog(grow func(bytes int64) (release func(), err error)) *outputLog {
+	l := &outputLog{limit: outputStep, grow: grow, readers: map[*int64]bool{}, awaited: true}
 	l.changed.L = &l.mu
 	time.AfterFunc(firstReaderWait, func() { l.update(func() { l.awaited = false }) })
 	return l
@@ -59,6 +65,35 @@ func (l *outputLog) size() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end
+}
+
+func (l *outputLog) wasRead() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.finished
+}
+
+// enlarge reports whether it could raise the limit. It requires mu.
+func (l *outputLog) enlarge() bool {
+	if l.limit >= retainedBytes {
+		return false
+	}
+	release, err := l.grow(outputStep)
+	if err != nil {
+		return false
+	}
+	l.limit += outputStep
+	l.releases = append(l.releases, release)
+	return true
+}
+
+// releaseMemory gives back what enlarge took.
+func (l *outputLog) releaseMemory() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, release := range l.releases {
+		release()
+	}
 }
 
 // needed reports whether a reader still needs the first chunk.
@@ -81,7 +116,10 @@ func (w logWriter) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for data := range slices.Chunk(b, ChunkBytes/2) {
-		for int(l.end-l.start)+len(l.chunks)*chunkOverhead+len(data) > retainedBytes {
+		for int(l.end-l.start)+len(l.chunks)*chunkOverhead+len(data) > l.limit {
+			if l.enlarge() {
+				continue
+			}
 			if l.needed() {
 				l.changed.Wait()
 				continue
@@ -129,6 +167,7 @@ func (l *outputLog) read(ctx context.Context, offset int64, follow bool, emit fu
 		offset = out.Offset
 		l.changed.Broadcast()
 	}
+	l.finished = l.finished || l.closed && offset == l.end
 	return ctx.Err()
 }
 

@@ -12,10 +12,12 @@ import (
 	"holdfast/client"
 )
 
+func unlimited(int64) (release func(), err error) { return func() {}, nil }
+
 // From any offset, a reader gets the bytes that were written there, each from its stream.
 func TestOutputLogOffsets(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := newOutputLog()
+		l := newOutputLog(unlimited)
 		l.release()
 		var all []byte // the low bit is the stream
 		for i, n := range rapid.SliceOfN(rapid.IntRange(1, 60_000), 0, 20).Draw(t, "sizes") {
@@ -40,7 +42,7 @@ func TestOutputLogOffsets(t *testing.T) {
 
 func TestOutputLogWaitsOnlyForReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, flood, start := newOutputLog(), make([]byte, 4*retainedBytes), time.Now()
+		l, flood, start := newOutputLog(unlimited), make([]byte, 4*retainedBytes), time.Now()
 		_, _ = logWriter{log: l}.Write(flood)
 		if waited := time.Since(start); waited != firstReaderWait {
 			t.Errorf("without a reader, the writer waited %v", waited)

@@ -64,13 +64,16 @@ func (p *peer) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (p *peer) keepAlive(ctx context.Context) {
+// repeat sends a frame as a heartbeat, until ctx ends or the connection breaks.
+func (p *peer) repeat(ctx context.Context, f frame) {
 	for tick := time.Tick(heartbeat); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick:
-			_ = p.send(frame{}) // receive notices a broken connection
+			if p.send(f) != nil {
+				return
+			}
 		}
 	}
 }

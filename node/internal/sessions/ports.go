@@ -11,23 +11,21 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/rpc"
 	"holdfast/sandbox"
 )
 
-const (
-	maxConnections = 64 // leaves sessions for commands
-	dialTimeout    = 10 * time.Second
-)
+const dialTimeout = 10 * time.Second
 
 // connect joins the session to a port. Its first frame says that the port accepted.
 func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
 	if port == sandbox.ProxyPort && in.Sandbox.Proxy != nil { // it adds the workspace's credentials to requests
 		return fmt.Errorf("port %d is the workspace's egress proxy, which only its own commands may use", port)
 	}
-	if err := take(&in.ops.ports, maxConnections, "connections to its ports"); err != nil {
-		return err
+	if !awaitTurn(ctx, in.ports, dialTimeout) {
+		return rpc.Errorf(rpc.CodeOverloaded, "the workspace has %d connections to its ports, the most at one time: close some", maxConnections)
 	}
-	defer in.ops.ports.Add(-1)
+	defer in.ports.Release(1)
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	conn, err := in.sandbox.Dial(dialing, port)

@@ -9,34 +9,14 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/client"
-	"holdfast/node/rpc"
 	"holdfast/sandbox"
 )
-
-// The node's memory holds the processes' output, and no workspace is charged for it.
-const (
-	maxRunning = 32
-	maxEnded   = 16 // the most recent are kept
-)
-
-// processTable holds an attempt's background processes. They belong to no session,
-// so they outlive connections, servers and leaders, but not the sandbox.
-type processTable struct {
-	starting sync.Mutex // makes the limit and the tags exact; taken before mu
-
-	mu    sync.Mutex
-	all   []*process // oldest first
-	ended []*process // in the order of their ends
-}
 
 type process struct {
 	info    client.Process // as at the start
@@ -47,16 +27,15 @@ type process struct {
 	done    chan struct{} // closed when the next two are set
 	result  client.ExecResult
 	endedAt time.Time
+
+	// Guarded by processTable.mu.
+	recordBytes int64
+	release     func() // gives back the memory of the record and the first outputStep
+	kept        bool   // after its end, that memory is a lasting claim
+	unreadUntil time.Time
 }
 
-func (p *process) running() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
-}
+func (p *process) running() bool { return !isClosed(p.done) }
 
 func (p *process) describe() client.Process {
 	info := p.info
@@ -67,79 +46,30 @@ func (p *process) describe() client.Process {
 	return info
 }
 
-func (t *processTable) list() client.ProcessList {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	list := client.ProcessList{Processes: []client.Process{}}
-	for _, p := range t.all {
-		list.Processes = append(list.Processes, p.describe())
-	}
-	return list
-}
-
-// find returns the newest process with the ID or else the tag, or else the PID.
-func (t *processTable) find(name string) (*process, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for field := range 3 {
-		for _, p := range slices.Backward(t.all) {
-			if name == [...]string{p.info.ID, p.info.Tag, strconv.Itoa(p.info.PID)}[field] {
-				return p, nil
-			}
-		}
-	}
-	return nil, rpc.Errorf(rpc.CodeNotFound, "the workspace has no process %.130q: processes end when it stops or moves, and only the last %d that ended are kept; see holdfast workspace ps", name, maxEnded)
-}
-
-func (t *processTable) admit(tag string) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.all)-len(t.ended) >= maxRunning {
-		return fmt.Errorf("the workspace has %d background processes, the most at one time: end one with holdfast workspace kill", maxRunning)
-	}
-	if tag != "" && slices.ContainsFunc(t.all, func(p *process) bool { return p.info.Tag == tag && p.running() }) {
-		return fmt.Errorf("a running process has the tag %q: end it with holdfast workspace kill, or choose another tag", tag)
-	}
-	return nil
-}
-
-func (t *processTable) add(p *process) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.all = append(t.all, p)
-}
-
-func (t *processTable) finish(p *process, result client.ExecResult, now time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p.result = result
-	p.endedAt = now
-	close(p.done)
-	p.output.close()
-	t.ended = append(t.ended, p)
-	if len(t.ended) > maxEnded {
-		t.all = slices.DeleteFunc(t.all, func(p *process) bool { return p == t.ended[0] })
-		t.ended = slices.Delete(t.ended, 0, 1)
-	}
-}
-
 // startProcess leaves one goroutine, which ends with the process or the sandbox.
-func (in *target) startProcess(req Request) (client.Process, error) {
-	t := &in.ops.processes
+func (in *target) startProcess(ctx context.Context, req Request) (client.Process, error) {
+	t := in.processes
+	p, err := t.admit(ctx, req)
+	if err != nil {
+		return client.Process{}, err
+	}
 	t.starting.Lock()
 	defer t.starting.Unlock()
-	if err := t.admit(req.Tag); err != nil {
+	if err := t.checkTag(req.Tag); err != nil {
+		t.abandon(p)
 		return client.Process{}, err
 	}
 	req.NoInput = !req.OpenStdin && req.Terminal == nil
 	handle, wait, err := in.launch(context.Background(), req)
 	if err != nil {
+		t.abandon(p)
 		return client.Process{}, err
 	}
-	p := &process{handle: handle, output: newOutputLog(), done: make(chan struct{}), info: client.Process{
+	p.handle = handle
+	p.info = client.Process{
 		ID: "p" + strings.ToLower(rand.Text()[:7]), PID: handle.PID(), Tag: req.Tag, Command: req.Command, Env: map[string]string{},
 		WorkDir: in.command(req).WorkDir, Terminal: req.Terminal != nil, StartedAt: in.Host.Now().UTC(),
-	}}
+	}
 	for _, entry := range req.Env {
 		name, value, _ := strings.Cut(entry, "=")
 		p.info.Env[name] = value
@@ -160,7 +90,7 @@ func (in *target) startProcess(req Request) (client.Process, error) {
 }
 
 func (in *target) controlProcess(ctx context.Context, req Request) (client.Process, error) {
-	p, err := in.ops.processes.find(req.Process)
+	p, err := in.processes.find(req.Process)
 	switch {
 	case err != nil:
 		return client.Process{}, err
@@ -222,7 +152,7 @@ func (p *process) input(ctx context.Context, in client.ExecInput) error {
 
 // attach writes client.ProcessOutput as JSON lines.
 func (in *target) attach(ctx context.Context, req Request, w io.Writer) error {
-	p, err := in.ops.processes.find(req.Process)
+	p, err := in.processes.find(req.Process)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"golang.org/x/sync/semaphore"
+
 	"holdfast/client"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
@@ -18,18 +20,13 @@ import (
 	"holdfast/sandbox"
 )
 
-const (
-	maxTaskSessions = 32 + maxConnections
-	maxNodeSessions = 256 // half of a connection's streams
-)
-
 // Service serves sessions for the attempts on this node, and opens them to any node.
 type Service struct {
-	host *feature.Host
+	host  *feature.Host
+	pools *pools
 
-	mu       sync.Mutex
-	targets  map[attempt.Ref]*target
-	sessions int
+	mu      sync.Mutex
+	targets map[attempt.Ref]*target
 }
 
 // Workspace is the life cycle's part in the sessions of one attempt of a workspace.
@@ -49,18 +46,22 @@ type target struct {
 	sandbox   *sandbox.Sandbox
 	workspace Workspace // nil for other tasks
 	executed  atomic.Bool
-	ops       operations
-	sessions  int // guarded by Service.mu
+
+	pools           *pools
+	commands, ports *semaphore.Weighted
+	watches         atomic.Int32
+	processes       *processTable
+	retries         retries
 }
 
 // Feature is built on every node.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
-	s := &Service{host: h, targets: map[attempt.Ref]*target{}}
+	s := &Service{host: h, pools: newPools(h.MemoryBytes), targets: map[attempt.Ref]*target{}}
 	s.serveLoads()
 	h.RPC.HandleStream(method, func(ctx context.Context, _ string, body []byte, conn net.Conn) {
-		var ref attempt.Ref
-		if rpc.Decode(body, &ref) == nil {
-			s.serve(ctx, ref, conn)
+		var o opening
+		if rpc.Decode(body, &o) == nil {
+			s.serve(ctx, o, conn)
 		}
 	})
 	return s, nil
@@ -77,13 +78,21 @@ func Hook(_ context.Context, a *attempt.Attempt) error {
 // Accept serves an attempt's sessions while its sandbox runs. Call it from a hook.
 func (s *Service) Accept(a *attempt.Attempt, w Workspace) {
 	a.OnStart(func(sb *sandbox.Sandbox) {
+		in := &target{
+			Attempt: a, sandbox: sb, workspace: w, pools: s.pools,
+			commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections),
+		}
+		in.processes = newProcessTable(s.pools.processMemory, in.namespace())
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.targets[a.Ref()] = &target{Attempt: a, sandbox: sb, workspace: w}
+		s.targets[a.Ref()] = in
 	})
 	a.Defer(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if in := s.targets[a.Ref()]; in != nil {
+			in.processes.close()
+		}
 		delete(s.targets, a.Ref())
 	})
 }
@@ -101,50 +110,40 @@ func (s *Service) ReservedMemory() (bytes int64) {
 	return bytes
 }
 
-func (in *target) ended() bool {
-	select {
-	case <-in.sandbox.Done():
-		return true
-	default:
-		return false
-	}
-}
+func (in *target) ended() bool { return isClosed(in.sandbox.Done()) }
 
 var errNotRunning = rpc.Errorf(rpc.CodeUnavailable, "the attempt is not running")
 
-func (s *Service) acquire(ref attempt.Ref) (*target, *rpc.Error) {
+// running returns nil unless the attempt's sandbox runs on this node.
+func (s *Service) running(ref attempt.Ref) *target {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	in := s.targets[ref]
-	if in == nil || in.ended() {
-		return nil, errNotRunning
+	if in := s.targets[ref]; in != nil && !in.ended() {
+		return in
 	}
-	if in.sessions >= maxTaskSessions || s.sessions >= maxNodeSessions {
-		return nil, rpc.Errorf(rpc.CodeOverloaded, "too many commands at once (max %d per task, %d per node): wait for one to finish", maxTaskSessions, maxNodeSessions)
-	}
-	in.sessions++
-	s.sessions++
-	return in, nil
-}
-
-func (s *Service) release(in *target) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	in.sessions--
-	s.sessions--
+	return nil
 }
 
 // serve is the node's side of a session.
-func (s *Service) serve(ctx context.Context, ref attempt.Ref, conn net.Conn) {
+func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 	p := &peer{conn: conn, input: make(chan client.ExecInput, inputWindow)}
 	defer p.work.Wait()
 	defer conn.Close()
-	in, refused := s.acquire(ref)
-	if refused != nil {
-		_ = p.send(frame{Err: refused}) // nobody else to tell
+	in := s.running(o.Ref)
+	if in == nil {
+		_ = p.send(frame{Err: errNotRunning}) // nobody else to tell
 		return
 	}
-	defer s.release(in)
+	release, err := in.admit(ctx, o.Kind, p)
+	if err != nil {
+		_ = p.send(frame{Err: overloaded(err)})
+		return
+	}
+	defer release()
+	if in.ended() { // while the session waited
+		_ = p.send(frame{Err: errNotRunning})
+		return
+	}
 	var req Request
 	if in.workspace != nil {
 		leave, ok := in.workspace.Enter()
@@ -163,7 +162,7 @@ func (s *Service) serve(ctx context.Context, ref attempt.Ref, conn net.Conn) {
 		p.receive(ctx)
 		cancel()
 	})
-	p.work.Go(func() { p.keepAlive(ctx) })
+	p.work.Go(func() { p.repeat(ctx, frame{}) })
 	result, err := in.perform(ctx, req, p)
 	if p.send(frame{Output: client.ExecOutput{Result: &result}, Err: in.explain(err)}) == nil {
 		<-ctx.Done() // the server closes first: closing during a write would drop the result

@@ -19,6 +19,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/node/internal/share"
+	"holdfast/node/rpc"
 	"holdfast/sandbox"
 )
 
@@ -49,10 +51,15 @@ type watcher struct {
 
 // watch writes client.FileEvent as JSON lines, and an empty one when it is ready.
 func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
-	if err := take(&in.ops.watches, maxWatches, "file watches"); err != nil {
-		return err
+	defer in.watches.Add(-1)
+	if in.watches.Add(1) > maxWatches {
+		return rpc.Errorf(rpc.CodeOverloaded, "the workspace has %d file watches, the most at one time: close some", maxWatches)
 	}
-	defer in.ops.watches.Add(-1)
+	release, err := in.pools.watches.TryTake(share.Claim{Namespace: in.namespace()})
+	if err != nil {
+		return overloaded(err)
+	}
+	defer release()
 	return in.files(req, func(files *sandbox.Files) error {
 		fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 		if err != nil {
