@@ -9,10 +9,13 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -192,6 +195,45 @@ func TestInteropNginx(t *testing.T) {
 		}
 		loginOK(t, forward.Process.Signal(os.Interrupt))
 		loginOK(t, forward.Wait())
+	})
+	step("a preview that misbehaves fails alone", func(t *testing.T, p *person) {
+		p.run("", "workspace", "exec", "dev", "--detach", "--", "perl", "-MIO::Socket::INET", "-e", `
+			$s = IO::Socket::INET->new(LocalAddr => "127.0.0.1:3001", Listen => 16) or die;
+			while ($c = $s->accept) {
+				($size) = <$c> =~ m{/(\d+)} or next; while (<$c>) { last if /^\r$/ }
+				print $c "HTTP/1.1 200 OK\r\nSet-Cookie: a=", "x" x $size, "\r\n", $size ? "\r\n" : "Transfer-Encoding: chunked\r\n\r\nbroken\r\n";
+				close $c;
+			}`)
+		p.run("", "workspace", "exec", "dev", "--", "bash", "-c", "until : </dev/tcp/127.0.0.1/3001; do sleep 0.05; done")
+		var preview client.Preview
+		loginOK(t, json.Unmarshal([]byte(p.run("", "workspace", "preview", "dev", "3001", "--json")), &preview))
+		pem, err := os.ReadFile(certificate)
+		loginOK(t, err)
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(pem)
+		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+		status := func(host, path string) int {
+			req, err := http.NewRequestWithContext(p.ctx, "GET", "https://"+addr+path, nil)
+			loginOK(t, err)
+			req.Host = host
+			req.Header.Set(client.PreviewTokenHeader, preview.Token)
+			resp, err := transport.RoundTrip(req)
+			if err != nil {
+				return 0
+			}
+			defer resp.Body.Close()
+			return resp.StatusCode
+		}
+		host := strings.Trim(strings.TrimPrefix(preview.URL, "https://"), "/")
+		if fits, large := status(host, "/15100"), status(host, "/17000"); fits != http.StatusOK || large != http.StatusBadGateway {
+			t.Errorf("the largest cookie gave %d, and a larger one %d", fits, large)
+		}
+		for range 30 {
+			status(host, "/0") // its body breaks, perhaps before the node has sent the headers
+			if got := status("localhost", "/healthz"); got != http.StatusOK {
+				t.Fatalf("the API then returned %d", got)
+			}
+		}
 	})
 	step("a lost node", func(t *testing.T, p *person) {
 		_, followers := leader(t, ctx, c)

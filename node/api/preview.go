@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -39,6 +40,10 @@ const (
 	// modules at once, and a workspace takes only so many connections.
 	previewConnections = 16
 	previewStartWait   = 10 * time.Second
+
+	// maxPreviewHeaderBytes is below the 16 KiB that proxies commonly accept. One that gets
+	// more takes the server for broken, and stops sending it anybody's requests.
+	maxPreviewHeaderBytes = 15 << 10
 )
 
 var (
@@ -66,7 +71,7 @@ func newPreviewProxy(s *server) *previewProxy {
 			},
 			MaxConnsPerHost: previewConnections, MaxIdleConnsPerHost: previewConnections,
 			IdleConnTimeout:        3 * time.Second, // below Node's 5 s, so that no request meets a closing connection
-			MaxResponseHeaderBytes: 256 << 10, DisableCompression: true,
+			MaxResponseHeaderBytes: 64 << 10, DisableCompression: true,
 		},
 	}
 }
@@ -232,6 +237,9 @@ func (s *server) proxyPort(c *call, w fsm.Workspace, port int) {
 		},
 		ModifyResponse: func(r *http.Response) error {
 			confineResponse(r.Header, public, port)
+			if size := headerBytes(r.Header); size > maxPreviewHeaderBytes {
+				return pipeline.Errorf(client.CodeTooLarge, "the server on port %d in the workspace sent %d bytes of headers, and a preview allows %d: set fewer or smaller cookies", port, size, maxPreviewHeaderBytes)
+			}
 			if r.StatusCode == http.StatusSwitchingProtocols {
 				c.w.status = r.StatusCode // written to the hijacked connection
 			}
@@ -288,12 +296,23 @@ func confineResponse(h http.Header, public string, port int) {
 	}
 	h.Del("Clear-Site-Data") // it reaches the cookies of the whole site
 	h.Del("Alt-Svc")
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Accel-") }) // commands to nginx
 	h.Add("Cache-Control", "private")
 	h.Set("X-Robots-Tag", "noindex")
 	if to, err := url.Parse(h.Get("Location")); err == nil && to.Port() == strconv.Itoa(port) && slices.Contains([]string{"localhost", "127.0.0.1", "0.0.0.0"}, to.Hostname()) {
 		to.Scheme, to.Host = "", ""
 		h.Set("Location", public+to.String())
 	}
+}
+
+// headerBytes returns the size of headers as HTTP/1.1 sends them.
+func headerBytes(h http.Header) (size int) {
+	for name, values := range h {
+		for _, value := range values {
+			size += len(name) + len(": \r\n") + len(value)
+		}
+	}
+	return size
 }
 
 // previewWriter adapts a response to httputil.ReverseProxy.

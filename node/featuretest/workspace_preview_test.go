@@ -99,6 +99,17 @@ func TestPreviews(t *testing.T) {
 			t.Error(seen)
 		}
 	})
+	t.Run("headers cannot upset a proxy", func(t *testing.T) {
+		workspaceServe(t, c, "dev", 3002, `($size) = <$c> =~ m{/(\d+)}; while (<$c>) { last if /^\r$/ }
+			print $c "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /\r\nSet-Cookie: a=", "x" x $size, "\r\n\r\n"`)
+		p := link(t, 3002, 0)
+		if resp, _ := expect(t, http.StatusOK, p.URL+"14000", client.PreviewTokenHeader, p.Token); resp.Header.Get("X-Accel-Redirect") != "" {
+			t.Error("a command to nginx was passed on")
+		}
+		if resp, text := expect(t, http.StatusBadGateway, p.URL+"17000", client.PreviewTokenHeader, p.Token); len(resp.Cookies()) > 0 || !strings.Contains(text, "smaller cookies") {
+			t.Error(text)
+		}
+	})
 	t.Run("other pages can only link to it", func(t *testing.T) {
 		expect(t, http.StatusForbidden, private.URL, "Cookie", cookie, "Sec-Fetch-Site", "same-site", "Sec-Fetch-Dest", "script")
 		expect(t, http.StatusForbidden, private.URL, "Cookie", cookie, "Origin", "https://other.preview.test:7700")
