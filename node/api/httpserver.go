@@ -10,6 +10,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// idleConnectionTimeout outlasts the five or ten minutes for which clients and load
+// balancers reuse a connection, so that they close it first.
+const idleConnectionTimeout = 11 * time.Minute
+
 // NewHTTPServer makes the server for a handler of New, with every wait of a
 // slow or silent client bounded. Bodies and answers have deadlines per
 // operation, set by the handler: a server-wide one would end streams.
@@ -24,15 +28,14 @@ func NewHTTPServer(h http.Handler, logger hclog.Logger, connContext func(context
 	return &http.Server{
 		Handler:           h,
 		ReadHeaderTimeout: 5 * time.Second, // from the first byte: a client that trickles headers
-		IdleTimeout:       2 * time.Minute, // keep-alive without a request
+		IdleTimeout:       idleConnectionTimeout,
 		MaxHeaderBytes:    16 << 10,
 		Protocols:         protocols,
 		HTTP2: &http.HTTP2Config{
 			// A stream costs a goroutine before any of our limits is asked.
 			MaxConcurrentStreams: 256,
-			// A peer that is gone without a word is found within a minute.
-			SendPingTimeout: 45 * time.Second,
-			PingTimeout:     15 * time.Second,
+			// There are no pings, because a client that reads only during a request, such
+			// as Python's httpx, does not answer them. TCP keep-alive finds a dead peer.
 			// Bytes that cannot be written for so long end the connection,
 			// also where no handler is writing.
 			WriteByteTimeout: 30 * time.Second,
