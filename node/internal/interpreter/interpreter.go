@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -19,6 +20,9 @@ import (
 
 //go:embed kernel.py
 var kernel string
+
+//go:embed results.py
+var results string
 
 const (
 	tagPrefix = "code-context-"
@@ -34,6 +38,8 @@ const (
 var (
 	validName = lazyregexp.New(`^[a-z0-9][a-z0-9+#_-]{0,63}$`)
 	errDone   = errors.New("the execution has ended")
+
+	languageAliases = map[string]string{"js": "javascript", "ts": "typescript"}
 )
 
 // Context is a kernel with its variables. A language's default context has its name as the ID.
@@ -65,6 +71,7 @@ type Event struct {
 type Workspace struct {
 	API  *client.Client
 	Name string
+	Env  map[string]string // for the contexts that it starts
 }
 
 // IsKernel reports whether a process is a context.
@@ -100,15 +107,18 @@ func (w Workspace) Find(ctx context.Context, id string) (Context, error) {
 
 // Open returns the context with c's ID, and starts it as c says unless it runs.
 func (w Workspace) Open(ctx context.Context, c Context) (Context, error) {
-	c.Language = strings.ToLower(cmp.Or(c.Language, DefaultLanguage))
+	c.Language = strings.ToLower(cmp.Or(strings.TrimSpace(c.Language), DefaultLanguage))
+	c.Language = cmp.Or(languageAliases[c.Language], c.Language)
 	if c.ID = cmp.Or(c.ID, c.Language); !validName.MatchString(c.Language) {
 		return c, pipeline.Errorf(client.CodeInvalid, "%.70q is not the name of a language", c.Language)
 	}
 	if running, err := w.Find(ctx, c.ID); err == nil {
 		return running, nil
 	}
+	env := map[string]string{"HOLDFAST_KERNEL_RESULTS": results}
+	maps.Copy(env, w.Env)
 	p, err := w.API.StartProcess(ctx, w.Name, client.ProcessRequest{
-		Command: []string{"python3", "-c", kernel, c.Language}, WorkDir: c.Dir, OpenStdin: true, Tag: tagPrefix + c.ID,
+		Command: []string{"python3", "-c", kernel, c.Language}, Env: env, WorkDir: c.Dir, OpenStdin: true, Tag: tagPrefix + c.ID,
 	})
 	if err != nil {
 		if running, missing := w.Find(ctx, c.ID); missing == nil { // another call was faster

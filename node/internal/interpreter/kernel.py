@@ -10,13 +10,18 @@ import linecache
 import os
 import queue
 import re
+import shlex
 import signal
+import site
+import subprocess
 import sys
+import sysconfig
 import tempfile
 import threading
 import time
 import traceback
 import types
+from collections.abc import Mapping
 from typing import Any
 
 # The user's directory must not shadow what this file imports later.
@@ -38,32 +43,52 @@ FORMATS = {
     "application/vnd.holdfast.columns+json": "data",
 }
 
-# Adds a data frame's columns to its other representations.
-SETUP = """
-def _columns(frame):
-    import json
-    table = json.loads(frame.to_json(orient="split", date_format="iso", default_handler=str))
-    columns = {str(name): [row[i] for row in table["data"]] for i, name in enumerate(table["columns"])}
-    return {"application/vnd.holdfast.columns+json": columns}
-for _module in ("pandas", "pandas.core.frame"):
-    get_ipython().display_formatter.mimebundle_formatter.for_type_by_name(
-        _module, "DataFrame", lambda frame, f=_columns: f(frame) if frame.size <= 100_000 else {})
-del _columns, _module
-"""
+# The source of results.py, and the code that runs it in a Jupyter kernel.
+RESULTS = os.environ.pop("HOLDFAST_KERNEL_RESULTS")
+SETUP = f"exec({RESULTS + 'extend_ipython(shell)'!r}, dict(shell=get_ipython()))"
 
-# The user's directory must not shadow what ipykernel imports either.
+# The user's directory must not shadow what ipykernel imports either. Above its
+# high-water mark a socket drops messages, so the one for output has none.
 LAUNCH = """
 import sys
 sys.path = [entry for entry in sys.path if entry]
-from ipykernel import kernelapp
-kernelapp.launch_new_instance()
+import zmq
+from ipykernel.kernelapp import IPKernelApp
+init_iopub = IPKernelApp.init_iopub
+def lossless(app, context):
+    context.setsockopt(zmq.SNDHWM, 0)
+    init_iopub(app, context)
+IPKernelApp.init_iopub = lossless
+IPKernelApp.launch_instance()
 """
 
-SET_ENV = "_saved_env = {{k: __import__('os').environ.get(k) for k in {0!r}}}; __import__('os').environ.update({0!r})"
-RESTORE_ENV = """
-[__import__("os").environ.pop(k, None) if v is None else __import__("os").environ.update({k: v}) for k, v in _saved_env.items()]
-del _saved_env
-"""
+# How long after a kernel's reply its last output may arrive, if it never reports "idle".
+IDLE_TIMEOUT_SECONDS = 10
+
+
+def literal(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)
+
+
+# For each language: how to quote a string, set a variable, and remove one.
+NODE_ENV = (literal, "process.env[{}] = {};", "delete process.env[{}];")
+ENV_STATEMENTS = {
+    "python": (
+        repr,
+        "__import__('os').environ[{}] = {}",
+        "__import__('os').environ.pop({}, None)",
+    ),
+    "javascript": NODE_ENV,
+    "typescript": NODE_ENV,
+    "deno": (literal, "Deno.env.set({}, {});", "Deno.env.delete({});"),
+    "r": (literal, "Sys.setenv({} = {})", "Sys.unsetenv({})"),
+    "java": (literal, "System.setProperty({}, {});", "System.clearProperty({});"),
+    "bash": (shlex.quote, "export {}={}", "unset {}"),
+}
+INITIAL_ENV = dict(os.environ)
+
+# IPython's escapes for a shell command and for pip, which the plain kernel has too.
+SHELL_LINE = re.compile(r"^([ \t]*)(?:!(?!=)|%(?=pip ))(.+)$", re.MULTILINE)
 
 # The protocol gets descriptors of its own, which the user's code does not inherit.
 requests, events = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "w")
@@ -98,7 +123,11 @@ class Jupyter:
     def __init__(self, language: str) -> None:
         jupyter = importlib.import_module("jupyter_client")
         specs = jupyter.kernelspec.KernelSpecManager().get_all_specs()
-        names = [n for n in specs if specs[n]["spec"]["language"].lower() == language]
+        names = [
+            name
+            for name, found in specs.items()
+            if language in (name, found["spec"]["language"].lower())
+        ]
         if not names:
             raise ImportError(language)
         directory = tempfile.mkdtemp(prefix="kernel-")
@@ -107,15 +136,16 @@ class Jupyter:
             transport="ipc",
             connection_file=f"{directory}/connection.json",
         )
-        self.python = language == "python"
-        if self.python:
+        if language == "python":
             arguments = ["-f", "{connection_file}", "--HistoryManager.enabled=False"]
             self.manager.kernel_spec.argv = [sys.executable, "-c", LAUNCH, *arguments]
         self.manager.start_kernel()
         self.client = self.manager.client()
+        # Output waits in memory for a slow reader, instead of being dropped.
+        self.client.context.setsockopt(importlib.import_module("zmq").RCVHWM, 0)
         self.client.start_channels()
         self.client.wait_for_ready()
-        if self.python:
+        if language == "python":
             self.run(SETUP, silent=True)
 
     def interrupt(self) -> None:
@@ -125,21 +155,37 @@ class Jupyter:
         sent = self.client.execute(
             code, silent=silent, allow_stdin=False, stop_on_error=False
         )
+        busy_at = time.monotonic()
+        replied = False
         while True:
             try:
                 message = self.client.get_iopub_msg(timeout=0.5)
             except queue.Empty:
                 if not self.manager.is_alive():
                     os._exit(1)
+                if not replied:
+                    replied = self.take_reply(sent)
+                    busy_at = time.monotonic()
+                elif time.monotonic() - busy_at > IDLE_TIMEOUT_SECONDS:
+                    return
                 continue
             if message["parent_header"].get("msg_id") != sent:
                 continue
             kind, content = message["msg_type"], message["content"]
             if kind == "status" and content["execution_state"] == "idle":
-                self.client.get_shell_msg()
+                self.take_reply(sent)
                 return
             if not silent:
                 self.relay(kind, content)
+            busy_at = time.monotonic()
+
+    def take_reply(self, sent: str) -> bool:
+        """Reads the replies so far, and reports whether one is to the given request."""
+        replies = []
+        with contextlib.suppress(queue.Empty):
+            while True:
+                replies.append(self.client.get_shell_msg(timeout=0))
+        return any(r["parent_header"].get("msg_id") == sent for r in replies)
 
     def relay(self, kind: str, content: Event) -> None:
         if kind == "stream":
@@ -178,8 +224,6 @@ class Stream(io.FileIO):
 class Plain:
     """Runs Python in this process, where there is no Jupyter."""
 
-    python = True
-
     def __init__(self) -> None:
         os.environ.setdefault("MPLBACKEND", "agg")
         self.streams = [Stream(1, "stdout"), Stream(2, "stderr")]
@@ -189,6 +233,10 @@ class Plain:
         sys.path.insert(0, "")
         self.bridge = sys.modules["__main__"]  # keeps this file's globals alive
         self.main = sys.modules["__main__"] = types.ModuleType("__main__")
+        vars(self.main)["_shell"] = self.shell
+        self.results: dict[str, Any] = {}
+        exec(RESULTS, self.results)  # noqa: S102
+        self.results["show_images"](lambda image: self.show(image, False))
         self.count = 0
         self.running = False
         signal.signal(signal.SIGINT, self.interrupted)
@@ -200,7 +248,24 @@ class Plain:
     def interrupt(self) -> None:
         signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
+    def shell(self, command: str) -> None:
+        subprocess.run(command, shell=True, check=False)  # noqa: S602
+        for stream in self.streams:
+            stream.drain()
+        importlib.invalidate_caches()
+
+    def show(self, value: Any, main: bool) -> None:  # noqa: ANN401
+        bundle: Event = {"text/plain": repr(value)}
+        if isinstance(value, (dict, list)):
+            bundle["application/json"] = self.results["as_json"](value)
+        with contextlib.suppress(AttributeError, TypeError):
+            bundle["text/html"] = value._repr_html_()
+        with contextlib.suppress(AttributeError, TypeError, ValueError):
+            bundle["image/png"] = base64.b64encode(value._repr_png_()).decode()
+        emit_result({k: v for k, v in bundle.items() if v is not None}, main)
+
     def run(self, code: str, silent: bool = False) -> None:
+        importlib.invalidate_caches()
         if silent:
             exec(code, vars(self.main))  # noqa: S102
             return
@@ -224,7 +289,12 @@ class Plain:
 
     def evaluate(self, code: str, name: str) -> None:
         linecache.cache[name] = (len(code), None, code.splitlines(True), name)
-        tree, value = ast.parse(code, name), None
+        try:
+            tree = ast.parse(code, name)
+        except SyntaxError:
+            plain = SHELL_LINE.sub(lambda m: f"{m[1]}_shell({m[2]!r})", code)
+            tree = ast.parse(plain, name)
+        value = None
         last = tree.body[-1] if tree.body else None
         if isinstance(last, ast.Expr):
             tree.body.pop()
@@ -233,16 +303,31 @@ class Plain:
             expression = compile(ast.Expression(last.value), name, "eval")
             value = eval(expression, vars(self.main))
         if value is not None:
-            bundle = {"text/plain": repr(value)}
-            with contextlib.suppress(AttributeError, TypeError):
-                bundle["text/html"] = value._repr_html_()
-            emit_result(bundle, True)
+            self.show(value, True)
         if pyplot := sys.modules.get("matplotlib.pyplot"):
             for figure in map(pyplot.figure, pyplot.get_fignums()):
                 figure.savefig(png := io.BytesIO(), format="png")
                 image = base64.b64encode(png.getvalue()).decode()
                 emit_result({"text/plain": repr(figure), "image/png": image}, False)
             pyplot.close("all")
+
+
+def expect_packages() -> None:
+    """Lets code import what pip installs later, if that goes to the home directory."""
+    if site.ENABLE_USER_SITE and not os.access(sysconfig.get_path("purelib"), os.W_OK):
+        own = site.getusersitepackages()
+        with contextlib.suppress(OSError):
+            os.makedirs(own)  # Python ignores it if it is missing at the start
+            sys.path.append(own)
+
+
+def env_code(language: str, env: "Mapping[str, str | None]") -> str:
+    """Returns the code that sets variables, and removes those that are None."""
+    quote, assign, remove = ENV_STATEMENTS[language]
+    return "\n".join(
+        remove.format(quote(k)) if v is None else assign.format(quote(k), quote(v))
+        for k, v in env.items()
+    )
 
 
 def start(language: str) -> "Jupyter | Plain | None":
@@ -271,6 +356,7 @@ def main(language: str) -> None:
             else:
                 abandoned.add(request["id"])
 
+    expect_packages()
     threading.Thread(target=read, daemon=True).start()
     kernel = start(language)
     while request := waiting.get():
@@ -279,14 +365,19 @@ def main(language: str) -> None:
             abandoned.remove(request["id"])
             continue
         current = request["id"]
+        env = request.get("env")
         if not kernel:
             advice = "install one, or run the code as a command"
             value = f"the sandbox has no Jupyter kernel for {language}: {advice}"
             emit("error", name="KernelError", value=value, traceback="")
-        elif env := kernel.python and request.get("env"):
-            kernel.run(SET_ENV.format(env), silent=True)
+        elif env and language not in ENV_STATEMENTS:
+            value = f"envs cannot be set for {language}: give them to the sandbox"
+            emit("error", name="KernelError", value=value, traceback="")
+        elif env:
+            initial = {name: INITIAL_ENV.get(name) for name in env}
+            kernel.run(env_code(language, env), silent=True)
             kernel.run(request["code"])
-            kernel.run(RESTORE_ENV, silent=True)
+            kernel.run(env_code(language, initial), silent=True)
         else:
             kernel.run(request["code"])
         emit("end_of_execution")
