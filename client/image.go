@@ -118,13 +118,14 @@ func imageFiles(archive io.ReaderAt) (sources []blob.Source, files map[string]in
 
 // ImageCommit names the image to make of a workspace.
 type ImageCommit struct {
-	Name string `json:"name" maxLength:"512" doc:"The reference that tasks will use"`
+	Name   string       `json:"name" maxLength:"512" doc:"The reference that tasks will use"`
+	Config *ImageConfig `json:"config,omitempty" doc:"Replaces the whole configuration of the workspace's image"`
 }
 
 // CommitWorkspace saves a writable workspace, and stores its root file system
 // without /work as an image. The image takes the name over from any earlier one.
 func (c *Client) CommitWorkspace(ctx context.Context, workspace, name string) (*Image, error) {
-	return slowCall[Image](ctx, c, "commit workspace", http.MethodPost, workspacePath(workspace)+"/commit", ImageCommit{name})
+	return c.CommitWorkspaceWith(ctx, workspace, ImageCommit{Name: name})
 }
 
 // Images lists the namespace's imported images.

@@ -80,8 +80,8 @@ func (a *app) imageCmd() *cobra.Command {
 	}
 	remove.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	add := a.imageImportCmd()
-	c := &cobra.Command{Use: "image", Short: "Import and manage container images", Args: cobra.ArbitraryArgs, RunE: group, Example: add.Example}
-	c.AddCommand(add, list, remove)
+	c := &cobra.Command{Use: "image", Short: "Build, import and manage container images", Args: cobra.ArbitraryArgs, RunE: group, Example: add.Example}
+	c.AddCommand(a.imageBuildCmd(), add, list, remove, a.imagePruneCmd())
 	return c
 }
 

@@ -48,7 +48,7 @@ func (s *server) commitWorkspace(ctx context.Context, c *call, in *commitWorkspa
 		return nil, err
 	}
 	spec := s.workspaceSpec(w)
-	if spec == nil || !spec.Writable {
+	if spec == nil || !spec.Writable || spec.Image == nil {
 		return nil, newProblem(client.CodeConflict, "workspace %s has no writable system: create one with --image and --writable", w.Name)
 	}
 	w, omitted, err := s.savedWorkspace(ctx, c, in.Name)
@@ -61,7 +61,7 @@ func (s *server) commitWorkspace(ctx context.Context, c *call, in *commitWorkspa
 	if err != nil {
 		return nil, err
 	}
-	changes := images.Changes{Spec: spec, Architecture: s.architectureOf(w.Task), Archive: saved, Prefix: workspace.SystemPrefix}
+	changes := images.Changes{Spec: spec, Config: req.Config, Architecture: s.architectureOf(w.Task), Archive: saved, Prefix: workspace.SystemPrefix}
 	image, err := images.Feature.Of(s.host).Commit(ctx, c.Principal, name, changes)
 	if err != nil {
 		return nil, err

@@ -6,9 +6,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
+	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
@@ -20,6 +20,8 @@ type Changes struct {
 	Architecture string    // of the node that ran it, for an image that has several
 	Archive      io.Reader // a tar with OCI whiteouts
 	Prefix       string    // the directory of Archive that is the root, with a final slash
+
+	Config *client.ImageConfig // if set, replaces the image's
 }
 
 // Commit stores an image with one more layer, and returns the row to propose. The
@@ -36,6 +38,11 @@ func (s *Service) Commit(ctx context.Context, principal, name string, c Changes)
 	}
 	if c.Spec.User != "" {
 		v.User = c.Spec.User
+	}
+	if c.Config != nil {
+		if err := v.configure(*c.Config); err != nil {
+			return none, err
+		}
 	}
 	sum := sha256.New()
 	top, err := a.put(func(w io.Writer) error {
@@ -60,9 +67,6 @@ func (a *archive) put(write blob.Source) (string, error) {
 
 // storeBase makes each layer of the changed image a file of the archive.
 func (s *Service) storeBase(a *archive, principal string, c Changes) (v variant, err error) {
-	pick := func(variants []variant) variant {
-		return variants[max(0, slices.IndexFunc(variants, func(v variant) bool { return v.Architecture == c.Architecture }))]
-	}
 	image := c.Spec.Image
 	if image.Blob != "" {
 		variants, err := s.readBundle(a.ctx, a.namespace, image.Blob)
@@ -73,7 +77,7 @@ func (s *Service) storeBase(a *archive, principal string, c Changes) (v variant,
 		if err != nil {
 			return v, err
 		}
-		v = pick(variants)
+		v = variantFor(variants, c.Architecture)
 		for i, l := range v.Layers {
 			b, err := a.store.Compose(a.ctx, a.namespace, chunksOf(bundle.Parts[l.Chunks[0]:l.Chunks[1]]))
 			if err != nil {
@@ -94,7 +98,7 @@ func (s *Service) storeBase(a *archive, principal string, c Changes) (v variant,
 		if err != nil {
 			return err
 		}
-		v = pick(variants)
+		v = variantFor(variants, c.Architecture)
 		for i := 0; i < len(v.Layers) && err == nil; i++ {
 			v.Layers[i].Source, err = a.put(func(w io.Writer) error {
 				content, err := r.layer(v.Layers[i].Source, maxBytes(s.host.State), nil)

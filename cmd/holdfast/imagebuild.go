@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/client/imagebuild"
+	"holdfast/client/imagebuild/dockerfile"
+	"holdfast/client/textfile"
+)
+
+// A build's limits, unless flags give others. Compilers and package managers need more than a task's.
+const (
+	buildMemoryBytes = 1 << 30
+	buildCPUMillis   = 1000
+)
+
+// notForBuilds are the flags of a spec that a Dockerfile replaces, or that concern a task's own command.
+var notForBuilds = []string{
+	"image", "no-entrypoint", "writable", "user", "work-dir", "stdin", "input", "follow-links",
+	"output", "optional-output", "output-limit", "on-output-limit", "keep",
+}
+
+type imageBuild struct {
+	flags   specFlags
+	tag     string
+	file    string
+	args    []string
+	noCache bool
+}
+
+func (a *app) imageBuildCmd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "build DIR --name REF", Short: "Build an image from a Dockerfile", Args: exactArgs(1),
+		Long: `Run the steps of a Dockerfile in a workspace, and store the result as an imported
+image. DIR has the files for COPY. Steps that have not changed are skipped. They have
+no network unless you pass --allow-host, and by default one CPU and 1 GiB of memory.
+
+Not supported: a second FROM, FROM scratch, COPY --from, ADD of URLs and archives,
+ONBUILD, and RUN with --network, --security or a --mount other than a cache.`,
+		Example: `  holdfast image build . --name app:1.0 --allow-host deb.debian.org
+  holdfast image build . --name app:dev --file Dockerfile.dev --build-arg VERSION=2`,
+	}
+	var b imageBuild
+	f := c.Flags()
+	b.flags.add(f)
+	completeSpecWords(c)
+	for _, name := range notForBuilds {
+		f.Lookup(name).Hidden = true
+	}
+	f.Lookup("name").Usage = "NAME[:TAG] for --image (required)"
+	f.StringVar(&b.file, "file", "", `the Dockerfile, or "-" for standard input (default DIR/Dockerfile)`)
+	f.StringArrayVar(&b.args, "build-arg", nil, "NAME=VALUE for an ARG, or NAME to pass on your own variable (repeatable)")
+	f.BoolVar(&b.noCache, "no-cache", false, "run every step, even if it has not changed")
+	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Image, error) {
+		for _, name := range notForBuilds {
+			if f.Changed(name) {
+				return nil, usagef("--%s does not apply to a build: use the Dockerfile", name)
+			}
+		}
+		spec, err := b.flags.spec(f, nil, nil)
+		if err != nil {
+			return nil, err
+		}
+		b.tag, spec.Name = spec.Name, ""
+		if b.tag == "" {
+			return nil, usagef("pass --name with the reference that tasks will use, such as app:1.0")
+		}
+		return a.buildImage(ctx, cl, &b, args[0], spec)
+	}, func(i *client.Image) { fmt.Fprintln(a.out, clean(i.Name+"@"+i.Digest)) })
+	return c
+}
+
+func (a *app) readDockerfile(b *imageBuild, dir string) (_ *dockerfile.File, err error) {
+	args := map[string]string{}
+	for _, arg := range b.args {
+		name, value, given := strings.Cut(arg, "=")
+		if !given {
+			value, given = a.env(name)
+		}
+		if given {
+			args[name] = value
+		}
+	}
+	var text []byte
+	name := cmp.Or(b.file, filepath.Join(dir, "Dockerfile"))
+	if name == "-" {
+		name = "standard input"
+		text, err = textfile.Read(name, a.in, dockerfile.MaxBytes)
+	} else {
+		text, err = textfile.ReadFile(name, dockerfile.MaxBytes)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the Dockerfile: %w", fileError(err))
+	}
+	return dockerfile.Parse(name, text, args)
+}
+
+func (a *app) buildImage(ctx context.Context, cl *client.Client, b *imageBuild, dir string, spec client.TaskSpec) (*client.Image, error) {
+	file, err := a.readDockerfile(b, dir)
+	if err != nil {
+		return nil, err
+	}
+	files, err := dockerfile.OpenContext(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer files.Close()
+
+	log := a.err
+	if a.quiet {
+		log = io.Discard
+	}
+	spec.Image = file.Base
+	spec.Resources.MemoryBytes = cmp.Or(spec.Resources.MemoryBytes, buildMemoryBytes)
+	spec.Resources.CPUMillis = cmp.Or(spec.Resources.CPUMillis, buildCPUMillis)
+	if file.Platform != "" {
+		spec.Abilities = append(spec.Abilities, "arch_"+file.Platform)
+	}
+	fmt.Fprintln(log, "FROM", clean(file.Base))
+	builder, err := imagebuild.Start(ctx, cl, imagebuild.Options{Spec: spec, Log: log})
+	if err != nil {
+		return nil, byWorkspaceFlags(err)
+	}
+	defer builder.Close(ctx)
+	builder.NoCache = b.noCache
+	if err := file.Build(ctx, builder, files, log); err != nil {
+		return nil, err
+	}
+	return builder.Commit(ctx, b.tag)
+}
+
+func (a *app) imagePruneCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "prune-cache", Short: "Delete your cached build steps", Args: exactArgs(0),
+		Long:    "Delete the named saves in which your builds in this namespace keep their steps.\nImages and templates remain.",
+		Example: "  holdfast image prune-cache",
+		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (map[string]int, error) {
+			deleted, err := imagebuild.Prune(ctx, cl)
+			return map[string]int{"deleted": deleted}, err
+		}, func(result map[string]int) { a.say("cached steps deleted: %d", result["deleted"]) }),
+	}
+}
