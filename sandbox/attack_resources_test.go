@@ -104,11 +104,15 @@ func folders(t *testing.T, what string) {
 	}
 }
 
+// taskFiles is a limit that the negative controls can exceed on any machine.
+const taskFiles = 4096
+
 func TestAttackDescriptors(t *testing.T) {
 	enoughDescriptors(t)
 	attack{
 		probe: "descriptors",
 		args:  []string{fmt.Sprint(taskFiles + 100)},
+		spec:  Spec{Limits: Limits{OpenFiles: taskFiles}},
 		held:  []string{"open EMFILE"},
 		twins: []twin{{ctlLimits, []string{"open ok"}}},
 	}.run(t)
@@ -122,6 +126,7 @@ func TestAttackDescriptorRing(t *testing.T) {
 	attack{
 		probe: "ring",
 		args:  []string{fmt.Sprint(2 * taskFiles)},
+		spec:  Spec{Limits: Limits{OpenFiles: taskFiles}},
 		held:  []string{"queued ETOOMANYREFS", "ring ETOOMANYREFS"},
 		twins: []twin{{ctlLimits, []string{"queued ok", "ring ok"}}},
 	}.run(t)
@@ -139,6 +144,7 @@ func TestAttackDescriptorRing(t *testing.T) {
 func TestAttackSharedCounters(t *testing.T) {
 	attack{
 		probe: "counters",
+		spec:  Spec{Limits: Limits{TmpBytes: 512 * mib}}, // with an inode for each watch
 		held:  []string{"watchers EMFILE", "watches ENOSPC", "aio ENOSYS", "mqueue EMFILE"},
 		twins: []twin{
 			{ctlSeccomp, []string{"aio ok"}},
@@ -176,7 +182,7 @@ func init() {
 func probeCounters([]string) {
 	var err error
 	fd := -1
-	for range watchers + 1 {
+	for range inotify().instances + 1 {
 		var next int
 		if next, err = unix.InotifyInit1(unix.IN_CLOEXEC); err == nil {
 			fd = next
@@ -184,7 +190,7 @@ func probeCounters([]string) {
 	}
 	tell("watchers", err)
 	err = nil
-	for i := 0; i <= watches && err == nil; i++ {
+	for i := 0; i <= inotify().watches && err == nil; i++ {
 		name := fmt.Sprintf("/tmp/%d", i)
 		if err = os.WriteFile(name, nil, 0o600); err == nil {
 			_, err = unix.InotifyAddWatch(fd, name, unix.IN_ATTRIB)

@@ -79,7 +79,10 @@ func (r *Runtime) newCell(ctx context.Context, name string, lim Limits, g grants
 }
 
 func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) error {
-	var err error
+	err := lim.withinMachine()
+	if err != nil {
+		return err
+	}
 	if c.uid, err = c.rt.takeUser(); err != nil {
 		return err
 	}
@@ -87,6 +90,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req := request{Kind: kindSandbox, UID: c.uid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: g.user, Writable: g.writable}
+	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
 	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
 	granted, targets, err := c.openMounts(g)
 	defer closeFiles(granted)

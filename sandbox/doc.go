@@ -69,16 +69,19 @@
 //
 // # Invariants
 //
-//   - The host's user 0 is mapped into no namespace. Every living attempt has a
-//     host user ID of its own, and in its user namespace that is the only one.
+//   - No process runs in a namespace that maps the host's user 0. Only the ID-mapped
+//     layers of an Overlay show that user's files as the sandbox's own. Every living
+//     attempt has a host user ID of its own, the only one in its user namespace.
 //   - The namespaces of mounts, network and processes belong to the launcher's
 //     user namespace, where the command's user is nobody.
 //   - A path of the host is looked up once, without following symbolic links;
 //     afterwards only descriptors are used.
 //   - After Wait no process of the task is left, and no goroutine holds its
 //     streams. Its init and mounts go a moment later, and its cgroups go or are
-//     another's; Close waits. Nothing is ever written to the host's disk, but by
-//     the command in its writable grants.
+//     another's; Close waits. The command writes to the host's disk only in its
+//     writable grants and its Volume. The node adds temporary mount points beside a RootFS.
+//   - A network namespace has no interface but lo. What leaves it is passed on by
+//     whoever holds the sockets of Spec.Proxy or a Gateway; then it is not used again.
 //   - What cannot be enforced makes Start fail. Three walls that stand behind
 //     others may be missing (weaker.go), each only if Config.AllowMissing names
 //     it; then every Result says so.

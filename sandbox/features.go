@@ -171,11 +171,14 @@ func (h hostFacts) noteRows(r *rows) {
 	var have, low []string
 	for _, l := range taskLimits() {
 		name := rlimitNames[l.resource]
-		have = append(have, fmt.Sprintf("%s %d", name, l.value))
-		if l.resource == unix.RLIMIT_NOFILE && l.value < taskFiles {
+		if l.hard != unix.RLIM_INFINITY {
+			have = append(have, fmt.Sprintf("%s %d", name, l.hard))
+		}
+		if l.resource == unix.RLIMIT_NOFILE && l.hard < hardOpenFiles {
 			low = append(low, name)
 		}
 	}
+	have = append(have, fmt.Sprintf("watches %d (at most %d)", inotify().watches, inotify().maxWatches))
 	limits.Detail = strings.Join(have, ", ")
 	if len(low) > 0 {
 		limits.Remedy = "raise the node's hard limit of open files: LimitNOFILE= in its systemd unit"

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // hostFile makes a file that everybody on the host may read.
@@ -304,7 +306,7 @@ func testSetuidIsUseless(t *testing.T, r *Runtime) {
 
 func TestResourceLimits(t *testing.T) {
 	o := probe(t, testRuntime(t, 0), Spec{}, "limits")
-	for _, want := range []string{"7 4096", "4 1", "8 65536"} {
+	for _, want := range []string{fmt.Sprint("7 ", min(65536, hardLimit(unix.RLIMIT_NOFILE))), "4 1", "8 65536"} {
 		if !lines(o.stdout)[want] {
 			t.Errorf("want %q: %s", want, o)
 		}

@@ -43,11 +43,6 @@ type launcher struct {
 	buf, oob []byte
 }
 
-type rlimit struct {
-	resource int
-	value    uint64
-}
-
 func (l *launcher) prepare() error {
 	var err error
 	if l.im, err = newImage(); err != nil {
@@ -106,37 +101,6 @@ func (l *launcher) prepare() error {
 	// and not after what is passed on was settled.
 	runtime.GC()
 	return shedMemory(l.im)
-}
-
-// taskFiles is how many descriptors a process of a task may have.
-const taskFiles = 4096
-
-// taskLimits are resource limits below those of the cgroup: for what cgroups do
-// not count. Hard limits are only ever lowered; raising needs a capability.
-func taskLimits() []rlimit {
-	want := []rlimit{
-		{unix.RLIMIT_NOFILE, taskFiles},
-		{unix.RLIMIT_MEMLOCK, 64 << 10},
-		// All sandboxes together count against the host's root here. Landlock lets
-		// nobody write to such a queue anyway.
-		{unix.RLIMIT_MSGQUEUE, 0},
-		{unix.RLIMIT_SIGPENDING, 1024},
-		{unix.RLIMIT_STACK, 8 << 20},
-		{unix.RLIMIT_RTPRIO, 0},
-		{unix.RLIMIT_NICE, 0},
-		// At 1, and only at 1, the kernel starts no core handler: with 0 it
-		// would still pipe the core into the host's.
-		{unix.RLIMIT_CORE, 1},
-	}
-	out := want[:0]
-	for _, w := range want {
-		var have unix.Rlimit
-		if unix.Getrlimit(w.resource, &have) == nil {
-			w.value = min(w.value, have.Max)
-			out = append(out, w)
-		}
-	}
-	return out
 }
 
 // serve answers one request.

@@ -233,6 +233,9 @@ func suits(spec Spec) bool {
 	if spec.Limits.anyIO() {
 		return false // its group may lack the controller
 	}
+	if spec.Limits.OpenFiles != 0 || spec.Limits.Watches != 0 {
+		return false // its init has given up the right to change them
+	}
 	if spec.Network == NetworkNone {
 		return false // lo is up, and cannot be taken down from outside without the rules
 	}

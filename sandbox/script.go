@@ -88,15 +88,10 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 		s.group = 0
 	}
 	s.do("set hostname", unix.SYS_SETHOSTNAME, "sandbox", len("sandbox"))
-	s.identity(req.UID, *cmp.Or(req.User, &User{taskID, taskID}), l.lastCap)
+	s.identity(req.UID, *cmp.Or(req.User, &User{taskID, taskID}), l.lastCap, req.Watches)
 	s.group = ctlNoNewPrivs
 	s.do("set no_new_privs", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-	s.group = ctlLimits
-	for _, r := range l.limits {
-		v := binary.NativeEndian.AppendUint64(nil, r.value)
-		s.do(fmt.Sprintf("set resource limit %d", r.resource), unix.SYS_PRLIMIT64, 0, r.resource, s.bytes(append(v, v...)), 0)
-	}
-	s.group = 0
+	s.rlimits(l.limits, req.OpenFiles)
 	s.landlock(l.landlock, req)
 	for i, fd := range streams { // in the place of the launcher's own
 		s.do("take the command's streams", unix.SYS_DUP3, fd, i, 0)
@@ -169,7 +164,7 @@ func (s *script) stamps() {
 // identity gives up root of the launcher's namespace for a user of its own, and
 // puts that user into a namespace where it is the only one and owns nothing:
 // mounts, network and processes belong to the launcher's namespace.
-func (s *script) identity(uid int, inside User, lastCap int) {
+func (s *script) identity(uid int, inside User, lastCap int, watches int64) {
 	s.group = ctlUser
 	// Ubuntu's AppArmor restricts a user namespace whose creator lacks CAP_SYS_ADMIN. The
 	// unshare below resets this bit and drops all capabilities in the launcher's namespace.
@@ -183,6 +178,7 @@ func (s *script) identity(uid int, inside User, lastCap int) {
 	s.procFile("self/uid_map", fmt.Sprintf("%d %d 1", inside.UID, uid))
 	s.procFile("self/setgroups", "deny")
 	s.procFile("self/gid_map", fmt.Sprintf("%d %d 1", inside.GID, uid))
+	s.watches(watches)
 	s.group = ctlNested
 	s.do("open max_user_namespaces", unix.SYS_OPENAT, rUserSysctl, "max_user_namespaces", unix.O_WRONLY|unix.O_CLOEXEC, 0).into(rFile)
 	s.do("forbid user namespaces below", unix.SYS_WRITE, rFile, "0", 1)

@@ -114,6 +114,10 @@ type Limits struct {
 	CPUTime     time.Duration // of all processes together; 0 is none
 	TmpBytes    int64         // size of /tmp, unless a Volume on disk holds it; default half of MemoryBytes
 
+	// These two fail Start if they exceed what the machine allows.
+	OpenFiles int64 // of each process; default 4,096, which a process can raise to 65,536
+	Watches   int64 // of inotify; default a sixteenth of the host's, from 8,192 to 65,536
+
 	// What is moved to and from each disk; zero is no limit. What the kernel
 	// cannot enforce of it is in Result.NotEnforced.
 	IOWeight              int64 // 1 to 1000
@@ -291,6 +295,9 @@ func (l Limits) normalize() (Limits, error) {
 	}
 	if l.IOReadBPS < 0 || l.IOWriteBPS < 0 {
 		return l, invalid("Limits.IOReadBPS", "%d and IOWriteBPS %d must not be negative", l.IOReadBPS, l.IOWriteBPS)
+	}
+	if l.OpenFiles < 0 || l.Watches < 0 {
+		return l, invalid("Limits.OpenFiles", "%d and Watches %d must not be negative", l.OpenFiles, l.Watches)
 	}
 	if l.WallTime < 0 {
 		return l, invalid("Limits.WallTime", "%s is negative", l.WallTime)

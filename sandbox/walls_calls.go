@@ -115,10 +115,10 @@ func tryLimits(p *prover) {
 	// 0 is as good where the kernel writes a file, which 0 forbids.
 	p.tried(err != nil || core.Max > 1 || core.Max == 0 && p.CorePiped, "have a core limit of %d (%v)", core.Max, err)
 	err = unix.Getrlimit(unix.RLIMIT_NOFILE, &files)
-	p.tried(err != nil || files.Max > taskFiles, "open %d files (%v)", files.Max, err)
-	_, _, e := syscall.RawSyscall6(unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, uintptr(unsafe.Pointer(&unix.Rlimit{Cur: taskFiles, Max: taskFiles + 1})), 0, 0, 0)
+	p.tried(err != nil || files.Max > hardOpenFiles, "open %d files (%v)", files.Max, err)
+	_, _, e := syscall.RawSyscall6(unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, uintptr(unsafe.Pointer(&unix.Rlimit{Cur: files.Cur, Max: files.Max + 1})), 0, 0, 0)
 	p.tried(e == 0, "raise a limit")
-	for n := 0; err == nil && n <= watchers; n++ {
+	for n := 0; err == nil && n <= inotify().instances; n++ {
 		var fd int
 		if fd, err = unix.InotifyInit1(unix.IN_CLOEXEC); err == nil {
 			defer unix.Close(fd)

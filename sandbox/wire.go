@@ -23,6 +23,8 @@ type request struct {
 	Cgroups   int           `json:"cgroups,omitempty"`
 	Mounts    []mountTarget `json:"mounts,omitempty"`
 	TmpBytes  int64         `json:"tmp_bytes,omitempty"`
+	OpenFiles int64         `json:"open_files,omitempty"` // this and the next as in Limits
+	Watches   int64         `json:"watches,omitempty"`
 	Network   Network       `json:"network,omitempty"`
 	Joins     bool          `json:"joins,omitempty"` // a network namespace that another attempt left, if it is as good as new
 	Off       control       `json:"off,omitempty"`
