@@ -15,7 +15,7 @@ import (
 var etcCopied = []string{
 	"os-release", "debian_version", "services", "protocols", "mime.types", "fonts", "chromium.d", "matplotlibrc",
 	// Debian and Ubuntu
-	"java-*-openjdk", "ssl/openssl.cnf", "ssl/certs/ca-certificates.crt", "ssl/certs/java/cacerts",
+	"java-*-openjdk", "maven/m2.conf", "maven/logging", "ssl/openssl.cnf", "ssl/certs/ca-certificates.crt", "ssl/certs/java/cacerts",
 	// RHEL and Fedora
 	"java/*", "crypto-policies/back-ends", "pki/tls/openssl.cnf",
 	"pki/ca-trust/extracted/*/*bundle*", "pki/ca-trust/extracted/java/cacerts",
