@@ -65,6 +65,10 @@ func (f format) writeTo(ctx context.Context, image *os.File, dir string) error {
 	return nil
 }
 
+// VolumeInodes returns how many files and directories a new volume on disk can hold.
+// As in mke2fs.conf, they are denser up to 512 MiB.
+func VolumeInodes(size int64) int64 { return max(size/16384, min(size/4096, 1<<17)) }
+
 func (f format) make(ctx context.Context, dir string) (map[int64][]byte, error) {
 	image, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
 	if err != nil {
@@ -78,8 +82,8 @@ func (f format) make(ctx context.Context, dir string) (map[int64][]byte, error) 
 	if !f.journal {
 		features += ",^has_journal"
 	}
-	inodes := max(f.size/16384, min(f.size/4096, 1<<17)) // as mke2fs.conf has it: denser up to 512 MiB
-	err = e2fsprogs(ctx, "mkfs.ext4", image, "-qF", "-m0", "-b4096", "-N", strconv.FormatInt(inodes, 10),
+	// An inode of 128 bytes, the old default for small sizes, has times in whole seconds.
+	err = e2fsprogs(ctx, "mkfs.ext4", image, "-qF", "-m0", "-b4096", "-I256", "-N", strconv.FormatInt(VolumeInodes(f.size), 10),
 		"-O", features, "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1", passedImage)
 	if err != nil {
 		return nil, err
@@ -137,8 +141,26 @@ func mountImage(image *os.File, options ...[2]string) (*os.File, error) {
 		return nil, fmt.Errorf("attach a loop device (a container needs --privileged, or access to the devices \"b 7:*\" and \"c 10:237\"): %w", err)
 	}
 	defer loop.Close()
+	return mountLoop(loop, options...)
+}
+
+func mountLoop(loop *os.File, options ...[2]string) (*os.File, error) {
 	// The inode tables read as zeros already.
-	return newMount("ext4", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, append(options, [2]string{"source", loop.Name()}, [2]string{"noinit_itable"}))
+	options = append(options, [2]string{"source", loop.Name()}, [2]string{"noinit_itable"})
+	mount, err := newMount("ext4", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, options)
+	if errors.Is(err, unix.EINVAL) { // a bad superblock
+		return nil, fmt.Errorf("%w: %w", ErrDamagedVolume, err)
+	}
+	return mount, asDamage(err)
+}
+
+// loopFlags avoids caching a volume twice, except on Btrfs. That computes a checksum
+// before a direct write, and ext4 may change the page meanwhile.
+func loopFlags(hostType int64) uint32 {
+	if uint32(hostType) == unix.BTRFS_SUPER_MAGIC {
+		return unix.LO_FLAGS_AUTOCLEAR
+	}
+	return unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO
 }
 
 func attachLoop(image *os.File) (*os.File, error) {
@@ -147,7 +169,11 @@ func attachLoop(image *os.File) (*os.File, error) {
 		return nil, err
 	}
 	defer control.Close()
-	config := unix.LoopConfig{Fd: uint32(image.Fd()), Size: blockSize, Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
+	var host unix.Statfs_t
+	if err := unix.Fstatfs(int(image.Fd()), &host); err != nil {
+		return nil, err
+	}
+	config := unix.LoopConfig{Fd: uint32(image.Fd()), Size: blockSize, Info: unix.LoopInfo64{Flags: loopFlags(host.Type)}}
 	for range 1000 { // others may take a free device first
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {

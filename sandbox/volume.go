@@ -29,6 +29,7 @@ type Volume struct {
 	top, root, upper, merged *os.Root
 
 	onDisk, persistent bool
+	image              fs.FileInfo // of its file, if it is persistent
 }
 
 // The directories of a volume.
@@ -92,6 +93,10 @@ func OpenVolume(ctx context.Context, file string, size int64) (*Volume, error) {
 		return nil, err
 	}
 	defer image.Close()
+	info, err := image.Stat()
+	if err != nil {
+		return nil, err
+	}
 	if err := lockImage(ctx, image); err != nil {
 		return nil, fmt.Errorf("%s is still in use: %w", file, err)
 	}
@@ -102,7 +107,8 @@ func OpenVolume(ctx context.Context, file string, size int64) (*Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&Volume{mount: mount, onDisk: true, persistent: true}).open()
+	v, err := (&Volume{mount: mount, onDisk: true, persistent: true, image: info}).open()
+	return v, asDamage(err)
 }
 
 // createImage gives the file its name only when it is complete.

@@ -20,7 +20,8 @@ const (
 	CPU     = "cpu"
 	PIDs    = "pids"
 	CPUAcct = "cpuacct"
-	IO      = "io" // blkio on v1
+	IO      = "io"      // blkio on v1
+	Freezer = "freezer" // on v1 alone: on v2 every group can be frozen
 )
 
 // Required lists the controllers without which limits cannot be enforced.
@@ -76,7 +77,7 @@ func Detect(h Host) map[string]Location {
 	found := map[string]Location{}
 	v1, v2 := mounts(h.MountInfo)
 	for _, m := range v1 {
-		for _, c := range []string{Memory, CPU, PIDs, CPUAcct} {
+		for _, c := range []string{Memory, CPU, PIDs, CPUAcct, Freezer} {
 			if slices.Contains(m.options, c) {
 				found[c] = Location{Controller: c, Version: 1, Mount: m.point, Base: m.point}
 			}

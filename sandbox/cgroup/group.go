@@ -43,6 +43,7 @@ type Group struct {
 	procs   []*os.File // see Procs
 	limits  Limits     // in force
 	spoilt  bool       // a limit could not be set
+	freezer string     // its directory in v1's freezer hierarchy, once it has been frozen
 	missing [][]string // what they lack, by directory and at last for IO
 }
 
@@ -71,7 +72,7 @@ func (m *Manager) Create(name string, io bool) (*Group, error) {
 	}
 	g := &Group{}
 	for _, h := range m.hier {
-		if h.rare() && !io {
+		if h.rare() && !io || h.onlyFreezes() {
 			continue
 		}
 		dir := groupDir{version: h.version, path: filepath.Join(h.dir, name), controllers: h.controllers, mount: h.mount, maxPIDs: h.maxPIDs}
@@ -280,6 +281,7 @@ const nearLimit = 1 << 20
 
 // KillAll kills every process in the group.
 func (g *Group) KillAll() {
+	defer g.thaw() // on v1 a frozen process cannot die
 	for _, d := range g.dirs {
 		if d.version == 2 && unix.Access(filepath.Join(d.path, "cgroup.kill"), unix.W_OK) == nil {
 			_ = write(filepath.Join(d.path, "cgroup.kill"), "1")
@@ -295,6 +297,7 @@ func (g *Group) Remove() error {
 	for _, f := range g.procs {
 		f.Close()
 	}
+	g.thaw()
 	for _, d := range g.dirs {
 		d.closeCounters()
 		errs = append(errs, removeDir(d.path, func(try int) {
@@ -303,6 +306,9 @@ func (g *Group) Remove() error {
 			}
 			killAll(d.path)
 		}))
+	}
+	if g.freezer != "" {
+		errs = append(errs, removeDir(g.freezer, nil))
 	}
 	return errors.Join(errs...)
 }

@@ -47,7 +47,7 @@ type Manager struct {
 // *ErrMissing, ErrBusy or what the file system said.
 func Open(loc map[string]Location, name string) (*Manager, error) {
 	m := &Manager{lock: -1}
-	for _, c := range []string{Memory, CPU, PIDs, CPUAcct, IO} {
+	for _, c := range []string{Memory, CPU, PIDs, CPUAcct, IO, Freezer} {
 		l, ok := loc[c]
 		if !ok {
 			if slices.Contains(Required, c) {
@@ -221,6 +221,7 @@ func (m *Manager) Stale() (int, error) {
 		for _, file := range groups {
 			_ = write(file, noQuota[h.version])
 		}
+		thawAll(h.dir)
 	}
 	for _, h := range m.hier {
 		entries, err := os.ReadDir(h.dir)
@@ -282,6 +283,7 @@ func (m *Manager) sweep(name string) (gone, more bool) {
 	begun := time.Now()
 	for _, h := range slices.Backward(m.hier) {
 		parent := filepath.Join(h.base, name)
+		thawAll(parent)
 		entries, _ := os.ReadDir(parent)
 		for _, e := range entries {
 			if e.IsDir() && unix.Rmdir(filepath.Join(parent, e.Name())) == nil && time.Since(begun) > sweepHold {

@@ -1,0 +1,226 @@
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/cgroup"
+)
+
+// The ioctls of linux/fs.h.
+const (
+	ioctlFreeze = 0xC0045877
+	ioctlThaw   = 0xC0045878
+)
+
+// Why a freeze did not last until its thaw.
+var (
+	ErrFreezeTimeout     = errors.New("the freeze lasted too long")
+	ErrFreezeInterrupted = errors.New("the sandbox ended while it was frozen")
+)
+
+// Freeze keeps the sandbox from changing a volume until thaw is called.
+//
+// A volume from OpenVolume is frozen itself: it is flushed, and writers wait while
+// readers and computation go on. A volume in memory cannot be, so all of the sandbox's
+// processes are paused instead.
+//
+// The freeze also ends after the timeout, and when the sandbox or this process ends.
+// Then thaw returns an error, and what was read meanwhile is not of one instant.
+func (s *Sandbox) Freeze(v *Volume, timeout time.Duration) (thaw func() error, err error) {
+	init, launcher, err := s.duplicateConns()
+	if err != nil {
+		return nil, err
+	}
+	defer closeFiles([]*os.File{init, launcher})
+	if !v.onDisk {
+		return s.pauseProcesses(init, launcher, timeout)
+	}
+	if err := v.checkDevice(); err != nil {
+		return nil, err
+	}
+	target, err := duplicateFile(v.dir)
+	if err != nil {
+		return nil, err
+	}
+	freeze := guardCall{trap: unix.SYS_IOCTL, request: ioctlFreeze}
+	guard, err := startFreezeGuard(target, init, launcher, freeze, guardCall{trap: unix.SYS_IOCTL, request: ioctlThaw}, timeout)
+	if err != nil {
+		return nil, fmt.Errorf("freeze the volume: %w", err)
+	}
+	return guard.release, nil
+}
+
+// duplicateConns returns the sockets that hang up when the init and the launcher end.
+func (s *Sandbox) duplicateConns() (init, launcher *os.File, err error) {
+	err = ErrFreezeInterrupted
+	s.withGroup(func() {
+		if init, err = duplicateConn(s.conn); err != nil {
+			return
+		}
+		if launcher, err = duplicateConn(s.l.conn); err != nil {
+			init.Close()
+		}
+	})
+	return init, launcher, err
+}
+
+// duplicateConn is duplicateFile for a file that others may close at any time.
+func duplicateConn(f *os.File) (*os.File, error) {
+	raw, err := f.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var duplicate int
+	if raw.Control(func(fd uintptr) { duplicate, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) }) != nil {
+		return nil, ErrFreezeInterrupted
+	}
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(duplicate), f.Name()), nil
+}
+
+func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration) (thaw func() error, err error) {
+	var freezer *cgroup.Switch
+	err = ErrFreezeInterrupted
+	s.withGroup(func() { freezer, err = s.rt.cgroups.Switch(s.group) })
+	if err != nil {
+		return nil, err
+	}
+	target, err := os.OpenFile(freezer.File, os.O_WRONLY, 0)
+	if err != nil {
+		return nil, err
+	}
+	freeze := guardCall{trap: unix.SYS_WRITE, text: freezer.Freeze}
+	guard, err := startFreezeGuard(target, init, launcher, freeze, guardCall{trap: unix.SYS_WRITE, text: freezer.Thaw}, timeout)
+	if err != nil {
+		return nil, fmt.Errorf("pause the sandbox: %w", err)
+	}
+	killed := func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.ended || !s.alive()
+	}
+	deadline := time.Now().Add(timeout)
+	for wait := 100 * time.Microsecond; ; wait = min(2*wait, 10*time.Millisecond) {
+		frozen, err := freezer.Frozen()
+		if killed() {
+			err = ErrFreezeInterrupted
+		} else if err == nil && !frozen && time.Now().After(deadline) {
+			err = ErrFreezeTimeout
+		}
+		if err != nil {
+			_ = guard.release() // it can only repeat the reason
+			return nil, err
+		}
+		if frozen {
+			break
+		}
+		time.Sleep(wait)
+	}
+	return func() error {
+		stillFrozen, _ := freezer.Frozen() // Kill thaws
+		err := guard.release()
+		if err == nil && !stillFrozen {
+			return ErrFreezeInterrupted
+		}
+		return err
+	}, nil
+}
+
+// checkDevice makes sure that the volume's descriptor is on the loop device of its own
+// file. Freezing any other file system could stop the whole machine.
+func (v *Volume) checkDevice() error {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(v.dir.Fd()), &st); err != nil {
+		return err
+	}
+	device, _ := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))) // tmpfs has none
+	loop := openLoopOf(filepath.Base(device), v.image)
+	if loop == nil {
+		return errors.New("only a volume on its own loop device can be frozen")
+	}
+	return loop.Close()
+}
+
+// backingName returns the last element of the path of a loop device's file, or ".".
+func backingName(device string) string {
+	file := strings.TrimSpace(readText("/sys/block/" + device + "/loop/backing_file"))
+	return filepath.Base(strings.TrimSuffix(file, " (deleted)"))
+}
+
+// openLoopOf opens a device if it is a loop device for this file, and otherwise returns nil.
+func openLoopOf(device string, image fs.FileInfo) *os.File {
+	// The name stands in for the file's device number, which Btrfs reports inconsistently.
+	if image == nil || backingName(device) != image.Name() {
+		return nil
+	}
+	loop, err := openDevice(device, unix.S_IFBLK, "/sys/block")
+	if err != nil {
+		return nil
+	}
+	status, err := unix.IoctlLoopGetStatus64(int(loop.Fd()))
+	if err != nil || status.Inode != image.Sys().(*syscall.Stat_t).Ino {
+		loop.Close()
+		return nil
+	}
+	return loop
+}
+
+// ThawVolumes thaws those of the files that a process has left frozen, because it was
+// killed together with its guard. Until then their writers cannot die, and the volumes
+// cannot be opened. No Volume of this process may have one of the files.
+func ThawVolumes(files []string) error {
+	byName := map[string]string{}
+	for _, file := range files {
+		byName[filepath.Base(file)] = file
+	}
+	devices, _ := filepath.Glob("/sys/block/loop*")
+	var errs []error
+	for _, dir := range devices {
+		device := filepath.Base(dir)
+		file, ours := byName[backingName(device)]
+		if !ours {
+			continue
+		}
+		if err := thawVolume(device, file); err != nil {
+			errs = append(errs, fmt.Errorf("thaw %s: %w", file, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func thawVolume(device, file string) error {
+	image, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	loop := openLoopOf(device, image)
+	if loop == nil {
+		return nil
+	}
+	defer loop.Close()
+	mount, err := mountLoop(loop) // a second mount of the same file system
+	if err != nil {
+		return err
+	}
+	defer mount.Close()
+	dir, err := os.Open(procPath(mount))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := unix.IoctlSetInt(int(dir.Fd()), ioctlThaw, 0); err != unix.EINVAL { // it was not frozen
+		return err
+	}
+	return nil
+}
