@@ -6,26 +6,27 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
 
 // life is the part of an instance that only workspaces use.
 type life struct {
-	ctx   context.Context // ends with the sandbox
-	chore sync.WaitGroup
-	tree  *tree // nil unless the workspace is durable
+	ctx    context.Context // ends with the sandbox
+	chore  sync.WaitGroup
+	files  *copystore.Copy // nil unless the workspace is durable
+	format savefile.Format
 
 	saving    sync.Mutex // so that an older save cannot replace a newer one; guards this group
 	saved     string     // the digest of the last save, if the files descend from it
-	segments  segments
 	omitted   string
 	failed    bool // the last save
 	reportUse bool // the state has yet to hear of a use since the rollback
@@ -88,20 +89,20 @@ func (s *Service) manage(ctx context.Context, in *instance) error {
 			exit.Reason = fsm.EndLost // a command took the sandbox down, so start another
 		}
 		if in.onDisk() { // or the save could take the space that the files still need
-			_ = in.tree.volume.Sync() // the save meets the same error
+			_ = in.files.Sync() // the save meets the same error
 		}
 		note, err := in.save(ctx, final)
 		if err != nil {
 			note = "the final save failed: " + err.Error()
 		} else if in.onDisk() && note == "" {
-			_ = os.WriteFile(s.disk.path(in.tree.id, savedSuffix), nil, 0o600) // without it the copy is only kept longer
+			in.files.MarkSaved()
 		}
 		exit.Message = strings.Trim(exit.Message+"; "+note, "; ")
 	})
 	return nil
 }
 
-func (in *instance) onDisk() bool { return in.tree != nil && in.tree.onDisk }
+func (in *instance) onDisk() bool { return in.files != nil && in.files.OnDisk() }
 
 // changed notes that the files may have changed. The caller holds Service.mu.
 func (in *instance) changed(now time.Time) {
@@ -160,7 +161,7 @@ var errUsed = errors.New("the workspace is in use again")
 func (in *instance) end(ctx context.Context, e ending) error {
 	if !e.urgent || !in.onDisk() {
 		omitted, err := in.save(ctx, automatic)
-		if omitted != "" && in.tree != nil && !in.onDisk() { // no copy would keep those files
+		if omitted != "" && in.files != nil && !in.onDisk() { // no copy would keep those files
 			err = errors.New(omitted)
 		}
 		if err != nil && !e.urgent {

@@ -38,7 +38,7 @@ func (s *Service) watch(ctx context.Context) {
 		}
 		if time.Since(tidied) >= layerLife {
 			tidied = time.Now()
-			s.disk.evictLayers(layerLife)
+			s.copies.ExpireLayers(layerLife)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func (s *Service) look(now time.Time) bool {
 					in.usedAt = time.Now().Add(time.Minute - in.Spec.IdleTimeout)
 				}
 			})
-		case in.tree != nil && !in.unsavedSince.IsZero() && now.Sub(in.unsavedSince) >= saveDelay:
+		case in.files != nil && !in.unsavedSince.IsZero() && now.Sub(in.unsavedSince) >= saveDelay:
 			in.startChore(func(ctx context.Context) { _, _ = in.save(ctx, automatic) }) // it reports its own failure
 		}
 	}
@@ -147,8 +147,8 @@ func (s *Service) overDisk(running []*instance) (fastest *instance, spare int64,
 		if !in.onDisk() || in.ending != nil || !in.awake && in.unwritten < minGrowthBytes { // an ending one's volume may be closed
 			continue
 		}
-		used, _ := in.tree.volume.Used()
-		in.unwritten = max(0, used-s.disk.describe(in.tree.id).bytes)
+		used := in.files.UsedBytes()
+		in.unwritten = max(0, used-in.files.AllocatedBytes())
 		unwritten += in.unwritten
 		growth := used - in.diskBytes
 		if growth < minGrowthBytes { // it must stay possible to delete files

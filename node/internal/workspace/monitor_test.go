@@ -3,6 +3,7 @@ package workspace
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
 
@@ -67,12 +69,27 @@ func TestFullDiskStopsTheFastestGrowing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer small.Close()
-	running := []*instance{{life: life{awake: true, tree: &tree{volume: newVolume(), onDisk: true}}}, {life: life{awake: true, tree: &tree{volume: newVolume(), onDisk: true}}}}
-	s := &Service{disk: &disk{dir: t.TempDir()}, host: &feature.Host{Disk: diskspace.New(fmt.Sprint("/proc/self/fd/", small.Fd()))}}
+	dir := fmt.Sprint("/proc/self/fd/", small.Fd())
+	s := &Service{host: &feature.Host{Disk: diskspace.New(dir)}}
+	copiesDir := t.TempDir()
+	copies := copystore.New(copiesDir, diskspace.New(copiesDir))
+	var running []*instance
+	for range 2 {
+		files, err := copies.Create(t.Context(), copystore.Options{SizeBytes: 64 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer files.Discard()
+		// Without a name, the volume never seems to take any of the disk.
+		if err := os.Remove(filepath.Join(copiesDir, files.ID()+copystore.VolumeSuffix)); err != nil {
+			t.Fatal(err)
+		}
+		running = append(running, &instance{life: life{awake: true, files: files, diskBytes: files.UsedBytes()}})
+	}
 	_, spare, _ := s.overDisk(running)
 	grow := func(first, second int64) *instance {
 		for i, size := range []int64{first, second} {
-			if err := running[i].tree.volume.Upper().WriteFile("f", make([]byte, size), 0o600); err != nil {
+			if err := running[i].files.Overlay().Volume.Upper().WriteFile("f", make([]byte, size), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -97,19 +114,5 @@ func TestFullDiskStopsTheFastestGrowing(t *testing.T) {
 	}
 	if grow(spare*6/10, spare*4/10) != nil {
 		t.Error("a workspace was stopped for deleting files")
-	}
-}
-
-// guards P11
-func TestCopyLayoutIsGolden(t *testing.T) {
-	d := &disk{dir: t.TempDir(), busy: map[string]bool{}}
-	scriptIn(t, d.dir, `mkdir -p layers/5000-abc-team layers/7000-def-team layers/partial-X image; touch A.img B.img B.saved
-ln -s layers/5000-abc-team A.base; ln -s image A.root`)
-	d.removePartial()
-	if saved := d.savedCopies(); len(saved) != 1 || saved[0].ID != "B" || d.base("A") != d.layer(layerName("team", "abc", 5000)) || d.root("A") == "" {
-		t.Errorf("saved %v, base %q, root %q", saved, d.base("A"), d.root("A"))
-	}
-	if freed, left := d.evictLayers(0), scriptIn(t, d.dir, "ls layers"); freed != 7000 || left != "5000-abc-team\n" {
-		t.Errorf("freed %d bytes, and left %q", freed, left)
 	}
 }

@@ -3,13 +3,12 @@ package workspace
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"holdfast/client"
@@ -17,21 +16,22 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
 
-const (
-	// HomeDir is the saved home of a workspace that is not writable.
-	HomeDir = "/home/user"
+// HomeDir is the saved home of a workspace that is not writable.
+const HomeDir = savefile.HomeDir
 
-	// minLayerBytes is the smallest save that is worth sharing as a base layer.
-	minLayerBytes = 4 << 20
-)
+// SystemPrefix starts the names of a save's entries from outside /work.
+const SystemPrefix = savefile.SystemPrefix
 
 // origin is what a durable workspace starts from.
 type origin struct {
@@ -45,6 +45,10 @@ type origin struct {
 	// Reader identifies the workspace's owner within one lifetime of its namespace.
 	// Older servers leave it empty.
 	Reader string `cbor:"8,keyasint,omitempty"`
+	// Format is what every node of the cluster can read.
+	Format savefile.Format `cbor:"9,keyasint,omitempty"`
+	// Source is the workspace that Blob was forked from; only with Manifest.
+	Source string `cbor:"10,keyasint,omitempty"`
 }
 
 func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
@@ -66,10 +70,12 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	o = origin{Dirty: state.Dirty, InputsCopied: state.InputsCopied, Blob: w.Blob, InputsSaved: state.InputsSaved, Size: b.Size}
 	namespace, _ := fsm.FindNamespace(view, w.Namespace)
 	o.Reader = fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
+	o.Format = saveFormat(h)
 	if state.Copy.Node == task.Node {
 		o.Copy = state.Copy.ID
 	}
 	if manifest {
+		o.Source = sourceOf(view, w)
 		o.Manifest, err = blobs.Feature.Of(h).Manifest(ctx, w.Namespace, w.Blob)
 	}
 	return o, blobs.AttemptError(err)
@@ -107,35 +113,6 @@ func RollbackNotice(w fsm.WorkspaceState) string {
 	return text + fmt.Sprintf(" ('holdfast workspace start %s' dismisses this)", w.Name)
 }
 
-// tree is an open copy of a durable workspace.
-type tree struct {
-	id       string
-	volume   *sandbox.Volume
-	onDisk   bool
-	size     int64
-	base     string // a directory, or ""
-	image    string // likewise, if the workspace is writable
-	writable bool
-}
-
-// packer returns a packer that reads the copy until done is called.
-func (f *tree) packer() (p *packer, done func(), err error) {
-	used, _ := f.volume.Used()
-	p = &packer{walker: walker{writable: f.writable}, totalBytes: used + layerBytes(f.base), fillBytes: f.size}
-	done = func() {
-		for _, layer := range p.layers {
-			layer.Close()
-		}
-	}
-	p.layers[upperLayer], err = f.volume.Upper().Open(".")
-	for layer, dir := range [...]string{baseLayer: f.base, imageLayer: f.image} {
-		if err == nil && dir != "" {
-			p.layers[layer], err = os.Open(dir)
-		}
-	}
-	return p, done, err
-}
-
 // open gives a durable workspace its files: this node's copy if that is the current
 // one, and otherwise a new copy of the last save.
 func (s *Service) open(ctx context.Context, in *instance) error {
@@ -143,154 +120,159 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	if err != nil {
 		return err
 	}
-	f := &tree{id: o.Copy, size: workdir.Bytes(in.Spec), writable: in.Sandbox.Writable}
-	if f.id != "" && !s.disk.hold(f.id) {
-		return errors.New("the workspace's files are still in use on this node")
-	}
-	resumed := f.id != "" && exists(s.disk.path(f.id, imageSuffix))
+	options := copyOptions(in)
+	options.Check = !o.Dirty
+	files, err := s.copies.Open(ctx, o.Copy, options)
+	resumed := !errors.Is(err, copystore.ErrNotFound)
 	if !resumed {
-		s.disk.release(f.id)
-		f.id = rand.Text()
-		s.disk.hold(f.id)
+		files, err = s.createCopy(ctx, in, options)
 	}
-	recorded := resumed
-	in.Defer(func() {
-		if f.volume != nil {
-			f.volume.Close()
-		}
-		if !recorded {
-			s.disk.remove(f.id)
-		}
-		s.disk.release(f.id)
-	})
-	if err := s.mount(ctx, in, f, resumed); err != nil {
-		return err
-	}
-	inputs := len(in.Spec.Inputs) > 0 && (resumed && !o.InputsCopied || !resumed && !o.InputsSaved)
-	if err := s.fill(ctx, in, f, o, !resumed && o.Blob != "", inputs); err != nil {
-		return err
-	}
-	recorded = true // even after an error, whose outcome is unknown
-	rolledBack, err := recordOpen.Call(ctx, in.Attempt, f.id)
 	if err != nil {
 		return err
 	}
-	in.tree, in.reportUse = f, rolledBack
+	recorded := resumed
+	in.Defer(func() {
+		if recorded {
+			files.Close()
+		} else {
+			files.Discard()
+		}
+	})
+
+	restore := !resumed && o.Blob != ""
+	if restore {
+		if err := files.Restore(ctx, s.storedSave(ctx, in, o)); err != nil {
+			return fillError(ctx, in, fmt.Errorf("restore the save: %w", err))
+		}
+	}
+	inputs := len(in.Spec.Inputs) > 0 && (resumed && !o.InputsCopied || !resumed && !o.InputsSaved)
+	if inputs {
+		if err := placeInputs(ctx, in.Attempt, files, restore || resumed); err != nil {
+			return fillError(ctx, in, err)
+		}
+	}
+
+	recorded = true // even after an error, whose outcome is unknown
+	rolledBack, err := recordOpen.Call(ctx, in.Attempt, files.ID())
+	if err != nil {
+		return err
+	}
+	in.files = files
+	in.format = o.Format
+	in.reportUse = rolledBack
 	if inputs || resumed && o.Dirty {
 		in.unsavedSince = time.Now()
 	} else {
 		in.saved = o.Blob
 	}
-	in.mountTree()
+	in.mountFiles()
 	return nil
 }
 
-func (s *Service) mount(ctx context.Context, in *instance, f *tree, resumed bool) (err error) {
-	if in.Spec.DiskBytes > 0 {
-		err = cmp.Or(os.MkdirAll(s.disk.dir, 0o700), s.disk.markUnsaved(f.id))
-		if err == nil && !resumed {
-			err = s.host.Disk.Ensure(max(in.Spec.Shape.DiskBytes, 1<<20))
-		}
-		if err == nil {
-			f.volume, err = sandbox.OpenVolume(ctx, s.disk.path(f.id, imageSuffix), f.size)
-		}
-		if err == nil {
-			if f.onDisk, f.base = true, s.disk.base(f.id); f.writable {
-				return s.disk.linkRoot(f.id, in.Sandbox.RootFS)
-			}
-			return nil
-		}
-		if full, _ := isFull(err); resumed || full || ctx.Err() != nil {
-			return fmt.Errorf("open the workspace's disk: %w", err)
-		} else if in.Spec.Shape.DiskBytes > 0 {
-			return &worker.SpecError{Err: fmt.Errorf("create the workspace's disk: %w", err)}
-		}
-		s.host.Log.Warn("a workspace's files are in memory, because this host cannot keep them on disk", "task", in.Key.Task, "error", err)
-		f.size = int64(in.Spec.Shape.MemoryBytes / 2)
+func copyOptions(in *instance) copystore.Options {
+	options := copystore.Options{SizeBytes: workdir.Bytes(in.Spec), ReservedBytes: in.Spec.Shape.DiskBytes, InMemory: in.Spec.DiskBytes <= 0}
+	if in.Sandbox.Writable {
+		options.Image = in.Sandbox.RootFS
 	}
-	f.volume, err = sandbox.NewMemoryVolume("", f.size)
-	return err
+	return options
 }
 
-// fill restores the save and places the inputs, if asked to.
-func (s *Service) fill(ctx context.Context, in *instance, f *tree, o origin, save, inputs bool) (err error) {
-	upper := f.volume.Upper()
-	namespace, wrote := fsm.NamespaceName(in.Spec.Shape.Namespace), inputs
-	layered, layer := save && f.onDisk && o.Size >= minLayerBytes && s.disk.canLayer(), layerName(namespace, o.Blob, o.Size)
-	if save && (!layered || !s.disk.share(f.id, layer)) {
-		if o, err = findOrigin.Call(ctx, in.Attempt, true); err != nil {
-			return err
+func (s *Service) createCopy(ctx context.Context, in *instance, options copystore.Options) (*copystore.Copy, error) {
+	files, err := s.copies.Create(ctx, options)
+	if err == nil || options.InMemory {
+		return files, err
+	}
+	err = fmt.Errorf("create the workspace's disk: %w", err)
+	if options.ReservedBytes > 0 && !isNodeFull(err) && ctx.Err() == nil {
+		return nil, &worker.SpecError{Err: err}
+	}
+	return nil, err
+}
+
+// storedSave lets the copy store fetch the save that a workspace starts from.
+func (s *Service) storedSave(ctx context.Context, in *instance, o origin) copystore.Save {
+	open := func() (copystore.Content, error) {
+		detailed, err := findOrigin.Call(ctx, in.Attempt, true)
+		if err == nil && detailed.Blob != o.Blob {
+			err = errors.New("the workspace's save has just been replaced")
 		}
-		parts, fetch := o.Manifest.Parts, func(parts []blobs.Part) io.Reader {
-			return blobs.Feature.Of(in.Host).Fetch(ctx, in.Attempt, blobs.Manifest{Parts: parts, CacheBytes: o.Manifest.CacheBytes})
+		if err != nil {
+			return copystore.Content{}, &originError{err}
 		}
-		near := s.disk.nearest(o.Reader, parts, min(maxDeltaBytes, o.Size/2, f.size/16))
-		switch {
-		case layered && near != nil && near.load(fetch, f.writable) && s.disk.share(f.id, near.base.name):
-			if wrote, err = true, s.host.Disk.Ensure(near.bytes); err == nil {
-				err = near.apply(upper, f.size)
+		content := copystore.Content{Source: detailed.Source}
+		parts := map[string]blobs.Part{}
+		for _, part := range detailed.Manifest.Parts {
+			parts[part.Digest] = part
+			content.Chunks = append(content.Chunks, blob.Chunk{Digest: part.Digest, Size: part.Size})
+		}
+		content.Read = func(chunks []blob.Chunk) io.Reader {
+			manifest := blobs.Manifest{CacheBytes: detailed.Manifest.CacheBytes}
+			for _, c := range chunks {
+				manifest.Parts = append(manifest.Parts, parts[c.Digest])
 			}
-		case layered:
-			err = s.disk.link(ctx, f.id, &layerIndex{name: layer, reader: o.Reader}, parts, fetch)
-		default:
-			if wrote = true; f.onDisk {
-				err = s.host.Disk.Ensure(o.Size)
-			}
-			if err == nil {
-				err = restore(upper, fetch(parts), f.size, f.writable, nil)
-			}
+			return blobs.Feature.Of(in.Host).Fetch(ctx, in.Attempt, manifest)
 		}
+		return content, nil
 	}
-	if layered {
-		f.base = s.disk.base(f.id)
-	}
-	if err != nil {
-		err = fmt.Errorf("restore the save: %w", err)
-	} else if inputs {
-		if err = blob.MakeDirs(upper, workName); err == nil {
-			err = placeInputs(ctx, in.Attempt, upper, save || o.Copy == f.id)
-		}
-	}
-	if err == nil && wrote && f.onDisk { // after a power failure, missing files would be saved as deletions
-		return f.volume.Sync()
-	}
-	switch node, volume := isFull(err); {
-	case err == nil || node || blobs.Temporary(err) || ctx.Err() != nil:
+	return copystore.Save{Namespace: fsm.NamespaceName(in.Spec.Shape.Namespace), Digest: o.Blob, Size: o.Size, Reader: o.Reader, Open: open}
+}
+
+// originError comes from a server, which has already said whether it is final.
+type originError struct{ error }
+
+func (e *originError) Unwrap() error { return e.error }
+
+func isNodeFull(err error) bool {
+	_, full := errors.AsType[*diskspace.FullError](err)
+	return full
+}
+
+// fillError makes an error from writing a copy's first files final, unless another attempt could succeed.
+func fillError(ctx context.Context, in *instance, err error) error {
+	if _, fromServer := errors.AsType[*originError](err); fromServer || isNodeFull(err) || blobs.Temporary(err) || ctx.Err() != nil {
 		return err
-	case volume || errors.Is(err, blob.ErrDoesNotFit):
+	}
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, blob.ErrDoesNotFit) {
 		err = fmt.Errorf("the files do not fit: %s", workdir.SizeAdvice(in.Spec))
 	}
 	return &worker.SpecError{Err: err}
 }
 
-// mountTree puts the files into the sandbox's spec.
-func (in *instance) mountTree() {
-	f, spec := in.tree, &in.Sandbox
-	spec.Overlay = &sandbox.Overlay{Volume: f.volume, Dirs: []string{workdir.Path}}
-	if spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path); f.base != "" {
-		spec.Overlay.Layers = []string{f.base}
+// placeInputs writes the attempt's inputs into the working directory of a copy.
+func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy, replace bool) error {
+	dir, err := files.OpenWorkDir()
+	if err != nil {
+		return err
 	}
-	overlapsHome := func(m sandbox.Mount) bool { return blob.Within(m.Target, HomeDir) || blob.Within(HomeDir, m.Target) }
-	if f.writable {
-		f.image = spec.RootFS
-	} else if !slices.ContainsFunc(spec.Mounts, overlapsHome) && (spec.Scratch == nil || !overlapsHome(sandbox.Mount{Target: spec.Scratch.Target})) {
+	defer dir.Close()
+	if err := workdir.PlaceInputs(ctx, a, dir, replace); err != nil {
+		return err
+	}
+	return files.Sync() // after a power failure, missing files would be saved as deletions
+}
+
+// mountFiles puts the files into the sandbox's spec.
+func (in *instance) mountFiles() {
+	spec := &in.Sandbox
+	spec.Overlay = in.files.Overlay()
+	spec.Overlay.Dirs = []string{workdir.Path}
+	spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path)
+	if !spec.Writable && !mountsOverHome(spec) {
 		spec.Overlay.Dirs = append(spec.Overlay.Dirs, HomeDir)
 		if !slices.ContainsFunc(in.Spec.Env, func(entry string) bool { return strings.HasPrefix(entry, "HOME=") }) {
 			in.SetEnv("HOME", HomeDir)
 		}
 	}
-	if !f.onDisk { // the kernel charges what this process wrote to this process
-		used, _ := f.volume.Used()
-		spec.Limits.MemoryBytes = max(spec.Limits.MemoryBytes-used>>20<<20, sandbox.MinMemoryBytes)
+	if !in.files.OnDisk() { // the kernel charges what this process wrote to this process
+		wholeMiB := in.files.UsedBytes() >> 20 << 20
+		spec.Limits.MemoryBytes = max(spec.Limits.MemoryBytes-wholeMiB, sandbox.MinMemoryBytes)
 	}
 }
 
-// placeInputs writes the attempt's inputs into the working directory of a copy.
-func placeInputs(ctx context.Context, a *attempt.Attempt, upper *os.Root, replace bool) error {
-	dir, err := upper.OpenRoot(workName)
-	if err != nil {
-		return err
+func mountsOverHome(spec *sandbox.Spec) bool {
+	overlaps := func(target string) bool { return blob.Within(target, HomeDir) || blob.Within(HomeDir, target) }
+	if spec.Scratch != nil && overlaps(spec.Scratch.Target) {
+		return true
 	}
-	defer dir.Close()
-	return workdir.PlaceInputs(ctx, a, dir, replace)
+	return slices.ContainsFunc(spec.Mounts, func(m sandbox.Mount) bool { return overlaps(m.Target) })
 }

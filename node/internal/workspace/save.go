@@ -17,6 +17,8 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
 )
 
 const (
@@ -26,6 +28,8 @@ const (
 	saveDelay = 10 * time.Second
 	// maxSavePause bounds the pause after a slow save, which is twice as long as that took.
 	maxSavePause = 5 * time.Minute
+	// frozenShare spaces automatic saves so that writers wait for one part in this many.
+	frozenShare = 25
 
 	chunksPerSave = 3 // in flight
 	chunksPerNode = 8
@@ -102,7 +106,7 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 	defer cancel()
 	in.saving.Lock()
 	defer in.saving.Unlock()
-	if in.tree == nil {
+	if in.files == nil {
 		return in.saveWhole(ctx)
 	}
 	s, began := in.service, time.Now()
@@ -113,8 +117,9 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 	s.mu.Unlock()
 
 	digest, reported := in.saved, in.omitted
+	var frozen time.Duration
 	if changed {
-		digest, err = in.store(ctx, kind)
+		digest, frozen, err = in.store(ctx)
 	}
 	if err == nil && (digest != in.saved || kind != automatic || in.failed || in.omitted != reported || used && in.reportUse) {
 		_, err = recordSave.Call(ctx, in.Attempt, fsm.RecordWorkspaceSave{
@@ -122,8 +127,10 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 		})
 	}
 	s.mu.Lock()
-	if in.saveAfter = time.Now().Add(min(2*time.Since(began), maxSavePause)); err != nil {
-		in.unsavedSince, in.saveAfter = cmp.Or(in.savingSince, began), time.Now().Add(saveDelay)
+	in.saveAfter = time.Now().Add(min(max(2*time.Since(began), frozenShare*frozen), maxSavePause))
+	if err != nil {
+		in.unsavedSince = cmp.Or(in.savingSince, began)
+		in.saveAfter = time.Now().Add(min(max(saveDelay, frozenShare*frozen), maxSavePause))
 	} else if digest != in.saved && in.saved != "" && in.awake {
 		in.usedAt = time.Now() // a process that keeps changing files is at work
 	}
@@ -133,7 +140,7 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 		in.saved, in.reportUse = digest, in.reportUse && !used
 		return in.omitted, nil
 	}
-	in.segments = nil // nothing holds their chunks
+	in.files.Forget() // nothing holds the chunks
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		s.host.Log.Warn("a workspace could not be saved", "task", in.Key.Task, "error", err)
 		report, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
@@ -146,43 +153,42 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 // saveError shortens a text to what the state accepts.
 func saveError(text string) string { return strings.ToValidUTF8(fmt.Sprintf("%.250s", text), "?") }
 
-// store puts what has changed into the blob store, and returns the digest of the whole save.
-func (in *instance) store(ctx context.Context, kind saveKind) (string, error) {
-	if kind != automatic && !in.tree.onDisk {
-		in.segments = nil // in memory, writing to a mapped page never changes a file's times
+// saveFormat returns the newest format that every node can read.
+func saveFormat(h *feature.Host) savefile.Format {
+	const format4Level = 4
+	if h.State.RequireLevel(format4Level, "").Code == fsm.OK {
+		return savefile.Format4
 	}
-	for try := 1; ; try++ {
-		p, done, err := in.tree.packer()
-		sending, sendCtx := errgroup.WithContext(ctx)
-		sending.SetLimit(chunksPerSave)
-		sent := 0
-		p.known, p.put = in.segments, func(c blob.Chunk, data []byte) error {
-			sent++
-			ask := sent > chunksPerSave // a few chunks are an edit; many may be known from another save
-			sending.Go(func() error {
-				if err := in.service.sending.Acquire(sendCtx, 1); err != nil {
-					return err
-				}
-				defer in.service.sending.Release(1)
-				return blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask)
-			})
-			return context.Cause(sendCtx)
-		}
-		if err == nil {
-			err = p.pack(ctx)
-		}
-		done()
-		if err = cmp.Or(sending.Wait(), err); errors.Is(err, blob.ErrChanged) && try < saveTries {
-			continue
-		} else if err != nil {
-			return "", err
-		}
-		in.segments, in.omitted = p.next, incomplete(&p.skipped, p.skippedSystem)
-		if digest, _ := blob.Sum(p.chunks); digest == in.saved {
-			return digest, nil
-		}
-		return blobs.SaveList(ctx, in.Attempt, p.chunks)
+	return savefile.Format3
+}
+
+// store puts what has changed into the blob store. It returns the digest of the whole
+// save, and for how long the files were frozen.
+func (in *instance) store(ctx context.Context) (digest string, frozen time.Duration, err error) {
+	sending, sendCtx := errgroup.WithContext(ctx)
+	sending.SetLimit(chunksPerSave)
+	sent := 0
+	put := func(c blob.Chunk, data []byte) error {
+		sent++
+		ask := sent > chunksPerSave // a few chunks are an edit; many may be known from another save
+		sending.Go(func() error {
+			if err := in.service.sending.Acquire(sendCtx, 1); err != nil {
+				return err
+			}
+			defer in.service.sending.Release(1)
+			return blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask)
+		})
+		return context.Cause(sendCtx)
 	}
+	result, err := in.files.Capture(ctx, copystore.CaptureOptions{Sandbox: in.sandbox, Format: in.format, Put: put})
+	if err := cmp.Or(sending.Wait(), err); err != nil {
+		return "", result.Frozen, err
+	}
+	in.omitted = incomplete(&result.Skipped, result.SkippedSystem)
+	if digest, _ = blob.Sum(result.Chunks); digest != in.saved {
+		digest, err = blobs.SaveList(ctx, in.Attempt, result.Chunks)
+	}
+	return digest, result.Frozen, err
 }
 
 const systemIncomplete = "the save is incomplete outside /work: "
@@ -205,7 +211,8 @@ func (in *instance) saveWhole(ctx context.Context) (omitted string, err error) {
 	var digest string
 	var skipped blob.Skipped
 	src := blob.Pack(in.Sandbox.Volume.Root(), blob.PackOptions{Snapshot: true, Portable: true, MaxBytes: workdir.Bytes(in.Spec), Unsafe: skipped.Add})
-	for range saveTries {
+	const tries = 3 // a file may change while it is read
+	for range tries {
 		skipped = blob.Skipped{}
 		if digest, err = blobs.Feature.Of(in.Host).SaveLive(ctx, in.Attempt, src); !errors.Is(err, blob.ErrChanged) {
 			break

@@ -11,6 +11,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
 
@@ -21,7 +22,7 @@ type Service struct {
 
 	host     *feature.Host
 	sessions *sessions.Service
-	disk     *disk
+	copies   *copystore.Store
 	sending  *semaphore.Weighted // chunks of saves
 	started  chan struct{}       // capacity 1: wakes the watch
 
@@ -46,10 +47,11 @@ type instance struct {
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s := &Service{
 		host: h, sessions: sessions.Feature.Of(h), instances: map[attempt.Ref]*instance{}, sending: semaphore.NewWeighted(chunksPerNode), started: make(chan struct{}, 1),
-		disk: &disk{dir: filepath.Join(h.DataDir, "workspaces"), budget: h.Disk, busy: map[string]bool{}, unpacking: map[string]chan struct{}{}},
+		copies: copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
 	}
-	s.disk.removePartial()
-	h.Disk.AddCache(s.disk.cache())
+	if err := s.copies.CleanUp(); err != nil {
+		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
+	}
 	s.serveCopies()
 	h.Go(s.watch)
 	if !h.WorkerOnly() {
@@ -85,7 +87,7 @@ func (s *Service) add(in *instance, sb *sandbox.Sandbox) {
 	in.observedAt = time.Now()
 	in.usedAt = time.Now()
 	if in.onDisk() {
-		in.diskBytes, _ = in.tree.volume.Used()
+		in.diskBytes = in.files.UsedBytes()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,8 +17,9 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
 	"holdfast/node/rpc"
-	"holdfast/sandbox"
 )
 
 // What servers ask of the node that has a copy.
@@ -29,8 +30,9 @@ const (
 )
 
 func (s *Service) serveCopies() {
+	s.serveLayers()
 	s.host.RPC.Handle(methodCopies, func(_ context.Context, _ string, body []byte) (any, error) {
-		var discard []copyInfo
+		var discard []copystore.Info
 		if err := rpc.Decode(body, &discard); err != nil {
 			return nil, err
 		}
@@ -47,14 +49,14 @@ func (s *Service) serveCopies() {
 }
 
 // localCopies discards some copies and lists the rest.
-func (s *Service) localCopies(discard []copyInfo) ([]copyInfo, error) {
+func (s *Service) localCopies(discard []copystore.Info) ([]copystore.Info, error) {
 	for _, c := range discard {
-		s.disk.discard(c)
+		s.copies.Remove(c)
 	}
-	return s.disk.copies()
+	return s.copies.List()
 }
 
-func (s *Service) copiesOn(ctx context.Context, node fsm.NodeID, discard []copyInfo) (list []copyInfo, err error) {
+func (s *Service) copiesOn(ctx context.Context, node fsm.NodeID, discard []copystore.Info) (list []copystore.Info, err error) {
 	if string(node) == s.host.NodeID {
 		return s.localCopies(discard)
 	}
@@ -90,11 +92,11 @@ func (s *Service) sweep(ctx context.Context, node fsm.NodeID) error {
 				}
 			}
 		}
-		if list = slices.DeleteFunc(list, func(c copyInfo) bool { return needed[c.ID] }); len(list) > 0 {
+		if list = slices.DeleteFunc(list, func(c copystore.Info) bool { return needed[c.ID] }); len(list) > 0 {
 			again = true
-			_, err = s.copiesOn(ctx, node, slices.DeleteFunc(list, func(c copyInfo) bool { return c.Busy }))
+			_, err = s.copiesOn(ctx, node, slices.DeleteFunc(list, func(c copystore.Info) bool { return c.Busy }))
 		}
-		if err = cmp.Or(err, failed); err != nil || !again {
+		if err = cmp.Or(err, s.sweepLayers(ctx, node), failed); err != nil || !again {
 			return err
 		}
 		select {
@@ -108,9 +110,10 @@ func (s *Service) sweep(ctx context.Context, node fsm.NodeID) error {
 
 // recovery asks for the files of a copy.
 type recovery struct {
-	Copy     string `cbor:"1,keyasint"`
-	Writable bool   `cbor:"2,keyasint,omitempty"`
-	Size     int64  `cbor:"3,keyasint"`
+	Copy     string          `cbor:"1,keyasint"`
+	Writable bool            `cbor:"2,keyasint,omitempty"`
+	Size     int64           `cbor:"3,keyasint"`
+	Format   savefile.Format `cbor:"4,keyasint,omitempty"`
 }
 
 // recovered is a frame of the response: a chunk, or the end.
@@ -132,29 +135,13 @@ func (s *Service) sendCopy(ctx context.Context, req recovery, conn net.Conn) {
 	}
 }
 
-func (s *Service) packCopy(ctx context.Context, req recovery, put func(blob.Chunk, []byte) error) (end recovered, err error) {
-	if !s.disk.hold(req.Copy) {
-		return end, errors.New("they are still in use")
+func (s *Service) packCopy(ctx context.Context, req recovery, put func(blob.Chunk, []byte) error) (recovered, error) {
+	closed := copystore.ClosedCopy{ID: req.Copy, SizeBytes: req.Size, Writable: req.Writable}
+	result, err := s.copies.Capture(ctx, closed, copystore.CaptureOptions{Format: req.Format, Put: put})
+	if errors.Is(err, copystore.ErrNotFound) {
+		return recovered{}, nil
 	}
-	defer s.disk.release(req.Copy)
-	image := s.disk.path(req.Copy, imageSuffix)
-	if !exists(image) {
-		return end, nil
-	}
-	f := &tree{size: req.Size, base: s.disk.base(req.Copy), writable: req.Writable}
-	if f.writable {
-		f.image = s.disk.root(req.Copy)
-	}
-	if f.volume, err = sandbox.OpenVolume(ctx, image, 0); err != nil {
-		return end, err
-	}
-	defer f.volume.Close()
-	p, done, err := f.packer()
-	defer done()
-	if p.put = put; err == nil {
-		err = p.pack(ctx)
-	}
-	return recovered{Chunks: p.chunks, Entries: p.entries, Partial: p.skipped.Count > 0}, err
+	return recovered{Chunks: result.Chunks, Entries: result.Entries, Partial: result.Skipped.Count > 0}, err
 }
 
 // fetchCopy stores the chunks of a copy on a server.
@@ -192,7 +179,7 @@ func (s *Service) recoverCopy(ctx context.Context, w fsm.Workspace, row fsm.Work
 	if err := fsm.Unmarshal(row.Spec, &spec); err != nil {
 		return err
 	}
-	end, err := s.fetchCopy(ctx, w.Namespace, left.Node, recovery{left.ID, spec.Writable, workdir.Bytes(&spec)})
+	end, err := s.fetchCopy(ctx, w.Namespace, left.Node, recovery{left.ID, spec.Writable, workdir.Bytes(&spec), saveFormat(s.host)})
 	if err != nil {
 		return err
 	}
@@ -218,7 +205,7 @@ func (s *Service) recoverCopy(ctx context.Context, w fsm.Workspace, row fsm.Work
 }
 
 func keptAt(c fsm.WorkspaceCopy) string {
-	return fmt.Sprintf("kept in workspaces/%s%s on node %s, where an admin can read them", c.ID, imageSuffix, c.Node)
+	return fmt.Sprintf("kept in workspaces/%s%s on node %s, where an admin can read them", c.ID, copystore.VolumeSuffix, c.Node)
 }
 
 // localUnsaved returns for how long each workspace on this node may have had unsaved changes.

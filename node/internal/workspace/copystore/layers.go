@@ -1,0 +1,319 @@
+package copystore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/client/blob"
+	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/workspace/savefile"
+	"holdfast/sandbox"
+)
+
+const (
+	layersDir     = "layers"
+	partialPrefix = "partial-" // of a layer that is being unpacked or removed
+
+	maxRecentLayers = 16
+
+	// Layers leave this share of the node's inodes free, up to a fixed number.
+	inodeMarginShare, maxInodeMargin = 8, 200_000
+	// inodeBytes is what a file or directory takes beyond its size in a save.
+	inodeBytes = 4096
+)
+
+// recentLayer is what the store knows of a layer that this process has unpacked.
+type recentLayer struct {
+	name, reader, source string
+	index                *savefile.Index
+}
+
+// layerName includes the size, which is thus known without a walk.
+func layerName(save Save) string {
+	return fmt.Sprintf("%d-%s-%s", save.Size, save.Digest, save.Namespace)
+}
+
+// layerBytes returns 0 for what is not the name or directory of a complete layer.
+func layerBytes(name string) int64 {
+	size, _, _ := strings.Cut(filepath.Base(name), "-")
+	bytes, _ := strconv.ParseInt(size, 10, 64)
+	return bytes
+}
+
+func (s *Store) layerDir(name string) string { return filepath.Join(s.dir, layersDir, name) }
+
+// baseOf returns the directory of a copy's base layer, or "".
+func (s *Store) baseOf(id string) string {
+	target, err := os.Readlink(s.path(id, baseSuffix))
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(s.dir, target)
+}
+
+// canLayer reports whether the directory can hold ID-mapped layers.
+func (s *Store) canLayer() bool {
+	var st unix.Statfs_t
+	if sandbox.CanOverlay() != nil || unix.Statfs(s.dir, &st) != nil {
+		return false
+	}
+	return slices.Contains([]int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}, int64(st.Type))
+}
+
+// touchLayer restarts the time that ExpireLayers looks at. It fails if there is no such layer.
+func (s *Store) touchLayer(name string) error {
+	return os.Chtimes(s.layerDir(name), time.Time{}, time.Now())
+}
+
+// writeBaseLink keeps a layer from being removed. The caller holds mu.
+func (s *Store) writeBaseLink(id, name string) error {
+	return os.Symlink(filepath.Join(layersDir, name), s.path(id, baseSuffix))
+}
+
+// linkLayer gives a copy a base layer if the node has it, and reports whether it did.
+func (s *Store) linkLayer(id, name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.touchLayer(name) == nil && s.writeBaseLink(id, name) == nil
+}
+
+// linkNewLayer gives a copy a save as its base layer, and unpacks that unless another copy does.
+func (s *Store) linkNewLayer(ctx context.Context, id string, save Save, content Content, maxInodes int64) error {
+	name := layerName(save)
+	s.mu.Lock()
+	err := s.writeBaseLink(id, name)
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	done, err := s.lockLayer(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if s.touchLayer(name) == nil {
+		return nil
+	}
+	index, err := s.unpackLayer(name, content, maxInodes)
+	if index != nil {
+		s.remember(recentLayer{name: name, reader: save.Reader, source: content.Source, index: index})
+	}
+	return err
+}
+
+// lockLayer waits until nobody else unpacks a layer.
+func (s *Store) lockLayer(ctx context.Context, name string) (unlock func(), err error) {
+	mine := make(chan struct{})
+	for {
+		s.mu.Lock()
+		other, taken := s.unpacking[name]
+		if !taken {
+			s.unpacking[name] = mine
+		}
+		s.mu.Unlock()
+		if !taken {
+			break
+		}
+		select {
+		case <-other:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.unpacking, name)
+		close(mine)
+	}, nil
+}
+
+func (s *Store) unpackLayer(name string, content Content, maxInodes int64) (*savefile.Index, error) {
+	size := layerBytes(name)
+	if err := s.budget.Ensure(size); err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(s.dir, 0o700); err != nil { // the layer may have setuid files of root
+		return nil, err
+	}
+	partial := partialPrefix + rand.Text()
+	if err := os.MkdirAll(s.layerDir(partial), 0o755); err != nil {
+		return nil, err
+	}
+	defer func() { _ = s.removeLayerDir(partial) }() // CleanUp tries again
+	dir, err := os.Open(s.layerDir(partial))
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	options := savefile.UnpackOptions{MaxBytes: size, MaxInodes: maxInodes, ReserveInodes: s.reserveInodes, Overlay: true}
+	index, err := savefile.UnpackIndexed(dir, content.Read(content.Chunks), content.Chunks, options)
+	if err != nil {
+		return nil, err
+	}
+	// After a power failure, files that look complete but are not would be saved as edits.
+	if err := unix.Syncfs(int(dir.Fd())); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(s.layerDir(partial), s.layerDir(name)); err != nil {
+		return nil, err
+	}
+	return index, nil
+}
+
+// reserveInodes makes sure that the node keeps inodes and space for its own files.
+func (s *Store) reserveInodes(n int64) error {
+	if !s.hasInodes(n) {
+		s.ExpireLayers(0)
+	}
+	if !s.hasInodes(n) {
+		return fmt.Errorf("no inodes are left: %w", new(diskspace.FullError))
+	}
+	return s.budget.Ensure(n * inodeBytes)
+}
+
+func (s *Store) hasInodes(n int64) bool {
+	var st unix.Statfs_t
+	if unix.Statfs(s.dir, &st) != nil || st.Files == 0 { // Btrfs has no fixed number
+		return true
+	}
+	return st.Ffree >= uint64(n)+min(st.Files/inodeMarginShare, maxInodeMargin)
+}
+
+// remember keeps the indexes of the newest layers, within the memory of the largest index.
+func (s *Store) remember(layer recentLayer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kept := []recentLayer{layer}
+	total := layer.index.MemoryBytes()
+	for _, old := range s.recent {
+		total += old.index.MemoryBytes()
+		if total > savefile.MaxIndexBytes || len(kept) == maxRecentLayers {
+			break
+		}
+		kept = append(kept, old)
+	}
+	s.recent = kept
+}
+
+// nearestLayer returns the reader's layer with the smallest delta of at most limit bytes, if any.
+func (s *Store) nearestLayer(reader string, chunks []blob.Chunk, limit int64) (name string, best *savefile.Delta) {
+	s.mu.Lock()
+	recent := slices.Clone(s.recent)
+	s.mu.Unlock()
+	for _, layer := range recent {
+		if reader == "" || layer.reader != reader {
+			continue
+		}
+		if delta := layer.index.Compare(chunks); delta.Bytes <= limit {
+			name, best = layer.name, delta
+			limit = delta.Bytes
+		}
+	}
+	return name, best
+}
+
+// Layer describes a base layer. Nodes send it to the leader, which knows whether the
+// files have been deleted.
+type Layer struct {
+	Name      string `cbor:"1,keyasint"`
+	Namespace string `cbor:"2,keyasint"`
+	Digest    string `cbor:"3,keyasint"`
+	// Source is that of the Content. While it exists, the layer may be a base for its later saves.
+	Source string `cbor:"4,keyasint,omitempty"`
+
+	usedAt time.Time
+}
+
+// UnusedLayers returns the layers that no copy has as its base.
+func (s *Store) UnusedLayers() []Layer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unusedLayers()
+}
+
+func (s *Store) unusedLayers() (list []Layer) {
+	layers, _ := os.ReadDir(filepath.Join(s.dir, layersDir)) // there may be none
+	files, err := os.ReadDir(s.dir)
+	if err != nil {
+		return nil
+	}
+	used := map[string]bool{}
+	for _, file := range files {
+		if id, ok := strings.CutSuffix(file.Name(), baseSuffix); ok {
+			used[filepath.Base(s.baseOf(id))] = true
+		}
+	}
+	for _, entry := range layers {
+		name := entry.Name()
+		fields := strings.SplitN(name, "-", 3)
+		info, err := entry.Info()
+		if err != nil || used[name] || layerBytes(name) == 0 || len(fields) < 3 {
+			continue
+		}
+		layer := Layer{Name: name, Digest: fields[1], Namespace: fields[2], usedAt: info.ModTime()}
+		if i := slices.IndexFunc(s.recent, func(r recentLayer) bool { return r.name == name }); i >= 0 {
+			layer.Source = s.recent[i].source
+		}
+		list = append(list, layer)
+	}
+	return list
+}
+
+// RemoveLayers removes those of the named layers that are still unused.
+func (s *Store) RemoveLayers(names []string) {
+	s.removeUnusedLayers(func(layer Layer) bool { return slices.Contains(names, layer.Name) })
+}
+
+// ExpireLayers removes the unused layers that have not become a base for a time, and returns their size.
+func (s *Store) ExpireLayers(age time.Duration) (freed int64) {
+	return s.removeUnusedLayers(func(layer Layer) bool { return age == 0 || time.Since(layer.usedAt) >= age })
+}
+
+func (s *Store) removeUnusedLayers(match func(Layer) bool) (freed int64) {
+	var doomed []string
+	s.mu.Lock()
+	for _, layer := range s.unusedLayers() {
+		partial := partialPrefix + rand.Text()
+		if !match(layer) || os.Rename(s.layerDir(layer.Name), s.layerDir(partial)) != nil {
+			continue
+		}
+		doomed = append(doomed, partial)
+		freed += layerBytes(layer.Name)
+		s.recent = slices.DeleteFunc(s.recent, func(r recentLayer) bool { return r.name == layer.Name })
+	}
+	s.mu.Unlock()
+	for _, name := range doomed {
+		_ = s.removeLayerDir(name) // CleanUp tries again
+	}
+	return freed
+}
+
+func (s *Store) removePartialLayers() (err error) {
+	entries, _ := os.ReadDir(filepath.Join(s.dir, layersDir)) // there may be none
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), partialPrefix) {
+			err = errors.Join(err, s.removeLayerDir(e.Name()))
+		}
+	}
+	return err
+}
+
+func (s *Store) removeLayerDir(name string) error {
+	layers, err := os.OpenRoot(filepath.Join(s.dir, layersDir))
+	if err != nil {
+		return err
+	}
+	defer layers.Close()
+	return sandbox.RemoveTree(layers, name)
+}

@@ -1,0 +1,96 @@
+package copystore
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"holdfast/client/blob"
+	"holdfast/node/internal/workspace/savefile"
+	"holdfast/sandbox"
+)
+
+const (
+	// minLayerBytes is the smallest save that is worth sharing as a base layer.
+	minLayerBytes = 4 << 20
+	// maxDeltaBytes bounds a delta, which is held in memory.
+	maxDeltaBytes = 16 << 20
+)
+
+// Save is a stored save.
+type Save struct {
+	Namespace, Digest string
+	Size              int64
+	// Reader identifies who is getting the files. An empty one matches nobody.
+	Reader string
+	// Open is called only if the node has not unpacked the save already.
+	Open func() (Content, error)
+}
+
+// Content gives access to a save.
+type Content struct {
+	Chunks []blob.Chunk
+	Read   func([]blob.Chunk) io.Reader
+	// Source identifies the workspace that wrote the save, if known. See Layer.
+	Source string
+}
+
+// Restore fills a new copy from a save. The error wraps blob.ErrDoesNotFit or ENOSPC if the
+// volume is too small, and a *diskspace.FullError if the node's disk is.
+//
+// A large save becomes a base layer that other copies share. A save that differs little
+// from such a layer is not unpacked: only the difference goes into the volume.
+func (c *Copy) Restore(ctx context.Context, save Save) error {
+	s := c.store
+	layered := !c.inMemory && save.Size >= minLayerBytes && s.canLayer()
+	if layered && c.useLayer(layerName(save)) {
+		return nil
+	}
+	content, err := save.Open()
+	if err != nil {
+		return err
+	}
+	if !layered {
+		return c.writeUpper(save.Size, func(upper *os.File) error {
+			return savefile.Unpack(upper, content.Read(content.Chunks), savefile.UnpackOptions{MaxBytes: c.size, Overlay: c.writable})
+		})
+	}
+	base, delta := s.nearestLayer(save.Reader, content.Chunks, min(maxDeltaBytes, save.Size/2, c.size/16))
+	if delta != nil && delta.Load(content.Read, c.writable) && c.useLayer(base) {
+		return c.writeUpper(delta.Bytes, func(upper *os.File) error {
+			return withFile(c.base, func(base *os.File) error {
+				return delta.Apply(upper, base, savefile.UnpackOptions{MaxBytes: c.size})
+			})
+		})
+	}
+	// A workspace can have as many files in its volume as in its base.
+	err = s.linkNewLayer(ctx, c.id, save, content, 2*sandbox.VolumeInodes(c.size))
+	c.base = s.baseOf(c.id)
+	return err
+}
+
+// useLayer gives the copy a base layer if the node has it, and reports whether it did.
+func (c *Copy) useLayer(name string) bool {
+	if !c.store.linkLayer(c.id, name) {
+		return false
+	}
+	c.base = c.store.layerDir(name)
+	return true
+}
+
+func (c *Copy) writeUpper(bytes int64, write func(upper *os.File) error) error {
+	if !c.inMemory {
+		if err := c.store.budget.Ensure(bytes); err != nil {
+			return err
+		}
+	}
+	upper, err := c.volume.Upper().Open(".")
+	if err != nil {
+		return err
+	}
+	defer upper.Close()
+	if err := write(upper); err != nil {
+		return err
+	}
+	return c.Sync() // after a power failure, missing files would be saved as deletions
+}
