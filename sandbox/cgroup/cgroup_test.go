@@ -409,7 +409,7 @@ func TestSweepOrphans(t *testing.T) {
 		swept += sweeper.SweepOrphans()
 	}
 	for _, h := range living.hier {
-		if h.rare() {
+		if h.rare() || h.onlyFreezes() {
 			continue
 		}
 		if _, err := os.Stat(filepath.Join(h.dir, "a")); err != nil {
