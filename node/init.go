@@ -137,7 +137,7 @@ func (f folder) found(ctx context.Context, cfg Config, creds *credentials, ca *p
 	for i, c := range []struct {
 		kind fsm.CommandType
 		body any
-	}{{fsm.CmdInitCluster, initial}, {fsm.CmdCreateToken, admin}, {fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: fsm.FeatureLevel}}} {
+	}{{fsm.CmdInitCluster, initial}, {fsm.CmdCreateToken, admin}, {fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: f.allowedLevel(fsm.FeatureLevel)}}} {
 		cmd, err := fsm.NewCommand(c.kind, fsm.RequestID{byte(i + 1)}, "init", c.body)
 		if err != nil {
 			return err

@@ -19,13 +19,16 @@ func FeatureLevel() int { return fsm.FeatureLevel }
 // release, and an older binary ignores it after a rollback.
 func (f folder) levelHold() string { return f.path("hold-feature-level") }
 
-func (n *Node) announcedLevel() uint32 {
-	text, err := os.ReadFile(n.folder.levelHold())
+func (n *Node) announcedLevel() uint32 { return n.folder.allowedLevel(n.featureLevel()) }
+
+// allowedLevel applies the hold, if there is one, to the level that a release supports.
+func (f folder) allowedLevel(supported uint32) uint32 {
+	text, err := os.ReadFile(f.levelHold())
 	if err != nil {
-		return n.featureLevel()
+		return supported
 	}
 	held, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 32) // no number holds the first level
-	return min(max(uint32(held), fsm.BaseFeatureLevel), n.featureLevel())
+	return min(max(uint32(held), fsm.BaseFeatureLevel), supported)
 }
 
 // dropStaleHold deletes a hold after the cluster refused its level as too old.

@@ -16,7 +16,9 @@ func (l *Leader) featureLevelDuty() Duty {
 		Step: func(ctx context.Context) (time.Duration, error) {
 			cluster, ok := l.cfg.State.Cluster()
 			level := nextLevel(l.cfg.FeatureLevel, cluster.FeatureLevel, l.cfg.State.Nodes())
-			if !ok || level == 0 {
+			// The first node of a cluster leads before it has said whether it holds the level.
+			self, _ := l.cfg.State.Node(fsm.NodeID(l.cfg.ID))
+			if !ok || level == 0 || !self.Registered {
 				return 0, nil
 			}
 			err := l.Commit(ctx, fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: level})
