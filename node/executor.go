@@ -229,6 +229,7 @@ func (n *Node) prove(rt *sandbox.Runtime) {
 	var cannot *sandbox.ErrCannotIsolate
 	switch {
 	case err == nil:
+		n.tryVolumes(rt)
 		n.isolates.Store(true)
 	case n.ctx.Err() != nil:
 	case errors.As(err, &cannot):

@@ -49,8 +49,8 @@ func (n *Node) attempts() worker.Executor {
 
 // abilities are what this host's sandboxes can do.
 func (n *Node) abilities() []sandbox.Ability {
-	if n.sandbox == nil {
-		return nil
+	if n.sandbox == nil { // another executor runs whatever it gets
+		return []sandbox.Ability{{Name: sandbox.AbilityDisk, Need: sandbox.NeedOptional, Available: true, Enforced: true}}
 	}
 	return n.sandbox.Abilities()
 }

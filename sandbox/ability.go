@@ -92,7 +92,6 @@ func (h hostFacts) abilities() []Ability {
 	r.add(NeedRequired, "seccomp", h.seccomp, "filter over all system calls", "run a kernel with CONFIG_SECCOMP_FILTER")
 	h.landlockRows(&r)
 	h.mountRows(&r)
-	r.add(NeedOptional, AbilityWritable, h.canOverlay() == nil, "overlayfs on ID-mapped layers, for writable images", "run Linux 5.19 or newer")
 	if h.uids[1] > 0 {
 		detail, remedy := fmt.Sprintf("%d to %d, one for each attempt", h.uids[0], h.uids[0]+h.uids[1]-1), ""
 		missing := h.cannotMap(h.uids[0], h.uids[1])
@@ -164,7 +163,10 @@ const remedyAppArmor = "AppArmor restricts user namespaces here: give the progra
 // Abilities lists what the machine offers to isolation, for a node's
 // registration and for people. The last one says whether tasks can run.
 func (r *Runtime) Abilities() []Ability {
-	list := r.host.abilities()
+	r.mu.Lock()
+	trial := r.trial
+	r.mu.Unlock()
+	list := append(r.host.abilities(), trial.abilities(r.host)...)
 	ready := Ability{Name: "sandbox", Need: NeedRequired, Available: true, Enforced: true, Detail: "tasks can run"}
 	err := r.Check()
 	if err != nil {

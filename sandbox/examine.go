@@ -49,6 +49,12 @@ func examineOn(ctx context.Context, host hostFacts, cfg Config, off control) (e 
 	if err != nil {
 		return e, err
 	}
+	if e.Cannot == nil && cfg.TrialDir != "" {
+		r.TryVolumes(ctx, cfg.TrialDir)
+	}
+	if err := ctx.Err(); err != nil {
+		return e, err
+	}
 	e.Abilities, e.Weaker = r.Abilities(), r.Weaker()
 	if e.Cannot != nil {
 		for i := range e.Abilities { // nothing runs, so nothing is in force

@@ -33,7 +33,7 @@ type Overlay struct {
 // User is who a command is inside its sandbox. On the host it has an ID of its own.
 type User struct{ UID, GID uint32 }
 
-// AbilityWritable is the ability of a machine on which CanOverlay succeeds.
+// AbilityWritable is the ability of a machine that can put a volume on disk over layers.
 const AbilityWritable = "writable"
 
 const (
@@ -42,10 +42,11 @@ const (
 )
 
 // CanOverlay says why Overlay.Layers and Spec.Writable cannot be used on this machine.
+// It goes by the kernel's version, unless Runtime.TryVolumes has shown that they work.
 func CanOverlay() error { return hostFacts{kernel: kernelVersion()}.canOverlay() }
 
 func (h hostFacts) canOverlay() error {
-	if !h.atLeast(5, 19) {
+	if !h.atLeast(5, 19) && !overlayWorked.Load() {
 		return &ErrCannotIsolate{Ability: AbilityWritable, Reason: "overlayfs cannot use ID-mapped layers", Remedy: "run Linux 5.19 or newer"}
 	}
 	return nil
@@ -297,9 +298,6 @@ func (s *stage) merge(v *Volume, layers []string, mapping int) (string, error) {
 	}
 	if err := s.actAsUser(); err != nil || len(layers) == 0 {
 		return dir + "/" + volumeUpper, err
-	}
-	if err := CanOverlay(); err != nil {
-		return "", err
 	}
 	// Without redirect_dir, renaming a directory of a lower layer fails with EXDEV.
 	// Without index and metacopy, the upper layer holds whole files and fits any lower ones.

@@ -191,15 +191,19 @@ const (
 // proverEnv is all that the prover's environment may hold.
 var proverEnv = []string{"GOMAXPROCS=1", "GOTRACEBACK=none", "GORACE=atexit_sleep_ms=0", "PATH=/proof"}
 
-func (r *Runtime) runProver(ctx context.Context, c challenge, lim Limits) (Result, []finding, error) {
+func proverSpec(c challenge, lim Limits) (Spec, error) {
 	input, err := json.Marshal(c)
-	if err != nil {
-		return Result{}, nil, err
-	}
 	lim.CPUMillis, lim.WallTime = 1000, startPatience
-	spec := Spec{
+	return Spec{
 		ID: "proof-" + c.Task, Command: []string{proverName}, Env: proverEnv,
 		Stdin: input, Limits: lim, Mounts: []Mount{{Source: "/proc/self/exe", Target: "/proof/" + proverName, self: true}},
+	}, err
+}
+
+func (r *Runtime) runProver(ctx context.Context, c challenge, lim Limits) (Result, []finding, error) {
+	spec, err := proverSpec(c, lim)
+	if err != nil {
+		return Result{}, nil, err
 	}
 	var out bytes.Buffer
 	s, err := r.Start(ctx, spec, Streams{Stdout: &out})

@@ -30,6 +30,7 @@ const (
 	proveWalls  = "walls"
 	proveMemory = "memory"
 	provePIDs   = "pids"
+	proveWrite  = "write" // not an escape: see TryVolumes
 )
 
 // finding is what the prover says of one check.
@@ -69,6 +70,10 @@ func prove() int {
 			w.try(&p)
 			p.finish()
 			found = append(found, p.finding)
+		}
+	case proveWrite:
+		if os.WriteFile(trialFile, []byte(trialText), 0o600) != nil {
+			return 1
 		}
 	case proveMemory:
 		hold := make([]byte, c.Amount)

@@ -38,6 +38,8 @@ type Config struct {
 	// Weakenable lists. One that is missing and not named here is a reason to
 	// run nothing.
 	AllowMissing []string
+	// TrialDir is where Examine calls TryVolumes; empty leaves that out.
+	TrialDir string
 	// Logger may be nil.
 	Logger hclog.Logger
 }
@@ -85,6 +87,7 @@ type Runtime struct {
 
 	mu       sync.Mutex
 	cannot   *ErrCannotIsolate // why nothing can run; nil when it can
+	trial    volumeTrial       // the latest
 	launcher *launcherClient
 	living   map[string]*Sandbox
 	pool     *pool // from the first Start on

@@ -3,9 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -60,19 +64,22 @@ func (a *app) listDoctors(c *cobra.Command) error {
 
 func (a *app) doctorSandboxCmd() *cobra.Command {
 	var cfg node.SandboxConfig
+	var data string
 	c := &cobra.Command{
 		Use: "sandbox", Short: "Check whether this machine can isolate tasks", Args: exactArgs(0),
 		Long: `Check which isolation features the kernel provides and the sandbox enforces, and
 suggest fixes for the rest. Then try to escape from real sandboxes, as every
-node does at startup, and list each outcome. This needs no node or data
-directory and leaves nothing behind. Without root, only the features are
-reported.
+node does at startup, and list each outcome. Last, try a tiny volume and a
+writable layer in the data directory, or in its parent if it does not exist yet.
+This needs no node and leaves nothing behind. Without root, only the features
+are reported.
 
 --allow-missing previews the sandbox.allow_missing setting, which
 accepts: ` + strings.Join(sandbox.Weakenable(), ", ") + `.
 
 ` + doctorExitHelp,
 		Example: `  holdfast doctor sandbox
+  holdfast doctor sandbox --data /srv/holdfast
   holdfast doctor sandbox --json | jq -r '.features[] | select(.available=="no").remedy'
   holdfast doctor sandbox -q > /dev/null || echo not here`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -82,9 +89,15 @@ accepts: ` + strings.Join(sandbox.Weakenable(), ", ") + `.
 			if err := cfg.ValidateUIDs(); err != nil {
 				return usagef("--uid-base, --uid-count: %w", err)
 			}
-			return a.examineSandbox(c.Context(), cfg)
+			fromEnv, _ := a.env("HOLDFAST_DATA")
+			dir, err := nearestDirectory(cmp.Or(data, fromEnv, node.Defaults().Data))
+			if err != nil {
+				return usagef("--data: %w", err)
+			}
+			return a.examineSandbox(c.Context(), cfg, dir)
 		},
 	}
+	c.Flags().StringVar(&data, "data", "", "data directory (default $HOLDFAST_DATA or "+node.Defaults().Data+")")
 	c.Flags().IntVar(&cfg.UIDBase, "uid-base", 0, "first user ID for tasks, as in sandbox.uid_base")
 	c.Flags().IntVar(&cfg.UIDCount, "uid-count", 0, "number of user IDs for tasks, as in sandbox.uid_count")
 	c.Flags().StringSliceVar(&cfg.AllowMissing, "allow-missing", nil, "features that may be missing (repeatable or comma-separated)")
@@ -92,9 +105,30 @@ accepts: ` + strings.Join(sandbox.Weakenable(), ", ") + `.
 	return c
 }
 
-func (a *app) examineSandbox(ctx context.Context, cfg node.SandboxConfig) error {
+// nearestDirectory returns dir, or the ancestor in which it would be created.
+func nearestDirectory(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", err
+	}
+	for ; ; dir = filepath.Dir(dir) {
+		info, err := os.Stat(dir)
+		switch {
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission): // without root nothing is tried
+		case err != nil:
+			return "", err
+		case !info.IsDir():
+			return "", fmt.Errorf("%s is not a directory", dir)
+		default:
+			return dir, nil
+		}
+	}
+}
+
+func (a *app) examineSandbox(ctx context.Context, cfg node.SandboxConfig, dir string) error {
 	e, err := sandbox.Examine(ctx, sandbox.Config{
 		CgroupParent: fmt.Sprintf("doctor-%d", os.Getpid()), AllowMissing: cfg.AllowMissing, UIDBase: cfg.UIDBase, UIDCount: cfg.UIDCount,
+		TrialDir: dir,
 	})
 	if err != nil {
 		return err
