@@ -72,6 +72,7 @@ func placementShape(s *Shape) Shape {
 		BurstMemoryBytes: s.BurstMemoryBytes,
 		Constraints:      s.Constraints,
 		Abilities:        s.Abilities,
+		Needs:            s.Needs,
 		Placement:        s.Placement,
 		Namespace:        s.Namespace,
 	}

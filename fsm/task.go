@@ -104,6 +104,10 @@ type Shape struct {
 	// DiskBytes repeats Spec.DiskBytes for the scheduler.
 	DiskBytes int64 `cbor:"66,keyasint,omitempty" level:"3,disk_bytes"`
 
+	// Needs are what the rest of the spec requires of a node, such as a disk or a
+	// host's path: see Meets. Unlike Abilities, the submitter does not write them.
+	Needs []string `cbor:"105,keyasint,omitempty" level:"4,placement"`
+
 	// The limits of a durable workspace, which reserves less: see Bursting.
 	BurstCPUMillis   uint32 `cbor:"53,keyasint,omitempty" level:"3,workspace"`
 	BurstMemoryBytes uint64 `cbor:"54,keyasint,omitempty" level:"3,workspace"`

@@ -39,6 +39,9 @@ func (s *Shape) Validate() error {
 	if err := validateAbilities(s.Abilities); err != nil {
 		return err
 	}
+	if err := validateAbilities(s.Needs); err != nil {
+		return err
+	}
 	return validateLabels(s.Labels)
 }
 
@@ -173,6 +176,11 @@ func (c *Constraint) Matches(labels []Label) bool {
 func (s *Shape) Fits(labels []Label, abilities []string) bool {
 	for i := range s.Constraints {
 		if !s.Constraints[i].Matches(labels) {
+			return false
+		}
+	}
+	for _, need := range s.Needs {
+		if !Meets(abilities, need) {
 			return false
 		}
 	}

@@ -56,6 +56,7 @@ func (n *Node) description() fsm.Node {
 		}
 	}
 	d.Abilities = append(d.Abilities, images.Ability(runtime.GOARCH))
+	d.Abilities = append(d.Abilities, n.host.Abilities()...)
 	slices.Sort(d.Abilities)
 	return d
 }
@@ -184,12 +185,16 @@ func (n *Node) registerHere(ctx context.Context, d fsm.Node) error {
 	if err := n.refuseDuplicate(ctx, d); err != nil {
 		return err
 	}
+	before, _ := n.state.Node(d.ID)
 	r, err := n.leader.Register(ctx, n.group, d, func() { n.note(string(d.ID), d.Addr) })
 	if err != nil {
 		return n.leaderError(err)
 	}
 	switch r.Code {
 	case fsm.OK:
+		if before.Lost {
+			n.log.Info("a lost worker is back", "name", d.Name, "node", d.ID)
+		}
 	case fsm.CodeForbidden:
 		return rpc.Errorf(rpc.CodeForbidden, "node %s was removed from the cluster, or never admitted: %s", d.ID, r.Detail)
 	case fsm.CodeConflict:

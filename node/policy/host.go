@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"holdfast/fsm"
@@ -42,6 +43,36 @@ func NewHost(paths []string, hidden ...string) (*Host, error) {
 		}
 	}
 	return h, nil
+}
+
+// maxPathAbilities leaves room for the sandbox's own among a node's 64 abilities.
+const maxPathAbilities = 24
+
+// Abilities tells the scheduler which trees this host offers. Too many of them
+// become their ancestors, and Check refuses what lies between. h may be nil.
+func (h *Host) Abilities() []string {
+	if h == nil {
+		return nil
+	}
+	trees := slices.Clone(h.paths)
+	for {
+		var list []string
+		deepest := 0
+		for _, p := range trees {
+			list = append(list, fsm.PathAbility(p.path, p.writable))
+			deepest = max(deepest, strings.Count(p.path, "/"))
+		}
+		slices.Sort(list)
+		list = slices.Compact(list)
+		if len(list) <= maxPathAbilities {
+			return list
+		}
+		for i, p := range trees {
+			if strings.Count(p.path, "/") == deepest {
+				trees[i].path = path.Dir(p.path)
+			}
+		}
+	}
 }
 
 // Check says why this host does not grant a path, or nil.

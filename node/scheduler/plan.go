@@ -147,6 +147,11 @@ func (w *worker) misfit(shape *fsm.Shape) string {
 			return "lack ability " + ability
 		}
 	}
+	for _, need := range shape.Needs {
+		if !fsm.Meets(w.Abilities, need) {
+			return "lack ability " + need
+		}
+	}
 	return ""
 }
 

@@ -1,0 +1,51 @@
+package fsm
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// NeedsLevel is the feature level from which a Shape has Needs.
+const NeedsLevel = 4
+
+// The prefixes of the abilities and needs that stand for a host's directory tree.
+const (
+	readPrefix  = "path:"
+	writePrefix = "path-rw:"
+)
+
+// PathAbility names a host's tree, as a node's ability or as one of a Shape's Needs.
+// A path that is too long becomes an ancestor, so the node must still check each mount.
+func PathAbility(dir string, writable bool) string {
+	prefix := readPrefix
+	if writable {
+		prefix = writePrefix
+	}
+	for len(writePrefix)+len(dir) > maxKeyBytes && path.IsAbs(dir) {
+		dir = path.Dir(dir)
+	}
+	return prefix + dir
+}
+
+func cutPath(ability string) (dir string, writable, ok bool) {
+	if dir, ok = strings.CutPrefix(ability, writePrefix); ok {
+		return dir, true, true
+	}
+	dir, ok = strings.CutPrefix(ability, readPrefix)
+	return dir, false, ok
+}
+
+// Meets reports whether a node with these abilities meets one of a Shape's Needs: it
+// has that ability, or offers a tree that contains that path.
+func Meets(abilities []string, need string) bool {
+	wanted, writes, isPath := cutPath(need)
+	if !isPath {
+		return slices.Contains(abilities, need)
+	}
+	return slices.ContainsFunc(abilities, func(ability string) bool {
+		offered, writable, ok := cutPath(ability)
+		rest, below := strings.CutPrefix(wanted, strings.TrimSuffix(offered, "/"))
+		return ok && below && (rest == "" || rest[0] == '/') && (writable || !writes)
+	})
+}

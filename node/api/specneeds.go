@@ -1,0 +1,47 @@
+package api
+
+import (
+	"slices"
+
+	"holdfast/fsm"
+	"holdfast/sandbox"
+)
+
+func init() { addSpecField(specField{admit: deriveNeeds}) }
+
+// maxPathNeeds leaves room for the disk among the 64 needs of a shape. The node checks every mount.
+const maxPathNeeds = 63
+
+// deriveNeeds tells the scheduler what a spec needs of a node, once the cluster can store that.
+func deriveNeeds(s *server, _ string, spec *fsm.Spec, _ string) *problem {
+	spec.Shape.Needs = nil // an inherited spec may have others
+	if spec.DiskBytes == 0 && len(spec.Mounts) == 0 {
+		return nil
+	}
+	if s.host.State == nil || s.host.State.RequireLevel(fsm.NeedsLevel, "").Code != fsm.OK {
+		return nil
+	}
+	for _, m := range spec.Mounts[:min(len(spec.Mounts), maxPathNeeds)] {
+		spec.Shape.Needs = append(spec.Shape.Needs, fsm.PathAbility(m.Source, m.Writable))
+	}
+	// A path that no node offers is most likely a mistake. The attempt then fails
+	// and says what to configure, where the task would otherwise wait for ever.
+	if len(spec.Mounts) > 0 && !s.anyNodeMeets(&spec.Shape) {
+		spec.Shape.Needs = nil
+	}
+	if spec.DiskBytes > 0 {
+		spec.Shape.Needs = append(spec.Shape.Needs, sandbox.AbilityDisk)
+	}
+	slices.Sort(spec.Shape.Needs)
+	spec.Shape.Needs = slices.Compact(spec.Shape.Needs)
+	return nil
+}
+
+// anyNodeMeets reports whether a node has the labels and abilities for a shape, or
+// may have them when it has restarted.
+func (s *server) anyNodeMeets(shape *fsm.Shape) bool {
+	return slices.ContainsFunc(s.host.State.Nodes(), func(n fsm.NodeView) bool {
+		restarting := n.Registered && !n.Lost && len(n.Abilities) == 0
+		return !n.Removed && (restarting || shape.Fits(n.Labels, n.Abilities))
+	})
+}
