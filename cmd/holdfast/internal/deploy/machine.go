@@ -35,6 +35,7 @@ var (
 // facts are the output of the inspect action.
 type facts struct {
 	Systemd           bool
+	LacksE2fsprogs    bool
 	PID               int    // 0 if the node is stopped
 	Installed, Staged string // checksums
 	Certificate       []byte

@@ -74,6 +74,21 @@ unit_unseals() {
   } | grep -qE 'Credential(Encrypted)?=holdfast-seal|HOLDFAST_(UNSEAL_FILE|SEAL_PASSPHRASE)='
 }
 
+install_e2fsprogs() {
+  if command -v apt-get >/dev/null; then
+    # NEEDRESTART_SUSPEND: installing must not restart any service.
+    export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
+    set -- apt-get -qq -y -o DPkg::Lock::Timeout=30
+    "$@" install e2fsprogs || { "$@" update && "$@" install e2fsprogs; }
+  elif command -v dnf >/dev/null; then dnf -q -y install e2fsprogs
+  elif command -v yum >/dev/null; then yum -q -y install e2fsprogs
+  elif command -v zypper >/dev/null; then zypper -q -n install e2fsprogs
+  elif command -v apk >/dev/null; then apk add -q e2fsprogs e2fsprogs-extra
+  else echo "no known package manager"
+  fi
+}
+lacks_e2fsprogs() { ! { command -v mkfs.ext4 && command -v e2fsck && command -v resize2fs; } >/dev/null; }
+
 action=$1
 shift
 case $action in
@@ -84,6 +99,7 @@ inspect)
   flag() { if "$@"; then echo true; else echo false; fi; }
   cat <<END
 {"Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
+"LacksE2fsprogs": $(flag lacks_e2fsprogs),
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
 "Drained": $(flag test -f $data/deploy-drained), "Unverified": $(flag test -f $data/deploy-unverified),
 "Certificate": "$(encoded $data/node.crt)", "Config": "$(encoded $data/config.yaml)"}
@@ -109,6 +125,10 @@ unit)
 sysctl) # Containers refuse these settings; the node then warns at startup.
   file=/etc/sysctl.d/90-holdfast.conf
   [ -e $file ] || { receive $file 644 "$1"; sysctl -q -e -p $file || true; }
+  ;;
+e2fsprogs)
+  output=$(umask 022 && install_e2fsprogs 2>&1 </dev/null) || true
+  ! lacks_e2fsprogs || fail "$(echo "$output" | tail -n 1)"
   ;;
 needrestart) [ -e $needrestart ] || (umask 022 && receive $needrestart 644 "$1") ;;
 unseal) # Opens the keys as a starting node would.

@@ -42,6 +42,9 @@ func (f *Fleet) Up(ctx context.Context, save func(Access) error) error {
 		}
 		return f.removePredecessors(ctx)
 	}
+	if err := f.each(f.machines, func(m *machine) error { return m.bringE2fsprogs(ctx) }); err != nil {
+		return err
+	}
 	// A stopped cluster starts first, so that its pins apply before anything is uploaded.
 	if err := f.start(ctx, f.where(func(m *machine) bool { return m.nodeID != "" && m.PID == 0 })); err != nil {
 		return err
@@ -85,6 +88,7 @@ func (f *Fleet) planUp() error {
 		return errNoServer
 	}
 	return f.each(f.machines, func(m *machine) error {
+		m.planE2fsprogs()
 		if m.nodeID != "" {
 			return m.planExisting()
 		}
@@ -145,6 +149,27 @@ func (m *machine) install(ctx context.Context) error {
 	}
 	m.progress("installed")
 	return m.send(ctx, "config", config)
+}
+
+const installE2fsprogs = "install e2fsprogs"
+
+func (m *machine) planE2fsprogs() {
+	if m.LacksE2fsprogs {
+		m.actions = append(m.actions, installE2fsprogs)
+	}
+}
+
+// bringE2fsprogs installs what volumes on disk need. A node runs other tasks without it.
+func (m *machine) bringE2fsprogs(ctx context.Context) error {
+	if !m.LacksE2fsprogs {
+		return nil
+	}
+	m.progress("installing e2fsprogs")
+	if err := m.do(ctx, "e2fsprogs"); err != nil {
+		m.actions = slices.DeleteFunc(m.actions, func(action string) bool { return action == installE2fsprogs })
+		m.notes = append(m.notes, fmt.Sprintf("it has no volumes on disk, for workspaces and --disk, until you install this package: %v", err))
+	}
+	return ctx.Err()
 }
 
 func (m *machine) start(ctx context.Context) error {

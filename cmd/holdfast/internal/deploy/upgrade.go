@@ -25,6 +25,9 @@ func (f *Fleet) Upgrade(ctx context.Context) error {
 	if err := f.each(f.machines, func(m *machine) error { return m.exemptFromRestarts(ctx) }); err != nil {
 		return err
 	}
+	if err := f.each(f.machines, func(m *machine) error { return m.bringE2fsprogs(ctx) }); err != nil {
+		return err
+	}
 	if err := f.resume(ctx); err != nil {
 		return err
 	}
@@ -73,6 +76,7 @@ func (f *Fleet) planUpgrade(ctx context.Context) error {
 		case m.upgrading():
 			m.actions = []string{"finish upgrade"}
 		}
+		m.planE2fsprogs()
 		return m.requireBinary()
 	})
 }
