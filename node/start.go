@@ -181,7 +181,7 @@ func (n *Node) joinGroup() error {
 			MaxVoters: n.cfg.Voters, Stable: stable, Interval: min(time.Second, stable),
 			Removed: func(id string) bool { return n.state.Revoked(fsm.NodeID(id)) }, MayDemote: n.mayDemote,
 		},
-		Now: n.now, Elapsed: bootClock, Metrics: n.registry, Logger: n.log.Named("raft"),
+		Now: n.now, Elapsed: bootClock, Metrics: n.registry, Logger: n.raftLogger(),
 		OnFatal: n.fail, OnApplied: n.applied, OnRestored: n.restored,
 	})
 	if err != nil {

@@ -139,6 +139,8 @@ func (c Config) memberlist(d *delegate) *memberlist.Config {
 	conf.RequireNodeNames = true
 	conf.UDPBufferSize = packetBytes
 	conf.Delegate, conf.Events, conf.Alive = d, d, d
-	conf.Logger = c.Logger.StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
+	// The library warns of every probe that fails, and nodes behind NAT fail them for
+	// ever. Gossip is only a hint: leases and Raft report what is really down.
+	conf.Logger = c.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})
 	return conf
 }

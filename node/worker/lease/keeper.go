@@ -287,7 +287,15 @@ func (k *Keeper) expire(ctx context.Context, lost []loss) error {
 				k.forget(w.Node)
 			}
 		}
-		k.cfg.Logger.Warn("worker is lost: it did not renew its lease", "node", w.Node, "incarnation", w.Incarnation, "lease", k.cfg.Duration, "extended", len(w.keep))
+		k.cfg.Logger.Warn("worker is lost: it did not renew its lease", "name", k.nameOf(w.Node), "node", w.Node, "incarnation", w.Incarnation, "lease", k.cfg.Duration, "extended", len(w.keep))
 	}
 	return nil
+}
+
+func (k *Keeper) nameOf(id fsm.NodeID) string {
+	if k.cfg.State == nil {
+		return ""
+	}
+	v, _ := k.cfg.State.Node(id)
+	return v.Name
 }
