@@ -29,6 +29,10 @@ var builtIn = []client.AlertRule{
 	{Name: "unreachable", Types: []string{"network.unreachable"}, GroupBy: "target"},
 	{Name: "low-disk", Types: []string{"disk.low"}, GroupBy: "target"},
 	{Name: "storage-redundancy", Types: []string{"storage.degraded", "storage.damaged"}, GroupBy: "type"},
+	{Name: "blob-store", Types: []string{"storage.unreachable"}, Severity: client.SeverityCritical},
+	// By namespace, so that one tenant's workspaces cannot use up the groups of a rule.
+	{Name: "failed-saves", Types: []string{"workspace.save_failed"}, GroupBy: "namespace"},
+	{Name: "rollbacks", Types: []string{"workspace.rolled_back"}, GroupBy: "namespace", Dedup: 5 * minute},
 	{Name: "certificate-expiry", Types: []string{"network.cert_expiring"}, GroupBy: "target", Dedup: 23 * hour},
 	{
 		Name: "security-changes", Types: []string{"policy.changed", "settings.changed", "key.changed"},

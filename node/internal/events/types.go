@@ -13,7 +13,7 @@ var knownTypes = []string{
 	"access.changed", "access.denied", "access.limited",
 	"audit.expired", "audit.truncated",
 	"auth.expired", "auth.failed",
-	"backup.accessed", "backup.failed",
+	"backup.accessed", "backup.damaged", "backup.failed",
 	"credential.rejected",
 	"disk.low",
 	"egress.denied", "egress.traffic",
@@ -30,7 +30,7 @@ var knownTypes = []string{
 	"session.refreshed", "session.reused", "session.revoked",
 	"settings.changed",
 	"state.diverged",
-	"storage.damaged", "storage.degraded", "storage.lost",
+	"storage.damaged", "storage.degraded", "storage.lost", "storage.unreachable",
 	"user.locked",
 	"workspace.recovered", "workspace.rolled_back", "workspace.save_failed",
 }

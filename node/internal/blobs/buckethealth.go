@@ -1,0 +1,153 @@
+package blobs
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/feature"
+)
+
+const (
+	// Requests cost money, so a working bucket is probed seldom unless a write fails.
+	probeEvery        = 15 * time.Second
+	probeFailingEvery = 3 * time.Second
+	probeTimeout      = 5 * time.Second
+	probePoll         = time.Second // so that a changed setting is tried at once
+
+	// bucketAlarmAfter lets a second probe confirm a failure before it raises an event.
+	bucketAlarmAfter = probeFailingEvery
+	// probeObject cannot be the name of a chunk, which is hexadecimal.
+	probeObject = "probe"
+
+	usageLifetime = 2 * time.Second // counting reads every row
+)
+
+// BucketFailure says why a server cannot use the bucket of storage.s3.
+type BucketFailure struct {
+	Err   error
+	Since time.Time
+}
+
+// BucketMonitor is what one server knows of the bucket.
+type BucketMonitor struct {
+	store   *Store
+	host    *feature.Host
+	failure atomic.Pointer[BucketFailure]
+
+	mu        sync.Mutex
+	usage     client.BucketStatus
+	countedAt time.Time
+}
+
+// Monitor gives access to a server's BucketMonitor.
+var Monitor = feature.Define(func(h *feature.Host) (*BucketMonitor, error) {
+	m := &BucketMonitor{store: Feature.Of(h), host: h}
+	h.Go(m.run)
+	return m, nil
+})
+
+// Failure returns nil if the bucket works, or if there is none.
+func (m *BucketMonitor) Failure() *BucketFailure { return m.failure.Load() }
+
+// Usage counts the chunks in S3. It returns nil if the cluster does not use S3.
+func (m *BucketMonitor) Usage() *client.BucketStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.countedAt) > usageLifetime {
+		m.usage = client.BucketStatus{}
+		for b := range fsm.Blobs.Scan(m.host.State.View(), "", "") {
+			if b.S3Dir != "" {
+				m.usage.Chunks++
+				m.usage.Bytes += b.Size
+			}
+		}
+		m.countedAt = time.Now()
+	}
+	if m.usage.Chunks == 0 && s3Setting.Get(m.host.State).URL == "" {
+		return nil
+	}
+	return new(m.usage)
+}
+
+// run probes the bucket, and reports when it fails and when it works again.
+func (m *BucketMonitor) run(ctx context.Context) {
+	var probed S3Config
+	var probedAt time.Time
+	outage := alarm{after: bucketAlarmAfter}
+	for {
+		select {
+		case <-time.After(probePoll):
+		case <-ctx.Done():
+			return
+		}
+		pause := probeEvery
+		if m.Failure() != nil {
+			pause = probeFailingEvery
+		} else if m.store.writeFailed.Load() {
+			pause = 0
+		}
+		setting := s3Setting.Get(m.host.State)
+		if setting == probed && time.Since(probedAt) < pause {
+			continue
+		}
+		err := m.probeBucket(ctx, setting)
+		if ctx.Err() != nil {
+			return
+		}
+		probed = setting
+		probedAt = time.Now()
+		m.recordProbe(err)
+		if outage.ring(err != nil, probedAt) {
+			m.store.emit("storage.unreachable", client.SeverityWarning, "the bucket of the setting storage.s3: "+err.Error())
+		}
+	}
+}
+
+// probeBucket lists, which needs the service, the credentials and the bucket. Only
+// after a failed write does it write, because a bucket may keep every version.
+func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error {
+	if setting.URL == "" {
+		m.store.writeFailed.Store(false)
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	b, err := m.store.openBucket()
+	if err != nil {
+		return err
+	}
+	probe := fsm.Blob{S3Dir: m.host.ClusterID, Object: probeObject}
+	for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: s3Key(probe), MaxKeys: 1}) {
+		if o.Err != nil {
+			return o.Err
+		}
+	}
+	if ctx.Err() != nil || !m.store.writeFailed.Swap(false) {
+		return ctx.Err() // the iterator may end without reporting it
+	}
+	if err := m.store.putS3(ctx, probe, []byte(probeObject)); err != nil {
+		return err
+	}
+	_ = b.remove(ctx, probe) // otherwise the sweep deletes it
+	return nil
+}
+
+func (m *BucketMonitor) recordProbe(err error) {
+	before := m.Failure()
+	switch {
+	case err == nil && before != nil:
+		m.host.Log.Info("the S3 bucket works again", "after", m.host.Now().Sub(before.Since).Round(time.Second))
+		m.failure.Store(nil)
+	case err != nil && before == nil:
+		m.host.Log.Warn("the S3 bucket cannot be used", "error", err)
+		m.failure.Store(&BucketFailure{err, m.host.Now()})
+	case err != nil:
+		m.failure.Store(&BucketFailure{err, before.Since})
+	}
+}
