@@ -57,6 +57,9 @@ type ClusterStatus struct {
 	StateHash    string   `json:"state_hash,omitempty" doc:"Hash of the state at index; only if asked for"`
 
 	Redundancy *Redundancy `json:"redundancy,omitempty" doc:"Of the stored files; absent until the leader has counted the copies"`
+
+	Bucket   *BucketStatus    `json:"bucket,omitempty" doc:"Absent unless files are stored in S3"`
+	Problems []ClusterProblem `json:"problems,omitzero" doc:"What is wrong now, critical problems first; absent from older releases"`
 }
 
 // Member is one server of the raft group.

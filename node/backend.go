@@ -204,7 +204,9 @@ func (b backend) Cluster(ctx context.Context, hash bool) (*client.ClusterStatus,
 		}
 		s.Members = append(s.Members, member)
 	}
-	s.Redundancy = blobs.Feature.Of(n.features).Redundancy(ctx, members)
+	if leader.ID != "" { // otherwise a state that is not yet replayed would pass for one without files
+		s.Redundancy = blobs.Feature.Of(n.features).Redundancy(ctx, members)
+	}
 	s.Tolerates = tolerates(s.Members, voters)
 	if r := s.Redundancy; r != nil && r.Chunks > r.Lost {
 		s.Tolerates = max(0, min(s.Tolerates, r.Copies-1))

@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/grade"
+	"holdfast/node/internal/health"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/integrity"
@@ -65,6 +66,8 @@ var features = []feature.Feature{
 	integrity.Feature, // this and the rest only observe
 	netmon.Responder,
 	netmon.Feature,
+	blobs.Monitor,
+	health.Feature,
 	activity.Feature,
 	grade.Feature,
 }
@@ -116,6 +119,7 @@ func (n *Node) buildFeatures(methods *rpc.Server) error {
 		return err
 	}
 	n.connectBlobs()
+	n.connectHealth()
 	return nil
 }
 

@@ -17,22 +17,31 @@ func (a *app) clusterCmd() *cobra.Command {
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
 	var watch time.Duration
+	var check bool
 	status := &cobra.Command{
-		Use: "status", Short: "Show the leader, members, task counts and redundancy", Args: exactArgs(0),
-		Example: "  holdfast cluster status\n  holdfast cluster status --watch 1s",
+		Use: "status", Short: "Show problems, the leader, members, task counts and redundancy", Args: exactArgs(0),
+		Long:    statusHelp,
+		Example: "  holdfast cluster status\n  holdfast cluster status --watch 1s\n  holdfast cluster status --check || echo 'needs attention'",
 		RunE: func(c *cobra.Command, _ []string) error {
+			if check && watch != 0 {
+				return usagef("--check reports once, by its exit code: leave out --watch")
+			}
 			return a.with(func(cl *client.Client) error {
 				return a.repeat(c.Context(), watch, func() error {
 					s, err := cl.Cluster(c.Context())
 					if err != nil {
 						return err
 					}
-					return a.emit(s, func() { a.showCluster(s) })
+					if err := a.emit(s, func() { a.showCluster(s) }); err != nil || !check {
+						return err
+					}
+					return checkProblems(s)
 				})
 			})
 		},
 	}
 	status.Flags().DurationVar(&watch, "watch", 0, "refresh at this interval")
+	status.Flags().BoolVar(&check, "check", false, "exit with 10 if there are warnings, or 11 if a problem is critical")
 	transfer := &cobra.Command{
 		Use: "transfer", Short: "Transfer leadership to another voter", Args: exactArgs(0),
 		Long:    "Transfer leadership to another voter, for example before maintenance. Running\ntasks are not affected.",
@@ -100,14 +109,11 @@ func (a *app) showCluster(s *client.ClusterStatus) {
 	if s.Leader != "" {
 		leader = memberName(s, s.Leader) + " at " + s.LeaderAddr
 	}
-	files := ""
-	if s.Redundancy != nil {
-		files = s.Redundancy.String()
-	}
+	a.showProblems(s)
 	a.fields("Cluster", s.ClusterID, "Leader", leader, "Term", fmt.Sprint(s.Term),
 		"Index", fmt.Sprintf("%d applied, %d committed, on %s", s.Index, s.CommitIndex, memberName(s, s.AnsweredBy)),
 		"Tasks", fmt.Sprintf("%d queued, %d running, %d ended", s.Queued, s.Running, s.Finished),
-		"Tolerates", fmt.Sprintf("the failure of %d voter(s)", s.Tolerates), "Files", files,
+		"Tolerates", fmt.Sprintf("the failure of %d voter(s)", s.Tolerates), "Files", storedFiles(s),
 		"Features", features(s), "CA pin", s.CAPin, "State hash", s.StateHash)
 	if len(s.Members) == 0 {
 		return

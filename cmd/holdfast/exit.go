@@ -25,6 +25,9 @@ const (
 
 	exitAltered = 9 // of audit: a record is not what it was
 
+	exitWarning  = 10 // of cluster status --check
+	exitCritical = 11
+
 	exitTimeout     = 124
 	exitSelf        = 125
 	exitNotStarted  = 127
@@ -46,8 +49,8 @@ const exitHelp = `Exit codes:
   5    unavailable: no node responded, there is no leader, or the queue is full
   6    conflict with the current state
   130  interrupted
-run and wait exit with the task's code instead. doctor and audit also use
-7 to 9; see their help.`
+run and wait exit with the task's code instead. doctor, audit and cluster status
+also use 7 to 11; see their help.`
 
 const taskExitHelp = `Exit codes:
   the command's own, if it exited

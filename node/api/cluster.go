@@ -50,7 +50,7 @@ type clusterInput struct {
 	StateHash   bool   `query:"state_hash" doc:"Include the hash of the state at index; takes time with many tasks"`
 }
 
-func (s *server) getCluster(ctx context.Context, _ *call, in *clusterInput) (*reply[*client.ClusterStatus], error) {
+func (s *server) getCluster(ctx context.Context, c *call, in *clusterInput) (*reply[*client.ClusterStatus], error) {
 	var out reply[*client.ClusterStatus]
 	if in.Consistency != "stale" || in.MinIndex > 0 || in.MaxAge != "" {
 		fresh, err := s.barrier(ctx, ReadParams{Consistency: in.Consistency, MaxAge: in.MaxAge, MinIndex: in.MinIndex})
@@ -63,6 +63,7 @@ func (s *server) getCluster(ctx context.Context, _ *call, in *clusterInput) (*re
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster's status: %w", err)
 	}
+	s.addProblems(ctx, c, status)
 	out.Index, out.Body = max(out.Index, status.Index), status
 	return &out, nil
 }

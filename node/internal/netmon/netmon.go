@@ -103,6 +103,21 @@ func (s *Service) local(ctx context.Context, refresh bool) ([]client.NetworkChec
 	return round.([]client.NetworkCheck), err
 }
 
+// Findings returns, from this node's latest round, the error of each outside service
+// that failed, and the targets whose certificates expire soon.
+func (s *Service) Findings() (unreachable map[string]string, expiring []string) {
+	unreachable = map[string]string{}
+	for _, c := range s.lastRound() {
+		if c.Status == statusFailed && c.Kind == "service" {
+			unreachable[c.Target] = c.Error
+		}
+		if c.Status == statusExpiring {
+			expiring = append(expiring, c.Target)
+		}
+	}
+	return unreachable, expiring
+}
+
 func (s *Service) lastRound() []client.NetworkCheck {
 	s.mu.Lock()
 	defer s.mu.Unlock()

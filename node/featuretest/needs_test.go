@@ -1,0 +1,90 @@
+package featuretest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"holdfast/client"
+	"holdfast/node"
+	"holdfast/node/nodetest"
+)
+
+func needsRoot(t *testing.T) {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("sandboxes need root")
+	}
+}
+
+// breakMkfs makes mkfs.ext4 fail for the images in the directories of nodes with a name.
+func breakMkfs(t *testing.T, name string) {
+	bin := t.TempDir()
+	script := fmt.Sprintf("#!/bin/sh\ncase $(readlink /proc/self/fd/3) in */%s/*) echo broken; exit 1 ;; esac\nexec /sbin/mkfs.ext4 \"$@\"\n", name)
+	workersMust(t, os.WriteFile(filepath.Join(bin, "mkfs.ext4"), []byte(script), 0o755))
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+}
+
+// runCopies runs enough copies of a task for every node to get one, and wants all on one node.
+func runCopies(t *testing.T, admin *client.Client, spec client.TaskSpec, on *nodetest.Node) {
+	t.Helper()
+	var ids []string
+	for range 4 {
+		task, err := admin.Submit(t.Context(), spec)
+		workersMust(t, err)
+		ids = append(ids, task.ID)
+	}
+	for _, id := range ids {
+		task, err := admin.Wait(t.Context(), id)
+		workersMust(t, err)
+		if task.State != "succeeded" || task.Node != on.ID() {
+			t.Errorf("want success on %s, got %s on %s: %+v", on.ID(), task.State, task.Node, task.Result)
+		}
+	}
+}
+
+func TestDiskWorkAvoidsANodeWithoutVolumes(t *testing.T) {
+	needsRoot(t)
+	breakMkfs(t, "n1")
+	ctx := t.Context()
+	broken := nodetest.Start(t, 1)[0]
+	status, err := broken.Admin.Cluster(ctx)
+	workersMust(t, err)
+	if !slices.ContainsFunc(status.Problems, func(p client.ClusterProblem) bool { return p.Code == "no_volumes" }) {
+		t.Errorf("problems: %+v", status.Problems)
+	}
+	spec := client.TaskSpec{Command: []string{"sleep", "0.2"}, DiskBytes: 16 << 20}
+	waiting, err := broken.Admin.Submit(ctx, spec)
+	workersMust(t, err)
+	waiting, err = broken.Admin.Get(ctx, waiting.ID)
+	workersMust(t, err)
+	if waiting.State != "queued" || !strings.Contains(waiting.Waiting, "lacks ability disk") {
+		t.Errorf("%+v", waiting)
+	}
+
+	runCopies(t, broken.Admin, spec, nodetest.StartWorker(t, broken))
+}
+
+func TestMountsGoToNodesThatOfferThem(t *testing.T) {
+	needsRoot(t)
+	t.Parallel()
+	dir := t.TempDir()
+	data := filepath.Join(dir, "data")
+	workersMust(t, os.Mkdir(data, 0o755))
+	server := nodetest.Start(t, 1)[0]
+	worker := nodetest.StartWorker(t, server, func(c *node.Config) { c.Sandbox.Paths = []string{dir} })
+	spec := client.TaskSpec{Command: []string{"sleep", "0.2"}, Mounts: []client.Mount{{Source: data, Target: "/in"}}}
+	runCopies(t, server.Admin, spec, worker)
+
+	// What no node offers fails with advice, instead of waiting.
+	spec.Mounts[0].Writable = true
+	task, err := server.Admin.Submit(t.Context(), spec)
+	workersMust(t, err)
+	task, err = server.Admin.Wait(t.Context(), task.ID)
+	workersMust(t, err)
+	if task.State != "failed" || !strings.Contains(task.Result.Message, "sandbox.paths") {
+		t.Errorf("%+v", task.Result)
+	}
+}

@@ -1,0 +1,141 @@
+package health
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"holdfast/client"
+)
+
+// scrapeTimeout leaves most of Prometheus' default of 10 s to the other collectors.
+const scrapeTimeout = 3 * time.Second
+
+var descriptions []*prometheus.Desc
+
+func describe(name, help string, labels ...string) *prometheus.Desc {
+	d := prometheus.NewDesc(name, help, labels, nil)
+	descriptions = append(descriptions, d)
+	return d
+}
+
+// No label names a tenant's object: any cluster-wide viewer may read the metrics.
+var (
+	problemDesc        = describe("holdfast_cluster_problem", "1 while the cluster's status lists this problem.", "code", "severity")
+	toleranceDesc      = describe("holdfast_cluster_failure_tolerance", "Voters that may fail before writes stop or stored files become unavailable.")
+	votersDesc         = describe("holdfast_cluster_voters", "Voters in the Raft group, healthy or not.")
+	tasksDesc          = describe("holdfast_cluster_tasks", "Tasks that are queued or running.", "state")
+	queueLimitDesc     = describe("holdfast_cluster_queue_limit", "Queued tasks at which submissions are refused.")
+	backupDesc         = describe("holdfast_backup_last_success_timestamp_seconds", "When the last good backup was made; 0 if a scheduled kind has none yet.", "kind")
+	backupIntervalDesc = describe("holdfast_backup_interval_seconds", "Time between scheduled backups; 0 if there are none.")
+	diskFreeDesc       = describe("holdfast_node_disk_free_bytes", "Free space for a node's data directory, including its caches.", "node")
+	diskSizeDesc       = describe("holdfast_node_disk_size_bytes", "Size of the file system with a node's data directory.", "node")
+	workspacesDesc     = describe("holdfast_workspaces", "Workspaces by phase.", "phase")
+	unsavedDesc        = describe("holdfast_workspace_unsaved_age_seconds", "Age of the oldest unsaved change among the workspaces in a phase.", "phase")
+)
+
+// collector derives the metrics at each scrape, from the same facts as the status.
+type collector struct{ *Service }
+
+// Describe implements prometheus.Collector.
+func (collector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range descriptions {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
+	defer cancel()
+	status, err := c.Cluster(ctx)
+	if err != nil {
+		return // this server has not received the state yet
+	}
+	f := c.gather(ctx, status)
+	c.askAges(ctx, f.workspaces, func(workspaceFacts) bool { return true })
+	set := func(d *prometheus.Desc, value float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	cluster, _ := c.host.State.Cluster()
+	set(queueLimitDesc, float64(cluster.Settings.QueueBound))
+	f.clusterMetrics(set)
+	f.backupMetrics(set)
+	f.diskMetrics(set)
+	f.workspaceMetrics(set)
+}
+
+type setGauge func(d *prometheus.Desc, value float64, labels ...string)
+
+func (f *facts) clusterMetrics(set setGauge) {
+	found := f.problems(Viewer{})
+	for _, c := range checks {
+		value := 0.0
+		if slices.ContainsFunc(found, func(p client.ClusterProblem) bool { return p.Code == c.code }) {
+			value = 1
+		}
+		set(problemDesc, value, c.code, c.severity)
+	}
+	voters := 0
+	for _, m := range f.status.Members {
+		if m.Role != "replica" {
+			voters++
+		}
+	}
+	set(votersDesc, float64(voters))
+	set(toleranceDesc, float64(f.status.Tolerates))
+	set(tasksDesc, float64(f.status.Queued), "queued")
+	set(tasksDesc, float64(f.status.Running), "running")
+}
+
+func (f *facts) backupMetrics(set setGauge) {
+	set(backupIntervalDesc, time.Duration(f.backup.Interval).Seconds())
+	last := func(kind string, at *time.Time, scheduled bool) {
+		if at != nil {
+			set(backupDesc, float64(at.Unix()), kind)
+		} else if scheduled {
+			set(backupDesc, 0, kind)
+		}
+	}
+	last("state", f.backup.LastAt, f.backup.Interval > 0)
+	if f.backup.Content != "" || f.backup.Interval == 0 { // a manual one must not look like a late one
+		last("content", f.backup.LastContentAt, f.backup.Interval > 0)
+	}
+}
+
+func (f *facts) diskMetrics(set setGauge) {
+	previous := ""
+	for _, n := range f.nodes {
+		if n.Lost || n.disk.TotalBytes == 0 {
+			continue
+		}
+		label := n.name()
+		if label == previous { // two nodes may share a name, and a duplicate fails the scrape
+			label = string(n.ID)
+		}
+		previous = n.name()
+		set(diskFreeDesc, float64(n.disk.FreeBytes), label)
+		set(diskSizeDesc, float64(n.disk.TotalBytes), label)
+	}
+}
+
+func (f *facts) workspaceMetrics(set setGauge) {
+	counts := map[string]int{}
+	ages := map[string]time.Duration{}
+	for _, w := range f.workspaces {
+		phase := "stopped"
+		if w.runningOn != "" {
+			phase = "running"
+		}
+		counts[phase]++
+		if !w.unsavedSince.IsZero() {
+			ages[phase] = max(ages[phase], f.now.Sub(w.unsavedSince))
+		}
+	}
+	for _, phase := range []string{"running", "stopped"} {
+		set(workspacesDesc, float64(counts[phase]), phase)
+		set(unsavedDesc, ages[phase].Seconds(), phase)
+	}
+}

@@ -1,0 +1,214 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/sandbox"
+)
+
+// nodesWhere returns the names of the nodes that meet a condition.
+func (f *facts) nodesWhere(condition func(node) bool) (names []string) {
+	for _, n := range f.nodes {
+		if condition(n) {
+			names = append(names, n.name())
+		}
+	}
+	return names
+}
+
+// down reports whether the leader finds a server unhealthy. Nobody else knows.
+func (f *facts) down(m client.Member) bool {
+	return f.status.Leader != "" && !m.Healthy && m.ID != f.status.AnsweredBy
+}
+
+func noLeader(f *facts, _ Viewer) *client.ClusterProblem {
+	if f.status.Leader != "" {
+		return nil
+	}
+	var voters []string
+	for _, m := range f.status.Members {
+		if m.Role != "replica" {
+			voters = append(voters, memberName(m))
+		}
+	}
+	slices.Sort(voters)
+	return &client.ClusterProblem{
+		Summary:  "This server knows no leader. It accepts no changes, and the rest of this status may be out of date.",
+		Next:     fmt.Sprintf("Make sure that at least %d of the voters (%s) are running and can reach each other.", len(voters)/2+1, list(voters, len(voters))),
+		Subjects: voters,
+	}
+}
+
+func stateDiverged(f *facts, _ Viewer) *client.ClusterProblem {
+	if len(f.where(func(r report) bool { return r.Diverged })) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary: "The servers' states differ, although they have the same log.",
+		Next:    "Run 'holdfast cluster integrity', and replace the server whose hash differs from the majority's.",
+	}
+}
+
+func serverDown(f *facts, _ Viewer) *client.ClusterProblem {
+	var names []string
+	for _, m := range f.status.Members {
+		if f.down(m) {
+			names = append(names, memberName(m))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	margin := "One more failure may stop the cluster."
+	if f.status.Tolerates > 0 {
+		margin = fmt.Sprintf("The cluster tolerates %s.", count(f.status.Tolerates, "more failure"))
+	}
+	return &client.ClusterProblem{
+		Summary:  fmt.Sprintf("%s %s down or far behind the leader. %s", named("Server", names), pick(len(names), "is", "are"), margin),
+		Next:     restartOrRemove(names),
+		Subjects: names,
+	}
+}
+
+func restartOrRemove(names []string) string {
+	return fmt.Sprintf("Start holdfast there, or check the network. If a machine is gone for good, run 'holdfast nodes remove %s'.", argument(names, "NODE"))
+}
+
+func serverSilent(f *facts, _ Viewer) *client.ClusterProblem {
+	if len(f.silent) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary:  named("Server", f.silent) + " did not report in time, so this list may be incomplete.",
+		Next:     "Try again. If this lasts, run 'holdfast doctor network'.",
+		Subjects: f.silent,
+	}
+}
+
+// workerLost includes a server that takes part in Raft but has lost its lease.
+func workerLost(f *facts, _ Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool {
+		return n.Lost && !slices.ContainsFunc(f.status.Members, func(m client.Member) bool { return m.ID == string(n.ID) && f.down(m) })
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary:  named("Worker", names) + pick(len(names), " is lost: it has stopped responding, and gets no tasks.", " are lost: they have stopped responding, and get no tasks."),
+		Next:     restartOrRemove(names),
+		Subjects: names,
+	}
+}
+
+const freeSpaceAdvice = "Free space on the file system of the data directory, or enlarge it. 'holdfast nodes' shows what is left."
+
+func diskFull(f *facts, _ Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool { return n.disk.Full && !n.Lost })
+	if len(names) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary: fmt.Sprintf("The disk is full on %s, so no task starts there.", named("node", names)), Next: freeSpaceAdvice, Subjects: names,
+	}
+}
+
+func diskLow(f *facts, _ Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool { return n.disk.Low && !n.disk.Full && !n.Lost })
+	if len(names) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{Summary: fmt.Sprintf("Disk space is low on %s.", named("node", names)), Next: freeSpaceAdvice, Subjects: names}
+}
+
+func cannotIsolate(f *facts, _ Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool {
+		return !n.Lost && len(n.Abilities) > 0 && strings.HasPrefix(n.Abilities[0], fsm.MissingAbility)
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary:  named("Node", names) + " cannot create sandboxes, so no task runs there.",
+		Next:     "Run 'holdfast doctor sandbox' there as root, apply its remedy, and restart the node.",
+		Subjects: names,
+	}
+}
+
+// noVolumes leaves out older releases, which do not announce the ability, and nodes that run no tasks.
+func noVolumes(f *facts, _ Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool {
+		return n.FeatureLevel >= fsm.NeedsLevel && !n.Lost && n.CPUMillis > 0 && !slices.Contains(n.Abilities, sandbox.AbilityDisk)
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary:  named("Node", names) + " cannot create volumes on disk, which workspaces, writable images and --disk need.",
+		Next:     "Run 'holdfast doctor sandbox' there as root. Usually the package e2fsprogs or a loop device is missing.",
+		Subjects: names,
+	}
+}
+
+func levelHeld(f *facts, _ Viewer) *client.ClusterProblem {
+	newest := 0
+	for _, n := range f.nodes {
+		newest = max(newest, int(n.FeatureLevel))
+	}
+	names := f.nodesWhere(func(n node) bool { return max(int(n.FeatureLevel), fsm.BaseFeatureLevel) < newest })
+	if len(names) == 0 || newest <= f.status.FeatureLevel {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary: fmt.Sprintf("%s %s the cluster at feature level %d, so the features of level %d are unavailable.",
+			named("Node", names), pick(len(names), "holds", "hold"), f.status.FeatureLevel, newest),
+		Next:     "Upgrade holdfast there, or remove the node. If it is upgraded already, delete hold-feature-level in its data directory.",
+		Subjects: names,
+	}
+}
+
+func serviceUnreachable(f *facts, viewer Viewer) *client.ClusterProblem {
+	causes := map[string]string{}
+	for _, r := range f.reports {
+		maps.Copy(causes, r.Unreachable)
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	p := &client.ClusterProblem{
+		Summary: count(len(causes), "outside service") + " failed the last network check.",
+		Next:    "Run 'holdfast doctor network'. Alerts do not arrive while their sink or the mail server is unreachable.",
+	}
+	if viewer.Causes { // the names come from the settings
+		p.Subjects = slices.Sorted(maps.Keys(causes))
+		p.Summary = named("Outside service", p.Subjects) + " failed the last network check."
+		p.Cause = causes[p.Subjects[0]]
+	}
+	return p
+}
+
+func certificateExpiring(f *facts, viewer Viewer) *client.ClusterProblem {
+	var names []string
+	for _, r := range f.reports {
+		names = append(names, r.Expiring...)
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) == 0 {
+		return nil
+	}
+	p := &client.ClusterProblem{
+		Summary: count(len(names), "certificate") + " will expire soon.",
+		Next:    "Run 'holdfast doctor network' for the dates, and renew in time.",
+	}
+	if viewer.Causes {
+		p.Subjects = names
+		p.Summary = fmt.Sprintf("The %s of %s will expire soon.", pick(len(names), "certificate", "certificates"), list(names, len(names)))
+	}
+	return p
+}

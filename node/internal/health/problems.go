@@ -1,0 +1,105 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"holdfast/client"
+)
+
+const (
+	namesInSummary = 5
+	maxSubjects    = 100
+)
+
+// check is one kind of problem. find returns nil while there is none.
+type check struct {
+	code, severity string
+	find           func(*facts, Viewer) *client.ClusterProblem
+}
+
+// checks is in the order of a status: critical problems first, and causes before
+// their effects. docs/operate.md lists the codes.
+var checks = []check{
+	{"no_leader", client.SeverityCritical, noLeader},
+	{"state_diverged", client.SeverityCritical, stateDiverged},
+	{"bucket_failing", client.SeverityCritical, bucketFailing},
+	{"files_lost", client.SeverityCritical, filesLost},
+	{"files_unavailable", client.SeverityCritical, filesUnavailable},
+	{"disk_full", client.SeverityCritical, diskFull},
+	{"backup_failing", client.SeverityCritical, backupFailing},
+	{"backup_overdue", client.SeverityWarning, backupOverdue},
+	{"backup_damaged", client.SeverityWarning, backupDamaged},
+	{"restore_held", client.SeverityWarning, restoreHeld},
+	{"restore_copying", client.SeverityWarning, restoreCopying},
+	{"server_down", client.SeverityWarning, serverDown},
+	{"server_silent", client.SeverityWarning, serverSilent},
+	{"worker_lost", client.SeverityWarning, workerLost},
+	{"files_under_replicated", client.SeverityWarning, filesUnderReplicated},
+	{"disk_low", client.SeverityWarning, diskLow},
+	{"cannot_isolate", client.SeverityWarning, cannotIsolate},
+	{"no_volumes", client.SeverityWarning, noVolumes},
+	{"workspace_save_failing", client.SeverityWarning, saveFailing},
+	{"workspace_stranded", client.SeverityWarning, stranded},
+	{"workspace_rolled_back", client.SeverityWarning, rolledBack},
+	{"service_unreachable", client.SeverityWarning, serviceUnreachable},
+	{"certificate_expiring", client.SeverityWarning, certificateExpiring},
+	{"level_held", client.SeverityWarning, levelHeld},
+	{"workspace_old_mode", client.SeverityWarning, oldMode},
+}
+
+// problems is never nil: a status without the list comes from an older release.
+func (f *facts) problems(viewer Viewer) []client.ClusterProblem {
+	found := []client.ClusterProblem{}
+	for _, c := range checks {
+		p := c.find(f, viewer)
+		if p == nil {
+			continue
+		}
+		p.Code = c.code
+		p.Severity = c.severity
+		p.Subjects = p.Subjects[:min(len(p.Subjects), maxSubjects)]
+		found = append(found, *p)
+	}
+	return found
+}
+
+// cause returns an error's text if the viewer may see it.
+func (v Viewer) cause(text string) string {
+	if !v.Causes {
+		return ""
+	}
+	return text
+}
+
+// list joins the first names of total things, as in "a, b and 7 more".
+func list(names []string, total int) string {
+	shown := names[:min(len(names), namesInSummary)]
+	if more := total - len(shown); more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(shown, ", "), more)
+	}
+	return strings.Join(shown, ", ")
+}
+
+// named puts a noun before names, as in "Node a" and "Nodes a, b".
+func named(noun string, names []string) string {
+	return noun + pick(len(names), " ", "s ") + list(names, len(names))
+}
+
+// pick chooses the singular or the plural.
+func pick(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+func count(n int, noun string) string { return fmt.Sprintf("%d %s%s", n, noun, pick(n, "", "s")) }
+
+// argument is the name to put into a command: the only one, or a placeholder.
+func argument(names []string, placeholder string) string {
+	if len(names) == 1 {
+		return names[0]
+	}
+	return placeholder
+}

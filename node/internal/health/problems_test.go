@@ -1,0 +1,161 @@
+package health
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/sandbox"
+)
+
+var (
+	testNow   = time.Date(2030, 1, 2, 12, 0, 0, 0, time.UTC)
+	seesAll   = Viewer{Causes: true, Workspace: func(fsm.Workspace) bool { return true }}
+	anHourAgo = testNow.Add(-time.Hour)
+)
+
+// healthy is the servers a, b and c, the worker w, and one saved workspace.
+func healthy() *facts {
+	f := &facts{
+		now:        testNow,
+		status:     &client.ClusterStatus{Leader: "a", AnsweredBy: "a", Tolerates: 1, FeatureLevel: 4, Redundancy: &client.Redundancy{Chunks: 9, Wanted: 2}},
+		backup:     client.BackupStatus{Interval: client.Duration(time.Hour), LastAt: &anHourAgo},
+		workspaces: []workspaceFacts{testWorkspace("team", "dev")},
+	}
+	for _, name := range []string{"a", "b", "c", "w"} {
+		f.nodes = append(f.nodes, node{NodeView: fsm.NodeView{Registered: true, Node: fsm.Node{
+			ID: fsm.NodeID(name), Name: name, FeatureLevel: 4, CPUMillis: 1000, Abilities: []string{sandbox.AbilityDisk},
+		}}})
+		if name != "w" {
+			f.status.Members = append(f.status.Members, client.Member{ID: name, Name: name, Role: "voter", Healthy: true})
+			f.reports = append(f.reports, report{server: name})
+		}
+	}
+	return f
+}
+
+func testWorkspace(namespace, name string) workspaceFacts {
+	return workspaceFacts{Workspace: fsm.Workspace{Namespace: namespace, Name: name}, durable: true}
+}
+
+// faults has a way to cause each problem and no other, and what it must then say.
+var faults = map[string]struct {
+	inject func(*facts)
+	says   string
+}{
+	"no_leader":         {func(f *facts) { f.status.Leader, f.status.Members[1].Healthy = "", false }, "at least 2 of the voters (a, b, c)"},
+	"state_diverged":    {func(f *facts) { f.reports[2].Diverged = true }, "cluster integrity"},
+	"bucket_failing":    {func(f *facts) { f.reports[1].BucketError = "refused" }, "from server b."},
+	"files_lost":        {func(f *facts) { f.status.Redundancy.Lost = 2 }, "2 chunks"},
+	"files_unavailable": {func(f *facts) { f.status.Redundancy.Unavailable = 1 }, "1 chunk of"},
+	"disk_full":         {func(f *facts) { f.nodes[3].disk = fsm.NodeDisk{Low: true, Full: true} }, "full on node w"},
+	"backup_failing": {func(f *facts) {
+		f.reports[2].BackupError = "no key"
+		f.backup.Faults = []client.BackupFault{{Node: "c", Error: "no key"}, {Node: "b", Error: "full"}}
+		f.now = f.now.Add(24 * time.Hour)
+	}, "fail on servers b, c. The last good backup is from 2030-01-02 11:00 UTC"},
+	"backup_overdue": {func(f *facts) { // the state alone is not what the schedule asks for
+		f.backup.Content = "s3"
+		f.backup.LastContentAt = new(testNow.Add(-3 * time.Hour))
+	}, "from 2030-01-02 09:00 UTC"},
+	"backup_damaged":         {func(f *facts) { f.backup.Faults = []client.BackupFault{{Repaired: 2}} }, "2 chunks damaged"},
+	"restore_held":           {func(f *facts) { f.backup.Held = []string{"backup.s3"} }, "not in force: backup.s3"},
+	"restore_copying":        {func(f *facts) { f.backup.BorrowedChunks = 7 }, "7 chunks"},
+	"server_down":            {func(f *facts) { f.status.Members[1].Healthy, f.nodes[1].Lost, f.status.Tolerates = false, true, 0 }, "One more failure"},
+	"server_silent":          {func(f *facts) { f.silent = []string{"b"} }, "Server b did not report"},
+	"worker_lost":            {func(f *facts) { f.nodes[3].Lost, f.nodes[3].disk.Full = true, true }, "nodes remove w"},
+	"files_under_replicated": {func(f *facts) { f.status.Redundancy.UnderReplicated = 3 }, "fewer than 2 copies"},
+	"disk_low":               {func(f *facts) { f.nodes[0].disk.Low, f.nodes[3].disk.Low = true, true }, "nodes a, w"},
+	"cannot_isolate": {func(f *facts) {
+		f.nodes[3].CPUMillis = 0
+		f.nodes[3].Abilities = []string{fsm.MissingAbility + "landlock"}
+	}, "Node w cannot create sandboxes"},
+	"no_volumes":             {func(f *facts) { f.nodes[3].Abilities = []string{"sandbox"} }, "e2fsprogs"},
+	"workspace_save_failing": {func(f *facts) { f.workspaces[0].state.SaveError = "over quota" }, "workspace save --namespace team dev"},
+	"workspace_stranded":     {func(f *facts) { f.workspaces[0].state.Dirty, f.workspaces[0].homeLost = true, true }, "team/dev may have unsaved"},
+	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].state.Rollback.Copy = "old" }, "team/dev resumed"},
+	"service_unreachable":    {func(f *facts) { f.reports[0].Unreachable = map[string]string{"sink:pager": "refused"} }, "sink:pager"},
+	"certificate_expiring":   {func(f *facts) { f.reports[0].Expiring, f.reports[1].Expiring = []string{"w"}, []string{"w"} }, "certificate of w will"},
+	"level_held": {func(f *facts) {
+		f.status.FeatureLevel = 3
+		f.nodes[3].FeatureLevel = 3
+		f.nodes[3].Abilities = nil // that release does not announce its disk
+	}, "Node w holds the cluster at feature level 3"},
+	"workspace_old_mode": {func(f *facts) { f.workspaces[0].durable = false }, "workspace stop --namespace team dev"},
+}
+
+func TestEachFaultIsOneProblem(t *testing.T) {
+	if found := healthy().problems(seesAll); found == nil || len(found) > 0 {
+		t.Errorf("a healthy cluster has %#v", found)
+	}
+	manual, err := os.ReadFile("../../../docs/operate.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range checks {
+		t.Run(c.code, func(t *testing.T) {
+			f := healthy()
+			faults[c.code].inject(f)
+			found := f.problems(seesAll)
+			if len(found) != 1 || found[0].Code != c.code || found[0].Next == "" || !strings.Contains(found[0].Summary+found[0].Next, faults[c.code].says) {
+				t.Errorf("got %+v, want one that says %q", found, faults[c.code].says)
+			}
+			if !strings.Contains(string(manual), "`"+c.code+"`") {
+				t.Error("docs/operate.md does not list it")
+			}
+		})
+	}
+}
+
+func TestCriticalProblemsComeFirst(t *testing.T) {
+	if !slices.IsSortedFunc(checks, func(a, b check) int { return strings.Compare(a.severity, b.severity) }) {
+		t.Error("a warning comes before a critical problem")
+	}
+}
+
+func TestProblemsShowOnlyWhatTheViewerMaySee(t *testing.T) {
+	f := healthy()
+	f.workspaces = []workspaceFacts{testWorkspace("hidden-tenant", "hidden-name")}
+	for _, fault := range faults {
+		fault.inject(f)
+	}
+	f.workspaces[0].state.SaveError = "hidden-file"
+	f.workspaces[0].unsavedSince = anHourAgo
+	f.reports[0] = report{server: "a", BackupError: "hidden-path", BucketError: "hidden-url", Unreachable: map[string]string{"hidden-sink": "hidden-host"}, Expiring: []string{"hidden-service"}}
+	own := testWorkspace("team", "dev")
+	own.state.SaveError = "over quota"
+	f.workspaces = append(f.workspaces, own)
+
+	found := f.problems(Viewer{Workspace: func(w fsm.Workspace) bool { return w.Namespace == "team" }})
+	text, _ := json.Marshal(found)
+	if strings.Contains(string(text), "hidden") || !strings.Contains(string(text), "Workspaces team/dev and 1 more have") || !strings.Contains(string(text), "over quota") {
+		t.Errorf("%s", text)
+	}
+	for _, p := range found {
+		if strings.HasPrefix(p.Code, "workspace_") && p.Since != nil {
+			t.Errorf("%s tells when a hidden workspace was changed", p.Code)
+		}
+	}
+	if text, _ := json.Marshal(f.problems(seesAll)); !strings.Contains(string(text), "hidden-file") || !strings.Contains(string(text), "hidden-url") {
+		t.Errorf("an admin sees only %s", text)
+	}
+}
+
+func TestProblemsAreBounded(t *testing.T) {
+	f := healthy()
+	for i := range 5000 {
+		w := testWorkspace("team", fmt.Sprint("w", i))
+		w.durable = false
+		f.workspaces = append(f.workspaces, w)
+	}
+	found := f.problems(seesAll)
+	if len(found) != 1 || len(found[0].Subjects) != maxSubjects || !strings.Contains(found[0].Summary, "team/w4 and 4995 more") {
+		t.Errorf("%.500v", found)
+	}
+}
