@@ -37,3 +37,15 @@ func (s *State) Servers() []NodeView {
 	}
 	return views
 }
+
+// RemovedServers returns the IDs of the servers that were removed, oldest first.
+func (s *State) RemovedServers() (ids []string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, r := range s.m.removed {
+		if !isWorker(s.m, r.ID) {
+			ids = append(ids, string(r.ID))
+		}
+	}
+	return ids
+}

@@ -89,7 +89,7 @@ func (n *Node) listenOnce(secret []byte) error {
 	mux, err := transport.Listen(transport.Config{
 		Addr: addr, PacketConn: socket, NodeID: n.id, ClusterID: n.clusterID,
 		Certificate: n.cert.Get, PublicCertificate: n.publicCertificate, Roots: n.roots,
-		Revoked:    func(id string) bool { return n.state != nil && n.state.Revoked(fsm.NodeID(id)) },
+		Revoked:    n.revoked,
 		OnEvidence: n.evidence, OnRejected: n.auditRejectedPeers(), ResetSecret: secret, Logger: n.log.Named("transport"),
 		Limits: n.transportLimits(), ServeDialled: n.workerOnly(),
 	})

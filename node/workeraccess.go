@@ -61,6 +61,7 @@ func (n *Node) openServerStream(ctx context.Context, id string) (net.Conn, error
 
 func (n *Node) answerRoster(context.Context, string, []byte) (any, error) {
 	r := uplink.Roster{From: n.id, Leader: n.group.Leader().ID, Contacts: map[string]string{}, Others: map[string]string{}}
+	r.Removed = n.removedServerIDs()
 	members := n.group.Members()
 	for _, voters := range []bool{true, false} {
 		for _, m := range members {

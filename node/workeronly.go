@@ -73,9 +73,14 @@ func (n *Node) openWorkerDirectory() (err error) {
 	if err := n.openLocalFiles(); err != nil {
 		return err
 	}
+	removed, err := n.folder.readRemovedServers()
+	if err != nil {
+		return err
+	}
 	n.state = n.newState()
 	n.uplink = uplink.New(uplink.Config{
 		Contacts: n.book.all(), Seeds: n.cfg.Peers, Ask: n.askRoster, Save: n.saveContacts,
+		Removed: removed, OnRemoved: n.dropRemovedServers,
 		Callers: func() map[string]string { return n.mux.CallingServers() }, // the mux comes later
 	})
 	return nil
@@ -106,7 +111,7 @@ func (n *Node) serveServers() (err error) {
 	})
 	serve := func(ctx context.Context, s *transport.Stream) {
 		peer := s.Conn().PeerNodeID()
-		// The mux has refused other workers, but it does not know which servers were removed.
+		// The mux has refused other workers, and the servers whose removal this node has heard of.
 		methods.ServeStreamIf(ctx, peer, s, func(string) bool { return n.uplink.IsServer(ctx, peer) })
 	}
 	for _, class := range []transport.Class{transport.RPC, transport.Bulk} {
@@ -161,6 +166,7 @@ func (n *Node) warmServers() {
 
 func (n *Node) keepRoster() {
 	for {
+		n.uplink.CheckRemovals(n.ctx)
 		if _, err := n.locateLeader(n.ctx); err != nil && n.ctx.Err() == nil {
 			n.log.Warn("this worker has no leader; retrying", "error", err)
 		}

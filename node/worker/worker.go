@@ -56,6 +56,14 @@ func New(cfg Config) *Worker {
 	}
 }
 
+// ForgetTerm lets a leader of any term welcome the worker. Call it when a server turns
+// out to have been removed: the terms that it counted alone may exceed the cluster's.
+func (w *Worker) ForgetTerm() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.term = 0
+}
+
 // Run works until ctx ends, then kills what still runs and waits for it. It
 // returns ErrRemoved or ErrVersion when it is of no use to go on, else nil.
 func (w *Worker) Run(ctx context.Context) error {

@@ -5,6 +5,10 @@
 // on that server's own word. A wrong guess is harmless, because a leader proves
 // its term before it grants a lease.
 //
-// Locate starts one goroutine per contact and waits for them. The one lock is
-// held while Config.Save runs.
+// A removed server can prove a term if it starts alone from an old disk. So the
+// uplink remembers every removal that it hears of, and goes on asking the servers
+// that a roster has dropped without one.
+//
+// Locate and CheckRemovals start one goroutine per server and wait for them. The
+// one lock is held while Config.Save and Config.OnRemoved run.
 package uplink

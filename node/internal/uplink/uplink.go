@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/transport"
@@ -29,31 +30,40 @@ type Roster struct {
 	Contacts map[string]string `cbor:"3,keyasint,omitempty"` // addresses by ID of those that may lead soon
 	Servers  []string          `cbor:"4,keyasint,omitempty"` // IDs of all
 	Others   map[string]string `cbor:"5,keyasint,omitempty"` // addresses of the servers that are not contacts
+	Removed  []string          `cbor:"6,keyasint,omitempty"` // IDs of removed servers, oldest first
 }
 
 // Config configures an Uplink.
 type Config struct {
 	Contacts map[string]string // from the last run
+	Removed  []string          // from the last run
 	Seeds    []string          // addresses at which any server may respond
 	// Ask gets the roster of the server at addr, which must be id unless that is empty.
 	Ask  func(ctx context.Context, id, addr string) (Roster, error)
 	Save func(contacts map[string]string) // called when they change
+	// OnRemoved is called with the servers whose removal is news, and with all to remember.
+	OnRemoved func(news, all []string)
 	// Callers, if set, returns the addresses by ID of servers that have dialled this node.
 	Callers func() map[string]string
 }
 
 // Uplink is safe for concurrent use.
 type Uplink struct {
-	cfg Config
+	cfg     Config
+	removed atomic.Pointer[[]string] // replaced under mu
 
 	mu     sync.Mutex
-	roster Roster // its maps and slice are never modified
-	alone  bool   // in the last Locate, no server responded
+	roster Roster            // its maps and slice are never modified
+	former map[string]string // see replaceRoster
+	alone  bool              // in the last Locate, no server responded
 }
 
 // New returns an Uplink that knows no leader until Locate.
 func New(cfg Config) *Uplink {
-	return &Uplink{cfg: cfg, roster: Roster{Contacts: cfg.Contacts, Servers: slices.Collect(maps.Keys(cfg.Contacts))}}
+	u := &Uplink{cfg: cfg, former: map[string]string{}}
+	u.removed.Store(&cfg.Removed)
+	u.roster = u.withoutRemoved(Roster{Contacts: cfg.Contacts, Servers: slices.Collect(maps.Keys(cfg.Contacts))})
+	return u
 }
 
 func (u *Uplink) current() Roster {
@@ -115,7 +125,7 @@ func (u *Uplink) Locate(ctx context.Context) (leader string, err error) {
 	defer cancel()
 	responses, polled := make(chan response), map[target]bool{}
 	add := func(t target) {
-		if t.addr != "" && !polled[t] {
+		if t.addr != "" && !polled[t] && !u.Removed(t.id) {
 			polled[t] = true
 			pollers.Go(func() { u.poll(ctx, t, responses) })
 		}
@@ -140,7 +150,11 @@ func (u *Uplink) Locate(ctx context.Context) (leader string, err error) {
 			}
 			return "", fmt.Errorf("find the leader: %w", err)
 		case r := <-responses:
+			if r.err == nil {
+				u.learn(r.roster)
+			}
 			switch {
+			case r.err == nil && u.Removed(r.roster.From): // the news came after the question
 			case r.err == nil && r.roster.Leader == r.roster.From:
 				u.adopt(r.roster)
 				return r.roster.Leader, nil
@@ -160,8 +174,8 @@ func (u *Uplink) Locate(ctx context.Context) (leader string, err error) {
 	}
 }
 
-// callers are a last resort, because a worker cannot tell which servers were
-// removed. They count only while none that it knows responds.
+// callers are a last resort, because a worker may have missed a server's
+// removal. They count only while none that it knows responds.
 func (u *Uplink) callers() map[string]string {
 	u.mu.Lock()
 	alone := u.alone
@@ -194,10 +208,8 @@ func (u *Uplink) poll(ctx context.Context, t target, responses chan<- response) 
 func (u *Uplink) adopt(r Roster) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !maps.Equal(r.Contacts, u.roster.Contacts) {
-		u.cfg.Save(r.Contacts)
-	}
-	u.roster, u.alone = r, false
+	u.replaceRoster(r)
+	u.alone = false
 }
 
 func (u *Uplink) forget(leader string, alone bool) {
