@@ -6,29 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/api"
 	"holdfast/node/worker/outputs"
 )
-
-// sweepEvery is how often outputs are looked through for what is too old, or of
-// tasks that the cluster has forgotten; it is done at each attempt's end, too.
-const sweepEvery = time.Minute
-
-func (n *Node) sweepOutputs() {
-	tick := time.NewTicker(sweepEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			n.outputs.Sweep()
-		case <-n.ctx.Done():
-			return
-		}
-	}
-}
 
 // noFolder says why an attempt has none, or nil.
 func (n *Node) noFolder(v *fsm.TaskView, attempt uint32) error {

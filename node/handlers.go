@@ -32,6 +32,7 @@ func (n *Node) serveRPC() *rpc.Server {
 	})
 	s.Handle(methodRegister, n.answerRegister)
 	s.Handle(methodDisk, n.answerDisk)
+	s.Handle(methodDeleted, n.answerDeleted())
 	s.Handle(methodRenew, n.answerRenew)
 	s.Handle(methodKeyStatus, n.answerKeyStatus)
 	s.HandleStream(methodWorker, func(ctx context.Context, peer string, _ []byte, conn net.Conn) {

@@ -27,7 +27,7 @@ const (
 // openToWorkers lists the methods that act only for the calling node.
 func openToWorkers(method string) bool {
 	switch method {
-	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk:
+	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted:
 		return true
 	}
 	return strings.HasPrefix(method, attempt.MethodPrefix)

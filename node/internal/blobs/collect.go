@@ -134,16 +134,21 @@ func (s *Store) collectDuty() leader.Duty {
 // something still needs them.
 func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) error {
 	before := s.host.Now().Add(-age).UnixNano()
-	return s.collect(ctx, namespace+"/", cutoffs{release: before, delete: before})
+	if err := s.collect(ctx, namespace+"/", cutoffs{release: before, delete: before}); err != nil {
+		return err
+	}
+	return s.tellNodes(ctx, fsm.CmdRecordPruning, fsm.Pruning{Namespace: namespace, Before: before})
 }
 
-// ReleaseJob deletes the outputs, logs and archived tasks of a job that was deleted,
+// ReleaseJob deletes the outputs, logs and tasks of a job that was deleted,
 // unless something else needs them.
 func (s *Store) ReleaseJob(ctx context.Context, j *fsm.Job) error {
-	if fsm.BlobUsage(s.host.State, j.Plan.Namespace) == 0 {
-		return nil
+	if fsm.BlobUsage(s.host.State, j.Plan.Namespace) > 0 {
+		if err := s.collect(ctx, j.Plan.Namespace+"/", cutoffs{job: j}); err != nil {
+			return err
+		}
 	}
-	return s.collect(ctx, j.Plan.Namespace+"/", cutoffs{job: j})
+	return s.tellNodes(ctx, fsm.CmdForgetJobTasks, fsm.ForgetJobTasks{Job: j.ID})
 }
 
 // marker decides what a collection releases, and adds the blobs of the rest to refs.

@@ -139,6 +139,9 @@ func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *
 		return u.unpack(ctx, e.Config.Layers, open)
 	}
 	if image.Blob != "" {
+		for _, part := range plan.Bundle.Parts {
+			e.Objects = append(e.Objects, part.Object)
+		}
 		err = unpack(plan.Variants, func(l layer) (io.ReadCloser, error) {
 			m := plan.Bundle
 			m.Parts = m.Parts[l.Chunks[0]:l.Chunks[1]]

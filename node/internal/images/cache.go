@@ -34,6 +34,8 @@ type entry struct {
 	Key    string  `json:"key"`
 	Bytes  int64   `json:"bytes"`
 	Config variant `json:"config"`
+	// Objects are those of the blob store that hold an imported image.
+	Objects []string `json:"objects,omitempty"`
 
 	dir     string
 	pull    pullState

@@ -15,8 +15,8 @@
 // # Bounds
 //
 // Each attempt has a limit over both streams, the folder one over all
-// attempts, in bytes, number and age. The oldest finished attempts go first, and
-// those of tasks that the cluster has forgotten.
+// attempts, in bytes, number and age. The oldest finished attempts go first. The
+// node deletes those whose output the cluster has deleted.
 // What does not fit (a limit, a full disk, an I/O error) is dropped, and the
 // attempt's output says that it is truncated; the task never notices and the
 // node never fails because of it. The archive of a folder is kept whole or not at

@@ -245,13 +245,51 @@ func (s *Store) sweep(more int64) {
 		if !over && s.cfg.Now().Sub(k.at) <= s.cfg.MaxAge && !s.cfg.Forgotten(k.task) {
 			return
 		}
-		for _, stream := range streams {
-			s.remove(k.file(stream))
+		s.drop(e)
+	}
+}
+
+// drop deletes a finished attempt's files; the caller holds mu.
+func (s *Store) drop(e *list.Element) {
+	k := e.Value.(*kept)
+	for _, stream := range streams {
+		s.remove(k.file(stream))
+	}
+	s.bytes -= k.bytes
+	s.archives -= k.archive
+	s.finished.Remove(e)
+	delete(s.byName, k.name)
+}
+
+// Tasks returns, in order, the tasks of which a finished attempt has files here.
+func (s *Store) Tasks() []fsm.TaskID {
+	s.mu.Lock()
+	tasks := make([]fsm.TaskID, 0, len(s.byName))
+	for n := range s.byName {
+		tasks = append(tasks, n.task)
+	}
+	s.mu.Unlock()
+	slices.Sort(tasks)
+	return slices.Compact(tasks)
+}
+
+// Delete removes the files of some tasks' finished attempts.
+func (s *Store) Delete(tasks []fsm.TaskID) {
+	tasks = slices.Sorted(slices.Values(tasks))
+	var attempts []name
+	s.mu.Lock()
+	for n := range s.byName {
+		if _, found := slices.BinarySearch(tasks, n.task); found {
+			attempts = append(attempts, n)
 		}
-		s.bytes -= k.bytes
-		s.archives -= k.archive
-		s.finished.Remove(e)
-		delete(s.byName, k.name)
+	}
+	s.mu.Unlock()
+	for _, n := range attempts { // one at a time, so that running attempts can write meanwhile
+		s.mu.Lock()
+		if e := s.byName[n]; e != nil {
+			s.drop(e)
+		}
+		s.mu.Unlock()
 	}
 }
 

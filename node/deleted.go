@@ -1,0 +1,110 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/images"
+	"holdfast/node/rpc"
+)
+
+// This file removes from a node's disk its copies of what the cluster has deleted. The
+// node lists what it holds and a server judges the list, so a node that was away needs
+// no record of the deletions that it missed.
+
+const (
+	// methodDeleted goes to any server: holdings -> those that were deleted.
+	methodDeleted = "deleted"
+
+	// sweepEvery leaves several tries within the minute that the manual promises.
+	sweepEvery = 15 * time.Second
+	// sweepRetry is for a node that has no server yet, or has lost them.
+	sweepRetry = 2 * time.Second
+	// maxHoldings bounds each list of one call.
+	maxHoldings = 10_000
+)
+
+// holdings are copies that a node has on its disk.
+type holdings struct {
+	Outputs []fsm.TaskID `cbor:"1,keyasint,omitempty"`
+	Objects []string     `cbor:"2,keyasint,omitempty"` // of the blob store: cached, or unpacked as an image
+}
+
+// objectCache holds content of the blob store outside it.
+type objectCache interface {
+	CachedObjects() []string
+	DropCached(objects []string)
+}
+
+func (n *Node) sweepOutputs() {
+	for {
+		n.outputs.Sweep()
+		pause := sweepEvery
+		if err := n.dropDeleted(n.ctx); err != nil {
+			n.log.Debug("could not ask what was deleted", "error", err)
+			pause = sweepRetry
+		}
+		select {
+		case <-time.After(pause):
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *Node) dropDeleted(ctx context.Context) error {
+	for tasks := range slices.Chunk(n.outputs.Tasks(), maxHoldings) {
+		deleted, err := n.askDeleted(ctx, holdings{Outputs: tasks})
+		if err != nil {
+			return err
+		}
+		n.outputs.Delete(deleted.Outputs)
+	}
+	for _, cache := range []objectCache{blobs.Feature.Of(n.features), images.Feature.Of(n.features)} {
+		for objects := range slices.Chunk(cache.CachedObjects(), maxHoldings) {
+			deleted, err := n.askDeleted(ctx, holdings{Objects: objects})
+			if err != nil {
+				return err
+			}
+			cache.DropCached(deleted.Objects)
+		}
+	}
+	return nil
+}
+
+func (n *Node) askDeleted(ctx context.Context, held holdings) (deleted holdings, err error) {
+	if !n.workerOnly() {
+		return n.findDeleted(ctx, held, new(blobs.ObjectIndex))
+	}
+	err = n.callLeader(ctx, methodDeleted, held, &deleted)
+	return deleted, err
+}
+
+func (n *Node) answerDeleted() rpc.Unary {
+	objects := new(blobs.ObjectIndex) // shared by all workers' questions
+	return func(ctx context.Context, peer string, body []byte) (any, error) {
+		var held holdings
+		if err := rpc.Decode(body, &held); err != nil || max(len(held.Outputs), len(held.Objects)) > maxHoldings {
+			return nil, rpc.Errorf(rpc.CodeInvalid, "the holdings of node %s are malformed, or more than %d", peer, maxHoldings)
+		}
+		return n.findDeleted(ctx, held, objects)
+	}
+}
+
+// findDeleted judges by a current state: an old one may lack a restored task or a new object.
+func (n *Node) findDeleted(ctx context.Context, held holdings, objects *blobs.ObjectIndex) (deleted holdings, err error) {
+	if err := n.refresh(ctx); err != nil {
+		return deleted, err
+	}
+	now := n.now()
+	for _, task := range held.Outputs {
+		if blobs.OutputDeleted(n.state, task, now) {
+			deleted.Outputs = append(deleted.Outputs, task)
+		}
+	}
+	deleted.Objects = objects.Deleted(n.state.View(), held.Objects)
+	return deleted, nil
+}

@@ -1,0 +1,89 @@
+package featuretest
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/node"
+	"holdfast/node/nodetest"
+)
+
+// deletedLeft returns the tasks that have files in a node's output directory.
+func deletedLeft(n *nodetest.Node) (tasks []string) {
+	entries, _ := os.ReadDir(filepath.Join(n.Config.Data, "outputs"))
+	for _, entry := range entries {
+		task, _, _ := strings.Cut(entry.Name(), ".")
+		tasks = append(tasks, task)
+	}
+	return slices.Compact(tasks)
+}
+
+// Output leaves a server and a worker that stay up, and a worker that returns.
+// guards P14
+func TestDeletedOutputLeavesEveryNode(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	server := processCluster(t, 1)[0]
+	label := func(name string) func(*node.Config) {
+		return func(c *node.Config) { c.Labels = map[string]string{"name": name} }
+	}
+	nodes := map[string]*nodetest.Node{
+		server.Config.Name: server, "up": nodetest.StartWorker(t, server, label("up")), "away": nodetest.StartWorker(t, server, label("away")),
+	}
+	in := func(namespace string) *client.Client {
+		accessMust(server.Admin.CreateNamespace(ctx, client.NamespaceRequest{Name: namespace}))(t)
+		return server.Client(t, accessToken(t, server.Admin, client.TokenRequest{Role: "operator", Namespace: namespace}).Secret)
+	}
+	keeper, pruner, leaver := server.Admin, in("pruned"), in("deleted")
+	input, _ := blobUpload(t, leaver, blobData(1, 100_000))
+	accessMust(leaver.ImportImage(ctx, "private", bytes.NewReader(rootFSTar(t)), nil))(t)
+
+	const script = "seq 5000" // more than a result holds
+	kept := map[string][]string{}
+	var pruned string
+	for name := range nodes {
+		here := client.TaskSpec{Constraints: []client.Constraint{{Key: "name", Op: "in", Values: []string{name}}}}
+		kept[name] = []string{blobRun(t, keeper, script, here, "succeeded").ID} // the oldest stays
+		pruned = blobRun(t, pruner, script, here, "succeeded").ID
+		job := resultsJob(t, keeper, client.StepSpec{TaskSpec: client.TaskSpec{Command: mcpShell(script), Constraints: here.Constraints}}, "succeeded")
+		secretOK(t, keeper.DeleteJob(ctx, job.ID))
+		here.Image, here.Inputs = "private", []client.Input{{Name: "data", Blob: input.Digest}}
+		blobRun(t, leaver, "echo private", here, "succeeded")
+	}
+	cached := func(n *nodetest.Node) []string { return append(blobFiles(n, "blob-cache"), blobFiles(n, "images")...) }
+	if away := nodes["away"]; len(deletedLeft(away)) < 3 || len(blobFiles(away, "blob-cache")) == 0 || len(blobFiles(away, "images")) == 0 {
+		t.Fatalf("before the deletions, a worker has only %v and %v", deletedLeft(away), cached(away))
+	}
+
+	nodes["away"].Stop(t)
+	secretOK(t, leaver.DeleteImage(ctx, "private"))
+	secretOK(t, server.Admin.DeleteNamespace(ctx, "deleted"))
+	accessMust(pruner.PruneStorage(ctx, time.Nanosecond))(t)
+	nodes["away"].Restart(t)
+
+	clean := func(name string) error {
+		accessMust(pruner.PruneStorage(ctx, time.Nanosecond))(t) // again, in case a log was still being copied
+		if left, cached := deletedLeft(nodes[name]), cached(nodes[name]); !slices.Equal(left, kept[name]) || len(cached) > 0 {
+			return fmt.Errorf("node %s has the output of %v, want %v; cached: %v", name, left, kept[name], cached)
+		}
+		return nil
+	}
+	deadline := time.Now().Add(time.Minute)
+	for name := range nodes {
+		for tick := time.Tick(time.Second); clean(name) != nil; <-tick {
+			if time.Now().After(deadline) {
+				t.Fatal(clean(name))
+			}
+		}
+	}
+	if _, err := blobRead(pruner.Output(ctx, pruned, client.OutputOptions{})); !client.IsNotFound(err) {
+		t.Errorf("the log of a pruned task: %v", err)
+	}
+}

@@ -1,0 +1,96 @@
+package blobs
+
+import (
+	"context"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"holdfast/fsm"
+)
+
+// Nodes hold copies beside the store's: the output of the attempts that they ran, and
+// cached objects. This file decides which of those are copies of something deleted.
+
+// tellNodes proposes a command from which the nodes learn to delete their copies of
+// output. Below its feature level, those stay until they are evicted.
+func (s *Store) tellNodes(ctx context.Context, command fsm.CommandType, body any) error {
+	if s.host.State.RequireLevel(fsm.Prunings.Level, "").Code != fsm.OK {
+		return nil
+	}
+	return s.propose(ctx, command, body)
+}
+
+// OutputDeleted reports whether no node may keep a task's output: the task has left the
+// state, or its retention has passed or it was pruned, and the store has released it too.
+func OutputDeleted(state *fsm.State, id fsm.TaskID, now time.Time) bool {
+	task, ok := state.Task(id)
+	if !ok {
+		return state.Forgotten(id)
+	}
+	namespace := fsm.NamespaceName(task.Shape.Namespace)
+	pruned, _ := fsm.Prunings.Get(state, namespace)
+	retained := now.Add(-time.Duration(retentionSetting.Get(state))).UnixNano()
+	if !task.State.Terminal() || task.FinishedAt >= max(pruned.Before, retained) {
+		return false
+	}
+	_, stored := state.FilesOf(namespace, id)
+	return !stored
+}
+
+// ObjectIndex is the set of the objects that a state lists. The zero value is ready for use.
+type ObjectIndex struct {
+	mu      sync.Mutex
+	view    fsm.View
+	builtAt time.Time
+	live    map[string]bool
+}
+
+// objectIndexAge keeps a fleet's questions from costing a scan each.
+const objectIndexAge = 5 * time.Second
+
+// Deleted returns those of some objects that no blob has.
+// An object that is seconds old may be among them, so use it only for caches.
+func (index *ObjectIndex) Deleted(view fsm.View, objects []string) []string {
+	if len(objects) == 0 {
+		return nil
+	}
+	index.mu.Lock()
+	defer index.mu.Unlock()
+	if fsm.Blobs.Changed(index.view, view) && time.Since(index.builtAt) > objectIndexAge {
+		index.view = view
+		index.builtAt = time.Now()
+		index.live = map[string]bool{}
+		for b := range fsm.Blobs.Scan(view, "", "") {
+			index.live[b.Object] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(objects), func(object string) bool { return index.live[object] })
+}
+
+// CachedObjects lists this node's cache.
+func (s *Store) CachedObjects() (objects []string) {
+	entries, _ := os.ReadDir(string(s.cache.directory)) // it is created on first use
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), "tmp-") {
+			objects = append(objects, entry.Name())
+		}
+	}
+	return objects
+}
+
+// DropCached removes objects from this node's cache.
+func (s *Store) DropCached(objects []string) {
+	if len(objects) == 0 {
+		return
+	}
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	for _, object := range objects {
+		s.cache.remove(object)
+	}
+	s.cache.shrink(math.MaxInt64) // counts again
+}
