@@ -6,8 +6,8 @@
 // keep asking end up with equal parts. Lasting claims stop at two thirds, so that a
 // namespace's open streams leave space for its own commands.
 //
-// Memory and disk are used without asking. When they run out, Largest says which
-// namespace gives way.
+// Memory and disk are used without asking. Holdings says which namespace is over its
+// share, and which gives way when they run out.
 //
-// The package starts no goroutines, and Pool.mu is a leaf.
+// The package starts no goroutines, and takes Account.mu before Pool.mu.
 package share

@@ -20,6 +20,14 @@ type Claim struct {
 
 func (c Claim) amount() int64 { return max(c.Amount, 1) }
 
+// shareOf returns how much a namespace may hold.
+func shareOf(leftByOthers int64, lasting bool) int64 {
+	if lasting {
+		return leftByOthers - leftByOthers/3
+	}
+	return leftByOthers - leftByOthers/4
+}
+
 // FullError says that a namespace has used up its share.
 type FullError struct {
 	Namespace string
@@ -128,12 +136,7 @@ func (p *Pool) full(c Claim) error {
 
 func (p *Pool) fits(c Claim) bool {
 	held := p.held[c.Namespace]
-	leftByOthers := p.capacity - (p.used - held)
-	kept := leftByOthers / 4
-	if c.Lasting {
-		kept = leftByOthers / 3
-	}
-	return held+c.amount() <= leftByOthers-kept
+	return held+c.amount() <= shareOf(p.capacity-(p.used-held), c.Lasting)
 }
 
 func (p *Pool) add(namespace string, amount int64) {

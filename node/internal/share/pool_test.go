@@ -138,11 +138,28 @@ func TestBusyNamespacesGetEqualParts(t *testing.T) {
 	})
 }
 
-func TestLargest(t *testing.T) {
-	if got := Largest(map[string]int64{"c": 7, "a": 3, "b": 7}); got != "b" {
-		t.Errorf("the largest is %q", got)
+func TestHoldings(t *testing.T) {
+	h := Holdings{"c": 70, "a": 30, "b": 70}
+	if h.Largest() != "b" || (Holdings{"a": 0}).Largest() != "" {
+		t.Errorf("the largest is %q, or one that holds nothing", h.Largest())
 	}
-	if got := Largest(map[string]int64{"a": 0}); got != "" {
-		t.Errorf("the largest of nothing is %q", got)
+	if a, b := h.Headroom("a", 10), h.Headroom("b", 10); a != 0 || b != -10 {
+		t.Errorf("a may take %d more, and b %d", a, b)
+	}
+}
+
+func TestBufferIsChargedAsItGrows(t *testing.T) {
+	p := NewPool("bytes", 24*FreeBytes)
+	account := p.NewAccount("a")
+	b := Buffer{Account: AccountOf(WithAccount(t.Context(), account)), Copies: 2}
+	if n, err := b.Fit(FreeBytes); n != FreeBytes || err != nil || p.Used() != 0 {
+		t.Errorf("a small buffer got %d bytes for %d: %v", n, p.Used(), err)
+	}
+	if n, err := b.Fit(100 * FreeBytes); n != 8*FreeBytes || err == nil || p.Used() != 14*FreeBytes {
+		t.Errorf("a large buffer got %d bytes for %d: %v", n, p.Used(), err)
+	}
+	account.Close()
+	if _ = account.Grow(1); p.Used() != 0 {
+		t.Errorf("a closed account holds %d", p.Used())
 	}
 }
