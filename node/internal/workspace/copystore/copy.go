@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"os"
+	"sync/atomic"
 
 	"holdfast/node/internal/workspace/savefile"
 	"holdfast/sandbox"
@@ -37,6 +38,9 @@ type Copy struct {
 
 	packer      savefile.Packer
 	lastCapture savedMark
+
+	filler      *os.File // see Fill
+	fillerBytes atomic.Int64
 }
 
 func (s *Store) newCopy(id string, o Options) *Copy {
@@ -171,7 +175,7 @@ func (c *Copy) Sync() error {
 // UsedBytes returns how much of its volume is in use.
 func (c *Copy) UsedBytes() int64 {
 	used, _ := c.volume.Used()
-	return used
+	return max(0, used-c.fillerBytes.Load())
 }
 
 // AllocatedBytes returns how much of the node's disk the volume takes so far.
@@ -199,6 +203,7 @@ func (c *Copy) Discard() {
 }
 
 func (c *Copy) unmount() {
+	c.Unfill()
 	if c.volume != nil {
 		c.volume.Close()
 	}

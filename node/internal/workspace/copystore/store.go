@@ -19,10 +19,11 @@ import (
 // The files of a copy, after its ID.
 const (
 	// VolumeSuffix names the file with a copy's volume.
-	VolumeSuffix = ".img"
-	baseSuffix   = ".base"  // a link to its base layer, if it has one
-	imageSuffix  = ".root"  // a link to the unpacked image, if it is writable
-	savedSuffix  = ".saved" // exists while the cluster has all of its files
+	VolumeSuffix    = ".img"
+	baseSuffix      = ".base"      // a link to its base layer, if it has one
+	imageSuffix     = ".root"      // a link to the unpacked image, if it is writable
+	namespaceSuffix = ".namespace" // a link whose target is the name of its namespace
+	savedSuffix     = ".saved"     // exists while the cluster has all of its files
 )
 
 // Why a copy cannot be opened. See also DamagedError.
@@ -158,7 +159,7 @@ func (s *Store) MarkSaved(c Info) bool {
 }
 
 func (s *Store) removeFiles(id string) {
-	for _, suffix := range []string{VolumeSuffix, savedSuffix, baseSuffix, imageSuffix} {
+	for _, suffix := range []string{VolumeSuffix, savedSuffix, baseSuffix, imageSuffix, namespaceSuffix} {
 		_ = os.Remove(s.path(id, suffix)) // List goes on reporting what stays
 	}
 }
