@@ -87,7 +87,7 @@ func Start(ctx context.Context, opt Options) (*Cluster, error) {
 
 func (c *Cluster) start(ctx context.Context) error {
 	for i := range c.opt.Nodes {
-		if err := c.add(ctx, i); err != nil {
+		if err := c.add(ctx, i, "node"); err != nil {
 			return fmt.Errorf("node %d: %w", i+1, err)
 		}
 	}
@@ -96,8 +96,13 @@ func (c *Cluster) start(ctx context.Context) error {
 }
 
 // Grow adds one more node and starts it.
-func (c *Cluster) Grow(ctx context.Context) (*Node, error) {
-	if err := c.add(ctx, len(c.Nodes)); err != nil {
+func (c *Cluster) Grow(ctx context.Context) (*Node, error) { return c.grow(ctx, "node") }
+
+// GrowWorker is Grow with a worker-only node.
+func (c *Cluster) GrowWorker(ctx context.Context) (*Node, error) { return c.grow(ctx, "worker") }
+
+func (c *Cluster) grow(ctx context.Context, role string) (*Node, error) {
+	if err := c.add(ctx, len(c.Nodes), role); err != nil {
 		return nil, err
 	}
 	return c.Nodes[len(c.Nodes)-1], nil
@@ -110,7 +115,7 @@ type initAnswer struct {
 	CAPin      string `json:"ca_pin"`
 }
 
-func (c *Cluster) add(ctx context.Context, i int) error {
+func (c *Cluster) add(ctx context.Context, i int, role string) error {
 	listen := c.opt.Listen
 	if listen == nil {
 		listen = func(int) (string, error) { return FreeAddr() }
@@ -131,7 +136,7 @@ func (c *Cluster) add(ctx context.Context, i int) error {
 		}
 		c.AdminToken, c.CAPin = answer.AdminToken, answer.CAPin
 	} else {
-		token, err := c.joinToken(ctx)
+		token, err := c.joinToken(ctx, role)
 		if err != nil {
 			return err
 		}
@@ -158,13 +163,13 @@ func (c *Cluster) configure(n *Node) error {
 	return os.WriteFile(filepath.Join(n.Dir, "config.yaml"), []byte(c.opt.Config), 0o600)
 }
 
-func (c *Cluster) joinToken(ctx context.Context) (string, error) {
+func (c *Cluster) joinToken(ctx context.Context, role string) (string, error) {
 	cl, err := c.Client(c.Running()...)
 	if err != nil {
 		return "", err
 	}
 	defer cl.Close()
-	t, err := cl.CreateToken(ctx, client.TokenRequest{Role: "node", TTL: client.Duration(time.Hour), Uses: 1})
+	t, err := cl.CreateToken(ctx, client.TokenRequest{Role: role, TTL: client.Duration(time.Hour), Uses: 1})
 	if err != nil {
 		return "", fmt.Errorf("create a join token: %w", err)
 	}
