@@ -2,6 +2,7 @@ package blob
 
 import (
 	"archive/tar"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,9 @@ const (
 	maxLongNameBytes  = 64 << 10
 	maxLongNamesBytes = 32 << 20 // in all
 	maxDepth          = maxLocalNameBytes / 2
+
+	// maxDirNamesBytes bounds the memory for the directories whose times have yet to be set.
+	maxDirNamesBytes = 8 << 20
 )
 
 // ErrUnsafe is wrapped by the errors for entries that are not allowed in an archive.
@@ -91,7 +95,7 @@ type ExtractOptions struct {
 	MaxBytes int64    // of all files; zero is no limit
 
 	// AnyLink accepts symbolic links that lead anywhere. Snapshot also accepts any
-	// name within the root, and keeps the holes of files in GNU tar's sparse format 0.1.
+	// name within the root, skips FIFOs, and keeps the holes of files in GNU tar's sparse format 0.1.
 	// They are only for a directory that a sandbox will use.
 	AnyLink, Snapshot bool
 
@@ -116,15 +120,13 @@ func Extract(root *os.Root, r io.Reader, o ExtractOptions) (stats Stats, err err
 	}
 	x := extractor{
 		ExtractOptions: o, root: root, source: r, archive: tar.NewReader(r), buf: make([]byte, copyBytes), expected: expected,
-		files: map[string]bool{}, dirTimes: map[string]time.Time{},
+		files: map[nameHash]bool{}, dirTimes: map[string]time.Time{},
 	}
 	defer x.leave()
 	for {
 		h, err := x.archive.Next()
 		if err == io.EOF {
-			for name, at := range x.dirTimes {
-				setTime(root, name, at)
-			}
+			x.setDirTimes("")
 			_, err = io.Copy(io.Discard, r) // a reader may verify at its end
 			return x.stats, err
 		}
@@ -135,6 +137,9 @@ func Extract(root *os.Root, r io.Reader, o ExtractOptions) (stats Stats, err err
 			return x.stats, fmt.Errorf("read the tar archive: %w", err)
 		}
 		if h.Typeflag == tar.TypeXGlobalHeader { // written by git archive
+			continue
+		}
+		if h.Typeflag == tar.TypeFifo && o.Snapshot { // a workspace's save has them, but they hold no data
 			continue
 		}
 		if err := x.add(h); err != nil {
@@ -155,8 +160,38 @@ type extractor struct {
 	longNames int                  // their bytes
 	parent    string               // of the last entry
 	dir       *os.Root             // parent, which is kept open for the next
-	files     map[string]bool      // that the archive created
+	files     map[nameHash]bool    // that the archive created
 	dirTimes  map[string]time.Time // set last, because each new entry changes them
+	dirBytes  int                  // added to dirTimes since it was last emptied
+}
+
+// nameHash stands for a name, which may be long, and shares its memory with all of its
+// entry's PAX records.
+type nameHash [16]byte
+
+func hashName(name string) nameHash {
+	sum := sha256.Sum256([]byte(name))
+	return nameHash(sum[:16])
+}
+
+func (x *extractor) addDirTime(name string, at time.Time) {
+	const overheadBytes = 64
+	x.dirTimes[strings.Clone(name)] = at
+	x.dirBytes += len(name) + overheadBytes
+	if x.dirBytes > maxDirNamesBytes {
+		x.setDirTimes(name)
+	}
+}
+
+// setDirTimes sets the times of all directories but current and its parents.
+func (x *extractor) setDirTimes(current string) {
+	for name, at := range x.dirTimes {
+		if current == "" || !Within(current, name) {
+			setTime(x.root, name, at)
+			delete(x.dirTimes, name)
+		}
+	}
+	x.dirBytes = 0
 }
 
 func (x *extractor) localName(name string) string {
@@ -224,7 +259,7 @@ func (x *extractor) check(h *tar.Header) error {
 		}
 	case tar.TypeLink:
 		// A symbolic link may have replaced the file, and would lead elsewhere from here.
-		if info, err := x.root.Lstat(h.Linkname); !x.files[h.Linkname] || err != nil || !info.Mode().IsRegular() {
+		if info, err := x.root.Lstat(h.Linkname); !x.files[hashName(h.Linkname)] || err != nil || !info.Mode().IsRegular() {
 			return unsafeEntry(h.Name, "a hard link to %.200q, which is not a file of the archive", h.Linkname)
 		}
 	default:
@@ -239,14 +274,14 @@ func (x *extractor) create(h *tar.Header, extents []int64) error {
 		if err := MakeDirs(x.dir, base); err != nil {
 			return err
 		}
-		x.dirTimes[h.Name] = h.ModTime
+		x.addDirTime(h.Name, h.ModTime)
 		return x.dir.Chmod(base, mode|0o700|h.FileInfo().Mode()&fs.ModeSticky)
 	}
 	return createEntry(x.dir, base, x.Replace, func(name string) (err error) {
 		if h.Typeflag == tar.TypeSymlink {
 			return x.dir.Symlink(filepath.FromSlash(h.Linkname), name)
 		}
-		x.files[h.Name] = true
+		x.files[hashName(h.Name)] = true
 		var content io.Reader = x.archive
 		if h.Typeflag == tar.TypeLink {
 			if err := x.root.Link(h.Linkname, path.Join(x.parent, name)); err == nil || errors.Is(err, fs.ErrExist) {
