@@ -44,6 +44,9 @@
 // quota is lifted with each kill, and after the node's own death by a process that
 // waits for nothing else (undertaker.go).
 //
+// Freeze holds a volume still for a save. A process of its own makes and ends the
+// freeze, so that it never outlasts the node or the sandbox (freezeguard.go).
+//
 // A node that is stopped, not dead, cannot kill anything: Extend gives the
 // launcher a deadline, at which it takes every sandbox along.
 //

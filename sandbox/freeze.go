@@ -42,7 +42,7 @@ func (s *Sandbox) Freeze(v *Volume, timeout time.Duration) (thaw func() error, e
 	}
 	defer closeFiles([]*os.File{init, launcher})
 	if !v.onDisk {
-		return s.pauseProcesses(init, launcher, timeout)
+		return s.pause(init, launcher, timeout)
 	}
 	if err := v.checkDevice(); err != nil {
 		return nil, err
@@ -89,7 +89,28 @@ func duplicateConn(f *os.File) (*os.File, error) {
 	return os.NewFile(uintptr(duplicate), f.Name()), nil
 }
 
-func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration) (thaw func() error, err error) {
+// BeginChange keeps a volume in memory from being frozen until end is called, and waits
+// while it is. The node calls it around its own changes to the sandbox's files, which
+// pausing the processes would not stop. It must not wait for anything else meanwhile.
+func (s *Sandbox) BeginChange() (end func()) {
+	s.changing.RLock()
+	return s.changing.RUnlock
+}
+
+func (s *Sandbox) pause(init, launcher *os.File, timeout time.Duration) (thaw func() error, err error) {
+	s.changing.Lock()
+	resume, err := s.pauseProcesses(init, launcher, timeout)
+	if err != nil {
+		s.changing.Unlock()
+		return nil, err
+	}
+	return func() error {
+		defer s.changing.Unlock()
+		return resume()
+	}, nil
+}
+
+func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration) (resume func() error, err error) {
 	var freezer *cgroup.Switch
 	err = ErrFreezeInterrupted
 	s.withGroup(func() { freezer, err = s.rt.cgroups.Switch(s.group) })

@@ -33,6 +33,8 @@ type Sandbox struct {
 
 	steeredPorts sync.Map // every loopback port that a gateway has ever taken; see Dial
 
+	changing sync.RWMutex // see BeginChange; taken before mu
+
 	mu       sync.Mutex
 	armed    bool      // open is over, the cell's descriptors may be used
 	released bool      // they may not any more: its cgroups may be another's

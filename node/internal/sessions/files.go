@@ -113,7 +113,29 @@ func writeArchive(w io.Writer, files *sandbox.Files, name string, isDir bool, li
 	return buffered.Flush()
 }
 
-func (in *target) write(req Request, r io.Reader) error {
+// changeFiles is files for an operation that changes them without waiting for the client.
+func (in *target) changeFiles(req Request, use func(*sandbox.Files) error) error {
+	defer in.sandbox.BeginChange()()
+	return in.files(req, use)
+}
+
+// upload is the input of a change, which lets a save happen while it waits for the client.
+type upload struct {
+	input     io.Reader
+	sandbox   *sandbox.Sandbox
+	endChange func()
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	u.endChange()
+	n, err := u.input.Read(p)
+	u.endChange = u.sandbox.BeginChange()
+	return n, err
+}
+
+func (in *target) write(req Request, input io.Reader) error {
+	r := &upload{input: input, sandbox: in.sandbox, endChange: in.sandbox.BeginChange()}
+	defer func() { r.endChange() }()
 	return in.files(req, func(files *sandbox.Files) error {
 		dir, err := files.Follow(absolute(req.Path))
 		if err != nil {
