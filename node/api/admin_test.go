@@ -172,7 +172,9 @@ func TestSnapshotWithoutALeader(t *testing.T) {
 		t.Errorf("%d %s %v", a.status, a.body, a.header)
 	}
 	age = -1
-	h.do("GET", "/v1/snapshot", "ann:admin", "").problem(t, 503, client.CodeUnavailable)
+	if p := h.do("GET", "/v1/snapshot", "ann:admin", "").problem(t, 503, client.CodeUnavailable); p.Reason != client.ReasonNoLeader {
+		t.Errorf("the reason is %q", p.Reason)
+	}
 }
 
 func TestSnapshots(t *testing.T) {
@@ -186,7 +188,9 @@ func TestSnapshots(t *testing.T) {
 	}
 	h.do("POST", "/v1/snapshot", "ann:admin", "bad one", octet...).problem(t, 422, client.CodeInvalid)
 	h.backend.snapshot = func(io.Writer) error { return ErrNoLeader }
-	h.do("GET", "/v1/snapshot", "ann:admin", "").problem(t, 503, client.CodeUnavailable)
+	if p := h.do("GET", "/v1/snapshot", "ann:admin", "").problem(t, 503, client.CodeUnavailable); p.Reason != client.ReasonNoLeader {
+		t.Errorf("the reason is %q", p.Reason)
+	}
 	// One that breaks off in the middle must not look whole.
 	h.backend.snapshot = func(w io.Writer) error {
 		_, err := io.WriteString(w, strings.Repeat("x", 100<<10))
