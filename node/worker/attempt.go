@@ -244,6 +244,9 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	var kept OutputSummary
 	output, err := w.cfg.Outputs.Create(a.key.Task, a.key.Attempt, a.spec.OutputLimitBytes)
 	if err == nil {
+		if shared, ok := output.(sharedOutput); ok {
+			shared.SetNamespace(fsm.NamespaceName(a.spec.Shape.Namespace))
+		}
 		if a.spec.OnOutputLimit == fsm.OutputEnd {
 			output.OnExceeded(func() { w.exceeded(a) })
 		}

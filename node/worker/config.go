@@ -182,6 +182,11 @@ type Output interface {
 	Finish() OutputSummary
 }
 
+// sharedOutput is an Output that counts against its namespace's share of the node.
+type sharedOutput interface {
+	SetNamespace(namespace string)
+}
+
 // OutputSummary says what was kept.
 type OutputSummary struct {
 	StdoutBytes, StderrBytes int64

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Account collects the claims of one request, which end together. It is safe for concurrent use.
+// Account collects the claims of one request or attempt, which end together. It is safe for concurrent use.
 type Account struct {
 	pool      *Pool
 	namespace string
 
-	mu       sync.Mutex
-	releases []func()
-	closed   bool
+	mu     sync.Mutex
+	held   int64
+	closed bool
 }
 
 // NewAccount returns an empty account, which the caller must close.
@@ -21,19 +21,20 @@ func (p *Pool) NewAccount(namespace string) *Account { return &Account{pool: p, 
 
 // Take is Pool.Take for a brief claim.
 func (a *Account) Take(ctx context.Context, amount int64, wait time.Duration) error {
-	return a.keep(a.pool.Take(ctx, Claim{Namespace: a.namespace, Amount: amount}, wait))
+	return a.take(ctx, Claim{Namespace: a.namespace, Amount: amount}, wait)
 }
 
-// Grow is Pool.TryTake for a lasting claim. It does not wait, since requests that hold
+// Grow is Pool.TryTake for a lasting claim. It does not wait, since holders that have
 // some and want more could wait for each other. A nil Account has no bound.
 func (a *Account) Grow(amount int64) error {
 	if a == nil {
 		return nil
 	}
-	return a.keep(a.pool.TryTake(Claim{Namespace: a.namespace, Amount: amount, Lasting: true}))
+	return a.take(context.Background(), Claim{Namespace: a.namespace, Amount: amount, Lasting: true}, 0)
 }
 
-func (a *Account) keep(release func(), err error) error {
+func (a *Account) take(ctx context.Context, c Claim, wait time.Duration) error {
+	release, err := a.pool.Take(ctx, c, wait)
 	if err != nil {
 		return err
 	}
@@ -41,20 +42,23 @@ func (a *Account) keep(release func(), err error) error {
 	defer a.mu.Unlock()
 	if a.closed {
 		release()
-		return nil
+	} else {
+		a.held += c.amount()
 	}
-	a.releases = append(a.releases, release)
 	return nil
 }
 
-// Close releases the claims.
+// Close releases the claims. It does nothing for a nil Account.
 func (a *Account) Close() {
+	if a == nil {
+		return
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.closed = true
-	for _, release := range a.releases {
-		release()
+	if !a.closed && a.held > 0 {
+		a.pool.release(Claim{Namespace: a.namespace, Amount: a.held})
 	}
+	a.closed = true
 }
 
 type accountKey struct{}

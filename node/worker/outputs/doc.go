@@ -17,6 +17,7 @@
 // Each attempt has a limit over both streams, the folder one over all
 // attempts, in bytes, number and age. The oldest finished attempts go first. The
 // node deletes those whose output the cluster has deleted.
+// The running attempts of a namespace have a share of the bytes.
 // What does not fit (a limit, a full disk, an I/O error) is dropped, and the
 // attempt's output says that it is truncated; the task never notices and the
 // node never fails because of it. The archive of a folder is kept whole or not at

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/client/units"
 	"holdfast/consensus/storage"
+	"holdfast/node/internal/share"
 	"holdfast/node/worker"
 )
 
@@ -42,6 +43,8 @@ type recorder struct {
 	name  name
 	limit int64
 	ours  bool // the limit is the store's, which is less than the spec's
+
+	account *share.Account // nil without SetNamespace
 
 	mu        sync.Mutex
 	streams   [len(streams)]*file // nil until the first byte
@@ -82,6 +85,9 @@ func (w *file) writeThrough(p []byte) (int, error) {
 func (w *file) reserve(n int64) error {
 	store := w.r.store
 	if !w.archive {
+		if err := w.r.account.Grow(n); err != nil {
+			return err
+		}
 		return store.reserve(n)
 	}
 	if err := store.reserveArchive(w.written, n); err != nil {
@@ -101,6 +107,10 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 func (r *recorder) Stdout() io.Writer {
 	return writerFunc(func(p []byte) (int, error) { return r.write(Stdout, p) })
 }
+
+// SetNamespace makes the output count against a namespace's share until Finish. Call it
+// before the first write.
+func (r *recorder) SetNamespace(namespace string) { r.account = r.store.running.NewAccount(namespace) }
 
 func (r *recorder) OnExceeded(call func()) {
 	r.mu.Lock()
@@ -254,6 +264,7 @@ func (r *recorder) Finish() worker.OutputSummary {
 	r.mu.Unlock()
 	if first {
 		r.store.done(r, written, archive)
+		r.account.Close()
 	}
 	return sum
 }

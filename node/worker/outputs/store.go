@@ -18,6 +18,7 @@ import (
 
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
+	"holdfast/node/internal/share"
 	"holdfast/node/worker"
 )
 
@@ -72,7 +73,8 @@ type Config struct {
 
 // Store is the folder of all outputs on this node.
 type Store struct {
-	cfg Config
+	cfg     Config
+	running *share.Pool // the output of running attempts, which cannot be evicted
 
 	mu       sync.Mutex
 	closed   bool
@@ -142,7 +144,7 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.MaxBytes <= 0 {
 		cfg.MaxBytes = defaultBytes(cfg.Dir)
 	}
-	s := &Store{cfg: cfg, live: map[name]*recorder{}, finished: list.New(), byName: map[name]*list.Element{}}
+	s := &Store{cfg: cfg, running: share.NewPool("bytes for the output of running tasks", cfg.MaxBytes), live: map[name]*recorder{}, finished: list.New(), byName: map[name]*list.Element{}}
 	if err := s.scan(); err != nil {
 		return nil, err
 	}
