@@ -19,6 +19,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
@@ -27,6 +28,7 @@ import (
 
 const (
 	pullTimeout = time.Hour
+	maxPulls    = 8 // at a time; each may hold maxZstdWindow
 )
 
 // Hook gives an attempt its image.
@@ -121,6 +123,11 @@ func setDefaultEnv(a *attempt.Attempt, name, value string) {
 
 // pull fills a cache entry.
 func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *os.Root) error {
+	release, err := s.pulls.Take(ctx, share.Claim{Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace)}, pullTimeout)
+	if err != nil {
+		return err
+	}
+	defer release()
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	plan, err := planPull.Call(ctx, a, struct{}{})

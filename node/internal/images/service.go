@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/settings"
+	"holdfast/node/internal/share"
 )
 
 // Service is a node's access to images. Its exported methods are for servers.
@@ -27,6 +28,7 @@ type Service struct {
 	host      *feature.Host
 	cache     *cache
 	downloads *downloads
+	pulls     *share.Pool
 	unpacks   prometheus.Counter
 	tags      memo[string]
 	contents  memo[Summary]
@@ -54,6 +56,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		func() float64 { return float64(cache.size()) })
 	unpacks := metrics.NewCounter(prometheus.CounterOpts{Name: "holdfast_image_unpacks_total", Help: "Images that this node has unpacked."})
 	s := &Service{host: h, cache: cache, downloads: fetched, unpacks: unpacks, outageTimeout: defaultOutageTimeout}
+	s.pulls = share.NewPool("image pulls", maxPulls)
 	h.RPC.Handle(methodProgress, s.serveProgress)
 	return s, nil
 })
