@@ -99,9 +99,12 @@ var layerCases = []struct{ lower, upper, want, refusal string }{
 	{lower: "a>../outside b>../outside", upper: "a=2 .wh.b", want: "a=2"},
 	{upper: "../outside=2", refusal: `contains ".."`},
 	{upper: "a+../outside", refusal: `contains ".."`},
-	{lower: "up>..", upper: "up/outside=2", refusal: "escapes"},
-	{lower: "up>..", upper: "a+up/outside", refusal: "escapes"},
-	{lower: "up>..", upper: "up/.wh..wh..opq", refusal: "escapes"},
+	{lower: "up>..", upper: "up/outside=2", want: "outside=2 up>.."},
+	{lower: "up>..", upper: "a+up/outside", refusal: "no such file"},
+	{lower: "up>.. a=1", upper: "up/.wh..wh..opq"},
+	{lower: "run/old=1 var/run>/run", upper: "var/run/d/x=2 y+var/run/d/x var/run/.wh.old", want: "run/d/x=2 var/run>/run y=2"},
+	{lower: "var/run>/run", upper: "var/run/x=2", want: "run/x=2 var/run>/run"},
+	{lower: "loop>/loop", upper: "loop/x=2", refusal: "too many"},
 	{upper: ".wh...", refusal: "names no file"},
 	{upper: "disk!", refusal: "devices"},
 	{upper: strings.Repeat("d/", 200), refusal: "too long"},
@@ -114,6 +117,22 @@ func TestUnpack(t *testing.T) {
 		if c.refusal == "" && (err != nil || got != c.want) || c.refusal != "" && (!final(err) || !strings.Contains(err.Error(), c.refusal)) {
 			t.Errorf("%s, then %.60s: got %.60q, %v; want %s%s", c.lower, c.upper, got, err, c.want, c.refusal)
 		}
+	}
+}
+
+func TestUserBehindAbsoluteLinks(t *testing.T) {
+	root, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	err = errors.Join(root.MkdirAll("nix/store", 0o755), root.Mkdir("etc", 0o755), root.Symlink("/nix/store/passwd", "etc/passwd"),
+		root.WriteFile("nix/store/passwd", []byte("app:x:1234:99::/home/app:/bin/sh\n"), 0o644))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if account, err := lookUpUser(root.Name(), "app"); err != nil || account.Uid != 1234 || account.Home != "/home/app" {
+		t.Errorf("got %+v, %v", account, err)
 	}
 }
 

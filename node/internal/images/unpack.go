@@ -35,7 +35,7 @@ const (
 
 // unpacker applies layers to a directory. Unlike an input archive, a layer replaces
 // and deletes files, and its links may point anywhere: a sandbox resolves them
-// within the image. Here os.Root refuses to follow one that leaves the directory.
+// within the image, and so does resolveInside.
 type unpacker struct {
 	root    *os.Root
 	limit   int64 // for stored, and for expanded
@@ -166,7 +166,7 @@ func entryName(name string) (string, error) {
 }
 
 func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
-	name, err := entryName(h.Name)
+	name, err := resolveParent(u.root, h.Name)
 	if err = cmp.Or(err, u.charge(h.Size)); err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
 	case tar.TypeSymlink:
 		return u.root.Symlink(h.Linkname, name)
 	case tar.TypeLink:
-		target, err := entryName(h.Linkname)
+		target, err := resolveParent(u.root, h.Linkname)
 		if err != nil {
 			return err
 		}

@@ -37,7 +37,11 @@ func lookUpUser(rootFS, name string) (*user.ExecUser, error) {
 	var files [2]io.Reader
 	for i, path := range []string{"etc/passwd", "etc/group"} {
 		files[i] = strings.NewReader("")
-		if f, err := root.Open(path); err == nil {
+		resolved, err := resolveInside(root, path)
+		if err != nil {
+			continue
+		}
+		if f, err := root.Open(resolved); err == nil {
 			defer f.Close()
 			files[i] = io.LimitReader(f, maxDocumentBytes)
 		}
