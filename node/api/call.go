@@ -18,6 +18,7 @@ type call struct {
 	started time.Time
 	op      *opState
 	target  string   // for the audit
+	framing string   // of a preview; see previewFraming
 	held    []func() // see hold
 	slot    slot     // among the short or the long requests
 	w       *response

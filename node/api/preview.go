@@ -103,13 +103,14 @@ func (s *server) servePreview(c *call) bool {
 		previewError(c, http.StatusNotFound, "previews are not served under this domain")
 		return true
 	}
+	c.framing = s.previewFraming()
 	port, _ := strconv.Atoi(match[1])
 	token, isLink := c.r.Header.Get(client.PreviewTokenHeader), c.r.URL.Path == previewLinkPath
 	if cookie, err := c.r.Cookie(previewCookie); isLink {
 		token = c.r.URL.Query().Get("token")
 	} else if err == nil && token == "" {
-		if token = cookie.Value; fromAnotherOrigin(c.r) {
-			previewError(c, http.StatusForbidden, "other pages can link to a preview, but not load or call it")
+		if token = cookie.Value; fromAnotherOrigin(c.r) && !c.isEmbedded() {
+			previewError(c, http.StatusForbidden, "other pages can link to a preview, but not load or call it: for an iframe, see the setting previews.embed_origins")
 			return true
 		}
 	}
@@ -171,8 +172,7 @@ func fromAnotherOrigin(r *http.Request) bool {
 }
 
 func previewError(c *call, status int, text string) {
-	SetSecurityHeaders(c.w.Header())
-	c.w.Header().Set("Cache-Control", "no-store")
+	c.setOwnPreviewHeaders()
 	http.Error(c.w, "holdfast: "+text, status)
 }
 
@@ -188,12 +188,15 @@ func (s *server) openPreviewLink(c *call, label string, pass previewPass) {
 		previewError(c, http.StatusServiceUnavailable, asProblem(err).Detail)
 		return
 	}
-	http.SetCookie(c.w, &http.Cookie{
+	cookie := &http.Cookie{
 		Name: previewCookie, Value: token, Path: "/", MaxAge: 1 + int(time.Unix(0, pass.ExpiresAt).Sub(s.cfg.Now()).Seconds()),
 		Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
-	})
-	SetSecurityHeaders(c.w.Header())
-	c.w.Header().Set("Cache-Control", "no-store")
+	}
+	if c.isEmbedded() { // browsers then keep it for the embedding site alone
+		cookie.SameSite, cookie.Partitioned = http.SameSiteNoneMode, true
+	}
+	http.SetCookie(c.w, cookie)
+	c.setOwnPreviewHeaders()
 	http.Redirect(c.w, c.r, "/", http.StatusSeeOther)
 }
 
@@ -232,11 +235,15 @@ func (s *server) proxyPort(c *call, w fsm.Workspace, port int) {
 			r.Out.Header.Set("X-Forwarded-For", pipeline.Address(c.Source).String())
 			if r.Out.Header.Get("Origin") == public {
 				r.Out.Header.Set("Origin", "http://"+local)
+				r.Out.Header.Set("X-Forwarded-Host", local) // Next.js refuses a form unless the two agree
 			}
 			dropOwnCredentials(r.Out.Header)
 		},
 		ModifyResponse: func(r *http.Response) error {
 			confineResponse(r.Header, public, port)
+			if c.framing != "" {
+				r.Header.Add("Content-Security-Policy", c.framing)
+			}
 			if size := headerBytes(r.Header); size > maxPreviewHeaderBytes {
 				return pipeline.Errorf(client.CodeTooLarge, "the server on port %d in the workspace sent %d bytes of headers, and a preview allows %d: set fewer or smaller cookies", port, size, maxPreviewHeaderBytes)
 			}

@@ -115,6 +115,23 @@ func TestPreviews(t *testing.T) {
 		expect(t, http.StatusForbidden, private.URL, "Cookie", cookie, "Origin", "https://other.preview.test:7700")
 		expect(t, http.StatusCreated, private.URL, "Cookie", cookie, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document")
 	})
+	t.Run("a form's origin agrees with both hosts", func(t *testing.T) {
+		_, seen := expect(t, http.StatusCreated, private.URL, "Cookie", cookie, "Origin", strings.TrimSuffix(private.URL, "/"))
+		mcpContains(t, seen, "Origin: http://localhost:3000\r", "X-Forwarded-Host: localhost:3000\r")
+		_, seen = expect(t, http.StatusCreated, private.URL, "Cookie", cookie)
+		mcpContains(t, seen, "X-Forwarded-Host: 3000-")
+	})
+	t.Run("named origins can embed it", func(t *testing.T) {
+		frame := []string{"Cookie", cookie, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "iframe"}
+		expect(t, http.StatusForbidden, private.URL, frame...)
+		blobSetting(t, nodes[0], "previews.embed_origins", []string{"https://app.test"})
+		defer blobSetting(t, nodes[0], "previews.embed_origins", []string{})
+		resp, _ := expect(t, http.StatusCreated, private.URL, frame...)
+		mcpContains(t, resp.Header.Get("Content-Security-Policy"), "frame-ancestors 'self' https://app.test")
+		resp, _ = expect(t, http.StatusSeeOther, link(t, 3000, 0).Link, frame[2:]...)
+		mcpContains(t, resp.Header.Get("Set-Cookie"), "SameSite=None", "Partitioned")
+		expect(t, http.StatusForbidden, private.URL, "Cookie", cookie, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "script")
+	})
 	t.Run("many requests, any server, a closed port", func(t *testing.T) {
 		// One HTTP/2 connection each: 90 handshakes at once would starve every node of this process.
 		for _, n := range nodes {
