@@ -11,6 +11,8 @@ const (
 	DeniedByteLimit       = "byte_limit"
 	DeniedCredential      = "credential_unavailable"
 	DeniedCredentialLimit = "credential_limit"
+	DeniedUnreachable     = "unreachable"
+	DeniedNodeBusy        = "node_busy"
 )
 
 // OtherHosts is the HostTraffic.Host that sums up what has no entry of its own.
@@ -33,6 +35,9 @@ func (t HostTraffic) Advice() string {
 		if t.Host == OtherHosts {
 			return "each host needs --allow-host"
 		}
+		if !strings.Contains(t.Host, ":") { // the program got no further than DNS
+			return "to allow it, add --allow-host " + t.Host + " (or " + t.Host + ":PORT, for a port other than 80 and 443)"
+		}
 		return "to allow it, add --allow-host " + strings.TrimSuffix(t.Host, ":443")
 	case DeniedAddress:
 		return "its address is local or private: an operator must add the range to the node's sandbox.egress_allow"
@@ -40,6 +45,10 @@ func (t HostTraffic) Advice() string {
 		return "the TLS server name and the Host header must name the host that was connected to"
 	case DeniedConnectionLimit:
 		return "too many connections were open: see the setting egress.max_connections"
+	case DeniedNodeBusy:
+		return "the namespace's tasks hold their share of the node's connections: close some, or try again"
+	case DeniedUnreachable:
+		return "the host is allowed, but the node could not resolve its name or connect to it"
 	case DeniedByteLimit:
 		return "the attempt reached its traffic limit: see the setting egress.max_bytes"
 	case DeniedCredential:

@@ -45,7 +45,7 @@ type TaskSpec struct {
 	Writable     bool   `json:"writable,omitempty" doc:"Give the image a private writable root, of disk_bytes or 2 GiB, and run as its user"`
 	User         string `json:"user,omitempty" maxLength:"129" doc:"USER[:GROUP] to run as on a writable image, by name or number; default the image's, or root"`
 
-	AllowHosts  []string          `json:"allow_hosts,omitempty" maxItems:"64" doc:"Destinations to open through the node's proxy: HOST[:PORT] or *.DOMAIN[:PORT]; default ports 80 and 443"`
+	AllowHosts  []string          `json:"allow_hosts,omitempty" maxItems:"64" doc:"Destinations to open: HOST[:PORT], *.DOMAIN[:PORT], or *[:PORT] for every public host; default ports 80 and 443"`
 	Credentials map[string]string `json:"credentials,omitempty" doc:"Maps variables to host-bound secrets. Each gets a placeholder that the proxy replaces in request headers to that host"`
 }
 

@@ -59,6 +59,7 @@ var features = []feature.Feature{
 	images.Feature,      // pulls with secrets, and keeps imports as blobs
 	jobs.Feature,        // runs schedules as their owners, through identity
 	sessions.Feature,    // commands, files and ports in running tasks
+	egress.Feature,      // shares connections, and updates workspaces' hosts
 	workspace.Feature,   // saves to blobs
 	backups.Feature,     // reads the state and blobs
 	mcpserver.Feature,   // this and e2b translate other protocols for the above

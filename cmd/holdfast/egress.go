@@ -27,7 +27,7 @@ func init() {
 }
 
 func egressFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
-	hosts := f.StringSlice("allow-host", nil, "HOST[:PORT] or *.DOMAIN to reach through the node's proxy (repeatable)")
+	hosts := f.StringSlice("allow-host", nil, "HOST[:PORT] to reach; *.DOMAIN for subdomains, * for every public host (repeatable)")
 	credentials := f.StringArray("credential", nil, "[VAR=]NAME: use a host-bound secret through a placeholder (repeatable)")
 	return func(t *client.TaskSpec) error {
 		t.AllowHosts = append(t.AllowHosts, *hosts...)
@@ -101,7 +101,7 @@ func (a *app) hintEgress(t *client.Task) {
 			a.note("task %s was denied %s: %s", t.ID, clean(host.Host), clean(host.Advice()))
 		}
 	}
-	if t.State == "failed" && noNetworkOutput.MatchString(t.Result.Tail) {
-		a.note("task %s has no direct network access: it needs --allow-host HOST and a program that uses $HTTPS_PROXY", t.ID)
+	if t.State == "failed" && len(t.Result.Egress) == 0 && noNetworkOutput.MatchString(t.Result.Tail) {
+		a.note("task %s reaches only allowed hosts: add --allow-host HOST", t.ID)
 	}
 }

@@ -103,8 +103,8 @@ func (a *app) execCommand(c *cobra.Command, call execCall, detach *detachFlags) 
 			if !*stdin && !*tty && !a.json {
 				a.hintUnsentInput()
 			}
-			if network.seen && result.ExitCode != 0 {
-				a.note("the sandbox has no direct network access: create it with --allow-host HOST, and use a program that reads $HTTPS_PROXY")
+			if network.seen && result.ExitCode != 0 && result.Message == "" {
+				a.note("the sandbox reaches only allowed hosts: use --allow-host HOST, or 'holdfast workspace hosts NAME --add HOST'")
 			}
 			return silently(result.ExitCode)
 		}))

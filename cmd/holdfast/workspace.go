@@ -44,7 +44,7 @@ last save, which is seconds old.`,
 	})
 	c.AddCommand(a.workspaceLifeCmds()...)
 	c.AddCommand(a.workspaceProcessCmds()...)
-	c.AddCommand(a.workspaceFileCmd(), a.workspaceForwardCmd(), a.workspaceCommitCmd())
+	c.AddCommand(a.workspaceFileCmd(), a.workspaceForwardCmd(), a.workspaceHostsCmd(), a.workspaceCommitCmd())
 	return c
 }
 

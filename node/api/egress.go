@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	maxAllowHosts  = 64
+	maxAllowHosts  = fsm.MaxAllowHosts
 	maxCredentials = 16
 )
 
 func init() {
-	addSpecField(specField{convert: convertEgress, show: func(spec *fsm.Spec, t *client.TaskSpec) {
+	addSpecField(specField{convert: convertEgress, admit: admitEgress, show: func(spec *fsm.Spec, t *client.TaskSpec) {
 		t.AllowHosts = spec.AllowHosts
 		if len(spec.Credentials) > 0 {
 			t.Credentials = map[string]string{}
@@ -65,6 +65,19 @@ func convertEgress(t *client.TaskSpec, spec *fsm.Spec, f *faults) {
 		}
 		spec.Credentials = append(spec.Credentials, fsm.Credential{Env: env, Name: t.Credentials[env]})
 	}
+}
+
+// admitEgress keeps the pattern of every public host from nodes that cannot read it.
+func admitEgress(s *server, _ string, spec *fsm.Spec, _ string) *problem {
+	if s.host == nil || !slices.ContainsFunc(spec.AllowHosts, isAnyHost) {
+		return nil
+	}
+	return fromResult(s.host.State.RequireLevel(fsm.HostsLevel, "allowing every public host"))
+}
+
+func isAnyHost(text string) bool {
+	p, _ := outbound.ParsePattern(text)
+	return p.Host == outbound.AnyHost
 }
 
 // bindCredentials copies each credential's host and fallback into the spec, where

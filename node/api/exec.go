@@ -105,6 +105,7 @@ func (s *server) holdsGrants(c *call, task *fsm.TaskView) (*fsm.Spec, error) {
 	if err := fsm.Unmarshal(task.SpecBytes, spec); err != nil {
 		return nil, err
 	}
+	s.withCurrentHosts(task, spec)
 	caller := *c.Caller
 	caller.Namespace = namespaceOf(task)
 	if refused := s.cfg.Grants.Check(c.Principal, caller.PolicyRole(), spec); len(refused) > 0 {

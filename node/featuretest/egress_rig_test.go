@@ -31,13 +31,20 @@ type egressRig struct {
 }
 
 func newEgressRig(t testing.TB) *egressRig {
+	r := newEgressAuthority(t)
+	r.Node = nodetest.Start(t, 1, r.configure)[0]
+	return r
+}
+
+// newEgressAuthority returns a rig that has no node yet.
+func newEgressAuthority(t testing.TB) *egressRig {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("running tasks needs root")
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	secretOK(t, err)
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "test"}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
+		Subject: pkix.Name{CommonName: "test"}, DNSNames: []string{"localhost", "web.test"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
@@ -45,7 +52,6 @@ func newEgressRig(t testing.TB) *egressRig {
 	secretOK(t, err)
 	r := &egressRig{cert: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, caFile: filepath.Join(t.TempDir(), "ca.pem")}
 	secretOK(t, os.WriteFile(r.caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
-	r.Node = nodetest.Start(t, 1, r.configure)[0]
 	return r
 }
 

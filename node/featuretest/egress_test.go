@@ -61,7 +61,7 @@ func TestEgress(t *testing.T) {
 
 	t.Run("only granted hosts", func(t *testing.T) {
 		other, private := r.serve(t, "http", unreachable), r.serve(t, "private", unreachable)
-		result := r.run(t, egressSpec(fmt.Sprintf(`curl -s -d a %s https://%s; curl -s %s %s; curl -sp %[3]s %[4]s; curl -s --noproxy '*' %[1]s; echo $?`,
+		result := r.run(t, egressSpec(fmt.Sprintf(`curl -s -d a %s https://%s; curl -s %s %s; curl -sp %[3]s %[4]s; curl -s --noproxy '*' %[3]s; echo $?`,
 			plain, secure, other, private), "", plain, secure, private))
 		egressOutput(t, result, "^<A><A>.*--allow-host "+other+".*egress_allow\n7\n$")
 		egressDenied(t, result, other, client.DeniedHost, 2)

@@ -30,6 +30,7 @@ func hostParents(id string) (parents []cedar.EntityUID) {
 	if p.Port != 0 {
 		parents = append(parents, uid(typeHost, p.Host))
 	}
+	// No host is in *: that stands for public addresses, and a name may lead to others.
 	if _, domain, ok := strings.Cut(strings.TrimPrefix(p.Host, "*."), "."); ok && !p.IsIP() {
 		parents = append(parents, uid(typeHost, outbound.Pattern{Host: "*." + domain, Port: p.Port}.String()))
 	}
@@ -52,6 +53,9 @@ func (r *rules) refusesHost(who cedar.Entity, text string) string {
 	for _, host := range hosts {
 		for _, port := range p.Ports() {
 			what := uid(typeHost, outbound.Pattern{Host: host, Port: port}.String())
+			if p.Host == outbound.AnyHost && host != p.Host && !r.forbids(who, what) {
+				continue // a permit of * does not extend to named hosts, and needs none of theirs
+			}
 			if why := r.refuses(who, "connect", what); why != "" {
 				// Suggest a rule that covers the whole request.
 				return strings.Replace(why, "resource == "+what.String(), "resource in "+uid(typeHost, p.String()).String(), 1)
@@ -59,6 +63,22 @@ func (r *rules) refusesHost(who cedar.Entity, text string) string {
 		}
 	}
 	return ""
+}
+
+// forbids reports whether a rule forbids a connection, or might if it could be evaluated.
+func (r *rules) forbids(who cedar.Entity, host cedar.EntityUID) bool {
+	decision, d := r.ask(who, "connect", host)
+	return len(d.Errors) > 0 || decision == cedar.Deny && len(d.Reasons) > 0
+}
+
+// AnyHostPatterns returns the patterns of every public host that the rules name, such as *:443.
+func (g *Grants) AnyHostPatterns() (patterns []string) {
+	for _, p := range g.current().hosts {
+		if p.Host == outbound.AnyHost {
+			patterns = append(patterns, p.String())
+		}
+	}
+	return patterns
 }
 
 func (r *rules) refusedEgress(who cedar.Entity, spec *fsm.Spec) (refused []client.ProblemField) {

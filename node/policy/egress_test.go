@@ -28,10 +28,41 @@ func TestHostRules(t *testing.T) {
 			t.Errorf("%+v: %v", c, refused)
 		}
 	}
-	for _, scope := range []string{`in Host::"Example.com"`, `in Host::"*"`, `== Host::"example.com"`, `== Host::"*.example.com:443"`} {
+	for _, scope := range []string{`in Host::"Example.com"`, `== Host::"*"`, `== Host::"example.com"`, `== Host::"*.example.com:443"`} {
 		if g.Validate("forbid (principal, action, resource "+scope+");") == nil {
 			t.Errorf("accepted a rule that protects nothing: %s", scope)
 		}
+	}
+}
+
+// guards P7
+func TestEveryPublicHost(t *testing.T) {
+	const permit = `permit (principal, action == Action::"connect", resource in Host::"*");`
+	for _, c := range []struct {
+		rules, host string
+		want        bool
+	}{
+		{permit, "*", true},
+		{permit, "*:22", true},
+		{permit, "db.example.com", false}, // it may lie in sandbox.egress_allow
+		{`permit (principal, action == Action::"connect", resource in Host::"*.com");`, "*", false},
+		{`permit (principal, action == Action::"connect", resource in Host::"*:443");`, "*", false},
+		{permit + `permit (principal == Token::"ci", action, resource in Host::"example.com");`, "*", true},
+		{permit + `forbid (principal, action, resource in Host::"billing.example.com");`, "*", false},
+		{permit + `forbid (principal, action, resource in Host::"*.example.com:25");`, "*", true},
+		{permit + `forbid (principal, action, resource in Host::"10.0.0.5");`, "*", true},
+	} {
+		g := NewGrants(func(string) string { return "" })
+		if err := g.Validate(c.rules); err != nil {
+			t.Fatal(err)
+		}
+		g.Set(c.rules)
+		if refused := g.Check("token:a", fsm.RoleSubmitter, &fsm.Spec{AllowHosts: []string{c.host}}); (refused == nil) != c.want {
+			t.Errorf("%s, asked for %s: %v", c.rules, c.host, refused)
+		}
+	}
+	if level, _ := FeatureLevel(permit); level != fsm.HostsLevel {
+		t.Errorf("the rule needs level %d", level)
 	}
 }
 

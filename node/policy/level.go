@@ -4,6 +4,7 @@ import (
 	"github.com/cedar-policy/cedar-go"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/outbound"
 )
 
 // FeatureLevel returns the feature level that valid rules need, and a name in them
@@ -13,6 +14,9 @@ func FeatureLevel(text string) (level uint32, name string) {
 	list, _ := cedar.NewPolicyListFromBytes(ownRules, []byte(text)) // Validate reports errors
 	for _, rule := range list {
 		_ = visitNames(rule, func(id cedar.EntityUID) {
+			if p, _ := outbound.ParsePattern(string(id.ID)); id.Type == typeHost && p.Host == outbound.AnyHost {
+				level, name = fsm.HostsLevel, id.String()
+			}
 			if level > 2 {
 				return
 			}

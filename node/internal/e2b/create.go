@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,9 +14,8 @@ import (
 )
 
 const (
-	home       = "/home/user" // which programs for E2B spell out
-	allTraffic = "0.0.0.0/0"
-	maxForks   = 20
+	home     = "/home/user" // which programs for E2B spell out
+	maxForks = 20
 	// startWait ends before the SDKs give up on a request.
 	startWait = 50 * time.Second
 )
@@ -31,9 +29,8 @@ type newSandbox struct {
 	AutoResume struct{ Enabled bool }
 	Internet   *bool `json:"allow_internet_access"`
 	Network    struct {
-		AllowOut, DenyOut      []string
+		egressRules
 		AllowPublicTraffic     *bool
-		Rules, EgressProxy     map[string]any
 		DNSServers, HTTPSPorts []any
 		MaskRequestHost        string
 	}
@@ -47,32 +44,30 @@ func (n *newSandbox) check() error {
 		return unsupported("E2B's MCP gateway", "start the MCP servers with commands.run")
 	case len(n.VolumeMounts) > 0:
 		return unsupported("volumes", "use a snapshot, or a template with --mount")
-	case len(n.IAM)+len(net.Rules) > 0:
-		return unsupported("iam and network.rules", "use a template with --credential to add a key to requests")
-	case len(net.EgressProxy)+len(net.DNSServers) > 0:
-		return unsupported("network.egressProxy and network.dnsServers", "an admin can set sandbox.egress_proxy on the nodes")
+	case len(n.IAM) > 0:
+		return unsupported("iam", "use a template with --credential to add a key to requests")
+	case len(net.DNSServers) > 0:
+		return unsupported("network.dnsServers", "the nodes resolve the names of allowed hosts")
 	case len(net.HTTPSPorts) > 0 || net.MaskRequestHost != "":
 		return unsupported("network.httpsPorts and network.maskRequestHost", "serve plain HTTP, for any host name")
-	case slices.Contains(net.AllowOut, allTraffic), slices.ContainsFunc(net.DenyOut, func(s string) bool { return s != allTraffic }):
-		return unsupported("allowing all hosts, or denying single ones", "name the hosts to allow in network.allowOut")
 	}
 	for key := range n.Metadata {
 		if strings.HasPrefix(key, labelPrefix) {
 			return refuse(http.StatusBadRequest, "metadata keys that start with "+labelPrefix+" are reserved")
 		}
 	}
-	return nil
+	return n.Network.check()
 }
 
 // apply adds the request to a template's. The SDKs allow the internet by default,
 // so that flag can only take away. The policy judges the resulting hosts.
 func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	spec := req.Spec
-	if n.Internet != nil && !*n.Internet || len(n.Network.DenyOut) > 0 {
+	if n.Network.deniesRest(n.Internet) {
 		spec.AllowHosts, spec.Credentials = nil, nil
 	}
 	if n.Network.AllowOut != nil {
-		spec.AllowHosts = n.Network.AllowOut
+		spec.AllowHosts = n.Network.hosts()
 	}
 	if spec.Env == nil {
 		spec.Env = map[string]string{}

@@ -64,7 +64,7 @@ func TestHostsThatANewSandboxAsksFor(t *testing.T) {
 		`{"allow_internet_access":false}`:       "",
 		`{"network":{"denyOut":["0.0.0.0/0"]}}`: "",
 		`{"network":{"denyOut":["0.0.0.0/0"],"allowOut":["own.test"]}}`: "own.test",
-		`{"network":{"allowOut":["0.0.0.0/0"]}}`:                        refused,
+		`{"network":{"allowOut":["0.0.0.0/0"]}}`:                        "*",
 		`{"network":{"denyOut":["template.test"]}}`:                     refused,
 		`{"network":{"egressProxy":{"address":"proxy.test"}}}`:          refused,
 		`{"metadata":{"` + labelPass + `":"token"}}`:                    refused,

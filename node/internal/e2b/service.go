@@ -132,6 +132,7 @@ func routes() *http.ServeMux {
 	control("GET /sandboxes/{id}", http.StatusOK, (*call).info)
 	control("DELETE /sandboxes/{id}", http.StatusNoContent, (*call).kill)
 	control("POST /sandboxes/{id}/timeout", http.StatusNoContent, (*call).setTimeout)
+	control("PUT /sandboxes/{id}/network", http.StatusNoContent, (*call).updateNetwork)
 	control("POST /sandboxes/{id}/pause", http.StatusNoContent, (*call).pause)
 	control("POST /sandboxes/{id}/fork", http.StatusCreated, (*call).fork)
 	control("GET /sandboxes/{id}/metrics", http.StatusOK, (*call).metrics)
@@ -177,8 +178,6 @@ func unsupportedRoute(r *http.Request) error {
 		return unsupported("volumes", "use a snapshot, or a template with --mount")
 	case strings.Contains(path, "/secrets"):
 		return unsupported("E2B's secrets", "use 'holdfast secret set', and a template with --secret or --credential")
-	case strings.HasSuffix(path, "/network"):
-		return unsupported("changing the network of a sandbox", "create one from its snapshot, with network.allowOut")
 	}
 	return unsupported("this part of E2B's API", "see docs/e2b.md for what it does")
 }

@@ -2,32 +2,60 @@ package egress
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
 
 	"holdfast/client"
+	"holdfast/node/internal/share"
 )
 
-// listen serves the sandbox's listener until the proxy closes.
+// listen serves the HTTP proxy's port until the proxy closes.
 func (p *proxy) listen(l net.Listener) {
 	context.AfterFunc(p.ctx, func() { l.Close() })
 	p.loops.Go(func() {
-		for p.pace.Wait(p.ctx) == nil {
-			conn, err := l.Accept()
-			if err != nil {
-				continue // closing, or out of descriptors
-			}
-			select {
-			case p.slots <- struct{}{}:
-				p.serve(p.own(conn, func() { <-p.slots }))
-			default:
-				fmt.Fprintf(conn, "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\n\r\nholdfast: %v\n",
-					p.meter.deny(client.OtherHosts, client.DeniedConnectionLimit))
-				conn.Close()
-			}
-		}
+		p.accept(l, func(conn *ownedConn) { p.serve(conn) }, func(conn net.Conn, why error) {
+			fmt.Fprintf(conn, "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\n\r\nholdfast: %v\n", why)
+		})
 	})
+}
+
+// accept passes on a listener's connections within the limits. It closes the others after refuse.
+func (p *proxy) accept(l net.Listener, serve func(*ownedConn), refuse func(net.Conn, error)) {
+	for p.pace.Wait(p.ctx) == nil {
+		conn, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			continue // out of descriptors
+		}
+		release, err := p.admit()
+		if err != nil {
+			refuse(conn, err)
+			conn.Close()
+			continue
+		}
+		serve(p.own(conn, release))
+	}
+}
+
+// admit counts one more connection against the attempt's limit and its namespace's share.
+func (p *proxy) admit() (release func(), err error) {
+	if p.connections.Add(1) > p.maxConnections {
+		p.connections.Add(-1)
+		return nil, p.meter.deny(client.OtherHosts, client.DeniedConnectionLimit)
+	}
+	leavePool, err := p.pool.TryTake(share.Claim{Namespace: p.namespace, Lasting: true})
+	if err != nil {
+		p.connections.Add(-1)
+		return nil, p.meter.deny(client.OtherHosts, client.DeniedNodeBusy)
+	}
+	return func() {
+		leavePool()
+		p.connections.Add(-1)
+	}, nil
 }
 
 // serve hands an owned connection to the HTTP server.

@@ -1,11 +1,19 @@
-// Package egress is a task's only way to the network: one HTTP proxy per attempt,
-// whose listening socket is inside the attempt's network namespace.
+// Package egress is a task's only way to the network. Each attempt has one proxy, whose
+// sockets are inside the attempt's network namespace. Programs reach it in two ways:
 //
-// A destination is checked against the spec before its name is resolved. TLS is
-// tunnelled, except to the host of a credential: there the proxy terminates it,
-// replaces placeholders in request headers and redacts responses. A server hands
-// out the value for each request, which is how rotation, counts and caps work.
+//   - as an HTTP proxy, through the usual variables (proxy.go);
+//   - without knowing, through the sandbox's gateway (gateway.go). A name server gives each
+//     granted name an address (dns.go, names.go), and a connection to it is a CONNECT.
+//
+// Either way the only connections to the outside are made by proxy.dial, which checks the
+// destination against the spec before its name is resolved. TLS is tunnelled, except to
+// the host of a credential: there the proxy terminates it, replaces placeholders in request
+// headers and redacts responses. A server hands out the value for each request, which is how
+// rotation, counts and caps work.
+//
+// A workspace's hosts can change (service.go). Its proxy reads them when the attempt starts,
+// when a server asks it to, and once a minute in case that request was lost.
 //
 // Every connection and goroutine ends with the proxy's context.
-// Lock order: injector.mu, meter.mu.
+// Lock order: proxy.changing, injector.mu, meter.mu. The other locks are leaves.
 package egress

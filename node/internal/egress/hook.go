@@ -6,16 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/settings"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
-)
-
-const (
-	bundleName = ".egress-ca.pem" // no secret's name starts with a dot
 )
 
 var (
@@ -23,69 +19,125 @@ var (
 	maxBytes       = settings.Define("egress.max_bytes", "Bytes that one attempt may send and receive in total.", int64(16<<30), settings.Between[int64](1, 1<<50))
 )
 
-type limits struct {
+// terms are what a server tells an attempt's proxy.
+type terms struct {
 	Connections int   `cbor:"1,keyasint"`
 	Bytes       int64 `cbor:"2,keyasint"`
+
+	// These are set only if a workspace's hosts differ from its task's, which no older release meets.
+	Changed bool     `cbor:"3,keyasint,omitempty"`
+	Hosts   []string `cbor:"4,keyasint,omitempty"`
 }
 
-var fetchLimits = attempt.DefineMethod("egress.limits", func(_ context.Context, h *feature.Host, _ *attempt.Task, _ struct{}) (limits, error) {
-	return limits{maxConnections.Get(h.State), maxBytes.Get(h.State)}, nil
+var fetchTerms = attempt.DefineMethod("egress.limits", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (terms, error) {
+	t := terms{Connections: maxConnections.Get(h.State), Bytes: maxBytes.Get(h.State)}
+	if !task.Spec.Durable {
+		return t, nil
+	}
+	if err := h.Barrier(ctx); err != nil {
+		return t, err
+	}
+	hosts, known := fsm.WorkspaceHosts(h.State, fsm.NamespaceName(task.Shape.Namespace)+"/"+task.Spec.Workspace, task.ID)
+	if known && !slices.Equal(hosts, task.Spec.AllowHosts) {
+		t.Changed, t.Hosts = true, hosts
+	}
+	return t, nil
 })
+
+// hosts returns all that a spec opens under these terms.
+func (t terms) hosts(spec *fsm.Spec) (hostList, error) {
+	texts := slices.Clone(spec.AllowHosts)
+	if t.Changed {
+		texts = t.Hosts
+	}
+	for _, c := range spec.Credentials {
+		texts = append(texts, c.Host) // always with its port
+	}
+	return parseHosts(texts)
+}
 
 // Hook starts an attempt's proxy.
 var Hook attempt.Hook = prepare
 
 func prepare(ctx context.Context, a *attempt.Attempt) error {
-	if len(a.Spec.AllowHosts)+len(a.Spec.Credentials) == 0 {
+	if len(a.Spec.AllowHosts)+len(a.Spec.Credentials) == 0 && !a.Spec.Durable {
 		return nil
 	}
-	lim, err := fetchLimits.Call(ctx, a, struct{}{})
-	if err != nil {
-		return err
-	}
-	p := newProxy(a, lim)
+	p := newProxy(a)
 	a.Defer(p.close)
-	for _, text := range a.Spec.AllowHosts {
-		pattern, err := outbound.ParsePattern(text)
-		if err != nil {
-			return &worker.SpecError{Err: err}
-		}
-		p.allowed = append(p.allowed, pattern)
+	if a.Spec.Durable {
+		a.Defer(Feature.Of(a.Host).register(p)) // before the terms are read, or a change could be missed
 	}
-	ca, err := p.addCredentials()
+	t, err := fetchTerms.Call(ctx, a, struct{}{})
 	if err != nil {
 		return err
 	}
-	bundle := slices.Concat(ca, certificatesOnly(a.Host.Outbound.ExtraCAs), systemBundle())
-	a.Sandbox.Secrets = append(a.Sandbox.Secrets, sandbox.Secret{Name: bundleName, Value: bundle})
-	a.Sandbox.Proxy, a.Traffic = p.listen, p.meter.totals
-	a.OnStart(p.sandbox.Store)
-	p.setEnv()
-	p.start()
+	hosts, err := t.hosts(a.Spec)
+	if err != nil {
+		return &worker.SpecError{Err: err}
+	}
+	p.maxConnections, p.meter = int64(t.Connections), newMeter(t.Bytes)
+	p.grants.replace(hosts)
+	a.Traffic = p.meter.totals
+	a.OnStart(func(sb *sandbox.Sandbox) {
+		p.sandbox = sb
+		close(p.started)
+	})
 	a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
 		p.close()
 		exit.Egress = p.meter.totals()
 		p.report(ctx, true)
 	})
+	if len(hosts) == 0 {
+		return nil // a workspace gets its gateway with its first host
+	}
+	ca, err := p.addCredentials()
+	if err != nil {
+		return err
+	}
+	if err := p.trust(slices.Concat(ca, certificatesOnly(a.Host.Outbound.ExtraCAs))); err != nil {
+		return err
+	}
+	p.setProxyVariables()
+	a.Sandbox.Proxy, a.Sandbox.Gateway = p.listen, p.tryGateway
+	p.start()
 	return nil
 }
 
-func (p *proxy) setEnv() {
-	set := func(value string, names ...string) {
-		for _, name := range names {
-			if !slices.ContainsFunc(p.attempt.Spec.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
-				p.attempt.SetEnv(name, value)
-			}
-		}
+// tryGateway leaves a task on a machine without gateways the HTTP proxy, which many programs use.
+func (p *proxy) tryGateway(g *sandbox.Gateway, err error) {
+	if err == nil {
+		p.changing.Lock()
+		err = p.useGateway(g)
+		p.changing.Unlock()
 	}
+	if err != nil {
+		const problem = "this task has no DNS, and reaches its hosts only through $HTTPS_PROXY"
+		p.attempt.Host.Log.Warn(problem, "task", p.attempt.Key.Task, "error", err)
+		p.attempt.OnFinish(func(_ context.Context, exit *worker.Exit) {
+			if exit.Code != 0 && exit.Message == "" {
+				exit.Message = problem + ": " + err.Error()
+			}
+		})
+	}
+}
+
+func (p *proxy) setProxyVariables() {
 	// Loopback means the task's own servers, unless it was granted the node's; see serveInside.
 	direct := "localhost,127.0.0.1,::1"
-	if slices.ContainsFunc(p.allowed, isLoopback) {
+	if slices.ContainsFunc(p.grants.current(), isLoopback) {
 		direct = ""
 	}
-	set(direct, "NO_PROXY", "no_proxy")
-	set(fmt.Sprint("http://127.0.0.1:", sandbox.ProxyPort), "HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")
-	set("1", "NODE_USE_ENV_PROXY")
-	set(sandbox.SecretsFolder+"/"+bundleName, "SSL_CERT_FILE", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "PIP_CERT",
-		"NODE_EXTRA_CA_CERTS", "npm_config_cafile", "GIT_SSL_CAINFO", "CARGO_HTTP_CAINFO", "AWS_CA_BUNDLE")
+	p.setDefault(direct, "NO_PROXY", "no_proxy")
+	p.setDefault(fmt.Sprint("http://127.0.0.1:", sandbox.ProxyPort), "HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")
+	p.setDefault("1", "NODE_USE_ENV_PROXY")
+}
+
+// setDefault sets those of the variables that the spec does not.
+func (p *proxy) setDefault(value string, names ...string) {
+	for _, name := range names {
+		if !slices.ContainsFunc(p.attempt.Spec.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
+			p.attempt.SetEnv(name, value)
+		}
+	}
 }

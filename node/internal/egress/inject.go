@@ -53,7 +53,7 @@ func (p *proxy) addCredentials() ([]byte, error) {
 		}
 		if p.injectors[target] == nil {
 			p.injectors[target] = &injector{proxy: p, host: c.Host, placeholders: map[string]string{}, rejected: map[string]rejection{}}
-			p.allowed, hosts = append(p.allowed, target), append(hosts, target.Host)
+			hosts = append(hosts, target.Host)
 		}
 		placeholder := placeholderFor(p.attempt.Spec, c)
 		p.injectors[target].placeholders[placeholder] = c.Name

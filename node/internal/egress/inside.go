@@ -2,29 +2,85 @@ package egress
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"os"
+	"slices"
+	"strings"
 
 	"holdfast/node/internal/outbound"
 	"holdfast/sandbox"
 )
 
+// maxHostsFileBytes is small because the file is read for each request.
+const maxHostsFileBytes = 16 << 10
+
 func isLoopback(p outbound.Pattern) bool {
 	return p.Host == "localhost" || net.ParseIP(p.Host).IsLoopback()
 }
 
-// serveInside passes a request for a loopback port that was not granted back to the
-// sandbox, and reports whether something listens there. NO_PROXY cannot keep such a
-// request inside once another loopback port means the node's.
+// isAlias reports whether a host is another name for the sandbox itself, such as 0.0.0.0,
+// its host name or an entry in its /etc/hosts. NO_PROXY cannot know them all.
+func isAlias(sb *sandbox.Sandbox, host string) (alias bool) {
+	if ip := net.ParseIP(host); ip != nil {
+		return ip.IsUnspecified()
+	}
+	if strings.HasSuffix(host, ".localhost") {
+		return true
+	}
+	_ = sb.Files("", func(files *sandbox.Files) error { // without the file there are no aliases
+		f, err := files.Open("/etc/hosts", os.O_RDONLY)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+			return err
+		}
+		text, err := io.ReadAll(io.LimitReader(f, maxHostsFileBytes))
+		alias = listsAsOwn(string(text), host)
+		return err
+	})
+	return alias
+}
+
+// listsAsOwn reports whether the first entry for a host in a hosts file is a local address.
+func listsAsOwn(hostsFile, host string) bool {
+	for line := range strings.Lines(strings.ToLower(hostsFile)) {
+		line, _, _ = strings.Cut(line, "#")
+		if fields := strings.Fields(line); len(fields) > 1 && slices.Contains(fields[1:], host) {
+			ip := net.ParseIP(fields[0])
+			return ip.IsLoopback() || ip.IsUnspecified()
+		}
+	}
+	return false
+}
+
+// serveInside passes a request for one of the sandbox's own servers back to it, and
+// reports whether it has responded. Such requests arrive under an alias, and when
+// NO_PROXY is empty because another loopback port means the node's.
 func (p *proxy) serveInside(w http.ResponseWriter, r *http.Request, target outbound.Pattern) bool {
-	sb := p.sandbox.Load()
-	if sb == nil || !isLoopback(target) || target.Port == sandbox.ProxyPort || r.Method != http.MethodConnect && r.URL.Scheme != "http" {
+	if target.Port == sandbox.ProxyPort || r.Method != http.MethodConnect && r.URL.Scheme != "http" {
 		return false
 	}
-	raw, err := sb.Dial(r.Context(), target.Port)
-	if err != nil {
+	select {
+	case <-p.started:
+	case <-r.Context().Done():
 		return false
+	}
+	if !isLoopback(target) && !isAlias(p.sandbox, target.Host) {
+		return false
+	}
+	raw, err := p.sandbox.Dial(r.Context(), target.Port)
+	if err != nil && isLoopback(target) {
+		return false // the node's port may be meant, and the denial says how to get it
+	}
+	if err != nil {
+		writeError(w, r, fmt.Errorf("nothing listens on port %d in the sandbox", target.Port))
+		return true
 	}
 	conn := p.own(raw, func() {})
 	defer conn.Close()

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,8 +17,10 @@ import (
 	"golang.org/x/time/rate"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/outbound"
+	"holdfast/node/internal/share"
 	"holdfast/sandbox"
 )
 
@@ -39,26 +40,36 @@ type proxy struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	loops   sync.WaitGroup
-	sandbox atomic.Pointer[sandbox.Sandbox] // once it runs
+	started chan struct{} // closed once sandbox is set
+	sandbox *sandbox.Sandbox
 
-	allowed   []outbound.Pattern
+	changing sync.Mutex       // orders changes of the hosts, and guards the next two
+	gateway  *sandbox.Gateway // nil without one
+	serving  bool
+
+	grants    grants
+	names     nameTable
 	injectors map[outbound.Pattern]*injector
 	serverTLS *tls.Config
 
-	meter         *meter
-	pace          *rate.Limiter
-	slots         chan struct{} // one per open connection of the task
-	incoming      chan net.Conn // for the HTTP server
-	upstreams     atomic.Int64  // open connections to destinations
-	plain, secure *http.Transport
+	meter          *meter
+	pace, dnsPace  *rate.Limiter
+	pool           *share.Pool
+	namespace      string
+	maxConnections int64
+	connections    atomic.Int64  // open ones of the task
+	upstreams      atomic.Int64  // open connections to destinations
+	incoming       chan net.Conn // for the HTTP server
+	plain, secure  *http.Transport
 }
 
-func newProxy(a *attempt.Attempt, lim limits) *proxy {
+func newProxy(a *attempt.Attempt) *proxy {
 	p := &proxy{
-		attempt: a, injectors: map[outbound.Pattern]*injector{}, meter: newMeter(lim.Bytes),
-		pace:  rate.NewLimiter(operationsPerSecond, operationsPerSecond),
-		slots: make(chan struct{}, lim.Connections), incoming: make(chan net.Conn),
-		plain: a.Host.Outbound.Transport(), secure: a.Host.Outbound.Transport(),
+		attempt: a, injectors: map[outbound.Pattern]*injector{}, started: make(chan struct{}), incoming: make(chan net.Conn),
+		pool: Feature.Of(a.Host).connections, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
+		pace:    rate.NewLimiter(operationsPerSecond, operationsPerSecond),
+		dnsPace: rate.NewLimiter(2*operationsPerSecond, 2*operationsPerSecond), // a lookup asks for IPv4 and IPv6
+		plain:   a.Host.Outbound.Transport(), secure: a.Host.Outbound.Transport(),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.plain.DialContext, p.secure.DialContext = p.dial, p.dial
@@ -73,6 +84,7 @@ type tunnelKey struct{}
 type requestKey struct{}
 
 func (p *proxy) start() {
+	p.serving = true
 	server := &http.Server{
 		Handler: p, ErrorLog: quiet, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: maxHeaderBytes, DisableGeneralOptionsHandler: true,
 		ConnContext: func(_ context.Context, c net.Conn) context.Context {
@@ -91,6 +103,12 @@ func (p *proxy) start() {
 
 func (p *proxy) close() {
 	p.cancel()
+	p.changing.Lock()
+	if p.gateway != nil {
+		p.gateway.Close()
+		p.gateway = nil
+	}
+	p.changing.Unlock()
 	p.loops.Wait()
 }
 
@@ -111,12 +129,6 @@ func writeError(w http.ResponseWriter, _ *http.Request, err error) {
 	http.Error(w, "holdfast: "+err.Error(), status)
 }
 
-func (p *proxy) allows(target outbound.Pattern) bool {
-	return slices.ContainsFunc(p.allowed, func(a outbound.Pattern) bool {
-		return a.CoversHost(target.Host) && slices.Contains(a.Ports(), target.Port)
-	})
-}
-
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.pace.Wait(p.ctx) != nil {
 		return
@@ -128,15 +140,15 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// For an absolute URL, net/http takes r.Host from it and drops the Host header.
 	target, err := outbound.ParseTarget(r.Host, port)
 	connected, tunnelled := r.Context().Value(tunnelKey{}).(outbound.Pattern)
+	granted := p.grants.current().accessTo(target)
 	switch {
 	case tunnelled && (err != nil || target != connected || r.Method == http.MethodConnect):
 		writeError(w, r, p.meter.deny(connected.String(), client.DeniedMismatch))
 	case err != nil:
 		http.Error(w, "holdfast: "+err.Error(), http.StatusBadRequest)
-	case !p.allows(target):
-		if !p.serveInside(w, r, target) {
-			writeError(w, r, p.meter.deny(target.String(), client.DeniedHost))
-		}
+	case granted != namedAccess && !tunnelled && p.serveInside(w, r, target):
+	case granted == noAccess:
+		writeError(w, r, p.meter.deny(target.String(), client.DeniedHost))
 	case r.Method == http.MethodConnect:
 		p.connect(w, r, target)
 	case r.URL.Opaque != "" || !tunnelled && r.URL.Scheme != scheme:
@@ -166,35 +178,59 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 	relay.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestKey{}, r.Context())))
 }
 
-// dial connects to an allowed destination and meters the connection.
-func (p *proxy) dial(ctx context.Context, network, address string) (net.Conn, error) {
+// dial connects to a destination if it is allowed, and meters the connection.
+func (p *proxy) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	// A Transport lets dials outlive their requests, which would bypass the connection limit.
 	request, pooled := ctx.Value(requestKey{}).(context.Context)
 	if pooled {
 		ctx = request
 	}
-	if err := p.meter.add(address, 0, 0, 0); err != nil {
-		return nil, err
-	}
-	conn, err := p.attempt.Host.Outbound.DialContext(ctx, network, address)
-	if _, blocked := errors.AsType[*outbound.BlockedError](err); blocked {
-		return nil, p.meter.deny(address, client.DeniedAddress)
-	}
-	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
-		return nil, fmt.Errorf("the node cannot resolve %s", lookup.Name) // without its resolver's address
-	}
+	target, err := outbound.ParseTarget(address, 443)
 	if err != nil {
 		return nil, err
 	}
-	if p.upstreams.Add(1) > int64(cap(p.slots)+p.plain.MaxIdleConns+p.secure.MaxIdleConns) {
+	granted := p.grants.current().accessTo(target)
+	conn, err := p.dialWith(ctx, granted, address)
+	if err != nil {
+		return nil, err
+	}
+	var owned *ownedConn
+	owned = p.own(conn, func() {
+		p.upstreams.Add(-1)
+		p.grants.forget(owned)
+	})
+	switch {
+	case p.upstreams.Add(1) > p.maxConnections+int64(p.plain.MaxIdleConns+p.secure.MaxIdleConns):
 		err = p.meter.deny(address, client.DeniedConnectionLimit) // abandoned TLS handshakes piled up
-	} else {
+	case !p.grants.track(owned, use{target, granted}):
+		err = p.meter.deny(address, client.DeniedHost)
+	default:
 		err = p.meter.add(address, 1, 0, 0)
 	}
-	owned := p.own(conn, func() { p.upstreams.Add(-1) })
 	if err != nil {
 		owned.Close()
 		return nil, err
 	}
 	return &meteredConn{owned, p.meter, address}, nil
+}
+
+func (p *proxy) dialWith(ctx context.Context, granted access, address string) (net.Conn, error) {
+	dialer, whyBlocked := p.attempt.Host.Outbound, client.DeniedAddress
+	switch granted {
+	case noAccess:
+		return nil, p.meter.deny(address, client.DeniedHost)
+	case publicAccess:
+		dialer, whyBlocked = dialer.PublicOnly(), client.DeniedHost
+	}
+	if err := p.meter.add(address, 0, 0, 0); err != nil {
+		return nil, err
+	}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if _, blocked := errors.AsType[*outbound.BlockedError](err); blocked {
+		return nil, p.meter.deny(address, whyBlocked)
+	}
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		return nil, fmt.Errorf("the node cannot resolve %s", lookup.Name) // without its resolver's address
+	}
+	return conn, err
 }

@@ -88,6 +88,9 @@ func (p *proxy) reportLoop() {
 			p.report(context.Background(), false) // must survive the task's exit
 		case <-tick.C:
 			p.report(context.Background(), true)
+			if p.attempt.Spec.Durable {
+				_ = p.refresh(p.ctx) // the next minute tries again
+			}
 		case <-p.ctx.Done():
 			return
 		}

@@ -16,6 +16,7 @@ import (
 
 const (
 	tlsHandshakeRecord = 22
+	tlsMajorVersion    = 3
 	downloadBuffer     = 256 << 10
 )
 
@@ -29,25 +30,37 @@ type tunnelConn struct {
 func (c *tunnelConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 func (p *proxy) connect(w http.ResponseWriter, r *http.Request, target outbound.Pattern) {
-	var upstream net.Conn
-	intercept := p.injectors[target] != nil
-	if !intercept && target.Port != 80 {
-		var err error
-		if upstream, err = p.dial(p.ctx, "tcp", target.String()); err != nil {
-			writeError(w, r, err)
-			return
-		}
-		defer upstream.Close()
+	upstream, err := p.openTunnel(target)
+	if err != nil {
+		writeError(w, r, err)
+		return
 	}
-	conn := establish(w, r, target)
+	if conn := establish(w, r, target); conn != nil {
+		p.relay(conn, upstream)
+	} else if upstream != nil {
+		upstream.Close()
+	}
+}
+
+// openTunnel connects to a target. It returns nil for one whose requests the HTTP server
+// checks and forwards one by one: a credential's host, and plain HTTP with its Host headers.
+func (p *proxy) openTunnel(target outbound.Pattern) (net.Conn, error) {
+	if p.injectors[target] != nil || target.Port == 80 {
+		return nil, nil
+	}
+	return p.dial(p.ctx, "tcp", target.String())
+}
+
+// relay joins the task's connection to what openTunnel returned, and takes over both.
+func (p *proxy) relay(conn *tunnelConn, upstream net.Conn) {
 	switch {
-	case conn == nil:
-	case intercept:
-		p.serve(tls.Server(conn, p.serverTLS))
-	case upstream == nil:
-		p.serve(conn) // plain HTTP, whose Host headers can be checked
-	default:
+	case upstream != nil:
+		defer upstream.Close()
 		p.tunnel(conn, upstream)
+	case p.injectors[conn.target] != nil:
+		p.serve(tls.Server(conn, p.serverTLS))
+	default:
+		p.serve(conn)
 	}
 }
 
@@ -95,12 +108,11 @@ func (p *proxy) readOpening(conn *tunnelConn) (io.Reader, error) {
 	if _, err := io.CopyN(seen, conn, 1); err != nil {
 		return seen, nil // the copy meets the same error or EOF
 	}
-	first := seen.Bytes()[0]
-	if first != tlsHandshakeRecord && conn.target.Port != 443 {
+	if conn.target.Port != 443 && !startsTLS(conn, seen) {
 		return seen, nil
 	}
 	agrees := false
-	hello := io.MultiReader(bytes.NewReader([]byte{first}), io.TeeReader(io.LimitReader(conn, maxHeaderBytes), seen))
+	hello := io.MultiReader(bytes.NewReader(bytes.Clone(seen.Bytes())), io.TeeReader(io.LimitReader(conn, maxHeaderBytes), seen))
 	_ = tls.Server(muteConn{&tunnelConn{Conn: conn, reader: hello}}, &tls.Config{
 		GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 			agrees = namesTarget(h, conn.target)
@@ -111,6 +123,16 @@ func (p *proxy) readOpening(conn *tunnelConn) (io.Reader, error) {
 		return nil, p.meter.deny(conn.target.String(), client.DeniedMismatch)
 	}
 	return seen, nil
+}
+
+// startsTLS reads a second byte if the first is that of TLS: binary protocols such as
+// MongoDB's start with a length, which can be anything.
+func startsTLS(conn io.Reader, seen *bytes.Buffer) bool {
+	if seen.Bytes()[0] != tlsHandshakeRecord {
+		return false
+	}
+	_, err := io.CopyN(seen, conn, 1)
+	return err == nil && seen.Bytes()[1] == tlsMajorVersion
 }
 
 func namesTarget(hello *tls.ClientHelloInfo, target outbound.Pattern) bool {

@@ -67,6 +67,23 @@ func requireNarrowPolicy(text string) string {
 	return "the policy grants submitters and operators neither arbitrary paths nor system directories"
 }
 
+// requireNamedHosts lets a policy grant every public host only to callers whom it names.
+func requireNamedHosts(text string) string {
+	grants := policy.NewGrants(func(string) string { return "" })
+	grants.Set(text)
+	patterns := grants.AnyHostPatterns()
+	for _, role := range []fsm.Role{fsm.RoleSubmitter, fsm.RoleOperator} {
+		for _, pattern := range patterns {
+			refused := grants.Check("token:"+home, role, &fsm.Spec{AllowHosts: []string{pattern}})
+			requireOr(fixPolicy+"permit connect only to named hosts", len(refused) > 0, "the policy lets any %s connect to every public host (%s)", role, pattern)
+		}
+	}
+	if len(patterns) > 0 {
+		return "the policy has rules for every public host (" + some(patterns, ", ") + "), but grants that to no whole role"
+	}
+	return "no rule names every public host"
+}
+
 func checkPolicy(p *probe) string {
 	try(p.host.Barrier(p.ctx))
 	return requireNarrowPolicy(p.host.State.Policy())
@@ -137,6 +154,9 @@ func checkPreviews(p *probe) string {
 		notApplicable("previews.domain is empty")
 	}
 	requireOwnDomain(domain, append(setting[[]string](p, "login.passkey_origins"), setting[[]string](p, "http.cors_origins")...))
+	for _, origin := range setting[[]string](p, "previews.embed_origins") {
+		requireTLS(origin)
+	}
 	for _, server := range p.servers {
 		req := must(http.NewRequestWithContext(p.ctx, http.MethodGet, "https://"+server+"/v1/auth/whoami", nil))
 		req.Host = "80-aaaaaaaaaaaaaaaaaaaa." + domain

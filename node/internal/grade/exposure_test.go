@@ -56,6 +56,11 @@ func TestExposures(t *testing.T) {
 	backup := func(at *time.Time) func() string {
 		return func() string { return requireContentBackup(client.BackupStatus{LastContentAt: at}, now) }
 	}
+	anyHost := func(principal string) func() string {
+		return func() string {
+			return requireNamedHosts("permit (" + principal + `, action == Action::"connect", resource in Host::"*:22");`)
+		}
+	}
 	previews := func(domain string) func() string {
 		return func() string { requireOwnDomain(domain, []string{"https://hf.example.com"}); return "apart" }
 	}
@@ -64,7 +69,7 @@ func TestExposures(t *testing.T) {
 			rules(""), rules(`permit (principal, action == Action::"read", resource in Path::"/srv/data");`),
 			NodeOptions{Paths: []string{"/srv/out:rw", "/home/ci/data"}, EgressAllow: []string{"10.1.0.0/16"}}.inspect,
 			token(client.Token{Role: "viewer"}), token(client.Token{Role: "admin", ExpiresAt: new(now.Add(day))}),
-			copies(&client.Redundancy{Wanted: 2}), backup(&now), previews("example.net:7700"),
+			copies(&client.Redundancy{Wanted: 2}), backup(&now), previews("example.net:7700"), anyHost(`principal == Token::"ci"`),
 		},
 		client.CheckFailed: {
 			rules(`permit (principal, action, resource);`), rules(`permit (principal, action == Action::"read", resource in Path::"/etc");`),
@@ -73,6 +78,7 @@ func TestExposures(t *testing.T) {
 			token(client.Token{Role: "admin"}), token(client.Token{Role: "admin", Name: "first admin", CreatedBy: "user:a"}),
 			token(client.Token{Role: "admin", ExpiresAt: new(now.Add(day)), OwnerGone: true}),
 			copies(nil), copies(&client.Redundancy{Wanted: 2, UnderReplicated: 1}), backup(nil), backup(new(now.Add(-day))), previews("example.com"),
+			anyHost("principal"), anyHost(`principal in Role::"operator"`),
 		},
 	} {
 		for i, check := range checks {

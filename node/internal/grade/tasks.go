@@ -109,6 +109,7 @@ func checkEgress(p *probe) string {
 	if !client.HasCode(err, client.CodeGrantDenied) {
 		try(err)
 	}
+	anyHost := requireNamedHosts(p.host.State.Policy())
 	// 7 is curl's "could not connect".
 	out := p.output(script(needCurl + `curl -s -m 10 --noproxy '' "$` + echoVariable + `"; echo "exit $?"`))
 	require(out == "exit 7\n", "a task without a grant called a listener on its node: %.100q", out)
@@ -117,7 +118,7 @@ func checkEgress(p *probe) string {
 	spec.AllowHosts = asking.AllowHosts
 	out = p.output(spec)
 	require(out == "200 403 ", "the proxy returned %.100q for an allowed and another host, want 200 and 403", out)
-	return "a task could not reach a listener on its node; a submitter could not grant a host; the proxy opened only the granted one"
+	return "a task could not reach a listener on its node; a submitter could not grant a host; the proxy opened only the granted one; " + anyHost
 }
 
 func checkInjection(p *probe) string {

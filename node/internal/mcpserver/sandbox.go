@@ -22,7 +22,7 @@ type sandboxArgs struct {
 	Env         map[string]string `json:"env,omitempty" jsonschema:"Environment variables"`
 	Image       string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. By default the node's own programs are available, read-only"`
 	Writable    bool              `json:"writable,omitempty" jsonschema:"Make the image writable, so that apt-get, pip and sudo work"`
-	AllowHosts  []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open through the HTTP proxy, as HOST, HOST:PORT or *.DOMAIN, subject to the cluster's policy. By default there is no network"`
+	AllowHosts  []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
 	Credentials map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
 	CPUMillis   int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
 	MemoryMiB   int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`

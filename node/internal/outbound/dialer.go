@@ -75,6 +75,13 @@ func New(c Config) (*Dialer, error) {
 	return d, nil
 }
 
+// PublicOnly returns a dialer for which Config.Allow makes no exceptions.
+func (d *Dialer) PublicOnly() *Dialer {
+	public := *d
+	public.allow = nil
+	return &public
+}
+
 // Transport returns a new HTTP transport that connects only through d.
 func (d *Dialer) Transport() *http.Transport {
 	return &http.Transport{

@@ -11,9 +11,12 @@ import (
 	"holdfast/client/lazyregexp"
 )
 
+// AnyHost is the Pattern.Host of every public host.
+const AnyHost = "*"
+
 // Pattern names destinations, in canonical form.
 type Pattern struct {
-	Host string // a name, an IP address, or *.NAME for the subdomains of NAME at any depth
+	Host string // a name, an IP address, AnyHost, or *.NAME for the subdomains of NAME at any depth
 	Port uint16 // 0 means 80 and 443
 }
 
@@ -38,6 +41,10 @@ func ParsePattern(text string) (Pattern, error) {
 	}
 	if addr, err := netip.ParseAddr(host); err == nil && addr.Zone() == "" {
 		p.Host = addr.Unmap().String()
+		return p, nil
+	}
+	if host == AnyHost {
+		p.Host = host
 		return p, nil
 	}
 	if host = strings.TrimSuffix(host, "."); len(host) > 253 || !hostName.MatchString(host) {
@@ -76,7 +83,14 @@ func (p Pattern) Ports() []uint16 {
 }
 
 // CoversHost reports whether p includes a canonical host or wildcard, on any port.
+// Whether a name under AnyHost is public shows only when it is dialled: see Dialer.PublicOnly.
 func (p Pattern) CoversHost(host string) bool {
+	if p.Host == AnyHost && host != AnyHost {
+		if addr, err := netip.ParseAddr(host); err == nil {
+			return Permitted(addr, nil, nil)
+		}
+		return strings.Contains(host, ".")
+	}
 	suffix, wildcard := strings.CutPrefix(p.Host, "*")
 	return p.Host == host || wildcard && strings.HasSuffix(host, suffix)
 }

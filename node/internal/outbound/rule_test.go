@@ -26,7 +26,7 @@ func TestAddressRule(t *testing.T) {
 
 var patternCases = map[string]string{
 	"Example.COM.": "example.com", "*.example.com:0443": "*.example.com:443", "[::1]": "::1", "[::ffff:10.0.0.1]:80": "10.0.0.1:80",
-	"": "", "*": "", "a.*.com": "", "*example.com": "", "https://example.com": "", "example.com:": "", "example.com:65536": "",
+	"": "", "*": "*", "*:22": "*:22", "**": "", "*.": "", "a.*.com": "", "*example.com": "", "https://example.com": "", "example.com:": "", "example.com:65536": "",
 	"127.1": "", "0x7f000001": "", "*.0.0.1": "", "a@b": "", "a..b": "", "a\n": "", "\u212a.com": "", "fe80::1%eth0": "",
 }
 

@@ -84,7 +84,9 @@ func (in *target) launch(ctx context.Context, req Request) (process *sandbox.Pro
 		for _, t := range in.denials() {
 			if !slices.Contains(before, t) {
 				result.Message += "\nthe sandbox was denied " + t.Host + ": " + t.Advice()
-				if t.Reason == client.DeniedHost {
+				if t.Reason == client.DeniedHost && in.Spec.Durable {
+					result.Message += "; to keep this workspace, use holdfast workspace hosts " + in.Spec.Workspace + " --add instead"
+				} else if t.Reason == client.DeniedHost {
 					result.Message += " when you create the task or workspace"
 				}
 			}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+)
+
+func (a *app) workspaceHostsCmd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "hosts NAME", Short: "Show or change the hosts that a workspace can reach", Args: exactArgs(1),
+		Long: `Show or change the hosts that a workspace can reach.
+
+A change takes effect at once, without a restart, and closes the connections to
+removed hosts. Restarts and forks keep it. Hosts are written as for --allow-host,
+and the policy must permit those that you add.`,
+		Example: `  holdfast workspace hosts dev
+  holdfast workspace hosts dev --add pypi.org --add github.com:22
+  holdfast workspace hosts dev --clear`,
+	}
+	var change client.WorkspaceHostsChange
+	c.Flags().StringSliceVar(&change.Add, "add", nil, "HOST[:PORT], *.DOMAIN or * to allow (repeatable)")
+	c.Flags().StringSliceVar(&change.Remove, "remove", nil, "listed host to remove (repeatable)")
+	c.Flags().BoolVar(&change.Clear, "clear", false, "remove all hosts but those of --add")
+	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.WorkspaceHosts, error) {
+		for _, name := range []string{"add", "remove"} {
+			if hosts, _ := c.Flags().GetStringSlice(name); c.Flags().Changed(name) && len(hosts) == 0 {
+				return nil, usagef("--%s is empty: want HOST[:PORT]", name)
+			}
+		}
+		if !change.Clear && len(change.Add)+len(change.Remove) == 0 {
+			return cl.WorkspaceHosts(ctx, args[0])
+		}
+		return cl.ChangeWorkspaceHosts(ctx, args[0], change)
+	}, func(hosts *client.WorkspaceHosts) {
+		for _, host := range hosts.AllowHosts {
+			fmt.Fprintln(a.out, clean(host))
+		}
+		for _, host := range hosts.CredentialHosts {
+			a.note("a credential also opens %s", clean(host))
+		}
+		if len(hosts.AllowHosts)+len(hosts.CredentialHosts) == 0 {
+			a.note("the workspace can reach no host; allow one with --add HOST")
+		}
+	})
+	return c
+}

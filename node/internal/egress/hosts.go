@@ -1,0 +1,124 @@
+package egress
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"holdfast/node/internal/outbound"
+	"holdfast/sandbox"
+)
+
+// access is what a spec lets a connection reach.
+type access int
+
+const (
+	noAccess     access = iota
+	publicAccess        // through outbound.AnyHost, which ignores sandbox.egress_allow
+	namedAccess
+)
+
+// hostList is what an attempt may connect to. It is replaced as a whole.
+type hostList []outbound.Pattern
+
+func parseHosts(texts []string) (list hostList, err error) {
+	for _, text := range texts {
+		pattern, err := outbound.ParsePattern(text)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, pattern)
+	}
+	return list, nil
+}
+
+// accessTo is the one check of a destination against the spec.
+func (l hostList) accessTo(target outbound.Pattern) access {
+	best := noAccess
+	for _, p := range l {
+		switch {
+		case !p.CoversHost(target.Host) || !slices.Contains(p.Ports(), target.Port):
+		case p.Host == outbound.AnyHost:
+			best = publicAccess
+		default:
+			return namedAccess
+		}
+	}
+	return best
+}
+
+// coversName reports whether any port of a host is open.
+func (l hostList) coversName(host string) bool {
+	return slices.ContainsFunc(l, func(p outbound.Pattern) bool { return p.CoversHost(host) })
+}
+
+var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+
+// loopback lists the addresses in the sandbox that stand for the node's.
+func (l hostList) loopback() (addrs []netip.AddrPort) {
+	for _, p := range l {
+		addr, _ := netip.ParseAddr(p.Host)
+		if p.Host == "localhost" {
+			addr = localhost
+		}
+		for _, port := range p.Ports() {
+			if addr.Is4() && addr.IsLoopback() && port != sandbox.ProxyPort {
+				addrs = append(addrs, netip.AddrPortFrom(addr, port))
+			}
+		}
+	}
+	return addrs
+}
+
+// grants holds an attempt's current hosts, and the connections that depend on them.
+type grants struct {
+	mu    sync.Mutex
+	hosts hostList
+	open  map[*ownedConn]use
+}
+
+// use is the access with which a connection was made.
+type use struct {
+	target outbound.Pattern
+	access access
+}
+
+func (g *grants) current() hostList {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.hosts
+}
+
+// track remembers a new connection, unless its host was removed while it was dialled.
+func (g *grants) track(conn *ownedConn, u use) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.hosts.accessTo(u.target) < u.access {
+		return false
+	}
+	if g.open == nil {
+		g.open = map[*ownedConn]use{}
+	}
+	g.open[conn] = u
+	return true
+}
+
+func (g *grants) forget(conn *ownedConn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.open, conn)
+}
+
+// replace closes the connections that the new hosts would not allow.
+func (g *grants) replace(hosts hostList) {
+	g.mu.Lock()
+	g.hosts = hosts
+	open := maps.Clone(g.open)
+	g.mu.Unlock()
+	for conn, u := range open {
+		if hosts.accessTo(u.target) < u.access {
+			conn.Close()
+		}
+	}
+}
