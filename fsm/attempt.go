@@ -23,13 +23,14 @@ func (m *machine) assign(a *assignment) bool {
 	if t == nil || n == nil || t.state != Queued || !t.ready || a.attempt != t.attempt+1 {
 		return false
 	}
-	if t.shape.BurstCPUMillis != 0 {
-		if n = m.homeFor(t, n); n == nil {
-			m.postpone(t)
-			return true
-		}
+	var fits bool
+	if t.shape.BurstCPUMillis == 0 {
+		fits = m.fits(n, &t.shape.Shape)
+	} else if n, fits = m.homeFor(t, n); n == nil {
+		m.postpone(t)
+		return true
 	}
-	if !m.fits(n, &t.shape.Shape) {
+	if !fits {
 		return false
 	}
 	m.touch(t)
@@ -51,7 +52,12 @@ func (m *machine) assign(a *assignment) bool {
 
 // fits says whether a node may start a task of this shape now.
 func (m *machine) fits(n *node, s *Shape) bool {
-	return n.takesTasks() && n.hasRoom(s) && n.running.n+len(n.zombies) < m.limits.RunningPerNode &&
+	return n.takesTasks() && m.hasCapacity(n, s)
+}
+
+// hasCapacity is fits without regard to whether the node takes tasks.
+func (m *machine) hasCapacity(n *node, s *Shape) bool {
+	return n.hasRoom(s) && n.running.n+len(n.zombies) < m.limits.RunningPerNode &&
 		s.Fits(n.desc.Labels, n.desc.Abilities) && m.headroom(s) > 0
 }
 

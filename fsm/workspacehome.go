@@ -34,36 +34,80 @@ func (s *Shape) Charged() (cpuMillis, memoryBytes int64) {
 	return int64(max(s.CPUMillis, s.BurstCPUMillis)), int64(max(s.MemoryBytes, s.BurstMemoryBytes))
 }
 
-// homeFor corrects the scheduler's choice for a durable workspace, which belongs on
-// the node that has its files. It returns nil if the workspace must wait: for that
-// node while it has unsaved changes, or for an earlier task's sandbox to end.
-func (m *machine) homeFor(t *task, planned *node) *node {
-	var name string
-	_ = Unmarshal(specField(t.spec, specKeyWorkspace), &name) // without a name there is no row
-	w, _ := WorkspaceStates.Get(m, NamespaceName(t.shape.Namespace)+"/"+name)
-	home, tries := m.nodes[w.Copy.Node], t.attempt
-	if w.CopyTask == t.id {
-		tries -= min(tries, w.CopyAttempt)
+// placement says where a queued durable workspace may start.
+type placement uint8
+
+const (
+	placeAnywhere  placement = iota // where the scheduler chose
+	placeAtHome                     // on the node that has its working copy
+	placeLater                      // nowhere yet
+	placeAfterWait                  // nowhere until its node has been away for too long
+)
+
+// placement decides where the workspace starts. fitsAtHome ignores a drain.
+func (r WorkspaceRecord) placement(fitsAtHome bool) placement {
+	failedStarts := r.Run.Attempt
+	if r.State.CopyTask == r.Task {
+		failedStarts -= min(failedStarts, r.State.CopyAttempt)
 	}
 	switch {
-	case home == nil:
-		return planned
-	case slices.ContainsFunc(home.zombies, func(z zombie) bool { return z.Task == w.CopyTask }):
-		return nil
-	case w.InMemory || tries >= homeTries:
-		return planned
-	case m.fits(home, &t.shape.Shape):
-		return home
-	case !w.Dirty || home.draining:
-		return planned
-	case w.AwaySince == 0:
-		w.AwaySince = m.now
-		WorkspaceStates.Put(m, w)
+	case r.Home.ID == "" || r.State.InMemory || failedStarts >= homeTries:
+		return placeAnywhere
+	case fitsAtHome && !r.Home.Draining:
+		return placeAtHome
+	case !r.State.Dirty, r.Level < WorkspaceRescueLevel && r.Home.Draining:
+		return placeAnywhere
+	case r.Level < WorkspaceRescueLevel || !r.Home.Up():
+		return placeAfterWait
+	case fitsAtHome && r.State.SaveError != "":
+		return placeAtHome // despite the drain: its user may have to delete files before it can be saved
 	}
-	if durationBetween(w.AwaySince, m.now) < cmp.Or(t.shape.LostAfter, homeWait) {
-		return nil
+	return placeLater // the leader saves the copy, which makes it clean
+}
+
+// homeFor corrects the scheduler's choice for a durable workspace, which belongs on
+// the node that has its files. It returns nil if the workspace must wait.
+func (m *machine) homeFor(t *task, planned *node) (n *node, fits bool) {
+	var name string
+	_ = Unmarshal(specField(t.spec, specKeyWorkspace), &name) // without a name there is no row
+	w, _ := m.findWorkspace(NamespaceName(t.shape.Namespace) + "/" + name)
+	w.Task, w.Run = t.id, t.view()
+	if m.earlierSandboxMayRun(w) {
+		return nil, false
 	}
-	return planned
+	home := m.nodes[w.State.Copy.Node]
+	switch w.placement(w.Home.Up() && m.hasCapacity(home, &t.shape.Shape)) {
+	case placeAtHome:
+		return home, true
+	case placeLater:
+		m.setAwaySince(w, 0)
+		return nil, false
+	case placeAfterWait:
+		since := cmp.Or(w.State.AwaySince, m.now)
+		m.setAwaySince(w, since)
+		if durationBetween(since, m.now) < cmp.Or(t.shape.LostAfter, homeWait) {
+			return nil, false
+		}
+	}
+	return planned, m.fits(planned, &t.shape.Shape)
+}
+
+func (m *machine) setAwaySince(w WorkspaceRecord, since int64) {
+	if w.State.AwaySince != since {
+		w.State.AwaySince = since
+		m.putWorkspace(w)
+	}
+}
+
+// earlierSandboxMayRun reports whether the node that last opened the workspace has yet
+// to report the end of that task. After a restore, that node has an abandoned copy.
+func (m *machine) earlierSandboxMayRun(w WorkspaceRecord) bool {
+	last := w.State.Copy
+	if left := w.State.Left; last.ID == "" && len(left) > 0 && w.Level >= WorkspaceRescueLevel {
+		last = left[len(left)-1]
+	}
+	n := m.nodes[last.Node]
+	return n != nil && slices.ContainsFunc(n.zombies, func(z zombie) bool { return z.Task == w.State.CopyTask })
 }
 
 // postpone takes a ready task out of its line for a moment.

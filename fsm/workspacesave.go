@@ -1,7 +1,5 @@
 package fsm
 
-import "slices"
-
 const maxWorkspaceSaves = 1000 // per namespace
 
 // WorkspaceSave is a save that is kept until it is deleted, with the spec that it ran with.
@@ -57,48 +55,4 @@ var CmdDeleteWorkspaceSave = DefineCommand(173, "delete_workspace_save", Workspa
 	}
 	WorkspaceSaves.Delete(tx, c.Namespace+"/"+c.Name)
 	return Result{}
-})
-
-// RecoverWorkspace settles a copy in WorkspaceState.Left.
-type RecoverWorkspace struct {
-	Key  string `cbor:"1,keyasint"`
-	Copy string `cbor:"2,keyasint"`
-	Blob string `cbor:"3,keyasint,omitempty"` // its files; none if the node no longer has them
-	Name string `cbor:"4,keyasint"`           // for the save
-	Same bool   `cbor:"5,keyasint,omitempty"` // it had no unsaved change after all
-	Keep bool   `cbor:"6,keyasint,omitempty"` // Blob lacks some of its files
-}
-
-func (c *RecoverWorkspace) validate() error { return ValidateSaveName(c.Name) }
-
-// CmdRecoverWorkspace has a Result.Count of 1 if it makes a save.
-var CmdRecoverWorkspace = DefineCommand(174, "recover_workspace", WorkspaceLevel, func(tx *Tx, c *RecoverWorkspace) Result {
-	w, _ := Workspaces.Get(tx, c.Key)
-	state, _ := WorkspaceStates.Get(tx, c.Key)
-	at := slices.IndexFunc(state.Left, func(left WorkspaceCopy) bool { return left.ID == c.Copy })
-	if at < 0 || state.Left[at].Kept {
-		return Result{}
-	}
-	var r Result
-	latest := state.Rollback.Copy == c.Copy
-	if c.Same && latest {
-		state.Rollback = Rollback{}
-	} else if !c.Same && c.Blob != "" {
-		r = putWorkspaceSave(tx, &WorkspaceSave{
-			Namespace: w.Namespace, Name: c.Name, Owner: w.Owner, Workspace: w.Name, Blob: c.Blob, Spec: state.Spec, Recovered: true,
-		})
-		if r.Code != OK {
-			return r
-		}
-		if r.Count = 1; latest {
-			state.Rollback.Recovered = c.Name
-		}
-	}
-	if state.Left = slices.Clone(state.Left); c.Keep {
-		state.Left[at].Kept = true
-	} else {
-		state.Left = slices.Delete(state.Left, at, at+1)
-	}
-	WorkspaceStates.Put(tx, state)
-	return r
 })

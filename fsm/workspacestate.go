@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"errors"
-	"slices"
 	"time"
 )
 
@@ -13,7 +12,6 @@ const WorkspaceLevel = 3
 const (
 	maxWorkspaceLabels     = 64
 	maxWorkspaceLabelBytes = 16 << 10
-	maxLeftCopies          = 8
 )
 
 // WorkspaceState extends the Workspace of the same key. One that was last started
@@ -42,6 +40,7 @@ type WorkspaceState struct {
 	Automatic bool     `cbor:"17,keyasint,omitempty"` // nobody asked for the last save
 	Resumed   bool     `cbor:"18,keyasint,omitempty"` // it has run before CopyAttempt
 	Rollback  Rollback `cbor:"19,keyasint,omitzero"`
+	Repaired  bool     `cbor:"90,keyasint,omitempty"` // Copy replaced a damaged one, and nothing was lost
 }
 
 // WorkspaceCopy is a workspace's files on one node.
@@ -50,15 +49,37 @@ type WorkspaceCopy struct {
 	Node NodeID `cbor:"2,keyasint,omitempty"`
 	Blob string `cbor:"3,keyasint,omitempty"` // of a copy in Left: the save that replaced it
 	Kept bool   `cbor:"4,keyasint,omitempty"` // it has been recovered, and stays for files that no save can hold
+
+	Error string `cbor:"5,keyasint,omitempty"` // why its recovery last failed
 }
 
-// Rollback records that a workspace resumed from a save while a copy was dirty.
+// Rollback records that a workspace went back to a save that may lack changes.
 type Rollback struct {
 	Copy      string `cbor:"1,keyasint,omitempty"`
 	SavedAt   int64  `cbor:"2,keyasint,omitempty"` // 0 is the initial files
 	Recovered string `cbor:"3,keyasint,omitempty"` // names the WorkspaceSave made of Copy
 	Seen      bool   `cbor:"4,keyasint,omitempty"` // the workspace has been used since
+
+	Cause RollbackCause `cbor:"5,keyasint,omitempty"`
+	// BeyondCopy means that it also stands for changes that Copy never had: those that a
+	// restore reverted, or those of an earlier rollback that nobody has seen.
+	BeyondCopy bool `cbor:"6,keyasint,omitempty"`
 }
+
+// Happened reports whether there is a rollback to announce.
+func (r Rollback) Happened() bool { return r.Copy != "" || r.Cause != RollbackInterrupted }
+
+// RollbackCause says why a workspace went back to a save. Below WorkspaceRescueLevel
+// it is always RollbackInterrupted.
+type RollbackCause uint8
+
+// The causes. The numbers are stored.
+const (
+	RollbackInterrupted RollbackCause = iota // its node was away, or it was in memory
+	RollbackRemoved                          // its node was removed
+	RollbackRestored                         // a backup was restored
+	RollbackDamaged                          // its working copy was damaged or missing
+)
 
 // WorkspaceStates is keyed by namespace/name.
 var WorkspaceStates = DefineTable(Table[WorkspaceState]{
@@ -125,6 +146,9 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	if !restart && c.Create.Replaces != 0 {
 		return refuse(CodeNotFound, "workspace %q does not exist", c.Create.Name)
 	}
+	if restart && old.Task == c.Create.Replaces && tx.cluster.Level >= WorkspaceRescueLevel {
+		c.Create.From = old.Blob // the leader may have saved it since the request was made
+	}
 	r := createWorkspace(tx, &c.Create)
 	if r.Code != OK {
 		return r
@@ -149,111 +173,6 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	WorkspaceStates.Put(tx, state)
 	return r
 })
-
-// WorkspaceAttempt names an attempt of a workspace's task.
-type WorkspaceAttempt struct {
-	Key     string `cbor:"1,keyasint"`
-	Task    TaskID `cbor:"2,keyasint"`
-	Attempt uint32 `cbor:"3,keyasint"`
-}
-
-func (a WorkspaceAttempt) find(tx *Tx) (Workspace, WorkspaceState, Result) {
-	w, _ := Workspaces.Get(tx, a.Key)
-	state, durable := WorkspaceStates.Get(tx, a.Key)
-	if t := tx.tasks.get(a.Task); !durable || t == nil || w.Task != a.Task || t.state != Running || t.attempt != a.Attempt {
-		return w, state, refuse(CodeConflict, "attempt %d of workspace %.130q is no longer running", a.Attempt, a.Key)
-	}
-	return w, state, Result{}
-}
-
-// OpenWorkspace makes a copy the current one, before any command can change it.
-type OpenWorkspace struct {
-	By   WorkspaceAttempt `cbor:"1,keyasint"`
-	Copy string           `cbor:"2,keyasint"`
-}
-
-func (c *OpenWorkspace) validate() error { return validateText("copy", c.Copy, 1, maxNameBytes) }
-
-// CmdOpenWorkspace has a Result.Count of 1 if it rolls the workspace back.
-var CmdOpenWorkspace = DefineCommand(169, "open_workspace", WorkspaceLevel, func(tx *Tx, c *OpenWorkspace) Result {
-	w, state, r := c.By.find(tx)
-	if r.Code != OK || state.CopyTask == c.By.Task && state.CopyAttempt == c.By.Attempt {
-		return r
-	}
-	if state.Dirty && state.Copy.ID != c.Copy {
-		state.Rollback, r.Count = Rollback{Copy: state.Copy.ID, SavedAt: w.SavedAt}, 1
-		if state.Copy.Blob = w.Blob; !state.InMemory {
-			state.Left = append(slices.Clone(state.Left[max(0, len(state.Left)+1-maxLeftCopies):]), state.Copy)
-		}
-	} else if state.Rollback.Seen {
-		state.Rollback = Rollback{}
-	}
-	t := tx.tasks.get(c.By.Task)
-	state.Resumed = state.Copy.ID != ""
-	state.Copy, state.CopyTask, state.CopyAttempt = WorkspaceCopy{ID: c.Copy, Node: t.node.id}, c.By.Task, c.By.Attempt
-	state.Dirty, state.InputsCopied, state.AwaySince = true, true, 0
-	WorkspaceStates.Put(tx, state)
-	tx.touch(t)
-	t.lost = 0 // a workspace may live through any number of outages
-	return r
-})
-
-// RecordWorkspaceSave records a save, or why one failed.
-type RecordWorkspaceSave struct {
-	By        WorkspaceAttempt `cbor:"1,keyasint"`
-	Blob      string           `cbor:"2,keyasint,omitempty"`
-	Error     string           `cbor:"3,keyasint,omitempty"` // instead of Blob, or what Blob lacks
-	Automatic bool             `cbor:"4,keyasint,omitempty"`
-	Final     bool             `cbor:"5,keyasint,omitempty"` // the sandbox has ended
-	Used      bool             `cbor:"6,keyasint,omitempty"` // the attempt has served a request
-}
-
-func (c *RecordWorkspaceSave) validate() error {
-	if len(c.Error) > 1024 {
-		return errors.New("the error is too long")
-	}
-	return nil
-}
-
-// CmdRecordWorkspaceSave refuses a superseded attempt.
-var CmdRecordWorkspaceSave = DefineCommand(170, "record_workspace_save", WorkspaceLevel, func(tx *Tx, c *RecordWorkspaceSave) Result {
-	w, state, r := c.By.find(tx)
-	if r.Code != OK {
-		return r
-	}
-	state.SaveError, state.Rollback.Seen = c.Error, state.Rollback.Copy != "" && (state.Rollback.Seen || c.Used)
-	if c.Error == "" || c.Blob != "" {
-		b, r := FindBlob(tx, w.Namespace, c.Blob)
-		if r.Code != OK {
-			return r
-		}
-		if state.Automatic && w.Blob != c.Blob {
-			expireSave(tx, w.Blob, b)
-		}
-		state.Automatic = c.Automatic && (state.Automatic || w.Blob != c.Blob)
-		state.Dirty, state.InputsSaved = state.Dirty && (!c.Final || c.Error != ""), true
-		w.Blob, w.SavedAt, w.SavedAttempt = c.Blob, tx.Now(), c.By.Attempt
-		Workspaces.Put(tx, w)
-	}
-	WorkspaceStates.Put(tx, state)
-	return r
-})
-
-// expireSave ends the grace period of what only a superseded save used, so that
-// frequent saves do not fill the quota. The collector still keeps what is referenced.
-func expireSave(tx *Tx, digest string, next Blob) {
-	old, _ := Blobs.Get(tx, next.Namespace+"/"+digest)
-	kept := map[string]bool{}
-	for chunk := range next.Chunks() {
-		kept[chunk] = true
-	}
-	for _, digest := range append(slices.Collect(old.Chunks()), digest) {
-		if b, ok := Blobs.Get(tx, next.Namespace+"/"+digest); ok && !kept[digest] {
-			b.UsedAt = 0
-			Blobs.Put(tx, b)
-		}
-	}
-}
 
 // UpdateWorkspace changes a durable workspace.
 type UpdateWorkspace struct {

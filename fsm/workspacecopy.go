@@ -1,0 +1,212 @@
+package fsm
+
+import (
+	"errors"
+	"slices"
+)
+
+// This file has the commands that record what happens to a workspace's working copies.
+
+// WorkspaceAttempt names an attempt of a workspace's task.
+type WorkspaceAttempt struct {
+	Key     string `cbor:"1,keyasint"`
+	Task    TaskID `cbor:"2,keyasint"`
+	Attempt uint32 `cbor:"3,keyasint"`
+}
+
+// find returns the workspace if the attempt is its current one.
+func (a WorkspaceAttempt) find(tx *Tx) (WorkspaceRecord, Result) {
+	w, _ := tx.findWorkspace(a.Key)
+	if !w.Durable || !w.Assigned() || w.Task != a.Task || w.Run.Attempt != a.Attempt {
+		return w, refuse(CodeConflict, "attempt %d of workspace %.130q is no longer running", a.Attempt, a.Key)
+	}
+	return w, Result{}
+}
+
+func validateSaveError(text string) error {
+	if len(text) > 1024 {
+		return errors.New("the error is too long")
+	}
+	return nil
+}
+
+// OpenWorkspace makes a copy the current one, before any command can change it.
+type OpenWorkspace struct {
+	By      WorkspaceAttempt `cbor:"1,keyasint"`
+	Copy    string           `cbor:"2,keyasint"`
+	Damaged bool             `cbor:"3,keyasint,omitempty"` // the copy that it replaces is
+}
+
+func (c *OpenWorkspace) validate() error { return validateText("copy", c.Copy, 1, maxNameBytes) }
+
+func (c *OpenWorkspace) featureLevel() uint32 { return levelIf(c.Damaged, WorkspaceRescueLevel) }
+
+// CmdOpenWorkspace has a Result.Count of 1 if it rolls the workspace back.
+var CmdOpenWorkspace = DefineCommand(169, "open_workspace", WorkspaceLevel, func(tx *Tx, c *OpenWorkspace) Result {
+	w, r := c.By.find(tx)
+	if r.Code != OK || w.Phase() == PhaseRunning { // the second is a repeated request
+		return r
+	}
+	w, rolledBack := w.opened(c)
+	if rolledBack {
+		r.Count = 1
+	}
+	tx.putWorkspace(w)
+	t := tx.tasks.get(c.By.Task)
+	tx.touch(t)
+	t.lost = 0 // a workspace may live through any number of outages
+	return r
+})
+
+// RecordWorkspaceSave records a save, or why one failed.
+type RecordWorkspaceSave struct {
+	By        WorkspaceAttempt `cbor:"1,keyasint"`
+	Blob      string           `cbor:"2,keyasint,omitempty"`
+	Error     string           `cbor:"3,keyasint,omitempty"` // instead of Blob, or what Blob lacks
+	Automatic bool             `cbor:"4,keyasint,omitempty"`
+	Final     bool             `cbor:"5,keyasint,omitempty"` // the sandbox has ended
+	Used      bool             `cbor:"6,keyasint,omitempty"` // the attempt has served a request
+}
+
+func (c *RecordWorkspaceSave) validate() error { return validateSaveError(c.Error) }
+
+func (c *RecordWorkspaceSave) failed() bool { return c.Blob == "" && c.Error != "" }
+
+// CmdRecordWorkspaceSave refuses a superseded attempt.
+var CmdRecordWorkspaceSave = DefineCommand(170, "record_workspace_save", WorkspaceLevel, func(tx *Tx, c *RecordWorkspaceSave) Result {
+	w, r := c.By.find(tx)
+	if r.Code != OK {
+		return r
+	}
+	return recordSave(tx, w, w.saved(c, tx.Now()), c.failed())
+})
+
+// recordSave stores the record that follows a save, and lets an automatic save that
+// it replaces expire.
+func recordSave(tx *Tx, w, next WorkspaceRecord, failed bool) Result {
+	if !failed {
+		b, r := FindBlob(tx, w.Namespace, next.Blob)
+		if r.Code != OK {
+			return r
+		}
+		if w.State.Automatic && w.Blob != next.Blob {
+			expireSave(tx, w.Blob, b)
+		}
+	}
+	tx.putWorkspace(next)
+	return Result{}
+}
+
+// expireSave ends the grace period of what only a superseded save used, so that
+// frequent saves do not fill the quota. The collector still keeps what is referenced.
+func expireSave(tx *Tx, digest string, next Blob) {
+	old, _ := Blobs.Get(tx, next.Namespace+"/"+digest)
+	kept := map[string]bool{}
+	for chunk := range next.Chunks() {
+		kept[chunk] = true
+	}
+	for _, digest := range append(slices.Collect(old.Chunks()), digest) {
+		if b, ok := Blobs.Get(tx, next.Namespace+"/"+digest); ok && !kept[digest] {
+			b.UsedAt = 0
+			Blobs.Put(tx, b)
+		}
+	}
+}
+
+// RescueWorkspace records the leader's save of a dirty copy that no sandbox uses.
+type RescueWorkspace struct {
+	OpenedBy WorkspaceAttempt `cbor:"1,keyasint"` // the last attempt that had opened the copy when it was read
+	Blob     string           `cbor:"2,keyasint,omitempty"`
+	Error    string           `cbor:"3,keyasint,omitempty"` // instead of Blob, or what Blob lacks
+	Missing  bool             `cbor:"4,keyasint,omitempty"` // the node no longer has the copy
+}
+
+func (c *RescueWorkspace) validate() error { return validateSaveError(c.Error) }
+
+// CmdRescueWorkspace is refused once the workspace has been assigned again: that
+// attempt may have changed the copy, or may be starting from the earlier save.
+var CmdRescueWorkspace = DefineCommand(153, "rescue_workspace", WorkspaceRescueLevel, func(tx *Tx, c *RescueWorkspace) Result {
+	w, _ := tx.findWorkspace(c.OpenedBy.Key)
+	if !w.UnsavedOnDisk() || w.Assigned() || !w.openedBy(c.OpenedBy.Task, c.OpenedBy.Attempt) {
+		return refuse(CodeConflict, "workspace %.130q has changed since its files were read", c.OpenedBy.Key)
+	}
+	if c.Missing {
+		tx.putWorkspace(w.loseCopy(RollbackDamaged))
+		return Result{}
+	}
+	save := &RecordWorkspaceSave{By: c.OpenedBy, Blob: c.Blob, Error: c.Error, Automatic: true, Final: true}
+	next := w.saved(save, tx.Now())
+	if !w.State.InputsCopied { // a later start brought inputs that the copy lacks
+		next.State.InputsSaved = false
+		next.SavedAttempt = 0
+	}
+	return recordSave(tx, w, next, save.failed())
+})
+
+// RecoverWorkspace settles a copy in WorkspaceState.Left.
+type RecoverWorkspace struct {
+	Key   string `cbor:"1,keyasint"`
+	Copy  string `cbor:"2,keyasint"`
+	Blob  string `cbor:"3,keyasint,omitempty"` // its files; none if the node no longer has them
+	Name  string `cbor:"4,keyasint"`           // for the save
+	Same  bool   `cbor:"5,keyasint,omitempty"` // it had no unsaved change after all
+	Keep  bool   `cbor:"6,keyasint,omitempty"` // Blob lacks some of its files
+	Error string `cbor:"7,keyasint,omitempty"` // it could not be read or stored, and stays
+}
+
+func (c *RecoverWorkspace) validate() error {
+	return errors.Join(ValidateSaveName(c.Name), validateSaveError(c.Error))
+}
+
+func (c *RecoverWorkspace) featureLevel() uint32 { return levelIf(c.Error != "", WorkspaceRescueLevel) }
+
+// CmdRecoverWorkspace has a Result.Count of 1 if it makes a save.
+var CmdRecoverWorkspace = DefineCommand(174, "recover_workspace", WorkspaceLevel, func(tx *Tx, c *RecoverWorkspace) (r Result) {
+	w, _ := tx.findWorkspace(c.Key)
+	index := slices.IndexFunc(w.State.Left, func(left WorkspaceCopy) bool { return left.ID == c.Copy })
+	if index < 0 || w.State.Left[index].Kept {
+		return r
+	}
+	if c.Blob != "" && !c.Same {
+		r = putWorkspaceSave(tx, &WorkspaceSave{
+			Namespace: w.Namespace, Name: c.Name, Owner: w.Owner, Workspace: w.Name, Blob: c.Blob, Spec: w.State.Spec, Recovered: true,
+		})
+		if r.Code != OK {
+			return r
+		}
+		r.Count = 1
+	}
+	tx.putWorkspace(w.recovered(index, c))
+	return r
+})
+
+// loseWorkspaceCopies announces what the removal of a node has cost.
+func (m *machine) loseWorkspaceCopies(id NodeID) {
+	if m.cluster.Level < WorkspaceRescueLevel {
+		return // the next start announces it
+	}
+	onNode := func(c WorkspaceCopy) bool { return c.Node == id }
+	for w := range Workspaces.Scan(m, "", "") {
+		r := m.joinWorkspace(w)
+		if onNode(r.State.Copy) || slices.ContainsFunc(r.State.Left, onNode) {
+			m.putWorkspace(r.withoutNode(id))
+		}
+	}
+}
+
+func init() {
+	OnRestore(func(tx *Tx, own, _ View) error {
+		for w := range Workspaces.Scan(tx, "", "") {
+			var before WorkspaceRecord
+			// A later workspace of the same name may be somebody else's.
+			if same, ok := Workspaces.Get(own, w.Key()); ok && same.CreatedAt == w.CreatedAt && same.Owner == w.Owner {
+				before.Workspace = same
+				before.State, before.Durable = WorkspaceStates.Get(own, w.Key())
+			}
+			if r := tx.joinWorkspace(w); r.Durable {
+				tx.putWorkspace(r.restored(before))
+			}
+		}
+		return nil
+	})
+}

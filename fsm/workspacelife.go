@@ -1,0 +1,140 @@
+package fsm
+
+import "slices"
+
+// This file has the transitions of a durable workspace. Each takes a record and
+// returns the next one; the commands in workspacecopy.go check and store it.
+
+// maxLeftCopies bounds the abandoned copies of one workspace. The oldest goes first.
+const maxLeftCopies = 8
+
+// opened makes a copy the current one. Leaving a dirty copy is a rollback.
+func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledBack bool) {
+	r.State.Resumed = r.State.Copy.ID != ""
+	rolledBack = r.State.Dirty && r.State.Copy.ID != c.Copy
+	switch {
+	case rolledBack && c.Damaged:
+		r = r.abandonCopy(RollbackDamaged)
+	case rolledBack:
+		r = r.abandonCopy(RollbackInterrupted)
+	case r.State.Rollback.Seen:
+		r.State.Rollback = Rollback{}
+	}
+	r.State.Repaired = c.Damaged && !rolledBack
+	r.State.Copy = WorkspaceCopy{ID: c.Copy, Node: r.Run.Node}
+	r.State.CopyTask = c.By.Task
+	r.State.CopyAttempt = c.By.Attempt
+	r.State.Dirty = true
+	r.State.InputsCopied = true
+	r.State.AwaySince = 0
+	return r, rolledBack
+}
+
+// loseCopy goes back to the last save, and announces that.
+func (r WorkspaceRecord) loseCopy(cause RollbackCause) WorkspaceRecord {
+	earlier := r.State.Rollback
+	r.State.Rollback = Rollback{Copy: r.State.Copy.ID, SavedAt: r.SavedAt}
+	if r.Level >= WorkspaceRescueLevel {
+		r.State.Rollback.Cause = cause
+		r.State.Rollback.BeyondCopy = cause == RollbackRestored || earlier.Happened() && !earlier.Seen
+		r.State.SaveError = ""
+	}
+	return r.forgetCopy()
+}
+
+// abandonCopy is loseCopy for a copy that its node may still have. The leader
+// recovers it as a named save.
+func (r WorkspaceRecord) abandonCopy(cause RollbackCause) WorkspaceRecord {
+	if !r.State.InMemory {
+		abandoned := r.State.Copy
+		abandoned.Blob = r.Blob
+		oldest := max(0, len(r.State.Left)+1-maxLeftCopies)
+		r.State.Left = append(slices.Clone(r.State.Left[oldest:]), abandoned)
+	}
+	return r.loseCopy(cause)
+}
+
+// forgetCopy makes the next start use the last save.
+func (r WorkspaceRecord) forgetCopy() WorkspaceRecord {
+	r.State.Copy = WorkspaceCopy{}
+	r.State.Dirty = false
+	r.State.AwaySince = 0
+	return r
+}
+
+// saved records a save of the current copy, or why one failed. Only a complete save
+// that follows the end of the sandbox makes the copy clean.
+func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecord {
+	r.State.SaveError = c.Error
+	if c.Used && r.State.Rollback.Happened() {
+		r.State.Rollback.Seen = true
+	}
+	if c.failed() {
+		return r
+	}
+	if c.Final && c.Error == "" {
+		r.State.Dirty = false
+	}
+	// A save that somebody asked for stays so when an automatic one has the same files.
+	r.State.Automatic = c.Automatic && (r.State.Automatic || r.Blob != c.Blob)
+	r.State.InputsSaved = true
+	r.Blob = c.Blob
+	r.SavedAt = now
+	r.SavedAttempt = c.By.Attempt
+	return r
+}
+
+// recovered settles the abandoned copy at an index of State.Left.
+func (r WorkspaceRecord) recovered(index int, c *RecoverWorkspace) WorkspaceRecord {
+	r.State.Left = slices.Clone(r.State.Left)
+	r.State.Left[index].Error = c.Error
+	if c.Error != "" {
+		return r
+	}
+	if r.State.Rollback.Copy == c.Copy {
+		switch {
+		case !c.Same && c.Blob != "":
+			r.State.Rollback.Recovered = c.Name
+		case c.Same && !r.State.Rollback.BeyondCopy:
+			r.State.Rollback = Rollback{}
+		}
+	}
+	if c.Keep {
+		r.State.Left[index].Kept = true
+	} else {
+		r.State.Left = slices.Delete(r.State.Left, index, index+1)
+	}
+	return r
+}
+
+// withoutNode gives up the copies on a node that has been removed.
+func (r WorkspaceRecord) withoutNode(id NodeID) WorkspaceRecord {
+	r.State.Left = slices.DeleteFunc(slices.Clone(r.State.Left), func(c WorkspaceCopy) bool { return c.Node == id })
+	switch {
+	case r.State.Copy.Node != id:
+		return r
+	case r.State.Dirty:
+		return r.loseCopy(RollbackRemoved)
+	}
+	return r.forgetCopy()
+}
+
+// restored takes the record of a backup, and the cluster's own of the same workspace or
+// a zero one. The workspace starts from the backup's save, because any working copy
+// may have changed since. A copy with files that no save has is kept for recovery.
+func (r WorkspaceRecord) restored(own WorkspaceRecord) WorkspaceRecord {
+	unsaved := r.State.Dirty || own.State.Dirty
+	r.State.Left = own.State.Left
+	if own.State.Copy.ID != "" {
+		r.State.Copy = own.State.Copy
+		r.State.CopyTask = own.State.CopyTask
+		r.State.CopyAttempt = own.State.CopyAttempt
+	}
+	switch {
+	case unsaved && own.State.Copy.ID != "":
+		return r.abandonCopy(RollbackRestored)
+	case unsaved, own.Durable && own.Blob != r.Blob:
+		return r.loseCopy(RollbackRestored)
+	}
+	return r.forgetCopy()
+}
