@@ -52,6 +52,7 @@ type Store struct {
 	stop        context.CancelFunc
 	missing     atomic.Int64  // chunks that this server lacks; negative until they are counted
 	fill        chan struct{} // asks maintain to copy them now
+	reclaimer   reclaimer
 	census      atomic.Pointer[census]
 	writeFailed atomic.Bool // makes the bucket monitor try a write
 	borrowing   atomic.Pointer[borrowedCount]
@@ -150,7 +151,7 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 			}
 		}
 	}
-	if err := s.CheckQuota(namespace, charge); err != nil {
+	if err := s.makeSpace(ctx, namespace, charge); err != nil {
 		return nil, err
 	}
 	if len(missing) > 1 && s3Setting.Get(view).URL == "" {
@@ -239,7 +240,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 		if lost, err := s.renew(ctx, []fsm.Blob{old}); err != nil || len(lost) == 0 {
 			return err
 		}
-	} else if err := s.CheckQuota(namespace, b.Charge()); err != nil {
+	} else if err := s.makeSpace(ctx, namespace, b.Charge()); err != nil {
 		return err
 	}
 	if s.borrowed(old) {
@@ -273,8 +274,13 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 }
 
 func (s *Store) record(ctx context.Context, b fsm.Blob, replaces string) error {
-	err := s.propose(ctx, fsm.CmdPutBlob, fsm.PutBlob{Blob: b, Quota: quota(s.host.State, b.Namespace), Replaces: replaces})
+	cmd := fsm.PutBlob{Blob: b, Quota: quota(s.host.State, b.Namespace), Replaces: replaces}
+	err := s.propose(ctx, fsm.CmdPutBlob, cmd)
 	refused, ok := errors.AsType[*fsm.RefusedError](err)
+	if ok && refused.Code == fsm.CodeQueueFull && s.makeSpace(ctx, b.Namespace, b.Charge()) == nil {
+		err = s.propose(ctx, fsm.CmdPutBlob, cmd)
+		refused, ok = errors.AsType[*fsm.RefusedError](err)
+	}
 	if (err == nil || ok) && b.Object != "" {
 		b.UsedAt = s.host.Now().UnixNano()
 		s.settled.Store(b.Object, b)

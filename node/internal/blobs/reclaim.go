@@ -1,0 +1,52 @@
+package blobs
+
+import (
+	"context"
+	"sync"
+
+	"holdfast/fsm"
+)
+
+// A blob whose UsedAt is 0 has expired, as a replaced automatic save does. The regular
+// collection deletes it within minutes, which lets a backup or download that has just
+// listed it finish. Only a namespace that needs the space has it deleted sooner.
+
+// reclaimer deletes expired blobs ahead of the regular collection.
+type reclaimer struct {
+	mu   sync.Mutex     // one collection at a time
+	kept map[string]int // by namespace: expired blobs that were still referenced last time
+}
+
+// makeSpace is CheckQuota, but first deletes expired blobs if they are in the way.
+func (s *Store) makeSpace(ctx context.Context, namespace string, more int64) error {
+	if s.CheckQuota(namespace, more) == nil {
+		return nil
+	}
+	s.reclaim(ctx, namespace)
+	return s.CheckQuota(namespace, more)
+}
+
+func (s *Store) reclaim(ctx context.Context, namespace string) {
+	r := &s.reclaimer
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if s.countExpired(namespace) == r.kept[namespace] {
+		return
+	}
+	if err := s.collect(ctx, namespace+"/", cutoffs{delete: 1}); err != nil {
+		return // the caller reports the quota
+	}
+	if r.kept == nil {
+		r.kept = map[string]int{}
+	}
+	r.kept[namespace] = s.countExpired(namespace)
+}
+
+func (s *Store) countExpired(namespace string) (n int) {
+	for b := range fsm.Blobs.Scan(s.host.State, namespace+"/", "") {
+		if b.UsedAt == 0 {
+			n++
+		}
+	}
+	return n
+}
