@@ -25,6 +25,8 @@ type Node struct {
 	DiskBytes     int64 `json:"disk_bytes,omitempty" doc:"Size of the file system with its data directory; absent until it has reported"`
 	FreeDiskBytes int64 `json:"free_disk_bytes,omitempty" doc:"Including caches, without the space kept for the Raft log"`
 	LowDisk       bool  `json:"low_disk,omitempty"`
+
+	UnsavedWorkspaces []UnsavedWorkspace `json:"unsaved_workspaces,omitempty" doc:"Workspaces that may have files only on this node; left out of lists"`
 }
 
 // NodeList is every node.

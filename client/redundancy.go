@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -64,16 +65,68 @@ type RemovalCheck struct {
 	Unreachable   bool             `json:"unreachable,omitempty" doc:"The node does not respond, so nothing can be copied from it"`
 	LostChunks    int              `json:"lost_chunks" doc:"Chunks that no other reachable server holds"`
 	LostBytes     map[string]int64 `json:"lost_bytes,omitempty" doc:"Their size by namespace"`
+
+	Workspaces []UnsavedWorkspace `json:"workspaces,omitempty" doc:"Workspaces that may have files only on this node"`
+}
+
+// UnsavedWorkspace is a workspace that may have files which only one node holds.
+type UnsavedWorkspace struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	Reason    string `json:"reason"`
+	Running   bool   `json:"running,omitempty" doc:"It runs on the node, and moves once that is drained"`
+	Blocked   bool   `json:"blocked,omitempty" doc:"Waiting will not save the files; see reason"`
+}
+
+// DescribeUnsaved says in one line why some workspaces hold a node back, blocked ones first.
+func DescribeUnsaved(workspaces []UnsavedWorkspace) string {
+	const shown = 3
+	var blocked, pending []string
+	for _, w := range workspaces {
+		text := fmt.Sprintf("workspace %s/%s %s", w.Namespace, w.Name, w.Reason)
+		if w.Blocked {
+			blocked = append(blocked, text)
+		} else {
+			pending = append(pending, text)
+		}
+	}
+	parts := append(blocked, pending...)
+	if len(parts) > shown {
+		parts = append(parts[:shown], "and "+countOf(len(parts)-shown, "more workspace", "more workspaces"))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// WorkspacesBlocked reports whether waiting will not save the files of some workspace.
+func WorkspacesBlocked(workspaces []UnsavedWorkspace) bool {
+	return slices.ContainsFunc(workspaces, func(w UnsavedWorkspace) bool { return w.Blocked })
 }
 
 // Safe reports whether the stored files allow the removal now.
-func (r *RemovalCheck) Safe() bool { return r.PendingChunks+r.LostChunks == 0 }
+func (r *RemovalCheck) Safe() bool { return r.PendingChunks+r.LostChunks+len(r.Workspaces) == 0 }
 
 // Stuck reports whether waiting will not make the removal safe.
-func (r *RemovalCheck) Stuck() bool { return r.Blocked != "" || r.Unreachable && r.LostChunks > 0 }
+func (r *RemovalCheck) Stuck() bool {
+	return r.Blocked != "" || r.Unreachable && r.LostChunks > 0 || WorkspacesBlocked(r.Workspaces)
+}
 
 // Loss says what a removal that did not wait would cost.
 func (r *RemovalCheck) Loss() string {
+	if len(r.Workspaces) == 0 {
+		return r.lossOfChunks()
+	}
+	var names []string
+	for _, w := range r.Workspaces {
+		names = append(names, w.Namespace+"/"+w.Name)
+	}
+	loss := "these workspaces would lose what they have not saved: " + strings.Join(names, ", ")
+	if r.LostChunks > 0 {
+		loss += "; " + r.lossOfChunks()
+	}
+	return loss
+}
+
+func (r *RemovalCheck) lossOfChunks() string {
 	if r.LostChunks == 0 {
 		return fmt.Sprintf("no file would be lost, but %s would have too few copies", units.FormatSize(r.PendingBytes))
 	}
@@ -90,8 +143,18 @@ func (r *RemovalCheck) Loss() string {
 
 // String says what the removal waits for.
 func (r *RemovalCheck) String() string {
+	switch {
+	case len(r.Workspaces) == 0:
+		return r.describeChunks()
+	case r.PendingChunks+r.LostChunks == 0:
+		return DescribeUnsaved(r.Workspaces)
+	}
+	return DescribeUnsaved(r.Workspaces) + "; " + r.describeChunks()
+}
+
+func (r *RemovalCheck) describeChunks() string {
 	if r.Unreachable && r.LostChunks > 0 {
-		return "the node is down and no reachable server has all its files: " + r.Loss()
+		return "the node is down and no reachable server has all its files: " + r.lossOfChunks()
 	}
 	text := fmt.Sprintf("the remaining voters have yet to copy %s in %s", units.FormatSize(r.PendingBytes), countOf(r.PendingChunks, "chunk", "chunks"))
 	if r.Blocked != "" {
@@ -126,8 +189,56 @@ const (
 )
 
 // RemoveNodeAndWait is RemoveNode that waits for as long as the remaining voters
-// make progress in copying the stored files.
+// make progress in copying the stored files. If workspaces run on the node, it drains
+// the node and waits for them to move; a node that must stay is undrained again.
 func (c *Client) RemoveNodeAndWait(ctx context.Context, id string, o RemoveOptions) error {
+	drain := &removalDrain{client: c, node: id}
+	err := c.awaitRemoval(ctx, id, o, drain)
+	if err == nil {
+		return nil
+	}
+	if undrain := drain.undo(ctx); undrain != nil {
+		return errors.Join(err, undrain)
+	}
+	return err
+}
+
+// removalDrain is the drain that moves a node's workspaces before its removal.
+type removalDrain struct {
+	client  *Client
+	node    string
+	checked bool
+	drained bool // by this removal
+}
+
+func (d *removalDrain) start(ctx context.Context, check *RemovalCheck) error {
+	if d.checked || !slices.ContainsFunc(check.Workspaces, func(w UnsavedWorkspace) bool { return w.Running }) {
+		return nil
+	}
+	d.checked = true
+	node, err := d.client.Node(ctx, d.node)
+	if err != nil || node.State != "ready" {
+		return err
+	}
+	d.drained = true
+	_, err = d.client.Drain(ctx, d.node, true)
+	return err
+}
+
+// undo also runs after the removal was interrupted.
+func (d *removalDrain) undo(ctx context.Context) error {
+	if !d.drained {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	if _, err := d.client.Drain(ctx, d.node, false); err != nil {
+		return fmt.Errorf("the node may stay drained: run holdfast nodes undrain %s", d.node)
+	}
+	return nil
+}
+
+func (c *Client) awaitRemoval(ctx context.Context, id string, o RemoveOptions, drain *removalDrain) error {
 	var refusal error
 	var asked, advanced time.Time
 	var pending, stuck int
@@ -149,7 +260,10 @@ func (c *Client) RemoveNodeAndWait(ctx context.Context, id string, o RemoveOptio
 			}
 			continue
 		}
-		if safe = 0; advanced.IsZero() || check.PendingChunks < pending {
+		if err := drain.start(ctx, check); err != nil {
+			return err
+		}
+		if safe = 0; advanced.IsZero() || check.PendingChunks == 0 || check.PendingChunks < pending {
 			advanced = time.Now()
 		}
 		if pending = check.PendingChunks; check.Blocked == "" && time.Since(advanced) > removalStall {

@@ -81,6 +81,7 @@ type Workspace struct {
 	Namespace   string     `json:"namespace"`
 	Owner       string     `json:"owner"`
 	State       string     `json:"state" enum:"queued,running,stopped"`
+	Phase       string     `json:"phase,omitempty" enum:"queued,waiting,starting,running,unsaved,stopped" doc:"More exact than state: waiting and unsaved are queued and stopped with changes that only one node has"`
 	Task        string     `json:"task"`
 	Attempt     int        `json:"attempt" doc:"Increases whenever its task resumes after an interruption"`
 	Node        string     `json:"node,omitempty"`
