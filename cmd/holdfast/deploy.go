@@ -103,7 +103,7 @@ func (a *app) deployDownCmd() *cobra.Command {
 		return d.removeProfile(destroyed)
 	})
 	c.Flags().BoolVar(&purge, "purge", false, "also delete the data, the binary and the unit")
-	c.Flags().BoolVar(&d.opt.AcceptDataLoss, "accept-data-loss", false, "purge stopped servers even if other nodes may need their stored files")
+	c.Flags().BoolVar(&d.opt.AcceptDataLoss, "accept-data-loss", false, "purge nodes even if they may have the only copy of stored files or of a workspace")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return c
 }

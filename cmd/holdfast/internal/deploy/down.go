@@ -36,6 +36,7 @@ func (f *Fleet) Down(ctx context.Context, purge bool) (destroyed string, err err
 	if f.opt.DryRun {
 		return "", nil
 	}
+	wholeCluster := f.control != nil
 	f.control = nil
 	for _, role := range []string{Worker, Server} { // workers need the servers to report results
 		err := f.each(f.where(func(m *machine) bool { return m.spec.Role == role }), func(m *machine) error {
@@ -50,6 +51,11 @@ func (f *Fleet) Down(ctx context.Context, purge bool) (destroyed string, err err
 	}
 	if !purge {
 		return "", nil
+	}
+	if !wholeCluster && !f.opt.AcceptDataLoss {
+		if err := f.checkUnsavedWorkspaces(ctx); err != nil {
+			return "", err
+		}
 	}
 	return destroyed, f.each(f.machines, func(m *machine) error {
 		m.facts, m.nodeID = facts{}, ""

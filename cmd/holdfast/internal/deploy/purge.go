@@ -3,7 +3,10 @@ package deploy
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // peersScript prints the address book of a server that holds stored files and has not
@@ -30,4 +33,46 @@ func (f *Fleet) checkStoppedPurge(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+// unsavedScript prints the address book of a node that has not heard of its own removal
+// and has a workspace's working copy that is not marked as saved, and nothing for any other.
+const unsavedScript = `cd "$1" && [ ! -e removed ] || exit 0
+for volume in workspaces/*.img; do
+  if [ -e "$volume" ] && [ ! -e "${volume%.img}.saved" ]; then
+    cat peers.json 2>/dev/null || echo '{}'
+    exit
+  fi
+done`
+
+// checkUnsavedWorkspaces guards the purge of stopped nodes whose cluster may live on.
+// Stopping a node saves its workspaces, so what is still unsaved exists only there.
+func (f *Fleet) checkUnsavedWorkspaces(ctx context.Context) error {
+	return f.each(f.machines, func(m *machine) error {
+		ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+		defer cancel()
+		out, err := m.root(ctx, "", "sh", "-c", unsavedScript, "sh", "/var/lib/holdfast")
+		if err != nil {
+			return fmt.Errorf("look for unsaved workspaces: %w", err)
+		}
+		if strings.TrimSpace(out) == "" || f.listsWholeCluster(out) {
+			return nil
+		}
+		return errors.New("it may have the only copy of a workspace's files, so nothing was purged: start it with 'holdfast deploy up' and run " +
+			"'holdfast nodes remove', which says what is unsaved. To give those files up, pass --accept-data-loss")
+	})
+}
+
+// listsWholeCluster reports whether the fleet has every node of an address book.
+func (f *Fleet) listsWholeCluster(addressBook string) bool {
+	var peers map[string]string
+	if json.Unmarshal([]byte(addressBook), &peers) != nil {
+		return false
+	}
+	for id := range peers {
+		if !f.lists(id) {
+			return false
+		}
+	}
+	return slices.ContainsFunc(f.machines, (*machine).isServer)
 }
