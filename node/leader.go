@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"holdfast/consensus"
+	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/workspace"
 )
 
 // newLeader creates what runs while this node leads.
@@ -25,12 +27,23 @@ var errUnknownNode = leader.ErrUnknownNode
 
 // removeMember ends a node's membership. It runs on the leader.
 func (n *Node) removeMember(ctx context.Context, id string) error {
-	return n.leader.Remove(ctx, n.group, id, blobs.Feature.Of(n.features).RemovalGuard())
+	guardStore := blobs.Feature.Of(n.features).RemovalGuard()
+	return n.leader.Remove(ctx, n.group, id, func(ctx context.Context, id string) error {
+		if err := workspace.Feature.Of(n.features).GuardRemoval(ctx, id); err != nil {
+			return err
+		}
+		return guardStore(ctx, id)
+	})
 }
 
-// removeMemberAtALoss is removeMember that does not wait for stored files.
+// removeMemberAtALoss is removeMember that does not wait for stored files or unsaved workspaces.
 func (n *Node) removeMemberAtALoss(ctx context.Context, id string) error {
-	return n.leader.Remove(ctx, n.group, id, leader.Unguarded)
+	unsaved := workspace.UnsavedOnNode(n.state, fsm.NodeID(id))
+	if err := n.leader.Remove(ctx, n.group, id, leader.Unguarded); err != nil {
+		return err
+	}
+	workspace.Feature.Of(n.features).ReportLoss(id, unsaved)
+	return nil
 }
 
 // firstAddr is the address that raft's configuration has for a member, or nothing,

@@ -2,7 +2,6 @@ package node
 
 import (
 	"holdfast/node/internal/outbound"
-	"holdfast/node/internal/workspace"
 )
 
 // dialer returns the dialer for destinations that tasks and their submitters choose.
@@ -23,7 +22,6 @@ func (n *Node) buildHost() (err error) {
 	}
 	if err = n.features.Build(features...); err == nil {
 		n.attachGrade()
-		workspace.Feature.Of(n.features).MemoryBytes = n.offer.MemoryBytes
 	}
 	return err
 }

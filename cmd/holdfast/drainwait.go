@@ -3,47 +3,66 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"holdfast/client"
 )
 
-// noteWorkspaces names a node's workspaces, which the leader is moving.
-func (a *app) noteWorkspaces(ctx context.Context, cl *client.Client, node string) {
-	for t, err := range cl.List(ctx, client.ListFilter{States: []string{"running"}, AllNamespaces: true, Spec: true, Limit: 1000}) {
-		if err == nil && t.Node == node && t.Spec != nil && slices.Equal(t.Spec.Command, []string{"(workspace)"}) {
-			a.note("workspace %s (task %s of %s) moves to another node once it is saved", clean(t.Name), t.ID, clean(t.Owner))
-		}
-	}
-}
+// blockedWait is how long a workspace may stay blocked before a drain gives up. The
+// leader tries to save it again within that time, and its last failure may be old.
+const blockedWait = 15 * time.Second
 
-// awaitDrained waits until a drained node runs nothing, and reports progress.
+// awaitDrained waits until a drained node runs nothing and has no unsaved workspace,
+// and reports progress.
 func (a *app) awaitDrained(ctx context.Context, cl *client.Client, id string) (*client.Node, error) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
-	for shown, polls := 0, 0; ; polls++ {
+	progress := drainProgress{app: a, noted: map[client.UnsavedWorkspace]bool{}}
+	unblockedAt := time.Now()
+	for polls := 0; ; polls++ {
 		if polls == 8 {
 			tick.Reset(2 * time.Second) // leaves most of a user's rate limit
 		}
 		n, err := cl.Node(ctx, id)
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, fmt.Errorf("node %s stays drained, but its tasks may still be running: %w", id, err)
-		case n.Running == 0 && n.UsedCPUMillis == 0: // cancelled attempts count until they have exited
+		}
+		if !client.WorkspacesBlocked(n.UnsavedWorkspaces) {
+			unblockedAt = time.Now()
+		}
+		switch {
+		case n.Running == 0 && n.UsedCPUMillis == 0 && len(n.UnsavedWorkspaces) == 0: // cancelled attempts count until they have exited
 			return n, nil
 		case n.State == "ready":
 			return nil, &exitError{exitConflict, fmt.Errorf("node %s was undrained before its tasks finished", id)}
-		case n.Running != shown:
-			if shown == 0 {
-				a.noteWorkspaces(ctx, cl, n.ID)
-			}
-			shown = n.Running
-			a.note("waiting for %s: %d running", clean(id), shown)
+		case time.Since(unblockedAt) > blockedWait:
+			return nil, &exitError{exitConflict, fmt.Errorf("node %s stays drained, but has files that exist nowhere else: %s\nFix that and repeat this command",
+				id, clean(client.DescribeUnsaved(n.UnsavedWorkspaces)))}
 		}
+		progress.show(n)
 		select {
 		case <-tick.C:
 		case <-ctx.Done(): // the next request reports it
 		}
 	}
+}
+
+// drainProgress says what a drain waits for, each thing once.
+type drainProgress struct {
+	*app
+	running int
+	noted   map[client.UnsavedWorkspace]bool
+}
+
+func (p *drainProgress) show(n *client.Node) {
+	for _, w := range n.UnsavedWorkspaces {
+		if !p.noted[w] {
+			p.noted[w] = true
+			p.note("%s", clean(client.DescribeUnsaved([]client.UnsavedWorkspace{w})))
+		}
+	}
+	if n.Running != p.running && n.Running > 0 {
+		p.note("waiting for %s: %d running", clean(n.ID), n.Running)
+	}
+	p.running = n.Running
 }

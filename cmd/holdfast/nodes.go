@@ -90,7 +90,7 @@ func (a *app) drainCmd(name, short string, drain bool) *cobra.Command {
 		},
 	}
 	if drain {
-		c.Flags().BoolVar(&wait, "wait", false, "return when the nodes' running tasks have finished")
+		c.Flags().BoolVar(&wait, "wait", false, "return when the nodes' tasks have finished and their workspaces are saved")
 		c.Example += "\n  holdfast nodes drain --wait NODE"
 	}
 	return c
@@ -104,9 +104,10 @@ func (a *app) removeNodeCmd() *cobra.Command {
 their running attempts are lost. For a live node, prefer 'holdfast leave'. This
 asks for confirmation on a terminal and otherwise needs --yes.
 
-Removing a server waits until a majority of the remaining voters hold all stored
-files. If they cannot get them, it says what is at stake and removes nothing,
-unless you pass --accept-data-loss.`,
+The node's workspaces are first saved and moved. Removing a server also waits
+until a majority of the remaining voters hold all stored files. If either cannot
+be done, the command says what is at stake and removes nothing, unless you pass
+--accept-data-loss.`,
 		Example:           "  holdfast nodes remove --yes NODE\n  holdfast nodes remove --accept-data-loss DEAD_SERVER",
 		ValidArgsFunction: a.completeNodes,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -143,7 +144,7 @@ unless you pass --accept-data-loss.`,
 	return c
 }
 
-const acceptLossUsage = "go ahead even if stored files cannot be copied to the other servers"
+const acceptLossUsage = "go ahead even if stored files cannot be copied, or workspaces cannot be saved"
 
 // removeOptions shows the progress of a removal and decides on a loss. done clears
 // the progress line.

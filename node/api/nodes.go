@@ -9,6 +9,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workspace"
 )
 
 func (s *server) registerNodes() {
@@ -24,14 +25,15 @@ func (s *server) registerNodes() {
 	}, s.getNode)
 	register(s, operation{
 		id: "drain-node", method: http.MethodPost, path: "/v1/nodes/{id}/drain", tag: "nodes", mutation: true,
-		summary: "Drain or undrain a node", description: "Running attempts continue.",
+		summary: "Drain or undrain a node", description: "Running tasks continue. Workspaces are saved and move.",
 		maxBody: 4 << 10, body: client.DrainRequest{},
 		problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 	}, s.drainNode)
 	register(s, operation{
 		id: "remove-node", method: http.MethodDelete, path: "/v1/nodes/{id}", tag: "nodes", mutation: true, status: http.StatusNoContent,
 		summary: "Remove a node permanently", description: "Its certificate is revoked, its attempts are lost, and its ID cannot be reused. " +
-			"Removing a server is a conflict until a majority of the remaining voters hold all stored files. The request makes them start copying: repeat it.",
+			"It is a conflict while the node may have the only copy of a workspace's files: drain it first. " +
+			"Removing a server is also a conflict until a majority of the remaining voters hold all stored files. The request makes them start copying: repeat it.",
 		problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 	}, s.removeNode)
 }
@@ -40,7 +42,7 @@ func init() {
 	addRoutes(func(s *server) {
 		register(s, operation{
 			id: "check-node-removal", access: forAdmin, method: http.MethodGet, path: "/v1/nodes/{id}/removal", tag: "nodes",
-			summary: "Check whether a node can be removed", description: "Says which stored files have yet to be copied, and which a removal now would lose.",
+			summary: "Check whether a node can be removed", description: "Says which stored files have yet to be copied, which a removal now would lose, and which workspaces are unsaved.",
 			problems: []string{client.CodeNotFound, client.CodeUnavailable},
 		}, s.checkRemoval)
 	})
@@ -82,7 +84,9 @@ func (s *server) showNode(id fsm.NodeID, fresh Freshness) (*reply[client.Node], 
 	if !ok {
 		return nil, newProblem(client.CodeNotFound, "no node has the ID %.64q", id)
 	}
-	return &reply[client.Node]{Freshness: fresh, Body: s.nodeWithDisk(v, s.cfg.Backend.Peers())}, nil
+	node := s.nodeWithDisk(v, s.cfg.Backend.Peers())
+	node.UnsavedWorkspaces = workspace.UnsavedOnNode(s.host.State, id)
+	return &reply[client.Node]{Freshness: fresh, Body: node}, nil
 }
 
 type drainInput struct {
@@ -113,7 +117,7 @@ func (s *server) drainNode(ctx context.Context, c *call, in *drainInput) (*reply
 type removeInput struct {
 	Keyed
 	NodePath
-	AcceptDataLoss bool `query:"accept_data_loss" doc:"Remove a server at once, even if stored files are lost"`
+	AcceptDataLoss bool `query:"accept_data_loss" doc:"Remove the node at once, even if stored files or unsaved changes are lost"`
 }
 
 type emptyOutput struct{ Freshness }
@@ -145,7 +149,9 @@ func (s *server) checkRemoval(ctx context.Context, _ *call, in *NodePath) (*repl
 	if _, err := s.showNode(fsm.NodeID(in.ID), fresh); err != nil {
 		return nil, err
 	}
-	return &reply[client.RemovalCheck]{fresh, blobs.Feature.Of(s.host).CheckRemoval(ctx, in.ID)}, nil
+	check := blobs.Feature.Of(s.host).CheckRemoval(ctx, in.ID)
+	check.Workspaces = workspace.UnsavedOnNode(s.host.State, fsm.NodeID(in.ID))
+	return &reply[client.RemovalCheck]{fresh, check}, nil
 }
 
 // nodeWithDisk is nodeOf with what the node has reported of its disk.

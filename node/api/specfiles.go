@@ -19,7 +19,7 @@ import (
 const (
 	maxInputs    = 1024
 	maxOutputs   = 64
-	minDiskBytes = 8 << 20
+	minDiskBytes = workdir.MinDiskBytes
 )
 
 func init() { addSpecField(specField{convert: convertFiles, admit: admitFiles, show: showFiles}) }

@@ -36,8 +36,8 @@ func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fs
 	if w, err = s.findWorkspace(ctx, c, c.op.id, name); err != nil {
 		return w, "", err
 	}
-	if state, _ := fsm.WorkspaceStates.Get(s.host.State, w.Key()); s.isStopped(w) && !state.Dirty && w.Blob != "" && (state.InputsSaved || w.SavedAttempt != 0) {
-		return w, "", nil
+	if record := s.recordOf(w); record.SaveIsCurrent() {
+		return record.Workspace, "", nil
 	}
 	session, err := s.useWorkspace(ctx, c, w, attemptWait)
 	if err != nil {
@@ -58,9 +58,10 @@ func (s *server) saveWorkspace(ctx context.Context, c *call, in *WorkspacePath) 
 		return nil, err
 	}
 	out := s.showWorkspace(c, w)
-	if out.Notice = s.workspaceNotice(w, uint32(out.Attempt), false); omitted != "" {
-		state, _ := fsm.WorkspaceStates.Get(s.host.State, w.Key())
-		out.Notice = joinNotices(workspace.RollbackNotice(state), omitted)
+	record := s.recordOf(w)
+	out.Notice = workspace.Notice(record, false)
+	if omitted != "" {
+		out.Notice = workspace.JoinNotices(workspace.RollbackNotice(record), omitted)
 	}
 	return &reply[client.Workspace]{Freshness{Index: s.host.State.Index()}, out}, nil
 }

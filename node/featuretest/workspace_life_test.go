@@ -3,7 +3,6 @@ package featuretest
 import (
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -220,30 +219,5 @@ func TestWorkspaceLife(t *testing.T) {
 		})
 		_, err = server.Admin.Drain(ctx, before.Node, false)
 		secretOK(t, err)
-	})
-	t.Run("a copy stays for files that no save can hold", func(t *testing.T) {
-		workspaceExpect(t, c, "dev", "touch ~/.wh.odd", "")
-		_, err := server.Admin.Drain(ctx, workspaceAwait(t, c, "dev", func(*client.Workspace) bool { return true }).Node, true)
-		secretOK(t, err)
-		w := workspaceAwait(t, c, "dev", func(w *client.Workspace) bool { return strings.Contains(w.Notice, "kept in") })
-		workspaceEvent(t, server.Admin, "workspace.rolled_back", "resumed from the save")
-		workspaceEvent(t, server.Admin, "workspace.recovered", "kept in")
-		_, kept, _ := strings.Cut(w.Notice, "kept in ")
-		kept, _, _ = strings.Cut(kept, " ")
-		stays := func() bool {
-			_, a := os.Stat(filepath.Join(server.Config.Data, kept))
-			_, b := os.Stat(filepath.Join(worker.Config.Data, kept))
-			return a == nil || b == nil
-		}
-		if !stays() {
-			t.Errorf("%s is gone", kept)
-		}
-		secretOK(t, c.DeleteWorkspace(ctx, "dev"))
-		nodetest.Eventually(t, func() error {
-			if stays() {
-				return fmt.Errorf("%s outlives its workspace", kept)
-			}
-			return nil
-		})
 	})
 }

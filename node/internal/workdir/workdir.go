@@ -20,6 +20,9 @@ import (
 // Path is where a task finds its inputs and leaves its outputs.
 const Path = "/work"
 
+// MinDiskBytes is the smallest working directory on disk.
+const MinDiskBytes = 8 << 20
+
 // maxSpareBytes is the most memory that /tmp leaves to processes when Path is full.
 const maxSpareBytes = 32 << 20
 

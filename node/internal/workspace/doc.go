@@ -1,15 +1,50 @@
-// Package workspace keeps the files of workspaces: tasks that only serve sessions.
+// Package workspace is the life cycle of workspaces: tasks that keep their files and
+// only serve sessions.
 //
-// Lock order: instance.saving, Service.mu; disk.mu and tending.mu are leaves.
+// A workspace's files exist in two forms. Its working copy is a volume on one node,
+// its home. Its last save is a blob. The copy is dirty from the moment that an attempt
+// opens it until a complete save has followed the end of its sandbox.
 //
-// A durable workspace's files are a copy: a volume on one node, perhaps over an
-// unpacked save that it shares with others. The state names the current copy.
+// fsm.WorkspaceRecord joins all that the state knows of a workspace, and names its phase:
+//
+//	          start            assign              open
+//	stopped ---------> queued --------> starting --------> running
+//	 ^   ^              ^  ^               ^                | | |
+//	 |   |       rescue |  |        assign |                | | |
+//	 |   |              |  |               |   interruption | | |
+//	 |   |              +--|----------- waiting <-----------+ | |
+//	 |   |                 |               ^     drain        | |
+//	 |   |                 +---------------|------------------+ |
+//	 |   |  rescue                   start |                    |
+//	 |   +----------------------------- unsaved <---------------+ cancel; failed final save
+//	 +----------------------------------------------------------+ stop
+//
+// In unsaved and waiting, only the home has the latest files. A rescue is the leader's
+// save of such a copy. A workspace that leaves a dirty copy is rolled back to its last
+// save. That copy is then abandoned, and is recovered as a named save if its node returns.
+//
+// Invariants:
 //
 //   - A copy is on disk and recorded before a command can change it.
-//   - A copy is clean only after a save that followed the end of its sandbox. Leaving
-//     a dirty one is a rollback, and it is removed only once it has been recovered.
-//   - Only the current attempt can record a copy or a save.
+//   - Only the current attempt records a copy or a save, and the leader records a rescue
+//     only while there is no such attempt.
+//   - A dirty copy is left only if its node is down, was given up or cannot open it, or if
+//     a backup is restored. Each case is announced.
+//   - A node with a dirty or abandoned copy is removed only if an admin accepts the loss.
 //
-// One loop on each node starts the saves and stops, each on its own goroutine. The
-// leader has one goroutine for each workspace that it stops and each node that it sweeps.
+// Every decision is a pure function of the record. The replicated ones are in
+// fsm/workspacelife.go and workspacehome.go, and the others in decide.go and launch.go.
+// TestWorkspaceModel runs them through random histories, and testdata/life has examples.
+// The other files carry the decisions out:
+//
+//	on any server   origin.go, remote.go, removal.go, notice.go
+//	on the leader   controller.go, sweep.go, collect.go, layers.go
+//	on the home     open.go, instance.go, save.go, stop.go, monitor.go, pressure.go
+//
+// Package savefile is the format of a save, and package copystore keeps a node's copies.
+// level2.go serves workspaces from before they were durable.
+//
+// One loop on each node starts saves and stops, each on its own goroutine. The leader has
+// one goroutine for each step that it performs and each node that it sweeps.
+// Lock order: instance.saving, then Service.mu. controller.mu is a leaf.
 package workspace

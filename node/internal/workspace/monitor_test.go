@@ -18,7 +18,7 @@ import (
 
 func TestOnlyWorkingProcessesAreBusy(t *testing.T) {
 	now := time.Now()
-	in := &instance{life: life{ownProcesses: 1, observedAt: now.Add(-10 * time.Second), load: sandbox.Load{CPU: time.Minute}}}
+	in := &instance{ownProcesses: 1, observedAt: now.Add(-10 * time.Second), load: sandbox.Load{CPU: time.Minute}}
 	for load, want := range map[sandbox.Load]bool{
 		{Processes: 2, CPU: time.Minute + time.Second}:          true,
 		{Processes: 2, CPU: time.Minute + 100*time.Millisecond}: false, // a server that polls
@@ -44,7 +44,7 @@ func TestMemoryPressureStopsTheLongestIdle(t *testing.T) {
 	add("newer", 100, time.Hour, 0)
 	for mib, want := range map[int64][]string{300: nil, 299: {"older"}, 150: {"older", "newer"}, 0: {"older", "newer", "in-use"}} {
 		var got []string
-		for _, in := range overMemory(s.workspaces(), mib<<20) {
+		for _, in := range overMemory(s.running(), mib<<20) {
 			got = append(got, in.Spec.Workspace)
 		}
 		if !slices.Equal(got, want) {
@@ -84,7 +84,7 @@ func TestFullDiskStopsTheFastestGrowing(t *testing.T) {
 		if err := os.Remove(filepath.Join(copiesDir, files.ID()+copystore.VolumeSuffix)); err != nil {
 			t.Fatal(err)
 		}
-		running = append(running, &instance{life: life{awake: true, files: files, diskBytes: files.UsedBytes()}})
+		running = append(running, &instance{awake: true, files: files, diskBytes: files.UsedBytes()})
 	}
 	_, spare, _ := s.overDisk(running)
 	grow := func(first, second int64) *instance {

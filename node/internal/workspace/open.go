@@ -11,18 +11,14 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/diskspace"
-	"holdfast/node/internal/events"
-	"holdfast/node/internal/feature"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/node/internal/workspace/savefile"
-	"holdfast/node/rpc"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
@@ -33,86 +29,6 @@ const HomeDir = savefile.HomeDir
 // SystemPrefix starts the names of a save's entries from outside /work.
 const SystemPrefix = savefile.SystemPrefix
 
-// origin is what a durable workspace starts from.
-type origin struct {
-	Copy         string         `cbor:"1,keyasint,omitempty"` // if it is on the asking node
-	Dirty        bool           `cbor:"2,keyasint,omitempty"`
-	InputsCopied bool           `cbor:"3,keyasint,omitempty"`
-	Blob         string         `cbor:"4,keyasint,omitempty"`
-	Manifest     blobs.Manifest `cbor:"5,keyasint"` // only if asked for
-	InputsSaved  bool           `cbor:"6,keyasint,omitempty"`
-	Size         int64          `cbor:"7,keyasint,omitempty"`
-	// Reader identifies the workspace's owner within one lifetime of its namespace.
-	// Older servers leave it empty.
-	Reader string `cbor:"8,keyasint,omitempty"`
-	// Format is what every node of the cluster can read.
-	Format savefile.Format `cbor:"9,keyasint,omitempty"`
-	// Source is the workspace that Blob was forked from; only with Manifest.
-	Source string `cbor:"10,keyasint,omitempty"`
-}
-
-func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
-	return fsm.WorkspaceAttempt{Key: fsm.NamespaceName(task.Shape.Namespace) + "/" + task.Spec.Workspace, Task: task.ID, Attempt: task.Attempt}
-}
-
-func emit(h *feature.Host, kind, severity string, w fsm.Workspace, detail string) {
-	events.Feature.Of(h).Emit(client.Event{Type: kind, Severity: severity, Principal: w.Owner, Namespace: w.Namespace, Target: w.Key(), Detail: detail})
-}
-
-var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Context, h *feature.Host, task *attempt.Task, manifest bool) (o origin, err error) {
-	view, key := h.State.View(), attemptOf(task).Key
-	w, _ := fsm.Workspaces.Get(view, key)
-	if w.Task != task.ID {
-		return o, rpc.Errorf(rpc.CodeForbidden, "the workspace has been deleted")
-	}
-	state, _ := fsm.WorkspaceStates.Get(view, key)
-	b, _ := fsm.FindBlob(view, w.Namespace, w.Blob)
-	o = origin{Dirty: state.Dirty, InputsCopied: state.InputsCopied, Blob: w.Blob, InputsSaved: state.InputsSaved, Size: b.Size}
-	namespace, _ := fsm.FindNamespace(view, w.Namespace)
-	o.Reader = fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
-	o.Format = saveFormat(h)
-	if state.Copy.Node == task.Node {
-		o.Copy = state.Copy.ID
-	}
-	if manifest {
-		o.Source = sourceOf(view, w)
-		o.Manifest, err = blobs.Feature.Of(h).Manifest(ctx, w.Namespace, w.Blob)
-	}
-	return o, blobs.AttemptError(err)
-}).Bulk(time.Minute)
-
-var recordOpen = attempt.DefineMethod("workspace.open", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (rolledBack bool, err error) {
-	by := attemptOf(task)
-	r, err := h.Propose(ctx, task.Owner, fsm.CmdOpenWorkspace, fsm.OpenWorkspace{By: by, Copy: id})
-	state, _ := fsm.WorkspaceStates.Get(h.State, by.Key)
-	if w, _ := fsm.Workspaces.Get(h.State, by.Key); err == nil && r.Count > 0 {
-		emit(h, "workspace.rolled_back", client.SeverityWarning, w, RollbackNotice(state))
-	}
-	return state.Rollback.Copy != "", blobs.AttemptError(err)
-})
-
-// RollbackNotice describes a workspace's rollback, or is empty.
-func RollbackNotice(w fsm.WorkspaceState) string {
-	r := w.Rollback
-	if r.Copy == "" {
-		return ""
-	}
-	text := "interrupted before its first save, and restarted with its initial files; any changes were lost"
-	if r.SavedAt != 0 {
-		text = fmt.Sprintf("interrupted, and resumed from the save of %s; any later changes were lost", time.Unix(0, r.SavedAt).UTC().Format(time.RFC3339))
-	}
-	left := slices.IndexFunc(w.Left, func(c fsm.WorkspaceCopy) bool { return c.ID == r.Copy })
-	if r.Recovered != "" {
-		text = strings.TrimSuffix(text, "were lost") + "are in the named save " + r.Recovered
-	}
-	if left >= 0 && w.Left[left].Kept {
-		text += "; files that no save can hold are " + keptAt(w.Left[left])
-	} else if left >= 0 {
-		text += " unless its old node returns"
-	}
-	return text + fmt.Sprintf(" ('holdfast workspace start %s' dismisses this)", w.Name)
-}
-
 // open gives a durable workspace its files: this node's copy if that is the current
 // one, and otherwise a new copy of the last save.
 func (s *Service) open(ctx context.Context, in *instance) error {
@@ -120,12 +36,15 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	if err != nil {
 		return err
 	}
-	options := copyOptions(in)
-	options.Check = !o.Dirty
-	files, err := s.copies.Open(ctx, o.Copy, options)
-	resumed := !errors.Is(err, copystore.ErrNotFound)
-	if !resumed {
-		files, err = s.createCopy(ctx, in, options)
+	files, err := s.resumeCopy(ctx, in, o)
+	resumed := err == nil
+	// A clean copy may have been evicted, but a dirty one must be there.
+	damaged := isDamaged(err) || errors.Is(err, copystore.ErrNotFound) && o.Copy != "" && o.Dirty && in.Spec.DiskBytes > 0
+	if damaged {
+		s.host.Log.Warn("a workspace's working copy is damaged, so it starts from its last save", "task", in.Key.Task, "error", err)
+	}
+	if damaged || errors.Is(err, copystore.ErrNotFound) {
+		files, err = s.createCopy(ctx, in, copyOptions(in))
 	}
 	if err != nil {
 		return err
@@ -153,9 +72,16 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	}
 
 	recorded = true // even after an error, whose outcome is unknown
-	rolledBack, err := recordOpen.Call(ctx, in.Attempt, files.ID())
+	record := recordOpen
+	if damaged && o.Level >= fsm.WorkspaceRescueLevel {
+		record = recordReplacement
+	}
+	rolledBack, err := record.Call(ctx, in.Attempt, files.ID())
 	if err != nil {
 		return err
+	}
+	if files.OnDisk() {
+		in.Defer(func() { s.countStart(files.ID(), in.sandbox != nil) })
 	}
 	in.files = files
 	in.format = o.Format
@@ -167,6 +93,47 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	}
 	in.mountFiles()
 	return nil
+}
+
+// maxFailedStarts is how many sandboxes in a row may fail to start on a sound copy before
+// the workspace stops and says so. Opening a copy resets the state's own count of attempts.
+const maxFailedStarts = 3
+
+// resumeCopy opens this node's copy. It first checks one that the last save could
+// replace without loss, and one on which a sandbox has failed to start.
+func (s *Service) resumeCopy(ctx context.Context, in *instance, o origin) (*copystore.Copy, error) {
+	s.interruptRead(o.Copy)
+	s.mu.Lock()
+	failures := s.failedStarts[o.Copy]
+	s.mu.Unlock()
+	if failures >= maxFailedStarts {
+		s.forgetStarts(o.Copy)
+		return nil, &worker.SpecError{Err: fmt.Errorf("its sandbox failed to start %d times in a row: see the log of node %s", failures, s.host.NodeID)}
+	}
+	options := copyOptions(in)
+	options.Check = !o.Dirty || failures > 0
+	return s.copies.Open(ctx, o.Copy, options)
+}
+
+func (s *Service) countStart(copyID string, started bool) {
+	if started {
+		s.forgetStarts(copyID)
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failedStarts[copyID]++
+}
+
+func (s *Service) forgetStarts(copyID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.failedStarts, copyID)
+}
+
+func isDamaged(err error) bool {
+	_, damaged := errors.AsType[*copystore.DamagedError](err)
+	return damaged
 }
 
 func copyOptions(in *instance) copystore.Options {

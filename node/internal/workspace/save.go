@@ -16,9 +16,9 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/rpc"
 )
 
 const (
@@ -35,58 +35,18 @@ const (
 	chunksPerNode = 8
 )
 
-func init() {
-	workdir.AddInputs(workdir.InputSource{
-		Applies: func(spec *fsm.Spec) bool { return spec.Workspace != "" },
-		Snapshot: func(h *feature.Host, task *attempt.Task) (string, bool) {
-			w, _ := fsm.Workspaces.Get(h.State, attemptOf(task).Key)
-			if w.Task != task.ID {
-				return "", false
-			}
-			return w.Blob, w.SavedAttempt != 0
-		},
-	})
-	blobs.Hold(func(view fsm.View, refs *blobs.Refs) {
-		holdSpec := func(encoded []byte, inputs bool) {
-			var spec fsm.Spec
-			if fsm.Unmarshal(encoded, &spec) == nil {
-				if !inputs {
-					spec.Inputs = nil
-				}
-				refs.Spec(&spec)
-			}
-		}
-		for w := range fsm.Workspaces.Scan(view, "", "") {
-			refs.Blob(w.Namespace, w.Blob)
-		}
-		for w := range fsm.WorkspaceStates.Scan(view, "", "") {
-			holdSpec(w.Spec, !w.InputsSaved)
-		}
-		for save := range fsm.WorkspaceSaves.Scan(view, "", "") {
-			refs.Blob(save.Namespace, save.Blob)
-			holdSpec(save.Spec, false)
-		}
-	})
-}
-
-// recordWholeSave serves workspaces that were started below fsm.WorkspaceLevel.
-var recordWholeSave = attempt.DefineMethod("workspace.save", func(ctx context.Context, h *feature.Host, task *attempt.Task, digest string) (struct{}, error) {
-	_, err := h.Propose(ctx, task.Owner, fsm.CmdSaveWorkspace, fsm.SaveWorkspace{
-		Namespace: fsm.NamespaceName(task.Shape.Namespace), Name: task.Spec.Workspace, Task: task.ID, Attempt: task.Attempt, Blob: digest,
-	})
-	return struct{}{}, blobs.AttemptError(err)
-})
-
 var recordSave = attempt.DefineMethod("workspace.record", func(ctx context.Context, h *feature.Host, task *attempt.Task, save fsm.RecordWorkspaceSave) (struct{}, error) {
 	save.By = attemptOf(task)
-	w, _ := fsm.Workspaces.Get(h.State, save.By.Key)
-	before, _ := fsm.WorkspaceStates.Get(h.State, save.By.Key)
-	if save.Blob == "" && save.Error == before.SaveError {
+	before, _ := h.State.Workspace(save.By.Key)
+	if save.Blob == "" && save.Error == before.State.SaveError {
 		return struct{}{}, nil
 	}
 	_, err := h.Propose(ctx, task.Owner, fsm.CmdRecordWorkspaceSave, save)
-	if err == nil && save.Error != "" && before.SaveError == "" {
-		emit(h, "workspace.save_failed", client.SeverityWarning, w, save.Error)
+	if isConflict(err) {
+		return struct{}{}, rpc.Errorf(rpc.CodeForbidden, "%s", err)
+	}
+	if err == nil && save.Error != "" && before.State.SaveError == "" {
+		emit(h, "workspace.save_failed", client.SeverityWarning, before.Workspace, save.Error)
 	}
 	return struct{}{}, blobs.AttemptError(err)
 })
@@ -95,9 +55,9 @@ var recordSave = attempt.DefineMethod("workspace.record", func(ctx context.Conte
 type saveKind uint8
 
 const (
-	requested saveKind = iota
-	automatic
-	final // the sandbox has ended
+	saveRequested saveKind = iota
+	saveAutomatic
+	saveFinal // the sandbox has ended
 )
 
 // save stores the files if they may have changed, and says what it had to leave out.
@@ -109,45 +69,88 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 	if in.files == nil {
 		return in.saveWhole(ctx)
 	}
-	s, began := in.service, time.Now()
-	in.observe(began)
-	s.mu.Lock()
-	changed, used := !in.unsavedSince.IsZero() || in.writers > 0 || in.saved == "", in.used
-	in.savingSince, in.unsavedSince = in.unsavedSince, time.Time{}
-	s.mu.Unlock()
-
-	digest, reported := in.saved, in.omitted
+	began := time.Now()
+	changed, used := in.beginSave(began)
+	digest := in.saved
+	omittedBefore := in.omitted
 	var frozen time.Duration
 	if changed {
 		digest, frozen, err = in.store(ctx)
 	}
-	if err == nil && (digest != in.saved || kind != automatic || in.failed || in.omitted != reported || used && in.reportUse) {
+	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
+	if err == nil && (news || kind != saveAutomatic) {
 		_, err = recordSave.Call(ctx, in.Attempt, fsm.RecordWorkspaceSave{
-			Blob: digest, Error: saveError(in.omitted), Automatic: kind != requested, Final: kind == final, Used: used,
+			Blob: digest, Error: saveError(in.omitted), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
 		})
 	}
-	s.mu.Lock()
-	in.saveAfter = time.Now().Add(min(max(2*time.Since(began), frozenShare*frozen), maxSavePause))
 	if err != nil {
-		in.unsavedSince = cmp.Or(in.savingSince, began)
-		in.saveAfter = time.Now().Add(min(max(saveDelay, frozenShare*frozen), maxSavePause))
-	} else if digest != in.saved && in.saved != "" && in.awake {
+		in.failSave(ctx, began, frozen, err)
+		return "", err
+	}
+	in.completeSave(began, frozen, digest)
+	in.reportUse = in.reportUse && !used
+	return in.omitted, nil
+}
+
+// beginSave reports whether the files may differ from the last save, and whether the
+// workspace has been used. Changes from now on belong to the next save.
+func (in *instance) beginSave(now time.Time) (changed, used bool) {
+	in.observe(now)
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	changed = !in.unsavedSince.IsZero() || in.writers > 0 || in.saved == ""
+	in.savingSince = in.unsavedSince
+	in.unsavedSince = time.Time{}
+	return changed, in.used
+}
+
+func (in *instance) completeSave(began time.Time, frozen time.Duration, digest string) {
+	changed := digest != in.saved && in.saved != ""
+	in.saved = digest
+	in.saveFailed = false
+
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	in.savingSince = time.Time{}
+	in.saveAfter = nextSaveAt(2*time.Since(began), frozen)
+	if changed && in.awake {
 		in.usedAt = time.Now() // a process that keeps changing files is at work
 	}
-	in.savingSince = time.Time{}
-	s.mu.Unlock()
-	if in.failed = err != nil; err == nil {
-		in.saved, in.reportUse = digest, in.reportUse && !used
-		return in.omitted, nil
-	}
+}
+
+// nextSaveAt returns when the next automatic save may begin, after one that froze the files for a time.
+func nextSaveAt(pause, frozen time.Duration) time.Time {
+	return time.Now().Add(min(max(pause, frozenShare*frozen), maxSavePause))
+}
+
+// failSave keeps the changes unsaved, and tells the state why.
+func (in *instance) failSave(ctx context.Context, began time.Time, frozen time.Duration, err error) {
+	in.saveFailed = true
 	in.files.Forget() // nothing holds the chunks
-	if !errors.Is(ctx.Err(), context.Canceled) {
-		s.host.Log.Warn("a workspace could not be saved", "task", in.Key.Task, "error", err)
-		report, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-		defer cancel()
-		_, _ = recordSave.Call(report, in.Attempt, fsm.RecordWorkspaceSave{Error: saveError(err.Error())}) // the next failure tries again
+
+	s := in.service
+	s.mu.Lock()
+	in.unsavedSince = cmp.Or(in.savingSince, began)
+	in.savingSince = time.Time{}
+	in.saveAfter = nextSaveAt(saveDelay, frozen)
+	s.mu.Unlock()
+
+	if errors.Is(ctx.Err(), context.Canceled) || superseded(err) {
+		return
 	}
-	return "", err
+	report, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	_, refusal := recordSave.Call(report, in.Attempt, fsm.RecordWorkspaceSave{Error: saveError(err.Error())}) // the next failure tries again
+	if !superseded(refusal) {
+		s.host.Log.Warn("a workspace could not be saved", "task", in.Key.Task, "error", err)
+	}
+}
+
+// superseded reports whether a server refused a call because the attempt is no longer
+// the workspace's. The workspace was then deleted, or the leader saves its copy.
+func superseded(err error) bool {
+	refusal, ok := errors.AsType[*rpc.Error](err)
+	return ok && refusal.Code == rpc.CodeForbidden
 }
 
 // saveError shortens a text to what the state accepts.
@@ -205,21 +208,3 @@ func incomplete(skipped *blob.Skipped, system bool) string {
 
 // OmitsSystemFiles reports whether the message of an OpSave concerns files outside /work.
 func OmitsSystemFiles(message string) bool { return strings.HasPrefix(message, systemIncomplete) }
-
-// saveWhole saves a workspace that is not durable, in a form that older nodes restore.
-func (in *instance) saveWhole(ctx context.Context) (omitted string, err error) {
-	var digest string
-	var skipped blob.Skipped
-	src := blob.Pack(in.Sandbox.Volume.Root(), blob.PackOptions{Snapshot: true, Portable: true, MaxBytes: workdir.Bytes(in.Spec), Unsafe: skipped.Add})
-	const tries = 3 // a file may change while it is read
-	for range tries {
-		skipped = blob.Skipped{}
-		if digest, err = blobs.Feature.Of(in.Host).SaveLive(ctx, in.Attempt, src); !errors.Is(err, blob.ErrChanged) {
-			break
-		}
-	}
-	if err == nil {
-		_, err = recordWholeSave.Call(ctx, in.Attempt, digest)
-	}
-	return incomplete(&skipped, false), err
-}

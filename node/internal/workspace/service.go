@@ -2,9 +2,11 @@ package workspace
 
 import (
 	"context"
+	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
-	"time"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 
@@ -15,117 +17,97 @@ import (
 	"holdfast/sandbox"
 )
 
-// Service knows the workspaces that run on this node.
+// Service runs the workspaces on this node. On a server it also acts on those of the cluster.
 type Service struct {
-	// MemoryBytes is what the node offers to tasks. It sets that before it serves.
-	MemoryBytes int64
-
 	host     *feature.Host
 	sessions *sessions.Service
 	copies   *copystore.Store
 	sending  *semaphore.Weighted // chunks of saves
-	started  chan struct{}       // capacity 1: wakes the watch
+	wake     chan struct{}       // capacity 1: a workspace has started while the monitor slept
 
-	mu        sync.Mutex
-	instances map[attempt.Ref]*instance
-	watching  bool // the watch looks every watchInterval, or has been woken
-}
+	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
 
-// instance is a running attempt of a workspace.
-type instance struct {
-	*attempt.Attempt
-	sandbox *sandbox.Sandbox
-	service *Service
-	life
-
-	// Guarded by Service.mu.
-	sessions int
-	usedAt   time.Time
+	mu           sync.Mutex
+	instances    map[attempt.Ref]*instance
+	monitoring   bool                   // the monitor looks every monitorInterval, or has been woken
+	readers      map[string]*copyReader // by copy ID
+	failedStarts map[string]int         // by copy ID: sandboxes in a row that did not start on it
 }
 
 // Feature is built on every node.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s := &Service{
-		host: h, sessions: sessions.Feature.Of(h), instances: map[attempt.Ref]*instance{}, sending: semaphore.NewWeighted(chunksPerNode), started: make(chan struct{}, 1),
-		copies: copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
+		host:         h,
+		sessions:     sessions.Feature.Of(h),
+		copies:       copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
+		sending:      semaphore.NewWeighted(chunksPerNode),
+		wake:         make(chan struct{}, 1),
+		instances:    map[attempt.Ref]*instance{},
+		failedStarts: map[string]int{},
+		readers:      map[string]*copyReader{},
 	}
 	if err := s.copies.CleanUp(); err != nil {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
+	s.serveLayers()
 	s.serveCopies()
-	h.Go(s.watch)
+	s.serveUnsaved()
+	h.Go(s.monitor)
 	if !h.WorkerOnly() {
-		t := &tending{Service: s}
-		h.Lead(t.duty())
-		h.Go(t.wait)
+		c := &controller{Service: s}
+		h.Lead(c.duty())
+		h.Go(c.awaitShutdown)
 	}
 	return s, nil
 })
 
-// Hook gives a workspace its files, and saves them.
+// Hook gives a workspace its files, and saves them whenever it stops.
 func Hook(ctx context.Context, a *attempt.Attempt) error {
 	if a.Host == nil || a.Spec.Workspace == "" {
 		return nil
 	}
 	s := Feature.Of(a.Host)
 	in := &instance{Attempt: a, service: s}
+	in.Sandbox.Idle = true
+	if in.Spec.Durable {
+		if err := s.open(ctx, in); err != nil {
+			return err
+		}
+	}
+	in.ctx, in.cancel = context.WithCancel(context.Background())
 	a.OnStart(func(sb *sandbox.Sandbox) { s.add(in, sb) })
-	a.Defer(func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.instances, a.Ref())
-	})
+	a.OnFinish(in.finish)
+	a.Defer(func() { s.remove(in) })
 	s.sessions.Accept(a, in)
-	return s.manage(ctx, in)
+	return nil
 }
 
-// add starts to watch a workspace whose sandbox has started.
+// add starts to monitor a workspace whose sandbox has started.
 func (s *Service) add(in *instance, sb *sandbox.Sandbox) {
-	in.sandbox = sb
-	in.load = sb.Load()
-	in.ownProcesses = in.load.Processes
-	in.observedAt = time.Now()
-	in.usedAt = time.Now()
-	if in.onDisk() {
-		in.diskBytes = in.files.UsedBytes()
-	}
+	in.started(sb)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.instances[in.Ref()] = in
-	if s.watching {
+	if s.monitoring {
 		return
 	}
-	s.watching = true
+	s.monitoring = true
 	select {
-	case s.started <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Enter implements sessions.Workspace.
-func (in *instance) Enter() (leave func(used bool), ok bool) {
-	s := in.service
+func (s *Service) remove(in *instance) {
+	in.cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if in.ending != nil {
-		return nil, false
-	}
-	in.sessions++
-	return func(used bool) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		in.sessions--
-		if used {
-			in.usedAt = time.Now()
-		}
-	}, true
+	delete(s.instances, in.Ref())
 }
 
-// Control implements sessions.Workspace.
-func (in *instance) Control(ctx context.Context, req sessions.Request) (message string, err error) {
-	if req.Op == sessions.OpSave {
-		return in.save(ctx, requested)
-	}
-	stop := req.Op == sessions.OpStop
-	return "", in.end(ctx, ending{why: req.Path, resume: !stop, urgent: stop && in.onDisk(), grace: in.Spec.KillGrace})
+// running returns the workspaces on this node.
+func (s *Service) running() []*instance {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.instances))
 }

@@ -1,0 +1,463 @@
+package workspace
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/fsm"
+	"holdfast/node/internal/statetest"
+)
+
+// cluster runs the real state machine, launches and decisions over simulated nodes.
+// A workspace's files are one string, to which each write appends.
+type cluster struct {
+	t         testing.TB
+	state     *statetest.State
+	nodes     map[fsm.NodeID]*simNode
+	store     map[string]string // files by digest
+	quotaFull bool
+	unguarded bool // removals ignore UnsavedOn
+	copies    int
+	rescues   []func() // copies that have been read, and are yet to be recorded
+	backup    []byte
+
+	onSave func(name, files string) // the state has accepted a save
+}
+
+type simNode struct {
+	id          fsm.NodeID
+	up          bool
+	incarnation uint64
+	copies      map[string]*simCopy
+	attempts    map[fsm.TaskID]*simAttempt
+}
+
+type simCopy struct {
+	files   string
+	damaged bool
+	saved   bool // and so the node may evict it
+}
+
+type simAttempt struct {
+	fsm.WorkspaceAttempt
+	name     string
+	copyID   string
+	copy     *simCopy
+	damaged  bool // the copy that it found
+	recorded bool
+	used     bool // a user has been shown its notice
+}
+
+const joinToken = "join"
+
+var errQuota = errors.New("the storage quota is used up")
+
+func newCluster(t testing.TB, nodes ...fsm.NodeID) *cluster {
+	c := &cluster{t: t, state: statetest.New(t), nodes: map[fsm.NodeID]*simNode{}, store: map[string]string{"": ""}, onSave: func(string, string) {}}
+	c.state.Must(fsm.CmdCreateToken, fsm.CreateToken{ID: joinToken, Role: fsm.RoleNode, Hash: [32]byte{1}})
+	for _, id := range nodes {
+		c.join(id)
+	}
+	return c
+}
+
+func (c *cluster) propose(kind fsm.CommandType, body any) error {
+	c.state.Time = c.state.Time.Add(time.Millisecond)
+	_, err := c.state.Propose(c.t.Context(), "test", kind, body)
+	return err
+}
+
+func (c *cluster) record(name string) (fsm.WorkspaceRecord, error) {
+	w, ok := c.state.Workspace("default/" + name)
+	if !ok {
+		return w, errors.New("it does not exist")
+	}
+	return w, nil
+}
+
+func (c *cluster) sortedNodes() []*simNode {
+	return slices.SortedFunc(maps.Values(c.nodes), func(a, b *simNode) int { return cmp.Compare(a.id, b.id) })
+}
+
+// Nodes.
+
+func (c *cluster) join(id fsm.NodeID) {
+	c.state.Must(fsm.CmdAdmitNode, fsm.AdmitNode{TokenID: joinToken, Hash: [32]byte{1}, Node: id})
+	c.nodes[id] = &simNode{id: id, copies: map[string]*simCopy{}}
+	c.boot(c.nodes[id])
+}
+
+func (c *cluster) boot(n *simNode) {
+	n.up = true
+	n.incarnation++
+	n.attempts = map[fsm.TaskID]*simAttempt{}
+	c.state.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
+		ID: n.id, Name: string(n.id), Addr: "n:1", CPUMillis: 4000, MemoryBytes: 8 << 30, Incarnation: n.incarnation, FeatureLevel: fsm.FeatureLevel,
+	}})
+}
+
+func (c *cluster) crash(n *simNode) {
+	n.up = false
+	n.attempts = nil
+	c.state.Must(fsm.CmdExpireWorker, fsm.ExpireWorker{Node: n.id, Incarnation: n.incarnation})
+}
+
+func (c *cluster) remove(n *simNode, acceptLoss bool) error {
+	view, _ := c.state.Node(n.id)
+	if unsaved := UnsavedOn(c.state.Workspaces(""), view); len(unsaved) > 0 && !acceptLoss && !c.unguarded {
+		return errors.New(client.DescribeUnsaved(unsaved))
+	}
+	c.crash(n)
+	c.state.Must(fsm.CmdRemoveNode, fsm.RemoveNode{Node: n.id})
+	delete(c.nodes, n.id)
+	return nil
+}
+
+// The store.
+
+func (c *cluster) put(files string) (digest string, err error) {
+	digest = blob.ChunkOf([]byte(files)).Digest
+	if _, known := c.store[digest]; !known && c.quotaFull {
+		return "", errQuota
+	}
+	c.store[digest] = files
+	return digest, c.propose(fsm.CmdPutBlob, fsm.PutBlob{Blob: fsm.Blob{Namespace: "default", Digest: digest, Object: digest}})
+}
+
+func (c *cluster) takeBackup() {
+	var out bytes.Buffer
+	snapshot := c.state.Snapshot()
+	defer snapshot.Release()
+	if _, err := snapshot.WritePortable(&out); err != nil {
+		c.t.Fatal(err)
+	}
+	c.backup = out.Bytes()
+}
+
+func (c *cluster) restoreBackup() {
+	var merged bytes.Buffer
+	if err := c.state.MergePortable(bytes.NewReader(c.backup), &merged); err != nil {
+		c.t.Fatal(err)
+	}
+	if err := c.state.Restore(&merged); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// What servers do for a request.
+
+func (c *cluster) launch(l *Launch, spec *fsm.Spec) error {
+	if spec == nil {
+		shape := fsm.Shape{CPUMillis: 1000, MemoryBytes: 256 << 20}
+		l.UseSpec(c.state.State, &fsm.Spec{Command: []string{"(workspace)"}, Shape: shape}, false)
+	} else if err := l.Inherit(spec, 0); err != nil {
+		return err
+	}
+	kind, body, err := l.Command(c.state.State)
+	if err != nil {
+		return err
+	}
+	return c.propose(kind, body)
+}
+
+func launchOf(name string) *Launch {
+	l := new(Launch)
+	l.Create = fsm.CreateWorkspace{Name: name, Owner: "token:test"}
+	return l
+}
+
+func (c *cluster) start(name string) error {
+	w, err := c.record(name)
+	if err != nil || !w.Ended() {
+		return err
+	}
+	l := launchOf(name)
+	spec, err := l.Restart(w)
+	if err != nil {
+		return err
+	}
+	return c.launch(l, spec)
+}
+
+// running returns the attempt that would serve a session now, or nil.
+func (c *cluster) running(w fsm.WorkspaceRecord) *simAttempt {
+	if w.Phase() != fsm.PhaseRunning {
+		return nil
+	}
+	return c.nodes[w.Run.Node].attempts[w.Task]
+}
+
+// use starts a workspace and waits briefly for it, as every operation on its files does.
+func (c *cluster) use(name string) (*simAttempt, error) {
+	if err := c.start(name); err != nil {
+		return nil, err
+	}
+	for range 4 {
+		w, _ := c.record(name)
+		if a := c.running(w); a != nil {
+			return a, nil
+		}
+		c.tick(time.Second)
+		c.endSuperseded()
+		c.schedule()
+		c.readCopies()
+		c.recordRescues()
+		c.openCopies()
+		c.recordCopies()
+	}
+	w, _ := c.record(name)
+	return nil, fmt.Errorf("not ready: %s", cmp.Or(WhyWaiting(w), "no node takes it"))
+}
+
+func (c *cluster) fork(source, name string) error {
+	w, err := c.record(source)
+	if err != nil {
+		return err
+	}
+	if !w.SaveIsCurrent() {
+		a, err := c.use(source)
+		if err != nil {
+			return err
+		}
+		if err := c.save(a, fsm.RecordWorkspaceSave{}); err != nil {
+			return err
+		}
+		w, _ = c.record(source)
+	}
+	l := launchOf(name)
+	return c.launch(l, l.Fork(w))
+}
+
+// end stops a workspace's attempt, or makes it resume elsewhere.
+func (c *cluster) end(w fsm.WorkspaceRecord, relocate bool) error {
+	a := c.running(w)
+	switch {
+	case w.Ended():
+		return nil
+	case !w.Assigned():
+		return c.propose(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{w.Task}})
+	case a == nil:
+		return errors.New("it is still starting")
+	}
+	if e := requestedEnding(relocate, !w.State.InMemory); !e.evenUnsaved {
+		if err := c.save(a, fsm.RecordWorkspaceSave{Automatic: true}); err != nil {
+			return err
+		}
+	}
+	a.copy.saved = c.save(a, fsm.RecordWorkspaceSave{Automatic: true, Final: true}) == nil
+	reason := fsm.EndExit
+	if relocate {
+		reason = fsm.EndShutdown
+	}
+	c.report(c.nodes[w.Run.Node], a.Task, a.Attempt, reason)
+	return nil
+}
+
+// What nodes do.
+
+func (c *cluster) save(a *simAttempt, cmd fsm.RecordWorkspaceSave) error {
+	digest, failure := c.put(a.copy.files)
+	cmd.By = a.WorkspaceAttempt
+	cmd.Blob = digest
+	cmd.Used = a.used && failure == nil
+	if failure != nil {
+		cmd.Error = failure.Error()
+	}
+	if err := cmp.Or(c.propose(fsm.CmdRecordWorkspaceSave, cmd), failure); err != nil {
+		return err
+	}
+	c.onSave(a.name, a.copy.files)
+	return nil
+}
+
+func (c *cluster) report(n *simNode, task fsm.TaskID, attempt uint32, reason fsm.EndReason) {
+	delete(n.attempts, task)
+	report := fsm.AttemptReport{Task: task, Attempt: attempt, Result: fsm.AttemptResult{Reason: reason}}
+	c.state.Must(fsm.CmdReport, fsm.Report{Node: n.id, Incarnation: n.incarnation, Reports: []fsm.AttemptReport{report}})
+}
+
+func (n *simNode) uses(id string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.attempts)), func(a *simAttempt) bool { return a.copyID == id })
+}
+
+// endSuperseded kills the sandboxes of cancelled and deleted workspaces, without a save.
+func (c *cluster) endSuperseded() {
+	for _, n := range c.sortedNodes() {
+		for _, a := range c.state.Superseded(n.id) {
+			c.report(n, a.Task, a.Attempt, fsm.EndCancelled)
+		}
+	}
+}
+
+// openCopies gives each new attempt a copy. The state hears of it in recordCopies.
+func (c *cluster) openCopies() {
+	for _, w := range c.state.Workspaces("") {
+		if w.Phase() != fsm.PhaseStarting {
+			continue
+		}
+		n := c.nodes[w.Run.Node]
+		id := copyToResume(w, n.id)
+		if n.attempts[w.Task] != nil || id != "" && n.uses(id) {
+			continue
+		}
+		a := &simAttempt{WorkspaceAttempt: fsm.WorkspaceAttempt{Key: w.Key(), Task: w.Task, Attempt: w.Run.Attempt}, name: w.Name, copyID: id, copy: n.copies[id]}
+		a.damaged = a.copy != nil && a.copy.damaged
+		if a.copy == nil || a.damaged {
+			c.copies++
+			a.copyID = fmt.Sprint("c", c.copies)
+			a.copy = &simCopy{files: c.store[w.Blob]}
+		}
+		a.copy.saved = false
+		if !w.State.InMemory {
+			n.copies[a.copyID] = a.copy
+		}
+		n.attempts[w.Task] = a
+	}
+}
+
+func (c *cluster) recordCopies() {
+	for _, n := range c.sortedNodes() {
+		for _, task := range slices.Sorted(maps.Keys(n.attempts)) {
+			if a := n.attempts[task]; !a.recorded {
+				a.recorded = c.propose(fsm.CmdOpenWorkspace, fsm.OpenWorkspace{By: a.WorkspaceAttempt, Copy: a.copyID, Damaged: a.damaged}) == nil
+			}
+		}
+	}
+}
+
+// What the leader does.
+
+func (c *cluster) tick(d time.Duration) {
+	c.state.Time = c.state.Time.Add(d)
+	c.state.Must(fsm.CmdTick, nil)
+}
+
+// schedule offers each queued workspace the first node that takes tasks.
+func (c *cluster) schedule() {
+	nodes := c.state.Nodes()
+	first := slices.IndexFunc(nodes, func(n fsm.NodeView) bool { return n.Up() && !n.Draining })
+	for _, w := range c.state.Workspaces("") {
+		if first >= 0 && !w.Ended() && !w.Assigned() {
+			c.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: w.Task, Attempt: w.Run.Attempt + 1, Node: nodes[first].ID}}})
+		}
+	}
+}
+
+// collect stores a copy for the leader, unless a sandbox uses it.
+func (c *cluster) collect(n *simNode, id string) (result collected, ok bool) {
+	found := n.copies[id]
+	switch {
+	case n.uses(id):
+		return result, false
+	case found == nil:
+		return collected{missing: true}, true
+	case found.damaged:
+		return collected{damaged: true, failure: "the working copy is damaged"}, true
+	}
+	digest, err := c.put(found.files)
+	if err != nil {
+		return collected{failure: err.Error()}, true
+	}
+	return collected{blob: digest, empty: found.files == ""}, true
+}
+
+func (c *cluster) withStep(want step, do func(fsm.WorkspaceRecord)) {
+	for _, w := range c.state.Workspaces("") {
+		var node fsm.NodeView
+		if w.Assigned() {
+			node, _ = c.state.Node(w.Run.Node)
+		}
+		if nextStep(w, node.Draining, c.state.Time.UnixNano()) == want {
+			do(w)
+		}
+	}
+}
+
+func (c *cluster) relocate() {
+	c.withStep(stepRelocate, func(w fsm.WorkspaceRecord) { _ = c.end(w, true) }) // the state has the error
+}
+
+// readCopies begins the rescues. Anything may happen before recordRescues ends them.
+func (c *cluster) readCopies() {
+	c.withStep(stepRescue, func(w fsm.WorkspaceRecord) {
+		n := c.nodes[w.Home.ID]
+		result, ok := c.collect(n, w.State.Copy.ID)
+		if !ok {
+			return
+		}
+		c.rescues = append(c.rescues, func() {
+			if c.propose(fsm.CmdRescueWorkspace, rescueCommand(w, result)) == nil && result.blob != "" {
+				c.onSave(w.Name, c.store[result.blob])
+			}
+		})
+	})
+}
+
+func (c *cluster) recordRescues() {
+	for _, record := range c.rescues {
+		record()
+	}
+	c.rescues = nil
+}
+
+func (c *cluster) sweep() {
+	for _, n := range c.sortedNodes() {
+		if !n.up {
+			continue
+		}
+		plan := planSweep(c.state.Workspaces(""), n.id, slices.Sorted(maps.Keys(n.copies)))
+		for _, abandoned := range plan.recover {
+			if result, ok := c.collect(n, abandoned.ID); ok {
+				_ = c.propose(fsm.CmdRecoverWorkspace, recoverCommand(abandoned, result)) // the oracle notices a copy that is never recovered
+			}
+		}
+		for _, id := range plan.remove {
+			if !n.uses(id) {
+				delete(n.copies, id)
+			}
+		}
+	}
+}
+
+// background lists what happens without a request, in an order in which all of it gets done.
+func (c *cluster) background() []func() {
+	return []func(){c.endSuperseded, c.relocate, c.schedule, c.readCopies, c.recordRescues, c.openCopies, c.recordCopies, c.sweep}
+}
+
+// wait lets some time pass in three rounds.
+func (c *cluster) wait(d time.Duration) {
+	for range 3 {
+		for _, act := range c.background() {
+			act()
+		}
+		c.tick(d / 3)
+	}
+	for _, act := range c.background() {
+		act()
+	}
+}
+
+// describe shows a workspace as its user and its node's operator would see it.
+func (c *cluster) describe(name string) string {
+	w, err := c.record(name)
+	if err != nil {
+		return err.Error()
+	}
+	lines := []string{fmt.Sprintf("%s, copy on %s, last save %q", w.Phase(), cmp.Or(w.Home.Name, "no node"), c.store[w.Blob])}
+	if notice := JoinNotices(WhyWaiting(w), Notice(w, true)); notice != "" {
+		lines = append(lines, "notice: "+notice)
+	}
+	for _, save := range fsm.WorkspaceSaves.List(c.state, "default/"+name+"-") {
+		lines = append(lines, fmt.Sprintf("named save %s: %q", save.Name, c.store[save.Blob]))
+	}
+	return strings.Join(lines, "\n")
+}

@@ -1,0 +1,237 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"holdfast/client/blob"
+	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/rpc"
+)
+
+// This file lets a server list, remove and read the copies on a node while no sandbox
+// uses them. To read one, the node packs it and streams its chunks, and the server
+// stores them. At the end the server says whether the copy is now saved.
+
+const (
+	methodCopies = "workspace.copies"
+	methodPack   = "workspace.recover"
+
+	packFrameTimeout = time.Minute
+)
+
+// packRequest asks for the files of a copy.
+type packRequest struct {
+	Copy     string          `cbor:"1,keyasint"`
+	Writable bool            `cbor:"2,keyasint,omitempty"`
+	Size     int64           `cbor:"3,keyasint"`
+	Format   savefile.Format `cbor:"4,keyasint,omitempty"`
+}
+
+// packFrame is a frame of the response: a chunk, or the end.
+type packFrame struct {
+	Data    []byte       `cbor:"1,keyasint,omitempty"`
+	Chunks  []blob.Chunk `cbor:"2,keyasint,omitempty"` // none if the copy is gone
+	Entries int          `cbor:"3,keyasint,omitempty"`
+	Error   string       `cbor:"4,keyasint,omitempty"`
+	Partial bool         `cbor:"5,keyasint,omitempty"` // the copy has files that no save can hold
+	Omitted string       `cbor:"6,keyasint,omitempty"` // describes them
+	InUse   bool         `cbor:"7,keyasint,omitempty"` // with Error
+	Damaged bool         `cbor:"8,keyasint,omitempty"` // with Error
+}
+
+// copyReader is a server's read of a copy. It gives way to a start of the workspace.
+type copyReader struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+func (s *Service) serveCopies() {
+	s.host.RPC.Handle(methodCopies, func(_ context.Context, _ string, body []byte) (any, error) {
+		var remove []copystore.Info
+		if err := rpc.Decode(body, &remove); err != nil {
+			return nil, err
+		}
+		return s.localCopies(remove)
+	})
+	s.host.RPC.HandleStream(methodPack, func(ctx context.Context, _ string, body []byte, conn net.Conn) {
+		defer conn.Close()
+		var req packRequest
+		if rpc.Decode(body, &req) == nil {
+			s.sendCopy(ctx, req, conn)
+		}
+	})
+}
+
+// localCopies removes some copies and lists the rest.
+func (s *Service) localCopies(remove []copystore.Info) ([]copystore.Info, error) {
+	for _, c := range remove {
+		s.copies.Remove(c)
+		s.forgetStarts(c.ID)
+	}
+	return s.copies.List()
+}
+
+// copiesOn is localCopies on any node.
+func (s *Service) copiesOn(ctx context.Context, node fsm.NodeID, remove []copystore.Info) (list []copystore.Info, err error) {
+	if string(node) == s.host.NodeID {
+		return s.localCopies(remove)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	err = s.host.Peers.Call(ctx, string(node), methodCopies, remove, &list)
+	return list, err
+}
+
+// beginRead registers a read of a copy, and returns a context that interruptRead ends.
+func (s *Service) beginRead(ctx context.Context, id string) (_ context.Context, end func(), ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.readers[id] != nil {
+		return nil, nil, false
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	reader := &copyReader{cancel, make(chan struct{})}
+	s.readers[id] = reader
+	return ctx, func() {
+		cancel()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.readers, id)
+		close(reader.done)
+	}, true
+}
+
+// interruptRead returns once no server reads a copy.
+func (s *Service) interruptRead(id string) {
+	s.mu.Lock()
+	reader := s.readers[id]
+	s.mu.Unlock()
+	if reader != nil {
+		reader.cancel()
+		<-reader.done
+	}
+}
+
+// sendCopy is the node's side of methodPack.
+func (s *Service) sendCopy(ctx context.Context, req packRequest, conn net.Conn) {
+	// The server closes first, because closing during a write would drop the end.
+	finish := func(end packFrame) (saved bool) {
+		return rpc.WriteFrame(conn, end) == nil && rpc.ReadFrame(conn, &saved) == nil && saved
+	}
+	inUse := packFrame{Error: copystore.ErrBusy.Error(), InUse: true}
+	ctx, endRead, ok := s.beginRead(ctx, req.Copy)
+	if !ok {
+		finish(inUse)
+		return
+	}
+	defer endRead()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	put := func(_ blob.Chunk, data []byte) error { return rpc.WriteFrame(conn, packFrame{Data: data}) }
+	closed := copystore.ClosedCopy{ID: req.Copy, SizeBytes: req.Size, Writable: req.Writable}
+	result, err := s.copies.Capture(ctx, closed, copystore.CaptureOptions{Format: req.Format, Put: put})
+	switch {
+	case ctx.Err() != nil:
+	case errors.Is(err, copystore.ErrBusy):
+		finish(inUse)
+	case errors.Is(err, copystore.ErrNotFound):
+		finish(packFrame{})
+	case err != nil:
+		finish(packFrame{Error: strings.ToValidUTF8(err.Error(), "?"), Damaged: isDamaged(err)})
+	default:
+		listed, _ := s.copies.List() // an unmarked copy is only kept longer
+		omitted := incomplete(&result.Skipped, result.SkippedSystem)
+		saved := finish(packFrame{Chunks: result.Chunks, Entries: result.Entries, Partial: omitted != "", Omitted: omitted})
+		if i := slices.IndexFunc(listed, func(c copystore.Info) bool { return c.ID == req.Copy }); saved && i >= 0 {
+			s.copies.MarkSaved(listed[i])
+		}
+	}
+}
+
+// collect stores a workspace's copy from its node, and passes the outcome to record,
+// which says whether the state now has a save of all its files. It returns record's
+// error, or one that kept it from reaching the copy.
+func (s *Service) collect(ctx context.Context, w fsm.WorkspaceRecord, c fsm.WorkspaceCopy, record func(collected) (saved bool, err error)) error {
+	spec := w.Spec()
+	if spec == nil {
+		return errors.New("its spec cannot be decoded")
+	}
+	conn, hangUp, err := s.dialCopy(ctx, c.Node, packRequest{Copy: c.ID, Writable: spec.Writable, Size: workdir.Bytes(spec), Format: saveFormat(s.host)})
+	if err != nil {
+		return err
+	}
+	defer hangUp()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	outcome, err := s.receiveCopy(ctx, w.Namespace, conn)
+	if err != nil {
+		return err
+	}
+	saved, err := record(outcome)
+	if saved && rpc.WriteFrame(conn, true) == nil {
+		_, _ = conn.Read(make([]byte, 1)) // now the node closes first, or the frame could be dropped
+	}
+	return err
+}
+
+func (s *Service) dialCopy(ctx context.Context, node fsm.NodeID, req packRequest) (conn net.Conn, hangUp func(), err error) {
+	if string(node) != s.host.NodeID {
+		conn, err = s.host.Bulk.Stream(ctx, string(node), methodPack, req)
+		return conn, func() { conn.Close() }, err
+	}
+	conn, theirs := net.Pipe()
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		defer theirs.Close()
+		s.sendCopy(ctx, req, theirs)
+	})
+	return conn, func() {
+		conn.Close()
+		sending.Wait()
+	}, nil
+}
+
+// receiveCopy stores what a node sends. A failure to read or store the copy is an
+// outcome, and a broken connection is an error.
+func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Conn) (collected, error) {
+	store := blobs.Feature.Of(s.host)
+	var f packFrame
+	for {
+		f = packFrame{}
+		if err := cmp.Or(conn.SetReadDeadline(time.Now().Add(packFrameTimeout)), rpc.ReadFrame(conn, &f)); err != nil {
+			return collected{}, err
+		}
+		if len(f.Data) == 0 {
+			break
+		}
+		if err := store.PutChunk(ctx, namespace, blob.ChunkOf(f.Data).Digest, f.Data); err != nil {
+			return collected{failure: err.Error()}, ctx.Err()
+		}
+	}
+	switch {
+	case f.InUse:
+		return collected{}, copystore.ErrBusy
+	case f.Error != "":
+		return collected{failure: f.Error, damaged: f.Damaged}, nil
+	case len(f.Chunks) == 0:
+		return collected{missing: true}, nil
+	}
+	b, err := store.Compose(ctx, namespace, f.Chunks)
+	if err != nil {
+		return collected{failure: err.Error()}, ctx.Err()
+	}
+	outcome := collected{blob: b.Digest, empty: f.Entries == 0}
+	if f.Partial {
+		outcome.omitted = cmp.Or(f.Omitted, "the save is incomplete") // older nodes do not say why
+	}
+	return outcome, nil
+}

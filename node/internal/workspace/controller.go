@@ -1,0 +1,194 @@
+package workspace
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/leader"
+)
+
+const (
+	// stepInterval is the least time between two passes over all workspaces.
+	stepInterval = time.Second
+	// retryInterval is the pause after a step or a sweep has failed.
+	retryInterval = 10 * time.Second
+	// rescueInterval is the pause after a stopped workspace could not be saved, unless
+	// a drain or a start waits for it. Each try reads its files again.
+	rescueInterval = time.Minute
+	// sweepInterval is how often each node is swept without a known reason.
+	sweepInterval = 10 * time.Minute
+)
+
+// controller is the leader's duty. It performs each workspace's next step, and sweeps
+// the nodes that may have copies to recover or remove.
+type controller struct {
+	*Service
+	term      context.Context
+	steppedAt time.Time
+	copyNodes map[string]fsm.NodeID // of the copies that the last pass saw, by ID
+
+	mu     sync.Mutex
+	nextAt map[any]time.Time // by key of run: when to act again; zero while acting
+	work   sync.WaitGroup
+	closed bool
+}
+
+// stepKey and sweepKey name the controller's background work.
+type (
+	stepKey struct {
+		task fsm.TaskID
+		step step
+		// A failed rescue is tried again at once when one of these changes.
+		quota           int64
+		draining        bool
+		removalRequests uint64
+	}
+	sweepKey struct {
+		node        fsm.NodeID
+		incarnation uint64
+	}
+)
+
+func (c *controller) duty() leader.Duty {
+	return leader.Duty{
+		Name: "control workspaces", Step: c.pass,
+		WakeOn: func(change fsm.Change) bool { return change.Kind == fsm.ChangeTable || change.Kind == fsm.ChangeNode },
+	}
+}
+
+// awaitShutdown returns when the node shuts down and all background work has ended.
+func (c *controller) awaitShutdown(ctx context.Context) {
+	<-ctx.Done()
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.work.Wait()
+}
+
+// run calls act in the background, unless it is running or pausing for this key. An
+// urgent call cuts a pause that is longer than retryInterval short.
+func (c *controller) run(key any, urgent bool, act func(context.Context) (pause time.Duration, err error)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	nextAt, known := c.nextAt[key]
+	wait := time.Until(nextAt)
+	acting := known && nextAt.IsZero()
+	pausing := wait > 0 && !(urgent && wait > retryInterval)
+	if c.closed || acting || pausing {
+		return
+	}
+	ctx := c.term
+	schedule := c.nextAt // a later term has its own
+	schedule[key] = time.Time{}
+	c.work.Go(func() {
+		pause, err := act(ctx)
+		if err != nil && ctx.Err() == nil {
+			c.host.Log.Warn("could not act on a workspace", "error", err)
+			pause = retryInterval
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		schedule[key] = time.Now().Add(pause)
+	})
+}
+
+// beginPass forgets the pauses that are over, and those of an earlier term.
+func (c *controller) beginPass(term context.Context) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.term != term {
+		c.term = term
+		c.nextAt = map[any]time.Time{}
+	}
+	for key, at := range c.nextAt {
+		if !at.IsZero() && time.Until(at) <= 0 {
+			delete(c.nextAt, key)
+		}
+	}
+}
+
+func (c *controller) pass(ctx context.Context) (time.Duration, error) {
+	if wait := time.Until(c.steppedAt.Add(stepInterval)); wait > 0 {
+		return wait, nil
+	}
+	c.steppedAt = time.Now()
+	c.beginPass(ctx)
+	state := c.host.State
+	nodes := state.Nodes()
+	draining := map[fsm.NodeID]bool{}
+	for _, n := range nodes {
+		draining[n.ID] = n.Draining
+	}
+	records := state.Workspaces("")
+	now := c.host.Leader.Time().UnixNano()
+	for _, w := range records {
+		if next := nextStep(w, w.Assigned() && draining[w.Run.Node], now); next != stepNone {
+			c.startStep(w, next)
+		}
+	}
+	if Durable(state) {
+		c.startSweeps(records, nodes)
+	}
+	if len(records) == 0 {
+		return sweepInterval, nil
+	}
+	return stepInterval, nil
+}
+
+func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
+	key := stepKey{task: w.Task, step: next}
+	if next == stepRescue {
+		key.quota = blobs.Feature.Of(c.host).Usage(w.Namespace).QuotaBytes
+		key.draining = w.Home.Draining
+		key.removalRequests = c.removalRequests.Load()
+	}
+	c.run(key, false, func(ctx context.Context) (pause time.Duration, err error) {
+		switch next {
+		case stepDelete:
+			err = c.propose(ctx, fsm.CmdUpdateWorkspace, fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Expire: true})
+		case stepStop:
+			err = c.Stop(ctx, w.Workspace, "its deadline passed")
+		case stepRelocate:
+			err = c.relocate(ctx, w.Workspace, "its node was drained")
+		case stepRescue:
+			pause, err = c.rescue(ctx, w)
+		}
+		if err != nil {
+			return 0, fmt.Errorf("workspace %s: %w", w.Key(), err)
+		}
+		return pause, nil
+	})
+}
+
+// startSweeps sweeps each live node now and then, and at once if it has a copy to
+// recover or one that has ceased to be needed.
+func (c *controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.NodeView) {
+	copyNodes := map[string]fsm.NodeID{}
+	urgent := map[fsm.NodeID]bool{}
+	for _, w := range records {
+		copyNodes[w.State.Copy.ID] = w.State.Copy.Node
+		for _, abandoned := range w.State.Left {
+			copyNodes[abandoned.ID] = abandoned.Node
+			if !abandoned.Kept {
+				urgent[abandoned.Node] = true
+			}
+		}
+	}
+	for id, node := range c.copyNodes {
+		if _, needed := copyNodes[id]; !needed {
+			urgent[node] = true
+		}
+	}
+	c.copyNodes = copyNodes
+	for _, n := range nodes {
+		if n.Registered && !n.Lost && !n.Removed {
+			c.run(sweepKey{n.ID, n.Incarnation}, urgent[n.ID], func(ctx context.Context) (time.Duration, error) {
+				return sweepInterval, c.sweep(ctx, n.ID)
+			})
+		}
+	}
+}

@@ -1,0 +1,170 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
+	"holdfast/sandbox"
+)
+
+// busyShare is the share of one CPU from which background processes keep a workspace
+// from being idle. A server that waits for requests stays below it.
+const busyShare = 0.02
+
+// instance is one attempt of a workspace on this node.
+type instance struct {
+	*attempt.Attempt
+	service *Service
+	sandbox *sandbox.Sandbox
+	files   *copystore.Copy // nil unless the workspace is durable
+	format  savefile.Format
+
+	ctx        context.Context // ends with the sandbox
+	cancel     context.CancelFunc
+	background sync.WaitGroup // the automatic save or the stop that the node has begun
+
+	saving     sync.Mutex // so that an older save cannot replace a newer one; guards this group
+	saved      string     // the digest of the last save, if the files descend from it
+	omitted    string     // what the last save left out
+	saveFailed bool
+	reportUse  bool // the state has yet to hear of a use since the rollback
+
+	// The rest is guarded by Service.mu.
+	sessions     int
+	writers      int       // sessions that may change files
+	used         bool      // there has been such a session
+	usedAt       time.Time // the idle timeout counts from here
+	awake        bool      // it may have processes besides its own
+	ownProcesses int
+	load         sandbox.Load
+	observedAt   time.Time // of load
+
+	unsavedSince time.Time // the first possible change that no save has begun to read
+	savingSince  time.Time // unsavedSince when the current save began
+	saveAfter    time.Time // no automatic save begins earlier
+
+	inBackground bool
+	evicted      bool
+	ending       *ending // closes it to new sessions
+
+	diskBytes int64 // of its volume, when the node last had space for it
+	unwritten int64 // what its volume has yet to take from the node's disk
+}
+
+func (in *instance) started(sb *sandbox.Sandbox) {
+	in.sandbox = sb
+	in.load = sb.Load()
+	in.ownProcesses = in.load.Processes
+	in.observedAt = time.Now()
+	in.usedAt = time.Now()
+	if in.onDisk() {
+		in.diskBytes = in.files.UsedBytes()
+	}
+}
+
+func (in *instance) onDisk() bool { return in.files != nil && in.files.OnDisk() }
+
+// Enter implements sessions.Workspace.
+func (in *instance) Enter() (leave func(used bool), ok bool) {
+	s := in.service
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if in.ending != nil {
+		return nil, false
+	}
+	in.sessions++
+	return func(used bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		in.sessions--
+		if used {
+			in.usedAt = time.Now()
+		}
+	}, true
+}
+
+// BeginWrite implements sessions.Workspace.
+func (in *instance) BeginWrite() (done func()) {
+	in.addWriters(1)
+	return func() { in.addWriters(-1) }
+}
+
+func (in *instance) addWriters(n int) {
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	in.writers += n
+	in.used = true
+	in.markChanged(time.Now())
+}
+
+// Control implements sessions.Workspace.
+func (in *instance) Control(ctx context.Context, req sessions.Request) (message string, err error) {
+	if req.Op == sessions.OpSave {
+		return in.save(ctx, saveRequested)
+	}
+	e := requestedEnding(req.Op == sessions.OpRelocate, in.onDisk())
+	e.why = req.Path
+	e.grace = in.Spec.KillGrace
+	return "", in.end(ctx, e)
+}
+
+// markChanged notes that the files may have changed. The caller holds Service.mu.
+func (in *instance) markChanged(now time.Time) {
+	in.unsavedSince = cmp.Or(in.unsavedSince, now)
+	in.awake = true
+}
+
+// busy reports whether processes have worked since the last look. The caller holds Service.mu.
+func (in *instance) busy(load sandbox.Load, now time.Time) bool {
+	elapsed := max(now.Sub(in.observedAt), monitorInterval)
+	return load.Processes > in.ownProcesses && (load.CPU-in.load.CPU).Seconds() > busyShare*elapsed.Seconds()
+}
+
+// observe looks at what the processes have done. A workspace without any costs nothing.
+func (in *instance) observe(now time.Time) {
+	s := in.service
+	s.mu.Lock()
+	awake := in.awake
+	wasWriting := in.writers > 0
+	usedAt := in.usedAt
+	s.mu.Unlock()
+	if !awake {
+		return
+	}
+	load := in.sandbox.Load()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if load.Processes == 0 || now.Before(in.observedAt) {
+		return // it has ended, or another look was later
+	}
+	if load.CPU > in.load.CPU {
+		in.markChanged(now)
+	}
+	if in.busy(load, now) {
+		in.usedAt = now
+	}
+	in.awake = load.Processes > in.ownProcesses || wasWriting || in.writers > 0 || in.usedAt != usedAt
+	in.load = load
+	in.observedAt = now
+}
+
+// runInBackground runs f beside the workspace, unless that is ending. The caller holds Service.mu.
+func (in *instance) runInBackground(f func(context.Context)) {
+	if in.ending != nil {
+		return
+	}
+	in.inBackground = true
+	in.background.Go(func() {
+		f(in.ctx)
+		in.service.mu.Lock()
+		defer in.service.mu.Unlock()
+		in.inBackground = false
+	})
+}

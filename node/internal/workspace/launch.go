@@ -1,0 +1,168 @@
+package workspace
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workdir"
+)
+
+const (
+	defaultIdleTimeout = 30 * time.Minute
+	// defaultDiskBytes is a bound, and no reservation: a workspace takes only what it writes.
+	defaultDiskBytes = 8 << 30
+)
+
+// Launch is a workspace that is about to get a task: a new one, a fork, or one that
+// has stopped. The caller checks the request and authorizes it. It then chooses the
+// files with one of Restart, Fork and FromSave or by setting Create.From, gives a spec
+// with UseSpec or Inherit, and proposes the Command.
+type Launch struct {
+	fsm.StartWorkspace
+	Spec   *fsm.Spec
+	Notice string // for the caller
+
+	reserveDisk bool // its size was asked for
+}
+
+// FieldError refuses one field of a request.
+type FieldError struct{ Field, Reason string }
+
+func (e *FieldError) Error() string { return e.Field + " " + e.Reason }
+
+// Restart continues with the files of a stopped workspace, and returns its spec or nil.
+func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
+	l.Create.From = w.Blob
+	l.Create.Replaces = w.Task
+	if w.State.Copy.ID != "" {
+		if l.InMemory && !w.State.InMemory {
+			return nil, &FieldError{"in_memory", "the workspace has files on disk: create another one from it"}
+		}
+		l.InMemory = w.State.InMemory
+	}
+	return specForLastSave(w), nil
+}
+
+// Fork starts from another workspace's last save and labels, and returns its spec or nil.
+func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
+	l.Create.From = source.Blob
+	if !l.Options.SetLabels && len(source.State.Labels) > 0 {
+		l.Options.SetLabels = true
+		l.Options.Labels = source.State.Labels
+	}
+	return specForLastSave(source)
+}
+
+// FromSave starts from a named save, and returns its spec or nil.
+func (l *Launch) FromSave(save fsm.WorkspaceSave) *fsm.Spec {
+	l.Create.From = save.Blob
+	spec := new(fsm.Spec)
+	if fsm.Unmarshal(save.Spec, spec) != nil {
+		return nil
+	}
+	spec.Inputs = nil // the save has them
+	return spec
+}
+
+// specForLastSave returns a workspace's spec without the inputs that its save has.
+func specForLastSave(w fsm.WorkspaceRecord) *fsm.Spec {
+	spec := w.Spec()
+	if spec != nil && w.SaveHasInputs() {
+		spec.Inputs = nil
+	}
+	return spec
+}
+
+// UseSpec takes the spec of a request. diskGiven says whether that named a disk size.
+func (l *Launch) UseSpec(state *fsm.State, spec *fsm.Spec, diskGiven bool) {
+	l.Spec = spec
+	l.reserveDisk = diskGiven
+	l.NewInputs = len(spec.Inputs) > 0
+	if !diskGiven && Durable(state) {
+		spec.DiskBytes = 0 // a workspace has its own default
+	}
+}
+
+// Inherit takes an earlier spec, with another disk size unless that is 0.
+func (l *Launch) Inherit(spec *fsm.Spec, diskBytes int64) error {
+	l.Spec = spec
+	l.Create.IdleTimeout = cmp.Or(l.Create.IdleTimeout, spec.IdleTimeout)
+	l.reserveDisk = diskBytes != 0 || spec.Shape.DiskBytes != 0 || !spec.Durable && spec.DiskBytes != 0
+	l.InMemory = l.InMemory || spec.Durable && spec.DiskBytes == 0
+	if spec.Name == spec.Workspace {
+		spec.Name = l.Create.Name
+	}
+	switch {
+	case diskBytes == 0:
+		return nil
+	case l.InMemory:
+		return &FieldError{"disk_bytes", "the workspace keeps its files in memory, and they get half of it"}
+	case diskBytes < spec.DiskBytes && l.Create.Replaces != 0:
+		return &FieldError{"disk_bytes", fmt.Sprintf("cannot shrink below %d MiB: fork the workspace with the smaller size instead", spec.DiskBytes>>20)}
+	}
+	spec.DiskBytes = diskBytes
+	return nil
+}
+
+// Command completes the spec, and returns the command that starts the workspace.
+func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err error) {
+	spec := l.Spec
+	l.Create.IdleTimeout = cmp.Or(l.Create.IdleTimeout, defaultIdleTimeout)
+	spec.Workspace = l.Create.Name
+	spec.IdleTimeout = l.Create.IdleTimeout
+	// Below the level, the options make the state refuse the command and name the nodes to upgrade.
+	spec.Durable = Durable(state) || l.Options.SetLabels || l.Options.TTL != nil
+	l.chooseDisk(state)
+
+	encoded, err := fsm.Marshal(*spec)
+	if err != nil {
+		return 0, nil, err
+	}
+	if len(encoded) > fsm.MaxSpecBytes {
+		return 0, nil, pipeline.Errorf(client.CodeTooLarge, "the spec is %d bytes (max %d): upload large values and use inputs", len(encoded), fsm.MaxSpecBytes)
+	}
+	l.Create.Task = fsm.Submission{Shape: spec.Shape, Spec: encoded}
+	if !spec.Durable {
+		return fsm.CmdCreateWorkspace, l.Create, nil
+	}
+	shape := spec.Shape.Bursting()
+	if !AnyNodeSuits(state, &spec.Shape) { // it waits, and says why, instead of getting less than its limits
+		shape.CPUMillis = spec.Shape.CPUMillis
+		shape.MemoryBytes = spec.Shape.MemoryBytes
+	}
+	l.Create.Task.Shape = shape
+	return fsm.CmdStartWorkspace, l.StartWorkspace, nil
+}
+
+func (l *Launch) chooseDisk(state *fsm.State) {
+	spec := l.Spec
+	size := min(defaultDiskBytes, blobs.MaxDisk(state))
+	switch {
+	case l.InMemory:
+		spec.DiskBytes = 0
+	case spec.Durable && spec.DiskBytes == 0 && size >= workdir.MinDiskBytes:
+		spec.DiskBytes = size
+	}
+	l.InMemory = spec.DiskBytes == 0
+	if !l.reserveDisk || l.InMemory {
+		spec.Shape.DiskBytes = 0
+	}
+}
+
+// Durable reports whether the cluster's workspaces keep their files on disk.
+func Durable(state *fsm.State) bool { return state.RequireLevel(fsm.WorkspaceLevel, "").Code == fsm.OK }
+
+// AnyNodeSuits reports whether some node could run a task if it had nothing else to do.
+func AnyNodeSuits(state *fsm.State, shape *fsm.Shape) bool {
+	return slices.ContainsFunc(state.Nodes(), func(n fsm.NodeView) bool {
+		restarting := n.CPUMillis == 0 && len(n.Abilities) == 0
+		large := n.CPUMillis >= shape.CPUMillis && n.MemoryBytes >= shape.MemoryBytes
+		return !n.Removed && (restarting || large && shape.Fits(n.Labels, n.Abilities))
+	})
+}

@@ -1,0 +1,150 @@
+package workspace
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/workspace/copystore"
+)
+
+// This file says what a workspace's users must know about its files.
+
+// JoinNotices joins the notices that are not empty.
+func JoinNotices(notices ...string) string {
+	return strings.Join(slices.DeleteFunc(notices, func(n string) bool { return n == "" }), "; ")
+}
+
+// Notice describes a workspace's rollback and failed save, or is empty. fresh means
+// that its attempt has not run a command yet.
+func Notice(w fsm.WorkspaceRecord, fresh bool) string {
+	if !w.Durable {
+		return level2Notice(w, fresh)
+	}
+	var repaired string
+	if fresh && w.State.Repaired && w.Phase() == fsm.PhaseRunning {
+		repaired = repairedNotice
+	}
+	return JoinNotices(RollbackNotice(w), repaired, unsavedNotice(w))
+}
+
+// CommandNotice is Notice for a command. The first one after a restart also learns of that.
+func CommandNotice(w fsm.WorkspaceRecord, fresh bool) string {
+	if fresh && w.State.Resumed && !w.State.Rollback.Happened() {
+		return JoinNotices("the workspace was restarted with all its files; earlier processes have ended", Notice(w, fresh))
+	}
+	return Notice(w, fresh)
+}
+
+const repairedNotice = "its working copy was damaged, and was replaced from its last save; nothing was lost"
+
+func unsavedNotice(w fsm.WorkspaceRecord) string {
+	switch {
+	case w.State.SaveError == "":
+		return ""
+	case w.Phase() == fsm.PhaseUnsaved:
+		return fmt.Sprintf("its latest changes are only on node %s, because they cannot be saved: %s", nodeName(w.Home), w.State.SaveError)
+	case w.Ended():
+		return ""
+	}
+	return "changes are not being saved: " + w.State.SaveError
+}
+
+// rollbackCauses start the notice of a rollback.
+var rollbackCauses = map[fsm.RollbackCause]string{
+	fsm.RollbackInterrupted: "interrupted",
+	fsm.RollbackRemoved:     "its node was removed",
+	fsm.RollbackRestored:    "reverted by the restore of a backup",
+	fsm.RollbackDamaged:     "its working copy was damaged or missing",
+}
+
+// RollbackNotice describes a workspace's rollback, or is empty.
+func RollbackNotice(w fsm.WorkspaceRecord) string {
+	r := w.State.Rollback
+	if !r.Happened() {
+		return ""
+	}
+	text := rollbackCauses[r.Cause]
+	switch {
+	case r.SavedAt == 0 && r.Cause == fsm.RollbackInterrupted:
+		text += " before its first save, and restarted with its initial files; any changes"
+	case r.SavedAt == 0:
+		text += ", so it is back at its initial files; any changes"
+	case r.Cause == fsm.RollbackInterrupted:
+		text += ", and resumed from the save of " + formatTime(r.SavedAt) + "; any later changes"
+	default:
+		text += ", so it is back at the save of " + formatTime(r.SavedAt) + "; any later changes"
+	}
+	if r.Recovered != "" {
+		text += " are in the named save " + r.Recovered
+	} else {
+		text += " were lost"
+	}
+	if i := slices.IndexFunc(w.State.Left, func(c fsm.WorkspaceCopy) bool { return c.ID == r.Copy }); i >= 0 {
+		text += abandonedNotice(w.State.Left[i], r.Cause)
+	}
+	return text + fmt.Sprintf(" ('holdfast workspace start %s' dismisses this)", w.Name)
+}
+
+func abandonedNotice(c fsm.WorkspaceCopy, cause fsm.RollbackCause) string {
+	switch {
+	case c.Kept && cause == fsm.RollbackDamaged:
+		return "; the damaged files are " + keptAt(c)
+	case c.Kept:
+		return "; files that no save can hold are " + keptAt(c)
+	case c.Error != "":
+		return " unless they can be saved from its old node, which fails: " + c.Error
+	case cause == fsm.RollbackInterrupted:
+		return " unless its old node returns"
+	}
+	return " unless they can be recovered from its old node"
+}
+
+func keptAt(c fsm.WorkspaceCopy) string {
+	return fmt.Sprintf("kept in workspaces/%s%s on node %s, where an admin can read them", c.ID, copystore.VolumeSuffix, c.Node)
+}
+
+// UnsavedSourceNotice warns whoever starts from a workspace's last save that it lacks changes.
+func UnsavedSourceNotice(source fsm.WorkspaceRecord) string {
+	if source.State.SaveError == "" && source.Phase() != fsm.PhaseUnsaved {
+		return RolledBackSourceNotice(source)
+	}
+	return fmt.Sprintf("the last save of %s lacks its latest changes: fork it to get them", source.Name)
+}
+
+// RolledBackSourceNotice tells whoever copies a workspace of its rollback.
+func RolledBackSourceNotice(source fsm.WorkspaceRecord) string {
+	if !source.State.Rollback.Happened() {
+		return ""
+	}
+	return fmt.Sprintf("its source %s has been rolled back: %s", source.Name, RollbackNotice(source))
+}
+
+// WhyWaiting says why a workspace with unsaved changes is not starting, or is empty.
+func WhyWaiting(w fsm.WorkspaceRecord) string {
+	switch {
+	case w.Phase() != fsm.PhaseWaiting || w.Run.RetryAt == 0:
+		return ""
+	case w.State.AwaySince != 0:
+		return fmt.Sprintf("node %s may have unsaved changes; unless it returns soon, the workspace resumes elsewhere", nodeName(w.Home))
+	case w.State.SaveError != "":
+		return fmt.Sprintf("node %s has its unsaved changes, but no capacity to run it", nodeName(w.Home))
+	}
+	return fmt.Sprintf("its files are being saved on node %s", nodeName(w.Home))
+}
+
+// FailedStart returns why the workspace's latest attempts could not open its files, or "".
+func FailedStart(w fsm.WorkspaceRecord) string {
+	// Opening a copy resets the count, and the first loss after that is an interruption.
+	if w.Ended() || w.Phase() == fsm.PhaseRunning || w.Run.Lost < 2 || w.Run.Result == nil {
+		return ""
+	}
+	return "it could not start, and is being tried again: " + w.Run.Result.Message
+}
+
+func nodeName(n fsm.NodeView) string { return cmp.Or(n.Name, string(n.ID)) }
+
+func formatTime(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format(time.RFC3339) }

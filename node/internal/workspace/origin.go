@@ -1,0 +1,87 @@
+package workspace
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/rpc"
+)
+
+// This file has what a node asks a server while it opens a workspace.
+
+// origin is what a durable workspace starts from.
+type origin struct {
+	Copy         string         `cbor:"1,keyasint,omitempty"` // if it is on the asking node
+	Dirty        bool           `cbor:"2,keyasint,omitempty"`
+	InputsCopied bool           `cbor:"3,keyasint,omitempty"`
+	Blob         string         `cbor:"4,keyasint,omitempty"`
+	Manifest     blobs.Manifest `cbor:"5,keyasint"` // only if asked for
+	InputsSaved  bool           `cbor:"6,keyasint,omitempty"`
+	Size         int64          `cbor:"7,keyasint,omitempty"`
+	// Reader identifies the workspace's owner within one lifetime of its namespace.
+	// Older servers leave it empty.
+	Reader string `cbor:"8,keyasint,omitempty"`
+	// Format is what every node of the cluster can read.
+	Format savefile.Format `cbor:"9,keyasint,omitempty"`
+	// Level is the cluster's feature level. Older servers leave it 0.
+	Level uint32 `cbor:"11,keyasint,omitempty"`
+	// Source is the workspace that Blob was forked from; only with Manifest.
+	Source string `cbor:"10,keyasint,omitempty"`
+}
+
+func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
+	return fsm.WorkspaceAttempt{Key: fsm.NamespaceName(task.Shape.Namespace) + "/" + task.Spec.Workspace, Task: task.ID, Attempt: task.Attempt}
+}
+
+var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Context, h *feature.Host, task *attempt.Task, manifest bool) (o origin, err error) {
+	w, _ := h.State.Workspace(attemptOf(task).Key)
+	if w.Task != task.ID {
+		return o, rpc.Errorf(rpc.CodeForbidden, "the workspace has been deleted")
+	}
+	b, _ := fsm.FindBlob(h.State, w.Namespace, w.Blob)
+	namespace, _ := fsm.FindNamespace(h.State, w.Namespace)
+	o = origin{
+		Copy: copyToResume(w, task.Node), Dirty: w.State.Dirty, InputsCopied: w.State.InputsCopied,
+		Blob: w.Blob, InputsSaved: w.State.InputsSaved, Size: b.Size,
+		Reader: fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner), Format: saveFormat(h), Level: w.Level,
+	}
+	if manifest {
+		o.Source = sourceOf(h.State.View(), w.Workspace)
+		o.Manifest, err = blobs.Feature.Of(h).Manifest(ctx, w.Namespace, w.Blob)
+	}
+	return o, blobs.AttemptError(err)
+}).Bulk(time.Minute)
+
+// The methods with which a node makes a copy the current one. They report whether the
+// workspace has a rollback to announce.
+var (
+	recordOpen = attempt.DefineMethod("workspace.open", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (bool, error) {
+		return proposeOpen(ctx, h, task, fsm.OpenWorkspace{Copy: id})
+	})
+	// recordReplacement is for a copy that replaces a damaged one. It needs fsm.WorkspaceRescueLevel.
+	recordReplacement = attempt.DefineMethod("workspace.replace", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (bool, error) {
+		return proposeOpen(ctx, h, task, fsm.OpenWorkspace{Copy: id, Damaged: true})
+	})
+)
+
+func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.OpenWorkspace) (rolledBack bool, err error) {
+	cmd.By = attemptOf(task)
+	r, err := h.Propose(ctx, task.Owner, fsm.CmdOpenWorkspace, cmd)
+	if err != nil {
+		return false, blobs.AttemptError(err)
+	}
+	w, _ := h.State.Workspace(cmd.By.Key)
+	if r.Count > 0 {
+		emit(h, "workspace.rolled_back", client.SeverityWarning, w.Workspace, RollbackNotice(w))
+	} else if cmd.Damaged {
+		emit(h, "workspace.recovered", client.SeverityWarning, w.Workspace, repairedNotice)
+	}
+	return w.State.Rollback.Happened(), nil
+}

@@ -1,0 +1,134 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/events"
+	"holdfast/node/internal/feature"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
+)
+
+// This file has what any server can do for a workspace that runs on any node.
+
+const methodUnsaved = "workspace.unsaved"
+
+func (s *Service) propose(ctx context.Context, kind fsm.CommandType, body any) error {
+	_, err := s.host.Propose(ctx, "node:"+s.host.NodeID, kind, body)
+	return err
+}
+
+func isConflict(err error) bool {
+	refused, ok := errors.AsType[*fsm.RefusedError](err)
+	return ok && refused.Code == fsm.CodeConflict
+}
+
+func emit(h *feature.Host, kind, severity string, w fsm.Workspace, detail string) {
+	events.Feature.Of(h).Emit(client.Event{Type: kind, Severity: severity, Principal: w.Owner, Namespace: w.Namespace, Target: w.Key(), Detail: detail})
+}
+
+// Stop saves and stops a workspace, and returns once its task has ended.
+func (s *Service) Stop(ctx context.Context, w fsm.Workspace, why string) error {
+	return s.endAttempts(ctx, w.Task, sessions.Request{Op: sessions.OpStop, Path: why}, func(*fsm.TaskView) bool { return false })
+}
+
+// relocate saves and ends a workspace's attempt, and returns once it has left its node.
+func (s *Service) relocate(ctx context.Context, w fsm.Workspace, why string) error {
+	var from fsm.NodeID
+	return s.endAttempts(ctx, w.Task, sessions.Request{Op: sessions.OpRelocate, Path: why}, func(task *fsm.TaskView) bool {
+		from = cmp.Or(from, task.Node)
+		return task.State == fsm.Queued || task.Node != from
+	})
+}
+
+// endAttempts sends a request to each attempt of a task, until the task has ended or
+// done accepts it. A task that is queued is cancelled.
+func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.Request, done func(*fsm.TaskView) bool) error {
+	var told uint32 // the last attempt that accepted the request
+	began := time.Now()
+	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		task, ok := s.host.State.Task(id)
+		switch {
+		case !ok || task.State.Terminal() || done(task):
+			return nil
+		case task.State == fsm.Queued:
+			if err := s.propose(ctx, fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{id}}); !isConflict(err) { // that means it has ended
+				return err
+			}
+		case task.Attempt != told:
+			err := s.request(ctx, task, req)
+			switch {
+			case err == nil:
+				told = task.Attempt
+				pause = time.Millisecond
+			case err != sessions.ErrNotReady && err != sessions.ErrLost:
+				return err
+			case time.Since(began) > saveTimeout:
+				return pipeline.Errorf(client.CodeConflict, "task %s cannot be stopped: %s", id, err)
+			}
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (s *Service) request(ctx context.Context, task *fsm.TaskView, req sessions.Request) error {
+	session, err := s.sessions.Open(ctx, task)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	_, err = session.Run(ctx, req, sessions.Streams{})
+	return err
+}
+
+func (s *Service) serveUnsaved() {
+	s.host.RPC.Handle(methodUnsaved, func(context.Context, string, []byte) (any, error) { return s.localUnsaved(), nil })
+}
+
+// localUnsaved returns for how long each workspace on this node may have had unsaved changes.
+func (s *Service) localUnsaved() map[fsm.TaskID]time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ages := map[fsm.TaskID]time.Duration{}
+	for _, in := range s.instances {
+		var age time.Duration
+		if since := cmp.Or(in.savingSince, in.unsavedSince); !since.IsZero() {
+			age = max(time.Since(since), 1)
+		}
+		ages[in.Key.Task] = age
+	}
+	return ages
+}
+
+// Unsaved asks nodes for the age of their workspaces' unsaved changes, which is zero if
+// there are none. It leaves out those of nodes that do not respond at once.
+func (s *Service) Unsaved(ctx context.Context, nodes map[fsm.NodeID]bool) map[fsm.TaskID]time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	all := s.localUnsaved()
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for node := range nodes {
+		calls.Go(func() {
+			var ages map[fsm.TaskID]time.Duration
+			if string(node) != s.host.NodeID && s.host.Peers.Call(ctx, string(node), methodUnsaved, struct{}{}, &ages) == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				maps.Copy(all, ages)
+			}
+		})
+	}
+	calls.Wait()
+	return all
+}

@@ -1,0 +1,140 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/worker"
+	"holdfast/sandbox"
+)
+
+// This file ends a workspace's sandbox on the node that runs it.
+
+// ending is why and how the node ends a workspace's sandbox.
+type ending struct {
+	why    string
+	grace  time.Duration
+	resume bool // with another attempt
+	ifIdle bool // give up if it is used meanwhile
+	// evenUnsaved ends it although its files cannot be saved. Files on disk are then
+	// saved only afterwards, and stay on the node if that fails.
+	evenUnsaved bool
+}
+
+// requestedEnding decides how a workspace ends when a server stops or relocates it.
+// A failed save may stop it only where that leaves its files on disk, and in place.
+func requestedEnding(relocate, onDisk bool) ending {
+	return ending{resume: relocate, evenUnsaved: onDisk && !relocate}
+}
+
+var errUsedAgain = errors.New("the workspace is in use again")
+
+// end saves a workspace and ends its sandbox. Unless the ending says otherwise, one
+// that cannot be saved keeps running, so that a full quota loses no files.
+func (in *instance) end(ctx context.Context, e ending) error {
+	if !e.evenUnsaved || !in.onDisk() {
+		omitted, err := in.save(ctx, saveAutomatic)
+		if omitted != "" && in.files != nil && (e.resume || !in.onDisk()) { // it would start again without those files
+			err = errors.New(omitted)
+		}
+		if err != nil && !e.evenUnsaved {
+			return fmt.Errorf("the workspace keeps running, because it cannot be saved: %w", err)
+		}
+	}
+	s := in.service
+	s.mu.Lock()
+	if e.ifIdle && (in.sessions > 0 || time.Since(in.usedAt) < in.Spec.IdleTimeout) {
+		s.mu.Unlock()
+		return errUsedAgain
+	}
+	in.ending = cmp.Or(in.ending, &e)
+	s.mu.Unlock()
+	in.sandbox.Stop(sandbox.EndCancelled, e.grace)
+	return nil
+}
+
+// finish runs when the sandbox has ended, for whatever reason. It makes the final save.
+func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
+	s := in.service
+	s.mu.Lock()
+	planned := in.ending
+	in.ending = cmp.Or(planned, &ending{})
+	if in.awake {
+		in.markChanged(time.Now())
+	}
+	s.mu.Unlock()
+	in.cancel()
+	in.background.Wait()
+	describeExit(exit, planned)
+
+	if in.onDisk() { // or the save could take the space that the files still need
+		_ = in.files.Sync() // the save meets the same error
+	}
+	omitted, err := in.save(ctx, saveFinal)
+	switch {
+	case err != nil:
+		exit.Message = JoinNotices(exit.Message, "the final save failed: "+err.Error())
+	case omitted != "":
+		exit.Message = JoinNotices(exit.Message, omitted)
+	case in.onDisk():
+		in.files.MarkSaved()
+	}
+}
+
+// describeExit turns the end of a sandbox into the result of its attempt, which decides
+// whether there is another. planned is nil if the node did not end the sandbox.
+func describeExit(exit *worker.Exit, planned *ending) {
+	if planned == nil {
+		if exit.Reason == fsm.EndSignal || exit.Reason == fsm.EndOutOfMemory {
+			exit.Reason = fsm.EndLost // a command took the sandbox down, so start another
+		}
+		return
+	}
+	exit.Signal = ""
+	exit.Message = planned.why
+	if planned.resume {
+		exit.Reason = fsm.EndShutdown
+		return
+	}
+	exit.Reason = fsm.EndExit
+	exit.Code = 0
+}
+
+// Drain saves and ends this node's workspaces, so that they resume. It returns when
+// they have ended, or after the grace unless files that are only in memory are
+// still being saved.
+func (s *Service) Drain(ctx context.Context, grace time.Duration) {
+	deadline := time.Now().Add(grace)
+	told := map[*instance]bool{}
+	for tick := time.Tick(10 * time.Millisecond); ; {
+		running := s.running()
+		inMemory := false
+		for _, in := range running {
+			inMemory = inMemory || !in.onDisk()
+			if !told[in] {
+				told[in] = true
+				in.shutDown(grace / 2)
+			}
+		}
+		mustWait := inMemory && s.host.LeaderID() != ""
+		if len(running) == 0 || time.Now().After(deadline) && !mustWait {
+			return
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (in *instance) shutDown(maxGrace time.Duration) {
+	e := ending{why: "its node shut down", grace: min(in.Spec.KillGrace, maxGrace), resume: true, evenUnsaved: true}
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	in.runInBackground(func(ctx context.Context) { _ = in.end(ctx, e) }) // such an ending cannot fail
+}
