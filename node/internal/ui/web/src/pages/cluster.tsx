@@ -2,6 +2,7 @@ import { useCan, useNodeName, useNodes } from "../access";
 import { Badge, Card, Loaded, Meter, Page, Stat, Time } from "../components/basics";
 import { Ask, Button } from "../components/dialog";
 import { Plot } from "../components/plot";
+import { type Problem, Problems } from "../components/problems";
 import { Table } from "../components/table";
 import { byName, bytes, count, duration, labelList, number } from "../format";
 import { useLive } from "../live";
@@ -18,6 +19,11 @@ interface Redundancy {
   lost: number;
 }
 
+interface Bucket {
+  bytes: number;
+  failing: boolean;
+}
+
 interface Status {
   cluster_id: string;
   leader?: string;
@@ -26,6 +32,8 @@ interface Status {
   members: { id: string; role: string; healthy: boolean }[];
   tolerates: number;
   redundancy?: Redundancy;
+  bucket?: Bucket;
+  problems?: Problem[];
   queued: number;
   running: number;
 }
@@ -47,17 +55,23 @@ interface Activity {
 
 export const cores = (millis: number) => count(millis / 1000, "core");
 
-function StoredFiles({ of }: { of?: Redundancy }) {
-  if (!of?.chunks) return <Stat label="Stored files" value={of ? "None" : "Unknown"} />;
+function StoredFiles({ of, bucket }: { of?: Redundancy; bucket?: Bucket }) {
+  if (!of?.chunks && !bucket) return <Stat label="Stored files" value={of ? "None" : "Unknown"} />;
   const problems = [
-    of.lost && `${count(of.lost, "chunk")} lost`,
-    of.unavailable && `${count(of.unavailable, "chunk")} unavailable`,
-    of.under_replicated && `${count(of.under_replicated, "chunk")} with too few copies`,
+    bucket?.failing && "The S3 bucket is failing",
+    of?.lost && `${count(of.lost, "chunk")} lost`,
+    of?.unavailable && `${count(of.unavailable, "chunk")} unavailable`,
+    of?.under_replicated && `${count(of.under_replicated, "chunk")} with too few copies`,
   ].filter(Boolean);
-  const tone = of.lost || of.unavailable ? "bad" : of.under_replicated ? "warn" : undefined;
+  const places = [
+    bucket && `${bytes(bucket.bytes)} in S3`,
+    of?.chunks && `${bucket ? "the rest" : "Each"} on at least ${count(of.copies, "server")}`,
+    !of && "the rest is unknown",
+  ].filter(Boolean);
+  const tone = bucket?.failing || of?.lost || of?.unavailable ? "bad" : of?.under_replicated ? "warn" : undefined;
   return (
-    <Stat label="Stored files" value={bytes(of.bytes)} tone={tone}>
-      {problems.join(", ") || `Each on at least ${count(of.copies, "server")}`}
+    <Stat label="Stored files" value={bytes((of?.bytes ?? 0) + (bucket?.bytes ?? 0))} tone={tone}>
+      {problems.join(", ") || places.join(", ")}
     </Stat>
   );
 }
@@ -89,7 +103,7 @@ function Summary({ status }: { status: Status }) {
       >
         {status.leader ? `${healthy} of ${count(voters.length, "voter")} healthy` : "No quorum"}
       </Stat>
-      <StoredFiles of={status.redundancy} />
+      <StoredFiles of={status.redundancy} bucket={status.bucket} />
       <Stat label="Running" value={count(status.running, "task")}>
         {number(status.queued)} queued
       </Stat>
@@ -155,6 +169,7 @@ export function Cluster() {
         )
       }
     >
+      <Problems of={status.data?.problems} />
       <Loaded from={status}>{(s) => <Summary status={s} />}</Loaded>
       {can("get-activity") && <Loaded from={activity}>{(a) => <Plots samples={a.samples} />}</Loaded>}
       {can("list-nodes") && (

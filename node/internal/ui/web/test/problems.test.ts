@@ -1,0 +1,60 @@
+// The first page of a cluster whose S3 service, backups and leader fail.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { after, test } from "node:test";
+import {
+  addUser,
+  admin,
+  assertNoErrors,
+  cluster,
+  configure,
+  inspect,
+  kill,
+  newPage,
+  origin,
+  see,
+  shell,
+  signIn,
+} from "./harness";
+
+// It accepts every object and lists none.
+const s3 = createServer((request, response) => {
+  request.resume().on("end", () => {
+    response.setHeader("ETag", '"1"');
+    response.end(request.url?.includes("list-type") ? "<ListBucketResult/>" : "");
+  });
+}).listen(0, "127.0.0.1");
+await once(s3, "listening");
+after(() => s3.close());
+
+await addUser("olga", "operator");
+await admin("PUT", "secrets/system.s3", { value: "not-a-real-key" });
+const url = `http://127.0.0.1:${(s3.address() as AddressInfo).port}`;
+await configure({ "storage.s3": { url, bucket: "work", region: "local", access_key: "id", secret: "system.s3" } });
+await admin("POST", "tasks", shell("log", "head -c 300000 /dev/urandom"));
+const page = await newPage();
+await page.goto(`${origin}/ui/`);
+await signIn(page, "olga");
+
+test("files in S3 count as stored files", async () => {
+  await see(page, /KiB in S3/, ".stat");
+  await page.locator(".problems").waitFor({ state: "detached" });
+});
+
+test("problems come first, each with its next step", async () => {
+  s3.close().closeAllConnections();
+  await configure({ "backup.interval": "1h" });
+  await kill(cluster.addrs[2]);
+  await see(page, /S3 bucket.*connection refused.*Next: Check the S3 service/, ".problems li");
+  await see(page, /Scheduled backups fail.*Next: /, ".problems li");
+  await see(page, /is down.*holdfast nodes remove/, ".problems li");
+  await see(page, /KiB.*The S3 bucket is failing/, ".stat");
+  assert.match(await page.locator("main .card").first().innerText(), /^\d problems/);
+  await inspect(page, "problems");
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.emulateMedia({ colorScheme: "dark" });
+  await inspect(page, "problems on a phone");
+  assertNoErrors(/status of (401|503)/);
+});
