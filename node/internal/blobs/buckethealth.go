@@ -2,6 +2,9 @@ package blobs
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +25,7 @@ const (
 
 	// bucketAlarmAfter lets a second probe confirm a failure before it raises an event.
 	bucketAlarmAfter = probeFailingEvery
-	// probeObject cannot be the name of a chunk, which is hexadecimal.
+	// probeObject cannot be the name of a chunk, which is random and longer.
 	probeObject = "probe"
 
 	usageLifetime = 2 * time.Second // counting reads every row
@@ -124,6 +127,9 @@ func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error
 	}
 	probe := fsm.Blob{S3Dir: m.host.ClusterID, Object: probeObject}
 	for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: s3Key(probe), MaxKeys: 1}) {
+		if request, ok := errors.AsType[*url.Error](o.Err); ok { // its URL would bury the cause
+			return fmt.Errorf("%s: %w", setting.URL, request.Err)
+		}
 		if o.Err != nil {
 			return o.Err
 		}
