@@ -12,10 +12,13 @@ type Problem struct {
 	Status int            `json:"status"`
 	Detail string         `json:"detail,omitempty"`
 	Errors []ProblemField `json:"errors,omitempty" doc:"Errors by location in the request"`
-	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed"`
+	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space"`
 }
 
-// The values of Problem.Reason. With either, the request had no effect.
+// ReasonNoSpace is the Problem.Reason of a conflict because a workspace's disk is full.
+const ReasonNoSpace = "no_space"
+
+// The values of Problem.Reason for CodeUnavailable. With either, the request had no effect.
 const (
 	ReasonNoLeader = "no_leader"
 	ReasonNoEffect = "no_effect" // for any other cause

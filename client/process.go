@@ -22,6 +22,8 @@ type ProcessRequest struct {
 	Terminal  *TerminalSize     `json:"terminal,omitempty" doc:"Run in a pseudoterminal; all output goes to stdout"`
 	OpenStdin bool              `json:"open_stdin,omitempty" doc:"Keep standard input open for later input; implied by terminal"`
 	Tag       string            `json:"tag,omitempty" doc:"A name of up to 128 bytes, unique among the running processes"`
+
+	SpareChildren bool `json:"spare_children,omitempty" doc:"At the timeout, kill only the command's own process"`
 }
 
 // Process is a command that was started in the background of a workspace. Methods

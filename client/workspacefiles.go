@@ -20,6 +20,7 @@ type WorkspaceEntry struct {
 	Mode       string    `json:"mode" doc:"Octal permissions, such as 644"`
 	ModifiedAt time.Time `json:"modified_at"`
 	Target     string    `json:"target,omitempty" doc:"Where a symbolic link points"`
+	TargetPath string    `json:"target_path,omitempty" doc:"The absolute path, without links, of what a symbolic link leads to; absent if it is broken"`
 	TargetType string    `json:"target_type,omitempty" doc:"The type of what a symbolic link leads to; absent if it is broken"`
 	Created    bool      `json:"created,omitempty" doc:"Only from mkdir: the directory did not exist before"`
 }

@@ -30,6 +30,17 @@ func (p *Process) Signal(sig unix.Signal) {
 	}
 }
 
+// KillCommand kills the command's own process, and spares what it has started.
+func (p *Process) KillCommand() {
+	var pids []int
+	p.sandbox.withGroup(func() { pids, _ = p.sandbox.group.PIDs() }) // none once the sandbox is gone
+	for _, pid := range pids {
+		if p.ctx.Err() == nil && lastNumber(readText(fmt.Sprintf("/proc/%d/status", pid)), "NSpid") == p.pid {
+			_ = unix.Kill(pid, unix.SIGKILL) // it may have exited since
+		}
+	}
+}
+
 // Terminate ends the command and all that it started, like a timeout. It does not wait.
 func (p *Process) Terminate() { p.cancel(errTerminated) }
 

@@ -184,6 +184,7 @@ func (s *server) startProcess(ctx context.Context, c *call, in *WorkspaceChange)
 		return nil, invalidAt("body.tag", "must have at most %d bytes, and no control characters", maxTagBytes)
 	}
 	req.Op, req.Key, req.Tag, req.OpenStdin = sessions.OpStart, key, body.Tag, body.OpenStdin
+	req.SpareChildren = body.SpareChildren
 	c.target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, strings.Join(body.Command, " "))
 	out, err := callWorkspace[client.Process](ctx, s, c, in.Name, req)
 	if err == nil {

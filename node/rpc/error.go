@@ -16,6 +16,7 @@ const (
 	CodeForbidden        // the peer may not ask this
 	CodeUnavailable      // definite: this node cannot do it now
 	CodeTooOld           // the peer's release lacks what the cluster uses
+	CodeNoSpace          // a workspace's disk is full
 )
 
 // Error is a handler's error as the other side sees it. Handlers return one to

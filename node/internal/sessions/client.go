@@ -91,6 +91,8 @@ type Request struct {
 	Offset    int64             `cbor:"20,keyasint,omitempty"`
 	Follow    bool              `cbor:"21,keyasint,omitempty"`
 	Port      uint16            `cbor:"22,keyasint,omitempty"`
+
+	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
 }
 
 // frame goes from the node to the server. An empty one is a heartbeat.
@@ -111,6 +113,8 @@ func refusal(e *rpc.Error) error {
 		code = client.CodeNotFound
 	case rpc.CodeInvalid:
 		code = client.CodeInvalid
+	case rpc.CodeNoSpace:
+		return &pipeline.Error{Code: code, Title: "Failed in the workspace", Detail: fmt.Sprintf("%.1000s", e.Message), Reason: client.ReasonNoSpace}
 	case rpc.CodeInternal: // such as an error of its file system
 		return &pipeline.Error{Code: code, Title: "Failed in the workspace", Detail: fmt.Sprintf("%.1000s", e.Message)}
 	}

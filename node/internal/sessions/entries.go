@@ -67,6 +67,8 @@ func describeEntry(files *sandbox.Files, name string) (client.WorkspaceEntry, er
 		if info, err := target.Stat(); err == nil {
 			e.TargetType = typeName(info.Mode())
 		}
+		// The kernel gives the path from the root of the sandbox's mount namespace.
+		e.TargetPath, _ = os.Readlink("/proc/self/fd/" + strconv.Itoa(int(target.Fd())))
 	}
 	return e, nil
 }

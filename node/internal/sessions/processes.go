@@ -60,7 +60,11 @@ func (in *target) startProcess(ctx context.Context, req Request) (client.Process
 		return client.Process{}, err
 	}
 	req.NoInput = !req.OpenStdin && req.Terminal == nil
-	handle, wait, err := in.launch(context.Background(), req)
+	launch := in.launch
+	if req.SpareChildren && req.Timeout > 0 {
+		launch = in.launchSparing
+	}
+	handle, wait, err := launch(context.Background(), req)
 	if err != nil {
 		t.abandon(p)
 		return client.Process{}, err
@@ -87,6 +91,24 @@ func (in *target) startProcess(ctx context.Context, req Request) (client.Process
 		<-p.done // it could not be executed
 	}
 	return p.describe(), nil
+}
+
+// launchSparing is launch with a timeout that kills only the command's own process.
+func (in *target) launchSparing(ctx context.Context, req Request) (*sandbox.Process, func(stdout, stderr io.Writer) client.ExecResult, error) {
+	timeout := req.Timeout
+	req.Timeout = 0
+	handle, wait, err := in.launch(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	timer := time.AfterFunc(timeout, handle.KillCommand)
+	return handle, func(stdout, stderr io.Writer) client.ExecResult {
+		result := wait(stdout, stderr)
+		if !timer.Stop() && result.Reason == string(sandbox.EndSignal) {
+			return resultOf(sandbox.Result{Reason: sandbox.EndTimeout, Message: "the command timed out"})
+		}
+		return result
+	}, nil
 }
 
 func (in *target) controlProcess(ctx context.Context, req Request) (client.Process, error) {

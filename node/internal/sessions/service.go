@@ -197,7 +197,7 @@ func (in *target) explain(err error) *rpc.Error {
 	case pathError != nil && errors.Is(err, fs.ErrNotExist):
 		return rpc.Errorf(rpc.CodeNotFound, "the workspace has no file %q", pathError.Path)
 	case errors.Is(err, syscall.ENOSPC):
-		return rpc.Errorf(rpc.CodeInternal, "no space left: %s", workdir.SizeAdvice(in.Spec))
+		return rpc.Errorf(rpc.CodeNoSpace, "no space left: %s", workdir.SizeAdvice(in.Spec))
 	}
 	return rpc.Errorf(rpc.CodeInternal, "%.1000s", strings.ToValidUTF8(err.Error(), "?"))
 }
