@@ -53,15 +53,16 @@ type grants struct {
 	volume  *Volume
 	stdin   *os.File
 
-	overlay  *Overlay
-	writable bool
-	user     *User
+	overlay      *Overlay
+	writable     bool
+	nodePrograms bool
+	user         *User
 
 	secretsLater bool // mount SecretsFolder now, and fill it in fit
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.StdinFile, s.Overlay, s.Writable, s.User, false}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.User, false}
 }
 
 // none says whether there is nothing to attach.

@@ -59,6 +59,8 @@ func (s Spec) validOverlay() error {
 		return invalid("User", "%d:%d, want IDs up to %d", s.User.UID, s.User.GID, maxUserID)
 	case s.Writable && (o == nil || s.RootFS == ""):
 		return invalid("Writable", "needs RootFS and Overlay")
+	case s.NodePrograms && !s.Writable:
+		return invalid("NodePrograms", "needs Writable")
 	case o == nil:
 		return nil
 	case o.Volume == nil:
@@ -262,7 +264,7 @@ func (s *stage) addOverlay(g grants, mapping int) error {
 		return err
 	}
 	if g.writable {
-		return s.addRoot(tree, v.merged, g.overlay.Dirs)
+		return s.addRoot(tree, v.merged, g)
 	}
 	for _, dir := range g.overlay.Dirs {
 		m := mountTarget{Target: dir, Dir: true}
@@ -321,9 +323,14 @@ func (s *stage) actAsUser() error {
 }
 
 // addRoot makes the merged tree the sandbox's root, with every mount point that it needs.
-func (s *stage) addRoot(tree string, merged *os.Root, dirs []string) error {
+func (s *stage) addRoot(tree string, merged *os.Root, g grants) error {
+	carried, sudo := carriedDirs, sudoPath
+	if g.nodePrograms {
+		carried = slices.Concat(carriedDirs, NodeSkeleton().mountPoints())
+		sudo = nodeSudoPath
+	}
 	points := slices.DeleteFunc(slices.Clone(s.targets), func(m mountTarget) bool { return inScratch(m.Target) })
-	for _, dir := range carriedDirs {
+	for _, dir := range carried {
 		points = append(points, mountTarget{Target: dir, Dir: true})
 	}
 	for _, m := range points {
@@ -331,17 +338,17 @@ func (s *stage) addRoot(tree string, merged *os.Root, dirs []string) error {
 			return err
 		}
 	}
-	for _, dir := range dirs {
+	for _, dir := range g.overlay.Dirs {
 		_ = merged.MkdirAll(dir[1:], 0o755) // whatever the user put in its place stays
 	}
-	if s.sudo != nil && wantsSudo(merged) {
+	if s.sudo != nil && wantsSudo(merged, sudo) {
 		program, err := duplicateFile(s.sudo)
 		if err != nil {
 			return err
 		}
-		s.files, s.targets = append(s.files, program), append(s.targets, mountTarget{Target: sudoPath})
+		s.files, s.targets = append(s.files, program), append(s.targets, mountTarget{Target: sudo})
 	}
-	return s.export(tree, mountTarget{Root: true})
+	return s.export(tree, mountTarget{Root: true, NodePrograms: g.nodePrograms})
 }
 
 // makeMountPoint makes a path reachable without a symbolic link. What is in the way is

@@ -151,7 +151,7 @@ func inScratch(target string) bool { return within(target, "/tmp") || within(tar
 // must be. No path of the host is looked up here: there is none.
 func (s *script) grants(l *launcher, mounts []mountTarget, fds []int) {
 	if last := len(mounts) - 1; last >= 0 && mounts[last].Root {
-		s.rootFS(fds[last], mounts[:last], fds)
+		s.rootFS(l, mounts[last], fds[last], mounts[:last], fds)
 		return
 	}
 	own := false

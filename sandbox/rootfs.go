@@ -200,8 +200,17 @@ func (c *cell) overlay(source *os.File, points []mountTarget) (_ *os.File, err e
 
 // rootFS replaces the root, and with it the host's system directories, and then
 // attaches the grants.
-func (s *script) rootFS(root int, mounts []mountTarget, fds []int) {
+func (s *script) rootFS(l *launcher, kind mountTarget, root int, mounts []mountTarget, fds []int) {
+	if kind.Writable {
+		s.ownBootID(l)
+	}
+	if kind.NodePrograms {
+		s.coverAccounts()
+	}
 	s.do("attach the image", unix.SYS_MOVE_MOUNT, root, "", unix.AT_FDCWD, "/", unix.MOVE_MOUNT_F_EMPTY_PATH)
+	if kind.NodePrograms {
+		s.carryNodePrograms(l, root)
+	}
 	for _, dir := range carriedDirs {
 		s.do("move "+dir, unix.SYS_MOVE_MOUNT, unix.AT_FDCWD, dir, root, dir[1:], 0)
 	}

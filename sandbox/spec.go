@@ -64,8 +64,10 @@ type Spec struct {
 	// The sandbox's user owns every file in it, and calls that would change an owner or
 	// a process's user succeed without effect. See PrepareWritable.
 	Writable bool
-	Overlay  *Overlay // nil is none
-	User     *User    // nil is 1000:1000
+	// NodePrograms keeps the host's system directories in a Writable root, whose RootFS is a Skeleton.
+	NodePrograms bool
+	Overlay      *Overlay // nil is none
+	User         *User    // nil is 1000:1000
 
 	Volume    *Volume  // nil is none
 	StdinFile *os.File // replaces Stdin; the command gets the descriptor, so it must be on a Volume

@@ -9,6 +9,7 @@ import (
 	"os/user"
 	"path"
 	"runtime"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -22,15 +23,18 @@ import (
 // lacks is the belief that it is root. This program provides that, mounted at sudoPath.
 const sudoPath = "/usr/local/bin/sudo"
 
-// wantsSudo reports whether a root has the empty file of PrepareWritable at sudoPath.
-func wantsSudo(root *os.Root) bool {
+// nodeSudoPath is its place where /usr is the node's.
+const nodeSudoPath = NodeProgramsBin + "/sudo"
+
+// wantsSudo reports whether a root has the empty file of PrepareWritable or of a Skeleton at a path.
+func wantsSudo(root *os.Root, name string) bool {
 	dir, err := root.Open(".")
 	if err != nil {
 		return false
 	}
 	defer dir.Close()
-	info, err := root.Lstat(sudoPath[1:])
-	return err == nil && info.Mode().IsRegular() && info.Size() == 0 && hasMountPoint(dir, mountTarget{Target: sudoPath})
+	info, err := root.Lstat(name[1:])
+	return err == nil && info.Mode().IsRegular() && info.Size() == 0 && hasMountPoint(dir, mountTarget{Target: name})
 }
 
 func isSudo() bool {
@@ -38,7 +42,7 @@ func isSudo() bool {
 		return false
 	}
 	self, _ := os.Executable()
-	return self == sudoPath
+	return self == sudoPath || self == nodeSudoPath
 }
 
 // sudo returns only if it executes no command.
@@ -74,6 +78,9 @@ func runSudo(args []string) error {
 	account, err := user.Lookup(*name)
 	if err != nil {
 		return err
+	}
+	if uid := strconv.Itoa(os.Getuid()); account.Uid != "0" && account.Uid != uid {
+		fmt.Fprintf(os.Stderr, "sudo: the user was not changed to %s, because a sandbox has only one: the command runs as user %s\n", *name, uid)
 	}
 	command := flags.Args()
 	env := []string{"SUDO_USER=" + os.Getenv("USER"), "HOME=" + account.HomeDir, "USER=" + *name, "LOGNAME=" + *name}

@@ -55,6 +55,8 @@ type mountTarget struct {
 	Dir      bool   `json:"dir"`
 	Writable bool   `json:"writable"`
 	Root     bool   `json:"root,omitempty"` // see rootfs.go
+
+	NodePrograms bool `json:"node_programs,omitempty"` // with Root; see Spec
 }
 
 // answer carries a descriptor when Err is empty and the kind has one.

@@ -32,7 +32,7 @@ func imageFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	image := f.String("image", "", "container image to run on, as in python:3.13 (default the node's programs)")
 	secret := f.String("image-secret", "", "stored secret with the registry's USER:PASSWORD or a Docker config.json")
 	noEntrypoint := f.Bool("no-entrypoint", false, "run the command itself, not the image's entrypoint")
-	writable := f.Bool("writable", false, "give the image a private writable root and its own user, as Docker does")
+	writable := f.Bool("writable", false, "give the task a private writable root and, with --image, its user, as Docker does")
 	user := f.String("user", "", "USER[:GROUP] to run as with --writable, by name or number (default the image's, or root)")
 	return func(t *client.TaskSpec) error {
 		t.Writable, t.User = *writable, *user

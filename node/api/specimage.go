@@ -30,8 +30,13 @@ func convertImage(t *client.TaskSpec, spec *fsm.Spec, f *faults) {
 		if t.ImageSecret != "" || t.NoEntrypoint {
 			f.add("image", "is required with image_secret and no_entrypoint")
 		}
-		if t.Writable || t.User != "" {
-			f.add("image", "is required with writable and user: the node's own system directories stay read-only")
+		if t.User != "" {
+			f.add("image", "is required with user: on the node's own programs every task runs as user 1000")
+		}
+		if t.Writable {
+			spec.Writable = true
+			spec.NodePrograms = true
+			spec.DiskBytes = cmp.Or(t.DiskBytes, defaultWritableBytes)
 		}
 		return
 	}
@@ -77,6 +82,9 @@ func (s *server) locateImage(principal string, spec *fsm.Spec, prefix string) *p
 }
 
 func admitImage(s *server, principal string, spec *fsm.Spec, prefix string) *problem {
+	if spec.NodePrograms && !slices.Contains(spec.Shape.Abilities, sandbox.AbilityWritable) {
+		spec.Shape.Abilities = slices.Sorted(slices.Values(append(slices.Clone(spec.Shape.Abilities), sandbox.AbilityWritable)))
+	}
 	image := spec.Image
 	if image == nil || image.Resolved {
 		return nil
@@ -106,9 +114,10 @@ func admitImage(s *server, principal string, spec *fsm.Spec, prefix string) *pro
 }
 
 func showImage(spec *fsm.Spec, t *client.TaskSpec) {
+	t.Writable = spec.Writable
 	if image := spec.Image; image != nil {
 		t.Image, t.ImageSecret, t.NoEntrypoint = image.Name+"@"+image.Digest, image.Secret, spec.NoEntrypoint
-		t.Writable, t.User = spec.Writable, spec.User
+		t.User = spec.User
 		t.Command = append([]string{}, t.Command...) // never null
 	}
 }

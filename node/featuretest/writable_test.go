@@ -88,7 +88,7 @@ func TestWritableImages(t *testing.T) {
 		workspaceRefused(t, err, client.CodeConflict)
 	})
 	t.Run("failures", func(t *testing.T) {
-		imageRefused(t, c, client.TaskSpec{Writable: true, Command: []string{"true"}}, "is required with writable")
+		imageRefused(t, c, client.TaskSpec{Writable: true, User: "app", Command: []string{"true"}}, "is required with user")
 		imageRefused(t, c, client.TaskSpec{Image: "plain", User: "app", Command: []string{"true"}}, "needs writable")
 		imageRefused(t, c, writable("plain", "a b", ""), "USER:GROUP")
 		for script, spec := range map[string]struct{ user, want string }{

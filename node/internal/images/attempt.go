@@ -68,6 +68,9 @@ func final(err error) bool {
 }
 
 func prepare(ctx context.Context, a *attempt.Attempt) error {
+	if a.Spec.NodePrograms {
+		return prepareNodePrograms(ctx, a)
+	}
 	image := a.Spec.Image
 	if image == nil {
 		return nil
