@@ -29,7 +29,9 @@ var Templates = DefineTable(Table[Template]{
 func (t *Template) validate() error { return validateDNSLabel("template", t.Name) }
 
 // CmdCreateTemplate stores a Template.
-var CmdCreateTemplate = DefineCommand(81, "create_template", 3, func(tx *Tx, t *Template) Result {
+var CmdCreateTemplate = DefineCommand(81, "create_template", 3, createTemplate)
+
+func createTemplate(tx *Tx, t *Template) Result {
 	if _, exists := Templates.Get(tx, Templates.Key(*t)); exists {
 		return refuse(CodeExists, "template %q already exists: delete it first, or choose another name", t.Name)
 	}
@@ -39,6 +41,27 @@ var CmdCreateTemplate = DefineCommand(81, "create_template", 3, func(tx *Tx, t *
 	t.CreatedAt = tx.Now()
 	Templates.Put(tx, *t)
 	return tx.RequireNamespace(t.Namespace)
+}
+
+// ReplaceTemplate stores a template in place of any earlier one, so that its name never
+// stands for nothing. Without AnyOwner that one must have the same owner.
+type ReplaceTemplate struct {
+	Template Template `cbor:"1,keyasint"`
+	AnyOwner bool     `cbor:"2,keyasint,omitempty"`
+}
+
+func (c *ReplaceTemplate) validate() error { return c.Template.validate() }
+
+// CmdReplaceTemplate applies ReplaceTemplate.
+var CmdReplaceTemplate = DefineCommand(125, "replace_template", 4, func(tx *Tx, c *ReplaceTemplate) Result {
+	key := Templates.Key(c.Template)
+	if old, exists := Templates.Get(tx, key); exists {
+		if old.Owner != c.Template.Owner && !c.AnyOwner {
+			return refuse(CodeConflict, "template %q was created by %s: only they or an operator can replace it", old.Name, old.Owner)
+		}
+		Templates.Delete(tx, key)
+	}
+	return createTemplate(tx, &c.Template)
 })
 
 // DeleteTemplate removes a template.
