@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"path"
 	"slices"
 	"strings"
 )
@@ -22,8 +21,8 @@ func PathAbility(dir string, writable bool) string {
 	if writable {
 		prefix = writePrefix
 	}
-	for len(writePrefix)+len(dir) > maxKeyBytes && path.IsAbs(dir) {
-		dir = path.Dir(dir)
+	for len(writePrefix)+len(dir) > maxKeyBytes && strings.HasPrefix(dir, "/") {
+		dir = dir[:max(1, strings.LastIndex(dir, "/"))]
 	}
 	return prefix + dir
 }
