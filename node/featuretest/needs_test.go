@@ -63,8 +63,27 @@ func TestDiskWorkAvoidsANodeWithoutVolumes(t *testing.T) {
 	if waiting.State != "queued" || !strings.Contains(waiting.Waiting, "lacks ability disk") {
 		t.Errorf("%+v", waiting)
 	}
+	create := func(name string) *client.Workspace {
+		w, err := broken.Admin.CreateWorkspace(ctx, client.WorkspaceRequest{Name: name})
+		workersMust(t, err)
+		return w
+	}
+	if w := create("early"); !w.InMemory || !strings.Contains(w.Notice, "its files are in memory") {
+		t.Errorf("without a node for its disk: %+v", w)
+	}
 
-	runCopies(t, broken.Admin, spec, nodetest.StartWorker(t, broken))
+	worker := nodetest.StartWorker(t, broken)
+	runCopies(t, broken.Admin, spec, worker)
+	for _, name := range []string{"a", "b", "c"} {
+		create(name)
+		nodetest.Eventually(t, func() error {
+			w, err := broken.Admin.Workspace(ctx, name)
+			if err == nil && (w.Node != worker.ID() || w.InMemory || w.Attempt != 1) {
+				err = fmt.Errorf("with a node for its disk: %+v", w)
+			}
+			return err
+		})
+	}
 }
 
 func TestMountsGoToNodesThatOfferThem(t *testing.T) {

@@ -119,6 +119,7 @@ func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err 
 	// Below the level, the options make the state refuse the command and name the nodes to upgrade.
 	spec.Durable = Durable(state) || l.Options.SetLabels || l.Options.TTL != nil
 	l.chooseDisk(state)
+	l.needVolumes(state)
 
 	encoded, err := fsm.Marshal(*spec)
 	if err != nil {
