@@ -200,19 +200,22 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 	killNode(c.addWorker("cedar"))
 	// Backups fail, because their key is missing.
 	c.admin("settings", "set", "backup.interval", "1h")
-	// S3 is down, and a workspace has changes that it cannot save.
-	s3.Close()
-	c.admin("workspace", "exec", "--namespace", "research", "notebook", "--", "sh", "-c", "echo unsaved > notes")
+	// A workspace cannot be saved, because its namespace's quota is used up.
+	c.admin("settings", "set", "storage.quotas", "{research: 1MiB}")
+	c.admin("workspace", "exec", "--namespace", "research", "notebook", "--", "sh", "-c", "head -c 3000000 /dev/urandom > more")
 	if _, _, code := c.run(c.init.AdminToken, "workspace", "save", "--namespace", "research", "notebook"); code == 0 {
-		t.Fatal("a save succeeded without S3")
+		t.Fatal("a save succeeded beyond the quota")
 	}
+	// S3 is down. An upload that notices it saves the wait for the next probe.
+	s3.Close()
+	c.admin("run", "--", "head", "-c", "100000", "/dev/urandom")
 	c.awaitProblems("bucket_failing", "backup_failing", "worker_lost", "workspace_save_failing", "level_held")
 	c.wantCheck(exitCritical)
 
 	status := c.admin("cluster", "status")
 	t.Log("\n" + status)
 	wantMatches(t, "the status", status, `^5 problems:`, `CRITICAL +The S3 bucket`, `Cause: .*connection refused`, `CRITICAL +Scheduled backups fail on server alder`,
-		`Cause: .*system.backup-key`, `Worker cedar is lost`, `nodes remove cedar`, `Workspace research/notebook has changes that cannot be saved`,
+		`Cause: .*system.backup-key`, `Cause: .*quota`, `Worker cedar is lost`, `nodes remove cedar`, `Workspace research/notebook has changes that cannot be saved`,
 		`workspace save --namespace research notebook`, `Node birch holds the cluster at feature level`, `KiB in S3, which is FAILING`)
 	metrics := c.metrics()
 	wantMatches(t, "the metrics", metrics, `holdfast_cluster_problem\{code="bucket_failing",severity="critical"\} 1`, `holdfast_cluster_problem\{code="no_leader",.*\} 0`,
@@ -237,6 +240,7 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 
 	// Each problem ends with its cause.
 	c.admin("settings", "unset", "backup.interval")
+	c.admin("settings", "unset", "storage.quotas")
 	again := httptest.NewServer(http.HandlerFunc(writeOnlyS3))
 	defer again.Close()
 	c.admin("settings", "set", "storage.s3", fmt.Sprintf("{url: %q, bucket: work, region: local, access_key: id, secret: system.s3}", again.URL))

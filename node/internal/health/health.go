@@ -61,11 +61,12 @@ func (n node) name() string { return cmp.Or(n.Name, string(n.ID)) }
 // Complete adds the problems and the bucket to a status.
 func (s *Service) Complete(ctx context.Context, status *client.ClusterStatus, viewer Viewer) {
 	f := s.gather(ctx, status)
-	s.askAges(ctx, f.workspaces, workspaceFacts.failing)
+	noBucket := len(f.bucketFailures()) > 0
+	s.askAges(ctx, f.workspaces, func(w workspaceFacts) bool { return noBucket || w.State.SaveError != "" })
 	status.Problems = f.problems(viewer)
 	status.Bucket = blobs.Monitor.Of(s.host).Usage()
 	if status.Bucket != nil {
-		status.Bucket.Failing = len(f.bucketFailures()) > 0
+		status.Bucket.Failing = noBucket
 	}
 }
 

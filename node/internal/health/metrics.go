@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/client"
+	"holdfast/fsm"
 )
 
 // scrapeTimeout leaves most of Prometheus' default of 10 s to the other collectors.
@@ -122,20 +123,17 @@ func (f *facts) diskMetrics(set setGauge) {
 }
 
 func (f *facts) workspaceMetrics(set setGauge) {
-	counts := map[string]int{}
-	ages := map[string]time.Duration{}
+	counts := map[fsm.WorkspacePhase]int{}
+	ages := map[fsm.WorkspacePhase]time.Duration{}
 	for _, w := range f.workspaces {
-		phase := "stopped"
-		if w.runningOn != "" {
-			phase = "running"
-		}
+		phase := w.Phase()
 		counts[phase]++
 		if !w.unsavedSince.IsZero() {
 			ages[phase] = max(ages[phase], f.now.Sub(w.unsavedSince))
 		}
 	}
-	for _, phase := range []string{"running", "stopped"} {
-		set(workspacesDesc, float64(counts[phase]), phase)
-		set(unsavedDesc, ages[phase].Seconds(), phase)
+	for _, phase := range fsm.WorkspacePhases {
+		set(workspacesDesc, float64(counts[phase]), string(phase))
+		set(unsavedDesc, ages[phase].Seconds(), string(phase))
 	}
 }

@@ -52,7 +52,7 @@ func TestMetrics(t *testing.T) {
 	f.nodes[1].Name = "a"
 	for _, age := range []time.Duration{90 * time.Second, time.Second} {
 		w := testWorkspace("team", fmt.Sprint(age))
-		w.runningOn = "w"
+		w.Run = &fsm.TaskView{State: fsm.Running}
 		w.unsavedSince = testNow.Add(-age)
 		f.workspaces = append(f.workspaces, w)
 	}

@@ -41,7 +41,7 @@ func healthy() *facts {
 }
 
 func testWorkspace(namespace, name string) workspaceFacts {
-	return workspaceFacts{Workspace: fsm.Workspace{Namespace: namespace, Name: name}, durable: true}
+	return workspaceFacts{WorkspaceRecord: fsm.WorkspaceRecord{Workspace: fsm.Workspace{Namespace: namespace, Name: name}, Durable: true}}
 }
 
 // faults has a way to cause each problem and no other, and what it must then say.
@@ -77,9 +77,9 @@ var faults = map[string]struct {
 		f.nodes[3].Abilities = []string{fsm.MissingAbility + "landlock"}
 	}, "Node w cannot create sandboxes"},
 	"no_volumes":             {func(f *facts) { f.nodes[3].Abilities = []string{"sandbox"} }, "e2fsprogs"},
-	"workspace_save_failing": {func(f *facts) { f.workspaces[0].state.SaveError = "over quota" }, "workspace save --namespace team dev"},
-	"workspace_stranded":     {func(f *facts) { f.workspaces[0].state.Dirty, f.workspaces[0].homeLost = true, true }, "team/dev may have unsaved"},
-	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].state.Rollback.Copy = "old" }, "team/dev resumed"},
+	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError = "over quota" }, "workspace save --namespace team dev"},
+	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
+	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},
 	"service_unreachable":    {func(f *facts) { f.reports[0].Unreachable = map[string]string{"sink:pager": "refused"} }, "sink:pager"},
 	"certificate_expiring":   {func(f *facts) { f.reports[0].Expiring, f.reports[1].Expiring = []string{"w"}, []string{"w"} }, "certificate of w will"},
 	"level_held": {func(f *facts) {
@@ -87,7 +87,7 @@ var faults = map[string]struct {
 		f.nodes[3].FeatureLevel = 3
 		f.nodes[3].Abilities = nil // that release does not announce its disk
 	}, "Node w holds the cluster at feature level 3"},
-	"workspace_old_mode": {func(f *facts) { f.workspaces[0].durable = false }, "workspace stop --namespace team dev"},
+	"workspace_old_mode": {func(f *facts) { f.workspaces[0].Durable = false }, "workspace stop --namespace team dev"},
 }
 
 func TestEachFaultIsOneProblem(t *testing.T) {
@@ -113,6 +113,22 @@ func TestEachFaultIsOneProblem(t *testing.T) {
 	}
 }
 
+func TestChangesCannotBeSavedWithoutTheBucket(t *testing.T) {
+	f := healthy()
+	f.workspaces = []workspaceFacts{testWorkspace("team", "changed"), testWorkspace("team", "clean"), testWorkspace("team", "unknown")}
+	f.workspaces[0].unsavedSince = anHourAgo
+	f.workspaces[0].confirmed = true
+	f.workspaces[1].confirmed = true
+	f.workspaces[2].unsavedSince = anHourAgo
+	if p := saveFailing(f, seesAll); p != nil {
+		t.Errorf("with the bucket: %+v", p)
+	}
+	f.reports[0].BucketError = "refused"
+	if p := saveFailing(f, seesAll); p == nil || !slices.Equal(p.Subjects, []string{"team/changed"}) || !p.Since.Equal(anHourAgo) {
+		t.Errorf("without it: %+v", p)
+	}
+}
+
 func TestCriticalProblemsComeFirst(t *testing.T) {
 	if !slices.IsSortedFunc(checks, func(a, b check) int { return strings.Compare(a.severity, b.severity) }) {
 		t.Error("a warning comes before a critical problem")
@@ -125,11 +141,11 @@ func TestProblemsShowOnlyWhatTheViewerMaySee(t *testing.T) {
 	for _, fault := range faults {
 		fault.inject(f)
 	}
-	f.workspaces[0].state.SaveError = "hidden-file"
+	f.workspaces[0].State.SaveError = "hidden-file"
 	f.workspaces[0].unsavedSince = anHourAgo
 	f.reports[0] = report{server: "a", BackupError: "hidden-path", BucketError: "hidden-url", Unreachable: map[string]string{"hidden-sink": "hidden-host"}, Expiring: []string{"hidden-service"}}
 	own := testWorkspace("team", "dev")
-	own.state.SaveError = "over quota"
+	own.State.SaveError = "over quota"
 	f.workspaces = append(f.workspaces, own)
 
 	found := f.problems(Viewer{Workspace: func(w fsm.Workspace) bool { return w.Namespace == "team" }})
@@ -151,7 +167,7 @@ func TestProblemsAreBounded(t *testing.T) {
 	f := healthy()
 	for i := range 5000 {
 		w := testWorkspace("team", fmt.Sprint("w", i))
-		w.durable = false
+		w.Durable = false
 		f.workspaces = append(f.workspaces, w)
 	}
 	found := f.problems(seesAll)

@@ -13,31 +13,19 @@ import (
 	"holdfast/node/internal/workspace"
 )
 
-// workspaceFacts is a workspace with what the checks need of its task and node.
+// workspaceFacts is a workspace with the age of its unsaved changes.
 type workspaceFacts struct {
-	fsm.Workspace
-	state     fsm.WorkspaceState
-	durable   bool
-	runningOn fsm.NodeID // empty unless it runs
-	homeLost  bool       // the node with its files is lost
+	fsm.WorkspaceRecord
 	// unsavedSince is zero if all is saved. Until its node is asked, it is the earliest possible time.
 	unsavedSince time.Time
+	confirmed    bool // by its node
 }
 
-func (w workspaceFacts) failing() bool { return w.state.SaveError != "" }
-
 func workspacesOf(state *fsm.State) (all []workspaceFacts) {
-	view := state.View()
-	for row := range fsm.Workspaces.Scan(view, "", "") {
-		w := workspaceFacts{Workspace: row}
-		w.state, w.durable = fsm.WorkspaceStates.Get(view, row.Key())
-		if task, ok := state.Task(row.Task); ok && task.State == fsm.Running {
-			w.runningOn = task.Node
-		}
-		home, _ := state.Node(w.state.Copy.Node)
-		w.homeLost = home.Lost
-		if w.state.Dirty {
-			w.unsavedSince = time.Unix(0, cmp.Or(row.SavedAt, row.CreatedAt))
+	for _, record := range state.Workspaces("") {
+		w := workspaceFacts{WorkspaceRecord: record}
+		if w.UnsavedOnDisk() || w.Phase() == fsm.PhaseRunning {
+			w.unsavedSince = time.Unix(0, cmp.Or(w.SavedAt, w.CreatedAt))
 		}
 		all = append(all, w)
 	}
@@ -48,8 +36,8 @@ func workspacesOf(state *fsm.State) (all []workspaceFacts) {
 func (s *Service) askAges(ctx context.Context, all []workspaceFacts, wanted func(workspaceFacts) bool) {
 	nodes := map[fsm.NodeID]bool{}
 	for _, w := range all {
-		if w.runningOn != "" && !w.homeLost && wanted(w) {
-			nodes[w.runningOn] = true
+		if w.Assigned() && !w.Home.Lost && wanted(w) {
+			nodes[w.Run.Node] = true
 		}
 	}
 	if len(nodes) == 0 {
@@ -57,11 +45,14 @@ func (s *Service) askAges(ctx context.Context, all []workspaceFacts, wanted func
 	}
 	ages := workspace.Feature.Of(s.host).Unsaved(ctx, nodes)
 	for i := range all {
-		switch age, known := ages[all[i].Task]; {
-		case known && age > 0:
+		age, known := ages[all[i].Task]
+		if !known || !all[i].Durable { // the older mode does not track changes
+			continue
+		}
+		all[i].confirmed = true
+		all[i].unsavedSince = time.Time{}
+		if age > 0 {
 			all[i].unsavedSince = s.host.Now().Add(-age)
-		case known:
-			all[i].unsavedSince = time.Time{}
 		}
 	}
 }
@@ -118,7 +109,11 @@ func (a affected) oldestChange() *time.Time {
 }
 
 func saveFailing(f *facts, viewer Viewer) *client.ClusterProblem {
-	a := f.workspacesWhere(viewer, workspaceFacts.failing)
+	// A save retries for a while before it fails, but without the bucket none can succeed.
+	noBucket := len(f.bucketFailures()) > 0
+	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool {
+		return w.State.SaveError != "" || noBucket && w.confirmed && !w.unsavedSince.IsZero()
+	})
 	if a.total == 0 {
 		return nil
 	}
@@ -126,7 +121,7 @@ func saveFailing(f *facts, viewer Viewer) *client.ClusterProblem {
 		"Fix the cause, then run 'holdfast workspace save NAME'. Do not remove its node before that.")
 	p.Since = a.oldestChange()
 	if len(a.visible) > 0 {
-		p.Cause = a.visible[0].state.SaveError
+		p.Cause = cmp.Or(a.visible[0].State.SaveError, "the S3 bucket cannot be used")
 	}
 	if len(a.visible) > 0 && a.total > 1 {
 		p.Cause = fmt.Sprintf("%s: %s", a.visible[0].Key(), p.Cause)
@@ -135,7 +130,7 @@ func saveFailing(f *facts, viewer Viewer) *client.ClusterProblem {
 }
 
 func stranded(f *facts, viewer Viewer) *client.ClusterProblem {
-	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return w.state.Dirty && w.homeLost })
+	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return w.UnsavedOnDisk() && w.Home.Lost })
 	if a.total == 0 {
 		return nil
 	}
@@ -146,7 +141,7 @@ func stranded(f *facts, viewer Viewer) *client.ClusterProblem {
 }
 
 func rolledBack(f *facts, viewer Viewer) *client.ClusterProblem {
-	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return w.state.Rollback.Copy != "" && !w.state.Rollback.Seen })
+	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return w.State.Rollback.Happened() && !w.State.Rollback.Seen })
 	if a.total == 0 {
 		return nil
 	}
@@ -155,7 +150,7 @@ func rolledBack(f *facts, viewer Viewer) *client.ClusterProblem {
 }
 
 func oldMode(f *facts, viewer Viewer) *client.ClusterProblem {
-	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return !w.durable })
+	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return !w.Durable })
 	if a.total == 0 {
 		return nil
 	}
