@@ -22,6 +22,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/sessions"
@@ -238,6 +239,7 @@ func (s *server) proxyPort(c *call, w fsm.Workspace, port int) {
 				r.Out.Header.Set("X-Forwarded-Host", local) // Next.js refuses a form unless the two agree
 			}
 			dropOwnCredentials(r.Out.Header)
+			e2b.Feature.Of(s.host).DropCredentials(r.Out.Header, isOwnCredential)
 		},
 		ModifyResponse: func(r *http.Response) error {
 			confineResponse(r.Header, public, port)

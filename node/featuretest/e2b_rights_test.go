@@ -191,3 +191,35 @@ func TestPreviewsEndWithTheirSecret(t *testing.T) {
 	n.update(t, "alice", client.UserUpdate{Password: new(loginPassword + " again")})
 	visit(http.StatusUnauthorized, shared)
 }
+
+// guards P8
+func TestApplicationsSeeNoCredentialOfE2B(t *testing.T) {
+	t.Parallel()
+	n := rightsNode(t)
+	token := n.Token(t, "submitter")
+	owner, key := n.Client(t, token), client.E2BKey(token, "default")
+	box := rightsOpen(t, n, key, "", "{}")
+	workspaceServe(t, owner, box.ID, 3000, previewEcho)
+	preview := accessMust(owner.PreviewWorkspace(t.Context(), box.ID, 3000, client.PreviewRequest{}))(t)
+
+	for address, admission := range map[string][]string{preview.URL: {client.PreviewTokenHeader, preview.Token}, box.url(3000): {e2b.TrafficHeader, box.Traffic}} {
+		for _, c := range []struct {
+			header, value string
+			arrives       bool
+		}{
+			{"X-Api-Key", key, false},
+			{"X-Api-Key", token, false},
+			{"Authorization", "Bearer " + key, false},
+			{"Authorization", "Bearer " + token + "@default", false},
+			{"X-Access-Token", box.Access, false},
+			{e2b.TrafficHeader, box.Traffic, false},
+			{"X-Api-Key", "the-applications-own", true},
+			{"X-Access-Token", "the.applications-own", true},
+		} {
+			seen := rightsVisit(t, n, http.StatusCreated, address, append([]string{c.header, c.value}, admission...)...)
+			if strings.Contains(seen, c.value) != c.arrives {
+				t.Errorf("%s: %s: %.12s... arrives: want %v", address, c.header, c.value, c.arrives)
+			}
+		}
+	}
+}
