@@ -27,7 +27,7 @@ token's name. A denial suggests the missing rule. Each node also limits paths to
 its own sandbox.paths.`,
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
-	c.AddCommand(a.policyShowCmd(), a.policySetCmd())
+	c.AddCommand(a.policyShowCmd(), a.policySetCmd(), a.policyPermitHostCmd())
 	c.AddCommand(a.revisionCmds(client.VersionedPolicy)...)
 	return c
 }

@@ -116,12 +116,12 @@ func (s *server) mayPreview(c *pipeline.Caller, w fsm.Workspace, shared bool) er
 		return err
 	}
 	rules, ok := s.cfg.Grants.(interface {
-		RefusesPreview(principal string, role fsm.Role, shared bool) string
+		RefusesPreviewIn(namespace, principal string, role fsm.Role, shared bool) string
 	})
 	if !ok {
 		return newProblem(client.CodeGrantDenied, "this node's policy does not know previews")
 	}
-	if why := rules.RefusesPreview(c.Principal, c.PolicyRole(), shared); why != "" {
+	if why := rules.RefusesPreviewIn(w.Namespace, c.Principal, c.PolicyRole(), shared); why != "" {
 		return newProblem(client.CodeGrantDenied, "%s", why)
 	}
 	task, ok := s.host.State.Task(w.Task)

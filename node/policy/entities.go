@@ -14,6 +14,7 @@ const (
 	typePrincipal cedar.EntityType = "Principal" // as in token:k7m2qx4t9a or local:0
 	typeToken     cedar.EntityType = "Token"     // the name of a token: all that have it
 	typeRole      cedar.EntityType = "Role"      // and all above it
+	typeTenant    cedar.EntityType = "Tenant"    // the name of a namespace: all that act in it
 	typeAction    cedar.EntityType = "Action"    // read, write, use
 	typePath      cedar.EntityType = "Path"      // of a node; with what is below it
 	typeNetwork   cedar.EntityType = "Network"   // a network class
@@ -25,8 +26,8 @@ func uid(t cedar.EntityType, id string) cedar.EntityUID {
 }
 
 // entity is a principal with the groups that it is in.
-func (g *Grants) entity(principal string, role fsm.Role) cedar.Entity {
-	var groups []cedar.EntityUID
+func (g *Grants) entity(principal string, role fsm.Role, namespace string) cedar.Entity {
+	groups := []cedar.EntityUID{uid(typeTenant, fsm.NamespaceName(namespace))}
 	if rank(role) > 0 {
 		groups = append(groups, uid(typeRole, role.String()))
 	}

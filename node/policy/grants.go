@@ -84,10 +84,10 @@ func (g *Grants) current() *rules {
 func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client.ProblemField {
 	r := g.current()
 	asked := partsOf(spec)
-	if allowed := g.parts(r, principal, role); asked&^allowed == 0 && spec.Image == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
+	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && spec.Image == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
 		return nil // most specs
 	}
-	who := g.entity(principal, role)
+	who := g.entity(principal, role, spec.Shape.Namespace)
 	out := r.refusedImage(who, spec)
 	for i, p := range parts {
 		if asked&(1<<i) != 0 {
@@ -136,21 +136,22 @@ func partsOf(spec *fsm.Spec) (set partSet) {
 type asker struct {
 	principal string
 	role      fsm.Role
+	namespace string
 }
 
 // maxAskers bounds what is remembered; beyond it, it begins anew.
 const maxAskers = 4096
 
 // parts remembers which of the parts a principal may use.
-func (g *Grants) parts(r *rules, principal string, role fsm.Role) partSet {
-	key := asker{principal, role}
+func (g *Grants) parts(r *rules, principal string, role fsm.Role, namespace string) partSet {
+	key := asker{principal, role, namespace}
 	r.mu.RLock()
 	set, known := r.known[key]
 	r.mu.RUnlock()
 	if known {
 		return set
 	}
-	who := g.entity(principal, role)
+	who := g.entity(principal, role, namespace)
 	for i, p := range parts {
 		if r.refuses(who, "use", p.resource) == "" {
 			set |= 1 << i

@@ -17,6 +17,9 @@ func FeatureLevel(text string) (level uint32, name string) {
 			if p, _ := outbound.ParsePattern(string(id.ID)); id.Type == typeHost && p.Host == outbound.AnyHost {
 				level, name = fsm.HostsLevel, id.String()
 			}
+			if id.Type == typeTenant {
+				level, name = 4, string(id.Type)
+			}
 			if level > 2 {
 				return
 			}

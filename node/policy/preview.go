@@ -13,10 +13,15 @@ const (
 	previewShared  = "shared"
 )
 
-// RefusesPreview says why a principal may not have a preview link, or nothing. A
-// shared link needs both permissions.
+// RefusesPreview is RefusesPreviewIn for the default namespace.
 func (g *Grants) RefusesPreview(principal string, role fsm.Role, shared bool) string {
-	r, who := g.current(), g.entity(principal, role)
+	return g.RefusesPreviewIn(fsm.DefaultNamespace, principal, role, shared)
+}
+
+// RefusesPreviewIn says why a principal may not have a preview link in a namespace, or
+// nothing. A shared link needs both permissions.
+func (g *Grants) RefusesPreviewIn(namespace, principal string, role fsm.Role, shared bool) string {
+	r, who := g.current(), g.entity(principal, role, namespace)
 	why := r.refuses(who, "use", uid(typePreview, previewPrivate))
 	if why == "" && shared {
 		why = r.refuses(who, "use", uid(typePreview, previewShared))

@@ -136,7 +136,7 @@ func entities(v cedar.Value) (out []cedar.EntityUID) {
 // vocabulary has the names of each type; nil where they are not fixed.
 func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 	switch t {
-	case typePrincipal, typeToken, typePath, typeHost, typeRegistry, typeSecret, typeNamespace:
+	case typePrincipal, typeToken, typePath, typeHost, typeRegistry, typeSecret, typeNamespace, typeTenant:
 		return nil, true
 	case typeRole:
 		for _, r := range ladder {
@@ -154,7 +154,7 @@ func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 
 func knownType(t cedar.EntityType) error {
 	if _, ok := vocabulary(t); !ok {
-		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Action, Path, Host, Registry, Secret, Namespace, Network, Preview or Grant", t)
+		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Registry, Secret, Namespace, Network, Preview or Grant", t)
 	}
 	return nil
 }
@@ -169,6 +169,8 @@ func known(t cedar.EntityType, id string) error {
 		return fmt.Errorf("there is no %s::%q: want one of %s", t, id, strings.Join(names, ", "))
 	case t == typeSecret && !secretID.MatchString(id), t == typeNamespace && !namespaceID.MatchString(id):
 		return fmt.Errorf(`invalid %s::%q: want Secret::"NAMESPACE/NAME" or Namespace::"NAMESPACE", without wildcards`, t, id)
+	case t == typeTenant && !namespaceID.MatchString(id):
+		return fmt.Errorf("invalid Tenant::%q: want the name of a namespace, without wildcards", id)
 	case t == typeHost:
 		return knownHost(id)
 	case t == typeRegistry && !validRegistry(id):
@@ -195,7 +197,7 @@ func (r *rules) try() error {
 		resources = append(resources, p.resource)
 	}
 	for _, role := range ladder {
-		who := g.entity("token:any", role)
+		who := g.entity("token:any", role, "")
 		for _, action := range []string{"read", "write", "use", "connect"} {
 			for _, what := range resources {
 				if _, d := r.ask(who, action, what); len(d.Errors) > 0 {

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+)
+
+func (a *app) policyPermitHostCmd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "permit-host HOST...", Short: "Let a namespace's submitters connect to hosts", Args: cobra.ArbitraryArgs,
+		Long: `Add a rule for each host that lets the submitters of the current namespace pass it
+to --allow-host, or use a template that has it. The other rules stay, and a forbid
+still wins. To take a rule back, use 'policy rollback', or 'policy show' and 'policy set'.`,
+		Example: `  holdfast policy permit-host pypi.org files.pythonhosted.org --namespace ml
+  holdfast policy permit-host deb.debian.org --everywhere`,
+	}
+	everywhere := c.Flags().Bool("everywhere", false, "permit the submitters of every namespace")
+	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, hosts []string) (*client.Policy, error) {
+		if len(hosts) == 0 {
+			return nil, usagef("name at least one host, such as pypi.org")
+		}
+		return a.permitHosts(ctx, cl, hosts, *everywhere)
+	}, func(p *client.Policy) { a.say("the policy holds from log index %d on", p.Index) })
+	return c
+}
+
+// permitHosts adds the rules that the policy lacks.
+func (a *app) permitHosts(ctx context.Context, cl *client.Client, hosts []string, everywhere bool) (*client.Policy, error) {
+	cfg, err := a.clientConfig()
+	if err != nil {
+		return nil, err
+	}
+	current, err := cl.Policy(ctx)
+	if err != nil {
+		return nil, err
+	}
+	condition := fmt.Sprintf(" when { principal in Tenant::%q }", cmp.Or(cfg.Namespace, "default"))
+	if everywhere {
+		condition = ""
+	}
+	text := "\n" + strings.TrimRight(current.Text, "\n")
+	var added []string
+	for _, host := range hosts {
+		rule := fmt.Sprintf(`permit (principal in Role::"submitter", action == Action::"connect", resource in Host::%q)%s;`, strings.ToLower(host), condition)
+		if !strings.Contains(text, "\n"+rule) {
+			text += "\n" + rule
+			added = append(added, rule)
+		}
+	}
+	if len(added) == 0 {
+		return current, nil
+	}
+	changed, err := cl.SetPolicy(ctx, strings.TrimLeft(text, "\n")+"\n")
+	if err != nil {
+		return nil, locateInRules(err, "the new rules")
+	}
+	for _, rule := range added {
+		a.note("added: %s", clean(rule))
+	}
+	return changed, nil
+}
