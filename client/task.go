@@ -42,7 +42,7 @@ type TaskSpec struct {
 	Image        string `json:"image,omitempty" maxLength:"512" doc:"OCI image to run on, imported or from a registry, as [REGISTRY/]NAME[:TAG][@sha256:DIGEST]; the defaults are docker.io and latest. Pinned to a digest at submission"`
 	ImageSecret  string `json:"image_secret,omitempty" maxLength:"64" doc:"Stored secret with the registry's USER:PASSWORD or a Docker config.json"`
 	NoEntrypoint bool   `json:"no_entrypoint,omitempty" doc:"Do not put the image's entrypoint before the command"`
-	Writable     bool   `json:"writable,omitempty" doc:"Give the image a private writable root, of disk_bytes or 2 GiB, and run as its user"`
+	Writable     bool   `json:"writable,omitempty" doc:"Give the task a private writable root, of disk_bytes or 2 GiB, and run as the image's user. Without an image, /usr and /etc stay the node's, and read-only"`
 	User         string `json:"user,omitempty" maxLength:"129" doc:"USER[:GROUP] to run as on a writable image, by name or number; default the image's, or root"`
 
 	AllowHosts  []string          `json:"allow_hosts,omitempty" maxItems:"64" doc:"Destinations to open: HOST[:PORT], *.DOMAIN[:PORT], or *[:PORT] for every public host; default ports 80 and 443"`

@@ -15,6 +15,7 @@ type TemplateRequest struct {
 	Save string    `json:"save,omitempty" doc:"A named save, whose files every user of the template gets"`
 
 	PublicPorts bool `json:"public_ports,omitempty" doc:"Whoever knows the ID of an E2B sandbox reaches its ports, if the policy lets its creator share previews"`
+	Replace     bool `json:"replace,omitempty" doc:"Take the place of a template of this name, if the caller may delete that"`
 }
 
 // Template is a named image or save with limits and grants, from which E2B's SDKs
@@ -28,6 +29,9 @@ type Template struct {
 	CreatedAt *time.Time `json:"created_at,omitempty"`
 
 	PublicPorts bool `json:"public_ports,omitempty"`
+
+	Notice      string `json:"notice,omitempty" doc:"From create: what it lacks, or why it could not be tried"`
+	HostsNotice string `json:"hosts_notice,omitempty" doc:"From create: set if the policy does not permit its hosts to every submitter"`
 }
 
 // TemplateList holds a namespace's templates, with the built-in ones.
@@ -35,13 +39,14 @@ type TemplateList struct {
 	Templates []Template `json:"templates"`
 }
 
-// CreateTemplate stores a template.
+// CreateTemplate stores a template. It first starts a sandbox from one that has an
+// image, which may have to be pulled.
 func (c *Client) CreateTemplate(ctx context.Context, req TemplateRequest, opts ...CallOption) (*Template, error) {
 	if req.Spec != nil {
 		spec := req.Spec.whole()
 		req.Spec = &spec
 	}
-	return mutateAs[Template](ctx, c, "create template", http.MethodPost, "/v1/templates", req, opts)
+	return workspaceCall[Template](ctx, c, "create template", request{method: http.MethodPost, path: "/v1/templates"}, req, opts...)
 }
 
 // Templates lists the namespace's templates.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -50,10 +51,11 @@ func (a *app) templateCreateCmd() *cobra.Command {
 		Use: "create NAME", Short: "Create a template", Args: exactArgs(1),
 		Long: `Create a template, with the limits and grants of 'holdfast workspace create'.
 
-An image is writable unless you pass --writable=false. With --from-save, everybody
-who may create workspaces in the namespace can read the save's files. Name a
-template base or code-interpreter-v1 to change what Sandbox.create() starts.`,
-		Example: `  holdfast template create python --image python:3.13 --memory 2GiB --allow-host pypi.org
+An image is tried in a sandbox first, and is writable unless you pass --writable=false.
+With --from-save, everybody who may create workspaces in the namespace can read the
+save's files. Name a template base or code-interpreter-v1 to change what
+Sandbox.create() starts.`,
+		Example: `  holdfast template create python --image python:3.13 --memory 2GiB --allow-host pypi.org --permit-hosts
   holdfast template create project --from-save prepared`,
 	}
 	var flags specFlags
@@ -65,6 +67,8 @@ template base or code-interpreter-v1 to change what Sandbox.create() starts.`,
 	}
 	save := f.String("from-save", "", "start with the files, image, limits and grants of this named save")
 	public := f.Bool("public-ports", false, "let whoever knows an E2B sandbox's ID reach its ports")
+	replace := f.Bool("replace", false, "take the place of a template of this name")
+	permit := f.Bool("permit-hosts", false, "also let the namespace's submitters connect to its hosts, as 'policy permit-host' does; for admins")
 	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Template, error) {
 		if flags.stdin || f.Changed("input") {
 			return nil, usagef("a template takes its files from --image or --from-save, not from --input or --stdin")
@@ -74,10 +78,21 @@ template base or code-interpreter-v1 to change what Sandbox.create() starts.`,
 			return nil, err
 		}
 		spec.Writable = spec.Writable || spec.Image != "" && !f.Changed("writable")
-		t, err := cl.CreateTemplate(ctx, client.TemplateRequest{Name: args[0], Spec: &spec, Save: *save, PublicPorts: *public})
+		if spec.Image != "" {
+			a.note("trying the template, which may have to pull its image")
+		}
+		t, err := cl.CreateTemplate(ctx, client.TemplateRequest{Name: args[0], Spec: &spec, Save: *save, PublicPorts: *public, Replace: *replace})
 		if err != nil {
 			return nil, byWorkspaceFlags(err)
 		}
+		if *permit {
+			if _, err := a.permitHosts(ctx, cl, t.Spec.AllowHosts, false); err != nil {
+				return nil, fmt.Errorf("template %s was created, but its hosts were not permitted: %w", t.Name, err)
+			}
+			t.HostsNotice = ""
+		}
+		a.warnIfAny(t.Notice)
+		a.warnIfAny(t.HostsNotice)
 		return t, nil
 	}, func(t *client.Template) { a.say("template %s created", clean(t.Name)) })
 	return c

@@ -8,8 +8,11 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workspace"
+	"holdfast/sandbox"
 )
 
 // e2bBodyIdle outlasts the pauses between the keep-alives of an SDK's input stream.
@@ -33,7 +36,10 @@ func isE2B(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, e2b.Pref
 // takeE2B makes the credential of an E2B SDK that of the request.
 func (s *server) takeE2B(c *call) *problem {
 	if e2b.IsSignedURL(c.r) {
-		return newProblem(client.CodeUnauthenticated, e2b.NoSignedURLs)
+		u := *c.r.URL
+		u.Path, u.RawPath = e2b.Prefix+"/files", ""
+		c.r.URL = &u
+		c.w.Header().Set("Access-Control-Allow-Origin", "*") // the URL is the whole credential, and is meant for browsers
 	}
 	if _, served := s.operations["e2b-get"]; !served || !isE2B(c.r) {
 		return nil
@@ -73,6 +79,7 @@ func (s *server) serveE2B(ctx context.Context, c *call, _ *e2bInput) (_ *written
 	svc := e2b.Feature.Of(s.host)
 	req := e2b.Request{
 		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.host.State), ":443"), MaxShare: previewMaxShare.Get(s.host.State),
+		Defaults: s.addSandboxDefaults,
 		Template: func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
 			return s.useTemplate(ctx, c.Caller, name, customize)
 		},
@@ -90,6 +97,18 @@ func (s *server) serveE2B(ctx context.Context, c *call, _ *e2bInput) (_ *written
 	r.Body = io.NopCloser(pausingBody{&idleReader{c: c, idle: e2bBodyIdle, now: s.cfg.Now}})
 	svc.Serve(streamable{flushable{c.w}}, r, req)
 	return nil, nil
+}
+
+// addSandboxDefaults gives a sandbox what programs for E2B expect, as far as the nodes can.
+func (s *server) addSandboxDefaults(req *client.WorkspaceRequest) {
+	if s.host.State.RequireLevel(4, "").Code != fsm.OK {
+		return
+	}
+	// A save keeps the kind of root that it was made with.
+	fresh := req.Spec.Image == "" && req.From == "" && req.FromSave == ""
+	if fresh && workspace.AnyNodeSuits(s.host.State, &fsm.Shape{Abilities: []string{sandbox.AbilityWritable}}) {
+		req.Spec.Writable = true
+	}
 }
 
 // pausingBody has a deadline only during a read. One that stayed would end a long response.

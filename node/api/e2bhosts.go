@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -42,7 +43,7 @@ func (s *server) serveE2BHost(c *call) bool {
 	case !underDomain || label != first || port > 65535 || !e2b.Enabled.Get(s.host.State):
 		previewError(c, http.StatusNotFound, "sandboxes are not served under this domain")
 	case e2b.IsServiceHost(label):
-		previewError(c, http.StatusUnauthorized, "this needs the sandbox's access token; "+e2b.NoSignedURLs)
+		previewError(c, http.StatusUnauthorized, "this needs the sandbox's access token, or a signed URL")
 	default:
 		s.serveE2BPort(c, match[2], port)
 	}
@@ -51,7 +52,8 @@ func (s *server) serveE2BHost(c *call) bool {
 
 func (s *server) serveE2BPort(c *call, id string, port int) {
 	presented := c.r.Clone(c.r.Context())
-	presented.Header = http.Header{e2b.TrafficHeader: c.r.Header[e2b.TrafficHeader]} // other headers are the application's
+	presented.URL = new(url.URL) // the application's, like the other headers
+	presented.Header = http.Header{e2b.TrafficHeader: c.r.Header[e2b.TrafficHeader]}
 	check := func() (fsm.Workspace, *pipeline.Caller, error) { return s.publicSandbox(id) }
 	if e2b.FromSDK(presented) {
 		check = func() (fsm.Workspace, *pipeline.Caller, error) { return s.privateSandbox(presented, c.Source, id) }
@@ -90,11 +92,13 @@ func (s *server) privateSandbox(r *http.Request, source, id string) (w fsm.Works
 
 // publicSandbox admits anybody while the shared pass in the sandbox's labels is good.
 func (s *server) publicSandbox(id string) (fsm.Workspace, *pipeline.Caller, error) {
+	refusal := newProblem(client.CodeNotFound, "the sandbox was not found").withStatus(http.StatusBadGateway)
 	for _, n := range append(fsm.Namespaces.List(s.host.State, ""), fsm.Namespace{Name: fsm.DefaultNamespace}) {
 		w, exists := fsm.Workspaces.Get(s.host.State, n.Name+"/"+id)
 		if !exists || !e2b.BelongsTo(id, n.Name) {
 			continue
 		}
+		refusal = newProblem(client.CodeForbidden, "this sandbox is private: send its trafficAccessToken in the header %s, or create it with network.allowPublicTraffic", e2b.TrafficHeader)
 		label := s.previewHostLabel(w, e2b.PassPort)
 		shown := s.showWorkspace(&call{Caller: &pipeline.Caller{}}, w)
 		if pass, err := openPreviewPass(s.host.State, label, e2b.Pass(&shown)); err == nil && pass.Shared && !pass.OnlyLink {
@@ -103,5 +107,5 @@ func (s *server) publicSandbox(id string) (fsm.Workspace, *pipeline.Caller, erro
 			}
 		}
 	}
-	return fsm.Workspace{}, nil, newProblem(client.CodeForbidden, "this sandbox is private or gone: send its trafficAccessToken in the header %s, or create it with network.allowPublicTraffic", e2b.TrafficHeader)
+	return fsm.Workspace{}, nil, refusal
 }

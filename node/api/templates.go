@@ -25,8 +25,8 @@ func init() {
 	addRoutes(func(s *server) {
 		register(s, workspaceRoute(operation{
 			id: "create-template", access: forSubmitter, method: http.MethodPost, path: "/v1/templates", status: http.StatusCreated,
-			summary: "Create a template", mutation: true, body: client.TemplateRequest{}, problems: []string{client.CodeGrantDenied},
-			description: "A template grants nothing: the policy is asked for each caller that uses it. Replacing a built-in template needs an operator.",
+			summary: "Create a template", mutation: true, long: true, body: client.TemplateRequest{}, problems: []string{client.CodeGrantDenied},
+			description: "A template grants nothing: the policy is asked for each caller that uses it. One with an image or a start command is first tried in a sandbox. Replacing a built-in template needs an operator.",
 		}), s.createTemplate)
 		register(s, workspaceRoute(operation{
 			id: "list-templates", access: forViewer, method: http.MethodGet, path: "/v1/templates",
@@ -95,6 +95,11 @@ func (s *server) createTemplate(ctx context.Context, c *call, in *bodyInput) (*r
 			return nil, err
 		}
 	}
+	if req.Replace {
+		if err := s.pipe.Check(c.Caller, "delete-template", pipeline.Resource{Kind: "template", Name: t.Name, Owner: t.Owner}); err != nil {
+			return nil, err
+		}
+	}
 	t.Spec, _ = json.Marshal(spec) // it was just decoded
 	trial, p := newLaunch("template", c.Principal, client.WorkspaceStart{})
 	if p == nil {
@@ -103,12 +108,26 @@ func (s *server) createTemplate(ctx context.Context, c *call, in *bodyInput) (*r
 	if p != nil {
 		return nil, p
 	}
-	index, _, err := s.proposeChange(ctx, c, fsm.CmdCreateTemplate, in.Key, t)
+	_, exists := fsm.Templates.Get(s.host.State, c.target)
+	var notice string
+	if !exists || req.Replace { // otherwise this is refused below, or is a retry
+		if notice, p = s.tryTemplate(ctx, c, t, trial.Spec); p != nil {
+			return nil, p
+		}
+	}
+	kind, body := fsm.CmdCreateTemplate, any(t)
+	if req.Replace && (exists || s.host.State.RequireLevel(4, "").Code == fsm.OK) {
+		anyOwner := s.pipe.Check(c.Caller, "delete-template", pipeline.Resource{Kind: "template"}) == nil
+		kind, body = fsm.CmdReplaceTemplate, fsm.ReplaceTemplate{Template: t, AnyOwner: anyOwner}
+	}
+	index, _, err := s.proposeChange(ctx, c, kind, in.Key, body)
 	if err != nil {
 		return nil, err
 	}
 	t.CreatedAt = s.cfg.Now().UnixNano()
 	out, err := showTemplate(t)
+	out.Notice = notice
+	out.HostsNotice = s.hostsNotice(trial.Spec)
 	return &reply[client.Template]{Freshness{Index: index}, out}, err
 }
 

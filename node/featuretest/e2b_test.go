@@ -46,7 +46,7 @@ func TestE2B(t *testing.T) {
 	mcpContains(t, control("wrong", "POST /sandboxes", "{}"), `401 {"code":401,"message"`, "holdfast e2b env")
 	mcpContains(t, control(key, "GET /templates/aliases/online", "")+control(key, "GET /templates/aliases/typo", ""), `200 {"public":false,"templateID":"online"}`, "404 ")
 	signed := accessMust(n.HTTP.Get(mcpOrigin(n.Node) + "/files?path=a&signature=v1_a"))(t)
-	mcpContains(t, string(accessMust(io.ReadAll(signed.Body))(t)), "does not support signed file URLs")
+	mcpContains(t, string(accessMust(io.ReadAll(signed.Body))(t)), "invalid signature")
 	signed.Body.Close()
 
 	created := control(key, "POST /sandboxes", `{"templateID":"online","allow_internet_access":false,"envVars":{"HOLDFAST_PLAIN_PYTHON":"1"}}`)

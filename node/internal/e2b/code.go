@@ -12,7 +12,7 @@ import (
 )
 
 func (c *call) kernels() interpreter.Workspace {
-	return interpreter.Workspace{API: c.API, Name: c.Sandbox}
+	return interpreter.Workspace{API: c.API, Name: c.Sandbox, Env: c.env}
 }
 
 func (c *call) execute(ctx context.Context) (any, error) {
@@ -34,19 +34,40 @@ func (c *call) execute(ctx context.Context) (any, error) {
 	c.w.Header().Set("Content-Type", "application/x-ndjson")
 	flush := http.NewResponseController(c.w).Flush
 	_ = flush() // which starts the SDK's timeout for the code; a failure recurs below
-	send := func(line []byte) error {
+	out := &keptAlive[[]byte]{filler: []byte(`{"type":"keepalive"}` + "\n"), interval: keepAliveInterval, write: func(line []byte) error {
 		_, err := c.w.Write(line)
 		return cmp.Or(err, flush())
-	}
+	}}
+	defer out.close()
+	out.start()
 	err = c.kernels().Run(ctx, kernel, body.Code, body.EnvVars, func(e interpreter.Event) error {
-		return send(e.Line)
+		return out.send(withoutQuotes(e))
 	})
-	if err != nil {
-		_, message := describe(err)
-		line, _ := json.Marshal(object{"type": "error", "name": "KernelError", "value": message, "traceback": ""})
-		_ = send(append(line, '\n')) // the caller may be gone
+	if err == nil || ctx.Err() != nil {
+		return nil, nil
 	}
+	if status, _ := describe(cmp.Or(c.alive(ctx), err)); status == http.StatusBadGateway {
+		panic(http.ErrAbortHandler) // after a cut the SDKs check the sandbox, and raise their exception
+	}
+	_, message := describe(err)
+	line, _ := json.Marshal(object{"type": "error", "name": "KernelError", "value": message, "traceback": ""})
+	_ = out.send(append(line, '\n')) // the caller may be gone
 	return nil, nil
+}
+
+// withoutQuotes returns an event's line. Like E2B, it shows a string result without its quotes.
+func withoutQuotes(e interpreter.Event) []byte {
+	last := len(e.Text) - 1
+	if e.Type != "result" || last < 1 || e.Text[0] != e.Text[last] || e.Text[0] != '\'' && e.Text[0] != '"' {
+		return e.Line
+	}
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(e.Line, &fields) != nil {
+		return e.Line
+	}
+	fields["text"], _ = json.Marshal(e.Text[1:last]) // a string
+	line, _ := json.Marshal(fields)                  // it was just decoded
+	return append(line, '\n')
 }
 
 func (c *call) listContexts(ctx context.Context) (any, error) { return c.kernels().Contexts(ctx) }

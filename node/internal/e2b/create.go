@@ -75,6 +75,12 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	maps.Copy(spec.Env, n.EnvVars)
 	labels := client.WorkspaceLabels{labelTemplate: n.TemplateID, labelDir: cmp.Or(spec.WorkDir, home)}
 	maps.Copy(labels, n.Metadata)
+	if spec.Env[StartVariable] != "" || spec.Env[ReadyVariable] != "" {
+		labels[labelStart] = "true"
+	}
+	if spec.Image == "" && spec.Writable {
+		labels[labelUser] = defaultUser
+	}
 	if n.AutoResume.Enabled {
 		labels[labelResume] = "true"
 	}
@@ -95,7 +101,10 @@ func (c *call) create(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	n.TemplateID = cmp.Or(n.TemplateID, "base")
-	req, public, err := c.Template(ctx, n.TemplateID, n.apply)
+	req, public, err := c.Template(ctx, templateID(n.TemplateID), func(req *client.WorkspaceRequest) error {
+		c.Defaults(req)
+		return n.apply(req)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -108,21 +117,10 @@ func (c *call) create(ctx context.Context) (any, error) {
 		}
 	}
 	if err == nil {
-		w, err = c.awaitNew(ctx, w, *cmp.Or(n.Network.AllowPublicTraffic, &public))
+		w, err = c.awaitNew(ctx, w, req.Spec, *cmp.Or(n.Network.AllowPublicTraffic, &public))
 	}
 	if err != nil {
 		return nil, err
-	}
-	if w.Image != "" && req.Spec.WorkDir == "" {
-		if _, err := c.API.MakeWorkspaceDir(ctx, w.Name, home); err != nil { // the image's user may not
-			if w, err = c.API.Workspace(ctx, w.Name); err != nil {
-				return nil, err
-			}
-			labelsOf(w)[labelDir] = "/work"
-			if _, err := c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{Labels: w.Labels}); err != nil {
-				return nil, err
-			}
-		}
 	}
 	return c.open(ctx, w)
 }
@@ -142,15 +140,20 @@ func (c *call) await(ctx context.Context, w *client.Workspace) (*client.Workspac
 }
 
 // awaitNew deletes a sandbox that does not start, since nobody learns its ID.
-func (c *call) awaitNew(ctx context.Context, w *client.Workspace, public bool) (*client.Workspace, error) {
+// A fork has no spec, and needs no set-up.
+func (c *call) awaitNew(ctx context.Context, w *client.Workspace, spec *client.TaskSpec, public bool) (*client.Workspace, error) {
 	started, err := c.await(ctx, w)
+	if err == nil && spec != nil {
+		started, err = setUp(ctx, c.API, started, spec)
+	}
+	if err == nil {
+		err = runStartCommand(ctx, c.API, started)
+	}
 	if err == nil && public {
 		err = c.publish(ctx, started)
 	}
 	if err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		defer cancel()
-		_ = c.API.DeleteWorkspace(ctx, w.Name) // otherwise its deadline ends it
+		discard(ctx, c.API, w.Name)
 	}
 	return started, err
 }
@@ -186,7 +189,7 @@ func (c *call) fork(ctx context.Context) (any, error) {
 		var s sandbox
 		w, err := c.API.ForkWorkspace(ctx, source.Name, req)
 		if err == nil {
-			w, err = c.awaitNew(ctx, w, Pass(source) != "")
+			w, err = c.awaitNew(ctx, w, nil, Pass(source) != "")
 		}
 		if err == nil {
 			s, err = c.open(ctx, w)

@@ -19,6 +19,7 @@ const (
 	// TrafficHeader carries a sandbox's traffic token to one of its ports.
 	TrafficHeader = "E2b-Traffic-Access-Token"
 	tokenPurpose  = "e2b access token"
+	uploadPurpose = "e2b upload token"
 )
 
 // Credential is what a request presents. The pipeline has yet to check Token.
@@ -31,6 +32,10 @@ type Credential struct {
 	CreatedAt int64 `json:"c,omitempty"` // the sandbox's, since a later workspace can have its name
 	Traffic   bool  `json:"p,omitempty"` // good only for ports and interpreter contexts
 	Revision  int64 `json:"r,omitempty"` // see fsm.PreviewRevocation
+
+	// Of the token in the URL for a build's files.
+	Upload  string `json:"u,omitempty"` // their hash
+	Expires int64  `json:"e,omitempty"` // Unix seconds
 }
 
 // IsFor reports whether the token is for the sandbox of its name that was created at a time.
@@ -54,23 +59,27 @@ func parseKey(key string) Credential {
 	return Credential{Token: token, Namespace: namespace}
 }
 
-// FromSDK reports whether a request has a credential in one of E2B's own headers.
+// FromSDK reports whether a request has a credential in one of E2B's own headers or URLs.
 func FromSDK(r *http.Request) bool {
-	return cmp.Or(r.Header.Get("X-Api-Key"), r.Header.Get("X-Access-Token"), r.Header.Get(TrafficHeader)) != ""
+	return isUpload(r) || IsSignedURL(r) || cmp.Or(r.Header.Get("X-Api-Key"), r.Header.Get("X-Access-Token"), r.Header.Get(TrafficHeader)) != ""
 }
 
-// NoSignedURLs is the response to what uploadUrl and downloadUrl return. Their signature
-// is a hash of the sandbox's access token, and checking it would mean storing that credential.
-const NoSignedURLs = "holdfast does not support signed file URLs: use files.read and files.write, or a web server in the sandbox"
-
-// IsSignedURL reports whether a request is for such a URL, which lacks Prefix.
-func IsSignedURL(r *http.Request) bool {
-	return r.URL.Path == "/files" && r.URL.Query().Has("signature")
-}
-
-// Identify extracts a request's credential from the headers that the SDKs use.
-func (s *Service) Identify(r *http.Request) (Credential, error) {
+// Identify extracts a request's credential from the headers or URLs that the SDKs use.
+func (s *Service) Identify(r *http.Request) (_ Credential, err error) {
+	if isUpload(r) {
+		cred, ok := s.openFor(uploadPurpose, r.URL.Query().Get("token"))
+		if !ok || cred.Expires < s.host.Now().Unix() {
+			return Credential{}, pipeline.Errorf(client.CodeUnauthenticated, "the URL for the build's files is invalid or has expired: build again")
+		}
+		return cred, nil
+	}
 	sealed := cmp.Or(r.Header.Get("X-Access-Token"), r.Header.Get(TrafficHeader))
+	if sealed == "" && IsSignedURL(r) {
+		if sealed, err = s.signedBy(r.Context(), r); err != nil {
+			return Credential{}, err
+		}
+		r.Header.Set("X-Access-Token", sealed) // spares the next call the search
+	}
 	if sealed == "" {
 		bearer, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 		cred := parseKey(cmp.Or(r.Header.Get("X-Api-Key"), bearer))
@@ -87,30 +96,33 @@ func (s *Service) Identify(r *http.Request) (Credential, error) {
 	return cred, nil
 }
 
-func (s *Service) openToken(sealed string) (cred Credential, ok bool) {
+func (s *Service) openToken(sealed string) (Credential, bool) { return s.openFor(tokenPurpose, sealed) }
+
+func (s *Service) openFor(purpose, sealed string) (cred Credential, ok bool) {
 	keyID, encoded, _ := strings.Cut(sealed, ".")
 	data, _ := base64.RawURLEncoding.DecodeString(encoded) // what is not whole does not open
-	plaintext, err := s.keys.Open(fsm.Sealed{KeyID: keyID, Data: data}, tokenPurpose)
+	plaintext, err := s.keys.Open(fsm.Sealed{KeyID: keyID, Data: data}, purpose)
 	ok = err == nil && json.Unmarshal(plaintext, &cred) == nil
 	return cred, ok
 }
 
-func (s *Service) sealToken(ctx context.Context, cred Credential) (string, error) {
+func (s *Service) sealFor(ctx context.Context, purpose string, cred Credential) (string, error) {
 	plaintext, _ := json.Marshal(cred) // only strings, numbers and booleans
-	sealed, err := s.keys.Seal(ctx, plaintext, tokenPurpose)
+	sealed, err := s.keys.Seal(ctx, plaintext, purpose)
 	return sealed.KeyID + "." + base64.RawURLEncoding.EncodeToString(sealed.Data), err
 }
 
 // tokens returns the two tokens that stand for the caller's credential in one sandbox.
 func (c *call) tokens(ctx context.Context, w *client.Workspace) (access, traffic string, err error) {
 	cred := Credential{Token: c.Token, Namespace: c.Caller.Namespace, Sandbox: w.Name, CreatedAt: w.CreatedAt.UnixNano()}
-	if access, err = c.sealToken(ctx, cred); err != nil {
+	if access, err = c.sealFor(ctx, tokenPurpose, cred); err != nil {
 		return "", "", err
 	}
+	c.signers.remember(cred.Namespace, cred.Sandbox, access)
 	revocation, _ := fsm.PreviewRevocations.Get(c.host.State, cred.Namespace+"/"+cred.Sandbox)
 	cred.Traffic = true
 	cred.Revision = revocation.At
-	traffic, err = c.sealToken(ctx, cred)
+	traffic, err = c.sealFor(ctx, tokenPurpose, cred)
 	return access, traffic, err
 }
 

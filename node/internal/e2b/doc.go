@@ -5,7 +5,8 @@
 // roles, the policy, rate limits and the audit log apply to each step. A sandbox's access
 // token is that credential, encrypted for one sandbox: it ends when the credential does.
 //
-// Any server can answer any request, except for polled watchers, which live on the
-// server that created them. Each has a goroutine, which ends with the feature at the
-// latest. Service.mu guards them and is never held during a call.
+// Any server can answer any request. Polled watchers, builds and the tokens behind signed
+// URLs live in one server's memory, and the others look them up there. Each watcher and
+// build has a goroutine, which ends with the feature at the latest. No lock is held during
+// a call.
 package e2b

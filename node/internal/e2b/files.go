@@ -73,7 +73,11 @@ func showEntry(e client.WorkspaceEntry) entry {
 		kind = "FILE_TYPE_DIRECTORY"
 	}
 	permissions := (mode | map[string]fs.FileMode{"directory": fs.ModeDir, "symlink": fs.ModeSymlink}[e.Type]).String()
-	return entry{e.Name, kind, e.Path, e.Size, uint32(mode), permissions, "user", "user", e.ModifiedAt.UTC(), e.Target, e.Type == "symlink"}
+	target := e.TargetPath
+	if e.Type == "symlink" && e.TargetType == "" {
+		target = e.Path // as E2B shows a broken link
+	}
+	return entry{e.Name, kind, e.Path, e.Size, uint32(mode), permissions, "user", "user", e.ModifiedAt.UTC(), cmp.Or(target, e.Target), e.Type == "symlink"}
 }
 
 func withEntry(e *client.WorkspaceEntry, err error) (object, error) {

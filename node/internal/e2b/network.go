@@ -79,7 +79,7 @@ func (c *call) updateNetwork(ctx context.Context) (any, error) {
 }
 
 func (c *call) templateHosts(ctx context.Context, w *client.Workspace) ([]string, error) {
-	template, _, err := c.Template(ctx, labelsOf(w)[labelTemplate], nil)
+	template, _, err := c.Template(ctx, templateID(labelsOf(w)[labelTemplate]), nil)
 	if client.IsNotFound(err) {
 		return nil, refuse(http.StatusConflict, "the sandbox's template is gone, so its hosts are unknown: name them in allowOut")
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -69,14 +70,16 @@ type processRequest struct {
 }
 
 func (c *call) start(ctx context.Context, in *startRequest, send func(object) error) error {
+	env := maps.Clone(c.env)
+	maps.Copy(env, in.Process.Envs)
 	req := client.ProcessRequest{
-		Command: append([]string{in.Process.Cmd}, in.Process.Args...), Env: in.Process.Envs, WorkDir: c.resolve(in.Process.Cwd),
-		Terminal: in.PTY.size(), OpenStdin: in.Stdin == nil || *in.Stdin, Tag: in.Tag,
+		Command: append([]string{in.Process.Cmd}, in.Process.Args...), Env: env, WorkDir: c.resolve(in.Process.Cwd),
+		Terminal: in.PTY.size(), OpenStdin: in.Stdin == nil || *in.Stdin, Tag: in.Tag, SpareChildren: true,
 	}
 	if deadline, ok := ctx.Deadline(); ok { // the process outlives its stream, but not this
 		req.Timeout = client.Duration(min(max(time.Until(deadline), time.Millisecond), maxTimeout))
 	}
-	p, err := c.API.StartProcess(ctx, c.Sandbox, req)
+	p, err := c.startAs(ctx, requestedUser(c.r), req)
 	if err != nil {
 		return err
 	}
@@ -84,6 +87,25 @@ func (c *call) start(ctx context.Context, in *startRequest, send func(object) er
 		return refuse(http.StatusBadRequest, p.Result.Message)
 	}
 	return c.follow(ctx, p, 0, send)
+}
+
+// startAs starts the first of a command's forms that the sandbox can execute. Root's
+// commands go through the built-in sudo, and sh stands in for a missing bash.
+func (c *call) startAs(ctx context.Context, user string, req client.ProcessRequest) (p *client.Process, err error) {
+	forms := [][]string{req.Command}
+	if user == "root" && c.env["USER"] != "root" && c.env["USER"] != "" {
+		forms = slices.Insert(forms, 0, slices.Concat([]string{c.sudo}, req.Command))
+	}
+	if req.Command[0] == "/bin/bash" {
+		forms = append(forms, slices.Concat([]string{"/bin/sh"}, req.Command[1:]))
+	}
+	for _, req.Command = range forms {
+		p, err = c.API.StartProcess(ctx, c.Sandbox, req)
+		if err != nil || p.Result == nil || p.Result.Reason != "start_failed" {
+			break
+		}
+	}
+	return p, err
 }
 
 func (c *call) running(ctx context.Context, in *processRequest) (*client.Process, error) {
@@ -128,13 +150,10 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, send
 		r, err = nil, nil
 	}
 	if lost := err != nil || r == nil || r.Reason == "lost"; lost || r.Reason == "signal" {
-		w, gone := c.present(ctx)
-		switch {
-		case gone != nil:
+		if gone := c.alive(ctx); gone != nil {
 			return gone
-		case w.Deadline != nil && !w.Deadline.After(c.host.Now()): // it is being stopped
-			return refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found running: it has reached its timeout")
-		case lost:
+		}
+		if lost {
 			return cmp.Or(err, refuse(http.StatusBadGateway, "the process was lost when its sandbox restarted"))
 		}
 	}
@@ -160,6 +179,10 @@ func (c *call) listProcesses(ctx context.Context, _ *empty) (object, error) {
 	processes := []object{}
 	for _, p := range list.Processes {
 		if p.Result == nil && !interpreter.IsKernel(p) && len(p.Command) > 0 {
+			if len(p.Command) > 1 && p.Command[0] == c.sudo {
+				p.Command = p.Command[1:]
+			}
+			maps.DeleteFunc(p.Env, func(name, value string) bool { return value != "" && c.env[name] == value })
 			processes = append(processes, object{"pid": p.PID, "tag": p.Tag, "config": processConfig{p.Command[0], p.Command[1:], p.Env, p.WorkDir}})
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"math"
 	"net/http"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -77,29 +76,9 @@ func unary[In any](mux *http.ServeMux, path string, method func(*call, context.C
 // streaming adds a method with a stream of responses, which gets keepAlive while it is silent.
 func streaming[In any](mux *http.ServeMux, path string, keepAlive object, method func(*call, context.Context, *In, func(object) error) error) {
 	mux.Handle(path, connect.NewServerStreamHandlerSimple(path, func(ctx context.Context, in *In, stream *connect.ServerStream[object]) error {
-		var mu sync.Mutex
-		var timer *time.Timer // from the first message, which must be the method's, to the last
-		var send func(object) error
-		ended := false
-		send = func(message object) error {
-			mu.Lock()
-			defer mu.Unlock()
-			if ended {
-				return nil
-			}
-			if timer == nil {
-				timer = time.AfterFunc(keepAliveInterval, func() { _ = send(keepAlive) }) // the next message fails too
-			}
-			timer.Reset(keepAliveInterval)
-			return stream.Send(&message)
-		}
-		defer func() {
-			mu.Lock()
-			defer mu.Unlock()
-			if ended = true; timer != nil {
-				timer.Stop()
-			}
-		}()
-		return inSandbox(ctx, func(c *call) error { return method(c, ctx, in, send) })
+		// The first message must be the method's, and starts the timer.
+		out := &keptAlive[object]{filler: keepAlive, interval: keepAliveInterval, write: func(message object) error { return stream.Send(&message) }}
+		defer out.close()
+		return inSandbox(ctx, func(c *call) error { return method(c, ctx, in, out.send) })
 	}, rpcOptions))
 }

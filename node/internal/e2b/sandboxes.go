@@ -23,6 +23,8 @@ const (
 	labelTemplate = labelPrefix + "template"
 	labelDir      = labelPrefix + "dir"
 	labelResume   = labelPrefix + "auto-resume"
+	labelUser     = labelPrefix + "user"
+	labelStart    = labelPrefix + "start" // its spec has a start or ready command
 )
 
 const (
@@ -133,8 +135,28 @@ func (c *call) enterWithEitherToken(ctx context.Context) error {
 		return err
 	}
 	c.dir = cmp.Or(labelsOf(w)[labelDir], "/work")
+	c.env = environmentOf(w)
+	c.sudo = sudoOf(w)
+	if refused := checkUser(requestedUser(c.r), labelsOf(w)[labelUser]); refused != nil {
+		return refused
+	}
+	if token := c.r.Header.Get("X-Access-Token"); token != "" && !c.Traffic {
+		c.signers.remember(c.Namespace, c.Sandbox, token)
+	}
 	if err != nil && labelsOf(w)[labelResume] != "" {
 		_, err = c.API.StartWorkspace(ctx, w.Name, client.WorkspaceStart{WorkspaceOptions: client.WorkspaceOptions{TTL: new(client.Duration(defaultTimeout))}})
+	}
+	if err == nil && w.State != "running" {
+		err = runStartCommand(ctx, c.API, w)
+	}
+	return err
+}
+
+// alive is present, and also fails for a sandbox that is being stopped at its timeout.
+func (c *call) alive(ctx context.Context) error {
+	w, err := c.present(ctx)
+	if err == nil && w.Deadline != nil && !w.Deadline.After(c.host.Now()) {
+		err = refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found running: it has reached its timeout")
 	}
 	return err
 }
@@ -178,6 +200,9 @@ func (c *call) connect(ctx context.Context) (any, error) {
 	}
 	if w, err = c.API.StartWorkspace(ctx, w.Name, start); err == nil {
 		w, err = c.await(ctx, w)
+	}
+	if err == nil {
+		err = runStartCommand(ctx, c.API, w)
 	}
 	if err != nil {
 		return nil, err
@@ -230,7 +255,11 @@ func failure(err error) error {
 }
 
 func (c *call) kill(ctx context.Context) (any, error) {
-	return nil, c.API.DeleteWorkspace(ctx, c.r.PathValue("id"))
+	err := c.API.DeleteWorkspace(ctx, c.r.PathValue("id"))
+	if err == nil {
+		c.signers.forget(c.Caller.Namespace, c.r.PathValue("id"))
+	}
+	return nil, err
 }
 
 // usable reports whether the caller may work with an owner's sandboxes and snapshots.

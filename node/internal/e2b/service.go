@@ -37,12 +37,25 @@ type Service struct {
 	mu       sync.Mutex
 	watchers map[string]*watcher // nil after shutdown
 	watching sync.WaitGroup
+
+	builds   *buildTable
+	signers  signers
+	searches chan struct{} // a semaphore for signedBy
 }
 
 // Feature is the E2B API.
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h, keys: keyring.Feature.Of(h), routes: sync.OnceValue(routes), watchers: map[string]*watcher{}}
+	s.searches = make(chan struct{}, maxSearches)
+	s.builds = newBuildTable(h.Now)
 	h.Go(s.endWatchers)
+	h.Go(func(ctx context.Context) {
+		<-ctx.Done()
+		s.builds.close()
+	})
+	watcherLookup.register(s)
+	buildLookup.register(s)
+	signerLookup.register(s)
 	return s, nil
 })
 
@@ -54,6 +67,8 @@ type Request struct {
 	Domain string         // of previews, if any
 	// MaxShare is the longest time for which a sandbox's ports may be public.
 	MaxShare client.Duration
+	// Defaults adds to a new sandbox's request what the cluster can give every sandbox.
+	Defaults func(*client.WorkspaceRequest)
 	// Template returns the files and spec of a template or snapshot, and whether its ports are public.
 	// All changes to the spec belong in customize, so that Template can judge the result.
 	Template func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error)
@@ -66,7 +81,10 @@ type call struct {
 	w http.ResponseWriter
 	r *http.Request
 
-	dir string // set by enter: where commands start, and what paths are relative to
+	// Set by enter.
+	dir  string            // where commands start, and what paths are relative to
+	env  map[string]string // for every process
+	sudo string            // where the built-in one would be
 }
 
 type callKey struct{}
@@ -75,7 +93,7 @@ func callOf(ctx context.Context) *call { return ctx.Value(callKey{}).(*call) }
 
 // Serve answers a request whose path starts with Prefix.
 func (s *Service) Serve(w http.ResponseWriter, r *http.Request, req Request) {
-	c := &call{Request: req, Service: s, w: w}
+	c := &call{Request: req, Service: s, w: w, r: r}
 	http.StripPrefix(Prefix, s.routes()).ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callKey{}, c)))
 }
 
@@ -136,10 +154,18 @@ func routes() *http.ServeMux {
 	control("POST /sandboxes/{id}/pause", http.StatusNoContent, (*call).pause)
 	control("POST /sandboxes/{id}/fork", http.StatusCreated, (*call).fork)
 	control("GET /sandboxes/{id}/metrics", http.StatusOK, (*call).metrics)
+	control("GET /sandboxes/{id}/logs", http.StatusOK, (*call).logs)
 	control("POST /sandboxes/{id}/snapshots", http.StatusCreated, (*call).createSnapshot)
 	control("GET /snapshots", http.StatusOK, (*call).listSnapshots)
 	control("GET /templates/aliases/{id}", http.StatusOK, (*call).findTemplate)
-	control("DELETE /templates/{id}", http.StatusNoContent, (*call).deleteSnapshot)
+	control("DELETE /templates/{id}", http.StatusNoContent, (*call).deleteTemplate)
+	control("GET /templates", http.StatusOK, (*call).listTemplates)
+	control("POST /v2/templates", http.StatusAccepted, (*call).requestBuild)
+	control("POST /v3/templates", http.StatusAccepted, (*call).requestBuild)
+	control("GET /templates/{id}/files/{hash}", http.StatusCreated, (*call).uploadLink)
+	control("POST /v2/templates/{id}/builds/{build}", http.StatusAccepted, (*call).startBuild)
+	control("GET /templates/{id}/builds/{build}/status", http.StatusOK, (*call).buildStatus)
+	handle("PUT "+uploadPath, http.StatusOK, (*call).uploadFiles)
 
 	inside("GET /health", http.StatusNoContent, func(*call, context.Context) (any, error) { return nil, nil })
 	inside("GET /files", http.StatusOK, (*call).download)
@@ -173,7 +199,7 @@ func unsupported(what, instead string) error {
 func unsupportedRoute(r *http.Request) error {
 	switch path := r.URL.Path; {
 	case strings.Contains(path, "/templates"):
-		return unsupported("building or tagging templates through E2B's API", "use 'holdfast template create' with an image or a snapshot")
+		return unsupported("publishing templates, or changing their tags", "pass tags to Template.build, and see 'holdfast template'")
 	case strings.Contains(path, "/volume"):
 		return unsupported("volumes", "use a snapshot, or a template with --mount")
 	case strings.Contains(path, "/secrets"):
@@ -202,7 +228,7 @@ func describe(err error) (status int, message string) {
 		return http.StatusInternalServerError, err.Error()
 	case p.Status == http.StatusUnprocessableEntity:
 		return http.StatusBadRequest, p.Error()
-	case p.Status == http.StatusConflict && strings.HasPrefix(p.Detail, "no space left"):
+	case p.Reason == client.ReasonNoSpace:
 		return http.StatusInsufficientStorage, p.Detail
 	}
 	return p.Status, p.Error()

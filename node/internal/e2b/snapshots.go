@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"slices"
+	"strings"
 
 	"holdfast/client"
+	"holdfast/client/imagebuild"
 )
 
 // snapshot is a named save.
@@ -34,7 +36,8 @@ func (c *call) listSnapshots(ctx context.Context) (any, error) {
 	}
 	q := c.r.URL.Query()
 	saves := slices.DeleteFunc(all.Saves, func(s client.WorkspaceSave) bool {
-		return !c.usable(s.Owner) || cmp.Or(q.Get("sandboxID"), s.Workspace) != s.Workspace || cmp.Or(q.Get("name"), s.Name) != s.Name
+		return !c.usable(s.Owner) || strings.HasPrefix(s.Name, imagebuild.CachePrefix) ||
+			cmp.Or(q.Get("sandboxID"), s.Workspace) != s.Workspace || cmp.Or(q.Get("name"), s.Name) != s.Name
 	})
 	saves, err = paginate(c.w.Header(), q, saves, func(s client.WorkspaceSave) string { return position(s.CreatedAt, s.Name) })
 	page := []snapshot{}
@@ -42,15 +45,4 @@ func (c *call) listSnapshots(ctx context.Context) (any, error) {
 		page = append(page, snapshot{s.Name, []string{s.Name}})
 	}
 	return page, err
-}
-
-// findTemplate lets a program that builds a missing template use one that was made for it.
-func (c *call) findTemplate(ctx context.Context) (any, error) {
-	name := c.r.PathValue("id")
-	_, _, err := c.Template(ctx, name, nil)
-	return object{"templateID": name, "public": false}, err
-}
-
-func (c *call) deleteSnapshot(ctx context.Context) (any, error) {
-	return nil, c.API.DeleteWorkspaceSave(ctx, c.r.PathValue("id"))
 }

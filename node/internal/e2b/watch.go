@@ -22,7 +22,7 @@ const (
 
 var (
 	errOverflow  = errors.New("changes came faster than they were read: list the directory and watch it again")
-	errNoWatcher = refuse(http.StatusNotFound, "this server has no such watcher: it expired, or another server created it")
+	errNoWatcher = refuse(http.StatusNotFound, "there is no such watcher: it expired, or its server was lost")
 )
 
 type fileEvent struct {
@@ -139,26 +139,60 @@ func (s *Service) endWatchers(ctx context.Context) {
 	s.watching.Wait()
 }
 
-func (c *call) watcherEvents(_ context.Context, in *fileRequest) (object, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	w := c.watchers[in.WatcherID]
-	if w == nil || w.principal != c.Caller.Principal || w.namespace != c.Namespace || w.sandbox != c.Sandbox {
-		return nil, errNoWatcher
+// watcherPoll asks for a watcher's events, from the server that has it.
+type watcherPoll struct {
+	ID, Principal, Namespace, Sandbox string
+	Remove                            bool
+}
+
+type watcherNews struct {
+	Events []fileEvent
+	Status int // of the error that ended the watch, once its events are read
+	Error  string
+}
+
+var watcherLookup = lookup[watcherPoll, watcherNews]{"e2b.watcher", (*Service).pollWatcher}
+
+func (s *Service) pollWatcher(q watcherPoll) *watcherNews {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.watchers[q.ID]
+	if w == nil || w.principal != q.Principal || w.namespace != q.Namespace || w.sandbox != q.Sandbox {
+		return nil
 	}
+	news := &watcherNews{Events: w.events}
 	if len(w.events) == 0 && w.err != nil {
-		return nil, w.err
+		news.Status, news.Error = describe(w.err)
 	}
-	events := append([]fileEvent{}, w.events...)
-	w.events, w.bytes = nil, 0
+	w.events = nil
+	w.bytes = 0
 	w.expiry.Reset(watcherIdleTimeout)
-	return object{"events": events}, nil
+	if q.Remove {
+		w.stop()
+		w.expiry.Stop()
+		delete(s.watchers, q.ID)
+	}
+	return news
+}
+
+func (c *call) poll(ctx context.Context, id string, remove bool) *watcherNews {
+	return watcherLookup.find(ctx, c.Service, watcherPoll{id, c.Caller.Principal, c.Namespace, c.Sandbox, remove})
+}
+
+func (c *call) watcherEvents(ctx context.Context, in *fileRequest) (object, error) {
+	news := c.poll(ctx, in.WatcherID, false)
+	switch {
+	case news == nil:
+		return nil, errNoWatcher
+	case news.Status != 0:
+		return nil, refuse(news.Status, news.Error)
+	}
+	return object{"events": append([]fileEvent{}, news.Events...)}, nil
 }
 
 func (c *call) removeWatcher(ctx context.Context, in *fileRequest) (object, error) {
-	if _, err := c.watcherEvents(ctx, in); err == errNoWatcher {
-		return nil, err
+	if c.poll(ctx, in.WatcherID, true) == nil {
+		return nil, errNoWatcher
 	}
-	c.dropWatcher(in.WatcherID)
 	return nil, nil
 }

@@ -1,0 +1,142 @@
+package e2b
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strconv"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/client/imagebuild"
+	"holdfast/client/lazyregexp"
+)
+
+var (
+	accountName = lazyregexp.New(`^[a-zA-Z_][\w.-]{0,31}$`)
+	variableUse = lazyregexp.New(`\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})`)
+)
+
+// addUserScript adds the account $1 if it is missing. Not every image has useradd.
+const addUserScript = `
+grep -q "^$1:" /etc/passwd && exit
+id=1000
+while grep -qs "^[^:]*:[^:]*:$id:" /etc/passwd /etc/group; do id=$((id + 1)); done
+echo "$1:x:$id:$id::/home/$1:/bin/bash" >>/etc/passwd || exit
+grep -qs "^$1:" /etc/group || echo "$1:x:$id:" >>/etc/group
+mkdir -p "/home/$1" && { cp -Rn /etc/skel/. "/home/$1" 2>/dev/null || true; }`
+
+// step is an instruction of a build, with the arguments that the SDKs give it.
+type step struct {
+	Type      string
+	Args      []string
+	Force     bool
+	FilesHash string
+}
+
+func (s step) arg(i int) string {
+	if i < len(s.Args) {
+		return s.Args[i]
+	}
+	return ""
+}
+
+func (s step) check() error {
+	switch s.Type {
+	case "RUN", "WORKDIR", "USER":
+		if s.arg(0) == "" {
+			return fmt.Errorf("%s needs an argument", s.Type)
+		}
+	case "ENV":
+		if len(s.Args)%2 != 0 {
+			return errors.New("ENV needs pairs of names and values")
+		}
+	case "COPY":
+		if s.arg(1) == "" || !filesHash.MatchString(s.FilesHash) {
+			return errors.New("COPY needs a source, a destination and the hash of its files")
+		}
+		_, err := s.mode()
+		return err
+	default:
+		return fmt.Errorf("holdfast does not support steps of the type %.20q", s.Type)
+	}
+	return nil
+}
+
+func (s step) mode() (*fs.FileMode, error) {
+	if s.arg(3) == "" {
+		return nil, nil
+	}
+	mode, err := strconv.ParseUint(s.arg(3), 8, 12)
+	if err != nil {
+		return nil, fmt.Errorf("the mode %.20q is not octal", s.arg(3))
+	}
+	return new(fs.FileMode(mode)), nil
+}
+
+// copiedRoot returns what a source of COPY names or, for a pattern, the directory
+// before its first wildcard. The upload has only the files that match.
+func copiedRoot(source string) string {
+	source = strings.ReplaceAll(source, `\`, "/")
+	if wildcard := strings.IndexAny(source, "*?[{"); wildcard >= 0 {
+		source, _ = path.Split(source[:wildcard])
+	}
+	return path.Clean(source)
+}
+
+// prepare gives a base E2B's default user and directory, unless an earlier build has.
+func (b *templateBuild) prepare(ctx context.Context, spec *client.TaskSpec) error {
+	config := &b.builder.Config
+	if !strings.HasPrefix(spec.Image, builtImages) {
+		config.User = cmp.Or(spec.User, defaultUser)
+		config.WorkingDir = "/"
+		script := "(" + setUpScript + ") >/dev/null" + addUserScript
+		if err := b.builder.Run(ctx, imagebuild.Command{Args: []string{"/bin/sh", "-c", script, "sh", defaultUser}, User: "0"}); err != nil {
+			return err
+		}
+		config.WorkingDir = home
+	}
+	if spec.WorkDir != "" && spec.WorkDir != config.WorkingDir {
+		return b.builder.Chdir(ctx, spec.WorkDir)
+	}
+	return nil
+}
+
+func (b *templateBuild) apply(ctx context.Context, s step) error {
+	builder := b.builder
+	builder.NoCache = builder.NoCache || s.Force
+	switch s.Type {
+	case "RUN":
+		return builder.Run(ctx, imagebuild.Command{Args: loginShell(s.arg(0)), User: s.arg(1)})
+	case "COPY":
+		mode, _ := s.mode() // it was checked
+		archive := b.uploaded(ctx, b.names[0], s.FilesHash)
+		return builder.Copy(ctx, imagebuild.Copy{Archive: archive, Sources: []string{copiedRoot(s.arg(0))}, Dest: s.arg(1), Mode: mode})
+	case "WORKDIR":
+		return builder.Chdir(ctx, s.arg(0))
+	case "USER":
+		builder.Config.User = s.arg(0)
+		if name := s.arg(0); accountName.MatchString(name) && name != "root" {
+			return builder.Run(ctx, imagebuild.Command{Args: []string{"/bin/sh", "-c", addUserScript, "sh", name}, User: "0"})
+		}
+	case "ENV":
+		for i := 0; i < len(s.Args); i += 2 {
+			builder.Setenv(s.Args[i], variableUse().ReplaceAllStringFunc(s.Args[i+1], b.valueOf))
+			delete(b.env, s.Args[i])
+		}
+	}
+	return nil
+}
+
+// valueOf returns the value of $NAME or ${NAME}.
+func (b *templateBuild) valueOf(use string) string {
+	name := strings.Trim(use, "${}")
+	value, set := b.builder.LookupEnv(name)
+	if !set && name == "HOME" {
+		value = home
+	}
+	return cmp.Or(b.env[name], value)
+}
