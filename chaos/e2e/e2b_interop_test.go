@@ -1,6 +1,6 @@
 //go:build interop
 
-//interop:apt curl iproute2 python3-ipykernel python3-matplotlib python3-pandas
+//interop:apt curl iproute2 python3-ipykernel python3-matplotlib python3-pandas python3-pil
 
 package e2e
 
@@ -17,18 +17,45 @@ import (
 	"holdfast/chaos/cluster"
 )
 
-// TestInteropE2B runs E2B's SDKs against three nodes. They default to a public
-// service, so the test repeats itself in a network namespace with only loopback.
+// repeatWithoutNetwork runs the test again, with npm's packages and further variables, in a
+// network namespace with only loopback: the SDKs default to public services.
+func repeatWithoutNetwork(t *testing.T, env ...string) {
+	self, _ := os.Executable()
+	cmd := exec.CommandContext(t.Context(), "../../.ci/mcp-examples", "unshare", "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh",
+		self, "-test.v", "-test.timeout=15m", "-test.run=^"+t.Name()+"$/"+os.Getenv("E2B_TEST_PART"))
+	cmd.Env = slices.Concat(os.Environ(), env, []string{"EXAMPLES=e2b", "TESTED_HOLDFAST=" + program})
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if err := cmd.Run(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// e2bShell returns a function that runs a script with the variables of 'holdfast e2b env' for a node.
+func e2bShell(t *testing.T, c *cluster.Cluster, domain string, env ...string) func(*testing.T, *cluster.Node, string) string {
+	config := t.TempDir()
+	return func(t *testing.T, n *cluster.Node, script string) string {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", `holdfast() { "$TESTED_HOLDFAST" "$@"; }; vars=$(holdfast e2b env); eval "$vars"; `+script)
+		address, _, _ := strings.Cut(n.Addr, ":")
+		cmd.Env = slices.Concat(os.Environ(), env, []string{
+			"XDG_CONFIG_HOME=" + config, "HOLDFAST_SOCKET=" + filepath.Join(n.Dir, "holdfast.sock"), "E2B_DOMAIN=" + domain,
+			"NODE_OPTIONS=--no-warnings --import ./e2b-resolver.ts", "NODE_IP=" + address, "OWN_URL=https://" + n.Addr, "OWN_TOKEN=" + c.AdminToken,
+			"OPENAI_BASE_URL=http://127.0.0.1:9", "OPENAI_AGENTS_DISABLE_TRACING=1", "MASTRA_TELEMETRY_DISABLED=1", "NO_UPDATE_NOTIFIER=1",
+		})
+		var stderr bytes.Buffer
+		cmd.Stderr = &stderr
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s\n%s", script, err, out, &stderr)
+		}
+		return strings.TrimSpace(string(out))
+	}
+}
+
+// TestInteropE2B runs E2B's SDKs against three nodes.
 func TestInteropE2B(t *testing.T) {
 	if os.Getenv("E2B_TEST_ISOLATED") == "" {
-		self, _ := os.Executable()
-		cmd := exec.CommandContext(t.Context(), "../../.ci/mcp-examples", "unshare", "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh",
-			self, "-test.v", "-test.timeout=8m", "-test.run=^TestInteropE2B$/"+os.Getenv("E2B_TEST_PART"))
-		cmd.Env = append(os.Environ(), "EXAMPLES=e2b", "E2B_TEST_ISOLATED=1", "TESTED_HOLDFAST="+program)
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-		if err := cmd.Run(); err != nil {
-			t.Fatal(err)
-		}
+		repeatWithoutNetwork(t, "E2B_TEST_ISOLATED=1")
 		return
 	}
 	const domain = "sandbox.test:7700"
@@ -40,21 +67,7 @@ func TestInteropE2B(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	config := t.TempDir()
-	// shell runs a script with the variables of 'holdfast e2b env' for a node.
-	shell := func(t *testing.T, n *cluster.Node, script string) string {
-		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "sh", "-ec", `holdfast() { "$TESTED_HOLDFAST" "$@"; }; vars=$(holdfast e2b env); eval "$vars"; `+script)
-		cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+config, "HOLDFAST_SOCKET="+filepath.Join(n.Dir, "holdfast.sock"), "E2B_DOMAIN="+domain,
-			"NODE_OPTIONS=--no-warnings --import ./e2b-resolver.ts", "NODE_IP="+strings.TrimSuffix(n.Addr, ":7700"), "OWN_URL=https://"+n.Addr, "OWN_TOKEN="+c.AdminToken)
-		var stderr bytes.Buffer
-		cmd.Stderr = &stderr
-		out, err := cmd.Output()
-		if err != nil {
-			t.Fatalf("%s: %v\n%s\n%s", script, err, out, &stderr)
-		}
-		return strings.TrimSpace(string(out))
-	}
+	shell := e2bShell(t, c, domain)
 	t.Run("benchmark", func(t *testing.T) { t.Log(shell(t, c.Nodes[0], "node e2b-benchmark.ts")) })
 	shell(t, c.Nodes[0], "holdfast settings set previews.domain "+domain)
 	t.Run("scenario", func(t *testing.T) {

@@ -57,6 +57,20 @@ for (const [version, Class] of Object.entries({ current: Sandbox, old: OldSandbo
     await assert.rejects(s.files.read('missing'), { name: 'FileNotFoundError' })
   })
 
+  await test(`${version}: signed URLs`, async () => {
+    const body = new FormData()
+    body.append('file', new Blob(['signed']), 'ignored')
+    assert.equal((await fetch(await s.uploadUrl('up load'), { method: 'POST', body })).status, 200)
+    const url = await s.downloadUrl('up load', { useSignatureExpiration: 60 })
+    assert.equal(await (await fetch(url)).text(), 'signed')
+    const byName = new URL(url)
+    byName.host = s.getHost(49983)
+    assert.equal(await (await fetch(byName)).text(), 'signed')
+    for (const refused of [url.replace('up+load', 'd/b'), await s.downloadUrl('up load', { useSignatureExpiration: -10 })]) {
+      assert.equal((await fetch(refused)).status, 401)
+    }
+  })
+
   await test(`${version}: life cycle`, async () => {
     const listed = async (): Promise<string[]> => (await Class.list({ query: { metadata } }).nextItems()).map((i) => i.state)
     await s.files.write('kept', 'yes')
@@ -108,7 +122,47 @@ await test('ports', async () => {
     await s.commands.run('python3 -m http.server 8000 &>/dev/null & until curl -s localhost:8000; do sleep 0.1; done')
     assert.equal((await fetch(`https://${s.getHost(8000)}/`)).status, status)
     await s.kill()
+    assert.equal((await fetch(`https://${s.getHost(8000)}/`)).status, 502)
   }
+})
+
+// A Jupyter kernel for bash, which keeps one shell.
+const bashKernel = `
+import subprocess
+from ipykernel.kernelapp import IPKernelApp
+from ipykernel.kernelbase import Kernel
+shell = subprocess.Popen("bash", stdin=-1, stdout=-1, text=True, bufsize=1)
+class Bash(Kernel):
+    implementation = implementation_version = banner = "test"
+    def do_execute(self, code, *args, **options):
+        print(code + "; echo END", file=shell.stdin)
+        text = "".join(iter(shell.stdout.readline, "END" + chr(10)))
+        self.send_response(self.iopub_socket, "stream", {"name": "stdout", "text": text})
+        return {"status": "ok"}
+IPKernelApp.launch_instance(kernel_class=Bash)`
+
+await test('interpreter: other languages', async () => {
+  const s = await Interpreter.create()
+  const spec = { argv: ['python3', '-c', bashKernel, '-f', '{connection_file}'], language: 'bash', display_name: 'bash' }
+  await s.files.write('.local/share/jupyter/kernels/bash/kernel.json', JSON.stringify(spec))
+  const echo = async (envs?: Record<string, string>): Promise<string> => (await s.runCode('echo "[$A]"', { language: 'bash', envs })).logs.stdout.join('')
+  assert.deepEqual([await echo({ A: "it's $5" }), await echo()], ["[it's $5]\n", '[]\n'])
+  assert.match((await s.runCode('1', { language: 'js' })).error?.value ?? '', /kernel for javascript/)
+  await s.kill()
+})
+
+await test('interpreter: a slow reader gets all output', async () => {
+  const s = await Interpreter.create()
+  // The reader stalls until the code has written everything, or for less than the server's write timeout.
+  let stalled = false
+  const onStdout = async (): Promise<void> => {
+    if (!stalled) await s.commands.run('timeout 20 sh -c "until [ -e written ]; do sleep 0.2; done"; true')
+    stalled = true
+  }
+  const run = await s.runCode('for i in range(3500): print("x" * 7999, flush=True)\nopen("written", "w").close()', { onStdout, timeoutMs: 180_000 })
+  assert.equal(run.logs.stdout.join('').length, 3500 * 8000)
+  assert.equal((await s.runCode('1 + 1')).text, '2')
+  await s.kill()
 })
 
 for (const template of ['code-interpreter-v1', 'without-jupyter']) {
@@ -124,6 +178,10 @@ for (const template of ['code-interpreter-v1', 'without-jupyter']) {
     assert.ok(!table.formats().includes('id'))
     const fork = 'import multiprocessing as m, time; p = m.Process(target=lambda: print("child", flush=True)); p.start(); p.join(); time.sleep(1)'
     assert.equal((await s.runCode(fork)).logs.stdout.join(''), 'child\n')
+    assert.equal((await s.runCode("'pear'")).text, 'pear')
+    assert.deepEqual((await s.runCode('import numpy; {1: numpy.arange(2), "b": float("nan")}')).results[0].json, { 1: [0, 1], b: null })
+    assert.equal((await s.runCode('list(range(2000))')).text?.split(',').length, 2000)
+    assert.ok((await s.runCode('from PIL import Image; Image.new("RGB", (2, 2)).save("dot.png")')).results[0].png)
     const context = await s.createCodeContext()
     assert.equal((await s.runCode('y = 1; x', { context })).error?.name, 'NameError')
     await s.restartCodeContext(context)
@@ -132,6 +190,7 @@ for (const template of ['code-interpreter-v1', 'without-jupyter']) {
     assert.equal((await s.listCodeContexts()).length, 1)
     assert.match((await s.runCode('1', { language: 'cobol' })).error?.value ?? '', /^the sandbox has no Jupyter kernel/)
     assert.equal((await s.runCode('os._exit(1)')).error?.name, 'KernelError')
-    await s.kill()
+    const killed = s.runCode('import time; print("now", flush=True); time.sleep(60)', { onStdout: () => void s.kill() })
+    await assert.rejects(killed, { name: 'TimeoutError', message: /was killed/ })
   })
 }
