@@ -18,7 +18,7 @@ func deriveNeeds(s *server, _ string, spec *fsm.Spec, _ string) *problem {
 	if spec.DiskBytes == 0 && len(spec.Mounts) == 0 {
 		return nil
 	}
-	if s.host.State == nil || s.host.State.RequireLevel(fsm.NeedsLevel, "").Code != fsm.OK {
+	if s.host == nil || s.host.State == nil || s.host.State.RequireLevel(fsm.NeedsLevel, "").Code != fsm.OK {
 		return nil
 	}
 	for _, m := range spec.Mounts[:min(len(spec.Mounts), maxPathNeeds)] {
