@@ -93,9 +93,11 @@ func TestAttackInformationLeaks(t *testing.T) {
 		"/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/pagetypeinfo", "/proc/kpagecount", "/proc/kpageflags",
 		"/proc/1/environ", "/proc/1/maps", "/dev/mem", "/dev/kmsg", "/etc/machine-id"}
 	dirs := []string{"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/driver", "/proc/fs", "/proc/irq", "/proc/pressure", "/proc/scsi", "/sys"}
+	hostBootID, err := os.ReadFile(bootIDPath)
+	mustDo(t, err)
 	attack{
 		probe: "leaks",
-		args:  append(slices.Clone(files), dirs...),
+		args:  slices.Concat([]string{string(hostBootID)}, files, dirs),
 		held:  append(answers("empty|ENOENT|EACCES|EPERM|EIO|EINVAL|EAGAIN", append(slices.Clone(files), dirs...)...), "/proc/kallsyms zeros|ENOENT", "/proc/self/pagemap zeros|ENOENT|EPERM"),
 		twins: []twin{{ctlMask, append(answers("tells", "/proc/cmdline", "/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/fs", "/proc/irq"), "/sys ENOENT")}},
 	}.run(t)
@@ -207,8 +209,13 @@ func probeReleaseAgent([]string) {
 	fmt.Println("path", path)
 }
 
-func probeLeaks(paths []string) {
-	for _, path := range paths {
+// probeLeaks takes the host's boot ID, and then paths.
+func probeLeaks(args []string) {
+	for _, path := range args[1:] {
+		if id, err := os.ReadFile(bootIDPath); path == bootIDPath && err == nil && string(id) != args[0] {
+			fmt.Println(path, "empty") // of the host's: a writable root has its own
+			continue
+		}
 		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 		n := 0
 		if err == nil {
