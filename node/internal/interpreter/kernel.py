@@ -249,7 +249,7 @@ class Plain:
         signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
     def shell(self, command: str) -> None:
-        subprocess.run(command, shell=True, check=False)  # noqa: S602
+        subprocess.run(command, shell=True, check=False)
         for stream in self.streams:
             stream.drain()
         importlib.invalidate_caches()

@@ -6,7 +6,7 @@ import json
 import sys
 import types
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 MAX_FRAME_CELLS = 100_000
 
@@ -52,16 +52,17 @@ class ImageHook:
     def find_spec(self, name: str, path: Any, _target: object = None) -> Any:  # noqa: ANN401
         if name != "PIL.Image":
             return None
-        spec: Any = importlib.machinery.PathFinder.find_spec(name, path)
+        spec = importlib.machinery.PathFinder.find_spec(name, path)
         if spec is None:
             return None
-        execute = spec.loader.exec_module
+        loader = cast(Any, spec.loader)
+        execute = loader.exec_module
 
         def exec_module(module: types.ModuleType) -> None:
             execute(module)
             self.patch(module.Image)
 
-        spec.loader.exec_module = exec_module
+        loader.exec_module = exec_module
         return spec
 
     def patch(self, image_class: Any) -> None:  # noqa: ANN401
