@@ -35,7 +35,9 @@ type File struct {
 func Parse(name string, text []byte, buildArgs map[string]string) (*File, error) {
 	f := &File{name: name, given: buildArgs, globals: map[string]string{}}
 	parsed, err := parser.Parse(bytes.NewReader(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))))
-	if err != nil {
+	if err != nil && bytes.Contains(text, []byte("<<")) {
+		return nil, fmt.Errorf("%w; a here-document ends at a line with only its name, without spaces", f.syntaxError(err))
+	} else if err != nil {
 		return nil, f.syntaxError(err)
 	}
 	stages, globals, err := instructions.Parse(parsed.AST, linter.New(&linter.Config{SkipAll: true}))
