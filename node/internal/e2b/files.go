@@ -20,7 +20,7 @@ import (
 	"holdfast/client"
 )
 
-func addFilesystemService(mux *http.ServeMux) {
+func addFilesystemService(mux *router) {
 	const service = "/filesystem.Filesystem/"
 	unary(mux, service+"Stat", (*call).stat)
 	unary(mux, service+"ListDir", (*call).listDir)

@@ -20,7 +20,7 @@ import (
 // inputChunkBytes is the most that a process takes in one call.
 const inputChunkBytes = 512 << 10
 
-func addProcessService(mux *http.ServeMux) {
+func addProcessService(mux *router) {
 	const service = "/process.Process/"
 	keepAlive := processEvent("keepalive", empty{})
 	streaming(mux, service+"Start", keepAlive, (*call).start)

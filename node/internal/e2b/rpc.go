@@ -59,7 +59,7 @@ func inSandbox(ctx context.Context, method func(*call) error) error {
 	return connect.NewError(cmp.Or(rpcCodes[status], connect.CodeInternal), errors.New(message))
 }
 
-func unary[In any](mux *http.ServeMux, path string, method func(*call, context.Context, *In) (object, error)) {
+func unary[In any](mux *router, path string, method func(*call, context.Context, *In) (object, error)) {
 	mux.Handle(path, connect.NewUnaryHandlerSimple(path, func(ctx context.Context, in *In) (*object, error) {
 		out := object{}
 		err := inSandbox(ctx, func(c *call) error {
@@ -74,7 +74,7 @@ func unary[In any](mux *http.ServeMux, path string, method func(*call, context.C
 }
 
 // streaming adds a method with a stream of responses, which gets keepAlive while it is silent.
-func streaming[In any](mux *http.ServeMux, path string, keepAlive object, method func(*call, context.Context, *In, func(object) error) error) {
+func streaming[In any](mux *router, path string, keepAlive object, method func(*call, context.Context, *In, func(object) error) error) {
 	mux.Handle(path, connect.NewServerStreamHandlerSimple(path, func(ctx context.Context, in *In, stream *connect.ServerStream[object]) error {
 		// The first message must be the method's, and starts the timer.
 		out := &keptAlive[object]{filler: keepAlive, interval: keepAliveInterval, write: func(message object) error { return stream.Send(&message) }}

@@ -32,7 +32,7 @@ var Enabled = settings.Define("e2b.enabled", "Serve the API of E2B's SDKs.", tru
 type Service struct {
 	host   *feature.Host
 	keys   *keyring.Service
-	routes func() *http.ServeMux
+	routes func() *router
 
 	mu       sync.Mutex
 	watchers map[string]*watcher // nil after shutdown
@@ -100,8 +100,8 @@ func (s *Service) Serve(w http.ResponseWriter, r *http.Request, req Request) {
 // handler returns a JSON response, or nil if it has written one or there is none.
 type handler func(*call, context.Context) (any, error)
 
-func routes() *http.ServeMux {
-	mux := http.NewServeMux()
+func routes() *router {
+	mux := new(router)
 	handle := func(pattern string, status int, h handler) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			c := callOf(r.Context())
