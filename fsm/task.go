@@ -162,6 +162,9 @@ type Spec struct {
 
 	AllowHosts  []string     `cbor:"34,keyasint,omitempty" level:"2,allow_hosts"`
 	Credentials []Credential `cbor:"35,keyasint,omitempty" level:"2,credentials"`
+
+	OpenFiles   uint32 `cbor:"110,keyasint,omitempty" level:"4,open_files"`
+	FileWatches uint32 `cbor:"111,keyasint,omitempty" level:"4,file_watches"`
 }
 
 // IOLimits bound what an attempt moves to and from disks. Zero is no bound.

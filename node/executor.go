@@ -37,6 +37,7 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 		// The run timeout is the worker's: it knows the grace.
 		Limits: sandbox.Limits{
 			MemoryBytes: int64(s.Shape.MemoryBytes), CPUMillis: int64(s.Shape.CPUMillis), PIDs: int64(s.PIDs), CPUTime: s.CPUTimeLimit,
+			OpenFiles: int64(s.OpenFiles), Watches: int64(s.FileWatches),
 		},
 	}
 	if s.IO != nil {

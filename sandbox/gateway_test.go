@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 )
 
 // greet tells each connection to a gateway the address that it dialled.
@@ -88,4 +89,32 @@ func TestNetworkWithAGatewayIsNotReused(t *testing.T) {
 	if o := runSpec(t, r, spec); !strings.Contains(o.String(), "unreachable") {
 		t.Errorf("a later task has the route: %s", o)
 	}
+}
+
+// BenchmarkGateway reports what a gateway adds to a sandbox that runs /bin/true.
+func BenchmarkGateway(b *testing.B) {
+	r := testRuntime(b, 0)
+	var gateway *Gateway
+	plain := Spec{Command: []string{"/bin/true"}}
+	connected := plain
+	connected.Gateway = func(g *Gateway, err error) {
+		if err != nil {
+			b.Error(err)
+		}
+		gateway = g
+	}
+	var without, with time.Duration
+	for b.Loop() {
+		began := time.Now()
+		runSpec(b, r, plain)
+		without += time.Since(began)
+		began = time.Now()
+		runSpec(b, r, connected)
+		with += time.Since(began)
+		if gateway != nil {
+			gateway.Close()
+		}
+	}
+	b.ReportMetric(float64(with)/float64(without), "with/without")
+	b.ReportMetric((with-without).Seconds()*1000/float64(b.N), "ms-added")
 }
