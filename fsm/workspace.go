@@ -124,8 +124,13 @@ var CmdDeleteWorkspace = DefineCommand(167, "delete_workspace", 2, func(tx *Tx, 
 
 func deleteWorkspace(tx *Tx, w Workspace) {
 	Workspaces.Delete(tx, w.Key())
-	if _, durable := WorkspaceStates.Get(tx, w.Key()); durable {
+	if state, durable := WorkspaceStates.Get(tx, w.Key()); durable {
 		WorkspaceStates.Delete(tx, w.Key())
+		for _, c := range append([]WorkspaceCopy{state.Copy}, state.Left...) {
+			if c.Node != "" {
+				tx.changes = append(tx.changes, Change{Kind: ChangeCopies, Node: c.Node})
+			}
+		}
 	}
 	tx.applyCancel(&Cancel{Tasks: []TaskID{w.Task}}) // it may have ended already
 }

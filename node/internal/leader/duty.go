@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"holdfast/fsm"
@@ -21,8 +20,8 @@ const retryDelay = time.Second
 // Duty is a reconciliation loop that runs only on the leader.
 type Duty struct {
 	Name string // for the log
-	// WakeOn, if set, selects the changes that call for another Step. It runs on
-	// the apply goroutine and must not block.
+	// WakeOn, if set, selects the changes that call for another Step. It sees every
+	// change, on the apply goroutine, and must not block.
 	WakeOn func(fsm.Change) bool
 	// Step runs at the start of a term, after a selected change or a snapshot
 	// restore, after again if that is positive, and a second after an error.
@@ -66,11 +65,21 @@ func (l *Leader) run(ctx context.Context, r *runner) {
 	}
 }
 
+func (d Duty) selects(changes []fsm.Change) (selected bool) {
+	if d.WakeOn == nil {
+		return false
+	}
+	for _, c := range changes {
+		selected = d.WakeOn(c) || selected
+	}
+	return selected
+}
+
 func (l *Leader) wakeDuties(changes []fsm.Change, all bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range l.duties {
-		if all || r.WakeOn != nil && slices.ContainsFunc(changes, r.WakeOn) {
+		if r.selects(changes) || all {
 			select {
 			case r.wake <- struct{}{}:
 			default:

@@ -30,6 +30,7 @@ type controller struct {
 	term      context.Context
 	steppedAt time.Time
 	copyNodes map[string]fsm.NodeID // of the copies that the last pass saw, by ID
+	sweepDue  sync.Map              // the fsm.NodeID of each node that has a copy to remove
 
 	mu     sync.Mutex
 	nextAt map[any]time.Time // by key of run: when to act again; zero while acting
@@ -54,10 +55,16 @@ type (
 )
 
 func (c *controller) duty() leader.Duty {
-	return leader.Duty{
-		Name: "control workspaces", Step: c.pass,
-		WakeOn: func(change fsm.Change) bool { return change.Kind == fsm.ChangeTable || change.Kind == fsm.ChangeNode },
+	return leader.Duty{Name: "control workspaces", Step: c.pass, WakeOn: c.notice}
+}
+
+// notice reports whether a change calls for a pass. A copy may be made and deleted
+// between two passes, so a deletion names the nodes to sweep.
+func (c *controller) notice(change fsm.Change) bool {
+	if change.Kind == fsm.ChangeCopies {
+		c.sweepDue.Store(change.Node, true)
 	}
+	return change.Kind == fsm.ChangeTable || change.Kind == fsm.ChangeNode
 }
 
 // awaitShutdown returns when the node shuts down and all background work has ended.
@@ -71,7 +78,7 @@ func (c *controller) awaitShutdown(ctx context.Context) {
 
 // run calls act in the background, unless it is running or pausing for this key. An
 // urgent call cuts a pause that is longer than retryInterval short.
-func (c *controller) run(key any, urgent bool, act func(context.Context) (pause time.Duration, err error)) {
+func (c *controller) run(key any, urgent bool, act func(context.Context) (pause time.Duration, err error)) (started bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	nextAt, known := c.nextAt[key]
@@ -79,7 +86,7 @@ func (c *controller) run(key any, urgent bool, act func(context.Context) (pause 
 	acting := known && nextAt.IsZero()
 	pausing := wait > 0 && !(urgent && wait > retryInterval)
 	if c.closed || acting || pausing {
-		return
+		return false
 	}
 	ctx := c.term
 	schedule := c.nextAt // a later term has its own
@@ -94,6 +101,7 @@ func (c *controller) run(key any, urgent bool, act func(context.Context) (pause 
 		defer c.mu.Unlock()
 		schedule[key] = time.Now().Add(pause)
 	})
+	return true
 }
 
 // beginPass forgets the pauses that are over, and those of an earlier term.
@@ -130,10 +138,8 @@ func (c *controller) pass(ctx context.Context) (time.Duration, error) {
 			c.startStep(w, next)
 		}
 	}
-	if Durable(state) {
-		c.startSweeps(records, nodes)
-	}
-	if len(records) == 0 {
+	sweepsWait := Durable(state) && c.startSweeps(records, nodes)
+	if len(records) == 0 && !sweepsWait {
 		return sweepInterval, nil
 	}
 	return stepInterval, nil
@@ -165,30 +171,37 @@ func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
 }
 
 // startSweeps sweeps each live node now and then, and at once if it has a copy to
-// recover or one that has ceased to be needed.
-func (c *controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.NodeView) {
+// recover or one that has ceased to be needed. It reports whether such a sweep has to wait.
+func (c *controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.NodeView) (waiting bool) {
 	copyNodes := map[string]fsm.NodeID{}
-	urgent := map[fsm.NodeID]bool{}
 	for _, w := range records {
 		copyNodes[w.State.Copy.ID] = w.State.Copy.Node
 		for _, abandoned := range w.State.Left {
 			copyNodes[abandoned.ID] = abandoned.Node
 			if !abandoned.Kept {
-				urgent[abandoned.Node] = true
+				c.sweepDue.Store(abandoned.Node, true)
 			}
 		}
 	}
 	for id, node := range c.copyNodes {
 		if _, needed := copyNodes[id]; !needed {
-			urgent[node] = true
+			c.sweepDue.Store(node, true)
 		}
 	}
 	c.copyNodes = copyNodes
 	for _, n := range nodes {
-		if n.Registered && !n.Lost && !n.Removed {
-			c.run(sweepKey{n.ID, n.Incarnation}, urgent[n.ID], func(ctx context.Context) (time.Duration, error) {
-				return sweepInterval, c.sweep(ctx, n.ID)
-			})
+		_, due := c.sweepDue.LoadAndDelete(n.ID)
+		if n.Removed {
+			continue
+		}
+		live := n.Registered && !n.Lost
+		started := live && c.run(sweepKey{n.ID, n.Incarnation}, due, func(ctx context.Context) (time.Duration, error) {
+			return sweepInterval, c.sweep(ctx, n.ID)
+		})
+		if due && !started {
+			c.sweepDue.Store(n.ID, true)
+			waiting = waiting || live
 		}
 	}
+	return waiting
 }
