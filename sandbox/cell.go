@@ -340,6 +340,9 @@ func (c *cell) releaseCPU() {
 func (c *cell) alive() bool {
 	p := []unix.PollFd{{Fd: int32(c.pidfd.Fd()), Events: unix.POLLIN}}
 	n, err := unix.Poll(p, 0)
+	for err == unix.EINTR { // also without a timeout
+		n, err = unix.Poll(p, 0)
+	}
 	return err == nil && n == 0
 }
 

@@ -126,15 +126,15 @@ func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration)
 	if err != nil {
 		return nil, fmt.Errorf("pause the sandbox: %w", err)
 	}
-	killed := func() bool {
+	ended := func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return s.ended || !s.alive()
+		return s.ended
 	}
 	deadline := time.Now().Add(timeout)
 	for wait := 100 * time.Microsecond; ; wait = min(2*wait, 10*time.Millisecond) {
 		frozen, err := freezer.Frozen()
-		if killed() {
+		if ended() {
 			err = ErrFreezeInterrupted
 		} else if err == nil && !frozen && time.Now().After(deadline) {
 			err = ErrFreezeTimeout
@@ -149,9 +149,9 @@ func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration)
 		time.Sleep(wait)
 	}
 	return func() error {
-		stillFrozen, _ := freezer.Frozen() // Kill thaws
+		thawed := freezer.Thawed() // as by Kill
 		err := guard.release()
-		if err == nil && !stillFrozen {
+		if err == nil && thawed {
 			return ErrFreezeInterrupted
 		}
 		return err

@@ -77,6 +77,12 @@ func (s *Switch) Frozen() (bool, error) {
 	return len(outside) == 0 && strings.TrimSpace(string(state)) == s.Freeze, err
 }
 
+// Thawed reports whether the group is not, or no longer, meant to be frozen.
+func (s *Switch) Thawed() bool {
+	state, err := os.ReadFile(s.File)
+	return err != nil || strings.TrimSpace(string(state)) == s.Thaw
+}
+
 // thaw lets the processes of a group on v1 die. On v2 they can while they are frozen.
 func (g *Group) thaw() {
 	if g.freezer != "" {

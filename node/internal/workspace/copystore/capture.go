@@ -44,6 +44,7 @@ func (c *Copy) Capture(ctx context.Context, o CaptureOptions) (savefile.Result, 
 		select {
 		case <-o.Sandbox.Done():
 			return c.Capture(ctx, o)
+		case <-time.After(maxFreeze):
 		case <-ctx.Done():
 			return result, ctx.Err()
 		}
