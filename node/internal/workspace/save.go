@@ -29,7 +29,7 @@ const (
 	// maxSavePause bounds the pause after a slow save, which is twice as long as that took.
 	maxSavePause = 5 * time.Minute
 	// frozenShare spaces automatic saves so that writers wait for one part in this many.
-	frozenShare = 25
+	frozenShare = 12
 
 	chunksPerSave = 3 // in flight
 	chunksPerNode = 8
