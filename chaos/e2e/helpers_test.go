@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -49,7 +50,7 @@ func bounded(t *testing.T) context.Context {
 func start(t *testing.T, ctx context.Context, opt cluster.Options) *cluster.Cluster {
 	t.Helper()
 	needRoot(t)
-	opt.Binary = program
+	opt.Binary = cmp.Or(opt.Binary, program)
 	// Tests end with tasks that only a signal ends, and no leader is to end because
 	// others keep the machine's disk busy.
 	opt.Env = append([]string{"HOLDFAST_DRAIN=500ms", "HOLDFAST_STALL_LIMIT=30s"}, opt.Env...)
