@@ -28,6 +28,8 @@ type Overlay struct {
 	// Dirs are created if they are missing. Unless Spec.Writable is set, they are
 	// all that the sandbox sees of the tree, each at its own path.
 	Dirs []string
+	// KeepTmp makes /tmp a part of the tree. Otherwise it is empty at each start.
+	KeepTmp bool
 }
 
 // User is who a command is inside its sandbox. On the host it has an ID of its own.
@@ -140,7 +142,7 @@ func (s *stage) build(g grants, mapping int) error {
 	if g.overlay != nil {
 		v = g.overlay.Volume
 	}
-	if v.onDisk {
+	if v.onDisk && (g.overlay == nil || !g.overlay.KeepTmp) {
 		if err := s.addTmp(v); err != nil {
 			return err
 		}
@@ -237,7 +239,7 @@ func (s *stage) export(dir string, m mountTarget) error {
 
 func (s *stage) addTmp(v *Volume) error {
 	dir, err := s.attachVolume(v)
-	if err = cmp.Or(err, v.top.RemoveAll(volumeTmp)); err != nil {
+	if err = cmp.Or(err, RemoveTree(v.top, volumeTmp)); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir+"/"+volumeTmp, fs.ModeSticky|0o777); errors.Is(err, unix.ENOSPC) {
@@ -246,6 +248,22 @@ func (s *stage) addTmp(v *Volume) error {
 		return err
 	}
 	return s.export(dir+"/"+volumeTmp, mountTarget{Target: "/tmp", Dir: true})
+}
+
+// addKeptTmp mounts the tree's own /tmp, in which an earlier sandbox may have left
+// anything in the place of a mount point.
+func (s *stage) addKeptTmp(tree string, merged *os.Root) error {
+	tmp := mountTarget{Target: "/tmp", Dir: true}
+	for _, m := range append([]mountTarget{tmp}, s.targets...) {
+		if !within(m.Target, tmp.Target) {
+			continue
+		}
+		if err := makeMountPoint(merged, m); err != nil {
+			return err
+		}
+	}
+	_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
+	return s.export(tree+tmp.Target, tmp)
 }
 
 func (s *stage) addOverlay(g grants, mapping int) error {
@@ -262,6 +280,11 @@ func (s *stage) addOverlay(g grants, mapping int) error {
 	}
 	if v.merged, err = os.OpenRoot(tree); err != nil {
 		return err
+	}
+	if g.overlay.KeepTmp {
+		if err := s.addKeptTmp(tree, v.merged); err != nil {
+			return err
+		}
 	}
 	if g.writable {
 		return s.addRoot(tree, v.merged, g)
