@@ -91,7 +91,7 @@ func newTransport(cfg Config) (*http.Transport, error) {
 		MaxIdleConnsPerHost: 8,
 		ForceAttemptHTTP2:   true,
 		// A dead node behind a live connection is found by HTTP/2 pings.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second},
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: 256 << 10},
 	}
 	if cfg.UnixSocket != "" {
 		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -1,10 +1,12 @@
 package rpc
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -57,6 +59,17 @@ func WriteFrame(w io.Writer, v any) error {
 	return err
 }
 
+// frameBuffers spare a stream of frames from growing a new buffer for each.
+var frameBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+func releaseFrameBuffer(b *bytes.Buffer) {
+	const maxKeptBytes = 256 << 10
+	if b.Cap() <= maxKeptBytes {
+		b.Reset()
+		frameBuffers.Put(b)
+	}
+}
+
 // ReadFrame reads one frame into v.
 func ReadFrame(r io.Reader, v any) error { return ReadFrameUpTo(r, MaxFrameBytes, v) }
 
@@ -71,15 +84,16 @@ func ReadFrameUpTo(r io.Reader, most uint32, v any) error {
 	if n > most {
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrFrameTooLarge, n, most)
 	}
-	// A length is cheap to claim: ReadAll's buffer grows with what really arrives.
-	body, err := io.ReadAll(io.LimitReader(r, int64(n)))
-	if err != nil {
+	// A length is cheap to claim: the buffer grows with what really arrives.
+	body := frameBuffers.Get().(*bytes.Buffer)
+	defer releaseFrameBuffer(body)
+	if _, err := body.ReadFrom(io.LimitReader(r, int64(n))); err != nil {
 		return err
 	}
-	if len(body) < int(n) {
+	if body.Len() < int(n) {
 		return io.ErrUnexpectedEOF // a frame cut short is no clean end
 	}
-	if err := decMode.Unmarshal(body, v); err != nil {
+	if err := decMode.Unmarshal(body.Bytes(), v); err != nil { // it copies what it keeps
 		return fmt.Errorf("rpc: decode %T: %w", v, err)
 	}
 	return nil

@@ -24,6 +24,8 @@ const (
 	// ChunkBytes is the most data in one frame.
 	ChunkBytes  = 32 << 10
 	inputWindow = 8 // frames that the node has not acknowledged
+	// largeChunkBytes replaces ChunkBytes in the download of an archive, of which a node serves few at a time.
+	largeChunkBytes = 256 << 10
 
 	heartbeat      = 2 * time.Second
 	silenceTimeout = 15 * time.Second
@@ -91,6 +93,8 @@ type Request struct {
 	Offset    int64             `cbor:"20,keyasint,omitempty"`
 	Follow    bool              `cbor:"21,keyasint,omitempty"`
 	Port      uint16            `cbor:"22,keyasint,omitempty"`
+
+	LargeChunks bool `cbor:"95,keyasint,omitempty"` // the server reads frames of largeChunkBytes; set by Run
 
 	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
 }
@@ -195,7 +199,7 @@ func (s *Session) Close() { s.conn.Close() }
 
 func (s *Session) read() (f frame, err error) {
 	if err = s.conn.SetReadDeadline(time.Now().Add(silenceTimeout)); err == nil {
-		err = rpc.ReadFrameUpTo(s.conn, 2*ChunkBytes, &f)
+		err = rpc.ReadFrameUpTo(s.conn, largeChunkBytes+ChunkBytes, &f)
 	}
 	return f, err
 }
@@ -220,6 +224,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	defer cancel(nil)
 	context.AfterFunc(ctx, s.Close)
 	unacknowledged := make(chan struct{}, inputWindow)
+	req.LargeChunks = req.Op == OpRead && req.Archive
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
 	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection
 		feeding.Go(func() {

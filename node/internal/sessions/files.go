@@ -89,7 +89,7 @@ func writeArchive(w io.Writer, files *sandbox.Files, name string, isDir bool, li
 		return err
 	}
 	defer root.Close()
-	buffered := bufio.NewWriterSize(w, ChunkBytes)
+	buffered := bufio.NewWriterSize(w, largeChunkBytes)
 	err = blob.Pack(root, blob.PackOptions{
 		Paths: []string{top}, Snapshot: true, Portable: true, MaxBytes: limit,
 		Ignore: func(entry string, _ bool) bool { // Files refuses /proc, but root would not

@@ -19,6 +19,8 @@ type peer struct {
 	work    sync.WaitGroup
 	input   chan client.ExecInput
 	unread  client.ExecInput // see Read
+
+	largeChunks bool // see Request
 }
 
 func (p *peer) send(f frame) error {
@@ -85,7 +87,11 @@ type output struct {
 }
 
 func (o output) Write(b []byte) (n int, err error) {
-	for chunk := range slices.Chunk(b, ChunkBytes) {
+	size := ChunkBytes
+	if o.peer.largeChunks {
+		size = largeChunkBytes
+	}
+	for chunk := range slices.Chunk(b, size) {
 		out := client.ExecOutput{Stdout: chunk}
 		if o.stderr {
 			out = client.ExecOutput{Stderr: chunk}

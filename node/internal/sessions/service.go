@@ -156,6 +156,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 	if p.send(frame{Fresh: !in.executed.Load()}) != nil || rpc.ReadFrame(conn, &req) != nil {
 		return
 	}
+	p.largeChunks = req.LargeChunks
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.work.Go(func() {
