@@ -62,6 +62,7 @@ func suites() []suite {
 		{"outages", "time without writes when the leader is lost, beside etcd", runOutages},
 		{"dev", "the one-node cluster for one person", runDev},
 		{"workspaces", "idle workspaces, and creating, saving and forking one, beside runc and cp", runWorkspaces},
+		{"saves", "a node's first fork, copying files, and SQLite under automatic saves", runSaves},
 		{"soak", "false elections and refusals under full load", runSoak},
 	}
 }

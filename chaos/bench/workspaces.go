@@ -32,8 +32,7 @@ func runWorkspaces(ctx context.Context, b *bench) error {
 		ms("ws-create", "- the workspace"), ms("ws-runc", "- runc"),
 		atMost("ws-save/cp", "save after a one-line edit in Go's source tree, beside cp -a", "x", 0.1),
 		atMost("ws-fork/cp", "fork of that save on a node that has unpacked an earlier one, beside cp -a", "x", 0.1),
-		atMost("ws-fork-first/cp", "the node's first fork of the tree, which unpacks it, beside cp -a", "x", 0.1),
-		ms("ws-save", "- the save"), ms("ws-fork", "- the fork, until a command's output"), ms("ws-fork-first", "- the first fork"), ms("ws-cp", "- cp -a"),
+		ms("ws-save", "- the save"), ms("ws-fork", "- the fork, until a command's output"), ms("ws-cp", "- cp -a"),
 	)
 	// Memory comes first: the kernel frees that of earlier sandboxes late.
 	return errors.Join(b.withWorkspaces(ctx, 1, (*workspaceBench).idle), b.withWorkspaces(ctx, 1, (*workspaceBench).tree), b.withWorkspaces(ctx, 3, (*workspaceBench).create))
@@ -51,7 +50,7 @@ func (b *bench) withWorkspaces(ctx context.Context, nodes int, measure func(*wor
 		return err
 	}
 	defer func() { err = errors.Join(err, stop(c, folder(c))) }()
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	cl, err := c.Client()
 	if err != nil {
@@ -136,11 +135,10 @@ runc spec; sed -i 's/"terminal": true/"terminal": false/; s|"sh"|"/bin/echo"|; /
 }
 
 func (w *workspaceBench) tree(ctx context.Context) error {
-	root, err := program(ctx, "go", "env", "GOROOT")
+	source, err := goSource(ctx)
 	if err != nil {
 		return err
 	}
-	source := filepath.Join(strings.TrimSpace(string(root)), "src")
 	save := func() error { _, err := w.client.SaveWorkspace(ctx, "tree"); return err }
 	fork := func(name string) func() error {
 		return func() error {
@@ -156,8 +154,7 @@ func (w *workspaceBench) tree(ctx context.Context) error {
 	if err := shellIn(ctx, folder(w.cluster), "sync -f ."); err != nil {
 		return err
 	}
-	first, err := w.timed("ws-fork-first", fork("first"))
-	if err != nil {
+	if err := fork("first")(); err != nil {
 		return err
 	}
 	for i := range w.repeat {
@@ -178,7 +175,7 @@ func (w *workspaceBench) tree(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(w.set.Add("ws-save/cp", saved/copied), w.set.Add("ws-fork/cp", forked/copied), w.set.Add("ws-fork-first/cp", first/copied)); err != nil {
+		if err := errors.Join(w.set.Add("ws-save/cp", saved/copied), w.set.Add("ws-fork/cp", forked/copied)); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,262 @@
+package main
+
+import (
+	"context"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"holdfast/chaos/bench/figures"
+	"holdfast/client"
+)
+
+// savesPartEnv selects one part of the suite: fork, cp or sqlite.
+const savesPartEnv = "BENCH_SAVES"
+
+func runSaves(ctx context.Context, b *bench) (err error) {
+	ms := func(id, what string) figures.Figure {
+		return figures.Figure{ID: id, What: what, Unit: "ms", Stat: figures.Median}
+	}
+	ratio := func(id, what string, bound figures.Bound, target float64) figures.Figure {
+		return figures.Figure{ID: id, What: what, Unit: "x", Stat: figures.Median, Bound: bound, Target: target}
+	}
+	b.set.Define(
+		ratio("ws-fork-first/cp", "a node's first fork of Go's source tree, which unpacks it, beside cp -a", figures.AtMost, 0.25),
+		ms("ws-fork-first", "- the fork, until a command's output"), ms("ws-fork-first-cp", "- cp -a"), ms("ws-fork-first-sync", "- syncing that copy, as the fork does its own"),
+		ratio("ws-cp-in/curl", "workspace cp of 300 MiB into a workspace, beside curl over TLS", figures.AtMost, 2),
+		ratio("ws-cp-out/curl", "the same out of it", figures.AtMost, 2),
+		ms("ws-cp-in", "- in"), ms("ws-cp-out", "- out"), ms("ws-curl", "- curl"),
+	)
+	for _, size := range databases {
+		b.set.Define(
+			ratio(size.id, "SQLite transactions under automatic saves, beside none, with "+size.name, figures.AtLeast, size.target),
+			figures.Figure{ID: size.id + "-pause", What: "- the longest pause", Unit: "ms", Stat: figures.Max},
+			figures.Figure{ID: size.id + "-unsaved-pause", What: "- the longest without saves", Unit: "ms", Stat: figures.Max},
+		)
+	}
+	for _, part := range []struct {
+		name    string
+		measure func(*workspaceBench, context.Context) error
+	}{{"fork", (*workspaceBench).firstFork}, {"cp", (*workspaceBench).copyFile}, {"sqlite", (*workspaceBench).sqlite}} {
+		if only := os.Getenv(savesPartEnv); only == "" || only == part.name {
+			err = errors.Join(err, b.withWorkspaces(ctx, 1, part.measure))
+		}
+	}
+	return err
+}
+
+func goSource(ctx context.Context) (string, error) {
+	root, err := program(ctx, "go", "env", "GOROOT")
+	return filepath.Join(strings.TrimSpace(string(root)), "src"), err
+}
+
+// launchWithTree creates a workspace that has Go's source tree in src.
+func (w *workspaceBench) launchWithTree(ctx context.Context, name string, spec *client.TaskSpec) (source string, err error) {
+	if source, err = goSource(ctx); err != nil {
+		return "", err
+	}
+	if err := w.launch(ctx, name, spec); err != nil {
+		return "", err
+	}
+	return source, w.client.CopyToWorkspace(ctx, name, "src", source, nil)
+}
+
+func (w *workspaceBench) save(ctx context.Context, name string) error {
+	_, err := w.client.SaveWorkspace(ctx, name)
+	return err
+}
+
+// step is something to time.
+type step struct {
+	id  string
+	run func() error
+}
+
+// timeEach runs the steps in order, and returns their times.
+func (w *workspaceBench) timeEach(steps ...step) (took []float64, err error) {
+	for _, s := range steps {
+		ms, err := w.timed(s.id, s.run)
+		if err != nil {
+			return nil, err
+		}
+		took = append(took, ms)
+	}
+	return took, nil
+}
+
+func (w *workspaceBench) firstFork(ctx context.Context) error {
+	source, err := w.launchWithTree(ctx, "tree", nil)
+	if err != nil {
+		return err
+	}
+	dir := folder(w.cluster)
+	for i := range w.repeat {
+		// New times make every chunk new, so that no earlier layer helps.
+		if err := errors.Join(w.exec(ctx, "tree", "sh", "-c", "find src -exec touch {} +"), w.save(ctx, "tree"), shellIn(ctx, dir, "sync -f .")); err != nil {
+			return err
+		}
+		name := fmt.Sprint("fork", i)
+		took, err := w.timeEach(
+			step{"ws-fork-first", func() error {
+				if _, err := w.client.ForkWorkspace(ctx, "tree", client.WorkspaceFork{Name: name}); err != nil {
+					return err
+				}
+				return w.exec(ctx, name, "test", "-s", "src/fmt/print.go")
+			}},
+			step{"ws-fork-first-cp", func() error {
+				_, err := program(ctx, "cp", "-a", source+"/.", filepath.Join(dir, name))
+				return err
+			}},
+			step{"ws-fork-first-sync", func() error { return shellIn(ctx, dir, "sync -f .") }},
+		)
+		if err != nil {
+			return err
+		}
+		if err := w.set.Add("ws-fork-first/cp", took[0]/took[1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cli runs a command of the binary as the cluster's admin.
+func (w *workspaceBench) cli(ctx context.Context, args ...string) error {
+	cmd := exec.CommandContext(ctx, w.binary, args...)
+	cmd.Env = []string{
+		"HOME=" + folder(w.cluster), "HOLDFAST_ADDR=" + w.cluster.Nodes[0].Addr, "HOLDFAST_TOKEN=" + w.cluster.AdminToken, "HOLDFAST_CA_PIN=" + w.cluster.CAPin,
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("holdfast %q: %w\n%s", args, err, out)
+	}
+	return nil
+}
+
+func (w *workspaceBench) copyFile(ctx context.Context) error {
+	dir := folder(w.cluster)
+	file, fetched, back, ca := filepath.Join(dir, "file"), filepath.Join(dir, "fetched"), filepath.Join(dir, "back"), filepath.Join(dir, "ca.pem")
+	server := httptest.NewTLSServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) { http.ServeFile(out, r, file) }))
+	defer server.Close()
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	if err := errors.Join(os.WriteFile(ca, certificate, 0o600), shellIn(ctx, dir, "head -c 300M /dev/urandom >file; sync -f .")); err != nil {
+		return err
+	}
+	for i := range w.repeat {
+		name := fmt.Sprint("cp", i) // a new one, whose first automatic save is ten seconds away
+		if err := w.launch(ctx, name, nil); err != nil {
+			return err
+		}
+		took, err := w.timeEach(
+			step{"ws-curl", func() error {
+				_, err := program(ctx, "curl", "-sSf", "--noproxy", "*", "--cacert", ca, "-o", fetched, server.URL)
+				return err
+			}},
+			step{"ws-cp-in", func() error { return w.cli(ctx, "workspace", "cp", file, name+":file") }},
+			step{"ws-cp-out", func() error { return w.cli(ctx, "workspace", "cp", name+":file", back) }},
+		)
+		if err != nil {
+			return err
+		}
+		err = errors.Join(w.exec(ctx, name, "rm", "file"), w.client.DeleteWorkspace(ctx, name), shellIn(ctx, dir, "cmp file back; rm fetched back; sync -f ."),
+			w.set.Add("ws-cp-in/curl", took[1]/took[0]), w.set.Add("ws-cp-out/curl", took[2]/took[0]))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// database is one size of the SQLite benchmark.
+type database struct {
+	id, name string
+	rows     int // of a kilobyte
+	target   float64
+	seconds  int // long enough for several saves
+}
+
+var databases = []database{{"ws-sqlite-small", "25 MB", 25_000, 0.9, 45}, {"ws-sqlite-large", "1 GiB", 1 << 20, 0.8, 120}}
+
+const (
+	createDatabase = `sqlite3 bank.db "pragma journal_mode = wal; create table account(id integer primary key, amount integer, note blob);
+with recursive ids(id) as (select 0 union all select id + 1 from ids where id < $0 - 1) insert into account select id, 100, randomblob(1000) from ids"`
+
+	// transact moves amounts between random rows for $1 seconds. It prints the transactions a
+	// second, and the longest time between two of them in milliseconds.
+	transact = `timeout $1 awk -v rows=$0 'BEGIN { print "pragma synchronous = normal;"; srand(); for (i = 0; i < 1e8; i++) {
+printf "begin; update account set amount = amount - 7 where id = %d; update account set amount = amount + 7 where id = %d; commit; ", rand() * rows, rand() * rows
+print "select cast((julianday() - 2440587.5) * 86400000 as integer);" } }' | sqlite3 bank.db 2>/dev/null |
+awk 'NR == 1 { first = $1 } NR > 1 && $1 - last > gap { gap = $1 - last } { last = $1 } END { print NR * 1000 / (last - first), gap }'`
+
+	// unsavedSeconds ends a run before the first automatic save, which waits for ten.
+	unsavedSeconds = 7
+)
+
+func (w *workspaceBench) sqlite(ctx context.Context) error {
+	for _, db := range databases {
+		if w.quick {
+			db.rows /= 100
+			db.seconds = 15
+		}
+		if err := w.sqliteOf(ctx, db); err != nil {
+			return fmt.Errorf("%s: %w", db.id, err)
+		}
+	}
+	return nil
+}
+
+func (w *workspaceBench) sqliteOf(ctx context.Context, db database) error {
+	if _, err := w.launchWithTree(ctx, db.id, &client.TaskSpec{Resources: client.Resources{MemoryBytes: 2 << 30}}); err != nil {
+		return err
+	}
+	if err := w.exec(ctx, db.id, "sh", "-c", createDatabase, fmt.Sprint(db.rows)); err != nil {
+		return err
+	}
+	// run begins right after a save, and reports whether another was made meanwhile.
+	run := func(seconds int, pauseID string) (rate float64, saved bool, err error) {
+		before, err := w.client.SaveWorkspace(ctx, db.id)
+		if err != nil {
+			return 0, false, err
+		}
+		command := []string{"sh", "-c", transact, fmt.Sprint(db.rows), fmt.Sprint(seconds)}
+		r, err := w.client.ExecWorkspace(ctx, db.id, client.ExecRequest{Command: command, Timeout: client.Duration(5 * time.Minute)}, nil)
+		if err != nil {
+			return 0, false, err
+		}
+		var pause float64
+		if _, err := fmt.Sscan(r.Stdout, &rate, &pause); err != nil {
+			return 0, false, fmt.Errorf("%w: %+v", err, r)
+		}
+		after, err := w.client.Workspace(ctx, db.id)
+		if err != nil {
+			return 0, false, err
+		}
+		return rate, after.SavedAt.After(*before.SavedAt), w.set.Add(pauseID, pause)
+	}
+	var without, with float64
+	for i, seconds := range []int{unsavedSeconds, db.seconds, unsavedSeconds} {
+		wantSaves := i == 1
+		pauseID := db.id + "-unsaved-pause"
+		if wantSaves {
+			pauseID = db.id + "-pause"
+		}
+		rate, saved, err := run(seconds, pauseID)
+		switch {
+		case err != nil:
+			return err
+		case saved != wantSaves:
+			return fmt.Errorf("an automatic save within %d s: %t", seconds, saved)
+		case wantSaves:
+			with = rate
+		default:
+			without += rate / 2
+		}
+	}
+	w.set.Note(db.id, "%.0f a second, and %.0f without saves", with, without)
+	return errors.Join(w.set.Add(db.id, with/without), w.client.DeleteWorkspace(ctx, db.id))
+}
