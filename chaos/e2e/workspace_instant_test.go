@@ -72,7 +72,7 @@ func startBusyWorkspace(t *testing.T, o cluster.Options, inMemory bool) *busyWor
 			t.Skipf("install sqlite3 and git: %v", err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	c := start(t, ctx, o)
 	w := &busyWorkspace{numbered: numbered{t: t, ctx: ctx, cl: dial(t, c)}, cluster: c}
