@@ -254,13 +254,17 @@ func (s *stage) addTmp(v *Volume) error {
 // anything in the place of a mount point.
 func (s *stage) addKeptTmp(tree string, merged *os.Root) error {
 	tmp := mountTarget{Target: "/tmp", Dir: true}
-	for _, m := range append([]mountTarget{tmp}, s.targets...) {
+	if err := makeMountPoint(merged, tmp); err != nil {
+		return err
+	}
+	for i, m := range s.targets {
 		if !within(m.Target, tmp.Target) {
 			continue
 		}
 		if err := makeMountPoint(merged, m); err != nil {
 			return err
 		}
+		s.targets[i].Prepared = true
 	}
 	_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
 	return s.export(tree+tmp.Target, tmp)

@@ -181,6 +181,7 @@ func (s *script) grant(m mountTarget, fd int) {
 	}
 	switch {
 	case m.Target == "/tmp": // a volume's, which covers the one in memory
+	case m.Prepared:
 	case m.Dir:
 		s.do("make "+m.Target, unix.SYS_MKDIRAT, unix.AT_FDCWD, m.Target, 0o755)
 	default:

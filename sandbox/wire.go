@@ -54,7 +54,8 @@ type mountTarget struct {
 	Target   string `json:"target"`
 	Dir      bool   `json:"dir"`
 	Writable bool   `json:"writable"`
-	Root     bool   `json:"root,omitempty"` // see rootfs.go
+	Root     bool   `json:"root,omitempty"`     // see rootfs.go
+	Prepared bool   `json:"prepared,omitempty"` // its mount point in /tmp exists
 
 	NodePrograms bool `json:"node_programs,omitempty"` // with Root; see Spec
 }
