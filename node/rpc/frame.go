@@ -20,7 +20,7 @@ const MaxFrameBytes = 4 << 20
 var ErrFrameTooLarge = errors.New("rpc: frame too large")
 
 var (
-	encMode = must(cbor.CoreDetEncOptions().EncMode())
+	encMode = must(cbor.CoreDetEncOptions().UserBufferEncMode())
 	decMode = must(cbor.DecOptions{
 		DupMapKey:        cbor.DupMapKeyEnforcedAPF,
 		IndefLength:      cbor.IndefLengthForbidden,
@@ -46,16 +46,19 @@ func Decode(b []byte, v any) error { return decMode.Unmarshal(b, v) }
 // WriteFrame writes one frame with a single Write, so that a small frame is a
 // single packet.
 func WriteFrame(w io.Writer, v any) error {
-	body, err := encMode.Marshal(v)
-	if err != nil {
+	var head [4]byte
+	frame := frameBuffers.Get().(*bytes.Buffer)
+	defer releaseFrameBuffer(frame)
+	frame.Write(head[:])
+	if err := encMode.MarshalToBuffer(v, frame); err != nil {
 		return fmt.Errorf("rpc: encode %T: %w", v, err)
 	}
-	if len(body) > MaxFrameBytes {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrFrameTooLarge, len(body), MaxFrameBytes)
+	size := frame.Len() - len(head)
+	if size > MaxFrameBytes {
+		return fmt.Errorf("%w: %d bytes, at most %d", ErrFrameTooLarge, size, MaxFrameBytes)
 	}
-	buf := make([]byte, 4, 4+len(body))
-	binary.BigEndian.PutUint32(buf, uint32(len(body)))
-	_, err = w.Write(append(buf, body...))
+	binary.BigEndian.PutUint32(frame.Bytes(), uint32(size))
+	_, err := w.Write(frame.Bytes())
 	return err
 }
 
@@ -63,7 +66,7 @@ func WriteFrame(w io.Writer, v any) error {
 var frameBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 func releaseFrameBuffer(b *bytes.Buffer) {
-	const maxKeptBytes = 256 << 10
+	const maxKeptBytes = 1 << 20
 	if b.Cap() <= maxKeptBytes {
 		b.Reset()
 		frameBuffers.Put(b)
