@@ -201,7 +201,7 @@ func (s *Service) key() (key sealed.Secret, err error) {
 		key, err = sealed.ParseKey(strings.TrimSpace(string(text)))
 	}
 	if err != nil {
-		return key, fmt.Errorf("the secret %s must hold a key from 'holdfast snapshot save --new-key-file': %w", keySecret, err)
+		return key, fmt.Errorf("the secret %s must hold a key from 'holdfast snapshot save --new-key-file' (store it with 'holdfast secret set %[1]s < KEY_FILE'): %[2]w", keySecret, err)
 	}
 	return key, nil
 }

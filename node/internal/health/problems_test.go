@@ -77,7 +77,7 @@ var faults = map[string]struct {
 		f.nodes[3].Abilities = []string{fsm.MissingAbility + "landlock"}
 	}, "Node w cannot create sandboxes"},
 	"no_volumes":             {func(f *facts) { f.nodes[3].Abilities = []string{"sandbox"} }, "e2fsprogs"},
-	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError = "over quota" }, "workspace save --namespace team dev"},
+	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
 	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},
 	"service_unreachable":    {func(f *facts) { f.reports[0].Unreachable = map[string]string{"sink:pager": "refused"} }, "sink:pager"},

@@ -117,8 +117,12 @@ func saveFailing(f *facts, viewer Viewer) *client.ClusterProblem {
 	if a.total == 0 {
 		return nil
 	}
-	p := a.problem("has changes that cannot be saved. They exist only on its node.", "have changes that cannot be saved. They exist only on their nodes.",
-		"Fix the cause, then run 'holdfast workspace save NAME'. Do not remove its node before that.")
+	home := "its node"
+	if len(a.visible) > 0 && a.visible[0].Home.Name != "" {
+		home = "node " + a.visible[0].Home.Name
+	}
+	p := a.problem("has changes that cannot be saved. They exist only on "+home+".", "have changes that cannot be saved. They exist only on their nodes.",
+		"Fix the cause; if it is a quota, raise that with 'holdfast settings set storage.quotas'. Then run 'holdfast workspace save NAME'. Do not remove the node before that.")
 	p.Since = a.oldestChange()
 	if len(a.visible) > 0 {
 		p.Cause = cmp.Or(a.visible[0].State.SaveError, "the S3 bucket cannot be used")
