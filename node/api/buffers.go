@@ -2,6 +2,8 @@ package api
 
 import (
 	"cmp"
+	"io"
+	"strings"
 	"time"
 
 	"holdfast/client"
@@ -11,9 +13,9 @@ import (
 const (
 	// bufferBytes bounds the bodies and results that requests keep in a server's memory.
 	bufferBytes = 128 << 20
-	// freeBufferBytes is what any request may hold without counting, since slots bound those.
-	freeBufferBytes = 16 << 10
-	bufferWait      = 5 * time.Second
+	bufferWait  = 5 * time.Second
+	// maxHeldBody is the most that any route keeps of a body at a time.
+	maxHeldBody = 16 << 20
 )
 
 // tenant returns whose share a request counts against. Anybody can name a namespace,
@@ -27,24 +29,49 @@ func (c *call) tenant(authorized bool) string {
 
 // hold charges memory to an authorized request until it ends.
 func (s *server) hold(c *call, claim share.Claim, wait time.Duration) error {
-	claim.Namespace = c.tenant(true)
-	release, err := s.buffers.Take(c.r.Context(), claim, wait)
-	if err == nil {
-		c.held = append(c.held, release)
-	}
-	return err
+	return c.buffers.Take(c.r.Context(), claim.Amount, wait)
 }
 
-// holdBody charges a JSON body, which its handler reads at once.
-func (s *server) holdBody(c *call) *problem {
-	size := c.r.ContentLength
-	if size < 0 {
-		size = min(c.op.maxBody, maxExecBytes)
-	}
-	if size <= freeBufferBytes || c.op.access.Public || !accepts([]string{jsonType}, c.r.Header.Get("Content-Type")) {
+// holdBody charges a body that its handler keeps in memory.
+func (c *call) holdBody() *problem {
+	if c.op.access.Public || !c.buffersBody() {
 		return nil
 	}
-	return asOverloaded(s.hold(c, share.Claim{Amount: min(size, s.limits.MaxBatchBody)}, bufferWait))
+	if body, ok := c.r.Body.(*unsizedBody); ok {
+		body.buffer = &share.Buffer{Account: c.buffers}
+		return nil
+	}
+	if c.r.ContentLength <= share.FreeBytes {
+		return nil
+	}
+	return asOverloaded(c.buffers.Take(c.r.Context(), min(c.r.ContentLength, maxHeldBody), bufferWait))
+}
+
+// buffersBody reports whether the route reads its body, or each message in it, at once.
+func (c *call) buffersBody() bool {
+	if isE2B(c.r) {
+		return !strings.Contains(c.r.URL.Path+"/", "/files/") // uploads are streamed
+	}
+	return len(c.op.consumes) > 0 && accepts([]string{jsonType}, c.r.Header.Get("Content-Type"))
+}
+
+// unsizedBody is a body without a Content-Length, which is charged as it is read.
+type unsizedBody struct {
+	io.ReadCloser
+	buffer *share.Buffer // nil unless holdBody charges it
+	read   int
+}
+
+func (b *unsizedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.buffer == nil {
+		return n, err
+	}
+	b.read = min(b.read+n, maxHeldBody)
+	if _, full := b.buffer.Fit(b.read); full != nil {
+		return 0, full
+	}
+	return n, err
 }
 
 // asOverloaded is for the errors of a share.Pool.
@@ -57,7 +84,5 @@ func asOverloaded(err error) *problem {
 
 func (c *call) releaseAll() {
 	c.slot.leave()
-	for _, release := range c.held {
-		release()
-	}
+	c.buffers.Close()
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 // call is what the rooms of one request share. The request's own goroutine
@@ -17,10 +18,10 @@ type call struct {
 	id      uint64 // of this process's requests, for the log
 	started time.Time
 	op      *opState
-	target  string   // for the audit
-	framing string   // of a preview; see previewFraming
-	held    []func() // see hold
-	slot    slot     // among the short or the long requests
+	target  string         // for the audit
+	framing string         // of a preview; see previewFraming
+	buffers *share.Account // once it is authorized
+	slot    slot           // among the short or the long requests
 	w       *response
 	r       *http.Request
 

@@ -205,7 +205,7 @@ func (s *server) exec(ctx context.Context, c *call, open func() (*sessions.Sessi
 		return result
 	}
 	if streams.Input == nil {
-		tail := s.newExecTail(c, req.OutputLimit)
+		tail := newExecTail(c.buffers, req.OutputLimit)
 		result := run(tail.add)
 		result.Stdout, result.Stderr, result.Truncated = string(tail.stdout), string(tail.stderr), tail.truncated
 		return &reply[client.ExecResult]{Freshness{Index: s.host.State.Index()}, *result}, nil
@@ -221,15 +221,13 @@ func (s *server) exec(ctx context.Context, c *call, open func() (*sessions.Sessi
 // execTail keeps the end of a command's outputs: less of it while its namespace has no memory left.
 type execTail struct {
 	limit          int
-	held           int // bytes of each output
-	hold           func(bytes int) error
+	buffer         share.Buffer
 	stdout, stderr []byte
 	truncated      bool
 }
 
-func (s *server) newExecTail(c *call, limit int) *execTail {
-	hold := func(bytes int) error { return s.hold(c, share.Claim{Amount: int64(bytes), Lasting: true}, 0) }
-	return &execTail{limit: limit, held: freeBufferBytes, hold: hold}
+func newExecTail(account *share.Account, limit int) *execTail {
+	return &execTail{limit: limit, buffer: share.Buffer{Account: account, Copies: 2}}
 }
 
 func (t *execTail) add(out client.ExecOutput) error {
@@ -238,10 +236,7 @@ func (t *execTail) add(out client.ExecOutput) error {
 }
 
 func (t *execTail) cut(b []byte) []byte {
-	for t.held < min(len(b), t.limit) && t.hold(2*t.held) == nil {
-		t.held *= 2
-	}
-	keep := min(t.held, t.limit)
+	keep, _ := t.buffer.Fit(min(len(b), t.limit)) // the result says that it was truncated
 	t.truncated = t.truncated || len(b) > keep
 	return b[max(0, len(b)-keep):]
 }

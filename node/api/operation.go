@@ -91,6 +91,9 @@ func register[I, O any](s *server, op operation, h func(context.Context, *call, 
 			// The body is here; its deadline would cancel the rest.
 			_ = c.w.rc.SetReadDeadline(time.Time{})
 		}
+		if op.long {
+			ctx = share.WithAccount(ctx, c.buffers)
+		}
 		if op.long && !op.unwatched && !public {
 			var stop func()
 			ctx, stop = s.pipe.Watch(ctx, c.Caller, op.id, c.route)
@@ -200,8 +203,9 @@ func (s *server) check(c *call) *problem {
 			return p
 		}
 	}
+	c.buffers = s.buffers.NewAccount(c.tenant(true))
 	if len(c.op.consumes) == 0 {
-		return nil
+		return c.holdBody()
 	}
 	if ct := c.r.Header.Get("Content-Type"); !accepts(c.op.consumes, ct) {
 		return newProblem(client.CodeInvalid, "the body's Content-Type is %q: send %s", ct, strings.Join(c.op.consumes, " or ")).withStatus(http.StatusUnsupportedMediaType)
@@ -212,7 +216,7 @@ func (s *server) check(c *call) *problem {
 	if c.r.ContentLength > c.op.maxBody {
 		return newProblem(client.CodeTooLarge, "the body has %d bytes, at most %d are accepted", c.r.ContentLength, c.op.maxBody)
 	}
-	return s.holdBody(c)
+	return c.holdBody()
 }
 
 func accepts(types []string, ct string) bool {

@@ -108,6 +108,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w: &response{ResponseWriter: w, rc: http.NewResponseController(w), now: s.cfg.Now, timeout: s.limits.WriteTimeout},
 	}
 	c.r = r.WithContext(withCall(r.Context(), c))
+	if r.ContentLength < 0 {
+		c.r.Body = &unsizedBody{ReadCloser: r.Body}
+	}
 	c.Caller = &pipeline.Caller{Credential: pipeline.Credential{Source: s.clientAddress(r), Authorization: r.Header["Authorization"], HTTP: c.r}}
 	defer s.finish(c)
 	defer c.releaseAll()

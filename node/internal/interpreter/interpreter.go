@@ -16,6 +16,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/lazyregexp"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 //go:embed kernel.py
@@ -149,7 +150,7 @@ type request struct {
 // Run executes code after what the context is already running, and passes on its
 // events. An exception is an event. If ctx ends or emit fails, the code is interrupted.
 func (w Workspace) Run(ctx context.Context, c Context, code string, env map[string]string, emit func(Event) error) error {
-	events := &eventReader{id: rand.Text(), emit: emit}
+	events := newEventReader(ctx, emit)
 	send := func(ctx context.Context, r request) error {
 		line, _ := json.Marshal(r) // only strings
 		if len(line) >= maxRequestBytes {
@@ -189,12 +190,20 @@ type eventReader struct {
 	id      string
 	emit    func(Event) error
 	partial []byte
+	buffer  share.Buffer
+}
+
+func newEventReader(ctx context.Context, emit func(Event) error) *eventReader {
+	return &eventReader{id: rand.Text(), emit: emit, buffer: share.Buffer{Account: share.AccountOf(ctx), Copies: 2}}
 }
 
 func (r *eventReader) Write(p []byte) (int, error) {
 	for piece := range bytes.Lines(p) {
 		if r.partial = append(r.partial, piece...); len(r.partial) > maxEventBytes {
 			return 0, fmt.Errorf("a result exceeds %d MiB: write it to a file", maxEventBytes>>20)
+		}
+		if _, err := r.buffer.Fit(len(r.partial)); err != nil {
+			return 0, fmt.Errorf("a result is too large for now: %w", err)
 		}
 		if !bytes.HasSuffix(piece, []byte("\n")) {
 			break

@@ -16,6 +16,13 @@ const maxReplyBytes = 64 << 20 // a full listing of an older release fits
 
 // operate performs an operation on a workspace's files, processes or ports.
 func (in *target) operate(ctx context.Context, req Request, p *peer) (err error) {
+	if pool := in.pools.forHeavy(req); pool != nil {
+		release, err := pool.Take(ctx, share.Claim{Namespace: in.namespace()}, share.MaxWait)
+		if err != nil {
+			return overloaded(err)
+		}
+		defer release()
+	}
 	out := output{peer: p}
 	switch req.Op {
 	case OpRead:
@@ -39,13 +46,6 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (err error)
 
 // reply performs an operation that has a single reply, and sends that.
 func (in *target) reply(ctx context.Context, req Request, out io.Writer) error {
-	if req.Op == OpList || req.Op == OpProcesses {
-		release, err := in.pools.listings.Take(ctx, share.Claim{Namespace: in.namespace()}, share.MaxWait)
-		if err != nil {
-			return overloaded(err)
-		}
-		defer release()
-	}
 	text, err := in.retries.once(ctx, req.Key, func() ([]byte, error) {
 		reply, err := in.call(ctx, req)
 		if err != nil {

@@ -17,6 +17,7 @@ const (
 	nodeSessions = 512
 	nodeControls = 512 // saves, stops and moves
 	nodeListings = 8
+	nodeArchives = 32
 	// nodeWatches leaves some of the 128 inotify instances that Linux allows root by default.
 	nodeWatches = 96
 
@@ -52,9 +53,9 @@ func (k Kind) claim(namespace string) share.Claim {
 
 // pools are the node's.
 type pools struct {
-	sessions, controls *share.Pool
-	listings, watches  *share.Pool
-	processMemory      *share.Pool
+	sessions, controls          *share.Pool
+	listings, archives, watches *share.Pool
+	processMemory               *share.Pool
 }
 
 func newPools(offeredBytes int64) *pools {
@@ -62,6 +63,7 @@ func newPools(offeredBytes int64) *pools {
 		sessions:      share.NewPool("commands, file operations and streams", nodeSessions),
 		controls:      share.NewPool("saves and stops", nodeControls),
 		listings:      share.NewPool("directory listings", nodeListings),
+		archives:      share.NewPool("archives being read or written", nodeArchives),
 		watches:       share.NewPool("file watches", nodeWatches),
 		processMemory: share.NewPool("bytes for background processes", max(offeredBytes/processMemoryPart, minProcessMemoryBytes)),
 	}
@@ -72,6 +74,17 @@ func (p *pools) of(k Kind) *share.Pool {
 		return p.controls
 	}
 	return p.sessions
+}
+
+// forHeavy returns the pool of a request that holds much more than a session does, or nil.
+func (p *pools) forHeavy(req Request) *share.Pool {
+	switch {
+	case req.Op == OpList || req.Op == OpProcesses:
+		return p.listings
+	case req.Archive:
+		return p.archives
+	}
+	return nil
 }
 
 func (in *target) namespace() string { return fsm.NamespaceName(in.Spec.Shape.Namespace) }
