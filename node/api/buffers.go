@@ -27,11 +27,6 @@ func (c *call) tenant(authorized bool) string {
 	return cmp.Or(c.Confined, c.Principal)
 }
 
-// hold charges memory to an authorized request until it ends.
-func (s *server) hold(c *call, claim share.Claim, wait time.Duration) error {
-	return c.buffers.Take(c.r.Context(), claim.Amount, wait)
-}
-
 // holdBody charges a body that its handler keeps in memory.
 func (c *call) holdBody() *problem {
 	if c.op.access.Public || !c.buffersBody() {

@@ -131,7 +131,7 @@ func (s *server) enterWorkspace(ctx context.Context, c *call, name string, req *
 // callWorkspace performs a request that has a single reply.
 func callWorkspace[T any](ctx context.Context, s *server, c *call, name string, req sessions.Request) (*reply[T], error) {
 	if req.Op == sessions.OpList || req.Op == sessions.OpProcesses {
-		if p := asOverloaded(s.hold(c, share.Claim{Amount: listingBytes}, share.MaxWait)); p != nil {
+		if p := asOverloaded(c.buffers.Take(ctx, listingBytes, share.MaxWait)); p != nil {
 			return nil, p
 		}
 	}

@@ -126,7 +126,7 @@ func listInto(listing *boundedListing, files *sandbox.Files, name string, depth 
 }
 
 func (in *target) mkdir(req Request) (e client.WorkspaceEntry, err error) {
-	err = in.files(req, func(files *sandbox.Files) error {
+	err = in.changeFiles(req, func(files *sandbox.Files) error {
 		created, err := files.MkdirAll(absolute(req.Path))
 		if err == nil {
 			e, err = describeEntry(files, absolute(req.Path))
@@ -139,7 +139,7 @@ func (in *target) mkdir(req Request) (e client.WorkspaceEntry, err error) {
 
 func (in *target) move(ctx context.Context, req Request) (client.WorkspaceEntry, error) {
 	from, to := absolute(req.Path), absolute(req.To)
-	err := in.files(req, func(files *sandbox.Files) error {
+	err := in.changeFiles(req, func(files *sandbox.Files) error {
 		if _, err := describeEntry(files, from); err != nil {
 			return err
 		}
@@ -184,7 +184,7 @@ func (in *target) remove(req Request) (e client.WorkspaceEntry, err error) {
 	if name == "/" || name == workdir.Path {
 		return e, fmt.Errorf("%s cannot be removed: name what is inside it", name)
 	}
-	err = in.files(req, func(files *sandbox.Files) error {
+	err = in.changeFiles(req, func(files *sandbox.Files) error {
 		if e, err = describeEntry(files, name); err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ func (in *target) remove(req Request) (e client.WorkspaceEntry, err error) {
 		}
 		defer dir.Close()
 		if req.Recursive {
-			return dir.RemoveAll(e.Name)
+			return sandbox.RemoveTree(dir, e.Name)
 		}
 		if err = dir.Remove(e.Name); errors.Is(err, syscall.ENOTEMPTY) {
 			return fmt.Errorf("%q is not empty: remove it with --recursive", name)
