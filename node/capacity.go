@@ -20,18 +20,51 @@ import (
 // capacity is what this node offers to tasks: what the configuration says, or
 // what this process may use itself.
 func (n *Node) capacity() worker.Capacity {
-	cpu := int64(runtime.NumCPU()) * 1000 // respects the process's CPU affinity
-	memory, err := hostMemory()
+	cpu, memory, err := ownLimits()
 	if err != nil && n.cfg.MemoryBytes == 0 {
 		n.log.Warn("cannot determine the host's memory: offering tasks 1 GiB; set memory_bytes", "error", err)
-		memory = 1 << 30
-	}
-	if host, err := cgroup.ReadHost(); err == nil { // otherwise the sandbox check fails, too
-		cpu, memory = host.Ceiling(cpu, memory)
 	}
 	// An eighth stays with the node itself and the host's page cache.
 	memory -= memory / 8
 	return worker.Capacity{CPUMillis: max(0, cmp.Or(n.cfg.CPUMillis, cpu)), MemoryBytes: max(0, cmp.Or(n.cfg.MemoryBytes, memory))}
+}
+
+// ownLimits returns what this process may use. After an error, the memory is a guess.
+func ownLimits() (cpuMillis, memory int64, err error) {
+	cpuMillis = int64(runtime.NumCPU()) * 1000 // respects the process's CPU affinity
+	memory, err = hostMemory()
+	if err != nil {
+		memory = 1 << 30
+	}
+	if host, err := cgroup.ReadHost(); err == nil { // otherwise the sandbox check fails, too
+		cpuMillis, memory = host.Ceiling(cpuMillis, memory)
+	}
+	return cpuMillis, memory, err
+}
+
+// sandboxLimit returns the memory of all sandboxes together. Workspaces are stopped beyond
+// the offer, and the rest gives the node time for that before the kernel kills. By default
+// it is half of the eighth that is not offered; a small offer gets more if the host has it.
+func sandboxLimit(offer, host int64) int64 {
+	const smallHeadroom = 256 << 20
+	return offer + max(offer/14, min(smallHeadroom, (host-offer)/2))
+}
+
+func (n *Node) limitSandboxes() {
+	if n.sandbox == nil || n.offer.MemoryBytes == 0 {
+		return
+	}
+	_, host, _ := ownLimits() // a guess will do
+	if err := n.sandbox.LimitMemory(sandboxLimit(n.offer.MemoryBytes, host)); err != nil {
+		n.log.Warn("only the node's own checks bound the memory of all workspaces together", "error", err)
+	}
+}
+
+func (n *Node) sandboxMemory() int64 {
+	if n.sandbox == nil {
+		return 0
+	}
+	return n.sandbox.MemoryBytes()
 }
 
 // hostMemory is the host's memory in bytes.

@@ -64,6 +64,8 @@ type Host struct {
 
 	// MemoryBytes is what the node offers to tasks.
 	MemoryBytes int64
+	// SandboxMemory returns what all sandboxes hold now, without the page cache.
+	SandboxMemory func() int64
 
 	loops    []func(context.Context)
 	services map[Feature]any

@@ -55,6 +55,7 @@ type instance struct {
 
 	diskBytes int64 // of its volume, when the node last had space for it
 	unwritten int64 // what its volume has yet to take from the node's disk
+	filled    bool  // its volume takes no more data: see chargeDisk
 }
 
 func (in *instance) started(sb *sandbox.Sandbox) {
@@ -141,8 +142,13 @@ func (in *instance) observe(now time.Time) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if load.Processes == 0 || now.Before(in.observedAt) {
-		return // it has ended, or another look was later
+	if load.Processes == 0 { // it has ended
+		in.load.ResidentBytes = 0
+		in.load.KernelBytes = 0
+		return
+	}
+	if now.Before(in.observedAt) {
+		return // another look was later
 	}
 	if load.CPU > in.load.CPU {
 		in.markChanged(now)

@@ -20,8 +20,8 @@ func (s *Service) monitor(ctx context.Context) {
 	var lookedAt time.Time // zero while there are no workspaces
 	tidiedAt := time.Now()
 	for {
-		wait := s.guardDisk()
 		now := time.Now()
+		wait := min(s.guardMemory(now), s.guardDisk())
 		switch {
 		case now.Sub(lookedAt) < monitorInterval:
 			wait = min(wait, monitorInterval-now.Sub(lookedAt))
@@ -51,12 +51,12 @@ func (s *Service) look(now time.Time) bool {
 	for _, in := range running {
 		in.observe(now)
 	}
-	available := s.host.MemoryBytes - s.sessions.ReservedMemory()
+	available := s.availableMemory()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, in := range overMemory(running, available) {
-		in.evict("stopped to free its node's memory", time.Second)
+		in.evict(memoryReason, time.Second)
 	}
 	for _, in := range running {
 		unsaved := !in.unsavedSince.IsZero()

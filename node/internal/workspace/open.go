@@ -58,6 +58,9 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		}
 	})
 
+	if err := s.chargeDisk(in, files, !resumed); err != nil {
+		return err
+	}
 	restore := !resumed && o.Blob != ""
 	if restore {
 		if err := files.Restore(ctx, s.storedSave(ctx, in, o)); err != nil {

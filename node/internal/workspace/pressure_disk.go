@@ -1,0 +1,185 @@
+package workspace
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"holdfast/client/units"
+	"holdfast/node/internal/share"
+	"holdfast/node/internal/workspace/copystore"
+)
+
+// Volumes take the node's disk only as they are written, so their use is watched.
+
+// minGrowthBytes is what a workspace may write unchallenged: it must stay possible to delete files.
+const minGrowthBytes = 1 << 20
+
+// diskShares is how the node's disk is divided. It leaves out what can be evicted.
+type diskShares struct {
+	held share.Holdings
+	free int64
+}
+
+// check returns an error if a namespace is over its share.
+func (d diskShares) check(namespace string) error {
+	if d.held.Headroom(namespace, d.free) >= 0 {
+		return nil
+	}
+	return fmt.Errorf("the workspaces of namespace %s hold %s, more than its share of its node's disk: delete files or workspaces",
+		namespace, units.FormatSize(d.held[namespace]>>20<<20))
+}
+
+func (s *Service) measureDisk(running []*instance) diskShares {
+	d := diskShares{held: s.copies.UnsavedBytes(), free: math.MaxInt64 / 2}
+	if usage, ok := s.host.Disk.Measure(); ok {
+		d.free = usage.FreeBytes
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	counted := map[string]bool{}
+	for _, in := range running {
+		if !in.onDisk() {
+			continue
+		}
+		d.held[in.namespace()] += in.diskBytes
+		if layer, bytes := in.files.BaseLayer(); !counted[layer] {
+			counted[layer] = true
+			d.held[in.namespace()] += bytes
+		}
+	}
+	return d
+}
+
+// chargeDisk counts an opened copy against its namespace's share. Over that, a new copy
+// is refused, and an old one takes no more data: else each start could write until it is noticed.
+func (s *Service) chargeDisk(in *instance, files *copystore.Copy, isNew bool) error {
+	if !files.OnDisk() {
+		return nil
+	}
+	if err := files.SetNamespace(in.namespace()); err != nil {
+		return err
+	}
+	shares := s.measureDisk(s.running())
+	if !isNew {
+		shares.held[in.namespace()] += files.UsedBytes()
+	}
+	err := shares.check(in.namespace())
+	if err == nil || isNew {
+		return err
+	}
+	in.filled = true
+	return files.Fill()
+}
+
+// guardDisk stops workspaces that take too much of the disk. It returns how soon that could happen.
+func (s *Service) guardDisk() time.Duration {
+	victims, spare := s.overDisk(s.running())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for in, why := range victims {
+		in.evict("stopped because "+why.Error(), 0)
+	}
+	return timeToFill(spare)
+}
+
+// overDisk returns the workspaces that must stop, and why. They are those that grow while
+// their namespace is over its share, and one more if the disk is nearly full.
+func (s *Service) overDisk(running []*instance) (victims map[*instance]error, spare int64) {
+	growing, growth, spare := s.measureGrowth(running)
+	if len(growing) == 0 && !s.anyFilled(running) {
+		return nil, spare
+	}
+	shares := s.measureDisk(running)
+	s.unfill(running, shares)
+	victims = map[*instance]error{}
+	for _, in := range growing {
+		if err := shares.check(in.namespace()); err != nil {
+			victims[in] = err
+		}
+	}
+	if len(growing) == 0 || len(victims) > 0 {
+		return victims, spare
+	}
+	full := s.host.Disk.EnsureMargin(growth) // as much may come before the next look
+	if full == nil {
+		return nil, spare
+	}
+	// The others may use the margin while the largest namespace gives way. What it
+	// has saved can then be evicted.
+	largest := shares.held.Largest()
+	if over := shares.check(largest); over == nil || s.host.Disk.Ensure(growth) != nil {
+		victims[growing[0]] = full
+	} else if in := s.largestOnDisk(running, largest); in != nil {
+		victims[in] = over
+	}
+	return victims, spare
+}
+
+// measureGrowth returns the workspaces that have grown since they were last counted, the
+// fastest first, by how much in all, and what the disk has left beyond its margin.
+func (s *Service) measureGrowth(running []*instance) (growing []*instance, total, spare int64) {
+	var unwritten int64
+	growth := map[*instance]int64{}
+	s.mu.Lock()
+	for _, in := range running {
+		if !in.onDisk() || in.ending != nil || !in.awake && in.unwritten < minGrowthBytes { // an ending one's volume may be closed
+			continue
+		}
+		used := in.files.UsedBytes()
+		in.unwritten = max(0, used-in.files.AllocatedBytes())
+		unwritten += in.unwritten
+		if used-in.diskBytes < minGrowthBytes {
+			in.diskBytes = min(in.diskBytes, used)
+			continue
+		}
+		if !in.filled {
+			growing = append(growing, in)
+			growth[in] = used - in.diskBytes
+			total += growth[in]
+		}
+		in.diskBytes = used
+	}
+	s.mu.Unlock()
+	slices.SortFunc(growing, func(a, b *instance) int { return cmp.Compare(growth[b], growth[a]) })
+	return growing, total, s.host.Disk.SetUnwritten(unwritten)
+}
+
+func (s *Service) anyFilled(running []*instance) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(running, func(in *instance) bool { return in.filled })
+}
+
+// unfill lets workspaces write again whose namespace is back within its share.
+func (s *Service) unfill(running []*instance, shares diskShares) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, in := range running {
+		if in.filled && in.ending == nil && shares.held.Headroom(in.namespace(), shares.free) >= minGrowthBytes {
+			in.filled = false
+			in.background.Go(in.files.Unfill) // it waits while a save has the volume frozen
+		}
+	}
+}
+
+// largestOnDisk returns a namespace's largest workspace that is worth stopping, unless one is stopping already.
+func (s *Service) largestOnDisk(running []*instance, namespace string) (largest *instance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, in := range running {
+		if !in.onDisk() || in.namespace() != namespace {
+			continue
+		}
+		if in.evicted {
+			return nil
+		}
+		// A filled one was started to delete files.
+		if !in.filled && in.diskBytes > minGrowthBytes && (largest == nil || in.diskBytes > largest.diskBytes) {
+			largest = in
+		}
+	}
+	return largest
+}
