@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -26,12 +27,18 @@ func shareTenant(t *testing.T, server *nodetest.Node, namespace string) (c *clie
 	return c, created.Secret
 }
 
-// shareStreams opens streams whose bodies nobody reads, and returns how many were accepted in time.
-func shareStreams(t *testing.T, server *nodetest.Node, token, path string, count int, wait time.Duration) (opened int) {
+// shareTransport uses HTTP/2, and buffers little of what its caller does not read.
+func shareTransport(t *testing.T, server *nodetest.Node) *http.Transport {
 	transport := server.HTTP.Transport.(*http.Transport).Clone()
 	transport.ForceAttemptHTTP2 = true
 	transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 16 << 10}
 	t.Cleanup(transport.CloseIdleConnections)
+	return transport
+}
+
+// shareStreams opens streams whose bodies nobody reads, and returns how many were accepted in time.
+func shareStreams(t *testing.T, server *nodetest.Node, token, path string, count int, wait time.Duration) (opened int) {
+	transport := shareTransport(t, server)
 	for ; opened < count; opened++ {
 		ctx, cancel := context.WithCancel(t.Context())
 		t.Cleanup(cancel)
@@ -56,6 +63,7 @@ func shareStreams(t *testing.T, server *nodetest.Node, token, path string, count
 func TestSessionsAreShared(t *testing.T) {
 	t.Parallel()
 	server := processCluster(t, 1)[0]
+	blobSetting(t, server, "rate_limit.files", 0)
 	nodetest.StartWorker(t, server)
 	ctx := t.Context()
 	flood, token := shareTenant(t, server, "flood")
@@ -86,6 +94,31 @@ func TestSessionsAreShared(t *testing.T) {
 				t.Errorf("process %d wrote %q", i, out)
 			}
 		}
+	})
+	t.Run("uploads that stall leave space", func(t *testing.T) {
+		body, end := io.Pipe()
+		var uploads sync.WaitGroup
+		defer uploads.Wait()
+		defer end.Close()
+		refused := make(chan struct{}, 32)
+		for range cap(refused) {
+			req, err := http.NewRequestWithContext(ctx, "PUT", "https://"+server.Addr()+"/v1/blobs/"+strings.Repeat("0", 64), io.NopCloser(body))
+			secretOK(t, err)
+			req.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": {"application/octet-stream"}}
+			uploads.Go(func() {
+				if resp, err := shareTransport(t, server).RoundTrip(req); err == nil && resp.StatusCode == http.StatusTooManyRequests {
+					refused <- struct{}{}
+				}
+			})
+		}
+		for range 8 {
+			select {
+			case <-refused:
+			case <-time.After(time.Minute):
+				t.Fatal("one namespace got more than 24 of 32 transfers")
+			}
+		}
+		blobUpload(t, other, []byte("content"))
 	})
 	t.Run("streams that nobody reads hold up nothing", func(t *testing.T) {
 		for range 40 {

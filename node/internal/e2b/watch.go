@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/share"
 )
 
 // Bounds on the watchers that the synchronous Python SDK polls.
@@ -82,17 +83,28 @@ func (c *call) createWatcher(ctx context.Context, in *fileRequest) (object, erro
 	return object{"watcherId": id}, nil
 }
 
-func (s *Service) addWatcher(id string, w *watcher, files *client.FileWatcher) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// admitWatcher returns an error unless there is space for another watcher. It requires mu.
+func (s *Service) admitWatcher(w *watcher) error {
 	own := 0
+	held := share.Holdings{}
 	for _, other := range s.watchers {
+		held[other.namespace]++
 		if other.principal == w.principal {
 			own++
 		}
 	}
-	if s.watchers == nil || len(s.watchers) >= maxWatchers || own >= maxPrincipalWatchers {
-		return refuse(http.StatusTooManyRequests, fmt.Sprintf("too many watchers (max %d for each caller): stop some", maxPrincipalWatchers))
+	free := int64(maxWatchers - len(s.watchers))
+	if s.watchers == nil || held.Headroom(w.namespace, free) < 1 || own >= maxPrincipalWatchers {
+		return refuse(http.StatusTooManyRequests, fmt.Sprintf("too many watchers (max %d for each caller, and a share for each namespace): stop some", maxPrincipalWatchers))
+	}
+	return nil
+}
+
+func (s *Service) addWatcher(id string, w *watcher, files *client.FileWatcher) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.admitWatcher(w); err != nil {
+		return err
 	}
 	s.watchers[id], w.expiry = w, time.AfterFunc(watcherIdleTimeout, func() { s.dropWatcher(id) })
 	s.watching.Go(func() {
