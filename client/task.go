@@ -37,6 +37,8 @@ type TaskSpec struct {
 	DiskBytes int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"Disk space for /work, /tmp and a writable root together, from 8 MiB to storage.max_disk; without it /work has half of the memory limit, in memory"`
 	StdinBlob string   `json:"stdin_blob,omitempty" doc:"Digest of a blob to use as standard input"`
 
+	KeepTmp bool `json:"keep_tmp,omitempty" doc:"In a workspace, keep and save /tmp like /work; it has no effect on a task"`
+
 	OptionalOutputs []string `json:"optional_outputs,omitempty" maxItems:"64" doc:"Outputs without which the task still succeeds; they need not be repeated in outputs"`
 
 	Image        string `json:"image,omitempty" maxLength:"512" doc:"OCI image to run on, imported or from a registry, as [REGISTRY/]NAME[:TAG][@sha256:DIGEST]; the defaults are docker.io and latest. Pinned to a digest at submission"`

@@ -163,6 +163,8 @@ type Spec struct {
 	AllowHosts  []string     `cbor:"34,keyasint,omitempty" level:"2,allow_hosts"`
 	Credentials []Credential `cbor:"35,keyasint,omitempty" level:"2,credentials"`
 
+	KeepTmp bool `cbor:"95,keyasint,omitempty" level:"4,keep_tmp"` // of a workspace
+
 	OpenFiles   uint32 `cbor:"110,keyasint,omitempty" level:"4,open_files"`
 	FileWatches uint32 `cbor:"111,keyasint,omitempty" level:"4,file_watches"`
 }

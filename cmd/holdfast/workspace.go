@@ -87,6 +87,7 @@ saved files of the same name.`,
 	from := f.String("from", "", "start from a save: its digest, or a workspace's name for its last")
 	fromSave := f.String("from-save", "", "start from a named save, with its image, limits and grants unless you give any")
 	inMemory := f.Bool("in-memory", false, "keep its files off the node's disk; a restart then loses unsaved changes")
+	keepTmp := f.Bool("keep-tmp", false, "keep and save /tmp too, instead of emptying it at each start")
 	options := workspaceOptionFlags(f)
 	idle := f.Duration("idle-timeout", 0, "save and stop after this long without use (default 30m)")
 	detach := f.BoolP("detach", "d", false, "do not wait for it to start")
@@ -108,6 +109,7 @@ saved files of the same name.`,
 		if req.WorkspaceOptions, err = options(); err != nil {
 			return nil, err
 		}
+		spec.KeepTmp = spec.KeepTmp || *keepTmp
 		if !reflect.ValueOf(spec).IsZero() {
 			req.Spec = &spec
 		}

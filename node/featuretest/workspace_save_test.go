@@ -62,3 +62,27 @@ func TestDeletedWorkspaceLeavesNoLayer(t *testing.T) {
 	awaitFiles("*.img", 0)
 	awaitFiles("layers/*", 0)
 }
+
+func TestWorkspaceKeepsTmpOnRequest(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c := server.Client(t, server.Token(t, "submitter"))
+	for _, req := range []client.WorkspaceRequest{
+		{Name: "emptied", Spec: &client.TaskSpec{}},
+		{Name: "kept", Spec: &client.TaskSpec{KeepTmp: true}},
+		{Name: "kept-in-memory", Spec: &client.TaskSpec{KeepTmp: true}, InMemory: true},
+	} {
+		want := "1777\n"
+		if req.Spec.KeepTmp {
+			want += "file\n"
+		}
+		workspaceCreate(t, c, req)
+		workspaceExpect(t, c, req.Name, "touch /tmp/file", "")
+		workspaceFork(t, c, req.Name, req.Name+"-fork")
+		_, err := c.StopWorkspace(t.Context(), req.Name)
+		secretOK(t, err)
+		for _, name := range []string{req.Name, req.Name + "-fork"} {
+			workspaceExpect(t, c, name, "stat -c %a /tmp; ls /tmp", want)
+		}
+	}
+}

@@ -226,6 +226,7 @@ func (in *instance) mountFiles() {
 	spec := &in.Sandbox
 	spec.Overlay = in.files.Overlay()
 	spec.Overlay.Dirs = []string{workdir.Path}
+	spec.Overlay.KeepTmp = in.Spec.KeepTmp
 	spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path)
 	if !spec.Writable && !mountsOverHome(spec) {
 		spec.Overlay.Dirs = append(spec.Overlay.Dirs, HomeDir)
