@@ -1,18 +1,21 @@
 package workspace
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
@@ -53,6 +56,21 @@ func TestMemoryPressureStopsTheLargestNamespace(t *testing.T) {
 			t.Errorf("with %d MiB it stops %q, want %q", mib, got, want)
 		}
 	}
+}
+
+// guards P10
+func TestSaveWaitsForItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := named("team/dev")
+		in.service = &Service{saves: share.NewPool("saves", 1)}
+		if _, err := in.service.saves.TryTake(share.Claim{Namespace: "team"}); err != nil {
+			t.Fatal(err)
+		}
+		_, _, err := in.store(t.Context())
+		if full, ok := errors.AsType[*share.FullError](err); !ok || full.Held != 1 {
+			t.Errorf("a save beyond the namespace's share: %v", err)
+		}
+	})
 }
 
 // smallDisk is a node with a disk of 64 MiB, none of which its workspaces' files have

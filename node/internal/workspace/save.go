@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/node/internal/workspace/savefile"
 	"holdfast/node/rpc"
@@ -33,6 +34,7 @@ const (
 
 	chunksPerSave = 3 // in flight
 	chunksPerNode = 8
+	savesPerNode  = 16 // each holds its chunks in memory
 )
 
 var recordSave = attempt.DefineMethod("workspace.record", func(ctx context.Context, h *feature.Host, task *attempt.Task, save fsm.RecordWorkspaceSave) (struct{}, error) {
@@ -168,6 +170,12 @@ func saveFormat(h *feature.Host) savefile.Format {
 // store puts what has changed into the blob store. It returns the digest of the whole
 // save, and for how long the files were frozen.
 func (in *instance) store(ctx context.Context) (digest string, frozen time.Duration, err error) {
+	claim := share.Claim{Namespace: in.namespace()}
+	release, err := in.service.saves.Take(ctx, claim, saveTimeout)
+	if err != nil {
+		return "", 0, err
+	}
+	defer release()
 	sending, sendCtx := errgroup.WithContext(ctx)
 	sending.SetLimit(chunksPerSave)
 	sent := 0
@@ -175,10 +183,11 @@ func (in *instance) store(ctx context.Context) (digest string, frozen time.Durat
 		sent++
 		ask := sent > chunksPerSave // a few chunks are an edit; many may be known from another save
 		sending.Go(func() error {
-			if err := in.service.sending.Acquire(sendCtx, 1); err != nil {
+			release, err := in.service.sending.Take(sendCtx, claim, saveTimeout)
+			if err != nil {
 				return err
 			}
-			defer in.service.sending.Release(1)
+			defer release()
 			return blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask)
 		})
 		return context.Cause(sendCtx)

@@ -8,11 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
-
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
@@ -22,8 +21,9 @@ type Service struct {
 	host     *feature.Host
 	sessions *sessions.Service
 	copies   *copystore.Store
-	sending  *semaphore.Weighted // chunks of saves
-	wake     chan struct{}       // capacity 1: a workspace has started while the monitor slept
+	sending  *share.Pool // chunks of saves
+	saves    *share.Pool
+	wake     chan struct{} // capacity 1: a workspace has started while the monitor slept
 
 	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
 
@@ -40,7 +40,8 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		host:         h,
 		sessions:     sessions.Feature.Of(h),
 		copies:       copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
-		sending:      semaphore.NewWeighted(chunksPerNode),
+		sending:      share.NewPool("chunks of saves", chunksPerNode),
+		saves:        share.NewPool("saves", savesPerNode),
 		wake:         make(chan struct{}, 1),
 		instances:    map[attempt.Ref]*instance{},
 		failedStarts: map[string]int{},
