@@ -64,6 +64,7 @@ type Builder struct {
 func Start(ctx context.Context, api *client.Client, o Options) (_ *Builder, err error) {
 	b := &Builder{api: api, log: cmp.Or(o.Log, io.Discard), name: newName(), spec: o.Spec}
 	b.spec.Writable = true
+	b.spec.KeepTmp = true // for later steps
 	b.spec.WorkDir = ""
 	defer func() {
 		if err != nil {

@@ -104,6 +104,7 @@ func (s *server) addSandboxDefaults(req *client.WorkspaceRequest) {
 	if s.host.State.RequireLevel(4, "").Code != fsm.OK {
 		return
 	}
+	req.Spec.KeepTmp = true
 	// A save keeps the kind of root that it was made with.
 	fresh := req.Spec.Image == "" && req.From == "" && req.FromSave == ""
 	if fresh && workspace.AnyNodeSuits(s.host.State, &fsm.Shape{Abilities: []string{sandbox.AbilityWritable}}) {

@@ -83,12 +83,12 @@ func TestDockerfileBuild(t *testing.T) {
 	const text = `FROM base
 ARG WORD=default
 ENV PATH=/opt/bin:$PATH GREETING="$WORD word"
-RUN echo app:x:1234:99::/home/app:/bin/sh >>/etc/passwd
+RUN echo app:x:1234:99::/home/app:/bin/sh >>/etc/passwd && echo $WORD >/tmp/word
 USER app
 WORKDIR /srv
 COPY src/ .
 RUN <<END
-echo $(id -u) $HOME $WORD >built
+echo $(id -u) $HOME $(cat /tmp/word) >built
 END
 CMD echo $(id -u) $PATH $GREETING [$WORD] * $(cat built main) $(readlink shell)
 `

@@ -78,8 +78,8 @@ func TestE2BDefaults(t *testing.T) {
 	mcpContains(t, anonymous("POST "+signed("note", "read"), "other"), "401 ", "invalid signature")
 	mcpContains(t, anonymous("GET "+strings.Replace(signed("note", "read"), "note", "child", 1), ""), "401 ")
 
-	t.Log("pause, fork and snapshot keep the root")
-	expect(box, "", "mkdir /workspace && echo a >/workspace/file", "")
+	t.Log("pause, fork and snapshot keep the root and /tmp")
+	expect(box, "", "mkdir /workspace && echo a >/workspace/file && echo b >/tmp/file", "")
 	ids := map[string]bool{r.run(box, "", bootID): true, string(accessMust(os.ReadFile("/proc/sys/kernel/random/boot_id"))(t)): true}
 	fork := decodeResponse[[]struct{ Sandbox rightsSandbox }](t, control("POST /sandboxes/"+box.ID+"/fork", "{}"))[0].Sandbox
 	snapshot := decodeResponse[struct{ SnapshotID string }](t, control("POST /sandboxes/"+box.ID+"/snapshots", "{}"))
@@ -87,7 +87,7 @@ func TestE2BDefaults(t *testing.T) {
 	for _, box := range []rightsSandbox{
 		fork, rightsOpen(t, n, key, "", `{"templateID":"`+snapshot.SnapshotID+`"}`), rightsOpen(t, n, key, "/"+box.ID+"/connect", "{}"),
 	} {
-		expect(box, "", "cat /workspace/file; echo $E2B_SANDBOX_ID", "a\n"+box.ID+"\n")
+		expect(box, "", "cat /workspace/file /tmp/file; echo $E2B_SANDBOX_ID", "a\nb\n"+box.ID+"\n")
 		id := r.run(box, "", bootID)
 		if len(id) != 37 || ids[id] || r.run(box, "", bootID) != id {
 			t.Errorf("the boot ID %q is not the sandbox's own", id)
