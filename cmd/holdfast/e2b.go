@@ -21,6 +21,10 @@ import (
 	"holdfast/client/atomicfile"
 )
 
+// e2bScopes are those of a personal token for the SDKs. A template's build stores an
+// image, and deletes the one that it replaces.
+var e2bScopes = []string{"workspaces:read", "workspaces:write", "import-image", "list-images", "delete-image"}
+
 func init() { registerCommand("work", (*app).e2bCmd) }
 
 func (a *app) e2bCmd() *cobra.Command {
@@ -34,8 +38,8 @@ func (a *app) e2bCmd() *cobra.Command {
 for a POSIX shell. They include a secret: the key is the connection's API token.
 
 Without one, this creates a token for the current namespace: after 'holdfast login'
-a personal token that reaches only workspaces, and on a socket a submitter's. It keeps
-that token and the cluster's CA certificate beside the profiles, and uses them again.
+a personal token that reaches only workspaces and images, and on a socket a submitter's.
+It keeps that token and the cluster's CA certificate beside the profiles, and uses them again.
 
 The SDKs take one address. If that server is lost, run this again.`,
 		Example: `  eval "$(holdfast e2b env)"
@@ -151,7 +155,7 @@ func (a *app) e2bToken(ctx context.Context, cl *client.Client, cfg client.Config
 	}
 	req, personal := client.TokenRequest{Name: "e2b", Role: "submitter", Namespace: namespace}, strings.HasPrefix(me.Principal, "user:")
 	if personal { // it has all of the user's roles
-		req.Restrictions = &client.TokenRestrictions{Scopes: []string{"workspaces:read", "workspaces:write"}}
+		req.Restrictions = &client.TokenRestrictions{Scopes: e2bScopes}
 	}
 	created, err := a.createToken(ctx, cl, req, personal)
 	if err != nil {

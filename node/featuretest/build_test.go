@@ -196,9 +196,15 @@ func TestE2BTemplateBuild(t *testing.T) {
 	t.Parallel()
 	r := newRoundRobin(t)
 	n := r.nodes[0]
-	key, stranger := n.Token(t, "submitter"), n.Token(t, "submitter")
-	ctx, owner := t.Context(), n.Client(t, key)
-	buildBase(t, owner, "small", "sh", "bash", "id", "cat", "mkdir", "grep", "sleep")
+	ctx := t.Context()
+	scoped := func(more ...string) string {
+		limits := &client.TokenRestrictions{Scopes: append(more, "workspaces:read", "workspaces:write")}
+		return accessMust(n.Admin.CreateToken(ctx, client.TokenRequest{Role: "submitter", Restrictions: limits}))(t).Secret
+	}
+	key := scoped("import-image", "list-images", "delete-image") // as from 'holdfast e2b env'
+	stranger := scoped()
+	owner := n.Client(t, key)
+	buildBase(t, n.Admin, "small", "sh", "bash", "id", "cat", "mkdir", "grep", "sleep")
 	control := func(route, body string) string { return r.send("X-Api-Key", key, route, body) }
 
 	const hash = "0123456789abcdef"
@@ -250,6 +256,8 @@ func TestE2BTemplateBuild(t *testing.T) {
 	}
 	ids := decodeResponse[struct{ BuildID string }](t, control("POST /v3/templates", `{"name":"other"}`))
 	mcpContains(t, control("POST /v2/templates/other/builds/"+ids.BuildID, `{"fromTemplate":"base"}`), "400 ", "the node's own programs")
+	mcpContains(t, r.send("X-Api-Key", stranger, "POST /v2/templates/other/builds/"+ids.BuildID, `{"fromImage":"small"}`),
+		"403 ", "do not include import-image", "holdfast e2b env")
 }
 
 func TestTemplateThatCannotWorkIsRefused(t *testing.T) {

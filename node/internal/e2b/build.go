@@ -141,6 +141,25 @@ func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (clien
 	return req, public, nil
 }
 
+// finishingActions are those that a build needs only after its last step.
+var finishingActions = []string{"commit-workspace", "import-image", "create-template", "list-images", "delete-image"}
+
+// mayFinishBuild refuses a caller now who would be refused after a long build.
+func (c *call) mayFinishBuild() error {
+	for _, action := range finishingActions {
+		err := c.host.Pipeline.Check(c.Caller, action, pipeline.Resource{})
+		if err == nil {
+			continue
+		}
+		message := fmt.Sprintf("%v; a build needs the actions %s", err, strings.Join(finishingActions, ", "))
+		if c.Caller.Scopes != nil && !slices.Contains(c.Caller.Scopes, action) {
+			message += ": use a key with these scopes or, if 'holdfast e2b env' made this one, end it with 'holdfast token revoke' and run that again"
+		}
+		return refuse(http.StatusForbidden, message)
+	}
+	return nil
+}
+
 func (c *call) startBuild(ctx context.Context) (any, error) {
 	id, buildID := c.r.PathValue("id"), c.r.PathValue("build")
 	options, err := optionsOf(buildID)
@@ -152,6 +171,9 @@ func (c *call) startBuild(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	if err := r.check(); err != nil {
+		return nil, err
+	}
+	if err := c.mayFinishBuild(); err != nil {
 		return nil, err
 	}
 	from, public, err := c.base(ctx, &r, options)
