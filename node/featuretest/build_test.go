@@ -228,7 +228,8 @@ func TestE2BTemplateBuild(t *testing.T) {
 		mcpContains(t, control("POST /v2"+path, fmt.Sprintf(`{"fromImage":"small","startCmd":%q,"readyCmd":"[ -s /dev/shm/up ]","steps":[
 			{"type":"COPY","args":["tools/*","/opt/bin","",""],"filesHash":%q},
 			{"type":"ENV","args":["PATH","/opt/bin:$PATH"]},
-			{"type":"RUN","args":["echo $(greet) $(id -un) >built; echo progress"]}]}`, start, hash)), "202 ")
+			{"type":"RUN","args":["greet >/tmp/word"]},
+			{"type":"RUN","args":["echo $(cat /tmp/word) $(id -un) >built; echo progress"]}]}`, start, hash)), "202 ")
 		mcpContains(t, r.send("X-Api-Key", stranger, "GET "+path+"/status", ""), "404 ")
 		var status string
 		nodetest.Eventually(t, func() error {
@@ -244,8 +245,8 @@ func TestE2BTemplateBuild(t *testing.T) {
 	mcpContains(t, r.send("X-Api-Key", stranger, "POST /v3/templates", `{"name":"My_App"}`), "403 ")
 
 	box := rightsOpen(t, n, key, "", `{"templateID":"My_App"}`)
-	want := "hello user hello first user " + box.ID + " /home/user\n"
-	const script = "echo $(cat built; greet; cat /dev/shm/up) $USER $E2B_SANDBOX_ID $PWD"
+	want := "hello user hello first /tmp/w* user " + box.ID + " /home/user\n"
+	const script = "echo $(cat built; greet; cat /dev/shm/up) /tmp/w* $USER $E2B_SANDBOX_ID $PWD"
 	mcpContains(t, r.run(box, "", script), want)
 	mcpContains(t, control("POST /sandboxes/"+box.ID+"/pause", "{}"), "204 ")
 	mcpContains(t, r.run(rightsOpen(t, n, key, "/"+box.ID+"/connect", "{}"), "", script), want)

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 
 	"holdfast/client"
@@ -116,6 +117,7 @@ func (s *Service) storeBase(a *archive, principal string, c Changes) (v variant,
 }
 
 // copySubtree copies the entries below prefix from one tar to another, without the prefix.
+// It leaves out the files in /tmp, which the save of a workspace with KeepTmp has.
 // It refuses what could not be unpacked, before it expands a sparse file.
 func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error {
 	r, w := tar.NewReader(from), tar.NewWriter(to)
@@ -127,7 +129,7 @@ func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error
 			return fmt.Errorf("read the save: %w", err)
 		}
 		var inside bool
-		if h.Name, inside = strings.CutPrefix(h.Name, prefix); !inside || h.Name == "" {
+		if h.Name, inside = strings.CutPrefix(h.Name, prefix); !inside || h.Name == "" || inTmp(h.Name) {
 			continue
 		}
 		if _, err := entryName(h.Name); err != nil {
@@ -138,6 +140,9 @@ func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error
 		}
 		if h.Typeflag == tar.TypeLink {
 			h.Linkname = strings.TrimPrefix(h.Linkname, prefix)
+			if inTmp(h.Linkname) {
+				return invalid("an image cannot hold %.100q, a hard link to a file in /tmp: copy the file instead", "/"+h.Name)
+			}
 		}
 		if err := w.WriteHeader(h); err != nil {
 			return err
@@ -147,3 +152,6 @@ func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error
 		}
 	}
 }
+
+// inTmp reports whether an entry of a layer lies below /tmp.
+func inTmp(name string) bool { return strings.HasPrefix(path.Clean(name), "tmp/") }
