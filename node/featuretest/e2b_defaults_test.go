@@ -24,7 +24,7 @@ func TestE2BDefaults(t *testing.T) {
 	r := newRoundRobin(t)
 	n := r.nodes[0]
 	key := n.Token(t, "submitter")
-	box := rightsOpen(t, n, key, "", "{}")
+	box := rightsOpen(t, n, key, "", `{"envVars":{"HOLDFAST_PLAIN_PYTHON":"1"}}`)
 	control := func(route, body string) string { return r.send("X-Api-Key", key, route, body) }
 	inside := func(route, body string) string { return r.send("X-Access-Token", box.Access, route, body) }
 	expect := func(box rightsSandbox, user, script, want string) {
@@ -46,6 +46,12 @@ func TestE2BDefaults(t *testing.T) {
 	r.run(box, "", "sleep 600 & echo $! >child; echo $$ >parent; wait", "Connect-Timeout-Ms", "1500")
 	expect(box, "", "while kill -0 $(cat parent) 2>/dev/null; do sleep 0.05; done; kill $(cat child) && echo alive", "alive\n")
 	mcpContains(t, control("GET /sandboxes/"+box.ID+"/logs", ""), "Process started", "sleep 600", "timeout")
+
+	t.Log("code prefers the packages that pip installs")
+	runCode := func(code string) string {
+		return inside("POST /execute", fmt.Sprintf(`{"code":%q}`, code))
+	}
+	mcpContains(t, runCode(`import site, sys; [p for p in sys.path if p.endswith("-packages")][0] == site.getusersitepackages()`), `"True"`)
 
 	t.Log("links and watchers")
 	const files = "POST /filesystem.Filesystem/"

@@ -318,7 +318,9 @@ def expect_packages() -> None:
         own = site.getusersitepackages()
         with contextlib.suppress(OSError):
             os.makedirs(own)  # Python ignores it if it is missing at the start
-            sys.path.append(own)
+            system = [p for p in site.getsitepackages() if p in sys.path]
+            first = min(map(sys.path.index, system), default=len(sys.path))
+            sys.path.insert(first, own)  # where Python would have put it
 
 
 def env_code(language: str, env: "Mapping[str, str | None]") -> str:
