@@ -17,6 +17,7 @@ import (
 	"github.com/moby/sys/user"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 )
 
 const (
@@ -33,11 +34,16 @@ const (
 	maxAccountBytes = 1 << 20
 )
 
+var workspaceAdvice = lazyregexp.New(`(?m)to allow it, add --allow-host .*$`)
+
 // Options say what a build starts from.
 type Options struct {
 	Spec client.TaskSpec // the base image, and the limits and grants of the steps
 	From string          // the digest of a save with further files, if any
 	Log  io.Writer       // gets the steps' output
+
+	// HostsAdvice says how to give steps hosts. A step that may have lacked one ends with it.
+	HostsAdvice string
 }
 
 // Builder is a build in progress.
@@ -55,6 +61,8 @@ type Builder struct {
 	spec  client.TaskSpec
 	cache *cache
 
+	hostsAdvice string
+
 	runningAs string // user and group IDs, or "" while the workspace is stopped
 	skipTo    string // the digest of the last cached step, if the workspace is behind it
 	inWorkDir int    // entries that the base has there
@@ -62,7 +70,7 @@ type Builder struct {
 
 // Start creates the build's workspace. The caller must call Close.
 func Start(ctx context.Context, api *client.Client, o Options) (_ *Builder, err error) {
-	b := &Builder{api: api, log: cmp.Or(o.Log, io.Discard), name: newName(), spec: o.Spec}
+	b := &Builder{api: api, log: cmp.Or(o.Log, io.Discard), name: newName(), spec: o.Spec, hostsAdvice: o.HostsAdvice}
 	b.spec.Writable = true
 	b.spec.KeepTmp = true // for later steps
 	b.spec.WorkDir = ""
@@ -264,15 +272,30 @@ func (b *Builder) Run(ctx context.Context, c Command) error {
 
 func (b *Builder) exec(ctx context.Context, req client.ExecRequest) error {
 	r, err := b.api.ExecWorkspace(ctx, b.name, req, &client.ExecStreams{Stdout: b.log, Stderr: b.log})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case r.ExitCode != 0:
-		return errors.New(strings.TrimSuffix(fmt.Sprintf("the command ended with exit code %d: %s", r.ExitCode, r.Message), ": "))
-	case r.Message != "": // such as a denied host, which apt-get update only warns of
-		fmt.Fprintln(b.log, r.Message)
+	}
+	message := b.explain(r)
+	if r.ExitCode != 0 {
+		return errors.New(strings.TrimSuffix(fmt.Sprintf("the command ended with exit code %d: %s", r.ExitCode, message), ": "))
+	}
+	if message != "" { // such as a denied host, which apt-get update only warns of
+		fmt.Fprintln(b.log, message)
 	}
 	return nil
+}
+
+// explain returns a result's message with advice that suits a build, whose workspace does not last.
+func (b *Builder) explain(r *client.ExecResult) string {
+	// Without any host there is no gateway that could report a denial.
+	offline := len(b.spec.AllowHosts)+len(b.spec.Credentials) == 0
+	switch {
+	case b.hostsAdvice == "":
+		return r.Message
+	case offline && r.ExitCode != 0 && r.Message == "":
+		return "if it needed the network, " + b.hostsAdvice
+	}
+	return workspaceAdvice().ReplaceAllLiteralString(r.Message, b.hostsAdvice)
 }
 
 // lookUpUser reads the accounts as they are now, since a step may have added one.

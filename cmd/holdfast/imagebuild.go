@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -125,9 +126,9 @@ func (a *app) buildImage(ctx context.Context, cl *client.Client, b *imageBuild, 
 		spec.Abilities = append(spec.Abilities, "arch_"+file.Platform)
 	}
 	fmt.Fprintln(log, "FROM", clean(file.Base))
-	builder, err := imagebuild.Start(ctx, cl, imagebuild.Options{Spec: spec, Log: log})
+	builder, err := imagebuild.Start(ctx, cl, imagebuild.Options{Spec: spec, Log: log, HostsAdvice: "steps reach only the hosts of --allow-host"})
 	if err != nil {
-		return nil, byWorkspaceFlags(err)
+		return nil, byBuildFlags(err)
 	}
 	defer builder.Close(ctx)
 	builder.NoCache = b.noCache
@@ -135,6 +136,19 @@ func (a *app) buildImage(ctx context.Context, cl *client.Client, b *imageBuild, 
 		return nil, err
 	}
 	return builder.Commit(ctx, b.tag)
+}
+
+// byBuildFlags names the line that takes the place of --image.
+func byBuildFlags(err error) error {
+	err = byWorkspaceFlags(err)
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		for i := range p.Errors {
+			if p.Errors[i].Location == "--image" {
+				p.Errors[i].Location = "FROM"
+			}
+		}
+	}
+	return err
 }
 
 func (a *app) imagePruneCmd() *cobra.Command {

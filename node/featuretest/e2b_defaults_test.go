@@ -52,6 +52,7 @@ func TestE2BDefaults(t *testing.T) {
 		return inside("POST /execute", fmt.Sprintf(`{"code":%q}`, code))
 	}
 	mcpContains(t, runCode(`import site, sys; [p for p in sys.path if p.endswith("-packages")][0] == site.getusersitepackages()`), `"True"`)
+	mcpContains(t, runCode(`import socket; socket.getaddrinfo("other.invalid", 7000)`), "gaierror", "network.allowOut")
 
 	t.Log("links and watchers")
 	const files = "POST /filesystem.Filesystem/"

@@ -228,7 +228,7 @@ type templateBuild struct {
 func (b *templateBuild) run(ctx context.Context, log *buildLog) (failed string, err error) {
 	spec := *b.from.Spec
 	fmt.Fprintln(log, "FROM", spec.Image)
-	if b.builder, err = imagebuild.Start(ctx, b.API, imagebuild.Options{Spec: spec, From: b.from.From, Log: log}); err != nil {
+	if b.builder, err = imagebuild.Start(ctx, b.API, imagebuild.Options{Spec: spec, From: b.from.From, Log: log, HostsAdvice: buildHostsAdvice}); err != nil {
 		return "base", err
 	}
 	defer b.builder.Close(ctx)

@@ -41,7 +41,7 @@ func (c *call) execute(ctx context.Context) (any, error) {
 	defer out.close()
 	out.start()
 	err = c.kernels().Run(ctx, kernel, body.Code, body.EnvVars, func(e interpreter.Event) error {
-		return out.send(withoutQuotes(e))
+		return out.send(withoutQuotes(withLookUpAdvice(e)))
 	})
 	if err == nil || ctx.Err() != nil {
 		return nil, nil

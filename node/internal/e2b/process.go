@@ -166,7 +166,7 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, send
 		end["exitCode"] = -1
 	}
 	if r.ExitCode != 0 {
-		end["error"] = cmp.Or(r.Message, status)
+		end["error"] = cmp.Or(inSDKTerms(r.Message), status)
 	}
 	return send(processEvent("end", end))
 }

@@ -116,7 +116,11 @@ func (p *proxy) close() {
 type denial client.HostTraffic
 
 func (d *denial) Error() string {
-	return fmt.Sprintf("%s is denied: %s", d.Host, client.HostTraffic(*d).Advice())
+	advice := client.HostTraffic(*d).Advice()
+	if d.Reason == client.DeniedHost {
+		advice += "; with E2B's SDKs, use network.allowOut or updateNetwork"
+	}
+	return fmt.Sprintf("%s is denied: %s", d.Host, advice)
 }
 
 func writeError(w http.ResponseWriter, _ *http.Request, err error) {
