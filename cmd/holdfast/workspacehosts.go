@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +35,7 @@ and the policy must permit those that you add.`,
 		if !change.Clear && len(change.Add)+len(change.Remove) == 0 {
 			return cl.WorkspaceHosts(ctx, args[0])
 		}
-		return cl.ChangeWorkspaceHosts(ctx, args[0], change)
+		return a.changeHosts(ctx, cl, args[0], change)
 	}, func(hosts *client.WorkspaceHosts) {
 		for _, host := range hosts.AllowHosts {
 			fmt.Fprintln(a.out, clean(host))
@@ -47,4 +48,24 @@ and the policy must permit those that you add.`,
 		}
 	})
 	return c
+}
+
+// changeHosts warns of a host to remove that was not listed, which may be a typing error.
+func (a *app) changeHosts(ctx context.Context, cl *client.Client, name string, change client.WorkspaceHostsChange) (*client.WorkspaceHosts, error) {
+	before, unknown := cl.WorkspaceHosts(ctx, name) // a caller may be allowed only the change
+	after, err := cl.ChangeWorkspaceHosts(ctx, name, change)
+	if err != nil || unknown != nil {
+		return after, err
+	}
+	unlisted := slices.DeleteFunc(slices.Clone(change.Remove), func(host string) bool { return slices.Contains(before.AllowHosts, host) })
+	// The server also knows other spellings of a host.
+	respelled := slices.DeleteFunc(before.AllowHosts, func(host string) bool {
+		return slices.Contains(after.AllowHosts, host) || slices.Contains(change.Remove, host)
+	})
+	if len(respelled) < len(unlisted) {
+		for _, host := range unlisted {
+			a.warn("--remove: %s was not among the workspace's hosts", clean(host))
+		}
+	}
+	return after, nil
 }
