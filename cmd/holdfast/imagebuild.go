@@ -57,6 +57,9 @@ ONBUILD, and RUN with --network, --security or a --mount other than a cache.`,
 		f.Lookup(name).Hidden = true
 	}
 	f.Lookup("name").Usage = "NAME[:TAG] for --image (required)"
+	f.Lookup("cpus").Usage = "number of CPUs, as in 2 or 0.25 (default 1)"
+	f.Lookup("cpu-millis").Usage = "thousandths of a CPU (default 1000)"
+	f.Lookup("memory").Usage = "memory, as in 256MiB or 2GiB (default 1GiB)"
 	f.StringVar(&b.file, "file", "", `the Dockerfile, or "-" for standard input (default DIR/Dockerfile)`)
 	f.StringArrayVar(&b.args, "build-arg", nil, "NAME=VALUE for an ARG, or NAME to pass on your own variable (repeatable)")
 	f.BoolVar(&b.noCache, "no-cache", false, "run every step, even if it has not changed")
