@@ -152,7 +152,7 @@ type Spec struct {
 	NoEntrypoint bool   `cbor:"28,keyasint,omitempty" level:"2,no_entrypoint"`
 	Writable     bool   `cbor:"48,keyasint,omitempty" level:"3,writable"`
 	User         string `cbor:"49,keyasint,omitempty" level:"3,user"`
-	NodePrograms bool   `cbor:"115,keyasint,omitempty" level:"4,writable without an image"` // Writable, with the node's system directories
+	NodePrograms bool   `cbor:"115,keyasint,omitempty" level:"4,writable.node_programs"` // Writable, with the node's system directories
 
 	Workspace   string        `cbor:"37,keyasint,omitempty" level:"2,workspace"` // its name; Command is not run
 	IdleTimeout time.Duration `cbor:"38,keyasint,omitempty" level:"2,idle_timeout"`
