@@ -86,6 +86,31 @@ func TestDiskWorkAvoidsANodeWithoutVolumes(t *testing.T) {
 	}
 }
 
+// Earlier releases ran such a workspace in memory, so its files must still open.
+// guards P11
+func TestWorkspaceOnDiskStartsWhereNoNodeHasVolumes(t *testing.T) {
+	needsRoot(t)
+	n := nodetest.Start(t, 1)[0]
+	workspaceCreate(t, n.Admin, client.WorkspaceRequest{Name: "dev"})
+	workspaceExpect(t, n.Admin, "dev", "echo kept >f", "")
+	accessMust(n.Admin.StopWorkspace(t.Context(), "dev"))(t)
+	n.Stop(t)
+	workersMust(t, os.RemoveAll(filepath.Join(n.Config.Data, "workspaces")))
+	breakMkfs(t, "n1")
+	n.Restart(t)
+	nodetest.Eventually(t, func() error {
+		self, err := n.Admin.Node(t.Context(), n.ID())
+		if err == nil && (self.CPUMillis == 0 || slices.Contains(self.Abilities, "disk")) {
+			err = fmt.Errorf("it has yet to register again: %+v", self)
+		}
+		return err
+	})
+	if w := accessMust(n.Admin.StartWorkspace(t.Context(), "dev", client.WorkspaceStart{}))(t); !strings.Contains(w.Notice, "in memory") {
+		t.Errorf("%+v", w)
+	}
+	workspaceExpect(t, n.Admin, "dev", "cat f; stat -fc %T .", "kept\ntmpfs\n")
+}
+
 func TestMountsGoToNodesThatOfferThem(t *testing.T) {
 	needsRoot(t)
 	t.Parallel()

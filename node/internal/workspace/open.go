@@ -153,10 +153,19 @@ func (s *Service) createCopy(ctx context.Context, in *instance, options copystor
 		return files, err
 	}
 	err = fmt.Errorf("create the workspace's disk: %w", err)
-	if options.ReservedBytes > 0 && !isNodeFull(err) && ctx.Err() == nil {
+	switch {
+	case isNodeFull(err) || ctx.Err() != nil:
+		return nil, err
+	case options.ReservedBytes > 0:
 		return nil, &worker.SpecError{Err: err}
+	case slices.Contains(in.Spec.Shape.Needs, sandbox.AbilityDisk):
+		return nil, err
 	}
-	return nil, err
+	// No node can do better (see needVolumes), or the cluster is too old to choose one.
+	s.host.Log.Warn("a workspace's files are in memory, because this host cannot keep them on disk", "task", in.Key.Task, "error", err)
+	options.InMemory = true
+	options.SizeBytes = int64(in.Spec.Shape.MemoryBytes / 2)
+	return s.copies.Create(ctx, options)
 }
 
 // storedSave lets the copy store fetch the save that a workspace starts from.
