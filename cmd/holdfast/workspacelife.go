@@ -103,7 +103,7 @@ func (a *app) workspaceLifeCmds() []*cobra.Command {
 		w, err := cl.UpdateWorkspace(ctx, args[0], o)
 		return w, byWorkspaceFlags(err)
 	}, func(w *client.Workspace) { a.say("workspace %s updated", clean(w.Name)) })
-	return []*cobra.Command{update, a.workspaceSaveCmd(), a.workspaceSavesCmd(), a.launchCmd(&cobra.Command{
+	return []*cobra.Command{a.workspaceGetCmd(), update, a.workspaceSaveCmd(), a.workspaceSavesCmd(), a.launchCmd(&cobra.Command{
 		Use: "start NAME", Short: "Start a stopped workspace, perhaps with other limits", Args: exactArgs(1),
 		Long: `Start a stopped workspace, perhaps with other limits. Any use starts it too.
 For a running workspace, this dismisses the notice of a rollback.`,
@@ -127,6 +127,24 @@ For a running workspace, this dismisses the notice of a rollback.`,
 			a.say("workspace %s is stopped", clean(w.Name))
 		}),
 	}}
+}
+
+func (a *app) workspaceGetCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "get NAME", Short: "Show a workspace", Args: exactArgs(1), Aliases: []string{"show"},
+		Example: "  holdfast workspace get dev",
+		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Workspace, error) {
+			return cl.Workspace(ctx, args[0])
+		}, func(w *client.Workspace) {
+			space := size(w.DiskBytes) + " on disk"
+			if w.InMemory {
+				space = size(w.DiskBytes) + " in memory"
+			}
+			a.fields("Name", w.Name, "State", w.State, "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
+				"Image", w.Image, "Memory", size(w.Resources.MemoryBytes), "Space", space,
+				"Saved", stamp(w.SavedAt), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
+		}),
+	}
 }
 
 func (a *app) workspaceSaveCmd() *cobra.Command {
