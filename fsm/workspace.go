@@ -126,6 +126,9 @@ func deleteWorkspace(tx *Tx, w Workspace) {
 	Workspaces.Delete(tx, w.Key())
 	if state, durable := WorkspaceStates.Get(tx, w.Key()); durable {
 		WorkspaceStates.Delete(tx, w.Key())
+		if state.Automatic && tx.cluster.Level >= BlobExpiryLevel {
+			expireSave(tx, w.Blob, Blob{Namespace: w.Namespace})
+		}
 		for _, c := range append([]WorkspaceCopy{state.Copy}, state.Left...) {
 			if c.Node != "" {
 				tx.changes = append(tx.changes, Change{Kind: ChangeCopies, Node: c.Node})

@@ -106,9 +106,8 @@ func expireSave(tx *Tx, digest string, next Blob) {
 		kept[chunk] = true
 	}
 	for _, digest := range append(slices.Collect(old.Chunks()), digest) {
-		if b, ok := Blobs.Get(tx, next.Namespace+"/"+digest); ok && !kept[digest] {
-			b.UsedAt = 0
-			Blobs.Put(tx, b)
+		if !kept[digest] {
+			expireBlob(tx, next.Namespace+"/"+digest)
 		}
 	}
 }

@@ -2,9 +2,11 @@ package blobs
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 )
 
 // A blob whose UsedAt is 0 has expired, as a replaced automatic save does. The regular
@@ -50,3 +52,25 @@ func (s *Store) countExpired(namespace string) (n int) {
 	}
 	return n
 }
+
+// Expire ends the grace period of chunks that were stored for a blob which does not need them.
+func (s *Store) Expire(ctx context.Context, namespace string, digests []string) error {
+	if s.host.State.RequireLevel(fsm.BlobExpiryLevel, "").Code != fsm.OK {
+		return nil
+	}
+	for batch := range slices.Chunk(digests, keysPerCommand) {
+		var cmd fsm.ExpireBlobs
+		for _, digest := range batch {
+			cmd.Keys = append(cmd.Keys, namespace+"/"+digest)
+		}
+		if err := s.propose(ctx, fsm.CmdExpireBlobs, cmd); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ExpireChunks is Expire for an attempt. Servers below fsm.BlobExpiryLevel lack it.
+var ExpireChunks = DefineMethod("expire", func(ctx context.Context, s *Store, task *attempt.Task, digests []string) (struct{}, error) {
+	return struct{}{}, s.Expire(ctx, task.Namespace(), digests)
+}).WhileStopping()

@@ -217,7 +217,7 @@ func (s *Store) CheckQuota(namespace string, more int64) error {
 func (s *Store) overQuota(namespace string, more int64) error {
 	u := s.Usage(namespace)
 	return pipeline.Errorf(client.CodeStorageFull,
-		"namespace %q uses %s of its storage quota of %s, and this needs %s more: ask an administrator to run 'holdfast storage prune' or raise the quota",
+		"namespace %q uses %s of its storage quota of %s, and this needs %s more: delete what is not needed, or ask an administrator to raise the quota or to run 'holdfast storage prune --older-than AGE'",
 		namespace, mib(u.UsedBytes), mib(u.QuotaBytes), mib(more))
 }
 

@@ -202,8 +202,14 @@ func (s *Service) dialCopy(ctx context.Context, node fsm.NodeID, req packRequest
 
 // receiveCopy stores what a node sends. A failure to read or store the copy is an
 // outcome, and a broken connection is an error.
-func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Conn) (collected, error) {
+func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Conn) (outcome collected, err error) {
 	store := blobs.Feature.Of(s.host)
+	var stored []string
+	defer func() {
+		if outcome.blob == "" {
+			_ = store.Expire(ctx, namespace, stored) // otherwise they expire like an unused upload
+		}
+	}()
 	var f packFrame
 	for {
 		f = packFrame{}
@@ -213,9 +219,11 @@ func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Co
 		if len(f.Data) == 0 {
 			break
 		}
-		if err := store.PutChunk(ctx, namespace, blob.ChunkOf(f.Data).Digest, f.Data); err != nil {
+		digest := blob.ChunkOf(f.Data).Digest
+		if err := store.PutChunk(ctx, namespace, digest, f.Data); err != nil {
 			return collected{failure: err.Error()}, ctx.Err()
 		}
+		stored = append(stored, digest)
 	}
 	switch {
 	case f.InUse:
@@ -229,7 +237,7 @@ func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Co
 	if err != nil {
 		return collected{failure: err.Error()}, ctx.Err()
 	}
-	outcome := collected{blob: b.Digest, empty: f.Entries == 0}
+	outcome = collected{blob: b.Digest, empty: f.Entries == 0}
 	if f.Partial {
 		outcome.omitted = cmp.Or(f.Omitted, "the save is incomplete") // older nodes do not say why
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -179,8 +181,11 @@ func (in *instance) store(ctx context.Context) (digest string, frozen time.Durat
 	sending, sendCtx := errgroup.WithContext(ctx)
 	sending.SetLimit(chunksPerSave)
 	sent := 0
+	unused := map[string]bool{} // chunks that were sent, and are in no save
+	defer in.expireChunks(ctx, unused)
 	put := func(c blob.Chunk, data []byte) error {
 		sent++
+		unused[c.Digest] = true
 		ask := sent > chunksPerSave // a few chunks are an edit; many may be known from another save
 		sending.Go(func() error {
 			release, err := in.service.sending.Take(sendCtx, claim, saveTimeout)
@@ -200,7 +205,23 @@ func (in *instance) store(ctx context.Context) (digest string, frozen time.Durat
 	if digest, _ = blob.Sum(result.Chunks); digest != in.saved {
 		digest, err = blobs.SaveList(ctx, in.Attempt, result.Chunks)
 	}
-	return digest, result.Frozen, err
+	if err != nil {
+		return "", result.Frozen, err
+	}
+	for _, c := range result.Chunks {
+		delete(unused, c.Digest)
+	}
+	return digest, result.Frozen, nil
+}
+
+// expireChunks keeps what a failed save has stored from taking the quota that the next one needs.
+func (in *instance) expireChunks(ctx context.Context, digests map[string]bool) {
+	if len(digests) == 0 || in.format != savefile.Format4 { // that format shows that the servers are new enough
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	_, _ = blobs.ExpireChunks.Call(ctx, in.Attempt, slices.Collect(maps.Keys(digests))) // otherwise they expire like an unused upload
 }
 
 const systemIncomplete = "the save is incomplete outside /work: "
