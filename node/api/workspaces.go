@@ -175,10 +175,15 @@ func (s *server) connectWorkspace(ctx context.Context, c *call, w fsm.Workspace,
 			return nil, err
 		}
 	}
-	if notice := workspace.Notice(s.recordOf(w), session.Fresh); notice != "" {
+	setNotice(c, workspace.Notice(s.recordOf(w), session.Fresh))
+	return session, nil
+}
+
+func setNotice(c *call, notice string) {
+	c.w.Header().Del(client.NoticeHeader)
+	if notice != "" {
 		c.w.Header().Set(client.NoticeHeader, strings.Map(func(r rune) rune { return max(r, ' ') }, notice))
 	}
-	return session, nil
 }
 
 func (s *server) workspaceStopped(w fsm.Workspace) error {

@@ -49,6 +49,9 @@ func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fs
 		return w, "", err
 	}
 	w, err = s.findWorkspace(ctx, c, c.op.id, name)
+	if result.Message == "" { // an earlier failure is over
+		setNotice(c, workspace.Notice(s.recordOf(w), session.Fresh))
+	}
 	return w, result.Message, err
 }
 

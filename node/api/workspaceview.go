@@ -92,6 +92,7 @@ func (s *server) showWorkspaces(ctx context.Context, c *call, records ...fsm.Wor
 	list := make([]client.Workspace, len(records))
 	for i, w := range records {
 		out := s.showRecord(c, w)
+		out.Notice = workspace.JoinNotices(out.Notice, workspace.AbandonedNotice(w))
 		switch age, known := ages[w.Task]; {
 		case out.State != "running":
 		case !w.Durable || !known && w.State.Dirty:

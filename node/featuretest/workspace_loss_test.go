@@ -191,3 +191,21 @@ func TestReplacedSavesDoNotFillTheQuota(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedSaveLeavesTheQuotaToOthers(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c, ctx := server.Admin, t.Context()
+	blobSetting(t, server, "storage.quota", "5MiB")
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev"})
+	workspaceExpect(t, c, "dev", "for f in 1 2 3 4 5 6 7 8; do head -c 1M /dev/urandom >$f; done", "")
+	if _, err := c.SaveWorkspace(ctx, "dev"); !strings.Contains(fmt.Sprint(err), "quota") {
+		t.Fatalf("a save over the quota: %v", err)
+	}
+
+	// Its user can make space, even while the only node is drained.
+	accessMust(c.StopWorkspace(ctx, "dev"))(t)
+	accessMust(c.Drain(ctx, server.ID(), true))(t)
+	workspaceExpect(t, c, "dev", "rm ?; head -c 4M /dev/urandom >smaller", "")
+	workspaceAwait(t, c, "dev", func(w *client.Workspace) bool { return w.SaveError == "" && w.Phase == "queued" })
+}

@@ -15,6 +15,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/statetest"
+	"holdfast/sandbox"
 )
 
 // cluster runs the real state machine, launches and decisions over simulated nodes.
@@ -102,6 +103,7 @@ func (c *cluster) boot(n *simNode) {
 	n.attempts = map[fsm.TaskID]*simAttempt{}
 	c.state.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
 		ID: n.id, Name: string(n.id), Addr: "n:1", CPUMillis: 4000, MemoryBytes: 8 << 30, Incarnation: n.incarnation, FeatureLevel: fsm.FeatureLevel,
+		Abilities: []string{sandbox.AbilityDisk},
 	}})
 }
 
@@ -343,6 +345,7 @@ func (c *cluster) tick(d time.Duration) {
 
 // schedule offers each queued workspace the first node that takes tasks.
 func (c *cluster) schedule() {
+	c.withStep(stepResume, func(w fsm.WorkspaceRecord) { c.state.Must(fsm.CmdAssign, resumeCommand(w)) })
 	nodes := c.state.Nodes()
 	first := slices.IndexFunc(nodes, func(n fsm.NodeView) bool { return n.Up() && !n.Draining })
 	for _, w := range c.state.Workspaces("") {

@@ -160,6 +160,11 @@ func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
 			err = c.Stop(ctx, w.Workspace, "its deadline passed")
 		case stepRelocate:
 			err = c.relocate(ctx, w.Workspace, "its node was drained")
+		case stepResume:
+			err = c.host.Leader.Commit(ctx, fsm.CmdAssign, resumeCommand(w))
+			if err == nil { // it may not fit there, and must then be saved to start anywhere
+				pause, err = c.rescueIfWaiting(ctx, w.Key())
+			}
 		case stepRescue:
 			pause, err = c.rescue(ctx, w)
 		}
@@ -168,6 +173,13 @@ func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
 		}
 		return pause, nil
 	})
+}
+
+func (c *controller) rescueIfWaiting(ctx context.Context, key string) (pause time.Duration, err error) {
+	if w, ok := c.host.State.Workspace(key); ok && needsRescue(w) {
+		return c.rescue(ctx, w)
+	}
+	return 0, nil
 }
 
 // startSweeps sweeps each live node now and then, and at once if it has a copy to

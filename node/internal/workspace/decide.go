@@ -22,6 +22,7 @@ const (
 	stepStop          // its deadline has passed
 	stepRelocate      // its node is drained
 	stepRescue        // save a dirty copy that no sandbox uses
+	stepResume        // start it on its drained node, which the scheduler never chooses
 )
 
 // nextStep decides what the leader must do for a workspace at a time, in Unix nanoseconds.
@@ -35,6 +36,8 @@ func nextStep(w fsm.WorkspaceRecord, draining bool, now int64) step {
 		return stepStop
 	case w.Assigned() && draining:
 		return stepRelocate
+	case w.Phase() == fsm.PhaseWaiting && w.Run.RetryAt == 0 && needsRescue(w) && w.State.SaveError != "":
+		return stepResume
 	case needsRescue(w):
 		return stepRescue
 	}
@@ -53,6 +56,11 @@ func needsRescue(w fsm.WorkspaceRecord) bool {
 		return w.Home.Draining || w.Run.RetryAt != 0
 	}
 	return false
+}
+
+// resumeCommand offers a waiting workspace its own node. The state decides whether it fits there.
+func resumeCommand(w fsm.WorkspaceRecord) fsm.Assign {
+	return fsm.Assign{Assignments: []fsm.Assignment{{Task: w.Task, Attempt: w.Run.Attempt + 1, Node: w.Home.ID}}}
 }
 
 // copyToResume returns the working copy that an attempt on a node continues with,
@@ -172,7 +180,7 @@ func unsavedOn(w fsm.WorkspaceRecord, node fsm.NodeView) (client.UnsavedWorkspac
 	case dirty:
 		return client.UnsavedWorkspace{Reason: "is being saved"}, true
 	case w.State.Left[left].Kept:
-		return blocked("has files on the node that no save can hold: copy them off it, or delete the workspace")
+		return blocked("has files that cannot be saved, " + keptAt(w.State.Left[left]) + "; once they are copied, accept their loss or delete the workspace")
 	case w.State.Left[left].Error != "":
 		return blocked("has earlier files on the node that cannot be saved: " + w.State.Left[left].Error)
 	}

@@ -123,6 +123,22 @@ func RolledBackSourceNotice(source fsm.WorkspaceRecord) string {
 	return fmt.Sprintf("its source %s has been rolled back: %s", source.Name, RollbackNotice(source))
 }
 
+// AbandonedNotice describes the copies that stay on their nodes from rollbacks that are
+// no longer announced. Lists show it, but operations do not repeat it.
+func AbandonedNotice(w fsm.WorkspaceRecord) string {
+	var notices []string
+	for _, c := range w.State.Left {
+		switch {
+		case c.ID == w.State.Rollback.Copy:
+		case c.Kept:
+			notices = append(notices, "earlier files that cannot be saved are "+keptAt(c))
+		case c.Error != "":
+			notices = append(notices, fmt.Sprintf("earlier files on node %s cannot be saved yet: %s", c.Node, c.Error))
+		}
+	}
+	return JoinNotices(notices...)
+}
+
 // WhyWaiting says why a workspace with unsaved changes is not starting, or is empty.
 func WhyWaiting(w fsm.WorkspaceRecord) string {
 	switch {
