@@ -40,6 +40,7 @@ type census struct {
 	At       time.Time  `cbor:"1,keyasint"`
 	Answered []string   `cbor:"2,keyasint"`
 	Groups   []*holding `cbor:"3,keyasint"`
+	LostInS3 holding    `cbor:"4,keyasint"` // the other chunks in S3 are not counted
 }
 
 // holding is the chunks that are on exactly these servers.
@@ -88,6 +89,7 @@ func (c *census) redundancy(members []consensus.Member) *client.Redundancy {
 		}
 	}
 	r.Wanted, r.Copies = voters/2+1, len(members)
+	r.Chunks, r.Bytes, r.Lost = c.LostInS3.Chunks, c.LostInS3.Bytes, c.LostInS3.Chunks
 	for _, g := range c.Groups {
 		copies, possible := 0, false
 		for _, m := range members {
@@ -113,6 +115,18 @@ func (c *census) redundancy(members []consensus.Member) *client.Redundancy {
 		r.Copies = 0
 	}
 	return r
+}
+
+func (c *census) describeLoss(r *client.Redundancy) string {
+	var parts []string
+	inS3 := c.LostInS3.Chunks
+	if r.Lost > inS3 {
+		parts = append(parts, fmt.Sprintf("no server has a copy of %d of %d chunks", r.Lost-inS3, r.Chunks-inS3))
+	}
+	if inS3 > 0 {
+		parts = append(parts, fmt.Sprintf("the bucket of the setting storage.s3 lacks %d of its chunks", inS3))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // settled reports whether only a change of rows, members or health can alter the census.
@@ -193,17 +207,20 @@ func (s *Store) censusDuty() leader.Duty {
 		defer s.census.Store(nil)
 		lost, degraded := newLossAlarm(), alarm{after: degradedAfter}
 		var last fsm.View
+		var lastLoss *bucketLoss
 		for ctx.Err() == nil {
 			view, members, c := s.host.State.View(), s.Members(ctx), s.census.Load()
-			if c == nil || fsm.Blobs.Changed(last, view) || !c.settled(members) || s.host.Now().Sub(c.At).Abs() > censusEvery {
+			loss := s.bucketLoss.Load()
+			if c == nil || loss != lastLoss || fsm.Blobs.Changed(last, view) || !c.settled(members) || s.host.Now().Sub(c.At).Abs() > censusEvery {
 				chunks := chunksSince(fsm.View{}, view)
 				c = tally(s.survey(ctx, members, chunks, nil), chunks, func(b fsm.Blob) bool { return current(s.host.State, b) })
+				c.LostInS3, lastLoss = loss.count(s.host.State), loss
 				c.At, last = s.host.Now(), view
 				s.census.Store(c)
 			}
 			r := c.redundancy(members)
 			if lost.ring(r.Lost, fsm.AwaitedChunks.Len(view), time.Now()) {
-				s.emit("storage.lost", client.SeverityCritical, fmt.Sprintf("no server has a copy of %d of %d chunks", r.Lost, r.Chunks))
+				s.emit("storage.lost", client.SeverityCritical, c.describeLoss(r))
 			}
 			if degraded.ring(r.UnderReplicated+r.Unavailable > 0, time.Now()) {
 				s.emit("storage.degraded", client.SeverityWarning, r.String())
@@ -235,7 +252,7 @@ func (s *Store) registerMetrics() {
 		})
 	}
 	counted("holdfast_blob_chunks_degraded", "Chunks with too few copies on healthy servers.", func(r *client.Redundancy) int { return r.UnderReplicated + r.Unavailable })
-	counted("holdfast_blob_chunks_lost", "Chunks that no server holds.", func(r *client.Redundancy) int { return r.Lost })
+	counted("holdfast_blob_chunks_lost", "Chunks that no server holds, or that are missing from the S3 bucket.", func(r *client.Redundancy) int { return r.Lost })
 	s.scrubbed = metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "holdfast_blob_chunks_scrubbed_total", Help: "Copies that the scrub has verified, by outcome.",
 	}, []string{"outcome"})

@@ -45,6 +45,7 @@ func (s *Store) servePeers() {
 	s.host.RPC.HandleStream(methodWrite, s.receiveObject)
 	s.host.RPC.Handle(methodHolds, s.serveHolds)
 	s.host.RPC.Handle(methodCensus, s.serveCensus)
+	s.host.RPC.Handle(methodMissed, s.serveMissed)
 	for _, method := range []string{methodRead, methodHas, methodSpace} {
 		s.host.RPC.Handle(method, func(_ context.Context, _ string, body []byte) (any, error) {
 			var req peerRequest

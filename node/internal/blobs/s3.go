@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -131,6 +132,7 @@ func (s *Store) getObject(ctx context.Context, s3 *bucket, b fsm.Blob, verify fu
 	defer object.Close()
 	sealed, err := io.ReadAll(io.LimitReader(object, rpc.MaxFrameBytes))
 	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+		s.reportMissed(ctx, b)
 		return nil, errNoCopy
 	}
 	if err == nil && verify(sealed) != nil {
@@ -142,31 +144,59 @@ func (s *Store) getObject(ctx context.Context, s3 *bucket, b fsm.Blob, verify fu
 	return sealed, err
 }
 
+// Listing costs money.
+const (
+	sweepBucketEvery = 10 * time.Second
+	listEvery        = 6 * time.Hour
+	listLostEvery    = 5 * time.Minute // while objects are lost, because they may be put back
+)
+
 // bucketDuty deletes objects without a row, but only in this cluster's directory:
-// a restored cluster may share the bucket with the original.
+// a restored cluster may share the bucket with the original. It also finds the rows
+// without an object. One step lasts the whole term.
 func (s *Store) bucketDuty() leader.Duty {
-	const every, listEvery = 10 * time.Second, 6 * time.Hour // listing costs money
 	var last fsm.View
-	var listed time.Time
 	return leader.Duty{Name: "sweep the S3 bucket", Step: func(ctx context.Context) (time.Duration, error) {
-		list := time.Since(listed) > listEvery
-		if s3Setting.Get(s.host.State).URL == "" || !list && !fsm.Blobs.Changed(last, s.host.State.View()) {
-			return every, nil
+		defer s.bucketLoss.Store(nil)
+		var listed time.Time
+		var listedWith S3Config
+		relist := s.relist
+		for ctx.Err() == nil {
+			pause, setting := sweepBucketEvery, s3Setting.Get(s.host.State)
+			lost := s.bucketLoss.Load().count(s.host.State).Chunks > 0
+			list := setting != listedWith || time.Since(listed) > listEvery || lost && time.Since(listed) > listLostEvery
+			if setting.URL != "" && (list || fsm.Blobs.Changed(last, s.host.State.View())) {
+				began := s.host.Now()
+				if err := s.barrier(ctx); err != nil {
+					pause = time.Second
+				} else if view := s.host.State.View(); s.trySweep(ctx, last, view, list, began) {
+					last = view
+					if list {
+						listed, listedWith = time.Now(), setting
+					}
+				} else {
+					pause = 3 * sweepBucketEvery
+				}
+			}
+			select {
+			case <-relist:
+				listed = time.Time{}
+				relist = nil // so that reads cause at most one listing in each pause
+			case <-time.After(pause):
+				relist = s.relist
+			case <-ctx.Done():
+			}
 		}
-		began := s.host.Now()
-		if err := s.barrier(ctx); err != nil {
-			return 0, err
-		}
-		view := s.host.State.View()
-		if err := s.sweepBucket(ctx, last, view, list, began); err != nil {
-			s.host.Log.Warn("could not sweep the S3 bucket", "error", err)
-			return 3 * every, nil
-		}
-		if last = view; list {
-			listed = time.Now()
-		}
-		return every, nil
+		return 0, nil
 	}}
+}
+
+func (s *Store) trySweep(ctx context.Context, last, view fsm.View, list bool, asOf time.Time) (ok bool) {
+	err := s.sweepBucket(ctx, last, view, list, asOf)
+	if err != nil && ctx.Err() == nil {
+		s.host.Log.Warn("could not sweep the S3 bucket", "error", err)
+	}
+	return err == nil
 }
 
 func (s *Store) sweepBucket(ctx context.Context, last, view fsm.View, list bool, asOf time.Time) error {
@@ -178,15 +208,22 @@ func (s *Store) sweepBucket(ctx context.Context, last, view fsm.View, list bool,
 	gone := deleted(last, view, dir)
 	if list {
 		live := objectsOf(view, dir)
+		unseen := maps.Clone(live)
 		for o := range s3.ListObjectsIter(ctx, s3.Name, minio.ListObjectsOptions{Prefix: s3Key(fsm.Blob{S3Dir: dir}), Recursive: true}) {
 			if o.Err != nil {
 				return o.Err
 			}
+			object := path.Base(o.Key)
+			delete(unseen, object)
 			// S3 tolerates 15 minutes of clock skew.
-			if _, ok := live[path.Base(o.Key)]; !ok && asOf.Sub(o.LastModified) > orphanAge+15*time.Minute {
-				gone = append(gone, fsm.Blob{S3Dir: dir, Object: path.Base(o.Key)})
+			if _, ok := live[object]; !ok && asOf.Sub(o.LastModified) > orphanAge+15*time.Minute {
+				gone = append(gone, fsm.Blob{S3Dir: dir, Object: object})
 			}
 		}
+		if ctx.Err() != nil {
+			return ctx.Err() // the iterator may end without reporting it
+		}
+		s.bucketLoss.Store(&bucketLoss{unseen})
 	}
 	for _, b := range gone {
 		if err := s3.remove(ctx, b); err != nil {

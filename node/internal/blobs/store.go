@@ -54,7 +54,9 @@ type Store struct {
 	fill        chan struct{} // asks maintain to copy them now
 	reclaimer   reclaimer
 	census      atomic.Pointer[census]
-	writeFailed atomic.Bool // makes the bucket monitor try a write
+	bucketLoss  atomic.Pointer[bucketLoss] // on the leader
+	relist      chan struct{}              // asks it to list the bucket now
+	writeFailed atomic.Bool                // makes the bucket monitor try a write
 	borrowing   atomic.Pointer[borrowedCount]
 	scrubbed    *prometheus.CounterVec
 }
@@ -70,6 +72,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 	if !h.WorkerOnly() {
 		s.life, s.stop = context.WithCancel(context.Background())
 		s.fill = make(chan struct{}, 1)
+		s.relist = make(chan struct{}, 1)
 		s.missing.Store(-1)
 		s.registerMetrics()
 		s.servePeers()

@@ -63,11 +63,11 @@ func (s *Service) Complete(ctx context.Context, status *client.ClusterStatus, vi
 	f := s.gather(ctx, status)
 	noBucket := len(f.bucketFailures()) > 0
 	s.askAges(ctx, f.workspaces, func(w workspaceFacts) bool { return noBucket || w.State.SaveError != "" })
-	status.Problems = f.problems(viewer)
 	status.Bucket = blobs.Monitor.Of(s.host).Usage()
 	if status.Bucket != nil {
 		status.Bucket.Failing = noBucket
 	}
+	status.Problems = f.problems(viewer)
 }
 
 func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *facts {

@@ -90,6 +90,14 @@ var faults = map[string]struct {
 	"workspace_old_mode": {func(f *facts) { f.workspaces[0].Durable = false }, "workspace stop --namespace team dev"},
 }
 
+func TestHeldSettingsCanBeDeclined(t *testing.T) {
+	f := healthy()
+	faults["restore_held"].inject(f)
+	if next := restoreHeld(f, seesAll).Next; !strings.Contains(next, "holdfast settings unset") {
+		t.Errorf("the next step: %s", next)
+	}
+}
+
 func TestEachFaultIsOneProblem(t *testing.T) {
 	if found := healthy().problems(seesAll); found == nil || len(found) > 0 {
 		t.Errorf("a healthy cluster has %#v", found)

@@ -43,9 +43,13 @@ func filesLost(f *facts, _ Viewer) *client.ClusterProblem {
 	if r == nil || r.Lost == 0 {
 		return nil
 	}
+	holders := "No server has"
+	if f.status.Bucket != nil {
+		holders = "Neither the S3 bucket nor a server has"
+	}
 	return &client.ClusterProblem{
-		Summary: fmt.Sprintf("No server has a copy of %s of stored files.", count(r.Lost, "chunk")),
-		Next:    "Wait for a restore that is still copying. Otherwise bring the files back from a backup: see 'holdfast snapshot restore --help'.",
+		Summary: fmt.Sprintf("%s a copy of %s of stored files.", holders, count(r.Lost, "chunk")),
+		Next:    "Wait for a restore that is still copying. Otherwise bring the files back with 'holdfast backup restore --content-only LOCATION', or upload them again.",
 	}
 }
 
@@ -143,7 +147,7 @@ func restoreHeld(f *facts, _ Viewer) *client.ClusterProblem {
 	}
 	return &client.ClusterProblem{
 		Summary: fmt.Sprintf("This cluster was restored from a backup. These settings belong to the original, and are not in force: %s.", strings.Join(f.backup.Held, ", ")),
-		Next:    "If the original is gone for good, run 'holdfast backup take-over'. Otherwise give this cluster values of its own with 'holdfast settings set'.",
+		Next:    "If the original is gone for good, run 'holdfast backup take-over'. Otherwise, as in a drill, decline each with 'holdfast settings unset NAME', or give it a value of its own with 'holdfast settings set'.",
 	}
 }
 
