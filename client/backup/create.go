@@ -40,7 +40,7 @@ type Options struct {
 	// VerifyInterval is the time in which the backups of a series, each taking its share,
 	// read all the chunks that they reuse, and replace damaged ones. 0 is seven days.
 	VerifyInterval time.Duration
-	// Recheck reads all of them now.
+	// Recheck reads all of them now, and the index and state of every backup.
 	Recheck  bool
 	Progress Progress
 	Now      func() time.Time // nil is time.Now
@@ -53,11 +53,13 @@ type Created struct {
 	Info
 	CopiedBytes int64    `json:"copied_bytes"` // of content that the location lacked
 	Deleted     []string `json:"deleted,omitempty"`
+
+	Damaged []Inspection `json:"damaged,omitempty"` // with Recheck: backups whose index or state is damaged
 }
 
 // Create adds a backup to a location, which may be new. A chunk that the cluster
-// has lost does not stop it, and is counted in Missing. If only the deletion of old
-// backups fails, it returns both the result and an error.
+// has lost does not stop it, and is counted in Missing. If only the deletion or the
+// recheck of old backups fails, it returns both the result and an error.
 func Create(ctx context.Context, loc Location, secret sealed.Secret, src Source, opt Options) (created *Created, err error) {
 	if strings.ContainsAny(opt.Series, `/\`) {
 		return nil, fmt.Errorf("the series %q must not contain a slash", opt.Series)
@@ -75,13 +77,22 @@ func Create(ctx context.Context, loc Location, secret sealed.Secret, src Source,
 		if err != nil {
 			return err
 		}
-		if created, err = r.create(ctx, src, opt); err != nil || opt.Keep <= 0 {
+		if created, err = r.create(ctx, src, opt); err != nil {
 			return err
 		}
-		if created.Deleted, err = r.prune(ctx, created.Name, opt.Keep); err != nil {
-			return fmt.Errorf("backup %s was written, but old ones could not be deleted: %w", created.Name, err)
+		if opt.Keep > 0 {
+			if created.Deleted, err = r.prune(ctx, created.Name, opt.Keep); err != nil {
+				err = fmt.Errorf("backup %s was written, but old ones could not be deleted: %w", created.Name, err)
+			}
 		}
-		return nil
+		if opt.Recheck {
+			all, failed := r.InspectAll(ctx)
+			created.Damaged = Damaged(all)
+			if failed != nil {
+				err = errors.Join(err, fmt.Errorf("backup %s was written, but not all backups could be checked: %w", created.Name, failed))
+			}
+		}
+		return err
 	})
 	return created, err
 }

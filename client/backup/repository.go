@@ -138,7 +138,7 @@ func (r *Repository) readChunk(ctx context.Context, c client.StoredChunk) (data 
 
 // unusable tells a file that is absent or damaged from a location that cannot be read.
 func unusable(err error) bool {
-	return slices.ContainsFunc([]error{fs.ErrNotExist, errDigest, sealed.ErrDamaged, sealed.ErrTruncated, sealed.ErrFormat, sealed.ErrSecret, sealed.ErrKind},
+	return slices.ContainsFunc([]error{fs.ErrNotExist, errDigest, errOtherState, sealed.ErrDamaged, sealed.ErrTruncated, sealed.ErrFormat, sealed.ErrSecret, sealed.ErrKind},
 		func(kind error) bool { return errors.Is(err, kind) })
 }
 

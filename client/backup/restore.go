@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"holdfast/client"
 	"holdfast/client/sealed"
@@ -36,13 +35,15 @@ func (r *Repository) Load(ctx context.Context, name string) (_ *Backup, err erro
 			return nil, err
 		}
 	}
-	names, err := Names(ctx, r.loc)
-	if err != nil {
+	if err := r.requireBackup(ctx, name); err != nil {
 		return nil, err
 	}
-	if !slices.Contains(names, name) {
-		return nil, fmt.Errorf("%s has %w named %q", r.loc, ErrNoBackup, name)
-	}
+	return r.open(ctx, name)
+}
+
+var errOtherState = errors.New("it belongs to another backup")
+
+func (r *Repository) open(ctx context.Context, name string) (*Backup, error) {
 	b := &Backup{repo: r}
 	index, err := r.readIndex(ctx, name, func(c client.StoredChunk) { b.chunks = append(b.chunks, c) })
 	if err != nil {
@@ -58,7 +59,7 @@ func (r *Repository) Load(ctx context.Context, name string) (_ *Backup, err erro
 		return file, err
 	}, r.secret)
 	if err == nil && b.State.SHA256 != b.StateSHA256 {
-		err = errors.New("it belongs to another backup")
+		err = errOtherState
 	}
 	if err != nil {
 		b.Close()

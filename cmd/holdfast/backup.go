@@ -137,7 +137,7 @@ content, the rest is backed up and the exit code is 1.`,
 			} else if err := cl.RecordBackup(ctx); err != nil {
 				a.warn("the time of the backup was not recorded: %s", clean(err.Error()))
 			}
-			return errors.Join(err, a.emit(created, func() {
+			return errors.Join(err, damageError(created.Damaged), a.emit(created, func() {
 				a.say("created backup %s in %s: %s of content, %s of it new", created.Name, loc, size(created.ContentBytes), size(created.CopiedBytes))
 				for _, name := range created.Deleted {
 					a.say("deleted backup %s", name)
@@ -147,7 +147,7 @@ content, the rest is backed up and the exit code is 1.`,
 	})
 	keys.add(c.Flags())
 	c.Flags().IntVar(&opt.Keep, "keep", 0, "afterwards keep only this many of the backups that this command made of this cluster (default all)")
-	c.Flags().BoolVar(&opt.Recheck, "recheck", false, "read all the content that is already there instead of a share, and replace what is damaged")
+	c.Flags().BoolVar(&opt.Recheck, "recheck", false, "read all the content that is already there instead of a share, and replace what is damaged; also report backups whose state or index is damaged")
 	return c
 }
 
@@ -203,19 +203,35 @@ func chooseBackup(ctx context.Context, repo *backup.Repository, name, cluster st
 func (a *app) backupListCmd() *cobra.Command {
 	return a.inRepository(&cobra.Command{
 		Use: "list LOCATION", Short: "List the backups in a directory or bucket",
+		Long: `List the backups, and read the index and the state of each. If one is damaged,
+it is marked and the exit code is 1. MISSING CHUNKS is what the cluster had lost
+when the backup was made. To check the content, use 'holdfast backup verify'.`,
 		Example: "  holdfast backup list --key-file backup.key /srv/backup",
-	}, func(ctx context.Context, loc backup.Location, repo *backup.Repository) error {
-		names, failed := backup.Names(ctx, loc)
-		all, t := []backup.Info{}, a.table("NAME", "CREATED", "CONTENT", "MISSING CHUNKS")
-		for _, name := range names {
-			info, err := repo.Stat(ctx, name)
-			if failed = errors.Join(failed, err); err == nil {
-				all = append(all, info)
-				t.row(info.Name, stamp(&info.CreatedAt), size(info.ContentBytes), fmt.Sprint(info.Missing))
+	}, func(ctx context.Context, _ backup.Location, repo *backup.Repository) error {
+		all, failed := repo.InspectAll(ctx)
+		t := a.table("NAME", "CREATED", "CONTENT", "MISSING CHUNKS", "STATE")
+		for _, b := range all {
+			if b.Damage != "" {
+				t.row(b.Name, stamp(&b.CreatedAt), "-", "-", "DAMAGED")
+			} else {
+				t.row(b.Name, stamp(&b.CreatedAt), size(b.ContentBytes), fmt.Sprint(b.Missing), "intact")
 			}
 		}
-		return errors.Join(failed, a.emit(map[string]any{"backups": all}, func() { t.printThings(a.out) }))
+		list := map[string]any{"backups": append([]backup.Inspection{}, all...)}
+		return errors.Join(failed, damageError(backup.Damaged(all)), a.emit(list, func() { t.printThings(a.out) }))
 	})
+}
+
+// damageError is nil if no backup is damaged.
+func damageError(damaged []backup.Inspection) error {
+	if len(damaged) == 0 {
+		return nil
+	}
+	var causes strings.Builder
+	for _, b := range damaged {
+		fmt.Fprintf(&causes, "  %s\n", b.Damage)
+	}
+	return fmt.Errorf("these backups are damaged and cannot be restored:\n%sCheck that storage. To drop a damaged backup, delete its .index and .hfsnap files in backups/", &causes)
 }
 
 // backupReport is the result of verifying or restoring a backup.
