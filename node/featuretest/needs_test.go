@@ -91,11 +91,16 @@ func TestDiskWorkAvoidsANodeWithoutVolumes(t *testing.T) {
 func TestWorkspaceOnDiskStartsWhereNoNodeHasVolumes(t *testing.T) {
 	needsRoot(t)
 	n := nodetest.Start(t, 1)[0]
-	workspaceCreate(t, n.Admin, client.WorkspaceRequest{Name: "dev"})
-	workspaceExpect(t, n.Admin, "dev", "echo kept >f", "")
+	workspaceCreate(t, n.Admin, client.WorkspaceRequest{Name: "source"})
+	workspaceExpect(t, n.Admin, "source", "echo kept >f", "")
+	accessMust(n.Admin.StopWorkspace(t.Context(), "source"))(t)
+
+	// It never gets a volume, and its size is one that this process has not formatted before.
+	blobSetting(t, n, "storage.max_disk", "77MiB")
+	accessMust(n.Admin.Drain(t.Context(), n.ID(), true))(t)
+	workspaceCreate(t, n.Admin, client.WorkspaceRequest{Name: "dev", From: "source"})
 	accessMust(n.Admin.StopWorkspace(t.Context(), "dev"))(t)
-	n.Stop(t)
-	workersMust(t, os.RemoveAll(filepath.Join(n.Config.Data, "workspaces")))
+	accessMust(n.Admin.Drain(t.Context(), n.ID(), false))(t)
 	breakMkfs(t, "n1")
 	n.Restart(t)
 	nodetest.Eventually(t, func() error {
