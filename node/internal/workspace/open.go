@@ -59,17 +59,19 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	})
 
 	if err := s.chargeDisk(in, files, !resumed); err != nil {
-		return err
+		return in.noSpace(err)
 	}
 	restore := !resumed && o.Blob != ""
+	inputs := len(in.Spec.Inputs) > 0 && (resumed && !o.InputsCopied || !resumed && !o.InputsSaved)
 	if restore {
-		if err := files.Restore(ctx, s.storedSave(ctx, in, o)); err != nil {
+		err := s.guardWrites(ctx, in, files, func(ctx context.Context) error { return files.Restore(ctx, s.storedSave(ctx, in, o)) })
+		if err != nil {
 			return fillError(ctx, in, fmt.Errorf("restore the save: %w", err))
 		}
 	}
-	inputs := len(in.Spec.Inputs) > 0 && (resumed && !o.InputsCopied || !resumed && !o.InputsSaved)
 	if inputs {
-		if err := placeInputs(ctx, in.Attempt, files, restore || resumed); err != nil {
+		err := s.guardWrites(ctx, in, files, func(ctx context.Context) error { return placeInputs(ctx, in.Attempt, files, restore || resumed) })
+		if err != nil {
 			return fillError(ctx, in, err)
 		}
 	}
@@ -208,6 +210,9 @@ func isNodeFull(err error) bool {
 
 // fillError makes an error from writing a copy's first files final, unless another attempt could succeed.
 func fillError(ctx context.Context, in *instance, err error) error {
+	if _, stopped := errors.AsType[*spaceError](err); stopped {
+		return in.noSpace(err)
+	}
 	if _, fromServer := errors.AsType[*originError](err); fromServer || isNodeFull(err) || blobs.Temporary(err) || ctx.Err() != nil {
 		return err
 	}

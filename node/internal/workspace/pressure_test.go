@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -188,4 +189,30 @@ func TestFullDiskStopsTheLargestNamespaceFirst(t *testing.T) {
 	hog.evicted = true
 	d.expect(other, 7<<10+100, "", "")
 	d.expect(d.start("late/late"), 3<<10, "late", "disk is full")
+}
+
+// guards P16
+func TestFirstFilesCannotFillTheDisk(t *testing.T) {
+	d := newSmallDisk(t)
+	in := named("greedy/a")
+	files := d.newCopy()
+	upper := files.Overlay().Volume.Upper()
+	if err := d.guardWrites(t.Context(), in, files, func(context.Context) error { return upper.WriteFile("small", make([]byte, 2<<20), 0o600) }); err != nil {
+		t.Fatal(err)
+	}
+	usage, _ := d.host.Disk.Measure()
+	err := d.guardWrites(t.Context(), in, files, func(ctx context.Context) error {
+		_ = upper.WriteFile("large", make([]byte, usage.FreeBytes), 0o600) // it may be stopped
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Minute):
+		}
+		return ctx.Err()
+	})
+	if _, stopped := errors.AsType[*spaceError](err); !stopped {
+		t.Fatalf("files as large as the disk: %v", err)
+	}
+	if upper.WriteFile("more", make([]byte, 2<<20), 0o600) == nil {
+		t.Error("the volume still takes data")
+	}
 }
