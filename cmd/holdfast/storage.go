@@ -32,8 +32,8 @@ func (a *app) storageCmd() *cobra.Command {
 		Long: `Delete a namespace's stored outputs, logs and uploads above an age. Whatever is
 still needed, such as the input of an unfinished task, stays. This cannot be undone.
 
-This frees quota but does not erase: a task's result, with the last 4 KiB of its
-output, and the worker's own copy of its log stay readable.`,
+The nodes' own copies go within a minute. A task's result, with the last 4 KiB of
+its output, stays readable.`,
 		Example: "  holdfast storage prune --older-than 7d",
 		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.StorageUsage, error) {
 			if age <= 0 {
