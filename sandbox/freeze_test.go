@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -77,7 +78,7 @@ func TestFreezeHoldsWriters(t *testing.T) {
 				var out bytes.Buffer
 				p, err := s.Exec(t.Context(), Command{Command: []string{"/usr/bin/head", "-c1", "/work/count"}, NoStdin: true})
 				mustDo(t, err)
-				if result := p.Wait(&out, &out); out.String() != "x" {
+				if result := p.Wait(&out, io.Discard); out.String() != "x" {
 					t.Errorf("a reader got %q: %+v", &out, result)
 				}
 			}
