@@ -172,7 +172,7 @@ func TestLayerIsABaseOnlyForItsReader(t *testing.T) {
 	}
 	first := fork("ann", "1")
 	if first.base == "" {
-		t.Skip("this host has no layers")
+		skipWithoutLayers(t)
 	}
 	if fork("ann", "2").base != first.base {
 		t.Error("an edit was unpacked again")
@@ -209,6 +209,14 @@ func deepSave(t *testing.T, dirs int) Save {
 	return storage{chunk.Digest: buf.Bytes()}.save("ann", []blob.Chunk{chunk})
 }
 
+func skipWithoutLayers(t *testing.T) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatal("this host has no layers")
+	}
+	t.Skip("this host has no layers")
+}
+
 func TestLayersAreChargedForInodes(t *testing.T) {
 	// The node's disk is a small volume of this test's own.
 	const diskBytes = 40 << 20
@@ -225,7 +233,7 @@ func TestLayersAreChargedForInodes(t *testing.T) {
 	}
 	s := New(dir, diskspace.New(t.TempDir()))
 	if !s.canLayer() {
-		t.Skip("this host has no layers")
+		skipWithoutLayers(t)
 	}
 	restore := func(size int64, dirs int) error {
 		before := freeInodes()
