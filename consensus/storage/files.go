@@ -107,3 +107,10 @@ func lockDir(dir string) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// unlockDir releases the lock before it closes the file. A child that has been forked
+// and has yet to exec shares the descriptor, and would keep the lock.
+func unlockDir(lock *os.File) error {
+	_ = unix.Flock(int(lock.Fd()), unix.LOCK_UN) // closing releases it too
+	return lock.Close()
+}

@@ -161,7 +161,7 @@ func locked(dir string, fn func(*os.File) (*Store, error)) (*Store, error) {
 	}
 	s, err := fn(lock)
 	if err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, unlockDir(lock))
 	}
 	return s, nil
 }
@@ -278,7 +278,7 @@ func (s *Store) Close() error {
 	s.closing.Do(func() {
 		err := error(ErrClosed)
 		s.dog.latched.CompareAndSwap(nil, &err)
-		s.closed = errors.Join(s.closeFiles(), s.lock.Close())
+		s.closed = errors.Join(s.closeFiles(), unlockDir(s.lock))
 	})
 	return s.closed
 }
