@@ -46,7 +46,7 @@ type (
 		_            [44]byte // log, kernel version, flags, name and device
 		attachType   uint32
 	}
-	linkCreateAttr struct{ programFD, targetFD, attachType, flags uint32 }
+	linkCreateAttr struct{ programFD, targetFD, attachType, _ uint32 }
 )
 
 func bpf[T any](command int, attr T) (int, error) {
