@@ -37,10 +37,27 @@ type BackupStatus struct {
 	Content       string     `json:"content,omitempty" enum:"directory,s3" doc:"Where scheduled backups with content go; omitted if there are none"`
 	LastContentAt *time.Time `json:"last_content_at,omitempty" doc:"Of the last backup that holds all content"`
 
-	Faults []BackupFault `json:"faults,omitempty" doc:"Of the latest scheduled backups of all servers"`
+	// These two are pointers so that the struct stays comparable. FaultList and HeldSettings read them.
+	Faults *[]BackupFault `json:"faults,omitempty" doc:"Of the latest scheduled backups of all servers"`
+	Held   *[]string      `json:"held,omitempty" doc:"Settings of a restored backup that are not in force until they are set"`
 
-	Held           []string `json:"held,omitempty" doc:"Settings of a restored backup that are not in force until they are set"`
-	BorrowedChunks int      `json:"borrowed_chunks,omitempty" doc:"Restored chunks that are only in the original cluster's bucket so far"`
+	BorrowedChunks int `json:"borrowed_chunks,omitempty" doc:"Restored chunks that are only in the original cluster's bucket so far"`
+}
+
+// FaultList returns Faults, or nil.
+func (s BackupStatus) FaultList() []BackupFault {
+	if s.Faults == nil {
+		return nil
+	}
+	return *s.Faults
+}
+
+// HeldSettings returns Held, or nil.
+func (s BackupStatus) HeldSettings() []string {
+	if s.Held == nil {
+		return nil
+	}
+	return *s.Held
 }
 
 // BackupFault is a scheduled backup that failed, or that found damage.

@@ -55,10 +55,10 @@ func (a *app) showIntegrity(v *client.Integrity) {
 
 // backupProblems returns names and values for app.fields.
 func backupProblems(b client.BackupStatus) (fields []string) {
-	if len(b.Faults) == 0 {
+	if len(b.FaultList()) == 0 {
 		fields = append(fields, "Backup error", b.Error)
 	}
-	for _, f := range b.Faults {
+	for _, f := range b.FaultList() {
 		where := fmt.Sprintf("%s, on %s, since %s", f.Target, cmp.Or(f.Node, "a removed server"), f.Since.Format(time.RFC3339))
 		if f.Error != "" {
 			fields = append(fields, "Backup error", fmt.Sprintf("%s (%s)", f.Error, where))
@@ -67,8 +67,8 @@ func backupProblems(b client.BackupStatus) (fields []string) {
 			fields = append(fields, "Backup damage", fmt.Sprintf("%d chunks were copied again: check that storage (%s)", f.Repaired, where))
 		}
 	}
-	if len(b.Held) > 0 {
-		fields = append(fields, "Held settings", strings.Join(b.Held, ", ")+": see 'holdfast backup take-over --help'")
+	if len(b.HeldSettings()) > 0 {
+		fields = append(fields, "Held settings", strings.Join(b.HeldSettings(), ", ")+": see 'holdfast backup take-over --help'")
 	}
 	if b.BorrowedChunks > 0 {
 		fields = append(fields, "Still to copy", fmt.Sprintf("%d restored chunks, from the original cluster's bucket", b.BorrowedChunks))

@@ -162,7 +162,7 @@ func restoreDrill(t *testing.T, config bucket.Config) {
 	}
 	for _, n := range []*nodetest.Node{drill, fromSnapshot} {
 		status := awaitBackups(t, n, func(s client.BackupStatus) bool { return s.LastContentAt != nil && s.BorrowedChunks == 0 })
-		if status.Content != "directory" || !slices.Equal(status.Held, []string{"alerts.sinks", "backup.s3", "storage.s3"}) {
+		if status.Content != "directory" || !slices.Equal(status.HeldSettings(), []string{"alerts.sinks", "backup.s3", "storage.s3"}) {
 			t.Errorf("after a restore: %+v", status)
 		}
 	}
@@ -230,8 +230,8 @@ func repairDrill(t *testing.T, config bucket.Config) {
 	config.Region = "us-east-1" // any change makes the schedule look again
 	useBucket(t, p.Node, "backup.s3", config)
 	for _, n := range all {
-		status := awaitBackups(t, n, func(s client.BackupStatus) bool { return len(s.Faults) > 0 })
-		if f := status.Faults[0]; f.Target != "s3" || f.Repaired != 2 || f.Error != "" || f.Node == "" {
+		status := awaitBackups(t, n, func(s client.BackupStatus) bool { return len(s.FaultList()) > 0 })
+		if f := status.FaultList()[0]; f.Target != "s3" || f.Repaired != 2 || f.Error != "" || f.Node == "" {
 			t.Errorf("on %s: %+v", n.Config.Name, f)
 		}
 	}
@@ -241,10 +241,10 @@ func repairDrill(t *testing.T, config bucket.Config) {
 	config.AccessKey = "revoked"
 	useBucket(t, p.Node, "backup.s3", config)
 	for _, n := range all {
-		awaitBackups(t, n, func(s client.BackupStatus) bool { return len(s.Faults) == 1 && s.Faults[0].Error != "" })
+		awaitBackups(t, n, func(s client.BackupStatus) bool { return len(s.FaultList()) == 1 && s.FaultList()[0].Error != "" })
 	}
 	blobSetting(t, p.Node, "backup.interval", "0s")
-	awaitBackups(t, p.Node, func(s client.BackupStatus) bool { return len(s.Faults) == 0 })
+	awaitBackups(t, p.Node, func(s client.BackupStatus) bool { return len(s.FaultList()) == 0 })
 }
 
 func awaitAlertOf(t *testing.T, n *nodetest.Node, eventType string) {

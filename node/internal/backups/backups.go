@@ -73,8 +73,12 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 // Status returns the schedule and the cluster's last backup.
 func (s *Service) Status() client.BackupStatus {
 	status := client.BackupStatus{Interval: interval.Get(s.host.State), Content: s.contentTarget()}
-	status.Faults = s.faults()
-	status.Held = fsm.HeldSettings(s.host.State)
+	if faults := s.faults(); len(faults) > 0 {
+		status.Faults = &faults
+	}
+	if held := fsm.HeldSettings(s.host.State); len(held) > 0 {
+		status.Held = &held
+	}
 	for _, kind := range []*schedule{&s.content, &s.state} {
 		if failure, _ := kind.failure.Load().(string); failure != "" && status.Interval > 0 {
 			status.Error = failure

@@ -57,15 +57,15 @@ var faults = map[string]struct {
 	"disk_full":         {func(f *facts) { f.nodes[3].disk = fsm.NodeDisk{Low: true, Full: true} }, "full on node w"},
 	"backup_failing": {func(f *facts) {
 		f.reports[2].BackupError = "no key"
-		f.backup.Faults = []client.BackupFault{{Node: "c", Error: "no key"}, {Node: "b", Error: "full"}}
+		f.backup.Faults = &[]client.BackupFault{{Node: "c", Error: "no key"}, {Node: "b", Error: "full"}}
 		f.now = f.now.Add(24 * time.Hour)
 	}, "fail on servers b, c. The last good backup is from 2030-01-02 11:00 UTC"},
 	"backup_overdue": {func(f *facts) { // the state alone is not what the schedule asks for
 		f.backup.Content = "s3"
 		f.backup.LastContentAt = new(testNow.Add(-3 * time.Hour))
 	}, "from 2030-01-02 09:00 UTC"},
-	"backup_damaged":         {func(f *facts) { f.backup.Faults = []client.BackupFault{{Repaired: 2}} }, "2 chunks damaged"},
-	"restore_held":           {func(f *facts) { f.backup.Held = []string{"backup.s3"} }, "not in force: backup.s3"},
+	"backup_damaged":         {func(f *facts) { f.backup.Faults = &[]client.BackupFault{{Repaired: 2}} }, "2 chunks damaged"},
+	"restore_held":           {func(f *facts) { f.backup.Held = &[]string{"backup.s3"} }, "not in force: backup.s3"},
 	"restore_copying":        {func(f *facts) { f.backup.BorrowedChunks = 7 }, "7 chunks"},
 	"server_down":            {func(f *facts) { f.status.Members[1].Healthy, f.nodes[1].Lost, f.status.Tolerates = false, true, 0 }, "One more failure"},
 	"server_silent":          {func(f *facts) { f.silent = []string{"b"} }, "Server b did not report"},

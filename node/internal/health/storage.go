@@ -87,7 +87,7 @@ func (f *facts) lastGoodBackup() *time.Time {
 // backupFailures returns the replicated faults. Below their feature level, and while
 // nothing can be committed, only the servers' reports have them.
 func (f *facts) backupFailures() (failures []client.BackupFault) {
-	for _, fault := range f.backup.Faults {
+	for _, fault := range f.backup.FaultList() {
 		if fault.Error != "" {
 			failures = append(failures, fault)
 		}
@@ -129,7 +129,7 @@ func backupFailing(f *facts, viewer Viewer) *client.ClusterProblem {
 
 func backupDamaged(f *facts, _ Viewer) *client.ClusterProblem {
 	repaired := 0
-	for _, fault := range f.backup.Faults {
+	for _, fault := range f.backup.FaultList() {
 		repaired += fault.Repaired
 	}
 	if repaired == 0 {
@@ -142,11 +142,11 @@ func backupDamaged(f *facts, _ Viewer) *client.ClusterProblem {
 }
 
 func restoreHeld(f *facts, _ Viewer) *client.ClusterProblem {
-	if len(f.backup.Held) == 0 {
+	if len(f.backup.HeldSettings()) == 0 {
 		return nil
 	}
 	return &client.ClusterProblem{
-		Summary: fmt.Sprintf("This cluster was restored from a backup. These settings belong to the original, and are not in force: %s.", strings.Join(f.backup.Held, ", ")),
+		Summary: fmt.Sprintf("This cluster was restored from a backup. These settings belong to the original, and are not in force: %s.", strings.Join(f.backup.HeldSettings(), ", ")),
 		Next:    "If the original is gone for good, run 'holdfast backup take-over'. Otherwise, as in a drill, decline each with 'holdfast settings unset NAME', or give it a value of its own with 'holdfast settings set'.",
 	}
 }
