@@ -2,12 +2,15 @@ package nodetest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -31,6 +34,8 @@ type Node struct {
 	AdminToken string
 	Admin      *client.Client
 	HTTP       *http.Client // trusts the cluster's CA
+
+	stopped *node.Node // the last that Stop has waited for
 }
 
 // Start runs a cluster until the test ends. It returns once every node is
@@ -111,6 +116,26 @@ func (n *Node) Stop(t testing.TB) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	must(t, n.Shutdown(ctx))
+	if n.stopped != n.Node {
+		n.stopped = n.Node
+		awaitFreePort(n.Config.Listen)
+	}
+}
+
+// awaitFreePort lets a stopped node start again at its address. A child that another
+// test has just forked holds the node's sockets until it execs. If the port stays in
+// use, that start says so.
+func awaitFreePort(addr string) {
+	deadline := time.Now().Add(5 * time.Second)
+	for tick := time.Tick(5 * time.Millisecond); time.Now().Before(deadline); <-tick {
+		socket, err := net.ListenPacket("udp", addr)
+		if err == nil {
+			socket.Close()
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			return
+		}
+	}
 }
 
 // Restart stops the node if it runs, and starts it from its data directory.
