@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -149,16 +151,35 @@ func (c *faultyCluster) metrics() string {
 	return string(text)
 }
 
-// writeOnlyS3 accepts every object and lists none.
-func writeOnlyS3(w http.ResponseWriter, r *http.Request) {
+// listingS3 is a bucket that keeps only the names of its objects. It must list them,
+// or the leader would report them as lost.
+type listingS3 struct {
+	keys sync.Map // to the time of the write
+	down atomic.Bool
+}
+
+func (s *listingS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if s.down.Load() {
+		panic(http.ErrAbortHandler) // a closed port could be taken by another test
+	}
 	_, _ = io.Copy(io.Discard, r.Body)
 	w.Header().Set("ETag", `"1"`)
+	key := strings.TrimPrefix(r.URL.Path, "/work/")
 	switch {
 	case r.URL.Query().Has("list-type"):
-		fmt.Fprint(w, "<ListBucketResult/>")
+		fmt.Fprint(w, "<ListBucketResult>")
+		for key, written := range s.keys.Range {
+			if strings.HasPrefix(key.(string), r.URL.Query().Get("prefix")) {
+				fmt.Fprintf(w, "<Contents><Key>%s</Key><LastModified>%s</LastModified></Contents>", key, written)
+			}
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	case r.Method == http.MethodPut:
+		s.keys.Store(key, time.Now().UTC().Format(time.RFC3339))
 	case r.Method == http.MethodDelete:
+		s.keys.Delete(key)
 		w.WriteHeader(http.StatusNoContent)
-	case r.Method != http.MethodPut:
+	default:
 		w.WriteHeader(http.StatusNotFound)
 	}
 }
@@ -180,7 +201,8 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 	c.start(c.config("alder"))
 	c.addWorker("birch")
 	c.await(c.init.AdminToken, fmt.Sprintf("Features +level %d", node.FeatureLevel()-1), "cluster", "status")
-	s3 := httptest.NewServer(http.HandlerFunc(writeOnlyS3))
+	bucket := new(listingS3)
+	s3 := httptest.NewServer(bucket)
 	defer s3.Close()
 	c.admin("secret", "set", "system.s3")
 	c.admin("settings", "set", "storage.s3", fmt.Sprintf("{url: %q, bucket: work, region: local, access_key: id, secret: system.s3}", s3.URL))
@@ -207,14 +229,14 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 		t.Fatal("a save succeeded beyond the quota")
 	}
 	// S3 is down. An upload that notices it saves the wait for the next probe.
-	s3.Close()
+	bucket.down.Store(true)
 	c.admin("run", "--", "head", "-c", "100000", "/dev/urandom")
 	c.awaitProblems("bucket_failing", "backup_failing", "worker_lost", "workspace_save_failing", "level_held")
 	c.wantCheck(exitCritical)
 
 	status := c.admin("cluster", "status")
 	t.Log("\n" + status)
-	wantMatches(t, "the status", status, `^5 problems:`, `CRITICAL +The S3 bucket`, `Cause: .*connection refused`, `CRITICAL +Scheduled backups fail on server alder`,
+	wantMatches(t, "the status", status, `^5 problems:`, `CRITICAL +The S3 bucket`, `Cause: `+s3.URL+`: `, `CRITICAL +Scheduled backups fail on server alder`,
 		`Cause: .*system.backup-key`, `Cause: .*quota`, `Worker cedar is lost`, `nodes remove cedar`, `Workspace research/notebook has changes that cannot be saved`,
 		`workspace save --namespace research notebook`, `Node birch holds the cluster at feature level`, `KiB in S3, which is FAILING`)
 	metrics := c.metrics()
@@ -241,9 +263,7 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 	// Each problem ends with its cause.
 	c.admin("settings", "unset", "backup.interval")
 	c.admin("settings", "unset", "storage.quotas")
-	again := httptest.NewServer(http.HandlerFunc(writeOnlyS3))
-	defer again.Close()
-	c.admin("settings", "set", "storage.s3", fmt.Sprintf("{url: %q, bucket: work, region: local, access_key: id, secret: system.s3}", again.URL))
+	bucket.down.Store(false)
 	c.admin("workspace", "save", "--namespace", "research", "notebook")
 	c.admin("nodes", "remove", "--yes", "cedar")
 	c.must(os.Remove(c.holdFile("birch")))
