@@ -187,7 +187,9 @@ func storedAudit(t *testing.T, n *nodetest.Node, action string) {
 	}
 }
 
-func storedArchivesEarly(c *node.Config) { c.FinishedKept = 20 }
+const storedFinishedKept = 20
+
+func storedArchivesEarly(c *node.Config) { c.FinishedKept = storedFinishedKept }
 
 // guards P13, P15, P17
 func TestStoredData(t *testing.T) {
@@ -230,6 +232,7 @@ func TestStoredData(t *testing.T) {
 	storedAudit(t, restored, "create-token") // from before the restore
 
 	t.Log("deletion")
+	resultsAwaitListed(t, restored.Admin, storedFinishedKept) // what is archived after the pruning stays
 	for name, thing := range things {
 		if thing.delete != nil {
 			if err := thing.delete(restored.Admin); err != nil {
@@ -238,12 +241,12 @@ func TestStoredData(t *testing.T) {
 		}
 	}
 	accessMust(restored.Admin.PruneStorage(ctx, time.Nanosecond))(t)
+	blobAwaitFiles(t, restored, 0)
 	for name, thing := range things {
 		if thing.check(restored.Admin) == nil {
 			t.Errorf("%s is still there", name)
 		}
 	}
-	blobAwaitFiles(t, restored, 0)
 	nodetest.Eventually(t, func() error {
 		return filepath.WalkDir(filepath.Join(restored.Config.Data, "workspaces"), func(path string, entry fs.DirEntry, _ error) error {
 			if entry != nil && !entry.IsDir() {
