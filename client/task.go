@@ -142,6 +142,8 @@ type Task struct {
 	ArrayIndex *int64 `json:"array_index,omitempty"`
 	ArrayLine  string `json:"array_line,omitempty" doc:"HOLDFAST_ARRAY_LINE; only when a single task is fetched"`
 
+	Workspace string `json:"workspace,omitempty" doc:"The workspace that it runs"`
+
 	Stopping bool `json:"stopping,omitempty" doc:"Cancelled, but its last attempt may still store outputs; omitted from lists"`
 }
 

@@ -23,6 +23,7 @@ type WorkspaceRequest struct {
 	IdleTimeout Duration  `json:"idle_timeout,omitempty" doc:"Save and stop after this long without use; default 30m"`
 	From        string    `json:"from,omitempty" doc:"Start from a save: its digest, or the name of a workspace. Naming itself restarts a stopped workspace"`
 	FromSave    string    `json:"from_save,omitempty" doc:"Start from a named save; without spec, also with its image, limits and grants"`
+	Template    string    `json:"template,omitempty" doc:"Start with the files, image, limits and grants of a template; the fields of spec override them"`
 	InMemory    bool      `json:"in_memory,omitempty" doc:"Keep the files off the node's disk; a restart then loses unsaved changes"`
 	WorkspaceOptions
 }

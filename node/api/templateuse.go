@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 
 	"holdfast/client"
@@ -40,6 +41,30 @@ func (s *server) useTemplate(ctx context.Context, c *pipeline.Caller, name strin
 		return t.WorkspaceRequest, false, &p.Problem
 	}
 	return t.WorkspaceRequest, t.publicPorts, nil
+}
+
+// applyTemplate replaces the template that a request names by its files and spec.
+func (s *server) applyTemplate(ctx context.Context, c *pipeline.Caller, req *client.WorkspaceRequest) error {
+	if req.Template == "" {
+		return nil
+	}
+	if req.From != "" || req.FromSave != "" {
+		return invalidAt("body.template", "a workspace starts from either a template or a save")
+	}
+	resolved, _, err := s.useTemplate(ctx, c, req.Template, func(template *client.WorkspaceRequest) error {
+		if req.Spec == nil {
+			return nil
+		}
+		changes, _ := json.Marshal(req.Spec) // it was just decoded
+		return json.Unmarshal(changes, template.Spec)
+	})
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		return &problem{Problem: *p}
+	}
+	req.Spec = resolved.Spec
+	req.From = resolved.From
+	req.FromSave = resolved.FromSave
+	return err
 }
 
 // guardedGrants lists, as comparable texts, what locateImage keeps from others' images.

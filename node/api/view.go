@@ -24,7 +24,7 @@ func taskOf(v *fsm.TaskView, withSpec bool) (*client.Task, error) {
 		ID: v.ID.String(), State: nameOf(stateNames, v.State), Name: spec.Name, Namespace: namespaceOf(v), Owner: v.Owner,
 		Attempt: int(v.Attempt), Failures: int(v.Failures), Lost: int(v.Lost), Node: string(v.Node), SubmittedAt: timeOf(v.SubmittedAt),
 		StartedAt: optionalTime(v.StartedAt), FinishedAt: optionalTime(v.FinishedAt), RetryAt: optionalTime(v.RetryAt),
-		Result: resultOf(v), Index: v.Index,
+		Result: resultOf(v), Index: v.Index, Workspace: spec.Workspace,
 	}
 	showJob(&spec, t)
 	if withSpec {

@@ -55,6 +55,9 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 	if p := decode(in.RawBody, &req); p != nil {
 		return nil, p
 	}
+	if err := s.applyTemplate(ctx, c.Caller, &req); err != nil {
+		return nil, err
+	}
 	l, p := newLaunch(req.Name, c.Principal, client.WorkspaceStart{IdleTimeout: req.IdleTimeout, WorkspaceOptions: req.WorkspaceOptions})
 	if p != nil {
 		return nil, p
@@ -73,6 +76,7 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 	if p != nil {
 		return nil, p
 	}
+	s.adoptSpecLabels(l, req.Spec)
 	if req.Spec != nil && l.Create.Replaces != 0 {
 		l.Notice = "restarted with only the image, limits and grants given now; the previous ones are not kept"
 	}
@@ -81,6 +85,22 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 		return nil, err
 	}
 	return s.submitLaunch(ctx, c, id, l)
+}
+
+// adoptSpecLabels gives a workspace the labels of its spec, unless the request has
+// others or the workspace cannot hold them.
+func (s *server) adoptSpecLabels(l *workspace.Launch, spec *client.TaskSpec) {
+	restarts := l.Create.Replaces != 0 // it has labels of its own
+	if spec == nil || len(spec.Labels) == 0 || l.Options.SetLabels || restarts || !workspace.Durable(s.host.State) {
+		return
+	}
+	var f faults
+	labels := client.WorkspaceLabels(spec.Labels)
+	options := workspaceOptions(client.WorkspaceOptions{Labels: &labels}, &f)
+	if f.problem() == nil {
+		l.Options.SetLabels = true
+		l.Options.Labels = options.Labels
+	}
 }
 
 // chooseFiles gives a launch the files that a request names, if the caller may read
