@@ -61,11 +61,11 @@ func (a *app) e2bEnv(ctx context.Context, cl *client.Client, _ []string) (map[st
 	if a.profilesPath() == "" {
 		return nil, errNoHome
 	}
-	ca, err := cl.CA(ctx)
+	ca, err := e2bCA(ctx, cl, cfg)
 	if err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(filepath.Dir(a.profilesPath()), "e2b", fmt.Sprintf("%.8x", sha256.Sum256([]byte(ca.Current.Pin))))
+	dir := filepath.Join(filepath.Dir(a.profilesPath()), "e2b", fmt.Sprintf("%.8x", sha256.Sum256([]byte(cmp.Or(ca.Current.Pin, strings.Join(cfg.Addrs, ","))))))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -89,6 +89,19 @@ func (a *app) e2bEnv(ctx context.Context, cl *client.Client, _ []string) (map[st
 	file := filepath.Join(dir, "ca.pem")
 	env["NODE_EXTRA_CA_CERTS"], env["SSL_CERT_FILE"] = file, file
 	return env, atomicfile.WriteFile(file, bundle)
+}
+
+// e2bCA returns the cluster's CAs. A caller who has a role only in a namespace may not
+// ask for them, and gets none: the SDKs then trust what this connection trusts.
+func e2bCA(ctx context.Context, cl *client.Client, cfg client.Config) (*client.CAStatus, error) {
+	ca, err := cl.CA(ctx)
+	switch {
+	case !client.IsForbidden(err):
+		return ca, err
+	case len(cfg.CACert) == 0 && !cfg.SystemRoots:
+		return nil, &exitError{exitRefused, errors.New("E2B's SDKs need the cluster's CA certificate, which your role cannot download: ask an admin for ca.crt, and pass --ca-cert")}
+	}
+	return &client.CAStatus{}, nil
 }
 
 // otherRoots returns the CAs that programs in this environment trust already.
