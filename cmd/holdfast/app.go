@@ -125,14 +125,14 @@ Try it on this machine:
 
   holdfast dev                      start a one-node cluster, in one terminal
   holdfast run -- echo hello        run a task on it, in another
-
-` + connectionHelp + "\n" + exitHelp,
+  holdfast workspace create dev     start a sandbox that keeps its files`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		PersistentPreRunE: noEmptyFlags,
 		Args:              cobra.ArbitraryArgs,
 		RunE:              group,
 	}
+	root.SetHelpTemplate(root.HelpTemplate() + "{{if not .HasParent}}\n" + connectionHelp + "\n" + exitHelp + "\n{{end}}")
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return usagef("%w%s\nSee: %s --help", plainFlag(err), nearFlag(c, err.Error()), c.CommandPath())
 	})
