@@ -35,8 +35,13 @@ func init() {
 		return a.execCommand(&cobra.Command{
 			Use: "exec TASK [flags] -- COMMAND [ARGUMENT...]", Short: "Run a command inside a running task",
 			Example: "  holdfast exec t42 -- ls /tmp\n  holdfast exec t42 -t -- sh",
-		}, (*client.Client).Exec, nil)
+		}, execInTask, nil)
 	})
+}
+
+func execInTask(cl *client.Client, ctx context.Context, id string, req client.ExecRequest, streams *client.ExecStreams) (*client.ExecResult, error) {
+	result, err := cl.Exec(ctx, id, req, streams)
+	return result, pointToWorkspace(ctx, cl, err, id, "exec")
 }
 
 type execCall func(*client.Client, context.Context, string, client.ExecRequest, *client.ExecStreams) (*client.ExecResult, error)

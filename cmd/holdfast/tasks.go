@@ -26,13 +26,13 @@ func (a *app) getCmd() *cobra.Command {
 				if isJobID(args[0]) {
 					j, err := cl.Job(c.Context(), args[0])
 					if err != nil {
-						return err
+						return pointToWorkspace(c.Context(), cl, err, args[0], "get")
 					}
 					return a.emit(j, func() { a.showJob(j) })
 				}
 				t, err := cl.Get(c.Context(), args[0])
 				if err != nil {
-					return err
+					return pointToWorkspace(c.Context(), cl, err, args[0], "get")
 				}
 				return a.emit(t, func() { a.showTask(t) })
 			})
@@ -42,8 +42,13 @@ func (a *app) getCmd() *cobra.Command {
 
 func (a *app) showTask(t *client.Task) {
 	pairs := []string{"ID", t.ID, "Name", t.Name, "State", t.State, "Namespace", t.Namespace, "Owner", t.Owner, "Job", t.Job, "Index", arrayIndex(t.ArrayIndex), "Line", t.ArrayLine}
+	if t.Workspace != "" {
+		pairs = append(pairs, "Workspace", t.Workspace)
+	} else if t.Spec != nil {
+		pairs = append(pairs, "Command", commandLine(t.Spec.Command))
+	}
 	if t.Spec != nil {
-		pairs = append(pairs, "Command", commandLine(t.Spec.Command), "Labels", labels(t.Spec.Labels), "Grants", grantsOf(t.Spec))
+		pairs = append(pairs, "Labels", labels(t.Spec.Labels), "Grants", grantsOf(t.Spec))
 	}
 	if t.Attempt > 0 {
 		pairs = append(pairs, "Attempt", attempts(t), "Node", t.Node)

@@ -16,8 +16,9 @@ func init() { registerCommand("work", (*app).templateCmd) }
 func (a *app) templateCmd() *cobra.Command {
 	c := &cobra.Command{
 		Use: "template", Short: "Name the environments that agents start from", Aliases: []string{"templates"},
-		Long: `A template is an image or a named save, with limits and grants. E2B's SDKs name it
-in Sandbox.create. The policy judges its grants for each caller that uses it.`,
+		Long: `A template is an image or a named save, with limits and grants. Name it in
+'holdfast workspace create --template', in MCP's workspace_create, or in E2B's
+Sandbox.create. The policy judges its grants for each caller that uses it.`,
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
 	c.AddCommand(a.templateCreateCmd(), &cobra.Command{
@@ -62,9 +63,8 @@ Sandbox.create() starts.`,
 	f := c.Flags()
 	flags.add(f)
 	completeSpecWords(c)
-	for _, name := range []string{"stdin", "input", "output", "output-limit", "on-output-limit"} {
-		f.Lookup(name).Hidden = true // they concern a task's own command
-	}
+	hideFlags(f, commandFlags...)
+	hideFlags(f, "input", "follow-links", "secret") // a template takes files from a save, and only stored secrets
 	save := f.String("from-save", "", "start with the files, image, limits and grants of this named save")
 	public := f.Bool("public-ports", false, "let whoever knows an E2B sandbox's ID reach its ports")
 	replace := f.Bool("replace", false, "take the place of a template of this name")

@@ -1,14 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"holdfast/client"
 )
@@ -29,19 +30,7 @@ last save, which is seconds old.`,
 			return c.Root().PersistentPreRunE(c, args)
 		},
 	}
-	c.AddCommand(a.workspaceCreateCmd(), a.workspaceCopyCmd(), a.workspaceDeleteCmd(), &cobra.Command{
-		Use: "list", Short: "List workspaces", Args: exactArgs(0), Aliases: []string{"ls"},
-		Example: "  holdfast workspace list",
-		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.WorkspaceList, error) {
-			return cl.Workspaces(ctx)
-		}, func(l *client.WorkspaceList) {
-			t := a.table("NAME", "STATE", "TASK", "OWNER", "SAVED", "UNSAVED", "NOTE")
-			for _, w := range l.Workspaces {
-				t.row(w.Name, w.State, w.Task, w.Owner, stamp(w.SavedAt), unsavedFor(w), cmp.Or(w.Waiting, w.Notice))
-			}
-			t.printThings(a.out)
-		}),
-	})
+	c.AddCommand(a.workspaceCreateCmd(), a.workspaceCopyCmd(), a.workspaceDeleteCmd(), a.workspaceListCmd())
 	c.AddCommand(a.workspaceLifeCmds()...)
 	c.AddCommand(a.workspaceProcessCmds()...)
 	c.AddCommand(a.workspaceFileCmd(), a.workspaceForwardCmd(), a.workspaceHostsCmd(), a.workspaceCommitCmd())
@@ -61,6 +50,16 @@ func (a *app) noteWorkspace(notice string) {
 	}
 }
 
+// commandFlags are the flags of a spec that concern a task's own command and its
+// results. Workspaces and templates have neither.
+var commandFlags = []string{"stdin", "no-entrypoint", "output", "optional-output", "output-limit", "on-output-limit"}
+
+func hideFlags(f *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		f.Lookup(name).Hidden = true
+	}
+}
+
 func (a *app) workspaceCreateCmd() *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a workspace and wait until it takes commands", Args: exactArgs(1),
@@ -72,20 +71,22 @@ and any use starts it again. To give a stopped workspace another image or other
 grants, create it again with --from and its own name. With --from, inputs replace
 saved files of the same name.`,
 		Example: `  holdfast workspace create dev --input src --memory 2GiB --disk 4GiB
+  holdfast workspace create review --template python --label team=ml
   holdfast workspace create experiment --from dev`,
 	}
 	var flags specFlags
 	f := c.Flags()
 	flags.add(f)
 	completeSpecWords(c)
-	for _, name := range []string{"stdin", "output", "output-limit", "on-output-limit"} {
-		f.Lookup(name).Hidden = true // they concern a task's own command
-	}
+	hideFlags(f, commandFlags...)
+	f.Lookup("label").Usage = "key=value, for the filters of 'workspace list' (repeatable)"
+	f.Lookup("writable").Usage = "give it a private writable root and, with --image, the image's user"
 	f.Lookup("pids").Usage = "processes and threads (default 1024)"
 	f.Lookup("disk").Usage = "reserve this much space for its files (default up to 8GiB, not reserved)"
 	f.Lookup("work-dir").Usage = "working directory of commands (default /work)"
 	from := f.String("from", "", "start from a save: its digest, or a workspace's name for its last")
 	fromSave := f.String("from-save", "", "start from a named save, with its image, limits and grants unless you give any")
+	template := f.String("template", "", "start with a template's files, image, limits and grants; other flags override them")
 	inMemory := f.Bool("in-memory", false, "keep its files off the node's disk; a restart then loses unsaved changes")
 	keepTmp := f.Bool("keep-tmp", false, "keep and save /tmp too, instead of emptying it at each start")
 	options := workspaceOptionFlags(f)
@@ -105,11 +106,17 @@ saved files of the same name.`,
 		if err != nil {
 			return nil, err
 		}
-		req := client.WorkspaceRequest{Name: args[0], From: *from, FromSave: *fromSave, InMemory: *inMemory, IdleTimeout: client.Duration(*idle)}
+		req := client.WorkspaceRequest{Name: args[0], From: *from, FromSave: *fromSave, Template: *template, InMemory: *inMemory, IdleTimeout: client.Duration(*idle)}
 		if req.WorkspaceOptions, err = options(); err != nil {
 			return nil, err
 		}
 		spec.KeepTmp = spec.KeepTmp || *keepTmp
+		copies := *from != "" || *fromSave != ""
+		if copies && reflect.DeepEqual(spec, client.TaskSpec{Labels: spec.Labels}) {
+			spec.Labels = nil // any spec would replace the image, limits and grants of the save
+		} else if !copies && !f.Changed("metadata") {
+			req.Labels = nil // the server takes the spec's, which a cluster below level 3 accepts too
+		}
 		if !reflect.ValueOf(spec).IsZero() {
 			req.Spec = &spec
 		}
@@ -122,7 +129,8 @@ saved files of the same name.`,
 func byWorkspaceFlags(err error) error {
 	if p, ok := errors.AsType[*client.Problem](err); ok {
 		names := strings.NewReplacer("body.spec.", "body.", "body.idle_timeout", "--idle-timeout", "body.name", "NAME",
-			"body.ttl", "--ttl", "body.on_deadline", "--on-deadline", "body.in_memory", "--in-memory", "body.from_save", "--from-save")
+			"body.ttl", "--ttl", "body.on_deadline", "--on-deadline", "body.in_memory", "--in-memory", "body.from_save", "--from-save",
+			"body.template", "--template")
 		for i := range p.Errors {
 			p.Errors[i].Location = names.Replace(p.Errors[i].Location)
 		}
@@ -138,4 +146,16 @@ func (a *app) workspaceDeleteCmd() *cobra.Command {
 			return map[string]string{"deleted": args[0]}, cl.DeleteWorkspace(ctx, args[0])
 		}, func(m map[string]string) { a.say("workspace %s deleted", clean(m["deleted"])) }),
 	}
+}
+
+// pointToWorkspace adds to the refusal of a task ID if that is a workspace's name.
+// verb is the subcommand of 'holdfast workspace' to use instead.
+func pointToWorkspace(ctx context.Context, cl *client.Client, err error, name, verb string) error {
+	if !client.IsInvalid(err) {
+		return err
+	}
+	if _, missing := cl.Workspace(ctx, name); missing != nil {
+		return err
+	}
+	return fmt.Errorf("%w; for the workspace, use 'holdfast workspace %s %s'", err, verb, name)
 }

@@ -17,21 +17,27 @@ import (
 func workspaceOptionFlags(f *pflag.FlagSet) func() (client.WorkspaceOptions, error) {
 	ttl := f.Duration("ttl", 0, "set a deadline this long from now, however busy it is; 0 removes it")
 	onDeadline := f.String("on-deadline", "", "stop or delete (default stop)")
-	metadata := f.StringArray("metadata", nil, "key=value, any text; replaces the workspace's labels (repeatable)")
+	if f.Lookup("label") == nil { // create has it as a flag of the spec
+		f.StringArrayP("label", "l", nil, "key=value; replaces all of the workspace's labels (repeatable)")
+	}
+	f.StringArray("metadata", nil, "E2B's name for --label; takes longer values (repeatable)")
 	return func() (client.WorkspaceOptions, error) {
 		o := client.WorkspaceOptions{OnDeadline: *onDeadline}
 		if f.Changed("ttl") {
 			o.TTL = (*client.Duration)(ttl)
 		}
-		if len(*metadata) > 0 {
-			o.Labels = &client.WorkspaceLabels{}
-		}
-		for _, entry := range *metadata {
-			key, value, ok := strings.Cut(entry, "=")
-			if !ok {
-				return o, usagef("--metadata %q: want key=value", entry)
+		given := client.WorkspaceLabels{}
+		for _, flag := range []string{"label", "metadata"} {
+			for _, entry := range f.Lookup(flag).Value.(pflag.SliceValue).GetSlice() {
+				key, value, ok := strings.Cut(entry, "=")
+				if !ok {
+					return o, usagef("--%s %q: want key=value", flag, entry)
+				}
+				given[key] = value
 			}
-			(*o.Labels)[key] = value
+		}
+		if len(given) > 0 {
+			o.Labels = &given
 		}
 		return o, nil
 	}
@@ -141,10 +147,17 @@ func (a *app) workspaceGetCmd() *cobra.Command {
 				space = size(w.DiskBytes) + " in memory"
 			}
 			a.fields("Name", w.Name, "State", w.State, "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
-				"Image", w.Image, "Memory", size(w.Resources.MemoryBytes), "Space", space,
-				"Saved", stamp(w.SavedAt), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
+				"Labels", labels(labelsOfWorkspace(w)), "Image", w.Image, "Memory", size(w.Resources.MemoryBytes), "Space", space,
+				"Deadline", deadlineOf(w), "Saved", stamp(w.SavedAt), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
 		}),
 	}
+}
+
+func deadlineOf(w *client.Workspace) string {
+	if w.Deadline == nil {
+		return ""
+	}
+	return stamp(w.Deadline) + ", then " + w.OnDeadline
 }
 
 func (a *app) workspaceSaveCmd() *cobra.Command {
