@@ -43,7 +43,7 @@ func readJournal(f blockFile, id []byte) (*journal, []raft.Log, error) {
 		for at := 0; at+recordHeader <= len(b); {
 			r, size := j.parse(b[at:])
 			if size == 0 {
-				at += recordAlign
+				at = nextMagic(b, at+recordAlign)
 				continue
 			}
 			records[r.seq] = r
@@ -86,6 +86,19 @@ func readJournal(f blockFile, id []byte) (*journal, []raft.Log, error) {
 	// is torn there, or behind the newest, is overwritten in its turn.
 	j.round, j.seq = newest.round+1, max(newest.seq, done)
 	return j, rest, nil
+}
+
+// magicPrefix is how the magic of every kind of record begins.
+const magicPrefix = "hfj"
+
+// nextMagic returns the first aligned offset, from an aligned one, at which a record
+// can begin. Most of a journal can be empty, which this passes over quickly.
+func nextMagic(b []byte, from int) int {
+	i := bytes.Index(b[from:], []byte(magicPrefix))
+	if i < 0 {
+		return len(b)
+	}
+	return align(from + i)
 }
 
 // readCheck takes what a sound check says.
