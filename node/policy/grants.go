@@ -139,15 +139,13 @@ type asker struct {
 	namespace string
 }
 
-// maxAskers bounds what is remembered; beyond it, it begins anew.
+// maxAskers bounds what is remembered.
 const maxAskers = 4096
 
 // parts remembers which of the parts a principal may use.
 func (g *Grants) parts(r *rules, principal string, role fsm.Role, namespace string) partSet {
 	key := asker{principal, role, namespace}
-	r.mu.RLock()
-	set, known := r.known[key]
-	r.mu.RUnlock()
+	set, known := r.known.Get(key)
 	if known {
 		return set
 	}
@@ -157,12 +155,7 @@ func (g *Grants) parts(r *rules, principal string, role fsm.Role, namespace stri
 			set |= 1 << i
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.known) >= maxAskers {
-		clear(r.known)
-	}
-	r.known[key] = set
+	r.known.Add(key, set)
 	return set
 }
 

@@ -159,7 +159,7 @@ func TestRememberedDecisionsAreBounded(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
-	if n := len(g.current().known); n > maxAskers {
+	if n := g.current().known.Len(); n > maxAskers {
 		t.Errorf("%d are remembered", n)
 	}
 	g.Set(`forbid (principal, action, resource);`)

@@ -7,10 +7,10 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/cedar-policy/cedar-go"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
+	lru "github.com/hashicorp/golang-lru/v2"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/outbound"
@@ -25,14 +25,14 @@ type rules struct {
 	hosts  []outbound.Pattern // that rules name
 	broken error              // the text cannot be read: then nothing is granted
 
-	mu    sync.RWMutex
-	known map[asker]partSet
+	known *lru.Cache[asker, partSet]
 }
 
 const ownRules = "policy" // the name of the text in places
 
 func newRules(text string) *rules {
-	r := &rules{text: text, set: cedar.PolicyMap{}, known: map[asker]partSet{}}
+	r := &rules{text: text, set: cedar.PolicyMap{}}
+	r.known, _ = lru.New[asker, partSet](maxAskers) // the size is valid
 	named := map[string]bool{}
 	for _, part := range []struct{ name, text string }{{"built-in policy", builtIn}, {ownRules, text}} {
 		list, err := cedar.NewPolicyListFromBytes(part.name, []byte(part.text))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -67,28 +66,20 @@ func (a *Record) View() *fsm.TaskView {
 // cachedSegments of up to 4 MB each let a job's tasks be read in order.
 const cachedSegments = 8
 
-type segmentCache struct {
-	mu     sync.Mutex
-	recent []*loadedSegment // most recent last
-}
-
 type loadedSegment struct {
-	key     string
 	loading sync.Mutex // so that its readers share one load
 	records map[fsm.TaskID]*Record
 }
 
-func (c *segmentCache) entry(key string) *loadedSegment {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	e := &loadedSegment{key: key}
-	if i := slices.IndexFunc(c.recent, func(e *loadedSegment) bool { return e.key == key }); i >= 0 {
-		e = c.recent[i]
-		c.recent = slices.Delete(c.recent, i, i+1)
-	} else if len(c.recent) == cachedSegments {
-		c.recent = slices.Delete(c.recent, 0, 1)
+// cachedSegment returns a segment's entry in the cache, which may have yet to be loaded.
+func (s *Archive) cachedSegment(key string) *loadedSegment {
+	if e, ok := s.segments.Get(key); ok {
+		return e
 	}
-	c.recent = append(c.recent, e)
+	e := new(loadedSegment)
+	if other, ok, _ := s.segments.PeekOrAdd(key, e); ok {
+		return other
+	}
 	return e
 }
 
@@ -110,7 +101,7 @@ func (s *Archive) Find(ctx context.Context, namespace string, id fsm.TaskID) (*R
 	if state == 0 || segment.Namespace != namespace {
 		return nil, nil
 	}
-	e := s.segments.entry(namespace + "/" + segment.Blob)
+	e := s.cachedSegment(namespace + "/" + segment.Blob)
 	e.loading.Lock()
 	defer e.loading.Unlock()
 	if e.records == nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client/blob"
@@ -31,12 +32,13 @@ const (
 type Archive struct {
 	host     *feature.Host
 	store    *blobs.Store
-	segments segmentCache
+	segments *lru.Cache[string, *loadedSegment]
 }
 
 // Feature is the archive.
 var Feature = feature.Define(func(h *feature.Host) (*Archive, error) {
 	s := &Archive{host: h, store: blobs.Feature.Of(h)}
+	s.segments, _ = lru.New[string, *loadedSegment](cachedSegments) // the size is valid
 	h.Lead(s.archiveDuty())
 	return s, nil
 })

@@ -105,10 +105,7 @@ func parseToken(text, issuer, audience string, publicKey func(kid string) (ed255
 }
 
 func (s *Service) verify(text, audience string) (*verifiedToken, error) {
-	s.mu.RLock()
-	t := s.verified[text]
-	s.mu.RUnlock()
-	if t != nil {
+	if t, ok := s.verified.Get(text); ok {
 		return t, nil
 	}
 	t, err := parseToken(text, s.issuer(), audience, s.keys.PublicKey)
@@ -124,12 +121,7 @@ func (s *Service) verify(text, audience string) (*verifiedToken, error) {
 		return nil, err
 	}
 	t.Grant = r.Grant
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.verified) >= maxVerified {
-		clear(s.verified)
-	}
-	s.verified[text] = t
+	s.verified.Add(text, t)
 	return t, nil
 }
 

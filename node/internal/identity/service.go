@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/semaphore"
 
 	"holdfast/client"
@@ -59,20 +59,19 @@ type Service struct {
 	hashing  *semaphore.Weighted
 	breakers breaker.Group
 	turns    turns
-
-	mu       sync.RWMutex
-	verified map[string]*verifiedToken
+	verified *lru.Cache[string, *verifiedToken]
 }
 
 // Feature is the sign-in service.
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{
 		Audience: func(*pipeline.Caller) string { return APIAudience },
-		host:     h, keys: keyring.Feature.Of(h), verified: map[string]*verifiedToken{},
+		host:     h, keys: keyring.Feature.Of(h),
 		turns: newTurns(),
 		// Half of the cores stay free for Raft.
 		hashing: semaphore.NewWeighted(int64(min(max(runtime.GOMAXPROCS(0)/2, 1), 4))),
 	}
+	s.verified, _ = lru.New[string, *verifiedToken](maxVerified) // the size is valid
 	s.sso = &sso.Client{Secret: notify.Feature.Of(h).Secret, HTTP: s.httpClient, Now: h.Now}
 	h.Pipeline.Identify = s.identifier(h.Pipeline.Identify)
 	h.Pipeline.ActAsOwner = s.actAsOwner

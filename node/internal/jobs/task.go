@@ -5,11 +5,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -104,18 +107,44 @@ func Line(ctx context.Context, h *feature.Host, namespace string, step *fsm.Step
 // lineCache saves reading all of an array's lines for each of its tasks.
 type lineCache struct {
 	mu    sync.Mutex // also held while loading, because an array's tasks start together
-	lines map[string][]string
+	lines *lru.Cache[string, []string]
 	bytes int
 }
 
+// lineCacheOverhead is what an entry takes beside its lines, in bytes.
+const lineCacheOverhead = 256
+
+func newLineCache() (*lineCache, error) {
+	lines, err := lru.New[string, []string](math.MaxInt) // add bounds it by bytes
+	return &lineCache{lines: lines}, err
+}
+
+func cachedBytes(lines []string) int {
+	bytes := lineCacheOverhead
+	for _, line := range lines {
+		bytes += 16 + len(line) // with its string header
+	}
+	return bytes
+}
+
+// add evicts other arrays until the cache is within its limit. The caller holds mu.
+func (c *lineCache) add(key string, lines []string, limit int) {
+	c.lines.Add(key, lines)
+	c.bytes += cachedBytes(lines)
+	for c.bytes > limit && c.lines.Len() > 1 {
+		_, oldest, _ := c.lines.RemoveOldest()
+		c.bytes -= cachedBytes(oldest)
+	}
+}
+
 // Feature holds a server's cache of the lines of arrays.
-var Feature = feature.Define(func(*feature.Host) (*lineCache, error) { return new(lineCache), nil })
+var Feature = feature.Define(func(*feature.Host) (*lineCache, error) { return newLineCache() })
 
 func (c *lineCache) get(ctx context.Context, h *feature.Host, namespace, digest string) ([]string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := namespace + "/" + digest
-	if lines, ok := c.lines[key]; ok {
+	if lines, ok := c.lines.Get(key); ok {
 		return lines, nil
 	}
 	r, err := blobs.Feature.Of(h).Open(ctx, namespace, digest, 0)
@@ -127,11 +156,7 @@ func (c *lineCache) get(ctx context.Context, h *feature.Host, namespace, digest 
 		return nil, err
 	}
 	lines := strings.Split(text.String(), "\x00")
-	size := 256 + text.Len() + 16*len(lines)
-	if c.bytes += size; c.lines == nil || c.bytes > lineCacheBytes {
-		c.lines, c.bytes = map[string][]string{}, size
-	}
-	c.lines[key] = lines
+	c.add(key, lines, lineCacheBytes)
 	return lines, nil
 }
 
