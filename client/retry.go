@@ -11,6 +11,7 @@ import (
 
 	"github.com/failsafe-go/failsafe-go"
 	"github.com/failsafe-go/failsafe-go/retrypolicy"
+	"github.com/jpillora/backoff"
 )
 
 const (
@@ -138,11 +139,9 @@ func (r *retrier) delay(err error, attempts int) time.Duration {
 	case a != nil && a.retryAfter > 0:
 		return a.retryAfter + time.Duration(rand.Float64()*min(jitterFactor*float64(a.retryAfter), float64(maxExtraWait)))
 	}
-	backoff := r.limits.MinBackoff
-	for ; attempts > 1 && backoff < r.limits.MaxBackoff; attempts-- {
-		backoff *= 2
-	}
-	return time.Duration(float64(min(backoff, r.limits.MaxBackoff)) * (1 + jitterFactor*(2*rand.Float64()-1)))
+	pauses := backoff.Backoff{Min: r.limits.MinBackoff, Max: r.limits.MaxBackoff}
+	pause := pauses.ForAttempt(float64(attempts - 1))
+	return time.Duration(float64(pause) * (1 + jitterFactor*(2*rand.Float64()-1)))
 }
 
 // parseRetryAfter reads the header's seconds or date; 0 if it says nothing.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/jpillora/backoff"
 )
 
 // snapshotByBytes takes a snapshot whenever enough was applied since the last.
@@ -20,8 +21,8 @@ func (g *Group) snapshotByBytes(ctx context.Context) {
 	least := g.cfg.Snapshot.Pause
 	pause(ctx, least*time.Duration(1+min(snapshotTurn(g.id, g.servers()), mostTurns)))
 	g.snapshotLongLog(ctx)
-	wait := least
-	for ctx.Err() == nil { // a select may choose the other case all the same
+	afterFailure := backoff.Backoff{Min: 2 * least, Max: 32 * least} // a full disk stays full for a while
+	for ctx.Err() == nil {                                           // a select may choose the other case all the same
 		select {
 		case <-g.applier.snapAsk:
 		case <-ctx.Done():
@@ -31,10 +32,11 @@ func (g *Group) snapshotByBytes(ctx context.Context) {
 		if g.applier.bytes.Load() < snapshotBytes(g.applier.snapBytes, snapshotTurn(g.id, servers), len(servers)) {
 			continue // just taken by hand, or others come first; every entry asks again
 		}
+		wait := least
 		if err := g.Snapshot(ctx); err == nil {
-			wait = least
+			afterFailure.Reset()
 		} else if ctx.Err() == nil {
-			wait = min(2*wait, 32*least) // a full disk stays full for a while
+			wait = afterFailure.Duration()
 			g.log.Warn("snapshot failed: the log grows until one succeeds", "error", err, "next_try_in", wait)
 		}
 		pause(ctx, wait)

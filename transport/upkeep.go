@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jpillora/backoff"
 	"github.com/quic-go/quic-go"
 )
 
@@ -17,8 +18,8 @@ type Peer struct {
 // warmth is the state of one connection that Warm keeps. Owned by the upkeep
 // goroutine, under Mux.mu.
 type warmth struct {
-	next    time.Time
-	backoff time.Duration
+	next  time.Time
+	dials int // since the connection was last alive
 }
 
 // maxWarmBackoff bounds the rhythm of dials to a peer that is away: it is the
@@ -102,6 +103,7 @@ func (m *Mux) upkeep() {
 }
 
 func (m *Mux) keepWarm() {
+	pauses := backoff.Backoff{Min: m.cfg.Limits.Upkeep, Max: maxWarmBackoff}
 	now := m.cfg.Now()
 	m.mu.Lock()
 	var due []dialKey
@@ -109,7 +111,7 @@ func (m *Mux) keepWarm() {
 		if d := m.dials[k]; d != nil {
 			if c := d.conn(); c == nil || c.Alive() {
 				if c != nil {
-					w.backoff = 0
+					w.dials = 0
 				}
 				continue
 			}
@@ -117,8 +119,8 @@ func (m *Mux) keepWarm() {
 		if now.Before(w.next) {
 			continue
 		}
-		w.backoff = min(max(2*w.backoff, m.cfg.Limits.Upkeep), maxWarmBackoff)
-		w.next = now.Add(w.backoff)
+		w.next = now.Add(pauses.ForAttempt(float64(w.dials)))
+		w.dials++
 		due = append(due, k)
 	}
 	m.mu.Unlock()

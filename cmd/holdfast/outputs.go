@@ -14,6 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/client"
 	"holdfast/client/blob"
 )
@@ -82,11 +84,12 @@ func (a *app) awaitStop(ctx context.Context, cl *client.Client, t *client.Task) 
 	if t.Stopping {
 		a.note("waiting for task %s to stop", t.ID)
 	}
-	for pause := 100 * time.Millisecond; err == nil && t.Stopping; pause = min(2*pause, 2*time.Second) {
+	pause := backoff.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
+	for err == nil && t.Stopping {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(pause):
+		case <-time.After(pause.Duration()):
 		}
 		t, err = cl.Get(ctx, t.ID)
 	}

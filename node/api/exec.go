@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
@@ -52,7 +54,8 @@ func init() {
 func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
 	kind := cmp.Or(callOf(ctx).op.session, sessions.KindSave)
 	expired := time.After(wait)
-	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond}
+	for {
 		task, ok := s.host.State.Task(id)
 		if !ok || task.State.Terminal() {
 			return nil, errTaskEnded
@@ -66,7 +69,7 @@ func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Durat
 			why = err.Error()
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pause.Duration()):
 		case <-expired:
 			return nil, newProblem(client.CodeConflict, "task %s is not ready after %s (%s): check it with holdfast get %[1]s", id, wait, why)
 		case <-ctx.Done():

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jpillora/backoff"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/fsm"
@@ -85,11 +86,11 @@ func (w *Worker) Run(ctx context.Context) error {
 
 // sessions keeps a session to the leader, one after the other.
 func (w *Worker) sessions(ctx context.Context) error {
-	pause := firstReconnect
+	pauses := backoff.Backoff{Min: firstReconnect, Max: lastReconnect}
 	for ctx.Err() == nil {
 		welcomed, err := w.serve(ctx)
 		if welcomed {
-			pause = firstReconnect
+			pauses.Reset()
 		}
 		var refused *refusedError
 		if errors.As(err, &refused) {
@@ -115,15 +116,15 @@ func (w *Worker) sessions(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
+		pause := pauses.Duration()
 		w.cfg.Logger.Debug("no session with the leader, trying again", "error", err, "after", pause)
 		w.metrics.sessionEnds.Inc()
 		wait := time.NewTimer(pause/2 + time.Duration(w.cfg.Jitter()*float64(pause/2)))
 		select {
 		case <-ctx.Done():
 		case <-wait.C:
-			pause = min(2*pause, lastReconnect)
 		case <-w.newLeader: // the lease may not last for the rest of the pause
-			pause = firstReconnect
+			pauses.Reset()
 		}
 		wait.Stop()
 	}

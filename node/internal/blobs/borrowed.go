@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jpillora/backoff"
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
@@ -56,7 +57,7 @@ type borrowedCount struct {
 // adoptDuty copies the borrowed chunks. Only a restore adds any.
 func (s *Store) adoptDuty() leader.Duty {
 	var left int
-	var pause time.Duration
+	pause := backoff.Backoff{Min: adoptPause, Max: restoreStalledAfter}
 	stalled := alarm{after: restoreStalledAfter}
 	return leader.Duty{Name: "copy restored content", Step: func(ctx context.Context) (time.Duration, error) {
 		before := left
@@ -67,15 +68,14 @@ func (s *Store) adoptDuty() leader.Duty {
 		}
 		if left != before { // a backup's content may be arriving, which saves the work
 			stalled.ring(false, time.Now())
-			pause = adoptPause
-			return pause, nil
+			pause.Reset()
+			return pause.Duration(), nil
 		}
 		gone, err := s.adoptAll(ctx, s.borrowedChunks(s.host.State.View()))
 		if stalled.ring(ctx.Err() == nil && s.Borrowed() == left, time.Now()) {
 			s.alertBorrowed(left, gone, err)
 		}
-		pause = min(2*pause, restoreStalledAfter)
-		return pause + time.Duration(gone)*20*time.Millisecond, nil
+		return pause.Duration() + time.Duration(gone)*20*time.Millisecond, nil
 	}}
 }
 

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/fsm"
 )
 
@@ -30,11 +32,14 @@ func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image,
 	defer s.downloads.trim(plan.CacheBytes)
 	layers = map[string]*os.File{}
 	var complete, furthest int64 // bytes
-	advanced, pause := time.Now(), firstRetryPause
+	advanced := time.Now()
+	pauses := backoff.Backoff{Min: firstRetryPause, Max: lastRetryPause}
 	progress := func(bytes int64) {
 		report(pullState{layer: len(layers) + 1, layers: len(v.Layers), bytes: complete + bytes})
 		if complete+bytes > furthest {
-			furthest, advanced, pause = complete+bytes, time.Now(), firstRetryPause
+			furthest = complete + bytes
+			advanced = time.Now()
+			pauses.Reset()
 		}
 	}
 	try := func(r *registry) error {
@@ -67,12 +72,12 @@ func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image,
 			return v, layers, fmt.Errorf("%w for %s: %w; try again once the registry works, or use 'holdfast image import'", errPullStalled, s.outageTimeout, err)
 		}
 		report(pullState{bytes: furthest, err: err})
+		pause := pauses.Duration()
 		s.host.Log.Warn("an image pull failed and will be resumed", "name", image.Name, "error", err, "pause", pause)
 		select {
 		case <-ctx.Done():
 			return v, layers, err
 		case <-time.After(pause):
-			pause = min(2*pause, lastRetryPause)
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/events"
@@ -53,7 +55,8 @@ func (s *Service) relocate(ctx context.Context, w fsm.Workspace, why string) err
 func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.Request, done func(*fsm.TaskView) bool) error {
 	var told uint32 // the last attempt that accepted the request
 	began := time.Now()
-	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+	pause := backoff.Backoff{Min: time.Millisecond, Max: 250 * time.Millisecond}
+	for {
 		task, ok := s.host.State.Task(id)
 		switch {
 		case !ok || task.State.Terminal() || done(task):
@@ -67,7 +70,7 @@ func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.R
 			switch {
 			case err == nil:
 				told = task.Attempt
-				pause = time.Millisecond
+				pause.Reset()
 			case err != sessions.ErrNotReady && err != sessions.ErrLost:
 				return err
 			case time.Since(began) > saveTimeout:
@@ -75,7 +78,7 @@ func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.R
 			}
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pause.Duration()):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
