@@ -46,12 +46,15 @@ func explain(err error) error {
 	return errors.New(toolTerms.Replace(text))
 }
 
+// shellSyntax marks a shell line that was passed as the name of a program.
+const shellSyntax = " \t\n|&;<>$"
+
 // hintsFor says what to do about the way in which a command ended.
-func hintsFor(reason, message string) []string {
+func hintsFor(reason string, command []string) []string {
 	switch {
 	case reason == "timeout":
 		return []string{"Raise timeout_seconds if the command needs longer."}
-	case reason == "start_failed" && strings.HasPrefix(message, "command not found"):
+	case reason == "start_failed" && len(command) > 0 && strings.ContainsAny(command[0], shellSyntax):
 		return []string{`The first element of command must be a program that the sandbox has. Write a shell line as ["sh", "-c", "..."].`}
 	}
 	return nil

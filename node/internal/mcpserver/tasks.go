@@ -102,7 +102,11 @@ func (c *call) report(ctx context.Context, t *client.Task) taskReport {
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	r.Message, r.WallSeconds = toolTerms.Replace(cmp.Or(t.Result.Message, t.Result.Signal)), t.Result.Usage.WallSeconds
-	r.Hints = hintsFor(t.Result.Reason, t.Result.Message)
+	var command []string
+	if t.Spec != nil {
+		command = t.Spec.Command
+	}
+	r.Hints = hintsFor(t.Result.Reason, command)
 	r.Stdout = c.preview(ctx, &r, "stdout", t.Result.StdoutBytes)
 	r.Stderr = c.preview(ctx, &r, "stderr", t.Result.StderrBytes)
 	if r.Truncated {
