@@ -113,9 +113,13 @@ func (s *server) deleteNamespace(ctx context.Context, c *call, in *labelInput) (
 
 // whyQueued says why a task of a shape has not started.
 func (s *server) whyQueued(shape *fsm.Shape) string {
-	n, _ := fsm.FindNamespace(s.host.State, fsm.NamespaceName(shape.Namespace))
-	if n.Quota.Headroom(s.host.State.NamespaceUsage(n.Name), shape) == 0 {
-		return fmt.Sprintf("it would exceed the CPU or memory quota of namespace %s", n.Name)
+	if s.exceedsQuota(shape) {
+		return fmt.Sprintf("it would exceed the CPU or memory quota of namespace %s", fsm.NamespaceName(shape.Namespace))
 	}
 	return s.cfg.Backend.Waits(shape)
+}
+
+func (s *server) exceedsQuota(shape *fsm.Shape) bool {
+	n, _ := fsm.FindNamespace(s.host.State, fsm.NamespaceName(shape.Namespace))
+	return n.Quota.Headroom(s.host.State.NamespaceUsage(n.Name), shape) == 0
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"holdfast/client"
@@ -11,6 +10,7 @@ import (
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
+	"holdfast/node/scheduler"
 )
 
 // recordOf returns the current record of a workspace. One that has been deleted
@@ -110,10 +110,10 @@ func (s *server) whyWorkspaceWaits(w fsm.WorkspaceRecord) string {
 	if why := cmp.Or(workspace.WhyWaiting(w), workdir.Waits(s.host, w.Run)); why != "" {
 		return why
 	}
-	if why := s.whyQueued(w.Run.Shape); !strings.Contains(why, "tasks ahead of it") {
-		return why
+	if !s.exceedsQuota(w.Run.Shape) && scheduler.FitsNow(s.host.State.PlanView(0, 0), w.Run.Shape) {
+		return ""
 	}
-	return ""
+	return s.whyQueued(w.Run.Shape)
 }
 
 func (s *server) whyEnded(id fsm.TaskID) string {

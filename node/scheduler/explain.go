@@ -12,6 +12,15 @@ import (
 // maxReasons bounds the answer of Explain: the most frequent reasons say enough.
 const maxReasons = 5
 
+// FitsNow reports whether some worker could start a task of this shape now, so that
+// it waits only for the tasks ahead of it.
+func FitsNow(view fsm.PlanView, shape *fsm.Shape) bool {
+	return slices.ContainsFunc(view.Workers, func(v fsm.WorkerView) bool {
+		w := worker{v}
+		return w.misfit(shape) == "" && w.fits(shape)
+	})
+}
+
 // Explain says for people why a task of this shape waits, as in "0 of 3 nodes
 // fit: 2 lack label zone in (a), 1 has 200 of 500 CPU millis free".
 func Explain(view fsm.PlanView, shape *fsm.Shape) string {

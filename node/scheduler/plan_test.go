@@ -235,6 +235,9 @@ func TestExplain(t *testing.T) {
 		if got := Explain(fsm.PlanView{Workers: c.workers}, &c.shape); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
+		if fits := FitsNow(fsm.PlanView{Workers: c.workers}, &c.shape); fits != (c.name == "it fits") {
+			t.Errorf("%s: FitsNow is %v", c.name, fits)
+		}
 	}
 	var many []fsm.WorkerView
 	for i := range 500 {
