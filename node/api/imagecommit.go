@@ -54,8 +54,8 @@ func (s *server) commitWorkspace(ctx context.Context, c *call, in *commitWorkspa
 	w, omitted, err := s.savedWorkspace(ctx, c, in.Name)
 	if err != nil {
 		return nil, err
-	} else if workspace.OmitsSystemFiles(omitted) {
-		return nil, newProblem(client.CodeConflict, "no image was made: %s", omitted)
+	} else if omitted.System {
+		return nil, newProblem(client.CodeConflict, "no image was made: %s", omitted.Message)
 	}
 	saved, err := blobs.Feature.Of(s.host).Open(ctx, c.Namespace, w.Blob, 0)
 	if err != nil {

@@ -32,27 +32,27 @@ func init() {
 
 // savedWorkspace authorizes the request, and returns the workspace with a save of its
 // current files. The notice says what the save left out.
-func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fsm.Workspace, notice string, err error) {
+func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fsm.Workspace, omitted workspace.Omission, err error) {
 	if w, err = s.findWorkspace(ctx, c, c.op.id, name); err != nil {
-		return w, "", err
+		return w, omitted, err
 	}
 	if record := s.recordOf(w); record.SaveIsCurrent() {
-		return record.Workspace, "", nil
+		return record.Workspace, omitted, nil
 	}
 	session, err := s.useWorkspace(ctx, c, w, attemptWait)
 	if err != nil {
-		return w, "", err
+		return w, omitted, err
 	}
 	defer session.Close()
 	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave}, sessions.Streams{})
 	if err != nil {
-		return w, "", err
+		return w, omitted, err
 	}
 	w, err = s.findWorkspace(ctx, c, c.op.id, name)
 	if result.Message == "" { // an earlier failure is over
 		setNotice(c, workspace.Notice(s.recordOf(w), session.Fresh))
 	}
-	return w, result.Message, err
+	return w, workspace.OmissionOf(result), err
 }
 
 func (s *server) saveWorkspace(ctx context.Context, c *call, in *WorkspacePath) (*reply[client.Workspace], error) {
@@ -63,8 +63,8 @@ func (s *server) saveWorkspace(ctx context.Context, c *call, in *WorkspacePath) 
 	out := s.showWorkspace(c, w)
 	record := s.recordOf(w)
 	out.Notice = workspace.Notice(record, false)
-	if omitted != "" {
-		out.Notice = workspace.JoinNotices(workspace.RollbackNotice(record), omitted)
+	if omitted.Message != "" {
+		out.Notice = workspace.JoinNotices(workspace.RollbackNotice(record), omitted.Message)
 	}
 	return &reply[client.Workspace]{Freshness{Index: s.host.State.Index()}, out}, nil
 }
@@ -123,7 +123,7 @@ func (s *server) createWorkspaceSave(ctx context.Context, c *call, in *workspace
 	_, index, err := s.proposeAs(ctx, c, id, fsm.CmdPutWorkspaceSave, save)
 	save.CreatedAt = s.cfg.Now().UnixNano()
 	out := s.showWorkspaceSave(c, save)
-	out.Notice = omitted
+	out.Notice = omitted.Message
 	return &reply[client.WorkspaceSave]{Freshness{Index: index}, out}, err
 }
 

@@ -267,12 +267,12 @@ func (s *server) forkWorkspace(ctx context.Context, c *call, in *workspaceBodyIn
 	if err := s.pipe.Check(c.Caller, "create-workspace", workspaceResource(fsm.Workspace{Namespace: c.Namespace, Name: req.Name, Owner: c.Principal})); err != nil {
 		return nil, err
 	}
-	source, notice, err := s.savedWorkspace(ctx, c, in.Name)
+	source, omitted, err := s.savedWorkspace(ctx, c, in.Name)
 	if err != nil {
 		return nil, err
 	}
 	record := s.recordOf(source)
-	l.Notice = workspace.JoinNotices(notice, workspace.RolledBackSourceNotice(record))
+	l.Notice = workspace.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(record))
 	if p := s.inheritSpec(c, l, l.Fork(record), req.WorkspaceStart); p != nil {
 		return nil, p
 	}

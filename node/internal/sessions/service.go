@@ -37,7 +37,7 @@ type Workspace interface {
 	// BeginWrite marks the start of an operation that may change files.
 	BeginWrite() (done func())
 	// Control performs OpSave, OpStop or OpRelocate.
-	Control(ctx context.Context, req Request) (message string, err error)
+	Control(ctx context.Context, req Request) (client.ExecResult, error)
 }
 
 // target is a running attempt that takes sessions.
@@ -178,8 +178,7 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 		return in.exec(ctx, req, p), nil
 	}
 	if req.Op == OpSave || req.Op == OpStop || req.Op == OpRelocate {
-		result.Message, err = in.workspace.Control(ctx, req)
-		return result, err
+		return in.workspace.Control(ctx, req)
 	}
 	done := in.workspace.BeginWrite()
 	defer done()

@@ -150,7 +150,7 @@ func (s *Service) sendCopy(ctx context.Context, req packRequest, conn net.Conn) 
 		finish(packFrame{Error: strings.ToValidUTF8(err.Error(), "?"), Damaged: isDamaged(err)})
 	default:
 		listed, _ := s.copies.List() // an unmarked copy is only kept longer
-		omitted := incomplete(&result.Skipped, result.SkippedSystem)
+		omitted := incomplete(&result.Skipped, result.SkippedSystem).Message
 		saved := finish(packFrame{Chunks: result.Chunks, Entries: result.Entries, Partial: omitted != "", Omitted: omitted})
 		if i := slices.IndexFunc(listed, func(c copystore.Info) bool { return c.ID == req.Copy }); saved && i >= 0 {
 			s.copies.MarkSaved(listed[i])

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/client"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workspace/copystore"
@@ -31,7 +32,7 @@ type instance struct {
 
 	saving     sync.Mutex // so that an older save cannot replace a newer one; guards this group
 	saved      string     // the digest of the last save, if the files descend from it
-	omitted    string     // what the last save left out
+	omitted    Omission   // what the last save left out
 	saveFailed bool
 	reportUse  bool // the state has yet to hear of a use since the rollback
 
@@ -105,14 +106,15 @@ func (in *instance) addWriters(n int) {
 }
 
 // Control implements sessions.Workspace.
-func (in *instance) Control(ctx context.Context, req sessions.Request) (message string, err error) {
+func (in *instance) Control(ctx context.Context, req sessions.Request) (client.ExecResult, error) {
 	if req.Op == sessions.OpSave {
-		return in.save(ctx, saveRequested)
+		omitted, err := in.save(ctx, saveRequested)
+		return omitted.result(), err
 	}
 	e := requestedEnding(req.Op == sessions.OpRelocate, in.onDisk())
 	e.why = req.Path
 	e.grace = in.Spec.KillGrace
-	return "", in.end(ctx, e)
+	return client.ExecResult{}, in.end(ctx, e)
 }
 
 // markChanged notes that the files may have changed. The caller holds Service.mu.

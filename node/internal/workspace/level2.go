@@ -25,7 +25,7 @@ var recordWholeSave = attempt.DefineMethod("workspace.save", func(ctx context.Co
 })
 
 // saveWhole saves a workspace that is not durable, in a form that older nodes restore.
-func (in *instance) saveWhole(ctx context.Context) (omitted string, err error) {
+func (in *instance) saveWhole(ctx context.Context) (omitted Omission, err error) {
 	var digest string
 	var skipped blob.Skipped
 	src := blob.Pack(in.Sandbox.Volume.Root(), blob.PackOptions{Snapshot: true, Portable: true, MaxBytes: workdir.Bytes(in.Spec), Unsafe: skipped.Add})

@@ -65,7 +65,7 @@ const (
 )
 
 // save stores the files if they may have changed, and says what it had to leave out.
-func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, err error) {
+func (in *instance) save(ctx context.Context, kind saveKind) (omitted Omission, err error) {
 	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
 	defer cancel()
 	in.saving.Lock()
@@ -84,12 +84,12 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted string, er
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
 	if err == nil && (news || kind != saveAutomatic) {
 		_, err = recordSave.Call(ctx, in.Attempt, fsm.RecordWorkspaceSave{
-			Blob: digest, Error: saveError(in.omitted), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
+			Blob: digest, Error: saveError(in.omitted.Message), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
 		})
 	}
 	if err != nil {
 		in.failSave(ctx, began, frozen, err)
-		return "", err
+		return Omission{}, err
 	}
 	in.completeSave(began, frozen, digest)
 	in.reportUse = in.reportUse && !used
@@ -223,18 +223,3 @@ func (in *instance) expireChunks(ctx context.Context, digests map[string]bool) {
 	defer cancel()
 	_, _ = blobs.ExpireChunks.Call(ctx, in.Attempt, slices.Collect(maps.Keys(digests))) // otherwise they expire like an unused upload
 }
-
-const systemIncomplete = "the save is incomplete outside /work: "
-
-func incomplete(skipped *blob.Skipped, system bool) string {
-	switch {
-	case skipped.Count == 0:
-		return ""
-	case system:
-		return systemIncomplete + skipped.String()
-	}
-	return "the save is incomplete: " + skipped.String()
-}
-
-// OmitsSystemFiles reports whether the message of an OpSave concerns files outside /work.
-func OmitsSystemFiles(message string) bool { return strings.HasPrefix(message, systemIncomplete) }

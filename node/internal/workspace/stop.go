@@ -38,8 +38,8 @@ var errUsedAgain = errors.New("the workspace is in use again")
 func (in *instance) end(ctx context.Context, e ending) error {
 	if !e.evenUnsaved || !in.onDisk() {
 		omitted, err := in.save(ctx, saveAutomatic)
-		if omitted != "" && in.files != nil && (e.resume || !in.onDisk()) { // it would start again without those files
-			err = errors.New(omitted)
+		if omitted.Message != "" && in.files != nil && (e.resume || !in.onDisk()) { // it would start again without those files
+			err = errors.New(omitted.Message)
 		}
 		if err != nil && !e.evenUnsaved {
 			return fmt.Errorf("the workspace keeps running, because it cannot be saved: %w", err)
@@ -78,8 +78,8 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	switch {
 	case err != nil:
 		exit.Message = JoinNotices(exit.Message, "the final save failed: "+err.Error())
-	case omitted != "":
-		exit.Message = JoinNotices(exit.Message, omitted)
+	case omitted.Message != "":
+		exit.Message = JoinNotices(exit.Message, omitted.Message)
 	case in.onDisk():
 		in.files.MarkSaved()
 	}
