@@ -79,6 +79,7 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 	for i := range reports {
 		r := &reports[i]
 		if m.clearZombie(n, r.Task, r.Attempt) {
+			m.chargeLateReport(r.Task, &r.Result)
 			continue
 		}
 		t := m.tasks.get(r.Task)
@@ -87,6 +88,7 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 		}
 		result := r.Result
 		m.touch(t)
+		m.chargeAttempt(t, &result)
 		m.endAttempt(t)
 		m.settle(t, &result, m.now)
 		count++
@@ -110,6 +112,7 @@ func (m *machine) endAttempt(t *task) {
 // the worker is told to kill it.
 func (m *machine) supersede(t *task, revoke bool) {
 	n := t.node
+	m.chargeAttempt(t, nil)
 	m.endAttempt(t)
 	n.addZombie(t)
 	t.held++

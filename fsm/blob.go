@@ -108,6 +108,7 @@ func BlobUsage(r Reader, namespace string) int64 {
 }
 
 func chargeBlobs(tx *Tx, namespace string, n int64) {
+	tx.chargeStored(namespace, n)
 	if n += BlobUsage(tx, namespace); n == 0 {
 		blobUsages.Delete(tx, namespace)
 	} else {

@@ -37,6 +37,7 @@ func (m *machine) disown(user string) {
 	changeOwner(m, WorkspaceSaves, from, to, func(s *WorkspaceSave) *string { return &s.Owner })
 	changeOwner(m, Templates, from, to, func(t *Template) *string { return &t.Owner })
 	changeOwner(m, Images, from, to, func(i *ImportedImage) *string { return &i.Owner })
+	m.disownLedger(from, to)
 	if old := m.owners[from]; old != nil {
 		m.tasks.ascend(1, len(m.tasks.pages), func(t *task) bool {
 			if t.owner == old {

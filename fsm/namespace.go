@@ -125,6 +125,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 		}
 	}
 	dropBlobs(tx, c.Name)
+	tx.dropLedgerOf(c.Name)
 	for t := range tokens.Scan(tx, "", "") {
 		if t.Terms != nil && t.Terms.Namespace == c.Name {
 			tx.applyRevokeToken(&RevokeToken{ID: t.ID})

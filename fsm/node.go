@@ -106,6 +106,7 @@ func (m *machine) loseAttempts(n *node, notBefore int64, message string, keep ..
 		}
 		m.touch(t)
 		m.change(ChangeRevoked, t, n.id)
+		m.chargeAttempt(t, nil)
 		m.endAttempt(t)
 		m.settle(t, &AttemptResult{Reason: EndLost, Message: message, WallTime: durationBetween(t.startedAt, m.now)}, notBefore)
 	}

@@ -1,0 +1,245 @@
+package fsm
+
+import (
+	"fmt"
+	"time"
+)
+
+// The ledger sums what attempts reserved and used, by day, namespace and owner. It is
+// written as attempts end, so it does not depend on how long their tasks are kept.
+
+const (
+	// LedgerLevel is the feature level from which usage is recorded.
+	LedgerLevel = 4
+	// LedgerDays is how long a day's rows are kept: a year, and time to report on it.
+	LedgerDays = 400
+	// OtherOwners stands for the owners beyond maxLedgerOwners.
+	OtherOwners = "others"
+
+	maxLedgerOwners = 200  // per namespace and day, so that new tokens cannot grow the state
+	maxLedgerPruned = 1000 // rows at once, to keep a command short
+
+	dayMillis = 24 * 60 * 60 * 1000
+)
+
+// Day counts days in UTC since 1970.
+type Day int64
+
+// DayOf returns the day of a time in Unix nanoseconds.
+func DayOf(unixNano int64) Day { return Day(millisOf(unixNano) / dayMillis) }
+
+func (d Day) startMillis() int64 { return int64(d) * dayMillis }
+
+// key sorts as the days do.
+func (d Day) key() string { return fmt.Sprintf("%06d/", d) }
+
+func millisOf(unixNano int64) int64 { return unixNano / int64(time.Millisecond) }
+
+// Consumption is resources multiplied by time. It has only integers, because
+// floating-point results differ between processors.
+type Consumption struct {
+	Attempts int64 `cbor:"1,keyasint,omitempty"` // that ended
+	Millis   int64 `cbor:"2,keyasint,omitempty"` // for which attempts held their reservations
+
+	CPUReservedMicros int64 `cbor:"3,keyasint,omitempty"`
+	CPUUsedMicros     int64 `cbor:"4,keyasint,omitempty"`
+
+	// In MiB times milliseconds. Used memory is each attempt's peak, for all of its time.
+	MemoryReserved int64 `cbor:"5,keyasint,omitempty"`
+	MemoryUsed     int64 `cbor:"6,keyasint,omitempty"`
+	DiskReserved   int64 `cbor:"7,keyasint,omitempty"`
+}
+
+func (c *Consumption) add(o Consumption) {
+	c.Attempts += o.Attempts
+	c.Millis += o.Millis
+	c.CPUReservedMicros += o.CPUReservedMicros
+	c.CPUUsedMicros += o.CPUUsedMicros
+	c.MemoryReserved += o.MemoryReserved
+	c.MemoryUsed += o.MemoryUsed
+	c.DiskReserved += o.DiskReserved
+}
+
+// ledgerRow is one owner's day in a namespace. The row without an owner holds the
+// day's changes to the namespace's stored files, which belong to no one user.
+type ledgerRow struct {
+	Day       Day         `cbor:"1,keyasint"`
+	Namespace string      `cbor:"2,keyasint"`
+	Owner     string      `cbor:"3,keyasint,omitempty"`
+	Sum       Consumption `cbor:"4,keyasint,omitzero"`
+
+	// StoredChange is the net change in bytes. StoredLate sums each change in KiB times
+	// the seconds of the day before it. With the present size, they give the history.
+	StoredChange int64 `cbor:"5,keyasint,omitempty"`
+	StoredLate   int64 `cbor:"6,keyasint,omitempty"`
+}
+
+func (r ledgerRow) key() string { return r.Day.key() + r.Namespace + "/" + r.Owner }
+
+var ledger = DefineTable(Table[ledgerRow]{
+	Name: "ledger", Section: 97, Level: LedgerLevel, Backup: BackupMerge, Key: ledgerRow.key,
+	// A restore charges the backup's files anew, so their earlier changes would count twice.
+	Local: func(r ledgerRow) bool { return r.Owner == "" },
+})
+
+// openLedgerRow returns the row to add to. Starting a row deletes expired ones.
+func (m *machine) openLedgerRow(day Day, namespace, owner string) ledgerRow {
+	fresh := ledgerRow{Day: day, Namespace: namespace, Owner: owner}
+	if row, ok := ledger.Get(m, fresh.key()); ok {
+		return row
+	}
+	m.pruneLedger()
+	if owner == "" || owner == OtherOwners {
+		return fresh
+	}
+	owners := 0
+	for row := range ledger.Scan(m, day.key()+namespace+"/", "") {
+		if row.Owner != "" {
+			owners++
+		}
+	}
+	if owners >= maxLedgerOwners {
+		return m.openLedgerRow(day, namespace, OtherOwners)
+	}
+	return fresh
+}
+
+// putLedgerRow is Put without a ChangeTable, which would wake the leader's duties
+// after every attempt.
+func (m *machine) putLedgerRow(row ledgerRow) {
+	tree, _, _ := m.tables.tree(ledger.Section).Insert([]byte(row.key()), row)
+	m.tables = m.tables.with(ledger.Section, tree)
+}
+
+func (m *machine) oldestLedgerDay() Day { return DayOf(m.now) - LedgerDays + 1 }
+
+func (m *machine) pruneLedger() {
+	pruned := 0
+	for row := range ledger.Scan(m, "", "") {
+		if row.Day >= m.oldestLedgerDay() || pruned == maxLedgerPruned {
+			return
+		}
+		ledger.Delete(m, row.key())
+		pruned++
+	}
+}
+
+func (m *machine) dropLedgerOf(namespace string) {
+	for row := range ledger.Scan(m, "", "") {
+		if row.Namespace == namespace {
+			ledger.Delete(m, row.key())
+		}
+	}
+}
+
+// disownLedger adds one owner's rows to another's, who may have some already.
+func (m *machine) disownLedger(from, to string) {
+	for row := range ledger.Scan(m, "", "") {
+		if row.Owner != from {
+			continue
+		}
+		ledger.Delete(m, row.key())
+		row.Owner = to
+		earlier, _ := ledger.Get(m, row.key())
+		row.Sum.add(earlier.Sum)
+		ledger.Put(m, row)
+	}
+}
+
+// chargeAttempt records a task's running attempt, which ends now. r is its worker's
+// report, or nil if there is none.
+func (m *machine) chargeAttempt(t *task, r *AttemptResult) {
+	m.charge(t, attemptSpan{from: millisOf(t.startedAt), to: millisOf(m.now), reserved: &t.shape.Shape, report: r})
+}
+
+// chargeLateReport records what a superseded attempt used. Its reservation was
+// charged when it was superseded.
+func (m *machine) chargeLateReport(id TaskID, r *AttemptResult) {
+	t := m.tasks.get(id)
+	if t == nil {
+		return
+	}
+	began := max(t.submittedAt, m.now-int64(max(r.WallTime, 0)))
+	m.charge(t, attemptSpan{from: millisOf(began), to: millisOf(m.now), report: r})
+}
+
+func (m *machine) charge(t *task, span attemptSpan) {
+	if m.cluster.Level < LedgerLevel {
+		return
+	}
+	first := max(Day(span.from/dayMillis), m.oldestLedgerDay())
+	last := DayOf(m.now)
+	for day := first; day <= last; day++ {
+		row := m.openLedgerRow(day, NamespaceName(t.shape.Namespace), ledgerOwner(t))
+		row.Sum.add(span.within(day, day))
+		if day == last && span.reserved != nil {
+			row.Sum.Attempts++
+		}
+		m.putLedgerRow(row)
+	}
+}
+
+func ledgerOwner(t *task) string {
+	if t.owner.name == "" {
+		return OtherOwners
+	}
+	return t.owner.name
+}
+
+// attemptSpan is an attempt's time, in Unix milliseconds, and what is known of it.
+type attemptSpan struct {
+	from, to int64
+	reserved *Shape         // optional
+	report   *AttemptResult // optional
+}
+
+// within returns the part of the attempt that falls on some days. CPU time is
+// spread evenly.
+func (s attemptSpan) within(first, last Day) Consumption {
+	from := max(s.from, first.startMillis())
+	to := min(s.to, (last + 1).startMillis())
+	if to < from {
+		return Consumption{}
+	}
+	var c Consumption
+	millis := to - from
+	if s.reserved != nil {
+		c.Millis = millis
+		c.CPUReservedMicros = int64(s.reserved.CPUMillis) * millis
+		c.MemoryReserved = wholeMiB(s.reserved.MemoryBytes) * millis
+		c.DiskReserved = wholeMiB(uint64(s.reserved.DiskBytes)) * millis
+	}
+	if s.report != nil {
+		c.CPUUsedMicros = portion(max(s.report.CPUTime.Microseconds(), 0), millis, s.to-s.from)
+		c.MemoryUsed = wholeMiB(s.report.MemoryPeakBytes) * millis
+	}
+	return c
+}
+
+// wholeMiB rounds bytes up.
+func wholeMiB(bytes uint64) int64 { return int64((bytes + 1<<20 - 1) >> 20) }
+
+// portion returns n*part/whole without overflow, and n if part is the whole.
+func portion(n, part, whole int64) int64 {
+	if part >= whole {
+		return n
+	}
+	for whole > 1<<31 {
+		part /= 2
+		whole /= 2
+	}
+	return n/whole*part + n%whole*part/whole
+}
+
+// chargeStored records that a namespace's stored files grew or shrank.
+func (m *machine) chargeStored(namespace string, bytes int64) {
+	if m.cluster.Level < LedgerLevel {
+		return
+	}
+	day := DayOf(m.now)
+	seconds := (millisOf(m.now) - day.startMillis()) / 1000
+	row := m.openLedgerRow(day, namespace, "")
+	row.StoredChange += bytes
+	row.StoredLate += bytes * seconds / 1024
+	m.putLedgerRow(row)
+}
