@@ -8,6 +8,8 @@ import (
 	"holdfast/sandbox"
 )
 
+const shellCodeOfSIGBUS = 128 + 7
+
 // withLimitHints adds to a failed attempt's message which limits it reached and how
 // to raise them. Programs report these as unrelated errors, such as EAGAIN.
 func withLimitHints(res sandbox.Result, limits sandbox.Limits) sandbox.Result {
@@ -22,6 +24,12 @@ func withLimitHints(res sandbox.Result, limits sandbox.Limits) sandbox.Result {
 	}
 	if res.TmpFull {
 		parts = append(parts, fmt.Sprintf("/tmp was full (%d MiB, at most half of the memory limit): %s", cmp.Or(limits.TmpBytes>>20, mib/2), raiseMemory))
+	}
+	if shmMiB := cmp.Or(limits.TmpBytes>>20, mib/2); res.ShmFull {
+		parts = append(parts, fmt.Sprintf("/dev/shm was full (%d MiB, at most half of the memory limit): %s", shmMiB, raiseMemory))
+	} else if !res.TmpFull && (res.Signal == "SIGBUS" || res.ExitCode == shellCodeOfSIGBUS) {
+		// A library may have removed its segment before the sandbox looked.
+		parts = append(parts, fmt.Sprintf("SIGBUS often means that /dev/shm was full (%d MiB, at most half of the memory limit): %s", shmMiB, raiseMemory))
 	}
 	if res.PIDsReached {
 		parts = append(parts, fmt.Sprintf("reached the limit of %d processes and threads: raise --pids (resources.pids)", cmp.Or(limits.PIDs, sandbox.DefaultPIDs)))

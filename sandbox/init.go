@@ -174,7 +174,8 @@ func initTask(im *image) {
 	im.report.System = im.usage[2]*1e6 + im.usage[3]
 	im.report.MaxRSS = im.usage[4]
 	if im.status != 0 {
-		checkTmp(im)
+		im.report.TmpFull = isFull(im, "/tmp\x00")
+		im.report.ShmFull = isFull(im, "/dev/shm\x00")
 	}
 	left := leftBehind(im)
 	say(im, reportExited, left, 0)
@@ -192,17 +193,18 @@ func initTask(im *image) {
 	}
 }
 
-// checkTmp notes in the report whether /tmp is out of space or inodes.
+// isFull returns 1 if the file system at path, which ends in NUL, is out of space or inodes.
 //
 //go:nosplit
 //go:noinline
 //go:norace
 //go:nocheckptr
-func checkTmp(im *image) {
-	_, e := sys(unix.SYS_STATFS, uintptr(unsafe.Pointer(unsafe.StringData("/tmp\x00"))), uintptr(unsafe.Pointer(&im.tmp)), 0)
+func isFull(im *image, path string) int64 {
+	_, e := sys(unix.SYS_STATFS, uintptr(unsafe.Pointer(unsafe.StringData(path))), uintptr(unsafe.Pointer(&im.tmp)), 0)
 	if e == 0 && im.tmp.Blocks != 0 && (im.tmp.Bavail == 0 || im.tmp.Ffree == 0) {
-		im.report.TmpFull = 1
+		return 1
 	}
+	return 0
 }
 
 // leftBehind tells whether anything but the init lives in the pid namespace.

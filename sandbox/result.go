@@ -31,9 +31,10 @@ type Result struct {
 	// NotEnforced names the limits that were asked for and that this machine's
 	// kernel cannot enforce, for example cpu_time.
 	NotEnforced []string
-	// Likely causes of a failure; both are false if the attempt succeeded.
+	// Likely causes of a failure; all are false if the attempt succeeded.
 	PIDsReached bool // a process or thread was refused at Limits.PIDs
 	TmpFull     bool // /tmp was full when the command ended
+	ShmFull     bool // likewise /dev/shm
 }
 
 // Usage is what the attempt consumed, by the counters of its cgroups.

@@ -79,6 +79,7 @@ func (s *Sandbox) watch() {
 	s.result = s.judge(last, err, why, use)
 	s.result.PIDsReached = (s.result.ExitCode != 0 || why != "") && s.group.PIDsReached()
 	s.result.TmpFull = last.TmpFull != 0
+	s.result.ShmFull = last.ShmFull != 0
 	s.result.NotEnforced = s.group.NotEnforced()
 	if s.limits.CPUTime > 0 {
 		if _, ok := s.group.CPU(); !ok {

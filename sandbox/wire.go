@@ -110,6 +110,7 @@ type report struct {
 	MaxRSS int64 // KiB
 
 	TmpFull int64 // 1 if the command failed with /tmp full
+	ShmFull int64 // likewise for /dev/shm
 }
 
 const reportSize = int(unsafe.Sizeof(report{}))
