@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"holdfast/fsm"
 	"holdfast/node/scheduler"
@@ -36,8 +37,29 @@ func (n *Node) cannotIsolate() *sandbox.ErrCannotIsolate {
 	return &sandbox.ErrCannotIsolate{Ability: "proof", Reason: "the isolation test did not finish", Remedy: "see the node's log"}
 }
 
-// explainWait adds the nodes that offer no capacity to the scheduler's explanation.
+// explainWait adds the draining nodes on which the task could otherwise run to explainCapacity.
 func explainWait(view fsm.PlanView, nodes []fsm.NodeView, shape *fsm.Shape) string {
+	const mostNamed = 5
+	var draining []string
+	for _, v := range nodes {
+		if v.Draining && !v.Lost && !v.Removed && shape.Fits(v.Labels, v.Abilities) {
+			draining = append(draining, cmp.Or(v.Name, string(v.ID)))
+		}
+	}
+	why := explainCapacity(view, nodes, shape)
+	switch more := len(draining) - mostNamed; {
+	case len(draining) == 0:
+		return why
+	case len(draining) == 1:
+		return fmt.Sprintf("%s; node %s is draining", why, draining[0])
+	case more > 0:
+		return fmt.Sprintf("%s; nodes %s and %d more are draining", why, strings.Join(draining[:mostNamed], ", "), more)
+	}
+	return fmt.Sprintf("%s; nodes %s are draining", why, strings.Join(draining, ", "))
+}
+
+// explainCapacity adds the nodes that offer no capacity to the scheduler's explanation.
+func explainCapacity(view fsm.PlanView, nodes []fsm.NodeView, shape *fsm.Shape) string {
 	var first string
 	count := 0
 	for _, v := range nodes {

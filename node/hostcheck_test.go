@@ -28,6 +28,25 @@ func TestExplainWait(t *testing.T) {
 	}
 }
 
+func TestWaitNamesDrainingNodes(t *testing.T) {
+	node := func(name, zone string) fsm.NodeView {
+		desc := fsm.Node{Name: name, CPUMillis: 1000, MemoryBytes: 1, Labels: []fsm.Label{{Key: "zone", Value: zone}}}
+		return fsm.NodeView{Registered: true, Draining: true, Node: desc}
+	}
+	a, b := node("a", "x"), node("b", "x")
+	shape := &fsm.Shape{Constraints: []fsm.Constraint{{Key: "zone", Op: fsm.In, Values: []string{"x"}}}}
+	for ending, nodes := range map[string][]fsm.NodeView{
+		"1 lacks label zone=x":                          {node("elsewhere", "y")},
+		"zone=x; node a is draining":                    {a, node("elsewhere", "y")},
+		"; nodes a, b are draining":                     {a, b},
+		"; nodes a, b, a, b, a and 2 more are draining": {a, b, a, b, a, b, a},
+	} {
+		if got := explainWait(fsm.PlanView{Workers: []fsm.WorkerView{{}}}, nodes, shape); !strings.HasSuffix(got, ending) {
+			t.Errorf("got %q, want it to end in %q", got, ending)
+		}
+	}
+}
+
 func TestValidateUIDs(t *testing.T) {
 	for ids, valid := range map[[2]int]bool{
 		{0, 0}: true, {1000, 16}: true, {uidLimit - 16, 16}: true,
