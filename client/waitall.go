@@ -53,6 +53,20 @@ func (c *Client) waitOnce(ctx context.Context, ids []string, result *WaitResult,
 	if deadline, ok := ctx.Deadline(); ok { // learn what has finished before giving up
 		timeout = min(timeout, max(time.Until(deadline)/10*9, 50*time.Millisecond))
 	}
+	return c.waitFor(ctx, ids, timeout, result, opts)
+}
+
+// WaitSome waits until up to MaxBatch tasks are all terminal, or the timeout has
+// passed, and says which of them are.
+func (c *Client) WaitSome(ctx context.Context, ids []string, timeout time.Duration, opts ...CallOption) (*WaitResult, error) {
+	result := new(WaitResult)
+	if err := c.waitFor(ctx, ids, timeout, result, opts); err != nil {
+		return nil, err
+	}
+	return result, nil
+}
+
+func (c *Client) waitFor(ctx context.Context, ids []string, timeout time.Duration, result *WaitResult, opts []CallOption) error {
 	body, err := json.Marshal(WaitRequest{ids, Duration(timeout)})
 	if err != nil {
 		return err
