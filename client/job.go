@@ -116,6 +116,10 @@ type JobTask struct {
 	Stderr    *string `json:"stderr,omitempty" doc:"With logs=true and stderr=true, its standard error, if that is short text"`
 
 	ExitCode int `json:"exit_code,omitempty" doc:"With the reason exit, the command's exit code"`
+
+	Node            string  `json:"node,omitempty" doc:"Node of the latest attempt"`
+	WallSeconds     float64 `json:"wall_seconds,omitempty" doc:"Run time of the latest attempt, so far if it still runs"`
+	MemoryPeakBytes int64   `json:"memory_peak_bytes,omitempty" doc:"Of the latest attempt, once it has ended"`
 }
 
 // JobTaskList is one page of a job's tasks, by step and then by index.

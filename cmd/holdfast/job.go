@@ -96,6 +96,9 @@ are relative to the file:
 		if err != nil {
 			return err
 		}
+		for _, step := range file.spec.Steps {
+			a.warnAboutScript(step, filepath.Dir(file.path))
+		}
 		return a.with(func(cl *client.Client) error {
 			ctx, key := c.Context(), keyOf(*given)
 			if err := a.upload(ctx, cl, filepath.Dir(file.path), nil, file.spec.TaskSpecs()...); err != nil {
@@ -247,11 +250,11 @@ func (a *app) jobTasksCmd() *cobra.Command {
 		}
 		return list, nil
 	}, func(l client.JobTaskList) {
-		table := a.table("ID", "STEP", "INDEX", "STATE", "ENDED", "LINE")
+		table := a.table("ID", "STEP", "INDEX", "STATE", "ENDED", "NODE", "TIME", "PEAK MEMORY", "LINE")
 		for _, t := range l.Tasks {
 			switch {
 			case !*lines && !*null:
-				table.row(t.ID, t.Step, arrayIndex(t.Index), t.State, howItEnded(t), t.Line)
+				table.row(t.ID, t.Step, arrayIndex(t.Index), t.State, howItEnded(t), t.Node, runTime(t), peakMemory(t), t.Line)
 			case t.Line == "":
 				a.warn("task %s has no line, or it has expired", t.ID)
 			case *null:

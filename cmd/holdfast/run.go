@@ -74,6 +74,7 @@ With --json, the finished task is printed instead of its output.
 					return err
 				}
 			}
+			a.warnAboutScript(client.StepSpec{TaskSpec: spec, InputsFrom: step.step.InputsFrom}, "")
 			return notTheCommands(a.with(func(cl *client.Client) error {
 				if err := a.upload(c.Context(), cl, "", flags.largeStdin, &spec); err != nil {
 					return selfFailed(c.Context(), err)

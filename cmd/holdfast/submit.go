@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -35,6 +36,7 @@ the others, but the exit code is 1.`,
 				return err
 			}
 			defer f.Close()
+			next = a.warningAboutFirstScript(next, filepath.Dir(args[0]))
 			return a.with(func(cl *client.Client) error {
 				return a.submit(c.Context(), cl, a.uploading(c.Context(), cl, args[0], next), keyOf(key))
 			})

@@ -348,6 +348,7 @@ func (s *server) listJobTasks(ctx context.Context, c *call, in *jobTasksInput) (
 			if v != nil {
 				if task.State = v.State.String(); seesOutput {
 					task.Stdout, task.Truncated = wholeStdout(v), v.Result != nil && v.Result.Truncated
+					showAttempt(&task, v, s.host.Now())
 					if r := resultOf(v); r != nil {
 						task.Reason, task.Message = r.Reason, r.Message
 						if r.ExitCode != nil {
