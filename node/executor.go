@@ -56,7 +56,7 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 		if err := e.host.Check(m); err != nil {
 			return nil, &worker.SpecError{Err: err}
 		}
-		spec.Mounts = append(spec.Mounts, sandbox.Mount{Source: m.Source, Target: m.Target, Writable: m.Writable})
+		spec.Mounts = append(spec.Mounts, sandbox.Mount{Source: m.Source, Target: m.Target, Writable: m.Writable, HostUser: e.host.UserFor(m)})
 	}
 	a := &attempt.Attempt{Run: run, Sandbox: spec, Streams: sandbox.Streams{Stdout: stdout, Stderr: stderr, Files: run.Files}}
 	if e.features != nil {
@@ -182,7 +182,7 @@ func (n *Node) startSandboxes() error {
 	warm := n.warmMax()
 	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
 		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, AllowMissing: n.cfg.Sandbox.AllowMissing,
-		Logger: n.log.Named("sandbox"),
+		HostUsers: n.host.Users(), Logger: n.log.Named("sandbox"),
 	}))
 	if err != nil {
 		return fmt.Errorf("prepare sandboxes: %w", err)

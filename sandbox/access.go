@@ -91,7 +91,7 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 	}
 	defer root.Close()
 	return awaitThread(func() error {
-		if err := becomeUser(s.rt.uidBase + s.uid); err != nil {
+		if err := becomeUser(s.who.host); err != nil {
 			return fmt.Errorf("take on the sandbox's user: %w", err)
 		}
 		f := &Files{root: root}
@@ -110,9 +110,9 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 // becomeUser changes only this thread, unlike the wrappers in package unix. The
 // effective ID matters too: root owns the launcher's user namespace, and so has
 // every capability in it.
-func becomeUser(id int) error {
+func becomeUser(user User) error {
 	const keep = ^uintptr(0)
-	for _, call := range [][4]uintptr{{unix.SYS_SETGROUPS}, {unix.SYS_SETRESGID, keep, uintptr(id), keep}, {unix.SYS_SETRESUID, keep, uintptr(id), keep}} {
+	for _, call := range [][4]uintptr{{unix.SYS_SETGROUPS}, {unix.SYS_SETRESGID, keep, uintptr(user.GID), keep}, {unix.SYS_SETRESUID, keep, uintptr(user.UID), keep}} {
 		if _, _, e := unix.RawSyscall(call[0], call[1], call[2], call[3]); e != 0 {
 			return e
 		}

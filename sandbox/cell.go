@@ -19,7 +19,8 @@ import (
 type cell struct {
 	rt    *Runtime
 	l     *launcherClient
-	uid   int // within the launcher's namespace; 0 is none
+	uid   int // its slot of the range; 0 is none
+	who   identity
 	group *cgroup.Group
 	tmp   int64    // size of /tmp, bytes
 	conn  *os.File // to the init
@@ -51,6 +52,7 @@ type grants struct {
 	network Network
 	owner   string
 	volume  *Volume
+	layers  []string // beneath volume
 	stdin   *os.File
 
 	overlay      *Overlay
@@ -62,7 +64,7 @@ type grants struct {
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.User, false}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.User, false}
 }
 
 // none says whether there is nothing to attach.
@@ -87,10 +89,13 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if c.uid, err = c.rt.takeUser(); err != nil {
 		return err
 	}
+	if c.who, err = c.rt.identityOf(c.uid, hostUserOf(g.mounts)); err != nil {
+		return err
+	}
 	if c.l, err = c.rt.launch(); err != nil {
 		return err
 	}
-	req := request{Kind: kindSandbox, UID: c.uid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: g.user, Writable: g.writable}
+	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: g.user, Writable: g.writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
 	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
 	granted, targets, err := c.openMounts(g)
@@ -235,7 +240,7 @@ func (c *cell) explain(req request, e unix.Errno) error {
 
 func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, err error) {
 	owner := func(uid, gid uint32) (int, error) {
-		fd, _, err := c.l.call(request{Kind: kindOwner, UID: c.uid, OwnerUID: uid, OwnerGID: gid}, nil)
+		fd, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerUID: uid, OwnerGID: gid}, nil)
 		return fd, err
 	}
 	for i, m := range g.mounts {
@@ -257,7 +262,7 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		if g.secretsLater {
 			c.secrets, err = retain(f)
 		} else {
-			err = fillSecrets(f, g.secrets, c.rt.uidBase+c.uid)
+			err = fillSecrets(f, g.secrets, c.who.host)
 		}
 		if err != nil {
 			return files, nil, err
@@ -269,7 +274,7 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		if c.rt.off&ctlTmp != 0 {
 			bounds.Bytes, bounds.Inodes = 0, 0 // none
 		}
-		f, err := openScratch(&bounds, c.rt.uidBase+c.uid)
+		f, err := openScratch(&bounds, c.who.host)
 		if err != nil {
 			return files, nil, err
 		}
@@ -305,12 +310,12 @@ func (c *cell) fit(ctx context.Context, lim Limits, g grants) error {
 		return err
 	}
 	if c.secrets != nil {
-		if err := fillSecrets(c.secrets, g.secrets, c.rt.uidBase+c.uid); err != nil {
+		if err := fillSecrets(c.secrets, g.secrets, c.who.host); err != nil {
 			return err
 		}
 		g.secrets = nil
 	}
-	req := request{Kind: kindAttach, UID: c.uid, Off: c.rt.off}
+	req := request{Kind: kindAttach, UID: c.who.uid, GID: c.who.gid, Off: c.rt.off}
 	if lim.TmpBytes != c.tmp {
 		req.TmpBytes = lim.TmpBytes
 	} else if g.none() && g.rootFS == "" {

@@ -35,7 +35,7 @@ type launcherClient struct {
 
 // startLauncher starts one and waits until its base stands. weaker are the walls
 // that it is to do without; anything else that is missing makes it fail.
-func startLauncher(cl class, uidBase, uidCount int, weaker []string) (*launcherClient, error) {
+func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherClient, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("make the launcher's socket: %w", err)
@@ -59,7 +59,7 @@ func startLauncher(cl class, uidBase, uidCount int, weaker []string) (*launcherC
 		dead: make(chan struct{}),
 	}
 	started := make(chan error)
-	onThread(func() { c.run(cl, theirs, uidBase, uidCount, weaker, started) })
+	onThread(func() { c.run(cl, theirs, users, groups, weaker, started) })
 	if err := <-started; err != nil {
 		c.conn.Close()
 		return nil, err
@@ -78,7 +78,7 @@ func startLauncher(cl class, uidBase, uidCount int, weaker []string) (*launcherC
 
 // run keeps the launcher's process on a thread of its own: the launcher asks to
 // die with the thread that started it, and idle threads of Go may end.
-func (c *launcherClient) run(cl class, theirs *os.File, uidBase, uidCount int, weaker []string, started chan<- error) {
+func (c *launcherClient) run(cl class, theirs *os.File, users, groups idMap, weaker []string, started chan<- error) {
 	defer close(c.dead)
 	self, err := openSelf(cl.off&ctlSelf == 0)
 	if err != nil {
@@ -107,8 +107,8 @@ func (c *launcherClient) run(cl class, theirs *os.File, uidBase, uidCount int, w
 			Cloneflags: unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS |
 				unix.CLONE_NEWUTS | unix.CLONE_NEWIPC | unix.CLONE_NEWNET,
 			// The host's root is not in the range: nothing below can be it.
-			UidMappings:                []syscall.SysProcIDMap{{ContainerID: 0, HostID: uidBase, Size: uidCount}},
-			GidMappings:                []syscall.SysProcIDMap{{ContainerID: 0, HostID: uidBase, Size: uidCount}},
+			UidMappings:                users.mappings(),
+			GidMappings:                groups.mappings(),
 			GidMappingsEnableSetgroups: true,
 			Credential:                 &syscall.Credential{Uid: 0, Gid: 0},
 			Setsid:                     true, // a Ctrl-C for the node is not for its tasks

@@ -110,7 +110,8 @@ func (p *Process) nextReport() (report, error) {
 }
 
 func (p *Process) startWithPipes(sock int, task []byte, noStdin bool) error {
-	theirs, user := []int{sock}, p.sandbox.rt.uidBase+p.sandbox.uid
+	theirs := []int{sock}
+	uid, gid := p.sandbox.who.host.ids()
 	defer func() { closeAll(theirs) }()
 	for i := range numStreams {
 		var ends [2]int
@@ -123,7 +124,7 @@ func (p *Process) startWithPipes(sock int, task []byte, noStdin bool) error {
 		theirs = append(theirs, ends[1])
 		// Programs reopen /dev/stderr, so the pipe must be theirs.
 		_, err := unix.FcntlInt(uintptr(ends[0]), unix.F_SETFL, unix.O_NONBLOCK)
-		err = errors.Join(err, unix.Fchown(ends[0], user, user))
+		err = errors.Join(err, unix.Fchown(ends[0], uid, gid))
 		switch {
 		case i > 0:
 			p.outputs = append(p.outputs, os.NewFile(uintptr(ends[0]), "exec"))

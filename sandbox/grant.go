@@ -68,13 +68,13 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &attr); err != nil {
 		return -1, false, fmt.Errorf("restrict the mount of grant %s: %w", m.Source, err)
 	}
-	if st.Uid != 0 && st.Gid != 0 {
+	if st.Uid != 0 && st.Gid != 0 && m.HostUser == (User{}) {
 		err := mapOwner(tree, st, owner)
 		if err != nil && !errors.Is(err, errCannotMap) {
 			return -1, false, fmt.Errorf("map the owner of grant %s: %w", m.Source, err)
 		}
 		if err != nil && m.Writable {
-			return -1, false, invalid(field, "%s: %v: grant it read-only, or move it to ext4, xfs, btrfs or (from Linux 6.3) tmpfs", m.Source, err)
+			return -1, false, invalid(field, "%s: %v: grant it read-only, or %s", m.Source, err, adviseHostUser(m))
 		}
 	}
 	return tree, st.Mode&unix.S_IFMT == unix.S_IFDIR, nil
@@ -146,8 +146,13 @@ func grantable(src int, st unix.Stat_t, m Mount, field string) error {
 	if within(m.Source, "/dev") {
 		return invalid(field, "%s: devices cannot be granted as paths", m.Source)
 	}
-	if m.Writable && (st.Uid == 0 || st.Gid == 0) {
-		return invalid(field, "%s belongs to user %d and group %d: a writable grant must belong to neither user 0 nor group 0 (chown it to an ordinary user and group)", m.Source, st.Uid, st.Gid)
+	if m.Writable && (st.Uid == 0 || st.Gid == 0) && m.HostUser == (User{}) {
+		return invalid(field, "%s belongs to user %d and group %d: a writable grant must belong to neither user 0 nor group 0 (chown it to an ordinary user and group, or %s)",
+			m.Source, st.Uid, st.Gid, adviseHostUser(m))
 	}
 	return nil
+}
+
+func adviseHostUser(m Mount) string {
+	return fmt.Sprintf("name the account that writes there in the node's sandbox.paths, as in %s:rw:user=NAME:group=NAME", m.Source)
 }

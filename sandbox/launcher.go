@@ -180,7 +180,7 @@ func (l *launcher) start(req request, fds []int) (int, error) {
 	if req.Joins {
 		own++
 	}
-	if len(fds) != own || req.UID <= 0 {
+	if len(fds) != own || req.UID <= 0 || req.GID <= 0 {
 		return -1, fmt.Errorf("request with %d descriptors and user %d does not fit", len(fds), req.UID)
 	}
 	if _, err := l.write(req, fds); err != nil {
@@ -257,7 +257,7 @@ func (l *launcher) clone(flags uint64) (pid, pidfd int, err error) {
 // is the attempt's user. The kernel takes the mapping of an idmapped mount from
 // such a namespace.
 func (l *launcher) ownerNamespace(req request) (int, error) {
-	if (req.OwnerUID == 0 || req.OwnerGID == 0) && !req.OwnerRoot || req.UID <= 0 {
+	if (req.OwnerUID == 0 || req.OwnerGID == 0) && !req.OwnerRoot || req.UID <= 0 || req.GID <= 0 {
 		return -1, errors.New("root's files cannot be mapped")
 	}
 	if _, err := l.script(0, thenHold).end(); err != nil { // no steps: the child waits
@@ -270,8 +270,10 @@ func (l *launcher) ownerNamespace(req request) (int, error) {
 	defer unix.Close(pidfd)
 	defer func() { _ = unix.PidfdSendSignal(pidfd, unix.SIGKILL, nil, 0) }()
 	proc := "/proc/" + strconv.Itoa(pid)
-	for file, owner := range map[string]uint32{"/uid_map": req.OwnerUID, "/gid_map": req.OwnerGID} {
-		line := fmt.Sprintf("%d %d 1\n", owner, req.UID)
+	for file, line := range map[string]string{
+		"/uid_map": fmt.Sprintf("%d %d 1\n", req.OwnerUID, req.UID),
+		"/gid_map": fmt.Sprintf("%d %d 1\n", req.OwnerGID, req.GID),
+	} {
 		if err := os.WriteFile(proc+file, []byte(line), 0); err != nil {
 			return -1, fmt.Errorf("map the grant's owner: %w", err)
 		}

@@ -90,7 +90,7 @@ func (s Spec) validOverlay() error {
 // a mount must be attached there to be cloned or to become a layer. Its paths are
 // relative to the thread's working directory.
 type stage struct {
-	user    int // on the host
+	user    User // on the host
 	mounts  int
 	volumes map[*Volume]string
 
@@ -102,11 +102,11 @@ type stage struct {
 
 // addVolumes adds the mounts of Spec.Volume and Spec.Overlay to those of the grants.
 func (c *cell) addVolumes(g grants, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
-	s := &stage{user: c.rt.uidBase + c.uid, volumes: map[*Volume]string{}, files: files, targets: targets}
+	s := &stage{user: c.who.host, volumes: map[*Volume]string{}, files: files, targets: targets}
 	mapping := -1
-	if g.overlay != nil {
+	if g.overlay != nil || len(g.layers) > 0 {
 		var err error
-		if mapping, _, err = c.l.call(request{Kind: kindOwner, UID: c.uid, OwnerRoot: true}, nil); err != nil {
+		if mapping, _, err = c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerRoot: true}, nil); err != nil {
 			return files, nil, err
 		}
 		defer unix.Close(mapping)
@@ -135,7 +135,13 @@ func (s *stage) build(g grants, mapping int) error {
 		if err = cmp.Or(err, v.handOver(volumeFiles, s.user)); err != nil {
 			return err
 		}
-		if err := s.export(dir+"/"+volumeFiles, mountTarget{Target: v.target, Dir: true}); err != nil {
+		files := dir + "/" + volumeFiles
+		if len(g.layers) > 0 {
+			if files, err = s.addVolumeLayers(v, dir, g.layers, mapping); err != nil {
+				return err
+			}
+		}
+		if err := s.export(files, mountTarget{Target: v.target, Dir: true}); err != nil {
 			return err
 		}
 	}
@@ -345,7 +351,7 @@ func (s *stage) merge(v *Volume, layers []string, mapping int) (string, error) {
 func (s *stage) actAsUser() error {
 	header, caps := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
 	// Changing the user clears the capabilities over files.
-	err := cmp.Or(unix.Capget(&header, &caps[0]), unix.Setfsgid(s.user), unix.Setfsuid(s.user), unix.Capset(&header, &caps[0]))
+	err := cmp.Or(unix.Capget(&header, &caps[0]), unix.Setfsgid(int(s.user.GID)), unix.Setfsuid(int(s.user.UID)), unix.Capset(&header, &caps[0]))
 	return os.NewSyscallError("setfsuid", err)
 }
 

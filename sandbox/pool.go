@@ -240,6 +240,9 @@ func suits(spec Spec) bool {
 		return false // lo is up, and cannot be taken down from outside without the rules
 	}
 	for _, m := range spec.Mounts {
+		if m.HostUser != (User{}) {
+			return false // its init has another user already
+		}
 		if m.Writable && !inScratch(m.Target) {
 			return false
 		}

@@ -87,7 +87,7 @@ func TestUserNamespaceIsCreatedWithSysAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := newScript(im, 0, thenExit)
-	s.identity(defaultUIDStart, User{taskID, taskID}, 0, 0)
+	s.identity(defaultUIDStart, defaultUIDStart, User{taskID, taskID}, 0, 0)
 	steps := s.steps[:slices.IndexFunc(s.steps, func(st step) bool { return st.trap == unix.SYS_UNSHARE })]
 	var caps [2]unix.CapUserData
 	var uid int

@@ -26,6 +26,8 @@ type Config struct {
 	// one each, and UIDCount its length. Nobody else may use the range. Zero
 	// takes 65,536 IDs above 2,000,000,000, chosen by CgroupParent.
 	UIDBase, UIDCount int
+	// HostUsers are the accounts that a Mount may name. Root is refused.
+	HostUsers []User
 	// Warm is how many sandboxes are kept ready from the first task on, and
 	// WarmMax how many at most when many are asked for at a time; at least Warm.
 	// Each takes some 0.5 MiB and saves its task some ms. Zero keeps none; every
@@ -61,6 +63,8 @@ type Runtime struct {
 	log       hclog.Logger
 	uidBase   int
 	uidCount  int
+	users     idMap
+	groups    idMap
 	host      hostFacts
 	weaker    []string // sorted; what host lacks and may lack
 	cgroups   *cgroup.Manager
@@ -119,6 +123,10 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 	if cfg.UIDBase < 1 || cfg.UIDCount < 2 || cfg.UIDBase+cfg.UIDCount > 1<<32-2 {
 		return nil, fmt.Errorf("sandbox configuration: user IDs %d to %d are not a range of ordinary users", cfg.UIDBase, cfg.UIDBase+cfg.UIDCount-1)
 	}
+	users, groups, err := idMaps(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("sandbox configuration: %w", err)
+	}
 	cfg.WarmMax = max(cfg.WarmMax, cfg.Warm)
 	if cfg.Warm < 0 || cfg.WarmMax >= cfg.UIDCount/2 {
 		return nil, fmt.Errorf("sandbox configuration: Warm is %d and WarmMax %d, want 0 to less than half of UIDCount", cfg.Warm, cfg.WarmMax)
@@ -138,6 +146,8 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 		log:       cfg.Logger.Named("sandbox"),
 		uidBase:   cfg.UIDBase,
 		uidCount:  cfg.UIDCount,
+		users:     users,
+		groups:    groups,
 		host:      host,
 		class:     cl,
 		warmLeast: cfg.Warm,
@@ -220,7 +230,7 @@ func (r *Runtime) launch() (*launcherClient, error) {
 		r.log.Error("the sandbox launcher died; starting another")
 		r.bury(l)
 	}
-	l, err := startLauncher(r.class, r.uidBase, r.uidCount, r.weaker)
+	l, err := startLauncher(r.class, r.users, r.groups, r.weaker)
 	if err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 		s.group = 0
 	}
 	s.do("set hostname", unix.SYS_SETHOSTNAME, "sandbox", len("sandbox"))
-	s.identity(req.UID, *cmp.Or(req.User, &User{taskID, taskID}), l.lastCap, req.Watches)
+	s.identity(req.UID, req.GID, *cmp.Or(req.User, &User{taskID, taskID}), l.lastCap, req.Watches)
 	s.group = ctlNoNewPrivs
 	s.do("set no_new_privs", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	s.rlimits(l.limits, req.OpenFiles)
@@ -164,20 +164,20 @@ func (s *script) stamps() {
 // identity gives up root of the launcher's namespace for a user of its own, and
 // puts that user into a namespace where it is the only one and owns nothing:
 // mounts, network and processes belong to the launcher's namespace.
-func (s *script) identity(uid int, inside User, lastCap int, watches int64) {
+func (s *script) identity(uid, gid int, inside User, lastCap int, watches int64) {
 	s.group = ctlUser
 	// Ubuntu's AppArmor restricts a user namespace whose creator lacks CAP_SYS_ADMIN. The
 	// unshare below resets this bit and drops all capabilities in the launcher's namespace.
 	const noSetuidFixup = 1 << 2
 	s.do("keep capabilities until the unshare", unix.SYS_PRCTL, unix.PR_SET_SECUREBITS, noSetuidFixup)
-	s.do("set group", unix.SYS_SETRESGID, uid, uid, uid)
+	s.do("set group", unix.SYS_SETRESGID, gid, gid, gid)
 	s.do("set user", unix.SYS_SETRESUID, uid, uid, uid)
 	// Files in /proc/self belong to root while a process is not dumpable.
 	s.do("be dumpable for the maps", unix.SYS_PRCTL, unix.PR_SET_DUMPABLE, 1)
 	s.do("unshare the user namespace", unix.SYS_UNSHARE, unix.CLONE_NEWUSER)
 	s.procFile("self/uid_map", fmt.Sprintf("%d %d 1", inside.UID, uid))
 	s.procFile("self/setgroups", "deny")
-	s.procFile("self/gid_map", fmt.Sprintf("%d %d 1", inside.GID, uid))
+	s.procFile("self/gid_map", fmt.Sprintf("%d %d 1", inside.GID, gid))
 	s.watches(watches)
 	s.group = ctlNested
 	s.do("open max_user_namespaces", unix.SYS_OPENAT, rUserSysctl, "max_user_namespaces", unix.O_WRONLY|unix.O_CLOEXEC, 0).into(rFile)

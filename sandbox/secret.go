@@ -67,7 +67,7 @@ func openSecrets() (*os.File, error) {
 
 // fillSecrets writes the files and makes their file system read-only. Unlike a
 // change to the mount, that also works once it is attached in a sandbox.
-func fillSecrets(dir *os.File, secrets []Secret, user int) error {
+func fillSecrets(dir *os.File, secrets []Secret, user User) error {
 	for _, s := range secrets {
 		if err := writeSecret(dir, s, user); err != nil {
 			return err
@@ -84,7 +84,7 @@ func fillSecrets(dir *os.File, secrets []Secret, user int) error {
 	return nil
 }
 
-func writeSecret(dir *os.File, s Secret, user int) error {
+func writeSecret(dir *os.File, s Secret, user User) error {
 	fd, err := unix.Openat(int(dir.Fd()), s.Name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o400)
 	if err != nil {
 		return fmt.Errorf("make the secret %s: %w", s.Name, err)
@@ -94,7 +94,7 @@ func writeSecret(dir *os.File, s Secret, user int) error {
 	if _, err := f.Write(s.Value); err != nil {
 		return fmt.Errorf("write the secret %s: %w", s.Name, err)
 	}
-	if err := f.Chown(user, user); err != nil {
+	if err := f.Chown(user.ids()); err != nil {
 		return fmt.Errorf("give the secret %s to the task's user: %w", s.Name, err)
 	}
 	return nil

@@ -69,7 +69,11 @@ type Spec struct {
 	Overlay      *Overlay // nil is none
 	User         *User    // nil is 1000:1000
 
-	Volume    *Volume  // nil is none
+	Volume *Volume // nil is none
+	// VolumeLayers are host directories that show through Volume, copy-on-write, the
+	// topmost first. They are like Overlay.Layers in all other respects.
+	VolumeLayers []string
+
 	StdinFile *os.File // replaces Stdin; the command gets the descriptor, so it must be on a Volume
 
 	// Proxy, if set, gets a listener on the sandbox's ProxyPort before the command
@@ -101,6 +105,9 @@ type Mount struct {
 	Source   string // absolute host path; symbolic links in it are refused
 	Target   string // absolute path inside; system folders and their contents are refused
 	Writable bool
+	// HostUser, unless it is zero, is one of Config.HostUsers. The whole sandbox then runs
+	// under that account, and Source's permissions apply to it, whatever its owner and file system.
+	HostUser User
 
 	self bool    // Source is this program: for Prove
 	off  control // for tests: leave setuid bits in force, say
@@ -332,7 +339,7 @@ func validMounts(mounts []Mount) error {
 			return err
 		}
 	}
-	return nil
+	return validHostUsers(mounts)
 }
 
 // validTarget checks where something is to be attached, beside the grants

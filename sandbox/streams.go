@@ -44,7 +44,7 @@ func (c *cell) openStreams() (theirs []*os.File, err error) {
 		return nil, err
 	}
 	for i, name := range outputNames {
-		c.outputs[i], c.inputs[i], err = openOutput(name, c.rt.uidBase+c.uid)
+		c.outputs[i], c.inputs[i], err = openOutput(name, c.who.host)
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +54,7 @@ func (c *cell) openStreams() (theirs []*os.File, err error) {
 
 var outputNames = [2]string{"stdout", "stderr"}
 
-func openOutput(name string, uid int) (r, w *os.File, err error) {
+func openOutput(name string, user User) (r, w *os.File, err error) {
 	// Not os.Pipe: it would make the command's end non-blocking too.
 	var p [2]int
 	if err := unix.Pipe2(p[:], unix.O_CLOEXEC); err != nil {
@@ -64,7 +64,7 @@ func openOutput(name string, uid int) (r, w *os.File, err error) {
 	err = unix.SetNonblock(p[0], true)
 	if err == nil {
 		// Programs open /dev/stderr: the pipe must belong to them.
-		err = unix.Fchown(p[1], uid, uid)
+		err = unix.Fchown(p[1], int(user.UID), int(user.GID))
 	}
 	if err != nil {
 		unix.Close(p[0])

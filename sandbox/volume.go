@@ -26,7 +26,7 @@ type Volume struct {
 	mount  *os.File // detached; see stage.attachVolume
 	dir    *os.File // its top directory
 
-	top, root, upper, merged *os.Root
+	top, root, upper, merged, layered *os.Root
 
 	onDisk, persistent bool
 	image              fs.FileInfo // of its file, if it is persistent
@@ -45,7 +45,7 @@ const (
 func NewMemoryVolume(target string, size int64) (*Volume, error) {
 	size = max(size, minScratch) // tmpfs takes 0 as no limit
 	const ownInodes = 3
-	mount, err := openScratch(&Scratch{Bytes: size, Inodes: max(size/4096, 64) + ownInodes}, 0)
+	mount, err := openScratch(&Scratch{Bytes: size, Inodes: max(size/4096, 64) + ownInodes}, User{})
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +217,7 @@ func (v *Volume) Close() error {
 }
 
 func (v *Volume) release() (err error) {
-	for _, root := range []*os.Root{v.merged, v.upper, v.root, v.top} {
+	for _, root := range []*os.Root{v.layered, v.merged, v.upper, v.root, v.top} {
 		if root != nil {
 			err = errors.Join(err, root.Close())
 		}
@@ -227,9 +227,9 @@ func (v *Volume) release() (err error) {
 }
 
 // handOver gives one of the volume's directories and its content to a user.
-func (v *Volume) handOver(dir string, user int) error {
+func (v *Volume) handOver(dir string, user User) error {
 	err := fs.WalkDir(v.top.FS(), dir, func(name string, _ fs.DirEntry, err error) error {
-		return cmp.Or(err, v.top.Lchown(name, user, user))
+		return cmp.Or(err, v.top.Lchown(name, int(user.UID), int(user.GID)))
 	})
 	if err != nil {
 		return fmt.Errorf("give the volume's files to the task's user: %w", err)
@@ -246,6 +246,9 @@ func duplicateFile(f *os.File) (*os.File, error) {
 }
 
 func (s Spec) validVolume() error {
+	if len(s.VolumeLayers) > maxLayers || len(s.VolumeLayers) > 0 && s.Volume == nil {
+		return invalid("VolumeLayers", "need a Volume, and at most %d", maxLayers)
+	}
 	if s.Volume == nil {
 		return nil
 	}

@@ -20,6 +20,7 @@ import (
 type request struct {
 	Kind      string        `json:"kind"`
 	UID       int           `json:"uid"` // within the launcher's user namespace, never 0
+	GID       int           `json:"gid"` // likewise
 	Cgroups   int           `json:"cgroups,omitempty"`
 	Mounts    []mountTarget `json:"mounts,omitempty"`
 	TmpBytes  int64         `json:"tmp_bytes,omitempty"`

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"holdfast/fsm"
+	"holdfast/sandbox"
 )
 
 // Host is what of a node's own files can be granted at all. The node that runs
@@ -22,18 +23,20 @@ type Host struct {
 type hostPath struct {
 	path     string
 	writable bool
+	user     sandbox.User // zero unless the path names one
 }
 
-// NewHost reads paths as in /srv/data, or /srv/out:rw where tasks may write.
+// NewHost reads paths as in /srv/data, /srv/out:rw where tasks may write, or
+// /mnt/lab:rw:user=runner:group=lab where they act as that account.
 // Hidden folders stay out of every grant.
 func NewHost(paths []string, hidden ...string) (*Host, error) {
 	h := &Host{}
 	for _, text := range paths {
-		p, writable := strings.CutSuffix(text, ":rw")
-		if !path.IsAbs(p) || path.Clean(p) != p || strings.Contains(p, ":") {
-			return nil, fmt.Errorf("%q: want a clean absolute path, such as /srv/data or /srv/out:rw", text)
+		p, err := parseHostPath(text)
+		if err != nil {
+			return nil, fmt.Errorf("%q: %w", text, err)
 		}
-		h.paths = append(h.paths, hostPath{p, writable})
+		h.paths = append(h.paths, p)
 	}
 	for _, p := range hidden {
 		h.hidden = append(h.hidden, p)

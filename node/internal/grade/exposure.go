@@ -34,7 +34,8 @@ type NodeOptions struct{ Paths, AllowMissing, EgressAllow []string }
 func (o NodeOptions) inspect() string {
 	require(len(o.AllowMissing) == 0, "sandbox.allow_missing runs tasks without %s", some(o.AllowMissing, ", "))
 	for _, offer := range o.Paths {
-		p, writable := strings.CutSuffix(offer, ":rw")
+		p, options, _ := strings.Cut(offer, ":")
+		writable := slices.Contains(strings.Split(options, ":"), "rw")
 		exposes := func(system string) bool { return p == "/" || strings.HasPrefix(system+"/", p+"/") }
 		inside := func(system string) bool { return strings.HasPrefix(p+"/", system+"/") }
 		require(!slices.ContainsFunc(systemPaths, exposes) && !inside("/root") && !inside("/proc") && !inside("/etc/ssh") && path.Base(p) != ".ssh" &&

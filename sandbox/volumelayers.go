@@ -1,0 +1,60 @@
+package sandbox
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// volumeFilesWorkDir is overlayfs's own directory for Spec.VolumeLayers. A writable root
+// on the same volume has another.
+const volumeFilesWorkDir = "files-overlay"
+
+// addVolumeLayers mounts a volume's files over layers, and returns the path. It leaves
+// the thread with the file system IDs of the sandbox's user.
+func (s *stage) addVolumeLayers(v *Volume, dir string, layers []string, mapping int) (string, error) {
+	if err := v.top.Mkdir(volumeFilesWorkDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	if err := v.handOver(volumeFilesWorkDir, s.user); err != nil {
+		return "", err
+	}
+	lower := make([]string, len(layers))
+	for i, layer := range layers {
+		var err error
+		if lower[i], err = s.attachMapped(layer, roFlags, mapping); err != nil {
+			return "", err
+		}
+	}
+	if err := s.actAsUser(); err != nil {
+		return "", err
+	}
+	// With metacopy, renaming a file or changing its mode does not copy its content.
+	mount, err := newMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
+		{"lowerdir", strings.Join(lower, ":")}, {"upperdir", dir + "/" + volumeFiles}, {"workdir", dir + "/" + volumeFilesWorkDir},
+		{"redirect_dir", "on"}, {"index", "off"}, {"metacopy", "on"},
+	})
+	if err != nil {
+		return "", err
+	}
+	tree, err := s.attach(mount)
+	if err != nil {
+		return "", err
+	}
+	if v.layered != nil { // of a start that failed
+		v.layered.Close()
+	}
+	v.layered, err = os.OpenRoot(tree)
+	return tree, err
+}
+
+// Files gives read access to what the sandbox sees of the volume, with Spec.VolumeLayers,
+// from Start until Close.
+func (v *Volume) Files() *os.Root { return cmp.Or(v.layered, v.root) }
+
+// LayersWork reports whether Runtime.TryVolumes has seen a sandbox write over a layer.
+func LayersWork() bool { return overlayWorked.Load() }
