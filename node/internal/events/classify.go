@@ -40,6 +40,10 @@ func classify(r audit.Record) (client.Event, bool) {
 		e.Type = "access.limited"
 	case r.Outcome == "ok", r.Outcome == "unknown": // a change that timed out may have been applied
 		e.Severity = client.SeverityInfo
+		if r.Action == "save-backup" { // not its other steps, which have that word too
+			e.Type = "backup.accessed"
+			break
+		}
 		for word := range strings.SplitSeq(r.Action, "-") {
 			if e.Type = changeTypes[word]; e.Type != "" {
 				break
