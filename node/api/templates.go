@@ -57,6 +57,9 @@ func (s *server) savedSpec(c *pipeline.Caller, save fsm.WorkspaceSave) (*client.
 	err := fsm.Unmarshal(save.Spec, &stored)
 	spec := specOf(&stored)
 	spec.Name, spec.Command, spec.Inputs, spec.Secrets = "", nil, nil, nil
+	if stored.Durable && stored.Shape.DiskBytes == 0 {
+		spec.DiskBytes = 0 // it had the default size; naming that would reserve it
+	}
 	return spec, err
 }
 
