@@ -27,6 +27,8 @@ func TestInteropDashboardScale(t *testing.T) { inChromium(t, "scale") }
 
 func TestInteropDashboardTeam(t *testing.T) { inChromium(t, "team") }
 
+func TestInteropDashboardAgents(t *testing.T) { inChromium(t, "agents") }
+
 func TestInteropDashboardProblems(t *testing.T) { inChromium(t, "problems") }
 
 // inChromium runs a file of node/internal/ui/web/test against three new nodes.

@@ -29,6 +29,32 @@ export function duration(seconds: number): string {
   return `${number(Math.round((seconds / size) * 10) / 10)} ${unit}`;
 }
 
+const periodUnits = { day: 86400, hour: 3600, minute: 60 };
+
+/** A length of time in full, such as 1 day 12 hours. */
+export function period(seconds: number): string {
+  const parts: string[] = [];
+  let rest = seconds;
+  for (const [unit, size] of Object.entries(periodUnits)) {
+    if (rest >= size) parts.push(count(Math.floor(rest / size), unit));
+    rest %= size;
+  }
+  if (rest || !parts.length) parts.push(count(rest, "second"));
+  return parts.join(" ");
+}
+
+export const runtimeName = (runtime?: string): string => (runtime === "gvisor" ? "gVisor" : runtime || "native");
+
+/** The limits that a spec or a workspace names. */
+export function limitList(of: { resources?: { cpu_millis?: number; memory_bytes?: number }; disk_bytes?: number }): string {
+  const limits = [
+    of.resources?.cpu_millis && count(of.resources.cpu_millis / 1000, "core"),
+    of.resources?.memory_bytes && `${bytes(of.resources.memory_bytes)} of memory`,
+    of.disk_bytes && `${bytes(of.disk_bytes)} for files`,
+  ];
+  return limits.filter(Boolean).join(", ");
+}
+
 /** Converts one of the API's durations, such as 1h30m. */
 export function toSeconds(text = ""): number {
   const units: Record<string, number> = { ms: 0.001, s: 1, m: 60, h: 3600 };

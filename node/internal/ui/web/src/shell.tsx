@@ -6,6 +6,7 @@ import { Button } from "./components/dialog";
 import { connection, lastLive, useLive } from "./live";
 import { Name } from "./names";
 import { Account, Factors, signOut } from "./pages/account";
+import { Backups } from "./pages/backups";
 import { Cluster } from "./pages/cluster";
 import { Alerts, Events } from "./pages/events";
 import { Grade } from "./pages/grade";
@@ -22,7 +23,9 @@ import { Gate } from "./pages/signin";
 import { Images, Storage } from "./pages/storage";
 import { Submit } from "./pages/submit";
 import { TaskPage, Tasks } from "./pages/tasks";
+import { Templates } from "./pages/templates";
 import { Tokens } from "./pages/tokens";
+import { Usage } from "./pages/usage";
 import { Sessions, Users } from "./pages/users";
 import { WorkspacePage } from "./pages/workspace";
 import { Workspaces } from "./pages/workspaces";
@@ -44,8 +47,11 @@ const views: View[] = [
   { group: "Work", path: "jobs", action: "list-jobs", page: Jobs, detail: JobPage },
   { group: "Work", path: "schedules", action: "list-schedules", page: Schedules },
   { group: "Work", path: "workspaces", action: "list-workspaces", page: Workspaces, detail: WorkspacePage },
+  { group: "Work", path: "templates", action: "list-templates", page: Templates },
+  { group: "Work", path: "usage", action: "get-usage-report", page: Usage },
   { group: "Data", path: "images", action: "list-images", page: Images },
   { group: "Data", path: "storage", action: "get-storage", page: Storage },
+  { group: "Data", path: "backups", action: "get-integrity", page: Backups },
   { path: "outputs", action: "list-tasks", page: Tasks, detail: Outputs },
   { path: "nodes", action: "get-cluster", page: Cluster, detail: NodePage },
   { path: "submit", action: "submit-task", page: Submit },

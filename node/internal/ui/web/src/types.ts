@@ -63,6 +63,10 @@ export interface TaskSpec {
   name?: string;
   command?: string[];
   image?: string;
+  runtime?: string;
+  writable?: boolean;
+  allow_hosts?: string[];
+  disk_bytes?: number;
   resources?: { cpu_millis?: number; memory_bytes?: number };
   timeouts?: { run?: string };
   output_limit_bytes?: number;
@@ -99,6 +103,7 @@ export interface Task {
   retry_at?: string;
   waiting?: string;
   job?: string;
+  workspace?: string;
   array_index?: number;
   array_line?: string;
   spec?: TaskSpec;
@@ -124,6 +129,29 @@ export interface Job {
   tasks: JobCounts;
   steps: JobStep[];
   schedule?: string;
+  warnings?: string[];
   submitted_at: string;
   finished_at?: string;
+}
+
+export interface SecurityEvent {
+  time: string;
+  node: string;
+  type: string;
+  severity: string;
+  principal?: string;
+  source?: string;
+  action?: string;
+  target?: string;
+  outcome?: string;
+  detail?: string;
+  probe?: boolean;
+}
+
+export interface Setting {
+  name: string;
+  description: string;
+  value: unknown;
+  default: unknown;
+  overridden: boolean;
 }

@@ -7,11 +7,13 @@ export type Values = Record<string, string>;
 export interface Field {
   name: string;
   label: string;
-  type?: "password" | "number" | "email" | "tel";
+  type?: "password" | "number" | "email" | "tel" | "date";
   value?: string;
   placeholder?: string;
   autoComplete?: string;
   options?: string[];
+  /** What the empty option is called; "any" by default. */
+  blank?: string;
   suggestions?: string[];
   /** Makes it a file picker; see filesOf. */
   pick?: "file" | "files" | "directory";
@@ -31,6 +33,7 @@ export function Input(field: Field) {
   const {
     label,
     options,
+    blank = "any",
     suggestions,
     pick,
     rows,
@@ -62,7 +65,7 @@ export function Input(field: Field) {
         <select {...common}>
           {options.map((o) => (
             <option key={o} value={o}>
-              {o || "any"}
+              {o || blank}
             </option>
           ))}
         </select>

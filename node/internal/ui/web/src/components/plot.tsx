@@ -1,5 +1,6 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
+import { ticks, type Units } from "../ticks";
 import { Empty } from "./basics";
 
 const height = 160;
@@ -9,14 +10,16 @@ interface Props {
   times: string[];
   series: Record<string, (number | undefined)[]>;
   format: (n: number) => string;
-  /** The end of the scale, if it is fixed. */
+  /** The end of the scale, unless a value exceeds it. */
   top?: number;
+  /** By default, those of a number with two decimals. */
+  units?: Units;
 }
 
-function options(element: HTMLElement, { series, format, top }: Props): uPlot.Options {
+function options(element: HTMLElement, { series, format, top, units = { resolution: 0.01 } }: Props): uPlot.Options {
   const axis = { stroke: () => getComputedStyle(element).color, font: "11px system-ui", ticks: { show: false } };
-  const timeLabels: uPlot.Axis.Values = (_, ticks, _axis, _space, step) =>
-    ticks.map((t) =>
+  const timeLabels: uPlot.Axis.Values = (_, splits, _axis, _space, step) =>
+    splits.map((t) =>
       new Date(t * 1000).toLocaleString(
         undefined,
         step >= 86400 ? { month: "short", day: "numeric" } : { timeStyle: step < 60 ? "medium" : "short", hourCycle: "h23" },
@@ -29,10 +32,16 @@ function options(element: HTMLElement, { series, format, top }: Props): uPlot.Op
     width: element.clientWidth,
     height,
     cursor: { y: false, drag: { x: false } },
-    scales: { y: { range: (_, _min, max) => [0, top ?? (max * 1.1 || 1)] } },
+    scales: { y: { range: (_, _min, max) => [0, Math.max(top ?? (max * 1.1 || 1), max, units.resolution)] } },
     axes: [
       { ...axis, size: 26, space: labelSpace, grid: { show: false }, values: timeLabels },
-      { ...axis, size: 54, grid: { stroke: "#8883", width: 1 }, values: (_, ticks) => ticks.map(format) },
+      {
+        ...axis,
+        size: 60,
+        grid: { stroke: "#8883", width: 1 },
+        splits: (_, _axis, _min, max) => ticks(max, units),
+        values: (_, splits) => splits.map(format),
+      },
     ],
     series: [
       {},
@@ -83,5 +92,5 @@ export function Plot(props: Props) {
       .every((v) => v === undefined)
   )
     return <Empty title="Nothing to plot">No task has finished recently.</Empty>;
-  return <Canvas {...props} />;
+  return <Canvas key={props.top} {...props} />;
 }

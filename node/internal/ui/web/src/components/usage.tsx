@@ -58,10 +58,17 @@ function Plots({ id, node }: { id: string; node: string }) {
               times={samples.slice(1).map((s) => s.at)}
               series={{ Cores: samples.slice(1).map((s) => s.cores) }}
               format={number}
+              top={(samples.at(-1)?.cpu_limit_millis ?? 0) / 1000}
             />
           </Card>
           <Card title="Memory now" actions={memory(samples.at(-1))}>
-            <Plot times={samples.map((s) => s.at)} series={{ Memory: samples.map((s) => s.memory_bytes) }} format={bytes} />
+            <Plot
+              times={samples.map((s) => s.at)}
+              series={{ Memory: samples.map((s) => s.memory_bytes) }}
+              format={bytes}
+              top={samples.at(-1)?.memory_limit_bytes}
+              units={{ resolution: 1, binary: true }}
+            />
           </Card>
         </div>
       )}

@@ -119,13 +119,23 @@ function Plots({ samples }: { samples: Sample[] }) {
   return (
     <div class="columns">
       <Card title="Queue depth" note="Tasks">
-        <Plot times={times} format={number} series={{ Queued: column("queued"), Running: column("running") }} />
+        <Plot
+          times={times}
+          format={number}
+          units={{ resolution: 1 }}
+          series={{ Queued: column("queued"), Running: column("running") }}
+        />
       </Card>
       <Card title="Throughput" note="Tasks per second">
         <Plot times={times} format={number} series={{ Finished: column("finished"), Submitted: column("submitted") }} />
       </Card>
       <Card title="Latency" note="From submission to start">
-        <Plot times={times} format={duration} series={{ Median: column("wait_p50"), p95: column("wait_p95") }} />
+        <Plot
+          times={times}
+          format={duration}
+          units={{ resolution: 0.001 }}
+          series={{ Median: column("wait_p50"), p95: column("wait_p95") }}
+        />
       </Card>
     </div>
   );

@@ -8,20 +8,7 @@ import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { param, withQuery } from "../router";
-
-interface SecurityEvent {
-  time: string;
-  node: string;
-  type: string;
-  severity: string;
-  principal?: string;
-  source?: string;
-  action?: string;
-  target?: string;
-  outcome?: string;
-  detail?: string;
-  probe?: boolean;
-}
+import type { SecurityEvent } from "../types";
 
 const filters: Field[] = [
   { name: "severity", label: "Least severity", options: ["", "warning", "critical"] },

@@ -1,6 +1,6 @@
 import { useEffect, useRef } from "preact/hooks";
 import { useCan } from "../access";
-import { Badge, Card, Elapsed, Loaded, Page, Time } from "../components/basics";
+import { Badge, Card, Elapsed, Loaded, Notice, Page, Time } from "../components/basics";
 import { Ask } from "../components/dialog";
 import { Failure } from "../components/failure";
 import type { Field } from "../components/form";
@@ -173,6 +173,9 @@ export function JobPage({ id }: { id: string }) {
       <Loaded from={job}>
         {(j) => (
           <>
+            {j.warnings?.map((text) => (
+              <Notice key={text}>{text}</Notice>
+            ))}
             <Card
               title="Steps"
               note={

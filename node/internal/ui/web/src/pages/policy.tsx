@@ -6,6 +6,8 @@ import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { here, param } from "../router";
+import { describeSetting } from "../settingvalue";
+import type { Setting } from "../types";
 
 type Kind = "policy" | "settings";
 
@@ -137,11 +139,15 @@ export function Policy() {
   );
 }
 
-interface Setting {
-  name: string;
-  description: string;
-  value: unknown;
-  overridden: boolean;
+function Value({ setting: s }: { setting: Setting }) {
+  return (
+    <>
+      <span class="lines" title={JSON.stringify(s.value)}>
+        {describeSetting(s.name, s.value)}
+      </span>
+      {s.overridden && <small>Default: {describeSetting(s.name, s.default)}</small>}
+    </>
+  );
 }
 
 export function Settings() {
@@ -160,6 +166,7 @@ export function Settings() {
           {(d) => (
             <Table
               rows={d.settings}
+              search={(s) => s.name}
               empty="No settings"
               columns={{
                 Setting: (s) => (
@@ -168,7 +175,7 @@ export function Settings() {
                     <small>{s.description}</small>
                   </>
                 ),
-                Value: (s) => <code>{JSON.stringify(s.value)}</code>,
+                Value: (s) => <Value setting={s} />,
               }}
             />
           )}

@@ -10,7 +10,7 @@ import { change } from "../mfa";
 import { go, href } from "../router";
 import type { Workspace } from "./workspaces";
 
-interface Save {
+export interface Save {
   name: string;
   workspace: string;
   owner: string;

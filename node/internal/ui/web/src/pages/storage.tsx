@@ -67,21 +67,34 @@ export function Images() {
   );
 }
 
-type Redundancy = Record<"chunks" | "bytes" | "copies" | "wanted" | "under_replicated" | "unavailable" | "lost", number> & {
-  checked_at: string;
-};
+interface Stored {
+  /** Of the chunks on the servers, and of those that the bucket has lost. */
+  redundancy?: Record<"chunks" | "copies" | "wanted" | "under_replicated" | "unavailable" | "lost", number> & {
+    checked_at: string;
+  };
+  bucket?: { chunks: number; failing: boolean };
+}
 
-function Copies({ of: r }: { of?: Redundancy }) {
+function Copies({ of: { redundancy: r, bucket } }: { of: Stored }) {
   if (!r) return <Notice>The copies have not been counted yet.</Notice>;
+  const onServers = r.chunks - r.lost;
   return (
     <>
-      {r.lost > 0 && <Notice tone="bad">No server holds {count(r.lost, "chunk")}. Restore them from a backup.</Notice>}
+      {bucket?.failing && <Notice tone="bad">A server cannot use the S3 bucket.</Notice>}
+      {r.lost > 0 && (
+        <Notice tone="bad">
+          {bucket ? "Neither a server nor the bucket holds" : "No server holds"} {count(r.lost, "chunk")}. Restore them from a
+          backup.
+        </Notice>
+      )}
       {r.unavailable > 0 && <Notice tone="bad">{count(r.unavailable, "chunk")} cannot be read until a server returns.</Notice>}
       {r.under_replicated > 0 && <Notice>There are too few copies of {count(r.under_replicated, "chunk")}.</Notice>}
       <Facts
         of={{
-          Stored: `${bytes(r.bytes)} in ${count(r.chunks, "chunk")}`,
-          Copies: r.chunks && `Each chunk is on at least ${count(r.copies, "server")}; ${r.wanted} wanted`,
+          "On the servers": onServers
+            ? `${count(onServers, "chunk")}, each on at least ${count(r.copies, "server")}; ${r.wanted} wanted`
+            : "Nothing",
+          "In S3": bucket && `${count(bucket.chunks, "chunk")}, each stored once: they are as safe as the bucket is`,
           Checked: <Time at={r.checked_at} />,
         }}
       />
@@ -92,7 +105,7 @@ function Copies({ of: r }: { of?: Redundancy }) {
 export function Storage() {
   const can = useCan();
   const usage = useLive<{ backend: string; used_bytes: number; quota_bytes: number }>("/v1/storage");
-  const cluster = useLive<{ redundancy?: Redundancy }>(can("get-cluster") && "/v1/cluster");
+  const cluster = useLive<Stored>(can("get-cluster") && "/v1/cluster");
   return (
     <Page
       title="Storage"
@@ -113,16 +126,17 @@ export function Storage() {
       <Loaded from={usage}>
         {(u) => (
           <div class="stats">
-            <Stat label="Used in this namespace" value={bytes(u.used_bytes)}>
+            <Stat label="Counted against this namespace's quota" value={bytes(u.used_bytes)}>
               {u.quota_bytes ? <Meter used={u.used_bytes} limit={u.quota_bytes} format={bytes} /> : "No quota"}
+              <p class="muted">A chunk counts as at least 64 KiB, so this can exceed the size of the files.</p>
             </Stat>
             <Stat label="New files go to" value={u.backend === "s3" ? "An S3 bucket" : "The servers' disks"} />
           </div>
         )}
       </Loaded>
       {can("get-cluster") && (
-        <Card title="Redundancy" note="Of the files on the servers' disks, in all namespaces">
-          <Loaded from={cluster}>{(c) => <Copies of={c.redundancy} />}</Loaded>
+        <Card title="Redundancy" note="Of the files of all namespaces, which are stored in chunks of up to 4 MB">
+          <Loaded from={cluster}>{(c) => <Copies of={c} />}</Loaded>
         </Card>
       )}
     </Page>

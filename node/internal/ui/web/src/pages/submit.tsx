@@ -36,12 +36,17 @@ const fileFields = (hint: string): Field[] => [
   },
 ];
 
-/** The limits, image, variables and secrets of a task or a workspace. */
+/** The limits, image, hosts, variables and secrets of a task, a workspace or a template. */
 export function useSandboxFields(): Field[] {
   const images = useLive<{ images: { name: string }[] }>(useCan()("list-images") && "/v1/images").data?.images;
+  const choice = { blank: "default", optional: true, half: true };
   const lines = { rows: 2, optional: true, half: true };
   return [
     ...resourceFields.map((f) => (f.name === "image" ? { ...f, suggestions: images?.map((i) => i.name) } : f)),
+    { ...choice, name: "runtime", label: "Runtime", options: ["", "gvisor"], hint: "gVisor gives it a kernel of its own." },
+    { ...choice, name: "root", label: "Root file system", options: ["", "writable"], hint: "Read-only by default." },
+    { name: "disk", label: "Disk in GiB", type: "number", min: 0.01, placeholder: "default", optional: true, half: true },
+    { name: "hosts", label: "Allowed hosts", placeholder: "pypi.org, github.com:22", optional: true, half: true },
     { ...lines, name: "env", label: "Variables", placeholder: "NAME=value", hint: "One on each line." },
     {
       ...lines,
@@ -74,6 +79,10 @@ export function specOf(v: Values): TaskSpec & { env?: object; use_secrets?: obje
     name: v.name,
     command: v.command ? ["/bin/sh", "-c", v.command] : undefined,
     image: v.image,
+    runtime: v.runtime || undefined,
+    writable: v.root ? true : undefined,
+    disk_bytes: v.disk ? Math.round(Number(v.disk) * 2 ** 10) * 2 ** 20 : undefined,
+    allow_hosts: v.hosts ? commaList(v.hosts) : undefined,
     resources: { cpu_millis: Math.round(Number(v.cpu) * 1000), memory_bytes: Math.round(Number(v.memory) * 2 ** 20) },
     timeouts: { run: v.timeout || undefined },
     outputs: v.outputs ? commaList(v.outputs) : undefined,

@@ -7,14 +7,16 @@ import { Failure, outcome } from "../components/failure";
 import type { Field } from "../components/form";
 import { Log } from "../components/log";
 import { Filters, filterValues, isFiltered, Pager, searchField, Table } from "../components/table";
+import { TaskTimeline } from "../components/timeline";
 import { LiveUsage } from "../components/usage";
-import { bytes, commandLine, count, duration, labelList, number, toSeconds, words } from "../format";
+import { bytes, commandLine, count, duration, labelList, number, runtimeName, toSeconds, words } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { href, param, withQuery } from "../router";
 import { useStore } from "../store";
 import type { Task } from "../types";
+import { StopWorkspace } from "./workspace";
 
 export const taskStateField: Field = {
   name: "state",
@@ -44,6 +46,11 @@ function Hint() {
 }
 
 const runTime = (t: Task) => t.state !== "queued" && <Elapsed from={t.started_at} to={t.finished_at} />;
+
+function partOf({ job, workspace }: Task) {
+  if (workspace) return <a href={href(`workspaces/${workspace}`)}>workspace</a>;
+  return job && <a href={href(`jobs/${job}`)}>{job}</a>;
+}
 
 export function Tasks() {
   // Specs label the unnamed tasks, but can make a page too large to watch.
@@ -90,7 +97,7 @@ export function Tasks() {
                   ),
                   State: (t) => <Badge of={t.state} />,
                   Result: outcome,
-                  Job: (t) => t.job && <a href={href(`jobs/${t.job}`)}>{t.job}</a>,
+                  "Part of": partOf,
                   Owner: (t) => <Name of={t.owner} />,
                   Node: (t) => t.node && <Name of={t.node} />,
                   Submitted: (t) => <Time at={t.submitted_at} />,
@@ -106,7 +113,7 @@ export function Tasks() {
   );
 }
 
-function Usage({ task: { spec, result, state, started_at } }: { task: Task }) {
+function Usage({ task: { spec, result, state, started_at, workspace } }: { task: Task }) {
   const now = useStore(clock);
   // The result of a running task is that of its previous attempt.
   const usage = state !== "running" && result?.usage.wall_seconds ? result.usage : undefined;
@@ -124,7 +131,8 @@ function Usage({ task: { spec, result, state, started_at } }: { task: Task }) {
           ),
           "Peak memory": against(usage?.memory_peak_bytes, spec?.resources?.memory_bytes, bytes),
           "Run time": against(usage?.wall_seconds ?? elapsed, toSeconds(spec?.timeouts?.run), duration),
-          Output: against(usage && result && result.stdout_bytes + result.stderr_bytes, spec?.output_limit_bytes, bytes),
+          Output:
+            !workspace && against(usage && result && result.stdout_bytes + result.stderr_bytes, spec?.output_limit_bytes, bytes),
         }}
       />
     </Card>
@@ -143,6 +151,17 @@ async function downloadOutputs(id: string): Promise<void> {
 
 function Actions({ task: t }: { task: Task }) {
   const can = useCan();
+  if (t.workspace) {
+    // Cancelling would skip the last save, and a copy of the spec could not run.
+    return (
+      <>
+        {!t.finished_at && can("stop-workspace", t.owner) && <StopWorkspace name={t.workspace} label="Stop workspace" />}
+        <a class="button primary" href={href(`workspaces/${t.workspace}`)}>
+          Open workspace
+        </a>
+      </>
+    );
+  }
   if (!t.finished_at) {
     return (
       can("cancel-task", t.owner) && (
@@ -213,8 +232,12 @@ export function TaskPage({ id }: { id: string }) {
               <Card title="Details">
                 <Facts
                   of={{
-                    Command: <code>{commandLine(t.spec?.command)}</code>,
+                    Workspace: t.workspace && <a href={href(`workspaces/${t.workspace}`)}>{t.workspace}</a>,
+                    Command: !t.workspace && <code>{commandLine(t.spec?.command)}</code>,
                     Image: t.spec?.image,
+                    Runtime: runtimeName(t.spec?.runtime),
+                    Owner: <Name of={t.owner} />,
+                    Node: t.node && <Name of={t.node} />,
                     Result: outcome(t),
                     Job: t.job && (
                       <>
@@ -223,16 +246,6 @@ export function TaskPage({ id }: { id: string }) {
                       </>
                     ),
                     Item: t.array_line && <code>{t.array_line}</code>,
-                    Submitted: (
-                      <>
-                        <Time at={t.submitted_at} /> by <Name of={t.owner} />
-                      </>
-                    ),
-                    Started: t.started_at && (
-                      <>
-                        <Time at={t.started_at} /> on <Name of={t.node ?? ""} />
-                      </>
-                    ),
                     Attempts:
                       t.attempt > 1 ? `${t.attempt} (${t.failures ?? 0} failed, ${t.lost ?? 0} lost with their node)` : t.attempt,
                     Labels: labelList(t.spec?.labels),
@@ -241,8 +254,9 @@ export function TaskPage({ id }: { id: string }) {
               </Card>
               <Usage task={t} />
             </div>
-            {can("get-output", t.owner) && <Log task={t} />}
+            {!t.workspace && can("get-output", t.owner) && <Log task={t} />}
             <LiveUsage task={t} />
+            <TaskTimeline task={t} />
             {t.result?.egress && (
               <Card title="Network">
                 <Table

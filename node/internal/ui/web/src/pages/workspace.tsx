@@ -4,7 +4,7 @@ import { Badge, Card, Empty, Facts, Loaded, Notice, Page, Tabs, Time } from "../
 import { Ask, Button } from "../components/dialog";
 import { Terminal } from "../components/terminal";
 import { LiveUsage } from "../components/usage";
-import { bytes, count, duration, toSeconds } from "../format";
+import { duration, labelList, limitList, runtimeName, toSeconds } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
@@ -12,34 +12,35 @@ import { go, href, param } from "../router";
 import { Files, Previews, Processes } from "./inside";
 import { nameField, Saves } from "./saves";
 import type { Workspace } from "./workspaces";
+import { WorkspaceTimeline } from "./workspacetimeline";
 
 function Details({ workspace: w }: { workspace: Workspace }) {
-  const limits = [
-    w.resources?.cpu_millis && count(w.resources.cpu_millis / 1000, "core"),
-    w.resources?.memory_bytes && `${bytes(w.resources.memory_bytes)} of memory`,
-    w.disk_bytes && `${bytes(w.disk_bytes)} for files`,
-  ];
   return (
     <>
-      <Card title="Details">
-        <Facts
-          of={{
-            Owner: <Name of={w.owner} />,
-            Image: w.image,
-            Limits: limits.filter(Boolean).join(", "),
-            Node: w.node && <Name of={w.node} />,
-            Task: <a href={href(`tasks/${w.task}`)}>{w.task}</a>,
-            "Idle timeout": duration(toSeconds(w.idle_timeout)),
-            Deadline: w.deadline && (
-              <>
-                {w.on_deadline} <Time at={w.deadline} />
-              </>
-            ),
-            "Last save": w.saved_at ? <Time at={w.saved_at} /> : "never",
-            "Unsaved since": w.unsaved_since && <Time at={w.unsaved_since} />,
-          }}
-        />
-      </Card>
+      <div class="columns">
+        <Card title="Details">
+          <Facts
+            of={{
+              Owner: <Name of={w.owner} />,
+              Image: w.image,
+              Runtime: runtimeName(w.runtime),
+              Limits: limitList(w),
+              Labels: labelList(w.labels),
+              Node: w.node && <Name of={w.node} />,
+              Task: <a href={href(`tasks/${w.task}`)}>{w.task}</a>,
+              "Idle timeout": duration(toSeconds(w.idle_timeout)),
+              Deadline: w.deadline && (
+                <>
+                  {w.on_deadline} <Time at={w.deadline} />
+                </>
+              ),
+              "Last save": w.saved_at ? <Time at={w.saved_at} /> : "never",
+              "Unsaved since": w.unsaved_since && <Time at={w.unsaved_since} />,
+            }}
+          />
+        </Card>
+        <WorkspaceTimeline workspace={w} />
+      </div>
       <LiveUsage task={{ id: w.task, node: w.node, state: w.state }} />
     </>
   );
@@ -62,6 +63,18 @@ const tabs: Tab[] = [
   { name: "Saves", action: "list-workspace-saves", view: ({ workspace }) => <Saves of={workspace} /> },
 ];
 
+export function StopWorkspace({ name, label }: { name: string; label?: string }) {
+  return (
+    <Ask
+      label={label}
+      verb="Stop"
+      title={`Stop ${name}?`}
+      text="Its files are saved, and its processes end."
+      submit={() => change("POST", `/v1/workspaces/${name}/stop`)}
+    />
+  );
+}
+
 function Actions({ workspace: w }: { workspace: Workspace }) {
   const can = useCan();
   const base = `/v1/workspaces/${w.name}`;
@@ -70,14 +83,7 @@ function Actions({ workspace: w }: { workspace: Workspace }) {
     <>
       {w.state === "stopped" && may("start") && <Button run={() => change("POST", `${base}/start`, {})}>Start</Button>}
       {w.state === "running" && may("save") && <Button run={() => change("POST", `${base}/save`)}>Save</Button>}
-      {w.state !== "stopped" && may("stop") && (
-        <Ask
-          verb="Stop"
-          title={`Stop ${w.name}?`}
-          text="Its files are saved, and its processes end."
-          submit={() => change("POST", `${base}/stop`)}
-        />
-      )}
+      {w.state !== "stopped" && may("stop") && <StopWorkspace name={w.name} />}
       {may("fork") && (
         <Ask
           verb="Fork"

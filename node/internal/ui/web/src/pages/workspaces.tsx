@@ -2,19 +2,25 @@ import { useState } from "preact/hooks";
 import { useCan } from "../access";
 import { Badge, Card, Loaded, Page, Time } from "../components/basics";
 import { Ask, Button, openDialog } from "../components/dialog";
-import { Form, type Values } from "../components/form";
+import { type Field, Form, type Values } from "../components/form";
 import { Table } from "../components/table";
-import { duration, toSeconds, words } from "../format";
+import { duration, runtimeName, toSeconds, words } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { href } from "../router";
-import { Saves } from "./saves";
+import { nameField, Saves } from "./saves";
 import { commandField, specOf, useSandboxFields } from "./submit";
+import { useTemplates } from "./templates";
 
 export interface Workspace {
   name: string;
+  namespace: string;
   owner: string;
+  created_at: string;
+  attempt: number;
+  runtime?: string;
+  labels?: Record<string, string>;
   state: string;
   task: string;
   node?: string;
@@ -69,26 +75,31 @@ function Exec({ name }: { name: string }) {
   );
 }
 
+function Create() {
+  const templates = useTemplates().data?.templates ?? [];
+  const fields: Field[] = [
+    { ...nameField, name: "workspace", half: true },
+    {
+      name: "template",
+      label: "Template",
+      options: ["", ...templates.map((t) => t.name)],
+      blank: "none",
+      optional: true,
+      half: true,
+      hint: "It gives the defaults of the fields below.",
+    },
+    ...useSandboxFields(),
+  ];
+  const create = (v: Values, key: string) =>
+    change("POST", "/v1/workspaces", { name: v.workspace, template: v.template || undefined, spec: specOf(v) }, key);
+  return <Ask primary verb="Create workspace" title="New workspace" fields={fields} submit={create} />;
+}
+
 export function Workspaces() {
   const can = useCan();
-  const sandboxFields = useSandboxFields();
   const list = useLive<{ workspaces: Workspace[] }>("/v1/workspaces");
   return (
-    <Page
-      title="Workspaces"
-      note="Long-lived sandboxes"
-      actions={
-        can("create-workspace") && (
-          <Ask
-            primary
-            verb="Create workspace"
-            title="New workspace"
-            fields={[{ name: "workspace", label: "Name" }, ...sandboxFields]}
-            submit={(v, key) => change("POST", "/v1/workspaces", { name: v.workspace, spec: specOf(v) }, key)}
-          />
-        )
-      }
-    >
+    <Page title="Workspaces" note="Long-lived sandboxes" actions={can("create-workspace") && <Create />}>
       <Card>
         <Loaded from={list}>
           {(d) => (
@@ -99,7 +110,12 @@ export function Workspaces() {
               empty="No workspaces yet"
               hint="A workspace keeps its files from one command to the next."
               columns={{
-                Workspace: (w) => <a href={href(`workspaces/${w.name}`)}>{w.name}</a>,
+                Workspace: (w) => (
+                  <>
+                    <a href={href(`workspaces/${w.name}`)}>{w.name}</a>
+                    {w.runtime && <small>{runtimeName(w.runtime)}</small>}
+                  </>
+                ),
                 State: (w) => (
                   <>
                     <Badge of={w.state} />
