@@ -149,7 +149,8 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 
 func (m *machine) fail(t *task, reason EndReason) {
 	t.failures++
-	if t.failures > t.shape.RetryLimit {
+	m.noteNodeFailure(t)
+	if t.failures > t.shape.RetryLimit || !t.shape.retries(t.result) {
 		m.finish(t, Failed, reason)
 		return
 	}

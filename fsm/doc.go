@@ -56,7 +56,7 @@
 // counts toward RetryLimit and waits for the backoff, or are lost with their
 // worker (loss, restart, removal, shutdown), which counts toward
 // MaxLostAttempts alone. The wait in the queue is counted over all attempts;
-// the backoff is no part of it.
+// the backoff is no part of it. With RetryExitCodes, any other failure is final.
 //
 // Terminal tasks are kept for readers, the newest FinishedKept of them.
 //

@@ -38,6 +38,10 @@ type StepProgress struct {
 	Failed    int       `cbor:"7,keyasint,omitempty"`
 	Cancelled int       `cbor:"8,keyasint,omitempty"`
 	FirstLoss string    `cbor:"9,keyasint,omitempty"` // describes the first task that did not succeed
+
+	// From RerunLevel.
+	Sparse  bool          `cbor:"125,keyasint,omitempty"` // reopened in part: only empty positions get a task
+	Failing []FailingNode `cbor:"126,keyasint,omitempty"`
 }
 
 // activeJob indexes an unfinished job by namespace, oldest first.
@@ -181,6 +185,7 @@ func (m *machine) cancelJob(j Job, reason string) Result {
 	return Result{}
 }
 
+// retryJob leaves stale results in place, and must stay so for old logs. RerunJob replaces it.
 func (m *machine) retryJob(j Job) Result {
 	if j.State == Succeeded {
 		return refuse(CodeConflict, "job %s succeeded, so there is nothing to retry", j.ID)

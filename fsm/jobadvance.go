@@ -68,7 +68,7 @@ func (m *machine) nextMove(j *Job, step int) (move stepMove) {
 		move = stepMove{end: Failed, reason: fmt.Sprintf("stopped at the failure limit of %d; %s", plan.MaxFailures, s.FirstLoss)}
 	case left > 0:
 		move.release = m.releasable(j.Plan.Namespace, plan, s.Active, left)
-		if plan.byElement() {
+		if j.startsInAnyOrder(step) {
 			scan := m.scanEach(j, step, move.release)
 			move.release, move.pass = len(scan.ready), scan.next > s.Next
 		}
@@ -206,7 +206,7 @@ func (m *machine) releaseTasks(j *Job, step, n int) {
 	}
 	positions := m.openPositions(ref, s.Next, n)
 	next := positions[n-1] + 1
-	if plan.byElement() {
+	if j.startsInAnyOrder(step) {
 		positions, next = m.scanEach(j, step, n).ready, s.Next
 	}
 	subs := make([]Submission, n)
@@ -239,6 +239,7 @@ func (m *machine) jobTaskFinished(t *task) {
 	switch t.state {
 	case Succeeded:
 		s.Succeeded++
+		s.Failing = afterSuccess(s.Failing, t.last)
 	case Cancelled:
 		s.Cancelled++
 	default:

@@ -65,7 +65,7 @@ func (m *machine) scanEach(j *Job, step, limit int) eachScan {
 	}
 	for position, t := range jobElements(m.tables, StepRef{j.ID, step}, from) {
 		switch i := position - from; {
-		case i == len(status):
+		case i == len(status), position > scan.next && len(scan.ready) >= limit:
 			return scan
 		case position == scan.next && t.ID != 0:
 			scan.next++
@@ -112,17 +112,8 @@ var CmdRetryJobWith = DefineCommand(150, "retry_job_with", 3, func(tx *Tx, c *Re
 	if !ok || len(c.Specs) != len(j.Steps) {
 		return refuse(CodeNotFound, "job %s is unknown or no longer retained", c.ID)
 	}
-	before := j.Plan.cost()
-	j.Plan.Steps = slices.Clone(j.Plan.Steps)
-	for i, spec := range c.Specs {
-		if len(spec) > 0 {
-			j.Plan.Steps[i].Spec = spec
-		}
+	if r := tx.replaceSpecs(&j, c.Specs); r.Code != OK {
+		return r
 	}
-	if err := j.Plan.Validate(); err != nil {
-		return refuse(CodeInvalid, "%v", err)
-	}
-	ledger, _ := jobLedgers.Get(tx, jobLedgerKey)
-	jobLedgers.Put(tx, jobLedger{ledger.Last, ledger.Cost + j.Plan.cost() - before})
 	return tx.retryJob(j)
 })

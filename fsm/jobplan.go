@@ -35,7 +35,7 @@ func ParseJobID(s string) (JobID, error) {
 	return JobID(n), nil
 }
 
-// JobPlan is the part of a job that never changes.
+// JobPlan is what a job is to run. Only its steps' specs and MaxParallel can change.
 type JobPlan struct {
 	Name      string     `cbor:"1,keyasint,omitempty"`
 	Namespace string     `cbor:"2,keyasint"`

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 )
 
 // modelTask is a task as the naive model keeps it: no lists, no timers.
@@ -85,8 +86,9 @@ func (m *model) loseTask(t *modelTask, due int64) {
 	m.back(t, due, false)
 }
 
-func (m *model) failTask(t *modelTask, held bool) {
-	if t.failures++; t.failures > t.shape.RetryLimit {
+func (m *model) failTask(t *modelTask, code int32, held bool) {
+	unlisted := t.shape.RetryExitCodes != nil && !slices.Contains(t.shape.RetryExitCodes, code)
+	if t.failures++; t.failures > t.shape.RetryLimit || unlisted {
 		m.end(t, Failed)
 		return
 	}
@@ -127,7 +129,7 @@ func (m *model) tick() {
 		id := TaskID(i + 1)
 		if t.state == Running && t.shape.RunTimeout > 0 && t.started+int64(t.shape.RunTimeout+RunTimeoutGrace) <= m.now {
 			m.nodes[t.node].zombies[key(id, t.attempt)] = t
-			m.failTask(t, true)
+			m.failTask(t, 124, true)
 		}
 		if t.state == Queued && !t.ready && t.due <= m.now && !m.held(id) {
 			t.ready = true

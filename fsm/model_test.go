@@ -19,6 +19,12 @@ var shapes = []Shape{
 	{CPUMillis: 500, Priority: 10, Labels: []Label{{"app", "x"}}},
 }
 
+// modelShapes are the shapes, which golden files depend on, and newer ones.
+var modelShapes = slices.Concat(shapes, []Shape{
+	{CPUMillis: 500, RunTimeout: 10 * time.Second, RetryLimit: 2, RetryExitCodes: []int32{2}},
+	{CPUMillis: 500, RunTimeout: 10 * time.Second, RetryLimit: 2, RetryExitCodes: []int32{1, 124}},
+})
+
 // walk drives a state and the model side by side.
 type walk struct {
 	*rig
@@ -38,7 +44,7 @@ func anyNode(t *rapid.T) NodeID { return rapid.SampledFrom([]NodeID{"n1", "n2"})
 func (w *walk) Submit(t *rapid.T) {
 	sub := Submit{}
 	for range rapid.IntRange(1, 3).Draw(t, "count") {
-		s := rapid.SampledFrom(shapes).Draw(t, "shape")
+		s := rapid.SampledFrom(modelShapes).Draw(t, "shape")
 		sub.Tasks = append(sub.Tasks, Submission{Shape: s, Spec: spec(w.t, "m")})
 		w.m.tasks = append(w.m.tasks, &modelTask{shape: s, state: Queued, due: w.now, ready: true})
 	}
@@ -87,7 +93,7 @@ func (w *walk) Report(t *rapid.T) {
 	}
 	attempt := max(1, mt.attempt) - uint32(rapid.SampledFrom([]int{0, 0, 0, 1}).Draw(t, "back"))
 	reason := rapid.SampledFrom([]EndReason{EndExit, EndExit, EndSignal, EndLost, EndShutdown}).Draw(t, "reason")
-	code := rapid.Int32Range(0, 1).Draw(t, "code")
+	code := rapid.Int32Range(0, 2).Draw(t, "code")
 	zombie := n.zombies[key(id, attempt)]
 	want := zombie == nil && mt.state == Running && mt.node == nid && mt.attempt == attempt
 	res := w.ok(CmdReport, Report{Node: nid, Incarnation: n.incarnation,
@@ -104,8 +110,10 @@ func (w *walk) Report(t *rapid.T) {
 		w.m.loseTask(mt, w.now)
 	case reason == EndExit && code == 0:
 		w.m.end(mt, Succeeded)
+	case reason == EndExit:
+		w.m.failTask(mt, code, false)
 	default:
-		w.m.failTask(mt, false)
+		w.m.failTask(mt, -1, false)
 	}
 }
 

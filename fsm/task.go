@@ -108,6 +108,9 @@ type Shape struct {
 	// host's path: see Meets. Unlike Abilities, the submitter does not write them.
 	Needs []string `cbor:"105,keyasint,omitempty" level:"4,placement"`
 
+	// RetryExitCodes, if set, are the only failures that are retried.
+	RetryExitCodes []int32 `cbor:"125,keyasint,omitempty" level:"4,retry_exit_codes"`
+
 	// The limits of a durable workspace, which reserves less: see Bursting.
 	BurstCPUMillis   uint32 `cbor:"53,keyasint,omitempty" level:"3,workspace"`
 	BurstMemoryBytes uint64 `cbor:"54,keyasint,omitempty" level:"3,workspace"`
@@ -162,6 +165,8 @@ type Spec struct {
 
 	AllowHosts  []string     `cbor:"34,keyasint,omitempty" level:"2,allow_hosts"`
 	Credentials []Credential `cbor:"35,keyasint,omitempty" level:"2,credentials"`
+
+	Resume bool `cbor:"126,keyasint,omitempty" level:"4,resume"` // an attempt starts with the outputs of the one before
 
 	KeepTmp bool `cbor:"95,keyasint,omitempty" level:"4,keep_tmp"` // of a workspace
 

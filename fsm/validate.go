@@ -23,6 +23,8 @@ func (s *Shape) Validate() error {
 		return fmt.Errorf("unknown on_lost %d", s.OnLost)
 	case s.RetryLimit > maxRetryLimit:
 		return fmt.Errorf("retry limit is too high: %d (max %d)", s.RetryLimit, maxRetryLimit)
+	case len(s.RetryExitCodes) > MaxExitCode:
+		return fmt.Errorf("too many exit codes to retry: %d (max %d)", len(s.RetryExitCodes), MaxExitCode)
 	case len(s.Constraints) > maxConstraints:
 		return fmt.Errorf("too many constraints: %d (max %d)", len(s.Constraints), maxConstraints)
 	}

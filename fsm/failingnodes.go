@@ -1,0 +1,156 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// failingStreak is how many attempts of an array must fail in a row on a node before
+	// the array avoids it.
+	failingStreak = 3
+	// The first pause is short, because a few bad items can meet on a good node. Each
+	// further failure doubles it.
+	firstNodePause = time.Second
+	lastNodePause  = 10 * time.Minute
+	// maxFailingNodes bounds a step's list. If it is full, the command is to blame.
+	maxFailingNodes = 16
+	// elsewhereWait is how long a task waits for other nodes whose work does not move.
+	elsewhereWait = 30 * time.Second
+)
+
+// FailingNode is a node on which the latest attempts of an array have all failed.
+type FailingNode struct {
+	Node      NodeID `cbor:"1,keyasint"`
+	Failures  int    `cbor:"2,keyasint"`
+	Elsewhere int    `cbor:"3,keyasint,omitempty"` // successes on other nodes since the first of them
+	LastAt    int64  `cbor:"4,keyasint"`
+}
+
+// Suspect reports whether the node, rather than the command, seems to be at fault.
+func (f FailingNode) Suspect() bool { return f.Failures >= failingStreak && f.Elsewhere >= 2 }
+
+func (f FailingNode) pausedUntil() int64 {
+	return f.LastAt + int64(min(backoff(firstNodePause, uint32(f.Failures-failingStreak+1)), lastNodePause))
+}
+
+// noteNodeFailure counts a task's failed attempt against its node.
+func (m *machine) noteNodeFailure(t *task) {
+	ref := t.shape.Step
+	if ref.Job == 0 || m.cluster.Level < RerunLevel {
+		return
+	}
+	j, ok := m.editJob(ref.Job)
+	if !ok || ref.Step < 0 || ref.Step >= len(j.Steps) || len(j.Plan.Steps[ref.Step].Array) == 0 {
+		return
+	}
+	nodes := slices.Clone(j.Steps[ref.Step].Failing)
+	at := slices.IndexFunc(nodes, func(f FailingNode) bool { return f.Node == t.last })
+	if at < 0 {
+		if len(nodes) == maxFailingNodes {
+			return
+		}
+		at = len(nodes)
+		nodes = append(nodes, FailingNode{Node: t.last})
+	}
+	nodes[at].Failures++
+	nodes[at].LastAt = m.now
+	j.Steps[ref.Step].Failing = nodes
+	Jobs.Put(m, j)
+}
+
+// afterSuccess returns a step's failing nodes once one of its tasks has succeeded on a node.
+func afterSuccess(nodes []FailingNode, on NodeID) (still []FailingNode) {
+	for _, f := range nodes {
+		if f.Node != on {
+			f.Elsewhere++
+			still = append(still, f)
+		}
+	}
+	return still
+}
+
+// renewSuspects returns the nodes that a retry of the job should avoid from the start.
+func renewSuspects(nodes []FailingNode, now int64) (suspects []FailingNode) {
+	for _, f := range nodes {
+		if f.Suspect() {
+			f.LastAt = now
+			suspects = append(suspects, f)
+		}
+	}
+	return suspects
+}
+
+// NodesToAvoid returns the nodes on which a ready task should not start now: the one
+// where it has just failed, and those where its array keeps failing. It returns none
+// unless another node is worth waiting for. This is advice to the scheduler, which no
+// command enforces.
+func (s *State) NodesToAvoid(id TaskID, now int64) []NodeID {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	t := s.m.tasks.get(id)
+	if t == nil || !t.ready || t.shape.BurstCPUMillis != 0 { // a workspace follows its files
+		return nil
+	}
+	var failedOn []NodeID
+	if t.failures > 0 && t.result != nil && t.result.Reason != EndLost && t.result.Reason != EndShutdown {
+		failedOn = []NodeID{t.last}
+	}
+	for _, avoid := range [][]NodeID{append(s.m.failingNodes(t, now), failedOn...), failedOn} {
+		if len(avoid) > 0 && s.m.worthWaiting(t, avoid, now) {
+			return avoid
+		}
+	}
+	return nil
+}
+
+// failingNodes returns the nodes that a task avoids because of its array. After its
+// pause a node gets another chance, but not with a task that has failed before.
+func (m *machine) failingNodes(t *task, now int64) (nodes []NodeID) {
+	ref := t.shape.Step
+	if ref.Job == 0 {
+		return nil
+	}
+	j, _ := Jobs.Get(m, ref.Job.Key())
+	if ref.Step < 0 || ref.Step >= len(j.Steps) || len(j.Steps[ref.Step].Failing) == maxFailingNodes {
+		return nil
+	}
+	for _, f := range j.Steps[ref.Step].Failing {
+		if f.Failures >= failingStreak && (t.failures > 0 || now < f.pausedUntil()) {
+			nodes = append(nodes, f.Node)
+		}
+	}
+	return nodes
+}
+
+// worthWaiting reports whether a node outside avoid can be expected to take a task.
+func (m *machine) worthWaiting(t *task, avoid []NodeID, now int64) bool {
+	waited := durationBetween(t.dueAt, now)
+	if limit := t.shape.QueueTimeout; limit > 0 && time.Duration(t.waited)+waited > limit/2 {
+		return false
+	}
+	return slices.ContainsFunc(m.nodeOrder, func(n *node) bool {
+		if slices.Contains(avoid, n.id) || !m.couldRun(n, &t.shape.Shape) {
+			return false
+		}
+		return waited < elsewhereWait || n.hasRoom(&t.shape.Shape) || n.makesWayFor(t, now)
+	})
+}
+
+// couldRun reports whether a node would take a task if it were idle.
+func (m *machine) couldRun(n *node, s *Shape) bool {
+	return n.takesTasks() && s.CPUMillis <= n.desc.CPUMillis && s.MemoryBytes <= n.desc.MemoryBytes &&
+		s.Fits(n.desc.Labels, n.desc.Abilities) && m.workerDisk(n).Holds(s, 0)
+}
+
+// makesWayFor reports whether a busy node runs a task of the same step, or has just
+// started one from the same line. Either will leave space of the right size.
+func (n *node) makesWayFor(t *task, now int64) bool {
+	for other := n.running.tail; other != nil; other = other.prev {
+		sameStep := t.shape.Step.Job != 0 && other.shape.Step == t.shape.Step
+		if sameStep || other.shape.class == t.shape.class && durationBetween(other.startedAt, now) < elsewhereWait {
+			return true
+		}
+	}
+	return false
+}

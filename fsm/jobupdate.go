@@ -1,0 +1,117 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+// UpdateJob changes unfinished steps, with their queued and running tasks. Zero fields
+// change nothing.
+type UpdateJob struct {
+	ID          JobID         `cbor:"1,keyasint"`
+	Steps       []int         `cbor:"2,keyasint"`
+	RunTimeout  time.Duration `cbor:"3,keyasint,omitempty"`
+	Priority    *uint8        `cbor:"4,keyasint,omitempty"`
+	MaxParallel *int          `cbor:"5,keyasint,omitempty"` // 0 is no limit
+}
+
+// Change applies the update to a spec.
+func (c *UpdateJob) Change(spec *Spec) {
+	if c.RunTimeout != 0 {
+		spec.Shape.RunTimeout = c.RunTimeout
+	}
+	if c.Priority != nil {
+		spec.Shape.Priority = *c.Priority
+	}
+}
+
+// CmdUpdateJob applies an UpdateJob.
+var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *UpdateJob) Result {
+	j, ok := tx.editJob(c.ID)
+	if !ok {
+		return refuse(CodeNotFound, "job %s is unknown or no longer retained", c.ID)
+	}
+	j.Plan.Steps = slices.Clone(j.Plan.Steps)
+	specs := make([][]byte, len(j.Steps))
+	var changed []int
+	for step := range j.Steps {
+		if j.Steps[step].State.Terminal() || !slices.Contains(c.Steps, step) {
+			continue
+		}
+		changed = append(changed, step)
+		spec := j.Plan.Steps[step].Template()
+		c.Change(spec)
+		specs[step], _ = Marshal(spec) // it was decoded from CBOR
+		if c.MaxParallel != nil {
+			j.Plan.Steps[step].MaxParallel = *c.MaxParallel
+		}
+	}
+	if len(changed) == 0 {
+		return refuse(CodeConflict, "job %s has no unfinished step to change", j.ID)
+	}
+	if r := tx.replaceSpecs(&j, specs); r.Code != OK {
+		return r
+	}
+	for _, step := range changed {
+		tx.withdrawExcess(&j, step)
+		for _, element := range JobTasks(tx, StepRef{j.ID, step}, 0) {
+			if element.End == 0 {
+				tx.updateTask(tx.tasks.get(element.ID), c)
+			}
+		}
+	}
+	return tx.startJob(j)
+})
+
+// withdrawExcess takes back a step's last tasks beyond MaxParallel that have never run.
+// Their elements get new tasks later.
+func (m *machine) withdrawExcess(j *Job, step int) {
+	limit := j.Plan.Steps[step].MaxParallel
+	excess := j.Steps[step].Active - limit
+	if limit == 0 || excess <= 0 {
+		return
+	}
+	var unstarted []int
+	for position, element := range JobTasks(m, StepRef{j.ID, step}, 0) {
+		if t := m.tasks.get(element.ID); t != nil && t.state == Queued && t.attempt == 0 {
+			unstarted = append(unstarted, position)
+		}
+	}
+	m.reopenStep(j, step, unstarted[max(0, len(unstarted)-excess):])
+}
+
+// updateTask gives an unfinished task a new spec and shape. A running attempt is
+// assigned again, which tells its worker the new timeout.
+func (m *machine) updateTask(t *task, c *UpdateJob) {
+	var spec Spec
+	if t == nil || Unmarshal(t.spec, &spec) != nil {
+		return
+	}
+	c.Change(&spec)
+	encodedShape, _ := Marshal(spec.Shape) // both were decoded from CBOR
+	encodedSpec, _ := Marshal(spec)
+	if string(encodedShape) == t.shape.key {
+		return
+	}
+	updated, err := m.acquireShape(encodedShape)
+	if err != nil { // the step's own spec, with the same change, was valid
+		return
+	}
+	m.touch(t)
+	if t.ready {
+		m.unline(t)
+	}
+	m.releaseShape(t.shape)
+	t.shape = updated
+	m.tasks.specs -= uint64(len(t.spec))
+	m.tasks.specs += uint64(len(encodedSpec))
+	t.spec = encodedSpec
+	m.setTimer(t)
+	switch {
+	case t.ready:
+		m.line(t)
+		m.change(ChangeQueued, t, "")
+	case t.state == Running:
+		m.change(ChangeAssigned, t, t.node.id)
+	}
+}
