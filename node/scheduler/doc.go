@@ -11,7 +11,8 @@
 //
 // Loop adds what one view cannot tell (history.go): it reserves capacity for a
 // task that smaller ones keep overtaking (reserve.go), and prefers workers that
-// have recently fetched a task's image and inputs.
+// have recently fetched a task's image and inputs. A task avoids the workers where
+// it or its array has failed, and lets others pass meanwhile (elsewhere.go).
 //
 // Loop runs Plan whenever the state changed in a way that could matter, with
 // one batch of assignments in flight at a time, so that each plan sees the

@@ -16,12 +16,13 @@ const (
 	maxCached = 1 << 16
 )
 
-// details is what reservation and locality read. *fsm.State has it.
+// details is what reservation, locality and retries read. *fsm.State has it.
 type details interface {
 	ReadySince(fsm.TaskID) (int64, bool)
 	HeldSince(fsm.NodeID, int64) (cpuMillis, memoryBytes int64)
 	DiskHeldSince(fsm.NodeID, int64) (bytes int64)
 	ContentOf(fsm.TaskID) []fsm.Content
+	NodesToAvoid(fsm.TaskID, int64) []fsm.NodeID
 }
 
 type cacheEntry struct {

@@ -143,7 +143,7 @@ func (l *Loop) Run(ctx context.Context) {
 			round = past.plan(view, bounds)
 		}
 		plan := round.plan
-		if round.reserves(view) {
+		if round.reserves(view) || round.skipped {
 			again = min(again, reserveRecheck)
 		}
 		l.metrics.planSeconds.Observe(l.cfg.Now().Sub(begin).Seconds())

@@ -34,6 +34,7 @@ type planner struct {
 	blocked                []*pending // they fit nowhere, and have not tried to reserve
 	reserved               []*worker
 	scans                  int
+	skipped                bool // a task avoids the only workers with space
 
 	plan    []fsm.Assignment
 	fetched []cacheEntry // what the plan makes workers cache
@@ -63,12 +64,17 @@ func (p *planner) run(limit int) {
 			heap.Pop(&t.queue)
 			continue
 		}
-		switch at, content := p.pick(class); {
-		case at < 0:
+		at, content := p.pick(class)
+		if at < 0 {
 			// Capacity only shrinks while a plan grows: the rest of the class
 			// cannot fit either.
 			heap.Pop(&t.queue)
 			p.block(class)
+			continue
+		}
+		switch at = p.elsewhere(class, at); {
+		case at < 0:
+			p.skip(class)
 		case !p.reserveAgainst(at):
 			p.assign(class, &p.workers[at], content)
 		}
@@ -85,11 +91,7 @@ func (p *planner) assign(class *pending, w *worker, content []fsm.Content) {
 	for _, c := range content {
 		p.fetched = append(p.fetched, cacheEntry{w.ID, c.Key})
 	}
-	if class.tasks, class.holds = class.tasks[1:], false; len(class.tasks) == 0 {
-		heap.Pop(&t.queue)
-	} else {
-		heap.Fix(&t.queue, 0)
-	}
+	class.advance()
 	p.serve(class)
 }
 
