@@ -38,6 +38,8 @@ type attempt struct {
 	cancel  context.CancelFunc
 	timeout *time.Timer
 
+	runTimeout time.Duration // the spec's, until the job is updated
+
 	forced   fsm.EndReason // why we end it; EndNone = it ends by itself
 	graceful bool          // SIGTERM first; only until somebody kills
 	unwanted bool          // lost, superseded or in the way of a shutdown, whatever came first
@@ -109,7 +111,9 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 	if last >= item.Key.Attempt {
 		// The number is used up here. Either this is a repeat, and a report changes
 		// nothing; or an older state was restored, which waits for one.
-		if w.attempts[item.Key] == nil {
+		if a := w.attempts[item.Key]; a != nil {
+			w.updateTimeout(a, item.Spec)
+		} else {
 			w.endUnstarted(item.Key, fsm.EndLost, "this worker had an attempt of that number before")
 		}
 		return
@@ -144,6 +148,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		return
 	}
 	a.spec = spec
+	a.runTimeout = spec.Shape.RunTimeout
 	if need := a.demand(); need.CPUMillis > w.cfg.Capacity.CPUMillis || need.MemoryBytes > w.cfg.Capacity.MemoryBytes {
 		w.finish(a, fsm.AttemptResult{Reason: fsm.EndStartFailed, Message: "the task needs more CPU or memory than this node has"})
 		return
@@ -384,15 +389,7 @@ func (w *Worker) began(a *attempt, sandbox Sandbox) {
 		a.signal()
 		return
 	}
-	if limit := a.spec.Shape.RunTimeout; limit > 0 {
-		a.timeout = time.AfterFunc(limit, func() {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			if a.phase == running {
-				a.end(fsm.EndTimeout, true)
-			}
-		})
-	}
+	w.armTimeout(a)
 }
 
 // finish gives an attempt its result and hands it to the reporter. The caller

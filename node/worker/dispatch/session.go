@@ -236,10 +236,17 @@ func (s *session) welcome(hello *protocol.Hello, term uint64, leaseTime int64) e
 		}
 	}
 	changes = slices.DeleteFunc(changes, func(c fsm.Change) bool {
-		return has[protocol.Key{Task: c.Task, Attempt: c.Attempt}]
+		return has[protocol.Key{Task: c.Task, Attempt: c.Attempt}] && !s.mayHaveNewTimeout(c)
 	})
 	s.notify(changes)
 	return nil
+}
+
+// mayHaveNewTimeout reports whether an attempt's job could have been updated while its
+// worker had no session. Assigning it again tells the worker.
+func (s *session) mayHaveNewTimeout(c fsm.Change) bool {
+	view, ok := s.hub.cfg.State.Task(c.Task)
+	return ok && c.Kind == fsm.ChangeAssigned && view.Shape != nil && view.Shape.Step.Job != 0 && view.Shape.RunTimeout > 0
 }
 
 // read takes the worker's messages until the stream ends.
