@@ -61,10 +61,10 @@ type Job struct {
 	SubmittedAt time.Time  `json:"submitted_at"`
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
 
-	Warnings []string `json:"warnings,omitempty" doc:"In the response to a submission, what may keep a step from starting"`
+	Warnings []string `json:"warnings,omitempty" doc:"What may keep a step from starting, what a retry does to other results, nodes on which failures gather, and stale steps; omitted from lists"`
 }
 
-// Terminal reports whether the job has finished. Only RetryJob changes it then.
+// Terminal reports whether the job has finished. Only a retry changes it then.
 func (j *Job) Terminal() bool { return j.FinishedAt != nil }
 
 // JobStep is the progress of one step.
@@ -78,6 +78,10 @@ type JobStep struct {
 	Tasks  JobCounts `json:"tasks"`
 
 	HasOutputs bool `json:"has_outputs,omitempty" doc:"Its tasks declare outputs"`
+
+	Priority    int      `json:"priority"`
+	Timeout     Duration `json:"timeout,omitempty" doc:"Longest run of one attempt"`
+	MaxParallel int      `json:"max_parallel,omitempty"`
 }
 
 // JobCounts counts the tasks of a job or step. The other fields add up to Total.
@@ -242,7 +246,7 @@ func (c *Client) CancelJob(ctx context.Context, id string, opts ...CallOption) (
 	return mutateAs[Job](ctx, c, "cancel job "+id, http.MethodPost, jobPath(id)+"/cancel", nil, opts)
 }
 
-// RetryJob runs again whatever did not succeed in a finished job.
+// RetryJob runs again whatever did not succeed in a finished job, and whatever was computed from that.
 func (c *Client) RetryJob(ctx context.Context, id string, opts ...CallOption) (*Job, error) {
 	return mutateAs[Job](ctx, c, "retry job "+id, http.MethodPost, jobPath(id)+"/retry", nil, opts)
 }

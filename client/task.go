@@ -37,6 +37,9 @@ type TaskSpec struct {
 	DiskBytes int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"Disk space for /work, /tmp and a writable root together, from 8 MiB to storage.max_disk; without it /work has half of the memory limit, in memory"`
 	StdinBlob string   `json:"stdin_blob,omitempty" doc:"Digest of a blob to use as standard input"`
 
+	RetryExitCodes []int `json:"retry_exit_codes,omitempty" maxItems:"255" doc:"Retry only after these exit codes, where 124 includes a timeout and 137 running out of memory; default after any failure"`
+	Resume         bool  `json:"resume,omitempty" doc:"Start each attempt with the outputs that the last one stored, in place of inputs of the same names"`
+
 	KeepTmp bool `json:"keep_tmp,omitempty" doc:"In a workspace, keep and save /tmp like /work; it has no effect on a task"`
 
 	OptionalOutputs []string `json:"optional_outputs,omitempty" maxItems:"64" doc:"Outputs without which the task still succeeds; they need not be repeated in outputs"`

@@ -2,71 +2,282 @@ package api
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"slices"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/jobs"
 )
+
+func init() {
+	addRoutes(func(s *server) {
+		register(s, operation{
+			id: "rerun-job", access: forJobOwner, namespaced: true, method: http.MethodPost, path: "/v1/jobs/{id}/rerun", tag: "jobs",
+			summary: "Run chosen tasks of a job again, or retry it with corrected inputs", mutation: true, body: client.JobRerun{}, problems: jobStartProblems,
+			description: "Whatever was computed from those tasks runs again too. Also requires submit-task.",
+		}, s.rerunJob)
+	})
+}
 
 type retryJobInput struct {
 	Keyed
 	ID          string `path:"id" example:"j12" maxLength:"24"`
-	MemoryBytes int64  `query:"memory_bytes" minimum:"0" doc:"New memory limit of the steps that run again"`
+	MemoryBytes int64  `query:"memory_bytes" minimum:"0" doc:"New memory limit of the steps that did not succeed"`
 	DiskBytes   int64  `query:"disk_bytes" minimum:"0" doc:"New size of their /work on disk"`
 	Timeout     string `query:"timeout" maxLength:"32" example:"2h" doc:"Their new run timeout"`
 	Step        string `query:"step" maxLength:"256" doc:"Give the new limits only to this step"`
 }
 
+type jobBodyInput struct {
+	Keyed
+	ID      string `path:"id" example:"j12" maxLength:"24"`
+	RawBody []byte `contentType:"application/json"`
+}
+
 func (s *server) retryJob(ctx context.Context, c *call, in *retryJobInput) (*reply[client.Job], error) {
-	var timeout client.Duration
-	if in.Timeout != "" && timeout.UnmarshalText([]byte(in.Timeout)) != nil {
+	req := client.JobRerun{Step: in.Step, MemoryBytes: in.MemoryBytes, DiskBytes: in.DiskBytes}
+	if in.Timeout != "" && req.Timeout.UnmarshalText([]byte(in.Timeout)) != nil {
 		return nil, invalidAt("query.timeout", "want a duration such as 2h")
 	}
-	j, err := s.ownJob(ctx, c, in.ID)
+	return s.runAgain(ctx, c, in.ID, in.Key, &req, "query.")
+}
+
+func (s *server) rerunJob(ctx context.Context, c *call, in *jobBodyInput) (*reply[client.Job], error) {
+	var req client.JobRerun
+	if p := decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	return s.runAgain(ctx, c, in.ID, in.Key, &req, "body.")
+}
+
+// runAgain leaves it to the state machine to refuse a job in the wrong state, so that a
+// repeated request gets the response of the first.
+func (s *server) runAgain(ctx context.Context, c *call, id, key string, req *client.JobRerun, prefix string) (*reply[client.Job], error) {
+	j, err := s.ownJob(ctx, c, id)
 	if err != nil {
 		return nil, err
 	}
-	changed, cmd := in.MemoryBytes != 0 || in.DiskBytes != 0 || timeout != 0, fsm.RetryJobWith{ID: j.ID, Specs: make([][]byte, len(j.Steps))}
-	var again []fsm.StepPlan
+	cmd, p := selectTasks(&j, req, prefix)
+	if p != nil {
+		return nil, p
+	}
+	rerun := fsm.PlanRerun(s.host.State.View(), &j, cmd)
+	if cmd.Specs, p = revisedSpecs(&j, cmd, rerun, req, prefix); p != nil {
+		return nil, p
+	}
+	if p := s.readmitRerun(c, &j, rerun, cmd.Specs); p != nil {
+		return nil, p
+	}
+	kind, body, p := s.rerunCommand(&j, cmd, rerun)
+	if p != nil {
+		return nil, p
+	}
+	request, err := s.changeID(c, key, []any{j.ID, req}) // the command depends on the job's progress
+	if err != nil {
+		return nil, err
+	}
+	_, index, err := s.proposeAs(ctx, c, request, kind, body)
+	if err != nil {
+		return nil, err
+	}
+	out, err := s.changedJob(ctx, c, index)
+	if err != nil {
+		return nil, err
+	}
+	out.Body.Warnings = slices.Concat(out.Body.Warnings, keptWithOldInputs(&j, rerun, req.Inputs), s.rerunDependents(ctx, c, &j))
+	return out, nil
+}
+
+func stepOfJob(j *fsm.Job, name string) int {
+	return slices.IndexFunc(j.Plan.Steps, func(s fsm.StepPlan) bool { return s.Name == name })
+}
+
+func unknownStep(j *fsm.Job, name string) *problem {
+	return newProblem(client.CodeInvalid, "job %s has no step %q: see holdfast job get %[1]s", j.ID, name)
+}
+
+// selectTasks returns the command for a request, without its Specs.
+func selectTasks(j *fsm.Job, req *client.JobRerun, prefix string) (*fsm.RerunJob, *problem) {
+	if req.Step != "" && stepOfJob(j, req.Step) < 0 {
+		return nil, unknownStep(j, req.Step)
+	}
+	cmd := &fsm.RerunJob{ID: j.ID, Unsuccessful: !req.All && req.Indexes == ""}
+	if cmd.Unsuccessful {
+		return cmd, nil
+	}
 	for i, step := range j.Plan.Steps {
-		if j.Steps[i].State == fsm.Succeeded {
+		if (req.Step == "" || req.Step == step.Name) && (req.All || len(step.Array) > 0) {
+			cmd.Steps = append(cmd.Steps, i)
+		}
+	}
+	switch {
+	case req.Indexes == "":
+		return cmd, nil
+	case req.All:
+		return nil, invalidAt(prefix+"indexes", "cannot be combined with all")
+	case len(cmd.Steps) == 0:
+		return nil, invalidAt(prefix+"indexes", "applies only to an array: to run a single task again, use --all")
+	case len(cmd.Steps) > 1:
+		return nil, invalidAt(prefix+"indexes", "job %s has several arrays: name one with --step", j.ID)
+	}
+	var err error
+	if cmd.Positions, err = jobs.Positions(&j.Plan.Steps[cmd.Steps[0]], req.Indexes); err != nil {
+		return nil, invalidAt(prefix+"indexes", "%s", err)
+	}
+	return cmd, nil
+}
+
+// revisedSpecs returns a job's specs with a request's limits and inputs, as RerunJob.Specs.
+// A step that runs again only because it is stale keeps its limits, which may be higher.
+func revisedSpecs(j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun, req *client.JobRerun, prefix string) ([][]byte, *problem) {
+	if req.Step != "" && cmd.Unsuccessful && !rerun.Reopens(stepOfJob(j, req.Step)) {
+		return nil, newProblem(client.CodeInvalid, "job %s has no step %q that would run again: see holdfast job get %[1]s", j.ID, req.Step)
+	}
+	specs := make([][]byte, len(j.Steps))
+	f := &faults{prefix: prefix}
+	used := make([]bool, len(req.Inputs))
+	for i, step := range j.Plan.Steps {
+		if req.Step != "" && req.Step != step.Name || !rerun.Reopens(i) && !slices.Contains(cmd.Steps, i) {
 			continue
 		}
-		if changed && (in.Step == "" || in.Step == step.Name) {
-			spec, f := step.Template(), &faults{prefix: "query."}
-			spec.Shape.MemoryBytes = uint64(memoryRange.within(f, "memory_bytes", in.MemoryBytes, int64(spec.Shape.MemoryBytes)))
-			spec.Shape.RunTimeout = lasting(f, "timeout", timeout, spec.Shape.RunTimeout, fsm.MaxDuration)
-			if in.DiskBytes != 0 {
-				if spec.DiskBytes, spec.Shape.DiskBytes = in.DiskBytes, in.DiskBytes; in.DiskBytes < minDiskBytes {
-					f.add("disk_bytes", "must be at least %d MiB", minDiskBytes>>20)
-				}
+		spec := step.Template()
+		if req.Step != "" || slices.Contains(cmd.Steps, i) || cmd.Unsuccessful && j.Steps[i].State != fsm.Succeeded {
+			setLimits(spec, req, f)
+		}
+		replaceInputs(spec, req.Inputs, used, f)
+		bySandbox(spec, f)
+		if p := f.problem(); p != nil {
+			return nil, p
+		}
+		sub, p := encoded(spec)
+		if p != nil {
+			return nil, p
+		}
+		if !slices.Equal(sub.Spec, step.Spec) {
+			specs[i] = sub.Spec
+		}
+	}
+	if i := slices.Index(used, false); i >= 0 {
+		return nil, invalidAt(fmt.Sprintf("%sinputs[%d]", prefix, i), "%s", whyNotReplaced(j, req.Inputs[i].Name))
+	}
+	return specs, nil
+}
+
+func setLimits(spec *fsm.Spec, req *client.JobRerun, f *faults) {
+	spec.Shape.MemoryBytes = uint64(memoryRange.within(f, "memory_bytes", req.MemoryBytes, int64(spec.Shape.MemoryBytes)))
+	spec.Shape.RunTimeout = lasting(f, "timeout", req.Timeout, spec.Shape.RunTimeout, fsm.MaxDuration)
+	if req.DiskBytes == 0 {
+		return
+	}
+	if req.DiskBytes < minDiskBytes {
+		f.add("disk_bytes", "must be at least %d MiB", minDiskBytes>>20)
+	}
+	spec.DiskBytes = req.DiskBytes
+	spec.Shape.DiskBytes = req.DiskBytes
+}
+
+// replaceInputs gives a spec those of some inputs whose names it has, and marks them as used.
+func replaceInputs(spec *fsm.Spec, inputs []client.Input, used []bool, f *faults) {
+	var shown client.TaskSpec
+	showFiles(spec, &shown)
+	replaced := false
+	for i, in := range inputs {
+		if at := uploadNamed(spec, in.Name); at >= 0 {
+			shown.Inputs[at] = in
+			used[i] = true
+			replaced = true
+		}
+	}
+	if replaced {
+		var converted fsm.Spec
+		convertFiles(&client.TaskSpec{Inputs: shown.Inputs}, &converted, f)
+		spec.Inputs = converted.Inputs
+		spec.InputTimes = converted.InputTimes
+	}
+}
+
+// uploadNamed finds an input that is not the output of another task, or returns -1.
+func uploadNamed(spec *fsm.Spec, name string) int {
+	return slices.IndexFunc(spec.Inputs, func(in fsm.Input) bool { return in.Name == name && in.Task == 0 })
+}
+
+func whyNotReplaced(j *fsm.Job, name string) string {
+	var names []string
+	for _, step := range j.Plan.Steps {
+		spec := step.Template()
+		if uploadNamed(spec, name) >= 0 {
+			return fmt.Sprintf("%.200q is an input of step %q, which is not selected: add --all --step %[2]s", name, step.Name)
+		}
+		for _, in := range spec.Inputs {
+			if in.Task == 0 && !slices.Contains(names, in.Name) {
+				names = append(names, in.Name)
 			}
-			bySandbox(spec, f)
-			if p := f.problem(); p != nil {
-				return nil, p
-			}
-			sub, p := encoded(spec)
-			if p != nil {
-				return nil, p
-			}
-			step.Spec, cmd.Specs[i] = sub.Spec, sub.Spec
+		}
+	}
+	if len(names) == 0 {
+		return fmt.Sprintf("job %s has no uploaded inputs to replace", j.ID)
+	}
+	return fmt.Sprintf("job %s has no input named %.200q: use PATH:NAME with one of %.400s", j.ID, name, strings.Join(names, ", "))
+}
+
+// keptWithOldInputs warns of the results that stay although their input is replaced.
+func keptWithOldInputs(j *fsm.Job, rerun *fsm.Rerun, inputs []client.Input) (warnings []string) {
+	for i, step := range j.Plan.Steps {
+		spec := step.Template()
+		at := slices.IndexFunc(inputs, func(in client.Input) bool {
+			old := uploadNamed(spec, in.Name)
+			return old >= 0 && spec.Inputs[old].Blob != in.Blob
+		})
+		if at < 0 {
+			continue
+		}
+		if kept := rerun.Kept(i); kept > 0 {
+			warnings = append(warnings, fmt.Sprintf("%d task(s) of step %s keep their results from the earlier %.200q; --all runs them again too", kept, step.Name, inputs[at].Name))
+		}
+	}
+	return warnings
+}
+
+// readmitRerun checks the steps that run again, with their new specs.
+func (s *server) readmitRerun(c *call, j *fsm.Job, rerun *fsm.Rerun, specs [][]byte) *problem {
+	var again []fsm.StepPlan
+	for i, step := range j.Plan.Steps {
+		revised := i < len(specs) && specs[i] != nil
+		if revised {
+			step.Spec = specs[i]
+		}
+		if !revised && !rerun.Reopens(i) {
+			continue
+		}
+		if _, stored := fsm.Blobs.Get(s.host.State, j.Plan.Namespace+"/"+step.Lines); step.Lines != "" && !stored {
+			return newProblem(client.CodeConflict, "the lines of step %q have expired: submit the job again", step.Name)
 		}
 		again = append(again, step)
 	}
-	if in.Step != "" && !slices.ContainsFunc(again, func(s fsm.StepPlan) bool { return s.Name == in.Step }) {
-		return nil, newProblem(client.CodeInvalid, "job %s has no step %q that would run again: see holdfast job get %[1]s", j.ID, in.Step)
-	}
+	return s.readmitSteps(c, j, again)
+}
+
+func (s *server) readmitSteps(c *call, j *fsm.Job, steps []fsm.StepPlan) *problem {
 	caller := *c.Caller
 	caller.Namespace = j.Plan.Namespace
-	if p := s.readmit(&caller, again); p != nil {
-		return nil, p
+	return s.readmit(&caller, steps)
+}
+
+// rerunCommand returns cmd or, during an upgrade, an older command with the same effect.
+func (s *server) rerunCommand(j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun) (fsm.CommandType, any, *problem) {
+	if s.host.State.RequireLevel(fsm.RerunLevel, "").Code == fsm.OK {
+		return fsm.CmdRerunJob, cmd, nil
 	}
-	if !changed {
-		return s.changeJob(ctx, c, fsm.CmdRetryJob, in.Key, j.ID)
+	for i, step := range j.Steps {
+		if !cmd.Unsuccessful || j.State.Terminal() && rerun.Kept(i) < step.Succeeded {
+			return fsm.CmdRerunJob, cmd, fromResult(s.host.State.RequireLevel(fsm.RerunLevel, "running chosen or stale tasks again"))
+		}
 	}
-	index, _, err := s.proposeChange(ctx, c, fsm.CmdRetryJobWith, in.Key, cmd)
-	if err != nil {
-		return nil, err
+	if slices.ContainsFunc(cmd.Specs, func(spec []byte) bool { return spec != nil }) {
+		return fsm.CmdRetryJobWith, fsm.RetryJobWith{ID: j.ID, Specs: cmd.Specs}, nil
 	}
-	return s.changedJob(ctx, c, index)
+	return fsm.CmdRetryJob, fsm.JobRef{ID: j.ID}, nil
 }

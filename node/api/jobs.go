@@ -67,7 +67,7 @@ func init() {
 		register(s, operation{
 			id: "retry-job", access: forJobOwner, namespaced: true, method: http.MethodPost, path: "/v1/jobs/{id}/retry", tag: "jobs",
 			summary: "Run again what did not succeed in a job", mutation: true, problems: jobStartProblems,
-			description: "Tasks that succeeded are not run again.",
+			description: "Tasks that succeeded run again only if they were computed from one that does.",
 		}, s.retryJob)
 		register(s, operation{
 			id: "delete-job", access: forJobOwner, namespaced: true, method: http.MethodDelete, path: "/v1/jobs/{id}", tag: "jobs", status: http.StatusNoContent,
@@ -182,6 +182,7 @@ func (s *server) getJob(ctx context.Context, c *call, in *jobInput) (*reply[clie
 		return nil, err
 	}
 	out := s.jobView(j, s.host.State.RunningBySteps())
+	out.Warnings = s.jobWarnings(&j)
 	for i, step := range out.Steps {
 		if m := indexInReason.FindStringSubmatch(step.Reason); m != nil {
 			index, _ := strconv.Atoi(m[1])
@@ -427,7 +428,11 @@ func (s *server) jobView(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 	for i, p := range j.Steps {
 		plan, ref := &j.Plan.Steps[i], fsm.StepRef{Job: j.ID, Step: i}
 		step := client.JobStep{Name: plan.Name, State: jobStateName(p.State), Reason: p.Reason, Needs: names(plan.Needs), Array: len(plan.Array) > 0}
-		step.HasOutputs = len(plan.Template().Outputs) > 0
+		spec := plan.Template()
+		step.HasOutputs = len(spec.Outputs) > 0
+		step.Priority = int(spec.Shape.Priority)
+		step.Timeout = client.Duration(spec.Shape.RunTimeout)
+		step.MaxParallel = plan.MaxParallel
 		switch {
 		case p.State == fsm.Queued && len(p.Waits) > 0:
 			step.Reason = "it needs " + strings.Join(names(p.Waits), ", ")

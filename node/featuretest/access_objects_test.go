@@ -37,6 +37,7 @@ func accessForeignObjects(t *testing.T, n *nodetest.Node) {
 		for request, want := range map[string]int{
 			`GET jobs/JOB`: missing, `GET jobs/JOB/tasks`: missing, `GET jobs/JOB/wait`: missing,
 			`POST jobs/JOB/cancel`: missing, `POST jobs/JOB/retry`: missing, `DELETE jobs/JOB`: missing,
+			`POST jobs/JOB/rerun {"all": true}`: missing, `PATCH jobs/JOB {"priority": 1}`: missing,
 			`POST schedules/private/pause`: missing, `POST schedules/private/resume`: missing, `DELETE schedules/private`: missing,
 			`GET workspaces/private`: missing, `GET workspaces/private/wait`: missing, `GET workspaces/private/files`: missing,
 			`POST workspaces/private/save`: missing, `DELETE workspaces/private`: missing,

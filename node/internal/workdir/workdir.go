@@ -61,6 +61,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	}
 	a.Defer(func() { volume.Close() })
 	err = PlaceInputs(ctx, a, volume.Root(), false)
+	if err == nil {
+		err = placeCheckpoint(ctx, a, volume.Root())
+	}
 	for _, output := range a.Spec.Outputs {
 		if err == nil {
 			err = prepareOutput(volume.Root(), output)

@@ -1,0 +1,40 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// JobRerun says which of a job's tasks run again, and with what. Whatever was computed
+// from them runs again too. Without All or Indexes, those that did not succeed run
+// again, and the job must have finished.
+type JobRerun struct {
+	Step    string `json:"step,omitempty" maxLength:"256" doc:"The step to which the other fields apply; default every step that is selected"`
+	All     bool   `json:"all,omitempty" doc:"Select every task, whatever its state"`
+	Indexes string `json:"indexes,omitempty" example:"7,12-15" doc:"Select up to 10,000 tasks of an array, whatever their state"`
+
+	MemoryBytes int64    `json:"memory_bytes,omitempty" minimum:"0" doc:"New memory limit"`
+	DiskBytes   int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"New size of /work on disk"`
+	Timeout     Duration `json:"timeout,omitempty" doc:"New run timeout"`
+	Inputs      []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Uploaded content that replaces the inputs of the same names"`
+}
+
+// RerunJob is RetryJob for chosen tasks, or with corrected inputs. Upload those first
+// with UploadInputs.
+func (c *Client) RerunJob(ctx context.Context, id string, rerun JobRerun, opts ...CallOption) (*Job, error) {
+	return mutateAs[Job](ctx, c, "retry job "+id, http.MethodPost, jobPath(id)+"/rerun", rerun, opts)
+}
+
+// JobUpdate changes a job's unfinished steps, with their queued and running tasks. Zero
+// fields change nothing.
+type JobUpdate struct {
+	Step        string   `json:"step,omitempty" maxLength:"256" doc:"Change only this step"`
+	Timeout     Duration `json:"timeout,omitempty" doc:"New run timeout, counted from the start of each attempt"`
+	Priority    *int     `json:"priority,omitempty" minimum:"0" maximum:"100"`
+	MaxParallel *int     `json:"max_parallel,omitempty" minimum:"0" maximum:"1000000" doc:"Most tasks of an array queued or running at once; 0 is no limit"`
+}
+
+// UpdateJob changes a job that has not finished.
+func (c *Client) UpdateJob(ctx context.Context, id string, update JobUpdate, opts ...CallOption) (*Job, error) {
+	return mutateAs[Job](ctx, c, "update job "+id, http.MethodPatch, jobPath(id), update, opts)
+}
