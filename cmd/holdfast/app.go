@@ -38,6 +38,8 @@ type app struct {
 	noColor     bool
 
 	dotenv func() (map[string]string, error) // reads .env once
+
+	uploaded []localInput // by the latest upload; see recordInputs
 }
 
 // main runs args and returns the exit code.

@@ -89,6 +89,7 @@ func (a *app) upload(ctx context.Context, cl *client.Client, dir string, stdin i
 		}
 		o.Stdin = blob.Section(f, 0, n)
 	}
+	defer a.watchUploads(dir, specs)()
 	return cl.UploadInputs(ctx, o, specs...)
 }
 

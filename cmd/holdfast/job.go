@@ -24,7 +24,7 @@ in dependency order. Submit one from a file, or give 'holdfast run' one of
 --array, --each-line, --after and --input-from.`,
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
-	c.AddCommand(a.jobSubmitCmd(), a.jobListCmd(), a.jobWaitCmd(), a.jobRetryCmd(), a.jobTasksCmd(), a.jobLogsCmd(), a.jobFilesCmd(), &cobra.Command{
+	c.AddCommand(a.jobSubmitCmd(), a.jobListCmd(), a.jobWaitCmd(), a.jobRetryCmd(), a.jobUpdateCmd(), a.jobTasksCmd(), a.jobLogsCmd(), a.jobFilesCmd(), &cobra.Command{
 		Use: "get ID", Short: "Show a job's steps and progress", Args: exactArgs(1), Example: "  holdfast job get j12",
 		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
 			return cl.Job(ctx, args[0])
@@ -69,6 +69,7 @@ func (a *app) showJob(j *client.Job) {
 		t.row(s.Name, s.State, tasks, strings.Join(s.Needs, ","), s.Reason)
 	}
 	t.print(a.out)
+	a.warnAboutJob(j)
 }
 
 func (a *app) jobSubmitCmd() *cobra.Command {
@@ -116,6 +117,7 @@ are relative to the file:
 
 // startedJob prints a job's ID and optionally waits for it.
 func (a *app) startedJob(ctx context.Context, cl *client.Client, j *client.Job, wait bool) error {
+	a.recordInputs(j)
 	a.warnAboutJob(j)
 	if !a.json {
 		fmt.Fprintln(a.out, j.ID)
@@ -159,43 +161,6 @@ and 124 after --timeout. Interrupting the wait leaves the job running.`,
 			return &exitError{exitTimeout, fmt.Errorf("job %s has not finished after %s", args[0], *timeout)}
 		}
 		return err
-	}
-	return c
-}
-
-func (a *app) jobRetryCmd() *cobra.Command {
-	c := &cobra.Command{
-		Use: "retry ID", Short: "Run again what did not succeed in a job", Args: exactArgs(1),
-		Long: `Run the failed and cancelled steps of a finished job again. Steps and array
-tasks that succeeded keep their results. The job keeps its ID.`,
-		Example: "  holdfast job retry j12 --wait\n  holdfast job retry j12 --memory 4GiB --timeout 2h",
-	}
-	memory := c.Flags().String("memory", "", "new memory limit of the steps that run again")
-	disk := c.Flags().String("disk", "", "new size of their /work on disk")
-	timeout := c.Flags().Duration("timeout", 0, "their new maximum run time per attempt")
-	step := c.Flags().String("step", "", "give the new limits only to this step")
-	wait := c.Flags().Bool("wait", false, "wait for the job, and exit with 1 unless it succeeds")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		limits, err := client.RetryLimits{Timeout: *timeout, Step: *step}, error(nil)
-		if limits.MemoryBytes, err = parseSize(*memory); err != nil {
-			return usagef("--memory: %w", err)
-		}
-		if limits.DiskBytes, err = parseSize(*disk); err != nil {
-			return usagef("--disk: %w", err)
-		}
-		if *timeout < 0 {
-			return usagef("--timeout must not be negative")
-		}
-		if *step != "" && limits == (client.RetryLimits{Step: *step}) {
-			return usagef("--step needs --memory, --disk or --timeout; every step that did not succeed runs again")
-		}
-		return a.with(func(cl *client.Client) error {
-			j, err := cl.RetryJobWith(c.Context(), args[0], limits)
-			if err != nil {
-				return err
-			}
-			return a.startedJob(c.Context(), cl, j, *wait)
-		})
 	}
 	return c
 }

@@ -10,7 +10,7 @@ import (
 	"holdfast/client"
 )
 
-// warnAboutJob prints what the server found when the job was submitted.
+// warnAboutJob prints what the server has found about a job.
 func (a *app) warnAboutJob(j *client.Job) {
 	for _, w := range j.Warnings {
 		a.warn("job %s: %s", j.ID, clean(w))
@@ -54,6 +54,7 @@ func (a *app) showFirstFailure(ctx context.Context, cl *client.Client, job strin
 
 // jobOutcome explains a finished job that did not succeed, and sets the exit code.
 func (a *app) jobOutcome(ctx context.Context, cl *client.Client, j *client.Job) error {
+	a.warnAboutJob(j)
 	if j.State == "succeeded" {
 		return nil
 	}

@@ -102,6 +102,7 @@ func (a *app) runJob(ctx context.Context, cl *client.Client, flags *stepFlags, t
 	if err != nil {
 		return selfFailed(ctx, a.unsure(ctx, err, key))
 	}
+	a.recordInputs(j)
 	a.warnAboutJob(j)
 	if detach {
 		return a.emit(j, func() { fmt.Fprintln(a.out, j.ID) })
