@@ -103,9 +103,10 @@ lint-ui: ## Lint and type-check the dashboard, and check that its embedded files
 	@.ci/ui lint
 
 .PHONY: lint-examples
-lint-examples: ## Lint and type-check the TypeScript and Python for MCP and E2B
+lint-examples: ## Lint and type-check the Python package, and the examples for MCP and E2B
 	@.ci/mcp-examples
 	@EXAMPLES=e2b .ci/mcp-examples
+	@.ci/lint-python
 
 .PHONY: apidiff
 apidiff: ## Check the exported Go API against the released version

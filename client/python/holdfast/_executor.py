@@ -1,0 +1,316 @@
+import atexit
+import concurrent.futures
+import contextlib
+import itertools
+import math
+import os
+import shutil
+import tempfile
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, InvalidStateError
+from dataclasses import dataclass
+from pathlib import Path
+from types import TracebackType
+from typing import Any, ParamSpec, TypeVar
+
+from . import _runner
+from ._errors import HoldfastError, failure_of
+from ._files import Outcome, read_outcome, write_pickle, write_runner
+from ._pipe import Pipe
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Call = tuple[tuple[Any, ...], dict[str, Any]]
+
+_RUNNER = ".holdfast-runner.pyz"
+_DEFAULT_BATCHES = 64  # enough to spread over nodes, and few starts of Python
+_MAX_NAME = 32  # characters, each of up to 4 of the 128 bytes in a task's name
+
+
+@dataclass
+class _Task:
+    future: Future[Any]
+    directory: Path
+    calls: int
+    is_batch: bool  # its future gets the whole Outcome
+
+
+class Executor(concurrent.futures.Executor):
+    """Runs calls as tasks on a holdfast cluster.
+
+    It finds the cluster as the `holdfast` command does, which must be installed.
+    Functions and arguments are pickled with cloudpickle, so the task needs the same
+    minor version of Python, and the modules that they import.
+
+    Results and exceptions are unpickled in this process, which can run any code that
+    a task or its node chooses.
+
+    A future stays pending until its task ends, so `cancel` also stops a running call.
+
+    Args:
+        image: The container image; by default the node's own programs.
+        python: The interpreter in the task.
+        cpus: CPUs per task.
+        memory: Memory per task, in bytes or as in "2GiB". Half of it is the most
+            that pickled arguments and results may take, unless there is a disk.
+        disk: The size of the working directory, on the node's disk.
+        timeout: Seconds per attempt.
+        retries: Further attempts after a task crashes or reaches a limit. An exception
+            is a result, and is not retried. A lost node costs no retry.
+        env: Environment variables of the task.
+        inputs: Local files and directories, as PATH[:NAME], for the task's working
+            directory. Modules among them can be imported.
+        profile: A profile of the `holdfast` command.
+        namespace: The namespace to run in.
+        flags: Further flags of `holdfast run`, such as ["--allow-host", "pypi.org"].
+        cli: The path of the `holdfast` command.
+
+    Raises:
+        HoldfastError: An option is invalid, or the cluster cannot be reached.
+    """
+
+    def __init__(
+        self,
+        *,
+        image: str | None = None,
+        python: str = "python3",
+        cpus: float | None = None,
+        memory: int | str | None = None,
+        disk: int | str | None = None,
+        timeout: float | None = None,
+        retries: int = 2,
+        env: Mapping[str, str] | None = None,
+        inputs: Sequence[str | os.PathLike[str]] = (),
+        profile: str | None = None,
+        namespace: str | None = None,
+        flags: Sequence[str] = (),
+        cli: str = "holdfast",
+    ) -> None:
+        if isinstance(inputs, str) or isinstance(flags, str):
+            raise TypeError("inputs and flags are lists, not strings")
+        options = {
+            "image": image,
+            "cpus": cpus,
+            "memory": memory,
+            "disk": disk,
+            "timeout": None if timeout is None else f"{timeout:f}s",
+            "retry": retries,
+            "profile": profile,
+            "namespace": namespace,
+            "output": _runner.OUTCOME,
+        }
+        words = [f"--{k}={v}" for k, v in options.items() if v is not None]
+        words += [f"--env={name}={value}" for name, value in (env or {}).items()]
+        words += [f"--input={os.fspath(path)}" for path in inputs]
+        self._command = [python, f"/work/{_RUNNER}", _runner.python_version()]
+        self._keys = itertools.count(1)
+        self._lock = threading.RLock()  # guards the next two
+        self._tasks: dict[int, _Task] = {}
+        self._refusal: Exception | None = None  # why no more calls are taken
+
+        self._pipe = Pipe(cli, [*words, *flags])
+        self._directory = Path(tempfile.mkdtemp(prefix="holdfast-"))
+        write_runner(self._directory / _RUNNER)
+        self._reader = threading.Thread(target=self._read_responses, daemon=True)
+        self._reader.start()
+        atexit.register(self.shutdown)
+
+    def submit(
+        self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> Future[T]:
+        """Run fn(*args, **kwargs) as one task."""
+        return self._start(fn, [[(args, kwargs)]], is_batch=False)[0]
+
+    def map(
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int | None = None,
+        buffersize: None = None,
+    ) -> Iterator[T]:
+        """Submit all calls now, in tasks of chunksize calls, and yield results in order.
+
+        By default the calls are divided among 64 tasks. The first exception is raised
+        at its place in the order. That, a timeout or closing the iterator cancels the
+        remaining tasks. There is no buffersize.
+        """
+        if chunksize is not None and chunksize < 1:
+            raise ValueError("chunksize must be at least 1")
+        if buffersize is not None:
+            raise ValueError("buffersize is not supported")
+        deadline = None if timeout is None else time.monotonic() + timeout
+        calls: list[Call] = [(args, {}) for args in zip(*iterables, strict=False)]
+        size = chunksize or math.ceil(len(calls) / _DEFAULT_BATCHES) or 1
+        batches = [calls[i : i + size] for i in range(0, len(calls), size)]
+        return _results(deque(self._start(fn, batches, is_batch=True)), deadline)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Take no more calls. cancel_futures also stops the calls that are running."""
+        with self._lock:
+            self._refusal = RuntimeError("cannot schedule new futures after shutdown")
+            futures = [task.future for task in self._tasks.values()]
+            self._finish_if_idle()
+        if cancel_futures:
+            for future in futures:
+                future.cancel()
+        if wait and threading.current_thread() is not self._reader:
+            self._reader.join()
+
+    def __exit__(
+        self,
+        exc_type: type[BaseException] | None,
+        exc_val: BaseException | None,
+        exc_tb: TracebackType | None,
+    ) -> None:
+        try:
+            self.shutdown(cancel_futures=isinstance(exc_val, KeyboardInterrupt))
+        except KeyboardInterrupt:
+            self.shutdown(cancel_futures=True)
+            raise
+
+    def _start(
+        self, fn: Callable[..., Any], batches: list[list[Call]], is_batch: bool
+    ) -> list[Future[Any]]:
+        """Start a task for each batch, or none if something cannot be pickled."""
+        with self._lock:
+            self._check_open()
+            keys = [next(self._keys) for _ in batches]
+        directories = [self._directory / str(key) for key in keys]
+        try:
+            _write_calls(fn, batches, directories)
+            with self._lock:
+                self._check_open()
+                tasks = [
+                    _Task(Future(), directory, len(batch), is_batch)
+                    for directory, batch in zip(directories, batches, strict=True)
+                ]
+                for key, task in zip(keys, tasks, strict=True):
+                    self._send(key, task, str(getattr(fn, "__name__", "python")))
+        except BaseException:
+            for directory in directories:
+                shutil.rmtree(directory, ignore_errors=True)
+            raise
+        return [task.future for task in tasks]
+
+    def _check_open(self) -> None:
+        if self._refusal:
+            raise self._refusal
+
+    def _send(self, key: int, task: _Task, name: str) -> None:
+        """The caller holds the lock."""
+        files = [
+            self._directory / _RUNNER,
+            task.directory / _runner.FUNCTION,
+            task.directory / _runner.ARGUMENTS,
+        ]
+        self._tasks[key] = task
+        task.future.add_done_callback(lambda future: self._forget(key, future))
+        self._pipe.send(
+            {
+                "key": key,
+                "name": name[:_MAX_NAME],
+                "command": self._command,
+                "inputs": [{"path": str(file)} for file in files],
+                "outputs": str(task.directory / "outputs.tar"),
+            }
+        )
+
+    def _forget(self, key: int, future: Future[Any]) -> None:
+        with self._lock:
+            task = self._tasks.pop(key)
+            if future.cancelled():
+                self._pipe.send({"key": key})
+            self._finish_if_idle()
+        if future.cancelled():
+            # Its files stay: they may be part of an upload with those of others.
+            future.set_running_or_notify_cancel()  # wakes wait and as_completed
+        else:
+            shutil.rmtree(task.directory, ignore_errors=True)
+
+    def _finish_if_idle(self) -> None:
+        """The caller holds the lock."""
+        if self._refusal and not self._tasks:
+            self._pipe.finish()
+
+    def _read_responses(self) -> None:
+        try:
+            for response in self._pipe.responses():
+                with self._lock:
+                    task = self._tasks.get(response["key"])
+                if task:
+                    _resolve(task, _outcome_of(response, task))
+        finally:
+            self._close()
+
+    def _close(self) -> None:
+        self._pipe.finish()
+        code = self._pipe.wait()
+        error = HoldfastError(f"the holdfast command ended with exit code {code}")
+        with self._lock:
+            self._refusal = self._refusal or error
+            tasks = list(self._tasks.values())
+        for task in tasks:
+            _resolve(task, Outcome(error=error))
+        shutil.rmtree(self._directory, ignore_errors=True)
+        atexit.unregister(self.shutdown)
+
+
+def _write_calls(
+    fn: Callable[..., Any], batches: list[list[Call]], directories: list[Path]
+) -> None:
+    for batch, directory in zip(batches, directories, strict=True):
+        directory.mkdir()
+        write_pickle(directory / _runner.ARGUMENTS, batch)
+        first, function = (d / _runner.FUNCTION for d in (directories[0], directory))
+        if function == first:
+            write_pickle(function, fn)
+            continue
+        try:
+            os.link(first, function)  # a function can hold much data
+        except OSError:
+            shutil.copyfile(first, function)
+
+
+def _outcome_of(response: dict[str, Any], task: _Task) -> Outcome:
+    if "error" in response:
+        return Outcome(error=HoldfastError(response["error"]))
+    if response["task"]["state"] != "succeeded":
+        return Outcome(error=failure_of(response["task"]))
+    try:
+        outcome = read_outcome(task.directory / "outputs.tar")
+    except Exception as error:  # noqa: BLE001
+        return Outcome(error=error)
+    if outcome.error is None and len(outcome.results) != task.calls:
+        message = f"task {response['task']['id']} exited before its calls returned"
+        outcome.error = HoldfastError(message)
+    return outcome
+
+
+def _resolve(task: _Task, outcome: Outcome) -> None:
+    with contextlib.suppress(InvalidStateError):  # it was cancelled meanwhile
+        if task.is_batch:
+            task.future.set_result(outcome)
+        elif outcome.error is not None:
+            task.future.set_exception(outcome.error)
+        else:
+            task.future.set_result(outcome.results[0])
+
+
+def _results(
+    futures: deque[Future[Outcome]], deadline: float | None
+) -> Generator[Any, None, None]:
+    try:
+        while futures:
+            timeout = None if deadline is None else deadline - time.monotonic()
+            outcome = futures[0].result(timeout)
+            futures.popleft()
+            yield from outcome.results
+            if outcome.error is not None:
+                raise outcome.error
+    finally:
+        for future in futures:
+            future.cancel()

@@ -1,0 +1,170 @@
+"""Tests against the cluster that the holdfast command finds. TestInteropPython runs them."""
+
+import hashlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+import uuid
+from concurrent import futures
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import holdfast
+
+DEADLINE = 120  # seconds; only a failing test waits that long
+
+
+def await_states(label: str, wanted: list[str]) -> None:
+    deadline = time.monotonic() + DEADLINE
+    while True:
+        listed = subprocess.check_output(["holdfast", "list", "--json", "-l", label])
+        states = [json.loads(line)["state"] for line in listed.splitlines()]
+        if states == wanted:
+            return
+        if time.monotonic() > deadline:
+            raise AssertionError(f"the tasks are {states}, want {wanted}")
+        time.sleep(0.1)
+
+
+class ExecutorTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.label = f"test={uuid.uuid4().hex}"
+
+    def executor(self, **options: Any) -> holdfast.Executor:  # noqa: ANN401
+        defaults: dict[str, Any] = {"python": sys.executable, "retries": 0}
+        executor = holdfast.Executor(flags=["-l", self.label], **defaults | options)
+        self.addCleanup(executor.shutdown, cancel_futures=True)
+        return executor
+
+    def test_submit(self) -> None:
+        executor = self.executor(env={"WORD": "a=b, c"})
+        offset = 40
+        self.assertEqual(executor.submit(lambda *, n: n + offset, n=2).result(), 42)
+        self.assertEqual(executor.submit(os.getenv, "WORD").result(), "a=b, c")
+        self.assertIsNone(executor.submit(print, "not a result").result())
+
+    def test_more_calls_in_a_row_than_file_operations_in_a_minute(self) -> None:
+        executor = self.executor()
+        for n in range(25):
+            self.assertEqual(executor.submit(abs, -n).result(timeout=30), n)
+
+    def test_map_in_batches(self) -> None:
+        executor = self.executor()
+        results = executor.map(pow, range(10), [2] * 11, chunksize=4)
+        self.assertEqual(list(results), [n * n for n in range(10)])
+        await_states(self.label, ["succeeded"] * 3)
+        self.assertEqual(list(executor.map(abs, [])), [])
+
+    def test_exception_has_its_place_and_traceback(self) -> None:
+        results = self.executor().map(lambda n: 6 // n, [3, 2, 0, 1], chunksize=4)
+        self.assertEqual([next(results), next(results)], [2, 3])
+        with self.assertRaises(ZeroDivisionError) as raised:
+            next(results)
+        self.assertIn("<lambda>", str(raised.exception.__cause__))
+
+    def test_what_cannot_be_pickled(self) -> None:
+        def raise_with_lock() -> None:
+            raise ValueError("kept", threading.Lock())
+
+        executor = self.executor()
+        with self.assertRaisesRegex(TypeError, "pickle"):
+            executor.submit(id, threading.Lock())
+        with self.assertRaisesRegex(TypeError, "pickle"):
+            executor.submit(lambda: [bytes(1 << 20), threading.Lock()]).result()
+        with self.assertRaisesRegex(RuntimeError, "ValueError.*kept"):
+            executor.submit(raise_with_lock).result()
+
+    def test_exit_is_not_a_result(self) -> None:
+        executor = self.executor()
+        self.assertIsInstance(executor.submit(sys.exit, 3).exception(), SystemExit)
+        with self.assertRaisesRegex(holdfast.HoldfastError, "exited before"):
+            list(executor.map(os._exit, [0]))
+
+    def test_large_argument_and_result(self) -> None:
+        data = os.urandom(20 << 20)
+        result = self.executor().submit(lambda b: b[::-1], data).result()
+        self.assertEqual(hashlib.md5(result).digest(), hashlib.md5(data[::-1]).digest())
+
+    def test_limits(self) -> None:
+        for reason, future in {
+            "out_of_memory": self.executor(memory="64MiB").submit(os.urandom, 1 << 28),
+            "timeout": self.executor(timeout=0.5).submit(time.sleep, DEADLINE),
+        }.items():
+            with self.assertRaises(holdfast.TaskFailed) as raised:
+                future.result()
+            self.assertEqual(raised.exception.reason, reason)
+
+    def test_image_is_passed_on(self) -> None:
+        with self.assertRaisesRegex(holdfast.HoldfastError, "image"):
+            self.executor(image="NOT AN IMAGE").submit(abs, 1).result()
+
+    def test_cancel_stops_a_running_task(self) -> None:
+        future = self.executor().submit(time.sleep, 10 * DEADLINE)
+        await_states(self.label, ["running"])
+        self.assertTrue(future.cancel())
+        self.assertEqual(futures.wait([future], DEADLINE).done, {future})
+        await_states(self.label, ["cancelled"])
+
+    def test_map_timeout_cancels(self) -> None:
+        results = self.executor().map(time.sleep, [10 * DEADLINE], timeout=0.1)
+        await_states(self.label, ["running"])
+        with self.assertRaises(futures.TimeoutError):
+            next(results)
+        await_states(self.label, ["cancelled"])
+
+    def test_shutdown_waits_and_refuses(self) -> None:
+        with self.executor() as executor:
+            future = executor.submit(abs, -1)
+        self.assertEqual(future.result(0), 1)
+        with self.assertRaisesRegex(RuntimeError, "after shutdown"):
+            executor.submit(abs, 1)
+
+    def test_tasks_end_with_their_program(self) -> None:
+        program = f"""import holdfast, time
+with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
+    executor.submit(time.sleep, 10 * {DEADLINE}).result()"""
+        cancelled: list[str] = []
+        for how in signal.SIGINT, signal.SIGKILL:
+            command = [sys.executable, "-c", program]
+            process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+            self.addCleanup(process.kill)
+            await_states(self.label, ["running", *cancelled])
+            process.send_signal(how)
+            process.wait(DEADLINE)
+            cancelled.append("cancelled")
+            await_states(self.label, cancelled)
+
+    def test_local_module(self) -> None:
+        def use_module() -> int:
+            return __import__("lab").ANSWER
+
+        with tempfile.TemporaryDirectory() as directory:
+            module = Path(directory, "lab.py")
+            module.write_text("ANSWER = 42")
+            future = self.executor(inputs=[module]).submit(use_module)
+            self.assertEqual(future.result(), 42)
+        with self.assertRaises(ModuleNotFoundError) as raised:
+            self.executor().submit(use_module).result()
+        self.assertIn("inputs=", str(raised.exception.__cause__))
+
+    def test_versions_must_match(self) -> None:
+        with mock.patch("holdfast._runner.python_version", return_value="cpython 3.2"):
+            executor = self.executor()
+        with self.assertRaisesRegex(holdfast.VersionMismatch, "has cpython 3.2, but"):
+            executor.submit(abs, 1).result()
+
+    def test_bad_options_fail_at_once(self) -> None:
+        for name, value in {"memory": "much", "profile": "absent", "cli": "/"}.items():
+            with self.assertRaisesRegex(holdfast.HoldfastError, value):
+                self.executor(**{name: value})
+
+
+if __name__ == "__main__":
+    unittest.main()
