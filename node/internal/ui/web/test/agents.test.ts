@@ -146,6 +146,7 @@ test("backups", async () => {
   await look("no-backups");
   holdfast("backup", "create", "--new-key-file", "backup.key", "backups");
   await see(page, /with stored files(now|\d+s ago)/, ".stat");
+  await see(page, "Backup started", "td");
   await press(page, "Set schedule");
   await field("Interval").fill("36h");
   await field("Stored files").selectOption("included");
@@ -153,7 +154,6 @@ test("backups", async () => {
   await confirm("Save");
   await see(page, "Every 1 day 12 hoursState and stored files", ".stat");
   await see(page, "system.backup-key", "[role=alert]");
-  await see(page, "Backup started", "td");
   await look("backups");
   assertNoErrors();
 });

@@ -142,7 +142,7 @@ function Activity() {
                 </>
               ),
               Outcome: (e) => e.outcome,
-              By: (e) => e.principal && <Name of={e.principal} />,
+              By: (e) => e.principal && !e.principal.startsWith("node:") && <Name of={e.principal} />,
               Server: (e) => e.node,
             }}
           />
