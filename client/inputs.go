@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -48,60 +47,9 @@ type UploadOptions struct {
 	// Warn, if set, is told of links that lead out of a directory, which are kept, and of
 	// entries that cannot be uploaded, which are skipped. Otherwise both are errors.
 	Warn func(message string)
-}
-
-// UploadInputs uploads the inputs that name a local Path, as one transfer, and
-// changes them to refer to the blobs. It makes no request if there are none.
-func (c *Client) UploadInputs(ctx context.Context, o UploadOptions, specs ...*TaskSpec) error {
-	type change struct {
-		input  *Input
-		to     Input
-		source int
-	}
-	var changes []change
-	var sources []blob.Source
-	byPath := map[Input]int{}
-	for _, spec := range specs {
-		for i, in := range spec.Inputs {
-			if in.Path == "" {
-				continue
-			}
-			local := in.Path
-			if !filepath.IsAbs(local) {
-				local = filepath.Join(o.Dir, local)
-			}
-			to, src, err := localSource(in, local, o.Warn)
-			if err != nil {
-				return fmt.Errorf("input %q: %w", in.Path, err)
-			}
-			key := Input{Path: local, FollowLinks: in.FollowLinks}
-			if _, ok := byPath[key]; !ok {
-				byPath[key] = len(sources)
-				sources = append(sources, src)
-			}
-			changes = append(changes, change{&spec.Inputs[i], to, byPath[key]})
-		}
-	}
-	if o.Stdin != nil {
-		sources = append(sources, o.Stdin)
-	}
-	blobs, plan, err := c.upload(ctx, o.Progress, sources)
-	if err != nil {
-		return err
-	}
-	for _, change := range changes {
-		change.to.Blob = blobs[change.source].Digest
-		if !plan.ModTimes {
-			change.to.ModTime = change.input.ModTime
-		}
-		*change.input = change.to
-	}
-	if o.Stdin != nil {
-		for _, spec := range specs {
-			spec.StdinBlob = blobs[len(blobs)-1].Digest
-		}
-	}
-	return nil
+	// CheckFit refuses inputs that a task could not hold, with ErrInputsDoNotFit, before
+	// they are sent. Leave it unset for a workspace, whose limits differ.
+	CheckFit bool
 }
 
 // localInput is localSource for a caller that wants errors instead of warnings.

@@ -26,6 +26,7 @@ type StepSpec struct {
 	AfterEach   []string `json:"after_each,omitempty" maxItems:"100" doc:"Arrays with the same indexes; each task needs only the one of its index"`
 	Array       string   `json:"array,omitempty" example:"1-1000" doc:"One task per index: ranges such as 1-10,15,20-100:5; %10 at the end sets max_parallel"`
 	Lines       []string `json:"lines,omitzero" maxItems:"1000000" doc:"One task per line, given in HOLDFAST_ARRAY_LINE"`
+	Items       []Item   `json:"items,omitzero" maxItems:"1000000" doc:"Instead of lines: one task per item, with its own values and inputs"`
 	MaxParallel int      `json:"max_parallel,omitempty" minimum:"0" doc:"Most tasks queued or running at once; default no limit"`
 	MaxFailures int      `json:"max_failures,omitempty" minimum:"0" doc:"Cancel the step's other tasks once this many have failed; default never"`
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"holdfast/client/blob"
@@ -49,7 +48,8 @@ type UploadPlan struct {
 	Missing []string          `json:"missing,omitempty" doc:"Digests of the chunks to upload"`
 	Tickets map[string]string `json:"tickets" doc:"By digest; they exempt the rest of the transfer from the rate limit"`
 
-	ModTimes bool `json:"mod_times,omitempty" doc:"The cluster accepts mod_time in inputs"`
+	ModTimes    bool         `json:"mod_times,omitempty" doc:"The cluster accepts mod_time in inputs"`
+	InputLimits *InputLimits `json:"input_limits,omitempty" doc:"Tell whether a task's inputs will fit, before they are sent"`
 }
 
 // OutputList maps task IDs to tar archives of their declared outputs.
@@ -78,71 +78,11 @@ type TransferProgress func(done, total int64)
 // it again resumes an interrupted upload. It counts as one file operation.
 // progress may be nil.
 func (c *Client) Upload(ctx context.Context, progress TransferProgress, sources ...blob.Source) ([]Blob, error) {
-	blobs, _, err := c.upload(ctx, progress, sources)
-	return blobs, err
-}
-
-func (c *Client) upload(ctx context.Context, progress TransferProgress, sources []blob.Source) ([]Blob, *UploadPlan, error) {
-	if len(sources) == 0 {
-		return nil, nil, nil
+	t := transfer{client: c, progress: progress, sources: sources}
+	if err := t.run(ctx); err != nil {
+		return nil, err
 	}
-	var mu sync.Mutex
-	var done, total int64 = 0, -1
-	advance := func(n int64) {
-		mu.Lock()
-		defer mu.Unlock()
-		if done += n; progress != nil {
-			progress(done, total)
-		}
-	}
-	var req UploadRequest
-	sizes := map[string]int64{}
-	for _, src := range sources {
-		chunks, err := blob.Scan(ctx, src, advance)
-		if err != nil {
-			return nil, nil, err
-		}
-		req.Blobs = append(req.Blobs, ChunkList{Chunks: chunks})
-		for _, chunk := range chunks {
-			sizes[chunk.Digest] = chunk.Size
-		}
-	}
-	plan, err := mutateAs[UploadPlan](ctx, c, "upload", http.MethodPost, "/v1/uploads", req, nil)
-	if err != nil {
-		return nil, nil, err
-	}
-	done, total = 0, 0
-	missing := map[string]bool{}
-	for _, digest := range plan.Missing {
-		missing[digest] = true
-		total += sizes[digest]
-	}
-	advance(0)
-	put := func(ctx context.Context, chunk blob.Chunk, data []byte) error {
-		err := c.unary(ctx, "upload", request{
-			method: http.MethodPut, path: "/v1/blobs/" + chunk.Digest, query: url.Values{"ticket": {plan.Tickets[chunk.Digest]}},
-			header: http.Header{"Content-Type": {"application/octet-stream"}},
-		}, data, nil, max(c.cfg.Timeout, chunkTimeout))
-		if err == nil {
-			advance(chunk.Size)
-		}
-		return err
-	}
-	var blobs []Blob
-	for i, list := range req.Blobs {
-		digest, size := blob.Sum(list.Chunks)
-		list.Ticket = plan.Tickets[digest]
-		err := blob.Send(ctx, sources[i], list.Chunks, missing, put)
-		if err == nil && len(list.Chunks) > 1 {
-			err = c.mutate(ctx, "upload", http.MethodPost, "/v1/blobs", list, nil, nil)
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		blobs = append(blobs, Blob{Digest: digest, Size: size})
-	}
-	c.uploadTicket.Store(plan.Tickets[blobs[0].Digest])
-	return blobs, plan, nil
+	return t.blobs, nil
 }
 
 // OpenBlob downloads a blob. The reader resumes after a broken connection.

@@ -163,6 +163,8 @@ type Spec struct {
 
 	Element *JobElement `cbor:"29,keyasint,omitempty" level:"2,job"` // set with Shape.Step
 
+	Items *Items `cbor:"120,keyasint,omitempty" level:"4,items"` // of an array's step
+
 	AllowHosts  []string     `cbor:"34,keyasint,omitempty" level:"2,allow_hosts"`
 	Credentials []Credential `cbor:"35,keyasint,omitempty" level:"2,credentials"`
 

@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/images"
+	"holdfast/node/internal/workspace"
 	"holdfast/node/rpc"
 )
 
@@ -30,7 +31,7 @@ const (
 // holdings are copies that a node has on its disk.
 type holdings struct {
 	Outputs []fsm.TaskID `cbor:"1,keyasint,omitempty"`
-	Objects []string     `cbor:"2,keyasint,omitempty"` // of the blob store: cached, or unpacked as an image
+	Objects []string     `cbor:"2,keyasint,omitempty"` // of the blob store: cached, or unpacked as an image or input
 }
 
 // objectCache holds content of the blob store outside it.
@@ -63,7 +64,7 @@ func (n *Node) dropDeleted(ctx context.Context) error {
 		}
 		n.outputs.Delete(deleted.Outputs)
 	}
-	for _, cache := range []objectCache{blobs.Feature.Of(n.features), images.Feature.Of(n.features)} {
+	for _, cache := range []objectCache{blobs.Feature.Of(n.features), images.Feature.Of(n.features), workspace.Feature.Of(n.features).Layers()} {
 		for objects := range slices.Chunk(cache.CachedObjects(), maxHoldings) {
 			deleted, err := n.askDeleted(ctx, holdings{Objects: objects})
 			if err != nil {

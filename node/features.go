@@ -76,15 +76,16 @@ var features = []feature.Feature{
 // attemptHooks prepare each attempt in this order. A later hook overrides the
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
-	grade.Hook,           // before any hook that dials
-	images.Hook,          // early: an image only gives defaults
-	workdir.Hook,         // the working directory, with the inputs
-	sessions.Hook,        // further commands for tasks that are not workspaces
-	workspace.Hook,       // needs that directory, and saves it before it is removed
-	egress.Hook,          // the proxy's variables replace an image's
-	jobs.Hook,            // the HOLDFAST_ variables of jobs and arrays
-	attempt.DeadlineHook, // after those that take time
-	secrets.Hook,         // last: nothing overrides a secret
+	grade.Hook,                         // before any hook that dials
+	images.Hook,                        // early: an image only gives defaults
+	workdir.Hook(workspace.ShareInput), // the working directory, with the inputs
+	sessions.Hook,                      // further commands for tasks that are not workspaces
+	workspace.Hook,                     // needs that directory, and saves it before it is removed
+	egress.Hook,                        // the proxy's variables replace an image's
+	jobs.Hook,                          // the HOLDFAST_ variables of jobs and arrays
+	jobs.ItemHook,                      // and those of an array's item
+	attempt.DeadlineHook,               // after those that take time
+	secrets.Hook,                       // last: nothing overrides a secret
 }
 
 // requireControls refuses a list without a security control. Nothing else calls

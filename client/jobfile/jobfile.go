@@ -18,7 +18,9 @@ type JobFile struct {
 // FileStep is a step of a JobFile.
 type FileStep struct {
 	client.StepSpec
-	EachLine string `json:"each_line,omitempty" doc:"A local file whose lines become lines"`
+	EachLine  string   `json:"each_line,omitempty" doc:"A local file whose lines become lines"`
+	EachRow   string   `json:"each_row,omitempty" doc:"A local CSV or TSV file whose rows become items"`
+	EachInput []string `json:"each_input,omitempty" doc:"PATH[:NAME] of an input of each item, in which {} is its line and {COLUMN} a value"`
 }
 
 // Decode reads the one job in text. The file's name selects the format, and starts every error.
@@ -35,6 +37,9 @@ func Decode(name string, text []byte) (file JobFile, err error) {
 	for _, step := range file.Steps {
 		if step.EachLine != "" && step.Lines != nil {
 			return file, fmt.Errorf("%s: step %q has both lines and each_line", name, step.Name)
+		}
+		if step.EachRow != "" && (step.EachLine != "" || step.Lines != nil || step.Items != nil) {
+			return file, fmt.Errorf("%s: step %q has each_row, so it cannot have lines, each_line or items", name, step.Name)
 		}
 	}
 	return file, nil

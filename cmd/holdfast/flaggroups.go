@@ -14,7 +14,7 @@ var flagGroups = []struct{ title, flags string }{
 	{"Files", "input follow-links output optional-output disk scratch keep mount"},
 	{"Network and secrets", "allow-host credential network use-secret secret-env secret"},
 	{"Limits", "cpus cpu-millis memory pids open-files file-watches timeout cpu-time grace output-limit on-output-limit io-read io-write io-weight"},
-	{"Arrays and dependencies", "array each-line null max-parallel max-failures after after-any after-each input-from"},
+	{"Arrays and dependencies", "array each-line each-row each-input null max-parallel max-failures after after-any after-each input-from"},
 	{"Scheduling and retries", "priority constraint ability placement queue-timeout retry retry-backoff retry-on resume on-lost lost-after"},
 }
 

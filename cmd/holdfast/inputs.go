@@ -42,7 +42,9 @@ func fileFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	return func(t *client.TaskSpec) (err error) {
 		for _, word := range *inputs {
 			in := parseInput(word)
-			if _, err := os.Stat(in.Path); err != nil {
+			if _, err := os.Stat(in.Path); err != nil && strings.Contains(word, "{") && (f.Changed("each-line") || f.Changed("each-row")) {
+				return fmt.Errorf("--input %q is the same for all tasks: for a file of each item, use --each-input", word)
+			} else if err != nil {
 				return fmt.Errorf("--input %q: %w", in.Path, errors.Unwrap(err))
 			}
 			in.FollowLinks = *follow
@@ -71,6 +73,11 @@ func parseInput(word string) client.Input {
 // upload sends the specs' local inputs as one transfer, with a progress bar.
 // Relative paths start at dir. stdin is specFlags.largeStdin, or nil.
 func (a *app) upload(ctx context.Context, cl *client.Client, dir string, stdin io.Reader, specs ...*client.TaskSpec) error {
+	defer a.watchUploads(dir, specs)()
+	return a.withUploadOptions(ctx, dir, stdin, func(o client.UploadOptions) error { return cl.UploadInputs(ctx, o, specs...) })
+}
+
+func (a *app) withUploadOptions(ctx context.Context, dir string, stdin io.Reader, send func(client.UploadOptions) error) error {
 	p := a.progress("uploading")
 	defer p.clear()
 	o := client.UploadOptions{Dir: dir, Progress: p.bytes, Warn: func(message string) { p.clear(); a.warn("%s", clean(message)) }}
@@ -89,8 +96,7 @@ func (a *app) upload(ctx context.Context, cl *client.Client, dir string, stdin i
 		}
 		o.Stdin = blob.Section(f, 0, n)
 	}
-	defer a.watchUploads(dir, specs)()
-	return cl.UploadInputs(ctx, o, specs...)
+	return send(o)
 }
 
 // spool copies r to f. When ctx ends it abandons a read that may never return.
@@ -130,7 +136,12 @@ func (a *app) uploading(ctx context.Context, cl *client.Client, file string, nex
 					break
 				}
 			}
-			if err := a.upload(ctx, cl, filepath.Dir(file), nil, specs...); err != nil {
+			if len(specs) == 1 { // among several, the server refuses only those that do not fit
+				err = a.uploadTask(ctx, cl, filepath.Dir(file), nil, specs[0])
+			} else {
+				err = a.upload(ctx, cl, filepath.Dir(file), nil, specs...)
+			}
+			if err != nil {
 				queue, end = nil, err
 			}
 		}

@@ -102,7 +102,7 @@ are relative to the file:
 		}
 		return a.with(func(cl *client.Client) error {
 			ctx, key := c.Context(), keyOf(*given)
-			if err := a.upload(ctx, cl, filepath.Dir(file.path), nil, file.spec.TaskSpecs()...); err != nil {
+			if err := a.uploadJob(ctx, cl, filepath.Dir(file.path), nil, &file.spec); err != nil {
 				return err
 			}
 			j, err := cl.SubmitJob(ctx, file.spec, client.IdempotencyKey(string(key)))

@@ -104,6 +104,10 @@ func (a *app) readJobFile(path string) (*jobFile, error) {
 				return nil, usagef("%s:%d: %s: %w", path, max(1, textfile.Line(text, field)), field, err)
 			}
 		}
+		if field, err := a.addFileItems(&step, filepath.Dir(path)); err != nil {
+			field = fmt.Sprintf("steps[%d].%s", i, field)
+			return nil, usagef("%s:%d: %s: %w", path, max(1, textfile.Line(text, field)), field, err)
+		}
 		out.spec.Steps = append(out.spec.Steps, step.StepSpec)
 	}
 	return out, nil

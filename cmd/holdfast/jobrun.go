@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,20 +17,25 @@ import (
 )
 
 var stepFieldFlags = map[string]string{
-	"array": "--array", "lines": "--each-line", "max_parallel": "--max-parallel", "max_failures": "--max-failures",
+	"array": "--array", "lines": "--each-line", "items": "--each-row", "max_parallel": "--max-parallel", "max_failures": "--max-failures",
 	"needs": "--after", "inputs_from": "--input-from", "after_any": "--after-any", "after_each": "--after-each",
 }
 
 // stepFlags turn a command into a job of one step.
 type stepFlags struct {
-	step     client.StepSpec
-	eachLine string
-	null     bool
+	step        client.StepSpec
+	eachLine    string
+	eachRow     string
+	eachInput   []string
+	followLinks bool
+	null        bool
 }
 
 func (s *stepFlags) addArray(f *pflag.FlagSet) {
 	f.StringVar(&s.step.Array, "array", "", "run one task per index, as in 1-1000, 0-90:10,95 or 1-100%10 (10 at a time); see $HOLDFAST_ARRAY_INDEX")
 	f.StringVar(&s.eachLine, "each-line", "", "run one task per line of this `file` (- is stdin); see $HOLDFAST_ARRAY_LINE")
+	f.StringVar(&s.eachRow, "each-row", "", "run one task per row of this CSV or TSV `file` with a header; see $HOLDFAST_ROW_COLUMN")
+	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row (repeatable)")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
 	f.IntVar(&s.step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
 	f.IntVar(&s.step.MaxFailures, "max-failures", 0, "cancel the rest of an array once this many tasks have failed (default never)")
@@ -58,8 +64,17 @@ func (s *stepFlags) check(f *pflag.FlagSet) (given bool, err error) {
 	if s.eachLine == "-" && f.Changed("stdin") {
 		return true, usagef("--each-line - and --stdin cannot both read standard input")
 	}
-	return given, nil
+	if s.eachRow == "-" && f.Changed("stdin") {
+		return true, usagef("--each-row - and --stdin cannot both read standard input")
+	}
+	if s.step.Array != "" && (s.eachRow != "" || len(s.eachInput) > 0) || s.eachRow != "" && s.eachLine != "" {
+		return true, usagef("give only one of --array, --each-line and --each-row; --each-input needs lines or rows")
+	}
+	s.followLinks, _ = f.GetBool("follow-links") // false for a command without that flag
+	return given || len(s.eachInput) > 0, nil
 }
+
+func (s *stepFlags) isArray() bool { return s.step.Array != "" || s.eachLine != "" || s.eachRow != "" }
 
 func (s *stepFlags) job(a *app, spec client.TaskSpec) (_ client.JobSpec, err error) {
 	step := s.step
@@ -71,6 +86,12 @@ func (s *stepFlags) job(a *app, spec client.TaskSpec) (_ client.JobSpec, err err
 		step.Lines, err = a.readArrayLines(s.eachLine)
 	}
 	if hint := unusedItemHint(step); err == nil && hint != "" {
+		a.warn("%s", hint)
+	}
+	if err == nil {
+		err = s.addItems(a, &step)
+	}
+	if hint := columnHint(step); err == nil && hint != "" {
 		a.warn("%s", hint)
 	}
 	return client.JobSpec{Name: spec.Name, Steps: []client.StepSpec{step}}, err
@@ -90,10 +111,13 @@ func splitIDs(values []string) (ids []string) {
 }
 
 // runJob is the run command for an array or a task with dependencies.
-func (a *app) runJob(ctx context.Context, cl *client.Client, flags *stepFlags, task client.TaskSpec, detach bool, key idempotencyKey) error {
+func (a *app) runJob(ctx context.Context, cl *client.Client, flags *stepFlags, task client.TaskSpec, stdin io.Reader, detach bool, key idempotencyKey) error {
 	spec, err := flags.job(a, task)
 	if err != nil {
 		return err
+	}
+	if err := a.uploadJob(ctx, cl, "", stdin, &spec); err != nil {
+		return uploadFailed(ctx, err)
 	}
 	j, err := cl.SubmitJob(ctx, spec, client.IdempotencyKey(string(key)))
 	if err = locateInFlags(err); client.IsInvalid(err) {

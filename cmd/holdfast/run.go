@@ -40,7 +40,8 @@ The command is then optional, and follows the image's entrypoint, as in Docker.
 --input uploads local files into the working directory. If the task succeeds,
 each --output is copied to the same path here, replacing files of the same name.
 
---array, --each-line, --after and --input-from submit a job; see 'holdfast job'.
+--array, --each-line, --each-row, --after and --input-from submit a job; see
+'holdfast job'. --each-input gives each of its tasks the file that its line names.
 An array prints its tasks' standard output in order at the end, copies outputs
 to JOB/INDEX, and exits with 1 unless all of them succeed.
 
@@ -56,6 +57,7 @@ With --json, the finished task is printed instead of its output.
   holdfast run --image python:3.13 --input job.py --input data --output results -- python3 job.py
   holdfast run --mount /srv/data --timeout 10m -- wc -l /srv/data/log.txt
   holdfast run --array 1-100 --max-parallel 8 -- sh -c 'echo $HOLDFAST_ARRAY_INDEX'
+  ls *.csv | holdfast run --each-line - --each-input '{}' -- sh -c 'wc -l "$HOLDFAST_ARRAY_LINE"'
   echo 2+2 | holdfast run --stdin -- bc
   id=$(holdfast run --detach --mount /srv/src:rw -- make -C /srv/src) && holdfast wait $id`,
 		Args: commandOrImage,
@@ -69,18 +71,18 @@ With --json, the finished task is printed instead of its output.
 			if err != nil {
 				return notTheCommands(err)
 			}
-			if !detach && step.step.Array == "" && step.eachLine == "" {
+			if !detach && !step.isArray() {
 				if err := checkOutputPlaces(spec.Outputs); err != nil {
 					return err
 				}
 			}
 			a.warnAboutScript(client.StepSpec{TaskSpec: spec, InputsFrom: step.step.InputsFrom}, "")
 			return notTheCommands(a.with(func(cl *client.Client) error {
-				if err := a.upload(c.Context(), cl, "", flags.largeStdin, &spec); err != nil {
-					return selfFailed(c.Context(), err)
-				}
 				if isJob {
-					return a.runJob(c.Context(), cl, &step, spec, detach, again)
+					return a.runJob(c.Context(), cl, &step, spec, flags.largeStdin, detach, again)
+				}
+				if err := a.uploadTask(c.Context(), cl, "", flags.largeStdin, &spec); err != nil {
+					return uploadFailed(c.Context(), err)
 				}
 				return a.run(c.Context(), cl, spec, detach, again)
 			}))

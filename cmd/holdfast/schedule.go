@@ -162,7 +162,7 @@ replaces its whole job, and makes you its owner.`
 		}
 		locate, err := read(args[1:])
 		if err == nil {
-			err = a.upload(ctx, cl, filepath.Dir(*path), task.largeStdin, spec.Job.TaskSpecs()...)
+			err = a.uploadJob(ctx, cl, filepath.Dir(*path), task.largeStdin, &spec.Job)
 		}
 		if err != nil {
 			return nil, err

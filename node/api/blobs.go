@@ -106,10 +106,20 @@ func (b *blobRoutes) admit(ctx context.Context, c *call, digest, ticket string) 
 	return release, nil
 }
 
+// announcesSmallInputs reports whether a request asks to be counted as a part of its command.
+func announcesSmallInputs(c *call) bool {
+	return c.op.id == "start-upload" && c.r.Header.Get(client.HeaderSmallInputs) == "true"
+}
+
 func (b *blobRoutes) startUpload(ctx context.Context, c *call, in *bodyInput) (*reply[client.UploadPlan], error) {
 	var req client.UploadRequest
 	if p := decode(in.RawBody, &req); p != nil {
 		return nil, p
+	}
+	if announcesSmallInputs(c) && !req.Small() {
+		if err := b.countFileOperation(ctx, c); err != nil {
+			return nil, err
+		}
 	}
 	if err := b.host.State.RequireLevel(fsm.Blobs.Level, "uploading files").Err(); err != nil {
 		return nil, err
@@ -125,7 +135,7 @@ func (b *blobRoutes) startUpload(ctx context.Context, c *call, in *bodyInput) (*
 		return nil, err
 	}
 	c.target = fmt.Sprintf("%d blobs, %d new chunks", len(lists), len(missing))
-	plan := client.UploadPlan{Digests: digests, Missing: missing, Tickets: map[string]string{}}
+	plan := client.UploadPlan{Digests: digests, Missing: missing, Tickets: map[string]string{}, InputLimits: b.inputLimits()}
 	plan.ModTimes = b.host.State.RequireLevel(3, "").Code == fsm.OK
 	for _, digest := range slices.Concat(digests, missing) {
 		if plan.Tickets[digest], err = b.store().Ticket(ctx, c.Principal, digest); err != nil {

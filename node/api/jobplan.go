@@ -39,6 +39,10 @@ func (s *server) jobPlan(ctx context.Context, c *call, spec *client.JobSpec, pre
 	plan := &fsm.JobPlan{Name: spec.Name, Namespace: c.Namespace, Steps: make([]fsm.StepPlan, len(spec.Steps))}
 	f := &faults{prefix: prefix}
 	text(f, "name", spec.Name, 0, maxName)
+	for i := range spec.Steps { // first, because a step looks at the arrays of others
+		f.prefix = fmt.Sprintf("%ssteps[%d].", prefix, i)
+		linesFromItems(&spec.Steps[i], f)
+	}
 	for i := range spec.Steps {
 		f.prefix = fmt.Sprintf("%ssteps[%d].", prefix, i)
 		plan.Steps[i].Name = checkStepName(spec, i, f)
@@ -62,6 +66,9 @@ func (s *server) jobPlan(ctx context.Context, c *call, spec *client.JobSpec, pre
 	for i, step := range spec.Steps {
 		if err == nil && len(step.Lines) > 0 {
 			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, s.host, c.Namespace, step.Lines)
+		}
+		if err == nil {
+			err = s.planItems(ctx, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
 		}
 	}
 	return plan, err

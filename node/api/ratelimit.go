@@ -14,7 +14,11 @@ func (s *server) limit(c *call) *problem {
 	if c.Principal == "" && !c.op.access.Public {
 		return nil // health checks and the OpenAPI document
 	}
-	allowance, err := s.pipe.Admit(c.r.Context(), c.Caller, rateClassOf(&c.op.operation))
+	class := rateClassOf(&c.op.operation)
+	if announcesSmallInputs(c) { // startUpload checks that they are small
+		class = pipeline.RateFollowUp
+	}
+	allowance, err := s.pipe.Admit(c.r.Context(), c.Caller, class)
 	setRateHeaders(c.w.Header(), allowance)
 	return asProblem(err)
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"fmt"
 	"path"
 	"slices"
@@ -74,17 +73,8 @@ func convertFiles(t *client.TaskSpec, spec *fsm.Spec, f *faults) {
 	if spec.StdinBlob = t.StdinBlob; t.StdinBlob != "" && (len(spec.Stdin) > 0 || !fsm.ValidDigest(t.StdinBlob)) {
 		f.add("stdin_blob", "must be a blob's digest, and cannot be combined with stdin")
 	}
-	if !workdir.Needed(spec) {
-		return
-	}
-	const taken = "%s is the working directory of a task with inputs, outputs or a disk: choose another target"
-	for i, m := range spec.Mounts {
-		if blob.Within(m.Target, workdir.Path) {
-			f.add(fmt.Sprintf("mounts[%d].target", i), taken, workdir.Path)
-		}
-	}
-	if spec.Scratch != nil && blob.Within(spec.Scratch.Target, workdir.Path) {
-		f.add("scratch.target", taken, workdir.Path)
+	if workdir.Needed(spec) {
+		checkWorkDirIsFree(spec, f)
 	}
 }
 
@@ -121,26 +111,8 @@ func admitFiles(s *server, _ string, spec *fsm.Spec, prefix string) *problem {
 	if limit := blobs.MaxDisk(s.host.State); spec.DiskBytes > limit {
 		return invalidAt(prefix+"disk_bytes", "exceeds the %d MiB that the setting storage.max_disk allows", limit>>20)
 	}
-	var total int64
-	for i, in := range slices.Concat(spec.Inputs, []fsm.Input{{Blob: spec.StdinBlob}}) {
-		if in.Blob == "" {
-			continue
-		}
-		at := prefix + "stdin_blob"
-		if i < len(spec.Inputs) {
-			at = fmt.Sprintf("%sinputs[%d]", prefix, i)
-		}
-		b, err := blobs.Feature.Of(s.host).Stat(context.Background(), fsm.NamespaceName(spec.Shape.Namespace), in.Blob)
-		if p := asProblem(err); p != nil && p.code() == client.CodeNotFound {
-			return invalidAt(at, "%s", p.Detail)
-		} else if p != nil {
-			return p
-		}
-		if total += b.Size; total > workdir.Bytes(spec) {
-			return invalidAt(at, "the inputs take at least %d MiB, but %s", total>>20, workdir.SizeAdvice(spec))
-		}
-	}
-	return nil
+	_, p := s.tallyInputs(spec, prefix)
+	return p
 }
 
 func showFiles(spec *fsm.Spec, t *client.TaskSpec) {

@@ -9,13 +9,13 @@ import (
 
 func init() { addSpecField(specField{admit: deriveNeeds}) }
 
-// maxPathNeeds leaves room for the disk among the 64 needs of a shape. The node checks every mount.
-const maxPathNeeds = 63
+// maxPathNeeds leaves room for the disk and shared inputs among the 64 needs of a shape. The node checks every mount.
+const maxPathNeeds = 62
 
 // deriveNeeds tells the scheduler what a spec needs of a node, once the cluster can store that.
 func deriveNeeds(s *server, _ string, spec *fsm.Spec, _ string) *problem {
 	spec.Shape.Needs = nil // an inherited spec may have others
-	if spec.DiskBytes == 0 && len(spec.Mounts) == 0 {
+	if spec.DiskBytes == 0 && len(spec.Mounts) == 0 && len(spec.Inputs) == 0 && spec.Items == nil {
 		return nil
 	}
 	if s.host == nil || s.host.State == nil || s.host.State.RequireLevel(fsm.NeedsLevel, "").Code != fsm.OK {
@@ -31,6 +31,9 @@ func deriveNeeds(s *server, _ string, spec *fsm.Spec, _ string) *problem {
 	}
 	if spec.DiskBytes > 0 {
 		spec.Shape.Needs = append(spec.Shape.Needs, sandbox.AbilityDisk)
+	}
+	if s.needsSharing(spec) {
+		spec.Shape.Needs = append(spec.Shape.Needs, sandbox.AbilityWritable)
 	}
 	slices.Sort(spec.Shape.Needs)
 	spec.Shape.Needs = slices.Compact(spec.Shape.Needs)

@@ -67,7 +67,7 @@ func (s *server) describeLaunch(c *call, l *workspace.Launch, t *client.TaskSpec
 	if diskGiven && l.InMemory {
 		return invalidAt("body.in_memory", "cannot be combined with a disk size: the files get half of the memory")
 	}
-	t.Command = []string{"(workspace)"} // shown in lists, never run
+	t.Command = []string{workspaceCommand} // shown in lists, never run
 	t.Name = cmp.Or(t.Name, l.Create.Name)
 	t.Resources.PIDs = cmp.Or(t.Resources.PIDs, workspacePIDs)
 	sub, p := s.submission(c.Caller, t, "body.spec.")

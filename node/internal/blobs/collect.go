@@ -233,6 +233,9 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 	if j := before.job; j != nil {
 		for _, step := range j.Plan.Steps {
 			m.freed.Blob(j.Plan.Namespace, step.Lines)
+			if items := step.Template().Items; items != nil {
+				m.freed.Blob(j.Plan.Namespace, items.Records)
+			}
 		}
 		for key := range maps.Clone(m.freed.keys) {
 			b, _ := fsm.Blobs.Get(view, key)

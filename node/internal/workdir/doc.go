@@ -1,6 +1,6 @@
 // Package workdir gives an attempt its working directory, /work. It creates the
-// volume, places the inputs before the command starts, and stores the declared
-// outputs after it ends. A task succeeds only once its outputs are durable.
+// volume, copies or shares the inputs before the command starts, and stores the
+// declared outputs after it ends. A task succeeds only once its outputs are durable.
 //
 // On a server, the package also keeps tasks queued whose inputs have not arrived
 // since a restore. It starts no goroutines and has no locks.

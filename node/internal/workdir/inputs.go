@@ -28,9 +28,26 @@ type InputSource struct {
 	Applies func(*fsm.Spec) bool
 	// Inputs runs on a server, maybe repeatedly, and must keep its order. It may be nil.
 	Inputs func(*feature.Host, *attempt.Task) ([]fsm.Input, error)
+	// Listed is like Inputs for a source that has to read the blob store. The spec must hold them.
+	Listed func(context.Context, *feature.Host, *attempt.Task) ([]Input, error)
 	// Snapshot, if set, runs on a server and names a saved working directory to restore
 	// first, or "". If it is complete, the other inputs are left out.
 	Snapshot func(*feature.Host, *attempt.Task) (digest string, complete bool)
+}
+
+// Input is an input with what a spec keeps elsewhere.
+type Input struct {
+	fsm.Input
+	ModTime int64    // of a plain file, in Unix nanoseconds; 0 is none
+	Chunks  []string // if set, the content, because only these are held
+}
+
+func plainInputs(inputs ...fsm.Input) []Input {
+	list := make([]Input, len(inputs))
+	for i, in := range inputs {
+		list[i].Input = in
+	}
+	return list
 }
 
 var inputSources []InputSource
@@ -54,8 +71,9 @@ type resolvedInput struct {
 }
 
 type inputPage struct {
-	Inputs []resolvedInput `cbor:"1,keyasint"`
-	More   bool            `cbor:"2,keyasint"`
+	Inputs         []resolvedInput `cbor:"1,keyasint"`
+	More           bool            `cbor:"2,keyasint"`
+	MaxSharedBytes int64           `cbor:"120,keyasint,omitempty"` // see client.InputTally
 }
 
 // listInputs returns a page of an attempt's inputs, from the one with the given index.
@@ -66,10 +84,13 @@ var listInputs = attempt.DefineMethod("blobs.inputs", func(ctx context.Context, 
 
 // allInputs returns what an attempt's working directory starts with, in order, and the
 // digest of the snapshot among them.
-func allInputs(h *feature.Host, task *attempt.Task) (inputs []fsm.Input, snapshot string, err error) {
-	inputs = slices.Clone(task.Spec.Inputs)
+func allInputs(ctx context.Context, h *feature.Host, task *attempt.Task) (inputs []Input, snapshot string, err error) {
+	inputs = plainInputs(task.Spec.Inputs...)
+	for i := range min(len(inputs), len(task.Spec.InputTimes)) {
+		inputs[i].ModTime = task.Spec.InputTimes[i]
+	}
 	if task.Spec.StdinBlob != "" {
-		inputs = append(inputs, fsm.Input{Name: stdinName, Blob: task.Spec.StdinBlob})
+		inputs = append(inputs, Input{Input: fsm.Input{Name: stdinName, Blob: task.Spec.StdinBlob}})
 	}
 	for _, source := range inputSources {
 		if !source.Applies(&task.Spec) {
@@ -88,20 +109,28 @@ func allInputs(h *feature.Host, task *attempt.Task) (inputs []fsm.Input, snapsho
 			if err != nil {
 				return nil, "", err
 			}
+			inputs = append(inputs, plainInputs(more...)...)
+		}
+		if source.Listed != nil {
+			more, err := source.Listed(ctx, h, task)
+			if err != nil {
+				return nil, "", err
+			}
 			inputs = append(inputs, more...)
 		}
 	}
 	if snapshot != "" {
-		inputs = slices.Insert(inputs, 0, fsm.Input{Name: ".", Blob: snapshot, Archive: true})
+		inputs = slices.Insert(inputs, 0, Input{Input: fsm.Input{Name: ".", Blob: snapshot, Archive: true}})
 	}
 	return inputs, snapshot, nil
 }
 
 func resolvePage(ctx context.Context, h *feature.Host, task *attempt.Task, skip uint) (page inputPage, err error) {
-	inputs, snapshot, err := allInputs(h, task)
+	inputs, snapshot, err := allInputs(ctx, h, task)
 	if err != nil {
 		return page, err
 	}
+	page.MaxSharedBytes = blobs.MaxDisk(h.State)
 	parts := 0
 	for _, in := range inputs[min(skip, uint(len(inputs))):] {
 		if parts >= partsPerPage {
@@ -120,7 +149,7 @@ func resolvePage(ctx context.Context, h *feature.Host, task *attempt.Task, skip 
 }
 
 // resolve finds the content of one input.
-func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in fsm.Input) (resolved resolvedInput, err error) {
+func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input) (resolved resolvedInput, err error) {
 	if in.Task != 0 {
 		outputs, err := archive.Feature.Of(h).FindOutputs(ctx, task.Namespace(), in.Task)
 		if err != nil {
@@ -132,68 +161,101 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in fsm.In
 		in.Blob = outputs.Digest
 		in.Archive = true
 		if outputs.Data != nil {
-			return resolvedInput{Input: in, Data: outputs.Data}, nil
+			return resolvedInput{Input: in.Input, Data: outputs.Data}, nil
 		}
 	}
-	resolved.Input = in
-	if i := slices.Index(task.Spec.Inputs, in); i >= 0 && i < len(task.Spec.InputTimes) {
-		resolved.ModTime = task.Spec.InputTimes[i]
+	resolved.Input = in.Input
+	resolved.ModTime = in.ModTime
+	if len(in.Chunks) == 0 {
+		in.Chunks = []string{in.Blob}
 	}
-	resolved.Manifest, err = blobs.Feature.Of(h).Manifest(ctx, task.Namespace(), in.Blob)
-	return resolved, err
+	for _, digest := range in.Chunks {
+		m, err := blobs.Feature.Of(h).Manifest(ctx, task.Namespace(), digest)
+		if err != nil {
+			return resolved, err
+		}
+		resolved.Manifest.Parts = append(resolved.Manifest.Parts, m.Parts...)
+		resolved.Manifest.Size += m.Size
+		resolved.Manifest.CacheBytes = m.CacheBytes
+	}
+	return resolved, nil
 }
 
-// PlaceInputs writes an attempt's inputs into root. With replace, they may overwrite files.
+// PlaceInputs copies an attempt's inputs into root. With replace, they may overwrite files.
 func PlaceInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool) error {
-	store := blobs.Feature.Of(a.Host)
+	return placeInputs(ctx, a, root, replace, new(layers))
+}
+
+// placeInputs adds the large inputs to shared, if that can share, and copies the others into root.
+func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool, shared *layers) error {
 	for done := uint(0); ; {
 		page, err := listInputs.Call(ctx, a, done)
 		if err != nil {
 			return blobs.TransferFailure(err)
 		}
+		if shared.share != nil {
+			shared.tally.MaxSharedBytes = page.MaxSharedBytes
+		}
 		for _, in := range page.Inputs {
-			content := io.MultiReader(bytes.NewReader(in.Data), store.Fetch(ctx, a, in.Manifest))
-			if err := place(a, root, in, replace, content); err != nil {
+			isShared, err := shared.add(ctx, a, in)
+			if err == nil && !isShared {
+				err = copyInput(ctx, a, root, in, replace)
+			}
+			if err != nil {
 				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), err)
 			}
 			done++
 			replace = replace || in.Snapshot
 		}
 		if !page.More {
-			return nil
+			return shared.checkOverlaps(root)
 		}
 	}
 }
 
-// place writes one input. It may replace files only if they were restored from a snapshot.
-func place(a *attempt.Attempt, root *os.Root, resolved resolvedInput, replace bool, content io.Reader) error {
-	in := resolved.Input
-	if in.Archive {
-		name := cmp.Or(in.Name, ".")
-		if err := blob.MakeDirs(root, name); err != nil {
-			return err
-		}
-		dir, err := root.OpenRoot(name)
-		if err != nil {
-			return err
-		}
-		defer dir.Close()
-		_, err = blob.Extract(dir, content, blob.ExtractOptions{MaxBytes: Bytes(a.Spec), AnyLink: true, Snapshot: resolved.Snapshot, Replace: replace})
+// copyInput writes one input. It may replace files only if they were restored from a snapshot.
+func copyInput(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolvedInput, replace bool) error {
+	content := io.MultiReader(bytes.NewReader(in.Data), blobs.Feature.Of(a.Host).Fetch(ctx, a, in.Manifest))
+	switch {
+	case in.Input.Archive:
+		err := placeArchive(root, in, content, blob.ExtractOptions{MaxBytes: Bytes(a.Spec), Snapshot: in.Snapshot, Replace: replace})
 		if errors.Is(err, blob.ErrDoesNotFit) {
 			return fmt.Errorf("%w: if the size is right, raise --disk", err)
 		}
 		return err
+	case in.Input.Name == stdinName:
+		return placeStdin(a, root, content)
 	}
-	if in.Name != stdinName {
-		write := blob.WriteFile
-		if replace {
-			write = blob.ReplaceFile
-		}
-		if err := write(root, in.Name, fs.FileMode(cmp.Or(in.Mode, 0o644)), content); err != nil || resolved.ModTime == 0 {
-			return err
-		}
-		return root.Chtimes(in.Name, time.Time{}, time.Unix(0, resolved.ModTime))
+	return placeFile(root, in, replace, content)
+}
+
+func placeArchive(root *os.Root, in resolvedInput, content io.Reader, o blob.ExtractOptions) error {
+	name := cmp.Or(in.Input.Name, ".")
+	if err := blob.MakeDirs(root, name); err != nil {
+		return err
 	}
+	dir, err := root.OpenRoot(name)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	o.AnyLink = true
+	_, err = blob.Extract(dir, content, o)
+	return err
+}
+
+func placeFile(root *os.Root, in resolvedInput, replace bool, content io.Reader) error {
+	write := blob.WriteFile
+	if replace {
+		write = blob.ReplaceFile
+	}
+	if err := write(root, in.Input.Name, fs.FileMode(cmp.Or(in.Input.Mode, 0o644)), content); err != nil || in.ModTime == 0 {
+		return err
+	}
+	return root.Chtimes(in.Input.Name, time.Time{}, time.Unix(0, in.ModTime))
+}
+
+func placeStdin(a *attempt.Attempt, root *os.Root, content io.Reader) error {
 	name := rand.Text()
 	if err := blob.WriteFile(root, name, 0o444, content); err != nil {
 		return err

@@ -52,7 +52,7 @@ var recordOutputs = blobs.DefineMethod("outputs", func(ctx context.Context, s *b
 
 // storeOutputs stores the outputs, even of a failed or cancelled command, and withholds
 // success unless they are durable.
-func storeOutputs(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
+func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit *worker.Exit) {
 	a.StopTimeout()
 	note := func(text string) { exit.Message = strings.TrimPrefix(exit.Message+"; "+text, "; ") }
 	volume := a.Sandbox.Volume
@@ -62,7 +62,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
 	for _, output := range a.Spec.Outputs {
 		wanted = append(wanted, path.Clean(output))
 	}
-	found, missing := blob.Glob(volume.Root(), wanted, Path)
+	found, missing := blob.Glob(volume.Files(), wanted, Path)
 	for _, output := range missing {
 		if succeeded && !slices.Contains(a.Spec.OptionalOutputs, output) {
 			exit.Code = exitOutputsFailed
@@ -72,8 +72,8 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
 	var skipped blob.Skipped
 	archive := func(w io.Writer) error {
 		skipped = blob.Skipped{}
-		return blob.Pack(volume.Root(), blob.PackOptions{
-			Paths: found, MaxBytes: Bytes(a.Spec), Unsafe: skipped.Add, Times: true, Portable: true, Dirs: []string{Path},
+		return blob.Pack(volume.Files(), blob.PackOptions{
+			Paths: found, MaxBytes: maxBytes, Unsafe: skipped.Add, Times: true, Portable: true, Dirs: []string{Path},
 		})(w)
 	}
 	if len(found) == 0 {

@@ -19,7 +19,7 @@ var findCheckpoint = attempt.DefineMethod("blobs.checkpoint", func(ctx context.C
 	if files.Outputs == "" {
 		return nil, nil
 	}
-	checkpoint, err := resolve(ctx, h, task, fsm.Input{Name: ".", Blob: files.Outputs, Archive: true})
+	checkpoint, err := resolve(ctx, h, task, Input{Input: fsm.Input{Name: ".", Blob: files.Outputs, Archive: true}})
 	return &checkpoint, blobs.AttemptError(err)
 }).Bulk(time.Minute)
 
@@ -32,8 +32,7 @@ func placeCheckpoint(ctx context.Context, a *attempt.Attempt, root *os.Root) err
 	if err != nil || checkpoint == nil {
 		return blobs.TransferFailure(err)
 	}
-	content := blobs.Feature.Of(a.Host).Fetch(ctx, a, checkpoint.Manifest)
-	if err := place(a, root, *checkpoint, true, content); err != nil {
+	if err := copyInput(ctx, a, root, *checkpoint, true); err != nil {
 		return fmt.Errorf("restore the outputs of the previous attempt: %w", err)
 	}
 	return nil

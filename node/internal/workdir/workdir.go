@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -26,8 +27,11 @@ const MinDiskBytes = 8 << 20
 // maxSpareBytes is the most memory that /tmp leaves to processes when Path is full.
 const maxSpareBytes = 32 << 20
 
-// Hook gives an attempt its working directory, and sets Attempt.Sandbox.Volume.
-var Hook attempt.Hook = prepare
+// Hook returns the hook that gives an attempt its working directory, and sets
+// Attempt.Sandbox.Volume and VolumeLayers.
+func Hook(share ShareFunc) attempt.Hook {
+	return func(ctx context.Context, a *attempt.Attempt) error { return prepare(ctx, a, share) }
+}
 
 // Needed reports whether a task gets Path.
 func Needed(spec *fsm.Spec) bool { return spec.DiskBytes > 0 || hasFiles(spec) }
@@ -50,7 +54,7 @@ func SizeAdvice(spec *fsm.Spec) string {
 	return fmt.Sprintf("the %s holds %.1f MiB; request more with --disk (disk_bytes)", what, float64(Bytes(spec))/(1<<20))
 }
 
-func prepare(ctx context.Context, a *attempt.Attempt) error {
+func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	mounted := Needed(a.Spec)
 	if !mounted && a.Spec.StdinBlob == "" || a.Spec.Durable { // that brings its own volume
 		return nil
@@ -60,17 +64,22 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		return err
 	}
 	a.Defer(func() { volume.Close() })
-	err = PlaceInputs(ctx, a, volume.Root(), false)
+	shared := &layers{tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
+	defer shared.close()
+	if a.Spec.Workspace == "" { // a workspace saves the volume alone
+		shared.share = share
+	}
+	err = placeInputs(ctx, a, volume.Root(), false, shared)
 	if err == nil {
 		err = placeCheckpoint(ctx, a, volume.Root())
 	}
 	for _, output := range a.Spec.Outputs {
 		if err == nil {
-			err = prepareOutput(volume.Root(), output)
+			err = shared.prepareOutput(volume.Root(), output)
 		}
 	}
 	switch {
-	case blobs.Temporary(err):
+	case blobs.Temporary(err), errors.As(err, new(noSpaceError)), err != nil && ctx.Err() != nil:
 		return err
 	case errors.Is(err, syscall.ENOSPC):
 		return &worker.SpecError{Err: fmt.Errorf("the inputs do not fit: %s", SizeAdvice(a.Spec))}
@@ -92,7 +101,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	if mounted {
 		a.Sandbox.Volume = volume
 		a.Sandbox.WorkDir = cmp.Or(a.Spec.WorkDir, Path)
-		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { storeOutputs(ctx, a, exit) })
+		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { storeOutputs(ctx, a, Bytes(a.Spec)+shared.bytes, exit) })
 	}
 	return nil
 }

@@ -34,6 +34,9 @@ func (d diskShares) check(namespace string) error {
 
 func (s *Service) measureDisk(running []*instance) diskShares {
 	d := diskShares{held: s.copies.UnsavedBytes(), free: math.MaxInt64 / 2}
+	for namespace, bytes := range s.copies.InputBytes() {
+		d.held[namespace] += bytes
+	}
 	if usage, ok := s.host.Disk.Measure(); ok {
 		d.free = usage.FreeBytes
 	}

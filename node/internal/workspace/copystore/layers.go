@@ -143,32 +143,38 @@ func (s *Store) unpackLayer(name string, content Content, maxInodes int64) (*sav
 	if err := s.budget.Ensure(size); err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(s.dir, 0o700); err != nil { // the layer may have setuid files of root
-		return nil, err
-	}
-	partial := partialPrefix + rand.Text()
-	if err := os.MkdirAll(s.layerDir(partial), 0o755); err != nil {
-		return nil, err
-	}
-	defer func() { _ = s.removeLayerDir(partial) }() // CleanUp tries again
-	dir, err := os.Open(s.layerDir(partial))
+	var index *savefile.Index
+	err := s.fillLayer(name, func(partial string) error {
+		return withFile(partial, func(dir *os.File) (err error) {
+			options := savefile.UnpackOptions{MaxBytes: size, MaxInodes: maxInodes, ReserveInodes: s.reserveInodes, Overlay: true}
+			index, err = savefile.UnpackIndexed(dir, content.Read(content.Chunks), content.Chunks, options)
+			if err != nil {
+				return err
+			}
+			// After a power failure, files that look complete but are not would be saved as edits.
+			return unix.Syncfs(int(dir.Fd()))
+		})
+	})
 	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	options := savefile.UnpackOptions{MaxBytes: size, MaxInodes: maxInodes, ReserveInodes: s.reserveInodes, Overlay: true}
-	index, err := savefile.UnpackIndexed(dir, content.Read(content.Chunks), content.Chunks, options)
-	if err != nil {
-		return nil, err
-	}
-	// After a power failure, files that look complete but are not would be saved as edits.
-	if err := unix.Syncfs(int(dir.Fd())); err != nil {
-		return nil, err
-	}
-	if err := os.Rename(s.layerDir(partial), s.layerDir(name)); err != nil {
 		return nil, err
 	}
 	return index, nil
+}
+
+// fillLayer creates a layer's directory, and names it once fill has succeeded.
+func (s *Store) fillLayer(name string, fill func(dir string) error) error {
+	if err := os.Chmod(s.dir, 0o700); err != nil { // the layer may have setuid files of root
+		return err
+	}
+	partial := partialPrefix + rand.Text()
+	if err := os.MkdirAll(s.layerDir(partial), 0o755); err != nil {
+		return err
+	}
+	defer func() { _ = s.removeLayerDir(partial) }() // CleanUp tries again
+	if err := fill(s.layerDir(partial)); err != nil {
+		return err
+	}
+	return os.Rename(s.layerDir(partial), s.layerDir(name))
 }
 
 // reserveInodes makes sure that the node keeps inodes and space for its own files.
@@ -235,11 +241,20 @@ type Layer struct {
 	usedAt time.Time
 }
 
-// UnusedLayers returns the layers that no copy has as its base.
+// UnusedLayers returns the unpacked saves that no copy has as its base.
 func (s *Store) UnusedLayers() []Layer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.unusedLayers()
+	return slices.DeleteFunc(s.unusedLayers(), Layer.isInput)
+}
+
+func (s *Store) unusedLayerBytes() (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, layer := range s.unusedLayers() {
+		bytes += layerBytes(layer.Name)
+	}
+	return bytes
 }
 
 func (s *Store) unusedLayers() (list []Layer) {
@@ -249,6 +264,9 @@ func (s *Store) unusedLayers() (list []Layer) {
 		return nil
 	}
 	used := map[string]bool{}
+	for name, input := range s.inputs {
+		used[name] = input.users > 0
+	}
 	for _, file := range files {
 		if id, ok := strings.CutSuffix(file.Name(), baseSuffix); ok {
 			used[filepath.Base(s.baseOf(id))] = true
@@ -289,6 +307,7 @@ func (s *Store) removeUnusedLayers(match func(Layer) bool) (freed int64) {
 			continue
 		}
 		doomed = append(doomed, partial)
+		delete(s.inputs, layer.Name)
 		freed += layerBytes(layer.Name)
 		s.recent = slices.DeleteFunc(s.recent, func(r recentLayer) bool { return r.name == layer.Name })
 	}

@@ -37,7 +37,10 @@ type Store struct {
 	dir    string
 	budget *diskspace.Budget
 
+	admitting sync.Mutex // from checking an input's share of the disk to counting it
+
 	mu        sync.Mutex
+	inputs    map[string]*inputLayer   // by the layer's name
 	busy      map[string]bool          // copies that are open, or being opened or removed
 	unpacking map[string]chan struct{} // layers, until they are complete
 	recent    []recentLayer            // the newest first
@@ -45,13 +48,13 @@ type Store struct {
 
 // New returns the store in dir, and lets the budget evict from it.
 func New(dir string, budget *diskspace.Budget) *Store {
-	s := &Store{dir: dir, budget: budget, busy: map[string]bool{}, unpacking: map[string]chan struct{}{}}
+	s := &Store{dir: dir, budget: budget, busy: map[string]bool{}, unpacking: map[string]chan struct{}{}, inputs: map[string]*inputLayer{}}
 	budget.AddCache(diskspace.Cache{Order: 30, Bytes: s.evictableBytes, Evict: s.evict})
 	return s
 }
 
-// CleanUp deals with what an earlier process has left: frozen volumes, and layers that
-// are half unpacked or half removed. Call it before any other method.
+// CleanUp deals with what an earlier process has left: frozen volumes, inputs, and layers
+// that are half unpacked or half removed. Call it before any other method.
 func (s *Store) CleanUp() error {
 	list, err := s.List()
 	var volumes []string
@@ -61,6 +64,7 @@ func (s *Store) CleanUp() error {
 	if len(volumes) > 0 {
 		err = errors.Join(err, sandbox.ThawVolumes(volumes))
 	}
+	s.removeUnusedLayers(Layer.isInput)
 	return errors.Join(err, s.removePartialLayers())
 }
 
@@ -209,10 +213,7 @@ func (s *Store) evictableBytes() (bytes int64) {
 	for _, c := range s.savedCopies() {
 		bytes += c.allocatedBytes
 	}
-	for _, layer := range s.UnusedLayers() {
-		bytes += layerBytes(layer.Name)
-	}
-	return bytes
+	return bytes + s.unusedLayerBytes()
 }
 
 func (s *Store) evict(want int64) (freed int64) {

@@ -1,0 +1,181 @@
+package jobfile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/client/lazyregexp"
+	"holdfast/client/textfile"
+)
+
+// RowPrefix starts the variable that holds a column's value.
+const RowPrefix = "HOLDFAST_ROW_"
+
+const (
+	maxColumns   = 256
+	maxNameBytes = 64
+)
+
+var (
+	placeholder  = lazyregexp.New(`\{[^{}]*\}`)
+	rowVariable  = lazyregexp.New(RowPrefix + `\w+`)
+	notInVarName = lazyregexp.New(`[^A-Z0-9]+`)
+)
+
+// RowItems returns an item for each row of a CSV or TSV file. The name is used in errors.
+func RowItems(name string, text []byte) ([]client.Item, error) {
+	table, err := textfile.ReadTable(name, text)
+	if err != nil {
+		return nil, err
+	}
+	if len(table.Columns) > maxColumns {
+		return nil, fmt.Errorf("%s has %d columns (max %d): remove those that the tasks do not need", name, len(table.Columns), maxColumns)
+	}
+	var names []string
+	for i, column := range table.Columns {
+		variable := cmp.Or(valueName(column), strconv.Itoa(i+1))
+		if other := slices.Index(names, variable); other >= 0 {
+			return nil, fmt.Errorf("%s: the columns %.70q and %.70q would both be %s%s: rename one", name, table.Columns[other], column, RowPrefix, variable)
+		}
+		names = append(names, variable)
+	}
+	items := make([]client.Item, len(table.Rows))
+	for i, row := range table.Rows {
+		items[i] = client.Item{Line: row.Text, Values: map[string]string{}}
+		for column, value := range row.Values {
+			items[i].Values[names[column]] = value
+		}
+	}
+	return items, nil
+}
+
+// valueName turns a column's name into what a shell accepts in a variable's. It may be "".
+func valueName(column string) string {
+	name := strings.Trim(strings.Join(notInVarName().Split(strings.ToUpper(column), -1), "_"), "_")
+	return name[:min(len(name), maxNameBytes)]
+}
+
+// CheckRowVariables refuses a command that names a column which its items lack. A shell
+// would run every task with an empty value.
+func CheckRowVariables(step *client.StepSpec) error {
+	if len(step.Items) == 0 {
+		return nil
+	}
+	values := step.Items[0].Values
+	for _, variable := range rowVariable().FindAllString(strings.Join(step.Command, " "), -1) {
+		if _, ok := values[strings.TrimPrefix(variable, RowPrefix)]; !ok {
+			return fmt.Errorf("the command uses %s, but the first row names the columns %s", variable, ListColumns(values, RowPrefix, ""))
+		}
+	}
+	return nil
+}
+
+// ListColumns lists the names of an item's values for a message.
+func ListColumns(values map[string]string, before, after string) string {
+	var names []string
+	for name := range values {
+		names = append(names, before+name+after)
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("%.500s", strings.Join(names, ", "))
+}
+
+// AddItemInputs gives each of a step's lines or items an input for each template, PATH[:NAME].
+// In a template, {} stands for the line, and {COLUMN} for a value. Relative paths start at dir.
+func AddItemInputs(step *client.StepSpec, templates []string, dir string, followLinks bool) error {
+	if len(templates) == 0 {
+		return nil
+	}
+	for _, line := range step.Lines {
+		step.Items = append(step.Items, client.Item{Line: line})
+	}
+	step.Lines = nil
+	if len(step.Items) == 0 {
+		return errors.New("it needs lines or rows, from --each-line or --each-row")
+	}
+	for _, template := range templates {
+		local, name := splitTemplate(template)
+		if !placeholder.MatchString(local) {
+			return fmt.Errorf("%q has no {} or {COLUMN}: give an input that all tasks share to --input (inputs)", template)
+		}
+		for i := range step.Items {
+			item := &step.Items[i]
+			in, err := itemInput(item, local, name, dir)
+			if err != nil {
+				return fmt.Errorf("%q: item %d (%.80q): %w", template, i+1, item.Line, err)
+			}
+			if in.Path != "" {
+				in.FollowLinks = followLinks
+				item.Inputs = append(item.Inputs, in)
+			}
+		}
+	}
+	return nil
+}
+
+// splitTemplate splits at the last colon that belongs to neither a drive nor a placeholder.
+func splitTemplate(template string) (local, name string) {
+	masked := placeholder().ReplaceAllStringFunc(template, func(p string) string { return strings.Repeat("_", len(p)) })
+	colon := strings.LastIndexByte(masked, ':')
+	if colon < len(filepath.VolumeName(template)) {
+		return template, ""
+	}
+	return template[:colon], template[colon+1:]
+}
+
+// itemInput returns no input if its whole path is one empty value, as for an optional file.
+func itemInput(item *client.Item, local, name, dir string) (in client.Input, err error) {
+	in.Path, err = expand(local, item)
+	if errors.Is(err, errEmptyValue) && placeholder().FindString(local) == local {
+		return client.Input{}, nil
+	}
+	if err != nil {
+		return in, err
+	}
+	if in.Name, err = expand(name, item); err != nil {
+		return in, err
+	}
+	in.Name = filepath.ToSlash(in.Name)
+	// The task finds a relative path where its line says.
+	if same := path.Clean(filepath.ToSlash(in.Path)); in.Name == "" && blob.ValidName(same) {
+		in.Name = same
+	}
+	file := in.Path
+	if !filepath.IsAbs(file) {
+		file = filepath.Join(dir, file)
+	}
+	if _, err := os.Stat(file); err != nil {
+		return in, fmt.Errorf("%q: %w", file, errors.Unwrap(err))
+	}
+	return in, nil
+}
+
+var errEmptyValue = errors.New("is empty")
+
+func expand(template string, item *client.Item) (text string, err error) {
+	text = placeholder().ReplaceAllStringFunc(template, func(p string) string {
+		value, ok := item.Values[valueName(p)]
+		switch {
+		case p == "{}" && item.Values == nil:
+			value = item.Line
+		case item.Values == nil:
+			err = fmt.Errorf("%s is not {}, and lines have no columns: use --each-row (each_row)", p)
+		case !ok:
+			err = fmt.Errorf("%s is not a column: use %s", p, strings.ToLower(ListColumns(item.Values, "{", "}")))
+		}
+		if err == nil && strings.TrimSpace(value) == "" {
+			err = fmt.Errorf("%s %w", p, errEmptyValue)
+		}
+		return value
+	})
+	return text, err
+}

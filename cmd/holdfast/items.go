@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/client/jobfile"
+)
+
+// readRows returns an item for each row of a CSV or TSV file.
+func (a *app) readRows(path string) ([]client.Item, error) {
+	text, err := a.readJobText(path)
+	if err != nil {
+		return nil, err
+	}
+	if path == "-" {
+		path = "standard input"
+	}
+	items, err := jobfile.RowItems(path, text)
+	if err != nil {
+		return nil, usagef("%w", err)
+	}
+	return items, nil
+}
+
+// addItems applies --each-row and --each-input to a step that has its lines.
+func (s *stepFlags) addItems(a *app, step *client.StepSpec) (err error) {
+	if s.eachRow != "" {
+		if step.Items, err = a.readRows(s.eachRow); err != nil {
+			return err
+		}
+		if err := jobfile.CheckRowVariables(step); err != nil {
+			return usagef("%s: %w", s.eachRow, err)
+		}
+	}
+	if err := jobfile.AddItemInputs(step, s.eachInput, "", s.followLinks); err != nil {
+		return usagef("--each-input: %w", err)
+	}
+	return nil
+}
+
+// addFileItems is addItems for a step of a job file in dir. It names the field at fault.
+func (a *app) addFileItems(step *jobfile.FileStep, dir string) (field string, err error) {
+	if rows := step.EachRow; rows != "" {
+		if !filepath.IsAbs(rows) {
+			rows = filepath.Join(dir, rows)
+		}
+		if step.Items, err = a.readRows(rows); err != nil {
+			return "each_row", err
+		}
+		if err := jobfile.CheckRowVariables(&step.StepSpec); err != nil {
+			return "command", err
+		}
+	}
+	return "each_input", jobfile.AddItemInputs(&step.StepSpec, step.EachInput, dir, false)
+}
+
+// columnHint catches a placeholder in a command, where nothing is substituted.
+func columnHint(step client.StepSpec) string {
+	command := strings.Join(step.Command, " ")
+	if len(step.Items) == 0 || strings.Contains(command, jobfile.RowPrefix) {
+		return ""
+	}
+	for name := range step.Items[0].Values {
+		if strings.Contains(strings.ToUpper(command), "{"+name+"}") {
+			return fmt.Sprintf(`columns are not replaced in the command: use sh -c '... "$NAME"' with %s`, jobfile.ListColumns(step.Items[0].Values, jobfile.RowPrefix, ""))
+		}
+	}
+	return ""
+}
+
+// uploadTask is upload for one task, and refuses inputs that it could not hold.
+func (a *app) uploadTask(ctx context.Context, cl *client.Client, dir string, stdin io.Reader, spec *client.TaskSpec) error {
+	job := client.JobSpec{Steps: []client.StepSpec{{TaskSpec: *spec}}}
+	err := a.uploadJob(ctx, cl, dir, stdin, &job)
+	*spec = job.Steps[0].TaskSpec
+	return err
+}
+
+// uploadJob is uploadTask for a job's steps and their items.
+func (a *app) uploadJob(ctx context.Context, cl *client.Client, dir string, stdin io.Reader, job *client.JobSpec) error {
+	defer a.watchUploads(dir, job.TaskSpecs())()
+	err := a.withUploadOptions(ctx, dir, stdin, func(o client.UploadOptions) error {
+		o.CheckFit = true
+		return cl.UploadJobInputs(ctx, o, job)
+	})
+	if errors.Is(err, client.ErrInputsDoNotFit) {
+		return usagef("%w\nNothing was uploaded", err)
+	}
+	return err
+}
+
+// uploadFailed is selfFailed, unless the user has to correct the command.
+func uploadFailed(ctx context.Context, err error) error {
+	if errors.Is(err, client.ErrInputsDoNotFit) {
+		return err
+	}
+	return selfFailed(ctx, err)
+}

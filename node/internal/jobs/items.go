@@ -1,0 +1,196 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/feature"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workdir"
+	"holdfast/node/rpc"
+)
+
+// An array's items are stored like its lines, as one JSON record each. Their inputs are too
+// many to list in the state, so the collector cannot see them. Instead a few blobs list all
+// their chunks and keep those, and further records say which chunks make up each input.
+
+// maxContentBlobs bounds fsm.Items.Content, which each of the array's tasks carries.
+const maxContentBlobs = 32
+
+// Item is what one task of an array gets beside its line.
+type Item struct {
+	Values map[string]string `json:"v,omitempty"`
+	Inputs []ItemInput       `json:"i,omitempty"`
+}
+
+// ItemInput is an input of an Item.
+type ItemInput struct {
+	Name    string `json:"n"`
+	Blob    string `json:"b"`
+	Archive bool   `json:"a,omitempty"`
+	Mode    uint32 `json:"m,omitempty"`
+	ModTime int64  `json:"t,omitempty"`
+	// ChunksAt is the record with the chunks of Blob, or 0 if it is a chunk itself. StoreItems sets it.
+	ChunksAt int `json:"c,omitempty"`
+}
+
+func init() {
+	workdir.AddInputs(workdir.InputSource{
+		Applies: func(spec *fsm.Spec) bool { return spec.Items != nil && len(spec.Items.Content) > 0 },
+		Listed:  itemInputs,
+	})
+	blobs.HoldSpec(holdItems)
+}
+
+func holdItems(spec *fsm.Spec, refs *blobs.Refs) {
+	if spec.Items == nil {
+		return
+	}
+	namespace := fsm.NamespaceName(spec.Shape.Namespace)
+	refs.Blob(namespace, spec.Items.Records)
+	for _, digest := range spec.Items.Content {
+		refs.Blob(namespace, digest)
+	}
+}
+
+// StoreItems stores an array's items, for fsm.Spec.Items.
+func StoreItems(ctx context.Context, h *feature.Host, namespace string, items []Item) (*fsm.Items, error) {
+	store := blobs.Feature.Of(h)
+	records := make([]string, len(items))
+	chunksAt := map[string]int{}
+	var content []string
+	for position, item := range items {
+		for i, in := range item.Inputs {
+			if _, known := chunksAt[in.Blob]; !known {
+				b, err := store.Stat(ctx, namespace, in.Blob)
+				if err != nil {
+					return nil, err
+				}
+				chunks := slices.Collect(b.Chunks())
+				content = append(content, chunks...)
+				chunksAt[in.Blob] = 0
+				if len(chunks) > 1 {
+					chunksAt[in.Blob] = len(records)
+					records = append(records, encodeRecord(chunks))
+				}
+			}
+			item.Inputs[i].ChunksAt = chunksAt[in.Blob]
+			if len(content) > maxContentBlobs*blob.MaxChunks {
+				return nil, pipeline.Errorf(client.CodeTooLarge, "the items' inputs have more than %d chunks: split the array", maxContentBlobs*blob.MaxChunks)
+			}
+		}
+		records[position] = encodeRecord(item)
+	}
+	stored := new(fsm.Items)
+	var err error
+	if stored.Content, err = listChunks(ctx, store, namespace, content); err != nil {
+		return nil, err
+	}
+	stored.Records, err = StoreLines(ctx, h, namespace, records)
+	return stored, err
+}
+
+func encodeRecord(record any) string {
+	text, _ := json.Marshal(record) // only strings and numbers
+	return string(text)
+}
+
+// listChunks returns the digests of new blobs that together consist of some chunks.
+func listChunks(ctx context.Context, store *blobs.Store, namespace string, digests []string) (lists []string, err error) {
+	slices.Sort(digests)
+	for group := range slices.Chunk(slices.Compact(digests), blob.MaxChunks) {
+		chunks := make([]blob.Chunk, len(group))
+		for i, digest := range group {
+			chunks[i].Digest = digest
+		}
+		list, err := store.Compose(ctx, namespace, chunks)
+		if err != nil {
+			return nil, err
+		}
+		lists = append(lists, list.Digest)
+	}
+	return lists, nil
+}
+
+// readRecord decodes one record of a task's array.
+func readRecord(ctx context.Context, h *feature.Host, task *attempt.Task, index int, into any) error {
+	records, err := Feature.Of(h).get(ctx, h, task.Namespace(), task.Spec.Items.Records)
+	if err != nil {
+		return err
+	}
+	if index >= len(records) || json.Unmarshal([]byte(records[index]), into) != nil {
+		return rpc.Errorf(rpc.CodeInvalid, "record %d of the array's items is damaged", index)
+	}
+	return nil
+}
+
+func readItem(ctx context.Context, h *feature.Host, task *attempt.Task) (item Item, err error) {
+	if task.Spec.Items == nil || task.Spec.Element == nil {
+		return item, rpc.Errorf(rpc.CodeInvalid, "task %s is not an item of an array", task.ID)
+	}
+	err = readRecord(ctx, h, task, task.Spec.Element.Position, &item)
+	return item, err
+}
+
+func itemInputs(ctx context.Context, h *feature.Host, task *attempt.Task) ([]workdir.Input, error) {
+	item, err := readItem(ctx, h, task)
+	if err != nil {
+		return nil, err
+	}
+	inputs := make([]workdir.Input, len(item.Inputs))
+	for i, in := range item.Inputs {
+		inputs[i].Input = fsm.Input{Name: in.Name, Blob: in.Blob, Archive: in.Archive, Mode: in.Mode}
+		inputs[i].ModTime = in.ModTime
+		if in.ChunksAt == 0 {
+			continue
+		}
+		if err := readRecord(ctx, h, task, in.ChunksAt, &inputs[i].Chunks); err != nil {
+			return nil, err
+		}
+	}
+	return inputs, nil
+}
+
+// variable is an entry of a task's environment. A message cannot hold a map of this size.
+type variable struct {
+	Name  string `cbor:"1,keyasint"`
+	Value string `cbor:"2,keyasint"`
+}
+
+var fetchItemVariables = attempt.DefineMethod("jobs.item", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) ([]variable, error) {
+	item, err := readItem(ctx, h, task)
+	if err != nil {
+		return nil, blobs.AttemptError(err)
+	}
+	var variables []variable
+	for _, name := range slices.Sorted(maps.Keys(item.Values)) {
+		variables = append(variables, variable{"HOLDFAST_ROW_" + name, item.Values[name]})
+	}
+	if len(item.Inputs) > 0 {
+		variables = append(variables, variable{"HOLDFAST_ARRAY_INPUT", item.Inputs[0].Name})
+	}
+	return variables, nil
+})
+
+// ItemHook sets the variables of an array's item.
+func ItemHook(ctx context.Context, a *attempt.Attempt) error {
+	if a.Spec.Items == nil {
+		return nil
+	}
+	variables, err := fetchItemVariables.Call(ctx, a, struct{}{})
+	if err != nil {
+		return fmt.Errorf("read the array's item: %w", err)
+	}
+	for _, v := range variables {
+		a.SetEnv(v.Name, v.Value)
+	}
+	return nil
+}
