@@ -211,8 +211,9 @@ func (j *Job) checkSnakefile() error {
 }
 
 // relocate changes a text's paths in the workflow's directory to those in the task.
+// Version 8 leaves a plain directory after cd unquoted.
 func (j *Job) relocate(text string) string {
-	dir := regexp.MustCompile(`(?m)(^|[\s'"=])` + regexp.QuoteMeta(j.dir) + `($|[/'"])`)
+	dir := regexp.MustCompile(`(?m)(^|[\s'"=])` + regexp.QuoteMeta(j.dir) + `($|[/'"]| &&)`)
 	return dir.ReplaceAllString(text, "${1}"+workDir+"${2}")
 }
 

@@ -104,6 +104,13 @@ func TestBundle(t *testing.T) {
 	}
 }
 
+func TestScriptOfVersion8(t *testing.T) {
+	job := &Job{dir: "/home/u/wf", script: "cd /home/u/wf && A='b' /env/bin/python3.12 -m snakemake --snakefile '/home/u/wf/Snakefile' && exit 0 || exit 1"}
+	if got, want := job.taskScript(), "cd /work && A='b' snakemake --snakefile '/work/Snakefile' && exit 0 || exit 1"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestLimits(t *testing.T) {
 	defaults := client.TaskSpec{Resources: client.Resources{CPUMillis: 500, MemoryBytes: 2e9}}
 	for _, c := range []struct {
