@@ -131,12 +131,22 @@ func awaitTask(t *testing.T, ctx context.Context, cl *client.Client, what string
 	})
 }
 
+// importPythonImage makes an image of Debian's Python and the file "marker".
+const importPythonImage = `
+library=$(python3 -c 'import os; print(os.path.dirname(os.__file__))')
+shared=$(ldd /usr/bin/python3 $library/lib-dynload/*.so | grep -o '\s/[^ ]*' | sort -u)
+tar -ch --ignore-failed-read --exclude 'config-*' --exclude test -f image.tar marker /usr/bin/python3 $library $shared
+holdfast image import image.tar --name python:local
+`
+
 func TestInteropPython(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
 	r := newResearcher(t, ctx, start(t, ctx, cluster.Options{Nodes: 1, Env: []string{calm}}))
 	r.installPackage()
 	r.read("../packages/holdfast/py.typed")
+	r.write("marker", "image")
+	r.run("/bin/sh", "-ec", importPythonImage)
 	r.run(debianPython, "../clone/tests/test_executor.py")
 }
 

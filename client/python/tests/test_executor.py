@@ -101,7 +101,9 @@ class ExecutorTest(unittest.TestCase):
                 future.result()
             self.assertEqual(raised.exception.reason, reason)
 
-    def test_image_is_passed_on(self) -> None:
+    def test_image(self) -> None:
+        executor = self.executor(image="python:local")  # imported by TestInteropPython
+        self.assertEqual(executor.submit(Path("/marker").read_text).result(), "image")
         with self.assertRaisesRegex(holdfast.HoldfastError, "image"):
             self.executor(image="NOT AN IMAGE").submit(abs, 1).result()
 
