@@ -105,7 +105,6 @@ func (c *faultyCluster) await(token, pattern string, args ...string) {
 	want := regexp.MustCompile(pattern)
 	nodetest.Eventually(c.t, func() error {
 		if stdout, stderr, _ := c.run(token, args...); !want.MatchString(stdout) {
-			time.Sleep(100 * time.Millisecond)
 			return fmt.Errorf("%v lacks %q:\n%s%s", args, pattern, stdout, stderr)
 		}
 		return nil
@@ -123,7 +122,6 @@ func (c *faultyCluster) awaitProblems(want ...string) {
 			got = append(got, p.Code)
 		}
 		if !slices.Equal(got, want) {
-			time.Sleep(100 * time.Millisecond)
 			return fmt.Errorf("problems %+v, want %v", status.Problems, want)
 		}
 		return nil

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/jpillora/backoff"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -193,11 +194,13 @@ func (n *Node) Do(t testing.TB, method, path, token, body string) (int, string) 
 func Eventually(t testing.TB, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(timeout)
+	// A check is often a request. During a long wait, they must leave the nodes their CPU time.
+	pause := backoff.Backoff{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond, Factor: 1.1}
 	for err := check(); err != nil; err = check() {
 		if time.Now().After(deadline) {
 			t.Fatalf("still after %v: %v", timeout, err)
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(pause.Duration())
 	}
 }
 
