@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/jpillora/backoff"
 	"go.uber.org/goleak"
 
 	"holdfast/client"
@@ -61,9 +62,8 @@ func startParts(t *testing.T, cfg Config, p parts) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if err := n.Shutdown(ctx); err != nil {
+		// The context has ended. A drain would wait for the servers that were stopped before.
+		if err := n.Shutdown(t.Context()); err != nil {
 			t.Errorf("shutdown of %s: %v", cfg.Name, err)
 		}
 	})
@@ -74,6 +74,7 @@ func startParts(t *testing.T, cfg Config, p parts) *Node {
 func until(t *testing.T, what string, holds func() error) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
+	pause := backoff.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond, Factor: 1.1}
 	for {
 		err := holds()
 		if err == nil {
@@ -82,7 +83,7 @@ func until(t *testing.T, what string, holds func() error) {
 		if time.Now().After(deadline) {
 			t.Fatalf("wait for %s: %v", what, err)
 		}
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(pause.Duration())
 	}
 }
 
