@@ -12,6 +12,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"holdfast/chaos/cluster"
 	"holdfast/client/clienttest"
 	"holdfast/sandbox"
 )
@@ -19,6 +20,14 @@ import (
 func TestMain(m *testing.M) {
 	sandbox.RunIfChild()
 	testscript.Main(m, map[string]func(){"holdfast": func() { os.Exit(realMain()) }, "standin": standIn})
+}
+
+// useBuiltBinary makes a script run the binary that make test has built, if there is one.
+// The scripts run a thousand commands, which start slowly with the race detector.
+func useBuiltBinary(e *testscript.Env) {
+	if path := os.Getenv(cluster.BinaryEnv); path != "" {
+		e.Setenv("PATH", filepath.Dir(path)+string(filepath.ListSeparator)+e.Getenv("PATH"))
+	}
 }
 
 // TestScripts runs testdata/*.txtar: each has a cluster of three addresses in
@@ -34,6 +43,7 @@ func TestScripts(t *testing.T) {
 			}
 			e.Defer(s.Close)
 			e.Values["server"] = s
+			useBuiltBinary(e)
 			e.Setenv("HOME", e.WorkDir)
 			// The race detector lets every process sleep for a second at its
 			// end; there are hundreds of them.

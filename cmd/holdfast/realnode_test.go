@@ -17,34 +17,27 @@ import (
 // a remote admin. $VIEWER, $SUBMITTER and $OPERATOR are tokens of those roles,
 // and $DATA is the node's data directory.
 func TestNodeScripts(t *testing.T) {
-	scripts, _ := filepath.Glob("testdata/node/*.txtar")
-	if len(scripts) == 0 {
-		t.Fatal("no scripts")
-	}
-	for _, script := range scripts {
-		t.Run(filepath.Base(script), func(t *testing.T) {
-			n := nodetest.Start(t, 1)[0]
-			env := []string{
-				"HOLDFAST_ADDR=" + n.Addr(), "HOLDFAST_CA_PIN=" + n.CAPin, "HOLDFAST_TOKEN=" + n.AdminToken, "DATA=" + n.Config.Data,
-				"VIEWER=" + n.Token(t, "viewer"), "SUBMITTER=" + n.Token(t, "submitter"), "OPERATOR=" + n.Token(t, "operator"),
-				"GORACE=atexit_sleep_ms=0",
+	testscript.Run(t, testscript.Params{
+		Dir: "testdata/node", RequireExplicitExec: true,
+		Condition: func(name string) (bool, error) {
+			if name != "sandbox" {
+				return false, fmt.Errorf("unknown condition %q", name)
 			}
-			testscript.Run(t, testscript.Params{
-				Files: []string{script}, RequireExplicitExec: true,
-				Condition: func(name string) (bool, error) {
-					if name != "sandbox" {
-						return false, fmt.Errorf("unknown condition %q", name)
-					}
-					return os.Geteuid() == 0 || os.Getenv("CI") == "true", nil
-				},
-				Setup: func(e *testscript.Env) error {
-					e.Vars = append(e.Vars, env...)
-					e.Setenv("HOME", e.WorkDir)
-					e.Setenv("XDG_RUNTIME_DIR", filepath.Join(e.WorkDir, "run"))
-					return nil
-				},
-				Cmds: map[string]func(*testscript.TestScript, bool, []string){"code": checkCode, "json": checkJSON, "mode": checkMode},
-			})
-		})
-	}
+			return os.Geteuid() == 0 || os.Getenv("CI") == "true", nil
+		},
+		Setup: func(e *testscript.Env) error {
+			t := e.T().(testing.TB) // the script's own, so that its node ends with it
+			n := nodetest.Start(t, 1)[0]
+			e.Vars = append(e.Vars,
+				"HOLDFAST_ADDR="+n.Addr(), "HOLDFAST_CA_PIN="+n.CAPin, "HOLDFAST_TOKEN="+n.AdminToken, "DATA="+n.Config.Data,
+				"VIEWER="+n.Token(t, "viewer"), "SUBMITTER="+n.Token(t, "submitter"), "OPERATOR="+n.Token(t, "operator"),
+				"GORACE=atexit_sleep_ms=0",
+			)
+			useBuiltBinary(e)
+			e.Setenv("HOME", e.WorkDir)
+			e.Setenv("XDG_RUNTIME_DIR", filepath.Join(e.WorkDir, "run"))
+			return nil
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"code": checkCode, "json": checkJSON, "mode": checkMode},
+	})
 }
