@@ -15,6 +15,8 @@ PARALLEL    ?= 3
 # Left alone, every program with the race detector sleeps for a second before it
 # ends: each test binary, each node and each command that the tests run.
 GORACE      ?= atexit_sleep_ms=0
+# A fifth of the compiler's time is garbage collection. The tests keep the default.
+TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 # An emulated processor takes ten times as long: by default, what cgroups are for.
 V2FLAGS     ?= -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb'
 # The packages that take longest go first: one that began last would leave a core
@@ -46,12 +48,12 @@ dist: build ## Build .deb packages, archives and checksums in dist/
 demo: build ## Run the main job on a three-node cluster and kill its leader
 	@.ci/asroot ./$(BIN) demo
 
-# Nodes inside a test run with the race detector; node processes are the shipped
-# binary. make chaos repeats the process tests with a race build.
+# Nodes inside a test run with the race detector; node processes and the commands of
+# CLI scripts are the shipped binary. make chaos repeats those tests with a race build.
 .PHONY: test
 test: deps build ## Install what the tests need and run all of them with the race detector
 	GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) \
-		GO='$(GO)' .ci/gotest -race -vet=off -p $(PARALLEL) -shuffle=on -timeout 20m $(TESTFLAGS) $(LONGEST) ./...
+		GO='$(GO)' .ci/gotest -toolexec='$(TOOLEXEC)' -race -vet=off -p $(PARALLEL) -shuffle=on -timeout 20m $(TESTFLAGS) $(LONGEST) ./...
 
 # The packages whose tests start clusters, sandboxes or long simulations.
 SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|sandbox|consensus|consensus/storage)$$
