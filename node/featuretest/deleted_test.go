@@ -43,6 +43,7 @@ func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 	}
 	keeper, pruner, leaver := server.Admin, in("pruned"), in("deleted")
 	input, _ := blobUpload(t, leaver, blobData(1, 100_000))
+	large, _ := blobUpload(t, leaver, make([]byte, 9<<20)) // it fits only if it is shared
 	accessMust(leaver.ImportImage(ctx, "private", bytes.NewReader(rootFSTar(t)), nil))(t)
 
 	const script = "seq 5000" // more than a result holds
@@ -54,10 +55,16 @@ func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 		pruned = blobRun(t, pruner, script, here, "succeeded").ID
 		job := resultsJob(t, keeper, client.StepSpec{TaskSpec: client.TaskSpec{Command: mcpShell(script), Constraints: here.Constraints}}, "succeeded")
 		secretOK(t, keeper.DeleteJob(ctx, job.ID))
+		sharing := here
+		sharing.Resources.MemoryBytes = 16 << 20
+		sharing.Inputs = []client.Input{{Name: "large", Blob: large.Digest}}
+		blobRun(t, leaver, "test -s large", sharing, "succeeded")
 		here.Image, here.Inputs = "private", []client.Input{{Name: "data", Blob: input.Digest}}
 		blobRun(t, leaver, "echo private", here, "succeeded")
 	}
-	cached := func(n *nodetest.Node) []string { return append(blobFiles(n, "blob-cache"), blobFiles(n, "images")...) }
+	cached := func(n *nodetest.Node) []string {
+		return slices.Concat(blobFiles(n, "blob-cache"), blobFiles(n, "images"), inputLayers(n))
+	}
 	if away := nodes["away"]; len(deletedLeft(away)) < 3 || len(blobFiles(away, "blob-cache")) == 0 || len(blobFiles(away, "images")) == 0 {
 		t.Fatalf("before the deletions, a worker has only %v and %v", deletedLeft(away), cached(away))
 	}

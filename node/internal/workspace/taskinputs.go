@@ -10,43 +10,63 @@ import (
 
 	"holdfast/client/units"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
 
 // This file lends the layers, and the namespaces' shares of the disk, to the large inputs of tasks.
 
-// spacePoll is how often an attempt that waits for space for an input looks again.
-const spacePoll = 250 * time.Millisecond
+const (
+	// spacePoll is how often an attempt that waits for space for an input looks again.
+	spacePoll = 250 * time.Millisecond
+	// maxSpaceWait ends that wait, because the attempt holds its CPU and memory meanwhile.
+	maxSpaceWait = time.Hour
+)
 
 // ShareInput implements workdir.ShareFunc.
 func ShareInput(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (string, error) {
 	if !sandbox.LayersWork() {
 		return "", copystore.ErrNoLayers
 	}
-	s := Feature.Of(a.Host)
+	dir, release, err := Feature.Of(a.Host).shareInput(ctx, in, wait)
+	if err != nil {
+		return "", err
+	}
+	a.Defer(release)
+	return dir, nil
+}
+
+func (s *Service) shareInput(ctx context.Context, in copystore.Input, wait bool) (dir string, release func(), err error) {
 	unpack := in.Unpack
 	in.Unpack = func(dir *os.Root, reserve func(int64) error) error {
 		wait = false // each further try would fetch the content again
 		return unpack(dir, reserve)
 	}
+	deadline := time.Now().Add(maxSpaceWait)
 	for {
-		othersHold := len(s.copies.InputBytes()) > 0
-		dir, release, err := s.copies.ShareInput(ctx, in, s.admitInput(in.Namespace))
-		if err == nil {
-			a.Defer(release)
-			return dir, nil
-		}
-		othersHold = othersHold || len(s.copies.InputBytes()) > 0
-		if !wait || !othersHold || !errors.Is(err, syscall.ENOSPC) {
-			return "", err
+		inUse := s.copies.InputBytes() // first, in case they are released right after the refusal
+		dir, release, err = s.copies.ShareInput(ctx, in, s.admitInput(in.Namespace))
+		if !errors.Is(err, syscall.ENOSPC) || !wait || time.Now().After(deadline) || !s.fitsAfterOthers(in, inUse) {
+			return dir, release, err
 		}
 		select {
 		case <-time.After(spacePoll):
 		case <-ctx.Done():
-			return "", ctx.Err()
+			return "", nil, ctx.Err()
 		}
 	}
+}
+
+// fitsAfterOthers reports whether inputs are or just were in use, and would leave space for another.
+func (s *Service) fitsAfterOthers(in copystore.Input, justUsed share.Holdings) bool {
+	shares := s.measureDisk(s.running())
+	inUse := s.copies.InputBytes()
+	for namespace, bytes := range inUse {
+		shares.held[namespace] = max(0, shares.held[namespace]-bytes)
+		shares.free += bytes
+	}
+	return len(inUse)+len(justUsed) > 0 && shares.held.Headroom(in.Namespace, shares.free) >= in.Size
 }
 
 func (s *Service) admitInput(namespace string) copystore.Admission {

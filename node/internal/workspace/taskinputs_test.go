@@ -1,0 +1,49 @@
+package workspace
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"holdfast/node/internal/workspace/copystore"
+)
+
+// guards P16
+func TestInputsHaveAShareOfTheDisk(t *testing.T) {
+	d := newSmallDisk(t) // 60 MiB, which stay free because the inputs are empty
+	input := func(namespace, key string, mib int64) copystore.Input {
+		return copystore.Input{Namespace: namespace, Key: key, Size: mib << 20, Unpack: func(*os.Root, func(int64) error) error { return nil }}
+	}
+	if _, release, err := d.shareInput(t.Context(), input("a", "trial", 1), false); errors.Is(err, copystore.ErrNoLayers) {
+		t.Skip(err)
+	} else if err == nil {
+		release()
+	}
+	synctest.Test(t, func(t *testing.T) {
+		take := func(in copystore.Input, wait bool, want error) (release func()) {
+			t.Helper()
+			_, release, err := d.shareInput(t.Context(), in, wait)
+			if !errors.Is(err, want) {
+				t.Fatalf("%s of namespace %s: %v, want %v", in.Key, in.Namespace, err, want)
+			}
+			return release
+		}
+		start := time.Now()
+		releaseFirst := take(input("a", "first", 44), false, nil)
+		take(input("a", "first", 44), false, nil)() // it is charged once
+		take(input("a", "second", 40), false, syscall.ENOSPC)
+		take(input("b", "second", 40), false, nil)()
+		take(input("a", "huge", 200), true, syscall.ENOSPC)
+		if time.Since(start) != 0 {
+			t.Error("waited for an input that can never fit")
+		}
+		if d.measureDisk(nil).held["a"] != 44<<20 {
+			t.Error("workspaces do not see what the namespace's inputs hold")
+		}
+		time.AfterFunc(time.Second, releaseFirst)
+		take(input("a", "second", 40), true, nil)()
+	})
+}
