@@ -168,7 +168,7 @@ func (t *Table) checkWidths(header Row) error {
 	t.Columns = t.Columns[:width]
 	for i, row := range t.Rows {
 		if len(row.Values) < width || !allEmpty(row.Values[width:]) {
-			return errorAt(row.Line, "", "it has %d values, but line %d names %d columns (%.80s): remove any title or notes, and quote values that contain the separator",
+			return errorAt(row.Line, "", "it has %d value(s), but the header in line %d has %d (%.80s): remove any title or notes, and quote values that contain the separator",
 				len(row.Values), header.Line, width, strings.Join(t.Columns, ", "))
 		}
 		if slices.Equal(row.Values, header.Values) {

@@ -24,8 +24,8 @@ func TestReadTable(t *testing.T) {
 
 		"":                         "t.csv: it needs a row of column names",
 		"a,b\n":                    "at least one more",
-		"a,b\n1,2\n3\n":            "line 3: it has 1 values, but line 1 names 2 columns",
-		"a,b\n1,2,3\n":             "line 2: it has 3 values",
+		"a,b\n1,2\n3\n":            "line 3: it has 1 value(s), but the header in line 1 has 2",
+		"a,b\n1,2,3\n":             "line 2: it has 3 value(s)",
 		"Title\na;b\n1;2\n":        "remove any title",
 		"Title,\na,b\n1,2\n":       "remove any title",
 		"a,,c\n1,2,3\n":            "line 1: column 2 has no name",
