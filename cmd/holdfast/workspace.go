@@ -52,7 +52,7 @@ func (a *app) noteWorkspace(notice string) {
 
 // commandFlags are the flags of a spec that concern a task's own command and its
 // results. Workspaces and templates have neither.
-var commandFlags = []string{"stdin", "no-entrypoint", "output", "optional-output", "output-limit", "on-output-limit"}
+var commandFlags = []string{"stdin", "no-entrypoint", "output", "optional-output", "output-limit", "on-output-limit", "resume"}
 
 func hideFlags(f *pflag.FlagSet, names ...string) {
 	for _, name := range names {
