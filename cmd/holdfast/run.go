@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/jpillora/backoff"
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
@@ -392,7 +393,8 @@ func (s *screen) Write(b []byte) (int, error) {
 // settled waits until the task is terminal or past the attempt.
 func (a *app) settled(ctx context.Context, cl *client.Client, id string, attempt int) (*client.Task, error) {
 	// The output ends a moment before the result is recorded.
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	pause := backoff.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
+	for {
 		t, err := cl.Get(ctx, id)
 		if err != nil || t.Terminal() || t.Attempt > attempt || t.State == "queued" && t.Attempt == attempt {
 			return t, err
@@ -400,7 +402,7 @@ func (a *app) settled(ctx context.Context, cl *client.Client, id string, attempt
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(pause):
+		case <-time.After(pause.Duration()):
 		}
 	}
 }

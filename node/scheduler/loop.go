@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/jpillora/backoff"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/fsm"
@@ -123,7 +124,8 @@ func (l *Loop) Hold(ctx context.Context) (release func(), err error) {
 func (l *Loop) Run(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	bounds, backoff := Bounds{Tasks: smallRound, Classes: firstClasses}, firstBackoff
+	bounds := Bounds{Tasks: smallRound, Classes: firstClasses}
+	pauses := backoff.Backoff{Min: firstBackoff, Max: lastBackoff}
 	defer l.joining.pause()
 	var last time.Time // when the last round began
 	past := newHistory(l.cfg.State)
@@ -165,16 +167,16 @@ func (l *Loop) Run(ctx context.Context) {
 			err := l.propose(ctx, plan, tick)
 			if err == nil {
 				past.record(round)
-				backoff = firstBackoff
+				pauses.Reset()
 				continue // what was just applied may leave room for more
 			}
 			if ctx.Err() != nil {
 				return
 			}
 			l.metrics.failures.Inc()
-			l.cfg.Logger.Debug("assignments were not committed, trying again", "error", err, "after", backoff)
-			wait = backoff/2 + time.Duration(l.cfg.Jitter()*float64(backoff/2))
-			backoff = min(2*backoff, lastBackoff)
+			pause := pauses.Duration()
+			l.cfg.Logger.Debug("assignments were not committed, trying again", "error", err, "after", pause)
+			wait = pause/2 + time.Duration(l.cfg.Jitter()*float64(pause/2))
 			timer.Reset(wait)
 			l.joining.pause()
 			select { // changes do not shorten the pause: they are what overload is made of
