@@ -83,6 +83,15 @@ type JobStep struct {
 	Priority    int      `json:"priority"`
 	Timeout     Duration `json:"timeout,omitempty" doc:"Longest run of one attempt"`
 	MaxParallel int      `json:"max_parallel,omitempty"`
+
+	UnmetNeeds []UnmetNeed `json:"unmet_needs,omitempty" doc:"For a finished step, the needs that would cancel its tasks again in a retry"`
+}
+
+// UnmetNeed is something that a step needs, and that has ended without success.
+type UnmetNeed struct {
+	Kind  string `json:"kind" enum:"step,job,task"`
+	Name  string `json:"name" doc:"The name of a step, or an ID"`
+	State string `json:"state,omitempty" doc:"Omitted if it is no longer retained"`
 }
 
 // JobCounts counts the tasks of a job or step. The other fields add up to Total.

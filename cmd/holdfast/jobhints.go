@@ -146,6 +146,28 @@ func raisedLimit(flag string, spec *client.TaskSpec) string {
 	return fmt.Sprintf("%dMiB", bytes>>20)
 }
 
+// unmetNeeds returns a step's unmet needs. Servers below feature level 4 name them only
+// in the reason, whose words no longer change.
+func unmetNeeds(j *client.Job, s client.JobStep) (unmet []client.UnmetNeed) {
+	if len(s.UnmetNeeds) > 0 {
+		return s.UnmetNeeds
+	}
+	var need client.UnmetNeed
+	if _, err := fmt.Sscanf(strings.Replace(s.Reason, ",", "", 1), "it needs %s %s which", &need.Kind, &need.Name); err == nil {
+		if !strings.HasSuffix(s.Reason, "no longer retained") {
+			need.State = "failed" // or cancelled, which needs the same
+		}
+		return []client.UnmetNeed{need}
+	}
+	for _, id := range s.Needs {
+		isStep := slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.Name == id })
+		if strings.HasPrefix(s.Reason, "the task of the same index") && isJobID(id) && !isStep {
+			unmet = append(unmet, client.UnmetNeed{Kind: "job", Name: id, State: "failed"})
+		}
+	}
+	return unmet
+}
+
 // nextCommands says how to complete a job. The jobs whose failure held it up come
 // first, because it would otherwise be cancelled again at once.
 func nextCommands(ctx context.Context, cl *client.Client, j *client.Job, f failures) string {
@@ -155,18 +177,17 @@ func nextCommands(ctx context.Context, cl *client.Client, j *client.Job, f failu
 	var retry func(j *client.Job, f failures)
 	retry = func(j *client.Job, f failures) {
 		for _, s := range j.Steps {
-			if need, ok := strings.CutPrefix(s.Reason, "it needs "); ok && (strings.HasPrefix(need, "task ") || strings.HasSuffix(need, "no longer retained")) {
-				stuck = fmt.Sprintf("A retry cannot help, because %s needs %s: submit both again", j.ID, clean(need))
-			}
-			for _, id := range s.Needs {
-				heldUp := strings.HasPrefix(s.Reason, "it needs job "+id+",") || strings.HasPrefix(s.Reason, "the task of the same index")
-				isStep := slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.Name == id })
-				if !heldUp || isStep || !isJobID(id) || seen[id] || len(seen) == mostJobs {
-					continue
-				}
-				seen[id] = true
-				if other, err := cl.Job(ctx, id); err == nil && other.Terminal() && other.State != "succeeded" {
-					retry(other, surveyFailures(ctx, cl, other))
+			for _, need := range unmetNeeds(j, s) {
+				switch {
+				case need.State == "":
+					stuck = fmt.Sprintf("A retry cannot help, because %s needs %s %s, which is no longer retained: submit both again", j.ID, need.Kind, clean(need.Name))
+				case need.Kind == "task":
+					stuck = fmt.Sprintf("A retry cannot help, because %s needs task %s, which did not succeed: submit both again", j.ID, clean(need.Name))
+				case need.Kind == "job" && !seen[need.Name] && len(seen) < mostJobs:
+					seen[need.Name] = true
+					if other, err := cl.Job(ctx, need.Name); err == nil && other.Terminal() && other.State != "succeeded" {
+						retry(other, surveyFailures(ctx, cl, other))
+					}
 				}
 			}
 		}

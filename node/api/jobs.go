@@ -14,6 +14,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
@@ -254,9 +256,10 @@ func (s *server) waitJob(ctx context.Context, c *call, in *waitJobInput) (*reply
 	}
 	waiting, stop := context.WithTimeout(ctx, time.Duration(timeout))
 	defer stop()
-	for pause, kept := time.Millisecond, true; kept && !j.State.Terminal() && waiting.Err() == nil; pause = min(2*pause, maxJobPoll) {
+	pause := backoff.Backoff{Min: time.Millisecond, Max: maxJobPoll}
+	for kept := true; kept && !j.State.Terminal() && waiting.Err() == nil; {
 		select {
-		case <-time.After(pause):
+		case <-time.After(pause.Duration()):
 		case <-waiting.Done():
 		}
 		j, kept = fsm.Jobs.Get(s.host.State, j.ID.Key())
@@ -413,6 +416,18 @@ func jobStateName(state fsm.TaskState) string {
 	return state.String()
 }
 
+func (s *server) unmetNeeds(j *fsm.Job, step int) (list []client.UnmetNeed) {
+	for _, unmet := range s.host.State.UnmetNeeds(j, step) {
+		var need client.UnmetNeed
+		need.Kind, need.Name = j.Plan.NeedName(unmet.Need)
+		if unmet.State != 0 {
+			need.State = unmet.State.String()
+		}
+		list = append(list, need)
+	}
+	return list
+}
+
 func (s *server) jobView(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 	out := client.Job{
 		ID: j.ID.String(), Name: j.Plan.Name, Namespace: j.Plan.Namespace, Owner: j.Owner, State: jobStateName(j.State),
@@ -430,6 +445,7 @@ func (s *server) jobView(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		step := client.JobStep{Name: plan.Name, State: jobStateName(p.State), Reason: p.Reason, Needs: names(plan.Needs), Array: len(plan.Array) > 0}
 		spec := plan.Template()
 		step.HasOutputs = len(spec.Outputs) > 0
+		step.UnmetNeeds = s.unmetNeeds(&j, i)
 		step.Priority = int(spec.Shape.Priority)
 		step.Timeout = client.Duration(spec.Shape.RunTimeout)
 		step.MaxParallel = plan.MaxParallel
