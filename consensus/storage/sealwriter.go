@@ -47,7 +47,7 @@ func newSealWriter(w io.Writer, key []byte, label string, random io.Reader) (*Se
 	if _, err := w.Write(head); err != nil {
 		return nil, err
 	}
-	return &SealWriter{w: w, s: s, buf: make([]byte, chunkHead+ChunkSize+tagSize)}, nil
+	return &SealWriter{w: w, s: s, buf: make([]byte, chunkHead+tagSize)}, nil
 }
 
 // Write buffers p and writes every chunk that it fills.
@@ -57,7 +57,8 @@ func (w *SealWriter) Write(p []byte) (int, error) {
 		if w.err != nil {
 			return done, w.err
 		}
-		k := copy(w.buf[chunkHead+w.n:chunkHead+ChunkSize], p)
+		w.grow(min(w.n+len(p), ChunkSize))
+		k := copy(w.buf[chunkHead+w.n:len(w.buf)-tagSize], p)
 		w.n, p, done = w.n+k, p[k:], done+k
 		if w.n == ChunkSize {
 			if err := w.seal(false); err != nil {
@@ -66,6 +67,18 @@ func (w *SealWriter) Write(p []byte) (int, error) {
 		}
 	}
 	return done, w.err
+}
+
+// grow makes buf hold that much plaintext. Most streams are a task's few lines of
+// output, for which a whole chunk's buffer would be most of what the task allocates.
+func (w *SealWriter) grow(plaintext int) {
+	have := len(w.buf) - chunkHead - tagSize
+	if have >= plaintext {
+		return
+	}
+	larger := make([]byte, chunkHead+min(max(plaintext, 2*have), ChunkSize)+tagSize)
+	copy(larger, w.buf[:chunkHead+w.n])
+	w.buf = larger
 }
 
 // Flush writes what is buffered as a short chunk, so that a reader can have it
