@@ -134,9 +134,15 @@ const (
 // reports wait for each other: then it is the number of tasks that counts, and not
 // how soon the result of one is known.
 func (l *Loop) gather(ctx context.Context, timer *time.Timer, reports []*ends, view fsm.PlanView, since time.Duration) bool {
-	running, ended := 0, 0
+	running, busy, ended := 0, 0, 0
 	for i := range view.Workers {
 		running += view.Workers[i].Running
+		busy += min(1, view.Workers[i].Running)
+	}
+	// A worker sends no report until its last is answered, so nothing more can come.
+	// A lone one still waits, which makes its next report longer.
+	if busy > 1 && len(reports) >= busy {
+		return false
 	}
 	for _, e := range reports {
 		ended += len(e.report.Reports)

@@ -94,6 +94,27 @@ func TestReportsWaitForOthers(t *testing.T) {
 	})
 }
 
+func TestReportsDoNotWaitOnceEveryWorkerHasOne(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 2, 6000)
+		first := c.submit(20, fsm.Shape{CPUMillis: 1000})
+		c.lead(func() {
+			advance(2 * time.Millisecond)
+			one, other := c.report(first, 0), c.report(first+1, 0)
+			if one.Node == other.Node {
+				t.Fatal("the tasks are not spread")
+			}
+			go c.settle(one)
+			synctest.Wait()
+			begun, before := time.Now(), c.proposals()
+			c.settle(other)
+			if d := time.Since(begun); d > 2*time.Millisecond || c.proposals() != before+1 {
+				t.Errorf("two of twelve, from both workers, took %v and %d rounds", d, c.proposals()-before)
+			}
+		})
+	})
+}
+
 // The task of a failed attempt may come back, and then comes before others.
 func TestFailureKeepsItsPlaceInTheLine(t *testing.T) {
 	bubble(t, func(t *testing.T) {
