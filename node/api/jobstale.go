@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
@@ -101,6 +103,19 @@ func (s *server) jobWarnings(j *fsm.Job) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// avoidedNodes continues the reason of a task that waits although a node may be free.
+func (s *server) avoidedNodes(id fsm.TaskID) string {
+	var names []string
+	for _, node := range s.host.State.NodesToAvoid(id, time.Now().UnixNano()) {
+		names = append(names, s.nodeLabel(node))
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("; it avoids %s, where it or its array has failed", strings.Join(slices.Compact(names), ", "))
 }
 
 // nodeLabel returns a node's name, or else its ID.

@@ -116,7 +116,7 @@ func (s *server) getTask(ctx context.Context, c *call, in *getInput) (*taskOutpu
 		if err := fsm.Unmarshal(view.SpecBytes, &spec); err != nil {
 			return nil, err
 		}
-		out.Body.Waiting = s.whyQueued(&spec.Shape)
+		out.Body.Waiting = s.whyQueued(&spec.Shape) + s.avoidedNodes(id)
 	}
 	if view.State == fsm.Queued && s.host.Has(blobs.Feature) {
 		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
