@@ -57,6 +57,7 @@ func suites() []suite {
 		{"baseline", "commits, beside the released version", runBaseline},
 		{"isolation", "one sandbox, beside bubblewrap, crun, runc and none", runIsolation},
 		{"sandbox", "lives of tasks in real sandboxes", runSandbox},
+		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
 		{"million", "a full queue: memory, restart, snapshots", runMillion},
 		{"failover", "the leader's death between network namespaces", runFailover},
 		{"outages", "time without writes when the leader is lost, beside etcd", runOutages},

@@ -22,8 +22,6 @@ func runSandbox(ctx context.Context, b *bench) error {
 		figures.Figure{ID: "sandbox-cpu-task", What: "- CPU in the sandbox per task, as its result says", Unit: "ms", Stat: figures.Median},
 		figures.Figure{ID: "sandbox-cpu-host", What: "- CPU of the whole machine per task, both cores", Unit: "ms", Stat: figures.Median},
 		figures.Figure{ID: "sandbox/xargs", What: "sandboxed /bin/true on three nodes, beside xargs -P4", Unit: "x", Stat: figures.Median, Bound: figures.AtLeast, Target: 0.5},
-		figures.Figure{ID: "array/xargs", What: "run --array with its output, beside xargs -P4", Unit: "x", Stat: figures.Median, Bound: figures.AtLeast, Target: 0.5},
-		figures.Figure{ID: "array", What: "- run --array", Unit: "/s", Stat: figures.Median},
 		figures.Figure{ID: "xargs", What: "- bare /bin/true with xargs -P4", Unit: "/s", Stat: figures.Median},
 	)
 	tasks := 10_000
@@ -41,7 +39,6 @@ func runSandbox(ctx context.Context, b *bench) error {
 		}
 		got["xargs"] = float64(tasks) / time.Since(start).Seconds()
 		got["sandbox/xargs"] = got["sandbox"] / got["xargs"]
-		got["array/xargs"] = got["array"] / got["xargs"]
 		b.say("round %d: %s", round+1, compact(got))
 		for id, v := range got {
 			if err := b.set.Add(id, v); err != nil {
@@ -86,28 +83,12 @@ func (b *bench) sandboxLives(ctx context.Context, tasks int) (_ map[string]float
 	if err != nil {
 		return nil, err
 	}
-	array, err := b.array(ctx, c, tasks)
-	if err != nil {
-		return nil, err
-	}
 	n := float64(tasks)
 	return map[string]float64{
-		"array":   n / array.Seconds(),
 		"sandbox": n / took.Seconds(), "sandbox-run": milliseconds(run), "sandbox-wall": milliseconds(wall),
 		"sandbox-cpu-node": milliseconds(after-before) / n, "sandbox-cpu-task": milliseconds(cpu) / n,
 		"sandbox-cpu-host": milliseconds(hostAfter-hostBefore) / n,
 	}, nil
-}
-
-// array times the CLI from its start until it has printed every task's output.
-func (b *bench) array(ctx context.Context, c *cluster.Cluster, tasks int) (time.Duration, error) {
-	begun := time.Now()
-	out, err := program(ctx, "env", "HOLDFAST_TOKEN="+c.AdminToken, b.binary, "run", "--addr", c.Nodes[0].Addr, "--ca-pin", c.CAPin,
-		"--array", fmt.Sprintf("1-%d", tasks), "--", "/bin/echo")
-	if err == nil && len(out) != tasks {
-		err = fmt.Errorf("%d tasks printed %d bytes instead of one each", tasks, len(out))
-	}
-	return time.Since(begun), err
 }
 
 // lives submits tasks in batches and returns when all have succeeded.
