@@ -43,7 +43,13 @@ export function useSandboxFields(): Field[] {
   const lines = { rows: 2, optional: true, half: true };
   return [
     ...resourceFields.map((f) => (f.name === "image" ? { ...f, suggestions: images?.map((i) => i.name) } : f)),
-    { ...choice, name: "runtime", label: "Runtime", options: ["", "gvisor"], hint: "gVisor gives it a kernel of its own." },
+    {
+      ...choice,
+      name: "runtime",
+      label: "Runtime",
+      options: ["", "native", "gvisor"],
+      hint: "gvisor has its own kernel, and needs an image.",
+    },
     { ...choice, name: "root", label: "Root file system", options: ["", "writable"], hint: "Read-only by default." },
     { name: "disk", label: "Disk in GiB", type: "number", min: 0.01, placeholder: "default", optional: true, half: true },
     { name: "hosts", label: "Allowed hosts", placeholder: "pypi.org, github.com:22", optional: true, half: true },
