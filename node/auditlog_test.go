@@ -14,6 +14,7 @@ import (
 // guards P8: a node's own log cannot show that its end was cut off while the
 // node was stopped; those of the others do.
 func TestCutAuditLogIsKnownToOthers(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	one := nodes[1]
 	c := socketClient(t, one)

@@ -131,6 +131,7 @@ func awaitLeader(t *testing.T, nodes []*Node) (leader *Node, others []*Node) {
 
 // guards P1, P4
 func TestFastThroughAnyNode(t *testing.T) {
+	t.Parallel()
 	leader, others := awaitLeader(t, threeNodes(t))
 	secret := newToken(t, leader, "submitter").Secret
 	got := submitMany(t, fastClient(t, secret, leader), 0, 2500, func(int) {})
@@ -205,6 +206,7 @@ func TestFastAccess(t *testing.T) {
 
 // guards P1, P5: what was acknowledged while leaders changed is there, once.
 func TestFastThroughLeaderChanges(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	leader, others := awaitLeader(t, nodes)
 	f := fastClient(t, newToken(t, leader, "submitter").Secret, others[0], leader, others[1])

@@ -82,6 +82,7 @@ func TestHostDecidesLast(t *testing.T) {
 
 // A folder that is kept is read through any node, and goes nowhere else.
 func TestKeptFolderThroughAnyNode(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	c := socketClient(t, nodes[0])
 	submit := func(keep bool, script string) string {

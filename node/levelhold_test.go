@@ -9,6 +9,7 @@ import (
 )
 
 func TestHeldFeatureLevel(t *testing.T) {
+	t.Parallel()
 	const next = fsm.FeatureLevel + 1
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

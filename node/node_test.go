@@ -155,6 +155,7 @@ func threeNodesOf(t *testing.T, of func(*Config) parts) []*Node {
 }
 
 func TestThreeNodesRunATask(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	submit, read := socketClient(t, nodes[1]), socketClient(t, nodes[2])
 	task, err := submit.Submit(t.Context(), client.TaskSpec{Command: []string{"sh", "-c", "echo out; echo err >&2; exit 7"}})
@@ -247,6 +248,7 @@ func followAndLeave(t *testing.T, c *client.Client, nodes []*Node) {
 }
 
 func TestLeaderIsRemovedPolitely(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	leader, other := nodes[0], nodes[1]
 	for _, n := range nodes {
@@ -281,6 +283,7 @@ func TestLeaderIsRemovedPolitely(t *testing.T) {
 }
 
 func TestJoinIsRefusedClearly(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {
 		t.Fatal(err)
@@ -424,6 +427,7 @@ func TestEmptiedStoreMustRejoin(t *testing.T) {
 // A portable snapshot of one cluster becomes the tasks of another, which
 // keeps its own identity.
 func TestRestoreThroughAFollower(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	c := socketClient(t, nodes[0])
 	task, err := c.Submit(t.Context(), client.TaskSpec{Name: "kept", Command: []string{"echo", "hi"}})

@@ -15,6 +15,7 @@ import (
 // certificate is refused, and so is that one. The other goes on alone.
 // guards P1
 func TestRemovalNeedsNobodyWhoIsGone(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	leader, others := awaitLeader(t, nodes)
 	remove := func(ctx context.Context, n *Node) error { return leader.removeMember(ctx, n.id) }

@@ -33,6 +33,7 @@ var cmdCreateTestNote = fsm.DefineCommand(240, "create_test_note", testNoteLevel
 
 // guards P11
 func TestResourceSurvivesRestartSnapshotAndBackup(t *testing.T) {
+	t.Parallel()
 	next := parts{executor: instant{}, level: testNoteLevel}
 	nodes := threeNodesOf(t, func(c *Config) parts {
 		if c.Name == "a" {
