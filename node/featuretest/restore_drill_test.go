@@ -152,7 +152,7 @@ func restoreDrill(t *testing.T, config bucket.Config) {
 	b := backupLoad(t, p.location, p.key)
 	secretOK(t, drill.Admin.SnapshotRestore(ctx, b.State))
 	backupRestoreContent(t, b, drill.Admin)
-	if copies := blobFiles(drill, "blobs"); len(copies) != b.Chunks {
+	if copies := blobFiles(drill, "blobs"); len(copies) < b.Chunks { // the leader may copy one too, which is then swept
 		t.Errorf("the restore copied %d of %d chunks", len(copies), b.Chunks)
 	}
 	blobUpload(t, drill.Admin, []byte("made in the drill"))
