@@ -56,7 +56,7 @@ func TestDeletedWorkspaceLeavesNoLayer(t *testing.T) {
 	workspaceExpect(t, c, "dev", "seq 900000 >big", "")
 	workspaceFork(t, c, "dev", "fork")
 	awaitFiles("layers/*/work/big", 1)
-	workspaceExpect(t, c, "fork", "sleep 1.5", "") // the leader notes its copy
+	workspaceExpect(t, c, "fork", "true", "") // so that the state lists its copy
 	secretOK(t, c.DeleteWorkspace(ctx, "fork"))
 	secretOK(t, c.DeleteWorkspace(ctx, "dev"))
 	awaitFiles("*.img", 0)
