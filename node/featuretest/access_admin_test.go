@@ -19,6 +19,7 @@ func accessAdminOnly(t *testing.T, n *nodetest.Node) {
 	accessRefused(t, http.StatusForbidden)(n.Client(t, token).CreateToken(ctx, client.TokenRequest{Role: "admin"}))
 	for _, route := range [][2]string{
 		{"POST", "settings"}, {"POST", "settings/rollback"}, {"POST", "policy"}, {"POST", "policy/rollback"}, {"GET", "snapshot"}, {"POST", "snapshot"},
+		{"GET", "backup"},
 	} {
 		if status, _ := n.Do(t, route[0], "/v1/"+route[1], token, ""); status != http.StatusForbidden {
 			t.Errorf("%v: status %d", route, status)
