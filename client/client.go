@@ -166,6 +166,7 @@ func (c *Client) openAs(ctx context.Context, addr, token string, r request) (*ht
 	for k, v := range r.header {
 		req.Header[k] = v
 	}
+	addUser(ctx, req.Header)
 	req.Header.Set("User-Agent", c.cfg.UserAgent)
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)

@@ -40,6 +40,8 @@ type TaskSpec struct {
 	RetryExitCodes []int `json:"retry_exit_codes,omitempty" maxItems:"255" doc:"Retry only after these exit codes, where 124 includes a timeout and 137 running out of memory; default after any failure"`
 	Resume         bool  `json:"resume,omitempty" doc:"Start each attempt with the outputs that the last one stored, in place of inputs of the same names"`
 
+	Runtime string `json:"runtime,omitempty" enum:"native,gvisor" doc:"gvisor gives the task a kernel of its own, with real users and root, and lets a workspace keep its processes. It needs an image, and implies writable; default native"`
+
 	KeepTmp bool `json:"keep_tmp,omitempty" doc:"In a workspace, keep and save /tmp like /work; it has no effect on a task"`
 
 	OptionalOutputs []string `json:"optional_outputs,omitempty" maxItems:"64" doc:"Outputs without which the task still succeeds; they need not be repeated in outputs"`

@@ -44,6 +44,7 @@ type WorkspaceStart struct {
 	Resources   Resources `json:"resources,omitzero" doc:"New limits; zero keeps a limit"`
 	DiskBytes   int64     `json:"disk_bytes,omitempty" minimum:"0"`
 	IdleTimeout Duration  `json:"idle_timeout,omitempty"`
+	FilesOnly   bool      `json:"files_only,omitempty" doc:"On the runtime gvisor, start without the earlier processes"`
 	WorkspaceOptions
 }
 
@@ -64,11 +65,14 @@ type WorkspaceSave struct {
 	Digest    string    `json:"digest,omitempty" doc:"Shown only to callers who may read the files"`
 	Recovered bool      `json:"recovered,omitempty" doc:"It holds the files of a node that returned after the workspace had resumed elsewhere"`
 	Notice    string    `json:"notice,omitempty" doc:"What the save left out"`
+
+	MemorySize int64 `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the save has the running processes"`
 }
 
 // WorkspaceSaveRequest names a new save.
 type WorkspaceSaveRequest struct {
-	Name string `json:"name" doc:"Lower-case letters, digits and hyphens"`
+	Name      string `json:"name" doc:"Lower-case letters, digits and hyphens"`
+	FilesOnly bool   `json:"files_only,omitempty" doc:"On the runtime gvisor, leave out the running processes"`
 }
 
 // WorkspaceSaveList holds a namespace's named saves.
@@ -104,6 +108,9 @@ type Workspace struct {
 	Labels       *WorkspaceLabels `json:"labels,omitempty"`
 	Deadline     *time.Time       `json:"deadline,omitempty"`
 	OnDeadline   string           `json:"on_deadline,omitempty" enum:"stop,delete"`
+
+	Runtime    string `json:"runtime,omitempty" enum:"gvisor" doc:"Absent for the native runtime"`
+	MemorySize int64  `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the last save has the running processes"`
 }
 
 // WorkspaceList holds a namespace's workspaces.
@@ -169,7 +176,7 @@ func (c *Client) ForkWorkspace(ctx context.Context, source string, req Workspace
 
 // CreateWorkspaceSave saves a workspace under a name.
 func (c *Client) CreateWorkspaceSave(ctx context.Context, workspace, name string) (*WorkspaceSave, error) {
-	return slowCall[WorkspaceSave](ctx, c, "save workspace", http.MethodPost, workspacePath(workspace)+"/saves", WorkspaceSaveRequest{name})
+	return c.CreateWorkspaceSaveWith(ctx, workspace, WorkspaceSaveRequest{Name: name})
 }
 
 // WorkspaceSaves lists the namespace's named saves.

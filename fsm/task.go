@@ -170,6 +170,8 @@ type Spec struct {
 
 	Resume bool `cbor:"126,keyasint,omitempty" level:"4,resume"` // an attempt starts with the outputs of the one before
 
+	Runtime string `cbor:"90,keyasint,omitempty" level:"4,runtime"` // RuntimeGVisor, or "" for the native one
+
 	KeepTmp bool `cbor:"95,keyasint,omitempty" level:"4,keep_tmp"` // of a workspace
 
 	OpenFiles   uint32 `cbor:"110,keyasint,omitempty" level:"4,open_files"`

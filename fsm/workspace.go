@@ -129,6 +129,7 @@ func deleteWorkspace(tx *Tx, w Workspace) {
 		if state.Automatic && tx.cluster.Level >= BlobExpiryLevel {
 			expireSave(tx, w.Blob, Blob{Namespace: w.Namespace})
 		}
+		expireMemory(tx, w.Namespace, state.Memory, WorkspaceMemory{})
 		for _, c := range append([]WorkspaceCopy{state.Copy}, state.Left...) {
 			if c.Node != "" {
 				tx.changes = append(tx.changes, Change{Kind: ChangeCopies, Node: c.Node})

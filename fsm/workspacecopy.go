@@ -35,11 +35,15 @@ type OpenWorkspace struct {
 	By      WorkspaceAttempt `cbor:"1,keyasint"`
 	Copy    string           `cbor:"2,keyasint"`
 	Damaged bool             `cbor:"3,keyasint,omitempty"` // the copy that it replaces is
+
+	Restores bool `cbor:"90,keyasint,omitempty"` // the attempt starts from the memory image
 }
 
 func (c *OpenWorkspace) validate() error { return validateText("copy", c.Copy, 1, maxNameBytes) }
 
-func (c *OpenWorkspace) featureLevel() uint32 { return levelIf(c.Damaged, WorkspaceRescueLevel) }
+func (c *OpenWorkspace) featureLevel() uint32 {
+	return max(levelIf(c.Damaged, WorkspaceRescueLevel), levelIf(c.Restores, RuntimeLevel))
+}
 
 // CmdOpenWorkspace has a Result.Count of 1 if it rolls the workspace back.
 var CmdOpenWorkspace = DefineCommand(169, "open_workspace", WorkspaceLevel, func(tx *Tx, c *OpenWorkspace) Result {
@@ -66,9 +70,18 @@ type RecordWorkspaceSave struct {
 	Automatic bool             `cbor:"4,keyasint,omitempty"`
 	Final     bool             `cbor:"5,keyasint,omitempty"` // the sandbox has ended
 	Used      bool             `cbor:"6,keyasint,omitempty"` // the attempt has served a request
+
+	Memory      string `cbor:"90,keyasint,omitempty"` // an image of the same instant as Blob
+	MemoryError string `cbor:"91,keyasint,omitempty"` // why a final save has none
 }
 
-func (c *RecordWorkspaceSave) validate() error { return validateSaveError(c.Error) }
+func (c *RecordWorkspaceSave) validate() error {
+	return errors.Join(validateSaveError(c.Error), validateSaveError(c.MemoryError))
+}
+
+func (c *RecordWorkspaceSave) featureLevel() uint32 {
+	return levelIf(c.Memory != "" || c.MemoryError != "", RuntimeLevel)
+}
 
 func (c *RecordWorkspaceSave) failed() bool { return c.Blob == "" && c.Error != "" }
 
@@ -92,6 +105,10 @@ func recordSave(tx *Tx, w, next WorkspaceRecord, failed bool) Result {
 		if w.State.Automatic && w.Blob != next.Blob {
 			expireSave(tx, w.Blob, b)
 		}
+		if _, r := FindBlob(tx, w.Namespace, next.State.Memory.Image()); next.State.Memory.Image() != "" && r.Code != OK {
+			return r
+		}
+		expireMemory(tx, w.Namespace, w.State.Memory, next.State.Memory)
 	}
 	tx.putWorkspace(next)
 	return Result{}

@@ -26,6 +26,7 @@ func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledB
 	r.State.CopyAttempt = c.By.Attempt
 	r.State.Dirty = true
 	r.State.InputsCopied = true
+	r.State.Memory.Restored = c.Restores
 	r.State.AwaySince = 0
 	return r, rolledBack
 }
@@ -78,6 +79,7 @@ func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecor
 	// A save that somebody asked for stays so when an automatic one has the same files.
 	r.State.Automatic = c.Automatic && (r.State.Automatic || r.Blob != c.Blob)
 	r.State.InputsSaved = true
+	r.State.Memory = r.State.Memory.saved(c)
 	r.Blob = c.Blob
 	r.SavedAt = now
 	r.SavedAttempt = c.By.Attempt

@@ -12,7 +12,10 @@ type WorkspaceSave struct {
 	Spec      []byte `cbor:"6,keyasint,omitempty"`
 	CreatedAt int64  `cbor:"7,keyasint,omitempty"`
 	Recovered bool   `cbor:"8,keyasint,omitempty"`
+	Memory    string `cbor:"90,keyasint,omitempty"` // an image of the same instant as Blob
 }
+
+func (s *WorkspaceSave) featureLevel() uint32 { return levelIf(s.Memory != "", RuntimeLevel) }
 
 // WorkspaceSaves is keyed by namespace/name.
 var WorkspaceSaves = DefineTable(Table[WorkspaceSave]{

@@ -41,6 +41,8 @@ type WorkspaceState struct {
 	Resumed   bool     `cbor:"18,keyasint,omitempty"` // it has run before CopyAttempt
 	Rollback  Rollback `cbor:"19,keyasint,omitzero"`
 	Repaired  bool     `cbor:"90,keyasint,omitempty"` // Copy replaced a damaged one, and nothing was lost
+
+	Memory WorkspaceMemory `cbor:"91,keyasint,omitzero"`
 }
 
 // WorkspaceCopy is a workspace's files on one node.
@@ -132,8 +134,11 @@ type StartWorkspace struct {
 	Create    CreateWorkspace  `cbor:"1,keyasint"`
 	Options   WorkspaceOptions `cbor:"2,keyasint,omitzero"`
 	InMemory  bool             `cbor:"3,keyasint,omitempty"`
-	NewInputs bool             `cbor:"4,keyasint,omitempty"` // of a restart: place them over its files
+	NewInputs bool             `cbor:"4,keyasint,omitempty"`  // of a restart: place them over its files
+	Memory    string           `cbor:"90,keyasint,omitempty"` // the image that belongs to Create.From
 }
+
+func (c *StartWorkspace) featureLevel() uint32 { return levelIf(c.Memory != "", RuntimeLevel) }
 
 func (c *StartWorkspace) validate() error {
 	return errors.Join(c.Create.validate(), c.Options.Validate())
@@ -169,6 +174,9 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 		state.Deadline = 0
 	}
 	state.Spec, state.InMemory, state.AwaySince = c.Create.Task.Spec, state.InMemory || c.InMemory, 0
+	memory := state.Memory.started(c.Memory, restart)
+	expireMemory(tx, w.Namespace, state.Memory, memory)
+	state.Memory = memory
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)
 	return r

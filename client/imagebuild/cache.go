@@ -68,7 +68,7 @@ func (c *cache) store(ctx context.Context, workspace string) error {
 			return err
 		}
 	}
-	save, err := c.api.CreateWorkspaceSave(ctx, workspace, CachePrefix+c.key)
+	save, err := c.api.CreateWorkspaceSaveWith(ctx, workspace, client.WorkspaceSaveRequest{Name: CachePrefix + c.key, FilesOnly: true})
 	if err == nil {
 		c.saves = append(c.saves, *save)
 	}
