@@ -31,6 +31,7 @@ func RunIfChild() {
 	if isSudo() {
 		os.Exit(sudo(os.Args[1:]))
 	}
+	runIfGVisorChild()
 	if len(os.Args) != 1 || os.Args[0] != launcherName || os.Getpid() != 1 {
 		return
 	}

@@ -1,6 +1,10 @@
 // Package sandbox runs one attempt of a task in isolation on Linux: spec in,
 // streams, result out. It knows nothing of clusters.
 //
+// Runtime starts sandboxes on the host's kernel, and the rest of this text describes
+// those. GVisor starts them on a kernel of their own (gvisor*.go, package guest, and
+// docs/design.md). Callers know either as an Instance.
+//
 // # Who does what
 //
 //	node ──── control socket ────> launcher ──── clone3 ────> init (PID 1) ── fork, exec ──> command

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 )
 
@@ -49,17 +50,35 @@ func examineOn(ctx context.Context, host hostFacts, cfg Config, off control) (e 
 	if err != nil {
 		return e, err
 	}
-	if e.Cannot == nil && cfg.TrialDir != "" {
+	tried := e.Cannot == nil && cfg.TrialDir != ""
+	var gvisor Ability
+	if tried {
 		r.TryVolumes(ctx, cfg.TrialDir)
+		gvisor = examineGVisor(ctx, r, cfg)
 	}
 	if err := ctx.Err(); err != nil {
 		return e, err
 	}
 	e.Abilities, e.Weaker = r.Abilities(), r.Weaker()
+	if tried {
+		e.Abilities = WithGVisor(e.Abilities, gvisor)
+	}
 	if e.Cannot != nil {
 		for i := range e.Abilities { // nothing runs, so nothing is in force
 			e.Abilities[i].Enforced = false
 		}
 	}
 	return e, nil
+}
+
+// examineGVisor uses a directory of its own, because a node may be using cfg.TrialDir.
+func examineGVisor(ctx context.Context, r *Runtime, cfg Config) Ability {
+	g := NewGVisor(r, cfg.GVisor)
+	dir, _ := os.MkdirTemp(cfg.TrialDir, trialPattern) // the trial of volumes reports an unusable directory
+	defer os.Remove(dir)
+	defer g.Close()
+	if dir == "" {
+		return g.Ability()
+	}
+	return g.Try(ctx, dir)
 }

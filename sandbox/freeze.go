@@ -44,6 +44,11 @@ func (s *Sandbox) Freeze(v *Volume, timeout time.Duration) (thaw func() error, e
 	if !v.onDisk {
 		return s.pause(init, launcher, timeout)
 	}
+	return v.freeze(init, launcher, timeout)
+}
+
+// freeze lasts at most until one of two sockets hangs up.
+func (v *Volume) freeze(init, launcher *os.File, timeout time.Duration) (thaw func() error, err error) {
 	if err := v.checkDevice(); err != nil {
 		return nil, err
 	}

@@ -27,15 +27,18 @@ const listenerPort = 1
 // A route makes every address local to the sandbox's network namespace, and a BPF
 // program on that namespace hands the connections to one listener (steering.go).
 type Gateway struct {
-	// Listener accepts TCP to every port. A connection's local address is the one that was dialled.
+	// Listener accepts TCP to every port. See Destination.
 	Listener *net.TCPListener
 	// DNS receives UDP to port 53 of every address, so an image's own resolv.conf works too.
 	// A reply must name the address of its query as its source.
 	DNS *net.UDPConn
 
-	sandbox  *Sandbox
 	steering *steering
 	loopback []netip.AddrPort
+
+	// One of these is set.
+	sandbox *Sandbox
+	forward func(loopback []netip.AddrPort) error // of a Guest
 }
 
 // OpenGateway gives a running sandbox that has none a gateway, which the caller must close.
@@ -58,11 +61,19 @@ func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
 	if s.rt.off&ctlNet != 0 {
 		return nil, errors.New("a gateway needs a network namespace of the sandbox's own")
 	}
+	g, err := newGateway(ns)
+	if err == nil {
+		g.sandbox = s
+	}
+	return g, err
+}
+
+func newGateway(ns *os.File) (*Gateway, error) {
 	steering, err := newSteering(ns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the node needs Linux 5.9 and permission to call bpf", err)
 	}
-	g := &Gateway{sandbox: s, steering: steering}
+	g := &Gateway{steering: steering}
 	if err := g.listen(); err != nil {
 		g.Close()
 		return nil, err
@@ -98,6 +109,14 @@ func withDescriptor(socket syscall.RawConn, use func(fd int) error) (err error) 
 // in place of those of the last call. Sandbox.Dial still reaches the sandbox's own servers.
 // Calls must not overlap with each other or with Close.
 func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
+	for _, addr := range addrs {
+		if !addr.Addr().Is4() || !addr.Addr().IsLoopback() {
+			return fmt.Errorf("%s is not an IPv4 loopback address", addr)
+		}
+	}
+	if g.forward != nil {
+		return g.forward(addrs)
+	}
 	for _, addr := range g.loopback {
 		if !slices.Contains(addrs, addr) {
 			g.steering.remove(addr)
@@ -105,15 +124,21 @@ func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
 	}
 	g.loopback = slices.Clone(addrs)
 	for _, addr := range addrs {
-		if !addr.Addr().Is4() || !addr.Addr().IsLoopback() {
-			return fmt.Errorf("%s is not an IPv4 loopback address", addr)
-		}
 		g.sandbox.steeredPorts.Store(addr.Port(), true) // first: see Dial
 		if err := g.steering.add(addr, g.Listener); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// Destination returns the address that the sandbox dialled for a connection of Listener.
+func (g *Gateway) Destination(conn net.Conn) netip.AddrPort {
+	addr := conn.LocalAddr().(*net.TCPAddr).AddrPort()
+	if g.forward != nil && addr.Addr().As4()[0] == loopbackAlias {
+		return inNet(127, addr)
+	}
+	return addr
 }
 
 // Close closes both sockets. Connections that were accepted stay open.

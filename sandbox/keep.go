@@ -33,13 +33,15 @@ const (
 
 // keep hands the scratch folder over, if somebody wants it. It says for people
 // why that failed, or nothing.
-func (s *Sandbox) keep() string {
-	if s.files == nil || s.scratch == nil {
+func (s *Sandbox) keep() string { return keepScratch(s.files, s.scratch) }
+
+func keepScratch(files io.WriteCloser, scratch *os.File) string {
+	if files == nil || scratch == nil {
 		return ""
 	}
-	err := pack(s.files, s.scratch)
+	err := pack(files, scratch)
 	if err == nil {
-		err = s.files.Close()
+		err = files.Close()
 	}
 	if err != nil {
 		return fmt.Sprintf("its scratch directory was not kept: %v", err)

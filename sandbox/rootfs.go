@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
 )
 
 // A root file system (Spec.RootFS) is untrusted. It travels to the launcher as one
@@ -83,6 +85,24 @@ func PrepareWritable(root *os.Root, dirs ...string) error {
 		}
 	}
 	return TrustRepositories(root)
+}
+
+// PrepareGuest is PrepareRootFS for an image that is used with GVisor, and keeps its owners.
+func PrepareGuest(root *os.Root, dirs ...string) error {
+	if err := makeDirs(root, append(dirs, "/sys")); err != nil {
+		return err
+	}
+	_ = replaceFile(root, agent.Path[1:], "") // otherwise each sandbox makes its own
+	if info, err := root.Lstat("etc"); err != nil || !info.IsDir() {
+		return err
+	}
+	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	for _, name := range []string{"hosts", "hostname", "resolv.conf"} {
+		if err := replaceFile(root, "etc/"+name, etcFiles[name]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // TrustRepositories lets git use the repositories of an image, which seem to belong

@@ -42,6 +42,8 @@ type Config struct {
 	AllowMissing []string
 	// TrialDir is where Examine calls TryVolumes; empty leaves that out.
 	TrialDir string
+	// GVisor is the directory that Examine gives NewGVisor.
+	GVisor string
 	// Logger may be nil.
 	Logger hclog.Logger
 }

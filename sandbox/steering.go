@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
 )
 
 // maxSteered is above what a spec's hosts and credentials can name, at two ports each.
@@ -149,8 +151,10 @@ func steeringProgram(sockets int) []instruction {
 		op(ifNotEqual, 2, 0, toEnd, unix.IPPROTO_TCP),
 		op(load, 2, lookup, remoteIP, 0),
 		op(ifEqual, 2, 0, toEnd, int32(binary.LittleEndian.Uint32(unsteeredSource[:]))),
-		// The key is the destination if that is on loopback, and otherwise everythingOutside.
+		// Nothing to the node's end of a Guest's link, where its proxy listens.
 		op(load, 2, lookup, localIP, 0),
+		op(ifEqual, 2, 0, toEnd, int32(binary.LittleEndian.Uint32(agent.NodeAddress.AsSlice()))),
+		// The key is the destination if that is on loopback, and otherwise everythingOutside.
 		op(load, 3, lookup, localPort, 0),
 		op(move, 4, 2, 0, 0),
 		op(and, 4, 0, 0, 0xff),

@@ -1,0 +1,11 @@
+// Package guest is the agent that runs as PID 1 in a gVisor sandbox.
+//
+// gVisor restores only the descendants of PID 1, and does not see changes that the host
+// makes to its files. So commands start here, and file operations happen here.
+//
+// The agent is root, and runs each command as its own user. It takes requests only from
+// the node's end of the sandbox's link, so other users in the sandbox cannot borrow root.
+// Everything in it is part of a memory image, and carries on after a restore.
+//
+// One goroutine reaps processes, one guards the memory limit, and each connection has one.
+package guest

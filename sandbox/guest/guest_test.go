@@ -1,0 +1,126 @@
+//go:build gvisor
+
+package guest_test
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/sandbox"
+	"holdfast/sandbox/guest"
+)
+
+func TestMain(m *testing.M) {
+	guest.RunIfAgent(func(*guest.Machine) func(net.Conn) { return func(net.Conn) {} })
+	sandbox.RunIfChild()
+	os.Exit(m.Run())
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// machine is a runtime with an image that has BusyBox and the user 1000.
+type machine struct {
+	*sandbox.GVisor
+	native *sandbox.Runtime
+	image  string
+}
+
+func newMachine(t *testing.T) machine {
+	t.Parallel()
+	rt, err := sandbox.New(sandbox.Config{CgroupParent: fmt.Sprintf("guest-%d-%s", os.Getpid(), strings.ToLower(t.Name()))})
+	check(t, err)
+	m := machine{sandbox.NewGVisor(rt, os.Getenv("TESTED_GVISOR")), rt, t.TempDir()}
+	t.Cleanup(func() {
+		m.Close()
+		check(t, rt.Close())
+	})
+	if a := m.Try(t.Context(), t.TempDir()); !a.Available {
+		t.Fatalf("%s; run make test-gvisor as root", a.Detail)
+	}
+	text, err := exec.Command("sh", "-ec", `cd "$0"; chmod 755 .; mkdir bin etc; cp /bin/busybox bin
+		for name in $(bin/busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
+		printf 'root:x:0:0::/root:/bin/sh\nuser:x:1000:1000::/:/bin/sh\n' >etc/passwd`, m.image).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	return m
+}
+
+func (m machine) spec(t *testing.T, script string) sandbox.Spec {
+	volume, err := sandbox.OpenVolume(t.Context(), t.TempDir()+"/volume", 32<<20)
+	check(t, err)
+	t.Cleanup(func() { volume.Close() })
+	return sandbox.Spec{
+		ID: "test", Command: []string{"sh", "-c", script}, Env: []string{"PATH=/bin"}, WorkDir: "/",
+		RootFS: m.image, Writable: true, Overlay: &sandbox.Overlay{Volume: volume},
+		Limits: sandbox.Limits{MemoryBytes: 128 << 20, CPUMillis: 1000, WallTime: 2 * time.Minute},
+	}
+}
+
+func (m machine) run(t *testing.T, spec sandbox.Spec) (string, sandbox.Result) {
+	t.Helper()
+	var out bytes.Buffer
+	g, err := m.Start(t.Context(), spec, sandbox.Streams{Stdout: &out, Stderr: &out})
+	check(t, err)
+	result := g.Wait()
+	return out.String(), result
+}
+
+func TestGuest(t *testing.T) {
+	m := newMachine(t)
+	for _, c := range []struct {
+		name, script string
+		change       func(*sandbox.Spec)
+		want         string
+		reason       sandbox.EndReason
+	}{
+		{"its own kernel", `dmesg | grep -c gVisor; grep MemTotal /proc/meminfo | tr -s ' '`, nil, "1\nMemTotal: 131072 kB\n", sandbox.EndExit},
+		{"real users", `echo x >/answer; chmod 600 /answer; su user -c 'id -u; cat /answer' || true`, nil, "1000\ncat: can't open '/answer': Permission denied\n", sandbox.EndExit},
+		{"the agent takes no requests from inside", `echo '{}' | nc -w 2 192.0.0.6 1 | wc -c; kill -9 1; echo alive`, nil, "0\nalive\n", sandbox.EndExit},
+		{"nothing of the host", `ls /; ls /run/secrets; ip -o link | wc -l; nc -w 2 192.0.0.5 22 2>&1 | grep -c refused`, nil, "bin\ndev\netc\nproc\nrun\nsys\ntmp\n2\n1\n", sandbox.EndExit},
+		{"one greedy process", `tail /dev/zero; echo $?`, nil, "Killed\n137\n", sandbox.EndExit},
+		{"a greedy command", `exec tail /dev/zero`, nil, "", sandbox.EndOutOfMemory},
+		{"a fork bomb", `(while :; do sleep 60 & done) 2>&1 | head -n 1 | grep -o fork`, func(s *sandbox.Spec) { s.Limits.PIDs = 16 }, "fork\n", sandbox.EndExit},
+		{"CPU time", `while :; do :; done`, func(s *sandbox.Spec) { s.Limits.CPUTime = time.Second }, "", sandbox.EndCPUTime},
+		{"secrets and input", `cat /run/secrets/key - >/dev/stderr`, func(s *sandbox.Spec) {
+			s.User, s.Stdin, s.Secrets = &sandbox.User{UID: 1000, GID: 1000}, []byte("put"), []sandbox.Secret{{Name: "key", Value: []byte("in")}}
+		}, "input", sandbox.EndExit},
+		{"no such program", ``, func(s *sandbox.Spec) { s.Command = []string{"missing"} }, "", sandbox.EndStartFailed},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			spec := m.spec(t, c.script)
+			if c.change != nil {
+				c.change(&spec)
+			}
+			if out, result := m.run(t, spec); out != c.want || result.Reason != c.reason {
+				t.Errorf("%q and %+v, want %q and %s", out, result, c.want, c.reason)
+			}
+		})
+	}
+}
+
+// guards P3
+func TestGuestEndsAtTheDeadline(t *testing.T) {
+	m := newMachine(t)
+	g, err := m.Start(t.Context(), m.spec(t, "sleep 600"), sandbox.Streams{})
+	check(t, err)
+	m.native.Extend(time.Millisecond)
+	if result := g.Wait(); result.Reason != sandbox.EndLost {
+		t.Errorf("%+v, want it lost", result)
+	}
+	m.native.Extend(time.Hour)
+	if out, result := m.run(t, m.spec(t, "echo next")); out != "next\n" {
+		t.Errorf("%q and %+v after the next lease", out, result)
+	}
+}

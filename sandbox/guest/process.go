@@ -1,0 +1,189 @@
+package guest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox"
+)
+
+const (
+	// maxLeftover bounds what is read after a command's end, when a background
+	// process may still be writing. No pipe holds more.
+	maxLeftover = 1 << 20
+	// killTimeout bounds the wait for processes that cannot die at once.
+	killTimeout = 2 * time.Second
+	exitPoll    = 5 * time.Millisecond
+)
+
+var errTerminated = errors.New("terminated")
+
+// Process is a command that the agent has started. Its methods are those of sandbox.Process.
+type Process struct {
+	machine     *Machine
+	pid         int
+	group       string
+	terminal    bool
+	stdin       *os.File
+	outputs     []*os.File
+	killsBefore int64
+
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	stop   func() bool   // keeps end from running
+	ended  chan struct{} // closed by end
+
+	exited           chan unix.WaitStatus
+	status           unix.WaitStatus
+	beforeLastOutput func() // may be nil
+}
+
+// PID returns the command's process ID.
+func (p *Process) PID() int { return p.pid }
+
+// Write sends standard input.
+func (p *Process) Write(b []byte) (int, error) { return p.stdin.Write(b) }
+
+// SetWriteDeadline bounds Write.
+func (p *Process) SetWriteDeadline(t time.Time) error { return p.stdin.SetWriteDeadline(t) }
+
+// CloseStdin ends standard input.
+func (p *Process) CloseStdin() {
+	if p.terminal {
+		_, _ = p.Write([]byte("\x04\x04")) // Ctrl-D; the first may only end a partial line
+	} else {
+		p.stdin.Close()
+	}
+}
+
+// Resize sets the size of the terminal, if there is one.
+func (p *Process) Resize(rows, columns uint16) {
+	withFD(p.stdin, func(fd int) { _ = unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns}) })
+}
+
+// Signal signals the command's process group.
+func (p *Process) Signal(sig unix.Signal) {
+	if p.ctx.Err() == nil { // afterwards the ID may be another's
+		p.signal(false, sig)
+	}
+}
+
+// KillCommand kills the command's own process, and spares what it has started.
+func (p *Process) KillCommand() {
+	if p.ctx.Err() == nil {
+		_ = unix.Kill(p.pid, unix.SIGKILL) // it may have exited since
+	}
+}
+
+// Terminate ends the command and all that it started. It does not wait.
+func (p *Process) Terminate() { p.cancel(errTerminated) }
+
+// signal signals the process group, or all that the command started, and reports whether there was any.
+func (p *Process) signal(all bool, sig unix.Signal) bool {
+	if !all {
+		return unix.Kill(-p.pid, sig) == nil
+	}
+	pids := members(p.group)
+	for _, pid := range pids {
+		_ = unix.Kill(pid, sig) // it may have exited since
+	}
+	return len(pids) > 0
+}
+
+// end runs once the context has ended. An abandoned command loses only its process group.
+func (p *Process) end() {
+	defer close(p.ended)
+	all := context.Cause(p.ctx) == errTerminated || p.timedOut()
+	p.signal(all, unix.SIGTERM)
+	if p.terminal { // an interactive shell ignores SIGTERM
+		p.signal(all, unix.SIGHUP)
+	}
+	p.signal(all, unix.SIGCONT)
+	repeat := func(sig unix.Signal, limit time.Duration) {
+		for deadline := time.Now().Add(limit); p.signal(all, sig) && time.Now().Before(deadline); {
+			time.Sleep(exitPoll)
+		}
+	}
+	repeat(0, sandbox.ExecGrace)
+	repeat(unix.SIGKILL, killTimeout)
+}
+
+func (p *Process) timedOut() bool { return errors.Is(p.ctx.Err(), context.DeadlineExceeded) }
+
+// Wait copies the two outputs until the command ends. Processes that it left behind keep
+// running, and their further output is discarded.
+func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
+	var copying sync.WaitGroup
+	for i, r := range p.outputs {
+		copying.Go(func() { p.copyOutput([]io.Writer{stdout, stderr}[i], r) })
+	}
+	p.status = <-p.exited
+	result := p.result()
+	if p.beforeLastOutput != nil {
+		p.beforeLastOutput()
+	}
+	if !p.stop() {
+		<-p.ended
+	}
+	p.cancel(nil)
+	for _, r := range p.outputs {
+		_ = r.SetReadDeadline(time.Unix(1, 0)) // it may be closed already
+	}
+	copying.Wait()
+	p.stdin.Close()
+
+	p.machine.mu.Lock()
+	defer p.machine.mu.Unlock()
+	p.machine.groups.finish(p.group)
+	return result
+}
+
+func (p *Process) copyOutput(w io.Writer, r *os.File) {
+	_, err := io.Copy(struct{ io.Writer }{w}, struct{ io.Reader }{r})
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		_, _ = io.Copy(struct{ io.Writer }{w}, io.LimitReader(buffered{r}, maxLeftover)) // it ends when nothing is left
+	}
+	if p.terminal { // closing it before the command's end would send SIGHUP
+		return
+	}
+	go func() { // or a background process would die of SIGPIPE
+		defer r.Close()
+		if errors.Is(err, os.ErrDeadlineExceeded) && r.SetReadDeadline(time.Time{}) == nil {
+			_, _ = io.Copy(io.Discard, struct{ io.Reader }{r})
+		}
+	}()
+}
+
+// buffered reads what a pipe holds now, whatever its deadline.
+type buffered struct{ pipe *os.File }
+
+func (b buffered) Read(buf []byte) (n int, err error) {
+	withFD(b.pipe, func(fd int) { n, _ = unix.Read(fd, buf) })
+	if n <= 0 {
+		return 0, io.EOF
+	}
+	return n, nil
+}
+
+func (p *Process) result() sandbox.Result {
+	res := sandbox.ResultOf(p.status)
+	limitMiB := p.machine.limits().MemoryBytes >> 20
+	kills := p.machine.memoryKills.Load() - p.killsBefore
+	switch {
+	case p.timedOut():
+		return sandbox.Result{ExitCode: -1, Reason: sandbox.EndTimeout, Message: "the command timed out"}
+	case kills > 0 && (p.status.Signal() == unix.SIGKILL || res.ExitCode == 128+int(unix.SIGKILL)):
+		message := fmt.Sprintf("the task's processes and files together reached its memory limit of %d MiB", limitMiB)
+		return sandbox.Result{ExitCode: -1, Reason: sandbox.EndOutOfMemory, Signal: "SIGKILL", Message: message}
+	case kills > 0: // a pipeline or a build tool may hide it
+		res.Message = fmt.Sprintf("while the command ran, the kernel killed %d of the sandbox's processes at its memory limit of %d MiB", kills, limitMiB)
+	}
+	return res
+}

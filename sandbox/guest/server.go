@@ -1,0 +1,119 @@
+package guest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/signal"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox"
+	"holdfast/sandbox/internal/agent"
+)
+
+// RunIfAgent does not return if this process is the agent of a sandbox. newHandler
+// returns what serves the connections of sandbox.Agent.OpenSession.
+func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
+	if len(os.Args) != 1 || os.Args[0] != agent.Path || os.Getpid() != 1 {
+		return
+	}
+	// A signal that is ignored would stay so in every command.
+	signal.Notify(make(chan os.Signal, 1), unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGPIPE)
+	unix.Umask(0o022)
+	m := newMachine()
+	s := &server{machine: m, session: newHandler(m), forwards: map[netip.AddrPort]net.Listener{}}
+	fmt.Fprintln(os.Stderr, agent.Name+":", s.listen())
+	os.Exit(1)
+}
+
+func (s *server) listen() error {
+	listener, err := net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(netip.AddrPortFrom(agent.GuestAddress, agent.Port)))
+	if err != nil {
+		return err
+	}
+	for {
+		conn, err := listener.AcceptTCP()
+		if err != nil {
+			time.Sleep(acceptPause)
+			continue
+		}
+		if conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap() != agent.NodeAddress {
+			conn.Close()
+			continue
+		}
+		go s.serve(conn)
+	}
+}
+
+// acceptPause lets a lack of descriptors or memory pass.
+const acceptPause = 50 * time.Millisecond
+
+func (s *server) serve(conn *net.TCPConn) {
+	defer conn.Close()
+	var req agent.Request
+	if agent.Read(conn, &req) != nil {
+		return
+	}
+	reply := func(r agent.Reply, err error) bool {
+		if err != nil {
+			r.Error = err.Error()
+		}
+		return agent.Write(conn, r) == nil && err == nil
+	}
+	switch req.Op {
+	case agent.OpRun:
+		s.machine.run(req.Run, reply)
+	case agent.OpStop:
+		s.machine.stop()
+		reply(agent.Reply{}, nil)
+	case agent.OpForward:
+		reply(agent.Reply{}, s.setForwards(req.Forwards))
+	case agent.OpRead:
+		content, err := readFile(req.Path, req.MaxBytes)
+		reply(agent.Reply{Content: content}, err)
+	case agent.OpDial:
+		port, err := s.dial(req.Port)
+		if err == nil {
+			defer port.Close()
+		}
+		if reply(agent.Reply{Refused: errors.Is(err, unix.ECONNREFUSED)}, err) {
+			splice(conn, port)
+		}
+	case agent.OpSession:
+		if reply(agent.Reply{}, nil) {
+			s.session(conn)
+		}
+	}
+}
+
+func readFile(name string, maxBytes int64) (content []byte, err error) {
+	err = sandbox.OwnFiles(sandbox.Account{}, "", func(files *sandbox.Files) error {
+		content, err = files.ReadFile(name, maxBytes)
+		return err
+	})
+	return content, err
+}
+
+// splice copies in both directions until both have ended, or one fails.
+func splice(a, b *net.TCPConn) {
+	pass := func(to, from *net.TCPConn) {
+		if _, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from}); err != nil {
+			_ = to.SetLinger(0) // pass a reset on as one
+			to.Close()
+			from.Close()
+		}
+		_ = to.CloseWrite() // it may be closed
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		pass(a, b)
+	}()
+	pass(b, a)
+	<-done
+}

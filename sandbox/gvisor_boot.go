@@ -1,0 +1,227 @@
+package sandbox
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/agent"
+)
+
+const (
+	// Besides the limit, a guest's cgroup has this much and an eighth of the limit: for
+	// gVisor itself, and for what a process takes before the agent has killed it.
+	guestHeadroomBytes = 96 << 20
+	// Each process of a guest takes two threads of the host, and gVisor has its own.
+	hostThreadsPerProcess, guestKernelThreads = 3, 512
+	// boostMillis is the least CPU while gVisor starts, saves or restores a guest.
+	boostMillis = 2000
+
+	// restoreBytesPerSecond is the slowest restore that is not taken for one that hangs.
+	restoreBytesPerSecond = 32 << 20
+)
+
+// limit sets the limits of the guest's cgroup.
+func (g *Guest) limit(boost bool) error {
+	l := g.spec.Limits
+	limits := cgroup.Limits{
+		MemoryBytes: l.MemoryBytes + l.MemoryBytes/8 + guestHeadroomBytes, CPUMillis: l.CPUMillis,
+		PIDs: min(hostThreadsPerProcess*l.PIDs+guestKernelThreads, maxPIDs), IO: l.io(),
+	}
+	if boost {
+		limits.CPUMillis = max(limits.CPUMillis, boostMillis)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.alive.Err() != nil {
+		return errEnded
+	}
+	return g.group.Limit(limits)
+}
+
+// boot returns when the agent has taken the command. After an error the caller disposes of the guest.
+func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
+	timeout := startPatience
+	if memory != "" {
+		if err := g.checkStamp(memory); err != nil {
+			return err
+		}
+		timeout += time.Duration(g.spec.Limits.MemoryBytes/restoreBytesPerSecond) * time.Second
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("gVisor did not start within %s", timeout))
+	defer cancel()
+	defer context.AfterFunc(g.alive, cancel)()
+	if err := g.prepare(); err != nil {
+		return err
+	}
+	if err := g.startKernel(ctx, out, memory); err != nil {
+		return err
+	}
+	if err := inNetwork(g.jail.network, raiseLink); err != nil {
+		return fmt.Errorf("connect to the sandbox's network: %w", err)
+	}
+	for {
+		_, err := g.call(ctx, agent.Request{Op: agent.OpRead, Path: agent.Path})
+		if err == nil {
+			break
+		}
+		if !errors.Is(err, unix.ECONNREFUSED) || !pause(ctx, 2*time.Millisecond) { // refused: it does not listen yet
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+	if err := cmp.Or(g.connect(ctx), g.limit(false)); err != nil {
+		return err
+	}
+	status, first, err := g.request(ctx, agent.Request{Op: agent.OpRun, Run: g.runRequest(out)})
+	g.status = status
+	g.busy.Store(first.Busy)
+	return err
+}
+
+func (g *Guest) prepare() error {
+	rt := g.runtime.rt
+	if err := rt.Check(); err != nil {
+		return err
+	}
+	if err := g.runtime.joinKeeper(g); err != nil {
+		return err
+	}
+	group, err := rt.cgroups.Create(fmt.Sprintf("%s_g%d", g.spec.ID, g.runtime.started.Add(1)), g.spec.Limits.anyIO())
+	if err != nil {
+		return err
+	}
+	g.mu.Lock()
+	g.group = group
+	g.mu.Unlock()
+	if err := g.limit(true); err != nil {
+		return err
+	}
+	return g.buildJail()
+}
+
+// startKernel runs runsc, which leaves gVisor's kernel running.
+func (g *Guest) startKernel(ctx context.Context, out Streams, memory string) error {
+	cmd := runscCommand(nil, "run", "--detach", "--bundle=/", "--pid-file="+jailPIDFile)
+	if memory != "" {
+		dir, err := os.Open(memory)
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		cmd = runscCommand(dir, "restore", "--detach", "--bundle=/", "--pid-file="+jailPIDFile, "--background=false", imagePath)
+	}
+	cgroups, err := g.group.Procs()
+	if err != nil {
+		return err
+	}
+	cmd.Path = jailProgram
+	cmd.Args = append([]string{starterName, strconv.Itoa(len(cgroups))}, cmd.Args...)
+	cmd.ExtraFiles = append(cmd.ExtraFiles, cgroups...)
+	theirs, err := g.openStreams(out)
+	defer closeFiles(theirs)
+	if err != nil {
+		return err
+	}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs[0], theirs[1], theirs[2]
+	if err := g.runsc(ctx, cmd); err != nil {
+		return err
+	}
+	return g.findKernel()
+}
+
+// openStreams returns the agent's standard input, output and error, which are its command's.
+func (g *Guest) openStreams(out Streams) (theirs []*os.File, err error) {
+	stdin, err := g.openStdin()
+	if err != nil {
+		return nil, err
+	}
+	theirs = append(theirs, stdin)
+	for i, w := range []io.Writer{out.Stdout, out.Stderr} {
+		if i == 1 && same(out.Stdout, out.Stderr) {
+			return append(theirs, theirs[1]), nil
+		}
+		ours, input, err := os.Pipe()
+		if err != nil {
+			return theirs, err
+		}
+		theirs = append(theirs, input)
+		if w == nil {
+			w = io.Discard
+		}
+		g.streams = append(g.streams, &stream{name: outputNames[i], r: ours, w: w, busy: make(chan struct{}, 1), over: make(chan struct{})})
+	}
+	return theirs, nil
+}
+
+func (g *Guest) openStdin() (*os.File, error) {
+	if g.spec.StdinFile != nil {
+		return duplicateFile(g.spec.StdinFile)
+	}
+	c := &cell{}
+	var err error
+	if c.stdin, err = newStdin(); err != nil {
+		return nil, err
+	}
+	if err := c.fillStdin(g.spec.Stdin); err != nil {
+		c.stdin.Close()
+		return nil, err
+	}
+	return c.stdin, nil
+}
+
+// findKernel opens a pidfd for gVisor's kernel, in the pid namespace that runsc counts in.
+func (g *Guest) findKernel() error {
+	var text []byte
+	err := g.jail.inside(func() (err error) {
+		text, err = os.ReadFile(jailPIDFile)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	depth := len(namespacePIDs(os.Getpid())) + 1
+	pids, err := g.group.PIDs()
+	for _, pid := range pids {
+		if ids := namespacePIDs(pid); len(ids) >= depth && bytes.Equal(ids[depth-1], bytes.TrimSpace(text)) {
+			fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
+			if err == nil {
+				g.kernel = os.NewFile(uintptr(fd), "gvisor")
+			}
+			return os.NewSyscallError("pidfd_open", err)
+		}
+	}
+	return cmp.Or(err, errors.New("gVisor ended as soon as it had started"))
+}
+
+// namespacePIDs returns the IDs of a process, from the outermost pid namespace inwards.
+func namespacePIDs(pid int) [][]byte {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // one that is gone has none
+	_, after, _ := bytes.Cut(status, []byte("\nNSpid:"))
+	line, _, _ := bytes.Cut(after, []byte("\n"))
+	return bytes.Fields(line)
+}
+
+func (g *Guest) runRequest(out Streams) agent.Run {
+	spec := g.spec
+	run := agent.Run{WorkDir: spec.WorkDir, UID: g.user.UID, GID: g.user.GID, MemoryBytes: spec.Limits.MemoryBytes, PIDs: spec.Limits.PIDs}
+	if spec.Idle {
+		return run
+	}
+	run.OneOutput = same(out.Stdout, out.Stderr)
+	for _, arg := range spec.Command {
+		run.Command = append(run.Command, []byte(arg))
+	}
+	for _, entry := range spec.Env {
+		run.Env = append(run.Env, []byte(entry))
+	}
+	return run
+}

@@ -1,0 +1,281 @@
+package sandbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/agent"
+)
+
+// Guest is a sandbox on gVisor. It is an Instance, an Agent and a Checkpointer, and is
+// safe for concurrent use.
+type Guest struct {
+	runtime *GVisor
+	spec    Spec
+	user    User // the default one
+	firstID int  // on the host, of its root
+	started time.Time
+
+	// These are set by boot.
+	launcher *launcherClient
+	jail     jail
+	kernel   *os.File     // a pidfd
+	status   *net.TCPConn // of agent.OpRun
+	scratch  *os.File
+	streams  []*stream
+
+	busy   atomic.Bool     // the agent says that it is not alone
+	alive  context.Context // ends when the guest is killed
+	die    context.CancelFunc
+	done   chan struct{} // closed when result is final
+	result Result
+
+	mu    sync.Mutex
+	group *cgroup.Group // nil before boot and after dispose
+	why   EndReason     // of the first Kill or Stop
+}
+
+func newGuest(runtime *GVisor, spec Spec) *Guest {
+	g := &Guest{runtime: runtime, spec: spec, started: time.Now(), done: make(chan struct{})}
+	g.user = *cmp.Or(spec.User, &User{})
+	g.alive, g.die = context.WithCancel(context.Background())
+	return g
+}
+
+// watch lives as long as the guest and makes its result.
+func (g *Guest) watch(ctx context.Context, out Streams) {
+	for _, s := range g.streams {
+		go s.run()
+	}
+	go g.enforceTimes(ctx)
+	exited := make(chan *agent.Exit, 1)
+	go func() { exited <- g.followStatus() }()
+	_ = waitGone(g.kernel) // it is closed only below
+	wall := time.Since(g.started)
+	g.mu.Lock()
+	why := g.why
+	g.mu.Unlock()
+	g.Kill(EndLost)
+	g.awaitEmpty()
+	g.status.Close()
+
+	use := g.group.Usage()
+	g.result = g.judge(<-exited, why, use)
+	g.result.Message = join(g.result.Message, finish(g.streams))
+	g.result.Message = join(g.result.Message, keepScratch(out.Files, g.scratch))
+	g.result.NotEnforced = g.group.NotEnforced()
+	g.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes}
+	g.dispose()
+}
+
+// followStatus reads the agent's reports, and ends the guest after the last.
+func (g *Guest) followStatus() *agent.Exit {
+	defer g.force()
+	for {
+		var reply agent.Reply
+		if agent.Read(g.status, &reply) != nil {
+			return nil
+		}
+		if reply.Exit != nil {
+			return reply.Exit
+		}
+		g.busy.Store(reply.Busy)
+		pause(g.alive, statusPause)
+	}
+}
+
+// statusPause bounds the node's work for an agent that never stops reporting.
+const statusPause = time.Millisecond
+
+func (g *Guest) enforceTimes(ctx context.Context) {
+	const cpuPoll = 50 * time.Millisecond
+	limits := g.spec.Limits
+	var wall, cpu <-chan time.Time
+	if limits.WallTime > 0 {
+		wall = time.After(limits.WallTime - time.Since(g.started))
+	}
+	if limits.CPUTime > 0 {
+		cpu = time.Tick(cpuPoll)
+	}
+	for g.alive.Err() == nil {
+		select {
+		case <-g.alive.Done():
+		case <-wall:
+			g.Kill(EndTimeout)
+		case <-cpu:
+			if g.Load().CPU >= limits.CPUTime {
+				g.Kill(EndCPUTime)
+			}
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				g.Kill(EndTimeout)
+			}
+			g.Kill(EndCancelled)
+		}
+	}
+}
+
+func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result {
+	limit := g.spec.Limits.MemoryBytes
+	res := Result{ExitCode: -1, Reason: EndLost, Signal: "SIGKILL"}
+	switch {
+	case exit != nil && exit.StartError != "":
+		return Result{ExitCode: -1, Reason: cmp.Or(why, EndStartFailed), Message: printable(exit.StartError)}
+	case exit != nil:
+		res = ResultOf(unix.WaitStatus(exit.Status))
+	}
+	switch {
+	case why == EndCPUTime:
+		res.Reason = why
+		res.Message = fmt.Sprintf("it used its %s of CPU time", g.spec.Limits.CPUTime)
+	case why != "":
+		res.Reason = why
+	case exit == nil && use.HostOOM:
+		res.Message = "the machine ran out of memory, not the task"
+	case exit == nil && use.OOMKills > 0:
+		res.Reason = EndOutOfMemory
+		res.Message = fmt.Sprintf("the whole sandbox was killed at the limit of %d bytes", limit)
+	case exit == nil:
+		res.Message = "the sandbox vanished without a report"
+	case exit.MemoryKills > 0:
+		res.Message = fmt.Sprintf("%d of its processes were killed at the limit of %d bytes", exit.MemoryKills, limit)
+		if res.ExitCode != 0 {
+			res.Reason = EndOutOfMemory
+		}
+	case res.ExitCode != 0 && full(g.scratch):
+		res.Reason = EndDiskLimit
+		res.Message = "it failed with its scratch directory full"
+	}
+	return res
+}
+
+// awaitEmpty kills until no process is left: one may have been starting during a kill.
+func (g *Guest) awaitEmpty() {
+	for g.group != nil {
+		if pids, _ := g.group.PIDs(); len(pids) == 0 { // an error counts as none
+			return
+		}
+		g.force()
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// dispose frees all that a killed guest holds.
+func (g *Guest) dispose() {
+	g.awaitEmpty()
+	g.mu.Lock()
+	group := g.group
+	g.group = nil
+	g.mu.Unlock()
+	closeFiles([]*os.File{g.kernel, g.scratch, g.jail.mounts, g.jail.pids, g.jail.network})
+	for _, s := range g.streams {
+		s.r.Close()
+	}
+	close(g.done)
+	if group != nil {
+		if err := g.runtime.rt.cgroups.Release(group); err != nil {
+			g.runtime.rt.log.Warn("a sandbox's cgroup was not removed", "sandbox", g.spec.ID, "error", err)
+		}
+	}
+	g.runtime.release(g)
+}
+
+// Wait implements Instance.
+func (g *Guest) Wait() Result {
+	<-g.done
+	return g.result
+}
+
+// Done implements Instance.
+func (g *Guest) Done() <-chan struct{} { return g.done }
+
+// Kill implements Instance.
+func (g *Guest) Kill(reason EndReason) {
+	g.noteReason(reason)
+	g.force()
+}
+
+func (g *Guest) noteReason(reason EndReason) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.why == "" && g.alive.Err() == nil {
+		g.why = reason
+	}
+}
+
+func (g *Guest) force() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.die()
+	if g.group != nil {
+		g.group.KillAll()
+		g.group.ReleaseCPU()
+		g.group.ReleaseIO()
+	}
+}
+
+// Stop implements Instance.
+func (g *Guest) Stop(reason EndReason, grace time.Duration) {
+	g.noteReason(reason)
+	go func() {
+		ctx, cancel := context.WithTimeout(g.alive, grace)
+		defer cancel()
+		_, _ = g.call(ctx, agent.Request{Op: agent.OpStop}) // the kill follows either way
+		<-ctx.Done()
+		g.force()
+	}()
+}
+
+// Load implements Instance. All processes besides the agent count as one.
+func (g *Guest) Load() (l Load) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.alive.Err() != nil {
+		return l
+	}
+	l.Processes = 1
+	if g.busy.Load() {
+		l.Processes++
+	}
+	l.CPU, _ = g.group.CPU()
+	l.ResidentBytes, l.KernelBytes = g.group.Memory()
+	return l
+}
+
+// Freeze implements Instance, for a volume from OpenVolume.
+func (g *Guest) Freeze(v *Volume, timeout time.Duration) (thaw func() error, err error) {
+	launcher, err := duplicateConn(g.launcher.conn)
+	if err != nil {
+		return nil, err
+	}
+	defer launcher.Close()
+	// gVisor cannot die while it waits for the volume, so a kill must end the freeze.
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, os.NewSyscallError("socketpair", err)
+	}
+	watched, life := os.NewFile(uintptr(pair[0]), "guest"), os.NewFile(uintptr(pair[1]), "guest")
+	defer watched.Close()
+	stop := context.AfterFunc(g.alive, func() { life.Close() })
+	release, err := v.freeze(watched, launcher, timeout)
+	if err != nil {
+		stop()
+		life.Close()
+		return nil, err
+	}
+	return func() error {
+		defer life.Close()
+		defer stop()
+		return release()
+	}, nil
+}

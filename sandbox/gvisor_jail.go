@@ -1,0 +1,338 @@
+package sandbox
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
+)
+
+// A jail is the namespaces in which the runsc commands of one guest run. Its root is a
+// tmpfs with the guest's mounts, its bundle and runsc's state, so nothing of a guest is
+// mounted on the host or left on it. Its pid namespace is the keeper's.
+type jail struct{ mounts, pids, network *os.File }
+
+// Paths in a jail.
+const (
+	jailGVisor  = "/gvisor"
+	jailProgram = "/holdfast"
+	jailConfig  = "/config.json"
+	jailMemInfo = "/meminfo"
+	jailPIDFile = "/pid"
+	jailLog     = "/log"
+)
+
+// starterName is argv[0] of this program when it prepares a jail and becomes runsc.
+const starterName = "holdfast-gvisor-starter"
+
+// runIfGVisorChild does not return in a holder or a starter.
+func runIfGVisorChild() {
+	switch {
+	case len(os.Args) == 1 && os.Args[0] == holderName:
+		hold()
+		os.Exit(0)
+	case len(os.Args) > 2 && os.Args[0] == starterName && inJail():
+		err := runStarter(os.Args[1], os.Args[2:])
+		_ = os.WriteFile(jailLog, []byte(err.Error()), 0o600) // the exit status is left
+		os.Exit(1)
+	}
+}
+
+// bind is a path of the jail that the guest sees.
+type bind struct {
+	source string
+	mountTarget
+}
+
+// jailBuilder runs on a thread that ends with it.
+type jailBuilder struct {
+	stage
+	guest   *Guest
+	mapping int // the user namespace of the guest's IDs
+	binds   []bind
+}
+
+func (g *Guest) buildJail() error {
+	mapping, err := newIDMapping(User{}, g.onHost(User{}), guestIDs)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(mapping)
+	b := &jailBuilder{stage: stage{volumes: map[*Volume]string{}}, guest: g, mapping: mapping}
+	return awaitThread(b.build)
+}
+
+// onHost returns the IDs that a user of the guest has on the host.
+func (g *Guest) onHost(u User) User {
+	return User{uint32(g.firstID) + u.UID, uint32(g.firstID) + u.GID}
+}
+
+func (b *jailBuilder) build() (err error) {
+	g := b.guest
+	if err := b.enter(); err != nil {
+		return err
+	}
+	if err := cmp.Or(os.Chmod(".", 0o755), b.addSystem()); err != nil {
+		return err
+	}
+	if err := b.addGrants(); err != nil {
+		return err
+	}
+	if err := b.addVolume(); err != nil {
+		return err
+	}
+	root, err := b.addRoot()
+	if err != nil {
+		return err
+	}
+	config, err := json.Marshal(g.bundle(root, b.binds))
+	if err != nil {
+		return err
+	}
+	memInfo := fmt.Appendf(nil, "MemTotal: %d kB\n", g.spec.Limits.MemoryBytes>>10)
+	if err := cmp.Or(os.WriteFile("."+jailConfig, config, 0o644), os.WriteFile("."+jailMemInfo, memInfo, 0o644)); err != nil {
+		return err
+	}
+	if err := newLink(); err != nil {
+		return fmt.Errorf("create the sandbox's network: %w", err)
+	}
+	if g.jail.network, err = os.Open("/proc/thread-self/ns/net"); err != nil {
+		return err
+	}
+	if g.jail.mounts, err = os.Open("/proc/thread-self/ns/mnt"); err != nil {
+		return err
+	}
+	return os.NewSyscallError("pivot_root", cmp.Or(unix.PivotRoot(".", "."), unix.Unmount(".", unix.MNT_DETACH)))
+}
+
+// place mounts a detached mount at a new path, and closes it.
+func place(mount *os.File, name string) error {
+	defer mount.Close()
+	info, err := mount.Stat()
+	switch {
+	case err != nil:
+	case info.IsDir():
+		err = os.Mkdir("."+name, 0o755)
+	default:
+		err = os.WriteFile("."+name, nil, 0o644)
+	}
+	if err != nil {
+		return err
+	}
+	return os.NewSyscallError("move_mount", unix.MoveMount(int(mount.Fd()), "", unix.AT_FDCWD, "."+name, unix.MOVE_MOUNT_F_EMPTY_PATH))
+}
+
+// addSystem adds what runsc itself needs.
+func (b *jailBuilder) addSystem() error {
+	for _, dir := range []string{"dev", "proc", "whole-proc", "tmp"} {
+		if err := os.Mkdir(dir, 0o755); err != nil {
+			return err
+		}
+	}
+	gvisor := b.guest.runtime
+	for name, source := range map[string]string{jailGVisor: gvisor.dir, jailProgram: gvisor.program, "/dev/null": "/dev/null", "/sys": "/sys"} {
+		fd, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+		if err != nil {
+			return &fs.PathError{Op: "mount", Path: source, Err: err}
+		}
+		restricted := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY, Attr_clr: unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE})
+		if err := cmp.Or(place(os.NewFile(uintptr(fd), source), name), restricted); err != nil {
+			return err
+		}
+	}
+	b.binds = append(b.binds, bind{jailProgram, mountTarget{Target: agent.Path}})
+	return nil
+}
+
+// share shows a detached mount to the guest, and closes it.
+func (b *jailBuilder) share(mount *os.File, target mountTarget) error {
+	source := "/bind" + strconv.Itoa(len(b.binds))
+	b.binds = append(b.binds, bind{source, target})
+	return place(mount, source)
+}
+
+// addGrants adds the secrets, the scratch directory and the host's paths.
+func (b *jailBuilder) addGrants() error {
+	g := b.guest
+	user := g.onHost(g.user)
+	secrets, err := openSecrets() // even without any: a restore needs the same mounts
+	if err != nil {
+		return err
+	}
+	if err := fillSecrets(secrets, g.spec.Secrets, user); err != nil {
+		secrets.Close()
+		return err
+	}
+	if err := b.share(secrets, mountTarget{Target: SecretsFolder, Dir: true}); err != nil {
+		return err
+	}
+	if s := g.spec.Scratch; s != nil {
+		if g.scratch, err = openScratch(s, user); err != nil {
+			return err
+		}
+		mount, err := duplicateFile(g.scratch)
+		if err != nil {
+			return err
+		}
+		if err := b.share(mount, mountTarget{Target: s.Target, Dir: true, Writable: true}); err != nil {
+			return err
+		}
+	}
+	for i, m := range g.spec.Mounts {
+		fd, isDir, err := openGrant(m, fmt.Sprintf("Mounts[%d].Source", i), func(uid, gid uint32) (int, error) {
+			return newIDMapping(User{uid, gid}, user, 1)
+		})
+		if err != nil {
+			return err
+		}
+		if err := b.share(os.NewFile(uintptr(fd), m.Source), mountTarget{Target: m.Target, Dir: isDir}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addVolume adds Spec.Volume, whose files become the default user's.
+func (b *jailBuilder) addVolume() error {
+	v := b.guest.spec.Volume
+	if v == nil {
+		return nil
+	}
+	dir, err := b.attachVolume(v)
+	if err != nil {
+		return err
+	}
+	b.user = b.guest.onHost(b.guest.user)
+	if err := v.handOver(volumeFiles, b.user); err != nil {
+		return err
+	}
+	files := dir + "/" + volumeFiles
+	if layers := b.guest.spec.VolumeLayers; len(layers) > 0 {
+		mapping, err := newIDMapping(User{}, b.user, 1)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(mapping)
+		if files, err = b.addVolumeLayers(v, dir, layers, mapping); err != nil {
+			return err
+		}
+	}
+	mount, err := cloneMount(files, 0, -1)
+	if err != nil {
+		return err
+	}
+	return b.share(mount, mountTarget{Target: v.target, Dir: true, Writable: true})
+}
+
+// addRoot returns the path of the guest's root, which has every mount point.
+func (b *jailBuilder) addRoot() (string, error) {
+	g, overlay := b.guest, b.guest.spec.Overlay
+	defer func() { _ = cmp.Or(unix.Setfsuid(0), unix.Setfsgid(0)) }() // root can always return
+	b.user = g.onHost(User{})
+	tree, err := b.merge(overlay.Volume, append(append([]string{}, overlay.Layers...), g.spec.RootFS), b.mapping)
+	if err != nil {
+		return "", err
+	}
+	root, err := os.OpenRoot(tree)
+	if err != nil {
+		return "", err
+	}
+	if old := overlay.Volume.merged; old != nil {
+		old.Close()
+	}
+	overlay.Volume.merged = root
+	// Without a mount of its own, runsc would put an empty /tmp into memory.
+	b.binds = append([]bind{{"/" + tree + "/tmp", mountTarget{Target: "/tmp", Dir: true, Writable: true}}}, b.binds...)
+	points := []mountTarget{{Target: "/proc", Dir: true}, {Target: "/dev", Dir: true}, {Target: "/sys", Dir: true}}
+	for _, m := range b.binds {
+		points = append(points, m.mountTarget)
+	}
+	for _, m := range points {
+		if err := makeMountPoint(root, m); err != nil {
+			return "", err
+		}
+	}
+	if info, err := root.Stat("tmp"); err == nil && info.Mode()&fs.ModeSticky == 0 {
+		_ = root.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
+	}
+	uid, gid := g.onHost(g.user).ids()
+	for _, dir := range overlay.Dirs {
+		_ = root.MkdirAll(dir[1:], 0o755) // whatever the user put in its place stays
+		if info, err := root.Lstat(dir[1:]); err == nil && info.IsDir() && g.user.UID != 0 {
+			_ = root.Lchown(dir[1:], uid, gid)
+		}
+	}
+	return "/" + tree, nil
+}
+
+// run starts a command in the jail and waits for it.
+func (j *jail) run(ctx context.Context, cmd *exec.Cmd) error {
+	if err := j.inside(cmd.Start); err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })() // it may have exited
+	if err := cmd.Wait(); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+// inside calls f on a thread that is in the jail.
+func (j *jail) inside(f func() error) error {
+	return awaitThread(func() error {
+		if err := unix.Unshare(unix.CLONE_FS); err != nil {
+			return os.NewSyscallError("unshare", err)
+		}
+		for _, ns := range []*os.File{j.mounts, j.pids, j.network} {
+			err := os.ErrClosed
+			withFD(ns, func(fd int) { err = unix.Setns(fd, 0) })
+			if err != nil {
+				return fmt.Errorf("enter the sandbox's namespaces: %w", err)
+			}
+		}
+		return f()
+	})
+}
+
+// inJail keeps a user's argv[0] from mounting over the host's /proc.
+func inJail() bool {
+	_, noProc := os.Stat("/proc/self")
+	_, noMemInfo := os.Stat(jailMemInfo)
+	return noProc != nil && noMemInfo == nil
+}
+
+// runStarter mounts /proc, which only a process in the pid namespace can, and enters the
+// cgroups of its descriptors from 4 on. Then it becomes runsc.
+func runStarter(cgroups string, args []string) error {
+	runtime.LockOSThread() // on cgroup v1, only this thread moves
+	count, err := strconv.Atoi(cgroups)
+	for fd := 4; err == nil && fd < 4+count; fd++ {
+		_, err = unix.Write(fd, []byte("0"))
+		unix.Close(fd)
+	}
+	if err != nil {
+		return fmt.Errorf("enter the cgroups: %w", err)
+	}
+	// The guest's memory is what runsc finds in /proc/meminfo. Its helpers may mount a
+	// /proc of their own only while one without such a cover exists.
+	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+	err = errors.Join(
+		unix.Mount("proc", "/whole-proc", "proc", flags, ""),
+		unix.Mount("proc", "/proc", "proc", flags, ""),
+		unix.Mount(jailMemInfo, "/proc/meminfo", "", unix.MS_BIND, ""),
+	)
+	if err != nil {
+		return fmt.Errorf("mount /proc: %w", err)
+	}
+	return unix.Exec(args[0], args, nil)
+}

@@ -1,0 +1,201 @@
+package sandbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
+)
+
+// A guest's network namespace on the host has both ends of one veth pair, and nothing
+// else. gVisor's own TCP stack takes one end. Behind the other are the node's sockets: its
+// connections to the agent, and the gateway.
+const (
+	guestDevice = "eth0"
+	nodeDevice  = "node"
+	linkPrefix  = 30
+	linkMTU     = 65000
+
+	// A guest's loopback ends inside it. The agent passes a connection to a granted
+	// address 127.a.b.c on as one to loopbackAlias.a.b.c, which is reserved.
+	loopbackAlias = 240
+
+	// agentTimeout bounds a request, also one that waits while the guest's memory is saved.
+	agentTimeout = 2 * time.Minute
+)
+
+func onLink(addr netip.Addr, prefix int) *net.IPNet {
+	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(prefix, 32)}
+}
+
+// newLink moves this thread into a new network namespace, with the device that runsc is to take.
+func newLink() error {
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		return os.NewSyscallError("unshare", err)
+	}
+	// The hardware addresses are fixed, because a restored guest remembers them.
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name = guestDevice
+	attrs.MTU = linkMTU
+	attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, 6}
+	pair := netlink.NewVeth(attrs)
+	pair.PeerName = nodeDevice
+	pair.PeerHardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, 5}
+	if err := netlink.LinkAdd(pair); err != nil {
+		return err
+	}
+	return cmp.Or(
+		netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}),
+		netlink.AddrAdd(pair, &netlink.Addr{IPNet: onLink(agent.GuestAddress, linkPrefix)}),
+		netlink.LinkSetUp(pair),
+		netlink.RouteAdd(&netlink.Route{LinkIndex: pair.Index, Gw: agent.NodeAddress.AsSlice()}),
+	)
+}
+
+// raiseLink sets up the node's end. It must come after runsc, which takes every device that is up.
+func raiseLink() error {
+	device, err := netlink.LinkByName(nodeDevice)
+	if err != nil {
+		return err
+	}
+	// A gateway makes every address local, and this route takes the guest's out again.
+	toGuest := &netlink.Route{LinkIndex: device.Attrs().Index, Dst: onLink(agent.GuestAddress, 32), Table: unix.RT_TABLE_LOCAL, Scope: netlink.SCOPE_LINK}
+	return cmp.Or(
+		netlink.AddrAdd(device, &netlink.Addr{IPNet: onLink(agent.NodeAddress, linkPrefix)}),
+		netlink.LinkSetUp(device),
+		netlink.RouteReplace(toGuest),
+	)
+}
+
+// request sends a request to the agent and reads its first reply. ctx bounds only that.
+func (g *Guest) request(ctx context.Context, req agent.Request) (conn *net.TCPConn, reply agent.Reply, err error) {
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
+	defer context.AfterFunc(g.alive, cancel)()
+	err = g.jail.inside(func() error {
+		// For one literal address, the dialer creates the socket on this thread.
+		from := netip.AddrPortFrom(agent.NodeAddress, 0)
+		conn, err = new(net.Dialer).DialTCP(ctx, "tcp4", from, netip.AddrPortFrom(agent.GuestAddress, agent.Port))
+		return err
+	})
+	if err != nil {
+		return nil, reply, fmt.Errorf("reach the sandbox's agent: %w", err)
+	}
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	if err = agent.Write(conn, req); err == nil {
+		err = agent.Read(conn, &reply)
+	}
+	switch {
+	case !stop():
+		err = fmt.Errorf("the sandbox's agent does not respond: %w", ctx.Err())
+	case reply.Refused:
+		err = unix.ECONNREFUSED
+	case reply.Error != "":
+		err = errors.New(printable(reply.Error))
+	}
+	if err != nil {
+		conn.Close()
+		return nil, reply, err
+	}
+	return conn, reply, nil
+}
+
+// call is request for one that ends with its reply.
+func (g *Guest) call(ctx context.Context, req agent.Request) (agent.Reply, error) {
+	conn, reply, err := g.request(ctx, req)
+	if err == nil {
+		conn.Close()
+	}
+	return reply, err
+}
+
+// OpenSession implements Agent. The connection does not end with the sandbox.
+func (g *Guest) OpenSession(ctx context.Context) (net.Conn, error) {
+	conn, _, err := g.request(ctx, agent.Request{Op: agent.OpSession})
+	if err != nil {
+		return nil, err
+	}
+	return conn, nil
+}
+
+// Dial implements Instance.
+func (g *Guest) Dial(ctx context.Context, port uint16) (*net.TCPConn, error) {
+	conn, _, err := g.request(ctx, agent.Request{Op: agent.OpDial, Port: port})
+	return conn, err
+}
+
+// ReadFile implements Instance.
+func (g *Guest) ReadFile(ctx context.Context, name string, maxBytes int64) ([]byte, error) {
+	reply, err := g.call(ctx, agent.Request{Op: agent.OpRead, Path: name, MaxBytes: maxBytes})
+	return reply.Content[:min(int64(len(reply.Content)), maxBytes)], err
+}
+
+// connect gives Spec.Proxy and Spec.Gateway their sockets.
+func (g *Guest) connect(ctx context.Context) error {
+	if g.spec.Proxy != nil {
+		err := inNetwork(g.jail.network, func() error {
+			listener, err := listenTCP(agent.NodeAddress.As4(), ProxyPort)
+			if err == nil {
+				g.spec.Proxy(listener)
+			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("open the proxy's socket: %w", err)
+		}
+	}
+	if err := g.forward(ctx, nil); err != nil {
+		return err
+	}
+	if g.spec.Gateway != nil {
+		g.spec.Gateway(g.OpenGateway())
+	}
+	return nil
+}
+
+// OpenGateway implements Instance.
+func (g *Guest) OpenGateway() (gateway *Gateway, err error) {
+	ns, err := duplicateConn(g.jail.network)
+	if err != nil {
+		return nil, errEnded
+	}
+	defer ns.Close()
+	err = inNetwork(ns, func() error {
+		gateway, err = newGateway(ns)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	gateway.forward = func(addrs []netip.AddrPort) error { return g.forward(g.alive, addrs) }
+	return gateway, nil
+}
+
+// forward has the agent pass on the connections to the proxy and to some loopback addresses.
+func (g *Guest) forward(ctx context.Context, addrs []netip.AddrPort) error {
+	forwards := map[netip.AddrPort]netip.AddrPort{}
+	for _, addr := range addrs {
+		forwards[addr] = inNet(loopbackAlias, addr)
+	}
+	if g.spec.Proxy != nil {
+		forwards[netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ProxyPort)] = netip.AddrPortFrom(agent.NodeAddress, ProxyPort)
+	}
+	_, err := g.call(ctx, agent.Request{Op: agent.OpForward, Forwards: forwards})
+	return err
+}
+
+// inNet replaces the first byte of an IPv4 address.
+func inNet(first byte, addr netip.AddrPort) netip.AddrPort {
+	bytes := addr.Addr().As4()
+	bytes[0] = first
+	return netip.AddrPortFrom(netip.AddrFrom4(bytes), addr.Port())
+}
