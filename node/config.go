@@ -95,6 +95,8 @@ type SandboxConfig struct {
 	// The default is 65,536 IDs above 2,000,000,000.
 	UIDBase  int `yaml:"uid_base"`
 	UIDCount int `yaml:"uid_count"`
+	// GVisor is the directory with runsc; by default the one that is installed beside this program.
+	GVisor string `yaml:"gvisor"`
 	// EgressAllow lists the loopback, private and link-local CIDR ranges that tasks may be granted.
 	EgressAllow []string `yaml:"egress_allow"`
 	// EgressProxy is the URL of an upstream HTTP proxy.
@@ -227,6 +229,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	text("LISTEN", &c.Listen)
 	text("ADVERTISE", &c.Advertise)
 	text("CGROUP", &c.Cgroup)
+	text("SANDBOX_GVISOR", &c.Sandbox.GVisor)
 	text("SANDBOX_ROOT", &c.Sandbox.Root)
 	text("SANDBOX_EGRESS_PROXY", &c.Sandbox.EgressProxy)
 	text("SANDBOX_EGRESS_CA_FILE", &c.Sandbox.EgressCAFile)
@@ -352,6 +355,9 @@ func (c *Config) Validate() error {
 	}
 	if w := c.Sandbox.WarmMax; w < -1 || w > maxWarm {
 		bad("sandbox.warm_max", "%d: want -1 (none) to %d, 0 for the default", w, maxWarm)
+	}
+	if dir := c.Sandbox.GVisor; dir != "" && !filepath.IsAbs(dir) {
+		bad("sandbox.gvisor", "%q is not an absolute path", dir)
 	}
 	if r := c.Sandbox.Root; r != "" && !filepath.IsAbs(r) {
 		bad("sandbox.root", "%q is not an absolute path", r)

@@ -18,6 +18,7 @@ import (
 // executor runs attempts in this host's sandboxes.
 type executor struct {
 	runtime *sandbox.Runtime
+	gvisor  *sandbox.GVisor
 	host    *policy.Host
 	node    string // for HOLDFAST_NODE
 	// late is how much longer than the worker's own deadline the sandboxes
@@ -78,7 +79,7 @@ func (e executor) launch(ctx context.Context, a *attempt.Attempt) (worker.Sandbo
 	// life from then on.
 	live, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	sb, err := e.runtime.Start(live, a.Sandbox, a.Streams)
+	sb, err := e.startSandbox(live, a)
 	if err != nil {
 		stop()
 		cancel()
@@ -110,7 +111,7 @@ func (e executor) Extend(until time.Time) {
 }
 
 type running struct {
-	*sandbox.Sandbox
+	sandbox.Instance
 	cancel context.CancelFunc
 
 	attempt   *attempt.Attempt
@@ -119,11 +120,11 @@ type running struct {
 }
 
 func (r running) Kill() {
-	r.Sandbox.Kill(sandbox.EndCancelled)
+	r.Instance.Kill(sandbox.EndCancelled)
 	r.abort()
 }
 
-func (r running) Stop(grace time.Duration) { r.Sandbox.Stop(sandbox.EndCancelled, grace) }
+func (r running) Stop(grace time.Duration) { r.Instance.Stop(sandbox.EndCancelled, grace) }
 
 var endReasons = map[sandbox.EndReason]fsm.EndReason{
 	sandbox.EndExit: fsm.EndExit, sandbox.EndSignal: fsm.EndSignal, sandbox.EndTimeout: fsm.EndTimeout,
@@ -136,7 +137,7 @@ func (r running) Wait() worker.Exit {
 	defer r.cancel()
 	defer r.abort()
 	defer r.attempt.Close()
-	res := r.Sandbox.Wait()
+	res := r.Instance.Wait()
 	res.TmpFull = res.TmpFull && r.attempt.Spec.DiskBytes == 0 // otherwise the hook that made the disk explains it
 	exit := exitOf(withLimitHints(res, r.attempt.Sandbox.Limits))
 	r.attempt.Finish(r.finishing, &exit)
@@ -194,6 +195,7 @@ func (n *Node) startSandboxes() error {
 		n.log.Info("removed what an earlier run left", "attempts", removed)
 	}
 	n.sandbox = rt
+	n.gvisor = sandbox.NewGVisor(rt, n.cfg.Sandbox.GVisor)
 	n.weaker = rt.Weaker()
 	n.tellWeaker()
 	// Beside the rest of the start, which waits for an election anyway; but not
@@ -231,6 +233,7 @@ func (n *Node) prove(rt *sandbox.Runtime) {
 	switch {
 	case err == nil:
 		n.tryVolumes(rt)
+		n.tryGVisor()
 		n.isolates.Store(true)
 	case n.ctx.Err() != nil:
 	case errors.As(err, &cannot):

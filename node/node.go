@@ -85,10 +85,11 @@ type Node struct {
 	leaderCalls leaderCalls
 
 	sandbox    *sandbox.Runtime
-	host       *policy.Host  // what of this machine's files tasks may have
-	weaker     []string      // walls that it does without, as configured
-	proved     chan struct{} // closed once isolates is decided
-	isolates   atomic.Bool   // the proof at start held: tasks may run here
+	gvisor     *sandbox.GVisor // set with sandbox
+	host       *policy.Host    // what of this machine's files tasks may have
+	weaker     []string        // walls that it does without, as configured
+	proved     chan struct{}   // closed once isolates is decided
+	isolates   atomic.Bool     // the proof at start held: tasks may run here
 	outputs    *outputs.Store
 	disk       *diskspace.Budget
 	diskAlerts diskAlerts

@@ -150,6 +150,7 @@ func (n *Node) release() error {
 	}
 	n.work.Wait()
 	if n.sandbox != nil {
+		n.gvisor.Close()
 		errs = append(errs, n.sandbox.Close())
 	}
 	if n.outputs != nil {

@@ -128,7 +128,7 @@ func nearestDirectory(dir string) (string, error) {
 func (a *app) examineSandbox(ctx context.Context, cfg node.SandboxConfig, dir string) error {
 	e, err := sandbox.Examine(ctx, sandbox.Config{
 		CgroupParent: fmt.Sprintf("doctor-%d", os.Getpid()), AllowMissing: cfg.AllowMissing, UIDBase: cfg.UIDBase, UIDCount: cfg.UIDCount,
-		TrialDir: dir,
+		TrialDir: dir, GVisor: cfg.GVisor,
 	})
 	if err != nil {
 		return err

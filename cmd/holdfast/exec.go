@@ -57,6 +57,7 @@ func (a *app) execCommand(c *cobra.Command, call execCall, detach *detachFlags) 
 	env := f.StringArrayP("env", "e", nil, "environment variable as KEY=value; KEY alone copies your value (repeatable)")
 	dir := f.StringP("work-dir", "w", "", "working directory (default the task's)")
 	timeout := f.Duration("timeout", 0, "end the command after this long (default no limit)")
+	user := f.StringP("user", "u", "", "on gVisor, run as this USER[:GROUP] (default the task's)")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		args = slices.Clone(args)
 		if err := f.Parse(args[min(1, len(args)):]); err != nil { // flags may also follow the target
@@ -68,6 +69,7 @@ func (a *app) execCommand(c *cobra.Command, call execCall, detach *detachFlags) 
 		if help, _ := f.GetBool("help"); help {
 			return c.Help()
 		}
+		c.SetContext(client.AsUser(c.Context(), *user))
 		if kind, ok := a.env("TERM"); ok && *tty {
 			*env = slices.Insert(*env, 0, "TERM="+kind)
 		}

@@ -26,6 +26,7 @@ func init() {
 	}})
 	specPlaces["image"], specPlaces["image_secret"] = "image", "image-secret"
 	specPlaces["writable"], specPlaces["user"] = "writable", "user"
+	specPlaces["runtime"] = "runtime"
 }
 
 func imageFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
@@ -34,7 +35,9 @@ func imageFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	noEntrypoint := f.Bool("no-entrypoint", false, "run the command itself, not the image's entrypoint")
 	writable := f.Bool("writable", false, "give the task a private writable root and, with --image, its user, as Docker does")
 	user := f.String("user", "", "USER[:GROUP] to run as with --writable, by name or number (default the image's, or root)")
+	runtime := f.String("runtime", "", "native, or gvisor for a kernel of its own with real root; needs --image (default native)")
 	return func(t *client.TaskSpec) error {
+		t.Runtime = *runtime
 		t.Writable, t.User = *writable, *user
 		t.Image, t.ImageSecret, t.NoEntrypoint = *image, *secret, *noEntrypoint
 		return nil

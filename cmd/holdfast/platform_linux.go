@@ -12,6 +12,7 @@ import (
 
 // runIfChild runs first in main. It does not return in a re-executed child.
 func runIfChild() {
+	node.RunIfAgent()
 	sandbox.RunIfChild()
 	launch.RunIfChild()
 }

@@ -57,13 +57,14 @@ func (a *app) launchCmd(c *cobra.Command, launch func(context.Context, *client.C
 	}
 	idle := f.Duration("idle-timeout", 0, "save and stop after this long without use (default unchanged)")
 	detach := f.BoolP("detach", "d", false, "do not wait for it to start")
+	filesOnly := f.Bool("files-only", false, "on gVisor, start without the earlier processes")
 	options := workspaceOptionFlags(f)
 	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Workspace, error) {
 		spec, err := flags.spec(all, nil, nil)
 		if err != nil {
 			return nil, err
 		}
-		req := client.WorkspaceStart{Resources: spec.Resources, DiskBytes: spec.DiskBytes, IdleTimeout: client.Duration(*idle)}
+		req := client.WorkspaceStart{Resources: spec.Resources, DiskBytes: spec.DiskBytes, IdleTimeout: client.Duration(*idle), FilesOnly: *filesOnly}
 		if req.WorkspaceOptions, err = options(); err != nil {
 			return nil, err
 		}
@@ -121,18 +122,31 @@ For a running workspace, this dismisses the notice of a rollback.`,
 		Example: "  holdfast workspace fork dev experiment",
 	}, func(ctx context.Context, cl *client.Client, args []string, req client.WorkspaceStart) (*client.Workspace, error) {
 		return cl.ForkWorkspace(ctx, args[0], client.WorkspaceFork{Name: args[1], WorkspaceStart: req})
-	}), {
-		Use: "stop NAME", Short: "Save a workspace and end its processes", Args: exactArgs(1),
+	}), a.workspaceStopCmd()}
+}
+
+func (a *app) workspaceStopCmd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "stop NAME", Short: "Save a workspace and stop it", Args: exactArgs(1),
+		Long: `Save a workspace and stop it. Its processes end. With --runtime gvisor they are
+saved instead, and carry on at its next use.`,
 		Example: "  holdfast workspace stop dev",
-		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Workspace, error) {
-			return cl.StopWorkspace(ctx, args[0])
-		}, func(w *client.Workspace) {
-			if w.UnsavedSince != nil {
-				a.warn("some changes may be only on its node's disk: %s", clean(w.Notice))
-			}
-			a.say("workspace %s is stopped", clean(w.Name))
-		}),
-	}}
+	}
+	filesOnly := c.Flags().Bool("files-only", false, "on gVisor, end the processes instead of saving them")
+	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Workspace, error) {
+		if *filesOnly {
+			return cl.StopWorkspaceFilesOnly(ctx, args[0])
+		}
+		return cl.StopWorkspace(ctx, args[0])
+	}, func(w *client.Workspace) {
+		if w.UnsavedSince != nil {
+			a.warn("some changes may be only on its node's disk: %s", clean(w.Notice))
+		} else if w.Runtime != "" && w.MemorySize == 0 && !*filesOnly && !w.Unchanged {
+			a.warn("%s", clean(w.Notice))
+		}
+		a.say("workspace %s is stopped", clean(w.Name))
+	})
+	return c
 }
 
 func (a *app) workspaceGetCmd() *cobra.Command {
@@ -147,10 +161,17 @@ func (a *app) workspaceGetCmd() *cobra.Command {
 				space = size(w.DiskBytes) + " in memory"
 			}
 			a.fields("Name", w.Name, "State", w.State, "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
-				"Labels", labels(labelsOfWorkspace(w)), "Image", w.Image, "Memory", size(w.Resources.MemoryBytes), "Space", space,
-				"Deadline", deadlineOf(w), "Saved", stamp(w.SavedAt), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
+				"Labels", labels(labelsOfWorkspace(w)), "Image", w.Image, "Runtime", w.Runtime, "Memory", size(w.Resources.MemoryBytes), "Space", space,
+				"Deadline", deadlineOf(w), "Saved", stamp(w.SavedAt), "Saved processes", savedProcesses(w), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
 		}),
 	}
+}
+
+func savedProcesses(w *client.Workspace) string {
+	if w.MemorySize == 0 {
+		return ""
+	}
+	return size(w.MemorySize)
 }
 
 func deadlineOf(w *client.Workspace) string {
@@ -168,10 +189,11 @@ automatically. A save with --name is kept until you delete it.`,
 		Example: "  holdfast workspace save dev\n  holdfast workspace save dev --name before-upgrade",
 	}
 	name := c.Flags().String("name", "", "keep the save under this name")
+	filesOnly := c.Flags().Bool("files-only", false, "on gVisor, leave the running processes out of a save with --name")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *name != "" {
 			return callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.WorkspaceSave, error) {
-				return cl.CreateWorkspaceSave(ctx, args[0], *name)
+				return cl.CreateWorkspaceSaveWith(ctx, args[0], client.WorkspaceSaveRequest{Name: *name, FilesOnly: *filesOnly})
 			}, func(s *client.WorkspaceSave) { a.noteWorkspace(s.Notice); fmt.Fprintln(a.out, clean(s.Digest)) })(c, args)
 		}
 		return callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Workspace, error) {

@@ -60,9 +60,16 @@ func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Durat
 		if !ok || task.State.Terminal() {
 			return nil, errTaskEnded
 		}
+		user, p := sessionUser(callOf(ctx), task)
+		if p != nil {
+			return nil, p
+		}
 		why := "it is still queued"
 		if task.State == fsm.Running {
 			session, err := sessions.Feature.Of(s.host).OpenKind(ctx, task, kind)
+			if err == nil {
+				session.User = user
+			}
 			if !errors.Is(err, sessions.ErrNotReady) {
 				return session, err
 			}

@@ -149,7 +149,9 @@ func (l *leftovers) work(ctx context.Context) {
 	for w := range fsm.Workspaces.Scan(state, "", "") {
 		if l.owners[w.Owner] {
 			l.tasks[w.Task] = true
-			l.add(func() error { return workspace.Feature.Of(l.host).Stop(ctx, w, "stopped by "+l.call.Principal) },
+			l.add(func() error {
+				return workspace.Feature.Of(l.host).StopFilesOnly(ctx, w, "stopped by "+l.call.Principal)
+			},
 				client.Leftover{Kind: "workspace", ID: w.Name, Namespace: w.Namespace, Owner: w.Owner})
 		}
 	}

@@ -49,13 +49,13 @@ func convertImage(t *client.TaskSpec, spec *fsm.Spec, f *faults) {
 	case strings.HasPrefix(image.Secret, secretstore.SystemPrefix):
 		f.add("image_secret", "names starting with %q are reserved for the cluster", secretstore.SystemPrefix)
 	}
-	if t.User != "" && !t.Writable {
+	if t.User != "" && !isWritable(t) {
 		f.add("user", "needs writable: on a read-only image every task runs as user 1000")
 	} else if t.User != "" && (len(t.User) > maxUserBytes || !userAndGroup.MatchString(t.User)) {
 		f.add("user", "must be USER or USER:GROUP, each a name or a number")
 	}
-	spec.Image, spec.NoEntrypoint, spec.Writable, spec.User = &image, t.NoEntrypoint, t.Writable, t.User
-	if t.Writable {
+	spec.Image, spec.NoEntrypoint, spec.Writable, spec.User = &image, t.NoEntrypoint, isWritable(t), t.User
+	if spec.Writable {
 		spec.DiskBytes = cmp.Or(t.DiskBytes, defaultWritableBytes)
 	}
 }

@@ -33,6 +33,16 @@ func init() {
 // savedWorkspace authorizes the request, and returns the workspace with a save of its
 // current files. The notice says what the save left out.
 func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fsm.Workspace, omitted workspace.Omission, err error) {
+	return s.savedWithMemory(ctx, c, name, false)
+}
+
+// mayUseMemory reports whether the caller may get a workspace's processes, which hold its secrets.
+func (s *server) mayUseMemory(c *call, r pipeline.Resource) bool {
+	return s.pipe.Check(c.Caller, "exec-workspace", r) == nil
+}
+
+// savedWithMemory is savedWorkspace that may also save the processes.
+func (s *server) savedWithMemory(ctx context.Context, c *call, name string, memory bool) (w fsm.Workspace, omitted workspace.Omission, err error) {
 	if w, err = s.findWorkspace(ctx, c, c.op.id, name); err != nil {
 		return w, omitted, err
 	}
@@ -44,7 +54,7 @@ func (s *server) savedWorkspace(ctx context.Context, c *call, name string) (w fs
 		return w, omitted, err
 	}
 	defer session.Close()
-	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave}, sessions.Streams{})
+	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave, Memory: memory && s.mayUseMemory(c, workspaceResource(w))}, sessions.Streams{})
 	if err != nil {
 		return w, omitted, err
 	}
@@ -85,11 +95,21 @@ func (s *server) findWorkspaceSave(ctx context.Context, c *call, action, name st
 	return save, s.authorizeOwned(c, action, saveResource(save))
 }
 
+// memorySize is all that is shown of a memory image: whoever knows its digest can read it.
+func (s *server) memorySize(namespace, image string) int64 {
+	if image == "" {
+		return 0
+	}
+	b, _ := fsm.FindBlob(s.host.State, namespace, image)
+	return b.Size
+}
+
 func (s *server) showWorkspaceSave(c *call, save fsm.WorkspaceSave) client.WorkspaceSave {
 	b, _ := fsm.FindBlob(s.host.State, save.Namespace, save.Blob)
 	out := client.WorkspaceSave{
 		Name: save.Name, Namespace: save.Namespace, Workspace: save.Workspace, Owner: save.Owner,
 		CreatedAt: time.Unix(0, save.CreatedAt).UTC(), Size: b.Size, Recovered: save.Recovered,
+		MemorySize: s.memorySize(save.Namespace, save.Memory),
 	}
 	if s.pipe.Check(c.Caller, readWorkspaceAction, saveResource(save)) == nil {
 		out.Digest = save.Blob
@@ -106,12 +126,16 @@ func (s *server) createWorkspaceSave(ctx context.Context, c *call, in *workspace
 		return nil, invalidAt("body.name", "%s", err)
 	}
 	c.target = c.Namespace + "/" + in.Name + " as " + req.Name
-	w, omitted, err := s.savedWorkspace(ctx, c, in.Name)
+	saved, omitted, err := s.savedWithMemory(ctx, c, in.Name, !req.FilesOnly)
 	if err != nil {
 		return nil, err
 	}
+	w := s.recordOf(saved)
 	save := fsm.WorkspaceSave{Namespace: w.Namespace, Name: req.Name, Owner: w.Owner, Workspace: w.Name, Blob: w.Blob}
-	if spec := s.workspaceSpec(w); spec != nil {
+	if !req.FilesOnly {
+		save.Memory = w.State.Memory.Image()
+	}
+	if spec := w.Spec(); spec != nil {
 		if save.Spec, err = fsm.Marshal(*spec); err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/workspace"
 )
 
@@ -23,7 +24,7 @@ func init() {
 		}), s.startWorkspace)
 		register(s, route(operation{
 			id: "stop-workspace", access: forOwnerOrOperator, path: "stop", long: true,
-			summary: "Save a workspace and end its processes", description: "Its next use starts it again.",
+			summary: "Save and stop a workspace", description: "Its next use starts it again. Its processes end, or on the runtime gvisor are saved.",
 		}), s.stopWorkspace)
 		register(s, route(operation{
 			id: "update-workspace", access: forOwner, path: "update", body: client.WorkspaceOptions{},
@@ -114,7 +115,9 @@ func (s *server) chooseFiles(ctx context.Context, c *call, req client.WorkspaceR
 		if err != nil {
 			return nil, false, err
 		}
-		return l.FromSave(save), true, nil
+		spec = l.FromSave(save)
+		s.limitMemory(c, l, saveResource(save), false)
+		return spec, true, nil
 	case req.From == "" || fsm.ValidDigest(req.From):
 		l.Create.From = req.From
 		return nil, false, nil
@@ -141,6 +144,17 @@ func (s *server) chooseFiles(ctx context.Context, c *call, req client.WorkspaceR
 	return spec, true, s.pipe.Check(c.Caller, "delete-workspace", workspaceResource(source))
 }
 
+// limitMemory keeps a source's processes from a launch that does not want them, or may not have them.
+func (s *server) limitMemory(c *call, l *workspace.Launch, source pipeline.Resource, filesOnly bool) {
+	if filesOnly {
+		l.Memory = ""
+	}
+	if l.Memory != "" && !s.mayUseMemory(c, source) {
+		l.Memory = ""
+		l.Notice = workspace.JoinNotices(l.Notice, "it starts without the saved processes, which only those may get who may run commands in their workspace")
+	}
+}
+
 // restartWorkspace gives a stopped workspace a new task.
 func (s *server) restartWorkspace(ctx context.Context, c *call, id fsm.RequestID, w fsm.WorkspaceRecord, change client.WorkspaceStart) (*reply[client.Workspace], error) {
 	l, p := newLaunch(w.Name, w.Owner, change)
@@ -151,6 +165,9 @@ func (s *server) restartWorkspace(ctx context.Context, c *call, id fsm.RequestID
 	spec, err := l.Restart(w)
 	if err != nil {
 		return nil, launchProblem(err)
+	}
+	if change.FilesOnly {
+		l.Memory = ""
 	}
 	if p := s.inheritSpec(c, l, spec, change); p != nil {
 		return nil, p
@@ -238,13 +255,22 @@ func (s *server) updateWorkspace(ctx context.Context, c *call, in *workspaceBody
 	return s.changeWorkspace(ctx, c, in.Key, w, req, false)
 }
 
-func (s *server) stopWorkspace(ctx context.Context, c *call, in *WorkspacePath) (*reply[client.Workspace], error) {
+type stopWorkspaceInput struct {
+	WorkspacePath
+	FilesOnly bool `query:"files_only" doc:"On the runtime gvisor, end the processes instead of saving them"`
+}
+
+func (s *server) stopWorkspace(ctx context.Context, c *call, in *stopWorkspaceInput) (*reply[client.Workspace], error) {
 	w, err := s.findWorkspace(ctx, c, c.op.id, in.Name)
 	if err != nil {
 		return nil, err
 	}
 	already := s.recordOf(w).Ended()
-	if err := workspace.Feature.Of(s.host).Stop(ctx, w, "stopped by "+c.Principal); err != nil {
+	stop := workspace.Feature.Of(s.host).Stop
+	if in.FilesOnly {
+		stop = workspace.Feature.Of(s.host).StopFilesOnly
+	}
+	if err := stop(ctx, w, "stopped by "+c.Principal); err != nil {
 		return nil, err
 	}
 	out, err := s.currentWorkspace(c, in.Name)
@@ -267,13 +293,15 @@ func (s *server) forkWorkspace(ctx context.Context, c *call, in *workspaceBodyIn
 	if err := s.pipe.Check(c.Caller, "create-workspace", workspaceResource(fsm.Workspace{Namespace: c.Namespace, Name: req.Name, Owner: c.Principal})); err != nil {
 		return nil, err
 	}
-	source, omitted, err := s.savedWorkspace(ctx, c, in.Name)
+	source, omitted, err := s.savedWithMemory(ctx, c, in.Name, !req.FilesOnly)
 	if err != nil {
 		return nil, err
 	}
 	record := s.recordOf(source)
 	l.Notice = workspace.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(record))
-	if p := s.inheritSpec(c, l, l.Fork(record), req.WorkspaceStart); p != nil {
+	spec := l.Fork(record)
+	s.limitMemory(c, l, workspaceResource(source), req.FilesOnly)
+	if p := s.inheritSpec(c, l, spec, req.WorkspaceStart); p != nil {
 		return nil, p
 	}
 	id, err := s.changeID(c, in.Key, in.RawBody)

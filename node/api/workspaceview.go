@@ -45,6 +45,8 @@ func (s *server) showRecord(c *call, w fsm.WorkspaceRecord) client.Workspace {
 	if spec := w.Spec(); spec != nil {
 		shown := specOf(spec)
 		out.Image = shown.Image
+		out.Runtime = shown.Runtime
+		out.MemorySize = s.memorySize(w.Namespace, w.State.Memory.Image())
 		out.Resources = shown.Resources
 		out.DiskBytes = workdir.Bytes(spec)
 		out.InMemory = spec.DiskBytes == 0

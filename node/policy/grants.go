@@ -84,11 +84,11 @@ func (g *Grants) current() *rules {
 func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client.ProblemField {
 	r := g.current()
 	asked := partsOf(spec)
-	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && spec.Image == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
+	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && len(r.runtime) == 0 && spec.Image == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
 		return nil // most specs
 	}
 	who := g.entity(principal, role, spec.Shape.Namespace)
-	out := r.refusedImage(who, spec)
+	out := append(r.refusedImage(who, spec), r.refusedRuntime(who, spec)...)
 	for i, p := range parts {
 		if asked&(1<<i) != 0 {
 			if why := r.refuses(who, "use", p.resource); why != "" {

@@ -12,18 +12,20 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/outbound"
 )
 
 // rules are the built-in ones and those of one text.
 type rules struct {
-	text   string
-	set    cedar.PolicyMap
-	egress cedar.PolicyMap    // the part of set that decides connect
-	paths  []string           // that rules name, sorted
-	hosts  []outbound.Pattern // that rules name
-	broken error              // the text cannot be read: then nothing is granted
+	text    string
+	set     cedar.PolicyMap
+	egress  cedar.PolicyMap    // the part of set that decides connect
+	runtime cedar.PolicyMap    // the rules that forbid a runtime
+	paths   []string           // that rules name, sorted
+	hosts   []outbound.Pattern // that rules name
+	broken  error              // the text cannot be read: then nothing is granted
 
 	known *lru.Cache[asker, partSet]
 }
@@ -50,6 +52,8 @@ func newRules(text string) *rules {
 	}
 	r.egress = maps.Clone(r.set)
 	maps.DeleteFunc(r.egress, func(_ cedar.PolicyID, p *cedar.Policy) bool { return !decidesEgress(p) })
+	r.runtime = maps.Clone(r.set)
+	maps.DeleteFunc(r.runtime, func(_ cedar.PolicyID, p *cedar.Policy) bool { return p.Effect() != cedar.Forbid || !namesRuntime(p) })
 	r.paths = slices.Sorted(maps.Keys(named))
 	return r
 }
@@ -144,6 +148,8 @@ func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 		}
 	case typeAction:
 		names = []string{"read", "write", "use", "connect"}
+	case typeRuntime:
+		names = []string{client.RuntimeNative, client.RuntimeGVisor}
 	case typePreview:
 		names = []string{previewPrivate, previewShared}
 	case typeNetwork, typeGrant:
@@ -154,7 +160,7 @@ func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 
 func knownType(t cedar.EntityType) error {
 	if _, ok := vocabulary(t); !ok {
-		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Registry, Secret, Namespace, Network, Preview or Grant", t)
+		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Registry, Secret, Namespace, Network, Preview, Runtime or Grant", t)
 	}
 	return nil
 }

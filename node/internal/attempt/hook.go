@@ -19,13 +19,15 @@ type Attempt struct {
 	// Hooks may change what the sandbox is started with.
 	Sandbox sandbox.Spec
 	Streams sandbox.Streams
+	Memory  *Memory // nil starts from the files
 
 	// Traffic returns the egress proxy's totals so far. It is nil without a proxy.
 	Traffic func() []fsm.HostTraffic
 
-	started  []func(*sandbox.Sandbox)
+	started  []func(sandbox.Instance)
 	finish   []func(context.Context, *worker.Exit)
 	cleanups []func()
+	notes    map[string]func() []byte
 }
 
 // Hook prepares an attempt, and must return at once for a spec that does not use
@@ -40,7 +42,7 @@ func (a *Attempt) SetEnv(name, value string) {
 }
 
 // OnStart calls f once the sandbox runs. f must not block.
-func (a *Attempt) OnStart(f func(*sandbox.Sandbox)) { a.started = append(a.started, f) }
+func (a *Attempt) OnStart(f func(sandbox.Instance)) { a.started = append(a.started, f) }
 
 // OnFinish calls f after the sandbox has ended and before its result, which f may
 // change, is reported. The context ends if the worker kills the attempt, as when
@@ -61,7 +63,7 @@ func (a *Attempt) Prepare(ctx context.Context, hooks []Hook) error {
 }
 
 // Started runs the OnStart callbacks.
-func (a *Attempt) Started(sb *sandbox.Sandbox) {
+func (a *Attempt) Started(sb sandbox.Instance) {
 	for _, f := range a.started {
 		f(sb)
 	}

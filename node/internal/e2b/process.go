@@ -93,7 +93,10 @@ func (c *call) start(ctx context.Context, in *startRequest, send func(object) er
 // commands go through the built-in sudo, and sh stands in for a missing bash.
 func (c *call) startAs(ctx context.Context, user string, req client.ProcessRequest) (p *client.Process, err error) {
 	forms := [][]string{req.Command}
-	if user == "root" && c.env["USER"] != "root" && c.env["USER"] != "" {
+	if c.realUsers && user != "" && req.Env["LOGNAME"] == c.env["LOGNAME"] {
+		req.Env["LOGNAME"] = user
+	}
+	if user == "root" && !c.realUsers && c.env["USER"] != "root" && c.env["USER"] != "" {
 		forms = slices.Insert(forms, 0, slices.Concat([]string{c.sudo}, req.Command))
 	}
 	if req.Command[0] == "/bin/bash" {
@@ -210,7 +213,7 @@ func (c *call) feed(ctx context.Context, p *client.Process, in *processRequest) 
 }
 
 func streamInput(ctx context.Context, stream *connect.ClientStream[struct{ Start, Data *processRequest }]) (*empty, error) {
-	return &empty{}, inSandbox(ctx, func(c *call) (err error) {
+	return &empty{}, inSandbox(ctx, func(c *call, ctx context.Context) (err error) {
 		var p *client.Process
 		for err == nil && stream.Receive() {
 			if m := stream.Msg(); m.Start != nil {

@@ -43,11 +43,11 @@ var rpcCodes = map[int]connect.Code{
 }
 
 // inSandbox runs a method once its request has entered the sandbox.
-func inSandbox(ctx context.Context, method func(*call) error) error {
+func inSandbox(ctx context.Context, method func(*call, context.Context) error) error {
 	c := callOf(ctx)
 	err := c.enter(ctx)
 	if err == nil {
-		err = method(c)
+		err = method(c, c.asUser(ctx))
 	}
 	if _, translated := errors.AsType[*connect.Error](err); translated || err == nil {
 		return err
@@ -62,7 +62,7 @@ func inSandbox(ctx context.Context, method func(*call) error) error {
 func unary[In any](mux *router, path string, method func(*call, context.Context, *In) (object, error)) {
 	mux.Handle(path, connect.NewUnaryHandlerSimple(path, func(ctx context.Context, in *In) (*object, error) {
 		out := object{}
-		err := inSandbox(ctx, func(c *call) error {
+		err := inSandbox(ctx, func(c *call, ctx context.Context) error {
 			result, err := method(c, ctx, in)
 			if result != nil {
 				out = result
@@ -79,6 +79,6 @@ func streaming[In any](mux *router, path string, keepAlive object, method func(*
 		// The first message must be the method's, and starts the timer.
 		out := &keptAlive[object]{filler: keepAlive, interval: keepAliveInterval, write: func(message object) error { return stream.Send(&message) }}
 		defer out.close()
-		return inSandbox(ctx, func(c *call) error { return method(c, ctx, in, out.send) })
+		return inSandbox(ctx, func(c *call, ctx context.Context) error { return method(c, ctx, in, out.send) })
 	}, rpcOptions))
 }

@@ -113,6 +113,11 @@ func (c *call) decodeTimeout() (*client.Duration, error) {
 	return ttl(body.Timeout)
 }
 
+// memoryChoice is the part of a request's body that may leave out the running processes.
+type memoryChoice struct{ Memory *bool }
+
+func (m memoryChoice) filesOnly() bool { return m.Memory != nil && !*m.Memory }
+
 // find returns the sandbox that the path names.
 func (c *call) find(ctx context.Context) (*client.Workspace, error) {
 	return c.API.Workspace(ctx, c.r.PathValue("id"))
@@ -137,7 +142,8 @@ func (c *call) enterWithEitherToken(ctx context.Context) error {
 	c.dir = cmp.Or(labelsOf(w)[labelDir], "/work")
 	c.env = environmentOf(w)
 	c.sudo = sudoOf(w)
-	if refused := checkUser(requestedUser(c.r), labelsOf(w)[labelUser]); refused != nil {
+	c.realUsers = w.Runtime != ""
+	if refused := checkUser(requestedUser(c.r), labelsOf(w)[labelUser]); refused != nil && !c.realUsers {
 		return refused
 	}
 	if token := c.r.Header.Get("X-Access-Token"); token != "" && !c.Traffic {
@@ -186,7 +192,14 @@ func (c *call) info(ctx context.Context) (any, error) {
 
 // connect resumes a paused sandbox. It never shortens the life of a running one.
 func (c *call) connect(ctx context.Context) (any, error) {
-	timeout, err := c.decodeTimeout()
+	var body struct {
+		Timeout *int64
+		memoryChoice
+	}
+	if err := c.decode(&body); err != nil {
+		return nil, err
+	}
+	timeout, err := ttl(body.Timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +207,7 @@ func (c *call) connect(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var start client.WorkspaceStart
+	start := client.WorkspaceStart{FilesOnly: body.filesOnly()}
 	if c.paused(w) || w.Deadline != nil && w.Deadline.Sub(c.host.Now()) < time.Duration(*timeout) {
 		start.TTL = timeout
 	}
@@ -227,6 +240,14 @@ func (c *call) setTimeout(ctx context.Context) (any, error) {
 }
 
 func (c *call) pause(ctx context.Context) (any, error) {
+	var body memoryChoice
+	if err := c.decode(&body); err != nil {
+		return nil, err
+	}
+	stop := c.API.StopWorkspace
+	if body.filesOnly() {
+		stop = c.API.StopWorkspaceFilesOnly
+	}
 	w, err := c.find(ctx)
 	if err != nil {
 		return nil, err
@@ -238,7 +259,7 @@ func (c *call) pause(ctx context.Context) (any, error) {
 	if _, err = c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: new(client.Duration(0))}); err != nil {
 		return nil, failure(err)
 	}
-	if _, err = c.API.StopWorkspace(ctx, w.Name); client.IsConflict(err) && w.Deadline != nil { // refused, so it runs on
+	if _, err = stop(ctx, w.Name); client.IsConflict(err) && w.Deadline != nil { // refused, so it runs on
 		left := client.Duration(max(w.Deadline.Sub(c.host.Now()), time.Minute))
 		_, again := c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: &left})
 		err = errors.Join(err, again)

@@ -82,9 +82,18 @@ type call struct {
 	r *http.Request
 
 	// Set by enter.
-	dir  string            // where commands start, and what paths are relative to
-	env  map[string]string // for every process
-	sudo string            // where the built-in one would be
+	dir       string            // where commands start, and what paths are relative to
+	env       map[string]string // for every process
+	sudo      string            // where the built-in one would be
+	realUsers bool              // the sandbox has users besides its default one
+}
+
+// asUser makes the calls with ctx act as the user that the request names, where that is possible.
+func (c *call) asUser(ctx context.Context) context.Context {
+	if !c.realUsers {
+		return ctx
+	}
+	return client.AsUser(ctx, requestedUser(c.r))
 }
 
 type callKey struct{}
@@ -129,7 +138,7 @@ func routes() *router {
 			if err := c.enter(ctx); err != nil {
 				return nil, err
 			}
-			return h(c, ctx)
+			return h(c, c.asUser(ctx))
 		})
 	}
 	// The JavaScript SDK sends only the traffic token with these.

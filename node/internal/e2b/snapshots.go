@@ -18,11 +18,15 @@ type snapshot struct {
 }
 
 func (c *call) createSnapshot(ctx context.Context) (any, error) {
-	var body struct{ Name string }
+	var body struct {
+		Name string
+		memoryChoice
+	}
 	if err := c.decode(&body); err != nil {
 		return nil, err
 	}
-	save, err := c.API.CreateWorkspaceSave(ctx, c.r.PathValue("id"), cmp.Or(body.Name, newID(c.Caller.Namespace, rand.Text())))
+	req := client.WorkspaceSaveRequest{Name: cmp.Or(body.Name, newID(c.Caller.Namespace, rand.Text())), FilesOnly: body.filesOnly()}
+	save, err := c.API.CreateWorkspaceSaveWith(ctx, c.r.PathValue("id"), req)
 	if err != nil {
 		return nil, err
 	}

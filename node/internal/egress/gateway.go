@@ -27,7 +27,7 @@ func (p *proxy) useGateway(g *sandbox.Gateway) error {
 	p.gateway = g
 	p.loops.Go(func() { p.serveDNS(dns) })
 	p.loops.Go(func() {
-		p.accept(g.Listener, func(conn *ownedConn) { p.loops.Go(func() { p.serveDirect(conn) }) }, func(conn net.Conn, _ error) { resetOnClose(conn) })
+		p.accept(g.Listener, func(conn *ownedConn) { p.loops.Go(func() { p.serveDirect(conn, g.Destination(conn)) }) }, func(conn net.Conn, _ error) { resetOnClose(conn) })
 	})
 	return nil
 }
@@ -45,8 +45,8 @@ func (p *proxy) targetOf(dialled netip.AddrPort) outbound.Pattern {
 }
 
 // serveDirect treats a connection to the gateway as a CONNECT to its destination.
-func (p *proxy) serveDirect(conn *ownedConn) {
-	target := p.targetOf(conn.LocalAddr().(*net.TCPAddr).AddrPort())
+func (p *proxy) serveDirect(conn *ownedConn, dialled netip.AddrPort) {
+	target := p.targetOf(dialled)
 	if target.Port == dnsPort && p.grants.current().accessTo(target) == noAccess {
 		p.serveDNSStream(conn)
 		return

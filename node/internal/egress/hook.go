@@ -79,7 +79,10 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	p.maxConnections, p.meter = int64(t.Connections), newMeter(t.Bytes)
 	p.grants.replace(hosts)
 	a.Traffic = p.meter.totals
-	a.OnStart(func(sb *sandbox.Sandbox) {
+	if err := p.keepNames(); err != nil {
+		return err
+	}
+	a.OnStart(func(sb sandbox.Instance) {
 		p.sandbox = sb
 		close(p.started)
 	})

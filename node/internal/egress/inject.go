@@ -62,7 +62,7 @@ func (p *proxy) addCredentials() ([]byte, error) {
 	if len(hosts) == 0 {
 		return nil, nil
 	}
-	cert, ca, err := newCertificate(hosts)
+	cert, ca, err := p.certificate(hosts)
 	p.serverTLS = &tls.Config{
 		NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {

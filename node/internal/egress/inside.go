@@ -3,11 +3,9 @@ package egress
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
-	"os"
 	"slices"
 	"strings"
 
@@ -24,27 +22,15 @@ func isLoopback(p outbound.Pattern) bool {
 
 // isAlias reports whether a host is another name for the sandbox itself, such as 0.0.0.0,
 // its host name or an entry in its /etc/hosts. NO_PROXY cannot know them all.
-func isAlias(sb *sandbox.Sandbox, host string) (alias bool) {
+func isAlias(ctx context.Context, sb sandbox.Instance, host string) bool {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip.IsUnspecified()
 	}
 	if strings.HasSuffix(host, ".localhost") {
 		return true
 	}
-	_ = sb.Files("", func(files *sandbox.Files) error { // without the file there are no aliases
-		f, err := files.Open("/etc/hosts", os.O_RDONLY)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-			return err
-		}
-		text, err := io.ReadAll(io.LimitReader(f, maxHostsFileBytes))
-		alias = listsAsOwn(string(text), host)
-		return err
-	})
-	return alias
+	text, _ := sb.ReadFile(ctx, "/etc/hosts", maxHostsFileBytes) // without the file there are no aliases
+	return listsAsOwn(string(text), host)
 }
 
 // listsAsOwn reports whether the first entry for a host in a hosts file is a local address.
@@ -71,7 +57,7 @@ func (p *proxy) serveInside(w http.ResponseWriter, r *http.Request, target outbo
 	case <-r.Context().Done():
 		return false
 	}
-	if !isLoopback(target) && !isAlias(p.sandbox, target.Host) {
+	if !isLoopback(target) && !isAlias(r.Context(), p.sandbox, target.Host) {
 		return false
 	}
 	raw, err := p.sandbox.Dial(r.Context(), target.Port)

@@ -41,7 +41,7 @@ type proxy struct {
 	cancel  context.CancelFunc
 	loops   sync.WaitGroup
 	started chan struct{} // closed once sandbox is set
-	sandbox *sandbox.Sandbox
+	sandbox sandbox.Instance
 
 	changing sync.Mutex       // orders changes of the hosts, and guards the next two
 	gateway  *sandbox.Gateway // nil without one

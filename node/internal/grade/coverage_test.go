@@ -20,6 +20,7 @@ var accounted = map[string]string{
 	"checks backup and content-backup":            "backup.interval backup.content",
 	"check previews":                              "previews.domain previews.embed_origins",
 	"no valid value is over a week":               "previews.max_share",
+	"check runtime":                               "sandbox.gvisor",
 	"check node-options":                          "sandbox.paths sandbox.allow_missing sandbox.egress_allow",
 	"check isolation runs with them":              "sandbox.root sandbox.uid_base sandbox.uid_count cgroup",
 	"checks sealed, certificates and canary":      "unseal_file tls.cert_file tls.key_file log.level log.file",

@@ -139,7 +139,7 @@ func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *
 	}
 	image := a.Spec.Image
 	s.host.Log.Info("fetching an image", "name", image.Name, "digest", image.Digest, "task", a.Key.Task)
-	u := &unpacker{root: root, keepModes: a.Spec.Writable, limit: min(plan.MaxBytes, plan.CacheBytes), reserve: func(n int64) error { return s.cache.grow(e, n, plan.CacheBytes) }}
+	u := &unpacker{root: root, keepModes: a.Spec.Writable, keepOwners: a.Spec.Runtime != "", limit: min(plan.MaxBytes, plan.CacheBytes), reserve: func(n int64) error { return s.cache.grow(e, n, plan.CacheBytes) }}
 	unpack := func(variants []variant, open func(layer) (io.ReadCloser, error)) error {
 		i := slices.IndexFunc(variants, func(v variant) bool { return v.Architecture == runtime.GOARCH })
 		if i < 0 {
@@ -179,6 +179,9 @@ func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *
 		}
 	}
 	s.unpacks.Inc()
+	if u.keepOwners {
+		return sandbox.PrepareGuest(root, workdir.Path)
+	}
 	if a.Spec.Writable {
 		return sandbox.PrepareWritable(root, workdir.Path)
 	}

@@ -43,6 +43,8 @@ type unpacker struct {
 	// keepModes is for an image whose files will belong to the task. Otherwise
 	// everybody may read everything, whichever user the image expects.
 	keepModes bool
+	// keepOwners also keeps users, groups and setuid bits. No user of the host may reach the files.
+	keepOwners bool
 
 	stored, expanded int64
 	entries          int
@@ -191,7 +193,7 @@ func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
 	}
 	if old, err := u.root.Lstat(name); err == nil {
 		if old.IsDir() && h.Typeflag == tar.TypeDir {
-			return u.root.Chmod(name, u.mode(h))
+			return cmp.Or(u.root.Chmod(name, u.mode(h)), u.setOwner(name, h))
 		}
 		if err := u.root.RemoveAll(name); err != nil {
 			return err
@@ -199,11 +201,11 @@ func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
 	}
 	switch h.Typeflag {
 	case tar.TypeDir:
-		return u.makeDir(name, u.mode(h))
+		return cmp.Or(u.makeDir(name, u.mode(h)), u.setOwner(name, h))
 	case tar.TypeReg, tar.TypeGNUSparse:
-		return u.writeFile(name, h, content)
+		return cmp.Or(u.writeFile(name, h, content), u.setOwner(name, h))
 	case tar.TypeSymlink:
-		return u.root.Symlink(h.Linkname, name)
+		return cmp.Or(u.root.Symlink(h.Linkname, name), u.setOwner(name, h))
 	case tar.TypeLink:
 		target, err := resolveParent(u.root, h.Linkname)
 		if err != nil {
@@ -214,6 +216,20 @@ func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
 		return nil // it would connect the tasks that share the image
 	}
 	return errors.New("devices and other special files are not allowed")
+}
+
+// setOwner gives a file its owner and its whole mode, if those are kept. An ID that a
+// sandbox does not have becomes nobody.
+func (u *unpacker) setOwner(name string, h *tar.Header) error {
+	if !u.keepOwners {
+		return nil
+	}
+	const nobody = 65534
+	err := u.root.Lchown(name, int(min(uint(h.Uid), nobody)), int(min(uint(h.Gid), nobody)))
+	if err != nil || h.Typeflag == tar.TypeSymlink {
+		return err
+	}
+	return u.root.Chmod(name, h.FileInfo().Mode()) // last, because chown clears the setuid bit
 }
 
 func (u *unpacker) makeDirs(name string) error {

@@ -22,6 +22,7 @@ type sandboxArgs struct {
 	Env         map[string]string `json:"env,omitempty" jsonschema:"Environment variables"`
 	Image       string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. By default the node's own programs are available, read-only"`
 	Writable    bool              `json:"writable,omitempty" jsonschema:"Make the image writable, so that apt-get, pip and sudo work"`
+	Runtime     string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
 	AllowHosts  []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
 	Credentials map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
 	CPUMillis   int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
@@ -48,7 +49,7 @@ type decodedFile struct {
 func (c *call) spec(ctx context.Context, a sandboxArgs) (client.TaskSpec, error) {
 	spec := client.TaskSpec{
 		Image: a.Image, NoEntrypoint: a.Image != "", AllowHosts: a.AllowHosts, Credentials: a.Credentials,
-		Env: a.Env, Writable: a.Writable, DiskBytes: a.DiskMiB << 20,
+		Env: a.Env, Writable: a.Writable, Runtime: a.Runtime, DiskBytes: a.DiskMiB << 20,
 		Resources: client.Resources{CPUMillis: a.CPUMillis, MemoryBytes: a.MemoryMiB << 20, PIDs: a.Processes},
 	}
 	if len(a.Files) == 0 {

@@ -97,6 +97,9 @@ type Request struct {
 	LargeChunks bool `cbor:"95,keyasint,omitempty"` // the server reads frames of largeChunkBytes; set by Run
 
 	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
+
+	User   string `cbor:"90,keyasint,omitempty"` // USER[:GROUP] in place of the default; set by Run
+	Memory bool   `cbor:"91,keyasint,omitempty"` // for OpSave, OpStop and OpRelocate: also save the processes, where the runtime can
 }
 
 // frame goes from the node to the server. An empty one is a heartbeat.
@@ -128,7 +131,8 @@ func refusal(e *rpc.Error) error {
 // Session is a server's connection to a running attempt, for one request.
 type Session struct {
 	Task  *fsm.TaskView
-	Fresh bool // the attempt has not run a further command yet
+	Fresh bool   // the attempt has not run a further command yet
+	User  string // for its request
 	conn  net.Conn
 }
 
@@ -224,6 +228,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	defer cancel(nil)
 	context.AfterFunc(ctx, s.Close)
 	unacknowledged := make(chan struct{}, inputWindow)
+	req.User = s.User
 	req.LargeChunks = req.Op == OpRead && req.Archive
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
 	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection

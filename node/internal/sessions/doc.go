@@ -10,6 +10,9 @@
 // Sessions, and all that they make a node hold, count against their namespace's
 // shares (shares.go). A session that does not fit waits for its turn.
 //
+// If a sandbox has an agent, the node passes all but ports on to it, and the agent runs
+// this same code (agent.go). Background processes and their output are then in its memory.
+//
 // The package knows nothing of saves. It tells a workspace's life cycle about each
 // session, and passes requests to save or stop on to it, through Workspace.
 //

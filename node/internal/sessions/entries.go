@@ -149,7 +149,7 @@ func (in *target) move(ctx context.Context, req Request) (client.WorkspaceEntry,
 		return files.Rename(from, to)
 	})
 	if errors.Is(err, syscall.EXDEV) && req.Anywhere { // also for a directory of the image
-		err = in.moveByCopying(ctx, from, to)
+		err = in.moveByCopying(ctx, req.User, from, to)
 	}
 	if err != nil {
 		return client.WorkspaceEntry{}, err
@@ -158,8 +158,8 @@ func (in *target) move(ctx context.Context, req Request) (client.WorkspaceEntry,
 }
 
 // moveByCopying runs the sandbox's own mv, so that the copy counts against its limits.
-func (in *target) moveByCopying(ctx context.Context, from, to string) error {
-	_, wait, err := in.launch(ctx, Request{Command: []string{"mv", "-fT", from, to}, Path: "/", NoInput: true})
+func (in *target) moveByCopying(ctx context.Context, user, from, to string) error {
+	_, wait, err := in.launch(ctx, Request{Command: []string{"mv", "-fT", from, to}, Path: "/", NoInput: true, User: user})
 	if err != nil {
 		return err
 	}

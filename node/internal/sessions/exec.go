@@ -56,7 +56,6 @@ func (in *target) exec(ctx context.Context, req Request, p *peer) client.ExecRes
 		return resultOf(sandbox.Result{Reason: sandbox.EndStartFailed, Message: fmt.Sprintf("the task runs %d commands, the most at one time: wait for one to finish", maxCommands)})
 	}
 	defer in.commands.Release(1)
-	in.executed.Store(true)
 	process, wait, err := in.launch(ctx, req)
 	if err != nil {
 		return resultOf(sandbox.Result{Reason: sandbox.EndStartFailed, Message: err.Error()})
@@ -68,36 +67,41 @@ func (in *target) exec(ctx context.Context, req Request, p *peer) client.ExecRes
 }
 
 // launch starts a command. The caller must call wait once.
-func (in *target) launch(ctx context.Context, req Request) (process *sandbox.Process, wait func(stdout, stderr io.Writer) client.ExecResult, err error) {
+func (in *target) launch(ctx context.Context, req Request) (process command, wait func(stdout, stderr io.Writer) client.ExecResult, err error) {
 	cancel := func() {}
 	if req.Timeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, req.Timeout)
 	}
 	before := in.denials()
-	if process, err = in.sandbox.Exec(ctx, in.command(req)); err != nil {
+	if process, err = in.machine.exec(ctx, in.command(req), req.User); err != nil {
 		cancel()
 		return nil, nil, err
 	}
 	return process, func(stdout, stderr io.Writer) client.ExecResult {
 		defer cancel()
-		result := resultOf(process.Wait(stdout, stderr))
-		for _, t := range in.denials() {
-			if !slices.Contains(before, t) {
-				result.Message += "\nthe sandbox was denied " + t.Host + ": " + t.Advice()
-				if t.Reason == client.DeniedHost && in.Spec.Durable {
-					result.Message += "; to keep this workspace, use holdfast workspace hosts " + in.Spec.Workspace + " --add instead"
-				} else if t.Reason == client.DeniedHost {
-					result.Message += " when you create the task or workspace"
-				}
-			}
-		}
-		result.Message = strings.TrimSpace(result.Message)
-		return result
+		return in.withDenials(resultOf(process.Wait(stdout, stderr)), before)
 	}, nil
 }
 
+// withDenials explains what the egress proxy has refused since an earlier look.
+func (in *target) withDenials(result client.ExecResult, before []client.HostTraffic) client.ExecResult {
+	for _, t := range in.denials() {
+		if slices.Contains(before, t) {
+			continue
+		}
+		result.Message += "\nthe sandbox was denied " + t.Host + ": " + t.Advice()
+		if t.Reason == client.DeniedHost && in.Spec.Durable {
+			result.Message += "; to keep this workspace, use holdfast workspace hosts " + in.Spec.Workspace + " --add instead"
+		} else if t.Reason == client.DeniedHost {
+			result.Message += " when you create the task or workspace"
+		}
+	}
+	result.Message = strings.TrimSpace(result.Message)
+	return result
+}
+
 // feed passes the session's input on to a command.
-func (p *peer) feed(process *sandbox.Process) {
+func (p *peer) feed(process command) {
 	for input, ok := p.next(); ok; input, ok = p.next() {
 		if input.Resize != nil {
 			process.Resize(input.Resize.Rows, input.Resize.Columns)

@@ -35,7 +35,7 @@ func (in *target) files(req Request, use func(*sandbox.Files) error) error {
 	if req.Anywhere {
 		within = ""
 	}
-	err := in.sandbox.Files(within, use)
+	err := in.machine.files(req.User, within, use)
 	if e, ok := errors.AsType[*fs.PathError](err); ok && !path.IsAbs(e.Path) && !req.Archive {
 		e.Path = absolute(req.Path) // not the temporary name
 	}
@@ -115,26 +115,26 @@ func writeArchive(w io.Writer, files *sandbox.Files, name string, isDir bool, li
 
 // changeFiles is files for an operation that changes them without waiting for the client.
 func (in *target) changeFiles(req Request, use func(*sandbox.Files) error) error {
-	defer in.sandbox.BeginChange()()
+	defer in.machine.beginChange()()
 	return in.files(req, use)
 }
 
 // upload is the input of a change, which lets a save happen while it waits for the client.
 type upload struct {
 	input     io.Reader
-	sandbox   *sandbox.Sandbox
+	machine   machine
 	endChange func()
 }
 
 func (u *upload) Read(p []byte) (int, error) {
 	u.endChange()
 	n, err := u.input.Read(p)
-	u.endChange = u.sandbox.BeginChange()
+	u.endChange = u.machine.beginChange()
 	return n, err
 }
 
 func (in *target) write(req Request, input io.Reader) error {
-	r := &upload{input: input, sandbox: in.sandbox, endChange: in.sandbox.BeginChange()}
+	r := &upload{input: input, machine: in.machine, endChange: in.machine.beginChange()}
 	defer func() { r.endChange() }()
 	return in.files(req, func(files *sandbox.Files) error {
 		dir, err := files.Follow(absolute(req.Path))

@@ -14,34 +14,50 @@ import (
 
 const maxReplyBytes = 64 << 20 // a full listing of an older release fits
 
-// operate performs an operation on a workspace's files, processes or ports.
-func (in *target) operate(ctx context.Context, req Request, p *peer) (err error) {
+// operate performs a command, or an operation on a workspace's files, processes or ports.
+func (in *target) operate(ctx context.Context, req Request, p *peer) (result client.ExecResult, err error) {
 	if pool := in.pools.forHeavy(req); pool != nil {
 		release, err := pool.Take(ctx, share.Claim{Namespace: in.namespace()}, share.MaxWait)
 		if err != nil {
-			return overloaded(err)
+			return result, overloaded(err)
 		}
 		defer release()
 	}
+	if req.Op == OpConnect {
+		return result, in.connect(ctx, req.Port, p)
+	}
+	if req.Op == OpExec {
+		in.executed.Store(true)
+	}
+	if in.agent == nil {
+		result, err = in.performHere(ctx, req, p)
+	} else {
+		result, err = in.performByAgent(ctx, req, p)
+	}
+	if in.ended() && req.Op != OpExec && req.Op != OpWatch && req.Op != OpAttach { // its mounts are gone, and its last save may be over
+		return result, errors.New("the workspace stopped during the operation: try again")
+	}
+	return result, err
+}
+
+// performHere performs a request on in.machine.
+func (in *target) performHere(ctx context.Context, req Request, p *peer) (result client.ExecResult, err error) {
 	out := output{peer: p}
 	switch req.Op {
+	case OpExec:
+		result = in.exec(ctx, req, p)
 	case OpRead:
 		err = in.read(req, out)
 	case OpWrite:
 		err = in.write(req, p)
 	case OpWatch:
-		return in.watch(ctx, req, out)
+		err = in.watch(ctx, req, out)
 	case OpAttach:
-		return in.attach(ctx, req, out)
-	case OpConnect:
-		return in.connect(ctx, req.Port, p)
+		err = in.attach(ctx, req, out)
 	default:
 		err = in.reply(ctx, req, out)
 	}
-	if in.ended() { // its mounts are gone, and its last save may be over
-		return errors.New("the workspace stopped during the operation: try again")
-	}
-	return err
+	return result, err
 }
 
 // reply performs an operation that has a single reply, and sends that.

@@ -23,6 +23,10 @@ type peer struct {
 	largeChunks bool // see Request
 }
 
+func newPeer(conn net.Conn) *peer {
+	return &peer{conn: conn, input: make(chan client.ExecInput, inputWindow)}
+}
+
 func (p *peer) send(f frame) error {
 	p.sending.Lock()
 	defer p.sending.Unlock()

@@ -20,7 +20,7 @@ import (
 
 type process struct {
 	info    client.Process // as at the start
-	handle  *sandbox.Process
+	handle  command
 	output  *outputLog
 	writing chan struct{} // held during a write; nil without standard input
 
@@ -72,7 +72,7 @@ func (in *target) startProcess(ctx context.Context, req Request) (client.Process
 	p.handle = handle
 	p.info = client.Process{
 		ID: "p" + strings.ToLower(rand.Text()[:7]), PID: handle.PID(), Tag: req.Tag, Command: req.Command, Env: map[string]string{},
-		WorkDir: in.command(req).WorkDir, Terminal: req.Terminal != nil, StartedAt: in.Host.Now().UTC(),
+		WorkDir: in.command(req).WorkDir, Terminal: req.Terminal != nil, StartedAt: in.now().UTC(),
 	}
 	for _, entry := range req.Env {
 		name, value, _ := strings.Cut(entry, "=")
@@ -85,7 +85,7 @@ func (in *target) startProcess(ctx context.Context, req Request) (client.Process
 	go func() {
 		result := wait(logWriter{log: p.output}, logWriter{log: p.output, stderr: true})
 		result.Attempt = int(in.Ref().Attempt)
-		t.finish(p, result, in.Host.Now().UTC())
+		t.finish(p, result, in.now().UTC())
 	}()
 	if p.info.PID == 0 {
 		<-p.done // it could not be executed
@@ -94,7 +94,7 @@ func (in *target) startProcess(ctx context.Context, req Request) (client.Process
 }
 
 // launchSparing is launch with a timeout that kills only the command's own process.
-func (in *target) launchSparing(ctx context.Context, req Request) (*sandbox.Process, func(stdout, stderr io.Writer) client.ExecResult, error) {
+func (in *target) launchSparing(ctx context.Context, req Request) (command, func(stdout, stderr io.Writer) client.ExecResult, error) {
 	timeout := req.Timeout
 	req.Timeout = 0
 	handle, wait, err := in.launch(ctx, req)

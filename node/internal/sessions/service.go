@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -43,15 +44,32 @@ type Workspace interface {
 // target is a running attempt that takes sessions.
 type target struct {
 	*attempt.Attempt
-	sandbox   *sandbox.Sandbox
-	workspace Workspace // nil for other tasks
+	*resources
+	sandbox   sandbox.Instance // nil in an agent
+	done      <-chan struct{}  // of sandbox
+	workspace Workspace        // nil for other tasks
 	executed  atomic.Bool
+	now       func() time.Time
 
+	// One of these is set.
+	machine machine
+	agent   sandbox.Agent
+}
+
+// resources are what the sessions of one sandbox share.
+type resources struct {
 	pools           *pools
 	commands, ports *semaphore.Weighted
 	watches         atomic.Int32
 	processes       *processTable
 	retries         retries
+}
+
+func newResources(p *pools, namespace string) *resources {
+	return &resources{
+		pools: p, processes: newProcessTable(p.processMemory, namespace),
+		commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections),
+	}
 }
 
 // Feature is built on every node.
@@ -77,12 +95,14 @@ func Hook(_ context.Context, a *attempt.Attempt) error {
 
 // Accept serves an attempt's sessions while its sandbox runs. Call it from a hook.
 func (s *Service) Accept(a *attempt.Attempt, w Workspace) {
-	a.OnStart(func(sb *sandbox.Sandbox) {
-		in := &target{
-			Attempt: a, sandbox: sb, workspace: w, pools: s.pools,
-			commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections),
+	a.OnStart(func(sb sandbox.Instance) {
+		in := &target{Attempt: a, sandbox: sb, done: sb.Done(), workspace: w, now: a.Host.Now}
+		in.resources = newResources(s.pools, in.namespace())
+		if host, direct := sb.(sandbox.Host); direct {
+			in.machine = hostMachine{host}
+		} else {
+			in.agent = sb.(sandbox.Agent)
 		}
-		in.processes = newProcessTable(s.pools.processMemory, in.namespace())
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.targets[a.Ref()] = in
@@ -110,7 +130,7 @@ func (s *Service) ReservedMemory() (bytes int64) {
 	return bytes
 }
 
-func (in *target) ended() bool { return isClosed(in.sandbox.Done()) }
+func (in *target) ended() bool { return isClosed(in.done) }
 
 var errNotRunning = rpc.Errorf(rpc.CodeUnavailable, "the attempt is not running")
 
@@ -126,7 +146,7 @@ func (s *Service) running(ref attempt.Ref) *target {
 
 // serve is the node's side of a session.
 func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
-	p := &peer{conn: conn, input: make(chan client.ExecInput, inputWindow)}
+	p := newPeer(conn)
 	defer p.work.Wait()
 	defer conn.Close()
 	in := s.running(o.Ref)
@@ -156,6 +176,11 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 	if p.send(frame{Fresh: !in.executed.Load()}) != nil || rpc.ReadFrame(conn, &req) != nil {
 		return
 	}
+	in.answer(ctx, req, p, in.perform)
+}
+
+// answer performs a request and sends its result.
+func (in *target) answer(ctx context.Context, req Request, p *peer, perform func(context.Context, Request, *peer) (client.ExecResult, error)) {
 	p.largeChunks = req.LargeChunks
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -164,7 +189,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 		cancel()
 	})
 	p.work.Go(func() { p.repeat(ctx, frame{}) })
-	result, err := in.perform(ctx, req, p)
+	result, err := perform(ctx, req, p)
 	if p.send(frame{Output: client.ExecOutput{Result: &result}, Err: in.explain(err)}) == nil {
 		<-ctx.Done() // the server closes first: closing during a write would drop the result
 	}
@@ -175,17 +200,14 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 		if req.Op != OpExec {
 			return result, errors.New("the task is not a workspace")
 		}
-		return in.exec(ctx, req, p), nil
+		return in.operate(ctx, req, p)
 	}
 	if req.Op == OpSave || req.Op == OpStop || req.Op == OpRelocate {
 		return in.workspace.Control(ctx, req)
 	}
 	done := in.workspace.BeginWrite()
 	defer done()
-	if req.Op == OpExec {
-		return in.exec(ctx, req, p), nil
-	}
-	return result, in.operate(ctx, req, p)
+	return in.operate(ctx, req, p)
 }
 
 func (in *target) explain(err error) *rpc.Error {

@@ -34,7 +34,7 @@ func (s *Service) serveLoads() {
 }
 
 func (s *Service) localLoads(only fsm.TaskID) (loads []Load) {
-	running := map[attempt.Ref]*sandbox.Sandbox{}
+	running := map[attempt.Ref]sandbox.Instance{}
 	s.mu.Lock()
 	for ref, in := range s.targets {
 		if only == 0 || ref.Task == only {

@@ -74,7 +74,7 @@ func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
 		go func() {
 			select {
 			case <-ctx.Done():
-			case <-in.sandbox.Done():
+			case <-in.done:
 			}
 			_ = events.SetReadDeadline(time.Unix(1, 0)) // it may be closed
 		}()

@@ -21,20 +21,22 @@ const busyShare = 0.02
 // instance is one attempt of a workspace on this node.
 type instance struct {
 	*attempt.Attempt
-	service *Service
-	sandbox *sandbox.Sandbox
-	files   *copystore.Copy // nil unless the workspace is durable
-	format  savefile.Format
+	service  *Service
+	sandbox  sandbox.Instance
+	files    *copystore.Copy // nil unless the workspace is durable
+	format   savefile.Format
+	restored bool // it starts from a memory image
 
 	ctx        context.Context // ends with the sandbox
 	cancel     context.CancelFunc
 	background sync.WaitGroup // the automatic save or the stop that the node has begun
 
-	saving     sync.Mutex // so that an older save cannot replace a newer one; guards this group
-	saved      string     // the digest of the last save, if the files descend from it
-	omitted    Omission   // what the last save left out
-	saveFailed bool
-	reportUse  bool // the state has yet to hear of a use since the rollback
+	saving         sync.Mutex // so that an older save cannot replace a newer one; guards this group
+	saved          string     // the digest of the last save, if the files descend from it
+	omitted        Omission   // what the last save left out
+	saveFailed     bool
+	reportUse      bool        // the state has yet to hear of a use since the rollback
+	lastCheckpoint *checkpoint // of the moment at which the sandbox was killed
 
 	// The rest is guarded by Service.mu.
 	sessions     int
@@ -59,12 +61,16 @@ type instance struct {
 	filled    bool  // its volume takes no more data: see chargeDisk
 }
 
-func (in *instance) started(sb *sandbox.Sandbox) {
+func (in *instance) started(sb sandbox.Instance) {
 	in.sandbox = sb
 	in.load = sb.Load()
 	in.ownProcesses = in.load.Processes
 	in.observedAt = time.Now()
 	in.usedAt = time.Now()
+	if in.restored {
+		in.ownProcesses = 1 // the others are its user's
+		in.awake = true
+	}
 	if in.onDisk() {
 		in.diskBytes = in.files.UsedBytes()
 	}
@@ -107,12 +113,17 @@ func (in *instance) addWriters(n int) {
 
 // Control implements sessions.Workspace.
 func (in *instance) Control(ctx context.Context, req sessions.Request) (client.ExecResult, error) {
+	if req.Op == sessions.OpSave && req.Memory && in.canKeepMemory() {
+		omitted, err := in.saveWithMemory(ctx)
+		return omitted.result(), err
+	}
 	if req.Op == sessions.OpSave {
 		omitted, err := in.save(ctx, saveRequested)
 		return omitted.result(), err
 	}
 	e := requestedEnding(req.Op == sessions.OpRelocate, in.onDisk())
 	e.why = req.Path
+	e.keepMemory = req.Memory
 	e.grace = in.Spec.KillGrace
 	return client.ExecResult{}, in.end(ctx, e)
 }

@@ -40,6 +40,7 @@ func (e *FieldError) Error() string { return e.Field + " " + e.Reason }
 func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 	l.Create.From = w.Blob
 	l.Create.Replaces = w.Task
+	l.Memory = w.State.Memory.Image()
 	if w.State.Copy.ID != "" {
 		if l.InMemory && !w.State.InMemory {
 			return nil, &FieldError{"in_memory", "the workspace has files on disk: create another one from it"}
@@ -52,6 +53,7 @@ func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 // Fork starts from another workspace's last save and labels, and returns its spec or nil.
 func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 	l.Create.From = source.Blob
+	l.Memory = source.State.Memory.Image()
 	if !l.Options.SetLabels && len(source.State.Labels) > 0 {
 		l.Options.SetLabels = true
 		l.Options.Labels = source.State.Labels
@@ -62,6 +64,7 @@ func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 // FromSave starts from a named save, and returns its spec or nil.
 func (l *Launch) FromSave(save fsm.WorkspaceSave) *fsm.Spec {
 	l.Create.From = save.Blob
+	l.Memory = save.Memory
 	spec := new(fsm.Spec)
 	if fsm.Unmarshal(save.Spec, spec) != nil {
 		return nil
@@ -81,6 +84,10 @@ func specForLastSave(w fsm.WorkspaceRecord) *fsm.Spec {
 
 // UseSpec takes the spec of a request. diskGiven says whether that named a disk size.
 func (l *Launch) UseSpec(state *fsm.State, spec *fsm.Spec, diskGiven bool) {
+	if l.Memory != "" { // they would have the secrets of their own spec, and expect its image
+		l.Memory = ""
+		l.Notice = JoinNotices(l.Notice, "it starts without the saved processes, because it has a new spec")
+	}
 	l.Spec = spec
 	l.reserveDisk = diskGiven
 	l.NewInputs = len(spec.Inputs) > 0
@@ -113,6 +120,9 @@ func (l *Launch) Inherit(spec *fsm.Spec, diskBytes int64) error {
 // Command completes the spec, and returns the command that starts the workspace.
 func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err error) {
 	spec := l.Spec
+	if l.InMemory && spec.Runtime != "" {
+		return 0, nil, pipeline.Errorf(client.CodeInvalid, "a workspace on the runtime %s keeps its files on disk: leave out in_memory", spec.Runtime)
+	}
 	l.Create.IdleTimeout = cmp.Or(l.Create.IdleTimeout, defaultIdleTimeout)
 	spec.Workspace = l.Create.Name
 	spec.IdleTimeout = l.Create.IdleTimeout

@@ -73,7 +73,7 @@ func (s *Service) look(now time.Time) bool {
 }
 
 func (in *instance) stopIdle(ctx context.Context) {
-	err := in.end(ctx, ending{why: fmt.Sprintf("idle for %s", in.Spec.IdleTimeout), grace: in.Spec.KillGrace, ifIdle: true})
+	err := in.end(ctx, ending{why: fmt.Sprintf("idle for %s", in.Spec.IdleTimeout), grace: in.Spec.KillGrace, ifIdle: true, keepMemory: true})
 	if err == nil || err == errUsedAgain {
 		return
 	}

@@ -28,12 +28,17 @@ func Notice(w fsm.WorkspaceRecord, fresh bool) string {
 	if fresh && w.State.Repaired && w.Phase() == fsm.PhaseRunning {
 		repaired = repairedNotice
 	}
-	return JoinNotices(RollbackNotice(w), repaired, unsavedNotice(w))
+	var processes string
+	if fresh && w.State.Memory.Error != "" {
+		processes = "its processes could not be kept, so it starts from its files: " + w.State.Memory.Error
+	}
+	return JoinNotices(RollbackNotice(w), repaired, processes, unsavedNotice(w))
 }
 
 // CommandNotice is Notice for a command. The first one after a restart also learns of that.
 func CommandNotice(w fsm.WorkspaceRecord, fresh bool) string {
-	if fresh && w.State.Resumed && !w.State.Rollback.Happened() {
+	explained := w.State.Rollback.Happened() || w.State.Memory.Error != ""
+	if fresh && w.State.Resumed && !w.State.Memory.Restored && !explained {
 		return JoinNotices("the workspace was restarted with all its files; earlier processes have ended", Notice(w, fresh))
 	}
 	return Notice(w, fresh)

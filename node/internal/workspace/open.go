@@ -77,11 +77,8 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	}
 
 	recorded = true // even after an error, whose outcome is unknown
-	record := recordOpen
-	if damaged && o.Level >= fsm.WorkspaceRescueLevel {
-		record = recordReplacement
-	}
-	rolledBack, err := record.Call(ctx, in.Attempt, files.ID())
+	memory := restorableMemory(o, resumed, inputs)
+	rolledBack, err := in.recordOpening(ctx, fsm.OpenWorkspace{Copy: files.ID(), Damaged: damaged && o.Level >= fsm.WorkspaceRescueLevel, Restores: memory != ""})
 	if err != nil {
 		return err
 	}
@@ -97,7 +94,17 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		in.saved = o.Blob
 	}
 	in.mountFiles()
-	return nil
+	if memory == "" {
+		return nil
+	}
+	return in.useMemory(ctx, memory)
+}
+
+func (in *instance) recordOpening(ctx context.Context, cmd fsm.OpenWorkspace) (rolledBack bool, err error) {
+	if cmd.Damaged || cmd.Restores {
+		return recordOpenWith.Call(ctx, in.Attempt, cmd)
+	}
+	return recordOpen.Call(ctx, in.Attempt, cmd.Copy)
 }
 
 // maxFailedStarts is how many sandboxes in a row may fail to start on a sound copy before
@@ -158,7 +165,7 @@ func (s *Service) createCopy(ctx context.Context, in *instance, options copystor
 	switch {
 	case isNodeFull(err) || ctx.Err() != nil:
 		return nil, err
-	case options.ReservedBytes > 0:
+	case options.ReservedBytes > 0 || hasUsers(in.Spec):
 		return nil, &worker.SpecError{Err: err}
 	case slices.Contains(in.Spec.Shape.Needs, sandbox.AbilityDisk):
 		return nil, err
@@ -195,7 +202,7 @@ func (s *Service) storedSave(ctx context.Context, in *instance, o origin) copyst
 		}
 		return content, nil
 	}
-	return copystore.Save{Namespace: fsm.NamespaceName(in.Spec.Shape.Namespace), Digest: o.Blob, Size: o.Size, Reader: o.Reader, Open: open}
+	return copystore.Save{Namespace: fsm.NamespaceName(in.Spec.Shape.Namespace), Digest: o.Blob, Size: o.Size, Reader: o.Reader, Owners: hasUsers(in.Spec), Open: open}
 }
 
 // originError comes from a server, which has already said whether it is final.
@@ -229,8 +236,19 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 		return err
 	}
 	defer dir.Close()
+	var began time.Time
+	if replace && hasUsers(a.Spec) { // only the inputs change hands, and the clock for files is coarse
+		const fileClockTick = 20 * time.Millisecond
+		time.Sleep(2 * fileClockTick)
+		began = time.Now().Add(-fileClockTick)
+	}
 	if err := workdir.PlaceInputs(ctx, a, dir, replace); err != nil {
 		return err
+	}
+	if hasUsers(a.Spec) {
+		if err := giveFiles(dir, *a.Sandbox.User, began); err != nil {
+			return err
+		}
 	}
 	return files.Sync() // after a power failure, missing files would be saved as deletions
 }

@@ -34,6 +34,8 @@ type origin struct {
 	Level uint32 `cbor:"11,keyasint,omitempty"`
 	// Source is the workspace that Blob was forked from; only with Manifest.
 	Source string `cbor:"10,keyasint,omitempty"`
+	// Memory is the image that belongs to Blob.
+	Memory string `cbor:"12,keyasint,omitempty"`
 }
 
 func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
@@ -49,7 +51,7 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	namespace, _ := fsm.FindNamespace(h.State, w.Namespace)
 	o = origin{
 		Copy: copyToResume(w, task.Node), Dirty: w.State.Dirty, InputsCopied: w.State.InputsCopied,
-		Blob: w.Blob, InputsSaved: w.State.InputsSaved, Size: b.Size,
+		Blob: w.Blob, InputsSaved: w.State.InputsSaved, Size: b.Size, Memory: w.State.Memory.Image(),
 		Reader: fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner), Format: saveFormat(h), Level: w.Level,
 	}
 	if manifest {
@@ -65,10 +67,8 @@ var (
 	recordOpen = attempt.DefineMethod("workspace.open", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (bool, error) {
 		return proposeOpen(ctx, h, task, fsm.OpenWorkspace{Copy: id})
 	})
-	// recordReplacement is for a copy that replaces a damaged one. It needs fsm.WorkspaceRescueLevel.
-	recordReplacement = attempt.DefineMethod("workspace.replace", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (bool, error) {
-		return proposeOpen(ctx, h, task, fsm.OpenWorkspace{Copy: id, Damaged: true})
-	})
+	// recordOpenWith is for the fields that need feature level 4.
+	recordOpenWith = attempt.DefineMethod("workspace.open_with", proposeOpen)
 )
 
 func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.OpenWorkspace) (rolledBack bool, err error) {

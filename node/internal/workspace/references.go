@@ -38,14 +38,21 @@ func holdSaves(view fsm.View, refs *blobs.Refs) {
 			refs.Spec(&spec)
 		}
 	}
+	holdMemory := func(namespace, image string) {
+		if image != "" {
+			refs.Blob(namespace, image)
+		}
+	}
 	for w := range fsm.Workspaces.Scan(view, "", "") {
 		refs.Blob(w.Namespace, w.Blob)
 	}
 	for w := range fsm.WorkspaceStates.Scan(view, "", "") {
 		holdSpec(w.Spec, !w.InputsSaved)
+		holdMemory(w.Namespace, w.Memory.Blob)
 	}
 	for save := range fsm.WorkspaceSaves.Scan(view, "", "") {
 		refs.Blob(save.Namespace, save.Blob)
 		holdSpec(save.Spec, false)
+		holdMemory(save.Namespace, save.Memory)
 	}
 }

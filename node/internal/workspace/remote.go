@@ -37,14 +37,24 @@ func emit(h *feature.Host, kind, severity string, w fsm.Workspace, detail string
 }
 
 // Stop saves and stops a workspace, and returns once its task has ended.
+// Its processes are saved too, where its runtime can.
 func (s *Service) Stop(ctx context.Context, w fsm.Workspace, why string) error {
-	return s.endAttempts(ctx, w.Task, sessions.Request{Op: sessions.OpStop, Path: why}, func(*fsm.TaskView) bool { return false })
+	return s.stop(ctx, w, sessions.Request{Op: sessions.OpStop, Path: why, Memory: true})
+}
+
+// StopFilesOnly is Stop that ends the processes.
+func (s *Service) StopFilesOnly(ctx context.Context, w fsm.Workspace, why string) error {
+	return s.stop(ctx, w, sessions.Request{Op: sessions.OpStop, Path: why})
+}
+
+func (s *Service) stop(ctx context.Context, w fsm.Workspace, req sessions.Request) error {
+	return s.endAttempts(ctx, w.Task, req, func(*fsm.TaskView) bool { return false })
 }
 
 // relocate saves and ends a workspace's attempt, and returns once it has left its node.
 func (s *Service) relocate(ctx context.Context, w fsm.Workspace, why string) error {
 	var from fsm.NodeID
-	return s.endAttempts(ctx, w.Task, sessions.Request{Op: sessions.OpRelocate, Path: why}, func(task *fsm.TaskView) bool {
+	return s.endAttempts(ctx, w.Task, sessions.Request{Op: sessions.OpRelocate, Path: why, Memory: true}, func(task *fsm.TaskView) bool {
 		from = cmp.Or(from, task.Node)
 		return task.State == fsm.Queued || task.Node != from
 	})

@@ -66,10 +66,18 @@ const (
 
 // save stores the files if they may have changed, and says what it had to leave out.
 func (in *instance) save(ctx context.Context, kind saveKind) (omitted Omission, err error) {
-	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
-	defer cancel()
 	in.saving.Lock()
 	defer in.saving.Unlock()
+	if kind == saveFinal {
+		return in.saveLocked(ctx, kind, in.lastCheckpoint)
+	}
+	return in.saveLocked(ctx, kind, nil)
+}
+
+// saveLocked requires in.saving. memory is nil, or the checkpoint since which the sandbox has not run.
+func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *checkpoint) (omitted Omission, err error) {
+	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
+	defer cancel()
 	if in.files == nil {
 		return in.saveWhole(ctx)
 	}
@@ -83,9 +91,13 @@ func (in *instance) save(ctx context.Context, kind saveKind) (omitted Omission, 
 	}
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
 	if err == nil && (news || kind != saveAutomatic) {
-		_, err = recordSave.Call(ctx, in.Attempt, fsm.RecordWorkspaceSave{
+		record := fsm.RecordWorkspaceSave{
 			Blob: digest, Error: saveError(in.omitted.Message), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
-		})
+		}
+		if memory != nil {
+			in.addMemory(ctx, memory, &record)
+		}
+		_, err = recordSave.Call(ctx, in.Attempt, record)
 	}
 	if err != nil {
 		in.failSave(ctx, began, frozen, err)
@@ -172,10 +184,27 @@ func saveFormat(h *feature.Host) savefile.Format {
 // store puts what has changed into the blob store. It returns the digest of the whole
 // save, and for how long the files were frozen.
 func (in *instance) store(ctx context.Context) (digest string, frozen time.Duration, err error) {
+	var result savefile.Result
+	digest, err = in.upload(ctx, in.saved, func(put putChunk) (_ []blob.Chunk, err error) {
+		result, err = in.files.Capture(ctx, copystore.CaptureOptions{Sandbox: in.sandbox, Format: in.format, Put: put})
+		return result.Chunks, err
+	})
+	if err == nil {
+		in.omitted = incomplete(&result.Skipped, result.SkippedSystem)
+	}
+	return digest, result.Frozen, err
+}
+
+// putChunk stores a chunk, and owns the data.
+type putChunk = func(blob.Chunk, []byte) error
+
+// upload stores the chunks that pack puts, and makes a blob of those that it returns.
+// known is a blob that exists, or "".
+func (in *instance) upload(ctx context.Context, known string, pack func(putChunk) ([]blob.Chunk, error)) (digest string, err error) {
 	claim := share.Claim{Namespace: in.namespace()}
 	release, err := in.service.saves.Take(ctx, claim, saveTimeout)
 	if err != nil {
-		return "", 0, err
+		return "", err
 	}
 	defer release()
 	sending, sendCtx := errgroup.WithContext(ctx)
@@ -197,21 +226,20 @@ func (in *instance) store(ctx context.Context) (digest string, frozen time.Durat
 		})
 		return context.Cause(sendCtx)
 	}
-	result, err := in.files.Capture(ctx, copystore.CaptureOptions{Sandbox: in.sandbox, Format: in.format, Put: put})
+	chunks, err := pack(put)
 	if err := cmp.Or(sending.Wait(), err); err != nil {
-		return "", result.Frozen, err
+		return "", err
 	}
-	in.omitted = incomplete(&result.Skipped, result.SkippedSystem)
-	if digest, _ = blob.Sum(result.Chunks); digest != in.saved {
-		digest, err = blobs.SaveList(ctx, in.Attempt, result.Chunks)
+	if digest, _ = blob.Sum(chunks); digest != known {
+		digest, err = blobs.SaveList(ctx, in.Attempt, chunks)
 	}
 	if err != nil {
-		return "", result.Frozen, err
+		return "", err
 	}
-	for _, c := range result.Chunks {
+	for _, c := range chunks {
 		delete(unused, c.Digest)
 	}
-	return digest, result.Frozen, nil
+	return digest, nil
 }
 
 // expireChunks keeps what a failed save has stored from taking the quota that the next one needs.

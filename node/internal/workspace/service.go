@@ -2,7 +2,9 @@ package workspace
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -18,12 +20,13 @@ import (
 
 // Service runs the workspaces on this node. On a server it also acts on those of the cluster.
 type Service struct {
-	host     *feature.Host
-	sessions *sessions.Service
-	copies   *copystore.Store
-	sending  *share.Pool // chunks of saves
-	saves    *share.Pool
-	wake     chan struct{} // capacity 1: a workspace has started while the monitor slept
+	host       *feature.Host
+	sessions   *sessions.Service
+	copies     *copystore.Store
+	sending    *share.Pool // chunks of saves
+	saves      *share.Pool
+	memoryDirs *share.Pool
+	wake       chan struct{} // capacity 1: a workspace has started while the monitor slept
 
 	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
 
@@ -42,12 +45,13 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		copies:       copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
 		sending:      share.NewPool("chunks of saves", chunksPerNode),
 		saves:        share.NewPool("saves", savesPerNode),
+		memoryDirs:   share.NewPool("memory images being stored or restored", memoryDirsPerNode),
 		wake:         make(chan struct{}, 1),
 		instances:    map[attempt.Ref]*instance{},
 		failedStarts: map[string]int{},
 		readers:      map[string]*copyReader{},
 	}
-	if err := s.copies.CleanUp(); err != nil {
+	if err := errors.Join(s.copies.CleanUp(), os.RemoveAll(filepath.Join(h.DataDir, memoryDir))); err != nil {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
 	s.serveLayers()
@@ -76,7 +80,7 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 		}
 	}
 	in.ctx, in.cancel = context.WithCancel(context.Background())
-	a.OnStart(func(sb *sandbox.Sandbox) { s.add(in, sb) })
+	a.OnStart(func(sb sandbox.Instance) { s.add(in, sb) })
 	a.OnFinish(in.finish)
 	a.Defer(func() { s.remove(in) })
 	s.sessions.Accept(a, in)
@@ -84,7 +88,7 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 }
 
 // add starts to monitor a workspace whose sandbox has started.
-func (s *Service) add(in *instance, sb *sandbox.Sandbox) {
+func (s *Service) add(in *instance, sb sandbox.Instance) {
 	in.started(sb)
 	s.mu.Lock()
 	defer s.mu.Unlock()

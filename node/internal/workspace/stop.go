@@ -23,6 +23,9 @@ type ending struct {
 	// evenUnsaved ends it although its files cannot be saved. Files on disk are then
 	// saved only afterwards, and stay on the node if that fails.
 	evenUnsaved bool
+
+	keepMemory     bool      // where the runtime can
+	memoryDeadline time.Time // may be zero
 }
 
 // requestedEnding decides how a workspace ends when a server stops or relocates it.
@@ -52,7 +55,11 @@ func (in *instance) end(ctx context.Context, e ending) error {
 		return errUsedAgain
 	}
 	in.ending = cmp.Or(in.ending, &e)
+	first := in.ending
 	s.mu.Unlock()
+	if first.keepMemory && in.canKeepMemory() && (first != &e || in.killWithMemory(e.memoryDeadline)) {
+		return nil
+	}
 	in.sandbox.Stop(sandbox.EndCancelled, e.grace)
 	return nil
 }
@@ -75,6 +82,7 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 		_ = in.files.Sync() // the save meets the same error
 	}
 	omitted, err := in.save(ctx, saveFinal)
+	in.dropCheckpoint()
 	switch {
 	case err != nil:
 		exit.Message = JoinNotices(exit.Message, "the final save failed: "+err.Error())
@@ -134,6 +142,8 @@ func (s *Service) Drain(ctx context.Context, grace time.Duration) {
 
 func (in *instance) shutDown(maxGrace time.Duration) {
 	e := ending{why: "its node shut down", grace: min(in.Spec.KillGrace, maxGrace), resume: true, evenUnsaved: true}
+	e.keepMemory = true
+	e.memoryDeadline = time.Now().Add(maxGrace)
 	in.service.mu.Lock()
 	defer in.service.mu.Unlock()
 	in.runInBackground(func(ctx context.Context) { _ = in.end(ctx, e) }) // such an ending cannot fail

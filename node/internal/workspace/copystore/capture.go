@@ -18,7 +18,7 @@ const maxFreeze = 30 * time.Second
 // CaptureOptions describe one save.
 type CaptureOptions struct {
 	// Sandbox is what uses the copy. It may be nil, or have ended.
-	Sandbox *sandbox.Sandbox
+	Sandbox sandbox.Instance
 	Format  savefile.Format
 	// Put stores a chunk, and owns the data. It gets none that the last capture had.
 	Put func(blob.Chunk, []byte) error
@@ -63,7 +63,7 @@ func (c *Copy) Capture(ctx context.Context, o CaptureOptions) (savefile.Result, 
 // Forget must be called if the chunks of the last capture may no longer be stored.
 func (c *Copy) Forget() { c.packer.Forget() }
 
-func isRunning(s *sandbox.Sandbox) bool {
+func isRunning(s sandbox.Instance) bool {
 	if s == nil {
 		return false
 	}
@@ -78,6 +78,7 @@ func isRunning(s *sandbox.Sandbox) bool {
 func (c *Copy) totalBytes() int64 { return c.UsedBytes() + layerBytes(c.base) }
 
 func (c *Copy) pack(ctx context.Context, packer *savefile.Packer, o savefile.PackOptions) (result savefile.Result, err error) {
+	o.Owners = o.Format == savefile.Format4 && !c.inMemory // on disk, the files of a sandbox with one user are root's
 	layers := savefile.Layers{Writable: c.writable, InMemory: c.inMemory}
 	if layers.Upper, err = c.volume.Upper().Open("."); err != nil {
 		return result, err

@@ -24,6 +24,8 @@ const (
 	layersDir     = "layers"
 	partialPrefix = "partial-" // of a layer that is being unpacked or removed
 
+	ownersMark = "+owners" // in the name of a layer with Save.Owners
+
 	maxRecentLayers = 16
 
 	// Layers leave this share of the node's inodes free, up to a fixed number.
@@ -40,7 +42,11 @@ type recentLayer struct {
 
 // layerName includes the size, which is thus known without a walk.
 func layerName(save Save) string {
-	return fmt.Sprintf("%d-%s-%s", save.Size, save.Digest, save.Namespace)
+	digest := save.Digest
+	if save.Owners {
+		digest += ownersMark
+	}
+	return fmt.Sprintf("%d-%s-%s", save.Size, digest, save.Namespace)
 }
 
 // layerBytes returns 0 for what is not the name or directory of a complete layer.
@@ -104,7 +110,7 @@ func (s *Store) linkNewLayer(ctx context.Context, id string, save Save, content 
 	if s.touchLayer(name) == nil {
 		return nil
 	}
-	index, err := s.unpackLayer(name, content, maxInodes)
+	index, err := s.unpackLayer(save, content, maxInodes)
 	if index != nil {
 		s.remember(recentLayer{name: name, reader: save.Reader, source: content.Source, index: index})
 	}
@@ -138,7 +144,8 @@ func (s *Store) lockLayer(ctx context.Context, name string) (unlock func(), err 
 	}, nil
 }
 
-func (s *Store) unpackLayer(name string, content Content, maxInodes int64) (*savefile.Index, error) {
+func (s *Store) unpackLayer(save Save, content Content, maxInodes int64) (*savefile.Index, error) {
+	name := layerName(save)
 	size := layerBytes(name)
 	if err := s.budget.Ensure(size); err != nil {
 		return nil, err
@@ -146,7 +153,7 @@ func (s *Store) unpackLayer(name string, content Content, maxInodes int64) (*sav
 	var index *savefile.Index
 	err := s.fillLayer(name, func(partial string) error {
 		return withFile(partial, func(dir *os.File) (err error) {
-			options := savefile.UnpackOptions{MaxBytes: size, MaxInodes: maxInodes, ReserveInodes: s.reserveInodes, Overlay: true}
+			options := savefile.UnpackOptions{MaxBytes: size, MaxInodes: maxInodes, ReserveInodes: s.reserveInodes, Overlay: true, Owners: save.Owners}
 			index, err = savefile.UnpackIndexed(dir, content.Read(content.Chunks), content.Chunks, options)
 			if err != nil {
 				return err
@@ -279,7 +286,7 @@ func (s *Store) unusedLayers() (list []Layer) {
 		if err != nil || used[name] || layerBytes(name) == 0 || len(fields) < 3 {
 			continue
 		}
-		layer := Layer{Name: name, Digest: fields[1], Namespace: fields[2], usedAt: info.ModTime()}
+		layer := Layer{Name: name, Digest: strings.TrimSuffix(fields[1], ownersMark), Namespace: fields[2], usedAt: info.ModTime()}
 		if i := slices.IndexFunc(s.recent, func(r recentLayer) bool { return r.name == name }); i >= 0 {
 			layer.Source = s.recent[i].source
 		}

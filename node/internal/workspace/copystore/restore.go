@@ -23,6 +23,8 @@ type Save struct {
 	Size              int64
 	// Reader identifies who is getting the files. An empty one matches nobody.
 	Reader string
+	// Owners restores each file's user and group, for a sandbox that has several.
+	Owners bool
 	// Open is called only if the node has not unpacked the save already.
 	Open func() (Content, error)
 }
@@ -42,6 +44,9 @@ type Content struct {
 // from such a layer is not unpacked: only the difference goes into the volume.
 func (c *Copy) Restore(ctx context.Context, save Save) error {
 	s := c.store
+	if save.Owners && save.Reader != "" { // no layer serves both kinds of sandbox
+		save.Reader += " with owners"
+	}
 	layered := !c.inMemory && save.Size >= minLayerBytes && s.canLayer()
 	if layered && c.useLayer(layerName(save)) {
 		return nil
@@ -52,14 +57,14 @@ func (c *Copy) Restore(ctx context.Context, save Save) error {
 	}
 	if !layered {
 		return c.writeUpper(save.Size, func(upper *os.File) error {
-			return savefile.Unpack(upper, content.Read(content.Chunks), savefile.UnpackOptions{MaxBytes: c.size, Overlay: c.writable})
+			return savefile.Unpack(upper, content.Read(content.Chunks), savefile.UnpackOptions{MaxBytes: c.size, Overlay: c.writable, Owners: save.Owners})
 		})
 	}
 	base, delta := s.nearestLayer(save.Reader, content.Chunks, min(maxDeltaBytes, save.Size/2, c.size/16))
 	if delta != nil && delta.Load(content.Read, c.writable) && c.useLayer(base) {
 		return c.writeUpper(delta.Bytes, func(upper *os.File) error {
 			return withFile(c.base, func(base *os.File) error {
-				return delta.Apply(upper, base, savefile.UnpackOptions{MaxBytes: c.size})
+				return delta.Apply(upper, base, savefile.UnpackOptions{MaxBytes: c.size, Owners: save.Owners})
 			})
 		})
 	}

@@ -1,0 +1,136 @@
+package sessions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/rpc"
+	"holdfast/sandbox"
+	"holdfast/sandbox/guest"
+)
+
+// This file has both ends of a session that the node passes on to a sandbox's agent.
+
+// relayed is the node's first frame. It describes the attempt each time, because an
+// agent outlives attempts.
+type relayed struct {
+	Request   Request  `cbor:"1,keyasint"`
+	Env       []string `cbor:"2,keyasint"`
+	WorkDir   string   `cbor:"3,keyasint"`
+	DiskBytes int64    `cbor:"4,keyasint"`
+	Attempt   uint32   `cbor:"5,keyasint"`
+}
+
+const maxRelayedBytes = 4 << 20
+
+// RunIfAgent does not return if this process is the agent of a sandbox.
+func RunIfAgent() {
+	guest.RunIfAgent(func(m *guest.Machine) func(net.Conn) {
+		shared := newResources(newPools(0), fsm.NamespaceName(""))
+		return func(conn net.Conn) { serveAsAgent(guestMachine{m}, shared, conn) }
+	})
+}
+
+func serveAsAgent(m machine, shared *resources, conn net.Conn) {
+	p := newPeer(conn)
+	defer p.work.Wait()
+	defer conn.Close()
+	var r relayed
+	if rpc.ReadFrameUpTo(conn, maxRelayedBytes, &r) != nil {
+		return
+	}
+	a := &attempt.Attempt{Sandbox: sandbox.Spec{Env: r.Env, WorkDir: r.WorkDir}}
+	a.Spec = &fsm.Spec{DiskBytes: r.DiskBytes, Writable: true}
+	a.Key.Attempt = r.Attempt
+	in := &target{Attempt: a, resources: shared, machine: m, now: time.Now}
+	in.answer(context.Background(), r.Request, p, in.performHere)
+}
+
+var errAgentLost = errors.New("the sandbox ended before the operation finished")
+
+func (in *target) performByAgent(ctx context.Context, req Request, p *peer) (client.ExecResult, error) {
+	before := in.denials()
+	result, err := in.relay(ctx, req, p)
+	if req.Op != OpExec {
+		return client.ExecResult{}, err
+	}
+	if err != nil {
+		result = *Lost(err)
+	}
+	return in.withDenials(result, before), nil
+}
+
+// relay has the agent perform a request.
+func (in *target) relay(ctx context.Context, req Request, p *peer) (client.ExecResult, error) {
+	conn, err := in.agent.OpenSession(ctx)
+	if err != nil {
+		return client.ExecResult{}, err
+	}
+	defer conn.Close()
+	p.work.Go(func() {
+		select {
+		case <-ctx.Done():
+		case <-in.done:
+		}
+		conn.Close()
+	})
+	first := relayed{Request: req, Env: in.Sandbox.Env, WorkDir: in.Sandbox.WorkDir, DiskBytes: in.Spec.DiskBytes, Attempt: in.Ref().Attempt}
+	if rpc.WriteFrame(conn, first) != nil {
+		return client.ExecResult{}, errAgentLost
+	}
+	p.work.Go(func() { // the agent acknowledges it
+		for input := range p.input {
+			_ = rpc.WriteFrame(conn, input) // reading reports a broken connection
+		}
+	})
+	return relayFrames(conn, p)
+}
+
+// relayFrames passes on what an agent may say, and no more.
+func relayFrames(agent net.Conn, p *peer) (client.ExecResult, error) {
+	limit := uint32(2 * ChunkBytes)
+	if p.largeChunks {
+		limit += largeChunkBytes
+	}
+	for {
+		var f frame
+		switch {
+		case rpc.ReadFrameUpTo(agent, limit, &f) != nil:
+			return client.ExecResult{}, errAgentLost
+		case f.Err != nil:
+			return client.ExecResult{}, checkedError(f.Err)
+		case f.Output.Result != nil:
+			return checkedResult(*f.Output.Result), nil
+		}
+		if err := p.send(frame{Ack: f.Ack, Output: client.ExecOutput{Stdout: f.Output.Stdout, Stderr: f.Output.Stderr}}); err != nil {
+			return client.ExecResult{}, err
+		}
+	}
+}
+
+func checkedError(e *rpc.Error) *rpc.Error {
+	code := rpc.CodeInternal
+	if e.Code == rpc.CodeNotFound || e.Code == rpc.CodeNoSpace || e.Code == rpc.CodeOverloaded {
+		code = e.Code
+	}
+	return rpc.Errorf(code, "%s", checkedText(e.Message))
+}
+
+var commandEndings = []sandbox.EndReason{"", sandbox.EndExit, sandbox.EndSignal, sandbox.EndTimeout, sandbox.EndOutOfMemory, sandbox.EndStartFailed}
+
+func checkedResult(r client.ExecResult) client.ExecResult {
+	if !slices.Contains(commandEndings, sandbox.EndReason(r.Reason)) {
+		return *Lost(errors.New("the sandbox's agent sent an invalid result"))
+	}
+	return client.ExecResult{Reason: r.Reason, ExitCode: r.ExitCode & 0xff, Message: checkedText(r.Message)}
+}
+
+func checkedText(text string) string { return fmt.Sprintf("%.1000s", strings.ToValidUTF8(text, "?")) }
