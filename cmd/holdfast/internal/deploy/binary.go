@@ -17,6 +17,11 @@ import (
 type binary struct {
 	content  []byte
 	checksum string
+	gvisor   *binary // a tar, or nil
+}
+
+func newBinary(content []byte) *binary {
+	return &binary{content: content, checksum: fmt.Sprintf("%x", sha256.Sum256(content))}
 }
 
 // Binaries are Linux executables, keyed by the output of uname -m.
@@ -40,7 +45,10 @@ func ReadBinaries(paths []string) (Binaries, error) {
 		if all[arch] != nil {
 			return nil, fmt.Errorf("%s is a second binary for %s", path, arch)
 		}
-		all[arch] = &binary{content, fmt.Sprintf("%x", sha256.Sum256(content))}
+		all[arch] = newBinary(content)
+		if all[arch].gvisor, err = readGVisor(path); err != nil {
+			return nil, err
+		}
 	}
 	return all, nil
 }
@@ -60,15 +68,18 @@ func (m *machine) stage(ctx context.Context, config string) error {
 	if m.current() {
 		suffix = ""
 	} else if m.Staged != m.binary.checksum {
-		if err := m.upload(ctx); err != nil {
+		if err := m.upload(ctx, m.binary, "stage"); err != nil {
 			return fmt.Errorf("upload the binary: %w", err)
 		}
 	}
-	_, err := m.output(ctx, config, "validate", suffix)
-	return err
+	if _, err := m.output(ctx, config, "validate", suffix); err != nil {
+		return err
+	}
+	return m.installGVisor(ctx)
 }
 
-func (m *machine) upload(ctx context.Context) error {
+// upload gives a file and its checksum to an action of the remote script.
+func (m *machine) upload(ctx context.Context, file *binary, action string) error {
 	dir, err := m.ssh.Run(ctx, "", "mktemp", "-d", "/var/tmp/holdfast-upload.XXXXXXXX")
 	if err != nil {
 		return err
@@ -79,22 +90,23 @@ func (m *machine) upload(ctx context.Context) error {
 		defer cancel()
 		_, _ = m.ssh.Run(ctx, "", "rm", "-fd", "--", dir+"/holdfast", dir) // a leftover only takes space
 	}()
-	if err := m.ssh.Upload(ctx, dir+"/holdfast", &uploadProgress{m: m}); errors.As(err, new(*sftp.StatusError)) {
+	if err := m.ssh.Upload(ctx, dir+"/holdfast", &uploadProgress{m: m, content: file.content}); errors.As(err, new(*sftp.StatusError)) {
 		return fmt.Errorf("check the free space in /var/tmp: %w", err) // SFTP does not give the cause
 	} else if err != nil {
 		return err
 	}
-	return m.do(ctx, "stage", dir+"/holdfast", m.binary.checksum)
+	return m.do(ctx, action, dir+"/holdfast", file.checksum)
 }
 
-// uploadProgress reads a host's binary and reports each quarter.
+// uploadProgress reads a file for a host and reports each quarter.
 type uploadProgress struct {
-	m    *machine
-	sent int
+	m       *machine
+	content []byte
+	sent    int
 }
 
 func (u *uploadProgress) Read(p []byte) (int, error) {
-	content := u.m.binary.content
+	content := u.content
 	if u.sent == len(content) {
 		return 0, io.EOF
 	}

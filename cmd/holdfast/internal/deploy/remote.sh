@@ -4,6 +4,7 @@ umask 077
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 cd /
 bin=/usr/local/bin/holdfast
+gvisor=/usr/local/lib/holdfast/gvisor
 data=/var/lib/holdfast
 unit=/etc/systemd/system/holdfast.service
 log=/var/log/holdfast.log
@@ -99,7 +100,7 @@ inspect)
   flag() { if "$@"; then echo true; else echo false; fi; }
   cat <<END
 {"Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
-"LacksE2fsprogs": $(flag lacks_e2fsprogs),
+"LacksE2fsprogs": $(flag lacks_e2fsprogs), "GVisor": "$(grep -sxE '[0-9a-f]+' $gvisor/CHECKSUM || true)",
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
 "Drained": $(flag test -f $data/deploy-drained), "Unverified": $(flag test -f $data/deploy-unverified),
 "Certificate": "$(encoded $data/node.crt)", "Config": "$(encoded $data/config.yaml)"}
@@ -109,6 +110,20 @@ stage) # Verifies root's copy, which the login user can no longer change.
   install -D -m 755 "$1" $bin.new
   [ "$(checksum $bin.new)" = "$2" ] || { rm $bin.new; fail "the uploaded binary has the wrong checksum"; }
   sync $bin.new
+  ;;
+gvisor) # Sandboxes that are running keep the files that they have open.
+  rm -rf $gvisor.new $gvisor.old
+  install -d -m 755 "${gvisor%/*}" $gvisor.new
+  install -m 600 "$1" $gvisor.new/archive
+  [ "$(checksum $gvisor.new/archive)" = "$2" ] || { rm -r $gvisor.new; fail "the uploaded gVisor has the wrong checksum"; }
+  tar -C $gvisor.new --no-same-owner -xf $gvisor.new/archive
+  rm $gvisor.new/archive
+  chmod -R 755 $gvisor.new
+  echo "$2" >$gvisor.new/CHECKSUM
+  sync -f $gvisor.new
+  [ ! -e $gvisor ] || mv $gvisor $gvisor.old
+  mv $gvisor.new $gvisor
+  rm -rf $gvisor.old
   ;;
 validate)
   config=$(mktemp)
@@ -165,6 +180,7 @@ down)
 purge) # The directory may be a mount point or a symlink.
   rm -f $data/node.crt
   [ ! -d $data ] || find $data/ -xdev -mindepth 1 -delete
+  [ ! -f $gvisor/CHECKSUM ] || rm -r $gvisor
   rm -f $bin $bin.new $bin.previous $unit $needrestart $log $pidfile
   if systemd; then systemctl daemon-reload; fi
   ;;
