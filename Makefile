@@ -3,7 +3,7 @@
 GO          ?= go
 BIN         := bin/holdfast
 # Tests that make test leaves out. Lint covers them.
-TAGS        := chaos,interop
+TAGS        := chaos,interop,gvisor,bench
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 PREFIX      ?= /usr/local
 PLATFORMS   := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
@@ -77,8 +77,20 @@ flakes: deps build ## Repeat the tests beside a busy core, for FLAKES_SECONDS at
 docs: ## Write the route, settings and spec references from the code
 	$(GO) test ./node/featuretest -count=1 -run '^TestReferences$$' -update
 
+.PHONY: gvisor
+gvisor: ## Build gVisor into bin/gvisor, for --runtime gvisor
+	@.ci/gvisor/build bin/gvisor
+
+.PHONY: test-gvisor
+test-gvisor: deps build gvisor ## Test the gVisor runtime, and that both runtimes behave alike
+	@CGO_ENABLED=0 TESTED_GVISOR=$(CURDIR)/bin/gvisor .ci/tagged gvisor $(TESTFLAGS)
+
+.PHONY: bench-gvisor
+bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the native runtime
+	@TESTED_HOLDFAST=$(CURDIR)/$(BIN) .ci/gotest -tags gvisor,bench -trimpath -vet=off -count=1 -parallel 1 -timeout 30m -v -run '^TestBenchGVisor' ./chaos/e2e $(TESTFLAGS)
+
 .PHONY: interop
-interop: deps build ## Install third-party programs and run the tests against them
+interop: deps build gvisor ## Install third-party programs and run the tests against them
 	@.ci/interop $(TESTFLAGS)
 
 .PHONY: test-v2

@@ -1,0 +1,225 @@
+//go:build gvisor
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"holdfast/chaos/cluster"
+	"holdfast/client"
+	"holdfast/client/blob"
+)
+
+// machines is a cluster with gVisor, the image "box:1", and a server that sandboxes may be granted.
+type machines struct {
+	*testing.T
+	ctx     context.Context
+	cluster *cluster.Cluster
+	cl      *client.Client
+	server  string
+	dir     string // where the CLI runs
+}
+
+// boxImage has BusyBox, the users root and ann, a file that only root can read, and one of ann's.
+const boxImage = `cd "$0"; mkdir -p root/bin root/etc root/home/ann; cd root; chmod 755 . bin etc home; cp /bin/busybox bin
+for name in $(bin/busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
+printf 'root:x:0:0::/root:/bin/sh\nann:x:1001:1001::/home/ann:/bin/sh\n' >etc/passwd; printf 'root:x:0:\nann:x:1001:\n' >etc/group
+chmod 644 etc/*; echo 42 >answer; chmod 600 answer; chown 1001:1001 home/ann; tar --numeric-owner -cf ../box.tar .`
+
+func startMachines(t *testing.T, nodes int, env ...string) *machines {
+	needRoot(t)
+	ctx := bounded(t)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "served") }))
+	t.Cleanup(server.Close)
+	c := start(t, ctx, cluster.Options{Nodes: nodes, Env: append(env, calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32")})
+	m := &machines{T: t, ctx: ctx, cluster: c, cl: dial(t, c), server: server.Listener.Addr().String()}
+	dir := t.TempDir()
+	m.dir = dir
+	if text, err := exec.Command("sh", "-ec", boxImage, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	m.holdfast("image", "import", dir+"/box.tar", "--name", "box:1")
+	for _, n := range c.Nodes {
+		until(t, ctx, "gVisor on every node", func(ctx context.Context) error {
+			node, err := m.cl.Node(ctx, n.ID)
+			if err == nil && !strings.Contains(fmt.Sprint(node.Abilities), "gvisor") {
+				err = fmt.Errorf("its abilities are %v: run make test-gvisor", node.Abilities)
+			}
+			return err
+		})
+	}
+	return m
+}
+
+func (m *machines) in(t *testing.T) *machines {
+	inner := *m
+	inner.T = t
+	return &inner
+}
+
+func (m *machines) ok(err error) {
+	m.Helper()
+	if err != nil {
+		m.Fatal(err)
+	}
+}
+
+// try runs the CLI as an admin, and returns both outputs.
+func (m *machines) try(stdin string, args ...string) (string, error) {
+	cmd := exec.CommandContext(m.ctx, program, args...)
+	cmd.Env = []string{"HOME=" + m.cluster.Nodes[0].Dir, "HOLDFAST_SOCKET=" + filepath.Join(m.cluster.Running()[0].Dir, "holdfast.sock")}
+	cmd.Dir = m.dir
+	cmd.Stdin = strings.NewReader(stdin)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (m *machines) holdfast(args ...string) string {
+	m.Helper()
+	out, err := m.try("", args...)
+	if err != nil {
+		m.Fatalf("holdfast %q: %v: %s", args, err, out)
+	}
+	return out
+}
+
+func (m *machines) contains(text string, wants ...string) {
+	m.Helper()
+	for _, want := range wants {
+		if !strings.Contains(text, want) {
+			m.Errorf("no %q in:\n%s", want, text)
+		}
+	}
+}
+
+// sh requires the output of a script in a workspace, and no notice.
+func (m *machines) sh(workspace, script, want string) {
+	m.Helper()
+	if out, err := m.try("", "workspace", "exec", workspace, "--timeout", "1m", "--", "sh", "-c", script); out != want {
+		m.Errorf("%s: %s: %q (%v), want %q", workspace, script, out, err, want)
+	}
+}
+
+// TestRuntimesConform checks that all above the seam works alike on both runtimes.
+func TestRuntimesConform(t *testing.T) {
+	all := startMachines(t, 1)
+	for _, runtime := range []string{"native", "gvisor"} {
+		box := []string{"--runtime", runtime, "--image", "box:1", "--writable", "--disk", "64MiB", "--memory", "128MiB"}
+		t.Run(runtime+"/task", func(t *testing.T) { conformingTask(all.in(t), box) })
+		t.Run(runtime+"/workspace", func(t *testing.T) {
+			m := all.in(t)
+			m.holdfast(append([]string{"workspace", "create", runtime, "--user", "ann", "--allow-host", m.server}, box...)...)
+			conformingCommands(m, runtime)
+			conformingFiles(m, runtime)
+			conformingNetwork(m, runtime)
+		})
+	}
+}
+
+func conformingTask(m *machines, box []string) {
+	run := func(stdin string, args ...string) (string, error) {
+		return m.try(stdin, append(append([]string{"run"}, box...), args...)...)
+	}
+	dir := m.TempDir()
+	m.dir = dir
+	m.ok(os.WriteFile(dir+"/small", []byte("input"), 0o644))
+	m.ok(os.WriteFile(dir+"/large", make([]byte, 24<<20), 0o644))
+	out, err := run("", "--user", "ann", "--input", dir+"/small", "--input", dir+"/large", "--secret", "key="+dir+"/small", "--output", "result",
+		"--", "sh", "-ec", "echo more >>large; cat small /run/secrets/key >result; wc -c <large >>result; id -u >>result")
+	if result, _ := os.ReadFile(dir + "/result"); err != nil || string(result) != "inputinput25165829\n1001\n" {
+		m.Errorf("the result is %q: %v: %s", result, err, out)
+	}
+	if out, err := run("", "--", "sh", "-c", "echo failing >&2; exit 3"); err == nil || err.Error() != "exit status 3" {
+		m.Errorf("%v: %s", err, out)
+	}
+	out, _ = run("", "--timeout", "3s", "--", "sh", "-c", "trap 'echo stopping; exit' TERM; sleep 600 & wait")
+	m.contains(out, "stopping")
+}
+
+func conformingCommands(m *machines, w string) {
+	m.sh(w, "id -u; pwd; echo $HOME >/dev/stdout", "1001\n/work\n/home/ann\n")
+	out, _ := m.try("typed", "workspace", "exec", w, "-i", "--", "cat")
+	m.contains(out, "typed")
+	for _, c := range []struct {
+		req            client.ExecRequest
+		reason, stdout string
+	}{
+		{client.ExecRequest{Command: []string{"stty", "size"}, Terminal: &client.TerminalSize{Rows: 11, Columns: 77}}, "exit", "11 77\r\n"},
+		{client.ExecRequest{Command: []string{"missing"}}, "start_failed", ""},
+		{client.ExecRequest{Command: []string{"tail", "/dev/zero"}}, "out_of_memory", ""},
+		{client.ExecRequest{Command: []string{"sh", "-c", "(setsid sleep 601 &); sleep 600"}, Timeout: client.Duration(1e9)}, "timeout", ""},
+	} {
+		if r, err := m.cl.ExecWorkspace(m.ctx, w, c.req, nil); err != nil || r.Reason != c.reason || r.Stdout != c.stdout {
+			m.Errorf("%q: %+v, %v; want %s and %q", c.req.Command, r, err, c.reason, c.stdout)
+		}
+	}
+	m.sh(w, "ps | grep -c 'slee[p] 60'", "0\n")
+
+	p, err := m.cl.StartProcess(m.ctx, w, client.ProcessRequest{Command: []string{"sh", "-c", "read line; echo got $line; exit 4"}, OpenStdin: true})
+	m.ok(err)
+	m.ok(m.cl.SendProcessInput(m.ctx, w, p.ID, client.ExecInput{Stdin: []byte("this\n")}))
+	var output strings.Builder
+	if r, err := m.cl.AttachProcess(m.ctx, w, p.ID, client.AttachOptions{Stdout: &output}); err != nil || r.ExitCode != 4 || output.String() != "got this\n" {
+		m.Errorf("the process: %+v, %q, %v", r, &output, err)
+	}
+}
+
+func conformingFiles(m *machines, w string) {
+	watch, err := m.cl.WatchWorkspaceFiles(m.ctx, w, ".", false)
+	m.ok(err)
+	defer watch.Close()
+	content := strings.Repeat("0123456789", 200_000)
+	m.ok(m.cl.WriteWorkspaceFile(m.ctx, w, "dir/file", 0o640, blob.Bytes([]byte(content))))
+	if event, err := watch.Next(); err != nil || event.Path != "dir" {
+		m.Errorf("the watch reports %+v, %v", event, err)
+	}
+	m.sh(w, "stat -c '%u %a %s' dir/file; ln -s dir/file link", "1001 640 2000000\n")
+	if e, err := m.cl.StatWorkspaceFile(m.ctx, w, "link"); err != nil || e.TargetPath != "/work/dir/file" {
+		m.Errorf("the link is %+v, %v", e, err)
+	}
+	if _, err := m.cl.ReadWorkspaceFile(m.ctx, w, "missing"); !client.IsNotFound(err) {
+		m.Errorf("a missing file: %v", err)
+	}
+	_, err = m.cl.MoveWorkspaceFile(m.ctx, w, "dir/file", "/tmp/moved")
+	m.ok(err)
+	_, err = m.cl.MoveWorkspaceFile(m.ctx, w, "/tmp/moved", "kept")
+	m.ok(err)
+	m.ok(m.cl.RemoveWorkspaceFile(m.ctx, w, "dir", true))
+
+	m.holdfast("workspace", "fork", w, w+"-fork", "--files-only")
+	file, err := m.cl.ReadWorkspaceFile(m.ctx, w+"-fork", "kept")
+	m.ok(err)
+	defer file.Close()
+	if got, err := io.ReadAll(file); err != nil || string(got) != content {
+		m.Errorf("the fork has %d bytes: %v", len(got), err)
+	}
+	m.sh(w+"-fork", "ls; echo >>kept; touch new", "kept\nlink\n")
+}
+
+func conformingNetwork(m *machines, w string) {
+	const direct = `printf 'GET / HTTP/1.0\r\n\r\n' | nc %s 2>&1 | grep -c served`
+	m.sh(w, "wget -qO- http://"+m.server, "served\n")
+	m.sh(w, fmt.Sprintf(direct, strings.Replace(m.server, ":", " ", 1)), "1\n")
+	out, _ := m.try("", "workspace", "exec", w, "--", "sh", "-c", fmt.Sprintf(direct, "192.0.2.1 80")) // it ends at the gateway
+	m.contains(out, "0\n", "was denied 192.0.2.1:80")
+
+	m.sh(w, "echo page >index.html; httpd -p 127.0.0.1:8000", "")
+	conn, err := m.cl.DialWorkspace(m.ctx, w, 8000)
+	m.ok(err)
+	defer conn.Close()
+	fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
+	page, _ := io.ReadAll(conn)
+	m.contains(string(page), "page\n")
+	if _, err := m.cl.DialWorkspace(m.ctx, w, 8001); err == nil || !strings.Contains(err.Error(), "nothing listens") {
+		m.Errorf("a closed port: %v", err)
+	}
+}
