@@ -140,6 +140,31 @@ test("a task's timeline, and its usage", async () => {
   assertNoErrors();
 });
 
+test("a form chooses gVisor, or says how to get it", async () => {
+  execFileSync("sh", ["-c", "tar -chf shell.tar /bin/sh $(ldd /bin/sh | grep -o '/[^ ]*') 2>/dev/null"], { cwd: cluster.home });
+  holdfast("image", "import", "shell.tar", "--name", "shell:1");
+  await visit(page, "workspaces");
+  await press(page, "Create workspace");
+  await field("Name").fill("own-kernel");
+  await field("Container image").fill("shell:1");
+  await field("Runtime").selectOption("gvisor");
+  const { nodes } = await admin<{ nodes: { abilities?: string[] }[] }>("GET", "nodes");
+  if (!nodes.some((n) => n.abilities?.includes("gvisor"))) {
+    await press(page, "Create workspace");
+    await see(page, /no node has gVisor.*make gvisor/, "[role=alert]");
+    await page.keyboard.press("Escape");
+    return assertNoErrors(/422/);
+  }
+  await confirm("Create workspace");
+  await see(page, "own-kernelgVisor", "td");
+  await visit(page, "workspaces/own-kernel?tab=details");
+  await see(page, "RuntimegVisor", ".facts");
+  await look("gvisor");
+  await visit(page, `tasks/${(await admin<{ task: string }>("GET", "workspaces/own-kernel")).task}`);
+  await see(page, "RuntimegVisor", ".facts");
+  assertNoErrors();
+});
+
 test("backups", async () => {
   await visit(page, "backups");
   await see(page, /with stored filesNever/, ".stat");

@@ -69,7 +69,7 @@ export function StopWorkspace({ name, label }: { name: string; label?: string })
       label={label}
       verb="Stop"
       title={`Stop ${name}?`}
-      text="Its files are saved, and its processes end."
+      text="Its files are saved. Its processes end, unless it runs on gVisor."
       submit={() => change("POST", `/v1/workspaces/${name}/stop`)}
     />
   );
