@@ -55,16 +55,21 @@ func (h holder) end() {
 
 // newIDMapping returns a user namespace for an ID-mapped mount.
 func newIDMapping(onDisk, shown User, count int) (fd int, err error) {
-	h, err := startHolder(&syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER,
-		UidMappings: []syscall.SysProcIDMap{{ContainerID: int(onDisk.UID), HostID: int(shown.UID), Size: count}},
-		GidMappings: []syscall.SysProcIDMap{{ContainerID: int(onDisk.GID), HostID: int(shown.GID), Size: count}},
-	}, nil)
-	if err != nil {
-		return -1, err
-	}
-	defer h.end()
-	return h.namespace("user")
+	// The caller's thread may have a mount over its root, and then cannot create one.
+	err = awaitThread(func() error {
+		h, err := startHolder(&syscall.SysProcAttr{
+			Cloneflags:  unix.CLONE_NEWUSER,
+			UidMappings: []syscall.SysProcIDMap{{ContainerID: int(onDisk.UID), HostID: int(shown.UID), Size: count}},
+			GidMappings: []syscall.SysProcIDMap{{ContainerID: int(onDisk.GID), HostID: int(shown.GID), Size: count}},
+		}, nil)
+		if err != nil {
+			return err
+		}
+		defer h.end()
+		fd, err = h.namespace("user")
+		return err
+	})
+	return fd, err
 }
 
 // keeper is PID 1 of the namespace of all guests. It ends when the launcher does, and so

@@ -77,6 +77,15 @@ func (m machine) run(t *testing.T, spec sandbox.Spec) (string, sandbox.Result) {
 	return out.String(), result
 }
 
+// directoryOf returns a directory with a file that only its owner can read.
+func directoryOf(t *testing.T, owner int) string {
+	dir := t.TempDir()
+	check(t, os.WriteFile(dir+"/file", []byte("text\n"), 0o600))
+	check(t, os.Chown(dir+"/file", owner, owner))
+	check(t, os.Chown(dir, owner, owner))
+	return dir
+}
+
 func TestGuest(t *testing.T) {
 	m := newMachine(t)
 	for _, c := range []struct {
@@ -96,6 +105,14 @@ func TestGuest(t *testing.T) {
 		{"secrets and input", `cat /run/secrets/key - >/dev/stderr`, func(s *sandbox.Spec) {
 			s.User, s.Stdin, s.Secrets = &sandbox.User{UID: 1000, GID: 1000}, []byte("put"), []sandbox.Secret{{Name: "key", Value: []byte("in")}}
 		}, "input", sandbox.EndExit},
+		{"a host's path and a shared input", `cat /data/file; touch /data/new; echo more >>/work/file; cat /work/file; touch /scratch/new`, func(s *sandbox.Spec) {
+			s.User, s.Scratch = &sandbox.User{UID: 1000, GID: 1000}, &sandbox.Scratch{Target: "/scratch", Bytes: 1 << 20, Inodes: 8}
+			s.Mounts = []sandbox.Mount{{Source: directoryOf(t, 1234), Target: "/data"}}
+			volume, err := sandbox.NewMemoryVolume("/work", 1<<20)
+			check(t, err)
+			t.Cleanup(func() { volume.Close() })
+			s.Volume, s.VolumeLayers = volume, []string{directoryOf(t, 0)}
+		}, "text\ntouch: /data/new: Read-only file system\ntext\nmore\n", sandbox.EndExit},
 		{"no such program", ``, func(s *sandbox.Spec) { s.Command = []string{"missing"} }, "", sandbox.EndStartFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
