@@ -18,7 +18,7 @@ GORACE      ?= atexit_sleep_ms=0
 # A fifth of the compiler's time is garbage collection. The tests keep the default.
 TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 # An emulated processor takes ten times as long: by default, what cgroups are for.
-V2FLAGS     ?= -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb'
+V2FLAGS     ?= -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway'
 # The packages that take longest go first: one that began last would leave a core
 # without work at the end. Each is run once, though ./... names it again.
 LONGEST     := ./chaos/e2e ./node/featuretest ./cmd/holdfast ./node ./chaos/docs ./sandbox ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim
@@ -94,8 +94,8 @@ interop: deps build gvisor ## Install third-party programs and run the tests aga
 	@.ci/interop $(TESTFLAGS)
 
 .PHONY: test-v2
-test-v2: build ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
-	CGO_ENABLED=0 $(GO) test -c -trimpath -o bin/v2/ ./sandbox ./sandbox/cgroup
+test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
+	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
 	.ci/vm .ci/v2 $(V2FLAGS)
 
 .PHONY: test-deb

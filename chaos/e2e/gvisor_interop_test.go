@@ -44,7 +44,7 @@ func TestInteropE2BMachineMoves(t *testing.T) {
 	shell, cl := e2bShell(t, c, "sandbox.test:7700"), dial(t, c)
 	first := c.Nodes[0]
 	shell(t, first, "holdfast image import "+debian+"/debian.tar --name debian:local")
-	shell(t, first, "holdfast template create machine --runtime gvisor --image debian:local --memory 1GiB --cpus 2 --allow-host "+repository)
+	shell(t, first, "holdfast template create machine --runtime gvisor --image debian:local --memory 1GiB --cpus 2 --permit-hosts --allow-host "+repository)
 	for _, n := range c.Nodes[1:] {
 		shell(t, first, "holdfast nodes drain "+n.ID)
 	}
