@@ -1,11 +1,17 @@
 package workdir
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -23,8 +29,8 @@ var findCheckpoint = attempt.DefineMethod("blobs.checkpoint", func(ctx context.C
 	return &checkpoint, blobs.AttemptError(err)
 }).Bulk(time.Minute)
 
-// placeCheckpoint writes the outputs of a resuming task's earlier attempt over its inputs.
-func placeCheckpoint(ctx context.Context, a *attempt.Attempt, root *os.Root) error {
+// placeCheckpoint writes the outputs of a resuming task's earlier attempt in place of the inputs of their names.
+func placeCheckpoint(ctx context.Context, a *attempt.Attempt, root *os.Root, shared *layers) error {
 	if !a.Spec.Resume || a.Key.Attempt == 1 {
 		return nil
 	}
@@ -32,8 +38,53 @@ func placeCheckpoint(ctx context.Context, a *attempt.Attempt, root *os.Root) err
 	if err != nil || checkpoint == nil {
 		return blobs.TransferFailure(err)
 	}
-	if err := copyInput(ctx, a, root, *checkpoint, true); err != nil {
+	// What the earlier attempt deleted from its outputs must not come back as an input.
+	for _, name := range outputsIn(root, a.Spec) {
+		err = errors.Join(err, root.RemoveAll(name))
+	}
+	if err == nil {
+		err = copyInput(ctx, a, root, *checkpoint, true)
+	}
+	for _, layer := range shared.roots {
+		for _, name := range outputsIn(layer, a.Spec) {
+			err = cmp.Or(err, hideInLayers(root, layer, name))
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("restore the outputs of the previous attempt: %w", err)
 	}
 	return nil
+}
+
+// outputsIn returns the paths in a directory that a spec's outputs name.
+func outputsIn(dir *os.Root, spec *fsm.Spec) []string {
+	var wanted []string
+	for _, output := range spec.Outputs {
+		if output = path.Clean(output); output == "." {
+			output = "*"
+		}
+		wanted = append(wanted, output)
+	}
+	found, _ := blob.Glob(dir, wanted, Path)
+	return found
+}
+
+// hideInLayers keeps a layer's file or directory from showing through the volume.
+func hideInLayers(volume, layer *os.Root, name string) error {
+	own, err := volume.Lstat(name)
+	if err == nil && !own.IsDir() {
+		return nil // it covers the layer's already
+	}
+	if below, _ := layer.Lstat(name); err != nil && (below == nil || !below.IsDir()) {
+		return cmp.Or(volume.MkdirAll(path.Dir(name), 0o755), whiteOut(volume, name))
+	}
+	if err := volume.MkdirAll(name, 0o755); err != nil {
+		return err
+	}
+	dir, err := volume.Open(name)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return unix.Fsetxattr(int(dir.Fd()), "trusted.overlay.opaque", []byte("y"), 0)
 }

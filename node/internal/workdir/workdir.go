@@ -71,7 +71,7 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	}
 	err = placeInputs(ctx, a, volume.Root(), false, shared)
 	if err == nil {
-		err = placeCheckpoint(ctx, a, volume.Root())
+		err = placeCheckpoint(ctx, a, volume.Root(), shared)
 	}
 	for _, output := range a.Spec.Outputs {
 		if err == nil {
