@@ -139,6 +139,7 @@ func revisedSpecs(j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun, req *client.J
 	specs := make([][]byte, len(j.Steps))
 	f := &faults{prefix: prefix}
 	used := make([]bool, len(req.Inputs))
+	originals := map[string]string{} // the blobs that are replaced, by name
 	for i, step := range j.Plan.Steps {
 		if req.Step != "" && req.Step != step.Name || !rerun.Reopens(i) && !slices.Contains(cmd.Steps, i) {
 			continue
@@ -147,6 +148,7 @@ func revisedSpecs(j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun, req *client.J
 		if req.Step != "" || slices.Contains(cmd.Steps, i) || cmd.Unsuccessful && j.Steps[i].State != fsm.Succeeded {
 			setLimits(spec, req, f)
 		}
+		checkReplacements(spec, req.Inputs, originals, f)
 		replaceInputs(spec, req.Inputs, used, f)
 		bySandbox(spec, f)
 		if p := f.problem(); p != nil {
@@ -177,6 +179,24 @@ func setLimits(spec *fsm.Spec, req *client.JobRerun, f *faults) {
 	}
 	spec.DiskBytes = req.DiskBytes
 	spec.Shape.DiskBytes = req.DiskBytes
+}
+
+// checkReplacements refuses to replace a directory by a file, or several steps' different inputs by one.
+func checkReplacements(spec *fsm.Spec, inputs []client.Input, originals map[string]string, f *faults) {
+	for i, in := range inputs {
+		at := uploadNamed(spec, in.Name)
+		if at < 0 {
+			continue
+		}
+		old, place := spec.Inputs[at], fmt.Sprintf("inputs[%d]", i)
+		if earlier, seen := originals[in.Name]; seen && earlier != old.Blob {
+			f.add(place, "several steps have different inputs named %.200q: choose one with --step", in.Name)
+		}
+		if old.Archive && !in.Archive {
+			f.add(place, "%.200q is a directory: give the whole corrected directory", in.Name)
+		}
+		originals[in.Name] = old.Blob
+	}
 }
 
 // replaceInputs gives a spec those of some inputs whose names it has, and marks them as used.
