@@ -122,6 +122,11 @@ func TestGVisorKeepsMemory(t *testing.T) {
 	m.holdfast("workspace", "create", "again", "--from-save", "two")
 	m.count("again", 3)
 
+	out, _ := m.try("", "workspace", "create", "other", "--from-save", "two", "--env", "A=b")
+	m.contains(out, "the source is on gVisor")
+	m.createMachine("other", "--from-save", "two", "--env", "A=b") // as E2B does with a snapshot
+	m.count("other", 3)
+
 	m.holdfast("workspace", "stop", "again", "--files-only")
 	m.sh("again", "cat count", "holdfast: the workspace was restarted with all its files; earlier processes have ended\n3\n")
 }

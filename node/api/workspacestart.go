@@ -69,6 +69,9 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 	if err != nil {
 		return nil, err
 	}
+	if l.LeavesRuntime(req.Spec) {
+		return nil, invalidAt("body.spec.runtime", "is required: the source is on gVisor, and a new spec replaces all of the old one. Give the runtime and the image too, or change only limits with fork or start")
+	}
 	if inherits && req.Spec == nil {
 		p = s.inheritSpec(c, l, earlier, client.WorkspaceStart{})
 	} else {
@@ -79,7 +82,7 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 	}
 	s.adoptSpecLabels(l, req.Spec)
 	if req.Spec != nil && l.Create.Replaces != 0 {
-		l.Notice = "restarted with only the image, limits and grants given now; the previous ones are not kept"
+		l.Notice = workspace.JoinNotices("restarted with only the image, limits and grants given now; the previous ones are not kept", l.Notice)
 	}
 	id, err := s.changeID(c, in.Key, in.RawBody) // a retry may resolve From differently
 	if err != nil {
@@ -141,6 +144,7 @@ func (s *server) chooseFiles(ctx context.Context, c *call, req client.WorkspaceR
 	if source.Owner != c.Principal {
 		spec = nil
 	}
+	s.limitMemory(c, l, workspaceResource(source), false)
 	return spec, true, s.pipe.Check(c.Caller, "delete-workspace", workspaceResource(source))
 }
 

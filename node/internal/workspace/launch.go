@@ -28,7 +28,8 @@ type Launch struct {
 	Spec   *fsm.Spec
 	Notice string // for the caller
 
-	reserveDisk bool // its size was asked for
+	reserveDisk bool      // its size was asked for
+	earlier     *fsm.Spec // of the files' source, or nil
 }
 
 // FieldError refuses one field of a request.
@@ -41,6 +42,7 @@ func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 	l.Create.From = w.Blob
 	l.Create.Replaces = w.Task
 	l.Memory = w.State.Memory.Image()
+	l.earlier = w.Spec()
 	if w.State.Copy.ID != "" {
 		if l.InMemory && !w.State.InMemory {
 			return nil, &FieldError{"in_memory", "the workspace has files on disk: create another one from it"}
@@ -54,6 +56,7 @@ func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 	l.Create.From = source.Blob
 	l.Memory = source.State.Memory.Image()
+	l.earlier = source.Spec()
 	if !l.Options.SetLabels && len(source.State.Labels) > 0 {
 		l.Options.SetLabels = true
 		l.Options.Labels = source.State.Labels
@@ -70,6 +73,7 @@ func (l *Launch) FromSave(save fsm.WorkspaceSave) *fsm.Spec {
 		return nil
 	}
 	spec.Inputs = nil // the save has them
+	l.earlier = spec
 	return spec
 }
 
@@ -84,9 +88,9 @@ func specForLastSave(w fsm.WorkspaceRecord) *fsm.Spec {
 
 // UseSpec takes the spec of a request. diskGiven says whether that named a disk size.
 func (l *Launch) UseSpec(state *fsm.State, spec *fsm.Spec, diskGiven bool) {
-	if l.Memory != "" { // they would have the secrets of their own spec, and expect its image
+	if l.Memory != "" && !sameMachine(l.earlier, spec) {
 		l.Memory = ""
-		l.Notice = JoinNotices(l.Notice, "it starts without the saved processes, because it has a new spec")
+		l.Notice = JoinNotices(l.Notice, "it starts without the saved processes, because it has another runtime, image, user or credentials")
 	}
 	l.Spec = spec
 	l.reserveDisk = diskGiven
@@ -94,6 +98,19 @@ func (l *Launch) UseSpec(state *fsm.State, spec *fsm.Spec, diskGiven bool) {
 	if !diskGiven && Durable(state) {
 		spec.DiskBytes = 0 // a workspace has its own default
 	}
+}
+
+// sameMachine reports whether the processes of one spec can carry on under another.
+func sameMachine(a, b *fsm.Spec) bool {
+	if a == nil || a.Image == nil || b.Image == nil {
+		return false
+	}
+	return a.Runtime == b.Runtime && a.Image.Digest == b.Image.Digest && a.User == b.User && slices.Equal(a.Credentials, b.Credentials)
+}
+
+// LeavesRuntime reports whether a request's spec would take files off gVisor without saying so.
+func (l *Launch) LeavesRuntime(t *client.TaskSpec) bool {
+	return l.earlier != nil && l.earlier.Runtime != "" && t != nil && t.Runtime == ""
 }
 
 // Inherit takes an earlier spec, with another disk size unless that is 0.
