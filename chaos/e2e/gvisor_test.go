@@ -86,6 +86,7 @@ func TestGVisorOwnersSurvive(t *testing.T) {
 	if _, err := m.cl.ReadWorkspaceFile(client.AsUser(m.ctx, "ann"), "dev", "/answer"); err == nil {
 		t.Error("ann read root's file")
 	}
+	m.holdfast("run", "--runtime", "gvisor", "--image", "box:1", "--user", "ann", "--", "touch", "/work/mine")
 	out, _ = m.try("", "workspace", "exec", "native", "--user", "ann", "--", "true")
 	m.contains(out, "needs --runtime gvisor")
 }

@@ -72,5 +72,5 @@ func placeOf(field string) string {
 var sandboxPlaces = strings.NewReplacer(
 	"Limits.MemoryBytes", "resources.memory_bytes", "Limits.CPUMillis", "resources.cpu_millis", "Limits.PIDs", "resources.pids",
 	"Limits.TmpBytes", "resources.memory_bytes", "WorkDir", "work_dir", "Command", "command", "Env", "env",
-	"Mounts", "mounts", "Scratch", "scratch", ".Source", ".source", ".Target", ".target", ".Bytes", ".bytes", ".Inodes", ".inodes",
+	"Network", "network", "Mounts", "mounts", "Scratch", "scratch", ".Source", ".source", ".Target", ".target", ".Bytes", ".bytes", ".Inodes", ".inodes",
 )

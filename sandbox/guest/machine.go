@@ -3,6 +3,7 @@ package guest
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"sync"
@@ -23,14 +24,14 @@ type Machine struct {
 
 	mu       sync.Mutex // held while a process starts, so that it is not reaped before it is known
 	config   agent.Run
-	children map[int]chan unix.WaitStatus
+	children map[int]*Process
 	groups   groups
 	busy     bool          // there are other processes
 	changed  chan struct{} // closed and replaced when busy changes
 }
 
 func newMachine() *Machine {
-	m := &Machine{children: map[int]chan unix.WaitStatus{}, changed: make(chan struct{})}
+	m := &Machine{children: map[int]*Process{}, changed: make(chan struct{})}
 	m.stopping, m.stop = context.WithCancel(context.Background())
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, unix.SIGCHLD)
@@ -57,7 +58,7 @@ func (m *Machine) reap() {
 			m.setBusy(err != unix.ECHILD)
 			return
 		case m.children[pid] != nil && (status.Exited() || status.Signaled()):
-			m.children[pid] <- status
+			m.children[pid].exited <- status
 			delete(m.children, pid)
 		}
 	}
@@ -172,6 +173,9 @@ func (m *Machine) account(name string) (a sandbox.Account, home string, err erro
 		return a, "", err
 	case name != "":
 		a.User = sandbox.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
+	}
+	if max(a.UID, a.GID) > math.MaxUint16 {
+		return a, "", fmt.Errorf("the sandbox has no user or group ID above %d", math.MaxUint16)
 	}
 	for _, group := range found.Sgids {
 		a.Groups = append(a.Groups, uint32(group))

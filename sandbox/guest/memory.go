@@ -3,6 +3,7 @@ package guest
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,6 +47,18 @@ func (m *Machine) freeBytes() int64 {
 	return m.limits().MemoryBytes - usedKiB<<10
 }
 
+// noteKill tells the command that started a process why that ends.
+func (m *Machine) noteKill(pid int) {
+	m.memoryKills.Add(1)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.children {
+		if slices.Contains(members(p.group), pid) {
+			p.killed.Store(true)
+		}
+	}
+}
+
 func (m *Machine) killLargest() {
 	var largest, mostPages int
 	for _, pid := range allProcesses() {
@@ -59,7 +72,7 @@ func (m *Machine) killLargest() {
 	if largest == 0 {
 		return
 	}
-	m.memoryKills.Add(1)
+	m.noteKill(largest)
 	_ = unix.Kill(largest, unix.SIGKILL)
 	for deadline := time.Now().Add(releaseTime); m.freeBytes() <= 0 && time.Now().Before(deadline); {
 		time.Sleep(minGuardPause)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -34,6 +35,7 @@ type Process struct {
 	stdin       *os.File
 	outputs     []*os.File
 	killsBefore int64
+	killed      atomic.Bool // one of its processes, for memory
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -179,7 +181,7 @@ func (p *Process) result() sandbox.Result {
 	switch {
 	case p.timedOut():
 		return sandbox.Result{ExitCode: -1, Reason: sandbox.EndTimeout, Message: "the command timed out"}
-	case kills > 0 && (p.status.Signal() == unix.SIGKILL || res.ExitCode == 128+int(unix.SIGKILL)):
+	case p.killed.Load() && (p.status.Signal() == unix.SIGKILL || res.ExitCode == 128+int(unix.SIGKILL)):
 		message := fmt.Sprintf("the task's processes and files together reached its memory limit of %d MiB", limitMiB)
 		return sandbox.Result{ExitCode: -1, Reason: sandbox.EndOutOfMemory, Signal: "SIGKILL", Message: message}
 	case kills > 0: // a pipeline or a build tool may hide it

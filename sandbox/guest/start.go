@@ -147,7 +147,7 @@ func (p *Process) fork(c sandbox.Command, account sandbox.Account, streams []uin
 	if err != nil {
 		return errors.New(sandbox.ExecFailure(err))
 	}
-	m.children[p.pid] = p.exited
+	m.children[p.pid] = p
 	m.setBusy(true)
 	return nil
 }

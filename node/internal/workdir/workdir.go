@@ -93,6 +93,9 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	}
 	if a.Spec.Writable {
 		a.Sandbox.Overlay = &sandbox.Overlay{Volume: volume}
+		if a.Spec.Runtime != "" { // otherwise only root could write there
+			a.Sandbox.Overlay.Dirs = []string{Path}
+		}
 		if !hasFiles(a.Spec) { // the disk is for the root alone, and the image's working directory applies
 			a.OnFinish(func(_ context.Context, exit *worker.Exit) { noteFullDisk(a.Spec, volume, exit) })
 			return nil
