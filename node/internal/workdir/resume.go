@@ -76,7 +76,7 @@ func hideInLayers(volume, layer *os.Root, name string) error {
 		return nil // it covers the layer's already
 	}
 	if below, _ := layer.Lstat(name); err != nil && (below == nil || !below.IsDir()) {
-		return cmp.Or(volume.MkdirAll(path.Dir(name), 0o755), whiteOut(volume, name))
+		return whiteOut(volume, name)
 	}
 	if err := volume.MkdirAll(name, 0o755); err != nil {
 		return err
