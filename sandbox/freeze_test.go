@@ -107,7 +107,8 @@ func TestFreezeEndsByItself(t *testing.T) {
 		thaw, err = s.Freeze(v, time.Hour)
 		mustDo(t, err)
 		time.Sleep(stillFor) // for the writer to get stuck
-		s.Kill(EndCancelled)
+		r.Extend(2 * time.Second)
+		mustDo(t, r.launcher.hold(r.holdUntil.Load())) // Extend only queues it, and the node may be stopped at once
 		eventually(t, "the frozen sandbox ends", s.over)
 		if err := thaw(); !errors.Is(err, ErrFreezeInterrupted) {
 			t.Errorf("after a kill: %v", err)
@@ -184,6 +185,7 @@ func runFrozenNode(t *testing.T, file string) {
 	report.Guard = slices.DeleteFunc(childProcesses(), func(pid int) bool { return slices.Contains(others, pid) })[0]
 	time.Sleep(stillFor) // for the writer to get stuck
 	r.Extend(2 * time.Second)
+	mustDo(t, r.launcher.hold(r.holdUntil.Load())) // Extend only queues it, and the node may be stopped at once
 	mustDo(t, json.NewEncoder(os.Stdout).Encode(report))
 	for range 600 {
 		r.Extend(2 * time.Second)
