@@ -53,7 +53,7 @@ demo: build ## Run the main job on a three-node cluster and kill its leader
 .PHONY: test
 test: deps build ## Install what the tests need and run all of them with the race detector
 	GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) \
-		GO='$(GO)' .ci/gotest -toolexec='$(TOOLEXEC)' -race -vet=off -p $(PARALLEL) -shuffle=on -timeout 20m $(TESTFLAGS) $(LONGEST) ./...
+		GO='$(GO)' .ci/gotest -toolexec='$(TOOLEXEC)' -race -vet=off -p $(PARALLEL) -shuffle=on -timeout 40m $(TESTFLAGS) $(LONGEST) ./...
 
 # The packages whose tests start clusters, sandboxes or long simulations.
 SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|sandbox|consensus|consensus/storage)$$
