@@ -100,7 +100,7 @@ inspect)
   flag() { if "$@"; then echo true; else echo false; fi; }
   cat <<END
 {"Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
-"LacksE2fsprogs": $(flag lacks_e2fsprogs), "GVisor": "$(grep -sxE '[0-9a-f]+' $gvisor/CHECKSUM || true)",
+"LacksE2fsprogs": $(flag lacks_e2fsprogs), "GVisor": "$([ ! -f $gvisor/CHECKSUM ] || cat $gvisor/CHECKSUM)",
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
 "Drained": $(flag test -f $data/deploy-drained), "Unverified": $(flag test -f $data/deploy-unverified),
 "Certificate": "$(encoded $data/node.crt)", "Config": "$(encoded $data/config.yaml)"}
