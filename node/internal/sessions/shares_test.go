@@ -15,7 +15,7 @@ import (
 // guards P10: each operation asks for its turn before it touches the sandbox, which this target lacks.
 func TestHeavyOperationsHaveAShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in := &target{Attempt: new(attempt.Attempt), pools: newPools(0), commands: semaphore.NewWeighted(0), ports: semaphore.NewWeighted(0)}
+		in := &target{Attempt: new(attempt.Attempt), resources: &resources{pools: newPools(0), commands: semaphore.NewWeighted(0), ports: semaphore.NewWeighted(0)}}
 		in.Spec = &fsm.Spec{}
 		for _, pool := range []*share.Pool{in.pools.listings, in.pools.archives, in.pools.watches} {
 			for err := error(nil); err == nil; {
@@ -25,7 +25,7 @@ func TestHeavyOperationsHaveAShare(t *testing.T) {
 		for _, req := range []Request{
 			{Op: OpList}, {Op: OpProcesses}, {Op: OpRead, Archive: true}, {Op: OpWrite, Archive: true}, {Op: OpWatch}, {Op: OpConnect},
 		} {
-			if err := in.operate(t.Context(), req, nil); !isOverloaded(err) {
+			if _, err := in.operate(t.Context(), req, nil); !isOverloaded(err) {
 				t.Errorf("operation %d: %v", req.Op, err)
 			}
 		}
