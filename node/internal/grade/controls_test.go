@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -138,6 +139,7 @@ func TestEveryCheckCanFail(t *testing.T) {
 		fails(id, evidence, grade.Weakness{})
 		must(c.Admin.ChangeSettings(ctx, client.SettingsChange{Unset: []string{name}}))
 	}
+	nativeWorkUnderTheRule(t, c, fails)
 	missingAuthControls(t, c, fails, withSetting)
 	missingAPIControls(t, c, fails, withSetting)
 	missingIsolationControls(t, c, fails, withSetting)
@@ -226,6 +228,22 @@ func missingAPIControls(t *testing.T, c *cluster, fails failsFunc, withSetting s
 	}))
 	fails("openapi", "not documented", rewriteResponse("openapi", `"/v1/seal"`, `"/v1/other"`))
 	fails("openapi", "undocumented route", admit("/debug/", 404))
+}
+
+// nativeWorkUnderTheRule requires gVisor while a native task runs.
+func nativeWorkUnderTheRule(t *testing.T, c *cluster, fails failsFunc) {
+	ctx := t.Context()
+	task := must(c.Admin.Submit(ctx, client.TaskSpec{Command: []string{"sleep", "600"}}))
+	nodetest.Eventually(t, func() error {
+		if state := must(c.Admin.Get(ctx, task.ID)).State; state != "running" {
+			return fmt.Errorf("the task is %s", state)
+		}
+		return nil
+	})
+	must(c.Admin.SetPolicy(ctx, `forbid (principal in Tenant::"default", action == Action::"use", resource == Runtime::"native");`))
+	fails("runtime", "namespace default must use gVisor", grade.Weakness{})
+	must(c.Admin.SetPolicy(ctx, ""))
+	must(c.Admin.Cancel(ctx, task.ID))
 }
 
 func missingIsolationControls(t *testing.T, c *cluster, fails failsFunc, withSetting settingFunc) {

@@ -28,10 +28,11 @@ func checkRuntime(p *probe) string {
 			}
 		}
 	}
+	evidence := requireRuntime(state.Policy(), namespaces, running)
 	if !installed {
 		notApplicable("no node has gVisor, so all work shares its node's kernel")
 	}
-	return requireRuntime(state.Policy(), namespaces, running)
+	return evidence
 }
 
 // requireRuntime says where submitters must use gVisor, and fails for work that predates that rule.
