@@ -107,8 +107,7 @@ func TestFreezeEndsByItself(t *testing.T) {
 		thaw, err = s.Freeze(v, time.Hour)
 		mustDo(t, err)
 		time.Sleep(stillFor) // for the writer to get stuck
-		r.Extend(2 * time.Second)
-		mustDo(t, r.launcher.hold(r.holdUntil.Load())) // Extend only queues it, and the node may be stopped at once
+		s.Kill(EndCancelled)
 		eventually(t, "the frozen sandbox ends", s.over)
 		if err := thaw(); !errors.Is(err, ErrFreezeInterrupted) {
 			t.Errorf("after a kill: %v", err)
