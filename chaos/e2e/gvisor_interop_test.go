@@ -80,7 +80,7 @@ func TestInteropGVisorPrograms(t *testing.T) {
 		{`echo "deb [trusted=yes] file:/work/repo ./" >/etc/apt/sources.list; apt-get update
 			DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends openssh-server gdb strace docker.io busybox-static`, "Setting up docker.io"},
 		{`useradd -m ann; echo 'ann ALL=NOPASSWD: ALL' >/etc/sudoers.d/ann; su ann -c 'id -un; sudo id -un' | xargs`, "ann root"},
-		{`service ssh start; su ann -c 'cd; ssh-keygen -qN "" -f .ssh/id_rsa; cp .ssh/id_rsa.pub .ssh/authorized_keys
+		{`service ssh start; su ann -c 'cd; mkdir .ssh; ssh-keygen -qN "" -f .ssh/id_rsa; cp .ssh/id_rsa.pub .ssh/authorized_keys
 			ssh -o StrictHostKeyChecking=no 127.0.0.1 echo signed in'`, "signed in"},
 		{`strace -e trace=exit_group true 2>&1`, "exit_group(0)"},
 		{`gdb -batch -ex 'set breakpoint pending on' -ex 'break exit' -ex run /bin/true`, "Breakpoint 1, "},
