@@ -17,7 +17,7 @@ func TestInputsHaveAShareOfTheDisk(t *testing.T) {
 	input := func(namespace, key string, mib int64) copystore.Input {
 		return copystore.Input{Namespace: namespace, Key: key, Size: mib << 20, Unpack: func(*os.Root, func(int64) error) error { return nil }}
 	}
-	if _, release, err := d.shareInput(t.Context(), input("a", "trial", 1), false); errors.Is(err, copystore.ErrNoLayers) {
+	if _, release, err := d.shareInput(t.Context(), input("a", "trial", 1), false); errors.Is(err, copystore.ErrNoLayers) && os.Getenv("CI") != "true" {
 		t.Skip(err)
 	} else if err == nil {
 		release()

@@ -14,7 +14,7 @@ import (
 func inputStore(t *testing.T, dir string) *Store {
 	t.Helper()
 	s := New(dir, diskspace.New(dir))
-	if !s.canLayer() {
+	if !s.canLayer() && os.Getenv("CI") != "true" {
 		t.Skip("the temporary directory cannot hold layers")
 	}
 	if err := s.CleanUp(); err != nil {
