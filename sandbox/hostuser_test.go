@@ -86,10 +86,10 @@ func TestHostUserWritesSharedDirectories(t *testing.T) {
 
 func TestHostUserWithVolumesAndOtherGrants(t *testing.T) {
 	r := hostUserRuntime(t)
-	spec := writable(t, shell(`echo a > /new && echo b >> /work/shared && echo c > /own/new && echo d > /lab/new`))
+	spec := writable(t, shell(`echo a > /new && echo b >> /work/input && echo c > /own/new && echo d > /lab/new`))
 	spec.Volume = spec.Overlay.Volume
 	spec.Volume.target = "/work"
-	spec.VolumeLayers = []string{layerWith(t, "shared", "a\n")}
+	spec.VolumeLayers = []string{layerWith(t, "input", "a\n")}
 	spec.Mounts = []Mount{
 		{Source: hostDir(t, 1234, 0o700, 0o600), Target: "/own", Writable: true},
 		{Source: rootsDir(t, 0, 0o777), Target: "/lab", Writable: true, HostUser: labRunner},
