@@ -65,7 +65,8 @@ func (s *server) runAgain(ctx context.Context, c *call, id, key string, req *cli
 		return nil, p
 	}
 	rerun := fsm.PlanRerun(s.host.State.View(), &j, cmd)
-	if cmd.Specs, p = revisedSpecs(&j, cmd, rerun, req, prefix); p != nil {
+	cmd.Specs, p = revisedSpecs(&j, cmd, rerun, req, prefix)
+	if p != nil {
 		return nil, p
 	}
 	if p := s.readmitRerun(c, &j, rerun, cmd.Specs); p != nil {

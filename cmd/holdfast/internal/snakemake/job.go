@@ -62,7 +62,8 @@ func ReadJob(dir, file string) (*Job, error) {
 		}
 	}
 	var inside bool
-	if j.path, inside = j.local(file); !inside {
+	j.path, inside = j.local(file)
+	if !inside {
 		return nil, fmt.Errorf("%s is outside the current directory, which must be the workflow's", file)
 	}
 	return j, nil
