@@ -27,6 +27,9 @@ const ClusterTrustALPN = "holdfast-cluster-ca"
 // ErrUntrusted is wrapped by every refusal of a server's certificate.
 var ErrUntrusted = errors.New("the server is not a node of the trusted cluster")
 
+// ErrNoTrustAnchor means that neither a CA pin nor a CA certificate was given. It wraps ErrConfig.
+var ErrNoTrustAnchor = fmt.Errorf("%w: no trust anchor: give the cluster's CA pin (sha256:...) or its certificate", ErrConfig)
+
 // TLSConfig returns a client's TLS configuration that trusts the nodes of one
 // cluster: by the pin of its CA ("sha256:<hex>" of the SubjectPublicKeyInfo),
 // by the CA's certificate in PEM, or, if both are given, by both.
@@ -41,7 +44,7 @@ func TLSConfig(caPin string, caPEM []byte) (*tls.Config, error) {
 
 func tlsConfig(caPin string, caPEM []byte, now func() time.Time) (*tls.Config, error) {
 	if caPin == "" && len(caPEM) == 0 {
-		return nil, fmt.Errorf("%w: no trust anchor: give the cluster's CA pin (sha256:...) or its certificate", ErrConfig)
+		return nil, ErrNoTrustAnchor
 	}
 	v := &verifier{now: now}
 	if caPin != "" {

@@ -73,6 +73,9 @@ func Read(name string, r io.Reader, limit int) ([]byte, error) {
 	return text, nil
 }
 
+// ErrNUL is wrapped by the error for a file that has a NUL byte.
+var ErrNUL = errors.New("NUL byte: the file is binary, UTF-32 or a mix of encodings; save it as UTF-8")
+
 // checkText rejects binary data and unknown encodings in text that starts at line.
 func checkText(text []byte, line int) error {
 	for l := range bytes.Lines(text) {
@@ -80,7 +83,7 @@ func checkText(text []byte, line int) error {
 			return errorAt(line, "", "invalid UTF-8: the encoding may be Latin-1 or Windows-1252; save the file as UTF-8")
 		}
 		if bytes.IndexByte(l, 0) >= 0 {
-			return errorAt(line, "", "NUL byte: the file is binary, UTF-32 or a mix of encodings; save it as UTF-8")
+			return &Error{Line: line, Err: ErrNUL}
 		}
 		line++
 	}

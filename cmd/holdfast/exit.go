@@ -130,7 +130,7 @@ func (a *app) hint(err error) string {
 		return "With --system-roots, connect by a name in the node's tls.cert_file. On Linux, SSL_CERT_FILE names a private root."
 	case errors.Is(err, client.ErrUntrusted):
 		return "Compare the CA pin with the output of 'holdfast cluster status' on a node, and correct the profile or HOLDFAST_CA_PIN.\n" + proxyTrustHint
-	case errors.Is(err, client.ErrConfig) && strings.Contains(err.Error(), "no trust anchor"):
+	case errors.Is(err, client.ErrNoTrustAnchor):
 		return "Ask an admin for the cluster's ca.crt or its pin, and pass --ca-cert or --ca-pin.\n" +
 			"--addr or HOLDFAST_ADDR alone does not use the current profile; add --profile NAME to use that profile's CA.\n" + proxyTrustHint
 	case client.IsUnauthenticated(err):

@@ -42,7 +42,7 @@ func (a *app) readJobText(path string) (text []byte, err error) {
 // readArrayLines returns the lines of a file that are not blank.
 func (a *app) readArrayLines(path string) (lines []string, err error) {
 	text, err := a.readJobText(path)
-	if err != nil && strings.Contains(err.Error(), "NUL byte") {
+	if errors.Is(err, textfile.ErrNUL) {
 		return nil, usagef("%w\nIf NUL separates the items, as from find -print0, give the list to --each-line with --null", err)
 	}
 	for line := range strings.SplitSeq(string(text), "\n") {
