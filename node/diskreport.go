@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/client"
 	"holdfast/client/units"
 	"holdfast/consensus"
@@ -30,19 +32,23 @@ const (
 func (n *Node) watchDisk(ctx context.Context) {
 	var told fsm.NodeDisk
 	var resendAt time.Time
-	for retry := diskMinGap; ; {
+	retries := backoff.Backoff{Min: diskMinGap, Max: diskResend}
+	for {
 		pause := diskPoll
 		if u, ok := n.disk.Measure(); ok {
 			d := fsm.NodeDisk{Node: fsm.NodeID(n.id), TotalBytes: u.TotalBytes, FreeBytes: u.FreeBytes, TaskBytes: u.TaskBytes, Low: u.Low, Full: u.Full}
-			if diskChanged(told, d) || time.Now().After(resendAt) {
-				if err := n.reportDisk(ctx, d); err == nil {
-					retry = diskResend
-				} else if diskChanged(told, d) {
-					retry = diskMinGap
-				} else {
-					retry = min(2*retry, diskResend)
+			changed := diskChanged(told, d)
+			if changed {
+				retries.Reset()
+			}
+			if changed || time.Now().After(resendAt) {
+				resend := diskResend
+				if err := n.reportDisk(ctx, d); err != nil {
+					resend = retries.Duration()
 				}
-				told, resendAt, pause = d, time.Now().Add(retry), min(pause, retry)
+				told = d
+				resendAt = time.Now().Add(resend)
+				pause = min(pause, resend)
 			}
 		}
 		select {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jpillora/backoff"
+
 	"holdfast/transport"
 )
 
@@ -187,7 +189,9 @@ func (u *Uplink) callers() map[string]string {
 }
 
 func (u *Uplink) poll(ctx context.Context, t target, responses chan<- response) {
-	for pause := pollPause; ; {
+	pauses := backoff.Backoff{Min: pollPause, Max: locateTimeout}
+	pause := pauses.Duration()
+	for {
 		roster, err := u.cfg.Ask(ctx, t.id, t.addr)
 		select {
 		case responses <- response{t, roster, err}:
@@ -195,7 +199,7 @@ func (u *Uplink) poll(ctx context.Context, t target, responses chan<- response) 
 			return
 		}
 		if err != nil {
-			pause *= 2 // each retry may cost the server a handshake
+			pause = pauses.Duration() // each retry may cost the server a handshake
 		}
 		select {
 		case <-time.After(pause):
