@@ -124,16 +124,18 @@ func TestSessionsAreShared(t *testing.T) {
 		for range 40 {
 			processStart(t, flood, "dev", client.ProcessRequest{}, "exec sleep 600")
 		}
+		silent := processStart(t, flood, "dev", client.ProcessRequest{}, "exec sleep 600")
+		path := "/v1/workspaces/dev/processes/" + silent.ID + "/output"
+		if opened := shareStreams(t, server, token, path, 248, time.Minute); opened != 248 {
+			t.Fatalf("%d streams were opened", opened)
+		}
+		// These come last. The server drops a stalled stream after a while, and its yes
+		// would then take the CPU from everything else.
 		for range 8 {
 			loud := processStart(t, flood, "dev", client.ProcessRequest{}, "exec yes")
 			if shareStreams(t, server, token, "/v1/workspaces/dev/processes/"+loud.ID+"/output", 1, time.Minute) != 1 {
 				t.Fatal("a stream was not opened")
 			}
-		}
-		silent := processStart(t, flood, "dev", client.ProcessRequest{}, "exec sleep 600")
-		path := "/v1/workspaces/dev/processes/" + silent.ID + "/output"
-		if opened := shareStreams(t, server, token, path, 248, time.Minute); opened != 248 {
-			t.Fatalf("%d streams were opened", opened)
 		}
 		if shareStreams(t, server, token, path, 1, 300*time.Millisecond) != 0 {
 			t.Error("a namespace got more than 256 streams")
