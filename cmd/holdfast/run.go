@@ -233,8 +233,8 @@ func selfFailed(ctx context.Context, err error) error {
 // other wrappers send theirs to the process and to its group.
 const echo = 300 * time.Millisecond
 
-// cancelOnInterrupt cancels the task at the first signal and calls leave at
-// the second. The returned function ends it.
+// cancelOnInterrupt cancels the task at the first signal. It calls leave at the second,
+// or if the task cannot be cancelled. The returned function ends it.
 func (a *app) cancelOnInterrupt(ctx context.Context, cl *client.Client, id string, leave func()) (stop func()) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -249,7 +249,8 @@ func (a *app) cancelOnInterrupt(ctx context.Context, cl *client.Client, id strin
 		a.note("cancelling task %s; interrupt again to exit without waiting", id)
 		wg.Go(func() {
 			if _, err := cl.Cancel(ctx, id); err != nil && !client.IsConflict(err) && ctx.Err() == nil {
-				a.warn("%v", err)
+				a.warn("%v\nTask %s may still run: holdfast cancel %[2]s", err, id)
+				leave()
 			}
 		})
 		first := time.Now()
