@@ -72,7 +72,13 @@ func (c *Client) Policy(ctx context.Context, opts ...CallOption) (*Policy, error
 
 // SetPolicy replaces the cluster's own rules of what specs may be granted.
 func (c *Client) SetPolicy(ctx context.Context, text string, opts ...CallOption) (*Policy, error) {
-	return mutateAs[Policy](ctx, c, "set the policy", http.MethodPost, "/v1/policy", PolicyRequest{text}, opts)
+	return mutateAs[Policy](ctx, c, "set the policy", http.MethodPost, "/v1/policy", PolicyRequest{Text: text}, opts)
+}
+
+// EditPolicy is SetPolicy for a text that was derived from read. It fails with a conflict
+// if the rules have changed since then. Below feature level 4, that is not detected.
+func (c *Client) EditPolicy(ctx context.Context, read *Policy, text string, opts ...CallOption) (*Policy, error) {
+	return mutateAs[Policy](ctx, c, "set the policy", http.MethodPost, "/v1/policy", PolicyRequest{Text: text, IfDigest: read.Digest}, opts)
 }
 
 func nodePath(id string) string { return "/v1/nodes/" + url.PathEscape(id) }

@@ -122,11 +122,15 @@ type Policy struct {
 	BuiltIn string `json:"built_in" doc:"Built-in rules, which always apply"`
 	Warning string `json:"warning,omitempty" doc:"A stored rule that does not do what it appears to"`
 	Index   uint64 `json:"index"`
+
+	Digest string `json:"digest,omitempty" doc:"Identifies the custom rules, for if_digest; from feature level 4"`
 }
 
 // PolicyRequest replaces the cluster's own rules.
 type PolicyRequest struct {
 	Text string `json:"text" maxLength:"65536" doc:"Custom rules; if empty, only the built-in rules apply"`
+
+	IfDigest string `json:"if_digest,omitempty" doc:"Refuse the change unless the current rules have this digest"`
 }
 
 // TokenList is every token.

@@ -1,6 +1,10 @@
 package fsm
 
-import "fmt"
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+)
 
 // cluster is the cluster's identity, settings, feature level and policy.
 type cluster struct {
@@ -67,6 +71,9 @@ func (m *machine) applySetFeatureLevel(e *envelope) (Result, error) {
 
 // applySetPolicy replaces the rules of what specs may be granted.
 func (m *machine) applySetPolicy(c *SetPolicy) Result {
+	if c.IfDigest != "" && c.IfDigest != PolicyDigest(m.cluster.Policy) {
+		return refuse(CodeConflict, "the policy has changed since it was read: read it again, and repeat the edit")
+	}
 	m.cluster.Policy = c.Text
 	m.recordPolicy(m.Principal(), "")
 	m.changes = append(m.changes, Change{Kind: ChangeCluster})
@@ -74,8 +81,21 @@ func (m *machine) applySetPolicy(c *SetPolicy) Result {
 }
 
 func (c *SetPolicy) validate() error {
-	return validateText("policy", c.Text, 0, MaxPolicyBytes)
+	return cmp.Or(validateText("policy", c.Text, 0, MaxPolicyBytes), validateText("digest", c.IfDigest, 0, maxNameBytes))
 }
+
+// PolicyDigestLevel is the feature level of SetPolicy.IfDigest.
+const PolicyDigestLevel = 4
+
+func (c *SetPolicy) featureLevel() uint32 {
+	if c.IfDigest != "" {
+		return PolicyDigestLevel
+	}
+	return BaseFeatureLevel
+}
+
+// PolicyDigest identifies the text of a policy.
+func PolicyDigest(text string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text))) }
 
 func checkSetFeatureLevel(body []byte) error {
 	var c SetFeatureLevel

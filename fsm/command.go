@@ -192,6 +192,8 @@ type SetFeatureLevel struct {
 // are a text: node/policy gives it a meaning, and checks it before it is proposed.
 type SetPolicy struct {
 	Text string `cbor:"1,keyasint,omitempty"` // at most MaxPolicyBytes; empty = the built-in rules alone
+
+	IfDigest string `cbor:"2,keyasint,omitempty"` // refuse unless this is the PolicyDigest of the current rules
 }
 
 // Code is the outcome of one command.

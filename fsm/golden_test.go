@@ -57,7 +57,7 @@ func goldenBodies(t testing.TB) map[CommandType]any {
 		CmdAdmitNode:       &AdmitNode{"tok", [32]byte{1, 2, 3}, "n2"},
 		CmdInitCluster:     &InitCluster{"c1", []byte{1}, []byte{2}, "n1", Settings{10, 20, 30}},
 		CmdSetFeatureLevel: &SetFeatureLevel{1},
-		CmdSetPolicy:       &SetPolicy{"forbid (principal, action, resource);"},
+		CmdSetPolicy:       &SetPolicy{Text: "forbid (principal, action, resource);"},
 	}
 }
 

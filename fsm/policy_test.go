@@ -42,6 +42,16 @@ func TestPolicyIsBounded(t *testing.T) {
 	}
 }
 
+func TestPolicyEditNeedsTheRulesThatItRead(t *testing.T) {
+	r := newLatestRig(t, Limits{})
+	read := PolicyDigest("")
+	r.ok(CmdSetPolicy, SetPolicy{Text: "first", IfDigest: read})
+	if res := r.do(CmdSetPolicy, SetPolicy{Text: "second", IfDigest: read}); res.Code != CodeConflict || r.s.Policy() != "first" {
+		t.Errorf("an edit of rules that were replaced: %s, now %q", res.Code, r.s.Policy())
+	}
+	r.ok(CmdSetPolicy, SetPolicy{Text: "second", IfDigest: PolicyDigest("first")})
+}
+
 // A restored snapshot brings its policy to a cluster without one, and takes
 // nobody's away: rules that forbid would be gone without a word.
 func TestPortablePolicy(t *testing.T) {

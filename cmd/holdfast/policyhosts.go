@@ -30,8 +30,21 @@ still wins. To take a rule back, use 'policy rollback', or 'policy show' and 'po
 	return c
 }
 
-// permitHosts adds the rules that the policy lacks.
-func (a *app) permitHosts(ctx context.Context, cl *client.Client, hosts []string, everywhere bool) (*client.Policy, error) {
+// maxPolicyEdits bounds how often permitHosts starts over because of others' edits.
+const maxPolicyEdits = 10
+
+// permitHosts adds the rules that the policy lacks, and loses no concurrent edit.
+func (a *app) permitHosts(ctx context.Context, cl *client.Client, hosts []string, everywhere bool) (policy *client.Policy, err error) {
+	for range maxPolicyEdits {
+		policy, err = a.addHostRules(ctx, cl, hosts, everywhere)
+		if !client.IsConflict(err) {
+			break
+		}
+	}
+	return policy, err
+}
+
+func (a *app) addHostRules(ctx context.Context, cl *client.Client, hosts []string, everywhere bool) (*client.Policy, error) {
 	cfg, err := a.clientConfig()
 	if err != nil {
 		return nil, err
@@ -56,7 +69,7 @@ func (a *app) permitHosts(ctx context.Context, cl *client.Client, hosts []string
 	if len(added) == 0 {
 		return current, nil
 	}
-	changed, err := cl.SetPolicy(ctx, strings.TrimLeft(text, "\n")+"\n")
+	changed, err := cl.EditPolicy(ctx, current, strings.TrimLeft(text, "\n")+"\n")
 	if err != nil {
 		return nil, locateInRules(err, "the new rules")
 	}

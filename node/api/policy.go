@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -25,7 +23,7 @@ func (s *server) registerPolicy() {
 		summary:     "Replace the custom rules of the grant policy",
 		description: "Takes effect on each node as it applies the change. Rules with syntax errors or unknown names are rejected. Tasks already submitted are not affected.",
 		maxBody:     6*fsm.MaxPolicyBytes + 1<<10, body: client.PolicyRequest{},
-		problems: []string{client.CodeUnavailable},
+		problems: []string{client.CodeConflict, client.CodeUnavailable},
 	}, s.setPolicy)
 }
 
@@ -39,6 +37,9 @@ func (s *server) getPolicy(ctx context.Context, _ *call, in *readInput) (*reply[
 
 func (s *server) policy(fresh Freshness, text string) *reply[client.Policy] {
 	p := client.Policy{Text: text, BuiltIn: s.cfg.Grants.BuiltIn(), Index: fresh.Index}
+	if s.host != nil && s.host.State.RequireLevel(fsm.PolicyDigestLevel, "").Code == fsm.OK {
+		p.Digest = fsm.PolicyDigest(text)
+	}
 	if g, ok := s.cfg.Grants.(interface{ Warning(text string) string }); ok {
 		p.Warning = g.Warning(text)
 	}
@@ -61,11 +62,11 @@ func (s *server) setPolicy(ctx context.Context, c *call, in *bodyInput) (*reply[
 			return nil, p
 		}
 	}
-	c.target = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(req.Text)))
+	c.target = fsm.PolicyDigest(req.Text)
 	revived := revivedUsers(s.cfg.Backend.State().Policy(), req.Text)
 	// Applied here first: whoever sets rules and tries them at the same node must
 	// find them in force.
-	index, _, err := s.proposeChange(ctx, c, fsm.CmdSetPolicy, in.Key, fsm.SetPolicy{Text: req.Text})
+	index, _, err := s.proposeChange(ctx, c, fsm.CmdSetPolicy, in.Key, fsm.SetPolicy{Text: req.Text, IfDigest: req.IfDigest})
 	if err != nil {
 		return nil, err
 	}
