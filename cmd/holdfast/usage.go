@@ -22,8 +22,9 @@ counts every attempt, also of tasks that have since been archived or deleted.
 A period is whole days in UTC, up to 400 days back.
 
 CPU is in CPU hours, and the rest in GiB hours. Used memory is each attempt's
-peak, multiplied by its time. An attempt that still runs, or was lost with its
-node, counts only as reserved. Stored files belong to a namespace, not a user.`,
+peak, multiplied by its time. An attempt that still runs, or was lost before its
+node could report, counts only as reserved. Stored files belong to a namespace,
+not a user.`,
 		Example: `  holdfast usage
   holdfast usage --since 7d --by namespace --all-namespaces
   holdfast usage --since 2026-01-01 --until 2026-01-31 --csv >january.csv`,
