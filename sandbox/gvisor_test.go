@@ -6,6 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/agent"
 )
 
 func TestGVisorVersionIsTheOneThatIsBuilt(t *testing.T) {
@@ -34,6 +39,27 @@ func TestStampTellsWhatChanged(t *testing.T) {
 		}
 		if err := g.checkStamp(dir); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want an error about %q", err, want)
+		}
+	}
+}
+
+func TestGuestsCauseOfDeath(t *testing.T) {
+	const killed = uint32(unix.SIGKILL)
+	for name, c := range map[string]struct {
+		exit *agent.Exit
+		why  EndReason
+		use  cgroup.Usage
+		want EndReason
+	}{
+		"its command at the limit":          {exit: &agent.Exit{Status: killed, MemoryKills: 1}, want: EndOutOfMemory},
+		"a child at the limit, and success": {exit: &agent.Exit{MemoryKills: 1}, want: EndExit},
+		"the whole sandbox at the limit":    {use: cgroup.Usage{OOMKills: 1}, want: EndOutOfMemory},
+		"the machine out of memory":         {use: cgroup.Usage{OOMKills: 1, HostOOM: true}, want: EndLost},
+		"gone without a report":             {want: EndLost},
+		"a timeout after a child's kill":    {exit: &agent.Exit{Status: killed, MemoryKills: 1}, why: EndTimeout, want: EndTimeout},
+	} {
+		if got := new(Guest).judge(c.exit, c.why, c.use); got.Reason != c.want {
+			t.Errorf("%s: %+v, want %s", name, got, c.want)
 		}
 	}
 }
