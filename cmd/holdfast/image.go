@@ -37,6 +37,9 @@ func imageFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	user := f.String("user", "", "USER[:GROUP] to run as with --writable, by name or number (default the image's, or root)")
 	runtime := f.String("runtime", "", "native, or gvisor for a kernel of its own with real root; needs --image (default native)")
 	return func(t *client.TaskSpec) error {
+		if *runtime == client.RuntimeGVisor && f.Changed("writable") && !*writable {
+			return usagef("--runtime gvisor always has a writable root: leave out --writable=false, or use the native runtime")
+		}
 		t.Runtime = *runtime
 		t.Writable, t.User = *writable, *user
 		t.Image, t.ImageSecret, t.NoEntrypoint = *image, *secret, *noEntrypoint
