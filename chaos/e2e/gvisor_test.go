@@ -80,6 +80,8 @@ func TestGVisorOwnersSurvive(t *testing.T) {
 	save := strings.TrimSpace(m.holdfast("workspace", "save", "dev"))
 	m.holdfast("workspace", "create", "native", "--image", "box:1", "--writable", "--from", save)
 	m.sh("native", "echo >>big; stat -c %u big", "0\n")
+	m.holdfast("workspace", "save", "native", "--name", "native")
+	m.contains(m.holdfast("workspace", "create", "bare", "--from-save", "native", "--env", "A=b"), "lacks the save's image")
 
 	out, _ := m.try("", "workspace", "exec", "dev", "--user", "ann", "--", "sh", "-c", "echo $HOME; cat /answer")
 	m.contains(out, "/home/ann", "Permission denied")
@@ -89,6 +91,8 @@ func TestGVisorOwnersSurvive(t *testing.T) {
 	m.holdfast("run", "--runtime", "gvisor", "--image", "box:1", "--user", "ann", "--", "touch", "/work/mine")
 	out, _ = m.try("", "workspace", "exec", "native", "--user", "ann", "--", "true")
 	m.contains(out, "needs --runtime gvisor")
+	out, _ = m.try("", "run", "--runtime", "gvisor", "--image", "box:1", "--writable=false", "--", "true")
+	m.contains(out, "always has a writable root")
 }
 
 func TestGVisorKeepsMemory(t *testing.T) {
@@ -127,6 +131,9 @@ func TestGVisorKeepsMemory(t *testing.T) {
 	m.contains(out, "the source is on gVisor")
 	m.createMachine("other", "--from-save", "two", "--env", "A=b") // as E2B does with a snapshot
 	m.count("other", 3)
+	m.ok(os.WriteFile(m.dir+"/new", nil, 0o644))
+	out = m.holdfast("workspace", "create", "changed", "--from-save", "two", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB", "--input", "new")
+	m.contains(out, "without the saved processes")
 
 	m.holdfast("workspace", "stop", "again", "--files-only")
 	m.sh("again", "cat count", "holdfast: the workspace was restarted with all its files; earlier processes have ended\n3\n")

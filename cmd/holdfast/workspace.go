@@ -85,7 +85,7 @@ saved files of the same name.`,
 	f.Lookup("disk").Usage = "reserve this much space for its files (default up to 8GiB, not reserved)"
 	f.Lookup("work-dir").Usage = "working directory of commands (default /work)"
 	from := f.String("from", "", "start from a save: its digest, or a workspace's name for its last")
-	fromSave := f.String("from-save", "", "start from a named save, with its image, limits and grants unless you give any")
+	fromSave := f.String("from-save", "", "start from a named save, with its image, limits and grants unless you give any other setting")
 	template := f.String("template", "", "start with a template's files, image, limits and grants; other flags override them")
 	inMemory := f.Bool("in-memory", false, "keep its files off the node's disk; a restart then loses unsaved changes")
 	keepTmp := f.Bool("keep-tmp", false, "keep and save /tmp too, instead of emptying it at each start")

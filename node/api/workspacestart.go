@@ -81,14 +81,28 @@ func (s *server) createWorkspace(ctx context.Context, c *call, in *bodyInput) (*
 		return nil, p
 	}
 	s.adoptSpecLabels(l, req.Spec)
-	if req.Spec != nil && l.Create.Replaces != 0 {
-		l.Notice = workspace.JoinNotices("restarted with only the image, limits and grants given now; the previous ones are not kept", l.Notice)
+	if req.Spec != nil {
+		noteReplacedSpec(l, earlier, req.Spec)
 	}
 	id, err := s.changeID(c, in.Key, in.RawBody) // a retry may resolve From differently
 	if err != nil {
 		return nil, err
 	}
 	return s.submitLaunch(ctx, c, id, l)
+}
+
+// noteReplacedSpec says what a launch loses by having a spec of its own. earlier may be nil.
+func noteReplacedSpec(l *workspace.Launch, earlier *fsm.Spec, given *client.TaskSpec) {
+	switch {
+	case l.Create.Replaces != 0:
+		l.Notice = workspace.JoinNotices("restarted with only the image, limits and grants given now; the previous ones are not kept", l.Notice)
+	case earlier != nil && earlier.Image != nil && given.Image == "":
+		l.Notice = workspace.JoinNotices("it lacks the save's image, limits and grants, because a new spec replaces all of the old one", l.Notice)
+	}
+	if l.Memory != "" && len(given.Inputs) > 0 {
+		l.Memory = ""
+		l.Notice = workspace.JoinNotices(l.Notice, "it starts without the saved processes, because inputs change its files")
+	}
 }
 
 // adoptSpecLabels gives a workspace the labels of its spec, unless the request has
