@@ -14,7 +14,9 @@ TESTFLAGS   ?=
 PARALLEL    ?= 3
 # Left alone, every program with the race detector sleeps for a second before it
 # ends: each test binary, each node and each command that the tests run.
-GORACE      ?= atexit_sleep_ms=0
+# It also remaps the shadow memory of each large buffer, which costs more in page
+# faults than clearing it does.
+GORACE      ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=67108864
 # A fifth of the compiler's time is garbage collection. The tests keep the default.
 TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 # An emulated processor takes ten times as long: by default, what cgroups are for.
