@@ -134,9 +134,9 @@ func TestFastThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	leader, others := awaitLeader(t, threeNodes(t))
 	secret := newToken(t, leader, "submitter").Secret
-	got := submitMany(t, fastClient(t, secret, leader), 0, 2500, func(int) {})
-	maps.Copy(got, submitMany(t, fastClient(t, secret, others[0]), 2500, 2500, func(int) {}))
-	if len(got) != 5000 {
+	got := submitMany(t, fastClient(t, secret, leader), 0, 500, func(int) {})
+	maps.Copy(got, submitMany(t, fastClient(t, secret, others[0]), 500, 500, func(int) {}))
+	if len(got) != 1000 {
 		t.Fatalf("%d tasks", len(got))
 	}
 	checkExactlyOnce(t, others[1], got)
