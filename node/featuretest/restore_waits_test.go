@@ -38,19 +38,28 @@ func TestRestoredWorkWaitsForContentOutsideItsSpec(t *testing.T) {
 	reader := accessMust(c.Submit(ctx, client.TaskSpec{
 		Command: []string{"tail", "-n1", "from/out"}, Inputs: []client.Input{{Name: "from", Task: archived.ID}}, Constraints: later,
 	}))(t)
-	array := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{{Lines: []string{"pear"}, TaskSpec: client.TaskSpec{
-		Command: []string{"printenv", "HOLDFAST_ARRAY_LINE"}, Constraints: later,
-	}}}}))(t)
 	queued := map[string]string{reader.ID: "50000\n"}
-	nodetest.Eventually(t, func() error {
-		for task, err := range c.JobTasks(ctx, array.ID) {
-			if secretOK(t, err); task.ID != "" {
-				queued[task.ID] = "pear\n"
-				return nil
+	plum, _ := blobUpload(t, c, []byte("plum\n"))
+	for want, step := range map[string]client.StepSpec{
+		"pear\n": {Lines: []string{"pear"}, TaskSpec: client.TaskSpec{Command: []string{"printenv", "HOLDFAST_ARRAY_LINE"}}},
+		"plum\n": {
+			Items:    []client.Item{{Inputs: []client.Input{{Name: "own", Blob: plum.Digest}}}},
+			TaskSpec: client.TaskSpec{Command: []string{"cat", "own"}},
+		},
+	} {
+		step.Constraints = later
+		array := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step}}))(t)
+		nodetest.Eventually(t, func() error {
+			for task, err := range c.JobTasks(ctx, array.ID) {
+				secretOK(t, err)
+				if task.ID != "" {
+					queued[task.ID] = want
+					return nil
+				}
 			}
-		}
-		return errors.New("the array has no task")
-	})
+			return errors.New("the array has no task")
+		})
+	}
 	nodetest.Eventually(t, func() error {
 		if files, _ := secretHost(n).State.FilesOf("default", accessMust(fsm.ParseTaskID(logged.ID))(t)); files.Logs == "" {
 			return errors.New("the log is not stored")
