@@ -74,6 +74,27 @@ func columnHint(step client.StepSpec) string {
 	return ""
 }
 
+// outputHint catches a placeholder in an output, which every task would then lack.
+func outputHint(step client.StepSpec) string {
+	if len(step.Items) == 0 && len(step.Lines) == 0 {
+		return ""
+	}
+	placeholders := []string{"{}"}
+	if len(step.Items) > 0 {
+		for name := range step.Items[0].Values {
+			placeholders = append(placeholders, "{"+name+"}")
+		}
+	}
+	for _, output := range step.Outputs {
+		for _, p := range placeholders {
+			if strings.Contains(strings.ToUpper(output), p) {
+				return fmt.Sprintf("nothing is replaced in --output %q: use a fixed name or a pattern such as '*.out'. Each task's outputs get a directory of their own", output)
+			}
+		}
+	}
+	return ""
+}
+
 // uploadTask is upload for one task, and refuses inputs that it could not hold.
 func (a *app) uploadTask(ctx context.Context, cl *client.Client, dir string, stdin io.Reader, spec *client.TaskSpec) error {
 	job := client.JobSpec{Steps: []client.StepSpec{{TaskSpec: *spec}}}

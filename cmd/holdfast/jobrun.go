@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -91,7 +92,7 @@ func (s *stepFlags) job(a *app, spec client.TaskSpec) (_ client.JobSpec, err err
 	if err == nil {
 		err = s.addItems(a, &step)
 	}
-	if hint := columnHint(step); err == nil && hint != "" {
+	if hint := cmp.Or(columnHint(step), outputHint(step)); err == nil && hint != "" {
 		a.warn("%s", hint)
 	}
 	return client.JobSpec{Name: spec.Name, Steps: []client.StepSpec{step}}, err
