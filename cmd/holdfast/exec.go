@@ -102,7 +102,7 @@ func (a *app) execCommand(c *cobra.Command, call execCall, detach *detachFlags) 
 			}
 			result, err := call(cl, c.Context(), args[0], req, streams)
 			if restore(); err != nil {
-				return selfFailed(c.Context(), err)
+				return selfFailed(c.Context(), byFlags(err))
 			}
 			if err := a.emit(result, func() { a.warnIfAny(result.Message) }); err != nil {
 				return err

@@ -138,7 +138,7 @@ func (l *Launch) Inherit(spec *fsm.Spec, diskBytes int64) error {
 func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err error) {
 	spec := l.Spec
 	if l.InMemory && spec.Runtime != "" {
-		return 0, nil, pipeline.Errorf(client.CodeInvalid, "a workspace on the runtime %s keeps its files on disk: leave out in_memory", spec.Runtime)
+		return 0, nil, pipeline.Errorf(client.CodeInvalid, "a workspace on the runtime %s keeps its files on disk: leave out --in-memory (in_memory)", spec.Runtime)
 	}
 	l.Create.IdleTimeout = cmp.Or(l.Create.IdleTimeout, defaultIdleTimeout)
 	spec.Workspace = l.Create.Name
