@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/cluster"
 	"holdfast/client"
@@ -90,7 +93,7 @@ func TestGVisorOwnersSurvive(t *testing.T) {
 	}
 	m.holdfast("run", "--runtime", "gvisor", "--image", "box:1", "--user", "ann", "--", "touch", "/work/mine")
 	out, _ = m.try("", "workspace", "exec", "native", "--user", "ann", "--", "true")
-	m.contains(out, "needs --runtime gvisor")
+	m.contains(out, "--user: ", "needs --runtime gvisor")
 	out, _ = m.try("", "run", "--runtime", "gvisor", "--image", "box:1", "--writable=false", "--", "true")
 	m.contains(out, "always has a writable root")
 }
@@ -195,8 +198,16 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 	m.holdfast("workspace", "start", "dev", "--memory", "192MiB")
 	m.contains(m.holdfast("workspace", "exec", "dev", "--", "cat", "count"), "starts from its files: its memory limit has changed", "3\n")
 
-	t.Log("a quota that has no space for memory")
+	t.Log("a disk that fills up during the checkpoint")
 	m.sh("dev", "head -c 30000000 /dev/urandom >/dev/shm/data", "")
+	m.ok(unix.Mount("tmpfs", node.Dir+"/memory", "tmpfs", 0, "size=1m"))
+	forked, err := m.try("", "workspace", "fork", "dev", "full")
+	m.ok(errors.Join(err, unix.Unmount(node.Dir+"/memory", unix.MNT_DETACH)))
+	m.contains(forked, "not the running processes", "no space left")
+	m.contains(m.holdfast("workspace", "exec", "full", "--", "cat", "count"), "3\n")
+	m.sh("dev", "wc -c </dev/shm/data", "30000000\n")
+
+	t.Log("a quota that has no space for memory")
 	m.holdfast("settings", "set", "storage.quotas", "{default: 20MiB}")
 	m.contains(m.holdfast("workspace", "stop", "dev"), "its processes could not be kept", "quota")
 	m.contains(m.holdfast("workspace", "exec", "dev", "--", "cat", "count"), "3\n")
