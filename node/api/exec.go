@@ -54,7 +54,8 @@ func init() {
 func (s *server) openAttempt(ctx context.Context, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
 	kind := cmp.Or(callOf(ctx).op.session, sessions.KindSave)
 	expired := time.After(wait)
-	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond}
+	// The last pause adds to the start that the caller sees: by a fifth at most.
+	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
 	for {
 		task, ok := s.host.State.Task(id)
 		if !ok || task.State.Terminal() {

@@ -65,7 +65,7 @@ func (s *Service) relocate(ctx context.Context, w fsm.Workspace, why string) err
 func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.Request, done func(*fsm.TaskView) bool) error {
 	var told uint32 // the last attempt that accepted the request
 	began := time.Now()
-	pause := backoff.Backoff{Min: time.Millisecond, Max: 250 * time.Millisecond}
+	pause := backoff.Backoff{Min: time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
 	for {
 		task, ok := s.host.State.Task(id)
 		switch {
