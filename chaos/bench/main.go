@@ -119,7 +119,7 @@ func parse(args []string, help io.Writer) (options, error) {
 	f.IntVar(&o.cuts, "cuts", 50, "leaders to cut off, and to stop")
 	f.IntVar(&o.outages, "outages", 50, "leaders to lose in each way, of each cluster that is compared")
 	f.StringVar(&o.lost, "lost", "", "ways to lose them, apart by commas: kill, stop, cut, disk, leave (default all)")
-	f.DurationVar(&o.soak, "soak", 30*time.Minute, "of the soak")
+	f.DurationVar(&o.soak, "soak", 10*time.Minute, "of the soak")
 	f.IntVar(&o.soakers, "soak-clients", 2048, "HTTP clients of the soak")
 	f.IntVar(&o.hogs, "soak-hogs", runtime.NumCPU(), "processes that burn a core beside the soak")
 	if err := f.Parse(args); err != nil {

@@ -33,7 +33,7 @@ func TestParse(t *testing.T) {
 		want func(options) bool
 	}{
 		{"", true, func(o options) bool {
-			return o.repeat == 5 && o.kills == 100 && o.soak == 30*time.Minute && o.run.MatchString("soak")
+			return o.repeat == 5 && o.kills == 100 && o.soak == 10*time.Minute && o.run.MatchString("soak")
 		}},
 		{"-quick", true, func(o options) bool { return o.repeat == 1 && o.kills == 2 && o.soak == 5*time.Second }},
 		{"-quick -kills 7", true, func(o options) bool { return o.kills == 7 && o.cuts == 1 }},
