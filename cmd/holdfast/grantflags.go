@@ -48,6 +48,10 @@ func byFlags(err error) error {
 		return err
 	}
 	for i, e := range p.Errors {
+		if e.Location == "header."+client.UserHeader {
+			p.Errors[i].Location = "--user"
+			continue
+		}
 		place, _, _ := strings.Cut(strings.TrimPrefix(e.Location, "body."), "[")
 		for ; place != ""; place = place[:max(0, strings.LastIndexByte(place, '.'))] {
 			if flag, ok := specPlaces[place]; ok {

@@ -27,7 +27,6 @@ func init() {
 	specPlaces["image"], specPlaces["image_secret"] = "image", "image-secret"
 	specPlaces["writable"], specPlaces["user"] = "writable", "user"
 	specPlaces["runtime"] = "runtime"
-	specPlaces["header."+client.UserHeader] = "user"
 }
 
 func imageFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {

@@ -76,6 +76,7 @@ func TestEndOfAttempt(t *testing.T) {
 func TestRefusalsNameTheFlags(t *testing.T) {
 	for place, want := range map[string]string{
 		"body.resources.memory_bytes": "--memory", "body.mounts[1].target": "--mount", "body.scratch.target": "--scratch", "body.command": "body.command",
+		"header." + client.UserHeader: "--user",
 	} {
 		err := byFlags(&client.CallError{Op: "submit", Err: &client.Problem{Title: "Invalid", Detail: client.SeeErrors,
 			Errors: []client.ProblemField{{Location: place, Message: "no"}}}})
