@@ -87,3 +87,21 @@ func TestTheExpelledDoNotComeBack(t *testing.T) {
 		}
 	})
 }
+
+// Callers repeat a removal only if its error is one of this package's.
+func TestExpelThatRaftRefusesCanBeRepeated(t *testing.T) {
+	simulate(t, 1, 1, nil, func(t *testing.T, c *cluster) {
+		c.startAll()
+		c.must(testCommand{Key: "k", Value: "v"})
+		expel := func(refusal error) error {
+			return c.nodes[0].group.Expel(t.Context(), "other", func(context.Context, uint64) error { return refusal })
+		}
+		var notLeader *NotLeaderError
+		if err := expel(raft.ErrLeadershipTransferInProgress); !errors.As(err, &notLeader) {
+			t.Errorf("during a transfer: %v", err)
+		}
+		if err := expel(raft.ErrEnqueueTimeout); !errors.Is(err, ErrUnknownOutcome) {
+			t.Errorf("behind a change that is not committed: %v", err)
+		}
+	})
+}

@@ -78,7 +78,9 @@ func (g *Group) configure(ctx context.Context, action string, run func(*office) 
 			return nil
 		case errors.Is(err, raft.ErrNotLeader):
 			return g.notLeader()
-		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
+		case errors.Is(err, raft.ErrLeadershipTransferInProgress):
+			return &NotLeaderError{} // who leads next is open
+		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrEnqueueTimeout):
 			err = fmt.Errorf("%w (%w)", ErrUnknownOutcome, err)
 		}
 		return fmt.Errorf("consensus: %s: %w", action, err)

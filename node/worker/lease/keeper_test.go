@@ -268,6 +268,17 @@ func TestRetireOfWhoeverRunsNothing(t *testing.T) {
 	})
 }
 
+func TestRetireOfANodeThatWasRemovedMeanwhile(t *testing.T) {
+	for code, done := range map[fsm.Code]bool{fsm.CodeForbidden: true, fsm.CodeNotFound: false} {
+		keeper := NewKeeper(Config{Duration: length, Propose: func(context.Context, [][]byte) ([]fsm.Result, error) {
+			return []fsm.Result{{Code: code}}, nil
+		}})
+		if err := keeper.Retire(t.Context(), "a"); (err == nil) != done {
+			t.Errorf("with its drain refused as %s: %v", code, err)
+		}
+	}
+}
+
 func TestRetireEndsWithTheOffice(t *testing.T) {
 	lead(t, []fsm.NodeID{"a"}, func(o *office) {
 		done := o.retire("a")

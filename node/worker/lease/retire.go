@@ -35,6 +35,9 @@ func (k *Keeper) Retire(ctx context.Context, node fsm.NodeID) error {
 	if err != nil {
 		return fmt.Errorf("drain node %s before it is removed: %w", node, err)
 	}
+	if len(results) == 1 && results[0].Code == fsm.CodeForbidden {
+		return nil // an earlier request, whose caller gave up, has removed it meanwhile
+	}
 	if len(results) != 1 || results[0].Code != fsm.OK {
 		return fmt.Errorf("drain node %s before it is removed: %+v", node, results)
 	}
