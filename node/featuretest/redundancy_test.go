@@ -43,10 +43,8 @@ func TestReplacingEveryServerKeepsFiles(t *testing.T) {
 	data := blobData(11, blob.MaxChunkBytes+1000)
 	b, _ := blobUpload(t, old[0].Admin, data)
 	var fresh []*nodetest.Node
-	for i := range 3 {
-		fresh = append(fresh, nodetest.StartServer(t, old[0], fmt.Sprint("new", i)))
-	}
-	for _, n := range old {
+	for i, n := range old {
+		fresh = append(fresh, nodetest.StartServer(t, n, fmt.Sprint("new", i)))
 		secretOK(t, fresh[0].Admin.RemoveNodeAndWait(t.Context(), n.ID(), client.RemoveOptions{}))
 		n.Stop(t)
 	}
