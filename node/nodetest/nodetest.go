@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/jpillora/backoff"
 
 	"holdfast/client"
@@ -90,7 +89,7 @@ func (n *Node) start(t testing.TB) {
 	t.Helper()
 	tls, err := client.TLSConfig(n.CAPin, nil)
 	must(t, err)
-	n.Node, err = node.Start(t.Context(), n.Config, hclog.NewNullLogger())
+	n.Node, err = node.Start(t.Context(), n.Config, failureLog(t, n.Config.Name))
 	must(t, err)
 	n.Config.Listen = n.Addr()
 	n.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: tls}, Timeout: timeout}
