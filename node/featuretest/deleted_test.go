@@ -30,7 +30,7 @@ func deletedLeft(n *nodetest.Node) (tasks []string) {
 func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	server := processCluster(t, 1)[0]
+	server := secretCluster(t, 1)[0]
 	label := func(name string) func(*node.Config) {
 		return func(c *node.Config) { c.Labels = map[string]string{"name": name} }
 	}

@@ -58,7 +58,7 @@ func rightsVisit(t *testing.T, n loginNode, status int, address string, header .
 }
 
 func rightsNode(t *testing.T) loginNode {
-	n := loginOn(t, processCluster(t, 1)[0])
+	n := loginOn(t, secretCluster(t, 1)[0])
 	n.set(t, "previews.domain", "preview.test")
 	return n
 }

@@ -56,7 +56,7 @@ func newEgressAuthority(t testing.TB) *egressRig {
 }
 
 func (r *egressRig) configure(c *node.Config) {
-	c.Sandbox.EgressAllow, c.Sandbox.EgressCAFile, c.Lease = []string{"127.0.0.1/32"}, r.caFile, node.Duration(8*time.Second)
+	c.Sandbox.EgressAllow, c.Sandbox.EgressCAFile = []string{"127.0.0.1/32"}, r.caFile
 }
 
 // serve starts a server and returns its address. Its kind is http, https,

@@ -86,7 +86,7 @@ func TestDeadServerIsLoggedOnceByName(t *testing.T) {
 
 func TestWorkerBehindNATLogsNoWarnings(t *testing.T) {
 	t.Parallel()
-	worker := nodetest.StartWorker(t, nodetest.Start(t, 1, workersPatient)[0])
+	worker := nodetest.StartWorker(t, nodetest.Start(t, 1)[0])
 	gateway, err := net.ListenPacket("udp", "127.0.0.1:0") // drops what it gets
 	workersMust(t, err)
 	defer gateway.Close()

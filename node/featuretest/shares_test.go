@@ -62,7 +62,7 @@ func shareStreams(t *testing.T, server *nodetest.Node, token, path string, count
 // guards P10
 func TestSessionsAreShared(t *testing.T) {
 	t.Parallel()
-	server := processCluster(t, 1)[0]
+	server := secretCluster(t, 1)[0]
 	blobSetting(t, server, "rate_limit.files", 0)
 	nodetest.StartWorker(t, server)
 	ctx := t.Context()

@@ -31,7 +31,7 @@ func workersStartBare(t *testing.T, cfg node.Config) *node.Node {
 
 func TestWorkerBehindNAT(t *testing.T) {
 	t.Parallel()
-	ctx, servers := t.Context(), nodetest.Start(t, 2, workersPatient)
+	ctx, servers := t.Context(), nodetest.Start(t, 2)
 	w := nodetest.StartWorker(t, servers[0])
 	w.Stop(t)
 	gateway, err := net.ListenPacket("udp", "127.0.0.1:0") // drops what it gets

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -57,11 +56,9 @@ func workersExpect(t *testing.T, c *client.Client, id, want string) {
 	}
 }
 
-func workersPatient(c *node.Config) { c.Lease = node.Duration(9 * time.Second) }
-
 func TestWorkerOnlyNode(t *testing.T) {
 	t.Parallel()
-	ctx, server := t.Context(), nodetest.Start(t, 1, workersPatient)[0]
+	ctx, server := t.Context(), nodetest.Start(t, 1)[0]
 	w := nodetest.StartWorker(t, server)
 
 	// Secrets, logs and kept directories, all through the worker's relay.
@@ -157,7 +154,7 @@ func TestWorkerOnlyNode(t *testing.T) {
 // guards P5
 func TestWorkerOnlyNodeSurvivesFailover(t *testing.T) {
 	t.Parallel()
-	ctx, servers := t.Context(), nodetest.Start(t, 3, workersPatient)
+	ctx, servers := t.Context(), nodetest.Start(t, 3)
 	w := nodetest.StartWorker(t, servers[1])
 	long, err := w.Admin.Submit(ctx, workersSpec("echo; sleep 600"))
 	workersMust(t, err)

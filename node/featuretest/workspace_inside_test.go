@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/node"
 	"holdfast/node/nodetest"
 )
 
@@ -42,7 +39,7 @@ func (w processWriter) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
 func TestInsideAWorkspace(t *testing.T) {
 	t.Parallel()
-	server := processCluster(t, 1)[0]
+	server := secretCluster(t, 1)[0]
 	blobSetting(t, server, "rate_limit.files", 1) // it does not count these operations
 	nodetest.StartWorker(t, server)
 	c, ctx := server.Client(t, server.Token(t, "submitter")), t.Context()
@@ -224,14 +221,4 @@ func workspaceServe(t *testing.T, c *client.Client, name string, port int, code 
 	if r, _ := c.AttachProcess(ready, name, p.ID, client.AttachOptions{Stdout: processWriter(func([]byte) { cancel() }), Stderr: &stderr}); r != nil {
 		t.Fatalf("%+v: %s", r, &stderr)
 	}
-}
-
-// processCluster has a long lease, since a busy machine must not end a test's processes.
-func processCluster(t *testing.T, size int) []*nodetest.Node {
-	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
-		t.Skip("running tasks needs root")
-	}
-	return nodetest.Start(t, size, func(c *node.Config) {
-		c.Labels, c.Lease = map[string]string{"name": c.Name}, node.Duration(8*time.Second)
-	})
 }

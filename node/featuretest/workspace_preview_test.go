@@ -42,7 +42,7 @@ func previewOpen(t *testing.T, n *nodetest.Node, address string, header ...strin
 // guards P7, P8
 func TestPreviews(t *testing.T) {
 	t.Parallel()
-	nodes := processCluster(t, 3)
+	nodes := secretCluster(t, 3)
 	admin, ctx := nodes[0].Admin, t.Context()
 	token, err := admin.CreateToken(ctx, client.TokenRequest{Role: "submitter"})
 	secretOK(t, err)

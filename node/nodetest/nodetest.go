@@ -26,6 +26,10 @@ func init() { sandbox.RunIfChild() }
 
 const timeout = time.Minute
 
+// lease outlasts an election. A test's nodes share one process, which a busy machine
+// delays enough to cause elections; with the default lease, tasks would then run twice.
+const lease = 9 * time.Second
+
 // Node is a running node and the means to call it.
 type Node struct {
 	*node.Node
@@ -53,6 +57,7 @@ func Start(t testing.TB, size int, configure ...func(*node.Config)) []*Node {
 		cfg.Name, cfg.Listen = fmt.Sprint("n", i+1), "127.0.0.1:0"
 		cfg.Data = filepath.Join(dir, cfg.Name)
 		cfg.Stable, cfg.Drain, cfg.StallLimit = node.Duration(50*time.Millisecond), node.Duration(100*time.Millisecond), node.Duration(timeout)
+		cfg.Lease = node.Duration(lease)
 		for _, change := range configure {
 			change(&cfg)
 		}
