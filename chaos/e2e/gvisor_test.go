@@ -35,7 +35,10 @@ func (m *machines) startCounter(workspace string) {
 // count requires the counter's next number, and returns all of its output.
 func (m *machines) count(workspace string, want int) string {
 	m.Helper()
-	m.ok(m.cl.SendProcessInput(m.ctx, workspace, "counter", client.ExecInput{Stdin: []byte(workspace + "\n")}))
+	if err := m.cl.SendProcessInput(m.ctx, workspace, "counter", client.ExecInput{Stdin: []byte(workspace + "\n")}); err != nil {
+		notice, _ := m.try("", "workspace", "exec", workspace, "--", "true")
+		m.Fatalf("%s: %v\nits next command is told: %s", workspace, err, notice)
+	}
 	var output strings.Builder
 	until(m.T, m.ctx, "the counter", func(ctx context.Context) error {
 		output.Reset()

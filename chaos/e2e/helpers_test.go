@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -97,6 +98,10 @@ func scratch(t *testing.T) string {
 
 var neverLogged = regexp.MustCompile(`(?m)^(panic:|fatal error:|WARNING: DATA RACE|unexpected fault address)`)
 
+var loggedWarning = regexp.MustCompile(`(?m)^.*(\[WARN\]|\[ERROR\]|holdfast-sandbox-launcher:|"@level":"(warn|error)").*$`)
+
+const shownWarnings = 40
+
 // keepLogs, if set, is a folder for the logs of failed tests.
 const keepLogs = "HOLDFAST_E2E_LOGS"
 
@@ -110,7 +115,14 @@ func reviewLogs(t *testing.T, path string) {
 	if at := neverLogged.FindIndex(b); at != nil {
 		t.Errorf("a node logged:\n%s", b[at[0]:min(len(b), at[0]+6000)])
 	}
-	if dir := os.Getenv(keepLogs); dir != "" && t.Failed() {
+	if !t.Failed() {
+		return
+	}
+	if warnings := loggedWarning.FindAll(b, -1); len(warnings) > 0 {
+		last := warnings[max(0, len(warnings)-shownWarnings):]
+		t.Logf("the nodes' last warnings:\n%s", bytes.Join(last, []byte("\n")))
+	}
+	if dir := os.Getenv(keepLogs); dir != "" {
 		if err := os.WriteFile(filepath.Join(dir, strings.ReplaceAll(t.Name(), "/", "_")+".log"), b, 0o600); err != nil {
 			t.Error(err)
 		}
