@@ -284,12 +284,17 @@ func (k *keyState) alertSinks() func() (mails, hooks int) {
 }
 
 func (k *keyState) scan(root string, hidden []string) {
+	binary, err := os.ReadFile(program)
+	k.must(err)
 	total := 0
 	k.must(filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
 		content, err := os.ReadFile(path)
+		if bytes.Equal(content, binary) { // gVisor's agent, whose code has the words "PRIVATE KEY"
+			return nil
+		}
 		total += len(content)
 		k.absent(path, content, hidden)
 		return err
