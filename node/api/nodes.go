@@ -150,7 +150,10 @@ func (s *server) checkRemoval(ctx context.Context, _ *call, in *NodePath) (*repl
 		return nil, err
 	}
 	check := blobs.Feature.Of(s.host).CheckRemoval(ctx, in.ID)
-	check.Workspaces = workspace.UnsavedOnNode(s.host.State, fsm.NodeID(in.ID))
+	check.Workspaces, err = workspace.Feature.Of(s.host).CheckRemoval(ctx, fsm.NodeID(in.ID))
+	if err != nil {
+		return nil, err
+	}
 	return &reply[client.RemovalCheck]{fresh, check}, nil
 }
 

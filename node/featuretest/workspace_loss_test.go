@@ -57,7 +57,15 @@ func TestRemovingANodeKeepsItsWorkspaces(t *testing.T) {
 	}
 
 	// The removal drains the node. The leader saves the stopped workspace, and the other moves.
+	replica := nodetest.StartServer(t, server, "replica")
 	blobSetting(t, server, "storage.quota", "1GiB")
+	for _, n := range []*nodetest.Node{server, replica} {
+		for _, w := range accessMust(n.Admin.CheckRemoval(ctx, first))(t).Workspaces {
+			if w.Name == "dev" && w.Blocked {
+				t.Errorf("%s gives up over a failure from before the quota was raised: %+v", n.Config.Name, w)
+			}
+		}
+	}
 	workspaceExpect(t, c, "busy", "echo late >note", "")
 	secretOK(t, c.RemoveNodeAndWait(ctx, first, client.RemoveOptions{}))
 	for name, script := range map[string]string{"dev": "tail -n1 only | grep -c 300000", "busy": "grep -c late note"} {

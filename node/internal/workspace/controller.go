@@ -145,14 +145,36 @@ func (c *controller) pass(ctx context.Context) (time.Duration, error) {
 	return stepInterval, nil
 }
 
-func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
+func (c *controller) keyOf(w fsm.WorkspaceRecord, next step) stepKey {
 	key := stepKey{task: w.Task, step: next}
 	if next == stepRescue {
 		key.quota = blobs.Feature.Of(c.host).Usage(w.Namespace).QuotaBytes
 		key.draining = w.Home.Draining
 		key.removalRequests = c.removalRequests.Load()
 	}
-	c.run(key, false, func(ctx context.Context) (pause time.Duration, err error) {
+	return key
+}
+
+// retriedOn returns the keys of the workspaces whose failed save the leader is
+// repeating, or is about to, from their copies on a node.
+func (c *controller) retriedOn(node fsm.NodeID) (keys []string) {
+	for _, w := range c.host.State.Workspaces("") {
+		failed := w.Home.ID == node && w.State.SaveError != "" && needsRescue(w)
+		if failed && w.Ended() && !c.pausing(c.keyOf(w, stepRescue)) {
+			keys = append(keys, w.Key())
+		}
+	}
+	return keys
+}
+
+func (c *controller) pausing(key any) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Until(c.nextAt[key]) > 0
+}
+
+func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
+	c.run(c.keyOf(w, next), false, func(ctx context.Context) (pause time.Duration, err error) {
 		switch next {
 		case stepDelete:
 			err = c.propose(ctx, fsm.CmdUpdateWorkspace, fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Expire: true})

@@ -28,6 +28,7 @@ type Service struct {
 	memoryDirs *share.Pool
 	wake       chan struct{} // capacity 1: a workspace has started while the monitor slept
 
+	controller      *controller   // nil on a worker-only node
 	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
 
 	mu           sync.Mutex
@@ -59,9 +60,10 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s.serveUnsaved()
 	h.Go(s.monitor)
 	if !h.WorkerOnly() {
-		c := &controller{Service: s}
-		h.Lead(c.duty())
-		h.Go(c.awaitShutdown)
+		s.controller = &controller{Service: s}
+		s.serveRetried()
+		h.Lead(s.controller.duty())
+		h.Go(s.controller.awaitShutdown)
 	}
 	return s, nil
 })
