@@ -26,6 +26,8 @@ type Guest struct {
 	firstID int  // on the host, of its root
 	started time.Time
 
+	dialAgent func(context.Context) (*net.TCPConn, error)
+
 	// These are set by boot.
 	launcher *launcherClient
 	jail     jail
@@ -47,6 +49,7 @@ type Guest struct {
 
 func newGuest(runtime *GVisor, spec Spec) *Guest {
 	g := &Guest{runtime: runtime, spec: spec, started: time.Now(), done: make(chan struct{})}
+	g.dialAgent = g.jail.dialAgent
 	g.user = *cmp.Or(spec.User, &User{})
 	g.alive, g.die = context.WithCancel(context.Background())
 	return g

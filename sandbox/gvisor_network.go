@@ -3,12 +3,10 @@ package sandbox
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
-	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -28,9 +26,6 @@ const (
 	// A guest's loopback ends inside it. The agent passes a connection to a granted
 	// address 127.a.b.c on as one to loopbackAlias.a.b.c, which is reserved.
 	loopbackAlias = 240
-
-	// agentTimeout bounds a request, also one that waits while the guest's memory is saved.
-	agentTimeout = 2 * time.Minute
 )
 
 func onLink(addr netip.Addr, prefix int) *net.IPNet {
@@ -76,67 +71,16 @@ func raiseLink() error {
 	)
 }
 
-// request sends a request to the agent and reads its first reply. ctx bounds only that.
-func (g *Guest) request(ctx context.Context, req agent.Request) (conn *net.TCPConn, reply agent.Reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
-	defer cancel()
-	defer context.AfterFunc(g.alive, cancel)()
-	err = g.jail.inside(func() error {
+// dialAgent connects to the agent's port from the node's end of the link.
+func (j *jail) dialAgent(ctx context.Context) (*net.TCPConn, error) {
+	var conn *net.TCPConn
+	err := j.inside(func() (err error) {
 		// For one literal address, the dialer creates the socket on this thread.
 		from := netip.AddrPortFrom(agent.NodeAddress, 0)
 		conn, err = new(net.Dialer).DialTCP(ctx, "tcp4", from, netip.AddrPortFrom(agent.GuestAddress, agent.Port))
 		return err
 	})
-	if err != nil {
-		return nil, reply, fmt.Errorf("reach the sandbox's agent: %w", err)
-	}
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	if err = agent.Write(conn, req); err == nil {
-		err = agent.Read(conn, &reply)
-	}
-	switch {
-	case !stop():
-		err = fmt.Errorf("the sandbox's agent does not respond: %w", ctx.Err())
-	case reply.Refused:
-		err = unix.ECONNREFUSED
-	case reply.Error != "":
-		err = errors.New(printable(reply.Error))
-	}
-	if err != nil {
-		conn.Close()
-		return nil, reply, err
-	}
-	return conn, reply, nil
-}
-
-// call is request for one that ends with its reply.
-func (g *Guest) call(ctx context.Context, req agent.Request) (agent.Reply, error) {
-	conn, reply, err := g.request(ctx, req)
-	if err == nil {
-		conn.Close()
-	}
-	return reply, err
-}
-
-// OpenSession implements Agent. The connection does not end with the sandbox.
-func (g *Guest) OpenSession(ctx context.Context) (net.Conn, error) {
-	conn, _, err := g.request(ctx, agent.Request{Op: agent.OpSession})
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
-}
-
-// Dial implements Instance.
-func (g *Guest) Dial(ctx context.Context, port uint16) (*net.TCPConn, error) {
-	conn, _, err := g.request(ctx, agent.Request{Op: agent.OpDial, Port: port})
 	return conn, err
-}
-
-// ReadFile implements Instance.
-func (g *Guest) ReadFile(ctx context.Context, name string, maxBytes int64) ([]byte, error) {
-	reply, err := g.call(ctx, agent.Request{Op: agent.OpRead, Path: name, MaxBytes: maxBytes})
-	return reply.Content[:min(int64(len(reply.Content)), maxBytes)], err
 }
 
 // connect gives Spec.Proxy and Spec.Gateway their sockets.
