@@ -80,22 +80,6 @@ func start(t *testing.T, ctx context.Context, opt cluster.Options) *cluster.Clus
 	return c
 }
 
-// scratch is a new folder with a short path: a unix socket's is bounded by 108
-// bytes.
-func scratch(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "hfe2e-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}
-
 var neverLogged = regexp.MustCompile(`(?m)^(panic:|fatal error:|WARNING: DATA RACE|unexpected fault address)`)
 
 var loggedWarning = regexp.MustCompile(`(?m)^.*(\[WARN\]|\[ERROR\]|holdfast-sandbox-launcher:|"@level":"(warn|error)").*$`)
