@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	releasedLevel   = 3   // golden files up to this level are never written again
+	releasedLevel   = 4   // golden files up to this level are never written again
 	firstTestNumber = 200 // of the commands and tables that tests define
 )
 
@@ -161,13 +161,19 @@ func TestGoldenRegistry(t *testing.T) {
 // must write the same bytes, or its state hash would differ from an older node's.
 // guards P9, P11
 func TestReleasedSnapshotKeepsItsBytes(t *testing.T) {
-	stored := undump(t, fmt.Sprintf("testdata/v%d/snapshot-full.golden", releasedLevel))
+	for level := uint32(3); level <= releasedLevel; level++ {
+		t.Run(fmt.Sprint("level", level), func(t *testing.T) { snapshotKeepsItsBytes(t, level) })
+	}
+}
+
+func snapshotKeepsItsBytes(t *testing.T, level uint32) {
+	stored := undump(t, fmt.Sprintf("testdata/v%d/snapshot-full.golden", level))
 	s := New(Limits{})
 	if err := s.Restore(bytes.NewReader(stored)); err != nil {
 		t.Fatal(err)
 	}
 	for section, def := range tableDefs[:firstTestNumber] {
-		if def != nil && def.level <= releasedLevel && s.View().tree(uint8(section)).Len() == 0 {
+		if def != nil && def.level <= level && s.View().tree(uint8(section)).Len() == 0 {
 			t.Errorf("the table %s has no row", def.name)
 		}
 	}
