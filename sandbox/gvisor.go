@@ -2,11 +2,8 @@ package sandbox
 
 import (
 	"context"
-	"crypto/sha256"
-	"debug/elf"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,11 +39,11 @@ var errNoGVisor = errors.New("gVisor is not installed")
 // and its launcher's life, so they end with the node and at the deadline of Extend.
 // It is safe for concurrent use.
 type GVisor struct {
-	rt                     *Runtime
-	dir                    string // has runsc; "" if none was found
-	program, programDigest string // set by Try: see copyProgram
-	started                atomic.Uint64
-	running                sync.WaitGroup
+	rt      *Runtime
+	dir     string       // has runsc; "" if none was found
+	program AgentProgram // set by Try
+	started atomic.Uint64
+	running sync.WaitGroup
 
 	keeping sync.Mutex // guards keeper
 	keeper  keeper
@@ -90,7 +87,7 @@ func (g *GVisor) Try(ctx context.Context, dir string) Ability {
 	if g.dir != "" {
 		err := g.try(ctx, dir)
 		if err != nil {
-			_ = os.Remove(g.program) // there may be none
+			_ = os.Remove(g.program.Path) // there may be none
 		}
 		g.mu.Lock()
 		g.trial = err
@@ -100,14 +97,14 @@ func (g *GVisor) Try(ctx context.Context, dir string) Ability {
 }
 
 func (g *GVisor) try(ctx context.Context, dir string) error {
-	if err := g.checkPrograms(ctx); err != nil {
+	if err := g.checkVersion(ctx); err != nil {
 		return err
 	}
 	if cannot := g.rt.host.cannotMap(firstGuestID, guestRanges*guestIDs); cannot != nil {
 		return errors.New(cannot.Reason)
 	}
 	if err := g.copyProgram(dir + "/gvisor-agent"); err != nil {
-		return fmt.Errorf("copy this program into %s: %w", dir, err)
+		return err
 	}
 	volume, err := NewDiskVolume(ctx, "", dir, trialBytes)
 	if err != nil {
@@ -120,7 +117,7 @@ func (g *GVisor) try(ctx context.Context, dir string) error {
 	}
 	defer os.Remove(empty)
 	spec := Spec{ID: "gvisor-trial", Command: []string{"idle"}, Idle: true, RootFS: empty, Writable: true, Overlay: &Overlay{Volume: volume}}
-	guest, err := g.start(ctx, spec, Streams{}, "")
+	guest, err := g.start(ctx, spec, Streams{}, "", g.program)
 	if err != nil {
 		return err
 	}
@@ -130,7 +127,7 @@ func (g *GVisor) try(ctx context.Context, dir string) error {
 	return err
 }
 
-func (g *GVisor) checkPrograms(ctx context.Context) error {
+func (g *GVisor) checkVersion(ctx context.Context) error {
 	text, err := exec.CommandContext(ctx, g.dir+"/runsc", "--version").Output()
 	if err != nil {
 		return err
@@ -138,35 +135,7 @@ func (g *GVisor) checkPrograms(ctx context.Context) error {
 	if first, _, _ := strings.Cut(string(text), "\n"); first != "runsc version "+GVisorVersion {
 		return fmt.Errorf("%s has %.100q, but this holdfast needs %s", g.dir, first, GVisorVersion)
 	}
-	self, err := elf.Open("/proc/self/exe")
-	if err != nil {
-		return err
-	}
-	defer self.Close()
-	if self.Section(".interp") != nil {
-		return errors.New("this program is linked dynamically, so it cannot be a sandbox's agent: build it with 'make build'")
-	}
 	return nil
-}
-
-// copyProgram makes the file that guests run as their agent. The program's own file can
-// be replaced by an upgrade, and cannot be mounted from then on.
-func (g *GVisor) copyProgram(name string) error {
-	self, err := os.Open("/proc/self/exe")
-	if err != nil {
-		return err
-	}
-	defer self.Close()
-	_ = os.Remove(name) // left by a crash
-	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o700)
-	if err != nil {
-		return err
-	}
-	g.program = name
-	sum := sha256.New()
-	_, err = io.Copy(io.MultiWriter(file, sum), self)
-	g.programDigest = fmt.Sprintf("%x", sum.Sum(nil))
-	return errors.Join(err, file.Chmod(0o755), file.Close())
 }
 
 // Ability says whether sandboxes can be started. A gVisor that is not installed is no fault.
@@ -197,13 +166,22 @@ func (g *GVisor) Start(ctx context.Context, spec Spec, out Streams) (*Guest, err
 // Restore is Start with the memory that Checkpoint wrote into a directory, which is not
 // needed afterwards. The files must be exactly those of that moment: nothing checks it.
 func (g *GVisor) Restore(ctx context.Context, spec Spec, out Streams, memory string) (*Guest, error) {
+	return g.RestoreWithAgent(ctx, spec, out, memory, g.Program())
+}
+
+// RestoreWithAgent is Restore for memory that needs the agent of any release: see ImageProgram.
+// The caller vouches for the program's digest, and keeps its file until the guest is Done.
+func (g *GVisor) RestoreWithAgent(ctx context.Context, spec Spec, out Streams, memory string, program AgentProgram) (*Guest, error) {
 	if a := g.Ability(); !a.Available {
 		return nil, &ErrCannotIsolate{Ability: a.Name, Reason: a.Detail, Remedy: a.Remedy}
 	}
-	return g.start(ctx, spec, out, memory)
+	if memory == "" && program != g.program {
+		return nil, errors.New("only a restore can use another agent")
+	}
+	return g.start(ctx, spec, out, memory, program)
 }
 
-func (g *GVisor) start(ctx context.Context, spec Spec, out Streams, memory string) (*Guest, error) {
+func (g *GVisor) start(ctx context.Context, spec Spec, out Streams, memory string, program AgentProgram) (*Guest, error) {
 	spec, err := spec.normalize()
 	if err == nil {
 		err = spec.ValidateForGVisor()
@@ -215,6 +193,7 @@ func (g *GVisor) start(ctx context.Context, spec Spec, out Streams, memory strin
 		return nil, invalid("Writable", "gVisor needs a writable image on disk")
 	}
 	guest := newGuest(g, spec)
+	guest.program = program
 	if err := g.admit(guest); err != nil {
 		return nil, err
 	}
@@ -286,5 +265,5 @@ func (g *GVisor) Close() {
 	defer g.keeping.Unlock()
 	g.endKeeper()
 	g.running.Wait()
-	_ = os.Remove(g.program) // there may be none
+	_ = os.Remove(g.program.Path) // there may be none
 }

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,11 +25,8 @@ func (g *Guest) request(ctx context.Context, req agent.Request) (*net.TCPConn, a
 	if err != nil {
 		return nil, agent.Reply{}, fmt.Errorf("reach the sandbox's agent: %w", err)
 	}
-	var reply agent.Reply
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	if err = agent.Write(conn, req); err == nil {
-		err = agent.Read(conn, &reply)
-	}
+	reply, err := g.exchange(conn, req)
 	switch {
 	case !stop():
 		err = fmt.Errorf("the sandbox's agent does not respond: %w", ctx.Err())
@@ -44,7 +42,53 @@ func (g *Guest) request(ctx context.Context, req agent.Request) (*net.TCPConn, a
 	return conn, reply, nil
 }
 
-// call is request for one that ends with its reply.
+var errImpostor = errors.New("a process in the sandbox has taken the port of its agent")
+
+// exchange sends a request, unless the other end of the connection is not the agent.
+func (g *Guest) exchange(conn net.Conn, req agent.Request) (agent.Reply, error) {
+	var reply agent.Reply
+	if g.protocol >= agent.Version2 {
+		var greeting agent.Greeting
+		if err := agent.Read(conn, &greeting); err != nil {
+			return reply, err
+		}
+		if !agent.SameKey(greeting.Key, g.keys.Agent) {
+			return reply, errImpostor
+		}
+		req.Key = g.keys.Node
+	}
+	if err := agent.Write(conn, req); err != nil {
+		return reply, err
+	}
+	err := agent.Read(conn, &reply)
+	return reply, err
+}
+
+// awaitAgent returns when the agent listens. It gives the agent new keys, so that what root
+// learns in one fork is of no use in another.
+func (g *Guest) awaitAgent(ctx context.Context) error {
+	req := agent.Request{Op: agent.OpSetKeys, Keys: agent.NewKeys()}
+	if g.protocol == agent.Version1 {
+		req = agent.Request{Op: agent.OpRead, Path: agent.Path}
+	}
+	for {
+		_, err := g.call(ctx, req)
+		if err == nil {
+			g.keys = req.Keys
+			return nil
+		}
+		starting := errors.Is(err, unix.ECONNREFUSED)
+		if !starting || !pause(ctx, 2*time.Millisecond) {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+}
+
+// AgentVersion is the version of the protocol that the guest's agent speaks, from 1 up. After a
+// restore it is that of the release which first started the sandbox.
+func (g *Guest) AgentVersion() int { return g.protocol }
+
+// call sends a request that has a single reply, and closes the connection.
 func (g *Guest) call(ctx context.Context, req agent.Request) (agent.Reply, error) {
 	conn, reply, err := g.request(ctx, req)
 	if err == nil {

@@ -2,17 +2,21 @@ package sandbox
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 
 	"holdfast/sandbox/internal/agent"
 )
 
-// guestServedBy returns a guest whose agent is a function on the host's loopback. wait returns
-// when that has served every connection.
+// guestServedBy returns a guest whose agent is a function on the host's loopback. The second
+// result waits until that has served every connection.
 func guestServedBy(t *testing.T, serve func(net.Conn)) (*Guest, func()) {
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -81,6 +85,7 @@ func TestAgentOperationsEndAtAnyMoment(t *testing.T) {
 	}
 	g, wait := guestServedBy(t, func(conn net.Conn) {
 		reach(1)
+		_ = agent.Write(conn, agent.Greeting{})
 		_ = agent.Read(conn, new(agent.Request))
 		reach(2)
 		if hangsUp {
@@ -107,5 +112,65 @@ func TestAgentOperationsEndAtAnyMoment(t *testing.T) {
 		}
 		cancel()
 		g.die()
+	}
+}
+
+func TestImpostorIsToldNothing(t *testing.T) {
+	keys := agent.NewKeys()
+	for _, key := range []string{"", keys.Node, keys.Agent[1:]} {
+		g, wait := guestServedBy(t, func(conn net.Conn) {
+			_ = agent.Write(conn, agent.Greeting{Key: key})
+			_ = agent.Write(conn, agent.Reply{})
+			if told, _ := io.ReadAll(conn); len(told) > 0 {
+				t.Errorf("the node sent %q", told)
+			}
+		})
+		g.keys = keys
+		for i, operation := range agentOperations {
+			if err := operation(t.Context(), g); !errors.Is(err, errImpostor) {
+				t.Errorf("operation %d after the key %q: %v", i, key, err)
+			}
+		}
+		wait()
+	}
+}
+
+// restoredFrom has a guest adopt a stamp, and makes its first request.
+func restoredFrom(t *testing.T, g *Guest, stampText string) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, stampFile), []byte(stampText), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	digest, err := ImageProgram(dir)
+	g.program.Digest = digest
+	if err := errors.Join(err, g.adoptStamp(dir), g.awaitAgent(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRestoredAgentGetsNewKeys(t *testing.T) {
+	var req agent.Request
+	g, wait := guestServedBy(t, func(conn net.Conn) {
+		_ = agent.Write(conn, agent.Greeting{Key: "a"})
+		_ = agent.Read(conn, &req)
+		_ = agent.Write(conn, agent.Reply{})
+	})
+	restoredFrom(t, g, fmt.Sprintf(`{"GVisor":%q,"Program":"1","Protocol":2,"Keys":{"Agent":"a","Node":"n"}}`, GVisorVersion))
+	wait()
+	if next := g.stamp().Keys; req.Key != "n" || req.Keys != next || len(next.Agent) < 26 || next.Node == next.Agent {
+		t.Errorf("the node sent %+v, and would save %+v", req, next)
+	}
+}
+
+func TestFirstAgentIsStillUnderstood(t *testing.T) {
+	g, _ := guestServedBy(t, func(conn net.Conn) { // it sends no greeting
+		var req agent.Request
+		if agent.Read(conn, &req) == nil && req.Op == agent.OpRead {
+			_ = agent.Write(conn, agent.Reply{})
+		}
+	})
+	restoredFrom(t, g, fmt.Sprintf(`{"GVisor":%q,"Program":"old","Mounts":null,"MemoryBytes":0}`, GVisorVersion))
+	if next := g.stamp(); next.Protocol != agent.Version1 || next.Program != "old" {
+		t.Errorf("its next image would have %+v", next)
 	}
 }

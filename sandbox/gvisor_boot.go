@@ -52,7 +52,7 @@ func (g *Guest) limit(boost bool) error {
 func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	timeout := startPatience
 	if memory != "" {
-		if err := g.checkStamp(memory); err != nil {
+		if err := g.adoptStamp(memory); err != nil {
 			return err
 		}
 		timeout += time.Duration(g.spec.Limits.MemoryBytes/restoreBytesPerSecond) * time.Second
@@ -69,14 +69,8 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	if err := inNetwork(g.jail.network, raiseLink); err != nil {
 		return fmt.Errorf("connect to the sandbox's network: %w", err)
 	}
-	for {
-		_, err := g.call(ctx, agent.Request{Op: agent.OpRead, Path: agent.Path})
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, unix.ECONNREFUSED) || !pause(ctx, 2*time.Millisecond) { // refused: it does not listen yet
-			return cmp.Or(context.Cause(ctx), err)
-		}
+	if err := g.awaitAgent(ctx); err != nil {
+		return err
 	}
 	if err := cmp.Or(g.connect(ctx), g.limit(false)); err != nil {
 		return err

@@ -6,51 +6,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 )
-
-// stampFile lies beside the files of a memory image. runsc itself checks its version and the CPU.
-const stampFile = "stamp.json"
-
-// stamp is what must not differ between a checkpoint and its restore.
-type stamp struct {
-	GVisor      string
-	Program     string // the image maps this program's file, as the agent
-	Mounts      []string
-	MemoryBytes int64
-}
-
-func (g *Guest) stamp() stamp {
-	s := stamp{GVisor: GVisorVersion, Program: g.runtime.programDigest, MemoryBytes: g.spec.Limits.MemoryBytes}
-	for _, m := range g.spec.Mounts {
-		s.Mounts = append(s.Mounts, m.Target)
-	}
-	return s
-}
-
-func (g *Guest) checkStamp(dir string) error {
-	own := g.stamp()
-	text, err := os.ReadFile(filepath.Join(dir, stampFile))
-	if err != nil {
-		return err
-	}
-	var saved stamp
-	if err := json.Unmarshal(text, &saved); err != nil {
-		return err
-	}
-	switch {
-	case saved.GVisor != own.GVisor:
-		return errors.New("its memory was saved by another version of gVisor")
-	case saved.Program != own.Program:
-		return errors.New("its memory was saved by another build of holdfast")
-	case !slices.Equal(saved.Mounts, own.Mounts):
-		return errors.New("its mounts have changed")
-	case saved.MemoryBytes != own.MemoryBytes:
-		return errors.New("its memory limit has changed")
-	}
-	return nil
-}
 
 // Checkpoint implements Checkpointer.
 func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err error) {

@@ -26,6 +26,9 @@ type Guest struct {
 	firstID int  // on the host, of its root
 	started time.Time
 
+	program   AgentProgram
+	protocol  int        // boot may lower it
+	keys      agent.Keys // boot replaces them
 	dialAgent func(context.Context) (*net.TCPConn, error)
 
 	// These are set by boot.
@@ -48,7 +51,7 @@ type Guest struct {
 }
 
 func newGuest(runtime *GVisor, spec Spec) *Guest {
-	g := &Guest{runtime: runtime, spec: spec, started: time.Now(), done: make(chan struct{})}
+	g := &Guest{runtime: runtime, spec: spec, protocol: agent.Version, started: time.Now(), done: make(chan struct{})}
 	g.dialAgent = g.jail.dialAgent
 	g.user = *cmp.Or(spec.User, &User{})
 	g.alive, g.die = context.WithCancel(context.Background())

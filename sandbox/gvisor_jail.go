@@ -26,6 +26,7 @@ type jail struct{ mounts, pids, network *os.File }
 const (
 	jailGVisor  = "/gvisor"
 	jailProgram = "/holdfast"
+	jailAgent   = "/agent"
 	jailConfig  = "/config.json"
 	jailMemInfo = "/meminfo"
 	jailPIDFile = "/pid"
@@ -140,7 +141,8 @@ func (b *jailBuilder) addSystem() error {
 		}
 	}
 	gvisor := b.guest.runtime
-	for name, source := range map[string]string{jailGVisor: gvisor.dir, jailProgram: gvisor.program, "/dev/null": "/dev/null", "/sys": "/sys"} {
+	sources := map[string]string{jailGVisor: gvisor.dir, jailProgram: gvisor.program.Path, jailAgent: b.guest.program.Path, "/dev/null": "/dev/null", "/sys": "/sys"}
+	for name, source := range sources {
 		fd, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
 			return &fs.PathError{Op: "mount", Path: source, Err: err}
@@ -150,7 +152,7 @@ func (b *jailBuilder) addSystem() error {
 			return err
 		}
 	}
-	b.binds = append(b.binds, bind{jailProgram, mountTarget{Target: agent.Path}})
+	b.binds = append(b.binds, bind{jailAgent, mountTarget{Target: agent.Path}})
 	return nil
 }
 

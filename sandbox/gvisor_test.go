@@ -22,11 +22,12 @@ func TestGVisorVersionIsTheOneThatIsBuilt(t *testing.T) {
 
 // guards P11
 func TestStampTellsWhatChanged(t *testing.T) {
-	g := &Guest{runtime: &GVisor{programDigest: "1"}, spec: Spec{Mounts: []Mount{{Target: "/data"}}, Limits: Limits{MemoryBytes: 1 << 30}}}
+	g := &Guest{program: AgentProgram{Digest: "1"}, spec: Spec{Mounts: []Mount{{Target: "/data"}}, Limits: Limits{MemoryBytes: 1 << 30}}}
 	for want, change := range map[string]func(*stamp){
 		"":                  func(*stamp) {},
 		"version of gVisor": func(s *stamp) { s.GVisor = "v0" },
 		"build of holdfast": func(s *stamp) { s.Program = "0" },
+		"newer release":     func(s *stamp) { s.Protocol = agent.Version + 1 },
 		"mounts":            func(s *stamp) { s.Mounts = nil },
 		"memory limit":      func(s *stamp) { s.MemoryBytes *= 2 },
 	} {
@@ -37,7 +38,7 @@ func TestStampTellsWhatChanged(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, stampFile), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.checkStamp(dir); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := g.adoptStamp(dir); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want an error about %q", err, want)
 		}
 	}

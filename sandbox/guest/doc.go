@@ -4,7 +4,7 @@
 // makes to its files. So commands start here, and file operations happen here.
 //
 // The agent is root, and runs each command as its own user. It takes requests only from
-// the node's end of the sandbox's link, so other users in the sandbox cannot borrow root.
+// the node's end of the sandbox's link and with the node's key, so other users cannot borrow root.
 // Everything in it is part of a memory image, and carries on after a restore.
 //
 // One goroutine reaps processes, one guards the memory limit, and each connection has one.

@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
 )
 
 type server struct {
@@ -14,6 +16,7 @@ type server struct {
 	session func(net.Conn)
 
 	mu       sync.Mutex
+	keys     agent.Keys
 	forwards map[netip.AddrPort]net.Listener
 }
 

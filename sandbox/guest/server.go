@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -32,12 +34,13 @@ func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
 }
 
 func (s *server) listen() error {
-	listener, err := net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(netip.AddrPortFrom(agent.GuestAddress, agent.Port)))
+	config := net.ListenConfig{Control: forbidReuse}
+	listener, err := config.Listen(context.Background(), "tcp4", netip.AddrPortFrom(agent.GuestAddress, agent.Port).String())
 	if err != nil {
 		return err
 	}
 	for {
-		conn, err := listener.AcceptTCP()
+		conn, err := listener.(*net.TCPListener).AcceptTCP()
 		if err != nil {
 			time.Sleep(acceptPause)
 			continue
@@ -50,13 +53,34 @@ func (s *server) listen() error {
 	}
 }
 
+// forbidReuse clears SO_REUSEADDR, which Go sets. With it, gVisor lets any user bind the same
+// port on one device, and prefers that socket.
+func forbidReuse(_, _ string, socket syscall.RawConn) error {
+	var err error
+	closed := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 0) })
+	return errors.Join(closed, err)
+}
+
 // acceptPause lets a lack of descriptors or memory pass.
 const acceptPause = 50 * time.Millisecond
 
+// greet returns a connection's request, and whether that is the node's.
+func (s *server) greet(conn net.Conn) (agent.Request, bool) {
+	s.mu.Lock()
+	keys := s.keys
+	s.mu.Unlock()
+	var req agent.Request
+	err := agent.Write(conn, agent.Greeting{Key: keys.Agent})
+	if err == nil {
+		err = agent.Read(conn, &req)
+	}
+	return req, err == nil && agent.SameKey(req.Key, keys.Node)
+}
+
 func (s *server) serve(conn *net.TCPConn) {
 	defer conn.Close()
-	var req agent.Request
-	if agent.Read(conn, &req) != nil {
+	req, fromNode := s.greet(conn)
+	if !fromNode {
 		return
 	}
 	reply := func(r agent.Reply, err error) bool {
@@ -66,6 +90,11 @@ func (s *server) serve(conn *net.TCPConn) {
 		return agent.Write(conn, r) == nil && err == nil
 	}
 	switch req.Op {
+	case agent.OpSetKeys:
+		s.mu.Lock()
+		s.keys = req.Keys
+		s.mu.Unlock()
+		reply(agent.Reply{}, nil)
 	case agent.OpRun:
 		s.machine.run(req.Run, reply)
 	case agent.OpStop:

@@ -1,12 +1,17 @@
 // Package agent is the protocol between a node and the agent in a gVisor sandbox.
 //
-// The node opens one TCP connection for each request, and sends a Request. The agent
-// sends a Reply, or one for each change during OpRun. Both ends are the same program.
+// The node opens one TCP connection for each request. The agent sends a Greeting, the node
+// a Request, and the agent a Reply, or one for each change during OpRun.
+//
+// A restored agent is of the release that first started its sandbox. So a node speaks every
+// version up to its own, and a change that an older agent would misread needs a new Version.
 //
 // Root in the sandbox can replace the agent, so the node trusts no reply.
 package agent
 
 import (
+	"crypto/rand"
+	"crypto/subtle"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -19,11 +24,36 @@ const (
 	Path = "/run/holdfast-agent"
 	Name = "holdfast-agent"
 
-	// Port needs root to bind.
+	// Port is no proof of who listens: gVisor lets every user bind low ports.
 	Port = 1
 
 	maxMessageBytes = 1 << 20
 )
+
+// The versions of the protocol. They also cover the sessions that OpSession carries.
+const (
+	// Version1 has no Greeting, Keys or OpSetKeys.
+	Version1 = 1
+	Version2 = 2
+
+	// Version is what this program's agent speaks.
+	Version = Version2
+)
+
+// Keys are the secrets by which the two ends recognize each other. Only root can watch the
+// link. They are empty until the first OpSetKeys, before which the agent is the only process.
+type Keys struct{ Agent, Node string }
+
+// NewKeys returns random keys.
+func NewKeys() Keys { return Keys{Agent: rand.Text(), Node: rand.Text()} }
+
+// SameKey compares in constant time.
+func SameKey(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+
+// Greeting comes first, so that the node tells an impostor nothing.
+type Greeting struct {
+	Key string // Keys.Agent
+}
 
 // The two ends of a sandbox's link. RFC 7335 keeps these addresses off every network.
 var (
@@ -36,6 +66,7 @@ type Op string
 
 // The operations. After the reply to OpDial or OpSession, the connection carries their data.
 const (
+	OpSetKeys Op = "set-keys"
 	OpRun     Op = "run"
 	OpStop    Op = "stop"
 	OpForward Op = "forward"
@@ -46,7 +77,10 @@ const (
 
 // Request has the fields of its Op.
 type Request struct {
-	Op   Op
+	Op  Op
+	Key string `json:",omitempty"` // Keys.Node
+
+	Keys Keys   `json:",omitzero"`
 	Run  Run    `json:",omitzero"`
 	Port uint16 `json:",omitempty"`
 

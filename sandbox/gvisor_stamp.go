@@ -1,0 +1,73 @@
+package sandbox
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"holdfast/sandbox/internal/agent"
+)
+
+// stampFile lies beside the files of a memory image. runsc itself checks its version and the CPU.
+const stampFile = "stamp.json"
+
+// stamp is what a restore must know about the guest that was saved.
+type stamp struct {
+	GVisor      string
+	Program     string // the image maps this program's file, as the agent
+	Mounts      []string
+	MemoryBytes int64
+
+	Protocol int        `json:",omitempty"` // 0 is agent.Version1
+	Keys     agent.Keys `json:",omitzero"`
+}
+
+func (g *Guest) stamp() stamp {
+	s := stamp{GVisor: GVisorVersion, Program: g.program.Digest, MemoryBytes: g.spec.Limits.MemoryBytes, Protocol: g.protocol, Keys: g.keys}
+	for _, m := range g.spec.Mounts {
+		s.Mounts = append(s.Mounts, m.Target)
+	}
+	return s
+}
+
+func readStamp(dir string) (stamp, error) {
+	var s stamp
+	text, err := os.ReadFile(filepath.Join(dir, stampFile))
+	if err == nil {
+		err = json.Unmarshal(text, &s)
+	}
+	return s, err
+}
+
+// ImageProgram returns the AgentProgram.Digest that the memory image in a directory needs.
+func ImageProgram(dir string) (string, error) {
+	saved, err := readStamp(dir)
+	return saved.Program, err
+}
+
+// adoptStamp checks that the guest can continue a memory image, and prepares it to talk to that agent.
+func (g *Guest) adoptStamp(dir string) error {
+	saved, err := readStamp(dir)
+	if err != nil {
+		return err
+	}
+	own := g.stamp()
+	switch {
+	case saved.GVisor != own.GVisor:
+		return errors.New("its memory was saved by another version of gVisor")
+	case saved.Protocol > agent.Version:
+		return errors.New("its memory was saved by a newer release of holdfast than this node's")
+	case saved.Program != own.Program:
+		return errors.New("its memory was saved by another build of holdfast")
+	case !slices.Equal(saved.Mounts, own.Mounts):
+		return errors.New("its mounts have changed")
+	case saved.MemoryBytes != own.MemoryBytes:
+		return errors.New("its memory limit has changed")
+	}
+	g.protocol = cmp.Or(saved.Protocol, agent.Version1)
+	g.keys = saved.Keys
+	return nil
+}
