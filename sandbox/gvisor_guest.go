@@ -150,11 +150,11 @@ func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result 
 		res.Message = "the machine ran out of memory, not the task"
 	case exit == nil && use.OOMKills > 0:
 		res.Reason = EndOutOfMemory
-		res.Message = fmt.Sprintf("the whole sandbox was killed at the limit of %d bytes", limit)
+		res.Message = fmt.Sprintf("the whole sandbox was killed at its memory limit of %d MiB", limit>>20)
 	case exit == nil:
 		res.Message = "the sandbox vanished without a report"
 	case exit.MemoryKills > 0:
-		res.Message = fmt.Sprintf("%d of its processes were killed at the limit of %d bytes", exit.MemoryKills, limit)
+		res.Message = fmt.Sprintf("%d of its processes were killed at the memory limit of %d MiB", exit.MemoryKills, limit>>20)
 		if res.ExitCode != 0 {
 			res.Reason = EndOutOfMemory
 		}

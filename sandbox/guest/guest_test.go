@@ -99,6 +99,7 @@ func TestGuest(t *testing.T) {
 		{"the agent takes no requests from inside", `echo '{}' | nc -w 2 192.0.0.6 1 | wc -c; kill -9 1; echo alive`, nil, "0\nalive\n", sandbox.EndExit},
 		{"nothing of the host", `ls /; ls /run/secrets; ip -o link | wc -l; nc -w 2 192.0.0.5 22 2>&1 | grep -c refused`, nil, "bin\ndev\netc\nproc\nrun\nsys\ntmp\n2\n1\n", sandbox.EndExit},
 		{"one greedy process", `tail /dev/zero; echo $?`, nil, "Killed\n137\n", sandbox.EndExit},
+		{"many greedy processes", `for i in $(seq 24); do awk 'BEGIN { for (;;) a[i++] = sprintf("%65536s", "") }' & done; wait; echo alive`, nil, "alive\n", sandbox.EndExit},
 		{"a greedy command", `exec tail /dev/zero`, nil, "", sandbox.EndOutOfMemory},
 		{"a fork bomb", `(while :; do sleep 60 & done) 2>&1 | head -n 1 | grep -o fork`, func(s *sandbox.Spec) { s.Limits.PIDs = 16 }, "fork\n", sandbox.EndExit},
 		{"CPU time", `while :; do :; done`, func(s *sandbox.Spec) { s.Limits.CPUTime = time.Second }, "", sandbox.EndCPUTime},

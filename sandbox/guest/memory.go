@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -11,7 +12,7 @@ import (
 )
 
 // To the host, a sandbox is one process, which it can only kill whole. So the sandbox's
-// cgroup has some headroom, and the agent kills the largest process at the limit.
+// cgroup has some headroom, and the agent kills the largest processes at the limit.
 const (
 	// fastestGrowth, in bytes a second, says how soon the limit could be reached.
 	fastestGrowth = 2 << 30
@@ -19,62 +20,132 @@ const (
 	maxGuardPause = time.Second
 	// releaseTime is how long gVisor may take to give back the memory of a process.
 	releaseTime = 2 * time.Second
+	// maxUnstopped is how many processes may run on while the agent chooses victims. It gets no
+	// more CPU time than each of them, so more could use up the headroom meanwhile.
+	maxUnstopped = 4
 )
 
 // guardMemory runs for ever, and sleeps while the agent is alone.
 func (m *Machine) guardMemory() {
+	var free, growth int64 // bytes at the last look, and from one look to the next
 	for {
 		busy, changed := m.state()
 		if !busy {
 			<-changed
 			continue
 		}
-		free := m.freeBytes()
-		if free <= 0 {
-			m.killLargest()
+		before := free
+		free = leastFreeBytes()
+		if free == 0 {
+			free = m.enforceLimit(before < 2*growth)
 		}
+		growth = max(before-free, growth/2)
 		pause := time.Duration(float64(free) / fastestGrowth * float64(time.Second))
 		time.Sleep(min(max(pause, minGuardPause), maxGuardPause))
 	}
 }
 
+// leastFreeBytes costs one system call, but counts mapped files as used and is never negative.
+func leastFreeBytes() int64 {
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info) // then freeBytes decides
+	return int64(info.Freeram)
+}
+
 // freeBytes leaves out mapped files, which the host can drop. AnonPages includes files in memory.
 func (m *Machine) freeBytes() int64 {
-	text, _ := os.ReadFile("/proc/meminfo") // without it, the host's limit is left
-	_, after, _ := strings.Cut(string(text), "\nAnonPages:")
+	// This read makes gVisor count its pages. Otherwise /proc/meminfo lags by a second under load.
+	readSmall("/sys/fs/cgroup/memory/memory.usage_in_bytes")
+	_, after, _ := strings.Cut(readSmall("/proc/meminfo"), "\nAnonPages:") // without it, the host's limit is left
 	var usedKiB int64
 	_, _ = fmt.Sscan(after, &usedKiB)
 	return m.limits().MemoryBytes - usedKiB<<10
 }
 
-// noteKill tells the command that started a process why that ends.
-func (m *Machine) noteKill(pid int) {
-	m.memoryKills.Add(1)
+// enforceLimit kills processes until the rest fit, and returns the free bytes. imminent says
+// that the limit is about to be reached.
+func (m *Machine) enforceLimit(imminent bool) int64 {
+	if !imminent {
+		if free := m.freeBytes(); free > 0 {
+			return free
+		}
+	}
+	if len(allProcesses()) > maxUnstopped {
+		m.signalAll(unix.SIGSTOP)
+		defer m.signalAll(unix.SIGCONT)
+	}
+	free := m.freeBytes()
+	if free > 0 {
+		return free
+	}
+	victims := chooseVictims(processSizes(), -free)
+	m.noteKills(victims)
+	for _, pid := range victims {
+		_ = unix.Kill(pid, unix.SIGKILL) // it may have exited since
+	}
+	for deadline := time.Now().Add(releaseTime); free <= 0 && time.Now().Before(deadline); free = m.freeBytes() {
+		time.Sleep(minGuardPause)
+	}
+	return free
+}
+
+// signalAll waits for a command that is starting: stopped before its exec, that would keep mu locked.
+func (m *Machine) signalAll(sig unix.Signal) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_ = unix.Kill(-1, sig) // they may all have exited
+}
+
+type processSize struct {
+	pid   int
+	bytes int64 // resident
+}
+
+// chooseVictims returns the largest processes, until they hold more than excessBytes.
+func chooseVictims(processes []processSize, excessBytes int64) (pids []int) {
+	slices.SortFunc(processes, func(a, b processSize) int { return cmp.Compare(b.bytes, a.bytes) })
+	for _, p := range processes {
+		if excessBytes < 0 {
+			break
+		}
+		pids = append(pids, p.pid)
+		excessBytes -= p.bytes
+	}
+	return pids
+}
+
+func processSizes() (processes []processSize) {
+	for _, pid := range allProcesses() {
+		var size, residentPages int64
+		_, _ = fmt.Sscan(readSmall(fmt.Sprintf("/proc/%d/statm", pid)), &size, &residentPages) // it may have exited since
+		if residentPages > 0 {
+			processes = append(processes, processSize{pid, residentPages * int64(os.Getpagesize())})
+		}
+	}
+	return processes
+}
+
+// noteKills tells the commands that started some processes why those end.
+func (m *Machine) noteKills(pids []int) {
+	m.memoryKills.Add(int64(len(pids)))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range m.children {
-		if slices.Contains(members(p.group), pid) {
+		if slices.ContainsFunc(members(p.group), func(pid int) bool { return slices.Contains(pids, pid) }) {
 			p.killed.Store(true)
 		}
 	}
 }
 
-func (m *Machine) killLargest() {
-	var largest, mostPages int
-	for _, pid := range allProcesses() {
-		var size, resident int
-		statm, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid)) // it may have exited since
-		if n, _ := fmt.Sscan(string(statm), &size, &resident); n == 2 && resident > mostPages {
-			largest = pid
-			mostPages = resident
-		}
+// readSmall returns the start of a file, or "". It makes a third of the system calls of
+// os.ReadFile, each of which waits for the CPU behind the processes that are growing.
+func readSmall(name string) string {
+	fd, err := unix.Open(name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return ""
 	}
-	if largest == 0 {
-		return
-	}
-	m.noteKill(largest)
-	_ = unix.Kill(largest, unix.SIGKILL)
-	for deadline := time.Now().Add(releaseTime); m.freeBytes() <= 0 && time.Now().Before(deadline); {
-		time.Sleep(minGuardPause)
-	}
+	defer unix.Close(fd)
+	var buf [2048]byte
+	n, _ := unix.Read(fd, buf[:])
+	return string(buf[:max(n, 0)])
 }
