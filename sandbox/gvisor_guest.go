@@ -32,18 +32,20 @@ type Guest struct {
 	dialAgent func(context.Context) (*net.TCPConn, error)
 
 	// These are set by boot.
-	launcher *launcherClient
-	jail     jail
-	kernel   *os.File     // a pidfd
-	status   *net.TCPConn // of agent.OpRun
-	scratch  *os.File
-	streams  []*stream
+	keeper  keeper
+	jail    jail
+	kernel  *os.File     // a pidfd
+	status  *net.TCPConn // of agent.OpRun
+	scratch *os.File
+	streams []*stream
 
 	busy   atomic.Bool     // the agent says that it is not alone
 	alive  context.Context // ends when the guest is killed
 	die    context.CancelFunc
 	done   chan struct{} // closed when result is final
 	result Result
+
+	endedAlone bool // not with all guests of the node, as at the end of its lease
 
 	mu    sync.Mutex
 	group *cgroup.Group // nil before boot and after dispose
@@ -71,6 +73,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	g.mu.Lock()
 	why := g.why
 	g.mu.Unlock()
+	g.endedAlone = g.keeper.lives()
 	g.Kill(EndLost)
 	g.awaitEmpty()
 	g.status.Close()
@@ -151,6 +154,9 @@ func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result 
 	case exit == nil && use.OOMKills > 0:
 		res.Reason = EndOutOfMemory
 		res.Message = fmt.Sprintf("the whole sandbox was killed at its memory limit of %d MiB", limit>>20)
+	case exit == nil && g.endedAlone:
+		res.Reason = EndSignal
+		res.Message = "its agent or gVisor crashed, or was killed: root in the sandbox can cause that"
 	case exit == nil:
 		res.Message = "the sandbox vanished without a report"
 	case exit.MemoryKills > 0:
@@ -260,7 +266,7 @@ func (g *Guest) Load() (l Load) {
 
 // Freeze implements Instance, for a volume from OpenVolume.
 func (g *Guest) Freeze(v *Volume, timeout time.Duration) (thaw func() error, err error) {
-	launcher, err := duplicateConn(g.launcher.conn)
+	launcher, err := duplicateConn(g.keeper.launcher.conn)
 	if err != nil {
 		return nil, err
 	}

@@ -111,9 +111,18 @@ func (k keeper) admit(guest *Guest) error {
 	if err != nil {
 		return err
 	}
-	guest.launcher = k.launcher
+	guest.keeper = k
 	guest.jail.pids = os.NewFile(uintptr(fd), "pid namespace")
 	return nil
+}
+
+// lives reports whether the keeper has not begun to exit, which comes before the end of its guests.
+func (k keeper) lives() bool {
+	fd, err := k.namespace("pid_for_children")
+	if err == nil {
+		unix.Close(fd)
+	}
+	return err == nil
 }
 
 // endKeeper requires keeping. It does not wait, because PID 1 is gone only after its last guest.

@@ -86,6 +86,8 @@ func directoryOf(t *testing.T, owner int) string {
 	return dir
 }
 
+const anyOutput = "*"
+
 func TestGuest(t *testing.T) {
 	m := newMachine(t)
 	for _, c := range []struct {
@@ -97,6 +99,9 @@ func TestGuest(t *testing.T) {
 		{"its own kernel", `dmesg | grep -c gVisor; grep MemTotal /proc/meminfo | tr -s ' '`, nil, "1\nMemTotal: 131072 kB\n", sandbox.EndExit},
 		{"real users", `echo x >/answer; chmod 600 /answer; su user -c 'id -u; cat /answer' || true`, nil, "1000\ncat: can't open '/answer': Permission denied\n", sandbox.EndExit},
 		{"the agent takes no requests from inside", `echo '{}' | nc -w 2 192.0.0.6 1 | wc -c; kill -9 1; echo alive`, nil, "0\nalive\n", sandbox.EndExit},
+		{"signals to the agent", `for signal in $(seq 64); do kill -$signal 1; done; sleep 0.5; echo alive`, nil, "alive\n", sandbox.EndExit},
+		{"root breaks the agent", `grep ' rw-p ' /proc/1/maps | while IFS='- ' read from to rest; do
+			dd if=/dev/zero of=/proc/1/mem bs=4096 seek=$((0x$from / 4096)) count=256 conv=notrunc; done; sleep 60`, nil, anyOutput, sandbox.EndSignal},
 		{"nothing of the host", `ls /; ls /run/secrets; ip -o link | wc -l; nc -w 2 192.0.0.5 22 2>&1 | grep -c refused`, nil, "bin\ndev\netc\nproc\nrun\nsys\ntmp\n2\n1\n", sandbox.EndExit},
 		{"one greedy process", `tail /dev/zero; echo $?`, nil, "Killed\n137\n", sandbox.EndExit},
 		{"many greedy processes", `for i in $(seq 24); do awk 'BEGIN { for (;;) a[i++] = sprintf("%65536s", "") }' & done; wait; echo alive`, nil, "alive\n", sandbox.EndExit},
@@ -121,7 +126,7 @@ func TestGuest(t *testing.T) {
 			if c.change != nil {
 				c.change(&spec)
 			}
-			if out, result := m.run(t, spec); out != c.want || result.Reason != c.reason {
+			if out, result := m.run(t, spec); out != c.want && c.want != anyOutput || result.Reason != c.reason {
 				t.Errorf("%q and %+v, want %q and %s", out, result, c.want, c.reason)
 			}
 		})

@@ -24,8 +24,10 @@ func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
 	if len(os.Args) != 1 || os.Args[0] != agent.Path || os.Getpid() != 1 {
 		return
 	}
-	// A signal that is ignored would stay so in every command.
-	signal.Notify(make(chan os.Signal, 1), unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGPIPE)
+	// Go exits on these signals, which an init process survives. One that is ignored would stay
+	// so in every command. A real fault still crashes the agent.
+	signal.Notify(make(chan os.Signal, 1), unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGPIPE,
+		unix.SIGABRT, unix.SIGILL, unix.SIGTRAP, unix.SIGBUS, unix.SIGFPE, unix.SIGSEGV, unix.SIGSTKFLT, unix.SIGSYS)
 	unix.Umask(0o022)
 	m := newMachine()
 	s := &server{machine: m, session: newHandler(m), forwards: map[netip.AddrPort]net.Listener{}}
