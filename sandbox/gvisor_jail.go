@@ -33,6 +33,9 @@ const (
 	jailLog     = "/log"
 )
 
+// oomScore is the oom_score_adj of every sandbox, so that the kernel kills those before the node.
+const oomScore = "900"
+
 // starterName is argv[0] of this program when it prepares a jail and becomes runsc.
 const starterName = "holdfast-gvisor-starter"
 
@@ -336,5 +339,7 @@ func runStarter(cgroups string, args []string) error {
 	if err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
+	// gVisor would inherit the node's score, which shields it from the kernel's OOM killer.
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(oomScore), 0) // a native sandbox also starts without it
 	return unix.Exec(args[0], args, nil)
 }

@@ -127,7 +127,7 @@ func (s *script) cgroups(fds []int) {
 	s.do("unshare the cgroup namespace", unix.SYS_UNSHARE, unix.CLONE_NEWCGROUP)
 	// The first to go when the host itself runs out of memory.
 	s.do("open oom_score_adj", unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/thread-self/oom_score_adj", unix.O_WRONLY, 0).maybe().into(rFile)
-	s.do("write oom_score_adj", unix.SYS_WRITE, rFile, "900", 3).maybe()
+	s.do("write oom_score_adj", unix.SYS_WRITE, rFile, oomScore, len(oomScore)).maybe()
 }
 
 func (s *script) signals(ignored []int) {

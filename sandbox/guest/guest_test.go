@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -75,6 +76,15 @@ func (m machine) run(t *testing.T, spec sandbox.Spec) (string, sandbox.Result) {
 	check(t, err)
 	result := g.Wait()
 	return out.String(), result
+}
+
+// start starts a guest, from a memory image unless that is "". It ends with the test at the latest.
+func (m machine) start(t *testing.T, spec sandbox.Spec, memory string) *sandbox.Guest {
+	t.Helper()
+	g, err := m.Restore(t.Context(), spec, sandbox.Streams{}, memory)
+	check(t, err)
+	t.Cleanup(func() { g.Wait() })
+	return g
 }
 
 // directoryOf returns a directory with a file that only its owner can read.
@@ -145,5 +155,28 @@ func TestGuestEndsAtTheDeadline(t *testing.T) {
 	m.native.Extend(time.Hour)
 	if out, result := m.run(t, m.spec(t, "echo next")); out != "next\n" {
 		t.Errorf("%q and %+v after the next lease", out, result)
+	}
+}
+
+func TestGuestIsKilledBeforeTheNode(t *testing.T) {
+	m := newMachine(t)
+	spec := m.spec(t, "sleep 600")
+	spec.ID = fmt.Sprint("score", os.Getpid())
+	m.start(t, spec, "")
+	found := 0
+	processes, _ := filepath.Glob("/proc/[0-9]*")
+	for _, dir := range processes {
+		groups, _ := os.ReadFile(dir + "/cgroup")
+		score, err := os.ReadFile(dir + "/oom_score_adj")
+		if err != nil || !strings.Contains(string(groups), spec.ID) {
+			continue
+		}
+		found++
+		if string(score) != "900\n" {
+			t.Errorf("%s has the OOM score %s", dir, score)
+		}
+	}
+	if found < 2 {
+		t.Errorf("its cgroup has %d processes", found)
 	}
 }
