@@ -49,7 +49,7 @@ func (g *Guest) exchange(conn net.Conn, req agent.Request) (agent.Reply, error) 
 	var reply agent.Reply
 	if g.protocol >= agent.Version2 {
 		var greeting agent.Greeting
-		if err := agent.Read(conn, &greeting); err != nil {
+		if err := agent.ReadUpTo(conn, agent.MaxReplyBytes, &greeting); err != nil {
 			return reply, err
 		}
 		if !agent.SameKey(greeting.Key, g.keys.Agent) {
@@ -60,7 +60,7 @@ func (g *Guest) exchange(conn net.Conn, req agent.Request) (agent.Reply, error) 
 	if err := agent.Write(conn, req); err != nil {
 		return reply, err
 	}
-	err := agent.Read(conn, &reply)
+	err := agent.ReadUpTo(conn, req.ReplyLimit(), &reply)
 	return reply, err
 }
 

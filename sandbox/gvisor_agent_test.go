@@ -174,3 +174,20 @@ func TestFirstAgentIsStillUnderstood(t *testing.T) {
 		t.Errorf("its next image would have %+v", next)
 	}
 }
+
+func TestRepliesAreNoLargerThanAskedFor(t *testing.T) {
+	const size = 100 << 10
+	g, _ := guestServedBy(t, func(conn net.Conn) {
+		_ = agent.Write(conn, agent.Greeting{})
+		_ = agent.Read(conn, new(agent.Request))
+		_ = agent.Write(conn, agent.Reply{Content: make([]byte, size)})
+	})
+	for i, operation := range agentOperations {
+		if err := operation(t.Context(), g); err == nil {
+			t.Errorf("operation %d accepted the reply", i)
+		}
+	}
+	if content, err := g.ReadFile(t.Context(), "/file", size); len(content) != size {
+		t.Errorf("%d bytes of a file: %v", len(content), err)
+	}
+}

@@ -92,7 +92,7 @@ func (g *Guest) followStatus() *agent.Exit {
 	defer g.force()
 	for {
 		var reply agent.Reply
-		if agent.Read(g.status, &reply) != nil {
+		if agent.ReadUpTo(g.status, agent.MaxReplyBytes, &reply) != nil {
 			return nil
 		}
 		if reply.Exit != nil {

@@ -123,7 +123,7 @@ func (m *Machine) runCommand(config agent.Run) agent.Exit {
 	c := sandbox.Command{Command: texts(config.Command), Env: texts(config.Env), WorkDir: config.WorkDir}
 	p, err := m.start(context.Background(), c, startOptions{stdin: os.Stdin, oneOutput: config.OneOutput})
 	if err != nil {
-		return agent.Exit{StartError: err.Error()}
+		return agent.Exit{StartError: fmt.Sprintf("%.1000s", err)}
 	}
 	defer context.AfterFunc(m.stopping, func() { p.Signal(unix.SIGTERM) })()
 	p.beforeLastOutput = func() {

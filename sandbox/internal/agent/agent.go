@@ -12,6 +12,7 @@ package agent
 import (
 	"crypto/rand"
 	"crypto/subtle"
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -28,6 +29,8 @@ const (
 	Port = 1
 
 	maxMessageBytes = 1 << 20
+	// MaxReplyBytes bounds a Greeting, and a Reply apart from its Content. An error may quote a path.
+	MaxReplyBytes = 8 << 10
 )
 
 // The versions of the protocol. They also cover the sessions that OpSession carries.
@@ -130,13 +133,23 @@ func Write(w io.Writer, message any) error {
 }
 
 // Read receives a message, and no byte beyond it.
-func Read(r io.Reader, message any) error {
+func Read(r io.Reader, message any) error { return ReadUpTo(r, maxMessageBytes, message) }
+
+// ReplyLimit returns the size of the largest Reply to a request.
+func (r Request) ReplyLimit() int64 {
+	content := base64.StdEncoding.EncodedLen(int(min(r.MaxBytes, maxMessageBytes)))
+	return MaxReplyBytes + int64(content)
+}
+
+// ReadUpTo is Read for a message of at most limit bytes. No field that an agent sends is a list
+// or a map, so decoding takes at most three times as much.
+func ReadUpTo(r io.Reader, limit int64, message any) error {
 	var size uint32
 	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
 		return err
 	}
-	if size > maxMessageBytes {
-		return fmt.Errorf("a message of %d bytes exceeds the limit of %d", size, maxMessageBytes)
+	if int64(size) > limit {
+		return fmt.Errorf("a message of %d bytes exceeds the limit of %d", size, limit)
 	}
 	text, err := io.ReadAll(io.LimitReader(r, int64(size)))
 	if err != nil {
