@@ -33,6 +33,11 @@ func (g *Guest) stamp() stamp {
 	return s
 }
 
+// ErrUnfitImage is the error of a restore that would fail again, on any node.
+type ErrUnfitImage struct{ Reason string }
+
+func (e *ErrUnfitImage) Error() string { return e.Reason }
+
 func readStamp(dir string) (stamp, error) {
 	var s stamp
 	text, err := os.ReadFile(filepath.Join(dir, stampFile))
@@ -57,15 +62,15 @@ func (g *Guest) adoptStamp(dir string) error {
 	own := g.stamp()
 	switch {
 	case saved.GVisor != own.GVisor:
-		return errors.New("its memory was saved by another version of gVisor")
+		return &ErrUnfitImage{"its memory was saved by another version of gVisor"}
 	case saved.Protocol > agent.Version:
 		return errors.New("its memory was saved by a newer release of holdfast than this node's")
 	case saved.Program != own.Program:
 		return errors.New("its memory was saved by another build of holdfast")
 	case !slices.Equal(saved.Mounts, own.Mounts):
-		return errors.New("its mounts have changed")
+		return &ErrUnfitImage{"its mounts have changed"}
 	case saved.MemoryBytes != own.MemoryBytes:
-		return errors.New("its memory limit has changed")
+		return &ErrUnfitImage{"its memory limit has changed"}
 	}
 	g.protocol = cmp.Or(saved.Protocol, agent.Version1)
 	g.keys = saved.Keys
