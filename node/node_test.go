@@ -38,6 +38,7 @@ func testConfig(t *testing.T, name string) Config {
 	c.Name, c.Listen = name, "127.0.0.1:0"
 	c.Stable = Duration(50 * time.Millisecond)
 	c.Drain = Duration(time.Second)
+	c.Lease = Duration(9 * time.Second)  // outlasts the elections of a busy machine
 	c.StallLimit = Duration(time.Minute) // the tests beside this one keep the disk busy
 	return c
 }
