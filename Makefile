@@ -34,7 +34,7 @@ help: ## Show this list
 .PHONY: build
 build: ## Build bin/holdfast
 	@mkdir -p bin
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(STAMP)' -o $(BIN) ./cmd/holdfast
+	CGO_ENABLED=0 $(GO) build -trimpath -toolexec='$(TOOLEXEC)' -ldflags '$(STAMP)' -o $(BIN) ./cmd/holdfast
 
 # sudo usually drops Go from the PATH; install then takes what make build left.
 .PHONY: install
@@ -50,19 +50,40 @@ dist: build ## Build .deb packages, archives and checksums in dist/
 demo: build ## Run the main job on a three-node cluster and kill its leader
 	@.ci/asroot ./$(BIN) demo
 
-# Nodes inside a test run with the race detector; node processes and the commands of
-# CLI scripts are the shipped binary. make chaos repeats those tests with a race build.
+# A part of a suite: make test PACKAGES=./fsm RUN='TestModel|TestChaos'
+PACKAGES ?=
+RUN      ?=
+SELECTED  = $(if $(RUN),-run '^($(RUN))$$') $(TESTFLAGS)
+# In every suite, node processes and the commands of CLI scripts are the shipped binary.
+# make chaos repeats those tests with a race build.
+SUITE = GO='$(GO)' GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) \
+	.ci/suite $@ -toolexec='$(TOOLEXEC)' -p $(PARALLEL)
+# These build every released version from the git history, which takes minutes each.
+UPGRADE_TESTS := ^TestCompat
+
 .PHONY: test
-test: deps build ## Install what the tests need and run all of them with the race detector
-	GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) \
-		GO='$(GO)' .ci/gotest -toolexec='$(TOOLEXEC)' -race -vet=off -p $(PARALLEL) -shuffle=on -timeout 40m $(TESTFLAGS) $(LONGEST) ./...
+test: deps build ## Install what the tests need and run them
+	@CGO_ENABLED=0 $(SUITE) -skip '$(UPGRADE_TESTS)' $(SELECTED) $(or $(PACKAGES),$(LONGEST) ./... ./.ci/testlog)
+
+# The race detector adds nothing to deterministic simulations, or to tests that only drive
+# the shipped binary.
+RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
+CONCURRENT = $(filter-out $(RUN_ONCE),$(shell .ci/concurrent))
+
+.PHONY: test-race
+test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
+	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
+
+.PHONY: test-upgrade
+test-upgrade: deps build ## Upgrade clusters and data of every released version
+	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(SELECTED) ./chaos/e2e
 
 # The packages whose tests start clusters, sandboxes or long simulations.
 SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|sandbox|consensus|consensus/storage)$$
 
 .PHONY: check
 check: lint ## Lint, and run the tests that need no cluster
-	$(GO) test -vet=off -short $(TESTFLAGS) $$($(GO) list ./... | grep -Ev '$(SLOW)') ./chaos/docs
+	CGO_ENABLED=0 $(GO) test -trimpath -vet=off -short $(TESTFLAGS) $$($(GO) list ./... | grep -Ev '$(SLOW)') ./chaos/docs
 
 # The time limit of make flakes, a pattern that selects its packages, and its flags for go test.
 FLAKES_SECONDS  ?= 5400
@@ -140,8 +161,8 @@ deps: ## Install the Debian packages that the tests use, where apt-get and root 
 .PHONY: lint
 lint: ## gofmt, go vet, staticcheck, import rules, file sizes
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
-	$(GO) vet -tags $(TAGS) ./...
-	$(GO) run $(STATICCHECK) -tags $(TAGS) ./...
+	$(GO) vet -tags $(TAGS) ./... ./.ci/testlog
+	$(GO) run $(STATICCHECK) -tags $(TAGS) ./... ./.ci/testlog
 	$(GO) test -count=1 -run 'TestImportRules|TestImportProblem|TestFileSizes|TestTopLevelFolders' .
 
 .PHONY: bench
@@ -153,7 +174,7 @@ bench-sandbox: build ## Measure the sandbox beside bubblewrap, crun and runc
 	@./.ci/bench -run '^(isolation|sandbox)$$'
 
 .PHONY: chaos
-chaos: build ## Run mutants, the seed search and every chaos scenario (about an hour)
+chaos: deps build gvisor ## Run mutants, the seed search and every chaos scenario (about an hour)
 	@.ci/chaos all
 
 .PHONY: chaos-ci

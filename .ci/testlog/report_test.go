@@ -1,0 +1,40 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestReport(t *testing.T) {
+	const passed = `{"Action":"output","Package":"holdfast/fsm","Test":"TestA","Output":"chatter\n"}
+{"Action":"pass","Package":"holdfast/fsm","Test":"TestA"}
+{"Action":"pass","Package":"holdfast/fsm"}
+`
+	for name, c := range map[string]struct {
+		log           string
+		ok            bool
+		shown, ending string
+	}{
+		"a pass":  {passed, true, "pass holdfast/fsm", "s\n"},
+		"no test": {`{"Action":"pass","Package":"holdfast/fsm"}`, false, "", ""},
+		"a failed subtest": {passed + `{"Action":"output","Package":"holdfast/node","Test":"TestB/x","Output":"wrong\n"}
+{"Action":"fail","Package":"holdfast/node","Test":"TestB/x"}
+{"Action":"fail","Package":"holdfast/node","Test":"TestB"}
+{"Action":"fail","Package":"holdfast/node"}`, false, "wrong\n", "make test PACKAGES=./node RUN='TestB'\n"},
+		"a timeout": {passed + `{"Action":"output","Package":"holdfast/node","Test":"TestB","Output":"panic: test timed out\n"}
+{"Action":"fail","Package":"holdfast/node"}`, false, "timed out", "make test PACKAGES=./node\n"},
+		"a failed build": {passed + `{"Action":"build-output","Output":"undefined: x\n"}
+{"Action":"fail","Package":"holdfast"}`, false, "undefined: x", "make test PACKAGES=.\n"},
+	} {
+		var out strings.Builder
+		r := newReport(&out)
+		if err := r.read(strings.NewReader(c.log)); err != nil {
+			t.Fatal(err)
+		}
+		r.printReruns("make test")
+		got := out.String()
+		if r.ok() != c.ok || !strings.Contains(got, c.shown) || !strings.HasSuffix(got, c.ending) || strings.Contains(got, "chatter") {
+			t.Errorf("%s: ok is %v after:\n%s", name, r.ok(), got)
+		}
+	}
+}
