@@ -61,15 +61,16 @@ const (
 
 // runner is one run.
 type runner struct {
-	scn   scenario.Scenario
-	opt   Options
-	field field
-	load  *workload.Load
-	users *workload.Users // nil if the scenario has none
-	hist  *history.Writer
-	meta  *history.Run
-	tap   *scenario.Watch
-	start time.Time
+	scn      scenario.Scenario
+	opt      Options
+	field    field
+	load     *workload.Load
+	users    *workload.Users    // nil if the scenario has none
+	counters *workload.Counters // likewise
+	hist     *history.Writer
+	meta     *history.Run
+	tap      *scenario.Watch
+	start    time.Time
 	// stop ends the run early, and says why.
 	stop context.CancelCauseFunc
 	// others are other people's tasks; nil: there are none.
@@ -196,6 +197,9 @@ func (r *runner) cluster(ctx context.Context) error {
 		return err
 	}
 	defer r.load.Close()
+	if r.counters != nil {
+		defer r.counters.Close()
+	}
 	if err := r.meta.Save(r.opt.Out); err != nil { // for whoever finds a killed run
 		return err
 	}
@@ -208,6 +212,9 @@ func (r *runner) cluster(ctx context.Context) error {
 	var users sync.WaitGroup
 	if r.users != nil {
 		users.Go(func() { r.users.Run(loadCtx) })
+	}
+	if r.counters != nil {
+		users.Go(func() { r.counters.Run(loadCtx) })
 	}
 	keeper := r.keep(loadCtx)
 
@@ -277,6 +284,9 @@ func (r *runner) settle(ctx context.Context) {
 	if r.users != nil {
 		r.verifyUsers(ctx)
 	}
+	if r.counters != nil {
+		r.verifyCounters(ctx)
+	}
 	r.tell("phase", "", "settle: wait for the last task")
 	short, cancel := context.WithTimeout(ctx, settlePatience)
 	defer cancel()
@@ -305,8 +315,8 @@ func (r *runner) loaded(ctx context.Context) error {
 		Writer: r.hist, Seed: r.opt.Seed, Clients: w.Clients, Rate: w.Rate, Mix: w.Mix, Tasks: w.Tasks,
 		ProbeEvery: w.Prober.Every.D(), ProbeTimeout: w.Prober.Timeout.D(),
 	}
-	if w.Users > 0 {
-		cfg.ExtraRest = 8 * time.Second // reading their secrets back runs tasks
+	if w.Users > 0 || w.Counters > 0 {
+		cfg.ExtraRest = 8 * time.Second // their last checks run tasks
 	}
 	if err := r.field.reach(&cfg); err != nil {
 		return err
@@ -315,6 +325,9 @@ func (r *runner) loaded(ctx context.Context) error {
 		r.meta.Nodes = append(r.meta.Nodes, n.Name)
 	}
 	if err := r.createUsers(ctx, cfg); err != nil {
+		return err
+	}
+	if err := r.createCounters(ctx, cfg); err != nil {
 		return err
 	}
 	var err error

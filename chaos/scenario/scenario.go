@@ -55,6 +55,8 @@ type Workload struct {
 	Tasks   map[string]int `yaml:"tasks,omitempty" json:"tasks"`     // weights by kind, see TaskKinds
 	Prober  Prober         `yaml:"prober,omitempty" json:"prober"`
 	Users   int            `yaml:"users,omitempty" json:"users,omitempty"` // who sign in and use secrets, uploads and jobs; live only
+	// Counters are processes in gVisor workspaces that are paused, forked and drained; live only.
+	Counters int `yaml:"counters,omitempty" json:"counters,omitempty"`
 }
 
 // Prober writes to every node, whether or not the last write was answered.
