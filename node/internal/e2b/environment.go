@@ -130,8 +130,12 @@ func runStartCommand(ctx context.Context, api *client.Client, w *client.Workspac
 	return refuse(http.StatusBadRequest, strings.ToValidUTF8(strings.TrimSpace(why+": "+r.Stdout+tail), "?"))
 }
 
-// requestedUser returns the user that a request names, if any.
+// requestedUser returns the user that a request names, if any. A signature covers only
+// the one in the URL, and whoever has the URL chooses the headers.
 func requestedUser(r *http.Request) string {
+	if IsSignedURL(r) {
+		return r.URL.Query().Get("username")
+	}
 	name, _, _ := r.BasicAuth()
 	return cmp.Or(name, r.URL.Query().Get("username"))
 }
