@@ -21,6 +21,7 @@ const (
 	maxCopyBytes   = 16 << 30
 	maxCopyEntries = 1_000_000
 	maxOuterLinks  = 1000
+	maxNameBytes   = 4096 // PATH_MAX; a tar allows 1 MiB, which compresses to nothing
 
 	linksPerCommand = 10 // their names fit into one command line
 	linkScript      = `while [ $# -gt 0 ]; do mkdir -p -- "${2%/*}/" && ln -sfn -- "$1" "$2" || exit; shift 2; done`
@@ -70,7 +71,8 @@ func (b *Builder) unpack(ctx context.Context, c Copy, dir, newName string) error
 		err := c.each(ctx, func(h *tar.Header, _ bool, content io.Reader) error {
 			h.Name = cmp.Or(newName, h.Name)
 			if isOuterLink(h) {
-				links = append(links, h.Linkname, path.Join(dir, h.Name))
+				// A header's strings share their memory with all of its PAX records.
+				links = append(links, strings.Clone(h.Linkname), strings.Clone(path.Join(dir, h.Name)))
 				if len(links) > 2*maxOuterLinks {
 					return fmt.Errorf("more than %d links lead out of what is copied", maxOuterLinks)
 				}
@@ -146,6 +148,9 @@ func (c Copy) each(ctx context.Context, visit func(h *tar.Header, isSource bool,
 			return err
 		} else if err != nil {
 			return err
+		}
+		if len(h.Name) > maxNameBytes || len(h.Linkname) > maxNameBytes {
+			return fmt.Errorf("the name or the target of %.100q is longer than %d bytes", h.Name, maxNameBytes)
 		}
 		if h.Size > maxCopyBytes-bytes {
 			break
