@@ -32,6 +32,7 @@ const (
 	cleanUpTimeout  = 10 * time.Second
 	reportInterval  = 5 * time.Second
 	maxAccountBytes = 1 << 20
+	maxAccounts     = 50_000 // each takes more memory than its line
 )
 
 var workspaceAdvice = lazyregexp.New(`(?m)to allow it, add --allow-host .*$`)
@@ -100,7 +101,8 @@ func Start(ctx context.Context, api *client.Client, o Options) (_ *Builder, err 
 		return nil, err
 	}
 	_, digest, _ := strings.Cut(w.Image, "@")
-	b.cache, err = openCache(ctx, api, w.Owner, digest, base.Architecture, o.From, o.Spec.Env)
+	runtime := cmp.Or(o.Spec.Runtime, client.RuntimeNative) // only one of them keeps owners
+	b.cache, err = openCache(ctx, api, w.Owner, digest, base.Architecture, o.From, o.Spec.Env, runtime)
 	return b, err
 }
 
@@ -310,6 +312,9 @@ func (b *Builder) lookUpUser(ctx context.Context, name string) (*user.ExecUser, 
 		}
 		if err != nil && !client.IsNotFound(err) {
 			return nil, err
+		}
+		if bytes.Count(content, []byte("\n"))+bytes.Count(content, []byte(",")) > maxAccounts {
+			return nil, fmt.Errorf("%s has more than %d entries", file, maxAccounts)
 		}
 		files[i] = bytes.NewReader(content)
 	}
