@@ -18,6 +18,7 @@ import (
 	"holdfast/client"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/settings"
 )
 
@@ -167,6 +168,7 @@ func addTool[In, Out any](s *Server, t tool, run func(*call, context.Context, In
 		if r.IdempotencyKey != "" {
 			c.once = []client.CallOption{client.IdempotencyKey(r.IdempotencyKey)}
 		}
+		ctx = sessions.WithOptions(ctx, sessions.Options{NoRoot: true}) // the tools act only as the workspace's user
 		var notice atomic.Pointer[string]
 		out, err = run(c, client.WithNotice(ctx, func(text string) { notice.Store(&text) }), in)
 		r.unavailable.Store(client.HasCode(err, client.CodeUnavailable))

@@ -98,6 +98,10 @@ type Request struct {
 
 	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
 
+	// Set by Run. An older node or agent ignores them.
+	InPlace bool `cbor:"116,keyasint,omitempty"` // see Options
+	AskRoot bool `cbor:"117,keyasint,omitempty"` // root creates a missing directory that the user may not, and gives it to the user
+
 	User   string `cbor:"90,keyasint,omitempty"` // USER[:GROUP] in place of the default; set by Run
 	Memory bool   `cbor:"91,keyasint,omitempty"` // for OpSave, OpStop and OpRelocate: also save the processes, where the runtime can
 }
@@ -229,6 +233,11 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	context.AfterFunc(ctx, s.Close)
 	unacknowledged := make(chan struct{}, inputWindow)
 	req.User = s.User
+	req.InPlace = OptionsOf(ctx).InPlace
+	req.AskRoot = req.Anywhere && !OptionsOf(ctx).NoRoot
+	if streams.Output != nil && (req.Op == OpAttach || req.Op == OpWatch) {
+		streams.Output = wholeLines(streams.Output)
+	}
 	req.LargeChunks = req.Op == OpRead && req.Archive
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
 	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection

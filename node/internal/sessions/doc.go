@@ -12,6 +12,7 @@
 //
 // If a sandbox has an agent, the node passes all but ports on to it, and the agent runs
 // this same code (agent.go). Background processes and their output are then in its memory.
+// A server bounds and charges what it decodes of an agent's replies (reply.go).
 //
 // The package knows nothing of saves. It tells a workspace's life cycle about each
 // session, and passes requests to save or stop on to it, through Workspace.

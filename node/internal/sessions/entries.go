@@ -3,6 +3,7 @@ package sessions
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -23,7 +24,7 @@ import (
 
 const (
 	maxListed      = 10_000
-	maxListedBytes = 4 << 20 // of paths and the targets of links
+	maxListedBytes = 4 << 20 // of paths and the targets of links, in JSON
 	maxDirEntries  = 200_000 // read from one directory
 )
 
@@ -117,7 +118,8 @@ func listInto(listing *boundedListing, files *sandbox.Files, name string, depth 
 			continue // it is gone, or it is /proc
 		}
 		listing.Entries = append(listing.Entries, e)
-		listing.bytes += len(e.Path) + len(e.Target)
+		paths, _ := json.Marshal(e.Path + e.Target + e.TargetPath) // a string
+		listing.bytes += len(paths)
 		if e.Type == "directory" && depth > 1 {
 			_ = listInto(listing, files, e.Path, depth-1) // one that cannot be read looks empty
 		}
@@ -127,7 +129,7 @@ func listInto(listing *boundedListing, files *sandbox.Files, name string, depth 
 
 func (in *target) mkdir(req Request) (e client.WorkspaceEntry, err error) {
 	err = in.changeFiles(req, func(files *sandbox.Files) error {
-		created, err := files.MkdirAll(absolute(req.Path))
+		created, err := in.makeDirs(req, files, absolute(req.Path))
 		if err == nil {
 			e, err = describeEntry(files, absolute(req.Path))
 		}
@@ -143,7 +145,7 @@ func (in *target) move(ctx context.Context, req Request) (client.WorkspaceEntry,
 		if _, err := describeEntry(files, from); err != nil {
 			return err
 		}
-		if _, err := files.MkdirAll(path.Dir(to)); err != nil {
+		if _, err := in.makeDirs(req, files, path.Dir(to)); err != nil {
 			return err
 		}
 		return files.Rename(from, to)

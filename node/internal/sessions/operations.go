@@ -1,18 +1,14 @@
 package sessions
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 
 	"holdfast/client"
 	"holdfast/node/internal/share"
 )
-
-const maxReplyBytes = 64 << 20 // a full listing of an older release fits
 
 // operate performs a command, or an operation on a workspace's files, processes or ports.
 func (in *target) operate(ctx context.Context, req Request, p *peer) (result client.ExecResult, err error) {
@@ -33,6 +29,9 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 		result, err = in.performHere(ctx, req, p)
 	} else {
 		result, err = in.performByAgent(ctx, req, p)
+	}
+	if req.Op == OpWatch && err == errAgentLost {
+		return result, errStopped
 	}
 	if in.ended() && req.Op != OpExec && req.Op != OpWatch && req.Op != OpAttach { // its mounts are gone, and its last save may be over
 		return result, errors.New("the workspace stopped during the operation: try again")
@@ -95,17 +94,4 @@ func (in *target) call(ctx context.Context, req Request) (any, error) {
 		return in.controlProcess(ctx, req)
 	}
 	return nil, errors.New("the workspace's node does not support this: upgrade it")
-}
-
-// Call performs a request that has a single reply, and decodes that.
-func (s *Session) Call(ctx context.Context, req Request, reply any) error {
-	var text []byte
-	_, err := s.Run(ctx, req, Streams{Output: func(out client.ExecOutput) error {
-		text = append(text, out.Stdout...)
-		if len(text) > maxReplyBytes {
-			return fmt.Errorf("the node's reply exceeds %d bytes", maxReplyBytes)
-		}
-		return nil
-	}})
-	return cmp.Or(err, json.Unmarshal(text, reply))
 }

@@ -63,6 +63,7 @@ type resources struct {
 	watches         atomic.Int32
 	processes       *processTable
 	retries         retries
+	makingDirs      sync.Mutex // keeps uploads from a new directory that is still root's
 }
 
 func newResources(p *pools, namespace string) *resources {

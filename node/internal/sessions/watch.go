@@ -33,6 +33,8 @@ const (
 // temporaryPrefix starts the names under which blob.ReplaceFile writes.
 const temporaryPrefix = ".holdfast-"
 
+var errStopped = errors.New("the workspace stopped")
+
 var eventTypes = map[uint32]string{
 	unix.IN_CREATE: "create", unix.IN_MOVED_TO: "create", unix.IN_MODIFY: "write",
 	unix.IN_DELETE: "remove", unix.IN_MOVED_FROM: "rename", unix.IN_ATTRIB: "chmod",
@@ -86,7 +88,7 @@ func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
 			}
 		}
 		if in.ended() {
-			return errors.New("the workspace stopped")
+			return errStopped
 		}
 		return err
 	})

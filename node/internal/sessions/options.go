@@ -1,0 +1,40 @@
+package sessions
+
+import (
+	"context"
+	"time"
+)
+
+// Options change the sessions of a request that comes from this process: E2B's API and
+// MCP call the workspace routes, and promise their callers other things than those do.
+type Options struct {
+	// InPlace writes an existing file instead of replacing it.
+	InPlace bool
+	// NoRoot is for a caller who cannot choose the user, although its credential could.
+	NoRoot bool
+	// StayPaused starts a stopped workspace only if it has a deadline that is yet to come.
+	StayPaused bool
+}
+
+type optionsKey struct{}
+
+// WithOptions returns a context whose requests have the options.
+func WithOptions(ctx context.Context, o Options) context.Context {
+	return context.WithValue(ctx, optionsKey{}, o)
+}
+
+// OptionsOf returns those of WithOptions, or none.
+func OptionsOf(ctx context.Context) Options {
+	o, _ := ctx.Value(optionsKey{}).(Options)
+	return o
+}
+
+// MayStart reports whether a request is a use that starts a stopped workspace. One that
+// follows output or changes only observes, and its client may repeat it by itself.
+// deadline is the workspace's, or zero.
+func MayStart(ctx context.Context, req Request, deadline, now time.Time) bool {
+	if req.Op == OpWatch || req.Op == OpAttach && req.Follow {
+		return false
+	}
+	return !OptionsOf(ctx).StayPaused || deadline.After(now)
+}

@@ -1,0 +1,159 @@
+package sessions
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+
+	"holdfast/sandbox"
+)
+
+// twoUsers is a machine with this host's files, root, and the default user 1001.
+type twoUsers struct{ guestMachine }
+
+func (twoUsers) files(user, within string, use func(*sandbox.Files) error) error {
+	account := sandbox.Account{User: sandbox.User{UID: 1001, GID: 1001}}
+	if user == "0:0" {
+		account = sandbox.Account{}
+	}
+	return sandbox.OwnFiles(account, within, use)
+}
+
+// writeRig has a directory of root's with the directories tmp, which is sticky, and home.
+type writeRig struct {
+	*testing.T
+	*target
+	dir string
+}
+
+func newWriteRig(t *testing.T, script string) writeRig {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("needs root")
+	}
+	dir, err := os.MkdirTemp("", "write")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	r := writeRig{t, &target{resources: new(resources), machine: twoUsers{}}, dir}
+	r.sh("chmod 755 .; mkdir -m 1777 tmp; mkdir home; chown 1001:1001 home; " + script)
+	return r
+}
+
+func (r writeRig) sh(script string) string {
+	r.Helper()
+	out, err := exec.Command("sh", "-ec", `umask 022; cd "$0"; `+script, r.dir).CombinedOutput()
+	if err != nil {
+		r.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return strings.Join(strings.Fields(string(out)), " ")
+}
+
+func (r writeRig) upload(req Request, content io.Reader) error {
+	req.Path = r.dir + "/" + req.Path
+	req.Anywhere = true
+	return r.write(req, content)
+}
+
+func TestFileIsWrittenWhereAShellCouldWriteIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		file, owner, mode, user string
+		want                    string // content, owner and mode
+		atomic                  bool
+	}{
+		"its own":                    {"home/f", "1001:1001", "640", "", "new 1001:1001 640", true},
+		"its own, read-only":         {"home/f", "1001:1001", "444", "", "old 1001:1001 444", false},
+		"root's in its home":         {"home/f", "0:0", "644", "", "old 0:0 644", false},
+		"a writable one in its home": {"home/f", "0:0", "666", "", "new 0:0 666", false},
+		"a writable one in /tmp":     {"tmp/f", "0:0", "666", "", "new 0:0 666", false},
+		"its own among root's":       {"f", "1001:1001", "644", "", "new 1001:1001 644", false},
+		"a user's, by root":          {"home/f", "1001:7", "400", "0:0", "new 1001:7 400", true},
+	} {
+		for _, inPlace := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/in place=", inPlace), func(t *testing.T) {
+				r := newWriteRig(t, fmt.Sprintf("echo old >%s; chown %s %[1]s; chmod %[3]s %[1]s; ln %[1]s link", c.file, c.owner, c.mode))
+				err := r.upload(Request{Path: c.file, User: c.user, InPlace: inPlace}, strings.NewReader("new\n"))
+				written := strings.HasPrefix(c.want, "new")
+				if written && err != nil || !written && !errors.Is(err, fs.ErrPermission) {
+					t.Errorf("the write: %v", err)
+				}
+				if got := r.sh(fmt.Sprintf("cat %s; stat -c '%%u:%%g %%a' %[1]s; find . -name '.holdfast-*'", c.file)); got != c.want {
+					t.Errorf("got %q, want %q", got, c.want)
+				}
+				replaced := c.atomic && !inPlace
+				if followed := r.sh("cat link") == "new"; followed != (written && !replaced) {
+					t.Errorf("a hard link followed: %v", followed)
+				}
+			})
+		}
+	}
+}
+
+func TestBrokenUploadLeavesTheOldFile(t *testing.T) {
+	r := newWriteRig(t, "echo old >home/f; chown 1001:1001 home/f")
+	for _, req := range []Request{{Path: "home/f"}, {Path: "home/new"}, {Path: "home/new", InPlace: true}} {
+		if err := r.upload(req, io.MultiReader(strings.NewReader("half"), iotest.ErrReader(io.ErrUnexpectedEOF))); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("%s: %v", req.Path, err)
+		}
+	}
+	if got := r.sh("ls -A home; cat home/f"); got != "f old" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestSpecialFileIsNotWritten(t *testing.T) {
+	r := newWriteRig(t, "mkfifo -m 666 fifo")
+	for _, name := range []string{"fifo", "home"} {
+		if err := r.upload(Request{Path: name, InPlace: true}, strings.NewReader("new")); err == nil || !strings.Contains(err.Error(), "name a regular file") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRootGivesMissingParentsToTheUser(t *testing.T) {
+	r := newWriteRig(t, "")
+	var uploads sync.WaitGroup
+	for i := range 8 {
+		uploads.Go(func() {
+			if err := r.upload(Request{Path: fmt.Sprint("app/src/", i), AskRoot: true}, strings.NewReader("new")); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	uploads.Wait()
+	if _, err := r.mkdir(Request{Path: r.dir + "/made/below", Anywhere: true, AskRoot: true}); err != nil {
+		t.Error(err)
+	}
+	if _, err := r.move(t.Context(), Request{Path: r.dir + "/app/src/0", To: r.dir + "/moved/0", Anywhere: true, AskRoot: true}); err != nil {
+		t.Error(err)
+	}
+	if got := r.sh("stat -c %u:%g app app/src app/src/* made made/below moved | uniq; stat -c %u ."); got != "1001:1001 0" {
+		t.Errorf("the owners are %q", got)
+	}
+}
+
+func TestRootGivesNothingElse(t *testing.T) {
+	r := newWriteRig(t, `mkdir lib; mkdir -m 700 private; ln -s "$0/lib" home/out; ln -s ../lib/plugin/init home/result`)
+	before := r.sh("find . | sort")
+	for why, req := range map[string]Request{
+		"the caller cannot act as root":         {Path: "app/f"},
+		"the parent exists":                     {Path: "lib/f", AskRoot: true},
+		"the user could not reach it":           {Path: "private/new/f", AskRoot: true},
+		"a link leads to root's directory":      {Path: "home/out/plugin/init", AskRoot: true},
+		"the file is a link into a missing one": {Path: "home/result", AskRoot: true},
+	} {
+		if err := r.upload(req, strings.NewReader("new")); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("%s: %v", why, err)
+		}
+	}
+	if after := r.sh("find . | sort"); after != before {
+		t.Errorf("the files are %s", after)
+	}
+}
