@@ -12,6 +12,8 @@ const (
 	howToAllow = " to network.allowOut, in Sandbox.create or updateNetwork"
 	// buildHostsAdvice is for a build, which the SDKs cannot give hosts.
 	buildHostsAdvice = "steps reach only the hosts of the template in fromTemplate or, with fromImage, of base: see 'holdfast template create --help'"
+	// maxAdvisedBytes bounds an exception that is encoded again, which can make it six times as long.
+	maxAdvisedBytes = 64 << 10
 )
 
 var (
@@ -27,7 +29,7 @@ func inSDKTerms(message string) string {
 
 // withLookUpAdvice explains an exception about a name: every allowed one resolves.
 func withLookUpAdvice(e interpreter.Event) interpreter.Event {
-	if e.Type != "error" || !failedLookUp().MatchString(e.Traceback) {
+	if e.Type != "error" || len(e.Line) > maxAdvisedBytes || !failedLookUp().MatchString(e.Traceback) {
 		return e
 	}
 	e.Traceback += "\nThe sandbox resolves only the names of allowed hosts. To allow one, add it" + howToAllow + ".\n"

@@ -114,13 +114,13 @@ func (r *recipe) check() error {
 	return nil
 }
 
-// base returns what a build starts from. An image gets the hosts and limits of the template base.
+// base returns what a build starts from. An image gets the runtime, hosts and limits of the template base.
 func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (client.WorkspaceRequest, bool, error) {
 	req, public, err := c.Template(ctx, templateID(cmp.Or(r.FromTemplate, "base")), func(req *client.WorkspaceRequest) error {
 		if r.FromImage != "" {
 			old := req.Spec
 			*req = client.WorkspaceRequest{Spec: &client.TaskSpec{
-				Image: r.FromImage, AllowHosts: old.AllowHosts, Credentials: old.Credentials, Resources: old.Resources, DiskBytes: old.DiskBytes,
+				Image: r.FromImage, Runtime: old.Runtime, AllowHosts: old.AllowHosts, Credentials: old.Credentials, Resources: old.Resources, DiskBytes: old.DiskBytes,
 			}}
 		}
 		limits := &req.Spec.Resources

@@ -32,6 +32,18 @@ func (c *call) uploadsWorkspace(template string) string {
 	return "build-files-" + digest(c.Caller.Principal + " " + template)[:20]
 }
 
+// uploadsSpec has the runtime of the template base, which the policy may require.
+func (c *call) uploadsSpec(ctx context.Context) *client.TaskSpec {
+	spec := &client.TaskSpec{Resources: client.Resources{MemoryBytes: uploadsMemoryBytes}}
+	base, _, err := c.Template(ctx, "base", nil)
+	if err == nil && base.Spec.Runtime == client.RuntimeGVisor { // a build need not use base, and no command runs here
+		spec.Runtime = base.Spec.Runtime
+		spec.Image = base.Spec.Image
+		spec.ImageSecret = base.Spec.ImageSecret
+	}
+	return spec
+}
+
 // uploadLink says whether a step's files are there already, and where to put them.
 func (c *call) uploadLink(ctx context.Context) (any, error) {
 	hash, name := c.r.PathValue("hash"), c.uploadsWorkspace(c.r.PathValue("id"))
@@ -41,8 +53,7 @@ func (c *call) uploadLink(ctx context.Context) (any, error) {
 	options := client.WorkspaceOptions{TTL: new(client.Duration(uploadLifetime + buildTimeout)), OnDeadline: "delete"}
 	w, err := c.API.UpdateWorkspace(ctx, name, options)
 	if client.IsNotFound(err) {
-		spec := &client.TaskSpec{Resources: client.Resources{MemoryBytes: uploadsMemoryBytes}}
-		w, err = c.API.CreateWorkspace(ctx, client.WorkspaceRequest{Name: name, Spec: spec, IdleTimeout: client.Duration(uploadsIdleTimeout), WorkspaceOptions: options})
+		w, err = c.API.CreateWorkspace(ctx, client.WorkspaceRequest{Name: name, Spec: c.uploadsSpec(ctx), IdleTimeout: client.Duration(uploadsIdleTimeout), WorkspaceOptions: options})
 		if client.IsConflict(err) { // the SDKs ask for all steps at once
 			w, err = c.API.Workspace(ctx, name)
 		}

@@ -1,11 +1,13 @@
 package e2b
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 
 	"holdfast/node/internal/interpreter"
@@ -30,6 +32,9 @@ func (c *call) execute(ctx context.Context) (any, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if kernel.StartedWith(sandboxIDVariable) != c.Sandbox { // it was restored from another sandbox's memory
+		kernel.Env = c.wholeEnvironment()
 	}
 	c.w.Header().Set("Content-Type", "application/x-ndjson")
 	flush := http.NewResponseController(c.w).Flush
@@ -61,13 +66,34 @@ func withoutQuotes(e interpreter.Event) []byte {
 	if e.Type != "result" || last < 1 || e.Text[0] != e.Text[last] || e.Text[0] != '\'' && e.Text[0] != '"' {
 		return e.Line
 	}
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(e.Line, &fields) != nil {
+	start, end := findText(e.Line)
+	if end == 0 {
 		return e.Line
 	}
-	fields["text"], _ = json.Marshal(e.Text[1:last]) // a string
-	line, _ := json.Marshal(fields)                  // it was just decoded
-	return append(line, '\n')
+	line := bytes.NewBuffer(slices.Clip(e.Line[:start]))
+	encoder := json.NewEncoder(line)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(e.Text[1:last]) // a string
+	line.Truncate(line.Len() - len("\n"))
+	line.Write(e.Line[end:])
+	return line.Bytes()
+}
+
+// findText returns where the value of the field text is in an object, or zeros. It keeps
+// no other field, since the sandbox decides how many there are.
+func findText(object []byte) (start, end int) {
+	fields := json.NewDecoder(bytes.NewReader(object))
+	_, err := fields.Token() // the brace
+	for err == nil && fields.More() {
+		name, _ := fields.Token() // Decode fails too
+		var value json.RawMessage
+		err = fields.Decode(&value)
+		if err == nil && name == "text" {
+			end = int(fields.InputOffset())
+			return end - len(value), end
+		}
+	}
+	return 0, 0
 }
 
 func (c *call) listContexts(ctx context.Context) (any, error) { return c.kernels().Contexts(ctx) }

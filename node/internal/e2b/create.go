@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"maps"
 	"net/http"
 	"strings"
@@ -14,8 +13,7 @@ import (
 )
 
 const (
-	home     = "/home/user" // which programs for E2B spell out
-	maxForks = 20
+	home = "/home/user" // which programs for E2B spell out
 	// startWait ends before the SDKs give up on a request.
 	startWait = 50 * time.Second
 )
@@ -110,7 +108,9 @@ func (c *call) create(ctx context.Context) (any, error) {
 	}
 	key := c.r.Header.Get("Idempotency-Key")
 	req.Name = newID(c.Caller.Namespace, c.Caller.Principal+" "+cmp.Or(key, rand.Text()))
-	w, err := c.API.CreateWorkspace(ctx, req)
+	creating, cancel := lingering(ctx)
+	defer cancel()
+	w, err := c.API.CreateWorkspace(creating, req)
 	if key != "" && client.IsConflict(err) { // a repetition, if it exists
 		if earlier, missing := c.API.Workspace(ctx, req.Name); missing == nil && earlier.Owner == c.Caller.Principal {
 			return c.open(ctx, earlier)
@@ -156,48 +156,4 @@ func (c *call) awaitNew(ctx context.Context, w *client.Workspace, spec *client.T
 		discard(ctx, c.API, w.Name)
 	}
 	return started, err
-}
-
-type forkResult struct {
-	Sandbox *sandbox   `json:"sandbox,omitempty"`
-	Error   *errorBody `json:"error,omitempty"`
-}
-
-func (c *call) fork(ctx context.Context) (any, error) {
-	body := struct {
-		Timeout *int64
-		Count   int
-	}{Count: 1}
-	if err := c.decode(&body); err != nil {
-		return nil, err
-	}
-	timeout, err := ttl(body.Timeout)
-	if err != nil {
-		return nil, err
-	}
-	if body.Count < 1 || body.Count > maxForks {
-		return nil, refuse(http.StatusBadRequest, fmt.Sprintf("count must be from 1 to %d", maxForks))
-	}
-	source, err := c.find(ctx)
-	if err != nil {
-		return nil, err
-	}
-	results := make([]forkResult, body.Count)
-	for i := range results {
-		req := client.WorkspaceFork{Name: newID(c.Caller.Namespace, rand.Text())}
-		req.TTL, req.OnDeadline = timeout, source.OnDeadline
-		var s sandbox
-		w, err := c.API.ForkWorkspace(ctx, source.Name, req)
-		if err == nil {
-			w, err = c.awaitNew(ctx, w, nil, Pass(source) != "")
-		}
-		if err == nil {
-			s, err = c.open(ctx, w)
-		}
-		if results[i].Sandbox = &s; err != nil {
-			status, message := describe(err)
-			results[i] = forkResult{Error: &errorBody{status, message}}
-		}
-	}
-	return results, nil
 }

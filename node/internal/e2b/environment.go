@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/interpreter"
 )
 
 // A template's commands are variables of its spec, so that snapshots and forks have them too.
@@ -21,7 +22,8 @@ const (
 )
 
 const (
-	defaultUser = "user"
+	defaultUser       = "user"
+	sandboxIDVariable = "E2B_SANDBOX_ID"
 	// readyTimeout leaves the SDKs' request timeout of a minute some time for the start.
 	readyTimeout = 45 * time.Second
 	setUpTimeout = 30 * time.Second
@@ -60,11 +62,26 @@ func loginShell(script string) []string {
 // environmentOf returns the variables that E2B gives every process.
 func environmentOf(w *client.Workspace) map[string]string {
 	labels := labelsOf(w)
-	env := map[string]string{"E2B_SANDBOX": "true", "E2B_SANDBOX_ID": w.Name, "E2B_TEMPLATE_ID": labels[labelTemplate]}
+	env := map[string]string{"E2B_SANDBOX": "true", sandboxIDVariable: w.Name, "E2B_TEMPLATE_ID": labels[labelTemplate]}
 	if user := labels[labelUser]; user != "" {
 		env["USER"] = user
 		env["LOGNAME"] = user
 	}
+	return env
+}
+
+// wholeEnvironment returns the variables of the sandbox's spec, and those of environmentOf.
+// Only for what the caller runs in it: the API does not show them.
+func (c *call) wholeEnvironment() map[string]string {
+	env := map[string]string{}
+	record, _ := c.host.State.Workspace(c.Caller.Namespace + "/" + c.Sandbox)
+	if spec := record.Spec(); spec != nil && c.IsFor(record.CreatedAt) {
+		for _, entry := range spec.Env {
+			name, value, _ := strings.Cut(entry, "=")
+			env[name] = value
+		}
+	}
+	maps.Copy(env, c.env)
 	return env
 }
 
@@ -124,9 +141,9 @@ func runStartCommand(ctx context.Context, api *client.Client, w *client.Workspac
 	if r.Reason == "timeout" {
 		why = fmt.Sprintf("the ready command did not succeed within %v", readyTimeout)
 	}
-	var output strings.Builder
+	var output interpreter.LastBytes
 	_, _ = api.AttachProcess(ctx, w.Name, p.ID, client.AttachOptions{NoFollow: true, Stdout: &output, Stderr: &output}) // only for the message
-	tail := output.String()[max(0, output.Len()-1<<10):]
+	tail := string(output[max(0, len(output)-1<<10):])
 	return refuse(http.StatusBadRequest, strings.ToValidUTF8(strings.TrimSpace(why+": "+r.Stdout+tail), "?"))
 }
 

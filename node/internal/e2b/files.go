@@ -5,8 +5,10 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"mime"
 	"mime/multipart"
 	"net/http"
@@ -18,10 +20,20 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/client"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
+)
+
+const (
+	filesystemService = "/filesystem.Filesystem/"
+	// maxPartHeaderBytes is for a path, and for what package multipart reads ahead.
+	maxPartHeaderBytes = 64 << 10
+	// writtenBytes is what the report of a written file costs besides its path.
+	writtenBytes = 512
 )
 
 func addFilesystemService(mux *router) {
-	const service = "/filesystem.Filesystem/"
+	const service = filesystemService
 	unary(mux, service+"Stat", (*call).stat)
 	unary(mux, service+"ListDir", (*call).listDir)
 	unary(mux, service+"MakeDir", (*call).makeDir)
@@ -148,21 +160,42 @@ func (c *call) upload(ctx context.Context) (_ any, err error) {
 			return nil, refuse(http.StatusBadRequest, "the body is not gzip: "+err.Error())
 		}
 	}
+	options := sessions.OptionsOf(ctx)
+	options.InPlace = true
+	options.NoRoot = IsSignedURL(c.r) && name == "" // whoever has the URL chooses the paths
+	ctx = sessions.WithOptions(ctx, options)
 	media, params, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type"))
 	if media != "multipart/form-data" {
 		file, err := c.write(ctx, name, body)
 		return []object{file}, err
 	}
+	return c.writeForm(ctx, name, body, params["boundary"])
+}
+
+// writeForm writes each part to the file that it names, unless a name is given.
+func (c *call) writeForm(ctx context.Context, name string, body io.Reader, boundary string) ([]object, error) {
 	written := []object{}
-	for parts := multipart.NewReader(body, params["boundary"]); ; {
+	report, reportBytes := share.Buffer{Account: share.AccountOf(ctx)}, 0
+	limited := &io.LimitedReader{R: body}
+	for parts := multipart.NewReader(limited, boundary); ; {
+		limited.N = maxPartHeaderBytes
 		part, err := parts.NextPart()
+		if limited.N == 0 { // which would pass for the end of the form
+			err = errors.New("a part's header is too long")
+		}
+		limited.N = math.MaxInt64
 		if err == io.EOF {
 			return written, nil
 		} else if err != nil {
 			return nil, refuse(http.StatusBadRequest, "the form is invalid: "+err.Error())
 		}
 		_, field, _ := mime.ParseMediaType(part.Header.Get("Content-Disposition")) // FileName drops directories
-		file, err := c.write(ctx, cmp.Or(name, field["filename"]), part)
+		target := cmp.Or(name, strings.Clone(field["filename"]))
+		reportBytes += len(target) + writtenBytes
+		if _, err := report.Fit(reportBytes); err != nil {
+			return nil, refuse(http.StatusTooManyRequests, fmt.Sprintf("only %d files were written: %v", len(written), err))
+		}
+		file, err := c.write(ctx, target, part)
 		if err != nil {
 			return nil, err
 		}

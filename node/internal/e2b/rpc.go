@@ -20,7 +20,7 @@ type jsonCodec string
 
 func (c jsonCodec) Name() string                  { return string(c) }
 func (jsonCodec) Marshal(v any) ([]byte, error)   { return json.Marshal(v) }
-func (jsonCodec) Unmarshal(b []byte, v any) error { return json.Unmarshal(b, v) }
+func (jsonCodec) Unmarshal(b []byte, v any) error { return decodeBounded(b, v) }
 
 var rpcOptions = connect.WithHandlerOptions(
 	connect.WithCodec(jsonCodec("json")), connect.WithCodec(jsonCodec("json; charset=utf-8")),
@@ -47,7 +47,7 @@ func inSandbox(ctx context.Context, method func(*call, context.Context) error) e
 	c := callOf(ctx)
 	err := c.enter(ctx)
 	if err == nil {
-		err = method(c, c.asUser(ctx))
+		err = c.explain(ctx, method(c, c.asUser(ctx)))
 	}
 	if _, translated := errors.AsType[*connect.Error](err); translated || err == nil {
 		return err
@@ -60,12 +60,12 @@ func inSandbox(ctx context.Context, method func(*call, context.Context) error) e
 }
 
 func unary[In any](mux *router, path string, method func(*call, context.Context, *In) (object, error)) {
-	mux.Handle(path, connect.NewUnaryHandlerSimple(path, func(ctx context.Context, in *In) (*object, error) {
-		out := object{}
+	mux.Handle(path, connect.NewUnaryHandlerSimple(path, func(ctx context.Context, in *In) (*json.RawMessage, error) {
+		out := json.RawMessage("{}")
 		err := inSandbox(ctx, func(c *call, ctx context.Context) error {
 			result, err := method(c, ctx, in)
-			if result != nil {
-				out = result
+			if err == nil && result != nil {
+				out, err = encodeCharged(ctx, result)
 			}
 			return err
 		})

@@ -3,7 +3,6 @@ package e2b
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -123,104 +122,12 @@ func (c *call) find(ctx context.Context) (*client.Workspace, error) {
 	return c.API.Workspace(ctx, c.r.PathValue("id"))
 }
 
-// enter admits a request to the sandbox of its access token, which may resume it.
-func (c *call) enter(ctx context.Context) error {
-	if c.Traffic {
-		return refuse(http.StatusUnauthorized, "the traffic token reaches only ports: this needs the sandbox's access token in the header X-Access-Token")
-	}
-	return c.enterWithEitherToken(ctx)
-}
-
-func (c *call) enterWithEitherToken(ctx context.Context) error {
-	if c.Sandbox == "" {
-		return refuse(http.StatusUnauthorized, "this needs the sandbox's access token in the header X-Access-Token")
-	}
-	w, err := c.present(ctx)
-	if w == nil {
-		return err
-	}
-	c.dir = cmp.Or(labelsOf(w)[labelDir], "/work")
-	c.env = environmentOf(w)
-	c.sudo = sudoOf(w)
-	c.realUsers = w.Runtime != ""
-	if refused := checkUser(requestedUser(c.r), labelsOf(w)[labelUser]); refused != nil && !c.realUsers {
-		return refused
-	}
-	if token := c.r.Header.Get("X-Access-Token"); token != "" && !c.Traffic {
-		c.signers.remember(c.Namespace, c.Sandbox, token)
-	}
-	if err != nil && labelsOf(w)[labelResume] != "" {
-		_, err = c.API.StartWorkspace(ctx, w.Name, client.WorkspaceStart{WorkspaceOptions: client.WorkspaceOptions{TTL: new(client.Duration(defaultTimeout))}})
-	}
-	if err == nil && w.State != "running" {
-		err = runStartCommand(ctx, c.API, w)
-	}
-	return err
-}
-
-// alive is present, and also fails for a sandbox that is being stopped at its timeout.
-func (c *call) alive(ctx context.Context) error {
-	w, err := c.present(ctx)
-	if err == nil && w.Deadline != nil && !w.Deadline.After(c.host.Now()) {
-		err = refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found running: it has reached its timeout")
-	}
-	return err
-}
-
-// present fails if the token's sandbox is gone, or is paused, when it also returns it.
-// The SDKs look for this status and for the words "was not found".
-func (c *call) present(ctx context.Context) (*client.Workspace, error) {
-	w, err := c.API.Workspace(ctx, c.Sandbox)
-	switch {
-	case client.IsNotFound(err), err == nil && !c.IsFor(w.CreatedAt.UnixNano()):
-		return nil, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found")
-	case err != nil:
-		return nil, err
-	case c.paused(w):
-		return w, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found running: it is paused, and Sandbox.connect resumes it")
-	}
-	return w, nil
-}
-
 func (c *call) info(ctx context.Context) (any, error) {
 	w, err := c.find(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return c.show(w), nil
-}
-
-// connect resumes a paused sandbox. It never shortens the life of a running one.
-func (c *call) connect(ctx context.Context) (any, error) {
-	var body struct {
-		Timeout *int64
-		memoryChoice
-	}
-	if err := c.decode(&body); err != nil {
-		return nil, err
-	}
-	timeout, err := ttl(body.Timeout)
-	if err != nil {
-		return nil, err
-	}
-	w, err := c.find(ctx)
-	if err != nil {
-		return nil, err
-	}
-	start := client.WorkspaceStart{FilesOnly: body.filesOnly()}
-	if c.paused(w) || w.Deadline != nil && w.Deadline.Sub(c.host.Now()) < time.Duration(*timeout) {
-		start.TTL = timeout
-	}
-	if w, err = c.API.StartWorkspace(ctx, w.Name, start); err == nil {
-		w, err = c.await(ctx, w)
-	}
-	if err == nil {
-		err = runStartCommand(ctx, c.API, w)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return c.open(ctx, w)
 }
 
 func (c *call) setTimeout(ctx context.Context) (any, error) {
@@ -237,42 +144,6 @@ func (c *call) setTimeout(ctx context.Context) (any, error) {
 	}
 	_, err = c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: timeout})
 	return nil, err
-}
-
-func (c *call) pause(ctx context.Context) (any, error) {
-	var body memoryChoice
-	if err := c.decode(&body); err != nil {
-		return nil, err
-	}
-	stop := c.API.StopWorkspace
-	if body.filesOnly() {
-		stop = c.API.StopWorkspaceFilesOnly
-	}
-	w, err := c.find(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if c.paused(w) {
-		return nil, refuse(http.StatusConflict, "sandbox "+w.Name+" is already paused")
-	}
-	// The deadline goes first: it would delete the files during or after a long save.
-	if _, err = c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: new(client.Duration(0))}); err != nil {
-		return nil, failure(err)
-	}
-	if _, err = stop(ctx, w.Name); client.IsConflict(err) && w.Deadline != nil { // refused, so it runs on
-		left := client.Duration(max(w.Deadline.Sub(c.host.Now()), time.Minute))
-		_, again := c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: &left})
-		err = errors.Join(err, again)
-	}
-	return nil, failure(err)
-}
-
-// failure hides a conflict, which the SDKs would take for a success that came earlier.
-func failure(err error) error {
-	if client.IsConflict(err) {
-		return refuse(http.StatusInternalServerError, err.Error())
-	}
-	return err
 }
 
 func (c *call) kill(ctx context.Context) (any, error) {

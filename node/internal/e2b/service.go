@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/settings"
 )
 
@@ -21,8 +21,6 @@ const (
 	Prefix = "/e2b"
 	// envdVersion switches on the SDKs' features: raw uploads, but not file metadata.
 	envdVersion = "0.5.7"
-	// maxBodyBytes bounds a JSON request.
-	maxBodyBytes = 4 << 20
 )
 
 // Enabled is the off switch.
@@ -103,7 +101,10 @@ func callOf(ctx context.Context) *call { return ctx.Value(callKey{}).(*call) }
 // Serve answers a request whose path starts with Prefix.
 func (s *Service) Serve(w http.ResponseWriter, r *http.Request, req Request) {
 	c := &call{Request: req, Service: s, w: w, r: r}
-	http.StripPrefix(Prefix, s.routes()).ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callKey{}, c)))
+	ctx := context.WithValue(r.Context(), callKey{}, c)
+	// A pause can come between the check of a sandbox and its use.
+	ctx = sessions.WithOptions(ctx, sessions.Options{StayPaused: true})
+	http.StripPrefix(Prefix, s.routes()).ServeHTTP(w, r.WithContext(ctx))
 }
 
 // handler returns a JSON response, or nil if it has written one or there is none.
@@ -115,7 +116,11 @@ func routes() *router {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			c := callOf(r.Context())
 			c.r = r
-			if response, err := h(c, r.Context()); err != nil {
+			response, err := h(c, r.Context())
+			if err == nil && response != nil {
+				response, err = encodeCharged(r.Context(), response)
+			}
+			if err != nil {
 				status, message := describe(err)
 				WriteError(w, status, message)
 			} else if response != nil {
@@ -138,7 +143,8 @@ func routes() *router {
 			if err := c.enter(ctx); err != nil {
 				return nil, err
 			}
-			return h(c, c.asUser(ctx))
+			response, err := h(c, c.asUser(ctx))
+			return response, c.explain(ctx, err)
 		})
 	}
 	// The JavaScript SDK sends only the traffic token with these.
@@ -147,7 +153,8 @@ func routes() *router {
 			if err := c.enterWithEitherToken(ctx); err != nil {
 				return nil, err
 			}
-			return h(c, ctx)
+			response, err := h(c, ctx)
+			return response, c.explain(ctx, err)
 		})
 	}
 	for _, version := range []string{"", "/v2"} {
@@ -257,12 +264,4 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(v) // the caller may be gone
-}
-
-// decode reads a JSON body, which may be absent. Newer SDKs may send unknown fields.
-func (c *call) decode(v any) error {
-	if err := json.NewDecoder(http.MaxBytesReader(nil, c.r.Body, maxBodyBytes)).Decode(v); err != nil && err != io.EOF {
-		return refuse(http.StatusBadRequest, "the request's body is invalid: "+err.Error())
-	}
-	return nil
 }

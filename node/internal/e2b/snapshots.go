@@ -40,7 +40,8 @@ func (c *call) listSnapshots(ctx context.Context) (any, error) {
 	}
 	q := c.r.URL.Query()
 	saves := slices.DeleteFunc(all.Saves, func(s client.WorkspaceSave) bool {
-		return !c.usable(s.Owner) || strings.HasPrefix(s.Name, imagebuild.CachePrefix) ||
+		internal := strings.HasPrefix(s.Name, imagebuild.CachePrefix) || strings.HasPrefix(s.Name, forkSavePrefix)
+		return !c.usable(s.Owner) || internal ||
 			cmp.Or(q.Get("sandboxID"), s.Workspace) != s.Workspace || cmp.Or(q.Get("name"), s.Name) != s.Name
 	})
 	saves, err = paginate(c.w.Header(), q, saves, func(s client.WorkspaceSave) string { return position(s.CreatedAt, s.Name) })

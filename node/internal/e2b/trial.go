@@ -16,6 +16,8 @@ const (
 	trialTimeout = 15 * time.Minute
 	// trialQueueTimeout is how long a trial waits for a node that has capacity.
 	trialQueueTimeout = 5 * time.Second
+	// cleanUpTimeout is for what must happen although the caller has left.
+	cleanUpTimeout = 5 * time.Second
 )
 
 // UnusableError says why no sandbox can start from a template.
@@ -109,7 +111,7 @@ func awaitTrial(ctx context.Context, api *client.Client, name string) (*client.W
 
 // discard deletes a workspace whose name nobody has learnt, even if ctx has ended.
 func discard(ctx context.Context, api *client.Client, name string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()
 	_ = api.DeleteWorkspace(ctx, name) // otherwise its deadline ends it
 }

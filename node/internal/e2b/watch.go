@@ -1,6 +1,7 @@
 package e2b
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -51,7 +52,7 @@ func (c *call) watchDir(ctx context.Context, in *fileRequest, send func(object) 
 			err = send(object{"filesystem": e})
 		}
 	}
-	return err
+	return cmp.Or(c.alive(ctx), err)
 }
 
 // watcher collects events between polls. Service.mu guards it.
@@ -66,7 +67,7 @@ type watcher struct {
 }
 
 func (c *call) createWatcher(ctx context.Context, in *fileRequest) (object, error) {
-	life, stop := context.WithCancel(context.Background())
+	life, stop := context.WithCancel(c.asUser(context.Background()))
 	defer context.AfterFunc(ctx, stop)()
 	files, err := c.API.WatchWorkspaceFiles(life, c.Sandbox, c.resolve(in.Path), in.Recursive)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"holdfast/client"
 	"holdfast/client/lazyregexp"
@@ -49,8 +50,15 @@ type Context struct {
 	Language string `json:"language"`
 	Dir      string `json:"cwd"`
 
+	// Env, if set, is the environment of a workspace that has got the context with another's
+	// memory. Run gives the context those of its variables that are new to it.
+	Env map[string]string `json:"-"`
+
 	process *client.Process
 }
+
+// StartedWith returns a variable of the Workspace.Env with which the context was started.
+func (c Context) StartedWith(variable string) string { return c.process.Env[variable] }
 
 // Event is something that code produced. Line has it whole, in E2B's format, to which
 // nothing may be added: the Python SDK fails on an unknown field of a result.
@@ -89,7 +97,7 @@ func (w Workspace) Contexts(ctx context.Context) ([]Context, error) {
 	contexts := []Context{}
 	for _, p := range list.Processes {
 		if IsKernel(p) && p.Result == nil {
-			contexts = append(contexts, Context{strings.TrimPrefix(p.Tag, tagPrefix), p.Command[3], p.WorkDir, &p})
+			contexts = append(contexts, Context{ID: strings.TrimPrefix(p.Tag, tagPrefix), Language: p.Command[3], Dir: p.WorkDir, process: &p})
 		}
 	}
 	return contexts, nil
@@ -145,6 +153,7 @@ type request struct {
 	ID   string            `json:"id"`
 	Code *string           `json:"code,omitempty"` // without it, the request with this ID is interrupted
 	Env  map[string]string `json:"env,omitempty"`
+	Base map[string]string `json:"base,omitempty"` // see Context.Env
 }
 
 // Run executes code after what the context is already running, and passes on its
@@ -160,12 +169,12 @@ func (w Workspace) Run(ctx context.Context, c Context, code string, env map[stri
 	}
 	attached, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	var stderr lastBytes
+	var stderr LastBytes
 	result, err := w.API.AttachProcess(attached, w.Name, c.process.ID, client.AttachOptions{
 		Offset: c.process.OutputBytes, Stdout: events, Stderr: &stderr,
 		Attached: func() {
 			// A kernel that has ended refuses input, and its result says why.
-			if err := send(attached, request{events.id, &code, env}); err != nil && !client.IsConflict(err) {
+			if err := send(attached, request{events.id, &code, env, c.Env}); err != nil && !client.IsConflict(err) {
 				stop(err)
 			}
 		},
@@ -210,7 +219,7 @@ func (r *eventReader) Write(p []byte) (int, error) {
 		}
 		line, ours := bytes.CutPrefix(r.partial, []byte(r.id+" "))
 		e := Event{Line: line}
-		if r.partial = nil; !ours || json.Unmarshal(line, &e) != nil {
+		if r.partial = nil; !ours || !utf8.Valid(line) || json.Unmarshal(line, &e) != nil {
 			continue
 		}
 		if e.Type == "end_of_execution" {
@@ -223,9 +232,10 @@ func (r *eventReader) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-type lastBytes []byte
+// LastBytes is an io.Writer that keeps the end of an output, for a message.
+type LastBytes []byte
 
-func (b *lastBytes) Write(p []byte) (int, error) {
+func (b *LastBytes) Write(p []byte) (int, error) {
 	*b = append(*b, p...)
 	*b = (*b)[max(0, len(*b)-maxStderrBytes):]
 	return len(p), nil

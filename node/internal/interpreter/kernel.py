@@ -332,6 +332,14 @@ def env_code(language: str, env: "Mapping[str, str | None]") -> str:
     )
 
 
+def adopt(kernel: "Jupyter | Plain", language: str, base: "Mapping[str, str]") -> None:
+    """Sets the variables that differ in a copy of the sandbox that this process started in."""
+    changed = {k: v for k, v in base.items() if INITIAL_ENV.get(k) != v}
+    INITIAL_ENV.update(changed)
+    if changed and language in ENV_STATEMENTS:
+        kernel.run(env_code(language, changed), silent=True)
+
+
 def start(language: str) -> "Jupyter | Plain | None":
     if language == "python" and os.environ.get("HOLDFAST_PLAIN_PYTHON"):
         return Plain()
@@ -368,6 +376,8 @@ def main(language: str) -> None:
             continue
         current = request["id"]
         env = request.get("env")
+        if kernel:
+            adopt(kernel, language, request.get("base", {}))
         if not kernel:
             advice = "install one, or run the code as a command"
             value = f"the sandbox has no Jupyter kernel for {language}: {advice}"

@@ -1,0 +1,118 @@
+package e2b
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"holdfast/client"
+)
+
+// resumeTries allows for a pause and another caller's resume to come in between.
+const resumeTries = 4
+
+// lingering returns a context that ends cleanUpTimeout after ctx, for steps that must not be left half done.
+func lingering(ctx context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cleanUpTimeout, cancel) })
+	return later, func() {
+		stop()
+		cancel()
+	}
+}
+
+func (c *call) pause(ctx context.Context) (any, error) {
+	var body memoryChoice
+	if err := c.decode(&body); err != nil {
+		return nil, err
+	}
+	stop := c.API.StopWorkspace
+	if body.filesOnly() {
+		stop = c.API.StopWorkspaceFilesOnly
+	}
+	w, err := c.find(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if c.paused(w) {
+		return nil, refuse(http.StatusConflict, "sandbox "+w.Name+" is already paused")
+	}
+	ctx, cancel := lingering(ctx) // a caller who hangs up must not leave it running without a deadline
+	defer cancel()
+	// The deadline goes first: it would delete the files during or after a long save.
+	if _, err = c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: new(client.Duration(0))}); err != nil {
+		return nil, failure(err)
+	}
+	if _, err = stop(ctx, w.Name); client.IsConflict(err) && w.Deadline != nil { // refused, so it runs on
+		left := client.Duration(max(w.Deadline.Sub(c.host.Now()), time.Minute))
+		_, again := c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: &left})
+		err = errors.Join(err, again)
+	}
+	return nil, failure(err)
+}
+
+// failure hides a conflict, which the SDKs would take for a success that came earlier.
+func failure(err error) error {
+	if client.IsConflict(err) {
+		return refuse(http.StatusInternalServerError, err.Error())
+	}
+	return err
+}
+
+func (c *call) connect(ctx context.Context) (any, error) {
+	var body struct {
+		Timeout *int64
+		memoryChoice
+	}
+	if err := c.decode(&body); err != nil {
+		return nil, err
+	}
+	timeout, err := ttl(body.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	w, err := c.resume(ctx, c.r.PathValue("id"), timeout, body.filesOnly())
+	if err != nil {
+		return nil, err
+	}
+	return c.open(ctx, w)
+}
+
+// resume returns a sandbox once it is ready, whoever has started it. It never shortens the life of a running one.
+func (c *call) resume(ctx context.Context, id string, timeout *client.Duration, filesOnly bool) (*client.Workspace, error) {
+	for try := 1; ; try++ {
+		seen, err := c.API.Workspace(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		w, err := c.startFor(ctx, seen, timeout, filesOnly)
+		startedHere := err == nil && !w.Unchanged
+		if err == nil {
+			w, err = c.await(ctx, w)
+		}
+		if err == nil {
+			return w, runStartCommand(ctx, c.API, w)
+		}
+		// After a start of its own, a conflict says that the sandbox does not start.
+		if !client.IsConflict(err) || startedHere || try == resumeTries {
+			return nil, err
+		}
+	}
+}
+
+// startFor starts a sandbox unless it runs, and lets it live for at least the timeout.
+func (c *call) startFor(ctx context.Context, seen *client.Workspace, timeout *client.Duration, filesOnly bool) (*client.Workspace, error) {
+	ctx, cancel := lingering(ctx)
+	defer cancel()
+	start := client.WorkspaceStart{FilesOnly: filesOnly}
+	if c.paused(seen) || seen.Deadline != nil && seen.Deadline.Sub(c.host.Now()) < time.Duration(*timeout) {
+		start.TTL = timeout
+	}
+	w, err := c.API.StartWorkspace(ctx, seen.Name, start)
+	if err != nil || w.Unchanged || w.Deadline != nil {
+		return w, err
+	}
+	// It was paused after it was seen.
+	return c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: timeout})
+}

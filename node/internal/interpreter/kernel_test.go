@@ -1,0 +1,43 @@
+package interpreter
+
+import (
+	"encoding/json"
+	"io"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+func TestCopiedContextAdoptsTheNewVariables(t *testing.T) {
+	if _, err := exec.LookPath("python3"); err != nil && os.Getenv("CI") != "true" {
+		t.Skip(err)
+	}
+	python := exec.CommandContext(t.Context(), "python3", "-c", kernel, DefaultLanguage)
+	python.Env = append(os.Environ(), "HOLDFAST_KERNEL_RESULTS="+results, "HOLDFAST_PLAIN_PYTHON=1", "HOME="+t.TempDir(), "ID=old", "KEPT=same")
+	stdin, _ := python.StdinPipe()
+	stdout, _ := python.StdoutPipe()
+	if err := python.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = python.Wait() })
+	expect := func(r request, code, want string) {
+		t.Helper()
+		var got string
+		events := newEventReader(t.Context(), func(e Event) error {
+			got += e.Text + e.Traceback
+			return nil
+		})
+		r.ID = events.id
+		r.Code = &code
+		_ = json.NewEncoder(stdin).Encode(r)
+		if _, err := io.Copy(events, stdout); err != errDone || got != want {
+			t.Errorf("%s: got %q, %v; want %q", code, got, err, want)
+		}
+	}
+	const show = `print(*map(os.getenv, ["ID", "KEPT", "ADDED"]), end="")`
+	base := map[string]string{"ID": "new", "KEPT": "same", "ADDED": "added"}
+	expect(request{}, `import os; os.environ["KEPT"] = "changed"; `+show, "old changed None")
+	expect(request{Base: base, Env: map[string]string{"ID": "once"}}, show, "once changed added")
+	expect(request{Base: base}, show+`; os.environ["ADDED"] = "own"`, "new changed added")
+	expect(request{Base: base}, show, "new changed own")
+}
