@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
@@ -60,7 +61,7 @@ func summarizeWorkspace(w *client.Workspace) workspaceSummary {
 type createArgs struct {
 	workspaceArgs
 	sandboxArgs
-	From               string `json:"from,omitempty" jsonschema:"Start with the files of a save: its digest, or a workspace's name. Its own name restarts a stopped workspace, with its old image, limits and hosts if you give no other argument"`
+	From               string `json:"from,omitempty" jsonschema:"Start with the files of a save: its digest, or a workspace's name. Its own name restarts a stopped workspace, with its old image, limits and hosts if you give no other argument. A source on gvisor needs runtime and image again"`
 	Template           string `json:"template,omitempty" jsonschema:"Start with the files, image, limits and hosts of a template or named save, from template_list. Other arguments override them"`
 	IdleTimeoutSeconds int    `json:"idle_timeout_seconds,omitempty" jsonschema:"Save and stop after this long without use; default 1800"`
 }
@@ -97,7 +98,9 @@ func (c *call) createWorkspace(ctx context.Context, a createArgs) (workspaceSumm
 		err = nil
 	}
 	summary := summarizeWorkspace(cmp.Or(started, w))
-	summary.Notice = cmp.Or(summary.Notice, w.Notice)
+	if !strings.Contains(summary.Notice, w.Notice) { // only the response to the creation says what it lacks
+		summary.Notice = strings.TrimSuffix(w.Notice+"; "+summary.Notice, "; ")
+	}
 	return summary, err
 }
 
