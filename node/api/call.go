@@ -65,7 +65,7 @@ type response struct {
 // Unwrap is for http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// WriteHeader remembers the status. The first one counts: huma sets one after
+// WriteHeader remembers the status. The first one counts: serve sets one after
 // an operation that has written its own answer.
 func (w *response) WriteHeader(status int) {
 	if w.status != 0 {

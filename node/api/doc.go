@@ -8,7 +8,7 @@
 // principal and its rate; the mux finds the operation; the gate (operation.go)
 // asks the policy, checks the content type and the query; the operation reads
 // its parameters and strictly decodes its body, and asks the Backend. huma
-// routes, reads parameters and describes everything as OpenAPI; it never sees
+// validates parameters and describes everything as OpenAPI; it never sees
 // a body, because encoding/json understands documents that strictjson refuses.
 //
 // The RPC's way (fast*.go, package frames): ServeFast reads a hello, then

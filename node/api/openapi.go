@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"io"
 	"net/http"
 	"reflect"
 	"slices"
@@ -12,13 +11,11 @@ import (
 	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"holdfast/client"
 )
 
-// document is the API's description in one format, made once: huma's own
-// route makes it at the first request, which two requests do at a time.
+// document is the API's description in one format, made once.
 type document struct {
 	contentType string
 	body        func() ([]byte, error)
@@ -33,17 +30,9 @@ const description = `Every node serves this API. An acknowledged submission is d
 
 Reads are linearizable unless consistency=stale. Every response reports its log index in Holdfast-Index, and min_index requires at least that index. Writes accept an Idempotency-Key, which makes retries safe. Errors are RFC 9457 problems with a stable type; 429 and 503 carry Retry-After.`
 
-func newHuma(mux *http.ServeMux, version string) huma.API {
-	format := huma.Format{
-		Marshal: func(w io.Writer, v any) error {
-			enc := json.NewEncoder(w)
-			enc.SetEscapeHTML(false)
-			return enc.Encode(v)
-		},
-		// Bodies are decoded by the operations; see decode.
-		Unmarshal: func(data []byte, v any) error { return asError(decode(data, v)) },
-	}
-	oapi := &huma.OpenAPI{
+// newSpec returns the API's description without any operation.
+func newSpec(version string) *huma.OpenAPI {
+	return &huma.OpenAPI{
 		OpenAPI: "3.1.0",
 		Tags:    tags,
 		Info:    &huma.Info{Title: "holdfast", Version: version, Description: description},
@@ -54,28 +43,9 @@ func newHuma(mux *http.ServeMux, version string) huma.API {
 			},
 		},
 	}
-	return humago.New(mux, huma.Config{
-		OpenAPI: oapi,
-		// The second name is what huma looks for behind application/problem+json.
-		Formats:                      map[string]huma.Format{jsonType: format, "json": format},
-		DefaultFormat:                jsonType,
-		RejectUnknownQueryParameters: true,
-		Transformers: []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) {
-			if m, ok := v.(*huma.ErrorModel); ok {
-				return fromHuma(m), nil
-			}
-			return v, nil
-		}},
-	})
 }
 
-// asError keeps a nil problem from becoming an error that is not nil.
-func asError(p *problem) error {
-	if p == nil {
-		return nil
-	}
-	return p
-}
+func binarySchema() *huma.Schema { return &huma.Schema{Type: "string", Format: "binary"} }
 
 // always are the problems that every operation with a principal can answer.
 var always = []string{
@@ -85,18 +55,19 @@ var always = []string{
 
 // describeOperation turns an operation into huma's, with its problems by
 // status.
-func (s *server) describeOperation(op operation) huma.Operation {
-	hop := huma.Operation{
+func (s *server) describeOperation(st *opState) *huma.Operation {
+	op, schemas := st.operation, s.spec.Components.Schemas
+	hop := &huma.Operation{
 		OperationID: op.id, Method: op.method, Path: op.path, Tags: []string{op.tag},
-		Summary: op.summary, Description: op.description, DefaultStatus: op.status,
-		Responses: map[string]*huma.Response{}, Extensions: map[string]any{"x-least-role": s.leastRole(op)},
+		Summary: op.summary, Description: op.description, RequestBody: describeBody(op, schemas),
+		Responses:  map[string]*huma.Response{strconv.Itoa(op.status): st.output.describe(op, schemas)},
+		Extensions: map[string]any{"x-least-role": s.leastRole(op)},
 	}
-	if op.produces != "" {
-		hop.DefaultStatus = http.StatusOK
-		hop.Responses["200"] = &huma.Response{
-			Description: http.StatusText(http.StatusOK),
-			Content:     map[string]*huma.MediaType{op.produces: {Schema: &huma.Schema{Type: "string", Format: "binary"}}},
-		}
+	if op.namespaced {
+		hop.Parameters = append(hop.Parameters, describeNamespace())
+	}
+	for _, p := range st.input.params {
+		hop.Parameters = append(hop.Parameters, p.Param)
 	}
 	list := slices.Clone(op.problems)
 	if public, _ := s.pipe.RoleHolds(0, op.id); public {
@@ -118,44 +89,38 @@ func (s *server) describeOperation(op operation) huma.Operation {
 			byStatus[status] = append(byStatus[status], code)
 		}
 	}
-	schema := s.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[client.Problem](), true, "Problem")
+	schema := schemas.Schema(reflect.TypeFor[client.Problem](), true, "Problem")
 	for status, names := range byStatus {
 		sort.Strings(names)
 		hop.Responses[strconv.Itoa(status)] = &huma.Response{
 			Description: http.StatusText(status) + ": " + strings.Join(names, ", "),
-			Content:     map[string]*huma.MediaType{"application/problem+json": {Schema: schema}},
+			Content:     map[string]*huma.MediaType{problemMediaType: {Schema: schema}},
 		}
 	}
 	return hop
 }
 
-// describeBody names the body's types. huma would take a body of its own
-// naming for one that it has to read and decode.
-func (s *server) describeBody(op operation) {
+// describeBody returns nil for an operation that reads no body.
+func describeBody(op operation, schemas huma.Registry) *huma.RequestBody {
 	if len(op.consumes) == 0 {
-		return
+		return nil
 	}
-	oapi := s.huma.OpenAPI()
-	item := oapi.Paths[op.path]
-	hop := map[string]*huma.Operation{http.MethodPost: item.Post, http.MethodPut: item.Put, http.MethodPatch: item.Patch, http.MethodDelete: item.Delete}[op.method]
-	schema := &huma.Schema{Type: "string", Format: "binary"}
+	schema := binarySchema()
 	if op.body != nil {
 		t := reflect.TypeOf(op.body)
-		schema = oapi.Components.Schemas.Schema(t, true, t.Name())
+		schema = schemas.Schema(t, true, t.Name())
 	}
-	hop.RequestBody = &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{}}
+	body := &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{}}
 	for _, ct := range op.consumes {
-		hop.RequestBody.Content[ct] = &huma.MediaType{Schema: schema}
+		body.Content[ct] = &huma.MediaType{Schema: schema}
 	}
+	return body
 }
 
 // describe makes the documents, once everything is registered.
 func (s *server) describe() {
-	oapi := s.huma.OpenAPI()
+	oapi := s.spec
 	schemas := oapi.Components.Schemas.Map()
-	// huma adds its own errors to every operation; none is ever sent.
-	delete(schemas, "ErrorModel")
-	delete(schemas, "ErrorDetail")
 	var types []any
 	for code := range codes {
 		types = append(types, client.ProblemPrefix+code)

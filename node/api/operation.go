@@ -7,11 +7,10 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"holdfast/client"
 	"holdfast/client/strictjson"
@@ -32,7 +31,7 @@ type operation struct {
 	tag         string
 	summary     string
 	description string
-	status      int      // of success; default 200
+	status      int      // of success; default 200, or 204 without a body
 	mutation    bool     // audited; nothing happens if it cannot be
 	long        bool     // waits for something other than a commit; its context ends when the caller loses access
 	unwatched   bool     // long, but its context does not end that way
@@ -56,15 +55,38 @@ type written struct{}
 type opState struct {
 	operation
 	metrics *opMetrics
+	public  bool // needs no credential
+	input   *inputType
+	output  *outputType
+	handler handler
 }
 
-// register adds an operation. Inside h, errors may be anything: asProblem
-// decides what the caller sees.
+// handler is an operation's function without its types.
+type handler func(ctx context.Context, c *call, in any) (out any, err error)
+
+// register adds an operation. I is described by inputType, and O by outputType. Inside h,
+// errors may be anything: asProblem decides what the caller sees.
 func register[I, O any](s *server, op operation, h func(context.Context, *call, *I) (*O, error)) {
+	// The compiler copies this function for every route, so it does nothing else.
+	s.add(op, reflect.TypeFor[I](), reflect.TypeFor[O](), func(ctx context.Context, c *call, in any) (any, error) {
+		return h(ctx, c, in.(*I))
+	})
+}
+
+func (s *server) add(op operation, in, out reflect.Type, h handler) {
+	st := &opState{
+		metrics: s.metrics.of(op.id), handler: h,
+		input: newInputType(in, s.spec.Components.Schemas), output: newOutputType(out),
+	}
 	if op.body != nil && op.consumes == nil {
 		op.consumes = []string{jsonType}
 	}
 	op.maxBody = cmp.Or(op.maxBody, 64<<10)
+	if op.produces != "" || op.status == 0 && st.output.body != nil {
+		op.status = http.StatusOK
+	}
+	op.status = cmp.Or(op.status, http.StatusNoContent)
+	st.operation = op
 	if op.namespaced {
 		s.pipe.DefineNamespaced(op.id, op.access)
 	} else {
@@ -72,62 +94,79 @@ func register[I, O any](s *server, op operation, h func(context.Context, *call, 
 	}
 	public, _ := s.pipe.RoleHolds(0, op.id)
 	// Config.Policy can open only a GET of a fixed path.
-	public = public && (op.access.Public && !s.pipe.IgnoreRules || op.method == http.MethodGet && !strings.Contains(op.path, "{"))
-	s.public[op.method+" "+op.path] = public
-	s.operations[op.id] = op
-	st := &opState{operation: op, metrics: s.metrics.of(op.id)}
-	hop := s.describeOperation(op)
-	if op.namespaced {
-		hop.Parameters = append(hop.Parameters, describeNamespace())
-	}
-	hop.Middlewares = huma.Middlewares{s.gate(st)}
-	hop.SkipValidateBody = true // strictjson and the operations do it
-	hop.SkipValidateParams = op.rawQuery
-	hop.BodyReadTimeout = s.limits.BodyTimeout
-	hop.MaxBodyBytes = op.maxBody + 1 // huma refuses from its bound on, not beyond it
-	huma.Register(s.huma, hop, func(ctx context.Context, in *I) (*O, error) {
-		c := callOf(ctx)
-		if len(op.consumes) > 0 && !op.long {
-			// The body is here; its deadline would cancel the rest.
-			_ = c.w.rc.SetReadDeadline(time.Time{})
-		}
-		if op.long {
-			ctx = share.WithAccount(ctx, c.buffers)
-		}
-		if op.long && !op.unwatched && !public {
-			var stop func()
-			ctx, stop = s.pipe.Watch(ctx, c.Caller, op.id, c.route)
-			defer stop()
-		}
-		var out *O
-		do := func() error {
-			var err error
-			out, err = h(ctx, c, in)
-			return err
-		}
-		var err error
-		if op.mutation {
-			err = s.audited(ctx, c, do)
-		} else {
-			err = do()
-		}
-		if err != nil {
-			if lost, ok := errors.AsType[*pipeline.Error](context.Cause(ctx)); ok {
-				err = lost
-			}
-			if e, ok := errors.AsType[*pipeline.Error](err); ok {
-				setRateHeaders(c.w.Header(), e.Allowance)
-			}
-			p := asProblem(err)
-			s.logFailure(c, p)
-			if c.w.status != 0 {
-				panic(http.ErrAbortHandler) // half an answer is out: only a cut says so
-			}
-			return nil, p
-		}
-		return out, nil
+	st.public = public && (op.access.Public && !s.pipe.IgnoreRules || op.method == http.MethodGet && !strings.Contains(op.path, "{"))
+	pattern := op.method + " " + op.path
+	s.public[pattern] = st.public
+	s.operations[op.id] = st
+	s.spec.AddOperation(s.describeOperation(st))
+	s.mux.HandleFunc(pattern, func(_ http.ResponseWriter, r *http.Request) {
+		c := callOf(r.Context())
+		c.op = st
+		s.serve(c)
 	})
-	s.describeBody(op)
+}
+
+// serve takes a request from its operation's gate to its response.
+func (s *server) serve(c *call) {
+	if p := s.check(c); p != nil {
+		c.refuse(p)
+		return
+	}
+	s.tellServers(c)
+	in, p := c.op.input.read(c, s.limits.BodyTimeout)
+	if p != nil {
+		c.w.writeProblem(p)
+		return
+	}
+	out, p := s.run(c, in)
+	if p == nil {
+		c.op.output.write(c.w, c.op.status, out)
+		return
+	}
+	s.logFailure(c, p)
+	if c.w.status != 0 {
+		panic(http.ErrAbortHandler) // half an answer is out: only a cut says so
+	}
+	c.w.writeProblem(p)
+}
+
+// run calls an operation's handler.
+func (s *server) run(c *call, in any) (any, *problem) {
+	op, ctx := c.op, c.r.Context()
+	if len(op.consumes) > 0 && !op.long {
+		// The body is here; its deadline would cancel the rest.
+		_ = c.w.rc.SetReadDeadline(time.Time{})
+	}
+	if op.long {
+		ctx = share.WithAccount(ctx, c.buffers)
+	}
+	if op.long && !op.unwatched && !op.public {
+		var stop func()
+		ctx, stop = s.pipe.Watch(ctx, c.Caller, op.id, c.route)
+		defer stop()
+	}
+	var out any
+	do := func() error {
+		var err error
+		out, err = op.handler(ctx, c, in)
+		return err
+	}
+	var err error
+	if op.mutation {
+		err = s.audited(ctx, c, do)
+	} else {
+		err = do()
+	}
+	if err == nil {
+		return out, nil
+	}
+	if lost, ok := errors.AsType[*pipeline.Error](context.Cause(ctx)); ok {
+		err = lost
+	}
+	if e, ok := errors.AsType[*pipeline.Error](err); ok {
+		setRateHeaders(c.w.Header(), e.Allowance)
+	}
+	return nil, asProblem(err)
 }
 
 // audited runs a mutation between the two halves of its record.
@@ -154,20 +193,7 @@ func (s *server) logFailure(c *call, p *problem) {
 	}
 }
 
-// gate checks what is known of an operation before its parameters are read.
-func (s *server) gate(op *opState) func(huma.Context, func(huma.Context)) {
-	return func(hc huma.Context, next func(huma.Context)) {
-		c := callOf(hc.Context())
-		c.op = op
-		if p := s.check(c); p != nil {
-			c.refuse(p)
-			return
-		}
-		s.tellServers(c)
-		next(hc)
-	}
-}
-
+// check is the gate: it checks what is known of an operation before its parameters are read.
 func (s *server) check(c *call) *problem {
 	p := asProblem(s.pipe.Authorize(c.Caller, c.op.id, c.route()))
 	if p == nil && c.op.access.Public {

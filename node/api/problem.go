@@ -12,12 +12,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
 )
+
+const problemMediaType = "application/problem+json"
 
 type problemType struct {
 	status int
@@ -44,8 +44,7 @@ var codes = map[string]problemType{
 	client.CodeInternal:        {http.StatusInternalServerError, "Internal error"},
 }
 
-// problem is a refusal on its way to the caller. huma asks it for its status,
-// headers and content type.
+// problem is a refusal on its way to the caller.
 type problem struct {
 	client.Problem
 	retryAfter time.Duration // 429 and 503; at least a second in the header
@@ -72,19 +71,6 @@ func (p *problem) Error() string { return p.Problem.Error() }
 
 // Unwrap gives the cause.
 func (p *problem) Unwrap() error { return p.cause }
-
-// GetStatus is for huma.
-func (p *problem) GetStatus() int { return p.Status }
-
-// ContentType is for huma.
-func (p *problem) ContentType(string) string { return "application/problem+json" }
-
-// GetHeaders is for huma.
-func (p *problem) GetHeaders() http.Header {
-	h := http.Header{}
-	p.setHeaders(h)
-	return h
-}
 
 func (p *problem) setHeaders(h http.Header) {
 	switch p.Status {
@@ -214,31 +200,10 @@ func fromResult(r fsm.Result) *problem {
 	return p
 }
 
-// fromHuma maps what huma itself refuses (parameters, empty bodies) to ours.
-// It leaves out the values that huma would echo: they may be secrets.
-func fromHuma(m *huma.ErrorModel) *problem {
-	code := client.CodeInvalid
-	switch m.Status {
-	case http.StatusRequestEntityTooLarge:
-		code = client.CodeTooLarge
-	case http.StatusInternalServerError:
-		// huma's only own cause is a body that broke off: the caller's doing.
-		m.Status = http.StatusBadRequest
-	}
-	p := newProblem(code, "%s", m.Detail)
-	p.Status = m.Status
-	for _, e := range m.Errors {
-		if e != nil {
-			p.Errors = append(p.Errors, client.ProblemField{Location: e.Location, Message: e.Message})
-		}
-	}
-	return p
-}
-
-// write sends the problem outside of huma.
+// write sends the problem.
 func (p *problem) write(w http.ResponseWriter) {
 	p.setHeaders(w.Header())
-	w.Header().Set("Content-Type", p.ContentType(""))
+	w.Header().Set("Content-Type", problemMediaType)
 	w.WriteHeader(p.Status)
 	b, err := json.Marshal(&p.Problem)
 	if err != nil {

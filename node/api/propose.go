@@ -11,9 +11,7 @@ import (
 	"holdfast/fsm"
 )
 
-// Keyed is the header of every mutation that may be sent again. It is exported,
-// like the other parts that inputs and outputs embed, because huma passes over
-// fields of embedded types that are not.
+// Keyed is the header of every mutation that may be sent again.
 type Keyed struct {
 	Key string `header:"Idempotency-Key" maxLength:"128" doc:"Requests with the same key from the same principal take effect once"`
 }

@@ -85,7 +85,10 @@ func (s *server) actions() (list []client.Action) {
 		if s.pipe.NeedsNoRole(name) {
 			continue
 		}
-		op := s.operations[name]
+		var op operation
+		if st := s.operations[name]; st != nil {
+			op = st.operation
+		}
 		a := client.Action{Name: name, Namespaced: s.pipe.Namespaced(name), Summary: cmp.Or(op.summary, actionSummaries[name])}
 		if reads, _ := s.pipe.RoleHolds(fsm.RoleAuditor, name); pipeline.AdminOnly(name) {
 			a.Summary += " (cannot be delegated)"

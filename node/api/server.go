@@ -28,7 +28,7 @@ type server struct {
 	cfg     Config
 	limits  Limits
 	mux     *http.ServeMux
-	huma    huma.API
+	spec    *huma.OpenAPI
 	metrics *metrics
 	host    *feature.Host
 	pipe    *pipeline.Pipeline
@@ -44,7 +44,7 @@ type server struct {
 	fastOps [2]*fastOp  // of one task and of many
 	submit  uint8       // version of the command
 
-	operations map[string]operation // by ID
+	operations map[string]*opState // by ID
 	previews   *previewProxy
 }
 
@@ -66,7 +66,7 @@ func New(cfg Config) (*Server, error) {
 		docs:    newSlots("requests for this document", documentsInFlight),
 		public:  map[string]bool{},
 
-		operations: map[string]operation{},
+		operations: map[string]*opState{},
 	}
 	if s.metrics, err = newMetrics(cfg.Registry); err != nil {
 		return nil, fmt.Errorf("api: register metrics: %w", err)
@@ -74,7 +74,7 @@ func New(cfg Config) (*Server, error) {
 	host, isNode := hostFor(cfg)
 	s.host, s.pipe = host, host.Pipeline
 	s.pipe.SetRate(cfg.Limits.RatePerSecond, cfg.Limits.Burst)
-	s.huma = newHuma(s.mux, cfg.Version)
+	s.spec = newSpec(cfg.Version)
 	s.registerTasks()
 	s.registerReads()
 	s.registerStream()
@@ -190,7 +190,7 @@ func (s *server) notFound(w http.ResponseWriter, r *http.Request) {
 	c.refuse(newProblem(client.CodeInvalid, "the path does not support %s", r.Method).withStatus(http.StatusMethodNotAllowed))
 }
 
-// refuse answers outside of huma.
+// refuse responds to a request that has not reached its handler.
 func (c *call) refuse(p *problem) {
 	if !c.refuseE2B(p) {
 		p.write(c.w)
@@ -205,7 +205,7 @@ func (s *server) finish(c *call) {
 		case v == http.ErrAbortHandler:
 			abort = true
 		case c.w.failed:
-			abort = true // huma panics when a caller is gone; that is no fault of ours
+			abort = true // writeJSON panics when a caller is gone; that is no fault of ours
 		default:
 			s.metrics.panics.Inc()
 			s.cfg.Logger.Error("a request panicked", "request", c.id, "operation", c.op.id, "panic", v, "stack", string(debug.Stack()))

@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"holdfast/client"
 	"holdfast/node/internal/inprocess"
@@ -140,7 +137,7 @@ func (s *watches) watchable(c *call, path string) (read watchedRead, ok bool) {
 		if op.id == "list-events" { // long only because it asks every server
 			return watchedRead{path, r, 5 * watchInterval, false}, true
 		}
-		allowsStale := slices.ContainsFunc(s.huma.OpenAPI().Paths[op.path].Get.Parameters, func(p *huma.Param) bool { return p.Name == "consistency" })
+		allowsStale := op.input.hasQueryParam("consistency")
 		return watchedRead{path, r, watchInterval, allowsStale && !query.Has("consistency")}, !op.long
 	}
 	return read, false

@@ -1,0 +1,95 @@
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strconv"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// outputType says how to respond with a handler's output. An output is a struct whose
+// field Body is sent as JSON, whose field Status replaces the operation's, and whose
+// fields with the tag header are sent unless they are empty strings.
+type outputType struct {
+	body    *reflect.StructField
+	status  *reflect.StructField
+	headers []reflect.StructField
+}
+
+func newOutputType(t reflect.Type) *outputType {
+	out := new(outputType)
+	for _, f := range reflect.VisibleFields(t) {
+		switch {
+		case f.Name == "Body":
+			out.body = &f
+		case f.Name == "Status":
+			out.status = &f
+		case f.Tag.Get("header") != "":
+			out.headers = append(out.headers, f)
+		}
+	}
+	return out
+}
+
+// describe returns the response of a success.
+func (t *outputType) describe(op operation, schemas huma.Registry) *huma.Response {
+	r := &huma.Response{Description: http.StatusText(op.status), Headers: map[string]*huma.Header{}}
+	if op.produces != "" {
+		r.Content = map[string]*huma.MediaType{op.produces: {Schema: binarySchema()}}
+	} else if t.body != nil {
+		r.Content = map[string]*huma.MediaType{jsonType: {Schema: huma.SchemaFromField(schemas, *t.body, op.id+"Response")}}
+	}
+	for _, f := range t.headers {
+		r.Headers[f.Tag.Get("header")] = &huma.Header{Schema: huma.SchemaFromField(schemas, f, "")}
+	}
+	return r
+}
+
+// write responds with a pointer to an output. It is nil if the handler has responded itself.
+func (t *outputType) write(w *response, status int, output any) {
+	out := reflect.ValueOf(output).Elem()
+	if !out.IsValid() {
+		w.WriteHeader(status)
+		return
+	}
+	for _, f := range t.headers {
+		if text := headerText(out.FieldByIndex(f.Index)); text != "" {
+			w.Header().Set(f.Tag.Get("header"), text)
+		}
+	}
+	if t.status != nil {
+		status = int(out.FieldByIndex(t.status.Index).Int())
+	}
+	if t.body == nil {
+		w.WriteHeader(status)
+		return
+	}
+	w.writeJSON(status, jsonType, out.FieldByIndex(t.body.Index).Interface())
+}
+
+func headerText(v reflect.Value) string {
+	if v.CanUint() {
+		return strconv.FormatUint(v.Uint(), 10)
+	}
+	return v.String()
+}
+
+// writeJSON panics if the body cannot be sent, since only a cut connection says so after the status.
+func (w *response) writeJSON(status int, contentType string, body any) {
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(status)
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(body); err != nil {
+		panic(fmt.Errorf("write a response: %w", err))
+	}
+}
+
+// writeProblem responds with the refusal of an operation.
+func (w *response) writeProblem(p *problem) {
+	p.setHeaders(w.Header())
+	w.writeJSON(p.Status, problemMediaType, &p.Problem)
+}
