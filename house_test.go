@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -45,6 +46,43 @@ var extra = map[string]string{
 	"node/sim chaos/scenarios": "the shipped scenarios; its tests alone",
 }
 
+// apiPackages holds the API's core and its resources.
+const apiPackages = "node/api/internal/"
+
+// resources are the packages in apiPackages, and the others there that each may import
+// besides core. node/api/resources.go passes those in.
+var resources = map[string][]string{
+	"core":         {},
+	"taskapi":      {},
+	"storageapi":   {},
+	"secretapi":    {},
+	"identityapi":  {},
+	"clusterapi":   {},
+	"jobapi":       {"taskapi", "storageapi"},
+	"workspaceapi": {"storageapi"},
+	"previewapi":   {"workspaceapi"},
+	"mcpapi":       {"workspaceapi"},
+}
+
+// apiImportProblem is importProblem for an import of node/api or a package below it.
+func apiImportProblem(from, to string) string {
+	if from == "node/api" || from == "node" && to == "node/api" {
+		return ""
+	}
+	resource, inAPI := strings.CutPrefix(from, apiPackages)
+	allowed, known := resources[resource]
+	target := strings.TrimPrefix(to, apiPackages)
+	switch {
+	case !inAPI:
+		return "the API calls features, not the other way"
+	case !known:
+		return "is not in the list of the API's resources"
+	case target == "core" || slices.Contains(allowed, target):
+		return ""
+	}
+	return "resources share code through core or a feature"
+}
+
 // importProblem says why a file of folder from may not import folder to, or
 // nothing. Both are relative to the module.
 func importProblem(from, to string) string {
@@ -61,6 +99,8 @@ func importProblem(from, to string) string {
 		return "the simulation is nobody's part"
 	case room == "node" && from != "node" && to == "node":
 		return "node imports its sub-packages, not the other way"
+	case room == "node" && strings.HasPrefix(to+"/", "node/api/"):
+		return apiImportProblem(from, to)
 	case room == target:
 		return ""
 	}
@@ -126,6 +166,14 @@ func TestImportProblem(t *testing.T) {
 		{"node/api", "node/sim", false},
 		{"node/worker/dispatch", "node/worker", true},
 		{"node/api", "node", false},
+		{"node/api", "node/api/internal/jobapi", true},
+		{"node/api/internal/jobapi", "node/api/internal/core", true},
+		{"node/api/internal/jobapi", "node/api/internal/storageapi", true},
+		{"node/api/internal/jobapi", "node/api/internal/workspaceapi", false},
+		{"node/api/internal/jobapi", "node/api", false},
+		{"node/api/internal/core", "node/api/internal/taskapi", false},
+		{"node/api/internal/widgetapi", "node/api/internal/core", false},
+		{"node/internal/jobs", "node/api", false},
 		{"cmd/holdfast", "node", true},
 		{"cmd/holdfast", "node/api", false},
 		{"chaos/cluster", "client", true},
@@ -138,6 +186,16 @@ func TestImportProblem(t *testing.T) {
 			t.Errorf("%s -> %s: %q, want allowed = %v", c.from, c.to, got, c.ok)
 		}
 	}
+}
+
+// Routes and spec fields are listed, and not switched on by an import.
+func TestAPIHasNoInit(t *testing.T) {
+	eachGoFile(t, func(file string, src []byte) {
+		listed := strings.HasPrefix(file, "node/api/") || strings.HasPrefix(file, "node/internal/taskspec/")
+		if listed && !strings.HasSuffix(file, "_test.go") && bytes.Contains(src, []byte("\nfunc init()")) {
+			t.Errorf("%s has an init function: add routes in its package's Register, and spec fields in taskspec/fields.go", file)
+		}
+	})
 }
 
 func TestFileSizes(t *testing.T) {

@@ -2,39 +2,41 @@ package api
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/pipeline"
+	"holdfast/node/api/internal/clusterapi"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/api/internal/taskapi"
+	"holdfast/node/internal/problem"
 )
 
 // What a Backend's errors may wrap. Everything else is internal.
 var (
 	// ErrNoLeader: nothing was proposed, because there is no leader to reach.
-	ErrNoLeader = pipeline.ErrNoLeader
+	ErrNoLeader = problem.ErrNoLeader
 	// ErrWorkerSilent: what was asked for lies on a node that does not answer; the
 	// error's text is shown.
-	ErrWorkerSilent = errors.New("worker unreachable")
+	ErrWorkerSilent = problem.ErrWorkerSilent
 	// ErrUnknownOutcome: a command may or may not take effect.
-	ErrUnknownOutcome = errors.New("unknown outcome")
+	ErrUnknownOutcome = problem.ErrUnknownOutcome
 	// ErrOverloaded: refused for load before anything was proposed.
-	ErrOverloaded = errors.New("overloaded")
+	ErrOverloaded = problem.ErrOverloaded
 	// ErrTooLarge: a command that fits into no entry of the log.
-	ErrTooLarge = errors.New("too large")
+	ErrTooLarge = problem.ErrTooLarge
 	// ErrStopping: this node is going down; others serve.
-	ErrStopping = errors.New("stopping")
+	ErrStopping = problem.ErrStopping
 	// ErrTooStale: this node's state is older than the caller allows.
-	ErrTooStale = errors.New("state is too old")
+	ErrTooStale = problem.ErrTooStale
 	// ErrNotFound: no such output (any more).
-	ErrNotFound = errors.New("not found")
+	ErrNotFound = problem.ErrNotFound
 	// ErrInvalid: a snapshot that cannot be restored; its text is shown.
-	ErrInvalid = errors.New("invalid")
+	ErrInvalid = problem.ErrInvalid
 	// ErrConflict: the cluster's state does not allow it; its text is shown.
-	ErrConflict = errors.New("conflict")
+	ErrConflict = problem.ErrConflict
 )
 
 // Backend is the node behind the API. All methods are safe for concurrent use
@@ -80,53 +82,22 @@ type Backend interface {
 }
 
 // State is what the API reads of an *fsm.State.
-type State interface {
-	Index() uint64
-	Task(id fsm.TaskID) (*fsm.TaskView, bool)
-	List(f fsm.Filter) []*fsm.TaskView
-	Nodes() []fsm.NodeView
-	Node(id fsm.NodeID) (fsm.NodeView, bool)
-	Tokens() []fsm.TokenView
-	TokenByID(id string) (fsm.TokenView, bool)
-	Policy() string
-}
+type State core.State
 
 // ReadOptions say how fresh a read must be.
-type ReadOptions struct {
-	Stale    bool          // else linearizable
-	MaxAge   time.Duration // Stale: ErrTooStale beyond it; 0 = any age
-	MinIndex uint64        // wait until this index is applied here
-}
+type ReadOptions core.ReadOptions
 
 // ReadInfo is how fresh a read is.
-type ReadInfo struct {
-	Index uint64        // applied here
-	Age   time.Duration // Stale: since this node last knew itself current; negative: it never did
-}
+type ReadInfo core.ReadInfo
 
 // OutputRequest names a part of one attempt's output.
-type OutputRequest struct {
-	Task    fsm.TaskID
-	Attempt uint32 // the latest if 0
-	Stderr  bool
-	Files   bool // the archive of the folder that it kept, in place of an output
-	Offset  int64
-	Follow  bool
-}
+type OutputRequest taskapi.OutputRequest
 
 // OutputInfo is what is known when the reader opens.
-type OutputInfo struct {
-	Attempt   uint32
-	Total     int64 // bytes kept so far, from offset 0
-	Ended     bool  // nothing will be added
-	Truncated bool  // more came than was kept
-}
+type OutputInfo taskapi.OutputInfo
 
 // Peer is what raft and gossip say of a node.
-type Peer struct {
-	Role   string // leader, voter, replica, worker
-	Gossip string // alive, suspect, dead, left, unknown
-}
+type Peer clusterapi.Peer
 
 // Authenticator goes from a request to its principal. An error with a method
 // RetryAfter() time.Duration means too many failures.

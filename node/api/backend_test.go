@@ -15,6 +15,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/display"
 )
 
 // memory is a Backend on a real state machine, without a log.
@@ -248,7 +249,7 @@ func (words) Authenticate(r *http.Request) (string, fsm.Role, error) {
 		return "", 0, often{}
 	}
 	name, roleName, _ := strings.Cut(text, ":")
-	role, ok := numberOf[fsm.Role](roleNames, roleName)
+	role, ok := display.Number[fsm.Role](display.RoleNames, roleName)
 	if !ok {
 		return "", 0, errors.New("not a token")
 	}

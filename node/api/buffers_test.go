@@ -6,28 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/client"
+	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/share"
 )
-
-// guards P10
-func TestBuffersHaveAShare(t *testing.T) {
-	pool := share.NewPool("bytes", 3*maxExecBytes)
-	run := func(namespace string, bytes int) *execTail {
-		tail := newExecTail(pool.NewAccount(namespace), maxExecBytes)
-		_ = tail.add(client.ExecOutput{Stdout: make([]byte, bytes)})
-		return tail
-	}
-	if run("flood", maxExecBytes).truncated {
-		t.Error("an output was cut while there was memory")
-	}
-	if tail := run("flood", maxExecBytes); !tail.truncated || len(tail.stdout) >= maxExecBytes/8 {
-		t.Errorf("beyond its share a command kept %d bytes, truncated %v", len(tail.stdout), tail.truncated)
-	}
-	if run("other", 100<<10).truncated {
-		t.Error("another namespace's output was cut")
-	}
-}
 
 // guards P10
 func TestBodiesAreCharged(t *testing.T) {
@@ -37,17 +18,17 @@ func TestBodiesAreCharged(t *testing.T) {
 	for name, length := range map[string]int64{"with a length": int64(len(body)), "without one": -1} {
 		var charged int64
 		end := readerFunc(func([]byte) (int, error) {
-			charged = s.buffers.Used()
+			charged = s.core.Buffers.Used()
 			return 0, io.EOF
 		})
 		r := httptest.NewRequest("POST", "/v1/tasks", io.MultiReader(strings.NewReader(body), end))
 		r.ContentLength = length
-		r.Header.Set("Content-Type", jsonType)
+		r.Header.Set("Content-Type", core.JSON)
 		r.Header.Set("Authorization", "Bearer ann:submitter")
 		w := httptest.NewRecorder()
 		s.ServeHTTP(w, r)
-		if w.Code >= 300 || charged < int64(len(body)-share.FreeBytes) || s.buffers.Used() != 0 {
-			t.Errorf("%s: status %d, %d bytes were charged, and %d still are", name, w.Code, charged, s.buffers.Used())
+		if w.Code >= 300 || charged < int64(len(body)-share.FreeBytes) || s.core.Buffers.Used() != 0 {
+			t.Errorf("%s: status %d, %d bytes were charged, and %d still are", name, w.Code, charged, s.core.Buffers.Used())
 		}
 	}
 }

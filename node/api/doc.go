@@ -1,23 +1,10 @@
 // Package api is the API that every node serves: over HTTP, and for
 // submissions over the SDK's pipelined RPC as well.
 //
-// Every transport authenticates, rate-limits, authorizes and audits through
-// package pipeline. A feature adds routes from its own file; see routes.go.
-//
-// A request's way: the outer handler (server.go) bounds it, finds the
-// principal and its rate; the mux finds the operation; the gate (operation.go)
-// asks the policy, checks the content type and the query; the operation reads
-// its parameters and strictly decodes its body, and asks the Backend. huma
-// validates parameters and describes everything as OpenAPI; it never sees
-// a body, because encoding/json understands documents that strictjson refuses.
-//
-// The RPC's way (fast*.go, package frames): ServeFast reads a hello, then
-// requests, all that are there at a time; checks them, proposes each as its own
-// command, and answers as outcomes come. It is the same API, not another one:
-// a request of one spec is the operation submit-task, of more submit-batch, to
-// the policy, in the audit and in request IDs, so that a key that was used over
-// HTTP is known over the RPC. It avoids huma, reflection, and goroutines per
-// request, because it is made for 50,000 submissions a second.
+// This package has the exported contract, the listener, and the list of resources
+// (resources.go). Each resource is a package in internal, on the server of
+// internal/core. Every transport authenticates, rate-limits, authorizes and audits
+// through package pipeline.
 //
 // Invariants:
 //   - Nothing is served without a principal and a rule that allows it, but the
@@ -45,10 +32,6 @@
 //     time (long ones separately; a session is one), requests and bytes of a
 //     session without an answer, principals and rates, and every wait.
 //
-// Goroutines: one reader per submission stream, one writer per session and one
-// pipeline.Watch per long request, which end before their
-// handler does. Everything else runs in the caller's, and the outcomes of a
-// session in the Backend's callbacks, which never block.
-// Locks: slots.mu, connections.mu, fastFlush.mu and fastSession.mu, none
-// taken under another, each held for operations in memory.
+// Goroutines: those of a TLS listener, which end with its Close; see also core and taskapi.
+// Locks: tlsListener.mu and connections.mu, neither taken under the other.
 package api

@@ -8,9 +8,11 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
 	"holdfast/node/policy"
 )
 
@@ -67,58 +69,64 @@ var noteFeature = feature.DefineForTests(func(h *feature.Host) (*noteService, er
 	return svc, nil
 })
 
+// A real feature has its code in the table of package problem, and its line in registerResources.
 func init() {
-	codes["note_locked"] = problemType{http.StatusLocked, "The note is locked"}
-	addRoutes(func(s *server) {
-		s.pipe.Define("print-notes", forAdmin) // an action without a route
-		register(s, operation{
-			id: "list-note-actions", access: forOperator, method: http.MethodGet, path: "/v1/notes/actions", tag: "notes",
-		}, func(context.Context, *call, *struct{}) (*reply[[]string], error) {
-			return &reply[[]string]{Body: s.pipe.Actions()}, nil
-		})
-		register(s, operation{
-			id: "list-notes", access: forViewer, method: http.MethodGet, path: "/v1/notes", tag: "notes", summary: "List notes",
-		}, s.listNotes)
-		register(s, operation{
-			id: "put-note", access: policy.Rule{Least: fsm.RoleAdmin, Own: fsm.RoleSubmitter}, method: http.MethodPut, path: "/v1/notes", tag: "notes",
-			summary: "Write a note", mutation: true, body: note{}, problems: []string{"note_locked", client.CodeUnavailable},
-		}, s.putNote)
-		register(s, operation{
-			id: "follow-notes", access: forSubmitter, method: http.MethodGet, path: "/v1/notes/follow", tag: "notes", long: true, produces: "text/plain",
-		}, func(ctx context.Context, c *call, _ *struct{}) (*written, error) {
-			c.w.begin("text/plain")
-			fmt.Fprintln(c.w, notes.Len(s.host.State))
-			if err := c.w.Flush(); err != nil {
-				return nil, err
-			}
-			<-ctx.Done()
-			return nil, ctx.Err()
-		})
-		register(s, operation{
-			id: "sign-note", access: forAnyone, method: http.MethodPost, path: "/v1/notes/sign/{peer...}", tag: "notes", rawQuery: true,
-		}, func(_ context.Context, c *call, _ *struct{}) (*written, error) {
-			if peer := c.r.PathValue("peer"); peer != "" {
-				noteFeature.Of(s.host).later <- peer
-			}
-			return nil, nil
-		})
+	problem.DefineForTests("note_locked", http.StatusLocked, "The note is locked")
+	registerForTests = registerNotes
+}
+
+type noteRoutes struct{ *core.Server }
+
+func registerNotes(server *core.Server) {
+	s := noteRoutes{server}
+	s.DefineAction(core.Operation{ID: "print-notes", Access: core.ForAdmin}) // an action without a route
+	core.Register(server, core.Operation{
+		ID: "list-note-actions", Access: core.ForOperator, Method: http.MethodGet, Path: "/v1/notes/actions", Tag: "notes",
+	}, func(context.Context, *core.Call, *struct{}) (*core.Reply[[]string], error) {
+		return &core.Reply[[]string]{Body: s.Pipe.Actions()}, nil
+	})
+	core.Register(server, core.Operation{
+		ID: "list-notes", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/notes", Tag: "notes", Summary: "List notes",
+	}, s.listNotes)
+	core.Register(server, core.Operation{
+		ID: "put-note", Access: policy.Rule{Least: fsm.RoleAdmin, Own: fsm.RoleSubmitter}, Method: http.MethodPut, Path: "/v1/notes", Tag: "notes",
+		Summary: "Write a note", Mutation: true, Body: note{}, Problems: []string{"note_locked", client.CodeUnavailable},
+	}, s.putNote)
+	core.Register(server, core.Operation{
+		ID: "follow-notes", Access: core.ForSubmitter, Method: http.MethodGet, Path: "/v1/notes/follow", Tag: "notes", Long: true, Produces: "text/plain",
+	}, func(ctx context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
+		c.W.Begin("text/plain")
+		fmt.Fprintln(c.W, notes.Len(s.Host.State))
+		if err := c.W.Flush(); err != nil {
+			return nil, err
+		}
+		<-ctx.Done()
+		return nil, ctx.Err()
+	})
+	core.Register(server, core.Operation{
+		ID: "sign-note", Access: core.ForAnyone, Method: http.MethodPost, Path: "/v1/notes/sign/{peer...}", Tag: "notes", RawQuery: true,
+	}, func(_ context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
+		if peer := c.R.PathValue("peer"); peer != "" {
+			noteFeature.Of(s.Host).later <- peer
+		}
+		return nil, nil
 	})
 }
 
-func (s *server) listNotes(ctx context.Context, _ *call, in *readInput) (*reply[[]note], error) {
-	fresh, err := s.barrier(ctx, in.ReadParams)
-	return &reply[[]note]{fresh, notes.List(s.host.State, "")}, err
+func (s noteRoutes) listNotes(ctx context.Context, _ *core.Call, in *core.ReadInput) (*core.Reply[[]note], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	return &core.Reply[[]note]{Freshness: fresh, Body: notes.List(s.Host.State, "")}, err
 }
 
-func (s *server) putNote(ctx context.Context, c *call, in *bodyInput) (*reply[note], error) {
+func (s noteRoutes) putNote(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[note], error) {
 	var n note
-	if p := decode(in.RawBody, &n); p != nil {
+	if p := core.Decode(in.RawBody, &n); p != nil {
 		return nil, p
 	}
-	c.target = n.Name
-	if err := s.pipe.Check(c.Caller, c.op.id, pipeline.Resource{Kind: "note", Name: n.Name, Owner: n.Owner}); err != nil {
+	c.Target = n.Name
+	if err := s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "note", Name: n.Name, Owner: n.Owner}); err != nil {
 		return nil, err
 	}
-	index, _, err := s.proposeChange(ctx, c, putNote, in.Key, n)
-	return &reply[note]{Freshness{Index: index}, n}, err
+	index, _, err := s.ProposeChange(ctx, c, putNote, in.Key, n)
+	return &core.Reply[note]{Freshness: core.Freshness{Index: index}, Body: n}, err
 }

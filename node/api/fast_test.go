@@ -18,6 +18,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/frames"
 	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
 )
 
 func TestFastSubmits(t *testing.T) {
@@ -266,7 +267,7 @@ func TestFastRevokedToken(t *testing.T) {
 // and its session ends.
 func TestFastSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newFastHarness(t, func(c *Config) { c.Limits.FastInFlight = groupLines })
+		h := newFastHarness(t, func(c *Config) { c.Limits.FastInFlight = core.GroupLines })
 		p := h.login("ann:submitter")
 		started := time.Now()
 		written := 0
@@ -283,7 +284,8 @@ func TestFastSlowReader(t *testing.T) {
 		if err := p.wait(); err == nil || time.Since(started) > time.Minute {
 			t.Errorf("ended with %v after %v", err, time.Since(started))
 		}
-		if n := len(h.backend.state.List(fsm.Filter{})); n > groupLines || written > n+1+fastBuffer/40 {
+		const readBuffer = 32 << 10 // of a session
+		if n := len(h.backend.state.List(fsm.Filter{})); n > core.GroupLines || written > n+1+readBuffer/40 {
 			t.Errorf("%d tasks were made of %d requests", n, written)
 		}
 	})
@@ -429,65 +431,4 @@ func TestFastAudit(t *testing.T) {
 	if lines[0] != "token:ann submit-batch refused invalid" && lines[0] != "token:ann submit-task refused invalid" || !strings.HasSuffix(lines[1], " ok") {
 		t.Error(lines)
 	}
-	var spans taskSpans
-	for i := range 100 {
-		spans.add(fsm.TaskID(1000-7*i), 2)
-	}
-	if got := spans.String(); got != "200 of t307..t1001" {
-		t.Error(got)
-	}
-	var few taskSpans
-	for _, id := range []fsm.TaskID{5, 6, 9, 7} {
-		few.add(id, 1)
-	}
-	if got := few.String(); got != "t5..t6,t9,t7" {
-		t.Error(got)
-	}
-}
-
-// Frames of any cut arrive whole, and the buffer does not stay large.
-func TestFastReader(t *testing.T) {
-	var stream []byte
-	var want []int
-	for i := range 300 {
-		n := (i * 7919) % 3000
-		if i == 150 {
-			n = 2 << 20
-		}
-		b := make([]byte, n+4)
-		b[0], b[1], b[2], b[3] = byte(n>>24), byte(n>>16), byte(n>>8), byte(n)
-		stream, want = append(stream, b...), append(want, n+4)
-	}
-	for _, cut := range []int{1, 3, 1000, 1 << 20} {
-		r := fastReader{r: &cutter{b: stream, cut: cut}, most: frames.MaxFrame}
-		if cut < 1000 {
-			r.r = &cutter{b: stream[:200_000], cut: cut}
-		}
-		for i := 0; ; i++ {
-			frame, err := r.next()
-			if errors.Is(err, io.EOF) && i == len(want) || cut < 1000 && errors.Is(err, io.ErrUnexpectedEOF) {
-				break
-			}
-			if err != nil || len(frame) != want[i] {
-				t.Fatalf("cut %d, frame %d: %d bytes, want %d, %v", cut, i, len(frame), want[i], err)
-			}
-		}
-		if len(r.buf) > fastKept && cut >= 1000 {
-			t.Errorf("%d bytes are kept", len(r.buf))
-		}
-	}
-}
-
-type cutter struct {
-	b   []byte
-	cut int
-}
-
-func (c *cutter) Read(b []byte) (int, error) {
-	if len(c.b) == 0 {
-		return 0, io.EOF
-	}
-	n := copy(b, c.b[:min(c.cut, len(c.b))])
-	c.b = c.b[n:]
-	return n, nil
 }

@@ -22,7 +22,7 @@ func TestPagesOfLargeSpecs(t *testing.T) {
 	for cursor := ""; ; pages++ {
 		var list client.TaskList
 		h.do("GET", "/v1/tasks?spec=true&limit=1000"+cursor, "ann:viewer", "").into(t, 200, &list)
-		if n := len(list.Tasks); n == 0 || n*stdin > pageSpecBytes {
+		if n := len(list.Tasks); n == 0 || n*stdin > 4<<20 {
 			t.Fatalf("a page of %d tasks", n)
 		}
 		for _, task := range list.Tasks {

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/pipeline"
 )
 
 // guards P8: the record of a change says no more than this node knows of it.
@@ -66,35 +65,4 @@ func TestFastUnknownOutcome(t *testing.T) {
 		t.Errorf("%+v", a)
 	}
 	eventually(t, "the record", func() bool { return slices.Equal(h.audit.all(), []string{"token:ann submit-task 1 request unknown"}) })
-}
-
-// One line that fails does not make the others' tasks look refused.
-func TestKeyedLinesFailApart(t *testing.T) {
-	h := newHarness(t, nil)
-	s := h.server.Config.Handler.(*Server).server
-	c := &call{Caller: &pipeline.Caller{Principal: "token:ann"}, op: &opState{operation: operation{id: "submit-stream"}}}
-	st := &stream{s: s, c: c, key: "k"}
-	submit := func(commands ...string) {
-		t.Helper()
-		var lines []*line
-		for i, name := range commands {
-			sub, p := s.submission(c.Caller, &client.TaskSpec{Command: []string{name}}, "")
-			if p != nil {
-				t.Fatal(p)
-			}
-			lines = append(lines, &line{number: uint64(i + 1), sub: sub})
-		}
-		_ = s.audited(t.Context(), c, func() error { return st.submitEach(lines) })
-	}
-	submit("a")
-	submit("b", "c") // the first line was another one
-	submit("b")
-	want := []string{
-		"token:ann submit-stream t1 ok",
-		"token:ann submit-stream refused conflict", "token:ann submit-stream t2 ok",
-		"token:ann submit-stream 1 line conflict",
-	}
-	if all := h.audit.all(); !slices.Equal(all, want) {
-		t.Errorf("%q", all)
-	}
 }

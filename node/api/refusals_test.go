@@ -12,7 +12,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
 )
 
 // guards P8: without a principal nothing is served but what is public.
@@ -243,7 +245,7 @@ func (silent) RestoreSnapshot(context.Context, io.Reader) error { return ErrUnkn
 // A key does not keep a second restore from losing what came after the first.
 func TestRestoreOfUnknownOutcome(t *testing.T) {
 	h := newHarness(t, func(cfg *Config) { cfg.Backend = silent{cfg.Backend} })
-	p := h.do("POST", "/v1/snapshot", "ann:admin", "portable", "Content-Type", octets).problem(t, 503, client.CodeUnavailable)
+	p := h.do("POST", "/v1/snapshot", "ann:admin", "portable", "Content-Type", core.Octets).problem(t, 503, client.CodeUnavailable)
 	if strings.Contains(p.Detail, "Idempotency-Key") || strings.Contains(p.Detail, client.NothingChanged) {
 		t.Errorf("who restores is told: %s", p.Detail)
 	}
@@ -426,8 +428,8 @@ func TestOpenAPI(t *testing.T) {
 		t.Errorf("version %q with %d paths", doc.OpenAPI, len(doc.Paths))
 	}
 	types := doc.Components.Schemas["Problem"].Properties["type"].Enum
-	if len(types) != len(codes) {
-		t.Errorf("%d types of problems are listed, there are %d", len(types), len(codes))
+	if len(types) != len(problem.Codes()) {
+		t.Errorf("%d types of problems are listed, there are %d", len(types), len(problem.Codes()))
 	}
 	ids := map[string]bool{}
 	mentioned := string(a.body)
@@ -447,7 +449,7 @@ func TestOpenAPI(t *testing.T) {
 			}
 		}
 	}
-	for code := range codes {
+	for _, code := range problem.Codes() {
 		if !strings.Contains(mentioned, client.ProblemPrefix+code) {
 			t.Errorf("%s is not listed", code)
 		}

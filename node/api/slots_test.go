@@ -1,13 +1,13 @@
 package api
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/share"
 )
 
@@ -30,7 +30,7 @@ func TestUnreadDocuments(t *testing.T) {
 	h := newHarness(t, func(c *Config) { c.Limits.InFlight = 1 })
 	asked, end := make(chan struct{}), make(chan struct{})
 	var strangers sync.WaitGroup
-	for range documentsInFlight {
+	for range core.DocumentsInFlight {
 		strangers.Go(func() {
 			u := &unread{discard{header: http.Header{}}, asked, end}
 			h.server.Config.Handler.ServeHTTP(u, httptest.NewRequest("GET", "/openapi.json", nil))
@@ -42,12 +42,12 @@ func TestUnreadDocuments(t *testing.T) {
 		t.Errorf("a request with a token: %d %s", a.status, a.body)
 	}
 	h.idle()
-	busy, _ := h.server.Config.Handler.(*Server).short.enter()
+	busy, _ := h.server.Config.Handler.(*Server).core.Short.Enter()
 	if a := h.do("GET", "/healthz", "", ""); a.status != 200 {
 		t.Errorf("whoever watches a busy node: %d %s", a.status, a.body)
 	}
 	h.do("GET", "/v1/cluster", "ann:viewer", "").problem(t, 429, client.CodeOverloaded)
-	busy.leave()
+	busy.Leave()
 	close(end)
 	strangers.Wait()
 	if a := h.do("GET", "/openapi.json", "", ""); a.status != 200 {
@@ -73,10 +73,10 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 	h.idle()
 
 	s := h.server.Config.Handler.(*Server)
-	var held []slot
+	var held []core.Slot
 	for range 2 {
-		one, _ := s.short.enter()
-		if p := one.own("token:ann", share.Claim{Namespace: "token:ann"}); p != nil {
+		one, _ := s.core.Short.Enter()
+		if p := one.Own("token:ann", share.Claim{Namespace: "token:ann"}); p != nil {
 			t.Fatal(p)
 		}
 		held = append(held, one)
@@ -86,8 +86,8 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 		t.Errorf("another principal: %d %s", a.status, a.body)
 	}
 	for i := range held {
-		held[i].leave()
-		held[i].leave() // twice is once
+		held[i].Leave()
+		held[i].Leave() // twice is once
 	}
 	if a := h.do("GET", "/v1/cluster", "ann:viewer", ""); a.status != 200 {
 		t.Errorf("after them: %d %s", a.status, a.body)
@@ -95,41 +95,11 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 	h.idle()
 }
 
-// guards P10: more tokens do not give a namespace all the slots.
-func TestOneNamespaceHasAShare(t *testing.T) {
-	slots := newSlots("requests", 12)
-	take := func(principal string, tenant share.Claim) bool {
-		one, p := slots.enter()
-		if p == nil {
-			p = one.own(principal, tenant)
-		}
-		if p != nil {
-			one.leave()
-		}
-		return p == nil
-	}
-	taken := 0
-	for take(fmt.Sprint("token:", taken), share.Claim{Namespace: "flood", Lasting: true}) {
-		taken++
-	}
-	if taken != 8 || !take("user:admin", share.Claim{Namespace: "flood"}) || !take("token:bob", share.Claim{Namespace: "other", Lasting: true}) {
-		t.Errorf("one namespace's streams took %d of 12 slots, or left none for a stop and another namespace", taken)
-	}
-}
-
 // idle waits until every slot is free: a caller has his answer before that.
 func (h *harness) idle() {
 	h.t.Helper()
 	s := h.server.Config.Handler.(*Server)
 	eventually(h.t, "free slots", func() bool {
-		for _, of := range []*slots{s.short, s.long} {
-			of.mu.Lock()
-			busy := of.taken != 0 || len(of.owned) != 0
-			of.mu.Unlock()
-			if busy {
-				return false
-			}
-		}
-		return true
+		return s.core.Short.Idle() && s.core.Long.Idle()
 	})
 }

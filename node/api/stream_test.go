@@ -16,6 +16,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
 )
 
 // duplex is a stream whose lines and answers a test takes one by one.
@@ -141,36 +142,6 @@ func TestStreamAnswersAsItGoes(t *testing.T) {
 	})
 }
 
-func TestStreamGathers(t *testing.T) {
-	st := &stream{lines: make(chan line, 1000), key: "k"}
-	fill := func(n, size int) {
-		for range n {
-			st.lines <- line{sub: fsm.Submission{Spec: make([]byte, size)}}
-		}
-	}
-	gather := func() int { return len(st.gather([]line{<-st.lines})) }
-	fill(600, 10)
-	for _, want := range []int{groupLines, groupLines, 600 - 2*groupLines} {
-		if got := gather(); got != want {
-			t.Errorf("a group of %d, want %d", got, want)
-		}
-	}
-	fill(20, 60<<10)
-	if got := gather(); got != 9 {
-		t.Errorf("a group of %d large lines, want 9", got)
-	}
-	st.key = ""
-	if got := gather(); got != 3 {
-		t.Errorf("a group of %d large lines that are one command, want 3", got)
-	}
-	st.key = "k"
-	fill(1, 1)
-	close(st.lines)
-	if got := gather(); got != 9 {
-		t.Errorf("the last group has %d lines, want 9", got)
-	}
-}
-
 func TestStreamOfManyLines(t *testing.T) {
 	h := newHarness(t, nil)
 	h.both(t, func(t *testing.T, hc *http.Client) {
@@ -270,7 +241,7 @@ func TestStreamLongLines(t *testing.T) {
 // guards P10: what a stream has in flight is bounded; its sender is held up.
 func TestStreamIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStillHarness(t, func(c *Config) { c.Limits.StreamLines = groupLines + 10; c.Limits.StreamBytes = 512 << 10 })
+		h := newStillHarness(t, func(c *Config) { c.Limits.StreamLines = core.GroupLines + 10; c.Limits.StreamBytes = 512 << 10 })
 		hold := make(chan struct{})
 		h.backend.hold = hold
 		d := h.stream(h.http1, "ann:submitter")

@@ -76,7 +76,7 @@ func (api referenceAPI) routes(t *testing.T) string {
 		delete(rows, tag.Name)
 	}
 	for tag := range rows {
-		t.Errorf("the tag %q is not defined in node/api/tags.go", tag)
+		t.Errorf("the tag %q is not defined in node/api/internal/core/tags.go", tag)
 	}
 	return page
 }

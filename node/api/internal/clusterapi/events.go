@@ -1,0 +1,52 @@
+package clusterapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/events"
+	"holdfast/node/internal/problem"
+)
+
+func (s *Routes) registerEvents() {
+	core.Register(s.Server, core.Operation{
+		ID: "list-events", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/events", Tag: "cluster", Long: true,
+		Summary: "Search the security events of all nodes", Problems: []string{client.CodeNotFound},
+		Description: "Returns the newest matches or a summary. Send the response's cursor to get later ones.",
+	}, s.listEvents)
+}
+
+type eventsInput struct {
+	core.ReadParams           // accepted but unused: events are not replicated
+	Types           []string  `query:"type" doc:"Types such as auth.failed, or categories such as auth"`
+	Severity        string    `query:"severity" enum:"info,warning,critical" doc:"This severity or higher"`
+	Since           time.Time `query:"since" doc:"Only events at or after this time, in RFC 3339"`
+	Until           time.Time `query:"until" doc:"Only events before this time, in RFC 3339"`
+	Node            string    `query:"node" doc:"Name or ID"`
+	Principal       string    `query:"principal" doc:"Only events of this principal, such as user:alice"`
+	Source          string    `query:"source" doc:"An address, with or without its port"`
+	Namespace       string    `query:"in_namespace" doc:"Only events in this namespace"`
+	Target          string    `query:"target" doc:"A substring of the target"`
+	HideProbes      bool      `query:"hide_probes" doc:"Leave out events that the cluster's self-tests caused"`
+	Limit           int       `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"With a cursor, per node"`
+	Summary         bool      `query:"summary" doc:"Count events instead of listing them"`
+	Cursor          string    `query:"cursor" doc:"From an earlier response: only events recorded after it"`
+}
+
+func (s *Routes) listEvents(ctx context.Context, _ *core.Call, in *eventsInput) (*core.Reply[client.EventList], error) {
+	if in.Summary && in.Cursor != "" {
+		return nil, problem.InvalidAt("query.summary", "cannot be combined with a cursor")
+	}
+	if !in.Until.IsZero() && in.Until.Before(in.Since) {
+		return nil, problem.InvalidAt("query.until", "is earlier than since")
+	}
+	list, err := events.Feature.Of(s.Host).Query(ctx, client.EventQuery{
+		Types: in.Types, Severity: in.Severity, Since: in.Since, Until: in.Until, Node: in.Node, Principal: in.Principal,
+		Source: in.Source, Namespace: in.Namespace, Target: in.Target, Limit: in.Limit, Summary: in.Summary, Cursor: in.Cursor,
+		HideProbes: in.HideProbes,
+	})
+	return &core.Reply[client.EventList]{Body: list}, err
+}

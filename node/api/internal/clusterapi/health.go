@@ -1,0 +1,24 @@
+package clusterapi
+
+import (
+	"context"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	clusterhealth "holdfast/node/internal/health"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workspace"
+)
+
+// addProblems completes a status, without showing what the caller could not read elsewhere.
+func (s *Routes) addProblems(ctx context.Context, c *core.Call, status *client.ClusterStatus) {
+	if !s.Host.Has(clusterhealth.Feature) {
+		return
+	}
+	holds := func(action string, r pipeline.Resource) bool { return s.Pipe.Check(c.Caller, action, r) == nil }
+	clusterhealth.Feature.Of(s.Host).Complete(ctx, status, clusterhealth.Viewer{
+		Causes:    holds("get-network", pipeline.Resource{}) || holds("get-integrity", pipeline.Resource{}),
+		Workspace: func(w fsm.Workspace) bool { return holds("list-workspaces", workspace.Resource(w)) },
+	})
+}

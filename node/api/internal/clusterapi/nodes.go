@@ -1,0 +1,196 @@
+package clusterapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workspace"
+)
+
+func (s *Routes) registerNodes() {
+	core.Register(s.Server, core.Operation{
+		ID: "list-nodes", Method: http.MethodGet, Path: "/v1/nodes", Tag: "nodes",
+		Summary: "List nodes", Description: "Includes removed nodes. Raft and gossip status reflect the responding node's view.",
+		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
+	}, s.listNodes)
+	core.Register(s.Server, core.Operation{
+		ID: "get-node", Method: http.MethodGet, Path: "/v1/nodes/{id}", Tag: "nodes",
+		Summary: "Get a node", Problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld},
+		Description: "Returns the node with its capacity, labels and abilities.",
+	}, s.getNode)
+	core.Register(s.Server, core.Operation{
+		ID: "drain-node", Method: http.MethodPost, Path: "/v1/nodes/{id}/drain", Tag: "nodes", Mutation: true,
+		Summary: "Drain or undrain a node", Description: "Running tasks continue. Workspaces are saved and move.",
+		MaxBody: 4 << 10, Body: client.DrainRequest{},
+		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
+	}, s.drainNode)
+	core.Register(s.Server, core.Operation{
+		ID: "remove-node", Method: http.MethodDelete, Path: "/v1/nodes/{id}", Tag: "nodes", Mutation: true, Status: http.StatusNoContent,
+		Summary: "Remove a node permanently", Description: "Its certificate is revoked, its attempts are lost, and its ID cannot be reused. " +
+			"It is a conflict while the node may have the only copy of a workspace's files: drain it first. " +
+			"Removing a server is also a conflict until a majority of the remaining voters hold all stored files. The request makes them start copying: repeat it.",
+		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
+	}, s.removeNode)
+}
+
+func (s *Routes) registerRemovalCheck() {
+	core.Register(s.Server, core.Operation{
+		ID: "check-node-removal", Access: core.ForAdmin, Method: http.MethodGet, Path: "/v1/nodes/{id}/removal", Tag: "nodes",
+		Summary: "Check whether a node can be removed", Description: "Says which stored files have yet to be copied, which a removal now would lose, and which workspaces are unsaved.",
+		Problems: []string{client.CodeNotFound, client.CodeUnavailable},
+	}, s.checkRemoval)
+}
+
+func (s *Routes) listNodes(ctx context.Context, _ *core.Call, in *core.ReadInput) (*core.Reply[client.NodeList], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	out := &core.Reply[client.NodeList]{Freshness: fresh, Body: client.NodeList{Nodes: []client.Node{}, Index: fresh.Index}}
+	peers := s.backend.Peers()
+	for _, v := range s.Backend.State().Nodes() {
+		out.Body.Nodes = append(out.Body.Nodes, s.nodeWithDisk(v, peers))
+	}
+	return out, nil
+}
+
+// NodePath is the path of one node.
+type NodePath struct {
+	ID string `path:"id" maxLength:"128"`
+}
+
+type nodeInput struct {
+	NodePath
+	core.ReadParams
+}
+
+func (s *Routes) getNode(ctx context.Context, _ *core.Call, in *nodeInput) (*core.Reply[client.Node], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	return s.showNode(fsm.NodeID(in.ID), fresh)
+}
+
+func (s *Routes) showNode(id fsm.NodeID, fresh core.Freshness) (*core.Reply[client.Node], error) {
+	v, ok := s.Backend.State().Node(id)
+	if !ok {
+		return nil, problem.New(client.CodeNotFound, "no node has the ID %.64q", id)
+	}
+	node := s.nodeWithDisk(v, s.backend.Peers())
+	node.UnsavedWorkspaces = workspace.UnsavedOnNode(s.Host.State, id)
+	return &core.Reply[client.Node]{Freshness: fresh, Body: node}, nil
+}
+
+type drainInput struct {
+	core.Keyed
+	NodePath
+	RawBody []byte `contentType:"application/json"`
+}
+
+func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*core.Reply[client.Node], error) {
+	c.Target = in.ID
+	var req struct {
+		Drain *bool `json:"drain"`
+	}
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	if req.Drain == nil {
+		return nil, problem.InvalidAt("body.drain", "is missing: want true or false")
+	}
+	c.Target = fmt.Sprintf("%s drain=%t", in.ID, *req.Drain)
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDrainNode, in.Key, fsm.DrainNode{Node: fsm.NodeID(in.ID), Drain: *req.Drain})
+	if err != nil {
+		return nil, err
+	}
+	return s.showNode(fsm.NodeID(in.ID), core.Freshness{Index: index})
+}
+
+type removeInput struct {
+	core.Keyed
+	NodePath
+	AcceptDataLoss bool `query:"accept_data_loss" doc:"Remove the node at once, even if stored files or unsaved changes are lost"`
+}
+
+func (s *Routes) removeNode(ctx context.Context, c *core.Call, in *removeInput) (*core.EmptyOutput, error) {
+	c.Target = in.ID
+	ctx, cancel := context.WithTimeout(ctx, s.Limits.ProposeTimeout)
+	defer cancel()
+	remove := s.backend.RemoveNode
+	if s.lossy != nil && in.AcceptDataLoss {
+		c.Target, remove = in.ID+" accept_data_loss=true", s.lossy.RemoveNodeAtALoss
+	}
+	if err := remove(ctx, fsm.NodeID(in.ID)); err != nil {
+		return nil, fmt.Errorf("remove node %.64q: %w", in.ID, err)
+	}
+	return &core.EmptyOutput{Freshness: core.Freshness{Index: s.Backend.State().Index()}}, nil
+}
+
+func (s *Routes) checkRemoval(ctx context.Context, _ *core.Call, in *NodePath) (*core.Reply[client.RemovalCheck], error) {
+	fresh, err := s.Barrier(ctx, core.ReadParams{})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.showNode(fsm.NodeID(in.ID), fresh); err != nil {
+		return nil, err
+	}
+	check := blobs.Feature.Of(s.Host).CheckRemoval(ctx, in.ID)
+	check.Workspaces, err = workspace.Feature.Of(s.Host).CheckRemoval(ctx, fsm.NodeID(in.ID))
+	if err != nil {
+		return nil, err
+	}
+	return &core.Reply[client.RemovalCheck]{Freshness: fresh, Body: check}, nil
+}
+
+// nodeWithDisk is nodeOf with what the node has reported of its disk.
+func (s *Routes) nodeWithDisk(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
+	n := nodeOf(v, peers)
+	if v.Removed {
+		return n
+	}
+	d, _ := fsm.NodeDisks.Get(s.Host.State, n.ID)
+	n.DiskBytes, n.FreeDiskBytes, n.LowDisk = d.TotalBytes, d.FreeBytes, d.Low
+	if d.Full && n.NoTasks == "" && n.State != "lost" {
+		n.NoTasks = "its disk is full"
+	}
+	return n
+}
+
+func nodeOf(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
+	n := client.Node{
+		ID: string(v.ID), Name: v.Name, Addr: v.Addr, Version: v.Version, State: "ready", Role: "worker",
+		CPUMillis: int(v.CPUMillis), MemoryBytes: int64(v.MemoryBytes),
+		UsedCPUMillis: int(v.UsedCPUMillis), UsedMemoryBytes: v.UsedMemoryBytes, Running: v.Running,
+		Abilities: v.Abilities, Weaker: v.Weaker, FeatureLevel: int(v.FeatureLevel), NoTasks: v.NoTasks(),
+	}
+	if len(v.Abilities) == 1 && strings.HasPrefix(v.Abilities[0], fsm.MissingAbility) {
+		n.Abilities = nil
+	}
+	switch {
+	case v.Removed:
+		n.State = "removed"
+	case v.Lost || !v.Registered:
+		n.State = "lost"
+	case v.Draining:
+		n.State = "draining"
+	}
+	if len(v.Labels) > 0 {
+		n.Labels = display.Labels(v.Labels)
+	}
+	if p, ok := peers[v.ID]; ok {
+		n.Gossip = p.Gossip
+		if p.Role != "" {
+			n.Role = p.Role
+		}
+	}
+	return n
+}

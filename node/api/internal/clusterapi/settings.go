@@ -1,0 +1,80 @@
+package clusterapi
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/identity"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/settings"
+)
+
+func (s *Routes) registerSettings() {
+	core.Register(s.Server, core.Operation{
+		ID: "list-settings", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/settings", Tag: "cluster",
+		Summary: "List the cluster settings", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
+		Description: "Returns each setting with its value, default and description.",
+	}, s.listSettings)
+	core.Register(s.Server, core.Operation{
+		ID: "change-settings", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/settings", Tag: "cluster",
+		Summary: "Change cluster settings", Mutation: true, Body: client.SettingsChange{}, MaxBody: 4 * fsm.MaxSettingsBytes,
+		Problems:    []string{client.CodeUnavailable, client.CodeConflict},
+		Description: "Applies set and unset as one version, or nothing.",
+	}, s.changeSettings)
+}
+
+func (s *Routes) listSettings(ctx context.Context, _ *core.Call, in *core.ReadInput) (*core.Reply[client.SettingList], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	view := s.Host.State.View()
+	list := client.SettingList{Version: fsm.LatestRevision(view, fsm.SettingsHistory).Version}
+	for _, def := range settings.All() {
+		v := client.Setting{Name: def.Name, Description: def.Description, Value: def.Default, Default: def.Default}
+		if row, ok := fsm.SettingValues.Get(view, def.Name); ok {
+			v.Value, v.Overridden = json.RawMessage(row.JSON), true
+		}
+		if row, _ := fsm.InheritedSettings.Get(view, def.Name); row.Held {
+			v.Held = json.RawMessage(row.JSON)
+		}
+		list.Settings = append(list.Settings, v)
+	}
+	return &core.Reply[client.SettingList]{Freshness: fresh, Body: list}, err
+}
+
+func (s *Routes) changeSettings(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Revision], error) {
+	var req client.SettingsChange
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	var raw struct{ Set map[string]json.RawMessage } // req.Set rounds large integers
+	if err := json.Unmarshal(in.RawBody, &raw); err != nil {
+		return nil, err
+	}
+	names := append(slices.Sorted(maps.Keys(req.Set)), req.Unset...)
+	if len(names) == 0 {
+		return nil, problem.InvalidAt("body", "name at least one setting to set or unset")
+	}
+	change := fsm.ChangeSettings{IfVersion: req.IfVersion, Comment: req.Comment}
+	for i, name := range names {
+		row, err := settings.Parse(name, raw.Set[name])
+		if err != nil {
+			return nil, problem.New(client.CodeInvalid, "%.64s: %s", name, err)
+		}
+		if slices.Contains(names[:i], name) {
+			return nil, problem.InvalidAt("body.unset", "%s is named twice", name)
+		}
+		if err := identity.Feature.Of(s.Host).CheckRoleNames(ctx, row); err != nil {
+			return nil, err
+		}
+		change.Set = append(change.Set, row)
+	}
+	c.Target = strings.Join(names, ",")
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdChangeSettings, in.Key, change)
+	return s.latestRevision(index, fsm.SettingsHistory), err
+}

@@ -1,0 +1,190 @@
+package clusterapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/inprocess"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+)
+
+const (
+	eventStreamType = "text/event-stream"
+	watchInterval   = time.Second
+	// watchRestFactor keeps an expensive read to a tenth of the time, up to maxWatchRest.
+	watchRestFactor = 9
+	maxWatchRest    = 10 * time.Second
+	maxWatches      = 16 // per principal and server
+	maxWatchedBytes = 4 << 20
+)
+
+// watches counts the open streams of each principal.
+type watches struct {
+	*Routes
+	mu   sync.Mutex
+	open map[string]int
+}
+
+func (s *Routes) registerWatch() {
+	core.Register(s.Server, core.Operation{
+		ID: "watch", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/watch", Tag: "cluster", Long: true,
+		Produces: eventStreamType, Repeated: []string{"path"}, Summary: "Follow the responses of several reads",
+		Description: "Sends server-sent events with path, status and body whenever a response changes, and a heartbeat every second. Each read is authorized on its own.",
+	}, (&watches{Routes: s, open: map[string]int{}}).serve)
+}
+
+type watchInput struct {
+	Paths []string `query:"path,explode" maxItems:"12" doc:"Path and query of a read that responds with JSON"`
+}
+
+// watchedRead is a request that a stream repeats.
+type watchedRead struct {
+	path        string
+	request     *http.Request
+	interval    time.Duration
+	allowsStale bool
+}
+
+func (s *watches) count(principal string, change int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open[principal] += change; s.open[principal] == 0 {
+		delete(s.open, principal)
+	}
+	return s.open[principal]
+}
+
+func (s *watches) serve(ctx context.Context, c *core.Call, in *watchInput) (*core.Written, error) {
+	if len(in.Paths) == 0 {
+		return nil, problem.InvalidAt("query.path", "name at least one read to watch, such as path=/v1/tasks")
+	}
+	defer s.count(c.Principal, -1)
+	if s.count(c.Principal, 1) > maxWatches {
+		return nil, problem.New(client.CodeRateLimited, "you already have %d watches open on this server: close one", maxWatches)
+	}
+	var reads []watchedRead
+	for _, path := range in.Paths {
+		read, ok := s.watchable(c, path)
+		if !ok {
+			return nil, problem.InvalidAt("query.path", "%.100q cannot be watched: name a read under /v1/ that responds with JSON at once", path)
+		}
+		reads = append(reads, read)
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(pipeline.WithParent(ctx, c.Caller))
+	defer cancel()
+	var stale atomic.Bool
+	var writing sync.Mutex
+	send := func(e client.WatchEvent) {
+		writing.Lock()
+		defer writing.Unlock()
+		e.Stale = stale.Load()
+		data, err := json.Marshal(e)
+		if err == nil && ctx.Err() == nil {
+			_, err = fmt.Fprintf(c.W, "data: %s\n\n", data)
+		}
+		if err != nil || c.W.Flush() != nil {
+			cancel()
+		}
+	}
+	stale.Store(s.Host.LeaderID() == "")
+	c.W.Header().Set("X-Accel-Buffering", "no")
+	c.W.Begin(eventStreamType)
+	for _, read := range reads {
+		running.Go(func() { s.follow(ctx, read, &stale, send) })
+	}
+	for ok := true; ok; ok = restFor(ctx, watchInterval) {
+		probe, stop := context.WithTimeout(ctx, core.ElectionWait)
+		stale.Store(s.Host.Barrier(probe) != nil)
+		stop()
+		send(client.WatchEvent{})
+	}
+	return nil, nil // a caller who lost access learns why on reconnecting
+}
+
+// watchable accepts the reads that change nothing, do not wait and have no rate
+// limit of their own.
+func (s *watches) watchable(c *core.Call, path string) (read watchedRead, ok bool) {
+	r, err := http.NewRequest(http.MethodGet, path, nil)
+	if err != nil || !strings.HasPrefix(path, "/v1/") {
+		return read, false
+	}
+	query := r.URL.Query()
+	if query.Has("state_hash") || query.Has("refresh") { // these start expensive work
+		return read, false
+	}
+	if c.Requested != "" && !query.Has(core.NamespaceParam) {
+		query.Set(core.NamespaceParam, c.Requested)
+	}
+	r.URL.RawQuery, r.RemoteAddr, r.Header["Authorization"] = query.Encode(), c.Source, c.Authorization
+	op := s.Match(r)
+	if op == nil || op.Mutation || op.Produces != "" || op.Rate != pipeline.RateGeneral {
+		return read, false
+	}
+	if op.ID == "list-events" { // long only because it asks every server
+		return watchedRead{path, r, 5 * watchInterval, false}, true
+	}
+	return watchedRead{path, r, watchInterval, op.HasQueryParam("consistency") && !query.Has("consistency")}, !op.Long
+}
+
+// follow repeats a read through the whole request pipeline, and sends what changed.
+func (s *watches) follow(ctx context.Context, read watchedRead, stale *atomic.Bool, send func(client.WatchEvent)) {
+	var last []byte
+	for {
+		r, started := read.request.Clone(ctx), time.Now()
+		if read.allowsStale && stale.Load() {
+			r.URL.RawQuery += "&consistency=stale"
+		}
+		status, body := s.read(r)
+		rest := max(read.interval, min(watchRestFactor*time.Since(started), maxWatchRest))
+		if status == http.StatusServiceUnavailable || stale.Load() { // it was waiting, not working
+			rest = read.interval
+		}
+		if !bytes.Equal(body, last) {
+			send(client.WatchEvent{Path: read.path, Status: status, Body: body})
+		}
+		last = body
+		// Repeating a refused read would flood the audit log.
+		if status/100 == 4 && status != http.StatusTooManyRequests || !restFor(ctx, rest) {
+			return
+		}
+	}
+}
+
+func (s *watches) read(r *http.Request) (status int, body []byte) {
+	resp, err := inprocess.Transport(s.ServeHTTP).RoundTrip(r)
+	if err == nil {
+		defer resp.Body.Close()
+		body, err = io.ReadAll(io.LimitReader(resp.Body, maxWatchedBytes+1))
+	}
+	if len(body) > maxWatchedBytes {
+		err = problem.New(client.CodeTooLarge, "the response is too large to watch: request it directly")
+	}
+	if err != nil {
+		p := problem.From(err)
+		body, _ = json.Marshal(p.Problem) // strings and numbers always encode
+		return p.Status, body
+	}
+	return resp.StatusCode, body
+}
+
+// restFor waits, and reports whether ctx is still live.
+func restFor(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

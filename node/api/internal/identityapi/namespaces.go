@@ -1,0 +1,98 @@
+package identityapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/grade"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+)
+
+func (s *Routes) registerNamespaces() {
+	core.Register(s.Server, core.Operation{
+		ID: "list-namespaces", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/namespaces", Tag: "namespaces",
+		Summary: "List the namespaces in which the caller has a role", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
+		Description: "Returns each namespace with its quota.",
+	}, s.listNamespaces)
+	core.Register(s.Server, core.Operation{
+		ID: "create-namespace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/namespaces", Tag: "namespaces", Status: http.StatusCreated,
+		Summary: "Create a namespace", Mutation: true, Body: client.NamespaceRequest{}, Problems: core.AccessProblems,
+		Description: "Takes the namespace's name and an optional quota.",
+	}, s.createNamespace)
+	core.Register(s.Server, core.Operation{
+		ID: "set-namespace-quota", Access: core.ForAdmin, Method: http.MethodPut, Path: "/v1/namespaces/{name}/quota", Tag: "namespaces",
+		Summary: "Replace a namespace's quota", Mutation: true, Body: client.Quota{}, Problems: core.AccessProblems,
+		Description: "A limit that the body omits is removed.",
+	}, s.setQuota)
+	core.Register(s.Server, core.Operation{
+		ID: "delete-namespace", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/namespaces/{name}", Tag: "namespaces", Status: http.StatusNoContent,
+		Summary: "Delete an empty namespace", Description: "Also deletes its tokens, role bindings and finished tasks.", Mutation: true, Problems: core.AccessProblems,
+	}, s.deleteNamespace)
+}
+
+func (s *Routes) namespaceView(n fsm.Namespace) client.Namespace {
+	return client.Namespace{
+		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: client.Quota(n.Quota), Usage: client.NamespaceUsage(s.Host.State.NamespaceUsage(n.Name)),
+	}
+}
+
+func (s *Routes) listNamespaces(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.NamespaceList], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	list := client.NamespaceList{Namespaces: []client.Namespace{}}
+	// With roles that await a second factor, so that a first sign-in finds its namespace.
+	roles := pipeline.Caller{Roles: slices.Concat(c.Roles, c.Dormant)}
+	if n, _ := fsm.FindNamespace(s.Host.State, fsm.DefaultNamespace); roles.Reaches(n.Name) {
+		list.Namespaces = append(list.Namespaces, s.namespaceView(n))
+	}
+	for n := range fsm.Namespaces.Scan(s.Host.State, "", "") {
+		if n.Name != fsm.DefaultNamespace && roles.Reaches(n.Name) {
+			list.Namespaces = append(list.Namespaces, s.namespaceView(n))
+		}
+	}
+	return &core.Reply[client.NamespaceList]{Freshness: fresh, Body: list}, nil
+}
+
+func (s *Routes) createNamespace(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Namespace], error) {
+	var req client.NamespaceRequest
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	if grade.Reserved(req.Name) {
+		return nil, problem.InvalidAt("body.name", "is reserved for the security grade: choose another name")
+	}
+	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: req.Name, Quota: fsm.Quota(req.Quota)})
+}
+
+func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyInput) (*core.Reply[client.Namespace], error) {
+	var quota client.Quota
+	if p := core.Decode(in.RawBody, &quota); p != nil {
+		return nil, p
+	}
+	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: in.Name, Quota: fsm.Quota(quota), Update: true})
+}
+
+func (s *Routes) putNamespace(ctx context.Context, c *core.Call, key string, cmd fsm.PutNamespace) (*core.Reply[client.Namespace], error) {
+	if err := fsm.ValidateNamespace(cmd.Name); err != nil {
+		return nil, problem.New(client.CodeInvalid, "%s", err)
+	}
+	c.Target = cmd.Name
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdPutNamespace, key, cmd)
+	n, _ := fsm.FindNamespace(s.Host.State, cmd.Name)
+	n.Quota = cmd.Quota // this node may not have applied it yet
+	return &core.Reply[client.Namespace]{Freshness: core.Freshness{Index: index}, Body: s.namespaceView(n)}, err
+}
+
+func (s *Routes) deleteNamespace(ctx context.Context, c *core.Call, in *core.NameInput) (*core.EmptyOutput, error) {
+	c.Target = in.Name
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteNamespace, in.Key, fsm.DeleteNamespace{Name: in.Name})
+	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, err
+}

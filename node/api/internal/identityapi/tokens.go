@@ -1,0 +1,194 @@
+package identityapi
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/tokenusage"
+)
+
+// What a join token takes where the request says nothing: short and once.
+const (
+	defaultJoinTTL  = time.Hour
+	defaultJoinUses = 1
+	maxUses         = 10_000
+)
+
+func (s *Routes) registerTokens() {
+	core.Register(s.Server, core.Operation{
+		ID: "list-tokens", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/tokens", Tag: "tokens", Namespaced: true,
+		Summary: "List tokens", Description: "Includes expired tokens. Secrets are never returned.",
+		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
+	}, s.listTokens)
+	core.Register(s.Server, core.Operation{
+		ID: "create-token", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/tokens", Tag: "tokens", Namespaced: true, Mutation: true, Status: http.StatusCreated,
+		Summary: "Create a token",
+		Description: "Only this response contains the secret, because the cluster stores just its hash. Idempotency-Key is " +
+			"therefore ignored; if the response is lost, create another token and revoke the first.",
+		MaxBody: 4 << 10, Body: client.TokenRequest{},
+		Problems: []string{client.CodeConflict, client.CodeUnavailable},
+	}, s.createToken)
+	core.Register(s.Server, core.Operation{
+		ID: "revoke-token", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/tokens/{id}", Tag: "tokens", Namespaced: true, Mutation: true, Status: http.StatusNoContent,
+		Summary: "Revoke a token", Description: "Each node rejects the token as soon as it has applied the change.",
+		Problems: []string{client.CodeNotFound, client.CodeUnavailable},
+	}, s.revokeToken)
+}
+
+func (s *Routes) listTokens(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.TokenList], error) {
+	return s.tokensWhere(ctx, in, func(v fsm.TokenView) bool { return s.Sees(c, tokenReach(v.TermsOrZero())) })
+}
+
+func (s *Routes) tokensWhere(ctx context.Context, in *core.ReadInput, listed func(fsm.TokenView) bool) (*core.Reply[client.TokenList], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	out := &core.Reply[client.TokenList]{Freshness: fresh, Body: client.TokenList{Tokens: []client.Token{}, Index: fresh.Index}}
+	var usage map[string]fsm.TokenUsage
+	if s.Host.Has(tokenusage.Feature) {
+		usage = tokenusage.Feature.Of(s.Host).Totals(ctx)
+	}
+	for _, v := range s.Backend.State().Tokens() {
+		if listed(v) {
+			t := s.tokenOf(v)
+			t.UseCount, t.LastUsedAt = usage[v.ID].Count, display.OptionalTime(usage[v.ID].LastUsed)
+			out.Body.Tokens = append(out.Body.Tokens, t)
+		}
+	}
+	return out, nil
+}
+
+func (s *Routes) tokenOf(v fsm.TokenView) client.Token {
+	t := client.Token{ID: v.ID, Name: v.Name, Role: v.RoleName(), CreatedAt: display.Time(v.CreatedAt), ExpiresAt: display.OptionalTime(v.Expires)}
+	showTerms(&t, v)
+	origin, _ := fsm.TokenOrigins.Get(s.Host.State, v.ID)
+	t.CreatedBy, t.Owner, t.Personal = origin.Creator, origin.Owner, v.TermsOrZero().Personal
+	if name, isUser := strings.CutPrefix(t.Owner, "user:"); isUser {
+		u, ok := fsm.Users.Get(s.Host.State, name)
+		t.OwnerGone = !ok || u.Disabled
+	} else {
+		t.OwnerGone = strings.HasPrefix(t.Owner, fsm.FormerPrincipal(""))
+	}
+	if v.Role == fsm.RoleNode && v.Uses > 0 {
+		left := int(v.Uses) - int(v.Used)
+		t.UsesLeft = &left
+	}
+	return t
+}
+
+func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.NewToken], error) {
+	if err := c.MayIssueCredentials(); err != nil {
+		return nil, err
+	}
+	var req client.TokenRequest
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	cmd, p := tokenCommand(&req, s.Now())
+	if p != nil {
+		return nil, p
+	}
+	if err := s.addTerms(ctx, c, &req, &cmd); err != nil {
+		return nil, err
+	}
+	if req.Role == fsm.WorkerRole {
+		cmd.Terms = &fsm.TokenTerms{Worker: true}
+	}
+	return s.issueToken(ctx, c, cmd, req.Role)
+}
+
+// issueToken gives a checked token its ID and secret, and stores it.
+func (s *Routes) issueToken(ctx context.Context, c *core.Call, cmd fsm.CreateToken, kind string) (*core.Reply[client.NewToken], error) {
+	if s.Host.State.RequireLevel(fsm.TokenOrigins.Level, "").Code == fsm.OK {
+		cmd.Creator = c.Principal
+	}
+	var text string
+	var err error
+	if cmd.ID, cmd.Hash, text, err = s.minter.Mint(cmd.Role == fsm.RoleNode); err != nil {
+		return nil, err
+	}
+	c.Target = cmd.ID + " " + kind
+	if cmd.Terms != nil && cmd.Terms.Namespace != "" {
+		c.Target += " in " + cmd.Terms.Namespace
+	}
+	if cmd.Name != "" { // no list has it any more once the token is revoked
+		c.Target += " " + strconv.Quote(cmd.Name)
+	}
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdCreateToken, "", cmd)
+	if err != nil {
+		return nil, err
+	}
+	view := fsm.TokenView{ID: cmd.ID, Name: cmd.Name, Role: cmd.Role, Expires: cmd.Expires, Uses: cmd.Uses, Terms: cmd.Terms, CreatedAt: s.Now().UnixNano()}
+	if v, ok := s.Backend.State().TokenByID(cmd.ID); ok {
+		view = v
+	}
+	return &core.Reply[client.NewToken]{Freshness: core.Freshness{Index: index}, Body: client.NewToken{Token: s.tokenOf(view), Secret: text}}, nil
+}
+
+// tokenCommand checks a request and fills in what it leaves out.
+func tokenCommand(req *client.TokenRequest, now time.Time) (fsm.CreateToken, *problem.Error) {
+	f := &problem.Faults{Prefix: "body."}
+	role, builtIn := display.Number[fsm.Role](display.RoleNames, req.Role)
+	if req.Role == fsm.WorkerRole {
+		role = fsm.RoleNode
+	} else if !builtIn {
+		role = fsm.RoleNone // addTerms checks the custom role
+	}
+	if req.Role == "" {
+		f.Add("role", "is required: see holdfast role list")
+	}
+	f.Text("name", req.Name, 0, maxName)
+	ttl := f.Duration("ttl", req.TTL, 0, fsm.MaxDuration)
+	uses := f.Within("uses", int64(req.Uses), 0, maxUses)
+	if role == fsm.RoleNode {
+		if ttl == 0 {
+			ttl = defaultJoinTTL
+		}
+		if uses == 0 {
+			uses = defaultJoinUses
+		}
+	} else if uses != 0 {
+		f.Add("uses", "applies only to join tokens (role node or worker)")
+	}
+	cmd := fsm.CreateToken{Name: req.Name, Role: role, Uses: uint32(uses)}
+	if ttl > 0 {
+		cmd.Expires = now.Add(ttl).UnixNano()
+	}
+	return cmd, f.Problem()
+}
+
+type revokeInput struct {
+	core.Keyed
+	ID string `path:"id" maxLength:"128"`
+}
+
+func (s *Routes) revokeToken(ctx context.Context, c *core.Call, in *revokeInput) (*core.EmptyOutput, error) {
+	if strings.Contains(in.ID, "_") { // a whole token: its secret must not be recorded
+		return nil, problem.InvalidAt("path.id", "is not a token ID: use the ten characters between hf_ and the next _")
+	}
+	c.Target = in.ID
+	if c.Requested != "" || !s.Sees(c, fsm.AllNamespaces) {
+		if _, err := s.visibleToken(ctx, c, in.ID); err != nil {
+			return nil, err
+		}
+	}
+	if t, ok := s.Backend.State().TokenByID(in.ID); ok {
+		c.ObjectNamespace = tokenReach(t.TermsOrZero())
+	}
+	// Applied here first: whoever revokes a token and tries it at the same
+	// node must find it dead.
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdRevokeToken, in.Key, fsm.RevokeToken{ID: in.ID})
+	if err != nil {
+		return nil, err
+	}
+	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, nil
+}

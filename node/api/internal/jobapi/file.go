@@ -1,0 +1,37 @@
+package jobapi
+
+import (
+	"context"
+	"net/http"
+
+	"holdfast/client"
+	"holdfast/client/jobfile"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/problem"
+)
+
+func (s *Routes) registerJobFiles() {
+	core.Register(s.Server, core.Operation{
+		ID: "decode-job-file", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/decode", Tag: "jobs",
+		Summary:     "Convert a job file to JSON",
+		Description: "Reads YAML or JSON as the CLI does, and submits nothing. The caller resolves each_line and the paths of inputs.",
+		Body:        jobFileText{}, MaxBody: s.Limits.MaxBatchBody,
+	}, decodeJobFile)
+}
+
+type jobFileText struct {
+	Name    string `json:"name" doc:"The file's name, for its format and for errors"`
+	Content []byte `json:"content_base64"`
+}
+
+func decodeJobFile(_ context.Context, _ *core.Call, in *core.BodyInput) (*core.Reply[jobfile.JobFile], error) {
+	var req jobFileText
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	file, err := jobfile.Decode(req.Name, req.Content)
+	if err != nil {
+		return nil, problem.New(client.CodeInvalid, "%s", err)
+	}
+	return &core.Reply[jobfile.JobFile]{Body: file}, nil
+}

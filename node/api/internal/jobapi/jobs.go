@@ -1,0 +1,455 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/jpillora/backoff"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/api/internal/taskapi"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/images"
+	"holdfast/node/internal/jobs"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
+	"holdfast/node/policy"
+)
+
+const (
+	jobTasksPerPage = 2000
+	// A page with logs also ends at this size or after this time.
+	jobLogsPageBytes = 4 << 20
+	jobLogsPageTime  = 5 * time.Second
+	// maxJobPoll bounds how late a waiting request sees a job's end.
+	maxJobPoll = 100 * time.Millisecond
+)
+
+var (
+	forJobOwner = policy.Rule{Least: fsm.RoleOperator, Own: fsm.RoleSubmitter}
+
+	jobReadProblems  = []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld}
+	jobStartProblems = []string{client.CodeNotFound, client.CodeQueueFull, client.CodeUnavailable, client.CodeConflict, client.CodeGrantDenied}
+)
+
+func (s *Routes) registerJobs() {
+	read := func(id, path, summary string) core.Operation {
+		return core.Operation{ID: id, Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: path, Tag: "jobs", Summary: summary, Problems: jobReadProblems}
+	}
+	core.Register(s.Server, read("list-jobs", "/v1/jobs", "List jobs, newest first").
+		Describe("Filter by state, schedule or part of the name."), s.listJobs)
+	core.Register(s.Server, read("get-job", "/v1/jobs/{id}", "Get a job").
+		Describe("Returns the job with the task counts of each step."), s.getJob)
+	core.Register(s.Server, read("list-job-tasks", "/v1/jobs/{id}/tasks", "List a job's tasks by step and index").
+		Describe("Returns the tasks with their short outputs. step selects a step, logs adds up to 256 KiB of each log, and outputs adds their archives."), s.listJobTasks)
+	wait := read("wait-job", "/v1/jobs/{id}/wait", "Wait until a job finishes or the timeout expires").
+		Describe("Returns the job as it is once timeout has passed.")
+	wait.Long = true
+	core.Register(s.Server, wait, s.waitJob)
+	core.Register(s.Server, core.Operation{
+		ID: "submit-job", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs", Tag: "jobs", Status: http.StatusCreated,
+		Summary: "Submit a job", Description: "Also requires submit-task.", Mutation: true, Body: client.JobSpec{}, MaxBody: s.Limits.MaxBatchBody, Problems: jobStartProblems,
+	}, s.submitJob)
+	core.Register(s.Server, core.Operation{
+		ID: "cancel-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/{id}/cancel", Tag: "jobs",
+		Summary: "Cancel a job and its tasks", Mutation: true, Problems: core.AccessProblems,
+		Description: "Submitters cancel their own jobs, and operators any.",
+	}, s.cancelJob)
+	core.Register(s.Server, core.Operation{
+		ID: "retry-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/{id}/retry", Tag: "jobs",
+		Summary: "Run again what did not succeed in a job", Mutation: true, Problems: jobStartProblems,
+		Description: "Tasks that succeeded run again only if they were computed from one that does.",
+	}, s.retryJob)
+	core.Register(s.Server, core.Operation{
+		ID: "delete-job", Access: forJobOwner, Namespaced: true, Method: http.MethodDelete, Path: "/v1/jobs/{id}", Tag: "jobs", Status: http.StatusNoContent,
+		Summary: "Delete a finished job with its logs and outputs", Mutation: true, Problems: core.AccessProblems,
+		Description: "Submitters delete their own jobs, and operators any.",
+	}, s.deleteJob)
+}
+
+type jobInput struct {
+	core.ReadParams
+	ID string `path:"id" example:"j12" maxLength:"24"`
+}
+
+type changeJobInput struct {
+	core.Keyed
+	ID string `path:"id" example:"j12" maxLength:"24"`
+}
+
+func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Job], error) {
+	var spec client.JobSpec
+	if p := core.Decode(in.RawBody, &spec); p != nil {
+		return nil, p
+	}
+	plan, err := s.jobPlan(ctx, c, &spec, "body.")
+	if err != nil {
+		return nil, err
+	}
+	cmd := fsm.SubmitJob{Plan: *plan, RequestHash: sha256.Sum256(in.RawBody)}
+	result, index, err := s.Propose(ctx, c, fsm.CmdSubmitJob, in.Key, cmd)
+	if err != nil {
+		return nil, err
+	}
+	c.Target = fsm.JobID(result.First).String()
+	out, err := s.changedJob(ctx, c, index)
+	if j, ok := fsm.Jobs.Get(s.Host.State, fsm.JobID(result.First).Key()); ok && j.RequestHash != cmd.RequestHash {
+		return nil, problem.New(client.CodeConflict, "this Idempotency-Key was used for another job, %s: use a new key", j.ID)
+	}
+	if err == nil {
+		out.Body.Warnings = s.inputCollisions(ctx, plan)
+	}
+	return out, err
+}
+
+// changedJob responds with the job c.target once this node has applied a change.
+func (s *Routes) changedJob(ctx context.Context, c *core.Call, index uint64) (*core.Reply[client.Job], error) {
+	out, err := s.getJob(ctx, c, &jobInput{core.ReadParams{Consistency: "stale", MinIndex: index}, c.Target})
+	if err != nil {
+		return nil, problem.From(err).WithEffect(problem.EffectOK)
+	}
+	out.Age = ""
+	return out, nil
+}
+
+func (s *Routes) findJob(ctx context.Context, c *core.Call, text string, read core.ReadParams) (fsm.Job, core.Freshness, error) {
+	id, err := fsm.ParseJobID(text)
+	if err != nil {
+		return fsm.Job{}, core.Freshness{}, problem.InvalidAt("path.id", "%s", err)
+	}
+	fresh, err := s.Barrier(ctx, read)
+	j, ok := fsm.Jobs.Get(s.Host.State, id.Key())
+	if err == nil && (!ok || !s.Sees(c, j.Plan.Namespace)) {
+		err = problem.New(client.CodeNotFound, "job %s is unknown or no longer retained", id)
+	}
+	return j, fresh, err
+}
+
+// ownJob finds a job that the caller may change.
+func (s *Routes) ownJob(ctx context.Context, c *core.Call, id string) (fsm.Job, error) {
+	j, _, err := s.findJob(ctx, c, id, core.ReadParams{})
+	if err != nil {
+		return j, err
+	}
+	c.Target = id
+	return j, s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "job", Name: id, Owner: j.Owner, Namespace: j.Plan.Namespace})
+}
+
+func (s *Routes) changeJob(ctx context.Context, c *core.Call, t fsm.CommandType, key string, id fsm.JobID) (*core.Reply[client.Job], error) {
+	index, _, err := s.ProposeChange(ctx, c, t, key, fsm.JobRef{ID: id})
+	if err != nil {
+		return nil, err
+	}
+	return s.changedJob(ctx, c, index)
+}
+
+func (s *Routes) cancelJob(ctx context.Context, c *core.Call, in *changeJobInput) (*core.Reply[client.Job], error) {
+	j, err := s.ownJob(ctx, c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	return s.changeJob(ctx, c, fsm.CmdCancelJob, in.Key, j.ID)
+}
+
+func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput) (*core.EmptyOutput, error) {
+	j, err := s.ownJob(ctx, c, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteJob, in.Key, fsm.JobRef{ID: j.ID})
+	if err != nil {
+		return nil, err
+	}
+	if err := blobs.Feature.Of(s.Host).ReleaseJob(ctx, &j); err != nil {
+		return nil, problem.New(client.CodeUnavailable, "job %s is deleted, but its files stay until they expire or are pruned: %v", j.ID, err).WithEffect(problem.EffectOK)
+	}
+	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, nil
+}
+
+func (s *Routes) getJob(ctx context.Context, c *core.Call, in *jobInput) (*core.Reply[client.Job], error) {
+	j, fresh, err := s.findJob(ctx, c, in.ID, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	out := s.jobView(j, s.Host.State.RunningBySteps())
+	out.Warnings = s.jobWarnings(&j)
+	for i, step := range out.Steps {
+		if m := indexInReason.FindStringSubmatch(step.Reason); m != nil {
+			index, _ := strconv.Atoi(m[1])
+			if line := s.tasks.LineOf(ctx, c, &j, i, index-1); line != "" {
+				out.Steps[i].Reason = strings.Replace(step.Reason, m[0], fmt.Sprintf("(index %d: %.200q)", index, line), 1)
+			}
+		}
+		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
+			out.Steps[i].Reason = s.specs.WhyQueued(&j.Plan.Steps[i].Template().Shape)
+		}
+	}
+	for i, step := range out.Steps {
+		if step.Tasks.Running > 0 && j.Plan.Steps[i].Template().Image != nil {
+			out.Steps[i].Reason = s.pullOfStep(ctx, c, &j, i)
+			break // each costs a call to another node
+		}
+	}
+	return &core.Reply[client.Job]{Freshness: fresh, Body: out}, nil
+}
+
+// pullOfStep describes the pull that a step's first unfinished task waits for, or is "".
+func (s *Routes) pullOfStep(ctx context.Context, c *core.Call, j *fsm.Job, step int) string {
+	if s.Pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) != nil {
+		return ""
+	}
+	for _, t := range fsm.JobTasks(s.Host.State, fsm.StepRef{Job: j.ID, Step: step}, 0) {
+		if t.End != 0 {
+			continue
+		}
+		if v, _ := s.TaskIn(ctx, j.Plan.Namespace, t.ID); v != nil && v.State == fsm.Running {
+			return images.Feature.Of(s.Host).Progress(ctx, v)
+		}
+		break
+	}
+	return ""
+}
+
+var indexInReason = regexp.MustCompile(`\(index (\d+)\)`)
+
+type waitJobInput struct {
+	core.ReadParams
+	ID      string `path:"id" example:"j12" maxLength:"24"`
+	Timeout string `query:"timeout" maxLength:"32" example:"30s" doc:"Longest wait, at most 5m; default 30s"`
+}
+
+func (s *Routes) waitJob(ctx context.Context, c *core.Call, in *waitJobInput) (*core.Reply[client.Job], error) {
+	timeout := client.Duration(core.DefaultWait)
+	if in.Timeout != "" && (timeout.UnmarshalText([]byte(in.Timeout)) != nil || time.Duration(timeout) > core.MaxWait) {
+		return nil, problem.InvalidAt("query.timeout", "want a duration of at most %s", core.MaxWait)
+	}
+	j, _, err := s.findJob(ctx, c, in.ID, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	waiting, stop := context.WithTimeout(ctx, time.Duration(timeout))
+	defer stop()
+	pause := backoff.Backoff{Min: time.Millisecond, Max: maxJobPoll}
+	for kept := true; kept && !j.State.Terminal() && waiting.Err() == nil; {
+		select {
+		case <-time.After(pause.Duration()):
+		case <-waiting.Done():
+		}
+		j, kept = fsm.Jobs.Get(s.Host.State, j.ID.Key())
+	}
+	if _, err := s.Pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource()); err != nil {
+		return nil, err
+	}
+	return s.getJob(ctx, c, &jobInput{in.ReadParams, in.ID})
+}
+
+type listJobsInput struct {
+	core.ReadParams
+	State    string `query:"state" enum:"waiting,running,succeeded,failed,cancelled" doc:"Only jobs in this state"`
+	Schedule string `query:"schedule" maxLength:"63" doc:"Only the jobs of this schedule"`
+	Search   string `query:"search" maxLength:"128" doc:"Only jobs whose name contains this, ignoring case"`
+	Limit    int    `query:"limit" minimum:"1" maximum:"1000" default:"50" doc:"Jobs per page"`
+	Cursor   string `query:"cursor" maxLength:"16" doc:"Cursor from the previous page"`
+}
+
+func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) (*core.Reply[client.JobList], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	list, running, last := client.JobList{Jobs: []client.Job{}}, s.Host.State.RunningBySteps(), ""
+	for j := range fsm.Jobs.Scan(s.Host.State, "", in.Cursor) {
+		if j.Plan.Namespace != c.Namespace || in.State != "" && in.State != jobStateName(j.State) || in.Schedule != "" && in.Schedule != j.Schedule ||
+			!fsm.NameContains(j.Plan.Name, in.Search) {
+			continue
+		}
+		if len(list.Jobs) == in.Limit {
+			list.Cursor = last
+			break
+		}
+		list.Jobs, last = append(list.Jobs, s.jobView(j, running)), j.ID.Key()
+	}
+	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, nil
+}
+
+type jobTasksInput struct {
+	core.ReadParams
+	Step    string `query:"step" doc:"Only the tasks of this step"`
+	Logs    bool   `query:"logs" doc:"Include every stdout that is at most 256 KiB of text; requires get-output"`
+	Stderr  bool   `query:"stderr" doc:"With logs, include standard error instead"`
+	Outputs bool   `query:"outputs" doc:"Include the archives of declared outputs; requires list-outputs, and is a file operation"`
+	Ticket  string `query:"ticket" doc:"With outputs: from the previous page, or from the upload of one of the job's inputs"`
+	ID      string `path:"id" example:"j12" maxLength:"24"`
+	Cursor  string `query:"cursor" pattern:"^[0-9]{1,9}$" doc:"Cursor from the previous page"`
+}
+
+func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInput) (*core.Reply[client.JobTaskList], error) {
+	j, fresh, err := s.findJob(ctx, c, in.ID, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	seesOutput := s.Pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) == nil
+	out := &core.Reply[client.JobTaskList]{Freshness: fresh, Body: client.JobTaskList{Tasks: []client.JobTask{}}}
+	if in.Outputs {
+		if out.Body.Ticket, err = s.storage.JobTicket(ctx, c, &j, in.Ticket); err != nil {
+			return nil, err
+		}
+	}
+	from, _ := strconv.Atoi(in.Cursor) // a position counted over all steps
+	withLogs := in.Logs && s.Pipe.Check(c.Caller, "get-output", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) == nil
+	request := ctx
+	ctx, cancel := context.WithTimeout(ctx, jobLogsPageTime)
+	defer cancel()
+	before, logBytes := 0, int64(0)
+	for i, step := range j.Plan.Steps {
+		if in.Step != "" && step.Name != in.Step {
+			continue
+		}
+		for position, t := range fsm.JobTasks(s.Host.State, fsm.StepRef{Job: j.ID, Step: i}, max(0, from-before)) {
+			if len(out.Body.Tasks) == jobTasksPerPage || logBytes > jobLogsPageBytes || len(out.Body.Tasks) > 0 && ctx.Err() != nil {
+				out.Body.Cursor = strconv.Itoa(before + position)
+				return out, nil
+			}
+			task := client.JobTask{ID: t.ID.String(), Step: step.Name, State: cmp.Or(t.End, fsm.Running).String()}
+			if len(step.Array) > 0 {
+				task.Index = new(step.Index(position))
+			}
+			if seesOutput && step.Lines != "" {
+				task.Line = jobs.Line(request, s.Host, j.Plan.Namespace, &step, position)
+				logBytes += int64(len(task.Line))
+			}
+			v, err := s.TaskIn(request, j.Plan.Namespace, t.ID)
+			if err != nil && in.Logs {
+				return nil, err
+			}
+			if v != nil {
+				if task.State = v.State.String(); seesOutput {
+					task.Stdout, task.Truncated = wholeStdout(v), v.Result != nil && v.Result.Truncated
+					showAttempt(&task, v, s.Host.Now())
+					if r := taskspec.ResultOf(v); r != nil {
+						task.Reason, task.Message = r.Reason, r.Message
+						if r.ExitCode != nil {
+							task.ExitCode = *r.ExitCode
+						}
+					}
+				}
+				switch r := v.Result; {
+				case !withLogs || !v.State.Terminal() || r == nil:
+				case in.Stderr && r.StderrBytes <= taskapi.MaxInlineLog:
+					task.Stderr = s.tasks.StoredLog(ctx, t.ID, true)
+					logBytes += r.StderrBytes
+				case !in.Stderr && task.Stdout == nil && r.StdoutBytes <= taskapi.MaxInlineLog:
+					task.Stdout = s.tasks.StoredLog(ctx, t.ID, false)
+					logBytes += r.StdoutBytes
+				}
+			}
+			if in.Outputs {
+				if task.Outputs, err = s.storage.StoredOutputs(request, c, j.Plan.Namespace, t.ID); err != nil {
+					return nil, err
+				}
+			}
+			out.Body.Tasks = append(out.Body.Tasks, task)
+		}
+		before += step.Size()
+	}
+	return out, nil
+}
+
+// wholeStdout returns a finished task's standard output if the state has all of it.
+func wholeStdout(v *fsm.TaskView) *string {
+	switch r := v.Result; {
+	case r == nil || r.Reason != v.EndReason:
+	case r.StdoutBytes == 0:
+		return new("")
+	case r.LogsInTail() && utf8.Valid(r.Tail):
+		return new(string(r.Tail))
+	}
+	return nil
+}
+
+func jobStateName(state fsm.TaskState) string {
+	if state == fsm.Queued {
+		return "waiting"
+	}
+	return state.String()
+}
+
+func (s *Routes) unmetNeeds(j *fsm.Job, step int) (list []client.UnmetNeed) {
+	for _, unmet := range s.Host.State.UnmetNeeds(j, step) {
+		var need client.UnmetNeed
+		need.Kind, need.Name = j.Plan.NeedName(unmet.Need)
+		if unmet.State != 0 {
+			need.State = unmet.State.String()
+		}
+		list = append(list, need)
+	}
+	return list
+}
+
+func (s *Routes) jobView(j fsm.Job, running map[fsm.StepRef]int) client.Job {
+	out := client.Job{
+		ID: j.ID.String(), Name: j.Plan.Name, Namespace: j.Plan.Namespace, Owner: j.Owner, State: jobStateName(j.State),
+		Schedule: j.Schedule, ScheduledAt: display.OptionalTime(j.ScheduledAt), SubmittedAt: display.Time(j.SubmittedAt), FinishedAt: display.OptionalTime(j.FinishedAt),
+	}
+	names := func(needs []fsm.Need) (list []string) {
+		for _, n := range needs {
+			_, name := j.Plan.NeedName(n)
+			list = append(list, name)
+		}
+		return list
+	}
+	for i, p := range j.Steps {
+		plan, ref := &j.Plan.Steps[i], fsm.StepRef{Job: j.ID, Step: i}
+		step := client.JobStep{Name: plan.Name, State: jobStateName(p.State), Reason: p.Reason, Needs: names(plan.Needs), Array: len(plan.Array) > 0}
+		spec := plan.Template()
+		step.HasOutputs = len(spec.Outputs) > 0
+		step.UnmetNeeds = s.unmetNeeds(&j, i)
+		step.Priority = int(spec.Shape.Priority)
+		step.Timeout = client.Duration(spec.Shape.RunTimeout)
+		step.MaxParallel = plan.MaxParallel
+		switch {
+		case p.State == fsm.Queued && len(p.Waits) > 0:
+			step.Reason = "it needs " + strings.Join(names(p.Waits), ", ")
+		case p.State == fsm.Queued && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
+			step.Reason = "each task needs the one of its index in " + strings.Join(step.Needs, ", ")
+		case p.State == fsm.Queued:
+			step.Reason = "it waits for space in the queue"
+		case !step.Array && p.Next > 0:
+			step.Task = fsm.FindJobTask(s.Host.State, ref, 0).ID.String()
+		}
+		for _, n := range []*client.JobCounts{&step.Tasks, &out.Tasks} {
+			n.Total += plan.Size()
+			n.Running += min(running[ref], p.Active)
+			n.Succeeded += p.Succeeded
+			n.Failed += p.Failed
+			n.Cancelled += p.Cancelled
+			n.Pending = n.Total - n.Running - n.Finished()
+		}
+		out.Steps = append(out.Steps, step)
+	}
+	return out
+}
+
+// showAttempt adds where a job's task ran and what it used.
+func showAttempt(task *client.JobTask, v *fsm.TaskView, now time.Time) {
+	task.Node = string(v.Node)
+	if v.State == fsm.Running {
+		task.WallSeconds = max(now.Sub(display.Time(v.StartedAt)), 0).Seconds()
+	} else if r := taskspec.ResultOf(v); r != nil {
+		task.WallSeconds = r.Usage.WallSeconds
+		task.MemoryPeakBytes = r.Usage.MemoryPeakBytes
+	}
+}

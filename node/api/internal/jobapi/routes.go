@@ -1,0 +1,27 @@
+// Package jobapi serves jobs and schedules.
+package jobapi
+
+import (
+	"holdfast/node/api/internal/core"
+	"holdfast/node/api/internal/storageapi"
+	"holdfast/node/api/internal/taskapi"
+	"holdfast/node/internal/taskspec"
+)
+
+// Routes has the handlers, and what they need.
+type Routes struct {
+	*core.Server
+	specs   *taskspec.Admitter
+	tasks   *taskapi.Routes    // for logs
+	storage *storageapi.Routes // for outputs
+}
+
+// Register adds the routes to a server.
+func Register(server *core.Server, specs *taskspec.Admitter, tasks *taskapi.Routes, storage *storageapi.Routes) {
+	s := &Routes{Server: server, specs: specs, tasks: tasks, storage: storage}
+	s.registerJobs()
+	s.registerJobFiles()
+	s.registerRerun()
+	s.registerUpdate()
+	s.registerSchedules()
+}

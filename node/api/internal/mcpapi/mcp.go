@@ -1,0 +1,101 @@
+package mcpapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/mcpserver"
+	"holdfast/node/internal/oauthserver"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+)
+
+func (s *Routes) registerMCP() {
+	mcp := sync.OnceValue(func() *mcpserver.Server { return mcpserver.New(s.Host, s.Version) })
+	op := core.Operation{
+		ID: "use-mcp", Access: core.ForSignedIn, Method: http.MethodPost, Path: oauthserver.ResourcePath, Tag: "mcp",
+		Summary: "Model Context Protocol over streamable HTTP", Long: true, Rate: pipeline.RateNone, // see admitMCP
+		Consumes: []string{core.JSON}, Produces: core.JSON, MaxBody: mcpserver.MaxBody, Problems: []string{client.CodeNotFound},
+		Description: "Takes an API token or an OAuth access token for MCP.",
+	}
+	core.Register(s.Server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
+		req, err := s.admitMCP(ctx, c, in)
+		if err != nil {
+			return nil, err
+		}
+		mcp().Serve(core.Flushable{Response: c.W}, c.R.WithContext(ctx), req)
+		return nil, ctx.Err()
+	})
+	op.ID, op.Path, op.Summary = "relay-mcp", "/v1/mcp", "Answer one MCP request from a stdio client"
+	core.Register(s.Server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
+		req, err := s.admitMCP(ctx, c, in)
+		if err != nil {
+			return nil, err
+		}
+		response, err := mcp().Exchange(ctx, req)
+		if err == nil {
+			c.W.Begin(core.JSON)
+			_, _ = c.W.Write(response) // the caller may be gone
+		}
+		return nil, err
+	})
+	core.Register(s.Server, core.Operation{
+		ID: "get-mcp-health", Access: core.ForAnyone, Method: http.MethodGet, Path: "/mcp/health", Tag: "mcp",
+		Summary: "Whether this server can answer MCP calls", Rate: pipeline.RateNone, Problems: []string{client.CodeNotFound},
+		Description: "Responds with 200 when the server is ready for MCP calls, 503 when not, and 404 when MCP is turned off.",
+	}, func(ctx context.Context, c *core.Call, in *struct{}) (*core.ReadyOutput, error) {
+		if err := s.requireMCP(); err != nil {
+			return nil, err
+		}
+		return s.Ready(ctx, c, in)
+	})
+}
+
+func (s *Routes) requireMCP() error {
+	if !mcpserver.Enabled.Get(s.Host.State) {
+		return problem.New(client.CodeNotFound, "MCP is turned off: an admin can run 'holdfast settings set mcp.enabled true'")
+	}
+	return nil
+}
+
+// admitMCP checks the origin, and the rate limit that the body calls for.
+func (s *Routes) admitMCP(ctx context.Context, c *core.Call, in *core.BodyInput) (_ *mcpserver.Request, err error) {
+	_ = c.W.Controller.SetReadDeadline(time.Time{}) // the body is here; its deadline would cancel a long call
+	if err := s.requireMCP(); err != nil {
+		return nil, err
+	}
+	if origin := c.R.Header.Get("Origin"); origin != "" && !slices.Contains(core.CORSOrigins.Get(s.Host.State), origin) {
+		s.Pipe.Denied(c.Caller, c.Op.ID, origin, client.CodeForbidden)
+		return nil, problem.New(client.CodeForbidden, "origin %.100q is not in the setting http.cors_origins", origin)
+	}
+	req := mcpserver.Parse(in.RawBody)
+	charge := func(class pipeline.RateClass) error {
+		allowance, err := s.Pipe.Admit(ctx, c.Caller, class)
+		core.SetRateHeaders(c.W.Header(), allowance)
+		return err
+	}
+	if req.ToolCalls == 0 {
+		err = charge(pipeline.RateGeneral)
+	} else {
+		err = req.Admit(ctx, func() error { return charge(pipeline.RateMCP) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	if req.RetryAfter > 0 {
+		c.W.Header().Set("Retry-After", strconv.Itoa(int(req.RetryAfter.Seconds())))
+	}
+	req.Caller, req.IdempotencyKey = c.Caller, in.Key
+	req.Template = func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, error) {
+		start, _, err := s.workspaces.UseTemplate(ctx, c.Caller, name, customize)
+		return start, err
+	}
+	req.API, err = s.ClientFor(c.Caller, true)
+	return req, err
+}

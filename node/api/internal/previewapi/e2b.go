@@ -1,0 +1,127 @@
+package previewapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/e2b"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workspace"
+	"holdfast/sandbox"
+)
+
+// e2bBodyIdle outlasts the pauses between the keep-alives of an SDK's input stream.
+const e2bBodyIdle = 2 * time.Minute
+
+func (s *Routes) registerE2B() {
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete} {
+		core.Register(s.Server, core.Operation{
+			ID: "e2b-" + strings.ToLower(method), Access: core.ForSignedIn, Method: method, Path: e2b.Prefix + "/{path...}", Tag: "workspaces",
+			Summary:     "The API of E2B's SDKs",
+			Description: "Each request is translated into calls of the workspace routes, which are authorized, rate-limited and audited as usual.",
+			Long:        true, RawQuery: true, Repeated: []string{"state"}, Rate: pipeline.RateNone, Produces: core.JSON, Problems: []string{client.CodeNotFound},
+			HoldsBody: func(c *core.Call) bool { return !strings.Contains(c.R.URL.Path+"/", "/files/") }, // uploads are streamed
+		}, s.serveE2B)
+	}
+}
+
+func isE2B(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, e2b.Prefix+"/") }
+
+// takeE2B makes the credential of an E2B SDK that of the request.
+func (s *Routes) takeE2B(c *core.Call) *problem.Error {
+	if e2b.IsSignedURL(c.R) {
+		u := *c.R.URL
+		u.Path, u.RawPath = e2b.Prefix+"/files", ""
+		c.R.URL = &u
+		c.W.Header().Set("Access-Control-Allow-Origin", "*") // the URL is the whole credential, and is meant for browsers
+	}
+	if !isE2B(c.R) {
+		return nil
+	}
+	cred, err := e2b.Feature.Of(s.Host).Identify(c.R)
+	if err != nil { // counted and audited like any failure
+		c.Authorization = []string{"Bearer invalid"}
+		if _, refused := s.Pipe.Authenticate(c.R.Context(), c.Credential); problem.From(refused).Status == http.StatusTooManyRequests {
+			err = refused
+		}
+		return problem.From(err)
+	}
+	if cred.Token != "" || cred.Sandbox != "" {
+		c.Authorization = []string{"Bearer " + cred.Token}
+	}
+	if cred.Namespace != "" {
+		c.Requested = cred.Namespace
+	}
+	return nil
+}
+
+// refuseE2B writes a refusal in E2B's form if one of its SDKs is asking.
+func refuseE2B(c *core.Call, p *problem.Error) bool {
+	if !isE2B(c.R) || !e2b.FromSDK(c.R) {
+		return false
+	}
+	p.SetHeaders(c.W.Header())
+	e2b.WriteError(c.W, p.Status, p.Error())
+	return true
+}
+
+type e2bInput struct {
+	Path string `path:"path"`
+}
+
+func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *core.Written, err error) {
+	svc := e2b.Feature.Of(s.Host)
+	req := e2b.Request{
+		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.Host.State), ":443"), MaxShare: previewMaxShare.Get(s.Host.State),
+		Defaults: s.addSandboxDefaults,
+		Template: func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+			return s.workspaces.UseTemplate(ctx, c.Caller, name, customize)
+		},
+	}
+	if !e2b.Enabled.Get(s.Host.State) {
+		err = problem.New(client.CodeForbidden, "the E2B API is turned off: an admin can run 'holdfast settings set e2b.enabled true'")
+	} else if req.Credential, err = svc.Identify(c.R); err == nil {
+		req.API, err = s.ClientFor(c.Caller, false)
+	}
+	if err != nil {
+		s.Refuse(c, problem.From(err))
+		return nil, nil
+	}
+	r := c.R.WithContext(ctx)
+	r.Body = io.NopCloser(pausingBody{c.IdleBody(e2bBodyIdle)})
+	svc.Serve(streamable{core.Flushable{Response: c.W}}, r, req)
+	return nil, nil
+}
+
+// addSandboxDefaults gives a sandbox what programs for E2B expect, as far as the nodes can.
+func (s *Routes) addSandboxDefaults(req *client.WorkspaceRequest) {
+	if s.Host.State.RequireLevel(4, "").Code != fsm.OK {
+		return
+	}
+	req.Spec.KeepTmp = true
+	// A save keeps the kind of root that it was made with.
+	fresh := req.Spec.Image == "" && req.From == "" && req.FromSave == ""
+	if fresh && workspace.AnyNodeSuits(s.Host.State, &fsm.Shape{Abilities: []string{sandbox.AbilityWritable}}) {
+		req.Spec.Writable = true
+	}
+}
+
+// pausingBody has a deadline only during a read. One that stayed would end a long response.
+type pausingBody struct{ *core.IdleReader }
+
+func (b pausingBody) Read(p []byte) (int, error) {
+	defer b.Done()
+	return b.IdleReader.Read(p)
+}
+
+// streamable is an http.Flusher, which Connect requires.
+type streamable struct{ core.Flushable }
+
+func (w streamable) Flush() { _ = w.FlushError() } // the next write fails too

@@ -1,0 +1,126 @@
+package taskapi
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"unicode/utf8"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/sandbox"
+)
+
+// The headers of an output. Attempt is what an offset counts in.
+const (
+	attemptHeader   = "Holdfast-Attempt"
+	totalHeader     = "Holdfast-Output-Total"
+	endedHeader     = "Holdfast-Output-Ended"
+	truncatedHeader = "Holdfast-Output-Truncated"
+)
+
+func (s *Routes) registerOutput() {
+	core.Register(s.Server, core.Operation{
+		ID: "get-output", Method: http.MethodGet, Path: "/v1/tasks/{id}/output", Tag: "tasks", Namespaced: true, Long: true, Produces: "application/octet-stream",
+		Summary: "Read a task's output",
+		Description: "Returns the bytes as the command wrote them. Headers: " + attemptHeader + " is the attempt; " +
+			totalHeader + " is the total size in bytes; " + endedHeader + " is true if no more will come; " + truncatedHeader +
+			" is true if the command wrote more than was kept. With follow the response continues until the attempt ends.",
+		Problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld, client.CodeWorkerSilent},
+	}, s.getOutput)
+}
+
+// registerFiles is about folders that tasks want kept.
+func (s *Routes) registerFiles() {
+	core.Register(s.Server, core.Operation{
+		ID: "get-files", Method: http.MethodGet, Path: "/v1/tasks/{id}/files", Tag: "tasks", Namespaced: true, Long: true, Produces: tarType,
+		Summary: "Read the directory that a task kept",
+		Description: "A tar of a finished attempt's scratch directory: regular files and directories under " + sandbox.KeptFolder +
+			"/, with omitted entries listed in " + sandbox.KeptList + ". The header " + attemptHeader + " is the attempt.",
+		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable, client.CodeStaleTooOld, client.CodeWorkerSilent},
+	}, s.getFiles)
+}
+
+const tarType = "application/x-tar"
+
+type filesInput struct {
+	core.TaskPath
+	core.ReadParams
+	Attempt uint32 `query:"attempt" doc:"Default: the latest"`
+	Offset  int64  `query:"offset" minimum:"0" doc:"Bytes to skip"`
+}
+
+func (s *Routes) getFiles(ctx context.Context, c *core.Call, in *filesInput) (*core.Written, error) {
+	return s.sendOutput(ctx, c, in.TaskPath, in.ReadParams, OutputRequest{Files: true, Attempt: in.Attempt, Offset: in.Offset})
+}
+
+type outputInput struct {
+	core.TaskPath
+	core.ReadParams
+	Stream  string `query:"stream" enum:"stdout,stderr" default:"stdout" doc:"Which of the command's streams to read"`
+	Attempt uint32 `query:"attempt" doc:"Default: the latest"`
+	Offset  int64  `query:"offset" minimum:"0" doc:"Bytes to skip"`
+	Follow  bool   `query:"follow" doc:"Wait for more until the attempt ends"`
+}
+
+func (s *Routes) getOutput(ctx context.Context, c *core.Call, in *outputInput) (*core.Written, error) {
+	return s.sendOutput(ctx, c, in.TaskPath, in.ReadParams, OutputRequest{
+		Attempt: in.Attempt, Stderr: in.Stream == "stderr", Offset: in.Offset, Follow: in.Follow,
+	})
+}
+
+func (s *Routes) sendOutput(ctx context.Context, c *core.Call, task core.TaskPath, read core.ReadParams, q OutputRequest) (*core.Written, error) {
+	id, err := core.TaskID(task.ID)
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := s.Barrier(ctx, read)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.RequireTask(ctx, c, id); err != nil {
+		return nil, err
+	}
+	q.Task = id
+	out, info, err := s.backend.Output(ctx, q)
+	if err != nil {
+		return nil, fmt.Errorf("open the output of task %s: %w", id, err)
+	}
+	defer out.Close()
+	h := c.W.Header()
+	h.Set("Holdfast-Index", strconv.FormatUint(fresh.Index, 10))
+	if fresh.Age != "" {
+		h.Set("Holdfast-Age", fresh.Age)
+	}
+	h.Set(attemptHeader, strconv.FormatUint(uint64(info.Attempt), 10))
+	if q.Files {
+		c.W.Begin(tarType)
+		return nil, core.Send(c.W, out, false)
+	}
+	h.Set(totalHeader, strconv.FormatInt(info.Total, 10))
+	h.Set(endedHeader, strconv.FormatBool(info.Ended))
+	h.Set(truncatedHeader, strconv.FormatBool(info.Truncated))
+	c.W.Begin("application/octet-stream")
+	return nil, core.Send(c.W, out, q.Follow)
+}
+
+// StoredLog returns a stream of a finished task if it is short text.
+// Otherwise the client asks get-output, which also explains any failure.
+func (s *Routes) StoredLog(ctx context.Context, id fsm.TaskID, stderr bool) *string {
+	r, _, err := s.backend.Output(ctx, OutputRequest{Task: id, Stderr: stderr})
+	if err != nil {
+		return nil
+	}
+	defer r.Close()
+	b, err := io.ReadAll(io.LimitReader(r, MaxInlineLog+1))
+	if err != nil || len(b) > MaxInlineLog || !utf8.Valid(b) {
+		return nil
+	}
+	return new(string(b))
+}
+
+// MaxInlineLog bounds a log that is part of a JSON response.
+const MaxInlineLog = 256 << 10

@@ -1,0 +1,176 @@
+package taskapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/images"
+	"holdfast/node/internal/jobs"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workdir"
+)
+
+func (s *Routes) registerReads() {
+	readProblems := []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld}
+	core.Register(s.Server, core.Operation{
+		ID: "list-tasks", Method: http.MethodGet, Path: "/v1/tasks", Tag: "tasks", Namespaced: true,
+		Summary:     "List tasks",
+		Description: "A task must match any of the states and all of the labels. Pass a page's cursor to get the next page; paging neither skips nor repeats tasks.",
+		Repeated:    []string{"state", "label"},
+		Problems:    readProblems[1:],
+	}, s.listTasks)
+	core.Register(s.Server, core.Operation{
+		ID: "get-task", Method: http.MethodGet, Path: "/v1/tasks/{id}", Tag: "tasks", Namespaced: true,
+		Summary: "Get a task", Problems: readProblems,
+		Description: "Returns the task with its spec and, if it is queued, the reason why it waits.",
+	}, s.getTask)
+	core.Register(s.Server, core.Operation{
+		ID: "wait-task", Method: http.MethodGet, Path: "/v1/tasks/{id}/wait", Tag: "tasks", Namespaced: true, Long: true,
+		Summary:     "Wait for a task to finish",
+		Description: "Returns the task when it finishes, or its current state when the timeout expires.",
+		Problems:    readProblems,
+	}, s.waitTask)
+}
+
+type getInput struct {
+	core.TaskPath
+	core.ReadParams
+}
+
+func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*taskOutput, error) {
+	id, err := core.TaskID(in.ID)
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	view, err := s.RequireTask(ctx, c, id)
+	if err != nil {
+		return nil, err
+	}
+	out := &taskOutput{Freshness: fresh}
+	out.Index = max(out.Index, view.Index) // the state may have gone on since the barrier
+	if out.Body, err = taskspec.ShowTask(view, true); err != nil {
+		return nil, err
+	}
+	s.showLine(ctx, c, view, out.Body)
+	out.Body.Stopping = s.Host.State.Stopping(id)
+	if view.State == fsm.Queued && view.RetryAt == 0 {
+		var spec fsm.Spec
+		if err := fsm.Unmarshal(view.SpecBytes, &spec); err != nil {
+			return nil, err
+		}
+		out.Body.Waiting = s.specs.WhyQueued(&spec.Shape) + s.avoidedNodes(id)
+	}
+	if view.State == fsm.Queued && s.Host.Has(blobs.Feature) {
+		out.Body.Waiting = cmp.Or(workdir.Waits(s.Host, view), out.Body.Waiting)
+	} else if view.State == fsm.Running && out.Body.Spec != nil && out.Body.Spec.Image != "" {
+		out.Body.Waiting = images.Feature.Of(s.Host).Progress(ctx, view)
+	}
+	return out, nil
+}
+
+type waitInput struct {
+	core.TaskPath
+	core.ReadParams
+	Timeout string `query:"timeout" maxLength:"32" example:"30s" doc:"Longest wait, at most 5m; default 30s"`
+}
+
+func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*taskOutput, error) {
+	id, err := core.TaskID(in.ID)
+	if err != nil {
+		return nil, err
+	}
+	timeout := client.Duration(core.DefaultWait)
+	if in.Timeout != "" {
+		if err := timeout.UnmarshalText([]byte(in.Timeout)); err != nil {
+			return nil, problem.InvalidAt("query.timeout", "%s", err)
+		}
+		if time.Duration(timeout) > core.MaxWait {
+			return nil, problem.InvalidAt("query.timeout", "is %s, at most %s: wait again", timeout, core.MaxWait)
+		}
+	}
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	timer := time.NewTimer(time.Duration(timeout))
+	defer timer.Stop()
+	for {
+		// Watch before looking: an end in between closes the channel.
+		changed, stop := s.backend.WatchTask(id)
+		view, err := s.RequireTask(ctx, c, id)
+		if err != nil {
+			stop()
+			return nil, err
+		}
+		over := view.State.Terminal()
+		if !over {
+			select {
+			case <-changed:
+			case <-timer.C:
+				over = true
+				view, err = s.RequireTask(ctx, c, id)
+			case <-ctx.Done():
+				stop()
+				return nil, ctx.Err()
+			}
+		}
+		stop()
+		if err != nil {
+			return nil, err
+		}
+		if over {
+			if _, err := s.Pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource()); err != nil { // it may have waited for minutes
+				return nil, err
+			}
+			// The index of the barrier may be behind the change that ended it.
+			out := &taskOutput{Freshness: fresh}
+			out.Index = max(out.Index, view.Index)
+			out.Body, err = taskspec.ShowTask(view, true)
+			return out, err
+		}
+	}
+}
+
+// LineOf returns an element's line, if the caller may see the job's tasks.
+func (s *Routes) LineOf(ctx context.Context, c *core.Call, j *fsm.Job, step, position int) string {
+	if s.Pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) != nil {
+		return ""
+	}
+	return jobs.Line(ctx, s.Host, j.Plan.Namespace, &j.Plan.Steps[step], position)
+}
+
+// showLine adds to a job's task its line.
+func (s *Routes) showLine(ctx context.Context, c *core.Call, v *fsm.TaskView, t *client.Task) {
+	if j, ok := fsm.Jobs.Get(s.Host.State, v.Shape.Step.Job.Key()); ok && t.ArrayIndex != nil && v.Shape.Step.Step < len(j.Steps) {
+		t.ArrayLine = s.LineOf(ctx, c, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
+	}
+}
+
+// avoidedNodes continues the reason of a task that waits although a node may be free.
+func (s *Routes) avoidedNodes(id fsm.TaskID) string {
+	var names []string
+	for _, node := range s.Host.State.NodesToAvoid(id, time.Now().UnixNano()) {
+		names = append(names, display.NodeName(s.Host.State, node))
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("; it avoids %s, where it or its array has failed", strings.Join(slices.Compact(names), ", "))
+}

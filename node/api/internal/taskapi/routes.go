@@ -1,0 +1,82 @@
+// Package taskapi serves tasks: over HTTP, and submissions over the SDK's pipelined RPC too.
+//
+// The RPC's way (fast*.go, package frames): ServeFast reads a hello, then
+// requests, all that are there at a time; checks them, proposes each as its own
+// command, and answers as outcomes come. It is the same API, not another one:
+// a request of one spec is the operation submit-task, of more submit-batch, to
+// the policy, in the audit and in request IDs, so that a key that was used over
+// HTTP is known over the RPC. It avoids reflection, and goroutines per
+// request, because it is made for 50,000 submissions a second.
+//
+// Goroutines: one reader per submission stream and one writer per session, which end
+// before their handler does. The outcomes of a session are handled in the Backend's
+// callbacks, which never block.
+// Locks: fastFlush.mu and fastSession.mu, neither taken under the other.
+package taskapi
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/taskspec"
+)
+
+// Backend is what tasks need of api.Backend, which describes the methods.
+type Backend interface {
+	ProposeAsync(deadline time.Time, cmd []byte, done func(fsm.Result, uint64, error))
+	WatchTask(id fsm.TaskID) (changed <-chan struct{}, stop func())
+	Output(ctx context.Context, req OutputRequest) (io.ReadCloser, OutputInfo, error)
+}
+
+// OutputRequest names a part of one attempt's output.
+type OutputRequest struct {
+	Task    fsm.TaskID
+	Attempt uint32 // the latest if 0
+	Stderr  bool
+	Files   bool // the archive of the folder that it kept, in place of an output
+	Offset  int64
+	Follow  bool
+}
+
+// OutputInfo is what is known when the reader opens.
+type OutputInfo struct {
+	Attempt   uint32
+	Total     int64 // bytes kept so far, from offset 0
+	Ended     bool  // nothing will be added
+	Truncated bool  // more came than was kept
+}
+
+// Routes has the handlers, and what they need.
+type Routes struct {
+	*core.Server
+	backend Backend
+	specs   *taskspec.Admitter
+	fastOps [2]*fastOp // of one task and of many
+	submit  uint8      // version of the command
+}
+
+// Register adds the routes to a server.
+func Register(server *core.Server, backend Backend, specs *taskspec.Admitter) (*Routes, error) {
+	submit, err := submitVersion()
+	if err != nil {
+		return nil, err
+	}
+	s := &Routes{Server: server, backend: backend, specs: specs, submit: submit}
+	for i, id := range []string{"submit-task", "submit-batch"} {
+		s.fastOps[i] = &fastOp{id: id, metrics: s.Metrics.Of("rpc-" + id)}
+	}
+	s.registerTasks()
+	s.registerReads()
+	s.registerStream()
+	s.registerOutput()
+	s.registerFiles()
+	if s.IsNode {
+		s.registerCancelBatch()
+		s.registerWaitAll()
+		s.registerUsage()
+	}
+	return s, nil
+}

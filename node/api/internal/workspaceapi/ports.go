@@ -1,0 +1,52 @@
+package workspaceapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/sessions"
+)
+
+func (s *Routes) registerPorts() {
+	core.Register(s.Server, insideRoute(http.MethodPost, "/ports/{port}/connect", core.Operation{
+		ID: "connect-port", Session: sessions.KindStream, Consumes: []string{core.Octets}, MaxBody: 1 << 62, Produces: core.Octets, Summary: "Connect to a TCP port in a workspace",
+		Description: "The two bodies are the two directions of the connection, so a proxy must not buffer them. The response begins once the port has accepted.",
+	}), s.connectPort)
+}
+
+// PortPath is the path of a TCP port on a workspace's loopback interface.
+type PortPath struct {
+	WorkspacePath
+	Port int `path:"port" minimum:"1" maximum:"65535"`
+}
+
+func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*core.Written, error) {
+	body := s.DuplexBody(c)
+	body.Idle = maxIdleTimeout
+	req := sessions.Request{Op: sessions.OpConnect, Port: uint16(in.Port)}
+	c.Target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)
+	session, err := s.enterWorkspace(ctx, c, in.Name, &req)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+	_, err = session.Run(ctx, req, sessions.Streams{
+		Input: bodyInputs(body), Interrupt: body.End,
+		Connected: func() {
+			c.W.Begin(core.Octets)
+			_ = c.W.Flush() // reading reports a broken connection
+		},
+		Output: func(out client.ExecOutput) error {
+			if len(out.Stdout) == 0 {
+				return nil
+			}
+			_, err := c.W.Write(out.Stdout)
+			return cmp.Or(err, c.W.Flush())
+		},
+	})
+	return nil, err
+}

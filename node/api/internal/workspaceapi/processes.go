@@ -1,0 +1,224 @@
+package workspaceapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/share"
+)
+
+const (
+	maxTagBytes  = 128
+	listingBytes = 8 << 20 // what a list of files or processes is charged, before its size is known
+)
+
+// insideRoute describes an operation inside a workspace's sandbox. path follows the workspace's own.
+func insideRoute(method, path string, op core.Operation) core.Operation {
+	op.Method, op.Path, op.Access = method, "/v1/workspaces/{name}"+path, ForOwner
+	op.Mutation, op.Long, op.Rate = method != http.MethodGet, true, pipeline.RateWorkspace
+	op.Session = cmp.Or(op.Session, sessions.KindCommand)
+	op.Problems = append(op.Problems, client.CodeGrantDenied)
+	return WorkspaceRoute(op)
+}
+
+func (s *Routes) registerProcesses() {
+	core.Register(s.Server, insideRoute(http.MethodPost, "/processes", core.Operation{
+		ID: "start-process", Status: http.StatusCreated, Body: client.ProcessRequest{}, MaxBody: maxExecBytes,
+		Summary:     "Start a background process in a workspace",
+		Description: "It runs until it exits, times out or is signalled, or the workspace stops. A command that cannot be executed has a result at once.",
+	}), s.startProcess)
+	core.Register(s.Server, insideRoute(http.MethodGet, "/processes", core.Operation{
+		ID: "list-processes", Summary: "List a workspace's background processes", Description: "Returns the running processes and the last 16 that ended, oldest first.",
+	}), func(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.ProcessList], error) {
+		return callWorkspace[client.ProcessList](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcesses})
+	})
+	core.Register(s.Server, insideRoute(http.MethodGet, "/processes/{process}", core.Operation{
+		ID: "get-process", Summary: "Show a background process", Description: "It has a result once it has ended.",
+	}), func(ctx context.Context, c *core.Call, in *ProcessPath) (*core.Reply[client.Process], error) {
+		return callWorkspace[client.Process](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcess, Process: in.Process})
+	})
+	core.Register(s.Server, insideRoute(http.MethodGet, "/processes/{process}/output", core.Operation{
+		ID: "attach-process", Session: sessions.KindStream, Produces: core.NDJSON, Summary: "Stream a background process's output",
+		Description: "Lines have stdout or stderr in base64, and the offset from which to continue after a lost connection. " +
+			"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed.",
+	}), func(ctx context.Context, c *core.Call, in *attachInput) (*core.Written, error) {
+		return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpAttach, Process: in.Process, Offset: in.Offset, Follow: in.Follow})
+	})
+	core.Register(s.Server, insideRoute(http.MethodPost, "/processes/{process}/signal", core.Operation{
+		ID: "signal-process", Body: client.SignalRequest{}, Summary: "Signal or end a background process",
+		Description: "Without a signal, the response comes once the process and all that it started have ended.",
+	}), s.signalProcess)
+	core.Register(s.Server, insideRoute(http.MethodPost, "/processes/{process}/input", core.Operation{
+		ID: "write-process-input", Body: client.ExecInput{}, MaxBody: maxExecBytes, Summary: "Send input to a background process",
+		Description: "Resizes its terminal, writes stdin (base64), and closes standard input, in that order. It waits while the process does not read.",
+	}), s.writeProcessInput)
+}
+
+// ProcessPath is the path of one background process.
+type ProcessPath struct {
+	WorkspacePath
+	Process string `path:"process" maxLength:"128" doc:"Its ID, tag or PID"`
+}
+
+type attachInput struct {
+	ProcessPath
+	Offset int64 `query:"offset" minimum:"0" doc:"Of the first byte, counting both outputs"`
+	Follow bool  `query:"follow" default:"true" doc:"Continue until the process ends"`
+}
+
+// WorkspaceChange is the input of a mutation inside a workspace.
+type WorkspaceChange struct {
+	core.Keyed
+	WorkspacePath
+	RawBody []byte `contentType:"application/json"`
+}
+
+type processChange struct {
+	core.Keyed
+	ProcessPath
+	RawBody []byte `contentType:"application/json"`
+}
+
+// decodeChange reads a mutation's body, and returns the key by which the workspace's
+// node recognizes a retry.
+func (s *Routes) decodeChange(c *core.Call, key string, body []byte, v any) (string, error) {
+	c.IdleBody(0).Done() // the body is here, and the workspace may have to start
+	if p := core.Decode(body, v); p != nil {
+		return "", p
+	}
+	if key == "" {
+		return "", nil
+	}
+	id, err := s.ChangeID(c, key, []any{c.R.URL.Path, body})
+	return hex.EncodeToString(id[:]), err
+}
+
+// enterWorkspace opens a session for a request, and completes it. Whoever may not use
+// the workspace's grants can still read /work, to rescue files, and end processes.
+func (s *Routes) enterWorkspace(ctx context.Context, c *core.Call, name string, req *sessions.Request) (*sessions.Session, error) {
+	session, err := s.openWorkspace(ctx, c, name, attemptWait)
+	if err != nil {
+		return nil, err
+	}
+	_, denied := s.HoldsGrants(c, session.Task)
+	switch req.Op {
+	case sessions.OpRead, sessions.OpStat, sessions.OpList, sessions.OpWatch, sessions.OpProcesses, sessions.OpProcess, sessions.OpSignal:
+	default:
+		if denied != nil {
+			session.Close()
+			return nil, denied
+		}
+	}
+	// The rest of the sandbox holds secrets and the node's directories.
+	req.Anywhere = denied == nil && s.Pipe.Check(c.Caller, "exec-workspace", pipeline.Resource{Kind: "workspace", Name: name, Owner: session.Task.Owner}) == nil
+	return session, nil
+}
+
+// callWorkspace performs a request that has a single reply.
+func callWorkspace[T any](ctx context.Context, s *Routes, c *core.Call, name string, req sessions.Request) (*core.Reply[T], error) {
+	if req.Op == sessions.OpList || req.Op == sessions.OpProcesses {
+		if p := problem.Overloaded(c.Buffers.Take(ctx, listingBytes, share.MaxWait)); p != nil {
+			return nil, p
+		}
+	}
+	session, err := s.enterWorkspace(ctx, c, name, &req)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+	out := &core.Reply[T]{Freshness: core.Freshness{Index: s.Host.State.Index()}}
+	return out, session.Call(ctx, req, &out.Body)
+}
+
+// streamLines passes on the JSON lines of a request. The response begins with the first.
+func (s *Routes) streamLines(ctx context.Context, c *core.Call, name string, req sessions.Request) error {
+	session, err := s.enterWorkspace(ctx, c, name, &req)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	midLine := false
+	_, err = session.Run(ctx, req, sessions.Streams{Output: func(out client.ExecOutput) error {
+		text := out.Stdout
+		if len(text) == 0 && (midLine || c.W.Status == 0) {
+			return nil
+		} else if len(text) == 0 {
+			text = []byte("{}\n")
+		}
+		c.W.Begin(core.NDJSON)
+		midLine = text[len(text)-1] != '\n'
+		_, err := c.W.Write(text)
+		return cmp.Or(err, c.W.Flush())
+	}})
+	if req.Op == sessions.OpWatch && err != nil && c.W.Status != 0 && !midLine && ctx.Err() == nil {
+		return json.NewEncoder(c.W).Encode(client.FileEvent{Error: problem.From(err).Detail})
+	}
+	return err
+}
+
+func (s *Routes) startProcess(ctx context.Context, c *core.Call, in *WorkspaceChange) (*core.Reply[client.Process], error) {
+	var body client.ProcessRequest
+	key, err := s.decodeChange(c, in.Key, in.RawBody, &body)
+	if err != nil {
+		return nil, err
+	}
+	req, p := checkExec(&client.ExecRequest{Command: body.Command, Env: body.Env, WorkDir: body.WorkDir, Timeout: body.Timeout, Terminal: body.Terminal})
+	if p != nil {
+		return nil, p
+	}
+	if len(body.Tag) > maxTagBytes || strings.ContainsFunc(body.Tag, unicode.IsControl) {
+		return nil, problem.InvalidAt("body.tag", "must have at most %d bytes, and no control characters", maxTagBytes)
+	}
+	req.Op, req.Key, req.Tag, req.OpenStdin = sessions.OpStart, key, body.Tag, body.OpenStdin
+	req.SpareChildren = body.SpareChildren
+	c.Target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, strings.Join(body.Command, " "))
+	out, err := callWorkspace[client.Process](ctx, s, c, in.Name, req)
+	if err == nil {
+		c.Target += " as " + out.Body.ID
+	}
+	return out, err
+}
+
+func (s *Routes) signalProcess(ctx context.Context, c *core.Call, in *processChange) (*core.Reply[client.Process], error) {
+	var body client.SignalRequest
+	key, err := s.decodeChange(c, in.Key, in.RawBody, &body)
+	if err != nil {
+		return nil, err
+	}
+	req := sessions.Request{Op: sessions.OpSignal, Key: key, Process: in.Process}
+	if body.Signal != "" {
+		req.Signal = "SIG" + strings.TrimPrefix(strings.ToUpper(body.Signal), "SIG")
+		if n, err := strconv.Atoi(body.Signal); err == nil {
+			req.Signal = unix.SignalName(unix.Signal(n))
+		}
+		if unix.SignalNum(req.Signal) == 0 {
+			return nil, problem.InvalidAt("body.signal", "%.20q is not a signal: use a name such as SIGINT, SIGHUP or SIGKILL", body.Signal)
+		}
+	}
+	c.Target = fmt.Sprintf("%s/%s %q %s", c.Namespace, in.Name, in.Process, cmp.Or(req.Signal, "end"))
+	return callWorkspace[client.Process](ctx, s, c, in.Name, req)
+}
+
+func (s *Routes) writeProcessInput(ctx context.Context, c *core.Call, in *processChange) (*core.Reply[client.Process], error) {
+	req := sessions.Request{Op: sessions.OpInput, Process: in.Process, Input: new(client.ExecInput)}
+	var err error
+	if req.Key, err = s.decodeChange(c, in.Key, in.RawBody, req.Input); err != nil {
+		return nil, err
+	}
+	c.Target = fmt.Sprintf("%s/%s %q", c.Namespace, in.Name, in.Process)
+	return callWorkspace[client.Process](ctx, s, c, in.Name, req)
+}

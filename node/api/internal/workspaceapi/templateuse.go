@@ -1,0 +1,132 @@
+package workspaceapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/node/internal/identity"
+	"holdfast/node/internal/images"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+)
+
+// resolvedTemplate is what a template or a named save starts a workspace with.
+type resolvedTemplate struct {
+	client.WorkspaceRequest
+	publicPorts bool
+	author      string // empty if it is built in
+	createdAt   int64
+}
+
+// UseTemplate returns a template's request with the caller's changes, and whether its
+// ports are public. Without customize it only looks the template up.
+func (s *Routes) UseTemplate(ctx context.Context, c *pipeline.Caller, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+	t, err := s.resolveTemplate(ctx, c, name)
+	if err != nil {
+		return t.WorkspaceRequest, false, &problem.From(err).Problem // as a client gets it
+	}
+	if customize == nil {
+		return t.WorkspaceRequest, t.publicPorts, nil
+	}
+	image, grants := t.Spec.Image, guardedGrants(t.Spec)
+	if err := customize(&t.WorkspaceRequest); err != nil {
+		return t.WorkspaceRequest, false, err
+	}
+	if t.Spec.Image != image { // the caller's own choice
+		return t.WorkspaceRequest, t.publicPorts, nil
+	}
+	if p := s.trustTemplateImage(ctx, c, &t, grants); p != nil {
+		return t.WorkspaceRequest, false, &p.Problem
+	}
+	return t.WorkspaceRequest, t.publicPorts, nil
+}
+
+// applyTemplate replaces the template that a request names by its files and spec.
+func (s *Routes) applyTemplate(ctx context.Context, c *pipeline.Caller, req *client.WorkspaceRequest) error {
+	if req.Template == "" {
+		return nil
+	}
+	if req.From != "" || req.FromSave != "" {
+		return problem.InvalidAt("body.template", "a workspace starts from either a template or a save")
+	}
+	resolved, _, err := s.UseTemplate(ctx, c, req.Template, func(template *client.WorkspaceRequest) error {
+		if req.Spec == nil {
+			return nil
+		}
+		changes, _ := json.Marshal(req.Spec) // it was just decoded
+		return json.Unmarshal(changes, template.Spec)
+	})
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		return &problem.Error{Problem: *p}
+	}
+	req.Spec = resolved.Spec
+	req.From = resolved.From
+	req.FromSave = resolved.FromSave
+	return err
+}
+
+// guardedGrants lists, as comparable texts, what locateImage keeps from others' images.
+func guardedGrants(spec *client.TaskSpec) []string {
+	grants := slices.Clone(spec.AllowHosts)
+	add := func(grant any) {
+		text, _ := json.Marshal(grant) // only plain data
+		grants = append(grants, string(text))
+	}
+	for _, mount := range spec.Mounts {
+		add(mount)
+	}
+	for _, credential := range spec.Credentials {
+		add(credential)
+	}
+	for _, secret := range spec.Secrets {
+		add(secret)
+	}
+	return grants
+}
+
+// trustTemplateImage applies the guard of locateImage to an imported image that a
+// template's author has chosen for the caller. A digest then shows no trust of the
+// caller's, and a tag no lack of it. What counts is that the author gains nothing: the
+// image gets only grants that the author could give it. It is then named by digest.
+func (s *Routes) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t *resolvedTemplate, ownGrants []string) *problem.Error {
+	spec, grants := t.Spec, guardedGrants(t.Spec)
+	if spec.Image == "" || t.author == c.Principal || len(grants) == 0 {
+		return nil
+	}
+	image, err := images.Parse(spec.Image)
+	if err != nil {
+		return problem.InvalidAt("body.spec.image", "%s", err)
+	}
+	added := slices.ContainsFunc(grants, func(grant string) bool { return !slices.Contains(ownGrants, grant) })
+	if image.Digest != "" && !added {
+		return nil // the author held these grants for this very image
+	}
+	importer, err := images.Feature.Of(s.Host).Locate(ctx, c.Namespace, &image)
+	if err != nil {
+		return problem.From(err)
+	}
+	if importer == "" || importer == c.Principal {
+		return nil
+	}
+	if !s.authorMaySubmit(c.Namespace, t) {
+		return problem.InvalidAt("body.spec.image", "was imported by %s and chosen by the template's author %s, who could not run it with these grants: "+
+			"to trust it with them, create a template of your own with the image %s@%s", importer, t.author, image.Name, image.Digest)
+	}
+	spec.Image = image.Name + "@" + image.Digest
+	return nil
+}
+
+// authorMaySubmit reports whether a template's author could now submit its spec.
+func (s *Routes) authorMaySubmit(namespace string, t *resolvedTemplate) bool {
+	author := &pipeline.Caller{Principal: t.author, Credential: pipeline.Credential{Requested: namespace}}
+	if identity.Feature.Of(s.Host).ActAs(author, t.createdAt) != nil || s.Pipe.Check(author, "create-workspace", pipeline.Resource{}) != nil {
+		return false
+	}
+	trial := *t.Spec
+	trial.Command = []string{"(template)"}
+	_, p := s.specs.Submission(author, &trial, "")
+	return p == nil
+}

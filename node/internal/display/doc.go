@@ -1,0 +1,2 @@
+// Package display turns values of the state into those of the API's JSON.
+package display
