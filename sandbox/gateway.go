@@ -11,6 +11,7 @@ import (
 	"slices"
 	"syscall"
 
+	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 )
 
@@ -27,7 +28,7 @@ const listenerPort = 1
 // A route makes every address local to the sandbox's network namespace, and a BPF
 // program on that namespace hands the connections to one listener (steering.go).
 type Gateway struct {
-	// Listener accepts TCP to every port. See Destination.
+	// Listener accepts TCP to every port. See Destination and HoldHandshakes.
 	Listener *net.TCPListener
 	// DNS receives UDP to port 53 of every address, so an image's own resolv.conf works too.
 	// A reply must name the address of its query as its source.
@@ -35,6 +36,10 @@ type Gateway struct {
 
 	steering *steering
 	loopback []netip.AddrPort
+
+	raw     *ipv4.RawConn // nil after rawErr, which only HoldHandshakes reports
+	rawErr  error
+	holding bool
 
 	// One of these is set.
 	sandbox *Sandbox
@@ -97,6 +102,7 @@ func (g *Gateway) listen() (err error) {
 		return fmt.Errorf("open the name server's socket: %w", err)
 	}
 	g.DNS = dns.(*net.UDPConn)
+	g.raw, g.rawErr = openRawSocket()
 	return g.steering.add(everythingOutside, g.Listener)
 }
 
@@ -123,6 +129,11 @@ func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
 		}
 	}
 	g.loopback = slices.Clone(addrs)
+	if g.holding {
+		if err := g.watchHandshakes(addrs); err != nil {
+			return err
+		}
+	}
 	for _, addr := range addrs {
 		g.sandbox.steeredPorts.Store(addr.Port(), true) // first: see Dial
 		if err := g.steering.add(addr, g.Listener); err != nil {
@@ -134,20 +145,26 @@ func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
 
 // Destination returns the address that the sandbox dialled for a connection of Listener.
 func (g *Gateway) Destination(conn net.Conn) netip.AddrPort {
-	addr := conn.LocalAddr().(*net.TCPAddr).AddrPort()
+	return g.withoutAlias(conn.LocalAddr().(*net.TCPAddr).AddrPort())
+}
+
+func (g *Gateway) withoutAlias(addr netip.AddrPort) netip.AddrPort {
 	if g.forward != nil && addr.Addr().As4()[0] == loopbackAlias {
 		return inNet(127, addr)
 	}
 	return addr
 }
 
-// Close closes both sockets. Connections that were accepted stay open.
+// Close closes the sockets. Connections that were accepted stay open.
 func (g *Gateway) Close() {
 	if g.Listener != nil {
 		g.Listener.Close()
 	}
 	if g.DNS != nil {
 		g.DNS.Close()
+	}
+	if g.raw != nil {
+		g.raw.Close()
 	}
 	g.steering.close()
 }

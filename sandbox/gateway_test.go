@@ -1,12 +1,16 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/net/ipv4"
 )
 
 // greet tells each connection to a gateway the address that it dialled.
@@ -69,6 +73,69 @@ func TestGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("127.0.0.1/80", "own")
+}
+
+func TestGatewayHoldsHandshakes(t *testing.T) {
+	s := idleSandbox(t, testRuntime(t, 0), Limits{})
+	g, err := s.OpenGateway()
+	if err != nil {
+		t.Fatal(err)
+	}
+	greet(t, g)
+	if err := g.HoldHandshakes(); err != nil {
+		t.Fatal(err)
+	}
+	loopback := []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:22"), netip.MustParseAddrPort("127.0.0.1:23")}
+	for port := range uint16(maxSteered - 1 - len(loopback)) { // the longest filter must fit
+		loopback = append(loopback, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.9"), 1000+port))
+	}
+	if err := g.SetLoopback(loopback); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		for h, err := g.NextHandshake(); err == nil; h, err = g.NextHandshake() {
+			switch h.Destination.Port() {
+			case 22:
+				err = h.Accept()
+			case 23:
+				err = h.Refuse()
+			case 24:
+				t.Errorf("a handshake with the sandbox's own %s was reported", h.Destination)
+			}
+			if err != nil && !errors.Is(err, net.ErrClosed) {
+				t.Error(err)
+			}
+		}
+	}()
+	for address, want := range map[string]string{
+		"198.18.0.9/22": "gateway 198.18.0.9:22", "198.18.0.9/23": "connect: Connection refused", "198.18.0.9/25": "status 124",
+		"127.0.0.1/22": "gateway 127.0.0.1:22", "127.0.0.1/23": "connect: Connection refused", "127.0.0.1/24": "connect: Connection refused",
+	} {
+		seconds := 60.0
+		if want == "status 124" { // it gets no decision
+			seconds = 0.3
+		}
+		script := fmt.Sprintf("timeout %v bash -c 'cat </dev/tcp/%s'; echo status $?", seconds, address)
+		if _, got := execScript(t.Context(), t, s, false, script); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", address, got, want)
+		}
+	}
+}
+
+func FuzzParseHandshake(f *testing.F) {
+	f.Add([]byte("\x80\x00\x00\x16SEQ.ACK.\x50\x02\xff\xff\x00\x00\x00\x00data!"))
+	f.Add([]byte("\x80\x00\x00\x16SEQ.ACK.\xf0\x02\xff\xff\x00\x00\x00\x00"))
+	f.Add([]byte("short"))
+	f.Fuzz(func(t *testing.T, segment []byte) {
+		h, err := parseHandshake(&ipv4.Header{Src: net.IPv4(127, 0, 0, 1), Dst: net.IPv4(198, 18, 0, 2)}, segment)
+		if err != nil {
+			return
+		}
+		if len(h.syn) < minTCPHeaderBytes || len(h.syn)%4 != 0 {
+			t.Fatalf("kept a header of %d bytes", len(h.syn))
+		}
+		setChecksum(h.Source.Addr(), h.dialled, h.syn)
+	})
 }
 
 func TestNetworkWithAGatewayIsNotReused(t *testing.T) {

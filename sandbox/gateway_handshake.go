@@ -1,0 +1,224 @@
+package sandbox
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"syscall"
+	"unsafe"
+
+	cbpf "golang.org/x/net/bpf"
+	"golang.org/x/net/ipv4"
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
+)
+
+// A listener completes a TCP handshake before its owner sees the connection, so connect
+// could never fail. With HoldHandshakes, a filter on the listener drops each SYN, and a raw
+// socket gives the owner a copy. The owner then sends it again with a mark that the filter
+// lets pass, or responds with a reset. This needs no kernel module and no device.
+
+const (
+	acceptedMark = 1 // SO_MARK of the raw socket
+
+	// Offsets and flags in the headers of IPv4 and TCP.
+	ipSource, ipDestination                         = 12, 16
+	tcpDestination, tcpSequence, tcpAcknowledgement = 2, 4, 8
+	tcpLength, tcpFlags, tcpChecksum                = 12, 13, 16
+	flagSYN, flagRST, flagACK                       = 0x02, 0x04, 0x10
+
+	minTCPHeaderBytes = 20
+	maxHeadersBytes   = 120 // of IPv4 and TCP together, with all options
+)
+
+// Handshake is a connect call in the sandbox that waits for Accept or Refuse. While it
+// waits, the sandbox's kernel repeats it after a second, and then at growing intervals.
+type Handshake struct {
+	// Source is the RemoteAddr, and Destination the Gateway.Destination, of its connection.
+	Source, Destination netip.AddrPort
+
+	socket  *ipv4.RawConn
+	dialled netip.Addr // as in the packet
+	syn     []byte     // its TCP header
+}
+
+// openRawSocket must run in the gateway's network namespace.
+func openRawSocket() (*ipv4.RawConn, error) {
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
+		mark := func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, acceptedMark) }
+		return errors.Join(attachFilter(socket, []cbpf.Instruction{dropPacket}), withDescriptor(socket, mark))
+	}}
+	conn, err := config.ListenPacket(context.Background(), fmt.Sprint("ip4:", unix.IPPROTO_TCP), "0.0.0.0")
+	if err != nil {
+		return nil, err
+	}
+	raw, err := ipv4.NewRawConn(conn)
+	if err != nil {
+		conn.Close()
+	}
+	return raw, err
+}
+
+// HoldHandshakes keeps each new connection from Listener until the caller has taken it from
+// NextHandshake and accepted it. After an error, Listener goes on accepting all of them.
+// Calls must not overlap with SetLoopback or Close.
+func (g *Gateway) HoldHandshakes() error {
+	if g.rawErr != nil {
+		return fmt.Errorf("open the gateway's raw socket: %w", g.rawErr)
+	}
+	listener, err := g.Listener.SyscallConn()
+	if err != nil {
+		return err
+	}
+	if err := g.watchHandshakes(g.loopback); err != nil {
+		return err
+	}
+	if err := attachFilter(listener, listenerFilter); err != nil {
+		return err
+	}
+	g.holding = true
+	return nil
+}
+
+func (g *Gateway) watchHandshakes(loopback []netip.AddrPort) error {
+	socket, err := g.raw.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return attachFilter(socket, handshakeFilter(loopback))
+}
+
+// NextHandshake waits for one. It needs HoldHandshakes, and returns net.ErrClosed after Close.
+func (g *Gateway) NextHandshake() (*Handshake, error) {
+	header, segment, _, err := g.raw.ReadFrom(make([]byte, maxHeadersBytes))
+	if err != nil {
+		return nil, err
+	}
+	h, err := parseHandshake(header, segment)
+	if err != nil {
+		return nil, err
+	}
+	h.socket = g.raw
+	h.Destination = g.withoutAlias(h.Destination)
+	return h, nil
+}
+
+// parseHandshake trusts nothing: root in a Guest can send any packet.
+func parseHandshake(header *ipv4.Header, segment []byte) (*Handshake, error) {
+	if len(segment) < minTCPHeaderBytes {
+		return nil, errors.New("a SYN is too short")
+	}
+	length := 4 * int(segment[tcpLength]>>4)
+	if length < minTCPHeaderBytes || length > len(segment) {
+		return nil, errors.New("a SYN has an invalid header length")
+	}
+	from, to := netip.AddrFrom4([4]byte(header.Src.To4())), netip.AddrFrom4([4]byte(header.Dst.To4()))
+	return &Handshake{
+		Source:      netip.AddrPortFrom(from, binary.BigEndian.Uint16(segment)),
+		Destination: netip.AddrPortFrom(to, binary.BigEndian.Uint16(segment[tcpDestination:])),
+		dialled:     to,
+		syn:         segment[:length], // data of TCP Fast Open is sent again after the handshake
+	}, nil
+}
+
+// Accept lets the connection reach Listener, unless the program has given up.
+func (h *Handshake) Accept() error { return h.send(h.Source.Addr(), h.dialled, slices.Clone(h.syn)) }
+
+// Refuse makes connect fail with ECONNREFUSED.
+func (h *Handshake) Refuse() error {
+	reset := make([]byte, minTCPHeaderBytes)
+	binary.BigEndian.PutUint16(reset, h.Destination.Port())
+	binary.BigEndian.PutUint16(reset[tcpDestination:], h.Source.Port())
+	binary.BigEndian.PutUint32(reset[tcpAcknowledgement:], binary.BigEndian.Uint32(h.syn[tcpSequence:])+1)
+	reset[tcpLength] = minTCPHeaderBytes / 4 << 4
+	reset[tcpFlags] = flagRST | flagACK
+	return h.send(h.dialled, h.Source.Addr(), reset)
+}
+
+func (h *Handshake) send(from, to netip.Addr, segment []byte) error {
+	setChecksum(from, to, segment)
+	header := &ipv4.Header{
+		Version: ipv4.Version, Len: ipv4.HeaderLen, TotalLen: ipv4.HeaderLen + len(segment),
+		TTL: 64, Protocol: unix.IPPROTO_TCP, Src: from.AsSlice(), Dst: to.AsSlice(),
+	}
+	return h.socket.WriteTo(header, segment, nil)
+}
+
+// setChecksum follows RFC 9293, section 3.1. The segment's length must be even.
+func setChecksum(from, to netip.Addr, segment []byte) {
+	binary.BigEndian.PutUint16(segment[tcpChecksum:], 0)
+	sum := uint32(unix.IPPROTO_TCP + len(segment))
+	for word := range slices.Chunk(slices.Concat(from.AsSlice(), to.AsSlice(), segment), 2) {
+		sum += uint32(binary.BigEndian.Uint16(word))
+	}
+	for sum > 0xffff {
+		sum = sum&0xffff + sum>>16
+	}
+	binary.BigEndian.PutUint16(segment[tcpChecksum:], ^uint16(sum))
+}
+
+var (
+	dropPacket  = cbpf.RetConstant{Val: 0}
+	keepHeaders = cbpf.RetConstant{Val: maxHeadersBytes}
+	keepPacket  = cbpf.RetConstant{Val: 1<<32 - 1}
+)
+
+// listenerFilter drops a SYN without the mark. Its packets start at the TCP header.
+var listenerFilter = []cbpf.Instruction{
+	cbpf.LoadAbsolute{Off: tcpFlags, Size: 1},
+	cbpf.ALUOpConstant{Op: cbpf.ALUOpAnd, Val: flagSYN | flagACK},
+	cbpf.JumpIf{Cond: cbpf.JumpNotEqual, Val: flagSYN, SkipTrue: 3},
+	cbpf.LoadExtension{Num: cbpf.ExtMark},
+	cbpf.JumpIf{Cond: cbpf.JumpEqual, Val: acceptedMark, SkipTrue: 1},
+	dropPacket,
+	keepPacket,
+}
+
+// handshakeFilter keeps the packets that listenerFilter drops, so it repeats the choices
+// of steeringProgram. Its packets start at the IP header.
+func handshakeFilter(loopback []netip.AddrPort) []cbpf.Instruction {
+	number := func(addr [4]byte) uint32 { return binary.BigEndian.Uint32(addr[:]) }
+	code := []cbpf.Instruction{cbpf.LoadMemShift{Off: 0}} // indirect loads now start at the TCP header
+	returnIf := func(test cbpf.JumpTest, value uint32, result cbpf.RetConstant) {
+		code = append(code, cbpf.JumpIf{Cond: test, Val: value, SkipFalse: 1}, result)
+	}
+	code = append(code, cbpf.LoadIndirect{Off: tcpFlags, Size: 1}, cbpf.ALUOpConstant{Op: cbpf.ALUOpAnd, Val: flagSYN | flagACK})
+	returnIf(cbpf.JumpNotEqual, flagSYN, dropPacket)
+	code = append(code, cbpf.LoadExtension{Num: cbpf.ExtMark})
+	returnIf(cbpf.JumpEqual, acceptedMark, dropPacket)
+	code = append(code, cbpf.LoadAbsolute{Off: ipSource, Size: 4})
+	returnIf(cbpf.JumpEqual, number(unsteeredSource), dropPacket)
+	code = append(code, cbpf.LoadAbsolute{Off: ipDestination, Size: 4})
+	returnIf(cbpf.JumpEqual, number(agent.NodeAddress.As4()), dropPacket)
+	code = append(code, cbpf.LoadAbsolute{Off: ipDestination, Size: 1})
+	returnIf(cbpf.JumpNotEqual, 127, keepHeaders)
+	for _, addr := range loopback {
+		code = append(code,
+			cbpf.LoadAbsolute{Off: ipDestination, Size: 4},
+			cbpf.JumpIf{Cond: cbpf.JumpNotEqual, Val: number(addr.Addr().As4()), SkipTrue: 3},
+			cbpf.LoadIndirect{Off: tcpDestination, Size: 2},
+		)
+		returnIf(cbpf.JumpEqual, uint32(addr.Port()), keepHeaders)
+	}
+	return append(code, dropPacket)
+}
+
+func attachFilter(socket syscall.RawConn, code []cbpf.Instruction) error {
+	raw, err := cbpf.Assemble(code)
+	if err != nil {
+		return err
+	}
+	program := unix.SockFprog{Len: uint16(len(raw)), Filter: (*unix.SockFilter)(unsafe.Pointer(&raw[0]))}
+	err = withDescriptor(socket, func(fd int) error {
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program)
+	})
+	if err != nil {
+		return fmt.Errorf("attach a filter to the gateway's socket: %w", err)
+	}
+	return nil
+}
