@@ -103,6 +103,8 @@ type SandboxConfig struct {
 	EgressProxy string `yaml:"egress_proxy"`
 	// EgressProxyResolves sends names to that proxy, which must then refuse private addresses itself.
 	EgressProxyResolves bool `yaml:"egress_proxy_resolves"`
+	// EgressNoProxy lists the destinations that skip that proxy, with the syntax of NO_PROXY.
+	EgressNoProxy []string `yaml:"egress_no_proxy"`
 	// EgressCAFile holds CA certificates that are trusted for destinations, besides the system's.
 	EgressCAFile string `yaml:"egress_ca_file"`
 }
@@ -235,6 +237,9 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	text("SANDBOX_EGRESS_CA_FILE", &c.Sandbox.EgressCAFile)
 	if v, ok := lookup("HOLDFAST_SANDBOX_EGRESS_ALLOW"); ok {
 		c.Sandbox.EgressAllow = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
+	}
+	if v, ok := lookup("HOLDFAST_SANDBOX_EGRESS_NO_PROXY"); ok {
+		c.Sandbox.EgressNoProxy = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
 	}
 	text("UNSEAL_FILE", &c.UnsealFile)
 	text("TLS_CERT_FILE", &c.TLS.CertFile)

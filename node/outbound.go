@@ -6,7 +6,9 @@ import (
 
 // dialer returns the dialer for destinations that tasks and their submitters choose.
 func (c SandboxConfig) dialer() (*outbound.Dialer, error) {
-	return outbound.New(outbound.Config{Allow: c.EgressAllow, Proxy: c.EgressProxy, ProxyResolves: c.EgressProxyResolves, CAFile: c.EgressCAFile})
+	return outbound.New(outbound.Config{
+		Allow: c.EgressAllow, Proxy: c.EgressProxy, ProxyResolves: c.EgressProxyResolves, NoProxy: c.EgressNoProxy, CAFile: c.EgressCAFile,
+	})
 }
 
 // buildHost completes n.features and constructs the features.

@@ -27,7 +27,7 @@ var accounted = map[string]string{
 	"only exact HTTPS origins and URLs are valid": "login.passkey_origins mfa.sms",
 	"the interface has the API's authorization":   "mcp.enabled e2b.enabled",
 	"fetches obey the address rule":               "mcp.client_metadata_documents",
-	"the upstream proxy is outside the cluster":   "sandbox.egress_proxy sandbox.egress_proxy_resolves sandbox.egress_ca_file",
+	"the upstream proxy is outside the cluster":   "sandbox.egress_proxy sandbox.egress_proxy_resolves sandbox.egress_no_proxy sandbox.egress_ca_file",
 	"it only observes":                            "network.cert_warning_days network.interval network.services network.timeout log.format log.max_mib log.keep",
 	"it names the node, and grants nothing":       "data name listen advertise peers labels tls.names",
 	"it tunes availability":                       "drain lease stall_limit voters stable raft.heartbeat raft.election raft.leader_lease",

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client/textfile"
@@ -23,6 +24,8 @@ const (
 	nextAddressDelay = 250 * time.Millisecond
 	maxAddresses     = 16
 	maxCAFileBytes   = 4 << 20
+	// knownNameTimeout bounds a lookup that may fail: behind a proxy, DNS is often silent.
+	knownNameTimeout = 2 * time.Second
 )
 
 // Config holds the node's sandbox.egress_* keys.
@@ -30,22 +33,38 @@ type Config struct {
 	Allow         []string // CIDR ranges exempt from the address rule
 	Proxy         string   // URL of an upstream proxy
 	ProxyResolves bool     // leave names, and checking their addresses, to that proxy
+	NoProxy       []string // destinations that skip that proxy, as in NO_PROXY
 	CAFile        string   // trusted besides the system's roots
 }
+
+// nameHandling is what a dialer does with a name before it asks the upstream proxy.
+type nameHandling int
+
+const (
+	resolved       nameHandling = iota // the proxy gets the address that was checked
+	checkedIfKnown                     // the proxy gets the name, unless it resolves to refused addresses
+	unchecked                          // the proxy gets the name
+)
 
 // Dialer connects to the destinations that the address rule permits.
 type Dialer struct {
 	ExtraCAs []byte // the PEM of Config.CAFile
 
-	allow         []netip.Prefix
-	proxy         *url.URL
-	proxyResolves bool
-	roots         *x509.CertPool // nil means the system's
+	allow      []netip.Prefix
+	proxy      *url.URL
+	names      nameHandling
+	bypass     bypassList
+	forwarding bool           // see Forwarding
+	roots      *x509.CertPool // nil means the system's
+	lookUp     func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
 // New validates a configuration. Its errors start with the key at fault.
 func New(c Config) (*Dialer, error) {
-	d := &Dialer{proxyResolves: c.ProxyResolves}
+	d := &Dialer{lookUp: net.DefaultResolver.LookupNetIP}
+	if c.ProxyResolves {
+		d.names = unchecked
+	}
 	for _, text := range c.Allow {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -55,10 +74,13 @@ func New(c Config) (*Dialer, error) {
 	}
 	if c.Proxy != "" || c.ProxyResolves {
 		u, err := url.Parse(c.Proxy)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" {
+		if err != nil || !isProxyURL(u) || u.Port() == "" {
 			return nil, errors.New("sandbox.egress_proxy: want http://[USER:PASSWORD@]HOST:PORT, or the same with https")
 		}
 		d.proxy = u
+	}
+	if err := d.setBypass(c.NoProxy); err != nil {
+		return nil, fmt.Errorf("sandbox.egress_no_proxy: %w", err)
 	}
 	if c.CAFile != "" {
 		var err error
@@ -73,6 +95,24 @@ func New(c Config) (*Dialer, error) {
 		}
 	}
 	return d, nil
+}
+
+// setBypass also takes a whole value of NO_PROXY as one item.
+func (d *Dialer) setBypass(items []string) error {
+	entries := strings.Fields(strings.ReplaceAll(strings.Join(items, " "), ",", " "))
+	if len(entries) == 0 {
+		return nil
+	}
+	if d.proxy == nil {
+		return errors.New("it needs sandbox.egress_proxy")
+	}
+	for _, entry := range entries {
+		if err := checkBypassEntry(entry); err != nil {
+			return err
+		}
+	}
+	d.bypass = newBypassList(strings.Join(entries, ","))
+	return nil
 }
 
 // PublicOnly returns a dialer for which Config.Allow makes no exceptions.
@@ -99,29 +139,71 @@ func (d *Dialer) DialContext(ctx context.Context, _, address string) (net.Conn, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	if d.proxyResolves && !target.IsIP() {
-		return d.connect(ctx, target.String())
+	connect := connectDirectly
+	if d.Proxies(target) {
+		connect = d.connectUpstream
+		if d.forwarding || d.names != resolved && !target.IsIP() {
+			if err := d.checkName(ctx, target); err != nil {
+				return nil, err
+			}
+			return connect(ctx, target.String())
+		}
 	}
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", target.Host)
+	addrs, err := d.permittedAddresses(ctx, target.Host)
 	if err != nil {
 		return nil, err
 	}
+	return connectFirst(ctx, connect, addrs[:min(len(addrs), maxAddresses)], target.Port)
+}
+
+// checkName applies the address rule to a target that the upstream proxy resolves again.
+// The proxy may pick any of its addresses, so all must be permitted.
+func (d *Dialer) checkName(ctx context.Context, target Pattern) error {
+	if d.names == unchecked && !target.IsIP() {
+		return nil
+	}
+	if d.names == checkedIfKnown {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, knownNameTimeout)
+		defer cancel()
+	}
+	_, refused, err := d.resolve(ctx, target.Host)
+	if _, unknown := errors.AsType[*net.DNSError](err); unknown && d.names == checkedIfKnown {
+		return nil
+	}
+	if err == nil && refused > 0 {
+		return &BlockedError{target.Host}
+	}
+	return err
+}
+
+func (d *Dialer) permittedAddresses(ctx context.Context, host string) ([]netip.Addr, error) {
+	permitted, _, err := d.resolve(ctx, host)
+	if err == nil && len(permitted) == 0 {
+		return nil, &BlockedError{host}
+	}
+	return permitted, err
+}
+
+// resolve returns the addresses of a host that the rule permits, and counts the others.
+func (d *Dialer) resolve(ctx context.Context, host string) (permitted []netip.Addr, refused int, err error) {
+	addrs, err := d.lookUp(ctx, "ip", host)
+	if err != nil {
+		return nil, 0, err
+	}
 	own, err := ownAddresses()
 	if err != nil {
-		return nil, fmt.Errorf("list this node's addresses: %w", err)
+		return nil, 0, fmt.Errorf("list this node's addresses: %w", err)
 	}
-	addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !Permitted(a, d.allow, own) })
-	if len(addrs) == 0 {
-		return nil, &BlockedError{target.Host}
-	}
-	return d.connectFirst(ctx, addrs[:min(len(addrs), maxAddresses)], target.Port)
+	permitted = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !Permitted(a, d.allow, own) })
+	return permitted, len(addrs) - len(permitted), nil
 }
 
 // connectFirst races staggered connections. The caller ends ctx to stop the losers.
-func (d *Dialer) connectFirst(ctx context.Context, addrs []netip.Addr, port uint16) (net.Conn, error) {
+func connectFirst(ctx context.Context, connect func(context.Context, string) (net.Conn, error), addrs []netip.Addr, port uint16) (net.Conn, error) {
 	won, failed := make(chan net.Conn), make(chan error, len(addrs))
 	try := func(addr netip.Addr) {
-		conn, err := d.connect(ctx, netip.AddrPortFrom(addr.Unmap(), port).String())
+		conn, err := connect(ctx, netip.AddrPortFrom(addr.Unmap(), port).String())
 		if err != nil {
 			failed <- err
 			return
@@ -150,15 +232,8 @@ func (d *Dialer) connectFirst(ctx context.Context, addrs []netip.Addr, port uint
 	return nil, first
 }
 
-func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
-	if d.proxy == nil {
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	}
-	conn, err := d.connectUpstream(ctx, address)
-	if err != nil {
-		return nil, fmt.Errorf("upstream proxy: %w", err)
-	}
-	return conn, nil
+func connectDirectly(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
 func ownAddresses() (own []netip.Addr, err error) {
