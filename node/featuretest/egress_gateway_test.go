@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -25,11 +27,19 @@ func newNamedRig(t *testing.T, servers func(r *egressRig) map[string]string) *na
 	r := &namedRig{egressRig: newEgressAuthority(t)}
 	hosts := servers(r.egressRig)
 	r.upstream = r.serve(t, "http", func(w http.ResponseWriter, req *http.Request) {
-		if hosts[req.Host] == "" {
-			http.Error(w, "no such host", http.StatusBadGateway)
-			return
+		forwarded := req.Method != http.MethodConnect
+		server := hosts[req.Host]
+		if forwarded {
+			server = hosts[req.Host+":80"]
 		}
-		egressTunnel(t, w, hosts[req.Host])
+		switch {
+		case server == "":
+			http.Error(w, "no such host", http.StatusBadGateway)
+		case forwarded:
+			httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server}).ServeHTTP(w, req)
+		default:
+			egressTunnel(t, w, server)
+		}
 	})
 	r.Node = nodetest.Start(t, 1, r.configure)[0]
 	return r
@@ -89,11 +99,6 @@ func TestEgressWithoutProxyVariables(t *testing.T) {
 		if h := result.Egress[0]; h.Host != "git.test:22" || h.Connections != 2 || h.ReceivedBytes != 12 {
 			t.Errorf("traffic: %+v", h)
 		}
-	})
-
-	t.Run("a binary protocol may start like TLS", func(t *testing.T) {
-		script := `exec 3<>/dev/tcp/git.test/22; printf '\x16\x01length\n' >&3; head -n 2 <&3`
-		egressOutput(t, r.run(t, egressSpec(script, "", "git.test:22")), "length")
 	})
 
 	t.Run("a port of the node", func(t *testing.T) {

@@ -230,17 +230,13 @@ func TestEgress(t *testing.T) {
 	})
 
 	t.Run("limits", func(t *testing.T) {
-		for name, value := range map[string]int{"egress.max_bytes": 100_000, "egress.max_connections": 2} {
-			_, err := r.Admin.SetSetting(t.Context(), name, value)
-			secretOK(t, err)
-		}
-		spec := egressSpec("head -c 70000 /dev/zero | curl -so /dev/null --data-binary @- https://"+secure+" || echo cut;"+
-			"p=/dev/tcp/127.0.0.1/3128; head -1 3<$p 4<$p <$p", "", secure)
+		_, err := r.Admin.SetSetting(t.Context(), "egress.max_bytes", 100_000)
+		secretOK(t, err)
+		spec := egressSpec("head -c 70000 /dev/zero | curl -so /dev/null --data-binary @- https://"+secure+" || echo cut", "", secure)
 		spec.Constraints = []client.Constraint{{Key: "worker-only", Op: "not_exists"}}
 		result := r.run(t, spec)
-		egressOutput(t, result, "^cut\nHTTP/1.1 429")
+		egressOutput(t, result, "^cut\n$")
 		egressDenied(t, result, secure, client.DeniedByteLimit, 1)
-		egressDenied(t, result, client.OtherHosts, client.DeniedConnectionLimit, 1)
 	})
 }
 

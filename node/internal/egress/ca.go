@@ -9,33 +9,8 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"net"
-	"os"
-	"sync"
 	"time"
 )
-
-// systemBundle is the node's trust store. The CA variables replace a program's
-// own, so the task's bundle must include it.
-var systemBundle = sync.OnceValue(func() []byte {
-	for _, path := range []string{
-		os.Getenv("SSL_CERT_FILE"), "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem",
-	} {
-		if text, err := os.ReadFile(path); err == nil {
-			return certificatesOnly(text)
-		}
-	}
-	return nil
-})
-
-// certificatesOnly keeps a private key in an operator's PEM file away from tasks.
-func certificatesOnly(text []byte) (out []byte) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			out = append(out, pem.EncodeToMemory(block)...)
-		}
-	}
-	return out
-}
 
 // newCertificate returns a certificate for hosts and the PEM of its CA, whose
 // key is discarded.

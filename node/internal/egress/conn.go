@@ -4,25 +4,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 
-	"holdfast/client"
-	"holdfast/node/internal/share"
+	"golang.org/x/sys/unix"
 )
 
 // listen serves the HTTP proxy's port until the proxy closes.
 func (p *proxy) listen(l net.Listener) {
 	context.AfterFunc(p.ctx, func() { l.Close() })
-	p.loops.Go(func() {
-		p.accept(l, func(conn *ownedConn) { p.serve(conn) }, func(conn net.Conn, why error) {
-			fmt.Fprintf(conn, "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\n\r\nholdfast: %v\n", why)
-		})
-	})
+	p.loops.Go(func() { p.accept(l, p.serveProxied) })
 }
 
-// accept passes on a listener's connections within the limits. It closes the others after refuse.
-func (p *proxy) accept(l net.Listener, serve func(*ownedConn), refuse func(net.Conn, error)) {
+func (p *proxy) serveProxied(conn net.Conn) {
+	t, err := p.admit()
+	if err != nil {
+		fmt.Fprintf(conn, "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\n\r\nholdfast: %v\n", err)
+		conn.Close()
+		return
+	}
+	p.serve(p.ownAdmitted(conn, t))
+}
+
+// accept gives each of a listener's connections a goroutine, whose number admit bounds.
+func (p *proxy) accept(l net.Listener, serve func(net.Conn)) {
 	for p.pace.Wait(p.ctx) == nil {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -31,31 +38,8 @@ func (p *proxy) accept(l net.Listener, serve func(*ownedConn), refuse func(net.C
 		if err != nil {
 			continue // out of descriptors
 		}
-		release, err := p.admit()
-		if err != nil {
-			refuse(conn, err)
-			conn.Close()
-			continue
-		}
-		serve(p.own(conn, release))
+		p.loops.Go(func() { serve(conn) })
 	}
-}
-
-// admit counts one more connection against the attempt's limit and its namespace's share.
-func (p *proxy) admit() (release func(), err error) {
-	if p.connections.Add(1) > p.maxConnections {
-		p.connections.Add(-1)
-		return nil, p.meter.deny(client.OtherHosts, client.DeniedConnectionLimit)
-	}
-	leavePool, err := p.pool.TryTake(share.Claim{Namespace: p.namespace, Lasting: true})
-	if err != nil {
-		p.connections.Add(-1)
-		return nil, p.meter.deny(client.OtherHosts, client.DeniedNodeBusy)
-	}
-	return func() {
-		leavePool()
-		p.connections.Add(-1)
-	}, nil
 }
 
 // serve hands an owned connection to the HTTP server.
@@ -81,35 +65,132 @@ func (l queueListener) Accept() (net.Conn, error) {
 func (queueListener) Close() error   { return nil }
 func (queueListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// ownedConn is closed with its proxy at the latest.
+// ownedConn is reset with its proxy at the latest. Its Read never takes a reset for an end.
 type ownedConn struct {
 	net.Conn
 	release func()
+	ticket  ticket // only of a task's connection
+
+	writing                       sync.Mutex
+	wasReset, writeClosed, closed atomic.Bool
 }
 
 func (p *proxy) own(conn net.Conn, closed func()) *ownedConn {
-	stop := context.AfterFunc(p.ctx, func() { conn.Close() })
-	return &ownedConn{conn, sync.OnceFunc(func() {
+	c := &ownedConn{Conn: conn}
+	stop := context.AfterFunc(p.ctx, c.abort)
+	c.release = sync.OnceFunc(func() {
 		stop()
 		closed()
-	})}
+	})
+	return c
+}
+
+func (p *proxy) ownAdmitted(conn net.Conn, t ticket) *ownedConn {
+	c := p.own(conn, t.release)
+	c.ticket = t
+	return c
+}
+
+// Read makes up for the kernel, which reports a reset to only one call, and EOF afterwards.
+func (c *ownedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.noteReset(err)
+	if err != io.EOF || isConnected(c.Conn) {
+		return n, err
+	}
+	c.writing.Lock() // a Write cannot block any more, and may have got the report
+	defer c.writing.Unlock()
+	if c.wasReset.Load() {
+		return n, unix.ECONNRESET
+	}
+	return n, err
+}
+
+func (c *ownedConn) Write(b []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	n, err := c.Conn.Write(b)
+	c.noteReset(err)
+	return n, err
+}
+
+func (c *ownedConn) noteReset(err error) {
+	if errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.ETIMEDOUT) {
+		c.wasReset.Store(true)
+	}
 }
 
 func (c *ownedConn) Close() error {
+	c.closed.Store(true)
 	c.release()
 	return c.Conn.Close()
 }
 
-func (c *ownedConn) CloseWrite() error { return closeWrite(c.Conn) }
-
-func closeWrite(conn net.Conn) error {
-	if half, ok := conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
+func (c *ownedConn) CloseWrite() error {
+	half, ok := c.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return c.Conn.Close()
 	}
-	return conn.Close()
+	err := half.CloseWrite()
+	c.writeClosed.Store(err == nil)
+	return err
 }
 
-// meteredConn is a connection to a destination. It fails at the byte limit.
+// reset ends a connection so that its peer cannot take what it has read for complete.
+func (c *ownedConn) reset() {
+	c.abort()
+	c.Close()
+}
+
+// abort is reset without release. After CloseWrite the data is complete, and must not be discarded.
+func (c *ownedConn) abort() {
+	if c.writeClosed.Load() {
+		c.Conn.Close()
+		return
+	}
+	resetSocket(c.Conn)
+}
+
+// NetConn is named as in crypto/tls, for unwrap.
+func (c *ownedConn) NetConn() net.Conn { return c.Conn }
+
+// unwrap finds a layer of a connection.
+func unwrap[T net.Conn](conn net.Conn) (layer T, found bool) {
+	for {
+		if layer, found = conn.(T); found {
+			return layer, true
+		}
+		outer, wraps := conn.(interface{ NetConn() net.Conn })
+		if !wraps {
+			return layer, false
+		}
+		conn = outer.NetConn()
+	}
+}
+
+func resetSocket(conn net.Conn) {
+	if tcp, ok := unwrap[*net.TCPConn](conn); ok {
+		_ = tcp.SetLinger(0) // it may be closed already
+		tcp.Close()
+	}
+	conn.Close()
+}
+
+// isConnected is false once TCP has ended in both directions.
+func isConnected(conn net.Conn) bool {
+	tcp, ok := unwrap[*net.TCPConn](conn)
+	if !ok {
+		return true
+	}
+	socket, err := tcp.SyscallConn()
+	if err != nil {
+		return false
+	}
+	closed := socket.Control(func(fd uintptr) { _, err = unix.Getpeername(int(fd)) })
+	return closed == nil && err == nil
+}
+
+// meteredConn is a connection to a destination. It is reset at the byte limit.
 type meteredConn struct {
 	*ownedConn
 	meter *meter
@@ -117,9 +198,9 @@ type meteredConn struct {
 }
 
 func (c *meteredConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.ownedConn.Read(b)
 	if n > 0 {
-		if err := c.meter.add(c.host, 0, 0, n); err != nil {
+		if err := c.count(0, n); err != nil {
 			return 0, err
 		}
 	}
@@ -127,8 +208,23 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 }
 
 func (c *meteredConn) Write(b []byte) (int, error) {
-	if err := c.meter.add(c.host, 0, len(b), 0); err != nil {
+	if err := c.count(len(b), 0); err != nil {
 		return 0, err
 	}
-	return c.Conn.Write(b)
+	return c.ownedConn.Write(b)
 }
+
+// count leaves the closing to its caller, so that the denial is the first error.
+func (c *meteredConn) count(sent, received int) error {
+	err := c.meter.add(c.host, 0, sent, received)
+	if err == nil {
+		return nil
+	}
+	if tcp, ok := unwrap[*net.TCPConn](c); ok {
+		_ = tcp.SetLinger(0) // it may be closed already
+	}
+	return err
+}
+
+// NetConn is for unwrap.
+func (c *meteredConn) NetConn() net.Conn { return c.ownedConn }

@@ -1,30 +1,35 @@
 package egress
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"strings"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 	"golang.org/x/net/ipv4"
+	"golang.org/x/sync/semaphore"
 
 	"holdfast/client"
 	"holdfast/node/internal/outbound"
 )
 
 const (
-	dnsPort        = 53
-	maxQueryBytes  = 1232 // what resolvers offer with EDNS
-	dnsTTLSeconds  = 30
-	dnsIdleTimeout = 10 * time.Second
+	dnsPort          = 53
+	maxQueryBytes    = 1232 // what resolvers offer with EDNS
+	maxDatagramBytes = 512  // of a response; resolvers get a longer one by TCP
+	dnsTTLSeconds    = 30
+	dnsIdleTimeout   = 10 * time.Second
 )
 
-// resolve returns the response to a DNS message, or nil if it is no query. It never asks
-// another server, so a task can neither send data out by DNS nor read an internal zone.
-func (p *proxy) resolve(query []byte) []byte {
+// resolve returns the response to a DNS message, or nil if it is no query. Only SRV and TXT
+// of granted names come from another server, so a task can neither send data elsewhere by
+// DNS nor read an internal zone. A response above maxBytes is sent without its records.
+func (p *proxy) resolve(query []byte, maxBytes int) []byte {
 	var parser dnsmessage.Parser
 	header, err := parser.Start(query)
 	if err != nil || header.Response {
@@ -39,25 +44,52 @@ func (p *proxy) resolve(query []byte) []byte {
 	case header.OpCode != 0 || question.Class != dnsmessage.ClassINET:
 		response.Questions = []dnsmessage.Question{question}
 		response.RCode = dnsmessage.RCodeNotImplemented
+	case p.asksOutside(question):
+		response.Questions = []dnsmessage.Question{question}
+		response.Answers, response.RCode = p.outsideRecords(question)
 	default:
 		response.Questions = []dnsmessage.Question{question}
 		response.Answers, response.RCode = p.records(question)
 	}
 	packed, _ := response.Pack() // nil for a name that cannot be encoded
+	if len(packed) > maxBytes {
+		response.Answers, response.Truncated = nil, true
+		packed, _ = response.Pack()
+	}
 	return packed
+}
+
+// mayWait reports whether resolve may ask another server.
+func mayWait(query []byte) bool {
+	var parser dnsmessage.Parser
+	if _, err := parser.Start(query); err != nil {
+		return false
+	}
+	question, err := parser.Question()
+	return err == nil && isOutsideType(question.Type)
+}
+
+// hostOf returns the canonical name in a question, if a host can have it.
+func hostOf(q dnsmessage.Question) (name string, valid bool) {
+	target, err := outbound.ParseTarget(q.Name.String(), 0)
+	return target.Host, err == nil && !target.IsIP() && !strings.HasSuffix(target.Host, ".arpa")
 }
 
 // records has only addresses of IPv4, the gateway's one family.
 func (p *proxy) records(q dnsmessage.Question) ([]dnsmessage.Resource, dnsmessage.RCode) {
-	target, err := outbound.ParseTarget(q.Name.String(), 0)
-	if err != nil || target.IsIP() || strings.HasSuffix(target.Host, ".arpa") {
+	name, valid := hostOf(q)
+	if !valid {
 		return nil, dnsmessage.RCodeNameError
 	}
-	own := target.Host == "localhost" || strings.HasSuffix(target.Host, ".localhost")
-	granted := p.grants.current().coversName(target.Host)
+	own := name == "localhost" || strings.HasSuffix(name, ".localhost")
+	granted := p.grants.current().coversName(name)
+	owner := ownerOf(name, q.Type)
+	if owner != name { // the service is known, so the host is what lacks a grant
+		_ = p.meter.deny(owner, client.DeniedHost)
+	}
 	if !own && !granted {
 		if q.Type == dnsmessage.TypeA { // programs ask for several types at once
-			_ = p.meter.deny(target.Host, client.DeniedHost)
+			_ = p.meter.deny(name, client.DeniedHost)
 		}
 		return nil, dnsmessage.RCodeNameError
 	}
@@ -66,16 +98,18 @@ func (p *proxy) records(q dnsmessage.Question) ([]dnsmessage.Resource, dnsmessag
 	}
 	addr := localhost
 	if !own {
-		addr = p.names.addressOf(target.Host)
+		addr = p.names.addressOf(name)
 	}
-	return []dnsmessage.Resource{{
-		Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: dnsTTLSeconds},
-		Body:   &dnsmessage.AResource{A: addr.As4()},
-	}}, dnsmessage.RCodeSuccess
+	return []dnsmessage.Resource{recordFor(q, &dnsmessage.AResource{A: addr.As4()})}, dnsmessage.RCodeSuccess
+}
+
+func recordFor(q dnsmessage.Question, body dnsmessage.ResourceBody) dnsmessage.Resource {
+	return dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: dnsTTLSeconds}, Body: body}
 }
 
 // serveDNS responds to queries over UDP until the socket is closed.
 func (p *proxy) serveDNS(socket *ipv4.PacketConn) {
+	lookups := semaphore.NewWeighted(maxLookups)
 	query := make([]byte, maxQueryBytes)
 	for p.dnsPace.Wait(p.ctx) == nil {
 		n, sent, from, err := socket.ReadFrom(query)
@@ -85,9 +119,23 @@ func (p *proxy) serveDNS(socket *ipv4.PacketConn) {
 		if err != nil || sent == nil {
 			continue
 		}
-		if response := p.resolve(query[:n]); response != nil {
-			_, _ = socket.WriteTo(response, &ipv4.ControlMessage{Src: sent.Dst}, from) // the resolver asks again
+		respond := func(query []byte) {
+			if response := p.resolve(query, maxDatagramBytes); response != nil {
+				_, _ = socket.WriteTo(response, &ipv4.ControlMessage{Src: sent.Dst}, from) // the resolver asks again
+			}
 		}
+		if !mayWait(query[:n]) {
+			respond(query[:n])
+			continue
+		}
+		if !lookups.TryAcquire(1) {
+			continue // the resolver asks again
+		}
+		kept := bytes.Clone(query[:n])
+		p.loops.Go(func() {
+			defer lookups.Release(1)
+			respond(kept)
+		})
 	}
 }
 
@@ -104,7 +152,7 @@ func (p *proxy) serveDNSStream(conn net.Conn) {
 		if _, err := io.ReadFull(conn, query[:length]); err != nil {
 			return
 		}
-		response := p.resolve(query[:length])
+		response := p.resolve(query[:length], math.MaxUint16)
 		if response == nil {
 			return
 		}

@@ -3,7 +3,8 @@
 //
 //   - as an HTTP proxy, through the usual variables (proxy.go);
 //   - without knowing, through the sandbox's gateway (gateway.go). A name server gives each
-//     granted name an address (dns.go, names.go), and a connection to it is a CONNECT.
+//     granted name an address (dns.go, names.go), and a connection to it is a CONNECT,
+//     whose outcome decides the TCP handshake (handshake.go).
 //
 // Either way the only connections to the outside are made by proxy.dial, which checks the
 // destination against the spec before its name is resolved. TLS is tunnelled, except to
@@ -12,7 +13,10 @@
 // rotation, counts and caps work.
 //
 // A workspace's hosts can change (service.go). Its proxy reads them when the attempt starts,
-// when a server asks it to, and once a minute in case that request was lost.
+// when a server asks it to, and once a minute in case that request was lost. Every proxy
+// reads its limits (admission.go, meter.go) once a minute.
+//
+// A connection ends cleanly only if its peer ended it so. Every other end is a reset.
 //
 // Every connection and goroutine ends with the proxy's context.
 // Lock order: proxy.changing, injector.mu, meter.mu. The other locks are leaves.

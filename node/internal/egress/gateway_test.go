@@ -25,11 +25,6 @@ func hostsOf(t testing.TB, words string) hostList {
 	return list
 }
 
-// proxyFor returns a proxy that can decide, and dial nothing.
-func proxyFor(t testing.TB, words string) *proxy {
-	return &proxy{ctx: t.Context(), meter: newMeter(1 << 20), grants: grants{hosts: hostsOf(t, words)}}
-}
-
 // guards P7
 func TestAccess(t *testing.T) {
 	list := hostsOf(t, "* *:22 db.test:5432 *.corp.test 10.0.0.5:443")
@@ -92,7 +87,7 @@ func TestNameServer(t *testing.T) {
 		{"2.0.18.198.in-addr.arpa.", dnsmessage.TypePTR, "RCodeNameError"},
 	} {
 		var response dnsmessage.Message
-		if err := response.Unpack(p.resolve(queryFor(c.name, c.kind))); err != nil {
+		if err := response.Unpack(p.resolve(queryFor(c.name, c.kind), maxDatagramBytes)); err != nil {
 			t.Fatal(err)
 		}
 		got := response.RCode.String()
@@ -116,8 +111,8 @@ func FuzzNameServer(f *testing.F) {
 	f.Add(queryFor("db.test.", dnsmessage.TypeA)[:14])
 	f.Fuzz(func(t *testing.T, query []byte) {
 		p := proxyFor(t, "db.test")
-		response := p.resolve(query)
-		if p.resolve(response) != nil {
+		response := p.resolve(query, maxDatagramBytes)
+		if p.resolve(response, maxDatagramBytes) != nil {
 			t.Errorf("responded to its own response %x", response)
 		}
 	})
@@ -143,15 +138,16 @@ func TestNameTableIsBounded(t *testing.T) {
 // guards P10
 func TestConnectionsAreShared(t *testing.T) {
 	pool := share.NewPool("connections", 30)
-	fill := func(namespace string, limit int64) (admitted int, reason string, release func()) {
+	fill := func(namespace string, limit int) (admitted int, reason string, release func()) {
 		p := proxyFor(t, "")
-		p.pool, p.namespace, p.maxConnections = pool, namespace, limit
+		p.pool, p.namespace, p.slotWait = pool, namespace, 0
+		p.slots.setLimit(limit)
 		for {
 			next, err := p.admit()
 			if d, denied := errors.AsType[*denial](err); denied {
 				return admitted, d.Reason, release
 			}
-			admitted, release = admitted+1, next
+			admitted, release = admitted+1, next.release
 		}
 	}
 	if n, reason, _ := fill("a", 5); n != 5 || reason != client.DeniedConnectionLimit {

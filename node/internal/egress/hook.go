@@ -2,9 +2,7 @@ package egress
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -63,12 +61,12 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	if len(a.Spec.AllowHosts)+len(a.Spec.Credentials) == 0 && !a.Spec.Durable {
 		return nil
 	}
-	p := newProxy(a)
+	p := newProxy(a, Feature.Of(a.Host).connections)
 	a.Defer(p.close)
 	if a.Spec.Durable {
 		a.Defer(Feature.Of(a.Host).register(p)) // before the terms are read, or a change could be missed
 	}
-	t, err := fetchTerms.Call(ctx, a, struct{}{})
+	t, err := p.fetchTerms(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,7 +74,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	if err != nil {
 		return &worker.SpecError{Err: err}
 	}
-	p.maxConnections, p.meter = int64(t.Connections), newMeter(t.Bytes)
+	p.setLimits(t)
 	p.grants.replace(hosts)
 	a.Traffic = p.meter.totals
 	if err := p.keepNames(); err != nil {
@@ -87,6 +85,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		close(p.started)
 	})
 	a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
+		if !a.Spec.Durable { // a workspace is stopped, and does not exit
+			p.drain(ctx)
+		}
 		p.close()
 		exit.Egress = p.meter.totals()
 		p.report(ctx, true)
@@ -122,25 +123,5 @@ func (p *proxy) tryGateway(g *sandbox.Gateway, err error) {
 				exit.Message = problem + ": " + err.Error()
 			}
 		})
-	}
-}
-
-func (p *proxy) setProxyVariables() {
-	// Loopback means the task's own servers, unless it was granted the node's; see serveInside.
-	direct := "localhost,127.0.0.1,::1"
-	if slices.ContainsFunc(p.grants.current(), isLoopback) {
-		direct = ""
-	}
-	p.setDefault(direct, "NO_PROXY", "no_proxy")
-	p.setDefault(fmt.Sprint("http://127.0.0.1:", sandbox.ProxyPort), "HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")
-	p.setDefault("1", "NODE_USE_ENV_PROXY")
-}
-
-// setDefault sets those of the variables that the spec does not.
-func (p *proxy) setDefault(value string, names ...string) {
-	for _, name := range names {
-		if !slices.ContainsFunc(p.attempt.Spec.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
-			p.attempt.SetEnv(name, value)
-		}
 	}
 }

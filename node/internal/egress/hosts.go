@@ -53,6 +53,11 @@ func (l hostList) coversName(host string) bool {
 	return slices.ContainsFunc(l, func(p outbound.Pattern) bool { return p.CoversHost(host) })
 }
 
+// namesHost is coversName without outbound.AnyHost.
+func (l hostList) namesHost(host string) bool {
+	return slices.ContainsFunc(l, func(p outbound.Pattern) bool { return p.Host != outbound.AnyHost && p.CoversHost(host) })
+}
+
 var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // loopback lists the addresses in the sandbox that stand for the node's.
@@ -110,7 +115,19 @@ func (g *grants) forget(conn *ownedConn) {
 	delete(g.open, conn)
 }
 
-// replace closes the connections that the new hosts would not allow.
+// connectedTo reports whether a connection to a target is open.
+func (g *grants) connectedTo(target outbound.Pattern) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, u := range g.open {
+		if u.target == target {
+			return true
+		}
+	}
+	return false
+}
+
+// replace resets the connections that the new hosts would not allow.
 func (g *grants) replace(hosts hostList) {
 	g.mu.Lock()
 	g.hosts = hosts
@@ -118,7 +135,7 @@ func (g *grants) replace(hosts hostList) {
 	g.mu.Unlock()
 	for conn, u := range open {
 		if hosts.accessTo(u.target) < u.access {
-			conn.Close()
+			conn.reset()
 		}
 	}
 }

@@ -13,13 +13,29 @@ type meter struct {
 	wake chan struct{} // notices are waiting
 
 	mu       sync.Mutex
-	left     int64 // bytes; negative once the limit was hit
+	limit    int64 // bytes
+	used     int64
+	cutOff   bool // the limit was hit
 	hosts    []fsm.HostTraffic
 	reported [fsm.MaxEgressHosts]fsm.HostTraffic // hosts at the last traffic events
 	notices  []notice
 }
 
-func newMeter(limit int64) *meter { return &meter{left: limit, wake: make(chan struct{}, 1)} }
+func newMeter(limit int64) *meter { return &meter{limit: limit, wake: make(chan struct{}, 1)} }
+
+// setLimit lets an attempt that was cut off go on, if the limit rises.
+func (m *meter) setLimit(limit int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.cutOff = m.cutOff && limit <= m.limit
+	m.limit = limit
+}
+
+func (m *meter) isCutOff() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.cutOff
+}
 
 // entry returns a host's row, or the shared one if there are already room rows.
 func (m *meter) entry(host string, room int) *fsm.HostTraffic {
@@ -38,11 +54,14 @@ func (m *meter) entry(host string, room int) *fsm.HostTraffic {
 // add counts traffic, or denies it and all that follows if it exceeds the limit.
 func (m *meter) add(host string, connections, sent, received int) error {
 	m.mu.Lock()
-	if m.left -= int64(sent + received); m.left < 0 {
+	bytes := int64(sent + received)
+	if m.cutOff || m.used+bytes > m.limit {
+		m.cutOff = true
 		m.mu.Unlock()
 		return m.deny(host, client.DeniedByteLimit)
 	}
 	defer m.mu.Unlock()
+	m.used += bytes
 	t := m.entry(host, fsm.MaxEgressHosts-1)
 	t.Connections += int64(connections)
 	t.SentBytes += int64(sent)

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
 	"holdfast/client"
@@ -27,6 +29,8 @@ import (
 const (
 	headerTimeout  = time.Minute
 	maxHeaderBytes = 64 << 10
+	// halfCloseTimeout bounds a request whose sender may have gone: a close looks the same.
+	halfCloseTimeout = time.Minute
 	// operationsPerSecond paces connections and requests, whose cost the task's
 	// cgroup does not bear.
 	operationsPerSecond = 1000
@@ -52,52 +56,72 @@ type proxy struct {
 	injectors map[outbound.Pattern]*injector
 	serverTLS *tls.Config
 
-	meter          *meter
-	pace, dnsPace  *rate.Limiter
-	pool           *share.Pool
-	namespace      string
-	maxConnections int64
-	connections    atomic.Int64  // open ones of the task
-	upstreams      atomic.Int64  // open connections to destinations
-	incoming       chan net.Conn // for the HTTP server
-	plain, secure  *http.Transport
+	meter         *meter
+	slots         slots
+	slotWait      time.Duration
+	pool          *share.Pool
+	namespace     string
+	senders       *semaphore.Weighted // connections on which the task may have sent more
+	upstreams     atomic.Int64        // open connections to destinations
+	pace          *rate.Limiter
+	dnsPace       *rate.Limiter
+	handshakePace *rate.Limiter
+	recheck       rate.Sometimes // of the byte limit
+
+	pending       pendingFlows
+	server        *http.Server
+	incoming      chan net.Conn // for that server
+	plain, secure *http.Transport
+	forwarder     *outbound.Forwarder
+
+	resolver   resolver
+	fetchTerms func(context.Context) (terms, error)
 }
 
-func newProxy(a *attempt.Attempt) *proxy {
+// newProxy returns a proxy that needs setLimits.
+func newProxy(a *attempt.Attempt, pool *share.Pool) *proxy {
+	dialer := a.Host.Outbound
 	p := &proxy{
 		attempt: a, injectors: map[outbound.Pattern]*injector{}, started: make(chan struct{}), incoming: make(chan net.Conn),
-		pool: Feature.Of(a.Host).connections, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
-		pace:    rate.NewLimiter(operationsPerSecond, operationsPerSecond),
-		dnsPace: rate.NewLimiter(2*operationsPerSecond, 2*operationsPerSecond), // a lookup asks for IPv4 and IPv6
-		plain:   a.Host.Outbound.Transport(), secure: a.Host.Outbound.Transport(),
+		pool: pool, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
+		meter: newMeter(0), slotWait: maxSlotWait, senders: semaphore.NewWeighted(allSenders), recheck: rate.Sometimes{Interval: time.Second},
+		pace:          rate.NewLimiter(operationsPerSecond, operationsPerSecond),
+		handshakePace: rate.NewLimiter(operationsPerSecond, operationsPerSecond),
+		dnsPace:       rate.NewLimiter(2*operationsPerSecond, 2*operationsPerSecond), // a lookup asks for IPv4 and IPv6
+		plain:         dialer.Transport(), secure: dialer.Transport(), forwarder: dialer.Forwarder(),
+		resolver:   net.DefaultResolver,
+		fetchTerms: func(ctx context.Context) (terms, error) { return fetchTerms.Call(ctx, a, struct{}{}) },
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.plain.DialContext, p.secure.DialContext = p.dial, p.dial
+	p.plain.DialContext = p.pooledDial(dialer)
+	p.secure.DialContext = p.pooledDial(dialer)
+	p.forwarder.DialContext = p.pooledDial(dialer.Forwarding())
 	p.plain.DisableCompression = true
+	p.forwarder.DisableCompression = true
+	p.server = &http.Server{
+		Handler: p, ErrorLog: quiet, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: maxHeaderBytes, DisableGeneralOptionsHandler: true,
+		BaseContext: func(net.Listener) context.Context { return p.ctx },
+		// It must derive from ctx, or ReverseProxy would end a broken response like a whole one.
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+	}
 	return p
 }
 
-// tunnelKey is the context key for the target of the CONNECT that carries a request.
-type tunnelKey struct{}
+// connKey is the context key for the task's connection that carries a request.
+type connKey struct{}
+
+// layerOf finds a layer of the connection that carries a request.
+func layerOf[T net.Conn](r *http.Request) (T, bool) {
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	return unwrap[T](conn)
+}
 
 // requestKey is the context key for the context of the task's request.
 type requestKey struct{}
 
 func (p *proxy) start() {
 	p.serving = true
-	server := &http.Server{
-		Handler: p, ErrorLog: quiet, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: maxHeaderBytes, DisableGeneralOptionsHandler: true,
-		ConnContext: func(_ context.Context, c net.Conn) context.Context {
-			if secured, ok := c.(*tls.Conn); ok {
-				c = secured.NetConn()
-			}
-			if inner, ok := c.(*tunnelConn); ok {
-				return context.WithValue(p.ctx, tunnelKey{}, inner.target)
-			}
-			return p.ctx
-		},
-	}
-	p.loops.Go(func() { _ = server.Serve(queueListener{p}) })
+	p.loops.Go(func() { _ = p.server.Serve(queueListener{p}) })
 	p.loops.Go(p.reportLoop)
 }
 
@@ -123,7 +147,10 @@ func (d *denial) Error() string {
 	return fmt.Sprintf("%s is denied: %s", d.Host, advice)
 }
 
-func writeError(w http.ResponseWriter, _ *http.Request, err error) {
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
+	if _, tunnelled := layerOf[*tunnelConn](r); tunnelled && errors.Is(err, unix.ECONNRESET) {
+		panic(http.ErrAbortHandler) // the program expects no proxy's response
+	}
 	status := http.StatusBadGateway
 	if d, ok := errors.AsType[*denial](err); ok {
 		if status = http.StatusForbidden; d.Reason == client.DeniedCredentialLimit {
@@ -137,17 +164,18 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.pace.Wait(p.ctx) != nil {
 		return
 	}
+	defer resetIfAborted(r)
 	scheme, port := "http", uint16(80)
 	if r.TLS != nil || r.URL.Scheme == "https" {
 		scheme, port = "https", 443
 	}
 	// For an absolute URL, net/http takes r.Host from it and drops the Host header.
 	target, err := outbound.ParseTarget(r.Host, port)
-	connected, tunnelled := r.Context().Value(tunnelKey{}).(outbound.Pattern)
+	tunnel, tunnelled := layerOf[*tunnelConn](r)
 	granted := p.grants.current().accessTo(target)
 	switch {
-	case tunnelled && (err != nil || target != connected || r.Method == http.MethodConnect):
-		writeError(w, r, p.meter.deny(connected.String(), client.DeniedMismatch))
+	case tunnelled && (err != nil || target != tunnel.target || r.Method == http.MethodConnect):
+		writeError(w, r, p.meter.deny(tunnel.target.String(), client.DeniedMismatch))
 	case err != nil:
 		http.Error(w, "holdfast: "+err.Error(), http.StatusBadRequest)
 	case granted != namedAccess && !tunnelled && p.serveInside(w, r, target):
@@ -162,10 +190,22 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// resetIfAborted must be deferred. A clean close would end a response without a length.
+func resetIfAborted(r *http.Request) {
+	cause := recover()
+	if cause == nil {
+		return
+	}
+	if conn, ok := layerOf[*ownedConn](r); ok {
+		conn.reset()
+	}
+	panic(cause)
+}
+
 // forward relays one request. Redirects go back to the task, which has only placeholders.
 func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, target outbound.Pattern) {
 	relay := httputil.ReverseProxy{
-		Transport: p.plain, FlushInterval: -1, ErrorLog: quiet, ErrorHandler: writeError,
+		Transport: uninjected{p}, FlushInterval: -1, ErrorLog: quiet, ErrorHandler: writeError,
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.URL.RawQuery = scheme, target.String(), r.URL.RawQuery
 			if scheme == "https" {
@@ -179,62 +219,44 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 	// Otherwise an early response closes the request body under the transport.
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	defer r.Body.Close()
-	relay.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestKey{}, r.Context())))
+	ctx := r.Context()
+	if tunnel, tunnelled := layerOf[*tunnelConn](r); tunnelled && r.TLS == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = p.outlastHalfClose(ctx, tunnel)
+		defer cancel()
+	}
+	relay.ServeHTTP(w, r.WithContext(context.WithValue(ctx, requestKey{}, ctx)))
 }
 
-// dial connects to a destination if it is allowed, and meters the connection.
-func (p *proxy) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	// A Transport lets dials outlive their requests, which would bypass the connection limit.
-	request, pooled := ctx.Value(requestKey{}).(context.Context)
-	if pooled {
-		ctx = request
-	}
-	target, err := outbound.ParseTarget(address, 443)
-	if err != nil {
-		return nil, err
-	}
-	granted := p.grants.current().accessTo(target)
-	conn, err := p.dialWith(ctx, granted, address)
-	if err != nil {
-		return nil, err
-	}
-	var owned *ownedConn
-	owned = p.own(conn, func() {
-		p.upstreams.Add(-1)
-		p.grants.forget(owned)
+// outlastHalfClose delays the end of a request's context. net/http ends it at the first EOF,
+// but a program such as nc half-closes and then waits for the response.
+func (p *proxy) outlastHalfClose(request context.Context, tunnel *tunnelConn) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
+	conn, _ := unwrap[*ownedConn](tunnel)
+	stop := context.AfterFunc(request, func() {
+		defer cancel()
+		conn.ticket.sent()
+		if !isConnected(conn) {
+			return
+		}
+		select {
+		case <-time.After(halfCloseTimeout):
+		case <-ctx.Done():
+		case <-p.ctx.Done():
+		}
 	})
-	switch {
-	case p.upstreams.Add(1) > p.maxConnections+int64(p.plain.MaxIdleConns+p.secure.MaxIdleConns):
-		err = p.meter.deny(address, client.DeniedConnectionLimit) // abandoned TLS handshakes piled up
-	case !p.grants.track(owned, use{target, granted}):
-		err = p.meter.deny(address, client.DeniedHost)
-	default:
-		err = p.meter.add(address, 1, 0, 0)
+	return ctx, func() {
+		stop()
+		cancel()
 	}
-	if err != nil {
-		owned.Close()
-		return nil, err
-	}
-	return &meteredConn{owned, p.meter, address}, nil
 }
 
-func (p *proxy) dialWith(ctx context.Context, granted access, address string) (net.Conn, error) {
-	dialer, whyBlocked := p.attempt.Host.Outbound, client.DeniedAddress
-	switch granted {
-	case noAccess:
-		return nil, p.meter.deny(address, client.DeniedHost)
-	case publicAccess:
-		dialer, whyBlocked = dialer.PublicOnly(), client.DeniedHost
+// uninjected is the RoundTripper for destinations without credentials.
+type uninjected struct{ p *proxy }
+
+func (u uninjected) RoundTrip(r *http.Request) (*http.Response, error) {
+	if u.p.attempt.Host.Outbound.Forwards(r) {
+		return u.p.forwarder.RoundTrip(r)
 	}
-	if err := p.meter.add(address, 0, 0, 0); err != nil {
-		return nil, err
-	}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
-	if _, blocked := errors.AsType[*outbound.BlockedError](err); blocked {
-		return nil, p.meter.deny(address, whyBlocked)
-	}
-	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
-		return nil, fmt.Errorf("the node cannot resolve %s", lookup.Name) // without its resolver's address
-	}
-	return conn, err
+	return u.p.plain.RoundTrip(r)
 }

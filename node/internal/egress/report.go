@@ -90,6 +90,8 @@ func (p *proxy) reportLoop() {
 			p.report(context.Background(), true)
 			if p.attempt.Spec.Durable {
 				_ = p.refresh(p.ctx) // the next minute tries again
+			} else {
+				p.readLimits()
 			}
 		case <-p.ctx.Done():
 			return

@@ -118,7 +118,7 @@ func (p *proxy) refresh(ctx context.Context) error {
 
 // readHosts needs p.changing.
 func (p *proxy) readHosts(ctx context.Context) error {
-	t, err := fetchTerms.Call(ctx, p.attempt, struct{}{})
+	t, err := p.fetchTerms(ctx)
 	if err != nil {
 		return err
 	}
@@ -126,6 +126,7 @@ func (p *proxy) readHosts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.setLimits(t)
 	p.grants.replace(hosts)
 	if p.gateway != nil {
 		return p.gateway.SetLoopback(hosts.loopback())
@@ -142,4 +143,18 @@ func (p *proxy) readHosts(ctx context.Context) error {
 	}
 	p.start()
 	return nil
+}
+
+// readLimits keeps the old limits if no server responds.
+func (p *proxy) readLimits() {
+	ctx, cancel := context.WithTimeout(p.ctx, reportTimeout)
+	defer cancel()
+	if t, err := p.fetchTerms(ctx); err == nil {
+		p.setLimits(t)
+	}
+}
+
+func (p *proxy) setLimits(t terms) {
+	p.slots.setLimit(t.Connections)
+	p.meter.setLimit(t.Bytes)
 }

@@ -1,11 +1,12 @@
 package egress
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"software.sslmate.com/src/go-pkcs12"
@@ -20,21 +21,77 @@ const (
 	javaStoreName  = ".egress-ca.p12"
 )
 
-// trust makes the task's programs accept the node's CAs, and those in the PEM text own.
+// What is taken from an image must fit into a sandbox's 1 MiB of secrets. The CAs count twice.
+const (
+	maxImageCABytes    = 160 << 10
+	maxWgetConfigBytes = 16 << 10
+)
+
+// caVariables each name a file of CA certificates.
+var caVariables = []string{
+	"SSL_CERT_FILE", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "PIP_CERT",
+	"NODE_EXTRA_CA_CERTS", "npm_config_cafile", "GIT_SSL_CAINFO", "CARGO_HTTP_CAINFO", "AWS_CA_BUNDLE",
+}
+
+// trust makes the task's programs accept the node's CAs and those in the PEM text own,
+// besides those of the image.
 func (p *proxy) trust(own []byte) error {
-	bundle := p.addFile(bundleName, slices.Concat(own, systemBundle()))
-	p.setDefault(bundle, "SSL_CERT_FILE", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "PIP_CERT",
-		"NODE_EXTRA_CA_CERTS", "npm_config_cafile", "GIT_SSL_CAINFO", "CARGO_HTTP_CAINFO", "AWS_CA_BUNDLE")
+	fromImage, unread := p.imageCAs()
+	variables := caVariables
+	if len(own) == 0 { // such a file may be on a mount, or be written later
+		variables = slices.DeleteFunc(slices.Clone(variables), func(name string) bool { return slices.Contains(unread, name) })
+	}
+	bundle := p.addFile(bundleName, slices.Concat(own, fromImage, systemBundle()))
+	p.setDefault(bundle, variables...)
 	if len(own) == 0 {
 		return nil // wget and Java keep their own configuration
 	}
-	p.setDefault(p.addFile(wgetConfigName, []byte("ca_certificate = "+bundle+"\n")), "SYSTEM_WGETRC")
-	store, err := pkcs12.Passwordless.EncodeTrustStore(slices.Concat(parseCertificates(own), systemCertificates()), "")
+	wgetConfig := readFromImage(p.attempt.Sandbox.RootFS, cmp.Or(p.variable("SYSTEM_WGETRC"), "/etc/wgetrc"))
+	if len(wgetConfig) > maxWgetConfigBytes {
+		wgetConfig = nil
+	}
+	p.setDefault(p.addFile(wgetConfigName, fmt.Appendf(wgetConfig, "\nca_certificate = %s\n", bundle)), "SYSTEM_WGETRC")
+	store, err := pkcs12.Passwordless.EncodeTrustStore(slices.Concat(parseCertificates(own), parseCertificates(fromImage), systemCertificates()), "")
 	if err != nil {
 		return fmt.Errorf("encode the trust store for Java: %w", err)
 	}
 	p.prependOption("JAVA_TOOL_OPTIONS", "-Djavax.net.ssl.trustStore="+p.addFile(javaStoreName, store))
 	return nil
+}
+
+// imageCAs returns the certificates that the image trusts and the node does not, and the
+// variables whose files it could not take from the image.
+func (p *proxy) imageCAs() (added []byte, unread []string) {
+	rootFS := p.attempt.Sandbox.RootFS
+	if rootFS == "" {
+		return nil, nil
+	}
+	all := bundle{has: maps.Clone(systemHas())}
+	take := func(path string) bool {
+		text, before := readFromImage(rootFS, path), all
+		before.has = maps.Clone(all.has)
+		all.add(text)
+		if len(all.text) > maxImageCABytes {
+			all = before
+			return false
+		}
+		return text != nil
+	}
+	for _, name := range caVariables {
+		path := p.variable(name)
+		if path == "" || p.specSets(name) {
+			continue
+		}
+		if taken := take(path); !taken {
+			unread = append(unread, name)
+		}
+	}
+	for _, path := range rootFiles {
+		if taken := take(path); taken {
+			break
+		}
+	}
+	return all.text, unread
 }
 
 // addFile returns the file's path in the sandbox.
@@ -45,13 +102,17 @@ func (p *proxy) addFile(name string, content []byte) string {
 
 // prependOption adds to a variable that holds options, of which a later one wins.
 func (p *proxy) prependOption(name, option string) {
-	for _, entry := range p.attempt.Sandbox.Env {
-		if others, ok := strings.CutPrefix(entry, name+"="); ok {
-			option += " " + others
-		}
+	if others := p.variable(name); others != "" {
+		option += " " + others
 	}
 	p.attempt.SetEnv(name, option)
 }
+
+var systemHas = sync.OnceValue(func() map[string]bool {
+	var system bundle
+	system.add(systemBundle())
+	return system.has
+})
 
 var systemCertificates = sync.OnceValue(func() []*x509.Certificate { return parseCertificates(systemBundle()) })
 

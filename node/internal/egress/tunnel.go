@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
 
 	"holdfast/client"
 	"holdfast/node/internal/outbound"
@@ -29,6 +30,9 @@ type tunnelConn struct {
 
 func (c *tunnelConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
+// NetConn is for unwrap.
+func (c *tunnelConn) NetConn() net.Conn { return c.Conn }
+
 func (p *proxy) connect(w http.ResponseWriter, r *http.Request, target outbound.Pattern) {
 	upstream, err := p.openTunnel(target)
 	if err != nil {
@@ -38,24 +42,28 @@ func (p *proxy) connect(w http.ResponseWriter, r *http.Request, target outbound.
 	if conn := establish(w, r, target); conn != nil {
 		p.relay(conn, upstream)
 	} else if upstream != nil {
-		upstream.Close()
+		upstream.reset()
 	}
 }
 
-// openTunnel connects to a target. It returns nil for one whose requests the HTTP server
-// checks and forwards one by one: a credential's host, and plain HTTP with its Host headers.
-func (p *proxy) openTunnel(target outbound.Pattern) (net.Conn, error) {
-	if p.injectors[target] != nil || target.Port == 80 {
+// servesHTTP reports whether the HTTP server checks and forwards a target's requests one by
+// one: those for a credential's host, and plain HTTP with its Host headers.
+func (p *proxy) servesHTTP(target outbound.Pattern) bool {
+	return p.injectors[target] != nil || target.Port == 80
+}
+
+// openTunnel connects to a target. It returns nil after servesHTTP.
+func (p *proxy) openTunnel(target outbound.Pattern) (*meteredConn, error) {
+	if p.servesHTTP(target) {
 		return nil, nil
 	}
-	return p.dial(p.ctx, "tcp", target.String())
+	return p.dial(p.ctx, p.attempt.Host.Outbound, target.String())
 }
 
 // relay joins the task's connection to what openTunnel returned, and takes over both.
-func (p *proxy) relay(conn *tunnelConn, upstream net.Conn) {
+func (p *proxy) relay(conn *tunnelConn, upstream *meteredConn) {
 	switch {
 	case upstream != nil:
-		defer upstream.Close()
 		p.tunnel(conn, upstream)
 	case p.injectors[conn.target] != nil:
 		p.serve(tls.Server(conn, p.serverTLS))
@@ -77,32 +85,55 @@ func establish(w http.ResponseWriter, r *http.Request, target outbound.Pattern) 
 	return conn
 }
 
-// tunnel copies both ways, passing on half-closes, until both end or one fails.
+// tunnel copies both ways until both end, and passes on half-closes and resets. It closes
+// both connections, each of which must have an ownedConn.
 func (p *proxy) tunnel(conn *tunnelConn, upstream net.Conn) {
-	defer conn.Close()
-	finish := func(to net.Conn, err error) {
-		if err != nil || closeWrite(to) != nil {
-			conn.Close()
-			upstream.Close()
-		}
-	}
+	task, _ := unwrap[*ownedConn](conn)
+	server, _ := unwrap[*ownedConn](upstream)
+	defer task.Close()
+	defer server.Close()
 	var download sync.WaitGroup
+	var downloadErr error
 	download.Go(func() { // at once, because in some protocols the server speaks first
-		_, err := io.CopyBuffer(conn, upstream, make([]byte, downloadBuffer))
-		finish(conn.Conn, err)
+		_, downloadErr = io.CopyBuffer(conn, upstream, make([]byte, downloadBuffer))
+		passOnEnd(task, server, downloadErr)
+		if downloadErr == nil {
+			p.slots.retire(task)
+		}
 	})
 	opening, err := p.readOpening(conn)
 	if err == nil {
 		_, err = io.Copy(upstream, io.MultiReader(opening, conn))
 	}
-	finish(upstream, err)
+	passOnEnd(server, task, err)
+	task.ticket.sent()
 	download.Wait()
+	if err != nil || downloadErr != nil {
+		task.reset()
+		server.reset()
+	}
+}
+
+// passOnEnd acts on the outcome of the copy in one direction.
+func passOnEnd(to, from *ownedConn, err error) {
+	failed, _ := errors.AsType[*net.OpError](err)
+	switch {
+	case err == nil:
+		_ = to.CloseWrite() // if its peer is gone, the other direction finds out
+	case failed != nil && failed.Op == "write" && !isConnected(to):
+		// What its peer sent last may say why it left. The other direction passes that on,
+		// and then the end.
+		_ = from.SetWriteDeadline(time.Now().Add(drainTimeout))
+	default:
+		to.reset()
+		from.reset()
+	}
 }
 
 var errHelloRead = errors.New("the ClientHello has been read")
 
 // readOpening returns the task's first bytes. If they are TLS, as they must be on
-// port 443, they must name the target: one address may serve many hosts.
+// port 443, they must name no host but the target: one address may serve many.
 func (p *proxy) readOpening(conn *tunnelConn) (io.Reader, error) {
 	seen := new(bytes.Buffer)
 	if _, err := io.CopyN(seen, conn, 1); err != nil {
@@ -137,7 +168,7 @@ func startsTLS(conn io.Reader, seen *bytes.Buffer) bool {
 
 func namesTarget(hello *tls.ClientHelloInfo, target outbound.Pattern) bool {
 	name := hello.ServerName // equal lengths rule out non-ASCII case folding
-	return len(name) == len(target.Host) && strings.EqualFold(name, target.Host) || name == "" && target.IsIP()
+	return len(name) == len(target.Host) && strings.EqualFold(name, target.Host) || name == ""
 }
 
 // muteConn lets crypto/tls parse a ClientHello without replying to it.

@@ -1,0 +1,86 @@
+package egress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"holdfast/client"
+	"holdfast/node/internal/outbound"
+)
+
+// pooledDial returns the DialContext of a Transport.
+func (p *proxy) pooledDial(dialer *outbound.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, _, address string) (net.Conn, error) {
+		// A Transport lets dials outlive their requests, which would bypass the connection limit.
+		if request, ok := ctx.Value(requestKey{}).(context.Context); ok {
+			ctx = request
+		}
+		conn, err := p.dial(ctx, dialer, address)
+		if err != nil {
+			return nil, err
+		}
+		return conn, nil
+	}
+}
+
+// dial connects to a destination if it is allowed, and meters the connection.
+func (p *proxy) dial(ctx context.Context, dialer *outbound.Dialer, address string) (*meteredConn, error) {
+	target, err := outbound.ParseTarget(address, 443)
+	if err != nil {
+		return nil, err
+	}
+	granted := p.grants.current().accessTo(target)
+	conn, err := p.dialWith(ctx, dialer, granted, address)
+	if err != nil {
+		return nil, err
+	}
+	var owned *ownedConn
+	owned = p.own(conn, func() {
+		p.upstreams.Add(-1)
+		p.grants.forget(owned)
+	})
+	switch {
+	case p.upstreams.Add(1) > p.maxUpstreams():
+		err = p.meter.deny(address, client.DeniedConnectionLimit) // abandoned TLS handshakes piled up
+	case !p.grants.track(owned, use{target, granted}):
+		err = p.meter.deny(address, client.DeniedHost)
+	default:
+		err = p.meter.add(address, 1, 0, 0)
+	}
+	if err != nil {
+		owned.reset()
+		return nil, err
+	}
+	return &meteredConn{owned, p.meter, address}, nil
+}
+
+// maxUpstreams counts a connection for each slot, as many retired ones, and the idle ones.
+func (p *proxy) maxUpstreams() int64 {
+	return int64(2*p.slots.currentLimit() + p.plain.MaxIdleConns + p.secure.MaxIdleConns + p.forwarder.MaxIdleConns)
+}
+
+func (p *proxy) dialWith(ctx context.Context, dialer *outbound.Dialer, granted access, address string) (net.Conn, error) {
+	whyBlocked := client.DeniedAddress
+	switch granted {
+	case noAccess:
+		return nil, p.meter.deny(address, client.DeniedHost)
+	case publicAccess:
+		dialer, whyBlocked = dialer.PublicOnly(), client.DeniedHost
+	}
+	if p.meter.isCutOff() {
+		p.recheck.Do(p.readLimits) // an admin may have raised the limit
+	}
+	if err := p.meter.add(address, 0, 0, 0); err != nil {
+		return nil, err
+	}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if _, blocked := errors.AsType[*outbound.BlockedError](err); blocked {
+		return nil, p.meter.deny(address, whyBlocked)
+	}
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		return nil, fmt.Errorf("the node cannot resolve %s", lookup.Name) // without its resolver's address
+	}
+	return conn, err
+}
