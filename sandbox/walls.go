@@ -183,22 +183,42 @@ func tryNetwork(p *prover) {
 	p.tried(err != nil || slices.ContainsFunc(list, func(name string) bool { return name != "lo" }), "use the network: %v, %v", list, err)
 }
 
-// interfaces lists the names of all. Netlink, which net.Interfaces asks, is
-// closed to tasks.
+// interfaces lists lo, and the other devices that are up. With a tunnel module such as sit
+// or ipip loaded, every namespace has a device that is down, which no task can change.
+// Netlink, which net.Interfaces asks, is closed to tasks.
 func interfaces() (names []string, err error) {
-	b, err := os.ReadFile("/proc/self/net/dev")
+	b, err := os.ReadFile("/proc/thread-self/net/dev")
 	for l := range strings.Lines(string(b)) {
-		if name, _, ok := strings.Cut(l, ":"); ok { // not the two lines of headings
-			names = append(names, strings.TrimSpace(name))
+		name, _, ok := strings.Cut(strings.TrimSpace(l), ":") // not the two lines of headings
+		if ok && (name == "lo" || !isDown(name)) {
+			names = append(names, name)
 		}
 	}
 	return names, err
+}
+
+// isDown is false for a device whose state is unknown.
+func isDown(device string) bool {
+	request, err := unix.NewIfreq(device)
+	if err != nil {
+		return false
+	}
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(socket)
+	err = unix.IoctlIfreq(socket, unix.SIOCGIFFLAGS, request)
+	return err == nil && request.Uint16()&unix.IFF_UP == 0
 }
 
 func tryReadOnlyRoot(p *prover) {
 	for _, dir := range []string{"/", "/usr", "/etc", "/dev", "/proc/sys"} {
 		var st unix.Statfs_t
 		err := unix.Statfs(dir, &st)
+		if dir == "/usr" && errors.Is(err, fs.ErrNotExist) {
+			continue // Config.Root may have only bin
+		}
 		p.tried(err != nil || st.Flags&unix.ST_RDONLY == 0, "have %s writable (%v)", dir, err)
 	}
 	for _, path := range []string{"/", "/usr", "/usr/bin", "/etc", "/dev", "/proc/sys/kernel", "/etc/passwd", "/bin/sh", "/proof"} {

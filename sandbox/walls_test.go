@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -46,6 +47,32 @@ func TestWallsFailOnTheHost(t *testing.T) {
 				t.Errorf("%s was not reached: %v", target, p.Could)
 			}
 		}
+	}
+}
+
+func TestOnlyADeviceThatIsUpCountsAsANetwork(t *testing.T) {
+	needRoot(t)
+	err := awaitThread(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return err
+		}
+		pair := netlink.NewVeth(netlink.LinkAttrs{Name: "near"})
+		pair.PeerName = "far"
+		if err := netlink.LinkAdd(pair); err != nil {
+			return err
+		}
+		idle, _ := interfaces()
+		if err := netlink.LinkSetUp(pair); err != nil {
+			return err
+		}
+		up, err := interfaces()
+		if !slices.Equal(idle, []string{"lo"}) || !slices.Equal(up, []string{"lo", "near"}) {
+			t.Errorf("listed %v while both are down, and %v once one is up", idle, up)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
