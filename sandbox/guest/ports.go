@@ -52,10 +52,13 @@ func forward(listener *net.TCPListener, to netip.AddrPort) {
 		}
 		go func() {
 			defer conn.Close()
-			if node, err := net.DialTCP("tcp4", nil, net.TCPAddrFromAddrPort(to)); err == nil {
-				defer node.Close()
-				splice(conn, node)
+			node, err := net.DialTCP("tcp4", nil, net.TCPAddrFromAddrPort(to))
+			if err != nil {
+				_ = conn.SetLinger(0) // a clean end would look like an empty response
+				return
 			}
+			defer node.Close()
+			splice(conn, node)
 		}()
 	}
 }

@@ -134,7 +134,8 @@ func readFile(name string, maxBytes int64) (content []byte, err error) {
 func splice(a, b *net.TCPConn) {
 	pass := func(to, from *net.TCPConn) {
 		if _, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from}); err != nil {
-			_ = to.SetLinger(0) // pass a reset on as one
+			_ = to.SetLinger(0)   // pass a reset on as one
+			_ = from.SetLinger(0) // it may be the write that failed
 			to.Close()
 			from.Close()
 		}
