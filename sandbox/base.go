@@ -29,19 +29,13 @@ const roFlags = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATT
 // buildBase assembles the base on a private tmpfs, pivots into it and drops the
 // host's tree.
 func buildBase(c class) (base, error) {
-	b := base{root: c.root}
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+	var b base
+	err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")
+	if err != nil {
 		return b, fmt.Errorf("make mounts private: %w", err)
 	}
-	// Any folder that we do not need does as a mount point; the host does not see it.
-	for _, dir := range []string{"/tmp", "/mnt", "/srv", "/media", "/opt"} {
-		if st, err := os.Lstat(dir); err == nil && st.IsDir() {
-			b.at = dir
-			break
-		}
-	}
-	if b.at == "" {
-		return b, errors.New("build the base: there is neither /tmp nor /mnt, /srv, /media or /opt: make one of them")
+	if b.root, b.at, err = c.places(); err != nil {
+		return b, err
 	}
 	if err := unix.Mount("tmpfs", b.at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "size=32m,nr_inodes=16k,mode=755"); err != nil {
 		return b, fmt.Errorf("mount the base: %w", err)

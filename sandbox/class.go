@@ -1,10 +1,12 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -49,7 +51,8 @@ func (c class) validate() error {
 	}
 	for _, dir := range []string{"usr", "bin"} {
 		if st, err := os.Stat(filepath.Join(c.root, dir)); err == nil && st.IsDir() {
-			return c.open()
+			_, _, err := c.places()
+			return cmp.Or(c.open(), err)
 		}
 	}
 	return fmt.Errorf("sandbox configuration: Root %s has neither usr nor bin: want a directory with the system directories of a distribution", c.root)
@@ -67,4 +70,22 @@ func (c class) open() error {
 		}
 	}
 	return nil
+}
+
+// mountPoints are directories that the launcher does not need. The host does not see its mount.
+var mountPoints = []string{"/tmp", "/mnt", "/srv", "/media", "/opt"}
+
+// places returns the root without links, and a mount point for the base that does not hide it.
+func (c class) places() (root, at string, err error) {
+	if c.root != "" {
+		if root, err = filepath.EvalSymlinks(c.root); err != nil {
+			return "", "", fmt.Errorf("sandbox configuration: Root: %w", err)
+		}
+	}
+	for _, dir := range mountPoints {
+		if st, err := os.Lstat(dir); err == nil && st.IsDir() && !within(root, dir) {
+			return root, dir, nil
+		}
+	}
+	return "", "", fmt.Errorf("the sandbox needs one of the directories %s, without sandbox.root below it: create one", strings.Join(mountPoints, ", "))
 }

@@ -10,7 +10,11 @@ import (
 // rootFolder makes a root with a shell and what it needs.
 func rootFolder(t *testing.T) string {
 	t.Helper()
-	root := diskDir(t)
+	return fillRoot(t, diskDir(t))
+}
+
+func fillRoot(t *testing.T, root string) string {
+	t.Helper()
 	files := []string{"/bin/sh"}
 	for _, p := range []string{"/lib/*/libc.so.6", "/lib64/ld-linux*", "/lib/ld-linux*"} {
 		found, _ := filepath.Glob(p)
@@ -68,5 +72,29 @@ func TestRootFolder(t *testing.T) {
 		if _, err := newRuntime(Config{CgroupParent: newParent(), Root: bad}, 0); err == nil {
 			t.Errorf("%s was taken", bad)
 		}
+	}
+}
+
+// The root is also one without /usr.
+func TestRootBelowTmpPassesTheSelfTest(t *testing.T) {
+	needRoot(t)
+	root, err := os.MkdirTemp("/tmp", "holdfast-root-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(root)
+	if err := os.Chmod(root, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	r, err := newRuntime(Config{CgroupParent: newParent(), Root: fillRoot(t, root)}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if _, err := r.Prove(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if o := runSpec(t, r, shell("echo /bin/*")); o.stdout != "/bin/sh\n" {
+		t.Errorf("%s", o)
 	}
 }

@@ -89,6 +89,8 @@ accepts: ` + strings.Join(sandbox.Weakenable(), ", ") + `.
 			if err := cfg.ValidateUIDs(); err != nil {
 				return usagef("--uid-base, --uid-count: %w", err)
 			}
+			rootFromEnv, _ := a.env("HOLDFAST_SANDBOX_ROOT")
+			cfg.Root = cmp.Or(cfg.Root, rootFromEnv)
 			fromEnv, _ := a.env("HOLDFAST_DATA")
 			dir, err := nearestDirectory(cmp.Or(data, fromEnv, node.Defaults().Data))
 			if err != nil {
@@ -98,6 +100,7 @@ accepts: ` + strings.Join(sandbox.Weakenable(), ", ") + `.
 		},
 	}
 	c.Flags().StringVar(&data, "data", "", "data directory (default $HOLDFAST_DATA or "+node.Defaults().Data+")")
+	c.Flags().StringVar(&cfg.Root, "root", "", "system directories for tasks, as in sandbox.root (default $HOLDFAST_SANDBOX_ROOT)")
 	c.Flags().IntVar(&cfg.UIDBase, "uid-base", 0, "first user ID for tasks, as in sandbox.uid_base")
 	c.Flags().IntVar(&cfg.UIDCount, "uid-count", 0, "number of user IDs for tasks, as in sandbox.uid_count")
 	c.Flags().StringSliceVar(&cfg.AllowMissing, "allow-missing", nil, "features that may be missing (repeatable or comma-separated)")
@@ -128,7 +131,7 @@ func nearestDirectory(dir string) (string, error) {
 func (a *app) examineSandbox(ctx context.Context, cfg node.SandboxConfig, dir string) error {
 	e, err := sandbox.Examine(ctx, sandbox.Config{
 		CgroupParent: fmt.Sprintf("doctor-%d", os.Getpid()), AllowMissing: cfg.AllowMissing, UIDBase: cfg.UIDBase, UIDCount: cfg.UIDCount,
-		TrialDir: dir, GVisor: cfg.GVisor,
+		TrialDir: dir, GVisor: cfg.GVisor, Root: cfg.Root,
 	})
 	if err != nil {
 		return err
