@@ -13,6 +13,12 @@ import (
 // ElectionWait is longer than an election takes if there is a quorum.
 const ElectionWait = 1500 * time.Millisecond
 
+// Refresh is Barrier for a linearizable read.
+func (s *Server) Refresh(ctx context.Context) error {
+	_, err := s.Barrier(ctx, ReadParams{})
+	return err
+}
+
 // AwaitOwnWrite waits until this node can describe a change that has committed.
 func (s *Server) AwaitOwnWrite(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, s.Limits.ReadTimeout)

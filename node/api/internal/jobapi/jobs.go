@@ -4,12 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"fmt"
 	"net/http"
-	"regexp"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -21,8 +17,8 @@ import (
 	"holdfast/node/api/internal/taskapi"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/display"
-	"holdfast/node/internal/images"
 	"holdfast/node/internal/jobs"
+	"holdfast/node/internal/jobs/manager"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
@@ -95,7 +91,7 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 	if p := core.Decode(in.RawBody, &spec); p != nil {
 		return nil, p
 	}
-	plan, err := s.jobPlan(ctx, c, &spec, "body.")
+	plan, err := s.manager.Plan(ctx, c.Caller, &spec, "body.")
 	if err != nil {
 		return nil, err
 	}
@@ -110,12 +106,12 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 		return nil, problem.New(client.CodeConflict, "this Idempotency-Key was used for another job, %s: use a new key", j.ID)
 	}
 	if err == nil {
-		out.Body.Warnings = s.inputCollisions(ctx, plan)
+		out.Body.Warnings = s.manager.InputCollisions(ctx, plan)
 	}
 	return out, err
 }
 
-// changedJob responds with the job c.target once this node has applied a change.
+// changedJob responds with the job c.Target once this node has applied a change.
 func (s *Routes) changedJob(ctx context.Context, c *core.Call, index uint64) (*core.Reply[client.Job], error) {
 	out, err := s.getJob(ctx, c, &jobInput{core.ReadParams{Consistency: "stale", MinIndex: index}, c.Target})
 	if err != nil {
@@ -184,46 +180,8 @@ func (s *Routes) getJob(ctx context.Context, c *core.Call, in *jobInput) (*core.
 	if err != nil {
 		return nil, err
 	}
-	out := s.jobView(j, s.Host.State.RunningBySteps())
-	out.Warnings = s.jobWarnings(&j)
-	for i, step := range out.Steps {
-		if m := indexInReason.FindStringSubmatch(step.Reason); m != nil {
-			index, _ := strconv.Atoi(m[1])
-			if line := s.tasks.LineOf(ctx, c, &j, i, index-1); line != "" {
-				out.Steps[i].Reason = strings.Replace(step.Reason, m[0], fmt.Sprintf("(index %d: %.200q)", index, line), 1)
-			}
-		}
-		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
-			out.Steps[i].Reason = s.specs.WhyQueued(&j.Plan.Steps[i].Template().Shape)
-		}
-	}
-	for i, step := range out.Steps {
-		if step.Tasks.Running > 0 && j.Plan.Steps[i].Template().Image != nil {
-			out.Steps[i].Reason = s.pullOfStep(ctx, c, &j, i)
-			break // each costs a call to another node
-		}
-	}
-	return &core.Reply[client.Job]{Freshness: fresh, Body: out}, nil
+	return &core.Reply[client.Job]{Freshness: fresh, Body: s.manager.Show(ctx, c.Caller, j)}, nil
 }
-
-// pullOfStep describes the pull that a step's first unfinished task waits for, or is "".
-func (s *Routes) pullOfStep(ctx context.Context, c *core.Call, j *fsm.Job, step int) string {
-	if s.Pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) != nil {
-		return ""
-	}
-	for _, t := range fsm.JobTasks(s.Host.State, fsm.StepRef{Job: j.ID, Step: step}, 0) {
-		if t.End != 0 {
-			continue
-		}
-		if v, _ := s.TaskIn(ctx, j.Plan.Namespace, t.ID); v != nil && v.State == fsm.Running {
-			return images.Feature.Of(s.Host).Progress(ctx, v)
-		}
-		break
-	}
-	return ""
-}
-
-var indexInReason = regexp.MustCompile(`\(index (\d+)\)`)
 
 type waitJobInput struct {
 	core.ReadParams
@@ -272,7 +230,7 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 	}
 	list, running, last := client.JobList{Jobs: []client.Job{}}, s.Host.State.RunningBySteps(), ""
 	for j := range fsm.Jobs.Scan(s.Host.State, "", in.Cursor) {
-		if j.Plan.Namespace != c.Namespace || in.State != "" && in.State != jobStateName(j.State) || in.Schedule != "" && in.Schedule != j.Schedule ||
+		if j.Plan.Namespace != c.Namespace || in.State != "" && in.State != manager.StateName(j.State) || in.Schedule != "" && in.Schedule != j.Schedule ||
 			!fsm.NameContains(j.Plan.Name, in.Search) {
 			continue
 		}
@@ -280,7 +238,7 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 			list.Cursor = last
 			break
 		}
-		list.Jobs, last = append(list.Jobs, s.jobView(j, running)), j.ID.Key()
+		list.Jobs, last = append(list.Jobs, s.manager.Summary(j, running)), j.ID.Key()
 	}
 	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, nil
 }
@@ -301,7 +259,7 @@ func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInp
 	if err != nil {
 		return nil, err
 	}
-	seesOutput := s.Pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) == nil
+	seesOutput := jobs.SeesTasks(s.Host, c.Caller, &j)
 	out := &core.Reply[client.JobTaskList]{Freshness: fresh, Body: client.JobTaskList{Tasks: []client.JobTask{}}}
 	if in.Outputs {
 		if out.Body.Ticket, err = s.storage.JobTicket(ctx, c, &j, in.Ticket); err != nil {
@@ -378,69 +336,6 @@ func wholeStdout(v *fsm.TaskView) *string {
 		return new(string(r.Tail))
 	}
 	return nil
-}
-
-func jobStateName(state fsm.TaskState) string {
-	if state == fsm.Queued {
-		return "waiting"
-	}
-	return state.String()
-}
-
-func (s *Routes) unmetNeeds(j *fsm.Job, step int) (list []client.UnmetNeed) {
-	for _, unmet := range s.Host.State.UnmetNeeds(j, step) {
-		var need client.UnmetNeed
-		need.Kind, need.Name = j.Plan.NeedName(unmet.Need)
-		if unmet.State != 0 {
-			need.State = unmet.State.String()
-		}
-		list = append(list, need)
-	}
-	return list
-}
-
-func (s *Routes) jobView(j fsm.Job, running map[fsm.StepRef]int) client.Job {
-	out := client.Job{
-		ID: j.ID.String(), Name: j.Plan.Name, Namespace: j.Plan.Namespace, Owner: j.Owner, State: jobStateName(j.State),
-		Schedule: j.Schedule, ScheduledAt: display.OptionalTime(j.ScheduledAt), SubmittedAt: display.Time(j.SubmittedAt), FinishedAt: display.OptionalTime(j.FinishedAt),
-	}
-	names := func(needs []fsm.Need) (list []string) {
-		for _, n := range needs {
-			_, name := j.Plan.NeedName(n)
-			list = append(list, name)
-		}
-		return list
-	}
-	for i, p := range j.Steps {
-		plan, ref := &j.Plan.Steps[i], fsm.StepRef{Job: j.ID, Step: i}
-		step := client.JobStep{Name: plan.Name, State: jobStateName(p.State), Reason: p.Reason, Needs: names(plan.Needs), Array: len(plan.Array) > 0}
-		spec := plan.Template()
-		step.HasOutputs = len(spec.Outputs) > 0
-		step.UnmetNeeds = s.unmetNeeds(&j, i)
-		step.Priority = int(spec.Shape.Priority)
-		step.Timeout = client.Duration(spec.Shape.RunTimeout)
-		step.MaxParallel = plan.MaxParallel
-		switch {
-		case p.State == fsm.Queued && len(p.Waits) > 0:
-			step.Reason = "it needs " + strings.Join(names(p.Waits), ", ")
-		case p.State == fsm.Queued && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
-			step.Reason = "each task needs the one of its index in " + strings.Join(step.Needs, ", ")
-		case p.State == fsm.Queued:
-			step.Reason = "it waits for space in the queue"
-		case !step.Array && p.Next > 0:
-			step.Task = fsm.FindJobTask(s.Host.State, ref, 0).ID.String()
-		}
-		for _, n := range []*client.JobCounts{&step.Tasks, &out.Tasks} {
-			n.Total += plan.Size()
-			n.Running += min(running[ref], p.Active)
-			n.Succeeded += p.Succeeded
-			n.Failed += p.Failed
-			n.Cancelled += p.Cancelled
-			n.Pending = n.Total - n.Running - n.Finished()
-		}
-		out.Steps = append(out.Steps, step)
-	}
-	return out
 }
 
 // showAttempt adds where a job's task ran and what it used.

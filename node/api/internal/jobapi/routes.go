@@ -5,20 +5,22 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
 	"holdfast/node/api/internal/taskapi"
+	"holdfast/node/internal/jobs/manager"
 	"holdfast/node/internal/taskspec"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
 	*core.Server
-	specs   *taskspec.Admitter
+	manager *manager.Manager
 	tasks   *taskapi.Routes    // for logs
 	storage *storageapi.Routes // for outputs
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, specs *taskspec.Admitter, tasks *taskapi.Routes, storage *storageapi.Routes) {
-	s := &Routes{Server: server, specs: specs, tasks: tasks, storage: storage}
+	s := &Routes{Server: server, tasks: tasks, storage: storage}
+	s.manager = &manager.Manager{Host: s.Host, Specs: specs, Refresh: s.Refresh, FindTask: s.TaskIn}
 	s.registerJobs()
 	s.registerJobFiles()
 	s.registerRerun()

@@ -3,13 +3,10 @@ package jobapi
 import (
 	"context"
 	"net/http"
-	"slices"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/problem"
-	"holdfast/node/internal/taskspec"
 )
 
 func (s *Routes) registerUpdate() {
@@ -29,56 +26,13 @@ func (s *Routes) updateJob(ctx context.Context, c *core.Call, in *jobBodyInput) 
 	if err != nil {
 		return nil, err
 	}
-	cmd, p := updateCommand(&j, &req)
-	if p != nil {
-		return nil, p
-	}
-	var updated []fsm.StepPlan
-	cmd.Steps = slices.DeleteFunc(cmd.Steps, func(i int) bool { return j.Steps[i].State.Terminal() })
-	for _, i := range cmd.Steps {
-		step := j.Plan.Steps[i]
-		spec := step.Template()
-		cmd.Change(spec)
-		sub, p := taskspec.Encode(spec)
-		if p != nil {
-			return nil, p
-		}
-		step.Spec = sub.Spec
-		updated = append(updated, step)
-	}
-	if p := s.readmitSteps(c, &j, updated); p != nil {
-		return nil, p
+	cmd, err := s.manager.PlanUpdate(c.Caller, &j, &req)
+	if err != nil {
+		return nil, err
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdUpdateJob, in.Key, cmd)
 	if err != nil {
 		return nil, err
 	}
 	return s.changedJob(ctx, c, index)
-}
-
-func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.Error) {
-	f := &problem.Faults{Prefix: "body."}
-	cmd := &fsm.UpdateJob{ID: j.ID, RunTimeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration), MaxParallel: req.MaxParallel}
-	if req.Priority != nil {
-		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
-	}
-	hasArray := false
-	for i, step := range j.Plan.Steps {
-		if req.Step == "" || req.Step == step.Name {
-			cmd.Steps = append(cmd.Steps, i)
-			hasArray = hasArray || len(step.Array) > 0
-		}
-	}
-	if req.MaxParallel != nil {
-		f.Within("max_parallel", int64(*req.MaxParallel), 0, fsm.MaxJobTasks)
-	}
-	switch {
-	case len(cmd.Steps) == 0:
-		return nil, unknownStep(j, req.Step)
-	case *req == client.JobUpdate{Step: req.Step}:
-		return nil, problem.InvalidAt("body", "give timeout, priority or max_parallel")
-	case req.MaxParallel != nil && !hasArray:
-		f.Add("max_parallel", "applies only to an array")
-	}
-	return cmd, f.Problem()
 }

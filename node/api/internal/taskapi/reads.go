@@ -16,7 +16,6 @@ import (
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/jobs"
-	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workdir"
@@ -147,18 +146,10 @@ func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*ta
 	}
 }
 
-// LineOf returns an element's line, if the caller may see the job's tasks.
-func (s *Routes) LineOf(ctx context.Context, c *core.Call, j *fsm.Job, step, position int) string {
-	if s.Pipe.Check(c.Caller, "get-task", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) != nil {
-		return ""
-	}
-	return jobs.Line(ctx, s.Host, j.Plan.Namespace, &j.Plan.Steps[step], position)
-}
-
 // showLine adds to a job's task its line.
 func (s *Routes) showLine(ctx context.Context, c *core.Call, v *fsm.TaskView, t *client.Task) {
 	if j, ok := fsm.Jobs.Get(s.Host.State, v.Shape.Step.Job.Key()); ok && t.ArrayIndex != nil && v.Shape.Step.Step < len(j.Steps) {
-		t.ArrayLine = s.LineOf(ctx, c, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
+		t.ArrayLine = jobs.VisibleLine(ctx, s.Host, c.Caller, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
 	}
 }
 

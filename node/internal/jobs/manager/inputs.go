@@ -1,4 +1,4 @@
-package jobapi
+package manager
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 	"holdfast/fsm"
 )
 
-// inputCollisions finds steps that would get the same path from two tasks, or from a
+// InputCollisions finds steps that would get the same path from two tasks, or from a
 // task and an uploaded file. It cannot refuse them, because an output that does not
 // end in a slash may still be a directory, and directories are merged.
-func (s *Routes) inputCollisions(ctx context.Context, plan *fsm.JobPlan) (warnings []string) {
+func (m *Manager) InputCollisions(ctx context.Context, plan *fsm.JobPlan) (warnings []string) {
 	outputs := map[fsm.TaskID][]string{}
 	for i := range plan.Steps {
 		step, writers, warned := &plan.Steps[i], map[string]string{}, false
@@ -40,14 +40,14 @@ func (s *Routes) inputCollisions(ctx context.Context, plan *fsm.JobPlan) (warnin
 		}
 		for _, in := range inputs {
 			if _, known := outputs[in.Task]; !known && in.Task != 0 {
-				outputs[in.Task] = s.declaredOutputs(ctx, plan.Namespace, in.Task)
+				outputs[in.Task] = m.declaredOutputs(ctx, plan.Namespace, in.Task)
 			}
 			write(in.Task.String(), in.Name, outputs[in.Task]...)
 		}
 		for n, ref := range step.Sources {
 			steps, dir := plan.Steps, ""
 			if ref.Job != 0 {
-				other, _ := fsm.Jobs.Get(s.Host.State, ref.Job.Key())
+				other, _ := fsm.Jobs.Get(m.Host.State, ref.Job.Key())
 				steps = other.Plan.Steps
 			}
 			if ref.Step >= len(steps) {
@@ -70,9 +70,9 @@ func needsEach(step *fsm.StepPlan, source fsm.StepRef) bool {
 }
 
 // declaredOutputs returns nothing for a task that cannot be read.
-func (s *Routes) declaredOutputs(ctx context.Context, namespace string, id fsm.TaskID) []string {
+func (m *Manager) declaredOutputs(ctx context.Context, namespace string, id fsm.TaskID) []string {
 	var spec fsm.Spec
-	if t, _ := s.TaskIn(ctx, namespace, id); t == nil || fsm.Unmarshal(t.SpecBytes, &spec) != nil {
+	if t, _ := m.FindTask(ctx, namespace, id); t == nil || fsm.Unmarshal(t.SpecBytes, &spec) != nil {
 		return nil
 	}
 	return spec.Outputs

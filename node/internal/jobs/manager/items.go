@@ -1,4 +1,4 @@
-package jobapi
+package manager
 
 import (
 	"context"
@@ -44,11 +44,11 @@ func linesFromItems(step *client.StepSpec, f *problem.Faults) {
 }
 
 // planItems checks and stores a step's items, and adds them to its spec.
-func (s *Routes) planItems(ctx context.Context, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
+func (m *Manager) planItems(ctx context.Context, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
 	if !slices.ContainsFunc(step.Items, func(item client.Item) bool { return len(item.Values)+len(item.Inputs) > 0 }) {
 		return nil
 	}
-	if p := problem.FromResult(s.Host.State.RequireLevel(itemsLevel, "an array with values or inputs for each item")); p != nil {
+	if p := problem.FromResult(m.Host.State.RequireLevel(itemsLevel, "an array with values or inputs for each item")); p != nil {
 		return p
 	}
 	spec := plan.Template()
@@ -63,16 +63,16 @@ func (s *Routes) planItems(ctx context.Context, step *client.StepSpec, plan *fsm
 	if p := f.Problem(); p != nil {
 		return p
 	}
-	needSharing, p := s.tallyItems(spec, items, prefix)
+	needSharing, p := m.tallyItems(spec, items, prefix)
 	if p != nil {
 		return p
 	}
 	var err error
-	if spec.Items, err = jobs.StoreItems(ctx, s.Host, fsm.NamespaceName(spec.Shape.Namespace), items); err != nil {
+	if spec.Items, err = jobs.StoreItems(ctx, m.Host, fsm.NamespaceName(spec.Shape.Namespace), items); err != nil {
 		return err
 	}
 	spec.Items.NeedSharing = needSharing
-	if p := taskspec.DeriveNeeds(s.specs, "", spec, prefix); p != nil {
+	if p := taskspec.DeriveNeeds(m.Specs, "", spec, prefix); p != nil {
 		return p
 	}
 	sub, p := taskspec.Encode(spec)
@@ -92,7 +92,7 @@ func convertItem(item client.Item, spec *fsm.Spec, at string, f *problem.Faults)
 	}
 	var own []fsm.Input
 	for i, in := range item.Inputs {
-		at := fmt.Sprintf("%s.inputs[%d]", at, i)
+		at := fmt.Sprintf("%m.inputs[%d]", at, i)
 		input := taskspec.ConvertInput(in, at, f)
 		if input.Task != 0 {
 			f.Add(at+".task", "an item cannot take a task's outputs: use after_each with inputs_from")
@@ -132,8 +132,8 @@ func checkItemValues(values map[string]string, at string, f *problem.Faults) {
 }
 
 // tallyItems refuses an item whose inputs are missing, or do not fit beside the step's.
-func (s *Routes) tallyItems(spec *fsm.Spec, items []jobs.Item, prefix string) (needSharing bool, p *problem.Error) {
-	common, p := s.specs.TallyInputs(spec, prefix)
+func (m *Manager) tallyItems(spec *fsm.Spec, items []jobs.Item, prefix string) (needSharing bool, p *problem.Error) {
+	common, p := m.Specs.TallyInputs(spec, prefix)
 	if p != nil {
 		return false, p
 	}
@@ -141,7 +141,7 @@ func (s *Routes) tallyItems(spec *fsm.Spec, items []jobs.Item, prefix string) (n
 	for i, item := range items {
 		tally := common
 		for n, in := range item.Inputs {
-			if p := s.specs.CountBlob(namespace, in.Blob, fmt.Sprintf("%sitems[%d].inputs[%d]", prefix, i, n), tally.Add); p != nil {
+			if p := m.Specs.CountBlob(namespace, in.Blob, fmt.Sprintf("%sitems[%d].inputs[%d]", prefix, i, n), tally.Add); p != nil {
 				return false, p
 			}
 		}

@@ -1,4 +1,4 @@
-package jobapi
+package manager
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"holdfast/client/blob"
 	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
-	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -28,15 +27,15 @@ var (
 	taskOrJobID = regexp.MustCompile(`^[tj][0-9]+$`)
 )
 
-// jobPlan checks a job as submission checks a task, and stores its arrays' lines.
-func (s *Routes) jobPlan(ctx context.Context, c *core.Call, spec *client.JobSpec, prefix string) (*fsm.JobPlan, error) {
-	if err := s.Pipe.Check(c.Caller, "submit-task", pipeline.Resource{}); err != nil {
+// Plan checks a job as submission checks a task, and stores its arrays' lines.
+func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.JobSpec, prefix string) (*fsm.JobPlan, error) {
+	if err := m.Host.Pipeline.Check(c, "submit-task", pipeline.Resource{}); err != nil {
 		return nil, err
 	}
-	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil { // it may need what was just submitted
+	if err := m.Refresh(ctx); err != nil { // it may need what was just submitted
 		return nil, err
 	}
-	if p := problem.FromResult(s.Host.State.RequireLevel(fsm.Jobs.Level, "a job")); p != nil {
+	if p := problem.FromResult(m.Host.State.RequireLevel(fsm.Jobs.Level, "a job")); p != nil {
 		return nil, p
 	}
 	plan := &fsm.JobPlan{Name: spec.Name, Namespace: c.Namespace, Steps: make([]fsm.StepPlan, len(spec.Steps))}
@@ -50,13 +49,13 @@ func (s *Routes) jobPlan(ctx context.Context, c *core.Call, spec *client.JobSpec
 		f.Prefix = fmt.Sprintf("%ssteps[%d].", prefix, i)
 		plan.Steps[i].Name = checkStepName(spec, i, f)
 		planArray(&spec.Steps[i], &plan.Steps[i], f)
-		s.planNeeds(ctx, c, spec, &spec.Steps[i], &plan.Steps[i], f)
+		m.planNeeds(ctx, c, spec, &spec.Steps[i], &plan.Steps[i], f)
 	}
 	if p := f.Problem(); p != nil {
 		return nil, p
 	}
 	for i, task := range spec.TaskSpecs() {
-		sub, p := s.specs.Submission(c.Caller, task, fmt.Sprintf("%ssteps[%d].", prefix, i))
+		sub, p := m.Specs.Submission(c, task, fmt.Sprintf("%ssteps[%d].", prefix, i))
 		if p != nil {
 			return nil, p
 		}
@@ -68,10 +67,10 @@ func (s *Routes) jobPlan(ctx context.Context, c *core.Call, spec *client.JobSpec
 	}
 	for i, step := range spec.Steps {
 		if err == nil && len(step.Lines) > 0 {
-			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, s.Host, c.Namespace, step.Lines)
+			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, m.Host, c.Namespace, step.Lines)
 		}
 		if err == nil {
-			err = s.planItems(ctx, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
+			err = m.planItems(ctx, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
 		}
 	}
 	return plan, err
@@ -128,7 +127,7 @@ func planArray(step *client.StepSpec, plan *fsm.StepPlan, f *problem.Faults) {
 }
 
 // planNeeds resolves a step's dependencies. A step's name hides an equal ID.
-func (s *Routes) planNeeds(ctx context.Context, c *core.Call, job *client.JobSpec, step *client.StepSpec, plan *fsm.StepPlan, f *problem.Faults) {
+func (m *Manager) planNeeds(ctx context.Context, c *pipeline.Caller, job *client.JobSpec, step *client.StepSpec, plan *fsm.StepPlan, f *problem.Faults) {
 	for i, name := range slices.Concat(step.InputsFrom, step.Needs, step.AfterAny, step.AfterEach) {
 		at, wantsOutputs := "needs", i < len(step.InputsFrom)
 		dir := ""
@@ -145,8 +144,8 @@ func (s *Routes) planNeeds(ctx context.Context, c *core.Call, job *client.JobSpe
 		case slices.Contains(step.AfterAny, name):
 			at = "after_any"
 		}
-		d, ok, err := s.findDependency(ctx, c, job, name)
-		if d.need.Any = slices.Contains(step.AfterAny, name); ok && slices.Contains(step.AfterEach, name) && !s.matchEach(job, plan, &d) {
+		d, ok, err := m.findDependency(ctx, c, job, name)
+		if d.need.Any = slices.Contains(step.AfterAny, name); ok && slices.Contains(step.AfterEach, name) && !m.matchEach(job, plan, &d) {
 			f.Add("after_each", "%.70s must be or end in an array with the same indexes as this one, and cannot also be in after_any", name)
 		}
 		switch {
@@ -173,7 +172,7 @@ func (s *Routes) planNeeds(ctx context.Context, c *core.Call, job *client.JobSpe
 		}
 	}
 	checkSourceOutputs(job, plan, f)
-	s.checkArraySources(plan, f)
+	m.checkArraySources(plan, f)
 	inWorkDir := func(target string) bool { return strings.HasPrefix(target+"/", workdir.Path+"/") }
 	if len(plan.Sources) > 0 && (step.Scratch != nil && inWorkDir(step.Scratch.Target) ||
 		slices.ContainsFunc(step.Mounts, func(m client.Mount) bool { return inWorkDir(m.Target) || m.Target == "" && inWorkDir(m.Source) })) {
@@ -203,14 +202,14 @@ func checkSourceOutputs(job *client.JobSpec, plan *fsm.StepPlan, f *problem.Faul
 }
 
 // checkArraySources refuses arrays of other jobs that would write the same STEP/INDEX/FILE.
-func (s *Routes) checkArraySources(plan *fsm.StepPlan, f *problem.Faults) {
+func (m *Manager) checkArraySources(plan *fsm.StepPlan, f *problem.Faults) {
 	type writer struct {
 		job  fsm.JobID
 		step *fsm.StepPlan
 	}
 	writers := map[string][]writer{}
 	for i, ref := range plan.Sources {
-		j, ok := fsm.Jobs.Get(s.Host.State, ref.Job.Key())
+		j, ok := fsm.Jobs.Get(m.Host.State, ref.Job.Key())
 		if !ok || len(j.Plan.Steps[ref.Step].Array) == 0 || i < len(plan.SourceDirs) && plan.SourceDirs[i] != "" {
 			continue
 		}
@@ -238,9 +237,9 @@ func shareIndex(a, b *fsm.StepPlan) bool {
 }
 
 // matchEach makes a dependency index by index, if it has an array like the step's.
-func (s *Routes) matchEach(job *client.JobSpec, plan *fsm.StepPlan, d *dependency) bool {
+func (m *Manager) matchEach(job *client.JobSpec, plan *fsm.StepPlan, d *dependency) bool {
 	var source fsm.StepPlan
-	if other, ok := fsm.Jobs.Get(s.Host.State, d.need.Job.Key()); ok {
+	if other, ok := fsm.Jobs.Get(m.Host.State, d.need.Job.Key()); ok {
 		d.need.Step = len(other.Steps) - 1
 		source = other.Plan.Steps[d.need.Step]
 		d.sources = slices.DeleteFunc(d.sources, func(ref fsm.StepRef) bool { return ref.Step != d.need.Step })
@@ -258,7 +257,7 @@ type dependency struct {
 	sources []fsm.StepRef
 }
 
-func (s *Routes) findDependency(ctx context.Context, c *core.Call, job *client.JobSpec, name string) (d dependency, ok bool, err error) {
+func (m *Manager) findDependency(ctx context.Context, c *pipeline.Caller, job *client.JobSpec, name string) (d dependency, ok bool, err error) {
 	if i := stepNamed(job, name); i >= 0 && name != "" {
 		if d.need.Step = i; len(job.Steps[i].Outputs) > 0 {
 			d.sources = []fsm.StepRef{{Step: i}}
@@ -266,7 +265,7 @@ func (s *Routes) findDependency(ctx context.Context, c *core.Call, job *client.J
 		return d, true, nil
 	}
 	d.need.Task, _ = fsm.ParseTaskID(name)
-	if t, err := s.TaskIn(ctx, c.Namespace, d.need.Task); err != nil {
+	if t, err := m.FindTask(ctx, c.Namespace, d.need.Task); err != nil {
 		return d, false, err
 	} else if t != nil {
 		var spec fsm.Spec
@@ -276,7 +275,7 @@ func (s *Routes) findDependency(ctx context.Context, c *core.Call, job *client.J
 		return d, true, nil
 	}
 	d.need.Job, _ = fsm.ParseJobID(name)
-	other, _ := fsm.Jobs.Get(s.Host.State, d.need.Job.Key())
+	other, _ := fsm.Jobs.Get(m.Host.State, d.need.Job.Key())
 	for i, step := range other.Plan.Steps {
 		consumed := slices.ContainsFunc(other.Plan.Steps, func(s fsm.StepPlan) bool { return slices.Contains(s.Sources, fsm.StepRef{Step: i}) })
 		if !consumed && len(step.Template().Outputs) > 0 {
@@ -286,14 +285,14 @@ func (s *Routes) findDependency(ctx context.Context, c *core.Call, job *client.J
 	return d, other.Plan.Namespace == c.Namespace, nil
 }
 
-// readmit checks stored steps against the roles, policy and state of this moment.
+// Readmit checks stored steps against the roles, policy and state of this moment.
 // The caller must be resolved for the steps' namespace.
-func (s *Routes) readmit(c *pipeline.Caller, steps []fsm.StepPlan) *problem.Error {
-	if err := s.Pipe.Check(c, "submit-task", pipeline.Resource{}); err != nil {
+func (m *Manager) Readmit(c *pipeline.Caller, steps []fsm.StepPlan) *problem.Error {
+	if err := m.Host.Pipeline.Check(c, "submit-task", pipeline.Resource{}); err != nil {
 		return problem.From(err)
 	}
 	for _, step := range steps {
-		if p := s.specs.Admit(c.Principal, c.PolicyRole(), step.Template(), "steps."+step.Name+"."); p != nil {
+		if p := m.Specs.Admit(c.Principal, c.PolicyRole(), step.Template(), "steps."+step.Name+"."); p != nil {
 			return p
 		}
 	}

@@ -1,0 +1,24 @@
+// Package manager decides about the requests for jobs and schedules: it turns them into
+// commands, or refuses them, and shows jobs to a caller. The API finds and authorizes the
+// job, and proposes the command.
+//
+// It starts no goroutines and has no locks.
+package manager
+
+import (
+	"context"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/feature"
+	"holdfast/node/internal/taskspec"
+)
+
+// Manager is one server's. All fields are required.
+type Manager struct {
+	Host  *feature.Host
+	Specs *taskspec.Admitter
+	// Refresh waits until the state has every acknowledged write.
+	Refresh func(context.Context) error
+	// FindTask returns a namespace's task from the state or the archive, or nil.
+	FindTask func(ctx context.Context, namespace string, id fsm.TaskID) (*fsm.TaskView, error)
+}

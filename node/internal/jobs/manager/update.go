@@ -1,0 +1,63 @@
+package manager
+
+import (
+	"slices"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
+)
+
+// PlanUpdate checks a change of an unfinished job, and returns its command.
+func (m *Manager) PlanUpdate(c *pipeline.Caller, j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, error) {
+	cmd, p := updateCommand(j, req)
+	if p != nil {
+		return nil, p
+	}
+	var updated []fsm.StepPlan
+	cmd.Steps = slices.DeleteFunc(cmd.Steps, func(i int) bool { return j.Steps[i].State.Terminal() })
+	for _, i := range cmd.Steps {
+		step := j.Plan.Steps[i]
+		spec := step.Template()
+		cmd.Change(spec)
+		sub, p := taskspec.Encode(spec)
+		if p != nil {
+			return nil, p
+		}
+		step.Spec = sub.Spec
+		updated = append(updated, step)
+	}
+	if p := m.readmitSteps(c, j, updated); p != nil {
+		return nil, p
+	}
+	return cmd, nil
+}
+
+func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.Error) {
+	f := &problem.Faults{Prefix: "body."}
+	cmd := &fsm.UpdateJob{ID: j.ID, RunTimeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration), MaxParallel: req.MaxParallel}
+	if req.Priority != nil {
+		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
+	}
+	hasArray := false
+	for i, step := range j.Plan.Steps {
+		if req.Step == "" || req.Step == step.Name {
+			cmd.Steps = append(cmd.Steps, i)
+			hasArray = hasArray || len(step.Array) > 0
+		}
+	}
+	if req.MaxParallel != nil {
+		f.Within("max_parallel", int64(*req.MaxParallel), 0, fsm.MaxJobTasks)
+	}
+	switch {
+	case len(cmd.Steps) == 0:
+		return nil, unknownStep(j, req.Step)
+	case *req == client.JobUpdate{Step: req.Step}:
+		return nil, problem.InvalidAt("body", "give timeout, priority or max_parallel")
+	case req.MaxParallel != nil && !hasArray:
+		f.Add("max_parallel", "applies only to an array")
+	}
+	return cmd, f.Problem()
+}
