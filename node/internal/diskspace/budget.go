@@ -40,6 +40,7 @@ type Budget struct {
 	reserving sync.Mutex   // from checking for free space to taking it
 	reserved  atomic.Int64 // by the working directories of running attempts
 	unwritten atomic.Int64
+	promises  sync.Map // of *promise
 }
 
 // New returns the budget of the file system that holds dir.
@@ -75,13 +76,14 @@ type space struct {
 }
 
 func (b *Budget) look() (s space, ok bool) {
+	promised := b.promised() // first, so that no write in between is missed
 	var fs unix.Statfs_t
 	if unix.Statfs(b.dir, &fs) != nil || fs.Blocks == 0 {
 		return s, false // a write will tell
 	}
 	s.total = int64(fs.Blocks) * fs.Bsize
 	s.margin = min(s.total/marginShare, maxMarginBytes)
-	s.free = int64(fs.Bavail)*fs.Bsize - storage.LogSpace(s.total) - b.unwritten.Load()
+	s.free = int64(fs.Bavail)*fs.Bsize - storage.LogSpace(s.total) - b.unwritten.Load() - promised
 	return s, true
 }
 
@@ -155,6 +157,34 @@ func (b *Budget) Reserve(n int64, create func() error) (release func(), err erro
 	}
 	b.reserved.Add(n)
 	return sync.OnceFunc(func() { b.reserved.Add(-n) }), nil
+}
+
+// promise is space that is set aside for a writer.
+type promise struct {
+	bytes   int64
+	written func() int64
+}
+
+// Promise sets n bytes aside for a writer that cannot allocate them in advance, or returns
+// a *FullError. written says how many it has taken so far. Call release when it is done.
+func (b *Budget) Promise(n int64, written func() int64) (release func(), err error) {
+	b.reserving.Lock()
+	defer b.reserving.Unlock()
+	if err := b.take(n, true); err != nil {
+		return nil, err
+	}
+	p := &promise{n, written}
+	b.promises.Store(p, nil)
+	return func() { b.promises.Delete(p) }, nil
+}
+
+// promised returns what has been set aside and not yet written.
+func (b *Budget) promised() (bytes int64) {
+	for key := range b.promises.Range {
+		p := key.(*promise)
+		bytes += max(0, p.bytes-p.written())
+	}
+	return bytes
 }
 
 // Refused signals that a request was refused, and so that Measure may have news.
