@@ -147,6 +147,11 @@ func (w *Worker) LeaderChanged() {
 // error. Tell the cluster first (fsm.DrainNode), otherwise it goes on
 // assigning what is turned down here.
 func (w *Worker) Drain(ctx context.Context, grace time.Duration) error {
+	return w.DrainExcept(ctx, grace, func(*fsm.Spec) bool { return false })
+}
+
+// DrainExcept is Drain, but leaves it to the caller to end the attempts that spare selects.
+func (w *Worker) DrainExcept(ctx context.Context, grace time.Duration, spare func(*fsm.Spec) bool) error {
 	w.mu.Lock()
 	w.draining = true
 	for _, a := range w.queue {
@@ -160,7 +165,9 @@ func (w *Worker) Drain(ctx context.Context, grace time.Duration) error {
 	if w.await(graced, func() bool { return len(w.live) == 0 }) != nil {
 		w.mu.Lock()
 		for _, a := range w.live {
-			a.end(fsm.EndShutdown, true)
+			if !spare(a.spec) {
+				a.end(fsm.EndShutdown, true)
+			}
 		}
 		w.mu.Unlock()
 	}
