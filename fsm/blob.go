@@ -108,7 +108,9 @@ func BlobUsage(r Reader, namespace string) int64 {
 }
 
 func chargeBlobs(tx *Tx, namespace string, n int64) {
-	tx.chargeStored(namespace, n)
+	if namespace != ClusterBlobs { // the usage report is about tenants
+		tx.chargeStored(namespace, n)
+	}
 	if n += BlobUsage(tx, namespace); n == 0 {
 		blobUsages.Delete(tx, namespace)
 	} else {
@@ -158,6 +160,9 @@ func (c *PutBlob) validate() error {
 }
 
 func (c *PutBlob) featureLevel() uint32 {
+	if c.Blob.Namespace == ClusterBlobs {
+		return MemoryLevel
+	}
 	if c.Blob.Small {
 		return 3
 	}
@@ -191,6 +196,9 @@ var CmdPutBlob = DefineCommand(121, "put_blob", 2, func(tx *Tx, c *PutBlob) Resu
 	}
 	b.UsedAt = tx.Now()
 	Blobs.Put(tx, b)
+	if b.Namespace == ClusterBlobs {
+		return Result{}
+	}
 	return tx.RequireNamespace(b.Namespace)
 })
 
@@ -204,24 +212,28 @@ type SweepBlobs struct {
 // CmdSweepBlobs applies a SweepBlobs.
 var CmdSweepBlobs = DefineCommand(122, "sweep_blobs", 2, func(tx *Tx, c *SweepBlobs) Result {
 	for _, key := range c.Touch {
-		if b, ok := Blobs.Get(tx, key); ok {
-			b.UsedAt = tx.Now()
-			Blobs.Put(tx, b)
-		}
+		touchBlob(tx, key)
 	}
 	for _, key := range c.Delete {
 		if b, ok := Blobs.Get(tx, key); ok && b.UsedAt < c.Before {
-			Blobs.Delete(tx, key)
+			deleteBlob(tx, b)
 			chargeBlobs(tx, b.Namespace, -b.Charge())
 		}
 	}
 	return Result{}
 })
 
+func touchBlob(tx *Tx, key string) {
+	if b, ok := Blobs.Get(tx, key); ok {
+		b.UsedAt = tx.Now()
+		Blobs.Put(tx, b)
+	}
+}
+
 // dropBlobs deletes the files of a namespace.
 func dropBlobs(tx *Tx, namespace string) {
 	for b := range Blobs.Scan(tx, namespace+"/", "") {
-		Blobs.Delete(tx, b.Key())
+		deleteBlob(tx, b)
 	}
 	for f := range StoredFiles.Scan(tx, namespace+"/", "") {
 		StoredFiles.Delete(tx, f.Key())

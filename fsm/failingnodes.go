@@ -89,8 +89,11 @@ func (s *State) NodesToAvoid(id TaskID, now int64) []NodeID {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	t := s.m.tasks.get(id)
-	if t == nil || !t.ready || t.shape.BurstCPUMillis != 0 { // a workspace follows its files
+	if t == nil || !t.ready {
 		return nil
+	}
+	if t.shape.BurstCPUMillis != 0 {
+		return s.m.nodesThatFailedToRestore(t, now) // otherwise a workspace follows its files
 	}
 	var failedOn []NodeID
 	if t.failures > 0 && t.result != nil && t.result.Reason != EndLost && t.result.Reason != EndShutdown {

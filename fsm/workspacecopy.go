@@ -73,6 +73,7 @@ type RecordWorkspaceSave struct {
 
 	Memory      string `cbor:"90,keyasint,omitempty"` // an image of the same instant as Blob
 	MemoryError string `cbor:"91,keyasint,omitempty"` // why a final save has none
+	Agent       string `cbor:"92,keyasint,omitempty"` // the AgentProgram that Memory needs
 }
 
 func (c *RecordWorkspaceSave) validate() error {
@@ -80,7 +81,7 @@ func (c *RecordWorkspaceSave) validate() error {
 }
 
 func (c *RecordWorkspaceSave) featureLevel() uint32 {
-	return levelIf(c.Memory != "" || c.MemoryError != "", RuntimeLevel)
+	return max(levelIf(c.Memory != "" || c.MemoryError != "", RuntimeLevel), levelIf(c.Agent != "", MemoryLevel))
 }
 
 func (c *RecordWorkspaceSave) failed() bool { return c.Blob == "" && c.Error != "" }
@@ -90,6 +91,9 @@ var CmdRecordWorkspaceSave = DefineCommand(170, "record_workspace_save", Workspa
 	w, r := c.By.find(tx)
 	if r.Code != OK {
 		return r
+	}
+	if c.Memory != "" && !c.failed() {
+		nameAgent(tx, MemoryImage{Namespace: w.Namespace, Blob: c.Memory, Agent: c.Agent})
 	}
 	return recordSave(tx, w, w.saved(c, tx.Now()), c.failed())
 })

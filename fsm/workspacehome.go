@@ -68,10 +68,7 @@ func (r WorkspaceRecord) placement(fitsAtHome bool) placement {
 // homeFor corrects the scheduler's choice for a durable workspace, which belongs on
 // the node that has its files. It returns nil if the workspace must wait.
 func (m *machine) homeFor(t *task, planned *node) (n *node, fits bool) {
-	var name string
-	_ = Unmarshal(specField(t.spec, specKeyWorkspace), &name) // without a name there is no row
-	w, _ := m.findWorkspace(NamespaceName(t.shape.Namespace) + "/" + name)
-	w.Task, w.Run = t.id, t.view()
+	w := m.workspaceOf(t)
 	if m.earlierSandboxMayRun(w) {
 		return nil, false
 	}
@@ -90,6 +87,27 @@ func (m *machine) homeFor(t *task, planned *node) (n *node, fits bool) {
 		}
 	}
 	return planned, m.fits(planned, &t.shape.Shape)
+}
+
+// workspaceOf returns the record of a durable workspace's task.
+func (m *machine) workspaceOf(t *task) WorkspaceRecord {
+	var name string
+	_ = Unmarshal(specField(t.spec, specKeyWorkspace), &name) // without a name there is no row
+	w, _ := m.findWorkspace(NamespaceName(t.shape.Namespace) + "/" + name)
+	w.Task, w.Run = t.id, t.view()
+	return w
+}
+
+// nodesThatFailedToRestore is NodesToAvoid for a workspace.
+func (m *machine) nodesThatFailedToRestore(t *task, now int64) []NodeID {
+	if t.lost == 0 {
+		return nil // most workspaces
+	}
+	failedOn := m.workspaceOf(t).State.Memory.FailedOn
+	if len(failedOn) == 0 || !m.worthWaiting(t, failedOn, now) {
+		return nil
+	}
+	return failedOn
 }
 
 func (m *machine) setAwaySince(w WorkspaceRecord, since int64) {

@@ -11,6 +11,9 @@ const maxLeftCopies = 8
 // opened makes a copy the current one. Leaving a dirty copy is a rollback.
 func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledBack bool) {
 	r.State.Resumed = r.State.Copy.ID != ""
+	if !c.Restores && (r.State.Dirty || r.State.Memory.Blob != "") {
+		r = r.loseProcesses()
+	}
 	rolledBack = r.State.Dirty && r.State.Copy.ID != c.Copy
 	switch {
 	case rolledBack && c.Damaged:
@@ -33,6 +36,9 @@ func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledB
 
 // loseCopy goes back to the last save, and announces that.
 func (r WorkspaceRecord) loseCopy(cause RollbackCause) WorkspaceRecord {
+	if r.State.Dirty {
+		r = r.loseProcesses()
+	}
 	earlier := r.State.Rollback
 	r.State.Rollback = Rollback{Copy: r.State.Copy.ID, SavedAt: r.SavedAt}
 	if r.Level >= WorkspaceRescueLevel {
@@ -79,7 +85,7 @@ func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecor
 	// A save that somebody asked for stays so when an automatic one has the same files.
 	r.State.Automatic = c.Automatic && (r.State.Automatic || r.Blob != c.Blob)
 	r.State.InputsSaved = true
-	r.State.Memory = r.State.Memory.saved(c)
+	r = r.savedMemory(c)
 	r.Blob = c.Blob
 	r.SavedAt = now
 	r.SavedAttempt = c.By.Attempt

@@ -1,10 +1,21 @@
 package fsm
 
-import "errors"
+import (
+	"cmp"
+	"errors"
+	"slices"
+)
 
 // RuntimeLevel is the feature level from which a task can choose its runtime, and a
 // workspace can keep its memory.
 const RuntimeLevel = 4
+
+// MemoryLevel is the feature level from which a memory image outlasts an upgrade and a
+// failed restore, and a loss of processes is announced until the workspace is used.
+const MemoryLevel = 5
+
+// maxFailedRestores bounds WorkspaceMemory.FailedOn. Nodes give up sooner.
+const maxFailedRestores = 8
 
 // RuntimeGVisor is the Spec.Runtime with a kernel of its own. The native runtime is "".
 const RuntimeGVisor = "gvisor"
@@ -13,11 +24,13 @@ const RuntimeGVisor = "gvisor"
 // recorded together with a save, and every other save makes it stale.
 type WorkspaceMemory struct {
 	Blob string `cbor:"1,keyasint,omitempty"`
-	// Stale means that Blob belongs to earlier files. It is kept while the workspace
-	// runs, because the next image shares most of its chunks.
+	// Stale means that Blob belongs to earlier files. From MemoryLevel, it is dropped instead.
 	Stale    bool   `cbor:"2,keyasint,omitempty"`
-	Error    string `cbor:"3,keyasint,omitempty"` // why the processes did not outlast the last stop
+	Error    string `cbor:"3,keyasint,omitempty"` // why the processes were lost
 	Restored bool   `cbor:"4,keyasint,omitempty"` // the latest attempt began with them
+
+	Lost     bool     `cbor:"5,keyasint,omitempty"` // processes have ended unsaved, and the workspace has not been used since
+	FailedOn []NodeID `cbor:"6,keyasint,omitempty"` // one for each attempt that could not restore Blob
 }
 
 // Image returns the memory image that belongs to the last save, or "".
@@ -28,7 +41,51 @@ func (m WorkspaceMemory) Image() string {
 	return m.Blob
 }
 
-// saved follows a successful save.
+// ResumableImage returns the image from which the workspace's next attempt continues, or "".
+// A dirty copy means that a sandbox has run since the image was made. Going back to the
+// image would repeat what the processes have done since, even if no file has changed.
+func (r WorkspaceRecord) ResumableImage() string {
+	if r.State.Dirty {
+		return ""
+	}
+	return r.State.Memory.Image()
+}
+
+// loseProcesses follows a sandbox that has ended without an image of its last moment.
+func (r WorkspaceRecord) loseProcesses() WorkspaceRecord {
+	if r.Level < MemoryLevel {
+		return r
+	}
+	spec := r.Spec()
+	onGVisor := spec != nil && spec.Runtime == RuntimeGVisor
+	r.State.Memory = WorkspaceMemory{Error: r.State.Memory.Error, Lost: onGVisor}
+	return r
+}
+
+// savedMemory follows a successful save. A loss stays announced until the workspace has been used.
+func (r WorkspaceRecord) savedMemory(c *RecordWorkspaceSave) WorkspaceRecord {
+	old := r.State.Memory
+	if r.Level < MemoryLevel {
+		r.State.Memory = old.saved(c)
+		return r
+	}
+	afterFinalSave := !r.State.Dirty && !c.Final && c.Blob == r.Blob
+	if afterFinalSave { // a request that raced with the stop
+		return r
+	}
+	next := WorkspaceMemory{Blob: c.Memory, Error: c.MemoryError, Restored: old.Restored}
+	if !c.Used {
+		next.Error = cmp.Or(next.Error, old.Error)
+		next.Lost = old.Lost
+	}
+	r.State.Memory = next
+	if c.Final && c.Memory == "" {
+		return r.loseProcesses()
+	}
+	return r
+}
+
+// saved is savedMemory below MemoryLevel.
 func (m WorkspaceMemory) saved(c *RecordWorkspaceSave) WorkspaceMemory {
 	if c.Final || c.Memory != "" {
 		return WorkspaceMemory{Blob: c.Memory, Error: c.MemoryError, Restored: m.Restored}
@@ -42,7 +99,7 @@ func (m WorkspaceMemory) started(image string, restart bool) WorkspaceMemory {
 	if restart && image != m.Image() { // its files have been saved again since the request was made
 		image = ""
 	}
-	return WorkspaceMemory{Blob: image, Error: m.Error}
+	return WorkspaceMemory{Blob: image, Error: m.Error, Lost: m.Lost}
 }
 
 // expireMemory lets an image that has been replaced leave the quota.
@@ -55,11 +112,17 @@ func expireMemory(tx *Tx, namespace string, old, next WorkspaceMemory) {
 	expireSave(tx, old.Blob, kept)
 }
 
-// FailWorkspaceRestore records that an attempt starts from its files after all.
+// FailWorkspaceRestore records that an attempt could not restore its image. Unless
+// Retry is set, it starts from its files instead.
 type FailWorkspaceRestore struct {
 	By    WorkspaceAttempt `cbor:"1,keyasint"`
 	Error string           `cbor:"2,keyasint"`
+	// Retry means that the attempt ends without having served a request. The next one
+	// gets the image, and a new copy of its save.
+	Retry bool `cbor:"92,keyasint,omitempty"`
 }
+
+func (c *FailWorkspaceRestore) featureLevel() uint32 { return levelIf(c.Retry, MemoryLevel) }
 
 func (c *FailWorkspaceRestore) validate() error {
 	if c.Error == "" {
@@ -74,9 +137,26 @@ var CmdFailWorkspaceRestore = DefineCommand(155, "fail_workspace_restore", Runti
 	if r.Code != OK {
 		return r
 	}
+	if c.Retry {
+		return retryRestore(tx, w)
+	}
 	next := WorkspaceMemory{Error: c.Error}
 	expireMemory(tx, w.Namespace, w.State.Memory, next)
 	w.State.Memory = next
 	tx.putWorkspace(w)
 	return Result{}
 })
+
+// retryRestore gives up the working copy, which a restore that failed half way may have changed.
+func retryRestore(tx *Tx, w WorkspaceRecord) Result {
+	memory := w.State.Memory
+	restoring := w.Phase() == PhaseRunning && memory.Restored
+	if memory.Image() == "" || w.State.Dirty && !restoring {
+		return refuse(CodeConflict, "workspace %q has no memory image to restore", w.Name)
+	}
+	oldest := max(0, len(memory.FailedOn)+1-maxFailedRestores)
+	w.State.Memory.FailedOn = append(slices.Clone(memory.FailedOn[oldest:]), w.Run.Node)
+	w.State.Memory.Restored = false
+	tx.putWorkspace(w.forgetCopy())
+	return Result{}
+}

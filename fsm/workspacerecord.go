@@ -126,6 +126,10 @@ func (m *machine) joinWorkspace(w Workspace) WorkspaceRecord {
 
 // putWorkspace stores the two rows of a durable workspace.
 func (m *machine) putWorkspace(r WorkspaceRecord) {
+	if m.cluster.Level >= MemoryLevel {
+		old, _ := WorkspaceStates.Get(m, r.Key())
+		expireMemory(m, r.Namespace, old.Memory, r.State.Memory)
+	}
 	Workspaces.Put(m, r.Workspace)
 	WorkspaceStates.Put(m, r.State)
 }

@@ -137,6 +137,12 @@ func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) 
 	if err := s.collect(ctx, namespace+"/", cutoffs{release: before, delete: before}); err != nil {
 		return err
 	}
+	// What was deleted may have been the last to need one of the cluster's own blobs.
+	if fsm.BlobUsage(s.host.State, fsm.ClusterBlobs) > 0 {
+		if err := s.collect(ctx, fsm.ClusterBlobs+"/", cutoffs{delete: before}); err != nil {
+			return err
+		}
+	}
 	return s.tellNodes(ctx, fsm.CmdRecordPruning, fsm.Pruning{Namespace: namespace, Before: before})
 }
 

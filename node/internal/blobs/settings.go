@@ -43,6 +43,10 @@ var (
 )
 
 func quota(r fsm.Reader, namespace string) int64 {
+	if namespace == fsm.ClusterBlobs {
+		const clusterQuotaBytes = 8 << 30 // the programs of a hundred releases
+		return clusterQuotaBytes
+	}
 	if own, ok := quotasSetting.Get(r)[namespace]; ok {
 		return own.bytes()
 	}
