@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workspace/agentstore"
 	"holdfast/sandbox"
 )
 
@@ -15,6 +17,9 @@ func RunIfAgent() { sessions.RunIfAgent() }
 
 // tryGVisor starts a sandbox on gVisor, if that is installed. The node's abilities then say so.
 func (n *Node) tryGVisor() {
+	if err := agentstore.KeepLeftover(n.cfg.Data); err != nil {
+		n.log.Warn("could not keep the agent of the node's earlier process, which saved processes may need", "error", err)
+	}
 	ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
 	defer cancel()
 	if a := n.gvisor.Try(ctx, n.cfg.Data); !a.Available && a.Need != sandbox.NeedNote && n.ctx.Err() == nil {
@@ -22,17 +27,29 @@ func (n *Node) tryGVisor() {
 	}
 }
 
+// agentProgram implements feature.Host.Agent.
+func (n *Node) agentProgram() sandbox.AgentProgram {
+	if n.gvisor == nil {
+		return sandbox.AgentProgram{}
+	}
+	return n.gvisor.Program()
+}
+
 // startSandbox is the only place that chooses a runtime. The sandbox ends with ctx.
 func (e executor) startSandbox(ctx context.Context, a *attempt.Attempt) (sandbox.Instance, error) {
 	if a.Spec.Runtime != fsm.RuntimeGVisor {
 		return e.runtime.Start(ctx, a.Sandbox, a.Streams)
 	}
-	if a.Memory != nil {
-		guest, err := e.gvisor.Restore(ctx, a.Sandbox, a.Streams, a.Memory.Dir)
+	if memory := a.Memory; memory != nil {
+		guest, err := e.gvisor.RestoreWithAgent(ctx, a.Sandbox, a.Streams, memory.Dir, memory.Agent)
 		if err == nil || ctx.Err() != nil {
 			return guest, err
 		}
-		if err := a.Memory.Failed(ctx, err); err != nil {
+		fallBack := memory.Failed
+		if _, final := errors.AsType[*sandbox.ErrUnfitImage](err); final {
+			fallBack = memory.Refuse
+		}
+		if err := fallBack(ctx, err); err != nil {
 			return nil, err
 		}
 	}

@@ -19,6 +19,7 @@ func (n *Node) buildHost() (err error) {
 	n.features.Disk = n.disk
 	n.features.MemoryBytes = n.offer.MemoryBytes
 	n.features.SandboxMemory = n.sandboxMemory
+	n.features.Agent = n.agentProgram
 	n.features.Go(n.watchDisk)
 	n.limitSandboxes()
 	if n.features.Outbound, err = n.cfg.Sandbox.dialer(); err != nil {

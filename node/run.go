@@ -61,7 +61,7 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	}
 	select {
 	case <-ctx.Done():
-		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(cfg.Drain)+20*time.Second)
+		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), cfg.StopTimeout())
 		defer cancel()
 		return n.Shutdown(grace)
 	case <-n.Failed():

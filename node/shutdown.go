@@ -20,6 +20,12 @@ const (
 	auditPatience    = 3 * time.Second // below releasePatience, or its error would go untold
 )
 
+// StopTimeout is the longest that Run takes to stop a node with this configuration. A
+// service manager should wait longer than that before it kills the node.
+func (c Config) StopTimeout() time.Duration {
+	return time.Duration(c.Drain) + 2*reportPatience + workspace.MaxDrainExtension
+}
+
 // Shutdown ends the node politely: no new tasks, leadership moves first,
 // running tasks get their grace (the configuration's drain, or less if ctx
 // ends), then everything closes. It returns when nothing of the node is left.
@@ -59,7 +65,7 @@ func (n *Node) drain(ctx context.Context) {
 		return
 	}
 	// The worker's own bound is the grace; the rest is for the reports. Workspaces
-	// never end by themselves, so they are saved at once, which may take longer.
+	// never end by themselves, so they are saved at once, which may take much longer.
 	grace := time.Duration(n.cfg.Drain)
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -73,7 +79,7 @@ func (n *Node) drain(ctx context.Context) {
 		case <-bounded.Done():
 		}
 	})
-	if err := n.worker.Drain(bounded, grace); err != nil {
+	if err := n.worker.DrainExcept(bounded, grace, workspace.KeepsMemory); err != nil {
 		n.log.Warn("some task results could not be reported", "error", err)
 	}
 }

@@ -114,6 +114,9 @@ func TestSystemdUnit(t *testing.T) {
 	if drain := time.Duration(node.Defaults().Drain); err != nil || stop < drain+20*time.Second {
 		t.Errorf("systemd kills the node after %v (%v), and it drains for %v", stop, err, drain)
 	}
+	if longest := node.Defaults().StopTimeout(); stop <= longest {
+		t.Errorf("systemd kills the node after %v, and it may save memory for %v", stop, longest)
+	}
 	for _, controller := range []string{"cpu", "io", "memory", "pids"} {
 		if !strings.Contains(" "+unit["Delegate"]+" ", " "+controller+" ") {
 			t.Errorf("the sandboxes need %s, delegated are %q", controller, unit["Delegate"])

@@ -1,14 +1,24 @@
 package attempt
 
-import "context"
+import (
+	"context"
+
+	"holdfast/sandbox"
+)
 
 // Memory is a memory image that an attempt is to start from.
 type Memory struct {
-	Dir string
+	Dir   string
+	Agent sandbox.AgentProgram
 	// Notes are what Attempt.Notes returned when the image was made.
 	Notes map[string][]byte
-	// Failed is called before the sandbox starts from its files instead.
-	Failed func(ctx context.Context, cause error) error
+	// SavedBy is a time of the state by which the image existed, or 0 if that is unknown.
+	SavedBy int64
+
+	// Failed reports that the runtime could not restore the image, and Refuse that it must
+	// not be restored. After nil, Attempt.Memory is nil and the sandbox starts from its
+	// files. An error must end the attempt.
+	Failed, Refuse func(ctx context.Context, cause error) error
 }
 
 // KeepWithMemory stores a note with each memory image, for what the restored processes

@@ -19,6 +19,7 @@ import (
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/rpc"
+	"holdfast/sandbox"
 )
 
 // Host is what a node offers its features.
@@ -66,6 +67,8 @@ type Host struct {
 	MemoryBytes int64
 	// SandboxMemory returns what all sandboxes hold now, without the page cache.
 	SandboxMemory func() int64
+	// Agent returns the program that new sandboxes on gVisor run. It is empty without gVisor.
+	Agent func() sandbox.AgentProgram
 
 	loops    []func(context.Context)
 	services map[Feature]any

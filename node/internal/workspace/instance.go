@@ -25,7 +25,8 @@ type instance struct {
 	sandbox  sandbox.Instance
 	files    *copystore.Copy // nil unless the workspace is durable
 	format   savefile.Format
-	restored bool // it starts from a memory image
+	level    uint32 // the cluster's, when it started
+	restored bool   // it starts from a memory image
 
 	ctx        context.Context // ends with the sandbox
 	cancel     context.CancelFunc
@@ -35,7 +36,8 @@ type instance struct {
 	saved          string     // the digest of the last save, if the files descend from it
 	omitted        Omission   // what the last save left out
 	saveFailed     bool
-	reportUse      bool        // the state has yet to hear of a use since the rollback
+	reportUse      bool        // the state has yet to hear of a use since the rollback or loss of processes
+	imageRecorded  bool        // the state has an image that the sandbox has run on from
 	lastCheckpoint *checkpoint // of the moment at which the sandbox was killed
 
 	// The rest is guarded by Service.mu.
@@ -53,6 +55,7 @@ type instance struct {
 	saveAfter    time.Time // no automatic save begins earlier
 
 	inBackground bool
+	shuttingDown bool
 	evicted      bool
 	ending       *ending // closes it to new sessions
 
@@ -69,7 +72,8 @@ func (in *instance) started(sb sandbox.Instance) {
 	in.usedAt = time.Now()
 	if in.restored {
 		in.ownProcesses = 1 // the others are its user's
-		in.awake = true
+		in.imageRecorded = true
+		in.markChanged(time.Now()) // the next save frees the image's quota
 	}
 	if in.onDisk() {
 		in.diskBytes = in.files.UsedBytes()
@@ -114,8 +118,7 @@ func (in *instance) addWriters(n int) {
 // Control implements sessions.Workspace.
 func (in *instance) Control(ctx context.Context, req sessions.Request) (client.ExecResult, error) {
 	if req.Op == sessions.OpSave && req.Memory && in.canKeepMemory() {
-		omitted, err := in.saveWithMemory(ctx)
-		return omitted.result(), err
+		return in.saveWithMemory(ctx)
 	}
 	if req.Op == sessions.OpSave {
 		omitted, err := in.save(ctx, saveRequested)

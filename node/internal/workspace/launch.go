@@ -41,7 +41,7 @@ func (e *FieldError) Error() string { return e.Field + " " + e.Reason }
 func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 	l.Create.From = w.Blob
 	l.Create.Replaces = w.Task
-	l.Memory = w.State.Memory.Image()
+	l.Memory = w.ResumableImage()
 	l.earlier = w.Spec()
 	if w.State.Copy.ID != "" {
 		if l.InMemory && !w.State.InMemory {
@@ -56,6 +56,7 @@ func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 	l.Create.From = source.Blob
 	l.Memory = source.State.Memory.Image()
+	l.Notice = JoinNotices(l.Notice, LostSourceNotice(source))
 	l.earlier = source.Spec()
 	if !l.Options.SetLabels && len(source.State.Labels) > 0 {
 		l.Options.SetLabels = true

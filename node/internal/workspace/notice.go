@@ -29,19 +29,49 @@ func Notice(w fsm.WorkspaceRecord, fresh bool) string {
 		repaired = repairedNotice
 	}
 	var processes string
-	if fresh && w.State.Memory.Error != "" {
-		processes = "its processes could not be kept, so it starts from its files: " + w.State.Memory.Error
+	if fresh {
+		processes = processesNotice(w)
 	}
 	return JoinNotices(RollbackNotice(w), repaired, processes, unsavedNotice(w))
 }
 
 // CommandNotice is Notice for a command. The first one after a restart also learns of that.
 func CommandNotice(w fsm.WorkspaceRecord, fresh bool) string {
-	explained := w.State.Rollback.Happened() || w.State.Memory.Error != ""
+	explained := w.State.Rollback.Happened() || processesNotice(w) != ""
 	if fresh && w.State.Resumed && !w.State.Memory.Restored && !explained {
-		return JoinNotices("the workspace was restarted with all its files; earlier processes have ended", Notice(w, fresh))
+		return JoinNotices(restartedNotice, Notice(w, fresh))
 	}
 	return Notice(w, fresh)
+}
+
+const restartedNotice = "the workspace was restarted with all its files; earlier processes have ended"
+
+// lostProcesses reports whether a workspace on gVisor has a loss of processes to announce.
+func lostProcesses(w fsm.WorkspaceRecord) bool {
+	return w.State.Memory.Error != "" || w.State.Memory.Lost
+}
+
+func processesNotice(w fsm.WorkspaceRecord) string {
+	switch {
+	case w.State.Memory.Error != "":
+		return "its processes could not be kept, so it starts from its files: " + w.State.Memory.Error
+	case !w.State.Memory.Lost || w.Phase() != fsm.PhaseRunning:
+		return ""
+	case w.State.Rollback.Happened():
+		return "earlier processes have ended"
+	}
+	return restartedNotice
+}
+
+// LostSourceNotice tells whoever copies a workspace with its processes that it has lost some.
+func LostSourceNotice(source fsm.WorkspaceRecord) string {
+	switch {
+	case source.State.Memory.Error != "":
+		return fmt.Sprintf("the processes of %s could not be kept: %s", source.Name, source.State.Memory.Error)
+	case source.State.Memory.Lost:
+		return fmt.Sprintf("the earlier processes of %s have ended", source.Name)
+	}
+	return ""
 }
 
 const repairedNotice = "its working copy was damaged, and was replaced from its last save; nothing was lost"

@@ -5,6 +5,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/fsm"
 )
 
 // Omission is what a save had to leave out. The zero value is a complete save.
@@ -49,4 +50,23 @@ func OmissionOf(result *client.ExecResult) Omission {
 		system = strings.HasPrefix(result.Message, systemIncomplete)
 	}
 	return Omission{Message: result.Message, System: system}
+}
+
+// withInstant adds the digests of a save and its memory image, which may be "", to the
+// result of an OpSave. Users never see that result.
+func withInstant(result client.ExecResult, files, image string) client.ExecResult {
+	result.Stdout = files + " " + image
+	return result
+}
+
+// AtSave returns a workspace's record as of an OpSave with memory. The state may already
+// have a later save, which would have no image or that of another request.
+func AtSave(w fsm.WorkspaceRecord, result *client.ExecResult) fsm.WorkspaceRecord {
+	files, image, named := strings.Cut(result.Stdout, " ")
+	if named { // nodes below feature level 5 do not say
+		w.Blob = files
+		w.State.Memory.Blob = image
+		w.State.Memory.Stale = false
+	}
+	return w
 }

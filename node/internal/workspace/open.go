@@ -36,6 +36,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	if err != nil {
 		return err
 	}
+	in.level = o.Level
 	files, err := s.resumeCopy(ctx, in, o)
 	resumed := err == nil
 	// A clean copy may have been evicted, but a dirty one must be there.
@@ -76,9 +77,14 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		}
 	}
 
+	if restorableMemory(o, inputs) != "" { // before the opening, so that a crash meanwhile does not void the image
+		if err := in.useMemory(ctx, o); err != nil {
+			return err
+		}
+	}
+
 	recorded = true // even after an error, whose outcome is unknown
-	memory := restorableMemory(o, resumed, inputs)
-	rolledBack, err := in.recordOpening(ctx, fsm.OpenWorkspace{Copy: files.ID(), Damaged: damaged && o.Level >= fsm.WorkspaceRescueLevel, Restores: memory != ""})
+	hasNotice, err := in.recordOpening(ctx, fsm.OpenWorkspace{Copy: files.ID(), Damaged: damaged && o.Level >= fsm.WorkspaceRescueLevel, Restores: in.restored})
 	if err != nil {
 		return err
 	}
@@ -87,20 +93,17 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	}
 	in.files = files
 	in.format = o.Format
-	in.reportUse = rolledBack
+	in.reportUse = hasNotice
 	if inputs || resumed && o.Dirty {
 		in.unsavedSince = time.Now()
 	} else {
 		in.saved = o.Blob
 	}
 	in.mountFiles()
-	if memory == "" {
-		return nil
-	}
-	return in.useMemory(ctx, memory)
+	return nil
 }
 
-func (in *instance) recordOpening(ctx context.Context, cmd fsm.OpenWorkspace) (rolledBack bool, err error) {
+func (in *instance) recordOpening(ctx context.Context, cmd fsm.OpenWorkspace) (hasNotice bool, err error) {
 	if cmd.Damaged || cmd.Restores {
 		return recordOpenWith.Call(ctx, in.Attempt, cmd)
 	}

@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -36,6 +37,39 @@ type origin struct {
 	Source string `cbor:"10,keyasint,omitempty"`
 	// Memory is the image that belongs to Blob.
 	Memory string `cbor:"12,keyasint,omitempty"`
+	// FailedRestores counts the earlier attempts that could not restore it.
+	FailedRestores int `cbor:"13,keyasint,omitempty"`
+	// MemorySavedBy is a time by which it existed; only for a workspace with stored secrets.
+	MemorySavedBy int64 `cbor:"14,keyasint,omitempty"`
+}
+
+// originOf returns the part of an origin that follows from the record.
+func originOf(w fsm.WorkspaceRecord, node fsm.NodeID) origin {
+	o := origin{
+		Copy: copyToResume(w, node), Dirty: w.State.Dirty, InputsCopied: w.State.InputsCopied, Blob: w.Blob, InputsSaved: w.State.InputsSaved,
+		Level: w.Level, Memory: w.ResumableImage(), FailedRestores: len(w.State.Memory.FailedOn),
+	}
+	if w.Level < fsm.MemoryLevel && w.Run != nil { // the state counts only the attempts that were lost
+		o.FailedRestores = int(w.Run.Lost)
+	}
+	return o
+}
+
+// imageSavedBy returns the earliest time at which the state shows a workspace's image.
+func imageSavedBy(view fsm.View, w fsm.WorkspaceRecord) int64 {
+	earliest := cmp.Or(w.SavedAt, w.CreatedAt)
+	for save := range fsm.WorkspaceSaves.Scan(view, w.Namespace+"/", "") {
+		if save.Memory == w.State.Memory.Blob {
+			earliest = min(earliest, save.CreatedAt)
+		}
+	}
+	for state := range fsm.WorkspaceStates.Scan(view, w.Namespace+"/", "") {
+		if state.Memory.Blob == w.State.Memory.Blob {
+			source, _ := fsm.Workspaces.Get(view, state.Namespace+"/"+state.Name)
+			earliest = min(earliest, cmp.Or(source.SavedAt, source.CreatedAt))
+		}
+	}
+	return earliest
 }
 
 func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
@@ -49,10 +83,12 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	}
 	b, _ := fsm.FindBlob(h.State, w.Namespace, w.Blob)
 	namespace, _ := fsm.FindNamespace(h.State, w.Namespace)
-	o = origin{
-		Copy: copyToResume(w, task.Node), Dirty: w.State.Dirty, InputsCopied: w.State.InputsCopied,
-		Blob: w.Blob, InputsSaved: w.State.InputsSaved, Size: b.Size, Memory: w.State.Memory.Image(),
-		Reader: fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner), Format: saveFormat(h), Level: w.Level,
+	o = originOf(w, task.Node)
+	o.Size = b.Size
+	o.Reader = fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
+	o.Format = saveFormat(h)
+	if o.Memory != "" && len(task.Spec.UseSecrets) > 0 {
+		o.MemorySavedBy = imageSavedBy(h.State.View(), w)
 	}
 	if manifest {
 		o.Source = sourceOf(h.State.View(), w.Workspace)
@@ -62,7 +98,7 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 }).Bulk(time.Minute)
 
 // The methods with which a node makes a copy the current one. They report whether the
-// workspace has a rollback to announce.
+// workspace has a loss to announce until it is used.
 var (
 	recordOpen = attempt.DefineMethod("workspace.open", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (bool, error) {
 		return proposeOpen(ctx, h, task, fsm.OpenWorkspace{Copy: id})
@@ -71,7 +107,7 @@ var (
 	recordOpenWith = attempt.DefineMethod("workspace.open_with", proposeOpen)
 )
 
-func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.OpenWorkspace) (rolledBack bool, err error) {
+func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.OpenWorkspace) (hasNotice bool, err error) {
 	cmd.By = attemptOf(task)
 	r, err := h.Propose(ctx, task.Owner, fsm.CmdOpenWorkspace, cmd)
 	if err != nil {
@@ -83,5 +119,5 @@ func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd f
 	} else if cmd.Damaged {
 		emit(h, "workspace.recovered", client.SeverityWarning, w.Workspace, repairedNotice)
 	}
-	return w.State.Rollback.Happened(), nil
+	return w.State.Rollback.Happened() || lostProcesses(w), nil
 }

@@ -1,6 +1,8 @@
 package workspace
 
 import (
+	"iter"
+
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -16,6 +18,7 @@ func init() {
 		Snapshot: lastSave,
 	})
 	blobs.Hold(holdSaves)
+	blobs.Hold(holdImages)
 }
 
 // lastSave returns the save that a workspace's attempt would start from, and whether
@@ -38,21 +41,56 @@ func holdSaves(view fsm.View, refs *blobs.Refs) {
 			refs.Spec(&spec)
 		}
 	}
-	holdMemory := func(namespace, image string) {
-		if image != "" {
-			refs.Blob(namespace, image)
-		}
-	}
 	for w := range fsm.Workspaces.Scan(view, "", "") {
 		refs.Blob(w.Namespace, w.Blob)
 	}
 	for w := range fsm.WorkspaceStates.Scan(view, "", "") {
 		holdSpec(w.Spec, !w.InputsSaved)
-		holdMemory(w.Namespace, w.Memory.Blob)
 	}
 	for save := range fsm.WorkspaceSaves.Scan(view, "", "") {
 		refs.Blob(save.Namespace, save.Blob)
 		holdSpec(save.Spec, false)
-		holdMemory(save.Namespace, save.Memory)
+	}
+}
+
+// memoryImages yields the namespace and digest of each image that can still be restored.
+func memoryImages(view fsm.View) iter.Seq2[string, string] {
+	return func(yield func(namespace, image string) bool) {
+		for w := range fsm.WorkspaceStates.Scan(view, "", "") {
+			if image := w.Memory.Image(); image != "" && !yield(w.Namespace, image) {
+				return
+			}
+		}
+		for save := range fsm.WorkspaceSaves.Scan(view, "", "") {
+			if save.Memory != "" && !yield(save.Namespace, save.Memory) {
+				return
+			}
+		}
+	}
+}
+
+// neededAgents returns the digests of the programs that images need. With unknown, there
+// are also images that do not say.
+func neededAgents(view fsm.View) (digests map[string]bool, unknown bool) {
+	digests = map[string]bool{}
+	for namespace, digest := range memoryImages(view) {
+		if image, named := fsm.MemoryImages.Get(view, namespace+"/"+digest); named {
+			digests[image.Agent] = true
+		} else {
+			unknown = true
+		}
+	}
+	return digests, unknown
+}
+
+func holdImages(view fsm.View, refs *blobs.Refs) {
+	for namespace, image := range memoryImages(view) {
+		refs.Blob(namespace, image)
+	}
+	needed, unknown := neededAgents(view)
+	for program := range fsm.AgentPrograms.Scan(view, "", "") {
+		if unknown || needed[program.Digest] {
+			refs.Blob(fsm.ClusterBlobs, program.Blob)
+		}
 	}
 }

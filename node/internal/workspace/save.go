@@ -90,7 +90,8 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		digest, frozen, err = in.store(ctx)
 	}
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
-	if err == nil && (news || kind != saveAutomatic) {
+	freesImage := in.imageRecorded && in.atMemoryLevel()
+	if err == nil && (news || freesImage || kind != saveAutomatic) {
 		record := fsm.RecordWorkspaceSave{
 			Blob: digest, Error: saveError(in.omitted.Message), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
 		}
@@ -98,6 +99,9 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 			in.addMemory(ctx, memory, &record)
 		}
 		_, err = recordSave.Call(ctx, in.Attempt, record)
+		if err == nil {
+			in.imageRecorded = record.Memory != "" && !record.Final
+		}
 	}
 	if err != nil {
 		in.failSave(ctx, began, frozen, err)
@@ -222,6 +226,7 @@ func (in *instance) upload(ctx context.Context, known string, pack func(putChunk
 				return err
 			}
 			defer release()
+			defer in.service.transfers.Add(1)
 			return blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask)
 		})
 		return context.Cause(sendCtx)

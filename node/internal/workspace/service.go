@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/share"
+	"holdfast/node/internal/workspace/agentstore"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
@@ -25,14 +26,23 @@ type Service struct {
 	copies     *copystore.Store
 	sending    *share.Pool // chunks of saves
 	saves      *share.Pool
-	memoryDirs *share.Pool
+	memoryDirs *memoryDirs
 	wake       chan struct{} // capacity 1: a workspace has started while the monitor slept
+
+	agents        *agentstore.Store
+	agentTransfer chan struct{} // capacity 1: full while a program is sent or fetched
+
+	transfers     atomic.Int64    // of chunks, which is how a shutdown sees progress
+	keepingMemory context.Context // ends when a shutdown can wait no longer
+	giveUpMemory  context.CancelCauseFunc
 
 	controller      *controller   // nil on a worker-only node
 	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
 
 	mu           sync.Mutex
-	instances    map[attempt.Ref]*instance
+	starting     map[*instance]bool
+	instances    map[attempt.Ref]*instance // whose sandboxes have started
+	draining     bool
 	monitoring   bool                   // the monitor looks every monitorInterval, or has been woken
 	readers      map[string]*copyReader // by copy ID
 	failedStarts map[string]int         // by copy ID: sandboxes in a row that did not start on it
@@ -41,17 +51,21 @@ type Service struct {
 // Feature is built on every node.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s := &Service{
-		host:         h,
-		sessions:     sessions.Feature.Of(h),
-		copies:       copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
-		sending:      share.NewPool("chunks of saves", chunksPerNode),
-		saves:        share.NewPool("saves", savesPerNode),
-		memoryDirs:   share.NewPool("memory images being stored or restored", memoryDirsPerNode),
-		wake:         make(chan struct{}, 1),
-		instances:    map[attempt.Ref]*instance{},
-		failedStarts: map[string]int{},
-		readers:      map[string]*copyReader{},
+		host:          h,
+		sessions:      sessions.Feature.Of(h),
+		copies:        copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
+		sending:       share.NewPool("chunks of saves", chunksPerNode),
+		saves:         share.NewPool("saves", savesPerNode),
+		memoryDirs:    newMemoryDirs(h.DataDir, h.Disk),
+		agents:        newAgentStore(h),
+		agentTransfer: make(chan struct{}, 1),
+		starting:      map[*instance]bool{},
+		wake:          make(chan struct{}, 1),
+		instances:     map[attempt.Ref]*instance{},
+		failedStarts:  map[string]int{},
+		readers:       map[string]*copyReader{},
 	}
+	s.keepingMemory, s.giveUpMemory = context.WithCancelCause(context.Background())
 	if err := errors.Join(s.copies.CleanUp(), os.RemoveAll(filepath.Join(h.DataDir, memoryDir))); err != nil {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
@@ -59,7 +73,10 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s.serveCopies()
 	s.serveUnsaved()
 	h.Go(s.monitor)
-	if !h.WorkerOnly() {
+	if h.WorkerOnly() {
+		h.Go(func(context.Context) { s.adoptAgents() })
+	} else {
+		h.Go(s.offerAgents)
 		s.controller = &controller{Service: s}
 		s.serveRetried()
 		h.Lead(s.controller.duty())
@@ -75,6 +92,10 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 	}
 	s := Feature.Of(a.Host)
 	in := &instance{Attempt: a, service: s}
+	if err := s.admit(in); err != nil {
+		return err
+	}
+	a.Defer(func() { s.endStart(in) })
 	in.Sandbox.Idle = true
 	if in.Spec.Durable {
 		if err := s.open(ctx, in); err != nil {
@@ -89,11 +110,30 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 	return nil
 }
 
+// admit lets a workspace start, unless the node is shutting down. Its memory image is then
+// left untouched for the next node.
+func (s *Service) admit(in *instance) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.draining {
+		return errShuttingDown
+	}
+	s.starting[in] = true
+	return nil
+}
+
+func (s *Service) endStart(in *instance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.starting, in)
+}
+
 // add starts to monitor a workspace whose sandbox has started.
 func (s *Service) add(in *instance, sb sandbox.Instance) {
 	in.started(sb)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	delete(s.starting, in)
 	s.instances[in.Ref()] = in
 	if s.monitoring {
 		return

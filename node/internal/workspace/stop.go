@@ -23,9 +23,7 @@ type ending struct {
 	// evenUnsaved ends it although its files cannot be saved. Files on disk are then
 	// saved only afterwards, and stay on the node if that fails.
 	evenUnsaved bool
-
-	keepMemory     bool      // where the runtime can
-	memoryDeadline time.Time // may be zero
+	keepMemory  bool // where the runtime can
 }
 
 // requestedEnding decides how a workspace ends when a server stops or relocates it.
@@ -57,8 +55,14 @@ func (in *instance) end(ctx context.Context, e ending) error {
 	in.ending = cmp.Or(in.ending, &e)
 	first := in.ending
 	s.mu.Unlock()
-	if first.keepMemory && in.canKeepMemory() && (first != &e || in.killWithMemory(e.memoryDeadline)) {
-		return nil
+	if first.keepMemory && in.canKeepMemory() {
+		if first != &e {
+			return nil // an earlier stop is already saving the memory
+		}
+		saved := in.killWithMemory()
+		if saved {
+			return nil
+		}
 	}
 	in.sandbox.Stop(sandbox.EndCancelled, e.grace)
 	return nil
@@ -110,41 +114,4 @@ func describeExit(exit *worker.Exit, planned *ending) {
 	}
 	exit.Reason = fsm.EndExit
 	exit.Code = 0
-}
-
-// Drain saves and ends this node's workspaces, so that they resume. It returns when
-// they have ended, or after the grace unless files that are only in memory are
-// still being saved.
-func (s *Service) Drain(ctx context.Context, grace time.Duration) {
-	deadline := time.Now().Add(grace)
-	told := map[*instance]bool{}
-	for tick := time.Tick(10 * time.Millisecond); ; {
-		running := s.running()
-		inMemory := false
-		for _, in := range running {
-			inMemory = inMemory || !in.onDisk()
-			if !told[in] {
-				told[in] = true
-				in.shutDown(grace / 2)
-			}
-		}
-		mustWait := inMemory && s.host.LeaderID() != ""
-		if len(running) == 0 || time.Now().After(deadline) && !mustWait {
-			return
-		}
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (in *instance) shutDown(maxGrace time.Duration) {
-	e := ending{why: "its node shut down", grace: min(in.Spec.KillGrace, maxGrace), resume: true, evenUnsaved: true}
-	e.keepMemory = true
-	e.memoryDeadline = time.Now().Add(maxGrace)
-	in.service.mu.Lock()
-	defer in.service.mu.Unlock()
-	in.runInBackground(func(ctx context.Context) { _ = in.end(ctx, e) }) // such an ending cannot fail
 }

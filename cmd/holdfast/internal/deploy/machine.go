@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	actionTimeout  = 3 * time.Minute // stopping a node may take 90 s
+	actionTimeout  = 3 * time.Minute
+	stopTimeout    = 690 * time.Second // the unit's, for the actions that stop a node
 	cleanupTimeout = 15 * time.Second
 )
 
@@ -68,7 +69,11 @@ type machine struct {
 
 // output runs an action of remote.sh.
 func (m *machine) output(ctx context.Context, stdin string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	timeout := actionTimeout
+	if stopsNode := args[0] == "upgrade" || args[0] == "rollback" || args[0] == "down"; stopsNode {
+		timeout += stopTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	out, err := m.root(ctx, stdin, append([]string{"sh", "-c", remoteScript, "holdfast-deploy"}, args...)...)
 	if err != nil {

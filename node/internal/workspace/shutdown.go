@@ -1,0 +1,141 @@
+package workspace
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"holdfast/fsm"
+)
+
+// This file ends the workspaces of a node that shuts down.
+
+const (
+	// MaxDrainExtension is how much longer than its grace Drain may take to store memory.
+	MaxDrainExtension = 10 * time.Minute
+	// drainStall is how long Drain waits for the next sign of progress.
+	drainStall = 20 * time.Second
+	// inMemoryWait is how much longer than its grace Drain waits for files that are only in memory.
+	inMemoryWait = 10 * time.Second
+)
+
+var (
+	errShuttingDown   = errors.New("the node is shutting down")
+	errMemoryNotSaved = errors.New("its node shut down before its memory was stored")
+)
+
+// KeepsMemory reports whether a task is a workspace whose processes can be saved. At a
+// shutdown only Drain may end such a task, because it may have to wait for its turn.
+func KeepsMemory(spec *fsm.Spec) bool { return spec.Durable && spec.Runtime == fsm.RuntimeGVisor }
+
+// drainStatus is one look at a node's workspaces.
+type drainStatus struct {
+	workspaces    int   // that are starting or running
+	keepingMemory bool  // one of them can save its processes
+	inMemory      bool  // one has its files only in memory, and a leader could take them
+	progress      int64 // changes while images are written, stored or fetched
+}
+
+// drainClock decides how long a shutdown waits.
+type drainClock struct {
+	grace      time.Duration
+	began      time.Time
+	deadline   time.Time
+	last       drainStatus
+	progressAt time.Time
+	gaveUp     bool
+}
+
+func newDrainClock(now time.Time, grace time.Duration) *drainClock {
+	return &drainClock{grace: grace, began: now, deadline: now.Add(grace), progressAt: now}
+}
+
+// observe says whether to give up the memory that is not stored yet, and whether the drain
+// is over. Half of the grace always remains in between, for the files.
+func (c *drainClock) observe(now time.Time, status drainStatus) (giveUp, over bool) {
+	if status.progress != c.last.progress || status.workspaces != c.last.workspaces {
+		c.progressAt = now
+	}
+	c.last = status
+	if status.keepingMemory && !c.gaveUp {
+		if forFiles := now.Add(c.grace / 2); forFiles.After(c.deadline) {
+			c.deadline = forFiles
+		}
+		stalled := now.Sub(c.progressAt) >= drainStall
+		tooLong := c.deadline.Sub(c.began) >= c.grace+MaxDrainExtension
+		c.gaveUp = stalled || tooLong
+	}
+	deadline := c.deadline
+	if status.inMemory {
+		deadline = deadline.Add(inMemoryWait)
+	}
+	return c.gaveUp, status.workspaces == 0 || now.After(deadline)
+}
+
+// Drain saves and ends this node's workspaces, so that they resume. One that is starting
+// may finish that first. Drain returns when all have ended, or after the grace. It takes
+// longer for as long as the saving of memory makes progress.
+func (s *Service) Drain(ctx context.Context, grace time.Duration) {
+	s.mu.Lock()
+	s.draining = true
+	s.mu.Unlock()
+	clock := newDrainClock(time.Now(), grace)
+	for tick := time.Tick(10 * time.Millisecond); ; {
+		s.shutDownAll(grace / 2)
+		giveUp, over := clock.observe(time.Now(), s.drainStatus())
+		if over {
+			return
+		}
+		if giveUp {
+			s.giveUpMemory(errMemoryNotSaved)
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Service) shutDownAll(maxGrace time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, in := range s.instances {
+		if in.shuttingDown {
+			continue
+		}
+		in.shuttingDown = true
+		e := shutdownEnding(min(in.Spec.KillGrace, maxGrace))
+		in.runInBackground(func(ctx context.Context) { _ = in.end(ctx, e) }) // such an ending cannot fail
+	}
+}
+
+func shutdownEnding(grace time.Duration) ending {
+	return ending{why: "its node shut down", grace: grace, resume: true, evenUnsaved: true, keepMemory: true}
+}
+
+func (s *Service) drainStatus() drainStatus {
+	status := drainStatus{progress: s.transfers.Load() + s.memoryDirs.written()}
+	hasLeader := s.host.LeaderID() != ""
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status.workspaces = len(s.starting) + len(s.instances)
+	for in := range s.starting {
+		status.keepingMemory = status.keepingMemory || KeepsMemory(in.Spec)
+	}
+	for _, in := range s.instances {
+		status.keepingMemory = status.keepingMemory || KeepsMemory(in.Spec)
+		status.inMemory = status.inMemory || !in.onDisk() && hasLeader
+	}
+	return status
+}
+
+// untilMemoryIsGivenUp returns a context that also ends when a shutdown can wait no longer.
+func (s *Service) untilMemoryIsGivenUp(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	stop := context.AfterFunc(s.keepingMemory, func() { cancel(context.Cause(s.keepingMemory)) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
