@@ -21,14 +21,21 @@ var Hook attempt.Hook = deliver
 type resolved struct {
 	Ref   fsm.SecretRef `cbor:"1,keyasint"`
 	Value []byte        `cbor:"2,keyasint"`
+
+	// When this version was stored, and the oldest one that is kept. Older servers leave them 0.
+	CreatedAt int64 `cbor:"3,keyasint,omitempty"`
+	KeptSince int64 `cbor:"4,keyasint,omitempty"`
 }
 
 var fetch = attempt.DefineMethod("secrets", resolve)
 
 // deliver runs on the worker.
 func deliver(ctx context.Context, a *attempt.Attempt) error {
-	if len(a.Spec.UseSecrets) == 0 {
+	if len(a.Spec.UseSecrets) == 0 && a.Spec.Runtime == "" {
 		return nil
+	}
+	if len(a.Spec.UseSecrets) == 0 {
+		return guardMemory(ctx, a, nil)
 	}
 	values, err := fetch.Call(ctx, a, struct{}{})
 	if err != nil {
@@ -41,7 +48,7 @@ func deliver(ctx context.Context, a *attempt.Attempt) error {
 			a.Sandbox.Secrets = append(a.Sandbox.Secrets, sandbox.Secret{Name: v.Ref.Name, Value: v.Value})
 		}
 	}
-	return nil
+	return guardMemory(ctx, a, values)
 }
 
 // resolve runs on a server. It reads one view, so that secrets which were
@@ -68,7 +75,8 @@ func resolve(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{})
 		if ref.Env != "" && bytes.IndexByte(value, 0) >= 0 {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "secret %q contains a NUL byte, which a variable cannot hold: use it as a file", ref.Name)
 		}
-		values, used[key] = append(values, resolved{ref, value}), secret
+		values = append(values, resolved{Ref: ref, Value: value, CreatedAt: secret.Current().CreatedAt, KeptSince: secret.Versions[0].CreatedAt})
+		used[key] = secret
 	}
 	for key, secret := range used {
 		Feature.Of(h).CountUse(secret)

@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -93,6 +94,10 @@ func (l *Launch) UseSpec(state *fsm.State, spec *fsm.Spec, diskGiven bool) {
 		l.Memory = ""
 		l.Notice = JoinNotices(l.Notice, "it starts without the saved processes, because it has another runtime, image, user or credentials")
 	}
+	if name, lacks := lackedSecret(l.earlier, spec); l.Memory != "" && lacks {
+		l.Memory = ""
+		l.Notice = JoinNotices(l.Notice, fmt.Sprintf("it starts without the saved processes, because they may hold the secret %q, which it is not given", name))
+	}
 	l.Spec = spec
 	l.reserveDisk = diskGiven
 	l.NewInputs = len(spec.Inputs) > 0
@@ -107,6 +112,25 @@ func sameMachine(a, b *fsm.Spec) bool {
 		return false
 	}
 	return a.Runtime == b.Runtime && a.Image.Digest == b.Image.Digest && a.User == b.User && slices.Equal(a.Credentials, b.Credentials)
+}
+
+// lackedSecret names a secret of an earlier spec, which may be nil, that a later one does not
+// have. The policy is asked only about the later one, so the processes must not know more.
+func lackedSecret(earlier, later *fsm.Spec) (name string, lacks bool) {
+	if earlier == nil {
+		return "", false
+	}
+	for _, old := range earlier.UseSecrets {
+		if !slices.ContainsFunc(later.UseSecrets, func(ref fsm.SecretRef) bool { return ref.Name == old.Name && ref.Env == old.Env }) {
+			return old.Name, true
+		}
+	}
+	for _, old := range earlier.Secrets {
+		if !slices.ContainsFunc(later.Secrets, func(s fsm.Secret) bool { return s.Name == old.Name && bytes.Equal(s.Value, old.Value) }) {
+			return old.Name, true
+		}
+	}
+	return "", false
 }
 
 // LeavesRuntime reports whether a request's spec would take files off gVisor without saying so.
