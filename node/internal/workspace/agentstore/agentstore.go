@@ -225,11 +225,11 @@ func (s *Store) identify(name string) error {
 	if damaged { // it would keep Add from storing the right content
 		return os.Remove(path)
 	}
-	s.files[name] = &file{info: info, digest: digest, usedAt: info.ModTime()}
+	s.files[name] = &file{info: info, digest: digest, usedAt: time.Now()}
 	return nil
 }
 
-// prune removes the unused programs that were used or written longest ago.
+// prune removes the unused programs that were used or found longest ago.
 func (s *Store) prune() error {
 	var unused []string
 	for name, f := range s.files {
