@@ -255,8 +255,11 @@ func TestGVisorSurvivesLostNodes(t *testing.T) {
 	kill(t, home)
 	m.cl = dial(t, m.cluster)
 	m.holdfast("nodes", "remove", home.ID, "--accept-data-loss", "--yes")
-	m.contains(m.holdfast("workspace", "exec", "dev", "--", "cat", "count"), "back at the save", "2\n")
-	m.count("dev", 3)
+	// The counter had run on since that save, so it must not come back by itself.
+	out := m.holdfast("workspace", "exec", "dev", "--", "sh", "-c", "cat count; ps | grep -c 'rea[d] line'; true")
+	m.contains(out, "back at the save", "earlier processes have ended", "2\n0\n")
+	m.holdfast("workspace", "create", "again", "--from-save", "two")
+	m.count("again", 3)
 }
 
 // guestKernels returns gVisor's kernels in a node's cgroups, unless they run as the host's root.

@@ -36,11 +36,16 @@ printf 'root:x:0:0::/root:/bin/sh\nann:x:1001:1001::/home/ann:/bin/sh\n' >etc/pa
 chmod 644 etc/*; echo 42 >answer; chmod 600 answer; chown 1001:1001 home/ann; tar --numeric-owner -cf ../box.tar .`
 
 func startMachines(t *testing.T, nodes int, env ...string) *machines {
+	return startMachinesWith(t, cluster.Options{Nodes: nodes, Env: env})
+}
+
+func startMachinesWith(t *testing.T, opt cluster.Options) *machines {
 	needRoot(t)
 	ctx := bounded(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "served") }))
 	t.Cleanup(server.Close)
-	c := start(t, ctx, cluster.Options{Nodes: nodes, Env: append(env, calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32")})
+	opt.Env = append(opt.Env, calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32")
+	c := start(t, ctx, opt)
 	m := &machines{T: t, ctx: ctx, cluster: c, cl: dial(t, c), server: server.Listener.Addr().String()}
 	dir := t.TempDir()
 	m.dir = dir
@@ -48,8 +53,13 @@ func startMachines(t *testing.T, nodes int, env ...string) *machines {
 		t.Fatalf("%v: %s", err, text)
 	}
 	m.holdfast("image", "import", dir+"/box.tar", "--name", "box:1")
-	for _, n := range c.Nodes {
-		until(t, ctx, "gVisor on every node", func(ctx context.Context) error {
+	m.awaitGVisor()
+	return m
+}
+
+func (m *machines) awaitGVisor() {
+	for _, n := range m.cluster.Nodes {
+		until(m.T, m.ctx, "gVisor on every node", func(ctx context.Context) error {
 			node, err := m.cl.Node(ctx, n.ID)
 			if err == nil && !strings.Contains(fmt.Sprint(node.Abilities), "gvisor") {
 				err = fmt.Errorf("its abilities are %v: run make test-gvisor", node.Abilities)
@@ -57,7 +67,6 @@ func startMachines(t *testing.T, nodes int, env ...string) *machines {
 			return err
 		})
 	}
-	return m
 }
 
 func (m *machines) in(t *testing.T) *machines {

@@ -1,0 +1,227 @@
+//go:build gvisor
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"holdfast/chaos/cluster"
+)
+
+// stop shuts a node down gracefully.
+func (m *machines) stop(n *cluster.Node) {
+	m.Helper()
+	m.ok(n.Signal(syscall.SIGTERM))
+	if code := ended(m.T, m.ctx, n); code != 0 {
+		m.Fatalf("the node exited with %d:\n%s", code, n.Log())
+	}
+}
+
+// upgradable is machines whose nodes start on the release of feature level 4. Each has
+// its own directory for the binary, like a host.
+type upgradable struct {
+	*machines
+	hosts string
+}
+
+func startOnLevel4(t *testing.T, released string, nodes int) *upgradable {
+	u := &upgradable{hosts: scratch(t)}
+	u.machines = startMachinesWith(t, cluster.Options{Nodes: nodes, Wrap: func(i int, cmd *exec.Cmd) {
+		cmd.Env = append(cmd.Env, "HOLDFAST_SANDBOX_GVISOR="+filepath.Join(filepath.Dir(program), "gvisor"))
+		cmd.Path = u.binary(i)
+		if _, err := os.Stat(cmd.Path); err != nil {
+			install(t, released, cmd.Path)
+		}
+	}})
+	return u
+}
+
+func (u *upgradable) binary(node int) string { return fmt.Sprintf("%s/%d/holdfast", u.hosts, node) }
+
+func install(t *testing.T, source, target string) {
+	t.Helper()
+	if out, err := exec.Command("install", "-D", source, target).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// upgrade restarts a node that has ended on this build.
+func (u *upgradable) upgrade(node int, keepPrevious bool) {
+	u.Helper()
+	if keepPrevious {
+		u.ok(os.Rename(u.binary(node), u.binary(node)+".previous"))
+	}
+	install(u.T, program, u.binary(node))
+	restart(u.T, u.ctx, u.cluster, u.cluster.Nodes[node])
+	u.awaitGVisor()
+}
+
+// guards P11
+func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
+	released := releasedBinary(t, 4)
+	if !inPrivateNetwork(t) {
+		return
+	}
+	u := startOnLevel4(t, released, 3)
+	nodes := u.cluster.Nodes
+	u.createMachine("early")
+	u.startCounter("early")
+	u.count("early", 1)
+	u.holdfast("workspace", "save", "early", "--name", "one")
+	u.holdfast("workspace", "create", "late", "--from-save", "one")
+	u.count("late", 2)
+	u.holdfast("workspace", "stop", "early")
+	u.holdfast("workspace", "stop", "late")
+
+	t.Log("on the first upgraded node, while the cluster is at level 4")
+	u.stop(nodes[0])
+	u.upgrade(0, true)
+	u.holdfast("nodes", "drain", nodes[1].ID)
+	u.holdfast("nodes", "drain", nodes[2].ID)
+	u.count("early", 2)
+
+	t.Log("on a node that never had the old binary")
+	for _, i := range []int{1, 2} {
+		u.stop(nodes[i])
+		u.upgrade(i, false)
+	}
+	awaitNewLevel(t, u.ctx, u.cluster, 4)
+	u.holdfast("nodes", "undrain", nodes[1].ID)
+	u.holdfast("nodes", "drain", nodes[0].ID, "--wait")
+	u.count("early", 3)
+	u.count("late", 3)
+	if u.nodeOf("late") != nodes[1] {
+		t.Error("it runs on a drained node")
+	}
+
+	t.Log("in a new cluster, from a backup")
+	u.holdfast("workspace", "stop", "late")
+	u.holdfast("workspace", "delete", "early")
+	dir := t.TempDir()
+	u.ok(os.WriteFile(dir+"/passphrase", []byte("a passphrase that is long enough"), 0o600))
+	backup := []string{"--passphrase-file", dir + "/passphrase", dir + "/backup"}
+	u.holdfast(append([]string{"backup", "create"}, backup...)...)
+	m := startMachines(t, 1)
+	m.holdfast(append([]string{"backup", "restore", "--yes"}, backup...)...)
+	m.count("late", 4)
+	m.holdfast("workspace", "create", "again", "--from-save", "one")
+	m.count("again", 2)
+}
+
+// guards P11
+func TestGVisorFindsTheEarlierAgent(t *testing.T) {
+	released := releasedBinary(t, 4)
+	if !inPrivateNetwork(t) {
+		return
+	}
+	pausedOnLevel4 := func() *upgradable {
+		u := startOnLevel4(t, released, 1)
+		u.createMachine("dev")
+		u.startCounter("dev")
+		u.count("dev", 1)
+		u.holdfast("workspace", "stop", "dev")
+		return u
+	}
+
+	t.Log("a node that was killed has left it in the data directory")
+	u := pausedOnLevel4()
+	kill(t, u.cluster.Nodes[0])
+	u.upgrade(0, false)
+	u.count("dev", 2)
+
+	t.Log("without it, the processes wait in a named save")
+	u = pausedOnLevel4()
+	node := u.cluster.Nodes[0]
+	u.stop(node)
+	u.upgrade(0, false)
+	out := u.holdfast("workspace", "exec", "dev", "--", "cat", "count")
+	u.contains(out, "needs the earlier holdfast binary", "the processes are in the named save dev-processes-", "\n1\n")
+	_, save, _ := strings.Cut(out, "named save ")
+	install(t, released, node.Dir+"/agents/holdfast-old")
+	u.holdfast("workspace", "create", "again", "--from-save", strings.Fields(save)[0])
+	u.count("again", 2)
+}
+
+// guards P7
+func TestGVisorMemoryLosesDeletedSecrets(t *testing.T) {
+	m := startMachines(t, 1)
+	set := func(value string) {
+		if out, err := m.try(value, "secret", "set", "key"); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	set("first")
+	m.createMachine("dev", "--secret-env", "KEY=key")
+	m.startCounter("dev")
+	m.count("dev", 1)
+	m.holdfast("workspace", "save", "dev", "--name", "one")
+	m.holdfast("workspace", "stop", "dev")
+	set("second")
+	m.count("dev", 2)
+
+	out := m.holdfast("workspace", "create", "without", "--from-save", "one", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB")
+	m.contains(out, `may hold the secret "key", which it is not given`)
+	const leaks = "cat /proc/[0-9]*/environ | grep -c first"
+	m.sh("without", leaks, "0\n")
+
+	m.holdfast("workspace", "stop", "dev")
+	m.holdfast("secret", "delete", "key")
+	set("third")
+	out, _ = m.try("", "workspace", "exec", "dev", "--", "sh", "-c", "echo $KEY; "+leaks)
+	m.contains(out, `a value of the secret "key" that has been deleted`, "third\n0\n")
+}
+
+// The tests' drain is half a second, and there are more sandboxes than may save at once.
+func TestGVisorShutdownKeepsAllMemory(t *testing.T) {
+	m := startMachines(t, 1)
+	m.createMachine("dev")
+	m.startCounter("dev")
+	m.count("dev", 1)
+	m.holdfast("workspace", "stop", "dev")
+	var names []string
+	for i := range 10 {
+		names = append(names, fmt.Sprint("fork", i))
+		m.holdfast("workspace", "fork", "dev", names[i])
+		m.count(names[i], 2)
+		m.sh(names[i], "head -c 10000000 /dev/urandom >/dev/shm/data", "")
+	}
+	node := m.cluster.Nodes[0]
+	m.holdfast("workspace", "start", "dev")
+	m.stop(node) // while that is starting
+	restart(t, m.ctx, m.cluster, node)
+	m.count("dev", 2)
+	for _, name := range names {
+		m.count(name, 3)
+	}
+}
+
+func TestGVisorRetriesARestore(t *testing.T) {
+	m := startMachines(t, 2)
+	m.createMachine("dev")
+	m.startCounter("dev")
+	m.count("dev", 1)
+	m.sh("dev", "head -c 20000000 /dev/urandom >/dev/shm/data", "")
+	home := m.nodeOf("dev")
+	m.holdfast("workspace", "stop", "dev")
+	m.ok(os.Chmod(home.Dir+"/gvisor-agent", 0o600)) // gVisor cannot start there any more
+	m.count("dev", 2)
+	if m.nodeOf("dev") == home {
+		t.Error("it runs on the broken node")
+	}
+
+	t.Log("the image leaves the quota once the workspace has run on")
+	until(t, m.ctx, "the image's deletion", func(ctx context.Context) error {
+		usage, err := m.cl.PruneStorage(ctx, 1)
+		if err == nil && usage.UsedBytes > 15<<20 {
+			err = fmt.Errorf("the namespace uses %d bytes", usage.UsedBytes)
+		}
+		return err
+	})
+}
