@@ -33,7 +33,8 @@ func (s *Routes) registerSaves() {
 // savedWorkspace authorizes the request, and returns the workspace with a save of its
 // current files. The notice says what the save left out.
 func (s *Routes) savedWorkspace(ctx context.Context, c *core.Call, name string) (w fsm.Workspace, omitted workspace.Omission, err error) {
-	return s.savedWithMemory(ctx, c, name, false)
+	saved, omitted, err := s.savedWithMemory(ctx, c, name, false)
+	return saved.Workspace, omitted, err
 }
 
 // mayUseMemory reports whether the caller may get a workspace's processes, which hold its secrets.
@@ -41,28 +42,29 @@ func (s *Routes) mayUseMemory(c *core.Call, r pipeline.Resource) bool {
 	return s.Pipe.Check(c.Caller, "exec-workspace", r) == nil
 }
 
-// savedWithMemory is savedWorkspace that may also save the processes.
-func (s *Routes) savedWithMemory(ctx context.Context, c *core.Call, name string, memory bool) (w fsm.Workspace, omitted workspace.Omission, err error) {
-	if w, err = s.FindWorkspace(ctx, c, c.Op.ID, name); err != nil {
-		return w, omitted, err
+// savedWithMemory is savedWorkspace that may also save the processes. The record is as of that save.
+func (s *Routes) savedWithMemory(ctx context.Context, c *core.Call, name string, memory bool) (saved fsm.WorkspaceRecord, omitted workspace.Omission, err error) {
+	w, err := s.FindWorkspace(ctx, c, c.Op.ID, name)
+	if err != nil {
+		return saved, omitted, err
 	}
 	if record := s.recordOf(w); record.SaveIsCurrent() {
-		return record.Workspace, omitted, nil
+		return record, omitted, nil
 	}
 	session, err := s.useWorkspace(ctx, c, w, attemptWait)
 	if err != nil {
-		return w, omitted, err
+		return saved, omitted, err
 	}
 	defer session.Close()
 	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave, Memory: memory && s.mayUseMemory(c, workspace.Resource(w))}, sessions.Streams{})
 	if err != nil {
-		return w, omitted, err
+		return saved, omitted, err
 	}
 	w, err = s.FindWorkspace(ctx, c, c.Op.ID, name)
 	if result.Message == "" { // an earlier failure is over
 		setNotice(c, workspace.Notice(s.recordOf(w), session.Fresh))
 	}
-	return w, workspace.OmissionOf(result), err
+	return workspace.AtSave(s.recordOf(w), result), workspace.OmissionOf(result), err
 }
 
 func (s *Routes) saveWorkspace(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.Workspace], error) {
@@ -126,14 +128,14 @@ func (s *Routes) createWorkspaceSave(ctx context.Context, c *core.Call, in *work
 		return nil, problem.InvalidAt("body.name", "%s", err)
 	}
 	c.Target = c.Namespace + "/" + in.Name + " as " + req.Name
-	saved, omitted, err := s.savedWithMemory(ctx, c, in.Name, !req.FilesOnly)
+	w, omitted, err := s.savedWithMemory(ctx, c, in.Name, !req.FilesOnly)
 	if err != nil {
 		return nil, err
 	}
-	w := s.recordOf(saved)
 	save := fsm.WorkspaceSave{Namespace: w.Namespace, Name: req.Name, Owner: w.Owner, Workspace: w.Name, Blob: w.Blob}
 	if !req.FilesOnly {
 		save.Memory = w.State.Memory.Image()
+		omitted.Message = workspace.JoinNotices(omitted.Message, workspace.LostSourceNotice(w))
 	}
 	if spec := w.Spec(); spec != nil {
 		if save.Spec, err = fsm.Marshal(*spec); err != nil {

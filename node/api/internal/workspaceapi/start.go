@@ -315,10 +315,9 @@ func (s *Routes) forkWorkspace(ctx context.Context, c *core.Call, in *workspaceB
 	if err != nil {
 		return nil, err
 	}
-	record := s.recordOf(source)
-	l.Notice = workspace.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(record))
-	spec := l.Fork(record)
-	s.limitMemory(c, l, workspace.Resource(source), req.FilesOnly)
+	l.Notice = workspace.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(source))
+	spec := l.Fork(source)
+	s.limitMemory(c, l, workspace.Resource(source.Workspace), req.FilesOnly)
 	if p := s.inheritSpec(c, l, spec, req.WorkspaceStart); p != nil {
 		return nil, p
 	}
