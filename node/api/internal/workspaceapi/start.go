@@ -69,8 +69,11 @@ func (s *Routes) createWorkspace(ctx context.Context, c *core.Call, in *core.Bod
 	if err != nil {
 		return nil, err
 	}
-	if l.LeavesRuntime(req.Spec) {
-		return nil, problem.InvalidAt("body.spec.runtime", "is required: the source is on gVisor, and a new spec replaces all of the old one. Give the runtime and the image too, or change only limits with fork or start")
+	keepsSpec := inherits && req.Spec == nil && earlier != nil
+	if !keepsSpec {
+		if p := s.checkRuntime(c, req, l); p != nil {
+			return nil, p
+		}
 	}
 	if inherits && req.Spec == nil {
 		p = s.inheritSpec(c, l, earlier, client.WorkspaceStart{})
@@ -89,6 +92,42 @@ func (s *Routes) createWorkspace(ctx context.Context, c *core.Call, in *core.Bod
 		return nil, err
 	}
 	return s.submitLaunch(ctx, c, id, l)
+}
+
+// checkRuntime keeps a launch with a new spec from taking files off gVisor unless it asks for that.
+func (s *Routes) checkRuntime(c *core.Call, req client.WorkspaceRequest, l *workspace.Launch) *problem.Error {
+	given := cmp.Or(req.Spec, &client.TaskSpec{})
+	if given.Runtime != "" || req.From == "" && req.FromSave == "" {
+		return nil
+	}
+	if fsm.ValidDigest(req.From) { // it names only files, and templates use it for theirs
+		if s.savedOnGVisor(c.Namespace, req.From) {
+			l.Notice = workspace.JoinNotices(l.Notice, "it is on the native runtime, with one user, although its files were saved on gVisor: to stay there, give the runtime and the image")
+		}
+		return nil
+	}
+	source, _ := s.Host.State.Workspace(c.Namespace + "/" + req.From)
+	if l.LeavesRuntime(given) || onGVisor(source.Spec()) {
+		return problem.InvalidAt("body.spec.runtime", "is required: the source is on gVisor, and a new spec replaces all of the old one. Give the runtime and the image too, or change only limits with fork or start")
+	}
+	return nil
+}
+
+func onGVisor(spec *fsm.Spec) bool { return spec != nil && spec.Runtime == fsm.RuntimeGVisor }
+
+// savedOnGVisor reports whether a digest is the last save of a workspace on gVisor, or a named save of one.
+func (s *Routes) savedOnGVisor(namespace, digest string) bool {
+	for _, w := range s.Host.State.Workspaces(namespace + "/") {
+		if w.Blob == digest && onGVisor(w.Spec()) {
+			return true
+		}
+	}
+	for _, save := range fsm.WorkspaceSaves.List(s.Host.State, namespace+"/") {
+		if save.Blob == digest && onGVisor(decodeWorkspaceSpec(save.Spec)) {
+			return true
+		}
+	}
+	return false
 }
 
 // noteReplacedSpec says what a launch loses by having a spec of its own. earlier may be nil.
@@ -232,7 +271,16 @@ func (s *Routes) startWorkspace(ctx context.Context, c *core.Call, in *workspace
 		if err != nil {
 			return nil, err
 		}
-		return s.restartWorkspace(ctx, c, id, record, req)
+		out, failed := s.restartWorkspace(ctx, c, id, record, req)
+		if failed == nil || problem.From(failed).Code() != client.CodeConflict {
+			return out, failed
+		}
+		if w, err = s.FindWorkspace(ctx, c, c.Op.ID, in.Name); err != nil {
+			return nil, err
+		}
+		if w.Task == record.Task || s.recordOf(w).Ended() { // otherwise another request has started it
+			return nil, failed
+		}
 	}
 	// A retry finds the limits already changed.
 	now := s.ShowWorkspace(c, w)
