@@ -48,7 +48,9 @@ func (s *Routes) registerExec() {
 		})
 	core.Register(s.Server, route("exec-workspace", "/v1/workspaces/{name}/exec", "workspaces", "Run a command in a workspace"),
 		func(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.ExecResult], error) {
-			return s.exec(ctx, c, func() (*sessions.Session, error) { return s.openWorkspace(ctx, c, in.Name, attemptWait) })
+			return s.exec(ctx, c, func() (*sessions.Session, error) {
+				return s.openWorkspace(ctx, c, in.Name, sessions.Request{Op: sessions.OpExec})
+			})
 		})
 }
 

@@ -31,7 +31,7 @@ func (s *Routes) registerWorkspaceFiles() {
 	}), s.readWorkspaceFile)
 	core.Register(s.Server, insideRoute(http.MethodPut, "/files", core.Operation{
 		ID: "write-workspace-file", Status: http.StatusNoContent, Consumes: []string{core.Octets}, MaxBody: 1 << 62,
-		Summary: "Upload a file or directory to a workspace", Description: "Creates missing parents, and replaces each file atomically. Writing to a link changes its target.",
+		Summary: "Upload a file or directory to a workspace", Description: "Creates missing parents, and replaces each file atomically where it can. A single file that exists must be writable. Writing to a link changes its target.",
 	}), s.writeWorkspaceFile)
 	core.Register(s.Server, insideRoute(http.MethodGet, "/files/stat", core.Operation{
 		ID: "stat-workspace-file", Summary: "Describe a path in a workspace", Description: "A symbolic link is described itself, with its target and the target's type.",
@@ -53,7 +53,7 @@ func (s *Routes) registerWorkspaceFiles() {
 	})
 	core.Register(s.Server, insideRoute(http.MethodGet, "/files/watch", core.Operation{
 		ID: "watch-workspace-files", Session: sessions.KindStream, Produces: core.NDJSON, Summary: "Stream the changes in a workspace's directory",
-		Description: "The response begins once the directory is watched. Each line has a type (create, write, remove, rename, chmod or overflow) and a path, or is an empty heartbeat. The last has an error.",
+		Description: "The response begins once the directory is watched. Each line has a type (create, write, remove, rename, chmod or overflow) and a path, or is an empty heartbeat. The last has an error. It does not start a stopped workspace.",
 	}), func(ctx context.Context, c *core.Call, in *watchFilesInput) (*core.Written, error) {
 		name, err := workspaceFileName("query.path", in.Path)
 		if err != nil {

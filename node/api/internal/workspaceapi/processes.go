@@ -21,10 +21,7 @@ import (
 	"holdfast/node/internal/share"
 )
 
-const (
-	maxTagBytes  = 128
-	listingBytes = 8 << 20 // what a list of files or processes is charged, before its size is known
-)
+const maxTagBytes = 128
 
 // insideRoute describes an operation inside a workspace's sandbox. path follows the workspace's own.
 func insideRoute(method, path string, op core.Operation) core.Operation {
@@ -54,7 +51,7 @@ func (s *Routes) registerProcesses() {
 	core.Register(s.Server, insideRoute(http.MethodGet, "/processes/{process}/output", core.Operation{
 		ID: "attach-process", Session: sessions.KindStream, Produces: core.NDJSON, Summary: "Stream a background process's output",
 		Description: "Lines have stdout or stderr in base64, and the offset from which to continue after a lost connection. " +
-			"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed.",
+			"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed. Following does not start a stopped workspace.",
 	}), func(ctx context.Context, c *core.Call, in *attachInput) (*core.Written, error) {
 		return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpAttach, Process: in.Process, Offset: in.Offset, Follow: in.Follow})
 	})
@@ -110,7 +107,7 @@ func (s *Routes) decodeChange(c *core.Call, key string, body []byte, v any) (str
 // enterWorkspace opens a session for a request, and completes it. Whoever may not use
 // the workspace's grants can still read /work, to rescue files, and end processes.
 func (s *Routes) enterWorkspace(ctx context.Context, c *core.Call, name string, req *sessions.Request) (*sessions.Session, error) {
-	session, err := s.openWorkspace(ctx, c, name, attemptWait)
+	session, err := s.openWorkspace(ctx, c, name, *req)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +128,7 @@ func (s *Routes) enterWorkspace(ctx context.Context, c *core.Call, name string, 
 // callWorkspace performs a request that has a single reply.
 func callWorkspace[T any](ctx context.Context, s *Routes, c *core.Call, name string, req sessions.Request) (*core.Reply[T], error) {
 	if req.Op == sessions.OpList || req.Op == sessions.OpProcesses {
-		if p := problem.Overloaded(c.Buffers.Take(ctx, listingBytes, share.MaxWait)); p != nil {
+		if p := problem.Overloaded(c.Buffers.Take(ctx, sessions.ListingBytes, share.MaxWait)); p != nil {
 			return nil, p
 		}
 	}

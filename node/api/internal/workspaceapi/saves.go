@@ -51,7 +51,7 @@ func (s *Routes) savedWithMemory(ctx context.Context, c *core.Call, name string,
 	if record := s.recordOf(w); record.SaveIsCurrent() {
 		return record, omitted, nil
 	}
-	session, err := s.useWorkspace(ctx, c, w, attemptWait)
+	session, err := s.useWorkspace(ctx, c, w, sessions.Request{Op: sessions.OpSave})
 	if err != nil {
 		return saved, omitted, err
 	}

@@ -128,20 +128,23 @@ func (s *Routes) currentWorkspace(c *core.Call, name string) (*core.Reply[client
 }
 
 // openWorkspace authorizes the request and connects to the workspace, which it starts
-// if necessary. The response gets the workspace's notice.
-func (s *Routes) openWorkspace(ctx context.Context, c *core.Call, name string, wait time.Duration) (*sessions.Session, error) {
+// if the request is a use. The response gets the workspace's notice.
+func (s *Routes) openWorkspace(ctx context.Context, c *core.Call, name string, req sessions.Request) (*sessions.Session, error) {
 	w, err := s.FindWorkspace(ctx, c, c.Op.ID, name)
 	if err != nil {
 		return nil, err
 	}
-	return s.useWorkspace(ctx, c, w, wait)
+	return s.useWorkspace(ctx, c, w, req)
 }
 
-func (s *Routes) useWorkspace(ctx context.Context, c *core.Call, w fsm.Workspace, wait time.Duration) (*sessions.Session, error) {
+func (s *Routes) useWorkspace(ctx context.Context, c *core.Call, w fsm.Workspace, req sessions.Request) (*sessions.Session, error) {
 	for starts := 0; ; starts++ {
-		session, err := s.connectWorkspace(ctx, c, w, wait)
+		session, err := s.connectWorkspace(ctx, c, w, attemptWait)
 		if err != ErrTaskEnded {
 			return session, err
+		}
+		if !sessions.MayStart(ctx, req, time.Unix(0, s.recordOf(w).State.Deadline), s.Host.Now()) {
+			return nil, s.workspaceStopped(w)
 		}
 		if task, ok := s.Host.State.Task(w.Task); starts == 3 || starts > 0 && ok && task.State != fsm.Succeeded || !workspace.Durable(s.Host.State) {
 			return nil, s.workspaceStopped(w)
