@@ -4,12 +4,17 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"strings"
+	"sync"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 )
 
 type e2bBody = map[string]any
@@ -64,4 +69,125 @@ func TestGVisorKeepsMemoryThroughE2B(t *testing.T) {
 	m.e2b(path+"/pause", e2bBody{"memory": false})
 	m.e2b(path+"/connect", e2bBody{"timeout": 600})
 	expect(id, restarted)
+}
+
+// startedWriter is closed by its first write.
+type startedWriter chan struct{}
+
+func (w startedWriter) Write(p []byte) (int, error) {
+	select {
+	case <-w:
+	default:
+		close(w)
+	}
+	return len(p), nil
+}
+
+func TestGVisorPauseEndsObserversAndConnectsShareAResume(t *testing.T) {
+	m := startMachines(t, 1)
+	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB")
+	e2b := m.dialE2B()
+	var box e2bSandbox
+	m.ok(e2b.call(m.ctx, "POST /sandboxes", e2bBody{"templateID": "box"}, &box))
+	path := "POST /sandboxes/" + box.ID
+	m.startCounter(box.ID)
+	m.count(box.ID, 1)
+
+	handle, follower := make(startedWriter), make(startedWriter)
+	watch, err := m.cl.WatchWorkspaceFiles(m.ctx, box.ID, "/etc", false)
+	m.ok(err)
+	defer watch.Close()
+	var observers sync.WaitGroup
+	observe := func(reason string, until func() error) {
+		observers.Go(func() { m.contains(fmt.Sprint(until()), reason) })
+	}
+	observe("it is paused", func() error { return e2b.run(m.ctx, box, "echo started; sleep 600", handle) })
+	observe("has stopped", func() error {
+		_, err := m.cl.AttachProcess(m.ctx, box.ID, "counter", client.AttachOptions{Stdout: follower})
+		return err
+	})
+	observe("the workspace stopped", func() error {
+		_, err := watch.Next()
+		return err
+	})
+	<-handle
+	<-follower
+	m.ok(e2b.call(m.ctx, path+"/pause", nil, nil))
+	observers.Wait()
+	if w, err := m.cl.Workspace(m.ctx, box.ID); err != nil || w.State != "stopped" {
+		t.Fatalf("the paused sandbox is %+v, %v", w, err)
+	}
+
+	var callers sync.WaitGroup
+	for range 5 {
+		callers.Go(func() {
+			if err := e2b.call(m.ctx, path+"/connect", e2bBody{"timeout": 600}, nil); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	callers.Wait()
+	if w, err := m.cl.Workspace(m.ctx, box.ID); err != nil || w.Deadline == nil {
+		t.Errorf("the resumed sandbox is %+v, %v", w, err)
+	}
+	m.count(box.ID, 2)
+}
+
+func TestGVisorForksCopyOneInstant(t *testing.T) {
+	m := startMachines(t, 1)
+	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB")
+	e2b := m.dialE2B()
+	var box e2bSandbox
+	m.ok(e2b.call(m.ctx, "POST /sandboxes", e2bBody{"templateID": "box"}, &box))
+	m.startCounter(box.ID)
+	ticking, stop := context.WithCancel(m.ctx)
+	var ticker sync.WaitGroup
+	ticker.Go(func() {
+		for ticking.Err() == nil {
+			_ = m.cl.WriteWorkspaceFile(ticking, box.ID, "/tmp/tick", 0, blob.Bytes([]byte(rand.Text()))) // a save may interrupt it
+		}
+	})
+	m.count(box.ID, 1)
+	m.sh(box.ID, "until [ -e /tmp/tick ]; do sleep 0.1; done", "")
+	var forks []struct{ Sandbox e2bSandbox }
+	err := e2b.call(m.ctx, "POST /sandboxes/"+box.ID+"/fork", e2bBody{"count": 3}, &forks)
+	stop()
+	ticker.Wait()
+	m.ok(err)
+	ticks := map[string]int{}
+	for _, fork := range forks {
+		ticks[m.holdfast("workspace", "file", "cat", fork.Sandbox.ID+":/tmp/tick")]++
+		m.count(fork.Sandbox.ID, 2)
+	}
+	if len(forks) != 3 || len(ticks) != 1 {
+		t.Errorf("the forks have %v", ticks)
+	}
+	if saves, err := m.cl.WorkspaceSaves(m.ctx); err != nil || len(saves.Saves) > 0 {
+		t.Errorf("the saves are %+v, %v", saves, err)
+	}
+}
+
+func TestGVisorIsNotLeftSilently(t *testing.T) {
+	m := startMachines(t, 1)
+	m.createMachine("dev")
+	digest := strings.TrimSpace(m.holdfast("workspace", "save", "dev"))
+	create := func(arguments e2bBody) string {
+		message, _ := json.Marshal(e2bBody{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": e2bBody{"name": "workspace_create", "arguments": arguments}})
+		response, err := m.cl.MCP(m.ctx, message)
+		m.ok(err)
+		return string(response)
+	}
+	m.contains(create(e2bBody{"workspace": "copy", "from": "dev"}), "the source is on gVisor")
+	m.contains(create(e2bBody{"workspace": "copy", "from": "dev", "image": "box:1"}), "the source is on gVisor")
+	m.contains(create(e2bBody{"workspace": "files", "from": digest}), "it is on the native runtime")
+	m.contains(create(e2bBody{"workspace": "copy", "from": "dev", "image": "box:1", "runtime": "native", "writable": true}), "running")
+
+	// The runtimes do not share cached steps.
+	m.ok(os.WriteFile(m.dir+"/Dockerfile", []byte("FROM box:1\nRUN touch /made\n"), 0o644))
+	for i, runtime := range []string{"native", "gvisor", "gvisor"} {
+		out := m.holdfast("image", "build", ".", "--name", "built:1", "--runtime", runtime)
+		if cached := strings.Contains(out, "CACHED"); cached != (i == 2) {
+			t.Errorf("build %d on %s: %s", i, runtime, out)
+		}
+	}
 }

@@ -124,6 +124,7 @@ func TestRuntimesConform(t *testing.T) {
 	for _, runtime := range []string{"native", "gvisor"} {
 		box := []string{"--runtime", runtime, "--image", "box:1", "--writable", "--disk", "64MiB", "--memory", "128MiB"}
 		t.Run(runtime+"/task", func(t *testing.T) { conformingTask(all.in(t), box) })
+		t.Run(runtime+"/writes", func(t *testing.T) { conformingWrites(all.in(t), runtime, box) })
 		t.Run(runtime+"/workspace", func(t *testing.T) {
 			m := all.in(t)
 			m.holdfast(append([]string{"workspace", "create", runtime, "--user", "ann", "--allow-host", m.server}, box...)...)
