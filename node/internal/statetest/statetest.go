@@ -27,10 +27,13 @@ type State struct {
 }
 
 // New returns the state of a new cluster.
-func New(t testing.TB) *State {
+func New(t testing.TB) *State { return NewAt(t, fsm.FeatureLevel) }
+
+// NewAt is New for a cluster that has yet to be upgraded.
+func NewAt(t testing.TB, level uint32) *State {
 	s := &State{fsm.New(fsm.Limits{}), time.Unix(1_700_000_000, 0), t}
 	s.Must(fsm.CmdInitCluster, fsm.InitCluster{ClusterID: "c", CACert: []byte{1}, CAKey: []byte{1}, First: NodeID})
-	s.Must(fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: fsm.FeatureLevel})
+	s.Must(fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: level})
 	return s
 }
 

@@ -15,6 +15,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/statetest"
+	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
 
@@ -31,7 +32,14 @@ type cluster struct {
 	rescues   []func() // copies that have been read, and are yet to be recorded
 	backup    []byte
 
-	onSave func(name, files string) // the state has accepted a save
+	gvisor bool                // the runtime of new workspaces
+	images map[string]simImage // by digest
+	flaw   flaw
+
+	onSave          func(name, files string) // the state has accepted a save
+	onRestore       func(name string, image simImage, files string)
+	onFailedRestore func(name string) // an injected fault has kept an attempt from its image
+	onQuotaAtEnd    func(name string) // the quota was full when a sandbox was to be saved for the last time
 }
 
 type simNode struct {
@@ -40,6 +48,11 @@ type simNode struct {
 	incarnation uint64
 	copies      map[string]*simCopy
 	attempts    map[fsm.TaskID]*simAttempt
+
+	build    int    // of holdfast
+	previous string // the digest of the build that an upgrade replaced
+	broken   bool   // gVisor restores nothing
+	full     bool   // the disk takes no image
 }
 
 type simCopy struct {
@@ -56,14 +69,19 @@ type simAttempt struct {
 	damaged  bool // the copy that it found
 	recorded bool
 	used     bool // a user has been shown its notice
+
+	origin    origin
+	image     string // that it starts from
+	processes string
+	agent     string
 }
 
 const joinToken = "join"
 
 var errQuota = errors.New("the storage quota is used up")
 
-func newCluster(t testing.TB, nodes ...fsm.NodeID) *cluster {
-	c := &cluster{t: t, state: statetest.New(t), nodes: map[fsm.NodeID]*simNode{}, store: map[string]string{"": ""}, onSave: func(string, string) {}}
+func newClusterAt(t testing.TB, level uint32, nodes ...fsm.NodeID) *cluster {
+	c := &cluster{t: t, state: statetest.NewAt(t, level), nodes: map[fsm.NodeID]*simNode{}, store: map[string]string{"": ""}, images: map[string]simImage{}}
 	c.state.Must(fsm.CmdCreateToken, fsm.CreateToken{ID: joinToken, Role: fsm.RoleNode, Hash: [32]byte{1}})
 	for _, id := range nodes {
 		c.join(id)
@@ -160,7 +178,11 @@ func (c *cluster) restoreBackup() {
 func (c *cluster) launch(l *Launch, spec *fsm.Spec) error {
 	if spec == nil {
 		shape := fsm.Shape{CPUMillis: 1000, MemoryBytes: 256 << 20}
-		l.UseSpec(c.state.State, &fsm.Spec{Command: []string{"(workspace)"}, Shape: shape}, false)
+		spec = &fsm.Spec{Command: []string{"(workspace)"}, Shape: shape}
+		if c.gvisor {
+			spec.Runtime = fsm.RuntimeGVisor
+		}
+		l.UseSpec(c.state.State, spec, false)
 	} else if err := l.Inherit(spec, 0); err != nil {
 		return err
 	}
@@ -220,65 +242,86 @@ func (c *cluster) use(name string) (*simAttempt, error) {
 	return nil, fmt.Errorf("not ready: %s", cmp.Or(WhyWaiting(w), "no node takes it"))
 }
 
-func (c *cluster) fork(source, name string) error {
+// fork returns the notice for its caller.
+func (c *cluster) fork(source, name string, race bool) (notice string, err error) {
 	w, err := c.record(source)
 	if err != nil {
-		return err
+		return "", err
 	}
+	l := launchOf(name)
 	if !w.SaveIsCurrent() {
 		a, err := c.use(source)
 		if err != nil {
-			return err
+			return "", err
 		}
-		if err := c.save(a, fsm.RecordWorkspaceSave{}); err != nil {
-			return err
+		if w, l.Notice, err = c.saveForFork(a, race); err != nil {
+			return "", err
 		}
-		w, _ = c.record(source)
 	}
-	l := launchOf(name)
-	return c.launch(l, l.Fork(w))
+	err = c.launch(l, l.Fork(w))
+	return l.Notice, err
 }
 
-// end stops a workspace's attempt, or makes it resume elsewhere.
-func (c *cluster) end(w fsm.WorkspaceRecord, relocate bool) error {
-	a := c.running(w)
+// end stops a workspace's attempt, or makes it resume elsewhere. option is that of the command.
+func (c *cluster) end(w fsm.WorkspaceRecord, relocate bool, option string) error {
 	switch {
 	case w.Ended():
 		return nil
 	case !w.Assigned():
 		return c.propose(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{w.Task}})
-	case a == nil:
+	case c.running(w) == nil:
 		return errors.New("it is still starting")
 	}
-	if e := requestedEnding(relocate, !w.State.InMemory); !e.evenUnsaved {
+	e := requestedEnding(relocate, !w.State.InMemory)
+	e.keepMemory = option != "--files-only"
+	return c.endWith(w, e, option == "--race")
+}
+
+// endWith ends a running sandbox. With race, a request saves the files again before the attempt has ended.
+func (c *cluster) endWith(w fsm.WorkspaceRecord, e ending, race bool) error {
+	a := c.running(w)
+	if !e.evenUnsaved {
 		if err := c.save(a, fsm.RecordWorkspaceSave{Automatic: true}); err != nil {
 			return err
 		}
 	}
-	a.copy.saved = c.save(a, fsm.RecordWorkspaceSave{Automatic: true, Final: true}) == nil
-	reason := fsm.EndExit
-	if relocate {
-		reason = fsm.EndShutdown
+	if c.quotaFull {
+		c.onQuotaAtEnd(a.name)
 	}
-	c.report(c.nodes[w.Run.Node], a.Task, a.Attempt, reason)
+	_, err := c.saveWith(a, fsm.RecordWorkspaceSave{Automatic: true, Final: true}, e.keepMemory)
+	a.copy.saved = err == nil
+	if race {
+		_ = c.save(a, fsm.RecordWorkspaceSave{}) // it fails if the final one has
+	}
+	var exit worker.Exit
+	describeExit(&exit, &e)
+	c.report(c.nodes[w.Run.Node], a.Task, a.Attempt, exit.Reason)
 	return nil
 }
 
 // What nodes do.
 
 func (c *cluster) save(a *simAttempt, cmd fsm.RecordWorkspaceSave) error {
+	_, err := c.saveWith(a, cmd, false)
+	return err
+}
+
+// saveWith is save that may also keep the processes. It returns what it has recorded.
+func (c *cluster) saveWith(a *simAttempt, cmd fsm.RecordWorkspaceSave, memory bool) (fsm.RecordWorkspaceSave, error) {
 	digest, failure := c.put(a.copy.files)
 	cmd.By = a.WorkspaceAttempt
 	cmd.Blob = digest
 	cmd.Used = a.used && failure == nil
 	if failure != nil {
 		cmd.Error = failure.Error()
+	} else if memory && c.gvisor {
+		c.addImage(a, &cmd)
 	}
 	if err := cmp.Or(c.propose(fsm.CmdRecordWorkspaceSave, cmd), failure); err != nil {
-		return err
+		return cmd, err
 	}
 	c.onSave(a.name, a.copy.files)
-	return nil
+	return cmd, nil
 }
 
 func (c *cluster) report(n *simNode, task fsm.TaskID, attempt uint32, reason fsm.EndReason) {
@@ -323,14 +366,20 @@ func (c *cluster) openCopies() {
 			n.copies[a.copyID] = a.copy
 		}
 		n.attempts[w.Task] = a
+		c.fetchImage(n, a, w)
 	}
 }
 
 func (c *cluster) recordCopies() {
 	for _, n := range c.sortedNodes() {
-		for _, task := range slices.Sorted(maps.Keys(n.attempts)) {
-			if a := n.attempts[task]; !a.recorded {
-				a.recorded = c.propose(fsm.CmdOpenWorkspace, fsm.OpenWorkspace{By: a.WorkspaceAttempt, Copy: a.copyID, Damaged: a.damaged}) == nil
+		for _, a := range n.sortedAttempts() {
+			if a.recorded {
+				continue
+			}
+			open := fsm.OpenWorkspace{By: a.WorkspaceAttempt, Copy: a.copyID, Damaged: a.damaged, Restores: a.image != ""}
+			a.recorded = c.propose(fsm.CmdOpenWorkspace, open) == nil
+			if a.recorded {
+				c.restoreImage(n, a)
 			}
 		}
 	}
@@ -343,12 +392,13 @@ func (c *cluster) tick(d time.Duration) {
 	c.state.Must(fsm.CmdTick, nil)
 }
 
-// schedule offers each queued workspace the first node that takes tasks.
+// schedule offers each queued workspace the first node that takes tasks, and that it does not avoid.
 func (c *cluster) schedule() {
 	c.withStep(stepResume, func(w fsm.WorkspaceRecord) { c.state.Must(fsm.CmdAssign, resumeCommand(w)) })
 	nodes := c.state.Nodes()
-	first := slices.IndexFunc(nodes, func(n fsm.NodeView) bool { return n.Up() && !n.Draining })
 	for _, w := range c.state.Workspaces("") {
+		avoid := c.state.NodesToAvoid(w.Task, c.state.Time.UnixNano())
+		first := slices.IndexFunc(nodes, func(n fsm.NodeView) bool { return n.Up() && !n.Draining && !slices.Contains(avoid, n.ID) })
 		if first >= 0 && !w.Ended() && !w.Assigned() {
 			c.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: w.Task, Attempt: w.Run.Attempt + 1, Node: nodes[first].ID}}})
 		}
@@ -386,7 +436,7 @@ func (c *cluster) withStep(want step, do func(fsm.WorkspaceRecord)) {
 }
 
 func (c *cluster) relocate() {
-	c.withStep(stepRelocate, func(w fsm.WorkspaceRecord) { _ = c.end(w, true) }) // the state has the error
+	c.withStep(stepRelocate, func(w fsm.WorkspaceRecord) { _ = c.end(w, true, "") }) // the state has the error
 }
 
 // readCopies begins the rescues. Anything may happen before recordRescues ends them.
@@ -433,7 +483,11 @@ func (c *cluster) sweep() {
 
 // background lists what happens without a request, in an order in which all of it gets done.
 func (c *cluster) background() []func() {
-	return []func(){c.endSuperseded, c.relocate, c.schedule, c.readCopies, c.recordRescues, c.openCopies, c.recordCopies, c.sweep}
+	work := []func(){c.endSuperseded, c.relocate, c.schedule, c.readCopies, c.recordRescues, c.openCopies, c.recordCopies, c.sweep}
+	if c.gvisor {
+		work = append(work, c.offerAgents, c.collectImages)
+	}
+	return work
 }
 
 // wait lets some time pass in three rounds.

@@ -34,6 +34,7 @@ type expectation struct {
 	gone      bool         // and destroyed them, so that they cannot be recovered
 	mustShow  bool         // a rollback, although the files are as expected
 	announced fsm.Rollback // when the files were last checked
+	memory    expectedMemory
 }
 
 // model performs commands on a cluster, and judges every file that a user gets to see.
@@ -42,6 +43,7 @@ type model struct {
 	want     map[string]*expectation
 	inBackup map[string]expectation
 	owed     []owedFiles
+	stopped  map[string]bool // at the last look
 	log      []string
 	fault    error // the first that the oracle found
 	joined   int
@@ -54,7 +56,12 @@ type owedFiles struct {
 }
 
 func newModel(t testing.TB) *model {
-	m := &model{cluster: newCluster(t, "n1", "n2", "n3"), want: map[string]*expectation{}, joined: 3}
+	return modelOf(newClusterAt(t, fsm.FeatureLevel, "n1", "n2", "n3"))
+}
+
+func modelOf(c *cluster) *model {
+	m := &model{cluster: c, want: map[string]*expectation{}, joined: 3}
+	m.watchMemory()
 	m.onSave = func(name, files string) {
 		if e := m.want[name]; e != nil {
 			m.check(name, files)
@@ -89,7 +96,7 @@ func (m *model) check(name, files string) {
 	case !e.gone:
 		m.owed = append(m.owed, owedFiles{name, e.files, e.node})
 	}
-	*e = expectation{files: files, saved: e.saved, inMemory: e.inMemory, node: e.node, announced: rollback}
+	*e = expectation{files: files, saved: e.saved, inMemory: e.inMemory, node: e.node, announced: rollback, memory: e.memory}
 }
 
 // endanger notes a fault of a node. With destroyed, its disk is gone too.
@@ -109,6 +116,7 @@ func (m *model) endanger(node fsm.NodeID, destroyed bool) {
 func (m *model) access(name string) (*simAttempt, error) {
 	a, err := m.use(name)
 	if err == nil {
+		m.checkProcesses(a)
 		a.used = true
 		m.check(name, a.copy.files)
 	}
@@ -117,8 +125,9 @@ func (m *model) access(name string) (*simAttempt, error) {
 
 // run performs one command, and returns what it printed.
 func (m *model) run(line string) string {
-	words := append(strings.Fields(line), "", "")
-	out, err := m.perform(words[0], words[1], words[2])
+	words := append(strings.Fields(line), "", "", "")
+	out, err := m.perform(words[0], words[1], words[2], words[3])
+	m.checkStaysStopped(words...)
 	if err != nil {
 		out = "refused: " + err.Error()
 	}
@@ -129,7 +138,7 @@ func (m *model) run(line string) string {
 	return out
 }
 
-func (m *model) perform(command, name, arg string) (string, error) {
+func (m *model) perform(command, name, arg, option string) (string, error) {
 	if n := m.nodes[fsm.NodeID(name)]; n != nil {
 		return "", m.performOnNode(command, n, arg)
 	}
@@ -154,12 +163,16 @@ func (m *model) perform(command, name, arg string) (string, error) {
 		m.takeBackup()
 		m.inBackup = map[string]expectation{}
 		for name, e := range m.want {
-			m.inBackup[name] = *e
+			backedUp := *e
+			if w, _ := m.record(name); m.running(w) != nil { // a backup has no running processes
+				backedUp.memory.mayLose = true
+			}
+			m.inBackup[name] = backedUp
 		}
 	case "restore":
 		return "", m.restore()
 	default:
-		return m.performOnWorkspace(command, name, arg)
+		return m.performOnWorkspace(command, name, arg, option)
 	}
 	return "", nil
 }
@@ -172,7 +185,7 @@ func (m *model) restore() error {
 	m.restoreBackup()
 	m.want = map[string]*expectation{}
 	for name, e := range m.inBackup {
-		m.want[name] = &expectation{files: e.saved, saved: e.saved, inMemory: e.inMemory}
+		m.want[name] = &expectation{files: e.saved, saved: e.saved, inMemory: e.inMemory, memory: e.memory}
 	}
 	m.owed = nil // a restore may give up whatever came after the backup
 	for name, e := range m.want {
@@ -200,7 +213,24 @@ func (m *model) performOnNode(command string, n *simNode, arg string) error {
 		return m.propose(fsm.CmdDrainNode, fsm.DrainNode{Node: n.id, Drain: command == "drain"})
 	case "crash":
 		m.endanger(n.id, false)
+		m.endangerSandboxes(n)
 		m.crash(n)
+	case "shutdown":
+		m.endanger(n.id, false) // what it cannot save waits for its return
+		return m.shutDown(n)
+	case "upgrade":
+		return m.upgrade(n)
+	case "squeeze":
+		for _, name := range m.squeeze(n) {
+			m.endangerProcesses(name)
+		}
+	case "break":
+		n.broken = true
+	case "fill":
+		n.full = true
+	case "repair":
+		n.broken = false
+		n.full = false
 	case "boot":
 		if !n.up {
 			m.boot(n)
@@ -211,6 +241,7 @@ func (m *model) performOnNode(command string, n *simNode, arg string) error {
 		acceptLoss := arg == "--accept-data-loss"
 		if acceptLoss {
 			m.endanger(n.id, true)
+			m.endangerSandboxes(n)
 		}
 		return m.remove(n, acceptLoss)
 	default:
@@ -219,7 +250,7 @@ func (m *model) performOnNode(command string, n *simNode, arg string) error {
 	return nil
 }
 
-func (m *model) performOnWorkspace(command, name, arg string) (string, error) {
+func (m *model) performOnWorkspace(command, name, arg, option string) (string, error) {
 	w, err := m.record(name)
 	if err != nil {
 		return "", err
@@ -231,8 +262,16 @@ func (m *model) performOnWorkspace(command, name, arg string) (string, error) {
 	case "start":
 		return "", m.start(name)
 	case "stop":
-		return "", m.end(w, false)
+		if arg == "--files-only" && m.running(w) != nil {
+			m.endangerProcesses(name)
+		}
+		return "", m.end(w, false, arg)
+	case "observe":
+		return m.observe(name)
 	case "cancel":
+		if m.running(w) != nil {
+			m.endangerProcesses(name)
+		}
 		if e.inMemory {
 			e.mayLose, e.gone = true, true
 		}
@@ -248,12 +287,14 @@ func (m *model) performOnWorkspace(command, name, arg string) (string, error) {
 		}
 		return "", nil
 	case "fork":
-		if err := m.fork(name, arg); err != nil {
+		notice, err := m.fork(name, arg, option == "--race")
+		if err != nil {
 			return "", err
 		}
 		forked, _ := m.record(arg)
 		m.check(name, m.store[forked.Blob])
 		m.want[arg] = &expectation{files: e.files, saved: e.files, inMemory: e.inMemory}
+		m.checkFork(name, arg, notice)
 		return "", nil
 	}
 	a, err := m.access(name)
@@ -263,6 +304,12 @@ func (m *model) performOnWorkspace(command, name, arg string) (string, error) {
 	switch command {
 	case "read":
 		return fmt.Sprintf("%q", a.copy.files), nil
+	case "think": // changes the processes, and no file
+		a.processes += arg
+		e.memory.processes = a.processes
+		return "", nil
+	case "recall":
+		return fmt.Sprintf("%q", a.processes), nil
 	case "write":
 		a.copy.files += arg
 		e.files = a.copy.files
@@ -294,6 +341,9 @@ func (m *model) randomCommand(r *rand.Rand, step int) string {
 			"damage " + name, "evict " + node, "remove " + node + " --accept-data-loss", "quota full", "wait 1m", "backup", "restore",
 		},
 	)
+	if m.gvisor {
+		commands = append(commands, memoryCommands(r, step, name, other, node)...)
+	}
 	return commands[r.IntN(len(commands))]
 }
 
@@ -303,6 +353,9 @@ func (m *model) explore(seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	m.run("create a")
 	m.run("create b")
+	if m.gvisor {
+		m.upgradeWithImages()
+	}
 	for step := 0; step < 80 && m.fault == nil; step++ {
 		m.run(m.randomCommand(r, step))
 		for _, act := range m.background() {
@@ -310,11 +363,13 @@ func (m *model) explore(seed uint64) {
 				act()
 			}
 		}
+		m.checkStaysStopped()
 	}
 	m.run("quota free")
 	for _, n := range m.sortedNodes() {
 		m.run("boot " + string(n.id))
 		m.run("undrain " + string(n.id))
+		m.run("repair " + string(n.id))
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.want)) {
 		m.run("wait 3s")
@@ -325,6 +380,7 @@ func (m *model) explore(seed uint64) {
 	m.run("wait 3s")
 	m.checkRecovered()
 	m.checkSwept()
+	m.checkImagesFreed()
 }
 
 func (m *model) checkRecovered() {
@@ -351,12 +407,17 @@ func (m *model) checkSwept() {
 
 // guards P17
 func TestWorkspaceModel(t *testing.T) {
-	for seed := range uint64(*modelSeeds) {
-		m := newModel(t)
-		m.explore(seed)
-		if m.fault != nil {
-			t.Fatalf("seed %d: %v\n%s", seed, m.fault, strings.Join(m.log, "\n"))
-		}
+	for runtime, newModel := range map[string]func(testing.TB) *model{"native": newModel, "gvisor": newMemoryModel} {
+		t.Run(runtime, func(t *testing.T) {
+			t.Parallel()
+			for seed := range uint64(*modelSeeds) {
+				m := newModel(t)
+				m.explore(seed)
+				if m.fault != nil {
+					t.Fatalf("seed %d: %v\n%s", seed, m.fault, strings.Join(m.log, "\n"))
+				}
+			}
+		})
 	}
 }
 
@@ -388,6 +449,9 @@ func TestLifeCycleTranscripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			m := newModel(t)
+			if strings.HasPrefix(filepath.Base(file), "memory") {
+				m = newMemoryModel(t)
+			}
 			var got strings.Builder
 			for line := range strings.Lines(string(want)) {
 				command, isCommand := strings.CutPrefix(line, "> ")

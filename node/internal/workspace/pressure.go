@@ -38,9 +38,14 @@ func (in *instance) evict(why string, grace time.Duration) {
 		return
 	}
 	in.runInBackground(func(ctx context.Context) {
-		_ = in.end(ctx, ending{why: why, grace: grace, evenUnsaved: in.onDisk()})
+		_ = in.end(ctx, evictionEnding(why, grace, in.onDisk()))
 		in.retryEviction()
 	})
+}
+
+// evictionEnding does not save the memory, which takes time and space that the node lacks.
+func evictionEnding(why string, grace time.Duration, onDisk bool) ending {
+	return ending{why: why, grace: grace, evenUnsaved: onDisk}
 }
 
 // retryEviction lets a workspace whose files could not be saved from memory be chosen again later.
