@@ -31,20 +31,26 @@
 //   - A dirty copy is left only if its node is down, was given up or cannot open it, or if
 //     a backup is restored. Each case is announced.
 //   - A node with a dirty or abandoned copy is removed only if an admin accepts the loss.
+//   - A memory image is restored only onto the files of its save, and only while the copy is
+//     clean. A loss of processes is announced until the workspace is used.
 //
 // Every decision is a pure function of the record. The replicated ones are in
-// fsm/workspacelife.go and workspacehome.go, and the others in decide.go and launch.go.
+// fsm/workspacelife.go and workspacehome.go, and the others in decide.go, launch.go and restore.go.
 // TestWorkspaceModel runs them through random histories, and testdata/life has examples.
 // The other files carry the decisions out:
 //
 //	on any server   origin.go, remote.go, removal.go, notice.go
 //	on the leader   controller.go, sweep.go, collect.go, layers.go
-//	on the home     open.go, instance.go, save.go, stop.go, monitor.go, pressure.go
+//	on the home     open.go, instance.go, save.go, stop.go, monitor.go, pressure.go, shutdown.go
+//	for memory      memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package savefile is the format of a save, and package copystore keeps a node's copies.
+// Package agentstore keeps the programs that memory images need.
 // level2.go serves workspaces from before they were durable.
 //
 // One loop on each node starts saves and stops, each on its own goroutine. The leader has
-// one goroutine for each step that it performs and each node that it sweeps.
-// Lock order: instance.saving, then Service.mu. controller.mu is a leaf.
+// one goroutine for each step that it performs and each node that it sweeps. Each server
+// has one that stores programs.
+// Lock order: instance.saving, then Service.mu. controller.mu is a leaf, and
+// memoryDirs.mu is taken before the locks of the disk's budget.
 package workspace
