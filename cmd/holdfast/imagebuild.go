@@ -37,6 +37,10 @@ type imageBuild struct {
 	noCache bool
 }
 
+func (b *imageBuild) dockerfile(dir string) string {
+	return cmp.Or(b.file, filepath.Join(dir, "Dockerfile"))
+}
+
 func (a *app) imageBuildCmd() *cobra.Command {
 	c := &cobra.Command{
 		Use: "build DIR --name REF", Short: "Build an image from a Dockerfile", Args: exactArgs(1),
@@ -94,7 +98,7 @@ func (a *app) readDockerfile(b *imageBuild, dir string) (_ *dockerfile.File, err
 		}
 	}
 	var text []byte
-	name := cmp.Or(b.file, filepath.Join(dir, "Dockerfile"))
+	name := b.dockerfile(dir)
 	if name == "-" {
 		name = "standard input"
 		text, err = textfile.Read(name, a.in, dockerfile.MaxBytes)
@@ -112,7 +116,7 @@ func (a *app) buildImage(ctx context.Context, cl *client.Client, b *imageBuild, 
 	if err != nil {
 		return nil, err
 	}
-	files, err := dockerfile.OpenContext(dir)
+	files, err := dockerfile.OpenContextFor(dir, b.dockerfile(dir))
 	if err != nil {
 		return nil, err
 	}

@@ -25,13 +25,27 @@ import (
 
 // Context is the directory that COPY reads. No link leads out of it.
 type Context struct {
-	root   *os.Root
-	ignore *patternmatcher.PatternMatcher
+	root       *os.Root
+	ignore     *patternmatcher.PatternMatcher
+	ignoreFile string
 }
 
 // OpenContext opens a directory and reads its .dockerignore. The caller must call Close.
 func OpenContext(dir string) (*Context, error) {
-	name := filepath.Join(dir, ".dockerignore")
+	return openContext(dir, filepath.Join(dir, ".dockerignore"))
+}
+
+// OpenContextFor is OpenContext for the Dockerfile at a path. If that has an ignore file of
+// its own, as in Dockerfile.dockerignore, it takes the place of the directory's.
+func OpenContextFor(dir, dockerfile string) (*Context, error) {
+	own := dockerfile + ".dockerignore"
+	if _, err := os.Stat(own); errors.Is(err, fs.ErrNotExist) {
+		return OpenContext(dir)
+	}
+	return openContext(dir, own)
+}
+
+func openContext(dir, name string) (*Context, error) {
 	text, err := textfile.ReadFile(name, MaxBytes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -45,7 +59,7 @@ func OpenContext(dir string) (*Context, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	root, err := os.OpenRoot(dir)
-	return &Context{root, ignore}, err
+	return &Context{root, ignore, filepath.Base(name)}, err
 }
 
 // Close releases the directory.
@@ -68,7 +82,7 @@ func (c *Context) match(source string) (names []string, err error) {
 		}
 	}
 	if len(names) == 0 && !strings.ContainsAny(pattern, "*?[") {
-		return nil, fmt.Errorf("%s is not in %s, or .dockerignore excludes it", source, c.root.Name())
+		return nil, fmt.Errorf("%s is not in %s, or %s excludes it", source, c.root.Name(), c.ignoreFile)
 	}
 	return names, nil
 }
@@ -82,7 +96,7 @@ func (c *Context) walk(top string, visit func(name string, info fs.FileInfo) err
 		ignored, err := c.ignore.MatchesOrParentMatches(name)
 		switch {
 		case err != nil:
-			return fmt.Errorf(".dockerignore: %w", err)
+			return fmt.Errorf("%s: %w", c.ignoreFile, err)
 		case ignored && e.IsDir() && !c.ignore.Exclusions():
 			return fs.SkipDir
 		case ignored || e.Type()&^(fs.ModeDir|fs.ModeSymlink) != 0:

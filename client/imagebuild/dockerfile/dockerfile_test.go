@@ -87,3 +87,24 @@ func TestSourcesStayInsideTheContext(t *testing.T) {
 		}
 	}
 }
+
+func TestDockerfilesOwnIgnoreFileComesFirst(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{".env": "", "notes": "", ".dockerignore": "notes", "prod.Dockerfile.dockerignore": ".env"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for dockerfile, ignored := range map[string]string{"prod.Dockerfile": ".env", "Dockerfile": "notes"} {
+		c, err := OpenContextFor(dir, filepath.Join(dir, dockerfile))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		for _, source := range []string{".env", "notes"} {
+			if _, err := c.match(source); (err != nil) != (source == ignored) {
+				t.Errorf("with %s, COPY %s: %v", dockerfile, source, err)
+			}
+		}
+	}
+}
