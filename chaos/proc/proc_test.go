@@ -53,7 +53,7 @@ func TestOutputIsKept(t *testing.T) {
 }
 
 func TestKillIsAtOnce(t *testing.T) {
-	p, err := Start(exec.Command("sh", "-c", "trap '' TERM; while :; do sleep 600; done"))
+	p, err := Start(exec.Command("sh", "-c", "trap '' TERM; exec sleep 600"))
 	if err != nil {
 		t.Fatal(err)
 	}
