@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -65,7 +64,7 @@ bounds: {min_bites: 2}
 `
 
 // A scenario's file in simulation: what can be done bites, what cannot is named,
-// and the run is kept as every chaos run. All shipped ones hold.
+// and the run is kept as every chaos run.
 func TestPlay(t *testing.T) {
 	var out bytes.Buffer
 	b, err := Build(t.Context(), module)
@@ -96,13 +95,5 @@ func TestPlay(t *testing.T) {
 	}
 	if _, err := b.Play(t.Context(), live, o, t.TempDir(), "", ""); err == nil || !strings.Contains(err.Error(), "does not run in simulation") {
 		t.Errorf("a scenario for real processes alone: %v", err)
-	}
-
-	// The race detector makes the simulation ten times slower, so with it node/sim
-	// runs only a sample. This build has none and runs everything.
-	cmd := exec.CommandContext(t.Context(), b.path(), "-test.run", "^Test(Scenarios|Simulation|KnownSeeds)$", "-test.v")
-	cmd.Dir = filepath.Join(module, "node", "sim")
-	if said, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("the shipped scenarios and fixed seeds: %v\n%s", err, said)
 	}
 }

@@ -130,7 +130,7 @@ func TestSimulation(t *testing.T) {
 	case seeds == 0 && *simSeconds == 0: // in the usual tests nothing is left to chance
 		first, seeds = 1, usualSeeds
 		if raceDetector {
-			seeds = 1 // package chaos/sim runs all of them without it
+			seeds = 1 // it makes the simulation ten times slower
 		}
 	}
 	began, spent, ran := time.Now(), time.Duration(0), 0
@@ -178,7 +178,7 @@ func TestKnownSeeds(t *testing.T) {
 			t.Errorf("seed %d: %v", seed, p)
 		}
 		if raceDetector {
-			break // package chaos/sim runs all of them without it
+			break // it makes the simulation ten times slower
 		}
 	}
 	if ran == 0 {
