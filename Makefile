@@ -104,9 +104,12 @@ docs: ## Write the route, settings and spec references from the code
 gvisor: ## Build gVisor into bin/gvisor, for --runtime gvisor
 	@.ci/gvisor/build bin/gvisor
 
+# The node's side has the race detector. The agent inside a sandbox is the shipped binary.
 .PHONY: test-gvisor
 test-gvisor: deps build gvisor ## Test the gVisor runtime, and that both runtimes behave alike
-	@CGO_ENABLED=0 TESTED_GVISOR=$(CURDIR)/bin/gvisor .ci/tagged gvisor $(TESTFLAGS)
+	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o $(BIN)-race ./cmd/holdfast
+	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN)-race TESTED_GVISOR=$(CURDIR)/bin/gvisor \
+		.ci/tagged gvisor -race $(SELECTED)
 
 .PHONY: bench-gvisor
 bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the native runtime
