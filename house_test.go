@@ -61,7 +61,7 @@ var resources = map[string][]string{
 	"jobapi":       {"taskapi", "storageapi"},
 	"workspaceapi": {"storageapi"},
 	"previewapi":   {"workspaceapi"},
-	"mcpapi":       {"workspaceapi"},
+	"mcpapi":       {},
 }
 
 // apiImportProblem is importProblem for an import of node/api or a package below it.

@@ -35,7 +35,8 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 	secretapi.Register(s)
 	storage := storageapi.Register(s, specs)
 	jobapi.Register(s, specs, tasks, storage)
-	workspaces := workspaceapi.Register(s, specs, storage)
+	workspaces := workspaceapi.NewManager(s, specs)
+	workspaceapi.Register(s, workspaces, storage)
 	previewapi.Register(s, workspaces, cfg.Grants)
 	mcpapi.Register(s, workspaces)
 	if registerForTests != nil {

@@ -3,17 +3,17 @@ package mcpapi
 
 import (
 	"holdfast/node/api/internal/core"
-	"holdfast/node/api/internal/workspaceapi"
+	"holdfast/node/internal/workspace/manager"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
 	*core.Server
-	workspaces *workspaceapi.Routes // for templates
+	workspaces *manager.Manager // for templates
 }
 
 // Register adds the routes to a server.
-func Register(server *core.Server, workspaces *workspaceapi.Routes) {
+func Register(server *core.Server, workspaces *manager.Manager) {
 	s := &Routes{Server: server, workspaces: workspaces}
 	s.registerMCP()
 	s.registerOAuthServer()

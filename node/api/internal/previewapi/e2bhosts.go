@@ -100,7 +100,7 @@ func (s *Routes) publicSandbox(id string) (fsm.Workspace, *pipeline.Caller, erro
 		}
 		refusal = problem.New(client.CodeForbidden, "this sandbox is private: send its trafficAccessToken in the header %s, or create it with network.allowPublicTraffic", e2b.TrafficHeader)
 		label := s.previewHostLabel(w, e2b.PassPort)
-		shown := s.workspaces.ShowWorkspace(&core.Call{Caller: &pipeline.Caller{}}, w)
+		shown := s.workspaces.Show(&pipeline.Caller{}, w)
 		if pass, err := openPreviewPass(s.Host.State, label, e2b.Pass(&shown)); err == nil && pass.Shared && !pass.OnlyLink {
 			if w, creator, err := s.checkPreviewPass(pass, label, e2b.PassPort); err == nil {
 				return w, creator, nil

@@ -129,7 +129,7 @@ func (s *Routes) mayPreview(c *pipeline.Caller, w fsm.Workspace, shared bool) er
 	if !ok {
 		return nil // nothing runs
 	}
-	_, err := s.workspaces.HoldsGrants(&core.Call{Caller: c}, task)
+	_, err := s.workspaces.HoldsGrants(c, task)
 	return err
 }
 
@@ -168,7 +168,7 @@ func (s *Routes) createPreview(ctx context.Context, c *core.Call, in *previewInp
 		return nil, p
 	}
 	c.Target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)
-	w, err := s.workspaces.FindWorkspace(ctx, c, c.Op.ID, in.Name)
+	w, err := s.workspaces.Find(ctx, workspaceapi.NewRequest(s.Server, c), c.Op.ID, in.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ type revokePreviewsInput struct {
 }
 
 func (s *Routes) revokePreviews(ctx context.Context, c *core.Call, in *revokePreviewsInput) (*core.Freshness, error) {
-	w, err := s.workspaces.FindWorkspace(ctx, c, c.Op.ID, in.Name)
+	w, err := s.workspaces.Find(ctx, workspaceapi.NewRequest(s.Server, c), c.Op.ID, in.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -30,6 +30,7 @@ import (
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/share"
+	"holdfast/node/internal/workspace/manager"
 )
 
 // What a workspace serves is untrusted. Each of its ports is an origin of its own, on
@@ -226,12 +227,12 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 		previewError(c, p.Status, "too many preview requests: try again")
 		return
 	}
-	request := c.R.Context()
+	request, opener := c.R.Context(), workspaceapi.NewRequest(s.Server, c.Call)
 	dial := func() (net.Conn, error) {
 		// The connection outlives the request that caused it.
 		ctx, cancel := context.WithCancel(context.WithoutCancel(request))
 		defer context.AfterFunc(request, cancel)()
-		session, err := s.workspaces.OpenAttempt(ctx, w.Task, previewStartWait)
+		session, err := s.workspaces.OpenAttempt(ctx, opener, w.Task, previewStartWait)
 		if err != nil {
 			return nil, err
 		}
@@ -271,7 +272,7 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 			text := fmt.Sprintf("the server on port %d in the workspace did not send a valid HTTP response", port)
 			if e, ok := errors.AsType[*pipeline.Error](err); ok {
 				text = e.Detail
-			} else if errors.Is(err, workspaceapi.ErrTaskEnded) || errors.Is(err, sessions.ErrNotReady) || errors.As(err, &p) {
+			} else if errors.Is(err, manager.ErrTaskEnded) || errors.Is(err, sessions.ErrNotReady) || errors.As(err, &p) {
 				text = "the workspace is not running: its owner must start the server again"
 			}
 			if c.W.Status == 0 {

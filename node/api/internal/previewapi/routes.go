@@ -4,20 +4,20 @@ package previewapi
 
 import (
 	"holdfast/node/api/internal/core"
-	"holdfast/node/api/internal/workspaceapi"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workspace/manager"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
 	*core.Server
-	workspaces *workspaceapi.Routes
+	workspaces *manager.Manager
 	grants     taskspec.Grants
 	previews   *previewProxy
 }
 
 // Register adds the routes to a server.
-func Register(server *core.Server, workspaces *workspaceapi.Routes, grants taskspec.Grants) {
+func Register(server *core.Server, workspaces *manager.Manager, grants taskspec.Grants) {
 	s := &Routes{Server: server, workspaces: workspaces, grants: grants}
 	s.previews = newPreviewProxy(s)
 	s.registerLinks()

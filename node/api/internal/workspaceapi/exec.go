@@ -12,26 +12,19 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jpillora/backoff"
-
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/share"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workspace/manager"
 	"holdfast/sandbox"
 )
 
-const (
-	maxExecBytes = 1 << 20     // of a request, a line, and each output that is not streamed
-	attemptWait  = time.Minute // for a task to start or resume
-)
-
-var ErrTaskEnded = errors.New("the task has ended")
+const maxExecBytes = 1 << 20 // of a request, a line, and each output that is not streamed
 
 func (s *Routes) registerExec() {
 	route := func(id, path, tag, summary string) core.Operation {
@@ -49,45 +42,9 @@ func (s *Routes) registerExec() {
 	core.Register(s.Server, route("exec-workspace", "/v1/workspaces/{name}/exec", "workspaces", "Run a command in a workspace"),
 		func(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.ExecResult], error) {
 			return s.exec(ctx, c, func() (*sessions.Session, error) {
-				return s.openWorkspace(ctx, c, in.Name, sessions.Request{Op: sessions.OpExec})
+				return s.manager.Open(ctx, s.request(c), in.Name, sessions.Request{Op: sessions.OpExec})
 			})
 		})
-}
-
-// OpenAttempt connects to a task's current attempt, waiting for it to start.
-func (s *Routes) OpenAttempt(ctx context.Context, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
-	kind := cmp.Or(core.CallOf(ctx).Op.Session, sessions.KindSave)
-	expired := time.After(wait)
-	// The last pause adds to the start that the caller sees: by a fifth at most.
-	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
-	for {
-		task, ok := s.Host.State.Task(id)
-		if !ok || task.State.Terminal() {
-			return nil, ErrTaskEnded
-		}
-		user, p := sessionUser(core.CallOf(ctx), task)
-		if p != nil {
-			return nil, p
-		}
-		why := "it is still queued"
-		if task.State == fsm.Running {
-			session, err := sessions.Feature.Of(s.Host).OpenKind(ctx, task, kind)
-			if err == nil {
-				session.User = user
-			}
-			if !errors.Is(err, sessions.ErrNotReady) {
-				return session, err
-			}
-			why = err.Error()
-		}
-		select {
-		case <-time.After(pause.Duration()):
-		case <-expired:
-			return nil, problem.New(client.CodeConflict, "task %s is not ready after %s (%s): check it with holdfast get %[1]s", id, wait, why)
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
 
 func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sessions.Session, error) {
@@ -103,30 +60,7 @@ func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sess
 	if !ok {
 		return nil, core.NoTask(id)
 	}
-	if err := s.authorizeOwned(c, c.Op.ID, pipeline.Resource{Kind: "task", Name: c.Target, Owner: task.Owner, Namespace: display.NamespaceOf(task)}); err != nil {
-		return nil, err
-	}
-	session, err := s.OpenAttempt(ctx, id, attemptWait)
-	if err == ErrTaskEnded {
-		return nil, problem.New(client.CodeConflict, "task %s has ended (%s): exec needs a running task", id, s.whyEnded(id))
-	}
-	return session, err
-}
-
-// HoldsGrants returns a task's spec if the policy would let the caller submit it
-// now: a command in its sandbox can use all of its mounts, secrets and hosts.
-func (s *Routes) HoldsGrants(c *core.Call, task *fsm.TaskView) (*fsm.Spec, error) {
-	spec := new(fsm.Spec)
-	if err := fsm.Unmarshal(task.SpecBytes, spec); err != nil {
-		return nil, err
-	}
-	s.withCurrentHosts(task, spec)
-	caller := *c.Caller
-	caller.Namespace = display.NamespaceOf(task)
-	if refused := s.specs.Grants.Check(c.Principal, caller.PolicyRole(), spec); len(refused) > 0 {
-		return nil, problem.New(client.CodeGrantDenied, "task %s has a grant that the policy does not allow you (%s): %s", task.ID, refused[0].Location, refused[0].Message)
-	}
-	return spec, nil
+	return s.manager.OpenTask(ctx, s.request(c), task)
 }
 
 // readExecRequest also returns the further input of a streamed request.
@@ -148,7 +82,7 @@ func (s *Routes) readExecRequest(c *core.Call) (req client.ExecRequest, streams 
 		return req, streams, problem.InvalidAt("body", "must start with a request on one line of up to %d bytes", maxExecBytes)
 	}
 	body.Done()
-	body.Idle = maxIdleTimeout // nobody has to type
+	body.Idle = manager.MaxIdleTimeout // nobody has to type
 	streams.Interrupt = body.End
 	streams.Input = func() (in client.ExecInput, err error) {
 		if !lines.Scan() {
@@ -190,13 +124,13 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 		return nil, err
 	}
 	defer session.Close()
-	spec, err := s.HoldsGrants(c, session.Task)
+	spec, err := s.manager.HoldsGrants(c.Caller, session.Task)
 	if err != nil {
 		return nil, err
 	}
 	c.Target += fmt.Sprintf(" %.200q", strings.Join(req.Command, " "))
 	s.Pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, c.Target, "started") // the end may be days away
-	notice := s.sessionNotice(session, spec)
+	notice := s.manager.SessionNotice(session, spec)
 	// From here on a failure is a result: a client may retry after an error status.
 	run := func(output func(client.ExecOutput) error) *client.ExecResult {
 		streams.Initial, streams.Output = []byte(req.Stdin), output
@@ -243,19 +177,4 @@ func (t *execTail) cut(b []byte) []byte {
 	keep, _ := t.buffer.Fit(min(len(b), t.limit)) // the result says that it was truncated
 	t.truncated = t.truncated || len(b) > keep
 	return b[max(0, len(b)-keep):]
-}
-
-// sessionUser returns the user that a request names for its session with a task, or "".
-func sessionUser(c *core.Call, task *fsm.TaskView) (string, *problem.Error) {
-	user := c.R.Header.Get(client.UserHeader)
-	if user == "" {
-		return "", nil
-	}
-	if len(user) > taskspec.MaxUserBytes || !taskspec.UserAndGroup.MatchString(user) {
-		return "", problem.InvalidAt("header."+client.UserHeader, "must be USER or USER:GROUP, each a name or a number")
-	}
-	if spec := decodeWorkspaceSpec(task.SpecBytes); spec == nil || spec.Runtime == "" { // an older node would ignore it
-		return "", problem.InvalidAt("header."+client.UserHeader, "the sandbox has one user: acting as another needs --runtime gvisor")
-	}
-	return user, nil
 }

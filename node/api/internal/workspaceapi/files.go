@@ -20,13 +20,12 @@ import (
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/workspace/manager"
 )
-
-const readWorkspaceAction = "read-workspace-file"
 
 func (s *Routes) registerWorkspaceFiles() {
 	core.Register(s.Server, insideRoute(http.MethodGet, "/files", core.Operation{
-		ID: readWorkspaceAction, Produces: core.Octets, Summary: "Download a file or directory from a workspace",
+		ID: manager.ReadAction, Produces: core.Octets, Summary: "Download a file or directory from a workspace",
 		Description: "Links in the path are followed as the sandbox would. Paths outside /work also need the action exec-workspace and the workspace's grants.",
 	}), s.readWorkspaceFile)
 	core.Register(s.Server, insideRoute(http.MethodPut, "/files", core.Operation{
@@ -140,7 +139,7 @@ func (s *Routes) readWorkspaceFile(ctx context.Context, c *core.Call, in *Worksp
 	if err != nil {
 		return nil, err
 	}
-	session, err := s.enterWorkspace(ctx, c, in.Name, &req)
+	session, err := s.manager.Enter(ctx, s.request(c), in.Name, &req)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +173,7 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 		return nil, problem.InvalidAt("query.mode", "must be octal permissions, such as 755")
 	}
 	c.Target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, req.Path)
-	session, err := s.enterWorkspace(ctx, c, in.Name, &req)
+	session, err := s.manager.Enter(ctx, s.request(c), in.Name, &req)
 	if err != nil {
 		return nil, err
 	}

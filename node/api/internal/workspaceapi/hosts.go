@@ -2,20 +2,10 @@ package workspaceapi
 
 import (
 	"context"
-	"fmt"
 	"net/http"
-	"slices"
 
 	"holdfast/client"
-	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/display"
-	"holdfast/node/internal/egress"
-	"holdfast/node/internal/identity"
-	"holdfast/node/internal/outbound"
-	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/problem"
-	"holdfast/node/internal/taskspec"
 )
 
 func (s *Routes) registerHosts() {
@@ -31,166 +21,16 @@ func (s *Routes) registerHosts() {
 	}), s.changeWorkspaceHosts)
 }
 
-func (s *Routes) findWorkspaceSpec(ctx context.Context, c *core.Call, name string) (fsm.Workspace, *fsm.Spec, error) {
-	w, err := s.FindWorkspace(ctx, c, c.Op.ID, name)
-	if err != nil {
-		return w, nil, err
-	}
-	spec := s.workspaceSpec(w)
-	if spec == nil {
-		return w, nil, problem.New(client.CodeConflict, "the spec of workspace %s is no longer retained: start it first", w.Name)
-	}
-	return w, spec, nil
-}
-
-func (s *Routes) showHosts(spec *fsm.Spec) *core.Reply[client.WorkspaceHosts] {
-	hosts := client.WorkspaceHosts{AllowHosts: append([]string{}, spec.AllowHosts...)}
-	for _, c := range spec.Credentials {
-		if !slices.Contains(hosts.CredentialHosts, c.Host) {
-			hosts.CredentialHosts = append(hosts.CredentialHosts, c.Host)
-		}
-	}
-	return &core.Reply[client.WorkspaceHosts]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: hosts}
-}
-
 func (s *Routes) getWorkspaceHosts(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.WorkspaceHosts], error) {
-	_, spec, err := s.findWorkspaceSpec(ctx, c, in.Name)
-	if err != nil {
-		return nil, err
-	}
-	return s.showHosts(spec), nil
+	out, err := s.manager.Hosts(ctx, s.request(c), in.Name)
+	return reply(s.Host.State.Index(), out, err)
 }
 
-// changeWorkspaceHosts can be repeated: it then changes nothing, and tells the node again.
 func (s *Routes) changeWorkspaceHosts(ctx context.Context, c *core.Call, in *workspaceBodyInput) (*core.Reply[client.WorkspaceHosts], error) {
 	var req client.WorkspaceHostsChange
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
 	}
-	w, spec, err := s.findWorkspaceSpec(ctx, c, in.Name)
-	if err != nil {
-		return nil, err
-	}
-	hosts, p := changedHosts(spec.AllowHosts, req)
-	if p == nil {
-		p = s.mayAddHosts(c, spec, hosts)
-	}
-	if p != nil {
-		return nil, p
-	}
-	c.Target = fmt.Sprintf("%s to %.400s", w.Key(), fmt.Sprint(hosts))
-	if !slices.Equal(hosts, spec.AllowHosts) {
-		change := fsm.SetWorkspaceHosts{Key: w.Key(), Task: w.Task, Old: spec.AllowHosts, Hosts: hosts}
-		if _, _, err := s.ProposeChange(ctx, c, fsm.CmdSetWorkspaceHosts, "", change); err != nil {
-			return nil, err
-		}
-	}
-	_, err = s.Barrier(ctx, core.ReadParams{}) // to see where the task runs now
-	if err == nil {
-		err = egress.Feature.Of(s.Host).Refresh(ctx, w.Task)
-	}
-	if err != nil {
-		return nil, problem.New(client.CodeUnavailable, "the hosts of workspace %s are stored, but its node has not confirmed them (%.300v): try again, or stop the workspace",
-			w.Name, err).WithEffect(problem.EffectOK)
-	}
-	spec.AllowHosts = hosts
-	return s.showHosts(spec), nil
-}
-
-// changedHosts applies a change to a list of canonical patterns.
-func changedHosts(old []string, change client.WorkspaceHostsChange) ([]string, *problem.Error) {
-	f := problem.Faults{Prefix: "body."}
-	parse := func(field string, texts []string) (patterns []outbound.Pattern) {
-		for i, text := range texts {
-			p, err := outbound.ParsePattern(text)
-			if err != nil {
-				f.Add(fmt.Sprintf("%s[%d]", field, i), "%v", err)
-			}
-			patterns = append(patterns, p)
-		}
-		return patterns
-	}
-	if max(len(change.Remove), len(change.Add)) > taskspec.MaxAllowHosts {
-		return nil, problem.InvalidAt("body", "names more than %d hosts", taskspec.MaxAllowHosts)
-	}
-	remove, add := parse("remove", change.Remove), parse("add", change.Add)
-	var hosts []string
-	if !change.Clear {
-		hosts = slices.Clone(old)
-	}
-	for _, p := range remove {
-		hosts = slices.DeleteFunc(hosts, func(host string) bool { return host == p.String() })
-	}
-	for i, p := range remove {
-		wider := slices.IndexFunc(hosts, func(host string) bool { return opens(host, p) })
-		if wider >= 0 && !slices.Contains(old, p.String()) {
-			f.Add(fmt.Sprintf("remove[%d]", i), "%s is not listed, but %s opens it: remove that instead", p, hosts[wider])
-		}
-	}
-	for _, p := range add {
-		if !slices.Contains(hosts, p.String()) {
-			hosts = append(hosts, p.String())
-		}
-	}
-	if len(hosts) > taskspec.MaxAllowHosts {
-		f.Add("add", "would give the workspace %d hosts, at most %d", len(hosts), taskspec.MaxAllowHosts)
-	}
-	return hosts, f.Problem()
-}
-
-// opens reports whether a pattern includes a target's port or, if it names none, its host.
-func opens(pattern string, target outbound.Pattern) bool {
-	p, _ := outbound.ParsePattern(pattern)
-	return target.Host != "" && p.CoversHost(target.Host) && (target.Port == 0 || slices.Contains(p.Ports(), target.Port))
-}
-
-// mayAddHosts judges only the new hosts, so that nothing stands in the way of removing some.
-func (s *Routes) mayAddHosts(c *core.Call, spec *fsm.Spec, hosts []string) *problem.Error {
-	added := slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return slices.Contains(spec.AllowHosts, host) })
-	if len(added) == 0 {
-		return nil
-	}
-	if spec.Network == fsm.NetworkNone {
-		return problem.InvalidAt("body.add", "the workspace was created with network none, and has no loopback interface for the gateway")
-	}
-	if why := s.refusedHost(c.Caller, added); why != "" {
-		p := problem.New(client.CodeGrantDenied, client.SeeErrors)
-		p.Errors = append(p.Errors, client.ProblemField{Location: "body.add", Message: why})
-		return p
-	}
-	if image := spec.Image; image != nil && image.Registry == fsm.ImportedRegistry && !s.importerMayConnect(c, image, added) {
-		return problem.InvalidAt("body.add", "the workspace's image was imported by somebody who may not connect to these hosts, or has been deleted: "+
-			"to trust it with them, create a workspace with --allow-host and --image %s@%s", image.Name, image.Digest)
-	}
-	return nil
-}
-
-// refusedHost says why the policy does not let a caller connect to one of the hosts, or returns "".
-func (s *Routes) refusedHost(c *pipeline.Caller, hosts []string) string {
-	if refused := s.specs.Grants.Check(c.Principal, c.PolicyRole(), &fsm.Spec{AllowHosts: hosts}); len(refused) > 0 {
-		return refused[0].Message
-	}
-	return ""
-}
-
-// importerMayConnect keeps a submitter from gaining another's hosts by importing a
-// well-known name, as locateImage does for a new spec.
-func (s *Routes) importerMayConnect(c *core.Call, image *fsm.Image, hosts []string) bool {
-	return slices.ContainsFunc(fsm.Images.List(s.Host.State, c.Namespace+"/"), func(row fsm.ImportedImage) bool {
-		if row.Digest != image.Digest {
-			return false
-		}
-		importer := &pipeline.Caller{Principal: row.Owner, Credential: pipeline.Credential{Requested: c.Namespace}}
-		return row.Owner == c.Principal || identity.Feature.Of(s.Host).ActAs(importer, row.ImportedAt) == nil && s.refusedHost(importer, hosts) == ""
-	})
-}
-
-// withCurrentHosts gives the spec of a workspace's task the hosts that it has now.
-func (s *Routes) withCurrentHosts(task *fsm.TaskView, spec *fsm.Spec) {
-	if !spec.Durable {
-		return
-	}
-	if hosts, known := fsm.WorkspaceHosts(s.Host.State, display.NamespaceOf(task)+"/"+spec.Workspace, task.ID); known {
-		spec.AllowHosts = hosts
-	}
+	out, err := s.manager.ChangeHosts(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
+	return reply(s.Host.State.Index(), out, err)
 }

@@ -41,18 +41,18 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *commitWo
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.FindWorkspace(ctx, c, c.Op.ID, in.Name)
+	w, err := s.manager.Find(ctx, s.request(c), c.Op.ID, in.Name)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.Pipe.Check(c.Caller, "import-image", pipeline.Resource{Namespace: c.Namespace}); err != nil {
 		return nil, err
 	}
-	spec := s.workspaceSpec(w)
+	spec := s.manager.Spec(w)
 	if spec == nil || !spec.Writable || spec.Image == nil {
 		return nil, problem.New(client.CodeConflict, "workspace %s has no writable system: create one with --image and --writable", w.Name)
 	}
-	w, omitted, err := s.savedWorkspace(ctx, c, in.Name)
+	w, omitted, err := s.manager.Saved(ctx, s.request(c), in.Name)
 	if err != nil {
 		return nil, err
 	} else if omitted.System {
@@ -95,11 +95,11 @@ func (s *Routes) registerImage() {
 }
 
 func (s *Routes) getWorkspaceImage(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.WorkspaceImage], error) {
-	w, err := s.FindWorkspace(ctx, c, c.Op.ID, in.Name)
+	w, err := s.manager.Find(ctx, s.request(c), c.Op.ID, in.Name)
 	if err != nil {
 		return nil, err
 	}
-	spec := s.workspaceSpec(w)
+	spec := s.manager.Spec(w)
 	if spec == nil || spec.Image == nil {
 		return nil, problem.New(client.CodeConflict, "workspace %s has no image", w.Name)
 	}

@@ -9,6 +9,7 @@ import (
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workspace/manager"
 )
 
 func (s *Routes) registerPorts() {
@@ -26,10 +27,10 @@ type PortPath struct {
 
 func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*core.Written, error) {
 	body := s.DuplexBody(c)
-	body.Idle = maxIdleTimeout
+	body.Idle = manager.MaxIdleTimeout
 	req := sessions.Request{Op: sessions.OpConnect, Port: uint16(in.Port)}
 	c.Target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)
-	session, err := s.enterWorkspace(ctx, c, in.Name, &req)
+	session, err := s.manager.Enter(ctx, s.request(c), in.Name, &req)
 	if err != nil {
 		return nil, err
 	}

@@ -104,27 +104,6 @@ func (s *Routes) decodeChange(c *core.Call, key string, body []byte, v any) (str
 	return hex.EncodeToString(id[:]), err
 }
 
-// enterWorkspace opens a session for a request, and completes it. Whoever may not use
-// the workspace's grants can still read /work, to rescue files, and end processes.
-func (s *Routes) enterWorkspace(ctx context.Context, c *core.Call, name string, req *sessions.Request) (*sessions.Session, error) {
-	session, err := s.openWorkspace(ctx, c, name, *req)
-	if err != nil {
-		return nil, err
-	}
-	_, denied := s.HoldsGrants(c, session.Task)
-	switch req.Op {
-	case sessions.OpRead, sessions.OpStat, sessions.OpList, sessions.OpWatch, sessions.OpProcesses, sessions.OpProcess, sessions.OpSignal:
-	default:
-		if denied != nil {
-			session.Close()
-			return nil, denied
-		}
-	}
-	// The rest of the sandbox holds secrets and the node's directories.
-	req.Anywhere = denied == nil && s.Pipe.Check(c.Caller, "exec-workspace", pipeline.Resource{Kind: "workspace", Name: name, Owner: session.Task.Owner}) == nil
-	return session, nil
-}
-
 // callWorkspace performs a request that has a single reply.
 func callWorkspace[T any](ctx context.Context, s *Routes, c *core.Call, name string, req sessions.Request) (*core.Reply[T], error) {
 	if req.Op == sessions.OpList || req.Op == sessions.OpProcesses {
@@ -132,7 +111,7 @@ func callWorkspace[T any](ctx context.Context, s *Routes, c *core.Call, name str
 			return nil, p
 		}
 	}
-	session, err := s.enterWorkspace(ctx, c, name, &req)
+	session, err := s.manager.Enter(ctx, s.request(c), name, &req)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +122,7 @@ func callWorkspace[T any](ctx context.Context, s *Routes, c *core.Call, name str
 
 // streamLines passes on the JSON lines of a request. The response begins with the first.
 func (s *Routes) streamLines(ctx context.Context, c *core.Call, name string, req sessions.Request) error {
-	session, err := s.enterWorkspace(ctx, c, name, &req)
+	session, err := s.manager.Enter(ctx, s.request(c), name, &req)
 	if err != nil {
 		return err
 	}

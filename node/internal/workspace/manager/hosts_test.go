@@ -1,4 +1,4 @@
-package workspaceapi
+package manager
 
 import (
 	"strings"

@@ -1,17 +1,53 @@
-package workspaceapi
+package manager
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 )
+
+// resolveTemplate returns the files and spec that a name stands for. The caller's own
+// save comes before a template, so that nobody else can put something in its place.
+func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name string) (req resolvedTemplate, err error) {
+	if err := m.Host.Pipeline.Authorize(c, "create-workspace", pipeline.Resource{Name: name}); err != nil {
+		return req, err
+	}
+	if err := m.Refresh(ctx); err != nil {
+		return req, err
+	}
+	name = strings.TrimSuffix(name, ":default") // the tag that E2B implies
+	view := m.Host.State.View()
+	save, isSave := fsm.WorkspaceSaves.Get(view, c.Namespace+"/"+name)
+	t, isTemplate := fsm.Templates.Get(view, c.Namespace+"/"+name)
+	spec, builtIn := builtInTemplates[name]
+	switch {
+	case isSave && (save.Owner == c.Principal || !isTemplate && !builtIn):
+		req.FromSave = name
+		req.author, req.createdAt = save.Owner, save.CreatedAt
+		req.Spec, err = m.savedSpec(c, save)
+	case isTemplate:
+		if save, _ := fsm.WorkspaceSaves.Get(view, c.Namespace+"/"+t.Save); save.Blob != t.Blob {
+			return req, pipeline.Errorf(client.CodeConflict, "the save %q of template %q was deleted: create the template again", t.Save, name)
+		}
+		req.From, req.Spec, req.publicPorts = t.Blob, &client.TaskSpec{}, t.PublicPorts
+		req.author, req.createdAt = t.Owner, t.CreatedAt
+		err = json.Unmarshal(t.Spec, req.Spec)
+	case builtIn:
+		req.Spec = &spec
+	default:
+		err = pipeline.Errorf(client.CodeNotFound, "template %.70q does not exist: see holdfast template list, or create it with holdfast template create", name)
+	}
+	return req, err
+}
 
 // resolvedTemplate is what a template or a named save starts a workspace with.
 type resolvedTemplate struct {
@@ -23,8 +59,8 @@ type resolvedTemplate struct {
 
 // UseTemplate returns a template's request with the caller's changes, and whether its
 // ports are public. Without customize it only looks the template up.
-func (s *Routes) UseTemplate(ctx context.Context, c *pipeline.Caller, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
-	t, err := s.resolveTemplate(ctx, c, name)
+func (m *Manager) UseTemplate(ctx context.Context, c *pipeline.Caller, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+	t, err := m.resolveTemplate(ctx, c, name)
 	if err != nil {
 		return t.WorkspaceRequest, false, &problem.From(err).Problem // as a client gets it
 	}
@@ -38,21 +74,21 @@ func (s *Routes) UseTemplate(ctx context.Context, c *pipeline.Caller, name strin
 	if t.Spec.Image != image { // the caller's own choice
 		return t.WorkspaceRequest, t.publicPorts, nil
 	}
-	if p := s.trustTemplateImage(ctx, c, &t, grants); p != nil {
+	if p := m.trustTemplateImage(ctx, c, &t, grants); p != nil {
 		return t.WorkspaceRequest, false, &p.Problem
 	}
 	return t.WorkspaceRequest, t.publicPorts, nil
 }
 
 // applyTemplate replaces the template that a request names by its files and spec.
-func (s *Routes) applyTemplate(ctx context.Context, c *pipeline.Caller, req *client.WorkspaceRequest) error {
+func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *client.WorkspaceRequest) error {
 	if req.Template == "" {
 		return nil
 	}
 	if req.From != "" || req.FromSave != "" {
 		return problem.InvalidAt("body.template", "a workspace starts from either a template or a save")
 	}
-	resolved, _, err := s.UseTemplate(ctx, c, req.Template, func(template *client.WorkspaceRequest) error {
+	resolved, _, err := m.UseTemplate(ctx, c, req.Template, func(template *client.WorkspaceRequest) error {
 		if req.Spec == nil {
 			return nil
 		}
@@ -91,7 +127,7 @@ func guardedGrants(spec *client.TaskSpec) []string {
 // template's author has chosen for the caller. A digest then shows no trust of the
 // caller's, and a tag no lack of it. What counts is that the author gains nothing: the
 // image gets only grants that the author could give it. It is then named by digest.
-func (s *Routes) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t *resolvedTemplate, ownGrants []string) *problem.Error {
+func (m *Manager) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t *resolvedTemplate, ownGrants []string) *problem.Error {
 	spec, grants := t.Spec, guardedGrants(t.Spec)
 	if spec.Image == "" || t.author == c.Principal || len(grants) == 0 {
 		return nil
@@ -104,14 +140,14 @@ func (s *Routes) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t *
 	if image.Digest != "" && !added {
 		return nil // the author held these grants for this very image
 	}
-	importer, err := images.Feature.Of(s.Host).Locate(ctx, c.Namespace, &image)
+	importer, err := images.Feature.Of(m.Host).Locate(ctx, c.Namespace, &image)
 	if err != nil {
 		return problem.From(err)
 	}
 	if importer == "" || importer == c.Principal {
 		return nil
 	}
-	if !s.authorMaySubmit(c.Namespace, t) {
+	if !m.authorMaySubmit(c.Namespace, t) {
 		return problem.InvalidAt("body.spec.image", "was imported by %s and chosen by the template's author %s, who could not run it with these grants: "+
 			"to trust it with them, create a template of your own with the image %s@%s", importer, t.author, image.Name, image.Digest)
 	}
@@ -120,13 +156,13 @@ func (s *Routes) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t *
 }
 
 // authorMaySubmit reports whether a template's author could now submit its spec.
-func (s *Routes) authorMaySubmit(namespace string, t *resolvedTemplate) bool {
+func (m *Manager) authorMaySubmit(namespace string, t *resolvedTemplate) bool {
 	author := &pipeline.Caller{Principal: t.author, Credential: pipeline.Credential{Requested: namespace}}
-	if identity.Feature.Of(s.Host).ActAs(author, t.createdAt) != nil || s.Pipe.Check(author, "create-workspace", pipeline.Resource{}) != nil {
+	if identity.Feature.Of(m.Host).ActAs(author, t.createdAt) != nil || m.Host.Pipeline.Check(author, "create-workspace", pipeline.Resource{}) != nil {
 		return false
 	}
 	trial := *t.Spec
 	trial.Command = []string{"(template)"}
-	_, p := s.specs.Submission(author, &trial, "")
+	_, p := m.Specs.Submission(author, &trial, "")
 	return p == nil
 }

@@ -1,4 +1,4 @@
-package workspaceapi
+package manager
 
 import (
 	"cmp"
@@ -10,13 +10,44 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workspace"
 )
 
-// This file checks and authorizes the parts of a workspace.Launch that a request gives.
+const (
+	// MaxIdleTimeout is the longest that a workspace may run unused.
+	MaxIdleTimeout = 30 * 24 * time.Hour
+	workspacePIDs  = 1024 // by default; concurrent commands share them
+)
+
+// Fork saves a workspace, and starts another from that save.
+func (m *Manager) Fork(ctx context.Context, c *Request, name string, req client.WorkspaceFork) (*client.Workspace, error) {
+	l, p := newLaunch(req.Name, c.Principal, req.WorkspaceStart)
+	if p != nil {
+		return nil, p
+	}
+	*c.Target = c.Namespace + "/" + name + " to " + req.Name
+	if err := m.Host.Pipeline.Check(c.Caller, "create-workspace", workspace.Resource(fsm.Workspace{Namespace: c.Namespace, Name: req.Name, Owner: c.Principal})); err != nil {
+		return nil, err
+	}
+	source, omitted, err := m.savedWithMemory(ctx, c, name, !req.FilesOnly)
+	if err != nil {
+		return nil, err
+	}
+	l.Notice = workspace.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(source))
+	spec := l.Fork(source)
+	m.limitMemory(c, l, workspace.Resource(source.Workspace), req.FilesOnly)
+	if p := m.inheritSpec(c, l, spec, req.WorkspaceStart); p != nil {
+		return nil, p
+	}
+	id, err := c.ChangeID(c.Key, c.Body)
+	if err != nil {
+		return nil, err
+	}
+	return m.submitLaunch(ctx, c, id, l)
+}
 
 func workspaceOptions(o client.WorkspaceOptions, f *problem.Faults) (out fsm.WorkspaceOptions) {
 	if o.Labels != nil {
@@ -45,7 +76,7 @@ func workspaceOptions(o client.WorkspaceOptions, f *problem.Faults) (out fsm.Wor
 func newLaunch(name, owner string, change client.WorkspaceStart) (*workspace.Launch, *problem.Error) {
 	f := &problem.Faults{Prefix: "body."}
 	l := new(workspace.Launch)
-	l.Create = fsm.CreateWorkspace{Name: name, Owner: owner, IdleTimeout: f.Duration("idle_timeout", change.IdleTimeout, 0, maxIdleTimeout)}
+	l.Create = fsm.CreateWorkspace{Name: name, Owner: owner, IdleTimeout: f.Duration("idle_timeout", change.IdleTimeout, 0, MaxIdleTimeout)}
 	if err := fsm.ValidateWorkspaceName(name); err != nil {
 		f.Add("name", "%s", err)
 	}
@@ -61,7 +92,7 @@ func launchProblem(err error) *problem.Error {
 }
 
 // describeLaunch gives a launch the spec that a request describes.
-func (s *Routes) describeLaunch(c *core.Call, l *workspace.Launch, t *client.TaskSpec) *problem.Error {
+func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.TaskSpec) *problem.Error {
 	t = cmp.Or(t, &client.TaskSpec{})
 	if len(t.Command)+len(t.Outputs)+len(t.Stdin)+len(t.StdinBase64)+len(t.StdinBlob) > 0 {
 		return problem.InvalidAt("body.spec", "a workspace has no command, stdin or outputs: run commands and copy files after creating it")
@@ -73,11 +104,11 @@ func (s *Routes) describeLaunch(c *core.Call, l *workspace.Launch, t *client.Tas
 	t.Command = []string{taskspec.WorkspaceCommand} // shown in lists, never run
 	t.Name = cmp.Or(t.Name, l.Create.Name)
 	t.Resources.PIDs = cmp.Or(t.Resources.PIDs, workspacePIDs)
-	sub, p := s.specs.Submission(c.Caller, t, "body.spec.")
+	sub, p := m.Specs.Submission(c.Caller, t, "body.spec.")
 	if p != nil {
 		return p
 	}
-	l.UseSpec(s.Host.State, decodeWorkspaceSpec(sub.Spec), diskGiven)
+	l.UseSpec(m.Host.State, decodeWorkspaceSpec(sub.Spec), diskGiven)
 	return nil
 }
 
@@ -96,10 +127,10 @@ func mergeResources(old, r client.Resources) client.Resources {
 }
 
 // inheritSpec gives a launch an earlier spec with new limits, if the policy allows the caller that now.
-func (s *Routes) inheritSpec(c *core.Call, l *workspace.Launch, spec *fsm.Spec, change client.WorkspaceStart) *problem.Error {
+func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, change client.WorkspaceStart) *problem.Error {
 	if spec == nil {
 		l.Notice = "started with default limits and no grants: the previous spec is no longer retained, or is not yours"
-		return s.describeLaunch(c, l, &client.TaskSpec{Resources: change.Resources, DiskBytes: change.DiskBytes})
+		return m.describeLaunch(c, l, &client.TaskSpec{Resources: change.Resources, DiskBytes: change.DiskBytes})
 	}
 	f := &problem.Faults{Prefix: "body."}
 	resources := mergeResources(taskspec.Show(spec).Resources, change.Resources)
@@ -115,29 +146,40 @@ func (s *Routes) inheritSpec(c *core.Call, l *workspace.Launch, spec *fsm.Spec, 
 	if p := f.Problem(); p != nil {
 		return p
 	}
-	if change.Resources != (client.Resources{}) && !workspace.AnyNodeSuits(s.Host.State, &spec.Shape) { // later uses would inherit these limits
-		return problem.New(client.CodeConflict, "workspace %s cannot be placed with these limits, and nothing was changed: %s", l.Create.Name, s.specs.WhyQueued(&spec.Shape))
+	if change.Resources != (client.Resources{}) && !workspace.AnyNodeSuits(m.Host.State, &spec.Shape) { // later uses would inherit these limits
+		return problem.New(client.CodeConflict, "workspace %s cannot be placed with these limits, and nothing was changed: %s", l.Create.Name, m.Specs.WhyQueued(&spec.Shape))
 	}
-	return s.specs.Admit(c.Principal, c.PolicyRole(), spec, "body.spec.")
+	return m.Specs.Admit(c.Principal, c.PolicyRole(), spec, "body.spec.")
 }
 
 // submitLaunch proposes a launch, and returns once this server's state has it.
-func (s *Routes) submitLaunch(ctx context.Context, c *core.Call, id fsm.RequestID, l *workspace.Launch) (*core.Reply[client.Workspace], error) {
-	kind, body, err := l.Command(s.Host.State)
+func (m *Manager) submitLaunch(ctx context.Context, c *Request, id fsm.RequestID, l *workspace.Launch) (*client.Workspace, error) {
+	kind, body, err := l.Command(m.Host.State)
 	if err != nil {
 		return nil, err
 	}
-	_, index, err := s.ProposeAs(ctx, c, id, kind, body)
+	index, err := c.Propose(ctx, id, kind, body)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.Barrier(ctx, core.ReadParams{Consistency: "stale", MinIndex: index}); err != nil {
+	if err := m.AwaitIndex(ctx, index); err != nil {
 		return nil, problem.From(err).WithEffect(problem.EffectOK)
 	}
-	out, err := s.currentWorkspace(c, l.Create.Name)
+	out, err := m.currentWorkspace(c, l.Create.Name)
 	if err != nil {
 		return nil, err
 	}
-	out.Body.Notice = workspace.JoinNotices(l.Notice, out.Body.Notice)
+	out.Notice = workspace.JoinNotices(l.Notice, out.Notice)
 	return out, nil
+}
+
+// limitMemory keeps a source's processes from a launch that does not want them, or may not have them.
+func (m *Manager) limitMemory(c *Request, l *workspace.Launch, source pipeline.Resource, filesOnly bool) {
+	if filesOnly {
+		l.Memory = ""
+	}
+	if l.Memory != "" && !m.mayUseMemory(c, source) {
+		l.Memory = ""
+		l.Notice = workspace.JoinNotices(l.Notice, "it starts without the saved processes, which only those may get who may run commands in their workspace")
+	}
 }

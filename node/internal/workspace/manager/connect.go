@@ -1,0 +1,205 @@
+package manager
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jpillora/backoff"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workspace"
+)
+
+const (
+	attemptWait   = time.Minute // for a task to start or resume
+	workspaceWait = 10 * time.Minute
+)
+
+// Open authorizes the request and connects to the workspace, which it starts
+// if the request is a use. The response gets the workspace's notice.
+func (m *Manager) Open(ctx context.Context, c *Request, name string, req sessions.Request) (*sessions.Session, error) {
+	w, err := m.Find(ctx, c, c.Action, name)
+	if err != nil {
+		return nil, err
+	}
+	return m.useWorkspace(ctx, c, w, req)
+}
+
+func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace, req sessions.Request) (*sessions.Session, error) {
+	for starts := 0; ; starts++ {
+		session, err := m.connectWorkspace(ctx, c, w, attemptWait)
+		if err != ErrTaskEnded {
+			return session, err
+		}
+		if !sessions.MayStart(ctx, req, time.Unix(0, m.Record(w).State.Deadline), m.Host.Now()) {
+			return nil, m.workspaceStopped(w)
+		}
+		if task, ok := m.Host.State.Task(w.Task); starts == 3 || starts > 0 && ok && task.State != fsm.Succeeded || !workspace.Durable(m.Host.State) {
+			return nil, m.workspaceStopped(w)
+		}
+		if w, err = m.startOnUse(ctx, c, w); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// connectWorkspace returns ErrTaskEnded for a stopped workspace.
+func (m *Manager) connectWorkspace(ctx context.Context, c *Request, w fsm.Workspace, wait time.Duration) (*sessions.Session, error) {
+	if task, ok := m.Host.State.Task(w.Task); ok && task.State == fsm.Queued && !workspace.AnyNodeSuits(m.Host.State, task.Shape) {
+		return nil, problem.New(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, m.Specs.WhyQueued(task.Shape))
+	}
+	session, err := m.OpenAttempt(ctx, c, w.Task, wait)
+	if err != nil {
+		if now := m.Show(c.Caller, w); now.Waiting != "" && ctx.Err() == nil {
+			err = problem.New(client.CodeConflict, "workspace %s is not ready after %s: %s", w.Name, wait, now.Waiting)
+		}
+		return nil, err
+	}
+	// The node has recorded its copy, and perhaps a rollback, but this server may lag.
+	if m.Record(w).Phase() == fsm.PhaseStarting {
+		if err := m.Refresh(ctx); err != nil {
+			session.Close()
+			return nil, err
+		}
+	}
+	c.SetNotice(workspace.Notice(m.Record(w), session.Fresh))
+	return session, nil
+}
+
+func (m *Manager) workspaceStopped(w fsm.Workspace) error {
+	format := "workspace %s has stopped (%s): start it with holdfast workspace start %[1]s"
+	if task, ok := m.Host.State.Task(w.Task); ok && task.EndReason == fsm.EndStartFailed {
+		format = "workspace %s could not start (%s): correct its options and pass them to holdfast workspace create %[1]s --from %[1]s"
+	} else if !workspace.Durable(m.Host.State) {
+		format = "workspace %s has stopped (%s): restart it with holdfast workspace create %[1]s --from %[1]s"
+	}
+	return problem.New(client.CodeConflict, format, w.Name, m.whyEnded(w.Task))
+}
+
+// Wait returns a workspace once it takes commands. It does not start a stopped one.
+func (m *Manager) Wait(ctx context.Context, c *Request, name string) (*client.Workspace, error) {
+	w, err := m.Find(ctx, c, c.Action, name)
+	if err != nil {
+		return nil, err
+	}
+	session, err := m.connectWorkspace(ctx, c, w, workspaceWait)
+	if err == ErrTaskEnded {
+		return nil, m.workspaceStopped(w)
+	} else if err != nil {
+		return nil, err
+	}
+	session.Close()
+	return m.currentWorkspace(c, name)
+}
+
+// Enter opens a session for a request, and completes it. Whoever may not use
+// the workspace's grants can still read /work, to rescue files, and end processes.
+func (m *Manager) Enter(ctx context.Context, c *Request, name string, req *sessions.Request) (*sessions.Session, error) {
+	session, err := m.Open(ctx, c, name, *req)
+	if err != nil {
+		return nil, err
+	}
+	_, denied := m.HoldsGrants(c.Caller, session.Task)
+	switch req.Op {
+	case sessions.OpRead, sessions.OpStat, sessions.OpList, sessions.OpWatch, sessions.OpProcesses, sessions.OpProcess, sessions.OpSignal:
+	default:
+		if denied != nil {
+			session.Close()
+			return nil, denied
+		}
+	}
+	// The rest of the sandbox holds secrets and the node's directories.
+	req.Anywhere = denied == nil && m.Host.Pipeline.Check(c.Caller, "exec-workspace", pipeline.Resource{Kind: "workspace", Name: name, Owner: session.Task.Owner}) == nil
+	return session, nil
+}
+
+// ErrTaskEnded is the error of OpenAttempt for a task that will not run again.
+var ErrTaskEnded = errors.New("the task has ended")
+
+// OpenAttempt connects to a task's current attempt, waiting for it to start.
+func (m *Manager) OpenAttempt(ctx context.Context, c *Request, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
+	kind := cmp.Or(c.Kind, sessions.KindSave)
+	expired := time.After(wait)
+	// The last pause adds to the start that the caller sees: by a fifth at most.
+	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
+	for {
+		task, ok := m.Host.State.Task(id)
+		if !ok || task.State.Terminal() {
+			return nil, ErrTaskEnded
+		}
+		user, p := sessionUser(c, task)
+		if p != nil {
+			return nil, p
+		}
+		why := "it is still queued"
+		if task.State == fsm.Running {
+			session, err := sessions.Feature.Of(m.Host).OpenKind(ctx, task, kind)
+			if err == nil {
+				session.User = user
+			}
+			if !errors.Is(err, sessions.ErrNotReady) {
+				return session, err
+			}
+			why = err.Error()
+		}
+		select {
+		case <-time.After(pause.Duration()):
+		case <-expired:
+			return nil, problem.New(client.CodeConflict, "task %s is not ready after %s (%s): check it with holdfast get %[1]s", id, wait, why)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// sessionUser returns the user that a request names for its session with a task, or "".
+func sessionUser(c *Request, task *fsm.TaskView) (string, *problem.Error) {
+	user := c.User
+	if user == "" {
+		return "", nil
+	}
+	if len(user) > taskspec.MaxUserBytes || !taskspec.UserAndGroup.MatchString(user) {
+		return "", problem.InvalidAt("header."+client.UserHeader, "must be USER or USER:GROUP, each a name or a number")
+	}
+	if spec := decodeWorkspaceSpec(task.SpecBytes); spec == nil || spec.Runtime == "" { // an older node would ignore it
+		return "", problem.InvalidAt("header."+client.UserHeader, "the sandbox has one user: acting as another needs --runtime gvisor")
+	}
+	return user, nil
+}
+
+// HoldsGrants returns a task's spec if the policy would let the caller submit it
+// now: a command in its sandbox can use all of its mounts, secrets and hosts.
+func (m *Manager) HoldsGrants(c *pipeline.Caller, task *fsm.TaskView) (*fsm.Spec, error) {
+	spec := new(fsm.Spec)
+	if err := fsm.Unmarshal(task.SpecBytes, spec); err != nil {
+		return nil, err
+	}
+	m.withCurrentHosts(task, spec)
+	caller := *c
+	caller.Namespace = display.NamespaceOf(task)
+	if refused := m.Specs.Grants.Check(c.Principal, caller.PolicyRole(), spec); len(refused) > 0 {
+		return nil, problem.New(client.CodeGrantDenied, "task %s has a grant that the policy does not allow you (%s): %s", task.ID, refused[0].Location, refused[0].Message)
+	}
+	return spec, nil
+}
+
+// OpenTask authorizes the request and connects to any running task.
+func (m *Manager) OpenTask(ctx context.Context, c *Request, task *fsm.TaskView) (*sessions.Session, error) {
+	id := task.ID
+	if err := m.authorizeOwned(c, c.Action, pipeline.Resource{Kind: "task", Name: id.String(), Owner: task.Owner, Namespace: display.NamespaceOf(task)}); err != nil {
+		return nil, err
+	}
+	session, err := m.OpenAttempt(ctx, c, id, attemptWait)
+	if err == ErrTaskEnded {
+		return nil, problem.New(client.CodeConflict, "task %s has ended (%s): exec needs a running task", id, m.whyEnded(id))
+	}
+	return session, err
+}

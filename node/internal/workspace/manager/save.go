@@ -1,0 +1,111 @@
+package manager
+
+import (
+	"context"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workspace"
+)
+
+// Save stores a workspace's files.
+func (m *Manager) Save(ctx context.Context, c *Request, name string) (*client.Workspace, error) {
+	w, omitted, err := m.Saved(ctx, c, name)
+	if err != nil {
+		return nil, err
+	}
+	out := m.Show(c.Caller, w)
+	record := m.Record(w)
+	out.Notice = workspace.Notice(record, false)
+	if omitted.Message != "" {
+		out.Notice = workspace.JoinNotices(workspace.RollbackNotice(record), omitted.Message)
+	}
+	return &out, nil
+}
+
+// SaveAs saves a workspace under a name, and returns the log index of that.
+func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req client.WorkspaceSaveRequest) (*client.WorkspaceSave, uint64, error) {
+	if err := fsm.ValidateSaveName(req.Name); err != nil {
+		return nil, 0, problem.InvalidAt("body.name", "%s", err)
+	}
+	*c.Target = c.Namespace + "/" + name + " as " + req.Name
+	w, omitted, err := m.savedWithMemory(ctx, c, name, !req.FilesOnly)
+	if err != nil {
+		return nil, 0, err
+	}
+	save := fsm.WorkspaceSave{Namespace: w.Namespace, Name: req.Name, Owner: w.Owner, Workspace: w.Name, Blob: w.Blob}
+	if !req.FilesOnly {
+		save.Memory = w.State.Memory.Image()
+		omitted.Message = workspace.JoinNotices(omitted.Message, workspace.LostSourceNotice(w))
+	}
+	if spec := w.Spec(); spec != nil {
+		if save.Spec, err = fsm.Marshal(*spec); err != nil {
+			return nil, 0, err
+		}
+	}
+	id, err := c.ChangeID(c.Key, c.Body) // a retry may save other files
+	if err != nil {
+		return nil, 0, err
+	}
+	index, err := c.Propose(ctx, id, fsm.CmdPutWorkspaceSave, save)
+	save.CreatedAt = m.Host.Now().UnixNano()
+	out := m.ShowSave(c.Caller, save)
+	out.Notice = omitted.Message
+	return &out, index, err
+}
+
+// Saved authorizes the request, and returns the workspace with a save of its
+// current files. The notice says what the save left out.
+func (m *Manager) Saved(ctx context.Context, c *Request, name string) (w fsm.Workspace, omitted workspace.Omission, err error) {
+	saved, omitted, err := m.savedWithMemory(ctx, c, name, false)
+	return saved.Workspace, omitted, err
+}
+
+// mayUseMemory reports whether the caller may get a workspace's processes, which hold its secrets.
+func (m *Manager) mayUseMemory(c *Request, r pipeline.Resource) bool {
+	return m.Host.Pipeline.Check(c.Caller, "exec-workspace", r) == nil
+}
+
+// savedWithMemory is Saved that may also save the processes. The record is as of that save.
+func (m *Manager) savedWithMemory(ctx context.Context, c *Request, name string, memory bool) (saved fsm.WorkspaceRecord, omitted workspace.Omission, err error) {
+	w, err := m.Find(ctx, c, c.Action, name)
+	if err != nil {
+		return saved, omitted, err
+	}
+	if record := m.Record(w); record.SaveIsCurrent() {
+		return record, omitted, nil
+	}
+	session, err := m.useWorkspace(ctx, c, w, sessions.Request{Op: sessions.OpSave})
+	if err != nil {
+		return saved, omitted, err
+	}
+	defer session.Close()
+	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave, Memory: memory && m.mayUseMemory(c, workspace.Resource(w))}, sessions.Streams{})
+	if err != nil {
+		return saved, omitted, err
+	}
+	w, err = m.Find(ctx, c, c.Action, name)
+	if result.Message == "" { // an earlier failure is over
+		c.SetNotice(workspace.Notice(m.Record(w), session.Fresh))
+	}
+	return workspace.AtSave(m.Record(w), result), workspace.OmissionOf(result), err
+}
+
+func saveResource(save fsm.WorkspaceSave) pipeline.Resource {
+	return pipeline.Resource{Kind: "workspace", Name: save.Workspace, Namespace: save.Namespace, Owner: save.Owner}
+}
+
+// FindSave returns a named save on which the caller holds an action.
+func (m *Manager) FindSave(ctx context.Context, c *Request, action, name string) (fsm.WorkspaceSave, error) {
+	if err := m.Refresh(ctx); err != nil {
+		return fsm.WorkspaceSave{}, err
+	}
+	save, ok := fsm.WorkspaceSaves.Get(m.Host.State, c.Namespace+"/"+name)
+	if !ok {
+		return save, problem.New(client.CodeNotFound, "save %.70q does not exist: see holdfast workspace saves", name)
+	}
+	return save, m.authorizeOwned(c, action, saveResource(save))
+}

@@ -1,0 +1,158 @@
+package manager
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/workspace"
+	"holdfast/node/scheduler"
+)
+
+// currentWorkspace shows a workspace that the caller has just acted on.
+func (m *Manager) currentWorkspace(c *Request, name string) (*client.Workspace, error) {
+	w, ok := fsm.Workspaces.Get(m.Host.State, c.Namespace+"/"+name)
+	if !ok {
+		return nil, problem.New(client.CodeNotFound, "workspace %q has been deleted", name)
+	}
+	return new(m.Show(c.Caller, w)), nil
+}
+
+// memorySize is all that is shown of a memory image: whoever knows its digest can read it.
+func (m *Manager) memorySize(namespace, image string) int64 {
+	if image == "" {
+		return 0
+	}
+	b, _ := fsm.FindBlob(m.Host.State, namespace, image)
+	return b.Size
+}
+
+// ShowSave returns a named save as a caller may see it.
+func (m *Manager) ShowSave(c *pipeline.Caller, save fsm.WorkspaceSave) client.WorkspaceSave {
+	b, _ := fsm.FindBlob(m.Host.State, save.Namespace, save.Blob)
+	out := client.WorkspaceSave{
+		Name: save.Name, Namespace: save.Namespace, Workspace: save.Workspace, Owner: save.Owner,
+		CreatedAt: time.Unix(0, save.CreatedAt).UTC(), Size: b.Size, Recovered: save.Recovered,
+		MemorySize: m.memorySize(save.Namespace, save.Memory),
+	}
+	if m.Host.Pipeline.Check(c, ReadAction, saveResource(save)) == nil {
+		out.Digest = save.Blob
+	}
+	return out
+}
+
+// Show returns a workspace as a caller may see it.
+func (m *Manager) Show(c *pipeline.Caller, w fsm.Workspace) client.Workspace {
+	return m.showRecord(c, m.Record(w))
+}
+
+func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.Workspace {
+	out := client.Workspace{
+		Name: w.Name, Namespace: w.Namespace, Owner: w.Owner, Task: w.Task.String(), State: "stopped", Phase: string(w.Phase()),
+		IdleTimeout: client.Duration(w.IdleTimeout), CreatedAt: time.Unix(0, w.CreatedAt).UTC(), SavedAt: display.OptionalTime(w.SavedAt),
+		SaveError: w.State.SaveError, RolledBack: w.State.Rollback.Happened(), Deadline: display.OptionalTime(w.State.Deadline),
+		Notice: workspace.Notice(w, true),
+	}
+	if spec := w.Spec(); spec != nil {
+		shown := taskspec.Show(spec)
+		out.Image = shown.Image
+		out.Runtime = shown.Runtime
+		out.MemorySize = m.memorySize(w.Namespace, w.State.Memory.Image())
+		out.Resources = shown.Resources
+		out.DiskBytes = workdir.Bytes(spec)
+		out.InMemory = spec.DiskBytes == 0
+	}
+	if len(w.State.Labels) > 0 {
+		out.Labels = new(client.WorkspaceLabels(display.Labels(w.State.Labels)))
+	}
+	if w.State.DeleteAtDeadline {
+		out.OnDeadline = "delete"
+	} else if w.State.Deadline != 0 {
+		out.OnDeadline = "stop"
+	}
+	// Whoever knows the digest can download the blob.
+	if b, r := fsm.FindBlob(m.Host.State, w.Namespace, w.Blob); r.Code == fsm.OK && m.Host.Pipeline.Check(c, ReadAction, workspace.Resource(w.Workspace)) == nil {
+		out.Save = &client.Blob{Digest: b.Digest, Size: b.Size, Namespace: w.Namespace}
+	}
+	if w.Ended() {
+		out.Notice = workspace.JoinNotices(m.whyEnded(w.Task), out.Notice)
+	} else {
+		out.State = display.Name(display.StateNames, w.Run.State)
+		out.Attempt = int(w.Run.Attempt)
+		out.Node = string(w.Run.Node)
+	}
+	if failure := workspace.FailedStart(w); failure != "" {
+		out.State = "queued"
+		out.Waiting = failure
+	} else if out.State == "queued" {
+		out.Waiting = m.whyWorkspaceWaits(w)
+	}
+	if w.State.Dirty && out.State != "running" {
+		out.UnsavedSince = cmp.Or(out.SavedAt, &out.CreatedAt)
+	}
+	return out
+}
+
+// ShowAll also asks the nodes about unsaved changes.
+func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fsm.WorkspaceRecord) []client.Workspace {
+	nodes := map[fsm.NodeID]bool{}
+	for _, w := range records {
+		if w.Assigned() {
+			nodes[w.Run.Node] = true
+		}
+	}
+	ages := workspace.Feature.Of(m.Host).Unsaved(ctx, nodes)
+	list := make([]client.Workspace, len(records))
+	for i, w := range records {
+		out := m.showRecord(c, w)
+		out.Notice = workspace.JoinNotices(out.Notice, workspace.AbandonedNotice(w))
+		switch age, known := ages[w.Task]; {
+		case out.State != "running":
+		case !w.Durable || !known && w.State.Dirty:
+			out.UnsavedSince = cmp.Or(out.SavedAt, new(out.CreatedAt))
+		case age > 0:
+			out.UnsavedSince = new(m.Host.Now().Add(-age).UTC())
+		}
+		list[i] = out
+	}
+	return list
+}
+
+// whyWorkspaceWaits is empty for a workspace that is about to start.
+func (m *Manager) whyWorkspaceWaits(w fsm.WorkspaceRecord) string {
+	if why := cmp.Or(workspace.WhyWaiting(w), workdir.Waits(m.Host, w.Run)); why != "" {
+		return why
+	}
+	if !m.Specs.ExceedsQuota(w.Run.Shape) && scheduler.FitsNow(m.Host.State.PlanView(0, 0), w.Run.Shape) {
+		return ""
+	}
+	return m.Specs.WhyQueued(w.Run.Shape)
+}
+
+func (m *Manager) whyEnded(id fsm.TaskID) string {
+	task, ok := m.Host.State.Task(id)
+	switch {
+	case !ok:
+		return "its task is no longer retained"
+	case task.Result != nil && task.Result.Reason == task.EndReason && task.Result.Message != "":
+		return task.Result.Message
+	}
+	return display.Name(display.ReasonNames, task.EndReason)
+}
+
+// SessionNotice is the notice for a command in any task.
+func (m *Manager) SessionNotice(session *sessions.Session, spec *fsm.Spec) string {
+	w, ok := m.Host.State.Workspace(display.NamespaceOf(session.Task) + "/" + spec.Workspace)
+	if !ok {
+		return ""
+	}
+	return workspace.CommandNotice(w, session.Fresh)
+}
