@@ -100,14 +100,49 @@ func (g *Guest) connect(ctx context.Context) error {
 	if err := g.forward(ctx, nil); err != nil {
 		return err
 	}
-	if g.spec.Gateway != nil {
-		g.spec.Gateway(g.OpenGateway())
+	if g.spec.Gateway == nil {
+		return g.closeOutside(ctx)
+	}
+	gateway, err := g.openGateway()
+	g.spec.Gateway(gateway, err)
+	if err != nil {
+		return g.closeOutside(ctx)
 	}
 	return nil
 }
 
+// closeOutside makes packets to the outside fail at once, as in a native sandbox without a
+// gateway. The node's end of the link would drop them silently.
+func (g *Guest) closeOutside(ctx context.Context) error {
+	// This refuses what still arrives: restored connections, and all from an agent without OpRoute.
+	if err := inNetwork(g.jail.network, routeAllToLoopback); err != nil {
+		return fmt.Errorf("close the sandbox's network: %w", err)
+	}
+	return g.setDefaultRoute(ctx, false)
+}
+
+func (g *Guest) setDefaultRoute(ctx context.Context, outside bool) error {
+	if g.protocol == agent.Version1 {
+		return nil
+	}
+	_, err := g.call(ctx, agent.Request{Op: agent.OpRoute, Outside: outside})
+	return err
+}
+
 // OpenGateway implements Instance.
-func (g *Guest) OpenGateway() (gateway *Gateway, err error) {
+func (g *Guest) OpenGateway() (*Gateway, error) {
+	gateway, err := g.openGateway()
+	if err != nil {
+		return nil, err
+	}
+	if err := g.setDefaultRoute(g.alive, true); err != nil {
+		gateway.Close()
+		return nil, err
+	}
+	return gateway, nil
+}
+
+func (g *Guest) openGateway() (gateway *Gateway, err error) {
 	ns, err := duplicateConn(g.jail.network)
 	if err != nil {
 		return nil, errEnded

@@ -132,6 +132,12 @@ func TestRuntimesConform(t *testing.T) {
 			conformingFiles(m, runtime)
 			conformingNetwork(m, runtime)
 		})
+		t.Run(runtime+"/no hosts", func(t *testing.T) {
+			m := all.in(t)
+			m.holdfast(append([]string{"workspace", "create", runtime + "-closed"}, box...)...)
+			conformingInit(m, runtime+"-closed")
+			conformingWithoutHosts(m, runtime+"-closed")
+		})
 	}
 }
 
@@ -232,4 +238,22 @@ func conformingNetwork(m *machines, w string) {
 	if _, err := m.cl.DialWorkspace(m.ctx, w, 8001); err == nil || !strings.Contains(err.Error(), "nothing listens") {
 		m.Errorf("a closed port: %v", err)
 	}
+}
+
+func conformingInit(m *machines, w string) {
+	m.sh(w, "for signal in ABRT SEGV TERM KILL STOP; do kill -$signal 1; done 2>/dev/null; echo alive", "alive\n")
+	m.sh(w, "umask; hostname; grep MemTotal /proc/meminfo >/dev/null; grep SigIgn /proc/self/status | tr -d 0", "0022\nsandbox\nSigIgn:\t\n")
+}
+
+func conformingWithoutHosts(m *machines, w string) {
+	// Each attempt would take 5 s to time out, and a node limits its ICMP errors to 6 in a row.
+	out, _ := m.try("", "workspace", "exec", w, "--timeout", "30s", "--", "sh", "-c", "for i in $(seq 12); do wget -q http://name.example.test; done")
+	if strings.Count(out, "bad address") != 12 {
+		m.Errorf("the lookups: %s", out)
+	}
+	out, _ = m.try("", "workspace", "exec", w, "--timeout", "30s", "--", "nc", "192.0.2.1", "80")
+	m.contains(out, "Network is unreachable", "reaches only allowed hosts")
+
+	m.holdfast("workspace", "hosts", w, "--add", "*.example.test")
+	m.sh(w, "nslookup -type=a name.example.test | grep -o '198\\.18\\.0\\.[2-9]'", "198.18.0.2\n")
 }

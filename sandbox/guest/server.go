@@ -104,6 +104,8 @@ func (s *server) serve(conn *net.TCPConn) {
 		reply(agent.Reply{}, nil)
 	case agent.OpForward:
 		reply(agent.Reply{}, s.setForwards(req.Forwards))
+	case agent.OpRoute:
+		reply(agent.Reply{}, setDefaultRoute(req.Outside))
 	case agent.OpRead:
 		content, err := readFile(req.Path, req.MaxBytes)
 		reply(agent.Reply{Content: content}, err)

@@ -35,7 +35,7 @@ const (
 
 // The versions of the protocol. They also cover the sessions that OpSession carries.
 const (
-	// Version1 has no Greeting, Keys or OpSetKeys.
+	// Version1 has no Greeting, Keys, OpSetKeys or OpRoute.
 	Version1 = 1
 	Version2 = 2
 
@@ -73,6 +73,7 @@ const (
 	OpRun     Op = "run"
 	OpStop    Op = "stop"
 	OpForward Op = "forward"
+	OpRoute   Op = "route"
 	OpRead    Op = "read"
 	OpDial    Op = "dial"
 	OpSession Op = "session"
@@ -86,6 +87,9 @@ type Request struct {
 	Keys Keys   `json:",omitzero"`
 	Run  Run    `json:",omitzero"`
 	Port uint16 `json:",omitempty"`
+
+	// Outside says whether the sandbox has a default route.
+	Outside bool `json:",omitempty"`
 
 	// Forwards maps loopback addresses of the sandbox to where their connections go.
 	Forwards map[netip.AddrPort]netip.AddrPort `json:",omitempty"`
