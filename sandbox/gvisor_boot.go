@@ -30,11 +30,18 @@ const (
 	restoreBytesPerSecond = 32 << 20
 )
 
+// GVisorOverheadBytes returns how much memory a guest may take beyond its limit.
+func GVisorOverheadBytes(limitBytes int64) int64 { return guestHeadroomBytes + limitBytes/8 }
+
+func (g *Guest) hostMemoryLimit() int64 {
+	return g.spec.Limits.MemoryBytes + GVisorOverheadBytes(g.spec.Limits.MemoryBytes)
+}
+
 // limit sets the limits of the guest's cgroup.
 func (g *Guest) limit(boost bool) error {
 	l := g.spec.Limits
 	limits := cgroup.Limits{
-		MemoryBytes: l.MemoryBytes + l.MemoryBytes/8 + guestHeadroomBytes, CPUMillis: l.CPUMillis,
+		MemoryBytes: g.hostMemoryLimit(), CPUMillis: l.CPUMillis,
 		PIDs: min(hostThreadsPerProcess*l.PIDs+guestKernelThreads, maxPIDs), IO: l.io(),
 	}
 	if boost {
@@ -189,6 +196,7 @@ func (g *Guest) findKernel() error {
 			fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
 			if err == nil {
 				g.kernel = os.NewFile(uintptr(fd), "gvisor")
+				g.kernelPID = pid
 			}
 			return os.NewSyscallError("pidfd_open", err)
 		}

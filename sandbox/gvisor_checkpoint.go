@@ -4,19 +4,19 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Checkpoint implements Checkpointer.
 func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err error) {
 	if g.spec.Scratch != nil {
 		return nil, errors.New("a scratch directory is in no save, and its processes may depend on it")
-	}
-	text, _ := json.Marshal(g.stamp()) // it has only strings and numbers
-	if err := os.WriteFile(filepath.Join(dir, stampFile), text, 0o600); err != nil {
-		return nil, err
 	}
 	image, err := os.Open(dir)
 	if err != nil {
@@ -30,14 +30,85 @@ func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err 
 	pausing, cancel := context.WithTimeout(g.alive, startPatience)
 	defer cancel()
 	if err = g.runsc(pausing, runscCommand(nil, "pause")); err == nil {
-		// Without --leave-running, a failure would end the guest.
-		err = g.runsc(ctx, runscCommand(image, "checkpoint", "--leave-running", imagePath))
+		err = g.writeImage(ctx, image)
 	}
 	if err != nil {
 		g.resume()
 		return nil, err
 	}
 	return g.resume, nil
+}
+
+// writeImage saves a paused guest into a directory.
+func (g *Guest) writeImage(ctx context.Context, image *os.File) error {
+	if err := g.checkSaveFits(); err != nil {
+		return err
+	}
+	text, _ := json.Marshal(g.stamp()) // it has only strings and numbers
+	if err := os.WriteFile(filepath.Join(image.Name(), stampFile), text, 0o600); err != nil {
+		return err
+	}
+	// Without --leave-running, a failure would end the guest.
+	return g.runsc(ctx, runscCommand(image, "checkpoint", "--leave-running", imagePath))
+}
+
+const (
+	// saveBytes is what gVisor needs to encode the state of an ordinary guest.
+	saveBytes = 16 << 20
+	// gVisor reads each deleted file that is still open into its heap, and encodes that into a
+	// buffer that grows. It was measured to take 4.7 times the file's size.
+	deletedFileCopies = 6
+)
+
+// checkSaveFits refuses a checkpoint during which the host would kill the guest for its memory.
+func (g *Guest) checkSaveFits() error {
+	deleted, err := deletedOpenBytes(g.kernelPID)
+	if err != nil {
+		return fmt.Errorf("list the sandbox's open files: %w", err)
+	}
+	spare := g.hostMemoryLimit() - g.Load().MemoryBytes() - saveBytes
+	switch {
+	case spare < 0:
+		return errors.New("it has too little free memory to be saved: end some processes, or raise its memory limit")
+	case deleted > spare/deletedFileCopies:
+		return fmt.Errorf("its processes hold %d MiB of deleted files open, and its free memory can save only %d MiB: close them, or raise its memory limit",
+			deleted>>20, spare/deletedFileCopies>>20)
+	}
+	return nil
+}
+
+// deletedOpenBytes returns the size of the deleted files that gVisor's kernel has open for its guest.
+func deletedOpenBytes(pid int) (int64, error) {
+	const hugeBytes = 1 << 40 // keeps the sum of sparse files, which count whole, from overflowing
+	dir := fmt.Sprintf("/proc/%d/fd/", pid)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return 0, err
+	}
+	type file struct{ device, inode uint64 }
+	counted := map[file]bool{}
+	var total int64
+	for _, entry := range entries {
+		link := dir + entry.Name()
+		var st unix.Stat_t
+		if unix.Stat(link, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || counted[file{st.Dev, st.Ino}] {
+			continue
+		}
+		// The name tells, because a deleted file may have other links. It can be too long to read.
+		name, _ := os.Readlink(link)
+		deleted := strings.HasSuffix(name, " (deleted)") || st.Nlink == 0
+		if deleted && !isMemoryFile(link) {
+			counted[file{st.Dev, st.Ino}] = true
+			total += min(st.Size, hugeBytes)
+		}
+	}
+	return total, nil
+}
+
+// isMemoryFile recognizes gVisor's own files, such as the guest's memory.
+func isMemoryFile(name string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(name, &st) == nil && st.Type == unix.TMPFS_MAGIC
 }
 
 // resumeTimeout covers the rest of a checkpoint that was given up.

@@ -32,12 +32,13 @@ type Guest struct {
 	dialAgent func(context.Context) (*net.TCPConn, error)
 
 	// These are set by boot.
-	keeper  keeper
-	jail    jail
-	kernel  *os.File     // a pidfd
-	status  *net.TCPConn // of agent.OpRun
-	scratch *os.File
-	streams []*stream
+	keeper    keeper
+	jail      jail
+	kernel    *os.File // a pidfd
+	kernelPID int
+	status    *net.TCPConn // of agent.OpRun
+	scratch   *os.File
+	streams   []*stream
 
 	busy   atomic.Bool     // the agent says that it is not alone
 	alive  context.Context // ends when the guest is killed

@@ -1,0 +1,78 @@
+//go:build gvisor
+
+package guest_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/sandbox"
+)
+
+// awaitLines returns the content of a guest's file once it has so many lines.
+func awaitLines(t *testing.T, g *sandbox.Guest, name string, lines int) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for poll := time.Tick(20 * time.Millisecond); ; <-poll {
+		text, err := g.ReadFile(ctx, name, 4096)
+		if strings.Count(string(text), "\n") >= lines {
+			return string(text)
+		}
+		if ctx.Err() != nil {
+			t.Fatalf("%s has %q: %v", name, text, err)
+		}
+	}
+}
+
+// suspend ends a guest, and returns the directory with its memory.
+func suspend(t *testing.T, g *sandbox.Guest) string {
+	t.Helper()
+	dir := t.TempDir()
+	_, err := g.Checkpoint(t.Context(), dir)
+	check(t, err)
+	g.Kill(sandbox.EndCancelled)
+	g.Wait()
+	return dir
+}
+
+func TestUserCannotTakeTheAgentsPort(t *testing.T) {
+	m := newMachine(t)
+	build := exec.Command("go", "build", "-o", m.image+"/bin/impostor", "./testdata/impostor")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if text, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	spec := m.spec(t, "impostor 2>>/tmp/listening; sleep 600") // each restore starts it again
+	spec.User = &sandbox.User{UID: 1000, GID: 1000}
+	memory := ""
+	for starts := 1; starts <= 3; starts++ {
+		g := m.start(t, spec, memory)
+		if got := awaitLines(t, g, "/tmp/listening", starts); got != strings.Repeat("0\n", starts) {
+			t.Fatalf("sockets that listen, for each start: %q", got)
+		}
+		memory = suspend(t, g)
+	}
+}
+
+func TestOpenDeletedFilesNeverEndTheGuest(t *testing.T) {
+	m := newMachine(t)
+	for size, wantSaved := range map[string]bool{"2M": true, "200M": false, "1000G": false} {
+		g := m.start(t, m.spec(t, "truncate -s "+size+" /big; ln /big /other; exec 3</big; rm /big; echo >/ready; sleep 600"), "")
+		awaitLines(t, g, "/ready", 1)
+		resume, err := g.Checkpoint(t.Context(), t.TempDir())
+		if err == nil {
+			resume()
+		}
+		if wantSaved != (err == nil) || err != nil && !strings.Contains(err.Error(), "deleted files") {
+			t.Errorf("with a file of %s: %v", size, err)
+		}
+		_, err = g.ReadFile(t.Context(), "/ready", 1)
+		check(t, err)
+		g.Kill(sandbox.EndCancelled)
+	}
+}
