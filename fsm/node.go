@@ -45,20 +45,20 @@ func (n *node) takesTasks() bool {
 
 func (n *node) hasRoom(s *Shape) bool {
 	return n.cpuMillis+int64(s.CPUMillis) <= int64(n.desc.CPUMillis) &&
-		n.memory+int64(s.MemoryBytes) <= int64(n.desc.MemoryBytes)
+		n.memory+int64(s.ReservedBytes()) <= int64(n.desc.MemoryBytes)
 }
 
 func (n *node) use(s *Shape, sign int64) {
 	n.cpuMillis += sign * int64(s.CPUMillis)
-	n.memory += sign * int64(s.MemoryBytes)
+	n.memory += sign * int64(s.ReservedBytes())
 	n.disk += sign * s.DiskBytes
 }
 
 func (n *node) addZombie(t *task) {
 	// Appending never changes what a snapshot sees of the array; removing
 	// copies (clearZombie).
-	n.zombies = append(n.zombies, zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.MemoryBytes})
-	n.use(&Shape{CPUMillis: t.shape.CPUMillis, MemoryBytes: t.shape.MemoryBytes}, 1)
+	n.zombies = append(n.zombies, zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.ReservedBytes()})
+	n.use(&Shape{CPUMillis: t.shape.CPUMillis, MemoryBytes: t.shape.ReservedBytes()}, 1)
 }
 
 // clearZombie ends a superseded attempt for good, if it is one.

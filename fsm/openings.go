@@ -64,6 +64,6 @@ func (s *State) openLines(workers []WorkerView, priority, limit int) []*class {
 }
 
 func (w *WorkerView) hasRoom(s *Shape) bool {
-	return w.FreeSlots > 0 && w.FreeCPUMillis >= int64(s.CPUMillis) && w.FreeMemoryBytes >= int64(s.MemoryBytes) &&
+	return w.FreeSlots > 0 && w.FreeCPUMillis >= int64(s.CPUMillis) && w.FreeMemoryBytes >= int64(s.ReservedBytes()) &&
 		w.Disk.Fits(s) && s.Fits(w.Labels, w.Abilities)
 }

@@ -116,7 +116,7 @@ func (s *State) HeldSince(id NodeID, before int64) (cpuMillis, memoryBytes int64
 	if n := s.m.nodes[id]; n != nil {
 		for t := n.running.head; t != nil; t = t.next {
 			if t.startedAt < before {
-				cpuMillis, memoryBytes = cpuMillis+int64(t.shape.CPUMillis), memoryBytes+int64(t.shape.MemoryBytes)
+				cpuMillis, memoryBytes = cpuMillis+int64(t.shape.CPUMillis), memoryBytes+int64(t.shape.ReservedBytes())
 			}
 		}
 	}

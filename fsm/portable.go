@@ -120,7 +120,7 @@ func (m *machine) graftNode(own *node) {
 		zombies: slices.Clone(own.zombies),
 	}
 	for _, t := range own.runningByID() {
-		n.zombies = append(n.zombies, zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.MemoryBytes})
+		n.zombies = append(n.zombies, zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.ReservedBytes()})
 	}
 	for _, z := range n.zombies {
 		m.holdZombie(n, z)

@@ -70,6 +70,7 @@ func placementShape(s *Shape) Shape {
 		DiskBytes:        s.DiskBytes,
 		BurstCPUMillis:   s.BurstCPUMillis,
 		BurstMemoryBytes: s.BurstMemoryBytes,
+		GuestKernel:      s.GuestKernel,
 		Constraints:      s.Constraints,
 		Abilities:        s.Abilities,
 		Needs:            s.Needs,

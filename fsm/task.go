@@ -114,6 +114,9 @@ type Shape struct {
 	// The limits of a durable workspace, which reserves less: see Bursting.
 	BurstCPUMillis   uint32 `cbor:"53,keyasint,omitempty" level:"3,workspace"`
 	BurstMemoryBytes uint64 `cbor:"54,keyasint,omitempty" level:"3,workspace"`
+
+	// GuestKernel reserves memory for gVisor beside the task's own: see ReservedBytes.
+	GuestKernel bool `cbor:"140,keyasint,omitempty" level:"5,runtime"`
 }
 
 // Label is a key and a value on a task or a node.
@@ -171,6 +174,9 @@ type Spec struct {
 	Resume bool `cbor:"126,keyasint,omitempty" level:"4,resume"` // an attempt starts with the outputs of the one before
 
 	Runtime string `cbor:"90,keyasint,omitempty" level:"4,runtime"` // RuntimeGVisor, or "" for the native one
+
+	// NativeSave is the save with which a workspace moved to gVisor. It has no owners.
+	NativeSave string `cbor:"140,keyasint,omitempty" level:"5,runtime"`
 
 	KeepTmp bool `cbor:"95,keyasint,omitempty" level:"4,keep_tmp"` // of a workspace
 

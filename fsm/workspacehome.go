@@ -26,6 +26,7 @@ const (
 func (s Shape) Bursting() Shape {
 	s.BurstCPUMillis, s.BurstMemoryBytes = s.CPUMillis, s.MemoryBytes
 	s.CPUMillis, s.MemoryBytes = min(s.CPUMillis, workspaceCPUMillis), min(s.MemoryBytes, workspaceMemoryBytes)
+	s.GuestKernel = false // its node measures what it takes, gVisor included
 	return s
 }
 

@@ -80,7 +80,11 @@ var plural = strings.NewReplacer("1 has ", "have ", "1 runs ", "run ")
 
 // lacking names the first capacity that does not suffice on one worker.
 func lacking(w *worker, shape *fsm.Shape) string {
-	cpu, memory := int64(shape.CPUMillis), shape.MemoryBytes
+	cpu, memory := int64(shape.CPUMillis), shape.ReservedBytes()
+	wanted := size(int64(memory))
+	if shape.GuestKernel {
+		wanted += " with gVisor's own"
+	}
 	switch {
 	case w.Disk.Full:
 		return "1 has a full disk"
@@ -89,7 +93,7 @@ func lacking(w *worker, shape *fsm.Shape) string {
 	case w.TotalCPUMillis < cpu:
 		return fmt.Sprintf("1 has only %d CPU millis, the task wants %d", w.TotalCPUMillis, cpu)
 	case uint64(max(w.TotalMemoryBytes, 0)) < memory:
-		return fmt.Sprintf("1 has only %s of memory, the task wants %s", size(w.TotalMemoryBytes), size(int64(memory)))
+		return fmt.Sprintf("1 has only %s of memory, the task wants %s", size(w.TotalMemoryBytes), wanted)
 	case w.FreeCPUMillis < cpu:
 		return fmt.Sprintf("1 has %d of %d CPU millis free", max(w.FreeCPUMillis, 0), cpu)
 	case uint64(max(w.FreeMemoryBytes, 0)) < memory:

@@ -160,13 +160,13 @@ func (w *worker) misfit(shape *fsm.Shape) string {
 // fits reports whether the free capacity suffices now.
 func (w *worker) fits(shape *fsm.Shape) bool {
 	return w.FreeCPUMillis >= int64(shape.CPUMillis) &&
-		w.FreeMemoryBytes >= 0 && uint64(w.FreeMemoryBytes) >= shape.MemoryBytes &&
+		w.FreeMemoryBytes >= 0 && uint64(w.FreeMemoryBytes) >= shape.ReservedBytes() &&
 		w.FreeSlots > 0 && w.Disk.Fits(shape)
 }
 
 func (w *worker) take(shape *fsm.Shape) {
 	w.FreeCPUMillis -= int64(shape.CPUMillis)
-	w.FreeMemoryBytes -= int64(shape.MemoryBytes)
+	w.FreeMemoryBytes -= int64(shape.ReservedBytes())
 	w.Disk.UsedBytes += shape.DiskBytes
 	w.FreeSlots--
 	w.Running++

@@ -51,6 +51,8 @@ func TestPlan(t *testing.T) {
 			classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 100}, 1)}, want: []string{"1.1@b"}},
 		{name: "pack takes the fullest that fits", workers: []fsm.WorkerView{node("a", 1000, 1000), node("b", 1000, 200), node("c", 1000, 50)},
 			classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 100, Placement: fsm.Pack}, 1, 2, 3)}, want: []string{"1.1@b", "2.1@b", "3.1@a"}},
+		{name: "gVisor's own memory counts", workers: []fsm.WorkerView{{ID: "a", TotalMemoryBytes: 1 << 30, FreeMemoryBytes: 1 << 30, FreeSlots: 9}},
+			classes: []fsm.ClassView{class(fsm.Shape{MemoryBytes: 256 << 20, GuestKernel: true}, 1, 2, 3)}, want: []string{"1.1@a", "2.1@a"}},
 		{name: "ties go to the lower ID", workers: []fsm.WorkerView{node("b", 1000, 1000), node("a", 1000, 1000)},
 			classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 100}, 1, 2, 3)}, want: []string{"1.1@a", "2.1@b", "3.1@a"}},
 		{name: "priority, then first come over classes", workers: []fsm.WorkerView{node("a", 1000, 300)},
@@ -230,6 +232,7 @@ func TestExplain(t *testing.T) {
 		{"the same twice", workers, fsm.Shape{CPUMillis: 9000}, "0 of 3 nodes fit: 3 have only 1000 CPU millis, the task wants 9000"},
 		{"memory", workers[:1], fsm.Shape{MemoryBytes: 9000}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 9000 bytes"},
 		{"much memory", workers[:1], fsm.Shape{MemoryBytes: 3 << 30}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3072 MiB"},
+		{"gVisor", workers[:1], fsm.Shape{MemoryBytes: 3 << 30, GuestKernel: true}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3552 MiB with gVisor's own"},
 		{"ability", workers[:1], fsm.Shape{Abilities: []string{"kvm"}}, "0 of 1 nodes fit: 1 lacks ability kvm"},
 	} {
 		if got := Explain(fsm.PlanView{Workers: c.workers}, &c.shape); got != c.want {

@@ -58,7 +58,7 @@ func (p *planner) reserveAgainst(worker int) (reserved bool) {
 // reserved. So a service never keeps a worker idle for long, and tasks of any
 // bounded length are eventually waited for.
 func (p *planner) reserve(class *pending) bool {
-	task, cpu, memory := class.tasks[0].ID, int64(class.shape.CPUMillis), int64(class.shape.MemoryBytes)
+	task, cpu, memory := class.tasks[0].ID, int64(class.shape.CPUMillis), int64(class.shape.ReservedBytes())
 	disk := class.shape.DiskBytes
 	delete(p.past.reserved, task)
 	since, ok := p.past.state.ReadySince(task)

@@ -195,7 +195,7 @@ func (l *Loop) free(view *fsm.PlanView, w *fsm.WorkerView, reports []fsm.Attempt
 			continue
 		}
 		w.FreeCPUMillis += int64(t.Shape.CPUMillis)
-		w.FreeMemoryBytes += int64(t.Shape.MemoryBytes)
+		w.FreeMemoryBytes += int64(t.Shape.ReservedBytes())
 		w.Disk.UsedBytes -= t.Shape.DiskBytes
 		w.FreeSlots++
 		w.Running--

@@ -52,7 +52,7 @@ func (a *attempt) demand() Capacity {
 	if a.spec.Durable {
 		shape = shape.Bursting()
 	}
-	return Capacity{CPUMillis: int64(shape.CPUMillis), MemoryBytes: int64(shape.MemoryBytes)}
+	return Capacity{CPUMillis: int64(shape.CPUMillis), MemoryBytes: int64(shape.ReservedBytes())}
 }
 
 // signal passes the wish to end on to the sandbox, if there is one yet.

@@ -125,7 +125,7 @@ func (s *Service) ReservedMemory() (bytes int64) {
 	defer s.mu.Unlock()
 	for _, t := range s.targets {
 		if !t.Spec.Durable {
-			bytes += int64(t.Spec.Shape.MemoryBytes)
+			bytes += int64(t.Spec.Shape.ReservedBytes())
 		}
 	}
 	return bytes
