@@ -59,6 +59,9 @@ var errAgentLost = errors.New("the sandbox ended before the operation finished")
 func (in *target) performByAgent(ctx context.Context, req Request, p *peer) (client.ExecResult, error) {
 	before := in.denials()
 	result, err := in.relay(ctx, req, p)
+	if err != nil && in.ended() {
+		result, err = endedBy(in.sandbox.Wait(), req.Op, err)
+	}
 	if req.Op != OpExec {
 		return client.ExecResult{}, err
 	}
@@ -66,6 +69,17 @@ func (in *target) performByAgent(ctx context.Context, req Request, p *peer) (cli
 		result = *Lost(err)
 	}
 	return in.withDenials(result, before), nil
+}
+
+// endedBy explains an operation that broke because its sandbox ended by itself.
+func endedBy(end sandbox.Result, op Op, broken error) (client.ExecResult, error) {
+	switch {
+	case end.Reason == sandbox.EndOutOfMemory && op == OpExec:
+		return resultOf(end), nil
+	case end.Message != "":
+		return client.ExecResult{}, fmt.Errorf("%w: %s", errAgentLost, end.Message)
+	}
+	return client.ExecResult{}, broken
 }
 
 // relay has the agent perform a request.
