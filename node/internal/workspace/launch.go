@@ -31,6 +31,7 @@ type Launch struct {
 
 	reserveDisk bool      // its size was asked for
 	earlier     *fsm.Spec // of the files' source, or nil
+	unsaved     bool      // it restarts on a copy that has more than the last save
 }
 
 // FieldError refuses one field of a request.
@@ -44,6 +45,7 @@ func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 	l.Create.Replaces = w.Task
 	l.Memory = w.ResumableImage()
 	l.earlier = w.Spec()
+	l.unsaved = w.State.Dirty
 	if w.State.Copy.ID != "" {
 		if l.InMemory && !w.State.InMemory {
 			return nil, &FieldError{"in_memory", "the workspace has files on disk: create another one from it"}
@@ -170,6 +172,9 @@ func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err 
 	spec.IdleTimeout = l.Create.IdleTimeout
 	// Below the level, the options make the state refuse the command and name the nodes to upgrade.
 	spec.Durable = Durable(state) || l.Options.SetLabels || l.Options.TTL != nil
+	if err := l.noteNativeSave(state); err != nil {
+		return 0, nil, err
+	}
 	l.chooseDisk(state)
 	l.needVolumes(state)
 

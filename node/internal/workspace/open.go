@@ -37,6 +37,9 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		return err
 	}
 	in.level = o.Level
+	if hasNativeFiles(in.Spec, o) && !o.Dirty {
+		o.Copy = "" // the native sandbox may have left it
+	}
 	files, err := s.resumeCopy(ctx, in, o)
 	resumed := err == nil
 	// A clean copy may have been evicted, but a dirty one must be there.
@@ -65,7 +68,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	restore := !resumed && o.Blob != ""
 	inputs := len(in.Spec.Inputs) > 0 && (resumed && !o.InputsCopied || !resumed && !o.InputsSaved)
 	if restore {
-		err := s.guardWrites(ctx, in, files, func(ctx context.Context) error { return files.Restore(ctx, s.storedSave(ctx, in, o)) })
+		err := s.guardWrites(ctx, in, files, func(ctx context.Context) error { return s.restoreSave(ctx, in, files, o) })
 		if err != nil {
 			return fillError(ctx, in, fmt.Errorf("restore the save: %w", err))
 		}
@@ -94,7 +97,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	in.files = files
 	in.format = o.Format
 	in.reportUse = hasNotice
-	if inputs || resumed && o.Dirty {
+	if inputs || resumed && o.Dirty || hasNativeFiles(in.Spec, o) {
 		in.unsavedSince = time.Now()
 	} else {
 		in.saved = o.Blob
@@ -239,19 +242,14 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 		return err
 	}
 	defer dir.Close()
-	var began time.Time
-	if replace && hasUsers(a.Spec) { // only the inputs change hands, and the clock for files is coarse
-		const fileClockTick = 20 * time.Millisecond
-		time.Sleep(2 * fileClockTick)
-		began = time.Now().Add(-fileClockTick)
-	}
-	if err := workdir.PlaceInputs(ctx, a, dir, replace); err != nil {
-		return err
-	}
+	place := func() error { return workdir.PlaceInputs(ctx, a, dir, replace) }
 	if hasUsers(a.Spec) {
-		if err := giveFiles(dir, *a.Sandbox.User, began); err != nil {
-			return err
-		}
+		err = giveInputs(dir, lowerLayers(a, files), *a.Sandbox.User, place)
+	} else {
+		err = place()
+	}
+	if err != nil {
+		return err
 	}
 	return files.Sync() // after a power failure, missing files would be saved as deletions
 }

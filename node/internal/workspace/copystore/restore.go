@@ -25,6 +25,8 @@ type Save struct {
 	Reader string
 	// Owners restores each file's user and group, for a sandbox that has several.
 	Owners bool
+	// Private unpacks it into the volume, where the caller may change the files.
+	Private bool
 	// Open is called only if the node has not unpacked the save already.
 	Open func() (Content, error)
 }
@@ -47,7 +49,7 @@ func (c *Copy) Restore(ctx context.Context, save Save) error {
 	if save.Owners && save.Reader != "" { // no layer serves both kinds of sandbox
 		save.Reader += " with owners"
 	}
-	layered := !c.inMemory && save.Size >= minLayerBytes && s.canLayer()
+	layered := !c.inMemory && !save.Private && save.Size >= minLayerBytes && s.canLayer()
 	if layered && c.useLayer(layerName(save)) {
 		return nil
 	}
