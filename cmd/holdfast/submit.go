@@ -15,7 +15,7 @@ import (
 )
 
 func (a *app) submitCmd() *cobra.Command {
-	var key string
+	var key, runtime string
 	c := &cobra.Command{
 		Use: "submit FILE", Short: "Submit tasks from a file", Args: exactArgs(1),
 		Long: `Submit tasks from a file, or from standard input for "-", and print their IDs in
@@ -28,14 +28,19 @@ the second, or the end of the file, has been read. --json prints the task for a
 single spec, and otherwise one response per line. A rejected spec does not stop
 the others, but the exit code is 1.`,
 		Example: `  holdfast submit task.yaml
+  holdfast submit untrusted.yaml --runtime gvisor
   generate-specs | holdfast submit - --json
   holdfast submit nightly.ndjson --idempotency-key nightly-2026-01-02`,
 		RunE: func(c *cobra.Command, args []string) error {
+			if runtime != "" && runtime != client.RuntimeNative && runtime != client.RuntimeGVisor {
+				return usagef("--runtime: is %q, want native or gvisor", runtime)
+			}
 			next, f, err := openSpecs(args[0], a.in)
 			if err != nil {
 				return err
 			}
 			defer f.Close()
+			next = withRuntime(next, runtime)
 			next = a.warningAboutFirstScript(next, filepath.Dir(args[0]))
 			return a.with(func(cl *client.Client) error {
 				return a.submit(c.Context(), cl, a.uploading(c.Context(), cl, args[0], next), keyOf(key))
@@ -43,7 +48,24 @@ the others, but the exit code is 1.`,
 		},
 	}
 	c.Flags().StringVar(&key, "idempotency-key", "", "submit at most once per key, even if this command is repeated")
+	c.Flags().StringVar(&runtime, "runtime", "", "native or gvisor for every task; a spec that names the other is refused")
 	return c
+}
+
+// withRuntime gives every spec a runtime, unless that is "".
+func withRuntime(next specReader, runtime string) specReader {
+	return func() (specEntry, error) {
+		entry, err := next()
+		if runtime == "" || err != nil || entry.invalid != nil {
+			return entry, err
+		}
+		if own := entry.spec.Runtime; own != "" && own != runtime {
+			conflict := fmt.Errorf("line %d: runtime: is %q, but --runtime is %s: remove one of them", entry.line, own, runtime)
+			return specEntry{line: entry.line, invalid: conflict}, nil
+		}
+		entry.spec.Runtime = runtime
+		return entry, nil
+	}
 }
 
 func (a *app) submit(ctx context.Context, cl *client.Client, next specReader, key idempotencyKey) error {
