@@ -66,13 +66,14 @@ func (c *Client) DialWorkspace(ctx context.Context, name string, port int) (conn
 			return err
 		}
 		read, received := net.Pipe()
-		conn = &PortConn{Conn: read, write: write, cancel: cancel}
+		opened := &PortConn{Conn: read, write: write, cancel: cancel}
+		conn = opened
 		go func() {
 			defer cancel()
 			defer received.Close()
 			defer resp.Body.Close()
 			if _, err := io.Copy(received, resp.Body); err != nil {
-				conn.broken.Store(&err)
+				opened.broken.Store(&err)
 			}
 		}()
 		return nil
