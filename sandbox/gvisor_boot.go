@@ -82,6 +82,9 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	if err := cmp.Or(g.connect(ctx), g.limit(false)); err != nil {
 		return err
 	}
+	if err := g.resetSevered(); err != nil {
+		g.runtime.rt.log.Warn("a restored sandbox's old connections are reset only once it writes to them", "sandbox", g.spec.ID, "error", err)
+	}
 	status, first, err := g.request(ctx, agent.Request{Op: agent.OpRun, Run: g.runRequest(out)})
 	g.status = status
 	g.busy.Store(first.Busy)

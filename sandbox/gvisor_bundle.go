@@ -25,6 +25,8 @@ var runscFlags = []string{
 	// Writes go straight to the volume, so they survive a crash and saves see them.
 	"--overlay2=none", "--allow-suid", "--inode-numbers=virtual",
 	"--network=sandbox", "--gofer-network-namespace=new", "--net-raw", "--allow-packet-socket-write",
+	// Otherwise a restore ends them as if they were complete. See resetSevered.
+	"--allow-connected-on-save",
 	// A restored guest has another range of IDs. Checkpoint's stamp covers the rest.
 	"--restore-spec-validation=ignore",
 }

@@ -44,7 +44,12 @@ func (g *Guest) writeImage(ctx context.Context, image *os.File) error {
 	if err := g.checkSaveFits(); err != nil {
 		return err
 	}
-	text, _ := json.Marshal(g.stamp()) // it has only strings and numbers
+	saved := g.stamp()
+	var err error
+	if saved.Connections, err = g.connections(); err != nil {
+		return fmt.Errorf("list the sandbox's connections: %w", err)
+	}
+	text, _ := json.Marshal(saved) // it has only strings, numbers and addresses
 	if err := os.WriteFile(filepath.Join(image.Name(), stampFile), text, 0o600); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ type Guest struct {
 	kernel    *os.File // a pidfd
 	kernelPID int
 	status    *net.TCPConn // of agent.OpRun
+	severed   []connection // by the restore
 	scratch   *os.File
 	streams   []*stream
 

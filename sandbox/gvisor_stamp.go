@@ -23,6 +23,8 @@ type stamp struct {
 
 	Protocol int        `json:",omitempty"` // 0 is agent.Version1
 	Keys     agent.Keys `json:",omitzero"`
+
+	Connections []connection `json:",omitempty"` // over the link; a restore resets them
 }
 
 func (g *Guest) stamp() stamp {
@@ -74,5 +76,6 @@ func (g *Guest) adoptStamp(dir string) error {
 	}
 	g.protocol = cmp.Or(saved.Protocol, agent.Version1)
 	g.keys = saved.Keys
+	g.severed = saved.Connections
 	return nil
 }

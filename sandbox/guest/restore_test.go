@@ -4,6 +4,8 @@ package guest_test
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -74,5 +76,43 @@ func TestOpenDeletedFilesNeverEndTheGuest(t *testing.T) {
 		_, err = g.ReadFile(t.Context(), "/ready", 1)
 		check(t, err)
 		g.Kill(sandbox.EndCancelled)
+	}
+}
+
+// greetAll accepts every connection, writes a line and keeps it open.
+func greetAll(t *testing.T, listener net.Listener) {
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+			fmt.Fprintln(conn, "hello")
+		}
+	}()
+}
+
+func TestRestoreResetsOutsideConnections(t *testing.T) {
+	m := newMachine(t)
+	spec := m.spec(t, fmt.Sprintf(`if [ ! -e /direct ]; then
+		nc 192.0.2.1 80 -e sh -c 'cat >/direct 2>&1; echo $? >>/direct' &
+		nc 127.0.0.1 %d -e sh -c 'cat >/proxied 2>&1; echo $? >>/proxied' &
+	fi; sleep 600`, sandbox.ProxyPort))
+	spec.Proxy = func(listener net.Listener) { greetAll(t, listener) }
+	spec.Gateway = func(gateway *sandbox.Gateway, err error) {
+		check(t, err)
+		t.Cleanup(gateway.Close)
+		greetAll(t, gateway.Listener)
+	}
+	g := m.start(t, spec, "")
+	awaitLines(t, g, "/direct", 1)
+	awaitLines(t, g, "/proxied", 1)
+	g = m.start(t, spec, suspend(t, g))
+	for _, name := range []string{"/proxied", "/direct"} {
+		if got := awaitLines(t, g, name, 2); !strings.Contains(got, "Connection reset") {
+			t.Errorf("%s: %q", name, got)
+		}
 	}
 }
