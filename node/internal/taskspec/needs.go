@@ -48,10 +48,11 @@ func DeriveNeeds(s *Admitter, _ string, spec *fsm.Spec, _ string) *problem.Error
 }
 
 // anyNodeMeets reports whether a node has the labels and abilities for a shape, or
-// may have them when it has restarted.
+// may have them when it has started.
 func (s *Admitter) anyNodeMeets(shape *fsm.Shape) bool {
 	return slices.ContainsFunc(s.Host.State.Nodes(), func(n fsm.NodeView) bool {
-		restarting := n.Registered && !n.Lost && len(n.Abilities) == 0
-		return !n.Removed && (restarting || shape.Fits(n.Labels, n.Abilities))
+		// A node names its abilities only after its trials, and serves requests before that.
+		starting := len(n.Abilities) == 0 && (!n.Lost || string(n.ID) == s.Host.NodeID)
+		return !n.Removed && (starting || shape.Fits(n.Labels, n.Abilities))
 	})
 }
