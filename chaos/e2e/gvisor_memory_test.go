@@ -172,7 +172,7 @@ func TestGVisorMemoryLosesDeletedSecrets(t *testing.T) {
 	m.sh("without", leaks, "0\n")
 
 	m.holdfast("workspace", "stop", "dev")
-	m.holdfast("secret", "delete", "key")
+	m.holdfast("secret", "delete", "--yes", "key")
 	set("third")
 	out, _ = m.try("", "workspace", "exec", "dev", "--", "sh", "-c", "echo $KEY; "+leaks)
 	m.contains(out, `a value of the secret "key" that has been deleted`, "third\n0\n")

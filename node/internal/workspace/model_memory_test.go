@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/sessions"
 )
 
 // This file is the oracle for workspaces on gVisor. It requires that an image is restored
@@ -96,7 +98,8 @@ func (m *model) checkFork(source, name, notice string) {
 
 // observe follows a workspace's output, as an attached handle does.
 func (m *model) observe(name string) (string, error) {
-	if m.flaw == flawObserversWake {
+	attach := sessions.Request{Op: sessions.OpAttach, Follow: true}
+	if sessions.MayStart(m.t.Context(), attach, time.Time{}, m.state.Time) || m.flaw == flawObserversWake {
 		if err := m.start(name); err != nil {
 			return "", err
 		}
