@@ -69,6 +69,19 @@ func TestGVisorKeepsMemoryThroughE2B(t *testing.T) {
 	m.e2b(path+"/pause", e2bBody{"memory": false})
 	m.e2b(path+"/connect", e2bBody{"timeout": 600})
 	expect(id, restarted)
+
+	id = m.e2b("/sandboxes", e2bBody{"templateID": "box", "timeout": 600, "autoPause": true, "autoPauseMemory": false})
+	m.e2b("/sandboxes/"+id+"/timeout", e2bBody{"timeout": 0})
+	until(t, m.ctx, "a pause at the timeout, without the memory", func(ctx context.Context) error {
+		w, err := m.cl.Workspace(ctx, id)
+		if err == nil && w.State != "stopped" {
+			return fmt.Errorf("it is %s", w.State)
+		}
+		if err == nil && w.MemorySize != 0 {
+			t.Errorf("it has %d bytes of memory", w.MemorySize)
+		}
+		return err
+	})
 }
 
 // startedWriter is closed by its first write.

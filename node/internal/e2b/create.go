@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/workspace"
 )
 
 const (
@@ -19,14 +20,15 @@ const (
 )
 
 type newSandbox struct {
-	TemplateID string
-	Timeout    *int64
-	Metadata   map[string]string
-	EnvVars    map[string]string
-	AutoPause  bool
-	AutoResume struct{ Enabled bool }
-	Internet   *bool `json:"allow_internet_access"`
-	Network    struct {
+	TemplateID      string
+	Timeout         *int64
+	Metadata        map[string]string
+	EnvVars         map[string]string
+	AutoPause       bool
+	AutoPauseMemory *bool
+	AutoResume      struct{ Enabled bool }
+	Internet        *bool `json:"allow_internet_access"`
+	Network         struct {
 		egressRules
 		AllowPublicTraffic     *bool
 		DNSServers, HTTPSPorts []any
@@ -81,6 +83,9 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	}
 	if n.AutoResume.Enabled {
 		labels[labelResume] = "true"
+	}
+	if n.AutoPause && (memoryChoice{n.AutoPauseMemory}).filesOnly() {
+		labels[workspace.FilesOnlyLabel] = "true"
 	}
 	req.Labels, req.OnDeadline, req.IdleTimeout = &labels, "delete", client.Duration(maxTimeout)
 	if n.AutoPause {

@@ -3,6 +3,7 @@ package workspace
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -173,13 +174,24 @@ func (c *controller) pausing(key any) bool {
 	return time.Until(c.nextAt[key]) > 0
 }
 
+// FilesOnlyLabel marks a workspace whose processes are not saved when its deadline stops it.
+const FilesOnlyLabel = "holdfast.e2b.files-only"
+
+func (c *controller) stopAtDeadline(ctx context.Context, w fsm.WorkspaceRecord) error {
+	stop := c.Stop
+	if slices.ContainsFunc(w.State.Labels, func(l fsm.Label) bool { return l.Key == FilesOnlyLabel }) {
+		stop = c.StopFilesOnly
+	}
+	return stop(ctx, w.Workspace, "its deadline passed")
+}
+
 func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
 	c.run(c.keyOf(w, next), false, func(ctx context.Context) (pause time.Duration, err error) {
 		switch next {
 		case stepDelete:
 			err = c.propose(ctx, fsm.CmdUpdateWorkspace, fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Expire: true})
 		case stepStop:
-			err = c.Stop(ctx, w.Workspace, "its deadline passed")
+			err = c.stopAtDeadline(ctx, w)
 		case stepRelocate:
 			err = c.relocate(ctx, w.Workspace, "its node was drained")
 		case stepResume:
