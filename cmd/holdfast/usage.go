@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 )
 
 func init() { registerCommand("work", (*app).usageCmd) }
@@ -112,19 +113,19 @@ func (a *app) writeUsageCSV(report *client.UsageReport) error {
 	}}
 	for _, r := range report.Rows {
 		figures := usageFigures(r, func(hours float64) string { return strconv.FormatFloat(hours, 'f', 9, 64) })
-		who := []string{report.Since, report.Until, r.Namespace, r.Owner, spreadsheetText(names[r.Owner])}
+		who := []string{report.Since, report.Until, spreadsheetText(r.Namespace), spreadsheetText(r.Owner), spreadsheetText(names[r.Owner])}
 		records = append(records, append(who, figures...))
 	}
 	return csv.NewWriter(a.out).WriteAll(records)
 }
 
-// spreadsheetText keeps a spreadsheet from taking a name for a formula.
+// formulaStart matches where a cell could begin with a formula. A spreadsheet that splits at
+// another separator than the comma also splits inside this file's quotes.
+var formulaStart = lazyregexp.New(`(^|[,;|\t])([\s"]*[-=+@＝＋－＠])|( )("*=)`)
+
+// spreadsheetText keeps a spreadsheet from taking any part of a name for a formula.
 func spreadsheetText(name string) string {
-	name = strings.TrimSpace(oneLine(name))
-	if strings.IndexAny(name, "=+-@") == 0 {
-		return "'" + name
-	}
-	return name
+	return formulaStart().ReplaceAllString(strings.TrimSpace(oneLine(name)), "$1$3'$2$4")
 }
 
 func runTime(t client.JobTask) string {
