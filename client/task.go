@@ -150,6 +150,8 @@ type Task struct {
 	Workspace string `json:"workspace,omitempty" doc:"The workspace that it runs"`
 
 	Stopping bool `json:"stopping,omitempty" doc:"Cancelled, but its last attempt may still store outputs; omitted from lists"`
+
+	Unschedulable bool `json:"unschedulable,omitempty" doc:"Queued, and would not start even on an idle cluster: waiting says why; omitted from lists"`
 }
 
 // Terminal reports whether the task can never change again.

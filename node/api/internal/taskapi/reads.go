@@ -74,6 +74,7 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 			return nil, err
 		}
 		out.Body.Waiting = s.specs.WhyQueued(&spec.Shape) + s.avoidedNodes(id)
+		out.Body.Unschedulable = s.specs.Unschedulable(&spec.Shape)
 	}
 	if view.State == fsm.Queued && s.Host.Has(blobs.Feature) {
 		out.Body.Waiting = cmp.Or(workdir.Waits(s.Host, view), out.Body.Waiting)

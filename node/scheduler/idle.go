@@ -1,0 +1,17 @@
+package scheduler
+
+import (
+	"slices"
+
+	"holdfast/fsm"
+)
+
+// FitsWhenIdle reports whether some worker could start a task of this shape if it ran nothing else.
+func FitsWhenIdle(view fsm.PlanView, shape *fsm.Shape) bool {
+	cpu, memory := shape.Charged()
+	return slices.ContainsFunc(view.Workers, func(v fsm.WorkerView) bool {
+		w := worker{v}
+		large := w.TotalCPUMillis >= cpu && w.TotalMemoryBytes >= memory && w.Disk.Holds(shape, 0)
+		return large && w.misfit(shape) == ""
+	})
+}
