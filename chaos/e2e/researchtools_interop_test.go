@@ -1,6 +1,6 @@
 //go:build interop
 
-//interop:apt snakemake python3-cloudpickle python3-pip python3-setuptools python3-wheel
+//interop:apt snakemake python3-cloudpickle python3-pip python3-setuptools python3-wheel python3-dask python3-joblib python3-sklearn
 
 package e2e
 
@@ -177,7 +177,7 @@ rule join:
 rule undeclared:
     output: "results/undeclared.txt"
     log: "logs/undeclared.log"
-    shell: "cat data/a.txt >{output} 2>{log}"
+    shell: "cat .private >{output} 2>{log}"
 
 rule slow:
     output: "never"
@@ -193,6 +193,7 @@ func TestInteropSnakemake(t *testing.T) {
 	for name, text := range map[string]string{
 		"Snakefile":          featuresSnakefile,
 		"config/config.yaml": "title: Report",
+		".private":           "secret",
 		"../disk/a.txt":      "one\n",
 		"../disk/b c.txt":    "two\n",
 		"reference.bin":      strings.Repeat("x", 3<<20),
@@ -228,8 +229,8 @@ open(snakemake.output[0], "w").write(f"{snakemake.config['title']} {len(referenc
 	}
 
 	out, err := r.command(debianSnakemake, append(snakemake, "undeclared")...).CombinedOutput()
-	if log := r.read("logs/undeclared.log"); err == nil || !strings.Contains(log, "No such file") {
-		t.Errorf("reading a file that is not an input: %v, with the log %q\n%s", err, log, out)
+	if log := r.read("logs/undeclared.log"); err == nil || !strings.Contains(log, "Permission denied") {
+		t.Errorf("reading a hidden file that is not an input: %v, with the log %q\n%s", err, log, out)
 	}
 
 	process, wait := r.background(debianSnakemake, append(snakemake, "slow")...)

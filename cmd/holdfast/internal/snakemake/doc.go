@@ -1,11 +1,16 @@
 // Package snakemake turns a job of Snakemake's generic cluster executor into a task that
 // needs no shared file system, and writes the profile that calls the CLI.
 //
-// Snakemake is left to believe that the workflow's directory is shared, so that it
-// checks and touches the outputs. The task gets a picture of that directory in /work:
-// the workflow's sources and the job's inputs with their content, and a dangling link for
-// every other file. The job's own Snakemake reads the Snakefile again, so its globs must
-// find the same names, while reading a file that is not an input must fail.
+// Snakemake is left to believe that the workflow's directory is shared. The job's own
+// Snakemake reads the Snakefile again, so it must see the user's tree:
+//
+//   - tree.go lists the tree. A file is sent with its content or withheld. A withheld file
+//     exists in the task with its size and time, but cannot be read.
+//   - parts.go divides the tree into archives that later jobs use again.
+//   - rules.go asks the user's Snakemake what the rules declare, because a job script names
+//     no benchmark, only some files of a group, and nothing of a list of over 100 files.
+//   - launch.py runs in the task, around the job script.
+//   - results.go brings back the declared files. The task has no say in which those are.
 //
 // The package starts no goroutines.
 package snakemake

@@ -1,6 +1,7 @@
 package snakemake
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -16,15 +17,15 @@ type Profile struct {
 	Version     int      // Snakemake's major version
 	Program     []string // the CLI, with its connection flags
 	SubmitFlags []string
+	MemoryBytes int64 // of a rule that names none; 0 is the default
 }
 
 // commonSettings come last in config.yaml. Snakemake's own default resources would give
-// every job a disk.
+// every job a disk. Rules pass mem_mb to programs, so it must be the real limit.
 const commonSettings = `jobs: 100
 max-status-checks-per-second: 10
-# A mem_mb of 0 selects --memory of the submit command, or 1 GiB.
 default-resources:
-  - mem_mb=0
+  - mem_mb=%d
   - disk_mb=int(4*input.size_mb)
 `
 
@@ -66,7 +67,8 @@ cluster-generic-cancel-nargs: 1000
 shared-fs-usage: [input-output, persistence, software-deployment, sources, storage-local-copies]
 `
 	}
-	return fmt.Sprintf(format, strconv.Quote(submit), strconv.Quote(status), strconv.Quote(cancel)) + commonSettings
+	megabytes := (cmp.Or(p.MemoryBytes, defaultMemoryBytes) + 1e6 - 1) / 1e6
+	return fmt.Sprintf(format+commonSettings, strconv.Quote(submit), strconv.Quote(status), strconv.Quote(cancel), megabytes)
 }
 
 func (p Profile) script(action string) string {

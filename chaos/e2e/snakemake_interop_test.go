@@ -1,0 +1,278 @@
+//go:build interop
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/chaos/cluster"
+)
+
+// workflowCase is run locally and on a cluster, each in a directory of its own.
+type workflowCase struct {
+	name    string
+	since   int               // the first major version of Snakemake that has its features
+	files   map[string]string // from the directory in which Snakemake starts
+	run     string            // a script in which smk is Snakemake; by default just that
+	flags   []string          // of the profile
+	varying string            // a file whose content differs between runs; its first line does not
+	stops   string            // what the cluster's run must fail with, instead of giving the same files
+}
+
+var workflowCases = []workflowCase{
+	{name: "undeclared_files", files: map[string]string{"meta/sheet.tsv": "a\nb\n", "data/extra": "x\n", "Snakefile": `
+SAMPLES = open("meta/sheet.tsv").read().split()
+MODE = "with" if os.path.exists("data/extra") else "without"
+rule:
+    output: "out"
+    params: samples=SAMPLES, mode=MODE
+    shell: "echo {params} >out; cat data/extra >>out; stat -c '%s %a' data/extra >>out; ls empty >>out"
+`}, run: "mkdir empty; smk"},
+
+	{name: "beyond_the_limit", flags: []string{"--max-tree-bytes", "100KiB"}, files: map[string]string{
+		"big/seen": strings.Repeat("s", 200<<10), "big/read": strings.Repeat("r", 2<<20), "index/a": strings.Repeat("i", 300<<10), "index/.b": "b", ".private": "p", "Snakefile": `
+SIZES = [os.path.getsize(f"big/{name}") for name in sorted(glob_wildcards("big/{name}").name)]
+rule:
+    input: "big/read", "index"
+    output: "out"
+    params: SIZES, os.path.isfile(".private")
+    shell: "echo {params} >out; cat big/read index/a index/.b | cksum >>out"
+`}},
+
+	{name: "reading_beyond_the_limit", flags: []string{"--max-tree-bytes", "100KiB"}, stops: "cannot read big, which", files: map[string]string{
+		"big": strings.Repeat("s", 200<<10), "Snakefile": `
+rule:
+    output: "out"
+    shell: "cksum big >out"
+`}},
+
+	{name: "looking_outside", stops: "the Snakefile finds", files: map[string]string{"../flag": "", "Snakefile": `
+rule:
+    output: "out"
+    params: os.path.exists("../flag")
+    shell: "echo {params} >out"
+`}},
+
+	{name: "update", since: 8, flags: []string{"--max-tree-bytes", "0"}, files: map[string]string{"notes": "old\n", "Snakefile": `
+rule add:
+    output: update("notes")
+    shell: "echo new >>notes"
+`}, run: "smk --force add"},
+
+	{name: "checkpoint", files: map[string]string{"seed": "s\n", "Snakefile": `
+rule gather:
+    input: lambda w: expand("loud/{p}", p=sorted(glob_wildcards(checkpoints.split.get().output[0] + "/{p}.txt").p))
+    output: "out"
+    log: "run.seen"
+    shell: "cat {input} >out; cat parts/run >run.seen"
+rule prepare:
+    input: "seed"
+    output: "prepared"
+    shell: "cp seed prepared"
+checkpoint split:
+    input: "prepared"
+    output: directory("parts")
+    shell: "mkdir parts; echo a >parts/x.txt; echo b >parts/y.txt; date +%N >parts/run"
+rule shout:
+    input: "parts/{p}.txt"
+    output: "loud/{p}"
+    shell: "tr a-z A-Z <{input} >{output}"
+`}, run: "smk; cmp parts/run run.seen; rm out; touch prepared; smk; cmp parts/run run.seen; rm parts/run run.seen"},
+
+	{name: "seventy_outputs", files: map[string]string{"parts/mine": "mine\n", "Snakefile": `
+rule:
+    output: expand("parts/{i}", i=range(68)), "top", directory("tree"), "odd*name"
+    shell: "for i in $(seq 0 67); do echo $i >parts/$i; done; echo t >top; mkdir -p tree/a; echo b >tree/a/b; echo o >'odd*name'; test -z ${{HOLDFAST_TASK_ID-}} || echo theirs >parts/mine"
+`}},
+
+	{name: "five_thousand", files: map[string]string{"Snakefile": `
+rule gather:
+    input: expand("parts/{i}", i=range(5000))
+    output: "out"
+    shell: "cat parts/* | sort -n >out"
+rule scatter:
+    output: expand("parts/{i}", i=range(5000))
+    shell: "for i in $(seq 0 4999); do echo $i >parts/$i; done"
+`}, run: "smk --drop-metadata"},
+
+	{name: "group", files: map[string]string{"Snakefile": `
+rule all:
+    input: "c/x y", "c/z"
+rule a:
+    output: temp("a/{s}")
+    log: "logs/{s}"
+    group: "g"
+    shell: "echo {wildcards.s} | tee {log:q} >{output:q}"
+rule b:
+    input: "a/{s}"
+    output: "b/{s,[a-z ]+}"
+    group: "g"
+    shell: "rev {input:q} >{output:q}"
+rule c:
+    input: "b/{s}"
+    output: "c/{s}"
+    group: "g"
+    shell: "tr a-z A-Z <{input:q} >{output:q}"
+`}},
+
+	{name: "pipe", files: map[string]string{"Snakefile": `
+rule read:
+    input: "stream"
+    output: "out"
+    shell: "sort -r <stream >out"
+rule write:
+    output: pipe("stream")
+    shell: "seq 3 >stream"
+`}},
+
+	{name: "configfile", files: map[string]string{"../site.yaml": "a: site\n", "deep/er/run.yaml": "b: run\n", "../common.smk": "C = 'common'\n", "Snakefile": `
+include: "../common.smk"
+rule:
+    output: "out"
+    shell: "echo {config[a]} {config[b]} {config[d]} {C} >out"
+`}, run: "smk --configfile ../site.yaml deep/er/run.yaml --config d=4"},
+
+	{name: "workdir", files: map[string]string{"config.yaml": "dir: run\n", "data/in": "in\n", "scripts/copy.py": "open(snakemake.output[0], 'w').write(open(snakemake.input[0]).read())\n", "Snakefile": `
+configfile: "config.yaml"
+workdir: config["dir"]
+rule:
+    input: "../data/in"
+    output: "out"
+    script: "scripts/copy.py"
+`}},
+
+	{name: "absolute_paths", files: map[string]string{"../results/in": "in\n", "Snakefile": `
+configfile: "config.yaml"
+workdir: config["dir"]
+rule:
+    input: config["dir"] + "/in"
+    output: config["dir"] + "/new/out"
+    shell: "cp {input:q} {output:q}"
+`}, run: `echo "dir: $(dirname "$PWD")/results" >config.yaml; smk; rm config.yaml`},
+
+	{name: "directory_flag", files: map[string]string{"../project/in": "in\n", "workflow/lib.sh": "rev in\n", "workflow/Snakefile": `
+rule:
+    output: "out"
+    shell: "sh {workflow.basedir:q}/lib.sh >out"
+`}, run: "smk --directory ../project"},
+
+	{name: "benchmark_and_memory", varying: "times/a.tsv", files: map[string]string{"Snakefile": `
+rule all:
+    input: "out/a"
+rule timed:
+    output: "out/{s}"
+    benchmark: "times/{s}.tsv"
+    shell: "test -z ${{HOLDFAST_TASK_ID-}} || test {resources.mem_mb} -gt 100; echo done >{output}"
+`}, run: "LOCAL_FLAGS=--default-resources smk"},
+
+	{name: "rerun", files: map[string]string{"names": "a b\n", "Snakefile": `
+rule:
+    input: "names"
+    output: directory("made"), "link"
+    resources: mem_mb=0
+    shell: "mkdir made; cd made; touch $(cat ../names); ln -s names ../link"
+`}, run: "smk; echo b c >names; smk --forceall"},
+}
+
+// TestInteropWorkflowsGiveTheSameFiles uses Debian's Snakemake, or the one that
+// TESTED_SNAKEMAKE names. That must be below /usr, where tasks see it.
+func TestInteropWorkflowsGiveTheSameFiles(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
+	defer cancel()
+	snakemake := cmp.Or(os.Getenv("TESTED_SNAKEMAKE"), debianSnakemake)
+	path := "PATH=" + filepath.Dir(snakemake) + ":/usr/bin:/bin"
+	user := newResearcher(t, ctx, start(t, ctx, cluster.Options{Env: []string{calm}}))
+	user.env = append(user.env, path)
+	out, err := user.command(snakemake, "--version").Output()
+	major, _, _ := strings.Cut(string(out), ".")
+	version, _ := strconv.Atoi(major)
+	if version == 0 {
+		t.Fatalf("the version of Snakemake is %q: %v", out, err)
+	}
+	t.Logf("Snakemake %s", out)
+	// Not in /tmp, where a task can make any path by itself.
+	top, err := os.MkdirTemp("/var/tmp", "hfe2e-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(top) })
+
+	for _, c := range workflowCases {
+		t.Run(c.name, func(t *testing.T) {
+			if version < c.since {
+				t.Skipf("needs Snakemake %d", c.since)
+			}
+			profile := filepath.Join(top, c.name, "profile")
+			run := func(place, flags string) (files map[string]string, output string, err error) {
+				r := &researcher{t: t, ctx: ctx, dir: filepath.Join(top, c.name, place, "flow"), env: user.env}
+				for name, text := range c.files {
+					r.write(name, text)
+				}
+				script := fmt.Sprintf(`smk() { snakemake "$@" %s; }; %s`, flags, cmp.Or(c.run, "smk"))
+				out, err := r.command("/bin/sh", "-ec", script).CombinedOutput()
+				return readTree(t, filepath.Dir(r.dir), c.varying), string(out[max(0, len(out)-6000):]), err
+			}
+			(&researcher{t: t, ctx: ctx, dir: top, env: user.env}).run(program, slices.Concat(
+				[]string{"snakemake", "profile", profile, "--snakemake-version", major, "--", "-e", path}, c.flags)...)
+
+			got, output, err := run("cluster", "--profile "+profile)
+			if c.stops != "" {
+				if _, made := got["flow/out"]; err == nil || made || !strings.Contains(output, c.stops) {
+					t.Errorf("got %v, want it to stop with %q:\n%s", err, c.stops, output)
+				}
+				return
+			}
+			if err != nil {
+				t.Fatalf("on the cluster: %v\n%s", err, output)
+			}
+			want, localOutput, err := run("local", "$LOCAL_FLAGS --cores 2")
+			if err != nil {
+				t.Fatalf("locally: %v\n%s", err, localOutput)
+			}
+			if maps.Equal(got, want) {
+				return
+			}
+			for name, text := range want {
+				if other, ok := got[name]; ok && other == text {
+					delete(got, name)
+					delete(want, name)
+				}
+			}
+			t.Errorf("the cluster made %.200q, want %.200q\n%s", got, want, output)
+		})
+	}
+}
+
+// readTree returns the content of the files in dir, without Snakemake's own.
+func readTree(t *testing.T, dir, varying string) map[string]string {
+	files := map[string]string{}
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			if err == nil && entry.Name() == ".snakemake" {
+				return fs.SkipDir
+			}
+			return err
+		}
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		files[name] = string(text)
+		if name == "flow/"+varying {
+			files[name], _, _ = strings.Cut(files[name], "\n")
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}

@@ -1,0 +1,152 @@
+package snakemake
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+)
+
+const workDir = "/work"
+
+// layout maps the user's paths to names in /work. Usually /work is the directory in which
+// Snakemake started. With files elsewhere it is their common ancestor, and holds only them,
+// so that relative paths between them stay valid.
+type layout struct {
+	root  string   // what /work stands for
+	trees []string // the directories that the task gets
+	files []string // sources outside the trees
+}
+
+func newLayout(j *Job, w *workflow) layout {
+	l := layout{root: j.start, trees: []string{j.start}}
+	if j.dir != j.start {
+		l.trees = append(l.trees, j.dir)
+	}
+	for _, snakefile := range j.flag("--snakefile") {
+		if filepath.IsAbs(snakefile) && !l.covers(snakefile) {
+			l.trees = append(l.trees, filepath.Dir(snakefile))
+		}
+	}
+	for _, source := range w.Sources {
+		if !l.covers(source) && !within(source, "/usr") {
+			l.files = append(l.files, source)
+		}
+	}
+	for _, place := range l.places() {
+		for !within(place, l.root) && l.root != filepath.Dir(l.root) {
+			l.root = filepath.Dir(l.root)
+		}
+	}
+	return l
+}
+
+func (l layout) places() []string { return slices.Concat(l.trees, l.files) }
+
+// covers reports whether the task gets an absolute path.
+func (l layout) covers(file string) bool {
+	return slices.ContainsFunc(l.places(), func(place string) bool { return within(file, place) })
+}
+
+// name returns the name in /work of an absolute path within the root.
+func (l layout) name(file string) string {
+	return cmp.Or(strings.TrimPrefix(filepath.ToSlash(strings.TrimPrefix(file, l.root)), "/"), ".")
+}
+
+// file is the reverse of name.
+func (l layout) file(name string) string { return filepath.Join(l.root, filepath.FromSlash(name)) }
+
+// inTask returns where the task finds an absolute path.
+func (l layout) inTask(file string) string {
+	if l.covers(file) {
+		return path.Join(workDir, l.name(file))
+	}
+	return file
+}
+
+// checkOutside accepts a file that is not transferred. It must be among the task's mounts
+// or, if it is only read, programs.
+func checkOutside(file string, spec *client.TaskSpec, written bool) error {
+	below := func(dir string) bool { return blob.Within(path.Clean(file), dir) }
+	mounted := slices.ContainsFunc(spec.Mounts, func(m client.Mount) bool {
+		return below(cmp.Or(m.Target, m.Source)) && (m.Writable || !written)
+	})
+	if mounted || !written && below("/usr") {
+		return nil
+	}
+	return fmt.Errorf("%s is outside the workflow's directory: use a path inside it, which may be a symbolic link, or add --mount to the profile", file)
+}
+
+// relocate changes a text's paths to those in the task. From version 8 on, Snakemake leaves
+// a plain directory after cd unquoted, and plain configuration files too.
+func (l layout) relocate(text string) string {
+	var places []string
+	for _, place := range l.places() {
+		places = append(places, regexp.QuoteMeta(place))
+	}
+	pattern := regexp.MustCompile(`(?m)(?:^|[\s'"=])(` + strings.Join(places, "|") + `)(?:$|[/'"]| &&| -| /)`)
+	var moved strings.Builder
+	for {
+		match := pattern.FindStringSubmatchIndex(text)
+		if match == nil {
+			return moved.String() + text
+		}
+		moved.WriteString(text[:match[2]])
+		moved.WriteString(l.inTask(text[match[2]:match[3]]))
+		text = text[match[3]:]
+		// What follows a place is the rest of its path, not the start of another.
+		if rest, ok := strings.CutPrefix(text, "/"); ok {
+			moved.WriteByte('/')
+			text = rest
+		}
+	}
+}
+
+// taskScript is the job script for the task, which has its own installation of Snakemake.
+func (l layout) taskScript(j *Job) string {
+	script := interpreter.ReplaceAllString(l.relocate(j.script), "snakemake ")
+	if j.mayRunOtherRules() {
+		// Parameters and code can differ by their paths alone, which is no reason to run a rule again.
+		script = rerunTriggers.ReplaceAllString(script, "--rerun-triggers mtime")
+	}
+	return script
+}
+
+var rerunTriggers = regexp.MustCompile(`--rerun-triggers( '?[a-z][a-z-]*'?)+`)
+
+// A scratch directory cannot be in these, or need not be because they are writable.
+var noScratch = []string{workDir, "/tmp", "/run", "/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/dev", "/proc", "/sys"}
+
+// linkAbsolutePaths lets the task use the user's own absolute paths, if the job seems to. It
+// returns the links for the task to make, and gives it a writable directory for them.
+func (l layout) linkAbsolutePaths(j *Job, mentions string, spec *client.TaskSpec) map[string]string {
+	mentioned := slices.ContainsFunc(l.trees, func(tree string) bool { return strings.Contains(mentions, tree) })
+	if !mentioned && j.dir == j.start {
+		return nil
+	}
+	links := map[string]string{}
+	for _, place := range l.places() {
+		links[place] = l.inTask(place)
+	}
+	parent := filepath.Dir(j.dir)
+	for _, tree := range l.trees {
+		if within(parent, tree) {
+			parent = filepath.Dir(tree)
+		}
+	}
+	taken := slices.Clone(noScratch)
+	for _, m := range spec.Mounts {
+		taken = append(taken, cmp.Or(m.Target, m.Source))
+	}
+	overlaps := slices.ContainsFunc(taken, func(dir string) bool { return within(parent, dir) || within(dir, parent) })
+	if spec.Scratch == nil && !overlaps {
+		spec.Scratch = &client.Scratch{Target: parent, Bytes: 1 << 20}
+	}
+	return links
+}
