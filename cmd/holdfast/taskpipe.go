@@ -29,7 +29,8 @@ are those of run, and apply to every task. The protocol is private.`,
 			}
 			signal.Ignore(syscall.SIGPIPE) // if the parent dies, its tasks must still be cancelled
 			return a.with(func(cl *client.Client) error {
-				return taskpipe.Serve(c.Context(), cl, template, a.in, a.out, func(message string) { a.warn("%s", clean(message)) })
+				warn := func(message string) { a.warn("%s", clean(message)) }
+				return taskpipe.Serve(c.Context(), cl, template, a.in, a.out, warn, a.connectionFlags()...)
 			})
 		},
 	}

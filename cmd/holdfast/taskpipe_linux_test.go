@@ -2,13 +2,16 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 	"holdfast/cmd/holdfast/internal/taskpipe"
 	"holdfast/node/nodetest"
 )
@@ -83,4 +86,45 @@ func TestTaskPipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	await("t3", "cancelled")
+}
+
+func TestTaskPipeCapturesInputsAndWarns(t *testing.T) {
+	n := nodetest.Start(t, 1)[0]
+	cl := n.Client(t, n.Token(t, "submitter"))
+	file := filepath.Join(t.TempDir(), "data")
+	if err := os.WriteFile(file, []byte("first"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	in, requests := io.Pipe()
+	responses, out := io.Pipe()
+	warnings := make(chan string, 10)
+	served := make(chan error, 1)
+	go func() {
+		template := client.TaskSpec{Abilities: []string{"none"}, Inputs: []client.Input{{Path: file}}}
+		served <- taskpipe.Serve(t.Context(), cl, template, in, out, func(message string) { warnings <- message })
+		out.Close()
+	}()
+	decoder := json.NewDecoder(responses)
+	var greeting, announced taskpipe.Response
+	if err := errors.Join(
+		decoder.Decode(&greeting),
+		os.WriteFile(file, []byte("second"), 0o600),
+		json.NewEncoder(requests).Encode(taskpipe.Request{Key: 1, Command: []string{"true"}, Announce: true}),
+		decoder.Decode(&announced),
+	); err != nil {
+		t.Fatal(err)
+	}
+	task, err := cl.Get(t.Context(), announced.Submitted)
+	if err != nil || task.Spec.Inputs[0].Blob != blob.ChunkOf([]byte("first")).Digest {
+		t.Fatalf("the task %q does not have the first version: %+v, %v", announced.Submitted, task, err)
+	}
+	requests.Close()
+	responses.Close()
+	if err := <-served; err != nil {
+		t.Fatal(err)
+	}
+	close(warnings)
+	if warning := <-warnings; !strings.Contains(warning, "no node can run task t1") {
+		t.Errorf("the warning is %q", warning)
+	}
 }

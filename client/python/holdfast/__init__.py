@@ -7,7 +7,15 @@ Results and exceptions are unpickled in this process, which can run any code tha
 task or its node chooses. Use only functions, images and clusters that you trust.
 """
 
-from ._errors import HoldfastError, TaskFailed, VersionMismatch
+from ._errors import HoldfastError, RemoteError, TaskFailed, VersionMismatch
 from ._executor import Executor
+from ._future import TaskFuture
 
-__all__ = ["Executor", "HoldfastError", "TaskFailed", "VersionMismatch"]
+__all__ = [
+    "Executor",
+    "HoldfastError",
+    "RemoteError",
+    "TaskFailed",
+    "TaskFuture",
+    "VersionMismatch",
+]

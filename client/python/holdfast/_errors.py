@@ -39,6 +39,21 @@ class VersionMismatch(TaskFailed):
     """The task's Python differs from this one, so it cannot run the pickled code."""
 
 
+class RemoteError(RuntimeError):
+    """Stands for a call's exception that cannot be rebuilt in this process.
+
+    `type_name` is that of its class, with the module, and `message` its text.
+    """
+
+    def __init__(self, type_name: str, message: str) -> None:
+        super().__init__(type_name, message)
+        self.type_name = type_name
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"{self.type_name}: {self.message}"
+
+
 class RemoteTraceback(Exception):
     """The cause of an exception that a call raised: its traceback in the task."""
 

@@ -8,7 +8,7 @@ import shutil
 import tempfile
 import threading
 import time
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, InvalidStateError
 from dataclasses import dataclass
@@ -19,6 +19,7 @@ from typing import Any, ParamSpec, TypeVar
 from . import _runner
 from ._errors import HoldfastError, failure_of
 from ._files import Outcome, read_outcome, write_pickle, write_runner
+from ._future import TaskFuture
 from ._pipe import Pipe
 
 P = ParamSpec("P")
@@ -26,13 +27,14 @@ T = TypeVar("T")
 Call = tuple[tuple[Any, ...], dict[str, Any]]
 
 _RUNNER = ".holdfast-runner.pyz"
-_DEFAULT_BATCHES = 64  # enough to spread over nodes, and few starts of Python
+DEFAULT_WORKERS = 64  # enough to spread over nodes, and few starts of Python
 _MAX_NAME = 32  # characters, each of up to 4 of the 128 bytes in a task's name
 
 
 @dataclass
 class _Task:
-    future: Future[Any]
+    future: TaskFuture[Any]
+    name: str
     directory: Path
     calls: int
     is_batch: bool  # its future gets the whole Outcome
@@ -51,6 +53,9 @@ class Executor(concurrent.futures.Executor):
     A future stays pending until its task ends, so `cancel` also stops a running call.
 
     Args:
+        max_workers: The most tasks to have on the cluster at once. By default there is
+            no limit, and libraries that ask are told 64.
+        initializer: Called with initargs at the start of every task.
         image: The container image; by default the node's own programs.
         python: The interpreter in the task.
         cpus: CPUs per task.
@@ -62,7 +67,7 @@ class Executor(concurrent.futures.Executor):
             is a result, and is not retried. A lost node costs no retry.
         env: Environment variables of the task.
         inputs: Local files and directories, as PATH[:NAME], for the task's working
-            directory. Modules among them can be imported.
+            directory. They are uploaded once, now. Modules among them can be imported.
         profile: A profile of the `holdfast` command.
         namespace: The namespace to run in.
         flags: Further flags of `holdfast run`, such as ["--allow-host", "pypi.org"].
@@ -74,7 +79,10 @@ class Executor(concurrent.futures.Executor):
 
     def __init__(
         self,
+        max_workers: int | None = None,
         *,
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
         image: str | None = None,
         python: str = "python3",
         cpus: float | None = None,
@@ -91,6 +99,10 @@ class Executor(concurrent.futures.Executor):
     ) -> None:
         if isinstance(inputs, str) or isinstance(flags, str):
             raise TypeError("inputs and flags are lists, not strings")
+        if max_workers is not None and max_workers < 1:
+            raise ValueError("max_workers must be greater than 0")
+        if initializer is not None and not callable(initializer):
+            raise TypeError("initializer must be a callable")
         options = {
             "image": image,
             "cpus": cpus,
@@ -107,20 +119,30 @@ class Executor(concurrent.futures.Executor):
         words += [f"--input={os.fspath(path)}" for path in inputs]
         self._command = [python, f"/work/{_RUNNER}", _runner.python_version()]
         self._keys = itertools.count(1)
-        self._lock = threading.RLock()  # guards the next two
+        self._max_workers = max_workers or DEFAULT_WORKERS  # Dask reads this name
+        self._max_sent = max_workers or math.inf
+        self._lock = threading.RLock()  # guards the next three
         self._tasks: dict[int, _Task] = {}
+        self._unsent: OrderedDict[int, _Task] = OrderedDict()  # also in _tasks
         self._refusal: Exception | None = None  # why no more calls are taken
 
-        self._pipe = Pipe(cli, [*words, *flags])
         self._directory = Path(tempfile.mkdtemp(prefix="holdfast-"))
-        write_runner(self._directory / _RUNNER)
+        try:
+            write_runner(self._directory / _RUNNER)
+            preparation = (initializer, tuple(initargs))
+            write_pickle(self._directory / _runner.INITIALIZER, preparation)
+            words.append(f"--input={self._directory / _runner.INITIALIZER}")
+            self._pipe = Pipe(cli, [*words, *flags])
+        except BaseException:
+            shutil.rmtree(self._directory, ignore_errors=True)
+            raise
         self._reader = threading.Thread(target=self._read_responses, daemon=True)
         self._reader.start()
         atexit.register(self.shutdown)
 
     def submit(
         self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
-    ) -> Future[T]:
+    ) -> TaskFuture[T]:
         """Run fn(*args, **kwargs) as one task."""
         return self._start(fn, [[(args, kwargs)]], is_batch=False)[0]
 
@@ -134,9 +156,9 @@ class Executor(concurrent.futures.Executor):
     ) -> Iterator[T]:
         """Submit all calls now, in tasks of chunksize calls, and yield results in order.
 
-        By default the calls are divided among 64 tasks. The first exception is raised
-        at its place in the order. That, a timeout or closing the iterator cancels the
-        remaining tasks. There is no buffersize.
+        By default the calls are divided among 64 tasks, or max_workers if that is more.
+        The first exception is raised at its place in the order. That, a timeout or
+        closing the iterator cancels the remaining tasks. There is no buffersize.
         """
         if chunksize is not None and chunksize < 1:
             raise ValueError("chunksize must be at least 1")
@@ -144,7 +166,8 @@ class Executor(concurrent.futures.Executor):
             raise ValueError("buffersize is not supported")
         deadline = None if timeout is None else time.monotonic() + timeout
         calls: list[Call] = [(args, {}) for args in zip(*iterables, strict=False)]
-        size = chunksize or math.ceil(len(calls) / _DEFAULT_BATCHES) or 1
+        tasks = max(self._max_workers, DEFAULT_WORKERS)
+        size = chunksize or math.ceil(len(calls) / tasks) or 1
         batches = [calls[i : i + size] for i in range(0, len(calls), size)]
         return _results(deque(self._start(fn, batches, is_batch=True)), deadline)
 
@@ -155,7 +178,7 @@ class Executor(concurrent.futures.Executor):
             futures = [task.future for task in self._tasks.values()]
             self._finish_if_idle()
         if cancel_futures:
-            for future in futures:
+            for future in reversed(futures):  # so that no unsent one takes a free place
                 future.cancel()
         if wait and threading.current_thread() is not self._reader:
             self._reader.join()
@@ -174,22 +197,24 @@ class Executor(concurrent.futures.Executor):
 
     def _start(
         self, fn: Callable[..., Any], batches: list[list[Call]], is_batch: bool
-    ) -> list[Future[Any]]:
+    ) -> list[TaskFuture[Any]]:
         """Start a task for each batch, or none if something cannot be pickled."""
         with self._lock:
             self._check_open()
             keys = [next(self._keys) for _ in batches]
+        name = str(getattr(fn, "__name__", "python"))[:_MAX_NAME]
         directories = [self._directory / str(key) for key in keys]
         try:
             _write_calls(fn, batches, directories)
             with self._lock:
                 self._check_open()
+                read_log = self._pipe.read_log
                 tasks = [
-                    _Task(Future(), directory, len(batch), is_batch)
+                    _Task(TaskFuture(read_log), name, directory, len(batch), is_batch)
                     for directory, batch in zip(directories, batches, strict=True)
                 ]
                 for key, task in zip(keys, tasks, strict=True):
-                    self._send(key, task, str(getattr(fn, "__name__", "python")))
+                    self._add(key, task)
         except BaseException:
             for directory in directories:
                 shutil.rmtree(directory, ignore_errors=True)
@@ -200,19 +225,29 @@ class Executor(concurrent.futures.Executor):
         if self._refusal:
             raise self._refusal
 
-    def _send(self, key: int, task: _Task, name: str) -> None:
+    def _add(self, key: int, task: _Task) -> None:
+        """The caller holds the lock."""
+        self._tasks[key] = self._unsent[key] = task
+        task.future.add_done_callback(lambda future: self._forget(key, future))
+        self._send_what_fits()
+
+    def _send_what_fits(self) -> None:
+        """The caller holds the lock."""
+        while self._unsent and len(self._tasks) - len(self._unsent) < self._max_sent:
+            self._send(*self._unsent.popitem(last=False))
+
+    def _send(self, key: int, task: _Task) -> None:
         """The caller holds the lock."""
         files = [
             self._directory / _RUNNER,
             task.directory / _runner.FUNCTION,
             task.directory / _runner.ARGUMENTS,
         ]
-        self._tasks[key] = task
-        task.future.add_done_callback(lambda future: self._forget(key, future))
         self._pipe.send(
             {
                 "key": key,
-                "name": name[:_MAX_NAME],
+                "name": task.name,
+                "announce": True,
                 "command": self._command,
                 "inputs": [{"path": str(file)} for file in files],
                 "outputs": str(task.directory / "outputs.tar"),
@@ -222,8 +257,10 @@ class Executor(concurrent.futures.Executor):
     def _forget(self, key: int, future: Future[Any]) -> None:
         with self._lock:
             task = self._tasks.pop(key)
-            if future.cancelled():
+            was_sent = self._unsent.pop(key, None) is None
+            if was_sent and future.cancelled():
                 self._pipe.send({"key": key})
+            self._send_what_fits()
             self._finish_if_idle()
         if future.cancelled():
             # Its files stay: they may be part of an upload with those of others.
@@ -241,7 +278,9 @@ class Executor(concurrent.futures.Executor):
             for response in self._pipe.responses():
                 with self._lock:
                     task = self._tasks.get(response["key"])
-                if task:
+                if task and "submitted" in response:
+                    task.future._submitted(response["submitted"])
+                elif task:
                     _resolve(task, _outcome_of(response, task))
         finally:
             self._close()
@@ -281,7 +320,7 @@ def _outcome_of(response: dict[str, Any], task: _Task) -> Outcome:
     if response["task"]["state"] != "succeeded":
         return Outcome(error=failure_of(response["task"]))
     try:
-        outcome = read_outcome(task.directory / "outputs.tar")
+        outcome = read_outcome(task.directory / "outputs.tar", response["task"]["id"])
     except Exception as error:  # noqa: BLE001
         return Outcome(error=error)
     if outcome.error is None and len(outcome.results) != task.calls:
@@ -312,5 +351,5 @@ def _results(
             if outcome.error is not None:
                 raise outcome.error
     finally:
-        for future in futures:
+        for future in reversed(futures):
             future.cancel()

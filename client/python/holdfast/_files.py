@@ -1,16 +1,20 @@
 """What travels to a task and back."""
 
+import contextlib
+import importlib
 import pickle
+import sys
 import tarfile
+import types
 import zipfile
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import cloudpickle
 
 from . import _runner
-from ._errors import RemoteTraceback
+from ._errors import HoldfastError, RemoteError, RemoteTraceback
 
 
 @dataclass
@@ -23,7 +27,8 @@ class Outcome:
 
 def write_runner(path: Path) -> None:
     """Write the task's program, with cloudpickle, so that nodes need only Python."""
-    sources = {"__main__.py": Path(_runner.__file__)}
+    runner = Path(_runner.__file__)
+    sources = {"__main__.py": runner, f"{_runner.MODULE}.py": runner}
     for source in sorted(Path(cloudpickle.__file__).parent.glob("*.py")):
         sources[f"cloudpickle/{source.name}"] = source
     with zipfile.ZipFile(path, "w") as archive:
@@ -33,24 +38,70 @@ def write_runner(path: Path) -> None:
             archive.writestr(entry, source.read_bytes(), zipfile.ZIP_DEFLATED)
 
 
+class _Call:
+    """Is unpickled as the result of a call."""
+
+    def __init__(self, function: object, *args: object) -> None:
+        self._reduced = (function, args)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._reduced
+
+
+class _ScriptPickler(cloudpickle.CloudPickler):
+    """Makes the script's functions and classes those of __main__ in the task."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        super().__init__(file)
+        self._script = vars(sys.modules["__main__"])
+        self.named: dict[str, object] = {}
+        # By itself, cloudpickle would give them new globals in each pickle.
+        globals_in_task = _Call(vars, _Call(importlib.import_module, "__main__"))
+        self.globals_ref[id(self._script)] = globals_in_task
+
+    def reducer_override(self, obj: Any) -> Any:  # noqa: ANN401
+        is_definition = isinstance(obj, types.FunctionType | type)
+        if is_definition and self._script.get(obj.__qualname__) is obj:
+            self.named[obj.__qualname__] = obj
+        return super().reducer_override(obj)
+
+
 def write_pickle(path: Path, value: object) -> None:
+    """Write a value, and then the script's definitions in it, by name."""
     with path.open("wb") as file:
-        cloudpickle.dump(value, file)
+        pickler = _ScriptPickler(file)
+        pickler.dump(value)
+        pickler.dump(dict(pickler.named))
 
 
-def read_outcome(path: Path) -> Outcome:
+def read_outcome(path: Path, task_id: str) -> Outcome:
     """Unpickle the outcome in a tar of a task's outputs."""
     outcome = Outcome()
     with tarfile.open(path, "r:") as archive:
         entry = archive.getmember(_runner.OUTCOME)
         file = archive.extractfile(entry)
         assert file
-        while file.tell() < entry.size:
-            value, traceback = pickle.load(file)
-            if traceback is None:
+        while outcome.error is None and file.tell() < entry.size:
+            try:
+                value, failure = pickle.load(file)
+            except Exception as error:  # noqa: BLE001
+                outcome.error = HoldfastError(
+                    f"a result of task {task_id} cannot be unpickled here: {error!r}"
+                )
+                outcome.error.__cause__ = error
+                break
+            if failure is None:
                 outcome.results.append(value)
-                continue
-            error = pickle.loads(value)
-            error.__cause__ = RemoteTraceback("\n" + traceback.rstrip())
-            outcome.error = error
+            else:
+                outcome.error = _exception_of(failure, task_id)
     return outcome
+
+
+def _exception_of(failure: dict[str, Any], task_id: str) -> BaseException:
+    error: BaseException = RemoteError(failure["type"], failure["message"])
+    with contextlib.suppress(Exception):  # its class may exist only in the task
+        if failure["pickle"] is not None:
+            error = pickle.loads(failure["pickle"])
+    traceback = failure["traceback"].rstrip()
+    error.__cause__ = RemoteTraceback(f"in task {task_id}\n{traceback}")
+    return error

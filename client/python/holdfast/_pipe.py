@@ -18,6 +18,8 @@ class Pipe:
     """Sends requests without blocking, and yields the responses."""
 
     def __init__(self, program: str, flags: Sequence[str]) -> None:
+        self._program = program
+        self._connection: list[str] = []  # the flags that lead to the same cluster
         try:
             self._process = subprocess.Popen(
                 [program, "task-pipe", *flags],
@@ -51,11 +53,29 @@ class Pipe:
         if greeting is None:
             assert self._process.stderr
             raise HoldfastError(self._process.stderr.read().strip())
-        if greeting.get("version") != _VERSION:
+        if greeting.get("version") != _VERSION or not greeting.get("announces"):
             raise HoldfastError(
                 "the holdfast command and this package differ: "
                 "install both from the same release"
             )
+        self._connection = greeting.get("connection", [])
+
+    def read_log(self, task_id: str, stderr: bool) -> str:
+        """Return a task's output. It also works after the process has ended."""
+        command = [self._program, "logs", *self._connection, task_id]
+        if stderr:
+            command.append("--stderr")
+        done = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            check=False,
+        )
+        if done.returncode != 0:
+            raise HoldfastError(done.stderr.strip())
+        return done.stdout
 
     def send(self, request: dict[str, Any]) -> None:
         self._requests.put(json.dumps(request) + "\n")

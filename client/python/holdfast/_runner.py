@@ -5,15 +5,22 @@ It must get as far as its version check on any Python from 3.7 on.
 
 from __future__ import annotations
 
+import contextlib
+import importlib.machinery
 import os
 import pickle
 import sys
 import traceback
+import types
+from typing import Any
 
 # Files in the task's working directory.
 FUNCTION = ".holdfast-function"
 ARGUMENTS = ".holdfast-arguments"
+INITIALIZER = ".holdfast-initializer"
 OUTCOME = ".holdfast-outcome"
+
+MODULE = "_holdfast_runner"  # this file's second name in the task
 
 VERSION_MISMATCH = 78  # EX_CONFIG of sysexits.h
 
@@ -23,39 +30,99 @@ def python_version() -> str:
     return f"{sys.implementation.name} {sys.version_info[0]}.{sys.version_info[1]}"
 
 
-def pickle_error(error: BaseException) -> bytes:
-    """Pickle an exception, or a stand-in if it would not survive the trip."""
+def message_of(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # noqa: BLE001
+        return repr(error.args)
+
+
+class WithoutInit:
+    """Pickles an exception whose __init__ does not take what is in its args."""
+
+    def __init__(self, error: BaseException) -> None:
+        self.error = error
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        kind = type(self.error)
+        return kind.__new__, (kind, *self.error.args), vars(self.error)
+
+
+def pickle_error(error: BaseException) -> bytes | None:
+    """Pickle an exception so that it keeps its message, or else at least its class."""
     import cloudpickle
 
-    try:
-        pickled = cloudpickle.dumps(error)
-        pickle.loads(pickled)
-    except Exception:  # noqa: BLE001
-        return pickle.dumps(RuntimeError(f"{type(error).__name__}: {error}"))
-    return pickled
+    fallback = None
+    for candidate in error, WithoutInit(error):
+        with contextlib.suppress(Exception):
+            pickled = cloudpickle.dumps(candidate)
+            if message_of(pickle.loads(pickled)) == message_of(error):
+                return pickled
+            fallback = fallback or pickled
+    return fallback
+
+
+def describe_error(error: BaseException) -> dict[str, Any]:
+    """Return what arrives even if the client lacks the exception's class."""
+    kind = type(error)
+    is_global = kind.__module__ in ("builtins", "__main__")
+    module = "" if is_global else kind.__module__ + "."
+    text = traceback.format_exc()
+    if isinstance(error, ModuleNotFoundError):
+        text += "Send local modules with inputs=, and packages in an image=.\n"
+    return {
+        "pickle": pickle_error(error),
+        "type": module + kind.__qualname__,
+        "message": message_of(error),
+        "traceback": text,
+    }
+
+
+def load_script(work: str) -> tuple[types.ModuleType, dict[str, Any]]:
+    """Unpickle the task's files, by name, with a new __main__ as the user's script.
+
+    The script's functions share that module's globals, and are found in it by name, as
+    multiprocessing needs. A process that is spawned gets them by running this file.
+    """
+    script = types.ModuleType("__main__")
+    script.__spec__ = importlib.machinery.ModuleSpec(MODULE, None)
+    sys.modules[MODULE] = sys.modules[__name__]  # which must stay alive
+    sys.modules["__main__"] = script
+    loaded = {}
+    for name in INITIALIZER, FUNCTION, ARGUMENTS:
+        with open(os.path.join(work, name), "rb") as file:
+            unpickler = pickle.Unpickler(file)
+            loaded[name] = unpickler.load()
+            vars(script).update(unpickler.load())
+    return script, loaded
 
 
 def make_calls(work: str) -> None:
     """Write a pickle for each result, and stop after the first exception."""
     import cloudpickle
 
+    runner = os.getpid()
     with open(os.path.join(work, OUTCOME), "wb") as outcome:
         complete = 0
         try:
-            with open(os.path.join(work, FUNCTION), "rb") as file:
-                function = pickle.load(file)
-            with open(os.path.join(work, ARGUMENTS), "rb") as file:
-                calls = pickle.load(file)
-            for args, kwargs in calls:
-                cloudpickle.dump((function(*args, **kwargs), None), outcome)
+            _, loaded = load_script(work)
+            initializer, initargs = loaded[INITIALIZER]
+            if initializer is not None:
+                initializer(*initargs)
+            for args, kwargs in loaded[ARGUMENTS]:
+                cloudpickle.dump((loaded[FUNCTION](*args, **kwargs), None), outcome)
+                outcome.flush()  # or a call that forks would write it twice
                 complete = outcome.tell()
-        except BaseException as error:  # noqa: BLE001
-            text = traceback.format_exc()
-            if isinstance(error, ModuleNotFoundError):
-                text += "Send local modules with inputs=, and packages in an image=.\n"
+        except BaseException as error:
+            if os.getpid() != runner:  # a forked child that calls sys.exit
+                raise
             outcome.seek(complete)  # a result may have been pickled in part
             outcome.truncate()
-            pickle.dump((pickle_error(error), text), outcome)
+            pickle.dump((None, describe_error(error)), outcome)
+
+
+def working_directory() -> str:
+    return os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 
 def main() -> None:
@@ -67,10 +134,12 @@ def main() -> None:
             file=sys.stderr,
         )
         sys.exit(VERSION_MISMATCH)
-    work = os.path.dirname(os.path.abspath(sys.argv[0]))
+    work = working_directory()
     sys.path.insert(1, work)  # for modules among the inputs
     make_calls(work)
 
 
 if __name__ == "__main__":
     main()
+elif __name__ == "__mp_main__":  # multiprocessing takes these globals for the script's
+    globals().update(vars(load_script(working_directory())[0]))

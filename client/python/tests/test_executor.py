@@ -1,7 +1,11 @@
 """Tests against the cluster that the holdfast command finds. TestInteropPython runs them."""
 
+import asyncio
+import contextlib
 import hashlib
+import io
 import json
+import multiprocessing
 import os
 import signal
 import subprocess
@@ -31,6 +35,34 @@ def await_states(label: str, wanted: list[str]) -> None:
         if time.monotonic() > deadline:
             raise AssertionError(f"the tasks are {states}, want {wanted}")
         time.sleep(0.1)
+
+
+# Definitions of the script, which tasks and their processes must find by name.
+prepared = None
+
+
+def prepare(value: int) -> None:
+    global prepared
+    prepared = value
+
+
+def add_prepared(n: int) -> int:
+    assert prepared is not None
+    return prepared + n
+
+
+class Box:
+    def __init__(self, value: int) -> None:
+        self.value = value
+
+
+def box_sum(n: int) -> Box:
+    return Box(add_prepared(n))
+
+
+def map_in_pool(method: str, function: Any) -> list[int]:  # noqa: ANN401
+    with multiprocessing.get_context(method).Pool(2, prepare, (10,)) as pool:
+        return [box.value for box in pool.map(function, range(3))]
 
 
 class ExecutorTest(unittest.TestCase):
@@ -155,6 +187,119 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
         with self.assertRaises(ModuleNotFoundError) as raised:
             self.executor().submit(use_module).result()
         self.assertIn("inputs=", str(raised.exception.__cause__))
+
+    def test_inputs_are_captured_once(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            file = Path(directory, "data")
+            file.write_bytes(os.urandom(5 << 20))  # an upload is a file operation
+            executor = self.executor(inputs=[file])
+            file.write_text("changed")
+            for _ in range(22):
+                size = executor.submit(os.path.getsize, "data").result(timeout=30)
+                self.assertEqual(size, 5 << 20)
+
+    def test_max_workers(self) -> None:
+        executor = self.executor(max_workers=1)
+        first = executor.submit(time.sleep, 10 * DEADLINE)
+        second, third = executor.submit(abs, -2), executor.submit(abs, -3)
+        await_states(self.label, ["running"])
+        second.cancel()
+        first.cancel()
+        self.assertEqual(third.result(), 3)
+        await_states(self.label, ["succeeded", "cancelled"])
+        with self.assertRaisesRegex(holdfast.HoldfastError, "no task"):
+            second.task_id()
+
+    def test_initializer(self) -> None:
+        executor = self.executor(initializer=prepare, initargs=(40,))
+        self.assertEqual(list(executor.map(add_prepared, [1, 2])), [41, 42])
+        as_argument = executor.submit(lambda function: function(3), add_prepared)
+        self.assertEqual(as_argument.result(), 43)
+        with self.assertRaisesRegex(ValueError, "invalid literal"):
+            self.executor(initializer=int, initargs=["x"]).submit(abs, 1).result()
+
+    def test_multiprocessing(self) -> None:
+        executor = self.executor()
+        for method in "fork", "spawn", "forkserver":
+            future = executor.submit(map_in_pool, method, box_sum)
+            self.assertEqual(future.result(DEADLINE), [10, 11, 12])
+
+    def test_exception_of_a_class_that_only_the_task_has(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            module = Path(directory, "remote.py")
+            module.write_text("class Odd(Exception): pass\ndef f(): raise Odd('why')")
+            executor = self.executor(inputs=[module])
+        with self.assertRaises(holdfast.RemoteError) as raised:
+            executor.submit(lambda: __import__("remote").f()).result()
+        self.assertEqual(str(raised.exception), "remote.Odd: why")
+        self.assertIn('remote.py", line 2', str(raised.exception.__cause__))
+        with self.assertRaisesRegex(holdfast.HoldfastError, "unpickled here.*remote"):
+            executor.submit(lambda: __import__("remote").Odd()).result()
+
+    def test_exception_with_its_own_arguments(self) -> None:
+        class Refused(Exception):
+            def __init__(self, code: int) -> None:
+                super().__init__(f"code {code}")
+
+        def refuse() -> None:
+            raise Refused(7)
+
+        with self.assertRaisesRegex(Refused, "^code 7$"):
+            self.executor().submit(refuse).result()
+
+    def test_future_has_task_and_log(self) -> None:
+        def speak() -> str:
+            print("out")
+            print("err", file=sys.stderr)
+            return os.environ["HOLDFAST_TASK_ID"]
+
+        with self.executor() as executor:
+            future = executor.submit(speak)
+            self.assertEqual(future.task_id(DEADLINE), future.result())
+        self.assertEqual((future.log(), future.log(stderr=True)), ("out\n", "err\n"))
+
+    def test_warning_if_no_node_fits(self) -> None:
+        deadline = time.monotonic() + DEADLINE
+        with contextlib.redirect_stderr(io.StringIO()) as printed:
+            self.executor(cpus=1000).submit(abs, 1)
+            while "no node" not in printed.getvalue() and time.monotonic() < deadline:
+                time.sleep(0.1)
+        self.assertIn("the task wants 1000000", printed.getvalue())
+
+    def test_asyncio(self) -> None:
+        async def both() -> list[int]:
+            loop = asyncio.get_running_loop()
+            calls = [loop.run_in_executor(executor, abs, n) for n in (-1, -2)]
+            return await asyncio.gather(*calls)
+
+        executor = self.executor()
+        self.assertEqual(asyncio.run(both()), [1, 2])
+
+    def test_dask(self) -> None:
+        delayed = __import__("dask").delayed
+        parts = [delayed(os.getenv)("HOLDFAST_TASK_ID") for _ in range(3)]
+        joined = delayed(" ".join)(parts)
+        text = joined.compute(scheduler=self.executor(max_workers=2), chunksize=1)
+        self.assertRegex(text, r"^t\d+ t\d+ t\d+$")
+
+    def test_grid_search(self) -> None:
+        program = f"""import holdfast.joblib, joblib, sys
+from sklearn import datasets, model_selection, svm
+def scores():
+    search = model_selection.GridSearchCV(svm.SVC(), {{"C": [0.01, 1]}}, cv=2, n_jobs=2)
+    return list(search.fit(*datasets.load_iris(return_X_y=True)).cv_results_["mean_test_score"])
+local = scores()
+with joblib.parallel_backend("holdfast", python=sys.executable, flags=["-l", "{self.label}"]):
+    assert scores() == local and len(set(local)) == 2
+with joblib.parallel_backend("holdfast", python=sys.executable):
+    try:
+        joblib.Parallel(2)(joblib.delayed(divmod)(1, n) for n in (1, 0, 2, 3, 4, 5))
+    except ZeroDivisionError:
+        print("raised")"""
+        self.assertEqual(
+            subprocess.check_output([sys.executable, "-c", program]), b"raised\n"
+        )
+        await_states(self.label, ["succeeded"] * 4)
 
     def test_versions_must_match(self) -> None:
         with mock.patch("holdfast._runner.python_version", return_value="cpython 3.2"):

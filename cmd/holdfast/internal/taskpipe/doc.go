@@ -2,7 +2,7 @@
 // responses as lines of JSON. The Python package uses it, and so gets the CLI's
 // profiles, sessions, failover and transfers.
 //
-// The first response has only the protocol's version. Then each submitted key gets one
+// The first response has the protocol's version. Then each submitted key gets one final
 // response, unless it was cancelled. When the requests end, the unfinished tasks are
 // cancelled, because nobody is left to take their results.
 //

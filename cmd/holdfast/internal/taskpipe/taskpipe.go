@@ -23,7 +23,8 @@ const (
 	// Version changes when the parent must change too.
 	Version = 1
 
-	maxSubmitted = 100 // specs per request; far below a batch's size limit
+	// maxSubmitted specs, with two small files each, make an upload that is no file operation.
+	maxSubmitted = 30
 	maxDownloads = 4   // half of what a node allows one principal
 
 	// A wait ends early only if all its tasks finish, so its timeout delays results.
@@ -44,6 +45,8 @@ type Request struct {
 	Inputs  []client.Input `json:"inputs,omitempty"` // before those of the template
 	// Outputs is the file for the tar of the task's outputs, if it succeeds.
 	Outputs string `json:"outputs,omitempty"`
+	// Announce asks for an extra response, with the task's ID.
+	Announce bool `json:"announce,omitempty"`
 }
 
 // Response tells how a task ended, or why it could not be submitted or followed.
@@ -52,13 +55,21 @@ type Response struct {
 	Key     int64        `json:"key,omitempty"`
 	Task    *client.Task `json:"task,omitempty"`
 	Error   string       `json:"error,omitempty"`
+
+	Submitted string `json:"submitted,omitempty"` // the ID, for Announce
+
+	// These come with the version.
+	Announces  bool     `json:"announces,omitempty"`
+	Connection []string `json:"connection,omitempty"` // the CLI's flags for this cluster
 }
 
 type pipe struct {
 	client   *client.Client
-	template client.TaskSpec
+	template *template
 	warn     func(message string)
 	added    chan struct{} // capacity 1: there are new tasks to wait for
+
+	checkedFit bool // only dispatch uses it
 
 	outMu sync.Mutex
 	out   *json.Encoder
@@ -69,17 +80,20 @@ type pipe struct {
 	warnedAt   time.Time
 }
 
-// Serve answers requests until they end or ctx does. Their tasks are like template.
-// warn is told of outages.
-func Serve(ctx context.Context, cl *client.Client, template client.TaskSpec, in io.Reader, out io.Writer, warn func(message string)) error {
+// Serve answers requests until they end or ctx does. Their tasks are like spec, whose
+// inputs are uploaded first. warn is told of outages, and of tasks that no node can run.
+func Serve(ctx context.Context, cl *client.Client, spec client.TaskSpec, in io.Reader, out io.Writer, warn func(message string), connection ...string) error {
 	if _, err := cl.WhoAmI(ctx); err != nil { // a wrong address must not pass for an outage
 		return err
 	}
 	p := &pipe{
-		client: cl, template: template, warn: warn,
+		client: cl, template: &template{local: spec}, warn: warn,
 		added: make(chan struct{}, 1), out: json.NewEncoder(out), unfinished: map[string]Request{},
 	}
-	p.respond(Response{Version: Version})
+	if err := p.uploadTemplate(ctx); err != nil {
+		return err
+	}
+	p.respond(Response{Version: Version, Announces: true, Connection: connection})
 
 	ctx, stop := context.WithCancelCause(ctx)
 	requests := make(chan Request, maxSubmitted)
@@ -157,11 +171,21 @@ func (p *pipe) submit(ctx context.Context, batch []Request) {
 		return
 	}
 	ids, err := p.uploadAndSubmit(ctx, batch)
+	if client.IsNotFound(err) && len(p.template.local.Inputs) > 0 { // they expire while no task uses them
+		if err = p.uploadTemplate(ctx); err == nil {
+			ids, err = p.uploadAndSubmit(ctx, batch)
+		}
+	}
 	if err != nil {
 		for _, r := range batch {
 			p.respond(Response{Key: r.Key, Error: err.Error()})
 		}
 		return
+	}
+	for i, r := range batch {
+		if r.Announce {
+			p.respond(Response{Key: r.Key, Submitted: ids[i]})
+		}
 	}
 	p.mu.Lock()
 	for i, id := range ids {
@@ -173,12 +197,25 @@ func (p *pipe) submit(ctx context.Context, batch []Request) {
 	case p.added <- struct{}{}:
 	default:
 	}
+	p.checkFit(ctx, ids[0])
+}
+
+// checkFit warns once if a task cannot start. All ask for the same.
+func (p *pipe) checkFit(ctx context.Context, id string) {
+	if p.checkedFit {
+		return
+	}
+	task, err := p.client.Get(ctx, id)
+	p.checkedFit = err == nil
+	if err == nil && task.Unschedulable {
+		p.warn(fmt.Sprintf("no node can run task %s or those after it, so they wait: %s", id, task.Waiting))
+	}
 }
 
 func (p *pipe) uploadAndSubmit(ctx context.Context, batch []Request) (ids []string, err error) {
 	var local []*client.TaskSpec
 	for _, r := range batch {
-		spec := p.template
+		spec := p.template.uploaded
 		spec.Name = cmp.Or(spec.Name, r.Name)
 		spec.Command = r.Command
 		spec.Inputs = slices.Concat(r.Inputs, spec.Inputs)
