@@ -63,39 +63,72 @@ func holdItems(spec *fsm.Spec, refs *blobs.Refs) {
 
 // StoreItems stores an array's items, for fsm.Spec.Items.
 func StoreItems(ctx context.Context, h *feature.Host, namespace string, items []Item) (*fsm.Items, error) {
-	store := blobs.Feature.Of(h)
-	records := make([]string, len(items))
-	chunksAt := map[string]int{}
-	var content []string
-	for position, item := range items {
-		for i, in := range item.Inputs {
-			if _, known := chunksAt[in.Blob]; !known {
-				b, err := store.Stat(ctx, namespace, in.Blob)
-				if err != nil {
-					return nil, err
-				}
-				chunks := slices.Collect(b.Chunks())
-				content = append(content, chunks...)
-				chunksAt[in.Blob] = 0
-				if len(chunks) > 1 {
-					chunksAt[in.Blob] = len(records)
-					records = append(records, encodeRecord(chunks))
-				}
-			}
-			item.Inputs[i].ChunksAt = chunksAt[in.Blob]
-			if len(content) > maxContentBlobs*blob.MaxChunks {
-				return nil, pipeline.Errorf(client.CodeTooLarge, "the items' inputs have more than %d chunks: split the array", maxContentBlobs*blob.MaxChunks)
+	return StreamItems(ctx, h, namespace, len(items), func(add func(Item) error) error {
+		for _, item := range items {
+			if err := add(item); err != nil {
+				return err
 			}
 		}
-		records[position] = encodeRecord(item)
-	}
-	stored := new(fsm.Items)
-	var err error
-	if stored.Content, err = listChunks(ctx, store, namespace, content); err != nil {
+		return nil
+	})
+}
+
+// StreamItems is StoreItems for the items that produce adds, which must be count.
+func StreamItems(ctx context.Context, h *feature.Host, namespace string, count int, produce func(add func(Item) error) error) (*fsm.Items, error) {
+	content := itemContent{store: blobs.Feature.Of(h), namespace: namespace, firstRecord: count, chunksAt: map[string]int{}}
+	records, err := StreamLines(ctx, h, namespace, func(addRecord func(string) error) error {
+		err := produce(func(item Item) error {
+			if err := content.add(ctx, item.Inputs); err != nil {
+				return err
+			}
+			return addRecord(encodeRecord(item))
+		})
+		for i := 0; err == nil && i < len(content.records); i++ {
+			err = addRecord(content.records[i])
+		}
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	stored.Records, err = StoreLines(ctx, h, namespace, records)
+	stored := &fsm.Items{Records: records}
+	stored.Content, err = listChunks(ctx, content.store, namespace, content.chunks)
 	return stored, err
+}
+
+// itemContent collects the chunks of the items' inputs.
+type itemContent struct {
+	store       *blobs.Store
+	namespace   string
+	firstRecord int // the position of records[0]
+
+	chunks   []string
+	records  []string
+	chunksAt map[string]int // by blob
+}
+
+// add sets the inputs' ChunksAt.
+func (c *itemContent) add(ctx context.Context, inputs []ItemInput) error {
+	for i, in := range inputs {
+		if _, known := c.chunksAt[in.Blob]; !known {
+			b, err := c.store.Stat(ctx, c.namespace, in.Blob)
+			if err != nil {
+				return err
+			}
+			chunks := slices.Collect(b.Chunks())
+			c.chunks = append(c.chunks, chunks...)
+			c.chunksAt[in.Blob] = 0
+			if len(chunks) > 1 {
+				c.chunksAt[in.Blob] = c.firstRecord + len(c.records)
+				c.records = append(c.records, encodeRecord(chunks))
+			}
+		}
+		inputs[i].ChunksAt = c.chunksAt[in.Blob]
+		if len(c.chunks) > maxContentBlobs*blob.MaxChunks {
+			return pipeline.Errorf(client.CodeTooLarge, "the items' inputs have more than %d chunks: split the array", maxContentBlobs*blob.MaxChunks)
+		}
+	}
+	return nil
 }
 
 func encodeRecord(record any) string {
@@ -122,11 +155,11 @@ func listChunks(ctx context.Context, store *blobs.Store, namespace string, diges
 
 // readRecord decodes one record of a task's array.
 func readRecord(ctx context.Context, h *feature.Host, task *attempt.Task, index int, into any) error {
-	records, err := Feature.Of(h).get(ctx, h, task.Namespace(), task.Spec.Items.Records)
+	record, err := readLine(ctx, h, task.Namespace(), task.Spec.Items.Records, index)
 	if err != nil {
 		return err
 	}
-	if index >= len(records) || json.Unmarshal([]byte(records[index]), into) != nil {
+	if json.Unmarshal([]byte(record), into) != nil {
 		return rpc.Errorf(rpc.CodeInvalid, "record %d of the array's items is damaged", index)
 	}
 	return nil

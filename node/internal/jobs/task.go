@@ -4,15 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"math"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"time"
-
-	lru "github.com/hashicorp/golang-lru/v2"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -28,7 +22,6 @@ const (
 	// keepForDownload is the same for one that did. Below feature level 3, or beyond
 	// the quota, a large array's first tasks are forgotten, and nothing else keeps their outputs.
 	keepForDownload = time.Hour
-	lineCacheBytes  = 64 << 20
 )
 
 // Hook sets the variables of a job's task.
@@ -77,88 +70,9 @@ var fetchLine = attempt.DefineMethod("jobs.line", func(ctx context.Context, h *f
 	if err != nil {
 		return "", err
 	}
-	lines, err := Feature.Of(h).get(ctx, h, fsm.NamespaceName(task.Shape.Namespace), step.Lines)
-	if err != nil {
-		return "", blobs.AttemptError(err)
-	}
-	return lines[task.Spec.Element.Position], nil
+	line, err := readLine(ctx, h, fsm.NamespaceName(task.Shape.Namespace), step.Lines, task.Spec.Element.Position)
+	return line, blobs.AttemptError(err)
 })
-
-// StoreLines stores an array's lines, which contain no NUL, for StepPlan.Lines.
-func StoreLines(ctx context.Context, h *feature.Host, namespace string, lines []string) (digest string, err error) {
-	b, err := blobs.Feature.Of(h).Put(ctx, namespace, func(w io.Writer) error {
-		_, err := io.WriteString(w, strings.Join(lines, "\x00"))
-		return err
-	})
-	return b.Digest, err
-}
-
-// Line returns the line of a step's element, or "" if it has none or they have expired.
-func Line(ctx context.Context, h *feature.Host, namespace string, step *fsm.StepPlan, position int) string {
-	if _, stored := fsm.Blobs.Get(h.State, namespace+"/"+step.Lines); !stored {
-		return ""
-	}
-	if lines, _ := Feature.Of(h).get(ctx, h, namespace, step.Lines); position >= 0 && position < len(lines) {
-		return lines[position]
-	}
-	return ""
-}
-
-// lineCache saves reading all of an array's lines for each of its tasks.
-type lineCache struct {
-	mu    sync.Mutex // also held while loading, because an array's tasks start together
-	lines *lru.Cache[string, []string]
-	bytes int
-}
-
-// lineCacheOverhead is what an entry takes beside its lines, in bytes.
-const lineCacheOverhead = 256
-
-func newLineCache() (*lineCache, error) {
-	lines, err := lru.New[string, []string](math.MaxInt) // add bounds it by bytes
-	return &lineCache{lines: lines}, err
-}
-
-func cachedBytes(lines []string) int {
-	bytes := lineCacheOverhead
-	for _, line := range lines {
-		bytes += 16 + len(line) // with its string header
-	}
-	return bytes
-}
-
-// add evicts other arrays until the cache is within its limit. The caller holds mu.
-func (c *lineCache) add(key string, lines []string, limit int) {
-	c.lines.Add(key, lines)
-	c.bytes += cachedBytes(lines)
-	for c.bytes > limit && c.lines.Len() > 1 {
-		_, oldest, _ := c.lines.RemoveOldest()
-		c.bytes -= cachedBytes(oldest)
-	}
-}
-
-// Feature holds a server's cache of the lines of arrays.
-var Feature = feature.Define(func(*feature.Host) (*lineCache, error) { return newLineCache() })
-
-func (c *lineCache) get(ctx context.Context, h *feature.Host, namespace, digest string) ([]string, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	key := namespace + "/" + digest
-	if lines, ok := c.lines.Get(key); ok {
-		return lines, nil
-	}
-	r, err := blobs.Feature.Of(h).Open(ctx, namespace, digest, 0)
-	if err != nil {
-		return nil, err
-	}
-	var text strings.Builder
-	if _, err := io.Copy(&text, r); err != nil {
-		return nil, err
-	}
-	lines := strings.Split(text.String(), "\x00")
-	c.add(key, lines, lineCacheBytes)
-	return lines, nil
-}
 
 // sourceInputs lists the outputs of a step's sources. Those of an array go to
 // STEP/INDEX, and others to the working directory itself.
