@@ -23,6 +23,13 @@ const RowPrefix = "HOLDFAST_ROW_"
 const (
 	maxColumns   = 256
 	maxNameBytes = 64
+
+	// These are the server's limits, so that an error can speak of the file.
+	maxRows     = 1_000_000
+	maxRowBytes = 16 << 10
+
+	// MaxTableBytes is the size of a table of the most rows, at 1 KiB each.
+	MaxTableBytes = (maxRows + 1) << 10
 )
 
 var (
@@ -37,6 +44,14 @@ func RowItems(name string, text []byte) ([]client.Item, error) {
 	if err != nil {
 		return nil, err
 	}
+	return TableItems(name, table)
+}
+
+// TableItems returns an item for each row of a table. The name is used in errors.
+func TableItems(name string, table *textfile.Table) ([]client.Item, error) {
+	if len(table.Rows) > maxRows {
+		return nil, fmt.Errorf("%s has %d rows (max %d): split it, or let each task handle several", name, len(table.Rows), maxRows)
+	}
 	if len(table.Columns) > maxColumns {
 		return nil, fmt.Errorf("%s has %d columns (max %d): remove those that the tasks do not need", name, len(table.Columns), maxColumns)
 	}
@@ -50,7 +65,10 @@ func RowItems(name string, text []byte) ([]client.Item, error) {
 	}
 	items := make([]client.Item, len(table.Rows))
 	for i, row := range table.Rows {
-		items[i] = client.Item{Line: row.Text, Values: map[string]string{}}
+		if len(row.Text) > maxRowBytes {
+			return nil, fmt.Errorf("%s line %d: the row has %d bytes (max %d): put long values in files, for --each-input", name, row.Line, len(row.Text), maxRowBytes)
+		}
+		items[i] = client.Item{Line: row.Text, Values: make(map[string]string, len(names))}
 		for column, value := range row.Values {
 			items[i].Values[names[column]] = value
 		}

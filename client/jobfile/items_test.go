@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/textfile"
 )
 
 func TestColumnsBecomeVariables(t *testing.T) {
@@ -59,5 +60,14 @@ func TestItemInputs(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", template, got, want)
 		}
+	}
+}
+
+func TestLimitsSpeakOfTheFile(t *testing.T) {
+	if _, err := RowItems("t.csv", []byte("a\nb\n"+strings.Repeat("x", maxRowBytes+1))); !strings.Contains(fmt.Sprint(err), "t.csv line 3: the row has 16385 bytes") {
+		t.Errorf("a long row: %v", err)
+	}
+	if _, err := TableItems("t.csv", &textfile.Table{Rows: make([]textfile.Row, maxRows+1)}); !strings.Contains(fmt.Sprint(err), "t.csv has 1000001 rows") {
+		t.Errorf("many rows: %v", err)
 	}
 }

@@ -21,6 +21,9 @@ type FileStep struct {
 	EachLine  string   `json:"each_line,omitempty" doc:"A local file whose lines become lines"`
 	EachRow   string   `json:"each_row,omitempty" doc:"A local CSV or TSV file whose rows become items"`
 	EachInput []string `json:"each_input,omitempty" doc:"PATH[:NAME] of an input of each item, in which {} is its line and {COLUMN} a value"`
+
+	Separator  string `json:"separator,omitempty" doc:"What separates the values of each_row: tab, space, or one of , ; | :"`
+	HeaderLine int    `json:"header_line,omitempty" doc:"The line of each_row that names the columns, from 1"`
 }
 
 // Decode reads the one job in text. The file's name selects the format, and starts every error.
@@ -40,6 +43,9 @@ func Decode(name string, text []byte) (file JobFile, err error) {
 		}
 		if step.EachRow != "" && (step.EachLine != "" || step.Lines != nil || step.Items != nil) {
 			return file, fmt.Errorf("%s: step %q has each_row, so it cannot have lines, each_line or items", name, step.Name)
+		}
+		if step.EachRow == "" && (step.Separator != "" || step.HeaderLine != 0) {
+			return file, fmt.Errorf("%s: step %q has separator or header_line, but no each_row", name, step.Name)
 		}
 	}
 	return file, nil

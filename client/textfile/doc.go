@@ -1,8 +1,9 @@
 // Package textfile reads the files that people write for holdfast.
 //
 // [Read] and [ReadFile] return plain text, [Unmarshal] decodes one YAML
-// document, a [Decoder] decodes a stream of JSON or YAML values, and [ParseEnv]
-// reads a .env file. All of them treat a byte order mark, UTF-16 and CRLF like
+// document, a [Decoder] decodes a stream of JSON or YAML values, [ParseEnv]
+// reads a .env file and [TableOptions.Read] a CSV or TSV file.
+// All of them treat a byte order mark, UTF-16 and CRLF like
 // clean UTF-8, use bounded memory, and report bad input as an [*Error]. Errors
 // name keys but not the values of string fields, which may be secret.
 //

@@ -2,9 +2,9 @@ package textfile
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/csv"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -14,6 +14,7 @@ import (
 type Table struct {
 	Columns []string // only the first may be "", as R and pandas write it
 	Rows    []Row
+	Notes   []string // what was assumed in reading it, for the user
 }
 
 // Row is a row of a Table.
@@ -23,25 +24,55 @@ type Row struct {
 	Values []string
 }
 
-// separators are in the order in which they win a tie.
-const separators = "\t,;|"
+// TableOptions decide between the readings of a table. A zero value is found out from the text.
+type TableOptions struct {
+	Separator  rune
+	HeaderLine int // from 1; the lines above it are skipped
+}
 
-// ReadTable parses text from [Read]. The header decides whether tabs, commas, semicolons
-// or bars separate the values. Values are never converted. Empty rows, empty columns and
-// comments above the header are skipped. The name is used in errors.
+// ReadTable parses text from [Read]. It finds out what separates the values and which line
+// is the header, and refuses a text that can be read in two ways. Values are never converted.
+// Empty rows, empty columns, and comments and titles above the header are skipped. The name
+// is used in errors.
 func ReadTable(name string, text []byte) (*Table, error) {
-	table, err := readTable(text)
+	return TableOptions{}.Parse(name, text)
+}
+
+// Parse is [ReadTable] with options.
+func (o TableOptions) Parse(name string, text []byte) (*Table, error) {
+	r, err := chooseReading(text, o)
+	if err != nil {
+		return nil, inFile(name, err)
+	}
+	table, err := r.read(text)
 	return table, inFile(name, err)
 }
 
-func readTable(text []byte) (*Table, error) {
-	text, separator := findHeader(text)
-	rows, err := readRows(text, separator, false)
-	if errors.Is(err, csv.ErrBareQuote) {
-		rows, err = readRows(text, separator, true)
+// Read is [Read] and then Parse. It also accepts Windows-1252, in which Excel saves CSV.
+func (o TableOptions) Read(name string, r io.Reader, limit int) (*Table, error) {
+	raw, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	if err != nil {
+		return nil, err
 	}
-	if e, ok := errors.AsType[*csv.ParseError](err); ok {
-		return nil, errorAt(e.StartLine, "", "%v: put the value in quotes, and write each quote in it twice", e.Err)
+	if len(raw) > limit {
+		return nil, inFile(name, errorAt(0, "", "it has more than %d bytes: split it", limit))
+	}
+	raw, converted := fromWindows1252(raw)
+	text, err := Read(name, bytes.NewReader(raw), 2*len(raw))
+	if err != nil {
+		return nil, err
+	}
+	table, err := o.Parse(name, text)
+	if err == nil && converted {
+		table.Notes = append(table.Notes, "it is not UTF-8, and was read as Windows-1252")
+	}
+	return table, err
+}
+
+func (r *reading) read(text []byte) (*Table, error) {
+	rows, err := r.rows(text, r.header.Line, false, -1)
+	if errors.Is(err, csv.ErrBareQuote) {
+		rows, err = r.rows(text, r.header.Line, true, -1)
 	}
 	if err != nil {
 		return nil, err
@@ -51,6 +82,13 @@ func readTable(text []byte) (*Table, error) {
 	}
 	header := rows[0]
 	table := &Table{Rows: rows[1:]}
+	if r.hasRowNames(table.Rows) {
+		table.Columns = []string{""}
+		table.Notes = append(table.Notes, "its header is one name short, so the first column was taken for row names")
+	}
+	if r.titled {
+		table.Notes = append(table.Notes, fmt.Sprintf("line %d is its header, and what is above was skipped", header.Line))
+	}
 	for _, name := range header.Values {
 		table.Columns = append(table.Columns, strings.TrimSpace(name))
 	}
@@ -64,97 +102,52 @@ func readTable(text []byte) (*Table, error) {
 	return table, nil
 }
 
-// findHeader empties the comments above the header and Excel's "sep=" line, and returns the separator.
-func findHeader(text []byte) (_ []byte, separator rune) {
-	skipped := 0
-	for line := range bytes.Lines(text) {
-		content := strings.TrimSpace(string(line))
-		named, isHint := strings.CutPrefix(strings.Trim(string(line), "\"\n"), "sep=")
-		if isHint && len(named) == 1 && strings.Contains(separators, named) {
-			separator = rune(named[0])
-		} else if content != "" && !isComment(content) {
-			break
-		}
-		skipped++
-		text = text[len(line):]
+// fromLine returns the text from a line on.
+func fromLine(text []byte, line int) []byte {
+	for ; line > 1 && len(text) > 0; line-- {
+		_, text, _ = bytes.Cut(text, []byte("\n"))
 	}
-	return append(bytes.Repeat([]byte("\n"), skipped), text...), cmp.Or(separator, guessSeparator(text))
+	return text
 }
 
-// isComment tells "# made by ..." from a header such as "#sample,reads".
-func isComment(line string) bool {
-	return line == "#" || strings.HasPrefix(line, "##") || strings.HasPrefix(line, "# ")
-}
-
-// guessSeparator prefers one that splits the first two lines alike, and then the most frequent in the first.
-func guessSeparator(text []byte) rune {
-	const sampleLines = 20
-	var lines []string
-	for line := range bytes.Lines(text) {
-		if len(lines) == sampleLines {
-			break
-		}
-		if len(bytes.TrimSpace(line)) > 0 {
-			lines = append(lines, string(line))
-		}
+// rows returns up to limit rows that are not empty, from a line on; all if limit is negative.
+// With bareQuotes, a value such as 5" needs no quoting. After an error it returns those before it.
+func (r *reading) rows(text []byte, line int, bareQuotes bool, limit int) (rows []Row, err error) {
+	text = fromLine(text, line)
+	if r.commented {
+		text = bytes.TrimPrefix(bytes.TrimLeft(text, " \t"), []byte("# "))
 	}
-	best := ','
-	if len(lines) < 2 {
-		return best
-	}
-	bestScore := 0
-	for _, separator := range separators {
-		score := countUnquoted(lines[0], separator)
-		if score > 0 && score == countUnquoted(lines[1], separator) {
-			score += len(lines[0])
-		}
-		// A table under a title must not pass as one column, so its separator has to be found.
-		if score == 0 && bestScore == 0 && countUnquoted(lines[len(lines)-1], separator) > 0 && countUnquoted(lines[len(lines)-2], separator) > 0 {
-			best = separator
-		}
-		if score > bestScore {
-			best = separator
-			bestScore = score
-		}
-	}
-	return best
-}
-
-func countUnquoted(line string, separator rune) (n int) {
-	for i, part := range strings.Split(line, `"`) {
-		if i%2 == 0 {
-			n += strings.Count(part, string(separator))
-		}
-	}
-	return n
-}
-
-// readRows returns the rows that are not empty. With bareQuotes, a value such as 5" needs no quoting.
-func readRows(text []byte, separator rune, bareQuotes bool) (rows []Row, err error) {
-	r := csv.NewReader(bytes.NewReader(text))
-	r.Comma = separator
-	r.FieldsPerRecord = -1
-	r.LazyQuotes = bareQuotes
+	reader := csv.NewReader(bytes.NewReader(text))
+	reader.Comma = r.separator
+	reader.FieldsPerRecord = -1
+	reader.LazyQuotes = bareQuotes
 	header, _, _ := bytes.Cut(bytes.TrimLeft(text, "\n"), []byte("\n"))
-	r.TrimLeadingSpace = separator != '\t' && bytes.Contains(header, []byte(string(separator)+" "))
-	for {
-		start := r.InputOffset()
-		values, err := r.Read()
+	reader.TrimLeadingSpace = r.separator == ' ' || r.separator != '\t' && bytes.Contains(header, []byte(string(r.separator)+" "))
+	for len(rows) != limit {
+		start := reader.InputOffset()
+		values, err := reader.Read()
 		if err == io.EOF {
-			return rows, nil
+			break
 		}
-		if err != nil {
-			return nil, err
+		if e, ok := errors.AsType[*csv.ParseError](err); ok {
+			return rows, quoteError(line-1+e.StartLine, e.Err)
 		}
-		row := Row{Text: strings.Trim(string(text[start:r.InputOffset()]), "\n"), Values: values}
-		row.Line, _ = r.FieldPos(0)
-		if bareQuotes && strings.Contains(row.Text, "\n") { // a quote that is not closed would swallow rows
-			return nil, &csv.ParseError{StartLine: row.Line, Err: csv.ErrQuote}
+		row := Row{Text: strings.Trim(string(text[start:reader.InputOffset()]), "\n"), Values: values}
+		row.Line, _ = reader.FieldPos(0)
+		row.Line += line - 1
+		if bareQuotes && limit < 0 && strings.Contains(row.Text, "\n") { // a quote that is not closed would swallow rows
+			return rows, quoteError(row.Line, csv.ErrQuote)
 		}
-		if !allEmpty(values) {
+		isFooter := r.commented && len(rows) > 0 && isComment(row.Text)
+		if !allEmpty(values) && !isFooter {
 			rows = append(rows, row)
 		}
 	}
+	return rows, nil
+}
+
+func quoteError(line int, err error) error {
+	return errorAt(line, "", "%w: put the value in quotes, and write each quote in it twice", err)
 }
 
 func allEmpty(values []string) bool { return strings.TrimSpace(strings.Join(values, "")) == "" }
@@ -168,8 +161,8 @@ func (t *Table) checkWidths(header Row) error {
 	t.Columns = t.Columns[:width]
 	for i, row := range t.Rows {
 		if len(row.Values) < width || !allEmpty(row.Values[width:]) {
-			return errorAt(row.Line, "", "it has %d value(s), but the header in line %d has %d (%.80s): remove any title or notes, and quote values that contain the separator",
-				len(row.Values), header.Line, width, strings.Join(t.Columns, ", "))
+			return errorAt(row.Line, "", "it has %d value(s), but the header in line %d has %d (%.80s): quote values that contain the separator, remove any notes, or give %s or %s",
+				len(row.Values), header.Line, width, strings.Join(t.Columns, ", "), headerLineFlag, separatorFlag)
 		}
 		if slices.Equal(row.Values, header.Values) {
 			return errorAt(row.Line, "", "it repeats the column names of line %d: remove it", header.Line)
@@ -194,7 +187,7 @@ func (t *Table) dropEmptyColumns() {
 func (t *Table) checkNames(header Row) error {
 	for i, name := range t.Columns {
 		if name == "" && i > 0 {
-			return errorAt(header.Line, "", "column %d has no name: the first row must name all columns, so remove any title above it", i+1)
+			return errorAt(header.Line, "", "column %d has no name: the header must name all columns; if it is another line, give %s", i+1, headerLineFlag)
 		}
 	}
 	return nil

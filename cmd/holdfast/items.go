@@ -5,33 +5,57 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"holdfast/client"
 	"holdfast/client/jobfile"
+	"holdfast/client/textfile"
 )
 
-// readRows returns an item for each row of a CSV or TSV file.
-func (a *app) readRows(path string) ([]client.Item, error) {
-	text, err := a.readJobText(path)
-	if err != nil {
-		return nil, err
+// readRows returns an item for each row of a CSV or TSV file, and says how it read the file.
+func (a *app) readRows(path, separator string, headerLine int) (_ []client.Item, err error) {
+	o := textfile.TableOptions{HeaderLine: headerLine}
+	if o.Separator, err = textfile.ParseSeparator(separator); err != nil {
+		return nil, usagef("%w", err)
 	}
-	if path == "-" {
-		path = "standard input"
+	if headerLine < 0 {
+		return nil, usagef("the header cannot be in line %d: lines count from 1", headerLine)
 	}
-	items, err := jobfile.RowItems(path, text)
+	name, in := "standard input", a.in
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, usagef("%w", err)
+		}
+		defer f.Close()
+		name, in = path, f
+	}
+	table, err := o.Read(name, in, jobfile.MaxTableBytes)
 	if err != nil {
 		return nil, usagef("%w", err)
 	}
+	items, err := jobfile.TableItems(name, table)
+	if err != nil {
+		return nil, usagef("%w", err)
+	}
+	for _, note := range table.Notes {
+		a.note("%s: %s", name, note)
+	}
+	var columns []string
+	for _, column := range table.Columns {
+		columns = append(columns, strconv.Quote(column))
+	}
+	a.note("%s: %d row(s), with the columns %.1000s", name, len(items), strings.Join(columns, ", "))
 	return items, nil
 }
 
 // addItems applies --each-row and --each-input to a step that has its lines.
 func (s *stepFlags) addItems(a *app, step *client.StepSpec) (err error) {
 	if s.eachRow != "" {
-		if step.Items, err = a.readRows(s.eachRow); err != nil {
+		if step.Items, err = a.readRows(s.eachRow, s.separator, s.headerLine); err != nil {
 			return err
 		}
 		if err := jobfile.CheckRowVariables(step); err != nil {
@@ -50,7 +74,7 @@ func (a *app) addFileItems(step *jobfile.FileStep, dir string) (field string, er
 		if !filepath.IsAbs(rows) {
 			rows = filepath.Join(dir, rows)
 		}
-		if step.Items, err = a.readRows(rows); err != nil {
+		if step.Items, err = a.readRows(rows, step.Separator, step.HeaderLine); err != nil {
 			return "each_row", err
 		}
 		if err := jobfile.CheckRowVariables(&step.StepSpec); err != nil {

@@ -16,7 +16,7 @@ import (
 	"holdfast/client/textfile"
 )
 
-// maxJobFileBytes is the API's default limit for a job, lines included.
+// maxJobFileBytes is the API's default limit for a job.
 const maxJobFileBytes = 8 << 20
 
 // jobFile is a job read from a file.
@@ -27,11 +27,11 @@ type jobFile struct {
 }
 
 // readJobText reads a text file, or standard input for "-".
-func (a *app) readJobText(path string) (text []byte, err error) {
+func (a *app) readJobText(path string, limit int) (text []byte, err error) {
 	if path == "-" {
-		text, err = textfile.Read("standard input", a.in, maxJobFileBytes)
+		text, err = textfile.Read("standard input", a.in, limit)
 	} else {
-		text, err = textfile.ReadFile(path, maxJobFileBytes)
+		text, err = textfile.ReadFile(path, limit)
 	}
 	if err != nil {
 		return nil, usagef("%w", err)
@@ -41,7 +41,7 @@ func (a *app) readJobText(path string) (text []byte, err error) {
 
 // readArrayLines returns the lines of a file that are not blank.
 func (a *app) readArrayLines(path string) (lines []string, err error) {
-	text, err := a.readJobText(path)
+	text, err := a.readJobText(path, jobfile.MaxTableBytes)
 	if errors.Is(err, textfile.ErrNUL) {
 		return nil, usagef("%w\nIf NUL separates the items, as from find -print0, give the list to --each-line with --null", err)
 	}
@@ -67,13 +67,13 @@ func (a *app) readNullSeparated(path string) ([]string, error) {
 		defer f.Close()
 		in = f
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxJobFileBytes+1))
+	text, err := io.ReadAll(io.LimitReader(in, jobfile.MaxTableBytes+1))
 	items := strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 })
 	switch bad := slices.IndexFunc(items, func(item string) bool { return !utf8.ValidString(item) }); {
 	case err != nil:
 		return nil, usagef("%w", err)
-	case len(text) > maxJobFileBytes:
-		return nil, usagef("%s has more than %d MiB: split it", path, maxJobFileBytes>>20)
+	case len(text) > jobfile.MaxTableBytes:
+		return nil, usagef("%s has more than %d MiB: split it", path, jobfile.MaxTableBytes>>20)
 	case bad >= 0:
 		return nil, usagef("%s: item %d, %.200q, is not UTF-8", path, bad+1, items[bad])
 	case !slices.Contains(text, 0) && slices.Contains(text, '\n'):
@@ -85,7 +85,7 @@ func (a *app) readNullSeparated(path string) ([]string, error) {
 }
 
 func (a *app) readJobFile(path string) (*jobFile, error) {
-	text, err := a.readJobText(path)
+	text, err := a.readJobText(path, maxJobFileBytes)
 	if err != nil {
 		return nil, err
 	}

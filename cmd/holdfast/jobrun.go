@@ -27,6 +27,8 @@ type stepFlags struct {
 	step        client.StepSpec
 	eachLine    string
 	eachRow     string
+	separator   string
+	headerLine  int
 	eachInput   []string
 	followLinks bool
 	null        bool
@@ -36,6 +38,8 @@ func (s *stepFlags) addArray(f *pflag.FlagSet) {
 	f.StringVar(&s.step.Array, "array", "", "run one task per index, as in 1-1000, 0-90:10,95 or 1-100%10 (10 at a time); see $HOLDFAST_ARRAY_INDEX")
 	f.StringVar(&s.eachLine, "each-line", "", "run one task per line of this `file` (- is stdin); see $HOLDFAST_ARRAY_LINE")
 	f.StringVar(&s.eachRow, "each-row", "", "run one task per row of this CSV or TSV `file` with a header; see $HOLDFAST_ROW_COLUMN")
+	f.StringVar(&s.separator, "separator", "", "what separates the values of --each-row: tab, space, or one of , ; | : (default what the file shows)")
+	f.IntVar(&s.headerLine, "header-line", 0, "the line of --each-row that names the columns, from 1 (default what the file shows)")
 	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row (repeatable)")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
 	f.IntVar(&s.step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
@@ -61,6 +65,9 @@ func (s *stepFlags) check(f *pflag.FlagSet) (given bool, err error) {
 	}
 	if s.null && s.eachLine == "" {
 		return true, usagef("--null needs --each-line")
+	}
+	if s.eachRow == "" && (s.separator != "" || s.headerLine != 0) {
+		return true, usagef("--separator and --header-line need --each-row")
 	}
 	if s.eachLine == "-" && f.Changed("stdin") {
 		return true, usagef("--each-line - and --stdin cannot both read standard input")
