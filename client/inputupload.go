@@ -18,13 +18,17 @@ func (c *Client) UploadInputs(ctx context.Context, o UploadOptions, specs ...*Ta
 	return c.uploadSteps(ctx, o, steps)
 }
 
-// UploadJobInputs is UploadInputs for the steps of a job, and for their items.
+// UploadJobInputs is UploadInputs for the steps of a job, and for their items. If the
+// lines and items are too many for one request, it uploads them too, as ItemsBlob.
 func (c *Client) UploadJobInputs(ctx context.Context, o UploadOptions, job *JobSpec) error {
 	steps := make([]uploadStep, len(job.Steps))
 	for i := range job.Steps {
 		steps[i] = uploadStep{&job.Steps[i].TaskSpec, job.Steps[i].Items}
 	}
-	return c.uploadSteps(ctx, o, steps)
+	if err := c.uploadSteps(ctx, o, steps); err != nil {
+		return err
+	}
+	return c.uploadLongArrays(ctx, o, job)
 }
 
 // uploadStep is a spec, and the items that add inputs to it.

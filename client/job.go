@@ -29,6 +29,8 @@ type StepSpec struct {
 	Items       []Item   `json:"items,omitzero" maxItems:"1000000" doc:"Instead of lines: one task per item, with its own values and inputs"`
 	MaxParallel int      `json:"max_parallel,omitempty" minimum:"0" doc:"Most tasks queued or running at once; default no limit"`
 	MaxFailures int      `json:"max_failures,omitempty" minimum:"0" doc:"Cancel the step's other tasks once this many have failed; default never"`
+
+	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes"`
 }
 
 // TaskSpecs returns the steps' task specs, for UploadInputs.
@@ -154,6 +156,9 @@ func jobPath(id string) string { return "/v1/jobs/" + url.PathEscape(id) }
 
 // SubmitJob submits a job in one request. It is durable once acknowledged.
 func (c *Client) SubmitJob(ctx context.Context, spec JobSpec, opts ...CallOption) (*Job, error) {
+	if spec.hasItemsBlob() {
+		return c.submitLongJob(ctx, spec, opts)
+	}
 	return mutateAs[Job](ctx, c, "submit the job", http.MethodPost, "/v1/jobs", spec.whole(), opts)
 }
 
