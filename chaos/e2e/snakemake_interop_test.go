@@ -140,8 +140,8 @@ rule write:
 include: "../common.smk"
 rule:
     output: "out"
-    shell: "echo {config[a]} {config[b]} {config[d]} {C} >out"
-`}, run: "smk --configfile ../site.yaml deep/er/run.yaml --config d=4"},
+    shell: "echo {config[a]} {config[b]} {config[dose]} {C} >out"
+`}, run: "smk --configfile ../site.yaml deep/er/run.yaml --config dose=4"},
 
 	{name: "workdir", files: map[string]string{"config.yaml": "dir: run\n", "data/in": "in\n", "scripts/copy.py": "open(snakemake.output[0], 'w').write(open(snakemake.input[0]).read())\n", "Snakefile": `
 configfile: "config.yaml"
@@ -189,7 +189,7 @@ rule:
 // TESTED_SNAKEMAKE names. That must be below /usr, where tasks see it.
 func TestInteropWorkflowsGiveTheSameFiles(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
-	defer cancel()
+	t.Cleanup(cancel)
 	snakemake := cmp.Or(os.Getenv("TESTED_SNAKEMAKE"), debianSnakemake)
 	path := "PATH=" + filepath.Dir(snakemake) + ":/usr/bin:/bin"
 	user := newResearcher(t, ctx, start(t, ctx, cluster.Options{Env: []string{calm}}))
@@ -213,6 +213,7 @@ func TestInteropWorkflowsGiveTheSameFiles(t *testing.T) {
 			if version < c.since {
 				t.Skipf("needs Snakemake %d", c.since)
 			}
+			t.Parallel()
 			profile := filepath.Join(top, c.name, "profile")
 			run := func(place, flags string) (files map[string]string, output string, err error) {
 				r := &researcher{t: t, ctx: ctx, dir: filepath.Join(top, c.name, place, "flow"), env: user.env}

@@ -61,20 +61,8 @@ func holdItems(spec *fsm.Spec, refs *blobs.Refs) {
 	}
 }
 
-// StoreItems stores an array's items, for fsm.Spec.Items.
-func StoreItems(ctx context.Context, h *feature.Host, namespace string, items []Item) (*fsm.Items, error) {
-	return StreamItems(ctx, h, namespace, len(items), func(add func(Item) error) error {
-		for _, item := range items {
-			if err := add(item); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// StreamItems is StoreItems for the items that produce adds, which must be count.
-func StreamItems(ctx context.Context, h *feature.Host, namespace string, count int, produce func(add func(Item) error) error) (*fsm.Items, error) {
+// StoreItems stores an array's items, for fsm.Spec.Items. produce must add count of them.
+func StoreItems(ctx context.Context, h *feature.Host, namespace string, count int, produce func(add func(Item) error) error) (*fsm.Items, error) {
 	content := itemContent{store: blobs.Feature.Of(h), namespace: namespace, firstRecord: count, chunksAt: map[string]int{}}
 	records, err := StreamLines(ctx, h, namespace, func(addRecord func(string) error) error {
 		err := produce(func(item Item) error {

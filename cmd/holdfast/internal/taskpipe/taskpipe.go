@@ -25,7 +25,7 @@ const (
 
 	// maxSubmitted specs, with two small files each, make an upload that is no file operation.
 	maxSubmitted = 30
-	maxDownloads = 4   // half of what a node allows one principal
+	maxDownloads = 4 // half of what a node allows one principal
 
 	// A wait ends early only if all its tasks finish, so its timeout delays results.
 	// It is short while tasks come and go.

@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -30,6 +31,8 @@ var itemValueName = lazyregexp.New(`^[A-Z0-9_]{1,64}$`)
 // linesFromItems gives a step with items their lines, which make it an array.
 func linesFromItems(step *client.StepSpec, f *problem.Faults) {
 	switch {
+	case step.ItemsBlob != "" && (step.Array == "" || step.Items != nil):
+		f.Add("items_blob", "needs an array with an index for each item, and cannot be combined with items")
 	case step.Items == nil:
 	case step.Lines != nil || step.Array != "":
 		f.Add("items", "cannot be combined with array or lines")
@@ -43,35 +46,90 @@ func linesFromItems(step *client.StepSpec, f *problem.Faults) {
 	}
 }
 
+// itemSource calls visit with each of a step's items, until it returns an error.
+type itemSource func(visit func(at string, item client.Item) error) error
+
+func inlineItems(items []client.Item) itemSource {
+	return func(visit func(string, client.Item) error) error {
+		for i, item := range items {
+			if err := visit(fmt.Sprintf("items[%d]", i), item); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
 // planItems checks and stores a step's items, and adds them to its spec.
 func (m *Manager) planItems(ctx context.Context, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
-	if !slices.ContainsFunc(step.Items, func(item client.Item) bool { return len(item.Values)+len(item.Inputs) > 0 }) {
+	if step.ItemsBlob != "" {
+		return m.planItemsBlob(ctx, step.ItemsBlob, plan, prefix)
+	}
+	if !slices.ContainsFunc(step.Items, hasContent) {
 		return nil
 	}
 	if p := problem.FromResult(m.Host.State.RequireLevel(itemsLevel, "an array with values or inputs for each item")); p != nil {
 		return p
 	}
-	spec := plan.Template()
-	items := make([]jobs.Item, len(step.Items))
-	f := &problem.Faults{Prefix: prefix}
-	for i, item := range step.Items {
-		items[i] = convertItem(item, spec, fmt.Sprintf("items[%d]", i), f)
-	}
-	if slices.ContainsFunc(items, func(item jobs.Item) bool { return len(item.Inputs) > 0 }) {
-		taskspec.CheckWorkDirIsFree(spec, f)
-	}
-	if p := f.Problem(); p != nil {
-		return p
-	}
-	needSharing, p := m.tallyItems(spec, items, prefix)
-	if p != nil {
-		return p
-	}
-	var err error
-	if spec.Items, err = jobs.StoreItems(ctx, m.Host, fsm.NamespaceName(spec.Shape.Namespace), items); err != nil {
+	items := inlineItems(step.Items)
+	found, err := m.checkItems(items, plan.Template(), prefix)
+	if err != nil {
 		return err
 	}
-	spec.Items.NeedSharing = needSharing
+	return m.storeItems(ctx, items, found, plan, prefix)
+}
+
+func hasContent(item client.Item) bool { return len(item.Values)+len(item.Inputs) > 0 }
+
+// itemSummary is what checkItems finds.
+type itemSummary struct {
+	count       int
+	hasContent  bool
+	needSharing bool
+}
+
+// checkItems also refuses an item whose inputs are missing, or do not fit beside the step's.
+func (m *Manager) checkItems(items itemSource, spec *fsm.Spec, prefix string) (itemSummary, error) {
+	var found itemSummary
+	common, misfit := m.Specs.TallyInputs(spec, prefix)
+	namespace := fsm.NamespaceName(spec.Shape.Namespace)
+	f := &problem.Faults{Prefix: prefix}
+	hasInputs := false
+	err := items(func(at string, item client.Item) error {
+		found.count++
+		found.hasContent = found.hasContent || hasContent(item)
+		hasInputs = hasInputs || len(item.Inputs) > 0
+		tally := common
+		for n, in := range convertItem(item, spec, at, f).Inputs {
+			if misfit == nil {
+				misfit = m.Specs.CountBlob(namespace, in.Blob, fmt.Sprintf("%s%s.inputs[%d]", prefix, at, n), tally.Add)
+			}
+		}
+		found.needSharing = found.needSharing || tally.NeedsSharing()
+		return nil
+	})
+	if err != nil {
+		return found, err
+	}
+	if hasInputs {
+		taskspec.CheckWorkDirIsFree(spec, f)
+	}
+	if p := cmp.Or(f.Problem(), misfit); p != nil {
+		return found, p
+	}
+	return found, nil
+}
+
+// storeItems is for items that have passed checkItems.
+func (m *Manager) storeItems(ctx context.Context, items itemSource, found itemSummary, plan *fsm.StepPlan, prefix string) (err error) {
+	spec := plan.Template()
+	spec.Items, err = jobs.StoreItems(ctx, m.Host, fsm.NamespaceName(spec.Shape.Namespace), found.count, func(add func(jobs.Item) error) error {
+		return items(func(at string, item client.Item) error { return add(convertItem(item, spec, at, new(problem.Faults))) })
+	})
+	if err != nil {
+		return err
+	}
+	spec.Items.NeedSharing = found.needSharing
 	if p := taskspec.DeriveNeeds(m.Specs, "", spec, prefix); p != nil {
 		return p
 	}
@@ -129,23 +187,4 @@ func checkItemValues(values map[string]string, at string, f *problem.Faults) {
 	if len(values) > maxItemValues || total > maxItemValueBytes {
 		f.Add(at, "an item has at most %d values, of %d KiB in all", maxItemValues, maxItemValueBytes>>10)
 	}
-}
-
-// tallyItems refuses an item whose inputs are missing, or do not fit beside the step's.
-func (m *Manager) tallyItems(spec *fsm.Spec, items []jobs.Item, prefix string) (needSharing bool, p *problem.Error) {
-	common, p := m.Specs.TallyInputs(spec, prefix)
-	if p != nil {
-		return false, p
-	}
-	namespace := fsm.NamespaceName(spec.Shape.Namespace)
-	for i, item := range items {
-		tally := common
-		for n, in := range item.Inputs {
-			if p := m.Specs.CountBlob(namespace, in.Blob, fmt.Sprintf("%sitems[%d].inputs[%d]", prefix, i, n), tally.Add); p != nil {
-				return false, p
-			}
-		}
-		needSharing = needSharing || tally.NeedsSharing()
-	}
-	return needSharing, nil
 }
