@@ -56,7 +56,5 @@ func TestGVisorSaysWhyItEnded(t *testing.T) {
 	if err != nil || r.Reason != "out_of_memory" || !strings.Contains(r.Message, "memory limit of 128 MiB") {
 		t.Errorf("%+v, %v", r, err)
 	}
-	out, _ := m.try("", "workspace", "exec", "dev", "--", "true")
-	t.Log(out)
-	t.Log(m.holdfast("workspace", "get", "dev"))
+	m.contains(m.holdfast("workspace", "exec", "dev", "--", "true"), "starts from its files", "memory limit of 128 MiB")
 }

@@ -39,6 +39,7 @@ type instance struct {
 	reportUse      bool        // the state has yet to hear of a use since the rollback or loss of processes
 	imageRecorded  bool        // the state has an image that the sandbox has run on from
 	lastCheckpoint *checkpoint // of the moment at which the sandbox was killed
+	crash          string      // why a sandbox that could have kept its processes ended by itself
 
 	// The rest is guarded by Service.mu.
 	sessions     int

@@ -95,6 +95,9 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		record := fsm.RecordWorkspaceSave{
 			Blob: digest, Error: saveError(in.omitted.Message), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
 		}
+		if record.Final {
+			record.MemoryError = saveError(in.crash)
+		}
 		if memory != nil {
 			in.addMemory(ctx, memory, &record)
 		}

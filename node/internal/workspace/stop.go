@@ -80,6 +80,11 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	s.mu.Unlock()
 	in.cancel()
 	in.background.Wait()
+	if planned == nil && endedByItself(exit) && in.canKeepMemory() {
+		in.saving.Lock()
+		in.crash = exit.Message
+		in.saving.Unlock()
+	}
 	describeExit(exit, planned)
 
 	if in.onDisk() { // or the save could take the space that the files still need
@@ -97,11 +102,15 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	}
 }
 
+func endedByItself(exit *worker.Exit) bool {
+	return exit.Reason == fsm.EndSignal || exit.Reason == fsm.EndOutOfMemory
+}
+
 // describeExit turns the end of a sandbox into the result of its attempt, which decides
 // whether there is another. planned is nil if the node did not end the sandbox.
 func describeExit(exit *worker.Exit, planned *ending) {
 	if planned == nil {
-		if exit.Reason == fsm.EndSignal || exit.Reason == fsm.EndOutOfMemory {
+		if endedByItself(exit) {
 			exit.Reason = fsm.EndLost // a command took the sandbox down, so start another
 		}
 		return
