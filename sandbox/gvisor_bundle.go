@@ -63,6 +63,7 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 			Capabilities: &specs.LinuxCapabilities{Bounding: guestCapabilities, Effective: guestCapabilities, Permitted: guestCapabilities},
 			Rlimits: []specs.POSIXRlimit{
 				{Type: "RLIMIT_NOFILE", Soft: uint64(cmp.Or(limits.OpenFiles, defaultOpenFiles)), Hard: uint64(max(limits.OpenFiles, maxOpenFiles))},
+				{Type: "RLIMIT_CORE"},
 			},
 		},
 		Linux: &specs.Linux{

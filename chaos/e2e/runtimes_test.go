@@ -242,7 +242,7 @@ func conformingNetwork(m *machines, w string) {
 
 func conformingInit(m *machines, w string) {
 	m.sh(w, "for signal in ABRT SEGV TERM KILL STOP; do kill -$signal 1; done 2>/dev/null; echo alive", "alive\n")
-	m.sh(w, "umask; hostname; grep SigIgn /proc/self/status | tr -d 0", "0022\nsandbox\nSigIgn:\t\n")
+	m.sh(w, "umask; ulimit -n; ulimit -c; hostname; grep SigIgn /proc/self/status | tr -d 0", "0022\n4096\n0\nsandbox\nSigIgn:\t\n")
 }
 
 func conformingWithoutHosts(m *machines, w string) {
