@@ -88,3 +88,23 @@ func (b *Bucket) Remove(ctx context.Context, key string) error {
 	}
 	return err
 }
+
+// Check proves the service, the credentials and the bucket by reading an object that need
+// not exist. Providers charge a listing about ten times as much, and the response to HEAD
+// cannot tell a missing object from a missing bucket.
+func (b *Bucket) Check(ctx context.Context, key string) error {
+	object, _, _, err := minio.Core{Client: b.Client}.GetObject(ctx, b.Name, key, minio.GetObjectOptions{})
+	if err == nil {
+		return object.Close()
+	}
+	switch minio.ToErrorResponse(err).Code {
+	case minio.NoSuchKey:
+		return nil
+	case minio.AccessDenied: // Amazon S3 may hide a missing key from those who may list only a prefix
+		for listed := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: key, MaxKeys: 1}) {
+			return listed.Err
+		}
+		return ctx.Err() // the iterator may end without reporting it
+	}
+	return err
+}

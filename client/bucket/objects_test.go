@@ -14,6 +14,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 )
@@ -126,5 +127,45 @@ func TestRemovingAMissingObjectSucceeds(t *testing.T) {
 	}
 	if m.open(t, "absent").Remove(t.Context(), "key") == nil {
 		t.Error("a missing bucket went unnoticed")
+	}
+}
+
+func TestCheckListsOnlyIfReadingIsDenied(t *testing.T) {
+	for _, c := range []struct {
+		read, list string // error codes
+		ok         bool
+		listings   int32
+	}{
+		{"", "", true, 0}, {"NoSuchKey", "", true, 0}, {"NoSuchBucket", "", false, 0}, {"InvalidAccessKeyId", "", false, 0},
+		{"AccessDenied", "", true, 1}, {"AccessDenied", "AccessDenied", false, 1},
+	} {
+		var listings atomic.Int32
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			code := c.read
+			if r.URL.Query().Has("list-type") {
+				listings.Add(1)
+				code = c.list
+			}
+			if code == "" {
+				w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
+				fmt.Fprint(w, "<ListBucketResult></ListBucketResult>")
+				return
+			}
+			status := http.StatusForbidden
+			if strings.HasPrefix(code, "NoSuch") {
+				status = http.StatusNotFound
+			}
+			w.WriteHeader(status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+		}))
+		defer server.Close()
+		b, err := Open(Config{URL: server.URL, Name: "work", Region: "auto", AccessKey: "a", SecretKey: "s"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		if err := b.Check(t.Context(), "key"); (err == nil) != c.ok || listings.Load() != c.listings {
+			t.Errorf("%+v: %v, after %d listings", c, err, listings.Load())
+		}
 	}
 }

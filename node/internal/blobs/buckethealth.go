@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
@@ -112,7 +110,7 @@ func (m *BucketMonitor) run(ctx context.Context) {
 	}
 }
 
-// probeBucket lists, which needs the service, the credentials and the bucket. Only
+// probeBucket reads, which needs the service, the credentials and the bucket. Only
 // after a failed write does it write, because a bucket may keep every version.
 func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error {
 	if setting.URL == "" {
@@ -126,16 +124,15 @@ func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error
 		return err
 	}
 	probe := fsm.Blob{S3Dir: m.host.ClusterID, Object: probeObject}
-	for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: s3Key(probe), MaxKeys: 1}) {
-		if request, ok := errors.AsType[*url.Error](o.Err); ok { // its URL would bury the cause
-			return fmt.Errorf("%s: %w", setting.URL, request.Err)
-		}
-		if o.Err != nil {
-			return o.Err
-		}
+	err = b.Check(ctx, s3Key(probe))
+	if request, ok := errors.AsType[*url.Error](err); ok { // its URL would bury the cause
+		return fmt.Errorf("%s: %w", setting.URL, request.Err)
 	}
-	if ctx.Err() != nil || !m.store.writeFailed.Swap(false) {
-		return ctx.Err() // the iterator may end without reporting it
+	if err != nil {
+		return err
+	}
+	if !m.store.writeFailed.Swap(false) {
+		return nil
 	}
 	if err := m.store.putS3(ctx, probe, []byte(probeObject)); err != nil {
 		return err
