@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+	"golang.org/x/net/http/httpproxy"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/outbound"
@@ -27,6 +28,8 @@ import (
 const (
 	stallTimeout = time.Minute // without a byte from the registry
 	maxRedirects = 10
+
+	mirrorDialTimeout = 30 * time.Second // as for other hosts
 )
 
 // registry reads one repository, through the node's downloads. It connects only if it must.
@@ -47,11 +50,12 @@ func (s *Service) withRegistry(ctx context.Context, namespace string, image *fsm
 	if err != nil {
 		return err
 	}
-	t := &guard{mirror: mirror, public: s.host.Outbound.Transport(), direct: s.host.Outbound.Transport()}
-	t.public.ResponseHeaderTimeout, t.direct.ResponseHeaderTimeout = stallTimeout, stallTimeout
-	t.direct.DialContext = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
-	defer t.public.CloseIdleConnections()
-	defer t.direct.CloseIdleConnections()
+	secure, err := s.host.Outbound.WithEnvironment(httpproxy.FromEnvironment())
+	if err != nil {
+		s.host.Log.Warn("image pulls ignore the proxy in the environment", "error", err)
+	}
+	t := newGuard(mirror, secure, s.host.Outbound)
+	defer t.close()
 
 	var options []name.Option
 	if a.Mirror != "" {
@@ -204,9 +208,43 @@ func (r *registry) layer(digest string, maxBytes int64, progress func(int64)) (*
 // admin chose, is exempt from the address rule; where it redirects is not. Plain
 // HTTP is for a mirror that uses it, and for that mirror's storage and token servers.
 type guard struct {
-	mirror         *url.URL
-	direct, public *http.Transport
-	tokenServer    atomic.Pointer[string] // what tokenAlias stands for
+	mirror                *url.URL
+	direct, secure, plain *http.Transport
+	plainDialer           *outbound.Dialer
+	forwarder             *outbound.Forwarder
+	tokenServer           atomic.Pointer[string] // what tokenAlias stands for
+}
+
+func newGuard(mirror *url.URL, secure, plain *outbound.Dialer) *guard {
+	g := &guard{mirror: mirror, direct: plain.Transport(), secure: secure.Transport(), plain: plain.Transport(), plainDialer: plain, forwarder: plain.Forwarder()}
+	g.direct.DialContext = (&net.Dialer{Timeout: mirrorDialTimeout}).DialContext
+	for _, t := range g.transports() {
+		t.ResponseHeaderTimeout = stallTimeout
+	}
+	return g
+}
+
+func (g *guard) transports() []*http.Transport {
+	return []*http.Transport{g.direct, g.secure, g.plain, g.forwarder.Transport}
+}
+
+func (g *guard) close() {
+	for _, t := range g.transports() {
+		t.CloseIdleConnections()
+	}
+}
+
+// route returns the way to a request's host, and the scheme that is allowed there.
+func (g *guard) route(req *http.Request) (via http.RoundTripper, scheme string) {
+	switch {
+	case g.mirror.Host != "" && req.URL.Host == g.mirror.Host:
+		return g.direct, g.mirror.Scheme
+	case g.mirror.Scheme != "http" || req.URL.Scheme != "http":
+		return g.secure, "https"
+	case g.plainDialer.Forwards(req):
+		return g.forwarder, "http"
+	}
+	return g.plain, "http"
 }
 
 // tokenAlias is shown to the library in place of a token server's IP address. It would
@@ -236,12 +274,7 @@ func (g *guard) RoundTrip(req *http.Request) (*http.Response, error) {
 		req = req.Clone(req.Context())
 		req.URL.Host, req.Host = *server, *server
 	}
-	via, scheme := g.public, "https"
-	if g.mirror.Host != "" && req.URL.Host == g.mirror.Host {
-		via, scheme = g.direct, g.mirror.Scheme
-	} else if g.mirror.Scheme == "http" && req.URL.Scheme == "http" {
-		scheme = "http"
-	}
+	via, scheme := g.route(req)
 	if req.URL.Scheme != scheme {
 		return nil, fmt.Errorf("only %s is allowed here (see the setting images.mirrors)", scheme)
 	}
