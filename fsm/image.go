@@ -8,6 +8,10 @@ type Image struct {
 	Secret   string `cbor:"4,keyasint,omitempty"` // names the registry's credentials
 	Blob     string `cbor:"5,keyasint,omitempty"` // the content of an imported image
 	Resolved bool   `cbor:"6,keyasint,omitempty"` // Digest was found to exist and be accessible
+
+	// Remembered says that the registry failed at submission, and Digest is from its last good response.
+	// It is set only from feature level 5 on.
+	Remembered bool `cbor:"7,keyasint,omitempty"`
 }
 
 // ImportedRegistry is what the policy calls the source of imported images.

@@ -88,6 +88,11 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	}
 	a.Sandbox.RootFS = e.rootFS()
 	e.Config.applyTo(a)
+	if notice := RememberedNotice(image); notice != "" && !a.Spec.Durable { // a workspace has a notice of its own
+		a.OnFinish(func(_ context.Context, exit *worker.Exit) {
+			exit.Message = strings.TrimPrefix(exit.Message+"; "+notice, "; ")
+		})
+	}
 	return nil
 }
 

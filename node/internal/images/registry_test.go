@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -159,14 +160,53 @@ func TestLastGoodResponseOutlastsOutagesButNotDenials(t *testing.T) {
 		{403, "1", false}, {429, "1", false}, {429, image.Digest, false}, {0, image.Digest, true},
 	} {
 		r.status.Store(step.status)
-		digest, err := s.checkAccess(t.Context(), "scope", step.reference, func(ctx context.Context, f func(*registry) error) error {
+		found, err := s.checkAccess(t.Context(), "scope", step.reference, func(ctx context.Context, f func(*registry) error) error {
 			return s.withRegistry(ctx, "a", image, access{Mirror: r.url}, f)
 		})
-		if (err == nil) != step.ok || step.ok && digest != image.Digest {
-			t.Errorf("step %d: got %q, %v", i, digest, err)
+		if (err == nil) != step.ok || step.ok && (found.digest != image.Digest || found.remembered != (step.status != 0)) {
+			t.Errorf("step %d: got %+v, %v", i, found, err)
 		}
 	}
 	if n := r.manifestGets.Load(); n != 0 {
 		t.Errorf("%d requests counted against the pull limit", n)
 	}
+}
+
+// slowRegistry responds with one digest after a delay.
+type slowRegistry struct {
+	delay  time.Duration
+	digest string
+}
+
+func (s slowRegistry) RoundTrip(req *http.Request) (*http.Response, error) {
+	select {
+	case <-time.After(s.delay):
+		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Docker-Content-Digest": {s.digest}}, Body: http.NoBody}, nil
+	case <-req.Context().Done():
+		return nil, req.Context().Err()
+	}
+}
+
+func TestSlowRegistryIsAwaited(t *testing.T) {
+	dir := t.TempDir()
+	s := &Service{host: &feature.Host{Log: hclog.NewNullLogger()}, downloads: &downloads{dir, diskspace.New(dir)}}
+	first, second, third := digestOfBytes([]byte("1")), digestOfBytes([]byte("2")), digestOfBytes([]byte("3"))
+	synctest.Test(t, func(t *testing.T) {
+		for _, step := range []struct {
+			slowRegistry
+			want resolution
+		}{
+			{slowRegistry{0, first}, resolution{digest: first}},
+			{slowRegistry{15 * time.Second, second}, resolution{digest: second}},
+			{slowRegistry{time.Hour, third}, resolution{digest: second, remembered: true, timedOut: true}},
+		} {
+			connect := func() (*http.Client, error) { return &http.Client{Transport: step.slowRegistry}, nil }
+			found, err := s.checkAccess(t.Context(), "scope", "latest", func(ctx context.Context, f func(*registry) error) error {
+				return f(&registry{ctx: ctx, client: connect})
+			})
+			if err != nil || found != step.want {
+				t.Errorf("after %v: got %+v, %v", step.delay, found, err)
+			}
+		}
+	})
 }

@@ -18,9 +18,12 @@ import (
 )
 
 const (
-	resolveTimeout = 20 * time.Second      // less than the SDK's timeout
-	recheckTimeout = 3 * time.Second       // when there is a response to fall back on
-	tagTTL         = 5 * time.Second       // a batch asks the registry once; also for failures
+	resolveTimeout = 25 * time.Second // less than the SDK's timeout
+	// recheckTimeout applies when there is a response to fall back on. Docker gives up on a
+	// silent registry after 15 seconds.
+	recheckTimeout = 20 * time.Second
+	tagTTL         = 5 * time.Second // a batch asks the registry once; also for failures
+	silenceTTL     = time.Minute     // so that a repeated submission does not wait for recheckTimeout again
 	contentTTL     = time.Hour             // content cannot change, but access to it can
 	barrierTTL     = 50 * time.Millisecond // a batch shares a read barrier
 	maxMemos       = 4096
@@ -84,7 +87,7 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	if image.Blob != "" {
-		return s.contents.get(keyOf(namespace, image.Blob), contentTTL, func() (Summary, error) {
+		return s.contents.get(keyOf(namespace, image.Blob), contentLifetime, func() (Summary, error) {
 			variants, err := s.readBundle(ctx, namespace, image.Blob)
 			return summarize(variants), err
 		})
@@ -98,7 +101,7 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	// it must not be derived from a password.
 	secret, _ := fsm.Secrets.Get(s.host.State, fsm.SecretKey(namespace, image.Secret))
 	scope := keyOf(namespace, registryName, repository, access.Mirror, image.Secret, fmt.Sprint(secret.Current().Version, secret.Current().CreatedAt))
-	ask := func(reference string) (string, error) {
+	ask := func(reference string) (resolution, error) {
 		s.recordSecretUse(principal, namespace, image)
 		return s.checkAccess(ctx, scope, reference, func(ctx context.Context, f func(*registry) error) error {
 			return s.withRegistry(ctx, namespace, image, access, f)
@@ -106,11 +109,14 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	}
 	checked := image.Digest == ""
 	if checked {
-		if image.Digest, err = s.tags.get(scope+tag, tagTTL, func() (string, error) { return ask(tag) }); err != nil {
+		found, err := s.tags.get(scope+tag, resolution.lifetime, func() (resolution, error) { return ask(tag) })
+		if err != nil {
 			return Summary{}, err
 		}
+		image.Digest = found.digest
+		image.Remembered = found.remembered && s.host.State.RequireLevel(5, "").Code == fsm.OK
 	}
-	return s.contents.get(scope+image.Digest, contentTTL, func() (_ Summary, err error) {
+	return s.contents.get(scope+image.Digest, contentLifetime, func() (_ Summary, err error) {
 		if !checked {
 			if _, err := ask(image.Digest); err != nil {
 				return Summary{}, err
@@ -126,9 +132,33 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	})
 }
 
+// resolution is the digest of a tag or digest.
+type resolution struct {
+	digest     string
+	remembered bool // it is not the registry's current response
+	timedOut   bool
+}
+
+func (r resolution) lifetime() time.Duration {
+	if r.timedOut {
+		return silenceTTL
+	}
+	return tagTTL
+}
+
+func contentLifetime(Summary) time.Duration { return contentTTL }
+
+// RememberedNotice tells the user of an image that it may be out of date, or is "".
+func RememberedNotice(image *fsm.Image) string {
+	if image == nil || !image.Remembered {
+		return ""
+	}
+	return fmt.Sprintf("the registry failed at submission, so %s is its last known digest, %s, which may be out of date", image.Name, image.Digest)
+}
+
 // checkAccess returns the digest of a tag or digest. While the registry fails, that
 // is its last good response, unless it has denied access since.
-func (s *Service) checkAccess(ctx context.Context, scope, reference string, connect func(context.Context, func(*registry) error) error) (digest string, err error) {
+func (s *Service) checkAccess(ctx context.Context, scope, reference string, connect func(context.Context, func(*registry) error) error) (resolution, error) {
 	key := scope + keyOf(reference)
 	last := s.downloads.recall(key)
 	if last != "" {
@@ -136,8 +166,9 @@ func (s *Service) checkAccess(ctx context.Context, scope, reference string, conn
 		ctx, cancel = context.WithTimeout(ctx, recheckTimeout)
 		defer cancel()
 	}
+	var digest string
 	var status int
-	err = connect(ctx, func(r *registry) (err error) {
+	err := connect(ctx, func(r *registry) (err error) {
 		digest, err = r.digestOf(reference)
 		status = statusOf(err)
 		return err
@@ -153,9 +184,9 @@ func (s *Service) checkAccess(ctx context.Context, scope, reference string, conn
 		s.downloads.forget(key)
 	case last != "":
 		s.host.Log.Warn("a registry failed, so its last good response is used", "reference", reference, "digest", last, "error", err)
-		return last, nil
+		return resolution{digest: last, remembered: true, timedOut: ctx.Err() != nil}, nil
 	}
-	return digest, err
+	return resolution{digest: digest}, err
 }
 
 func validDigest(digest string) bool {
@@ -180,7 +211,7 @@ type memoResult[T any] struct {
 	expires time.Time // zero until the lookup ends; guarded by memo.mu
 }
 
-func (m *memo[T]) get(key string, ttl time.Duration, lookup func() (T, error)) (T, error) {
+func (m *memo[T]) get(key string, lifetime func(T) time.Duration, lookup func() (T, error)) (T, error) {
 	m.mu.Lock()
 	r := m.results[key]
 	if r == nil || !r.expires.IsZero() && time.Now().After(r.expires) {
@@ -192,8 +223,10 @@ func (m *memo[T]) get(key string, ttl time.Duration, lookup func() (T, error)) (
 	}
 	m.mu.Unlock()
 	r.once.Do(func() {
-		if r.value, r.err = lookup(); r.err != nil {
-			ttl = tagTTL
+		r.value, r.err = lookup()
+		ttl := tagTTL
+		if r.err == nil {
+			ttl = lifetime(r.value)
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()

@@ -30,7 +30,7 @@ type Service struct {
 	downloads *downloads
 	pulls     *share.Pool
 	unpacks   prometheus.Counter
-	tags      memo[string]
+	tags      memo[resolution]
 	contents  memo[Summary]
 	synced    atomic.Pointer[time.Time] // the last read barrier
 

@@ -11,6 +11,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/images"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
@@ -69,6 +70,9 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.Resources = shown.Resources
 		out.DiskBytes = workdir.Bytes(spec)
 		out.InMemory = spec.DiskBytes == 0
+		if w.SavedAt == 0 { // afterwards its files depend on that digest
+			out.Notice = workspace.JoinNotices(out.Notice, images.RememberedNotice(spec.Image))
+		}
 	}
 	if len(w.State.Labels) > 0 {
 		out.Labels = new(client.WorkspaceLabels(display.Labels(w.State.Labels)))
