@@ -237,6 +237,13 @@ func TestEgress(t *testing.T) {
 		result := r.run(t, spec)
 		egressOutput(t, result, "^cut\n$")
 		egressDenied(t, result, secure, client.DeniedByteLimit, 1)
+
+		script := spec.Command[2]
+		workspaceCreate(t, r.Admin, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{AllowHosts: spec.AllowHosts, Constraints: spec.Constraints}})
+		workspaceExpect(t, r.Admin, "dev", script, "cut\n")
+		_, err = r.Admin.SetSetting(t.Context(), "egress.max_bytes", 1_000_000)
+		secretOK(t, err)
+		workspaceExpect(t, r.Admin, "dev", script, "")
 	})
 }
 

@@ -70,6 +70,9 @@ func (p *proxy) awaitSlot() bool {
 
 // drain passes on what a task sent just before it exited, as its kernel would.
 func (p *proxy) drain(ctx context.Context) {
+	if p.attempt.Spec.Runtime != "" {
+		p.endKernel()
+	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	_ = p.senders.Acquire(ctx, allSenders) // what is left gets a reset

@@ -86,7 +86,15 @@ func (p *proxy) own(conn net.Conn, closed func()) *ownedConn {
 }
 
 func (p *proxy) ownAdmitted(conn net.Conn, t ticket) *ownedConn {
-	c := p.own(conn, t.release)
+	stop := context.AfterFunc(p.kernel, func() {
+		if tcpState(conn) == unix.BPF_TCP_ESTABLISHED { // its end will never come
+			t.sent()
+		}
+	})
+	c := p.own(conn, func() {
+		stop()
+		t.release()
+	})
 	c.ticket = t
 	return c
 }
@@ -177,17 +185,24 @@ func resetSocket(conn net.Conn) {
 }
 
 // isConnected is false once TCP has ended in both directions.
-func isConnected(conn net.Conn) bool {
+func isConnected(conn net.Conn) bool { return tcpState(conn) != unix.BPF_TCP_CLOSE }
+
+// tcpState returns one of the kernel's states, which package unix names only for BPF.
+func tcpState(conn net.Conn) uint8 {
 	tcp, ok := unwrap[*net.TCPConn](conn)
 	if !ok {
-		return true
+		return unix.BPF_TCP_ESTABLISHED
 	}
 	socket, err := tcp.SyscallConn()
 	if err != nil {
-		return false
+		return unix.BPF_TCP_CLOSE
 	}
-	closed := socket.Control(func(fd uintptr) { _, err = unix.Getpeername(int(fd)) })
-	return closed == nil && err == nil
+	var info *unix.TCPInfo
+	closed := socket.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+	if closed != nil || err != nil {
+		return unix.BPF_TCP_CLOSE
+	}
+	return info.State
 }
 
 // meteredConn is a connection to a destination. It is reset at the byte limit.

@@ -47,6 +47,9 @@ type proxy struct {
 	started chan struct{} // closed once sandbox is set
 	sandbox sandbox.Instance
 
+	kernel    context.Context // ends with a sandbox that has a kernel of its own
+	endKernel context.CancelFunc
+
 	changing sync.Mutex       // orders changes of the hosts, and guards the next two
 	gateway  *sandbox.Gateway // nil without one
 	serving  bool
@@ -93,6 +96,7 @@ func newProxy(a *attempt.Attempt, pool *share.Pool) *proxy {
 		fetchTerms: func(ctx context.Context) (terms, error) { return fetchTerms.Call(ctx, a, struct{}{}) },
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.kernel, p.endKernel = context.WithCancel(context.Background())
 	p.plain.DialContext = p.pooledDial(dialer)
 	p.secure.DialContext = p.pooledDial(dialer)
 	p.forwarder.DialContext = p.pooledDial(dialer.Forwarding())

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/outbound"
 )
 
@@ -55,6 +56,15 @@ func TestTunnelPassesOnEnds(t *testing.T) {
 			wantRest(t, "server", server, "<reset>")
 		},
 		"the attempt is stopped": func(t *testing.T, p *proxy, _, server *net.TCPConn) {
+			p.close()
+			wantRest(t, "server", server, "<reset>")
+		},
+		"the task's own kernel ends without a word": func(t *testing.T, p *proxy, _, server *net.TCPConn) {
+			p.attempt.Spec.Runtime = fsm.RuntimeGVisor
+			p.drain(t.Context())
+			if p.senders.TryAcquire(1) {
+				t.Error("the drain waited in vain")
+			}
 			p.close()
 			wantRest(t, "server", server, "<reset>")
 		},
