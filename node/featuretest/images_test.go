@@ -243,6 +243,19 @@ func TestImages(t *testing.T) {
 		mirror.Close()
 		imageRefused(t, c, pulled("app:2"), "cannot reach")
 		secretRun(t, c, pulled("app:1@"+digest.String()), defaultOutput)
+
+		const notice = "docker.io/library/slow:latest is its last known digest, sha256:"
+		spec := pulled("slow")
+		spec.NoEntrypoint = true
+		nodetest.Eventually(t, func() error { // the last response is current for some seconds
+			if result := blobRun(t, c, "true", spec, "succeeded").Result; !strings.Contains(result.Message, notice) {
+				return errors.New("the result's message is: " + result.Message)
+			}
+			return nil
+		})
+		if w := workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &spec}); !strings.Contains(w.Notice, notice) {
+			t.Errorf("the workspace's notice is %q", w.Notice)
+		}
 	})
 	t.Run("policy", func(t *testing.T) {
 		for _, resource := range []string{`Secret::"default/login"`, `Registry::"docker.io"`} {
