@@ -23,34 +23,6 @@ import (
 	"holdfast/client"
 )
 
-const isolatedVariable = "HOLDFAST_TEST_ISOLATED"
-
-// isolate gives new network and mount namespaces two addresses and their own names.
-const isolate = `ip link set lo up
-ip addr add 10.77.0.10/32 dev lo
-ip addr add 10.77.0.11/32 dev lo
-printf '127.0.0.1 localhost\n10.77.0.10 granted.test\n10.77.0.11 other.test\n' >"$0/hosts"
-echo 'nameserver 127.0.0.1' >"$0/resolv.conf"
-for file in hosts resolv.conf; do mount --bind "$0/$file" "/etc/$file"; done
-exec "$@"`
-
-// repeatedInIsolation runs the test again where only its own servers can be reached,
-// unless this is that run.
-func repeatedInIsolation(t *testing.T) bool {
-	if os.Getenv(isolatedVariable) != "" {
-		return false
-	}
-	needRoot(t)
-	self, err := os.Executable()
-	loginOK(t, err)
-	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "--propagation=private", "sh", "-ec", isolate, t.TempDir(),
-		self, "-test.v", "-test.timeout=8m", "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), isolatedVariable+"=1", "TESTED_HOLDFAST="+program)
-	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	loginOK(t, cmd.Run())
-	return true
-}
-
 // serveProgram runs a server until the test ends, and waits for its port.
 func serveProgram(t *testing.T, ctx context.Context, port string, args ...string) {
 	cmd := exec.Command(args[0], args[1:]...)
