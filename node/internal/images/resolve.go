@@ -22,8 +22,8 @@ const (
 	// recheckTimeout applies when there is a response to fall back on. Docker gives up on a
 	// silent registry after 15 seconds.
 	recheckTimeout = 20 * time.Second
-	tagTTL         = 5 * time.Second // a batch asks the registry once; also for failures
-	silenceTTL     = time.Minute     // so that a repeated submission does not wait for recheckTimeout again
+	tagTTL         = 5 * time.Second       // a batch asks the registry once; also for failures
+	silenceTTL     = time.Minute           // so that a repeated submission does not wait for recheckTimeout again
 	contentTTL     = time.Hour             // content cannot change, but access to it can
 	barrierTTL     = 50 * time.Millisecond // a batch shares a read barrier
 	maxMemos       = 4096
