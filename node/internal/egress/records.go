@@ -76,6 +76,10 @@ func (p *proxy) outsideRecords(q dnsmessage.Question) ([]dnsmessage.Resource, dn
 	for _, body := range bodies {
 		records = append(records, recordFor(q, body))
 	}
+	packed, _ := (&dnsmessage.Message{Answers: records}).Pack() // resolve meets the same error
+	if err := p.meter.add(owner, 0, 0, len(packed)); err != nil {
+		return nil, dnsmessage.RCodeRefused
+	}
 	return records, dnsmessage.RCodeSuccess
 }
 

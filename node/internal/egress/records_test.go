@@ -87,6 +87,10 @@ func TestOnlyGrantedNamesAreAskedOutside(t *testing.T) {
 	if got := answerOf(t, p.resolve(queryFor("long.test.", txt), math.MaxUint16)); got != "Success "+strings.Repeat("x", 600) {
 		t.Errorf("over TCP: %s", got)
 	}
+	p.meter.setLimit(1000)
+	if got := answerOf(t, p.resolve(queryFor("long.test.", txt), math.MaxUint16)); got != "Refused" {
+		t.Errorf("past the byte limit: %.20s", got)
+	}
 	p.resolve(queryFor("_mongodb._tcp.db.test.", srv), maxDatagramBytes)
 	wantDenial(t, p, "db.test", client.DeniedHost)
 }
