@@ -108,6 +108,7 @@ func TestTablesAsProgramsSaveThem(t *testing.T) {
 		"Samples\n\nid,file\nx,y\nz,w\n":                    words,
 		"Samples\t\nid\tfile\nx\ty\nz\tw\n":                 words,
 		"Date:;today;\n;;\na;b;c\n1;2;3\n":                  `["a" "b" "c"] ["1" "2" "3"]`,
+		"```\na\tb\n1\t2\n```\n":                            "line 2: it has 2 value(s)",
 		"dose\n1,5\n2,5\n":                                  "line 1: it could be a title, or the header",
 		"full name\nKing, Ada\nTuring, Alan\n":              "line 1: it could be a title, or the header",
 		"a,\n1,2\n3,4\n":                                    "line 1: it could be a title, or the header",
@@ -147,6 +148,11 @@ func TestTableNotes(t *testing.T) {
 	table, err := TableOptions{}.Read("t.csv", strings.NewReader("Ma\xdfe;\na;b\n1;2\n"), 1000)
 	want := []string{"line 2 is its header, and what is above was skipped", "it is not UTF-8, and was read as Windows-1252"}
 	if err != nil || !slices.Equal(table.Notes, want) || table.Rows[0].Line != 3 {
+		t.Errorf("got %+v and %v", table, err)
+	}
+	table, err = ReadTable("t.csv", []byte("id,size\n,mm\na,1\nTotal,1\n"))
+	want = []string{"line 2 has text above numbers, as units would be, and counts as a row", "line 4 looks like a total, and counts as a row"}
+	if err != nil || !slices.Equal(table.Notes, want) {
 		t.Errorf("got %+v and %v", table, err)
 	}
 }

@@ -128,6 +128,9 @@ func mostLikely(readings []reading) reading {
 		if n := len(r.data); n > 1 && len(r.data[n-1].Values) > 1 && len(r.data[n-2].Values) > 1 {
 			return 2
 		}
+		if r.separator == '\t' && slices.ContainsFunc(r.data, func(row Row) bool { return filled(row) > 1 }) {
+			return 2
+		}
 		if r.separator == ',' {
 			return 1
 		}
