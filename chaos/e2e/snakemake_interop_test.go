@@ -57,6 +57,12 @@ rule:
     shell: "cksum big >out"
 `}},
 
+	{name: "reading_as_root", flags: []string{"--writable"}, stops: "cannot read .private, which", files: map[string]string{".private": "p", "Snakefile": `
+rule:
+    output: "out"
+    shell: "cksum .private >out"
+`}},
+
 	{name: "looking_outside", stops: "the Snakefile finds", files: map[string]string{"../flag": "", "Snakefile": `
 rule:
     output: "out"

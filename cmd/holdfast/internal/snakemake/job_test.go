@@ -114,7 +114,11 @@ func TestBundle(t *testing.T) {
 		".env": "secret", ".git/config": "g", ".holdfastignore": "private.json", "private.json": "secret",
 		rulesName: `{"rules": {"r": {}}, "sources": ["` + dir + `/other/.named.yaml"]}`,
 	})
-	if err := os.Symlink("..", filepath.Join(dir, "data/loop")); err != nil {
+	if err := errors.Join(
+		os.Symlink("..", filepath.Join(dir, "data/loop")),
+		os.Chmod(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "password"), []byte("secret"), 0o600),
+	); err != nil {
 		t.Fatal(err)
 	}
 	properties := `{"rule": "r", "input": ["data/in.txt", "` + dir + `/data/big", "index", "index/part", "/usr/share/x"], "output": ["results/out"], "log": ["logs/log"], "params": {"p": NaN}}`
@@ -131,7 +135,7 @@ func TestBundle(t *testing.T) {
 	want := map[string]string{
 		"Snakefile": "s", "scripts/a.R": "r", "samples.tsv": "t", "config/c.yaml": "c", "other/.named.yaml": "n",
 		"data/in.txt": "in", "data/other.txt": "o", "results/old.json": "j",
-		"admin.token": "withheld", ".git": "withheld", ".holdfastignore": "withheld", "data/unused": "withheld",
+		"admin.token": "withheld", "password": "withheld", ".git": "withheld", ".holdfastignore": "withheld", "data/unused": "withheld",
 		"data/big": "withheld", "index/.map": "withheld", // which the separate inputs replace
 	}
 	if !maps.Equal(p.files, want) {

@@ -31,7 +31,7 @@ def recording_stat(path: Any, *args: Any, **kwargs: Any) -> os.stat_result:  # n
     found = real_stat(path, *args, **kwargs)
     caller = sys._getframe(1)
     while caller.f_back:
-        if caller.f_globals.get("__name__", "").split(".")[0] not in PATH_MODULES:
+        if str(caller.f_globals.get("__name__")).split(".")[0] not in PATH_MODULES:
             break
         caller = caller.f_back
     source = caller.f_code.co_filename

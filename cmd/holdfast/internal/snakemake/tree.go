@@ -121,7 +121,7 @@ func (t *tree) addChild(name string, ancestors []fs.FileInfo, ignored func(name 
 		if !loops {
 			return t.addDir(name, append(slices.Clip(ancestors), info), ignored)
 		}
-	case isPrivate(base) || !info.Mode().IsRegular():
+	case isPrivate(base) || isKeptFromOthers(info, ancestors[0]) || !info.Mode().IsRegular():
 		t.withhold(fileEntry(name, info))
 	default:
 		t.entries[name] = fileEntry(name, info)
@@ -133,6 +133,13 @@ func (t *tree) addChild(name string, ancestors []fs.FileInfo, ignored func(name 
 func isPrivate(base string) bool {
 	hidden := strings.HasPrefix(base, ".") && base != ".snakemake_timestamp"
 	return hidden || slices.Contains(credentialExtensions, path.Ext(base))
+}
+
+// isKeptFromOthers reports whether only its owner can read a file, as for a token. That
+// means nothing if the same holds for the whole tree.
+func isKeptFromOthers(file, top fs.FileInfo) bool {
+	const othersRead = 0o044
+	return file.Mode()&othersRead == 0 && top.Mode()&othersRead != 0
 }
 
 func (t *tree) withhold(e entry) {
