@@ -4,7 +4,7 @@
 //
 //	var Feature = feature.Define(func(h *feature.Host) (*Service, error) { ... })
 //
-// and its routes in package api get the node's instance with Feature.Of(s.host).
+// and its routes get the node's instance with Feature.Of(s.Host).
 // Constructors run in the order of the list in node/features.go, so a constructor
 // can use the features before it.
 //
