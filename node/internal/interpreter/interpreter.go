@@ -183,6 +183,8 @@ func (w Workspace) Run(ctx context.Context, c Context, code string, env map[stri
 	switch {
 	case errors.Is(err, errDone):
 		return nil
+	case client.IsConflict(err): // the workspace has stopped, and input would start it
+		return err
 	case err == nil && result != nil:
 		return fmt.Errorf("the code context ended (%s, exit code %d), and its variables are lost; if it ran out of memory, raise the limit. %s",
 			result.Reason, result.ExitCode, strings.ToValidUTF8(string(bytes.TrimSpace(stderr)), ""))
