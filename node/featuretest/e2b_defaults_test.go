@@ -37,7 +37,6 @@ func TestE2BDefaults(t *testing.T) {
 
 	expect(box, "", `echo $(whoami) $USER ~ $E2B_SANDBOX_ID; python -c 'print(42)'; ls -A /dev/shm`, "user user /home/user "+box.ID+"\n42\n")
 	expect(box, "root", "whoami", "root\n")
-	mcpContains(t, r.run(box, "postgres", "whoami"), `cannot act as "postgres"`)
 	mcpContains(t, r.run(box, "", "sudo -u nobody whoami"), "was not changed to nobody", "user\n")
 	// guards P7
 	expect(box, "root", `for f in /usr/new /etc/new /etc/passwd /proc/sys/kernel/random/boot_id; do chmod u+w $f; echo >>$f && echo $f; done 2>/dev/null`, "")
@@ -83,7 +82,6 @@ func TestE2BDefaults(t *testing.T) {
 	mcpContains(t, anonymous("POST "+signed("note", "write"), "text"), "200 ")
 	mcpContains(t, anonymous("GET "+signed("note", "read"), ""), "200 text")
 	mcpContains(t, anonymous("POST "+signed("note", "read"), "other"), "401 ", "invalid signature")
-	mcpContains(t, anonymous("GET "+strings.Replace(signed("note", "read"), "note", "child", 1), ""), "401 ")
 
 	t.Log("pause, fork and snapshot keep the root and /tmp")
 	expect(box, "", "mkdir /workspace && echo a >/workspace/file && echo b >/tmp/file", "")

@@ -47,6 +47,16 @@ func TestWhoAnUploadActsAs(t *testing.T) {
 	}
 }
 
+func TestNativeSandboxHasOneUser(t *testing.T) {
+	r := newRig(t)
+	r.box.Runtime = ""
+	for user, want := range map[string]string{"user": "204 ", "root": "204 ", "postgres": `cannot act as \"postgres\"`} {
+		req := newRequest(t.Context(), "GET /health", nil)
+		req.SetBasicAuth(user, "")
+		r.expect(r.serve("box", req), want)
+	}
+}
+
 // guards P10
 func TestRequestsAreBoundedAsDecoded(t *testing.T) {
 	r := newRig(t)

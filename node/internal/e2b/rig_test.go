@@ -25,6 +25,7 @@ import (
 // rig is the E2B API over workspace routes that a test scripts. It has the sandbox "box".
 type rig struct {
 	*testing.T
+	state   *statetest.State
 	service *Service
 	request Request
 	routes  *http.ServeMux
@@ -41,7 +42,8 @@ func newRig(t *testing.T) *rig {
 	if err := h.Build(events.Feature, keyring.Feature); err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{T: t, service: &Service{host: h, keys: keyring.Feature.Of(h), routes: routes}, routes: http.NewServeMux()}
+	h.Servers = func() []string { return nil }
+	r := &rig{T: t, state: state, service: &Service{host: h, keys: keyring.Feature.Of(h), routes: routes}, routes: http.NewServeMux()}
 	api, err := client.NewWithTransport(client.Config{Addrs: []string{"this-server:0"}}, inprocess.Transport(r.routes.ServeHTTP))
 	if err != nil {
 		t.Fatal(err)
