@@ -189,6 +189,11 @@ func TestShapesOfJobScripts(t *testing.T) {
 			"../site.yaml": "site", "../beside": "b", ".in": "in", ".notes": "old",
 			rulesName: place(rules), scriptName + waitListSuffix: place("TOP/wf/.snakemake/tmp.x\n.in\n"),
 		})
+		const record = ".snakemake/metadata/cGFydHM="
+		write(t, dir, map[string]string{record: "{}"})
+		if err := os.Chmod(filepath.Join(dir, record), 0o600); err != nil { // as version 7 writes it
+			t.Fatal(err)
+		}
 		p, err := prepare(t, dir, c.properties, place(c.command), client.TaskSpec{})
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -196,7 +201,7 @@ func TestShapesOfJobScripts(t *testing.T) {
 		if got := fmt.Sprint(p.files["wf/.in"], " ", p.files["wf/.notes"], " ", p.Spec.Outputs, p.launch.Checkpoints); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
-		if script := p.files["wf/"+scriptName]; !strings.Contains(script, c.wantScript) || p.files["site.yaml"] != "site" || p.files["beside"] != "" {
+		if script := p.files["wf/"+scriptName]; !strings.Contains(script, c.wantScript) || p.files["site.yaml"] != "site" || p.files["beside"] != "" || p.files["wf/"+record] != "{}" {
 			t.Errorf("%s: the task gets %q", name, p.files)
 		}
 	}

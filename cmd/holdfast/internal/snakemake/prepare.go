@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"os"
 	"path"
@@ -126,13 +125,13 @@ func inputNames(spec client.TaskSpec) (names []string) {
 
 func (p *preparation) listTree(defaults client.TaskSpec) error {
 	p.tree = newTree(p.layout, slices.Concat(inputNames(defaults), defaults.Outputs), p.Warn)
-	dirs := p.trees
-	if len(p.workflow.checkpointOutputs()) > 0 {
-		// By these checksums, Snakemake knows that an input which was only touched is unchanged.
-		dirs = append(slices.Clip(dirs), filepath.Join(p.job.dir, ".snakemake", "metadata"))
+	for _, dir := range p.trees {
+		if err := p.tree.add(dir); err != nil {
+			return err
+		}
 	}
-	for _, dir := range dirs {
-		if err := p.tree.add(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if len(p.workflow.checkpointOutputs()) > 0 {
+		if err := p.tree.addMetadata(filepath.Join(p.job.dir, ".snakemake")); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -70,6 +71,23 @@ func (t *tree) add(dir string) error {
 	top := t.name(dir)
 	return t.addDir(top, []fs.FileInfo{info}, func(name string, isDir bool) bool {
 		return ignored(strings.TrimPrefix(name, top+"/"), isDir)
+	})
+}
+
+// addMetadata lists Snakemake's records of finished jobs. By their checksums it knows that
+// an input which was only touched is unchanged.
+func (t *tree) addMetadata(dir string) error {
+	// Without this directory, version 7 takes the records for those of an older version.
+	incomplete := t.name(filepath.Join(dir, "incomplete"))
+	t.entries[incomplete] = entry{Name: incomplete, Dir: true}
+	return filepath.WalkDir(filepath.Join(dir, "metadata"), func(file string, found fs.DirEntry, err error) error {
+		if err != nil || !found.Type().IsRegular() {
+			return nil // Snakemake removes records meanwhile
+		}
+		if info, err := found.Info(); err == nil && !strings.HasPrefix(found.Name(), ".") {
+			t.entries[t.name(file)] = fileEntry(t.name(file), info)
+		}
+		return nil
 	})
 }
 
