@@ -111,8 +111,16 @@ func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 	m := startMachines(t, 1)
 	m.holdfast(append([]string{"backup", "restore", "--yes"}, backup...)...)
 	m.count("late", 4)
+
+	t.Log("on a worker-only node")
+	_, err := m.cluster.GrowWorker(m.ctx)
+	m.ok(err)
+	m.awaitGVisor()
+	m.holdfast("nodes", "drain", m.cluster.Nodes[0].ID)
 	m.holdfast("workspace", "create", "again", "--from-save", "one")
 	m.count("again", 2)
+	m.holdfast("workspace", "stop", "again")
+	m.count("again", 3)
 }
 
 // guards P11
