@@ -29,10 +29,12 @@ type flaw string
 
 const (
 	flawOldImages     flaw = "an image is restored although a sandbox has run on from it"
+	flawOldFiles      flaw = "an image is restored onto a dirty copy"
 	flawLostAgents    flaw = "programs are collected while images need them"
 	flawSingleTry     flaw = "the first failed restore gives the image up"
 	flawRereadsRecord flaw = "a fork reads its image from the state"
 	flawObserversWake flaw = "an observer starts a stopped workspace"
+	flawOldLevel      flaw = "the state machine stays at feature level 4"
 )
 
 func agentOf(build int) string { return blob.ChunkOf(fmt.Append(nil, "build ", build)).Digest }
@@ -102,7 +104,7 @@ func (c *cluster) fetchImage(n *simNode, a *simAttempt, w fsm.WorkspaceRecord) {
 	a.origin = originOf(w, n.id)
 	a.agent = agentOf(n.build)
 	a.image = restorableMemory(a.origin, false)
-	if c.flaw == flawOldImages {
+	if c.flaw == flawOldFiles || c.flaw == flawOldImages && a.origin.Copy == "" {
 		a.image = w.State.Memory.Image()
 	}
 	if a.image == "" {
@@ -186,8 +188,10 @@ func (c *cluster) upgrade(n *simNode) error {
 	if err := c.shutDown(n); err != nil {
 		return err
 	}
-	n.previous = agentOf(n.build)
-	n.build++
+	if c.flaw != flawOldLevel { // or it would only find that programs are not stored
+		n.previous = agentOf(n.build)
+		n.build++
+	}
 	c.boot(n)
 	oldNodes := slices.ContainsFunc(c.sortedNodes(), func(n *simNode) bool { return n.build == 0 })
 	if !oldNodes && c.level() < fsm.MemoryLevel {

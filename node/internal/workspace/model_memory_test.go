@@ -176,25 +176,26 @@ func memoryCommands(r *rand.Rand, step int, name, other, node string) []string {
 	)
 }
 
-// The negative controls: the oracle must notice each flaw.
+// The negative controls: the oracle must notice each flaw, for the right reason.
 func TestModelFindsFlawsInMemory(t *testing.T) {
 	for flaw, want := range map[flaw]string{
-		flawOldImages:     "the processes|under an image",
+		flawOldImages:     "has the processes",
+		flawOldFiles:      "under an image",
 		flawLostAgents:    "although nothing failed",
 		flawSingleTry:     "although nothing failed",
 		flawRereadsRecord: "lost the processes",
 		flawObserversWake: "without a use",
+		flawOldLevel:      "and the notice is",
 	} {
-		var fault error
-		for seed := uint64(0); seed < 200 && fault == nil; seed++ {
+		noticed := false
+		for seed := uint64(0); seed < 200 && !noticed; seed++ {
 			m := newMemoryModel(t)
 			m.flaw = flaw
 			m.explore(seed)
-			fault = m.fault
+			noticed = strings.Contains(fmt.Sprint(m.fault), want)
 		}
-		noticed := slices.ContainsFunc(strings.Split(want, "|"), func(part string) bool { return strings.Contains(fmt.Sprint(fault), part) })
 		if !noticed {
-			t.Errorf("%s: the model found %v, want %q", flaw, fault, want)
+			t.Errorf("%s: the model never says %q", flaw, want)
 		}
 	}
 }
