@@ -2,7 +2,7 @@ name: live-memory
 about: Counters in the memory of gVisor workspaces run through pauses, forks, drains and restarts.
 guards: [P3, P17]
 tiers: [live]
-cluster: {env: {HOLDFAST_LEASE: 9s}}
+cluster: {config: "lease: 9s"}
 workload:
   for: 1m
   counters: 4
