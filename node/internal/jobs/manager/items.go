@@ -150,7 +150,7 @@ func convertItem(item client.Item, spec *fsm.Spec, at string, f *problem.Faults)
 	}
 	var own []fsm.Input
 	for i, in := range item.Inputs {
-		at := fmt.Sprintf("%m.inputs[%d]", at, i)
+		at := fmt.Sprintf("%s.inputs[%d]", at, i)
 		input := taskspec.ConvertInput(in, at, f)
 		if input.Task != 0 {
 			f.Add(at+".task", "an item cannot take a task's outputs: use after_each with inputs_from")
