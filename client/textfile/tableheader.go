@@ -352,5 +352,5 @@ func ParseSeparator(name string) (rune, error) {
 	case len(name) == 1 && strings.Contains(separators+" :", name):
 		return rune(name[0]), nil
 	}
-	return 0, fmt.Errorf("%s is not a separator: use tab, space, or one of , ; | :", strconv.Quote(name))
+	return 0, fmt.Errorf("%s is not a separator: use one of , ; | : or the word tab or space", strconv.Quote(name))
 }
