@@ -104,7 +104,7 @@ func (m *machine) nodesThatFailedToRestore(t *task, now int64) []NodeID {
 	if t.lost == 0 {
 		return nil // most workspaces
 	}
-	failedOn := m.workspaceOf(t).State.Memory.FailedOn
+	failedOn := m.workspaceOf(t).State.Memory.FailedNodes()
 	if len(failedOn) == 0 || !m.worthWaiting(t, failedOn, now) {
 		return nil
 	}

@@ -29,8 +29,17 @@ type WorkspaceMemory struct {
 	Error    string `cbor:"3,keyasint,omitempty"` // why the processes were lost
 	Restored bool   `cbor:"4,keyasint,omitempty"` // the latest attempt began with them
 
-	Lost     bool     `cbor:"5,keyasint,omitempty"` // processes have ended unsaved, and the workspace has not been used since
-	FailedOn []NodeID `cbor:"6,keyasint,omitempty"` // one for each attempt that could not restore Blob
+	Lost bool `cbor:"5,keyasint,omitempty"` // processes have ended unsaved, and the workspace has not been used since
+	// FailedOn is a pointer so that the type stays comparable. Read it with FailedNodes.
+	FailedOn *[]NodeID `cbor:"6,keyasint,omitempty"`
+}
+
+// FailedNodes returns the node of each attempt that could not restore Blob.
+func (m WorkspaceMemory) FailedNodes() []NodeID {
+	if m.FailedOn == nil {
+		return nil
+	}
+	return *m.FailedOn
 }
 
 // Image returns the memory image that belongs to the last save, or "".
@@ -154,8 +163,9 @@ func retryRestore(tx *Tx, w WorkspaceRecord) Result {
 	if memory.Image() == "" || w.State.Dirty && !restoring {
 		return refuse(CodeConflict, "workspace %q has no memory image to restore", w.Name)
 	}
-	oldest := max(0, len(memory.FailedOn)+1-maxFailedRestores)
-	w.State.Memory.FailedOn = append(slices.Clone(memory.FailedOn[oldest:]), w.Run.Node)
+	failed := memory.FailedNodes()
+	oldest := max(0, len(failed)+1-maxFailedRestores)
+	w.State.Memory.FailedOn = new(append(slices.Clone(failed[oldest:]), w.Run.Node))
 	w.State.Memory.Restored = false
 	tx.putWorkspace(w.forgetCopy())
 	return Result{}

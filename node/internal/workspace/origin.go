@@ -47,7 +47,7 @@ type origin struct {
 func originOf(w fsm.WorkspaceRecord, node fsm.NodeID) origin {
 	o := origin{
 		Copy: copyToResume(w, node), Dirty: w.State.Dirty, InputsCopied: w.State.InputsCopied, Blob: w.Blob, InputsSaved: w.State.InputsSaved,
-		Level: w.Level, Memory: w.ResumableImage(), FailedRestores: len(w.State.Memory.FailedOn),
+		Level: w.Level, Memory: w.ResumableImage(), FailedRestores: len(w.State.Memory.FailedNodes()),
 	}
 	if w.Level < fsm.MemoryLevel && w.Run != nil { // the state counts only the attempts that were lost
 		o.FailedRestores = int(w.Run.Lost)
