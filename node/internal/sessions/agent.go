@@ -65,6 +65,9 @@ func (in *target) performByAgent(ctx context.Context, req Request, p *peer) (cli
 	if req.Op != OpExec {
 		return client.ExecResult{}, err
 	}
+	if err == errAgentLost { // without a known cause
+		err = fmt.Errorf("%w, as when its workspace is stopped or its node is drained: see holdfast workspace get, and use exec --detach for a command that should last", err)
+	}
 	if err != nil {
 		result = *Lost(err)
 	}

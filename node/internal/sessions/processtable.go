@@ -69,7 +69,7 @@ func (t *processTable) find(name string) (*process, error) {
 			}
 		}
 	}
-	return nil, rpc.Errorf(rpc.CodeNotFound, "the workspace has no process %.130q: processes end when it stops or moves, and only the last %d that ended are kept; see holdfast workspace ps", name, maxEnded)
+	return nil, rpc.Errorf(rpc.CodeNotFound, "the workspace has no process %.130q: processes are forgotten when it starts again from its files, and only the last %d that ended are kept; see holdfast workspace ps and holdfast workspace get", name, maxEnded)
 }
 
 // admit waits for a place and memory. The caller must pass the process to finish or abandon.
