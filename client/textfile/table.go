@@ -131,13 +131,13 @@ func (r *reading) rows(text []byte, line int, bareQuotes bool, limit int) (rows 
 			break
 		}
 		if e, ok := errors.AsType[*csv.ParseError](err); ok {
-			return rows, quoteError(line-1+e.StartLine, e.Err)
+			return rows, quoteError(line-1+e.StartLine, text[start:reader.InputOffset()], e.Err)
 		}
 		row := Row{Text: strings.Trim(string(text[start:reader.InputOffset()]), "\n"), Values: values}
 		row.Line, _ = reader.FieldPos(0)
 		row.Line += line - 1
 		if bareQuotes && limit < 0 && strings.Contains(row.Text, "\n") { // a quote that is not closed would swallow rows
-			return rows, quoteError(row.Line, csv.ErrQuote)
+			return rows, quoteError(row.Line, []byte(row.Text), csv.ErrQuote)
 		}
 		isFooter := r.commented && len(rows) > 0 && isComment(row.Text)
 		if !allEmpty(values) && !isFooter {
@@ -147,7 +147,10 @@ func (r *reading) rows(text []byte, line int, bareQuotes bool, limit int) (rows 
 	return rows, nil
 }
 
-func quoteError(line int, err error) error {
+func quoteError(line int, row []byte, err error) error {
+	if bytes.Contains(row, []byte(`\"`)) {
+		return errorAt(line, "", `%w: write a quote in a value as "", not as \"; in R, use write.csv, or write.table with qmethod = "double"`, err)
+	}
 	return errorAt(line, "", "%w: put the value in quotes, and write each quote in it twice", err)
 }
 

@@ -93,6 +93,13 @@ func TestTablesAsProgramsSaveThem(t *testing.T) {
 		"\"a\" \"b\"\n1 2\n3 4\n":                  plain,
 		",0,1\n0,5,6\n":                            `["" "0" "1"] ["0" "5" "6"]`,
 
+		`"a" "b"` + "\n" + `"x" "say \"hi\"" 2`: `qmethod = "double"`,
+
+		// a title with as many parts as there are columns
+		"Results, March 2024\nname,file\na,x.txt\nb,y.txt\n": "line 1: it could be a title, or the header: give --header-line (header_line) as 1 or 2",
+		"id, n\nx,1\ny,2\n":      `["id" "n"] ["x" "1"] ["y" "2"]`,
+		"id, file\nx, y\nz, w\n": words,
+
 		// spreadsheets
 		"id;size, mm\r\n1;2,5\r\n":                          `["id" "size, mm"] ["1" "2,5"]`,
 		"Sizes, 2026\nid;size, mm\n1;2,5\n":                 `["id" "size, mm"] ["1" "2,5"]`,
@@ -134,6 +141,7 @@ func TestTableOptionsDecide(t *testing.T) {
 		{"a;b,c\n1;2,3\n", TableOptions{Separator: ';'}, `["a" "b,c"] ["1" "2,3"]`},
 		{"# a,b\nx,y\nz,w\n", TableOptions{HeaderLine: 1}, `["a" "b"] ["x" "y"] ["z" "w"]`},
 		{"# a,b\nx,y\nz,w\n", TableOptions{HeaderLine: 2}, `["x" "y"] ["z" "w"]`},
+		{"a, b\nx,y\nz,w\n", TableOptions{HeaderLine: 1}, `["a" "b"] ["x" "y"] ["z" "w"]`},
 		{"2025,2026\n1,2\n", TableOptions{HeaderLine: 1}, `["2025" "2026"] ["1" "2"]`},
 		{"dose\n1,5\n2,5\n", TableOptions{HeaderLine: 1, Separator: '\t'}, `["dose"] ["1,5"] ["2,5"]`},
 		{"a\n1\n", TableOptions{HeaderLine: 9}, "t.csv: it needs a row of column names, and at least one more"},

@@ -164,7 +164,20 @@ func findHeader(text []byte, p preamble, o TableOptions) reading {
 	if r.doubt == nil && !r.commented && len(r.data) > 0 && allNumbers(r.header) {
 		r.doubt = errorAt(r.header.Line, "", "it has numbers where the column names belong: add a row of names, or confirm these with %s %d", headerLineFlag, r.header.Line)
 	}
+	if r.doubt == nil && r.mayBeTitle() {
+		r.doubt = errorAt(r.header.Line, "", "it could be a title, or the header: give %s as %d or %d", headerLineFlag, r.header.Line, r.data[0].Line)
+	}
 	return r
+}
+
+// mayBeTitle recognizes "Results, March" above "name,file": only the header is punctuated as
+// a sentence, and the next row could name the columns.
+func (r *reading) mayBeTitle() bool {
+	if r.commented || len(r.data) < 2 || !r.isProse(r.header) || slices.ContainsFunc(r.data, r.isProse) {
+		return false
+	}
+	next := r.data[0]
+	return filled(next) == len(r.header.Values) && !slices.ContainsFunc(next.Values, isNumber)
 }
 
 // skipTitles moves the header below rows that name too few columns to be one.
