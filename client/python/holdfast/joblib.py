@@ -8,16 +8,20 @@
 The options are those of holdfast.Executor.
 """
 
+import io
+import sys
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
+import cloudpickle
 from joblib.parallel import (  # ty: ignore[unresolved-import]
     AutoBatchingMixin,
     ParallelBackendBase,
     register_parallel_backend,
 )
 
+from ._errors import HoldfastError
 from ._executor import DEFAULT_WORKERS, Executor
 
 __all__ = ["Backend"]
@@ -31,6 +35,24 @@ class _Job:
 
     def __init__(self, future: Future[Any]) -> None:
         self.get = future.result
+
+
+class _MemmapCheck(cloudpickle.CloudPickler):
+    """Refuses the arrays through which joblib's local workers write to a file."""
+
+    def persistent_id(self, obj: Any) -> int | None:  # noqa: ANN401
+        numpy = sys.modules["numpy"]
+        if not isinstance(obj, numpy.ndarray):
+            return None
+        array = obj
+        while isinstance(array, numpy.ndarray) and array.flags.writeable:
+            if isinstance(array, numpy.memmap) and array.mode in ("r+", "w+"):
+                raise HoldfastError(
+                    f"a task gets a copy of the writable memmap {array.filename}, so "
+                    'writes would be lost: open it with mode="r", and return results'
+                )
+            array = array.base
+        return 0  # in place of its data
 
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):
@@ -72,6 +94,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):
         if self._executor is None:
             self._executor = Executor(self._workers, **self._options)
         try:
+            if "numpy" in sys.modules:
+                _MemmapCheck(io.BytesIO()).dump(func)
             future: Future[Any] = self._executor.submit(func)
         except Exception as error:  # noqa: BLE001
             # joblib also submits from callbacks, where an exception would be lost.

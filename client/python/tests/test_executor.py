@@ -301,6 +301,21 @@ with joblib.parallel_backend("holdfast", python=sys.executable):
         )
         await_states(self.label, ["succeeded"] * 4)
 
+    def test_joblib_refuses_a_writable_memmap(self) -> None:
+        program = """import holdfast.joblib, joblib, numpy, sys, tempfile
+def total(array):
+    return joblib.Parallel(2)([joblib.delayed(lambda d: d["a"].sum())({"a": array})])[0]
+with tempfile.NamedTemporaryFile() as file, joblib.parallel_backend("holdfast", python=sys.executable):
+    shared = numpy.memmap(file.name, mode="w+", shape=3)
+    shared[:] = 2
+    for array in shared, numpy.asarray(shared)[1:], shared.copy(), numpy.memmap(file.name, mode="r"):
+        try:
+            print(int(total(array)))
+        except holdfast.HoldfastError as error:
+            print("writable memmap" in str(error))"""
+        printed = subprocess.check_output([sys.executable, "-c", program], text=True)
+        self.assertEqual(printed.split(), ["True", "True", "6", "6"])
+
     def test_versions_must_match(self) -> None:
         with mock.patch("holdfast._runner.python_version", return_value="cpython 3.2"):
             executor = self.executor()
