@@ -244,6 +244,9 @@ open(snakemake.output[0], "w").write(f"{snakemake.config['title']} {len(referenc
 	}
 	_, _ = wait()
 	awaitTask(t, ctx, cl, "the slow job to be cancelled", func(task client.Task) bool { return task.Name == "slow" && task.State == "cancelled" })
+	r.write("Snakefile", strings.Replace(featuresSnakefile, "sleep 600", "touch never", 1))
+	r.run(debianSnakemake, append(snakemake, "slow")...)
+	r.read("never")
 }
 
 // unreliable starts every task of the tests below. It fails on one node, and hangs on

@@ -70,6 +70,79 @@ rule:
     shell: "echo {params} >out"
 `}},
 
+	{name: "glob_outside", stops: "shared/a.txt on your machine", files: map[string]string{"../shared/a.txt": "", "Snakefile": `
+import glob
+FOUND = glob.glob("../shared/*.txt")
+rule:
+    output: "out"
+    shell: "echo {FOUND} >out"
+`}},
+
+	{name: "wildcards_ignored", stops: "raw/a.txt on your machine", files: map[string]string{"raw/a.txt": "", "raw/b": "", ".holdfastignore": "raw/*.txt", "Snakefile": `
+FOUND = glob_wildcards("raw/{s}.txt").s
+rule:
+    output: "out"
+    shell: "echo {FOUND} >out"
+`}},
+
+	{name: "walk_ignored", stops: "flow/raw on your machine", files: map[string]string{"raw/a": "", ".holdfastignore": "raw", "Snakefile": `
+FOUND = list(os.walk("raw"))
+rule:
+    output: "out"
+    shell: "echo {FOUND:q} >out"
+`}},
+
+	{name: "withheld_from_snakefile", stops: ".params.ini, which is withheld", files: map[string]string{".params.ini": "[p]", "Snakefile": `
+import configparser
+FOUND = configparser.ConfigParser().read(".params.ini")
+rule:
+    output: "out"
+    shell: "echo {FOUND} >out"
+`}},
+
+	{name: "withheld_from_shell", stops: "tried to read data/b, which", files: map[string]string{"data/a": "a", "data/b": "b", "Snakefile": `
+rule:
+    output: "out"
+    shell: "for f in data/*; do echo $(wc -c <$f); done >out"
+`}, run: "chmod 755 . data/a; smk"},
+
+	{name: "withheld_in_log", stops: "tried to read .private, which", files: map[string]string{".private": "p", "Snakefile": `
+rule:
+    output: "out"
+    log: "log"
+    shell: "cat .private >out 2>log || true"
+`}},
+
+	{name: "variable_unset", stops: "variable THRESH, which", files: map[string]string{"Snakefile": `
+T = os.environ.get("THRESH", "default")
+rule:
+    output: "out"
+    shell: "echo {T} >out"
+`}, run: "THRESH=5 smk"},
+
+	{name: "changing_undeclared", stops: "changed or removed notes,", files: map[string]string{"notes": "old", "Snakefile": `
+rule:
+    output: "out"
+    shell: "echo new >notes; touch out"
+`}},
+
+	{name: "harmless_lookups", files: map[string]string{"a.txt": "", "raw/b": "", ".git/c": "", ".params.ini": "[p]", ".holdfastignore": "raw", "Snakefile": `
+import configparser, glob, time
+from pathlib import Path
+envvars: "THRESH"
+os.environ["OWN"] = "own"
+os.environ.setdefault("LEVEL", "1")
+with open("stamp", "w") as stamp:
+    print(time.time(), file=stamp)
+SEEN = [os.getenv(name) for name in ("THRESH", "OWN", "ABSENT")] + list(os.environ.copy())[:0]
+SEEN += glob.glob("*.txt") + glob_wildcards("{s}.txt").s + [str(p) for p in Path().rglob("*.txt")]
+SEEN += configparser.ConfigParser().read([".params.ini", ".absent.ini"])
+rule:
+    output: "out"
+    input: ".params.ini"
+    shell: "echo {SEEN} >out"
+`}, run: "THRESH=5 smk; rm stamp"},
+
 	{name: "update", since: 8, flags: []string{"--max-tree-bytes", "0"}, files: map[string]string{"notes": "old\n", "Snakefile": `
 rule add:
     output: update("notes")
@@ -99,7 +172,7 @@ rule shout:
 	{name: "seventy_outputs", files: map[string]string{"parts/mine": "mine\n", "Snakefile": `
 rule:
     output: expand("parts/{i}", i=range(68)), "top", directory("tree"), "odd*name"
-    shell: "for i in $(seq 0 67); do echo $i >parts/$i; done; echo t >top; mkdir -p tree/a; echo b >tree/a/b; echo o >'odd*name'; test -z ${{HOLDFAST_TASK_ID-}} || echo theirs >parts/mine"
+    shell: "for i in $(seq 0 67); do echo $i >parts/$i; done; echo t >top; mkdir -p tree/a; echo b >tree/a/b; echo o >'odd*name'; test -z ${{HOLDFAST_TASK_ID-}} || echo theirs >parts/theirs"
 `}},
 
 	{name: "five_thousand", files: map[string]string{"Snakefile": `

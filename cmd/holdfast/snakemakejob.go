@@ -83,6 +83,9 @@ func (a *app) submitSnakemakeJob(ctx context.Context, cl *client.Client, job *sn
 	if err != nil {
 		return err
 	}
+	if warning := s.WithheldWarning(); warning != "" {
+		o.Warn(warning)
+	}
 	key := keyOf("")
 	submit := func() (*client.Task, error) {
 		if err := a.upload(ctx, cl, "", nil, &s.Spec); err != nil {

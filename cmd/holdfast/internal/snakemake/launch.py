@@ -8,17 +8,27 @@ from __future__ import annotations
 import contextlib
 import fnmatch
 import glob
+import hashlib
+import itertools
 import json
 import os
 import re
 import stat
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
-from typing import Any, NoReturn
+from typing import IO, Any, NoReturn
 
 STATE = ".snakemake/holdfast"
 SHOWN = 3  # names in a message
+SMALL_BYTES = 1 << 16
+DENIED = b"Permission denied"
+MAX_DENIALS = 100
+WITHHELD = (
+    "is withheld as private or beyond --max-tree-bytes: "
+    "declare it as an input, or add --input to the profile"
+)
 
 
 def say(message: str) -> None:
@@ -120,15 +130,98 @@ def written_since(start_ns: int) -> Iterator[str]:
             yield name
 
 
-def check_undeclared(job: dict[str, Any], results: set[str], start_ns: int) -> None:
+def fingerprint(name: str) -> object:
+    """Return what changes with a file. A small one may be written again as it was."""
+    try:
+        info = os.lstat(name)
+        is_readable = stat.S_ISREG(info.st_mode) and info.st_mode & stat.S_IRUSR
+        if not is_readable or info.st_size > SMALL_BYTES:
+            return info.st_size, info.st_mtime_ns
+        with open(name, "rb") as file:
+            return hashlib.sha256(file.read()).digest()
+    except OSError:
+        return None
+
+
+def check_needs(job: dict[str, Any], withheld: list[str]) -> None:
+    """Stop if the Snakefile would do without something that it had for the user."""
+    unreadable = set(withheld)
+    for name, original in job.get("opened", {}).items():
+        if within(os.path.relpath(name), unreadable):
+            stop(f"the Snakefile reads {original}, which {WITHHELD}")
+    for name, original in {**job.get("probed", {}), **job.get("opened", {})}.items():
+        if not os.path.exists(name):
+            stop(
+                f"the Snakefile finds {original} on your machine, but would not in the "
+                "task: move it into the workflow's directory, where it must not be "
+                "hidden or in .holdfastignore, or add --mount to the profile"
+            )
+    for name in job.get("variables", []):
+        if name not in os.environ:
+            stop(
+                f"the Snakefile reads the variable {name}, which is set on your "
+                "machine but not in the task: list it under envvars: in the Snakefile, "
+                "or, if it is a credential, give it to the profile as a secret"
+            )
+
+
+def lines_of(file: IO[bytes]) -> Iterator[bytes]:
+    return iter(lambda: file.readline(SMALL_BYTES), b"")
+
+
+def run(script: str) -> tuple[int, list[bytes]]:
+    """Run the job. Return its exit code, and the denials among its error messages."""
+    process = subprocess.Popen(["sh", script], stderr=subprocess.PIPE)
+    denials: list[bytes] = []
+
+    def relay() -> None:
+        assert process.stderr
+        with open(2, "wb", closefd=False) as stderr:
+            for line in lines_of(process.stderr):
+                if DENIED in line and len(denials) < MAX_DENIALS:
+                    denials.append(line)
+                stderr.write(line)
+                stderr.flush()
+
+    thread = threading.Thread(target=relay, daemon=True)
+    thread.start()
+    code = process.wait()
+    thread.join(5)  # a process that the job left behind may hold the pipe
+    return code, denials
+
+
+def logged_denials(logs: list[str]) -> Iterator[bytes]:
+    for log in filter(os.path.isfile, logs):
+        with open(log, "rb") as file:
+            denials = (line for line in lines_of(file) if DENIED in line)
+            yield from itertools.islice(denials, MAX_DENIALS)
+
+
+def check_denials(denials: list[bytes], withheld: list[str]) -> None:
+    """Stop if a program said that it could not read a withheld file, and went on."""
+    text = os.fsdecode(b"\n".join(denials))
+
+    def is_named(name: str) -> bool:
+        word = rf"(?<![\w.-]){re.escape(name)}(?![\w.-])"
+        return name in text and re.search(word, text) is not None
+
+    named = [name for name in withheld if is_named(name)]
+    named = named or [name for name in withheld if is_named(os.path.basename(name))]
+    if named:
+        stop(f"the job tried to read {some(named)}, which {WITHHELD}")
+
+
+def check_undeclared(
+    job: dict[str, Any], results: set[str], start_ns: int, changed: list[str]
+) -> None:
     extra = [os.path.normpath(name) for name in job.get("extra", [])]
     declared = results | set(extra)
-    undeclared = sorted(
-        name
-        for name in written_since(start_ns)
-        if not within(name, declared)
-        and not any(fnmatch.fnmatch(name, pattern) for pattern in extra)
-    )
+
+    def is_undeclared(name: str) -> bool:
+        is_extra = any(fnmatch.fnmatch(name, pattern) for pattern in extra)
+        return not is_extra and not within(name, declared)
+
+    undeclared = sorted(filter(is_undeclared, written_since(start_ns)))
     for output in job.get("checkpoints", []):
         for name in undeclared:
             if re.fullmatch(output + r"(/\.snakemake_timestamp)?", name):
@@ -136,6 +229,13 @@ def check_undeclared(job: dict[str, Any], results: set[str], start_ns: int) -> N
                     f"Snakemake ran the checkpoint for {name} again in this job: "
                     "list the job's rule in localrules, or use Snakemake 9.6.2 or later"
                 )
+    disposable = set(job.get("disposable", []))
+    lost = sorted(n for n in changed if is_undeclared(n) and not within(n, disposable))
+    if lost:
+        stop(
+            f"the job changed or removed {some(lost)}, which would stay as it was on "
+            "your machine: declare it as an output or a log, or leave it alone"
+        )
     if undeclared:
         say(f"not declared as outputs, and so not copied back: {some(undeclared)}")
 
@@ -157,17 +257,13 @@ def main() -> None:
     for name, time_ns in job.get("dir_times", {}).items():
         with contextlib.suppress(OSError):
             os.utime(name, ns=(time_ns, time_ns))
-    for name, original in job.get("probed", {}).items():
-        if not os.path.exists(name):
-            stop(
-                f"the Snakefile finds {original} on your machine, but would not in the "
-                "task: move it into the workflow's directory, where it must not be "
-                "hidden or in .holdfastignore, or add --mount to the profile"
-            )
+    check_needs(job, withheld)
 
+    before = {name: fingerprint(name) for name in walk(".") if not os.path.isdir(name)}
     with open(f"{STATE}/started", "w") as marker:
         start_ns = os.fstat(marker.fileno()).st_mtime_ns
-    code = subprocess.call(["sh", job["script"]])
+    code, denials = run(job["script"])
+    changed = [name for name, old in before.items() if fingerprint(name) != old]
     remove_withheld(withheld)
     if code != 0 and withheld:
         say(
@@ -178,7 +274,8 @@ def main() -> None:
         sys.exit(code if code > 0 else 128 - code)
     for name in sorted(results):
         check_result(name, set() if job.get("aliased") else results)
-    check_undeclared(job, results, start_ns)
+    check_denials([*denials, *logged_denials(job.get("logs", []))], withheld)
+    check_undeclared(job, results, start_ns, changed)
 
 
 if __name__ == "__main__":

@@ -48,6 +48,8 @@ type Submission struct {
 	dir       string
 	sent      sentParts
 	firstPart int // in Spec.Inputs
+	runDir    string
+	withheld  []string // names in /work
 }
 
 // sentParts is the tree as the last job got it. Only jobs of the same run trust its digests,
@@ -62,11 +64,16 @@ type sentParts struct {
 type launch struct {
 	Script  string   `json:"script"`
 	Results []string `json:"results"`
+	Logs    []string `json:"logs,omitempty"`    // among the results
 	Aliased bool     `json:"aliased,omitempty"` // see aliasDir
 	Extra   []string `json:"extra,omitempty"`   // the outputs from the profile's flags
 
 	Links  map[string]string `json:"links,omitempty"`  // to make, by absolute path
 	Probed map[string]string `json:"probed,omitempty"` // the user's paths, by the path that must exist
+
+	Opened     map[string]string `json:"opened,omitempty"`     // likewise, and it must not be withheld
+	Variables  []string          `json:"variables,omitempty"`  // that must be set
+	Disposable []string          `json:"disposable,omitempty"` // undeclared files that the job may change or remove
 
 	// These keep the job's Snakemake from running a checkpoint again, and notice if it does.
 	DirTimes    map[string]int64 `json:"dir_times,omitempty"`
@@ -89,7 +96,7 @@ func (j *Job) Prepare(ctx context.Context, defaults client.TaskSpec, o Options) 
 	if err != nil {
 		return nil, err
 	}
-	p := preparation{Options: o, layout: newLayout(j, w), Submission: &Submission{Spec: defaults, dir: j.dir}, job: j, workflow: w}
+	p := preparation{Options: o, layout: newLayout(j, w), Submission: &Submission{Spec: defaults, dir: j.dir, runDir: j.runDir()}, job: j, workflow: w}
 	p.Spec.Name = cmp.Or(p.Spec.Name, j.Rule, j.Group)
 	p.Spec.Command = []string{"python3", "-I", path.Join(workDir, stateDir, "launch.py")}
 	j.setLimits(&p.Spec)
@@ -136,6 +143,7 @@ func (p *preparation) listTree(defaults client.TaskSpec) error {
 		}
 	}
 	p.tree.limit(p.TreeBytes)
+	p.listWithheld()
 	return nil
 }
 
@@ -201,20 +209,16 @@ func (p *preparation) writeOwnInputs(inputs []string, bundled []entry) (own []cl
 }
 
 func (p *preparation) describe(inputs []string) launch {
-	l := launch{Script: p.name(p.job.file), Aliased: p.Results.Aliased, Extra: p.Results.Extra, Probed: map[string]string{}}
+	l := launch{Script: p.name(p.job.file), Aliased: p.Results.Aliased, Extra: p.Results.Extra}
 	for _, f := range p.Results.Files {
 		l.Results = append(l.Results, f.Name)
+		if f.Log {
+			l.Logs = append(l.Logs, f.Name)
+		}
 	}
 	mentions := strings.Join(slices.Concat(inputs, []string{p.job.properties, p.workflow.Mentions}), "\n")
 	l.Links = p.linkAbsolutePaths(p.job, mentions, &p.Spec)
-	for _, file := range p.workflow.Probed {
-		if p.covers(file) && (p.tree.has(p.name(file)) || within(file, filepath.Join(p.job.dir, ".snakemake"))) {
-			continue
-		}
-		if _, err := os.Stat(file); err == nil {
-			l.Probed[p.inTask(file)] = file
-		}
-	}
+	p.describeNeeds(&l)
 	if p.job.mayRunOtherRules() {
 		l.DirTimes = p.tree.dirTimes
 		for _, output := range p.workflow.checkpointOutputs() {

@@ -21,8 +21,10 @@ type Profile struct {
 }
 
 // commonSettings come last in config.yaml. Snakemake's own default resources would give
-// every job a disk. Rules pass mem_mb to programs, so it must be the real limit.
+// every job a disk. Rules pass mem_mb to programs, so it must be the real limit. Without
+// rerun-incomplete, a run after Ctrl-C would resume the cancelled tasks, and fail.
 const commonSettings = `jobs: 100
+rerun-incomplete: true
 max-status-checks-per-second: 10
 default-resources:
   - mem_mb=%d

@@ -26,6 +26,10 @@ type workflow struct {
 	Sources  []string        `json:"sources"`  // Snakefiles and configuration files, absolute
 	Probed   []string        `json:"probed"`   // paths that a Snakefile looked for and found, absolute
 	Mentions string          `json:"mentions"` // the configuration and other text in which to look for absolute paths
+
+	Opened    []string `json:"opened"`    // files that a Snakefile tried to read, also through a library, absolute
+	Written   []string `json:"written"`   // files that it writes whenever it is read, absolute
+	Variables []string `json:"variables"` // the environment variables that it looked for and found
 }
 
 type rule struct {
