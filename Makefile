@@ -164,7 +164,7 @@ deps: ## Install the Debian packages that the tests use, where apt-get and root 
 # With the flags of make build, so that both share one compilation.
 .PHONY: lint
 lint: export CGO_ENABLED := 0
-lint: export GOFLAGS += -trimpath
+lint: export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath
 lint: ## gofmt, go vet, staticcheck, import rules, file sizes
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 	$(GO) vet -tags $(TAGS) ./... ./.ci/testlog
