@@ -82,7 +82,7 @@ func inPrivateNetwork(t *testing.T) bool {
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh",
 		os.Args[0], "-test.v", "-test.timeout=6m", "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), marker+"=1", cluster.BinaryEnv+"="+program, cluster.RaceBinaryEnv+"="+program)
+	cmd.Env = append(os.Environ(), marker+"=1", programVariable())
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {

@@ -41,7 +41,7 @@ func repeatedInIsolation(t *testing.T) bool {
 	loginOK(t, err)
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "--propagation=private", "sh", "-ec", isolate, t.TempDir(),
 		self, "-test.v", "-test.timeout=8m", "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), isolatedVariable+"=1", "TESTED_HOLDFAST="+program)
+	cmd.Env = append(os.Environ(), isolatedVariable+"=1", programVariable())
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 	loginOK(t, cmd.Run())
 	return true

@@ -14,6 +14,15 @@ import (
 // program is the holdfast under test.
 var program string
 
+// programVariable spares a rerun of this test binary the build of program. With the race detector
+// it leaves cluster.BinaryEnv alone, which then names the static build that is gVisor's agent.
+func programVariable() string {
+	if raceBuild {
+		return cluster.RaceBinaryEnv + "=" + program
+	}
+	return cluster.BinaryEnv + "=" + program
+}
+
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
