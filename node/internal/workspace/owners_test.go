@@ -16,7 +16,7 @@ var ann = sandbox.User{UID: 1001, GID: 1001}
 
 // tree returns a directory that a script has filled.
 func tree(t *testing.T, script string) *os.Root {
-	if os.Getuid() != 0 {
+	if os.Getuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("changing owners needs root")
 	}
 	root, err := os.OpenRoot(t.TempDir())
