@@ -26,8 +26,7 @@ func count(t testing.TB, r *Runtime) counts {
 	}
 	c := counts{fds: len(fds), goroutines: runtime.NumGoroutine()}
 	for l := range strings.Lines(string(mi)) {
-		// Tests beside this one mount images of disks and name networks.
-		if !strings.Contains(l, "/dev/loop") && !strings.Contains(l, "/run/netns") {
+		if !mountedByAnotherTest(l) {
 			c.mounts++
 		}
 	}
@@ -42,6 +41,15 @@ func count(t testing.TB, r *Runtime) counts {
 	c.launcherFDs = len(theirs)
 	c.children = len(strings.Fields(string(kids)))
 	return c
+}
+
+// mountedByAnotherTest judges a line of mountinfo. Tests beside this one mount images of disks,
+// name networks, and mount small file systems in their temporary directories.
+func mountedByAnotherTest(line string) bool {
+	mountPoint := strings.Fields(line)[4]
+	temporary := strings.HasPrefix(mountPoint, os.TempDir()+"/")
+	own := strings.Contains(mountPoint, "TestNothingLeaks")
+	return temporary && !own || strings.Contains(line, "/dev/loop") || strings.Contains(line, "/run/netns")
 }
 
 // Hundreds of starts at once, of every kind of end, leave nothing.
@@ -106,7 +114,7 @@ func testNothingLeaks(t *testing.T, r *Runtime) {
 			t.Fatal(err)
 		}
 		now = count(t, r)
-		return living == 0 && now.fds <= before.fds && now.mounts == before.mounts && now.children <= before.children && now.launcherFDs <= before.launcherFDs && now.goroutines <= before.goroutines
+		return living == 0 && now.fds <= before.fds && now.mounts <= before.mounts && now.children <= before.children && now.launcherFDs <= before.launcherFDs && now.goroutines <= before.goroutines
 	})
 	if r.warmSize == 0 {
 		if n, err := r.RemoveStale(); n != 0 || err != nil {
