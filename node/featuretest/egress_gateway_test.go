@@ -124,8 +124,10 @@ func TestEgressWithoutProxyVariables(t *testing.T) {
 		egressOutput(t, r.run(t, egressSpec(script, "", "*")), "^own\nown\nown\nholdfast: nothing listens on port 81 in the sandbox\n<A>closed\n$")
 	})
 
+	// It runs until the end: work could be placed on a stopped worker until its lease ends.
+	nodetest.StartWorker(t, r.Node, r.configure)
+
 	t.Run("a workspace's hosts change while it runs", func(t *testing.T) {
-		nodetest.StartWorker(t, r.Node, r.configure)
 		ctx, owner := t.Context(), r.Client(t, r.Token(t, "submitter"))
 		permit := func(host string) {
 			_, err := r.Admin.SetPolicy(ctx, fmt.Sprintf(`permit (principal, action == Action::"connect", resource in Host::%q);`, host))
