@@ -68,11 +68,12 @@ test: deps build ## Install what the tests need and run them
 # The race detector adds nothing to deterministic simulations, or to tests that only drive
 # the shipped binary.
 RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
+MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel)
 CONCURRENT = $(filter-out $(RUN_ONCE),$(shell .ci/concurrent))
 
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
-	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
+	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)' $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
 
 .PHONY: test-upgrade
 test-upgrade: deps build ## Upgrade clusters and data of every released version
