@@ -4,11 +4,12 @@ package e2e
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -156,8 +157,11 @@ func TestGVisorForksCopyOneInstant(t *testing.T) {
 	ticking, stop := context.WithCancel(m.ctx)
 	var ticker sync.WaitGroup
 	ticker.Go(func() {
-		for ticking.Err() == nil {
-			_ = m.cl.WriteWorkspaceFile(ticking, box.ID, "/tmp/tick", 0, blob.Bytes([]byte(rand.Text()))) // a save may interrupt it
+		for tick := 0; ticking.Err() == nil; {
+			err := m.cl.WriteWorkspaceFile(ticking, box.ID, "/tmp/tick", 0, blob.Bytes([]byte(strconv.Itoa(tick))))
+			if err == nil { // a save may interrupt it
+				tick++
+			}
 		}
 	})
 	m.count(box.ID, 1)
@@ -167,12 +171,16 @@ func TestGVisorForksCopyOneInstant(t *testing.T) {
 	stop()
 	ticker.Wait()
 	m.ok(err)
-	ticks := map[string]int{}
+	var ticks []int
 	for _, fork := range forks {
-		ticks[m.holdfast("workspace", "file", "cat", fork.Sandbox.ID+":/tmp/tick")]++
+		tick, err := strconv.Atoi(m.holdfast("workspace", "file", "cat", fork.Sandbox.ID+":/tmp/tick"))
+		m.ok(err)
+		ticks = append(ticks, tick)
 		m.count(fork.Sandbox.ID, 2)
 	}
-	if len(forks) != 3 || len(ticks) != 1 {
+	t.Logf("ticks: %v", ticks)
+	// The instant may have a write in flight, which each fork either finishes or abandons.
+	if len(forks) != 3 || slices.Max(ticks)-slices.Min(ticks) > 1 {
 		t.Errorf("the forks have %v", ticks)
 	}
 	if saves, err := m.cl.WorkspaceSaves(m.ctx); err != nil || len(saves.Saves) > 0 {
