@@ -250,7 +250,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	for {
 		f, err := s.read()
 		switch {
-		case err != nil && ctx.Err() != nil:
+		case ctx.Err() != nil: // a result would only tell of the signal that this caused
 			return nil, context.Cause(ctx)
 		case err != nil:
 			return nil, ErrLost
