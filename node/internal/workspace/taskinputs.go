@@ -62,11 +62,14 @@ func (s *Service) shareInput(ctx context.Context, in copystore.Input, wait bool)
 func (s *Service) fitsAfterOthers(in copystore.Input, justUsed share.Holdings) bool {
 	shares := s.measureDisk(s.running())
 	inUse := s.copies.InputBytes()
+	for namespace, bytes := range justUsed { // the shares may still count one that is released now
+		inUse[namespace] = max(inUse[namespace], bytes)
+	}
 	for namespace, bytes := range inUse {
 		shares.held[namespace] = max(0, shares.held[namespace]-bytes)
 		shares.free += bytes
 	}
-	return len(inUse)+len(justUsed) > 0 && shares.held.Headroom(in.Namespace, shares.free) >= in.Size
+	return len(inUse) > 0 && shares.held.Headroom(in.Namespace, shares.free) >= in.Size
 }
 
 func (s *Service) admitInput(namespace string) copystore.Admission {
