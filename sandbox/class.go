@@ -49,6 +49,11 @@ func (c class) validate() error {
 	if !filepath.IsAbs(c.root) || filepath.Clean(c.root) != c.root || c.root == "/" {
 		return fmt.Errorf("sandbox configuration: Root %q: want the absolute path of a directory other than /", c.root)
 	}
+	if st, err := os.Stat(c.root); err != nil {
+		return fmt.Errorf("sandbox configuration: Root: %w", err)
+	} else if !st.IsDir() {
+		return fmt.Errorf("sandbox configuration: Root %s is not a directory", c.root)
+	}
 	for _, dir := range []string{"usr", "bin"} {
 		if st, err := os.Stat(filepath.Join(c.root, dir)); err == nil && st.IsDir() {
 			_, _, err := c.places()

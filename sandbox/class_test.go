@@ -98,3 +98,10 @@ func TestRootBelowTmpPassesTheSelfTest(t *testing.T) {
 		t.Errorf("%s", o)
 	}
 }
+
+func TestMissingRootIsCalledMissing(t *testing.T) {
+	err := class{root: t.TempDir() + "/gone"}.validate()
+	if err == nil || !strings.Contains(err.Error(), "no such file or directory") {
+		t.Errorf("got %v", err)
+	}
+}
