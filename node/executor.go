@@ -75,6 +75,9 @@ func (e executor) launch(ctx context.Context, a *attempt.Attempt) (worker.Sandbo
 	if err := a.Prepare(ctx, attemptHooks); err != nil {
 		return nil, err
 	}
+	if err := e.runtime.ConfirmHold(); err != nil {
+		return nil, fmt.Errorf("set the sandboxes' deadline: %w", err)
+	}
 	// The context ends the start alone, not the sandbox: the worker owns its
 	// life from then on.
 	live, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -108,6 +111,15 @@ func blame(err error) error {
 // given their tasks.
 func (e executor) Extend(until time.Time) {
 	e.runtime.ExtendTo(until.Add(e.late).UnixNano()) // both read CLOCK_BOOTTIME
+}
+
+// Outlast implements worker.Outlaster.
+func (e executor) Outlast(until time.Time) {
+	if until.IsZero() {
+		e.runtime.OutlastTo(0)
+		return
+	}
+	e.runtime.OutlastTo(until.Add(e.late).UnixNano())
 }
 
 type running struct {

@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,6 +28,61 @@ func (r *Runtime) Extend(d time.Duration) { r.ExtendTo(bootNanos() + int64(d)) }
 func (r *Runtime) ExtendTo(until int64) {
 	for old := r.holdUntil.Load(); until > old && !r.holdUntil.CompareAndSwap(old, until); old = r.holdUntil.Load() {
 	}
+	r.announceHold()
+}
+
+// OutlastTo lets the sandboxes live until a moment even if Extend says less, for a node
+// whose every sandbox may outlive its lease. Unlike Extend, it can move the moment back:
+// call ConfirmHold before starting a sandbox that relies on that. It never blocks.
+func (r *Runtime) OutlastTo(until int64) {
+	if r.outlastUntil.Swap(until) != until {
+		r.announceHold()
+	}
+}
+
+// ConfirmHold returns once the launcher's deadline is no later than Extend and OutlastTo say.
+func (r *Runtime) ConfirmHold() error {
+	if r.sentUntil.Load() <= r.deadline() {
+		return nil
+	}
+	l, err := r.launch() // waits for one that is being started with the earlier deadline
+	if err != nil {
+		return err
+	}
+	return r.tellDeadline(l)
+}
+
+func (r *Runtime) deadline() int64 { return max(r.holdUntil.Load(), r.outlastUntil.Load()) }
+
+// tellDeadline gives a launcher the current deadline.
+func (r *Runtime) tellDeadline(l *launcherClient) error {
+	r.holdMu.Lock()
+	defer r.holdMu.Unlock()
+	// Until the launcher has answered, ConfirmHold must wait for this request.
+	r.sentUntil.Store(math.MaxInt64)
+	until := r.deadline()
+	if err := l.hold(until); err != nil {
+		return err
+	}
+	r.sentUntil.Store(until)
+	return nil
+}
+
+func (r *Runtime) sendHold() error {
+	r.mu.Lock()
+	l := r.launcher
+	r.mu.Unlock()
+	if l == nil || !l.alive() {
+		return nil // launch tells the next one
+	}
+	err := r.tellDeadline(l)
+	if err != nil && !l.alive() {
+		r.bury(l)
+	}
+	return err
+}
+
+func (r *Runtime) announceHold() {
 	select {
 	case r.holdNews <- struct{}{}:
 	default: // news is on its way already
@@ -41,17 +97,8 @@ func (r *Runtime) keepHold() {
 		case <-r.stopHold:
 			return
 		}
-		r.mu.Lock()
-		l := r.launcher
-		r.mu.Unlock()
-		if l == nil || !l.alive() {
-			continue // launch tells the next one
-		}
-		if err := l.hold(r.holdUntil.Load()); err != nil {
+		if err := r.sendHold(); err != nil {
 			r.log.Warn("the sandboxes' hold was not extended", "error", err)
-			if !l.alive() {
-				r.bury(l)
-			}
 		}
 	}
 }

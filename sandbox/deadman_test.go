@@ -53,3 +53,22 @@ func TestExtensionReplacesTheDeadline(t *testing.T) {
 		t.Fatalf("ended with %+v", res)
 	}
 }
+
+// guards P3: a longer hold ends as soon as it is taken back.
+func TestOutlastMovesBothWays(t *testing.T) {
+	needRoot(t)
+	r := testRuntime(t, 0)
+	s, _, _ := start(t, r, shell("sleep 1000"))
+	r.OutlastTo(bootNanos() + int64(time.Hour))
+	r.Extend(-time.Second)
+	mustDo(t, r.sendHold())
+	mustDo(t, r.sendHold()) // a launcher that was past its deadline would not have read this
+	if !r.launcher.alive() {
+		t.Fatal("the launcher ended with the lease")
+	}
+	r.OutlastTo(0)
+	_ = r.ConfirmHold() // the launcher may exit before it answers
+	if res := s.Wait(); res.Reason != EndLost {
+		t.Fatalf("ended with %+v", res)
+	}
+}

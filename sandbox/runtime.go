@@ -78,9 +78,14 @@ type Runtime struct {
 	closeOnce sync.Once
 
 	holdUntil atomic.Int64  // see Extend; 0 = never called
-	holdNews  chan struct{} // holdUntil has changed
-	stopHold  chan struct{} // closed by Close
-	holding   sync.WaitGroup
+	holdNews  chan struct{} // the deadline has changed
+
+	outlastUntil atomic.Int64 // see OutlastTo
+	holdMu       sync.Mutex   // orders the requests that tell the launcher the deadline; a leaf
+	sentUntil    atomic.Int64 // the launcher's deadline is no later than this
+
+	stopHold chan struct{} // closed by Close
+	holding  sync.WaitGroup
 
 	launching  sync.Mutex     // held while a launcher starts; before mu
 	burials    sync.WaitGroup // of dead launchers; joined with launching held, or by keepHold
@@ -238,8 +243,8 @@ func (r *Runtime) launch() (*launcherClient, error) {
 	}
 	// A deadline that has passed belongs to the last launcher's sandboxes; the
 	// next Extend reaches this one before anything may start in it.
-	if until := r.holdUntil.Load(); until > bootNanos() {
-		if err := l.hold(until); err != nil {
+	if r.deadline() > bootNanos() {
+		if err := r.tellDeadline(l); err != nil {
 			l.Close()
 			return nil, err
 		}

@@ -224,6 +224,7 @@ func (w *Worker) startWaiting() {
 		w.free.MemoryBytes -= need.MemoryBytes
 		a.phase = running
 		w.live[a.key.Task] = a
+		w.admitDeadline(a)
 		w.metrics.running.Inc()
 		ctx, cancel := context.WithCancel(w.ctx)
 		a.cancel = cancel

@@ -113,6 +113,14 @@ type Executor interface {
 	Extend(until time.Time)
 }
 
+// Outlaster is an Executor whose dead-man's handle can wait for longer than Extend says.
+type Outlaster interface {
+	// Outlast tells until when every attempt may run without another renewal. It replaces
+	// the earlier moment, also by an earlier one, and must be in force before the next Start
+	// starts a command. The zero time means no longer than Extend says. It must not block.
+	Outlast(until time.Time)
+}
+
 // SpecError is an error of a start that is the spec's fault and not the host's.
 type SpecError struct{ Err error }
 

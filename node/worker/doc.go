@@ -27,7 +27,8 @@
 //
 // What a fenced worker cannot do for itself: while its whole process is
 // stopped (SIGSTOP) or starved, nobody looks at the deadline. The executor
-// must bring its own dead-man's handle for that; Executor.Extend feeds it.
+// must bring its own dead-man's handle for that; Executor.Extend feeds it, and
+// Outlaster lets it wait as long as the least tolerant attempt allows.
 //
 // # Capacity
 //

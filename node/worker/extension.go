@@ -58,6 +58,35 @@ func (w *Worker) hold(until time.Time) {
 	}
 }
 
+// firstDeadline returns the earliest deadline of the running attempts, or the zero time.
+func (w *Worker) firstDeadline() (first time.Time) {
+	for _, a := range w.live {
+		if end := w.deadline(a); first.IsZero() || end.Before(first) {
+			first = end
+		}
+	}
+	return first
+}
+
+// outlast lets the sandboxes survive a pause of this process until a moment. The
+// executor ends all of them at once, so the least tolerant attempt decides.
+func (w *Worker) outlast(until time.Time) {
+	if !until.After(w.granted) {
+		until = time.Time{}
+	}
+	w.outlastUntil = until
+	if e, ok := w.cfg.Executor.(Outlaster); ok {
+		e.Outlast(until)
+	}
+}
+
+// admitDeadline follows the addition of an attempt to the running ones.
+func (w *Worker) admitDeadline(a *attempt) {
+	if end := w.deadline(a); len(w.live) == 1 || end.Before(w.outlastUntil) {
+		w.outlast(end)
+	}
+}
+
 // nextFence returns how long a worker without a lease may wait to look again.
 func (w *Worker) nextFence() time.Duration {
 	next, now := w.lease/fenceParts, w.cfg.Now()

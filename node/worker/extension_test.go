@@ -168,3 +168,23 @@ func TestExtendedAttemptsNeverOverlap(t *testing.T) {
 		})
 	}
 }
+
+// guards P3: a pause of the worker's process is tolerated only as long as every attempt allows.
+func TestLeastTolerantAttemptBoundsAPause(t *testing.T) {
+	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
+		left := func() time.Duration { return time.Until(c.Nodes[2].Executor.OutlastsUntil()) }
+		onLastNode(c, time.Minute, time.Hour)
+		time.Sleep(2 * simLease)
+		if got := left(); got < time.Minute-simLease || got >= time.Minute {
+			t.Errorf("the sandboxes outlast %v, want almost a minute", got)
+		}
+		for _, n := range c.Nodes[:2] {
+			c.Do(c.Leader(), fsm.CmdDrainNode, fsm.DrainNode{Node: n.ID, Drain: true})
+		}
+		c.Submit(1, fsm.Shape{CPUMillis: 500}, 0)
+		c.Await(time.Second, "all run", func() bool { return c.Book.Live() == 3 })
+		if got := left(); got > 0 {
+			t.Errorf("with a young task, the sandboxes outlast %v", got)
+		}
+	})
+}

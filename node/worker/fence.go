@@ -21,6 +21,7 @@ func (w *Worker) extend(sent time.Time, leaseTime int64) {
 		w.until = until
 		w.granted, w.leaseTime = until, leaseTime
 		w.hold(until)
+		w.outlast(w.firstDeadline())
 		if began { // otherwise the watch finds the new end when it looks at the old one
 			poke(w.watchFence)
 		}
@@ -80,6 +81,7 @@ func (w *Worker) loseAll() {
 // The caller holds mu.
 func (w *Worker) lose() {
 	w.dropLease()
+	w.outlast(time.Time{})
 	for _, a := range w.live {
 		a.end(fsm.EndLost, false)
 	}

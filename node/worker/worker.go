@@ -23,16 +23,19 @@ type Worker struct {
 	watchFence  chan struct{} // capacity 1: the fence has something to watch
 	newLeader   chan struct{} // capacity 1: the leader has changed
 
-	mu         sync.Mutex
-	ctx        context.Context // of Run
-	session    *session        // the current one, nil between two
-	giveUp     func()          // ends it, or the attempt to have one
-	term       uint64          // highest term that welcomed us
-	until      time.Time       // end of the lease minus the margin; zero = none
-	granted    time.Time       // until, kept when the lease is lost: extensions count from here
-	leaseTime  int64           // the state's time that came with granted
-	held       time.Time       // the executor's deadline
-	lease      time.Duration   // as the last Welcome said
+	mu        sync.Mutex
+	ctx       context.Context // of Run
+	session   *session        // the current one, nil between two
+	giveUp    func()          // ends it, or the attempt to have one
+	term      uint64          // highest term that welcomed us
+	until     time.Time       // end of the lease minus the margin; zero = none
+	granted   time.Time       // until, kept when the lease is lost: extensions count from here
+	leaseTime int64           // the state's time that came with granted
+	held      time.Time       // the executor's deadline
+
+	outlastUntil time.Time // what the executor was last told; see Outlaster
+
+	lease      time.Duration // as the last Welcome said
 	draining   bool
 	failing    time.Time // since when this host starts nothing; zero = the last start went well
 	free       Capacity

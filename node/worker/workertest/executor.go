@@ -95,6 +95,22 @@ type Executor struct {
 	procs   map[*process]bool
 	until   time.Time
 	crashed bool
+
+	outlast time.Time
+}
+
+// Outlast implements worker.Outlaster.
+func (e *Executor) Outlast(until time.Time) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.outlast = until
+}
+
+// OutlastsUntil is the moment of the last Outlast.
+func (e *Executor) OutlastsUntil() time.Time {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.outlast
 }
 
 // Extend records the last extension.
