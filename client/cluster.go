@@ -8,7 +8,7 @@ type Node struct {
 	Name            string            `json:"name,omitempty"`
 	Addr            string            `json:"addr" doc:"host:port, UDP between nodes and TCP for clients"`
 	Version         string            `json:"version,omitempty"`
-	State           string            `json:"state" enum:"ready,draining,lost,removed"`
+	State           string            `json:"state" enum:"ready,cordoned,draining,lost,removed"`
 	Role            string            `json:"role" enum:"leader,voter,replica,worker" doc:"Role in the Raft group"`
 	CPUMillis       int               `json:"cpu_millis"`
 	MemoryBytes     int64             `json:"memory_bytes"`
@@ -25,6 +25,10 @@ type Node struct {
 	DiskBytes     int64 `json:"disk_bytes,omitempty" doc:"Size of the file system with its data directory; absent until it has reported"`
 	FreeDiskBytes int64 `json:"free_disk_bytes,omitempty" doc:"Including caches, without the space kept for the Raft log"`
 	LowDisk       bool  `json:"low_disk,omitempty"`
+
+	Cordon     *NodeNote `json:"cordon,omitempty" doc:"Present while it is cordoned"`
+	Drain      *NodeNote `json:"drain,omitempty" doc:"Present while it is drained, unless that began below feature level 5"`
+	LostGVisor bool      `json:"lost_gvisor,omitempty" doc:"It offered gVisor before, and no longer does"`
 
 	UnsavedWorkspaces []UnsavedWorkspace `json:"unsaved_workspaces,omitempty" doc:"Workspaces that may have files only on this node; left out of lists"`
 }

@@ -217,7 +217,7 @@ func (d *removalDrain) start(ctx context.Context, check *RemovalCheck) error {
 	}
 	d.checked = true
 	node, err := d.client.Node(ctx, d.node)
-	if err != nil || node.State != "ready" {
+	if err != nil || node.State != "ready" && node.State != "cordoned" {
 		return err
 	}
 	d.drained = true

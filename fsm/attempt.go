@@ -52,7 +52,7 @@ func (m *machine) assign(a *assignment) bool {
 
 // fits says whether a node may start a task of this shape now.
 func (m *machine) fits(n *node, s *Shape) bool {
-	return n.takesTasks() && m.hasCapacity(n, s)
+	return m.takesTasks(n) && m.hasCapacity(n, s)
 }
 
 // hasCapacity is fits without regard to whether the node takes tasks.

@@ -142,7 +142,7 @@ func (m *machine) worthWaiting(t *task, avoid []NodeID, now int64) bool {
 
 // couldRun reports whether a node would take a task if it were idle.
 func (m *machine) couldRun(n *node, s *Shape) bool {
-	return n.takesTasks() && s.CPUMillis <= n.desc.CPUMillis && s.ReservedBytes() <= n.desc.MemoryBytes &&
+	return m.takesTasks(n) && s.CPUMillis <= n.desc.CPUMillis && s.ReservedBytes() <= n.desc.MemoryBytes &&
 		s.Fits(n.desc.Labels, n.desc.Abilities) && m.workerDisk(n).Holds(s, 0)
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -16,6 +17,12 @@ const (
 	defaultLostAfterParts = 10
 	maxDefaultLostAfter   = 5 * time.Minute
 	lostAfterLevel        = 2
+
+	// WorkspaceLostAfter is the Shape.MinLostAfter of a workspace. It covers 30 s without
+	// a server, and the election and reconnection that follow.
+	WorkspaceLostAfter = 45 * time.Second
+	// MinLostAfterLevel is the feature level from which every node honours Shape.MinLostAfter.
+	MinLostAfterLevel = 5
 )
 
 // LeaseExtension returns how much longer than the lease an attempt may run
@@ -24,9 +31,40 @@ func (s *Shape) LeaseExtension(lease time.Duration, startedAt, renewedAt int64) 
 	tolerance := s.LostAfter
 	if tolerance == 0 {
 		tolerance = min(durationBetween(startedAt, renewedAt)/defaultLostAfterParts, maxDefaultLostAfter)
+		tolerance = max(tolerance, s.MinLostAfter)
 	}
 	return max(0, tolerance-lease)
 }
+
+// waitForHome is how long a queued workspace waits for the node that has its unsaved changes.
+func (t *task) waitForHome() time.Duration {
+	// That attempt ended only after its node had been silent for longer than homeWait.
+	outlasted := t.shape.MinLostAfter >= homeWait && t.result != nil && t.result.Message == workerLostMessage
+	if outlasted && t.shape.LostAfter == 0 {
+		return 0
+	}
+	return cmp.Or(t.shape.LostAfter, homeWait)
+}
+
+// MayRunAgain reports whether the work of a task can start elsewhere, so that its attempt
+// keeps its extension. A workspace that was stopped can, under another task. Stopping it
+// is still the way to end the wait for an explicit LostAfter, which may last a day.
+func (s *State) MayRunAgain(id TaskID) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	t := s.m.tasks.get(id)
+	switch {
+	case t == nil:
+		return false
+	case !t.state.Terminal():
+		return true
+	case t.shape.MinLostAfter == 0:
+		return false
+	}
+	return s.m.workspaceOf(t).State.CopyTask == id
+}
+
+const workerLostMessage = "the worker was lost"
 
 // LeaseTime is the state's time, or 0 while a node that ignores extensions
 // could still become the leader.
@@ -58,7 +96,7 @@ var CmdExpireAttempts = DefineCommand(105, "expire_attempts", lostAfterLevel, fu
 	}
 	slices.Sort(c.Keep)
 	n.lost = true
-	m.loseAttempts(n, m.now, "the worker was lost", c.Keep...)
+	m.loseAttempts(n, m.now, workerLostMessage, c.Keep...)
 	m.changeNode(n.id)
 	return Result{}
 })

@@ -22,6 +22,7 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 			n.id, level, m.cluster.Level)
 	}
 	restarted := n.registered && n.desc.Incarnation != c.Node.Incarnation
+	m.noteGVisor(n, &c.Node)
 	n.desc = c.Node
 	n.registered, n.lost = true, false
 	if restarted {
@@ -51,7 +52,7 @@ func (m *machine) applyExpireWorker(c *ExpireWorker) Result {
 		return Result{}
 	}
 	n.lost = true
-	m.loseAttempts(n, m.now, "the worker was lost")
+	m.loseAttempts(n, m.now, workerLostMessage)
 	m.changeNode(n.id)
 	return Result{}
 }
@@ -64,6 +65,7 @@ func (m *machine) applyDrainNode(c *DrainNode) Result {
 	}
 	if n.draining != c.Drain {
 		n.draining = c.Drain
+		m.noteDrain(n, "")
 		m.changeNode(n.id)
 	}
 	return Result{}
@@ -93,6 +95,7 @@ func (m *machine) applyRemoveNode(c *RemoveNode) Result {
 	m.nodeOrder = slices.Delete(m.nodeOrder, i, i+1)
 	m.addRemoved(removedNode{ID: n.id, Name: n.desc.Name, RemovedAt: m.now})
 	m.loseWorkspaceCopies(n.id)
+	NodeNotes.Delete(m, string(n.id))
 	m.changeNode(n.id)
 	m.changes = append(m.changes, Change{Kind: ChangeToken, Node: n.id}) // the revocation set
 	return Result{}

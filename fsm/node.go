@@ -39,8 +39,8 @@ type removedNode struct {
 	RemovedAt int64  `cbor:"3,keyasint,omitempty"` // Unix ns
 }
 
-func (n *node) takesTasks() bool {
-	return n.registered && !n.lost && !n.draining && n.desc.CPUMillis > 0
+func (m *machine) takesTasks(n *node) bool {
+	return n.registered && !n.lost && !n.draining && n.desc.CPUMillis > 0 && !m.cordoned(n)
 }
 
 func (n *node) hasRoom(s *Shape) bool {

@@ -55,7 +55,7 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 	m := s.m
 	v := PlanView{Now: m.now}
 	for _, n := range m.nodeOrder {
-		if n.takesTasks() {
+		if m.takesTasks(n) {
 			w := n.workerView(m.limits.RunningPerNode)
 			w.Disk = m.workerDisk(n)
 			v.Workers = append(v.Workers, w)

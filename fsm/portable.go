@@ -44,6 +44,15 @@ func (s *State) MergePortable(r io.Reader, w io.Writer) error {
 	return err
 }
 
+// ReadPortable returns the state in a portable snapshot, to look things up in it.
+func (s *State) ReadPortable(r io.Reader) (*State, error) {
+	m, err := readSnapshot(r, s.limits, kindPortable)
+	if err != nil {
+		return nil, fmt.Errorf("read portable snapshot: %w", err)
+	}
+	return &State{limits: s.limits, m: m}, nil
+}
+
 // A worker never starts an attempt's number again that it has had, and answers that
 // the attempt is lost. What number a task of the backup has had here this state says
 // as long as it has the task. One that it has forgotten may have had any number, also

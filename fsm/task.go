@@ -98,6 +98,9 @@ type Shape struct {
 	// LostAfter is how long an attempt outlives its worker's last renewal; 0 = by its age.
 	LostAfter time.Duration `cbor:"21,keyasint,omitempty" level:"2,lost_after"`
 
+	// MinLostAfter is the least that an attempt without LostAfter tolerates, however young it is.
+	MinLostAfter time.Duration `cbor:"150,keyasint,omitempty" level:"5,lost_after"`
+
 	// Step is set by the state machine on the tasks that a job creates.
 	Step StepRef `cbor:"29,keyasint,omitzero" level:"2,job"`
 

@@ -28,7 +28,7 @@ func (s *Shape) Validate() error {
 	case len(s.Constraints) > maxConstraints:
 		return fmt.Errorf("too many constraints: %d (max %d)", len(s.Constraints), maxConstraints)
 	}
-	for _, d := range []time.Duration{s.QueueTimeout, s.RunTimeout, s.RetryBackoff, s.LostAfter} {
+	for _, d := range []time.Duration{s.QueueTimeout, s.RunTimeout, s.RetryBackoff, s.LostAfter, s.MinLostAfter} {
 		if d < 0 || d > MaxDuration {
 			return fmt.Errorf("duration %v is out of range, at most %v", d, MaxDuration)
 		}

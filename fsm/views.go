@@ -61,6 +61,7 @@ type NodeView struct {
 	Admitted        bool
 	Registered      bool // its process has been there
 	Draining        bool
+	Cordoned        bool
 	Lost            bool
 	Removed         bool
 	RemovedAt       int64 // Unix ns
@@ -70,9 +71,12 @@ type NodeView struct {
 	Superseded      int // attempts that were superseded and not yet reported
 }
 
-func (n *node) view() NodeView {
+// Closed reports whether an operator keeps new work off the node.
+func (n NodeView) Closed() bool { return n.Draining || n.Cordoned }
+
+func (m *machine) nodeView(n *node) NodeView {
 	return NodeView{
-		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Lost: n.lost,
+		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Cordoned: m.cordoned(n), Lost: n.lost,
 		UsedCPUMillis: n.cpuMillis, UsedMemoryBytes: n.memory, Running: n.running.n, Superseded: len(n.zombies),
 	}
 }
@@ -88,7 +92,7 @@ func (s *State) Nodes() []NodeView {
 	defer s.mu.RUnlock()
 	views := make([]NodeView, 0, len(s.m.nodeOrder)+len(s.m.removed))
 	for _, n := range s.m.nodeOrder {
-		views = append(views, n.view())
+		views = append(views, s.m.nodeView(n))
 	}
 	for i := range s.m.removed {
 		views = append(views, s.m.removed[i].view())
@@ -101,7 +105,7 @@ func (s *State) Node(id NodeID) (NodeView, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if n := s.m.nodes[id]; n != nil {
-		return n.view(), true
+		return s.m.nodeView(n), true
 	}
 	if i, ok := s.m.removedAt[id]; ok {
 		return s.m.removed[i].view(), true

@@ -32,7 +32,7 @@ func (s *State) Servers() []NodeView {
 	var views []NodeView
 	for _, n := range s.m.nodeOrder {
 		if !isWorker(s.m, n.id) {
-			views = append(views, n.view())
+			views = append(views, s.m.nodeView(n))
 		}
 	}
 	return views

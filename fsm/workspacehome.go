@@ -54,7 +54,7 @@ func (r WorkspaceRecord) placement(fitsAtHome bool) placement {
 	switch {
 	case r.Home.ID == "" || r.State.InMemory || failedStarts >= homeTries:
 		return placeAnywhere
-	case fitsAtHome && !r.Home.Draining:
+	case fitsAtHome && !r.Home.Closed():
 		return placeAtHome
 	case !r.State.Dirty, r.Level < WorkspaceRescueLevel && r.Home.Draining:
 		return placeAnywhere
@@ -83,7 +83,7 @@ func (m *machine) homeFor(t *task, planned *node) (n *node, fits bool) {
 	case placeAfterWait:
 		since := cmp.Or(w.State.AwaySince, m.now)
 		m.setAwaySince(w, since)
-		if durationBetween(since, m.now) < cmp.Or(t.shape.LostAfter, homeWait) {
+		if durationBetween(since, m.now) < t.waitForHome() {
 			return nil, false
 		}
 	}

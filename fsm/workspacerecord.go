@@ -119,7 +119,7 @@ func (m *machine) joinWorkspace(w Workspace) WorkspaceRecord {
 		r.Run = t.view()
 	}
 	if home := m.nodes[r.State.Copy.Node]; home != nil {
-		r.Home = home.view()
+		r.Home = m.nodeView(home)
 	}
 	return r
 }

@@ -43,6 +43,8 @@ type WorkspaceState struct {
 	Repaired  bool     `cbor:"90,keyasint,omitempty"` // Copy replaced a damaged one, and nothing was lost
 
 	Memory WorkspaceMemory `cbor:"91,keyasint,omitzero"`
+
+	FormerOwner string `cbor:"120,keyasint,omitempty"` // from a transfer until the next start
 }
 
 // WorkspaceCopy is a workspace's files on one node.
@@ -151,6 +153,9 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	if !restart && c.Create.Replaces != 0 {
 		return refuse(CodeNotFound, "workspace %q does not exist", c.Create.Name)
 	}
+	if r := refuseFormerOwner(tx, key, c.Create.Owner); r.Code != OK {
+		return r
+	}
 	if restart && old.Task == c.Create.Replaces && tx.cluster.Level >= WorkspaceRescueLevel {
 		c.Create.From = old.Blob // the leader may have saved it since the request was made
 	}
@@ -177,6 +182,7 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	memory := state.Memory.started(c.Memory, restart)
 	expireMemory(tx, w.Namespace, state.Memory, memory)
 	state.Memory = memory
+	state.FormerOwner = ""
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)
 	return r

@@ -51,6 +51,10 @@
 // and an allowance for drift. Every expiry follows rules 2 to 5, and a lost
 // worker learns what it has lost (Welcome) before it gets a lease again.
 //
+// The least tolerance of a workspace is part of its committed shape (MinLostAfter),
+// which no task has until every node knows the field. Stopping such a workspace
+// does not shorten the wait, because it can start again (fsm.State.MayRunAgain).
+//
 // # Who owns what
 //
 // Run belongs to one goroutine, once per office. Heard, Notify and Retire may be

@@ -36,8 +36,7 @@ func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry) (x extensions) {
 	state, overdue := k.cfg.State, k.cfg.Now().Sub(e.heard)-k.cfg.Duration
 	for _, a := range slices.Concat(state.Running(id), state.Superseded(id)) {
 		var left time.Duration
-		// A terminal task has no next attempt that this one could overlap.
-		if t, ok := state.Task(a.Task); ok && !t.State.Terminal() && !e.ended[attempt{a.Task, a.Attempt}] {
+		if t, ok := state.Task(a.Task); ok && state.MayRunAgain(a.Task) && !e.ended[attempt{a.Task, a.Attempt}] {
 			if d := t.Shape.LeaseExtension(k.cfg.Duration, t.StartedAt, e.leaseTime); d > 0 {
 				left = d + d/driftParts - overdue
 			}

@@ -1,0 +1,46 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// NodeNote says who cordoned or drained a node, when and why.
+type NodeNote struct {
+	By     string    `json:"by"`
+	At     time.Time `json:"at"`
+	Reason string    `json:"reason,omitempty"`
+}
+
+// CordonRequest stops or again allows new work on a node, and moves nothing.
+type CordonRequest struct {
+	Cordon bool   `json:"cordon"`
+	Reason string `json:"reason,omitempty" maxLength:"256" doc:"One line, shown in listings"`
+}
+
+// ReasonedDrainRequest is a DrainRequest with a reason.
+type ReasonedDrainRequest struct {
+	Drain  bool   `json:"drain"`
+	Reason string `json:"reason,omitempty" maxLength:"256" doc:"One line, shown in listings; from feature level 5"`
+}
+
+// Cordon keeps new work off a node. What runs there stays. The reason may be empty.
+func (c *Client) Cordon(ctx context.Context, id, reason string, opts ...CallOption) (*Node, error) {
+	return mutateAs[Node](ctx, c, "cordon node "+id, http.MethodPost, nodePath(id)+"/cordon", CordonRequest{Cordon: true, Reason: reason}, opts)
+}
+
+// Uncordon lifts a cordon, but not a drain.
+func (c *Client) Uncordon(ctx context.Context, id string, opts ...CallOption) (*Node, error) {
+	return mutateAs[Node](ctx, c, "uncordon node "+id, http.MethodPost, nodePath(id)+"/cordon", CordonRequest{}, opts)
+}
+
+// DrainBecause is Drain with a reason, which may be empty.
+func (c *Client) DrainBecause(ctx context.Context, id, reason string, opts ...CallOption) (*Node, error) {
+	return mutateAs[Node](ctx, c, "drain node "+id, http.MethodPost, nodePath(id)+"/drain", ReasonedDrainRequest{Drain: true, Reason: reason}, opts)
+}
+
+// ForgetGVisor accepts that a node no longer offers gVisor, which ends the problem gvisor_lost.
+func (c *Client) ForgetGVisor(ctx context.Context, id string, opts ...CallOption) (*Node, error) {
+	return mutateAs[Node](ctx, c, "forget gVisor on node "+id, http.MethodPost, nodePath(id)+"/forget-gvisor", nil, opts)
+}
