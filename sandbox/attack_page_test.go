@@ -111,7 +111,7 @@ func switchedOff(uses map[string]map[string]bool, test string) (words []string) 
 	return words
 }
 
-var rowRE = regexp.MustCompile("^\\| (.+) \\| (.+) \\| `(Test\\w+)` \\| (.+) \\|$")
+var rowRE = regexp.MustCompile("^\\| (.+) \\| (.+) \\| `(Test\\w+(?:`, `Test\\w+)*)` \\| (.+) \\|$")
 
 func TestIsolationPage(t *testing.T) {
 	page, err := os.ReadFile("../docs/isolation.md")
@@ -125,19 +125,20 @@ func TestIsolationPage(t *testing.T) {
 		if m == nil {
 			continue
 		}
-		test, without := m[3], m[4]
-		if onPage[test] {
-			t.Errorf("%s is on the page twice", test)
-		}
-		onPage[test] = true
-		if uses[test] == nil {
-			t.Errorf("the page names %s, which is not here", test)
-			continue
-		}
-		said := strings.Split(without, ", ")
+		said := strings.Split(m[4], ", ")
 		slices.Sort(said)
-		if off := switchedOff(uses, test); !slices.Equal(off, said) {
-			t.Errorf("the page says of %s that it runs without %q, want %q", test, said, off)
+		for test := range strings.SplitSeq(m[3], "`, `") {
+			if onPage[test] {
+				t.Errorf("%s is on the page twice", test)
+			}
+			onPage[test] = true
+			if uses[test] == nil {
+				t.Errorf("the page names %s, which is not here", test)
+				continue
+			}
+			if off := switchedOff(uses, test); !slices.Equal(off, said) {
+				t.Errorf("the page says of %s that it runs without %q, want %q", test, said, off)
+			}
 		}
 	}
 	for test := range uses {

@@ -13,7 +13,7 @@ import (
 // The page says which checks there are, what a violation of each means, and
 // which promises they guard.
 func TestPageListsEveryCheck(t *testing.T) {
-	page, err := os.ReadFile("../../docs/chaos-report.md")
+	page, err := os.ReadFile("../../docs/chaos.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -70,7 +70,7 @@ func (api referenceAPI) routes(t *testing.T) string {
 	}
 	page := "`GET /openapi.json` has the parameters and bodies; [HTTP API](api.md) explains what all routes share. The least role `none`\n" +
 		"needs no credential, and `any` is every authenticated caller. Some roles may act only on what they own.\n" +
-		"[Roles and scopes](roles.md) name a route by its action.\n"
+		"[Roles and scopes](tokens.md#roles) name a route by its action.\n"
 	for _, tag := range api.Tags {
 		page += fmt.Sprintf("\n## %s\n\n%s\n\n| method | path | least role | action | description |\n|---|---|---|---|---|\n%s", tag.Name, tag.Description, rows[tag.Name])
 		delete(rows, tag.Name)
