@@ -1,16 +1,18 @@
 // Package node is a node's life: it is made (Init, Join), it runs (Start,
-// Run, Dev), it ends (Shutdown, Leave). It wires the rooms below it together
-// and owns every goroutine that they do not own themselves; what a room is
-// good for stands in that room's own documentation.
+// Run, Dev), it ends (Shutdown, Leave). It wires the packages below it together
+// and owns every goroutine that they do not own themselves.
 //
 // # Order
 //
-// A start opens, in this order: the data folder and the log in it, the one
-// port, the sandboxes (whose proof of isolation runs beside the rest), the
-// outputs, the raft group with everything that its callbacks reach, gossip,
-// the API, and last the worker. A shutdown goes the other way, after it has
-// moved this node's duties: capacity, leadership, running tasks. Both ends
-// share release, which closes whatever there is.
+// A server opens its data directory with the log, and its port, and then checks
+// that no copy of it is running. It goes on with the sandboxes (whose proof of
+// isolation runs beside the rest), the outputs, the raft group with everything
+// that its callbacks reach, the features, gossip, the API, and last the worker.
+// A worker-only node has no log or raft group, and relays clients to a server
+// in place of the API.
+//
+// A shutdown first moves this node's duties: capacity, leadership, tasks and
+// workspaces. release then closes whatever is open, also after a failed start.
 //
 // # Invariants
 //
@@ -27,13 +29,14 @@
 // # Goroutines
 //
 // The apply goroutine of consensus calls applied and restored: both only take
-// note. OnLeadership runs lead, once per office. work holds what ends with the
-// node's context: certificates, peers, the prober, the local worker's session.
+// note. Package leader runs the leader's duties, once per term. work holds what
+// ends with the node's context, such as certificate renewal and the features.
 // The worker's Run has a context of its own, because a drain outlives the
-// node's. serving holds the two HTTP servers.
+// node's. serving holds the HTTP servers, and a worker-only node's relay.
 //
 // # Locks
 //
-// watchers.mu, coalescer.mu and addressBook.mu are leaf locks: nothing else is
-// taken, and nothing waits, while one of them is held.
+// No lock of this package is taken while another of them is held. addressBook.mu
+// is held while the book is written to disk, and rules while the policy is read
+// from the state and parsed.
 package node

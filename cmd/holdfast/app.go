@@ -114,6 +114,9 @@ var coreCommands = []registeredCommand{
 	{"operate", (*app).auditCmd}, {"operate", (*app).chaosCmd}, {"self", (*app).configCmd}, {"self", (*app).demoCmd},
 }
 
+// commonCommands are listed first in the help, instead of in their own groups.
+var commonCommands = []string{"cluster", "deploy", "dev", "get", "job", "list", "logs", "run", "ui", "workspace"}
+
 // root builds the command tree. If args begin with a command's name, it stops at
 // that command: building the rest would take longer than most requests.
 func (a *app) root(args ...string) *cobra.Command {
@@ -152,6 +155,7 @@ Try it on this machine:
 	f.BoolVar(&a.noColor, "no-color", false, "no colours (NO_COLOR)")
 	_ = root.RegisterFlagCompletionFunc("profile", a.completeProfiles)
 	root.AddGroup(
+		&cobra.Group{ID: "common", Title: "Common commands:"},
 		&cobra.Group{ID: "work", Title: "Submit and follow work:"},
 		&cobra.Group{ID: "node", Title: "Run a node:"},
 		&cobra.Group{ID: "operate", Title: "Operate a cluster:"},
@@ -160,6 +164,9 @@ Try it on this machine:
 	for _, r := range slices.Concat(coreCommands, registeredCommands) {
 		c := r.build(a)
 		c.GroupID = r.group
+		if slices.Contains(commonCommands, c.Name()) {
+			c.GroupID = "common"
+		}
 		root.AddCommand(c)
 		if len(args) > 0 && args[0] == c.Name() {
 			break

@@ -49,8 +49,8 @@ const exitHelp = `Exit codes:
   5    unavailable: no node responded, there is no leader, or the queue is full
   6    conflict with the current state
   130  interrupted
-run and wait exit with the task's code instead. doctor, audit and cluster status
-also use 7 to 11; see their help.`
+run, wait and exec exit with the command's code instead. doctor, audit and cluster
+status also use 7 to 11, and chaos has its own codes; see their help.`
 
 const taskExitHelp = `Exit codes:
   the command's own, if it exited

@@ -44,7 +44,7 @@ func (s *specFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&s.name, "name", "", "task name, for display and filtering")
 	f.StringArrayVarP(&s.env, "env", "e", nil, "environment variable as KEY=value; KEY alone copies your value (repeatable)")
 	f.StringArrayVarP(&s.labels, "label", "l", nil, "key=value, for filters (repeatable)")
-	f.StringVarP(&s.workDir, "work-dir", "w", "", "working directory (default /tmp, or /work with --input or --disk)")
+	f.StringVarP(&s.workDir, "work-dir", "w", "", "working directory (default /work with --input, --output or a --disk without --writable; else the image's; else /tmp)")
 	f.StringArrayVar(&s.mounts, "mount", nil, "grant a host path: PATH[:/target][:rw], as in .:/src (repeatable)")
 	f.Float64Var(&s.cpus, "cpus", 0, "number of CPUs, as in 2 or 0.25 (default 0.5)")
 	f.IntVar(&s.cpuMillis, "cpu-millis", 0, "thousandths of a CPU (default 500)")

@@ -19,9 +19,16 @@ func init() { registerCommand("work", (*app).workspaceCmd) }
 func (a *app) workspaceCmd() *cobra.Command {
 	c := &cobra.Command{
 		Use: "workspace", Short: "Run many commands against the same files", Aliases: []string{"workspaces", "ws"},
-		Long: `A workspace is a long-running task that takes further commands. Its files are in
-/work, and survive restarts. If its node is lost, it resumes elsewhere from its
-last save, which is seconds old.`,
+		Long: `A workspace is a sandbox that takes many commands. It keeps /work and the home
+directory, or with --writable its whole root, through stops, moves and forks.
+With --runtime gvisor it keeps its processes too.
+
+Changes are saved automatically, usually within seconds. If its node is lost, it
+resumes elsewhere from its last save, without its processes.`,
+		Example: `  holdfast workspace create dev
+  holdfast workspace cp notes.txt dev:
+  holdfast workspace exec dev -- cat notes.txt
+  holdfast workspace fork dev trial`,
 		Args: cobra.ArbitraryArgs, RunE: group,
 		PersistentPreRunE: func(c *cobra.Command, args []string) error {
 			if !strings.HasPrefix(c.Use, "exec ") { // a command's result has the notice
