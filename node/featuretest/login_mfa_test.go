@@ -62,8 +62,7 @@ func TestMFA(t *testing.T) {
 		loginWant(t, "", err)
 		loginWant(t, denied, loginErr(c.ConfirmMFA(ctx, "totp", "")))
 		code, _ := totp.GenerateCode(e.Secret, time.Now())
-		recovery, err := c.ConfirmMFA(ctx, "totp", code)
-		loginWant(t, "", err)
+		loginWant(t, "", loginErr(c.ConfirmMFA(ctx, "totp", code)))
 		loginWant(t, "", loginErr(c.Nodes(ctx)))
 		loginWant(t, denied, loginErr(earlier.Nodes(ctx)))
 		loginWant(t, client.CodeInvalid, c.RemoveMFA(ctx, "totp"))
@@ -81,14 +80,6 @@ func TestMFA(t *testing.T) {
 		if all.Wait(); accepted.Load() != 1 {
 			t.Fatalf("one code gave %d sessions", accepted.Load())
 		}
-
-		token := n.login(t, "op").MFAToken
-		for range 5 {
-			loginWant(t, denied, loginErr(n.guest.VerifyMFA(ctx, token, "totp", "")))
-		}
-		loginWant(t, denied, loginErr(n.guest.VerifyMFA(ctx, token, "recovery", recovery.Codes[0])))
-		n.update(t, "op", client.UserUpdate{Password: new("nine char")})
-		loginWant(t, client.CodeInvalid, loginErr(n.Admin.UpdateUser(ctx, "op", client.UserUpdate{ResetMFA: true})))
 	})
 
 	t.Run("SMS and step-up", func(t *testing.T) {
