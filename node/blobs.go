@@ -14,6 +14,7 @@ import (
 // connectBlobs gives a server's blob store the voters and the workers' logs.
 func (n *Node) connectBlobs() {
 	store := blobs.Feature.Of(n.features)
+	store.SweepEvery = n.cfg.SweepEvery
 	store.Voters = func() (ids []string) {
 		for _, m := range n.group.Members() {
 			if m.Voter {

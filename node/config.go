@@ -58,6 +58,10 @@ type Config struct {
 	Voters int `yaml:"voters"`
 	// Stable is how long a new node must be healthy before it may vote.
 	Stable Duration `yaml:"stable"`
+	// ReplaceAfter is how long a voter may be silent before another server gets its vote.
+	ReplaceAfter Duration `yaml:"replace_after"`
+	// SweepEvery, for tests, is the pause between two searches of the disk or the bucket for what was deleted.
+	SweepEvery time.Duration `yaml:"-" json:"-"`
 	// QueueBound bounds queued and running tasks; set at init.
 	QueueBound uint64 `yaml:"queue_bound"`
 	// FinishedKept lowers the number of finished tasks in memory; set at init.
@@ -159,6 +163,8 @@ func Defaults() Config {
 		Voters:      5,
 		Stable:      Duration(10 * time.Second),
 		QueueBound:  1_000_000,
+		// Longer than a restart.
+		ReplaceAfter: Duration(30 * time.Second),
 		// The soak of the benchmarks keeps checking these: shorter timers saw
 		// false elections beside full CPU load.
 		Raft: RaftConfig{
@@ -271,6 +277,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	duration("LEASE", &c.Lease)
 	duration("STALL_LIMIT", &c.StallLimit)
 	duration("STABLE", &c.Stable)
+	duration("REPLACE_AFTER", &c.ReplaceAfter)
 	if v, ok := lookup("HOLDFAST_SANDBOX_ALLOW_MISSING"); ok {
 		c.Sandbox.AllowMissing = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
 	}
@@ -353,6 +360,9 @@ func (c *Config) Validate() error {
 	}
 	if d := time.Duration(c.Stable); d < 10*time.Millisecond || d > time.Hour {
 		bad("stable", "%v: want 10ms to 1h", d)
+	}
+	if d := time.Duration(c.ReplaceAfter); d != 0 && d < 3*time.Second {
+		bad("replace_after", "%v: at least 3s", d)
 	}
 	hb, el, le := time.Duration(c.Raft.Heartbeat), time.Duration(c.Raft.Election), time.Duration(c.Raft.Lease)
 	if hb < 5*time.Millisecond || el < hb || le > hb || le < 5*time.Millisecond {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -43,7 +44,7 @@ type objectCache interface {
 func (n *Node) sweepOutputs() {
 	for {
 		n.outputs.Sweep()
-		pause := sweepEvery
+		pause := cmp.Or(n.cfg.SweepEvery, sweepEvery)
 		if err := n.dropDeleted(n.ctx); err != nil {
 			n.log.Debug("could not ask what was deleted", "error", err)
 			pause = sweepRetry

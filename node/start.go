@@ -178,7 +178,7 @@ func (n *Node) joinGroup() error {
 			Heartbeat: time.Duration(n.cfg.Raft.Heartbeat), Election: time.Duration(n.cfg.Raft.Election), Lease: time.Duration(n.cfg.Raft.Lease),
 		},
 		Autopilot: consensus.AutopilotConfig{
-			MaxVoters: n.cfg.Voters, Stable: stable, Interval: min(time.Second, stable),
+			MaxVoters: n.cfg.Voters, Stable: stable, Dead: time.Duration(n.cfg.ReplaceAfter), Interval: min(time.Second, stable),
 			Removed: func(id string) bool { return n.state.Revoked(fsm.NodeID(id)) }, MayDemote: n.mayDemote,
 		},
 		Now: n.now, Elapsed: bootClock, Metrics: n.registry, Logger: n.raftLogger(),

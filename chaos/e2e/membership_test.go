@@ -144,7 +144,7 @@ func votersOf(st *client.ClusterStatus) map[string]bool {
 func TestDeadVoterIsReplaced(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
-	c := start(t, ctx, cluster.Options{Nodes: 6})
+	c := start(t, ctx, cluster.Options{Nodes: 6, Env: []string{"HOLDFAST_REPLACE_AFTER=8s"}})
 	if err := c.WaitVoters(ctx, 5); err != nil {
 		t.Fatal(err)
 	}

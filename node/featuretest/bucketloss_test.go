@@ -58,7 +58,7 @@ func TestObjectsMissingFromTheBucketAreLost(t *testing.T) {
 
 func TestListingFindsLostObjectsWithoutARead(t *testing.T) {
 	t.Parallel()
-	s3, n := newS3Mock(t, "access", ""), nodetest.Start(t, 1)[0]
+	s3, n := newS3Mock(t, "access", ""), nodetest.Start(t, 1, sweepOften)[0]
 	config := s3.config()
 	useBucket(t, n, "storage.s3", config)
 	blobUpload(t, n.Admin, []byte("never read"))

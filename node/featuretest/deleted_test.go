@@ -15,6 +15,8 @@ import (
 	"holdfast/node/nodetest"
 )
 
+func sweepOften(c *node.Config) { c.SweepEvery = 500 * time.Millisecond }
+
 // deletedLeft returns the tasks that have files in a node's output directory.
 func deletedLeft(n *nodetest.Node) (tasks []string) {
 	entries, _ := os.ReadDir(filepath.Join(n.Config.Data, "outputs"))
@@ -30,12 +32,14 @@ func deletedLeft(n *nodetest.Node) (tasks []string) {
 func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	server := secretCluster(t, 1)[0]
+	server := secretCluster(t, 1, sweepOften)[0]
 	label := func(name string) func(*node.Config) {
 		return func(c *node.Config) { c.Labels = map[string]string{"name": name} }
 	}
 	nodes := map[string]*nodetest.Node{
-		server.Config.Name: server, "up": nodetest.StartWorker(t, server, label("up")), "away": nodetest.StartWorker(t, server, label("away")),
+		server.Config.Name: server,
+		"up":               nodetest.StartWorker(t, server, label("up"), sweepOften),
+		"away":             nodetest.StartWorker(t, server, label("away"), sweepOften),
 	}
 	in := func(namespace string) *client.Client {
 		accessMust(server.Admin.CreateNamespace(ctx, client.NamespaceRequest{Name: namespace}))(t)

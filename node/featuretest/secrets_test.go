@@ -43,11 +43,12 @@ func secretOK(t testing.TB, err error) {
 	}
 }
 
-func secretCluster(t testing.TB, size int) []*nodetest.Node {
+func secretCluster(t testing.TB, size int, configure ...func(*node.Config)) []*nodetest.Node {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("running tasks needs root")
 	}
-	return nodetest.Start(t, size, func(c *node.Config) { c.Labels = map[string]string{"name": c.Name} })
+	label := func(c *node.Config) { c.Labels = map[string]string{"name": c.Name} }
+	return nodetest.Start(t, size, append(configure, label)...)
 }
 
 func secretSet(t testing.TB, c *client.Client, name, value string, opts ...client.CallOption) uint32 {

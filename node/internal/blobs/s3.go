@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -162,7 +163,7 @@ func (s *Store) bucketDuty() leader.Duty {
 		var listedWith S3Config
 		relist := s.relist
 		for ctx.Err() == nil {
-			pause, setting := sweepBucketEvery, s3Setting.Get(s.host.State)
+			pause, setting := cmp.Or(s.SweepEvery, sweepBucketEvery), s3Setting.Get(s.host.State)
 			lost := s.bucketLoss.Load().count(s.host.State).Chunks > 0
 			list := setting != listedWith || time.Since(listed) > listEvery || lost && time.Since(listed) > listLostEvery
 			if setting.URL != "" && (list || fsm.Blobs.Changed(last, s.host.State.View())) {
@@ -175,7 +176,7 @@ func (s *Store) bucketDuty() leader.Duty {
 						listed, listedWith = time.Now(), setting
 					}
 				} else {
-					pause = 3 * sweepBucketEvery
+					pause *= 3
 				}
 			}
 			select {

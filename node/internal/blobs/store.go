@@ -39,6 +39,8 @@ type Store struct {
 	Voters  func() []string
 	Members func(context.Context) []consensus.Member
 	ReadLog func(ctx context.Context, task *fsm.TaskView, stderr bool) (io.ReadCloser, error)
+	// SweepEvery, if set, replaces sweepBucketEvery.
+	SweepEvery time.Duration
 
 	host        *feature.Host
 	objects     directory
