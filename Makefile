@@ -10,8 +10,8 @@ PLATFORMS   := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 VERSION     := $(shell .ci/version)
 STAMP       := -X main.releaseVersion=$(VERSION) -X holdfast/node.releaseVersion=$(VERSION)
 TESTFLAGS   ?=
-# Packages side by side. Cluster tests mostly wait, so three fit on two cores.
-PARALLEL    ?= 3
+# Packages side by side. Cluster tests mostly wait, so four fit on two cores.
+PARALLEL    ?= 4
 # Left alone, every program with the race detector sleeps for a second before it
 # ends: each test binary, each node and each command that the tests run.
 # It also remaps the shadow memory of each large buffer, which costs more in page
@@ -23,7 +23,7 @@ TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 V2FLAGS     ?= -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway'
 # The packages that take longest go first: one that began last would leave a core
 # without work at the end. Each is run once, though ./... names it again.
-LONGEST     := ./chaos/e2e ./node/featuretest ./cmd/holdfast ./node ./chaos/docs ./sandbox ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim
+LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim
 
 .DEFAULT_GOAL := help
 
