@@ -25,7 +25,7 @@ func TestChaosPage(t *testing.T) {
 			real = append(real, f.Name)
 		}
 	}
-	_, missing, _ := strings.Cut(string(page(t, "chaos-simulation.md")), "are not simulated:")
+	_, missing, _ := strings.Cut(string(page(t, "chaos.md")), "are not simulated:")
 	missing, _, _ = strings.Cut(missing, ". A scenario")
 	var told []string
 	for _, m := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(missing, -1) {
