@@ -17,7 +17,13 @@ type Image struct {
 // ImportedRegistry is what the policy calls the source of imported images.
 const ImportedRegistry = "imported"
 
-const maxImagesPerNamespace = 1000
+// maxImages is for a namespace. Each template that was built has one.
+func maxImages(level uint32) int {
+	if level < 5 {
+		return 1000
+	}
+	return 2 * maxTemplates
+}
 
 // ImportedImage names an image in the blob store.
 type ImportedImage struct {
@@ -58,8 +64,8 @@ var CmdSetImage = DefineCommand(135, "set_image", 2, func(tx *Tx, c *SetImage) R
 	case image.Blob == "":
 		Images.Delete(tx, Images.Key(image))
 		return Result{}
-	case !exists && len(Images.List(tx, image.Namespace+"/")) >= maxImagesPerNamespace:
-		return refuse(CodeConflict, "namespace %q already has %d images: delete some", image.Namespace, maxImagesPerNamespace)
+	case !exists && len(Images.List(tx, image.Namespace+"/")) >= maxImages(tx.cluster.Level):
+		return refuse(CodeConflict, "namespace %q already has %d images: delete some", image.Namespace, maxImages(tx.cluster.Level))
 	}
 	if _, r := FindBlob(tx, image.Namespace, image.Blob); r.Code != OK {
 		return r

@@ -1,7 +1,11 @@
 package fsm
 
 const (
-	maxTemplates = 200 // per namespace
+	// Per namespace: enough for a suite of evaluations, which has a template for each task.
+	maxTemplates         = 2500
+	maxAllTemplatesBytes = 16 << 20 // of their specs
+	// maxTemplatesBefore5 applies below feature level 5.
+	maxTemplatesBefore5 = 200
 	// MaxTemplateBytes bounds Template.Spec.
 	MaxTemplateBytes = 32 << 10
 )
@@ -35,8 +39,20 @@ func createTemplate(tx *Tx, t *Template) Result {
 	if _, exists := Templates.Get(tx, Templates.Key(*t)); exists {
 		return refuse(CodeExists, "template %q already exists: delete it first, or choose another name", t.Name)
 	}
-	if len(t.Spec) > MaxTemplateBytes || len(Templates.List(tx, t.Namespace+"/")) >= maxTemplates {
-		return refuse(CodeConflict, "a namespace has at most %d templates, with specs of up to %d KiB", maxTemplates, MaxTemplateBytes>>10)
+	limit := maxTemplates
+	if tx.cluster.Level < 5 {
+		limit = maxTemplatesBefore5
+	}
+	count, bytes := 0, len(t.Spec)
+	for other := range Templates.Scan(tx, t.Namespace+"/", "") {
+		count++
+		bytes += len(other.Spec)
+	}
+	if len(t.Spec) > MaxTemplateBytes || count >= limit {
+		return refuse(CodeConflict, "a namespace has at most %d templates, with specs of up to %d KiB", limit, MaxTemplateBytes>>10)
+	}
+	if tx.cluster.Level >= 5 && bytes > maxAllTemplatesBytes {
+		return refuse(CodeConflict, "the specs of a namespace's templates have at most %d MiB in all: delete some", maxAllTemplatesBytes>>20)
 	}
 	t.CreatedAt = tx.Now()
 	Templates.Put(tx, *t)
