@@ -14,7 +14,7 @@ import (
 const (
 	maxSteps = 2048
 	dataSize = 1 << 20
-	msgSize  = 192 << 10 // a task message: 96 KiB of strings and candidates for PATH
+	msgSize  = maxStrings + 96<<10 // a task message: its strings, and candidates for PATH
 	numRegs  = 8
 )
 

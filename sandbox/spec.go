@@ -27,7 +27,7 @@ const (
 
 	maxCommand = 1024       // strings in Command
 	maxEnv     = 1024 + 64  // strings in Env: a task's own, and those that its node adds
-	maxStrings = 96 << 10   // bytes of Command, Env and WorkDir: one socket message
+	maxStrings = 192 << 10  // bytes of Command, Env and WorkDir, in one socket message; Linux allows one of 128 KiB
 	maxStdin   = 16 << 20   // bytes, held in memory while the attempt runs
 	maxMounts  = 64         // each is a descriptor in one message, which carries 253
 	maxPath    = 4096       // bytes, the kernel's PATH_MAX
@@ -57,7 +57,7 @@ type Spec struct {
 
 	// RootFS is a directory that becomes the read-only root, in place of the host's
 	// system directories. It must not change while in use, nor hold sockets or FIFOs.
-	// Temporary mount points may be made beside it. See PrepareRootFS.
+	// Temporary mount points may be made beside it. See PrepareRootFS and WriteRootFS.
 	RootFS string
 
 	// Writable makes the whole of Overlay the root, with RootFS as its lowest layer.
