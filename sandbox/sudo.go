@@ -112,6 +112,7 @@ func runSudo(args []string) error {
 	}
 	runtime.LockOSThread() // the filter is this thread's
 	if account.Uid == "0" && os.Getuid() != 0 {
+		prepareTmux(account.HomeDir)
 		policy, err := seccomp.Task()
 		if err != nil {
 			return err
