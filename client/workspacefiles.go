@@ -23,6 +23,8 @@ type WorkspaceEntry struct {
 	TargetPath string    `json:"target_path,omitempty" doc:"The absolute path, without links, of what a symbolic link leads to; absent if it is broken"`
 	TargetType string    `json:"target_type,omitempty" doc:"The type of what a symbolic link leads to; absent if it is broken"`
 	Created    bool      `json:"created,omitempty" doc:"Only from mkdir: the directory did not exist before"`
+	Owner      string    `json:"owner,omitempty" doc:"A name or a number; only in a sandbox that has several users"`
+	Group      string    `json:"group,omitempty" doc:"As owner"`
 }
 
 // WorkspaceListing holds a directory's entries in lexical order, each subdirectory

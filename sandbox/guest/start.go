@@ -15,6 +15,11 @@ import (
 	"holdfast/sandbox"
 )
 
+// StartError says why a command's program could not be executed.
+type StartError struct{ Message string }
+
+func (e *StartError) Error() string { return e.Message }
+
 // Exec is sandbox.Sandbox.Exec for a user of the sandbox, or for its default user.
 func (m *Machine) Exec(ctx context.Context, c sandbox.Command, user string) (*Process, error) {
 	return m.start(ctx, c, startOptions{user: user})
@@ -125,7 +130,7 @@ func (p *Process) openTerminal(c sandbox.Command) ([]*os.File, error) {
 
 func (p *Process) fork(c sandbox.Command, account sandbox.Account, streams []uintptr) error {
 	if _, err := os.Stat(c.WorkDir); err != nil {
-		return fmt.Errorf("enter the working directory: %w", errors.Unwrap(err))
+		return &StartError{fmt.Sprint("enter the working directory: ", errors.Unwrap(err))}
 	}
 	attr := &syscall.ProcAttr{Dir: c.WorkDir, Env: c.Env, Files: streams, Sys: &syscall.SysProcAttr{
 		Setsid: true, Setctty: c.Terminal,
@@ -145,7 +150,7 @@ func (p *Process) fork(c sandbox.Command, account sandbox.Account, streams []uin
 		return fmt.Errorf("the task is at its limit of %d processes", m.config.PIDs)
 	}
 	if err != nil {
-		return errors.New(sandbox.ExecFailure(err))
+		return &StartError{sandbox.ExecFailure(err)}
 	}
 	m.children[p.pid] = p
 	m.setBusy(true)

@@ -24,7 +24,7 @@ import (
 
 const (
 	maxListed      = 10_000
-	maxListedBytes = 4 << 20 // of paths and the targets of links, in JSON
+	maxListedBytes = 4 << 20 // of paths, owners and the targets of links, in JSON
 	maxDirEntries  = 200_000 // read from one directory
 )
 
@@ -41,7 +41,7 @@ func typeName(mode fs.FileMode) string {
 }
 
 // describeEntry does not follow a link in the last element.
-func describeEntry(files *sandbox.Files, name string) (client.WorkspaceEntry, error) {
+func describeEntry(files *sandbox.Files, name string, owners *ownerNames) (client.WorkspaceEntry, error) {
 	f, err := files.Open(name, unix.O_PATH|unix.O_NOFOLLOW)
 	if err != nil {
 		return client.WorkspaceEntry{}, err
@@ -54,6 +54,7 @@ func describeEntry(files *sandbox.Files, name string) (client.WorkspaceEntry, er
 	e := client.WorkspaceEntry{
 		Name: path.Base(name), Path: name, Type: typeName(info.Mode()), Size: info.Size(), Mode: strconv.FormatUint(uint64(info.Mode().Perm()), 8),
 	}
+	e.Owner, e.Group = owners.of(info)
 	if at := info.ModTime().UTC(); at.Year() >= 0 && at.Year() <= 9999 { // JSON has no others
 		e.ModifiedAt = at
 	}
@@ -76,7 +77,7 @@ func describeEntry(files *sandbox.Files, name string) (client.WorkspaceEntry, er
 
 func (in *target) stat(req Request, name string) (e client.WorkspaceEntry, err error) {
 	err = in.files(req, func(files *sandbox.Files) error {
-		e, err = describeEntry(files, absolute(name))
+		e, err = describeEntry(files, absolute(name), in.machine.ownerNames())
 		return err
 	})
 	return e, err
@@ -84,11 +85,13 @@ func (in *target) stat(req Request, name string) (e client.WorkspaceEntry, err e
 
 type boundedListing struct {
 	client.WorkspaceListing
-	bytes int
+	bytes  int
+	owners *ownerNames
 }
 
 func (in *target) list(req Request) (client.WorkspaceListing, error) {
 	listing := boundedListing{WorkspaceListing: client.WorkspaceListing{Entries: []client.WorkspaceEntry{}}}
+	listing.owners = in.machine.ownerNames()
 	err := in.files(req, func(files *sandbox.Files) error { return listInto(&listing, files, absolute(req.Path), req.Depth) })
 	return listing.WorkspaceListing, err
 }
@@ -113,12 +116,12 @@ func listInto(listing *boundedListing, files *sandbox.Files, name string, depth 
 			listing.Truncated = true
 			break
 		}
-		e, err := describeEntry(files, path.Join(name, child))
+		e, err := describeEntry(files, path.Join(name, child), listing.owners)
 		if err != nil {
 			continue // it is gone, or it is /proc
 		}
 		listing.Entries = append(listing.Entries, e)
-		paths, _ := json.Marshal(e.Path + e.Target + e.TargetPath) // a string
+		paths, _ := json.Marshal(e.Path + e.Target + e.TargetPath + e.Owner + e.Group) // a string
 		listing.bytes += len(paths)
 		if e.Type == "directory" && depth > 1 {
 			_ = listInto(listing, files, e.Path, depth-1) // one that cannot be read looks empty
@@ -131,7 +134,7 @@ func (in *target) mkdir(req Request) (e client.WorkspaceEntry, err error) {
 	err = in.changeFiles(req, func(files *sandbox.Files) error {
 		created, err := in.makeDirs(req, files, absolute(req.Path))
 		if err == nil {
-			e, err = describeEntry(files, absolute(req.Path))
+			e, err = describeEntry(files, absolute(req.Path), in.machine.ownerNames())
 		}
 		e.Created = created
 		return err
@@ -142,7 +145,7 @@ func (in *target) mkdir(req Request) (e client.WorkspaceEntry, err error) {
 func (in *target) move(ctx context.Context, req Request) (client.WorkspaceEntry, error) {
 	from, to := absolute(req.Path), absolute(req.To)
 	err := in.changeFiles(req, func(files *sandbox.Files) error {
-		if _, err := describeEntry(files, from); err != nil {
+		if _, err := describeEntry(files, from, nil); err != nil {
 			return err
 		}
 		if _, err := in.makeDirs(req, files, path.Dir(to)); err != nil {
@@ -187,7 +190,7 @@ func (in *target) remove(req Request) (e client.WorkspaceEntry, err error) {
 		return e, fmt.Errorf("%s cannot be removed: name what is inside it", name)
 	}
 	err = in.changeFiles(req, func(files *sandbox.Files) error {
-		if e, err = describeEntry(files, name); err != nil {
+		if e, err = describeEntry(files, name, nil); err != nil {
 			return err
 		}
 		dir, err := files.Dir(path.Dir(name))

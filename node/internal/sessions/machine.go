@@ -18,6 +18,7 @@ type machine interface {
 	exec(ctx context.Context, c sandbox.Command, user string) (command, error)
 	files(user, within string, use func(*sandbox.Files) error) error
 	beginChange() (end func())
+	ownerNames() *ownerNames
 }
 
 // command is described by sandbox.Process.
@@ -53,11 +54,19 @@ func (m hostMachine) files(user, within string, use func(*sandbox.Files) error) 
 
 func (m hostMachine) beginChange() func() { return m.sandbox.BeginChange() }
 
+func (hostMachine) ownerNames() *ownerNames { return nil }
+
 type guestMachine struct{ *guest.Machine }
 
 func (m guestMachine) exec(ctx context.Context, c sandbox.Command, user string) (command, error) {
-	return m.Exec(ctx, c, user)
+	process, err := m.Exec(ctx, c, user)
+	if failure, ok := errors.AsType[*guest.StartError](err); ok {
+		return unstarted{failure.Message}, nil
+	}
+	return process, err
 }
+
+func (guestMachine) ownerNames() *ownerNames { return readOwnerNames() }
 
 func (m guestMachine) files(user, within string, use func(*sandbox.Files) error) error {
 	return m.Files(user, within, use)
@@ -65,3 +74,19 @@ func (m guestMachine) files(user, within string, use func(*sandbox.Files) error)
 
 // beginChange has nothing to do: what stops the guest's writes stops the agent's too.
 func (guestMachine) beginChange() func() { return func() {} }
+
+// unstarted is a command that could not be executed. Like a sandbox.Process, it says so in its result.
+type unstarted struct{ message string }
+
+func (unstarted) PID() int                         { return 0 }
+func (unstarted) Write([]byte) (int, error)        { return 0, io.ErrClosedPipe }
+func (unstarted) SetWriteDeadline(time.Time) error { return nil }
+func (unstarted) CloseStdin()                      {}
+func (unstarted) Resize(_, _ uint16)               {}
+func (unstarted) Signal(unix.Signal)               {}
+func (unstarted) KillCommand()                     {}
+func (unstarted) Terminate()                       {}
+
+func (u unstarted) Wait(_, _ io.Writer) sandbox.Result {
+	return sandbox.Result{Reason: sandbox.EndStartFailed, Message: u.message}
+}

@@ -78,7 +78,7 @@ func TestLargestHonestRepliesFit(t *testing.T) {
 	name := strings.Repeat("a", maxListedBytes/maxListed)
 	var listing client.WorkspaceListing
 	for range maxListed {
-		listing.Entries = append(listing.Entries, client.WorkspaceEntry{Name: name, Path: name, Type: "symlink", Mode: "777", Target: "a", TargetPath: "a", TargetType: "directory"})
+		listing.Entries = append(listing.Entries, client.WorkspaceEntry{Name: name, Path: name, Type: "symlink", Mode: "777", Owner: "a", Group: "a", Target: "a", TargetPath: "a", TargetType: "directory"})
 	}
 	for op, reply := range map[Op]any{
 		OpStat:  client.WorkspaceEntry{Name: path, Path: path, Target: path, TargetPath: path},
