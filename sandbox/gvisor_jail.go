@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -244,7 +245,14 @@ func (b *jailBuilder) addRoot() (string, error) {
 	g, overlay := b.guest, b.guest.spec.Overlay
 	defer func() { _ = cmp.Or(unix.Setfsuid(0), unix.Setfsgid(0)) }() // root can always return
 	b.user = g.onHost(User{})
-	tree, err := b.merge(overlay.Volume, append(append([]string{}, overlay.Layers...), g.spec.RootFS), b.mapping)
+	if err := overlay.Volume.dropTemporaryTmp(); err != nil {
+		return "", err
+	}
+	image, err := rootLayers(g.spec.RootFS)
+	if err != nil {
+		return "", err
+	}
+	tree, err := b.merge(overlay.Volume, slices.Concat(overlay.Layers, image), b.mapping)
 	if err != nil {
 		return "", err
 	}

@@ -28,7 +28,7 @@ type Overlay struct {
 	// Dirs are created if they are missing. Unless Spec.Writable is set, they are
 	// all that the sandbox sees of the tree, each at its own path.
 	Dirs []string
-	// KeepTmp makes /tmp a part of the tree. Otherwise it is empty at each start.
+	// KeepTmp keeps /tmp with the rest of the tree. Otherwise each start resets it.
 	KeepTmp bool
 }
 
@@ -145,10 +145,15 @@ func (s *stage) build(g grants, mapping int) error {
 			return err
 		}
 	}
+	tmpInTree := false
 	if g.overlay != nil {
 		v = g.overlay.Volume
+		var err error
+		if tmpInTree, err = g.overlay.prepareTmp(g.writable); err != nil {
+			return err
+		}
 	}
-	if v.onDisk && (g.overlay == nil || !g.overlay.KeepTmp) {
+	if v.onDisk && !tmpInTree {
 		if err := s.addTmp(v); err != nil {
 			return err
 		}
@@ -156,7 +161,7 @@ func (s *stage) build(g grants, mapping int) error {
 	if g.overlay == nil {
 		return nil
 	}
-	return s.addOverlay(g, mapping)
+	return s.addOverlay(g, mapping, tmpInTree)
 }
 
 func (s *stage) enter() error {
@@ -256,9 +261,9 @@ func (s *stage) addTmp(v *Volume) error {
 	return s.export(dir+"/"+volumeTmp, mountTarget{Target: "/tmp", Dir: true})
 }
 
-// addKeptTmp mounts the tree's own /tmp, in which an earlier sandbox may have left
+// prepareTreeTmp prepares the tree's own /tmp, in which an earlier sandbox may have left
 // anything in the place of a mount point.
-func (s *stage) addKeptTmp(tree string, merged *os.Root) error {
+func (s *stage) prepareTreeTmp(merged *os.Root) error {
 	tmp := mountTarget{Target: "/tmp", Dir: true}
 	if err := makeMountPoint(merged, tmp); err != nil {
 		return err
@@ -273,13 +278,17 @@ func (s *stage) addKeptTmp(tree string, merged *os.Root) error {
 		s.targets[i].Prepared = true
 	}
 	_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
-	return s.export(tree+tmp.Target, tmp)
+	return nil
 }
 
-func (s *stage) addOverlay(g grants, mapping int) error {
+func (s *stage) addOverlay(g grants, mapping int, tmpInTree bool) error {
 	v, layers := g.overlay.Volume, g.overlay.Layers
 	if g.writable {
-		layers = append(slices.Clone(layers), g.rootFS)
+		image, err := rootLayers(g.rootFS)
+		if err != nil {
+			return err
+		}
+		layers = slices.Concat(layers, image)
 	}
 	tree, err := s.merge(v, layers, mapping)
 	if err != nil {
@@ -291,13 +300,18 @@ func (s *stage) addOverlay(g grants, mapping int) error {
 	if v.merged, err = os.OpenRoot(tree); err != nil {
 		return err
 	}
-	if g.overlay.KeepTmp {
-		if err := s.addKeptTmp(tree, v.merged); err != nil {
+	if tmpInTree {
+		if err := s.prepareTreeTmp(v.merged); err != nil {
 			return err
 		}
 	}
 	if g.writable {
-		return s.addRoot(tree, v.merged, g)
+		return s.addRoot(tree, v.merged, g, tmpInTree)
+	}
+	if tmpInTree {
+		if err := s.export(tree+"/tmp", mountTarget{Target: "/tmp", Dir: true}); err != nil {
+			return err
+		}
 	}
 	for _, dir := range g.overlay.Dirs {
 		m := mountTarget{Target: dir, Dir: true}
@@ -356,7 +370,7 @@ func (s *stage) actAsUser() error {
 }
 
 // addRoot makes the merged tree the sandbox's root, with every mount point that it needs.
-func (s *stage) addRoot(tree string, merged *os.Root, g grants) error {
+func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) error {
 	carried, sudo := carriedDirs, sudoPath
 	if g.nodePrograms {
 		carried = slices.Concat(carriedDirs, NodeSkeleton().mountPoints())
@@ -381,7 +395,7 @@ func (s *stage) addRoot(tree string, merged *os.Root, g grants) error {
 		}
 		s.files, s.targets = append(s.files, program), append(s.targets, mountTarget{Target: sudo})
 	}
-	return s.export(tree, mountTarget{Root: true, NodePrograms: g.nodePrograms})
+	return s.export(tree, mountTarget{Root: true, NodePrograms: g.nodePrograms, OwnTmp: ownTmp})
 }
 
 // makeMountPoint makes a path reachable without a symbolic link. What is in the way is

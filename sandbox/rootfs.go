@@ -153,6 +153,10 @@ func (c *cell) openMounts(g grants) ([]*os.File, []mountTarget, error) {
 }
 
 func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
+	layers, err := rootLayers(dir)
+	if err != nil {
+		return nil, err
+	}
 	source, err := os.OpenFile(dir, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, err
@@ -162,8 +166,18 @@ func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
 	for _, dir := range carriedDirs {
 		points = append(points, mountTarget{Target: dir, Dir: true})
 	}
-	if slices.ContainsFunc(points, func(m mountTarget) bool { return !hasMountPoint(source, m) }) {
-		return c.overlay(source, points)
+	lacksPoints := func(root *os.File) bool {
+		return slices.ContainsFunc(points, func(m mountTarget) bool { return !hasMountPoint(root, m) })
+	}
+	if len(layers) > 1 {
+		merged, err := mountLayers(layers, "", "")
+		if err != nil || !lacksPoints(merged) {
+			return merged, err
+		}
+		merged.Close()
+	}
+	if len(layers) > 1 || lacksPoints(source) {
+		return c.overlay(layers, points)
 	}
 	tree, err := unix.OpenTree(int(source.Fd()), "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_EMPTY_PATH)
 	if err != nil {
@@ -188,10 +202,10 @@ func hasMountPoint(root *os.File, m mountTarget) bool {
 	return unix.Fstat(fd, &st) == nil && (st.Mode&unix.S_IFMT == unix.S_IFDIR) == m.Dir
 }
 
-// overlay puts a layer of empty mount points over source, hiding any link in their
+// overlay puts a layer of empty mount points over the others, hiding any link in their
 // way. The layer is on disk because overlayfs takes no detached mount before Linux 6.15.
-func (c *cell) overlay(source *os.File, points []mountTarget) (_ *os.File, err error) {
-	if c.mountPoints, err = os.MkdirTemp(filepath.Dir(source.Name()), "mounts-"); err != nil {
+func (c *cell) overlay(layers []string, points []mountTarget) (_ *os.File, err error) {
+	if c.mountPoints, err = os.MkdirTemp(filepath.Dir(layers[0]), "mounts-"); err != nil {
 		return nil, err
 	}
 	for _, m := range points {
@@ -210,12 +224,7 @@ func (c *cell) overlay(source *os.File, points []mountTarget) (_ *os.File, err e
 	if err != nil {
 		return nil, err
 	}
-	layer, err := os.Open(c.mountPoints)
-	if err != nil {
-		return nil, err
-	}
-	defer layer.Close()
-	return newMount("overlay", roFlags, [][2]string{{"lowerdir", fmt.Sprintf("/proc/self/fd/%d:/proc/self/fd/%d", layer.Fd(), source.Fd())}})
+	return mountLayers(append([]string{c.mountPoints}, layers...), "", "")
 }
 
 // rootFS replaces the root, and with it the host's system directories, and then
@@ -232,6 +241,9 @@ func (s *script) rootFS(l *launcher, kind mountTarget, root int, mounts []mountT
 		s.carryNodePrograms(l, root)
 	}
 	for _, dir := range carriedDirs {
+		if dir == "/tmp" && kind.OwnTmp {
+			continue
+		}
 		s.do("move "+dir, unix.SYS_MOVE_MOUNT, unix.AT_FDCWD, dir, root, dir[1:], 0)
 	}
 	s.do("enter the image", unix.SYS_FCHDIR, root)

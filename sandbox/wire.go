@@ -59,6 +59,7 @@ type mountTarget struct {
 	Prepared bool   `json:"prepared,omitempty"` // its mount point in /tmp exists
 
 	NodePrograms bool `json:"node_programs,omitempty"` // with Root; see Spec
+	OwnTmp       bool `json:"own_tmp,omitempty"`       // with Root: /tmp is a directory of it, and no mount
 }
 
 // answer carries a descriptor when Err is empty and the kind has one.

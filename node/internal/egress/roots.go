@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox"
 )
 
 // These are the places of crypto/x509, which does not export its roots. It reads the first
@@ -90,7 +92,7 @@ func readFromImage(rootFS, path string) []byte {
 	if rootFS == "" || !filepath.IsAbs(path) {
 		return nil
 	}
-	root, err := os.OpenFile(rootFS, unix.O_PATH|unix.O_DIRECTORY, 0)
+	root, err := sandbox.OpenRootFS(rootFS)
 	if err != nil {
 		return nil
 	}

@@ -244,7 +244,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 	defer dir.Close()
 	place := func() error { return workdir.PlaceInputs(ctx, a, dir, replace) }
 	if hasUsers(a.Spec) {
-		err = giveInputs(dir, lowerLayers(a, files), *a.Sandbox.User, place)
+		err = withLowerLayers(a, files, func(layers []string) error { return giveInputs(dir, layers, *a.Sandbox.User, place) })
 	} else {
 		err = place()
 	}

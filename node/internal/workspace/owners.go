@@ -126,12 +126,10 @@ func (s *Service) restoreSave(ctx context.Context, in *instance, files *copystor
 	if err := files.Restore(ctx, save); err != nil || !save.Private {
 		return err
 	}
-	image, err := os.OpenRoot(in.Sandbox.RootFS)
+	err := sandbox.ReadRootFS(in.Sandbox.RootFS, func(image *os.Root) error {
+		return adoptNativeFiles(files.Overlay().Volume.Upper(), image, *in.Sandbox.User)
+	})
 	if err != nil {
-		return err
-	}
-	defer image.Close()
-	if err := adoptNativeFiles(files.Overlay().Volume.Upper(), image, *in.Sandbox.User); err != nil {
 		return err
 	}
 	return files.Sync()
@@ -163,9 +161,11 @@ func adoptNativeFiles(layer, image *os.Root, user sandbox.User) error {
 	})
 }
 
-// lowerLayers returns the directories of the layers below a copy's volume, the topmost first.
-func lowerLayers(a *attempt.Attempt, files *copystore.Copy) []string {
-	return append(files.Overlay().Layers, a.Sandbox.RootFS)
+// withLowerLayers calls use with the directories of the layers below a copy's volume, the topmost first.
+func withLowerLayers(a *attempt.Attempt, files *copystore.Copy, use func(layers []string) error) error {
+	return sandbox.ReadRootFS(a.Sandbox.RootFS, func(image *os.Root) error {
+		return use(append(files.Overlay().Layers, image.Name()))
+	})
 }
 
 // giveInputs calls place, and gives a user what that creates in the upper layer's working

@@ -33,6 +33,8 @@ type Layers struct {
 	Writable bool
 	// InMemory says that Upper is on tmpfs, where writing to a mapping leaves no trace in a file's times.
 	InMemory bool
+	// SkipTmp leaves out /tmp.
+	SkipTmp bool
 }
 
 // PackOptions describe one save.

@@ -94,7 +94,7 @@ type segment struct {
 // newPass prepares a pass over files whose pages were all clean at cleanAt.
 func (s *saving) newPass(cleanAt time.Time, keep func(*piece, []byte) error) *pass {
 	p := &pass{
-		walker:  walker{layers: [layerCount]*os.File{s.layers.Upper, s.layers.Base, s.layers.Image}, writable: s.layers.Writable},
+		walker:  walker{layers: [layerCount]*os.File{s.layers.Upper, s.layers.Base, s.layers.Image}, writable: s.layers.Writable, skipTmp: s.layers.SkipTmp},
 		options: s.options, inMemory: s.layers.InMemory, known: s.known, keep: keep,
 
 		settledBefore: cleanAt.Add(-clockTick).UnixNano(),

@@ -80,6 +80,7 @@ type directory struct {
 type walker struct {
 	layers   [layerCount]*os.File // nil if absent
 	writable bool                 // there is an image to hide files of
+	skipTmp  bool
 	visit    func(*entry) error
 	skip     func(e *entry, why string)
 
@@ -258,7 +259,8 @@ func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, childre
 	w.listed += len(names)
 	children = slices.Grow(children, len(names))
 	for _, name := range names {
-		if seen[name] || d.paths[layer] == "." && name == WorkDir {
+		leftOut := d.paths[layer] == "." && (name == WorkDir || name == "tmp" && w.skipTmp)
+		if seen[name] || leftOut {
 			continue
 		}
 		var st unix.Stat_t
