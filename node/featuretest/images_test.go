@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -115,7 +116,11 @@ func TestImages(t *testing.T) {
 	}
 	wantCached := func(t *testing.T, want int) {
 		t.Helper()
-		if got := len(blobFiles(worker, "images")); got != want {
+		isLayer := func(dir string) bool {
+			marker, _ := os.ReadFile(dir + "/stacked.json")
+			return strings.Contains(string(marker), `"layer":true`)
+		}
+		if got := len(slices.DeleteFunc(blobFiles(worker, "images"), isLayer)); got != want {
 			t.Errorf("the worker caches %d images, want %d", got, want)
 		}
 	}

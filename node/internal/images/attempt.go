@@ -76,7 +76,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		return nil
 	}
 	s := Feature.Of(a.Host)
-	e, err := s.cache.acquire(ctx, cacheKey(a.Spec), func(e *entry, root *os.Root) error { return s.pull(ctx, a, e, root) })
+	e, err := s.cache.acquire(ctx, cacheKey(a.Spec), func(e *entry) error { return s.pull(ctx, a, e) })
 	if err == nil {
 		a.Defer(func() { s.cache.release(e) })
 		if a.Spec.Writable {
@@ -130,7 +130,7 @@ func setDefaultEnv(a *attempt.Attempt, name, value string) {
 }
 
 // pull fills a cache entry.
-func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *os.Root) error {
+func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry) error {
 	release, err := s.pulls.Take(ctx, share.Claim{Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace)}, pullTimeout)
 	if err != nil {
 		return err
@@ -144,50 +144,72 @@ func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry, root *
 	}
 	image := a.Spec.Image
 	s.host.Log.Info("fetching an image", "name", image.Name, "digest", image.Digest, "task", a.Key.Task)
-	u := &unpacker{root: root, keepModes: a.Spec.Writable, keepOwners: a.Spec.Runtime != "", limit: min(plan.MaxBytes, plan.CacheBytes), reserve: func(n int64) error { return s.cache.grow(e, n, plan.CacheBytes) }}
-	unpack := func(variants []variant, open func(layer) (io.ReadCloser, error)) error {
-		i := slices.IndexFunc(variants, func(v variant) bool { return v.Architecture == runtime.GOARCH })
-		if i < 0 {
+	u := &unpacking{cache: s.cache, cacheBytes: plan.CacheBytes}
+	u.unpacker = unpacker{keepModes: a.Spec.Writable, keepOwners: a.Spec.Runtime != "", limit: min(plan.MaxBytes, plan.CacheBytes)}
+	u.unpacker.progress = func(stored int64) { s.cache.report(e, pullState{unpacked: stored}) }
+	u.scope = keyOf(a.Spec.Shape.Namespace, u.unpacker.keepModes, u.unpacker.keepOwners)
+	if image.Blob != "" {
+		e.Config = variantFor(plan.Variants, runtime.GOARCH)
+		if e.Config.Architecture != runtime.GOARCH {
 			return noPlatform(runtime.GOARCH)
 		}
-		e.Config = variants[i]
-		return u.unpack(ctx, e.Config.Layers, open)
-	}
-	if image.Blob != "" {
-		for _, part := range plan.Bundle.Parts {
-			e.Objects = append(e.Objects, part.Object)
-		}
-		err = unpack(plan.Variants, func(l layer) (io.ReadCloser, error) {
-			m := plan.Bundle
-			m.Parts = m.Parts[l.Chunks[0]:l.Chunks[1]]
-			return io.NopCloser(blobs.Feature.Of(s.host).Fetch(ctx, a, m)), nil
-		})
+		e.Objects = objectsOf(plan.Bundle.Parts)
+		u.useBundle(plan.Bundle, func(m blobs.Manifest) io.Reader { return blobs.Feature.Of(s.host).Fetch(ctx, a, m) })
 	} else {
-		var v variant
-		var layers map[string]*os.File
-		v, layers, err = s.fetch(ctx, fsm.NamespaceName(a.Spec.Shape.Namespace), image, plan, func(state pullState) { s.cache.report(e, state) })
-		if err == nil {
-			err = unpack([]variant{v}, func(l layer) (io.ReadCloser, error) {
-				return io.NopCloser(io.NewSectionReader(layers[l.Source], 0, math.MaxInt64)), nil
-			})
+		var files map[string]*os.File
+		e.Config, files, err = s.fetch(ctx, fsm.NamespaceName(a.Spec.Shape.Namespace), image, plan, func(state pullState) { s.cache.report(e, state) })
+		for _, f := range files {
+			defer f.Close()
 		}
-		for _, f := range layers {
-			f.Close()
+		if err != nil {
+			return err
 		}
+		u.useDownloads(files)
 	}
-	if err != nil {
-		return err
+	err = u.fill(ctx, e, e.Config.Layers, func(root *os.Root) error { return prepareRoot(root, &u.unpacker, a.Spec, e.Config) })
+	if err == nil {
+		s.unpacks.Inc()
 	}
-	for _, dir := range append([]string{e.Config.WorkingDir}, e.Config.Volumes...) {
+	return err
+}
+
+func objectsOf(parts []blobs.Part) (objects []string) {
+	for _, part := range parts {
+		objects = append(objects, part.Object)
+	}
+	return objects
+}
+
+// useBundle reads the layers from an imported image.
+func (u *unpacking) useBundle(bundle blobs.Manifest, fetch func(blobs.Manifest) io.Reader) {
+	partsOf := func(l layer) []blobs.Part { return bundle.Parts[l.Chunks[0]:l.Chunks[1]] }
+	u.open = func(l layer) (io.ReadCloser, error) {
+		m := bundle
+		m.Parts = partsOf(l)
+		return io.NopCloser(fetch(m)), nil
+	}
+	u.origin = func(l layer) (string, []string) { return keyOf(chunksOf(partsOf(l))), objectsOf(partsOf(l)) }
+}
+
+// useDownloads reads the layers from files that have been checked against their digests.
+func (u *unpacking) useDownloads(files map[string]*os.File) {
+	u.open = func(l layer) (io.ReadCloser, error) {
+		return io.NopCloser(io.NewSectionReader(files[l.Source], 0, math.MaxInt64)), nil
+	}
+	u.origin = func(l layer) (string, []string) { return l.Source, nil }
+}
+
+// prepareRoot adds what a sandbox needs to an unpacked image.
+func prepareRoot(root *os.Root, u *unpacker, spec *fsm.Spec, config variant) error {
+	for _, dir := range append([]string{config.WorkingDir}, config.Volumes...) {
 		if dir, err := entryName(dir); err == nil {
 			_ = u.makeDirs(dir) // it may lie behind an absolute link; the sandbox reports a missing one
 		}
 	}
-	s.unpacks.Inc()
 	if u.keepOwners {
 		return sandbox.PrepareGuest(root, workdir.Path)
 	}
-	if a.Spec.Writable {
+	if spec.Writable {
 		return sandbox.PrepareWritable(root, workdir.Path)
 	}
 	return sandbox.PrepareRootFS(root, workdir.Path, "/scratch")

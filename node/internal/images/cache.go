@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,13 +18,19 @@ import (
 	"holdfast/sandbox"
 )
 
-// markerFile is written last and removed first. Its time is that of the last use.
-const markerFile = "image.json"
+// An entry's marker is written last and removed first. Its time is that of the last use.
+const (
+	markerFile = "image.json"
+	// stackedMarkerFile is for a layer, and for an image on layers. An earlier release
+	// discards such an entry, which it would otherwise take for a whole image.
+	stackedMarkerFile = "stacked.json"
+)
 
-// cache holds unpacked images and evicts the least recently used.
+// cache holds unpacked images and their layers, and evicts the least recently used.
 type cache struct {
-	dir  string
-	disk *diskspace.Budget
+	dir    string
+	disk   *diskspace.Budget
+	stacks atomic.Bool // see canStack
 
 	mu      sync.Mutex
 	entries map[string]*entry
@@ -36,42 +43,118 @@ type entry struct {
 	Config variant `json:"config"`
 	// Objects are those of the blob store that hold an imported image.
 	Objects []string `json:"objects,omitempty"`
+	// Parent is the key of the layer below, if any.
+	Parent string `json:"parent,omitempty"`
+	Layer  bool   `json:"layer,omitempty"` // it is no image
+	Totals totals `json:"totals,omitzero"` // of a layer and those below it
 
-	dir     string
-	pull    pullState
-	users   int
-	used    time.Time
-	filling chan struct{} // nil once it is complete
-	err     error         // set before filling is closed
+	dir      string
+	parent   *entry
+	children int // which keep it from being evicted
+	proofs   proofs
+	pull     pullState
+	users    int
+	used     time.Time
+	filling  chan struct{} // nil once it is complete
+	err      error         // set before filling is closed
 }
 
 func (e *entry) rootFS() string { return filepath.Join(e.dir, "rootfs") }
+
+func (e *entry) marker() string {
+	if e.Layer || e.Parent != "" {
+		return filepath.Join(e.dir, stackedMarkerFile)
+	}
+	return filepath.Join(e.dir, markerFile)
+}
+
+// write lets change add files to an entry that is being filled. Its parent must be final.
+func (e *entry) write(change func(*os.Root) error) error {
+	lower := ""
+	if e.parent != nil {
+		lower = e.parent.rootFS()
+	}
+	return sandbox.WriteRootFS(e.rootFS(), lower, change)
+}
+
+// readEntry returns nil for an incomplete one.
+func readEntry(dir string) *entry {
+	for _, name := range []string{markerFile, stackedMarkerFile} {
+		e := &entry{dir: dir}
+		data, _ := os.ReadFile(filepath.Join(dir, name))
+		info, err := os.Stat(filepath.Join(dir, name))
+		if err == nil && json.Unmarshal(data, e) == nil {
+			e.used = info.ModTime()
+			return e
+		}
+	}
+	return nil
+}
 
 // openCache also returns the directories that a crash left behind.
 func openCache(dir string, disk *diskspace.Budget) (c *cache, incomplete []string) {
 	c = &cache{dir: dir, disk: disk, entries: map[string]*entry{}}
 	found, _ := os.ReadDir(dir) // it is created on first use
+	byParent := map[string][]*entry{}
 	for _, f := range found {
-		e := &entry{dir: filepath.Join(dir, f.Name())}
-		data, _ := os.ReadFile(filepath.Join(e.dir, markerFile))
-		info, err := os.Stat(filepath.Join(e.dir, markerFile))
-		if err != nil || json.Unmarshal(data, e) != nil || c.entries[e.Key] != nil {
-			incomplete = append(incomplete, e.dir)
+		e := readEntry(filepath.Join(dir, f.Name()))
+		if e == nil {
+			incomplete = append(incomplete, filepath.Join(dir, f.Name()))
 			continue
 		}
-		if root, err := os.OpenRoot(e.rootFS()); err == nil { // an earlier release may have unpacked it
-			_ = sandbox.TrustRepositories(root) // everything but git works without
-			root.Close()
+		lower := sandbox.LowerRootFS(e.rootFS())
+		byParent[lower] = append(byParent[lower], e)
+	}
+	c.adopt(byParent, nil)
+	for _, siblings := range byParent {
+		for _, e := range siblings {
+			if c.entries[e.Key] != e {
+				incomplete = append(incomplete, e.dir)
+			}
 		}
-		e.used, c.entries[e.Key] = info.ModTime(), e
-		c.bytes += e.Bytes
 	}
 	return c, incomplete
+}
+
+// adopt adds the entries above one, or those that have no parent. byParent is keyed by directory.
+func (c *cache) adopt(byParent map[string][]*entry, parent *entry) {
+	lower, key := "", ""
+	if parent != nil {
+		lower, key = parent.rootFS(), parent.Key
+	}
+	for _, e := range byParent[lower] {
+		if c.entries[e.Key] != nil || e.Parent != key {
+			continue
+		}
+		if parent == nil && !e.Layer { // an earlier release may have unpacked it
+			_ = e.write(sandbox.TrustRepositories) // everything but git works without
+		}
+		c.entries[e.Key] = e
+		c.bytes += e.Bytes
+		c.setParent(e, parent)
+		c.adopt(byParent, e)
+	}
+}
+
+// setParent puts an entry on a layer that cannot be evicted meanwhile, or on nil.
+func (c *cache) setParent(e, parent *entry) {
+	if parent == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.parent != nil {
+		e.parent.children--
+	}
+	e.parent = parent
+	e.Parent = parent.Key
+	parent.children++
 }
 
 // discard leaves what it cannot remove to the next start.
 func discard(dir string) {
 	_ = os.Remove(filepath.Join(dir, markerFile))
+	_ = os.Remove(filepath.Join(dir, stackedMarkerFile))
 	_ = os.RemoveAll(dir)
 }
 
@@ -83,12 +166,21 @@ func (c *cache) size() int64 {
 
 // acquire returns an entry, which stays until release. One caller fills a missing
 // entry while the others wait; if it is interrupted, one of them takes over.
-func (c *cache) acquire(ctx context.Context, key string, fill func(*entry, *os.Root) error) (*entry, error) {
+func (c *cache) acquire(ctx context.Context, key string, fill func(*entry) error) (*entry, error) {
+	return c.acquireEntry(ctx, key, false, fill)
+}
+
+// acquireLayer is acquire for a layer. Its callers have different sources, so none gets another's error.
+func (c *cache) acquireLayer(ctx context.Context, key string, fill func(*entry) error) (*entry, error) {
+	return c.acquireEntry(ctx, key, true, fill)
+}
+
+func (c *cache) acquireEntry(ctx context.Context, key string, layer bool, fill func(*entry) error) (*entry, error) {
 	for ctx.Err() == nil {
 		c.mu.Lock()
 		e, found := c.entries[key]
 		if !found {
-			e = &entry{Key: key, dir: filepath.Join(c.dir, rand.Text()), filling: make(chan struct{})}
+			e = &entry{Key: key, Layer: layer, dir: filepath.Join(c.dir, rand.Text()), filling: make(chan struct{})}
 			c.entries[key] = e
 		}
 		filling := e.filling
@@ -100,10 +192,10 @@ func (c *cache) acquire(ctx context.Context, key string, fill func(*entry, *os.R
 		case !found:
 			return e, c.finish(e, e.create(fill))
 		case filling == nil:
-			if err := os.Chtimes(filepath.Join(e.dir, markerFile), time.Time{}, time.Now()); !errors.Is(err, os.ErrNotExist) {
+			if e.touch() {
 				return e, nil
 			}
-			c.mu.Lock() // an operator deleted it
+			c.mu.Lock() // an operator deleted it, or one of its layers
 			c.forget(e)
 			c.mu.Unlock()
 			continue
@@ -111,7 +203,7 @@ func (c *cache) acquire(ctx context.Context, key string, fill func(*entry, *os.R
 		select {
 		case <-ctx.Done():
 		case <-filling:
-			if final(e.err) || errors.Is(e.err, errPullStalled) {
+			if !layer && (final(e.err) || errors.Is(e.err, errPullStalled)) {
 				return nil, e.err
 			}
 		}
@@ -119,19 +211,24 @@ func (c *cache) acquire(ctx context.Context, key string, fill func(*entry, *os.R
 	return nil, ctx.Err()
 }
 
-func (e *entry) create(fill func(*entry, *os.Root) error) error {
+// touch records a use of an entry and its layers, and reports whether all of them exist.
+func (e *entry) touch() bool {
+	for ; e != nil; e = e.parent {
+		if err := os.Chtimes(e.marker(), time.Time{}, time.Now()); errors.Is(err, os.ErrNotExist) {
+			return false
+		}
+	}
+	return true
+}
+
+func (e *entry) create(fill func(*entry) error) error {
 	if err := errors.Join(os.MkdirAll(e.rootFS(), 0o700), os.Chmod(e.rootFS(), 0o755)); err != nil {
 		return err
 	}
-	root, err := os.OpenRoot(e.rootFS())
-	if err != nil {
+	if err := fill(e); err != nil {
 		return err
 	}
-	defer root.Close()
-	if err := fill(e, root); err != nil {
-		return err
-	}
-	marker, err := os.Create(filepath.Join(e.dir, markerFile))
+	marker, err := os.Create(e.marker())
 	if err != nil {
 		return err
 	}
@@ -157,17 +254,26 @@ func (c *cache) finish(e *entry, err error) error {
 
 // forget needs c.mu.
 func (c *cache) forget(e *entry) {
-	if c.entries[e.Key] == e {
-		delete(c.entries, e.Key)
-		c.bytes -= e.Bytes
+	if c.entries[e.Key] != e {
+		return
+	}
+	delete(c.entries, e.Key)
+	c.bytes -= e.Bytes
+	if e.parent != nil {
+		e.parent.children--
 	}
 }
+
+// removable needs c.mu.
+func (e *entry) removable() bool { return e.users == 0 && e.children == 0 }
 
 func (c *cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e.users--
-	e.used = time.Now()
+	for now := time.Now(); e != nil; e = e.parent {
+		e.used = now
+	}
 }
 
 // grow makes space for n more bytes of an entry, both within limit and on the disk.
@@ -196,8 +302,14 @@ func (c *cache) grow(e *entry, n, limit int64) error {
 func (c *cache) idleBytes() (n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	inUse := map[*entry]bool{}
 	for _, e := range c.entries {
-		if e.users == 0 {
+		for below := e; e.users > 0 && below != nil; below = below.parent {
+			inUse[below] = true
+		}
+	}
+	for _, e := range c.entries {
+		if !inUse[e] {
 			n += e.Bytes
 		}
 	}
@@ -210,7 +322,7 @@ func (c *cache) evict(want int64) (freed int64) {
 		c.mu.Lock()
 		var oldest *entry
 		for _, e := range c.entries {
-			if e.users == 0 && (oldest == nil || e.used.Before(oldest.used)) {
+			if e.removable() && (oldest == nil || e.used.Before(oldest.used)) {
 				oldest = e
 			}
 		}

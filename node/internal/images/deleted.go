@@ -14,16 +14,20 @@ func (s *Service) CachedObjects() (objects []string) {
 	return objects
 }
 
-// DropCached removes the idle images that were unpacked from any of some objects.
+// DropCached removes the idle images that were unpacked from any of some objects, and
+// such layers unless another image has them.
 func (s *Service) DropCached(objects []string) {
 	deleted := map[string]bool{}
 	for _, object := range objects {
 		deleted[object] = true
 	}
+	isDoomed := func(e *entry) bool {
+		return e.removable() && slices.ContainsFunc(e.Objects, func(object string) bool { return deleted[object] })
+	}
 	var dirs []string
 	s.cache.mu.Lock()
 	for _, e := range s.cache.entries {
-		if e.users == 0 && slices.ContainsFunc(e.Objects, func(object string) bool { return deleted[object] }) {
+		for ; e != nil && s.cache.entries[e.Key] == e && isDoomed(e); e = e.parent {
 			s.cache.forget(e)
 			dirs = append(dirs, e.dir)
 		}

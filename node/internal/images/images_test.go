@@ -252,7 +252,7 @@ func TestCache(t *testing.T) {
 	c, _ := openCache(t.TempDir(), diskspace.New(os.TempDir()))
 	var fills atomic.Int32
 	get := func(key string) (*entry, error) {
-		return c.acquire(context.Background(), key, func(e *entry, _ *os.Root) error { fills.Add(1); return c.grow(e, 1, 2) })
+		return c.acquire(context.Background(), key, func(e *entry) error { fills.Add(1); return c.grow(e, 1, 2) })
 	}
 	use := func(keys string, wantFills int32) {
 		t.Helper()

@@ -15,8 +15,8 @@ import (
 // All namespaces share its skeleton, which holds nothing of theirs.
 func prepareNodePrograms(ctx context.Context, a *attempt.Attempt) error {
 	s, skeleton := Feature.Of(a.Host), sandbox.NodeSkeleton()
-	e, err := s.cache.acquire(ctx, keyOf("node programs", skeleton), func(_ *entry, root *os.Root) error {
-		return skeleton.Write(root, workdir.Path)
+	e, err := s.cache.acquire(ctx, keyOf("node programs", skeleton), func(e *entry) error {
+		return e.write(func(root *os.Root) error { return skeleton.Write(root, workdir.Path) })
 	})
 	if err != nil {
 		return fmt.Errorf("prepare a writable root: %w", err)

@@ -61,8 +61,8 @@ func (c *cache) status(key string) string {
 	switch e := c.entries[key]; {
 	case e == nil || e.filling == nil:
 		return ""
-	case e.Bytes > 0:
-		return units.FormatSize(e.Bytes) + " unpacked"
+	case e.pull.unpacked > 0:
+		return units.FormatSize(e.pull.unpacked) + " unpacked"
 	case e.pull.err != nil:
 		return fmt.Sprintf("%s downloaded; trying again after: %v", units.FormatSize(e.pull.bytes), e.pull.err)
 	case e.pull.layers > 0:
@@ -75,6 +75,7 @@ func (c *cache) status(key string) string {
 type pullState struct {
 	layer, layers int
 	bytes         int64
+	unpacked      int64
 	err           error // of the last try, until data arrives again
 }
 

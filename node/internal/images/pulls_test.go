@@ -19,7 +19,7 @@ func TestPullWaitsForItsTurn(t *testing.T) {
 		}
 		a := new(attempt.Attempt)
 		a.Spec = &fsm.Spec{Shape: fsm.Shape{Namespace: "team"}}
-		err := s.pull(t.Context(), a, nil, nil)
+		err := s.pull(t.Context(), a, nil)
 		if full, ok := errors.AsType[*share.FullError](err); !ok || full.Held != 1 || final(err) {
 			t.Errorf("a pull beyond the namespace's share: %v", err)
 		}

@@ -38,7 +38,7 @@ const (
 // within the image, and so does resolveInside.
 type unpacker struct {
 	root    *os.Root
-	limit   int64 // for stored, and for expanded
+	limit   int64 // for Stored, and for Expanded
 	reserve func(bytes int64) error
 	// keepModes is for an image whose files will belong to the task. Otherwise
 	// everybody may read everything, whichever user the image expects.
@@ -46,11 +46,20 @@ type unpacker struct {
 	// keepOwners also keeps users, groups and setuid bits. No user of the host may reach the files.
 	keepOwners bool
 
-	stored, expanded int64
-	entries          int
-	inLayer          map[[sha256.Size]byte]bool // hashed paths: whiteouts affect only lower layers
-	cause            error                      // a failure that is not the layer's fault
-	buf              []byte
+	progress func(stored int64) // may be nil
+
+	totals
+	inLayer map[[sha256.Size]byte]bool // hashed paths: whiteouts affect only lower layers
+	cause   error                      // a failure that is not the layer's fault
+	buf     []byte
+}
+
+// totals count an image's layers so far.
+type totals struct {
+	Layers   int   `json:"layers"`
+	Entries  int   `json:"entries"`
+	Stored   int64 `json:"stored"`
+	Expanded int64 `json:"expanded"`
 }
 
 type readerFunc func([]byte) (int, error)
@@ -59,28 +68,42 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (u *unpacker) unpack(ctx context.Context, layers []layer, open func(layer) (io.ReadCloser, error)) error {
 	u.buf = make([]byte, copyBytes)
-	for i, l := range layers {
-		r, err := open(l)
-		if err != nil {
+	for _, l := range layers {
+		if err := u.read(ctx, l, open, u.applyLayer); err != nil {
 			return err
 		}
-		err = u.applyLayer(ctx, l.DiffID, readerFunc(func(p []byte) (int, error) {
-			n, err := r.Read(p)
-			if err != io.EOF {
-				u.cause = cmp.Or(u.cause, err)
-			}
-			return n, err
-		}))
-		r.Close()
-		if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(nodeFaults, errno) {
-			u.cause = errno
+	}
+	return nil
+}
+
+// verify checks a layer against its digest, and writes nothing.
+func (u *unpacker) verify(ctx context.Context, l layer, open func(layer) (io.ReadCloser, error)) error {
+	return u.read(ctx, l, open, func(context.Context, io.Reader) error { return nil })
+}
+
+// read passes a layer's tar to apply, and tells the layer's faults from other failures.
+func (u *unpacker) read(ctx context.Context, l layer, open func(layer) (io.ReadCloser, error), apply func(context.Context, io.Reader) error) error {
+	u.Layers++
+	r, err := open(l)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	err = u.expand(ctx, l.DiffID, apply, readerFunc(func(p []byte) (int, error) {
+		n, err := r.Read(p)
+		if err != io.EOF {
+			u.cause = cmp.Or(u.cause, err)
 		}
-		if cause := cmp.Or(ctx.Err(), u.cause); cause != nil {
-			return fmt.Errorf("layer %d: %w", i+1, cause)
-		}
-		if err != nil {
-			return invalid("layer %d: %v", i+1, err)
-		}
+		return n, err
+	}))
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(nodeFaults, errno) {
+		u.cause = errno
+	}
+	if cause := cmp.Or(ctx.Err(), u.cause); cause != nil {
+		return fmt.Errorf("layer %d: %w", u.Layers, cause)
+	}
+	if err != nil {
+		return invalid("layer %d: %v", u.Layers, err)
 	}
 	return nil
 }
@@ -100,7 +123,7 @@ func decompress(r io.Reader) (io.ReadCloser, error) {
 	return io.NopCloser(buffered), nil
 }
 
-func (u *unpacker) applyLayer(ctx context.Context, diffID string, compressed io.Reader) error {
+func (u *unpacker) expand(ctx context.Context, diffID string, apply func(context.Context, io.Reader) error, compressed io.Reader) error {
 	plain, err := decompress(compressed)
 	if err != nil {
 		return err
@@ -110,11 +133,24 @@ func (u *unpacker) applyLayer(ctx context.Context, diffID string, compressed io.
 	stream := readerFunc(func(p []byte) (int, error) {
 		n, err := plain.Read(p)
 		sum.Write(p[:n])
-		if u.expanded += int64(n); u.expanded > u.limit {
+		if u.Expanded += int64(n); u.Expanded > u.limit {
 			return 0, u.tooLarge()
 		}
 		return n, cmp.Or(ctx.Err(), err)
 	})
+	if err := apply(ctx, stream); err != nil {
+		return err
+	}
+	if _, err := io.Copy(io.Discard, stream); err != nil {
+		return err
+	}
+	if fmt.Sprintf("sha256:%x", sum.Sum(nil)) != diffID {
+		return errors.New("the content does not match its digest")
+	}
+	return nil
+}
+
+func (u *unpacker) applyLayer(ctx context.Context, stream io.Reader) error {
 	u.inLayer = map[[sha256.Size]byte]bool{}
 	for archive := tar.NewReader(stream); ctx.Err() == nil; {
 		h, err := archive.Next()
@@ -131,12 +167,6 @@ func (u *unpacker) applyLayer(ctx context.Context, diffID string, compressed io.
 			return fmt.Errorf("cannot unpack %.100q: %w", h.Name, err)
 		}
 	}
-	if _, err := io.Copy(io.Discard, stream); err != nil {
-		return err
-	}
-	if fmt.Sprintf("sha256:%x", sum.Sum(nil)) != diffID {
-		return errors.New("the content does not match its digest")
-	}
 	return nil
 }
 
@@ -145,13 +175,16 @@ func (u *unpacker) tooLarge() error {
 }
 
 func (u *unpacker) charge(size int64) error {
-	if u.entries++; u.entries > maxEntries {
+	if u.Entries++; u.Entries > maxEntries {
 		return fmt.Errorf("the image has more than %d entries", maxEntries)
 	}
-	if size < 0 || size > u.limit-u.stored-entryBytes {
+	if size < 0 || size > u.limit-u.Stored-entryBytes {
 		return u.tooLarge()
 	}
-	u.stored += size + entryBytes
+	u.Stored += size + entryBytes
+	if u.progress != nil {
+		u.progress(u.Stored)
+	}
 	u.cause = cmp.Or(u.cause, u.reserve(size+entryBytes))
 	return u.cause
 }
@@ -294,7 +327,7 @@ func (u *unpacker) hideChildren(dir string) error {
 	}
 	children, err := f.Readdirnames(0)
 	f.Close()
-	u.entries += len(children) // or repeated whiteouts would take quadratic time
+	u.Entries += len(children) // or repeated whiteouts would take quadratic time
 	for i := 0; err == nil && i < len(children); i++ {
 		err = u.hide(path.Join(dir, children[i]))
 	}

@@ -28,12 +28,15 @@ func makeWritable(a *attempt.Attempt, e *entry) error {
 }
 
 // lookUpUser resolves USER[:GROUP], by name or number, as Docker does.
-func lookUpUser(rootFS, name string) (*user.ExecUser, error) {
-	root, err := os.OpenRoot(rootFS)
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
+func lookUpUser(rootFS, name string) (account *user.ExecUser, err error) {
+	err = sandbox.ReadRootFS(rootFS, func(root *os.Root) error {
+		account, err = lookUpUserIn(root, name)
+		return err
+	})
+	return account, err
+}
+
+func lookUpUserIn(root *os.Root, name string) (*user.ExecUser, error) {
 	var files [2]io.Reader
 	for i, path := range []string{"etc/passwd", "etc/group"} {
 		files[i] = strings.NewReader("")
