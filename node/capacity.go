@@ -24,10 +24,14 @@ func (n *Node) capacity() worker.Capacity {
 	if err != nil && n.cfg.MemoryBytes == 0 {
 		n.log.Warn("cannot determine the host's memory: offering tasks 1 GiB; set memory_bytes", "error", err)
 	}
+	memory = lessReserve(memory, n.cfg.ReservedMemoryBytes)
 	// An eighth stays with the node itself and the host's page cache.
 	memory -= memory / 8
 	return worker.Capacity{CPUMillis: max(0, cmp.Or(n.cfg.CPUMillis, cpu)), MemoryBytes: max(0, cmp.Or(n.cfg.MemoryBytes, memory))}
 }
+
+// lessReserve returns the host's memory without what others need, but at least half of it.
+func lessReserve(host, reserved int64) int64 { return host - min(reserved, host/2) }
 
 // ownLimits returns what this process may use. After an error, the memory is a guess.
 func ownLimits() (cpuMillis, memory int64, err error) {
@@ -55,6 +59,7 @@ func (n *Node) limitSandboxes() {
 		return
 	}
 	_, host, _ := ownLimits() // a guess will do
+	host = lessReserve(host, n.cfg.ReservedMemoryBytes)
 	if err := n.sandbox.LimitMemory(sandboxLimit(n.offer.MemoryBytes, host)); err != nil {
 		n.log.Warn("only the node's own checks bound the memory of all workspaces together", "error", err)
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	// process may use itself by default. -1 takes no tasks.
 	CPUMillis   int64 `yaml:"cpu_millis"`
 	MemoryBytes int64 `yaml:"memory_bytes"`
+	// ReservedMemoryBytes is left to other programs on the host, such as a server beside a worker.
+	ReservedMemoryBytes int64 `yaml:"reserved_memory_bytes"`
 	// OutputBytes bounds the folder of task outputs.
 	OutputBytes int64 `yaml:"output_bytes"`
 	// Log is how the node speaks.
@@ -268,6 +270,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	}
 	number("CPU_MILLIS", func(n int64) { c.CPUMillis = n })
 	number("MEMORY_BYTES", func(n int64) { c.MemoryBytes = n })
+	number("RESERVED_MEMORY_BYTES", func(n int64) { c.ReservedMemoryBytes = n })
 	number("OUTPUT_BYTES", func(n int64) { c.OutputBytes = n })
 	number("SANDBOX_WARM_MAX", func(n int64) { c.Sandbox.WarmMax = int(n) })
 	number("SANDBOX_UID_BASE", func(n int64) { c.Sandbox.UIDBase = int(n) })
@@ -341,6 +344,9 @@ func (c *Config) Validate() error {
 	}
 	if c.Voters < 1 || c.Voters > 9 || c.Voters%2 == 0 {
 		bad("voters", "%d: want an odd number from 1 to 9", c.Voters)
+	}
+	if c.ReservedMemoryBytes < 0 {
+		bad("reserved_memory_bytes", "must not be negative")
 	}
 	if c.CPUMillis < -1 || c.MemoryBytes < -1 || c.OutputBytes < 0 {
 		bad("cpu_millis, memory_bytes, output_bytes", "must not be negative (-1 takes no tasks)")

@@ -190,6 +190,7 @@ func (f folder) saveConfig(c Config) error {
 	keep("peers", c.Peers, len(c.Peers) == 0)
 	keep("cpu_millis", c.CPUMillis, c.CPUMillis == 0)
 	keep("memory_bytes", c.MemoryBytes, c.MemoryBytes == 0)
+	keep("reserved_memory_bytes", c.ReservedMemoryBytes, c.ReservedMemoryBytes == 0)
 	text, err := textfile.Marshal(told)
 	if err != nil {
 		return err
