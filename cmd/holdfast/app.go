@@ -66,7 +66,11 @@ func (a *app) main(ctx context.Context, args []string) int {
 	if errors.As(err, &silent) && silent.err == nil || code == exitInterrupted && ctx.Err() != nil {
 		return code
 	}
-	fmt.Fprintf(a.err, "%s %s\n", a.paint(a.errTTY, red, "holdfast:"), clean(err.Error()))
+	message, older := explainOlderServer(c, err)
+	if !older {
+		message = err.Error()
+	}
+	fmt.Fprintf(a.err, "%s %s\n", a.paint(a.errTTY, red, "holdfast:"), clean(message))
 	if h := a.hint(err); h != "" {
 		fmt.Fprintf(a.err, "%s\n", h)
 	}
