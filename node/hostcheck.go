@@ -37,25 +37,33 @@ func (n *Node) cannotIsolate() *sandbox.ErrCannotIsolate {
 	return &sandbox.ErrCannotIsolate{Ability: "proof", Reason: "the isolation test did not finish", Remedy: "see the node's log"}
 }
 
-// explainWait adds the draining nodes on which the task could otherwise run to explainCapacity.
+// explainWait adds the drained and cordoned nodes on which the task could otherwise run to explainCapacity.
 func explainWait(view fsm.PlanView, nodes []fsm.NodeView, shape *fsm.Shape) string {
-	const mostNamed = 5
-	var draining []string
+	var draining, cordoned []string
 	for _, v := range nodes {
-		if v.Draining && !v.Lost && !v.Removed && shape.Fits(v.Labels, v.Abilities) {
-			draining = append(draining, cmp.Or(v.Name, string(v.ID)))
+		switch name := cmp.Or(v.Name, string(v.ID)); {
+		case v.Lost || v.Removed || !shape.Fits(v.Labels, v.Abilities):
+		case v.Draining:
+			draining = append(draining, name)
+		case v.Cordoned:
+			cordoned = append(cordoned, name)
 		}
 	}
-	why := explainCapacity(view, nodes, shape)
-	switch more := len(draining) - mostNamed; {
-	case len(draining) == 0:
-		return why
-	case len(draining) == 1:
-		return fmt.Sprintf("%s; node %s is draining", why, draining[0])
+	return explainCapacity(view, nodes, shape) + nodesThatAre("draining", draining) + nodesThatAre("cordoned", cordoned)
+}
+
+// nodesThatAre returns a clause such as "; node a is draining", or "" without names.
+func nodesThatAre(state string, names []string) string {
+	const mostNamed = 5
+	switch more := len(names) - mostNamed; {
+	case len(names) == 0:
+		return ""
+	case len(names) == 1:
+		return fmt.Sprintf("; node %s is %s", names[0], state)
 	case more > 0:
-		return fmt.Sprintf("%s; nodes %s and %d more are draining", why, strings.Join(draining[:mostNamed], ", "), more)
+		return fmt.Sprintf("; nodes %s and %d more are %s", strings.Join(names[:mostNamed], ", "), more, state)
 	}
-	return fmt.Sprintf("%s; nodes %s are draining", why, strings.Join(draining, ", "))
+	return fmt.Sprintf("; nodes %s are %s", strings.Join(names, ", "), state)
 }
 
 // explainCapacity adds the nodes that offer no capacity to the scheduler's explanation.

@@ -33,7 +33,7 @@ func (a *app) awaitDrained(ctx context.Context, cl *client.Client, id string) (*
 		switch {
 		case n.Running == 0 && n.UsedCPUMillis == 0 && len(n.UnsavedWorkspaces) == 0: // cancelled attempts count until they have exited
 			return n, nil
-		case n.State == "ready":
+		case n.State == "ready" || n.State == "cordoned":
 			return nil, &exitError{exitConflict, fmt.Errorf("node %s was undrained before its tasks finished", id)}
 		case time.Since(unblockedAt) > blockedWait:
 			return nil, &exitError{exitConflict, fmt.Errorf("node %s stays drained, but has files that exist nowhere else: %s\nFix that and repeat this command",

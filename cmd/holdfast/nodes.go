@@ -14,7 +14,7 @@ import (
 
 func (a *app) nodesCmd() *cobra.Command {
 	c := &cobra.Command{
-		Use: "nodes", Short: "List, drain and remove nodes", Aliases: []string{"node"},
+		Use: "nodes", Short: "List, cordon, drain and remove nodes", Aliases: []string{"node"},
 		Example: "  holdfast nodes list\n  holdfast nodes drain NODE",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -49,49 +49,51 @@ func (a *app) nodesCmd() *cobra.Command {
 		a.drainCmd("drain", "Stop scheduling on nodes; running tasks continue and workspaces move", true),
 		a.drainCmd("undrain", "Resume scheduling on drained nodes", false),
 		a.removeNodeCmd())
+	c.AddCommand(a.cordonCmds()...)
 	return c
 }
 
 func (a *app) drainCmd(name, short string, drain bool) *cobra.Command {
 	var wait bool
+	var reason string
 	c := &cobra.Command{
 		Use: name + " NODE...", Short: short, Args: someIDs, ValidArgsFunction: a.completeNodes,
 		Example: "  holdfast nodes " + name + " NODE",
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.with(func(cl *client.Client) error {
-				show := func(n *client.Node) error {
-					if a.json {
-						return a.emitLine(n)
+				set := func(id string) (*client.Node, error) {
+					if drain {
+						return cl.DrainBecause(c.Context(), id, reason)
 					}
-					a.say("%s  %s  %d running", n.ID, n.State, n.Running)
-					return nil
+					return cl.Drain(c.Context(), id, false)
 				}
 				var drained []string // all before any wait, so that tasks do not move between them
 				err := a.each(args, func(id string) error {
 					var n *client.Node
-					err := byName(c.Context(), cl, id, func(id string) (err error) { n, err = cl.Drain(c.Context(), id, drain); return err })
+					err := byName(c.Context(), cl, id, func(id string) (err error) { n, err = set(id); return err })
 					if err != nil {
-						return err
+						return atFlag(err, "body.reason", "--reason")
 					}
 					if wait {
 						drained = append(drained, n.ID)
 						return nil
 					}
-					return show(n)
+					return a.sayNode(n)
 				})
 				return cmp.Or(a.each(drained, func(id string) error {
 					n, err := a.awaitDrained(c.Context(), cl, id)
 					if err != nil {
 						return err
 					}
-					return show(n)
+					return a.sayNode(n)
 				}), err)
 			})
 		},
 	}
 	if drain {
 		c.Flags().BoolVar(&wait, "wait", false, "return when the nodes' tasks have finished and their workspaces are saved")
-		c.Example += "\n  holdfast nodes drain --wait NODE"
+		c.Flags().StringVar(&reason, "reason", "", reasonUsage)
+		c.Example += "\n  holdfast nodes drain --wait --reason 'new disk' NODE"
 	}
 	return c
 }
@@ -224,6 +226,7 @@ func (a *app) listNodes(ctx context.Context, cl *client.Client) error {
 		}
 		t.printThings(a.out)
 		for _, n := range l.Nodes {
+			a.noteClosures(&n)
 			if n.NoTasks != "" {
 				a.note("%s runs no tasks: %s", clean(cmp.Or(n.Name, n.ID)), clean(n.NoTasks))
 			} else if n.LowDisk {
@@ -249,7 +252,8 @@ func freeDisk(n *client.Node) string {
 }
 
 func (a *app) showNode(n *client.Node) {
-	a.fields("ID", n.ID, "Name", n.Name, "State", n.State, "Role", presentRole(n), "Address", n.Addr, "Version", n.Version, "Features", featureLevel(n.FeatureLevel),
+	a.fields("ID", n.ID, "Name", n.Name, "State", n.State, "Cordoned", a.describeNote(n.Cordon), "Drained", a.describeNote(n.Drain),
+		"Role", presentRole(n), "Address", n.Addr, "Version", n.Version, "Features", featureLevel(n.FeatureLevel),
 		"CPU", fmt.Sprintf("%d of %d millis", n.UsedCPUMillis, n.CPUMillis),
 		"Memory", size(n.UsedMemoryBytes)+" of "+size(n.MemoryBytes), "Disk", freeDisk(n),
 		"Running", fmt.Sprint(n.Running), "Labels", labels(n.Labels), "Abilities", strings.Join(n.Abilities, ", "),

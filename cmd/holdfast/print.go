@@ -22,7 +22,7 @@ const (
 
 var stateColour = map[string]string{
 	"succeeded": green, "failed": red, "expired": red, "cancelled": yellow, "running": blue,
-	"ready": green, "draining": yellow, "lost": red, "removed": red, "leader": bold,
+	"ready": green, "cordoned": yellow, "draining": yellow, "lost": red, "removed": red, "leader": bold,
 	"held": green, "escaped": red, "not tried": yellow,
 }
 

@@ -29,7 +29,7 @@ func (s *Routes) registerNodes() {
 	core.Register(s.Server, core.Operation{
 		ID: "drain-node", Method: http.MethodPost, Path: "/v1/nodes/{id}/drain", Tag: "nodes", Mutation: true,
 		Summary: "Drain or undrain a node", Description: "Running tasks continue. Workspaces are saved and move.",
-		MaxBody: 4 << 10, Body: client.DrainRequest{},
+		MaxBody: 4 << 10, Body: client.ReasonedDrainRequest{},
 		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 	}, s.drainNode)
 	core.Register(s.Server, core.Operation{
@@ -99,7 +99,8 @@ type drainInput struct {
 func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*core.Reply[client.Node], error) {
 	c.Target = in.ID
 	var req struct {
-		Drain *bool `json:"drain"`
+		Drain  *bool  `json:"drain"`
+		Reason string `json:"reason"`
 	}
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
@@ -108,6 +109,9 @@ func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*
 		return nil, problem.InvalidAt("body.drain", "is missing: want true or false")
 	}
 	c.Target = fmt.Sprintf("%s drain=%t", in.ID, *req.Drain)
+	if req.Reason != "" {
+		return s.closeNode(ctx, c, in.Key, fsm.CloseNode{Node: fsm.NodeID(in.ID), Drain: true, Closed: *req.Drain, Reason: req.Reason})
+	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDrainNode, in.Key, fsm.DrainNode{Node: fsm.NodeID(in.ID), Drain: *req.Drain})
 	if err != nil {
 		return nil, err
@@ -151,12 +155,16 @@ func (s *Routes) checkRemoval(ctx context.Context, _ *core.Call, in *NodePath) (
 	return &core.Reply[client.RemovalCheck]{Freshness: fresh, Body: check}, nil
 }
 
-// nodeWithDisk is nodeOf with what the node has reported of its disk.
+// nodeWithDisk is nodeOf with what the node has reported of its disk, and with its notes.
 func (s *Routes) nodeWithDisk(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
 	n := nodeOf(v, peers)
 	if v.Removed {
 		return n
 	}
+	note, _ := fsm.NodeNotes.Get(s.Host.State, n.ID)
+	n.Cordon = showClosure(note.Cordon)
+	n.Drain = showClosure(note.Drain)
+	n.LostGVisor = note.LostGVisor(v)
 	d, _ := fsm.NodeDisks.Get(s.Host.State, n.ID)
 	n.DiskBytes, n.FreeDiskBytes, n.LowDisk = d.TotalBytes, d.FreeBytes, d.Low
 	if d.Full && n.NoTasks == "" && n.State != "lost" {
@@ -182,6 +190,8 @@ func nodeOf(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
 		n.State = "lost"
 	case v.Draining:
 		n.State = "draining"
+	case v.Cordoned:
+		n.State = "cordoned"
 	}
 	if len(v.Labels) > 0 {
 		n.Labels = display.Labels(v.Labels)

@@ -56,6 +56,7 @@ func Register(server *core.Server, backend Backend, lossy LossyRemover, grants G
 		return
 	}
 	s.registerRemovalCheck()
+	s.registerCordons()
 	s.registerHostKeys()
 	s.registerNames()
 	s.registerSettings()

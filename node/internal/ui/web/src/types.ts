@@ -39,6 +39,12 @@ export interface LoginResult {
   mfa_methods?: string[];
 }
 
+export interface NodeNote {
+  by: string;
+  at: string;
+  reason?: string;
+}
+
 export interface ClusterNode {
   id: string;
   name?: string;
@@ -57,6 +63,8 @@ export interface ClusterNode {
   low_disk?: boolean;
   labels?: Record<string, string>;
   weaker?: string[];
+  cordon?: NodeNote;
+  drain?: NodeNote;
 }
 
 export interface TaskSpec {

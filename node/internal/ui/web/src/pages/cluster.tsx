@@ -7,8 +7,9 @@ import { Table } from "../components/table";
 import { byName, bytes, count, duration, labelList, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
+import { Name } from "../names";
 import { href } from "../router";
-import type { ClusterNode } from "../types";
+import type { ClusterNode, NodeNote } from "../types";
 
 interface Redundancy {
   chunks: number;
@@ -141,15 +142,42 @@ function Plots({ samples }: { samples: Sample[] }) {
   );
 }
 
+const reasonField = { name: "reason", label: "Reason", optional: true };
+
+/** Who cordoned or drained a node, when and why. */
+export function Note({ verb, of: note }: { verb: string; of?: NodeNote }) {
+  return note ? (
+    <small>
+      {verb} by <Name of={note.by} /> <Time at={note.at} />
+      {note.reason && `: ${note.reason}`}
+    </small>
+  ) : null;
+}
+
+export function Cordon({ node }: { node: ClusterNode }) {
+  const set = (cordon: boolean, reason?: string) => change("POST", `/v1/nodes/${node.id}/cordon`, { cordon, reason });
+  if (node.cordon) return <Button run={() => set(false)}>Uncordon</Button>;
+  return (
+    <Ask
+      verb="Cordon"
+      title={`Cordon ${node.name ?? node.id}?`}
+      text="It starts no new work. Its tasks and workspaces stay."
+      fields={[reasonField]}
+      submit={(v) => set(true, v.reason)}
+    />
+  );
+}
+
 export function Drain({ node }: { node: ClusterNode }) {
-  const set = (drain: boolean) => change("POST", `/v1/nodes/${node.id}/drain`, { drain });
+  const set = (drain: boolean, reason?: string) => change("POST", `/v1/nodes/${node.id}/drain`, { drain, reason });
   if (node.state === "draining") return <Button run={() => set(false)}>Undrain</Button>;
   return (
     <Ask
       verb="Drain"
       title={`Drain ${node.name ?? node.id}?`}
-      text="Its running tasks finish, and it starts no new ones."
-      submit={() => set(true)}
+      text="Its running tasks finish, its workspaces move, and it starts no new work."
+      fields={[reasonField]}
+      submit={(v) => set(true, v.reason || undefined)}
     />
   );
 }
@@ -205,6 +233,8 @@ export function Cluster() {
                     <>
                       <Badge of={unreachable(n) ? "unreachable" : n.state} />
                       <small>{n.no_tasks}</small>
+                      <Note verb="Cordoned" of={n.cordon} />
+                      <Note verb="Drained" of={n.drain} />
                       {n.low_disk && !n.no_tasks && <small>Low on disk space</small>}
                       {n.weaker && <small>Isolation lacks {n.weaker.join(", ")}</small>}
                     </>

@@ -5,7 +5,7 @@ import { bytes, count, labelList } from "../format";
 import { useLive } from "../live";
 import { href } from "../router";
 import type { ClusterNode } from "../types";
-import { cores, Drain } from "./cluster";
+import { Cordon, cores, Drain, Note } from "./cluster";
 
 function Share({ label, used, limit, format }: { label: string; used: number; limit: number; format: (n: number) => string }) {
   return (
@@ -27,12 +27,30 @@ export function NodePage({ id }: { id: string }) {
           <a href={href("cluster")}>Cluster</a> / {name} {node.data && <Badge of={node.data.state} />}
         </>
       }
-      actions={node.data && node.data.state !== "removed" && can("drain-node") && <Drain node={node.data} />}
+      actions={
+        node.data &&
+        node.data.state !== "removed" && (
+          <>
+            {can("cordon-node") && <Cordon node={node.data} />}
+            {can("drain-node") && <Drain node={node.data} />}
+          </>
+        )
+      }
     >
       <Loaded from={node}>
         {(n) => (
           <>
             {n.no_tasks && <Notice>It runs no tasks: {n.no_tasks}</Notice>}
+            {n.cordon && (
+              <Notice>
+                <Note verb="Cordoned" of={n.cordon} />
+              </Notice>
+            )}
+            {n.drain && (
+              <Notice>
+                <Note verb="Drained" of={n.drain} />
+              </Notice>
+            )}
             {n.low_disk && <Notice>It is low on disk space.</Notice>}
             {n.weaker && <Notice>Its isolation lacks {n.weaker.join(", ")}.</Notice>}
             <div class="stats">
@@ -45,7 +63,7 @@ export function NodePage({ id }: { id: string }) {
                 <Share label="Disk used" used={n.disk_bytes - (n.free_disk_bytes ?? 0)} limit={n.disk_bytes} format={bytes} />
               )}
             </div>
-            {can("get-usage") && ["ready", "draining"].includes(n.state) && <NodeUsage node={n.id} />}
+            {can("get-usage") && ["ready", "cordoned", "draining"].includes(n.state) && <NodeUsage node={n.id} />}
             <Card title="Details">
               <Facts
                 of={{
