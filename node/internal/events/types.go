@@ -14,6 +14,7 @@ var knownTypes = []string{
 	"audit.expired", "audit.truncated",
 	"auth.expired", "auth.failed",
 	"backup.accessed", "backup.damaged", "backup.failed",
+	"cluster.problem",
 	"credential.rejected",
 	"disk.low",
 	"egress.denied", "egress.traffic",

@@ -5,6 +5,7 @@
 // its backup failed, is in that server's report, which the responding server fetches.
 // The checks are pure functions of these facts and of what the caller may see.
 //
-// The package has no goroutine of its own. Service.mu is held while reports are
-// fetched, so that concurrent requests share one round of calls.
+// The leader runs one goroutine, which emits an event for a lasting problem whose cause
+// has none. Service.mu is held while reports are fetched, so that concurrent requests
+// share one round of calls.
 package health

@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/leader"
 )
 
 // Viewer says what the caller may learn beyond the cluster's status.
@@ -37,6 +38,7 @@ type Service struct {
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h}
 	h.RPC.Handle(methodReport, func(context.Context, string, []byte) (any, error) { return s.ownReport(), nil })
+	h.Lead(leader.Duty{Name: "announce problems", Step: s.announce})
 	return s, h.Metrics.Register(collector{s})
 })
 
@@ -46,6 +48,7 @@ type facts struct {
 	now        time.Time
 	status     *client.ClusterStatus
 	nodes      []node // registered, not removed, by name
+	queued     []*fsm.Shape
 	backup     client.BackupStatus
 	workspaces []workspaceFacts
 }
@@ -54,6 +57,7 @@ type facts struct {
 type node struct {
 	fsm.NodeView
 	disk fsm.NodeDisk
+	note fsm.NodeNote
 }
 
 func (n node) name() string { return cmp.Or(n.Name, string(n.ID)) }
@@ -76,12 +80,19 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 		backup: backups.Feature.Of(s.host).Status(), workspaces: workspacesOf(s.host.State),
 	}
 	f.backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
-	for _, v := range s.host.State.Nodes() {
+	f.nodes = nodesOf(s.host.State)
+	f.queued = queuedShapes(s.host.State)
+	return f
+}
+
+func nodesOf(state *fsm.State) (nodes []node) {
+	for _, v := range state.Nodes() {
 		if v.Registered && !v.Removed {
-			disk, _ := fsm.NodeDisks.Get(s.host.State, string(v.ID))
-			f.nodes = append(f.nodes, node{v, disk})
+			disk, _ := fsm.NodeDisks.Get(state, string(v.ID))
+			note, _ := fsm.NodeNotes.Get(state, string(v.ID))
+			nodes = append(nodes, node{v, disk, note})
 		}
 	}
-	slices.SortFunc(f.nodes, func(a, b node) int { return cmp.Compare(a.name(), b.name()) })
-	return f
+	slices.SortFunc(nodes, func(a, b node) int { return cmp.Compare(a.name(), b.name()) })
+	return nodes
 }

@@ -76,7 +76,14 @@ var faults = map[string]struct {
 		f.nodes[3].CPUMillis = 0
 		f.nodes[3].Abilities = []string{fsm.MissingAbility + "landlock"}
 	}, "Node w cannot create sandboxes"},
-	"no_volumes":             {func(f *facts) { f.nodes[3].Abilities = []string{"sandbox"} }, "e2fsprogs"},
+	"no_volumes": {func(f *facts) { f.nodes[3].Abilities = []string{"sandbox"} }, "e2fsprogs"},
+	"work_blocked": {func(f *facts) {
+		f.queued = []*fsm.Shape{{CPUMillis: 1}}
+		for i := range f.nodes {
+			f.nodes[i].Draining, f.nodes[i].Cordoned = i > 0, i == 0
+		}
+	}, "drained or cordoned: a, b, c, w."},
+	"gvisor_lost":            {func(f *facts) { f.nodes[3].note.HadGVisor = true }, "forget-gvisor w"},
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
 	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},

@@ -1,0 +1,61 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/fsm"
+)
+
+const (
+	// maxQueueClasses bounds how many kinds of queued work of each namespace are examined.
+	maxQueueClasses = 64
+)
+
+// queuedShapes returns what the tasks that are ready to start demand of a node.
+func queuedShapes(state *fsm.State) (shapes []*fsm.Shape) {
+	for _, class := range state.PlanView(0, maxQueueClasses).Classes {
+		shapes = append(shapes, class.Shape)
+	}
+	return shapes
+}
+
+func (n node) suits(s *fsm.Shape) bool {
+	return n.Up() && n.CPUMillis >= s.CPUMillis && n.MemoryBytes >= s.ReservedBytes() && s.Fits(n.Labels, n.Abilities)
+}
+
+// workBlocked leaves out work that no node suits at all, which is its submitter's to correct.
+func workBlocked(f *facts, _ Viewer) *client.ClusterProblem {
+	blocked := slices.DeleteFunc(slices.Clone(f.queued), func(s *fsm.Shape) bool {
+		return slices.ContainsFunc(f.nodes, func(n node) bool { return !n.Closed() && n.suits(s) })
+	})
+	names := f.nodesWhere(func(n node) bool { return slices.ContainsFunc(blocked, n.suits) })
+	if len(names) > 0 {
+		return &client.ClusterProblem{
+			Summary:  fmt.Sprintf("Queued work cannot start, because every node that could run it is drained or cordoned: %s.", list(names, len(names))),
+			Next:     fmt.Sprintf("'holdfast nodes' says who did that and why. Run 'holdfast nodes undrain %[1]s' or 'holdfast nodes uncordon %[1]s', or add a node.", argument(names, "NODE")),
+			Subjects: names,
+		}
+	}
+	if len(f.queued) == 0 || slices.ContainsFunc(f.nodes, func(n node) bool { return n.Up() && !n.Closed() }) {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary: "Queued work cannot start, because no node takes tasks.",
+		Next:    "'holdfast nodes' gives the reason for each. Start or add a node that runs tasks.",
+	}
+}
+
+func gvisorLost(f *facts, _ Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool { return n.note.LostGVisor(n.NodeView) })
+	if len(names) == 0 {
+		return nil
+	}
+	return &client.ClusterProblem{
+		Summary: fmt.Sprintf("gVisor no longer works on %s, so its tasks and workspaces cannot run there.", named("node", names)),
+		Next: fmt.Sprintf("Run 'holdfast doctor sandbox' there as root, apply its remedy, and restart the node. "+
+			"If you removed gVisor on purpose, run 'holdfast nodes forget-gvisor %s'.", argument(names, "NODE")),
+		Subjects: names,
+	}
+}

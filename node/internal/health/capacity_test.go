@@ -1,0 +1,51 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"holdfast/fsm"
+)
+
+func TestWorkIsBlockedOnlyWithoutAnOpenNode(t *testing.T) {
+	f := healthy()
+	f.nodes[3].Abilities = []string{"gvisor"}
+	f.nodes[3].Cordoned = true
+	f.queued = []*fsm.Shape{{CPUMillis: 1}, {CPUMillis: 1 << 20}}
+	if p := workBlocked(f, seesAll); p != nil {
+		t.Errorf("work that fits an open node, and work that fits none: %+v", p)
+	}
+	f.queued = []*fsm.Shape{{Abilities: []string{"gvisor"}}}
+	if p := workBlocked(f, seesAll); p == nil || !slices.Equal(p.Subjects, []string{"w"}) {
+		t.Errorf("work for the cordoned node: %+v", p)
+	}
+	for i := range f.nodes {
+		f.nodes[i].CPUMillis = 0
+	}
+	if p := workBlocked(f, seesAll); p == nil || !strings.Contains(p.Summary, "no node takes tasks") {
+		t.Errorf("servers without workers: %+v", p)
+	}
+	f.queued = nil
+	if p := workBlocked(f, seesAll); p != nil {
+		t.Errorf("without work: %+v", p)
+	}
+}
+
+func TestLastingProblemIsAnnouncedOnce(t *testing.T) {
+	for _, code := range announced {
+		broken, seen := healthy(), announcer{}
+		faults[code].inject(broken)
+		var got []int
+		for look, f := range []*facts{broken, healthy(), broken, broken, broken, healthy(), broken, broken} {
+			for _, e := range seen.look(f) {
+				if e.Target == code {
+					got = append(got, look)
+				}
+			}
+		}
+		if !slices.Equal(got, []int{3, 7}) {
+			t.Errorf("%s is announced at the looks %v", code, got)
+		}
+	}
+}
