@@ -32,7 +32,7 @@ AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or --instance-ro
 AWS_REGION and AWS_CA_BUNDLE are also used.`,
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
-	c.AddCommand(a.backupCreateCmd(), a.backupListCmd(), a.backupVerifyCmd(), a.backupRestoreCmd(), a.backupTakeOverCmd())
+	c.AddCommand(a.backupCreateCmd(), a.backupListCmd(), a.backupVerifyCmd(), a.backupRestoreCmd(), a.backupRestoreWorkspaceCmd(), a.backupTakeOverCmd())
 	return c
 }
 

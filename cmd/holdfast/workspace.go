@@ -39,6 +39,7 @@ resumes elsewhere from its last save, without its processes.`,
 	}
 	c.AddCommand(a.workspaceCreateCmd(), a.workspaceCopyCmd(), a.workspaceDeleteCmd(), a.workspaceListCmd())
 	c.AddCommand(a.workspaceLifeCmds()...)
+	c.AddCommand(a.workspaceTransferCmd())
 	c.AddCommand(a.workspaceProcessCmds()...)
 	c.AddCommand(a.workspaceFileCmd(), a.workspaceForwardCmd(), a.workspaceHostsCmd(), a.workspaceCommitCmd())
 	return c

@@ -69,7 +69,7 @@ func (p *Pipeline) NeedsNoRole(action string) bool { return p.actions[action].ne
 // policy grants the nodes' files, and a backup holds keys and tokens.
 func AdminOnly(action string) bool {
 	switch action {
-	case "change-settings", "rollback-settings", "set-policy", "rollback-policy", "save-snapshot", "save-backup", "restore-snapshot":
+	case "change-settings", "rollback-settings", "set-policy", "rollback-policy", "save-snapshot", "save-backup", "restore-snapshot", "restore-workspace":
 		return true
 	}
 	return false

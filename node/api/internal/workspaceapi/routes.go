@@ -28,6 +28,8 @@ func Register(server *core.Server, m *manager.Manager, storage *storageapi.Route
 	s.registerSaves()
 	s.registerTemplates()
 	s.registerHosts()
+	s.registerTransfer()
+	s.registerRestore()
 	s.registerImage()
 	s.registerCommit()
 	s.registerExec()

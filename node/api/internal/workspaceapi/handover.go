@@ -1,0 +1,72 @@
+package workspaceapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/problem"
+)
+
+func (s *Routes) registerTransfer() {
+	core.Register(s.Server, WorkspaceRoute(core.Operation{
+		ID: "transfer-workspace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/workspaces/{name}/transfer",
+		Mutation: true, Long: true, Body: client.WorkspaceTransfer{}, Problems: []string{client.CodeGrantDenied},
+		Summary: "Give a workspace to another owner", Description: "Stops it, which ends its sessions, and revokes its previews. Its named saves go with it.",
+	}), s.transferWorkspace)
+}
+
+func (s *Routes) transferWorkspace(ctx context.Context, c *core.Call, in *workspaceBodyInput) (*core.Reply[client.Workspace], error) {
+	var req client.WorkspaceTransfer
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	out, err := s.manager.Transfer(ctx, s.request(c), in.Name, req)
+	return reply(s.Host.State.Index(), out, err)
+}
+
+// restoreRoute restores one workspace from a backup.
+type restoreRoute struct {
+	*Routes
+	turn chan struct{} // a restore holds a second state in memory
+}
+
+func (s *Routes) registerRestore() {
+	r := restoreRoute{s, make(chan struct{}, 1)}
+	core.Register(s.Server, WorkspaceRoute(core.Operation{
+		ID: "restore-workspace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/workspaces/{name}/restore",
+		Mutation: true, Long: true, Consumes: []string{core.Octets}, MaxBody: s.Limits.MaxSnapshotBody,
+		Problems: []string{client.CodeGrantDenied, client.CodeQueueFull},
+		Summary:  "Create a workspace from one in a backup",
+		Description: "Takes a portable snapshot, and changes nothing but the new workspace. A dry run lists the blobs to upload first. " +
+			"It needs a cluster-wide admin.",
+	}), r.restoreWorkspace)
+}
+
+type restoreInput struct {
+	core.Keyed
+	WorkspacePath
+	From       string `query:"from" doc:"The workspace's name in the snapshot"`
+	DropGrants bool   `query:"drop_grants" doc:"Leave out its mounts, hosts, credentials and secrets"`
+	DryRun     bool   `query:"dry_run" doc:"Only check the request, and list the blobs that it needs"`
+}
+
+func (r restoreRoute) restoreWorkspace(ctx context.Context, c *core.Call, in *restoreInput) (*core.Reply[client.RestoredWorkspace], error) {
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	default:
+		return nil, problem.New(client.CodeOverloaded, "another workspace is being restored: try again shortly")
+	}
+	body := c.IdleBody(r.Limits.StreamIdle)
+	backup, err := r.Host.State.ReadPortable(http.MaxBytesReader(c.W, io.NopCloser(body), c.Op.MaxBody))
+	body.Done()
+	if err != nil {
+		return nil, problem.New(client.CodeInvalid, "%v", err)
+	}
+	req := client.WorkspaceRestore{From: in.From, Name: in.Name, DropGrants: in.DropGrants, DryRun: in.DryRun}
+	out, err := r.manager.Restore(ctx, r.keyedRequest(c, in.Key, nil), backup, req)
+	return reply(r.Host.State.Index(), out, err)
+}
