@@ -204,3 +204,35 @@ func TestInteropDeployReinstalledAndSealedHosts(t *testing.T) {
 	f.on(1, "kill -0 "+before+" && echo 'unseal_file: /run/pass' >>/var/lib/holdfast/config.yaml")
 	f.deploy("upgrade --binary next"+hosts, 0, "upgraded")
 }
+
+func TestInteropDeploySeparateWorker(t *testing.T) {
+	t.Parallel()
+	f := newSSHFleet(t, 2)
+	const hosts, pid = " root@n1 ops@n2", "$(cut -d ' ' -f 1 /run/holdfast.pid /run/unit.pid)"
+	f.sh(`for i in 1 2; do echo "10.77.0.$i $(cat n$i/key.pub)"; done >.ssh/known_hosts; (cat ` + program + "; echo next) >next")
+	f.deploy("up --separate-worker"+hosts, 0, "n2-worker")
+	for _, n := range fleetJSON[client.NodeList](f, "nodes").Nodes {
+		if takesTasks := n.CPUMillis > 0; takesTasks != (n.Role == "worker") {
+			t.Fatalf("%+v", n)
+		}
+	}
+
+	before := fleetJSON[client.Workspace](f, "workspace", "create", "dev")
+	f.everywhere("kill " + pid + " && flock -w 30 /var/lib/holdfast/lock true")
+	f.deploy("up"+hosts, 0, "start") // it finds the workers without the flag
+	f.output(f.operator(program, "workspace", "exec", "dev", "--", "true"))
+	if after := fleetJSON[client.Workspace](f, "workspace", "get", "dev"); after.Task != before.Task || after.Attempt != before.Attempt {
+		t.Fatalf("after a restart of the servers: %+v", after)
+	}
+
+	fleetJSON[any](f, "nodes", "cordon", "n1", "--reason", "mine")
+	f.deploy("upgrade --cordon 2s --binary next"+hosts, 0, "1 task(s) or workspace(s) still running")
+	f.everywhere("cmp /usr/local/bin/holdfast-worker " + f.home + "/next && cmp /usr/local/bin/holdfast " + f.home + "/next")
+	for _, n := range fleetJSON[client.NodeList](f, "nodes").Nodes {
+		if cordoned := n.State == "cordoned"; cordoned != (n.Name == "n1") {
+			t.Errorf("%s is %s", n.Name, n.State)
+		}
+	}
+	f.deploy("down --purge --yes"+hosts, 0, "removed profile")
+	f.everywhere(`! ls /usr/local/bin/holdfast* && test -z "$(find /var/lib/holdfast* -mindepth 1)"`)
+}

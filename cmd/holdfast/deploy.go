@@ -43,11 +43,14 @@ and a changed one is refused.`,
 
 func (a *app) deployUpCmd() *cobra.Command {
 	d := &deployment{app: a, installs: true}
-	return d.command(&cobra.Command{
+	c := d.command(&cobra.Command{
 		Use: "up [HOST...]", Short: "Turn hosts into a cluster, or add hosts to one",
 		Long: `Install holdfast on the hosts, create or join the cluster, start the nodes and
 write a local profile. Running nodes are left alone, so run it again to resume
-or to add hosts.`,
+or to add hosts.
+
+Where work runs for long, add --separate-worker. A server then takes no tasks, and
+a worker-only node beside it does, so restarting the server ends no work.`,
 		Example: `  holdfast deploy up ops@a ops@b ops@c --worker ops@d
   holdfast deploy up --inventory fleet.yaml --dry-run`,
 	}, func(ctx context.Context, fleet *deploy.Fleet) error {
@@ -56,6 +59,8 @@ or to add hosts.`,
 		}
 		return fleet.Up(ctx, d.saveProfile)
 	})
+	c.Flags().BoolVar(&d.separateWorker, "separate-worker", false, "run each server's tasks in a second node on its host")
+	return c
 }
 
 func (a *app) deployStatusCmd() *cobra.Command {
@@ -72,10 +77,14 @@ func (a *app) deployUpgradeCmd() *cobra.Command {
 		Use: "upgrade [HOST...]", Short: "Replace the binary on one node at a time",
 		Long: `Replace the binary on one node at a time, the leader last, after its running
 tasks have finished. If a node fails its health check, all are rolled back. The
-feature level rises only when all are healthy. Run it again to resume.`,
+feature level rises only when all are healthy. Run it again to resume.
+
+A node is drained first, which moves its workspaces at once. With --cordon they stay:
+the node gets no new work, and restarts when all has ended or the time is up.`,
 		Example: "  holdfast deploy upgrade --inventory fleet.yaml --binary ./holdfast",
 	}, func(ctx context.Context, fleet *deploy.Fleet) error { return fleet.Upgrade(ctx) })
 	c.Flags().DurationVar(&d.opt.DrainTimeout, "drain-timeout", 0, "stop the upgrade if a node's tasks run longer than this (default no limit)")
+	c.Flags().DurationVar(&d.opt.CordonFor, "cordon", 0, "cordon each node instead of draining it, and restart it after at most this long")
 	return c
 }
 
@@ -111,7 +120,8 @@ func (a *app) deployDownCmd() *cobra.Command {
 // deployment is one run of a deploy command.
 type deployment struct {
 	*app
-	installs bool // the command uploads a binary
+	installs       bool // the command uploads a binary
+	separateWorker bool
 
 	inventory, identity, jump, sshConfig string
 	workers, binaries                    []string
@@ -212,13 +222,19 @@ func (d *deployment) readHosts(args []string) (inv deploy.Inventory, err error) 
 	for i := range inv.Hosts {
 		h := &inv.Hosts[i]
 		h.IdentityFile, h.ProxyJump = cmp.Or(d.identity, h.IdentityFile), cmp.Or(d.jump, h.ProxyJump)
+		if d.separateWorker {
+			h.SeparateWorker = cmp.Or(h.SeparateWorker, new(true))
+		}
 	}
 	return inv, err
 }
 
 func (d *deployment) completeOptions() (err error) {
-	if d.opt.Parallel < 1 || d.opt.DrainTimeout < 0 || d.installs && d.opt.HealthTimeout <= 0 {
+	if d.opt.Parallel < 1 || d.opt.DrainTimeout < 0 || d.opt.CordonFor < 0 || d.installs && d.opt.HealthTimeout <= 0 {
 		return errors.New("--parallel and the timeouts must be positive")
+	}
+	if d.opt.CordonFor > 0 && d.opt.DrainTimeout > 0 {
+		return errors.New("pass either --cordon or --drain-timeout")
 	}
 	if d.installs && len(d.binaries) == 0 {
 		self, err := os.Executable()

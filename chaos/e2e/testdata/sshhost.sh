@@ -25,11 +25,14 @@ if [ "$3" = systemd ]; then # a stand-in that runs the unit's ExecStart
   cat >/usr/local/sbin/systemctl <<'END'
 #!/bin/sh
 umask 022
-alive() { [ -f /run/unit.pid ] && kill -0 "$(cat /run/unit.pid)" 2>/dev/null; }
+for unit; do :; done # the last argument
+pid=/run/$unit.unit.pid
+[ "$unit" != holdfast ] || pid=/run/unit.pid
+alive() { [ -f $pid ] && kill -0 "$(cat $pid)" 2>/dev/null; }
 case $1 in
-show) if alive; then cat /run/unit.pid; else echo 0; fi ;;
-enable) alive || { setsid $(sed -n 's/^ExecStart=//p' /etc/systemd/system/holdfast.service) >>/var/log/holdfast.log 2>&1 & echo $! >/run/unit.pid; } ;;
-stop) ! alive || kill "$(cat /run/unit.pid)"; while alive; do sleep 0.1; done ;;
+show) if alive; then cat $pid; else echo 0; fi ;;
+enable) alive || { setsid $(sed -n 's/^ExecStart=//p' /etc/systemd/system/$unit.service) >>/var/log/$unit.log 2>&1 & echo $! >$pid; } ;;
+stop) ! alive || kill "$(cat $pid)"; while alive; do sleep 0.1; done ;;
 esac
 END
   chmod 755 /usr/local/sbin/systemctl

@@ -26,6 +26,7 @@ type Options struct {
 	Parallel       int
 	HealthTimeout  time.Duration
 	DrainTimeout   time.Duration             // 0 waits indefinitely
+	CordonFor      time.Duration             // if set, cordon a node for at most this long instead of draining it
 	Progress       func(host, status string) // called concurrently
 }
 
@@ -88,13 +89,11 @@ func (f *Fleet) Inspect(ctx context.Context, partial bool) error {
 	if _, refused := errors.AsType[*sshpool.HostKeyError](err); refused || err != nil && !partial {
 		return err
 	}
-	err = f.each(f.where(func(*machine) bool { return true }), func(m *machine) error {
-		m.err = m.inspect(ctx)
-		m.binary = f.opt.Binaries[m.arch]
-		m.progress("inspected")
-		return m.err
-	})
+	err = f.each(f.where(func(*machine) bool { return true }), func(m *machine) error { return f.inspect(ctx, m) })
 	if err != nil && !partial {
+		return err
+	}
+	if err := f.addSeparateWorkers(ctx); err != nil && !partial {
 		return err
 	}
 	joined := f.where(func(m *machine) bool { return m.nodeID != "" })
@@ -109,6 +108,13 @@ func (f *Fleet) Inspect(ctx context.Context, partial bool) error {
 		owners[m.nodeID] = m.spec.Name
 	}
 	return f.findControl(ctx)
+}
+
+func (f *Fleet) inspect(ctx context.Context, m *machine) error {
+	m.err = m.inspect(ctx)
+	m.binary = f.opt.Binaries[m.arch]
+	m.progress("inspected")
+	return m.err
 }
 
 // findControl picks a running server that responds, preferably one that knows the

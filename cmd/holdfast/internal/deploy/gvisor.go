@@ -30,7 +30,8 @@ func readGVisor(executable string) (*binary, error) {
 // installGVisor takes effect when the node next starts.
 func (m *machine) installGVisor(ctx context.Context) error {
 	gvisor := m.binary.gvisor
-	if gvisor == nil || gvisor.checksum == m.GVisor {
+	leftToWorker := m.server == nil && m.spec.hasSeparateWorker() && (m.isServer() || m.HasWorker)
+	if gvisor == nil || leftToWorker || gvisor.checksum == m.GVisor {
 		return nil
 	}
 	if err := m.upload(ctx, gvisor, "gvisor"); err != nil {

@@ -39,6 +39,8 @@ type Host struct {
 	HostCA       string            `yaml:"host_ca"`
 	Labels       map[string]string `yaml:"labels"`
 	Config       map[string]any    `yaml:"config"`
+
+	SeparateWorker *bool `yaml:"separate_worker"` // only for servers
 }
 
 // ReadInventory reads and validates a file, and applies its defaults to its hosts.
@@ -69,6 +71,10 @@ func ReadInventory(path string) (Inventory, error) {
 		h.Role, h.User, h.HostCA = cmp.Or(h.Role, d.Role), cmp.Or(h.User, d.User), cmp.Or(h.HostCA, d.HostCA)
 		h.IdentityFile, h.ProxyJump = cmp.Or(h.IdentityFile, d.IdentityFile), cmp.Or(h.ProxyJump, d.ProxyJump)
 		h.Labels, h.Config = merged(d.Labels, h.Labels), merged(d.Config, h.Config)
+		if h.Role == Worker && h.hasSeparateWorker() {
+			return inv, at(fmt.Sprintf("hosts[%d].separate_worker", i), errors.New("only a server can have one"))
+		}
+		h.SeparateWorker = cmp.Or(h.SeparateWorker, d.SeparateWorker)
 		if f := h.IdentityFile; f != "" && !filepath.IsAbs(f) && !strings.HasPrefix(f, "~/") {
 			h.IdentityFile = filepath.Join(filepath.Dir(path), f)
 		}

@@ -42,11 +42,13 @@ type facts struct {
 	GVisor            string // the checksum of the archive that deploy installed
 	Certificate       []byte
 	Config            []byte
+	HasWorker         bool // a separate worker shares the host
 
 	// Traces of an unfinished upgrade.
 	CanRollBack bool // the previous binary is kept
 	Held        bool // the feature level is held
 	Drained     bool // by the upgrade, not by an operator
+	Cordoned    bool // likewise
 	Unverified  bool // restarted, and not yet found healthy
 }
 
@@ -58,6 +60,7 @@ type machine struct {
 	root     sshpool.Runner
 	progress func(string)
 	binary   *binary
+	server   *machine // of a separate worker: the node that it shares the host with
 
 	arch, sshIP       string
 	clockOffset       time.Duration
@@ -75,7 +78,7 @@ func (m *machine) output(ctx context.Context, stdin string, args ...string) (str
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	out, err := m.root(ctx, stdin, append([]string{"sh", "-c", remoteScript, "holdfast-deploy"}, args...)...)
+	out, err := m.root(ctx, stdin, append([]string{"sh", "-c", remoteScript, m.instance() + "-deploy"}, args...)...)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", args[0], err)
 	}
@@ -125,13 +128,13 @@ func (m *machine) inspect(ctx context.Context) error {
 		return nil
 	}
 	if m.Installed == "" {
-		return errors.New("it has a node but no /usr/local/bin/holdfast: deploy does not manage nodes installed from a package")
+		return fmt.Errorf("it has a node but no /usr/local/bin/%s: deploy does not manage nodes installed from a package", m.instance())
 	}
 	return m.readIdentity()
 }
 
 func (m *machine) readIdentity() error {
-	damaged := errors.New("/var/lib/holdfast/node.crt is damaged")
+	damaged := errors.New(m.dataDir() + "/node.crt is damaged")
 	block, _ := pem.Decode(m.Certificate)
 	if block == nil {
 		return damaged
@@ -153,7 +156,9 @@ func (m *machine) readIdentity() error {
 
 func (m *machine) isServer() bool { return m.spec.Role == Server }
 
-func (m *machine) upgrading() bool { return m.CanRollBack || m.Held || m.Drained || m.Unverified }
+func (m *machine) upgrading() bool {
+	return m.CanRollBack || m.Held || m.Drained || m.Cordoned || m.Unverified
+}
 
 // failed names the host in an error, which may be nil.
 func (m *machine) failed(err error) error {

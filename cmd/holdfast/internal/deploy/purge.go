@@ -51,7 +51,7 @@ func (f *Fleet) checkUnsavedWorkspaces(ctx context.Context) error {
 	return f.each(f.machines, func(m *machine) error {
 		ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 		defer cancel()
-		out, err := m.root(ctx, "", "sh", "-c", unsavedScript, "sh", "/var/lib/holdfast")
+		out, err := m.root(ctx, "", "sh", "-c", unsavedScript, "sh", m.dataDir())
 		if err != nil {
 			return fmt.Errorf("look for unsaved workspaces: %w", err)
 		}

@@ -1,15 +1,18 @@
-# Runs as root on a host. The first argument selects the action.
+# Runs as root on a host. The first argument selects the action, and $0 the host's
+# node or its separate worker.
 set -eu
 umask 077
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 cd /
-bin=/usr/local/bin/holdfast
+name=holdfast
+[ "$0" != holdfast-worker-deploy ] || name=holdfast-worker
+bin=/usr/local/bin/$name
 gvisor=/usr/local/lib/holdfast/gvisor
-data=/var/lib/holdfast
-unit=/etc/systemd/system/holdfast.service
-log=/var/log/holdfast.log
-pidfile=/run/holdfast.pid
-needrestart=/etc/needrestart/conf.d/holdfast.conf
+data=/var/lib/$name
+unit=/etc/systemd/system/$name.service
+log=/var/log/$name.log
+pidfile=/run/$name.pid
+needrestart=/etc/needrestart/conf.d/$name.conf
 
 fail() { echo "$*" >&2; exit 1; }
 systemd() { [ -d /run/systemd/system ]; }
@@ -28,7 +31,7 @@ receive() {
 
 pid() {
   if systemd; then
-    systemctl show --property MainPID --value holdfast
+    systemctl show --property MainPID --value $name
   elif [ -f $pidfile ] && read -r p since <$pidfile && [ "$(start_time "$p")" = "${since:-none}" ]; then
     echo "$p"
   else
@@ -38,7 +41,7 @@ pid() {
 
 start() {
   if systemd; then
-    systemctl enable --now holdfast
+    systemctl enable --now $name
   elif [ "$(pid)" = 0 ]; then
     touch $log
     umask 022 # older releases cannot create sandboxes under 077
@@ -49,7 +52,7 @@ start() {
 
 stop() {
   if systemd; then
-    systemctl stop holdfast || [ "$(pid)" = 0 ]
+    systemctl stop $name || [ "$(pid)" = 0 ]
   else
     ticks=0
     while p=$(pid); [ "$p" != 0 ]; do
@@ -68,7 +71,7 @@ stop() {
 # Whether the unit gives the node the secret of a sealed directory.
 unit_unseals() {
   systemd || return 1
-  settings=$(systemctl cat holdfast 2>/dev/null | grep -v '^[[:space:]]*[#;]') || return 1
+  settings=$(systemctl cat $name 2>/dev/null | grep -v '^[[:space:]]*[#;]') || return 1
   {
     echo "$settings"
     echo "$settings" | sed -n 's/^[[:space:]]*EnvironmentFile=-\{0,1\}//p' | while read -r file; do grep -sv '^[[:space:]]*#' "$file" || true; done
@@ -89,6 +92,8 @@ install_e2fsprogs() {
   fi
 }
 lacks_e2fsprogs() { ! { command -v mkfs.ext4 && command -v e2fsck && command -v resize2fs; } >/dev/null; }
+brings_e2fsprogs() { [ $name = holdfast ] && lacks_e2fsprogs; } # once for each host
+has_worker() { [ $name = holdfast ] && [ -f /var/lib/holdfast-worker/node.crt ]; }
 
 action=$1
 shift
@@ -99,8 +104,9 @@ inspect)
   done
   flag() { if "$@"; then echo true; else echo false; fi; }
   cat <<END
-{"Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
-"LacksE2fsprogs": $(flag lacks_e2fsprogs), "GVisor": "$([ ! -f $gvisor/CHECKSUM ] || cat $gvisor/CHECKSUM)",
+{"HasWorker": $(flag has_worker), "Cordoned": $(flag test -f $data/deploy-cordoned),
+"Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
+"LacksE2fsprogs": $(flag brings_e2fsprogs), "GVisor": "$([ ! -f $gvisor/CHECKSUM ] || cat $gvisor/CHECKSUM)",
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
 "Drained": $(flag test -f $data/deploy-drained), "Unverified": $(flag test -f $data/deploy-unverified),
 "Certificate": "$(encoded $data/node.crt)", "Config": "$(encoded $data/config.yaml)"}
@@ -139,7 +145,7 @@ unit)
   ;;
 sysctl) # Containers refuse these settings; the node then warns at startup.
   file=/etc/sysctl.d/90-holdfast.conf
-  [ -e $file ] || { receive $file 644 "$1"; sysctl -q -e -p $file || true; }
+  [ -e $file ] || [ $name != holdfast ] || { receive $file 644 "$1"; sysctl -q -e -p $file || true; }
   ;;
 e2fsprogs)
   output=$(umask 022 && install_e2fsprogs 2>&1 </dev/null) || true
@@ -153,7 +159,7 @@ init) exec $bin init --json --data $data ;;
 join) exec $bin join --json --data $data --join-token-file - ;;
 api) exec $bin --json --socket $data/holdfast.sock "$@" ;;
 pid | start) $action ;;
-log) if systemd; then journalctl -q -u holdfast -n 8 -o cat; else tail -n 8 $log; fi ;;
+log) if systemd; then journalctl -q -u $name -n 8 -o cat; else tail -n 8 $log; fi ;;
 mark) touch "$data/deploy-$1" ;;
 unmark) rm -f "$data/deploy-$1" ;;
 upgrade)
@@ -175,12 +181,12 @@ commit) rm -f $bin.previous $bin.new ;;
 release) rm -f $data/hold-feature-level ;;
 down)
   stop
-  if systemd && systemctl is-enabled --quiet holdfast; then systemctl disable holdfast; fi
+  if systemd && systemctl is-enabled --quiet $name; then systemctl disable $name; fi
   ;;
 purge) # The directory may be a mount point or a symlink.
   rm -f $data/node.crt
   [ ! -d $data ] || find $data/ -xdev -mindepth 1 -delete
-  [ ! -f $gvisor/CHECKSUM ] || rm -r $gvisor
+  [ ! -f $gvisor/CHECKSUM ] || rm -rf $gvisor
   rm -f $bin $bin.new $bin.previous $unit $needrestart $log $pidfile
   if systemd; then systemctl daemon-reload; fi
   ;;

@@ -35,7 +35,9 @@ type HostReport struct {
 
 // Healthy reports whether every host has a working node.
 func (r Report) Healthy() bool {
-	return !slices.ContainsFunc(r.Hosts, func(h HostReport) bool { return h.State != "ready" && h.State != "draining" })
+	return !slices.ContainsFunc(r.Hosts, func(h HostReport) bool {
+		return !slices.Contains([]string{"ready", "cordoned", "draining"}, h.State)
+	})
 }
 
 // Report combines what was seen on the hosts with the cluster's view of them.

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,7 +96,7 @@ func (f *Fleet) planUp() error {
 		if offset := (m.clockOffset - servers[0].clockOffset).Abs(); offset > maxClockOffset {
 			return fmt.Errorf("its clock differs from that of %s by %v: enable NTP", servers[0].spec.Name, offset.Round(time.Second))
 		}
-		if err := f.checkAddress(m); err != nil {
+		if err := cmp.Or(f.checkAddress(m), m.requireIdleServer()); err != nil {
 			return err
 		}
 		if !m.current() {
@@ -127,7 +128,10 @@ func (m *machine) planExisting() error {
 func (f *Fleet) checkAddress(m *machine) error {
 	host, port := m.spec.advertised(m.sshIP)
 	for _, other := range f.machines {
-		if h, p := other.spec.advertised(other.sshIP); other != m && (h == host && p == port || net.ParseIP(host).IsLoopback()) {
+		if other == m || other.server == m || other == m.server {
+			continue
+		}
+		if h, p := other.spec.advertised(other.sshIP); h == host && p == port || net.ParseIP(host).IsLoopback() {
 			return fmt.Errorf("%s could not reach it at %s: set advertise in an inventory", other.spec.Name, host)
 		}
 	}
@@ -176,7 +180,7 @@ func (m *machine) start(ctx context.Context) error {
 	m.progress("starting")
 	if !m.Systemd {
 		m.notes = append(m.notes, "without systemd, the node does not restart after a crash or reboot")
-	} else if err := errors.Join(m.send(ctx, "sysctl", sysctlFile), m.send(ctx, "unit", unitFile)); err != nil {
+	} else if err := errors.Join(m.send(ctx, "sysctl", sysctlFile), m.send(ctx, "unit", m.unit())); err != nil {
 		return err
 	}
 	return m.do(ctx, "start")

@@ -63,6 +63,13 @@ func (f *Fleet) planUpgrade(ctx context.Context) error {
 	if len(f.where((*machine).isServer)) == 0 {
 		return errNoServer
 	}
+	if err := f.requireCordons(ctx); err != nil {
+		return err
+	}
+	vacate := "drain"
+	if f.opt.CordonFor > 0 {
+		vacate = "cordon"
+	}
 	return f.each(f.machines, func(m *machine) error {
 		switch {
 		case m.nodeID == "" || m.PID == 0 && !m.Unverified && !m.CanRollBack:
@@ -72,7 +79,7 @@ func (f *Fleet) planUpgrade(ctx context.Context) error {
 				return fmt.Errorf("its data directory is sealed, and the node could not start again unattended: %w\n"+
 					"No node was stopped. Set unseal_file in its config.yaml or give its unit the holdfast-seal credential, or upgrade it by hand", err)
 			}
-			m.actions = []string{"drain", "upgrade"}
+			m.actions = []string{vacate, "upgrade"}
 		case m.upgrading():
 			m.actions = []string{"finish upgrade"}
 		}
@@ -93,7 +100,7 @@ func (f *Fleet) resume(ctx context.Context) error {
 			return err
 		}
 	}
-	return f.each(f.where((*machine).current), func(m *machine) error { return f.undrain(ctx, m) })
+	return f.each(f.where((*machine).current), func(m *machine) error { return f.reopen(ctx, m) })
 }
 
 // vacateNext picks a candidate, the leader last, and makes it safe to restart.
@@ -104,56 +111,15 @@ func (f *Fleet) vacateNext(ctx context.Context, candidates []*machine) (m *machi
 		return nil, before, 0, err
 	}
 	m = candidates[max(0, slices.IndexFunc(candidates, func(m *machine) bool { return m.nodeID != status.Leader }))]
-	if before, err = f.drain(ctx, m); err == nil {
+	if before, err = f.vacate(ctx, m, status.FeatureLevel); err == nil {
 		status, err = f.awaitCluster(ctx, votersHealthy) // draining may have taken hours
 	}
 	if err != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		return nil, before, 0, m.failed(errors.Join(err, f.undrain(ctx, m)))
+		return nil, before, 0, m.failed(errors.Join(err, f.reopen(ctx, m)))
 	}
 	return m, before, status.FeatureLevel, nil // a leader hands over when it is stopped
-}
-
-func (f *Fleet) drain(ctx context.Context, m *machine) (client.Node, error) {
-	before, err := f.node(ctx, m)
-	if err != nil {
-		return before, err
-	}
-	if before.State != "draining" {
-		m.Drained = true
-		if err := m.do(ctx, "mark", "drained"); err != nil {
-			return before, err
-		}
-		if err := f.control.do(ctx, "api", "nodes", "drain", "--", m.nodeID); err != nil {
-			return before, err
-		}
-	}
-	return before, poll(ctx, f.opt.DrainTimeout, func() error {
-		switch n, err := f.node(ctx, m); {
-		case err != nil:
-			m.progress("draining: the cluster does not respond")
-			return err
-		case n.State == "ready":
-			return finalError{errors.New("the node was undrained while the upgrade waited for it")}
-		case n.Running > 0 || n.UsedCPUMillis > 0:
-			m.progress(fmt.Sprintf("waiting for %d running task(s)", n.Running))
-			return fmt.Errorf("%d task(s) are still running", n.Running)
-		}
-		return nil
-	})
-}
-
-// undrain undoes drain. A node that an operator drained stays drained.
-func (f *Fleet) undrain(ctx context.Context, m *machine) error {
-	if !m.Drained {
-		return nil
-	}
-	if err := cmp.Or(f.control, m).do(ctx, "api", "nodes", "undrain", "--", m.nodeID); err != nil {
-		return err
-	}
-	m.Drained = false
-	return m.do(ctx, "unmark", "drained")
 }
 
 // restart runs an action that starts the node, and returns it to service once it is healthy.
@@ -168,7 +134,7 @@ func (f *Fleet) restart(ctx context.Context, m *machine, before client.Node, act
 	if err := m.do(ctx, "unmark", "unverified"); err != nil {
 		return err
 	}
-	return f.undrain(ctx, m)
+	return f.reopen(ctx, m)
 }
 
 // rollBack restores the previous binaries, starting with the node that failed. It always returns an error.

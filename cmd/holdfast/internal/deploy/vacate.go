@@ -1,0 +1,118 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/client"
+)
+
+// This file takes a node out of service for its restart, and returns it. A mark on the host
+// records what the upgrade has done, so that an operator's own drain or cordon stays.
+
+const (
+	cordonLevel   = 5 // the feature level of cordons and reasons
+	upgradeReason = "holdfast deploy upgrade"
+)
+
+// vacate waits until the node may restart, and returns its earlier record.
+func (f *Fleet) vacate(ctx context.Context, m *machine, level int) (client.Node, error) {
+	before, err := f.node(ctx, m)
+	if err != nil {
+		return before, err
+	}
+	if f.opt.CordonFor > 0 {
+		return before, f.cordon(ctx, m, before)
+	}
+	return before, f.drain(ctx, m, before, level)
+}
+
+func (f *Fleet) drain(ctx context.Context, m *machine, before client.Node, level int) error {
+	if before.State != "draining" {
+		m.Drained = true
+		if err := m.do(ctx, "mark", "drained"); err != nil {
+			return err
+		}
+		command := []string{"api", "nodes", "drain"}
+		if level >= cordonLevel {
+			command = append(command, "--reason", upgradeReason)
+		}
+		if err := f.control.do(ctx, append(command, "--", m.nodeID)...); err != nil {
+			return err
+		}
+	}
+	return poll(ctx, f.opt.DrainTimeout, func() error {
+		switch n, err := f.node(ctx, m); {
+		case err != nil:
+			m.progress("draining: the cluster does not respond")
+			return err
+		case n.State == "ready" || n.State == "cordoned":
+			return finalError{errors.New("the node was undrained while the upgrade waited for it")}
+		case n.Running > 0 || n.UsedCPUMillis > 0:
+			m.progress(fmt.Sprintf("waiting for %d running task(s)", n.Running))
+			return fmt.Errorf("%d task(s) are still running", n.Running)
+		}
+		return nil
+	})
+}
+
+// cordon moves nothing. It waits until the node's work has ended or the time is up.
+func (f *Fleet) cordon(ctx context.Context, m *machine, before client.Node) error {
+	if before.Cordon == nil {
+		m.Cordoned = true
+		if err := m.do(ctx, "mark", "cordoned"); err != nil {
+			return err
+		}
+		if err := f.control.do(ctx, "api", "nodes", "cordon", "--reason", upgradeReason, "--", m.nodeID); err != nil {
+			return err
+		}
+	}
+	deadline := time.Now().Add(f.opt.CordonFor)
+	return poll(ctx, f.opt.CordonFor+f.opt.HealthTimeout, func() error {
+		switch n, err := f.node(ctx, m); {
+		case err != nil:
+			m.progress("cordoned: the cluster does not respond")
+			return err
+		case n.Cordon == nil:
+			return finalError{errors.New("the node was uncordoned while the upgrade waited for it")}
+		case n.Running == 0:
+			return nil
+		case time.Now().After(deadline):
+			m.notes = append(m.notes, fmt.Sprintf("it was restarted after %v with %d task(s) or workspace(s) still running", f.opt.CordonFor, n.Running))
+			return nil
+		default:
+			m.progress(fmt.Sprintf("cordoned; waiting for %d running task(s) or workspace(s)", n.Running))
+			return fmt.Errorf("%d are still running", n.Running)
+		}
+	})
+}
+
+// requireCordons fails if the upgrade is to cordon nodes in a cluster that cannot.
+func (f *Fleet) requireCordons(ctx context.Context) error {
+	if f.opt.CordonFor == 0 || f.control == nil { // an interrupted upgrade may have left no server running
+		return nil
+	}
+	status, err := f.control.cluster(ctx)
+	if err == nil && status.FeatureLevel < cordonLevel {
+		return fmt.Errorf("--cordon needs feature level %d, but the cluster is at level %d: upgrade it once without that flag", cordonLevel, status.FeatureLevel)
+	}
+	return err
+}
+
+// reopen undoes vacate.
+func (f *Fleet) reopen(ctx context.Context, m *machine) error {
+	undo := func(marked *bool, command, mark string) error {
+		if !*marked {
+			return nil
+		}
+		if err := cmp.Or(f.control, m).do(ctx, "api", "nodes", command, "--", m.nodeID); err != nil {
+			return err
+		}
+		*marked = false
+		return m.do(ctx, "unmark", mark)
+	}
+	return errors.Join(undo(&m.Drained, "undrain", "drained"), undo(&m.Cordoned, "uncordon", "cordoned"))
+}
