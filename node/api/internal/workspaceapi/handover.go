@@ -35,14 +35,15 @@ type restoreRoute struct {
 
 func (s *Routes) registerRestore() {
 	r := restoreRoute{s, make(chan struct{}, 1)}
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
-		ID: "restore-workspace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/workspaces/{name}/restore",
+	// It is not Namespaced, because whoever supplies the snapshot chooses an owner and a resolved spec.
+	core.Register(s.Server, core.Operation{
+		ID: "restore-workspace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/workspaces/{name}/restore", Tag: "workspaces",
 		Mutation: true, Long: true, Consumes: []string{core.Octets}, MaxBody: s.Limits.MaxSnapshotBody,
-		Problems: []string{client.CodeGrantDenied, client.CodeQueueFull},
+		Problems: append([]string{client.CodeGrantDenied, client.CodeQueueFull}, core.AccessProblems...),
 		Summary:  "Create a workspace from one in a backup",
 		Description: "Takes a portable snapshot, and changes nothing but the new workspace. A dry run lists the blobs to upload first. " +
-			"It needs a cluster-wide admin.",
-	}), r.restoreWorkspace)
+			"The query parameter namespace selects that of both workspaces, but the role must be cluster-wide.",
+	}, r.restoreWorkspace)
 }
 
 type restoreInput struct {
@@ -54,6 +55,9 @@ type restoreInput struct {
 }
 
 func (r restoreRoute) restoreWorkspace(ctx context.Context, c *core.Call, in *restoreInput) (*core.Reply[client.RestoredWorkspace], error) {
+	if err := r.RequireNamespace(ctx, c.Namespace); err != nil {
+		return nil, err
+	}
 	select {
 	case r.turn <- struct{}{}:
 		defer func() { <-r.turn }()
