@@ -33,7 +33,7 @@ var accounted = map[string]string{
 	"it tunes availability":                       "drain lease stall_limit voters stable raft.heartbeat raft.election raft.leader_lease",
 	"it sets a capacity or a retention, and gives no access": "backup.keep backup.verify_interval egress.max_bytes egress.max_connections images.cache images.max_size " +
 		"storage.cache storage.grace storage.max_disk storage.quota storage.quotas storage.retention " +
-		"cpu_millis memory_bytes output_bytes queue_bound finished_kept sandbox.warm_max",
+		"cpu_millis memory_bytes reserved_memory_bytes output_bytes queue_bound finished_kept sandbox.warm_max",
 }
 
 func optionsOf(prefix string, config reflect.Type) (names []string) {
