@@ -23,7 +23,7 @@ import (
 const (
 	prepareWriters = `
 sqlite3 bank.db "create table account(id integer primary key, amount integer, note blob); create table moves(n integer); insert into moves values (0);
-with recursive ids(id) as (select 0 union all select id + 1 from ids where id < 19999) insert into account select id, 100, randomblob(1000) from ids"
+with recursive ids(id) as (select 0 union all select id + 1 from ids where id < 19999) insert into account select id, 100, randomblob($row_bytes) from ids"
 git init -q repo; cd repo; git config user.name test; git config user.email test@example.com; git config gc.auto 0; git commit -qm first --allow-empty
 mkdir ../a ../z; touch ../a/0 ../z/0`
 
@@ -64,7 +64,7 @@ type busyWorkspace struct {
 	forks   int
 }
 
-func startBusyWorkspace(t *testing.T, o cluster.Options, inMemory bool) *busyWorkspace {
+func startBusyWorkspace(t *testing.T, o cluster.Options, inMemory bool, rowBytes int) *busyWorkspace {
 	for _, program := range []string{"/usr/bin/sqlite3", "/usr/bin/git"} {
 		if _, err := exec.LookPath(program); err != nil && os.Getenv("CI") == "true" {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func startBusyWorkspace(t *testing.T, o cluster.Options, inMemory bool) *busyWor
 	if _, err := w.cl.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: spec, InMemory: inMemory}); err != nil {
 		t.Fatal(err)
 	}
-	w.run("dev", "set -e"+prepareWriters)
+	w.run("dev", fmt.Sprint("set -e; row_bytes=", rowBytes, prepareWriters))
 	w.startWriters()
 	return w
 }
@@ -118,20 +118,26 @@ func (w *busyWorkspace) mustPass(name, when string) progress {
 	return p
 }
 
+func (w *busyWorkspace) checkFork() (progress, error) {
+	w.t.Helper()
+	w.forks++
+	name := fmt.Sprint("fork", w.forks)
+	until(w.t, w.ctx, "a fork", func(ctx context.Context) error {
+		_ = w.cl.DeleteWorkspace(ctx, name) // a try that seemed to fail may have made it
+		_, err := w.cl.ForkWorkspace(ctx, "dev", client.WorkspaceFork{Name: name})
+		return err
+	})
+	now, err := w.check(name)
+	return now, errors.Join(err, w.cl.DeleteWorkspace(w.ctx, name))
+}
+
 // checkForks checks forks until all three programs have been seen to advance often enough.
 func (w *busyWorkspace) checkForks(advances int) error {
 	w.t.Helper()
 	var last progress
 	for range 10 * advances {
-		w.forks++
-		name := fmt.Sprint("fork", w.forks)
-		until(w.t, w.ctx, "a fork", func(ctx context.Context) error {
-			_ = w.cl.DeleteWorkspace(ctx, name) // a try that seemed to fail may have made it
-			_, err := w.cl.ForkWorkspace(ctx, "dev", client.WorkspaceFork{Name: name})
-			return err
-		})
-		now, err := w.check(name)
-		if err := errors.Join(err, w.cl.DeleteWorkspace(w.ctx, name)); err != nil {
+		now, err := w.checkFork()
+		if err != nil {
 			return err
 		}
 		if now.exceeds(last) {
@@ -194,12 +200,28 @@ func guardsFreeze(node *cluster.Node) bool {
 	return false
 }
 
+// A database of 80 MB is copied before the freeze, and only corrected during it.
+//
+// guards P17
+func TestLargeBusyDatabaseIsWholeInEveryFork(t *testing.T) {
+	w := startBusyWorkspace(t, cluster.Options{Nodes: 1, Env: []string{calm}}, false, 4000)
+	var last progress
+	for range 20 {
+		now, err := w.checkFork()
+		if err != nil || now[0] <= last[0] {
+			t.Fatalf("fork %d has %d transactions, and the one before %d: %v", w.forks, now[0], last[0], err)
+		}
+		last = now
+	}
+	t.Logf("%d forks passed, the last after %d transactions", w.forks, last[0])
+}
+
 // Every copy of a workspace passes the checks of the programs that were writing to it.
 //
 // guards P17
 func TestWorkspaceSavesAreOneInstant(t *testing.T) {
 	t.Parallel()
-	w := startBusyWorkspace(t, cluster.Options{}, false)
+	w := startBusyWorkspace(t, cluster.Options{}, false, 1000)
 	w.mustFork(4)
 
 	for _, fault := range []struct {
@@ -250,7 +272,7 @@ func TestWorkspaceSavesAreOneInstant(t *testing.T) {
 // guards P17
 func TestWorkspaceSavesInMemoryAreOneInstant(t *testing.T) {
 	t.Parallel()
-	startBusyWorkspace(t, cluster.Options{Nodes: 1}, true).mustFork(6)
+	startBusyWorkspace(t, cluster.Options{Nodes: 1}, true, 1000).mustFork(6)
 }
 
 // The negative control of the two tests above.
@@ -263,7 +285,7 @@ func TestWorkspaceSavesNeedTheFreeze(t *testing.T) {
 	}
 	for _, inMemory := range []bool{false, true} {
 		t.Run(fmt.Sprint("in memory ", inMemory), func(t *testing.T) {
-			w := startBusyWorkspace(t, cluster.Options{Nodes: 1, Binary: mutant}, inMemory)
+			w := startBusyWorkspace(t, cluster.Options{Nodes: 1, Binary: mutant}, inMemory, 1000)
 			err := w.checkForks(20)
 			if !errors.Is(err, errCorrupt) {
 				t.Fatalf("%d forks without a freeze: %v", w.forks, err)

@@ -16,7 +16,9 @@
 // A save of a running workspace consists only of what one pass saw while the files were
 // frozen. That pass copies the changed chunks to a spool, and they are stored after
 // the thaw. If much has changed, the pass gives up early, an unfrozen pass stores the
-// files that are at rest, and a second frozen pass finds little left to read.
+// files that are at rest, and a second frozen pass finds little left to read. Large files
+// that are not at rest are copied aside before that pass, which then compares the hashes
+// of their pages and corrects the copy.
 //
 // A write through a mapping changes a file's times only if its page was clean, and a
 // freeze cleans all pages. So what an unfrozen pass has read is reused only for files

@@ -114,14 +114,14 @@ func TestSaveIsOfTheLastFreeze(t *testing.T) {
 		o, layers := f.options(t, store), layersOf(t, upper)
 		layers.InMemory = inMemory
 		o.ReserveSpool = func(bytes int64) error {
-			if f.freezes > 1 {
+			if f.freezes > 1 || !f.frozen {
 				spooled += bytes
 			}
 			return nil
 		}
 		save := store.packWith(t, packer, layers, o)
-		if f.freezes != 2 || spooled != spoolReserveBytes || save.LongestFreeze == 0 || save.Frozen <= save.LongestFreeze {
-			t.Errorf("%d freezes of %s, and the last reserved %d bytes", f.freezes, save.Frozen, spooled)
+		if f.freezes != 2 || spooled < 12<<20 || spooled > spoolReserveBytes || save.LongestFreeze == 0 || save.Frozen <= save.LongestFreeze {
+			t.Errorf("%d freezes of %s, and %d bytes were reserved after the first", f.freezes, save.Frozen, spooled)
 		}
 		scriptIn(t, store.unpacked(t, save), "diff -r . "+upper)
 

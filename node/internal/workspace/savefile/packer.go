@@ -21,6 +21,9 @@ const (
 	// freeze too, in the hope that most of it stays as it is.
 	hugeFileBytes = 256 << 20
 
+	// draftRounds is a copy, and a much quicker update with what changed during it.
+	draftRounds = 2
+
 	// clockTick exceeds the step of file times. A file that changed more recently
 	// could change again without a new time.
 	clockTick = 20 * time.Millisecond
@@ -95,6 +98,8 @@ func (p *Packer) Forget() { p.last = memory{} }
 // has only the times of the freezes.
 func (p *Packer) Pack(ctx context.Context, layers Layers, o PackOptions) (Result, error) {
 	s := &saving{layers: layers, options: o, known: newMemory()}
+	s.drafts = drafts{dir: o.SpoolDir, reserve: o.ReserveSpool}
+	defer s.drafts.close()
 	s.learn(p.last)
 	p.Forget()
 	final, err := s.run(ctx)
@@ -117,6 +122,7 @@ type saving struct {
 	layers  Layers
 	options PackOptions
 	known   memory
+	drafts  drafts
 
 	frozenAt              time.Time // when the last freeze took effect
 	frozen, longestFreeze time.Duration
@@ -144,6 +150,11 @@ func (s *saving) run(ctx context.Context) (*pass, error) {
 		return nil, err
 	}
 	s.learn(ahead.learned)
+	for range draftRounds {
+		if err := s.draft(ctx, ahead.large); err != nil {
+			return nil, err
+		}
+	}
 	return s.frozenPass(ctx, 0)
 }
 
@@ -164,7 +175,13 @@ func (s *saving) frozenPass(ctx context.Context, budgetBytes int64) (*pass, erro
 		return nil, err
 	}
 	s.frozenAt = time.Now()
-	p := s.newPass(s.frozenAt, spool.add)
+	p := s.newPass(s.frozenAt, nil)
+	p.keep = func(changed *piece, data []byte) error {
+		if drafted, err := s.drafts.finish(p.place(), changed, data, p.pageHashes); drafted {
+			return err
+		}
+		return spool.add(changed, data)
+	}
 	p.budgetBytes = budgetBytes
 	err = p.run(ctx)
 	thawErr := thaw()
@@ -178,5 +195,8 @@ func (s *saving) frozenPass(ctx context.Context, budgetBytes int64) (*pass, erro
 	if err != nil {
 		return nil, err
 	}
-	return p, spool.drain(ctx, s.options.Put)
+	if err := spool.drain(ctx, s.options.Put); err != nil {
+		return nil, err
+	}
+	return p, s.drafts.drain(ctx, s.options.Put)
 }

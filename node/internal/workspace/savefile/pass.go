@@ -13,8 +13,11 @@ import (
 	"io/fs"
 	"math/bits"
 	"os"
+	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
 )
@@ -78,6 +81,9 @@ type pass struct {
 
 	segment segment
 	buf     []byte // the start of the next piece
+
+	pageHashes []uint64 // of the piece that is being kept
+	large      []entry  // the files that may need drafts
 }
 
 // segment is the entries since the last cut.
@@ -102,12 +108,12 @@ func (s *saving) newPass(cleanAt time.Time, keep func(*piece, []byte) error) *pa
 		learned:       newMemory(),
 		firstNames:    map[fileID]*location{},
 	}
+	p.skip = p.noteSkipped
 	p.options.maxExtents = cmp.Or(p.options.maxExtents, maxExtents)
 	return p
 }
 
 func (p *pass) run(ctx context.Context) error {
-	p.skip = p.noteSkipped
 	p.visit = func(e *entry) error {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -207,17 +213,31 @@ func (p *pass) add(e *entry) {
 	if e.layer != upperLayer {
 		return // the others never change
 	}
-	changed := e.stat.changed.Nano()
-	if e.stat.changed.Nsec == 0 { // an old volume has times in whole seconds
-		changed += int64(time.Second)
-	}
-	if changed >= p.settledBefore || p.inMemory && e.kind == tar.TypeReg {
+	if !p.settled(e.stat) || p.inMemory && e.kind == tar.TypeReg {
 		s.unsettled = true
+	}
+	if p.unfrozen && !p.inMemory && e.dataBytes() >= max(draftedFileBytes, p.segmentBytes) {
+		p.large = append(p.large, *e)
 	}
 	if e.dataBytes() >= hugeFileBytes {
 		p.learned.huge[e.stat.inode] = true
 		s.newHugeFile = !p.known.huge[e.stat.inode]
 	}
+}
+
+// settled reports whether a file cannot change again without a new change time.
+func (p *pass) settled(stat fileStat) bool {
+	changed := stat.changed.Nano()
+	if stat.changed.Nsec == 0 { // an old volume has times in whole seconds
+		changed += int64(time.Second)
+	}
+	return changed < p.settledBefore
+}
+
+// stillSettled is settled for an open file.
+func (p *pass) stillSettled(fd int) bool {
+	var now unix.Stat_t
+	return unix.Fstat(fd, &now) == nil && p.settled(fileStatOf(&now))
 }
 
 // cut ends a segment, and reads it unless it is known.
@@ -236,7 +256,7 @@ func (p *pass) cut(last bool) error {
 			return nil // it would have to be read again
 		}
 		err := p.writeSegment(last)
-		if p.unfrozen && (errors.Is(err, blob.ErrChanged) || errors.Is(err, fs.ErrNotExist)) {
+		if p.unfrozen && changedMeanwhile(err) {
 			return nil // the frozen pass reads it
 		}
 		if err != nil {
@@ -257,6 +277,31 @@ func (p *pass) cut(last bool) error {
 	return nil
 }
 
+func changedMeanwhile(err error) bool {
+	return errors.Is(err, blob.ErrChanged) || errors.Is(err, fs.ErrNotExist)
+}
+
+// place is where the piece that is being kept lies in its segment.
+func (p *pass) place() place {
+	if len(p.segment.entries) != 1 {
+		return place{}
+	}
+	return place{p.segment.entries[0].archiveName, len(p.segment.pieces)}
+}
+
+// keyOf hashes a piece, and leaves the hashes of its pages in p.pageHashes.
+func (p *pass) keyOf(data []byte) contentKey {
+	var all maphash.Hash
+	all.SetSeed(contentSeed)
+	p.pageHashes = p.pageHashes[:0]
+	for page := range slices.Chunk(data, pageBytes) {
+		hash := maphash.Bytes(contentSeed, page)
+		p.pageHashes = append(p.pageHashes, hash)
+		maphash.WriteComparable(&all, hash)
+	}
+	return contentKey{all.Sum64(), len(data)}
+}
+
 // spend counts work against the pass's budget.
 func (p *pass) spend(bytes int64) error {
 	p.spentBytes += bytes
@@ -273,7 +318,7 @@ func (p *pass) endPiece() error {
 		return nil
 	}
 	p.buf = p.buf[:0]
-	key := contentKey{maphash.Bytes(contentSeed, data), len(data)}
+	key := p.keyOf(data)
 	found := cmp.Or(p.known.pieces[key], p.learned.pieces[key])
 	if found == nil {
 		found = &piece{key: key}

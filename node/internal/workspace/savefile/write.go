@@ -158,6 +158,9 @@ func (p *pass) writeContent(fd int, extents ...extent) error {
 			if n == 0 {
 				return blob.ErrChanged // it has shrunk
 			}
+			if n == blob.MaxChunkBytes && p.unfrozen && !p.segment.unsettled && !p.stillSettled(fd) {
+				return blob.ErrChanged // storing the rest would probably be in vain
+			}
 			offset += int64(n)
 			if err := p.filled(n); err != nil {
 				return err
