@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"holdfast/chaos/bench/figures"
 	"holdfast/client"
@@ -38,6 +37,8 @@ func runSaves(ctx context.Context, b *bench) (err error) {
 		b.set.Define(
 			ratio(size.id, "SQLite transactions under automatic saves, beside none, with "+size.name, figures.AtLeast, size.target),
 			figures.Figure{ID: size.id + "-pause", What: "- the longest pause", Unit: "ms", Stat: figures.Max},
+			figures.Figure{ID: size.id + "-pause/read", What: "- a save's pause, beside one read of the file", Unit: "x", Stat: figures.Median},
+			figures.Figure{ID: size.id + "-worst/read", What: "- the longest of those", Unit: "x", Stat: figures.Max},
 			figures.Figure{ID: size.id + "-unsaved-pause", What: "- the longest without saves", Unit: "ms", Stat: figures.Max},
 		)
 	}
@@ -170,93 +171,4 @@ func (w *workspaceBench) copyFile(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// database is one size of the SQLite benchmark.
-type database struct {
-	id, name string
-	rows     int // of a kilobyte
-	target   float64
-	seconds  int // long enough for several saves
-}
-
-var databases = []database{{"ws-sqlite-small", "25 MB", 25_000, 0.9, 45}, {"ws-sqlite-large", "1 GiB", 1 << 20, 0.8, 120}}
-
-const (
-	createDatabase = `sqlite3 bank.db "pragma journal_mode = wal; create table account(id integer primary key, amount integer, note blob);
-with recursive ids(id) as (select 0 union all select id + 1 from ids where id < $0 - 1) insert into account select id, 100, randomblob(1000) from ids"`
-
-	// transact moves amounts between random rows for $1 seconds. It prints the transactions a
-	// second, and the longest time between two of them in milliseconds.
-	transact = `timeout $1 awk -v rows=$0 'BEGIN { print "pragma synchronous = normal;"; srand(); for (i = 0; i < 1e8; i++) {
-printf "begin; update account set amount = amount - 7 where id = %d; update account set amount = amount + 7 where id = %d; commit; ", rand() * rows, rand() * rows
-print "select cast((julianday() - 2440587.5) * 86400000 as integer);" } }' | sqlite3 bank.db 2>/dev/null |
-awk 'NR == 1 { first = $1 } NR > 1 && $1 - last > gap { gap = $1 - last } { last = $1 } END { print NR * 1000 / (last - first), gap }'`
-
-	// unsavedSeconds ends a run before the first automatic save, which waits for ten.
-	unsavedSeconds = 7
-)
-
-func (w *workspaceBench) sqlite(ctx context.Context) error {
-	for _, db := range databases {
-		if w.quick {
-			db.rows /= 100
-			db.seconds = 15
-		}
-		if err := w.sqliteOf(ctx, db); err != nil {
-			return fmt.Errorf("%s: %w", db.id, err)
-		}
-	}
-	return nil
-}
-
-func (w *workspaceBench) sqliteOf(ctx context.Context, db database) error {
-	if _, err := w.launchWithTree(ctx, db.id, &client.TaskSpec{Resources: client.Resources{MemoryBytes: 2 << 30}}); err != nil {
-		return err
-	}
-	if err := w.exec(ctx, db.id, "sh", "-c", createDatabase, fmt.Sprint(db.rows)); err != nil {
-		return err
-	}
-	// run begins right after a save, and reports whether another was made meanwhile.
-	run := func(seconds int, pauseID string) (rate float64, saved bool, err error) {
-		before, err := w.client.SaveWorkspace(ctx, db.id)
-		if err != nil {
-			return 0, false, err
-		}
-		command := []string{"sh", "-c", transact, fmt.Sprint(db.rows), fmt.Sprint(seconds)}
-		r, err := w.client.ExecWorkspace(ctx, db.id, client.ExecRequest{Command: command, Timeout: client.Duration(5 * time.Minute)}, nil)
-		if err != nil {
-			return 0, false, err
-		}
-		var pause float64
-		if _, err := fmt.Sscan(r.Stdout, &rate, &pause); err != nil {
-			return 0, false, fmt.Errorf("%w: %+v", err, r)
-		}
-		after, err := w.client.Workspace(ctx, db.id)
-		if err != nil {
-			return 0, false, err
-		}
-		return rate, after.SavedAt.After(*before.SavedAt), w.set.Add(pauseID, pause)
-	}
-	var without, with float64
-	for i, seconds := range []int{unsavedSeconds, db.seconds, unsavedSeconds} {
-		wantSaves := i == 1
-		pauseID := db.id + "-unsaved-pause"
-		if wantSaves {
-			pauseID = db.id + "-pause"
-		}
-		rate, saved, err := run(seconds, pauseID)
-		switch {
-		case err != nil:
-			return err
-		case saved != wantSaves:
-			return fmt.Errorf("an automatic save within %d s: %t", seconds, saved)
-		case wantSaves:
-			with = rate
-		default:
-			without += rate / 2
-		}
-	}
-	w.set.Note(db.id, "%.0f a second, and %.0f without saves", with, without)
-	return errors.Join(w.set.Add(db.id, with/without), w.client.DeleteWorkspace(ctx, db.id))
 }
