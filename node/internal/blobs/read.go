@@ -107,23 +107,38 @@ func (r *reader) WriteTo(w io.Writer) (total int64, _ error) {
 	}
 }
 
-// readAhead makes a new reader load each chunk while the previous one is consumed,
-// at the cost of memory for a second chunk. loading counts the load in progress.
+// chunksAhead are decrypted in parallel, which takes about twice as long as writing them to a file.
+const chunksAhead = 2
+
+// readAhead makes a new reader load the next chunks while one is consumed, at the cost of
+// memory for them. loading counts the loads in progress.
 func (r *reader) readAhead(loading *sync.WaitGroup) {
-	load, started := r.load, false
-	var ahead []byte
+	type loaded struct {
+		data []byte
+		err  error
+	}
+	load := r.load
+	var pending []chan loaded // for the first of r.parts
 	var failure error
-	r.load = func(dst []byte, p Part) ([]byte, error) {
-		if loading.Wait(); !started {
-			ahead, failure = load(nil, p)
-			started = true
+	start := func(dst []byte) {
+		part, done := r.parts[len(pending)], make(chan loaded, 1)
+		pending = append(pending, done)
+		loading.Go(func() {
+			data, err := load(dst, part)
+			done <- loaded{data, err}
+		})
+	}
+	r.load = func(consumed []byte, _ Part) ([]byte, error) {
+		if failure != nil {
+			return nil, failure
 		}
-		data, err := ahead, failure
-		if ahead = nil; err == nil && len(r.parts) > 1 {
-			following := r.parts[1]
-			loading.Go(func() { ahead, failure = load(dst, following) })
+		for len(pending) < min(1+chunksAhead, len(r.parts)) {
+			start(consumed)
+			consumed = nil
 		}
-		return data, err
+		next := <-pending[0]
+		pending, failure = pending[1:], next.err
+		return next.data, next.err
 	}
 }
 

@@ -32,8 +32,8 @@ func TestReadAhead(t *testing.T) {
 	if _, err := io.CopyN(&got, r, 1); err != nil {
 		t.Fatal(err)
 	}
-	if loading.Wait(); loads.Load() != 2 {
-		t.Errorf("reading the first chunk loaded %d, want it and the next", loads.Load())
+	if loading.Wait(); loads.Load() != 3 {
+		t.Errorf("reading the first chunk loaded %d, want it and the next two", loads.Load())
 	}
 	if n, err := io.Copy(&got, r); n != 6 || err != nil || got.String() != "abcdefg" {
 		t.Errorf("after a partial read: %q, %d bytes, %v", got.String(), n, err)
