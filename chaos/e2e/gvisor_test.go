@@ -227,7 +227,7 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 // guards P3, P17
 func TestGVisorSurvivesLostNodes(t *testing.T) {
 	m := startMachines(t, 3)
-	m.createMachine("dev")
+	m.createMachine("dev", "--lost-after", "3s")
 	m.startCounter("dev")
 	m.count("dev", 1)
 

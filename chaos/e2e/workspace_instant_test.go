@@ -76,7 +76,7 @@ func startBusyWorkspace(t *testing.T, o cluster.Options, inMemory bool, rowBytes
 	t.Cleanup(cancel)
 	c := start(t, ctx, o)
 	w := &busyWorkspace{numbered: numbered{t: t, ctx: ctx, cl: dial(t, c)}, cluster: c}
-	spec := &client.TaskSpec{Resources: client.Resources{MemoryBytes: 512 << 20, CPUMillis: 500}}
+	spec := &client.TaskSpec{Resources: client.Resources{MemoryBytes: 512 << 20, CPUMillis: 500}, LostAfter: client.Duration(tolerance)}
 	if _, err := w.cl.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: spec, InMemory: inMemory}); err != nil {
 		t.Fatal(err)
 	}
@@ -234,7 +234,7 @@ func TestWorkspaceSavesAreOneInstant(t *testing.T) {
 		}},
 		{"an expired lease during a freeze", func(home *cluster.Node) {
 			_ = home.Pause()
-			<-time.After(7 * time.Second) // more than two leases
+			<-time.After(tolerance + 3*time.Second)
 			_ = home.Resume()
 		}},
 	} {

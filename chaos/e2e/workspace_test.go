@@ -21,6 +21,9 @@ import (
 // saveWindow is the most that the loss of a node may cost.
 const saveWindow = 30 * time.Second
 
+// tolerance is the lost_after of workspaces whose leases a test lets expire. A node restarts within it.
+const tolerance = 12 * time.Second
+
 // numbered writes files 1, 2, ... into a workspace, and remembers when each was acknowledged.
 type numbered struct {
 	t       *testing.T
@@ -72,7 +75,7 @@ func TestWorkspaceFilesSurvive(t *testing.T) {
 	defer cancel()
 	c := start(t, ctx, cluster.Options{})
 	w := &numbered{t: t, ctx: ctx, cl: dial(t, c)}
-	if _, err := w.cl.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev"}); err != nil {
+	if _, err := w.cl.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{LostAfter: client.Duration(tolerance)}}); err != nil {
 		t.Fatal(err)
 	}
 	locate := func() (home *cluster.Node, others []*cluster.Node, now *client.Workspace) {
@@ -80,7 +83,7 @@ func TestWorkspaceFilesSurvive(t *testing.T) {
 		at := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID == now.Node })
 		return c.Nodes[at], slices.Concat(c.Nodes[:at], c.Nodes[at+1:]), now
 	}
-	outage := func() { <-time.After(7 * time.Second) } // more than two leases
+	outage := func() { <-time.After(tolerance + 3*time.Second) }
 
 	for _, fault := range []struct {
 		name   string

@@ -177,6 +177,7 @@ func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err 
 	}
 	l.chooseDisk(state)
 	l.needVolumes(state)
+	l.chooseTolerance(state)
 
 	encoded, err := fsm.Marshal(*spec)
 	if err != nil {
@@ -196,6 +197,15 @@ func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err 
 	}
 	l.Create.Task.Shape = shape
 	return fsm.CmdStartWorkspace, l.StartWorkspace, nil
+}
+
+// chooseTolerance lets a workspace outlast a restart of the servers, unless its spec says otherwise.
+func (l *Launch) chooseTolerance(state *fsm.State) {
+	shape := &l.Spec.Shape
+	shape.MinLostAfter = 0
+	if shape.LostAfter == 0 && state.RequireLevel(fsm.MinLostAfterLevel, "").Code == fsm.OK {
+		shape.MinLostAfter = fsm.WorkspaceLostAfter
+	}
 }
 
 func (l *Launch) chooseDisk(state *fsm.State) {
