@@ -81,12 +81,13 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 	if in.files == nil {
 		return in.saveWhole(ctx)
 	}
+	newFormat := in.updateFormat(ctx)
 	began := time.Now()
 	changed, used := in.beginSave(began)
 	digest := in.saved
 	omittedBefore := in.omitted
 	var frozen time.Duration
-	if changed {
+	if changed || newFormat {
 		digest, frozen, err = in.store(ctx)
 	}
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
@@ -186,6 +187,22 @@ func saveFormat(h *feature.Host) savefile.Format {
 		return savefile.Format4
 	}
 	return savefile.Format3
+}
+
+// updateFormat reports whether a workspace that was opened below the level of the newest
+// format has now switched to it. It requires in.saving.
+func (in *instance) updateFormat(ctx context.Context) bool {
+	if in.format == savefile.Format4 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	o, err := findOrigin.Call(ctx, in.Attempt, false)
+	if err != nil || o.Format <= in.format { // the next save asks again
+		return false
+	}
+	in.format = o.Format
+	return true
 }
 
 // store puts what has changed into the blob store. It returns the digest of the whole
