@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -37,13 +36,16 @@ func (s *Shape) LeaseExtension(lease time.Duration, startedAt, renewedAt int64) 
 }
 
 // waitForHome is how long a queued workspace waits for the node that has its unsaved changes.
-func (t *task) waitForHome() time.Duration {
-	// That attempt ended only after its node had been silent for longer than homeWait.
-	outlasted := t.shape.MinLostAfter >= homeWait && t.result != nil && t.result.Message == workerLostMessage
-	if outlasted && t.shape.LostAfter == 0 {
-		return 0
+// By default that includes the time for which the node was lost while its attempts ran on.
+func (m *machine) waitForHome(t *task, home NodeID, since int64) time.Duration {
+	if t.shape.LostAfter != 0 {
+		return t.shape.LostAfter
 	}
-	return cmp.Or(t.shape.LostAfter, homeWait)
+	note, _ := NodeNotes.Get(m, string(home))
+	if note.LostAt == 0 {
+		return homeWait
+	}
+	return homeWait - durationBetween(note.LostAt, since)
 }
 
 // MayRunAgain reports whether the work of a task can start elsewhere, so that its attempt
@@ -63,8 +65,6 @@ func (s *State) MayRunAgain(id TaskID) bool {
 	}
 	return s.m.workspaceOf(t).State.CopyTask == id
 }
-
-const workerLostMessage = "the worker was lost"
 
 // LeaseTime is the state's time, or 0 while a node that ignores extensions
 // could still become the leader.
@@ -95,8 +95,11 @@ var CmdExpireAttempts = DefineCommand(105, "expire_attempts", lostAfterLevel, fu
 		return refuse(CodeConflict, "node %s is registered with another incarnation", n.id)
 	}
 	slices.Sort(c.Keep)
+	if !n.lost {
+		m.editNote(n, func(note *NodeNote) { note.LostAt = m.now })
+	}
 	n.lost = true
-	m.loseAttempts(n, m.now, workerLostMessage, c.Keep...)
+	m.loseAttempts(n, m.now, "the worker was lost", c.Keep...)
 	m.changeNode(n.id)
 	return Result{}
 })

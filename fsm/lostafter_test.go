@@ -41,9 +41,15 @@ func TestWorkspaceDoesNotWaitTwiceForALostNode(t *testing.T) {
 	r := newLatestRig(t, Limits{})
 	r.node("n2", func(n *Node) { n.FeatureLevel = FeatureLevel })
 	id := r.openDev()
-	r.ok(CmdExpireWorker, ExpireWorker{Node: "n1", Incarnation: 1})
+	r.ok(CmdExpireAttempts, ExpireAttempts{Node: "n1", Incarnation: 1, Keep: []TaskID{id}})
+	r.now += int64(WorkspaceLostAfter)
+	r.ok(CmdExpireAttempts, ExpireAttempts{Node: "n1", Incarnation: 1})
 	r.assign(id, 2, "n2")
 	if got := r.task(id); got.State != Running || got.Node != "n2" {
 		t.Errorf("after its tolerance it is %v on %q", got.State, got.Node)
+	}
+	r.node("n1", func(n *Node) { n.FeatureLevel = FeatureLevel })
+	if at := r.note("n1").LostAt; at != 0 {
+		t.Errorf("a node that is back counts as lost since %d", at)
 	}
 }

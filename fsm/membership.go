@@ -23,6 +23,9 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 	}
 	restarted := n.registered && n.desc.Incarnation != c.Node.Incarnation
 	m.noteGVisor(n, &c.Node)
+	if n.lost {
+		m.editNote(n, func(note *NodeNote) { note.LostAt = 0 })
+	}
 	n.desc = c.Node
 	n.registered, n.lost = true, false
 	if restarted {
@@ -52,7 +55,7 @@ func (m *machine) applyExpireWorker(c *ExpireWorker) Result {
 		return Result{}
 	}
 	n.lost = true
-	m.loseAttempts(n, m.now, workerLostMessage)
+	m.loseAttempts(n, m.now, "the worker was lost")
 	m.changeNode(n.id)
 	return Result{}
 }

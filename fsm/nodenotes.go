@@ -27,6 +27,7 @@ type NodeNote struct {
 	Cordon    *Closure `cbor:"2,keyasint,omitempty"`
 	Drain     *Closure `cbor:"3,keyasint,omitempty"` // nil for a drain from below CordonLevel
 	HadGVisor bool     `cbor:"4,keyasint,omitempty"` // an earlier registration offered it
+	LostAt    int64    `cbor:"5,keyasint,omitempty"` // while it is lost, if it kept attempts then
 }
 
 // NodeNotes has a row for each node with something to note.

@@ -83,7 +83,7 @@ func (m *machine) homeFor(t *task, planned *node) (n *node, fits bool) {
 	case placeAfterWait:
 		since := cmp.Or(w.State.AwaySince, m.now)
 		m.setAwaySince(w, since)
-		if durationBetween(since, m.now) < t.waitForHome() {
+		if durationBetween(since, m.now) < m.waitForHome(t, w.Home.ID, since) {
 			return nil, false
 		}
 	}
