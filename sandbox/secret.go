@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,6 +21,8 @@ const SecretsFolder = "/run/secrets"
 const (
 	maxSecrets     = 64
 	maxSecretBytes = 1 << 20 // of all: it is the node's memory
+
+	childPatience = 5 * time.Second // see fillSecrets
 )
 
 func (s Spec) validSecrets() error {
@@ -73,15 +76,25 @@ func fillSecrets(dir *os.File, secrets []Secret, user User) error {
 			return err
 		}
 	}
-	fs, err := unix.Fspick(int(dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
-	if err == nil {
-		defer unix.Close(fs)
-		err = errors.Join(unix.FsconfigSetFlag(fs, "ro"), unix.FsconfigReconfigure(fs))
+	// A child that another goroutine has just cloned holds the files open until it execs or closes them.
+	err := remountReadOnly(dir)
+	for deadline := time.Now().Add(childPatience); errors.Is(err, unix.EBUSY) && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
+		err = remountReadOnly(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("make the secrets read-only: %w", err)
 	}
 	return nil
+}
+
+func remountReadOnly(dir *os.File) error {
+	fs, err := unix.Fspick(int(dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fs)
+	return errors.Join(unix.FsconfigSetFlag(fs, "ro"), unix.FsconfigReconfigure(fs))
 }
 
 func writeSecret(dir *os.File, s Secret, user User) error {

@@ -2,9 +2,12 @@ package sandbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -107,4 +110,25 @@ func probeSelf([]string) {
 		_, err = u.WriteTo([]byte("x"), u.LocalAddr())
 	}
 	fmt.Println("udp", errno(err))
+}
+
+func TestSecretsWaitForAChildThatHoldsTheirFiles(t *testing.T) {
+	needRoot(t)
+	dir, err := openSecrets()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	path := fmt.Sprintf("/proc/self/fd/%d/inherited", dir.Fd())
+	inherited, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc(20*time.Millisecond, func() { inherited.Close() })
+	if err := fillSecrets(dir, []Secret{{Name: "a", Value: []byte("a")}}, User{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(path); !errors.Is(err, syscall.EROFS) {
+		t.Errorf("removing a file: %v", err)
+	}
 }
