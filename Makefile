@@ -106,10 +106,12 @@ gvisor: ## Build gVisor into bin/gvisor, for --runtime gvisor
 	@.ci/gvisor/build bin/gvisor
 
 # The node's side has the race detector. The agent inside a sandbox is the shipped binary.
+# gVisor lies beside that binary alone: a node that finds it starts more slowly.
 .PHONY: test-gvisor
-test-gvisor: deps build gvisor ## Test the gVisor runtime, and that both runtimes behave alike
-	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o $(BIN)-race ./cmd/holdfast
-	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN)-race TESTED_GVISOR=$(CURDIR)/bin/gvisor \
+test-gvisor: deps build ## Test the gVisor runtime, and that both runtimes behave alike
+	@.ci/gvisor/build bin/race/gvisor
+	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o bin/race/holdfast ./cmd/holdfast
+	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(CURDIR)/bin/race/holdfast TESTED_GVISOR=$(CURDIR)/bin/race/gvisor \
 		.ci/tagged gvisor -race $(SELECTED)
 
 .PHONY: bench-gvisor
