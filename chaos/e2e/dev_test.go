@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -40,6 +42,7 @@ func TestDevPrintsALineThatWorks(t *testing.T) {
 	home := scratch(t)
 	env := append(os.Environ(), "HOME="+home, "XDG_CONFIG_HOME=", "XDG_DATA_HOME=", "XDG_RUNTIME_DIR=", "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"))
 
+	var addresses []string
 	for range 2 { // the second time it finds its data
 		var out screen
 		dev := exec.CommandContext(ctx, "holdfast", "dev")
@@ -65,6 +68,7 @@ func TestDevPrintsALineThatWorks(t *testing.T) {
 			}
 			return fmt.Errorf("the screen shows %q", out.String())
 		})
+		addresses = append(addresses, regexp.MustCompile(`ready at (\S+);`).FindStringSubmatch(out.String())[1])
 		sh := exec.CommandContext(ctx, "/bin/sh", "-c", line)
 		sh.Env, sh.Dir = env, home
 		var stdout, stderr bytes.Buffer
@@ -86,6 +90,13 @@ func TestDevPrintsALineThatWorks(t *testing.T) {
 		}
 		if at := neverLogged.FindString(out.String()); at != "" {
 			t.Error(out.String())
+		}
+	}
+	if addresses[0] != addresses[1] {
+		// Another test may have been given the port between the two runs.
+		if other, err := net.Listen("tcp", addresses[0]); err == nil {
+			other.Close()
+			t.Errorf("it moved from %s to %s", addresses[0], addresses[1])
 		}
 	}
 }

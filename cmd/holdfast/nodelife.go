@@ -115,9 +115,10 @@ func (a *app) devCmd() *cobra.Command {
 	c := a.nodeCmd(&cobra.Command{
 		Use: "dev", Short: "Run a single-node development cluster",
 		Long: `Run a single-node cluster in the foreground until Ctrl-C. It listens on a free
-loopback port and keeps its data in ~/.local/share/holdfast/dev unless you pass
---data or --temporary. You can grant tasks any of your files. It needs root, and
-exits with 7 on a host that cannot run tasks.
+loopback port, the same as last time if possible, and keeps its data in
+~/.local/share/holdfast/dev unless you pass --data or --temporary. You can grant
+tasks any of your files. It needs root, and exits with 7 on a host that cannot
+run tasks.
 
 Unless configured otherwise, commands find it through its socket:
 
@@ -131,6 +132,7 @@ Unless configured otherwise, commands find it through its socket:
 		defer clean()
 		defer a.drainOnSignals(c)()
 		return stopped(c.Context(), a.runDev(c.Context(), cfg, func(r node.Ready) {
+			rememberDevAddress(cfg.Data, r.Addr)
 			if a.json {
 				_ = a.emitLine(readyReport(r)) // a closed stdout must not stop a node
 				return
@@ -172,9 +174,6 @@ func (a *app) devConfig(c *cobra.Command, cfg node.Config, temporary bool) (node
 		return cfg, clean, usagef("HOME is not set: there is no place for this cluster's socket")
 	}
 	d := node.Defaults()
-	if cfg.Listen == d.Listen && !said("listen", "HOLDFAST_LISTEN") {
-		cfg.Listen = "127.0.0.1:0"
-	}
 	if cfg.Log.Level == d.Log.Level && !said("log-level", "HOLDFAST_LOG_LEVEL") {
 		cfg.Log.Level = "error"
 	}
@@ -193,6 +192,10 @@ func (a *app) devConfig(c *cobra.Command, cfg node.Config, temporary bool) (node
 		if cfg.Data = devData(a.env); cfg.Data == "" {
 			cfg.Data = filepath.Join(os.TempDir(), fmt.Sprintf("holdfast-dev-%d", os.Getuid()))
 		}
+	}
+	unchosen := cfg.Listen == d.Listen || cfg.Listen == devAnyPort // as the first start has stored it
+	if unchosen && !said("listen", "HOLDFAST_LISTEN") {
+		cfg.Listen = devAddress(cfg.Data)
 	}
 	return cfg, clean, nil
 }
