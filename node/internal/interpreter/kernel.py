@@ -133,7 +133,8 @@ class Jupyter:
         directory = tempfile.mkdtemp(prefix="kernel-")
         self.manager = jupyter.KernelManager(
             kernel_name=names[0],
-            transport="ipc",
+            # Not every kernel has IPC: IJavascript does not.
+            transport="ipc" if language == "python" else "tcp",
             connection_file=f"{directory}/connection.json",
         )
         if language == "python":
