@@ -45,7 +45,7 @@ exit 0`
 const (
 	startScript = `mkdir /dev/shm/.holdfast-start 2>/dev/null || exit 0
 (eval "$` + StartVariable + `") || { echo "the start command ended with exit code $?" >/dev/shm/.holdfast-start/failed; exit 1; }`
-	readyScript = `state=/dev/shm/.holdfast-start
+	readyScript = readyToolsScript + `state=/dev/shm/.holdfast-start
 until [ -e $state/ready ] || { [ -d $state ] && output=$(eval "$` + ReadyVariable + `" 2>&1); }; do
 	[ ! -e $state/failed ] || { cat $state/failed; exit 1; }
 	[ "$output" = "$shown" ] || { shown=$output; echo "$output"; }
@@ -53,6 +53,29 @@ until [ -e $state/ready ] || { [ -d $state ] && output=$(eval "$` + ReadyVariabl
 done
 : >$state/ready`
 )
+
+// readyToolsScript stands in for the programs of the SDKs' waitForPort and waitForProcess,
+// which E2B installs and small images lack.
+const readyToolsScript = `
+command -v ss >/dev/null || ss() (
+	for wanted; do :; done
+	for table in tcp tcp6 udp udp6; do
+		[ -r /proc/net/$table ] || continue
+		while read -r _ address _ state _; do
+			case $table/$state in tcp*/0A | udp*/07) port=:$((0x${address##*:})) ;; *) continue ;; esac
+			case $wanted in :*) [ "$wanted" = $port ] || continue ;; esac
+			echo "${table%6} LISTEN 0 0 *$port *:*"
+		done </proc/net/$table
+	done
+)
+command -v pgrep >/dev/null || pgrep() (
+	for process in /proc/[0-9]*; do
+		read -r name 2>/dev/null <$process/comm || continue
+		case $name in *"$1"*) echo "${process#/proc/}"; exit 0 ;; esac
+	done
+	exit 1
+)
+`
 
 // loginShell runs a script as the SDKs do, or with sh if there is no bash.
 func loginShell(script string) []string {

@@ -78,7 +78,7 @@ type entry struct {
 	IsSymlink     bool      `json:"isSymlink,omitempty"`
 }
 
-func showEntry(e client.WorkspaceEntry) entry {
+func (c *call) showEntry(e client.WorkspaceEntry) entry {
 	bits, _ := strconv.ParseUint(e.Mode, 8, 32)
 	mode, kind := fs.FileMode(bits).Perm(), "FILE_TYPE_FILE"
 	if cmp.Or(e.TargetType, e.Type) == "directory" { // older SDKs drop entries of the type link
@@ -89,18 +89,19 @@ func showEntry(e client.WorkspaceEntry) entry {
 	if e.Type == "symlink" && e.TargetType == "" {
 		target = e.Path // as E2B shows a broken link
 	}
-	return entry{e.Name, kind, e.Path, e.Size, uint32(mode), permissions, "user", "user", e.ModifiedAt.UTC(), cmp.Or(target, e.Target), e.Type == "symlink"}
+	only := cmp.Or(c.env["USER"], defaultUser) // who owns everything where there is one user
+	return entry{e.Name, kind, e.Path, e.Size, uint32(mode), permissions, cmp.Or(e.Owner, only), cmp.Or(e.Group, only), e.ModifiedAt.UTC(), cmp.Or(target, e.Target), e.Type == "symlink"}
 }
 
-func withEntry(e *client.WorkspaceEntry, err error) (object, error) {
+func (c *call) withEntry(e *client.WorkspaceEntry, err error) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	return object{"entry": showEntry(*e)}, nil
+	return object{"entry": c.showEntry(*e)}, nil
 }
 
 func (c *call) stat(ctx context.Context, in *fileRequest) (object, error) {
-	return withEntry(c.API.StatWorkspaceFile(ctx, c.Sandbox, c.resolve(in.Path)))
+	return c.withEntry(c.API.StatWorkspaceFile(ctx, c.Sandbox, c.resolve(in.Path)))
 }
 
 func (c *call) listDir(ctx context.Context, in *fileRequest) (object, error) {
@@ -113,7 +114,7 @@ func (c *call) listDir(ctx context.Context, in *fileRequest) (object, error) {
 	}
 	entries := make([]entry, len(list.Entries))
 	for i, e := range list.Entries {
-		entries[i] = showEntry(e)
+		entries[i] = c.showEntry(e)
 	}
 	return object{"entries": entries}, nil
 }
@@ -123,11 +124,11 @@ func (c *call) makeDir(ctx context.Context, in *fileRequest) (object, error) {
 	if err == nil && !e.Created {
 		err = connect.NewError(connect.CodeAlreadyExists, errors.New("the directory exists"))
 	}
-	return withEntry(e, err)
+	return c.withEntry(e, err)
 }
 
 func (c *call) move(ctx context.Context, in *fileRequest) (object, error) {
-	return withEntry(c.API.MoveWorkspaceFile(ctx, c.Sandbox, c.resolve(in.Source), c.resolve(in.Destination)))
+	return c.withEntry(c.API.MoveWorkspaceFile(ctx, c.Sandbox, c.resolve(in.Source), c.resolve(in.Destination)))
 }
 
 func (c *call) remove(ctx context.Context, in *fileRequest) (object, error) {
