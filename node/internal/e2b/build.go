@@ -25,8 +25,11 @@ const (
 	// builtImages starts the names of templates' images. No registry can have them.
 	builtImages = "e2b.invalid/"
 
-	maxSteps = 200
-	maxTags  = 10
+	maxSteps        = 200
+	maxTags         = 10
+	maxBuildIDBytes = 2 << 10
+	// joinTimeout is short, because a build that finds no run to share loses little.
+	joinTimeout = time.Second
 	// buildMemoryBytes is E2B's default for a template.
 	buildMemoryBytes = 1 << 30
 )
@@ -47,7 +50,7 @@ func (o buildOptions) newID() string {
 func optionsOf(buildID string) (o buildOptions, err error) {
 	_, encoded, _ := strings.Cut(buildID, ".")
 	text, _ := base64.RawURLEncoding.DecodeString(encoded) // what is not whole is not JSON
-	if json.Unmarshal(text, &o) != nil || len(o.Tagged) > maxTags {
+	if len(buildID) > maxBuildIDBytes || json.Unmarshal(text, &o) != nil || len(o.Tagged) > maxTags {
 		return o, refuse(http.StatusNotFound, "there is no such build")
 	}
 	return o, nil
@@ -184,8 +187,32 @@ func (c *call) startBuild(ctx context.Context) (any, error) {
 		call: &call{Request: c.Request, Service: c.Service}, recipe: &r,
 		names: append([]string{id}, options.Tagged...), from: from, publicPorts: public,
 	}
-	return nil, c.builds.start(c.buildKey(), b.run)
+	content, _ := json.Marshal([]any{r, b.names, from, public}) // only plain data
+	b.order = buildOrder{Key: c.buildKey(), Template: id, Content: digest(string(content))}
+	joining, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	if runLookup.find(joining, c.Service, b.order) != nil {
+		return nil, nil
+	}
+	b.keepUploads(ctx, uploadsTTL)
+	return nil, c.builds.start(b.order, len(content)+r.structureBytes(), b.run)
 }
+
+// structureBytes is what the steps take in memory besides their text.
+func (r *recipe) structureBytes() (bytes int) {
+	for _, s := range r.Steps {
+		bytes += 16 * len(s.Args)
+	}
+	return bytes
+}
+
+// runLookup adds an order to the same run on any server.
+var runLookup = lookup[buildOrder, struct{}]{"e2b.join-build", func(s *Service, o buildOrder) *struct{} {
+	if s.builds.join(o) {
+		return &struct{}{}
+	}
+	return nil
+}}
 
 func (c *call) buildKey() buildKey {
 	return buildKey{Namespace: c.Caller.Namespace, Principal: c.Caller.Principal, ID: c.r.PathValue("build")}
@@ -216,6 +243,7 @@ func (c *call) buildStatus(ctx context.Context) (any, error) {
 type templateBuild struct {
 	*call
 	*recipe
+	order       buildOrder
 	names       []string
 	from        client.WorkspaceRequest
 	publicPorts bool
@@ -226,6 +254,7 @@ type templateBuild struct {
 
 // run returns the step that failed, as the SDKs name it.
 func (b *templateBuild) run(ctx context.Context, log *buildLog) (failed string, err error) {
+	defer b.releaseUploads(ctx)
 	spec := *b.from.Spec
 	fmt.Fprintln(log, "FROM", spec.Image)
 	if b.builder, err = imagebuild.Start(ctx, b.API, imagebuild.Options{Spec: spec, From: b.from.From, Log: log, HostsAdvice: buildHostsAdvice}); err != nil {
@@ -243,6 +272,9 @@ func (b *templateBuild) run(ctx context.Context, log *buildLog) (failed string, 
 		if err := b.apply(ctx, s); err != nil {
 			return strconv.Itoa(i + 1), err
 		}
+	}
+	if err := b.finish(ctx); err != nil {
+		return "finalize", err
 	}
 	fmt.Fprintln(log, "Storing the image")
 	image, err := b.builder.Commit(ctx, builtImages+b.names[0]+":"+strings.ToLower(rand.Text()[:12]))

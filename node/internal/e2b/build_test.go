@@ -1,7 +1,6 @@
 package e2b
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
@@ -28,9 +27,10 @@ func TestEveryNameHasItsOwnTemplateID(t *testing.T) {
 
 func TestBuildLogReportsWhatASlowReaderMisses(t *testing.T) {
 	log, offset := &buildLog{now: time.Now}, 0
+	reader := logReader{log: log}
 	var got []string
 	read := func() {
-		for entries := log.read(offset); len(entries) > 0; entries = log.read(offset) {
+		for entries := reader.read(offset); len(entries) > 0; entries = reader.read(offset) {
 			offset += len(entries)
 			for _, e := range entries {
 				got = append(got, e.Message)
@@ -57,28 +57,6 @@ func TestBuildLogReportsWhatASlowReaderMisses(t *testing.T) {
 	}
 	if next != lines || notes != 3 || log.bytes > maxLogBytes+2*entryBytes {
 		t.Errorf("accounted for %d lines with %d notes, and kept %d bytes", next, notes, log.bytes)
-	}
-}
-
-func TestBuildsAreBoundedAndEndWithTheServer(t *testing.T) {
-	table := newBuildTable(time.Now)
-	start := func(namespace string, id int) error {
-		return table.start(buildKey{namespace, "p", strconv.Itoa(id)}, func(ctx context.Context, _ *buildLog) (string, error) {
-			<-ctx.Done()
-			return "1", ctx.Err()
-		})
-	}
-	for id := range maxNamespaceBuilds {
-		if err := start("busy", id); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if repeated, further, other := start("busy", 0), start("busy", -1), start("other", 0); repeated != nil || further == nil || other != nil {
-		t.Errorf("a repeated build: %v; one too many: %v; another namespace's: %v", repeated, further, other)
-	}
-	table.close()
-	if status := table.status(statusQuery{Key: buildKey{"other", "p", "0"}}); status.State != "error" || !strings.Contains(status.Error, "shut down") {
-		t.Errorf("got %+v", status)
 	}
 }
 

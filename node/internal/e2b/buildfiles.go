@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"holdfast/client"
@@ -19,9 +20,12 @@ import (
 // The files that a build copies wait in a workspace of the caller's. So any server finds
 // them, they count against the caller's quotas, and a deadline removes them.
 const (
-	uploadPath = "/template-files"
-	// uploadLifetime is for an upload's URL. Its file stays for as long again, and for a build.
-	uploadLifetime     = time.Hour
+	uploadPath     = "/template-files"
+	uploadLifetime = time.Hour // of an upload's URL
+	// uploadsTTL is renewed with each URL and each build. After a build the files stay only
+	// briefly, since their workspace counts against the namespace's limit.
+	uploadsTTL         = queueTimeout + buildTimeout
+	usedUploadsTTL     = 10 * time.Minute
 	uploadsIdleTimeout = time.Minute
 	uploadsMemoryBytes = 64 << 20
 )
@@ -50,7 +54,7 @@ func (c *call) uploadLink(ctx context.Context) (any, error) {
 	if !filesHash.MatchString(hash) {
 		return nil, refuse(http.StatusBadRequest, "the hash of the files must be hexadecimal")
 	}
-	options := client.WorkspaceOptions{TTL: new(client.Duration(uploadLifetime + buildTimeout)), OnDeadline: "delete"}
+	options := client.WorkspaceOptions{TTL: new(client.Duration(uploadsTTL)), OnDeadline: "delete"}
 	w, err := c.API.UpdateWorkspace(ctx, name, options)
 	if client.IsNotFound(err) {
 		w, err = c.API.CreateWorkspace(ctx, client.WorkspaceRequest{Name: name, Spec: c.uploadsSpec(ctx), IdleTimeout: client.Duration(uploadsIdleTimeout), WorkspaceOptions: options})
@@ -75,6 +79,23 @@ func (c *call) uploadLink(ctx context.Context) (any, error) {
 	})
 	link := url.URL{Scheme: "https", Host: c.r.Host, Path: Prefix + uploadPath, RawQuery: url.Values{"token": {token}}.Encode()}
 	return object{"present": present, "url": link.String()}, err
+}
+
+// keepUploads sets how long the files that the build copies stay, if it has any.
+func (b *templateBuild) keepUploads(ctx context.Context, ttl time.Duration) {
+	if !slices.ContainsFunc(b.Steps, func(s step) bool { return s.Type == "COPY" }) {
+		return
+	}
+	name := b.uploadsWorkspace(b.names[0])
+	if w, err := b.API.Workspace(ctx, name); err == nil && w.Owner == b.Caller.Principal {
+		_, _ = b.API.UpdateWorkspace(ctx, name, client.WorkspaceOptions{TTL: new(client.Duration(ttl))}) // they have a deadline anyway
+	}
+}
+
+func (b *templateBuild) releaseUploads(ctx context.Context) {
+	if !b.builds.hasOthers(b.order) {
+		b.keepUploads(ctx, usedUploadsTTL)
+	}
 }
 
 func isUpload(r *http.Request) bool {

@@ -20,14 +20,43 @@ var (
 	variableUse = lazyregexp.New(`\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})`)
 )
 
-// addUserScript adds the account $1 if it is missing. Not every image has useradd.
+// addUserScript adds the account $1 if it is missing. Not every image has useradd, or chown.
 const addUserScript = `
 grep -q "^$1:" /etc/passwd && exit
 id=1000
 while grep -qs "^[^:]*:[^:]*:$id:" /etc/passwd /etc/group; do id=$((id + 1)); done
 echo "$1:x:$id:$id::/home/$1:/bin/bash" >>/etc/passwd || exit
 grep -qs "^$1:" /etc/group || echo "$1:x:$id:" >>/etc/group
-mkdir -p "/home/$1" && { cp -Rn /etc/skel/. "/home/$1" 2>/dev/null || true; }`
+[ ! -e /etc/shadow ] || grep -q "^$1:" /etc/shadow || echo "$1:*:::::::" >>/etc/shadow
+mkdir -p "/home/$1" || exit
+cp -Rn /etc/skel/. "/home/$1" 2>/dev/null
+! command -v chown >/dev/null || chown -hR "$id:$id" "/home/$1"`
+
+// The following scripts are for a sandbox with real users. They give the default one what it has on E2B.
+const (
+	// sudoersScript leaves alone the file that a later package may bring.
+	sudoersScript = `
+rule='user ALL=(ALL:ALL) NOPASSWD: ALL'
+if [ -e /etc/sudoers ] && ! grep -q '^[#@]includedir  */etc/sudoers.d' /etc/sudoers; then
+	grep -qxF "$rule" /etc/sudoers || echo "$rule" >>/etc/sudoers
+elif [ ! -e /etc/sudoers.d/user ]; then
+	mkdir -p /etc/sudoers.d && (umask 337 && echo "$rule" >/etc/sudoers.d/user)
+fi
+`
+	// finishScript changes only what it must, since each change copies a file out of the base image.
+	finishScript = sudoersScript + `
+for group in sudo wheel; do
+	grep -q "^$group:" /etc/group && usermod -aG $group user 2>/dev/null && break
+done
+mkdir -p /code /home/user || exit
+if command -v find >/dev/null; then
+	find /home/user ! -user user -exec chown -h "user:$(id -g user)" {} + || exit
+	find /usr/local -type d ! -perm -777 -exec chmod a+rwx {} + 2>/dev/null
+elif command -v chown >/dev/null; then
+	chown -hR "user:$(id -g user)" /home/user || exit
+fi
+! command -v chmod >/dev/null || chmod 777 /code`
+)
 
 // step is an instruction of a build, with the arguments that the SDKs give it.
 type step struct {
@@ -93,7 +122,11 @@ func (b *templateBuild) prepare(ctx context.Context, spec *client.TaskSpec) erro
 	if !strings.HasPrefix(spec.Image, builtImages) {
 		config.User = cmp.Or(spec.User, defaultUser)
 		config.WorkingDir = "/"
-		script := "(" + setUpScript + ") >/dev/null" + addUserScript
+		script := "(" + setUpScript + ") >/dev/null"
+		if b.hasUsers() {
+			script += sudoersScript
+		}
+		script += addUserScript
 		if err := b.builder.Run(ctx, imagebuild.Command{Args: []string{"/bin/sh", "-c", script, "sh", defaultUser}, User: "0"}); err != nil {
 			return err
 		}
@@ -103,6 +136,20 @@ func (b *templateBuild) prepare(ctx context.Context, spec *client.TaskSpec) erro
 		return b.builder.Chdir(ctx, spec.WorkDir)
 	}
 	return nil
+}
+
+func (b *templateBuild) hasUsers() bool { return b.from.Spec.Runtime == client.RuntimeGVisor }
+
+// finish follows the last step. On the native runtime, the one user owns everything already.
+func (b *templateBuild) finish(ctx context.Context) error {
+	if !b.hasUsers() {
+		return nil
+	}
+	config := &b.builder.Config
+	defer func(dir string) { config.WorkingDir = dir }(config.WorkingDir)
+	config.WorkingDir = "/" // a step may have removed the other
+	script := "PATH=$PATH:/usr/sbin:/usr/bin:/sbin:/bin\n(" + addUserScript + ") || exit" + finishScript
+	return b.builder.Run(ctx, imagebuild.Command{Args: []string{"/bin/sh", "-c", script, "sh", defaultUser}, User: "0"})
 }
 
 func (b *templateBuild) apply(ctx context.Context, s step) error {

@@ -1,7 +1,7 @@
 package e2b
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,35 +10,48 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"holdfast/node/internal/share"
 )
 
 // Bounds on the builds of one server.
 const (
-	maxBuilds          = 32
+	maxBuilds          = 32 // that run
 	maxNamespaceBuilds = 4
-	// Of those that have ended, the latest are kept for their callers to read.
-	maxEndedBuilds          = 128
-	maxNamespaceEndedBuilds = 16
+	// queuePlaces are for the builds that wait or run, of which a namespace has a share.
+	// Each takes one place, and one more for every placeBytes of its steps.
+	queuePlaces = 1024
+	placeBytes  = 32 << 10
 
-	buildTimeout   = time.Hour
-	maxLogBytes    = 512 << 10 // the end of a build's output
-	maxLineBytes   = 4 << 10
-	entryBytes     = 64 // what an entry costs besides its message
-	entriesPerPoll = 500
+	// Of those that have ended, the latest are kept for their callers to read, and a few with their logs.
+	maxEndedBuilds          = 4096
+	maxNamespaceEndedBuilds = 1024
+	maxEndedLogs            = 128
+	maxNamespaceEndedLogs   = 16
+
+	queueTimeout = time.Hour
+	buildTimeout = time.Hour
 )
+
+var errServerClosed = errors.New("the server that had the build has shut down: build again, which skips the finished steps")
 
 // buildKey names a build, which only its principal can see.
 type buildKey struct{ Namespace, Principal, ID string }
 
+// buildOrder asks for a build. Orders that agree in all but their ID share a run.
+type buildOrder struct {
+	Key      buildKey
+	Template string
+	Content  string // a hash of all else that the result depends on
+}
+
+func (o buildOrder) sameTemplate(other buildOrder) bool {
+	return o.Key.Namespace == other.Key.Namespace && o.Key.Principal == other.Key.Principal && o.Template == other.Template
+}
+
 type statusQuery struct {
 	Key    buildKey
 	Offset int
-}
-
-type logEntry struct {
-	Timestamp string `json:"timestamp"`
-	Level     string `json:"level"`
-	Message   string `json:"message"`
 }
 
 type buildStatus struct {
@@ -47,28 +60,46 @@ type buildStatus struct {
 	Entries     []logEntry
 }
 
-type buildRecord struct {
-	key    buildKey
-	log    *buildLog
-	status buildStatus // without entries; guarded by buildTable.mu
+// buildWork returns the step that failed, as the SDKs name it.
+type buildWork func(context.Context, *buildLog) (step string, err error)
+
+// buildRun is the work for one or more orders. It is guarded by buildTable.mu.
+type buildRun struct {
+	buildOrder // the first
+	log        *buildLog
+	turn       chan struct{} // closed when it may start
+	started    bool
+	status     buildStatus // without entries
+	records    []*buildRecord
 }
 
-func (r *buildRecord) running() bool { return r.status.State == "building" }
+type buildRecord struct {
+	key     buildKey
+	run     *buildRun
+	reader  logReader
+	release func() // gives back its places
+}
 
-// buildTable holds one server's builds. Each that runs has a goroutine.
+// buildTable holds one server's builds. Each run has a goroutine until it ends.
 type buildTable struct {
-	now func() time.Time
+	now    func() time.Time
+	places *share.Pool
 
 	life    context.Context
 	end     context.CancelCauseFunc
 	running sync.WaitGroup
 
-	mu  sync.Mutex // taken before that of a log
-	all []*buildRecord
+	mu      sync.Mutex // taken before that of a log
+	records map[buildKey]*buildRecord
+	active  []*buildRun // in the order of their arrival
+	ended   latest[*buildRecord]
+	logs    latest[*buildLog] // of runs that have ended
 }
 
 func newBuildTable(now func() time.Time) *buildTable {
-	t := &buildTable{now: now}
+	t := &buildTable{now: now, places: share.NewPool("queued builds", queuePlaces), records: map[buildKey]*buildRecord{}}
+	t.ended = latest[*buildRecord]{most: maxEndedBuilds, mostPerNamespace: maxNamespaceEndedBuilds}
+	t.logs = latest[*buildLog]{most: maxEndedLogs, mostPerNamespace: maxNamespaceEndedLogs}
 	t.life, t.end = context.WithCancelCause(context.Background())
 	return t
 }
@@ -76,144 +107,216 @@ func newBuildTable(now func() time.Time) *buildTable {
 // close ends all builds, and waits for them.
 func (t *buildTable) close() {
 	t.mu.Lock()
-	t.end(errors.New("the server that ran the build has shut down: build again, which skips the finished steps"))
+	t.end(errServerClosed)
 	t.mu.Unlock()
 	t.running.Wait()
 }
 
-// count returns how many builds run or have ended: in all, and in a namespace.
-func (t *buildTable) count(running bool, namespace string) (all, own int) {
-	for _, r := range t.all {
-		if r.running() != running {
-			continue
-		}
-		all++
-		if r.key.Namespace == namespace {
-			own++
-		}
-	}
-	return all, own
-}
-
-// start runs a build, unless a repeated request has.
-func (t *buildTable) start(key buildKey, run func(context.Context, *buildLog) (step string, err error)) error {
+// join reports whether this server has the order already, or could add it to a run.
+func (t *buildTable) join(o buildOrder) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if slices.ContainsFunc(t.all, func(r *buildRecord) bool { return r.key == key }) {
+	return t.joinLocked(o)
+}
+
+func (t *buildTable) joinLocked(o buildOrder) bool {
+	if t.records[o.Key] != nil {
+		return true
+	}
+	for _, run := range slices.Backward(t.active) {
+		if !run.sameTemplate(o) {
+			continue
+		}
+		// Only the latest will do, since that is to replace the results of the others.
+		if run.Content != o.Content || t.addRecord(o.Key, run, 1) != nil {
+			return false
+		}
+		fmt.Fprintln(run.log, "Another build of the same name and content shares this run")
+		return true
+	}
+	return false
+}
+
+func (t *buildTable) addRecord(key buildKey, run *buildRun, places int) error {
+	if t.life.Err() != nil {
+		return refuse(http.StatusServiceUnavailable, "the server is shutting down: build again")
+	}
+	release, err := t.places.TryTake(share.Claim{Namespace: key.Namespace, Amount: int64(places)})
+	if err != nil {
+		return refuse(http.StatusTooManyRequests, "the namespace has filled its share of this server's queue of builds: wait for some to end")
+	}
+	r := &buildRecord{key: key, run: run, reader: logReader{log: run.log}, release: release}
+	t.records[key] = r
+	run.records = append(run.records, r)
+	return nil
+}
+
+// start queues a build whose steps have a size, unless it can join a run.
+func (t *buildTable) start(o buildOrder, bytes int, work buildWork) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.joinLocked(o) {
 		return nil
 	}
-	if all, own := t.count(true, key.Namespace); all >= maxBuilds || own >= maxNamespaceBuilds || t.life.Err() != nil {
-		return refuse(http.StatusTooManyRequests, fmt.Sprintf("too many builds (max %d for a namespace on a server): wait for one to end", maxNamespaceBuilds))
+	run := &buildRun{buildOrder: o, log: &buildLog{now: t.now}, turn: make(chan struct{}), status: buildStatus{State: "building"}}
+	if err := t.addRecord(o.Key, run, 1+bytes/placeBytes); err != nil {
+		return err
 	}
-	r := &buildRecord{key: key, log: &buildLog{now: t.now}, status: buildStatus{State: "building"}}
-	t.all = append(t.all, r)
+	t.active = append(t.active, run)
+	t.giveTurns()
+	if !run.started {
+		fmt.Fprintf(run.log, "Queued behind %d builds of this namespace: a server runs %d of them at a time, and %d in all\n",
+			t.activeIn(o.Key.Namespace)-1, maxNamespaceBuilds, maxBuilds)
+	}
 	t.running.Go(func() {
-		ctx, cancel := context.WithTimeoutCause(t.life, buildTimeout, fmt.Errorf("the build took more than %v", buildTimeout))
-		defer cancel()
-		step, err := run(ctx, r.log)
-		if err != nil && ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
-		r.log.flush()
-		t.finish(r, step, err)
+		step, err := t.perform(run, work)
+		run.log.flush()
+		t.finish(run, step, err)
 	})
 	return nil
 }
 
-func (t *buildTable) finish(r *buildRecord, step string, err error) {
+func (t *buildTable) activeIn(namespace string) (n int) {
+	for _, run := range t.active {
+		if run.Key.Namespace == namespace {
+			n++
+		}
+	}
+	return n
+}
+
+// hasOthers reports whether more than one run of an order's template has not ended.
+func (t *buildTable) hasOthers(o buildOrder) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if all, own := t.count(false, r.key.Namespace); all >= maxEndedBuilds || own >= maxNamespaceEndedBuilds {
-		oldest := slices.IndexFunc(t.all, func(old *buildRecord) bool {
-			return !old.running() && (own < maxNamespaceEndedBuilds || old.key.Namespace == r.key.Namespace)
-		})
-		t.all = slices.Delete(t.all, oldest, oldest+1)
+	n := 0
+	for _, run := range t.active {
+		if run.sameTemplate(o) {
+			n++
+		}
 	}
-	r.status = buildStatus{State: "ready"}
+	return n > 1
+}
+
+func (t *buildTable) giveTurns() {
+	for t.life.Err() == nil {
+		run := nextRun(t.active)
+		if run == nil {
+			return
+		}
+		run.started = true
+		close(run.turn)
+	}
+}
+
+// nextRun returns the run that may start now, if any: the oldest of the namespace, and
+// then of the principal, that has the fewest running.
+func nextRun(active []*buildRun) *buildRun {
+	namespaces, principals := map[string]int{}, map[string]int{}
+	running := 0
+	for _, run := range active {
+		if run.started {
+			running++
+			namespaces[run.Key.Namespace]++
+			principals[run.Key.Principal]++
+		}
+	}
+	candidates := slices.DeleteFunc(slices.Clone(active), func(run *buildRun) bool {
+		return run.started || namespaces[run.Key.Namespace] >= maxNamespaceBuilds
+	})
+	if running >= maxBuilds || len(candidates) == 0 {
+		return nil
+	}
+	return slices.MinFunc(candidates, func(a, b *buildRun) int {
+		return cmp.Or(namespaces[a.Key.Namespace]-namespaces[b.Key.Namespace], principals[a.Key.Principal]-principals[b.Key.Principal])
+	})
+}
+
+func (t *buildTable) perform(run *buildRun, work buildWork) (step string, err error) {
+	select {
+	case <-run.turn:
+	case <-t.life.Done():
+		return "base", errServerClosed
+	case <-time.After(queueTimeout):
+		return "base", fmt.Errorf("the build was queued for more than %v: start fewer at a time", queueTimeout)
+	}
+	ctx, cancel := context.WithTimeoutCause(t.life, buildTimeout, fmt.Errorf("the build took more than %v", buildTimeout))
+	defer cancel()
+	step, err = work(ctx, run.log)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return step, err
+}
+
+func (t *buildTable) finish(run *buildRun, step string, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	run.status = buildStatus{State: "ready"}
 	if err != nil {
 		_, message := describe(err)
-		r.status = buildStatus{State: "error", Error: strings.ToValidUTF8(message, "?"), Step: step}
+		message = strings.Clone(message[:min(len(message), maxLineBytes)])
+		run.status = buildStatus{State: "error", Error: strings.ToValidUTF8(message, "?"), Step: step}
 	}
+	namespace := run.Key.Namespace
+	for _, r := range run.records {
+		r.release()
+		if oldest := t.ended.add(namespace, r); oldest != nil {
+			delete(t.records, oldest.key)
+		}
+	}
+	run.records = nil
+	if oldest := t.logs.add(namespace, run.log); oldest != nil {
+		oldest.clear()
+	}
+	t.active = slices.DeleteFunc(t.active, func(other *buildRun) bool { return other == run })
+	t.giveTurns()
 }
 
 func (t *buildTable) status(q statusQuery) *buildStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	i := slices.IndexFunc(t.all, func(r *buildRecord) bool { return r.key == q.Key })
-	if i < 0 {
+	r := t.records[q.Key]
+	if r == nil {
 		return nil
 	}
-	status := t.all[i].status
-	status.Entries = t.all[i].log.read(q.Offset)
+	status := r.run.status
+	status.Entries = r.reader.read(q.Offset)
 	if len(status.Entries) == entriesPerPoll { // older SDKs stop reading at the end of a build
 		status = buildStatus{State: "building", Entries: status.Entries}
 	}
 	return &status
 }
 
-// buildLog is an io.Writer that keeps the last lines of a build's output.
-type buildLog struct {
-	now func() time.Time
+// latest keeps the newest values, so many in all and so many for a namespace.
+type latest[T any] struct {
+	most, mostPerNamespace int
 
-	mu      sync.Mutex
-	partial []byte
-	entries []logEntry
-	bytes   int
-	first   int // the offset of entries[0]
-	unread  int // the offset after the last that was read
-	dropped int // unread lines before entries[0]
+	total int
+	of    map[string][]T // oldest first
 }
 
-func (l *buildLog) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for line := range bytes.Lines(p) {
-		for piece := range slices.Chunk(line, maxLineBytes/2) {
-			l.partial = append(l.partial, piece...)
-			if bytes.HasSuffix(piece, []byte("\n")) || len(l.partial) > maxLineBytes/2 {
-				l.endLine()
-			}
+// add returns the value that had to go, or the zero value. That is one of the namespace that has most.
+func (l *latest[T]) add(namespace string, value T) (oldest T) {
+	if l.of == nil {
+		l.of = map[string][]T{}
+	}
+	l.of[namespace] = append(l.of[namespace], value)
+	if l.total < l.most && len(l.of[namespace]) <= l.mostPerNamespace {
+		l.total++
+		return oldest
+	}
+	largest := ""
+	for name, values := range l.of {
+		isOnlyTheNew := name == namespace && len(values) == 1
+		if len(values) > len(l.of[largest]) && !isOnlyTheNew {
+			largest = name
 		}
 	}
-	return len(p), nil
-}
-
-func (l *buildLog) flush() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.partial) > 0 {
-		l.endLine()
+	oldest = l.of[largest][0]
+	l.of[largest] = slices.Delete(l.of[largest], 0, 1)
+	if len(l.of[largest]) == 0 {
+		delete(l.of, largest)
 	}
-}
-
-func (l *buildLog) endLine() {
-	message := strings.ToValidUTF8(string(bytes.TrimRight(l.partial, "\r\n")), "?")
-	l.partial = l.partial[:0]
-	l.entries = append(l.entries, logEntry{l.now().UTC().Format(time.RFC3339Nano), "info", message})
-	l.bytes += len(message) + entryBytes
-	for l.bytes > maxLogBytes {
-		l.bytes -= len(l.entries[0].Message) + entryBytes
-		l.entries = l.entries[1:]
-		// A reader counts what it gets, so a line that it never saw must not take up an offset.
-		if l.first < l.unread {
-			l.first++
-		} else {
-			l.dropped++
-		}
-	}
-}
-
-func (l *buildLog) read(offset int) []logEntry {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.dropped > 0 {
-		note := logEntry{l.entries[0].Timestamp, "warn", fmt.Sprintf("%d lines of output were dropped", l.dropped)}
-		l.entries = slices.Insert(l.entries, 0, note)
-		l.bytes += len(note.Message) + entryBytes
-		l.dropped = 0
-	}
-	from := min(max(offset-l.first, 0), len(l.entries))
-	to := min(from+entriesPerPoll, len(l.entries))
-	l.unread = max(l.unread, l.first+to)
-	return slices.Clone(l.entries[from:to])
+	return oldest
 }

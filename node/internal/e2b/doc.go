@@ -6,7 +6,7 @@
 // token is that credential, encrypted for one sandbox: it ends when the credential does.
 //
 // Any server can answer any request. Polled watchers, builds and the tokens behind signed
-// URLs live in one server's memory, and the others look them up there. Each watcher and
-// build has a goroutine, which ends with the feature at the latest. No lock is held during
+// URLs live in one server's memory, and the others look them up there. Builds wait in a
+// queue, and equal ones share a run. Each watcher and run has a goroutine, which ends with the feature at the latest. No lock is held during
 // a call.
 package e2b

@@ -53,6 +53,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	})
 	watcherLookup.register(s)
 	buildLookup.register(s)
+	runLookup.register(s)
 	signerLookup.register(s)
 	return s, nil
 })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/imagebuild"
 )
 
 const (
@@ -36,7 +37,7 @@ func Try(ctx context.Context, api *client.Client, template string, spec client.T
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
 	req := client.WorkspaceRequest{Name: "trial-" + strings.ToLower(rand.Text()[:12]), Spec: &spec, From: from}
-	n := newSandbox{TemplateID: template, Timeout: new(int64(trialTimeout.Seconds()))}
+	n := newSandbox{TemplateID: template, Timeout: new(int64(imagebuild.Lease.Seconds()))}
 	if err := n.apply(&req); err != nil {
 		return "", err
 	}
@@ -44,6 +45,8 @@ func Try(ctx context.Context, api *client.Client, template string, spec client.T
 		return "", err
 	}
 	defer discard(ctx, api, req.Name)
+	stopRenewing := imagebuild.KeepAlive(api, req.Name)
+	defer stopRenewing()
 	w, err := awaitTrial(ctx, api, req.Name)
 	if err != nil {
 		return "", err
