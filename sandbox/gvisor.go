@@ -1,11 +1,9 @@
 package sandbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,14 +44,12 @@ type GVisor struct {
 	program AgentProgram // set by Try
 	started atomic.Uint64
 	running sync.WaitGroup
-	checked fs.FileInfo // runsc at the last Recheck
 
 	keeping sync.Mutex // guards keeper
 	keeper  keeper
 
 	mu     sync.Mutex
 	trial  error // nil once a sandbox has run
-	broken error // what Recheck has found since
 	ranges slots
 	living map[*Guest]bool
 	closed bool
@@ -147,14 +143,13 @@ func (g *GVisor) Ability() Ability {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var r rows
-	failure := cmp.Or(g.trial, g.broken)
-	switch failure {
+	switch g.trial {
 	case nil:
 		return *r.add(NeedOptional, AbilityGVisor, true, "started a sandbox with "+g.dir, "")
 	case errNoGVisor:
 		return *r.add(NeedNote, AbilityGVisor, false, "not installed; only --runtime gvisor needs it", RemedyGVisor)
 	}
-	return *r.add(NeedOptional, AbilityGVisor, false, failure.Error(), RemedyGVisor)
+	return *r.add(NeedOptional, AbilityGVisor, false, g.trial.Error(), RemedyGVisor)
 }
 
 // WithGVisor adds its ability to those of Runtime.Abilities, whose last one stays the last.

@@ -39,16 +39,24 @@ func (g *Guest) hostMemoryLimit() int64 {
 
 // limit sets the limits of the guest's cgroup.
 func (g *Guest) limit(boost bool) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.boosted = boost
+	return g.applyLimits()
+}
+
+// applyLimits requires g.mu.
+func (g *Guest) applyLimits() error {
 	l := g.spec.Limits
 	limits := cgroup.Limits{
 		MemoryBytes: g.hostMemoryLimit(), CPUMillis: l.CPUMillis,
 		PIDs: min(hostThreadsPerProcess*l.PIDs+guestKernelThreads, maxPIDs), IO: l.io(),
 	}
-	if boost {
+	if g.boosted {
 		limits.CPUMillis = max(limits.CPUMillis, boostMillis)
+	} else if g.throttled {
+		limits.CPUMillis = min(limits.CPUMillis, throttledMillis)
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	if g.alive.Err() != nil {
 		return errEnded
 	}

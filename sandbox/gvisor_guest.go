@@ -42,6 +42,7 @@ type Guest struct {
 	streams   []*stream
 
 	busy   atomic.Bool     // the agent says that it is not alone
+	quiet  atomic.Bool     // and that the others are idle
 	alive  context.Context // ends when the guest is killed
 	die    context.CancelFunc
 	done   chan struct{} // closed when result is final
@@ -52,6 +53,8 @@ type Guest struct {
 	mu    sync.Mutex
 	group *cgroup.Group // nil before boot and after dispose
 	why   EndReason     // of the first Kill or Stop
+
+	boosted, throttled bool // see applyLimits
 }
 
 func newGuest(runtime *GVisor, spec Spec) *Guest {
@@ -101,6 +104,7 @@ func (g *Guest) followStatus() *agent.Exit {
 			return reply.Exit
 		}
 		g.busy.Store(reply.Busy)
+		g.quiet.Store(reply.Quiet)
 		pause(g.alive, statusPause)
 	}
 }
@@ -261,6 +265,7 @@ func (g *Guest) Load() (l Load) {
 	if g.busy.Load() {
 		l.Processes++
 	}
+	l.Quiet = g.quiet.Load()
 	l.CPU, _ = g.group.CPU()
 	l.ResidentBytes, l.KernelBytes = g.group.Memory()
 	return l

@@ -8,6 +8,7 @@ import (
 // Load is what a running sandbox uses.
 type Load struct {
 	CPU           time.Duration // so far
+	Quiet         bool          // its processes are known to be idle, and CPU grows only by its runtime's own work
 	Processes     int           // including its own
 	ResidentBytes int64         // without the page cache
 	KernelBytes   int64         // besides those: buffers of sockets and pipes, page tables and the like

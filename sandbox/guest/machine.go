@@ -28,10 +28,13 @@ type Machine struct {
 	groups   groups
 	busy     bool          // there are other processes
 	changed  chan struct{} // closed and replaced when busy changes
+
+	quiet quietFlag // not guarded by mu
 }
 
 func newMachine() *Machine {
 	m := &Machine{children: map[int]*Process{}, changed: make(chan struct{})}
+	m.quiet.changed = make(chan struct{}, 1)
 	m.stopping, m.stop = context.WithCancel(context.Background())
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, unix.SIGCHLD)
@@ -100,11 +103,12 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 	go func() { exited <- m.runCommand(config) }()
 	for {
 		busy, changed := m.state()
-		if !reply(agent.Reply{Busy: busy}, nil) {
+		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load()}, nil) {
 			return
 		}
 		select {
 		case <-changed:
+		case <-m.quiet.changed:
 		case exit := <-exited:
 			reply(agent.Reply{Exit: &exit}, nil)
 			return

@@ -23,23 +23,34 @@ const (
 	// maxUnstopped is how many processes may run on while the agent chooses victims. It gets no
 	// more CPU time than each of them, so more could use up the headroom meanwhile.
 	maxUnstopped = 4
+	// calmGrowthBytes, from one look to the next, leaves the agent no time for a census.
+	calmGrowthBytes = 1 << 20
 )
 
 // guardMemory runs for ever, and sleeps while the agent is alone.
 func (m *Machine) guardMemory() {
 	var free, growth int64 // bytes at the last look, and from one look to the next
+	var last census
 	for {
 		busy, changed := m.state()
 		if !busy {
+			m.quiet.set(false)
 			<-changed
 			continue
 		}
 		before := free
 		free = leastFreeBytes()
 		if free == 0 {
-			free = m.enforceLimit(before < 2*growth)
+			free = m.enforceLimit(before < 2*growth, last.stopped)
 		}
 		growth = max(before-free, growth/2)
+		if growth >= calmGrowthBytes {
+			m.quiet.set(false)
+		} else if time.Since(last.at) >= censusInterval {
+			next := takeCensus(allProcesses())
+			m.quiet.set(next.quietSince(last))
+			last = next
+		}
 		pause := time.Duration(float64(free) / fastestGrowth * float64(time.Second))
 		time.Sleep(min(max(pause, minGuardPause), maxGuardPause))
 	}
@@ -63,16 +74,17 @@ func (m *Machine) freeBytes() int64 {
 }
 
 // enforceLimit kills processes until the rest fit, and returns the free bytes. imminent says
-// that the limit is about to be reached.
-func (m *Machine) enforceLimit(imminent bool) int64 {
+// that the limit is about to be reached. jobs were stopped by their user, and remain so.
+func (m *Machine) enforceLimit(imminent bool, jobs []int) int64 {
 	if !imminent {
 		if free := m.freeBytes(); free > 0 {
 			return free
 		}
 	}
 	if len(allProcesses()) > maxUnstopped {
+		jobs = takeCensus(jobs).stopped
 		m.signalAll(unix.SIGSTOP)
-		defer m.signalAll(unix.SIGCONT)
+		defer m.continueAllBut(jobs)
 	}
 	free := m.freeBytes()
 	if free > 0 {
@@ -94,6 +106,18 @@ func (m *Machine) signalAll(sig unix.Signal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_ = unix.Kill(-1, sig) // they may all have exited
+}
+
+func (m *Machine) continueAllBut(jobs []int) {
+	if len(jobs) == 0 {
+		m.signalAll(unix.SIGCONT)
+		return
+	}
+	for _, pid := range allProcesses() {
+		if !slices.Contains(jobs, pid) {
+			_ = unix.Kill(pid, unix.SIGCONT) // it may have exited since
+		}
+	}
 }
 
 type processSize struct {

@@ -115,8 +115,9 @@ type Reply struct {
 	Refused bool   `json:",omitempty"` // nothing listens on the port
 	Content []byte `json:",omitempty"`
 
-	Busy bool  `json:",omitempty"` // there are processes besides the agent
-	Exit *Exit `json:",omitempty"` // in the last reply to OpRun
+	Busy  bool  `json:",omitempty"` // there are processes besides the agent
+	Quiet bool  `json:",omitempty"` // they use next to no CPU; an older agent never says so
+	Exit  *Exit `json:",omitempty"` // in the last reply to OpRun
 }
 
 // Exit says how a sandbox's command ended.
