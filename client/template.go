@@ -15,6 +15,7 @@ type TemplateRequest struct {
 	Save string    `json:"save,omitempty" doc:"A named save, whose files every user of the template gets"`
 
 	PublicPorts bool `json:"public_ports,omitempty" doc:"Whoever knows the ID of an E2B sandbox reaches its ports, if the policy lets its creator share previews"`
+	AutoResume  bool `json:"auto_resume,omitempty" doc:"The default of auto_resume for its workspaces"`
 	Replace     bool `json:"replace,omitempty" doc:"Take the place of a template of this name, if the caller may delete that"`
 }
 
@@ -29,6 +30,7 @@ type Template struct {
 	CreatedAt *time.Time `json:"created_at,omitempty"`
 
 	PublicPorts bool `json:"public_ports,omitempty"`
+	AutoResume  bool `json:"auto_resume,omitempty"`
 
 	Notice      string `json:"notice,omitempty" doc:"From create: what it lacks, or why it could not be tried"`
 	HostsNotice string `json:"hosts_notice,omitempty" doc:"From create: set if the policy does not permit its hosts to every submitter"`

@@ -37,6 +37,7 @@ type WorkspaceOptions struct {
 	Labels     *WorkspaceLabels `json:"labels,omitempty" doc:"Replace all labels"`
 	TTL        *Duration        `json:"ttl,omitempty" doc:"Set the deadline to this long from now; 0s removes it"`
 	OnDeadline string           `json:"on_deadline,omitempty" enum:"stop,delete" doc:"What happens at its deadline; default stop"`
+	AutoResume *bool            `json:"auto_resume,omitempty" doc:"Let a request to a preview start it, also after its user or its deadline stopped it"`
 }
 
 // WorkspaceStart holds what changes when a workspace starts.
@@ -111,6 +112,8 @@ type Workspace struct {
 
 	Runtime    string `json:"runtime,omitempty" enum:"gvisor" doc:"Absent for the native runtime"`
 	MemorySize int64  `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the last save has the running processes"`
+	Asleep     bool   `json:"asleep,omitempty" doc:"Its state is stopped, and its processes carry on at its next use"`
+	AutoResume bool   `json:"auto_resume,omitempty" doc:"A request to a preview starts it, whoever stopped it"`
 }
 
 // WorkspaceList holds a namespace's workspaces.

@@ -22,6 +22,7 @@ type Template struct {
 	CreatedAt int64  `cbor:"7,keyasint,omitempty"`
 
 	PublicPorts bool `cbor:"8,keyasint,omitempty"`
+	AutoResume  bool `cbor:"53,keyasint,omitempty"`
 }
 
 // Templates is keyed by namespace/name.
@@ -31,6 +32,8 @@ var Templates = DefineTable(Table[Template]{
 })
 
 func (t *Template) validate() error { return validateDNSLabel("template", t.Name) }
+
+func (t *Template) featureLevel() uint32 { return levelIf(t.AutoResume, SleepLevel) }
 
 // CmdCreateTemplate stores a Template.
 var CmdCreateTemplate = DefineCommand(81, "create_template", 3, createTemplate)
@@ -67,6 +70,8 @@ type ReplaceTemplate struct {
 }
 
 func (c *ReplaceTemplate) validate() error { return c.Template.validate() }
+
+func (c *ReplaceTemplate) featureLevel() uint32 { return c.Template.featureLevel() }
 
 // CmdReplaceTemplate applies ReplaceTemplate.
 var CmdReplaceTemplate = DefineCommand(125, "replace_template", 4, func(tx *Tx, c *ReplaceTemplate) Result {

@@ -74,6 +74,8 @@ type RecordWorkspaceSave struct {
 	Memory      string `cbor:"90,keyasint,omitempty"` // an image of the same instant as Blob
 	MemoryError string `cbor:"91,keyasint,omitempty"` // why a final save has none
 	Agent       string `cbor:"92,keyasint,omitempty"` // the AgentProgram that Memory needs
+
+	SleptByNode bool `cbor:"53,keyasint,omitempty"` // of a final save with Memory: nobody asked for the stop
 }
 
 func (c *RecordWorkspaceSave) validate() error {
@@ -81,7 +83,7 @@ func (c *RecordWorkspaceSave) validate() error {
 }
 
 func (c *RecordWorkspaceSave) featureLevel() uint32 {
-	return max(levelIf(c.Memory != "" || c.MemoryError != "", RuntimeLevel), levelIf(c.Agent != "", MemoryLevel))
+	return max(levelIf(c.Memory != "" || c.MemoryError != "", RuntimeLevel), levelIf(c.Agent != "", MemoryLevel), levelIf(c.SleptByNode, SleepLevel))
 }
 
 func (c *RecordWorkspaceSave) failed() bool { return c.Blob == "" && c.Error != "" }

@@ -54,6 +54,8 @@ func (r WorkspaceRecord) placement(fitsAtHome bool) placement {
 	switch {
 	case r.Home.ID == "" || r.State.InMemory || failedStarts >= homeTries:
 		return placeAnywhere
+	case r.Level >= SleepLevel && !r.State.Dirty:
+		return placeAnywhere // the scheduler weighs its working copy against the nodes' loads
 	case fitsAtHome && !r.Home.Closed():
 		return placeAtHome
 	case !r.State.Dirty, r.Level < WorkspaceRescueLevel && r.Home.Draining:

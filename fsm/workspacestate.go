@@ -45,6 +45,10 @@ type WorkspaceState struct {
 	Memory WorkspaceMemory `cbor:"91,keyasint,omitzero"`
 
 	FormerOwner string `cbor:"120,keyasint,omitempty"` // from a transfer until the next start
+
+	AutoResume  bool  `cbor:"53,keyasint,omitempty"` // a request to a port starts it, whoever stopped it
+	SleptByNode bool  `cbor:"54,keyasint,omitempty"` // its node stopped it unasked, and nobody has stopped or started it since
+	EvictedAt   int64 `cbor:"55,keyasint,omitempty"` // when a node that lacked memory or disk space last interrupted it, or ended its processes
 }
 
 // WorkspaceCopy is a workspace's files on one node.
@@ -100,7 +104,11 @@ type WorkspaceOptions struct {
 	Labels    []Label        `cbor:"2,keyasint,omitempty"`
 	TTL       *time.Duration `cbor:"3,keyasint,omitempty"` // 0 removes the deadline
 	Delete    *bool          `cbor:"4,keyasint,omitempty"` // at the deadline, instead of stopping
+
+	AutoResume *bool `cbor:"53,keyasint,omitempty"`
 }
+
+func (o *WorkspaceOptions) level() uint32 { return levelIf(o.AutoResume != nil, SleepLevel) }
 
 // Validate checks the bounds of the options.
 func (o *WorkspaceOptions) Validate() error {
@@ -129,6 +137,9 @@ func (o *WorkspaceOptions) apply(w *WorkspaceState, now int64) {
 	if o.Delete != nil {
 		w.DeleteAtDeadline = *o.Delete
 	}
+	if o.AutoResume != nil {
+		w.AutoResume = *o.AutoResume
+	}
 }
 
 // StartWorkspace creates a durable workspace, or gives a stopped one a new task.
@@ -140,7 +151,9 @@ type StartWorkspace struct {
 	Memory    string           `cbor:"90,keyasint,omitempty"` // the image that belongs to Create.From
 }
 
-func (c *StartWorkspace) featureLevel() uint32 { return levelIf(c.Memory != "", RuntimeLevel) }
+func (c *StartWorkspace) featureLevel() uint32 {
+	return max(levelIf(c.Memory != "", RuntimeLevel), c.Options.level())
+}
 
 func (c *StartWorkspace) validate() error {
 	return errors.Join(c.Create.validate(), c.Options.Validate())
@@ -183,6 +196,7 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	expireMemory(tx, w.Namespace, state.Memory, memory)
 	state.Memory = memory
 	state.FormerOwner = ""
+	state.SleptByNode = false
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)
 	return r
@@ -195,6 +209,13 @@ type UpdateWorkspace struct {
 	Options   WorkspaceOptions `cbor:"3,keyasint,omitzero"`
 	Dismiss   bool             `cbor:"4,keyasint,omitempty"` // forget the rollback
 	Expire    bool             `cbor:"5,keyasint,omitempty"` // delete it if its deadline says so
+
+	StayStopped TaskID `cbor:"53,keyasint,omitempty"` // its user has stopped this task, which its node had put to sleep
+	Evicted     bool   `cbor:"54,keyasint,omitempty"` // see WorkspaceState.EvictedAt
+}
+
+func (c *UpdateWorkspace) featureLevel() uint32 {
+	return max(levelIf(c.StayStopped != 0 || c.Evicted, SleepLevel), c.Options.level())
 }
 
 func (c *UpdateWorkspace) validate() error { return c.Options.Validate() }
@@ -213,6 +234,10 @@ var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, 
 		return Result{}
 	case c.Dismiss:
 		state.Rollback = Rollback{}
+	case c.StayStopped == w.Task:
+		state.SleptByNode = false
+	case c.Evicted:
+		state.EvictedAt = tx.Now()
 	}
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)

@@ -60,7 +60,8 @@ func (n *Node) limitSandboxes() {
 	}
 	_, host, _ := ownLimits() // a guess will do
 	host = lessReserve(host, n.cfg.ReservedMemoryBytes)
-	if err := n.sandbox.LimitMemory(sandboxLimit(n.offer.MemoryBytes, host)); err != nil {
+	n.features.SandboxLimitBytes = sandboxLimit(n.offer.MemoryBytes, host)
+	if err := n.sandbox.LimitMemory(n.features.SandboxLimitBytes); err != nil {
 		n.log.Warn("only the node's own checks bound the memory of all workspaces together", "error", err)
 	}
 }

@@ -14,6 +14,10 @@
 // have recently fetched a task's image and inputs. A task avoids the workers where
 // it or its array has failed, and lets others pass meanwhile (elsewhere.go).
 //
+// Durable workspaces reserve next to nothing. They are placed by what nodes really use
+// (workspaces.go), which the leader measures and the Loop adds its own placements to
+// (usage.go). A Shedder picks those that should leave a full node (shed.go).
+//
 // Loop runs Plan whenever the state changed in a way that could matter, with
 // one batch of assignments in flight at a time, so that each plan sees the
 // effects of the one before. It also proposes the tick that moves the timers
@@ -27,5 +31,5 @@
 // Loop.Run belongs to one goroutine, once per office. Loop.Notify may be called
 // from any goroutine and never blocks; Loop.Settle returns when its report is
 // committed. joining.mu guards the reports that wait, shunned.mu who has lost
-// attempts; both are leaves.
+// attempts, Usage.mu the workspaces' use; all are leaves.
 package scheduler

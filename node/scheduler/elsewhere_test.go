@@ -16,7 +16,7 @@ type avoiding struct {
 func (a avoiding) NodesToAvoid(id fsm.TaskID, _ int64) []fsm.NodeID { return a.nodes[id] }
 
 func TestTaskWaitsForAnotherWorkerAndLetsOthersPass(t *testing.T) {
-	past := newHistory(nil)
+	past := newHistory(nil, nil)
 	past.state = avoiding{fsm.New(fsm.Limits{}), map[fsm.TaskID][]fsm.NodeID{1: {"idle"}, 2: {"idle"}}}
 	view := fsm.PlanView{
 		Workers: []fsm.WorkerView{

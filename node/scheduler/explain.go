@@ -16,7 +16,7 @@ const maxReasons = 5
 // it waits only for the tasks ahead of it.
 func FitsNow(view fsm.PlanView, shape *fsm.Shape) bool {
 	return slices.ContainsFunc(view.Workers, func(v fsm.WorkerView) bool {
-		w := worker{v}
+		w := worker{WorkerView: v}
 		return w.misfit(shape) == "" && w.fits(shape)
 	})
 }
@@ -31,7 +31,7 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 	var short []string // one reason per node that only lacks free capacity
 	fit := 0
 	for i := range view.Workers {
-		w := worker{view.Workers[i]}
+		w := worker{WorkerView: view.Workers[i]}
 		reason := w.misfit(shape)
 		switch {
 		case reason != "":

@@ -14,6 +14,11 @@ const (
 	cachedFor = 6 * time.Hour
 	// maxCached bounds the entries of history.cached.
 	maxCached = 1 << 16
+
+	// bytesPerNeighbour take about a second to fetch, and are worth sharing a node with one
+	// more task of the same size. No content is worth more than maxCacheBonus of a node.
+	bytesPerNeighbour = 128 << 20
+	maxCacheBonus     = 0.25
 )
 
 // details is what reservation, locality and retries read. *fsm.State has it.
@@ -23,6 +28,7 @@ type details interface {
 	DiskHeldSince(fsm.NodeID, int64) (bytes int64)
 	ContentOf(fsm.TaskID) []fsm.Content
 	NodesToAvoid(fsm.TaskID, int64) []fsm.NodeID
+	WorkspaceNeeds(fsm.TaskID) fsm.WorkspaceNeeds
 }
 
 type cacheEntry struct {
@@ -34,6 +40,7 @@ type cacheEntry struct {
 // hints, which the next leader learns again. The zero value plans without them.
 type history struct {
 	state details
+	usage *Usage
 	// turns counts the tasks that waiting namespaces have started, per weight. It
 	// decides between equal shares, as when only one task fits at a time.
 	turns    map[string]float64
@@ -43,8 +50,8 @@ type history struct {
 	started  uint64
 }
 
-func newHistory(state State) *history {
-	h := &history{turns: map[string]float64{}, reserved: map[fsm.TaskID]bool{}, cached: map[cacheEntry]int64{}}
+func newHistory(state State, usage *Usage) *history {
+	h := &history{usage: usage, turns: map[string]float64{}, reserved: map[fsm.TaskID]bool{}, cached: map[cacheEntry]int64{}}
 	h.state, _ = state.(details)
 	return h
 }
@@ -65,6 +72,9 @@ func (h *history) record(p *planner) {
 		return
 	}
 	h.recordUsers(p)
+	if len(p.placed) > 0 {
+		h.usage.add(p.placed)
+	}
 	// Turns count from the least that was served, so waiting earns no credit.
 	floor := math.Inf(1)
 	for _, t := range p.tenants {
@@ -92,4 +102,10 @@ func (p *planner) cachedBytes(w *worker, content []fsm.Content) (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// cacheBonus is how much fuller a worker may be because it has some bytes of a task's
+// content. That and the task's size are parts of the worker.
+func cacheBonus(bytes int64, size float64) float64 {
+	return min(size*float64(bytes)/bytesPerNeighbour, maxCacheBonus)
 }

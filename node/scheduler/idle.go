@@ -10,7 +10,7 @@ import (
 func FitsWhenIdle(view fsm.PlanView, shape *fsm.Shape) bool {
 	cpu, memory := shape.Charged()
 	return slices.ContainsFunc(view.Workers, func(v fsm.WorkerView) bool {
-		w := worker{v}
+		w := worker{WorkerView: v}
 		large := w.TotalCPUMillis >= cpu && w.TotalMemoryBytes >= memory && w.Disk.Holds(shape, 0)
 		return large && w.misfit(shape) == ""
 	})

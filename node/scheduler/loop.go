@@ -62,6 +62,8 @@ type Config struct {
 type Loop struct {
 	// Postpone, if set before Run, picks the tasks of a plan that cannot start yet.
 	Postpone func([]fsm.Assignment) fsm.PostponeTasks
+	// Usage takes the measurements of workspaces.
+	Usage Usage
 
 	cfg     Config
 	wake    chan struct{} // capacity 1: something changed since the last look
@@ -88,6 +90,7 @@ func NewLoop(cfg Config) *Loop {
 
 // Notify looks at changes of the state; it never blocks.
 func (l *Loop) Notify(changes []fsm.Change) {
+	l.Usage.notify(changes)
 	for i := range changes {
 		if changes[i].Kind == fsm.ChangeAssigned {
 			continue // our own doing; the round that did it looks again anyway
@@ -128,7 +131,7 @@ func (l *Loop) Run(ctx context.Context) {
 	pauses := backoff.Backoff{Min: firstBackoff, Max: lastBackoff}
 	defer l.joining.pause()
 	var last time.Time // when the last round began
-	past := newHistory(l.cfg.State)
+	past := newHistory(l.cfg.State, &l.Usage)
 	for ctx.Err() == nil {
 		l.joining.begin()
 		begin := l.cfg.Now()

@@ -37,13 +37,15 @@ type planner struct {
 	skipped                bool // a task avoids the only workers with space
 
 	plan    []fsm.Assignment
-	fetched []cacheEntry // what the plan makes workers cache
+	fetched []cacheEntry           // what the plan makes workers cache
+	placed  map[fsm.TaskID]taskUse // its workspaces
 }
 
 func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 	p := &planner{past: past, now: view.Now, workers: make([]worker, len(view.Workers))}
+	usage := past.usage.byNode()
 	for i, w := range view.Workers {
-		p.workers[i] = worker{w}
+		p.workers[i] = worker{WorkerView: w, workspaces: usage[w.ID]}
 		p.cpuMillis += w.TotalCPUMillis
 		p.memoryBytes += w.TotalMemoryBytes
 	}
@@ -64,31 +66,38 @@ func (p *planner) run(limit int) {
 			heap.Pop(&t.queue)
 			continue
 		}
-		at, content := p.pick(class)
-		if at < 0 {
+		chosen := p.pick(class)
+		if chosen.at < 0 {
 			// Capacity only shrinks while a plan grows: the rest of the class
 			// cannot fit either.
 			heap.Pop(&t.queue)
 			p.block(class)
 			continue
 		}
-		switch at = p.elsewhere(class, at); {
-		case at < 0:
+		switch chosen.at = p.elsewhere(class, chosen.at); {
+		case chosen.at < 0:
 			p.skip(class)
-		case !p.reserveAgainst(at):
-			p.assign(class, &p.workers[at], content)
+		case !p.reserveAgainst(chosen.at):
+			p.assign(class, chosen)
 		}
 	}
 }
 
 // assign plans the next task of a class that is first in its namespace.
-func (p *planner) assign(class *pending, w *worker, content []fsm.Content) {
-	t, task := class.tenant, class.tasks[0]
+func (p *planner) assign(class *pending, chosen choice) {
+	t, task, w := class.tenant, class.tasks[0], &p.workers[chosen.at]
 	w.take(class.shape)
+	if isWorkspace(class.shape) {
+		w.workspaces = w.workspaces.plus(chosen.use)
+		if p.placed == nil {
+			p.placed = map[fsm.TaskID]taskUse{}
+		}
+		p.placed[task.ID] = taskUse{Use: chosen.use, node: w.ID, placedAt: p.now}
+	}
 	p.charge(t, class.shape)
 	t.turns += turnCost(t.Quota)
 	p.plan = append(p.plan, fsm.Assignment{Task: task.ID, Attempt: task.NextAttempt, Node: w.ID})
-	for _, c := range content {
+	for _, c := range chosen.content {
 		p.fetched = append(p.fetched, cacheEntry{w.ID, c.Key})
 	}
 	class.advance()
@@ -135,7 +144,10 @@ func (p position) before(class *pending) bool {
 }
 
 // worker is a WorkerView whose free capacity the plan counts down.
-type worker struct{ fsm.WorkerView }
+type worker struct {
+	fsm.WorkerView
+	workspaces Use // beyond their reservations; tasks may take it from them
+}
 
 // misfit says why a task may not run on a worker, whatever its load; "" if it may.
 func (w *worker) misfit(shape *fsm.Shape) string {
@@ -172,9 +184,10 @@ func (w *worker) take(shape *fsm.Shape) {
 	w.Running++
 }
 
-// freeShare is the smaller of the two free fractions of the worker, 0 to 1.
+// freeShare is the smaller of the two free fractions of the worker, at most 1.
 func (w *worker) freeShare() float64 {
-	return min(fraction(w.FreeCPUMillis, w.TotalCPUMillis), fraction(w.FreeMemoryBytes, w.TotalMemoryBytes))
+	free := Use{w.FreeCPUMillis, w.FreeMemoryBytes}.minus(w.workspaces)
+	return min(fraction(free.CPUMillis, w.TotalCPUMillis), fraction(free.MemoryBytes, w.TotalMemoryBytes))
 }
 
 func fraction(free, total int64) float64 {
@@ -195,9 +208,15 @@ type pending struct {
 	holds    bool  // its next task has a reservation
 }
 
-// pick returns the index of the worker for a class's next task, or -1, and what
-// that task makes a worker cache. Locality goes before the placement strategy.
-func (p *planner) pick(class *pending) (best int, content []fsm.Content) {
+// choice is where a task goes, and what it takes there besides its reservation.
+type choice struct {
+	at      int // the index of the worker, or -1
+	content []fsm.Content
+	use     Use
+}
+
+// pick chooses the worker for a class's next task.
+func (p *planner) pick(class *pending) choice {
 	if class.eligible == nil {
 		class.eligible = make([]int, 0, len(p.workers))
 		for i := range p.workers {
@@ -206,25 +225,41 @@ func (p *planner) pick(class *pending) (best int, content []fsm.Content) {
 			}
 		}
 	}
+	if isWorkspace(class.shape) {
+		return p.pickForWorkspace(class)
+	}
 	if class.shape.Placement != fsm.Pack && (class.ranking != nil || len(class.tasks) >= rankFrom) &&
 		(p.past.state == nil || len(p.past.state.ContentOf(class.tasks[0].ID)) == 0) {
-		return p.freest(class), nil
+		return choice{at: p.freest(class)}
 	}
-	best, bestShare, bestCached := -1, 0.0, int64(0)
+	best, bestShare := choice{at: -1}, 0.0
 	for _, i := range class.eligible {
 		w := &p.workers[i]
 		if !w.fits(class.shape) {
 			continue
 		}
-		if best < 0 && p.past.state != nil {
-			content = p.past.state.ContentOf(class.tasks[0].ID)
+		if best.at < 0 && p.past.state != nil {
+			best.content = p.past.state.ContentOf(class.tasks[0].ID)
 		}
-		share, cached := w.freeShare(), p.cachedBytes(w, content)
-		if best < 0 || cached > bestCached || cached == bestCached && better(class.shape.Placement, share, bestShare, w.Running, p.workers[best].Running) {
-			best, bestShare, bestCached = i, share, cached
+		share := p.shareWithBonus(w, class.shape, best.content)
+		if best.at < 0 || better(class.shape.Placement, share, bestShare, w.Running, p.workers[best.at].Running) {
+			best.at, bestShare = i, share
 		}
 	}
-	return best, content
+	return best
+}
+
+// shareWithBonus is freeShare, made more attractive by the content that the worker has.
+func (p *planner) shareWithBonus(w *worker, shape *fsm.Shape, content []fsm.Content) float64 {
+	cached := p.cachedBytes(w, content)
+	if cached == 0 {
+		return w.freeShare()
+	}
+	size := max(fraction(int64(shape.CPUMillis), w.TotalCPUMillis), fraction(int64(shape.ReservedBytes()), w.TotalMemoryBytes))
+	if shape.Placement == fsm.Pack {
+		return w.freeShare() - cacheBonus(cached, size)
+	}
+	return w.freeShare() + cacheBonus(cached, size)
 }
 
 // better compares a candidate with the best so far; on a full tie the earlier

@@ -178,7 +178,7 @@ func TestPlanProperties(t *testing.T) {
 				t.Fatalf("assignment %d (%+v) is a repeat or does not fit", i, a)
 			}
 			for _, other := range left {
-				share, chosen := (&worker{*other}).freeShare(), (&worker{*w}).freeShare()
+				share, chosen := (&worker{WorkerView: *other}).freeShare(), (&worker{WorkerView: *w}).freeShare()
 				if fits(other, s) && (better(s.Placement, share, chosen, other.Running, w.Running) ||
 					share == chosen && other.Running == w.Running && other.ID < w.ID) {
 					t.Fatalf("%s went to %s, but its strategy prefers %s", a.Task, w.ID, other.ID)

@@ -13,7 +13,7 @@ func TestUsersOfANamespaceTakeTurns(t *testing.T) {
 	one := fsm.ClassView{Shape: shape, Owner: "b", Tasks: []fsm.QueuedTask{{ID: 1501}}}
 	for _, slots := range []int{1, 2} {
 		worker := fsm.WorkerView{ID: "w", FreeCPUMillis: 2000, TotalCPUMillis: 2000, FreeSlots: slots}
-		past, classes := newHistory(nil), []fsm.ClassView{many, one}
+		past, classes := newHistory(nil, nil), []fsm.ClassView{many, one}
 		var order []fsm.TaskID
 		for range 2 / slots {
 			round := past.plan(fsm.PlanView{Workers: []fsm.WorkerView{worker}, Classes: classes}, Bounds{Tasks: 64, Classes: 64})

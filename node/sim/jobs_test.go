@@ -180,7 +180,7 @@ func TestLocality(t *testing.T) {
 		w.commit(fsm.CmdDrainNode, fsm.DrainNode{Node: "n1", Drain: true})
 		first := placed(1, data)
 		w.commit(fsm.CmdDrainNode, fsm.DrainNode{Node: "n1"})
-		if got, want := fmt.Sprint(first, placed(3, data), placed(3)), "[n2] [n2 n2 n1] [n1 n2 n3]"; got != want {
+		if got, want := fmt.Sprint(first, placed(3, data), placed(3)), "[n2] [n2 n1 n3] [n1 n2 n3]"; got != want {
 			t.Errorf("the first use, later uses and tasks without the input ran on %s, want %s", got, want)
 		}
 	})

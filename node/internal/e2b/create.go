@@ -81,7 +81,7 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	if spec.Image == "" && spec.Writable {
 		labels[labelUser] = defaultUser
 	}
-	if n.AutoResume.Enabled {
+	if n.AutoResume.Enabled || req.AutoResume != nil { // the second is its template's
 		labels[labelResume] = "true"
 	}
 	if n.AutoPause && (memoryChoice{n.AutoPauseMemory}).filesOnly() {

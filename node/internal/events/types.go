@@ -33,7 +33,7 @@ var knownTypes = []string{
 	"state.diverged",
 	"storage.damaged", "storage.degraded", "storage.lost", "storage.unreachable",
 	"user.locked",
-	"workspace.recovered", "workspace.rolled_back", "workspace.save_failed",
+	"workspace.processes_lost", "workspace.recovered", "workspace.rolled_back", "workspace.save_failed",
 }
 
 // HasType reports whether an event has one of the types, where "auth" stands for

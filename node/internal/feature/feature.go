@@ -65,6 +65,8 @@ type Host struct {
 
 	// MemoryBytes is what the node offers to tasks.
 	MemoryBytes int64
+	// SandboxLimitBytes is where the kernel begins to kill sandboxes.
+	SandboxLimitBytes int64
 	// SandboxMemory returns what all sandboxes hold now, without the page cache.
 	SandboxMemory func() int64
 	// Agent returns the program that new sandboxes on gVisor run. It is empty without gVisor.

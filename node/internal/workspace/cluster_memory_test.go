@@ -12,6 +12,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/scheduler"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
@@ -200,8 +201,8 @@ func (c *cluster) upgrade(n *simNode) error {
 	return nil
 }
 
-// squeeze leaves a node memory for one workspace, and returns those that it stops.
-func (c *cluster) squeeze(n *simNode) (stopped []string) {
+// squeeze leaves a node memory for one workspace.
+func (c *cluster) squeeze(n *simNode) {
 	const each = 100 << 20
 	var running []*instance
 	for i, a := range n.sortedAttempts() {
@@ -212,14 +213,51 @@ func (c *cluster) squeeze(n *simNode) (stopped []string) {
 	}
 	for _, in := range overMemory(running, each) {
 		w, _ := c.record(in.Spec.Workspace)
-		if c.endWith(w, evictionEnding(memoryReason, 0, !w.State.InMemory), false) == nil {
-			stopped = append(stopped, w.Name)
-		}
+		_ = c.endWith(w, evictionEnding(memoryReason, 0, !w.State.InMemory), false) // one in memory may refuse
 	}
-	return stopped
+}
+
+// doze puts a workspace to sleep, as its node does before it runs short of memory.
+func (c *cluster) doze(w fsm.WorkspaceRecord, resume bool) error {
+	if c.running(w) == nil || !c.gvisor {
+		return errors.New("it cannot sleep")
+	}
+	return c.endWith(w, sleepEnding(sleepReason, resume), false)
 }
 
 // What servers do in the background.
+
+// residents returns the running workspaces, which are all idle, and the others on crowded nodes.
+func (c *cluster) residents() []scheduler.Resident {
+	records := c.state.Workspaces("")
+	uses := map[fsm.TaskID]use{}
+	for _, w := range records {
+		if c.gvisor && c.running(w) != nil {
+			uses[w.Task] = use{MemoryBytes: 100 << 20, IdleFor: time.Minute}
+		}
+	}
+	residents := residentsOf(records, uses)
+	for i, n := range c.sortedNodes() {
+		if n.crowded {
+			others := &fsm.TaskView{ID: fsm.TaskID(1<<40 + i), Node: n.id, Shape: new(fsm.Shape)}
+			residents = append(residents, scheduler.Resident{Task: others, Measured: scheduler.Use{MemoryBytes: 7 << 30}})
+		}
+	}
+	return residents
+}
+
+func (c *cluster) shed() {
+	if c.level() < fsm.SleepLevel {
+		return
+	}
+	for _, r := range c.shedder.Shed(c.state.PlanView(0, 0), c.residents()) {
+		for _, w := range c.state.Workspaces("") {
+			if w.Task == r.Task.ID {
+				_ = c.doze(w, true) // it then runs on
+			}
+		}
+	}
+}
 
 func (c *cluster) offerAgents() {
 	if _, unknown := neededAgents(c.state.View()); !unknown || c.level() < fsm.MemoryLevel {

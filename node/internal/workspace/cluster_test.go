@@ -15,6 +15,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/statetest"
+	"holdfast/node/scheduler"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
@@ -36,6 +37,8 @@ type cluster struct {
 	images map[string]simImage // by digest
 	flaw   flaw
 
+	shedder scheduler.Shedder
+
 	onSave          func(name, files string) // the state has accepted a save
 	onRestore       func(name string, image simImage, files string)
 	onFailedRestore func(name string) // an injected fault has kept an attempt from its image
@@ -53,6 +56,7 @@ type simNode struct {
 	previous string // the digest of the build that an upgrade replaced
 	broken   bool   // gVisor restores nothing
 	full     bool   // the disk takes no image
+	crowded  bool   // other workspaces use nearly all of its memory
 }
 
 type simCopy struct {
@@ -265,6 +269,8 @@ func (c *cluster) fork(source, name string, race bool) (notice string, err error
 // end stops a workspace's attempt, or makes it resume elsewhere. option is that of the command.
 func (c *cluster) end(w fsm.WorkspaceRecord, relocate bool, option string) error {
 	switch {
+	case w.Ended() && w.State.SleptByNode:
+		return c.propose(fsm.CmdUpdateWorkspace, stayStopped(w.Workspace))
 	case w.Ended():
 		return nil
 	case !w.Assigned():
@@ -285,10 +291,14 @@ func (c *cluster) endWith(w fsm.WorkspaceRecord, e ending, race bool) error {
 			return err
 		}
 	}
+	if c.quotaFull && e.optional {
+		return errQuota
+	}
 	if c.quotaFull {
 		c.onQuotaAtEnd(a.name)
 	}
-	_, err := c.saveWith(a, fsm.RecordWorkspaceSave{Automatic: true, Final: true}, e.keepMemory)
+	sleptByNode := e.byNode && !e.resume && c.level() >= fsm.SleepLevel
+	_, err := c.saveWith(a, fsm.RecordWorkspaceSave{Automatic: true, Final: true, SleptByNode: sleptByNode}, e.keepMemory)
 	a.copy.saved = err == nil
 	if race {
 		_ = c.save(a, fsm.RecordWorkspaceSave{}) // it fails if the final one has
@@ -392,16 +402,28 @@ func (c *cluster) tick(d time.Duration) {
 	c.state.Must(fsm.CmdTick, nil)
 }
 
-// schedule offers each queued workspace the first node that takes tasks, and that it does not avoid.
+// schedule asks the scheduler about workspaces that have a working copy. It offers any other the
+// first node that takes tasks and that it does not avoid, so that workspaces meet there.
 func (c *cluster) schedule() {
 	c.withStep(stepResume, func(w fsm.WorkspaceRecord) { c.state.Must(fsm.CmdAssign, resumeCommand(w)) })
+	var usage scheduler.Usage
+	usage.Observe(c.residents(), c.state.Time.UnixNano())
+	planned := map[fsm.TaskID]fsm.NodeID{}
+	for _, a := range scheduler.PlanWith(c.state.State, &usage, scheduler.Bounds{Tasks: 9, Classes: 9}) {
+		planned[a.Task] = a.Node
+	}
 	nodes := c.state.Nodes()
 	for _, w := range c.state.Workspaces("") {
 		avoid := c.state.NodesToAvoid(w.Task, c.state.Time.UnixNano())
 		first := slices.IndexFunc(nodes, func(n fsm.NodeView) bool { return n.Up() && !n.Draining && !slices.Contains(avoid, n.ID) })
-		if first >= 0 && !w.Ended() && !w.Assigned() {
-			c.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: w.Task, Attempt: w.Run.Attempt + 1, Node: nodes[first].ID}}})
+		if first < 0 || w.Ended() || w.Assigned() {
+			continue
 		}
+		node := nodes[first].ID
+		if w.Home.Up() && !w.Home.Draining && !w.State.InMemory {
+			node = cmp.Or(planned[w.Task], node)
+		}
+		c.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: w.Task, Attempt: w.Run.Attempt + 1, Node: node}}})
 	}
 }
 
@@ -485,7 +507,7 @@ func (c *cluster) sweep() {
 func (c *cluster) background() []func() {
 	work := []func(){c.endSuperseded, c.relocate, c.schedule, c.readCopies, c.recordRescues, c.openCopies, c.recordCopies, c.sweep}
 	if c.gvisor {
-		work = append(work, c.offerAgents, c.collectImages)
+		work = append(work, c.offerAgents, c.collectImages, c.shed)
 	}
 	return work
 }

@@ -10,6 +10,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/leader"
+	"holdfast/node/scheduler"
 )
 
 const (
@@ -29,6 +30,7 @@ const (
 type controller struct {
 	*Service
 	term      context.Context
+	shedder   *scheduler.Shedder // of the term
 	steppedAt time.Time
 	copyNodes map[string]fsm.NodeID // of the copies that the last pass saw, by ID
 	sweepDue  sync.Map              // the fsm.NodeID of each node that has a copy to remove
@@ -111,6 +113,7 @@ func (c *controller) beginPass(term context.Context) {
 	defer c.mu.Unlock()
 	if c.term != term {
 		c.term = term
+		c.shedder = new(scheduler.Shedder)
 		c.nextAt = map[any]time.Time{}
 	}
 	for key, at := range c.nextAt {
@@ -139,6 +142,7 @@ func (c *controller) pass(ctx context.Context) (time.Duration, error) {
 			c.startStep(w, next)
 		}
 	}
+	c.startBalance(records)
 	sweepsWait := Durable(state) && c.startSweeps(records, nodes)
 	if len(records) == 0 && !sweepsWait {
 		return sweepInterval, nil

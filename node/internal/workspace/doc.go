@@ -40,8 +40,8 @@
 // The other files carry the decisions out:
 //
 //	on any server   origin.go, remote.go, removal.go, notice.go
-//	on the leader   controller.go, sweep.go, collect.go, layers.go
-//	on the home     open.go, instance.go, save.go, stop.go, monitor.go, pressure.go, shutdown.go
+//	on the leader   controller.go, balance.go, sweep.go, collect.go, layers.go
+//	on the home     open.go, instance.go, save.go, stop.go, monitor.go, sleep.go, pressure.go, loss.go, shutdown.go
 //	for memory      memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package savefile is the format of a save, and package copystore keeps a node's copies.

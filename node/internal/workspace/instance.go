@@ -3,6 +3,7 @@ package workspace
 import (
 	"cmp"
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -17,6 +18,9 @@ import (
 // busyShare is the share of one CPU from which background processes keep a workspace
 // from being idle. A server that waits for requests stays below it.
 const busyShare = 0.02
+
+// cpuWindow is about how long the average of a workspace's CPU use remembers.
+const cpuWindow = 10 * time.Second
 
 // instance is one attempt of a workspace on this node.
 type instance struct {
@@ -50,6 +54,12 @@ type instance struct {
 	ownProcesses int
 	load         sandbox.Load
 	observedAt   time.Time // of load
+	grewAt       time.Time // when its memory last did
+	cpuMillis    float64   // a moving average
+
+	expectedBytes int64     // of memory, while it starts
+	waitingSince  time.Time // for that memory
+	admitted      bool      // it has been promised
 
 	unsavedSince time.Time // the first possible change that no save has begun to read
 	savingSince  time.Time // unsavedSince when the current save began
@@ -57,7 +67,13 @@ type instance struct {
 
 	inBackground bool
 	shuttingDown bool
+	sleeping     bool      // an optional ending has begun
+	sleepAfter   time.Time // none begins earlier
 	evicted      bool
+	throttled    bool
+	hurried      bool    // its ending waits for no session
+	checkpointed bool    // it is paused for good, and a kill loses nothing
+	sacrificed   bool    // it was killed before that
 	ending       *ending // closes it to new sessions
 
 	diskBytes int64 // of its volume, when the node last had space for it
@@ -129,6 +145,7 @@ func (in *instance) Control(ctx context.Context, req sessions.Request) (client.E
 	e.why = req.Path
 	e.keepMemory = req.Memory
 	e.grace = in.Spec.KillGrace
+	e.ownSessions = 1
 	return client.ExecResult{}, in.end(ctx, e)
 }
 
@@ -141,7 +158,7 @@ func (in *instance) markChanged(now time.Time) {
 // busy reports whether processes have worked since the last look. The caller holds Service.mu.
 func (in *instance) busy(load sandbox.Load, now time.Time) bool {
 	elapsed := max(now.Sub(in.observedAt), monitorInterval)
-	return load.Processes > in.ownProcesses && (load.CPU-in.load.CPU).Seconds() > busyShare*elapsed.Seconds()
+	return load.Processes > in.ownProcesses && !load.Quiet && (load.CPU-in.load.CPU).Seconds() > busyShare*elapsed.Seconds()
 }
 
 // observe looks at what the processes have done. A workspace without any costs nothing.
@@ -173,7 +190,16 @@ func (in *instance) observe(now time.Time) {
 	if in.busy(load, now) {
 		in.usedAt = now
 	}
+	if load.MemoryBytes() > in.load.MemoryBytes()+minGrowthBytes {
+		in.grewAt = now
+	}
+	// Each look adds its CPU time, and what came before fades.
+	fade := math.Exp(-now.Sub(in.observedAt).Seconds() / cpuWindow.Seconds())
+	in.cpuMillis = in.cpuMillis*fade + 1000*(load.CPU-in.load.CPU).Seconds()/cpuWindow.Seconds()
 	in.awake = load.Processes > in.ownProcesses || wasWriting || in.writers > 0 || in.usedAt != usedAt
+	if !in.awake {
+		in.cpuMillis = 0
+	}
 	in.load = load
 	in.observedAt = now
 }

@@ -65,6 +65,9 @@ func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 		l.Options.SetLabels = true
 		l.Options.Labels = source.State.Labels
 	}
+	if l.Options.AutoResume == nil && source.State.AutoResume {
+		l.Options.AutoResume = new(true)
+	}
 	return specForLastSave(source)
 }
 
@@ -171,7 +174,7 @@ func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err 
 	spec.Workspace = l.Create.Name
 	spec.IdleTimeout = l.Create.IdleTimeout
 	// Below the level, the options make the state refuse the command and name the nodes to upgrade.
-	spec.Durable = Durable(state) || l.Options.SetLabels || l.Options.TTL != nil
+	spec.Durable = Durable(state) || l.Options.SetLabels || l.Options.TTL != nil || l.Options.AutoResume != nil
 	if err := l.noteNativeSave(state); err != nil {
 		return 0, nil, err
 	}

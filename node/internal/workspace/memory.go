@@ -34,6 +34,7 @@ type checkpoint struct {
 	dir    string
 	err    error
 	digest string // once it is stored
+	byNode bool   // see fsm.RecordWorkspaceSave.SleptByNode
 
 	resume, remove func()
 }
@@ -79,22 +80,43 @@ func (in *instance) saveWithMemory(ctx context.Context) (client.ExecResult, erro
 	return withInstant(omitted.result(), in.saved, c.digest), err
 }
 
-// killWithMemory ends the sandbox so that its final save has its processes, and reports whether it could.
-func (in *instance) killWithMemory() bool {
+// killWithMemory ends the sandbox so that its final save has its processes. After an error it runs on.
+func (in *instance) killWithMemory(e *ending) error {
 	in.saving.Lock()
 	defer in.saving.Unlock()
-	if in.ctx.Err() != nil { // it has ended by itself
-		return false
+	if err := in.ctx.Err(); err != nil { // it has ended by itself
+		return err
 	}
 	c := in.checkpoint(in.ctx)
+	c.byNode = e.byNode && !e.resume
 	in.lastCheckpoint = c
-	if c.err != nil {
+	s := in.service
+	s.mu.Lock()
+	optional := e.optional
+	in.checkpointed = c.err == nil
+	if c.err != nil && in.sacrificed {
+		c.err = errSacrificed
+	}
+	s.mu.Unlock()
+
+	err := c.err
+	if err == nil && optional { // a full quota must not be found only after the kill
+		c.digest, err = in.storeMemory(in.ctx, c)
+		s.mu.Lock()
+		if !e.optional { // it must end anyway, and the final save tries again
+			err = nil
+		}
+		in.checkpointed = err == nil
+		s.mu.Unlock()
+	}
+	if err != nil {
+		c.err = err
 		c.resume()
-		return false
+		return err
 	}
 	c.resume = func() {}
 	in.sandbox.Kill(sandbox.EndCancelled)
-	return true
+	return nil
 }
 
 func (in *instance) dropCheckpoint() {
@@ -114,6 +136,7 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	switch {
 	case c.err == nil:
 		record.Memory = c.digest
+		record.SleptByNode = c.byNode && in.atMemoryLevel()
 		record.Agent = in.agentOfImage(ctx)
 	case record.Final:
 		record.MemoryError = saveError(c.err.Error())
@@ -168,6 +191,9 @@ func (in *instance) storeMemory(ctx context.Context, c *checkpoint) (digest stri
 	}
 	if c.err != nil {
 		return "", c.err
+	}
+	if c.digest != "" {
+		return c.digest, nil
 	}
 	digest, err = in.upload(ctx, "", func(put putChunk) ([]blob.Chunk, error) { return memoryfile.Pack(c.dir, put) })
 	if err != nil {

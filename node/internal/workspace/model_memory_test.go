@@ -115,11 +115,26 @@ func (m *model) observe(name string) (string, error) {
 	return fmt.Sprintf("%q", a.processes), nil
 }
 
+// visit is a request to a port. It must find the processes, and never undo a user's stop.
+func (m *model) visit(w fsm.WorkspaceRecord) (string, error) {
+	if w.Ended() && !w.WakesOnRequest(m.state.Time.UnixNano()) {
+		return "", errors.New("it is not running")
+	}
+	if w.Ended() && m.stoppedByUser[w.Task] {
+		m.failf("a request wakes %s, which its user has stopped", w.Name)
+	}
+	a, err := m.access(w.Name)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%q", a.processes), nil
+}
+
 // checkStaysStopped requires that only a command which uses a workspace has started it.
 // words are those of the command, or none after background work.
 func (m *model) checkStaysStopped(words ...string) {
 	var used []string
-	if len(words) > 0 && slices.Contains([]string{"create", "start", "read", "write", "think", "recall", "save", "autosave", "fork"}, words[0]) {
+	if len(words) > 0 && slices.Contains([]string{"create", "start", "read", "write", "think", "recall", "save", "autosave", "fork", "visit"}, words[0]) {
 		used = words[1:]
 	}
 	if len(words) > 0 && words[0] == "restore" {
@@ -171,7 +186,7 @@ func memoryCommands(r *rand.Rand, step int, name, other, node string) []string {
 		slices.Repeat([]string{"fork " + name + " " + other + race, "stop " + name + race, "observe " + name, "repair " + node, "boot " + node, "delete " + other}, 2),
 		[]string{
 			"shutdown " + node, "upgrade " + node, "upgrade " + node, "squeeze " + node, "break " + node, "fill " + node,
-			"stop " + name + " --files-only", "autosave " + name,
+			"stop " + name + " --files-only", "autosave " + name, "doze " + name, "visit " + name, "crowd " + node,
 		},
 	)
 }

@@ -47,6 +47,8 @@ type model struct {
 	log      []string
 	fault    error // the first that the oracle found
 	joined   int
+
+	stoppedByUser map[fsm.TaskID]bool
 }
 
 // owedFiles were lost by a rollback, and must become a named save when their node returns.
@@ -60,7 +62,7 @@ func newModel(t testing.TB) *model {
 }
 
 func modelOf(c *cluster) *model {
-	m := &model{cluster: c, want: map[string]*expectation{}, joined: 3}
+	m := &model{cluster: c, want: map[string]*expectation{}, joined: 3, stoppedByUser: map[fsm.TaskID]bool{}}
 	m.watchMemory()
 	m.onSave = func(name, files string) {
 		if e := m.want[name]; e != nil {
@@ -183,6 +185,7 @@ func (m *model) restore() error {
 	}
 	before := m.want
 	m.restoreBackup()
+	clear(m.stoppedByUser)
 	m.want = map[string]*expectation{}
 	for name, e := range m.inBackup {
 		m.want[name] = &expectation{files: e.saved, saved: e.saved, inMemory: e.inMemory, memory: e.memory}
@@ -221,9 +224,9 @@ func (m *model) performOnNode(command string, n *simNode, arg string) error {
 	case "upgrade":
 		return m.upgrade(n)
 	case "squeeze":
-		for _, name := range m.squeeze(n) {
-			m.endangerProcesses(name)
-		}
+		m.squeeze(n)
+	case "crowd":
+		n.crowded = true
 	case "break":
 		n.broken = true
 	case "fill":
@@ -231,6 +234,7 @@ func (m *model) performOnNode(command string, n *simNode, arg string) error {
 	case "repair":
 		n.broken = false
 		n.full = false
+		n.crowded = false
 	case "boot":
 		if !n.up {
 			m.boot(n)
@@ -265,7 +269,13 @@ func (m *model) performOnWorkspace(command, name, arg, option string) (string, e
 		if arg == "--files-only" && m.running(w) != nil {
 			m.endangerProcesses(name)
 		}
-		return "", m.end(w, false, arg)
+		err := m.end(w, false, arg)
+		m.stoppedByUser[w.Task] = err == nil
+		return "", err
+	case "doze":
+		return "", m.doze(w, false)
+	case "visit":
+		return m.visit(w)
 	case "observe":
 		return m.observe(name)
 	case "cancel":

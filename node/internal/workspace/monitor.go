@@ -58,6 +58,7 @@ func (s *Service) look(now time.Time) bool {
 	for _, in := range overMemory(running, available) {
 		in.evict(memoryReason, time.Second)
 	}
+	sleepEarly(running, available, now)
 	for _, in := range running {
 		unsaved := !in.unsavedSince.IsZero()
 		switch {
@@ -73,7 +74,7 @@ func (s *Service) look(now time.Time) bool {
 }
 
 func (in *instance) stopIdle(ctx context.Context) {
-	err := in.end(ctx, ending{why: fmt.Sprintf("idle for %s", in.Spec.IdleTimeout), grace: in.Spec.KillGrace, ifIdle: true, keepMemory: true})
+	err := in.end(ctx, ending{why: fmt.Sprintf("idle for %s", in.Spec.IdleTimeout), grace: in.Spec.KillGrace, ifIdle: true, keepMemory: true, byNode: true})
 	if err == nil || err == errUsedAgain {
 		return
 	}

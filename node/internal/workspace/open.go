@@ -37,6 +37,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		return err
 	}
 	in.level = o.Level
+	s.expect(in, o)
 	if hasNativeFiles(in.Spec, o) && !o.Dirty {
 		o.Copy = "" // the native sandbox may have left it
 	}
@@ -80,6 +81,9 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		}
 	}
 
+	if err := s.awaitMemory(ctx, in); err != nil {
+		return err
+	}
 	if restorableMemory(o, inputs) != "" { // before the opening, so that a crash meanwhile does not void the image
 		if err := in.useMemory(ctx, o); err != nil {
 			return err

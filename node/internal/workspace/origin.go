@@ -41,6 +41,8 @@ type origin struct {
 	FailedRestores int `cbor:"13,keyasint,omitempty"`
 	// MemorySavedBy is a time by which it existed; only for a workspace with stored secrets.
 	MemorySavedBy int64 `cbor:"14,keyasint,omitempty"`
+	// MemoryBytes is the size of Memory. Older servers leave it 0.
+	MemoryBytes int64 `cbor:"53,keyasint,omitempty"`
 }
 
 // originOf returns the part of an origin that follows from the record.
@@ -85,6 +87,8 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	namespace, _ := fsm.FindNamespace(h.State, w.Namespace)
 	o = originOf(w, task.Node)
 	o.Size = b.Size
+	image, _ := fsm.FindBlob(h.State, w.Namespace, o.Memory)
+	o.MemoryBytes = image.Size
 	o.Reader = fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
 	o.Format = saveFormat(h)
 	if o.Memory != "" && len(task.Spec.UseSecrets) > 0 {

@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -108,7 +109,10 @@ func (s *Service) overDisk(running []*instance) (victims map[*instance]error, sp
 	}
 	full := s.host.Disk.EnsureMargin(growth) // as much may come before the next look
 	if full == nil {
-		return nil, spare
+		if in := s.lastChanceToSleep(running, growing[0], shares, growth); in != nil {
+			victims[in] = errDiskNearlyFull
+		}
+		return victims, spare
 	}
 	// The others may use the margin while the largest namespace gives way. What it
 	// has saved can then be evicted.
@@ -119,6 +123,26 @@ func (s *Service) overDisk(running []*instance) (victims map[*instance]error, sp
 		victims[in] = over
 	}
 	return victims, spare
+}
+
+var errDiskNearlyFull = errors.New("its node's disk is nearly full")
+
+// lastChanceToSleep returns the workspace that a full disk would stop, if its memory image still
+// fits and soon will not.
+func (s *Service) lastChanceToSleep(running []*instance, fastest *instance, shares diskShares, growth int64) *instance {
+	victim := fastest
+	if largest := shares.held.Largest(); shares.check(largest) != nil {
+		victim = s.largestOnDisk(running, largest)
+	}
+	if victim == nil || !victim.canKeepMemory() {
+		return nil
+	}
+	image := victim.imageBytes()
+	fitsLater := s.host.Disk.EnsureMargin(image+2*growth+checkpointSlackBytes) == nil
+	if fitsLater || s.host.Disk.EnsureMargin(image) != nil {
+		return nil
+	}
+	return victim
 }
 
 // measureGrowth returns the workspaces that have grown since they were last counted, the

@@ -20,7 +20,10 @@ import (
 
 // This file has what any server can do for a workspace that runs on any node.
 
-const methodUnsaved = "workspace.unsaved"
+const (
+	methodUnsaved = "workspace.unsaved"
+	askTimeout    = time.Second
+)
 
 func (s *Service) propose(ctx context.Context, kind fsm.CommandType, body any) error {
 	_, err := s.host.Propose(ctx, "node:"+s.host.NodeID, kind, body)
@@ -48,7 +51,19 @@ func (s *Service) StopFilesOnly(ctx context.Context, w fsm.Workspace, why string
 }
 
 func (s *Service) stop(ctx context.Context, w fsm.Workspace, req sessions.Request) error {
-	return s.endAttempts(ctx, w.Task, req, func(*fsm.TaskView) bool { return false })
+	if err := s.endAttempts(ctx, w.Task, req, func(*fsm.TaskView) bool { return false }); err != nil {
+		return err
+	}
+	now, _ := s.host.State.Workspace(w.Key())
+	if now.Task != w.Task || !now.State.SleptByNode {
+		return nil
+	}
+	return s.propose(ctx, fsm.CmdUpdateWorkspace, stayStopped(w))
+}
+
+// stayStopped keeps requests from waking a workspace that was asleep when its user stopped it.
+func stayStopped(w fsm.Workspace) fsm.UpdateWorkspace {
+	return fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, StayStopped: w.Task}
 }
 
 // relocate saves and ends a workspace's attempt, and returns once it has left its node.
@@ -127,18 +142,22 @@ func (s *Service) localUnsaved() map[fsm.TaskID]time.Duration {
 // Unsaved asks nodes for the age of their workspaces' unsaved changes, which is zero if
 // there are none. It leaves out those of nodes that do not respond at once.
 func (s *Service) Unsaved(ctx context.Context, nodes map[fsm.NodeID]bool) map[fsm.TaskID]time.Duration {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	return askNodes(ctx, s, nodes, methodUnsaved, s.localUnsaved())
+}
+
+// askNodes adds what other nodes say of their workspaces to what this one says of its own.
+func askNodes[T any](ctx context.Context, s *Service, nodes map[fsm.NodeID]bool, method string, all map[fsm.TaskID]T) map[fsm.TaskID]T {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	all := s.localUnsaved()
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for node := range nodes {
 		calls.Go(func() {
-			var ages map[fsm.TaskID]time.Duration
-			if string(node) != s.host.NodeID && s.host.Peers.Call(ctx, string(node), methodUnsaved, struct{}{}, &ages) == nil {
+			var theirs map[fsm.TaskID]T
+			if string(node) != s.host.NodeID && s.host.Peers.Call(ctx, string(node), method, struct{}{}, &theirs) == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				maps.Copy(all, ages)
+				maps.Copy(all, theirs)
 			}
 		})
 	}

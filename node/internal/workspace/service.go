@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
@@ -43,6 +44,8 @@ type Service struct {
 	starting     map[*instance]bool
 	instances    map[attempt.Ref]*instance // whose sandboxes have started
 	draining     bool
+	admittedAt   time.Time              // when a start last got its memory
+	throttling   bool                   // guardMemory may have throttled workspaces
 	monitoring   bool                   // the monitor looks every monitorInterval, or has been woken
 	readers      map[string]*copyReader // by copy ID
 	failedStarts map[string]int         // by copy ID: sandboxes in a row that did not start on it
@@ -72,6 +75,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s.serveLayers()
 	s.serveCopies()
 	s.serveUnsaved()
+	s.serveBalance()
 	h.Go(s.monitor)
 	if h.WorkerOnly() {
 		h.Go(func(context.Context) { s.adoptAgents() })

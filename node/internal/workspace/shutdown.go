@@ -111,7 +111,7 @@ func (s *Service) shutDownAll(maxGrace time.Duration) {
 }
 
 func shutdownEnding(grace time.Duration) ending {
-	return ending{why: "its node shut down", grace: grace, resume: true, evenUnsaved: true, keepMemory: true}
+	return ending{why: "its node shut down", grace: grace, settle: settleTime, resume: true, evenUnsaved: true, keepMemory: true}
 }
 
 func (s *Service) drainStatus() drainStatus {

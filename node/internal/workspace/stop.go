@@ -24,12 +24,30 @@ type ending struct {
 	// saved only afterwards, and stay on the node if that fails.
 	evenUnsaved bool
 	keepMemory  bool // where the runtime can
+	// optional gives up if it is in use, or its processes cannot be kept. Service.mu guards
+	// this and evicted, which a later ending may change.
+	optional bool
+	byNode   bool // nobody asked for it, so a request to a port undoes it
+	evicted  bool // the node lacks memory or disk space
+
+	// settle is how long sessions may take to finish before a checkpoint, besides ownSessions.
+	settle      time.Duration
+	ownSessions int
+
+	inUse, hadProcesses bool // when it began
 }
+
+// settleTime lets the requests in progress finish before a move, and outlasts the idle
+// connections of previews.
+const settleTime = 4 * time.Second
 
 // requestedEnding decides how a workspace ends when a server stops or relocates it.
 // A failed save may stop it only where that leaves its files on disk, and in place.
 func requestedEnding(relocate, onDisk bool) ending {
-	return ending{resume: relocate, evenUnsaved: onDisk && !relocate}
+	if relocate {
+		return ending{resume: true, settle: settleTime}
+	}
+	return ending{evenUnsaved: onDisk}
 }
 
 var errUsedAgain = errors.New("the workspace is in use again")
@@ -46,26 +64,80 @@ func (in *instance) end(ctx context.Context, e ending) error {
 			return fmt.Errorf("the workspace keeps running, because it cannot be saved: %w", err)
 		}
 	}
-	s := in.service
-	s.mu.Lock()
-	if e.ifIdle && (in.sessions > 0 || time.Since(in.usedAt) < in.Spec.IdleTimeout) {
-		s.mu.Unlock()
-		return errUsedAgain
+	first, err := in.beginEnding(&e)
+	if err != nil {
+		return err
 	}
-	in.ending = cmp.Or(in.ending, &e)
-	first := in.ending
-	s.mu.Unlock()
 	if first.keepMemory && in.canKeepMemory() {
 		if first != &e {
 			return nil // an earlier stop is already saving the memory
 		}
-		saved := in.killWithMemory()
-		if saved {
+		in.awaitSessions(ctx, first)
+		err := in.killWithMemory(first)
+		if err == nil {
 			return nil
+		}
+		if in.abandonEnding() {
+			return err
 		}
 	}
 	in.sandbox.Stop(sandbox.EndCancelled, e.grace)
 	return nil
+}
+
+// beginEnding closes the workspace to new sessions, and returns the first of its endings.
+func (in *instance) beginEnding(e *ending) (first *ending, err error) {
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	unused := time.Since(in.usedAt)
+	if e.ifIdle && (in.sessions > 0 || unused < in.Spec.IdleTimeout) || e.optional && in.sessions > 0 {
+		return nil, errUsedAgain
+	}
+	if in.ending != nil {
+		in.ending.optional = in.ending.optional && e.optional
+		in.ending.evicted = in.ending.evicted || e.evicted
+		return in.ending, nil
+	}
+	e.inUse = in.sessions > e.ownSessions || !e.optional && unused < monitorInterval
+	e.hadProcesses = in.load.Processes > in.ownProcesses
+	in.ending = e
+	return e, nil
+}
+
+// abandonEnding opens the workspace again if its ending is still optional, and reports whether it did.
+func (in *instance) abandonEnding() bool {
+	in.saving.Lock()
+	defer in.saving.Unlock()
+	in.service.mu.Lock()
+	optional := in.ending.optional && !in.shuttingDown && in.ctx.Err() == nil
+	if optional {
+		in.ending = nil
+	}
+	in.service.mu.Unlock()
+	if optional {
+		in.lastCheckpoint.remove()
+		in.lastCheckpoint = nil
+	}
+	return optional
+}
+
+// awaitSessions keeps a checkpoint from cutting off the operations that are about to finish.
+func (in *instance) awaitSessions(ctx context.Context, e *ending) {
+	ctx, cancel := context.WithTimeout(ctx, e.settle)
+	defer cancel()
+	for tick := time.Tick(10 * time.Millisecond); ; {
+		in.service.mu.Lock()
+		settled := in.sessions <= e.ownSessions || in.hurried
+		in.service.mu.Unlock()
+		if settled {
+			return
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // finish runs when the sandbox has ended, for whatever reason. It makes the final save.
@@ -74,6 +146,8 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	s.mu.Lock()
 	planned := in.ending
 	in.ending = cmp.Or(planned, &ending{})
+	in.ending.optional = false
+	final := *in.ending
 	if in.awake {
 		in.markChanged(time.Now())
 	}
@@ -91,6 +165,7 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 		_ = in.files.Sync() // the save meets the same error
 	}
 	omitted, err := in.save(ctx, saveFinal)
+	in.reportDisruption(ctx, final, err)
 	in.dropCheckpoint()
 	switch {
 	case err != nil:

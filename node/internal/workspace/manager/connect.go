@@ -45,7 +45,7 @@ func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace,
 		if task, ok := m.Host.State.Task(w.Task); starts == 3 || starts > 0 && ok && task.State != fsm.Succeeded || !workspace.Durable(m.Host.State) {
 			return nil, m.workspaceStopped(w)
 		}
-		if w, err = m.startOnUse(ctx, c, w); err != nil {
+		if w, err = m.startOnUse(ctx, c, w, client.WorkspaceStart{}); err != nil {
 			return nil, err
 		}
 	}

@@ -63,6 +63,7 @@ func workspaceOptions(o client.WorkspaceOptions, f *problem.Faults) (out fsm.Wor
 	if err := (&fsm.WorkspaceOptions{TTL: out.TTL}).Validate(); err != nil {
 		f.Add("ttl", "%s", err)
 	}
+	out.AutoResume = o.AutoResume
 	switch o.OnDeadline {
 	case "":
 	case "stop", "delete":

@@ -60,7 +60,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		Name: w.Name, Namespace: w.Namespace, Owner: w.Owner, Task: w.Task.String(), State: "stopped", Phase: string(w.Phase()),
 		IdleTimeout: client.Duration(w.IdleTimeout), CreatedAt: time.Unix(0, w.CreatedAt).UTC(), SavedAt: display.OptionalTime(w.SavedAt),
 		SaveError: w.State.SaveError, RolledBack: w.State.Rollback.Happened(), Deadline: display.OptionalTime(w.State.Deadline),
-		Notice: workspace.Notice(w, true),
+		Notice: workspace.Notice(w, true), Asleep: w.Asleep(), AutoResume: w.State.AutoResume,
 	}
 	if spec := w.Spec(); spec != nil {
 		shown := taskspec.Show(spec)

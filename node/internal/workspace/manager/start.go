@@ -68,14 +68,14 @@ func (m *Manager) restartWorkspace(ctx context.Context, c *Request, id fsm.Reque
 }
 
 // startOnUse returns the workspace with its new task, which another request may have started.
-func (m *Manager) startOnUse(ctx context.Context, c *Request, w fsm.Workspace) (fsm.Workspace, error) {
+func (m *Manager) startOnUse(ctx context.Context, c *Request, w fsm.Workspace, change client.WorkspaceStart) (fsm.Workspace, error) {
 	now, ok := m.Host.State.Workspace(w.Key()) // with its final save
 	if ok && now.Task == w.Task {
 		id, err := c.ChangeID("", nil)
 		if err != nil {
 			return w, err
 		}
-		_, err = m.restartWorkspace(ctx, c, id, now, client.WorkspaceStart{})
+		_, err = m.restartWorkspace(ctx, c, id, now, change)
 		if stale := m.Refresh(ctx); stale != nil {
 			return w, cmp.Or(err, stale)
 		}

@@ -28,7 +28,7 @@ var builtInTemplates = map[string]client.TaskSpec{
 }
 
 func showTemplate(t fsm.Template) (client.Template, error) {
-	out := client.Template{Name: t.Name, Namespace: t.Namespace, Owner: t.Owner, Save: t.Save, CreatedAt: display.OptionalTime(t.CreatedAt), PublicPorts: t.PublicPorts}
+	out := client.Template{Name: t.Name, Namespace: t.Namespace, Owner: t.Owner, Save: t.Save, CreatedAt: display.OptionalTime(t.CreatedAt), PublicPorts: t.PublicPorts, AutoResume: t.AutoResume}
 	err := json.Unmarshal(t.Spec, &out.Spec)
 	return out, err
 }
@@ -58,7 +58,7 @@ func (m *Manager) CreateTemplate(ctx context.Context, c *Request, req client.Tem
 	if _, builtIn := builtInTemplates[req.Name]; builtIn && m.Host.Pipeline.Check(c.Caller, "delete-template", pipeline.Resource{Kind: "template"}) != nil {
 		return nil, 0, problem.New(client.CodeForbidden, "only an operator may replace the built-in template %s: choose another name", req.Name)
 	}
-	t, spec := fsm.Template{Namespace: c.Namespace, Name: req.Name, Owner: c.Principal, Save: req.Save, PublicPorts: req.PublicPorts}, cmp.Or(req.Spec, &client.TaskSpec{})
+	t, spec := fsm.Template{Namespace: c.Namespace, Name: req.Name, Owner: c.Principal, Save: req.Save, PublicPorts: req.PublicPorts, AutoResume: req.AutoResume}, cmp.Or(req.Spec, &client.TaskSpec{})
 	if len(spec.Inputs)+len(spec.Secrets) > 0 {
 		return nil, 0, problem.InvalidAt("body.spec", "a template has no inputs or inline secrets: use a save for files, and stored secrets")
 	}

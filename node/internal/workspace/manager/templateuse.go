@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,6 +41,9 @@ func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name 
 		}
 		req.From, req.Spec, req.publicPorts = t.Blob, &client.TaskSpec{}, t.PublicPorts
 		req.author, req.createdAt = t.Owner, t.CreatedAt
+		if t.AutoResume {
+			req.AutoResume = new(true)
+		}
 		err = json.Unmarshal(t.Spec, req.Spec)
 	case builtIn:
 		req.Spec = &spec
@@ -101,6 +105,7 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 	req.Spec = resolved.Spec
 	req.From = resolved.From
 	req.FromSave = resolved.FromSave
+	req.AutoResume = cmp.Or(req.AutoResume, resolved.AutoResume)
 	return err
 }
 

@@ -1,0 +1,66 @@
+package workspace
+
+import (
+	"context"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/feature"
+)
+
+// This file tells operators of the endings that users notice.
+
+// disruption is an ending that interrupted a workspace, or cost it its processes.
+type disruption struct {
+	Why     string `cbor:"1,keyasint"`
+	Evicted bool   `cbor:"2,keyasint,omitempty"` // for lack of memory or disk space
+	Lost    bool   `cbor:"3,keyasint,omitempty"`
+}
+
+var recordDisruption = attempt.DefineMethod("workspace.disrupted", func(ctx context.Context, h *feature.Host, task *attempt.Task, d disruption) (struct{}, error) {
+	w, _ := h.State.Workspace(attemptOf(task).Key)
+	if w.Task != task.ID {
+		return struct{}{}, nil
+	}
+	if d.Lost {
+		emit(h, "workspace.processes_lost", client.SeverityWarning, w.Workspace, saveError(d.Why))
+	}
+	if d.Evicted && w.Level >= fsm.SleepLevel {
+		// An error is not returned, because the retry would repeat the event.
+		_, _ = h.Propose(ctx, task.Owner, fsm.CmdUpdateWorkspace, fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Evicted: true})
+	}
+	return struct{}{}, nil
+})
+
+// disruptionOf describes an ending, and reports whether it is one. kept says whether the
+// processes were saved, and canKeep whether the runtime could have.
+func disruptionOf(e ending, canKeep, kept bool) (d disruption, is bool) {
+	meantToKeep := e.keepMemory && canKeep
+	d = disruption{Why: e.why, Evicted: e.evicted, Lost: e.hadProcesses && !kept && (e.evicted || meantToKeep)}
+	return d, d.Lost || e.evicted && e.inUse
+}
+
+// reportDisruption follows the final save of a planned ending.
+func (in *instance) reportDisruption(ctx context.Context, e ending, saveErr error) {
+	in.saving.Lock()
+	failure := saveErr
+	if c := in.lastCheckpoint; c != nil && failure == nil {
+		failure = c.err
+	}
+	kept := in.lastCheckpoint != nil && failure == nil
+	in.saving.Unlock()
+	d, is := disruptionOf(e, in.canKeepMemory(), kept)
+	if !is || superseded(saveErr) {
+		return
+	}
+	if failure != nil {
+		d.Why = JoinNotices(d.Why, failure.Error())
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if _, err := recordDisruption.Call(ctx, in.Attempt, d); err != nil {
+		in.service.host.Log.Warn("a workspace was disrupted, and no server took the event", "task", in.Key.Task, "why", d.Why, "error", err)
+	}
+}

@@ -1,0 +1,119 @@
+package scheduler
+
+import (
+	"holdfast/fsm"
+)
+
+// This file places durable workspaces. They reserve next to nothing, so what counts is what
+// nodes really use. Loads and bonuses are parts of one node.
+
+const (
+	// FullShare is the part of a node's memory beyond which it puts idle workspaces to sleep.
+	FullShare = 0.8
+	// calmCPUShare is how much CPU a node may use before that adds to its load. Below, it
+	// changes too quickly to say anything about the next minutes.
+	calmCPUShare = 0.5
+	// homeBonus is for a working copy, which saves making a disk and keeps a workspace from
+	// wandering between nodes of about the same load.
+	homeBonus = 0.15
+	// growthBytes is the disk space that a workspace is expected to need besides its save.
+	growthBytes = 256 << 20
+)
+
+// demand is what one workspace is expected to take.
+type demand struct {
+	fsm.WorkspaceNeeds
+	shape   *fsm.Shape
+	use     Use // beyond its reservation
+	content []fsm.Content
+}
+
+func (d *demand) memoryBytes() int64 { return int64(d.shape.MemoryBytes) + d.use.MemoryBytes }
+
+func (d *demand) diskBytes() int64 {
+	bytes := int64(growthBytes)
+	for _, c := range d.Saved {
+		bytes += c.Bytes
+	}
+	return bytes
+}
+
+func (p *planner) demandOf(class *pending) demand {
+	d := demand{shape: class.shape}
+	if state := p.past.state; state != nil {
+		d.WorkspaceNeeds = state.WorkspaceNeeds(class.tasks[0].ID)
+		d.content = append(state.ContentOf(class.tasks[0].ID), d.Saved...)
+	}
+	d.use = unreserved(class.shape, Use{MemoryBytes: d.ImageBytes})
+	return d
+}
+
+// memoryShare is the part of its memory that the worker would use with so many bytes more.
+func (w *worker) memoryShare(moreBytes int64) float64 {
+	return 1 - fraction(w.FreeMemoryBytes-w.workspaces.MemoryBytes-moreBytes, w.TotalMemoryBytes)
+}
+
+// loadWith adds up how short of memory, CPU and disk the worker would be with a workspace.
+func (w *worker) loadWith(d *demand) float64 {
+	cpu := 1 - fraction(w.FreeCPUMillis-w.workspaces.CPUMillis, w.TotalCPUMillis)
+	disk := min(1, fraction(d.diskBytes(), max(w.Disk.Free(), 1)))
+	return w.memoryShare(d.memoryBytes()) + max(0, cpu-calmCPUShare)/(1-calmCPUShare) + disk
+}
+
+// hasCapacity reports whether the worker could run a workspace without stopping another.
+func (w *worker) hasCapacity(d *demand) bool {
+	return w.memoryShare(d.memoryBytes()) <= FullShare && d.diskBytes() <= w.Disk.Free()
+}
+
+// bonusFor is what it is worth that a worker already has a workspace's files or image.
+func (p *planner) bonusFor(d *demand, w *worker) float64 {
+	if w.ID == d.Left {
+		return 0 // it was moved away, or could not start
+	}
+	size := fraction(d.memoryBytes(), w.TotalMemoryBytes)
+	if w.ID != d.Home {
+		return cacheBonus(p.cachedBytes(w, d.content), size)
+	}
+	var bytes int64
+	for _, c := range d.content {
+		bytes += c.Bytes
+	}
+	return homeBonus + cacheBonus(bytes, size)
+}
+
+// pickForWorkspace is pick for a durable workspace. Nodes with capacity go first. If there
+// are none, the one that is chosen makes space.
+func (p *planner) pickForWorkspace(class *pending) choice {
+	d := p.demandOf(class)
+	best := choice{at: -1, content: d.content, use: d.use}
+	var bestScore float64
+	var bestHasCapacity bool
+	for _, i := range class.eligible {
+		w := &p.workers[i]
+		if !w.fits(class.shape) {
+			continue
+		}
+		if d.Pinned && w.ID == d.Home {
+			best.at = i
+			break
+		}
+		capacity := w.hasCapacity(&d)
+		score := -w.loadWith(&d)
+		if capacity && class.shape.Placement == fsm.Pack {
+			score = w.memoryShare(0)
+		}
+		score += p.bonusFor(&d, w)
+		wins := best.at < 0 || capacity && !bestHasCapacity ||
+			capacity == bestHasCapacity && better(fsm.Spread, score, bestScore, w.Running, p.workers[best.at].Running)
+		if wins {
+			best.at, bestScore, bestHasCapacity = i, score, capacity
+		}
+	}
+	return best
+}
+
+// PlanWith is Plan for a leader that has just begun its term, and knows the workspaces' use.
+func PlanWith(state *fsm.State, usage *Usage, bounds Bounds) []fsm.Assignment {
+	view := state.PlanView(bounds.Tasks, bounds.Classes)
+	return newHistory(state, usage).plan(view, bounds).plan
+}
