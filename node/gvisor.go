@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -23,41 +22,8 @@ func (n *Node) tryGVisor() {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
 	defer cancel()
-	switch a := n.gvisor.Try(ctx, n.cfg.Data); {
-	case a.Available:
-		n.work.Go(n.watchGVisor)
-	case a.Need != sandbox.NeedNote && n.ctx.Err() == nil:
-		n.warnOfGVisor(a)
-	}
-}
-
-func (n *Node) warnOfGVisor(a sandbox.Ability) {
-	n.log.Warn("this node gets no work for gVisor, which does not start here", "reason", a.Detail, "remedy", a.Remedy)
-}
-
-// gvisorRecheck is how soon a node notices that its gVisor was deleted or replaced.
-const gvisorRecheck = 30 * time.Second
-
-// watchGVisor registers again whenever gVisor stops or starts working.
-func (n *Node) watchGVisor() {
-	for {
-		select {
-		case <-time.After(gvisorRecheck):
-		case <-n.ctx.Done():
-			return
-		}
-		ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
-		changed := n.gvisor.Recheck(ctx)
-		cancel()
-		if !changed {
-			continue
-		}
-		if a := n.gvisor.Ability(); !a.Available {
-			n.warnOfGVisor(a)
-		}
-		if err := n.register(n.ctx); err != nil && n.ctx.Err() == nil {
-			n.log.Warn("could not announce this node's abilities", "error", err)
-		}
+	if a := n.gvisor.Try(ctx, n.cfg.Data); !a.Available && a.Need != sandbox.NeedNote && n.ctx.Err() == nil {
+		n.log.Warn("this node gets no work for gVisor, which does not start here", "reason", a.Detail, "remedy", a.Remedy)
 	}
 }
 

@@ -28,7 +28,7 @@ deadlines are not restored. After an interruption, run the command again.`,
 			restored, err := b.RestoreWorkspace(ctx, cl, req, progress)
 			done()
 			if err != nil {
-				return adviseDroppingGrants(atFlag(err, "body.name", "--as"))
+				return adviseDroppingGrants(err)
 			}
 			restored.Blobs = nil
 			a.noteWorkspace(restored.Notice)

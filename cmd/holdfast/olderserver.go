@@ -58,10 +58,8 @@ func explainOlderServer(c *cobra.Command, err error) (message string, ok bool) {
 	if !isProblem || c == nil {
 		return "", false
 	}
-	noRoute := p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path")
-	oddName := slices.ContainsFunc(c.Flags().Args(), func(arg string) bool { return strings.Trim(arg, "./") == "" }) // it changes the path
-	if noRoute && !oddName {
-		return fmt.Sprintf("the server is too old for this use of '%s', which holdfast %s supports\n%s", c.CommandPath(), thisRelease, advice), true
+	if p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path") {
+		return fmt.Sprintf("the server does not have '%s', which needs a later release, at most %s\n%s", c.CommandPath(), thisRelease, advice), true
 	}
 	for _, e := range p.Errors {
 		if field := unknownField(e); field != "" {

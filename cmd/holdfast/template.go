@@ -67,6 +67,7 @@ Sandbox.create() starts.`,
 	hideFlags(f, "input", "follow-links", "secret") // a template takes files from a save, and only stored secrets
 	save := f.String("from-save", "", "start with the files, image, limits and grants of this named save")
 	public := f.Bool("public-ports", false, "let whoever knows an E2B sandbox's ID reach its ports")
+	autoResume := f.Bool("auto-resume", false, "let a request to a port start its workspaces, whoever stopped them")
 	replace := f.Bool("replace", false, "take the place of a template of this name")
 	permit := f.Bool("permit-hosts", false, "also let the namespace's submitters connect to its hosts, as 'policy permit-host' does; for admins")
 	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Template, error) {
@@ -81,7 +82,7 @@ Sandbox.create() starts.`,
 		if spec.Image != "" {
 			a.note("trying the template, which may have to pull its image")
 		}
-		t, err := cl.CreateTemplate(ctx, client.TemplateRequest{Name: args[0], Spec: &spec, Save: *save, PublicPorts: *public, Replace: *replace})
+		t, err := cl.CreateTemplate(ctx, client.TemplateRequest{Name: args[0], Spec: &spec, Save: *save, PublicPorts: *public, AutoResume: *autoResume, Replace: *replace})
 		if err != nil {
 			return nil, byWorkspaceFlags(err)
 		}

@@ -14,8 +14,7 @@ import (
 
 const leftoversHelp = `The API tokens and invitations that a user created keep working without them, as do
 their schedules, jobs, tasks and workspaces, and those of their tokens. --stop revokes,
-pauses, cancels and stops all of these. It deletes no files. To keep a workspace
-in use, give it to somebody with 'holdfast workspace transfer'.`
+pauses, cancels and stops all of these. It deletes no files.`
 
 func stopFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("stop", false, "also stop the tokens, invitations, schedules, jobs, tasks and workspaces left behind")

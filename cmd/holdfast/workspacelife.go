@@ -17,6 +17,7 @@ import (
 func workspaceOptionFlags(f *pflag.FlagSet) func() (client.WorkspaceOptions, error) {
 	ttl := f.Duration("ttl", 0, "set a deadline this long from now, however busy it is; 0 removes it")
 	onDeadline := f.String("on-deadline", "", "stop or delete (default stop)")
+	autoResume := f.Bool("auto-resume", false, "let a request to a preview start it, whoever stopped it")
 	if f.Lookup("label") == nil { // create has it as a flag of the spec
 		f.StringArrayP("label", "l", nil, "key=value; replaces all of the workspace's labels (repeatable)")
 	}
@@ -25,6 +26,9 @@ func workspaceOptionFlags(f *pflag.FlagSet) func() (client.WorkspaceOptions, err
 		o := client.WorkspaceOptions{OnDeadline: *onDeadline}
 		if f.Changed("ttl") {
 			o.TTL = (*client.Duration)(ttl)
+		}
+		if f.Changed("auto-resume") {
+			o.AutoResume = autoResume
 		}
 		given := client.WorkspaceLabels{}
 		for _, flag := range []string{"label", "metadata"} {
@@ -98,7 +102,7 @@ func (a *app) awaitWorkspace(ctx context.Context, cl *client.Client, w *client.W
 
 func (a *app) workspaceLifeCmds() []*cobra.Command {
 	update := &cobra.Command{
-		Use: "update NAME", Short: "Change a workspace's deadline or labels", Args: exactArgs(1),
+		Use: "update NAME", Short: "Change a workspace's deadline, labels or --auto-resume", Args: exactArgs(1),
 		Example: "  holdfast workspace update dev --ttl 2h --on-deadline delete",
 	}
 	options := workspaceOptionFlags(update.Flags())
@@ -160,9 +164,9 @@ func (a *app) workspaceGetCmd() *cobra.Command {
 			if w.InMemory {
 				space = size(w.DiskBytes) + " in memory"
 			}
-			a.fields("Name", w.Name, "State", w.State, "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
+			a.fields("Name", w.Name, "State", shownState(w), "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
 				"Labels", labels(labelsOfWorkspace(w)), "Image", w.Image, "Runtime", w.Runtime, "Memory", size(w.Resources.MemoryBytes), "Space", space,
-				"Deadline", deadlineOf(w), "Saved", stamp(w.SavedAt), "Saved processes", savedProcesses(w), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
+				"Deadline", deadlineOf(w), "Auto-resume", autoResumeOf(w), "Saved", stamp(w.SavedAt), "Saved processes", savedProcesses(w), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
 		}),
 	}
 }
@@ -172,6 +176,13 @@ func savedProcesses(w *client.Workspace) string {
 		return ""
 	}
 	return size(w.MemorySize)
+}
+
+func autoResumeOf(w *client.Workspace) string {
+	if !w.AutoResume {
+		return ""
+	}
+	return "yes"
 }
 
 func deadlineOf(w *client.Workspace) string {

@@ -11,7 +11,15 @@ import (
 	"holdfast/client"
 )
 
-var workspaceStates = []string{"queued", "running", "stopped"}
+var workspaceStates = []string{"queued", "running", "asleep", "stopped"}
+
+// shownState tells a stopped workspace that has kept its processes from one that has not.
+func shownState(w *client.Workspace) string {
+	if w.Asleep {
+		return "asleep"
+	}
+	return w.State
+}
 
 // workspaceFilter selects workspaces. A namespace has at most 1,000, so the
 // server sends them all.
@@ -27,7 +35,7 @@ func (f workspaceFilter) matches(w *client.Workspace) bool {
 			return false
 		}
 	}
-	if len(f.states) > 0 && !slices.Contains(f.states, w.State) {
+	if len(f.states) > 0 && !slices.Contains(f.states, w.State) && !slices.Contains(f.states, shownState(w)) {
 		return false
 	}
 	if f.owner != "" && f.owner != w.Owner {
@@ -52,7 +60,7 @@ func (a *app) workspaceListCmd() *cobra.Command {
 	}
 	var filter workspaceFilter
 	f := c.Flags()
-	f.StringSliceVar(&filter.states, "state", nil, "queued, running or stopped (repeatable)")
+	f.StringSliceVar(&filter.states, "state", nil, "queued, running, asleep, or stopped, which includes asleep (repeatable)")
 	labelWords := f.StringArrayP("label", "l", nil, "key=value that they must have (repeatable)")
 	metadataWords := f.StringArray("metadata", nil, "E2B's name for --label (repeatable)")
 	f.StringVar(&filter.owner, "owner", "", "their owner, as in user:alice or token:k7m2qx4t9a")
@@ -65,7 +73,7 @@ func (a *app) workspaceListCmd() *cobra.Command {
 		}
 		for _, state := range filter.states {
 			if !slices.Contains(workspaceStates, state) {
-				return nil, usagef("--state: %q: want queued, running or stopped", state)
+				return nil, usagef("--state: %q: want queued, running, asleep or stopped", state)
 			}
 		}
 		list, err := cl.Workspaces(ctx)
@@ -77,7 +85,7 @@ func (a *app) workspaceListCmd() *cobra.Command {
 	}, func(l *client.WorkspaceList) {
 		t := a.table("NAME", "STATE", "TASK", "OWNER", "SAVED", "UNSAVED", "NOTE")
 		for _, w := range l.Workspaces {
-			t.row(w.Name, w.State, w.Task, w.Owner, stamp(w.SavedAt), unsavedFor(w), cmp.Or(w.Waiting, w.Notice))
+			t.row(w.Name, shownState(&w), w.Task, w.Owner, stamp(w.SavedAt), unsavedFor(w), cmp.Or(w.Waiting, w.Notice))
 		}
 		t.printThings(a.out)
 	})

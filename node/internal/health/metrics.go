@@ -34,6 +34,7 @@ var (
 	diskFreeDesc       = describe("holdfast_node_disk_free_bytes", "Free space for a node's data directory, including its caches.", "node")
 	diskSizeDesc       = describe("holdfast_node_disk_size_bytes", "Size of the file system with a node's data directory.", "node")
 	workspacesDesc     = describe("holdfast_workspaces", "Workspaces by phase.", "phase")
+	asleepDesc         = describe("holdfast_workspaces_asleep", "Stopped workspaces whose processes carry on at their next use.")
 	unsavedDesc        = describe("holdfast_workspace_unsaved_age_seconds", "Age of the oldest unsaved change among the workspaces in a phase.", "phase")
 )
 
@@ -125,13 +126,18 @@ func (f *facts) diskMetrics(set setGauge) {
 func (f *facts) workspaceMetrics(set setGauge) {
 	counts := map[fsm.WorkspacePhase]int{}
 	ages := map[fsm.WorkspacePhase]time.Duration{}
+	asleep := 0
 	for _, w := range f.workspaces {
+		if w.Asleep() {
+			asleep++
+		}
 		phase := w.Phase()
 		counts[phase]++
 		if !w.unsavedSince.IsZero() {
 			ages[phase] = max(ages[phase], f.now.Sub(w.unsavedSince))
 		}
 	}
+	set(asleepDesc, float64(asleep))
 	for _, phase := range fsm.WorkspacePhases {
 		set(workspacesDesc, float64(counts[phase]), string(phase))
 		set(unsavedDesc, ages[phase].Seconds(), string(phase))

@@ -44,7 +44,6 @@ const (
 	// previewConnections is per server and port. A browser may ask for hundreds of
 	// modules at once, and a workspace takes only so many connections.
 	previewConnections = 16
-	previewStartWait   = 10 * time.Second
 
 	// maxPreviewHeaderBytes is below the 16 KiB that proxies commonly accept. One that gets
 	// more takes the server for broken, and stops sending it anybody's requests.
@@ -61,6 +60,7 @@ type previewProxy struct {
 	transport *http.Transport
 	requests  *core.Slots // apart from the API's, since anybody may hold a shared link
 	op        *core.Route
+	waiting   waitingRooms
 }
 
 // visit is a request to a preview's origin.
@@ -76,6 +76,7 @@ func newPreviewProxy(s *Routes) *previewProxy {
 	return &previewProxy{
 		requests: core.NewSlots("preview requests", s.Limits.LongInFlight),
 		op:       s.NewRoute(core.Operation{ID: "preview", Session: sessions.KindStream}),
+		waiting:  waitingRooms{rooms: map[string]*waitingRoom{}},
 		transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return ctx.Value(previewDialer{}).(func() (net.Conn, error))()
@@ -215,8 +216,7 @@ func (s *Routes) openPreviewLink(c *visit, label string, pass previewPass) {
 	http.Redirect(c.W, c.R, "/", http.StatusSeeOther)
 }
 
-// proxyPort passes an authorized request on to a workspace's port. It does not start
-// a stopped workspace, whose server would not be running.
+// proxyPort passes an authorized request on to a workspace's port.
 func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 	var p *problem.Error
 	c.Slot.Leave()
@@ -227,24 +227,14 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 		previewError(c, p.Status, "too many preview requests: try again")
 		return
 	}
-	request, opener := c.R.Context(), workspaceapi.NewRequest(s.Server, c.Call)
-	dial := func() (net.Conn, error) {
-		// The connection outlives the request that caused it.
-		ctx, cancel := context.WithCancel(context.WithoutCancel(request))
-		defer context.AfterFunc(request, cancel)()
-		session, err := s.workspaces.OpenAttempt(ctx, opener, w.Task, previewStartWait)
-		if err != nil {
-			return nil, err
-		}
-		return session.Dial(ctx, uint16(port))
-	}
+	transport := &portTransport{Routes: s, caller: workspaceapi.NewRequest(s.Server, c.Call), workspace: w, port: port}
 	public, local := "https://"+c.R.Host, "localhost:"+strconv.Itoa(port)
 	proxy := httputil.ReverseProxy{
-		Transport: s.previews.transport, FlushInterval: -1,
+		Transport: transport, FlushInterval: -1,
 		ErrorLog: s.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			// The URL's host keys the pool. Development servers accept only localhost.
-			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", fmt.Sprintf("%s:%d", w.Task, port), local
+			// Development servers accept only localhost.
+			r.Out.URL.Scheme, r.Out.Host = "http", local
 			r.Out.URL.RawQuery = r.In.URL.RawQuery
 			r.SetXForwarded()
 			r.Out.Header.Set("X-Forwarded-For", pipeline.Address(c.Source).String())
@@ -269,18 +259,37 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 			return nil
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			text := fmt.Sprintf("the server on port %d in the workspace did not send a valid HTTP response", port)
-			if e, ok := errors.AsType[*pipeline.Error](err); ok {
-				text = e.Detail
-			} else if errors.Is(err, manager.ErrTaskEnded) || errors.Is(err, sessions.ErrNotReady) || errors.As(err, &p) {
-				text = "the workspace is not running: its owner must start the server again"
+			if c.W.Status != 0 {
+				return
 			}
-			if c.W.Status == 0 {
-				previewError(c, http.StatusBadGateway, text)
+			status, text := explainProxyError(err, port)
+			if status == http.StatusServiceUnavailable {
+				c.W.Header().Set("Retry-After", "1")
 			}
+			previewError(c, status, text)
 		},
 	}
-	proxy.ServeHTTP(previewWriter{c.W}, c.R.WithContext(context.WithValue(request, previewDialer{}, dial)))
+	proxy.ServeHTTP(previewWriter{c.W}, c.R)
+}
+
+// explainProxyError is for visitors, who may be anybody with a shared link.
+func explainProxyError(err error, port int) (status int, text string) {
+	refusal, refused := errors.AsType[*pipeline.Error](err)
+	_, isProblem := errors.AsType[*problem.Error](err)
+	_, wakeFailed := errors.AsType[*wakeError](err)
+	switch {
+	case errors.Is(err, errTooManyWaiting):
+		return http.StatusServiceUnavailable, err.Error() + ": try again"
+	case errors.Is(err, manager.ErrTaskEnded):
+		return http.StatusBadGateway, "the workspace is not running: its owner must start the server again"
+	case wakeFailed:
+		return http.StatusServiceUnavailable, "the workspace could not be started: try again, or ask its owner to run holdfast workspace start"
+	case refused:
+		return http.StatusBadGateway, refusal.Detail
+	case isProblem || errors.Is(err, sessions.ErrNotReady):
+		return http.StatusServiceUnavailable, "the workspace is not running yet: try again"
+	}
+	return http.StatusBadGateway, fmt.Sprintf("the server on port %d in the workspace did not send a valid HTTP response", port)
 }
 
 // dropOwnCredentials leaves the application's own cookies and Authorization alone.

@@ -121,7 +121,9 @@ function Body({ workspace: w }: { workspace: Workspace }) {
       {w.notice && <Notice tone={w.state === "stopped" ? "info" : "warn"}>{w.notice}</Notice>}
       <Tabs label="Workspace" links={links} current={tab.name} />
       {tab.inside && w.state !== "running" ? (
-        <Empty title={`The workspace is ${w.state}`}>Its {tab.name.toLowerCase()} are shown while it runs.</Empty>
+        <Empty title={`The workspace is ${w.asleep ? "asleep" : w.state}`}>
+          Its {tab.name.toLowerCase()} are shown while it runs.
+        </Empty>
       ) : (
         <tab.view workspace={w} />
       )}
@@ -136,7 +138,8 @@ export function WorkspacePage({ id }: { id: string }) {
       title={id}
       note={
         <>
-          <a href={href("workspaces")}>Workspaces</a> / {id} {workspace.data && <Badge of={workspace.data.state} />}
+          <a href={href("workspaces")}>Workspaces</a> / {id}{" "}
+          {workspace.data && <Badge of={workspace.data.asleep ? "asleep" : workspace.data.state} />}
         </>
       }
       actions={workspace.data && <Actions workspace={workspace.data} />}

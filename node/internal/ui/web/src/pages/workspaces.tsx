@@ -28,6 +28,7 @@ export interface Workspace {
   saved_at?: string;
   notice?: string;
   waiting?: string;
+  asleep?: boolean;
   unsaved_since?: string;
   image?: string;
   resources?: { cpu_millis?: number; memory_bytes?: number };
@@ -118,7 +119,7 @@ export function Workspaces() {
                 ),
                 State: (w) => (
                   <>
-                    <Badge of={w.state} />
+                    <Badge of={w.asleep ? "asleep" : w.state} />
                     <small>{w.notice}</small>
                   </>
                 ),
