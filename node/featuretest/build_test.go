@@ -259,6 +259,7 @@ func TestE2BTemplateBuild(t *testing.T) {
 	mcpContains(t, control("POST /v2/templates/other/builds/"+ids.BuildID, `{"fromTemplate":"base"}`), "400 ", "the node's own programs")
 	mcpContains(t, r.send("X-Api-Key", stranger, "POST /v2/templates/other/builds/"+ids.BuildID, `{"fromImage":"small"}`),
 		"403 ", "do not include import-image", "holdfast e2b env")
+	shareBuilds(t, control)
 }
 
 func TestTemplateThatCannotWorkIsRefused(t *testing.T) {

@@ -87,6 +87,17 @@ func TestWritableImages(t *testing.T) {
 		_, err = c.CommitWorkspace(ctx, "plain", "tools:2")
 		workspaceRefused(t, err, client.CodeConflict)
 	})
+	t.Run("a save has renamed directories of the image, and no /tmp", func(t *testing.T) {
+		workspaceCreate(t, c, client.WorkspaceRequest{Name: "moved", Spec: &client.TaskSpec{Image: "plain", Writable: true}})
+		workspaceExpect(t, c, "moved", "echo >/tmp/key; echo >/tmp/tool", "")
+		for from, to := range map[string]string{"/tmp/tool": "/tool", "/etc": "/settings"} {
+			_, err := c.MoveWorkspaceFile(ctx, "moved", from, to)
+			secretOK(t, err)
+		}
+		workspaceCreate(t, c, client.WorkspaceRequest{Name: "copy", From: accessMust(c.SaveWorkspace(ctx, "moved"))(t).Save.Digest,
+			Spec: &client.TaskSpec{Image: "plain", Writable: true, KeepTmp: true}})
+		workspaceExpect(t, c, "copy", "echo /tmp/* /too* /settings/o*", "/tmp/* /tool /settings/old\n")
+	})
 	t.Run("failures", func(t *testing.T) {
 		imageRefused(t, c, client.TaskSpec{Writable: true, User: "app", Command: []string{"true"}}, "is required with user")
 		imageRefused(t, c, client.TaskSpec{Image: "plain", User: "app", Command: []string{"true"}}, "needs writable")
