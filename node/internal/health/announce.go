@@ -12,8 +12,8 @@ import (
 // announceEvery is how often the leader looks for problems to announce.
 const announceEvery = 15 * time.Second
 
-// announced are the problems whose cause has no event of its own. They need only the nodes and the queue.
-var announced = []string{"work_blocked", "gvisor_lost"}
+// announced are the problems whose cause does not always have an event of its own. They need only the state.
+var announced = []string{"work_blocked", "gvisor_lost", "workspace_evicted"}
 
 // announcer counts for each problem the consecutive looks that have found it.
 type announcer map[string]int
@@ -49,7 +49,9 @@ func (s *Service) announce(ctx context.Context) (time.Duration, error) {
 		case <-ctx.Done():
 			return 0, nil
 		}
-		for _, e := range seen.look(&facts{nodes: nodesOf(s.host.State), queued: queuedShapes(s.host.State)}) {
+		state := s.host.State
+		f := &facts{now: s.host.Now(), nodes: nodesOf(state), queued: queuedShapes(state), workspaces: workspacesOf(state)}
+		for _, e := range seen.look(f) {
 			events.Feature.Of(s.host).Emit(e)
 		}
 	}

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -11,6 +12,8 @@ import (
 const (
 	// maxQueueClasses bounds how many kinds of queued work of each namespace are examined.
 	maxQueueClasses = 64
+	// evictionMemory is how long an eviction stays a problem.
+	evictionMemory = 10 * time.Minute
 )
 
 // queuedShapes returns what the tasks that are ready to start demand of a node.
@@ -58,4 +61,15 @@ func gvisorLost(f *facts, _ Viewer) *client.ClusterProblem {
 			"If you removed gVisor on purpose, run 'holdfast nodes forget-gvisor %s'.", argument(names, "NODE")),
 		Subjects: names,
 	}
+}
+
+func evicted(f *facts, viewer Viewer) *client.ClusterProblem {
+	since := f.now.Add(-evictionMemory).UnixNano()
+	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return w.State.EvictedAt > since })
+	if a.total == 0 {
+		return nil
+	}
+	const cause = " interrupted in the last ten minutes, because a node ran short of memory or disk space."
+	return a.problem("was"+cause, "were"+cause,
+		"Add nodes, memory or disk space, or stop unused workspaces. 'holdfast events --type workspace.processes_lost' shows which lost their processes.")
 }

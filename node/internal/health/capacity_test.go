@@ -32,6 +32,15 @@ func TestWorkIsBlockedOnlyWithoutAnOpenNode(t *testing.T) {
 	}
 }
 
+func TestAnEvictionIsForgotten(t *testing.T) {
+	f := healthy()
+	faults["workspace_evicted"].inject(f)
+	f.now = f.now.Add(evictionMemory)
+	if p := evicted(f, seesAll); p != nil {
+		t.Errorf("%+v", p)
+	}
+}
+
 func TestLastingProblemIsAnnouncedOnce(t *testing.T) {
 	for _, code := range announced {
 		broken, seen := healthy(), announcer{}

@@ -41,6 +41,7 @@ var checks = []check{
 	{"cannot_isolate", client.SeverityWarning, cannotIsolate},
 	{"no_volumes", client.SeverityWarning, noVolumes},
 	{"gvisor_lost", client.SeverityWarning, gvisorLost},
+	{"workspace_evicted", client.SeverityWarning, evicted},
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},
 	{"workspace_stranded", client.SeverityWarning, stranded},
 	{"workspace_rolled_back", client.SeverityWarning, rolledBack},

@@ -84,6 +84,7 @@ var faults = map[string]struct {
 		}
 	}, "drained or cordoned: a, b, c, w."},
 	"gvisor_lost":            {func(f *facts) { f.nodes[3].note.HadGVisor = true }, "forget-gvisor w"},
+	"workspace_evicted":      {func(f *facts) { f.workspaces[0].State.EvictedAt = testNow.Add(-time.Minute).UnixNano() }, "team/dev was interrupted"},
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
 	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},
