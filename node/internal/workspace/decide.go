@@ -53,7 +53,7 @@ func needsRescue(w fsm.WorkspaceRecord) bool {
 	case fsm.PhaseUnsaved:
 		return true
 	case fsm.PhaseWaiting:
-		return w.Home.Draining || w.Run.RetryAt != 0
+		return w.Home.Closed() || w.Run.RetryAt != 0
 	}
 	return false
 }
@@ -171,6 +171,8 @@ func unsavedOn(w fsm.WorkspaceRecord, node fsm.NodeView) (client.UnsavedWorkspac
 		return blocked("may have unsaved changes on the node, which is down")
 	case (running || dirty) && w.State.SaveError != "":
 		return blocked("cannot be saved: " + w.State.SaveError)
+	case running && node.Lost:
+		return client.UnsavedWorkspace{Reason: "may still run on the lost node, until its tolerance ends", Running: true}, true
 	case running && !node.Draining:
 		return client.UnsavedWorkspace{Reason: "runs on the node: drain that first", Running: true}, true
 	case running:
