@@ -126,6 +126,9 @@ func Extract(root *os.Root, r io.Reader, o ExtractOptions) (stats Stats, err err
 	for {
 		h, err := x.archive.Next()
 		if err == io.EOF {
+			if err := x.addPostponed(); err != nil {
+				return x.stats, err
+			}
 			x.setDirTimes("")
 			_, err = io.Copy(io.Discard, r) // a reader may verify at its end
 			return x.stats, err
@@ -163,6 +166,7 @@ type extractor struct {
 	files     map[nameHash]bool    // that the archive created
 	dirTimes  map[string]time.Time // set last, because each new entry changes them
 	dirBytes  int                  // added to dirTimes since it was last emptied
+	postponed []*tar.Header        // links that are created last
 }
 
 // nameHash stands for a name, which may be long, and shares its memory with all of its
@@ -212,6 +216,13 @@ func (x *extractor) add(h *tar.Header) error {
 	if h.Name = x.localName(h.Name); !x.expected(h.Name) {
 		return unsafeEntry(h.Name, "not among the expected paths")
 	}
+	if x.postpone(h) {
+		return nil
+	}
+	return x.addChecked(h)
+}
+
+func (x *extractor) addChecked(h *tar.Header) error {
 	err := x.check(h)
 	if err != nil && x.Unsafe != nil {
 		x.Unsafe(err)
@@ -254,7 +265,7 @@ func (x *extractor) check(h *tar.Header) error {
 	switch h.Typeflag {
 	case tar.TypeReg, tar.TypeDir:
 	case tar.TypeSymlink:
-		if !x.AnyLink && !x.Snapshot && !staysWithin(h.Name, h.Linkname, x.expected) {
+		if !x.AnyLink && !x.Snapshot && !x.linkStays(h) {
 			return outerLink(h.Name, h.Linkname)
 		}
 	case tar.TypeLink:

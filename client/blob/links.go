@@ -2,6 +2,7 @@ package blob
 
 import (
 	"archive/tar"
+	"cmp"
 	"os"
 	"path"
 	"path/filepath"
@@ -9,7 +10,10 @@ import (
 	"strings"
 )
 
-const maxLinkHops = 40 // as in Linux
+const (
+	maxLinkHops       = 40 // as in Linux
+	maxPostponedLinks = 10_000
+)
 
 // staysWithin reports whether a link leads to an expected name, whatever other links
 // that pass this test exist.
@@ -19,6 +23,47 @@ func staysWithin(name, target string, expected func(string) bool) bool {
 	target = strings.TrimSuffix(strings.TrimPrefix(target, "./"), "/")
 	resolved := path.Join(path.Dir(name), target)
 	return !isAbs(target) && path.Clean(target) == target && ValidName(resolved) && expected(resolved)
+}
+
+// withoutDots drops the elements of a link's target that lead nowhere, as in ".././a//b".
+func withoutDots(target string) string {
+	if isAbs(target) || target == "" {
+		return target
+	}
+	parts := slices.DeleteFunc(strings.Split(target, "/"), func(part string) bool { return part == "" || part == "." })
+	return cmp.Or(strings.Join(parts, "/"), ".")
+}
+
+// linkStays is staysWithin for an entry that is extracted.
+func (x *extractor) linkStays(h *tar.Header) bool {
+	return staysWithin(h.Name, withoutDots(h.Linkname), x.expected)
+}
+
+// postpone keeps a link such as "a/../b", which leads where the rest of the archive decides.
+func (x *extractor) postpone(h *tar.Header) bool {
+	if h.Typeflag != tar.TypeSymlink || x.AnyLink || x.Snapshot || isAbs(h.Linkname) || x.linkStays(h) {
+		return false
+	}
+	if len(x.postponed) == maxPostponedLinks || len(h.Linkname) > maxNameBytes || !ValidName(h.Name) {
+		return false
+	}
+	x.postponed = append(x.postponed, &tar.Header{Typeflag: h.Typeflag, Name: strings.Clone(h.Name), Linkname: strings.Clone(h.Linkname)})
+	return true
+}
+
+// addPostponed gives each link the direct way to its target, which no later link can change.
+func (x *extractor) addPostponed() error {
+	for _, h := range x.postponed {
+		if to, inside := resolveIn(x.root, nil, path.Dir(h.Name)+"/"+h.Linkname); inside {
+			if direct, err := filepath.Rel(path.Dir(h.Name), to); err == nil {
+				h.Linkname = filepath.ToSlash(direct)
+			}
+		}
+		if err := x.addChecked(h); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func isAbs(target string) bool { return path.IsAbs(target) || filepath.VolumeName(target) != "" }
@@ -87,6 +132,11 @@ func (p *packer) locate(name string) string {
 // resolve follows the links in a path, unless they leave the root or loop. The
 // result need not exist.
 func (p *packer) resolve(name string) (resolved string, inside bool) {
+	return resolveIn(p.root, p.Dirs, name)
+}
+
+// resolveIn is resolve for a root that programs see under the absolute paths dirs.
+func resolveIn(root *os.Root, dirs []string, name string) (resolved string, inside bool) {
 	resolved = "."
 	for rest, hops := name, 0; rest != ""; {
 		var part string
@@ -95,7 +145,7 @@ func (p *packer) resolve(name string) (resolved string, inside bool) {
 		if next == ".." {
 			return "", false
 		}
-		target, err := p.root.Readlink(next)
+		target, err := root.Readlink(next)
 		if err != nil {
 			resolved = next
 			continue
@@ -104,11 +154,11 @@ func (p *packer) resolve(name string) (resolved string, inside bool) {
 			return "", false
 		}
 		if target = filepath.ToSlash(target); isAbs(target) {
-			i := slices.IndexFunc(p.Dirs, func(dir string) bool { return Within(target, filepath.ToSlash(dir)) })
+			i := slices.IndexFunc(dirs, func(dir string) bool { return Within(target, filepath.ToSlash(dir)) })
 			if i < 0 {
 				return "", false
 			}
-			resolved, target = ".", target[len(p.Dirs[i]):]
+			resolved, target = ".", target[len(dirs[i]):]
 		}
 		rest = target + "/" + rest
 	}
