@@ -32,6 +32,9 @@ type Command struct {
 	NoStdin       bool // standard input is empty; ignored with a terminal
 	Terminal      bool // all output goes to stdout
 	Rows, Columns uint16
+
+	KillRemaining bool // when it exits, kill all that it has started
+	KeepEnv       bool // do not set HOME and USER for another user
 }
 
 // Process is a command started by Exec. The caller must call Wait once.
@@ -46,6 +49,8 @@ type Process struct {
 	outputs  []*os.File
 	terminal bool
 	oomKills int64 // before the start
+
+	killRemaining bool
 
 	pid, supervisor int    // inside the sandbox; 0 if it did not start
 	failure         Result // in that case
@@ -75,7 +80,7 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 	if len(task) > os.Getpagesize() { // less fits into the smallest buffer
 		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize) // sending reports a lack of space
 	}
-	p := &Process{sandbox: s, ended: make(chan struct{}), conn: os.NewFile(uintptr(pair[0]), "exec"), terminal: c.Terminal}
+	p := &Process{sandbox: s, ended: make(chan struct{}), conn: os.NewFile(uintptr(pair[0]), "exec"), terminal: c.Terminal, killRemaining: c.KillRemaining}
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	s.withGroup(func() { p.oomKills = s.group.OOMKills() })
 	p.stop = context.AfterFunc(ctx, func() { p.conn.Close() })
@@ -228,6 +233,9 @@ func (p *Process) Wait(stdout, stderr io.Writer) Result {
 	res := p.failure
 	if p.pid != 0 {
 		res = p.result(p.nextReport())
+		if p.killRemaining {
+			p.signalUntilGone(true, unix.SIGKILL, killTimeout)
+		}
 	}
 	if !p.stop() {
 		<-p.ended

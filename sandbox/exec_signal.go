@@ -55,15 +55,16 @@ func (p *Process) end() {
 	} else {
 		p.signal(all, unix.SIGTERM, unix.SIGCONT)
 	}
-	repeat := func(sig unix.Signal, limit time.Duration) {
-		deadline := time.Now().Add(limit)
-		for pause := time.Millisecond; p.signal(all, sig) && time.Now().Before(deadline); pause = min(2*pause, 100*time.Millisecond) {
-			time.Sleep(pause)
-		}
-	}
-	repeat(0, ExecGrace)
-	repeat(unix.SIGKILL, killTimeout)
+	p.signalUntilGone(all, 0, ExecGrace)
+	p.signalUntilGone(all, unix.SIGKILL, killTimeout)
 	_ = p.conn.SetReadDeadline(time.Now().Add(killTimeout)) // the task may have stopped the supervisor
+}
+
+func (p *Process) signalUntilGone(all bool, sig unix.Signal, limit time.Duration) {
+	deadline := time.Now().Add(limit)
+	for pause := time.Millisecond; p.signal(all, sig) && time.Now().Before(deadline); pause = min(2*pause, 100*time.Millisecond) {
+		time.Sleep(pause)
+	}
 }
 
 // signal signals the command's process group, or all descendants of its supervisor,

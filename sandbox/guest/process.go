@@ -45,6 +45,7 @@ type Process struct {
 	exited           chan unix.WaitStatus
 	status           unix.WaitStatus
 	beforeLastOutput func() // may be nil
+	killRemaining    bool
 }
 
 // PID returns the command's process ID.
@@ -108,13 +109,14 @@ func (p *Process) end() {
 		p.signal(all, unix.SIGHUP)
 	}
 	p.signal(all, unix.SIGCONT)
-	repeat := func(sig unix.Signal, limit time.Duration) {
-		for deadline := time.Now().Add(limit); p.signal(all, sig) && time.Now().Before(deadline); {
-			time.Sleep(exitPoll)
-		}
+	p.signalUntilGone(all, 0, sandbox.ExecGrace)
+	p.signalUntilGone(all, unix.SIGKILL, killTimeout)
+}
+
+func (p *Process) signalUntilGone(all bool, sig unix.Signal, limit time.Duration) {
+	for deadline := time.Now().Add(limit); p.signal(all, sig) && time.Now().Before(deadline); {
+		time.Sleep(exitPoll)
 	}
-	repeat(0, sandbox.ExecGrace)
-	repeat(unix.SIGKILL, killTimeout)
 }
 
 func (p *Process) timedOut() bool { return errors.Is(p.ctx.Err(), context.DeadlineExceeded) }
@@ -128,6 +130,9 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 	}
 	p.status = <-p.exited
 	result := p.result()
+	if p.killRemaining {
+		p.signalUntilGone(true, unix.SIGKILL, killTimeout)
+	}
 	if p.beforeLastOutput != nil {
 		p.beforeLastOutput()
 	}

@@ -36,10 +36,11 @@ func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) 
 	if err != nil {
 		return nil, err
 	}
-	if o.user != "" {
+	if o.user != "" && !c.KeepEnv {
 		c.Env = asUser(c.Env, o.user, home)
 	}
 	p := &Process{machine: m, terminal: c.Terminal, exited: make(chan unix.WaitStatus, 1), ended: make(chan struct{}), killsBefore: m.memoryKills.Load()}
+	p.killRemaining = c.KillRemaining
 	theirs, err := p.openStreams(c, account.User)
 	defer closeFiles(theirs)
 	if err == nil {
