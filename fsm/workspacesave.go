@@ -1,6 +1,20 @@
 package fsm
 
-const maxWorkspaceSaves = 1000 // per namespace
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+const (
+	maxWorkspaceSaves = 1000 // per namespace
+	maxBuildCache     = 5000 // further saves per namespace
+
+	// BuildLevel is the feature level from which builds keep owners and have mounts.
+	BuildLevel = 5
+	// BuildCachePrefix starts the names of the saves in which builds cache their steps.
+	BuildCachePrefix = "build-cache-"
+)
 
 // WorkspaceSave is a save that is kept until it is deleted, with the spec that it ran with.
 type WorkspaceSave struct {
@@ -28,11 +42,21 @@ func ValidateSaveName(name string) error { return validateDNSLabel("save", name)
 
 func (s *WorkspaceSave) validate() error { return ValidateSaveName(s.Name) }
 
+// InBuildCache reports whether a save may be replaced and evicted, from BuildLevel on.
+func (s WorkspaceSave) InBuildCache() bool { return strings.HasPrefix(s.Name, BuildCachePrefix) }
+
 func putWorkspaceSave(tx *Tx, s *WorkspaceSave) Result {
-	if _, exists := WorkspaceSaves.Get(tx, s.Namespace+"/"+s.Name); exists {
+	cached := func(s WorkspaceSave) bool { return tx.cluster.Level >= BuildLevel && s.InBuildCache() }
+	old, exists := WorkspaceSaves.Get(tx, s.Namespace+"/"+s.Name)
+	if exists && (!cached(old) || old.Owner != s.Owner) {
 		return refuse(CodeExists, "save %q already exists: delete it, or choose another name", s.Name)
 	}
-	if len(WorkspaceSaves.List(tx, s.Namespace+"/")) >= maxWorkspaceSaves {
+	if cached(*s) {
+		if cache := WorkspaceSaves.List(tx, s.Namespace+"/"+BuildCachePrefix); !exists && len(cache) >= maxBuildCache {
+			oldest := slices.MinFunc(cache, func(a, b WorkspaceSave) int { return cmp.Compare(a.CreatedAt, b.CreatedAt) })
+			WorkspaceSaves.Delete(tx, oldest.Namespace+"/"+oldest.Name)
+		}
+	} else if len(slices.DeleteFunc(WorkspaceSaves.List(tx, s.Namespace+"/"), cached)) >= maxWorkspaceSaves {
 		return refuse(CodeConflict, "namespace %q has %d named saves: delete some first", s.Namespace, maxWorkspaceSaves)
 	}
 	s.CreatedAt = tx.Now()

@@ -1,0 +1,37 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestBuildCacheHasABoundOfItsOwn(t *testing.T) {
+	r := newLatestRig(t, Limits{})
+	first, second := r.putChunk("default", "a", 1), r.putChunk("default", "b", 1)
+	put := func(name, owner, blob string) Code {
+		r.now += int64(time.Millisecond)
+		return r.do(CmdPutWorkspaceSave, WorkspaceSave{Namespace: "default", Name: name, Owner: owner, Workspace: "w", Blob: blob}).Code
+	}
+	const oldest = BuildCachePrefix + "oldest"
+	if put(oldest, "user:ann", first) != OK || put(oldest, "user:bob", second) != CodeExists || put(oldest, "user:ann", second) != OK {
+		t.Fatal("only its owner replaces an entry")
+	}
+	if save, _ := WorkspaceSaves.Get(r.s, "default/"+oldest); save.Blob != second {
+		t.Errorf("the entry was not replaced: %+v", save)
+	}
+	if put("named", "user:ann", first) != OK || put("named", "user:ann", second) != CodeExists {
+		t.Fatal("an ordinary save was replaced")
+	}
+	for i := range maxBuildCache {
+		if code := put(fmt.Sprint(BuildCachePrefix, i), "user:ann", first); code != OK {
+			t.Fatalf("entry %d: %v", i, code)
+		}
+	}
+	if _, kept := WorkspaceSaves.Get(r.s, "default/"+oldest); kept || WorkspaceSaves.Len(r.s) != maxBuildCache+1 {
+		t.Errorf("%d saves; the oldest entry was kept: %v", WorkspaceSaves.Len(r.s), kept)
+	}
+	if code := put("another", "user:ann", first); code != OK {
+		t.Errorf("a full cache has no space for a named save: %v", code)
+	}
+}
