@@ -22,6 +22,8 @@ type ExecRequest struct {
 	Timeout     Duration          `json:"timeout,omitempty" doc:"End the command and all that it started after this long; default no limit"`
 	Terminal    *TerminalSize     `json:"terminal,omitempty" doc:"Run in a pseudoterminal; all output goes to stdout"`
 	OutputLimit int               `json:"output_limit_bytes,omitempty" doc:"Bytes kept from the end of each output if it is not streamed; default and maximum 1 MiB"`
+
+	BuildStep bool `json:"build_step,omitempty" doc:"As for RUN in a Dockerfile: kill what the command leaves running, and do not set HOME and USER for another user"`
 }
 
 // TerminalSize is measured in characters.

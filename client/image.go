@@ -120,6 +120,9 @@ func imageFiles(archive io.ReaderAt) (sources []blob.Source, files map[string]in
 type ImageCommit struct {
 	Name   string       `json:"name" maxLength:"512" doc:"The reference that tasks will use"`
 	Config *ImageConfig `json:"config,omitempty" doc:"Replaces the whole configuration of the workspace's image"`
+
+	From    string `json:"from,omitempty" doc:"The digest of a save to take the changes from, in place of the workspace's current files"`
+	KeepTmp bool   `json:"keep_tmp,omitempty" doc:"Include the files in /tmp, if the save has them"`
 }
 
 // CommitWorkspace saves a writable workspace, and stores its root file system

@@ -13,12 +13,15 @@ type ImageConfig struct {
 	WorkingDir string   `json:"working_dir,omitempty"`
 	User       string   `json:"user,omitempty"`
 	Volumes    []string `json:"volumes,omitempty"`
+	Shell      []string `json:"shell,omitempty" doc:"What SHELL has set, for builds that start from the image"`
+	OnBuild    []string `json:"on_build,omitempty" doc:"Its ONBUILD instructions"`
 }
 
 // WorkspaceImage describes the image of a workspace, for the architecture of its node.
 type WorkspaceImage struct {
 	Architecture string      `json:"architecture"`
 	Config       ImageConfig `json:"config"`
+	BuildSupport bool        `json:"build_support,omitempty" doc:"Every node supports the options for builds: feature level 5"`
 }
 
 // WorkspaceImage returns the configuration of a workspace's image.

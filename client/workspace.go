@@ -74,6 +74,8 @@ type WorkspaceSave struct {
 type WorkspaceSaveRequest struct {
 	Name      string `json:"name" doc:"Lower-case letters, digits and hyphens"`
 	FilesOnly bool   `json:"files_only,omitempty" doc:"On the runtime gvisor, leave out the running processes"`
+
+	Build *BuildSave `json:"build,omitempty" doc:"Make it an entry of the build cache, without processes. The name must start with build-cache-"`
 }
 
 // WorkspaceSaveList holds a namespace's named saves.

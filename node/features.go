@@ -15,6 +15,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/buildcache"
 	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/egress"
 	"holdfast/node/internal/events"
@@ -61,6 +62,7 @@ var features = []feature.Feature{
 	sessions.Feature,    // commands, files and ports in running tasks
 	egress.Feature,      // shares connections, and updates workspaces' hosts
 	workspace.Feature,   // saves to blobs
+	buildcache.Feature,  // evicts the saves that builds have cached
 	backups.Feature,     // reads the state and blobs
 	mcpserver.Feature,   // this and e2b translate other protocols for the above
 	e2b.Feature,

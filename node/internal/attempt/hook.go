@@ -2,6 +2,7 @@ package attempt
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -23,6 +24,9 @@ type Attempt struct {
 
 	// Traffic returns the egress proxy's totals so far. It is nil without a proxy.
 	Traffic func() []fsm.HostTraffic
+	// Outside sends a request to one of the attempt's hosts, under the proxy's rules and
+	// limits but without its credentials. It is nil without a proxy.
+	Outside http.RoundTripper
 
 	started  []func(sandbox.Instance)
 	finish   []func(context.Context, *worker.Exit)

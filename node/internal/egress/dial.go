@@ -5,10 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 
 	"holdfast/client"
 	"holdfast/node/internal/outbound"
 )
+
+// outside is attempt.Attempt.Outside.
+type outside struct{ *proxy }
+
+func (o outside) RoundTrip(r *http.Request) (*http.Response, error) {
+	port := uint16(80)
+	if r.URL.Scheme == "https" {
+		port = 443
+	}
+	target, err := outbound.ParseTarget(r.URL.Host, port)
+	if err != nil {
+		return nil, err
+	}
+	if o.grants.current().accessTo(target) == noAccess {
+		return nil, o.meter.deny(target.String(), client.DeniedHost)
+	}
+	return uninjected{o.proxy}.RoundTrip(r)
+}
 
 // pooledDial returns the DialContext of a Transport.
 func (p *proxy) pooledDial(dialer *outbound.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {

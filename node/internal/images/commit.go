@@ -21,6 +21,7 @@ type Changes struct {
 	Architecture string    // of the node that ran it, for an image that has several
 	Archive      io.Reader // a tar with OCI whiteouts
 	Prefix       string    // the directory of Archive that is the root, with a final slash
+	KeepTmp      bool      // include the files in /tmp, which the save of some workspaces has
 
 	Config *client.ImageConfig // if set, replaces the image's
 }
@@ -47,7 +48,7 @@ func (s *Service) Commit(ctx context.Context, principal, name string, c Changes)
 	}
 	sum := sha256.New()
 	top, err := a.put(func(w io.Writer) error {
-		return copySubtree(io.MultiWriter(w, sum), c.Archive, c.Prefix, maxBytes(s.host.State))
+		return c.copyTo(io.MultiWriter(w, sum), maxBytes(s.host.State))
 	})
 	if err != nil {
 		return none, err
@@ -116,11 +117,10 @@ func (s *Service) storeBase(a *archive, principal string, c Changes) (v variant,
 	return v, err
 }
 
-// copySubtree copies the entries below prefix from one tar to another, without the prefix.
-// It leaves out the files in /tmp, which the save of a workspace with KeepTmp has.
+// copyTo writes a tar of the entries below the prefix, without the prefix.
 // It refuses what could not be unpacked, before it expands a sparse file.
-func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error {
-	r, w := tar.NewReader(from), tar.NewWriter(to)
+func (c Changes) copyTo(to io.Writer, limit int64) error {
+	r, w := tar.NewReader(c.Archive), tar.NewWriter(to)
 	for {
 		h, err := r.Next()
 		if err == io.EOF {
@@ -129,7 +129,7 @@ func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error
 			return fmt.Errorf("read the save: %w", err)
 		}
 		var inside bool
-		if h.Name, inside = strings.CutPrefix(h.Name, prefix); !inside || h.Name == "" || inTmp(h.Name) {
+		if h.Name, inside = strings.CutPrefix(h.Name, c.Prefix); !inside || h.Name == "" || c.leavesOut(h.Name) {
 			continue
 		}
 		if _, err := entryName(h.Name); err != nil {
@@ -139,8 +139,8 @@ func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error
 			return invalid("with %.100q, of %d MiB, the image is too large: delete files, or see the setting images.max_size", "/"+h.Name, h.Size>>20)
 		}
 		if h.Typeflag == tar.TypeLink {
-			h.Linkname = strings.TrimPrefix(h.Linkname, prefix)
-			if inTmp(h.Linkname) {
+			h.Linkname = strings.TrimPrefix(h.Linkname, c.Prefix)
+			if c.leavesOut(h.Linkname) {
 				return invalid("an image cannot hold %.100q, a hard link to a file in /tmp: copy the file instead", "/"+h.Name)
 			}
 		}
@@ -153,5 +153,6 @@ func copySubtree(to io.Writer, from io.Reader, prefix string, limit int64) error
 	}
 }
 
-// inTmp reports whether an entry of a layer lies below /tmp.
-func inTmp(name string) bool { return strings.HasPrefix(path.Clean(name), "tmp/") }
+func (c Changes) leavesOut(name string) bool {
+	return !c.KeepTmp && strings.HasPrefix(path.Clean(name), "tmp/")
+}

@@ -20,7 +20,10 @@ func (s *Service) Describe(ctx context.Context, principal string, spec *fsm.Spec
 		return none, err
 	}
 	v := variantFor(variants, architecture)
-	config := client.ImageConfig{Env: v.Env, Entrypoint: v.Entrypoint, Cmd: v.Cmd, WorkingDir: v.WorkingDir, User: v.User, Volumes: v.Volumes}
+	config := client.ImageConfig{
+		Env: v.Env, Entrypoint: v.Entrypoint, Cmd: v.Cmd, WorkingDir: v.WorkingDir, User: v.User, Volumes: v.Volumes,
+		Shell: v.Shell, OnBuild: v.OnBuild,
+	}
 	return client.WorkspaceImage{Architecture: v.Architecture, Config: config}, nil
 }
 
@@ -49,6 +52,7 @@ func (v *variant) configure(c client.ImageConfig) error {
 	*v = variant{
 		Architecture: v.Architecture, Layers: v.Layers,
 		Env: c.Env, Entrypoint: c.Entrypoint, Cmd: c.Cmd, WorkingDir: c.WorkingDir, User: c.User, Volumes: c.Volumes,
+		Shell: c.Shell, OnBuild: c.OnBuild,
 	}
 	return nil
 }

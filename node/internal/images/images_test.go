@@ -211,13 +211,13 @@ func TestModes(t *testing.T) {
 
 func TestCommittedLayerHasOnlyTheRoot(t *testing.T) {
 	var top bytes.Buffer
-	if err := copySubtree(io.Discard, asIs(layerOf("root/a=12 root/b=34")), "root/", 3); err == nil || !strings.Contains(err.Error(), `"/b"`) {
+	if err := (Changes{Archive: asIs(layerOf("root/a=12 root/b=34")), Prefix: "root/"}).copyTo(io.Discard, 3); err == nil || !strings.Contains(err.Error(), `"/b"`) {
 		t.Errorf("over the limit: %v", err)
 	}
-	if err := copySubtree(io.Discard, asIs(layerOf("root/tmp/a=1 root/z+root/tmp/a")), "root/", 3); err == nil || !strings.Contains(err.Error(), `"/z"`) {
+	if err := (Changes{Archive: asIs(layerOf("root/tmp/a=1 root/z+root/tmp/a")), Prefix: "root/"}).copyTo(io.Discard, 3); err == nil || !strings.Contains(err.Error(), `"/z"`) {
 		t.Errorf("a link into /tmp: %v", err)
 	}
-	if err := copySubtree(&top, asIs(layerOf("project=1 root/ root/.wh.gone root/a=2 root/b+root/a root/tmp/key=3")), "root/", 1); err != nil {
+	if err := (Changes{Archive: asIs(layerOf("project=1 root/ root/.wh.gone root/a=2 root/b+root/a root/tmp/key=3")), Prefix: "root/"}).copyTo(&top, 1); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := unpackLayers(t, [][]byte{layerOf("gone=1 kept=1"), top.Bytes()}, asIs); err != nil || got != "a=2 b=2 kept=1" {

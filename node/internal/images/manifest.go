@@ -34,6 +34,8 @@ type variant struct {
 	WorkingDir   string   `json:"working_dir,omitempty"`
 	User         string   `json:"user,omitempty"`
 	Volumes      []string `json:"volumes,omitempty"`
+	Shell        []string `json:"shell,omitempty"`
+	OnBuild      []string `json:"on_build,omitempty"`
 	Layers       []layer  `json:"layers,omitempty"`
 }
 
@@ -151,7 +153,7 @@ func readConfig(src source, name string, layers []string) (v variant, digest str
 	}
 	v = variant{
 		Architecture: file.Architecture, Env: c.Env, Entrypoint: c.Entrypoint, Cmd: c.Cmd, WorkingDir: c.WorkingDir,
-		User: c.User, Volumes: slices.Sorted(maps.Keys(c.Volumes)),
+		User: c.User, Volumes: slices.Sorted(maps.Keys(c.Volumes)), Shell: c.Shell, OnBuild: c.OnBuild,
 	}
 	for i, source := range layers {
 		v.Layers = append(v.Layers, layer{Source: source, DiffID: file.RootFS.DiffIDs[i].String()})

@@ -79,6 +79,9 @@ func (s *Service) Locate(ctx context.Context, namespace string, image *fsm.Image
 			return row.Owner, nil
 		}
 	}
+	if isScratch(image.Name) {
+		image.Registry = fsm.ImportedRegistry
+	}
 	return "", nil
 }
 
@@ -86,6 +89,11 @@ func (s *Service) Locate(ctx context.Context, namespace string, image *fsm.Image
 func (s *Service) Resolve(ctx context.Context, principal, namespace string, image *fsm.Image) (Summary, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+	if image.Blob == "" && isScratch(image.Name) {
+		if err := s.storeScratch(ctx, namespace, image); err != nil {
+			return Summary{}, err
+		}
+	}
 	if image.Blob != "" {
 		return s.contents.get(keyOf(namespace, image.Blob), contentLifetime, func() (Summary, error) {
 			variants, err := s.readBundle(ctx, namespace, image.Blob)

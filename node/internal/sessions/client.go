@@ -67,6 +67,13 @@ const (
 	OpRelocate Op = 21 // resume on another node
 )
 
+// The operations of builds, from fsm.BuildLevel on.
+const (
+	OpPack   Op = 30 // the source of a COPY
+	OpUnpack Op = 31 // its destination
+	OpFetch  Op = 32 // Request.Path is a URL
+)
+
 // Request is the server's first frame. The rest are client.ExecInput.
 type Request struct {
 	Op       Op                   `cbor:"1,keyasint"`
@@ -97,6 +104,10 @@ type Request struct {
 	LargeChunks bool `cbor:"95,keyasint,omitempty"` // the server reads frames of largeChunkBytes; set by Run
 
 	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
+
+	BuildStep bool     `cbor:"130,keyasint,omitempty"` // see client.ExecRequest
+	Parents   bool     `cbor:"131,keyasint,omitempty"` // see client.FileSelection
+	Exclude   []string `cbor:"132,keyasint,omitempty"`
 
 	// Set by Run. An older node or agent ignores them.
 	InPlace bool `cbor:"116,keyasint,omitempty"` // see Options
@@ -238,7 +249,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	if streams.Output != nil && (req.Op == OpAttach || req.Op == OpWatch) {
 		streams.Output = wholeLines(streams.Output)
 	}
-	req.LargeChunks = req.Op == OpRead && req.Archive
+	req.LargeChunks = req.Op == OpRead && req.Archive || req.Op == OpPack
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
 	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection
 		feeding.Go(func() {

@@ -36,6 +36,8 @@ func Lost(err error) *client.ExecResult {
 // command adds what the attempt's hooks gave its sandbox, such as proxy variables.
 func (in *target) command(req Request) sandbox.Command {
 	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path), NoStdin: req.NoInput}
+	c.KillRemaining = req.BuildStep
+	c.KeepEnv = req.BuildStep
 	if !path.IsAbs(c.WorkDir) {
 		c.WorkDir = path.Join(cmp.Or(in.Sandbox.WorkDir, "/tmp"), c.WorkDir)
 	}

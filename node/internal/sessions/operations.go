@@ -22,6 +22,9 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 	if req.Op == OpConnect {
 		return result, in.connect(ctx, req.Port, p)
 	}
+	if req.Op == OpFetch {
+		return result, in.fetch(ctx, req, output{peer: p})
+	}
 	if req.Op == OpExec {
 		in.executed.Store(true)
 	}
@@ -49,6 +52,10 @@ func (in *target) performHere(ctx context.Context, req Request, p *peer) (result
 		err = in.read(req, out)
 	case OpWrite:
 		err = in.write(req, p)
+	case OpPack:
+		err = in.packForBuild(req, out)
+	case OpUnpack:
+		err = in.unpackForBuild(req, p)
 	case OpWatch:
 		err = in.watch(ctx, req, out)
 	case OpAttach:

@@ -81,7 +81,7 @@ func (p *pools) forHeavy(req Request) *share.Pool {
 	switch {
 	case req.Op == OpList || req.Op == OpProcesses:
 		return p.listings
-	case req.Archive:
+	case req.Archive || req.Op == OpFetch:
 		return p.archives
 	}
 	return nil

@@ -100,7 +100,7 @@ func (s *Routes) readExecRequest(c *core.Call) (req client.ExecRequest, streams 
 func checkExec(req *client.ExecRequest) (sessions.Request, *problem.Error) {
 	f := &problem.Faults{Prefix: "body."}
 	out := sessions.Request{
-		Op: sessions.OpExec, Command: req.Command, Path: req.WorkDir, Terminal: req.Terminal,
+		Op: sessions.OpExec, Command: req.Command, Path: req.WorkDir, Terminal: req.Terminal, BuildStep: req.BuildStep,
 		Env: taskspec.Environment(&client.TaskSpec{Env: req.Env}, f), Timeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration),
 	}
 	req.OutputLimit = int(f.Within("output_limit_bytes", int64(req.OutputLimit), maxExecBytes, maxExecBytes))
@@ -118,6 +118,11 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 	command, p := checkExec(&req)
 	if p != nil {
 		return nil, p
+	}
+	if req.BuildStep {
+		if err := s.manager.RequireBuildSupport(); err != nil {
+			return nil, err
+		}
 	}
 	session, err := open()
 	if err != nil {

@@ -94,6 +94,7 @@ type WorkspaceFile struct {
 	WorkspacePath
 	Path    string `query:"path" doc:"Absolute, or relative to /work"`
 	Archive bool   `query:"archive" doc:"The content is a tar. Its names are relative to path in an upload. In a download they are relative to /work or, for a path outside it, to /"`
+	Build   bool   `query:"build" doc:"The content is a tar for COPY in a Dockerfile, with owners, setuid bits and any links. Its names are relative to path, which in a download is absolute and may have wildcards. Needs a writable workspace and the action exec-workspace"`
 }
 
 // workspaceFileName returns a clean path that is absolute only if it is outside /work.
@@ -134,14 +135,28 @@ func (s *Routes) changeWorkspaceFile(op sessions.Op) func(context.Context, *core
 	}
 }
 
-func (s *Routes) readWorkspaceFile(ctx context.Context, c *core.Call, in *WorkspaceFile) (*core.Written, error) {
+type readWorkspaceInput struct {
+	WorkspaceFile
+	Parents bool     `query:"parents" doc:"With build: as COPY --parents"`
+	Exclude []string `query:"exclude,explode" doc:"With build: as COPY --exclude"`
+}
+
+func (s *Routes) readWorkspaceFile(ctx context.Context, c *core.Call, in *readWorkspaceInput) (*core.Written, error) {
 	req, err := in.request(sessions.OpRead)
 	if err != nil {
 		return nil, err
 	}
-	session, err := s.manager.Enter(ctx, s.request(c), in.Name, &req)
+	if in.Build {
+		return nil, s.readBuildFiles(ctx, c, in)
+	}
+	return nil, s.download(ctx, c, in.Name, req)
+}
+
+// download responds with the output of a session.
+func (s *Routes) download(ctx context.Context, c *core.Call, workspace string, req sessions.Request) error {
+	session, err := s.manager.Enter(ctx, s.request(c), workspace, &req)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer session.Close()
 	_, err = session.Run(ctx, req, sessions.Streams{Output: func(out client.ExecOutput) (err error) {
@@ -154,12 +169,13 @@ func (s *Routes) readWorkspaceFile(ctx context.Context, c *core.Call, in *Worksp
 	if err == nil {
 		c.W.Begin(core.Octets)
 	}
-	return nil, err
+	return err
 }
 
 type writeWorkspaceInput struct {
 	WorkspaceFile
 	Mode string `query:"mode" doc:"Octal permissions of a single file; default those of the replaced file, or 644"`
+	Blob string `query:"blob" doc:"With build: the digest of a stored tar to unpack, in place of the body"`
 }
 
 func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *writeWorkspaceInput) (*core.Written, error) {
@@ -172,13 +188,28 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 	if req.Mode = fs.FileMode(mode); err != nil {
 		return nil, problem.InvalidAt("query.mode", "must be octal permissions, such as 755")
 	}
+	if in.Build {
+		if err := s.manager.RequireBuildSupport(); err != nil {
+			return nil, err
+		}
+		req.Op = sessions.OpUnpack
+		req.Archive = true
+	}
 	c.Target = fmt.Sprintf("%s/%s %.200q", c.Namespace, in.Name, req.Path)
 	session, err := s.manager.Enter(ctx, s.request(c), in.Name, &req)
 	if err != nil {
 		return nil, err
 	}
 	defer session.Close()
-	_, err = session.Run(ctx, req, sessions.Streams{Interrupt: body.End, Input: bodyInputs(body)})
+	streams := sessions.Streams{Interrupt: body.End, Input: bodyInputs(body)}
+	if in.Build && in.Blob != "" {
+		stored, err := s.openStored(ctx, c, "query.blob", in.Blob)
+		if err != nil {
+			return nil, err
+		}
+		streams.Input = storedInputs(stored)
+	}
+	_, err = session.Run(ctx, req, streams)
 	return &core.Written{}, err
 }
 

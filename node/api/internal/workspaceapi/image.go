@@ -10,7 +10,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -52,17 +51,21 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *commitWo
 	if spec == nil || !spec.Writable || spec.Image == nil {
 		return nil, problem.New(client.CodeConflict, "workspace %s has no writable system: create one with --image and --writable", w.Name)
 	}
-	w, omitted, err := s.manager.Saved(ctx, s.request(c), in.Name)
+	digest := req.From
+	if digest == "" {
+		var omitted workspace.Omission
+		if w, omitted, err = s.manager.Saved(ctx, s.request(c), in.Name); err != nil {
+			return nil, err
+		} else if omitted.System {
+			return nil, problem.New(client.CodeConflict, "no image was made: %s", omitted.Message)
+		}
+		digest = w.Blob
+	}
+	saved, err := s.openStored(ctx, c, "body.from", digest)
 	if err != nil {
 		return nil, err
-	} else if omitted.System {
-		return nil, problem.New(client.CodeConflict, "no image was made: %s", omitted.Message)
 	}
-	saved, err := blobs.Feature.Of(s.Host).Open(ctx, c.Namespace, w.Blob, 0)
-	if err != nil {
-		return nil, err
-	}
-	changes := images.Changes{Spec: spec, Config: req.Config, Architecture: s.architectureOf(w.Task), Archive: saved, Prefix: workspace.SystemPrefix}
+	changes := images.Changes{Spec: spec, Config: req.Config, Architecture: s.architectureOf(w.Task), Archive: saved, Prefix: workspace.SystemPrefix, KeepTmp: req.KeepTmp}
 	image, err := images.Feature.Of(s.Host).Commit(ctx, c.Principal, name, changes)
 	if err != nil {
 		return nil, err
@@ -73,12 +76,13 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *commitWo
 	return &core.Reply[client.Image]{Freshness: fresh, Body: storageapi.ImageOf(image)}, err
 }
 
-// architectureOf returns that of a task's node, or this server's if it is not known.
+// architectureOf returns the one that a task requires, that of its node, or else this server's.
 func (s *Routes) architectureOf(id fsm.TaskID) string {
 	if task, ok := s.Host.State.Task(id); ok {
 		node, _ := s.Host.State.Node(task.Node)
 		for _, architecture := range []string{"amd64", "arm64"} {
-			if slices.Contains(node.Abilities, images.Ability(architecture)) {
+			ability := images.Ability(architecture)
+			if slices.Contains(task.Shape.Abilities, ability) || slices.Contains(node.Abilities, ability) {
 				return architecture
 			}
 		}
@@ -104,5 +108,6 @@ func (s *Routes) getWorkspaceImage(ctx context.Context, c *core.Call, in *Worksp
 		return nil, problem.New(client.CodeConflict, "workspace %s has no image", w.Name)
 	}
 	image, err := images.Feature.Of(s.Host).Describe(ctx, c.Principal, spec, s.architectureOf(w.Task))
+	image.BuildSupport = s.manager.RequireBuildSupport() == nil
 	return &core.Reply[client.WorkspaceImage]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: image}, err
 }

@@ -36,6 +36,7 @@ func Register(server *core.Server, m *manager.Manager, storage *storageapi.Route
 	s.registerProcesses()
 	s.registerWorkspaceFiles()
 	s.registerPorts()
+	s.registerFetch()
 }
 
 // NewManager returns the manager of a server's workspaces.

@@ -14,8 +14,8 @@ import (
 func (s *Routes) registerSaves() {
 	core.Register(s.Server, WorkspaceRoute(core.Operation{
 		ID: "create-workspace-save", Access: ForOwner, Method: http.MethodPost, Path: "/v1/workspaces/{name}/saves", Status: http.StatusCreated,
-		Summary: "Save a workspace under a name", Description: "The save is kept until it is deleted, with the workspace's image, limits and grants.",
-		Mutation: true, Long: true, Rate: pipeline.RateFiles, Body: client.WorkspaceSaveRequest{},
+		Summary: "Save a workspace under a name", Description: "The save is kept until it is deleted, with the workspace's image, limits and grants. Unless it is for the build cache, it also counts as a file operation.",
+		Mutation: true, Long: true, Rate: pipeline.RateWorkspace, Body: client.WorkspaceSaveRequest{},
 	}), s.createWorkspaceSave)
 	core.Register(s.Server, WorkspaceRoute(core.Operation{
 		ID: "list-workspace-saves", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/workspace-saves",
@@ -36,6 +36,15 @@ func (s *Routes) createWorkspaceSave(ctx context.Context, c *core.Call, in *work
 	var req client.WorkspaceSaveRequest
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
+	}
+	if req.Build != nil {
+		out, index, err := s.manager.SaveForBuild(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
+		return reply(index, out, err)
+	}
+	allowance, err := s.Pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
+	core.SetRateHeaders(c.W.Header(), allowance)
+	if err != nil {
+		return nil, err
 	}
 	out, index, err := s.manager.SaveAs(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
 	return reply(index, out, err)
