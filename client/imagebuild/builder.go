@@ -1,23 +1,17 @@
 package imagebuild
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"path"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/moby/sys/user"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/client/blob"
 )
 
 const (
@@ -27,15 +21,19 @@ const (
 	// workDir belongs to a workspace, and no image includes it.
 	workDir = "/work"
 
-	// abandonedAfter is when the workspace of a builder that died is deleted.
-	abandonedAfter  = 12 * time.Hour
-	cleanUpTimeout  = 10 * time.Second
-	reportInterval  = 5 * time.Second
-	maxAccountBytes = 1 << 20
-	maxAccounts     = 50_000 // each takes more memory than its line
+	// maxTries is for a step whose workspace is interrupted.
+	maxTries = 3
 )
 
-var workspaceAdvice = lazyregexp.New(`(?m)to allow it, add --allow-host .*$`)
+var errWorkDir = fmt.Errorf("an image cannot hold files in %s: use another directory", workDir)
+
+// CheckPath returns an error if an image cannot hold a file at an absolute path.
+func CheckPath(name string) error {
+	if blob.Within(name, workDir) {
+		return errWorkDir
+	}
+	return nil
+}
 
 // Options say what a build starts from.
 type Options struct {
@@ -53,159 +51,175 @@ type Builder struct {
 	Config client.ImageConfig
 	// NoCache makes the following steps run even if they are cached.
 	NoCache bool
+	// Intermediate is for a stage that is never committed. Its steps may leave files in /work.
+	Intermediate bool
 	// Architecture is that of the image, such as amd64.
 	Architecture string
+	// Limited is set below feature level 5, where there are no mounts, downloads or Files.
+	Limited bool
 
-	api   *client.Client
-	log   io.Writer
-	name  string // of the workspace
-	spec  client.TaskSpec
-	cache *cache
+	api       *client.Client
+	log       io.Writer
+	spec      client.TaskSpec // without secrets
+	abilities []string        // that the caller asked for
+	cache     *cache
+	secrets   *secrets
 
 	hostsAdvice string
 
-	runningAs string // user and group IDs, or "" while the workspace is stopped
-	skipTo    string // the digest of the last cached step, if the workspace is behind it
-	inWorkDir int    // entries that the base has there
+	key       string     // stands for the base and the files
+	from      string     // Options.From
+	files     string     // the digest of the last step's save, or from
+	ranAs     string     // the user of the last step, if that was a command
+	workspace *workspace // nil if there is none
 }
 
-// Start creates the build's workspace. The caller must call Close.
-func Start(ctx context.Context, api *client.Client, o Options) (_ *Builder, err error) {
-	b := &Builder{api: api, log: cmp.Or(o.Log, io.Discard), name: newName(), spec: o.Spec, hostsAdvice: o.HostsAdvice}
+// Start reads the base image's configuration. The caller must call Close.
+func Start(ctx context.Context, api *client.Client, o Options) (*Builder, error) {
+	b := &Builder{api: api, log: cmp.Or(o.Log, io.Discard), spec: o.Spec, abilities: o.Spec.Abilities, hostsAdvice: o.HostsAdvice, from: o.From}
+	b.secrets = &secrets{common: grants{o.Spec.UseSecrets, o.Spec.Secrets}}
+	b.spec.UseSecrets = nil
+	b.spec.Secrets = nil
 	b.spec.Writable = true
 	b.spec.KeepTmp = true // for later steps
 	b.spec.WorkDir = ""
-	defer func() {
-		if err != nil {
-			b.Close(ctx)
-		}
-	}()
-	w, err := b.launch(ctx, o.From, rootIDs)
-	if err != nil {
+	if err := b.openBase(ctx); err != nil {
+		b.Close(ctx)
 		return nil, err
 	}
-	base, err := api.WorkspaceImage(ctx, b.name)
-	if err != nil {
+	if b.Limited {
+		fmt.Fprintln(b.log, "until every node is upgraded, copied files lose their owners and setuid bits, and the image leaves out /tmp")
+	}
+	return b, nil
+}
+
+// StartOther is Start for another base, with the same limits and grants. The default
+// architecture is b's.
+func (b *Builder) StartOther(ctx context.Context, image, architecture string) (*Builder, error) {
+	other := &Builder{NoCache: b.NoCache, api: b.api, log: b.log, spec: b.spec, cache: b.cache, secrets: b.secrets, hostsAdvice: b.hostsAdvice}
+	other.abilities = slices.DeleteFunc(slices.Clone(b.abilities), func(ability string) bool { return strings.HasPrefix(ability, "arch_") })
+	other.spec.Abilities = append(slices.Clone(other.abilities), "arch_"+cmp.Or(architecture, b.Architecture))
+	other.spec.Image = image
+	if err := other.openBase(ctx); err != nil {
+		other.Close(ctx)
 		return nil, err
+	}
+	return other, nil
+}
+
+// openBase creates a workspace, which need not have started to tell of its image.
+func (b *Builder) openBase(ctx context.Context) error {
+	b.files = b.from
+	w, err := b.create(ctx, b.setupFor(rootIDs, nil))
+	if err != nil {
+		return err
+	}
+	if w, err = b.awaitNode(ctx, w); err != nil {
+		return err
+	}
+	base, err := b.api.WorkspaceImage(ctx, w.Name)
+	if err != nil {
+		return err
 	}
 	b.Architecture = base.Architecture
+	b.Limited = !base.BuildSupport
 	b.Config = base.Config
-	b.Config.User = cmp.Or(o.Spec.User, b.Config.User)
+	b.Config.User = cmp.Or(b.spec.User, b.Config.User)
 	if _, set := b.LookupEnv("PATH"); !set {
 		b.Setenv("PATH", defaultPath)
 	}
 	// Later starts must find the same files, even if the tag moves.
 	b.spec.Image = w.Image
 	b.spec.Abilities = append(slices.Clone(b.spec.Abilities), "arch_"+base.Architecture)
-	if b.inWorkDir, err = b.countWorkDir(ctx); err != nil {
-		return nil, err
+	if b.cache == nil {
+		if b.cache, err = openCache(ctx, b.api, w.Owner); err != nil {
+			return err
+		}
 	}
 	_, digest, _ := strings.Cut(w.Image, "@")
-	runtime := cmp.Or(o.Spec.Runtime, client.RuntimeNative) // only one of them keeps owners
-	b.cache, err = openCache(ctx, api, w.Owner, digest, base.Architecture, o.From, o.Spec.Env, runtime)
-	return b, err
+	b.key = hash(w.Owner, digest, base.Architecture, b.from, b.spec.Env, b.HasUsers(), b.Limited)
+	return nil
 }
 
-func newName() string { return "build-" + strings.ToLower(rand.Text()[:12]) }
+// HasUsers reports whether the runtime keeps the owners of files.
+func (b *Builder) HasUsers() bool { return b.spec.Runtime == client.RuntimeGVisor }
 
-// Close deletes the build's workspace, even if ctx has ended.
-func (b *Builder) Close(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
-	defer cancel()
-	_ = b.api.DeleteWorkspace(ctx, b.name) // otherwise its deadline does
+// Fork returns a builder that goes on from the steps so far. It gets b's workspace, and b
+// creates another if it needs one. The caller must call Close.
+func (b *Builder) Fork() *Builder {
+	fork := *b
+	fork.Config.Env = slices.Clone(b.Config.Env)
+	b.workspace = nil
+	return &fork
 }
 
-// launch starts the workspace from a save or from its own files.
-func (b *Builder) launch(ctx context.Context, from, ids string) (*client.Workspace, error) {
-	spec := b.spec
-	spec.User = ids
-	req := client.WorkspaceRequest{Name: b.name, Spec: &spec, From: from}
-	req.TTL = new(client.Duration(abandonedAfter))
-	req.OnDeadline = "delete"
-	if _, err := b.api.CreateWorkspace(ctx, req); err != nil {
-		return nil, err
+// Adopt makes another builder's steps, configuration and workspace those of b.
+func (b *Builder) Adopt(ctx context.Context, other *Builder) {
+	b.Close(ctx)
+	*b = *other.Fork()
+}
+
+// step calls change, with the workspace running, unless an earlier build did the same.
+// inputs must hold all that the result depends on, apart from earlier steps.
+func (b *Builder) step(ctx context.Context, change func() error, inputs ...any) (err error) {
+	key := hash(b.key, inputs)
+	digest := b.cache.find(key)
+	if b.Intermediate {
+		digest = cmp.Or(digest, b.cache.find(withWorkDir(key)))
 	}
-	for reported := ""; ; {
-		limited, cancel := context.WithTimeout(ctx, reportInterval)
-		w, err := b.api.WaitWorkspace(limited, b.name)
-		slow := limited.Err() != nil && ctx.Err() == nil
-		cancel()
-		if err == nil {
-			b.runningAs = ids
-			return w, nil
-		}
-		if !slow {
-			return nil, err
-		}
-		if w, err := b.api.Workspace(ctx, b.name); err == nil && w.Waiting != "" && w.Waiting != reported {
-			reported = w.Waiting
-			fmt.Fprintln(b.log, "waiting:", reported)
-		}
-	}
-}
-
-// resume has the workspace run as a user, with the files of all steps so far.
-func (b *Builder) resume(ctx context.Context, ids string) error {
-	from := cmp.Or(b.skipTo, b.name)
-	switch {
-	case b.skipTo != "":
-		if err := b.api.DeleteWorkspace(ctx, b.name); err != nil {
-			return err
-		}
-		b.name = newName()
-		b.skipTo = ""
-	case b.runningAs == ids:
-		return nil
-	case b.runningAs != "":
-		if err := b.stop(ctx); err != nil {
-			return err
-		}
-	}
-	_, err := b.launch(ctx, from, ids)
-	return err
-}
-
-func (b *Builder) stop(ctx context.Context) error {
-	b.runningAs = ""
-	_, err := b.api.StopWorkspace(ctx, b.name)
-	return err
-}
-
-// step calls change, with the workspace running as root, unless an earlier build did
-// the same. inputs must hold all that the result depends on, apart from earlier steps.
-func (b *Builder) step(ctx context.Context, change func() error, inputs ...any) error {
-	if digest := b.cache.advance(inputs); digest != "" && !b.NoCache {
-		b.skipTo = digest
+	if digest != "" && !b.NoCache {
 		fmt.Fprintln(b.log, "CACHED")
-		return nil
-	}
-	b.NoCache = true // what later steps have cached came from other files
-	if err := b.resume(ctx, rootIDs); err != nil {
+	} else if digest, err = b.perform(ctx, key, change); err != nil {
 		return err
+	}
+	// With the digest, because the same command may give other files the next time.
+	b.key = hash(key, digest)
+	b.files = digest
+	b.ranAs = ""
+	return nil
+}
+
+// withWorkDir returns the key of a step that has left files in /work.
+func withWorkDir(key string) string { return hash(key, workDir) }
+
+// perform returns the digest of a step's save.
+func (b *Builder) perform(ctx context.Context, key string, change func() error) (string, error) {
+	for try := 1; ; try++ {
+		digest, err := b.performOnce(ctx, key, change)
+		if err == nil {
+			b.workspace.files = digest
+			return digest, nil
+		}
+		again := try < maxTries && b.interrupted(ctx, err)
+		b.Close(ctx) // it has a part of the step
+		if !again {
+			return "", err
+		}
+		fmt.Fprintf(b.log, "the step starts again, because its workspace was interrupted: %v\n", err)
+	}
+}
+
+func (b *Builder) performOnce(ctx context.Context, key string, change func() error) (digest string, err error) {
+	if err := b.resume(ctx); err != nil {
+		return "", err
 	}
 	if err := change(); err != nil {
-		return err
+		return "", err
 	}
-	if n, err := b.countWorkDir(ctx); err != nil {
-		return err
-	} else if n > b.inWorkDir {
-		return fmt.Errorf("an image cannot hold files in %s: use another directory", workDir)
-	}
-	if err := b.stop(ctx); err != nil {
-		return err
-	}
-	if err := b.cache.store(ctx, b.name); err != nil {
-		fmt.Fprintln(b.log, "the step was not cached:", err)
-	}
-	return ctx.Err()
-}
-
-func (b *Builder) countWorkDir(ctx context.Context) (int, error) {
-	list, err := b.api.ListWorkspaceFiles(ctx, b.name, workDir, 1)
+	inWorkDir, err := b.countWorkDir(ctx)
 	if err != nil {
-		return 0, err
+		return "", err
 	}
-	return len(list.Entries), nil
+	if inWorkDir > b.workspace.inWorkDir {
+		if !b.Intermediate {
+			return "", errWorkDir
+		}
+		key = withWorkDir(key)
+	}
+	if b.Limited {
+		return b.saveLimited(ctx, key)
+	}
+	return b.save(ctx, key, "")
 }
 
 // LookupEnv returns a variable of Config.
@@ -220,8 +234,14 @@ func (b *Builder) LookupEnv(name string) (value string, set bool) {
 
 // Setenv sets a variable of Config.
 func (b *Builder) Setenv(name, value string) {
-	others := slices.DeleteFunc(b.Config.Env, func(entry string) bool { return strings.HasPrefix(entry, name+"=") })
-	b.Config.Env = append(others, name+"="+value)
+	b.Config.Env = slices.Clone(b.Config.Env)
+	for i, entry := range slices.Backward(b.Config.Env) {
+		if strings.HasPrefix(entry, name+"=") {
+			b.Config.Env[i] = name + "=" + value
+			return
+		}
+	}
+	b.Config.Env = append(b.Config.Env, name+"="+value)
 }
 
 // absolute resolves a path against the working directory.
@@ -232,102 +252,49 @@ func (b *Builder) absolute(name string) string {
 	return path.Join("/", b.Config.WorkingDir, name)
 }
 
-// Chdir changes the working directory, and creates it if it is missing.
+// Chdir changes the working directory. What is missing of it is created for the user of Config.
 func (b *Builder) Chdir(ctx context.Context, dir string) error {
 	dir = b.absolute(dir)
 	b.Config.WorkingDir = dir
 	return b.step(ctx, func() error {
-		_, err := b.api.MakeWorkspaceDir(ctx, b.name, dir)
-		return err
-	}, "mkdir", dir)
-}
-
-// Command is a step that runs a program.
-type Command struct {
-	Args []string
-	User string            // USER[:GROUP]; default that of Config
-	Env  map[string]string // for this step alone; variables of Config take precedence
-}
-
-// Run runs a command in the working directory, and fails unless it exits with 0.
-func (b *Builder) Run(ctx context.Context, c Command) error {
-	c.User = cmp.Or(c.User, b.Config.User)
-	env := map[string]string{}
-	maps.Copy(env, c.Env)
-	for _, entry := range b.Config.Env {
-		name, value, _ := strings.Cut(entry, "=")
-		env[name] = value
-	}
-	dir := b.absolute(".")
-	return b.step(ctx, func() error {
-		account, err := b.lookUpUser(ctx, c.User)
+		if b.Limited {
+			_, err := b.api.MakeWorkspaceDir(b.asRoot(ctx), b.workspace.name, dir)
+			return err
+		}
+		owner, err := b.lookUpOwner(ctx, b.Config.User)
 		if err != nil {
 			return err
 		}
-		if err := b.resume(ctx, fmt.Sprintf("%d:%d", account.Uid, account.Gid)); err != nil {
-			return err
-		}
-		env["HOME"] = cmp.Or(env["HOME"], account.Home)
-		return b.exec(ctx, client.ExecRequest{Command: c.Args, Env: env, WorkDir: dir})
-	}, "run", c.Args, c.User, env, dir)
-}
-
-func (b *Builder) exec(ctx context.Context, req client.ExecRequest) error {
-	r, err := b.api.ExecWorkspace(ctx, b.name, req, &client.ExecStreams{Stdout: b.log, Stderr: b.log})
-	if err != nil {
-		return err
-	}
-	message := b.explain(r)
-	if r.ExitCode != 0 {
-		return errors.New(strings.TrimSuffix(fmt.Sprintf("the command ended with exit code %d: %s", r.ExitCode, message), ": "))
-	}
-	if message != "" { // such as a denied host, which apt-get update only warns of
-		fmt.Fprintln(b.log, message)
-	}
-	return nil
-}
-
-// explain returns a result's message with advice that suits a build, whose workspace does not last.
-func (b *Builder) explain(r *client.ExecResult) string {
-	// Without any host there is no gateway that could report a denial.
-	offline := len(b.spec.AllowHosts)+len(b.spec.Credentials) == 0
-	switch {
-	case b.hostsAdvice == "":
-		return r.Message
-	case offline && r.ExitCode != 0 && r.Message == "":
-		return "if it needed the network, " + b.hostsAdvice
-	}
-	return workspaceAdvice().ReplaceAllLiteralString(r.Message, b.hostsAdvice)
-}
-
-// lookUpUser reads the accounts as they are now, since a step may have added one.
-func (b *Builder) lookUpUser(ctx context.Context, name string) (*user.ExecUser, error) {
-	var files [2]io.Reader
-	for i, file := range []string{"/etc/passwd", "/etc/group"} {
-		var content []byte
-		f, err := b.api.ReadWorkspaceFile(ctx, b.name, file)
-		if err == nil {
-			content, err = io.ReadAll(io.LimitReader(f, maxAccountBytes))
-			f.Close()
-		}
-		if err != nil && !client.IsNotFound(err) {
-			return nil, err
-		}
-		if bytes.Count(content, []byte("\n"))+bytes.Count(content, []byte(",")) > maxAccounts {
-			return nil, fmt.Errorf("%s has more than %d entries", file, maxAccounts)
-		}
-		files[i] = bytes.NewReader(content)
-	}
-	return user.GetExecUser(name, &user.ExecUser{Home: "/"}, files[0], files[1])
+		return b.writeEntry(ctx, dir, ifMissing(".", owner, 0o755))
+	}, "mkdir", dir, b.Config.User)
 }
 
 // Commit stores the result under a name, which it takes over from any earlier image.
 func (b *Builder) Commit(ctx context.Context, name string) (*client.Image, error) {
-	if err := b.resume(ctx, rootIDs); err != nil {
-		return nil, err
+	if b.Intermediate {
+		return nil, errors.New("an intermediate stage cannot be committed")
 	}
-	if _, err := b.lookUpUser(ctx, b.Config.User); err != nil {
+	if err := b.checkUser(ctx); err != nil {
 		return nil, fmt.Errorf("the image's user: %w", err)
 	}
-	return b.api.CommitWorkspaceWith(ctx, b.name, client.ImageCommit{Name: name, Config: &b.Config})
+	config := b.Config
+	req := client.ImageCommit{Name: name, Config: &config, KeepTmp: !b.Limited}
+	var err error
+	switch {
+	case b.Limited:
+		config.Shell = nil
+		config.OnBuild = nil
+		err = b.resume(ctx)
+	case b.files == b.from:
+		err = b.resume(ctx)
+	default: // the workspace only names the base
+		req.From = b.files
+		if b.workspace == nil {
+			_, err = b.create(ctx, b.setupFor(rootIDs, nil))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return b.api.CommitWorkspaceWith(ctx, b.workspace.name, req)
 }

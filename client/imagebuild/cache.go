@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,18 +12,15 @@ import (
 	"holdfast/client"
 )
 
-const (
-	// CachePrefix starts the names of the saves that hold cached steps.
-	CachePrefix = "build-cache-"
-	// maxCachedSteps is for one principal in one namespace. The oldest go first.
-	maxCachedSteps = 50
-)
+// CachePrefix starts the names of the saves that hold cached steps and cache mounts.
+// The cluster deletes the oldest when they exceed the setting images.build_cache.
+const CachePrefix = "build-cache-"
 
-// cache is one principal's cached steps. Anybody can make a save of any name, so those
-// of others are never used.
+// cache is one principal's part of the build cache. Anybody can make a save of any
+// name, so those of others are never used.
 type cache struct {
 	api   *client.Client
-	key   string                 // of the steps so far
+	owner string
 	saves []client.WorkspaceSave // oldest first
 }
 
@@ -31,7 +29,7 @@ func hash(parts ...any) string {
 	return fmt.Sprintf("%.20x", sha256.Sum256(encoded))
 }
 
-func openCache(ctx context.Context, api *client.Client, owner string, base ...any) (*cache, error) {
+func openCache(ctx context.Context, api *client.Client, owner string) (*cache, error) {
 	list, err := api.WorkspaceSaves(ctx)
 	if err != nil {
 		return nil, err
@@ -40,39 +38,49 @@ func openCache(ctx context.Context, api *client.Client, owner string, base ...an
 		return s.Owner != owner || !strings.HasPrefix(s.Name, CachePrefix)
 	})
 	slices.SortFunc(saves, func(a, b client.WorkspaceSave) int { return a.CreatedAt.Compare(b.CreatedAt) })
-	return &cache{api: api, key: hash(owner, base), saves: saves}, nil
+	return &cache{api: api, owner: owner, saves: saves}, nil
 }
 
-func (c *cache) find() int {
-	return slices.IndexFunc(c.saves, func(s client.WorkspaceSave) bool { return s.Name == CachePrefix+c.key })
+func (c *cache) index(key string) int {
+	name := CachePrefix + key
+	return slices.IndexFunc(c.saves, func(s client.WorkspaceSave) bool { return s.Name == name })
 }
 
-// advance adds a step to the key, and returns the digest of its files if they are cached.
-func (c *cache) advance(inputs []any) string {
-	c.key = hash(c.key, inputs)
-	if i := c.find(); i >= 0 {
+// find returns the digest of a key's save, or "".
+func (c *cache) find(key string) string {
+	if i := c.index(key); i >= 0 {
 		return c.saves[i].Digest
 	}
 	return ""
 }
 
-// store keeps a workspace's files as the result of the last step.
-func (c *cache) store(ctx context.Context, workspace string) error {
-	if i := c.find(); i >= 0 {
-		if err := c.remove(ctx, i); err != nil {
-			return err
-		}
+func (c *cache) add(save client.WorkspaceSave) {
+	others := slices.DeleteFunc(c.saves, func(old client.WorkspaceSave) bool { return old.Name == save.Name })
+	c.saves = append(others, save)
+}
+
+var errNoDigest = errors.New("a build needs the right to read its workspace's files")
+
+// save caches the workspace's files, or those of one directory, and returns their digest.
+func (b *Builder) save(ctx context.Context, key, dir string) (string, error) {
+	w := b.workspace
+	req := client.WorkspaceSaveRequest{Name: CachePrefix + key, FilesOnly: true}
+	req.Build = &client.BuildSave{Task: w.running.Task, Attempt: w.running.Attempt, Path: dir}
+	save, err := b.api.CreateWorkspaceSaveWith(b.asRoot(ctx), w.name, req)
+	if client.HasCode(err, client.CodeConflict) { // the name may be another's
+		req.Name = CachePrefix + randomID()
+		save, err = b.api.CreateWorkspaceSaveWith(b.asRoot(ctx), w.name, req)
 	}
-	for len(c.saves) >= maxCachedSteps {
-		if err := c.remove(ctx, 0); err != nil {
-			return err
-		}
+	switch {
+	case err != nil:
+		return "", err
+	case save.Digest == "":
+		return "", errNoDigest
+	case save.Notice != "":
+		fmt.Fprintln(b.log, save.Notice)
 	}
-	save, err := c.api.CreateWorkspaceSaveWith(ctx, workspace, client.WorkspaceSaveRequest{Name: CachePrefix + c.key, FilesOnly: true})
-	if err == nil {
-		c.saves = append(c.saves, *save)
-	}
-	return err
+	b.cache.add(*save)
+	return save.Digest, nil
 }
 
 func (c *cache) remove(ctx context.Context, i int) error {
@@ -83,7 +91,7 @@ func (c *cache) remove(ctx context.Context, i int) error {
 	return nil
 }
 
-// Prune deletes the caller's cached steps in the namespace, and returns their number.
+// Prune deletes the caller's cached steps and cache mounts in the namespace, and returns their number.
 func Prune(ctx context.Context, api *client.Client) (deleted int, err error) {
 	me, err := api.WhoAmI(ctx)
 	if err != nil {

@@ -1,9 +1,13 @@
 // Package imagebuild makes an image by running steps in a writable workspace.
 //
 // A Builder acts only through an API client, so the caller's quotas and the policy apply.
-// After each step it stops the workspace, which ends the step's processes, and keeps the
-// files as a named save. The save's name is a hash of the caller, the base image and all
-// steps so far, so a later build can resume from it. The result has one layer more than its base.
+// Each step ends with a named save, whose name is a hash of the caller, the base image, the
+// files before the step and the step itself. So a later build can resume from it. The
+// result has one layer more than its base.
 //
-// A Builder is not safe for concurrent use, and starts no goroutine that outlives a call.
+// The last save is all the state of a build. The workspace only serves to get from one save
+// to the next: it is created when a step has to run, and replaced if it was interrupted.
+//
+// A Builder is not safe for concurrent use, nor are those that came from the same Start.
+// Each workspace has a goroutine that renews its Lease, until Close.
 package imagebuild

@@ -34,6 +34,7 @@ type imageBuild struct {
 	tag     string
 	file    string
 	args    []string
+	target  string
 	noCache bool
 }
 
@@ -48,10 +49,14 @@ func (a *app) imageBuildCmd() *cobra.Command {
 image. DIR has the files for COPY. Steps that have not changed are skipped. They have
 no network unless you pass --allow-host, and by default one CPU and 1 GiB of memory.
 
-Not supported: a second FROM, FROM scratch, COPY --from, ADD of URLs and archives,
-ONBUILD, and RUN with --network, --security or a --mount other than a cache.`,
+For the owners that Docker would give files, pass --runtime gvisor. A secret that RUN
+mounts must be given with --use-secret or --secret.
+
+Not supported: ONBUILD, ADD of a Git repository, files in /work, and RUN with
+--network=none, --security=insecure or --mount=type=ssh.`,
 		Example: `  holdfast image build . --name app:1.0 --allow-host deb.debian.org
-  holdfast image build . --name app:dev --file Dockerfile.dev --build-arg VERSION=2`,
+  holdfast image build . --name app:dev --file Dockerfile.dev --build-arg VERSION=2
+  holdfast image build . --name app:test --target test --runtime gvisor --use-secret npmrc`,
 	}
 	var b imageBuild
 	f := c.Flags()
@@ -66,6 +71,7 @@ ONBUILD, and RUN with --network, --security or a --mount other than a cache.`,
 	f.Lookup("memory").Usage = "memory, as in 256MiB or 2GiB (default 1GiB)"
 	f.StringVar(&b.file, "file", "", `the Dockerfile, or "-" for standard input (default DIR/Dockerfile)`)
 	f.StringArrayVar(&b.args, "build-arg", nil, "NAME=VALUE for an ARG, or NAME to pass on your own variable (repeatable)")
+	f.StringVar(&b.target, "target", "", "the stage to build (default the last)")
 	f.BoolVar(&b.noCache, "no-cache", false, "run every step, even if it has not changed")
 	c.RunE = callAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Image, error) {
 		for _, name := range notForBuilds {
@@ -86,7 +92,8 @@ ONBUILD, and RUN with --network, --security or a --mount other than a cache.`,
 	return c
 }
 
-func (a *app) readDockerfile(b *imageBuild, dir string) (_ *dockerfile.File, err error) {
+// readDockerfile calls architecture only if the file's stages depend on it.
+func (a *app) readDockerfile(b *imageBuild, dir string, architecture func() string) (_ *dockerfile.File, err error) {
 	args := map[string]string{}
 	for _, arg := range b.args {
 		name, value, given := strings.Cut(arg, "=")
@@ -108,11 +115,30 @@ func (a *app) readDockerfile(b *imageBuild, dir string) (_ *dockerfile.File, err
 	if err != nil {
 		return nil, fmt.Errorf("read the Dockerfile: %w", fileError(err))
 	}
-	return dockerfile.Parse(name, text, args)
+	options := dockerfile.Options{BuildArgs: args, Target: b.target}
+	file, err := dockerfile.ParseWith(name, text, options)
+	if err != nil || !file.AssumesArchitecture {
+		return file, err
+	}
+	options.Architecture = architecture()
+	return dockerfile.ParseWith(name, text, options)
+}
+
+// buildArchitecture returns that of a node on which a build could run, or "" if it cannot tell.
+func buildArchitecture(ctx context.Context, cl *client.Client, spec client.TaskSpec) string {
+	spec.Image = "scratch"
+	builder, err := imagebuild.Start(ctx, cl, imagebuild.Options{Spec: spec})
+	if err != nil {
+		return "" // the build reports what is wrong
+	}
+	defer builder.Close(ctx)
+	return builder.Architecture
 }
 
 func (a *app) buildImage(ctx context.Context, cl *client.Client, b *imageBuild, dir string, spec client.TaskSpec) (*client.Image, error) {
-	file, err := a.readDockerfile(b, dir)
+	spec.Resources.MemoryBytes = cmp.Or(spec.Resources.MemoryBytes, buildMemoryBytes)
+	spec.Resources.CPUMillis = cmp.Or(spec.Resources.CPUMillis, buildCPUMillis)
+	file, err := a.readDockerfile(b, dir, func() string { return buildArchitecture(ctx, cl, spec) })
 	if err != nil {
 		return nil, err
 	}
@@ -127,8 +153,6 @@ func (a *app) buildImage(ctx context.Context, cl *client.Client, b *imageBuild, 
 		log = io.Discard
 	}
 	spec.Image = file.Base
-	spec.Resources.MemoryBytes = cmp.Or(spec.Resources.MemoryBytes, buildMemoryBytes)
-	spec.Resources.CPUMillis = cmp.Or(spec.Resources.CPUMillis, buildCPUMillis)
 	if file.Platform != "" {
 		spec.Abilities = append(spec.Abilities, "arch_"+file.Platform)
 	}
@@ -161,7 +185,7 @@ func byBuildFlags(err error) error {
 func (a *app) imagePruneCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "prune-cache", Short: "Delete your cached build steps", Args: exactArgs(0),
-		Long:    "Delete the named saves in which your builds in this namespace keep their steps.\nImages and templates remain.",
+		Long:    "Delete the named saves in which your builds in this namespace keep their steps and cache mounts.\nImages and templates remain.",
 		Example: "  holdfast image prune-cache",
 		RunE: callAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (map[string]int, error) {
 			deleted, err := imagebuild.Prune(ctx, cl)

@@ -245,7 +245,7 @@ func TestE2BTemplateBuild(t *testing.T) {
 	mcpContains(t, r.send("X-Api-Key", stranger, "POST /v3/templates", `{"name":"My_App"}`), "403 ")
 
 	box := rightsOpen(t, n, key, "", `{"templateID":"My_App"}`)
-	want := "hello user hello first /tmp/w* user " + box.ID + " /home/user\n"
+	want := "hello user hello first /tmp/word user " + box.ID + " /home/user\n"
 	const script = "echo $(cat built; greet; cat /dev/shm/up) /tmp/w* $USER $E2B_SANDBOX_ID $PWD"
 	mcpContains(t, r.run(box, "", script), want)
 	mcpContains(t, control("POST /sandboxes/"+box.ID+"/pause", "{}"), "204 ")

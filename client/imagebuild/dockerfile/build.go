@@ -1,124 +1,119 @@
 package dockerfile
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
-	"strings"
+	"strconv"
 
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
-	"github.com/moby/buildkit/frontend/dockerfile/parser"
 
+	"holdfast/client"
 	"holdfast/client/imagebuild"
 )
 
-// run is the state of one build.
-type run struct {
-	*File
-	builder *imagebuild.Builder
-	files   *Context
-	log     io.Writer
-
-	args   map[string]string
-	shell  []string
-	cmdSet bool // by this file, so that ENTRYPOINT keeps it
+// step is a planned instruction.
+type step struct {
+	instructions.Command
+	config  client.ImageConfig // before it, with the arguments in Env
+	sources []*stage           // that it reads
+	notices []string
+	do      func(context.Context, *imagebuild.Builder) error // nil if it changes only the configuration
 }
 
-// Build applies the instructions to a builder that started from Base.
+// Build applies the instructions to a builder that started from Base. Before the first
+// step, it reports all that it cannot build.
 func (f *File) Build(ctx context.Context, b *imagebuild.Builder, files *Context, log io.Writer) error {
-	r := &run{File: f, builder: b, files: files, log: log, args: map[string]string{}, shell: []string{"/bin/sh", "-c"}}
-	for _, kind := range []string{"TARGET", "BUILD"} { // arguments that BuildKit predefines
-		f.globals[kind+"OS"] = "linux"
-		f.globals[kind+"ARCH"] = b.Architecture
-		f.globals[kind+"PLATFORM"] = "linux/" + b.Architecture
+	defer f.closeExcept(ctx)
+	if f.options.Architecture == "" && !f.AssumesArchitecture {
+		f.setAutomaticArguments(b.Architecture)
 	}
-	for i, c := range f.stage.Commands {
-		fmt.Fprintf(log, "[%d/%d] %s\n", i+1, len(f.stage.Commands), c)
-		if err := r.apply(ctx, c); err != nil {
-			return f.at(c.Location(), err)
+	if err := f.openImages(ctx, b); err != nil {
+		return err
+	}
+	if err := f.plan(b, files); err != nil {
+		return err
+	}
+	for _, s := range f.needed {
+		if err := f.buildStage(ctx, s, log); err != nil {
+			return err
 		}
+	}
+	b.Adopt(ctx, f.stage.builder)
+	return nil
+}
+
+// openImages gives a builder to each stage that starts from an image.
+func (f *File) openImages(ctx context.Context, b *imagebuild.Builder) error {
+	type image struct{ name, architecture string }
+	root := f.stage.root()
+	root.builder = b.Fork()
+	opened := map[image]*imagebuild.Builder{{root.image, b.Architecture}: b}
+	for _, s := range f.needed {
+		if s.base != nil || s == root {
+			continue
+		}
+		key := image{s.image, cmp.Or(s.architecture, b.Architecture)}
+		if opened[key] == nil {
+			other, err := b.StartOther(ctx, s.image, s.architecture)
+			if err != nil {
+				return f.at(s.Location, err)
+			}
+			other.Close(ctx) // until it has a step
+			opened[key] = other
+		}
+		s.builder = opened[key].Fork()
 	}
 	return nil
 }
 
-// variables are the build arguments, and over them the image's environment.
-func (r *run) variables() map[string]string {
-	all := maps.Clone(r.args)
-	for _, entry := range r.builder.Config.Env {
-		name, value, _ := strings.Cut(entry, "=")
-		all[name] = value
+func (f *File) plan(b *imagebuild.Builder, files *Context) error {
+	var problems []error
+	for _, s := range f.needed {
+		r, err := newRun(f, s, b, files)
+		problems = append(problems, f.at(s.Location, err))
+		for _, c := range s.Commands {
+			problems = append(problems, f.at(c.Location(), r.plan(c)))
+		}
 	}
-	return all
+	return errors.Join(problems...)
 }
 
-func (r *run) apply(ctx context.Context, command instructions.Command) error {
-	if c, ok := command.(instructions.SupportsSingleWordExpansion); ok {
-		if err := c.Expand(r.expander(r.variables())); err != nil {
-			return err
+func (f *File) buildStage(ctx context.Context, s *stage, log io.Writer) error {
+	if s.base != nil {
+		s.builder = s.base.builder.Fork()
+	}
+	s.builder.Intermediate = !f.stage.buildsOn(s)
+	var label string
+	if len(f.stages) > 1 {
+		label = cmp.Or(s.Name, "stage-"+strconv.Itoa(s.index)) + " "
+	}
+	for i, step := range s.steps {
+		fmt.Fprintf(log, "[%s%d/%d] %s\n", label, i+1, len(s.steps), step.Command)
+		for _, notice := range step.notices {
+			fmt.Fprintln(log, notice)
+		}
+		if step.do == nil {
+			continue
+		}
+		f.closeExcept(ctx, append(step.sources, s)...)
+		s.builder.Config = step.config
+		if err := step.do(ctx, s.builder); err != nil {
+			return f.at(step.Location(), err)
 		}
 	}
-	config := &r.builder.Config
-	switch c := command.(type) {
-	case *instructions.RunCommand:
-		if len(c.FlagsUsed) > 0 {
-			fmt.Fprintln(r.log, "cache mounts are ignored: what is written there stays in the image")
-		}
-		return r.builder.Run(ctx, imagebuild.Command{Args: r.commandLine(c.ShellDependantCmdLine), Env: r.args})
-	case *instructions.CopyCommand:
-		return r.copy(ctx, c.SourcesAndDest, c.Chmod)
-	case *instructions.AddCommand:
-		if err := checkAdd(c); err != nil { // now with its variables
-			return err
-		}
-		return r.copy(ctx, c.SourcesAndDest, c.Chmod)
-	case *instructions.WorkdirCommand:
-		return r.builder.Chdir(ctx, c.Path)
-	case *instructions.EnvCommand:
-		for _, pair := range c.Env {
-			r.builder.Setenv(pair.Key, pair.Value)
-		}
-	case *instructions.ArgCommand:
-		r.declare(c.Args, r.args)
-	case *instructions.UserCommand:
-		config.User = c.User
-	case *instructions.ShellCommand:
-		r.shell = c.Shell
-	case *instructions.CmdCommand:
-		config.Cmd = r.commandLine(c.ShellDependantCmdLine)
-		r.cmdSet = true
-	case *instructions.EntrypointCommand:
-		config.Entrypoint = r.commandLine(c.ShellDependantCmdLine)
-		if !r.cmdSet {
-			config.Cmd = nil
-		}
-	case *instructions.VolumeCommand:
-		config.Volumes = append(config.Volumes, c.Volumes...)
-	default:
-		fmt.Fprintf(r.log, "ignored: %s has no effect on holdfast\n", strings.ToUpper(c.Name()))
-	}
+	s.builder.Config = s.config
 	return nil
 }
 
-func (r *run) commandLine(c instructions.ShellDependantCmdLine) []string {
-	if !c.PrependShell {
-		return c.CmdLine
-	}
-	script := strings.Join(c.CmdLine, " ")
-	if len(c.Files) == 1 && parser.MustParseHeredoc(script) != nil { // the document is the script
-		script = c.Files[0].Data
-		if c.Files[0].Chomp {
-			script = parser.ChompHeredocContent(script)
-		}
-		if strings.HasPrefix(script, "#!") {
-			const runFile = `f=$(mktemp) && printf %s "$1" >"$f" && chmod +x "$f" && "$f"; code=$?; rm -f "$f"; exit $code`
-			return []string{"/bin/sh", "-c", runFile, "sh", script}
-		}
-	} else {
-		for _, file := range c.Files {
-			script += "\n" + file.Data + file.Name
+// closeExcept deletes the workspaces of the other stages, which keep their files as saves.
+func (f *File) closeExcept(ctx context.Context, used ...*stage) {
+	for _, s := range f.needed {
+		if s.builder != nil && !slices.Contains(used, s) {
+			s.builder.Close(ctx)
 		}
 	}
-	return append(slices.Clone(r.shell), script)
 }

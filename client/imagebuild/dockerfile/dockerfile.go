@@ -1,12 +1,16 @@
-// Package dockerfile builds an image from a Dockerfile with one stage. BuildKit's
-// parser reads the file, and package imagebuild runs the steps.
+// Package dockerfile builds an image from a Dockerfile. BuildKit's parser reads the file,
+// and package imagebuild runs the steps.
+//
+// Parse finds the stages that the target needs. Build then plans all their steps, with the
+// configurations of the base images, and runs them only if it can run them all.
 package dockerfile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
-	"path"
+	"maps"
 	"slices"
 	"strings"
 
@@ -21,19 +25,40 @@ const MaxBytes = 1 << 20
 
 // File is a Dockerfile that has only supported instructions. It can be built once.
 type File struct {
-	Base     string // the image of FROM
+	Base     string // the image that the target starts from
 	Platform string // its architecture, if FROM names one
+	// AssumesArchitecture means that the file's stages depend on Options.Architecture,
+	// which was not given.
+	AssumesArchitecture bool
 
 	name    string
-	stage   instructions.Stage
+	options Options
 	lex     *shell.Lex
-	given   map[string]string // build arguments
-	globals map[string]string // those declared before FROM
+	globals map[string]string // the arguments from before the first FROM
+
+	stages []*stage          // as they are numbered
+	images map[string]*stage // the other sources of --from
+	stage  *stage            // the target
+	needed []*stage          // each after those that it needs
+}
+
+// Options are those of docker build.
+type Options struct {
+	BuildArgs map[string]string
+	Target    string // the name of a stage; default the last
+	// Architecture, such as amd64, gives automatic arguments like TARGETARCH their values.
+	// The default is the builder's, and amd64 before the first FROM.
+	Architecture string
 }
 
 // Parse reads a Dockerfile, and reports all that it cannot build. The name is for errors.
 func Parse(name string, text []byte, buildArgs map[string]string) (*File, error) {
-	f := &File{name: name, given: buildArgs, globals: map[string]string{}}
+	return ParseWith(name, text, Options{BuildArgs: buildArgs})
+}
+
+// ParseWith is Parse with more options.
+func ParseWith(name string, text []byte, o Options) (*File, error) {
+	f := &File{name: name, options: o, globals: map[string]string{}, images: map[string]*stage{}}
 	parsed, err := parser.Parse(bytes.NewReader(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))))
 	if err != nil && bytes.Contains(text, []byte("<<")) {
 		return nil, fmt.Errorf("%w; a here-document ends at a line with only its name, without spaces", f.syntaxError(err))
@@ -46,24 +71,25 @@ func Parse(name string, text []byte, buildArgs map[string]string) (*File, error)
 		return nil, f.syntaxError(err)
 	case len(stages) == 0:
 		return nil, fmt.Errorf("%s: there is no FROM", name)
-	case len(stages) > 1:
-		return nil, f.at(stages[1].Location, errors.New("a second FROM is not supported: build with Docker, and use 'holdfast image import'"))
 	}
-	f.stage = stages[0]
 	f.lex = shell.NewLex(parsed.EscapeToken)
-	for _, c := range globals {
-		if err := c.Expand(f.expander(f.globals)); err != nil {
-			return nil, f.at(c.Location(), err)
-		}
-		f.declare(c.Args, f.globals)
+	for i, s := range stages {
+		f.stages = append(f.stages, &stage{Stage: s, index: i})
 	}
-	problems := []error{f.at(f.stage.Location, f.readFrom())}
-	for _, c := range f.stage.Commands {
-		problems = append(problems, f.at(c.Location(), check(c)))
-	}
-	if err := errors.Join(problems...); err != nil {
+	if f.stage, err = f.findTarget(); err != nil {
 		return nil, err
 	}
+	f.setAutomaticArguments(cmp.Or(o.Architecture, "amd64"))
+	for _, c := range globals {
+		if err := f.declare(c.Args, f.globals, f.expandGlobal); err != nil {
+			return nil, f.at(c.Location(), err)
+		}
+	}
+	if err := f.require(f.stage); err != nil {
+		return nil, err
+	}
+	root := f.stage.root()
+	f.Base, f.Platform = root.image, root.architecture
 	return f, nil
 }
 
@@ -85,107 +111,73 @@ func (f *File) at(location []parser.Range, err error) error {
 	return fmt.Errorf("%s:%d: %w", f.name, location[0].Start.Line, err)
 }
 
-func environment(variables map[string]string) shell.EnvGetter {
-	var entries []string
-	for name, value := range variables {
-		entries = append(entries, name+"="+value)
+// setAutomaticArguments sets those that BuildKit predefines. Nothing is emulated, so the
+// build's platform is the target's.
+func (f *File) setAutomaticArguments(architecture string) {
+	automatic := map[string]string{"TARGETSTAGE": cmp.Or(f.stage.Name, "default")}
+	for _, kind := range []string{"TARGET", "BUILD"} {
+		automatic[kind+"OS"] = "linux"
+		automatic[kind+"OSVERSION"] = ""
+		automatic[kind+"ARCH"] = architecture
+		automatic[kind+"VARIANT"] = ""
+		automatic[kind+"PLATFORM"] = "linux/" + architecture
 	}
-	return shell.EnvsFromSlice(entries)
+	for name, value := range automatic {
+		f.globals[name] = cmp.Or(f.options.BuildArgs[name], value)
+	}
 }
 
-func (f *File) expander(variables map[string]string) instructions.SingleWordExpander {
-	env := environment(variables)
-	return func(word string) (string, error) {
-		expanded, _, err := f.lex.ProcessWord(word, env)
-		return expanded, err
+var architectureArguments = []string{"TARGETARCH", "TARGETPLATFORM", "BUILDARCH", "BUILDPLATFORM"}
+
+// variables are what words are expanded with.
+type variables map[string]string
+
+func (v variables) Get(name string) (string, bool) {
+	value, set := v[name]
+	return value, set
+}
+
+func (v variables) Keys() []string { return slices.Sorted(maps.Keys(v)) }
+
+// entries returns the variables as NAME=VALUE.
+func (v variables) entries() (list []string) {
+	for _, name := range v.Keys() {
+		list = append(list, name+"="+v[name])
 	}
+	return list
+}
+
+func variablesOf(entries []string) variables {
+	v := variables{}
+	for _, entry := range entries {
+		name, value, _ := strings.Cut(entry, "=")
+		v[name] = value
+	}
+	return v
+}
+
+// expandGlobal expands a word outside of any stage.
+func (f *File) expandGlobal(word string) (string, error) {
+	result, err := f.lex.ProcessWordWithMatches(word, variables(f.globals))
+	for _, name := range architectureArguments {
+		if _, used := result.Matched[name]; used && f.options.Architecture == "" {
+			f.AssumesArchitecture = true
+		}
+	}
+	return result.Result, err
 }
 
 // declare gives arguments their values: the caller's, the default, or that from before FROM.
-func (f *File) declare(args []instructions.KeyValuePairOptional, into map[string]string) {
+func (f *File) declare(args []instructions.KeyValuePairOptional, into variables, expand instructions.SingleWordExpander) (err error) {
 	for _, arg := range args {
-		if value, ok := f.given[arg.Key]; ok {
+		if value, ok := f.options.BuildArgs[arg.Key]; ok {
 			into[arg.Key] = value
 		} else if arg.Value != nil {
-			into[arg.Key] = *arg.Value
+			if into[arg.Key], err = expand(*arg.Value); err != nil {
+				return err
+			}
 		} else if value, ok := f.globals[arg.Key]; ok {
 			into[arg.Key] = value
-		}
-	}
-}
-
-func (f *File) readFrom() (err error) {
-	expand := f.expander(f.globals)
-	if f.Base, err = expand(f.stage.BaseName); err != nil {
-		return err
-	}
-	platform, err := expand(f.stage.Platform)
-	f.Platform = strings.TrimSuffix(strings.TrimPrefix(platform, "linux/"), "/v8")
-	switch {
-	case err != nil:
-		return err
-	case f.Base == "":
-		return fmt.Errorf("FROM %s names no image: pass --build-arg", f.stage.BaseName)
-	case f.Base == "scratch":
-		return errors.New("FROM scratch is not supported: pipe a tar of the files to 'holdfast image import -'")
-	case !slices.Contains([]string{"", "amd64", "arm64"}, f.Platform):
-		return fmt.Errorf("the platform %s is not supported: use linux/amd64 or linux/arm64", platform)
-	}
-	return nil
-}
-
-func check(command instructions.Command) error {
-	switch c := command.(type) {
-	case *instructions.OnbuildCommand:
-		return errors.New("ONBUILD is not supported")
-	case *instructions.CopyCommand:
-		if c.From != "" {
-			return errors.New("COPY --from is not supported: put the files into the context, or download them with RUN")
-		}
-		if c.Parents || len(c.ExcludePatterns) > 0 {
-			return errors.New("COPY --parents and --exclude are not supported: use several COPY lines, or .dockerignore")
-		}
-	case *instructions.AddCommand:
-		return checkAdd(c)
-	case *instructions.RunCommand:
-		return checkRun(c)
-	}
-	return nil
-}
-
-var archiveExtensions = []string{".tar", ".tgz", ".tbz2", ".txz"}
-
-func checkAdd(c *instructions.AddCommand) error {
-	if c.Checksum != "" || c.Unpack != nil || len(c.ExcludePatterns) > 0 {
-		return errors.New("ADD --checksum, --unpack and --exclude are not supported")
-	}
-	for _, source := range c.SourcePaths {
-		if strings.Contains(source, "://") || strings.HasPrefix(source, "git@") {
-			return errors.New("ADD of a URL or repository is not supported: use RUN with curl or git")
-		}
-		if slices.Contains(archiveExtensions, path.Ext(source)) || strings.Contains(path.Base(source), ".tar.") {
-			return errors.New("ADD of an archive is not supported: use COPY, and RUN tar")
-		}
-	}
-	return nil
-}
-
-func checkRun(c *instructions.RunCommand) error {
-	if len(c.CmdLine) == 0 {
-		return errors.New("RUN has no command")
-	}
-	for _, flag := range c.FlagsUsed {
-		if flag != "mount" {
-			return fmt.Errorf("RUN --%s is not supported", flag)
-		}
-	}
-	// The options of a mount are read only when they are expanded.
-	if err := c.Expand(func(word string) (string, error) { return word, nil }); err != nil {
-		return err
-	}
-	for _, m := range instructions.GetMounts(c) {
-		if m.Type != instructions.MountTypeCache {
-			return fmt.Errorf("RUN --mount=type=%s is not supported: use COPY, or pass --secret and read /run/secrets", m.Type)
 		}
 	}
 	return nil

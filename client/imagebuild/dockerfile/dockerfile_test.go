@@ -12,19 +12,19 @@ import (
 
 func TestParseNamesWhatIsNotSupported(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                       "Dockerfile: file with no instructions",
-		"ARG A":                                  "there is no FROM",
-		"FROM a\nRUNN true":                      "Dockerfile:2: dockerfile parse error on line 2: unknown instruction: RUNN",
-		"FROM a AS one\nFROM b":                  "Dockerfile:2: a second FROM",
-		"FROM scratch":                           "Dockerfile:1: FROM scratch",
-		"ARG BASE\nFROM $BASE":                   "pass --build-arg",
-		"FROM --platform=linux/s390x a":          "linux/s390x is not supported",
-		"FROM a\nCOPY --from=b x y":              "Dockerfile:2: COPY --from",
-		"FROM a\nADD https://a.invalid/b c":      "ADD of a URL",
-		"FROM a\nADD b.tar.gz c":                 "ADD of an archive",
-		"FROM a\nRUN --network=none true":        "RUN --network",
-		"FROM a\nRUN --mount=type=secret,id=a b": "type=secret",
-		"FROM a\nONBUILD RUN b\nADD b.tgz c":     "Dockerfile:2: ONBUILD is not supported\nDockerfile:3: ADD",
+		"":                                "Dockerfile: file with no instructions",
+		"ARG A":                           "there is no FROM",
+		"FROM a\nRUNN true":               "Dockerfile:2: dockerfile parse error on line 2: unknown instruction: RUNN",
+		"ARG BASE\nFROM $BASE":            "pass --build-arg",
+		"FROM --platform=linux/s390x a":   "linux/s390x is not supported",
+		"FROM --platform=windows/amd64 a": "windows/amd64 is not supported",
+		"FROM a\nCOPY --from=b x y\nFROM c AS b\nCOPY --from=0 x y": "Dockerfile:2: the stage b must come before",
+		"FROM a\nCOPY --from=7 x y":                                 "Dockerfile:2: there is no stage 7",
+		"FROM a\nCOPY --from=$B x y":                                "cannot have a variable",
+		"FROM a\nADD https://a.invalid/b.git#c d":                   "ADD of a Git repository",
+		"FROM a\nRUN --network=none true":                           "RUN --network",
+		"FROM a\nRUN --security=insecure true":                      "RUN --security",
+		"FROM a\nONBUILD RUN b\nADD git@a:b c":                      "Dockerfile:2: ONBUILD is not supported\nDockerfile:3: ADD",
 	} {
 		if _, err := Parse("Dockerfile", []byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)

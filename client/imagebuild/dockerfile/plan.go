@@ -1,0 +1,197 @@
+package dockerfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
+	"github.com/moby/buildkit/frontend/dockerfile/shell"
+
+	"holdfast/client/imagebuild"
+)
+
+// run plans the steps of one stage.
+type run struct {
+	*File
+	current *stage
+	grants  *imagebuild.Builder // tells what the build may use; it takes no step
+	files   *Context
+
+	step   *step // the one being planned
+	shell  []string
+	cmdSet bool // by this stage, so that ENTRYPOINT keeps it
+}
+
+func newRun(f *File, s *stage, grants *imagebuild.Builder, files *Context) (_ *run, err error) {
+	if s.base != nil {
+		s.config = s.base.config
+		s.variables = maps.Clone(s.base.variables)
+	} else {
+		s.config = s.builder.Config
+		s.variables = variablesOf(s.config.Env)
+	}
+	if isStage := f.images[s.BaseName] != s; isStage && len(s.config.OnBuild) > 0 {
+		err = fmt.Errorf("the image %s has ONBUILD instructions, which are not supported", s.image)
+	}
+	s.config.OnBuild = nil
+	r := &run{File: f, current: s, grants: grants, files: files, shell: s.config.Shell}
+	if len(r.shell) == 0 {
+		r.shell = []string{"/bin/sh", "-c"}
+	}
+	return r, err
+}
+
+func (r *run) expand(word string) (string, error) {
+	expanded, _, err := r.lex.ProcessWord(word, r.current.variables)
+	return expanded, err
+}
+
+// expandDocument replaces the variables of a here-document, in which quotes are text.
+func (r *run) expandDocument(text string) (string, error) {
+	lex := shell.NewLex('\\')
+	lex.SkipProcessQuotes = true
+	expanded, _, err := lex.ProcessWord(text, r.current.variables)
+	return expanded, err
+}
+
+func (r *run) notice(format string, args ...any) {
+	r.step.notices = append(r.step.notices, fmt.Sprintf(format, args...))
+}
+
+// absolute resolves a path against the working directory.
+func (r *run) absolute(name string) string {
+	if path.IsAbs(name) {
+		return path.Clean(name)
+	}
+	return path.Join("/", r.current.config.WorkingDir, name)
+}
+
+// checkPath refuses a path that the image cannot hold, unless the stage is not part of it.
+func (r *run) checkPath(name string) error {
+	if !r.stage.buildsOn(r.current) {
+		return nil
+	}
+	return imagebuild.CheckPath(name)
+}
+
+// plan adds the step of an instruction.
+func (r *run) plan(command instructions.Command) error {
+	s := r.current
+	r.step = &step{Command: command, config: s.config}
+	r.step.config.Env = s.variables.entries()
+	defer func() { s.steps = append(s.steps, *r.step) }()
+	if c, ok := command.(*instructions.ArgCommand); ok {
+		return r.declare(c.Args, s.variables, r.expand)
+	}
+	if c, ok := command.(instructions.SupportsSingleWordExpansion); ok {
+		if err := c.Expand(r.expand); err != nil {
+			return err
+		}
+	}
+	switch c := command.(type) {
+	case *instructions.RunCommand:
+		return r.planRun(c)
+	case *instructions.CopyCommand:
+		return r.planCopy(c)
+	case *instructions.AddCommand:
+		return r.planAdd(c)
+	case *instructions.WorkdirCommand:
+		dir := r.absolute(c.Path)
+		s.config.WorkingDir = dir
+		r.step.do = func(ctx context.Context, b *imagebuild.Builder) error { return b.Chdir(ctx, dir) }
+		return r.checkPath(path.Dir(dir))
+	}
+	r.configure(command)
+	return nil
+}
+
+// configure applies an instruction that changes no file.
+func (r *run) configure(command instructions.Command) {
+	config := &r.current.config
+	switch c := command.(type) {
+	case *instructions.EnvCommand:
+		for _, pair := range c.Env {
+			config.Env = withVariable(config.Env, pair.Key, pair.Value)
+			r.current.variables[pair.Key] = pair.Value
+		}
+	case *instructions.UserCommand:
+		config.User = c.User
+	case *instructions.ShellCommand:
+		config.Shell = c.Shell
+		r.shell = c.Shell
+	case *instructions.CmdCommand:
+		config.Cmd = r.commandLine(c.ShellDependantCmdLine)
+		r.cmdSet = true
+	case *instructions.EntrypointCommand:
+		config.Entrypoint = r.commandLine(c.ShellDependantCmdLine)
+		if slices.Equal(config.Entrypoint, []string{""}) { // another way to reset it
+			config.Entrypoint = nil
+		}
+		if !r.cmdSet {
+			config.Cmd = nil
+		}
+	case *instructions.VolumeCommand:
+		config.Volumes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(config.Volumes, c.Volumes))))
+	default:
+		r.notice("ignored: %s has no effect on holdfast", strings.ToUpper(c.Name()))
+	}
+}
+
+// withVariable returns a copy of env in which a variable is set.
+func withVariable(env []string, name, value string) []string {
+	b := imagebuild.Builder{}
+	b.Config.Env = env
+	b.Setenv(name, value)
+	return b.Config.Env
+}
+
+func (r *run) planRun(c *instructions.RunCommand) error {
+	command := imagebuild.Command{Args: r.commandLine(c.ShellDependantCmdLine)}
+	var mounts []mount
+	var problems []error
+	for _, m := range instructions.GetMounts(c) {
+		planned, err := r.planMount(m)
+		if planned != nil {
+			mounts = append(mounts, *planned)
+		}
+		problems = append(problems, err)
+	}
+	r.step.do = func(ctx context.Context, b *imagebuild.Builder) error {
+		for _, m := range mounts {
+			if m.source != nil {
+				m.Files = new(m.source(ctx, b))
+			}
+			command.Mounts = append(command.Mounts, m.Mount)
+		}
+		return b.Run(ctx, command)
+	}
+	return errors.Join(problems...)
+}
+
+func (r *run) commandLine(c instructions.ShellDependantCmdLine) []string {
+	if !c.PrependShell {
+		return c.CmdLine
+	}
+	script := strings.Join(c.CmdLine, " ")
+	if len(c.Files) == 1 && parser.MustParseHeredoc(script) != nil { // the document is the script
+		script = c.Files[0].Data
+		if c.Files[0].Chomp {
+			script = parser.ChompHeredocContent(script)
+		}
+		if strings.HasPrefix(script, "#!") {
+			const runFile = `f=$(mktemp) && printf %s "$1" >"$f" && chmod +x "$f" && "$f"; code=$?; rm -f "$f"; exit $code`
+			return []string{"/bin/sh", "-c", runFile, "sh", script}
+		}
+	} else {
+		for _, file := range c.Files {
+			script += "\n" + file.Data + file.Name
+		}
+	}
+	return append(slices.Clone(r.shell), script)
+}
