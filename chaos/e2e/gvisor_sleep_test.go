@@ -34,14 +34,17 @@ type sleepers struct {
 }
 
 func startSleepers(t *testing.T, nodes, offerMiB int) *sleepers {
-	m := startMachines(t, nodes, fmt.Sprint("HOLDFAST_MEMORY_BYTES=", offerMiB<<20))
+	return sleepersOf(startMachines(t, nodes, fmt.Sprint("HOLDFAST_MEMORY_BYTES=", offerMiB<<20)))
+}
+
+func sleepersOf(m *machines) *sleepers {
 	m.holdfast("settings", "set", "previews.domain", "preview.test")
 	ca, err := os.ReadFile(filepath.Join(m.cluster.Nodes[0].Dir, "ca.crt"))
 	m.ok(err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "node.holdfast.internal"}, ForceAttemptHTTP2: true}
-	t.Cleanup(transport.CloseIdleConnections)
+	m.Cleanup(transport.CloseIdleConnections)
 	return &sleepers{m, transport}
 }
 
