@@ -1,5 +1,5 @@
 # Alerting rules for holdfast. Scrape each cluster's servers under a job of its own,
-# whose name starts with "holdfast". See metrics.md.
+# whose name starts with "holdfast". See alerts.md.
 groups:
   - name: holdfast
     rules:
