@@ -123,7 +123,7 @@ func (b *templateBuild) prepare(ctx context.Context, spec *client.TaskSpec) erro
 		config.User = cmp.Or(spec.User, defaultUser)
 		config.WorkingDir = "/"
 		script := "(" + setUpScript + ") >/dev/null"
-		if b.hasUsers() {
+		if b.builder.HasUsers() {
 			script += sudoersScript
 		}
 		script += addUserScript
@@ -138,11 +138,9 @@ func (b *templateBuild) prepare(ctx context.Context, spec *client.TaskSpec) erro
 	return nil
 }
 
-func (b *templateBuild) hasUsers() bool { return b.from.Spec.Runtime == client.RuntimeGVisor }
-
 // finish follows the last step. On the native runtime, the one user owns everything already.
 func (b *templateBuild) finish(ctx context.Context) error {
-	if !b.hasUsers() {
+	if !b.builder.HasUsers() {
 		return nil
 	}
 	config := &b.builder.Config
@@ -161,7 +159,8 @@ func (b *templateBuild) apply(ctx context.Context, s step) error {
 	case "COPY":
 		mode, _ := s.mode() // it was checked
 		archive := b.uploaded(ctx, b.names[0], s.FilesHash)
-		return builder.Copy(ctx, imagebuild.Copy{Archive: archive, Sources: []string{copiedRoot(s.arg(0))}, Dest: s.arg(1), Mode: mode})
+		owner := cmp.Or(s.arg(2), builder.Config.User) // unlike in a Dockerfile
+		return builder.Copy(ctx, imagebuild.Copy{Archive: archive, Sources: []string{copiedRoot(s.arg(0))}, Dest: s.arg(1), Mode: mode, Chown: owner})
 	case "WORKDIR":
 		return builder.Chdir(ctx, s.arg(0))
 	case "USER":
