@@ -135,21 +135,27 @@ func (m *Manager) mayAddHosts(c *Request, spec *fsm.Spec, hosts []string) *probl
 	if spec.Network == fsm.NetworkNone {
 		return problem.InvalidAt("body.add", "the workspace was created with network none, and has no loopback interface for the gateway")
 	}
-	if why := m.refusedHost(c.Caller, added); why != "" {
+	if why := m.refusedHost(c.Caller, onlyHosts(spec, added)); why != "" {
 		p := problem.New(client.CodeGrantDenied, client.SeeErrors)
 		p.Errors = append(p.Errors, client.ProblemField{Location: "body.add", Message: why})
 		return p
 	}
-	if image := spec.Image; image != nil && image.Registry == fsm.ImportedRegistry && !m.importerMayConnect(c, image, added) {
+	if image := spec.Image; image != nil && image.Registry == fsm.ImportedRegistry && !m.importerMayConnect(c, image, onlyHosts(spec, added)) {
 		return problem.InvalidAt("body.add", "the workspace's image was imported by somebody who may not connect to these hosts, or has been deleted: "+
 			"to trust it with them, create a workspace with --allow-host and --image %s@%s", image.Name, image.Digest)
 	}
 	return nil
 }
 
+// onlyHosts returns a spec that asks the policy for nothing new but some hosts. Rules can
+// depend on the namespace, and can refuse the default runtime there.
+func onlyHosts(spec *fsm.Spec, hosts []string) *fsm.Spec {
+	return &fsm.Spec{AllowHosts: hosts, Runtime: spec.Runtime, Shape: fsm.Shape{Namespace: spec.Shape.Namespace}}
+}
+
 // refusedHost says why the policy does not let a caller connect to one of the hosts, or returns "".
-func (m *Manager) refusedHost(c *pipeline.Caller, hosts []string) string {
-	if refused := m.Specs.Grants.Check(c.Principal, c.PolicyRole(), &fsm.Spec{AllowHosts: hosts}); len(refused) > 0 {
+func (m *Manager) refusedHost(c *pipeline.Caller, hosts *fsm.Spec) string {
+	if refused := m.Specs.Grants.Check(c.Principal, c.PolicyRole(), hosts); len(refused) > 0 {
 		return refused[0].Message
 	}
 	return ""
@@ -157,7 +163,7 @@ func (m *Manager) refusedHost(c *pipeline.Caller, hosts []string) string {
 
 // importerMayConnect keeps a submitter from gaining another's hosts by importing a
 // well-known name, as locateImage does for a new spec.
-func (m *Manager) importerMayConnect(c *Request, image *fsm.Image, hosts []string) bool {
+func (m *Manager) importerMayConnect(c *Request, image *fsm.Image, hosts *fsm.Spec) bool {
 	return slices.ContainsFunc(fsm.Images.List(m.Host.State, c.Namespace+"/"), func(row fsm.ImportedImage) bool {
 		if row.Digest != image.Digest {
 			return false

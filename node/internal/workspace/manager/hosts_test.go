@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/policy"
 )
 
 func TestChangedHosts(t *testing.T) {
@@ -29,5 +31,23 @@ func TestChangedHosts(t *testing.T) {
 		case c.refusal != "" && (p == nil || !strings.Contains(p.Errors[0].Message, c.refusal)):
 			t.Errorf("%+v: got %q, %v; want a refusal with %q", c.change, hosts, p, c.refusal)
 		}
+	}
+}
+
+func TestAddedHostsAreJudgedInTheWorkspacesNamespace(t *testing.T) {
+	r, grants := newRig(t), policy.NewGrants(func(string) string { return "" })
+	r.Specs.Grants = grants
+	grants.Set(`forbid (principal in Tenant::"evals", action == Action::"use", resource == Runtime::"native");
+		permit (principal in Tenant::"evals", action == Action::"connect", resource in Host::"own.test");
+		permit (principal in Tenant::"default", action == Action::"connect", resource in Host::"foreign.test");`)
+	spec := &fsm.Spec{Runtime: client.RuntimeGVisor, Shape: fsm.Shape{Namespace: "evals"}}
+	for host, want := range map[string]bool{"own.test": true, "foreign.test": false} {
+		if p := r.mayAddHosts(r.request("ann", "exec-workspace"), spec, []string{host}); (p == nil) != want {
+			t.Errorf("%s: %v", host, p)
+		}
+	}
+	spec.AllowHosts = []string{"own.test"}
+	if notice := r.hostsNotice(spec); notice != "" {
+		t.Error(notice)
 	}
 }

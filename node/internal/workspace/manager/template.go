@@ -158,7 +158,7 @@ func (m *Manager) tryTemplate(ctx context.Context, c *Request, t fsm.Template, s
 
 // hostsNotice warns of hosts that the policy does not let every submitter use.
 func (m *Manager) hostsNotice(spec *fsm.Spec) string {
-	hostsOnly := &fsm.Spec{AllowHosts: spec.AllowHosts, Shape: fsm.Shape{Namespace: spec.Shape.Namespace}}
+	hostsOnly := onlyHosts(spec, spec.AllowHosts)
 	if len(spec.AllowHosts) == 0 || len(m.Specs.Grants.Check("", fsm.RoleSubmitter, hostsOnly)) == 0 {
 		return ""
 	}
