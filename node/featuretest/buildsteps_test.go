@@ -39,12 +39,12 @@ func TestBuildWithStagesAndMounts(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
 	ctx, c := t.Context(), server.Client(t, server.Token(t, "submitter"))
-	buildBase(t, server.Admin, "base", "sh", "cat", "sleep")
+	buildBase(t, server.Admin, "base", "sh", "cat", "sleep", "chmod")
 	secretSet(t, server.Admin, "token", "top-secret")
 	secretSet(t, server.Admin, "withheld", "other-secret")
 	accessMust(server.Admin.SetSetting(ctx, "rate_limit.files", 1))(t) // for the commit
 	const text = `FROM base AS stage
-RUN --mount=type=cache,target=/etc/cache echo in-the-$((1+1))-cache >/etc/cache/file
+RUN --mount=type=cache,target=/etc/cache echo in-the-$((1+1))-cache >/etc/cache/file && chmod a-w /etc/cache
 RUN --mount=type=cache,target=/etc/cache --mount=source=bound,target=/etc/group \
 	case $(cat /etc/cache/file /etc/group) in in-*context) echo mounted >/work/a;; esac
 RUN --mount=type=secret,id=token,target=/in/token,env=TOKEN --mount=type=secret,id=withheld \

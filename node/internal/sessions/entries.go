@@ -183,6 +183,25 @@ func (w *firstBytes) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// removeTree also removes read-only directories, such as those of Go's module cache, from a
+// writable native sandbox. Its one user stands for root, but cannot override permissions.
+func (in *target) removeTree(dir *os.Root, name string) error {
+	err := sandbox.RemoveTree(dir, name)
+	if !errors.Is(err, fs.ErrPermission) || in.hasUsers() || !in.Spec.Writable {
+		return err
+	}
+	_ = fs.WalkDir(dir.FS(), name, func(name string, e fs.DirEntry, err error) error { // the removal reports what is left
+		if err != nil || !e.IsDir() {
+			return nil
+		}
+		if len(name) >= unix.PathMax {
+			return fs.SkipDir
+		}
+		return dir.Chmod(name, 0o700)
+	})
+	return sandbox.RemoveTree(dir, name)
+}
+
 // remove returns the entry as it was.
 func (in *target) remove(req Request) (e client.WorkspaceEntry, err error) {
 	name := absolute(req.Path)
@@ -198,8 +217,8 @@ func (in *target) remove(req Request) (e client.WorkspaceEntry, err error) {
 			return err
 		}
 		defer dir.Close()
-		if req.Recursive {
-			return sandbox.RemoveTree(dir, e.Name)
+		if req.Recursive && e.Type == "directory" {
+			return in.removeTree(dir, e.Name)
 		}
 		if err = dir.Remove(e.Name); errors.Is(err, syscall.ENOTEMPTY) {
 			return fmt.Errorf("%q is not empty: remove it with --recursive", name)
