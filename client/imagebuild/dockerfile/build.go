@@ -91,6 +91,9 @@ func (f *File) buildStage(ctx context.Context, s *stage, log io.Writer) error {
 	if len(f.stages) > 1 {
 		label = cmp.Or(s.Name, "stage-"+strconv.Itoa(s.index)) + " "
 	}
+	if label != "" && len(s.steps) > 0 {
+		fmt.Fprintf(log, "[%s0/%d] FROM %s\n", label, len(s.steps), s.image)
+	}
 	for i, step := range s.steps {
 		fmt.Fprintf(log, "[%s%d/%d] %s\n", label, i+1, len(s.steps), step.Command)
 		for _, notice := range step.notices {
