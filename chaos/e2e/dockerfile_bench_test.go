@@ -27,7 +27,7 @@ func thirtySteps(m *machines, seed string) (dir string) {
 	return dir
 }
 
-// Plain buildah bud keeps no step for a later build. With --layers it does, as holdfast always does.
+// Without --layers, buildah is at its fastest: unlike holdfast, it keeps no step for a later build.
 func TestBenchBuild(t *testing.T) {
 	m := startMachines(t, 1)
 	theirs := newBuildah(m)
@@ -37,15 +37,12 @@ func TestBenchBuild(t *testing.T) {
 			return timed(func() { m.holdfast("image", "build", dir, "--name", "steps", "--runtime", runtime) })
 		}
 		ours(thirtySteps(m, "warm")) // unpacks the base
-		for _, layers := range []string{"--layers=false", "--layers=true"} {
-			seed := func(round int) string { return fmt.Sprint(runtime, layers, round) }
-			compare(t, runtime+": 30 steps against buildah bud "+layers, rounds,
-				func(round int) time.Duration { return ours(thirtySteps(m, seed(round))) },
-				func(round int) time.Duration {
-					dir := thirtySteps(m, seed(round))
-					return timed(func() { theirs.build("steps", dir, layers) })
-				})
-		}
+		compare(t, runtime+": 30 steps, against buildah bud", rounds, func(round int) time.Duration {
+			return ours(thirtySteps(m, fmt.Sprint("first", round)))
+		}, func(round int) time.Duration {
+			dir := thirtySteps(m, fmt.Sprint("first", round))
+			return timed(func() { theirs.build("steps", dir) })
+		})
 		var first time.Duration
 		compare(t, runtime+": the same build from the cache, against the first", rounds, func(round int) time.Duration {
 			dir := thirtySteps(m, fmt.Sprint("again", round))
