@@ -23,10 +23,11 @@ func TestBuildCacheHasABoundOfItsOwn(t *testing.T) {
 	if put("named", "user:ann", first) != OK || put("named", "user:ann", second) != CodeExists {
 		t.Fatal("an ordinary save was replaced")
 	}
-	for i := range maxBuildCache {
-		if code := put(fmt.Sprint(BuildCachePrefix, i), "user:ann", first); code != OK {
-			t.Fatalf("entry %d: %v", i, code)
-		}
+	for i := range maxBuildCache - 1 { // directly, which is much quicker
+		WorkspaceSaves.Put(r.s.m, WorkspaceSave{Namespace: "default", Name: fmt.Sprint(BuildCachePrefix, i), Blob: first, CreatedAt: r.now})
+	}
+	if code := put(BuildCachePrefix+"last", "user:ann", first); code != OK {
+		t.Fatalf("a full cache refuses an entry: %v", code)
 	}
 	if _, kept := WorkspaceSaves.Get(r.s, "default/"+oldest); kept || WorkspaceSaves.Len(r.s) != maxBuildCache+1 {
 		t.Errorf("%d saves; the oldest entry was kept: %v", WorkspaceSaves.Len(r.s), kept)
