@@ -37,6 +37,13 @@ func (m *machines) residents() (byNode map[string]int, asleep int) {
 	return byNode, asleep
 }
 
+// allowLonger is for tests that store and restore some GiB.
+func (m *machines) allowLonger() {
+	ctx, cancel := context.WithTimeout(m.Context(), 3*patience)
+	m.Cleanup(cancel)
+	m.ctx = ctx
+}
+
 func TestBenchGVisorSpread(t *testing.T) {
 	const workspaces, nodes = 30, 3
 	for _, runtime := range []string{"native", "gvisor"} {
@@ -56,6 +63,7 @@ func TestBenchGVisorSpread(t *testing.T) {
 func TestBenchGVisorDensity(t *testing.T) {
 	const offerMiB, ballastMiB, workspaces = 256, 64, 40
 	s := startSleepers(t, 1, offerMiB)
+	s.allowLonger()
 	sites := s.createSites(workspaces, 2, 256, ballastMiB)
 	for _, i := range rand.Perm(workspaces) {
 		s.ok(s.visit(s.cluster.Nodes[0], sites[i]))
@@ -133,9 +141,7 @@ func (v *visitors) use(servers ...*cluster.Node) {
 // The three nodes have memory for about a third of the workspaces.
 func TestGVisorCountersOutlastChanges(t *testing.T) {
 	s := startSleepers(t, 3, 256)
-	var cancel context.CancelFunc
-	s.ctx, cancel = context.WithTimeout(t.Context(), 3*patience)
-	defer cancel()
+	s.allowLonger()
 	sites := s.createSites(40, 3, 256, 32)
 	ctx, stop := context.WithCancel(s.ctx)
 	v := s.startVisitors(ctx, sites, 4)
