@@ -117,7 +117,19 @@ func (b *jailBuilder) build() (err error) {
 	if g.jail.mounts, err = os.Open("/proc/thread-self/ns/mnt"); err != nil {
 		return err
 	}
-	return os.NewSyscallError("pivot_root", cmp.Or(unix.PivotRoot(".", "."), unix.Unmount(".", unix.MNT_DETACH)))
+	return b.becomeRoot()
+}
+
+// becomeRoot makes the stage the root of its namespace, and drops the host's tree.
+func (s *stage) becomeRoot() error {
+	// Otherwise the host would lose every mount below a shared one. With systemd, all are shared.
+	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+		return fmt.Errorf("make the jail's mounts private: %w", err)
+	}
+	if err := unix.PivotRoot(".", "."); err != nil {
+		return os.NewSyscallError("pivot_root", err)
+	}
+	return os.NewSyscallError("umount", unix.Unmount(".", unix.MNT_DETACH))
 }
 
 // place mounts a detached mount at a new path, and closes it.
