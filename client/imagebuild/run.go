@@ -70,15 +70,20 @@ func (b *Builder) run(ctx context.Context, c Command, req client.ExecRequest) er
 	return b.withMounts(ctx, c.Mounts, func() error { return b.exec(asUser, req) })
 }
 
-// commandError is a result other than exit code 0.
+// commandError is a result other than exit code 0, or the loss of the result.
 type commandError struct {
 	error
 	reason string // of client.ExecResult
 }
 
+func (e *commandError) Unwrap() error { return e.error }
+
 func (b *Builder) exec(ctx context.Context, req client.ExecRequest) error {
 	r, err := b.api.ExecWorkspace(ctx, b.workspace.name, req, &client.ExecStreams{Stdout: b.log, Stderr: b.log})
-	if err != nil {
+	if client.IsUnavailable(err) && ctx.Err() == nil {
+		// The command ends with its session, although the workspace may still run.
+		return &commandError{err, "lost"}
+	} else if err != nil {
 		return err
 	}
 	message := b.explain(r)

@@ -155,7 +155,8 @@ func (b *Builder) stop(ctx context.Context) (*client.Workspace, error) {
 	return stopped, err
 }
 
-// interrupted reports whether a step failed because its workspace lost or left its node.
+// interrupted reports whether a step failed because its workspace lost or left its node,
+// or its command lost its server.
 func (b *Builder) interrupted(ctx context.Context, err error) bool {
 	if failed, ok := errors.AsType[*commandError](err); ok && (failed.reason == "lost" || failed.reason == "out_of_memory") {
 		return failed.reason == "lost"
