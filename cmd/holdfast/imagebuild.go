@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	reference "github.com/google/go-containerregistry/pkg/name"
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
@@ -86,6 +87,10 @@ Not supported: ONBUILD, ADD of a Git repository, files in /work, and RUN with
 		b.tag, spec.Name = spec.Name, ""
 		if b.tag == "" {
 			return nil, usagef("pass --name with the reference that tasks will use, such as app:1.0")
+		}
+		// The server would refuse it only after the last step.
+		if _, err := reference.NewTag(b.tag); err != nil {
+			return nil, usagef("--name: %q is not an image reference: want [REGISTRY/]name[:TAG], with a lower-case name", b.tag)
 		}
 		return a.buildImage(ctx, cl, &b, args[0], spec)
 	}, func(i *client.Image) { fmt.Fprintln(a.out, clean(i.Name+"@"+i.Digest)) })
