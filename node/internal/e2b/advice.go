@@ -2,7 +2,10 @@ package e2b
 
 import (
 	"encoding/json"
+	"errors"
+	"strings"
 
+	"holdfast/client"
 	"holdfast/client/lazyregexp"
 	"holdfast/node/internal/interpreter"
 )
@@ -36,4 +39,12 @@ func withLookUpAdvice(e interpreter.Event) interpreter.Event {
 	line, _ := json.Marshal(object{"type": e.Type, "name": e.Name, "value": e.Value, "traceback": e.Traceback}) // only strings
 	e.Line = append(line, '\n')
 	return e
+}
+
+// withUploadAdvice explains a denied write, as into a directory that a Dockerfile made as root.
+func withUploadAdvice(err error) error {
+	if p, ok := errors.AsType[*client.Problem](err); ok && client.IsConflict(err) && strings.HasSuffix(p.Detail, "permission denied") {
+		p.Detail += ": an upload has only its user's permissions, so pass user: 'root', or make the path writable"
+	}
+	return err
 }

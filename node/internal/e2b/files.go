@@ -217,5 +217,5 @@ func (c *call) write(ctx context.Context, name string, content io.Reader) (objec
 		_, err := io.Copy(w, content)
 		return err
 	})
-	return object{"name": path.Base(name), "type": "file", "path": path.Clean(name)}, err
+	return object{"name": path.Base(name), "type": "file", "path": path.Clean(name)}, withUploadAdvice(err)
 }

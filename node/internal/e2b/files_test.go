@@ -97,3 +97,15 @@ func TestBuildsHaveTheRuntimeOfBase(t *testing.T) {
 		t.Errorf("its files wait in %+v", spec)
 	}
 }
+
+func TestDeniedUploadSaysWhatToDo(t *testing.T) {
+	r := newRig(t)
+	r.handle("PUT /v1/workspaces/box/files", func(req *http.Request) any {
+		_, _ = io.Copy(io.Discard, req.Body)
+		denied := *conflict
+		denied.Title = "Failed in the workspace"
+		denied.Detail = "openat /app/a: permission denied"
+		return &denied
+	})
+	r.expect(r.serve("box", newForm(t.Context(), "path=/app/a", "")), "409 ", "permission denied", "pass user: 'root'")
+}
