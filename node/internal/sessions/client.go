@@ -35,7 +35,7 @@ const (
 var ErrNotReady = errors.New("it is still starting, or its node does not respond")
 
 // ErrLost means that a session broke, with an unknown outcome.
-var ErrLost = pipeline.Errorf(client.CodeUnavailable, "the connection to the task's node was lost")
+var ErrLost = pipeline.Errorf(client.CodeUnavailable, "the connection to the task's node was lost, so the outcome is unknown: check what was done before you try again")
 
 // Op is what a session does. The numbers are part of the wire format.
 type Op uint8

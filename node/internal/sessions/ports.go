@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -77,6 +78,7 @@ func (s *Session) Dial(ctx context.Context, port uint16) (net.Conn, error) {
 				return err
 			},
 		})
+		conn.lost.Store(errors.Is(err, ErrLost))
 		ours.Close()
 		dialed <- err
 	})
@@ -90,6 +92,16 @@ type portConn struct {
 	net.Conn
 	session *Session
 	running sync.WaitGroup
+	lost    atomic.Bool // the session broke before the server closed the connection
+}
+
+// Read reports a broken session as ErrLost. After io.EOF, part of a response would pass for all of it.
+func (c *portConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err == io.EOF && c.lost.Load() {
+		return n, ErrLost
+	}
+	return n, err
 }
 
 func (c *portConn) Close() error {
