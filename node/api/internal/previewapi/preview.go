@@ -281,7 +281,7 @@ func explainProxyError(err error, port int) (status int, text string) {
 	case errors.Is(err, errTooManyWaiting):
 		return http.StatusServiceUnavailable, err.Error() + ": try again"
 	case errors.Is(err, manager.ErrTaskEnded):
-		return http.StatusBadGateway, "the workspace is not running: its owner must start the server again"
+		return http.StatusBadGateway, "the workspace is not running: its owner must run holdfast workspace start, and start the server if that has ended"
 	case wakeFailed:
 		return http.StatusServiceUnavailable, "the workspace could not be started: try again, or ask its owner to run holdfast workspace start"
 	case refused:

@@ -2,7 +2,10 @@ package previewapi
 
 import (
 	"net/http"
+	"strings"
 	"testing"
+
+	"holdfast/node/internal/workspace/manager"
 )
 
 // guards P10
@@ -26,5 +29,12 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 	}
 	if len(w.rooms) > 0 {
 		t.Errorf("%d rooms are left", len(w.rooms))
+	}
+}
+
+func TestVisitorIsToldHowAStoppedWorkspaceStarts(t *testing.T) {
+	status, text := explainProxyError(&wakeError{manager.ErrTaskEnded}, 80)
+	if status != http.StatusBadGateway || !strings.Contains(text, "holdfast workspace start") {
+		t.Errorf("got %d %s", status, text)
 	}
 }
