@@ -144,10 +144,23 @@ func (c *call) await(ctx context.Context, w *client.Workspace) (*client.Workspac
 	return w, err
 }
 
+// explainUnplaced replaces the error of a new sandbox that no node can run. The workspace API
+// advises waiting for it or changing it, but it is about to be deleted.
+func (c *call) explainUnplaced(ctx context.Context, name string, cause error) error {
+	w, err := c.API.Workspace(ctx, name)
+	if err != nil || w.State != "queued" {
+		return cause
+	}
+	return refuse(http.StatusConflict, "the sandbox cannot be placed, and was not created: "+w.Waiting+". Use a template that fits a node, or ask an admin for such a node")
+}
+
 // awaitNew deletes a sandbox that does not start, since nobody learns its ID.
 // A fork has no spec, and needs no set-up.
 func (c *call) awaitNew(ctx context.Context, w *client.Workspace, spec *client.TaskSpec, public bool) (*client.Workspace, error) {
 	started, err := c.await(ctx, w)
+	if client.IsConflict(err) {
+		err = c.explainUnplaced(ctx, w.Name, err)
+	}
 	if err == nil && spec != nil {
 		started, err = setUp(ctx, c.API, started, spec)
 	}
