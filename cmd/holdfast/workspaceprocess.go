@@ -8,6 +8,8 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -38,10 +40,44 @@ happens to your connection: see 'ps', 'logs', 'attach', 'send' and 'kill'. There
 		Example: `  holdfast workspace exec dev -- make test
   holdfast workspace exec dev -t -- bash
   holdfast workspace exec dev --detach --tag web -- npm run dev`,
-	}, (*client.Client).ExecWorkspace, &detach)
+	}, a.execInWorkspace, &detach)
 	exec.Flags().BoolVarP(&detach.on, "detach", "d", false, "run in the background and print the process's ID")
 	exec.Flags().StringVar(&detach.tag, "tag", "", "with --detach, a name to use instead of the ID")
 	return []*cobra.Command{exec, a.processListCmd(), a.processLogsCmd(), a.processAttachCmd(), a.processSendCmd(), a.processKillCmd(), a.workspacePreviewCmd()}
+}
+
+// execInWorkspace runs a command, and says why if it has to wait for the workspace to start.
+func (a *app) execInWorkspace(cl *client.Client, ctx context.Context, name string, req client.ExecRequest, streams *client.ExecStreams) (*client.ExecResult, error) {
+	if streams != nil {
+		get := func(ctx context.Context) (*client.Workspace, error) { return cl.Workspace(ctx, name) }
+		stop := a.tellWhyWorkspaceWaits(ctx, 3*patience, get)
+		defer stop()
+		started := streams.Started
+		streams.Started = func(notice string) {
+			stop()
+			started(notice)
+		}
+	}
+	return cl.ExecWorkspace(ctx, name, req, streams)
+}
+
+// tellWhyWorkspaceWaits says why a workspace is queued, if it is after the delay.
+// The returned function ends it.
+func (a *app) tellWhyWorkspaceWaits(ctx context.Context, delay time.Duration, get func(context.Context) (*client.Workspace, error)) (stop func()) {
+	ctx, end := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+		w, err := get(ctx)
+		if err == nil && w.State == "queued" && w.Waiting != "" { // the command reports a failure
+			a.note("workspace %s waits: %s", clean(w.Name), clean(w.Waiting))
+		}
+	})
+	return func() { end(); wg.Wait() }
 }
 
 func (a *app) startProcess(ctx context.Context, workspace string, req client.ExecRequest, stdin bool, tag string) error {
