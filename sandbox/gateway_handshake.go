@@ -90,7 +90,15 @@ func (g *Gateway) watchHandshakes(loopback []netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
-	return attachFilter(socket, handshakeFilter(loopback))
+	filter := handshakeFilter(loopback)
+	if err := attachFilter(socket, filter); !errors.Is(err, unix.ENOMEM) {
+		return err
+	}
+	// It does not fit beside the old one. A SYN that is dropped meanwhile comes again.
+	if err := attachFilter(socket, []cbpf.Instruction{dropPacket}); err != nil {
+		return err
+	}
+	return attachFilter(socket, filter)
 }
 
 // NextHandshake waits for one. It needs HoldHandshakes, and returns net.ErrClosed after Close.
@@ -197,11 +205,18 @@ func handshakeFilter(loopback []netip.AddrPort) []cbpf.Instruction {
 	returnIf(cbpf.JumpEqual, number(agent.NodeAddress.As4()), dropPacket)
 	code = append(code, cbpf.LoadAbsolute{Off: ipDestination, Size: 1})
 	returnIf(cbpf.JumpNotEqual, 127, keepHeaders)
+	// The kernel expands each load from the packet to a dozen instructions, and before
+	// Linux 6.9 a socket's old and new filter have 20 KiB together.
+	const addressSlot, portSlot = 0, 1
+	code = append(code,
+		cbpf.LoadAbsolute{Off: ipDestination, Size: 4}, cbpf.StoreScratch{Src: cbpf.RegA, N: addressSlot},
+		cbpf.LoadIndirect{Off: tcpDestination, Size: 2}, cbpf.StoreScratch{Src: cbpf.RegA, N: portSlot},
+	)
 	for _, addr := range loopback {
 		code = append(code,
-			cbpf.LoadAbsolute{Off: ipDestination, Size: 4},
+			cbpf.LoadScratch{Dst: cbpf.RegA, N: addressSlot},
 			cbpf.JumpIf{Cond: cbpf.JumpNotEqual, Val: number(addr.Addr().As4()), SkipTrue: 3},
-			cbpf.LoadIndirect{Off: tcpDestination, Size: 2},
+			cbpf.LoadScratch{Dst: cbpf.RegA, N: portSlot},
 		)
 		returnIf(cbpf.JumpEqual, uint32(addr.Port()), keepHeaders)
 	}

@@ -89,8 +89,10 @@ func TestGatewayHoldsHandshakes(t *testing.T) {
 	for port := range uint16(maxSteered - 1 - len(loopback)) { // the longest filter must fit
 		loopback = append(loopback, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.9"), 1000+port))
 	}
-	if err := g.SetLoopback(loopback); err != nil {
-		t.Fatal(err)
+	for range 2 { // also beside the one that it replaces
+		if err := g.SetLoopback(loopback); err != nil {
+			t.Fatal(err)
+		}
 	}
 	go func() {
 		for h, err := g.NextHandshake(); err == nil; h, err = g.NextHandshake() {
