@@ -132,9 +132,13 @@ func (w *workspaceBench) transact(ctx context.Context, db database, seconds int)
 	for line := range strings.Lines(r.Stdout) {
 		var end int64
 		var pause float64
-		if _, err := fmt.Sscan(line, &end, &pause); err == nil {
+		if strings.Contains(line, " ") {
+			_, err = fmt.Sscan(line, &end, &pause)
 			run.pauses[time.UnixMilli(end)] = pause
-		} else if _, err := fmt.Sscan(line, &run.rate); err != nil {
+		} else {
+			_, err = fmt.Sscan(line, &run.rate)
+		}
+		if err != nil {
 			return run, fmt.Errorf("%w: %+v", err, r)
 		}
 	}
