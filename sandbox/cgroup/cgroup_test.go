@@ -424,6 +424,9 @@ func TestSweepOrphans(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	if gone, _ := sweeper.sweep("holdfast-just-closed"); gone {
+		t.Error("a parent that its owner had removed was made again to be swept")
+	}
 }
 
 // Nodes that start while others sweep always get their groups.

@@ -272,7 +272,12 @@ func (m *Manager) SweepOrphans() int {
 func (m *Manager) sweep(name string) (gone, more bool) {
 	first := filepath.Join(m.hier[0].base, name)
 	fd, err := lockDir(first)
-	if errors.Is(err, errSwept) && os.Mkdir(first, 0o755) == nil { // only the others were left
+	has := func(h hierarchy) bool {
+		_, err := os.Stat(filepath.Join(h.base, name))
+		return err == nil
+	}
+	// Only the others may be left. If none is, its owner has just removed it, and it must stay away.
+	if errors.Is(err, errSwept) && slices.ContainsFunc(m.hier, has) && os.Mkdir(first, 0o755) == nil {
 		fd, err = lockDir(first)
 	}
 	if err != nil {
