@@ -106,7 +106,8 @@ func (f *File) readFrom(s *stage) (err error) {
 	if s.image == "" {
 		return fmt.Errorf("FROM %s names no image: pass --build-arg", s.BaseName)
 	}
-	if s.base = lastNamed(f.stages[:s.index], s.image); s.base != nil {
+	s.base = lastNamed(f.stages[:s.index], s.image)
+	if s.base != nil {
 		return nil
 	}
 	platform, err := f.expandGlobal(s.Platform)

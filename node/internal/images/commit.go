@@ -129,7 +129,8 @@ func (c Changes) copyTo(to io.Writer, limit int64) error {
 			return fmt.Errorf("read the save: %w", err)
 		}
 		var inside bool
-		if h.Name, inside = strings.CutPrefix(h.Name, c.Prefix); !inside || h.Name == "" || c.leavesOut(h.Name) {
+		h.Name, inside = strings.CutPrefix(h.Name, c.Prefix)
+		if !inside || h.Name == "" || c.leavesOut(h.Name) {
 			continue
 		}
 		if _, err := entryName(h.Name); err != nil {
