@@ -235,7 +235,7 @@ const (
 	ChangeToken                          // tokens or the revocation set changed
 	ChangeCluster                        // settings, feature level, identity
 	ChangeTable                          // a table other than the tokens; Table.Changed says which
-	ChangeCopies                         // Node has a working copy of a workspace that was deleted
+	ChangeCopies                         // Node has a working copy that was replaced, or whose workspace was deleted
 )
 
 // Change tells the node what one command changed, in order. It is derived

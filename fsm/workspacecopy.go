@@ -51,6 +51,9 @@ var CmdOpenWorkspace = DefineCommand(169, "open_workspace", WorkspaceLevel, func
 	if r.Code != OK || w.Phase() == PhaseRunning { // the second is a repeated request
 		return r
 	}
+	if old := w.State.Copy; old.ID != "" && old.ID != c.Copy {
+		tx.changes = append(tx.changes, Change{Kind: ChangeCopies, Node: old.Node})
+	}
 	w, rolledBack := w.opened(c)
 	if rolledBack {
 		r.Count = 1

@@ -61,8 +61,8 @@ func (c *controller) duty() leader.Duty {
 	return leader.Duty{Name: "control workspaces", Step: c.pass, WakeOn: c.notice}
 }
 
-// notice reports whether a change calls for a pass. A copy may be made and deleted
-// between two passes, so a deletion names the nodes to sweep.
+// notice reports whether a change calls for a pass. A copy may be made and given up
+// between two passes, so a deletion or a replacement names the nodes to sweep.
 func (c *controller) notice(change fsm.Change) bool {
 	if change.Kind == fsm.ChangeCopies {
 		c.sweepDue.Store(change.Node, true)
