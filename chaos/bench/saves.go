@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"holdfast/chaos/bench/figures"
 	"holdfast/client"
@@ -29,6 +30,8 @@ func runSaves(ctx context.Context, b *bench) (err error) {
 	b.set.Define(
 		ratio("ws-fork-first/cp", "a node's first fork of Go's source tree, which unpacks it, beside cp -a", figures.AtMost, 0.25),
 		ms("ws-fork-first", "- the fork, until a command's output"), ms("ws-fork-first-cp", "- cp -a"), ms("ws-fork-first-sync", "- syncing that copy, as the fork does its own"),
+		ratio("ws-fork-named/cp", "the first fork of a named save on the node that made it, beside cp -a", figures.AtMost, 0.15),
+		ms("ws-fork-named", "- the fork"), ms("ws-fork-prepare", "- unpacking it in the background"),
 		ratio("ws-cp-in/curl", "workspace cp of 300 MiB into a workspace, beside curl over TLS", figures.AtMost, 2),
 		ratio("ws-cp-out/curl", "the same out of it", figures.AtMost, 2),
 		ms("ws-cp-in", "- in"), ms("ws-cp-out", "- out"), ms("ws-curl", "- curl"),
@@ -120,11 +123,53 @@ func (w *workspaceBench) firstFork(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := w.set.Add("ws-fork-first/cp", took[0]/took[1]); err != nil {
+		named, err := w.namedFork(ctx, fmt.Sprint("named", i))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(w.set.Add("ws-fork-first/cp", took[0]/took[1]), w.set.Add("ws-fork-named/cp", named/took[1])); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// namedFork names a new save of the tree, and times its first fork once the node has unpacked it.
+func (w *workspaceBench) namedFork(ctx context.Context, name string) (ms float64, err error) {
+	if err := w.exec(ctx, "tree", "sh", "-c", "find src -exec touch {} +"); err != nil {
+		return 0, err
+	}
+	save, err := w.client.CreateWorkspaceSaveWith(ctx, "tree", client.WorkspaceSaveRequest{Name: name})
+	if err != nil {
+		return 0, err
+	}
+	layer := filepath.Join(w.cluster.Nodes[0].Dir, "workspaces", "layers", "*-"+save.Digest+"-*")
+	took, err := w.timeEach(
+		step{"ws-fork-prepare", func() error { return awaitFile(ctx, layer) }},
+		step{"ws-fork-named", func() error {
+			if _, err := w.client.CreateWorkspace(ctx, client.WorkspaceRequest{Name: name, FromSave: name}); err != nil {
+				return err
+			}
+			return w.exec(ctx, name, "test", "-s", "src/fmt/print.go")
+		}},
+	)
+	if err != nil {
+		return 0, err
+	}
+	return took[1], nil
+}
+
+func awaitFile(ctx context.Context, pattern string) error {
+	for {
+		if found, err := filepath.Glob(pattern); len(found) > 0 || err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("wait for %s: %w", pattern, ctx.Err())
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
 }
 
 // cli runs a command of the binary as the cluster's admin.

@@ -1,12 +1,41 @@
 package featuretest
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/node/nodetest"
 )
+
+func TestNamedSaveIsUnpackedBeforeItsFirstFork(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	worker, _ := workspaceWorker(t, server)
+	c, ctx := server.Admin, t.Context()
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{Constraints: nodetest.OnWorkers()}})
+	workspaceExpect(t, c, "dev", "seq 900000 >big", "")
+	save := accessMust(c.CreateWorkspaceSaveWith(ctx, "dev", client.WorkspaceSaveRequest{Name: "ready"}))(t)
+	secretOK(t, c.DeleteWorkspace(ctx, "dev"))
+	expectLayers := func(want int) {
+		nodetest.Eventually(t, func() error {
+			layers, err := filepath.Glob(filepath.Join(worker.Config.Data, "workspaces", "layers", "*-"+save.Digest+"-*"))
+			if len(layers) != want {
+				return fmt.Errorf("layers: %v, %v", layers, err)
+			}
+			return nil
+		})
+	}
+	expectLayers(1)
+
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "fork", FromSave: "ready"})
+	workspaceExpect(t, c, "fork", "tail -n1 big", "900000\n")
+	secretOK(t, c.DeleteWorkspaceSave(ctx, "ready"))
+	secretOK(t, c.DeleteWorkspace(ctx, "fork"))
+	expectLayers(0)
+}
 
 // A fork may lie over a similar save, whose other files it only hides.
 func TestWorkspaceBaseIsNeverAnotherOwners(t *testing.T) {

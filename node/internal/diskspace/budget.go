@@ -132,15 +132,20 @@ func (b *Budget) Ensure(n int64) error { return b.take(n, false) }
 // EnsureMargin is Ensure for a writer that must also leave the margin free.
 func (b *Budget) EnsureMargin(n int64) error { return b.take(n, true) }
 
-// SetUnwritten says how much sparse volumes have accepted and not yet written to the
-// disk, which is therefore not free. It returns what is left beyond the margin.
-func (b *Budget) SetUnwritten(n int64) (spare int64) {
-	b.unwritten.Store(n)
+// Spare returns how much can be written without evicting anything.
+func (b *Budget) Spare() int64 {
 	s, ok := b.look()
 	if !ok {
 		return math.MaxInt64
 	}
 	return s.free - s.margin
+}
+
+// SetUnwritten says how much sparse volumes have accepted and not yet written to the
+// disk, which is therefore not free. It returns what is left beyond the margin.
+func (b *Budget) SetUnwritten(n int64) (spare int64) {
+	b.unwritten.Store(n)
+	return b.Spare()
 }
 
 // Reserve makes space for a running attempt's working directory, and calls create

@@ -166,7 +166,8 @@ func (s *Service) collect(ctx context.Context, w fsm.WorkspaceRecord, c fsm.Work
 	if spec == nil {
 		return errors.New("its spec cannot be decoded")
 	}
-	conn, hangUp, err := s.dialCopy(ctx, c.Node, packRequest{Copy: c.ID, Writable: spec.Writable, Size: workdir.Bytes(spec), Format: saveFormat(s.host)})
+	req := packRequest{Copy: c.ID, Writable: spec.Writable, Size: workdir.Bytes(spec), Format: saveFormat(s.host)}
+	conn, hangUp, err := dial(ctx, s, c.Node, methodPack, req, s.sendCopy)
 	if err != nil {
 		return err
 	}
@@ -183,16 +184,17 @@ func (s *Service) collect(ctx context.Context, w fsm.WorkspaceRecord, c fsm.Work
 	return err
 }
 
-func (s *Service) dialCopy(ctx context.Context, node fsm.NodeID, req packRequest) (conn net.Conn, hangUp func(), err error) {
+// dial opens a stream to a method of any node. serve is that method on this one.
+func dial[Req any](ctx context.Context, s *Service, node fsm.NodeID, method string, req Req, serve func(context.Context, Req, net.Conn)) (conn net.Conn, hangUp func(), err error) {
 	if string(node) != s.host.NodeID {
-		conn, err = s.host.Bulk.Stream(ctx, string(node), methodPack, req)
+		conn, err = s.host.Bulk.Stream(ctx, string(node), method, req)
 		return conn, func() { conn.Close() }, err
 	}
 	conn, theirs := net.Pipe()
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		defer theirs.Close()
-		s.sendCopy(ctx, req, theirs)
+		serve(ctx, req, theirs)
 	})
 	return conn, func() {
 		conn.Close()

@@ -74,6 +74,12 @@ func imageSavedBy(view fsm.View, w fsm.WorkspaceRecord) int64 {
 	return earliest
 }
 
+// readerOf returns origin.Reader.
+func readerOf(view fsm.View, w fsm.Workspace) string {
+	namespace, _ := fsm.FindNamespace(view, w.Namespace)
+	return fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
+}
+
 func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
 	return fsm.WorkspaceAttempt{Key: fsm.NamespaceName(task.Shape.Namespace) + "/" + task.Spec.Workspace, Task: task.ID, Attempt: task.Attempt}
 }
@@ -84,12 +90,11 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 		return o, rpc.Errorf(rpc.CodeForbidden, "the workspace has been deleted")
 	}
 	b, _ := fsm.FindBlob(h.State, w.Namespace, w.Blob)
-	namespace, _ := fsm.FindNamespace(h.State, w.Namespace)
 	o = originOf(w, task.Node)
 	o.Size = b.Size
 	image, _ := fsm.FindBlob(h.State, w.Namespace, o.Memory)
 	o.MemoryBytes = image.Size
-	o.Reader = fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
+	o.Reader = readerOf(h.State.View(), w.Workspace)
 	o.Format = saveFormat(h)
 	if o.Memory != "" && len(task.Spec.UseSecrets) > 0 {
 		o.MemorySavedBy = imageSavedBy(h.State.View(), w)

@@ -38,6 +38,7 @@ type Service struct {
 	giveUpMemory  context.CancelCauseFunc
 
 	controller      *controller   // nil on a worker-only node
+	preparer        preparer      // likewise unused
 	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
 
 	mu           sync.Mutex
@@ -73,6 +74,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
 	s.serveLayers()
+	s.servePreparations()
 	s.serveCopies()
 	s.serveUnsaved()
 	s.serveBalance()
@@ -81,6 +83,8 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Go(func(context.Context) { s.adoptAgents() })
 	} else {
 		h.Go(s.offerAgents)
+		s.preparer = newPreparer()
+		h.Go(s.offerSaves)
 		s.controller = &controller{Service: s}
 		s.serveRetried()
 		h.Lead(s.controller.duty())

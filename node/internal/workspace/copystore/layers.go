@@ -94,14 +94,19 @@ func (s *Store) linkLayer(id, name string) bool {
 }
 
 // linkNewLayer gives a copy a save as its base layer, and unpacks that unless another copy does.
-func (s *Store) linkNewLayer(ctx context.Context, id string, save Save, content Content, maxInodes int64) error {
-	name := layerName(save)
+func (s *Store) linkNewLayer(ctx context.Context, id string, save Save, content Content, volumeBytes int64) error {
 	s.mu.Lock()
-	err := s.writeBaseLink(id, name)
+	err := s.writeBaseLink(id, layerName(save))
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
+	return s.ensureLayer(ctx, save, content, volumeBytes)
+}
+
+// ensureLayer returns when the node has a save as a layer, for volumes of a size.
+func (s *Store) ensureLayer(ctx context.Context, save Save, content Content, volumeBytes int64) error {
+	name := layerName(save)
 	done, err := s.lockLayer(ctx, name)
 	if err != nil {
 		return err
@@ -110,9 +115,10 @@ func (s *Store) linkNewLayer(ctx context.Context, id string, save Save, content 
 	if s.touchLayer(name) == nil {
 		return nil
 	}
-	index, err := s.unpackLayer(save, content, maxInodes)
+	// A workspace can have as many files in its volume as in its base.
+	index, err := s.unpackLayer(save, content, 2*sandbox.VolumeInodes(volumeBytes))
 	if index != nil {
-		s.remember(recentLayer{name: name, reader: save.Reader, source: content.Source, index: index})
+		s.remember(recentLayer{name: name, reader: save.layerReader(), source: content.Source, index: index})
 	}
 	return err
 }
@@ -219,8 +225,10 @@ func (s *Store) remember(layer recentLayer) {
 	s.recent = kept
 }
 
-// nearestLayer returns the reader's layer with the smallest delta of at most limit bytes, if any.
-func (s *Store) nearestLayer(reader string, chunks []blob.Chunk, limit int64) (name string, best *savefile.Delta) {
+// nearestLayer returns the reader's layer with the smallest delta, if that is small beside a volume.
+func (s *Store) nearestLayer(save Save, chunks []blob.Chunk, volumeBytes int64) (name string, best *savefile.Delta) {
+	reader := save.layerReader()
+	limit := min(maxDeltaBytes, save.Size/2, volumeBytes/16)
 	s.mu.Lock()
 	recent := slices.Clone(s.recent)
 	s.mu.Unlock()

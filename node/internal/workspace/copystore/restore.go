@@ -7,12 +7,11 @@ import (
 
 	"holdfast/client/blob"
 	"holdfast/node/internal/workspace/savefile"
-	"holdfast/sandbox"
 )
 
 const (
-	// minLayerBytes is the smallest save that is worth sharing as a base layer.
-	minLayerBytes = 4 << 20
+	// MinLayerBytes is the smallest save that is worth sharing as a base layer.
+	MinLayerBytes = 4 << 20
 	// maxDeltaBytes bounds a delta, which is held in memory.
 	maxDeltaBytes = 16 << 20
 )
@@ -31,6 +30,18 @@ type Save struct {
 	Open func() (Content, error)
 }
 
+// layerReader says whom a layer of the save may serve as the base of another save.
+func (save Save) layerReader() string {
+	if save.Owners && save.Reader != "" { // no layer serves both kinds of sandbox
+		return save.Reader + " with owners"
+	}
+	return save.Reader
+}
+
+func (s *Store) worthLayer(save Save) bool {
+	return !save.Private && save.Size >= MinLayerBytes && s.canLayer()
+}
+
 // Content gives access to a save.
 type Content struct {
 	Chunks []blob.Chunk
@@ -46,10 +57,7 @@ type Content struct {
 // from such a layer is not unpacked: only the difference goes into the volume.
 func (c *Copy) Restore(ctx context.Context, save Save) error {
 	s := c.store
-	if save.Owners && save.Reader != "" { // no layer serves both kinds of sandbox
-		save.Reader += " with owners"
-	}
-	layered := !c.inMemory && !save.Private && save.Size >= minLayerBytes && s.canLayer()
+	layered := !c.inMemory && s.worthLayer(save)
 	if layered && c.useLayer(layerName(save)) {
 		return nil
 	}
@@ -62,7 +70,7 @@ func (c *Copy) Restore(ctx context.Context, save Save) error {
 			return savefile.Unpack(upper, content.Read(content.Chunks), savefile.UnpackOptions{MaxBytes: c.size, Overlay: c.writable, Owners: save.Owners})
 		})
 	}
-	base, delta := s.nearestLayer(save.Reader, content.Chunks, min(maxDeltaBytes, save.Size/2, c.size/16))
+	base, delta := s.nearestLayer(save, content.Chunks, c.size)
 	if delta != nil && delta.Load(content.Read, c.writable) && c.useLayer(base) {
 		return c.writeUpper(delta.Bytes, func(upper *os.File) error {
 			return withFile(c.base, func(base *os.File) error {
@@ -70,8 +78,7 @@ func (c *Copy) Restore(ctx context.Context, save Save) error {
 			})
 		})
 	}
-	// A workspace can have as many files in its volume as in its base.
-	err = s.linkNewLayer(ctx, c.id, save, content, 2*sandbox.VolumeInodes(c.size))
+	err = s.linkNewLayer(ctx, c.id, save, content, c.size)
 	c.base = s.baseOf(c.id)
 	return err
 }

@@ -157,7 +157,7 @@ func TestLayerIsABaseOnlyForItsReader(t *testing.T) {
 	s, stored := newStore(t), storage{}
 	source := create(t, s, Options{SizeBytes: testSize})
 	defer source.Close()
-	write(t, source, "big", randomBytes(minLayerBytes))
+	write(t, source, "big", randomBytes(MinLayerBytes))
 	fork := func(reader, key string) *Copy {
 		write(t, source, "key", []byte(key))
 		c := create(t, s, Options{SizeBytes: testSize})
@@ -198,8 +198,8 @@ func TestLayerIsABaseOnlyForItsReader(t *testing.T) {
 func deepSave(t *testing.T, dirs int) Save {
 	var buf bytes.Buffer
 	w := tar.NewWriter(&buf)
-	must(t, w.WriteHeader(&tar.Header{Name: "big", Size: minLayerBytes}))
-	_, err := w.Write(make([]byte, minLayerBytes))
+	must(t, w.WriteHeader(&tar.Header{Name: "big", Size: MinLayerBytes}))
+	_, err := w.Write(make([]byte, MinLayerBytes))
 	must(t, err)
 	for i := range dirs / 500 {
 		must(t, w.WriteHeader(&tar.Header{Name: fmt.Sprint(i, strings.Repeat("/d", 500))}))

@@ -51,6 +51,9 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 		return nil, 0, err
 	}
 	index, err := c.Propose(ctx, id, fsm.CmdPutWorkspaceSave, save)
+	if err == nil && !save.InBuildCache() {
+		workspace.Feature.Of(m.Host).PrepareForks(w)
+	}
 	save.CreatedAt = m.Host.Now().UnixNano()
 	out := m.ShowSave(c.Caller, save)
 	out.Notice = omitted.Message
