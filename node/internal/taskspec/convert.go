@@ -245,6 +245,9 @@ func constraints(list []client.Constraint, f *problem.Faults) []fsm.Constraint {
 
 // abilities are a set: sorted, so that equal sets are equal shapes.
 func abilities(list []string, f *problem.Faults) []string {
+	if len(list) == 0 {
+		return nil
+	}
 	if len(list) > maxAbilities {
 		f.Add("abilities", "has %d, at most %d", len(list), maxAbilities)
 		return nil

@@ -182,16 +182,18 @@ func (f *fastSession) appendSubmission(b []byte, raw string) ([]byte, *problem.E
 		}
 	}
 	var found problem.Faults
-	spec := taskspec.Convert(&t, &found)
+	spec := &f.spec
+	*spec = taskspec.Convert(&t, &found)
+	defer func() { *spec = fsm.Spec{} }() // it may have secrets
 	spec.Shape.Namespace = fsm.ShapeNamespace(f.caller.Namespace)
-	taskspec.CheckSandbox(&spec, &found)
+	taskspec.CheckSandbox(spec, &found)
 	if p := found.Problem(); p != nil {
 		return b, p
 	}
-	if p := f.s.specs.Admit(f.caller.Principal, f.caller.PolicyRole(), &spec, ""); p != nil {
+	if p := f.s.specs.Admit(f.caller.Principal, f.caller.PolicyRole(), spec, ""); p != nil {
 		return b, p
 	}
-	return appendTask(b, &spec)
+	return appendTask(b, spec)
 }
 
 // refuse answers a request that did not take effect.

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/frames"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -35,6 +36,7 @@ type fastSession struct {
 	// The reader's.
 	in     fastReader
 	caller *pipeline.Caller // as of the last group
+	spec   fsm.Spec         // being admitted; a local one would be allocated for each task
 
 	mu         sync.Mutex
 	room       *sync.Cond // unanswered has fallen, or the session is over
