@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -271,7 +272,13 @@ func (c *Client) CopyToWorkspace(ctx context.Context, name, path, local string, 
 		return err
 	}
 	q := url.Values{"path": {path}, "mode": {in.Mode}, "archive": {strconv.FormatBool(in.Archive)}}
-	return c.writeWorkspace(ctx, name, q, func(w io.Writer) error { return src(&reportingWriter{w: w, progress: progress}) })
+	return c.writeWorkspace(ctx, name, q, func(w io.Writer) error {
+		buffered := bufio.NewWriterSize(&reportingWriter{w: w, progress: progress}, 256<<10) // each write is a frame
+		if err := src(buffered); err != nil {
+			return err
+		}
+		return buffered.Flush()
+	})
 }
 
 // tryWithStepUp is try, repeated once after Config.OnStepUp.

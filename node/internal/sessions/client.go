@@ -24,6 +24,10 @@ const (
 	// ChunkBytes is the most data in one frame.
 	ChunkBytes  = 32 << 10
 	inputWindow = 8 // frames that the node has not acknowledged
+	// UploadChunkBytes and uploadWindow replace those for a file's content. Each frame wakes
+	// several threads, which costs more than copying ChunkBytes does.
+	UploadChunkBytes = 128 << 10
+	uploadWindow     = 3
 	// largeChunkBytes replaces ChunkBytes in the download of an archive, of which a node serves few at a time.
 	largeChunkBytes = 256 << 10
 
@@ -242,7 +246,11 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	context.AfterFunc(ctx, s.Close)
-	unacknowledged := make(chan struct{}, inputWindow)
+	chunkBytes, window := ChunkBytes, inputWindow
+	if req.Op == OpWrite || req.Op == OpUnpack {
+		chunkBytes, window = UploadChunkBytes, uploadWindow
+	}
+	unacknowledged := make(chan struct{}, window)
 	req.User = s.User
 	req.InPlace = OptionsOf(ctx).InPlace
 	req.AskRoot = req.Anywhere && !OptionsOf(ctx).NoRoot
@@ -253,7 +261,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
 	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection
 		feeding.Go(func() {
-			if err := s.feed(ctx, streams, unacknowledged); err != nil {
+			if err := s.feed(ctx, streams, chunkBytes, unacknowledged); err != nil {
 				cancel(err)
 			}
 		})
@@ -285,7 +293,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 }
 
 // feed returns only errors of Input: after a failed write a result may still arrive.
-func (s *Session) feed(ctx context.Context, streams Streams, unacknowledged chan<- struct{}) (err error) {
+func (s *Session) feed(ctx context.Context, streams Streams, chunkBytes int, unacknowledged chan<- struct{}) (err error) {
 	open := true
 	send := func(in client.ExecInput) {
 		select {
@@ -299,8 +307,8 @@ func (s *Session) feed(ctx context.Context, streams Streams, unacknowledged chan
 		if err != nil && err != io.EOF {
 			return err
 		}
-		for ; len(in.Stdin) > ChunkBytes; in.Stdin = in.Stdin[ChunkBytes:] {
-			send(client.ExecInput{Stdin: in.Stdin[:ChunkBytes]})
+		for ; len(in.Stdin) > chunkBytes; in.Stdin = in.Stdin[chunkBytes:] {
+			send(client.ExecInput{Stdin: in.Stdin[:chunkBytes]})
 		}
 		last := err != nil || streams.Input == nil
 		in.EOF = in.EOF || last

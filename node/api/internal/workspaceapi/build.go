@@ -63,7 +63,7 @@ func (s *Routes) openStored(ctx context.Context, c *core.Call, field, digest str
 
 // storedInputs makes a blob the input of a session.
 func storedInputs(r io.Reader) func() (client.ExecInput, error) {
-	buf := make([]byte, sessions.ChunkBytes)
+	buf := make([]byte, sessions.UploadChunkBytes)
 	return func() (client.ExecInput, error) {
 		n, err := r.Read(buf)
 		return client.ExecInput{Stdin: buf[:n]}, err

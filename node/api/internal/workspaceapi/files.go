@@ -201,7 +201,7 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 		return nil, err
 	}
 	defer session.Close()
-	streams := sessions.Streams{Interrupt: body.End, Input: bodyInputs(body)}
+	streams := sessions.Streams{Interrupt: body.End, Input: bodyInputs(body, sessions.UploadChunkBytes)}
 	if in.Build && in.Blob != "" {
 		stored, err := s.openStored(ctx, c, "query.blob", in.Blob)
 		if err != nil {
@@ -214,8 +214,8 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 }
 
 // bodyInputs makes a request's raw body the input of a session.
-func bodyInputs(body *core.IdleReader) func() (client.ExecInput, error) {
-	buf := make([]byte, sessions.ChunkBytes)
+func bodyInputs(body *core.IdleReader, chunkBytes int) func() (client.ExecInput, error) {
+	buf := make([]byte, chunkBytes)
 	return func() (client.ExecInput, error) {
 		n, err := body.Read(buf)
 		if body.Done(); err != nil && err != io.EOF {

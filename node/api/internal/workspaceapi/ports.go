@@ -36,7 +36,7 @@ func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*
 	}
 	defer session.Close()
 	_, err = session.Run(ctx, req, sessions.Streams{
-		Input: bodyInputs(body), Interrupt: body.End,
+		Input: bodyInputs(body, sessions.ChunkBytes), Interrupt: body.End,
 		Connected: func() {
 			c.W.Begin(core.Octets)
 			_ = c.W.Flush() // reading reports a broken connection
