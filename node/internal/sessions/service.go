@@ -26,8 +26,9 @@ type Service struct {
 	host  *feature.Host
 	pools *pools
 
-	mu      sync.Mutex
-	targets map[attempt.Ref]*target
+	mu       sync.Mutex
+	targets  map[attempt.Ref]*target
+	starting map[attempt.Ref]chan struct{} // workspaces; closed when the sandbox runs or the attempt ends
 }
 
 // Workspace is the life cycle's part in the sessions of one attempt of a workspace.
@@ -75,7 +76,7 @@ func newResources(p *pools, namespace string) *resources {
 
 // Feature is built on every node.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
-	s := &Service{host: h, pools: newPools(h.MemoryBytes), targets: map[attempt.Ref]*target{}}
+	s := &Service{host: h, pools: newPools(h.MemoryBytes), targets: map[attempt.Ref]*target{}, starting: map[attempt.Ref]chan struct{}{}}
 	s.serveLoads()
 	h.RPC.HandleStream(method, func(ctx context.Context, _ string, body []byte, conn net.Conn) {
 		var o opening
@@ -107,6 +108,7 @@ func (s *Service) Accept(a *attempt.Attempt, w Workspace) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.targets[a.Ref()] = in
+		s.endStart(a.Ref())
 	})
 	a.Defer(func() {
 		s.mu.Lock()
@@ -115,7 +117,39 @@ func (s *Service) Accept(a *attempt.Attempt, w Workspace) {
 			in.processes.close()
 		}
 		delete(s.targets, a.Ref())
+		s.endStart(a.Ref())
 	})
+	if w != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.starting[a.Ref()] = make(chan struct{})
+	}
+}
+
+// endStart requires mu.
+func (s *Service) endStart(ref attempt.Ref) {
+	if started := s.starting[ref]; started != nil {
+		close(started)
+		delete(s.starting, ref)
+	}
+}
+
+// startWait is how long a session waits for a workspace's sandbox, before its server has to ask again.
+const startWait = time.Second
+
+// awaitStart spares a workspace's first request the pause between the server's tries.
+func (s *Service) awaitStart(ctx context.Context, ref attempt.Ref) {
+	s.mu.Lock()
+	started := s.starting[ref]
+	s.mu.Unlock()
+	if started == nil {
+		return
+	}
+	select {
+	case <-started:
+	case <-time.After(startWait):
+	case <-ctx.Done():
+	}
 }
 
 // ReservedMemory returns the memory that the scheduler has reserved for the attempts
@@ -150,6 +184,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 	p := newPeer(conn)
 	defer p.work.Wait()
 	defer conn.Close()
+	s.awaitStart(ctx, o.Ref)
 	in := s.running(o.Ref)
 	if in == nil {
 		_ = p.send(frame{Err: errNotRunning}) // nobody else to tell

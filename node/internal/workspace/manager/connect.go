@@ -128,7 +128,7 @@ var ErrTaskEnded = errors.New("the task has ended")
 func (m *Manager) OpenAttempt(ctx context.Context, c *Request, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
 	kind := cmp.Or(c.Kind, sessions.KindSave)
 	expired := time.After(wait)
-	// The last pause adds to the start that the caller sees: by a fifth at most.
+	// A node holds a try while the sandbox starts. A slower start is seen later by a fifth at most.
 	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
 	for {
 		task, ok := m.Host.State.Task(id)
