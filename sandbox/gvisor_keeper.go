@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -48,6 +49,10 @@ func (h holder) namespace(kind string) (int, error) {
 	return fd, os.NewSyscallError("open a namespace", err)
 }
 
+func (h holder) mapIDs(file string, inside, outside uint32, count int) error {
+	return os.WriteFile(fmt.Sprintf("/proc/%d/%s", h.cmd.Process.Pid, file), fmt.Appendf(nil, "%d %d %d", inside, outside, count), 0)
+}
+
 func (h holder) end() {
 	_ = h.cmd.Process.Kill() // it may have exited
 	_ = h.cmd.Wait()
@@ -57,15 +62,15 @@ func (h holder) end() {
 func newIDMapping(onDisk, shown User, count int) (fd int, err error) {
 	// The caller's thread may have a mount over its root, and then cannot create one.
 	err = awaitThread(func() error {
-		h, err := startHolder(&syscall.SysProcAttr{
-			Cloneflags:  unix.CLONE_NEWUSER,
-			UidMappings: []syscall.SysProcIDMap{{ContainerID: int(onDisk.UID), HostID: int(shown.UID), Size: count}},
-			GidMappings: []syscall.SysProcIDMap{{ContainerID: int(onDisk.GID), HostID: int(shown.GID), Size: count}},
-		}, nil)
+		// To write the mappings itself, Go would fork, which copies the node's page tables.
+		h, err := startHolder(&syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER | unix.CLONE_VFORK | unix.CLONE_VM}, nil)
 		if err != nil {
 			return err
 		}
 		defer h.end()
+		if err := cmp.Or(h.mapIDs("uid_map", onDisk.UID, shown.UID, count), h.mapIDs("gid_map", onDisk.GID, shown.GID, count)); err != nil {
+			return err
+		}
 		fd, err = h.namespace("user")
 		return err
 	})
