@@ -2,10 +2,12 @@ package savefile
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"holdfast/client/blob"
@@ -125,5 +127,33 @@ func TestDraftsFollowTheirFile(t *testing.T) {
 		must(t, os.RemoveAll(d.path()))
 		d.write(0, databaseBytes)
 		d.save(change)
+	}
+}
+
+// guards P17
+func TestSaveWithoutSpaceForItsDraftsFails(t *testing.T) {
+	d, f := newDatabase(t), new(freezer)
+	d.update()
+	f.before = d.update
+	o := f.options(t, &d.store)
+	reserved := 0
+	o.ReserveSpool = func(int64) error {
+		reserved++
+		if reserved > 2 {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	_, err := d.packer.Pack(t.Context(), layersOf(t, d.upper), o)
+	if !errors.Is(err, syscall.ENOSPC) || f.frozen {
+		t.Fatalf("the error is %v, and frozen is %v", err, f.frozen)
+	}
+	d.packer.Forget()
+	o.ReserveSpool = nil
+	save := d.store.packWith(t, &d.packer, layersOf(t, d.upper), o)
+	got, err := os.ReadFile(filepath.Join(d.store.unpacked(t, save), "work/db"))
+	must(t, err)
+	if want, _ := os.ReadFile(d.path()); !bytes.Equal(got, want) {
+		t.Error("the next save differs from the file")
 	}
 }
