@@ -101,7 +101,8 @@ func TestBlobsSurviveTheirNodes(t *testing.T) {
 	c := nodes[1].Client(t, nodes[0].Token(t, "submitter"))
 	data := blobData(1, blob.MaxChunkBytes+1000)
 	in, _ := blobUpload(t, c, data)
-	onWorker := client.TaskSpec{Constraints: nodetest.OnWorkers()}
+	// A second attempt, after a lease that a busy machine let pass, would store more objects.
+	onWorker := client.TaskSpec{Constraints: nodetest.OnWorkers(), LostAfter: client.Duration(5 * time.Minute)}
 	tiny := blobRun(t, c, "echo tiny", onWorker, "succeeded")
 	onWorker.Inputs, onWorker.Outputs = []client.Input{{Name: "in", Blob: in.Digest}}, []string{"out"}
 	task := blobRun(t, c, "cp in out; head -c 9000 in; echo warning >&2", onWorker, "succeeded")
