@@ -47,7 +47,7 @@ func (r *Runtime) Prove(ctx context.Context) (Proof, error) {
 }
 
 const (
-	proofMemory = 64 << 20 // bytes granted to the prover; it wants four times as much
+	proofMemory = 16 << 20 // bytes granted to the prover; it wants four times as much
 	proofPIDs   = 24       // Go itself needs some ten threads
 )
 
