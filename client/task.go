@@ -8,7 +8,7 @@ type TaskSpec struct {
 	Name        string            `json:"name,omitempty" maxLength:"128" doc:"Name for display and filtering; need not be unique"`
 	Command     []string          `json:"command" required:"false" maxItems:"1024" doc:"Program and arguments; no shell is involved. A name without a slash is looked up in the PATH from env, or in the system directories. Required unless the image has a default"`
 	Env         map[string]string `json:"env,omitempty" doc:"Up to 1,024 variables that add to or replace the defaults; nothing is inherited"`
-	WorkDir     string            `json:"work_dir,omitempty" maxLength:"4096" doc:"Working directory inside the sandbox; default /tmp, or /work with files"`
+	WorkDir     string            `json:"work_dir,omitempty" maxLength:"4096" doc:"Working directory inside the sandbox; default /work with files, else the image's, else /tmp"`
 	Stdin       string            `json:"stdin,omitempty" doc:"Text for standard input"`
 	StdinBase64 []byte            `json:"stdin_base64,omitempty" doc:"Bytes for standard input, base64; cannot be combined with stdin"`
 	Mounts      []Mount           `json:"mounts,omitempty" maxItems:"64" doc:"Host paths granted to the task"`
