@@ -30,7 +30,9 @@ func addProcessService(mux *router) {
 	unary(mux, service+"Update", (*call).sendInput)
 	unary(mux, service+"CloseStdin", (*call).closeStdin)
 	unary(mux, service+"SendSignal", (*call).sendSignal)
-	mux.Handle(service+"StreamInput", connect.NewClientStreamHandlerSimple(service+"StreamInput", streamInput, rpcOptions))
+	handleRPC(mux, service+"StreamInput", func(o connect.HandlerOption) http.Handler {
+		return connect.NewClientStreamHandlerSimple(service+"StreamInput", streamInput, o)
+	})
 }
 
 func processEvent(kind string, event any) object { return object{"event": object{kind: event}} }

@@ -60,7 +60,7 @@ func inSandbox(ctx context.Context, method func(*call, context.Context) error) e
 }
 
 func unary[In any](mux *router, path string, method func(*call, context.Context, *In) (object, error)) {
-	mux.Handle(path, connect.NewUnaryHandlerSimple(path, func(ctx context.Context, in *In) (*json.RawMessage, error) {
+	serve := func(ctx context.Context, in *In) (*json.RawMessage, error) {
 		out := json.RawMessage("{}")
 		err := inSandbox(ctx, func(c *call, ctx context.Context) error {
 			result, err := method(c, ctx, in)
@@ -70,15 +70,19 @@ func unary[In any](mux *router, path string, method func(*call, context.Context,
 			return err
 		})
 		return &out, err
-	}, rpcOptions))
+	}
+	handleRPC(mux, path, func(o connect.HandlerOption) http.Handler { return connect.NewUnaryHandlerSimple(path, serve, o) })
 }
 
 // streaming adds a method with a stream of responses, which gets keepAlive while it is silent.
 func streaming[In any](mux *router, path string, keepAlive object, method func(*call, context.Context, *In, func(object) error) error) {
-	mux.Handle(path, connect.NewServerStreamHandlerSimple(path, func(ctx context.Context, in *In, stream *connect.ServerStream[object]) error {
+	serve := func(ctx context.Context, in *In, stream *connect.ServerStream[object]) error {
 		// The first message must be the method's, and starts the timer.
 		out := &keptAlive[object]{filler: keepAlive, interval: keepAliveInterval, write: func(message object) error { return stream.Send(&message) }}
 		defer out.close()
 		return inSandbox(ctx, func(c *call, ctx context.Context) error { return method(c, ctx, in, out.send) })
-	}, rpcOptions))
+	}
+	handleRPC(mux, path, func(o connect.HandlerOption) http.Handler {
+		return connect.NewServerStreamHandlerSimple(path, serve, o)
+	})
 }
