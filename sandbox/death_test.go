@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -61,7 +62,9 @@ func runNode(parent string) {
 	_ = json.NewEncoder(os.Stdout).Encode(pids)
 	hold, err := time.ParseDuration(os.Getenv("HOLDFAST_HOLD")) // what it extends its sandboxes' life by
 	if err != nil {
-		select {}
+		for { // Go would end an empty select as a deadlock
+			_ = syscall.Pause()
+		}
 	}
 	for range time.Tick(50 * time.Millisecond) {
 		r.Extend(hold)

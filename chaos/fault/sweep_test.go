@@ -24,7 +24,9 @@ const victimEnv = "FAULT_TEST_TESTER"
 func threaded(path string) {
 	runtime.LockOSThread() // keeps the first for what waits below
 	go func() { _ = os.WriteFile(path, []byte("x"), 0o600) }()
-	select {}
+	for { // Go would end an empty select as a deadlock
+		_ = syscall.Pause()
+	}
 }
 
 // victim is a tester that has frozen a process and a disk, and is then killed.
@@ -85,7 +87,9 @@ func victim() error {
 		return err
 	}
 	fmt.Println("folder", dir)
-	select {} // until it is killed
+	for { // Go would end an empty select as a deadlock
+		_ = syscall.Pause()
+	}
 }
 
 // A tester that is killed in the middle of its faults leaves processes that

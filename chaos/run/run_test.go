@@ -201,7 +201,9 @@ func idle() {
 		os.Exit(1)
 	}
 	fmt.Println("up")
-	select {} // until the signal
+	for { // Go would end an empty select as a deadlock
+		_ = syscall.Pause()
+	}
 }
 
 func TestHaltFindsRuns(t *testing.T) {
