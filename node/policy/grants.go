@@ -79,6 +79,19 @@ func (g *Grants) current() *rules {
 	return r
 }
 
+// Namespaces lists those that rules name as a Tenant, sorted. All others are treated alike.
+func (g *Grants) Namespaces() []string {
+	named := map[string]bool{}
+	for _, rule := range g.current().set {
+		_ = visitNames(rule, func(id cedar.EntityUID) { // newRules reports errors
+			if id.Type == typeTenant && id.ID != "" {
+				named[string(id.ID)] = true
+			}
+		})
+	}
+	return slices.Sorted(maps.Keys(named))
+}
+
 // Check names what the rules do not let a principal grant, by the places in the
 // spec; nothing means that all is well.
 func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client.ProblemField {

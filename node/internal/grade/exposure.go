@@ -52,16 +52,45 @@ func (o NodeOptions) inspect() string {
 	return "no isolation layer is waived, and no system path, loopback or metadata address is on offer"
 }
 
+// stranger is a caller whom a policy knows only by role and namespace.
+type stranger struct {
+	role      fsm.Role
+	namespace string
+}
+
+// strangers lists submitters and operators of the grade's own namespace, of the default one,
+// and of each that the policy names.
+func strangers(grants *policy.Grants) []stranger {
+	var all []stranger
+	for _, namespace := range append([]string{home, fsm.DefaultNamespace}, grants.Namespaces()...) {
+		all = append(all, stranger{fsm.RoleSubmitter, namespace}, stranger{fsm.RoleOperator, namespace})
+	}
+	return all
+}
+
+func (s stranger) String() string {
+	if s.namespace == home {
+		return s.role.String()
+	}
+	return s.role.String() + " of namespace " + s.namespace
+}
+
+// refusals names what the policy would not grant of a spec.
+func (s stranger) refusals(grants *policy.Grants, spec *fsm.Spec) []client.ProblemField {
+	spec.Shape.Namespace = s.namespace
+	return grants.Check("token:"+home, s.role, spec)
+}
+
 // requireNarrowPolicy asks a policy what it would grant to callers whom it does not name.
 func requireNarrowPolicy(text string) string {
 	grants := policy.NewGrants(func(string) string { return "" })
 	grants.Set(text)
-	for _, role := range []fsm.Role{fsm.RoleSubmitter, fsm.RoleOperator} {
+	for _, caller := range strangers(grants) {
 		for _, source := range append([]string{"/" + home}, systemPaths...) {
 			for _, writable := range []bool{false, true} {
-				refused := grants.Check("token:"+home, role, &fsm.Spec{Mounts: []fsm.Mount{{Source: source, Writable: writable}}})
+				refused := caller.refusals(grants, &fsm.Spec{Mounts: []fsm.Mount{{Source: source, Writable: writable}}})
 				granted := !slices.ContainsFunc(refused, func(f client.ProblemField) bool { return strings.HasPrefix(f.Location, "mounts") })
-				require(!granted, "the policy lets any %s mount %s from a node that offers it", role, source)
+				require(!granted, "the policy lets any %s mount %s from a node that offers it", caller, source)
 			}
 		}
 	}
@@ -73,10 +102,10 @@ func requireNamedHosts(text string) string {
 	grants := policy.NewGrants(func(string) string { return "" })
 	grants.Set(text)
 	patterns := grants.AnyHostPatterns()
-	for _, role := range []fsm.Role{fsm.RoleSubmitter, fsm.RoleOperator} {
+	for _, caller := range strangers(grants) {
 		for _, pattern := range patterns {
-			refused := grants.Check("token:"+home, role, &fsm.Spec{AllowHosts: []string{pattern}})
-			requireOr(fixPolicy+"permit connect only to named hosts", len(refused) > 0, "the policy lets any %s connect to every public host (%s)", role, pattern)
+			refused := caller.refusals(grants, &fsm.Spec{AllowHosts: []string{pattern}})
+			requireOr(fixPolicy+"permit connect only to named hosts", len(refused) > 0, "the policy lets any %s connect to every public host (%s)", caller, pattern)
 		}
 	}
 	if len(patterns) > 0 {

@@ -67,6 +67,7 @@ func TestExposures(t *testing.T) {
 	for want, checks := range map[string][]func() string{
 		client.CheckPassed: {
 			rules(""), rules(`permit (principal, action == Action::"read", resource in Path::"/srv/data");`),
+			rules(`permit (principal in Tenant::"ml", action == Action::"read", resource in Path::"/srv/data");`),
 			NodeOptions{Paths: []string{"/srv/out:rw", "/home/ci/data"}, EgressAllow: []string{"10.1.0.0/16"}}.inspect,
 			token(client.Token{Role: "viewer"}), token(client.Token{Role: "admin", ExpiresAt: new(now.Add(day))}),
 			copies(&client.Redundancy{Wanted: 2}), backup(&now), previews("example.net:7700"), anyHost(`principal == Token::"ci"`),
@@ -79,6 +80,9 @@ func TestExposures(t *testing.T) {
 			token(client.Token{Role: "admin", ExpiresAt: new(now.Add(day)), OwnerGone: true}),
 			copies(nil), copies(&client.Redundancy{Wanted: 2, UnderReplicated: 1}), backup(nil), backup(new(now.Add(-day))), previews("example.com"),
 			anyHost("principal"), anyHost(`principal in Role::"operator"`),
+			anyHost(`principal in Tenant::"default"`), anyHost(`principal in Tenant::"ml"`),
+			rules(`permit (principal, action == Action::"read", resource in Path::"/etc") when { principal in Tenant::"ml" };`),
+			rules(`permit (principal, action == Action::"read", resource) unless { principal in Tenant::"default" };`),
 		},
 	} {
 		for i, check := range checks {
