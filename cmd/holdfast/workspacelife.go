@@ -197,7 +197,7 @@ func (a *app) workspaceSaveCmd() *cobra.Command {
 		Use: "save NAME", Short: "Store a workspace's files now and print the save's digest", Args: exactArgs(1),
 		Long: `Store a workspace's files now and print the save's digest. Changes are also saved
 automatically. A save with --name is kept until you delete it.`,
-		Example: "  holdfast workspace save dev\n  holdfast workspace save dev --name before-upgrade",
+		Example: "  holdfast workspace save dev\n  holdfast workspace save dev --name before-upgrade\n  holdfast workspace create again --from-save before-upgrade",
 	}
 	name := c.Flags().String("name", "", "keep the save under this name")
 	filesOnly := c.Flags().Bool("files-only", false, "on gVisor, leave the running processes out of a save with --name")
