@@ -153,8 +153,11 @@ func TestInteropNginx(t *testing.T) {
 		}
 	})
 	step("exec that ends before its input", func(t *testing.T, p *person) {
-		if out := p.run("one\n"+string(large), "workspace", "exec", "dev", "--stdin", "--", "head", "-n1"); out != "one\n" {
-			t.Errorf("got %.100q", out)
+		input := "one\n" + string(large)
+		for range 100 { // the result races with the rest of the input
+			if out := p.run(input, "workspace", "exec", "dev", "--stdin", "--", "head", "-n1"); out != "one\n" {
+				t.Fatalf("got %.100q", out)
+			}
 		}
 		if _, err := p.try(string(large), "workspace", "exec", "absent", "--stdin", "--", "cat"); err == nil || strings.Contains(err.Error(), "may have run") {
 			t.Errorf("want the node's refusal, got %v", err)

@@ -2,8 +2,10 @@ package core
 
 import (
 	"errors"
+	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +16,8 @@ type IdleReader struct {
 	now  func() time.Time
 	till time.Time // of the last read
 
+	complete atomic.Bool // the body was read to its end
+
 	mu    sync.Mutex // a read's deadline must not come after that of end
 	ended bool
 }
@@ -22,7 +26,11 @@ func (r *IdleReader) Read(p []byte) (int, error) {
 	if !r.begin() {
 		return 0, os.ErrDeadlineExceeded
 	}
-	return r.c.R.Body.Read(p)
+	n, err := r.c.R.Body.Read(p)
+	if errors.Is(err, io.EOF) {
+		r.complete.Store(true)
+	}
+	return n, err
 }
 
 func (r *IdleReader) begin() bool {
@@ -56,6 +64,19 @@ func (r *IdleReader) Silent(err error) bool {
 // Done takes the deadline away: at the body's end net/http goes on reading to
 // see the caller leave, and a deadline would look like that.
 func (r *IdleReader) Done() { _ = r.c.W.Controller.SetReadDeadline(time.Time{}) }
+
+// Linger waits up to limit for a caller that is still sending to hang up. Over HTTP/2, data that
+// arrives after the handler has returned resets the stream, and nginx then drops what it has
+// not yet passed on of the response.
+func (r *IdleReader) Linger(limit time.Duration) {
+	if r.c.R.ProtoMajor != 2 || r.complete.Load() {
+		return
+	}
+	select {
+	case <-r.c.R.Context().Done():
+	case <-time.After(limit):
+	}
+}
 
 // IdleBody returns the request's body, whose reads fail after idle without a byte.
 func (c *Call) IdleBody(idle time.Duration) *IdleReader {

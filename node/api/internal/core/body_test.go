@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -37,5 +39,38 @@ func TestEndedReaderSetsNoDeadline(t *testing.T) {
 	}
 	if r.Silent(os.ErrDeadlineExceeded) {
 		t.Error("an ended body counts as a silent one")
+	}
+}
+
+func TestLingerWaitsOnlyForACallerThatStillSends(t *testing.T) {
+	for name, c := range map[string]struct {
+		proto         int
+		readAll       bool
+		hangsUp, want time.Duration
+	}{
+		"a caller that stays":    {2, false, time.Hour, time.Minute},
+		"a caller that hangs up": {2, false, time.Second, time.Second},
+		"a complete body":        {2, true, time.Hour, 0},
+		"HTTP/1":                 {1, false, time.Hour, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), c.hangsUp)
+			defer cancel()
+			request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", strings.NewReader("abc"))
+			request.ProtoMajor = c.proto
+			w := httptest.NewRecorder()
+			call := &Call{R: request, W: &Response{ResponseWriter: w, Controller: http.NewResponseController(w)}}
+			r := &IdleReader{now: time.Now, c: call}
+			if c.readAll {
+				if _, err := io.ReadAll(r); err != nil {
+					t.Fatal(err)
+				}
+			}
+			began := time.Now()
+			r.Linger(time.Minute)
+			if waited := time.Since(began); waited != c.want {
+				t.Errorf("%s: waited %s, want %s", name, waited, c.want)
+			}
+		})
 	}
 }

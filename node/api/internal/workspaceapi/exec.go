@@ -26,6 +26,9 @@ import (
 
 const maxExecBytes = 1 << 20 // of a request, a line, and each output that is not streamed
 
+// resultLinger is the time that a caller who is still sending input gets to read the result.
+const resultLinger = time.Second
+
 func (s *Routes) registerExec() {
 	route := func(id, path, tag, summary string) core.Operation {
 		return WorkspaceRoute(core.Operation{
@@ -63,9 +66,9 @@ func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sess
 	return s.manager.OpenTask(ctx, s.request(c), task)
 }
 
-// readExecRequest also returns the further input of a streamed request.
-func (s *Routes) readExecRequest(c *core.Call) (req client.ExecRequest, streams sessions.Streams, p *problem.Error) {
-	if !core.Accepts([]string{core.NDJSON}, c.R.Header.Get("Content-Type")) {
+// readExecRequest also returns the further input of a streamed request. body is nil for any other.
+func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req client.ExecRequest, streams sessions.Streams, p *problem.Error) {
+	if body == nil {
 		_ = c.W.Controller.SetReadDeadline(s.Now().Add(s.Limits.BodyTimeout)) // HTTP/3 has its own timeout
 		raw, err := io.ReadAll(http.MaxBytesReader(nil, c.R.Body, maxExecBytes))
 		if err != nil {
@@ -75,7 +78,6 @@ func (s *Routes) readExecRequest(c *core.Call) (req client.ExecRequest, streams 
 		p = core.Decode(raw, &req)
 		return req, streams, p
 	}
-	body := s.DuplexBody(c)
 	lines := bufio.NewScanner(body)
 	lines.Buffer(nil, maxExecBytes)
 	if !lines.Scan() {
@@ -111,7 +113,11 @@ func checkExec(req *client.ExecRequest) (sessions.Request, *problem.Error) {
 }
 
 func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.Session, error)) (*core.Reply[client.ExecResult], error) {
-	req, streams, p := s.readExecRequest(c)
+	var body *core.IdleReader
+	if core.Accepts([]string{core.NDJSON}, c.R.Header.Get("Content-Type")) {
+		body = s.DuplexBody(c)
+	}
+	req, streams, p := s.readExecRequest(c, body)
 	if p != nil {
 		return nil, p
 	}
@@ -157,6 +163,7 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 	send := func(out client.ExecOutput) error { return cmp.Or(json.NewEncoder(c.W).Encode(out), c.W.Flush()) }
 	if send(client.ExecOutput{Notice: notice}) == nil {
 		_ = send(client.ExecOutput{Result: run(send)}) // the client may be gone
+		body.Linger(resultLinger)
 	}
 	return nil, nil
 }
