@@ -127,6 +127,7 @@ func TestInteropSessionSurvivesFailover(t *testing.T) {
 		await(n, current.AccessToken, "signed in", func(err error) bool { return err == nil })
 	}
 
+	alice.run("", "whoami")                                     // a repeat stays valid until its successor is used
 	admin.run("", "settings", "set", "rate_limit.general", "0") // for the polling below
 	replayer := loginDial(t, c, others[0], "")
 	until(t, ctx, "the replay is detected after the grace period", func(ctx context.Context) error {
