@@ -23,6 +23,7 @@ import {
 const s3 = createServer((request, response) => {
   request.resume().on("end", () => {
     response.setHeader("ETag", '"1"');
+    response.setHeader("Last-Modified", new Date().toUTCString());
     response.end(request.url?.includes("list-type") ? "<ListBucketResult/>" : "");
   });
 }).listen(0, "127.0.0.1");

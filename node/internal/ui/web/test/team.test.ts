@@ -224,6 +224,7 @@ test("the colleague is removed, and nothing of theirs works", async () => {
   await press(alice, "Find leftovers");
   await fill(alice, { Username: "bob" }, "Find");
   await see(alice, "dev", "dialog td");
+  await alice.locator("dialog tr", { hasText: "forgotten" }).waitFor({ state: "detached" }); // the cached list comes first
   assert.deepEqual(await alice.locator("dialog td:first-child").allInnerTexts(), ["workspace"]); // stopped, with its files
   assertNoErrors(/status of 40[13]|Failed to load.*\/processes\//);
 });
