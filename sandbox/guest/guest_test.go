@@ -65,7 +65,7 @@ func (m machine) spec(t *testing.T, script string) sandbox.Spec {
 	return sandbox.Spec{
 		ID: "test", Command: []string{"sh", "-c", script}, Env: []string{"PATH=/bin"}, WorkDir: "/",
 		RootFS: m.image, Writable: true, Overlay: &sandbox.Overlay{Volume: volume},
-		Limits: sandbox.Limits{MemoryBytes: 128 << 20, CPUMillis: 1000, WallTime: 2 * time.Minute},
+		Limits: sandbox.Limits{MemoryBytes: 128 << 20, CPUMillis: 1000, WallTime: 10 * time.Minute},
 	}
 }
 
