@@ -238,7 +238,7 @@ func hoardQueues() func() error {
 // hoardLocks locks every other byte of files. The kernel looks through all locks of
 // a file for each further one, so that many files are faster than one.
 func hoardLocks() func() error {
-	const size, ofFile = 192, 200 // each new lock is compared with all others of its file
+	const size, ofFile = 192, 200
 	return func() error {
 		for left := mib; left > 0; left -= size * ofFile {
 			fd, err := unix.Open("/tmp", unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
