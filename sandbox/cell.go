@@ -342,21 +342,24 @@ func (c *cell) releaseCPU() {
 }
 
 // alive says whether the init is there.
-func (c *cell) alive() bool {
-	p := []unix.PollFd{{Fd: int32(c.pidfd.Fd()), Events: unix.POLLIN}}
-	n, err := unix.Poll(p, 0)
-	for err == unix.EINTR { // also without a timeout
-		n, err = unix.Poll(p, 0)
-	}
-	return err == nil && n == 0
-}
+func (c *cell) alive() bool { return noneReadable(c.pidfd) }
 
 // waits says whether both the init and the command's process wait for a task. When
 // that process was killed, the init has reported the end of a command.
-func (c *cell) waits() bool {
-	p := [2]unix.PollFd{{Fd: int32(c.pidfd.Fd()), Events: unix.POLLIN}, {Fd: int32(c.conn.Fd()), Events: unix.POLLIN}}
-	n, err := unix.Poll(p[:], 0)
-	return err == nil && n == 0
+func (c *cell) waits() bool { return noneReadable(c.pidfd, c.conn) }
+
+// noneReadable reports whether a read of any of the files would block.
+func noneReadable(files ...*os.File) bool {
+	polled := make([]unix.PollFd, len(files))
+	for i, f := range files {
+		polled[i] = unix.PollFd{Fd: int32(f.Fd()), Events: unix.POLLIN}
+	}
+	for {
+		n, err := unix.Poll(polled, 0)
+		if err != unix.EINTR { // a signal interrupts even a poll that does not wait
+			return err == nil && n == 0
+		}
+	}
 }
 
 // dispose kills what lives and removes everything.

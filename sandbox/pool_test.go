@@ -3,7 +3,9 @@ package sandbox
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -90,12 +92,12 @@ func TestPoolFollowsDemand(t *testing.T) {
 
 // What is wrong with a warm sandbox is not the task's fault.
 func TestPoolFailureStartsCold(t *testing.T) {
-	for name, harm := range map[string]func(*cell){
-		"its socket is gone": func(c *cell) { c.conn.Close() },
-		"its group is gone":  func(c *cell) { _ = c.group.Remove() },
-		"its command's process was killed": func(c *cell) { // for the machine's want of memory, say
+	for name, harm := range map[string]func(*testing.T, *cell){
+		"its socket is gone": func(_ *testing.T, c *cell) { c.conn.Close() },
+		"its group is gone":  func(_ *testing.T, c *cell) { _ = c.group.Remove() },
+		"its command's process was killed": func(t *testing.T, c *cell) { // for the machine's want of memory, say
 			_ = signalFD(c.command, unix.SIGKILL, 0)
-			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(c.conn.Fd()), Events: unix.POLLIN}}, 20_000)
+			eventually(t, "the init has reported it", func() bool { return !noneReadable(c.conn) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +108,7 @@ func TestPoolFailureStartsCold(t *testing.T) {
 			p.cancel() // nobody else fills it
 			<-p.done
 			c := <-p.cells
-			harm(c)
+			harm(t, c)
 			p.cells <- c
 			s, err := r.Start(t.Context(), withDefaults(shell("exit 5")), Streams{})
 			if err != nil {
@@ -114,6 +116,32 @@ func TestPoolFailureStartsCold(t *testing.T) {
 			}
 			wantExit(t, outcome{Result: s.Wait()}, 5)
 		})
+	}
+}
+
+// The Go runtime preempts goroutines with SIGURG, most often on a busy machine.
+func TestSignalsDoNotDiscardAWarmSandbox(t *testing.T) {
+	c, err := testRuntime(t, 0).newCell(t.Context(), "warm_1", defaultShape, grants{})
+	mustDo(t, err)
+	defer c.dispose()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	thread := unix.Gettid()
+	var sent atomic.Bool
+	go func() {
+		defer sent.Store(true)
+		for range 50_000 {
+			_ = unix.Tgkill(os.Getpid(), thread, unix.SIGURG)
+		}
+	}()
+	discarded := 0
+	for !sent.Load() {
+		if !c.waits() {
+			discarded++
+		}
+	}
+	if discarded > 0 {
+		t.Errorf("a waiting sandbox was taken for dead %d times", discarded)
 	}
 }
 
