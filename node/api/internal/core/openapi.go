@@ -38,12 +38,16 @@ func newSpec(version string) *huma.OpenAPI {
 		Tags:    tags,
 		Info:    &huma.Info{Title: "holdfast", Version: version, Description: description},
 		Components: &huma.Components{
-			Schemas: huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer),
+			Schemas: newSchemas(),
 			SecuritySchemes: map[string]*huma.SecurityScheme{
 				"token": {Type: "http", Scheme: "bearer", Description: "A token, as in hf_<id>_<secret>. The unix socket of the data directory needs none."},
 			},
 		},
 	}
+}
+
+func newSchemas() huma.Registry {
+	return huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)
 }
 
 func binarySchema() *huma.Schema { return &huma.Schema{Type: "string", Format: "binary"} }
@@ -56,8 +60,8 @@ var always = []string{
 
 // describeOperation turns an operation into huma's, with its problems by
 // status.
-func (s *Server) describeOperation(st *Route) *huma.Operation {
-	op, schemas := st.Operation, s.spec.Components.Schemas
+func (s *Server) describeOperation(st *Route, schemas huma.Registry) *huma.Operation {
+	op := st.Operation
 	hop := &huma.Operation{
 		OperationID: op.ID, Method: op.Method, Path: op.Path, Tags: []string{op.Tag},
 		Summary: op.Summary, Description: op.Description, RequestBody: describeBody(op, schemas),
@@ -118,21 +122,29 @@ func describeBody(op Operation, schemas huma.Registry) *huma.RequestBody {
 	return body
 }
 
-// prepareDocuments needs an operation, whose responses define the schema of a problem.
-func (s *Server) prepareDocuments() {
-	oapi := s.spec
-	schemas := oapi.Components.Schemas.Map()
+// describe returns the description of every route.
+func (s *Server) describe() *huma.OpenAPI {
+	spec := newSpec(s.Version)
+	schemas := spec.Components.Schemas
+	for _, pattern := range s.Patterns() {
+		spec.AddOperation(s.describeOperation(s.routes[pattern], schemas))
+	}
 	var types []any
 	for _, code := range problem.Codes() {
 		types = append(types, client.ProblemPrefix+code)
 	}
-	schemas["Problem"].Properties["type"].Enum = types
-	// Rendered on first use, when every route is there: it would take most of a node's start-up time.
+	schemas.Map()["Problem"].Properties["type"].Enum = types
+	return spec
+}
+
+// prepareDocuments leaves the work to the first request for each document. By then
+// every route is there, and a node that is never asked saves the time and the memory.
+func (s *Server) prepareDocuments() {
 	s.openAPI = [2]document{
 		{openAPIJSON, sync.OnceValues(func() ([]byte, error) {
-			b, err := json.MarshalIndent(oapi, "", " ")
+			b, err := json.MarshalIndent(s.describe(), "", " ")
 			return append(b, '\n'), err
 		})},
-		{openAPIYAML, sync.OnceValues(oapi.YAML)},
+		{openAPIYAML, sync.OnceValues(func() ([]byte, error) { return s.describe().YAML() })},
 	}
 }

@@ -79,10 +79,10 @@ func Register[I, O any](s *Server, op Operation, h func(context.Context, *Call, 
 }
 
 func (s *Server) add(op Operation, in, out reflect.Type, h handler) {
-	st := &Route{
-		metrics: s.Metrics.Of(op.ID), handler: h,
-		input: newInputType(in, s.spec.Components.Schemas), output: newOutputType(out),
+	if s.inputs[in] == nil {
+		s.inputs[in] = newInputType(in, newSchemas())
 	}
+	st := &Route{metrics: s.Metrics.Of(op.ID), handler: h, input: s.inputs[in], output: newOutputType(out)}
 	if op.Body != nil && op.Consumes == nil {
 		op.Consumes = []string{JSON}
 	}
@@ -99,7 +99,6 @@ func (s *Server) add(op Operation, in, out reflect.Type, h handler) {
 	pattern := op.Method + " " + op.Path
 	s.public[pattern] = st.public
 	s.routes[pattern] = st
-	s.spec.AddOperation(s.describeOperation(st))
 	s.mux.HandleFunc(pattern, func(_ http.ResponseWriter, r *http.Request) {
 		c := CallOf(r.Context())
 		c.Op = st

@@ -5,11 +5,11 @@ import (
 	"io"
 	"net/http"
 	"path"
+	"reflect"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -55,9 +55,9 @@ type Server struct {
 	public  map[string]bool      // patterns of the mux that need no credential
 	unknown *Route               // requests that found no operation
 	next    atomic.Uint64
-	spec    *huma.OpenAPI
-	openAPI [2]document // JSON and YAML
-	docs    *Slots      // of the API's description, which anybody may ask for
+	inputs  map[reflect.Type]*inputType // many routes share one
+	openAPI [2]document                 // JSON and YAML
+	docs    *Slots                      // of the API's description, which anybody may ask for
 }
 
 // Hooks let other protocols take part in a request before it has an operation. Each is optional.
@@ -92,7 +92,7 @@ func New(cfg Config) (*Server, error) {
 		routes:  map[string]*Route{},
 		public:  map[string]bool{},
 		unknown: &Route{metrics: metrics.Of("unknown")},
-		spec:    newSpec(cfg.Version),
+		inputs:  map[reflect.Type]*inputType{},
 		docs:    NewSlots("requests for this document", DocumentsInFlight),
 	}
 	s.Pipe.SetRate(cfg.Limits.RatePerSecond, cfg.Limits.Burst)
