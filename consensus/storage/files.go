@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -52,13 +53,18 @@ func syncDir(dir string) error {
 // writeFile puts data at path so that after a crash either all or nothing of
 // it is there. With exclusive set, an existing file is left alone and
 // fs.ErrExist returned.
-func writeFile(path string, data []byte, exclusive bool) (err error) {
+func writeFile(path string, data []byte, exclusive bool) error {
+	return writeFileFrom(path, bytes.NewReader(data), exclusive)
+}
+
+// writeFileFrom is writeFile for content that is not in memory as a whole.
+func writeFileFrom(path string, content io.Reader, exclusive bool) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*"+tmpSuffix) // mode 0600
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.Remove(f.Name()) }() // gone already after a rename
-	if _, err = f.Write(data); err == nil {
+	if _, err = io.Copy(f, content); err == nil {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {

@@ -293,10 +293,17 @@ func makeJournal(path string, half int) ([]byte, error) {
 	if _, err := rand.Read(id); err != nil {
 		return nil, err
 	}
-	b := make([]byte, journalBlock+2*half) // zeros, not a hole: all blocks are there
-	copy(b, journalHead(id, half))
-	return id, writeFile(path, b, false)
+	head := journalHead(id, half)
+	parts := []io.Reader{bytes.NewReader(head)}
+	// Zeros, not a hole: all blocks are there.
+	for left := journalBlock + 2*half - len(head); left > 0; left -= len(zeros) {
+		parts = append(parts, bytes.NewReader(zeros[:min(left, len(zeros))]))
+	}
+	return id, writeFileFrom(path, io.MultiReader(parts...), false)
 }
+
+// zeros is the unit in which an empty journal is written and recognized.
+var zeros [256 << 10]byte
 
 func journalHead(id []byte, half int) []byte {
 	le := binary.LittleEndian

@@ -36,8 +36,8 @@ func readJournal(f blockFile, id []byte) (*journal, []raft.Log, error) {
 	records := map[uint64]scanned{}
 	var newest scanned
 	for n := range 2 {
-		b := make([]byte, j.half)
-		if _, err := f.ReadAt(b, int64(journalBlock+n*j.half)); err != nil {
+		b, err := j.readHalf(n)
+		if err != nil {
 			return nil, nil, fmt.Errorf("%w: read half %d: %w", errInconsistent, n, err)
 		}
 		for at := 0; at+recordHeader <= len(b); {
@@ -86,6 +86,25 @@ func readJournal(f blockFile, id []byte) (*journal, []raft.Log, error) {
 	// is torn there, or behind the newest, is overwritten in its turn.
 	j.round, j.seq = newest.round+1, max(newest.seq, done)
 	return j, rest, nil
+}
+
+// readHalf returns the content of a half. For one that holds only zeros, it
+// returns nil and spares the memory.
+func (j *journal) readHalf(n int) ([]byte, error) {
+	start := int64(journalBlock + n*j.half)
+	buf := make([]byte, min(len(zeros), j.half))
+	for at := 0; at < j.half; at += len(buf) {
+		part := buf[:min(len(buf), j.half-at)]
+		if _, err := j.f.ReadAt(part, start+int64(at)); err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(part, zeros[:len(part)]) {
+			whole := make([]byte, j.half)
+			_, err := j.f.ReadAt(whole, start)
+			return whole, err
+		}
+	}
+	return nil, nil
 }
 
 // magicPrefix is how the magic of every kind of record begins.
