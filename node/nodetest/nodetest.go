@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -98,7 +99,9 @@ func (n *Node) start(t testing.TB) {
 	must(t, err)
 	n.Config.Listen = n.Addr()
 	n.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: tls}, Timeout: timeout}
-	t.Cleanup(func() { n.Stop(t) })
+	// Package testing keeps the cleanups of a parallel test until all tests have ended.
+	// OnceFunc drops its function after the call, and with it the node's memory.
+	t.Cleanup(sync.OnceFunc(func() { n.Stop(t) }))
 	n.Admin = n.Client(t, n.AdminToken)
 	Eventually(t, func() error {
 		self, err := n.Admin.Node(t.Context(), n.ID())

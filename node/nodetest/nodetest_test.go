@@ -2,10 +2,14 @@ package nodetest
 
 import (
 	"context"
+	"errors"
 	"os"
+	"runtime"
 	"testing"
+	"weak"
 
 	"holdfast/client"
+	"holdfast/node"
 )
 
 func TestClusterRunsATaskAndSurvivesARestart(t *testing.T) {
@@ -22,4 +26,22 @@ func TestClusterRunsATaskAndSurvivesARestart(t *testing.T) {
 	if done, err := nodes[0].Admin.Wait(ctx, task.ID); err != nil || done.State != "succeeded" {
 		t.Fatalf("%+v, %v", done, err)
 	}
+}
+
+// A process that keeps its stopped nodes spends its time collecting garbage and forking.
+func TestParallelTestReleasesItsNodes(t *testing.T) {
+	var stopped weak.Pointer[node.Node]
+	t.Run("parallel", func(t *testing.T) {
+		t.Parallel()
+		stopped = weak.Make(Start(t, 1)[0].Node)
+	})
+	t.Cleanup(func() {
+		Eventually(t, func() error {
+			runtime.GC()
+			if stopped.Value() != nil {
+				return errors.New("the stopped node is still in memory")
+			}
+			return nil
+		})
+	})
 }
