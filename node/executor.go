@@ -10,6 +10,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/selftest"
 	"holdfast/node/policy"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
@@ -237,9 +238,12 @@ func (n *Node) tellWeaker() {
 func (n *Node) prove(rt *sandbox.Runtime) {
 	err := rt.Check()
 	if err == nil {
-		ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
-		_, err = rt.Prove(ctx)
-		cancel()
+		err = selftest.Process.Run(fmt.Sprintf("%#v", n.cfg.Sandbox), func() error {
+			ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
+			defer cancel()
+			_, err := rt.Prove(ctx)
+			return err
+		})
 	}
 	var cannot *sandbox.ErrCannotIsolate
 	switch {

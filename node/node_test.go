@@ -21,11 +21,13 @@ import (
 	"holdfast/client"
 	"holdfast/consensus"
 	"holdfast/consensus/storage"
+	"holdfast/node/internal/selftest"
 	"holdfast/sandbox"
 )
 
 func TestMain(m *testing.M) {
 	sandbox.RunIfChild()
+	selftest.Process.Share()
 	// A probe of gossip that is under way when its node ends goes on until its time is over.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }

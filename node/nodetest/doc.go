@@ -4,5 +4,6 @@
 //	viewer := n.Client(t, n.Token(t, "viewer"))
 //
 // Tasks run in real sandboxes, which need root. Importing the package lets the
-// test binary act as the sandbox launcher, so no TestMain is needed.
+// test binary act as the sandbox launcher, so no TestMain is needed. After Start, the
+// nodes of the process run the isolation self-test once for each sandbox configuration.
 package nodetest

@@ -20,6 +20,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node"
+	"holdfast/node/internal/selftest"
 	"holdfast/sandbox"
 )
 
@@ -48,6 +49,7 @@ type Node struct {
 // Each configure function may change each node's configuration.
 func Start(t testing.TB, size int, configure ...func(*node.Config)) []*Node {
 	t.Helper()
+	selftest.Process.Share()
 	dir, err := os.MkdirTemp("", "hf") // t.TempDir can be too long for a socket's path
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
