@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sort"
 	"strconv"
@@ -31,6 +33,14 @@ var (
 
 func init() {
 	flag.Var(&simWithout, "sim.without", "a kind of fault that is switched off; may be given several times")
+}
+
+// TestMain uses the settings with which package chaos/sim runs this binary: further
+// threads only wake each other, and a small heap makes much garbage.
+func TestMain(m *testing.M) {
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
+	m.Run()
 }
 
 // without are kinds of faults that a seed has drawn and that are left out.
