@@ -56,8 +56,15 @@ func prepareGo(t *testing.T, src string) {
 	if _, err := os.Stat(goProgram); err != nil {
 		return
 	}
-	build := exec.Command("/bin/sh", "-c", "cd hello && mv go.mod.txt go.mod && mv main.go.txt main.go && GOCACHE=$PWD/../cache "+goBuild+" -o /dev/null .")
+	// The sandbox gets a copy of the build cache, so this is a small one of its own.
+	caches, err := os.UserCacheDir()
+	if err != nil {
+		caches = t.TempDir()
+	}
+	build := exec.Command("/bin/sh", "-c", "cd hello && mv go.mod.txt go.mod && mv main.go.txt main.go && "+
+		goBuild+` -o /dev/null . && cp -R "$GOCACHE" ../cache && chmod -R a+rX ../cache`)
 	build.Dir = src
+	build.Env = append(os.Environ(), "GOCACHE="+filepath.Join(caches, "holdfast", "sandbox-go-build"))
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build on the host: %v: %s", err, out)
 	}
