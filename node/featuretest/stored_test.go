@@ -147,7 +147,9 @@ func storeEverything(t *testing.T, n *nodetest.Node) storedThings {
 		return err
 	}, delete: func(c *client.Client) error { return c.DeleteSchedule(ctx, "yearly") }}
 
-	accessMust(c.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev"}))(t)
+	// A start can be assigned to a node that has just died, and then waits for this long.
+	spec := &client.TaskSpec{LostAfter: client.Duration(10 * time.Second)}
+	accessMust(c.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: spec}))(t)
 	workspaceExpect(t, c, "dev", "echo named >notes", "")
 	named := accessMust(c.CreateWorkspaceSave(ctx, "dev", "kept"))(t)
 	things["named save"] = storedThing{check: func(c *client.Client) error {
