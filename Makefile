@@ -23,7 +23,8 @@ TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 V2FLAGS     ?= -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf'
 # The packages that take longest go first: one that began last would leave a core
 # without work at the end. Each is run once, though ./... names it again.
-LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim
+LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim \
+	./node/internal/workspace ./transport/rafttransport
 
 .DEFAULT_GOAL := help
 
