@@ -49,7 +49,7 @@ func TestDrainingLeaderHandsOverOnceItCan(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-executor.started
-	go func() { _ = first.Shutdown(context.Background()) }() // the cleanup has its result
+	go func() { _ = first.Shutdown(ctx) }() // the cleanup has its result
 
 	for _, name := range []string{"b", "c"} {
 		cfg := testConfig(t, name)
