@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/consensus"
 	"holdfast/node/internal/workspace"
 )
 
@@ -69,7 +70,9 @@ func (n *Node) drain(ctx context.Context) {
 	grace := time.Duration(n.cfg.Drain)
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
-	n.work.Go(func() { n.retryHandOver(bounded) })
+	if !n.workerOnly() {
+		n.work.Go(func() { retryHandOver(bounded, n.group.Leader, n.handOver) })
+	}
 	n.work.Go(func() {
 		defer cancel()
 		began := time.Now()
@@ -102,15 +105,21 @@ func (n *Node) handOver(ctx context.Context) {
 	}
 }
 
-// retryHandOver keeps trying while tasks drain, because a busy voter can miss one
-// transfer. It ends at the first success, or draining nodes would pass leadership around.
-func (n *Node) retryHandOver(ctx context.Context) {
-	for !n.workerOnly() && n.group.Leader().Self {
+// retryHandOver keeps trying while tasks drain, because a busy voter can miss one transfer.
+// Stepping down is not enough: this node may win the election that follows. It ends once
+// another node leads, or draining nodes would pass leadership around.
+func retryHandOver(ctx context.Context, leader func() consensus.LeaderInfo, handOver func(context.Context)) {
+	for {
+		current := leader()
+		anotherLeads := current.ID != "" && !current.Self
+		if anotherLeads {
+			return
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(time.Second):
-			n.handOver(ctx)
+			handOver(ctx)
 		}
 	}
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/client"
+	"holdfast/consensus"
 	"holdfast/fsm"
 	"holdfast/node/worker"
 )
@@ -63,5 +65,18 @@ func TestDrainingLeaderHandsOverOnceItCan(t *testing.T) {
 			return errors.New("the draining node still leads")
 		}
 		return nil
+	})
+}
+
+func TestHandOverIsRetriedUntilAnotherNodeLeads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		self := consensus.LeaderInfo{ID: "a", Self: true}
+		// The node steps down, is elected again, and only then finds a successor.
+		leaders := []consensus.LeaderInfo{self, {}, self, {ID: "b"}}
+		tries := 0
+		retryHandOver(t.Context(), func() consensus.LeaderInfo { return leaders[tries] }, func(context.Context) { tries++ })
+		if leaders[tries].ID != "b" {
+			t.Errorf("gave up after %d tries, when the leader was %+v", tries, leaders[tries])
+		}
 	})
 }
