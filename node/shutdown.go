@@ -180,7 +180,7 @@ func (n *Node) release() error {
 		errs = append(errs, n.store.Close())
 	}
 	if n.lock != nil {
-		errs = append(errs, n.lock.Close())
+		errs = append(errs, n.unlockWorkerDirectory())
 	}
 	return errors.Join(errs...)
 }

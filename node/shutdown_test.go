@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"holdfast/client"
 	"holdfast/consensus"
 	"holdfast/fsm"
@@ -79,4 +81,32 @@ func TestHandOverIsRetriedUntilAnotherNodeLeads(t *testing.T) {
 			t.Errorf("gave up after %d tries, when the leader was %+v", tries, leaders[tries])
 		}
 	})
+}
+
+func TestWorkerRestartsWhileAChildSharesItsLock(t *testing.T) {
+	t.Parallel()
+	ctx, cfg := t.Context(), testConfig(t, "a")
+	if _, err := Init(ctx, cfg); err != nil {
+		t.Fatal(err)
+	}
+	server := startParts(t, cfg, parts{executor: instant{}})
+	ready(t, server)
+	token, err := socketClient(t, server).CreateToken(ctx, client.TokenRequest{Role: "worker"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg = testConfig(t, "w")
+	if _, err := Join(ctx, cfg, token.Secret, []string{server.Addr()}); err != nil {
+		t.Fatal(err)
+	}
+	w := startParts(t, cfg, parts{executor: instant{}})
+	inherited, err := unix.FcntlInt(w.lock.Fd(), unix.F_DUPFD_CLOEXEC, 0) // as after a fork
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(inherited)
+	if err := w.Shutdown(ctx); err != nil {
+		t.Fatal(err)
+	}
+	startParts(t, cfg, parts{executor: instant{}}) // fails if the directory is still locked
 }

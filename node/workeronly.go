@@ -55,6 +55,13 @@ func (n *Node) startWorkerOnly(ctx context.Context) error {
 	return nil
 }
 
+// unlockWorkerDirectory releases the lock before it closes the file. A child that has
+// been forked and has yet to exec shares the descriptor, and would keep the lock.
+func (n *Node) unlockWorkerDirectory() error {
+	err := unix.Flock(int(n.lock.Fd()), unix.LOCK_UN)
+	return errors.Join(err, n.lock.Close())
+}
+
 func (n *Node) openWorkerDirectory() (err error) {
 	// On a server, the store holds this lock.
 	if n.lock, err = os.OpenFile(n.folder.path("lock"), os.O_RDWR|os.O_CREATE, 0o600); err == nil {
