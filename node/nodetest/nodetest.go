@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -101,9 +100,11 @@ func (n *Node) start(t testing.TB) {
 	must(t, err)
 	n.Config.Listen = n.Addr()
 	n.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: tls}, Timeout: timeout}
-	// Package testing keeps the cleanups of a parallel test until all tests have ended.
-	// OnceFunc drops its function after the call, and with it the node's memory.
-	t.Cleanup(sync.OnceFunc(func() { n.Stop(t) }))
+	running := n
+	t.Cleanup(func() {
+		running.Stop(t)
+		running = nil // package testing keeps a parallel test's cleanups until all tests have ended
+	})
 	n.Admin = n.Client(t, n.AdminToken)
 	Eventually(t, func() error {
 		self, err := n.Admin.Node(t.Context(), n.ID())
