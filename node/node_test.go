@@ -21,6 +21,7 @@ import (
 	"holdfast/client"
 	"holdfast/consensus"
 	"holdfast/consensus/storage"
+	"holdfast/node/internal/failurelog"
 	"holdfast/node/internal/selftest"
 	"holdfast/sandbox"
 )
@@ -54,9 +55,10 @@ func startParts(t *testing.T, cfg Config, p parts) *Node {
 	t.Helper()
 	var n *Node
 	var err error
+	log := failurelog.New(t, cfg.Name)
 	// A node that starts again wants its old port, which somebody may have had since.
 	until(t, "the port of "+cfg.Listen, func() error {
-		if n, err = start(t.Context(), cfg, hclog.NewNullLogger(), p); errors.Is(err, syscall.EADDRINUSE) {
+		if n, err = start(t.Context(), cfg, log, p); errors.Is(err, syscall.EADDRINUSE) {
 			return err
 		}
 		return nil

@@ -19,6 +19,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node"
+	"holdfast/node/internal/failurelog"
 	"holdfast/node/internal/selftest"
 	"holdfast/sandbox"
 )
@@ -96,7 +97,7 @@ func (n *Node) start(t testing.TB) {
 	t.Helper()
 	tls, err := client.TLSConfig(n.CAPin, nil)
 	must(t, err)
-	n.Node, err = node.Start(t.Context(), n.Config, failureLog(t, n.Config.Name))
+	n.Node, err = node.Start(t.Context(), n.Config, failurelog.New(t, n.Config.Name))
 	must(t, err)
 	n.Config.Listen = n.Addr()
 	n.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: tls}, Timeout: timeout}
