@@ -34,6 +34,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"holdfast/client"
+	"holdfast/node"
 	"holdfast/node/nodetest"
 )
 
@@ -75,7 +76,8 @@ func imageRefused(t *testing.T, c *client.Client, spec client.TaskSpec, want str
 func TestImages(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
-	worker := nodetest.StartWorker(t, server)
+	// A sweep would drop a replaced image from the cache while the test counts.
+	worker := nodetest.StartWorker(t, server, func(c *node.Config) { c.SweepEvery = time.Hour })
 	ctx, c := t.Context(), server.Client(t, server.Token(t, "submitter"))
 	_, err := server.Admin.CreateNamespace(ctx, client.NamespaceRequest{Name: "other"})
 	secretOK(t, err)
