@@ -151,10 +151,25 @@ func (n *Node) refuseDuplicate(ctx context.Context, d fsm.Node) error {
 	if !old.Registered || old.Incarnation == d.Incarnation || old.Addr == d.Addr {
 		return nil
 	}
-	if p, _ := n.processAt(ctx, string(d.ID), old.Addr); p.Incarnation == old.Incarnation {
+	p, responded := n.processAt(ctx, string(d.ID), old.Addr)
+	if p.Incarnation == old.Incarnation {
 		return rpc.Errorf(rpc.CodeInvalid, "%v, at %s", ErrDuplicate, old.Addr)
 	}
+	// A busy process misses a probe too. A dead one soon loses its connections or its lease.
+	if !responded && !old.Lost && n.hearsFrom(old) {
+		return rpc.Errorf(rpc.CodeUnavailable, "node %s may still be running at %s", d.ID, old.Addr)
+	}
 	return nil
+}
+
+// hearsFrom reports whether a registered process is this one, or has a connection with it.
+func (n *Node) hearsFrom(v fsm.NodeView) bool {
+	id := string(v.ID)
+	if id == n.id {
+		return v.Incarnation == n.incarnation
+	}
+	// Only a connection that this node dialled is known by a host name.
+	return slices.Contains(n.mux.PeerAddrs()[id], v.Addr) || n.mux.Peek(v.Addr, transport.RPC, id) != nil
 }
 
 // watchDuplicates finds holders of one ID that started at the same time, or on

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/integrity"
+	"holdfast/node/rpc"
 )
 
 func withoutSandboxes(*Config) parts { return parts{executor: instant{}} }
@@ -88,6 +90,31 @@ func TestClonedVoterIsRefused(t *testing.T) {
 	if v, _ := moved.state.Node(fsm.NodeID(moved.id)); v.Incarnation != moved.incarnation {
 		t.Errorf("a clone took the registration: %+v", v)
 	}
+}
+
+func TestMissedProbeDoesNotAdmitAClone(t *testing.T) {
+	t.Parallel()
+	nodes := threeNodesOf(t, withoutSandboxes)
+	judge, other := nodes[0], nodes[1]
+	missed, cancel := context.WithCancel(t.Context())
+	cancel()
+	cloneOf := func(n *Node) fsm.Node {
+		return fsm.Node{ID: fsm.NodeID(n.id), Incarnation: n.incarnation + 1, Addr: "127.0.0.1:1"}
+	}
+	for _, original := range []*Node{judge, other} {
+		until(t, "a clone of "+original.cfg.Name+" to be put off", func() error {
+			err := judge.refuseDuplicate(missed, cloneOf(original))
+			if refusal, ok := errors.AsType[*rpc.Error](err); !ok || refusal.Code != rpc.CodeUnavailable {
+				return fmt.Errorf("got %v", err)
+			}
+			return nil
+		})
+	}
+
+	if err := other.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	until(t, "a stopped node to be free to move", func() error { return judge.refuseDuplicate(missed, cloneOf(other)) })
 }
 
 // guards P9
