@@ -52,7 +52,7 @@ func (f format) writeTo(ctx context.Context, image *os.File, dir string) error {
 		if len(formats.blocks) >= maxFormats {
 			clear(formats.blocks)
 		}
-		if len(blocks) <= maxFormatBlocks {
+		if len(blocks) <= maxFormatBlocks && f.size != trialBytes { // every trial must run mkfs.ext4
 			formats.blocks[f] = blocks
 		}
 		formats.Unlock()

@@ -57,7 +57,6 @@ func (r *Runtime) TryVolumes(ctx context.Context, dir string) (missing []Ability
 
 func (r *Runtime) tryVolumes(ctx context.Context, dir string) volumeTrial {
 	t := volumeTrial{dir: dir}
-	defer format{size: trialBytes}.forget() // the next trial must run mkfs.ext4 again
 	volume, err := NewDiskVolume(ctx, "", dir, trialBytes)
 	if err != nil {
 		t.disk = err
@@ -72,12 +71,6 @@ func (r *Runtime) tryVolumes(ctx context.Context, dir string) volumeTrial {
 	cause := errors.Join(t.disk, t.writable)
 	t.diskFull = errors.Is(cause, unix.ENOSPC) || errors.Is(cause, unix.EDQUOT)
 	return t
-}
-
-func (f format) forget() {
-	formats.Lock()
-	defer formats.Unlock()
-	delete(formats.blocks, f)
 }
 
 func (r *Runtime) tryOverlay(ctx context.Context, dir string, volume *Volume) error {
