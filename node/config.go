@@ -64,6 +64,8 @@ type Config struct {
 	ReplaceAfter Duration `yaml:"replace_after"`
 	// SweepEvery, for tests, is the pause between two searches of the disk or the bucket for what was deleted.
 	SweepEvery time.Duration `yaml:"-" json:"-"`
+	// RosterEvery, for tests, is the mean pause between a worker-only node's requests for the list of servers.
+	RosterEvery time.Duration `yaml:"-" json:"-"`
 	// QueueBound bounds queued and running tasks; set at init.
 	QueueBound uint64 `yaml:"queue_bound"`
 	// FinishedKept lowers the number of finished tasks in memory; set at init.

@@ -301,7 +301,9 @@ func TestJoinIsRefusedClearly(t *testing.T) {
 		t.Fatal(err)
 	}
 	used := testConfig(t, "used")
-	_, err = Join(t.Context(), used, token.Secret, []string{"127.0.0.1:1"})
+	brief, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond) // TestJoinAsksAgain covers giving up
+	defer cancel()
+	_, err = Join(brief, used, token.Secret, []string{"127.0.0.1:1"})
 	if !errors.Is(err, ErrNotJoined) || !strings.Contains(err.Error(), "127.0.0.1:1: ") || !strings.Contains(err.Error(), "run the same command again") {
 		t.Errorf("nobody there: %v", err)
 	}

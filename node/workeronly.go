@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,13 +173,14 @@ func (n *Node) warmServers() {
 }
 
 func (n *Node) keepRoster() {
+	every := cmp.Or(n.cfg.RosterEvery, rosterRefresh)
 	for {
 		n.uplink.CheckRemovals(n.ctx)
 		if _, err := n.locateLeader(n.ctx); err != nil && n.ctx.Err() == nil {
 			n.log.Warn("this worker has no leader; retrying", "error", err)
 		}
 		select {
-		case <-time.After(rosterRefresh/2 + rand.N(rosterRefresh)):
+		case <-time.After(every/2 + rand.N(every)):
 		case <-n.ctx.Done():
 			return
 		}

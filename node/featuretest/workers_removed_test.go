@@ -20,7 +20,7 @@ func TestRemovedServerDoesNotKeepAWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	old := nodetest.Start(t, 1, func(c *node.Config) { c.Lease = node.Duration(3 * time.Second) })[0]
-	w := nodetest.StartWorker(t, old)
+	w := nodetest.StartWorker(t, old, func(c *node.Config) { c.RosterEvery = 500 * time.Millisecond })
 	w.Stop(t)
 	old.Stop(t)
 	disk := filepath.Join(filepath.Dir(old.Config.Data), "copy")

@@ -2,6 +2,7 @@ package rafttransport
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -74,7 +75,7 @@ func (t *Transport) install(k poolKey, args *raft.InstallSnapshotRequest, resp *
 // follower writes it to its disk.
 const stallFactor = 5
 
-func (t *Transport) stall() time.Duration { return stallFactor * t.cfg.Timeout }
+func (t *Transport) stall() time.Duration { return cmp.Or(t.cfg.stall, stallFactor*t.cfg.Timeout) }
 
 // patientWriter bounds each write instead of the whole transfer: a large
 // snapshot may take its time as long as it moves.

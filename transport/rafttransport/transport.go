@@ -42,6 +42,8 @@ type Config struct {
 	// Timeout bounds a request and its answer. Default 2 s.
 	Timeout time.Duration
 	Logger  hclog.Logger // nil: none
+
+	stall time.Duration // for tests; see stallFactor
 }
 
 // Transport is a raft.Transport. Its server IDs are node IDs.
