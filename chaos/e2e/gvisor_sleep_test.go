@@ -127,15 +127,17 @@ func TestGVisorSleepsAndWakes(t *testing.T) {
 	node := s.cluster.Nodes[0]
 	sites := s.createSites(2, 1, 128, 60)
 	a, b := sites[0], sites[1]
-	awaitSleep := func(site *site) {
+	// A node looks once a second, so of two that were used within that time, either may sleep.
+	awaitSleep := func(idle, used *site) {
 		until(t, s.ctx, "its sleep", func(context.Context) error {
-			if w := s.workspace(site.name); !w.Asleep {
+			s.ok(s.visit(node, used))
+			if w := s.workspace(idle.name); !w.Asleep {
 				return fmt.Errorf("%s is %s: %s", w.Name, w.State, w.Notice)
 			}
 			return nil
 		})
 	}
-	awaitSleep(a)
+	awaitSleep(a, b)
 	s.contains(s.holdfast("workspace", "list", "--state", "asleep"), a.name, "asleep")
 
 	t.Log("only an admitted request wakes it")
@@ -156,7 +158,7 @@ func TestGVisorSleepsAndWakes(t *testing.T) {
 	s.ok(s.visit(node, a))
 
 	t.Log("its user's stop holds, unless it asks to resume")
-	awaitSleep(b)
+	awaitSleep(b, a)
 	s.holdfast("workspace", "stop", b.name)
 	got, _ = s.get(s.ctx, node, b.preview, "/")
 	s.contains(got, "502", "not running")
