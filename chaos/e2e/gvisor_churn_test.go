@@ -124,6 +124,7 @@ func holdings(ctx context.Context, n *cluster.Node) (map[string]int, error) {
 }
 
 func TestGVisorChurnLeaksNothing(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), patience+time.Duration(*churnCycles)*5*time.Second)
 	defer cancel()

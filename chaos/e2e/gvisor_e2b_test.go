@@ -38,6 +38,7 @@ func (m *machines) e2b(path string, body e2bBody) string {
 }
 
 func TestGVisorKeepsMemoryThroughE2B(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB",
 		"--env", "HOLDFAST_START_COMMAND=echo started >>/starts", "--env", "HOLDFAST_READY_COMMAND=test -s /starts")
@@ -98,6 +99,7 @@ func (w startedWriter) Write(p []byte) (int, error) {
 }
 
 func TestGVisorPauseEndsObserversAndConnectsShareAResume(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB")
 	e2b := m.dialE2B()
@@ -148,6 +150,7 @@ func TestGVisorPauseEndsObserversAndConnectsShareAResume(t *testing.T) {
 }
 
 func TestGVisorForksCopyOneInstant(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB")
 	e2b := m.dialE2B()
@@ -189,6 +192,7 @@ func TestGVisorForksCopyOneInstant(t *testing.T) {
 }
 
 func TestGVisorIsNotLeftSilently(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	digest := strings.TrimSpace(m.holdfast("workspace", "save", "dev"))

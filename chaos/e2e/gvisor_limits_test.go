@@ -11,6 +11,7 @@ import (
 )
 
 func TestGVisorGivesFilesToTheirOwners(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	onGVisor := []string{"--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB", "--user", "ann"}
 	create := func(args ...string) {
@@ -48,6 +49,7 @@ func TestGVisorGivesFilesToTheirOwners(t *testing.T) {
 }
 
 func TestGVisorSaysWhyItEnded(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	// No process holds this memory, so killing processes cannot save the sandbox.

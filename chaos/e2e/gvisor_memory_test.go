@@ -65,6 +65,7 @@ func (u *upgradable) upgrade(node int, keepPrevious bool) {
 
 // guards P11
 func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
+	t.Parallel()
 	released := releasedBinary(t, 4)
 	if !inPrivateNetwork(t) {
 		return
@@ -125,6 +126,7 @@ func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 
 // guards P11
 func TestGVisorFindsTheEarlierAgent(t *testing.T) {
+	t.Parallel()
 	released := releasedBinary(t, 4)
 	if !inPrivateNetwork(t) {
 		return
@@ -159,6 +161,7 @@ func TestGVisorFindsTheEarlierAgent(t *testing.T) {
 
 // guards P7
 func TestGVisorMemoryLosesDeletedSecrets(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	set := func(value string) {
 		if out, err := m.try(value, "secret", "set", "key"); err != nil {
@@ -188,6 +191,7 @@ func TestGVisorMemoryLosesDeletedSecrets(t *testing.T) {
 
 // The tests' drain is half a second, and there are more sandboxes than may save at once.
 func TestGVisorShutdownKeepsAllMemory(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	m.startCounter("dev")
@@ -211,6 +215,7 @@ func TestGVisorShutdownKeepsAllMemory(t *testing.T) {
 }
 
 func TestGVisorRetriesARestore(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 2)
 	m.createMachine("dev")
 	m.startCounter("dev")

@@ -123,6 +123,7 @@ func (s *sleepers) workspace(name string) *client.Workspace {
 }
 
 func TestGVisorSleepsAndWakes(t *testing.T) {
+	t.Parallel()
 	s := startSleepers(t, 1, 160) // for one of them
 	node := s.cluster.Nodes[0]
 	sites := s.createSites(2, 1, 128, 60)
@@ -167,6 +168,7 @@ func TestGVisorSleepsAndWakes(t *testing.T) {
 }
 
 func TestGVisorLeavesStoppedJobsStopped(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	// With this many processes, the guard stops them all while it kills the largest.

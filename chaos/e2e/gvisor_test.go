@@ -73,6 +73,7 @@ func (m *machines) storedBytes() (total int64) {
 }
 
 func TestGVisorOwnersSurvive(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	// Only a save of some MiB becomes a layer that others share.
@@ -102,6 +103,7 @@ func TestGVisorOwnersSurvive(t *testing.T) {
 }
 
 func TestGVisorKeepsMemory(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 3)
 	m.createMachine("dev", "--allow-host", m.server, "--allow-host", "*.example.test")
 	m.startCounter("dev")
@@ -147,6 +149,7 @@ func TestGVisorKeepsMemory(t *testing.T) {
 
 // guards P15
 func TestGVisorMemoryIsInBackups(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	m.startCounter("dev")
@@ -176,6 +179,7 @@ func TestGVisorMemoryIsInBackups(t *testing.T) {
 
 // guards P17
 func TestGVisorFallsBackToFiles(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
 	m.startCounter("dev")
@@ -226,6 +230,7 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 //
 // guards P3, P17
 func TestGVisorSurvivesLostNodes(t *testing.T) {
+	t.Parallel()
 	m := startMachines(t, 3)
 	m.createMachine("dev", "--lost-after", "3s")
 	m.startCounter("dev")

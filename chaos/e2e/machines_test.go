@@ -82,7 +82,7 @@ func (m *machines) ok(err error) {
 // try runs the CLI as an admin, and returns both outputs.
 func (m *machines) try(stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(m.ctx, program, args...)
-	cmd.Env = []string{"HOME=" + m.cluster.Nodes[0].Dir, "HOLDFAST_SOCKET=" + filepath.Join(m.cluster.Running()[0].Dir, "holdfast.sock")}
+	cmd.Env = []string{"HOME=" + m.cluster.Nodes[0].Dir, "GORACE=atexit_sleep_ms=0", "HOLDFAST_SOCKET=" + filepath.Join(m.cluster.Running()[0].Dir, "holdfast.sock")}
 	cmd.Dir = m.dir
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()

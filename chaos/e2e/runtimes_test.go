@@ -15,6 +15,7 @@ import (
 
 // TestRuntimesConform checks that all above the seam works alike on both runtimes.
 func TestRuntimesConform(t *testing.T) {
+	t.Parallel()
 	all := startMachines(t, 1)
 	for _, runtime := range []string{"native", "gvisor"} {
 		box := []string{"--runtime", runtime, "--image", "box:1", "--writable", "--disk", "64MiB", "--memory", "128MiB"}
