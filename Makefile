@@ -113,7 +113,7 @@ test-gvisor: deps build ## Test the gVisor runtime, and that both runtimes behav
 	@.ci/gvisor/build bin/race/gvisor
 	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o bin/race/holdfast ./cmd/holdfast
 	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(CURDIR)/bin/race/holdfast TESTED_GVISOR=$(CURDIR)/bin/race/gvisor \
-		.ci/tagged gvisor -race $(SELECTED)
+		RUNNER='.ci/suite $@' .ci/tagged gvisor -race $(SELECTED)
 
 .PHONY: bench-gvisor
 bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the native runtime
