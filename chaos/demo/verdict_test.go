@@ -74,12 +74,20 @@ func TestLeftoversAreFound(t *testing.T) {
 	if err := os.Mkdir(work, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	left := exec.Command("/bin/sh", "-c", "read x", work)
+	left := exec.Command("/bin/sh", "-c", "echo; read x", work)
 	in, err := left.StdinPipe() // it ends with the test
 	if err != nil {
 		t.Fatal(err)
 	}
+	out, err := left.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
 	if err := left.Start(); err != nil {
+		t.Fatal(err)
+	}
+	// Start can return before the kernel shows the new command line.
+	if _, err := out.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
 	err = leftovers(work, groups)
