@@ -262,7 +262,11 @@ func TestGVisorSurvivesLostNodes(t *testing.T) {
 	m.holdfast("nodes", "remove", home.ID, "--accept-data-loss", "--yes")
 	// The counter had run on since that save, so it must not come back by itself.
 	out := m.holdfast("workspace", "exec", "dev", "--", "sh", "-c", "cat count; ps | grep -c 'rea[d] line'; true")
-	m.contains(out, "back at the save", "earlier processes have ended", "2\n0\n")
+	m.contains(out, "earlier processes have ended", "2\n0\n")
+	// The notice depends on which came first: the removal, or the end of --lost-after.
+	if !strings.Contains(out, "back at the save") {
+		m.contains(out, "resumed from the save", "later changes were lost")
+	}
 	m.holdfast("workspace", "create", "again", "--from-save", "two")
 	m.count("again", 3)
 }
