@@ -149,6 +149,22 @@ func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) 
 // ReleaseJob deletes the outputs, logs and tasks of a job that was deleted,
 // unless something else needs them.
 func (s *Store) ReleaseJob(ctx context.Context, j *fsm.Job) error {
+	if err := s.releaseJobOnce(ctx, j); err != nil {
+		return err
+	}
+	if err := s.barrier(ctx); err != nil {
+		return err
+	}
+	// A log that the leader copied meanwhile has kept its task. None is copied twice.
+	for f := range fsm.StoredFiles.Scan(s.host.State.View(), j.Plan.Namespace+"/", "") {
+		if task, kept := s.host.State.Task(f.Task); kept && task.Shape.Step.Job == j.ID {
+			return s.releaseJobOnce(ctx, j)
+		}
+	}
+	return nil
+}
+
+func (s *Store) releaseJobOnce(ctx context.Context, j *fsm.Job) error {
 	if fsm.BlobUsage(s.host.State, j.Plan.Namespace) > 0 {
 		if err := s.collect(ctx, j.Plan.Namespace+"/", cutoffs{job: j}); err != nil {
 			return err
