@@ -155,7 +155,7 @@ func (s *Store) ReleaseJob(ctx context.Context, j *fsm.Job) error {
 	if err := s.barrier(ctx); err != nil {
 		return err
 	}
-	// A log that the leader copied meanwhile has kept its task. None is copied twice.
+	// A log that the leader copied meanwhile has kept its task. A leader copies each log once.
 	for f := range fsm.StoredFiles.Scan(s.host.State.View(), j.Plan.Namespace+"/", "") {
 		if task, kept := s.host.State.Task(f.Task); kept && task.Shape.Step.Job == j.ID {
 			return s.releaseJobOnce(ctx, j)
