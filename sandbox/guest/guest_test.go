@@ -37,9 +37,13 @@ type machine struct {
 	image  string
 }
 
+func cgroupParent(t *testing.T) string {
+	return fmt.Sprintf("guest-%d-%s", os.Getpid(), strings.ToLower(t.Name()))
+}
+
 func newMachine(t *testing.T) machine {
 	t.Parallel()
-	rt, err := sandbox.New(sandbox.Config{CgroupParent: fmt.Sprintf("guest-%d-%s", os.Getpid(), strings.ToLower(t.Name()))})
+	rt, err := sandbox.New(sandbox.Config{CgroupParent: cgroupParent(t)})
 	check(t, err)
 	m := machine{sandbox.NewGVisor(rt, os.Getenv("TESTED_GVISOR")), rt, t.TempDir()}
 	t.Cleanup(func() {
@@ -161,15 +165,15 @@ func TestGuestEndsAtTheDeadline(t *testing.T) {
 
 func TestGuestIsKilledBeforeTheNode(t *testing.T) {
 	m := newMachine(t)
-	spec := m.spec(t, "sleep 600")
-	spec.ID = fmt.Sprint("score", os.Getpid())
-	m.start(t, spec, "")
+	m.start(t, m.spec(t, "sleep 600"), "")
+	// The guest may get the cgroup of the trial, which keeps its name.
+	parent := cgroupParent(t) + "/"
 	found := 0
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range processes {
 		groups, _ := os.ReadFile(dir + "/cgroup")
 		score, err := os.ReadFile(dir + "/oom_score_adj")
-		if err != nil || !strings.Contains(string(groups), spec.ID) {
+		if err != nil || !strings.Contains(string(groups), parent) {
 			continue
 		}
 		found++
