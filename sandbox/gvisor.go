@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"holdfast/sandbox/internal/agent"
 )
 
 // AbilityGVisor is the ability of a machine that has started a sandbox on gVisor.
@@ -33,7 +35,10 @@ const (
 	MinGuestMemoryBytes = 64 << 20
 )
 
-var errNoGVisor = errors.New("gVisor is not installed")
+var (
+	errNoGVisor = errors.New("gVisor is not installed")
+	errNoAgent  = errors.New("this program cannot be a sandbox's agent")
+)
 
 // GVisor starts sandboxes that have a kernel of their own. It shares a Runtime's cgroups
 // and its launcher's life, so they end with the node and at the deadline of Extend.
@@ -97,6 +102,9 @@ func (g *GVisor) Try(ctx context.Context, dir string) Ability {
 }
 
 func (g *GVisor) try(ctx context.Context, dir string) error {
+	if !agent.Included.Load() { // the guest would run the program's own main, and never answer
+		return errNoAgent
+	}
 	if err := g.checkVersion(ctx); err != nil {
 		return err
 	}
@@ -148,6 +156,8 @@ func (g *GVisor) Ability() Ability {
 		return *r.add(NeedOptional, AbilityGVisor, true, "started a sandbox with "+g.dir, "")
 	case errNoGVisor:
 		return *r.add(NeedNote, AbilityGVisor, false, "not installed; only --runtime gvisor needs it", RemedyGVisor)
+	case errNoAgent:
+		return *r.add(NeedNote, AbilityGVisor, false, g.trial.Error(), "call node.RunIfAgent first in main")
 	}
 	return *r.add(NeedOptional, AbilityGVisor, false, g.trial.Error(), RemedyGVisor)
 }

@@ -20,6 +20,15 @@ func TestGVisorVersionIsTheOneThatIsBuilt(t *testing.T) {
 	}
 }
 
+// This test binary is such a program: it does not call guest.RunIfAgent.
+func TestProgramWithoutTheAgentDoesNotTryGVisor(t *testing.T) {
+	g := NewGVisor(new(Runtime), t.TempDir())
+	defer g.Close()
+	if a := g.Try(t.Context(), t.TempDir()); a.Available || a.Need != NeedNote || !strings.Contains(a.Remedy, "RunIfAgent") {
+		t.Errorf("%+v, want a note that names RunIfAgent", a)
+	}
+}
+
 // guards P11
 func TestStampTellsWhatChanged(t *testing.T) {
 	g := &Guest{program: AgentProgram{Digest: "1"}, spec: Spec{Mounts: []Mount{{Target: "/data"}}, Limits: Limits{MemoryBytes: 1 << 30}}}

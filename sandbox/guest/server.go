@@ -21,6 +21,7 @@ import (
 // RunIfAgent does not return if this process is the agent of a sandbox. newHandler
 // returns what serves the connections of sandbox.Agent.OpenSession.
 func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
+	agent.Included.Store(true)
 	if len(os.Args) != 1 || os.Args[0] != agent.Path || os.Getpid() != 1 {
 		return
 	}

@@ -18,7 +18,11 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"sync/atomic"
 )
+
+// Included is set in a program that becomes the agent when a sandbox starts it.
+var Included atomic.Bool
 
 const (
 	// Path is where a sandbox sees this program, which runs there under the name Name.
