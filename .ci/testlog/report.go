@@ -94,7 +94,13 @@ func (r *report) endPackage(e event) {
 func (r *report) ok() bool { return len(r.failures) == 0 && r.counts["pass"] > 0 }
 
 func (r *report) count() string {
-	return fmt.Sprintf("%d passed, %d failed, %d skipped", r.counts["pass"], r.counts["fail"], r.counts["skip"])
+	failed := r.counts["fail"]
+	for _, tests := range r.failures {
+		if len(tests) == 0 { // a package that did not build, or timed out
+			failed++
+		}
+	}
+	return fmt.Sprintf("%d passed, %d failed, %d skipped", r.counts["pass"], failed, r.counts["skip"])
 }
 
 func (r *report) printSlowest(n int) {
@@ -107,12 +113,22 @@ func (r *report) printSlowest(n int) {
 func (r *report) printReruns(command string) {
 	if len(r.failures) > 0 {
 		fmt.Fprintln(r.out, "To run what failed again:")
+	} else if len(r.counts) == 0 {
+		fmt.Fprintf(r.out, "No test ran. RUN must match a test's whole name, as in: %s RUN='TestJob.*'\n", command)
 	}
 	for _, pkg := range slices.Sorted(maps.Keys(r.failures)) {
-		line := fmt.Sprintf("  %s PACKAGES=.%s", command, strings.TrimPrefix(pkg, "holdfast"))
+		line := fmt.Sprintf("  %s PACKAGES=%s", command, directory(pkg))
 		if tests := r.failures[pkg]; len(tests) > 0 {
 			line += fmt.Sprintf(" RUN='%s'", strings.Join(tests, "|"))
 		}
 		fmt.Fprintln(r.out, line)
 	}
+}
+
+// directory returns a package's relative path. One that go test did not find keeps the name that was given.
+func directory(pkg string) string {
+	if below, ours := strings.CutPrefix(pkg, "holdfast"); ours {
+		return "." + below
+	}
+	return pkg
 }

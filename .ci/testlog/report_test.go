@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 )
@@ -15,8 +16,9 @@ func TestReport(t *testing.T) {
 		ok            bool
 		shown, ending string
 	}{
-		"a pass":  {passed, true, "pass holdfast/fsm", "s\n"},
-		"no test": {`{"Action":"pass","Package":"holdfast/fsm"}`, false, "", ""},
+		"a pass":          {passed, true, "pass holdfast/fsm", "s\n"},
+		"no test":         {`{"Action":"pass","Package":"holdfast/fsm"}`, false, "No test ran", ""},
+		"no such package": {`{"Action":"fail","Package":"./fms"}`, false, "", "make test PACKAGES=./fms\n"},
 		"a failed subtest": {passed + `{"Action":"output","Package":"holdfast/node","Test":"TestB/x","Output":"wrong\n"}
 {"Action":"fail","Package":"holdfast/node","Test":"TestB/x"}
 {"Action":"fail","Package":"holdfast/node","Test":"TestB"}
@@ -36,5 +38,15 @@ func TestReport(t *testing.T) {
 		if r.ok() != c.ok || !strings.Contains(got, c.shown) || !strings.HasSuffix(got, c.ending) || strings.Contains(got, "chatter") {
 			t.Errorf("%s: ok is %v after:\n%s", name, r.ok(), got)
 		}
+	}
+}
+
+func TestCountIncludesPackagesThatFailedAsAWhole(t *testing.T) {
+	r := newReport(io.Discard)
+	r.add(event{Action: "fail", Package: "holdfast/node", Test: "TestA"})
+	r.add(event{Action: "fail", Package: "holdfast/node"})
+	r.add(event{Action: "fail", Package: "holdfast/fsm"})
+	if got, want := r.count(), "0 passed, 2 failed, 0 skipped"; got != want {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
