@@ -30,7 +30,7 @@ LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cm
 
 .PHONY: help
 help: ## Show this list
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build bin/holdfast
@@ -63,7 +63,7 @@ SUITE = GO='$(GO)' GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HO
 UPGRADE_TESTS := ^TestCompat
 
 .PHONY: test
-test: deps build ## Install what the tests need and run them
+test: deps build ## Install what the tests need and run them (a part: PACKAGES=./fsm RUN=TestModel)
 	@CGO_ENABLED=0 $(SUITE) -skip '$(UPGRADE_TESTS)' $(SELECTED) $(or $(PACKAGES),$(LONGEST) ./... ./.ci/testlog)
 
 # The race detector adds nothing to deterministic simulations, or to tests that only drive
@@ -113,7 +113,7 @@ test-gvisor: deps build ## Test the gVisor runtime, and that both runtimes behav
 	@.ci/gvisor/build bin/race/gvisor
 	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o bin/race/holdfast ./cmd/holdfast
 	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(CURDIR)/bin/race/holdfast TESTED_GVISOR=$(CURDIR)/bin/race/gvisor \
-		RUNNER='.ci/suite $@' .ci/tagged gvisor -race $(SELECTED)
+		TEST_RUNNER='.ci/suite $@' .ci/tagged gvisor -race $(SELECTED)
 
 .PHONY: bench-gvisor
 bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the native runtime
