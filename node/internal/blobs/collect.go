@@ -147,8 +147,10 @@ func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) 
 }
 
 // ReleaseJob deletes the outputs, logs and tasks of a job that was deleted,
-// unless something else needs them.
+// unless something else needs them. It outlasts ctx, because nobody can ask again for
+// a job that is gone. Each of its steps has a timeout.
 func (s *Store) ReleaseJob(ctx context.Context, j *fsm.Job) error {
+	ctx = context.WithoutCancel(ctx)
 	if err := s.releaseJobOnce(ctx, j); err != nil {
 		return err
 	}

@@ -165,7 +165,8 @@ func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput
 	if err != nil {
 		return nil, err
 	}
-	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteJob, in.Key, fsm.JobRef{ID: j.ID})
+	// The command may commit after its caller has hung up, and the files must go then too.
+	index, _, err := s.ProposeChange(context.WithoutCancel(ctx), c, fsm.CmdDeleteJob, in.Key, fsm.JobRef{ID: j.ID})
 	if err != nil {
 		return nil, err
 	}
