@@ -157,7 +157,7 @@ func probeMounts([]string) {
 	dir := "/tmp/m"
 	_ = os.Mkdir(dir, 0o755)
 	tell("mount", unix.Mount("tmpfs", dir, "tmpfs", 0, ""))
-	tell("bind", unix.Mount("/usr", dir, "", unix.MS_BIND, ""))
+	tell("bind", unix.Mount("/usr", dir, "", unix.MS_BIND|unix.MS_REC, ""))
 	tell("umount", unix.Unmount(dir, unix.MNT_DETACH))
 	tell("remount", unix.Mount("", "/", "", unix.MS_REMOUNT|unix.MS_BIND, ""))
 	tellCall("fsopen", unix.SYS_FSOPEN, cstring("tmpfs"), 0)

@@ -230,6 +230,12 @@ func TestProcIsMasked(t *testing.T) {
 	}
 }
 
+// wantCoreLimit is 1, except where sudo has set a hard limit of 0 and root lacks CAP_SYS_RESOURCE.
+func wantCoreLimit() uint64 {
+	allowCoreLimit()
+	return min(1, hardLimit(unix.RLIMIT_CORE))
+}
+
 func TestSystemCalls(t *testing.T) { inAllModes(t, testSystemCalls) }
 
 func testSystemCalls(t *testing.T, r *Runtime) {
@@ -240,7 +246,7 @@ func testSystemCalls(t *testing.T, r *Runtime) {
 		"mount EPERM", "unshare EPERM", "setns EPERM", "ptrace EPERM", "bpf EPERM", "keyctl EPERM", "io_uring_setup EPERM",
 		"perf_event_open EPERM", "open_by_handle_at EPERM", "clone3 ENOSYS", "unknown ENOSYS", "socket-packet EAFNOSUPPORT",
 		"socket-vsock EAFNOSUPPORT", "mkfifo ok", "mknod-char EPERM", "chmod ok ok", "chmod-suid EPERM", "create-suid EPERM",
-		"open-mode-ignored ok", "core-limit ok", "core-limit-is ok 1 1",
+		"open-mode-ignored ok", "core-limit ok", fmt.Sprintf("core-limit-is ok %d %[1]d", wantCoreLimit()),
 	} {
 		if isWritable(r) && want == "chmod-suid EPERM" { // see TestWritableGrantGetsNoSetuidFile
 			continue
@@ -306,7 +312,7 @@ func testSetuidIsUseless(t *testing.T, r *Runtime) {
 
 func TestResourceLimits(t *testing.T) {
 	o := probe(t, testRuntime(t, 0), Spec{}, "limits")
-	for _, want := range []string{fmt.Sprint("7 ", min(65536, hardLimit(unix.RLIMIT_NOFILE))), "4 1", "8 65536"} {
+	for _, want := range []string{fmt.Sprint("7 ", min(65536, hardLimit(unix.RLIMIT_NOFILE))), fmt.Sprint("4 ", wantCoreLimit()), "8 65536"} {
 		if !lines(o.stdout)[want] {
 			t.Errorf("want %q: %s", want, o)
 		}

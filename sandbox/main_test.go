@@ -7,11 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
 )
 
 func TestMain(m *testing.M) {
@@ -26,6 +29,7 @@ func TestMain(m *testing.M) {
 	}
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		os.RemoveAll(commonImageDir)
+		os.RemoveAll(proberDir)
 		os.Exit(code)
 	}))
 }
@@ -148,8 +152,38 @@ func prober(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return self
+	var file unix.Stat_t
+	mustDo(t, unix.Stat(self, &file))
+	if int(file.Uid) == os.Geteuid() {
+		return self
+	}
+	// Under sudo the program is the user's, in a directory that a user namespace cannot enter.
+	own, err := copyOfProber()
+	mustDo(t, err)
+	return own
 }
+
+// proberDir is made by copyOfProber, and removed by TestMain.
+var proberDir string
+
+var copyOfProber = sync.OnceValues(func() (string, error) {
+	program, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		return "", err
+	}
+	proberDir, err = os.MkdirTemp("", "holdfast-prober-")
+	if err != nil {
+		return "", err
+	}
+	name := filepath.Join(proberDir, "sandbox.test")
+	// A child that inherited the open file would keep it from being executed.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	if err := os.WriteFile(name, program, 0o700); err != nil {
+		return "", err
+	}
+	return name, os.Chmod(name, 0o755)
+})
 
 // probe runs one of the functions of probe_test.go inside a sandbox, where its
 // program is granted read-only.

@@ -81,7 +81,7 @@ func TestOnlyADeviceThatIsUpCountsAsANetwork(t *testing.T) {
 func TestWallsFailForRoot(t *testing.T) {
 	needRoot(t)
 	for _, name := range []string{"sysctls", "kernel_files"} {
-		cmd := exec.Command(os.Args[0], name)
+		cmd := exec.Command(prober(t), name)
 		cmd.Env = append(os.Environ(), "HOLDFAST_PROBE=wall")
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Cloneflags:  unix.CLONE_NEWUSER,
