@@ -109,13 +109,16 @@ func (g *Group) Freeze() error { return g.pick("freezer.state", "FROZEN", "cgrou
 // Thaw lets it go on.
 func (g *Group) Thaw() error { return g.pick("freezer.state", "THAWED", "cgroup.freeze", "0") }
 
-// Frozen reports whether all of it stands still.
+// Frozen reports whether all of it stands still. Call it repeatedly, and not beside Thaw.
 func (g *Group) Frozen() (bool, error) {
 	if g.v2 {
 		s, err := g.read("cgroup.events")
 		return strings.Contains(s, "frozen 1"), err
 	}
 	s, err := g.read("freezer.state")
+	if s == "FREEZING" { // v1 misses a process that was entering vfork, until it is asked again
+		return false, g.Freeze()
+	}
 	return s == "FROZEN", err
 }
 

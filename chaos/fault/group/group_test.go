@@ -88,6 +88,22 @@ func TestFreeze(t *testing.T) {
 	until(t, "it goes on", func() bool { return size() > still })
 }
 
+// Some of these freezes meet the shell in a vfork.
+func TestFreezeWhileProgramsStart(t *testing.T) {
+	count := filepath.Join(t.TempDir(), "count")
+	g := newGroup(t, "freezer", process(t, "while :; do : >"+count+"; /bin/true; done").Process.Pid)
+	for range 200 {
+		until(t, "it goes on", func() bool { return os.Remove(count) == nil })
+		if err := g.Freeze(); err != nil {
+			t.Fatal(err)
+		}
+		until(t, "it is frozen", func() bool { f, err := g.Frozen(); return err == nil && f })
+		if err := g.Thaw(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestCPU(t *testing.T) {
 	cmd := process(t, "while :; do :; done")
 	g := newGroup(t, "cpu", cmd.Process.Pid)
