@@ -115,7 +115,26 @@ func (s *Sandbox) pause(init, launcher *os.File, timeout time.Duration) (thaw fu
 	}, nil
 }
 
+// pausePatience is how long a first pause may take where it can stall: two periods of a CPU quota.
+const pausePatience = 200 * time.Millisecond
+
+var errPauseStalled = errors.New("not every process has stopped")
+
+// pauseProcesses starts a pause that has stalled afresh. If the node repeated the freeze
+// itself, that could come after the guard's thaw, and last for good.
 func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration) (resume func() error, err error) {
+	deadline := time.Now().Add(timeout)
+	for patience := pausePatience; timeout > 0; patience *= 2 {
+		resume, err = s.tryPause(init, launcher, timeout, patience)
+		if !errors.Is(err, errPauseStalled) {
+			return resume, err
+		}
+		timeout = time.Until(deadline)
+	}
+	return nil, ErrFreezeTimeout
+}
+
+func (s *Sandbox) tryPause(init, launcher *os.File, timeout, patience time.Duration) (resume func() error, err error) {
 	var freezer *cgroup.Switch
 	err = ErrFreezeInterrupted
 	s.withGroup(func() { freezer, err = s.rt.cgroups.Switch(s.group) })
@@ -136,13 +155,17 @@ func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration)
 		defer s.mu.Unlock()
 		return s.ended
 	}
-	deadline := time.Now().Add(timeout)
+	began := time.Now()
 	for wait := 100 * time.Microsecond; ; wait = min(2*wait, 10*time.Millisecond) {
 		frozen, err := freezer.Frozen()
-		if ended() {
+		switch {
+		case ended():
 			err = ErrFreezeInterrupted
-		} else if err == nil && !frozen && time.Now().After(deadline) {
+		case err != nil || frozen:
+		case time.Since(began) > timeout:
 			err = ErrFreezeTimeout
+		case time.Since(began) > patience && freezer.MayStall():
+			err = errPauseStalled
 		}
 		if err != nil {
 			_ = guard.release() // it can only repeat the reason

@@ -28,13 +28,18 @@ const (
 // startWriter returns a sandbox that keeps writing to a volume, which is in memory if file is "".
 func startWriter(t *testing.T, r *Runtime, file string) (*Sandbox, *Volume) {
 	t.Helper()
+	return startWriterWith(t, r, file, writerScript)
+}
+
+func startWriterWith(t *testing.T, r *Runtime, file, script string) (*Sandbox, *Volume) {
+	t.Helper()
 	v, err := NewMemoryVolume("", 16<<20)
 	if file != "" {
 		mustDo(t, err, v.Close())
 		v, err = OpenVolume(t.Context(), file, 16<<20)
 	}
 	mustDo(t, err)
-	spec := shell(writerScript)
+	spec := shell(script)
 	spec.Overlay = &Overlay{Volume: v, Dirs: []string{"/work"}}
 	s, _, _ := start(t, r, spec)
 	t.Cleanup(func() {
@@ -90,6 +95,17 @@ func TestFreezeHoldsWriters(t *testing.T) {
 			awaitWrites(t, v)
 		}
 	})
+}
+
+// Some of these pauses meet the shell in a vfork.
+func TestPauseWhileProgramsStart(t *testing.T) {
+	s, v := startWriterWith(t, testRuntime(t, 0), "", `while :; do printf x >>/work/count; /bin/true; done`)
+	for range 200 {
+		thaw, err := s.Freeze(v, time.Minute)
+		mustDo(t, err)
+		mustDo(t, thaw())
+		awaitWrites(t, v)
+	}
 }
 
 func TestFreezeEndsByItself(t *testing.T) {

@@ -77,6 +77,10 @@ func (s *Switch) Frozen() (bool, error) {
 	return len(outside) == 0 && strings.TrimSpace(string(state)) == s.Freeze, err
 }
 
+// MayStall reports whether Frozen can stay false until Freeze is written again. V1 misses
+// a process that was entering vfork, which then waits for its frozen child.
+func (s *Switch) MayStall() bool { return s.version == 1 }
+
 // Thawed reports whether the group is not, or no longer, meant to be frozen.
 func (s *Switch) Thawed() bool {
 	state, err := os.ReadFile(s.File)
