@@ -58,7 +58,7 @@ var resources = map[string][]string{
 	"secretapi":    {},
 	"identityapi":  {},
 	"clusterapi":   {},
-	"jobapi":       {"taskapi", "storageapi"},
+	"jobapi":       {"storageapi"},
 	"workspaceapi": {"storageapi"},
 	"previewapi":   {"workspaceapi"},
 	"mcpapi":       {},

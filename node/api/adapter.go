@@ -26,6 +26,11 @@ func (a adapter) Output(ctx context.Context, req taskapi.OutputRequest) (io.Read
 	return r, taskapi.OutputInfo(info), err
 }
 
+func (a adapter) openLog(ctx context.Context, id fsm.TaskID, stderr bool) (io.ReadCloser, error) {
+	r, _, err := a.Backend.Output(ctx, OutputRequest{Task: id, Stderr: stderr})
+	return r, err
+}
+
 func (a adapter) Peers() map[fsm.NodeID]clusterapi.Peer {
 	peers := map[fsm.NodeID]clusterapi.Peer{}
 	for id, peer := range a.Backend.Peers() {

@@ -34,7 +34,7 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 
 	secretapi.Register(s)
 	storage := storageapi.Register(s, specs)
-	jobapi.Register(s, specs, tasks, storage)
+	jobapi.Register(s, specs, backend.openLog, storage)
 	workspaces := workspaceapi.NewManager(s, specs)
 	workspaceapi.Register(s, workspaces, storage)
 	previewapi.Register(s, workspaces, cfg.Grants)

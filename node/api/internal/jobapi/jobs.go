@@ -1,38 +1,26 @@
 package jobapi
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"net/http"
 	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/jpillora/backoff"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/api/internal/taskapi"
 	"holdfast/node/internal/blobs"
-	"holdfast/node/internal/display"
-	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/jobs/manager"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
-	"holdfast/node/internal/taskspec"
 	"holdfast/node/policy"
 )
 
-const (
-	jobTasksPerPage = 2000
-	// A page with logs also ends at this size or after this time.
-	jobLogsPageBytes = 4 << 20
-	jobLogsPageTime  = 5 * time.Second
-	// maxJobPoll bounds how late a waiting request sees a job's end.
-	maxJobPoll = 100 * time.Millisecond
-)
+// maxJobPoll bounds how late a waiting request sees a job's end.
+const maxJobPoll = 100 * time.Millisecond
 
 var (
 	forJobOwner = policy.Rule{Least: fsm.RoleOperator, Own: fsm.RoleSubmitter}
@@ -229,18 +217,7 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 	if err != nil {
 		return nil, err
 	}
-	list, running, last := client.JobList{Jobs: []client.Job{}}, s.Host.State.RunningBySteps(), ""
-	for j := range fsm.Jobs.Scan(s.Host.State, "", in.Cursor) {
-		if j.Plan.Namespace != c.Namespace || in.State != "" && in.State != manager.StateName(j.State) || in.Schedule != "" && in.Schedule != j.Schedule ||
-			!fsm.NameContains(j.Plan.Name, in.Search) {
-			continue
-		}
-		if len(list.Jobs) == in.Limit {
-			list.Cursor = last
-			break
-		}
-		list.Jobs, last = append(list.Jobs, s.manager.Summary(j, running)), j.ID.Key()
-	}
+	list := s.manager.List(manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
 	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, nil
 }
 
@@ -260,92 +237,22 @@ func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInp
 	if err != nil {
 		return nil, err
 	}
-	seesOutput := jobs.SeesTasks(s.Host, c.Caller, &j)
-	out := &core.Reply[client.JobTaskList]{Freshness: fresh, Body: client.JobTaskList{Tasks: []client.JobTask{}}}
+	query := manager.TaskQuery{Step: in.Step, Logs: in.Logs, Stderr: in.Stderr}
+	query.From, _ = strconv.Atoi(in.Cursor) // digits, or empty for the first page
+	var ticket string
 	if in.Outputs {
-		if out.Body.Ticket, err = s.storage.JobTicket(ctx, c, &j, in.Ticket); err != nil {
+		ticket, err = s.storage.JobTicket(ctx, c, &j, in.Ticket)
+		if err != nil {
 			return nil, err
 		}
-	}
-	from, _ := strconv.Atoi(in.Cursor) // a position counted over all steps
-	withLogs := in.Logs && s.Pipe.Check(c.Caller, "get-output", pipeline.Resource{Kind: "task", Owner: j.Owner, Namespace: j.Plan.Namespace}) == nil
-	request := ctx
-	ctx, cancel := context.WithTimeout(ctx, jobLogsPageTime)
-	defer cancel()
-	before, logBytes := 0, int64(0)
-	for i, step := range j.Plan.Steps {
-		if in.Step != "" && step.Name != in.Step {
-			continue
+		query.Outputs = func(id fsm.TaskID) (*client.Blob, error) {
+			return s.storage.StoredOutputs(ctx, c, j.Plan.Namespace, id)
 		}
-		for position, t := range fsm.JobTasks(s.Host.State, fsm.StepRef{Job: j.ID, Step: i}, max(0, from-before)) {
-			if len(out.Body.Tasks) == jobTasksPerPage || logBytes > jobLogsPageBytes || len(out.Body.Tasks) > 0 && ctx.Err() != nil {
-				out.Body.Cursor = strconv.Itoa(before + position)
-				return out, nil
-			}
-			task := client.JobTask{ID: t.ID.String(), Step: step.Name, State: cmp.Or(t.End, fsm.Running).String()}
-			if len(step.Array) > 0 {
-				task.Index = new(step.Index(position))
-			}
-			if seesOutput && step.Lines != "" {
-				task.Line = jobs.Line(request, s.Host, j.Plan.Namespace, &step, position)
-				logBytes += int64(len(task.Line))
-			}
-			v, err := s.TaskIn(request, j.Plan.Namespace, t.ID)
-			if err != nil && in.Logs {
-				return nil, err
-			}
-			if v != nil {
-				if task.State = v.State.String(); seesOutput {
-					task.Stdout, task.Truncated = wholeStdout(v), v.Result != nil && v.Result.Truncated
-					showAttempt(&task, v, s.Host.Now())
-					if r := taskspec.ResultOf(v); r != nil {
-						task.Reason, task.Message = r.Reason, r.Message
-						if r.ExitCode != nil {
-							task.ExitCode = *r.ExitCode
-						}
-					}
-				}
-				switch r := v.Result; {
-				case !withLogs || !v.State.Terminal() || r == nil:
-				case in.Stderr && r.StderrBytes <= taskapi.MaxInlineLog:
-					task.Stderr = s.tasks.StoredLog(ctx, t.ID, true)
-					logBytes += r.StderrBytes
-				case !in.Stderr && task.Stdout == nil && r.StdoutBytes <= taskapi.MaxInlineLog:
-					task.Stdout = s.tasks.StoredLog(ctx, t.ID, false)
-					logBytes += r.StdoutBytes
-				}
-			}
-			if in.Outputs {
-				if task.Outputs, err = s.storage.StoredOutputs(request, c, j.Plan.Namespace, t.ID); err != nil {
-					return nil, err
-				}
-			}
-			out.Body.Tasks = append(out.Body.Tasks, task)
-		}
-		before += step.Size()
 	}
-	return out, nil
-}
-
-// wholeStdout returns a finished task's standard output if the state has all of it.
-func wholeStdout(v *fsm.TaskView) *string {
-	switch r := v.Result; {
-	case r == nil || r.Reason != v.EndReason:
-	case r.StdoutBytes == 0:
-		return new("")
-	case r.LogsInTail() && utf8.Valid(r.Tail):
-		return new(string(r.Tail))
+	page, err := s.manager.Tasks(ctx, c.Caller, &j, query)
+	if err != nil {
+		return nil, err
 	}
-	return nil
-}
-
-// showAttempt adds where a job's task ran and what it used.
-func showAttempt(task *client.JobTask, v *fsm.TaskView, now time.Time) {
-	task.Node = string(v.Node)
-	if v.State == fsm.Running {
-		task.WallSeconds = max(now.Sub(display.Time(v.StartedAt)), 0).Seconds()
-	} else if r := taskspec.ResultOf(v); r != nil {
-		task.WallSeconds = r.Usage.WallSeconds
-		task.MemoryPeakBytes = r.Usage.MemoryPeakBytes
-	}
+	page.Ticket = ticket
+	return &core.Reply[client.JobTaskList]{Freshness: fresh, Body: page}, nil
 }

@@ -4,7 +4,6 @@ package jobapi
 import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
-	"holdfast/node/api/internal/taskapi"
 	"holdfast/node/internal/jobs/manager"
 	"holdfast/node/internal/taskspec"
 )
@@ -13,14 +12,13 @@ import (
 type Routes struct {
 	*core.Server
 	manager *manager.Manager
-	tasks   *taskapi.Routes    // for logs
 	storage *storageapi.Routes // for outputs
 }
 
 // Register adds the routes to a server.
-func Register(server *core.Server, specs *taskspec.Admitter, tasks *taskapi.Routes, storage *storageapi.Routes) {
-	s := &Routes{Server: server, tasks: tasks, storage: storage}
-	s.manager = &manager.Manager{Host: s.Host, Specs: specs, Refresh: s.Refresh, FindTask: s.TaskIn}
+func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.OpenLog, storage *storageapi.Routes) {
+	s := &Routes{Server: server, storage: storage}
+	s.manager = &manager.Manager{Host: s.Host, Specs: specs, Refresh: s.Refresh, FindTask: s.TaskIn, OpenLog: openLog}
 	s.registerJobs()
 	s.registerJobFiles()
 	s.registerRerun()

@@ -3,13 +3,10 @@ package taskapi
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
-	"unicode/utf8"
 
 	"holdfast/client"
-	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/sandbox"
 )
@@ -106,21 +103,3 @@ func (s *Routes) sendOutput(ctx context.Context, c *core.Call, task core.TaskPat
 	c.W.Begin("application/octet-stream")
 	return nil, core.Send(c.W, out, q.Follow)
 }
-
-// StoredLog returns a stream of a finished task if it is short text.
-// Otherwise the client asks get-output, which also explains any failure.
-func (s *Routes) StoredLog(ctx context.Context, id fsm.TaskID, stderr bool) *string {
-	r, _, err := s.backend.Output(ctx, OutputRequest{Task: id, Stderr: stderr})
-	if err != nil {
-		return nil
-	}
-	defer r.Close()
-	b, err := io.ReadAll(io.LimitReader(r, MaxInlineLog+1))
-	if err != nil || len(b) > MaxInlineLog || !utf8.Valid(b) {
-		return nil
-	}
-	return new(string(b))
-}
-
-// MaxInlineLog bounds a log that is part of a JSON response.
-const MaxInlineLog = 256 << 10

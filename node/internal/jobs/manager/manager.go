@@ -7,6 +7,7 @@ package manager
 
 import (
 	"context"
+	"io"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
@@ -21,4 +22,8 @@ type Manager struct {
 	Refresh func(context.Context) error
 	// FindTask returns a namespace's task from the state or the archive, or nil.
 	FindTask func(ctx context.Context, namespace string, id fsm.TaskID) (*fsm.TaskView, error)
+	OpenLog  OpenLog
 }
+
+// OpenLog opens a stream of a task's latest attempt.
+type OpenLog func(ctx context.Context, id fsm.TaskID, stderr bool) (io.ReadCloser, error)

@@ -35,22 +35,34 @@ func newRig(t *testing.T) *rig {
 	r := &rig{state: statetest.New(t), maxPriority: 50}
 	h := r.state.Host()
 	h.Pipeline = pipeline.New(func(_ context.Context, c *pipeline.Caller) error {
-		c.Principal, c.Role = "local:ann", fsm.RoleSubmitter
+		c.Principal, c.Role = "local:"+c.Source, fsm.RoleSubmitter
 		return nil
 	}, policy.Default(), nil, time.Now)
 	h.Pipeline.State = h.State
 	for _, action := range []string{"submit-task", "create-schedule"} {
 		h.Pipeline.DefineNamespaced(action, policy.Rule{Least: fsm.RoleSubmitter})
 	}
-	var err error
-	if r.caller, err = h.Pipeline.Authenticate(t.Context(), pipeline.Credential{}); err != nil {
-		t.Fatal(err)
+	for _, action := range []string{"get-task", "get-output"} {
+		h.Pipeline.DefineNamespaced(action, policy.Rule{Least: fsm.RoleOperator, Own: fsm.RoleSubmitter})
 	}
 	r.Manager = &Manager{
 		Host: h, Specs: &taskspec.Admitter{Host: h, Grants: r, RequireLevel: h.State.RequireLevel}, Refresh: h.Barrier,
-		FindTask: func(context.Context, string, fsm.TaskID) (*fsm.TaskView, error) { return nil, nil },
+		FindTask: func(_ context.Context, _ string, id fsm.TaskID) (*fsm.TaskView, error) {
+			task, _ := h.State.Task(id)
+			return task, nil
+		},
 	}
+	r.caller = r.signIn(t, "ann")
 	return r
+}
+
+func (r *rig) signIn(t *testing.T, user string) *pipeline.Caller {
+	t.Helper()
+	caller, err := r.Host.Pipeline.Authenticate(t.Context(), pipeline.Credential{Source: user})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return caller
 }
 
 func step(name string, change func(*client.StepSpec)) client.StepSpec {
@@ -64,11 +76,20 @@ func step(name string, change func(*client.StepSpec)) client.StepSpec {
 
 func (r *rig) submit(t *testing.T, steps ...client.StepSpec) *fsm.Job {
 	t.Helper()
-	plan, err := r.Plan(t.Context(), r.caller, &client.JobSpec{Steps: steps}, "")
+	return r.submitJob(t, client.JobSpec{Steps: steps})
+}
+
+func (r *rig) submitJob(t *testing.T, spec client.JobSpec) *fsm.Job {
+	t.Helper()
+	plan, err := r.Plan(t.Context(), r.caller, &spec, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := fsm.JobID(r.state.Must(fsm.CmdSubmitJob, fsm.SubmitJob{Plan: *plan}).First)
+	result, err := r.state.Propose(t.Context(), r.caller.Principal, fsm.CmdSubmitJob, fsm.SubmitJob{Plan: *plan})
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := fsm.JobID(result.First)
 	j, _ := fsm.Jobs.Get(r.state.State, id.Key())
 	return &j
 }

@@ -1,0 +1,41 @@
+package manager
+
+import (
+	"holdfast/client"
+	"holdfast/fsm"
+)
+
+// Query selects a page of a namespace's jobs. An empty State, Schedule or Search matches all.
+type Query struct {
+	Namespace string
+	State     string // as StateName gives it
+	Schedule  string
+	Search    string // a part of the name
+	Limit     int
+	Cursor    string
+}
+
+func (q *Query) matches(j *fsm.Job) bool {
+	inState := q.State == "" || q.State == StateName(j.State)
+	ofSchedule := q.Schedule == "" || q.Schedule == j.Schedule
+	return j.Plan.Namespace == q.Namespace && inState && ofSchedule && fsm.NameContains(j.Plan.Name, q.Search)
+}
+
+// List returns a page of jobs, newest first.
+func (m *Manager) List(q Query) client.JobList {
+	list := client.JobList{Jobs: []client.Job{}}
+	running := m.Host.State.RunningBySteps()
+	last := ""
+	for j := range fsm.Jobs.Scan(m.Host.State, "", q.Cursor) {
+		if !q.matches(&j) {
+			continue
+		}
+		if len(list.Jobs) == q.Limit {
+			list.Cursor = last
+			break
+		}
+		list.Jobs = append(list.Jobs, m.Summary(j, running))
+		last = j.ID.Key()
+	}
+	return list
+}
