@@ -9,9 +9,7 @@ import (
 	"slices"
 
 	"holdfast/client"
-	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 )
@@ -51,14 +49,6 @@ func (s *Routes) readBuildFiles(ctx context.Context, c *core.Call, in *readWorks
 		return err
 	}
 	return s.download(ctx, c, in.Name, sessions.Request{Op: sessions.OpPack, Archive: true, Path: in.Path, Parents: in.Parents, Exclude: in.Exclude})
-}
-
-// openStored reads a blob that a request names by its digest.
-func (s *Routes) openStored(ctx context.Context, c *core.Call, field, digest string) (io.Reader, error) {
-	if !fsm.ValidDigest(digest) {
-		return nil, problem.InvalidAt(field, "must be a digest of 64 lower-case hex digits")
-	}
-	return blobs.Feature.Of(s.Host).Open(ctx, c.Namespace, digest, 0)
 }
 
 // storedInputs makes a blob the input of a session.

@@ -8,7 +8,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/problem"
 )
 
 func (s *Routes) registerSaves() {
@@ -63,15 +62,6 @@ func (s *Routes) listWorkspaceSaves(ctx context.Context, c *core.Call, in *core.
 }
 
 func (s *Routes) deleteWorkspaceSave(ctx context.Context, c *core.Call, in *deleteWorkspaceInput) (*core.Freshness, error) {
-	c.Target = c.Namespace + "/" + in.Name
-	// A missing save is left to the state machine, which recognizes a retry.
-	if _, err := s.manager.FindSave(ctx, s.request(c), c.Op.ID, in.Name); err != nil && problem.From(err).Code() != client.CodeNotFound {
-		return nil, err
-	}
-	cmd := fsm.DeleteWorkspaceSave{Namespace: c.Namespace, Name: in.Name}
-	if s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "workspace"}) != nil {
-		cmd.Owner = c.Principal
-	}
-	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteWorkspaceSave, in.Key, cmd)
+	index, err := s.manager.DeleteSave(ctx, s.keyedRequest(c, in.Key, nil), in.Name)
 	return &core.Freshness{Index: index}, err
 }

@@ -5,9 +5,7 @@ import (
 	"net/http"
 
 	"holdfast/client"
-	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/pipeline"
 )
 
 func (s *Routes) registerTemplates() {
@@ -50,16 +48,6 @@ type deleteTemplateInput struct {
 }
 
 func (s *Routes) deleteTemplate(ctx context.Context, c *core.Call, in *deleteTemplateInput) (*core.Freshness, error) {
-	c.Target = c.Namespace + "/" + in.Name
-	cmd := fsm.DeleteTemplate{Namespace: c.Namespace, Name: in.Name}
-	if s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "template"}) != nil {
-		cmd.Owner = c.Principal
-	}
-	if t, ok := fsm.Templates.Get(s.Host.State, c.Target); ok {
-		if err := s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "template", Name: t.Name, Owner: t.Owner}); err != nil {
-			return nil, err
-		}
-	}
-	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteTemplate, in.Key, cmd)
+	index, err := s.manager.DeleteTemplate(ctx, s.keyedRequest(c, in.Key, nil), in.Name)
 	return &core.Freshness{Index: index}, err
 }

@@ -9,7 +9,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/problem"
 	"holdfast/node/policy"
 )
 
@@ -91,14 +90,6 @@ type deleteWorkspaceInput struct {
 }
 
 func (s *Routes) deleteWorkspace(ctx context.Context, c *core.Call, in *deleteWorkspaceInput) (*core.Freshness, error) {
-	// A missing workspace is left to the state machine, which recognizes a retry.
-	if _, err := s.manager.Find(ctx, s.request(c), c.Op.ID, in.Name); err != nil && (problem.From(err).Code() != client.CodeNotFound || fsm.ValidateWorkspaceName(in.Name) != nil) {
-		return nil, err
-	}
-	cmd := fsm.DeleteWorkspace{Namespace: c.Namespace, Name: in.Name}
-	if s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "workspace"}) != nil {
-		cmd.Owner = c.Principal
-	}
-	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteWorkspace, in.Key, cmd)
+	index, err := s.manager.Delete(ctx, s.keyedRequest(c, in.Key, nil), in.Name)
 	return &core.Freshness{Index: index}, err
 }

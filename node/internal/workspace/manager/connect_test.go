@@ -49,6 +49,10 @@ func (c overtaken) Propose(ctx context.Context, id fsm.RequestID, kind fsm.Comma
 	return c.call.Propose(ctx, id, kind, body)
 }
 
+func (c overtaken) ProposeChange(ctx context.Context, kind fsm.CommandType, _ string, body any) (uint64, error) {
+	return c.Propose(ctx, fsm.RequestID{}, kind, body)
+}
+
 func TestConcurrentStartsBothSucceed(t *testing.T) {
 	r := newRig(t)
 	if _, err := r.create("ann", client.WorkspaceRequest{Name: "w"}); err != nil {

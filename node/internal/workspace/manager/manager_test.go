@@ -15,6 +15,9 @@ import (
 	"holdfast/node/policy"
 )
 
+// admin is the one user who is not a submitter.
+const admin = "root"
+
 // rig is a manager on a real state without nodes. It is also the policy, which
 // refuses the host in refused.
 type rig struct {
@@ -29,10 +32,16 @@ func newRig(t *testing.T) *rig {
 	h := r.state.Host()
 	h.Pipeline = pipeline.New(func(_ context.Context, c *pipeline.Caller) error {
 		c.Principal, c.Role = "local:"+c.Source, fsm.RoleSubmitter
+		if c.Source == admin {
+			c.Role = fsm.RoleAdmin
+		}
 		return nil
 	}, policy.Default(), nil, time.Now)
 	h.Pipeline.State = h.State
-	for _, action := range []string{"create-workspace", "start-workspace", "exec-workspace", "delete-workspace", "delete-template", ReadAction} {
+	for _, action := range []string{
+		"create-workspace", "start-workspace", "exec-workspace", "delete-workspace", "delete-workspace-save", "delete-template", ReadAction,
+		"commit-workspace", "import-image", "get-workspace-image",
+	} {
 		h.Pipeline.DefineNamespaced(action, policy.Rule{Least: fsm.RoleAdmin, Own: fsm.RoleSubmitter})
 	}
 	specs := &taskspec.Admitter{Host: h, Grants: r, RequireLevel: h.State.RequireLevel, Waits: func(*fsm.Shape) string { return "no node" }}
