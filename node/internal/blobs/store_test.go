@@ -31,13 +31,19 @@ type soleVoter struct {
 func newSoleVoter(t *testing.T) *soleVoter {
 	state := statetest.New(t)
 	state.Must(fsm.CmdPutNamespace, fsm.PutNamespace{Name: team})
+	return newServer(t, state, statetest.NodeID)
+}
+
+// newServer returns a store with its own disk, which takes itself for the only voter.
+func newServer(t *testing.T, state *statetest.State, id string) *soleVoter {
 	h := state.AuditedHost()
+	h.NodeID = id
 	h.Disk = diskspace.New(h.DataDir)
 	if err := h.Build(events.Feature, keyring.Feature, Feature); err != nil {
 		t.Fatal(err)
 	}
 	s := &soleVoter{Feature.Of(h), t, state}
-	s.Voters = func() []string { return []string{statetest.NodeID} }
+	s.Voters = func() []string { return []string{id} }
 	t.Cleanup(s.stopStragglers)
 	return s
 }
