@@ -15,8 +15,8 @@ import (
 
 // reclaimer deletes expired blobs ahead of the regular collection.
 type reclaimer struct {
-	mu   sync.Mutex     // one collection at a time
-	kept map[string]int // by namespace: expired blobs that were still referenced last time
+	mu   sync.Mutex          // one collection at a time
+	kept map[string][]string // by namespace: the digests of expired blobs that were still referenced last time
 }
 
 // makeSpace is CheckQuota, but first deletes expired blobs if they are in the way.
@@ -32,25 +32,26 @@ func (s *Store) reclaim(ctx context.Context, namespace string) {
 	r := &s.reclaimer
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s.countExpired(namespace) == r.kept[namespace] {
+	if slices.Equal(s.expired(namespace), r.kept[namespace]) {
 		return
 	}
 	if err := s.collect(ctx, namespace+"/", cutoffs{delete: 1}); err != nil {
 		return // the caller reports the quota
 	}
 	if r.kept == nil {
-		r.kept = map[string]int{}
+		r.kept = map[string][]string{}
 	}
-	r.kept[namespace] = s.countExpired(namespace)
+	r.kept[namespace] = s.expired(namespace)
 }
 
-func (s *Store) countExpired(namespace string) (n int) {
+// expired returns the digests of a namespace's expired blobs, in order.
+func (s *Store) expired(namespace string) (digests []string) {
 	for b := range fsm.Blobs.Scan(s.host.State, namespace+"/", "") {
 		if b.UsedAt == 0 {
-			n++
+			digests = append(digests, b.Digest)
 		}
 	}
-	return n
+	return digests
 }
 
 // Expire ends the grace period of chunks that were stored for a blob which does not need them.

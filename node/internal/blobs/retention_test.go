@@ -134,3 +134,19 @@ func TestExpiredBlobMakesSpaceOnlyWhenNeeded(t *testing.T) {
 		})
 	}
 }
+
+func TestBlobMakesSpaceAfterAnotherExpiredOneWasKept(t *testing.T) {
+	s := newSoleVoter(t)
+	s.state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: quotaSetting.Name, JSON: `"150KiB"`}}}) // two chunks
+	needed, replaced := s.upload(team, "needed").Digest, s.upload(team, "replaced").Digest
+	s.submit(fsm.Input{Name: "in", Blob: needed})
+	s.ok(s.Expire(t.Context(), team, []string{needed}))
+	if _, err := s.Put(t.Context(), team, blob.Bytes([]byte(content))); codeOf(err) != client.CodeStorageFull {
+		t.Fatalf("while nothing can be deleted: %v", err)
+	}
+	s.upload(team, "needed") // renews it, so that the number of expired blobs stays the same
+	s.ok(s.Expire(t.Context(), team, []string{replaced}))
+	if _, err := s.Put(t.Context(), team, blob.Bytes([]byte(content))); err != nil {
+		t.Errorf("an expired blob that nothing needs is in the way: %v", err)
+	}
+}
