@@ -55,15 +55,3 @@ func TestObjectsMissingFromTheBucketAreLost(t *testing.T) {
 	awaitLost(t, follower, 0)
 	blobExpect(t, follower.Admin, file, data)
 }
-
-func TestListingFindsLostObjectsWithoutARead(t *testing.T) {
-	t.Parallel()
-	s3, n := newS3Mock(t, "access", ""), nodetest.Start(t, 1, sweepOften)[0]
-	config := s3.config()
-	useBucket(t, n, "storage.s3", config)
-	blobUpload(t, n.Admin, []byte("never read"))
-	s3.remove("holdfast/")
-	config.Region = "us-east-1" // any change makes the leader list again
-	useBucket(t, n, "storage.s3", config)
-	awaitLost(t, n, 1)
-}

@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/statetest"
 )
 
@@ -39,7 +40,7 @@ func newServer(t *testing.T, state *statetest.State, id string) *soleVoter {
 	h := state.AuditedHost()
 	h.NodeID = id
 	h.Disk = diskspace.New(h.DataDir)
-	if err := h.Build(events.Feature, keyring.Feature, Feature); err != nil {
+	if err := h.Build(events.Feature, keyring.Feature, secrets.Feature, Feature); err != nil {
 		t.Fatal(err)
 	}
 	s := &soleVoter{Feature.Of(h), t, state}
