@@ -2,6 +2,7 @@ package identity
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/notify"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/statetest"
 	"holdfast/node/policy"
 )
@@ -36,7 +38,7 @@ func newRig(t *testing.T) *rig {
 	h.Age = func() (time.Duration, bool) { return 0, true }
 	h.Pipeline.Define("update-user", policy.Rule{Least: fsm.RoleAdmin})
 	h.Pipeline.Define("drain-node", policy.Rule{Least: fsm.RoleOperator})
-	if err := h.Build(events.Feature, keyring.Feature, notify.Feature, Feature); err != nil {
+	if err := h.Build(events.Feature, keyring.Feature, secrets.Feature, notify.Feature, Feature); err != nil {
 		t.Fatal(err)
 	}
 	r := &rig{Service: Feature.Of(h), t: t, state: state, admin: &pipeline.Caller{Principal: "local:0"}, guest: &pipeline.Caller{}}
@@ -62,6 +64,13 @@ func (r *rig) refused(code string, err error) {
 func errOf[T any](_ T, err error) error { return err }
 
 func (r *rig) wait(d time.Duration) { r.state.Time = r.state.Time.Add(d) }
+
+func (r *rig) set(name string, value any) {
+	r.t.Helper()
+	text, err := json.Marshal(value)
+	r.ok(err)
+	r.state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: name, JSON: string(text)}}})
+}
 
 func (r *rig) login(name, password string) (client.LoginResult, error) {
 	return r.Login(r.t.Context(), r.guest, client.LoginRequest{Username: name, Password: password})
