@@ -60,7 +60,10 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-var conflict = &client.Problem{Type: client.ProblemPrefix + client.CodeConflict, Status: http.StatusConflict}
+var (
+	conflict = &client.Problem{Type: client.ProblemPrefix + client.CodeConflict, Status: http.StatusConflict}
+	notFound = &client.Problem{Type: client.ProblemPrefix + client.CodeNotFound, Status: http.StatusNotFound}
+)
 
 // handle adds a route, which returns a body or a *client.Problem.
 func (r *rig) handle(pattern string, respond func(*http.Request) any) {
