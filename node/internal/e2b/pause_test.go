@@ -100,6 +100,15 @@ func TestPauseOutlastsItsCaller(t *testing.T) {
 	}
 }
 
+func TestRefusedPauseKeepsTheTimeout(t *testing.T) {
+	r := newRig(t)
+	r.setDeadline(new(client.Duration(time.Hour)))
+	r.handle(updateRoute, r.update)
+	r.handle("POST /v1/workspaces/box/stop", func(*http.Request) any { return conflict })
+	r.expect(r.control("POST /sandboxes/box/pause", ""), "500 ") // the SDKs take 409 for an earlier success
+	r.expectTimeout(time.Hour)
+}
+
 func TestOnlyAUseResumesASandbox(t *testing.T) {
 	r := newRig(t)
 	r.box.State = "stopped"
