@@ -127,7 +127,16 @@ func (c *call) create(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.open(ctx, w)
+	return c.openNew(ctx, w)
+}
+
+// openNew deletes a new sandbox for which there are no tokens, since nobody learns its ID.
+func (c *call) openNew(ctx context.Context, w *client.Workspace) (sandbox, error) {
+	s, err := c.open(ctx, w)
+	if err != nil {
+		discard(ctx, c.API, w.Name)
+	}
+	return s, err
 }
 
 // await waits until a sandbox takes commands, or at least has a node.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/node/internal/pipeline"
 )
 
 func TestSandboxThatFitsNoNodeIsNotSaidToWait(t *testing.T) {
@@ -115,4 +116,20 @@ func TestRepeatedCreationReturnsOnlyTheCallersSandbox(t *testing.T) {
 		existing[name] = w
 	}
 	r.expect(create("ann", "a"), "409 ")
+}
+
+func TestSandboxWithoutTokensIsDeleted(t *testing.T) {
+	for _, route := range []string{"POST /sandboxes", "POST /sandboxes/box/fork"} {
+		r := newRig(t)
+		existing := r.allowCreation(func(string) {})
+		r.handle("POST /v1/workspaces/box/fork", func(*http.Request) any {
+			existing["copy"] = client.Workspace{Name: "copy"}
+			return existing["copy"]
+		})
+		r.service.host.Barrier = func(context.Context) error { return pipeline.ErrNoLeader } // which sealing a token needs
+		r.expect(r.control(route, ""), pipeline.ErrNoLeader.Error())
+		if len(existing) > 0 {
+			t.Errorf("%s: a sandbox is left whose ID nobody has learned", route)
+		}
+	}
 }

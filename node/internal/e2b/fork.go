@@ -106,7 +106,7 @@ func (c *call) awaitFork(ctx context.Context, l launch, public bool) forkResult 
 	}
 	var s sandbox
 	if err == nil {
-		s, err = c.open(ctx, w)
+		s, err = c.openNew(ctx, w)
 	}
 	if err != nil {
 		status, message := describe(err)
