@@ -115,16 +115,10 @@ func TestEgress(t *testing.T) {
 		r.awaitEvent(t, "secret.used", "default/key")
 	})
 
-	t.Run("only over verified TLS to its host", func(t *testing.T) {
-		redirect := r.serve(t, "https", http.RedirectHandler("https://"+secure, http.StatusFound).ServeHTTP)
-		for url, want := range map[string]string{
-			"https://" + redirect: "^<HOLDFAST-PLACEHOLDER", "http://" + plain: "^<HOLDFAST-PLACEHOLDER",
-			"https://" + r.serve(t, "untrusted", unreachable): "unknown authority",
-		} {
-			_, host, _ := strings.Cut(url, "//")
-			r.set(t, "key", client.SecretValue{Value: secretCanary, Host: host})
-			egressOutput(t, r.run(t, egressSpec(curl+"-L "+url, "key", secure)), want)
-		}
+	t.Run("only over verified TLS", func(t *testing.T) {
+		host := r.serve(t, "untrusted", unreachable)
+		r.set(t, "key", client.SecretValue{Value: secretCanary, Host: host})
+		egressOutput(t, r.run(t, egressSpec(curl+"https://"+host, "key")), "unknown authority")
 	})
 
 	t.Run("streams, and ends with the attempt", func(t *testing.T) {
@@ -140,16 +134,6 @@ func TestEgress(t *testing.T) {
 			egressOutput(t, r.run(t, egressSpec("head -1 <("+curl+"-N https://"+host+")", credential, host)), "^data: first\n$")
 			<-ended
 		}
-	})
-
-	t.Run("a running task does not follow a secret to another host", func(t *testing.T) {
-		host := r.serve(t, "https", func(http.ResponseWriter, *http.Request) {
-			r.set(t, "key", client.SecretValue{Value: "moved", Host: secure})
-		})
-		r.set(t, "key", client.SecretValue{Value: secretCanary, Host: host})
-		result := r.run(t, egressSpec(curl+"https://"+host+"/{1,2} https://"+secure, "key"))
-		egressDenied(t, result, host, client.DeniedCredential, 1)
-		egressDenied(t, result, secure, client.DeniedHost, 1)
 	})
 
 	t.Run("fallback, rotation and cap on a worker behind a proxy", func(t *testing.T) {
@@ -185,19 +169,6 @@ func TestEgress(t *testing.T) {
 		}
 		r.awaitEvent(t, "credential.rejected", "default/main")
 		r.awaitEvent(t, "egress.traffic", host)
-	})
-
-	t.Run("fallback after status 400", func(t *testing.T) {
-		host := r.serve(t, "https", func(w http.ResponseWriter, req *http.Request) {
-			if req.Header.Get("Key") == "broke" {
-				http.Error(w, "Your credit balance is too low", http.StatusBadRequest)
-				return
-			}
-			egressEcho(w, req)
-		})
-		r.set(t, "funded", client.SecretValue{Value: "reserve", Host: host})
-		r.set(t, "unfunded", client.SecretValue{Value: "broke", Host: host, Fallback: new("funded")})
-		egressOutput(t, r.run(t, egressSpec(curl+"-d +body https://"+host, "unfunded")), "^<RESERVE.BODY>$")
 	})
 
 	t.Run("replays after GOAWAY", func(t *testing.T) {

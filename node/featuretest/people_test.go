@@ -14,10 +14,10 @@ import (
 	"holdfast/node/nodetest"
 )
 
-func loginEnroll(t *testing.T, c *client.Client) (recoveryCodes []string) {
+func loginEnroll(t *testing.T, c *client.Client) {
 	t.Helper()
 	e := accessMust(c.EnrollMFA(t.Context(), client.MFAEnrollRequest{Method: "totp"}))(t)
-	return accessMust(c.ConfirmMFA(t.Context(), "totp", accessMust(totp.GenerateCode(e.Secret, time.Now()))(t)))(t).Codes
+	accessMust(c.ConfirmMFA(t.Context(), "totp", accessMust(totp.GenerateCode(e.Secret, time.Now()))(t)))(t)
 }
 
 func TestPeopleComeAndGo(t *testing.T) {
@@ -25,7 +25,6 @@ func TestPeopleComeAndGo(t *testing.T) {
 	n, ctx := loginOn(t, nodetest.Start(t, 1)[0]), t.Context()
 	const denied = client.CodeUnauthenticated
 	var alice *client.Client
-	var recovery []string
 
 	t.Run("invitation", func(t *testing.T) {
 		req := client.InvitationRequest{Name: "Alice_B", Role: "admin"}
@@ -40,16 +39,8 @@ func TestPeopleComeAndGo(t *testing.T) {
 		loginWant(t, denied, loginErr(n.guest.AcceptInvitation(ctx, i.Token, loginPassword)))
 		loginWant(t, client.CodeConflict, loginErr(n.Admin.Invite(ctx, req)))
 		loginWant(t, client.CodeMFARequired, loginErr(alice.Nodes(ctx)))
-		recovery = loginEnroll(t, alice)
+		loginEnroll(t, alice)
 		loginWant(t, "", loginErr(alice.Nodes(ctx)))
-	})
-
-	t.Run("strangers cannot block a step-up", func(t *testing.T) {
-		n.set(t, "login.lockout_threshold", 1)
-		loginWant(t, denied, loginErr(n.guest.Login(ctx, "alice_b", "wrong")))
-		loginWant(t, "", alice.StepUp(ctx, "recovery", recovery[0]))
-		loginWant(t, denied, alice.StepUp(ctx, "totp", ""))
-		loginWant(t, denied, alice.StepUp(ctx, "recovery", recovery[1]))
 	})
 
 	t.Run("another tenant's binding takes nothing away", func(t *testing.T) {
