@@ -23,6 +23,8 @@ type Template struct {
 
 	PublicPorts bool `cbor:"8,keyasint,omitempty"`
 	AutoResume  bool `cbor:"53,keyasint,omitempty"`
+	// ImportedImage keeps a registry's image of the same name from taking the place of a deleted one.
+	ImportedImage bool `cbor:"9,keyasint,omitempty"`
 }
 
 // Templates is keyed by namespace/name.
@@ -33,7 +35,12 @@ var Templates = DefineTable(Table[Template]{
 
 func (t *Template) validate() error { return validateDNSLabel("template", t.Name) }
 
-func (t *Template) featureLevel() uint32 { return levelIf(t.AutoResume, SleepLevel) }
+// TemplateImageLevel is the feature level of Template.ImportedImage.
+const TemplateImageLevel = 5
+
+func (t *Template) featureLevel() uint32 {
+	return max(levelIf(t.AutoResume, SleepLevel), levelIf(t.ImportedImage, TemplateImageLevel))
+}
 
 // CmdCreateTemplate stores a Template.
 var CmdCreateTemplate = DefineCommand(81, "create_template", 3, createTemplate)

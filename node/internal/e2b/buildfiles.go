@@ -39,7 +39,10 @@ func (c *call) uploadsWorkspace(template string) string {
 // uploadsSpec has the runtime of the template base, which the policy may require.
 func (c *call) uploadsSpec(ctx context.Context) *client.TaskSpec {
 	spec := &client.TaskSpec{Resources: client.Resources{MemoryBytes: uploadsMemoryBytes}}
-	base, _, err := c.Template(ctx, "base", nil)
+	base, _, err := c.Template(ctx, "base", func(req *client.WorkspaceRequest) error {
+		req.Spec = &client.TaskSpec{Runtime: req.Spec.Runtime, Image: req.Spec.Image, ImageSecret: req.Spec.ImageSecret} // without its grants
+		return nil
+	})
 	if err == nil && base.Spec.Runtime == client.RuntimeGVisor { // a build need not use base, and no command runs here
 		spec.Runtime = base.Spec.Runtime
 		spec.Image = base.Spec.Image

@@ -96,6 +96,8 @@ func (m *Manager) CreateTemplate(ctx context.Context, c *Request, req client.Tem
 	if p != nil {
 		return nil, 0, p
 	}
+	imported := trial.Spec.Image != nil && trial.Spec.Image.Registry == fsm.ImportedRegistry
+	t.ImportedImage = imported && m.Host.State.RequireLevel(fsm.TemplateImageLevel, "").Code == fsm.OK
 	_, exists := fsm.Templates.Get(m.Host.State, *c.Target)
 	var notice string
 	if !exists || req.Replace { // otherwise this is refused below, or is a retry

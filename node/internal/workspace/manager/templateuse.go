@@ -41,6 +41,7 @@ func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name 
 		}
 		req.From, req.Spec, req.publicPorts = t.Blob, &client.TaskSpec{}, t.PublicPorts
 		req.author, req.createdAt = t.Owner, t.CreatedAt
+		req.importedImage = t.ImportedImage
 		if t.AutoResume {
 			req.AutoResume = new(true)
 		}
@@ -59,6 +60,8 @@ type resolvedTemplate struct {
 	publicPorts bool
 	author      string // empty if it is built in
 	createdAt   int64
+
+	importedImage bool
 }
 
 // UseTemplate returns a template's request with the caller's changes, and whether its
@@ -78,10 +81,30 @@ func (m *Manager) UseTemplate(ctx context.Context, c *pipeline.Caller, name stri
 	if t.Spec.Image != image { // the caller's own choice
 		return t.WorkspaceRequest, t.publicPorts, nil
 	}
+	if t.importedImage {
+		if p := m.requireImported(ctx, c.Namespace, name, image); p != nil {
+			return t.WorkspaceRequest, false, &p.Problem
+		}
+	}
 	if p := m.trustTemplateImage(ctx, c, &t, grants); p != nil {
 		return t.WorkspaceRequest, false, &p.Problem
 	}
 	return t.WorkspaceRequest, t.publicPorts, nil
+}
+
+// requireImported refuses a template whose image would now be sought in a registry.
+func (m *Manager) requireImported(ctx context.Context, namespace, template, reference string) *problem.Error {
+	image, err := images.Parse(reference)
+	if err != nil {
+		return problem.From(err)
+	}
+	if _, err := images.Feature.Of(m.Host).Locate(ctx, namespace, &image); err != nil {
+		return problem.From(err)
+	}
+	if image.Registry != fsm.ImportedRegistry {
+		return problem.New(client.CodeConflict, "the image %s of template %q was deleted: import it again, or create the template again", reference, template)
+	}
+	return nil
 }
 
 // applyTemplate replaces the template that a request names by its files and spec.
