@@ -217,8 +217,8 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 	if err != nil {
 		return nil, err
 	}
-	list := s.manager.List(manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
-	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, nil
+	list, err := s.manager.List(manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
+	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, err
 }
 
 type jobTasksInput struct {

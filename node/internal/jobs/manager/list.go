@@ -1,9 +1,15 @@
 package manager
 
 import (
+	"regexp"
+
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/problem"
 )
+
+// jobKey matches what fsm.JobID.Key returns.
+var jobKey = regexp.MustCompile(`^f[0-9a-f]{15}$`)
 
 // Query selects a page of a namespace's jobs. An empty State, Schedule or Search matches all.
 type Query struct {
@@ -22,8 +28,11 @@ func (q *Query) matches(j *fsm.Job) bool {
 }
 
 // List returns a page of jobs, newest first.
-func (m *Manager) List(q Query) client.JobList {
+func (m *Manager) List(q Query) (client.JobList, error) {
 	list := client.JobList{Jobs: []client.Job{}}
+	if q.Cursor != "" && !jobKey.MatchString(q.Cursor) {
+		return list, problem.InvalidAt("query.cursor", "is not the cursor of a page of jobs: pass it unchanged, or leave it out for the first page")
+	}
 	running := m.Host.State.RunningBySteps()
 	last := ""
 	for j := range fsm.Jobs.Scan(m.Host.State, "", q.Cursor) {
@@ -37,5 +46,5 @@ func (m *Manager) List(q Query) client.JobList {
 		list.Jobs = append(list.Jobs, m.Summary(j, running))
 		last = j.ID.Key()
 	}
-	return list
+	return list, nil
 }

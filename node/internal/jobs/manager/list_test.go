@@ -7,6 +7,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/problem"
 )
 
 func TestListFiltersBeforeItPages(t *testing.T) {
@@ -32,7 +33,10 @@ func TestListFiltersBeforeItPages(t *testing.T) {
 		q.Namespace = cmp.Or(q.Namespace, fsm.DefaultNamespace)
 		q.Limit = 2
 		for i, want := range c.pages {
-			page := r.List(q)
+			page, err := r.List(q)
+			if err != nil {
+				t.Fatalf("%s, page %d: %v", name, i+1, err)
+			}
 			var got []string
 			for _, j := range page.Jobs {
 				got = append(got, j.Name)
@@ -42,6 +46,18 @@ func TestListFiltersBeforeItPages(t *testing.T) {
 				t.Errorf("%s, page %d: got %v with the cursor %q, want %v", name, i+1, got, page.Cursor, want)
 			}
 			q.Cursor = page.Cursor
+		}
+	}
+}
+
+func TestListRefusesWhatIsNoCursor(t *testing.T) {
+	r := newRig(t)
+	j := r.submitJob(t, client.JobSpec{Steps: []client.StepSpec{step("a", nil)}})
+	cursor := j.ID.Key()
+	for _, bad := range []string{"xyz", "6", j.ID.String(), cursor[:15], cursor[:15] + "g", "0" + cursor[1:]} {
+		_, err := r.List(Query{Namespace: fsm.DefaultNamespace, Limit: 2, Cursor: bad})
+		if err == nil || problem.From(err).Code() != client.CodeInvalid {
+			t.Errorf("%q: got %v", bad, err)
 		}
 	}
 }
