@@ -58,7 +58,7 @@ func explainOlderServer(c *cobra.Command, err error) (message string, ok bool) {
 	if !isProblem || c == nil {
 		return "", false
 	}
-	if p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path") {
+	if p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path: GET /openapi.json") {
 		return fmt.Sprintf("the server does not have '%s', which needs a later release, at most %s\n%s", c.CommandPath(), thisRelease, advice), true
 	}
 	for _, e := range p.Errors {

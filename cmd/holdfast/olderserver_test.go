@@ -34,3 +34,12 @@ func TestOlderServerIsExplained(t *testing.T) {
 		}
 	}
 }
+
+func TestMalformedNameIsNotBlamedOnTheServersAge(t *testing.T) {
+	for _, detail := range []string{"no such path", "no such path: check the name for a stray slash or dot"} {
+		p := client.Problem{Type: client.ProblemPrefix + client.CodeNotFound, Detail: detail}
+		if got, ok := explainOlderServer(&cobra.Command{Use: "delete"}, &client.CallError{Err: &p}); ok {
+			t.Errorf("%s: got %q", detail, got)
+		}
+	}
+}

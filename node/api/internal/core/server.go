@@ -169,7 +169,7 @@ func (s *Server) admit(c *Call) *problem.Error {
 		return p
 	}
 	if u.Path != clean {
-		return problem.New(client.CodeNotFound, "no such path")
+		return problem.New(client.CodeNotFound, "no such path: check the name for a stray slash or dot")
 	}
 	return problem.From(s.Pipe.Charge(caller, 1))
 }
