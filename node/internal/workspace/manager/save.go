@@ -88,13 +88,21 @@ func (m *Manager) savedWithMemory(ctx context.Context, c *Request, name string, 
 	defer session.Close()
 	result, err := session.Run(ctx, sessions.Request{Op: sessions.OpSave, Memory: memory && m.mayUseMemory(c, workspace.Resource(w))}, sessions.Streams{})
 	if err != nil {
-		return saved, omitted, err
+		return saved, omitted, m.explainFailedSave(ctx, c, name, err)
 	}
 	w, err = m.Find(ctx, c, c.Action, name)
 	if result.Message == "" { // an earlier failure is over
 		c.SetNotice(workspace.Notice(m.Record(w), session.Fresh))
 	}
 	return workspace.AtSave(m.Record(w), result), workspace.OmissionOf(result), err
+}
+
+// explainFailedSave names a deletion as the cause. The node knows only that it has lost the task.
+func (m *Manager) explainFailedSave(ctx context.Context, c *Request, name string, failure error) error {
+	if _, err := m.Find(ctx, c, c.Action, name); isNotFound(err) {
+		return problem.New(client.CodeConflict, "workspace %s was deleted while it was being saved", name)
+	}
+	return failure
 }
 
 func saveResource(save fsm.WorkspaceSave) pipeline.Resource {
