@@ -45,7 +45,11 @@ func (m *Manager) DeleteTemplate(ctx context.Context, c *Request, name string) (
 		}
 	}
 	cmd := fsm.DeleteTemplate{Namespace: c.Namespace, Name: name, Owner: m.requiredOwner(c, "template")}
-	return c.ProposeChange(ctx, fsm.CmdDeleteTemplate, c.Key, cmd)
+	index, err := c.ProposeChange(ctx, fsm.CmdDeleteTemplate, c.Key, cmd)
+	if _, builtIn := builtInTemplates[name]; builtIn && isNotFound(err) {
+		return 0, problem.New(client.CodeNotFound, "template %q is built in and cannot be deleted: an operator can replace it with holdfast template create", name)
+	}
+	return index, err
 }
 
 // requiredOwner returns the caller, or "" if the caller may delete anyone's objects of a kind.

@@ -84,3 +84,18 @@ func TestDeletionSparesANameThatAnotherHasTaken(t *testing.T) {
 		})
 	}
 }
+
+func TestBuiltInTemplateIsNotCalledMissing(t *testing.T) {
+	r := newRig(t)
+	remove := func() error {
+		_, err := r.DeleteTemplate(t.Context(), r.request(admin, "delete-template"), "base")
+		return err
+	}
+	r.state.Must(fsm.CmdCreateTemplate, fsm.Template{Namespace: fsm.DefaultNamespace, Name: "base", Spec: []byte("{}")})
+	if err := remove(); err != nil {
+		t.Errorf("its replacement: %v", err)
+	}
+	if err := remove(); !refuses(err, client.CodeNotFound, "is built in") {
+		t.Errorf("itself: %v", err)
+	}
+}
