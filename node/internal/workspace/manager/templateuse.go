@@ -102,7 +102,7 @@ func (m *Manager) requireImported(ctx context.Context, namespace, template, refe
 		return problem.From(err)
 	}
 	if image.Registry != fsm.ImportedRegistry {
-		return problem.New(client.CodeConflict, "the image %s of template %q was deleted: import it again, or create the template again", reference, template)
+		return problem.New(client.CodeConflict, "the image %s of template %q was deleted: import it again, or give the template another image", reference, template)
 	}
 	return nil
 }
