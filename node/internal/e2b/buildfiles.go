@@ -39,8 +39,9 @@ func (c *call) uploadsWorkspace(template string) string {
 // uploadsSpec has the runtime of the template base, which the policy may require.
 func (c *call) uploadsSpec(ctx context.Context) *client.TaskSpec {
 	spec := &client.TaskSpec{Resources: client.Resources{MemoryBytes: uploadsMemoryBytes}}
+	// A mere lookup would not notice that the image was deleted. The grants are not needed.
 	base, _, err := c.Template(ctx, "base", func(req *client.WorkspaceRequest) error {
-		req.Spec = &client.TaskSpec{Runtime: req.Spec.Runtime, Image: req.Spec.Image, ImageSecret: req.Spec.ImageSecret} // without its grants
+		req.Spec = &client.TaskSpec{Runtime: req.Spec.Runtime, Image: req.Spec.Image, ImageSecret: req.Spec.ImageSecret}
 		return nil
 	})
 	if err == nil && base.Spec.Runtime == client.RuntimeGVisor { // a build need not use base, and no command runs here
