@@ -70,6 +70,7 @@ var features = []feature.Feature{
 	netmon.Responder,
 	netmon.Feature,
 	blobs.Monitor,
+	health.Sender,
 	health.Feature,
 	activity.Feature,
 	grade.Feature,

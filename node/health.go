@@ -7,9 +7,18 @@ import (
 	"holdfast/node/internal/health"
 )
 
-// connectHealth gives a server's metrics the cluster's status.
+// connectHealth gives a server's health service what only the node knows.
 func (n *Node) connectHealth() {
-	health.Feature.Of(n.features).Cluster = func(ctx context.Context) (*client.ClusterStatus, error) {
+	s := health.Feature.Of(n.features)
+	s.Cluster = func(ctx context.Context) (*client.ClusterStatus, error) {
 		return backend{n}.Cluster(ctx, false)
+	}
+	s.Voters = func() (ids []string) {
+		for _, m := range n.group.Members() {
+			if m.Voter {
+				ids = append(ids, m.ID)
+			}
+		}
+		return ids
 	}
 }

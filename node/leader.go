@@ -16,7 +16,7 @@ import (
 func (n *Node) newLeader() {
 	n.leader = leader.New(leader.Config{
 		ID: n.id, State: n.state, FeatureLevel: n.featureLevel(), Lease: time.Duration(n.cfg.Lease),
-		Now: n.now, Logger: n.log, Registerer: n.registry,
+		Now: n.now, Logger: n.log, Registerer: n.registry, Outcomes: n.outcomes,
 		Scheduler: func(l *leader.Leader) leader.Scheduler {
 			return events.KillWatcher{Scheduler: l.Loop, Host: backend{n}.Host}
 		},

@@ -25,6 +25,7 @@ import (
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/uplink"
 	"holdfast/node/membership"
 	"holdfast/node/policy"
@@ -51,6 +52,7 @@ type Node struct {
 	incarnation uint64
 	addr        string // host:port at which others reach this node
 	registry    *prometheus.Registry
+	outcomes    *outcome.Tracker
 
 	creds        *credentials // as of the start; trust and cert change
 	cert         pki.Holder

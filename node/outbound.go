@@ -16,6 +16,7 @@ func (n *Node) buildHost() (err error) {
 	if err := requireControls(features); err != nil {
 		return err
 	}
+	n.features.Outcomes = n.outcomes
 	n.features.Disk = n.disk
 	n.features.MemoryBytes = n.offer.MemoryBytes
 	n.features.SandboxMemory = n.sandboxMemory

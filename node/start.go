@@ -19,6 +19,7 @@ import (
 	"holdfast/node/auth"
 	"holdfast/node/forward"
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/policy"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
@@ -39,6 +40,7 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 		incarnation: rand.Uint64() | 1, // 0 would mean "none"
 		registry:    prometheus.NewRegistry(), grouped: make(chan struct{}), stopped: make(chan struct{}),
 	}
+	n.outcomes = outcome.NewTracker(n.now)
 	n.ctx, n.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	defer func() {

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/health"
 	"holdfast/node/internal/uplink"
 	"holdfast/node/rpc"
 	"holdfast/transport"
@@ -27,7 +28,7 @@ const (
 // openToWorkers lists the methods that act only for the calling node.
 func openToWorkers(method string) bool {
 	switch method {
-	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted:
+	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, health.MethodFailures:
 		return true
 	}
 	return strings.HasPrefix(method, attempt.MethodPrefix)

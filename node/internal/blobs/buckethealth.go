@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net/url"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
 )
 
 const (
@@ -29,17 +29,20 @@ const (
 	usageLifetime = 2 * time.Second // counting reads every row
 )
 
-// BucketFailure says why a server cannot use the bucket of storage.s3.
-type BucketFailure struct {
-	Err   error
-	Since time.Time
-}
+// UsingBucket is the outcome of a server's probes of the bucket of storage.s3.
+var UsingBucket = outcome.Define(outcome.Activity{
+	Code:     "bucket_failing",
+	Summary:  "The S3 bucket for stored files cannot be used from {nodes}. Uploads, outputs and workspace saves fail.",
+	Next:     "Check the S3 service, then the address and credentials in 'holdfast settings get storage.s3'.",
+	Critical: true,
+	OwnEvent: true,
+})
 
 // BucketMonitor is what one server knows of the bucket.
 type BucketMonitor struct {
 	store   *Store
 	host    *feature.Host
-	failure atomic.Pointer[BucketFailure]
+	failing bool // at the last probe; only run uses it
 
 	mu        sync.Mutex
 	usage     client.BucketStatus
@@ -52,9 +55,6 @@ var Monitor = feature.Define(func(h *feature.Host) (*BucketMonitor, error) {
 	h.Go(m.run)
 	return m, nil
 })
-
-// Failure returns nil if the bucket works, or if there is none.
-func (m *BucketMonitor) Failure() *BucketFailure { return m.failure.Load() }
 
 // Usage counts the chunks in S3. It returns nil if the cluster does not use S3.
 func (m *BucketMonitor) Usage() *client.BucketStatus {
@@ -88,7 +88,7 @@ func (m *BucketMonitor) run(ctx context.Context) {
 			return
 		}
 		pause := probeEvery
-		if m.Failure() != nil {
+		if m.failing {
 			pause = probeFailingEvery
 		} else if m.store.writeFailed.Load() {
 			pause = 0
@@ -142,15 +142,12 @@ func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error
 }
 
 func (m *BucketMonitor) recordProbe(err error) {
-	before := m.Failure()
 	switch {
-	case err == nil && before != nil:
-		m.host.Log.Info("the S3 bucket works again", "after", m.host.Now().Sub(before.Since).Round(time.Second))
-		m.failure.Store(nil)
-	case err != nil && before == nil:
+	case err == nil && m.failing:
+		m.host.Log.Info("the S3 bucket works again")
+	case err != nil && !m.failing:
 		m.host.Log.Warn("the S3 bucket cannot be used", "error", err)
-		m.failure.Store(&BucketFailure{err, m.host.Now()})
-	case err != nil:
-		m.failure.Store(&BucketFailure{err, before.Since})
 	}
+	m.failing = err != nil
+	m.host.Outcomes.Report(UsingBucket, "", err)
 }

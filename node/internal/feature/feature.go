@@ -17,6 +17,7 @@ import (
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outbound"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/rpc"
 	"holdfast/sandbox"
@@ -31,6 +32,9 @@ type Host struct {
 	Now               func() time.Time
 	Pipeline          *pipeline.Pipeline // authorization and the audit log
 	AuditLog          *audit.Log         // for package events; others use Pipeline
+
+	// Outcomes takes the results of background work and of calls to outside services.
+	Outcomes *outcome.Tracker
 
 	Certificate func() *tls.Certificate // what this node presents to its peers
 
@@ -155,6 +159,25 @@ func (h *Host) Build(features ...Feature) error {
 // Go adds a loop that starts once the node serves. Only constructors call it.
 // Shutdown ends the context and waits for the loop to return.
 func (h *Host) Go(loop func(context.Context)) { h.loops = append(h.loops, loop) }
+
+// Every adds a loop that calls step after each interval, and records its outcome under a
+// name such as "store token usage". Only constructors call it.
+func (h *Host) Every(interval time.Duration, name string, step func(context.Context) error) {
+	h.Go(func(ctx context.Context) {
+		for {
+			select {
+			case <-time.After(interval):
+			case <-ctx.Done():
+				return
+			}
+			err := step(ctx)
+			if err != nil && ctx.Err() == nil {
+				h.Log.Warn("background work failed, retrying", "work", name, "error", err)
+			}
+			h.Outcomes.Report(outcome.Background, name, err)
+		}
+	})
+}
 
 // Lead adds a duty that runs while this node leads. Only constructors call it.
 func (h *Host) Lead(duty leader.Duty) { h.Go(func(context.Context) { h.Leader.Add(duty) }) }

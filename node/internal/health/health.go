@@ -17,7 +17,7 @@ import (
 
 // Viewer says what the caller may learn beyond the cluster's status.
 type Viewer struct {
-	// Causes allows the errors of backups and outside services, which name addresses and paths.
+	// Causes allows the errors of failed work, which name addresses and paths.
 	Causes bool
 	// Workspace reports whether a workspace may be named. Others are only counted.
 	Workspace func(fsm.Workspace) bool
@@ -27,8 +27,11 @@ type Viewer struct {
 type Service struct {
 	// Cluster returns the status without its problems. The node sets it before it serves.
 	Cluster func(context.Context) (*client.ClusterStatus, error)
+	// Voters returns the IDs of the voters. The node sets it with Cluster.
+	Voters func() []string
 
-	host *feature.Host
+	host    *feature.Host
+	workers workerReports
 
 	mu    sync.Mutex
 	round round // the latest; replaced, never modified
@@ -38,6 +41,9 @@ type Service struct {
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h}
 	h.RPC.Handle(methodReport, func(context.Context, string, []byte) (any, error) { return s.ownReport(), nil })
+	h.RPC.Handle(MethodFailures, s.receiveFailures)
+	h.RPC.Handle(methodPing, func(context.Context, string, []byte) (any, error) { return nil, nil })
+	h.Go(s.watchLinks)
 	h.Lead(leader.Duty{Name: "announce problems", Step: s.announce})
 	return s, h.Metrics.Register(collector{s})
 })
@@ -82,6 +88,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
 	f.nodes = nodesOf(s.host.State)
 	f.queued = queuedShapes(s.host.State)
+	status.Tolerates = f.tolerance()
 	return f
 }
 

@@ -73,20 +73,14 @@ type setGauge func(d *prometheus.Desc, value float64, labels ...string)
 
 func (f *facts) clusterMetrics(set setGauge) {
 	found := f.problems(Viewer{})
-	for _, c := range checks {
+	for _, c := range allChecks() {
 		value := 0.0
 		if slices.ContainsFunc(found, func(p client.ClusterProblem) bool { return p.Code == c.code }) {
 			value = 1
 		}
 		set(problemDesc, value, c.code, c.severity)
 	}
-	voters := 0
-	for _, m := range f.status.Members {
-		if m.Role != "replica" {
-			voters++
-		}
-	}
-	set(votersDesc, float64(voters))
+	set(votersDesc, float64(f.voters()))
 	set(toleranceDesc, float64(f.status.Tolerates))
 	set(tasksDesc, float64(f.status.Queued), "queued")
 	set(tasksDesc, float64(f.status.Running), "running")

@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -170,26 +169,6 @@ func levelHeld(f *facts, _ Viewer) *client.ClusterProblem {
 		Next:     "Upgrade holdfast there, or remove the node. If it is upgraded already, delete hold-feature-level in its data directory.",
 		Subjects: names,
 	}
-}
-
-func serviceUnreachable(f *facts, viewer Viewer) *client.ClusterProblem {
-	causes := map[string]string{}
-	for _, r := range f.reports {
-		maps.Copy(causes, r.Unreachable)
-	}
-	if len(causes) == 0 {
-		return nil
-	}
-	p := &client.ClusterProblem{
-		Summary: count(len(causes), "outside service") + " failed the last network check.",
-		Next:    "Run 'holdfast doctor network'. Alerts do not arrive while their sink or the mail server is unreachable.",
-	}
-	if viewer.Causes { // the names come from the settings
-		p.Subjects = slices.Sorted(maps.Keys(causes))
-		p.Summary = named("Outside service", p.Subjects) + " failed the last network check."
-		p.Cause = causes[p.Subjects[0]]
-	}
-	return p
 }
 
 func certificateExpiring(f *facts, viewer Viewer) *client.ClusterProblem {

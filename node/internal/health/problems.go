@@ -2,9 +2,11 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"holdfast/client"
+	"holdfast/node/internal/outcome"
 )
 
 const (
@@ -18,12 +20,11 @@ type check struct {
 	find           func(*facts, Viewer) *client.ClusterProblem
 }
 
-// checks is in the order of a status: critical problems first, and causes before
-// their effects. docs/operate.md lists the codes.
+// checks finds the problems that are conditions of the cluster. Work that fails needs none:
+// see package outcome. Causes come before their effects. docs/operate.md lists the codes.
 var checks = []check{
 	{"no_leader", client.SeverityCritical, noLeader},
 	{"state_diverged", client.SeverityCritical, stateDiverged},
-	{"bucket_failing", client.SeverityCritical, bucketFailing},
 	{"files_lost", client.SeverityCritical, filesLost},
 	{"files_unavailable", client.SeverityCritical, filesUnavailable},
 	{"disk_full", client.SeverityCritical, diskFull},
@@ -34,6 +35,7 @@ var checks = []check{
 	{"restore_held", client.SeverityWarning, restoreHeld},
 	{"restore_copying", client.SeverityWarning, restoreCopying},
 	{"server_down", client.SeverityWarning, serverDown},
+	{reachingVoters.Code, client.SeverityWarning, voterUnreachable},
 	{"server_silent", client.SeverityWarning, serverSilent},
 	{"worker_lost", client.SeverityWarning, workerLost},
 	{"files_under_replicated", client.SeverityWarning, filesUnderReplicated},
@@ -45,16 +47,34 @@ var checks = []check{
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},
 	{"workspace_stranded", client.SeverityWarning, stranded},
 	{"workspace_rolled_back", client.SeverityWarning, rolledBack},
-	{"service_unreachable", client.SeverityWarning, serviceUnreachable},
 	{"certificate_expiring", client.SeverityWarning, certificateExpiring},
 	{"level_held", client.SeverityWarning, levelHeld},
 	{"workspace_old_mode", client.SeverityWarning, oldMode},
 }
 
+// hasCheck reports whether a check with the activity's code describes its failures.
+func hasCheck(a *outcome.Activity) bool {
+	return slices.ContainsFunc(checks, func(c check) bool { return c.code == a.Code })
+}
+
+// allChecks adds one for each activity. It is in the order of a status: critical problems
+// first. Failed work is more often a cause than an effect, so only no_leader precedes it.
+func allChecks() []check {
+	var generic []check
+	for _, a := range outcome.Activities() {
+		if !hasCheck(a) {
+			generic = append(generic, failing(a))
+		}
+	}
+	all := slices.Concat(checks[:1], generic, checks[1:])
+	slices.SortStableFunc(all, func(a, b check) int { return strings.Compare(a.severity, b.severity) })
+	return all
+}
+
 // problems is never nil: a status without the list comes from an older release.
 func (f *facts) problems(viewer Viewer) []client.ClusterProblem {
 	found := []client.ClusterProblem{}
-	for _, c := range checks {
+	for _, c := range allChecks() {
 		p := c.find(f, viewer)
 		if p == nil {
 			continue

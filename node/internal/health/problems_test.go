@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
 	"holdfast/sandbox"
 )
 
@@ -34,7 +35,7 @@ func healthy() *facts {
 		}}})
 		if name != "w" {
 			f.status.Members = append(f.status.Members, client.Member{ID: name, Name: name, Role: "voter", Healthy: true})
-			f.reports = append(f.reports, report{server: name})
+			f.reports = append(f.reports, report{id: name, server: name})
 		}
 	}
 	return f
@@ -51,7 +52,7 @@ var faults = map[string]struct {
 }{
 	"no_leader":         {func(f *facts) { f.status.Leader, f.status.Members[1].Healthy = "", false }, "at least 2 of the voters (a, b, c)"},
 	"state_diverged":    {func(f *facts) { f.reports[2].Diverged = true }, "cluster integrity"},
-	"bucket_failing":    {func(f *facts) { f.reports[1].BucketError = "refused" }, "from server b."},
+	"voter_unreachable": {func(f *facts) { f.reports[1].Failures = failed(reachingVoters, "c", "timeout") }, "(c) cannot be reached from node b"},
 	"files_lost":        {func(f *facts) { f.status.Redundancy.Lost = 2 }, "2 chunks"},
 	"files_unavailable": {func(f *facts) { f.status.Redundancy.Unavailable = 1 }, "1 chunk of"},
 	"disk_full":         {func(f *facts) { f.nodes[3].disk = fsm.NodeDisk{Low: true, Full: true} }, "full on node w"},
@@ -88,7 +89,6 @@ var faults = map[string]struct {
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
 	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},
-	"service_unreachable":    {func(f *facts) { f.reports[0].Unreachable = map[string]string{"sink:pager": "refused"} }, "sink:pager"},
 	"certificate_expiring":   {func(f *facts) { f.reports[0].Expiring, f.reports[1].Expiring = []string{"w"}, []string{"w"} }, "certificate of w will"},
 	"level_held": {func(f *facts) {
 		f.status.FeatureLevel = 3
@@ -139,14 +139,14 @@ func TestChangesCannotBeSavedWithoutTheBucket(t *testing.T) {
 	if p := saveFailing(f, seesAll); p != nil {
 		t.Errorf("with the bucket: %+v", p)
 	}
-	f.reports[0].BucketError = "refused"
+	f.reports[0].Failures = failed(blobs.UsingBucket, "", "refused")
 	if p := saveFailing(f, seesAll); p == nil || !slices.Equal(p.Subjects, []string{"team/changed"}) || !p.Since.Equal(anHourAgo) {
 		t.Errorf("without it: %+v", p)
 	}
 }
 
 func TestCriticalProblemsComeFirst(t *testing.T) {
-	if !slices.IsSortedFunc(checks, func(a, b check) int { return strings.Compare(a.severity, b.severity) }) {
+	if !slices.IsSortedFunc(allChecks(), func(a, b check) int { return strings.Compare(a.severity, b.severity) }) {
 		t.Error("a warning comes before a critical problem")
 	}
 }
@@ -160,6 +160,7 @@ func TestProblemsShowOnlyWhatTheViewerMaySee(t *testing.T) {
 	f.workspaces[0].State.SaveError = "hidden-file"
 	f.workspaces[0].unsavedSince = anHourAgo
 	f.reports[0] = report{server: "a", BackupError: "hidden-path", BucketError: "hidden-url", Unreachable: map[string]string{"hidden-sink": "hidden-host"}, Expiring: []string{"hidden-service"}}
+	f.reports[0].Failures = f.reports[0].failures()
 	own := testWorkspace("team", "dev")
 	own.State.SaveError = "over quota"
 	f.workspaces = append(f.workspaces, own)

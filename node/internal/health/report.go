@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/integrity"
 	"holdfast/node/internal/netmon"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/rpc"
 )
 
@@ -29,16 +30,47 @@ const (
 
 // report is what only one server knows.
 type report struct {
-	server string // its name; set by the receiver
+	id, server string // its ID and name; set by the receiver
 
-	BackupError string    `cbor:"1,keyasint,omitempty"`
-	BucketError string    `cbor:"2,keyasint,omitempty"`
-	BucketSince time.Time `cbor:"3,keyasint,omitzero"`
-	Diverged    bool      `cbor:"4,keyasint,omitempty"`
-	// Unreachable has the error of each outside service that failed its last check.
-	Unreachable map[string]string `cbor:"5,keyasint,omitempty"`
+	BackupError string `cbor:"1,keyasint,omitempty"`
+	Diverged    bool   `cbor:"4,keyasint,omitempty"`
 	// Expiring names the nodes and services whose certificates end soon.
 	Expiring []string `cbor:"6,keyasint,omitempty"`
+
+	Failures []outcome.Failure `cbor:"60,keyasint,omitempty"`
+	Workers  []workerReport    `cbor:"61,keyasint,omitempty"` // from the leader
+
+	// Releases up to 0.5 have these in place of Failures.
+	BucketError string            `cbor:"2,keyasint,omitempty"`
+	BucketSince time.Time         `cbor:"3,keyasint,omitzero"`
+	Unreachable map[string]string `cbor:"5,keyasint,omitempty"` // errors by service
+}
+
+func (r *report) fillOlderFields() {
+	r.Unreachable = map[string]string{}
+	for _, f := range r.Failures {
+		switch f.Code {
+		case blobs.UsingBucket.Code:
+			r.BucketError = f.Error
+			r.BucketSince = f.Since
+		case netmon.ReachingServices.Code:
+			r.Unreachable[f.Subject] = f.Error
+		}
+	}
+}
+
+// failures returns those of a report from any release.
+func (r *report) failures() (all []outcome.Failure) {
+	if len(r.Failures) > 0 {
+		return sanitized(r.Failures)
+	}
+	if r.BucketError != "" {
+		all = append(all, outcome.Failure{Code: blobs.UsingBucket.Code, Error: r.BucketError, Since: r.BucketSince})
+	}
+	for service, err := range r.Unreachable {
+		all = append(all, outcome.Failure{Code: netmon.ReachingServices.Code, Subject: service, Error: err})
+	}
+	return sanitized(all)
 }
 
 // round is the reports of the healthy servers at one time.
@@ -52,12 +84,11 @@ func (s *Service) ownReport() report {
 	r := report{
 		BackupError: events.Clip(backups.Feature.Of(s.host).Status().Error),
 		Diverged:    integrity.Feature.Of(s.host).Status().Status == "diverged",
+		Expiring:    netmon.Feature.Of(s.host).Expiring(),
+		Failures:    s.host.Outcomes.Failures(),
+		Workers:     s.workers.current(time.Now()),
 	}
-	if failure := blobs.Monitor.Of(s.host).Failure(); failure != nil {
-		r.BucketError = events.Clip(failure.Err.Error())
-		r.BucketSince = failure.Since
-	}
-	r.Unreachable, r.Expiring = netmon.Feature.Of(s.host).Findings()
+	r.fillOlderFields()
 	return r
 }
 
@@ -90,6 +121,8 @@ func (s *Service) reports(ctx context.Context, status *client.ClusterStatus) rou
 		remote, responded := errors.AsType[*rpc.Error](errs[i])
 		switch {
 		case errs[i] == nil:
+			reports[i].Failures = reports[i].failures()
+			reports[i].id = m.ID
 			reports[i].server = memberName(m)
 			s.round.reports = append(s.round.reports, reports[i])
 		case responded && remote.Code == rpc.CodeNotFound: // an older release, which is a problem of its own
@@ -110,11 +143,4 @@ func (r round) where(condition func(report) bool) (found []report) {
 		}
 	}
 	return found
-}
-
-func serversOf(reports []report) (names []string) {
-	for _, r := range reports {
-		names = append(names, r.server)
-	}
-	return names
 }

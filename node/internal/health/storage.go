@@ -8,35 +8,13 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/blobs"
 )
 
 // backupGrace is how long a backup may take beyond a second interval before it is overdue.
 const backupGrace = 10 * time.Minute
 
-func (f *facts) bucketFailures() []report {
-	return f.where(func(r report) bool { return r.BucketError != "" })
-}
-
-func bucketFailing(f *facts, viewer Viewer) *client.ClusterProblem {
-	failures := f.bucketFailures()
-	if len(failures) == 0 {
-		return nil
-	}
-	since := failures[0].BucketSince
-	for _, r := range failures {
-		if r.BucketSince.Before(since) {
-			since = r.BucketSince
-		}
-	}
-	servers := serversOf(failures)
-	return &client.ClusterProblem{
-		Summary:  fmt.Sprintf("The S3 bucket for stored files cannot be used from %s. Uploads, outputs and workspace saves fail.", named("server", servers)),
-		Cause:    viewer.cause(failures[0].BucketError),
-		Next:     "Check the S3 service, then the address and credentials in 'holdfast settings get storage.s3'.",
-		Since:    new(since.UTC()),
-		Subjects: servers,
-	}
-}
+func (f *facts) bucketFailures() []failure { return f.failuresOf(blobs.UsingBucket) }
 
 func filesLost(f *facts, _ Viewer) *client.ClusterProblem {
 	r := f.status.Redundancy

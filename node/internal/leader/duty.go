@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/outcome"
 )
 
 // builtin lists the duties of every Leader.
@@ -19,7 +20,7 @@ const retryDelay = time.Second
 
 // Duty is a reconciliation loop that runs only on the leader.
 type Duty struct {
-	Name string // for the log
+	Name string // for the log, and for the status while Step keeps failing
 	// WakeOn, if set, selects the changes that call for another Step. It sees every
 	// change, on the apply goroutine, and must not block.
 	WakeOn func(fsm.Change) bool
@@ -47,8 +48,10 @@ func (l *Leader) Add(d Duty) {
 func (l *Leader) run(ctx context.Context, r *runner) {
 	r.running <- struct{}{}
 	defer func() { <-r.running }()
+	defer l.cfg.Outcomes.Report(outcome.Background, r.Name, nil) // the next leader has the duty now
 	for ctx.Err() == nil {
 		again, err := r.Step(ctx)
+		l.cfg.Outcomes.Report(outcome.Background, r.Name, err)
 		if err != nil && ctx.Err() == nil {
 			l.cfg.Logger.Warn("leader duty failed, retrying", "duty", r.Name, "error", err)
 			again = retryDelay

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/consensus"
 	"holdfast/fsm"
+	"holdfast/node/internal/outcome"
 )
 
 // manualLog is a log whose terms the test starts and ends.
@@ -109,6 +110,24 @@ func TestDutySchedule(t *testing.T) {
 			for len(steps) > 0 {
 				<-steps
 			}
+		}
+	})
+}
+
+func TestFailingDutyIsReportedUntilTheTermEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, log := startLeader()
+		l.cfg.Outcomes = outcome.NewTracker(time.Now)
+		l.Add(Duty{Name: "sweep", Step: func(context.Context) (time.Duration, error) { return 0, errors.New("refused") }})
+		depose := log.elect(t)
+		time.Sleep(time.Minute)
+		if got := l.cfg.Outcomes.Failures(); len(got) != 1 || got[0].Subject != "sweep" || got[0].Error != "refused" {
+			t.Errorf("while it leads: %+v", got)
+		}
+		depose()
+		synctest.Wait()
+		if got := l.cfg.Outcomes.Failures(); len(got) > 0 {
+			t.Errorf("afterwards: %+v", got)
 		}
 	})
 }

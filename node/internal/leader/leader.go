@@ -13,6 +13,7 @@ import (
 
 	"holdfast/consensus"
 	"holdfast/fsm"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/scheduler"
 	"holdfast/node/worker/dispatch"
 	"holdfast/node/worker/lease"
@@ -42,6 +43,7 @@ type Config struct {
 	Now          func() time.Time
 	Jitter       func() float64
 	Logger       hclog.Logger
+	Outcomes     *outcome.Tracker // of the duties
 	Registerer   prometheus.Registerer
 	Scheduler    func(*Leader) Scheduler // wraps or replaces Leader.Loop
 }

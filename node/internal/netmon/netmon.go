@@ -3,6 +3,7 @@ package netmon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/notify"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/settings"
 	"holdfast/node/rpc"
 )
@@ -103,19 +105,34 @@ func (s *Service) local(ctx context.Context, refresh bool) ([]client.NetworkChec
 	return round.([]client.NetworkCheck), err
 }
 
-// Findings returns, from this node's latest round, the error of each outside service
-// that failed, and the targets whose certificates expire soon.
-func (s *Service) Findings() (unreachable map[string]string, expiring []string) {
-	unreachable = map[string]string{}
+// Expiring returns the targets of this node's latest round whose certificates expire soon.
+func (s *Service) Expiring() (targets []string) {
 	for _, c := range s.lastRound() {
-		if c.Status == statusFailed && c.Kind == "service" {
-			unreachable[c.Target] = c.Error
-		}
 		if c.Status == statusExpiring {
-			expiring = append(expiring, c.Target)
+			targets = append(targets, c.Target)
 		}
 	}
-	return unreachable, expiring
+	return targets
+}
+
+// ReachingServices is the outcome of the checks of outside services, by their names.
+var ReachingServices = outcome.Define(outcome.Activity{
+	Code:          "service_unreachable",
+	Summary:       "Outside services{subjects} failed the last network check on {nodes}.",
+	Next:          "Run 'holdfast doctor network'. Alerts do not arrive while their sink or the mail server is unreachable.",
+	AboutSubjects: true,
+	OwnEvent:      true,
+})
+
+func (s *Service) reportServices(round []client.NetworkCheck) {
+	var failed []string
+	for _, c := range round {
+		if c.Status == statusFailed && c.Kind == "service" {
+			failed = append(failed, c.Target)
+			s.host.Outcomes.Report(ReachingServices, c.Target, errors.New(c.Error))
+		}
+	}
+	s.host.Outcomes.Retain(ReachingServices, failed...)
 }
 
 func (s *Service) lastRound() []client.NetworkCheck {
@@ -143,6 +160,7 @@ func (s *Service) run(ctx context.Context) {
 		s.mu.Lock()
 		s.latest = round
 		s.mu.Unlock()
+		s.reportServices(round)
 		next := map[string]condition{}
 		for _, c := range round {
 			key := c.Kind + " " + c.Target + " " + c.Address

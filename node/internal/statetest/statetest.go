@@ -13,6 +13,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/audit"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/rpc"
 )
 
@@ -66,7 +67,7 @@ func (s *State) Host() *feature.Host {
 	return &feature.Host{
 		NodeID: NodeID, ClusterID: "c", DataDir: s.t.TempDir(), Log: log, Metrics: prometheus.NewRegistry(), RPC: rpc.NewServer(log),
 		Now: func() time.Time { return s.Time }, State: s.State, Barrier: context.Context.Err, Propose: s.Propose,
-		LeaderID: func() string { return NodeID },
+		LeaderID: func() string { return NodeID }, Outcomes: outcome.NewTracker(func() time.Time { return s.Time }),
 	}
 }
 
