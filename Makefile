@@ -81,7 +81,7 @@ test-upgrade: deps build ## Upgrade clusters and data of every released version
 	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(SELECTED) ./chaos/e2e
 
 # The packages whose tests start clusters, sandboxes or long simulations.
-SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|sandbox|consensus|consensus/storage)$$
+SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|cmd/holdfast/internal/(task|job|chaos)cmd|sandbox|consensus|consensus/storage)$$
 
 .PHONY: check
 check: lint ## Lint, and run the tests that need no cluster

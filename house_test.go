@@ -83,6 +83,59 @@ func apiImportProblem(from, to string) string {
 	return "resources share code through core or a feature"
 }
 
+// cliPackages holds the parts of the command line.
+const cliPackages = "cmd/holdfast/internal/"
+
+// cliParts are the packages in cliPackages, and the others there that each may import.
+var cliParts = map[string][]string{
+	// Shared by the commands.
+	"cli":     {},
+	"clispec": {"cli"},
+	"taskio":  {"cli"},
+	"runner":  {"cli", "clispec"},
+
+	// Groups of commands.
+	"accesscmd":    {"cli"},
+	"agentcmd":     {"accesscmd", "cli"},
+	"backupcmd":    {"cli", "nodecmd", "workspacecmd"},
+	"chaoscmd":     {"cli", "nodecmd"},
+	"clustercmd":   {"cli"},
+	"deploycmd":    {"cli", "deploy", "sshpool"},
+	"execcmd":      {"cli", "clispec", "taskio"},
+	"imagecmd":     {"cli", "clispec"},
+	"jobcmd":       {"cli", "clispec", "taskio"},
+	"logincmd":     {"cli", "nodecmd", "uiproxy"},
+	"nodecmd":      {"cli", "clustercmd"},
+	"secretcmd":    {"cli", "clispec"},
+	"snakemakecmd": {"cli", "clispec", "snakemake", "taskio"},
+	"taskcmd":      {"cli", "clispec", "jobcmd", "taskio", "taskpipe"},
+	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd"},
+
+	// Libraries, which know nothing of flags or terminals.
+	"deploy":    {"sshpool"},
+	"snakemake": {},
+	"sshpool":   {},
+	"taskpipe":  {},
+	"uiproxy":   {},
+}
+
+// cliImportProblem is importProblem for an import of one package in cliPackages by another.
+func cliImportProblem(from, to string) string {
+	part, _, _ := strings.Cut(strings.TrimPrefix(from, cliPackages), "/")
+	target, _, _ := strings.Cut(strings.TrimPrefix(to, cliPackages), "/")
+	allowed, known := cliParts[part]
+	switch {
+	case !known:
+		return "is not in the list of the command line's packages"
+	case target == part || slices.Contains(allowed, target):
+		return ""
+	}
+	return "commands share code through cli, clispec or taskio"
+}
+
+// testHelpers may be imported by any test.
+var testHelpers = []string{"node/nodetest", cliPackages + "runner"}
+
 // importProblem says why a file of folder from may not import folder to, or
 // nothing. Both are relative to the module.
 func importProblem(from, to string) string {
@@ -101,6 +154,8 @@ func importProblem(from, to string) string {
 		return "node imports its sub-packages, not the other way"
 	case room == "node" && strings.HasPrefix(to+"/", "node/api/"):
 		return apiImportProblem(from, to)
+	case strings.HasPrefix(from, cliPackages) && strings.HasPrefix(to, cliPackages):
+		return cliImportProblem(from, to)
 	case room == target:
 		return ""
 	}
@@ -134,7 +189,7 @@ func TestImportRules(t *testing.T) {
 		for _, imp := range f.Imports {
 			p, _ := strconv.Unquote(imp.Path.Value)
 			to, ok := strings.CutPrefix(p, module+"/")
-			if !ok || to == "node/nodetest" && strings.HasSuffix(file, "_test.go") {
+			if !ok || slices.Contains(testHelpers, to) && strings.HasSuffix(file, "_test.go") {
 				continue
 			}
 			seen++
@@ -176,6 +231,10 @@ func TestImportProblem(t *testing.T) {
 		{"node/internal/jobs", "node/api", false},
 		{"cmd/holdfast", "node", true},
 		{"cmd/holdfast", "node/api", false},
+		{cliPackages + "jobcmd", cliPackages + "cli", true},
+		{cliPackages + "jobcmd", cliPackages + "nodecmd", false},
+		{cliPackages + "cli", cliPackages + "jobcmd", false},
+		{cliPackages + "widgetcmd", cliPackages + "cli", false},
 		{"chaos/cluster", "client", true},
 		{"chaos", "node", false},
 		{"chaos", "transport/faults", true},
@@ -188,12 +247,12 @@ func TestImportProblem(t *testing.T) {
 	}
 }
 
-// Routes and spec fields are listed, and not switched on by an import.
-func TestAPIHasNoInit(t *testing.T) {
+// Routes, commands and spec fields are listed, and not switched on by an import.
+func TestNothingRegistersInInit(t *testing.T) {
 	eachGoFile(t, func(file string, src []byte) {
-		listed := strings.HasPrefix(file, "node/api/") || strings.HasPrefix(file, "node/internal/taskspec/")
+		listed := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, "node/api/") || strings.HasPrefix(file, "node/internal/taskspec/")
 		if listed && !strings.HasSuffix(file, "_test.go") && bytes.Contains(src, []byte("\nfunc init()")) {
-			t.Errorf("%s has an init function: add routes in its package's Register, and spec fields in taskspec/fields.go", file)
+			t.Errorf("%s has an init function: add routes in its package's Register, commands in main.go, and spec fields in taskspec/fields.go", file)
 		}
 	})
 }

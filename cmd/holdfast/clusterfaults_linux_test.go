@@ -22,6 +22,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )
@@ -86,8 +87,8 @@ func (c *faultyCluster) addWorker(name string) *node.Node {
 func (c *faultyCluster) run(token string, args ...string) (stdout, stderr string, code int) {
 	env := map[string]string{"HOLDFAST_ADDR": c.server.Addr(), "HOLDFAST_CA_PIN": c.init.CAPin, "HOLDFAST_TOKEN": token, "HOME": c.dir}
 	var out, errOut bytes.Buffer
-	a := &app{in: strings.NewReader("secret key"), out: &out, err: &errOut, env: func(key string) (string, bool) { return env[key], env[key] != "" }}
-	code = a.main(c.t.Context(), args)
+	a := &cli.App{In: strings.NewReader("secret key"), Out: &out, Err: &errOut, Env: func(key string) (string, bool) { return env[key], env[key] != "" }}
+	code = commands.Run(c.t.Context(), a, args)
 	return out.String(), errOut.String(), code
 }
 
@@ -209,13 +210,13 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 	c.admin("workspace", "exec", "--namespace", "research", "notebook", "--", "sh", "-c", "head -c 300000 /dev/urandom > data")
 	c.admin("workspace", "save", "--namespace", "research", "notebook")
 	c.awaitProblems()
-	c.wantCheck(exitOK)
+	c.wantCheck(cli.ExitOK)
 	c.await(c.init.AdminToken, `^No problems\.\n(?s:.*)Files +\S+ KiB in S3\n`, "cluster", "status")
 
 	// A worker holds the level back: the server is upgraded, and birch is not.
 	c.must(os.Remove(c.holdFile("alder")))
 	c.awaitProblems("level_held")
-	c.wantCheck(exitWarning)
+	c.wantCheck(cli.ExitWarning)
 	// A worker is lost.
 	killNode(c.addWorker("cedar"))
 	// Backups fail, because their key is missing.
@@ -230,7 +231,7 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 	bucket.down.Store(true)
 	c.admin("run", "--", "head", "-c", "100000", "/dev/urandom")
 	c.awaitProblems("bucket_failing", "backup_failing", "worker_lost", "workspace_save_failing", "level_held")
-	c.wantCheck(exitCritical)
+	c.wantCheck(cli.ExitCritical)
 
 	status := c.admin("cluster", "status")
 	t.Log("\n" + status)
@@ -247,7 +248,7 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 
 	// Who may not list a namespace's workspaces learns nothing of them.
 	confined, stderr, code := c.run(c.admin("token", "create", "--role", "viewer", "--namespace", "default"), "cluster", "status", "--json")
-	if code != exitRefused {
+	if code != cli.ExitRefused {
 		t.Errorf("a confined viewer gets exit code %d", code)
 	}
 	monitor, _, _ := c.run(c.admin("token", "create", "--role", "viewer", "--scope", "get-cluster"), "cluster", "status", "--json")

@@ -1,8 +1,9 @@
 // Command holdfast is the one binary: a node of a cluster, and the command
 // line of its users and operators.
 //
-// Each file holds one group of subcommands; what a library could hold is in
-// client and node. Rules that the files share:
+// main.go lists the commands. Each group of them is a package in internal whose name
+// ends in "cmd", and internal/cli has what they all need. What a library could hold is
+// in client and node. Rules that the commands share:
 //
 //   - stdout carries what was asked for, stderr everything else. --json prints
 //     one document, or one per line where there can be many.
@@ -12,5 +13,5 @@
 //   - No secret is taken from the command line, where other users of the
 //     machine could read it, but a join token, which works once. Files that
 //     hold secrets are refused when others may read them.
-//   - Exit codes are in exit.go and are a contract.
+//   - Exit codes are in internal/cli/exit.go and are a contract.
 package main

@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/chaos/docs"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/nodecmd"
 	"holdfast/node"
 )
 
@@ -101,7 +103,7 @@ func TestConfigurationPage(t *testing.T) {
 	table := documented(t, "key", "variable", "flag")
 	sameKeys(t, "configuration", keys, table)
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(nodeFlags).add(flags)
+	new(nodecmd.Flags).Add(flags)
 	samples := map[string]string{
 		"peers": "a:1,b:2", "labels": "k=v", "cpu_millis": "77", "memory_bytes": "77", "reserved_memory_bytes": "77", "output_bytes": "77", "sandbox.warm_max": "77", "voters": "7",
 		"drain": "77s", "lease": "77s", "stall_limit": "77s", "stable": "77s", "replace_after": "77s", "sandbox.allow_missing": "landlock",
@@ -190,8 +192,8 @@ func commandIn(line string) ([]string, bool) {
 }
 
 func known(words []string) error {
-	a := &app{in: strings.NewReader(""), out: io.Discard, err: io.Discard, env: func(string) (string, bool) { return "", false }}
-	root := a.root()
+	a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Env: func(string) (string, bool) { return "", false }}
+	root := commands.Root(a)
 	cmd, rest, err := root.Find(words)
 	if err != nil {
 		return err

@@ -7,12 +7,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"holdfast/cmd/holdfast/internal/cli"
 )
 
 // No flag of any command takes nothing for something.
 func TestEmptyFlagsAreRefused(t *testing.T) {
 	var text bytes.Buffer
-	a := &app{in: strings.NewReader(""), out: &text, err: &text, env: func(string) (string, bool) { return "", false }}
+	a := &cli.App{In: strings.NewReader(""), Out: &text, Err: &text, Env: func(string) (string, bool) { return "", false }}
 	seen := 0
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
@@ -28,27 +30,27 @@ func TestEmptyFlagsAreRefused(t *testing.T) {
 			}
 			seen++
 			// Of a root of its own: flags remember that they were given.
-			cmd, _, err := a.root().Find(strings.Fields(c.CommandPath())[1:])
+			cmd, _, err := commands.Root(a).Find(strings.Fields(c.CommandPath())[1:])
 			if err != nil {
 				t.Fatal(err)
 			}
 			if err := cmd.ParseFlags([]string{"--" + f.Name + "="}); err != nil {
 				t.Fatalf("%s --%s: %v", c.CommandPath(), f.Name, err)
 			}
-			if err := noEmptyFlags(cmd, nil); err == nil || !strings.Contains(err.Error(), "--"+f.Name+" is empty") {
+			if err := cli.NoEmptyFlags(cmd, nil); err == nil || !strings.Contains(err.Error(), "--"+f.Name+" is empty") {
 				t.Errorf("%s --%s '': %v", c.CommandPath(), f.Name, err)
 			}
 		}
 		c.LocalFlags().VisitAll(try)
 	}
-	root := a.root()
+	root := commands.Root(a)
 	visit(root)
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		text.Reset()
 		if f.Value.Type() == "bool" {
 			return
 		}
-		if code := a.main(t.Context(), []string{"list", "--" + f.Name, ""}); code != exitUsage || !strings.Contains(text.String(), "--"+f.Name+" is empty") {
+		if code := commands.Run(t.Context(), a, []string{"list", "--" + f.Name, ""}); code != cli.ExitUsage || !strings.Contains(text.String(), "--"+f.Name+" is empty") {
 			t.Errorf("list --%s '' ended with %d: %s", f.Name, code, text.String())
 		}
 	})

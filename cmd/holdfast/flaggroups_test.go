@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"holdfast/cmd/holdfast/internal/cli"
 )
 
 func TestRunHelpGroupsItsFlags(t *testing.T) {
-	run, _, err := (&app{env: func(string) (string, bool) { return "", false }}).root().Find([]string{"run"})
+	run, _, err := commands.Root(&cli.App{Env: func(string) (string, bool) { return "", false }}).Find([]string{"run"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,19 +4,24 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/node"
 )
 
 // Every command says what it does and shows examples, whose commands and flags
 // exist.
 func TestHelpHasExamplesThatWork(t *testing.T) {
-	a := &app{in: strings.NewReader(""), out: io.Discard, err: io.Discard, env: func(string) (string, bool) { return "", false }}
+	a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Env: func(string) (string, bool) { return "", false }}
 	seen := map[string]bool{}
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
@@ -46,7 +51,7 @@ func TestHelpHasExamplesThatWork(t *testing.T) {
 			t.Errorf("%s: no example", path)
 		}
 	}
-	visit(a.root())
+	visit(commands.Root(a))
 	for _, name := range strings.Fields("dev init join start leave run submit get list wait logs cancel nodes cluster token snapshot config version") {
 		if !seen[name] {
 			t.Errorf("there is no command %s", name)
@@ -54,27 +59,15 @@ func TestHelpHasExamplesThatWork(t *testing.T) {
 	}
 }
 
-// The defaults that dev shows are those that it takes, and examples could be run.
+// The examples could be run.
 func TestHelpIsTrue(t *testing.T) {
-	env := map[string]string{"HOME": "/home/a"}
-	get := func(k string) (string, bool) { v, ok := env[k]; return v, ok }
-	a := &app{env: get, dotenv: func() (map[string]string, error) { return nil, nil }}
+	a := &cli.App{Env: func(string) (string, bool) { return "", false }}
 	find := func(path string) *cobra.Command {
-		c, _, err := a.root().Find(strings.Fields(path))
+		c, _, err := commands.Root(a).Find(strings.Fields(path))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c
-	}
-	dev := find("dev")
-	cfg, _, err := a.devConfig(dev, node.Defaults(), false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for flag, got := range map[string]string{"data": cfg.Data, "listen": cfg.Listen, "log-level": cfg.Log.Level} {
-		if says := strings.Replace(dev.Flags().Lookup(flag).DefValue, "~", env["HOME"], 1); says != got {
-			t.Errorf("dev --%s: %q is shown, and %q taken", flag, says, got)
-		}
 	}
 	for line := range strings.Lines(find("run").Example) {
 		flags, command, _ := strings.Cut(line, " -- ")
@@ -127,5 +120,33 @@ func TestSystemdUnit(t *testing.T) {
 	}
 	if unit["StartLimitIntervalSec"] != "0" {
 		t.Errorf("systemd counts the starts of %q seconds, and gives up", unit["StartLimitIntervalSec"])
+	}
+}
+
+// What the cluster refuses is told by the flag that said it.
+func TestRefusalsNameTheFlags(t *testing.T) {
+	for place, want := range map[string]string{
+		"body.resources.memory_bytes": "--memory", "body.mounts[1].target": "--mount", "body.scratch.target": "--scratch", "body.command": "body.command",
+		"header." + client.UserHeader: "--user",
+	} {
+		err := clispec.ByFlags(&client.CallError{Op: "submit", Err: &client.Problem{Title: "Invalid", Detail: client.SeeErrors,
+			Errors: []client.ProblemField{{Location: place, Message: "no"}}}})
+		if want = "submit: Invalid: " + want + ": no"; err.Error() != want {
+			t.Errorf("%s: %q, want %q", place, err, want)
+		}
+	}
+	twice := clispec.ByFlags(&client.Problem{Title: "Invalid", Detail: client.SeeErrors,
+		Errors: []client.ProblemField{{Location: "body.mounts[0].source", Message: "no"}, {Location: "body.mounts[0].target", Message: "no"}}})
+	if want := "Invalid: --mount: no"; twice.Error() != want {
+		t.Errorf("%q, want %q", twice, want)
+	}
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(clispec.Flags).Add(flags)
+	fields := map[string]bool{}
+	keysOf(reflect.TypeFor[client.TaskSpec](), "json", "", fields, true)
+	for field, flag := range clispec.Places {
+		if !fields[field] || flags.Lookup(flag) == nil {
+			t.Errorf("%s is set by --%s: one of them does not exist", field, flag)
+		}
 	}
 }

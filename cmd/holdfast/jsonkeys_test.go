@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"holdfast/cmd/holdfast/internal/cli"
 )
 
 var snakeCase = regexp.MustCompile(`^[a-z][a-z0-9_]*$`)
@@ -32,8 +34,8 @@ func oddKeys(v any) (odd []string) {
 func TestJSONKeys(t *testing.T) {
 	for _, line := range []string{"version", "chaos list", "chaos list --faults", "chaos validate soak"} {
 		var out bytes.Buffer
-		a := &app{out: &out, err: &out, env: func(string) (string, bool) { return "", false }}
-		if code := a.main(t.Context(), append(strings.Fields(line), "--json")); code != 0 {
+		a := &cli.App{Out: &out, Err: &out, Env: func(string) (string, bool) { return "", false }}
+		if code := commands.Run(t.Context(), a, append(strings.Fields(line), "--json")); code != 0 {
 			t.Fatalf("%s ended with %d: %s", line, code, out.String())
 		}
 		var v any

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/node/nodetest"
 )
 
@@ -16,18 +17,18 @@ func TestProfileOutlivesItsServerAndItsCA(t *testing.T) {
 	holdfast := func(args ...string) string {
 		t.Helper()
 		var out bytes.Buffer
-		a := &app{in: strings.NewReader(""), out: &out, err: &out, env: func(key string) (string, bool) { return map[string]string{"HOME": home}[key], key == "HOME" }}
-		if code := a.main(t.Context(), args); code != 0 {
+		a := &cli.App{In: strings.NewReader(""), Out: &out, Err: &out, Env: func(key string) (string, bool) { return map[string]string{"HOME": home}[key], key == "HOME" }}
+		if code := commands.Run(t.Context(), a, args); code != 0 {
 			t.Fatalf("%v: exit code %d: %s", args, code, &out)
 		}
 		return out.String()
 	}
-	if err := writePrivate(home+"/token", []byte(nodes[0].AdminToken)); err != nil {
+	if err := cli.WritePrivate(home+"/token", []byte(nodes[0].AdminToken)); err != nil {
 		t.Fatal(err)
 	}
 	holdfast("config", "set", "pinned", "--addr", nodes[2].Addr(), "--ca-pin", nodes[0].CAPin, "--token-file", home+"/token")
 	holdfast("config", "use", "pinned")
-	if err := writePrivate(home+"/ca.crt", []byte(holdfast("ca", "cert"))); err != nil {
+	if err := cli.WritePrivate(home+"/ca.crt", []byte(holdfast("ca", "cert"))); err != nil {
 		t.Fatal(err)
 	}
 	holdfast("config", "set", "certified", "--addr", nodes[0].Addr(), "--ca-cert", home+"/ca.crt", "--token-file", home+"/token")

@@ -1,7 +1,11 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,6 +18,7 @@ import (
 
 	"holdfast/chaos/cluster"
 	"holdfast/client/clienttest"
+	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/sandbox"
 )
 
@@ -97,7 +102,7 @@ func checkCode(ts *testscript.TestScript, neg bool, args []string) {
 // checkExamined runs a doctor that finds the machine able, with all that is
 // optional or not.
 func checkExamined(ts *testscript.TestScript, _ bool, args []string) {
-	if err := ts.Exec(args[0], args[1:]...); err != nil && !strings.HasSuffix(err.Error(), fmt.Sprintf("exit status %d", exitIncomplete)) {
+	if err := ts.Exec(args[0], args[1:]...); err != nil && !strings.HasSuffix(err.Error(), fmt.Sprintf("exit status %d", cli.ExitIncomplete)) {
 		ts.Fatalf("%v", err)
 	}
 }
@@ -188,5 +193,40 @@ func awaitRequest(ts *testscript.TestScript, _ bool, args []string) {
 func checkSnapshot(ts *testscript.TestScript, _ bool, args []string) {
 	if got := string(server(ts).Snapshot()); got != strings.Join(args, " ")+"\n" {
 		ts.Fatalf("the cluster was restored from %q", got)
+	}
+}
+
+// standIn is a node that a guardian can stop without stopping the test: a process
+// that listens at a socket, and has another one answer.
+func standIn() {
+	l, err := net.Listen("unix", os.Args[1])
+	for err == nil {
+		var from, to net.Conn
+		if from, err = l.Accept(); err != nil {
+			break
+		}
+		if to, err = net.Dial("unix", os.Args[2]); err != nil {
+			break
+		}
+		for _, way := range [][2]net.Conn{{from, to}, {to, from}} {
+			go func() {
+				_, _ = io.Copy(way[1], way[0]) // either may hang up
+				_ = way[1].Close()
+			}()
+		}
+	}
+	fmt.Fprintln(os.Stderr, err)
+	os.Exit(1)
+}
+
+func countJSON(s string) (int, error) {
+	d := json.NewDecoder(strings.NewReader(s))
+	for n := 0; ; n++ {
+		var v any
+		if err := d.Decode(&v); errors.Is(err, io.EOF) {
+			return n, nil
+		} else if err != nil {
+			return n, err
+		}
 	}
 }

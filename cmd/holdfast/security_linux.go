@@ -15,7 +15,8 @@ import (
 	"holdfast/node"
 )
 
-func init() {
+// offerSSHProbe lets a node's security grade test this program's SSH client.
+func offerSSHProbe() {
 	node.ProbeSSH = func(ctx context.Context) (string, error) { return probeHostKey(ctx, connectPinned) }
 }
 

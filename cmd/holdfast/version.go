@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/cmd/holdfast/internal/cli"
 )
 
 // releaseVersion is set at link time by the Makefile.
@@ -46,20 +48,18 @@ func buildInfo() build {
 	return b
 }
 
-func version() string { return buildInfo().Version }
-
-func (a *app) versionCmd() *cobra.Command {
+func versionCmd(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version", Args: exactArgs(0),
+		Use: "version", Short: "Print the version", Args: cli.ExactArgs(0),
 		Example: "  holdfast version --json",
 		RunE: func(*cobra.Command, []string) error {
 			b := buildInfo()
-			return a.emit(b, func() {
+			return a.Emit(b, func() {
 				revision := b.Revision
 				if b.Modified {
 					revision += " (modified)"
 				}
-				a.fields("Version", b.Version, "Revision", revision, "Time", b.Time, "Go", b.Go, "Platform", b.Platform)
+				a.Fields("Version", b.Version, "Revision", revision, "Time", b.Time, "Go", b.Go, "Platform", b.Platform)
 			})
 		},
 	}

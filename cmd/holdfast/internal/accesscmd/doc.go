@@ -1,0 +1,2 @@
+// Package accesscmd has the commands that manage users, tokens, roles and namespaces.
+package accesscmd

@@ -1,0 +1,171 @@
+package accesscmd
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+const userRoleHelp = "viewer, submitter, operator, admin, auditor, none or a custom role"
+
+func UserCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "user", Short: "Manage users and passwords", Aliases: []string{"users"}, Args: cobra.ArbitraryArgs, RunE: cli.Group}
+	fixed := func(verb, short string, update client.UserUpdate) *cobra.Command {
+		return userChangeCmd(a, verb, short, func() (client.UserUpdate, error) { return update, nil })
+	}
+	c.AddCommand(userCreateCmd(a), userInviteCmd(a), userUpdateCmd(a), userResetPasswordCmd(a), userPasswdCmd(a), userDeleteCmd(a),
+		userDisableCmd(a), userLeftoversCmd(a),
+		fixed("enable", "Let a disabled user sign in again", client.UserUpdate{Disabled: new(false)}),
+		fixed("unlock", "End a lockout after failed attempts", client.UserUpdate{Unlock: true}),
+		fixed("reset-mfa", "Remove a user's second factors and end their sessions", client.UserUpdate{ResetMFA: true}),
+		fixed("sign-out", "End all sessions of a user", client.UserUpdate{SignOut: true}),
+		&cobra.Command{
+			Use: "list", Short: "List users", Args: cli.ExactArgs(0), Aliases: []string{"ls"}, Example: "  holdfast user list",
+			RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.UserList, error) {
+				return cl.Users(ctx)
+			}, func(l *client.UserList) { printUsers(a, l.Users...) }),
+		})
+	return c
+}
+
+func printUsers(a *cli.App, users ...client.User) {
+	t := a.Table("NAME", "ROLE", "STATE", "SIGN-IN", "MFA", "GROUPS", "CREATED")
+	for _, u := range users {
+		state := "active"
+		if u.Disabled {
+			state = "disabled"
+		} else if u.Locked {
+			state = "locked"
+		} else if u.InvitedUntil != nil && time.Now().After(*u.InvitedUntil) {
+			state = "invitation expired"
+		} else if u.InvitedUntil != nil {
+			state = "invited"
+		}
+		t.Row(u.Name, u.Role, state, cmp.Or(u.Provider, "password"), strings.Join(u.MFA, ","), strings.Join(u.Groups, ","), cli.Stamp(&u.CreatedAt))
+	}
+	t.PrintThings(a.Out)
+}
+
+func userCreateCmd(a *cli.App) *cobra.Command {
+	var req client.UserRequest
+	c := &cobra.Command{
+		Use: "create NAME", Short: "Create a user with a password of at least 15 characters", Args: cli.ExactArgs(1),
+		Example: "  holdfast user create alice --role submitter\n  holdfast user create bob --role admin --password-stdin < password.txt",
+	}
+	c.Flags().StringVar(&req.Role, "role", "", userRoleHelp)
+	c.Flags().StringSliceVar(&req.Groups, "group", nil, "group for role bindings; repeatable")
+	stdin := c.Flags().Bool("password-stdin", false, "read the password from standard input")
+	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (_ *client.User, err error) {
+		if req.Name = args[0]; req.Role == "" {
+			return nil, cli.Usagef("--role is required: %s", userRoleHelp)
+		}
+		if req.Password, err = a.PromptNewPassword(*stdin); err != nil {
+			return nil, err
+		}
+		return cl.CreateUser(ctx, req)
+	}, func(u *client.User) { printUsers(a, *u) })
+	return c
+}
+
+func userChangeCmd(a *cli.App, verb, short string, build func() (client.UserUpdate, error)) *cobra.Command {
+	return &cobra.Command{
+		Use: verb + " NAME", Short: short, Args: cli.ExactArgs(1), Example: "  holdfast user " + verb + " alice",
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.User, error) {
+			update, err := build()
+			if err != nil {
+				return nil, err
+			}
+			return cl.UpdateUser(ctx, args[0], update)
+		}, func(u *client.User) { printUsers(a, *u) }),
+	}
+}
+
+func userUpdateCmd(a *cli.App) *cobra.Command {
+	var role, objectID string
+	var groups []string
+	var noGroups, requireMFA bool
+	var c *cobra.Command
+	c = userChangeCmd(a, "update", "Change a user's role, groups or need of a second factor", func() (u client.UserUpdate, _ error) {
+		if u.ObjectID = objectID; c.Flags().Changed("require-mfa") {
+			u.RequireMFA = &requireMFA
+		}
+		if role != "" {
+			u.Role = &role
+		}
+		if noGroups || len(groups) > 0 {
+			u.Groups = &groups
+		}
+		if u == (client.UserUpdate{}) || noGroups && len(groups) > 0 {
+			return u, cli.Usagef("pass --role, --require-mfa, --object-id, or one of --group and --no-groups")
+		}
+		return u, nil
+	})
+	c.Example += " --role operator"
+	c.Flags().StringVar(&role, "role", "", userRoleHelp)
+	c.Flags().StringSliceVar(&groups, "group", []string{}, "replace the groups; repeatable")
+	c.Flags().BoolVar(&noGroups, "no-groups", false, "remove the user from all groups")
+	c.Flags().BoolVar(&requireMFA, "require-mfa", false, "require a second factor whatever the user's roles; =false ends that")
+	c.Flags().StringVar(&objectID, "object-id", "", "link an older Entra account to the user's object ID")
+	return c
+}
+
+func userResetPasswordCmd(a *cli.App) *cobra.Command {
+	var stdin bool
+	c := userChangeCmd(a, "reset-password", "Set a user's password, unlock them and end their sessions", func() (client.UserUpdate, error) {
+		password, err := a.PromptNewPassword(stdin)
+		return client.UserUpdate{Password: &password}, err
+	})
+	c.Flags().BoolVar(&stdin, "password-stdin", false, "read the password from standard input")
+	return c
+}
+
+func userPasswdCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "passwd", Short: "Change your password and end your other sessions", Args: cli.ExactArgs(0), Example: "  holdfast user passwd"}
+	stdin := c.Flags().Bool("password-stdin", false, "read the current and the new password from two lines of standard input")
+	c.RunE = a.AccountAction("password changed", func(ctx context.Context, cl *client.Client, _ []string) (err error) {
+		var change client.PasswordChange
+		if change.Current, err = a.PromptPassword("Current password", *stdin); err != nil {
+			return err
+		}
+		if change.New, err = a.PromptNewPassword(*stdin); err != nil {
+			return err
+		}
+		return cl.ChangePassword(ctx, change)
+	})
+	return c
+}
+
+func SessionCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "session", Short: "List and revoke users' sessions", Aliases: []string{"sessions"}, Args: cobra.ArbitraryArgs, RunE: cli.Group}
+	list := &cobra.Command{
+		Use: "list", Short: "List your sessions or, as an admin or auditor, everyone's", Args: cli.ExactArgs(0), Aliases: []string{"ls"},
+		Example: "  holdfast session list --user alice",
+	}
+	user := list.Flags().String("user", "", "only this user's sessions")
+	list.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.SessionList, error) {
+		return cl.Sessions(ctx, *user)
+	}, func(l *client.SessionList) {
+		t := a.Table("ID", "USER", "METHOD", "SOURCE", "CREATED", "EXPIRES", "CURRENT")
+		for _, s := range l.Sessions {
+			current := ""
+			if s.Current {
+				current = "yes"
+			}
+			t.Row(s.ID, s.User, s.Method, s.Source, cli.Stamp(&s.CreatedAt), cli.Stamp(&s.ExpiresAt), current)
+		}
+		t.PrintThings(a.Out)
+	})
+	c.AddCommand(list, &cobra.Command{
+		Use: "revoke SESSION-ID...", Short: "End sessions", Args: cli.SomeIDs, Aliases: []string{"rm"}, Example: "  holdfast session revoke 2bd806k7m2qx4t5ahw3c",
+		RunE: a.AccountAction("revoked", func(ctx context.Context, cl *client.Client, args []string) error {
+			return a.Each(args, func(id string) error { return cl.RevokeSession(ctx, id) })
+		}),
+	})
+	return c
+}

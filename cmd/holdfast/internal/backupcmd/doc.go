@@ -1,0 +1,2 @@
+// Package backupcmd has the commands for backups and snapshots.
+package backupcmd

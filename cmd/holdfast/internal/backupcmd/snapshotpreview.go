@@ -1,0 +1,77 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// restoreFlags are those of every command that replaces the cluster's state.
+type restoreFlags struct{ yes, dryRun, takeOver bool }
+
+func (r *restoreFlags) add(f *pflag.FlagSet) {
+	f.BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
+	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be removed and revived, and change nothing")
+	f.BoolVar(&r.takeOver, "take-over", false, "this cluster replaces the original: use its buckets and alert sinks")
+}
+
+// reviewRestore shows what restoring state would change, and reports whether to go on.
+func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags restoreFlags, name string, state io.ReadSeeker) (bool, error) {
+	if !flags.takeOver {
+		warnIfNothingIsHeld(ctx, a, cl)
+	}
+	if flags.dryRun {
+		preview, err := cl.PreviewRestore(ctx, state)
+		if client.IsNotFound(err) {
+			return false, fmt.Errorf("%w\nThe server is too old to preview a restore: upgrade it", err)
+		} else if err != nil {
+			return false, err
+		}
+		return false, a.Emit(preview, func() { printPreview(a, a.Out, preview) })
+	}
+	err := a.Confirm(flags.yes, func() (string, error) {
+		if preview, err := cl.PreviewRestore(ctx, state); err == nil {
+			printPreview(a, a.Err, preview)
+		} else if client.IsNotFound(err) {
+			a.Warn("The server is too old to list what would change.")
+		} else {
+			return "", err
+		}
+		cluster, err := a.ThisCluster()
+		return fmt.Sprintf("Replace every task, job and workspace of %s with those of %s, and revive the users, tokens and secrets deleted since?", cluster, name), err
+	})
+	return err == nil, err
+}
+
+var restoreEffects = map[string]string{
+	"removed": "Removed", "reverted": "Reverted to the backup", "rerun": "Run again",
+	"added": "Added, or revived if deleted or revoked since",
+}
+
+func printPreview(a *cli.App, w io.Writer, p *client.RestorePreview) {
+	fmt.Fprintf(w, "The backup has the state of %s.\n", cli.Stamp(&p.SavedAt))
+	if len(p.Changes) == 0 {
+		fmt.Fprintln(w, "The cluster does not differ from it.")
+	}
+	effect := ""
+	for _, c := range p.Changes {
+		if c.Effect != effect {
+			effect = c.Effect
+			fmt.Fprintf(w, "%s:\n", restoreEffects[effect])
+		}
+		line := fmt.Sprintf("  %s (%d)", c.Kind, c.Count)
+		if len(c.Names) > 0 {
+			line += ": " + strings.Join(c.Names, ", ")
+			if more := c.Count - len(c.Names); more > 0 {
+				line += fmt.Sprintf(" and %d more", more)
+			}
+		}
+		fmt.Fprintln(w, cli.Clean(line))
+	}
+}

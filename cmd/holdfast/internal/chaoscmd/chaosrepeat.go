@@ -1,0 +1,50 @@
+//go:build linux
+
+package chaoscmd
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// repeater gives the command line that does a chaos run again under a seed.
+type repeater func(seed uint64) string
+
+// repeating is the repeater of a command as it was called, with those of the named
+// flags that were given: all that shape a run. A seed draws another plan for another
+// length, so that a command without them would look right and repeat nothing.
+func repeating(c *cobra.Command, args []string, shaping ...string) repeater {
+	words := slices.Concat(strings.Fields(c.CommandPath()), args)
+	for _, name := range shaping {
+		f := c.Flags().Lookup(name)
+		if !f.Changed {
+			continue
+		}
+		values := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		for _, v := range values {
+			words = append(words, "--"+name, v)
+		}
+	}
+	for i, w := range words {
+		words[i] = shellWord(w)
+	}
+	return func(seed uint64) string { return fmt.Sprintf("%s --seed %d", strings.Join(words, " "), seed) }
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWord is s as a POSIX shell takes it for one word.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,82 @@
+package clispec
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+func egressGrants(t *client.TaskSpec) (grants []string) {
+	for _, host := range t.AllowHosts {
+		grants = append(grants, "host "+host)
+	}
+	for _, variable := range slices.Sorted(maps.Keys(t.Credentials)) {
+		grants = append(grants, fmt.Sprintf("credential %s as $%s", t.Credentials[variable], variable))
+	}
+	return grants
+}
+
+func egressFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
+	hosts := f.StringSlice("allow-host", nil, "HOST[:PORT] to reach; *.DOMAIN for subdomains, * for every public host (repeatable)")
+	credentials := f.StringArray("credential", nil, "[VAR=]NAME: use a host-bound secret through a placeholder (repeatable)")
+	return func(t *client.TaskSpec) error {
+		t.AllowHosts = append(t.AllowHosts, *hosts...)
+		for _, word := range *credentials {
+			variable, name, renamed := strings.Cut(word, "=")
+			if !renamed {
+				name = variable
+			}
+			switch {
+			case variable == "" || name == "":
+				return errors.New("--credential: want VAR=NAME or NAME, where NAME is a secret set with --host")
+			case t.Credentials[variable] != "":
+				return fmt.Errorf("--credential: the variable %q is set twice", variable)
+			case t.Credentials == nil:
+				t.Credentials = map[string]string{}
+			}
+			t.Credentials[variable] = name
+		}
+		return nil
+	}
+}
+
+// HostBindingFlags declares the flags of 'secret set' that bind a value to a host.
+func HostBindingFlags(f *pflag.FlagSet) func(value []byte) (client.SecretValue, error) {
+	host := f.String("host", "", "bind to HOST[:PORT]: tasks use it with --credential and cannot read it")
+	fallback := f.String("fallback", "", "secret to use while the host rejects this one; - removes it")
+	limit := f.Uint64("daily-limit", 0, "most requests per UTC day, over all tasks; 0 removes the limit")
+	return func(value []byte) (client.SecretValue, error) {
+		v := client.SecretValue{ValueBase64: value, Host: *host}
+		if f.Changed("host") && *host == "" {
+			return v, cli.Usagef("--host is empty: want HOST[:PORT]")
+		}
+		if *fallback == "-" {
+			*fallback = ""
+		}
+		if f.Changed("fallback") {
+			v.Fallback = fallback
+		}
+		if f.Changed("daily-limit") {
+			v.DailyLimit = limit
+		}
+		return v, nil
+	}
+}
+
+func DescribeHostBinding(s *client.SecretInfo) string {
+	text := s.Host
+	if s.Fallback != "" {
+		text += ", fallback " + s.Fallback
+	}
+	if s.DailyLimit > 0 {
+		text += fmt.Sprintf(", %d of %d today", s.UsesToday, s.DailyLimit)
+	}
+	return text
+}

@@ -1,0 +1,128 @@
+package clispec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// Upload sends the specs' local inputs as one transfer, with a progress bar.
+// Relative paths start at dir. stdin is Flags.LargeStdin, or nil.
+func Upload(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, specs ...*client.TaskSpec) error {
+	defer watchUploads(a, dir, specs)()
+	return withUploadOptions(ctx, a, dir, stdin, func(o client.UploadOptions) error { return cl.UploadInputs(ctx, o, specs...) })
+}
+
+func withUploadOptions(ctx context.Context, a *cli.App, dir string, stdin io.Reader, send func(client.UploadOptions) error) error {
+	p := a.Progress("uploading")
+	defer p.Clear()
+	o := client.UploadOptions{Dir: dir, Progress: p.Bytes, Warn: func(message string) { p.Clear(); a.Warn("%s", cli.Clean(message)) }}
+	if stdin != nil {
+		f, err := os.CreateTemp("", "holdfast-stdin-") // an upload reads its source twice
+		if err != nil {
+			return err
+		}
+		if os.Remove(f.Name()) != nil { // Windows cannot remove an open file
+			defer os.Remove(f.Name())
+		}
+		defer f.Close()
+		n, err := Spool(ctx, f, stdin)
+		if err != nil {
+			return fmt.Errorf("copy standard input to a temporary file: %w", err)
+		}
+		o.Stdin = blob.Section(f, 0, n)
+	}
+	return send(o)
+}
+
+// Spool copies r to f. When ctx ends it abandons a read that may never return.
+func Spool(ctx context.Context, f *os.File, r io.Reader) (int64, error) {
+	done := make(chan error, 1)
+	go func() {
+		_, err := io.Copy(f, io.LimitReader(r, blob.MaxChunks*blob.MaxChunkBytes+1)) // the upload refuses that much
+		done <- err
+	}()
+	select {
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	case err := <-done:
+		if err != nil {
+			return 0, err
+		}
+		return f.Seek(0, io.SeekCurrent)
+	}
+}
+
+// Uploading returns a reader that uploads the local inputs of next's specs. From the
+// first spec that has any it reads ahead, so that many specs share one transfer.
+func Uploading(ctx context.Context, a *cli.App, cl *client.Client, file string, next Reader) Reader {
+	const readAhead = 10_000
+	var queue []*Entry
+	var end error
+	return func() (Entry, error) {
+		if len(queue) == 0 && end == nil {
+			entry, err := next()
+			if err != nil || !slices.ContainsFunc(entry.Spec.Inputs, func(in client.Input) bool { return in.Path != "" }) {
+				return entry, err
+			}
+			var specs []*client.TaskSpec
+			for ; end == nil; entry, end = next() {
+				queued := entry
+				if queue, specs = append(queue, &queued), append(specs, &queued.Spec); len(queue) == readAhead {
+					break
+				}
+			}
+			if len(specs) == 1 { // among several, the server refuses only those that do not fit
+				err = UploadTask(ctx, a, cl, filepath.Dir(file), nil, specs[0])
+			} else {
+				err = Upload(ctx, a, cl, filepath.Dir(file), nil, specs...)
+			}
+			if err != nil {
+				queue, end = nil, err
+			}
+		}
+		if len(queue) == 0 {
+			return Entry{}, end
+		}
+		entry := queue[0]
+		queue = queue[1:]
+		return *entry, nil
+	}
+}
+
+// UploadTask is upload for one task, and refuses inputs that it could not hold.
+func UploadTask(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, spec *client.TaskSpec) error {
+	job := client.JobSpec{Steps: []client.StepSpec{{TaskSpec: *spec}}}
+	err := UploadJob(ctx, a, cl, dir, stdin, &job)
+	*spec = job.Steps[0].TaskSpec
+	return err
+}
+
+// UploadJob is UploadTask for a job's steps and their items.
+func UploadJob(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, job *client.JobSpec) error {
+	defer watchUploads(a, dir, job.TaskSpecs())()
+	err := withUploadOptions(ctx, a, dir, stdin, func(o client.UploadOptions) error {
+		o.CheckFit = true
+		return cl.UploadJobInputs(ctx, o, job)
+	})
+	if errors.Is(err, client.ErrInputsDoNotFit) {
+		return cli.Usagef("%w\nNothing was uploaded", err)
+	}
+	return err
+}
+
+// UploadFailed is SelfFailed, unless the user has to correct the command.
+func UploadFailed(ctx context.Context, err error) error {
+	if errors.Is(err, client.ErrInputsDoNotFit) {
+		return err
+	}
+	return cli.SelfFailed(ctx, err)
+}

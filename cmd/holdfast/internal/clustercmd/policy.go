@@ -1,0 +1,122 @@
+package clustercmd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/client/textfile"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+func PolicyCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "policy", Short: "Manage the grant policy",
+		Long: `Control who may grant tasks host paths, network access, images, environment
+variables, secrets and scratch directories. Rules are written in Cedar. The
+default is to deny, and forbid overrides permit.
+
+  permit (principal in Role::"submitter", action == Action::"read",
+          resource in Path::"/srv/data");
+
+A principal is in its Role, in all lower roles, and in the Token with its
+token's name. A denial suggests the missing rule. Each node also limits paths to
+its own sandbox.paths.`,
+		Args: cobra.ArbitraryArgs, RunE: cli.Group,
+	}
+	c.AddCommand(policyShowCmd(a), policySetCmd(a), policyPermitHostCmd(a))
+	c.AddCommand(revisionCmds(a, client.VersionedPolicy)...)
+	return c
+}
+
+func policyShowCmd(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "show", Short: "Print the policy rules", Args: cli.ExactArgs(0),
+		Long:    "Print the custom rules in the form that 'policy set' accepts. The built-in rules\ngo to standard error, or into the same document with --json.",
+		Example: "  holdfast policy show > rules.cedar",
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.With(func(cl *client.Client) error {
+				p, err := cl.Policy(c.Context())
+				if err != nil {
+					return err
+				}
+				return a.Emit(p, func() {
+					if !a.Quiet {
+						fmt.Fprintf(a.Err, "// Built in, and always there:\n%s\n", cli.Clean(p.BuiltIn))
+					}
+					if p.Warning != "" {
+						a.Warn("%s", cli.Clean(p.Warning))
+					}
+					if p.Text != "" {
+						text := strings.TrimRight(p.Text, "\n")
+						if a.OutTTY {
+							text = cli.Clean(text)
+						}
+						fmt.Fprintln(a.Out, text)
+					}
+				})
+			})
+		},
+	}
+}
+
+// maxPolicy is the API's bound.
+const maxPolicy = 64 << 10
+
+func policySetCmd(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "set FILE", Short: "Replace the custom policy rules", Args: cli.ExactArgs(1),
+		Long: `Replace the custom rules with those in a file, or standard input for "-". An
+empty file leaves only the built-in rules. Rules with unknown names are
+rejected. Tasks already submitted are not affected.`,
+		Example: "  holdfast policy set rules.cedar",
+		RunE: func(c *cobra.Command, args []string) error {
+			text, err := readRules(a, args[0])
+			if err != nil {
+				return err
+			}
+			return a.With(func(cl *client.Client) error {
+				p, err := cl.SetPolicy(c.Context(), text)
+				if err != nil {
+					return locateInRules(err, args[0])
+				}
+				return a.Emit(p, func() { a.Say("the policy holds from log index %d on", p.Index) })
+			})
+		},
+	}
+}
+
+// locateInRules makes the server's errors about Cedar rules name their file.
+func locateInRules(err error, file string) error {
+	if file == "-" {
+		file = "standard input"
+	}
+	if p, ok := errors.AsType[*client.Problem](err); ok {
+		for i, e := range p.Errors {
+			p.Errors[i].Location = file
+			p.Errors[i].Message = strings.NewReplacer("read the rules: parser error: ", "", "<input>:", "line ").Replace(e.Message)
+		}
+	}
+	return err
+}
+
+func readRules(a *cli.App, file string) (string, error) {
+	in := a.In
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return "", fmt.Errorf("read the rules: %w", err)
+		}
+		defer f.Close()
+		in = f
+	}
+	b, err := textfile.Read(file, in, maxPolicy)
+	if err != nil {
+		return "", fmt.Errorf("read the rules: %w", cli.FileError(err))
+	}
+	return string(b), nil
+}

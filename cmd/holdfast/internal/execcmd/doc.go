@@ -1,0 +1,2 @@
+// Package execcmd has the exec command, which tasks and workspaces share.
+package execcmd

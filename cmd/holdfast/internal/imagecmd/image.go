@@ -1,0 +1,125 @@
+package imagecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
+)
+
+func ImageCmd(a *cli.App) *cobra.Command {
+	list := &cobra.Command{
+		Use: "list", Short: "List the namespace's imported images", Aliases: []string{"ls"}, Args: cli.ExactArgs(0),
+		Example: "  holdfast image list",
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.ImageList, error) {
+			return cl.Images(ctx)
+		}, func(list *client.ImageList) {
+			t := a.Table("NAME", "DIGEST", "ARCH", "SIZE", "OWNER", "IMPORTED")
+			for _, i := range list.Images {
+				t.Row(i.Name, fmt.Sprintf("%.19s", i.Digest), strings.Join(i.Architectures, ","), cli.Size(i.Size), i.Owner, cli.Stamp(&i.ImportedAt))
+			}
+			t.PrintThings(a.Out)
+		}),
+	}
+	var yes bool
+	remove := &cobra.Command{
+		Use: "delete REF", Short: "Delete an imported image", Aliases: []string{"rm"}, Args: cli.ExactArgs(1),
+		Example: "  holdfast image delete --yes app:1.0",
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (map[string]string, error) {
+			err := a.Confirm(yes, func() (string, error) {
+				cluster, err := a.ThisCluster()
+				return fmt.Sprintf("Delete image %s from %s?", args[0], cluster), err
+			})
+			if err != nil {
+				return nil, err
+			}
+			return map[string]string{"deleted": args[0]}, cl.DeleteImage(ctx, args[0])
+		}, func(result map[string]string) { a.Say("image %s deleted", result["deleted"]) }),
+	}
+	remove.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	add := imageImportCmd(a)
+	c := &cobra.Command{Use: "image", Short: "Build, import and manage container images", Args: cobra.ArbitraryArgs, RunE: cli.Group, Example: add.Example}
+	c.AddCommand(imageBuildCmd(a), add, list, remove, imagePruneCmd(a))
+	return c
+}
+
+func imageImportCmd(a *cli.App) *cobra.Command {
+	var name string
+	c := &cobra.Command{
+		Use: "import FILE --name REF", Short: "Store an image archive in the cluster", Args: cli.ExactArgs(1),
+		Long: `Store a 'docker save' archive, an OCI archive or a tar of a root file system,
+optionally gzipped, in the namespace.
+"-" reads standard input. --image REF then uses it instead of asking a registry.
+Layers that the namespace already has are not uploaded again.`,
+		Example: `  holdfast image import app.tar --name app:1.0
+  docker save app:1.0 | holdfast image import - --name app:1.0
+  tar -C rootfs -c . | holdfast image import - --name debian:local
+  holdfast run --image app:1.0`,
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Image, error) {
+			if name == "" {
+				return nil, cli.Usagef("pass --name with the reference that tasks will use, such as app:1.0")
+			}
+			return importImage(ctx, a, cl, args[0], name)
+		}, func(i *client.Image) { fmt.Fprintln(a.Out, cli.Clean(i.Name+"@"+i.Digest)) }),
+	}
+	c.Flags().StringVar(&name, "name", "", "NAME[:TAG] for --image (required)")
+	return c
+}
+
+func WorkspaceCommitCmd(a *cli.App) *cobra.Command {
+	var name string
+	c := &cobra.Command{
+		Use: "commit NAME --name REF", Short: "Make an image of a writable workspace", Args: cli.ExactArgs(1),
+		Long: `Save a workspace that was created with --writable, and store its system as an
+imported image. /work and /tmp are left out; the home directory is included.`,
+		Example: `  holdfast workspace commit dev --name tools:1
+  holdfast run --image tools:1 -- jq --version`,
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Image, error) {
+			if name == "" {
+				return nil, cli.Usagef("pass --name with the reference that tasks will use, such as tools:1")
+			}
+			return cl.CommitWorkspace(ctx, args[0], name)
+		}, func(i *client.Image) { fmt.Fprintln(a.Out, cli.Clean(i.Name+"@"+i.Digest)) }),
+	}
+	c.Flags().StringVar(&name, "name", "", "NAME[:TAG] for --image (required)")
+	return c
+}
+
+func importImage(ctx context.Context, a *cli.App, cl *client.Client, file, name string) (*client.Image, error) {
+	p := a.Progress("uploading")
+	defer p.Clear()
+	stream := io.Reader(a.In)
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		switch info, err := f.Stat(); {
+		case err != nil:
+			return nil, err
+		case info.IsDir():
+			return nil, cli.Usagef("%s is a directory: to import an OCI layout or a root file system, pipe in 'tar -C DIR -cf - .'", file)
+		case info.Mode().IsRegular():
+			return cl.ImportImage(ctx, name, f, p.Bytes)
+		}
+		stream = f
+	}
+	f, err := os.CreateTemp("", "holdfast-image-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(f.Name())
+	defer f.Close()
+	if _, err := clispec.Spool(ctx, f, stream); err != nil {
+		return nil, fmt.Errorf("copy the archive to a temporary file: %w", err)
+	}
+	return cl.ImportImage(ctx, name, f, p.Bytes)
+}

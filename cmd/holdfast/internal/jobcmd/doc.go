@@ -1,0 +1,2 @@
+// Package jobcmd has the commands for jobs and schedules.
+package jobcmd

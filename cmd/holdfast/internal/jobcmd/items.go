@@ -1,0 +1,118 @@
+package jobcmd
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/client/jobfile"
+	"holdfast/client/textfile"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// readRows returns an item for each row of a CSV or TSV file, and says how it read the file.
+func readRows(a *cli.App, path, separator string, headerLine int) (_ []client.Item, err error) {
+	o := textfile.TableOptions{HeaderLine: headerLine}
+	if o.Separator, err = textfile.ParseSeparator(separator); err != nil {
+		return nil, cli.Usagef("%w", err)
+	}
+	if headerLine < 0 {
+		return nil, cli.Usagef("the header cannot be in line %d: lines count from 1", headerLine)
+	}
+	name, in := "standard input", a.In
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, cli.Usagef("%w", err)
+		}
+		defer f.Close()
+		name, in = path, f
+	}
+	table, err := o.Read(name, in, jobfile.MaxTableBytes)
+	if err != nil {
+		return nil, cli.Usagef("%w", err)
+	}
+	items, err := jobfile.TableItems(name, table)
+	if err != nil {
+		return nil, cli.Usagef("%w", err)
+	}
+	for _, note := range table.Notes {
+		a.Note("%s: %s", name, note)
+	}
+	var columns []string
+	for _, column := range table.Columns {
+		columns = append(columns, strconv.Quote(column))
+	}
+	a.Note("%s: %d row(s), with the columns %.1000s", name, len(items), strings.Join(columns, ", "))
+	return items, nil
+}
+
+// addItems applies --each-row and --each-input to a step that has its lines.
+func (s *StepFlags) addItems(a *cli.App, step *client.StepSpec) (err error) {
+	if s.eachRow != "" {
+		if step.Items, err = readRows(a, s.eachRow, s.separator, s.headerLine); err != nil {
+			return err
+		}
+		if err := jobfile.CheckRowVariables(step); err != nil {
+			return cli.Usagef("%s: %w", s.eachRow, err)
+		}
+	}
+	if err := jobfile.AddItemInputs(step, s.eachInput, "", s.followLinks); err != nil {
+		return cli.Usagef("--each-input: %w", err)
+	}
+	return nil
+}
+
+// addFileItems is addItems for a step of a job file in dir. It names the field at fault.
+func addFileItems(a *cli.App, step *jobfile.FileStep, dir string) (field string, err error) {
+	if rows := step.EachRow; rows != "" {
+		if !filepath.IsAbs(rows) {
+			rows = filepath.Join(dir, rows)
+		}
+		if step.Items, err = readRows(a, rows, step.Separator, step.HeaderLine); err != nil {
+			return "each_row", err
+		}
+		if err := jobfile.CheckRowVariables(&step.StepSpec); err != nil {
+			return "command", err
+		}
+	}
+	return "each_input", jobfile.AddItemInputs(&step.StepSpec, step.EachInput, dir, false)
+}
+
+// columnHint catches a placeholder in a command, where nothing is substituted.
+func columnHint(step client.StepSpec) string {
+	command := strings.Join(step.Command, " ")
+	if len(step.Items) == 0 || strings.Contains(command, jobfile.RowPrefix) {
+		return ""
+	}
+	for name := range step.Items[0].Values {
+		if strings.Contains(strings.ToUpper(command), "{"+name+"}") {
+			return fmt.Sprintf(`columns are not replaced in the command: use sh -c '... "$NAME"' with %s`, jobfile.ListColumns(step.Items[0].Values, jobfile.RowPrefix, ""))
+		}
+	}
+	return ""
+}
+
+// outputHint catches a placeholder in an output, which every task would then lack.
+func outputHint(step client.StepSpec) string {
+	if len(step.Items) == 0 && len(step.Lines) == 0 {
+		return ""
+	}
+	placeholders := []string{"{}"}
+	if len(step.Items) > 0 {
+		for name := range step.Items[0].Values {
+			placeholders = append(placeholders, "{"+name+"}")
+		}
+	}
+	for _, output := range step.Outputs {
+		for _, p := range placeholders {
+			if strings.Contains(strings.ToUpper(output), p) {
+				return fmt.Sprintf("nothing is replaced in --output %q: use a fixed name or a pattern such as '*.out'. Each task's outputs get a directory of their own", output)
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,307 @@
+package jobcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/cmd/holdfast/internal/taskio"
+)
+
+func JobCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "job", Short: "Run and manage arrays and pipelines", Aliases: []string{"jobs"},
+		Long: `A job is a set of steps, each a task or an array of tasks, that the cluster runs
+in dependency order. Submit one from a file, or give 'holdfast run' one of
+--array, --each-line, --after and --input-from.`,
+		Args: cobra.ArbitraryArgs, RunE: cli.Group,
+	}
+	c.AddCommand(jobSubmitCmd(a), jobListCmd(a), jobWaitCmd(a), jobRetryCmd(a), jobUpdateCmd(a), jobTasksCmd(a), jobLogsCmd(a), JobFilesCmd(a), &cobra.Command{
+		Use: "get ID", Short: "Show a job's steps and progress", Args: cli.ExactArgs(1), Example: "  holdfast job get j12",
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
+			return cl.Job(ctx, args[0])
+		}, func(j *client.Job) { ShowJob(a, j) }),
+	}, &cobra.Command{
+		Use: "cancel ID", Short: "Cancel a job and its tasks", Args: cli.ExactArgs(1), Example: "  holdfast job cancel j12",
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
+			return cl.CancelJob(ctx, args[0])
+		}, func(j *client.Job) { sayJobState(a, j) }),
+	}, &cobra.Command{
+		Use: "delete ID", Short: "Delete a finished job with its logs and outputs", Args: cli.ExactArgs(1), Aliases: []string{"rm"},
+		Example: "  holdfast job delete j12",
+		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (map[string]string, error) {
+			return map[string]string{"deleted": args[0]}, cl.DeleteJob(ctx, args[0])
+		}, func(result map[string]string) { a.Say("job %s deleted", result["deleted"]) }),
+	})
+	return c
+}
+
+func taskCounts(n client.JobCounts) string {
+	text := fmt.Sprintf("%d/%d succeeded", n.Succeeded, n.Total)
+	for i, count := range []int{n.Running, n.Failed, n.Cancelled} {
+		if count > 0 {
+			text += fmt.Sprintf(", %d %s", count, []string{"running", "failed", "cancelled"}[i])
+		}
+	}
+	return text
+}
+
+func sayJobState(a *cli.App, j *client.Job) { a.Say("job %s %s", j.ID, j.State) }
+
+func ShowJob(a *cli.App, j *client.Job) {
+	a.Fields("ID", j.ID, "Name", j.Name, "State", j.State, "Namespace", j.Namespace, "Owner", j.Owner, "Schedule", j.Schedule,
+		"Tick", cli.Stamp(j.ScheduledAt), "Submitted", cli.Stamp(&j.SubmittedAt), "Finished", cli.Stamp(j.FinishedAt), "Tasks", taskCounts(j.Tasks))
+	fmt.Fprintln(a.Out)
+	t := a.Table("STEP", "STATE", "TASKS", "NEEDS", "REASON")
+	for _, s := range j.Steps {
+		tasks := s.Task
+		if s.Array {
+			tasks = taskCounts(s.Tasks)
+		}
+		t.Row(s.Name, s.State, tasks, strings.Join(s.Needs, ","), s.Reason)
+	}
+	t.Print(a.Out)
+	warnAboutJob(a, j)
+}
+
+func jobSubmitCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "submit FILE", Short: "Submit a job from a file", Args: cli.ExactArgs(1),
+		Long: `Submit a job from a YAML or JSON file, or from standard input for "-", and print
+its ID. A step is a task spec that may also have needs, inputs_from, after_any,
+after_each, array, lines, each_line, max_parallel and max_failures. Local paths
+are relative to the file:
+
+  steps:
+    - name: square
+      array: 1-10
+      command: [sh, -c, 'echo $((HOLDFAST_ARRAY_INDEX * HOLDFAST_ARRAY_INDEX)) >n']
+      outputs: [n]
+    - name: report
+      inputs_from: [square]
+      command: [sh, -c, 'sort -n square/*/n']`,
+		Example: "  holdfast job submit pipeline.yaml --wait",
+	}
+	wait := c.Flags().Bool("wait", false, "wait for the job, and exit with 1 unless it succeeds")
+	given := c.Flags().String("idempotency-key", "", "submit at most once per key, even if this command is repeated")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		file, err := readJobFile(a, args[0])
+		if err != nil {
+			return err
+		}
+		for _, step := range file.spec.Steps {
+			clispec.WarnAboutScript(a, step, filepath.Dir(file.path))
+		}
+		return a.With(func(cl *client.Client) error {
+			ctx, key := c.Context(), taskio.KeyOf(*given)
+			if err := clispec.UploadJob(ctx, a, cl, filepath.Dir(file.path), nil, &file.spec); err != nil {
+				return err
+			}
+			j, err := cl.SubmitJob(ctx, file.spec, client.IdempotencyKey(string(key)))
+			if err != nil {
+				return taskio.Unsure(ctx, a, file.locate(err), key)
+			}
+			return startedJob(ctx, a, cl, j, *wait)
+		})
+	}
+	return c
+}
+
+// startedJob prints a job's ID and optionally waits for it.
+func startedJob(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, wait bool) error {
+	clispec.RecordInputs(a, j)
+	warnAboutJob(a, j)
+	if !a.JSON {
+		fmt.Fprintln(a.Out, j.ID)
+	}
+	if !wait {
+		return a.Emit(j, func() {})
+	}
+	return awaitJob(ctx, a, cl, j.ID, func(*client.Job) {})
+}
+
+func awaitJob(ctx context.Context, a *cli.App, cl *client.Client, id string, human func(*client.Job)) error {
+	j, err := WatchJob(ctx, a, cl, id, nil)
+	if err == nil {
+		err = a.Emit(j, func() { human(j) })
+	}
+	if err != nil {
+		return err
+	}
+	return JobOutcome(ctx, a, cl, j)
+}
+
+func jobWaitCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "wait ID", Short: "Wait for a job to finish", Args: cli.ExactArgs(1),
+		Long: `Wait for a job to finish. The exit code is 0 if it succeeded, 1 if it did not,
+and 124 after --timeout. Interrupting the wait leaves the job running.`,
+		Example: "  holdfast job wait j12 --timeout 1h",
+	}
+	timeout := c.Flags().Duration("timeout", 0, "stop waiting after this long (default no limit)")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		ctx := c.Context()
+		if *timeout < 0 {
+			return cli.Usagef("--timeout must not be negative")
+		} else if *timeout > 0 {
+			var cancel func()
+			ctx, cancel = context.WithTimeout(ctx, *timeout)
+			defer cancel()
+		}
+		err := a.With(func(cl *client.Client) error {
+			return awaitJob(ctx, a, cl, args[0], func(j *client.Job) { sayJobState(a, j) })
+		})
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return cli.Exit(cli.ExitTimeout, fmt.Errorf("job %s has not finished after %s", args[0], *timeout))
+		}
+		return err
+	}
+	return c
+}
+
+func jobListCmd(a *cli.App) *cobra.Command {
+	var f client.JobFilter
+	c := &cobra.Command{
+		Use: "list", Short: "List jobs, newest first", Args: cli.ExactArgs(0), Aliases: []string{"ls"},
+		Example: "  holdfast job list --state failed\n  holdfast job list --schedule nightly",
+	}
+	c.Flags().StringVar(&f.State, "state", "", "only this state: waiting, running, succeeded, failed or cancelled")
+	c.Flags().StringVar(&f.Schedule, "schedule", "", "only the jobs of this schedule")
+	c.Flags().IntVar(&f.Limit, "limit", 50, "most jobs to list, up to 1000")
+	c.Flags().StringVar(&f.Cursor, "cursor", "", "continue an earlier list")
+	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.JobList, error) {
+		return cl.Jobs(ctx, f)
+	}, func(l *client.JobList) {
+		t := a.Table("ID", "NAME", "STATE", "TASKS", "SUBMITTED")
+		for _, j := range l.Jobs {
+			t.Row(j.ID, j.Name, j.State, taskCounts(j.Tasks), cli.Stamp(&j.SubmittedAt))
+		}
+		t.PrintThings(a.Out)
+		if l.Cursor != "" {
+			a.Warn("there are more jobs: raise --limit, or add --cursor %s", l.Cursor)
+		}
+	})
+	return c
+}
+
+func jobTasksCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "tasks ID", Short: "List a job's tasks", Args: cli.ExactArgs(1), Example: "  holdfast job tasks j12 --failed\n  holdfast job tasks j12 --failed --lines >again.txt"}
+	failed := c.Flags().Bool("failed", false, "only the tasks that failed or expired")
+	lines := c.Flags().Bool("lines", false, "print only their lines, as --each-line reads them")
+	null := c.Flags().BoolP("null", "0", false, "like --lines, but end each in NUL")
+	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (client.JobTaskList, error) {
+		list := client.JobTaskList{Tasks: []client.JobTask{}}
+		for t, err := range cl.JobTasks(ctx, args[0]) {
+			if err != nil {
+				return list, err
+			}
+			if !*failed || t.State == "failed" || t.State == "expired" {
+				list.Tasks = append(list.Tasks, t)
+				if *lines && !*null && (strings.ContainsAny(t.Line, "\r\n") || t.Line != "" && strings.TrimSpace(t.Line) == "") {
+					return list, cli.Usagef("the item of task %s is not one line of text: use --null", t.ID)
+				}
+			}
+		}
+		if *failed {
+			if j, err := cl.Job(ctx, args[0]); err == nil && j.Tasks.Cancelled > 0 {
+				a.Warn("this leaves out %d cancelled task(s), which holdfast job retry %s also runs", j.Tasks.Cancelled, j.ID)
+			}
+		}
+		return list, nil
+	}, func(l client.JobTaskList) {
+		table := a.Table("ID", "STEP", "INDEX", "STATE", "ENDED", "NODE", "TIME", "PEAK MEMORY", "LINE")
+		for _, t := range l.Tasks {
+			switch {
+			case !*lines && !*null:
+				table.Row(t.ID, t.Step, ArrayIndex(t.Index), t.State, howItEnded(t), t.Node, runTime(t), peakMemory(t), t.Line)
+			case t.Line == "":
+				a.Warn("task %s has no line, or it has expired", t.ID)
+			case *null:
+				fmt.Fprint(a.Out, t.Line, "\x00")
+			case a.OutTTY:
+				fmt.Fprintln(a.Out, cli.Clean(t.Line))
+			default:
+				fmt.Fprintln(a.Out, t.Line)
+			}
+		}
+		if !*lines && !*null {
+			table.PrintThings(a.Out)
+		}
+	})
+	return c
+}
+
+func ArrayIndex(index *int64) string {
+	if index == nil {
+		return ""
+	}
+	return strconv.FormatInt(*index, 10)
+}
+
+// onJobStep adds --step to a command, and runs f with the job once it has that step.
+func onJobStep(a *cli.App, c *cobra.Command, f func(ctx context.Context, cl *client.Client, j *client.Job, step string) error) *cobra.Command {
+	step := c.Flags().String("step", "", "only this step")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return a.With(func(cl *client.Client) error {
+			j, err := cl.Job(c.Context(), args[0])
+			switch {
+			case err != nil:
+				return err
+			case *step != "" && !slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.Name == *step }):
+				return cli.Usagef("job %s has no step %q: see holdfast job get %[1]s", j.ID, *step)
+			case !j.Terminal() && (c.Flag("follow") == nil || !c.Flag("follow").Changed):
+				a.Note("job %s is still %s, so this may be incomplete", j.ID, j.State)
+			}
+			return f(c.Context(), cl, j, *step)
+		})
+	}
+	return c
+}
+
+func JobFilesCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "files ID", Short: "Download a job's outputs", Args: cli.ExactArgs(1),
+		Long: `Download the outputs of a job's succeeded tasks into DIR/STEP, or DIR/STEP/INDEX
+for an array. STEP is left out if there is only one, or with --step.`,
+		Example: "  holdfast job files j12 --to results",
+	}
+	to := c.Flags().String("to", "", "`directory` to download into (default the job's ID)")
+	return onJobStep(a, c, func(ctx context.Context, cl *client.Client, j *client.Job, step string) error {
+		if *to == "" {
+			*to = j.ID
+		}
+		files, err := jobFiles(ctx, a, cl, j, step, *to)
+		if err != nil {
+			return err
+		}
+		return a.Emit(map[string]any{"folder": *to, "files": files}, func() { a.Say("%s: %d files", *to, files) })
+	})
+}
+
+func runTime(t client.JobTask) string {
+	d := time.Duration(t.WallSeconds * float64(time.Second))
+	switch {
+	case d == 0:
+		return ""
+	case d < 10*time.Second:
+		return d.Round(time.Millisecond).String()
+	}
+	return d.Round(time.Second).String()
+}
+
+func peakMemory(t client.JobTask) string {
+	if t.MemoryPeakBytes == 0 {
+		return ""
+	}
+	return cli.Size(t.MemoryPeakBytes)
+}

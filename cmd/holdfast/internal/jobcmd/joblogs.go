@@ -1,0 +1,163 @@
+package jobcmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/taskio"
+)
+
+type JobLogOptions struct {
+	step                   string
+	Stderr, Follow, prefix bool
+	failed                 bool
+}
+
+func jobLogsCmd(a *cli.App) *cobra.Command {
+	var o JobLogOptions
+	c := &cobra.Command{
+		Use: "logs ID", Short: "Print the output of a job's finished tasks in order", Args: cli.ExactArgs(1),
+		Example: "  holdfast job logs j12 --step report\n  holdfast job logs j12 --stderr --prefix --follow",
+	}
+	c.Flags().BoolVar(&o.Stderr, "stderr", false, "print standard error instead of standard output")
+	c.Flags().BoolVarP(&o.Follow, "follow", "f", false, "print each further task's output when it ends, until the job does")
+	c.Flags().BoolVar(&o.failed, "failed", false, "only the tasks that failed")
+	c.Flags().BoolVar(&o.prefix, "prefix", false, "start each line with its task's step, index and item")
+	return onJobStep(a, c, func(ctx context.Context, cl *client.Client, j *client.Job, step string) error {
+		if a.JSON {
+			return cli.Usagef("job logs prints raw output: omit --json, or use 'holdfast job tasks --json'")
+		}
+		o.step = step
+		return JobLogs(ctx, a, cl, j.ID, o)
+	})
+}
+
+// taskLabel names a job's task as its user knows it.
+func taskLabel(t client.JobTask) string {
+	switch {
+	case t.Line != "":
+		return fmt.Sprintf("%s[%d] %.200q", t.Step, *t.Index, t.Line)
+	case t.Index != nil:
+		return fmt.Sprintf("%s[%d]", t.Step, *t.Index)
+	}
+	return t.Step
+}
+
+// jobLogPrinter prints each task of a job once, over any number of listings.
+type jobLogPrinter struct {
+	JobLogOptions
+	printed           map[string]bool
+	gone, cut, warned []client.JobTask
+}
+
+// JobLogs prints the output of a job's finished tasks, or one step's, in order.
+func JobLogs(ctx context.Context, a *cli.App, cl *client.Client, id string, o JobLogOptions) error {
+	p := jobLogPrinter{JobLogOptions: o, printed: map[string]bool{}}
+	for more := true; more; {
+		_, err := taskio.Persist(ctx, a, id, func() (j *client.Job, err error) {
+			if more = false; o.Follow {
+				if j, err = cl.WaitJob(ctx, id, func(*client.Job) bool { return false }); err != nil {
+					return nil, err
+				}
+				if more = !j.Terminal(); more && o.step == "" && j.Tasks.Succeeded+j.Tasks.Failed == len(p.printed) {
+					return j, nil
+				}
+			}
+			return j, p.print(ctx, a, cl, id)
+		})
+		if err != nil {
+			return err
+		}
+		if more && len(p.printed) > 10_000 { // a listing takes a request for every 2,000
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Duration(len(p.printed)) * time.Millisecond / 4):
+			}
+		}
+	}
+	if len(p.cut) > 0 {
+		a.Warn("the output of %d of the tasks is truncated, starting with %s: raise --output-limit", len(p.cut), taskLabel(p.cut[0]))
+	}
+	if len(p.warned) > 0 {
+		a.Warn("%d of the tasks succeeded with a warning, starting with %s: %s", len(p.warned), taskLabel(p.warned[0]), cli.Clean(p.warned[0].Message))
+	}
+	if len(p.gone) > 0 {
+		return fmt.Errorf("the logs of %d tasks of job %s are no longer retained", len(p.gone), id)
+	}
+	return nil
+}
+
+func (p *jobLogPrinter) print(ctx context.Context, a *cli.App, cl *client.Client, id string) error {
+	list, stream := cl.JobLogs, "stdout"
+	if p.Stderr {
+		list, stream = cl.JobErrors, "stderr"
+	}
+	for t, err := range list(ctx, id, p.step) {
+		if err != nil {
+			return err
+		}
+		if t.State != "succeeded" && t.State != "failed" || p.printed[t.ID] {
+			continue
+		}
+		if p.printed[t.ID] = true; p.failed && t.State != "failed" {
+			continue
+		}
+		out := &prefixWriter{to: a.Out}
+		if p.prefix {
+			out.prefix = taskLabel(t) + ": "
+		}
+		if p.Stderr {
+			t.Stdout = nil
+		}
+		if text := cmp.Or(t.Stdout, t.Stderr); text != nil {
+			_, err = io.WriteString(out, *text)
+		} else if err = taskio.StreamOutput(ctx, a, cl, t.ID, out, client.OutputOptions{Stream: stream}); client.IsNotFound(err) || taskio.IsOutage(err) {
+			p.gone, err = append(p.gone, t), nil
+		}
+		if err != nil {
+			return err
+		}
+		if out.midLine {
+			fmt.Fprintln(a.Out)
+		}
+		if t.Stdout, t.Stderr = nil, nil; t.Truncated {
+			p.cut = append(p.cut, t)
+		}
+		if t.State == "succeeded" && t.Message != "" {
+			p.warned = append(p.warned, t)
+		}
+	}
+	return nil
+}
+
+// prefixWriter starts every line with a prefix, if it has one.
+type prefixWriter struct {
+	to      io.Writer
+	prefix  string
+	midLine bool
+}
+
+func (w *prefixWriter) Write(p []byte) (int, error) {
+	if w.prefix == "" {
+		return w.to.Write(p)
+	}
+	var out []byte
+	for line := range bytes.Lines(p) {
+		if !w.midLine {
+			out = append(out, w.prefix...)
+		}
+		out, w.midLine = append(out, line...), line[len(line)-1] != '\n'
+	}
+	if _, err := w.to.Write(out); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}

@@ -1,0 +1,140 @@
+package jobcmd
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
+)
+
+// retryFlags are those of job retry.
+type retryFlags struct {
+	rerun        client.JobRerun
+	memory, disk string
+	timeout      time.Duration
+	inputs       []string
+	followLinks  bool
+	wait         bool
+}
+
+func jobRetryCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "retry ID", Short: "Run again what did not succeed in a job", Args: cli.ExactArgs(1),
+		Long: `Run the failed and cancelled tasks of a finished job again, and whatever was
+computed from them. Other tasks keep their results. The job keeps its ID.
+
+--index and --all restart tasks in any state, also while the job runs.`,
+		Example: `  holdfast job retry j12 --wait
+  holdfast job retry j12 --memory 4GiB --timeout 2h
+  holdfast job retry j12 --input fixed.py:analyze.py
+  holdfast job retry j12 --index 17`,
+	}
+	var flags retryFlags
+	f := c.Flags()
+	f.StringVar(&flags.memory, "memory", "", "new memory limit of the steps that are retried")
+	f.StringVar(&flags.disk, "disk", "", "new size of their /work on disk")
+	f.DurationVar(&flags.timeout, "timeout", 0, "their new maximum run time per attempt")
+	f.StringArrayVar(&flags.inputs, "input", nil, "replace the input of the same name, as PATH[:NAME] (repeatable)")
+	f.BoolVar(&flags.followLinks, "follow-links", false, "upload the targets of links that lead out of an --input directory")
+	f.StringVar(&flags.rerun.Indexes, "index", "", "restart only these `indexes` of an array, as in 7,12-15")
+	f.BoolVar(&flags.rerun.All, "all", false, "restart every task, including those that succeeded")
+	f.StringVar(&flags.rerun.Step, "step", "", "apply the other flags only to this step")
+	f.BoolVar(&flags.wait, "wait", false, "wait for the job, and exit with 1 unless it succeeds")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if f.Changed("index") && flags.rerun.Indexes == "" {
+			return cli.Usagef("--index is empty")
+		}
+		if err := flags.parse(); err != nil {
+			return err
+		}
+		return a.With(func(cl *client.Client) error {
+			j, err := retryJob(c.Context(), a, cl, args[0], flags.rerun)
+			if err != nil {
+				return err
+			}
+			clispec.PointOutChangedInputs(a, j)
+			return startedJob(c.Context(), a, cl, j, flags.wait)
+		})
+	}
+	return c
+}
+
+// parse completes f.rerun.
+func (f *retryFlags) parse() (err error) {
+	r := &f.rerun
+	if r.MemoryBytes, err = clispec.ParseSize(f.memory); err != nil {
+		return cli.Usagef("--memory: %w", err)
+	}
+	if r.DiskBytes, err = clispec.ParseSize(f.disk); err != nil {
+		return cli.Usagef("--disk: %w", err)
+	}
+	r.Timeout = client.Duration(f.timeout)
+	for _, word := range f.inputs {
+		in := clispec.ParseInput(word)
+		in.FollowLinks = f.followLinks
+		r.Inputs = append(r.Inputs, in)
+	}
+	switch {
+	case f.timeout < 0:
+		return cli.Usagef("--timeout must not be negative")
+	case r.All && r.Indexes != "":
+		return cli.Usagef("--all and --index cannot be combined")
+	case r.Step != "" && onlyLimits(r) && limitsOf(r) == client.RetryLimits{Step: r.Step}:
+		return cli.Usagef("--step needs --memory, --disk, --timeout, --input, --index or --all; without the last two, every step that did not succeed runs again")
+	}
+	return nil
+}
+
+// onlyLimits reports whether RetryJobWith, which every server has, can do a rerun.
+func onlyLimits(r *client.JobRerun) bool { return !r.All && r.Indexes == "" && len(r.Inputs) == 0 }
+
+func limitsOf(r *client.JobRerun) client.RetryLimits {
+	return client.RetryLimits{MemoryBytes: r.MemoryBytes, DiskBytes: r.DiskBytes, Timeout: time.Duration(r.Timeout), Step: r.Step}
+}
+
+func retryJob(ctx context.Context, a *cli.App, cl *client.Client, id string, rerun client.JobRerun) (*client.Job, error) {
+	if onlyLimits(&rerun) {
+		return cl.RetryJobWith(ctx, id, limitsOf(&rerun))
+	}
+	files := client.TaskSpec{Inputs: rerun.Inputs}
+	if err := clispec.Upload(ctx, a, cl, "", nil, &files); err != nil {
+		return nil, err
+	}
+	rerun.Inputs = files.Inputs
+	return cl.RerunJob(ctx, id, rerun)
+}
+
+func jobUpdateCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "update ID", Short: "Change a job's timeout, priority or parallelism", Args: cli.ExactArgs(1),
+		Long: `Change the unfinished steps of a job, including its queued and running tasks.
+The policy must allow the new values. A lower --max-parallel lets running tasks finish.`,
+		Example: "  holdfast job update j12 --timeout 6h\n  holdfast job update j12 --max-parallel 20 --priority 30",
+	}
+	f := c.Flags()
+	timeout := f.Duration("timeout", 0, "maximum run time per attempt, counted from its start")
+	priority := f.Int("priority", 0, "0 to 100; higher goes first")
+	parallel := f.Int("max-parallel", 0, "most tasks of an array at once; 0 is no limit")
+	step := f.String("step", "", "change only this step")
+	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
+		update := client.JobUpdate{Step: *step, Timeout: client.Duration(*timeout)}
+		if f.Changed("priority") {
+			update.Priority = priority
+		}
+		if f.Changed("max-parallel") {
+			update.MaxParallel = parallel
+		}
+		switch {
+		case f.Changed("timeout") && *timeout <= 0:
+			return nil, cli.Usagef("--timeout must be positive")
+		case update == client.JobUpdate{Step: *step}:
+			return nil, cli.Usagef("give --timeout, --priority or --max-parallel")
+		}
+		return cl.UpdateJob(ctx, args[0], update)
+	}, func(j *client.Job) { a.Say("job %s updated", j.ID) })
+	return c
+}

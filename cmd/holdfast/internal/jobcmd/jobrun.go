@@ -1,0 +1,292 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/pflag"
+	"golang.org/x/sync/errgroup"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/cmd/holdfast/internal/taskio"
+)
+
+var stepFieldFlags = map[string]string{
+	"array": "--array", "lines": "--each-line", "items": "--each-row", "max_parallel": "--max-parallel", "max_failures": "--max-failures",
+	"needs": "--after", "inputs_from": "--input-from", "after_any": "--after-any", "after_each": "--after-each",
+}
+
+// StepFlags turn a command into a job of one step.
+type StepFlags struct {
+	Step        client.StepSpec
+	eachLine    string
+	eachRow     string
+	separator   string
+	headerLine  int
+	eachInput   []string
+	followLinks bool
+	null        bool
+}
+
+func (s *StepFlags) AddArray(f *pflag.FlagSet) {
+	f.StringVar(&s.Step.Array, "array", "", "run one task per index, as in 1-1000, 0-90:10,95 or 1-100%10 (10 at a time); see $HOLDFAST_ARRAY_INDEX")
+	f.StringVar(&s.eachLine, "each-line", "", "run one task per line of this `file` (- is stdin); see $HOLDFAST_ARRAY_LINE")
+	f.StringVar(&s.eachRow, "each-row", "", "run one task per row of this CSV or TSV `file` with a header; see $HOLDFAST_ROW_COLUMN")
+	f.StringVar(&s.separator, "separator", "", "what separates the values of --each-row: tab, space, or one of , ; | : (default what the file shows)")
+	f.IntVar(&s.headerLine, "header-line", 0, "the line of --each-row that names the columns, from 1 (default what the file shows)")
+	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row (repeatable)")
+	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
+	f.IntVar(&s.Step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
+	f.IntVar(&s.Step.MaxFailures, "max-failures", 0, "cancel the rest of an array once this many tasks have failed (default never)")
+}
+
+func (s *StepFlags) AddDependencies(f *pflag.FlagSet) {
+	f.StringArrayVar(&s.Step.Needs, "after", nil, "start once the task or job with this `ID` has succeeded (repeatable)")
+	f.StringArrayVar(&s.Step.InputsFrom, "input-from", nil, "like --after, and the outputs of `ID` become inputs; ID:DIR puts them in DIR (repeatable)")
+	f.StringArrayVar(&s.Step.AfterAny, "after-any", nil, "start once the task or job with this `ID` has finished, whatever the outcome (repeatable)")
+	f.StringArrayVar(&s.Step.AfterEach, "after-each", nil, "start each index once the same index of the array with this `ID` has succeeded (repeatable)")
+}
+
+// Check reports whether any of the flags was given. An empty value is refused,
+// because it is probably an unset shell variable.
+func (s *StepFlags) Check(f *pflag.FlagSet) (given bool, err error) {
+	for _, name := range stepFieldFlags {
+		if flag := f.Lookup(name[2:]); flag != nil && flag.Changed {
+			if given = true; strings.Trim(flag.Value.String(), "[]") == "" {
+				return true, cli.Usagef("%s is empty", name)
+			}
+		}
+	}
+	if s.null && s.eachLine == "" {
+		return true, cli.Usagef("--null needs --each-line")
+	}
+	if s.eachRow == "" && (s.separator != "" || s.headerLine != 0) {
+		return true, cli.Usagef("--separator and --header-line need --each-row")
+	}
+	if s.eachLine == "-" && f.Changed("stdin") {
+		return true, cli.Usagef("--each-line - and --stdin cannot both read standard input")
+	}
+	if s.eachRow == "-" && f.Changed("stdin") {
+		return true, cli.Usagef("--each-row - and --stdin cannot both read standard input")
+	}
+	if s.Step.Array != "" && (s.eachRow != "" || len(s.eachInput) > 0) || s.eachRow != "" && s.eachLine != "" {
+		return true, cli.Usagef("give only one of --array, --each-line and --each-row; --each-input needs lines or rows")
+	}
+	s.followLinks, _ = f.GetBool("follow-links") // false for a command without that flag
+	return given || len(s.eachInput) > 0, nil
+}
+
+func (s *StepFlags) IsArray() bool { return s.Step.Array != "" || s.eachLine != "" || s.eachRow != "" }
+
+func (s *StepFlags) job(a *cli.App, spec client.TaskSpec) (_ client.JobSpec, err error) {
+	step := s.Step
+	step.TaskSpec, step.Needs, step.InputsFrom = spec, splitIDs(step.Needs), splitIDs(step.InputsFrom)
+	step.AfterAny, step.AfterEach = splitIDs(step.AfterAny), splitIDs(step.AfterEach)
+	if s.null {
+		step.Lines, err = readNullSeparated(a, s.eachLine)
+	} else if s.eachLine != "" {
+		step.Lines, err = readArrayLines(a, s.eachLine)
+	}
+	if hint := unusedItemHint(step); err == nil && hint != "" {
+		a.Warn("%s", hint)
+	}
+	if err == nil {
+		err = s.addItems(a, &step)
+	}
+	if hint := cmp.Or(columnHint(step), outputHint(step)); err == nil && hint != "" {
+		a.Warn("%s", hint)
+	}
+	return client.JobSpec{Name: spec.Name, Steps: []client.StepSpec{step}}, err
+}
+
+// splitIDs splits at commas and white space. It keeps an empty value, for the
+// server to refuse.
+func splitIDs(values []string) (ids []string) {
+	for _, v := range values {
+		words := strings.Fields(strings.ReplaceAll(v, ",", " "))
+		if len(words) == 0 {
+			words = []string{v}
+		}
+		ids = append(ids, words...)
+	}
+	return ids
+}
+
+// RunJob is the run command for an array or a task with dependencies.
+func RunJob(ctx context.Context, a *cli.App, cl *client.Client, flags *StepFlags, task client.TaskSpec, stdin io.Reader, detach bool, key taskio.IdempotencyKey) error {
+	spec, err := flags.job(a, task)
+	if err != nil {
+		return err
+	}
+	if err := clispec.UploadJob(ctx, a, cl, "", stdin, &spec); err != nil {
+		return clispec.UploadFailed(ctx, err)
+	}
+	j, err := cl.SubmitJob(ctx, spec, client.IdempotencyKey(string(key)))
+	if err = locateInFlags(err); client.IsInvalid(err) {
+		return cli.Exit(cli.ExitUsage, err)
+	}
+	if err != nil {
+		return cli.SelfFailed(ctx, taskio.Unsure(ctx, a, err, key))
+	}
+	clispec.RecordInputs(a, j)
+	warnAboutJob(a, j)
+	if detach {
+		return a.Emit(j, func() { fmt.Fprintln(a.Out, j.ID) })
+	}
+	id := j.ID
+	a.Reached.Store(true)
+	if j.Steps[0].Task == "" {
+		j, err = WatchJob(ctx, a, cl, id, func(j *client.Job) bool { return j.Steps[0].Task != "" })
+	}
+	switch {
+	case ctx.Err() != nil:
+		cancelInterruptedJob(ctx, a, cl, id)
+		return cli.Silently(cli.ExitInterrupted)
+	case err != nil:
+		return fmt.Errorf("%w\nJob %s was accepted and continues: holdfast attach %[2]s", err, id)
+	case j.Steps[0].Task != "":
+		return taskio.Attach(ctx, a, cl, &client.Task{ID: j.Steps[0].Task}, task)
+	case !j.Steps[0].Array:
+		return fmt.Errorf("job %s did not start: %s\n%s", id, cli.Clean(j.Steps[0].Reason), nextCommands(ctx, cl, j, surveyFailures(ctx, cl, j)))
+	}
+	j.Steps[0].HasOutputs = len(task.Outputs) > 0 // an older server does not say
+	return JobResults(ctx, a, cl, j)
+}
+
+// JobResults prints a finished job's output, copies its outputs here and sets the exit code.
+func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job) (err error) {
+	if a.JSON {
+		err = a.Emit(j, nil)
+	} else {
+		err = JobLogs(ctx, a, cl, j.ID, JobLogOptions{})
+	}
+	if err == nil && slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.HasOutputs && s.Tasks.Succeeded > 0 }) {
+		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, "", j.ID) }); err != nil {
+			err = fmt.Errorf("%w\nTry: holdfast job files %s --to DIR", err, j.ID)
+		} else if len(j.Steps) == 1 {
+			a.Note("the outputs are in %s", filepath.Join(j.ID, "INDEX"))
+		} else {
+			a.Note("the outputs are in %s", filepath.Join(j.ID, "STEP"))
+		}
+	}
+	if err != nil {
+		return cli.SelfFailed(ctx, err)
+	}
+	if j.Tasks.Failed > 0 && !a.JSON {
+		showFirstFailure(ctx, a, cl, j.ID)
+	}
+	return JobOutcome(ctx, a, cl, j)
+}
+
+func cancelInterruptedJob(ctx context.Context, a *cli.App, cl *client.Client, id string) {
+	a.Note("cancelling job %s; to continue it later: holdfast job retry %[1]s", id)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	if _, err := cl.CancelJob(ctx, id); err != nil && !client.IsConflict(err) {
+		a.Warn("%v\nIt may still run: holdfast job cancel %s", err, id)
+	}
+}
+
+// WatchJob shows one progress bar until a job finishes, or enough (if set) holds.
+func WatchJob(ctx context.Context, a *cli.App, cl *client.Client, id string, enough func(*client.Job) bool) (*client.Job, error) {
+	return taskio.Persist(ctx, a, id, func() (*client.Job, error) { return showJobProgress(ctx, a, cl, id, enough) })
+}
+
+func showJobProgress(ctx context.Context, a *cli.App, cl *client.Client, id string, enough func(*client.Job) bool) (*client.Job, error) {
+	p, said := a.Progress("job "+id), ""
+	defer p.Clear()
+	if !p.On && enough == nil {
+		return cl.WaitJob(ctx, id, nil)
+	}
+	return cl.WaitJob(ctx, id, func(j *client.Job) bool {
+		a.Reached.Store(true)
+		n := j.Tasks
+		// The reason to be queued is said once, and an image's pull whenever it changes.
+		why := ""
+		if i := slices.IndexFunc(j.Steps, func(s client.JobStep) bool { return s.Tasks.Running > 0 && s.Reason != "" }); i >= 0 {
+			why = j.Steps[i].Reason
+		} else if said == "" && n.Running == 0 && (n.Pending == n.Total || j.Steps[0].State == "running") {
+			why = j.Steps[0].Reason
+		}
+		if why != "" && why != said {
+			said = why
+			p.Clear()
+			a.Note("job %s is waiting: %s", id, cli.Clean(why))
+		}
+		if p.On {
+			const cells = 30
+			p.Show(fmt.Sprintf("%s [%-*s] %s", p.What, cells, strings.Repeat("=", cells*n.Finished()/max(n.Total, 1)), taskCounts(n)))
+		}
+		return enough == nil || !enough(j)
+	})
+}
+
+// parallelDownloads hides the round trips of a large array's small outputs. It is
+// half of what a node allows one principal.
+const parallelDownloads = 4
+
+// jobFiles downloads the outputs of succeeded tasks into dir/STEP/INDEX, leaving
+// out STEP if there is only one. It returns the number of files.
+func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, step, dir string) (files int64, err error) {
+	var stored, without []client.JobTask
+	hasOutputs := map[string]bool{} // by step
+	for t, err := range cl.JobOutputs(ctx, j.ID, step) {
+		switch {
+		case err != nil:
+			return 0, err
+		case t.State != "succeeded":
+		case t.Outputs == nil:
+			without = append(without, t)
+		default:
+			stored, hasOutputs[t.Step] = append(stored, t), true
+		}
+	}
+	if len(stored) == 0 {
+		return 0, fmt.Errorf("job %s has no stored outputs: no task that succeeded declared any, or they have expired", j.ID)
+	}
+	meter := taskio.DownloadMeter(a, 0)
+	defer meter.Clear()
+	byStep := step == "" && len(j.Steps) > 1
+	for _, t := range stored {
+		if meter.Total += t.Outputs.Size; byStep && !filepath.IsLocal(t.Step) {
+			return 0, fmt.Errorf("step %q cannot name a directory here: select it with --step", t.Step)
+		}
+	}
+	var count atomic.Int64
+	downloads, ctx := errgroup.WithContext(ctx)
+	downloads.SetLimit(parallelDownloads)
+	for _, t := range stored {
+		to := dir
+		if byStep {
+			to = filepath.Join(to, t.Step)
+		}
+		to = filepath.Join(to, ArrayIndex(t.Index))
+		downloads.Go(func() error {
+			got, err := meter.Download(ctx, cl, *t.Outputs, nil, to)
+			if err != nil {
+				return fmt.Errorf("download the outputs of task %s into %s: %w", t.ID, to, err)
+			}
+			count.Add(int64(got.Files))
+			return nil
+		})
+	}
+	err = downloads.Wait()
+	if files = count.Load(); err != nil {
+		return files, err
+	}
+	for _, t := range without {
+		if hasOutputs[t.Step] {
+			return files, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", dir, t.ID)
+		}
+	}
+	return files, nil
+}

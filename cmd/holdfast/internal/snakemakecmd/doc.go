@@ -1,0 +1,2 @@
+// Package snakemakecmd has the commands that set up Snakemake and that Snakemake calls.
+package snakemakecmd

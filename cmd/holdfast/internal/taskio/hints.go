@@ -1,0 +1,100 @@
+package taskio
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// HintUnsentInput points out input from a pipe or file that the task will not get.
+// It reads nothing: in a shell loop the input belongs to the next command.
+func HintUnsentInput(a *cli.App) {
+	in := a.In
+	if wrapped, ok := in.(*cli.Input); ok {
+		in = wrapped.From
+	}
+	f, ok := in.(*os.File)
+	if !ok {
+		return
+	}
+	if st, err := f.Stat(); err == nil && hasInput(f, st) {
+		a.Note("standard input is not sent to the task: add -i to send it")
+	}
+}
+
+func hasInput(f *os.File, st fs.FileInfo) bool {
+	if st.Mode().IsRegular() {
+		offset, err := f.Seek(0, io.SeekCurrent)
+		return err == nil && offset < st.Size()
+	}
+	return st.Mode()&fs.ModeNamedPipe != 0 && pipeHasData(f)
+}
+
+// HintResult says on stderr what a task's output and exit code do not show.
+func HintResult(a *cli.App, t *client.Task) {
+	if a.JSON || t.Result == nil {
+		return
+	}
+	warnTruncated(a, t)
+	hintEgress(a, t)
+	if hint := likelyLimit(t); hint != "" {
+		a.Note("task %s: %s", t.ID, hint)
+	}
+}
+
+func warnTruncated(a *cli.App, t *client.Task) {
+	if _, why, byNode := strings.Cut(t.Result.Message, "the output is truncated: "); byNode && t.Result.Truncated {
+		a.Warn("task %s: the output is truncated: %s", t.ID, cli.Clean(why))
+	} else if t.Result.Truncated {
+		a.Warn("task %s wrote more output than its limit kept: the output is truncated; raise --output-limit", t.ID)
+	}
+}
+
+// likelyLimit guesses from a failed task's last output at limits that its node cannot
+// observe: a runtime enforces its own heap size, and compilers empty /tmp before they exit.
+func likelyLimit(t *client.Task) string {
+	if t.State != "failed" || t.Result.Message != "" {
+		return ""
+	}
+	switch tail := strings.ToLower(t.Result.Tail); {
+	case strings.Contains(tail, "java heap space"), strings.Contains(tail, "javascript heap out of memory"):
+		return "its heap was full; the default heap size follows the memory limit: raise --memory"
+	case strings.Contains(tail, "ignoring go.mod in system temp root"):
+		return "Go ignores a go.mod directly in /tmp: work in a subdirectory, or add --input . to start in /work"
+	case strings.Contains(tail, "no space left on device") && t.Spec != nil && len(t.Spec.Inputs) > 0:
+		return "changing a large input copies all of it into /work: raise --disk; if /tmp was full instead, raise --memory"
+	case strings.Contains(tail, "no space left on device"):
+		return "/tmp may have been full; it holds half of the memory limit: raise --memory"
+	}
+	return ""
+}
+
+// Logs prints one stream of a task's output, and then says what is missing from it.
+func Logs(ctx context.Context, a *cli.App, cl *client.Client, id string, o client.OutputOptions) error {
+	if err := copyOutput(ctx, cl, id, a.Out, o); err != nil {
+		return err
+	}
+	// Output can be read without a leader; the hints must not wait for one.
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	t, err := cl.Get(ctx, id)
+	if err == nil && o.Follow && t.State == "running" {
+		// The output ends a moment before the result is recorded.
+		t, err = settled(ctx, a, cl, id, cmp.Or(o.Attempt, t.Attempt))
+	}
+	if err != nil || t.Result == nil || o.Attempt != 0 && o.Attempt != t.Attempt {
+		return nil // the output was delivered, and there is no result to compare it with
+	}
+	warnTruncated(a, t)
+	if o.Stream == "stdout" && t.Result.StdoutBytes == 0 && t.Result.StderrBytes > 0 {
+		a.Note("task %s wrote only to stderr: holdfast logs --stderr %s", t.ID, t.ID)
+	}
+	return nil
+}

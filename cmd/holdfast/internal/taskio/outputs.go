@@ -1,0 +1,239 @@
+package taskio
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jpillora/backoff"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// copyBack downloads the outputs of a task that run has followed to its end.
+func copyBack(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task, outputs []string) error {
+	if len(outputs) == 0 {
+		return nil
+	}
+	if t.State == "cancelled" { // the command may still be writing a checkpoint
+		a.Note("to get any outputs that task %s left: holdfast files %s --to DIR", t.ID, t.ID)
+		return nil
+	}
+	found, err := cl.Outputs(ctx, t.ID)
+	if archive, ok := found[t.ID]; ok && t.State != "succeeded" {
+		// Partial results must not replace good ones.
+		a.Note("to get the outputs that task %s left: holdfast files %s --to DIR", t.ID, t.ID)
+	} else if ok {
+		_, err = Download(ctx, a, cl, archive, outputs, ".")
+	} else if err == nil {
+		err = errors.New("they have expired")
+	}
+	if err != nil && t.State == "succeeded" {
+		return fmt.Errorf("copy back the outputs of task %s: %w\nTry: holdfast files %s --to DIR", t.ID, err, t.ID)
+	}
+	return nil
+}
+
+// OutputFiles is the files command for a task with declared outputs.
+func OutputFiles(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task, attempt int, to string) error {
+	if attempt != 0 && attempt != t.Attempt {
+		return cli.Usagef("only the outputs of the latest attempt (%d) are stored", t.Attempt)
+	}
+	if err := awaitStop(ctx, a, cl, t); err != nil {
+		return err
+	}
+	found, err := cl.Outputs(ctx, t.ID)
+	archive, ok := found[t.ID]
+	switch {
+	case err != nil:
+		return err
+	case !ok && !t.Terminal():
+		return fmt.Errorf("task %s is still %s: holdfast wait %s", t.ID, t.State, t.ID)
+	case !ok:
+		return fmt.Errorf("task %s has no stored outputs: it made none, or they have expired", t.ID)
+	case to == "":
+		r, err := cl.OpenBlob(ctx, archive)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		_, err = io.Copy(a.Out, r)
+		return err
+	}
+	got, err := Download(ctx, a, cl, archive, t.Spec.Outputs, to)
+	if err != nil {
+		return fmt.Errorf("download the outputs of task %s into %s: %w", t.ID, to, err)
+	}
+	return a.Emit(map[string]any{"folder": to, "files": got.Files, "bytes": got.Bytes}, func() {
+		a.Say("%s: %d files, %s", to, got.Files, cli.Size(got.Bytes))
+	})
+}
+
+// awaitStop waits until a cancelled task has stored its outputs.
+func awaitStop(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task) (err error) {
+	if t.Stopping {
+		a.Note("waiting for task %s to stop", t.ID)
+	}
+	pause := backoff.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
+	for err == nil && t.Stopping {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause.Duration()):
+		}
+		t, err = cl.Get(ctx, t.ID)
+	}
+	return err
+}
+
+func Download(ctx context.Context, a *cli.App, cl *client.Client, archive client.Blob, outputs []string, dir string) (blob.Stats, error) {
+	meter := DownloadMeter(a, archive.Size)
+	defer meter.Clear()
+	return meter.Download(ctx, cl, archive, outputs, dir)
+}
+
+// Download extracts an archive into dir, replacing files of the same names. It
+// changes nothing until the whole archive has arrived and is within outputs.
+func (m *downloadMeter) Download(ctx context.Context, cl *client.Client, archive client.Blob, outputs []string, dir string) (got blob.Stats, err error) {
+	r, err := cl.OpenBlob(ctx, archive)
+	if err != nil {
+		return got, err
+	}
+	defer r.Close()
+	if _, err := os.Stat(dir); err != nil {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return got, err
+		}
+		defer os.Remove(dir) // only if it stays empty
+	}
+	limits := blob.ExtractOptions{MaxBytes: 64 * archive.Size} // hard links may have to be copied
+	for _, output := range outputs {
+		limits.Paths = append(limits.Paths, path.Clean(output))
+	}
+	// The user may have linked an output's directory to a disk that has the space.
+	disk := dir
+	if len(outputs) > 0 {
+		first, _, _ := strings.Cut(limits.Paths[0], "/")
+		if LinksToDir(filepath.Join(dir, first)) {
+			disk = filepath.Join(dir, first)
+		}
+	}
+	name, err := os.MkdirTemp(disk, ".holdfast-")
+	if err != nil {
+		return got, err
+	}
+	defer os.RemoveAll(name)
+	staging, err := os.OpenRoot(name)
+	if err != nil {
+		return got, err
+	}
+	defer staging.Close()
+	if got, err = blob.Extract(staging, io.TeeReader(r, m), limits); err != nil {
+		return got, err
+	}
+	moves, err := PlanMerge(staging, dir, outputs)
+	for i := 0; err == nil && i < len(moves); i++ {
+		err = MoveEntry(staging, moves[i], dir)
+	}
+	return got, err
+}
+
+func LinksToDir(name string) bool {
+	_, notLink := os.Readlink(name)
+	info, err := os.Stat(name)
+	return notLink == nil && err == nil && info.IsDir()
+}
+
+// PlanMerge lists the entries to move so that dir has everything in from. It follows
+// a link in dir only on the way to one of outputs, which the user named.
+func PlanMerge(from *os.Root, dir string, outputs []string) (moves []string, err error) {
+	err = fs.WalkDir(from.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		local := filepath.Join(dir, name)
+		old, err := os.Lstat(local)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return err
+		case entry.IsDir() && old.IsDir():
+			return nil
+		case entry.IsDir() && LinksToDir(local) && slices.ContainsFunc(outputs, func(output string) bool { return blob.Within(path.Clean(output), name) }):
+			return checkFill(local, name, outputs)
+		case old.IsDir() || entry.IsDir():
+			return fmt.Errorf("%q is in the way: a file or link cannot replace a directory, or the reverse", name)
+		}
+		if moves = append(moves, name); entry.IsDir() {
+			return fs.SkipDir
+		}
+		return nil
+	})
+	return moves, err
+}
+
+// checkFill refuses to fill a link that an earlier download may have made, such as
+// latest -> v3, because that would overwrite the older results.
+func checkFill(local, name string, outputs []string) error {
+	target, err := os.Readlink(local)
+	bare := slices.ContainsFunc(outputs, func(output string) bool { return path.Clean(output) == name && !strings.HasSuffix(output, "/") })
+	if err == nil && bare && filepath.IsLocal(filepath.Join(path.Dir(name), target)) && !filepath.IsAbs(target) {
+		return fmt.Errorf("%q is a link to %q, whose files would be overwritten: remove it, or declare the output as %q to fill it", name, target, name+"/")
+	}
+	return err
+}
+
+// MoveEntry moves an entry to the same path in dir, which may be on another disk.
+func MoveEntry(from *os.Root, name, dir string) error {
+	target := filepath.Join(dir, name)
+	if os.Rename(filepath.Join(from.Name(), name), target) == nil {
+		return nil
+	}
+	parent, err := from.OpenRoot(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	to, err := os.OpenRoot(filepath.Dir(target))
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() {
+		w.CloseWithError(blob.Pack(parent, blob.PackOptions{Paths: []string{path.Base(name)}, Snapshot: true})(w))
+	}()
+	_, err = blob.Extract(to, r, blob.ExtractOptions{Snapshot: true, Replace: true}) // its links were checked on arrival
+	return err
+}
+
+// DownloadMeter shows one progress bar for any number of downloads.
+type downloadMeter struct {
+	*cli.Progress
+	mu          sync.Mutex
+	done, Total int64
+}
+
+func DownloadMeter(a *cli.App, total int64) *downloadMeter {
+	return &downloadMeter{Progress: a.Progress("downloading"), Total: total}
+}
+
+func (m *downloadMeter) Write(p []byte) (int, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.done += int64(len(p))
+	m.Bytes(m.done, m.Total)
+	return len(p), nil
+}

@@ -1,0 +1,93 @@
+package taskio
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+func IsSingleTask(j *client.Job) bool { return len(j.Steps) == 1 && j.Steps[0].Task != "" }
+
+// IsOutage reports whether a call failed for lack of a node or a leader.
+func IsOutage(err error) bool {
+	return client.IsUnavailable(err) && !client.HasCode(err, client.CodeWorkerSilent) && !errors.Is(err, client.ErrUntrusted)
+}
+
+// Persist repeats a call about a task or job for as long as the cluster is away. A
+// cluster that was never reached is taken for a wrong address, and HOLDFAST_ATTEMPTS
+// stays a limit.
+func Persist[T any](ctx context.Context, a *cli.App, id string, call func() (T, error)) (T, error) {
+	for {
+		result, err := call()
+		if failed, ok := errors.AsType[*client.CallError](err); err == nil || ok && failed.Unsure {
+			a.Reached.Store(true)
+		}
+		if limit, _ := a.Attempts(); !IsOutage(err) || limit > 0 || !a.Reached.Load() {
+			return result, err
+		}
+		if !a.ToldOutage.Swap(true) {
+			a.Warn("the cluster does not respond; still trying. %s continues; to come back to it later: holdfast attach %[1]s", id)
+		}
+		select {
+		case <-ctx.Done():
+			return result, err
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// StreamOutput is copyOutput through outages of the cluster. One that affects only
+// the output is an error.
+func StreamOutput(ctx context.Context, a *cli.App, cl *client.Client, id string, to io.Writer, o client.OutputOptions) error {
+	for inVain := 0; ; {
+		counted := &countingWriter{to: to}
+		err := copyOutput(ctx, cl, id, counted, o)
+		if limit, _ := a.Attempts(); !IsOutage(err) || limit > 0 {
+			return err
+		}
+		o.Offset += counted.n
+		calls := 0
+		if _, err := Persist(ctx, a, id, func() (*client.Task, error) { calls++; return cl.Get(ctx, id) }); err != nil {
+			return err
+		}
+		if calls == 1 && counted.n == 0 {
+			if inVain++; inVain == 2 {
+				return err
+			}
+		}
+	}
+}
+
+type countingWriter struct {
+	to io.Writer
+	n  int64
+}
+
+func (w *countingWriter) Write(p []byte) (int, error) {
+	n, err := w.to.Write(p)
+	w.n += int64(n)
+	return n, err
+}
+
+// CheckOutputPlaces finds, before the work starts, what would keep outputs from being copied here.
+func CheckOutputPlaces(outputs []string) error {
+	for _, output := range outputs {
+		parts, name := strings.Split(output, "/"), ""
+		for i := 0; i < len(parts)-1 && blob.ValidName(parts[i]) && !blob.IsPattern(parts[i]); i++ {
+			name = filepath.Join(name, parts[i])
+			if info, err := os.Lstat(name); err == nil && !info.IsDir() && !LinksToDir(name) {
+				return cli.Exit(cli.ExitUsage, fmt.Errorf("--output %q: %q is here already and is no directory: move it away", output, name))
+			}
+		}
+	}
+	return nil
+}

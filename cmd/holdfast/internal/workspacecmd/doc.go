@@ -1,0 +1,2 @@
+// Package workspacecmd has the commands for workspaces and their templates.
+package workspacecmd
