@@ -143,60 +143,6 @@ func above(f, low *os.File) (*os.File, error) {
 // the request, but not the memory.
 const withoutRseq = "GLIBC_TUNABLES=glibc.pthread.rseq=0"
 
-// openSelf opens this program for execution such that nothing can write to it
-// through the descriptor that /proc/<pid>/exe becomes (CVE-2019-5736): a
-// read-only mount of the one file, or, where others may not execute the file,
-// a sealed copy in memory. Only a test wants it otherwise.
-func openSelf(sealed bool) (*os.File, error) {
-	var st unix.Stat_t
-	if err := unix.Stat("/proc/self/exe", &st); err != nil {
-		return nil, fmt.Errorf("find this program: %w", err)
-	}
-	if st.Mode&0o001 == 0 {
-		return copySelf()
-	}
-	fd, err := unix.OpenTree(unix.AT_FDCWD, "/proc/self/exe", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
-	if err != nil {
-		return nil, fmt.Errorf("clone a mount of this program: %w", err)
-	}
-	f := os.NewFile(uintptr(fd), "self")
-	attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV}
-	if !sealed {
-		attr.Attr_set &^= unix.MOUNT_ATTR_RDONLY
-	}
-	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, attr); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("make the mount of this program read-only: %w", err)
-	}
-	return f, nil
-}
-
-func copySelf() (*os.File, error) {
-	src, err := os.Open("/proc/self/exe")
-	if err != nil {
-		return nil, fmt.Errorf("open this program: %w", err)
-	}
-	defer src.Close()
-	fd, err := unix.MemfdCreate("holdfast", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING|unix.MFD_EXEC)
-	if errors.Is(err, unix.EINVAL) { // before Linux 6.3
-		fd, err = unix.MemfdCreate("holdfast", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("make a copy of this program: %w", err)
-	}
-	f := os.NewFile(uintptr(fd), "self")
-	if _, err := f.ReadFrom(src); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("copy this program: %w", err)
-	}
-	const seals = unix.F_SEAL_SEAL | unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_WRITE
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, seals); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("seal the copy of this program: %w", err)
-	}
-	return f, nil
-}
-
 // call sends a request with its descriptors. It returns the descriptor that
 // comes back, or -1, and the answer.
 func (c *launcherClient) call(req request, fds []int) (int, answer, error) {

@@ -308,14 +308,6 @@ func TestOwnBinaryIsNotWritable(t *testing.T) {
 	} else if !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.ETXTBSY) {
 		t.Errorf("open the launcher's program: %v", err)
 	}
-	c, err := copySelf()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if _, err := c.WriteAt([]byte("x"), 0); !errors.Is(err, unix.EPERM) {
-		t.Errorf("write to the sealed copy: %v", err)
-	}
 	o := probe(t, r, Spec{}, "open", "/proc/1/exe", "/proc/1/root", "/proc/1/mem")
 	if strings.Contains(o.stdout, " ok") {
 		t.Errorf("%s", o)

@@ -98,10 +98,6 @@ func grantSelf() (int, error) {
 		return -1, err
 	}
 	defer f.Close()
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_GET_SEALS, 0); err == nil {
-		return -1, &ErrCannotIsolate{Ability: "proof", Reason: "others may not execute this program, so the self-test cannot run it in a sandbox",
-			Remedy: "chmod o+rx the program's file"}
-	}
 	return unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 }
 

@@ -94,7 +94,7 @@ type stage struct {
 	mounts  int
 	volumes map[*Volume]string
 
-	sudo *os.File // a mount of this program, or nil
+	sudo *os.File // a mount of this program, for a writable root
 
 	files   []*os.File // the detached mounts for the sandbox
 	targets []mountTarget
@@ -112,10 +112,11 @@ func (c *cell) addVolumes(g grants, files []*os.File, targets []mountTarget) ([]
 		defer unix.Close(mapping)
 	}
 	if g.writable {
-		if fd, err := grantSelf(); err == nil { // only in the node's own mount namespace
-			s.sudo = os.NewFile(uintptr(fd), "sudo")
-			defer s.sudo.Close()
+		var err error
+		if s.sudo, err = openSelf(true); err != nil { // only in the node's own mount namespace
+			return files, nil, err
 		}
+		defer s.sudo.Close()
 	}
 	done := make(chan error)
 	onThread(func() { done <- s.build(g, mapping) })
@@ -388,7 +389,7 @@ func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) err
 	for _, dir := range g.overlay.Dirs {
 		_ = merged.MkdirAll(dir[1:], 0o755) // whatever the user put in its place stays
 	}
-	if s.sudo != nil && wantsSudo(merged, sudo) {
+	if wantsSudo(merged, sudo) {
 		program, err := duplicateFile(s.sudo)
 		if err != nil {
 			return err

@@ -43,7 +43,6 @@ func (in *target) packForBuild(req Request, w io.Writer) error {
 	if !req.Anywhere || !in.Spec.Writable {
 		return errNotForBuilds
 	}
-	program, _ := os.Stat("/proc/self/exe") // a native sandbox has it as sudo
 	return in.files(req, func(files *sandbox.Files) error {
 		root, err := files.Dir("/")
 		if err != nil {
@@ -51,7 +50,7 @@ func (in *target) packForBuild(req Request, w io.Writer) error {
 		}
 		defer root.Close()
 		source := tree.Tree{Root: root, Owners: in.hasUsers(), Hidden: func(name string, info fs.FileInfo) bool {
-			return isRuntimePath("/"+name) || os.SameFile(info, program)
+			return isRuntimePath("/"+name) || sandbox.IsProgram(info)
 		}}
 		buffered := bufio.NewWriterSize(w, largeChunkBytes)
 		if err := source.Pack(buffered, client.FileSelection{Path: req.Path, Parents: req.Parents, Exclude: req.Exclude}); err != nil {
