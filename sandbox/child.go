@@ -7,7 +7,12 @@ import (
 	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/cgroup"
 )
+
+// resetName is argv[0] of the ExecStopPost command in the systemd units.
+const resetName = "holdfast-reset-cgroup"
 
 // launcherName is argv[0] of the launcher.
 const launcherName = "holdfast-sandbox-launcher"
@@ -31,6 +36,9 @@ func RunIfChild() {
 	if isSudo() {
 		os.Exit(sudo(os.Args[1:]))
 	}
+	if len(os.Args) == 1 && os.Args[0] == resetName {
+		os.Exit(resetUnit())
+	}
 	runIfGVisorChild()
 	if len(os.Args) != 1 || os.Args[0] != launcherName || os.Getpid() != 1 {
 		return
@@ -47,6 +55,18 @@ func RunIfChild() {
 		os.Exit(1)
 	}
 	os.Exit(0)
+}
+
+func resetUnit() int {
+	host, err := cgroup.ReadHost()
+	if err == nil {
+		err = host.ResetUnit()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, resetName+":", err)
+		return 1
+	}
+	return 0
 }
 
 // launch is the launcher's life: build the base, then serve until the node

@@ -225,38 +225,59 @@ func openLoopOf(device string, image fs.FileInfo) *os.File {
 	return loop
 }
 
+// thawTimeout is how long the start of a node waits for volumes that are still being flushed.
+const thawTimeout = 2 * time.Second
+
 // ThawVolumes thaws those of the files that a process has left frozen, because it was
 // killed together with its guard. Until then their writers cannot die, and the volumes
 // cannot be opened. No Volume of this process may have one of the files.
+//
+// If a slow disk is still flushing a volume, it returns an error and thaws that one
+// afterwards. OpenVolume waits for that.
 func ThawVolumes(files []string) error {
 	byName := map[string]string{}
 	for _, file := range files {
 		byName[filepath.Base(file)] = file
 	}
 	devices, _ := filepath.Glob("/sys/block/loop*")
-	var errs []error
+	results := make(chan error, len(devices))
+	pending := 0
 	for _, dir := range devices {
 		device := filepath.Base(dir)
 		file, ours := byName[backingName(device)]
 		if !ours {
 			continue
 		}
-		if err := thawVolume(device, file); err != nil {
-			errs = append(errs, fmt.Errorf("thaw %s: %w", file, err))
+		image, _ := os.Stat(file)         // a file that is gone matches no device
+		loop := openLoopOf(device, image) // while it is open, the file stays locked
+		if loop == nil {
+			continue
+		}
+		pending++
+		go func() {
+			err := thawLoop(loop)
+			if err != nil {
+				err = fmt.Errorf("thaw %s: %w", file, err)
+			}
+			results <- err
+		}()
+	}
+	var failed error
+	for timeout := time.After(thawTimeout); pending > 0; pending-- {
+		select {
+		case err := <-results:
+			failed = errors.Join(failed, err)
+		case <-timeout:
+			return errors.Join(failed, errStillFlushing)
 		}
 	}
-	return errors.Join(errs...)
+	return failed
 }
 
-func thawVolume(device, file string) error {
-	image, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	loop := openLoopOf(device, image)
-	if loop == nil {
-		return nil
-	}
+var errStillFlushing = errors.New("a volume is still being written to disk, and can be opened only afterwards")
+
+// thawLoop closes the device.
+func thawLoop(loop *os.File) error {
 	defer loop.Close()
 	mount, err := mountLoop(loop) // a second mount of the same file system
 	if err != nil {

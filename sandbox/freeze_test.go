@@ -170,6 +170,7 @@ func TestOnlyAVolumesOwnDeviceIsFrozen(t *testing.T) {
 // frozenNode is what the process of TestDeadNodeLeavesNothingFrozen reports.
 type frozenNode struct {
 	Parent  string
+	ID      string
 	Sandbox []int
 	Guard   int
 }
@@ -193,6 +194,7 @@ func runFrozenNode(t *testing.T, file string) {
 	s, v := startWriter(t, r, file)
 	holdings, err := s.Holdings()
 	mustDo(t, err)
+	report.ID = s.id
 	report.Sandbox = holdings.PIDs
 	others := childProcesses()
 	_, err = s.Freeze(v, time.Minute)
@@ -206,6 +208,23 @@ func runFrozenNode(t *testing.T, file string) {
 		r.Extend(2 * time.Second)
 		time.Sleep(100 * time.Millisecond)
 	}
+}
+
+// restartBesideStuckWriter follows the order of a node, which thaws after it has removed old cgroups.
+func restartBesideStuckWriter(t *testing.T, frozen frozenNode, file string) {
+	r, err := newRuntime(Config{CgroupParent: frozen.Parent}, 0)
+	mustDo(t, err)
+	if _, err := r.RemoveStale(); !errors.Is(err, unix.EBUSY) {
+		t.Errorf("remove the stuck writer's cgroup: %v", err)
+	}
+	if err := ThawVolumes([]string{file}); !errors.Is(err, errStillFlushing) {
+		mustDo(t, err)
+	}
+	spec := shell("true")
+	spec.ID = frozen.ID // so its cgroup would get the name of the one that is left
+	wantExit(t, runSpec(t, r, spec), 0)
+	wantGone(t, frozen.Sandbox)
+	mustDo(t, r.Close())
 }
 
 // guards P3
@@ -245,7 +264,7 @@ func TestDeadNodeLeavesNothingFrozen(t *testing.T) {
 						if !slices.ContainsFunc(frozen.Sandbox, func(pid int) bool { return !ended(pid) }) {
 							t.Error("no writer is stuck, so this shows nothing")
 						}
-						mustDo(t, ThawVolumes([]string{file}))
+						restartBesideStuckWriter(t, frozen, file)
 					}
 					succeed(t, frozen.Parent)
 				}

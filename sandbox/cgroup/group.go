@@ -70,6 +70,9 @@ func (m *Manager) Create(name string, io bool) (*Group, error) {
 			return g, nil
 		}
 	}
+	for m.stuck[name] {
+		name += "_"
+	}
 	g := &Group{}
 	for _, h := range m.hier {
 		if h.rare() && !io || h.onlyFreezes() {

@@ -36,6 +36,8 @@ func (h hierarchy) rare() bool {
 type Manager struct {
 	hier []hierarchy
 	lock int // flocked descriptor of the first parent; -1 when closed
+	// stuck names the groups that Stale could not remove, because a process waits for a disk.
+	stuck map[string]bool
 
 	trim sync.Mutex  // held by Trim, before mu
 	mu   sync.Mutex  // leaf
@@ -215,6 +217,7 @@ func enable(dir string, controllers []string) error {
 // how many groups those were. Call it before the first Create.
 func (m *Manager) Stale() (int, error) {
 	ids := map[string]bool{}
+	m.stuck = map[string]bool{}
 	var errs []error
 	for _, h := range m.hier { // in whichever hierarchy that is: a process leaves none before it can die
 		groups, _ := filepath.Glob(filepath.Join(h.dir, "*", quotaFile[h.version]))
@@ -233,7 +236,16 @@ func (m *Manager) Stale() (int, error) {
 			if e.IsDir() {
 				ids[e.Name()] = true
 				dir := filepath.Join(h.dir, e.Name())
-				errs = append(errs, removeDir(dir, func(int) { killAll(dir) }))
+				if len(m.stuck) > 0 { // one wait is enough: the node has yet to thaw what they wait for
+					killAll(dir)
+					err = os.Remove(dir)
+				} else {
+					err = removeDir(dir, func(int) { killAll(dir) })
+				}
+				if err != nil {
+					m.stuck[e.Name()] = true
+					errs = append(errs, err)
+				}
 			}
 		}
 	}
@@ -313,6 +325,10 @@ func (m *Manager) Close() error {
 	}
 	m.mu.Unlock()
 	errs := []error{m.Trim()}
+	if len(m.stuck) > 0 {
+		_, err := m.Stale()
+		errs = append(errs, err)
+	}
 	for _, h := range slices.Backward(m.hier) {
 		errs = append(errs, removeDir(h.dir, nil))
 	}

@@ -46,7 +46,7 @@ func (m *machine) unit() string {
 	if m.server == nil {
 		return unitFile
 	}
-	return strings.Replace(workerUnitFile, "/bin/"+primaryInstance+" ", "/bin/"+workerInstance+" ", 1)
+	return strings.ReplaceAll(workerUnitFile, "/bin/"+primaryInstance+" ", "/bin/"+workerInstance+" ")
 }
 
 // split divides a host's entry between its server and its worker, which takes the next port.

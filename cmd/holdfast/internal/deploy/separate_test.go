@@ -53,7 +53,7 @@ func TestWorkerUnitFollowsTheServers(t *testing.T) {
 		t.Error("the unit differs from the one in docs/deploy")
 	}
 	unit := (&machine{server: &machine{}}).unit()
-	_, settings, _ := strings.Cut(strings.ReplaceAll(unitFile, "holdfast", workerInstance), "[Service]")
+	_, settings, _ := strings.Cut(strings.NewReplacer("holdfast-reset", "holdfast-reset", "holdfast", workerInstance).Replace(unitFile), "[Service]")
 	for line := range strings.Lines(settings) {
 		if !strings.HasPrefix(line, "#") && !strings.Contains(unit, line) {
 			t.Errorf("the worker's unit lacks %q", line)
