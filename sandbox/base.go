@@ -18,6 +18,8 @@ type base struct {
 	links map[string]string // repeated, for example /bin -> usr/bin
 	masks []string          // files of /proc to cover with /dev/null
 	voids []string          // folders of /proc to cover with an empty one
+
+	writable int // a detached mount of it, which the launcher gives to the node's etcMirror
 }
 
 // baseStage is a folder of the launcher's root that no sandbox sees: the template
@@ -39,6 +41,9 @@ func buildBase(c class) (base, error) {
 	}
 	if err := unix.Mount("tmpfs", b.at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "size=32m,nr_inodes=16k,mode=755"); err != nil {
 		return b, fmt.Errorf("mount the base: %w", err)
+	}
+	if b.writable, err = unix.OpenTree(unix.AT_FDCWD, b.at, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC); err != nil {
+		return b, fmt.Errorf("clone the base: %w", err)
 	}
 	for _, build := range []func(*base) error{systemDirs, etc, devices, emptyDirs, procfs} {
 		if err := build(&b); err != nil {
@@ -121,9 +126,8 @@ var etcFiles = map[string]string{
 // mountTable is where /etc/mtab leads, as in Docker.
 const mountTable = "/proc/self/mounts"
 
-// etcShared is taken from the host: what programs there need to find their
-// libraries and each other.
-var etcShared = []string{"ld.so.cache", "alternatives"}
+// etcShared is taken from the host: what programs there need to find each other.
+var etcShared = []string{"alternatives"}
 
 func etc(b *base) error {
 	dir := b.at + "/etc"

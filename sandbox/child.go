@@ -87,17 +87,13 @@ func launch() error {
 	// the kernel there is no keyring to share.
 	_, _ = unix.KeyctlJoinSessionKeyring("")
 	l := &launcher{class: classOfEnvironment(), buf: make([]byte, maxControlMessage), oob: make([]byte, unix.CmsgSpace(253*4))}
-	err := l.prepare()
-	hello := answer{}
-	if err != nil {
-		hello.Err = err.Error()
+	if err := l.prepare(); err != nil {
+		return errors.Join(err, l.answer(answer{Err: err.Error()}, -1))
 	}
-	if e := l.answer(hello, -1); e != nil {
-		return e
-	}
-	if err != nil {
+	if err := l.answer(answer{}, l.base.writable); err != nil {
 		return err
 	}
+	unix.Close(l.base.writable) // no init may inherit it
 	for {
 		err := l.serve()
 		if errors.Is(err, errNodeGone) {

@@ -29,6 +29,7 @@ type launcherClient struct {
 	oob  []byte
 	proc *os.Process
 	dead chan struct{} // closed when the process is gone
+	etc  *etcMirror
 
 	broken atomic.Bool // the conversation failed: answers would not match requests
 }
@@ -57,6 +58,7 @@ func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherCli
 		buf:  make([]byte, maxControlMessage),
 		oob:  make([]byte, unix.CmsgSpace(4)),
 		dead: make(chan struct{}),
+		etc:  newEtcMirror(cl.root+"/etc", User{uint32(users.base), uint32(groups.base)}),
 	}
 	started := make(chan error)
 	onThread(func() { c.run(cl, theirs, users, groups, weaker, started) })
@@ -65,14 +67,19 @@ func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherCli
 		return nil, err
 	}
 	var hello answer
+	base := -1
 	err = c.conn.SetDeadline(time.Now().Add(launcherPatience))
 	if err == nil {
-		_, err = c.receive(&hello)
+		base, err = c.receive(&hello)
+	}
+	if err == nil && base < 0 {
+		err = errNoDescriptor
 	}
 	if err != nil {
 		c.Close()
 		return nil, err
 	}
+	c.etc.base = os.NewFile(uintptr(base), "base")
 	return c, nil
 }
 
@@ -207,6 +214,7 @@ func (c *launcherClient) alive() bool {
 // Close ends the launcher, and with it every sandbox.
 func (c *launcherClient) Close() {
 	c.conn.Close()
+	c.etc.close()
 	_ = c.proc.Kill() // also when it hangs
 	<-c.dead
 }

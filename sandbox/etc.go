@@ -25,8 +25,16 @@ var etcCopied = []string{
 // certificates; a regular file beside them may be the host's own, with its key.
 var etcLinks = []string{"ssl/cert.pem", "ssl/certs/*", "pki/tls/cert.pem", "pki/tls/certs/*", "pki/java/cacerts"}
 
-// copyEtc copies whatever the host has of etcCopied and etcLinks.
+// libraryCache is copied whatever its size. A mount would keep the file that ldconfig has replaced.
+const libraryCache = "ld.so.cache"
+
+// copyEtc copies whatever the host has of libraryCache, etcCopied and etcLinks.
 func copyEtc(from, to string) error {
+	if cache, err := os.ReadFile(filepath.Join(from, libraryCache)); err == nil {
+		if err := os.WriteFile(filepath.Join(to, libraryCache), cache, 0o444); err != nil {
+			return err
+		}
+	}
 	for _, pattern := range slices.Concat(etcCopied, etcLinks) {
 		names, err := fs.Glob(os.DirFS(from), pattern)
 		if err != nil {

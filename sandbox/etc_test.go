@@ -71,3 +71,36 @@ func TestEtcShowsNothingClosed(t *testing.T) {
 		t.Errorf("%s", o)
 	}
 }
+
+func TestEtcFollowsTheHost(t *testing.T) {
+	needRoot(t)
+	root := rootFolder(t)
+	put := func(name, text string, mode os.FileMode) {
+		name = filepath.Join(root, "etc", name)
+		mustDo(t, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name+"~", []byte(text+"\n"), mode), os.Rename(name+"~", name))
+	}
+	const bundle = "ssl/certs/ca-certificates.crt"
+	put(libraryCache, "libraries", 0o644)
+	put("services", "services", 0o644)
+	r := runtimeOf(t, Config{CgroupParent: newParent(), Root: root, Warm: 1}, 0)
+	show := shell(`cd /etc; for f in hostname ld.so.cache services protocols ` + bundle + `; do [ -e $f ] && read x <$f && echo $x; done`)
+	wantOutput(t, runSpec(t, r, show), "sandbox\nlibraries\nservices\n")
+	running, _, _ := start(t, r, Spec{Command: []string{"idle"}, Idle: true})
+	defer running.Wait()
+	defer running.Kill(EndCancelled)
+
+	put(libraryCache, "more libraries", 0o644)
+	put(bundle, "one CA", 0o644)
+	put("protocols", "for root and its group", 0o640)
+	mustDo(t, os.Remove(root+"/etc/services"))
+	wantOutput(t, runSpec(t, r, show), "sandbox\nmore libraries\none CA\n")
+
+	put(bundle, "two CAs", 0o644)
+	p, err := running.Exec(t.Context(), Command{Command: show.Command, NoStdin: true})
+	mustDo(t, err)
+	var out strings.Builder
+	p.Wait(&out, os.Stderr)
+	if want := "sandbox\nmore libraries\ntwo CAs\n"; out.String() != want {
+		t.Errorf("a running sandbox has %q, want %q", &out, want)
+	}
+}

@@ -67,6 +67,7 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 	if err := s.fillStdin(spec.Stdin); err != nil {
 		return err
 	}
+	s.refreshEtc()
 	if err := sendFDs(s.conn, task, nil); err != nil {
 		return fmt.Errorf("hand over the task: %w", err)
 	}
