@@ -19,11 +19,7 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 		fd, err := grantSelf()
 		return fd, false, err
 	}
-	how := &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS}
-	if m.off&ctlLinks != 0 {
-		how.Resolve = 0
-	}
-	src, err := unix.Openat2(unix.AT_FDCWD, m.Source, how)
+	src, err := openSource(m)
 	if errors.Is(err, unix.ELOOP) {
 		return -1, false, invalid(field, "%s has a symbolic link in it: give the path that it leads to", m.Source)
 	}
@@ -78,6 +74,21 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 		}
 	}
 	return tree, st.Mode&unix.S_IFMT == unix.S_IFDIR, nil
+}
+
+// openSource opens the path of a grant. If that is an idle automount, it gets mounted.
+func openSource(m Mount) (int, error) {
+	// Without O_DIRECTORY, O_PATH would open the automount's trigger itself.
+	how := &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS}
+	if m.off&ctlLinks != 0 {
+		how.Resolve = 0
+	}
+	fd, err := unix.Openat2(unix.AT_FDCWD, m.Source, how)
+	if errors.Is(err, unix.ENOTDIR) {
+		how.Flags &^= unix.O_DIRECTORY
+		return unix.Openat2(unix.AT_FDCWD, m.Source, how)
+	}
+	return fd, err
 }
 
 // blamesPath tells what is wrong with a path, which fails its task, from what is
@@ -137,6 +148,9 @@ func grantable(src int, st unix.Stat_t, m Mount, field string) error {
 	}
 	if name, ok := kernelFS[int64(fs.Type)]; ok {
 		return invalid(field, "%s is on %s, a window into the kernel", m.Source, name)
+	}
+	if fs.Type == unix.AUTOFS_SUPER_MAGIC {
+		return invalid(field, "%s holds automounts, which a sandbox cannot trigger: mount a directory inside it instead", m.Source)
 	}
 	// devtmpfs says that it is a tmpfs.
 	if within(m.Source, "/dev") {

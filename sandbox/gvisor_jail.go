@@ -73,6 +73,12 @@ func (g *Guest) buildJail() error {
 		return err
 	}
 	defer unix.Close(mapping)
+	// An automount may not reach the jail's namespace once that exists, so trigger it first.
+	for _, m := range g.spec.Mounts {
+		if source, err := openSource(m); err == nil { // addGrants reports the error
+			defer unix.Close(source)
+		}
+	}
 	b := &jailBuilder{stage: stage{volumes: map[*Volume]string{}}, guest: g, mapping: mapping}
 	return awaitThread(b.build)
 }
