@@ -17,7 +17,7 @@ func (h Host) Ceiling(cpuMillis, memoryBytes int64) (cpu, memory int64) {
 			return string(b)
 		}
 		// "No limit" is "max" on v2, and -1 or a huge number on v1.
-		for _, s := range []string{text("memory.max"), text("memory.limit_in_bytes")} {
+		for _, s := range []string{text("memory.max"), text("memory.high"), text("memory.limit_in_bytes")} {
 			var limit int64
 			if _, err := fmt.Sscan(s, &limit); err == nil && limit > 0 {
 				memoryBytes = min(memoryBytes, limit)

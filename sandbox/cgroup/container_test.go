@@ -22,6 +22,7 @@ func TestCeiling(t *testing.T) {
 		"unit in a slice": {"/", "0::/s/unit/node\n", map[string]string{
 			"v2/s/unit/cpu.max": "150000 100000\n", "v2/s/unit/memory.max": "700\n", "v2/s/memory.max": "500\n",
 		}, 1500, 500},
+		"MemoryHigh":         {"/", "0::/unit/node\n", map[string]string{"v2/unit/memory.high": "600\n", "v2/unit/memory.max": "700\n"}, 8000, 600},
 		"v2 container":       {"/", "0::/\n", map[string]string{"v2/cpu.max": "25000 50000\n", "v2/memory.max": "300\n"}, 500, 300},
 		"more than the host": {"/", "0::/\n", map[string]string{"v2/cpu.max": "900 100\n", "v2/memory.max": "9001\n"}, 8000, 9000},
 		"v1 unit": {"/", "3:memory:/a:b\n2:cpu,cpuacct:/c\n", map[string]string{
