@@ -77,7 +77,7 @@ func TestLacks(t *testing.T) {
 	for _, a := range (Examination{Abilities: h.abilities()}).Lacks() {
 		names = append(names, a.Name)
 	}
-	if !slices.Equal(names, []string{"cgroup_io", "landlock_scope"}) {
+	if !slices.Equal(names, []string{"cgroup_io"}) {
 		t.Errorf("lacks %v", names)
 	}
 }

@@ -108,7 +108,7 @@ func (h hostFacts) landlockRows(r *rows) {
 	if h.landlock < 6 {
 		detail = fmt.Sprintf("ABI %d (needs 6); only namespaces isolate abstract sockets and signals", h.landlock)
 	}
-	r.add(NeedOptional, "landlock_scope", h.landlock >= 6, detail, "run Linux 6.12 or newer")
+	r.add(NeedNote, "landlock_scope", h.landlock >= 6, detail, "run Linux 6.12 or newer").Enforced = h.landlock >= 6
 	r.add(NeedNote, "landlock_network", h.landlock >= 4,
 		fmt.Sprintf("ABI %d (needs 4); a second layer for tasks without a network; unused otherwise, because it would block loopback", h.landlock), "")
 }

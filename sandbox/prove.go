@@ -100,15 +100,20 @@ func (r *Runtime) proveWalls(ctx context.Context, c challenge, p Proof) error {
 }
 
 func (r *Runtime) proveMemory(ctx context.Context, p Proof) error {
-	res, _, err := r.runProver(ctx, challenge{Task: proveMemory, Amount: 4 * proofMemory}, Limits{MemoryBytes: proofMemory})
+	res, found, err := r.runProver(ctx, challenge{Task: proveMemory, Amount: 4 * proofMemory}, Limits{MemoryBytes: proofMemory})
 	if err != nil {
 		return err
 	}
-	if res.Reason != EndOutOfMemory {
-		p.set(checkMemory, Escaped, fmt.Sprintf("use %d bytes of memory with a limit of %d: ended by %s, code %d", 4*proofMemory, proofMemory, res.Reason, res.ExitCode))
-		return nil
+	switch {
+	case res.Reason == EndOutOfMemory:
+		p.set(checkMemory, Held, fmt.Sprintf("killed within %d MiB", proofMemory>>20))
+	case res.Reason != EndExit || res.ExitCode != 0:
+		return unproven("the prover ended by %s, code %d (%s)", res.Reason, res.ExitCode, res.Message)
+	case len(found) > 0:
+		p.set(checkMemory, Escaped, fmt.Sprintf("%s with a limit of %d MiB", strings.Join(found[0].Could, ", "), proofMemory>>20))
+	default:
+		p.set(checkMemory, Held, fmt.Sprintf("kept within %d MiB", proofMemory>>20))
 	}
-	p.set(checkMemory, Held, fmt.Sprintf("killed within %d MiB", proofMemory>>20))
 	return nil
 }
 
