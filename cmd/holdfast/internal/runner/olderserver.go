@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.5.0"
+const thisRelease = "0.6.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -32,6 +32,7 @@ var addedFields = map[string][]string{
 		"config", "file_watches", "files_only", "if_digest", "items", "keep_tmp", "open_files", "replace", "resume",
 		"retry_exit_codes", "runtime", "spare_children", "template",
 	},
+	"0.5.0": {"auto_resume", "build", "build_step", "exclude", "items_blob", "on_build", "parents", "reason", "shell"},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
