@@ -24,14 +24,14 @@ func (m *machines) stop(n *cluster.Node) {
 	}
 }
 
-// upgradable is machines whose nodes start on the release of feature level 4. Each has
+// upgradable is machines whose nodes start on a released version. Each has
 // its own directory for the binary, like a host.
 type upgradable struct {
 	*machines
 	hosts string
 }
 
-func startOnLevel4(t *testing.T, released string, nodes int) *upgradable {
+func startOnRelease(t *testing.T, released string, nodes int) *upgradable {
 	u := &upgradable{hosts: scratch(t)}
 	u.machines = startMachinesWith(t, cluster.Options{Nodes: nodes, Wrap: func(i int, cmd *exec.Cmd) {
 		cmd.Env = append(cmd.Env, "HOLDFAST_SANDBOX_GVISOR="+filepath.Join(filepath.Dir(program), "gvisor"))
@@ -70,7 +70,7 @@ func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 	if !inPrivateNetwork(t) {
 		return
 	}
-	u := startOnLevel4(t, released, 3)
+	u := startOnRelease(t, released, 3)
 	nodes := u.cluster.Nodes
 	u.createMachine("early")
 	u.startCounter("early")
@@ -124,6 +124,27 @@ func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 	m.count("again", 3)
 }
 
+// From feature level 5 the cluster stores the agent, so the old binary need not be kept.
+// guards P11
+func TestGVisorRestoresTheMemoryOfLevel5(t *testing.T) {
+	t.Parallel()
+	released := releasedBinary(t, 5)
+	if !inPrivateNetwork(t) {
+		return
+	}
+	u := startOnRelease(t, released, 1)
+	u.createMachine("dev")
+	u.startCounter("dev")
+	u.count("dev", 1)
+	u.holdfast("workspace", "stop", "dev")
+	u.stop(u.cluster.Nodes[0])
+	u.upgrade(0, false)
+	awaitNewLevel(t, u.ctx, u.cluster, 5)
+	u.count("dev", 2)
+	u.holdfast("workspace", "stop", "dev")
+	u.count("dev", 3)
+}
+
 // guards P11
 func TestGVisorFindsTheEarlierAgent(t *testing.T) {
 	t.Parallel()
@@ -132,7 +153,7 @@ func TestGVisorFindsTheEarlierAgent(t *testing.T) {
 		return
 	}
 	pausedOnLevel4 := func() *upgradable {
-		u := startOnLevel4(t, released, 1)
+		u := startOnRelease(t, released, 1)
 		u.createMachine("dev")
 		u.startCounter("dev")
 		u.count("dev", 1)
