@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
@@ -27,11 +28,20 @@ type Attempt struct {
 	// Outside sends a request to one of the attempt's hosts, under the proxy's rules and
 	// limits but without its credentials. It is nil without a proxy.
 	Outside http.RoundTripper
+	// Connections describes those that the sandbox has to the outside. It is nil without a proxy.
+	Connections func() Connections
 
 	started  []func(sandbox.Instance)
 	finish   []func(context.Context, *worker.Exit)
 	cleanups []func()
 	notes    map[string]func() []byte
+}
+
+// Connections is what an attempt would lose if its proxy closed.
+type Connections struct {
+	Open int
+	// InUseUntil is when the last of them, open or not, ceases to count as in use unless more happens.
+	InUseUntil time.Time
 }
 
 // Hook prepares an attempt, and must return at once for a spec that does not use

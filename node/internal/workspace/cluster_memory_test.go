@@ -10,11 +10,11 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
-	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workspace/control"
+	"holdfast/node/internal/workspace/lifecycle"
+	"holdfast/node/internal/workspace/pressure"
 	"holdfast/node/scheduler"
-	"holdfast/node/worker"
-	"holdfast/sandbox"
 )
 
 // This file gives the cluster workspaces on gVisor. Their processes are one string too,
@@ -177,7 +177,7 @@ func (c *cluster) shutDown(n *simNode) error {
 	c.recordCopies()
 	for _, a := range n.sortedAttempts() {
 		if w, _ := c.record(a.name); c.running(w) == a {
-			_ = c.endWith(w, shutdownEnding(0), false) // such an ending cannot fail
+			_ = c.endWith(a, shutdownEnding(0, c.state.Time)) // such an ending cannot fail
 		}
 	}
 	c.crash(n)
@@ -204,25 +204,23 @@ func (c *cluster) upgrade(n *simNode) error {
 // squeeze leaves a node memory for one workspace.
 func (c *cluster) squeeze(n *simNode) {
 	const each = 100 << 20
-	var running []*instance
+	node := pressure.Node{Available: each}
 	for i, a := range n.sortedAttempts() {
 		if w, _ := c.record(a.name); c.running(w) == a {
-			run := &attempt.Attempt{Run: worker.Run{Spec: w.Spec()}}
-			running = append(running, &instance{Attempt: run, load: sandbox.Load{ResidentBytes: each}, usedAt: time.Unix(int64(i), 0)})
+			node.Workspaces = append(node.Workspaces, pressure.Workspace{Life: a.life, Task: a.Task, Namespace: w.Namespace, Bytes: each, UsedAt: time.Unix(int64(i), 0)})
 		}
 	}
-	for _, in := range overMemory(running, each) {
-		w, _ := c.record(in.Spec.Workspace)
-		_ = c.endWith(w, evictionEnding(memoryReason, 0, !w.State.InMemory), false) // one in memory may refuse
+	for _, w := range node.ToEvict() {
+		_ = c.endWith(n.attempts[w.Task], evictionEnding(c.state.Time)) // one in memory may refuse
 	}
 }
 
 // doze puts a workspace to sleep, as its node does before it runs short of memory.
-func (c *cluster) doze(w fsm.WorkspaceRecord, resume bool) error {
+func (c *cluster) doze(w fsm.WorkspaceRecord, e lifecycle.End) error {
 	if c.running(w) == nil || !c.gvisor {
 		return errors.New("it cannot sleep")
 	}
-	return c.endWith(w, sleepEnding(sleepReason, resume), false)
+	return c.endWith(c.running(w), e)
 }
 
 // What servers do in the background.
@@ -230,13 +228,13 @@ func (c *cluster) doze(w fsm.WorkspaceRecord, resume bool) error {
 // residents returns the running workspaces, which are all idle, and the others on crowded nodes.
 func (c *cluster) residents() []scheduler.Resident {
 	records := c.state.Workspaces("")
-	uses := map[fsm.TaskID]use{}
+	uses := map[fsm.TaskID]control.Use{}
 	for _, w := range records {
 		if c.gvisor && c.running(w) != nil {
-			uses[w.Task] = use{MemoryBytes: 100 << 20, IdleFor: time.Minute}
+			uses[w.Task] = control.Use{MemoryBytes: 100 << 20, IdleFor: time.Minute}
 		}
 	}
-	residents := residentsOf(records, uses)
+	residents := control.ResidentsOf(records, uses)
 	for i, n := range c.sortedNodes() {
 		if n.crowded {
 			others := &fsm.TaskView{ID: fsm.TaskID(1<<40 + i), Node: n.id, Shape: new(fsm.Shape)}
@@ -253,7 +251,7 @@ func (c *cluster) shed() {
 	for _, r := range c.shedder.Shed(c.state.PlanView(0, 0), c.residents()) {
 		for _, w := range c.state.Workspaces("") {
 			if w.Task == r.Task.ID {
-				_ = c.doze(w, true) // it then runs on
+				_ = c.doze(w, shedEnding(c.state.Time)) // it then runs on
 			}
 		}
 	}

@@ -14,9 +14,11 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/statetest"
+	"holdfast/node/internal/workspace/control"
+	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/scheduler"
-	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
 
@@ -78,6 +80,11 @@ type simAttempt struct {
 	image     string // that it starts from
 	processes string
 	agent     string
+
+	node    *simNode
+	life    lifecycle.Life
+	pending []simEffect
+	race    bool // a request saves the files again after the final save
 }
 
 const joinToken = "join"
@@ -278,35 +285,13 @@ func (c *cluster) end(w fsm.WorkspaceRecord, relocate bool, option string) error
 	case c.running(w) == nil:
 		return errors.New("it is still starting")
 	}
-	e := requestedEnding(relocate, !w.State.InMemory)
-	e.keepMemory = option != "--files-only"
-	return c.endWith(w, e, option == "--race")
-}
-
-// endWith ends a running sandbox. With race, a request saves the files again before the attempt has ended.
-func (c *cluster) endWith(w fsm.WorkspaceRecord, e ending, race bool) error {
+	req := sessions.Request{Op: sessions.OpStop, Memory: option != "--files-only"}
+	if relocate {
+		req.Op = sessions.OpRelocate
+	}
 	a := c.running(w)
-	if !e.evenUnsaved {
-		if err := c.save(a, fsm.RecordWorkspaceSave{Automatic: true}); err != nil {
-			return err
-		}
-	}
-	if c.quotaFull && e.optional {
-		return errQuota
-	}
-	if c.quotaFull {
-		c.onQuotaAtEnd(a.name)
-	}
-	sleptByNode := e.byNode && !e.resume && c.level() >= fsm.SleepLevel
-	_, err := c.saveWith(a, fsm.RecordWorkspaceSave{Automatic: true, Final: true, SleptByNode: sleptByNode}, e.keepMemory)
-	a.copy.saved = err == nil
-	if race {
-		_ = c.save(a, fsm.RecordWorkspaceSave{}) // it fails if the final one has
-	}
-	var exit worker.Exit
-	describeExit(&exit, &e)
-	c.report(c.nodes[w.Run.Node], a.Task, a.Attempt, exit.Reason)
-	return nil
+	a.race = option == "--race"
+	return c.endWith(a, requestedEnding(req, 0, c.state.Time))
 }
 
 // What nodes do.
@@ -365,6 +350,7 @@ func (c *cluster) openCopies() {
 			continue
 		}
 		a := &simAttempt{WorkspaceAttempt: fsm.WorkspaceAttempt{Key: w.Key(), Task: w.Task, Attempt: w.Run.Attempt}, name: w.Name, copyID: id, copy: n.copies[id]}
+		a.node = n
 		a.damaged = a.copy != nil && a.copy.damaged
 		if a.copy == nil || a.damaged {
 			c.copies++
@@ -389,6 +375,8 @@ func (c *cluster) recordCopies() {
 			open := fsm.OpenWorkspace{By: a.WorkspaceAttempt, Copy: a.copyID, Damaged: a.damaged, Restores: a.image != ""}
 			a.recorded = c.propose(fsm.CmdOpenWorkspace, open) == nil
 			if a.recorded {
+				w, _ := c.record(a.name)
+				a.step(lifecycle.Started{OnDisk: !w.State.InMemory, CanKeepMemory: c.gvisor})
 				c.restoreImage(n, a)
 			}
 		}
@@ -405,7 +393,7 @@ func (c *cluster) tick(d time.Duration) {
 // schedule asks the scheduler about workspaces that have a working copy. It offers any other the
 // first node that takes tasks and that it does not avoid, so that workspaces meet there.
 func (c *cluster) schedule() {
-	c.withStep(stepResume, func(w fsm.WorkspaceRecord) { c.state.Must(fsm.CmdAssign, resumeCommand(w)) })
+	c.withStep(control.StepResume, func(w fsm.WorkspaceRecord) { c.state.Must(fsm.CmdAssign, control.ResumeCommand(w)) })
 	var usage scheduler.Usage
 	usage.Observe(c.residents(), c.state.Time.UnixNano())
 	planned := map[fsm.TaskID]fsm.NodeID{}
@@ -445,25 +433,25 @@ func (c *cluster) collect(n *simNode, id string) (result collected, ok bool) {
 	return collected{blob: digest, empty: found.files == ""}, true
 }
 
-func (c *cluster) withStep(want step, do func(fsm.WorkspaceRecord)) {
+func (c *cluster) withStep(want control.Step, do func(fsm.WorkspaceRecord)) {
 	for _, w := range c.state.Workspaces("") {
 		var node fsm.NodeView
 		if w.Assigned() {
 			node, _ = c.state.Node(w.Run.Node)
 		}
-		if nextStep(w, node.Draining, c.state.Time.UnixNano()) == want {
+		if control.NextStep(w, node.Draining, c.state.Time.UnixNano()) == want {
 			do(w)
 		}
 	}
 }
 
 func (c *cluster) relocate() {
-	c.withStep(stepRelocate, func(w fsm.WorkspaceRecord) { _ = c.end(w, true, "") }) // the state has the error
+	c.withStep(control.StepRelocate, func(w fsm.WorkspaceRecord) { _ = c.end(w, true, "") }) // the state has the error
 }
 
 // readCopies begins the rescues. Anything may happen before recordRescues ends them.
 func (c *cluster) readCopies() {
-	c.withStep(stepRescue, func(w fsm.WorkspaceRecord) {
+	c.withStep(control.StepRescue, func(w fsm.WorkspaceRecord) {
 		n := c.nodes[w.Home.ID]
 		result, ok := c.collect(n, w.State.Copy.ID)
 		if !ok {

@@ -13,56 +13,6 @@ import (
 // This file has the decisions that servers make outside the state machine. Each is
 // a pure function of records; fsm/workspacelife.go has the replicated transitions.
 
-// step is what the leader does next for a workspace.
-type step uint8
-
-const (
-	stepNone     step = iota
-	stepDelete        // its deadline has passed, and says to delete it
-	stepStop          // its deadline has passed
-	stepRelocate      // its node is drained
-	stepRescue        // save a dirty copy that no sandbox uses
-	stepResume        // start it on its drained node, which the scheduler never chooses
-)
-
-// nextStep decides what the leader must do for a workspace at a time, in Unix nanoseconds.
-// draining says whether the node of its current attempt is drained.
-func nextStep(w fsm.WorkspaceRecord, draining bool, now int64) step {
-	expired := w.State.Deadline != 0 && w.State.Deadline <= now
-	switch {
-	case expired && w.State.DeleteAtDeadline:
-		return stepDelete
-	case expired && !w.Ended():
-		return stepStop
-	case w.Assigned() && draining:
-		return stepRelocate
-	case w.Phase() == fsm.PhaseWaiting && w.Run.RetryAt == 0 && needsRescue(w) && w.State.SaveError != "":
-		return stepResume
-	case needsRescue(w):
-		return stepRescue
-	}
-	return stepNone
-}
-
-// needsRescue reports whether a live node has unsaved changes that no attempt is about to open.
-func needsRescue(w fsm.WorkspaceRecord) bool {
-	if w.Level < fsm.WorkspaceRescueLevel || !w.Home.Up() {
-		return false
-	}
-	switch w.Phase() {
-	case fsm.PhaseUnsaved:
-		return true
-	case fsm.PhaseWaiting:
-		return w.Home.Closed() || w.Run.RetryAt != 0
-	}
-	return false
-}
-
-// resumeCommand offers a waiting workspace its own node. The state decides whether it fits there.
-func resumeCommand(w fsm.WorkspaceRecord) fsm.Assign {
-	return fsm.Assign{Assignments: []fsm.Assignment{{Task: w.Task, Attempt: w.Run.Attempt + 1, Node: w.Home.ID}}}
-}
-
 // copyToResume returns the working copy that an attempt on a node continues with,
 // or "" if it must make a new one from the last save.
 func copyToResume(w fsm.WorkspaceRecord, node fsm.NodeID) string {

@@ -34,23 +34,29 @@
 //   - A memory image is restored only onto the files of its save, and only while the copy is
 //     clean. A loss of processes is announced until the workspace is used.
 //
-// Every decision is a pure function of the record. The replicated ones are in
-// fsm/workspacelife.go and workspacehome.go, and the others in decide.go, launch.go and restore.go.
+// Every decision is a pure function. The replicated ones are in fsm/workspacelife.go and
+// workspacehome.go, and those about a start and about copies in launch.go, restore.go and decide.go.
+// Three packages have the rest:
+//
+//	lifecycle   the states of an attempt on its node, which its doc.go draws
+//	pressure    which workspaces on a node start, sleep or are evicted
+//	control     the leader's duties
+//
 // TestWorkspaceModel runs them through random histories, and testdata/life has examples.
 // The other files carry the decisions out:
 //
-//	on any server   origin.go, remote.go, removal.go, notice.go
-//	on the leader   controller.go, balance.go, sweep.go, collect.go, layers.go
-//	on the home     open.go, instance.go, save.go, stop.go, monitor.go, sleep.go, pressure.go, loss.go, shutdown.go
-//	for memory      memory.go, restore.go, memorydirs.go, agents.go
+//	on any server    origin.go, remote.go, removal.go, notice.go
+//	for the leader   balance.go, sweep.go, collect.go, layers.go
+//	events           instance.go, activity.go, monitor.go, sleep.go, pressure.go, shutdown.go, endings.go
+//	effects          effects.go, open.go, save.go, finish.go, loss.go
+//	for memory       memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package savefile is the format of a save, and package copystore keeps a node's copies.
 // Package agentstore keeps the programs that memory images need.
 // level2.go serves workspaces from before they were durable.
 //
-// One loop on each node starts saves and stops, each on its own goroutine. The leader has
-// one goroutine for each step that it performs and each node that it sweeps. Each server
-// has one that stores programs.
-// Lock order: instance.saving, then Service.mu. controller.mu is a leaf, and
-// memoryDirs.mu is taken before the locks of the disk's budget.
+// One loop on each node starts saves and endings. Each save and each effect has its own
+// goroutine. Each server has one that stores programs.
+// Lock order: instance.saving, then Service.mu. memoryDirs.mu is taken before the locks of
+// the disk's budget.
 package workspace

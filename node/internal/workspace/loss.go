@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workspace/lifecycle"
 )
 
 // This file tells operators of the endings that users notice.
@@ -34,16 +35,28 @@ var recordDisruption = attempt.DefineMethod("workspace.disrupted", func(ctx cont
 	return struct{}{}, nil
 })
 
+// interruption is what a workspace was doing when its ending closed it.
+type interruption struct {
+	inUse, hadProcesses bool
+}
+
+// interruption requires Service.mu.
+func (in *instance) interruption(now time.Time) interruption {
+	justUsed := !in.life.Ending.Cause.Optional() && now.Sub(in.usedAt) < monitorInterval
+	return interruption{inUse: in.otherSessions() > 0 || justUsed, hadProcesses: in.hasProcesses()}
+}
+
 // disruptionOf describes an ending, and reports whether it is one. kept says whether the
-// processes were saved, and canKeep whether the runtime could have.
-func disruptionOf(e ending, canKeep, kept bool) (d disruption, is bool) {
-	meantToKeep := e.keepMemory && canKeep
-	d = disruption{Why: e.why, Evicted: e.evicted, Lost: e.hadProcesses && !kept && (e.evicted || meantToKeep)}
-	return d, d.Lost || e.evicted && e.inUse
+// processes were saved.
+func disruptionOf(life lifecycle.Life, was interruption, kept bool) (d disruption, is bool) {
+	e := life.Ending
+	meantToKeep := e.Cause != lifecycle.Unplanned && life.KeepsMemory()
+	d = disruption{Why: e.Why, Evicted: e.Evicted, Lost: was.hadProcesses && !kept && (e.Evicted || meantToKeep)}
+	return d, d.Lost || e.Evicted && was.inUse
 }
 
 // reportDisruption follows the final save of a planned ending.
-func (in *instance) reportDisruption(ctx context.Context, e ending, saveErr error) {
+func (in *instance) reportDisruption(ctx context.Context, life lifecycle.Life, saveErr error) {
 	in.saving.Lock()
 	failure := saveErr
 	if c := in.lastCheckpoint; c != nil && failure == nil {
@@ -51,7 +64,7 @@ func (in *instance) reportDisruption(ctx context.Context, e ending, saveErr erro
 	}
 	kept := in.lastCheckpoint != nil && failure == nil
 	in.saving.Unlock()
-	d, is := disruptionOf(e, in.canKeepMemory(), kept)
+	d, is := disruptionOf(life, in.interrupted, kept)
 	if !is || superseded(saveErr) {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/internal/workspace/memoryfile"
 	"holdfast/sandbox"
 )
@@ -33,8 +34,9 @@ const (
 type checkpoint struct {
 	dir    string
 	err    error
-	digest string // once it is stored
-	byNode bool   // see fsm.RecordWorkspaceSave.SleptByNode
+	digest string          // once it is stored
+	began  time.Time       // just before the pause
+	cause  lifecycle.Cause // of the ending, if it is the last
 
 	resume, remove func()
 }
@@ -80,46 +82,42 @@ func (in *instance) saveWithMemory(ctx context.Context) (client.ExecResult, erro
 	return withInstant(omitted.result(), in.saved, c.digest), err
 }
 
-// killWithMemory ends the sandbox so that its final save has its processes. After an error it runs on.
-func (in *instance) killWithMemory(e *ending) error {
+// writeLastCheckpoint performs lifecycle.Checkpoint.
+func (in *instance) writeLastCheckpoint() (inCall bool, err error) {
 	in.saving.Lock()
 	defer in.saving.Unlock()
 	if err := in.ctx.Err(); err != nil { // it has ended by itself
-		return err
+		return false, err
 	}
 	c := in.checkpoint(in.ctx)
-	c.byNode = e.byNode && !e.resume
 	in.lastCheckpoint = c
-	s := in.service
-	s.mu.Lock()
-	optional := e.optional
-	in.checkpointed = c.err == nil
-	if c.err != nil && in.sacrificed {
-		c.err = errSacrificed
-	}
-	s.mu.Unlock()
-
-	err := c.err
-	if err == nil && optional { // a full quota must not be found only after the kill
-		c.digest, err = in.storeMemory(in.ctx, c)
-		s.mu.Lock()
-		if !e.optional { // it must end anyway, and the final save tries again
-			err = nil
-		}
-		in.checkpointed = err == nil
-		s.mu.Unlock()
-	}
-	if err != nil {
-		c.err = err
+	if c.err != nil {
 		c.resume()
-		return err
+		return false, c.err
 	}
-	c.resume = func() {}
-	in.sandbox.Kill(sandbox.EndCancelled)
-	return nil
+	return in.inCallSince(c.began), nil
 }
 
-func (in *instance) dropCheckpoint() {
+// storeLastCheckpoint performs lifecycle.StoreMemory.
+func (in *instance) storeLastCheckpoint() (err error) {
+	in.saving.Lock()
+	defer in.saving.Unlock()
+	in.lastCheckpoint.digest, err = in.storeMemory(in.ctx, in.lastCheckpoint)
+	return err
+}
+
+// discardLastCheckpoint performs lifecycle.Resume.
+func (in *instance) discardLastCheckpoint() {
+	in.saving.Lock()
+	defer in.saving.Unlock()
+	if c := in.lastCheckpoint; c != nil {
+		c.resume()
+		c.remove()
+	}
+	in.lastCheckpoint = nil
+}
+
+func (in *instance) removeLastCheckpoint() {
 	in.saving.Lock()
 	defer in.saving.Unlock()
 	if in.lastCheckpoint != nil {
@@ -127,20 +125,26 @@ func (in *instance) dropCheckpoint() {
 	}
 }
 
-// addMemory lets the sandbox run on, and adds its checkpoint to the record of the files.
-func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.RecordWorkspaceSave) {
+// addMemory lets the sandbox run on, and adds its checkpoint to the record of the files, or why
+// that is missing. It returns an error only if the final save should try again.
+func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.RecordWorkspaceSave) error {
 	c.resume()
 	ctx, cancel := in.service.untilMemoryIsGivenUp(ctx)
 	defer cancel()
-	c.digest, c.err = in.storeMemory(ctx, c)
+	digest, err := in.storeMemory(ctx, c)
+	if record.Final && c.err == nil && in.worthRetrying(ctx, err) {
+		return err
+	}
+	c.digest, c.err = digest, err
 	switch {
 	case c.err == nil:
 		record.Memory = c.digest
-		record.SleptByNode = c.byNode && in.atMemoryLevel()
+		record.SleptByNode = c.cause.SleptByNode() && in.atMemoryLevel()
 		record.Agent = in.agentOfImage(ctx)
 	case record.Final:
 		record.MemoryError = saveError(c.err.Error())
 	}
+	return nil
 }
 
 // agentOfImage stores the sandbox's agent, and returns its digest. It returns "" if it
@@ -175,6 +179,7 @@ func (in *instance) writeCheckpoint(ctx context.Context, c *checkpoint) error {
 	c.dir, c.remove = dir, remove
 	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
 	defer cancel()
+	c.began = time.Now()
 	resume, err := in.sandbox.(sandbox.Checkpointer).Checkpoint(ctx, dir)
 	if err != nil {
 		return err

@@ -273,7 +273,7 @@ func (m *model) performOnWorkspace(command, name, arg, option string) (string, e
 		m.stoppedByUser[w.Task] = err == nil
 		return "", err
 	case "doze":
-		return "", m.doze(w, false)
+		return "", m.doze(w, sleepEnding(m.state.Time))
 	case "visit":
 		return m.visit(w)
 	case "observe":

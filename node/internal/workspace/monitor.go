@@ -2,7 +2,6 @@ package workspace
 
 import (
 	"context"
-	"fmt"
 	"time"
 )
 
@@ -10,8 +9,6 @@ const (
 	monitorInterval = time.Second
 	// layerLife is how long a base layer that no copy uses waits for another fork.
 	layerLife = time.Hour
-	// idleRetry is the pause after an idle workspace could not be saved and stopped.
-	idleRetry = time.Minute
 )
 
 // monitor saves this node's workspaces, and stops those that are idle or that the node
@@ -47,40 +44,32 @@ func (s *Service) monitor(ctx context.Context) {
 
 // look starts what is due, and reports whether there are workspaces.
 func (s *Service) look(now time.Time) bool {
-	running := s.running()
-	for _, in := range running {
-		in.observe(now)
-	}
+	running := s.observeAll(now)
 	available := s.availableMemory()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, in := range overMemory(running, available) {
-		in.evict(memoryReason, time.Second)
-	}
-	sleepEarly(running, available, now)
+	s.stepEach(s.pressure(available, now).ToEvict(), evictionEnding(now))
+	s.stepEach(s.pressure(available, now).ToSleep(), sleepEnding(now))
 	for _, in := range running {
 		unsaved := !in.unsavedSince.IsZero()
+		idle := in.life.Sessions == 0 && now.Sub(in.usedAt) >= in.Spec.IdleTimeout
 		switch {
-		case in.inBackground || unsaved && now.Before(in.saveAfter):
-		case in.sessions == 0 && now.Sub(in.usedAt) >= in.Spec.IdleTimeout:
-			in.runInBackground(in.stopIdle)
+		case in.life.Closed() || in.autosaving || unsaved && now.Before(in.saveAfter):
+		case idle && !in.life.Leaving():
+			in.step(idleEnding(in.Spec, now))
 		case in.files != nil && unsaved && now.Sub(in.unsavedSince) >= saveDelay:
-			in.runInBackground(func(ctx context.Context) { _, _ = in.save(ctx, saveAutomatic) }) // it reports its own failure
+			in.autosaving = true
+			in.background.Go(in.autosave)
 		}
 	}
 	s.monitoring = len(s.instances) > 0
 	return s.monitoring
 }
 
-func (in *instance) stopIdle(ctx context.Context) {
-	err := in.end(ctx, ending{why: fmt.Sprintf("idle for %s", in.Spec.IdleTimeout), grace: in.Spec.KillGrace, ifIdle: true, keepMemory: true, byNode: true})
-	if err == nil || err == errUsedAgain {
-		return
-	}
-	s := in.service
-	s.host.Log.Warn("an idle workspace was not stopped", "task", in.Key.Task, "error", err)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	in.usedAt = time.Now().Add(idleRetry - in.Spec.IdleTimeout)
+func (in *instance) autosave() {
+	_, _ = in.save(in.ctx, saveAutomatic) // it reports its own failure
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	in.autosaving = false
 }

@@ -9,7 +9,7 @@ import (
 
 func TestOnlyWorkingProcessesAreBusy(t *testing.T) {
 	now := time.Now()
-	in := &instance{ownProcesses: 1, observedAt: now.Add(-10 * time.Second), load: sandbox.Load{CPU: time.Minute}}
+	in := &activity{ownProcesses: 1, observedAt: now.Add(-10 * time.Second), load: sandbox.Load{CPU: time.Minute}}
 	for load, want := range map[sandbox.Load]bool{
 		{Processes: 2, CPU: time.Minute + time.Second}:          true,
 		{Processes: 2, CPU: time.Minute + 100*time.Millisecond}: false, // a server that polls

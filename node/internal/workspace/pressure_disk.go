@@ -18,6 +18,13 @@ import (
 // minGrowthBytes is what a workspace may write unchallenged: it must stay possible to delete files.
 const minGrowthBytes = 1 << 20
 
+// diskUse is what a workspace's volume takes of the node's disk.
+type diskUse struct {
+	diskBytes int64 // when the node last had space for it
+	unwritten int64 // what it has yet to take
+	filled    bool  // it takes no more data: see chargeDisk
+}
+
 // diskShares is how the node's disk is divided. It leaves out what can be evicted.
 type diskShares struct {
 	held share.Holdings
@@ -84,7 +91,8 @@ func (s *Service) guardDisk() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for in, why := range victims {
-		in.evict("stopped because "+why.Error(), 0)
+		in.throttle(true) // its checkpoint may have to wait for a turn
+		in.step(diskEnding(why))
 	}
 	return timeToFill(spare)
 }
@@ -152,7 +160,7 @@ func (s *Service) measureGrowth(running []*instance) (growing []*instance, total
 	growth := map[*instance]int64{}
 	s.mu.Lock()
 	for _, in := range running {
-		if !in.onDisk() || in.ending != nil || !in.awake && in.unwritten < minGrowthBytes { // an ending one's volume may be closed
+		if !in.onDisk() || in.life.Closed() || !in.awake && in.unwritten < minGrowthBytes { // an ending one's volume may be closed
 			continue
 		}
 		used := in.files.UsedBytes()
@@ -185,7 +193,7 @@ func (s *Service) unfill(running []*instance, shares diskShares) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, in := range running {
-		if in.filled && in.ending == nil && shares.held.Headroom(in.namespace(), shares.free) >= minGrowthBytes {
+		if in.filled && !in.life.Closed() && shares.held.Headroom(in.namespace(), shares.free) >= minGrowthBytes {
 			in.filled = false
 			in.background.Go(in.files.Unfill) // it waits while a save has the volume frozen
 		}
@@ -200,7 +208,7 @@ func (s *Service) largestOnDisk(running []*instance, namespace string) (largest 
 		if !in.onDisk() || in.namespace() != namespace {
 			continue
 		}
-		if in.evicted {
+		if in.evicted() {
 			return nil
 		}
 		// A filled one was started to delete files.

@@ -24,7 +24,7 @@ import (
 // named returns an instance of a durable workspace, given as NAMESPACE/NAME.
 func named(key string) *instance {
 	namespace, name, _ := strings.Cut(key, "/")
-	in := &instance{Attempt: new(attempt.Attempt), awake: true}
+	in := &instance{Attempt: new(attempt.Attempt), activity: activity{awake: true}}
 	in.Spec = &fsm.Spec{Workspace: name, Durable: true, Shape: fsm.Shape{Namespace: namespace}}
 	return in
 }
@@ -35,28 +35,6 @@ func namesOf(instances []*instance) string {
 		names = append(names, in.Spec.Workspace)
 	}
 	return strings.Join(names, " ")
-}
-
-// guards P10
-func TestMemoryPressureStopsTheLargestNamespace(t *testing.T) {
-	var running []*instance
-	add := func(key string, load sandbox.Load, idle time.Duration, sessions int) {
-		in := named(key)
-		in.load = load
-		in.usedAt = time.Now().Add(-idle)
-		in.sessions = sessions
-		running = append(running, in)
-	}
-	add("small/oldest", sandbox.Load{ResidentBytes: 150 << 20}, 9*time.Hour, 0)
-	add("large/empty", sandbox.Load{}, 4*time.Hour, 0)
-	add("large/in-use", sandbox.Load{ResidentBytes: 100 << 20}, 3*time.Hour, 1)
-	add("large/older", sandbox.Load{ResidentBytes: 100 << 20}, 2*time.Hour, 0)
-	add("large/sockets", sandbox.Load{KernelBytes: 100 << 20}, time.Hour, 0)
-	for mib, want := range map[int64]string{450: "", 449: "older", 300: "older sockets", 200: "older sockets oldest", 0: "older sockets oldest in-use"} {
-		if got := namesOf(overMemory(running, mib<<20)); got != want {
-			t.Errorf("with %d MiB it stops %q, want %q", mib, got, want)
-		}
-	}
 }
 
 // guards P10
@@ -186,7 +164,7 @@ func TestFullDiskStopsTheLargestNamespaceFirst(t *testing.T) {
 	d.expect(other, 6<<10, "", "")
 	d.expect(third, 3<<10, "", "")
 	d.expect(third, 6<<10, "hog", "share") // it has not grown
-	hog.evicted = true
+	hog.life.Ending.Evicted = true
 	d.expect(other, 7<<10+100, "", "")
 	d.expect(d.start("late/late"), 3<<10, "late", "disk is full")
 }

@@ -29,15 +29,15 @@ func (s *Service) serveRetried() {
 		if err := rpc.Decode(body, &node); err != nil {
 			return nil, err
 		}
-		return s.controller.retriedOn(node), nil
+		return s.controller.RetriedOn(node), nil
 	})
 }
 
-// retriedOn asks the leader for controller.retriedOn.
+// retriedOn asks the leader for controller.RetriedOn.
 func (s *Service) retriedOn(ctx context.Context, node fsm.NodeID) (keys []string) {
 	leader := s.host.LeaderID()
 	if leader == s.host.NodeID {
-		return s.controller.retriedOn(node)
+		return s.controller.RetriedOn(node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -65,8 +65,8 @@ func (s *Service) CheckRemoval(ctx context.Context, node fsm.NodeID) ([]client.U
 // GuardRemoval is the leader.Guard for the working copies on any node.
 func (s *Service) GuardRemoval(_ context.Context, id string) error {
 	if unsaved := UnsavedOnNode(s.host.State, fsm.NodeID(id)); len(unsaved) > 0 {
-		if len(s.controller.retriedOn(fsm.NodeID(id))) == 0 { // or a slow failure would be retried for ever
-			s.removalRequests.Add(1)
+		if len(s.controller.RetriedOn(fsm.NodeID(id))) == 0 { // or a slow failure would be retried for ever
+			s.controller.RetryRescues()
 		}
 		return fmt.Errorf("%w: %s", consensus.ErrUnsafe, client.DescribeUnsaved(unsaved))
 	}

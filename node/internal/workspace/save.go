@@ -55,6 +55,27 @@ var recordSave = attempt.DefineMethod("workspace.record", func(ctx context.Conte
 	return struct{}{}, blobs.AttemptError(err)
 })
 
+// saveState is what one save of an attempt leaves for the next.
+type saveState struct {
+	saved         string   // the digest of the last save, if the files descend from it
+	omitted       Omission // what the last save left out
+	saveFailed    bool
+	reportUse     bool // the state has yet to hear of a use since the rollback or loss of processes
+	imageRecorded bool // the state has an image that the sandbox has run on from
+
+	lastCheckpoint *checkpoint // of the ending
+	crash          string      // why a sandbox that could have kept its processes has none
+	exitedAt       time.Time
+}
+
+// unsaved is what decides when the next automatic save begins.
+type unsaved struct {
+	unsavedSince time.Time // the first possible change that no save has begun to read
+	savingSince  time.Time // unsavedSince when the current save began
+	saveAfter    time.Time // no automatic save begins earlier
+	autosaving   bool
+}
+
 // saveKind says who wants a save.
 type saveKind uint8
 
@@ -96,16 +117,7 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		record := fsm.RecordWorkspaceSave{
 			Blob: digest, Error: saveError(in.omitted.Message), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,
 		}
-		if record.Final {
-			record.MemoryError = saveError(in.crash)
-		}
-		if memory != nil {
-			in.addMemory(ctx, memory, &record)
-		}
-		_, err = recordSave.Call(ctx, in.Attempt, record)
-		if err == nil {
-			in.imageRecorded = record.Memory != "" && !record.Final
-		}
+		err = in.record(ctx, record, memory)
 	}
 	if err != nil {
 		in.failSave(ctx, began, frozen, err)
@@ -114,6 +126,23 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 	in.completeSave(began, frozen, digest)
 	in.reportUse = in.reportUse && !used
 	return in.omitted, nil
+}
+
+// record tells the state of a save, and first stores its checkpoint if it has one.
+func (in *instance) record(ctx context.Context, record fsm.RecordWorkspaceSave, memory *checkpoint) error {
+	if record.Final {
+		record.MemoryError = saveError(in.crash)
+	}
+	if memory != nil {
+		if err := in.addMemory(ctx, memory, &record); err != nil {
+			return err
+		}
+	}
+	if _, err := recordSave.Call(ctx, in.Attempt, record); err != nil {
+		return blobs.TransferFailure(err)
+	}
+	in.imageRecorded = record.Memory != "" && !record.Final
+	return nil
 }
 
 // beginSave reports whether the files may differ from the last save, and whether the
@@ -247,7 +276,7 @@ func (in *instance) upload(ctx context.Context, known string, pack func(putChunk
 			}
 			defer release()
 			defer in.service.transfers.Add(1)
-			return blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask)
+			return blobs.TransferFailure(blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask))
 		})
 		return context.Cause(sendCtx)
 	}
@@ -259,7 +288,7 @@ func (in *instance) upload(ctx context.Context, known string, pack func(putChunk
 		digest, err = blobs.SaveList(ctx, in.Attempt, chunks)
 	}
 	if err != nil {
-		return "", err
+		return "", blobs.TransferFailure(err)
 	}
 	for _, c := range chunks {
 		delete(unused, c.Digest)

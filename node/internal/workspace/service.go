@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/share"
 	"holdfast/node/internal/workspace/agentstore"
+	"holdfast/node/internal/workspace/control"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/sandbox"
 )
@@ -37,9 +38,8 @@ type Service struct {
 	keepingMemory context.Context // ends when a shutdown can wait no longer
 	giveUpMemory  context.CancelCauseFunc
 
-	controller      *controller   // nil on a worker-only node
-	preparer        preparer      // likewise unused
-	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
+	controller *control.Controller // nil on a worker-only node
+	preparer   preparer            // likewise unused
 
 	mu           sync.Mutex
 	starting     map[*instance]bool
@@ -85,10 +85,12 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Go(s.offerAgents)
 		s.preparer = newPreparer()
 		h.Go(s.offerSaves)
-		s.controller = &controller{Service: s}
+		s.controller = control.New(h, control.Actions{
+			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.rescue, Sweep: s.sweep, Measure: s.measure, Shed: s.shed,
+		})
 		s.serveRetried()
-		h.Lead(s.controller.duty())
-		h.Go(s.controller.awaitShutdown)
+		h.Lead(s.controller.Duty())
+		h.Go(s.controller.AwaitShutdown)
 	}
 	return s, nil
 })
@@ -138,9 +140,11 @@ func (s *Service) endStart(in *instance) {
 
 // add starts to monitor a workspace whose sandbox has started.
 func (s *Service) add(in *instance, sb sandbox.Instance) {
-	in.started(sb)
+	in.sandbox = sb
+	load := sb.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	in.started(load, time.Now())
 	delete(s.starting, in)
 	s.instances[in.Ref()] = in
 	if s.monitoring {

@@ -101,17 +101,8 @@ func (s *Service) shutDownAll(maxGrace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, in := range s.instances {
-		if in.shuttingDown {
-			continue
-		}
-		in.shuttingDown = true
-		e := shutdownEnding(min(in.Spec.KillGrace, maxGrace))
-		in.runInBackground(func(ctx context.Context) { _ = in.end(ctx, e) }) // such an ending cannot fail
+		in.step(shutdownEnding(min(in.Spec.KillGrace, maxGrace), time.Now()))
 	}
-}
-
-func shutdownEnding(grace time.Duration) ending {
-	return ending{why: "its node shut down", grace: grace, settle: settleTime, resume: true, evenUnsaved: true, keepMemory: true}
 }
 
 func (s *Service) drainStatus() drainStatus {

@@ -1,152 +1,66 @@
 package workspace
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"maps"
-	"slices"
 	"time"
 
-	"holdfast/node/internal/share"
-	"holdfast/node/scheduler"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/workspace/lifecycle"
+	"holdfast/node/internal/workspace/pressure"
 )
 
-// This file keeps a node from running short of memory. Before that it puts idle workspaces to
-// sleep, which costs them nothing, and holds back starts until there is space.
+// This file describes the node to package pressure, and holds back starts until there is space.
 
-const (
-	sleepReason = "put to sleep to free its node's memory"
+const startRecheck = 50 * time.Millisecond
 
-	// startShare is the part of the available memory up to which a start need not wait. It is
-	// above scheduler.FullShare, so that most starts find the space already made.
-	startShare = 0.9
-	// A workspace must have been idle this long to sleep: briefly, if a start waits for its memory.
-	// It takes a second to notice that its processes have begun to work.
-	idleBeforeSleep = 5 * time.Second
-	idleBeforeYield = 2 * time.Second
-	// A start waits this long for a workspace to become idle, or for one to finish stopping.
-	// It then goes ahead, and the namespace that holds most gives way: see overMemory.
-	idleWait     = 5 * time.Second
-	stoppingWait = 30 * time.Second
-	startRecheck = 50 * time.Millisecond
+// memoryUse is what the node keeps for its decisions about a workspace's memory.
+type memoryUse struct {
+	expectedBytes int64     // while it starts
+	since         time.Time // when it began to wait for them, or to run
+	sleepAfter    time.Time // no optional ending begins earlier
+	throttled     bool
+}
 
-	// guestBytes is what gVisor itself takes for a small sandbox.
-	guestBytes = 32 << 20
-)
-
-func partOf(bytes int64, share float64) int64 { return int64(float64(bytes) * share) }
-
-// leaving reports whether the workspace's memory is about to be freed. The caller holds Service.mu.
-func (in *instance) leaving() bool { return in.sleeping || in.evicted || in.ending != nil }
-
-// sleepableFor returns for how long the workspace has been idle, or 0 unless it could be put to
-// sleep now. The caller holds Service.mu.
-func (in *instance) sleepableFor(now time.Time) time.Duration {
-	if !in.canKeepMemory() || in.leaving() || in.sessions > 0 || now.Before(in.sleepAfter) {
-		return 0
+// pressure describes the workspace. The caller holds Service.mu.
+func (in *instance) pressure() pressure.Workspace {
+	w := pressure.Workspace{
+		Life: in.life, Task: in.Key.Task, Attempt: in.Key.Attempt, Namespace: in.namespace(), Bytes: in.expectedBytes,
+		Since: in.since, SleepAfter: in.sleepAfter,
 	}
-	return max(0, now.Sub(in.usedAt))
-}
-
-// toSleep returns the workspaces that have been idle for a time and should sleep, so that the
-// others fit into some bytes. The caller holds Service.mu.
-func toSleep(running []*instance, bytes int64, idle time.Duration, now time.Time) []*instance {
-	staying := slices.DeleteFunc(slices.Clone(running), func(in *instance) bool { return !in.Spec.Durable || in.leaving() })
-	return chooseVictims(staying, bytes, func(in *instance) bool { return in.sleepableFor(now) >= idle })
-}
-
-// sleepEnding leaves a workspace running unless its processes can be kept.
-func sleepEnding(why string, resume bool) ending {
-	return ending{why: why, resume: resume, keepMemory: true, byNode: true, optional: true}
-}
-
-// sleep begins an ending from sleepEnding. The caller holds Service.mu.
-func (in *instance) sleep(e ending) {
-	in.sleeping = true
-	in.runInBackground(func(ctx context.Context) {
-		err := in.end(ctx, e)
-		if err == nil {
-			return
-		}
-		failed := !errors.Is(err, errUsedAgain) && ctx.Err() == nil
-		if failed {
-			in.service.host.Log.Warn("a workspace was not put to sleep", "task", in.Key.Task, "error", err)
-		}
-		in.service.mu.Lock()
-		defer in.service.mu.Unlock()
-		in.sleeping = false
-		if failed {
-			in.sleepAfter = time.Now().Add(idleRetry)
-		}
-	})
-}
-
-// sleepEarly runs at each look. The caller holds mu.
-func sleepEarly(running []*instance, available int64, now time.Time) {
-	for _, in := range toSleep(running, partOf(available, scheduler.FullShare), idleBeforeSleep, now) {
-		in.sleep(sleepEnding(sleepReason, false))
+	if in.life.State >= lifecycle.Running {
+		w.Bytes = in.load.MemoryBytes()
+		w.Work = in.work()
+		w.UsedAt = in.usedAt
 	}
+	return w
 }
 
-// memoryQueue is a node's workspaces, for the decision about the next start.
-type memoryQueue struct {
-	running, starting []*instance
-	available         int64
-	admittedAt        time.Time // of the last start
-}
-
-// next returns the waiting start of the namespace that holds least, and of those the oldest.
-func (q memoryQueue) next() *instance {
-	held := share.Holdings{}
-	for _, in := range q.running {
-		held[in.namespace()] += in.load.MemoryBytes()
+// pressure describes the node. The caller holds mu.
+func (s *Service) pressure(available int64, now time.Time) pressure.Node {
+	n := pressure.Node{Available: available, Now: now, AdmittedAt: s.admittedAt}
+	for in := range s.starting {
+		n.Workspaces = append(n.Workspaces, in.pressure())
 	}
-	waiting := slices.DeleteFunc(slices.Clone(q.starting), func(in *instance) bool { return in.waitingSince.IsZero() })
-	return slices.MinFunc(waiting, func(a, b *instance) int {
-		return cmp.Or(cmp.Compare(held[a.namespace()], held[b.namespace()]), a.waitingSince.Compare(b.waitingSince))
-	})
-}
-
-// promised returns the memory of the starts that have been admitted.
-func (q memoryQueue) promised() (bytes int64) {
-	for _, in := range q.starting {
-		if in.admitted {
-			bytes += in.expectedBytes
+	for _, in := range s.instances {
+		if in.Spec.Durable { // the others have reserved their memory
+			n.Workspaces = append(n.Workspaces, in.pressure())
 		}
 	}
-	return bytes
+	return n
 }
 
-// decide says whether a waiting start may go ahead, and which workspaces should sleep for it.
-func (q memoryQueue) decide(in *instance, now time.Time) (admit bool, sleepers []*instance) {
-	incoming := q.promised() + in.expectedBytes
-	needed := incoming
-	stopping := false
-	mayFree := q.promised() > 0
-	for _, other := range q.running {
-		if other.Spec.Durable {
-			needed += other.load.MemoryBytes()
-			stopping = stopping || other.leaving() && other.load.MemoryBytes() > 0
-			mayFree = mayFree || other.canKeepMemory()
-		}
+// stepEach gives an event to running workspaces. The caller has held mu since they were described.
+func (s *Service) stepEach(chosen []pressure.Workspace, event lifecycle.Event) {
+	for _, w := range chosen {
+		s.instances[attempt.Ref{Task: w.Task, Attempt: w.Attempt}].step(event)
 	}
-	comfortable := partOf(q.available, startShare)
-	if needed <= comfortable {
-		return true, nil
-	}
-	sleepers = toSleep(q.running, comfortable-incoming, idleBeforeYield, now)
-	waited := min(now.Sub(in.waitingSince), now.Sub(q.admittedAt))
-	if stopping || len(sleepers) > 0 {
-		return waited >= stoppingWait, sleepers
-	}
-	return needed <= q.available || !mayFree || waited >= idleWait, nil
 }
 
 // awaitMemory holds back a start until the node has the memory that it is expected to take.
 func (s *Service) awaitMemory(ctx context.Context, in *instance) error {
 	s.mu.Lock()
-	in.waitingSince = time.Now()
+	in.since = time.Now()
+	in.step(lifecycle.Opened{})
 	s.mu.Unlock()
 	for tick := time.Tick(startRecheck); ; {
 		admitted, err := s.tryStart(in)
@@ -163,44 +77,30 @@ func (s *Service) awaitMemory(ctx context.Context, in *instance) error {
 
 func (s *Service) tryStart(in *instance) (admitted bool, err error) {
 	available, used := s.availableMemory(), s.host.SandboxMemory()
-	s.mu.Lock()
-	q := s.memoryQueue(available)
-	first := q.next() == in
-	admitted = used+q.promised()+in.expectedBytes <= partOf(available, startShare)
-	s.mu.Unlock()
 	now := time.Now()
-	if first && !admitted {
-		for _, other := range q.running {
-			other.observe(now)
-		}
+	s.mu.Lock()
+	node := s.pressure(available, now)
+	next := node.IsNext(in.pressure())
+	fits := used+node.Promised()+in.expectedBytes <= pressure.PartOf(available, pressure.StartShare)
+	s.mu.Unlock()
+	if next && !fits {
+		s.observeAll(now)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q = s.memoryQueue(available)
-	if first || admitted {
-		var sleepers []*instance
-		admitted, sleepers = q.decide(in, now)
-		for _, other := range sleepers {
-			other.sleep(sleepEnding(sleepReason, false))
-		}
+	var decision pressure.Admission
+	if next || fits {
+		decision = s.pressure(available, now).Decide(in.pressure())
 	}
-	if admitted {
-		in.waitingSince = time.Time{}
-		in.admitted = true
+	s.stepEach(decision.Sleep, sleepEnding(now))
+	if decision.Admit {
+		in.step(lifecycle.Admitted{})
 		s.admittedAt = now
 	} else if s.draining {
 		return false, errShuttingDown
 	}
-	return admitted, nil
-}
-
-// memoryQueue requires mu.
-func (s *Service) memoryQueue(available int64) memoryQueue {
-	return memoryQueue{
-		running: slices.Collect(maps.Values(s.instances)), starting: slices.Collect(maps.Keys(s.starting)),
-		available: available, admittedAt: s.admittedAt,
-	}
+	return decision.Admit, nil
 }
 
 // expect notes how much memory a start will take.
@@ -210,5 +110,5 @@ func (s *Service) expect(in *instance, o origin) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	in.expectedBytes = guestBytes + o.MemoryBytes
+	in.expectedBytes = pressure.GuestBytes + o.MemoryBytes
 }

@@ -10,13 +10,19 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/workspace/control"
 	"holdfast/node/internal/workspace/copystore"
 )
 
 // This file has the leader's work on copies that no sandbox uses.
 
-// maxSweepRounds bounds the wait for copies that are still in use.
-const maxSweepRounds = 30
+const (
+	// maxSweepRounds, a second apart, bound the wait for copies that are still in use.
+	maxSweepRounds = 30
+	// rescueInterval is the pause after a stopped workspace could not be saved, unless
+	// a drain or a start waits for it. Each try reads its files again.
+	rescueInterval = time.Minute
+)
 
 // rescue saves a workspace's current copy. It returns how long to pause before trying again.
 func (s *Service) rescue(ctx context.Context, w fsm.WorkspaceRecord) (pause time.Duration, err error) {
@@ -47,7 +53,7 @@ func (s *Service) rescue(ctx context.Context, w fsm.WorkspaceRecord) (pause time
 	}
 	pause = rescueInterval
 	if w.Home.Draining || !w.Ended() {
-		pause = retryInterval
+		pause = control.RetryInterval
 	}
 	return max(pause, 10*time.Since(began)), nil
 }
@@ -61,7 +67,7 @@ func (s *Service) sweep(ctx context.Context, node fsm.NodeID) error {
 			return err
 		}
 		select {
-		case <-time.After(stepInterval):
+		case <-time.After(time.Second):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -1,14 +1,15 @@
-package workspace
+package control
 
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
 	"holdfast/node/scheduler"
 )
@@ -16,19 +17,29 @@ import (
 const (
 	// stepInterval is the least time between two passes over all workspaces.
 	stepInterval = time.Second
-	// retryInterval is the pause after a step or a sweep has failed.
-	retryInterval = 10 * time.Second
-	// rescueInterval is the pause after a stopped workspace could not be saved, unless
-	// a drain or a start waits for it. Each try reads its files again.
-	rescueInterval = time.Minute
+	// RetryInterval is the pause after a step or a sweep has failed.
+	RetryInterval = 10 * time.Second
 	// sweepInterval is how often each node is swept without a known reason.
 	sweepInterval = 10 * time.Minute
 )
 
-// controller is the leader's duty. It performs each workspace's next step, and sweeps
+// Actions are what the leader has nodes do. All are required.
+type Actions struct {
+	Stop     func(context.Context, fsm.WorkspaceRecord) error // at its deadline
+	Relocate func(ctx context.Context, w fsm.Workspace, why string) error
+	Rescue   func(context.Context, fsm.WorkspaceRecord) (pause time.Duration, err error)
+	Sweep    func(context.Context, fsm.NodeID) error
+	Measure  func(context.Context, map[fsm.NodeID]bool) map[fsm.TaskID]Use
+	Shed     func(context.Context, *fsm.TaskView)
+}
+
+// Controller is the leader's duty. It performs each workspace's next step, and sweeps
 // the nodes that may have copies to recover or remove.
-type controller struct {
-	*Service
+type Controller struct {
+	host            *feature.Host
+	actions         Actions
+	removalRequests atomic.Uint64 // each makes the leader try failed rescues again
+
 	term      context.Context
 	shedder   *scheduler.Shedder // of the term
 	steppedAt time.Time
@@ -45,7 +56,7 @@ type controller struct {
 type (
 	stepKey struct {
 		task fsm.TaskID
-		step step
+		step Step
 		// A failed rescue is tried again at once when one of these changes.
 		quota           int64
 		draining        bool
@@ -57,21 +68,35 @@ type (
 	}
 )
 
-func (c *controller) duty() leader.Duty {
+// New returns a server's controller. The caller runs its Duty and AwaitShutdown.
+func New(host *feature.Host, actions Actions) *Controller {
+	return &Controller{host: host, actions: actions}
+}
+
+// RetryRescues has the failed rescues tried again at once.
+func (c *Controller) RetryRescues() { c.removalRequests.Add(1) }
+
+func (c *Controller) propose(ctx context.Context, kind fsm.CommandType, body any) error {
+	_, err := c.host.Propose(ctx, "node:"+c.host.NodeID, kind, body)
+	return err
+}
+
+// Duty returns what the server does while it leads.
+func (c *Controller) Duty() leader.Duty {
 	return leader.Duty{Name: "control workspaces", Step: c.pass, WakeOn: c.notice}
 }
 
 // notice reports whether a change calls for a pass. A copy may be made and given up
 // between two passes, so a deletion or a replacement names the nodes to sweep.
-func (c *controller) notice(change fsm.Change) bool {
+func (c *Controller) notice(change fsm.Change) bool {
 	if change.Kind == fsm.ChangeCopies {
 		c.sweepDue.Store(change.Node, true)
 	}
 	return change.Kind == fsm.ChangeTable || change.Kind == fsm.ChangeNode
 }
 
-// awaitShutdown returns when the node shuts down and all background work has ended.
-func (c *controller) awaitShutdown(ctx context.Context) {
+// AwaitShutdown returns when the node shuts down and all background work has ended.
+func (c *Controller) AwaitShutdown(ctx context.Context) {
 	<-ctx.Done()
 	c.mu.Lock()
 	c.closed = true
@@ -80,14 +105,14 @@ func (c *controller) awaitShutdown(ctx context.Context) {
 }
 
 // run calls act in the background, unless it is running or pausing for this key. An
-// urgent call cuts a pause that is longer than retryInterval short.
-func (c *controller) run(key any, urgent bool, act func(context.Context) (pause time.Duration, err error)) (started bool) {
+// urgent call cuts a pause that is longer than RetryInterval short.
+func (c *Controller) run(key any, urgent bool, act func(context.Context) (pause time.Duration, err error)) (started bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	nextAt, known := c.nextAt[key]
 	wait := time.Until(nextAt)
 	acting := known && nextAt.IsZero()
-	pausing := wait > 0 && !(urgent && wait > retryInterval)
+	pausing := wait > 0 && !(urgent && wait > RetryInterval)
 	if c.closed || acting || pausing {
 		return false
 	}
@@ -98,7 +123,7 @@ func (c *controller) run(key any, urgent bool, act func(context.Context) (pause 
 		pause, err := act(ctx)
 		if err != nil && ctx.Err() == nil {
 			c.host.Log.Warn("could not act on a workspace", "error", err)
-			pause = retryInterval
+			pause = RetryInterval
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -108,7 +133,7 @@ func (c *controller) run(key any, urgent bool, act func(context.Context) (pause 
 }
 
 // beginPass forgets the pauses that are over, and those of an earlier term.
-func (c *controller) beginPass(term context.Context) {
+func (c *Controller) beginPass(term context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term != term {
@@ -123,7 +148,7 @@ func (c *controller) beginPass(term context.Context) {
 	}
 }
 
-func (c *controller) pass(ctx context.Context) (time.Duration, error) {
+func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	if wait := time.Until(c.steppedAt.Add(stepInterval)); wait > 0 {
 		return wait, nil
 	}
@@ -138,21 +163,21 @@ func (c *controller) pass(ctx context.Context) (time.Duration, error) {
 	records := state.Workspaces("")
 	now := c.host.Leader.Time().UnixNano()
 	for _, w := range records {
-		if next := nextStep(w, w.Assigned() && draining[w.Run.Node], now); next != stepNone {
+		if next := NextStep(w, w.Assigned() && draining[w.Run.Node], now); next != StepNone {
 			c.startStep(w, next)
 		}
 	}
 	c.startBalance(records)
-	sweepsWait := Durable(state) && c.startSweeps(records, nodes)
+	sweepsWait := state.RequireLevel(fsm.WorkspaceLevel, "").Code == fsm.OK && c.startSweeps(records, nodes)
 	if len(records) == 0 && !sweepsWait {
 		return sweepInterval, nil
 	}
 	return stepInterval, nil
 }
 
-func (c *controller) keyOf(w fsm.WorkspaceRecord, next step) stepKey {
+func (c *Controller) keyOf(w fsm.WorkspaceRecord, next Step) stepKey {
 	key := stepKey{task: w.Task, step: next}
-	if next == stepRescue {
+	if next == StepRescue {
 		key.quota = blobs.Feature.Of(c.host).Usage(w.Namespace).QuotaBytes
 		key.draining = w.Home.Draining
 		key.removalRequests = c.removalRequests.Load()
@@ -160,51 +185,40 @@ func (c *controller) keyOf(w fsm.WorkspaceRecord, next step) stepKey {
 	return key
 }
 
-// retriedOn returns the keys of the workspaces whose failed save the leader is
+// RetriedOn returns the keys of the workspaces whose failed save the leader is
 // repeating, or is about to, from their copies on a node.
-func (c *controller) retriedOn(node fsm.NodeID) (keys []string) {
+func (c *Controller) RetriedOn(node fsm.NodeID) (keys []string) {
 	for _, w := range c.host.State.Workspaces("") {
 		failed := w.Home.ID == node && w.State.SaveError != "" && needsRescue(w)
-		if failed && w.Ended() && !c.pausing(c.keyOf(w, stepRescue)) {
+		if failed && w.Ended() && !c.pausing(c.keyOf(w, StepRescue)) {
 			keys = append(keys, w.Key())
 		}
 	}
 	return keys
 }
 
-func (c *controller) pausing(key any) bool {
+func (c *Controller) pausing(key any) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Until(c.nextAt[key]) > 0
 }
 
-// FilesOnlyLabel marks a workspace whose processes are not saved when its deadline stops it.
-const FilesOnlyLabel = "holdfast.e2b.files-only"
-
-func (c *controller) stopAtDeadline(ctx context.Context, w fsm.WorkspaceRecord) error {
-	stop := c.Stop
-	if slices.ContainsFunc(w.State.Labels, func(l fsm.Label) bool { return l.Key == FilesOnlyLabel }) {
-		stop = c.StopFilesOnly
-	}
-	return stop(ctx, w.Workspace, "its deadline passed")
-}
-
-func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
+func (c *Controller) startStep(w fsm.WorkspaceRecord, next Step) {
 	c.run(c.keyOf(w, next), false, func(ctx context.Context) (pause time.Duration, err error) {
 		switch next {
-		case stepDelete:
+		case StepDelete:
 			err = c.propose(ctx, fsm.CmdUpdateWorkspace, fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Expire: true})
-		case stepStop:
-			err = c.stopAtDeadline(ctx, w)
-		case stepRelocate:
-			err = c.relocate(ctx, w.Workspace, "its node was drained")
-		case stepResume:
-			err = c.host.Leader.Commit(ctx, fsm.CmdAssign, resumeCommand(w))
+		case StepStop:
+			err = c.actions.Stop(ctx, w)
+		case StepRelocate:
+			err = c.actions.Relocate(ctx, w.Workspace, "its node was drained")
+		case StepResume:
+			err = c.host.Leader.Commit(ctx, fsm.CmdAssign, ResumeCommand(w))
 			if err == nil { // it may not fit there, and must then be saved to start anywhere
 				pause, err = c.rescueIfWaiting(ctx, w.Key())
 			}
-		case stepRescue:
-			pause, err = c.rescue(ctx, w)
+		case StepRescue:
+			pause, err = c.actions.Rescue(ctx, w)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("workspace %s: %w", w.Key(), err)
@@ -213,16 +227,16 @@ func (c *controller) startStep(w fsm.WorkspaceRecord, next step) {
 	})
 }
 
-func (c *controller) rescueIfWaiting(ctx context.Context, key string) (pause time.Duration, err error) {
+func (c *Controller) rescueIfWaiting(ctx context.Context, key string) (pause time.Duration, err error) {
 	if w, ok := c.host.State.Workspace(key); ok && needsRescue(w) {
-		return c.rescue(ctx, w)
+		return c.actions.Rescue(ctx, w)
 	}
 	return 0, nil
 }
 
 // startSweeps sweeps each live node now and then, and at once if it has a copy to
 // recover or one that has ceased to be needed. It reports whether such a sweep has to wait.
-func (c *controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.NodeView) (waiting bool) {
+func (c *Controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.NodeView) (waiting bool) {
 	copyNodes := map[string]fsm.NodeID{}
 	for _, w := range records {
 		copyNodes[w.State.Copy.ID] = w.State.Copy.Node
@@ -246,7 +260,7 @@ func (c *controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.Node
 		}
 		live := n.Registered && !n.Lost
 		started := live && c.run(sweepKey{n.ID, n.Incarnation}, due, func(ctx context.Context) (time.Duration, error) {
-			return sweepInterval, c.sweep(ctx, n.ID)
+			return sweepInterval, c.actions.Sweep(ctx, n.ID)
 		})
 		if due && !started {
 			c.sweepDue.Store(n.ID, true)
