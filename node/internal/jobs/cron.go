@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/bits"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 	_ "time/tzdata" // any server may become the leader, with or without zone files
@@ -68,6 +69,37 @@ func ParseCron(expr, zone string) (*Cron, error) {
 		return nil, fmt.Errorf("the cron expression %q matches no date", expr)
 	}
 	return &Cron{fields: fields, zone: loc}, nil
+}
+
+// cronUnits are the five fields. A step restarts with each cycle, so it cannot be longer than one.
+var cronUnits = []struct {
+	name  string
+	cycle int
+	every string // its suffix in a duration, if it has one
+}{{"minute", 60, "m"}, {"hour", 24, "h"}, {"day", 31, "d"}, {"month", 12, ""}, {"weekday", 7, "d"}}
+
+// CheckCronSteps refuses a step such as */90 for minutes, which would fire every hour.
+// ParseCron accepts it for the sake of stored schedules.
+func CheckCronSteps(expr string) error {
+	fields := strings.Fields(expr)
+	if len(fields) != len(cronUnits) {
+		return nil
+	}
+	for i, unit := range cronUnits {
+		for part := range strings.SplitSeq(fields[i], ",") {
+			_, text, _ := strings.Cut(part, "/")
+			step, err := strconv.Atoi(text)
+			if err != nil || step <= unit.cycle {
+				continue
+			}
+			advice := "use @every for an interval of up to a year"
+			if unit.every != "" {
+				advice = fmt.Sprintf("for that interval, use \"@every %d%s\"", step, unit.every)
+			}
+			return fmt.Errorf("%.40q does not mean every %d %ss, because cron starts counting again after %d: %s", part, step, unit.name, unit.cycle, advice)
+		}
+	}
+	return nil
 }
 
 // Next returns the first tick after t, or the zero time if none comes in five years.

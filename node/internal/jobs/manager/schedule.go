@@ -24,7 +24,14 @@ func NewSchedule(c *pipeline.Caller, spec client.ScheduleSpec) (fsm.Schedule, er
 	if p := checkSchedule(row); p != nil {
 		return row, p
 	}
-	return row, nil
+	return row, checkNewCron(spec.Cron)
+}
+
+func checkNewCron(expr string) error {
+	if err := jobs.CheckCronSteps(expr); err != nil {
+		return problem.New(client.CodeInvalid, "%s", err)
+	}
+	return nil
 }
 
 // PlanSchedule gives a new schedule its first tick and its job.
@@ -49,6 +56,11 @@ func (m *Manager) PlanScheduleChange(ctx context.Context, c *pipeline.Caller, ro
 	}
 	if p := checkSchedule(row); p != nil {
 		return cmd, p
+	}
+	if row.Rules.Cron != old.Cron {
+		if err := checkNewCron(row.Rules.Cron); err != nil {
+			return cmd, err
+		}
 	}
 	cmd = fsm.UpdateSchedule{Ref: row.Ref(), Rules: row.Rules, Confined: c.Confined != ""}
 	if row.Rules.Cron != old.Cron || row.Rules.TimeZone != old.TimeZone {
