@@ -300,7 +300,7 @@ func (c *cell) limit(lim Limits) error {
 	if c.rt.off&ctlCgroups != 0 {
 		return nil
 	}
-	return c.group.Limit(cgroup.Limits{MemoryBytes: lim.MemoryBytes, CPUMillis: lim.CPUMillis, PIDs: lim.PIDs + 1, IO: lim.io()}) // the init is one
+	return c.group.Limit(cgroup.Limits{MemoryBytes: lim.MemoryBytes, CPUMillis: lim.CPUMillis, MaxCPUMillis: lim.MaxCPUMillis, PIDs: lim.PIDs + 1, IO: lim.io()}) // the init is one
 }
 
 // fit gives a warm cell what its spec asks for beyond the shape that it was

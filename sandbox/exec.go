@@ -234,7 +234,7 @@ func (p *Process) Wait(stdout, stderr io.Writer) Result {
 	res := p.failure
 	if p.pid != 0 {
 		res = p.result(p.nextReport())
-		if p.killRemaining {
+		if p.killRemaining && (res.Reason != EndExit || p.mayHaveDescendants()) {
 			p.signalUntilGone(true, unix.SIGKILL, killTimeout)
 		}
 	}

@@ -60,6 +60,15 @@ func (p *Process) end() {
 	_ = p.conn.SetReadDeadline(time.Now().Add(killTimeout)) // the task may have stopped the supervisor
 }
 
+// mayHaveDescendants spares most commands that have exited the search for what they left.
+func (p *Process) mayHaveDescendants() bool {
+	const others = 3 // the init, the sandbox's own command, and the supervisor, which outlives all descendants
+	var threads int64
+	var counted bool
+	p.sandbox.withGroup(func() { threads, counted = p.sandbox.group.Threads() })
+	return !counted || threads > others
+}
+
 func (p *Process) signalUntilGone(all bool, sig unix.Signal, limit time.Duration) {
 	deadline := time.Now().Add(limit)
 	for pause := time.Millisecond; p.signal(all, sig) && time.Now().Before(deadline); pause = min(2*pause, 100*time.Millisecond) {

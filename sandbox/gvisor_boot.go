@@ -49,13 +49,14 @@ func (g *Guest) limit(boost bool) error {
 func (g *Guest) applyLimits() error {
 	l := g.spec.Limits
 	limits := cgroup.Limits{
-		MemoryBytes: g.hostMemoryLimit(), CPUMillis: l.CPUMillis,
+		MemoryBytes: g.hostMemoryLimit(), CPUMillis: l.CPUMillis, MaxCPUMillis: l.MaxCPUMillis,
 		PIDs: min(hostThreadsPerProcess*l.PIDs+guestKernelThreads, maxPIDs), IO: l.io(),
 	}
 	if g.boosted {
 		limits.CPUMillis = max(limits.CPUMillis, boostMillis)
 	} else if g.throttled {
 		limits.CPUMillis = min(limits.CPUMillis, throttledMillis)
+		limits.MaxCPUMillis = 0
 	}
 	if g.alive.Err() != nil {
 		return errEnded

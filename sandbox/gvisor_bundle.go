@@ -73,7 +73,7 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 				{Type: specs.UTSNamespace}, {Type: specs.NetworkNamespace, Path: "/proc/self/ns/net"},
 			},
 			// This only sets the number of CPUs that the guest sees.
-			Resources: &specs.LinuxResources{CPU: &specs.LinuxCPU{Quota: new(limits.CPUMillis * cpuPeriod / 1000), Period: new(uint64(cpuPeriod))}},
+			Resources: &specs.LinuxResources{CPU: &specs.LinuxCPU{Quota: new(limits.CPUQuotaMillis() * cpuPeriod / 1000), Period: new(uint64(cpuPeriod))}},
 		},
 	}
 }

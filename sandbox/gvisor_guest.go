@@ -88,7 +88,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	g.result.Message = join(g.result.Message, finish(g.streams))
 	g.result.Message = join(g.result.Message, keepScratch(out.Files, g.scratch))
 	g.result.NotEnforced = g.group.NotEnforced()
-	g.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes}
+	g.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes, Throttled: g.group.Throttled()}
 	g.dispose()
 }
 

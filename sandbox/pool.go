@@ -209,7 +209,7 @@ func shapeOf(l Limits) Limits {
 	if l.MemoryBytes < leastShape {
 		return defaultShape
 	}
-	return Limits{MemoryBytes: l.MemoryBytes, CPUMillis: l.CPUMillis, PIDs: l.PIDs, TmpBytes: l.TmpBytes}
+	return Limits{MemoryBytes: l.MemoryBytes, CPUMillis: l.CPUMillis, MaxCPUMillis: l.MaxCPUMillis, PIDs: l.PIDs, TmpBytes: l.TmpBytes}
 }
 
 func (p *pool) nextShape() Limits {

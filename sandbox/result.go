@@ -41,4 +41,5 @@ type Result struct {
 type Usage struct {
 	CPU, Wall       time.Duration
 	MemoryPeakBytes int64
+	Throttled       time.Duration // spent waiting for the CPU quota, summed over all CPUs
 }

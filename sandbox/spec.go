@@ -123,6 +123,9 @@ type Limits struct {
 	CPUTime     time.Duration // of all processes together; 0 is none
 	TmpBytes    int64         // size of /tmp, unless a Volume on disk holds it; default half of MemoryBytes
 
+	// MaxCPUMillis, if it is larger than CPUMillis, lets the attempt use idle CPUs up to this in all.
+	MaxCPUMillis int64
+
 	// These two fail Start if they exceed what the machine allows.
 	OpenFiles int64 // of each process; default 4,096, which a process can raise to 65,536
 	Watches   int64 // of inotify; default a sixteenth of the host's, from 8,192 to 65,536
@@ -136,6 +139,9 @@ type Limits struct {
 func (l Limits) io() cgroup.IOLimits {
 	return cgroup.IOLimits{Weight: l.IOWeight, ReadBPS: l.IOReadBPS, WriteBPS: l.IOWriteBPS}
 }
+
+// CPUQuotaMillis returns the most CPU that the attempt can use.
+func (l Limits) CPUQuotaMillis() int64 { return max(l.CPUMillis, l.MaxCPUMillis) }
 
 func (l Limits) anyIO() bool { return l.io() != cgroup.IOLimits{} }
 
@@ -295,6 +301,9 @@ func (l Limits) normalize() (Limits, error) {
 	}
 	if l.CPUMillis < MinCPUMillis || l.CPUMillis > maxMillis {
 		return l, invalid("Limits.CPUMillis", "%d, want %d to %d", l.CPUMillis, MinCPUMillis, maxMillis)
+	}
+	if l.MaxCPUMillis < 0 || l.MaxCPUMillis > maxMillis {
+		return l, invalid("Limits.MaxCPUMillis", "%d, want 0 to %d", l.MaxCPUMillis, maxMillis)
 	}
 	if l.PIDs < 1 || l.PIDs > maxPIDs {
 		return l, invalid("Limits.PIDs", "%d, want 1 to %d", l.PIDs, maxPIDs)

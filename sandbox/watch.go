@@ -89,7 +89,7 @@ func (s *Sandbox) watch() {
 	s.result.Message = join(s.result.Message, cut)
 	s.result.Message = join(s.result.Message, s.keep())
 	s.result.Weaker = s.rt.Weaker()
-	s.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes}
+	s.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes, Throttled: s.group.Throttled()}
 	if last.Kind == reportExited { // what the machine's cgroups do not count
 		if use.CPU == 0 {
 			s.result.Usage.CPU = time.Duration(last.User+last.System) * time.Microsecond
@@ -140,7 +140,7 @@ func (s *Sandbox) watchCPU(stop <-chan struct{}) {
 		}
 		// The quota bounds how soon that can be used up. It is given out by
 		// periods, so that a part may come at once: half of the way is safe.
-		t.Reset(max(cpuWatchLeast, min(left/2/time.Duration(s.limits.CPUMillis)*1000, time.Minute)))
+		t.Reset(max(cpuWatchLeast, min(left/2/time.Duration(s.limits.CPUQuotaMillis())*1000, time.Minute)))
 	}
 }
 

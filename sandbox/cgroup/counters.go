@@ -13,7 +13,7 @@ import (
 // counterFiles are what Usage reads, and what is read and written each time that a
 // group is used again, by version and controller.
 var counterFiles = [3]map[string][]string{
-	1: {Memory: {peakV1, swapPeakV1, "memory.oom_control", "memory.usage_in_bytes"}, CPUAcct: {cpuV1}, PIDs: {"pids.current", "pids.events"}, CPU: {quotaV1}},
+	1: {Memory: {peakV1, swapPeakV1, "memory.oom_control", "memory.usage_in_bytes"}, CPUAcct: {cpuV1}, PIDs: {"pids.current", "pids.events"}, CPU: {quotaV1, "cpu.stat"}},
 	2: {Memory: {"memory.peak", "memory.events"}, CPU: {"cpu.stat"}},
 }
 

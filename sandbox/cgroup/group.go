@@ -24,7 +24,13 @@ type Limits struct {
 	CPUMillis   int64 // thousandths of one CPU
 	PIDs        int64
 	IO          IOLimits
+
+	// MaxCPUMillis, if it is larger, replaces CPUMillis as the quota. CPUMillis remains
+	// the group's weight, so it gets more than that only while others leave CPUs idle.
+	MaxCPUMillis int64
 }
+
+func (l Limits) quotaMillis() int64 { return max(l.CPUMillis, l.MaxCPUMillis) }
 
 // Usage is read from a group's counters. A counter that the machine does not
 // keep is zero.
@@ -45,6 +51,8 @@ type Group struct {
 	spoilt  bool       // a limit could not be set
 	freezer string     // its directory in v1's freezer hierarchy, once it has been frozen
 	missing [][]string // what they lack, by directory and at last for IO
+
+	throttledBefore time.Duration // of earlier attempts: the counter cannot be reset
 }
 
 // NotEnforced names what Limit was to bound and the kernel has no file for.
@@ -114,7 +122,7 @@ func (g *Group) Limit(lim Limits) error {
 // concerned says whether a limit of one of its controllers changes.
 func (d groupDir) concerned(was, lim Limits) bool {
 	return d.has(Memory) && was.MemoryBytes != lim.MemoryBytes ||
-		d.has(CPU) && was.CPUMillis != lim.CPUMillis || d.has(PIDs) && was.PIDs != lim.PIDs
+		d.has(CPU) && (was.CPUMillis != lim.CPUMillis || was.MaxCPUMillis != lim.MaxCPUMillis) || d.has(PIDs) && was.PIDs != lim.PIDs
 }
 
 func quota(millis int64) string { return strconv.FormatInt(millis*cpuPeriod/1000, 10) }
@@ -146,7 +154,7 @@ func (d groupDir) limit(was, lim Limits) (missing []string, err error) {
 		}
 	}
 	if d.has(CPU) && lim.CPUMillis > 0 {
-		quota := quota(lim.CPUMillis)
+		quota := quota(lim.quotaMillis())
 		if d.version == 2 {
 			sets = append(sets, set{"cpu.max", quota + " " + num(cpuPeriod), false, ""}, set{"cpu.weight", num(weight(shares(lim.CPUMillis))), true, CPUWeight})
 		} else {
@@ -194,7 +202,7 @@ var swaps = func() bool {
 }
 
 // shares is a group's part of the CPUs where more is asked for than there is:
-// as much as its quota, of 1024 per CPU, within v1's bounds.
+// as much as it reserves, of 1024 per CPU, within v1's bounds.
 func shares(millis int64) int64 { return min(max(2, millis*1024/1000), 262_144) }
 
 // weight maps v1's shares to v2's weight, 1 to 10,000, as systemd and runc do.

@@ -23,6 +23,16 @@ const (
 // PIDsReached reports whether a pids limit has refused the group a process or thread.
 func (g *Group) PIDsReached() bool { return slices.ContainsFunc(g.dirs, groupDir.pidsReached) }
 
+// Threads counts the group's processes and threads, far more cheaply than PIDs lists them.
+func (g *Group) Threads() (n int64, ok bool) {
+	for _, d := range g.dirs {
+		if d.has(PIDs) {
+			return d.number("pids.current")
+		}
+	}
+	return 0, false
+}
+
 func (d groupDir) pidsReached() bool {
 	if !d.has(PIDs) {
 		return false

@@ -25,8 +25,24 @@ func (g *Group) ReleaseCPU() {
 // MayOwe says whether a group that used this much CPU time may have to pay some
 // back: not if it is less than what one period grants.
 func (g *Group) MayOwe(used time.Duration) bool {
-	granted := time.Duration(g.limits.CPUMillis) * cpuPeriod / 1000 * time.Microsecond
+	granted := time.Duration(g.limits.quotaMillis()) * cpuPeriod / 1000 * time.Microsecond
 	return g.limits.CPUMillis > 0 && (used == 0 || used > granted) // 0: not counted
+}
+
+// Throttled returns how long the quota has kept the group waiting, summed over all CPUs.
+func (g *Group) Throttled() time.Duration {
+	for _, d := range g.dirs {
+		if !d.has(CPU) {
+			continue
+		}
+		if d.version == 2 {
+			us, _ := d.field("cpu.stat", "throttled_usec")
+			return time.Duration(us) * time.Microsecond
+		}
+		ns, _ := d.field("cpu.stat", "throttled_time")
+		return time.Duration(ns) - g.throttledBefore
+	}
+	return 0
 }
 
 // Quotas is where the quotas of all attempts are, for who lifts them after this

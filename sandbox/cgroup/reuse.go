@@ -84,6 +84,7 @@ func (g *Group) renew() bool {
 			return false
 		}
 	}
+	g.throttledBefore += g.Throttled()
 	return true
 }
 
@@ -123,7 +124,7 @@ func (d groupDir) renew(lim Limits) bool {
 	}
 	fd, ok := d.counters[quotaV1]
 	if ok {
-		err := retry(func() error { _, err := unix.Pwrite(fd, []byte(quota(lim.CPUMillis)), 0); return err })
+		err := retry(func() error { _, err := unix.Pwrite(fd, []byte(quota(lim.quotaMillis())), 0); return err })
 		ok = err == nil
 	}
 	return ok

@@ -1,0 +1,74 @@
+package sandbox
+
+import (
+	"time"
+
+	"holdfast/sandbox/cgroup"
+)
+
+// Meter is an instance that tells what it has consumed while it runs.
+type Meter interface {
+	// Usage returns the totals so far, without Wall. They are zero once the instance has ended.
+	Usage() Usage
+	// Caveats returns what the result will have as Weaker and NotEnforced.
+	Caveats() (weaker, notEnforced []string)
+}
+
+// Measure returns a function that tells what a running instance has consumed since this
+// call. The peak of memory is that of its whole life.
+func Measure(instance Instance) func() Usage {
+	meter, ok := instance.(Meter)
+	if !ok {
+		return func() Usage { return Usage{} }
+	}
+	before, began := meter.Usage(), time.Now()
+	return func() Usage {
+		now := meter.Usage()
+		select {
+		case <-instance.Done():
+			now = instance.Wait().Usage
+		default:
+		}
+		return Usage{
+			CPU: max(0, now.CPU-before.CPU), Throttled: max(0, now.Throttled-before.Throttled),
+			Wall: time.Since(began), MemoryPeakBytes: now.MemoryPeakBytes,
+		}
+	}
+}
+
+func usageSoFar(group *cgroup.Group) Usage {
+	use := group.Usage()
+	return Usage{CPU: use.CPU, MemoryPeakBytes: use.MemoryPeakBytes, Throttled: group.Throttled()}
+}
+
+// Usage implements Meter.
+func (s *Sandbox) Usage() (u Usage) {
+	s.withGroup(func() { u = usageSoFar(s.group) })
+	return u
+}
+
+// Usage implements Meter.
+func (g *Guest) Usage() Usage {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.alive.Err() != nil {
+		return Usage{}
+	}
+	return usageSoFar(g.group)
+}
+
+// Caveats implements Meter.
+func (s *Sandbox) Caveats() (weaker, notEnforced []string) {
+	s.withGroup(func() { notEnforced = s.group.NotEnforced() })
+	return s.rt.Weaker(), notEnforced
+}
+
+// Caveats implements Meter.
+func (g *Guest) Caveats() (weaker, notEnforced []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.alive.Err() != nil {
+		return nil, nil
+	}
+	return nil, g.group.NotEnforced()
+}
