@@ -31,6 +31,8 @@ type StepSpec struct {
 	MaxFailures int      `json:"max_failures,omitempty" minimum:"0" doc:"Cancel the step's other tasks once this many have failed; default never"`
 
 	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes"`
+
+	Batch int `json:"batch,omitempty" minimum:"0" maximum:"1000" doc:"Run up to this many of the array's tasks one after another in one sandbox; max_parallel then counts batches"`
 }
 
 // TaskSpecs returns the steps' task specs, for UploadInputs.

@@ -21,6 +21,10 @@ type Quota struct {
 	CPUMillis   int64 `json:"cpu_millis,omitempty" minimum:"0" doc:"Of all running tasks; further tasks wait"`
 	MemoryBytes int64 `json:"memory_bytes,omitempty" minimum:"0" doc:"Of all running tasks; further tasks wait"`
 	Weight      int64 `json:"weight,omitempty" minimum:"0" doc:"Relative share of a busy cluster; default 1"`
+
+	MaxPriority         int64 `json:"max_priority,omitempty" minimum:"0" maximum:"100" doc:"Highest priority of a task"`
+	DefaultMaxCPUMillis int64 `json:"default_max_cpu_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Default of a task's max_cpu_millis"`
+	MaxCPUCeilingMillis int64 `json:"max_cpu_ceiling_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Highest max_cpu_millis of a task"`
 }
 
 // NamespaceUsage is what counts against a Quota.

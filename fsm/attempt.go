@@ -10,11 +10,18 @@ func (m *machine) applyAssign(e *envelope) (Result, error) {
 		return Result{}, err
 	}
 	var count uint32
+	var batched []*task
 	for i := range as {
-		if m.assign(&as[i]) {
-			count++
+		if !m.assign(&as[i]) {
+			continue
+		}
+		count++
+		if t := m.tasks.get(as[i].task); t != nil && t.state == Running && t.shape.BatchSize > 0 {
+			m.openBatch(t)
+			batched = append(batched, t)
 		}
 	}
+	m.fillBatches(batched)
 	return Result{Count: count}, nil
 }
 
@@ -33,21 +40,47 @@ func (m *machine) assign(a *assignment) bool {
 	if !fits {
 		return false
 	}
+	m.beginAttempt(t, n)
+	return true
+}
+
+// beginAttempt gives a ready task to a node.
+func (m *machine) beginAttempt(t *task, n *node) {
 	m.touch(t)
 	m.unline(t)
 	t.ready = false
 	t.waited += m.now - t.dueAt
 	t.state = Running
 	m.recordWorkerAttempt(t)
-	t.attempt = a.attempt
+	t.attempt++
 	t.startedAt = m.now
 	t.node = n
-	m.count(t, -1, 1)
-	n.running.push(t)
-	n.use(&t.shape.Shape, 1)
+	m.count(t, -1, 0)
+	m.occupy(t)
 	m.setTimer(t)
 	m.change(ChangeAssigned, t, n.id)
-	return true
+}
+
+// occupy counts a running task against its node and its namespace.
+func (m *machine) occupy(t *task) {
+	m.count(t, 0, 1)
+	if t.awaitsTurn {
+		t.node.awaiting++
+		return
+	}
+	t.node.running.push(t)
+	t.node.use(&t.shape.Shape, 1)
+}
+
+// vacate undoes occupy.
+func (m *machine) vacate(t *task) {
+	m.count(t, 0, -1)
+	if t.awaitsTurn {
+		t.node.awaiting--
+		return
+	}
+	t.node.running.remove(t)
+	t.node.use(&t.shape.Shape, -1)
 }
 
 // fits says whether a node may start a task of this shape now.
@@ -57,7 +90,7 @@ func (m *machine) fits(n *node, s *Shape) bool {
 
 // hasCapacity is fits without regard to whether the node takes tasks.
 func (m *machine) hasCapacity(n *node, s *Shape) bool {
-	return n.hasRoom(s) && n.running.n+len(n.zombies) < m.limits.RunningPerNode &&
+	return n.hasRoom(s) && n.attempts() < m.limits.RunningPerNode &&
 		s.Fits(n.desc.Labels, n.desc.Abilities) && m.headroom(s) > 0
 }
 
@@ -100,11 +133,9 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 // endAttempt takes a running task from its worker. The caller decides what
 // comes next.
 func (m *machine) endAttempt(t *task) {
-	n := t.node
-	n.running.remove(t)
-	n.use(&t.shape.Shape, -1)
-	t.node, t.last = nil, n.id
-	m.count(t, 0, -1)
+	m.vacate(t)
+	m.leaveBatch(t)
+	t.node, t.last = nil, t.node.id
 }
 
 // supersede ends a running attempt that the worker may still be at: its
@@ -113,8 +144,9 @@ func (m *machine) endAttempt(t *task) {
 func (m *machine) supersede(t *task, revoke bool) {
 	n := t.node
 	m.chargeAttempt(t, nil)
+	z := t.zombie(!t.sharesBatch()) // the rest of a batch keeps its reservation
 	m.endAttempt(t)
-	n.addZombie(t)
+	n.addZombie(z)
 	t.held++
 	if revoke {
 		m.change(ChangeRevoked, t, n.id)

@@ -115,7 +115,7 @@ func (m *machine) releasable(namespace string, plan *StepPlan, active, left int)
 		return 0
 	}
 	return int(max(0, min(
-		batch, int64(left), int64(cmp.Or(plan.MaxParallel, unlimited)-active),
+		batch, int64(left), int64(cmp.Or(plan.maxActive(), unlimited)-active),
 		cmp.Or(ns.Quota.QueuedTasks, unlimited)-usage.Queued,
 		int64(m.limits.QueueBound)-int64(m.queueUse()),
 		(int64(m.limits.StateBytes)-int64(m.bytes()))/specBytes,
@@ -199,6 +199,7 @@ func (m *machine) endStep(j *Job, step int, state TaskState, reason string) {
 func (m *machine) releaseTasks(j *Job, step, n int) {
 	plan, s, ref := &j.Plan.Steps[step], &j.Steps[step], StepRef{j.ID, step}
 	spec := plan.Template()
+	ApplyCaps(m, spec)
 	spec.Shape.Step = ref
 	spec.Element = &JobElement{HasLine: plan.Lines != "", HasSources: len(plan.Sources) > 0, ScheduledAt: j.ScheduledAt}
 	if len(plan.Array) > 0 {

@@ -66,7 +66,7 @@ var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *U
 // withdrawExcess takes back a step's last tasks beyond MaxParallel that have never run.
 // Their elements get new tasks later.
 func (m *machine) withdrawExcess(j *Job, step int) {
-	limit := j.Plan.Steps[step].MaxParallel
+	limit := j.Plan.Steps[step].maxActive()
 	excess := j.Steps[step].Active - limit
 	if limit == 0 || excess <= 0 {
 		return

@@ -149,7 +149,11 @@ func (m *machine) disownLedger(from, to string) {
 // chargeAttempt records a task's running attempt, which ends now. r is its worker's
 // report, or nil if there is none.
 func (m *machine) chargeAttempt(t *task, r *AttemptResult) {
-	m.charge(t, attemptSpan{from: millisOf(t.startedAt), to: millisOf(m.now), reserved: &t.shape.Shape, report: r})
+	from := m.now
+	if !t.awaitsTurn {
+		from = t.reservedSince()
+	}
+	m.charge(t, attemptSpan{from: millisOf(from), to: millisOf(m.now), reserved: &t.shape.Shape, report: r})
 }
 
 // chargeLateReport records what a superseded attempt used. Its reservation was

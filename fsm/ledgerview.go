@@ -59,7 +59,7 @@ func (m *machine) runningConsumption(first, last Day, now int64) map[Account]Con
 	sums := map[Account]Consumption{}
 	for _, n := range m.nodeOrder {
 		for t := n.running.head; t != nil; t = t.next {
-			span := attemptSpan{from: millisOf(t.startedAt), to: millisOf(now), reserved: &t.shape.Shape}
+			span := attemptSpan{from: millisOf(t.reservedSince()), to: millisOf(now), reserved: &t.shape.Shape}
 			if c := span.within(first, last); c.Millis > 0 {
 				addConsumption(sums, Account{NamespaceName(t.shape.Namespace), ledgerOwner(t)}, c)
 			}

@@ -13,6 +13,8 @@ const (
 	AllNamespaces = "*"
 
 	maxNamespaces = 10_000
+	// maxTaskCPUMillis is the most that the API lets a spec ask for.
+	maxTaskCPUMillis = 1_024_000
 )
 
 // NamespaceName returns the name of the namespace that a Shape stores.
@@ -72,10 +74,24 @@ type PutNamespace struct {
 }
 
 func (c *PutNamespace) validate() error {
-	if min(c.Quota.QueuedTasks, c.Quota.CPUMillis, c.Quota.MemoryBytes, c.Quota.Weight) < 0 {
+	switch q := c.Quota; {
+	case min(q.QueuedTasks, q.CPUMillis, q.MemoryBytes, q.Weight, q.MaxPriority, q.DefaultMaxCPUMillis, q.MaxCPUCeilingMillis) < 0:
 		return fmt.Errorf("a quota must not be negative; use 0 for no limit")
+	case q.MaxPriority > maxPriority:
+		return fmt.Errorf("the highest priority is %d, want 1 to %d, or 0 for no limit", q.MaxPriority, maxPriority)
+	case max(q.DefaultMaxCPUMillis, q.MaxCPUCeilingMillis) > maxTaskCPUMillis:
+		return fmt.Errorf("a task can use at most %d CPUs", maxTaskCPUMillis/1000)
+	case q.MaxCPUCeilingMillis > 0 && q.DefaultMaxCPUMillis > q.MaxCPUCeilingMillis:
+		return fmt.Errorf("the default for a task's --max-cpus is above its ceiling: change both together")
 	}
 	return ValidateNamespace(c.Name)
+}
+
+func (c *PutNamespace) featureLevel() uint32 {
+	if q := c.Quota; q.MaxPriority != 0 || q.DefaultMaxCPUMillis != 0 || q.MaxCPUCeilingMillis != 0 {
+		return capsLevel
+	}
+	return Namespaces.Level
 }
 
 // CmdPutNamespace applies a PutNamespace.

@@ -13,10 +13,12 @@ type node struct {
 	registered bool
 	draining   bool
 	lost       bool
-	zombies    []zombie // superseded attempts that may still run
+	zombies    []zombie    // superseded attempts that may still run
+	batches    []taskBatch // replaced whole, because snapshots share it
 
-	running   taskList
-	cpuMillis int64 // in use, by running and superseded attempts
+	running   taskList // those that hold a reservation
+	awaiting  int      // tasks that await their turn in a batch
+	cpuMillis int64    // in use, by running and superseded attempts
 	memory    int64
 	disk      int64 // by running attempts only
 }
@@ -54,11 +56,22 @@ func (n *node) use(s *Shape, sign int64) {
 	n.disk += sign * s.DiskBytes
 }
 
-func (n *node) addZombie(t *task) {
+// attempts counts all that the node's worker holds.
+func (n *node) attempts() int { return n.running.n + n.awaiting + len(n.zombies) }
+
+// zombie returns what remains of a running attempt once it is superseded.
+func (t *task) zombie(keepsReservation bool) zombie {
+	if !keepsReservation {
+		return zombie{Task: t.id, Attempt: t.attempt}
+	}
+	return zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.ReservedBytes()}
+}
+
+func (n *node) addZombie(z zombie) {
 	// Appending never changes what a snapshot sees of the array; removing
 	// copies (clearZombie).
-	n.zombies = append(n.zombies, zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.ReservedBytes()})
-	n.use(&Shape{CPUMillis: t.shape.CPUMillis, MemoryBytes: t.shape.ReservedBytes()}, 1)
+	n.zombies = append(n.zombies, z)
+	n.use(&Shape{CPUMillis: z.CPUMillis, MemoryBytes: z.MemoryBytes}, 1)
 }
 
 // clearZombie ends a superseded attempt for good, if it is one.
@@ -100,7 +113,7 @@ func (m *machine) loseAttempts(n *node, notBefore int64, message string, keep ..
 		}
 		m.buryZombie(n, z)
 	}
-	for _, t := range n.runningByID() {
+	for _, t := range m.runningByID(n) {
 		if _, ok := slices.BinarySearch(keep, t.id); ok {
 			continue
 		}
@@ -112,10 +125,16 @@ func (m *machine) loseAttempts(n *node, notBefore int64, message string, keep ..
 	}
 }
 
-func (n *node) runningByID() []*task {
+// runningByID includes the tasks that await their turn.
+func (m *machine) runningByID(n *node) []*task {
 	tasks := make([]*task, 0, n.running.n)
 	for t := n.running.head; t != nil; t = t.next {
 		tasks = append(tasks, t)
+	}
+	for _, b := range n.batches {
+		for _, id := range b.Tasks[1:] {
+			tasks = append(tasks, m.tasks.get(id))
+		}
 	}
 	slices.SortFunc(tasks, func(a, b *task) int { return cmp.Compare(a.id, b.id) })
 	return tasks

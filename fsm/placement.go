@@ -62,14 +62,15 @@ func (m *machine) viewBacklog(v *PlanView, b *backlog, perClass, classes int) {
 	ns := NamespaceView{Name: b.namespace, Quota: n.Quota, Usage: m.usageOf(n.Name)}
 	var blocked *backlogClass // the first that waits for quota, until it is overtaken
 	b.classes.ascend(func(c *backlogClass) bool {
+		batches := m.batchHeadroom(&c.shape)
 		switch headroom := n.Quota.Headroom(ns.Usage, &c.shape); {
-		case classes <= 0:
+		case classes <= 0, batches == 0:
 		case headroom == 0:
 			blocked = cmp.Or(blocked, c)
 		case blocked != nil && m.reservesQuota(v.Workers, n.Quota, blocked):
 			ns.Reserved = true
 		default:
-			v.Classes = append(v.Classes, (*class)(c).view(min(perClass, headroom)))
+			v.Classes = append(v.Classes, (*class)(c).view(min(perClass, headroom, batches)))
 			blocked, classes = nil, classes-1
 		}
 		return classes > 0 && !ns.Reserved

@@ -77,7 +77,7 @@ func (n *node) workerView(slots int) WorkerView {
 		TotalCPUMillis:   int64(n.desc.CPUMillis),
 		TotalMemoryBytes: int64(n.desc.MemoryBytes),
 		Running:          n.running.n,
-		FreeSlots:        max(0, slots-n.running.n-len(n.zombies)),
+		FreeSlots:        max(0, slots-n.attempts()),
 	}
 }
 

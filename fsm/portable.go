@@ -114,7 +114,7 @@ func (s *State) graft(m *machine) error {
 		return true
 	})
 	for _, n := range own.nodeOrder {
-		m.graftNode(n)
+		m.graftNode(n, own.runningByID(n))
 	}
 	for uint64(m.finished.n) > m.limits.FinishedKept && own.cluster.Level < Segments.Level { // or else they are archived
 		m.forget(m.finished.head)
@@ -123,13 +123,13 @@ func (s *State) graft(m *machine) error {
 }
 
 // graftNode adds a node whose attempts are all superseded.
-func (m *machine) graftNode(own *node) {
+func (m *machine) graftNode(own *node, running []*task) {
 	n := &node{
 		id: own.id, desc: own.desc, tokenID: own.tokenID, registered: own.registered, draining: own.draining, lost: own.lost,
 		zombies: slices.Clone(own.zombies),
 	}
-	for _, t := range own.runningByID() {
-		n.zombies = append(n.zombies, zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.ReservedBytes()})
+	for _, t := range running {
+		n.zombies = append(n.zombies, t.zombie(!t.awaitsTurn))
 	}
 	for _, z := range n.zombies {
 		m.holdZombie(n, z)

@@ -13,13 +13,15 @@ func (a timer) setPos(p int)      { a.t.timerPos = int32(p) }
 // and the feature level alone, so that a restored state has the same timers.
 func (t *task) timerAt(level uint32) (at int64, ok bool) {
 	switch {
+	case t.awaitsTurn:
+		return 0, false
 	case t.state == Running && t.shape.RunTimeout > 0:
 		// A timely result may be reported as late as LostAfter allows.
 		limit := t.shape.RunTimeout + t.shape.LostAfter + specGrace(t.spec) + RunTimeoutGrace
 		if level >= 3 && transfersFiles(t.spec) {
 			limit += TransferGrace
 		}
-		return t.startedAt + int64(limit), true
+		return t.reservedSince() + int64(limit), true
 	case t.state == Queued && !t.ready && t.held == 0:
 		return t.dueAt, true
 	case t.state == Queued && t.shape.QueueTimeout > 0:

@@ -9,6 +9,37 @@ type Quota struct {
 	CPUMillis   int64 `cbor:"2,keyasint,omitempty"` // of running tasks; further ones wait
 	MemoryBytes int64 `cbor:"3,keyasint,omitempty"` // likewise
 	Weight      int64 `cbor:"4,keyasint,omitempty"` // in the fair share; 0 counts as 1
+
+	MaxPriority int64 `cbor:"100,keyasint,omitempty"`
+	// The default and the ceiling of Spec.MaxCPUMillis.
+	DefaultMaxCPUMillis int64 `cbor:"101,keyasint,omitempty"`
+	MaxCPUCeilingMillis int64 `cbor:"102,keyasint,omitempty"`
+}
+
+// capsLevel is the feature level of a quota's caps on single tasks.
+const capsLevel = 6
+
+// CapPriority returns what a priority counts as in the namespace.
+func (q Quota) CapPriority(priority uint8) uint8 {
+	if q.MaxPriority == 0 {
+		return priority
+	}
+	return uint8(min(int64(priority), q.MaxPriority))
+}
+
+// CapMaxCPU returns a spec's MaxCPUMillis under the ceiling, which takes nothing from what the spec reserves.
+func (q Quota) CapMaxCPU(spec *Spec) uint32 {
+	if q.MaxCPUCeilingMillis == 0 {
+		return spec.MaxCPUMillis
+	}
+	return min(spec.MaxCPUMillis, max(uint32(q.MaxCPUCeilingMillis), spec.Shape.CPUMillis))
+}
+
+// ApplyCaps lowers a stored spec to the caps that its namespace has now.
+func ApplyCaps(r Reader, spec *Spec) {
+	n, _ := FindNamespace(r, NamespaceName(spec.Shape.Namespace))
+	spec.Shape.Priority = n.Quota.CapPriority(spec.Shape.Priority)
+	spec.MaxCPUMillis = n.Quota.CapMaxCPU(spec)
 }
 
 // NamespaceUsage is what a namespace's unfinished tasks take. It is derived from
@@ -53,9 +84,11 @@ func (m *machine) count(t *task, queued, running int) {
 	u := m.usageOf(NamespaceName(name))
 	u.Queued += int64(queued)
 	u.Running += int64(running)
-	cpu, memory := t.shape.Charged()
-	u.CPUMillis += int64(running) * cpu
-	u.MemoryBytes += int64(running) * memory
+	if !t.awaitsTurn {
+		cpu, memory := t.shape.Charged()
+		u.CPUMillis += int64(running) * cpu
+		u.MemoryBytes += int64(running) * memory
+	}
 	switch {
 	case name == "":
 		m.defaultUsage = u
@@ -66,13 +99,13 @@ func (m *machine) count(t *task, queued, running int) {
 	}
 }
 
-// headroom returns how many more tasks of a shape its namespace may run now.
+// headroom returns how many more tasks of a shape its namespace and its step may run now.
 func (m *machine) headroom(s *Shape) int {
 	if Namespaces.Len(m) == 0 {
-		return unlimited
+		return m.batchHeadroom(s)
 	}
 	n, _ := FindNamespace(m, NamespaceName(s.Namespace))
-	return n.Quota.Headroom(m.usageOf(n.Name), s)
+	return min(n.Quota.Headroom(m.usageOf(n.Name), s), m.batchHeadroom(s))
 }
 
 // admitToNamespace checks that the tasks of a submission share a namespace that

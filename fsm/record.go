@@ -23,10 +23,12 @@ type nodeRecord struct {
 	Draining   bool     `cbor:"4,keyasint,omitempty"`
 	Lost       bool     `cbor:"5,keyasint,omitempty"`
 	Zombies    []zombie `cbor:"6,keyasint,omitempty"`
+
+	Batches []taskBatch `cbor:"100,keyasint,omitempty"`
 }
 
 func (n *node) record() nodeRecord {
-	return nodeRecord{n.desc, n.tokenID, n.registered, n.draining, n.lost, n.zombies}
+	return nodeRecord{n.desc, n.tokenID, n.registered, n.draining, n.lost, n.zombies, n.batches}
 }
 
 // appendTask appends a task's record.

@@ -126,7 +126,7 @@ func (m *machine) restoreNode(record []byte) error {
 	}
 	n := &node{
 		id: r.Node.ID, desc: r.Node, tokenID: r.TokenID, registered: r.Registered, draining: r.Draining, lost: r.Lost,
-		zombies: r.Zombies,
+		zombies: r.Zombies, batches: r.Batches,
 	}
 	m.nodes[n.id] = n
 	m.nodeOrder = append(m.nodeOrder, n)
@@ -142,15 +142,16 @@ func (m *machine) link() error {
 			}
 			m.holdZombie(n, z)
 		}
+		if err := m.linkBatches(n); err != nil {
+			return err
+		}
 	}
 	var finished []*task
 	var err error
 	m.tasks.ascend(0, len(m.tasks.pages), func(t *task) bool {
 		switch {
 		case t.state == Running:
-			m.count(t, 0, 1)
-			t.node.running.push(t)
-			t.node.use(&t.shape.Shape, 1)
+			m.occupy(t)
 		case t.ready && t.held > 0:
 			err = fmt.Errorf("task %s is ready while an older attempt may run", t.id)
 		case t.state == Queued:

@@ -63,7 +63,7 @@ type owner struct {
 // placementShape is the shape of a class: the fields that matter for placement, alone.
 // Its encoding is the class's key.
 func placementShape(s *Shape) Shape {
-	return Shape{
+	placement := Shape{
 		Priority:         s.Priority,
 		CPUMillis:        s.CPUMillis,
 		MemoryBytes:      s.MemoryBytes,
@@ -77,6 +77,11 @@ func placementShape(s *Shape) Shape {
 		Placement:        s.Placement,
 		Namespace:        s.Namespace,
 	}
+	if s.BatchSize > 0 { // batches are filled from a line that has only their step
+		placement.BatchSize = s.BatchSize
+		placement.Step = s.Step
+	}
+	return placement
 }
 
 // shapeCost is about how many bytes a shape takes for each of its encoding: it is

@@ -46,6 +46,7 @@ type task struct {
 	backPos    int32  // in class.back, 0 = none
 	gen        uint32 // of the last snapshot that has seen this record change
 	held       uint16 // superseded attempts that may still run
+	awaitsTurn bool   // Running, behind another task of its batch
 }
 
 // taskList is an intrusive list: a task is in at most one.

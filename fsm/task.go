@@ -120,6 +120,9 @@ type Shape struct {
 
 	// GuestKernel reserves memory for gVisor beside the task's own: see ReservedBytes.
 	GuestKernel bool `cbor:"140,keyasint,omitempty" level:"5,runtime"`
+
+	// BatchSize is how many tasks of an array may take turns in one reservation: see taskBatch.
+	BatchSize uint32 `cbor:"100,keyasint,omitempty" level:"6,batch"`
 }
 
 // Label is a key and a value on a task or a node.
@@ -185,6 +188,9 @@ type Spec struct {
 
 	OpenFiles   uint32 `cbor:"110,keyasint,omitempty" level:"4,open_files"`
 	FileWatches uint32 `cbor:"111,keyasint,omitempty" level:"4,file_watches"`
+
+	// MaxCPUMillis lets an attempt use idle CPUs beyond Shape.CPUMillis, up to this in all.
+	MaxCPUMillis uint32 `cbor:"100,keyasint,omitempty" level:"6,resources.max_cpu_millis"`
 }
 
 // IOLimits bound what an attempt moves to and from disks. Zero is no bound.

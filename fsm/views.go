@@ -19,6 +19,8 @@ type TaskView struct {
 	Result      *AttemptResult // of the last attempt that ended
 	EndReason   EndReason      // terminal: why
 	Index       uint64         // of the raft entry that last changed the task
+
+	Follows TaskID // Running: the task of its batch whose end it awaits, or 0
 }
 
 func (t *task) view() *TaskView {
@@ -29,6 +31,7 @@ func (t *task) view() *TaskView {
 	}
 	if t.node != nil {
 		v.Node = t.node.id
+		v.Follows = t.follows()
 	}
 	if t.state == Queued && !t.ready {
 		v.RetryAt = t.dueAt
@@ -132,7 +135,7 @@ func (s *State) Running(id NodeID) []Assignment {
 		return nil
 	}
 	as := make([]Assignment, 0, n.running.n)
-	for _, t := range n.runningByID() {
+	for _, t := range s.m.runningByID(n) {
 		as = append(as, Assignment{Task: t.id, Attempt: t.attempt, Node: id})
 	}
 	return as
