@@ -63,6 +63,9 @@ type Config struct {
 	NoMonotonic bool
 	// NoProxy ignores HTTPS_PROXY. The QUIC client of NewFast never uses a proxy.
 	NoProxy bool
+	// DigestCache is a private directory in which to remember the digests of large
+	// inputs, so that an unchanged one is not read again. Empty remembers nothing.
+	DigestCache string
 	// OnRetry, if set, hears of every failed attempt that will be repeated.
 	// It must not block.
 	OnRetry func(RetryEvent)

@@ -37,6 +37,8 @@ type Input struct {
 	ModTime string `json:"mod_time,omitempty" doc:"Modification time of a single file, in RFC 3339; default that of path, or else the start of the task"`
 
 	FollowLinks bool `json:"follow_links,omitempty" doc:"With path, upload the targets of links that lead out of the directory"`
+
+	Part BlobPart `json:"part,omitzero" doc:"Only for an array's item: its content is this part of blob, which holds many small files"`
 }
 
 // UploadOptions configure UploadInputs.
@@ -91,15 +93,7 @@ func localSource(in Input, local string, warn func(string)) (Input, blob.Source,
 		in.Mode = cmp.Or(in.Mode, fmt.Sprintf("%o", info.Mode().Perm()))
 		in.ModTime = cmp.Or(in.ModTime, info.ModTime().UTC().Format(time.RFC3339Nano))
 	}
-	return in, func(w io.Writer) error {
-		f, err := os.Open(local)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		_, err = io.Copy(w, f)
-		return err
-	}, nil
+	return in, blob.File(local), nil
 }
 
 func packDirectory(w io.Writer, dir string, follow bool, warn func(string)) error {

@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"holdfast/client/blob"
+	"holdfast/client/internal/digestcache"
+	"holdfast/client/units"
 )
 
 // UploadInputs uploads the inputs that name a local Path, as one transfer, and
@@ -37,58 +40,160 @@ type uploadStep struct {
 	items []Item
 }
 
+// earlyCheckBytes is how large inputs must be for a request to cost less than reading them.
+const earlyCheckBytes = 64 << 20
+
 // inputUpload collects the local inputs of one transfer.
 type inputUpload struct {
 	UploadOptions
-	sources []blob.Source // Stdin is the last
-	byPath  map[Input]int // indexes of sources
-	pending map[*Input]pendingInput
+	transfer transfer
+	digests  digestcache.Cache
+	contents []*content
+	stdin    *content // nil without Stdin
+	byPath   map[Input]*content
+	pending  map[*Input]pendingInput
 }
 
-// pendingInput is what an input becomes once its source is stored.
+// content is a local file or directory, which several inputs may name.
+type content struct {
+	source  blob.Source
+	outline blob.Outline
+	whole   bool // a spec uses it, so it needs a blob of its own
+
+	chunks []blob.Chunk
+	blob   string // the digest of the blob that stores it
+	part   BlobPart
+}
+
+// pendingInput is what an input becomes once its content is stored.
 type pendingInput struct {
-	to     Input
-	source int
+	to      Input
+	content *content
 }
 
 func (c *Client) uploadSteps(ctx context.Context, o UploadOptions, steps []uploadStep) error {
-	u := inputUpload{UploadOptions: o, byPath: map[Input]int{}, pending: map[*Input]pendingInput{}}
-	for _, step := range steps {
-		if err := u.add(step.spec.Inputs); err != nil {
-			return err
-		}
-		for i, item := range step.items {
-			if err := u.add(item.Inputs); err != nil {
-				return fmt.Errorf("item %d: %w", i+1, err)
-			}
-		}
+	u := &inputUpload{
+		UploadOptions: o, transfer: transfer{client: c, progress: o.Progress, forInputs: true, total: -1},
+		digests: digestcache.Cache(c.cfg.DigestCache), byPath: map[Input]*content{}, pending: map[*Input]pendingInput{},
 	}
-	if o.Stdin != nil {
-		u.sources = append(u.sources, o.Stdin)
-	}
-	t := transfer{client: c, progress: o.Progress, sources: u.sources, forInputs: true}
 	if o.CheckFit {
-		t.check = func(limits *InputLimits) error { return u.checkFit(limits, t.blobs, steps) }
+		u.transfer.check = func(limits *InputLimits) error { return u.checkFit(limits, steps) }
 	}
-	if err := t.run(ctx); err != nil {
+	if err := u.collect(ctx, steps); err != nil {
+		return err
+	}
+	if err := u.askCluster(ctx); err != nil {
+		return err
+	}
+	if err := u.scan(ctx); err != nil {
+		return err
+	}
+	if err := u.store(ctx); err != nil {
 		return err
 	}
 	for input, p := range u.pending {
-		p.to.Blob = t.blobs[p.source].Digest
-		if !t.plan.ModTimes {
+		p.to.Blob = p.content.blob
+		p.to.Part = p.content.part
+		if !u.transfer.plan.ModTimes {
 			p.to.ModTime = input.ModTime
 		}
 		*input = p.to
 	}
-	if o.Stdin != nil {
+	if u.stdin != nil {
 		for _, step := range steps {
-			step.spec.StdinBlob = t.blobs[len(t.blobs)-1].Digest
+			step.spec.StdinBlob = u.stdin.blob
 		}
 	}
 	return nil
 }
 
-func (u *inputUpload) add(inputs []Input) error {
+// collect finds the local inputs and their sizes, and reads none of them.
+func (u *inputUpload) collect(ctx context.Context, steps []uploadStep) error {
+	for _, step := range steps {
+		if err := u.add(ctx, step.spec.Inputs, true); err != nil {
+			return err
+		}
+		for i, item := range step.items {
+			if err := u.add(ctx, item.Inputs, false); err != nil {
+				return fmt.Errorf("item %d: %w", i+1, err)
+			}
+		}
+	}
+	if u.Stdin != nil {
+		u.stdin = &content{source: u.Stdin, whole: true}
+		u.contents = append(u.contents, u.stdin)
+	}
+	return nil
+}
+
+// askCluster starts an empty upload if its plan could save work: by refusing large inputs
+// before they are read, or by allowing small ones to be stored together.
+func (u *inputUpload) askCluster(ctx context.Context) error {
+	var bytes int64
+	small := 0
+	for _, c := range u.contents {
+		bytes += c.outline.Size
+		if c.canBePart() {
+			small++
+		}
+	}
+	mayRefuse := u.CheckFit && bytes >= earlyCheckBytes
+	if !mayRefuse && small < minParts {
+		return nil
+	}
+	t := &u.transfer
+	if err := t.start(ctx, UploadRequest{Blobs: []ChunkList{}}); err != nil {
+		return err
+	}
+	if mayRefuse && t.plan.InputLimits != nil {
+		return t.check(t.plan.InputLimits)
+	}
+	return nil
+}
+
+// scan finds the chunks of all contents.
+func (u *inputUpload) scan(ctx context.Context) (err error) {
+	cacheGrew := false
+	for _, c := range u.contents {
+		c.chunks = u.digests.Get(c.outline)
+		if c.chunks == nil {
+			readAt := time.Now()
+			if c.chunks, err = blob.Scan(ctx, c.source, u.transfer.advance); err != nil {
+				return err
+			}
+			remembered := u.digests.Put(c.outline, readAt, c.chunks)
+			cacheGrew = cacheGrew || remembered
+		}
+		c.blob, c.outline.Size = blob.Sum(c.chunks)
+	}
+	if cacheGrew {
+		u.digests.Trim()
+	}
+	return nil
+}
+
+func (u *inputUpload) store(ctx context.Context) (err error) {
+	t, blobs := &u.transfer, u.contents
+	if t.plan.InputParts {
+		if blobs, err = bundleSmall(ctx, blobs); err != nil {
+			return err
+		}
+	}
+	var lists []ChunkList
+	for _, c := range blobs {
+		t.sources = append(t.sources, c.source)
+		lists = append(lists, ChunkList{Chunks: c.chunks})
+	}
+	err = t.store(ctx, lists)
+	if err != nil && ctx.Err() == nil { // a wrong digest must not fail the next try too
+		for _, c := range blobs {
+			u.digests.Forget(c.outline)
+		}
+	}
+	return err
+}
+
+func (u *inputUpload) add(ctx context.Context, inputs []Input, whole bool) error {
 	for i, in := range inputs {
 		if in.Path == "" {
 			continue
@@ -102,24 +207,33 @@ func (u *inputUpload) add(inputs []Input) error {
 			return fmt.Errorf("input %q: %w", in.Path, err)
 		}
 		key := Input{Path: local, FollowLinks: in.FollowLinks}
-		if _, ok := u.byPath[key]; !ok {
-			u.byPath[key] = len(u.sources)
-			u.sources = append(u.sources, src)
+		c := u.byPath[key]
+		if c == nil {
+			c = &content{source: src}
+			if c.outline, err = blob.Survey(ctx, src); err != nil {
+				return err
+			}
+			u.byPath[key] = c
+			u.contents = append(u.contents, c)
 		}
-		u.pending[&inputs[i]] = pendingInput{to, u.byPath[key]}
+		if c.outline.Size > blob.MaxBytes {
+			return fmt.Errorf("input %q has %s, and the limit is %s: %w", in.Path, units.FormatSize(c.outline.Size), units.FormatSize(blob.MaxBytes), blob.ErrTooLarge)
+		}
+		c.whole = c.whole || whole
+		u.pending[&inputs[i]] = pendingInput{to, c}
 	}
 	return nil
 }
 
 // checkFit counts only the local inputs. The server counts all when the task is submitted.
-func (u *inputUpload) checkFit(limits *InputLimits, blobs []Blob, steps []uploadStep) error {
+func (u *inputUpload) checkFit(limits *InputLimits, steps []uploadStep) error {
 	count := func(tally *InputTally, inputs []Input) error {
 		for i := range inputs {
 			p, local := u.pending[&inputs[i]]
 			if !local {
 				continue
 			}
-			if err := tally.Add(blobs[p.source].Size); err != nil {
+			if err := tally.Add(p.content.outline.Size); err != nil {
 				return fmt.Errorf("input %q: %w", inputs[i].Path, err)
 			}
 		}
@@ -131,7 +245,7 @@ func (u *inputUpload) checkFit(limits *InputLimits, blobs []Blob, steps []upload
 			return err
 		}
 		if u.Stdin != nil {
-			if err := tally.Copy(blobs[len(blobs)-1].Size); err != nil {
+			if err := tally.Copy(u.stdin.outline.Size); err != nil {
 				return fmt.Errorf("standard input: %w", err)
 			}
 		}

@@ -50,6 +50,7 @@ type UploadPlan struct {
 
 	ModTimes    bool         `json:"mod_times,omitempty" doc:"The cluster accepts mod_time in inputs"`
 	InputLimits *InputLimits `json:"input_limits,omitempty" doc:"Tell whether a task's inputs will fit, before they are sent"`
+	InputParts  bool         `json:"input_parts,omitempty" doc:"The cluster accepts part in the inputs of items"`
 }
 
 // OutputList maps task IDs to tar archives of their declared outputs.

@@ -72,7 +72,14 @@ func (t *transfer) run(ctx context.Context) error {
 			return err
 		}
 		lists[i].Chunks = chunks
-		digest, size := blob.Sum(chunks)
+	}
+	return t.store(ctx, lists)
+}
+
+// store uploads the sources, given the chunks of each.
+func (t *transfer) store(ctx context.Context, lists []ChunkList) error {
+	for _, list := range lists {
+		digest, size := blob.Sum(list.Chunks)
 		t.blobs = append(t.blobs, Blob{Digest: digest, Size: size})
 	}
 	for first := 0; first < len(lists); {

@@ -54,6 +54,7 @@ type PackOptions struct {
 func Pack(root *os.Root, o PackOptions) Source {
 	return func(w io.Writer) error {
 		p := packer{PackOptions: o, root: root, out: w, tar: tar.NewWriter(w), buf: make([]byte, copyBytes)}
+		p.survey, _ = w.(*survey)
 		if err := p.walk(); err != nil {
 			return err
 		}
@@ -67,6 +68,8 @@ type packer struct {
 	out  io.Writer
 	tar  *tar.Writer // nil to count only
 	buf  []byte
+
+	survey *survey // out, if it wants no content
 
 	used    Stats
 	stored  map[fileID]string // the first name of each file
@@ -192,6 +195,10 @@ func (p *packer) addFile(h *tar.Header, f *os.File, info fs.FileInfo) error {
 	}
 	if p.tar == nil {
 		return nil
+	}
+	if p.survey != nil {
+		p.tar = tar.NewWriter(p.out) // the old one waits for the content
+		return p.survey.addFile(f, (h.Size+tarBlockBytes-1)/tarBlockBytes*tarBlockBytes)
 	}
 	n, err := io.CopyBuffer(p.tar, io.LimitReader(f, h.Size), p.buf)
 	if err == nil && n < h.Size {

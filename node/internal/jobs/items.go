@@ -40,6 +40,8 @@ type ItemInput struct {
 	ModTime int64  `json:"t,omitempty"`
 	// ChunksAt is the record with the chunks of Blob, or 0 if it is a chunk itself. StoreItems sets it.
 	ChunksAt int `json:"c,omitempty"`
+	// Part is set if Blob is a bundle of small inputs. It needs PartsLevel.
+	Part client.BlobPart `json:"p,omitzero"`
 }
 
 func init() {
@@ -112,6 +114,9 @@ func (c *itemContent) add(ctx context.Context, inputs []ItemInput) error {
 			}
 		}
 		inputs[i].ChunksAt = c.chunksAt[in.Blob]
+		if in.Part.Size > 0 && inputs[i].ChunksAt != 0 { // only its chunks would be kept
+			return pipeline.Errorf(client.CodeInvalid, "input %.100q is a part, so its blob must be a single chunk", in.Name)
+		}
 		if len(c.chunks) > maxContentBlobs*blob.MaxChunks {
 			return pipeline.Errorf(client.CodeTooLarge, "the items' inputs have more than %d chunks: split the array", maxContentBlobs*blob.MaxChunks)
 		}
@@ -170,10 +175,13 @@ func itemInputs(ctx context.Context, h *feature.Host, task *attempt.Task) ([]wor
 	for i, in := range item.Inputs {
 		inputs[i].Input = fsm.Input{Name: in.Name, Blob: in.Blob, Archive: in.Archive, Mode: in.Mode}
 		inputs[i].ModTime = in.ModTime
-		if in.ChunksAt == 0 {
-			continue
+		switch {
+		case in.Part.Size > 0:
+			inputs[i].Data, err = readPart(ctx, h, task.Namespace(), in)
+		case in.ChunksAt != 0:
+			err = readRecord(ctx, h, task, in.ChunksAt, &inputs[i].Chunks)
 		}
-		if err := readRecord(ctx, h, task, in.ChunksAt, &inputs[i].Chunks); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}

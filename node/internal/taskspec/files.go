@@ -31,6 +31,9 @@ func ConvertFiles(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	for i, in := range t.Inputs {
 		at := fmt.Sprintf("inputs[%d]", i)
 		input := ConvertInput(in, at, f)
+		if in.Part != (client.BlobPart{}) {
+			f.Add(at+".part", "applies only to the inputs of an array's items")
+		}
 		if slices.ContainsFunc(spec.Inputs, func(o fsm.Input) bool { return o.Name == input.Name && !(o.Archive && input.Archive) }) {
 			f.Add(at, "two inputs are named %q", input.Name)
 		}

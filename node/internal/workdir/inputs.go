@@ -40,6 +40,7 @@ type Input struct {
 	fsm.Input
 	ModTime int64    // of a plain file, in Unix nanoseconds; 0 is none
 	Chunks  []string // if set, the content, because only these are held
+	Data    []byte   // if set, the content itself
 }
 
 func plainInputs(inputs ...fsm.Input) []Input {
@@ -166,6 +167,10 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 	}
 	resolved.Input = in.Input
 	resolved.ModTime = in.ModTime
+	if in.Data != nil {
+		resolved.Data = in.Data
+		return resolved, nil
+	}
 	if len(in.Chunks) == 0 {
 		in.Chunks = []string{in.Blob}
 	}

@@ -18,6 +18,7 @@ import (
 	"holdfast/node/internal/archive"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/display"
+	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/share"
@@ -137,6 +138,7 @@ func (b *blobRoutes) startUpload(ctx context.Context, c *core.Call, in *core.Bod
 	c.Target = fmt.Sprintf("%d blobs, %d new chunks", len(lists), len(missing))
 	plan := client.UploadPlan{Digests: digests, Missing: missing, Tickets: map[string]string{}, InputLimits: b.specs.InputLimits()}
 	plan.ModTimes = b.Host.State.RequireLevel(3, "").Code == fsm.OK
+	plan.InputParts = b.Host.State.RequireLevel(jobs.PartsLevel, "").Code == fsm.OK
 	for _, digest := range slices.Concat(digests, missing) {
 		if plan.Tickets[digest], err = b.store().Ticket(ctx, c.Principal, digest); err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/jobs"
@@ -102,7 +103,7 @@ func (m *Manager) checkItems(items itemSource, spec *fsm.Spec, prefix string) (i
 		tally := common
 		for n, in := range convertItem(item, spec, at, f).Inputs {
 			if misfit == nil {
-				misfit = m.Specs.CountBlob(namespace, in.Blob, fmt.Sprintf("%s%s.inputs[%d]", prefix, at, n), tally.Add)
+				misfit = m.countItemInput(namespace, in, fmt.Sprintf("%s%s.inputs[%d]", prefix, at, n), &tally)
 			}
 		}
 		found.needSharing = found.needSharing || tally.NeedsSharing()
@@ -118,6 +119,26 @@ func (m *Manager) checkItems(items itemSource, spec *fsm.Spec, prefix string) (i
 		return found, p
 	}
 	return found, nil
+}
+
+// countItemInput adds an input to a tally, and refuses a part that its blob does not have.
+func (m *Manager) countItemInput(namespace string, in jobs.ItemInput, at string, tally *client.InputTally) *problem.Error {
+	part := in.Part
+	if part == (client.BlobPart{}) {
+		return m.Specs.CountBlob(namespace, in.Blob, at, tally.Add)
+	}
+	if p := problem.FromResult(m.Host.State.RequireLevel(jobs.PartsLevel, "an input that is part of a blob")); p != nil {
+		return p
+	}
+	return m.Specs.CountBlob(namespace, in.Blob, at, func(blobSize int64) error {
+		switch {
+		case part.Size < 1 || part.Size > client.MaxPartBytes || blobSize > blob.MaxChunkBytes:
+			return fmt.Errorf("a part has 1 to %d bytes, and its blob at most %d", client.MaxPartBytes, blob.MaxChunkBytes)
+		case part.Offset < 0 || part.Offset > blobSize-part.Size:
+			return fmt.Errorf("the part lies outside its blob of %d bytes", blobSize)
+		}
+		return tally.Copy(part.Size)
+	})
 }
 
 // storeItems is for items that have passed checkItems.
@@ -160,7 +181,7 @@ func convertItem(item client.Item, spec *fsm.Spec, at string, f *problem.Faults)
 			f.Add(at, "two inputs are named %q", input.Name)
 		}
 		own = append(own, input)
-		converted := jobs.ItemInput{Name: input.Name, Blob: input.Blob, Archive: input.Archive, Mode: input.Mode}
+		converted := jobs.ItemInput{Name: input.Name, Blob: input.Blob, Archive: input.Archive, Mode: input.Mode, Part: in.Part}
 		if in.ModTime != "" {
 			modTime, err := time.Parse(time.RFC3339Nano, in.ModTime)
 			if err != nil || input.Archive {
