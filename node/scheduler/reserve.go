@@ -17,10 +17,11 @@ const (
 // rank orders classes by priority, and puts first those that hold a reservation.
 // They have had their turn, so a change of shares cannot take it back.
 func (p *pending) rank() int {
+	priority := int(p.tenant.Quota.CapPriority(p.shape.Priority)) // it may have been queued before the cap
 	if p.holds {
-		return 2*int(p.shape.Priority) + 1
+		return 2*priority + 1
 	}
-	return 2 * int(p.shape.Priority)
+	return 2 * priority
 }
 
 // reserves reports whether capacity or quota is being kept idle.

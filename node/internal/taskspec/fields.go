@@ -23,6 +23,7 @@ type specField struct {
 
 // specFields are converted and admitted in this order.
 var specFields = []specField{
+	{convert: convertMaxCPU, admit: admitCaps, show: showMaxCPU},
 	{convert: convertEgress, admit: admitEgress, show: showEgress},
 	{convert: convertLostAfter, show: showLostAfter},
 	{convert: convertSecretRefs, admit: (*Admitter).admitSecretRefs, show: showSecretRefs},

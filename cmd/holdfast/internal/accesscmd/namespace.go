@@ -41,10 +41,15 @@ func showNamespaces(a *cli.App, list ...client.Namespace) {
 		}
 		return format(used) + " of " + format(limit)
 	}
-	t := a.Table("NAME", "RUNNING", "QUEUED", "CPUS", "MEMORY", "WEIGHT")
+	columns := []string{"NAME", "RUNNING", "QUEUED", "CPUS", "MEMORY", "WEIGHT"}
+	if slices.ContainsFunc(list, func(n client.Namespace) bool { return describeCaps(n.Quota) != "" }) {
+		columns = append(columns, "EACH TASK")
+	}
+	t := a.Table(columns...)
 	for _, n := range list {
 		u, q := n.Usage, n.Quota
-		t.Row(n.Name, number(u.Running), of(number, u.Queued, q.QueuedTasks), of(cpus, u.CPUMillis, q.CPUMillis), of(cli.Size, u.MemoryBytes, q.MemoryBytes), number(max(q.Weight, 1)))
+		row := []string{n.Name, number(u.Running), of(number, u.Queued, q.QueuedTasks), of(cpus, u.CPUMillis, q.CPUMillis), of(cli.Size, u.MemoryBytes, q.MemoryBytes), number(max(q.Weight, 1)), describeCaps(q)}
+		t.Row(row[:len(columns)]...)
 	}
 	t.PrintThings(a.Out)
 }
@@ -55,6 +60,7 @@ func quotaFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	cpus := f.Float64("max-cpus", 0, "most CPUs for running tasks, as in 8 or 0.5; 0 is no limit")
 	memory := f.String("max-memory", "", "most memory for running tasks, as in 16GiB; 0 is no limit")
 	weight := f.Int64("weight", 1, "share of a busy cluster, relative to other namespaces")
+	applyCaps := capFlags(f)
 	return func(q *client.Quota) (err error) {
 		if *weight < 1 {
 			return cli.Usagef("--weight must be at least 1")
@@ -76,7 +82,7 @@ func quotaFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 				return cli.Usagef("--max-memory: %w", err)
 			}
 		}
-		return nil
+		return applyCaps(q)
 	}
 }
 
@@ -101,7 +107,7 @@ func namespaceQuotaCmd(a *cli.App) *cobra.Command {
 		Use: "quota NAME", Short: "Show or change a namespace's quota", Args: cli.ExactArgs(1),
 		Long: `Show or change a namespace's quota. Limits that you do not give stay as they are.
 Tasks wait for CPU and memory; submissions beyond --max-queued are refused.`,
-		Example: "  holdfast namespace quota ml --max-queued 10000",
+		Example: "  holdfast namespace quota ml --max-queued 10000\n  holdfast namespace quota default --max-priority 50 --default-max-cpus 2 --max-cpus-ceiling 8",
 	}
 	apply := quotaFlags(c.Flags())
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Namespace, error) {

@@ -16,6 +16,12 @@ func (m *Manager) PlanUpdate(c *pipeline.Caller, j *fsm.Job, req *client.JobUpda
 	if p != nil {
 		return nil, p
 	}
+	if cmd.Priority != nil {
+		namespace, _ := fsm.FindNamespace(m.Host.State, j.Plan.Namespace)
+		if p := taskspec.CheckPriority(namespace, *cmd.Priority, "body."); p != nil {
+			return nil, p
+		}
+	}
 	var updated []fsm.StepPlan
 	cmd.Steps = slices.DeleteFunc(cmd.Steps, func(i int) bool { return j.Steps[i].State.Terminal() })
 	for _, i := range cmd.Steps {

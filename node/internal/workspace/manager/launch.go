@@ -121,8 +121,12 @@ func decodeWorkspaceSpec(encoded []byte) *fsm.Spec {
 }
 
 func mergeResources(old, r client.Resources) client.Resources {
+	if old.MaxCPUMillis != 0 { // it grows with a larger reservation
+		old.MaxCPUMillis = max(old.MaxCPUMillis, r.CPUMillis)
+	}
 	return client.Resources{
-		CPUMillis: cmp.Or(r.CPUMillis, old.CPUMillis), MemoryBytes: cmp.Or(r.MemoryBytes, old.MemoryBytes), PIDs: cmp.Or(r.PIDs, old.PIDs),
+		MaxCPUMillis: cmp.Or(r.MaxCPUMillis, old.MaxCPUMillis),
+		CPUMillis:    cmp.Or(r.CPUMillis, old.CPUMillis), MemoryBytes: cmp.Or(r.MemoryBytes, old.MemoryBytes), PIDs: cmp.Or(r.PIDs, old.PIDs),
 		IOWeight: cmp.Or(r.IOWeight, old.IOWeight), IOReadBPS: cmp.Or(r.IOReadBPS, old.IOReadBPS), IOWriteBPS: cmp.Or(r.IOWriteBPS, old.IOWriteBPS),
 	}
 }
@@ -134,10 +138,12 @@ func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, c
 		return m.describeLaunch(c, l, &client.TaskSpec{Resources: change.Resources, DiskBytes: change.DiskBytes})
 	}
 	f := &problem.Faults{Prefix: "body."}
+	fsm.ApplyCaps(m.Host.State, spec)
 	resources := mergeResources(taskspec.Show(spec).Resources, change.Resources)
 	limits := taskspec.Convert(&client.TaskSpec{Command: spec.Command, DiskBytes: change.DiskBytes, Resources: resources}, f)
 	spec.Shape.CPUMillis = limits.Shape.CPUMillis
 	spec.Shape.MemoryBytes = limits.Shape.MemoryBytes
+	spec.MaxCPUMillis = limits.MaxCPUMillis
 	spec.PIDs = limits.PIDs
 	spec.IO = limits.IO
 	if err := l.Inherit(spec, change.DiskBytes); err != nil {

@@ -1,0 +1,53 @@
+package accesscmd
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// capFlags adds the flags of a quota that concern single tasks. apply sets those that were given.
+func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
+	priority := f.Int64("max-priority", 0, "highest --priority of a task; at 50 nobody overtakes ordinary work, and 0 is no limit")
+	f.Float64("default-max-cpus", 0, "the --max-cpus of a task that gives none; 0 keeps it to its --cpus")
+	f.Float64("max-cpus-ceiling", 0, "highest --max-cpus of a task; 0 is no limit")
+	setCPUs := func(name string, millis *int64) error {
+		cpus, _ := f.GetFloat64(name) // defined above
+		if inRange := cpus >= 0.01 && cpus <= 1024; cpus != 0 && !inRange {
+			return cli.Usagef("--%s must be 0, or from 0.01 to 1024", name)
+		}
+		if f.Changed(name) {
+			*millis = int64(math.Round(cpus * 1000))
+		}
+		return nil
+	}
+	return func(q *client.Quota) error {
+		if *priority < 0 || *priority > 100 {
+			return cli.Usagef("--max-priority must be from 1 to 100, or 0 for no limit")
+		}
+		if f.Changed("max-priority") {
+			q.MaxPriority = *priority
+		}
+		return cmp.Or(setCPUs("default-max-cpus", &q.DefaultMaxCPUMillis), setCPUs("max-cpus-ceiling", &q.MaxCPUCeilingMillis))
+	}
+}
+
+func describeCaps(q client.Quota) string {
+	var caps []string
+	if q.MaxPriority > 0 {
+		caps = append(caps, fmt.Sprintf("priority up to %d", q.MaxPriority))
+	}
+	if q.DefaultMaxCPUMillis > 0 {
+		caps = append(caps, fmt.Sprintf("max-cpus %g by default", float64(q.DefaultMaxCPUMillis)/1000))
+	}
+	if q.MaxCPUCeilingMillis > 0 {
+		caps = append(caps, fmt.Sprintf("max-cpus up to %g", float64(q.MaxCPUCeilingMillis)/1000))
+	}
+	return strings.Join(caps, ", ")
+}

@@ -1,0 +1,54 @@
+package taskspec
+
+import (
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/problem"
+)
+
+const maxCPUField = "resources.max_cpu_millis"
+
+func convertMaxCPU(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	spec.MaxCPUMillis = uint32(cpuRange.Within(f, maxCPUField, int64(t.Resources.MaxCPUMillis), 0))
+	if spec.MaxCPUMillis != 0 && spec.MaxCPUMillis < spec.Shape.CPUMillis {
+		f.Add(maxCPUField, "is %g CPUs, less than the %g that are reserved: raise --max-cpus, or lower --cpus", cpus(spec.MaxCPUMillis), cpus(spec.Shape.CPUMillis))
+	}
+}
+
+func showMaxCPU(spec *fsm.Spec, t *client.TaskSpec) {
+	t.Resources.MaxCPUMillis = int(spec.MaxCPUMillis)
+}
+
+func cpus(millis uint32) float64 { return float64(millis) / 1000 }
+
+func admitCaps(s *Admitter, _ string, spec *fsm.Spec, prefix string) *problem.Error {
+	if s.Host == nil || s.Host.State == nil {
+		return nil
+	}
+	n, _ := fsm.FindNamespace(s.Host.State, fsm.NamespaceName(spec.Shape.Namespace))
+	return holdToCaps(n, spec, prefix)
+}
+
+// holdToCaps gives a spec its namespace's defaults, and refuses what it asks for beyond the caps.
+func holdToCaps(n fsm.Namespace, spec *fsm.Spec, prefix string) *problem.Error {
+	if spec.Shape.Priority == defaultPriority {
+		spec.Shape.Priority = n.Quota.CapPriority(defaultPriority)
+	}
+	if spec.MaxCPUMillis == 0 && n.Quota.DefaultMaxCPUMillis > int64(spec.Shape.CPUMillis) {
+		spec.MaxCPUMillis = uint32(n.Quota.DefaultMaxCPUMillis)
+	}
+	if most := n.Quota.CapMaxCPU(spec); most < spec.MaxCPUMillis {
+		return problem.InvalidAt(prefix+maxCPUField, "is %g CPUs, but namespace %s allows at most %g: lower --max-cpus, or ask an admin to raise the namespace's --max-cpus-ceiling",
+			cpus(spec.MaxCPUMillis), n.Name, cpus(most))
+	}
+	return CheckPriority(n, spec.Shape.Priority, prefix)
+}
+
+// CheckPriority refuses a priority above a namespace's cap.
+func CheckPriority(n fsm.Namespace, priority uint8, prefix string) *problem.Error {
+	if most := n.Quota.CapPriority(priority); most < priority {
+		return problem.InvalidAt(prefix+"priority", "is %d, but namespace %s allows at most %d: give less urgent work a lower priority, or ask an admin to raise the namespace's --max-priority",
+			priority, n.Name, most)
+	}
+	return nil
+}
