@@ -9,6 +9,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/batch"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/selftest"
 	"holdfast/node/policy"
@@ -22,6 +23,8 @@ type executor struct {
 	gvisor  *sandbox.GVisor
 	host    *policy.Host
 	node    string // for HOLDFAST_NODE
+	// cpuMillis is what the node offers. No sandbox gets more, even of idle CPUs.
+	cpuMillis int64
 	// late is how much longer than the worker's own deadline the sandboxes
 	// hold: the worker, if it can, ends them in good order first.
 	late time.Duration
@@ -32,14 +35,15 @@ type executor struct {
 // Start starts an attempt's command.
 func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.Writer) (worker.Sandbox, error) {
 	s := run.Spec
+	maxCPUMillis := min(int64(s.MaxCPUMillis), e.cpuMillis)
 	spec := sandbox.Spec{
 		Owner:   run.Owner,
 		ID:      fmt.Sprintf("%s-%d", run.Key.Task, run.Key.Attempt),
-		Command: s.Command, Env: taskEnv(run, e.node), WorkDir: s.WorkDir, Stdin: s.Stdin,
+		Command: s.Command, Env: taskEnv(run, e.node, maxCPUMillis), WorkDir: s.WorkDir, Stdin: s.Stdin,
 		// The run timeout is the worker's: it knows the grace.
 		Limits: sandbox.Limits{
 			MemoryBytes: int64(s.Shape.MemoryBytes), CPUMillis: int64(s.Shape.CPUMillis), PIDs: int64(s.PIDs), CPUTime: s.CPUTimeLimit,
-			OpenFiles: int64(s.OpenFiles), Watches: int64(s.FileWatches),
+			OpenFiles: int64(s.OpenFiles), Watches: int64(s.FileWatches), MaxCPUMillis: maxCPUMillis,
 		},
 	}
 	if s.IO != nil {
@@ -68,6 +72,9 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 	if err != nil {
 		a.Close()
 	}
+	if errors.Is(err, batch.ErrPrepareAgain) {
+		return e.Start(ctx, run, stdout, stderr)
+	}
 	return sb, err
 }
 
@@ -83,7 +90,7 @@ func (e executor) launch(ctx context.Context, a *attempt.Attempt) (worker.Sandbo
 	// life from then on.
 	live, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	sb, err := e.startSandbox(live, a)
+	sb, err := batch.Start(live, a, e.startSandbox)
 	if err != nil {
 		stop()
 		cancel()
@@ -154,6 +161,11 @@ func (r running) Wait() worker.Exit {
 	res.TmpFull = res.TmpFull && r.attempt.Spec.DiskBytes == 0 // otherwise the hook that made the disk explains it
 	exit := exitOf(withLimitHints(res, r.attempt.Sandbox.Limits))
 	r.attempt.Finish(r.finishing, &exit)
+	// A failure has more pressing causes, unless the worker has stopped the command, as at its timeout.
+	speedMatters := exit.Reason == fsm.EndExit && exit.Code == 0 || exit.Reason == fsm.EndCancelled
+	if speedMatters && r.attempt.Spec.Workspace == "" {
+		exit.Message = attempt.NoteThrottling(exit.Message, res.Usage, r.attempt.Sandbox.Limits)
+	}
 	return exit
 }
 

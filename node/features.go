@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/archive"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/backups"
+	"holdfast/node/internal/batch"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/buildcache"
 	"holdfast/node/internal/e2b"
@@ -80,6 +81,7 @@ var features = []feature.Feature{
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
 	grade.Hook,                         // before any hook that dials
+	batch.Hook,                         // offers the working directory of a running sandbox
 	images.Hook,                        // early: an image only gives defaults
 	workdir.Hook(workspace.ShareInput), // the working directory, with the inputs
 	sessions.Hook,                      // further commands for tasks that are not workspaces

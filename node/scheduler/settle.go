@@ -191,7 +191,7 @@ func (l *Loop) free(view *fsm.PlanView, w *fsm.WorkerView, reports []fsm.Attempt
 			continue
 		}
 		t := l.running(w.ID, r)
-		if t == nil {
+		if t == nil || t.Shape.BatchSize > 0 { // the rest of its batch may keep the reservation
 			continue
 		}
 		w.FreeCPUMillis += int64(t.Shape.CPUMillis)

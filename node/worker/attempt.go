@@ -29,6 +29,7 @@ type attempt struct {
 	owner string
 	spec  *fsm.Spec
 	phase phase
+	batch *Batch // nil outside a batch
 
 	startedAt int64 // by the state's time
 
@@ -44,7 +45,8 @@ type attempt struct {
 	graceful bool          // SIGTERM first; only until somebody kills
 	unwanted bool          // lost, superseded or in the way of a shutdown, whatever came first
 
-	result fsm.AttemptResult
+	result   fsm.AttemptResult
+	deferred bool // its report can wait for others
 }
 
 func (a *attempt) demand() Capacity {
@@ -149,6 +151,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 	}
 	a.spec = spec
 	a.runTimeout = spec.Shape.RunTimeout
+	w.joinBatch(a, item.Follows)
 	if need := a.demand(); need.CPUMillis > w.cfg.Capacity.CPUMillis || need.MemoryBytes > w.cfg.Capacity.MemoryBytes {
 		w.finish(a, fsm.AttemptResult{Reason: fsm.EndStartFailed, Message: "the task needs more CPU or memory than this node has"})
 		return
@@ -215,6 +218,10 @@ func (w *Worker) startWaiting() {
 	}
 	left := w.queue[:0]
 	for _, a := range w.queue {
+		if a.batch.busy() {
+			left = append(left, a)
+			continue
+		}
 		need := a.demand()
 		if need.CPUMillis > w.free.CPUMillis || need.MemoryBytes > w.free.MemoryBytes || w.taskRuns(a) {
 			left = append(left, a)
@@ -223,6 +230,9 @@ func (w *Worker) startWaiting() {
 		w.free.CPUMillis -= need.CPUMillis
 		w.free.MemoryBytes -= need.MemoryBytes
 		a.phase = running
+		if a.batch != nil {
+			a.batch.current = a
+		}
 		w.live[a.key.Task] = a
 		w.admitDeadline(a)
 		w.metrics.running.Inc()
@@ -231,6 +241,7 @@ func (w *Worker) startWaiting() {
 		w.group.Go(func() {
 			defer cancel()
 			w.run(ctx, a)
+			w.endTurn(a)
 		})
 	}
 	clear(w.queue[len(left):])
@@ -257,7 +268,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 			output.OnExceeded(func() { w.exceeded(a) })
 		}
 		var sandbox Sandbox
-		run := Run{Key: a.key, Owner: a.owner, Spec: a.spec, worker: w, attempt: a}
+		run := Run{Key: a.key, Owner: a.owner, Spec: a.spec, Batch: a.batch, worker: w, attempt: a}
 		if s := a.spec.Scratch; s != nil && s.Keep {
 			run.Files = &files{WriteCloser: output.Files(), w: w, a: a}
 		}
@@ -304,6 +315,9 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	}
 	w.finish(a, result)
 	w.startWaiting()
+	if a.batch.busy() && result.Success() {
+		w.deferReport(a)
+	}
 }
 
 // notStarted is how an attempt ended that could not start. Where the host is to

@@ -137,6 +137,7 @@ type Run struct {
 	// Files gets the scratch folder as a tar when nothing runs any more, and is
 	// closed when that is whole; nil if the spec does not want it kept.
 	Files io.WriteCloser
+	Batch *Batch // nil outside a batch
 
 	worker  *Worker // nil in tests of an Executor
 	attempt *attempt

@@ -255,7 +255,7 @@ func (w *Worker) nextReport(s *session) *protocol.Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n := min(len(w.unreported), protocol.MaxReports)
-	if n == 0 || w.session != s {
+	if !w.reportDue() || w.session != s {
 		return nil
 	}
 	s.seq++

@@ -35,16 +35,17 @@ type Worker struct {
 
 	outlastUntil time.Time // what the executor was last told; see Outlaster
 
-	lease      time.Duration // as the last Welcome said
-	draining   bool
-	failing    time.Time // since when this host starts nothing; zero = the last start went well
-	free       Capacity
-	attempts   map[protocol.Key]*attempt
-	live       map[fsm.TaskID]*attempt // running here, superseded or not
-	queue      []*attempt              // waiting, in order of arrival
-	unreported []*attempt              // ended, in order of their ends
-	started    history
-	idle       chan struct{} // closed and replaced whenever an attempt ends or is forgotten
+	lease       time.Duration // as the last Welcome said
+	draining    bool
+	failing     time.Time // since when this host starts nothing; zero = the last start went well
+	free        Capacity
+	attempts    map[protocol.Key]*attempt
+	live        map[fsm.TaskID]*attempt // running here, superseded or not
+	queue       []*attempt              // waiting, in order of arrival
+	unreported  []*attempt              // ended, in order of their ends
+	reportTimer *time.Timer             // see deferReport
+	started     history
+	idle        chan struct{} // closed and replaced whenever an attempt ends or is forgotten
 }
 
 // New makes a Worker that does nothing until Run.

@@ -23,6 +23,9 @@ type Attempt struct {
 	Streams sandbox.Streams
 	Memory  *Memory // nil starts from the files
 
+	// KeptVolume is the emptied volume of a sandbox that the attempt's batch has running, or nil.
+	KeptVolume *sandbox.Volume
+
 	// Traffic returns the egress proxy's totals so far. It is nil without a proxy.
 	Traffic func() []fsm.HostTraffic
 	// Outside sends a request to one of the attempt's hosts, under the proxy's rules and
@@ -88,6 +91,13 @@ func (a *Attempt) Finish(ctx context.Context, exit *worker.Exit) {
 	for _, f := range slices.Backward(a.finish) {
 		f(ctx, exit)
 	}
+}
+
+// Detach takes the deferred functions from Close, for a sandbox that outlives the attempt.
+func (a *Attempt) Detach() (cleanUp func()) {
+	heir := &Attempt{cleanups: a.cleanups}
+	a.cleanups = nil
+	return heir.Close
 }
 
 // Close runs the deferred functions, newest first.

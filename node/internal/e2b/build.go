@@ -128,6 +128,9 @@ func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (clien
 		}
 		limits := &req.Spec.Resources
 		limits.CPUMillis = cmp.Or(options.CPUCount*1000, limits.CPUMillis)
+		if limits.MaxCPUMillis < limits.CPUMillis {
+			limits.MaxCPUMillis = 0
+		}
 		limits.MemoryBytes = cmp.Or(options.MemoryMB<<20, limits.MemoryBytes, buildMemoryBytes)
 		return nil
 	})

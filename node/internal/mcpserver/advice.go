@@ -16,6 +16,7 @@ var toolTerms = strings.NewReplacer(
 	"--from ", "from=",
 	"--allow-host ", "allow_hosts=",
 	"--memory (resources.memory_bytes)", "memory_mib",
+	"--max-cpus (resources.max_cpu_millis)", "max_cpu_millis",
 	"--pids (resources.pids)", "processes",
 	"--disk (disk_bytes)", "disk_mib",
 )
@@ -25,6 +26,7 @@ var argumentNames = strings.NewReplacer(
 	"body.", "", "spec.", "", "query.", "", "path.id", "task_id",
 	"resources.memory_bytes", "memory_mib, in bytes",
 	"resources.cpu_millis", "cpu_millis",
+	"resources.max_cpu_millis", "max_cpu_millis",
 	"resources.pids", "processes",
 	"disk_bytes", "disk_mib, in bytes",
 )

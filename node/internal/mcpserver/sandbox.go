@@ -18,17 +18,18 @@ import (
 
 // sandboxArgs are what tasks and workspaces have in common.
 type sandboxArgs struct {
-	Files       []file            `json:"files,omitempty" jsonschema:"Files to create in the working directory /work"`
-	Env         map[string]string `json:"env,omitempty" jsonschema:"Environment variables"`
-	Image       string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. By default the node's own programs are available, read-only"`
-	Writable    bool              `json:"writable,omitempty" jsonschema:"Make the image writable, so that apt-get, pip and sudo work"`
-	Runtime     string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
-	AllowHosts  []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
-	Credentials map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
-	CPUMillis   int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
-	MemoryMiB   int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`
-	DiskMiB     int64             `json:"disk_mib,omitempty" jsonschema:"Size of /work. By default a workspace has 8 GiB, and a task half of memory_mib"`
-	Processes   int               `json:"processes,omitempty" jsonschema:"Limit on processes and threads"`
+	Files        []file            `json:"files,omitempty" jsonschema:"Files to create in the working directory /work"`
+	Env          map[string]string `json:"env,omitempty" jsonschema:"Environment variables"`
+	Image        string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. By default the node's own programs are available, read-only"`
+	Writable     bool              `json:"writable,omitempty" jsonschema:"Make the image writable, so that apt-get, pip and sudo work"`
+	Runtime      string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
+	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
+	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
+	CPUMillis    int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
+	MaxCPUMillis int               `json:"max_cpu_millis,omitempty" jsonschema:"Use idle CPUs beyond cpu_millis, up to this"`
+	MemoryMiB    int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`
+	DiskMiB      int64             `json:"disk_mib,omitempty" jsonschema:"Size of /work. By default a workspace has 8 GiB, and a task half of memory_mib"`
+	Processes    int               `json:"processes,omitempty" jsonschema:"Limit on processes and threads"`
 }
 
 type file struct {
@@ -50,7 +51,7 @@ func (c *call) spec(ctx context.Context, a sandboxArgs) (client.TaskSpec, error)
 	spec := client.TaskSpec{
 		Image: a.Image, NoEntrypoint: a.Image != "", AllowHosts: a.AllowHosts, Credentials: a.Credentials,
 		Env: a.Env, Writable: a.Writable, Runtime: a.Runtime, DiskBytes: a.DiskMiB << 20,
-		Resources: client.Resources{CPUMillis: a.CPUMillis, MemoryBytes: a.MemoryMiB << 20, PIDs: a.Processes},
+		Resources: client.Resources{CPUMillis: a.CPUMillis, MaxCPUMillis: a.MaxCPUMillis, MemoryBytes: a.MemoryMiB << 20, PIDs: a.Processes},
 	}
 	if len(a.Files) == 0 {
 		return spec, nil

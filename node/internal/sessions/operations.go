@@ -7,7 +7,9 @@ import (
 	"io"
 
 	"holdfast/client"
+	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/share"
+	"holdfast/sandbox"
 )
 
 // operate performs a command, or an operation on a workspace's files, processes or ports.
@@ -25,13 +27,18 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 	if req.Op == OpFetch {
 		return result, in.fetch(ctx, req, output{peer: p})
 	}
+	var used func() sandbox.Usage
 	if req.Op == OpExec {
 		in.executed.Store(true)
+		used = sandbox.Measure(in.sandbox)
 	}
 	if in.agent == nil {
 		result, err = in.performHere(ctx, req, p)
 	} else {
 		result, err = in.performByAgent(ctx, req, p)
+	}
+	if req.Op == OpExec && (result.ExitCode == 0 || result.Reason == string(sandbox.EndTimeout)) {
+		result.Message = attempt.NoteThrottling(result.Message, used(), in.Sandbox.Limits)
 	}
 	if req.Op == OpWatch && err == errAgentLost {
 		return result, errStopped

@@ -158,7 +158,7 @@ func (s *Service) ReservedMemory() (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.targets {
-		if !t.Spec.Durable {
+		if !t.Spec.Durable && !t.ended() {
 			bytes += int64(t.Spec.Shape.ReservedBytes())
 		}
 	}

@@ -59,11 +59,14 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	if !mounted && a.Spec.StdinBlob == "" || a.Spec.Durable { // that brings its own volume
 		return nil
 	}
-	volume, err := newVolume(ctx, a)
-	if err != nil {
-		return err
+	var err error
+	volume := a.KeptVolume
+	if volume == nil {
+		if volume, err = newVolume(ctx, a); err != nil {
+			return err
+		}
+		a.Defer(func() { volume.Close() })
 	}
-	a.Defer(func() { volume.Close() })
 	shared := &layers{tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
 	defer shared.close()
 	if a.Spec.Workspace == "" { // a workspace saves the volume alone

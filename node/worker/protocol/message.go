@@ -88,6 +88,8 @@ type Assignment struct {
 	Owner string `cbor:"3,keyasint,omitempty"`
 	// StartedAt is the state's time of the assignment, in Unix ns.
 	StartedAt int64 `cbor:"4,keyasint,omitempty"`
+	// Follows is the task before this one in its batch. That was assigned earlier.
+	Follows fsm.TaskID `cbor:"100,keyasint,omitempty"`
 }
 
 // Assign tells the worker what to start. Repeats are harmless.

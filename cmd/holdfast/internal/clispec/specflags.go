@@ -24,7 +24,7 @@ type Flags struct {
 	name, workDir, onLost, placement, Memory, outputLimit string
 	onOutputLimit, scratch, network                       string
 	ioRead, ioWrite                                       string
-	cpus                                                  float64
+	cpus, maxCPUs                                         float64
 	ioWeight                                              int
 	secrets                                               []string
 	cpuTime                                               time.Duration
@@ -48,6 +48,7 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.StringVarP(&s.workDir, "work-dir", "w", "", "working directory (default /work with --input, --output or a --disk without --writable; else the image's; else /tmp)")
 	f.StringArrayVar(&s.mounts, "mount", nil, "grant a host path: PATH[:/target][:rw], as in .:/src (repeatable)")
 	f.Float64Var(&s.cpus, "cpus", 0, "number of CPUs, as in 2 or 0.25 (default 0.5)")
+	f.Float64Var(&s.maxCPUs, "max-cpus", 0, "use idle CPUs up to this number, while --cpus is what is reserved (default the namespace's, or --cpus)")
 	f.IntVar(&s.cpuMillis, "cpu-millis", 0, "thousandths of a CPU (default 500)")
 	f.StringVar(&s.Memory, "memory", "", "memory, as in 256MiB or 1GiB (default 512MiB)")
 	f.IntVar(&s.pids, "pids", 0, "processes and threads (default 64)")
@@ -110,6 +111,13 @@ func (s *Flags) Spec(f *pflag.FlagSet, command []string, stdin io.Reader) (clien
 		t.Resources.CPUMillis = int(math.Round(s.cpus * 1000))
 	default:
 		fail("cpus", fmt.Errorf("%v: want 0.01 to 1024", s.cpus))
+	}
+	switch {
+	case !f.Changed("max-cpus"):
+	case s.maxCPUs >= 0.01 && s.maxCPUs <= 1024:
+		t.Resources.MaxCPUMillis = int(math.Round(s.maxCPUs * 1000))
+	default:
+		fail("max-cpus", fmt.Errorf("%v: want 0.01 to 1024", s.maxCPUs))
 	}
 	if f.Changed("priority") {
 		t.Priority = &s.priority

@@ -22,7 +22,7 @@ import (
 
 var stepFieldFlags = map[string]string{
 	"array": "--array", "lines": "--each-line", "items": "--each-row", "max_parallel": "--max-parallel", "max_failures": "--max-failures",
-	"needs": "--after", "inputs_from": "--input-from", "after_any": "--after-any", "after_each": "--after-each",
+	"needs": "--after", "inputs_from": "--input-from", "after_any": "--after-any", "after_each": "--after-each", "batch": "--batch",
 }
 
 // StepFlags turn a command into a job of one step.
@@ -45,6 +45,7 @@ func (s *StepFlags) AddArray(f *pflag.FlagSet) {
 	f.IntVar(&s.headerLine, "header-line", 0, "the line of --each-row that names the columns, from 1 (default what the file shows)")
 	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row (repeatable)")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
+	f.IntVar(&s.Step.Batch, "batch", 0, "run up to `N` short tasks of an array one after another in one sandbox; they share /tmp, but each has its own result and /work")
 	f.IntVar(&s.Step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
 	f.IntVar(&s.Step.MaxFailures, "max-failures", 0, "cancel the rest of an array once this many tasks have failed (default never)")
 }

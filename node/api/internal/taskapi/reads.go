@@ -80,6 +80,9 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		out.Body.Waiting = cmp.Or(workdir.Waits(s.Host, view), out.Body.Waiting)
 	} else if view.State == fsm.Running && out.Body.Spec != nil && out.Body.Spec.Image != "" {
 		out.Body.Waiting = images.Feature.Of(s.Host).Progress(ctx, view)
+		if view.Follows != 0 {
+			out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
+		}
 	}
 	return out, nil
 }

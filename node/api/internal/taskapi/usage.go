@@ -72,7 +72,7 @@ func (s *Routes) getUsage(ctx context.Context, c *core.Call, in *usageInput) (_ 
 		limits := taskspec.Show(&spec).Resources
 		list.Tasks = append(list.Tasks, liveUsage{
 			Task: task.ID.String(), Attempt: task.Attempt, Name: spec.Name, At: time.Unix(0, l.At).UTC(),
-			CPUSeconds: l.CPU.Seconds(), MemoryBytes: l.MemoryBytes, CPULimitMillis: limits.CPUMillis, MemoryLimitBytes: limits.MemoryBytes,
+			CPUSeconds: l.CPU.Seconds(), MemoryBytes: l.MemoryBytes, CPULimitMillis: max(limits.CPUMillis, limits.MaxCPUMillis), MemoryLimitBytes: limits.MemoryBytes,
 		})
 	}
 	return &core.Reply[liveUsageList]{Body: list}, nil

@@ -49,6 +49,7 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 		f.Prefix = fmt.Sprintf("%ssteps[%d].", prefix, i)
 		plan.Steps[i].Name = checkStepName(spec, i, f)
 		planArray(&spec.Steps[i], &plan.Steps[i], f)
+		checkBatch(&spec.Steps[i], f)
 		m.planNeeds(ctx, c, spec, &spec.Steps[i], &plan.Steps[i], f)
 	}
 	if p := f.Problem(); p != nil {
@@ -60,6 +61,9 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 			return nil, p
 		}
 		plan.Steps[i].Spec = sub.Spec
+		if p := m.planBatch(spec.Steps[i].Batch, &plan.Steps[i]); p != nil {
+			return nil, p
+		}
 	}
 	err := plan.Validate()
 	if err != nil {
@@ -292,7 +296,9 @@ func (m *Manager) Readmit(c *pipeline.Caller, steps []fsm.StepPlan) *problem.Err
 		return problem.From(err)
 	}
 	for _, step := range steps {
-		if p := m.Specs.Admit(c.Principal, c.PolicyRole(), step.Template(), "steps."+step.Name+"."); p != nil {
+		spec := step.Template()
+		fsm.ApplyCaps(m.Host.State, spec) // as the state does when it creates the tasks
+		if p := m.Specs.Admit(c.Principal, c.PolicyRole(), spec, "steps."+step.Name+"."); p != nil {
 			return p
 		}
 	}

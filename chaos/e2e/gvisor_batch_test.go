@@ -1,0 +1,38 @@
+//go:build gvisor
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+func conformingBatch(m *machines, box []string) {
+	m.dir = m.TempDir()
+	for name, content := range map[string]string{"list": "a\nb\nc\nd\n", "a": "A", "b": "BB", "c": "C", "d": "D"} {
+		m.ok(os.WriteFile(filepath.Join(m.dir, name), []byte(content), 0o644))
+	}
+	const script = `test ! -e /tmp/pid || ! kill -0 $(cat /tmp/pid) 2>/dev/null || exit 9
+sleep 600 & echo $! >/tmp/pid
+echo >>/tmp/turns
+echo $(ls) $(cat in) $(id -u) turn $(wc -l </tmp/turns)
+echo ! >>in
+cp in out
+test $HOLDFAST_ARRAY_LINE != c || exit 7`
+	out, _ := m.try("", slices.Concat([]string{"run", "--user", "ann", "--each-line", "list", "--each-input", "{}:in", "--output", "out", "--batch", "4", "--max-parallel", "1"},
+		box, []string{"--", "sh", "-ec", script})...)
+	m.contains(out, "in A 1001 turn 1\n", "in BB 1001 turn 2\n", "in D 1001 turn 1\n", "code 7")
+	results, _ := filepath.Glob(m.dir + "/j*/2/out")
+	if len(results) != 1 {
+		m.Fatalf("the second task has the outputs %v", results)
+	}
+	if got, err := os.ReadFile(results[0]); string(got) != "BB!\n" {
+		m.Errorf("the second task's output is %q: %v", got, err)
+	}
+}
+
+func conformingMaxCPUs(m *machines, box []string) {
+	out := m.holdfast(slices.Concat([]string{"run", "--cpus", "0.05", "--max-cpus", "0.1"}, box, []string{"--", "sh", "-c", "while :; do :; done & sleep 3"})...)
+	m.contains(out, "the CPU limit of 0.1 slowed")
+}

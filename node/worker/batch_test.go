@@ -1,0 +1,40 @@
+package worker_test
+
+import (
+	"testing"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/worker"
+	"holdfast/node/worker/protocol"
+	"holdfast/node/worker/workertest"
+)
+
+func TestBatchTakesTurnsAndSharesReports(t *testing.T) {
+	runs := []time.Duration{1: 10 * time.Millisecond, 2: 10 * time.Millisecond, 3: time.Second, 4: 10 * time.Millisecond}
+	script := func(k protocol.Key) workertest.Script {
+		return workertest.Script{Runs: runs[k.Task], Exit: worker.Exit{Reason: fsm.EndExit}}
+	}
+	play(t, script, func(t *testing.T, l *leader) {
+		l.accept()
+		l.welcome()
+		spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{CPUMillis: 100, BatchSize: 4}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var batch protocol.Assign
+		for before := range fsm.TaskID(4) {
+			batch.Items = append(batch.Items, protocol.Assignment{Key: key(before+1, 1), Spec: spec, Follows: before})
+		}
+		began := time.Now()
+		l.say(&batch)
+		// The first two do not wait for the slow one, and the last is reported at once.
+		for _, want := range []time.Duration{110 * time.Millisecond, 1030 * time.Millisecond} {
+			r := l.report(time.Minute)
+			if took := time.Since(began); len(r.Reports) != 2 || took != want {
+				t.Fatalf("reported %v after %v, want two after %v", ends(r), took, want)
+			}
+			l.say(&protocol.Reported{Seq: r.Seq})
+		}
+	})
+}
