@@ -268,6 +268,9 @@ func missingIsolationControls(t *testing.T, c *cluster, fails failsFunc, withSet
 	fails("canary", "in the metric", leakCanary(func(v string) {
 		c.host.Metrics.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "leak", ConstLabels: prometheus.Labels{"value": v}}))
 	}))
+	must(c.Admin.CreateNamespace(t.Context(), client.NamespaceRequest{Name: "lab"}))
+	fails("priorities", "default, lab", grade.Weakness{})
+	ok(c.Admin.DeleteNamespace(t.Context(), "lab"))
 	fails("sealed", "n1: ", grade.Weakness{})
 	fails("audit", "n1: ", alterAudit(t, func(b []byte) []byte { return bytes.Replace(b, []byte(`"ok"`), []byte(`"no"`), 1) }))
 	fails("audit", "ends at record 1,", alterAudit(t, func(b []byte) []byte { return b[:bytes.IndexByte(b, '\n')+1] }))

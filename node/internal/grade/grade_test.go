@@ -20,11 +20,11 @@ func TestScore(t *testing.T) {
 	}{
 		{"", "", "A+", 100},
 		{"", "state revocation", "A+", 100},
-		{"totp csp ssh", "", "A+", 96.8},
+		{"totp csp ssh", "", "A+", 96.9},
 		{"totp passwords", "", "A", 97.9}, // the first category
 		{"admin-tokens", "", "A", 98.9},   // the operator's own doing
-		{"policy", "", "C", 96.8},         // critical
-		{"audit state peers cors mcp egress canary archives injection isolation namespaces credentials policy proxies previews", "", "F", 53.1},
+		{"policy", "", "C", 96.9},         // critical
+		{"audit state peers cors mcp egress canary archives injection isolation namespaces credentials policy proxies previews", "", "F", 53.6},
 	} {
 		var g client.SecurityGrade
 		for _, category := range categories {
