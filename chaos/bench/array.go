@@ -20,14 +20,18 @@ var daskPeer string
 type arrayRunner struct {
 	id, what string
 	target   float64 // of its ratio to xargs; 0 for a peer
-	run      func(ctx context.Context, tasks int) (time.Duration, error)
+	run      runFunc
 }
+
+type runFunc func(ctx context.Context, tasks int) (time.Duration, error)
 
 func runArray(ctx context.Context, b *bench) error {
 	runners := []arrayRunner{
-		{"array", "run --array on three nodes", 0.35, b.holdfastArray},
+		{"array", "run --array on three nodes", 0.35, b.holdfastArray(1)},
+		{"array-batch", "the same with --batch 50", 0.75, b.holdfastArray(50)},
 		{"parallel", "GNU parallel -j4", 0, gnuParallel},
-		{"dask", "Dask with three workers", 0, dask},
+		{"dask", "Dask with three workers", 0, dask(1)},
+		{"dask-batch", "Dask with 50 commands in a task", 0, dask(50)},
 	}
 	for _, r := range runners {
 		ratio := figures.Figure{ID: r.id + "/xargs-echo", What: r.what + ", beside xargs -P4", Unit: "x", Stat: figures.Median}
@@ -79,23 +83,25 @@ func timeEchoes(ctx context.Context, tasks int, name string, args ...string) (ti
 	return took, err
 }
 
-func (b *bench) holdfastArray(ctx context.Context, tasks int) (_ time.Duration, err error) {
-	c, err := b.start(ctx, true, nil)
-	if err != nil {
-		return 0, err
+func (b *bench) holdfastArray(batch int) runFunc {
+	return func(ctx context.Context, tasks int) (_ time.Duration, err error) {
+		c, err := b.start(ctx, true, nil)
+		if err != nil {
+			return 0, err
+		}
+		defer func() { err = errors.Join(err, stop(c, folder(c))) }()
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		defer cancel()
+		if _, err := b.echoArray(ctx, c, 20, batch); err != nil { // the first sandboxes warm the host
+			return 0, err
+		}
+		return b.echoArray(ctx, c, tasks, batch)
 	}
-	defer func() { err = errors.Join(err, stop(c, folder(c))) }()
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	if _, err := b.echoArray(ctx, c, 20); err != nil { // the first sandboxes warm the host
-		return 0, err
-	}
-	return b.echoArray(ctx, c, tasks)
 }
 
-func (b *bench) echoArray(ctx context.Context, c *cluster.Cluster, tasks int) (time.Duration, error) {
+func (b *bench) echoArray(ctx context.Context, c *cluster.Cluster, tasks, batch int) (time.Duration, error) {
 	return timeEchoes(ctx, tasks, "env", "HOLDFAST_TOKEN="+c.AdminToken, b.binary, "run", "--addr", c.Nodes[0].Addr, "--ca-pin", c.CAPin,
-		"--array", fmt.Sprintf("1-%d", tasks), "--", "/bin/echo", "x")
+		"--array", fmt.Sprintf("1-%d", tasks), "--batch", strconv.Itoa(batch), "--", "/bin/echo", "x")
 }
 
 func gnuParallel(ctx context.Context, tasks int) (time.Duration, error) {
@@ -103,12 +109,14 @@ func gnuParallel(ctx context.Context, tasks int) (time.Duration, error) {
 }
 
 // dask uses Debian's Python, which has the package python3-distributed.
-func dask(ctx context.Context, tasks int) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	out, err := program(ctx, "/usr/bin/python3", "-c", daskPeer, strconv.Itoa(tasks))
-	if err != nil {
-		return 0, err
+func dask(batch int) runFunc {
+	return func(ctx context.Context, tasks int) (time.Duration, error) {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		defer cancel()
+		out, err := program(ctx, "/usr/bin/python3", "-c", daskPeer, strconv.Itoa(tasks), strconv.Itoa(batch))
+		if err != nil {
+			return 0, err
+		}
+		return time.ParseDuration(strings.TrimSpace(string(out)) + "s")
 	}
-	return time.ParseDuration(strings.TrimSpace(string(out)) + "s")
 }

@@ -58,6 +58,7 @@ func suites() []suite {
 		{"isolation", "one sandbox, beside bubblewrap, crun, runc and none", runIsolation},
 		{"sandbox", "lives of tasks in real sandboxes", runSandbox},
 		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
+		{"analysis", "a computation, tasks with files, and a large unchanged input", runWork},
 		{"million", "a full queue: memory, restart, snapshots", runMillion},
 		{"failover", "the leader's death between network namespaces", runFailover},
 		{"outages", "time without writes when the leader is lost, beside etcd", runOutages},
