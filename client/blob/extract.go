@@ -13,29 +13,25 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unicode"
+
+	"holdfast/client/safetar"
 )
 
 const (
-	maxEntries   = 1_000_000
-	maxNameBytes = 1024 // the shortest PATH_MAX of the supported systems
-	copyBytes    = 256 << 10
+	copyBytes = 256 << 10
 
-	// A snapshot's names may be longer than PATH_MAX, within bounds on memory and open files.
-	maxLocalNameBytes = 4096 // that of Linux
-	maxLongNameBytes  = 64 << 10
-	maxLongNamesBytes = 32 << 20 // in all
-	maxDepth          = maxLocalNameBytes / 2
+	// maxLongNamesBytes bounds all the names of a snapshot that are longer than PATH_MAX.
+	maxLongNamesBytes = 32 << 20
 
 	// maxDirNamesBytes bounds the memory for the directories whose times have yet to be set.
 	maxDirNamesBytes = 8 << 20
 )
 
 // ErrUnsafe is wrapped by the errors for entries that are not allowed in an archive.
-var ErrUnsafe = errors.New("unsafe entry")
+var ErrUnsafe = safetar.ErrUnsafe
 
 // ErrDoesNotFit is wrapped, beside ErrUnsafe, when an archive's files exceed MaxBytes.
-var ErrDoesNotFit = errors.New("the files are too large")
+var ErrDoesNotFit = safetar.ErrDoesNotFit
 
 // Stats counts what an archive holds.
 type Stats struct {
@@ -45,8 +41,8 @@ type Stats struct {
 }
 
 func (s *Stats) add(h *tar.Header, maxBytes int64) error {
-	if s.entries++; s.entries > maxEntries {
-		return unsafeEntry(h.Name, "there are more than %d entries", maxEntries)
+	if s.entries++; s.entries > safetar.MaxEntries {
+		return safetar.Refuse(h.Name, "there are more than %d entries", safetar.MaxEntries)
 	}
 	if h.Typeflag == tar.TypeLink {
 		s.Files++
@@ -54,8 +50,8 @@ func (s *Stats) add(h *tar.Header, maxBytes int64) error {
 	if h.Typeflag != tar.TypeReg {
 		return nil
 	}
-	if maxBytes > 0 && h.Size > maxBytes-s.Bytes {
-		return unsafeEntry(h.Name, "%w (max %d bytes)", ErrDoesNotFit, maxBytes)
+	if err := safetar.CheckSize(h.Name, h.Size, s.Bytes, maxBytes); err != nil {
+		return err
 	}
 	s.Files++
 	s.Bytes += h.Size
@@ -64,10 +60,7 @@ func (s *Stats) add(h *tar.Header, maxBytes int64) error {
 
 // ValidName reports whether name is "." or a clean, relative, slash-separated path
 // without control characters or backslashes.
-func ValidName(name string) bool {
-	return len(name) <= maxNameBytes && fs.ValidPath(name) && filepath.IsLocal(name) &&
-		!strings.ContainsFunc(name, func(r rune) bool { return unicode.IsControl(r) || r == '\\' })
-}
+func ValidName(name string) bool { return safetar.IsPortable(name) }
 
 // Within reports whether a valid name is dir or below it.
 func Within(name, dir string) bool {
@@ -83,10 +76,13 @@ func orAll(paths []string) []string {
 
 // checkName refuses a name that is not valid or, with anyLocal, that leaves the root.
 func checkName(name string, anyLocal bool) error {
-	if ValidName(name) || anyLocal && len(name) <= maxLongNameBytes && strings.Count(name, "/") <= maxDepth && filepath.IsLocal(name) && path.Clean(name) == name {
+	if anyLocal {
+		return safetar.CheckName(name)
+	}
+	if ValidName(name) {
 		return nil
 	}
-	return unsafeEntry(name, `a name must be relative UTF-8 of up to %d bytes, without "..", backslashes or control characters`, maxNameBytes)
+	return safetar.Refuse(name, `a name must be relative UTF-8 of up to %d bytes, without "..", backslashes or control characters`, safetar.MaxPortableNameBytes)
 }
 
 // ExtractOptions bound what Extract accepts.
@@ -119,44 +115,24 @@ func Extract(root *os.Root, r io.Reader, o ExtractOptions) (stats Stats, err err
 		return stats, err
 	}
 	x := extractor{
-		ExtractOptions: o, root: root, source: r, archive: tar.NewReader(r), buf: make([]byte, copyBytes), expected: expected,
+		ExtractOptions: o, root: root, archive: safetar.NewReader(r), expected: expected,
 		files: map[nameHash]bool{}, dirTimes: map[string]time.Time{},
 	}
 	defer x.leave()
-	for {
-		h, err := x.archive.Next()
-		if err == io.EOF {
-			if err := x.addPostponed(); err != nil {
-				return x.stats, err
-			}
-			x.setDirTimes("")
-			_, err = io.Copy(io.Discard, r) // a reader may verify at its end
-			return x.stats, err
-		}
-		if x.stats.entries == 0 && (err == tar.ErrHeader || err == io.ErrUnexpectedEOF) {
-			return x.stats, fmt.Errorf("not an uncompressed tar archive: %w", err)
-		}
-		if err != nil {
-			return x.stats, fmt.Errorf("read the tar archive: %w", err)
-		}
-		if h.Typeflag == tar.TypeXGlobalHeader { // written by git archive
-			continue
-		}
-		if h.Typeflag == tar.TypeFifo && o.Snapshot { // a workspace's save has them, but they hold no data
-			continue
-		}
-		if err := x.add(h); err != nil {
-			return x.stats, err
-		}
+	if err := x.archive.Each(x.add); err != nil {
+		return x.stats, err
 	}
+	if err := x.addPostponed(); err != nil {
+		return x.stats, err
+	}
+	x.setDirTimes("")
+	return x.stats, nil
 }
 
 type extractor struct {
 	ExtractOptions
 	root     *os.Root
-	source   io.Reader
-	archive  *tar.Reader
-	buf      []byte
+	archive  *safetar.Reader
 	expected func(name string) bool
 
 	stats     Stats
@@ -199,7 +175,7 @@ func (x *extractor) setDirTimes(current string) {
 }
 
 func (x *extractor) localName(name string) string {
-	name = strings.TrimPrefix(strings.TrimSuffix(name, "/"), "./")
+	name = safetar.TrimName(name)
 	if x.Rename != nil && checkName(name, x.Snapshot) == nil {
 		return x.Rename(name)
 	}
@@ -207,14 +183,14 @@ func (x *extractor) localName(name string) string {
 }
 
 func (x *extractor) add(h *tar.Header) error {
-	switch h.Typeflag {
-	case tar.TypeLink:
+	if h.Typeflag == tar.TypeFifo && x.Snapshot { // a workspace's save has them, but they hold no data
+		return nil
+	}
+	if h.Typeflag == tar.TypeLink {
 		h.Linkname = x.localName(h.Linkname)
-	case tar.TypeGNUSparse: // the reader fills the holes
-		h.Typeflag = tar.TypeReg
 	}
 	if h.Name = x.localName(h.Name); !x.expected(h.Name) {
-		return unsafeEntry(h.Name, "not among the expected paths")
+		return safetar.Refuse(h.Name, "not among the expected paths")
 	}
 	if x.postpone(h) {
 		return nil
@@ -228,8 +204,11 @@ func (x *extractor) addChecked(h *tar.Header) error {
 		x.Unsafe(err)
 		return nil
 	}
-	extents := x.extents(h)
-	if err := errors.Join(err, x.stats.add(&tar.Header{Typeflag: h.Typeflag, Name: h.Name, Size: storedBytes(h, extents)}, x.MaxBytes)); err != nil {
+	var extents []safetar.Extent
+	if x.Snapshot {
+		extents = safetar.Extents(h)
+	}
+	if err := errors.Join(err, x.stats.add(&tar.Header{Typeflag: h.Typeflag, Name: h.Name, Size: safetar.StoredBytes(h, extents)}, x.MaxBytes)); err != nil {
 		return err
 	}
 	if dir := path.Dir(h.Name); dir != x.parent {
@@ -257,9 +236,9 @@ func (x *extractor) check(h *tar.Header) error {
 	if err := checkName(h.Name, x.Snapshot); err != nil {
 		return err
 	}
-	if len(h.Name) > maxLocalNameBytes {
+	if len(h.Name) > safetar.MaxLinuxNameBytes {
 		if x.longNames += len(h.Name); x.longNames > maxLongNamesBytes {
-			return unsafeEntry(h.Name, "too many names are longer than %d bytes", maxLocalNameBytes)
+			return safetar.Refuse(h.Name, "too many names are longer than %d bytes", safetar.MaxLinuxNameBytes)
 		}
 	}
 	switch h.Typeflag {
@@ -271,15 +250,15 @@ func (x *extractor) check(h *tar.Header) error {
 	case tar.TypeLink:
 		// A symbolic link may have replaced the file, and would lead elsewhere from here.
 		if info, err := x.root.Lstat(h.Linkname); !x.files[hashName(h.Linkname)] || err != nil || !info.Mode().IsRegular() {
-			return unsafeEntry(h.Name, "a hard link to %.200q, which is not a file of the archive", h.Linkname)
+			return safetar.RefuseHardLink(h)
 		}
 	default:
-		return unsafeEntry(h.Name, "not a regular file, directory or link")
+		return safetar.Refuse(h.Name, "not a regular file, directory or link")
 	}
 	return nil
 }
 
-func (x *extractor) create(h *tar.Header, extents []int64) error {
+func (x *extractor) create(h *tar.Header, extents []safetar.Extent) error {
 	base, mode := path.Base(h.Name), fs.FileMode(h.Mode).Perm()
 	if h.Typeflag == tar.TypeDir {
 		if err := MakeDirs(x.dir, base); err != nil {
@@ -293,7 +272,7 @@ func (x *extractor) create(h *tar.Header, extents []int64) error {
 			return x.dir.Symlink(filepath.FromSlash(h.Linkname), name)
 		}
 		x.files[hashName(h.Name)] = true
-		var content io.Reader = x.archive
+		fill := func(f *os.File) error { return x.archive.CopyTo(f, h, extents) }
 		if h.Typeflag == tar.TypeLink {
 			if err := x.root.Link(h.Linkname, path.Join(x.parent, name)); err == nil || errors.Is(err, fs.ErrExist) {
 				return err
@@ -303,13 +282,9 @@ func (x *extractor) create(h *tar.Header, extents []int64) error {
 				return err
 			}
 			defer f.Close()
-			content = f
+			fill = copyFrom(f)
 		}
-		if extents != nil {
-			err = x.writeSparse(name, mode, h.Size, extents)
-		} else {
-			err = writeFile(x.dir, name, mode, content, x.buf)
-		}
+		err = writeFile(x.dir, name, mode, fill)
 		if err == nil {
 			setTime(x.dir, name, h.ModTime)
 		}
@@ -357,7 +332,7 @@ func enterDirs(root *os.Root, name string) (dir *os.Root, err error) {
 		if info, err = parent.Lstat(part); errors.Is(err, fs.ErrNotExist) {
 			err = parent.Mkdir(part, 0o755)
 		} else if err == nil && !info.IsDir() {
-			err = unsafeEntry(name, "%.200q is not a directory", name[:end-1])
+			err = safetar.Refuse(name, "%.200q is not a directory", name[:end-1])
 		}
 		if err == nil {
 			dir, err = parent.OpenRoot(part)
@@ -380,14 +355,21 @@ func WriteFile(root *os.Root, name string, mode fs.FileMode, r io.Reader) error 
 	if err := MakeDirs(root, path.Dir(name)); err != nil {
 		return err
 	}
-	return writeFile(root, name, mode.Perm(), r, make([]byte, copyBytes))
+	return writeFile(root, name, mode.Perm(), copyFrom(r))
 }
 
-func writeFile(root *os.Root, name string, mode fs.FileMode, r io.Reader, buf []byte) error {
+func copyFrom(r io.Reader) func(*os.File) error {
+	return func(f *os.File) error {
+		_, err := io.CopyBuffer(struct{ io.Writer }{f}, r, make([]byte, copyBytes)) // File.ReadFrom would ignore the buffer
+		return err
+	}
+}
+
+func writeFile(root *os.Root, name string, mode fs.FileMode, fill func(*os.File) error) error {
 	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = io.CopyBuffer(struct{ io.Writer }{f}, r, buf) // File.ReadFrom would ignore buf
+	err = fill(f)
 	return errors.Join(err, f.Chmod(mode), f.Close())
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"holdfast/client/safetar"
 )
 
 const (
@@ -15,36 +17,26 @@ const (
 	maxPostponedLinks = 10_000
 )
 
-// staysWithin reports whether a link leads to an expected name, whatever other links
-// that pass this test exist.
-func staysWithin(name, target string, expected func(string) bool) bool {
-	// In a clean target ".." comes only first, where it climbs real directories.
-	// Later it could climb from wherever another link leads.
-	target = strings.TrimSuffix(strings.TrimPrefix(target, "./"), "/")
-	resolved := path.Join(path.Dir(name), target)
-	return !isAbs(target) && path.Clean(target) == target && ValidName(resolved) && expected(resolved)
-}
-
 // withoutDots drops the elements of a link's target that lead nowhere, as in ".././a//b".
 func withoutDots(target string) string {
-	if isAbs(target) || target == "" {
+	if safetar.IsAbs(target) || target == "" {
 		return target
 	}
 	parts := slices.DeleteFunc(strings.Split(target, "/"), func(part string) bool { return part == "" || part == "." })
 	return cmp.Or(strings.Join(parts, "/"), ".")
 }
 
-// linkStays is staysWithin for an entry that is extracted.
+// linkStays is safetar.LinkStays for an entry that is extracted.
 func (x *extractor) linkStays(h *tar.Header) bool {
-	return staysWithin(h.Name, withoutDots(h.Linkname), x.expected)
+	return safetar.LinkStays(h.Name, withoutDots(h.Linkname), x.expected)
 }
 
 // postpone keeps a link such as "a/../b", which leads where the rest of the archive decides.
 func (x *extractor) postpone(h *tar.Header) bool {
-	if h.Typeflag != tar.TypeSymlink || x.AnyLink || x.Snapshot || isAbs(h.Linkname) || x.linkStays(h) {
+	if h.Typeflag != tar.TypeSymlink || x.AnyLink || x.Snapshot || safetar.IsAbs(h.Linkname) || x.linkStays(h) {
 		return false
 	}
-	if len(x.postponed) == maxPostponedLinks || len(h.Linkname) > maxNameBytes || !ValidName(h.Name) {
+	if len(x.postponed) == maxPostponedLinks || len(h.Linkname) > safetar.MaxPortableNameBytes || !ValidName(h.Name) {
 		return false
 	}
 	x.postponed = append(x.postponed, &tar.Header{Typeflag: h.Typeflag, Name: strings.Clone(h.Name), Linkname: strings.Clone(h.Linkname)})
@@ -66,14 +58,12 @@ func (x *extractor) addPostponed() error {
 	return nil
 }
 
-func isAbs(target string) bool { return path.IsAbs(target) || filepath.VolumeName(target) != "" }
-
 func withinAny(name string, tops []string) bool {
 	return slices.ContainsFunc(tops, func(top string) bool { return Within(name, top) })
 }
 
 func outerLink(name, target string) error {
-	return unsafeEntry(name, "the link to %.200q leads outside the directory", target)
+	return safetar.Refuse(name, "the link to %.200q leads outside the directory", target)
 }
 
 func (p *packer) addLink(h *tar.Header, from source) error {
@@ -83,11 +73,11 @@ func (p *packer) addLink(h *tar.Header, from source) error {
 	}
 	h.Typeflag, h.Linkname = tar.TypeSymlink, filepath.ToSlash(target)
 	tops := func(name string) bool { return withinAny(name, orAll(p.Paths)) }
-	if p.Snapshot || from == (source{p.root, h.Name}) && staysWithin(h.Name, h.Linkname, tops) {
+	if p.Snapshot || from == (source{p.root, h.Name}) && safetar.LinkStays(h.Name, h.Linkname, tops) {
 		return p.writeHeader(h)
 	}
 	if to, inside := p.resolve(from.path); inside && from.root == p.root {
-		if relative, err := filepath.Rel(path.Dir(h.Name), to); err == nil && staysWithin(h.Name, filepath.ToSlash(relative), tops) {
+		if relative, err := filepath.Rel(path.Dir(h.Name), to); err == nil && safetar.LinkStays(h.Name, filepath.ToSlash(relative), tops) {
 			h.Linkname = filepath.ToSlash(relative)
 			return p.writeHeader(h)
 		}
@@ -111,7 +101,7 @@ func (p *packer) addLink(h *tar.Header, from source) error {
 func (p *packer) follow(h *tar.Header, from source) error {
 	to, err := filepath.EvalSymlinks(filepath.Join(from.root.Name(), filepath.FromSlash(from.path)))
 	if err != nil {
-		return unsafeEntry(h.Name, "the link to %.200q is broken", h.Linkname)
+		return safetar.Refuse(h.Name, "the link to %.200q is broken", h.Linkname)
 	}
 	root, err := os.OpenRoot(filepath.Dir(to))
 	if err != nil {
@@ -153,7 +143,7 @@ func resolveIn(root *os.Root, dirs []string, name string) (resolved string, insi
 		if hops++; hops > maxLinkHops {
 			return "", false
 		}
-		if target = filepath.ToSlash(target); isAbs(target) {
+		if target = filepath.ToSlash(target); safetar.IsAbs(target) {
 			i := slices.IndexFunc(dirs, func(dir string) bool { return Within(target, filepath.ToSlash(dir)) })
 			if i < 0 {
 				return "", false

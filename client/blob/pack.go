@@ -12,6 +12,8 @@ import (
 	"path"
 	"slices"
 	"syscall"
+
+	"holdfast/client/safetar"
 )
 
 // PackOptions select what Pack includes.
@@ -133,7 +135,7 @@ func (p *packer) addEntry(name string, from source) error {
 		if p.Snapshot && p.Unsafe == nil && len(p.parents) > 0 {
 			return nil
 		}
-		return unsafeEntry(name, "not a regular file, directory or link")
+		return safetar.Refuse(name, "not a regular file, directory or link")
 	}
 	f, err := from.root.OpenFile(from.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO by now
 	if err != nil {
@@ -152,16 +154,16 @@ func (p *packer) addEntry(name string, from source) error {
 // unreadable makes a lack of permission a reason to skip an entry.
 func unreadable(name string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return &entryError{name, fs.ErrPermission}
+		return &safetar.EntryError{Name: name, Reason: fs.ErrPermission}
 	}
 	return err
 }
 
 func (p *packer) addDir(h *tar.Header, from source, f *os.File, info fs.FileInfo) error {
 	if slices.ContainsFunc(p.parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }) {
-		return unsafeEntry(h.Name, "a link to a directory that contains it")
+		return safetar.Refuse(h.Name, "a link to a directory that contains it")
 	}
-	children, err := f.Readdirnames(maxEntries + 1)
+	children, err := f.Readdirnames(safetar.MaxEntries + 1)
 	if err != nil && err != io.EOF {
 		return err
 	}
@@ -184,7 +186,7 @@ func (p *packer) addFile(h *tar.Header, f *os.File, info fs.FileInfo) error {
 		h.Typeflag, h.Linkname = tar.TypeLink, first
 		return p.writeHeader(h)
 	case !again && allocated < info.Size() && !p.takeSpare(info.Size()):
-		return &entryError{h.Name, fmt.Errorf("a sparse file of %d bytes: %w", info.Size(), ErrDoesNotFit)}
+		return safetar.Refuse(h.Name, "a sparse file of %d bytes: %w", info.Size(), ErrDoesNotFit)
 	}
 	h.Typeflag, h.Size = tar.TypeReg, info.Size()
 	if err := p.writeHeader(h); err != nil {

@@ -4,20 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"holdfast/client/safetar"
 )
-
-// entryError is why an entry cannot be in an archive.
-type entryError struct {
-	name   string
-	reason error
-}
-
-func (e *entryError) Error() string   { return fmt.Sprintf("%v %.200q: %v", ErrUnsafe, e.name, e.reason) }
-func (e *entryError) Unwrap() []error { return []error{ErrUnsafe, e.reason} }
-
-func unsafeEntry(name, format string, args ...any) error {
-	return &entryError{name, fmt.Errorf(format, args...)}
-}
 
 const skippedShown = 3 // fit in a task's message
 
@@ -34,8 +23,8 @@ func (s *Skipped) Add(err error) {
 		return
 	}
 	text := err.Error()
-	if e, ok := errors.AsType[*entryError](err); ok {
-		text = fmt.Sprintf("%.100q (%v)", e.name, e.reason)
+	if e, ok := errors.AsType[*safetar.EntryError](err); ok {
+		text = fmt.Sprintf("%.100q (%v)", e.Name, e.Reason)
 	}
 	s.first = append(s.first, text)
 }

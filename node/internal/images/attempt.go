@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/safetar"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -202,7 +203,7 @@ func (u *unpacking) useDownloads(files map[string]*os.File) {
 // prepareRoot adds what a sandbox needs to an unpacked image.
 func prepareRoot(root *os.Root, u *unpacker, spec *fsm.Spec, config variant) error {
 	for _, dir := range append([]string{config.WorkingDir}, config.Volumes...) {
-		if dir, err := entryName(dir); err == nil {
+		if dir, err := safetar.LayerName(dir); err == nil {
 			_ = u.makeDirs(dir) // it may lie behind an absolute link; the sandbox reports a missing one
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 )
@@ -133,7 +134,7 @@ func (c Changes) copyTo(to io.Writer, limit int64) error {
 		if !inside || h.Name == "" || c.leavesOut(h.Name) {
 			continue
 		}
-		if _, err := entryName(h.Name); err != nil {
+		if _, err := safetar.LayerName(h.Name); err != nil {
 			return invalid("an image cannot hold %.100q: %v", "/"+h.Name, err)
 		}
 		if limit -= h.Size; limit < 0 {

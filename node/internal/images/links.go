@@ -8,11 +8,13 @@ import (
 	"path/filepath"
 
 	securejoin "github.com/cyphar/filepath-securejoin"
+
+	"holdfast/client/safetar"
 )
 
 // maxLookups is enough for the deepest path that a layer may have, with a few links in
 // it. Without a bound, one entry behind long links could cost half a million lookups.
-const maxLookups = 4 * maxDepth
+const maxLookups = 4 * safetar.MaxLayerDepth
 
 // resolveInside follows the links in a path as a sandbox would, for which the image is
 // "/". The result need not exist. Open it through root, which remains the barrier.
@@ -24,12 +26,12 @@ func resolveInside(root *os.Root, name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return entryName(resolved)
+	return safetar.LayerName(resolved)
 }
 
 // resolveParent is resolveInside for all but the last element.
 func resolveParent(root *os.Root, name string) (string, error) {
-	name, err := entryName(name)
+	name, err := safetar.LayerName(name)
 	if err != nil {
 		return "", err
 	}

@@ -19,18 +19,14 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"holdfast/client/safetar"
 )
 
 const (
-	maxEntries    = 1_000_000
-	maxDepth      = 128
-	maxNameBytes  = 4096
 	maxZstdWindow = 128 << 20 // the default limit of the zstd program
 	entryBytes    = 4096      // charged for each inode and its last block
 	copyBytes     = 256 << 10
-
-	whiteoutPrefix = ".wh."
-	opaqueWhiteout = ".wh..wh..opq"
 )
 
 // unpacker applies layers to a directory. Unlike an input archive, a layer replaces
@@ -51,7 +47,6 @@ type unpacker struct {
 	totals
 	inLayer map[[sha256.Size]byte]bool // hashed paths: whiteouts affect only lower layers
 	cause   error                      // a failure that is not the layer's fault
-	buf     []byte
 }
 
 // totals count an image's layers so far.
@@ -67,7 +62,6 @@ type readerFunc func([]byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (u *unpacker) unpack(ctx context.Context, layers []layer, open func(layer) (io.ReadCloser, error)) error {
-	u.buf = make([]byte, copyBytes)
 	for _, l := range layers {
 		if err := u.read(ctx, l, open, u.applyLayer); err != nil {
 			return err
@@ -152,22 +146,16 @@ func (u *unpacker) expand(ctx context.Context, diffID string, apply func(context
 
 func (u *unpacker) applyLayer(ctx context.Context, stream io.Reader) error {
 	u.inLayer = map[[sha256.Size]byte]bool{}
-	for archive := tar.NewReader(stream); ctx.Err() == nil; {
-		h, err := archive.Next()
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			return err
-		}
+	archive := safetar.NewReader(stream)
+	return archive.Each(func(h *tar.Header) error {
 		if err := u.applyEntry(h, archive); err != nil {
 			if inner := errors.Unwrap(err); inner != nil {
 				err = inner // without the unquoted path
 			}
 			return fmt.Errorf("cannot unpack %.100q: %w", h.Name, err)
 		}
-	}
-	return nil
+		return ctx.Err()
+	})
 }
 
 func (u *unpacker) tooLarge() error {
@@ -175,8 +163,8 @@ func (u *unpacker) tooLarge() error {
 }
 
 func (u *unpacker) charge(size int64) error {
-	if u.Entries++; u.Entries > maxEntries {
-		return fmt.Errorf("the image has more than %d entries", maxEntries)
+	if u.Entries++; u.Entries > safetar.MaxEntries {
+		return fmt.Errorf("the image has more than %d entries", safetar.MaxEntries)
 	}
 	if size < 0 || size > u.limit-u.Stored-entryBytes {
 		return u.tooLarge()
@@ -189,24 +177,13 @@ func (u *unpacker) charge(size int64) error {
 	return u.cause
 }
 
-// entryName makes a path in a layer relative; some builders write absolute ones.
-func entryName(name string) (string, error) {
-	if len(name) > maxNameBytes || strings.Count(name, "/") > maxDepth {
-		return "", errors.New("the path is too long")
-	}
-	if strings.Contains("/"+name+"/", "/../") {
-		return "", errors.New(`the path contains ".."`)
-	}
-	return path.Join(".", name), nil
-}
-
-func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
+func (u *unpacker) applyEntry(h *tar.Header, content *safetar.Reader) error {
 	name, err := resolveParent(u.root, h.Name)
 	if err = cmp.Or(err, u.charge(h.Size)); err != nil {
 		return err
 	}
 	// Many base images have device nodes in /dev, which the sandbox covers with its own.
-	if name == "." || strings.HasPrefix(name, "dev/") || h.Typeflag == tar.TypeXGlobalHeader {
+	if name == "." || strings.HasPrefix(name, "dev/") {
 		return nil
 	}
 	dir, base := path.Dir(name), path.Base(name)
@@ -216,8 +193,8 @@ func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
 	for p := name; p != "."; p = path.Dir(p) {
 		u.inLayer[sha256.Sum256([]byte(p))] = true
 	}
-	switch hidden, whiteout := strings.CutPrefix(base, whiteoutPrefix); {
-	case base == opaqueWhiteout:
+	switch hidden, whiteout := strings.CutPrefix(base, safetar.WhiteoutPrefix); {
+	case base == safetar.OpaqueWhiteout:
 		return u.hideChildren(dir)
 	case whiteout && (hidden == "" || hidden == "." || hidden == ".."):
 		return errors.New("the whiteout names no file")
@@ -235,7 +212,7 @@ func (u *unpacker) applyEntry(h *tar.Header, content io.Reader) error {
 	switch h.Typeflag {
 	case tar.TypeDir:
 		return cmp.Or(u.makeDir(name, u.mode(h)), u.setOwner(name, h))
-	case tar.TypeReg, tar.TypeGNUSparse:
+	case tar.TypeReg:
 		return cmp.Or(u.writeFile(name, h, content), u.setOwner(name, h))
 	case tar.TypeSymlink:
 		return cmp.Or(u.root.Symlink(h.Linkname, name), u.setOwner(name, h))
@@ -300,12 +277,12 @@ func (u *unpacker) mode(h *tar.Header) fs.FileMode {
 }
 
 // writeFile keeps the modification time, by which Python validates compiled modules.
-func (u *unpacker) writeFile(name string, h *tar.Header, content io.Reader) error {
+func (u *unpacker) writeFile(name string, h *tar.Header, content *safetar.Reader) error {
 	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = io.CopyBuffer(struct{ io.Writer }{f}, content, u.buf) // File.ReadFrom would ignore buf
+	err = content.CopyTo(f, h, nil)
 	return cmp.Or(err, f.Chmod(u.mode(h)), f.Close(), u.root.Chtimes(name, h.ModTime, h.ModTime))
 }
 

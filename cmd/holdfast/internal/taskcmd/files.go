@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
+	"holdfast/client/safetar"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/jobcmd"
 	"holdfast/cmd/holdfast/internal/taskio"
@@ -140,7 +140,7 @@ func unpack(r io.Reader, to string) (got unpacked, err error) {
 			continue // made already
 		}
 		name, ok := strings.CutPrefix(strings.TrimSuffix(h.Name, "/"), keptFolder+"/")
-		if !ok || !filepath.IsLocal(name) {
+		if !ok || safetar.CheckName(name) != nil {
 			return got, fmt.Errorf("the archive has %q, which is outside its directory", h.Name)
 		}
 		switch h.Typeflag {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 )
 
 // Delta is how a save differs from one that has been unpacked as a base layer. Applied
@@ -98,8 +99,8 @@ func (d *Delta) parse(run []byte, endsSave bool) bool {
 		if err != nil {
 			return err == io.EOF && len(run)%blockBytes == 0 && (endsSave || r.Len() == 0)
 		}
-		name, _ := cleanName(h.Name) // "" for a bad one
-		if _, repeated := d.entries[name]; repeated || name != h.Name || layerPath(name) == "" || name == "" {
+		name := h.Name
+		if _, repeated := d.entries[name]; repeated || safetar.CheckName(name) != nil || layerPath(name) == "" {
 			return false
 		}
 		d.entries[name] = indexEntryOf(h, 0)

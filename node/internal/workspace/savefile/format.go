@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 )
 
 // Format says what a save may hold. Unpack reads all formats.
@@ -34,21 +35,17 @@ const (
 	// escapedName stands for the user's own /work/.holdfast-system.
 	escapedName = systemDir + "/work"
 
-	whiteoutPrefix = ".wh."
-	opaqueMarker   = ".wh..wh..opq"
-	opaqueAttr     = "trusted.overlay.opaque"
-	redirectAttr   = "trusted.overlay.redirect"
+	opaqueAttr   = "trusted.overlay.opaque"
+	redirectAttr = "trusted.overlay.redirect"
 
 	pageBytes  = 4096
 	blockBytes = 512 // of a tar, and of st_blocks
 
-	maxEntries = 1_000_000
 )
 
 // The PAX records of a save, besides the standard ones.
 const (
-	sparseMapRecord = "GNU.sparse.map"
-	attrRecord      = "SCHILY.xattr." // followed by the attribute's name
+	attrRecord = "SCHILY.xattr." // followed by the attribute's name
 	// A time of zero means none, unless this record has the value epochComment.
 	commentRecord = "comment"
 	epochComment  = "mtime=0"
@@ -72,7 +69,7 @@ func isTop(name string) bool { return name == "." || name+"/" == SystemPrefix }
 
 // isMarker reports whether a name is that of a whiteout or an opaque directory's marker.
 func isMarker(name string) bool {
-	return isSystem(name) && strings.HasPrefix(path.Base(name), whiteoutPrefix)
+	return isSystem(name) && strings.HasPrefix(path.Base(name), safetar.WhiteoutPrefix)
 }
 
 // layerPath returns where an entry of a save lies in a layer, or "" if it has no place there.

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 )
 
 const (
@@ -157,7 +158,7 @@ func (p *pass) take(e *entry) error {
 		}
 	}
 	p.add(e)
-	if p.entries > maxEntries {
+	if p.entries > safetar.MaxEntries {
 		return errTooManyFiles
 	}
 	endsSegment := int64(crc32.ChecksumIEEE([]byte(e.archiveName)))%p.segmentBytes < size+blockBytes

@@ -125,35 +125,3 @@ func (p *pass) writeSparse(h *tar.Header, fd int) error {
 	}
 	return p.writeContent(fd, list.extents...)
 }
-
-// extentsOf returns the map of a sparse entry, or nil if the entry is read whole.
-func extentsOf(h *tar.Header) []extent {
-	records := h.PAXRecords
-	// With this record, and no version, tar.Reader has validated the map against the size.
-	if h.Typeflag != tar.TypeReg || records[sparseMapRecord] == "" || records["GNU.sparse.major"]+records["GNU.sparse.minor"] != "" {
-		return nil
-	}
-	var extents []extent
-	for fields := strings.Split(records[sparseMapRecord], ","); len(fields) >= 2; fields = fields[2:] {
-		start, startErr := strconv.ParseInt(fields[0], 10, 64)
-		length, lengthErr := strconv.ParseInt(fields[1], 10, 64)
-		if startErr != nil || lengthErr != nil || start < 0 || length < 0 || length > h.Size-start {
-			return nil
-		}
-		extents = append(extents, extent{start, start + length})
-	}
-	return extents
-}
-
-// storedBytes is what an entry counts against a limit.
-func storedBytes(h *tar.Header, extents []extent) (n int64) {
-	if extents == nil {
-		return h.Size
-	}
-	for _, e := range extents {
-		if e.end > e.start {
-			n += max(e.end-e.start, blockBytes) // a single byte takes a block of the disk
-		}
-	}
-	return min(max(n, 0), h.Size)
-}

@@ -2,28 +2,20 @@ package savefile
 
 import (
 	"archive/tar"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 )
 
-const (
-	// What Unpack accepts of a name.
-	maxUnpackedNameBytes = 64 << 10
-	maxUnpackedDepth     = 2048
-
-	reserveBatch = 1024 // inodes
-	copyBytes    = 256 << 10
-)
+const reserveBatch = 1024 // inodes
 
 // UnpackOptions bound what a save may create.
 type UnpackOptions struct {
@@ -53,9 +45,7 @@ func Unpack(layer *os.File, save io.Reader, o UnpackOptions) error {
 type unpacker struct {
 	UnpackOptions
 	root    int
-	source  io.Reader
-	archive *tar.Reader
-	buf     []byte
+	archive *safetar.Reader
 
 	dir     int // the open directory, or -1
 	dirPath string
@@ -65,7 +55,6 @@ type unpacker struct {
 	innermost  string // the path of the last of those
 
 	hasSystemFiles bool
-	entries        int
 	bytes, inodes  int64
 }
 
@@ -75,7 +64,7 @@ type unfinishedDir struct {
 }
 
 func newUnpacker(layer *os.File, o UnpackOptions) *unpacker {
-	return &unpacker{UnpackOptions: o, root: fdOf(layer), dir: -1, buf: make([]byte, copyBytes)}
+	return &unpacker{UnpackOptions: o, root: fdOf(layer), dir: -1}
 }
 
 func (u *unpacker) close() {
@@ -86,32 +75,19 @@ func (u *unpacker) close() {
 	u.dirPath = ""
 }
 
-func unsafeEntry(name string, why error) error {
-	return fmt.Errorf("%w %.200q: %w", blob.ErrUnsafe, name, why)
-}
-
 func (u *unpacker) extract(save io.Reader) error {
-	u.source = save
-	u.archive = tar.NewReader(save)
-	for {
-		h, err := u.archive.Next()
-		switch {
-		case err == io.EOF:
-			return u.finish()
-		case u.entries == 0 && (err == tar.ErrHeader || err == io.ErrUnexpectedEOF):
-			return fmt.Errorf("not an uncompressed tar archive: %w", err)
-		case err != nil:
-			return fmt.Errorf("read the tar archive: %w", err)
-		case h.Typeflag == tar.TypeXGlobalHeader: // written by git archive
-			continue
-		}
-		if err := u.add(h); err != nil {
-			return err
-		}
-		if u.done != nil {
+	u.archive = safetar.NewReader(save)
+	err := u.archive.Each(func(h *tar.Header) error {
+		err := u.add(h)
+		if err == nil && u.done != nil {
 			u.done(h)
 		}
+		return err
+	})
+	if err != nil {
+		return err
 	}
+	return u.finish()
 }
 
 func (u *unpacker) finish() error {
@@ -126,32 +102,13 @@ func (u *unpacker) finish() error {
 			return pathError("hide the image's files in", WorkDir, err)
 		}
 	}
-	_, err := io.Copy(io.Discard, u.source) // a reader may verify at its end
-	return err
-}
-
-// cleanName returns a name without the "./" and "/" that other programs put around it.
-func cleanName(name string) (string, error) {
-	name = strings.TrimPrefix(strings.TrimSuffix(name, "/"), "./")
-	if len(name) > maxUnpackedNameBytes || strings.Count(name, "/") > maxUnpackedDepth {
-		return "", unsafeEntry(name, errors.New("the path is too long"))
-	}
-	if !filepath.IsLocal(name) || path.Clean(name) != name {
-		return "", unsafeEntry(name, errors.New(`a name must be relative, without ".."`))
-	}
-	return name, nil
+	return nil
 }
 
 func (u *unpacker) add(h *tar.Header) (err error) {
-	u.entries++
-	if u.entries > maxEntries {
-		return unsafeEntry(h.Name, fmt.Errorf("there are more than %d entries", maxEntries))
-	}
-	if h.Name, err = cleanName(h.Name); err != nil {
+	h.Name = safetar.TrimName(h.Name)
+	if err := safetar.CheckName(h.Name); err != nil {
 		return err
-	}
-	if h.Typeflag == tar.TypeGNUSparse { // the reader fills the holes
-		h.Typeflag = tar.TypeReg
 	}
 	u.hasSystemFiles = u.hasSystemFiles || blob.Within(h.Name, systemDir)
 	target := layerPath(h.Name)
@@ -206,7 +163,7 @@ func (u *unpacker) enter(dir string) error {
 		fd, err = u.makeDirs(dir)
 	}
 	if err == unix.ENOTDIR || err == unix.ELOOP {
-		return unsafeEntry(dir, errors.New("it, or one of its parents, is not a directory"))
+		return safetar.Refuse(dir, "it, or one of its parents, is not a directory")
 	}
 	if err != nil {
 		return pathError("create", dir, err)
@@ -292,10 +249,10 @@ func (u *unpacker) addMarker(name string) error {
 	switch {
 	case !u.Overlay:
 		return nil
-	case name == opaqueMarker:
+	case name == safetar.OpaqueWhiteout:
 		return markOpaque(u.dir)
 	}
-	return u.addWhiteout(strings.TrimPrefix(name, whiteoutPrefix))
+	return u.addWhiteout(strings.TrimPrefix(name, safetar.WhiteoutPrefix))
 }
 
 func (u *unpacker) addWhiteout(name string) error {
@@ -337,7 +294,7 @@ func (u *unpacker) addFile(name string, h *tar.Header) (err error) {
 	case tar.TypeFifo:
 		err = u.addFIFO(name, m)
 	default:
-		return unsafeEntry(h.Name, errors.New("not a regular file, directory, link or FIFO"))
+		return safetar.Refuse(h.Name, "not a regular file, directory, link or FIFO")
 	}
 	if err != nil {
 		return err
@@ -360,10 +317,11 @@ func (u *unpacker) addFIFO(name string, m metadata) error {
 
 // addHardLink relies on every regular file in the layer being from the save.
 func (u *unpacker) addHardLink(name string, h *tar.Header) (err error) {
-	if h.Linkname, err = cleanName(h.Linkname); err != nil {
+	h.Linkname = safetar.TrimName(h.Linkname)
+	if err := safetar.CheckName(h.Linkname); err != nil {
 		return err
 	}
-	refused := unsafeEntry(h.Name, fmt.Errorf("a hard link to %.200q, which is not a file of the archive", h.Linkname))
+	refused := safetar.RefuseHardLink(h)
 	target := layerPath(h.Linkname)
 	dir, err := openBeneath(u.root, path.Dir(target), unix.O_PATH|unix.O_DIRECTORY)
 	if err != nil {
@@ -378,10 +336,10 @@ func (u *unpacker) addHardLink(name string, h *tar.Header) (err error) {
 }
 
 func (u *unpacker) addRegular(name string, h *tar.Header, m metadata) error {
-	extents := extentsOf(h)
-	size := storedBytes(h, extents)
-	if u.MaxBytes > 0 && size > u.MaxBytes-u.bytes {
-		return unsafeEntry(h.Name, fmt.Errorf("%w (max %d bytes)", blob.ErrDoesNotFit, u.MaxBytes))
+	extents := safetar.Extents(h)
+	size := safetar.StoredBytes(h, extents)
+	if err := safetar.CheckSize(h.Name, size, u.bytes, u.MaxBytes); err != nil {
+		return err
 	}
 	fd, err := unix.Openat(u.dir, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
 	if err != nil {
@@ -389,53 +347,27 @@ func (u *unpacker) addRegular(name string, h *tar.Header, m metadata) error {
 	}
 	defer unix.Close(fd)
 	u.bytes += size
-	if extents == nil {
-		err = u.copyExtent(fd, u.archive, extent{0, h.Size})
-	} else {
-		err = u.copySparse(fd, h.Size, extents)
-	}
-	if err != nil {
+	if err := u.archive.CopyTo(rawFile(fd), h, extents); err != nil {
 		return err
 	}
 	return m.setOn(fd, u.Owners)
 }
 
-func (u *unpacker) copyExtent(fd int, from io.Reader, e extent) error {
-	for offset := e.start; offset < e.end; {
-		data := u.buf[:min(e.end-offset, copyBytes)]
-		if _, err := io.ReadFull(from, data); err == io.EOF {
-			return io.ErrUnexpectedEOF
-		} else if err != nil {
-			return err
-		}
-		for len(data) > 0 {
-			n, err := unix.Pwrite(fd, data, offset)
-			if err == unix.EINTR {
-				continue
-			}
-			if err != nil {
-				return err
-			}
-			data = data[n:]
-			offset += int64(n)
-		}
-	}
-	return nil
-}
+// rawFile is a descriptor. An os.File would cost more system calls for each entry.
+type rawFile int
 
-// copySparse reads past tar.Reader, which would deliver every byte of the holes.
-func (u *unpacker) copySparse(fd int, size int64, extents []extent) error {
-	if err := unix.Ftruncate(fd, size); err != nil {
-		return err
-	}
-	var total int64
-	for _, e := range extents {
-		if err := u.copyExtent(fd, u.source, e); err != nil {
-			return err
+func (f rawFile) Truncate(size int64) error { return unix.Ftruncate(int(f), size) }
+
+func (f rawFile) WriteAt(data []byte, offset int64) (written int, err error) {
+	for written < len(data) {
+		n, err := unix.Pwrite(int(f), data[written:], offset+int64(written))
+		if err == unix.EINTR {
+			continue
 		}
-		total += e.end - e.start
+		if err != nil {
+			return written, err
+		}
+		written += n
 	}
-	u.archive = tar.NewReader(u.source)
-	_, err := io.ReadFull(u.source, u.buf[:padding(total)])
-	return err
+	return written, nil
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 )
 
 func tarOf(t *testing.T, headers ...tar.Header) io.Reader {
@@ -42,7 +43,7 @@ func TestUnpackStaysInItsLayer(t *testing.T) {
 		"a hard link to a link":      {fileLink, {Typeflag: tar.TypeLink, Name: "h", Linkname: "out"}},
 		"a hard link to a parent":    {{Typeflag: tar.TypeLink, Name: "h", Linkname: "../f"}},
 		"a device":                   {{Typeflag: tar.TypeChar, Name: "null", Devmajor: 1, Devminor: 3}},
-		"a path that is too deep":    {{Name: strings.Repeat("d/", maxUnpackedDepth+1) + "f"}},
+		"a path that is too deep":    {{Name: strings.Repeat("d/", safetar.MaxDepth+1) + "f"}},
 	} {
 		if err := Unpack(openDir(t, t.TempDir()), tarOf(t, headers...), UnpackOptions{}); err == nil {
 			t.Errorf("%s was accepted", what)

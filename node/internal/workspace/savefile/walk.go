@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/client/safetar"
 )
 
 // These bound the names that are longer than syscallNameBytes, and stay below what
@@ -21,7 +23,7 @@ const (
 	maxDepth          = 2000
 )
 
-var errTooManyFiles = fmt.Errorf("the workspace has more than %d files: delete some", maxEntries)
+var errTooManyFiles = fmt.Errorf("the workspace has more than %d files: delete some", safetar.MaxEntries)
 
 // The layers of a workspace's files, from the top.
 const (
@@ -198,7 +200,7 @@ func (w *walker) list(d *directory) (children []child, err error) {
 		children = slices.DeleteFunc(children, func(c child) bool { return c.file == "" })
 	}
 	if d.whole && !parentIsWhole && w.writable {
-		children = append(children, child{name: opaqueMarker, kind: tar.TypeReg})
+		children = append(children, child{name: safetar.OpaqueWhiteout, kind: tar.TypeReg})
 	}
 	slices.SortFunc(children, func(a, b child) int { return strings.Compare(a.name, b.name) })
 	return children, nil
@@ -252,7 +254,7 @@ func (w *walker) hasOpaqueParent(name string) bool {
 
 // read adds the children in one layer's directory that no higher layer hides.
 func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, children []child) ([]child, error) {
-	names, err := readNames(fd, 2*maxEntries-w.listed) // a lower layer may repeat them
+	names, err := readNames(fd, 2*safetar.MaxEntries-w.listed) // a lower layer may repeat them
 	if err != nil {
 		return nil, err
 	}
@@ -284,7 +286,7 @@ func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, childre
 		case unix.S_IFIFO:
 			c.kind = tar.TypeFifo
 		case unix.S_IFCHR:
-			c = child{name: whiteoutPrefix + name, kind: tar.TypeReg}
+			c = child{name: safetar.WhiteoutPrefix + name, kind: tar.TypeReg}
 		default:
 			continue // a socket means nothing without its process
 		}
