@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/failsafe-go/failsafe-go"
-	"github.com/failsafe-go/failsafe-go/retrypolicy"
 	"github.com/jpillora/backoff"
 )
 
@@ -44,47 +42,45 @@ func newRetrier(cfg Config, addrs []string) *retrier {
 // mutations: their Idempotency-Key is made before, so that a repetition whose
 // first try took effect gets the first one's result.
 func (r *retrier) try(ctx context.Context, op string, fn attempt) error {
-	i, addr := r.ends.pick()
-	first := fn(ctx, addr)
-	if first == nil {
-		r.ends.good(i) // the usual case, without a policy's cost
-		return nil
-	}
-	call := &CallError{Op: op}
-	policy := retrypolicy.NewBuilder[any]().
-		WithMaxAttempts(r.limits.Attempts).
-		WithDelayFunc(func(failsafe.ExecutionAttempt[any]) time.Duration { return r.delay(call.Err, call.Attempts) }).
-		AbortIf(func(_ any, err error) bool { return !r.worthRetry(ctx, err) }).
-		ReturnLastFailure().
-		OnRetryScheduled(func(e failsafe.ExecutionScheduledEvent[any]) {
-			if r.onRetry != nil {
-				r.onRetry(RetryEvent{Op: op, Addr: addr, Attempt: call.Attempts, Err: call.Err, Delay: e.Delay})
-			}
-		}).Build()
-	err := failsafe.With(policy).WithContext(ctx).Run(func() error {
-		err := first
-		if first = nil; err == nil {
-			i, addr = r.ends.pick()
-			err = fn(ctx, addr)
-		}
-		switch {
-		case err == nil:
+	var call *CallError // success at the first attempt allocates nothing
+	for {
+		i, addr := r.ends.pick()
+		err := fn(ctx, addr)
+		if err == nil {
 			r.ends.good(i)
 			return nil
-		case ctx.Err() == nil && blames(err):
+		}
+		if ctx.Err() == nil && blames(err) {
 			r.ends.bad(i)
+		}
+		if call == nil {
+			call = &CallError{Op: op}
 		}
 		err = markUntrusted(err)
 		call.tried(addr, err)
-		return err
-	})
-	if err == nil {
-		return nil
+		again := ctx.Err() == nil && call.Attempts < r.limits.Attempts && r.worthRetry(ctx, err)
+		if again {
+			r.pause(ctx, call, addr)
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("%s: %w%s", op, context.Cause(ctx), lastFailure(call))
+		}
+		if !again {
+			return call
+		}
 	}
-	if ctx.Err() != nil {
-		return fmt.Errorf("%s: %w%s", op, context.Cause(ctx), lastFailure(call))
+}
+
+// pause announces the next attempt, and waits until it is due or ctx ends.
+func (r *retrier) pause(ctx context.Context, call *CallError, addr string) {
+	delay := r.delay(call.Err, call.Attempts)
+	if r.onRetry != nil {
+		r.onRetry(RetryEvent{Op: call.Op, Addr: addr, Attempt: call.Attempts, Err: call.Err, Delay: delay})
 	}
-	return call
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+	}
 }
 
 func lastFailure(call *CallError) string {
