@@ -75,15 +75,21 @@ func init() {
 	registerForTests = registerNotes
 }
 
-type noteRoutes struct{ *core.Server }
+type noteRoutes struct {
+	core.Reader
+	core.Proposer
+
+	state *fsm.State
+	pipe  *pipeline.Pipeline
+}
 
 func registerNotes(server *core.Server) {
-	s := noteRoutes{server}
-	s.DefineAction(core.Operation{ID: "print-notes", Access: core.ForAdmin}) // an action without a route
+	s := noteRoutes{Reader: server, Proposer: server, state: server.Host.State, pipe: server.Pipe}
+	server.DefineAction(core.Operation{ID: "print-notes", Access: core.ForAdmin}) // an action without a route
 	core.Register(server, core.Operation{
 		ID: "list-note-actions", Access: core.ForOperator, Method: http.MethodGet, Path: "/v1/notes/actions", Tag: "notes",
 	}, func(context.Context, *core.Call, *struct{}) (*core.Reply[[]string], error) {
-		return &core.Reply[[]string]{Body: s.Pipe.Actions()}, nil
+		return &core.Reply[[]string]{Body: s.pipe.Actions()}, nil
 	})
 	core.Register(server, core.Operation{
 		ID: "list-notes", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/notes", Tag: "notes", Summary: "List notes",
@@ -96,7 +102,7 @@ func registerNotes(server *core.Server) {
 		ID: "follow-notes", Access: core.ForSubmitter, Method: http.MethodGet, Path: "/v1/notes/follow", Tag: "notes", Long: true, Produces: "text/plain",
 	}, func(ctx context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
 		c.W.Begin("text/plain")
-		fmt.Fprintln(c.W, notes.Len(s.Host.State))
+		fmt.Fprintln(c.W, notes.Len(s.state))
 		if err := c.W.Flush(); err != nil {
 			return nil, err
 		}
@@ -107,7 +113,7 @@ func registerNotes(server *core.Server) {
 		ID: "sign-note", Access: core.ForAnyone, Method: http.MethodPost, Path: "/v1/notes/sign/{peer...}", Tag: "notes", RawQuery: true,
 	}, func(_ context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
 		if peer := c.R.PathValue("peer"); peer != "" {
-			noteFeature.Of(s.Host).later <- peer
+			core.Service(server, noteFeature).later <- peer
 		}
 		return nil, nil
 	})
@@ -115,7 +121,7 @@ func registerNotes(server *core.Server) {
 
 func (s noteRoutes) listNotes(ctx context.Context, _ *core.Call, in *core.ReadInput) (*core.Reply[[]note], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
-	return &core.Reply[[]note]{Freshness: fresh, Body: notes.List(s.Host.State, "")}, err
+	return &core.Reply[[]note]{Freshness: fresh, Body: notes.List(s.state, "")}, err
 }
 
 func (s noteRoutes) putNote(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[note], error) {
@@ -124,7 +130,7 @@ func (s noteRoutes) putNote(ctx context.Context, c *core.Call, in *core.BodyInpu
 		return nil, p
 	}
 	c.Target = n.Name
-	if err := s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "note", Name: n.Name, Owner: n.Owner}); err != nil {
+	if err := s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "note", Name: n.Name, Owner: n.Owner}); err != nil {
 		return nil, err
 	}
 	index, _, err := s.ProposeChange(ctx, c, putNote, in.Key, n)

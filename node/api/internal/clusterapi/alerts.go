@@ -9,13 +9,13 @@ import (
 	"holdfast/node/internal/alerts"
 )
 
-func (s *Routes) registerAlerts() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerAlerts(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-alerts", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/alerts", Tag: "cluster",
 		Summary: "List recent alerts and the alert rules", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "The rules include the built-in ones, as the settings changed them.",
 	}, s.listAlerts)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "test-alerts", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/alerts/test", Tag: "cluster",
 		Summary: "Send a test alert", Mutation: true, Body: client.AlertTest{}, Problems: []string{client.CodeUnavailable, client.CodeNotFound},
 		Description: "Sends the alert to the named sink, or to every sink if the body is {}.",
@@ -24,7 +24,7 @@ func (s *Routes) registerAlerts() {
 
 func (s *Routes) listAlerts(ctx context.Context, _ *core.Call, in *core.ReadInput) (*core.Reply[client.AlertList], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
-	return &core.Reply[client.AlertList]{Freshness: fresh, Body: alerts.List(s.Host.State)}, err
+	return &core.Reply[client.AlertList]{Freshness: fresh, Body: alerts.List(s.state)}, err
 }
 
 func (s *Routes) testAlerts(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Alert], error) {
@@ -37,6 +37,6 @@ func (s *Routes) testAlerts(ctx context.Context, c *core.Call, in *core.BodyInpu
 	if err != nil {
 		return nil, err
 	}
-	alert, err := alerts.Feature.Of(s.Host).Test(ctx, req.Sink)
+	alert, err := s.alerts.Test(ctx, req.Sink)
 	return &core.Reply[client.Alert]{Freshness: fresh, Body: alert}, err
 }

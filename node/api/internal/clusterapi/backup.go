@@ -15,8 +15,6 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/backups"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 )
@@ -33,39 +31,39 @@ type backupRoutes struct {
 	previewing chan struct{} // a preview holds a second state in memory
 }
 
-func (s *Routes) registerBackups() {
+func (s *Routes) registerBackups(server *core.Server) {
 	b := &backupRoutes{s, make(chan struct{}, chunkSlots), make(chan struct{}, 1)}
 	const chunkPath = "/v1/backup/chunks/{owner}/{digest}"
 	unavailable := []string{client.CodeUnavailable}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "preview-restore", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/snapshot/preview", Tag: "cluster", Long: true,
 		Summary:     "Show what restoring a snapshot would change",
 		Description: "Takes a portable snapshot and lists what a restore would remove, revert, run again and add. Changes nothing.",
-		Consumes:    []string{core.Octets}, MaxBody: s.Limits.MaxSnapshotBody, Problems: unavailable,
+		Consumes:    []string{core.Octets}, MaxBody: s.limits.MaxSnapshotBody, Problems: unavailable,
 	}, b.previewRestore)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "save-backup", Access: core.ForAdmin, Method: http.MethodGet, Path: "/v1/backup", Tag: "cluster", Mutation: true, Long: true,
 		Summary: "Save a portable snapshot and the list of its chunks",
 		Description: "The response has two parts: the snapshot, which holds the keyring and so every secret in plaintext, " +
 			"and one JSON line for each chunk of stored content that it lists. This request is audited.",
 		Produces: "multipart/mixed", Problems: unavailable,
 	}, b.saveBackup)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-backup-chunk", Access: core.ForAdmin, Method: http.MethodGet, Path: chunkPath, Tag: "cluster", Long: true, Rate: pipeline.RateNone,
 		Summary: "Download a chunk for a backup", Description: "Returns the content of one chunk of any namespace, in plaintext.",
 		Produces: core.Octets, Problems: []string{client.CodeNotFound, client.CodeUnavailable},
 	}, b.getChunk)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "complete-backup", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/backup/complete", Tag: "cluster", Mutation: true,
 		Summary: "Record a backup with content", Description: "Sets the time of the last backup that holds all content.", Status: http.StatusNoContent,
 	}, b.complete)
 	// These two can only put back what the state lists, so they need no second factor for each chunk.
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "find-missing-chunks", Access: core.ForOperator, Method: http.MethodPost, Path: "/v1/backup/missing", Tag: "cluster", Rate: pipeline.RateNone,
 		Summary: "Find out which chunks to restore", Description: "Returns those of the given chunks that the cluster lists but does not hold.",
 		Body: client.StoredChunkList{}, MaxBody: 1 << 20, Problems: unavailable,
 	}, b.findMissing)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "restore-chunk", Access: core.ForOperator, Method: http.MethodPut, Path: chunkPath, Tag: "cluster", Mutation: true, Long: true, Rate: pipeline.RateNone,
 		Summary: "Restore the content of a chunk", Description: "Accepts only the content of a chunk that the cluster lists. Tasks that waited for it then start.",
 		Status: http.StatusNoContent, Consumes: []string{core.Octets}, MaxBody: blob.MaxChunkBytes,
@@ -85,7 +83,7 @@ func takeTurn(ctx context.Context, slots chan struct{}) (release func(), err err
 }
 
 func (b *backupRoutes) body(c *core.Call) io.Reader {
-	return http.MaxBytesReader(c.W, io.NopCloser(c.IdleBody(b.Limits.StreamIdle)), c.Op.MaxBody)
+	return http.MaxBytesReader(c.W, io.NopCloser(c.IdleBody(b.limits.StreamIdle)), c.Op.MaxBody)
 }
 
 func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.RestorePreview], error) {
@@ -98,7 +96,7 @@ func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *stru
 	if err != nil {
 		return nil, err
 	}
-	changes, savedAt, err := b.Host.State.PreviewRestore(b.body(c))
+	changes, savedAt, err := b.state.PreviewRestore(b.body(c))
 	if err != nil {
 		return nil, problem.New(client.CodeInvalid, "%v", err)
 	}
@@ -120,7 +118,7 @@ func (b *backupRoutes) saveBackup(ctx context.Context, c *core.Call, _ *struct{}
 	if err != nil {
 		return nil, err
 	}
-	chunks, err := backups.Feature.Of(b.Host).SaveState(ctx, part)
+	chunks, err := b.backups.SaveState(ctx, part)
 	if err == nil {
 		part, err = parts.CreatePart(textproto.MIMEHeader{"Content-Type": {"application/x-ndjson"}})
 	}
@@ -135,7 +133,7 @@ func (b *backupRoutes) saveBackup(ctx context.Context, c *core.Call, _ *struct{}
 }
 
 func (b *backupRoutes) complete(ctx context.Context, _ *core.Call, _ *core.KeyedInput) (*core.Written, error) {
-	backups.Feature.Of(b.Host).RecordContent(ctx)
+	b.backups.RecordContent(ctx)
 	return nil, nil
 }
 
@@ -150,7 +148,7 @@ func (b *backupRoutes) getChunk(ctx context.Context, c *core.Call, in *chunkInpu
 		return nil, err
 	}
 	defer release()
-	data, err := blobs.Feature.Of(b.Host).ReadChunk(ctx, in.Owner, in.Digest)
+	data, err := b.blobs.ReadChunk(ctx, in.Owner, in.Digest)
 	if err == nil {
 		c.W.Begin(core.Octets)
 		_, err = c.W.Write(data)
@@ -163,7 +161,7 @@ func (b *backupRoutes) findMissing(ctx context.Context, _ *core.Call, in *core.B
 	if p := core.Decode(in.RawBody, &list); p != nil {
 		return nil, p
 	}
-	missing, err := blobs.Feature.Of(b.Host).Lacking(ctx, list.Chunks)
+	missing, err := b.blobs.Lacking(ctx, list.Chunks)
 	return &core.Reply[client.StoredChunkList]{Body: client.StoredChunkList{Chunks: append([]client.StoredChunk{}, missing...)}}, err
 }
 
@@ -181,5 +179,5 @@ func (b *backupRoutes) restoreChunk(ctx context.Context, c *core.Call, in *chunk
 		return nil, problem.New(client.CodeUnavailable, "the upload was interrupted: %v", err)
 	}
 	_ = c.W.Controller.SetReadDeadline(time.Time{})
-	return nil, blobs.Feature.Of(b.Host).RestoreChunk(ctx, in.Owner, in.Digest, data)
+	return nil, b.blobs.RestoreChunk(ctx, in.Owner, in.Digest, data)
 }

@@ -14,24 +14,24 @@ import (
 	"holdfast/transport/pki"
 )
 
-func (s *Routes) registerCA() {
+func (s *Routes) registerCA(server *core.Server) {
 	problems := []string{client.CodeConflict, client.CodeUnavailable}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-ca", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/ca", Tag: "certificates",
 		Summary:     "Get the CAs, the phase of a rotation and each node's certificate expiry",
 		Description: "A rotation has an old and a new CA until the old one is retired.",
 	}, s.getCA)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "rotate-ca", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/ca/rotate", Tag: "certificates",
 		Summary: "Start a CA rotation", Mutation: true, Problems: problems,
 		Description: "Nodes trust both CAs and renew their certificates from the new one.",
 	}, s.rotateCA)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "retire-ca", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/ca/retire", Tag: "certificates",
 		Summary: "Stop trusting the old CA", Mutation: true, Problems: problems,
 		Description: "Ends a rotation. Clients that trust only the old CA can no longer connect.",
 	}, s.retireCA)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-seal", Access: core.ForOperator, Method: http.MethodGet, Path: "/v1/seal", Tag: "certificates",
 		Summary:     "Get the seal status of each node's data directory",
 		Description: "Says whether each node's key files are encrypted, and by which method.",
@@ -49,7 +49,7 @@ func (s *Routes) getCA(ctx context.Context, _ *core.Call, in *core.ReadInput) (*
 }
 
 func (s *Routes) rotateCA(ctx context.Context, c *core.Call, in *caChangeInput) (*core.Reply[client.CAStatus], error) {
-	ca, err := pki.NewCA(s.Host.ClusterID, s.Host.Now(), pki.CALifetime)
+	ca, err := pki.NewCA(s.clusterID, s.now(), pki.CALifetime)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s *Routes) changeCA(ctx context.Context, c *core.Call, t fsm.CommandType, 
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Host.Barrier(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
 	r, err := s.caStatus(core.Freshness{Index: index})
@@ -80,7 +80,7 @@ func (s *Routes) changeCA(ctx context.Context, c *core.Call, t fsm.CommandType, 
 }
 
 func (s *Routes) caStatus(fresh core.Freshness) (*core.Reply[client.CAStatus], error) {
-	view := s.Host.State.CA()
+	view := s.state.CA()
 	if len(view.CAs) == 0 {
 		return nil, fmt.Errorf("%w: this node has not received the cluster's state yet", problem.ErrNoLeader)
 	}
@@ -120,8 +120,8 @@ func certificateExpiry(seconds int64) *time.Time {
 
 // keyStatuses yields each member with its latest report, which may be empty.
 func (s *Routes) keyStatuses(yield func(fsm.NodeView, fsm.KeyStatus) bool) {
-	for _, n := range s.Host.State.Nodes() {
-		if report, _ := fsm.KeyStatuses.Get(s.Host.State, string(n.ID)); !n.Removed && !yield(n, report) {
+	for _, n := range s.state.Nodes() {
+		if report, _ := fsm.KeyStatuses.Get(s.state, string(n.ID)); !n.Removed && !yield(n, report) {
 			return
 		}
 	}

@@ -9,33 +9,32 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/backups"
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerCluster() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerCluster(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-cluster", Method: http.MethodGet, Path: "/v1/cluster", Tag: "cluster",
 		Summary: "Get the cluster's status", Description: "Returns the responding node's view of the cluster. Works without a leader.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.getCluster)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "transfer-leadership", Method: http.MethodPost, Path: "/v1/cluster/transfer", Tag: "cluster", Mutation: true, Status: http.StatusNoContent,
 		Summary: "Transfer leadership", Description: "An Idempotency-Key has no effect here.", Problems: []string{client.CodeConflict, client.CodeUnavailable},
 	}, s.transfer)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "save-snapshot", Method: http.MethodGet, Path: "/v1/snapshot", Tag: "cluster", Mutation: true, Long: true, Produces: core.Octets,
 		Summary: "Save a portable snapshot",
 		Description: "Returns the whole replicated state in plaintext, including the keyring, which decrypts every secret and stored file: encrypt it before you store it. " +
 			"It has no file content. A partial response is not a valid snapshot. This request is audited.",
 		Problems: []string{client.CodeUnavailable},
 	}, s.saveSnapshot)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "restore-snapshot", Method: http.MethodPost, Path: "/v1/snapshot", Tag: "cluster", Mutation: true, Long: true, Status: http.StatusNoContent,
 		Summary: "Restore a portable snapshot", Description: "Replaces tasks, jobs and workspaces, and adds the users, API tokens, secrets and all else that only the snapshot has, even if deleted since. " +
 			"POST /v1/snapshot/preview lists the changes. The cluster keeps its identity and its nodes. " +
 			"An Idempotency-Key has no effect here: if the outcome is unknown, look at the tasks before you restore again.",
-		Consumes: []string{core.Octets}, MaxBody: s.Limits.MaxSnapshotBody,
+		Consumes: []string{core.Octets}, MaxBody: s.limits.MaxSnapshotBody,
 		Unwatched: true, // it may replace the caller's own token
 		Problems:  []string{client.CodeConflict, client.CodeUnavailable},
 	}, s.restoreSnapshot)
@@ -69,7 +68,7 @@ func (s *Routes) getCluster(ctx context.Context, c *core.Call, in *clusterInput)
 }
 
 func (s *Routes) transfer(ctx context.Context, c *core.Call, _ *core.KeyedInput) (*core.Written, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.Limits.ProposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.limits.ProposeTimeout)
 	defer cancel()
 	if err := s.backend.TransferLeadership(ctx); err != nil {
 		return nil, fmt.Errorf("transfer leadership: %w", err)
@@ -93,7 +92,7 @@ func (l lateHeader) Write(b []byte) (int, error) {
 // know its age may lack anything.
 func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
 	wait := ctx
-	if s.Host.LeaderID() == "" {
+	if s.leaderID() == "" {
 		var cancel context.CancelFunc
 		wait, cancel = context.WithTimeout(ctx, core.ElectionWait)
 		defer cancel()
@@ -103,7 +102,7 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 	if err != nil {
 		var known error
 		if fresh, known = s.Barrier(ctx, core.ReadParams{Consistency: "stale"}); known != nil || fresh.Age == "" {
-			if s.Host.LeaderID() == "" {
+			if s.leaderID() == "" {
 				return nil, problem.New(client.CodeUnavailable, "the cluster has no leader, and this node has had none since it started, so it cannot tell which of its log entries are committed").
 					WithReason(client.ReasonNoLeader)
 			}
@@ -114,15 +113,15 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 	if err := s.backend.SaveSnapshot(ctx, lateHeader{c.W}); err != nil {
 		return nil, fmt.Errorf("save a snapshot: %w", err)
 	}
-	if current && s.Host.Has(backups.Feature) {
-		backups.Feature.Of(s.Host).Record(ctx)
+	if current && s.backups != nil {
+		s.backups.Record(ctx)
 	}
 	return nil, nil
 }
 
 func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, _ *core.KeyedInput) (*core.Written, error) {
-	body := c.IdleBody(s.Limits.StreamIdle)
-	limited := http.MaxBytesReader(c.W, io.NopCloser(body), s.Limits.MaxSnapshotBody)
+	body := c.IdleBody(s.limits.StreamIdle)
+	limited := http.MaxBytesReader(c.W, io.NopCloser(body), s.limits.MaxSnapshotBody)
 	err := s.backend.RestoreSnapshot(ctx, limited)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, problem.New(client.CodeTooLarge, "the snapshot has more than %d bytes", large.Limit)

@@ -12,13 +12,13 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerCordons() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerCordons(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "cordon-node", Access: core.ForOperator, Method: http.MethodPost, Path: "/v1/nodes/{id}/cordon", Tag: "nodes", Mutation: true,
 		Summary: "Cordon or uncordon a node", Description: "A cordoned node starts no new work. Its tasks and workspaces stay.",
 		MaxBody: 4 << 10, Body: client.CordonRequest{}, Problems: core.AccessProblems,
 	}, s.cordonNode)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "forget-node-gvisor", Access: core.ForOperator, Method: http.MethodPost, Path: "/v1/nodes/{id}/forget-gvisor", Tag: "nodes", Mutation: true,
 		Summary: "Accept that a node no longer offers gVisor", Description: "Ends the problem gvisor_lost for it.", Problems: core.AccessProblems,
 	}, s.forgetGVisor)
@@ -51,7 +51,7 @@ func (s *Routes) closeNode(ctx context.Context, c *core.Call, key string, cmd fs
 	if cmd.Drain {
 		feature = "the reason for a drain"
 	}
-	if err := s.Host.State.RequireLevel(fsm.CordonLevel, feature).Err(); err != nil {
+	if err := s.state.RequireLevel(fsm.CordonLevel, feature).Err(); err != nil {
 		return nil, err
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdCloseNode, key, cmd)

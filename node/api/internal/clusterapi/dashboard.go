@@ -6,23 +6,22 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/activity"
 	"holdfast/node/internal/ui"
 )
 
-func (s *Routes) registerDashboard() {
-	s.serveDashboard()
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerDashboard(server *core.Server) {
+	serveDashboard(server)
+	core.Register(server, core.Operation{
 		ID: "get-activity", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/cluster/activity", Tag: "cluster",
 		Summary:     "Recent queue depth, throughput, latency and elections",
 		Description: "Returns the samples that the responding server took.",
 	}, func(context.Context, *core.Call, *struct{}) (*core.Reply[client.Activity], error) {
-		return &core.Reply[client.Activity]{Body: activity.Feature.Of(s.Host).History()}, nil
+		return &core.Reply[client.Activity]{Body: s.activity.History()}, nil
 	})
 }
 
 // serveDashboard mounts the static files, which are public and not part of the API.
-func (s *Routes) serveDashboard() {
+func serveDashboard(s *core.Server) {
 	op := s.NewRoute(core.Operation{ID: "dashboard"})
 	for _, pattern := range []string{"GET /ui", "GET /ui/"} {
 		s.MountPublic(pattern, op, func(c *core.Call) {

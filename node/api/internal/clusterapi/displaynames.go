@@ -12,8 +12,8 @@ import (
 	"holdfast/node/internal/pipeline"
 )
 
-func (s *Routes) registerNames() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerNames(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-names", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/names", Tag: "cluster", Rate: pipeline.RateFollowUp, Repeated: []string{"id"},
 		Summary:     "Look up the names of nodes and tokens",
 		Description: "Returns display names for owners and nodes. It leaves out a name that several nodes share, and the tokens of namespaces whose tasks the caller cannot list.",
@@ -28,15 +28,15 @@ func (s *Routes) listNames(_ context.Context, c *core.Call, in *namesInput) (*co
 	names := map[string]string{}
 	for _, principal := range in.IDs {
 		id, isToken := strings.CutPrefix(principal, "token:")
-		t, _ := fsm.FindToken(s.Host.State, id)
+		t, _ := fsm.FindToken(s.state, id)
 		if !isToken || t.Name == "" {
 			continue
 		}
-		if home := t.TermsOrZero().Namespace; home == "" || s.Pipe.Check(c.Caller, "list-tasks", pipeline.Resource{Namespace: home}) == nil {
+		if home := t.TermsOrZero().Namespace; home == "" || s.pipe.Check(c.Caller, "list-tasks", pipeline.Resource{Namespace: home}) == nil {
 			names[principal] = t.Name
 		}
 	}
-	nodes, bearers := s.Host.State.Nodes(), map[string]int{}
+	nodes, bearers := s.state.Nodes(), map[string]int{}
 	for _, n := range nodes {
 		if !n.Removed {
 			bearers[n.Name]++

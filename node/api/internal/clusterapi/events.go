@@ -7,12 +7,11 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/events"
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerEvents() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerEvents(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-events", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/events", Tag: "cluster", Long: true,
 		Summary: "Search the security events of all nodes", Problems: []string{client.CodeNotFound},
 		Description: "Returns the newest matches or a summary. Send the response's cursor to get later ones.",
@@ -43,7 +42,7 @@ func (s *Routes) listEvents(ctx context.Context, _ *core.Call, in *eventsInput) 
 	if !in.Until.IsZero() && in.Until.Before(in.Since) {
 		return nil, problem.InvalidAt("query.until", "is earlier than since")
 	}
-	list, err := events.Feature.Of(s.Host).Query(ctx, client.EventQuery{
+	list, err := s.events.Query(ctx, client.EventQuery{
 		Types: in.Types, Severity: in.Severity, Since: in.Since, Until: in.Until, Node: in.Node, Principal: in.Principal,
 		Source: in.Source, Namespace: in.Namespace, Target: in.Target, Limit: in.Limit, Summary: in.Summary, Cursor: in.Cursor,
 		HideProbes: in.HideProbes,

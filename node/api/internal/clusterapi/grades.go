@@ -10,22 +10,21 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/grade"
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerGrades() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerGrades(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-grades", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/security/grades", Tag: "security",
 		Summary: "List security grades", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "Returns the grades newest first, without their checks.",
 	}, s.listGrades)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-grade", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/security/grades/{id}", Tag: "security",
 		Summary: "Get a security grade with its checks", Problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "Takes an ID from the list of grades.",
 	}, s.getGrade)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "run-grade", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/security/grades", Tag: "security", Mutation: true, Long: true,
 		Summary: "Test the cluster and grade it", Description: "Responds when the checks are done, within two minutes. Idempotency-Key is ignored.",
 		Body: client.GradeRequest{}, Problems: []string{client.CodeConflict, client.CodeUnavailable},
@@ -38,7 +37,7 @@ func (s *Routes) listGrades(ctx context.Context, _ *core.Call, in *core.ReadInpu
 		return nil, err
 	}
 	list := client.SecurityGradeList{Grades: []client.SecurityGrade{}}
-	for _, row := range slices.Backward(fsm.Grades.List(s.Host.State, "")) {
+	for _, row := range slices.Backward(fsm.Grades.List(s.state, "")) {
 		if len(row.Report) == 0 {
 			continue
 		}
@@ -62,7 +61,7 @@ func (s *Routes) getGrade(ctx context.Context, _ *core.Call, in *gradeInput) (*c
 	if err != nil {
 		return nil, err
 	}
-	row, _ := fsm.Grades.Get(s.Host.State, fsm.GradeKey(in.ID))
+	row, _ := fsm.Grades.Get(s.state, fsm.GradeKey(in.ID))
 	if len(row.Report) == 0 {
 		return nil, problem.New(client.CodeNotFound, "no security grade %d: holdfast security history lists them", in.ID)
 	}
@@ -76,7 +75,7 @@ func (s *Routes) runGrade(ctx context.Context, c *core.Call, in *core.BodyInput)
 	if p := core.Decode(in.RawBody, &client.GradeRequest{}); p != nil {
 		return nil, p
 	}
-	g, err := grade.Feature.Of(s.Host).Run(ctx, c.Principal, s.Patterns())
+	g, err := s.grader.Run(ctx, c.Principal, s.Patterns())
 	c.Target = g.Grade
-	return &core.Reply[client.SecurityGrade]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: g}, err
+	return &core.Reply[client.SecurityGrade]{Freshness: core.Freshness{Index: s.state.Index()}, Body: g}, err
 }

@@ -13,11 +13,11 @@ import (
 
 // addProblems completes a status, without showing what the caller could not read elsewhere.
 func (s *Routes) addProblems(ctx context.Context, c *core.Call, status *client.ClusterStatus) {
-	if !s.Host.Has(clusterhealth.Feature) {
+	if s.health == nil {
 		return
 	}
-	holds := func(action string, r pipeline.Resource) bool { return s.Pipe.Check(c.Caller, action, r) == nil }
-	clusterhealth.Feature.Of(s.Host).Complete(ctx, status, clusterhealth.Viewer{
+	holds := func(action string, r pipeline.Resource) bool { return s.pipe.Check(c.Caller, action, r) == nil }
+	s.health.Complete(ctx, status, clusterhealth.Viewer{
 		Causes:    holds("get-network", pipeline.Resource{}) || holds("get-integrity", pipeline.Resource{}),
 		Workspace: func(w fsm.Workspace) bool { return holds("list-workspaces", workspace.Resource(w)) },
 	})

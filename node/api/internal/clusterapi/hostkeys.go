@@ -18,18 +18,18 @@ import (
 
 var pinnedHostPattern = regexp.MustCompile(`^([\w:][\w.:-]*|\[[\w.:-]+\]:\d+)$`)
 
-func (s *Routes) registerHostKeys() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerHostKeys(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-host-keys", Access: core.ForOperator, Method: http.MethodGet, Path: "/v1/host-keys", Tag: "nodes",
 		Summary: "List the pinned SSH host keys", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "Deployments over SSH verify hosts against these pins.",
 	}, s.listHostKeys)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "pin-host-key", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/host-keys", Tag: "nodes", Mutation: true,
 		Summary: "Pin an SSH host key", Body: client.HostKey{}, Problems: []string{client.CodeConflict, client.CodeUnavailable},
 		Description: "Never replaces a pin.",
 	}, s.pinHostKey)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "forget-host-key", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/host-keys/{host}", Tag: "nodes", Mutation: true,
 		Summary: "Delete a pinned SSH host key", Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 		Description: "Do this before pinning the new key of a reinstalled host.",
@@ -42,7 +42,7 @@ func (s *Routes) listHostKeys(ctx context.Context, _ *core.Call, in *core.ReadIn
 		return nil, err
 	}
 	list := client.HostKeyList{Keys: []client.PinnedHostKey{}, Index: fresh.Index}
-	for _, row := range fsm.HostKeys.List(s.Host.State, "") {
+	for _, row := range fsm.HostKeys.List(s.state, "") {
 		key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(row.Key))
 		if err != nil {
 			return nil, err

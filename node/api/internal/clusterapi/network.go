@@ -6,7 +6,6 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/netmon"
 )
 
 type networkInput struct {
@@ -14,12 +13,12 @@ type networkInput struct {
 	Refresh         bool `query:"refresh" doc:"Check now instead of returning the monitor's latest results"`
 }
 
-func (s *Routes) registerNetwork() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerNetwork(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-network", Access: core.ForOperator, Method: http.MethodGet, Path: "/v1/network", Tag: "cluster", Long: true,
 		Summary:     "Get each node's checks of its peers and of outside services",
 		Description: "Returns each server's latest round of checks, or a new one with refresh=true.",
 	}, func(ctx context.Context, _ *core.Call, in *networkInput) (*core.Reply[client.NetworkReport], error) {
-		return &core.Reply[client.NetworkReport]{Body: netmon.Feature.Of(s.Host).Report(ctx, in.Refresh)}, nil
+		return &core.Reply[client.NetworkReport]{Body: s.netmon.Report(ctx, in.Refresh)}, nil
 	})
 }

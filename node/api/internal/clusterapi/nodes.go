@@ -9,30 +9,29 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/workspace"
 )
 
-func (s *Routes) registerNodes() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerNodes(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-nodes", Method: http.MethodGet, Path: "/v1/nodes", Tag: "nodes",
 		Summary: "List nodes", Description: "Includes removed nodes. Raft and gossip status reflect the responding node's view.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.listNodes)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-node", Method: http.MethodGet, Path: "/v1/nodes/{id}", Tag: "nodes",
 		Summary: "Get a node", Problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "Returns the node with its capacity, labels and abilities.",
 	}, s.getNode)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "drain-node", Method: http.MethodPost, Path: "/v1/nodes/{id}/drain", Tag: "nodes", Mutation: true,
 		Summary: "Drain or undrain a node", Description: "Running tasks continue. Workspaces are saved and move.",
 		MaxBody: 4 << 10, Body: client.ReasonedDrainRequest{},
 		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 	}, s.drainNode)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "remove-node", Method: http.MethodDelete, Path: "/v1/nodes/{id}", Tag: "nodes", Mutation: true, Status: http.StatusNoContent,
 		Summary: "Remove a node permanently", Description: "Its certificate is revoked, its attempts are lost, and its ID cannot be reused. " +
 			"It is a conflict while the node may have the only copy of a workspace's files: drain it first. " +
@@ -41,8 +40,8 @@ func (s *Routes) registerNodes() {
 	}, s.removeNode)
 }
 
-func (s *Routes) registerRemovalCheck() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerRemovalCheck(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "check-node-removal", Access: core.ForAdmin, Method: http.MethodGet, Path: "/v1/nodes/{id}/removal", Tag: "nodes",
 		Summary: "Check whether a node can be removed", Description: "Says which stored files have yet to be copied, which a removal now would lose, and which workspaces are unsaved.",
 		Problems: []string{client.CodeNotFound, client.CodeUnavailable},
@@ -56,7 +55,7 @@ func (s *Routes) listNodes(ctx context.Context, _ *core.Call, in *core.ReadInput
 	}
 	out := &core.Reply[client.NodeList]{Freshness: fresh, Body: client.NodeList{Nodes: []client.Node{}, Index: fresh.Index}}
 	peers := s.backend.Peers()
-	for _, v := range s.Backend.State().Nodes() {
+	for _, v := range s.backendState().Nodes() {
 		out.Body.Nodes = append(out.Body.Nodes, s.nodeWithDisk(v, peers))
 	}
 	return out, nil
@@ -81,12 +80,12 @@ func (s *Routes) getNode(ctx context.Context, _ *core.Call, in *nodeInput) (*cor
 }
 
 func (s *Routes) showNode(id fsm.NodeID, fresh core.Freshness) (*core.Reply[client.Node], error) {
-	v, ok := s.Backend.State().Node(id)
+	v, ok := s.backendState().Node(id)
 	if !ok {
 		return nil, problem.New(client.CodeNotFound, "no node has the ID %.64q", id)
 	}
 	node := s.nodeWithDisk(v, s.backend.Peers())
-	node.UnsavedWorkspaces = workspace.UnsavedOnNode(s.Host.State, id)
+	node.UnsavedWorkspaces = workspace.UnsavedOnNode(s.state, id)
 	return &core.Reply[client.Node]{Freshness: fresh, Body: node}, nil
 }
 
@@ -127,7 +126,7 @@ type removeInput struct {
 
 func (s *Routes) removeNode(ctx context.Context, c *core.Call, in *removeInput) (*core.EmptyOutput, error) {
 	c.Target = in.ID
-	ctx, cancel := context.WithTimeout(ctx, s.Limits.ProposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.limits.ProposeTimeout)
 	defer cancel()
 	remove := s.backend.RemoveNode
 	if s.lossy != nil && in.AcceptDataLoss {
@@ -136,7 +135,7 @@ func (s *Routes) removeNode(ctx context.Context, c *core.Call, in *removeInput) 
 	if err := remove(ctx, fsm.NodeID(in.ID)); err != nil {
 		return nil, fmt.Errorf("remove node %.64q: %w", in.ID, err)
 	}
-	return &core.EmptyOutput{Freshness: core.Freshness{Index: s.Backend.State().Index()}}, nil
+	return &core.EmptyOutput{Freshness: core.Freshness{Index: s.backendState().Index()}}, nil
 }
 
 func (s *Routes) checkRemoval(ctx context.Context, _ *core.Call, in *NodePath) (*core.Reply[client.RemovalCheck], error) {
@@ -147,8 +146,8 @@ func (s *Routes) checkRemoval(ctx context.Context, _ *core.Call, in *NodePath) (
 	if _, err := s.showNode(fsm.NodeID(in.ID), fresh); err != nil {
 		return nil, err
 	}
-	check := blobs.Feature.Of(s.Host).CheckRemoval(ctx, in.ID)
-	check.Workspaces, err = workspace.Feature.Of(s.Host).CheckRemoval(ctx, fsm.NodeID(in.ID))
+	check := s.blobs.CheckRemoval(ctx, in.ID)
+	check.Workspaces, err = s.copies.CheckRemoval(ctx, fsm.NodeID(in.ID))
 	if err != nil {
 		return nil, err
 	}
@@ -161,11 +160,11 @@ func (s *Routes) nodeWithDisk(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.
 	if v.Removed {
 		return n
 	}
-	note, _ := fsm.NodeNotes.Get(s.Host.State, n.ID)
+	note, _ := fsm.NodeNotes.Get(s.state, n.ID)
 	n.Cordon = showClosure(note.Cordon)
 	n.Drain = showClosure(note.Drain)
 	n.LostGVisor = note.LostGVisor(v)
-	d, _ := fsm.NodeDisks.Get(s.Host.State, n.ID)
+	d, _ := fsm.NodeDisks.Get(s.state, n.ID)
 	n.DiskBytes, n.FreeDiskBytes, n.LowDisk = d.TotalBytes, d.FreeBytes, d.Low
 	if d.Full && n.NoTasks == "" && n.State != "lost" {
 		n.NoTasks = "its disk is full"

@@ -14,13 +14,13 @@ import (
 	"holdfast/node/policy"
 )
 
-func (s *Routes) registerPolicy() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerPolicy(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-policy", Method: http.MethodGet, Path: "/v1/policy", Tag: "cluster",
 		Summary: "Get the grant policy", Description: "Returns the custom and built-in Cedar rules.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.getPolicy)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "set-policy", Method: http.MethodPost, Path: "/v1/policy", Tag: "cluster", Mutation: true,
 		Summary:     "Replace the custom rules of the grant policy",
 		Description: "Takes effect on each node as it applies the change. Rules with syntax errors or unknown names are rejected. Tasks already submitted are not affected.",
@@ -34,12 +34,12 @@ func (s *Routes) getPolicy(ctx context.Context, _ *core.Call, in *core.ReadInput
 	if err != nil {
 		return nil, err
 	}
-	return s.policy(fresh, s.Backend.State().Policy()), nil
+	return s.policy(fresh, s.backendState().Policy()), nil
 }
 
 func (s *Routes) policy(fresh core.Freshness, text string) *core.Reply[client.Policy] {
 	p := client.Policy{Text: text, BuiltIn: s.grants.BuiltIn(), Index: fresh.Index}
-	if s.Host != nil && s.Host.State.RequireLevel(fsm.PolicyDigestLevel, "").Code == fsm.OK {
+	if s.state.RequireLevel(fsm.PolicyDigestLevel, "").Code == fsm.OK {
 		p.Digest = fsm.PolicyDigest(text)
 	}
 	if g, ok := s.grants.(interface{ Warning(text string) string }); ok {
@@ -60,12 +60,12 @@ func (s *Routes) setPolicy(ctx context.Context, c *core.Call, in *core.BodyInput
 		return nil, problem.InvalidAt("body.text", "%s", err)
 	}
 	if level, name := policy.FeatureLevel(req.Text); level > fsm.BaseFeatureLevel {
-		if p := problem.FromResult(s.Host.State.RequireLevel(level, "a rule that names "+name)); p != nil {
+		if p := problem.FromResult(s.state.RequireLevel(level, "a rule that names "+name)); p != nil {
 			return nil, p
 		}
 	}
 	c.Target = fsm.PolicyDigest(req.Text)
-	revived := revivedUsers(s.Backend.State().Policy(), req.Text)
+	revived := revivedUsers(s.backendState().Policy(), req.Text)
 	// Applied here first: whoever sets rules and tries them at the same node must
 	// find them in force.
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdSetPolicy, in.Key, fsm.SetPolicy{Text: req.Text, IfDigest: req.IfDigest})

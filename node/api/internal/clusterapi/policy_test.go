@@ -7,7 +7,6 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/feature"
 	"holdfast/node/policy"
 )
 
@@ -15,8 +14,7 @@ func TestNewPolicyNamesNeedTheFeatureLevel(t *testing.T) {
 	if level, name := policy.FeatureLevel(`forbid (principal, action == Action::"read", resource is Path); // Host::"a"`); level != fsm.BaseFeatureLevel {
 		t.Errorf("a rule of the first release needs level %d for %s", level, name)
 	}
-	host := &feature.Host{State: fsm.New(fsm.Limits{FeatureLevel: fsm.BaseFeatureLevel})}
-	s := &Routes{Server: &core.Server{Config: core.Config{Host: host}}}
+	s := &Routes{state: fsm.New(fsm.Limits{FeatureLevel: fsm.BaseFeatureLevel})}
 	s.grants = policy.NewGrants(func(string) string { return "" })
 	for _, rule := range []string{
 		`forbid (principal, action == Action::"connect", resource);`,

@@ -27,20 +27,20 @@ type versioned struct {
 	restore func(fsm.Revision) (fsm.CommandType, any, error)
 }
 
-func (s *Routes) registerRevisions() {
+func (s *Routes) registerRevisions(server *core.Server) {
 	problems := []string{client.CodeUnavailable, client.CodeNotFound}
 	for _, v := range []versioned{
 		{s, "policy", fsm.PolicyHistory, s.policyRollback}, {s, "settings", fsm.SettingsHistory, settingsRollback},
 	} {
-		core.Register(s.Server, core.Operation{
+		core.Register(server, core.Operation{
 			ID: "list-" + v.name + "-history", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/" + v.name + "/history", Tag: "cluster",
 			Summary: "List the versions of the " + v.name, Description: "The last 100 versions are kept.", Problems: []string{client.CodeUnavailable},
 		}, v.listRevisions)
-		core.Register(s.Server, core.Operation{
+		core.Register(server, core.Operation{
 			ID: "diff-" + v.name, Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/" + v.name + "/diff", Tag: "cluster",
 			Summary: "Compare two versions of the " + v.name, Description: "The parameters from and to select the two versions.", Problems: problems,
 		}, v.diffRevisions)
-		core.Register(s.Server, core.Operation{
+		core.Register(server, core.Operation{
 			ID: "rollback-" + v.name, Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/" + v.name + "/rollback", Tag: "cluster",
 			Summary: "Restore an earlier version of the " + v.name, Description: "Stores the earlier content as a new version. The body {} selects the previous version.",
 			Mutation: true, Body: client.RevisionRollback{}, Problems: problems,
@@ -70,14 +70,14 @@ func revisionOf(r fsm.Revision) client.Revision {
 }
 
 func (s *Routes) latestRevision(index uint64, history *fsm.Table[fsm.Revision]) *core.Reply[client.Revision] {
-	return &core.Reply[client.Revision]{Freshness: core.Freshness{Index: index}, Body: revisionOf(fsm.LatestRevision(s.Host.State, history))}
+	return &core.Reply[client.Revision]{Freshness: core.Freshness{Index: index}, Body: revisionOf(fsm.LatestRevision(s.state, history))}
 }
 
 func (v versioned) revision(version uint64) (fsm.Revision, error) {
 	if version == 0 {
 		return fsm.Revision{}, nil
 	}
-	for r := range v.history.Scan(v.Host.State, "", "") {
+	for r := range v.history.Scan(v.state, "", "") {
 		if r.Version == version {
 			return r, nil
 		}
@@ -89,7 +89,7 @@ func (v versioned) listRevisions(ctx context.Context, _ *core.Call, in *core.Rea
 	fresh, err := v.Barrier(ctx, in.ReadParams)
 	list := client.RevisionList{Revisions: []client.Revision{}}
 	var previous fsm.Revision
-	for r := range v.history.Scan(v.Host.State, "", "") {
+	for r := range v.history.Scan(v.state, "", "") {
 		out := revisionOf(r)
 		if r.Version == previous.Version+1 { // the oldest may have lost its predecessor
 			out.Changed = changedSettings(previous.Settings, r.Settings)
@@ -121,7 +121,7 @@ func (v versioned) diffRevisions(ctx context.Context, c *core.Call, in *revision
 		return nil, err
 	}
 	if c.R.URL.Query().Get("to") == "" {
-		in.To = fsm.LatestRevision(v.Host.State, v.history).Version
+		in.To = fsm.LatestRevision(v.state, v.history).Version
 	}
 	if c.R.URL.Query().Get("from") == "" {
 		in.From = max(in.To, 1) - 1
@@ -158,11 +158,11 @@ func (v versioned) rollBack(ctx context.Context, c *core.Call, in *core.BodyInpu
 	if _, err := v.Barrier(ctx, core.ReadParams{}); err != nil {
 		return nil, err
 	}
-	if p := problem.FromResult(v.Host.State.RequireLevel(v.history.Level, "rollback")); p != nil {
+	if p := problem.FromResult(v.state.RequireLevel(v.history.Level, "rollback")); p != nil {
 		return nil, p
 	}
 	if req.Version == nil {
-		current := fsm.LatestRevision(v.Host.State, v.history).Version
+		current := fsm.LatestRevision(v.state, v.history).Version
 		if current == 0 {
 			return nil, problem.New(client.CodeNotFound, "no change to the %s to roll back", v.name)
 		}

@@ -5,10 +5,23 @@ package clusterapi
 import (
 	"context"
 	"io"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/activity"
+	"holdfast/node/internal/alerts"
+	"holdfast/node/internal/backups"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/events"
+	"holdfast/node/internal/grade"
+	clusterhealth "holdfast/node/internal/health"
+	"holdfast/node/internal/identity"
+	"holdfast/node/internal/integrity"
+	"holdfast/node/internal/netmon"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workspace"
 )
 
 // Backend is what these routes need of api.Backend, which describes the methods.
@@ -40,36 +53,80 @@ type Grants interface {
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
-	backend Backend
-	lossy   LossyRemover // may be nil
-	grants  Grants
+	core.Reader
+	core.Proposer
+	core.Router
+
+	state        *fsm.State
+	pipe         *pipeline.Pipeline
+	limits       core.Limits
+	now          func() time.Time
+	clusterID    string
+	leaderID     func() string
+	catchUp      func(context.Context) error
+	backendState func() core.State
+	activity     *activity.Recorder
+	alerts       *alerts.Service
+	backups      *backups.Service
+	blobs        *blobs.Store
+	copies       *workspace.Service
+	events       *events.Service
+	grader       *grade.Service
+	health       *clusterhealth.Service
+	identity     *identity.Service
+	integrity    *integrity.Service
+	netmon       *netmon.Service
+	backend      Backend
+	lossy        LossyRemover // may be nil
+	grants       Grants
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, backend Backend, lossy LossyRemover, grants Grants) {
-	s := &Routes{Server: server, backend: backend, lossy: lossy, grants: grants}
-	s.registerCluster()
-	s.registerNodes()
-	s.registerPolicy()
-	if !s.IsNode {
+	s := &Routes{
+		Reader: server, Proposer: server, Router: server,
+		backend: backend, lossy: lossy, grants: grants,
+		state:        server.Host.State,
+		pipe:         server.Pipe,
+		limits:       server.Limits,
+		now:          server.Host.Now,
+		clusterID:    server.Host.ClusterID,
+		leaderID:     server.Host.LeaderID,
+		catchUp:      server.Host.Barrier,
+		backendState: server.Backend.State,
+		activity:     core.Service(server, activity.Feature),
+		alerts:       core.Service(server, alerts.Feature),
+		backups:      core.Service(server, backups.Feature),
+		blobs:        core.Service(server, blobs.Feature),
+		copies:       core.Service(server, workspace.Feature),
+		events:       core.Service(server, events.Feature),
+		grader:       core.Service(server, grade.Feature),
+		health:       core.Service(server, clusterhealth.Feature),
+		identity:     core.Service(server, identity.Feature),
+		integrity:    core.Service(server, integrity.Feature),
+		netmon:       core.Service(server, netmon.Feature),
+	}
+	s.registerCluster(server)
+	s.registerNodes(server)
+	s.registerPolicy(server)
+	if !server.IsNode {
 		return
 	}
-	s.registerRemovalCheck()
-	s.registerCordons()
-	s.registerHostKeys()
-	s.registerNames()
-	s.registerSettings()
-	s.registerRevisions()
-	s.registerCA()
-	s.registerBackups()
-	s.registerIntegrity()
-	s.registerNetwork()
-	s.registerEvents()
-	s.registerAlerts()
-	s.registerGrades()
-	s.registerUsageReport()
-	s.registerWatch()
-	s.registerDashboard()
-	s.serveFrontDoor()
+	s.registerRemovalCheck(server)
+	s.registerCordons(server)
+	s.registerHostKeys(server)
+	s.registerNames(server)
+	s.registerSettings(server)
+	s.registerRevisions(server)
+	s.registerCA(server)
+	s.registerBackups(server)
+	s.registerIntegrity(server)
+	s.registerNetwork(server)
+	s.registerEvents(server)
+	s.registerAlerts(server)
+	s.registerGrades(server)
+	s.registerUsageReport(server)
+	s.registerWatch(server)
+	s.registerDashboard(server)
+	s.serveFrontDoor(server)
 }

@@ -11,18 +11,17 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/identity"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/settings"
 )
 
-func (s *Routes) registerSettings() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerSettings(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-settings", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/settings", Tag: "cluster",
 		Summary: "List the cluster settings", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "Returns each setting with its value, default and description.",
 	}, s.listSettings)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "change-settings", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/settings", Tag: "cluster",
 		Summary: "Change cluster settings", Mutation: true, Body: client.SettingsChange{}, MaxBody: 4 * fsm.MaxSettingsBytes,
 		Problems:    []string{client.CodeUnavailable, client.CodeConflict},
@@ -32,7 +31,7 @@ func (s *Routes) registerSettings() {
 
 func (s *Routes) listSettings(ctx context.Context, _ *core.Call, in *core.ReadInput) (*core.Reply[client.SettingList], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
-	view := s.Host.State.View()
+	view := s.state.View()
 	list := client.SettingList{Version: fsm.LatestRevision(view, fsm.SettingsHistory).Version}
 	for _, def := range settings.All() {
 		v := client.Setting{Name: def.Name, Description: def.Description, Value: def.Default, Default: def.Default}
@@ -69,7 +68,7 @@ func (s *Routes) changeSettings(ctx context.Context, c *core.Call, in *core.Body
 		if slices.Contains(names[:i], name) {
 			return nil, problem.InvalidAt("body.unset", "%s is named twice", name)
 		}
-		if err := identity.Feature.Of(s.Host).CheckRoleNames(ctx, row); err != nil {
+		if err := s.identity.CheckRoleNames(ctx, row); err != nil {
 			return nil, err
 		}
 		change.Set = append(change.Set, row)

@@ -19,8 +19,8 @@ const (
 	secondsPerDay    = 24 * 60 * 60
 )
 
-func (s *Routes) registerUsageReport() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerUsageReport(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-usage-report", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/usage/report", Tag: "namespaces", Namespaced: true,
 		Summary:     "Report reserved and used CPU, memory and storage",
 		Description: "Sums every attempt of a period by owner and namespace.",
@@ -37,7 +37,7 @@ type usageReportInput struct {
 }
 
 func (s *Routes) getUsageReport(ctx context.Context, c *core.Call, in *usageReportInput) (*core.Reply[client.UsageReport], error) {
-	now := s.Host.Now().UnixNano()
+	now := s.now().UnixNano()
 	last, err := parseDay("query.until", in.Until, fsm.DayOf(now))
 	if err != nil {
 		return nil, err
@@ -53,16 +53,16 @@ func (s *Routes) getUsageReport(ctx context.Context, c *core.Call, in *usageRepo
 	if err != nil {
 		return nil, err
 	}
-	if cluster, _ := s.Host.State.Cluster(); cluster.FeatureLevel < fsm.LedgerLevel {
+	if cluster, _ := s.state.Cluster(); cluster.FeatureLevel < fsm.LedgerLevel {
 		return nil, pipeline.Errorf(client.CodeConflict, "usage is recorded from feature level %d, and the cluster is at %d: upgrade every node", fsm.LedgerLevel, cluster.FeatureLevel)
 	}
 	visible := func(a fsm.Account) bool {
 		if a.Namespace != c.Namespace && !in.AllNamespaces {
 			return false
 		}
-		return s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "usage", Namespace: a.Namespace, Owner: a.Owner}) == nil
+		return s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "usage", Namespace: a.Namespace, Owner: a.Owner}) == nil
 	}
-	ledger := s.Host.State.Ledger(first, last, now)
+	ledger := s.state.Ledger(first, last, now)
 	report := client.UsageReport{
 		Since: formatDay(min(ledger.First, last)),
 		Until: formatDay(last),

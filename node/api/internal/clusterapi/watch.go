@@ -36,8 +36,8 @@ type watches struct {
 	open map[string]int
 }
 
-func (s *Routes) registerWatch() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerWatch(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "watch", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/watch", Tag: "cluster", Long: true,
 		Produces: eventStreamType, Repeated: []string{"path"}, Summary: "Follow the responses of several reads",
 		Description: "Sends server-sent events with path, status and body whenever a response changes, and a heartbeat every second. Each read is authorized on its own.",
@@ -99,7 +99,7 @@ func (s *watches) serve(ctx context.Context, c *core.Call, in *watchInput) (*cor
 			cancel()
 		}
 	}
-	stale.Store(s.Host.LeaderID() == "")
+	stale.Store(s.leaderID() == "")
 	c.W.Header().Set("X-Accel-Buffering", "no")
 	c.W.Begin(eventStreamType)
 	for _, read := range reads {
@@ -107,7 +107,7 @@ func (s *watches) serve(ctx context.Context, c *core.Call, in *watchInput) (*cor
 	}
 	for ok := true; ok; ok = restFor(ctx, watchInterval) {
 		probe, stop := context.WithTimeout(ctx, core.ElectionWait)
-		stale.Store(s.Host.Barrier(probe) != nil)
+		stale.Store(s.catchUp(probe) != nil)
 		stop()
 		send(client.WatchEvent{})
 	}

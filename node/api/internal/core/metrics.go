@@ -7,9 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics are the API's. Those of one operation are resolved once, so that a
+// Metrics are the API's. Those of one operation are resolved once, so that a
 // request hashes no labels.
-type metrics struct {
+type Metrics struct {
 	requests *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 	Lines    *prometheus.CounterVec
@@ -21,8 +21,8 @@ type OpMetrics struct {
 	duration prometheus.Observer
 }
 
-func newMetrics(reg prometheus.Registerer) (*metrics, error) {
-	m := &metrics{
+func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
+	m := &Metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "holdfast_api_requests_total",
 			Help: "Requests by operation and class of status.",
@@ -50,7 +50,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	return m, nil
 }
 
-func (m *metrics) Of(operation string) *OpMetrics {
+func (m *Metrics) Of(operation string) *OpMetrics {
 	o := &OpMetrics{duration: m.duration.WithLabelValues(operation)}
 	for i := range o.classes {
 		class := "none"

@@ -43,7 +43,7 @@ type Server struct {
 	Config
 	Pipe    *pipeline.Pipeline
 	Hooks   Hooks
-	Metrics *metrics
+	Metrics *Metrics
 	Short   *Slots
 	Long    *Slots
 	Guests  *Slots // of the public routes of features

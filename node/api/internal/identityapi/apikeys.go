@@ -24,13 +24,13 @@ const (
 	maxOverlap     = 7 * 24 * time.Hour
 )
 
-func (s *Routes) registerTokenRotation() {
+func (s *Routes) registerTokenRotation(server *core.Server) {
 	const description = "The token keeps its ID, and only this response contains its new secret. If the response is lost, repeat the request with the same Idempotency-Key during the overlap."
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "rotate-token", Access: core.ForAdmin, Namespaced: true, Method: http.MethodPost, Path: "/v1/tokens/{id}/rotate", Tag: "tokens",
 		Summary: "Rotate a token", Description: description, Mutation: true, Body: client.TokenRotation{}, Problems: core.AccessProblems,
 	}, s.rotateToken)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: pipeline.RotateSelf, Access: core.ForSignedIn, Method: http.MethodPost, Path: "/v1/tokens/self/rotate", Tag: "tokens",
 		Summary: "Rotate the calling token", Description: description, Mutation: true, Body: client.TokenRotation{}, Problems: core.AccessProblems,
 	}, s.rotateOwnToken)
@@ -114,14 +114,14 @@ func (s *Routes) addTerms(ctx context.Context, c *core.Call, req *client.TokenRe
 		cmd.Terms = &terms
 	}
 	return cmp.Or(
-		s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: tokenReach(terms)}),
-		s.Pipe.MayGrant(c.Caller, req.Role, tokenReach(terms), terms.Scopes...),
+		s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: tokenReach(terms)}),
+		s.pipe.MayGrant(c.Caller, req.Role, tokenReach(terms), terms.Scopes...),
 		noLooser(terms, own),
 	)
 }
 
 func (s *Routes) hasCustomRole(name string) bool {
-	_, ok := fsm.CustomRoles.Get(s.Host.State, name)
+	_, ok := fsm.CustomRoles.Get(s.state, name)
 	return ok
 }
 
@@ -151,7 +151,7 @@ func (s *Routes) visibleToken(ctx context.Context, c *core.Call, id string) (fsm
 	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
 		return fsm.TokenView{}, err
 	}
-	t, ok := s.Backend.State().TokenByID(id)
+	t, ok := s.backendState().TokenByID(id)
 	if !ok || !s.Sees(c, tokenReach(t.TermsOrZero())) {
 		return t, problem.New(client.CodeNotFound, "no token %q", id)
 	}
@@ -185,7 +185,7 @@ func (s *Routes) rotateToken(ctx context.Context, c *core.Call, in *rotateTokenI
 	if !c.IsClusterAdmin() && (!terms.Delegated || exceeds(t.Expires, c.Token.Expires)) {
 		return nil, problem.New(client.CodeForbidden, "token %s was issued by a cluster-wide admin, or outlives yours: let it rotate itself, or ask such an admin", t.ID)
 	}
-	if err := cmp.Or(s.Pipe.MayActAs(c.Caller, &pipeline.Caller{Principal: "token:" + t.ID}), noLooser(terms, c.Token.TermsOrZero())); err != nil {
+	if err := cmp.Or(s.pipe.MayActAs(c.Caller, &pipeline.Caller{Principal: "token:" + t.ID}), noLooser(terms, c.Token.TermsOrZero())); err != nil {
 		return nil, err
 	}
 	return s.replaceTokenSecret(ctx, c, body, t, nil)
@@ -198,7 +198,7 @@ func (s *Routes) rotateOwnToken(ctx context.Context, c *core.Call, in *core.Body
 		return nil, problem.New(client.CodeInvalid, "this request was not made with an API token: name the token to rotate")
 	}
 	c.Target = c.Token.ID
-	if err := s.Pipe.Limit(ctx, pipeline.RateAuth, "token:"+c.Token.ID); err != nil { // even a viewer writes to the log here
+	if err := s.pipe.Limit(ctx, pipeline.RateAuth, "token:"+c.Token.ID); err != nil { // even a viewer writes to the log here
 		return nil, err
 	}
 	presented := secret.Hash()
@@ -218,7 +218,7 @@ func (s *Routes) replaceTokenSecret(ctx context.Context, c *core.Call, in *core.
 	if cmd.Overlap > maxOverlap {
 		return nil, problem.InvalidAt("body.overlap", "is %s, at most %s", cmd.Overlap, maxOverlap)
 	}
-	_, secret, err := auth.NewToken(s.Rand)
+	_, secret, err := auth.NewToken(s.rand)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func (s *Routes) replaceTokenSecret(ctx context.Context, c *core.Call, in *core.
 		return nil, err
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdRotateToken, "", cmd)
-	if rotated, ok := s.Host.State.TokenByID(t.ID); ok {
+	if rotated, ok := s.state.TokenByID(t.ID); ok {
 		t = rotated
 	}
 	return &core.Reply[client.NewToken]{Freshness: core.Freshness{Index: index}, Body: client.NewToken{Token: s.tokenOf(t), Secret: auth.FormatToken(t.ID, secret)}}, err

@@ -7,13 +7,12 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
 )
 
-func (s *Routes) registerInvitations() {
-	svc := identity.Feature.Of(s.Host)
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerInvitations(server *core.Server) {
+	svc := s.identity
+	core.Register(server, core.Operation{
 		ID: "invite-user", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/invitations", Tag: "users", Summary: "Invite a user",
 		Description: "Creates a user without a password, or replaces their open invitation. Only this response contains the link. Disabling or deleting the user withdraws it.",
 		Mutation:    true, Status: http.StatusCreated, Body: client.InvitationRequest{},
@@ -21,10 +20,10 @@ func (s *Routes) registerInvitations() {
 	}, s.inviteUser)
 	show := signInStep("get-invitation", "invitation", "Describe an invitation", pipeline.RateAuth)
 	show.Description = "Checks the token without using it up."
-	registerExchange(s, show, svc.Invitation)
+	registerExchange(server, show, svc.Invitation)
 	accept := signInStep("accept-invitation", "invitation/accept", "Accept an invitation", pipeline.RateAuth)
 	accept.Description = "Sets the password and responds like a sign-in. A user who needs a second factor can do nothing but enroll one."
-	registerExchange(s, accept, svc.AcceptInvitation)
+	registerExchange(server, accept, svc.AcceptInvitation)
 }
 
 func (s *Routes) inviteUser(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Invitation], error) {
@@ -33,7 +32,7 @@ func (s *Routes) inviteUser(ctx context.Context, c *core.Call, in *core.BodyInpu
 		return nil, p
 	}
 	c.Target = fmt.Sprintf("%.100s %.64s", req.Name, req.Role)
-	out, err := identity.Feature.Of(s.Host).Invite(ctx, c.Caller, req)
+	out, err := s.identity.Invite(ctx, c.Caller, req)
 	if c.R.TLS != nil { // the local socket has no address that a colleague could use
 		// Browsers send no fragment, so no proxy logs the token.
 		out.URL = "https://" + c.R.Host + "/ui/invitation#" + out.Token

@@ -14,7 +14,6 @@ import (
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/problem"
-	"holdfast/node/internal/workspace"
 )
 
 const (
@@ -22,8 +21,8 @@ const (
 	cancelChunk        = 1000
 )
 
-func (s *Routes) registerLeftovers() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerLeftovers(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-leftovers", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/users/{name}/leftovers", Tag: "users",
 		Summary:     "List what a user leaves behind",
 		Description: "Returns the tokens, invitations, schedules and unfinished work of a user and of the tokens that they created, in all namespaces. The user may have been deleted.",
@@ -31,7 +30,7 @@ func (s *Routes) registerLeftovers() {
 	}, func(ctx context.Context, c *core.Call, in *userPath) (*core.Reply[client.Leftovers], error) {
 		return s.visitLeftovers(ctx, c, in.Name, false)
 	})
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "stop-user-leftovers", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/users/{name}/leftovers/stop", Tag: "users",
 		Summary:     "Stop what a user leaves behind",
 		Description: "Revokes the tokens and invitations, pauses the schedules, cancels the jobs and tasks, and stops the workspaces. No files are deleted.",
@@ -60,18 +59,18 @@ func (s *Routes) visitLeftovers(ctx context.Context, c *core.Call, name string, 
 	}
 	user := fsm.User{Name: identity.Normalize(name)}
 	if stop {
-		if err := identity.Feature.Of(s.Host).MayManage(c.Caller, user.Name); err != nil {
+		if err := s.identity.MayManage(c.Caller, user.Name); err != nil {
 			return nil, err
 		}
 	}
 	l := &leftovers{Routes: s, call: c, stop: stop, owners: map[string]bool{user.Principal(): true}, tasks: map[fsm.TaskID]bool{}}
-	_, exists := fsm.Users.Get(s.Host.State, user.Name)
+	_, exists := fsm.Users.Get(s.state, user.Name)
 	if !exists {
 		l.owners[fsm.FormerPrincipal(user.Name)] = true
 	}
 	l.Items, l.Counts = []client.Leftover{}, map[string]int{}
-	endsWithUser := exists && s.Host.State.RequireLevel(fsm.RetiredRulesLevel, "").Code == fsm.OK
-	l.InPolicy = !endsWithUser && strings.Contains(s.Host.State.Policy(), strconv.Quote(user.Principal()))
+	endsWithUser := exists && s.state.RequireLevel(fsm.RetiredRulesLevel, "").Code == fsm.OK
+	l.InPolicy = !endsWithUser && strings.Contains(s.state.Policy(), strconv.Quote(user.Principal()))
 	// In this order, so that nothing starts what a later step has stopped.
 	l.credentials(ctx)
 	l.work(ctx)
@@ -111,7 +110,7 @@ func (l *leftovers) command(ctx context.Context, t fsm.CommandType, body any) fu
 }
 
 func (l *leftovers) credentials(ctx context.Context) {
-	state, now := l.Host.State, l.Now().UnixNano()
+	state, now := l.state, l.now().UnixNano()
 	for o := range fsm.TokenOrigins.Scan(state, "", "") {
 		t, ok := fsm.FindToken(state, o.ID)
 		if !ok || !l.owners[o.Owner] {
@@ -126,7 +125,7 @@ func (l *leftovers) credentials(ctx context.Context) {
 	for u := range fsm.Users.Scan(state, "", "") {
 		if i := u.Invitation; i != nil && l.owners[i.By] && !u.Disabled && now < i.Expires {
 			l.add(func() error {
-				_, err := identity.Feature.Of(l.Host).UpdateUser(ctx, l.call.Caller, u.Name, client.UserUpdate{Disabled: new(true)})
+				_, err := l.identity.UpdateUser(ctx, l.call.Caller, u.Name, client.UserUpdate{Disabled: new(true)})
 				return err
 			}, client.Leftover{Kind: "invitation", ID: u.Name, Owner: i.By})
 		}
@@ -134,7 +133,7 @@ func (l *leftovers) credentials(ctx context.Context) {
 }
 
 func (l *leftovers) work(ctx context.Context) {
-	state := l.Host.State
+	state := l.state
 	for s := range fsm.Schedules.Scan(state, "", "") {
 		if l.owners[s.Owner] && s.NextAt != 0 {
 			l.add(l.command(ctx, fsm.CmdChangeSchedule, fsm.ChangeSchedule{Ref: s.Ref()}),
@@ -151,7 +150,7 @@ func (l *leftovers) work(ctx context.Context) {
 		if l.owners[w.Owner] {
 			l.tasks[w.Task] = true
 			l.add(func() error {
-				return workspace.Feature.Of(l.Host).StopFilesOnly(ctx, w, "stopped by "+l.call.Principal)
+				return l.copies.StopFilesOnly(ctx, w, "stopped by "+l.call.Principal)
 			},
 				client.Leftover{Kind: "workspace", ID: w.Name, Namespace: w.Namespace, Owner: w.Owner})
 		}
@@ -160,7 +159,7 @@ func (l *leftovers) work(ctx context.Context) {
 
 func (l *leftovers) unfinishedTasks(ctx context.Context) {
 	filter := fsm.Filter{States: []fsm.TaskState{fsm.Queued, fsm.Running}, Limit: cancelChunk}
-	for page := l.Host.State.List(filter); len(page) > 0; page = l.Host.State.List(filter) {
+	for page := l.state.List(filter); len(page) > 0; page = l.state.List(filter) {
 		filter.After = page[len(page)-1].ID
 		var cancel fsm.Cancel
 		var items []client.Leftover

@@ -7,7 +7,6 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 )
@@ -28,9 +27,9 @@ func accountChange(id, path, summary string) core.Operation {
 }
 
 // registerExchange serves a method that takes and returns JSON.
-func registerExchange[In, Out any](s *Routes, op core.Operation, method func(context.Context, *pipeline.Caller, In) (Out, error)) {
+func registerExchange[In, Out any](server *core.Server, op core.Operation, method func(context.Context, *pipeline.Caller, In) (Out, error)) {
 	op.Body = *new(In)
-	core.Register(s.Server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[Out], error) {
+	core.Register(server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[Out], error) {
 		var req In
 		if p := core.Decode(in.RawBody, &req); p != nil {
 			return nil, p
@@ -44,9 +43,9 @@ func registerExchange[In, Out any](s *Routes, op core.Operation, method func(con
 }
 
 // registerAction serves a method that takes JSON and returns nothing.
-func registerAction[In any](s *Routes, op core.Operation, method func(context.Context, *pipeline.Caller, In) error) {
+func registerAction[In any](server *core.Server, op core.Operation, method func(context.Context, *pipeline.Caller, In) error) {
 	op.Body, op.Status = *new(In), http.StatusNoContent
-	core.Register(s.Server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.EmptyOutput, error) {
+	core.Register(server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.EmptyOutput, error) {
 		var req In
 		if p := core.Decode(in.RawBody, &req); p != nil {
 			return nil, p
@@ -55,27 +54,27 @@ func registerAction[In any](s *Routes, op core.Operation, method func(context.Co
 	})
 }
 
-func (s *Routes) registerLogin() {
-	svc := identity.Feature.Of(s.Host)
-	registerExchange(s, signInStep("login", "login", "Sign in with a password", pipeline.RateAuth).
+func (s *Routes) registerLogin(server *core.Server) {
+	svc := s.identity
+	registerExchange(server, signInStep("login", "login", "Sign in with a password", pipeline.RateAuth).
 		Describe("Returns access_token, refresh_token and expires_in, or mfa_token and mfa_methods."), svc.Login)
-	registerExchange(s, signInStep("verify-mfa", "mfa/verify", "Answer an MFA challenge", pipeline.RateFollowUp).
+	registerExchange(server, signInStep("verify-mfa", "mfa/verify", "Answer an MFA challenge", pipeline.RateFollowUp).
 		Describe("Takes the sign-in's mfa_token and returns the session's tokens."), svc.VerifyCode)
-	registerExchange(s, signInStep("start-oauth", "oauth/start", "Start to sign in through a provider", pipeline.RateAuth).
+	registerExchange(server, signInStep("start-oauth", "oauth/start", "Start to sign in through a provider", pipeline.RateAuth).
 		Describe("Returns flow and url, and user_code if there is no redirect URL."), svc.StartOAuth)
 	// These carry an unguessable token, and a whole office may share an address.
-	registerAction(s, signInStep("send-mfa-code", "mfa/send", "Send a code by e-mail or SMS", pipeline.RateGeneral).
+	registerAction(server, signInStep("send-mfa-code", "mfa/send", "Send a code by e-mail or SMS", pipeline.RateGeneral).
 		Describe("Sends at most three codes per sign-in."), svc.SendCode)
-	registerExchange(s, signInStep("start-assertion", "mfa/passkey", "Get the passkey challenge of a sign-in", pipeline.RateGeneral).
+	registerExchange(server, signInStep("start-assertion", "mfa/passkey", "Get the passkey challenge of a sign-in", pipeline.RateGeneral).
 		Describe("Takes mfa_token and returns WebAuthn options."), svc.ChallengePasskey)
-	registerExchange(s, signInStep("finish-oauth", "oauth/finish", "Finish signing in through a provider", pipeline.RateGeneral).
+	registerExchange(server, signInStep("finish-oauth", "oauth/finish", "Finish signing in through a provider", pipeline.RateGeneral).
 		Describe("Responds like a password sign-in, or with pending in a device flow."), svc.FinishOAuth)
-	registerExchange(s, signInStep("refresh-session", "refresh", "Rotate a refresh token", pipeline.RateFollowUp).
+	registerExchange(server, signInStep("refresh-session", "refresh", "Rotate a refresh token", pipeline.RateFollowUp).
 		Describe("Returns new tokens. The old refresh token must not be used again."),
 		func(ctx context.Context, c *pipeline.Caller, req client.RefreshRequest) (client.LoginResult, error) {
 			return svc.Refresh(ctx, c, cmp.Or(req.RefreshToken, core.CallOf(ctx).RefreshTokenCookie()), "")
 		})
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-providers", Access: core.ForAnyone, Method: http.MethodGet, Path: "/v1/auth/providers", Tag: "auth", Summary: "List identity providers",
 		Description: "Returns the name and type of each provider.",
 	}, func(context.Context, *core.Call, *struct{}) (*core.Reply[client.ProviderList], error) {
@@ -87,9 +86,9 @@ type factorInput struct {
 	Method string `path:"method" maxLength:"32"`
 }
 
-func (s *Routes) registerAccount() {
-	svc := identity.Feature.Of(s.Host)
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerAccount(server *core.Server) {
+	svc := s.identity
+	core.Register(server, core.Operation{
 		ID: "whoami", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/auth/whoami", Tag: "auth", Summary: "Describe the caller",
 		Description: "Returns the caller's principal and roles.",
 	}, func(_ context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.WhoAmI], error) {
@@ -98,7 +97,7 @@ func (s *Routes) registerAccount() {
 	logout := accountChange("logout", "logout", "End the caller's session").
 		Describe("Its access and refresh tokens stop working.")
 	logout.Status, logout.Rate = http.StatusNoContent, pipeline.RateNone
-	core.Register(s.Server, logout, func(ctx context.Context, c *core.Call, _ *struct{}) (*core.EmptyOutput, error) {
+	core.Register(server, logout, func(ctx context.Context, c *core.Call, _ *struct{}) (*core.EmptyOutput, error) {
 		if c.Target = c.Session; c.Session == "" {
 			return nil, problem.New(client.CodeInvalid, "%s has no session to end", c.Principal)
 		}
@@ -107,21 +106,21 @@ func (s *Routes) registerAccount() {
 		}
 		return &core.EmptyOutput{}, svc.Revoke(ctx, c.Caller, c.Session)
 	})
-	registerAction(s, accountChange("change-password", "password", "Change the caller's password").
+	registerAction(server, accountChange("change-password", "password", "Change the caller's password").
 		Describe("Needs the current password."), svc.ChangePassword)
-	registerAction(s, accountChange("step-up", "step-up", "Prove a second factor before a sensitive change").
+	registerAction(server, accountChange("step-up", "step-up", "Prove a second factor before a sensitive change").
 		Describe("Takes a code of totp, passkey or recovery."), svc.StepUp)
-	core.Register(s.Server, accountChange("start-step-up", "step-up/passkey", "Get the passkey challenge of a step-up").
+	core.Register(server, accountChange("start-step-up", "step-up/passkey", "Get the passkey challenge of a step-up").
 		Describe("Returns WebAuthn options."),
 		func(ctx context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.PasskeyChallenge], error) {
 			out, err := svc.ChallengeStepUp(ctx, c.Caller)
 			return &core.Reply[client.PasskeyChallenge]{Body: out}, err
 		})
-	registerExchange(s, accountChange("start-enrollment", "mfa/enroll", "Start to enroll a second factor").
+	registerExchange(server, accountChange("start-enrollment", "mfa/enroll", "Start to enroll a second factor").
 		Describe("Returns the TOTP secret, or sends a code."), svc.Enroll)
-	registerExchange(s, accountChange("confirm-mfa", "mfa/confirm", "Confirm a new second factor").
+	registerExchange(server, accountChange("confirm-mfa", "mfa/confirm", "Confirm a new second factor").
 		Describe("Returns recovery_codes for a first factor."), svc.Confirm)
-	core.Register(s.Server, accountChange("renew-mfa-recovery", "mfa/recovery-codes", "Replace the caller's recovery codes").
+	core.Register(server, accountChange("renew-mfa-recovery", "mfa/recovery-codes", "Replace the caller's recovery codes").
 		Describe("The old codes stop working."),
 		func(ctx context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.RecoveryCodes], error) {
 			out, err := svc.NewRecoveryCodes(ctx, c.Caller)
@@ -130,7 +129,7 @@ func (s *Routes) registerAccount() {
 	remove := accountChange("remove-mfa", "mfa/factors/{method}", "Remove a second factor").
 		Describe("Needs a recent step-up.")
 	remove.Method, remove.Status = http.MethodDelete, http.StatusNoContent
-	core.Register(s.Server, remove, func(ctx context.Context, c *core.Call, in *factorInput) (*core.EmptyOutput, error) {
+	core.Register(server, remove, func(ctx context.Context, c *core.Call, in *factorInput) (*core.EmptyOutput, error) {
 		c.Target = in.Method
 		return &core.EmptyOutput{}, svc.RemoveFactor(ctx, c.Caller, in.Method)
 	})

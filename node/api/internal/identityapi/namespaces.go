@@ -14,23 +14,23 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerNamespaces() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerNamespaces(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-namespaces", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/namespaces", Tag: "namespaces",
 		Summary: "List the namespaces in which the caller has a role", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 		Description: "Returns each namespace with its quota.",
 	}, s.listNamespaces)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "create-namespace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/namespaces", Tag: "namespaces", Status: http.StatusCreated,
 		Summary: "Create a namespace", Mutation: true, Body: client.NamespaceRequest{}, Problems: core.AccessProblems,
 		Description: "Takes the namespace's name and an optional quota.",
 	}, s.createNamespace)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "set-namespace-quota", Access: core.ForAdmin, Method: http.MethodPut, Path: "/v1/namespaces/{name}/quota", Tag: "namespaces",
 		Summary: "Replace a namespace's quota", Mutation: true, Body: client.Quota{}, Problems: core.AccessProblems,
 		Description: "A limit that the body omits is removed.",
 	}, s.setQuota)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-namespace", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/namespaces/{name}", Tag: "namespaces", Status: http.StatusNoContent,
 		Summary: "Delete an empty namespace", Description: "Also deletes its tokens, role bindings and finished tasks.", Mutation: true, Problems: core.AccessProblems,
 	}, s.deleteNamespace)
@@ -38,7 +38,7 @@ func (s *Routes) registerNamespaces() {
 
 func (s *Routes) namespaceView(n fsm.Namespace) client.Namespace {
 	return client.Namespace{
-		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: client.Quota(n.Quota), Usage: client.NamespaceUsage(s.Host.State.NamespaceUsage(n.Name)),
+		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: client.Quota(n.Quota), Usage: client.NamespaceUsage(s.state.NamespaceUsage(n.Name)),
 	}
 }
 
@@ -50,10 +50,10 @@ func (s *Routes) listNamespaces(ctx context.Context, c *core.Call, in *core.Read
 	list := client.NamespaceList{Namespaces: []client.Namespace{}}
 	// With roles that await a second factor, so that a first sign-in finds its namespace.
 	roles := pipeline.Caller{Roles: slices.Concat(c.Roles, c.Dormant)}
-	if n, _ := fsm.FindNamespace(s.Host.State, fsm.DefaultNamespace); roles.Reaches(n.Name) {
+	if n, _ := fsm.FindNamespace(s.state, fsm.DefaultNamespace); roles.Reaches(n.Name) {
 		list.Namespaces = append(list.Namespaces, s.namespaceView(n))
 	}
-	for n := range fsm.Namespaces.Scan(s.Host.State, "", "") {
+	for n := range fsm.Namespaces.Scan(s.state, "", "") {
 		if n.Name != fsm.DefaultNamespace && roles.Reaches(n.Name) {
 			list.Namespaces = append(list.Namespaces, s.namespaceView(n))
 		}
@@ -86,7 +86,7 @@ func (s *Routes) putNamespace(ctx context.Context, c *core.Call, key string, cmd
 	}
 	c.Target = cmd.Name
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdPutNamespace, key, cmd)
-	n, _ := fsm.FindNamespace(s.Host.State, cmd.Name)
+	n, _ := fsm.FindNamespace(s.state, cmd.Name)
 	n.Quota = cmd.Quota // this node may not have applied it yet
 	return &core.Reply[client.Namespace]{Freshness: core.Freshness{Index: index}, Body: s.namespaceView(n)}, err
 }

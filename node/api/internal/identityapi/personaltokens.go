@@ -9,7 +9,6 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 )
@@ -20,21 +19,21 @@ const (
 	maxPersonalTTL     = 366 * 24 * time.Hour
 )
 
-func (s *Routes) registerPersonalTokens() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerPersonalTokens(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "create-personal-token", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/auth/tokens", Tag: "tokens",
 		Summary:     "Create a personal token",
 		Description: "The token acts as the signed-in user, with their roles at any time, and ends with their account. Only this response contains its secret.",
 		Mutation:    true, Status: http.StatusCreated, Body: client.PersonalTokenRequest{}, Problems: core.AccessProblems,
 	}, s.createPersonalToken)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-personal-tokens", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/auth/tokens", Tag: "tokens",
 		Summary: "List the caller's personal tokens", Description: "Includes expired tokens. The list is empty for a caller who is no user.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, func(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.TokenList], error) {
 		return s.tokensWhere(ctx, in, func(t fsm.TokenView) bool { return s.managesToken(c, t) })
 	})
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "revoke-personal-token", Access: core.ForSignedIn, Method: http.MethodDelete, Path: "/v1/auth/tokens/{id}", Tag: "tokens",
 		Summary: "Revoke a personal token", Description: "A signed-in user revokes any of theirs, and a personal token revokes itself.",
 		Mutation: true, Status: http.StatusNoContent, Problems: core.AccessProblems,
@@ -46,7 +45,7 @@ func (s *Routes) managesToken(c *core.Call, t fsm.TokenView) bool {
 	if !t.TermsOrZero().Personal {
 		return false
 	}
-	origin, _ := fsm.TokenOrigins.Get(s.Host.State, t.ID)
+	origin, _ := fsm.TokenOrigins.Get(s.state, t.ID)
 	return t.ID == c.Token.ID || c.Session != "" && c.Scopes == nil && c.Confined == "" && origin.Owner == c.Principal
 }
 
@@ -55,7 +54,7 @@ func (s *Routes) createPersonalToken(ctx context.Context, c *core.Call, in *core
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
 	}
-	if _, err := identity.Feature.Of(s.Host).Self(c.Caller); err != nil {
+	if _, err := s.identity.Self(c.Caller); err != nil {
 		return nil, err
 	}
 	terms, p := s.requestedTerms(&client.TokenRequest{Role: fsm.RoleNone.String(), Namespace: req.Namespace, Restrictions: req.Restrictions})
@@ -67,10 +66,10 @@ func (s *Routes) createPersonalToken(ctx context.Context, c *core.Call, in *core
 	}
 	terms.Personal, terms.Delegated, terms.Namespace = true, true, cmp.Or(terms.Namespace, c.Requested)
 	c.ObjectNamespace = tokenReach(terms)
-	if err := s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: terms.Namespace}); err != nil {
+	if err := s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: terms.Namespace}); err != nil {
 		return nil, err
 	}
-	expires := s.Now().Add(cmp.Or(ttl, defaultPersonalTTL))
+	expires := s.now().Add(cmp.Or(ttl, defaultPersonalTTL))
 	return s.issueToken(ctx, c, fsm.CreateToken{Name: req.Name, Role: fsm.RoleNone, Expires: expires.UnixNano(), Terms: &terms}, "personal")
 }
 
@@ -78,7 +77,7 @@ func (s *Routes) revokePersonalToken(ctx context.Context, c *core.Call, in *revo
 	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
 		return nil, err
 	}
-	t, _ := fsm.FindToken(s.Host.State, in.ID)
+	t, _ := fsm.FindToken(s.state, in.ID)
 	if !s.managesToken(c, t) {
 		return nil, problem.New(client.CodeNotFound, "you have no personal token with this ID: see holdfast token list --personal")
 	}

@@ -17,58 +17,58 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerRoles() {
+func (s *Routes) registerRoles(server *core.Server) {
 	readProblems := []string{client.CodeUnavailable, client.CodeStaleTooOld}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-actions", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/actions", Tag: "roles",
 		Summary:     "List the actions that roles and scopes can name",
 		Description: "Every route has an action, and some actions have no route.",
 	}, func(context.Context, *core.Call, *struct{}) (*core.Reply[client.ActionList], error) {
-		return &core.Reply[client.ActionList]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: client.ActionList{Actions: s.actions()}}, nil
+		return &core.Reply[client.ActionList]{Freshness: core.Freshness{Index: s.state.Index()}, Body: client.ActionList{Actions: s.actions()}}, nil
 	})
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-permissions", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/auth/permissions", Tag: "auth",
 		Summary:     "List the actions that the caller holds",
 		Description: "Returns the caller's actions in the request's namespace.",
 	}, s.listPermissions)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "can-i", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/can-i/{action}", Tag: "roles",
 		Summary: "Explain whether the caller may do an action", Problems: readProblems,
 		Description: "Changes nothing.",
 	}, s.canI)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-roles", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/roles", Tag: "roles",
 		Summary: "List built-in and custom roles", Problems: readProblems,
 		Description: "Returns each role with its actions.",
 	}, s.listRoles)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "create-role", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/roles", Tag: "roles", Status: http.StatusCreated,
 		Summary: "Create a custom role", Mutation: true, Body: client.RoleRequest{}, Problems: core.AccessProblems,
 		Description: "Takes the role's name and its actions.",
 	}, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Role], error) {
 		return s.putRole(ctx, c, &core.NameBodyInput{Keyed: in.Keyed, RawBody: in.RawBody})
 	})
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "update-role", Access: core.ForAdmin, Method: http.MethodPut, Path: "/v1/roles/{name}", Tag: "roles",
 		Summary: "Replace a custom role's actions", Mutation: true, Body: client.RoleRequest{}, Problems: core.AccessProblems,
 		Description: "Applies to the holders' next requests.",
 	}, s.putRole)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-role", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/roles/{name}", Tag: "roles", Status: http.StatusNoContent,
 		Summary: "Delete an unused custom role", Mutation: true, Problems: core.AccessProblems,
 		Description: "Remove its bindings first.",
 	}, s.deleteRole)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-bindings", Access: core.ForAuditor, Namespaced: true, Method: http.MethodGet, Path: "/v1/bindings", Tag: "roles",
 		Summary: "List role bindings", Problems: readProblems,
 		Description: "Each binding has a subject, a role and a namespace.",
 	}, s.listBindings)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "bind-role", Access: core.ForAdmin, Namespaced: true, Method: http.MethodPost, Path: "/v1/bindings", Tag: "roles",
 		Summary: "Give a role to a user, group or token", Mutation: true, Body: client.Binding{}, Problems: core.AccessProblems,
 		Description: "The namespace * is cluster-wide.",
 	}, s.changeBinding(fsm.CmdBind))
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "unbind-role", Access: core.ForAdmin, Namespaced: true, Method: http.MethodPost, Path: "/v1/bindings/remove", Tag: "roles",
 		Summary: "Remove a role binding", Mutation: true, Body: client.Binding{}, Problems: core.AccessProblems,
 		Description: "The body is the binding.",
@@ -78,13 +78,13 @@ func (s *Routes) registerRoles() {
 // actions returns the actions that need a role. One is in its tag's read group if
 // it changes nothing and an auditor holds it, so a backup is not "read-only".
 func (s *Routes) actions() (list []client.Action) {
-	for _, name := range s.Pipe.Actions() {
-		if s.Pipe.NeedsNoRole(name) {
+	for _, name := range s.pipe.Actions() {
+		if s.pipe.NeedsNoRole(name) {
 			continue
 		}
-		op := s.Action(name)
-		a := client.Action{Name: name, Namespaced: s.Pipe.Namespaced(name), Summary: op.Summary}
-		if reads, _ := s.Pipe.RoleHolds(fsm.RoleAuditor, name); pipeline.AdminOnly(name) {
+		op := s.action(name)
+		a := client.Action{Name: name, Namespaced: s.pipe.Namespaced(name), Summary: op.Summary}
+		if reads, _ := s.pipe.RoleHolds(fsm.RoleAuditor, name); pipeline.AdminOnly(name) {
 			a.Summary += " (cannot be delegated)"
 		} else if op.Tag != "" && reads && !op.Mutation {
 			a.Group = op.Tag + ":read"
@@ -107,7 +107,7 @@ func (s *Routes) expandActions(f *problem.Faults, at string, patterns []string, 
 			byName, _ := path.Match(pattern, a.Name)
 			byGroup, _ := path.Match(pattern, cmp.Or(a.Group, a.Name))
 			// Only the handlers of these actions check the owner.
-			_, hasOwner := s.Pipe.RoleHolds(fsm.RoleSubmitter, a.Name)
+			_, hasOwner := s.pipe.RoleHolds(fsm.RoleSubmitter, a.Name)
 			if (byName || byGroup) && (!own || allowOwn && hasOwner) && !pipeline.AdminOnly(a.Name) {
 				names = append(names, a.Name+given[len(pattern):])
 			}
@@ -128,30 +128,30 @@ type canIInput struct {
 }
 
 func (s *Routes) canI(ctx context.Context, c *core.Call, in *canIInput) (*core.Reply[client.Decision], error) {
-	if !slices.Contains(s.Pipe.Actions(), in.Action) {
+	if !slices.Contains(s.pipe.Actions(), in.Action) {
 		return nil, problem.InvalidAt("path.action", "%q is not an action: see holdfast role actions", in.Action)
 	}
 	fresh, err := s.Barrier(ctx, in.ReadParams)
 	if err != nil {
 		return nil, err
 	}
-	caller, err := s.Pipe.Authenticate(ctx, c.Credential) // with the roles as of the barrier
+	caller, err := s.pipe.Authenticate(ctx, c.Credential) // with the roles as of the barrier
 	if err != nil {
 		return nil, err
 	}
 	var route pipeline.Resource
-	d := client.Decision{Principal: caller.Principal, Action: in.Action, Namespace: s.Pipe.NamespaceOf(caller, in.Action, route)}
+	d := client.Decision{Principal: caller.Principal, Action: in.Action, Namespace: s.pipe.NamespaceOf(caller, in.Action, route)}
 	for _, held := range caller.Roles {
 		d.Roles = append(d.Roles, client.Binding(held.Binding))
 	}
-	if err = s.Pipe.Check(caller, in.Action, route); err == nil && s.Pipe.Namespaced(in.Action) {
+	if err = s.pipe.Check(caller, in.Action, route); err == nil && s.pipe.Namespaced(in.Action) {
 		err = s.RequireNamespace(ctx, d.Namespace)
 	}
-	role, ownOnly := s.Pipe.RoleFor(caller, in.Action, route)
+	role, ownOnly := s.pipe.RoleFor(caller, in.Action, route)
 	switch d.Allowed = err == nil; {
 	case !d.Allowed:
 		d.Reason = problem.From(err).Detail
-	case role == nil || s.Pipe.NeedsNoRole(in.Action):
+	case role == nil || s.pipe.NeedsNoRole(in.Action):
 		d.Reason = in.Action + " needs no role"
 	default:
 		d.Reason = fmt.Sprintf("%s has role %s %s, which allows %s", cmp.Or(role.Subject, caller.Principal), role.Role, pipeline.Where(role.Namespace), in.Action)
@@ -171,7 +171,7 @@ func (s *Routes) listRoles(ctx context.Context, _ *core.Call, in *core.ReadInput
 	for _, builtIn := range []fsm.Role{fsm.RoleViewer, fsm.RoleSubmitter, fsm.RoleOperator, fsm.RoleAdmin, fsm.RoleAuditor} {
 		role := client.Role{Name: builtIn.String(), BuiltIn: true}
 		for _, a := range s.actions() {
-			if allowed, ownOnly := s.Pipe.RoleHolds(builtIn, a.Name); ownOnly {
+			if allowed, ownOnly := s.pipe.RoleHolds(builtIn, a.Name); ownOnly {
 				role.Actions = append(role.Actions, a.Name+pipeline.OwnSuffix)
 			} else if allowed {
 				role.Actions = append(role.Actions, a.Name)
@@ -179,7 +179,7 @@ func (s *Routes) listRoles(ctx context.Context, _ *core.Call, in *core.ReadInput
 		}
 		list.Roles = append(list.Roles, role)
 	}
-	for r := range fsm.CustomRoles.Scan(s.Host.State, "", "") {
+	for r := range fsm.CustomRoles.Scan(s.state, "", "") {
 		list.Roles = append(list.Roles, client.Role{Name: r.Name, Actions: r.Actions})
 	}
 	return &core.Reply[client.RoleList]{Freshness: fresh, Body: list}, nil
@@ -200,7 +200,7 @@ func (s *Routes) putRole(ctx context.Context, c *core.Call, in *core.NameBodyInp
 		return nil, p
 	}
 	c.Target = role.Name
-	if err := s.Pipe.MayDefine(c.Caller, role); err != nil {
+	if err := s.pipe.MayDefine(c.Caller, role); err != nil {
 		return nil, err
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdPutRole, in.Key, fsm.PutRole{Role: role, Update: in.Name != ""})
@@ -219,7 +219,7 @@ func (s *Routes) listBindings(ctx context.Context, c *core.Call, in *core.ReadIn
 		return nil, err
 	}
 	list := client.BindingList{Bindings: []client.Binding{}}
-	for b := range fsm.Bindings.Scan(s.Host.State, "", "") {
+	for b := range fsm.Bindings.Scan(s.state, "", "") {
 		if s.Sees(c, b.Namespace) {
 			list.Bindings = append(list.Bindings, client.Binding(b))
 		}
@@ -242,17 +242,17 @@ func (s *Routes) changeBinding(command fsm.CommandType) func(context.Context, *c
 		b.Namespace = cmp.Or(b.Namespace, c.Namespace)
 		c.ObjectNamespace = b.Namespace
 		c.Target = fmt.Sprintf("%.63s/%.63s %.256q", b.Namespace, b.Role, b.Subject)
-		if err := s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: b.Namespace}); err != nil {
+		if err := s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: b.Namespace}); err != nil {
 			return nil, err
 		}
 		if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
 			return nil, err
 		}
 		// A binding that an earlier release stored in another spelling can still be removed.
-		if command == fsm.CmdBind || !slices.Contains(fsm.BindingsOf(s.Host.State, b.Subject), fsm.Binding(b)) {
-			b.Subject = identity.GroupSubject(s.Host.State, b.Subject)
+		if command == fsm.CmdBind || !slices.Contains(fsm.BindingsOf(s.state, b.Subject), fsm.Binding(b)) {
+			b.Subject = identity.GroupSubject(s.state, b.Subject)
 		}
-		if err := s.Pipe.MayGrant(c.Caller, b.Role, b.Namespace); err != nil {
+		if err := s.pipe.MayGrant(c.Caller, b.Role, b.Namespace); err != nil {
 			return nil, err
 		}
 		index, _, err := s.ProposeChange(ctx, c, command, in.Key, fsm.Binding(b))
@@ -262,11 +262,11 @@ func (s *Routes) changeBinding(command fsm.CommandType) func(context.Context, *c
 
 func (s *Routes) listPermissions(_ context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.Permissions], error) {
 	out := client.Permissions{Namespace: c.Namespace}
-	for _, action := range s.Pipe.Actions() {
-		if s.Pipe.Check(c.Caller, action, pipeline.Resource{}) != nil {
+	for _, action := range s.pipe.Actions() {
+		if s.pipe.Check(c.Caller, action, pipeline.Resource{}) != nil {
 			continue
 		}
-		if _, ownOnly := s.Pipe.Decide(c.Caller, action, pipeline.Resource{}); ownOnly {
+		if _, ownOnly := s.pipe.Decide(c.Caller, action, pipeline.Resource{}); ownOnly {
 			action += pipeline.OwnSuffix
 		}
 		out.Actions = append(out.Actions, action)

@@ -1,7 +1,17 @@
 // Package identityapi serves who may do what: tokens, signing in, users, roles and namespaces.
 package identityapi
 
-import "holdfast/node/api/internal/core"
+import (
+	"io"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/identity"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/tokenusage"
+	"holdfast/node/internal/workspace"
+)
 
 // maxName bounds the bytes in the name of a token or a role.
 const maxName = 128
@@ -13,24 +23,48 @@ type Minter interface {
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
-	minter Minter
+	core.Reader
+	core.Proposer
+	core.Tenancy
+
+	state        *fsm.State
+	pipe         *pipeline.Pipeline
+	now          func() time.Time
+	rand         io.Reader
+	backendState func() core.State
+	action       func(id string) core.Operation
+	copies       *workspace.Service
+	identity     *identity.Service
+	usage        *tokenusage.Counter
+	minter       Minter
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, minter Minter) {
-	s := &Routes{Server: server, minter: minter}
-	s.registerTokens()
-	if !s.IsNode {
+	s := &Routes{
+		Reader: server, Proposer: server, Tenancy: server,
+		minter:       minter,
+		state:        server.Host.State,
+		pipe:         server.Pipe,
+		now:          server.Now,
+		rand:         server.Rand,
+		backendState: server.Backend.State,
+		action:       server.Action,
+		copies:       core.Service(server, workspace.Feature),
+		identity:     core.Service(server, identity.Feature),
+		usage:        core.Service(server, tokenusage.Feature),
+	}
+	s.registerTokens(server)
+	if !server.IsNode {
 		return
 	}
-	s.registerTokenRotation()
-	s.registerPersonalTokens()
-	s.registerLogin()
-	s.registerAccount()
-	s.registerUsers()
-	s.registerInvitations()
-	s.registerLeftovers()
-	s.registerRoles()
-	s.registerNamespaces()
+	s.registerTokenRotation(server)
+	s.registerPersonalTokens(server)
+	s.registerLogin(server)
+	s.registerAccount(server)
+	s.registerUsers(server)
+	s.registerInvitations(server)
+	s.registerLeftovers(server)
+	s.registerRoles(server)
+	s.registerNamespaces(server)
 }

@@ -12,7 +12,6 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/problem"
-	"holdfast/node/internal/tokenusage"
 )
 
 // What a join token takes where the request says nothing: short and once.
@@ -22,13 +21,13 @@ const (
 	maxUses         = 10_000
 )
 
-func (s *Routes) registerTokens() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerTokens(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-tokens", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/tokens", Tag: "tokens", Namespaced: true,
 		Summary: "List tokens", Description: "Includes expired tokens. Secrets are never returned.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.listTokens)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "create-token", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/tokens", Tag: "tokens", Namespaced: true, Mutation: true, Status: http.StatusCreated,
 		Summary: "Create a token",
 		Description: "Only this response contains the secret, because the cluster stores just its hash. Idempotency-Key is " +
@@ -36,7 +35,7 @@ func (s *Routes) registerTokens() {
 		MaxBody: 4 << 10, Body: client.TokenRequest{},
 		Problems: []string{client.CodeConflict, client.CodeUnavailable},
 	}, s.createToken)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "revoke-token", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/tokens/{id}", Tag: "tokens", Namespaced: true, Mutation: true, Status: http.StatusNoContent,
 		Summary: "Revoke a token", Description: "Each node rejects the token as soon as it has applied the change.",
 		Problems: []string{client.CodeNotFound, client.CodeUnavailable},
@@ -54,10 +53,10 @@ func (s *Routes) tokensWhere(ctx context.Context, in *core.ReadInput, listed fun
 	}
 	out := &core.Reply[client.TokenList]{Freshness: fresh, Body: client.TokenList{Tokens: []client.Token{}, Index: fresh.Index}}
 	var usage map[string]fsm.TokenUsage
-	if s.Host.Has(tokenusage.Feature) {
-		usage = tokenusage.Feature.Of(s.Host).Totals(ctx)
+	if s.usage != nil {
+		usage = s.usage.Totals(ctx)
 	}
-	for _, v := range s.Backend.State().Tokens() {
+	for _, v := range s.backendState().Tokens() {
 		if listed(v) {
 			t := s.tokenOf(v)
 			t.UseCount, t.LastUsedAt = usage[v.ID].Count, display.OptionalTime(usage[v.ID].LastUsed)
@@ -70,10 +69,10 @@ func (s *Routes) tokensWhere(ctx context.Context, in *core.ReadInput, listed fun
 func (s *Routes) tokenOf(v fsm.TokenView) client.Token {
 	t := client.Token{ID: v.ID, Name: v.Name, Role: v.RoleName(), CreatedAt: display.Time(v.CreatedAt), ExpiresAt: display.OptionalTime(v.Expires)}
 	showTerms(&t, v)
-	origin, _ := fsm.TokenOrigins.Get(s.Host.State, v.ID)
+	origin, _ := fsm.TokenOrigins.Get(s.state, v.ID)
 	t.CreatedBy, t.Owner, t.Personal = origin.Creator, origin.Owner, v.TermsOrZero().Personal
 	if name, isUser := strings.CutPrefix(t.Owner, "user:"); isUser {
-		u, ok := fsm.Users.Get(s.Host.State, name)
+		u, ok := fsm.Users.Get(s.state, name)
 		t.OwnerGone = !ok || u.Disabled
 	} else {
 		t.OwnerGone = strings.HasPrefix(t.Owner, fsm.FormerPrincipal(""))
@@ -93,7 +92,7 @@ func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInp
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
 	}
-	cmd, p := tokenCommand(&req, s.Now())
+	cmd, p := tokenCommand(&req, s.now())
 	if p != nil {
 		return nil, p
 	}
@@ -108,7 +107,7 @@ func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInp
 
 // issueToken gives a checked token its ID and secret, and stores it.
 func (s *Routes) issueToken(ctx context.Context, c *core.Call, cmd fsm.CreateToken, kind string) (*core.Reply[client.NewToken], error) {
-	if s.Host.State.RequireLevel(fsm.TokenOrigins.Level, "").Code == fsm.OK {
+	if s.state.RequireLevel(fsm.TokenOrigins.Level, "").Code == fsm.OK {
 		cmd.Creator = c.Principal
 	}
 	var text string
@@ -127,8 +126,8 @@ func (s *Routes) issueToken(ctx context.Context, c *core.Call, cmd fsm.CreateTok
 	if err != nil {
 		return nil, err
 	}
-	view := fsm.TokenView{ID: cmd.ID, Name: cmd.Name, Role: cmd.Role, Expires: cmd.Expires, Uses: cmd.Uses, Terms: cmd.Terms, CreatedAt: s.Now().UnixNano()}
-	if v, ok := s.Backend.State().TokenByID(cmd.ID); ok {
+	view := fsm.TokenView{ID: cmd.ID, Name: cmd.Name, Role: cmd.Role, Expires: cmd.Expires, Uses: cmd.Uses, Terms: cmd.Terms, CreatedAt: s.now().UnixNano()}
+	if v, ok := s.backendState().TokenByID(cmd.ID); ok {
 		view = v
 	}
 	return &core.Reply[client.NewToken]{Freshness: core.Freshness{Index: index}, Body: client.NewToken{Token: s.tokenOf(view), Secret: text}}, nil
@@ -181,7 +180,7 @@ func (s *Routes) revokeToken(ctx context.Context, c *core.Call, in *revokeInput)
 			return nil, err
 		}
 	}
-	if t, ok := s.Backend.State().TokenByID(in.ID); ok {
+	if t, ok := s.backendState().TokenByID(in.ID); ok {
 		c.ObjectNamespace = tokenReach(t.TermsOrZero())
 	}
 	// Applied here first: whoever revokes a token and tries it at the same

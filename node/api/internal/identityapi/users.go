@@ -19,34 +19,34 @@ const (
 	revokeAnySession = "revoke-any-session"
 )
 
-func (s *Routes) registerUsers() {
+func (s *Routes) registerUsers(server *core.Server) {
 	problems := []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable, client.CodeStepUpRequired}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-users", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/users", Tag: "users", Summary: "List users",
 		Description: "Returns the users without their credentials.",
 	}, s.listUsers)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "create-user", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/users", Tag: "users", Summary: "Create a user",
 		Mutation: true, Status: http.StatusCreated, Body: client.UserRequest{}, Problems: problems,
 		Description: "Takes the user's name, role, password and groups.",
 	}, s.createUser)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "update-user", Access: core.ForAdmin, Method: http.MethodPatch, Path: "/v1/users/{name}", Tag: "users", Summary: "Change, disable or reset a user",
 		Mutation: true, Body: client.UserUpdate{}, Problems: problems,
 		Description: "Changes only the fields that the body sets.",
 	}, s.updateUser)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-user", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/users/{name}", Tag: "users", Summary: "Delete a user",
 		Mutation: true, Status: http.StatusNoContent, Problems: problems,
 		Description: "Also ends the user's sessions.",
 	}, s.deleteUser)
-	s.DefineAction(core.Operation{ID: listAllSessions, Access: core.ForAuditor, Summary: "List other users' sessions"})
-	s.DefineAction(core.Operation{ID: revokeAnySession, Access: core.ForAdmin, Summary: "Revoke another user's session"})
-	core.Register(s.Server, core.Operation{
+	server.DefineAction(core.Operation{ID: listAllSessions, Access: core.ForAuditor, Summary: "List other users' sessions"})
+	server.DefineAction(core.Operation{ID: revokeAnySession, Access: core.ForAdmin, Summary: "Revoke another user's session"})
+	core.Register(server, core.Operation{
 		ID: "list-sessions", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/sessions", Tag: "users", Summary: "List sessions",
 		Description: "Listing another user's sessions needs the action list-all-sessions.",
 	}, s.listSessions)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "revoke-session", Access: core.ForSignedIn, Method: http.MethodDelete, Path: "/v1/sessions/{id}", Tag: "users", Summary: "Revoke a session",
 		Mutation: true, Status: http.StatusNoContent, Problems: problems,
 		Description: "Revoking another user's session needs the action revoke-any-session.",
@@ -59,8 +59,8 @@ func (s *Routes) listUsers(ctx context.Context, _ *core.Call, in *core.ReadInput
 		return nil, err
 	}
 	users := []client.User{}
-	for u := range fsm.Users.Scan(s.Host.State, "", "") {
-		users = append(users, identity.Feature.Of(s.Host).Describe(u))
+	for u := range fsm.Users.Scan(s.state, "", "") {
+		users = append(users, s.identity.Describe(u))
 	}
 	return &core.Reply[client.UserList]{Freshness: fresh, Body: client.UserList{Users: users}}, nil
 }
@@ -71,7 +71,7 @@ func (s *Routes) createUser(ctx context.Context, c *core.Call, in *core.BodyInpu
 		return nil, p
 	}
 	c.Target = fmt.Sprintf("%.100s %.64s", req.Name, req.Role)
-	u, err := identity.Feature.Of(s.Host).CreateUser(ctx, c.Caller, req)
+	u, err := s.identity.CreateUser(ctx, c.Caller, req)
 	return &core.Reply[client.User]{Body: u}, err
 }
 
@@ -91,7 +91,7 @@ func (s *Routes) updateUser(ctx context.Context, c *core.Call, in *updateUserInp
 	}
 	change, _ := json.Marshal(recorded) // strings and booleans always encode
 	c.Target = fmt.Sprintf("%s %.300s", in.Name, change)
-	u, err := identity.Feature.Of(s.Host).UpdateUser(ctx, c.Caller, in.Name, req)
+	u, err := s.identity.UpdateUser(ctx, c.Caller, in.Name, req)
 	return &core.Reply[client.User]{Body: u}, err
 }
 
@@ -101,7 +101,7 @@ type userPath struct {
 
 func (s *Routes) deleteUser(ctx context.Context, c *core.Call, in *userPath) (*core.EmptyOutput, error) {
 	c.Target = in.Name
-	return &core.EmptyOutput{}, identity.Feature.Of(s.Host).DeleteUser(ctx, c.Caller, in.Name)
+	return &core.EmptyOutput{}, s.identity.DeleteUser(ctx, c.Caller, in.Name)
 }
 
 type listSessionsInput struct {
@@ -114,14 +114,14 @@ func (s *Routes) listSessions(ctx context.Context, c *core.Call, in *listSession
 	if err != nil {
 		return nil, err
 	}
-	svc, user := identity.Feature.Of(s.Host), identity.Normalize(in.User)
-	if denied := s.Pipe.Check(c.Caller, listAllSessions, c.Resource()); denied != nil {
+	svc, user := s.identity, identity.Normalize(in.User)
+	if denied := s.pipe.Check(c.Caller, listAllSessions, c.Resource()); denied != nil {
 		self, err := svc.Self(c.Caller)
 		if err != nil && user == "" { // an API token has no sessions of its own
 			return &core.Reply[client.SessionList]{Freshness: fresh, Body: client.SessionList{Sessions: []client.SessionInfo{}}}, nil
 		}
 		if err != nil || user != "" && user != self.Name {
-			s.Pipe.Denied(c.Caller, listAllSessions, user, client.CodeForbidden)
+			s.pipe.Denied(c.Caller, listAllSessions, user, client.CodeForbidden)
 			return nil, denied
 		}
 		user = self.Name
@@ -134,11 +134,11 @@ func (s *Routes) revokeSession(ctx context.Context, c *core.Call, in *revokeInpu
 	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
 		return nil, err
 	}
-	svc := identity.Feature.Of(s.Host)
-	session, found := fsm.Sessions.Get(s.Host.State, in.ID)
+	svc := s.identity
+	session, found := fsm.Sessions.Get(s.state, in.ID)
 	self, err := svc.Self(c.Caller)
 	own := err == nil && self.Name == session.User
-	if !found || !own && s.Pipe.Check(c.Caller, revokeAnySession, c.Resource()) != nil {
+	if !found || !own && s.pipe.Check(c.Caller, revokeAnySession, c.Resource()) != nil {
 		return nil, problem.New(client.CodeNotFound, "no such session: see 'holdfast session list'")
 	}
 	c.Target = session.ID + " " + session.User

@@ -10,12 +10,12 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerJobFiles() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerJobFiles(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "decode-job-file", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/decode", Tag: "jobs",
 		Summary:     "Convert a job file to JSON",
 		Description: "Reads YAML or JSON as the CLI does, and submits nothing. The caller resolves each_line and the paths of inputs.",
-		Body:        jobFileText{}, MaxBody: s.Limits.MaxBatchBody,
+		Body:        jobFileText{}, MaxBody: s.limits.MaxBatchBody,
 	}, decodeJobFile)
 }
 

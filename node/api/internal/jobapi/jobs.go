@@ -12,7 +12,6 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/jobs/manager"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -29,35 +28,35 @@ var (
 	jobStartProblems = []string{client.CodeNotFound, client.CodeQueueFull, client.CodeUnavailable, client.CodeConflict, client.CodeGrantDenied}
 )
 
-func (s *Routes) registerJobs() {
+func (s *Routes) registerJobs(server *core.Server) {
 	read := func(id, path, summary string) core.Operation {
 		return core.Operation{ID: id, Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: path, Tag: "jobs", Summary: summary, Problems: jobReadProblems}
 	}
-	core.Register(s.Server, read("list-jobs", "/v1/jobs", "List jobs, newest first").
+	core.Register(server, read("list-jobs", "/v1/jobs", "List jobs, newest first").
 		Describe("Filter by state, schedule or part of the name."), s.listJobs)
-	core.Register(s.Server, read("get-job", "/v1/jobs/{id}", "Get a job").
+	core.Register(server, read("get-job", "/v1/jobs/{id}", "Get a job").
 		Describe("Returns the job with the task counts of each step."), s.getJob)
-	core.Register(s.Server, read("list-job-tasks", "/v1/jobs/{id}/tasks", "List a job's tasks by step and index").
+	core.Register(server, read("list-job-tasks", "/v1/jobs/{id}/tasks", "List a job's tasks by step and index").
 		Describe("Returns the tasks with their short outputs. step selects a step, logs adds up to 256 KiB of each log, and outputs adds their archives."), s.listJobTasks)
 	wait := read("wait-job", "/v1/jobs/{id}/wait", "Wait until a job finishes or the timeout expires").
 		Describe("Returns the job as it is once timeout has passed.")
 	wait.Long = true
-	core.Register(s.Server, wait, s.waitJob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, wait, s.waitJob)
+	core.Register(server, core.Operation{
 		ID: "submit-job", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs", Tag: "jobs", Status: http.StatusCreated,
-		Summary: "Submit a job", Description: "Also requires submit-task.", Mutation: true, Body: client.JobSpec{}, MaxBody: s.Limits.MaxBatchBody, Problems: jobStartProblems,
+		Summary: "Submit a job", Description: "Also requires submit-task.", Mutation: true, Body: client.JobSpec{}, MaxBody: s.limits.MaxBatchBody, Problems: jobStartProblems,
 	}, s.submitJob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "cancel-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/{id}/cancel", Tag: "jobs",
 		Summary: "Cancel a job and its tasks", Mutation: true, Problems: core.AccessProblems,
 		Description: "Submitters cancel their own jobs, and operators any.",
 	}, s.cancelJob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "retry-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/{id}/retry", Tag: "jobs",
 		Summary: "Run again what did not succeed in a job", Mutation: true, Problems: jobStartProblems,
 		Description: "Tasks that succeeded run again only if they were computed from one that does.",
 	}, s.retryJob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-job", Access: forJobOwner, Namespaced: true, Method: http.MethodDelete, Path: "/v1/jobs/{id}", Tag: "jobs", Status: http.StatusNoContent,
 		Summary: "Delete a finished job with its logs and outputs", Mutation: true, Problems: core.AccessProblems,
 		Description: "Submitters delete their own jobs, and operators any.",
@@ -90,7 +89,7 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 	}
 	c.Target = fsm.JobID(result.First).String()
 	out, err := s.changedJob(ctx, c, index)
-	if j, ok := fsm.Jobs.Get(s.Host.State, fsm.JobID(result.First).Key()); ok && j.RequestHash != cmd.RequestHash {
+	if j, ok := fsm.Jobs.Get(s.state, fsm.JobID(result.First).Key()); ok && j.RequestHash != cmd.RequestHash {
 		return nil, problem.New(client.CodeConflict, "this Idempotency-Key was used for another job, %s: use a new key", j.ID)
 	}
 	if err == nil {
@@ -115,7 +114,7 @@ func (s *Routes) findJob(ctx context.Context, c *core.Call, text string, read co
 		return fsm.Job{}, core.Freshness{}, problem.InvalidAt("path.id", "%s", err)
 	}
 	fresh, err := s.Barrier(ctx, read)
-	j, ok := fsm.Jobs.Get(s.Host.State, id.Key())
+	j, ok := fsm.Jobs.Get(s.state, id.Key())
 	if err == nil && (!ok || !s.Sees(c, j.Plan.Namespace)) {
 		err = problem.New(client.CodeNotFound, "job %s is unknown or no longer retained", id)
 	}
@@ -129,7 +128,7 @@ func (s *Routes) ownJob(ctx context.Context, c *core.Call, id string) (fsm.Job, 
 		return j, err
 	}
 	c.Target = id
-	return j, s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "job", Name: id, Owner: j.Owner, Namespace: j.Plan.Namespace})
+	return j, s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "job", Name: id, Owner: j.Owner, Namespace: j.Plan.Namespace})
 }
 
 func (s *Routes) changeJob(ctx context.Context, c *core.Call, t fsm.CommandType, key string, id fsm.JobID) (*core.Reply[client.Job], error) {
@@ -158,7 +157,7 @@ func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput
 	if err != nil {
 		return nil, err
 	}
-	if err := blobs.Feature.Of(s.Host).ReleaseJob(ctx, &j); err != nil {
+	if err := s.blobs.ReleaseJob(ctx, &j); err != nil {
 		return nil, problem.New(client.CodeUnavailable, "job %s is deleted, but its files stay until they expire or are pruned: %v", j.ID, err).WithEffect(problem.EffectOK)
 	}
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, nil
@@ -195,9 +194,9 @@ func (s *Routes) waitJob(ctx context.Context, c *core.Call, in *waitJobInput) (*
 		case <-time.After(pause.Duration()):
 		case <-waiting.Done():
 		}
-		j, kept = fsm.Jobs.Get(s.Host.State, j.ID.Key())
+		j, kept = fsm.Jobs.Get(s.state, j.ID.Key())
 	}
-	if _, err := s.Pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource()); err != nil {
+	if _, err := s.pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource()); err != nil {
 		return nil, err
 	}
 	return s.getJob(ctx, c, &jobInput{in.ReadParams, in.ID})

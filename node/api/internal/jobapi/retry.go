@@ -10,8 +10,8 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerRerun() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerRerun(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "rerun-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/{id}/rerun", Tag: "jobs",
 		Summary: "Run chosen tasks of a job again, or retry it with corrected inputs", Mutation: true, Body: client.JobRerun{}, Problems: jobStartProblems,
 		Description: "Whatever was computed from those tasks runs again too. Also requires submit-task.",

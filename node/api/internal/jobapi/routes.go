@@ -2,26 +2,43 @@
 package jobapi
 
 import (
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/jobs/manager"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/taskspec"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
+	core.Reader
+	core.Proposer
+	core.Tenancy
+
+	state   *fsm.State
+	pipe    *pipeline.Pipeline
+	limits  core.Limits
+	blobs   *blobs.Store
 	manager *manager.Manager
 	storage *storageapi.Routes // for outputs
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.OpenLog, storage *storageapi.Routes) {
-	s := &Routes{Server: server, storage: storage}
-	s.manager = &manager.Manager{Host: s.Host, Specs: specs, Refresh: s.Refresh, FindTask: s.TaskIn, OpenLog: openLog}
-	s.registerJobs()
-	s.registerJobFiles()
-	s.registerRerun()
-	s.registerUpdate()
-	s.registerSchedules()
+	s := &Routes{
+		Reader: server, Proposer: server, Tenancy: server,
+		storage: storage,
+		state:   server.Host.State,
+		pipe:    server.Pipe,
+		limits:  server.Limits,
+		blobs:   core.Service(server, blobs.Feature),
+	}
+	s.manager = &manager.Manager{Host: server.Host, Specs: specs, Refresh: server.Refresh, FindTask: server.TaskIn, OpenLog: openLog}
+	s.registerJobs(server)
+	s.registerJobFiles(server)
+	s.registerRerun(server)
+	s.registerUpdate(server)
+	s.registerSchedules(server)
 }

@@ -14,52 +14,52 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerSchedules() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerSchedules(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "list-schedules", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/schedules", Tag: "schedules",
 		Summary: "List schedules", Problems: jobReadProblems,
 		Description: "Returns the schedules of the request's namespace.",
 	}, s.listSchedules)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "create-schedule", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules", Tag: "schedules", Status: http.StatusCreated,
 		Summary: "Create a schedule", Description: "Also requires submit-task. The owner's roles and grants are checked again at each tick.",
-		Mutation: true, Body: client.ScheduleSpec{}, MaxBody: s.Limits.MaxBatchBody, Problems: jobStartProblems,
+		Mutation: true, Body: client.ScheduleSpec{}, MaxBody: s.limits.MaxBatchBody, Problems: jobStartProblems,
 	}, s.createSchedule)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "pause-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/pause", Tag: "schedules",
 		Summary: "Pause a schedule", Mutation: true, Problems: core.AccessProblems,
 		Description: "Jobs that already started keep running.",
 	}, s.pauseSchedule)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "resume-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/resume", Tag: "schedules",
 		Summary: "Resume a schedule from now", Mutation: true, Problems: jobStartProblems,
 		Description: "Ticks that passed during the pause do not fire.",
 	}, s.resumeSchedule)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodDelete, Path: "/v1/schedules/{name}", Tag: "schedules", Status: http.StatusNoContent,
 		Summary: "Delete a schedule", Mutation: true, Problems: core.AccessProblems,
 		Description: "Submitters delete their own schedules, and operators any.",
 	}, s.deleteSchedule)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-schedule", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/schedules/{name}", Tag: "schedules",
 		Summary: "Get a schedule", Description: "Includes the specs of its steps, for a caller with get-task.", Problems: jobReadProblems,
 	}, s.getSchedule)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "update-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/update", Tag: "schedules",
 		Summary: "Change a schedule", Description: "Omitted fields stay as they are. Whoever replaces the job becomes the owner. Also requires submit-task.",
-		Mutation: true, Body: client.ScheduleChange{}, MaxBody: s.Limits.MaxBatchBody, Problems: jobStartProblems,
+		Mutation: true, Body: client.ScheduleChange{}, MaxBody: s.limits.MaxBatchBody, Problems: jobStartProblems,
 	}, s.updateSchedule)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "run-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/run", Tag: "schedules",
 		Summary: "Submit a schedule's job now", Description: "The job belongs to the caller, and the next tick stays. Also requires submit-task.", Mutation: true, Problems: jobStartProblems,
 	}, s.runSchedule)
-	s.Host.Lead(jobs.ScheduleDuty(s.Host, s.manager.AdmitTick))
+	server.Host.Lead(jobs.ScheduleDuty(server.Host, s.manager.AdmitTick))
 }
 
 func (s *Routes) listSchedules(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.ScheduleList], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
 	list := client.ScheduleList{Schedules: []client.Schedule{}}
-	for row := range fsm.Schedules.Scan(s.Host.State, c.Namespace+"/", "") {
+	for row := range fsm.Schedules.Scan(s.state, c.Namespace+"/", "") {
 		list.Schedules = append(list.Schedules, s.manager.ShowSchedule(row))
 	}
 	return &core.Reply[client.ScheduleList]{Freshness: fresh, Body: list}, err
@@ -103,11 +103,11 @@ func (s *Routes) findSchedule(ctx context.Context, c *core.Call, read core.ReadP
 	if _, err := s.Barrier(ctx, read); err != nil {
 		return fsm.Schedule{}, err
 	}
-	row, ok := fsm.Schedules.Get(s.Host.State, c.Namespace+"/"+c.Target)
+	row, ok := fsm.Schedules.Get(s.state, c.Namespace+"/"+c.Target)
 	if !ok {
 		return row, problem.New(client.CodeNotFound, "schedule %q does not exist: see holdfast schedule list", c.Target)
 	}
-	return row, s.Pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "schedule", Name: row.Name, Owner: row.Owner})
+	return row, s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Kind: "schedule", Name: row.Name, Owner: row.Owner})
 }
 
 func (s *Routes) changeSchedule(ctx context.Context, c *core.Call, key string, change fsm.ChangeSchedule) (*core.Reply[client.Schedule], error) {
@@ -165,7 +165,7 @@ func (s *Routes) getSchedule(ctx context.Context, c *core.Call, in *scheduleInpu
 		return nil, err
 	}
 	out := s.manager.ScheduleDetails(c.Caller, row)
-	return &core.Reply[client.ScheduleDetails]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: out}, nil
+	return &core.Reply[client.ScheduleDetails]{Freshness: core.Freshness{Index: s.state.Index()}, Body: out}, nil
 }
 
 type updateScheduleInput struct {

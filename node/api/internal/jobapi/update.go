@@ -9,8 +9,8 @@ import (
 	"holdfast/node/api/internal/core"
 )
 
-func (s *Routes) registerUpdate() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerUpdate(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "update-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPatch, Path: "/v1/jobs/{id}", Tag: "jobs",
 		Summary: "Change an unfinished job's timeout, priority or parallelism", Mutation: true, Body: client.JobUpdate{}, Problems: jobStartProblems,
 		Description: "Applies to queued and running tasks too. Also requires submit-task, and the policy must allow the result.",

@@ -16,15 +16,15 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerMCP() {
-	mcp := sync.OnceValue(func() *mcpserver.Server { return mcpserver.New(s.Host, s.Version) })
+func (s *Routes) registerMCP(server *core.Server) {
+	mcp := sync.OnceValue(func() *mcpserver.Server { return mcpserver.New(server.Host, server.Version) })
 	op := core.Operation{
 		ID: "use-mcp", Access: core.ForSignedIn, Method: http.MethodPost, Path: oauthserver.ResourcePath, Tag: "mcp",
 		Summary: "Model Context Protocol over streamable HTTP", Long: true, Rate: pipeline.RateNone, // see admitMCP
 		Consumes: []string{core.JSON}, Produces: core.JSON, MaxBody: mcpserver.MaxBody, Problems: []string{client.CodeNotFound},
 		Description: "Takes an API token or an OAuth access token for MCP.",
 	}
-	core.Register(s.Server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
+	core.Register(server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
 		req, err := s.admitMCP(ctx, c, in)
 		if err != nil {
 			return nil, err
@@ -33,7 +33,7 @@ func (s *Routes) registerMCP() {
 		return nil, ctx.Err()
 	})
 	op.ID, op.Path, op.Summary = "relay-mcp", "/v1/mcp", "Answer one MCP request from a stdio client"
-	core.Register(s.Server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
+	core.Register(server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
 		req, err := s.admitMCP(ctx, c, in)
 		if err != nil {
 			return nil, err
@@ -45,7 +45,7 @@ func (s *Routes) registerMCP() {
 		}
 		return nil, err
 	})
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-mcp-health", Access: core.ForAnyone, Method: http.MethodGet, Path: "/mcp/health", Tag: "mcp",
 		Summary: "Whether this server can answer MCP calls", Rate: pipeline.RateNone, Problems: []string{client.CodeNotFound},
 		Description: "Responds with 200 when the server is ready for MCP calls, 503 when not, and 404 when MCP is turned off.",
@@ -53,12 +53,12 @@ func (s *Routes) registerMCP() {
 		if err := s.requireMCP(); err != nil {
 			return nil, err
 		}
-		return s.Ready(ctx, c, in)
+		return server.Ready(ctx, c, in)
 	})
 }
 
 func (s *Routes) requireMCP() error {
-	if !mcpserver.Enabled.Get(s.Host.State) {
+	if !mcpserver.Enabled.Get(s.state) {
 		return problem.New(client.CodeNotFound, "MCP is turned off: an admin can run 'holdfast settings set mcp.enabled true'")
 	}
 	return nil
@@ -70,13 +70,13 @@ func (s *Routes) admitMCP(ctx context.Context, c *core.Call, in *core.BodyInput)
 	if err := s.requireMCP(); err != nil {
 		return nil, err
 	}
-	if origin := c.R.Header.Get("Origin"); origin != "" && !slices.Contains(core.CORSOrigins.Get(s.Host.State), origin) {
-		s.Pipe.Denied(c.Caller, c.Op.ID, origin, client.CodeForbidden)
+	if origin := c.R.Header.Get("Origin"); origin != "" && !slices.Contains(core.CORSOrigins.Get(s.state), origin) {
+		s.pipe.Denied(c.Caller, c.Op.ID, origin, client.CodeForbidden)
 		return nil, problem.New(client.CodeForbidden, "origin %.100q is not in the setting http.cors_origins", origin)
 	}
 	req := mcpserver.Parse(in.RawBody)
 	charge := func(class pipeline.RateClass) error {
-		allowance, err := s.Pipe.Admit(ctx, c.Caller, class)
+		allowance, err := s.pipe.Admit(ctx, c.Caller, class)
 		core.SetRateHeaders(c.W.Header(), allowance)
 		return err
 	}
@@ -96,6 +96,6 @@ func (s *Routes) admitMCP(ctx context.Context, c *core.Call, in *core.BodyInput)
 		start, _, err := s.workspaces.UseTemplate(ctx, c.Caller, name, customize)
 		return start, err
 	}
-	req.API, err = s.ClientFor(c.Caller, true)
+	req.API, err = s.clientFor(c.Caller, true)
 	return req, err
 }

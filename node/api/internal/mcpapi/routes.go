@@ -2,20 +2,36 @@
 package mcpapi
 
 import (
+	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/oauthserver"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
 	"holdfast/node/internal/workspace/manager"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
+	state      *fsm.State
+	pipe       *pipeline.Pipeline
+	clientFor  func(c *pipeline.Caller, counted bool) (*client.Client, error)
+	logFailure func(*core.Call, *problem.Error)
+	oauth      *oauthserver.Server
 	workspaces *manager.Manager // for templates
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, workspaces *manager.Manager) {
-	s := &Routes{Server: server, workspaces: workspaces}
-	s.registerMCP()
-	s.registerOAuthServer()
-	s.Hooks.Challenge = s.offerOAuth
+	s := &Routes{
+		workspaces: workspaces,
+		state:      server.Host.State,
+		pipe:       server.Pipe,
+		clientFor:  server.ClientFor,
+		logFailure: server.LogFailure,
+		oauth:      core.Service(server, oauthserver.Feature),
+	}
+	s.registerMCP(server)
+	s.registerOAuthServer(server)
+	server.Hooks.Challenge = s.offerOAuth
 }

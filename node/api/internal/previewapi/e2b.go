@@ -20,9 +20,9 @@ import (
 // e2bBodyIdle outlasts the pauses between the keep-alives of an SDK's input stream.
 const e2bBodyIdle = 2 * time.Minute
 
-func (s *Routes) registerE2B() {
+func (s *Routes) registerE2B(server *core.Server) {
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete} {
-		core.Register(s.Server, core.Operation{
+		core.Register(server, core.Operation{
 			ID: "e2b-" + strings.ToLower(method), Access: core.ForSignedIn, Method: method, Path: e2b.Prefix + "/{path...}", Tag: "workspaces",
 			Summary:     "The API of E2B's SDKs",
 			Description: "Each request is translated into calls of the workspace routes, which are authorized, rate-limited and audited as usual.",
@@ -45,10 +45,10 @@ func (s *Routes) takeE2B(c *core.Call) *problem.Error {
 	if !isE2B(c.R) {
 		return nil
 	}
-	cred, err := e2b.Feature.Of(s.Host).Identify(c.R)
+	cred, err := s.e2b.Identify(c.R)
 	if err != nil { // counted and audited like any failure
 		c.Authorization = []string{"Bearer invalid"}
-		if _, refused := s.Pipe.Authenticate(c.R.Context(), c.Credential); problem.From(refused).Status == http.StatusTooManyRequests {
+		if _, refused := s.pipe.Authenticate(c.R.Context(), c.Credential); problem.From(refused).Status == http.StatusTooManyRequests {
 			err = refused
 		}
 		return problem.From(err)
@@ -77,21 +77,21 @@ type e2bInput struct {
 }
 
 func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *core.Written, err error) {
-	svc := e2b.Feature.Of(s.Host)
+	svc := s.e2b
 	req := e2b.Request{
-		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.Host.State), ":443"), MaxShare: previewMaxShare.Get(s.Host.State),
+		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.state), ":443"), MaxShare: previewMaxShare.Get(s.state),
 		Defaults: s.addSandboxDefaults,
 		Template: func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
 			return s.workspaces.UseTemplate(ctx, c.Caller, name, customize)
 		},
 	}
-	if !e2b.Enabled.Get(s.Host.State) {
+	if !e2b.Enabled.Get(s.state) {
 		err = problem.New(client.CodeForbidden, "the E2B API is turned off: an admin can run 'holdfast settings set e2b.enabled true'")
 	} else if req.Credential, err = svc.Identify(c.R); err == nil {
-		req.API, err = s.ClientFor(c.Caller, false)
+		req.API, err = s.clientFor(c.Caller, false)
 	}
 	if err != nil {
-		s.Refuse(c, problem.From(err))
+		s.refuse(c, problem.From(err))
 		return nil, nil
 	}
 	r := c.R.WithContext(ctx)
@@ -102,13 +102,13 @@ func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *co
 
 // addSandboxDefaults gives a sandbox what programs for E2B expect, as far as the nodes can.
 func (s *Routes) addSandboxDefaults(req *client.WorkspaceRequest) {
-	if s.Host.State.RequireLevel(4, "").Code != fsm.OK {
+	if s.state.RequireLevel(4, "").Code != fsm.OK {
 		return
 	}
 	req.Spec.KeepTmp = true
 	// A save keeps the kind of root that it was made with.
 	fresh := req.Spec.Image == "" && req.From == "" && req.FromSave == ""
-	if fresh && workspace.AnyNodeSuits(s.Host.State, &fsm.Shape{Abilities: []string{sandbox.AbilityWritable}}) {
+	if fresh && workspace.AnyNodeSuits(s.state, &fsm.Shape{Abilities: []string{sandbox.AbilityWritable}}) {
 		req.Spec.Writable = true
 	}
 }

@@ -40,7 +40,7 @@ func (s *Routes) serveE2BHost(c *core.Call) bool {
 	port, _ := strconv.Atoi(match[1])
 	v := &visit{Call: c}
 	switch {
-	case !underDomain || label != first || port > 65535 || !e2b.Enabled.Get(s.Host.State):
+	case !underDomain || label != first || port > 65535 || !e2b.Enabled.Get(s.state):
 		previewError(v, http.StatusNotFound, "sandboxes are not served under this domain")
 	case e2b.IsServiceHost(label):
 		previewError(v, http.StatusUnauthorized, "this needs the sandbox's access token, or a signed URL")
@@ -72,15 +72,15 @@ func (s *Routes) serveE2BPort(c *visit, id string, port int) {
 
 // privateSandbox admits the holder of a sandbox's token like that of a private preview.
 func (s *Routes) privateSandbox(r *http.Request, source, id string) (w fsm.Workspace, caller *pipeline.Caller, err error) {
-	cred, err := e2b.Feature.Of(s.Host).Identify(r)
+	cred, err := s.e2b.Identify(r)
 	if err != nil {
 		return w, nil, err
 	}
-	w, exists := fsm.Workspaces.Get(s.Host.State, cred.Namespace+"/"+id)
+	w, exists := fsm.Workspaces.Get(s.state, cred.Namespace+"/"+id)
 	if cred.Sandbox != id || !e2b.BelongsTo(id, cred.Namespace) {
 		return w, nil, problem.New(client.CodeForbidden, "the token is for another sandbox")
 	}
-	caller, err = s.Pipe.Authenticate(r.Context(), pipeline.Credential{Source: source, Authorization: []string{"Bearer " + cred.Token}, Requested: cred.Namespace})
+	caller, err = s.pipe.Authenticate(r.Context(), pipeline.Credential{Source: source, Authorization: []string{"Bearer " + cred.Token}, Requested: cred.Namespace})
 	if err != nil {
 		return w, nil, err
 	}
@@ -93,15 +93,15 @@ func (s *Routes) privateSandbox(r *http.Request, source, id string) (w fsm.Works
 // publicSandbox admits anybody while the shared pass in the sandbox's labels is good.
 func (s *Routes) publicSandbox(id string) (fsm.Workspace, *pipeline.Caller, error) {
 	refusal := problem.New(client.CodeNotFound, "the sandbox was not found").WithStatus(http.StatusBadGateway)
-	for _, n := range append(fsm.Namespaces.List(s.Host.State, ""), fsm.Namespace{Name: fsm.DefaultNamespace}) {
-		w, exists := fsm.Workspaces.Get(s.Host.State, n.Name+"/"+id)
+	for _, n := range append(fsm.Namespaces.List(s.state, ""), fsm.Namespace{Name: fsm.DefaultNamespace}) {
+		w, exists := fsm.Workspaces.Get(s.state, n.Name+"/"+id)
 		if !exists || !e2b.BelongsTo(id, n.Name) {
 			continue
 		}
 		refusal = problem.New(client.CodeForbidden, "this sandbox is private: send its trafficAccessToken in the header %s, or create it with network.allowPublicTraffic", e2b.TrafficHeader)
 		label := s.previewHostLabel(w, e2b.PassPort)
 		shown := s.workspaces.Show(&pipeline.Caller{}, w)
-		if pass, err := openPreviewPass(s.Host.State, label, e2b.Pass(&shown)); err == nil && pass.Shared && !pass.OnlyLink {
+		if pass, err := openPreviewPass(s.state, label, e2b.Pass(&shown)); err == nil && pass.Shared && !pass.OnlyLink {
 			if w, creator, err := s.checkPreviewPass(pass, label, e2b.PassPort); err == nil {
 				return w, creator, nil
 			}

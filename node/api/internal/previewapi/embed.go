@@ -14,7 +14,7 @@ var previewEmbedOrigins = settings.Define("previews.embed_origins", "Exact origi
 // in the frames of previews.embed_origins, or "" if there are none. The server cannot
 // decide that alone, since the request for a frame does not say whose frame it is.
 func (s *Routes) previewFraming() string {
-	origins := previewEmbedOrigins.Get(s.Host.State)
+	origins := previewEmbedOrigins.Get(s.state)
 	if len(origins) == 0 {
 		return ""
 	}

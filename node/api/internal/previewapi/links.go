@@ -19,7 +19,6 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/workspaceapi"
 	"holdfast/node/internal/e2b"
-	"holdfast/node/internal/identity"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -52,14 +51,14 @@ var (
 		client.Duration(fsm.MaxPreviewLife), settings.DurationBetween(0, fsm.MaxPreviewLife))
 )
 
-func (s *Routes) registerLinks() {
-	core.Register(s.Server, workspaceapi.WorkspaceRoute(core.Operation{
+func (s *Routes) registerLinks(server *core.Server) {
+	core.Register(server, workspaceapi.WorkspaceRoute(core.Operation{
 		ID: previewAction, Access: workspaceapi.ForOwner, Method: http.MethodPost, Path: "/v1/workspaces/{name}/ports/{port}/preview", Status: http.StatusCreated,
 		Mutation: true, Rate: pipeline.RateWorkspace, Body: client.PreviewRequest{}, Problems: []string{client.CodeGrantDenied},
 		Summary:     "Create a link to a web server in a workspace",
 		Description: "Needs the setting previews.domain. The link works only while its creator could still create it.",
 	}), s.createPreview)
-	core.Register(s.Server, workspaceapi.WorkspaceRoute(core.Operation{
+	core.Register(server, workspaceapi.WorkspaceRoute(core.Operation{
 		ID: "revoke-previews", Access: workspaceapi.ForOwnerOrOperator, Method: http.MethodDelete, Path: "/v1/workspaces/{name}/previews", Status: http.StatusNoContent,
 		Mutation: true, Summary: "Revoke all preview links of a workspace", Description: "Their cookies and tokens stop working, and open connections end.",
 	}), s.revokePreviews)
@@ -86,7 +85,7 @@ type previewPass struct {
 // previewHostLabel is new for each workspace, also under an old name: a browser keeps
 // an origin's storage and service workers.
 func (s *Routes) previewHostLabel(w fsm.Workspace, port int) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%s/%d", s.Host.ClusterID, w.Namespace, w.Name, w.CreatedAt))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%s/%d", s.clusterID, w.Namespace, w.Name, w.CreatedAt))
 	return fmt.Sprintf("%d-%.20s", port, strings.ToLower(base32.StdEncoding.EncodeToString(sum[:])))
 }
 
@@ -113,7 +112,7 @@ func openPreviewPass(state fsm.Reader, label, token string) (pass previewPass, e
 
 // mayPreview returns nil if a caller may now let browsers reach a workspace.
 func (s *Routes) mayPreview(c *pipeline.Caller, w fsm.Workspace, shared bool) error {
-	if err := s.Pipe.Check(c, previewAction, workspace.Resource(w)); err != nil {
+	if err := s.pipe.Check(c, previewAction, workspace.Resource(w)); err != nil {
 		return err
 	}
 	rules, ok := s.grants.(interface {
@@ -125,7 +124,7 @@ func (s *Routes) mayPreview(c *pipeline.Caller, w fsm.Workspace, shared bool) er
 	if why := rules.RefusesPreviewIn(w.Namespace, c.Principal, c.PolicyRole(), shared); why != "" {
 		return problem.New(client.CodeGrantDenied, "%s", why)
 	}
-	task, ok := s.Host.State.Task(w.Task)
+	task, ok := s.state.Task(w.Task)
 	if !ok {
 		return nil // nothing runs
 	}
@@ -136,10 +135,10 @@ func (s *Routes) mayPreview(c *pipeline.Caller, w fsm.Workspace, shared bool) er
 // checkPreviewPass returns the workspace and the creator of a pass that is still good.
 // It reads this node's replica, as authentication does.
 func (s *Routes) checkPreviewPass(pass previewPass, label string, port int) (fsm.Workspace, *pipeline.Caller, error) {
-	state, key := s.Host.State, pass.Namespace+"/"+pass.Workspace
+	state, key := s.state, pass.Namespace+"/"+pass.Workspace
 	w, exists := fsm.Workspaces.Get(state, key)
 	revoked, _ := fsm.PreviewRevocations.Get(state, key)
-	now := s.Now().UnixNano()
+	now := s.now().UnixNano()
 	creator := &pipeline.Caller{Principal: pass.Principal, Session: pass.Session, Confined: pass.Confined, Credential: pipeline.Credential{Requested: pass.Namespace}}
 	switch {
 	case !exists || s.previewHostLabel(w, port) != label:
@@ -148,9 +147,9 @@ func (s *Routes) checkPreviewPass(pass previewPass, label string, port int) (fsm
 		return w, nil, errors.New("the link has expired")
 	case pass.Revision < revoked.At:
 		return w, nil, errors.New("the link was revoked")
-	case identity.Feature.Of(s.Host).ActAs(creator, pass.IssuedAt) != nil || s.mayPreview(creator, w, pass.Shared) != nil:
+	case s.identity.ActAs(creator, pass.IssuedAt) != nil || s.mayPreview(creator, w, pass.Shared) != nil:
 		return w, nil, errors.New("the link's creator has signed out or no longer has access")
-	case pass.Credential != "" && !identity.Feature.Of(s.Host).AcceptsVersion(creator, pass.Credential):
+	case pass.Credential != "" && !s.identity.AcceptsVersion(creator, pass.Credential):
 		return w, nil, errors.New("the token or password with which the link was made has been replaced")
 	}
 	return w, creator, nil
@@ -168,11 +167,11 @@ func (s *Routes) createPreview(ctx context.Context, c *core.Call, in *previewInp
 		return nil, p
 	}
 	c.Target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)
-	w, err := s.workspaces.Find(ctx, workspaceapi.NewRequest(s.Server, c), c.Op.ID, in.Name)
+	w, err := s.workspaces.Find(ctx, workspaceapi.NewRequest(s.Proposer, c), c.Op.ID, in.Name)
 	if err != nil {
 		return nil, err
 	}
-	state, share := s.Host.State, time.Duration(req.Share)
+	state, share := s.state, time.Duration(req.Share)
 	domain, maxShare := strings.TrimSuffix(previewDomain.Get(state), ":443"), time.Duration(previewMaxShare.Get(state))
 	switch {
 	case domain == "":
@@ -183,12 +182,12 @@ func (s *Routes) createPreview(ctx context.Context, c *core.Call, in *previewInp
 	if err := cmp.Or(state.RequireLevel(fsm.PreviewRevocations.Level, "previews").Err(), s.mayPreview(c.Caller, w, share > 0)); err != nil {
 		return nil, err
 	}
-	key, err := keyring.Feature.Of(s.Host).Active(ctx)
+	key, err := s.keyring.Active(ctx)
 	if err != nil {
 		return nil, err
 	}
 	revoked, _ := fsm.PreviewRevocations.Get(state, w.Namespace+"/"+w.Name)
-	now, label := s.Now(), s.previewHostLabel(w, in.Port)
+	now, label := s.now(), s.previewHostLabel(w, in.Port)
 	out := client.Preview{URL: "https://" + label + "." + domain + "/", Shared: share > 0, ExpiresAt: now.Add(cmp.Or(share, privatePreviewLife)).UTC()}
 	pass := previewPass{
 		Namespace: w.Namespace, Workspace: w.Name, Principal: c.Holder(), Confined: c.Confined, Shared: out.Shared,
@@ -196,7 +195,7 @@ func (s *Routes) createPreview(ctx context.Context, c *core.Call, in *previewInp
 	}
 	if state.RequireLevel(previewPassLevel, "").Code == fsm.OK {
 		pass.OnlyLink = !e2b.Publishing(ctx)
-		pass.Credential = identity.Feature.Of(s.Host).CredentialVersion(c.Caller)
+		pass.Credential = s.identity.CredentialVersion(c.Caller)
 	}
 	if out.Shared {
 		c.Target += " shared for " + share.String()
@@ -218,7 +217,7 @@ type revokePreviewsInput struct {
 }
 
 func (s *Routes) revokePreviews(ctx context.Context, c *core.Call, in *revokePreviewsInput) (*core.Freshness, error) {
-	w, err := s.workspaces.Find(ctx, workspaceapi.NewRequest(s.Server, c), c.Op.ID, in.Name)
+	w, err := s.workspaces.Find(ctx, workspaceapi.NewRequest(s.Proposer, c), c.Op.ID, in.Name)
 	if err != nil {
 		return nil, err
 	}

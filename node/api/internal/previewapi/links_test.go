@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"holdfast/fsm"
-	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/feature"
 	"holdfast/node/internal/settings"
 )
 
@@ -19,7 +17,7 @@ func TestPreviewPassGolden(t *testing.T) {
 	if err := fsm.Unmarshal(raw, &got); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
-	s := &Routes{Server: &core.Server{Config: core.Config{Host: &feature.Host{ClusterID: "c"}}}}
+	s := &Routes{clusterID: "c"}
 	if label := s.previewHostLabel(fsm.Workspace{Namespace: "n", Name: "w", CreatedAt: 1}, 80); label != "80-otfyujjthy3t3qbbeuib" {
 		t.Error(label)
 	}

@@ -24,8 +24,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/workspaceapi"
-	"holdfast/node/internal/e2b"
-	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
@@ -72,7 +70,7 @@ type visit struct {
 // previewDialer is the key of the context value with which the transport dials.
 type previewDialer struct{}
 
-func newPreviewProxy(s *Routes) *previewProxy {
+func newPreviewProxy(s *core.Server) *previewProxy {
 	return &previewProxy{
 		requests: core.NewSlots("preview requests", s.Limits.LongInFlight),
 		op:       s.NewRoute(core.Operation{ID: "preview", Session: sessions.KindStream}),
@@ -90,7 +88,7 @@ func newPreviewProxy(s *Routes) *previewProxy {
 
 // previewLabel returns what precedes the preview domain in a request's host name.
 func (s *Routes) previewLabel(r *http.Request) (label string, ok bool) {
-	domain, _, _ := strings.Cut(previewDomain.Get(s.Host.State), ":")
+	domain, _, _ := strings.Cut(previewDomain.Get(s.state), ":")
 	if domain == "" {
 		return "", false
 	}
@@ -131,7 +129,7 @@ func (s *Routes) serveVisit(c *visit, label string, port int) {
 			return
 		}
 	}
-	pass, err := openPreviewPass(s.Host.State, label, token)
+	pass, err := openPreviewPass(s.state, label, token)
 	if err != nil || pass.Ticket && !isLink {
 		previewError(c, http.StatusUnauthorized, fmt.Sprintf("this preview is private. Ask its owner for a link or, if it is yours, run: holdfast workspace preview NAME %d", port))
 		return
@@ -195,7 +193,7 @@ func previewError(c *visit, status int, text string) {
 // openPreviewLink moves the pass from the URL to a cookie.
 func (s *Routes) openPreviewLink(c *visit, label string, pass previewPass) {
 	pass.Ticket = false
-	key, err := keyring.Feature.Of(s.Host).Active(c.R.Context())
+	key, err := s.keyring.Active(c.R.Context())
 	var token string
 	if err == nil {
 		token, err = sealPreviewPass(key, label, pass)
@@ -205,7 +203,7 @@ func (s *Routes) openPreviewLink(c *visit, label string, pass previewPass) {
 		return
 	}
 	cookie := &http.Cookie{
-		Name: previewCookie, Value: token, Path: "/", MaxAge: 1 + int(time.Unix(0, pass.ExpiresAt).Sub(s.Now()).Seconds()),
+		Name: previewCookie, Value: token, Path: "/", MaxAge: 1 + int(time.Unix(0, pass.ExpiresAt).Sub(s.now()).Seconds()),
 		Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	}
 	if c.isEmbedded() { // browsers then keep it for the embedding site alone
@@ -221,17 +219,17 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 	var p *problem.Error
 	c.Slot.Leave()
 	if c.Slot, p = s.previews.requests.Enter(); p == nil {
-		p = cmp.Or(c.Slot.Own(c.Principal, share.Claim{Namespace: w.Namespace}), problem.From(s.Pipe.Charge(c.Caller, 1)))
+		p = cmp.Or(c.Slot.Own(c.Principal, share.Claim{Namespace: w.Namespace}), problem.From(s.pipe.Charge(c.Caller, 1)))
 	}
 	if p != nil {
 		previewError(c, p.Status, "too many preview requests: try again")
 		return
 	}
-	transport := &portTransport{Routes: s, caller: workspaceapi.NewRequest(s.Server, c.Call), workspace: w, port: port}
+	transport := &portTransport{Routes: s, caller: workspaceapi.NewRequest(s.Proposer, c.Call), workspace: w, port: port}
 	public, local := "https://"+c.R.Host, "localhost:"+strconv.Itoa(port)
 	proxy := httputil.ReverseProxy{
 		Transport: transport, FlushInterval: -1,
-		ErrorLog: s.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+		ErrorLog: s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		Rewrite: func(r *httputil.ProxyRequest) {
 			// Development servers accept only localhost.
 			r.Out.URL.Scheme, r.Out.Host = "http", local
@@ -243,7 +241,7 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 				r.Out.Header.Set("X-Forwarded-Host", local) // Next.js refuses a form unless the two agree
 			}
 			dropOwnCredentials(r.Out.Header)
-			e2b.Feature.Of(s.Host).DropCredentials(r.Out.Header, isOwnCredential)
+			s.e2b.DropCredentials(r.Out.Header, isOwnCredential)
 		},
 		ModifyResponse: func(r *http.Response) error {
 			confineResponse(r.Header, public, port)

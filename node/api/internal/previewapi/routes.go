@@ -3,14 +3,38 @@
 package previewapi
 
 import (
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/e2b"
+	"holdfast/node/internal/identity"
+	"holdfast/node/internal/keyring"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workspace/manager"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
+	core.Reader
+	core.Proposer
+
+	state      *fsm.State
+	pipe       *pipeline.Pipeline
+	limits     core.Limits
+	now        func() time.Time
+	log        hclog.Logger
+	clusterID  string
+	clientFor  func(c *pipeline.Caller, counted bool) (*client.Client, error)
+	refuse     func(*core.Call, *problem.Error)
+	e2b        *e2b.Service
+	identity   *identity.Service
+	keyring    *keyring.Service
 	workspaces *manager.Manager
 	grants     taskspec.Grants
 	previews   *previewProxy
@@ -18,11 +42,25 @@ type Routes struct {
 
 // Register adds the routes to a server.
 func Register(server *core.Server, workspaces *manager.Manager, grants taskspec.Grants) {
-	s := &Routes{Server: server, workspaces: workspaces, grants: grants}
-	s.previews = newPreviewProxy(s)
-	s.registerLinks()
-	s.registerE2B()
-	s.Hooks.ServeHost = func(c *core.Call) bool { return s.serveE2BHost(c) || s.servePreview(c) }
-	s.Hooks.TakeCredential = s.takeE2B
-	s.Hooks.Refuse = refuseE2B
+	s := &Routes{
+		Reader: server, Proposer: server,
+		workspaces: workspaces, grants: grants,
+		state:     server.Host.State,
+		pipe:      server.Pipe,
+		limits:    server.Limits,
+		now:       server.Now,
+		log:       server.Logger,
+		clusterID: server.Host.ClusterID,
+		clientFor: server.ClientFor,
+		refuse:    server.Refuse,
+		e2b:       core.Service(server, e2b.Feature),
+		identity:  core.Service(server, identity.Feature),
+		keyring:   core.Service(server, keyring.Feature),
+	}
+	s.previews = newPreviewProxy(server)
+	s.registerLinks(server)
+	s.registerE2B(server)
+	server.Hooks.ServeHost = func(c *core.Call) bool { return s.serveE2BHost(c) || s.servePreview(c) }
+	server.Hooks.TakeCredential = s.takeE2B
+	server.Hooks.Refuse = refuseE2B
 }

@@ -12,13 +12,13 @@ import (
 	"holdfast/node/internal/keyring"
 )
 
-func (s *Routes) registerKeyring() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerKeyring(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-keyring", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/keyring", Tag: "keyring",
 		Summary: "List the encryption and signing keys", Description: "Key material is never returned.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.getKeyring)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "rotate-keyring", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/keyring/rotate", Tag: "keyring", Mutation: true,
 		Summary: "Activate a new key", Description: "Stored values are re-encrypted in the background.",
 		Problems: []string{client.CodeConflict, client.CodeUnavailable},
@@ -46,7 +46,7 @@ func (s *Routes) rotateKeyring(ctx context.Context, c *core.Call, in *struct{ co
 }
 
 func (s *Routes) keyringReply(fresh core.Freshness) *core.Reply[client.Keyring] {
-	view := s.Host.State.View()
+	view := s.state.View()
 	counts := fsm.CiphertextsByKey(view)
 	ring := client.Keyring{Keys: []client.KeyVersion{}, Index: fresh.Index}
 	for _, k := range fsm.KeysByVersion(view) {

@@ -1,16 +1,35 @@
 // Package secretapi serves stored secrets, and the keyring that encrypts them.
 package secretapi
 
-import "holdfast/node/api/internal/core"
+import (
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/keyring"
+	"holdfast/node/internal/pipeline"
+)
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
+	core.Reader
+	core.Proposer
+
+	state   *fsm.State
+	pipe    *pipeline.Pipeline
+	now     func() time.Time
+	keyring *keyring.Service
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server) {
-	s := &Routes{server}
-	s.registerSecrets()
-	s.registerKeyring()
+	s := &Routes{
+		Reader: server, Proposer: server,
+		state:   server.Host.State,
+		pipe:    server.Pipe,
+		now:     server.Now,
+		keyring: core.Service(server, keyring.Feature),
+	}
+	s.registerSecrets(server)
+	s.registerKeyring(server)
 }

@@ -13,7 +13,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/display"
-	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -28,36 +27,36 @@ const (
 	actionSystemSecrets = "change-system-secrets"
 )
 
-func (s *Routes) registerSecrets() {
+func (s *Routes) registerSecrets(server *core.Server) {
 	reads := []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld}
 	writes := []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable}
-	s.DefineAction(core.Operation{ID: actionSystemSecrets, Access: core.ForAdmin, Summary: "Change the secrets whose names start with system."})
-	core.Register(s.Server, core.Operation{
+	server.DefineAction(core.Operation{ID: actionSystemSecrets, Access: core.ForAdmin, Summary: "Change the secrets whose names start with system."})
+	core.Register(server, core.Operation{
 		ID: "list-secrets", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/secrets", Tag: "secrets",
 		Summary: "List secrets, without their values", Problems: reads,
 		Description: "Returns up to 1,000 secrets. For the next page, pass the response's next as after.",
 	}, s.listSecrets)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-secret", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/secrets/{name}", Tag: "secrets",
 		Summary: "Get a secret's history, without its values", Problems: reads,
 		Description: "Returns the secret's versions, age and use.",
 	}, s.getSecret)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "set-secret", Access: core.ForOperator, Namespaced: true, Method: http.MethodPut, Path: "/v1/secrets/{name}", Tag: "secrets",
 		Summary: "Create a secret or add a version", Mutation: true, MaxBody: 128 << 10, Body: client.SecretValue{}, Problems: writes,
 		Description: "Takes the secret's content in value or value_base64.",
 	}, s.setSecret)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "import-secrets", Access: core.ForOperator, Namespaced: true, Method: http.MethodPost, Path: "/v1/secrets", Tag: "secrets",
 		Summary: "Set many secrets, all or none", Mutation: true, MaxBody: 1 << 20, Body: client.SecretImport{}, Problems: writes,
 		Description: "Accepts up to 1,000 secrets and 512 KiB.",
 	}, s.importSecrets)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "rollback-secret", Access: core.ForOperator, Namespaced: true, Method: http.MethodPost, Path: "/v1/secrets/{name}/rollback", Tag: "secrets",
 		Summary: "Restore an earlier value as a new version", Mutation: true, MaxBody: 1 << 10, Body: client.SecretRollback{}, Problems: writes,
 		Description: "Restores version, or the previous one if the body is {}.",
 	}, s.rollbackSecret)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-secret", Access: core.ForOperator, Namespaced: true, Method: http.MethodDelete, Path: "/v1/secrets/{name}", Tag: "secrets",
 		Summary: "Delete a secret and its history", Mutation: true, Status: http.StatusNoContent, Problems: writes,
 		Description: "Queued tasks that need it will fail.",
@@ -87,12 +86,12 @@ type secretDeleteInput struct {
 
 func (s *Routes) secretInfo(secret fsm.StoredSecret) client.SecretInfo {
 	current := secret.Current()
-	age := client.Duration(max(0, s.Now().Sub(display.Time(current.SetAt))).Truncate(time.Second))
+	age := client.Duration(max(0, s.now().Sub(display.Time(current.SetAt))).Truncate(time.Second))
 	binding := cmp.Or(current.Binding, &fsm.HostBinding{})
 	return client.SecretInfo{
 		Namespace: secret.Namespace, Name: secret.Name, Version: current.Version, UpdatedAt: display.Time(current.CreatedAt),
-		Age: age, Overdue: age >= secretstore.MaxAge.Get(s.Host.State), Uses: secret.Uses, LastUsedAt: display.OptionalTime(secret.LastUsedAt),
-		UsesToday: secret.UsesOn(s.Now().UnixNano()), Host: binding.Host, Fallback: binding.Fallback, DailyLimit: binding.DailyLimit,
+		Age: age, Overdue: age >= secretstore.MaxAge.Get(s.state), Uses: secret.Uses, LastUsedAt: display.OptionalTime(secret.LastUsedAt),
+		UsesToday: secret.UsesOn(s.now().UnixNano()), Host: binding.Host, Fallback: binding.Fallback, DailyLimit: binding.DailyLimit,
 	}
 }
 
@@ -110,7 +109,7 @@ func (s *Routes) listSecrets(ctx context.Context, c *core.Call, in *secretListIn
 		return nil, err
 	}
 	list := client.SecretList{Secrets: []client.SecretInfo{}}
-	for secret := range fsm.Secrets.Scan(s.Host.State, fsm.SecretKey(c.Namespace, ""), fsm.SecretKey(c.Namespace, in.After)) {
+	for secret := range fsm.Secrets.Scan(s.state, fsm.SecretKey(c.Namespace, ""), fsm.SecretKey(c.Namespace, in.After)) {
 		if len(list.Secrets) == secretsPerPage {
 			list.Next = list.Secrets[secretsPerPage-1].Name
 			break
@@ -125,7 +124,7 @@ func (s *Routes) getSecret(ctx context.Context, c *core.Call, in *secretReadInpu
 	if err != nil {
 		return nil, err
 	}
-	secret, err := findSecret(s.Host.State, c.Namespace, in.Name)
+	secret, err := findSecret(s.state, c.Namespace, in.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +145,7 @@ func (s *Routes) mayChangeSecret(c *core.Call, at, name string) error {
 	}
 	c.Target = fsm.SecretKey(c.Namespace, name)
 	if strings.HasPrefix(name, secretstore.SystemPrefix) {
-		return s.Pipe.Check(c.Caller, actionSystemSecrets, pipeline.Resource{Kind: "secret", Name: c.Target})
+		return s.pipe.Check(c.Caller, actionSystemSecrets, pipeline.Resource{Kind: "secret", Name: c.Target})
 	}
 	return nil
 }
@@ -246,7 +245,7 @@ func (s *Routes) changeSecrets(ctx context.Context, c *core.Call, key string, ch
 	}
 	out := &core.Reply[client.SecretList]{Freshness: core.Freshness{Index: index}}
 	for _, change := range changes {
-		secret, err := findSecret(s.Host.State, c.Namespace, change.Name)
+		secret, err := findSecret(s.state, c.Namespace, change.Name)
 		if err != nil {
 			return nil, problem.New(client.CodeConflict, "secret %q was set, but has since been deleted", change.Name).WithEffect(problem.EffectOK)
 		}
@@ -263,11 +262,11 @@ func (s *Routes) proposeSecrets(ctx context.Context, c *core.Call, key string, c
 		return 0, err
 	}
 	for try := 1; ; try++ {
-		active, err := keyring.Feature.Of(s.Host).Active(ctx)
+		active, err := s.keyring.Active(ctx)
 		if err != nil {
 			return 0, err
 		}
-		view, cmd := s.Host.State.View(), fsm.PutSecrets{Namespace: c.Namespace}
+		view, cmd := s.state.View(), fsm.PutSecrets{Namespace: c.Namespace}
 		for _, change := range changes {
 			write, err := change.encrypt(view, active, c.Namespace)
 			if err != nil {

@@ -15,8 +15,6 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/archive"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
@@ -38,53 +36,51 @@ type blobRoutes struct {
 	transfers *share.Pool
 }
 
-func (s *Routes) registerBlobs() {
+func (s *Routes) registerBlobs(server *core.Server) {
 	b := &blobRoutes{Routes: s, transfers: share.NewPool("file transfers", transferSlots)}
 	writes := []string{client.CodeStorageFull, client.CodeNotFound, client.CodeConflict, client.CodeUnavailable}
 	reads := []string{client.CodeNotFound, client.CodeUnavailable}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "start-upload", Access: core.ForSubmitter, Method: http.MethodPost, Path: "/v1/uploads", Tag: "storage", Namespaced: true,
 		Summary: "Find out which chunks to upload", Mutation: true, Rate: pipeline.RateFiles, Body: client.UploadRequest{}, MaxBody: 4 << 20, Problems: writes,
 		Description: "Announces blobs by their chunks, and returns the missing chunks with tickets for them.",
 		FollowsUp:   announcesSmallInputs, // startUpload checks that they are small
 	}, b.startUpload)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "put-blob", Access: core.ForSubmitter, Method: http.MethodPut, Path: "/v1/blobs/{digest}", Tag: "storage", Namespaced: true,
 		Summary: "Upload a chunk, which is a blob of up to 4 MB", Mutation: true, Long: true, Rate: pipeline.RateNone,
 		Consumes: []string{core.Octets}, MaxBody: blob.MaxChunkBytes, Problems: writes,
 		Description: "The digest is the content's hex SHA-256. One chunk is enough for a small file.",
 	}, b.putBlob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "compose-blob", Access: core.ForSubmitter, Method: http.MethodPost, Path: "/v1/blobs", Tag: "storage", Namespaced: true,
 		Summary: "Join uploaded chunks into one blob", Mutation: true, Rate: pipeline.RateNone, Body: client.ChunkList{}, MaxBody: 2 << 20, Problems: writes,
 		Description: "Every chunk must already be stored in the namespace.",
 	}, b.composeBlob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-blob", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/blobs/{digest}", Tag: "storage", Namespaced: true,
 		Summary: "Download a blob", Long: true, Rate: pipeline.RateNone, Produces: core.Octets, Problems: reads,
 		Description: "The download starts at offset. Every chunk is verified as it is read.",
 	}, b.getBlob)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-outputs", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/outputs", Tag: "storage", Namespaced: true,
 		Summary: "Find the archives of tasks' declared outputs", Rate: pipeline.RateNone, Problems: reads,
 		Description: "For tasks=t1,t2, returns the tar of each one's outputs as a digest and a ticket.",
 	}, b.listOutputs)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-storage", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/storage", Tag: "storage", Namespaced: true,
 		Summary: "Show storage use and quota", Problems: reads,
 		Description: "The figures are those of the request's namespace.",
 	}, b.getStorage)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "prune-storage", Access: core.ForOperator, Method: http.MethodPost, Path: "/v1/storage/prune", Tag: "storage", Namespaced: true,
 		Summary: "Delete old outputs, logs and unused uploads", Mutation: true, Rate: pipeline.RateFiles, Body: client.PruneRequest{}, Problems: reads,
 		Description: "Deletes what nothing needs and is older than older_than.",
 	}, b.pruneStorage)
 }
 
-func (b *blobRoutes) store() *blobs.Store { return blobs.Feature.Of(b.Host) }
-
 func (s *Routes) countFileOperation(ctx context.Context, c *core.Call) error {
-	allowance, err := s.Pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
+	allowance, err := s.pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
 	core.SetRateHeaders(c.W.Header(), allowance)
 	return err
 }
@@ -95,7 +91,7 @@ func (b *blobRoutes) admit(ctx context.Context, c *core.Call, digest, ticket str
 		return nil, problem.New(client.CodeInvalid, "a digest is 64 lower-case hex digits")
 	}
 	c.Target = digest
-	if !b.store().ValidTicket(ticket, c.Principal, digest) {
+	if !b.blobs.ValidTicket(ticket, c.Principal, digest) {
 		if err := b.countFileOperation(ctx, c); err != nil {
 			return nil, err
 		}
@@ -122,7 +118,7 @@ func (b *blobRoutes) startUpload(ctx context.Context, c *core.Call, in *core.Bod
 			return nil, err
 		}
 	}
-	if err := b.Host.State.RequireLevel(fsm.Blobs.Level, "uploading files").Err(); err != nil {
+	if err := b.state.RequireLevel(fsm.Blobs.Level, "uploading files").Err(); err != nil {
 		return nil, err
 	}
 	var lists [][]blob.Chunk
@@ -131,16 +127,16 @@ func (b *blobRoutes) startUpload(ctx context.Context, c *core.Call, in *core.Bod
 		digest, _ := blob.Sum(list.Chunks)
 		lists, digests = append(lists, list.Chunks), append(digests, digest)
 	}
-	missing, err := b.store().Missing(ctx, c.Namespace, lists...)
+	missing, err := b.blobs.Missing(ctx, c.Namespace, lists...)
 	if err != nil {
 		return nil, err
 	}
 	c.Target = fmt.Sprintf("%d blobs, %d new chunks", len(lists), len(missing))
 	plan := client.UploadPlan{Digests: digests, Missing: missing, Tickets: map[string]string{}, InputLimits: b.specs.InputLimits()}
-	plan.ModTimes = b.Host.State.RequireLevel(3, "").Code == fsm.OK
-	plan.InputParts = b.Host.State.RequireLevel(jobs.PartsLevel, "").Code == fsm.OK
+	plan.ModTimes = b.state.RequireLevel(3, "").Code == fsm.OK
+	plan.InputParts = b.state.RequireLevel(jobs.PartsLevel, "").Code == fsm.OK
 	for _, digest := range slices.Concat(digests, missing) {
-		if plan.Tickets[digest], err = b.store().Ticket(ctx, c.Principal, digest); err != nil {
+		if plan.Tickets[digest], err = b.blobs.Ticket(ctx, c.Principal, digest); err != nil {
 			return nil, err
 		}
 	}
@@ -173,7 +169,7 @@ func (b *blobRoutes) putBlob(ctx context.Context, c *core.Call, in *putBlobInput
 		return nil, problem.New(client.CodeTooLarge, "a chunk has at most %d bytes: split the content", blob.MaxChunkBytes)
 	}
 	_ = c.W.Controller.SetReadDeadline(time.Time{})
-	err = b.store().PutChunk(ctx, c.Namespace, in.Digest, buf.Bytes())
+	err = b.blobs.PutChunk(ctx, c.Namespace, in.Digest, buf.Bytes())
 	return &core.Reply[client.Blob]{Body: client.Blob{Digest: in.Digest, Size: n}}, err
 }
 
@@ -188,7 +184,7 @@ func (b *blobRoutes) composeBlob(ctx context.Context, c *core.Call, in *core.Bod
 		return nil, err
 	}
 	defer release()
-	made, err := b.store().Compose(ctx, c.Namespace, list.Chunks)
+	made, err := b.blobs.Compose(ctx, c.Namespace, list.Chunks)
 	return &core.Reply[client.Blob]{Body: client.Blob{Digest: made.Digest, Size: made.Size}}, err
 }
 
@@ -204,7 +200,7 @@ func (b *blobRoutes) getBlob(ctx context.Context, c *core.Call, in *getBlobInput
 		return nil, err
 	}
 	defer release()
-	r, err := archive.Feature.Of(b.Host).OpenDownload(ctx, c.Namespace, in.Digest, in.Offset)
+	r, err := b.archive.OpenDownload(ctx, c.Namespace, in.Digest, in.Offset)
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +230,7 @@ func (b *blobRoutes) continuesUpload(c *core.Call, in *listOutputsInput) bool {
 
 func (s *Routes) ticketIsForInput(c *core.Call, ticket string, spec *fsm.Spec) bool {
 	valid := func(digest string) bool {
-		return digest != "" && blobs.Feature.Of(s.Host).ValidTicket(ticket, c.Principal, digest)
+		return digest != "" && s.blobs.ValidTicket(ticket, c.Principal, digest)
 	}
 	return valid(spec.StdinBlob) || slices.ContainsFunc(spec.Inputs, func(in fsm.Input) bool { return valid(in.Blob) })
 }
@@ -242,10 +238,10 @@ func (s *Routes) ticketIsForInput(c *core.Call, ticket string, spec *fsm.Spec) b
 // JobTicket counts the download of all of a job's outputs as one file operation,
 // unless the given ticket shows that it was counted: it is for the job or an input.
 func (s *Routes) JobTicket(ctx context.Context, c *core.Call, j *fsm.Job, given string) (string, error) {
-	if err := s.Pipe.Check(c.Caller, "list-outputs", pipeline.Resource{Namespace: j.Plan.Namespace}); err != nil {
+	if err := s.pipe.Check(c.Caller, "list-outputs", pipeline.Resource{Namespace: j.Plan.Namespace}); err != nil {
 		return "", err
 	}
-	store := blobs.Feature.Of(s.Host)
+	store := s.blobs
 	if store.ValidTicket(given, c.Principal, j.ID.String()) ||
 		slices.ContainsFunc(j.Plan.Steps, func(step fsm.StepPlan) bool { return s.ticketIsForInput(c, given, step.Template()) }) {
 		return given, nil
@@ -258,8 +254,8 @@ func (s *Routes) JobTicket(ctx context.Context, c *core.Call, j *fsm.Job, given 
 
 // StoredOutputs returns a task's archive with a ticket to download it, or nil.
 func (s *Routes) StoredOutputs(ctx context.Context, c *core.Call, namespace string, id fsm.TaskID) (*client.Blob, error) {
-	store := blobs.Feature.Of(s.Host)
-	found, err := archive.Feature.Of(s.Host).FindOutputs(ctx, namespace, id)
+	store := s.blobs
+	found, err := s.archive.FindOutputs(ctx, namespace, id)
 	if found == nil {
 		return nil, err
 	}
@@ -298,7 +294,7 @@ func (b *blobRoutes) listOutputs(ctx context.Context, c *core.Call, in *listOutp
 
 func (b *blobRoutes) getStorage(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.StorageUsage], error) {
 	fresh, err := b.Barrier(ctx, in.ReadParams)
-	return &core.Reply[client.StorageUsage]{Freshness: fresh, Body: b.store().Usage(c.Namespace)}, err
+	return &core.Reply[client.StorageUsage]{Freshness: fresh, Body: b.blobs.Usage(c.Namespace)}, err
 }
 
 func (b *blobRoutes) pruneStorage(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.StorageUsage], error) {
@@ -310,6 +306,6 @@ func (b *blobRoutes) pruneStorage(ctx context.Context, c *core.Call, in *core.Bo
 		return nil, problem.InvalidAt("body.older_than", "must be a positive duration, such as 24h")
 	}
 	c.Target = c.Namespace
-	err := b.store().Prune(ctx, c.Namespace, time.Duration(req.OlderThan))
-	return &core.Reply[client.StorageUsage]{Body: b.store().Usage(c.Namespace)}, err
+	err := b.blobs.Prune(ctx, c.Namespace, time.Duration(req.OlderThan))
+	return &core.Reply[client.StorageUsage]{Body: b.blobs.Usage(c.Namespace)}, err
 }

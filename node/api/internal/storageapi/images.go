@@ -16,21 +16,21 @@ import (
 // manageImages allows replacing and deleting what others imported.
 const manageImages = "manage-images"
 
-func (s *Routes) registerImages() {
-	s.DefineAction(core.Operation{ID: manageImages, Access: core.ForOperator, Namespaced: true, Summary: "Replace and delete images that others imported"})
+func (s *Routes) registerImages(server *core.Server) {
+	server.DefineAction(core.Operation{ID: manageImages, Access: core.ForOperator, Namespaced: true, Summary: "Replace and delete images that others imported"})
 	writes := []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-images", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/images", Tag: "images", Namespaced: true,
 		Summary: "List imported images", Problems: []string{client.CodeUnavailable},
 		Description: "A namespace has at most 1,000.",
 	}, s.listImages)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "import-image", Access: core.ForSubmitter, Method: http.MethodPost, Path: "/v1/images", Tag: "images", Namespaced: true,
 		Summary: "Import an image from the uploaded files of an archive", Mutation: true, Body: client.ImageImport{}, MaxBody: 1 << 20,
 		Problems:    append(writes, client.CodeStorageFull),
 		Description: "files maps each path in the archive to its uploaded blob.",
 	}, s.importImage)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "delete-image", Access: core.ForSubmitter, Method: http.MethodDelete, Path: "/v1/images/{name}", Tag: "images", Namespaced: true,
 		Summary: "Delete an imported image", Mutation: true, Status: http.StatusNoContent, Problems: writes,
 		Description: "Write / in the name as %2F.",
@@ -44,7 +44,7 @@ func ImageOf(i fsm.ImportedImage) client.Image {
 func (s *Routes) listImages(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.ImageList], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
 	list := client.ImageList{Images: []client.Image{}}
-	for _, image := range fsm.Images.List(s.Host.State, c.Namespace+"/") {
+	for _, image := range fsm.Images.List(s.state, c.Namespace+"/") {
 		list.Images = append(list.Images, ImageOf(image))
 	}
 	return &core.Reply[client.ImageList]{Freshness: fresh, Body: list}, err
@@ -63,7 +63,7 @@ func ImportedName(at, reference string) (string, error) {
 
 func (s *Routes) SetImage(ctx context.Context, c *core.Call, key string, image fsm.ImportedImage) (core.Freshness, error) {
 	image.Owner = c.Principal
-	anyOwner := s.Pipe.Check(c.Caller, manageImages, pipeline.Resource{Namespace: c.Namespace}) == nil
+	anyOwner := s.pipe.Check(c.Caller, manageImages, pipeline.Resource{Namespace: c.Namespace}) == nil
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdSetImage, key, fsm.SetImage{Image: image, AnyOwner: anyOwner})
 	return core.Freshness{Index: index}, err
 }
@@ -76,13 +76,13 @@ func (s *Routes) importImage(ctx context.Context, c *core.Call, in *core.BodyInp
 	if c.Target, err = ImportedName("body.name", req.Name); err != nil {
 		return nil, err
 	}
-	image, err := images.Feature.Of(s.Host).Import(ctx, c.Namespace, c.Target, req.Files)
+	image, err := s.images.Import(ctx, c.Namespace, c.Target, req.Files)
 	if err != nil {
 		return nil, err
 	}
 	c.Target += "@" + image.Digest
 	fresh, err := s.SetImage(ctx, c, in.Key, image)
-	image.Owner, image.ImportedAt = c.Principal, s.Now().UnixNano()
+	image.Owner, image.ImportedAt = c.Principal, s.now().UnixNano()
 	return &core.Reply[client.Image]{Freshness: fresh, Body: ImageOf(image)}, err
 }
 

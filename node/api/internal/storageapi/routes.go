@@ -2,20 +2,45 @@
 package storageapi
 
 import (
+	"time"
+
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/archive"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/images"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/taskspec"
 )
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
-	specs *taskspec.Admitter
+	core.Reader
+	core.Proposer
+	core.Tenancy
+
+	state   *fsm.State
+	pipe    *pipeline.Pipeline
+	now     func() time.Time
+	archive *archive.Archive
+	blobs   *blobs.Store
+	images  *images.Service
+	specs   *taskspec.Admitter
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, specs *taskspec.Admitter) *Routes {
-	s := &Routes{Server: server, specs: specs}
-	s.registerBlobs()
-	s.registerImages()
+	s := &Routes{
+		Reader: server, Proposer: server, Tenancy: server,
+		specs:   specs,
+		state:   server.Host.State,
+		pipe:    server.Pipe,
+		now:     server.Now,
+		archive: core.Service(server, archive.Feature),
+		blobs:   core.Service(server, blobs.Feature),
+		images:  core.Service(server, images.Feature),
+	}
+	s.registerBlobs(server)
+	s.registerImages(server)
 	return s
 }

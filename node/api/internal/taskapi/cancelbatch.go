@@ -18,8 +18,8 @@ import (
 // idsPerAuditRecord keeps a record's target short enough to be stored whole.
 const idsPerAuditRecord = 180
 
-func (s *Routes) registerCancelBatch() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerCancelBatch(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "cancel-tasks", Access: core.ForSubmitter, Namespaced: true, Method: http.MethodPost, Path: "/v1/tasks/cancel", Tag: "tasks", Mutation: true,
 		Summary: "Cancel many tasks", Description: "Each task also requires cancel-task.", Body: client.CancelRequest{}, Problems: core.AccessProblems,
 	}, s.cancelTasks)
@@ -42,7 +42,7 @@ func (s *Routes) cancelTasks(ctx context.Context, c *core.Call, in *core.BodyInp
 	for _, text := range req.IDs {
 		id, err := fsm.ParseTaskID(text)
 		v, ok := s.VisibleTask(c, id)
-		if err != nil || !ok || s.Pipe.Check(c.Caller, "cancel-task", pipeline.Resource{Kind: "task", Name: text, Owner: v.Owner, Namespace: display.NamespaceOf(v)}) != nil {
+		if err != nil || !ok || s.pipe.Check(c.Caller, "cancel-task", pipeline.Resource{Kind: "task", Name: text, Owner: v.Owner, Namespace: display.NamespaceOf(v)}) != nil {
 			result.Skipped = append(result.Skipped, text)
 		} else if allowed = append(allowed, id); !v.State.Terminal() {
 			unfinished = append(unfinished, id)
@@ -51,7 +51,7 @@ func (s *Routes) cancelTasks(ctx context.Context, c *core.Call, in *core.BodyInp
 	c.Target = fmt.Sprintf("%d tasks, %d skipped", len(unfinished), len(result.Skipped))
 	if len(unfinished) > 0 {
 		for ids := range slices.Chunk(unfinished, idsPerAuditRecord) {
-			s.Pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, fmt.Sprint(ids), "started")
+			s.pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, fmt.Sprint(ids), "started")
 		}
 		var applied bool
 		if fresh.Index, applied, err = s.ProposeChange(ctx, c, fsm.CmdCancel, in.Key, fsm.Cancel{Tasks: unfinished}); err != nil {

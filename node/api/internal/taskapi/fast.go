@@ -45,13 +45,13 @@ type Stranger interface{ Authenticated() }
 func (s *Routes) ServeFast(ctx context.Context, conn FastConn, source string) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			s.Metrics.Panics.Inc()
-			s.Logger.Error("a session of the RPC panicked", "source", source, "panic", v, "stack", string(debug.Stack()))
+			s.metrics.Panics.Inc()
+			s.log.Error("a session of the RPC panicked", "source", source, "panic", v, "stack", string(debug.Stack()))
 			err = errors.New("api: the session panicked; see the node's log")
 		}
 	}()
 	f := newFastSession(s, conn, source)
-	room, p := s.Long.Enter()
+	room, p := s.longSlots.Enter()
 	defer room.Leave()
 	if err := f.greet(ctx, &room, p); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (s *Routes) ServeFast(ctx context.Context, conn FastConn, source string) (e
 // authenticated and has its room, or the error says why not.
 func (f *fastSession) greet(ctx context.Context, room *core.Slot, p *problem.Error) error {
 	s := f.s
-	_ = f.conn.SetReadDeadline(s.Now().Add(helloTimeout)) // a broken stream fails the read too
+	_ = f.conn.SetReadDeadline(s.now().Add(helloTimeout)) // a broken stream fails the read too
 	var h frames.Hello
 	frame, err := f.in.next()
 	if err == nil {
@@ -97,7 +97,7 @@ func (f *fastSession) greet(ctx context.Context, room *core.Slot, p *problem.Err
 
 // welcome answers a hello; a problem refuses, and is the error.
 func welcome(s *Routes, conn FastConn, p *problem.Error) error {
-	w := frames.Welcome{InFlight: uint32(s.Limits.FastInFlight), Index: s.Backend.State().Index(), Namespaces: true}
+	w := frames.Welcome{InFlight: uint32(s.limits.FastInFlight), Index: s.backendState().Index(), Namespaces: true}
 	if p != nil {
 		w = frames.Welcome{Code: frames.CodeOf(p.Code()), Detail: detailOf(p)}
 	}
@@ -105,7 +105,7 @@ func welcome(s *Routes, conn FastConn, p *problem.Error) error {
 	if err != nil {
 		return fmt.Errorf("api: encode a welcome: %w", err)
 	}
-	_ = conn.SetWriteDeadline(s.Now().Add(partingTimeout)) // a broken stream fails the write too
+	_ = conn.SetWriteDeadline(s.now().Add(partingTimeout)) // a broken stream fails the write too
 	if _, err := conn.Write(b); err != nil {
 		return fmt.Errorf("api: welcome a client: %w", err)
 	}
@@ -121,7 +121,7 @@ var rpcRoute = pipeline.Resource{Name: "rpc"}
 // authenticate returns the session's caller as it is now. It must hold at least
 // one of the RPC's two actions.
 func (f *fastSession) authenticate(ctx context.Context) (*pipeline.Caller, *problem.Error) {
-	pipe, one, batch := f.s.Pipe, f.s.fastOps[0].id, f.s.fastOps[1].id
+	pipe, one, batch := f.s.pipe, f.s.fastOps[0].id, f.s.fastOps[1].id
 	c, err := pipe.Authenticate(ctx, f.credential)
 	if err == nil && pipe.Check(c, one, rpcRoute) != nil && pipe.Check(c, batch, rpcRoute) != nil {
 		err = pipe.Authorize(c, one, rpcRoute)

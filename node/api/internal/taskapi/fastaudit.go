@@ -66,9 +66,9 @@ func (s *Routes) sum(c *pipeline.Caller, action, tasks, unit string, r refusals)
 	}
 	for _, rest := range r {
 		if rest.outcome == problem.EffectUnknown { // no mere refusal, of which some may be left out
-			s.Pipe.Audit.Note(c.Principal, c.Source, action, manyOf(rest.n, unit), rest.outcome)
+			s.pipe.Audit.Note(c.Principal, c.Source, action, manyOf(rest.n, unit), rest.outcome)
 		} else {
-			s.Pipe.Denied(c, action, manyOf(rest.n, unit), rest.outcome)
+			s.pipe.Denied(c, action, manyOf(rest.n, unit), rest.outcome)
 		}
 	}
 	return target, outcome
@@ -76,7 +76,7 @@ func (s *Routes) sum(c *pipeline.Caller, action, tasks, unit string, r refusals)
 
 // refuse ends one request of the flush.
 func (l *fastFlush) refuse(op *fastOp, number uint64, size int, p *problem.Error) {
-	l.f.refuse(op, number, size, p, l.f.s.Now().Sub(l.started))
+	l.f.refuse(op, number, size, p, l.f.s.now().Sub(l.started))
 	l.ended(op, 0, 0, p.Outcome())
 }
 
@@ -105,7 +105,7 @@ func (l *fastFlush) record() {
 		action = f.s.fastOps[1].id
 	}
 	target, outcome := f.s.sum(l.caller, action, l.tasks.String(), "request", l.refusals)
-	f.s.Pipe.End(l.caller, action, target, outcome)
+	f.s.pipe.End(l.caller, action, target, outcome)
 }
 
 func manyOf(n int, unit string) string {

@@ -56,11 +56,11 @@ func (q *fastRequest) decode(frame []byte) error {
 // run brings a group of requests under way. All of them have been claimed, and
 // each is answered once. An error ends the session.
 func (f *fastSession) run(ctx context.Context, group []fastRequest) error {
-	s, now := f.s, f.s.Now()
+	s, now := f.s, f.s.now()
 	caller, p := f.authenticate(ctx)
 	ends := p // a session whose token is no longer good
 	if p == nil {
-		f.caller, p = caller, problem.From(s.Pipe.Begin(ctx))
+		f.caller, p = caller, problem.From(s.pipe.Begin(ctx))
 	}
 	if p != nil {
 		for i := range group {
@@ -75,13 +75,13 @@ func (f *fastSession) run(ctx context.Context, group []fastRequest) error {
 	whole := false
 	defer func() {
 		if !whole { // a panic: not every request will have an outcome, so that the flush does not end by itself
-			s.Pipe.End(caller, s.fastOps[0].id, manyOf(len(group), "request"), client.CodeInternal)
+			s.pipe.End(caller, s.fastOps[0].id, manyOf(len(group), "request"), client.CodeInternal)
 		}
 	}()
 	s.CountUse(caller, len(group))
 	fl.newest = s.newest()
 	good := f.admit(ctx, group, fl)
-	deadline := now.Add(s.Limits.ProposeTimeout)
+	deadline := now.Add(s.limits.ProposeTimeout)
 	calls := make([]fastCall, len(good))
 	for i, q := range good {
 		c := &calls[i]
@@ -94,7 +94,7 @@ func (f *fastSession) run(ctx context.Context, group []fastRequest) error {
 
 // newest is the last task that this node has.
 func (s *Routes) newest() fsm.TaskID {
-	if list := s.Backend.State().List(fsm.Filter{Limit: 1, Newest: true}); len(list) > 0 {
+	if list := s.backendState().List(fsm.Filter{Limit: 1, Newest: true}); len(list) > 0 {
 		return list[0].ID
 	}
 	return 0
@@ -109,7 +109,7 @@ func (f *fastSession) admit(ctx context.Context, group []fastRequest, fl *fastFl
 		q := &group[i]
 		p := f.prepare(q)
 		if p == nil {
-			_, err := f.s.Pipe.Admit(ctx, f.caller, pipeline.RateGeneral)
+			_, err := f.s.pipe.Admit(ctx, f.caller, pipeline.RateGeneral)
 			p = problem.From(err)
 		}
 		if p != nil {
@@ -119,12 +119,12 @@ func (f *fastSession) admit(ctx context.Context, group []fastRequest, fl *fastFl
 		good = append(good, q)
 		tasks += len(q.specs)
 	}
-	if f.s.Pipe.Charge(f.caller, tasks) == nil {
+	if f.s.pipe.Charge(f.caller, tasks) == nil {
 		return good
 	}
 	paid := good[:0]
 	for _, q := range good {
-		if err := f.s.Pipe.Charge(f.caller, len(q.specs)); err == nil {
+		if err := f.s.pipe.Charge(f.caller, len(q.specs)); err == nil {
 			paid = append(paid, q)
 		} else {
 			fl.refuse(q.op, q.number, q.size, problem.From(err))
@@ -147,7 +147,7 @@ func (f *fastSession) prepare(q *fastRequest) *problem.Error {
 	case len(q.key) > frames.MaxKey:
 		return problem.New(client.CodeInvalid, "the key has %d bytes, at most %d", len(q.key), frames.MaxKey)
 	}
-	if err := f.s.Pipe.Authorize(f.caller, q.op.id, rpcRoute); err != nil {
+	if err := f.s.pipe.Authorize(f.caller, q.op.id, rpcRoute); err != nil {
 		return problem.From(err)
 	}
 	id, err := f.s.CommandID(core.KeySpace(f.caller), q.op.id, q.key, 0)
@@ -201,9 +201,9 @@ func (f *fastSession) refuse(op *fastOp, number uint64, size int, p *problem.Err
 	op.metrics.Observe(p.Status, took)
 	switch {
 	case p.Code() == client.CodeInternal:
-		f.s.Logger.Error("a request failed", "operation", op.id, "source", f.credential.Source, "error", p.Cause)
-	case p.Cause != nil && f.s.Logger.IsDebug():
-		f.s.Logger.Debug("a request was refused", "operation", op.id, "source", f.credential.Source, "error", p.Cause)
+		f.s.log.Error("a request failed", "operation", op.id, "source", f.credential.Source, "error", p.Cause)
+	case p.Cause != nil && f.s.log.IsDebug():
+		f.s.log.Debug("a request was refused", "operation", op.id, "source", f.credential.Source, "error", p.Cause)
 	}
 	f.answer(&frames.Answer{Number: number, Code: frames.CodeOf(p.Code()), Detail: detailOf(p), RetryAfterMS: retryMillis(p)}, size)
 }
@@ -231,7 +231,7 @@ func (c *fastCall) done(r fsm.Result, index uint64, err error) {
 		l.refuse(c.op, c.number, c.size, p)
 		return
 	}
-	c.op.metrics.Observe(200, l.f.s.Now().Sub(l.started))
+	c.op.metrics.Observe(200, l.f.s.now().Sub(l.started))
 	l.f.answer(&frames.Answer{Number: c.number, First: uint64(r.First), Count: r.Count, Index: index}, c.size)
 	l.ended(c.op, r.First, r.Count, "")
 }

@@ -52,7 +52,7 @@ type fastSession struct {
 func newFastSession(s *Routes, conn FastConn, source string) *fastSession {
 	f := &fastSession{
 		s: s, conn: conn, kick: make(chan struct{}, 1), in: fastReader{r: conn, most: maxHello},
-		credential: pipeline.Credential{Source: source}, heard: s.Now(),
+		credential: pipeline.Credential{Source: source}, heard: s.now(),
 	}
 	f.room = sync.NewCond(&f.mu)
 	return f
@@ -137,12 +137,12 @@ func (f *fastSession) claim(group []fastRequest) bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for !f.over && f.unanswered > 0 && (f.unanswered+len(group) > f.s.Limits.FastInFlight || f.bytes+size > f.s.Limits.StreamBytes) {
+	for !f.over && f.unanswered > 0 && (f.unanswered+len(group) > f.s.limits.FastInFlight || f.bytes+size > f.s.limits.StreamBytes) {
 		f.room.Wait()
 	}
 	f.unanswered += len(group)
 	f.bytes += size
-	f.heard = f.s.Now()
+	f.heard = f.s.now()
 	return !f.over
 }
 
@@ -197,7 +197,7 @@ func (f *fastSession) write(ctx context.Context) bool {
 		if len(buf) == 0 {
 			continue
 		}
-		_ = f.conn.SetWriteDeadline(f.s.Now().Add(f.s.Limits.WriteTimeout)) // a broken stream fails the write too
+		_ = f.conn.SetWriteDeadline(f.s.now().Add(f.s.limits.WriteTimeout)) // a broken stream fails the write too
 		if ctx.Err() != nil {
 			return true // or the deadline would undo the one that ends the session
 		}
@@ -224,8 +224,8 @@ func (f *fastSession) stillWelcome(ctx context.Context) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.unanswered == 0 && f.s.Now().Sub(f.heard) > f.s.Limits.StreamIdle {
-		return problem.New(client.CodeUnavailable, "the session was idle for %v: reconnect when needed", f.s.Limits.StreamIdle)
+	if f.unanswered == 0 && f.s.now().Sub(f.heard) > f.s.limits.StreamIdle {
+		return problem.New(client.CodeUnavailable, "the session was idle for %v: reconnect when needed", f.s.limits.StreamIdle)
 	}
 	return nil
 }
@@ -237,6 +237,6 @@ func (f *fastSession) part(p *problem.Error) {
 	out := appendAnswer(f.out, &frames.Answer{Code: frames.CodeOf(p.Code()), Detail: detailOf(p), RetryAfterMS: retryMillis(p)})
 	f.out = nil
 	f.mu.Unlock()
-	_ = f.conn.SetWriteDeadline(f.s.Now().Add(partingTimeout))
+	_ = f.conn.SetWriteDeadline(f.s.now().Add(partingTimeout))
 	_, _ = f.conn.Write(out) // the client may be gone
 }

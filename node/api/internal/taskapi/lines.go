@@ -27,7 +27,7 @@ func (st *stream) readLines(ctx context.Context, number uint64) {
 	defer close(st.read) // first: whoever sees the end of lines must not think that Read goes on
 	br := bufio.NewReaderSize(st.body, 64<<10)
 	for ; ; number++ {
-		raw, tooLong, err := readLine(br, int(st.s.Limits.MaxSpecBody))
+		raw, tooLong, err := readLine(br, int(st.s.limits.MaxSpecBody))
 		if trimmed := bytes.TrimSpace(raw); len(trimmed) > 0 || tooLong {
 			if !st.push(ctx, st.parse(number, trimmed, tooLong)) {
 				return
@@ -39,7 +39,7 @@ func (st *stream) readLines(ctx context.Context, number uint64) {
 			st.body.Done()
 			return
 		case st.body.Silent(err):
-			st.ended = fmt.Errorf("%w (%s)", errSilent, st.s.Limits.StreamIdle)
+			st.ended = fmt.Errorf("%w (%s)", errSilent, st.s.limits.StreamIdle)
 			return
 		case errors.Is(err, errEndless):
 			st.ended = err
@@ -68,7 +68,7 @@ func (st *stream) parse(number uint64, raw []byte, tooLong bool) line {
 	caller := st.caller.Load()
 	l := line{number: number, size: len(raw), role: caller.PolicyRole()}
 	if tooLong {
-		l.problem = problem.New(client.CodeTooLarge, "the line is longer than %d bytes", st.s.Limits.MaxSpecBody)
+		l.problem = problem.New(client.CodeTooLarge, "the line is longer than %d bytes", st.s.limits.MaxSpecBody)
 		return l
 	}
 	var spec client.TaskSpec
@@ -91,7 +91,7 @@ func (st *stream) regrant(l *line, c *pipeline.Caller) {
 // auditGrant records a denied grant, which the record of the line's group omits.
 func (st *stream) auditGrant(l *line) {
 	if l.problem != nil && l.problem.Code() == client.CodeGrantDenied {
-		st.s.Pipe.Denied(st.c.Caller, st.c.Op.ID, fmt.Sprintf("line %d", l.number), client.CodeGrantDenied)
+		st.s.pipe.Denied(st.c.Caller, st.c.Op.ID, fmt.Sprintf("line %d", l.number), client.CodeGrantDenied)
 	}
 }
 

@@ -41,7 +41,7 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 	}
 	if !in.All || c.Confined != "" {
 		filter.Namespace = c.Namespace
-	} else if err := s.Pipe.Authorize(c.Caller, c.Op.ID, core.Everywhere); err != nil {
+	} else if err := s.pipe.Authorize(c.Caller, c.Op.ID, core.Everywhere); err != nil {
 		return nil, err
 	}
 	fresh, err := s.Barrier(ctx, in.ReadParams)
@@ -49,7 +49,7 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 		return nil, err
 	}
 	filter.Limit = in.Limit + 1 // one more tells whether there is another page
-	views := s.Backend.State().List(filter)
+	views := s.backendState().List(filter)
 	out := &core.Reply[client.TaskList]{Freshness: fresh, Body: client.TaskList{Tasks: []client.Task{}}}
 	if len(views) > in.Limit {
 		views = views[:in.Limit]

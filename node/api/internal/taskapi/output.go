@@ -19,8 +19,8 @@ const (
 	truncatedHeader = "Holdfast-Output-Truncated"
 )
 
-func (s *Routes) registerOutput() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerOutput(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-output", Method: http.MethodGet, Path: "/v1/tasks/{id}/output", Tag: "tasks", Namespaced: true, Long: true, Produces: "application/octet-stream",
 		Summary: "Read a task's output",
 		Description: "Returns the bytes as the command wrote them. Headers: " + attemptHeader + " is the attempt; " +
@@ -31,8 +31,8 @@ func (s *Routes) registerOutput() {
 }
 
 // registerFiles is about folders that tasks want kept.
-func (s *Routes) registerFiles() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerFiles(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-files", Method: http.MethodGet, Path: "/v1/tasks/{id}/files", Tag: "tasks", Namespaced: true, Long: true, Produces: tarType,
 		Summary: "Read the directory that a task kept",
 		Description: "A tar of a finished attempt's scratch directory: regular files and directories under " + sandbox.KeptFolder +

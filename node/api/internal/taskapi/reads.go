@@ -12,30 +12,28 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/display"
-	"holdfast/node/internal/images"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workdir"
 )
 
-func (s *Routes) registerReads() {
+func (s *Routes) registerReads(server *core.Server) {
 	readProblems := []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld}
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "list-tasks", Method: http.MethodGet, Path: "/v1/tasks", Tag: "tasks", Namespaced: true,
 		Summary:     "List tasks",
 		Description: "A task must match any of the states and all of the labels. Pass a page's cursor to get the next page; paging neither skips nor repeats tasks.",
 		Repeated:    []string{"state", "label"},
 		Problems:    readProblems[1:],
 	}, s.listTasks)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "get-task", Method: http.MethodGet, Path: "/v1/tasks/{id}", Tag: "tasks", Namespaced: true,
 		Summary: "Get a task", Problems: readProblems,
 		Description: "Returns the task with its spec and, if it is queued, the reason why it waits.",
 	}, s.getTask)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "wait-task", Method: http.MethodGet, Path: "/v1/tasks/{id}/wait", Tag: "tasks", Namespaced: true, Long: true,
 		Summary:     "Wait for a task to finish",
 		Description: "Returns the task when it finishes, or its current state when the timeout expires.",
@@ -67,7 +65,7 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		return nil, err
 	}
 	s.showLine(ctx, c, view, out.Body)
-	out.Body.Stopping = s.Host.State.Stopping(id)
+	out.Body.Stopping = s.state.Stopping(id)
 	if view.State == fsm.Queued && view.RetryAt == 0 {
 		var spec fsm.Spec
 		if err := fsm.Unmarshal(view.SpecBytes, &spec); err != nil {
@@ -76,10 +74,10 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		out.Body.Waiting = s.specs.WhyQueued(&spec.Shape) + s.avoidedNodes(id)
 		out.Body.Unschedulable = s.specs.Unschedulable(&spec.Shape)
 	}
-	if view.State == fsm.Queued && s.Host.Has(blobs.Feature) {
-		out.Body.Waiting = cmp.Or(workdir.Waits(s.Host, view), out.Body.Waiting)
+	if view.State == fsm.Queued && s.blobs != nil {
+		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
 	} else if view.State == fsm.Running && out.Body.Spec != nil && out.Body.Spec.Image != "" {
-		out.Body.Waiting = images.Feature.Of(s.Host).Progress(ctx, view)
+		out.Body.Waiting = s.images.Progress(ctx, view)
 		if view.Follows != 0 {
 			out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
 		}
@@ -138,7 +136,7 @@ func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*ta
 			return nil, err
 		}
 		if over {
-			if _, err := s.Pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource()); err != nil { // it may have waited for minutes
+			if _, err := s.pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource()); err != nil { // it may have waited for minutes
 				return nil, err
 			}
 			// The index of the barrier may be behind the change that ended it.
@@ -152,16 +150,16 @@ func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*ta
 
 // showLine adds to a job's task its line.
 func (s *Routes) showLine(ctx context.Context, c *core.Call, v *fsm.TaskView, t *client.Task) {
-	if j, ok := fsm.Jobs.Get(s.Host.State, v.Shape.Step.Job.Key()); ok && t.ArrayIndex != nil && v.Shape.Step.Step < len(j.Steps) {
-		t.ArrayLine = jobs.VisibleLine(ctx, s.Host, c.Caller, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
+	if j, ok := fsm.Jobs.Get(s.state, v.Shape.Step.Job.Key()); ok && t.ArrayIndex != nil && v.Shape.Step.Step < len(j.Steps) {
+		t.ArrayLine = jobs.VisibleLine(ctx, s.host, c.Caller, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
 	}
 }
 
 // avoidedNodes continues the reason of a task that waits although a node may be free.
 func (s *Routes) avoidedNodes(id fsm.TaskID) string {
 	var names []string
-	for _, node := range s.Host.State.NodesToAvoid(id, time.Now().UnixNano()) {
-		names = append(names, display.NodeName(s.Host.State, node))
+	for _, node := range s.state.NodesToAvoid(id, time.Now().UnixNano()) {
+		names = append(names, display.NodeName(s.state, node))
 	}
 	if len(names) == 0 {
 		return ""

@@ -19,8 +19,16 @@ import (
 	"io"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/feature"
+	"holdfast/node/internal/images"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/taskspec"
 )
 
@@ -51,11 +59,28 @@ type OutputInfo struct {
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
-	backend Backend
-	specs   *taskspec.Admitter
-	fastOps [2]*fastOp // of one task and of many
-	submit  uint8      // version of the command
+	core.Reader
+	core.Proposer
+	core.Tenancy
+	core.Recorder
+
+	state        *fsm.State
+	pipe         *pipeline.Pipeline
+	limits       core.Limits
+	now          func() time.Time
+	log          hclog.Logger
+	backendState func() core.State
+	longSlots    *core.Slots
+	metrics      *core.Metrics
+	logFailure   func(*core.Call, *problem.Error)
+	blobs        *blobs.Store
+	host         *feature.Host // to say what a task waits for, and its line in an array
+	images       *images.Service
+	sessions     *sessions.Service
+	backend      Backend
+	specs        *taskspec.Admitter
+	fastOps      [2]*fastOp // of one task and of many
+	submit       uint8      // version of the command
 }
 
 // Register adds the routes to a server.
@@ -64,19 +89,35 @@ func Register(server *core.Server, backend Backend, specs *taskspec.Admitter) (*
 	if err != nil {
 		return nil, err
 	}
-	s := &Routes{Server: server, backend: backend, specs: specs, submit: submit}
-	for i, id := range []string{"submit-task", "submit-batch"} {
-		s.fastOps[i] = &fastOp{id: id, metrics: s.Metrics.Of("rpc-" + id)}
+	s := &Routes{
+		Reader: server, Proposer: server, Tenancy: server, Recorder: server,
+		backend: backend, specs: specs, submit: submit,
+		state:        server.Host.State,
+		pipe:         server.Pipe,
+		limits:       server.Limits,
+		now:          server.Now,
+		log:          server.Logger,
+		backendState: server.Backend.State,
+		longSlots:    server.Long,
+		metrics:      server.Metrics,
+		logFailure:   server.LogFailure,
+		blobs:        core.Service(server, blobs.Feature),
+		host:         server.Host,
+		images:       core.Service(server, images.Feature),
+		sessions:     core.Service(server, sessions.Feature),
 	}
-	s.registerTasks()
-	s.registerReads()
-	s.registerStream()
-	s.registerOutput()
-	s.registerFiles()
-	if s.IsNode {
-		s.registerCancelBatch()
-		s.registerWaitAll()
-		s.registerUsage()
+	for i, id := range []string{"submit-task", "submit-batch"} {
+		s.fastOps[i] = &fastOp{id: id, metrics: server.Metrics.Of("rpc-" + id)}
+	}
+	s.registerTasks(server)
+	s.registerReads(server)
+	s.registerStream(server)
+	s.registerOutput(server)
+	s.registerFiles(server)
+	if server.IsNode {
+		s.registerCancelBatch(server)
+		s.registerWaitAll(server)
+		s.registerUsage(server)
 	}
 	return s, nil
 }

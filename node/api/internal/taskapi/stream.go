@@ -31,8 +31,8 @@ const (
 	togetherBytes = 160 << 10
 )
 
-func (s *Routes) registerStream() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerStream(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "submit-stream", Method: http.MethodPost, Path: "/v1/tasks/stream", Tag: "tasks", Namespaced: true, Long: true,
 		Unwatched: true, // commit rechecks the caller for each group
 		Summary:   "Submit a stream of tasks",
@@ -91,9 +91,9 @@ func (s *Routes) submitStream(ctx context.Context, c *core.Call, in *streamInput
 	_ = c.W.Controller.EnableFullDuplex()
 	st := &stream{
 		s: s, c: c, key: in.Key, read: make(chan struct{}),
-		body:  c.IdleBody(s.Limits.StreamIdle),
-		lines: make(chan line, max(1, s.Limits.StreamLines-core.GroupLines)),
-		room:  semaphore.NewWeighted(int64(s.Limits.StreamBytes)),
+		body:  c.IdleBody(s.limits.StreamIdle),
+		lines: make(chan line, max(1, s.limits.StreamLines-core.GroupLines)),
+		room:  semaphore.NewWeighted(int64(s.limits.StreamBytes)),
 		w:     bufio.NewWriterSize(c.W, 32<<10),
 	}
 	st.caller.Store(c.Caller)
@@ -189,11 +189,11 @@ func (st *stream) send(group []line) error {
 		if l.problem != nil {
 			a.Problem = &l.problem.Problem
 			outcome = l.problem.Code()
-			st.s.LogFailure(st.c, l.problem)
+			st.s.logFailure(st.c, l.problem)
 		} else {
 			a.ID = l.id.String()
 		}
-		st.s.Metrics.Lines.WithLabelValues(outcome).Inc()
+		st.s.metrics.Lines.WithLabelValues(outcome).Inc()
 		if err := st.enc.Encode(&a); err != nil {
 			return fmt.Errorf("write answers: %w", err)
 		}
@@ -233,7 +233,7 @@ func (st *stream) part(p *problem.Error) error {
 // whole stream: the caller has lost access.
 func (st *stream) commit(ctx context.Context, group []line) *problem.Error {
 	st.c.Target = "" // was the last group's
-	caller, lost := st.s.Pipe.Recheck(ctx, st.c.Caller, st.c.Op.ID, st.c.Resource())
+	caller, lost := st.s.pipe.Recheck(ctx, st.c.Caller, st.c.Op.ID, st.c.Resource())
 	good := make([]*line, 0, len(group))
 	for i := range group {
 		if l := &group[i]; lost == nil && l.problem == nil && l.role != caller.PolicyRole() {
@@ -280,7 +280,7 @@ func (st *stream) commit(ctx context.Context, group []line) *problem.Error {
 // down, not refused.
 func (st *stream) pay(ctx context.Context, n int) error {
 	for {
-		p := problem.From(st.s.Pipe.Charge(st.c.Caller, n))
+		p := problem.From(st.s.pipe.Charge(st.c.Caller, n))
 		if p == nil {
 			return nil
 		}
@@ -315,7 +315,7 @@ func (st *stream) submitTogether(ctx context.Context, good []*line) error {
 // outcome; the error is for the audit, if none of them took effect.
 func (st *stream) submitEach(good []*line) error {
 	var wg sync.WaitGroup
-	deadline := st.s.Now().Add(st.s.Limits.ProposeTimeout)
+	deadline := st.s.now().Add(st.s.limits.ProposeTimeout)
 	for _, l := range good {
 		cmd, err := st.command(l)
 		if err != nil {

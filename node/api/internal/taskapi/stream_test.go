@@ -26,7 +26,10 @@ func TestKeyedLinesFailApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Routes{Server: server, backend: state, specs: &taskspec.Admitter{Grants: generous{}}}
+	s, err := Register(server, state, &taskspec.Admitter{Grants: generous{}})
+	if err != nil {
+		t.Fatal(err)
+	}
 	c := &core.Call{Caller: &pipeline.Caller{Principal: "token:ann"}, Op: &core.Route{Operation: core.Operation{ID: "submit-stream"}}}
 	st := &stream{s: s, c: c, key: "k"}
 	submit := func(commands ...string) {

@@ -15,22 +15,22 @@ import (
 	"holdfast/node/internal/taskspec"
 )
 
-func (s *Routes) registerTasks() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerTasks(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "submit-task", Method: http.MethodPost, Path: "/v1/tasks", Tag: "tasks", Namespaced: true, Status: http.StatusCreated, Mutation: true,
 		Summary:     "Submit a task",
 		Description: "The task is durable once acknowledged.",
-		MaxBody:     s.Limits.MaxSpecBody, Body: client.TaskSpec{},
+		MaxBody:     s.limits.MaxSpecBody, Body: client.TaskSpec{},
 		Problems: []string{client.CodeQueueFull, client.CodeUnavailable, client.CodeConflict, client.CodeGrantDenied},
 	}, s.submitTask)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "submit-batch", Method: http.MethodPost, Path: "/v1/tasks/batch", Tag: "tasks", Namespaced: true, Status: http.StatusCreated, Mutation: true,
 		Summary:     "Submit many tasks, all or none",
 		Description: "All tasks are durable once acknowledged. If one is rejected, all are.",
-		MaxBody:     s.Limits.MaxBatchBody, Body: client.SubmitBatch{},
+		MaxBody:     s.limits.MaxBatchBody, Body: client.SubmitBatch{},
 		Problems: []string{client.CodeQueueFull, client.CodeUnavailable, client.CodeConflict, client.CodeGrantDenied},
 	}, s.submitBatch)
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "cancel-task", Method: http.MethodPost, Path: "/v1/tasks/{id}/cancel", Tag: "tasks", Namespaced: true, Mutation: true,
 		Summary:     "Cancel a task",
 		Description: "A running attempt gets SIGTERM, then SIGKILL after its grace period, and its result is ignored. Submitters can cancel their own tasks, and operators any task.",
@@ -59,7 +59,7 @@ func (s *Routes) submitTask(ctx context.Context, c *core.Call, in *core.BodyInpu
 		return nil, err
 	}
 	c.Target = result.First.String()
-	view, ok := s.Backend.State().Task(result.First)
+	view, ok := s.backendState().Task(result.First)
 	if p := s.sameSubmission(in.Key, result, subs); p != nil {
 		return nil, p
 	}
@@ -71,7 +71,7 @@ func (s *Routes) submitTask(ctx context.Context, c *core.Call, in *core.BodyInpu
 	// This node has not applied the command yet, and waiting for that would
 	// add a heartbeat to every submission. The time is this node's guess of
 	// the leader's.
-	out.Body = &client.Task{ID: c.Target, State: display.Name(display.StateNames, fsm.Queued), Name: spec.Name, Namespace: c.Namespace, Owner: c.Principal, SubmittedAt: s.Now().UTC(), Index: index}
+	out.Body = &client.Task{ID: c.Target, State: display.Name(display.StateNames, fsm.Queued), Name: spec.Name, Namespace: c.Namespace, Owner: c.Principal, SubmittedAt: s.now().UTC(), Index: index}
 	return out, nil
 }
 
@@ -88,7 +88,7 @@ func (s *Routes) sameSubmission(key string, r fsm.Result, subs []fsm.Submission)
 func (s *Routes) sameTasks(r fsm.Result, subs []fsm.Submission) *problem.Error {
 	same := int(r.Count) == len(subs)
 	for i := range subs {
-		v, ok := s.Backend.State().Task(r.First + fsm.TaskID(i))
+		v, ok := s.backendState().Task(r.First + fsm.TaskID(i))
 		same = same && (!ok || bytes.Equal(v.SpecBytes, subs[i].Spec))
 	}
 	if same {
@@ -116,7 +116,7 @@ func (s *Routes) submitBatch(ctx context.Context, c *core.Call, in *core.BodyInp
 		}
 	}
 	// The request itself has paid for one.
-	if err := s.Pipe.Charge(c.Caller, len(subs)-1); err != nil {
+	if err := s.pipe.Charge(c.Caller, len(subs)-1); err != nil {
 		return nil, err
 	}
 	result, index, err := s.Propose(ctx, c, fsm.CmdSubmit, in.Key, fsm.Submit{Tasks: subs})
@@ -154,7 +154,7 @@ func (s *Routes) cancelTask(ctx context.Context, c *core.Call, in *cancelInput) 
 	}
 	c.Target = id.String()
 	task := pipeline.Resource{Kind: "task", Name: c.Target, Namespace: fsm.AllNamespaces}
-	if c.Requested != "" || s.Pipe.Check(c.Caller, c.Op.ID, task) != nil { // then it depends on the task
+	if c.Requested != "" || s.pipe.Check(c.Caller, c.Op.ID, task) != nil { // then it depends on the task
 		view, err := s.anyTask(ctx, id)
 		if err != nil {
 			return nil, err
@@ -162,7 +162,7 @@ func (s *Routes) cancelTask(ctx context.Context, c *core.Call, in *cancelInput) 
 		if task.Namespace = display.NamespaceOf(view); !s.Sees(c, task.Namespace) {
 			return nil, core.NoTask(id)
 		}
-		if task.Owner = view.Owner; s.Pipe.Check(c.Caller, c.Op.ID, task) != nil {
+		if task.Owner = view.Owner; s.pipe.Check(c.Caller, c.Op.ID, task) != nil {
 			return nil, problem.New(client.CodeForbidden, "task %s is not yours: an operator may cancel the tasks of others", id)
 		}
 	}
@@ -171,7 +171,7 @@ func (s *Routes) cancelTask(ctx context.Context, c *core.Call, in *cancelInput) 
 		return nil, err
 	}
 	out := &taskOutput{Freshness: core.Freshness{Index: index}}
-	if view, ok := s.Backend.State().Task(id); ok {
+	if view, ok := s.backendState().Task(id); ok {
 		if out.Body, err = taskspec.ShowTask(view, false); err != nil {
 			return nil, err
 		}
@@ -186,13 +186,13 @@ func (s *Routes) cancelTask(ctx context.Context, c *core.Call, in *cancelInput) 
 // node's copy will do if it has the task; only a task that it does not have
 // needs a question to the leader.
 func (s *Routes) anyTask(ctx context.Context, id fsm.TaskID) (*fsm.TaskView, error) {
-	if view, ok := s.Backend.State().Task(id); ok {
+	if view, ok := s.backendState().Task(id); ok {
 		return view, nil
 	}
 	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
 		return nil, err
 	}
-	if view, ok := s.Backend.State().Task(id); ok {
+	if view, ok := s.backendState().Task(id); ok {
 		return view, nil
 	}
 	return nil, core.NoTask(id)

@@ -16,8 +16,8 @@ import (
 	"holdfast/node/internal/taskspec"
 )
 
-func (s *Routes) registerUsage() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerUsage(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "get-usage", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/usage", Tag: "nodes",
 		Summary:     "Measure the CPU and memory of a node's running tasks",
 		Description: "Measures the tasks of the request's namespace. Nothing is stored: two responses give the rate of CPU use.",
@@ -54,10 +54,10 @@ func (s *Routes) getUsage(ctx context.Context, c *core.Call, in *usageInput) (_ 
 		}
 	}
 	node := fsm.NodeID(in.Node)
-	if n, ok := s.Host.State.Node(node); !ok || n.Removed {
+	if n, ok := s.state.Node(node); !ok || n.Removed {
 		return nil, problem.New(client.CodeNotFound, "no node has the ID %q: see holdfast nodes", in.Node)
 	}
-	loads, err := sessions.Feature.Of(s.Host).Loads(ctx, node, only)
+	loads, err := s.sessions.Loads(ctx, node, only)
 	if err != nil {
 		return nil, problem.New(client.CodeUnavailable, "the node does not report its usage: it is unreachable, or needs an upgrade")
 	}
@@ -65,7 +65,7 @@ func (s *Routes) getUsage(ctx context.Context, c *core.Call, in *usageInput) (_ 
 	list := liveUsageList{Tasks: []liveUsage{}}
 	for _, l := range loads {
 		var spec fsm.Spec
-		task, ok := s.Host.State.Task(l.Ref.Task)
+		task, ok := s.state.Task(l.Ref.Task)
 		if !ok || display.NamespaceOf(task) != c.Namespace || task.Node != node || task.Attempt != l.Ref.Attempt || fsm.Unmarshal(task.SpecBytes, &spec) != nil {
 			continue
 		}

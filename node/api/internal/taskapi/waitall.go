@@ -13,8 +13,8 @@ import (
 	"holdfast/node/internal/taskspec"
 )
 
-func (s *Routes) registerWaitAll() {
-	core.Register(s.Server, core.Operation{
+func (s *Routes) registerWaitAll(server *core.Server) {
+	core.Register(server, core.Operation{
 		ID: "wait-tasks", Access: core.ForViewer, Namespaced: true, Method: http.MethodPost, Path: "/v1/tasks/wait", Tag: "tasks", Long: true,
 		Summary:     "Wait for many tasks to finish",
 		Description: "Responds when all have finished, the timeout expires or the response is full. Repeat the request for the pending tasks.",
@@ -81,7 +81,7 @@ func (s *Routes) waitTasks(ctx context.Context, c *core.Call, in *waitTasksInput
 		}
 	}
 	if err = ctx.Err(); err == nil {
-		_, err = s.Pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource())
+		_, err = s.pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource())
 	}
 	return &core.Reply[client.WaitResult]{Freshness: fresh, Body: result}, err
 }

@@ -17,8 +17,8 @@ import (
 // Each pattern is matched against each file.
 const maxExcludes, maxExcludeBytes = 100, 512
 
-func (s *Routes) registerFetch() {
-	core.Register(s.Server, insideRoute(http.MethodPost, "/fetch", core.Operation{
+func (s *Routes) registerFetch(server *core.Server) {
+	core.Register(server, insideRoute(http.MethodPost, "/fetch", core.Operation{
 		ID: "fetch-through-workspace", Body: client.FetchRequest{}, Produces: core.Octets, Summary: "Download a URL through a workspace's egress proxy",
 		Description: "For ADD in a Dockerfile. Also needs the action exec-workspace.",
 	}), s.fetchThroughWorkspace)

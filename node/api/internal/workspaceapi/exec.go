@@ -29,7 +29,7 @@ const maxExecBytes = 1 << 20 // of a request, a line, and each output that is no
 // resultLinger is the time that a caller who is still sending input gets to read the result.
 const resultLinger = time.Second
 
-func (s *Routes) registerExec() {
+func (s *Routes) registerExec(server *core.Server) {
 	route := func(id, path, tag, summary string) core.Operation {
 		return WorkspaceRoute(core.Operation{
 			ID: id, Access: ForOwner, Method: http.MethodPost, Path: path, Tag: tag, Summary: summary, Mutation: true, Long: true,
@@ -38,11 +38,11 @@ func (s *Routes) registerExec() {
 			Rate: pipeline.RateWorkspace, Session: sessions.KindCommand,
 		})
 	}
-	core.Register(s.Server, route("exec-task", "/v1/tasks/{id}/exec", "tasks", "Run a command inside a running task"),
+	core.Register(server, route("exec-task", "/v1/tasks/{id}/exec", "tasks", "Run a command inside a running task"),
 		func(ctx context.Context, c *core.Call, in *core.TaskPath) (*core.Reply[client.ExecResult], error) {
 			return s.exec(ctx, c, func() (*sessions.Session, error) { return s.openTask(ctx, c, in.ID) })
 		})
-	core.Register(s.Server, route("exec-workspace", "/v1/workspaces/{name}/exec", "workspaces", "Run a command in a workspace"),
+	core.Register(server, route("exec-workspace", "/v1/workspaces/{name}/exec", "workspaces", "Run a command in a workspace"),
 		func(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.ExecResult], error) {
 			return s.exec(ctx, c, func() (*sessions.Session, error) {
 				return s.manager.Open(ctx, s.request(c), in.Name, sessions.Request{Op: sessions.OpExec})
@@ -69,7 +69,7 @@ func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sess
 // readExecRequest also returns the further input of a streamed request. body is nil for any other.
 func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req client.ExecRequest, streams sessions.Streams, p *problem.Error) {
 	if body == nil {
-		_ = c.W.Controller.SetReadDeadline(s.Now().Add(s.Limits.BodyTimeout)) // HTTP/3 has its own timeout
+		_ = c.W.Controller.SetReadDeadline(s.now().Add(s.limits.BodyTimeout)) // HTTP/3 has its own timeout
 		raw, err := io.ReadAll(http.MaxBytesReader(nil, c.R.Body, maxExecBytes))
 		if err != nil {
 			return req, streams, problem.InvalidAt("body", "%s: stream input above %d bytes", err, maxExecBytes)
@@ -115,7 +115,7 @@ func checkExec(req *client.ExecRequest) (sessions.Request, *problem.Error) {
 func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.Session, error)) (*core.Reply[client.ExecResult], error) {
 	var body *core.IdleReader
 	if core.Accepts([]string{core.NDJSON}, c.R.Header.Get("Content-Type")) {
-		body = s.DuplexBody(c)
+		body = s.duplexBody(c)
 	}
 	req, streams, p := s.readExecRequest(c, body)
 	if p != nil {
@@ -140,7 +140,7 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 		return nil, err
 	}
 	c.Target += fmt.Sprintf(" %.200q", strings.Join(req.Command, " "))
-	s.Pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, c.Target, "started") // the end may be days away
+	s.pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, c.Target, "started") // the end may be days away
 	notice := s.manager.SessionNotice(session, spec)
 	// From here on a failure is a result: a client may retry after an error status.
 	run := func(output func(client.ExecOutput) error) *client.ExecResult {
@@ -157,7 +157,7 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 		tail := newExecTail(c.Buffers, req.OutputLimit)
 		result := run(tail.add)
 		result.Stdout, result.Stderr, result.Truncated = string(tail.stdout), string(tail.stderr), tail.truncated
-		return &core.Reply[client.ExecResult]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: *result}, nil
+		return &core.Reply[client.ExecResult]{Freshness: core.Freshness{Index: s.state.Index()}, Body: *result}, nil
 	}
 	c.W.Begin(core.NDJSON)
 	send := func(out client.ExecOutput) error { return cmp.Or(json.NewEncoder(c.W).Encode(out), c.W.Flush()) }

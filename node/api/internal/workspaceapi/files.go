@@ -23,16 +23,16 @@ import (
 	"holdfast/node/internal/workspace/manager"
 )
 
-func (s *Routes) registerWorkspaceFiles() {
-	core.Register(s.Server, insideRoute(http.MethodGet, "/files", core.Operation{
+func (s *Routes) registerWorkspaceFiles(server *core.Server) {
+	core.Register(server, insideRoute(http.MethodGet, "/files", core.Operation{
 		ID: manager.ReadAction, Produces: core.Octets, Summary: "Download a file or directory from a workspace",
 		Description: "Links in the path are followed as the sandbox would. Paths outside /work also need the action exec-workspace and the workspace's grants.",
 	}), s.readWorkspaceFile)
-	core.Register(s.Server, insideRoute(http.MethodPut, "/files", core.Operation{
+	core.Register(server, insideRoute(http.MethodPut, "/files", core.Operation{
 		ID: "write-workspace-file", Status: http.StatusNoContent, Consumes: []string{core.Octets}, MaxBody: 1 << 62,
 		Summary: "Upload a file or directory to a workspace", Description: "Creates missing parents, and replaces each file atomically where it can. A single file that exists must be writable. Writing to a link changes its target.",
 	}), s.writeWorkspaceFile)
-	core.Register(s.Server, insideRoute(http.MethodGet, "/files/stat", core.Operation{
+	core.Register(server, insideRoute(http.MethodGet, "/files/stat", core.Operation{
 		ID: "stat-workspace-file", Summary: "Describe a path in a workspace", Description: "A symbolic link is described itself, with its target and the target's type.",
 	}), func(ctx context.Context, c *core.Call, in *WorkspaceEntryPath) (*core.Reply[client.WorkspaceEntry], error) {
 		name, err := workspaceFileName("query.path", in.Path)
@@ -41,7 +41,7 @@ func (s *Routes) registerWorkspaceFiles() {
 		}
 		return callWorkspace[client.WorkspaceEntry](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpStat, Path: name})
 	})
-	core.Register(s.Server, insideRoute(http.MethodGet, "/files/list", core.Operation{
+	core.Register(server, insideRoute(http.MethodGet, "/files/list", core.Operation{
 		ID: "list-workspace-files", Summary: "List a directory in a workspace", Description: "Returns at most 10,000 entries. Links below the directory are not followed.",
 	}), func(ctx context.Context, c *core.Call, in *listFilesInput) (*core.Reply[client.WorkspaceListing], error) {
 		name, err := workspaceFileName("query.path", in.Path)
@@ -50,7 +50,7 @@ func (s *Routes) registerWorkspaceFiles() {
 		}
 		return callWorkspace[client.WorkspaceListing](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpList, Path: name, Depth: in.Depth})
 	})
-	core.Register(s.Server, insideRoute(http.MethodGet, "/files/watch", core.Operation{
+	core.Register(server, insideRoute(http.MethodGet, "/files/watch", core.Operation{
 		ID: "watch-workspace-files", Session: sessions.KindStream, Produces: core.NDJSON, Summary: "Stream the changes in a workspace's directory",
 		Description: "The response begins once the directory is watched. Each line has a type (create, write, remove, rename, chmod or overflow) and a path, or is an empty heartbeat. The last has an error. It does not start a stopped workspace.",
 	}), func(ctx context.Context, c *core.Call, in *watchFilesInput) (*core.Written, error) {
@@ -60,14 +60,14 @@ func (s *Routes) registerWorkspaceFiles() {
 		}
 		return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpWatch, Path: name, Recursive: in.Recursive})
 	})
-	core.Register(s.Server, insideRoute(http.MethodPost, "/files/mkdir", core.Operation{
+	core.Register(server, insideRoute(http.MethodPost, "/files/mkdir", core.Operation{
 		ID: "make-workspace-directory", Body: client.FileRequest{}, Summary: "Create a directory in a workspace", Description: "Creates its parents too. It may exist already.",
 	}), s.changeWorkspaceFile(sessions.OpMkdir))
-	core.Register(s.Server, insideRoute(http.MethodPost, "/files/move", core.Operation{
+	core.Register(server, insideRoute(http.MethodPost, "/files/move", core.Operation{
 		ID: "move-workspace-file", Body: client.FileRequest{}, Summary: "Move a file or directory in a workspace",
 		Description: "Creates the parents of the new name, and replaces a file or empty directory there. Between file systems it runs the workspace's own mv.",
 	}), s.changeWorkspaceFile(sessions.OpMove))
-	core.Register(s.Server, insideRoute(http.MethodPost, "/files/remove", core.Operation{
+	core.Register(server, insideRoute(http.MethodPost, "/files/remove", core.Operation{
 		ID: "remove-workspace-file", Body: client.FileRequest{}, Summary: "Remove a file or directory from a workspace",
 		Description: "A symbolic link is removed itself. The response describes what was removed.",
 	}), s.changeWorkspaceFile(sessions.OpRemove))
@@ -179,7 +179,7 @@ type writeWorkspaceInput struct {
 }
 
 func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *writeWorkspaceInput) (*core.Written, error) {
-	body := s.DuplexBody(c)
+	body := s.duplexBody(c)
 	req, err := in.request(sessions.OpWrite)
 	if err != nil {
 		return nil, err

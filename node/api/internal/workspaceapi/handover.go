@@ -10,8 +10,8 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerTransfer() {
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+func (s *Routes) registerTransfer(server *core.Server) {
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "transfer-workspace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/workspaces/{name}/transfer",
 		Mutation: true, Long: true, Body: client.WorkspaceTransfer{}, Problems: []string{client.CodeGrantDenied},
 		Summary: "Give a workspace to another owner", Description: "Stops it, which ends its sessions, and revokes its previews. Its named saves go with it.",
@@ -24,7 +24,7 @@ func (s *Routes) transferWorkspace(ctx context.Context, c *core.Call, in *worksp
 		return nil, p
 	}
 	out, err := s.manager.Transfer(ctx, s.request(c), in.Name, req)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 // restoreRoute restores one workspace from a backup.
@@ -33,12 +33,12 @@ type restoreRoute struct {
 	turn chan struct{} // a restore holds a second state in memory
 }
 
-func (s *Routes) registerRestore() {
+func (s *Routes) registerRestore(server *core.Server) {
 	r := restoreRoute{s, make(chan struct{}, 1)}
 	// It is not Namespaced, because whoever supplies the snapshot chooses an owner and a resolved spec.
-	core.Register(s.Server, core.Operation{
+	core.Register(server, core.Operation{
 		ID: "restore-workspace", Access: core.ForAdmin, Method: http.MethodPost, Path: "/v1/workspaces/{name}/restore", Tag: "workspaces",
-		Mutation: true, Long: true, Consumes: []string{core.Octets}, MaxBody: s.Limits.MaxSnapshotBody,
+		Mutation: true, Long: true, Consumes: []string{core.Octets}, MaxBody: s.limits.MaxSnapshotBody,
 		Problems: append([]string{client.CodeGrantDenied, client.CodeQueueFull}, core.AccessProblems...),
 		Summary:  "Create a workspace from one in a backup",
 		Description: "Takes a portable snapshot, and changes nothing but the new workspace. A dry run lists the blobs to upload first. " +
@@ -64,13 +64,13 @@ func (r restoreRoute) restoreWorkspace(ctx context.Context, c *core.Call, in *re
 	default:
 		return nil, problem.New(client.CodeOverloaded, "another workspace is being restored: try again shortly")
 	}
-	body := c.IdleBody(r.Limits.StreamIdle)
-	backup, err := r.Host.State.ReadPortable(http.MaxBytesReader(c.W, io.NopCloser(body), c.Op.MaxBody))
+	body := c.IdleBody(r.limits.StreamIdle)
+	backup, err := r.state.ReadPortable(http.MaxBytesReader(c.W, io.NopCloser(body), c.Op.MaxBody))
 	body.Done()
 	if err != nil {
 		return nil, problem.New(client.CodeInvalid, "%v", err)
 	}
 	req := client.WorkspaceRestore{From: in.From, Name: in.Name, DropGrants: in.DropGrants, DryRun: in.DryRun}
 	out, err := r.manager.Restore(ctx, r.keyedRequest(c, in.Key, nil), backup, req)
-	return reply(r.Host.State.Index(), out, err)
+	return reply(r.state.Index(), out, err)
 }

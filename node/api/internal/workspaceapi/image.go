@@ -10,8 +10,8 @@ import (
 	"holdfast/node/internal/pipeline"
 )
 
-func (s *Routes) registerCommit() {
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+func (s *Routes) registerCommit(server *core.Server) {
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "commit-workspace", Access: ForOwner, Method: http.MethodPost, Path: "/v1/workspaces/{name}/commit",
 		Summary:     "Make an image of a writable workspace",
 		Description: "Saves the workspace, and imports its image with the changes outside /work as one more layer. Also needs the action import-image.",
@@ -35,12 +35,12 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *workspac
 	}
 	c.Target += " as " + name + "@" + image.Digest
 	fresh, err := s.storage.SetImage(ctx, c, in.Key, image)
-	image.Owner, image.ImportedAt = c.Principal, s.Now().UnixNano()
+	image.Owner, image.ImportedAt = c.Principal, s.now().UnixNano()
 	return &core.Reply[client.Image]{Freshness: fresh, Body: storageapi.ImageOf(image)}, err
 }
 
-func (s *Routes) registerImage() {
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+func (s *Routes) registerImage(server *core.Server) {
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "get-workspace-image", Access: ForOwner, Method: http.MethodGet, Path: "/v1/workspaces/{name}/image",
 		Summary: "Get the configuration of a workspace's image", Description: "A commit can store a changed one.",
 		Problems: []string{client.CodeRegistryFailed},
@@ -49,5 +49,5 @@ func (s *Routes) registerImage() {
 
 func (s *Routes) getWorkspaceImage(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.WorkspaceImage], error) {
 	out, err := s.manager.Image(ctx, s.request(c), in.Name)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }

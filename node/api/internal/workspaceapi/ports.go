@@ -12,8 +12,8 @@ import (
 	"holdfast/node/internal/workspace/manager"
 )
 
-func (s *Routes) registerPorts() {
-	core.Register(s.Server, insideRoute(http.MethodPost, "/ports/{port}/connect", core.Operation{
+func (s *Routes) registerPorts(server *core.Server) {
+	core.Register(server, insideRoute(http.MethodPost, "/ports/{port}/connect", core.Operation{
 		ID: "connect-port", Session: sessions.KindStream, Consumes: []string{core.Octets}, MaxBody: 1 << 62, Produces: core.Octets, Summary: "Connect to a TCP port in a workspace",
 		Description: "The two bodies are the two directions of the connection, so a proxy must not buffer them. The response begins once the port has accepted.",
 	}), s.connectPort)
@@ -26,7 +26,7 @@ type PortPath struct {
 }
 
 func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*core.Written, error) {
-	body := s.DuplexBody(c)
+	body := s.duplexBody(c)
 	body.Idle = manager.MaxIdleTimeout
 	req := sessions.Request{Op: sessions.OpConnect, Port: uint16(in.Port)}
 	c.Target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)

@@ -32,34 +32,34 @@ func insideRoute(method, path string, op core.Operation) core.Operation {
 	return WorkspaceRoute(op)
 }
 
-func (s *Routes) registerProcesses() {
-	core.Register(s.Server, insideRoute(http.MethodPost, "/processes", core.Operation{
+func (s *Routes) registerProcesses(server *core.Server) {
+	core.Register(server, insideRoute(http.MethodPost, "/processes", core.Operation{
 		ID: "start-process", Status: http.StatusCreated, Body: client.ProcessRequest{}, MaxBody: maxExecBytes,
 		Summary:     "Start a background process in a workspace",
 		Description: "It runs until it exits, times out or is signalled, or the workspace stops. A command that cannot be executed has a result at once.",
 	}), s.startProcess)
-	core.Register(s.Server, insideRoute(http.MethodGet, "/processes", core.Operation{
+	core.Register(server, insideRoute(http.MethodGet, "/processes", core.Operation{
 		ID: "list-processes", Summary: "List a workspace's background processes", Description: "Returns the running processes and the last 16 that ended, oldest first.",
 	}), func(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.ProcessList], error) {
 		return callWorkspace[client.ProcessList](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcesses})
 	})
-	core.Register(s.Server, insideRoute(http.MethodGet, "/processes/{process}", core.Operation{
+	core.Register(server, insideRoute(http.MethodGet, "/processes/{process}", core.Operation{
 		ID: "get-process", Summary: "Show a background process", Description: "It has a result once it has ended.",
 	}), func(ctx context.Context, c *core.Call, in *ProcessPath) (*core.Reply[client.Process], error) {
 		return callWorkspace[client.Process](ctx, s, c, in.Name, sessions.Request{Op: sessions.OpProcess, Process: in.Process})
 	})
-	core.Register(s.Server, insideRoute(http.MethodGet, "/processes/{process}/output", core.Operation{
+	core.Register(server, insideRoute(http.MethodGet, "/processes/{process}/output", core.Operation{
 		ID: "attach-process", Session: sessions.KindStream, Produces: core.NDJSON, Summary: "Stream a background process's output",
 		Description: "Lines have stdout or stderr in base64, and the offset from which to continue after a lost connection. " +
 			"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed. Following does not start a stopped workspace.",
 	}), func(ctx context.Context, c *core.Call, in *attachInput) (*core.Written, error) {
 		return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpAttach, Process: in.Process, Offset: in.Offset, Follow: in.Follow})
 	})
-	core.Register(s.Server, insideRoute(http.MethodPost, "/processes/{process}/signal", core.Operation{
+	core.Register(server, insideRoute(http.MethodPost, "/processes/{process}/signal", core.Operation{
 		ID: "signal-process", Body: client.SignalRequest{}, Summary: "Signal or end a background process",
 		Description: "Without a signal, the response comes once the process and all that it started have ended.",
 	}), s.signalProcess)
-	core.Register(s.Server, insideRoute(http.MethodPost, "/processes/{process}/input", core.Operation{
+	core.Register(server, insideRoute(http.MethodPost, "/processes/{process}/input", core.Operation{
 		ID: "write-process-input", Body: client.ExecInput{}, MaxBody: maxExecBytes, Summary: "Send input to a background process",
 		Description: "Resizes its terminal, writes stdin (base64), and closes standard input, in that order. It waits while the process does not read.",
 	}), s.writeProcessInput)
@@ -116,7 +116,7 @@ func callWorkspace[T any](ctx context.Context, s *Routes, c *core.Call, name str
 		return nil, err
 	}
 	defer session.Close()
-	out := &core.Reply[T]{Freshness: core.Freshness{Index: s.Host.State.Index()}}
+	out := &core.Reply[T]{Freshness: core.Freshness{Index: s.state.Index()}}
 	return out, session.Call(ctx, req, &out.Body)
 }
 

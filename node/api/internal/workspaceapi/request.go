@@ -11,14 +11,14 @@ import (
 )
 
 // NewRequest returns a call in the form that the manager takes.
-func NewRequest(s *core.Server, c *core.Call) *manager.Request {
+func NewRequest(s core.Proposer, c *core.Call) *manager.Request {
 	return &manager.Request{
 		Caller: c.Caller, Call: managedCall{s, c}, Action: c.Op.ID, Mutation: c.Op.Mutation, Target: &c.Target,
 		Kind: c.Op.Session, User: c.R.Header.Get(client.UserHeader),
 	}
 }
 
-func (s *Routes) request(c *core.Call) *manager.Request { return NewRequest(s.Server, c) }
+func (s *Routes) request(c *core.Call) *manager.Request { return NewRequest(s.Proposer, c) }
 
 // keyedRequest is request for a mutation whose retries are recognized.
 func (s *Routes) keyedRequest(c *core.Call, key string, body []byte) *manager.Request {
@@ -29,7 +29,7 @@ func (s *Routes) keyedRequest(c *core.Call, key string, body []byte) *manager.Re
 
 // managedCall implements manager.Call.
 type managedCall struct {
-	s *core.Server
+	s core.Proposer
 	c *core.Call
 }
 

@@ -4,8 +4,10 @@ package workspaceapi
 
 import (
 	"context"
+	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
 	"holdfast/node/internal/pipeline"
@@ -15,28 +17,44 @@ import (
 
 // Routes has the handlers, and what they need.
 type Routes struct {
-	*core.Server
-	manager *manager.Manager
-	storage *storageapi.Routes // for committed images
+	core.Reader
+	core.Proposer
+	core.Tenancy
+
+	state      *fsm.State
+	pipe       *pipeline.Pipeline
+	limits     core.Limits
+	now        func() time.Time
+	duplexBody func(*core.Call) *core.IdleReader
+	manager    *manager.Manager
+	storage    *storageapi.Routes // for committed images
 }
 
 // Register adds the routes to a server.
 func Register(server *core.Server, m *manager.Manager, storage *storageapi.Routes) {
-	s := &Routes{Server: server, manager: m, storage: storage}
-	s.registerWorkspaces()
-	s.registerStarts()
-	s.registerSaves()
-	s.registerTemplates()
-	s.registerHosts()
-	s.registerTransfer()
-	s.registerRestore()
-	s.registerImage()
-	s.registerCommit()
-	s.registerExec()
-	s.registerProcesses()
-	s.registerWorkspaceFiles()
-	s.registerPorts()
-	s.registerFetch()
+	s := &Routes{
+		Reader: server, Proposer: server, Tenancy: server,
+		manager: m, storage: storage,
+		state:      server.Host.State,
+		pipe:       server.Pipe,
+		limits:     server.Limits,
+		now:        server.Now,
+		duplexBody: server.DuplexBody,
+	}
+	s.registerWorkspaces(server)
+	s.registerStarts(server)
+	s.registerSaves(server)
+	s.registerTemplates(server)
+	s.registerHosts(server)
+	s.registerTransfer(server)
+	s.registerRestore(server)
+	s.registerImage(server)
+	s.registerCommit(server)
+	s.registerExec(server)
+	s.registerProcesses(server)
+	s.registerWorkspaceFiles(server)
+	s.registerPorts(server)
+	s.registerFetch(server)
 }
 
 // NewManager returns the manager of a server's workspaces.

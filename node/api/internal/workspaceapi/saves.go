@@ -10,17 +10,17 @@ import (
 	"holdfast/node/internal/pipeline"
 )
 
-func (s *Routes) registerSaves() {
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+func (s *Routes) registerSaves(server *core.Server) {
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "create-workspace-save", Access: ForOwner, Method: http.MethodPost, Path: "/v1/workspaces/{name}/saves", Status: http.StatusCreated,
 		Summary: "Save a workspace under a name", Description: "The save is kept until it is deleted, with the workspace's image, limits and grants. Unless it is for the build cache, it also counts as a file operation.",
 		Mutation: true, Long: true, Rate: pipeline.RateWorkspace, Body: client.WorkspaceSaveRequest{},
 	}), s.createWorkspaceSave)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "list-workspace-saves", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/workspace-saves",
 		Summary: "List named saves", Description: "Includes the saves recovered from nodes that returned.",
 	}), s.listWorkspaceSaves)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "delete-workspace-save", Access: ForOwnerOrOperator, Method: http.MethodDelete, Path: "/v1/workspace-saves/{name}", Status: http.StatusNoContent,
 		Summary: "Delete a named save", Description: "Workspaces that were created from it keep their files.", Mutation: true,
 	}), s.deleteWorkspaceSave)
@@ -28,7 +28,7 @@ func (s *Routes) registerSaves() {
 
 func (s *Routes) saveWorkspace(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.Workspace], error) {
 	out, err := s.manager.Save(ctx, s.request(c), in.Name)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 func (s *Routes) createWorkspaceSave(ctx context.Context, c *core.Call, in *workspaceBodyInput) (*core.Reply[client.WorkspaceSave], error) {
@@ -40,7 +40,7 @@ func (s *Routes) createWorkspaceSave(ctx context.Context, c *core.Call, in *work
 		out, index, err := s.manager.SaveForBuild(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
 		return reply(index, out, err)
 	}
-	allowance, err := s.Pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
+	allowance, err := s.pipe.Admit(ctx, c.Caller, pipeline.RateFiles)
 	core.SetRateHeaders(c.W.Header(), allowance)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (s *Routes) listWorkspaceSaves(ctx context.Context, c *core.Call, in *core.
 		return nil, err
 	}
 	list := client.WorkspaceSaveList{Saves: []client.WorkspaceSave{}}
-	for _, save := range fsm.WorkspaceSaves.List(s.Host.State, c.Namespace+"/") {
+	for _, save := range fsm.WorkspaceSaves.List(s.state, c.Namespace+"/") {
 		list.Saves = append(list.Saves, s.manager.ShowSave(c.Caller, save))
 	}
 	return &core.Reply[client.WorkspaceSaveList]{Freshness: fresh, Body: list}, nil

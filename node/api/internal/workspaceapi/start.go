@@ -9,25 +9,25 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-func (s *Routes) registerStarts() {
+func (s *Routes) registerStarts(server *core.Server) {
 	route := func(op core.Operation) core.Operation {
 		op.Method, op.Mutation, op.Path = http.MethodPost, true, "/v1/workspaces/{name}/"+op.Path
 		return WorkspaceRoute(op)
 	}
 	starts := []string{client.CodeGrantDenied, client.CodeQueueFull}
-	core.Register(s.Server, route(core.Operation{
+	core.Register(server, route(core.Operation{
 		ID: "start-workspace", Access: ForOwner, Path: "start", Body: client.WorkspaceStart{}, Problems: starts,
 		Summary: "Start a stopped workspace", Description: "Does not wait. Limits can change. For a running workspace it dismisses the notice of a rollback.",
 	}), s.startWorkspace)
-	core.Register(s.Server, route(core.Operation{
+	core.Register(server, route(core.Operation{
 		ID: "stop-workspace", Access: ForOwnerOrOperator, Path: "stop", Long: true,
 		Summary: "Save and stop a workspace", Description: "Its next use starts it again. Its processes end, or on the runtime gvisor are saved.",
 	}), s.stopWorkspace)
-	core.Register(s.Server, route(core.Operation{
+	core.Register(server, route(core.Operation{
 		ID: "update-workspace", Access: ForOwner, Path: "update", Body: client.WorkspaceOptions{},
 		Summary: "Change a workspace's labels or deadline", Description: "Absent fields stay as they are.",
 	}), s.updateWorkspace)
-	core.Register(s.Server, route(core.Operation{
+	core.Register(server, route(core.Operation{
 		ID: "fork-workspace", Access: ForOwner, Path: "fork", Body: client.WorkspaceFork{}, Problems: starts, Long: true, Status: http.StatusCreated,
 		Summary: "Copy a workspace", Description: "The copy has its current files, image, limits, grants and labels. Does not wait for the start.",
 	}), s.forkWorkspace)
@@ -53,7 +53,7 @@ func (s *Routes) createWorkspace(ctx context.Context, c *core.Call, in *core.Bod
 		return nil, p
 	}
 	out, err := s.manager.Create(ctx, s.keyedRequest(c, in.Key, in.RawBody), req)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 func (s *Routes) startWorkspace(ctx context.Context, c *core.Call, in *workspaceBodyInput) (*core.Reply[client.Workspace], error) {
@@ -62,7 +62,7 @@ func (s *Routes) startWorkspace(ctx context.Context, c *core.Call, in *workspace
 		return nil, p
 	}
 	out, err := s.manager.Start(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 func (s *Routes) updateWorkspace(ctx context.Context, c *core.Call, in *workspaceBodyInput) (*core.Reply[client.Workspace], error) {
@@ -71,7 +71,7 @@ func (s *Routes) updateWorkspace(ctx context.Context, c *core.Call, in *workspac
 		return nil, p
 	}
 	out, err := s.manager.Update(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 type stopWorkspaceInput struct {
@@ -81,7 +81,7 @@ type stopWorkspaceInput struct {
 
 func (s *Routes) stopWorkspace(ctx context.Context, c *core.Call, in *stopWorkspaceInput) (*core.Reply[client.Workspace], error) {
 	out, err := s.manager.Stop(ctx, s.request(c), in.Name, in.FilesOnly)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 func (s *Routes) forkWorkspace(ctx context.Context, c *core.Call, in *workspaceBodyInput) (*core.Reply[client.Workspace], error) {
@@ -90,5 +90,5 @@ func (s *Routes) forkWorkspace(ctx context.Context, c *core.Call, in *workspaceB
 		return nil, p
 	}
 	out, err := s.manager.Fork(ctx, s.keyedRequest(c, in.Key, in.RawBody), in.Name, req)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }

@@ -8,17 +8,17 @@ import (
 	"holdfast/node/api/internal/core"
 )
 
-func (s *Routes) registerTemplates() {
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+func (s *Routes) registerTemplates(server *core.Server) {
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "create-template", Access: core.ForSubmitter, Method: http.MethodPost, Path: "/v1/templates", Status: http.StatusCreated,
 		Summary: "Create a template", Mutation: true, Long: true, Body: client.TemplateRequest{}, Problems: []string{client.CodeGrantDenied},
 		Description: "A template grants nothing: the policy is asked for each caller that uses it. One with an image or a start command is first tried in a sandbox. Replacing a built-in template needs an operator.",
 	}), s.createTemplate)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "list-templates", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/templates",
 		Summary: "List templates", Description: "Includes the built-in templates that the namespace has not replaced.",
 	}), s.listTemplates)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "delete-template", Access: ForOwnerOrOperator, Method: http.MethodDelete, Path: "/v1/templates/{name}", Status: http.StatusNoContent,
 		Summary: "Delete a template", Description: "Its save, and the workspaces made from it, remain.", Mutation: true,
 	}), s.deleteTemplate)

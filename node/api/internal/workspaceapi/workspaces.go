@@ -25,32 +25,32 @@ func WorkspaceRoute(op core.Operation) core.Operation {
 	return op
 }
 
-func (s *Routes) registerWorkspaces() {
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+func (s *Routes) registerWorkspaces(server *core.Server) {
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "create-workspace", Access: core.ForSubmitter, Method: http.MethodPost, Path: "/v1/workspaces", Status: http.StatusCreated,
-		Summary: "Create a workspace", Mutation: true, Body: client.WorkspaceRequest{}, MaxBody: s.Limits.MaxSpecBody,
+		Summary: "Create a workspace", Mutation: true, Body: client.WorkspaceRequest{}, MaxBody: s.limits.MaxSpecBody,
 		Problems:    []string{client.CodeGrantDenied, client.CodeQueueFull},
 		Description: "Takes the workspace's name, and optionally spec, idle_timeout and from.",
 	}), s.createWorkspace)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "list-workspaces", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/workspaces", Summary: "List workspaces",
 		Description: "Includes stopped workspaces.",
 	}), s.listWorkspaces)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "get-workspace", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/workspaces/{name}", Summary: "Show a workspace",
 		Description: "Returns the workspace with its state and last save.",
 	}), s.getWorkspace)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "wait-workspace", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/workspaces/{name}/wait",
 		Summary: "Wait until a workspace takes commands", Long: true,
 		Description: "Waits for up to 10 minutes.",
 	}), s.waitWorkspace)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "save-workspace", Access: ForOwnerOrOperator, Method: http.MethodPost, Path: "/v1/workspaces/{name}/save",
 		Summary: "Store a workspace's files as a blob", Mutation: true, Long: true, Rate: pipeline.RateFiles,
 		Description: "Commands keep running meanwhile.",
 	}), s.saveWorkspace)
-	core.Register(s.Server, WorkspaceRoute(core.Operation{
+	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "delete-workspace", Access: ForOwnerOrOperator, Method: http.MethodDelete, Path: "/v1/workspaces/{name}",
 		Summary: "Stop a workspace and discard its files", Mutation: true, Status: http.StatusNoContent,
 		Description: "Submitters delete their own workspaces, and operators any.",
@@ -67,7 +67,7 @@ func (s *Routes) listWorkspaces(ctx context.Context, c *core.Call, in *core.Read
 	if err != nil {
 		return nil, err
 	}
-	list := client.WorkspaceList{Workspaces: s.manager.ShowAll(ctx, c.Caller, s.Host.State.Workspaces(c.Namespace+"/")...)}
+	list := client.WorkspaceList{Workspaces: s.manager.ShowAll(ctx, c.Caller, s.state.Workspaces(c.Namespace+"/")...)}
 	return &core.Reply[client.WorkspaceList]{Freshness: fresh, Body: list}, nil
 }
 
@@ -76,12 +76,12 @@ func (s *Routes) getWorkspace(ctx context.Context, c *core.Call, in *WorkspacePa
 	if err != nil {
 		return nil, err
 	}
-	return &core.Reply[client.Workspace]{Freshness: core.Freshness{Index: s.Host.State.Index()}, Body: s.manager.ShowAll(ctx, c.Caller, s.manager.Record(w))[0]}, nil
+	return &core.Reply[client.Workspace]{Freshness: core.Freshness{Index: s.state.Index()}, Body: s.manager.ShowAll(ctx, c.Caller, s.manager.Record(w))[0]}, nil
 }
 
 func (s *Routes) waitWorkspace(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.Workspace], error) {
 	out, err := s.manager.Wait(ctx, s.request(c), in.Name)
-	return reply(s.Host.State.Index(), out, err)
+	return reply(s.state.Index(), out, err)
 }
 
 type deleteWorkspaceInput struct {
