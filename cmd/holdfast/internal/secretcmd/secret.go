@@ -104,7 +104,7 @@ func discardPaste(in *cli.Input) (found bool) {
 	for buf := make([]byte, cli.MaxRead); err == nil; {
 		ctx, cancel := context.WithTimeout(in.Ctx, pasteGap)
 		var n int
-		n, err = (&cli.Input{ctx, in.From}).Read(buf)
+		n, err = (&cli.Input{Ctx: ctx, From: in.From}).Read(buf)
 		cancel()
 		found = found || bytes.ContainsFunc(buf[:n], func(r rune) bool { return r > ' ' })
 	}
