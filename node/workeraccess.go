@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/health"
+	"holdfast/node/internal/images"
 	"holdfast/node/internal/uplink"
 	"holdfast/node/rpc"
 	"holdfast/transport"
@@ -28,7 +29,7 @@ const (
 // openToWorkers lists the methods that act only for the calling node.
 func openToWorkers(method string) bool {
 	switch method {
-	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, health.MethodFailures:
+	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, images.MethodChunk, health.MethodFailures:
 		return true
 	}
 	return strings.HasPrefix(method, attempt.MethodPrefix)

@@ -16,7 +16,8 @@
 //
 // Durable workspaces reserve next to nothing. They are placed by what nodes really use
 // (workspaces.go), which the leader measures and the Loop adds its own placements to
-// (usage.go). A Shedder picks those that should leave a full node (shed.go).
+// (usage.go). A Shedder picks those that should leave a full node (shed.go). A node that
+// lacks their image is passed over while it fetches that (images.go).
 //
 // Loop runs Plan whenever the state changed in a way that could matter, with
 // one batch of assignments in flight at a time, so that each plan sees the

@@ -39,8 +39,9 @@ type cacheEntry struct {
 // history is what a leader remembers between the plans of one term. It holds only
 // hints, which the next leader learns again. The zero value plans without them.
 type history struct {
-	state details
-	usage *Usage
+	state  details
+	usage  *Usage
+	images Images // may be nil
 	// turns counts the tasks that waiting namespaces have started, per weight. It
 	// decides between equal shares, as when only one task fits at a time.
 	turns    map[string]float64
@@ -74,6 +75,7 @@ func (h *history) record(p *planner) {
 	h.recordUsers(p)
 	if len(p.placed) > 0 {
 		h.usage.add(p.placed)
+		h.recordImages(p)
 	}
 	// Turns count from the least that was served, so waiting earns no credit.
 	floor := math.Inf(1)

@@ -62,6 +62,8 @@ type Config struct {
 type Loop struct {
 	// Postpone, if set before Run, picks the tasks of a plan that cannot start yet.
 	Postpone func([]fsm.Assignment) fsm.PostponeTasks
+	// Images, if set before Run, keeps workspaces from waiting for a pull.
+	Images Images
 	// Usage takes the measurements of workspaces.
 	Usage Usage
 
@@ -132,6 +134,7 @@ func (l *Loop) Run(ctx context.Context) {
 	defer l.joining.pause()
 	var last time.Time // when the last round began
 	past := newHistory(l.cfg.State, &l.Usage)
+	past.images = l.Images
 	for ctx.Err() == nil {
 		l.joining.begin()
 		begin := l.cfg.Now()

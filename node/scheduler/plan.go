@@ -39,6 +39,8 @@ type planner struct {
 	plan    []fsm.Assignment
 	fetched []cacheEntry           // what the plan makes workers cache
 	placed  map[fsm.TaskID]taskUse // its workspaces
+
+	placements []placement // of those, in order
 }
 
 func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
@@ -93,6 +95,7 @@ func (p *planner) assign(class *pending, chosen choice) {
 			p.placed = map[fsm.TaskID]taskUse{}
 		}
 		p.placed[task.ID] = taskUse{Use: chosen.use, node: w.ID, placedAt: p.now}
+		p.placements = append(p.placements, placement{task.ID, w.ID, chosen.cold})
 	}
 	p.charge(t, class.shape)
 	t.turns += turnCost(t.Quota)
@@ -213,6 +216,7 @@ type choice struct {
 	at      int // the index of the worker, or -1
 	content []fsm.Content
 	use     Use
+	cold    fsm.NodeID // see Images.Placed
 }
 
 // pick chooses the worker for a class's next task.
@@ -226,7 +230,7 @@ func (p *planner) pick(class *pending) choice {
 		}
 	}
 	if isWorkspace(class.shape) {
-		return p.pickForWorkspace(class)
+		return p.pickWarm(class)
 	}
 	if class.shape.Placement != fsm.Pack && (class.ranking != nil || len(class.tasks) >= rankFrom) &&
 		(p.past.state == nil || len(p.past.state.ContentOf(class.tasks[0].ID)) == 0) {

@@ -45,8 +45,7 @@ type chunkData struct {
 var (
 	// fetchChunk returns ciphertext, which is useless without a Manifest.
 	fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) ([]byte, error) {
-		_, sealed, err := s.load(ctx, nil, task.Namespace(), digest)
-		return sealed, err
+		return s.SealedChunk(ctx, task.Namespace(), digest)
 	})
 	findMissing = DefineMethod("missing", func(ctx context.Context, s *Store, task *attempt.Task, chunks []blob.Chunk) ([]string, error) {
 		return s.Missing(ctx, task.Namespace(), chunks)
@@ -83,6 +82,29 @@ func Temporary(err error) bool {
 // Fetch reads a blob in an attempt's namespace on any node, through its cache.
 // Call it from a hook.
 func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Reader {
+	loading := new(sync.WaitGroup)
+	if len(m.Parts) > 1 {
+		a.Defer(loading.Wait)
+	}
+	return s.FetchFrom(ctx, ChunksFor(a), m, loading)
+}
+
+// ChunkSource returns the ciphertext of a chunk.
+type ChunkSource func(ctx context.Context, digest string) ([]byte, error)
+
+// ChunksFor reads from an attempt's namespace, for as long as the attempt runs.
+func ChunksFor(a *attempt.Attempt) ChunkSource {
+	return func(ctx context.Context, digest string) ([]byte, error) { return fetchChunk.Call(ctx, a, digest) }
+}
+
+// SealedChunk returns the ciphertext of a chunk on a server.
+func (s *Store) SealedChunk(ctx context.Context, namespace, digest string) ([]byte, error) {
+	_, sealed, err := s.load(ctx, nil, namespace, digest)
+	return sealed, err
+}
+
+// FetchFrom is Fetch with any source. loading counts the chunks that are being read ahead.
+func (s *Store) FetchFrom(ctx context.Context, source ChunkSource, m Manifest, loading *sync.WaitGroup) io.Reader {
 	r := &reader{parts: m.Parts, load: func(dst []byte, p Part) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, TransferFailure(err)
@@ -90,7 +112,7 @@ func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Re
 		if plain, ok := s.loadLocal(dst, nil, p); ok {
 			return plain, nil
 		}
-		sealed, err := fetchChunk.Call(ctx, a, p.Digest)
+		sealed, err := source(ctx, p.Digest)
 		if err != nil {
 			return nil, TransferFailure(err)
 		}
@@ -101,9 +123,7 @@ func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Re
 		return plain, TransferFailure(err)
 	}}
 	if len(m.Parts) > 1 {
-		loading := new(sync.WaitGroup)
 		r.readAhead(loading)
-		a.Defer(loading.Wait)
 	}
 	return r
 }

@@ -8,10 +8,8 @@ import (
 	"math"
 	"os"
 	"path"
-	"runtime"
 	"slices"
 	"strings"
-	"time"
 
 	"holdfast/client"
 	"holdfast/client/safetar"
@@ -20,16 +18,10 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/share"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
-)
-
-const (
-	pullTimeout = time.Hour
-	maxPulls    = 8 // at a time; each may hold maxZstdWindow
 )
 
 // Hook gives an attempt its image.
@@ -44,15 +36,20 @@ type pullPlan struct {
 	Variants   []variant      `cbor:"5,keyasint"` // of Bundle
 }
 
-var planPull = attempt.DefineMethod("images.plan", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (plan pullPlan, err error) {
-	s, image, namespace := Feature.Of(h), task.Spec.Image, fsm.NamespaceName(task.Shape.Namespace)
+var planPull = attempt.DefineMethod("images.plan", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (pullPlan, error) {
+	return Feature.Of(h).plan(ctx, task.Owner, &task.Spec)
+})
+
+// plan runs on a server.
+func (s *Service) plan(ctx context.Context, owner string, spec *fsm.Spec) (plan pullPlan, err error) {
+	h, image, namespace := s.host, spec.Image, namespaceOf(spec)
 	plan.CacheBytes, plan.MaxBytes = cacheBytes(h.State), maxBytes(h.State)
 	switch {
 	case image == nil:
 		err = rpc.Errorf(rpc.CodeForbidden, "the task has no image")
 	case image.Blob == "":
 		if plan.Access, err = s.accessTo(namespace, image); err == nil {
-			s.recordSecretUse(task.Owner, namespace, image)
+			s.recordSecretUse(owner, namespace, image)
 		}
 	default:
 		if plan.Variants, err = s.readBundle(ctx, namespace, image.Blob); err == nil {
@@ -60,7 +57,9 @@ var planPull = attempt.DefineMethod("images.plan", func(ctx context.Context, h *
 		}
 	}
 	return plan, blobs.AttemptError(err)
-})
+}
+
+func namespaceOf(spec *fsm.Spec) string { return fsm.NamespaceName(spec.Shape.Namespace) }
 
 // final reports whether every other attempt would meet the error too.
 func final(err error) bool {
@@ -77,12 +76,13 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		return nil
 	}
 	s := Feature.Of(a.Host)
-	e, err := s.cache.acquire(ctx, cacheKey(a.Spec), func(e *entry) error { return s.pull(ctx, a, e) })
+	e, err := s.acquire(ctx, s.pullFor(a))
 	if err == nil {
 		a.Defer(func() { s.cache.release(e) })
-		if a.Spec.Writable {
-			err = makeWritable(a, e)
-		}
+		err = s.checkShare(ctx, a, e)
+	}
+	if err == nil && a.Spec.Writable {
+		err = makeWritable(a, e)
 	}
 	if err != nil {
 		return startError(a.Spec, err)
@@ -128,50 +128,6 @@ func setDefaultEnv(a *attempt.Attempt, name, value string) {
 	if !slices.ContainsFunc(a.Spec.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
 		a.SetEnv(name, value)
 	}
-}
-
-// pull fills a cache entry.
-func (s *Service) pull(ctx context.Context, a *attempt.Attempt, e *entry) error {
-	release, err := s.pulls.Take(ctx, share.Claim{Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace)}, pullTimeout)
-	if err != nil {
-		return err
-	}
-	defer release()
-	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
-	defer cancel()
-	plan, err := planPull.Call(ctx, a, struct{}{})
-	if err != nil {
-		return err
-	}
-	image := a.Spec.Image
-	s.host.Log.Info("fetching an image", "name", image.Name, "digest", image.Digest, "task", a.Key.Task)
-	u := &unpacking{cache: s.cache, cacheBytes: plan.CacheBytes}
-	u.unpacker = unpacker{keepModes: a.Spec.Writable, keepOwners: a.Spec.Runtime != "", limit: min(plan.MaxBytes, plan.CacheBytes)}
-	u.unpacker.progress = func(stored int64) { s.cache.report(e, pullState{unpacked: stored}) }
-	u.scope = keyOf(a.Spec.Shape.Namespace, u.unpacker.keepModes, u.unpacker.keepOwners)
-	if image.Blob != "" {
-		e.Config = variantFor(plan.Variants, runtime.GOARCH)
-		if e.Config.Architecture != runtime.GOARCH {
-			return noPlatform(runtime.GOARCH)
-		}
-		e.Objects = objectsOf(plan.Bundle.Parts)
-		u.useBundle(plan.Bundle, func(m blobs.Manifest) io.Reader { return blobs.Feature.Of(s.host).Fetch(ctx, a, m) })
-	} else {
-		var files map[string]*os.File
-		e.Config, files, err = s.fetch(ctx, fsm.NamespaceName(a.Spec.Shape.Namespace), image, plan, func(state pullState) { s.cache.report(e, state) })
-		for _, f := range files {
-			defer f.Close()
-		}
-		if err != nil {
-			return err
-		}
-		u.useDownloads(files)
-	}
-	err = u.fill(ctx, e, e.Config.Layers, func(root *os.Root) error { return prepareRoot(root, &u.unpacker, a.Spec, e.Config) })
-	if err == nil {
-		s.unpacks.Inc()
-	}
-	return err
 }
 
 func objectsOf(parts []blobs.Part) (objects []string) {

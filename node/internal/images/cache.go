@@ -57,6 +57,10 @@ type entry struct {
 	used     time.Time
 	filling  chan struct{} // nil once it is complete
 	err      error         // set before filling is closed
+
+	namespace string // known while it is in use
+	allowance int64  // bytes that it may grow by before its share is checked again
+	admitted  bool   // its current use is within that share
 }
 
 func (e *entry) rootFS() string { return filepath.Join(e.dir, "rootfs") }
@@ -271,6 +275,7 @@ func (c *cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e.users--
+	e.admitted = e.admitted && e.users > 0
 	for now := time.Now(); e != nil; e = e.parent {
 		e.used = now
 	}
@@ -302,12 +307,7 @@ func (c *cache) grow(e *entry, n, limit int64) error {
 func (c *cache) idleBytes() (n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	inUse := map[*entry]bool{}
-	for _, e := range c.entries {
-		for below := e; e.users > 0 && below != nil; below = below.parent {
-			inUse[below] = true
-		}
-	}
+	inUse := c.inUse()
 	for _, e := range c.entries {
 		if !inUse[e] {
 			n += e.Bytes

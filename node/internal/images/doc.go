@@ -14,6 +14,9 @@
 //   - A cached image is complete and durable, and is not evicted while in use.
 //   - A layer is not evicted before all that lies on it.
 //
-// Work runs on the caller's goroutine, except for one cleanup at startup. Locks
+// The leader knows which nodes have which images. It keeps workspaces away from a node
+// that would keep them waiting, and has that node fetch the image meanwhile (warmth.go).
+//
+// Each pull has a goroutine, which may outlive its caller but not the feature. Locks
 // are leaves and are not held during I/O.
 package images

@@ -20,7 +20,8 @@ const (
 
 // unpacking turns the layers of one image into cache entries.
 type unpacking struct {
-	cache *cache
+	cache     *cache
+	namespace string
 	// scope separates the entries of different namespaces, and of different ways to unpack.
 	scope      string
 	cacheBytes int64
@@ -33,6 +34,7 @@ type unpacking struct {
 // fill gives an image's entry its layers, which it shares with the images that have the
 // same ones below them. What finish changes belongs to this image alone.
 func (u *unpacking) fill(ctx context.Context, image *entry, layers []layer, finish func(*os.Root) error) error {
+	u.cache.own(image, u.namespace)
 	shared := min(len(layers), maxSharedLayers)
 	if !u.cache.canStack() {
 		shared = 0
@@ -83,8 +85,9 @@ func (u *unpacking) stack(ctx context.Context, image *entry, l layer) error {
 }
 
 func (u *unpacking) unpackInto(ctx context.Context, e *entry, root *os.Root, layers []layer) error {
+	u.cache.own(e, u.namespace)
 	u.unpacker.root = root
-	u.unpacker.reserve = func(n int64) error { return u.cache.grow(e, n, u.cacheBytes) }
+	u.unpacker.reserve = func(n int64) error { return u.cache.growInShare(e, n, u.cacheBytes) }
 	return u.unpacker.unpack(ctx, layers, u.open)
 }
 

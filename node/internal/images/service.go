@@ -20,7 +20,6 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/settings"
-	"holdfast/node/internal/share"
 )
 
 // Service is a node's access to images. Its exported methods are for servers.
@@ -28,13 +27,14 @@ type Service struct {
 	host      *feature.Host
 	cache     *cache
 	downloads *downloads
-	pulls     *share.Pool
+	pulls     *pullers
 	unpacks   prometheus.Counter
 	tags      memo[resolution]
 	contents  memo[Summary]
 	synced    atomic.Pointer[time.Time] // the last read barrier
 
-	outageTimeout time.Duration
+	lastCacheBytes atomic.Int64 // the setting images.cache, as a server last told it
+	outageTimeout  time.Duration
 }
 
 // evictionOrder comes after the blob cache, whose content is closer at hand.
@@ -56,7 +56,15 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		func() float64 { return float64(cache.size()) })
 	unpacks := metrics.NewCounter(prometheus.CounterOpts{Name: "holdfast_image_unpacks_total", Help: "Images that this node has unpacked."})
 	s := &Service{host: h, cache: cache, downloads: fetched, unpacks: unpacks, outageTimeout: defaultOutageTimeout}
-	s.pulls = share.NewPool("image pulls", maxPulls)
+	s.pulls = newPullers()
+	h.Go(func(ctx context.Context) {
+		<-ctx.Done()
+		s.pulls.close()
+	})
+	s.servePrefetches()
+	if !h.WorkerOnly() {
+		s.startWarmer()
+	}
 	h.RPC.Handle(methodProgress, s.serveProgress)
 	return s, nil
 })
