@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/node/nodetest"
 )
 
 // On the native runtime no server survives, so a request that wakes a workspace finds its port closed.
@@ -58,4 +59,42 @@ func TestRequestWakesAWorkspace(t *testing.T) {
 	stop()
 	visit(1, "the workspace is not running")
 	expect("stopped")
+}
+
+func TestStopCutsOffRequests(t *testing.T) {
+	t.Parallel()
+	n := secretCluster(t, 1)[0]
+	c, ctx := n.Admin, t.Context()
+	blobSetting(t, n, "previews.domain", "preview.test")
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", WorkspaceOptions: client.WorkspaceOptions{AutoResume: new(true)}})
+	workspaceServe(t, c, "dev", 3000, `while ($line = <$c>) {
+		while (<$c>) { last if /^\r$/ }
+		if ($line =~ /stream/) { print $c "HTTP/1.1 200 OK\r\n\r\npart"; sleep }
+		if ($line =~ /slow/) { mkdir "arrived"; sleep }
+		print $c "HTTP/1.1 204 No Content\r\n\r\n" }`)
+	p, err := c.PreviewWorkspace(ctx, "dev", 3000, client.PreviewRequest{})
+	secretOK(t, err)
+	open := func(path string) *http.Response {
+		return previewOpen(t, n, p.URL+path, client.PreviewTokenHeader, p.Token)
+	}
+	stream := open("stream")
+	open("") // leaves a connection for the next request
+	var slow sync.WaitGroup
+	slow.Go(func() {
+		text, _ := io.ReadAll(open("slow").Body)
+		mcpContains(t, string(text), "it was not sent again")
+	})
+	nodetest.Eventually(t, func() error {
+		_, err := c.StatWorkspaceFile(ctx, "dev", "arrived")
+		return err
+	})
+	_, err = c.StopWorkspace(ctx, "dev")
+	secretOK(t, err)
+	slow.Wait()
+	if text, err := io.ReadAll(stream.Body); err == nil {
+		t.Errorf("the stream ended as if %q were all of it", text)
+	}
+	if w, err := c.Workspace(ctx, "dev"); err != nil || w.State != "stopped" {
+		t.Errorf("the stop was undone: %+v, %v", w, err)
+	}
 }

@@ -41,6 +41,9 @@ var ErrNotReady = errors.New("it is still starting, or its node does not respond
 // ErrLost means that a session broke, with an unknown outcome.
 var ErrLost = pipeline.Errorf(client.CodeUnavailable, "the connection to the task's node was lost, so the outcome is unknown: check what was done before you try again")
 
+// ErrInterrupted means that a workspace's sandbox was ended during a connection to one of its ports.
+var ErrInterrupted = pipeline.Errorf(client.CodeConflict, "the workspace was stopped or moved, which ended the connection")
+
 // Op is what a session does. The numbers are part of the wire format.
 type Op uint8
 
@@ -130,6 +133,9 @@ type frame struct {
 	Queued bool              `cbor:"5,keyasint,omitempty"` // before that one: the session waits for its turn
 
 	Connected bool `cbor:"20,keyasint,omitempty"` // see OpConnect
+
+	Closing     bool `cbor:"85,keyasint,omitempty"` // during OpConnect: the workspace is about to stop or move
+	Interrupted bool `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
 }
 
 func refusal(e *rpc.Error) error {
@@ -234,6 +240,7 @@ type Streams struct {
 	Interrupt func()                           // makes a blocked Input return
 	Output    func(client.ExecOutput) error    // gets an empty value for each heartbeat
 	Connected func()                           // OpConnect has reached its port
+	Closing   func()                           // the workspace of an OpConnect is about to stop or move
 }
 
 // Run performs the request. Of the result, operations other than OpExec set only Message.
@@ -273,12 +280,18 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 			return nil, context.Cause(ctx)
 		case err != nil:
 			return nil, ErrLost
+		case f.Interrupted && req.Op == OpConnect:
+			return nil, ErrInterrupted
+		case f.Err != nil && f.Err.Code == rpc.CodeOverloaded && req.Op == OpConnect:
+			return nil, pipeline.Errorf(client.CodeOverloaded, "%.1000s", f.Err.Message)
 		case f.Err != nil:
 			return nil, refusal(f.Err)
 		case f.Output.Result != nil:
 			return f.Output.Result, nil
 		case f.Connected && streams.Connected != nil:
 			streams.Connected()
+		case f.Closing && streams.Closing != nil:
+			streams.Closing()
 		case f.Ack:
 			select {
 			case <-unacknowledged:

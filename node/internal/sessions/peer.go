@@ -21,6 +21,7 @@ type peer struct {
 	unread  client.ExecInput // see Read
 
 	largeChunks bool // see Request
+	interrupted bool // see frame
 }
 
 func newPeer(conn net.Conn) *peer {

@@ -20,11 +20,20 @@ const dialTimeout = 10 * time.Second
 
 // connect joins the session to a port. Its first frame says that the port accepted.
 func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
+	err := in.copyPort(ctx, port, p)
+	if in.stopping() { // a server that is killed closes its connections as if it had finished
+		p.interrupted = true
+		return errStopped
+	}
+	return err
+}
+
+func (in *target) copyPort(ctx context.Context, port uint16, p *peer) error {
 	if port == sandbox.ProxyPort && in.Sandbox.Proxy != nil { // it adds the workspace's credentials to requests
 		return fmt.Errorf("port %d is the workspace's egress proxy, which only its own commands may use", port)
 	}
 	if !awaitTurn(ctx, in.ports, dialTimeout) {
-		return rpc.Errorf(rpc.CodeOverloaded, "the workspace has %d connections to its ports, the most at one time: close some", maxConnections)
+		return rpc.Errorf(rpc.CodeOverloaded, "the workspace has %d connections to its ports, the most at one time: close some streams or WebSockets", maxConnections)
 	}
 	defer in.ports.Release(1)
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -37,10 +46,10 @@ func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	go func() { // the sockets outlive the sandbox's processes
+	go func() {
 		select {
 		case <-in.sandbox.Done():
-			_ = conn.SetDeadline(time.Now().Add(time.Second)) // it may be closed
+			stopReading(conn)
 		case <-ctx.Done():
 		}
 	}()
@@ -52,13 +61,28 @@ func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
 			_ = conn.CloseWrite() // reading reports a broken connection
 		}
 	})
-	_, err = io.Copy(output{peer: p}, conn)
+	_, err = io.Copy(&portOutput{peer: p, workspace: in.workspace}, conn)
 	return err
 }
 
+// portOutput warns the server ahead of a response that no further request should follow it.
+type portOutput struct {
+	peer      *peer
+	workspace Workspace
+	warned    bool
+}
+
+func (o *portOutput) Write(b []byte) (int, error) {
+	if !o.warned && o.workspace.Closing() {
+		o.warned = true
+		_ = o.peer.send(frame{Closing: true}) // the next frame fails too
+	}
+	return output{peer: o.peer}.Write(b)
+}
+
 // Dial turns the session into a connection to a port, which the caller must close.
-// ctx bounds only the dialing.
-func (s *Session) Dial(ctx context.Context, port uint16) (net.Conn, error) {
+// ctx bounds only the dialing. closing is as in Streams.
+func (s *Session) Dial(ctx context.Context, port uint16, closing func()) (net.Conn, error) {
 	defer context.AfterFunc(ctx, s.Close)()
 	ours, theirs := net.Pipe()
 	buf, dialed := make([]byte, ChunkBytes), make(chan error, 2)
@@ -66,6 +90,7 @@ func (s *Session) Dial(ctx context.Context, port uint16) (net.Conn, error) {
 	conn.running.Go(func() {
 		_, err := s.Run(context.WithoutCancel(ctx), Request{Op: OpConnect, Port: port}, Streams{
 			Connected: func() { dialed <- nil },
+			Closing:   closing,
 			Interrupt: func() { _ = ours.SetReadDeadline(time.Unix(1, 0)) },
 			Input: func() (client.ExecInput, error) {
 				n, err := ours.Read(buf)
@@ -78,7 +103,9 @@ func (s *Session) Dial(ctx context.Context, port uint16) (net.Conn, error) {
 				return err
 			},
 		})
-		conn.lost.Store(errors.Is(err, ErrLost))
+		if err != nil {
+			conn.broken.Store(&err)
+		}
 		ours.Close()
 		dialed <- err
 	})
@@ -92,14 +119,22 @@ type portConn struct {
 	net.Conn
 	session *Session
 	running sync.WaitGroup
-	lost    atomic.Bool // the session broke before the server closed the connection
+	broken  atomic.Pointer[error] // why the session ended before the server closed the connection
 }
 
-// Read reports a broken session as ErrLost. After io.EOF, part of a response would pass for all of it.
+// Read reports why a session broke. After io.EOF, part of a response would pass for all of it.
 func (c *portConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if err == io.EOF && c.lost.Load() {
-		return n, ErrLost
+	if broken := c.broken.Load(); err == io.EOF && broken != nil {
+		return n, *broken
+	}
+	return n, err
+}
+
+func (c *portConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if broken := c.broken.Load(); err != nil && broken != nil {
+		return n, *broken
 	}
 	return n, err
 }

@@ -16,6 +16,7 @@ func TestLostNodeIsNotTheEndOfAResponse(t *testing.T) {
 		want error
 	}{
 		"the server closes": {last: []frame{{Output: client.ExecOutput{Result: &client.ExecResult{}}}}},
+		"the sandbox ends":  {last: []frame{{Interrupted: true, Err: errNotRunning}}, want: ErrInterrupted},
 		"the node is lost":  {want: ErrLost},
 	} {
 		ours, theirs := net.Pipe()
@@ -28,7 +29,7 @@ func TestLostNodeIsNotTheEndOfAResponse(t *testing.T) {
 				_ = rpc.WriteFrame(theirs, f) // likewise
 			}
 		}()
-		conn, err := (&Session{conn: ours}).Dial(t.Context(), 80)
+		conn, err := (&Session{conn: ours}).Dial(t.Context(), 80, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,6 +36,8 @@ type Workspace interface {
 	// Enter admits a session, unless the workspace is stopping. The session calls leave
 	// at its end, and says whether it made a request.
 	Enter() (leave func(used bool), ok bool)
+	// Closing reports whether Enter refuses sessions.
+	Closing() bool
 	// BeginWrite marks the start of an operation that may change files.
 	BeginWrite() (done func())
 	// Control performs OpSave, OpStop or OpRelocate.
@@ -167,6 +169,23 @@ func (s *Service) ReservedMemory() (bytes int64) {
 
 func (in *target) ended() bool { return isClosed(in.done) }
 
+// stopping reports whether the sandbox has ended, or its processes are being ended.
+func (in *target) stopping() bool {
+	sb, tells := in.sandbox.(interface{ Stopping() bool })
+	return in.ended() || tells && sb.Stopping()
+}
+
+// stopReading lets the reader of a connection into an ended sandbox finish with what has arrived.
+// The sockets outlive the sandbox's processes.
+func stopReading(conn net.Conn) {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		conn.Close()
+		return
+	}
+	_ = tcp.CloseRead() // it may be closed
+}
+
 var errNotRunning = rpc.Errorf(rpc.CodeUnavailable, "the attempt is not running")
 
 // running returns nil unless the attempt's sandbox runs on this node.
@@ -226,7 +245,7 @@ func (in *target) answer(ctx context.Context, req Request, p *peer, perform func
 	})
 	p.work.Go(func() { p.repeat(ctx, frame{}) })
 	result, err := perform(ctx, req, p)
-	if p.send(frame{Output: client.ExecOutput{Result: &result}, Err: in.explain(err)}) == nil {
+	if p.send(frame{Output: client.ExecOutput{Result: &result}, Err: in.explain(err), Interrupted: p.interrupted}) == nil {
 		<-ctx.Done() // the server closes first: closing during a write would drop the result
 	}
 }

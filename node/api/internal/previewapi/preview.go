@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -39,10 +38,6 @@ const (
 	ownCookiePrefix = "__Host-holdfast-" // a sibling subdomain cannot set such a cookie
 	previewCookie   = ownCookiePrefix + "preview"
 
-	// previewConnections is per server and port. A browser may ask for hundreds of
-	// modules at once, and a workspace takes only so many connections.
-	previewConnections = 16
-
 	// maxPreviewHeaderBytes is below the 16 KiB that proxies commonly accept. One that gets
 	// more takes the server for broken, and stops sending it anybody's requests.
 	maxPreviewHeaderBytes = 15 << 10
@@ -55,10 +50,10 @@ var (
 
 // previewProxy is a server's pool of connections to workspaces' ports.
 type previewProxy struct {
-	transport *http.Transport
-	requests  *core.Slots // apart from the API's, since anybody may hold a shared link
-	op        *core.Route
-	waiting   waitingRooms
+	ports    *portPool
+	requests *core.Slots // apart from the API's, since anybody may hold a shared link
+	op       *core.Route
+	waiting  waitingRooms
 }
 
 // visit is a request to a preview's origin.
@@ -67,22 +62,12 @@ type visit struct {
 	framing string // see previewFraming
 }
 
-// previewDialer is the key of the context value with which the transport dials.
-type previewDialer struct{}
-
 func newPreviewProxy(s *core.Server) *previewProxy {
 	return &previewProxy{
 		requests: core.NewSlots("preview requests", s.Limits.LongInFlight),
 		op:       s.NewRoute(core.Operation{ID: "preview", Session: sessions.KindStream}),
 		waiting:  waitingRooms{rooms: map[string]*waitingRoom{}},
-		transport: &http.Transport{
-			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return ctx.Value(previewDialer{}).(func() (net.Conn, error))()
-			},
-			MaxConnsPerHost: previewConnections, MaxIdleConnsPerHost: previewConnections,
-			IdleConnTimeout:        3 * time.Second, // below Node's 5 s, so that no request meets a closing connection
-			MaxResponseHeaderBytes: 64 << 10, DisableCompression: true,
-		},
+		ports:    newPortPool(),
 	}
 }
 
@@ -268,6 +253,9 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 		},
 	}
 	proxy.ServeHTTP(previewWriter{c.W}, c.R)
+	if transport.body != nil && transport.body.broken { // ReverseProxy does this only under net/http's server
+		panic(http.ErrAbortHandler)
+	}
 }
 
 // explainProxyError is for visitors, who may be anybody with a shared link.
@@ -276,12 +264,16 @@ func explainProxyError(err error, port int) (status int, text string) {
 	_, isProblem := errors.AsType[*problem.Error](err)
 	_, wakeFailed := errors.AsType[*wakeError](err)
 	switch {
-	case errors.Is(err, errTooManyWaiting):
+	case errors.Is(err, errCutOff):
+		return http.StatusBadGateway, err.Error()
+	case errors.Is(err, errTooManyWaiting), errors.Is(err, errPortBusy):
 		return http.StatusServiceUnavailable, err.Error() + ": try again"
 	case errors.Is(err, manager.ErrTaskEnded):
 		return http.StatusBadGateway, "the workspace is not running: its owner must run holdfast workspace start, and start the server if that has ended"
 	case wakeFailed:
 		return http.StatusServiceUnavailable, "the workspace could not be started: try again, or ask its owner to run holdfast workspace start"
+	case refused && refusal.Code == client.CodeOverloaded:
+		return http.StatusServiceUnavailable, refusal.Detail
 	case refused:
 		return http.StatusBadGateway, refusal.Detail
 	case isProblem || errors.Is(err, sessions.ErrNotReady):

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"sync"
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workspace/manager"
 )
 
@@ -73,6 +73,7 @@ type portTransport struct {
 	workspace fsm.Workspace
 	port      int
 	room      *waitingRoom // once the request has had to wait
+	body      *portBody    // of the response, unless that is an upgrade
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -85,6 +86,9 @@ func (t *portTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	for wakes := 0; ; wakes++ {
 		resp, err := t.send(r)
+		if errors.Is(err, sessions.ErrInterrupted) && wakes < maxWakes {
+			continue // the next try sees how its attempt has ended
+		}
 		if !errors.Is(err, manager.ErrTaskEnded) || wakes == maxWakes {
 			return resp, err
 		}
@@ -94,25 +98,25 @@ func (t *portTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// send fails with manager.ErrTaskEnded only if the request may be sent again.
+// send fails with manager.ErrTaskEnded or sessions.ErrInterrupted only if the workspace has not got the request.
 func (t *portTransport) send(r *http.Request) (*http.Response, error) {
-	request, task := r.Context(), t.workspace.Task
-	dial := func() (net.Conn, error) {
-		// The connection outlives the request that caused it.
-		ctx, cancel := context.WithCancel(context.WithoutCancel(request))
-		defer context.AfterFunc(request, cancel)()
-		session, err := t.workspaces.OpenAttempt(ctx, t.caller, task, previewStartWait)
+	id := t.workspace.Task
+	task, exists := t.state.Task(id)
+	if !exists || task.State.Terminal() {
+		return nil, manager.ErrTaskEnded
+	}
+	dial := func(ctx context.Context, closing func()) (net.Conn, error) {
+		session, err := t.workspaces.OpenAttempt(ctx, t.caller, id, previewStartWait)
 		if err != nil {
 			return nil, err
 		}
-		return session.Dial(ctx, uint16(t.port))
+		return session.Dial(ctx, uint16(t.port), closing)
 	}
-	out := r.Clone(context.WithValue(request, previewDialer{}, dial))
-	out.URL.Host = fmt.Sprintf("%s:%d", task, t.port) // keys the pool
-	if r.Body != nil {
-		out.Body = io.NopCloser(r.Body) // a failed dial would close it
+	resp, err := t.previews.ports.send(r, fmt.Sprintf("%s-%d:%d", id, task.Attempt, t.port), dial)
+	if err == nil {
+		t.body, _ = resp.Body.(*portBody)
 	}
-	return t.previews.transport.RoundTrip(out)
+	return resp, err
 }
 
 // wake lets one request at a time start the workspace, so that the others find it started.
