@@ -158,6 +158,9 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, send
 		if gone := c.alive(ctx); gone != nil {
 			return gone
 		}
+		if lost && client.IsConflict(err) {
+			err = c.explainStop(ctx, err)
+		}
 		if lost {
 			return cmp.Or(err, refuse(http.StatusBadGateway, "the process was lost when its sandbox restarted"))
 		}
@@ -174,6 +177,15 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, send
 		end["error"] = cmp.Or(inSDKTerms(r.Message), status)
 	}
 	return send(processEvent("end", end))
+}
+
+// explainStop replaces the advice to start a sandbox that its node has stopped without its processes.
+func (c *call) explainStop(ctx context.Context, cause error) error {
+	w, err := c.API.Workspace(ctx, c.Sandbox)
+	if err != nil || w.State != "stopped" || w.Asleep {
+		return cause
+	}
+	return refuse(http.StatusBadGateway, "the process was lost when its node stopped the sandbox, which its next use starts from its files: "+w.Notice)
 }
 
 func (c *call) listProcesses(ctx context.Context, _ *empty) (object, error) {

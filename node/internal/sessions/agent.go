@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type relayed struct {
 	WorkDir   string   `cbor:"3,keyasint"`
 	DiskBytes int64    `cbor:"4,keyasint"`
 	Attempt   uint32   `cbor:"5,keyasint"`
+	Released  bool     `cbor:"85,keyasint,omitempty"` // it begins after an OpRelease
 }
 
 const maxRelayedBytes = 4 << 20
@@ -47,6 +49,13 @@ func serveAsAgent(m machine, shared *resources, conn net.Conn) {
 	if rpc.ReadFrameUpTo(conn, maxRelayedBytes, &r) != nil {
 		return
 	}
+	if shared.links.serve(r.Request, conn) {
+		return
+	}
+	if handle := r.Request.Handle; handle != "" {
+		p.link = shared.links.add(handle, conn, r.Released)
+		defer shared.links.remove(handle)
+	}
 	a := &attempt.Attempt{Sandbox: sandbox.Spec{Env: r.Env, WorkDir: r.WorkDir}}
 	a.Spec = &fsm.Spec{DiskBytes: r.DiskBytes, Writable: true}
 	a.Key.Attempt = r.Attempt
@@ -60,19 +69,24 @@ func (in *target) performByAgent(ctx context.Context, req Request, p *peer) (cli
 	before := in.denials()
 	result, err := in.relay(ctx, req, p)
 	if err != nil && in.ended() {
-		result, err = endedBy(in.sandbox.Wait(), req.Op, err)
+		end := in.sandbox.Wait()
+		p.interrupted = end.Reason == sandbox.EndCancelled
+		result, err = endedBy(end, req.operation(), err)
 	}
-	if req.Op != OpExec {
+	if req.operation() != OpExec {
 		return client.ExecResult{}, err
 	}
 	if err == errAgentLost { // without a known cause
-		err = fmt.Errorf("%w, as when its workspace is stopped or its node is drained: see holdfast workspace get, and use exec --detach for a command that should last", err)
+		err = fmt.Errorf("%w, as when its workspace is stopped or its processes are lost: see holdfast workspace get, and use exec --detach for a command that should last", err)
 	}
 	if err != nil {
 		result = *Lost(err)
 	}
 	return in.withDenials(result, before), nil
 }
+
+// operation returns what a session does, also after it was rejoined.
+func (r *Request) operation() Op { return cmp.Or(r.Rejoins, r.Op) }
 
 // endedBy explains an operation that broke because its sandbox ended by itself.
 func endedBy(end sandbox.Result, op Op, broken error) (client.ExecResult, error) {
@@ -92,14 +106,20 @@ func (in *target) relay(ctx context.Context, req Request, p *peer) (client.ExecR
 		return client.ExecResult{}, err
 	}
 	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	p.work.Go(func() {
 		select {
 		case <-ctx.Done():
 		case <-in.done:
+			stopReading(conn)
 		}
-		conn.Close()
 	})
+	if req.Handle != "" {
+		in.relayed.open.Add(1)
+		defer in.relayed.open.Add(-1)
+	}
 	first := relayed{Request: req, Env: in.Sandbox.Env, WorkDir: in.Sandbox.WorkDir, DiskBytes: in.Spec.DiskBytes, Attempt: in.Ref().Attempt}
+	first.Released = in.relayed.releases.Load() > 0
 	if rpc.WriteFrame(conn, first) != nil {
 		return client.ExecResult{}, errAgentLost
 	}
@@ -108,7 +128,11 @@ func (in *target) relay(ctx context.Context, req Request, p *peer) (client.ExecR
 			_ = rpc.WriteFrame(conn, input) // reading reports a broken connection
 		}
 	})
-	return relayFrames(conn, p)
+	result, err := relayFrames(conn, p)
+	if _, refused := errors.AsType[*rpc.Error](err); err != nil && !refused && req.Handle != "" {
+		in.tellAgent(Request{Op: OpAbandon, Handle: req.Handle})
+	}
+	return result, err
 }
 
 // relayFrames passes on what an agent may say, and no more.
@@ -127,7 +151,7 @@ func relayFrames(agent net.Conn, p *peer) (client.ExecResult, error) {
 		case f.Output.Result != nil:
 			return checkedResult(*f.Output.Result), nil
 		}
-		if err := p.send(frame{Ack: f.Ack, Output: client.ExecOutput{Stdout: f.Output.Stdout, Stderr: f.Output.Stderr}}); err != nil {
+		if err := p.send(frame{Ack: f.Ack, Rejoined: f.Rejoined, Output: client.ExecOutput{Stdout: f.Output.Stdout, Stderr: f.Output.Stderr}}); err != nil {
 			return client.ExecResult{}, err
 		}
 	}

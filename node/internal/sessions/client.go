@@ -81,6 +81,14 @@ const (
 	OpFetch  Op = 32 // Request.Path is a URL
 )
 
+// The operations on sessions that outlast a sleep or a move. An older node or agent refuses them.
+const (
+	OpRejoin  Op = 40 // continues the session of Request.Handle after Request.Offset frames
+	OpAbandon Op = 41 // from the node to the agent: that session's caller has left
+	OpRelease Op = 42 // likewise: the current sessions end with their connections
+	OpRetain  Op = 43 // undoes OpRelease
+)
+
 // Request is the server's first frame. The rest are client.ExecInput.
 type Request struct {
 	Op       Op                   `cbor:"1,keyasint"`
@@ -120,6 +128,9 @@ type Request struct {
 	InPlace bool `cbor:"116,keyasint,omitempty"` // see Options
 	AskRoot bool `cbor:"117,keyasint,omitempty"` // root creates a missing directory that the user may not, and gives it to the user
 
+	Handle  string `cbor:"85,keyasint,omitempty"` // names a session that can be rejoined; set by Run
+	Rejoins Op     `cbor:"86,keyasint,omitempty"` // for OpRejoin: that session's operation
+
 	User   string `cbor:"90,keyasint,omitempty"` // USER[:GROUP] in place of the default; set by Run
 	Memory bool   `cbor:"91,keyasint,omitempty"` // for OpSave, OpStop and OpRelocate: also save the processes, where the runtime can
 }
@@ -134,8 +145,9 @@ type frame struct {
 
 	Connected bool `cbor:"20,keyasint,omitempty"` // see OpConnect
 
-	Closing     bool `cbor:"85,keyasint,omitempty"` // during OpConnect: the workspace is about to stop or move
-	Interrupted bool `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
+	Closing     bool   `cbor:"85,keyasint,omitempty"` // during OpConnect: the workspace is about to stop or move
+	Interrupted bool   `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
+	Rejoined    *int64 `cbor:"87,keyasint,omitempty"` // accepts an OpRejoin: the frames of input that the agent has
 }
 
 func refusal(e *rpc.Error) error {
@@ -158,7 +170,13 @@ type Session struct {
 	Task  *fsm.TaskView
 	Fresh bool   // the attempt has not run a further command yet
 	User  string // for its request
-	conn  net.Conn
+	// Reopen, if set, is called when the sandbox has ended during an operation. It connects to the
+	// attempt that carries on with the workspace's processes, or fails if there will be none.
+	Reopen func(context.Context, Op) (*Session, error)
+
+	mu     sync.Mutex // for Close; only Run replaces conn
+	conn   net.Conn
+	closed bool
 }
 
 // opening is the body of a session's hello.
@@ -224,7 +242,13 @@ func (s *Service) dial(ctx context.Context, task *fsm.TaskView, kind Kind) (net.
 }
 
 // Close ends the session and kills its command.
-func (s *Session) Close() { s.conn.Close() }
+func (s *Session) Close() {
+	s.mu.Lock()
+	s.closed = true
+	conn := s.conn
+	s.mu.Unlock()
+	conn.Close()
+}
 
 func (s *Session) read() (f frame, err error) {
 	if err = s.conn.SetReadDeadline(time.Now().Add(silenceTimeout)); err == nil {
@@ -266,15 +290,16 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	}
 	req.LargeChunks = req.Op == OpRead && req.Archive || req.Op == OpPack
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
-	if rpc.WriteFrame(s.conn, req) == nil && !req.NoInput { // reading reports a broken connection
+	x := newExchange(s, req, window, streams.Output)
+	if rpc.WriteFrame(s.conn, x.request) == nil && !req.NoInput { // reading reports a broken connection
 		feeding.Go(func() {
-			if err := s.feed(ctx, streams, chunkBytes, unacknowledged); err != nil {
+			if err := x.feed(ctx, streams, chunkBytes, unacknowledged); err != nil {
 				cancel(err)
 			}
 		})
 	}
 	for {
-		f, err := s.read()
+		f, err := x.read(ctx)
 		switch {
 		case ctx.Err() != nil: // a result would only tell of the signal that this caused
 			return nil, context.Cause(ctx)
@@ -306,12 +331,12 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 }
 
 // feed returns only errors of Input: after a failed write a result may still arrive.
-func (s *Session) feed(ctx context.Context, streams Streams, chunkBytes int, unacknowledged chan<- struct{}) (err error) {
+func (x *exchange) feed(ctx context.Context, streams Streams, chunkBytes int, unacknowledged chan<- struct{}) (err error) {
 	open := true
 	send := func(in client.ExecInput) {
 		select {
 		case unacknowledged <- struct{}{}:
-			open = rpc.WriteFrame(s.conn, in) == nil
+			open = x.send(in)
 		case <-ctx.Done():
 			open = false
 		}

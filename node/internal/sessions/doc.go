@@ -14,6 +14,10 @@
 // this same code (agent.go). Background processes and their output are then in its memory.
 // A server bounds and charges what it decodes of an agent's replies (reply.go).
 //
+// Such a session outlasts a sleep or a move. The server and the agent number their frames and
+// keep the latest. Once the workspace runs again, the server rejoins the session, and each
+// sends what the other has missed (rejoin.go, link.go, release.go).
+//
 // The package knows nothing of saves. It tells a workspace's life cycle about each
 // session, and passes requests to save or stop on to it, through Workspace.
 //

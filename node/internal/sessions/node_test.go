@@ -61,6 +61,7 @@ type testWorkspace struct {
 	task    *fsm.TaskView
 	attempt *attempt.Attempt
 	agent   *resources
+	origin  *testWorkspace // whose agent it has instead, if any
 	done    chan struct{}
 	end     func() // ends the sandbox
 
@@ -89,13 +90,14 @@ func (n *twoNodes) startWorkspace(namespace string) *testWorkspace {
 }
 
 func (w *testWorkspace) Done() <-chan struct{} { return w.done }
-func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{} }
+func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: sandbox.EndCancelled} }
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
 func (w *testWorkspace) OpenSession(context.Context) (net.Conn, error) {
 	ours, theirs := net.Pipe()
-	go serveAsAgent(w, w.agent, theirs)
+	machine := cmp.Or(w.origin, w)
+	go serveAsAgent(machine, machine.agent, theirs)
 	return ours, nil
 }
 

@@ -40,10 +40,11 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 	if req.Op == OpExec && (result.ExitCode == 0 || result.Reason == string(sandbox.EndTimeout)) {
 		result.Message = attempt.NoteThrottling(result.Message, used(), in.Sandbox.Limits)
 	}
-	if req.Op == OpWatch && err == errAgentLost {
+	op := req.operation()
+	if op == OpWatch && err == errAgentLost {
 		return result, errStopped
 	}
-	if in.ended() && req.Op != OpExec && req.Op != OpWatch && req.Op != OpAttach { // its mounts are gone, and its last save may be over
+	if in.ended() && op != OpExec && op != OpWatch && op != OpAttach { // its mounts are gone, and its last save may be over
 		return result, errors.New("the workspace stopped during the operation: try again")
 	}
 	return result, err

@@ -29,11 +29,14 @@ func OptionsOf(ctx context.Context) Options {
 	return o
 }
 
+// Observes reports whether a request follows output or changes.
+func (r *Request) Observes() bool { return r.Op == OpWatch || r.Op == OpAttach && r.Follow }
+
 // MayStart reports whether a request is a use that starts a stopped workspace. One that
 // follows output or changes only observes, and its client may repeat it by itself.
 // deadline is the workspace's, or zero.
 func MayStart(ctx context.Context, req Request, deadline, now time.Time) bool {
-	if req.Op == OpWatch || req.Op == OpAttach && req.Follow {
+	if req.Observes() {
 		return false
 	}
 	return !OptionsOf(ctx).StayPaused || deadline.After(now)

@@ -15,6 +15,7 @@ import (
 // peer is the server at the other end of a session.
 type peer struct {
 	conn    net.Conn
+	link    *link // replaces conn in an agent's session that can be rejoined
 	sending sync.Mutex
 	work    sync.WaitGroup
 	input   chan client.ExecInput
@@ -29,16 +30,26 @@ func newPeer(conn net.Conn) *peer {
 }
 
 func (p *peer) send(f frame) error {
+	if p.link != nil {
+		return p.link.send(f)
+	}
 	p.sending.Lock()
 	defer p.sending.Unlock()
 	return rpc.WriteFrame(p.conn, f)
+}
+
+func (p *peer) readInput(in *client.ExecInput) error {
+	if p.link != nil {
+		return p.link.receive(in)
+	}
+	return rpc.ReadFrame(p.conn, in)
 }
 
 func (p *peer) receive(ctx context.Context) {
 	defer close(p.input)
 	for {
 		var in client.ExecInput
-		if rpc.ReadFrame(p.conn, &in) != nil {
+		if p.readInput(&in) != nil {
 			return
 		}
 		select {

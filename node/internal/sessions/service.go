@@ -52,6 +52,7 @@ type target struct {
 	done      <-chan struct{}  // of sandbox
 	workspace Workspace        // nil for other tasks
 	executed  atomic.Bool
+	relayed   relayedLinks
 	now       func() time.Time
 
 	// One of these is set.
@@ -66,12 +67,14 @@ type resources struct {
 	watches         atomic.Int32
 	processes       *processTable
 	retries         retries
+	links           links
 	makingDirs      sync.Mutex // keeps uploads from a new directory that is still root's
 }
 
 func newResources(p *pools, namespace string) *resources {
 	return &resources{
 		pools: p, processes: newProcessTable(p.processMemory, namespace),
+		links:    links{all: map[string]*link{}},
 		commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections),
 	}
 }
@@ -258,6 +261,9 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 		return in.operate(ctx, req, p)
 	}
 	if req.Op == OpSave || req.Op == OpStop || req.Op == OpRelocate {
+		if req.Memory && req.Op != OpRelocate {
+			defer in.releaseLinks()()
+		}
 		return in.workspace.Control(ctx, req)
 	}
 	done := in.workspace.BeginWrite()

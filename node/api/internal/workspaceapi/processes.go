@@ -51,7 +51,7 @@ func (s *Routes) registerProcesses(server *core.Server) {
 	core.Register(server, insideRoute(http.MethodGet, "/processes/{process}/output", core.Operation{
 		ID: "attach-process", Session: sessions.KindStream, Produces: core.NDJSON, Summary: "Stream a background process's output",
 		Description: "Lines have stdout or stderr in base64, and the offset from which to continue after a lost connection. " +
-			"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed. Following does not start a stopped workspace.",
+			"The last has end and, if the process has ended, its result. About the last 256 KiB are retained; dropped counts what was missed. Following waits through a sleep or move that the cluster chose, but does not start a workspace that its user has stopped.",
 	}), func(ctx context.Context, c *core.Call, in *attachInput) (*core.Written, error) {
 		return nil, s.streamLines(ctx, c, in.Name, sessions.Request{Op: sessions.OpAttach, Process: in.Process, Offset: in.Offset, Follow: in.Follow})
 	})

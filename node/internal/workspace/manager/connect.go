@@ -34,12 +34,21 @@ func (m *Manager) Open(ctx context.Context, c *Request, name string, req session
 }
 
 func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace, req sessions.Request) (*sessions.Session, error) {
+	wait := attemptWait
+	if req.Observes() { // its process is under way, and may be waiting for its turn
+		wait = workspaceWait
+	}
 	for starts := 0; ; starts++ {
-		session, err := m.connectWorkspace(ctx, c, w, attemptWait)
+		session, err := m.connectWorkspace(ctx, c, w, wait)
+		if err == nil {
+			m.allowRejoin(c, w, session)
+		}
 		if err != ErrTaskEnded {
 			return session, err
 		}
-		if !sessions.MayStart(ctx, req, time.Unix(0, m.Record(w).State.Deadline), m.Host.Now()) {
+		record := m.Record(w)
+		carriesOn := record.Task != w.Task || suspended(record, m.Host.Now())
+		if !carriesOn && !sessions.MayStart(ctx, req, time.Unix(0, record.State.Deadline), m.Host.Now()) {
 			return nil, m.workspaceStopped(w)
 		}
 		if task, ok := m.Host.State.Task(w.Task); starts == 3 || starts > 0 && ok && task.State != fsm.Succeeded || !workspace.Durable(m.Host.State) {
