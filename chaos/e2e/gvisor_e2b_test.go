@@ -216,3 +216,22 @@ func TestGVisorIsNotLeftSilently(t *testing.T) {
 		}
 	}
 }
+
+// guards P7
+func TestGVisorUploadsIntoRootsDirectories(t *testing.T) {
+	t.Parallel()
+	m := startMachines(t, 1)
+	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB", "--user", "ann")
+	e2b := m.dialE2B()
+	var box e2bSandbox
+	m.ok(e2b.call(m.ctx, "POST /sandboxes", e2bBody{"templateID": "box"}, &box))
+	m.holdfast("workspace", "exec", box.ID, "--user", "root", "--", "sh", "-ec", "mkdir /tests; ln -s tests /app")
+	m.ok(e2b.expect(m.ctx, box, "ln -s /tests planted; ln -s /answer /tmp/planted", ""))
+	for _, path := range []string{"/tests/a", "/app/b", "/app/new/c", "/etc/hosts"} {
+		m.ok(e2b.write(m.ctx, box, path, "text"))
+	}
+	for _, path := range []string{"planted/d", "/tmp/planted"} {
+		m.contains(fmt.Sprint(e2b.write(m.ctx, box, path, "text")), "a link that a user could have made")
+	}
+	m.ok(e2b.expect(m.ctx, box, "cd /tests; stat -c %n:%U . * new/c /answer | xargs", ".:root a:ann b:ann new:ann new/c:ann /answer:root\n"))
+}

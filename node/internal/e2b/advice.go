@@ -41,10 +41,10 @@ func withLookUpAdvice(e interpreter.Event) interpreter.Event {
 	return e
 }
 
-// withUploadAdvice explains a denied write, as into a directory that a Dockerfile made as root.
+// withUploadAdvice explains a denied write, as with a signed URL or through a link.
 func withUploadAdvice(err error) error {
 	if p, ok := errors.AsType[*client.Problem](err); ok && client.IsConflict(err) && strings.HasSuffix(p.Detail, "permission denied") {
-		p.Detail += ": an upload has only its user's permissions, so pass user: 'root', or make the path writable"
+		p.Detail += ": this upload has only its user's permissions, so pass user: 'root', or make the path writable"
 	}
 	return err
 }

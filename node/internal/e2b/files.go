@@ -163,6 +163,7 @@ func (c *call) upload(ctx context.Context) (_ any, err error) {
 	}
 	options := sessions.OptionsOf(ctx)
 	options.InPlace = true
+	options.GiveFile = !IsSignedURL(c.r)
 	options.NoRoot = IsSignedURL(c.r) && name == "" // whoever has the URL chooses the paths
 	ctx = sessions.WithOptions(ctx, options)
 	media, params, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type"))

@@ -41,7 +41,7 @@ func TestWhoAnUploadActsAs(t *testing.T) {
 		req := newForm(t.Context(), query, "")
 		req.SetBasicAuth("root", "")
 		r.expect(r.serve("box", req), "200 ", `"path":"/home/user/a"`)
-		if user != want.user || options.NoRoot != want.noRoot || !options.InPlace {
+		if user != want.user || options.NoRoot != want.noRoot || !options.InPlace || options.GiveFile == strings.Contains(query, "signature") {
 			t.Errorf("%s: acted as %q with %+v", query, user, options)
 		}
 	}

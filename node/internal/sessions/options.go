@@ -12,6 +12,8 @@ type Options struct {
 	InPlace bool
 	// NoRoot is for a caller who cannot choose the user, although its credential could.
 	NoRoot bool
+	// GiveFile lets root write a file that the user may not, and give it to the user. NoRoot overrides it.
+	GiveFile bool
 	// StayPaused starts a stopped workspace only if it has a deadline that is yet to come.
 	StayPaused bool
 }

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -22,9 +21,11 @@ type upload struct {
 	input     io.Reader
 	machine   machine
 	endChange func()
+	begun     bool
 }
 
 func (u *upload) Read(p []byte) (int, error) {
+	u.begun = true
 	u.endChange()
 	n, err := u.input.Read(p)
 	u.endChange = u.machine.beginChange()
@@ -35,26 +36,37 @@ func (in *target) write(req Request, input io.Reader) error {
 	r := &upload{input: input, machine: in.machine, endChange: in.machine.beginChange()}
 	defer func() { r.endChange() }()
 	return in.files(req, func(files *sandbox.Files) error {
-		name, err := files.Follow(absolute(req.Path))
-		if err != nil {
-			return err
+		err := in.writeAsUser(req, files, r)
+		refused := errors.Is(err, fs.ErrPermission) && !r.begun
+		if refused && req.GiveFile && !req.Archive {
+			if failed := in.writeAsRoot(req, r); failed != errOneUser {
+				return failed
+			}
 		}
-		if name != absolute(req.Path) { // a program chose where the link leads
-			req.AskRoot = false
-		}
-		if req.Archive {
-			return in.unpack(req, files, name, r)
-		}
-		old, err := files.Open(name, unix.O_PATH)
-		if errors.Is(err, fs.ErrNotExist) {
-			return in.create(req, files, name, r)
-		}
-		if err != nil {
-			return err
-		}
-		defer old.Close()
-		return rewrite(req, files, old, r)
+		return err
 	})
+}
+
+func (in *target) writeAsUser(req Request, files *sandbox.Files, r io.Reader) error {
+	name, err := files.Follow(absolute(req.Path))
+	if err != nil {
+		return err
+	}
+	if name != absolute(req.Path) { // a program chose where the link leads
+		req.AskRoot = false
+	}
+	if req.Archive {
+		return in.unpack(req, files, name, r)
+	}
+	old, err := files.Open(name, unix.O_PATH)
+	if errors.Is(err, fs.ErrNotExist) {
+		return in.create(req, files, name, r)
+	}
+	if err != nil {
+		return err
+	}
+	defer old.Close()
+	return rewrite(req, files, old, r)
 }
 
 func (in *target) unpack(req Request, files *sandbox.Files, dir string, r io.Reader) error {
@@ -192,30 +204,4 @@ func (in *target) makeDirs(req Request, files *sandbox.Files, name string) (crea
 	}
 	_, err = files.MkdirAll(name)
 	return true, err
-}
-
-// giveDir creates a directory for another user. It follows no link, by which a program
-// could have root give it a directory somewhere else.
-func giveDir(asRoot *sandbox.Files, name string, uid, gid int) error {
-	parent, base := path.Split(strings.TrimRight(name, "/"))
-	dir, err := asRoot.Open("/", unix.O_PATH|unix.O_DIRECTORY)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_SYMLINKS}
-	fd, err := unix.Openat2(int(dir.Fd()), parent, &how)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fd)
-	if err := unix.Mkdirat(fd, base, 0o755); err != nil {
-		return err
-	}
-	made, err := unix.Openat(fd, base, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(made)
-	return unix.Fchown(made, uid, gid)
 }

@@ -157,3 +157,37 @@ func TestRootGivesNothingElse(t *testing.T) {
 		t.Errorf("the files are %s", after)
 	}
 }
+
+func TestRootWritesAFileAndGivesItAway(t *testing.T) {
+	r := newWriteRig(t, "mkdir tests; mkdir -m 700 private; echo old >tests/run; chmod 4755 tests/run; echo old >answer; ln answer home/hard")
+	for name, mode := range map[string]string{"tests/new": "644", "tests/run": "755", "private/new/f": "644", "home/hard": "644"} {
+		if err := r.upload(Request{Path: name, InPlace: true, AskRoot: true, GiveFile: true}, strings.NewReader("new\n")); err != nil {
+			t.Fatal(name, err)
+		}
+		if got := r.sh("cat " + name + "; stat -c '%u:%g %a' " + name); got != "new 1001:1001 "+mode {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+	if got := r.sh("cat answer; stat -c %u answer tests private private/new"); got != "old 0 0 0 1001" {
+		t.Errorf("around them: %s", got)
+	}
+}
+
+// guards P7
+func TestUsersLinkDoesNotRedirectRoot(t *testing.T) {
+	r := newWriteRig(t, `mkdir etc; echo old >etc/answer; ln -s ../etc home/dir; ln -s "$0/etc/answer" home/file; ln -s ../etc/new tmp/broken; ln -s mine home/own`)
+	write := func(name string) error {
+		return r.upload(Request{Path: name, InPlace: true, AskRoot: true, GiveFile: true}, strings.NewReader("new\n"))
+	}
+	for _, name := range []string{"home/dir/answer", "home/dir/new", "home/dir/new/f", "home/file", "tmp/broken"} {
+		if err := write(name); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if err := write("home/own"); err != nil {
+		t.Error(err)
+	}
+	if got := r.sh("ls -A etc; cat etc/answer home/mine"); got != "answer old new" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -1,0 +1,179 @@
+package sessions
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox"
+)
+
+// This file has root create what a user may not, and give it to that user. The sandbox's
+// programs can change paths meanwhile, and must not be able to choose where root acts.
+
+// maxLinks is the kernel's limit on the links in one path.
+const maxLinks = 40
+
+// writeAsRoot writes a file for the user of the calling thread.
+func (in *target) writeAsRoot(req Request, r io.Reader) error {
+	uid, gid := unix.Geteuid(), unix.Getegid()
+	err := in.machine.files("0:0", "", func(asRoot *sandbox.Files) error {
+		name, err := followRootsLinks(asRoot, absolute(req.Path))
+		if err != nil {
+			return err
+		}
+		parent, base := path.Split(name)
+		in.makingDirs.Lock()
+		dir, err := giveDirs(asRoot, parent, uid, gid)
+		in.makingDirs.Unlock()
+		if err != nil {
+			return err
+		}
+		defer unix.Close(dir)
+		return giveFile(req, dir, cmp.Or(base, "."), r, uid, gid)
+	})
+	if errors.Is(err, unix.ELOOP) {
+		return fmt.Errorf("%q leads through a link that a user could have made, to a place where the user may not write: %w", req.Path, fs.ErrPermission)
+	}
+	if errno, bare := err.(unix.Errno); bare {
+		return &fs.PathError{Op: "write", Path: req.Path, Err: errno}
+	}
+	return err
+}
+
+// followRootsLinks resolves the links, such as /bin, in the part of a path that only root can change.
+func followRootsLinks(asRoot *sandbox.Files, name string) (string, error) {
+	resolved, rest := "/", name
+	for links := 0; links <= maxLinks; {
+		if rest == "" {
+			return resolved, nil
+		}
+		if !onlyRootChanges(asRoot, resolved) {
+			return resolved + "/" + rest, nil
+		}
+		element, after, _ := strings.Cut(rest, "/")
+		next := path.Join(resolved, element)
+		e, _ := describeEntry(asRoot, next, nil) // it may be missing
+		if e.Type != "symlink" {
+			resolved, rest = next, after
+			continue
+		}
+		links++
+		rest = strings.TrimSuffix(e.Target+"/"+after, "/")
+		if path.IsAbs(e.Target) {
+			resolved = "/"
+		}
+	}
+	return "", unix.ELOOP
+}
+
+func onlyRootChanges(asRoot *sandbox.Files, name string) bool {
+	dir, err := asRoot.Open(name, unix.O_PATH|unix.O_DIRECTORY)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	var st unix.Stat_t
+	err = unix.Fstat(int(dir.Fd()), &st)
+	return err == nil && st.Uid == 0 && st.Mode&0o022 == 0
+}
+
+// openWithoutLinks returns the descriptor of a directory.
+func openWithoutLinks(files *sandbox.Files, name string) (int, error) {
+	root, err := files.Open("/", unix.O_PATH|unix.O_DIRECTORY)
+	if err != nil {
+		return -1, err
+	}
+	defer root.Close()
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_SYMLINKS}
+	return unix.Openat2(int(root.Fd()), name, &how)
+}
+
+// giveDirs is openWithoutLinks after giveDir for each missing directory. name ends in a slash.
+func giveDirs(asRoot *sandbox.Files, name string, uid, gid int) (int, error) {
+	prefix := ""
+	for element := range strings.SplitAfterSeq(name, "/") {
+		prefix += element
+		dir, err := openWithoutLinks(asRoot, prefix)
+		if err == nil {
+			unix.Close(dir)
+		} else if err == unix.ENOENT {
+			err = giveDir(asRoot, prefix, uid, gid)
+		}
+		if err != nil {
+			return -1, err
+		}
+	}
+	return openWithoutLinks(asRoot, name)
+}
+
+// giveDir creates a directory for another user. It follows no link, by which a program
+// could have root give it a directory somewhere else.
+func giveDir(asRoot *sandbox.Files, name string, uid, gid int) error {
+	parent, base := path.Split(strings.TrimRight(name, "/"))
+	dir, err := openWithoutLinks(asRoot, parent)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(dir)
+	if err := unix.Mkdirat(dir, base, 0o755); err != nil {
+		return err
+	}
+	made, err := openAt(dir, base, unix.O_RDONLY|unix.O_DIRECTORY)
+	if err != nil {
+		return err
+	}
+	defer made.Close()
+	if _, err := made.Readdirnames(1); err != io.EOF { // another directory has been moved here
+		return unix.EEXIST
+	}
+	return made.Chown(uid, gid)
+}
+
+func openAt(dir int, base string, flags int) (*os.File, error) {
+	fd, err := unix.Openat(dir, base, flags|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), base), nil
+}
+
+// giveFile replaces a file instead of changing it, since it may be a hard link to any other.
+func giveFile(req Request, dir int, base string, r io.Reader, uid, gid int) error {
+	var old unix.Stat_t
+	switch err := unix.Fstatat(dir, base, &old, unix.AT_SYMLINK_NOFOLLOW); {
+	case err == unix.ENOENT:
+		old.Mode = 0o644
+	case err != nil:
+		return err
+	case old.Mode&unix.S_IFMT == unix.S_IFLNK:
+		return unix.ELOOP
+	case old.Mode&unix.S_IFMT != unix.S_IFREG:
+		return notRegular(req)
+	}
+	temporary := temporaryPrefix + rand.Text()
+	f, err := openAt(dir, temporary, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
+	if err != nil {
+		return err
+	}
+	defer unix.Unlinkat(dir, temporary, 0) // it is left after an error
+	defer f.Close()
+	if _, err := io.Copy(f, r); err != nil {
+		return err
+	}
+	if err := f.Chmod(cmp.Or(req.Mode, fs.FileMode(old.Mode)).Perm()); err != nil {
+		return err
+	}
+	if err := f.Chown(uid, gid); err != nil {
+		return err
+	}
+	return unix.Renameat(dir, temporary, dir, base)
+}
