@@ -50,6 +50,18 @@ func (b *Builder) lookUpUser(ctx context.Context, name string) (*user.ExecUser, 
 	return user.GetExecUser(name, &user.ExecUser{Home: "/"}, users, groups)
 }
 
+// Home returns the home directory of the user of Config.
+func (b *Builder) Home(ctx context.Context) (string, error) {
+	if err := b.resume(ctx); err != nil {
+		return "", err
+	}
+	account, err := b.lookUpUser(ctx, b.Config.User)
+	if err != nil {
+		return "", err
+	}
+	return account.Home, nil
+}
+
 // checkUser returns an error if no task could start as the user of Config.
 func (b *Builder) checkUser(ctx context.Context) error {
 	if b.Config.User == "" || b.Config.User == b.ranAs {

@@ -54,9 +54,14 @@ func (r *run) expand(word string) (string, error) {
 
 // expandDocument replaces the variables of a here-document, in which quotes are text.
 func (r *run) expandDocument(text string) (string, error) {
+	return ExpandText(text, r.current.variables)
+}
+
+// ExpandText replaces variables as a Dockerfile does, but takes quotes for text.
+func ExpandText(text string, env map[string]string) (string, error) {
 	lex := shell.NewLex('\\')
 	lex.SkipProcessQuotes = true
-	expanded, _, err := lex.ProcessWord(text, r.current.variables)
+	expanded, _, err := lex.ProcessWord(text, variables(env))
 	return expanded, err
 }
 

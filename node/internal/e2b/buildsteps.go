@@ -15,10 +15,7 @@ import (
 	"holdfast/client/lazyregexp"
 )
 
-var (
-	accountName = lazyregexp.New(`^[a-zA-Z_][\w.-]{0,31}$`)
-	variableUse = lazyregexp.New(`\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})`)
-)
+var accountName = lazyregexp.New(`^[a-zA-Z_][\w.-]{0,31}$`)
 
 // addUserScript adds the account $1 if it is missing. Not every image has useradd, or chown.
 const addUserScript = `
@@ -151,6 +148,10 @@ func (b *templateBuild) finish(ctx context.Context) error {
 }
 
 func (b *templateBuild) apply(ctx context.Context, s step) error {
+	s, err := b.expand(ctx, s)
+	if err != nil {
+		return err
+	}
 	builder := b.builder
 	builder.NoCache = builder.NoCache || s.Force
 	switch s.Type {
@@ -170,19 +171,9 @@ func (b *templateBuild) apply(ctx context.Context, s step) error {
 		}
 	case "ENV":
 		for i := 0; i < len(s.Args); i += 2 {
-			builder.Setenv(s.Args[i], variableUse().ReplaceAllStringFunc(s.Args[i+1], b.valueOf))
+			builder.Setenv(s.Args[i], s.Args[i+1])
 			delete(b.env, s.Args[i])
 		}
 	}
 	return nil
-}
-
-// valueOf returns the value of $NAME or ${NAME}.
-func (b *templateBuild) valueOf(use string) string {
-	name := strings.Trim(use, "${}")
-	value, set := b.builder.LookupEnv(name)
-	if !set && name == "HOME" {
-		value = home
-	}
-	return cmp.Or(b.env[name], value)
 }
