@@ -29,6 +29,9 @@ type Image struct {
 	Architectures []string  `json:"architectures"`
 	Owner         string    `json:"owner"`
 	ImportedAt    time.Time `json:"imported_at"`
+
+	RolledBack bool   `json:"rolled_back,omitempty" doc:"Only from a commit: the workspace resumed from a save that may lack changes"`
+	Notice     string `json:"notice,omitempty" doc:"Only from a commit: what the workspace has lost"`
 }
 
 // ImageList holds a namespace's imported images, sorted by name.

@@ -267,6 +267,7 @@ func TestGVisorSurvivesLostNodes(t *testing.T) {
 	if !strings.Contains(out, "back at the save") {
 		m.contains(out, "resumed from the save", "later changes were lost")
 	}
+	m.contains(m.holdfast("workspace", "commit", "dev", "--name", "box:2", "--json"), `"rolled_back"`, `"notice"`)
 	m.holdfast("workspace", "create", "again", "--from-save", "two")
 	m.count("again", 3)
 }

@@ -8,6 +8,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workspace"
 )
 
 func (s *Routes) registerCommit(server *core.Server) {
@@ -36,7 +37,14 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *workspac
 	c.Target += " as " + name + "@" + image.Digest
 	fresh, err := s.storage.SetImage(ctx, c, in.Key, image)
 	image.Owner, image.ImportedAt = c.Principal, s.now().UnixNano()
-	return &core.Reply[client.Image]{Freshness: fresh, Body: storageapi.ImageOf(image)}, err
+	out := storageapi.ImageOf(image)
+	if req.From == "" { // otherwise the workspace only names the base
+		source, _ := s.state.Workspace(c.Namespace + "/" + in.Name)
+		out.RolledBack = source.State.Rollback.Happened()
+		out.Notice = workspace.Notice(source, true)
+		s.request(c).SetNotice(out.Notice)
+	}
+	return &core.Reply[client.Image]{Freshness: fresh, Body: out}, err
 }
 
 func (s *Routes) registerImage(server *core.Server) {
