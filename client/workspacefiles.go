@@ -25,7 +25,12 @@ type WorkspaceEntry struct {
 	Created    bool      `json:"created,omitempty" doc:"Only from mkdir: the directory did not exist before"`
 	Owner      string    `json:"owner,omitempty" doc:"A name or a number; only in a sandbox that has several users"`
 	Group      string    `json:"group,omitempty" doc:"As owner"`
+
+	Metadata *FileMetadata `json:"metadata,omitempty" doc:"As E2B's SDKs set it: the extended attributes user.e2b.KEY, by KEY"`
 }
+
+// FileMetadata is held by pointer, so that a WorkspaceEntry stays comparable.
+type FileMetadata map[string]string
 
 // WorkspaceListing holds a directory's entries in lexical order, each subdirectory
 // followed by its own.

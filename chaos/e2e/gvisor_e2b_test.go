@@ -235,3 +235,21 @@ func TestGVisorUploadsIntoRootsDirectories(t *testing.T) {
 	}
 	m.ok(e2b.expect(m.ctx, box, "cd /tests; stat -c %n:%U . * new/c /answer | xargs", ".:root a:ann b:ann new:ann new/c:ann /answer:root\n"))
 }
+
+func TestGVisorSavesFileMetadata(t *testing.T) {
+	t.Parallel()
+	m := startMachines(t, 1)
+	e2b := m.dialE2B()
+	for _, runtime := range []string{"native", "gvisor"} {
+		m.holdfast("template", "create", runtime, "--runtime", runtime, "--image", "box:1", "--memory", "128MiB")
+		var box e2bSandbox
+		m.ok(e2b.call(m.ctx, "POST /sandboxes", e2bBody{"templateID": runtime}, &box))
+		body, err := e2b.open(m.ctx, "POST /files?path=/home/note", []byte("text"), "X-Access-Token", box.Token, "X-Metadata-Author", "ann")
+		m.ok(err)
+		body.Close()
+		m.holdfast("workspace", "fork", box.ID, runtime, "--files-only")
+		e, err := m.cl.StatWorkspaceFile(m.ctx, runtime, "/home/note")
+		m.ok(err)
+		m.contains(fmt.Sprint(runtime, e.Metadata), "author:ann")
+	}
+}

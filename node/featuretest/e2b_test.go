@@ -58,10 +58,10 @@ func TestE2B(t *testing.T) {
 	mcpContains(t, inside("DELETE /sandboxes/"+id, ""), "401 ")
 
 	const files = "POST /filesystem.Filesystem/"
-	watcher := fmt.Sprintf(`{"watcherId":%q}`, field(inside(files+"CreateWatcher", `{"path":"~"}`), "watcherId"))
+	watcher := fmt.Sprintf(`{"watcherId":%q}`, field(inside(files+"CreateWatcher", `{"path":"~","includeEntry":true}`), "watcherId"))
 	mcpContains(t, inside("POST /files?path=note", "text"), `"path":"/home/user/note"`)
 	nodetest.Eventually(t, func() error {
-		if events := inside(files+"GetWatcherEvents", watcher); !strings.Contains(events, `"name":"note"`) {
+		if events := inside(files+"GetWatcherEvents", watcher); !strings.Contains(events, `"entry":{"name":"note"`) {
 			return fmt.Errorf("got %s", events)
 		}
 		return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -61,6 +62,7 @@ type fileRequest struct {
 	Path, Source, Destination string
 	Depth                     int
 	Recursive                 bool
+	IncludeEntry              bool
 	WatcherID                 string
 }
 
@@ -76,6 +78,8 @@ type entry struct {
 	ModifiedTime  time.Time `json:"modifiedTime"`
 	SymlinkTarget string    `json:"symlinkTarget,omitempty"`
 	IsSymlink     bool      `json:"isSymlink,omitempty"`
+
+	Metadata *client.FileMetadata `json:"metadata,omitempty"`
 }
 
 func (c *call) showEntry(e client.WorkspaceEntry) entry {
@@ -90,7 +94,7 @@ func (c *call) showEntry(e client.WorkspaceEntry) entry {
 		target = e.Path // as E2B shows a broken link
 	}
 	only := cmp.Or(c.env["USER"], defaultUser) // who owns everything where there is one user
-	return entry{e.Name, kind, e.Path, e.Size, uint32(mode), permissions, cmp.Or(e.Owner, only), cmp.Or(e.Group, only), e.ModifiedAt.UTC(), cmp.Or(target, e.Target), e.Type == "symlink"}
+	return entry{e.Name, kind, e.Path, e.Size, uint32(mode), permissions, cmp.Or(e.Owner, only), cmp.Or(e.Group, only), e.ModifiedAt.UTC(), cmp.Or(target, e.Target), e.Type == "symlink", e.Metadata}
 }
 
 func (c *call) withEntry(e *client.WorkspaceEntry, err error) (object, error) {
@@ -162,6 +166,10 @@ func (c *call) upload(ctx context.Context) (_ any, err error) {
 		}
 	}
 	options := sessions.OptionsOf(ctx)
+	options.Metadata = new(metadataIn(c.r.Header))
+	if err := sessions.CheckMetadata(*options.Metadata, !c.realUsers); err != nil {
+		return nil, refuse(http.StatusBadRequest, err.Error())
+	}
 	options.InPlace = true
 	options.GiveFile = !IsSignedURL(c.r)
 	options.NoRoot = IsSignedURL(c.r) && name == "" // whoever has the URL chooses the paths
@@ -193,7 +201,7 @@ func (c *call) writeForm(ctx context.Context, name string, body io.Reader, bound
 		}
 		_, field, _ := mime.ParseMediaType(part.Header.Get("Content-Disposition")) // FileName drops directories
 		target := cmp.Or(name, strings.Clone(field["filename"]))
-		reportBytes += len(target) + writtenBytes
+		reportBytes += len(target) + writtenBytes + metadataBytes(sessions.OptionsOf(ctx).Metadata)
 		if _, err := report.Fit(reportBytes); err != nil {
 			return nil, refuse(http.StatusTooManyRequests, fmt.Sprintf("only %d files were written: %v", len(written), err))
 		}
@@ -218,5 +226,34 @@ func (c *call) write(ctx context.Context, name string, content io.Reader) (objec
 		_, err := io.Copy(w, content)
 		return err
 	})
-	return object{"name": path.Base(name), "type": "file", "path": path.Clean(name)}, withUploadAdvice(err)
+	written := object{"name": path.Base(name), "type": "file", "path": path.Clean(name)}
+	if metadata := sessions.OptionsOf(ctx).Metadata; err == nil && metadata != nil && len(*metadata) > 0 {
+		written["metadata"] = metadata
+		err = c.requireMetadata(ctx, name)
+	}
+	return written, withUploadAdvice(err)
+}
+
+func metadataIn(h http.Header) client.FileMetadata {
+	metadata := client.FileMetadata{}
+	for name := range h {
+		if key, ok := strings.CutPrefix(name, "X-Metadata-"); ok {
+			metadata[strings.ToLower(key)] = h.Get(name)
+		}
+	}
+	return metadata
+}
+
+func metadataBytes(metadata *client.FileMetadata) int {
+	text, _ := json.Marshal(metadata) // only strings
+	return len(text)
+}
+
+// requireMetadata notices a node or an agent of an earlier release, which ignores metadata.
+func (c *call) requireMetadata(ctx context.Context, name string) error {
+	e, err := c.API.StatWorkspaceFile(ctx, c.Sandbox, name)
+	if err == nil && e.Type == "file" && e.Metadata == nil {
+		return refuse(http.StatusConflict, "the file was written without its metadata, because the sandbox was started by an earlier release: upgrade the nodes, and create a new sandbox")
+	}
+	return nil
 }

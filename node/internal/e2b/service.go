@@ -19,8 +19,8 @@ import (
 const (
 	// Prefix starts the path of every request.
 	Prefix = "/e2b"
-	// envdVersion switches on the SDKs' features: raw uploads, but not file metadata.
-	envdVersion = "0.5.7"
+	// envdVersion switches on the SDKs' features: raw uploads, file metadata and the options of watches.
+	envdVersion = "0.6.4"
 )
 
 // Enabled is the off switch.

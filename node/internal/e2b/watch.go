@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/share"
 )
 
@@ -28,20 +29,56 @@ var (
 )
 
 type fileEvent struct {
-	Name string `json:"name"`
-	Type string `json:"type"`
+	Name  string `json:"name"`
+	Type  string `json:"type"`
+	Entry *entry `json:"entry,omitempty"`
 }
 
-func nextEvent(w *client.FileWatcher) (fileEvent, error) {
+// bytes is about what an event costs until it is polled.
+func (e fileEvent) bytes() int {
+	if e.Entry == nil {
+		return len(e.Name) + len(e.Type)
+	}
+	return len(e.Name) + writtenBytes + len(e.Entry.Path) + len(e.Entry.SymlinkTarget) + metadataBytes(e.Entry.Metadata)
+}
+
+// fileWatch reports changes in E2B's form.
+type fileWatch struct {
+	*client.FileWatcher
+	describe func(name string) *entry // nil unless events include entries
+}
+
+func (c *call) openWatch(ctx context.Context, in *fileRequest) (fileWatch, error) {
+	dir := c.resolve(in.Path)
+	files, err := c.API.WatchWorkspaceFiles(ctx, c.Sandbox, dir, in.Recursive)
+	w := fileWatch{FileWatcher: files}
+	if in.IncludeEntry {
+		w.describe = func(name string) *entry {
+			e, err := c.API.StatWorkspaceFile(ctx, c.Sandbox, strings.TrimSuffix(dir, "/")+"/"+name)
+			if err != nil {
+				return nil // as on E2B: it may be gone already
+			}
+			return new(c.showEntry(*e))
+		}
+	}
+	return w, err
+}
+
+func nextEvent(w fileWatch) (fileEvent, error) {
 	e, err := w.Next()
 	if e.Type == "overflow" {
 		err = errOverflow
 	}
-	return fileEvent{e.Path, "EVENT_TYPE_" + strings.ToUpper(e.Type)}, err
+	event := fileEvent{Name: e.Path, Type: "EVENT_TYPE_" + strings.ToUpper(e.Type)}
+	exists := e.Type != "remove" && e.Type != "rename"
+	if err == nil && exists && w.describe != nil {
+		event.Entry = w.describe(e.Path)
+	}
+	return event, err
 }
 
 func (c *call) watchDir(ctx context.Context, in *fileRequest, send func(object) error) error {
-	w, err := c.API.WatchWorkspaceFiles(ctx, c.Sandbox, c.resolve(in.Path), in.Recursive)
+	w, err := c.openWatch(ctx, in)
 	if err != nil {
 		return err
 	}
@@ -69,7 +106,7 @@ type watcher struct {
 func (c *call) createWatcher(ctx context.Context, in *fileRequest) (object, error) {
 	life, stop := context.WithCancel(c.asUser(context.Background()))
 	defer context.AfterFunc(ctx, stop)()
-	files, err := c.API.WatchWorkspaceFiles(life, c.Sandbox, c.resolve(in.Path), in.Recursive)
+	files, err := c.openWatch(sessions.WithOptions(life, sessions.OptionsOf(ctx)), in)
 	if err != nil {
 		stop()
 		return nil, err
@@ -101,7 +138,7 @@ func (s *Service) admitWatcher(w *watcher) error {
 	return nil
 }
 
-func (s *Service) addWatcher(id string, w *watcher, files *client.FileWatcher) error {
+func (s *Service) addWatcher(id string, w *watcher, files fileWatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.admitWatcher(w); err != nil {
@@ -117,11 +154,11 @@ func (s *Service) addWatcher(id string, w *watcher, files *client.FileWatcher) e
 }
 
 // collect waits for an event, and reports whether more may follow.
-func (s *Service) collect(w *watcher, files *client.FileWatcher) bool {
+func (s *Service) collect(w *watcher, files fileWatch) bool {
 	e, err := nextEvent(files)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.bytes += len(e.Name) + len(e.Type); err == nil && w.bytes > maxWatcherBytes {
+	if w.bytes += e.bytes(); err == nil && w.bytes > maxWatcherBytes {
 		err = errOverflow
 	}
 	if w.err = err; err == nil {

@@ -125,9 +125,10 @@ type Request struct {
 	Exclude   []string `cbor:"132,keyasint,omitempty"`
 
 	// Set by Run. An older node or agent ignores them.
-	InPlace  bool `cbor:"116,keyasint,omitempty"` // see Options
-	AskRoot  bool `cbor:"117,keyasint,omitempty"` // root creates a missing directory that the user may not, and gives it to the user
-	GiveFile bool `cbor:"87,keyasint,omitempty"`  // see Options
+	InPlace  bool                 `cbor:"116,keyasint,omitempty"` // see Options
+	AskRoot  bool                 `cbor:"117,keyasint,omitempty"` // root creates a missing directory that the user may not, and gives it to the user
+	Metadata *client.FileMetadata `cbor:"88,keyasint"`            // see Options
+	GiveFile bool                 `cbor:"87,keyasint,omitempty"`  // see Options
 
 	Handle  string `cbor:"85,keyasint,omitempty"` // names a session that can be rejoined; set by Run
 	Rejoins Op     `cbor:"86,keyasint,omitempty"` // for OpRejoin: that session's operation
@@ -285,6 +286,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	unacknowledged := make(chan struct{}, window)
 	req.User = s.User
 	req.InPlace = OptionsOf(ctx).InPlace
+	req.Metadata = OptionsOf(ctx).Metadata
 	req.AskRoot = req.Anywhere && !OptionsOf(ctx).NoRoot
 	req.GiveFile = req.AskRoot && OptionsOf(ctx).GiveFile
 	if streams.Output != nil && (req.Op == OpAttach || req.Op == OpWatch) {

@@ -24,7 +24,7 @@ import (
 
 const (
 	maxListed      = 10_000
-	maxListedBytes = 4 << 20 // of paths, owners and the targets of links, in JSON
+	maxListedBytes = 4 << 20 // of paths, owners, metadata and the targets of links, in JSON
 	maxDirEntries  = 200_000 // read from one directory
 )
 
@@ -59,6 +59,7 @@ func describeEntry(files *sandbox.Files, name string, owners *ownerNames) (clien
 		e.ModifiedAt = at
 	}
 	if info.Mode().Type() != fs.ModeSymlink {
+		e.Metadata = readMetadata(f)
 		return e, nil
 	}
 	buf := make([]byte, unix.PathMax)
@@ -70,7 +71,7 @@ func describeEntry(files *sandbox.Files, name string, owners *ownerNames) (clien
 			e.TargetType = typeName(info.Mode())
 		}
 		// The kernel gives the path from the root of the sandbox's mount namespace.
-		e.TargetPath, _ = os.Readlink("/proc/self/fd/" + strconv.Itoa(int(target.Fd())))
+		e.TargetPath, _ = os.Readlink(pathOf(target))
 	}
 	return e, nil
 }
@@ -122,7 +123,8 @@ func listInto(listing *boundedListing, files *sandbox.Files, name string, depth 
 		}
 		listing.Entries = append(listing.Entries, e)
 		paths, _ := json.Marshal(e.Path + e.Target + e.TargetPath + e.Owner + e.Group) // a string
-		listing.bytes += len(paths)
+		metadata, _ := json.Marshal(e.Metadata)                                        // strings
+		listing.bytes += len(paths) + len(metadata)
 		if e.Type == "directory" && depth > 1 {
 			_ = listInto(listing, files, e.Path, depth-1) // one that cannot be read looks empty
 		}

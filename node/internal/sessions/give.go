@@ -169,6 +169,9 @@ func giveFile(req Request, dir int, base string, r io.Reader, uid, gid int) erro
 	if _, err := io.Copy(f, r); err != nil {
 		return err
 	}
+	if err := replaceMetadata(f, req.Metadata); err != nil {
+		return err
+	}
 	if err := f.Chmod(cmp.Or(req.Mode, fs.FileMode(old.Mode)).Perm()); err != nil {
 		return err
 	}

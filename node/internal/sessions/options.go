@@ -3,6 +3,8 @@ package sessions
 import (
 	"context"
 	"time"
+
+	"holdfast/client"
 )
 
 // Options change the sessions of a request that comes from this process: E2B's API and
@@ -10,6 +12,8 @@ import (
 type Options struct {
 	// InPlace writes an existing file instead of replacing it.
 	InPlace bool
+	// Metadata, if set, replaces that of a file that is written.
+	Metadata *client.FileMetadata
 	// NoRoot is for a caller who cannot choose the user, although its credential could.
 	NoRoot bool
 	// GiveFile lets root write a file that the user may not, and give it to the user. NoRoot overrides it.

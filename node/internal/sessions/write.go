@@ -37,6 +37,9 @@ func (in *target) write(req Request, input io.Reader) error {
 	defer func() { r.endChange() }()
 	return in.files(req, func(files *sandbox.Files) error {
 		err := in.writeAsUser(req, files, r)
+		if err == nil {
+			return writeMetadata(req, files)
+		}
 		refused := errors.Is(err, fs.ErrPermission) && !r.begun
 		if refused && req.GiveFile && !req.Archive {
 			if failed := in.writeAsRoot(req, r); failed != errOneUser {

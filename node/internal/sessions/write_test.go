@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"holdfast/client"
 	"holdfast/sandbox"
 )
 
@@ -189,5 +191,25 @@ func TestUsersLinkDoesNotRedirectRoot(t *testing.T) {
 	}
 	if got := r.sh("ls -A etc; cat etc/answer home/mine"); got != "answer old new" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestUploadReplacesMetadata(t *testing.T) {
+	r := newWriteRig(t, "")
+	for _, name := range []string{"home/own", "given"} {
+		for _, want := range []client.FileMetadata{{"a": "1", "b": ""}, {"c": "3"}, {}} {
+			if err := r.upload(Request{Path: name, InPlace: true, GiveFile: true, Metadata: &want}, strings.NewReader("new")); err != nil {
+				t.Fatal(err)
+			}
+			e, err := r.stat(Request{Anywhere: true}, r.dir+"/"+name)
+			if err != nil || (e.Metadata == nil) != (len(want) == 0) || e.Metadata != nil && !maps.Equal(*e.Metadata, want) {
+				t.Errorf("%s has %v, %v; want %v", name, e.Metadata, err, want)
+			}
+		}
+	}
+	for _, bad := range []client.FileMetadata{{"": "a"}, {strings.Repeat("k", 247): ""}, {"a": "é"}, {"a": strings.Repeat("v", 4096)}} {
+		if CheckMetadata(bad, false) == nil {
+			t.Errorf("%.20v was accepted", bad)
+		}
 	}
 }
