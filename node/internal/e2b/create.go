@@ -48,8 +48,10 @@ func (n *newSandbox) check() error {
 		return unsupported("iam", "use a template with --credential to add a key to requests")
 	case len(net.DNSServers) > 0:
 		return unsupported("network.dnsServers", "the nodes resolve the names of allowed hosts")
-	case len(net.HTTPSPorts) > 0 || net.MaskRequestHost != "":
-		return unsupported("network.httpsPorts and network.maskRequestHost", "serve plain HTTP, for any host name")
+	case len(net.HTTPSPorts) > 0:
+		return unsupported("network.httpsPorts", "serve plain HTTP")
+	case net.MaskRequestHost != "" && !hostMask.MatchString(net.MaskRequestHost):
+		return refuse(http.StatusBadRequest, "network.maskRequestHost must be a host name in ASCII with an optional port, such as localhost:${PORT}")
 	}
 	for key := range n.Metadata {
 		if strings.HasPrefix(key, labelPrefix) {
@@ -83,6 +85,9 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	}
 	if n.AutoResume.Enabled || req.AutoResume != nil { // the second is its template's
 		labels[labelResume] = "true"
+	}
+	if n.Network.MaskRequestHost != "" {
+		labels[labelHost] = n.Network.MaskRequestHost
 	}
 	if n.AutoPause && (memoryChoice{n.AutoPauseMemory}).filesOnly() {
 		labels[workspace.FilesOnlyLabel] = "true"

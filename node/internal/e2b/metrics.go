@@ -1,9 +1,12 @@
 package e2b
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strconv"
 	"time"
 
 	"holdfast/client"
@@ -31,10 +34,28 @@ type metric struct {
 	DiskTotal     int64     `json:"diskTotal"`
 }
 
+// sampleSeconds is the time that a sample stands for, as on E2B.
+const sampleSeconds = 5
+
+// rangeIncludes reports whether a query's start and end, in Unix seconds, include a sample of some time.
+func rangeIncludes(q url.Values, at time.Time) (bool, error) {
+	now := strconv.FormatInt(at.Unix(), 10)
+	start, badStart := strconv.ParseInt(cmp.Or(q.Get("start"), "0"), 10, 64)
+	end, badEnd := strconv.ParseInt(cmp.Or(q.Get("end"), now), 10, 64)
+	if badStart != nil || badEnd != nil || q.Has("end") && start > end {
+		return false, refuse(http.StatusBadRequest, "start and end must be Unix times in seconds, in that order")
+	}
+	return start <= at.Unix()+1 && end >= at.Unix()-sampleSeconds, nil // the SDKs round
+}
+
 // metrics takes one sample now. No history is kept.
 func (c *call) metrics(ctx context.Context) (any, error) {
+	wanted, err := rangeIncludes(c.r.URL.Query(), c.host.Now())
+	if err != nil {
+		return nil, err
+	}
 	w, err := c.find(ctx)
-	if err != nil || w.State != "running" {
+	if err != nil || w.State != "running" || !wanted {
 		return []metric{}, err
 	}
 	r, err := c.API.ExecWorkspace(ctx, w.Name, client.ExecRequest{Command: []string{"sh", "-c", sampleScript}, Timeout: client.Duration(10 * time.Second)}, nil)

@@ -5,15 +5,19 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"maps"
+	"strconv"
 	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
+	"holdfast/fsm"
 )
 
 const (
 	// PassPort is the port in whose name a shared preview opens all ports of a sandbox.
 	PassPort  = 49983
 	labelPass = labelPrefix + "public"
+	labelHost = labelPrefix + "host" // its maskRequestHost
 
 	randomIDBytes = len("e2b") + 14
 )
@@ -39,6 +43,19 @@ func BelongsTo(id, namespace string) bool {
 // package answers itself: that of commands and files, or of the code interpreter.
 func IsServiceHost(label string) bool {
 	return strings.HasPrefix(label, "49983-e2b") || strings.HasPrefix(label, "49999-e2b")
+}
+
+var hostMask = lazyregexp.New(`^((\$\{PORT\}|[\w.-]){1,253}|\[[0-9a-fA-F:]+\])(:(\$\{PORT\}|\d{1,5}))?$`)
+
+// RequestHost returns the Host that the server on a port of a workspace with some labels sees.
+func RequestHost(labels []fsm.Label, port int) string {
+	mask := "localhost:${PORT}" // development servers accept no other
+	for _, label := range labels {
+		if label.Key == labelHost && hostMask.MatchString(label.Value) {
+			mask = label.Value
+		}
+	}
+	return strings.ReplaceAll(mask, "${PORT}", strconv.Itoa(port))
 }
 
 // Pass returns the token of the shared preview that makes a sandbox public, if any.

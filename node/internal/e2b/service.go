@@ -261,6 +261,11 @@ func WriteError(w http.ResponseWriter, status int, message string) {
 	writeJSON(w, status, errorBody{status, message})
 }
 
+// WritePortError is WriteError for a request to a sandbox's port.
+func WritePortError(w http.ResponseWriter, status int, sandbox, message string) {
+	writeJSON(w, status, object{"code": status, "message": message, "sandboxId": sandbox})
+}
+
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

@@ -15,6 +15,9 @@ import (
 	"holdfast/node/internal/problem"
 )
 
+// sandboxNotFound is compared by programs for E2B.
+const sandboxNotFound = "The sandbox was not found"
+
 var e2bHostPattern = lazyregexp.New(`^([1-9][0-9]{0,4})-(e2b[a-z2-7]{20})$`)
 
 // serveE2BHost handles the names that E2B's SDKs form under the preview domain. It
@@ -38,7 +41,7 @@ func (s *Routes) serveE2BHost(c *core.Call) bool {
 	// As with previews, an origin that served a sandbox never serves the API.
 	c.Op = s.previews.op
 	port, _ := strconv.Atoi(match[1])
-	v := &visit{Call: c}
+	v := &visit{Call: c, sandbox: match[2]}
 	switch {
 	case !underDomain || label != first || port > 65535 || !e2b.Enabled.Get(s.state):
 		previewError(v, http.StatusNotFound, "sandboxes are not served under this domain")
@@ -85,14 +88,14 @@ func (s *Routes) privateSandbox(r *http.Request, source, id string) (w fsm.Works
 		return w, nil, err
 	}
 	if !exists || !cred.IsFor(w.CreatedAt) {
-		return w, nil, problem.New(client.CodeNotFound, "the sandbox was not found").WithStatus(http.StatusBadGateway)
+		return w, nil, problem.New(client.CodeNotFound, sandboxNotFound).WithStatus(http.StatusBadGateway)
 	}
 	return w, caller, s.mayPreview(caller, w, false)
 }
 
 // publicSandbox admits anybody while the shared pass in the sandbox's labels is good.
 func (s *Routes) publicSandbox(id string) (fsm.Workspace, *pipeline.Caller, error) {
-	refusal := problem.New(client.CodeNotFound, "the sandbox was not found").WithStatus(http.StatusBadGateway)
+	refusal := problem.New(client.CodeNotFound, sandboxNotFound).WithStatus(http.StatusBadGateway)
 	for _, n := range append(fsm.Namespaces.List(s.state, ""), fsm.Namespace{Name: fsm.DefaultNamespace}) {
 		w, exists := fsm.Workspaces.Get(s.state, n.Name+"/"+id)
 		if !exists || !e2b.BelongsTo(id, n.Name) {

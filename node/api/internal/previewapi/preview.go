@@ -60,6 +60,7 @@ type previewProxy struct {
 type visit struct {
 	*core.Call
 	framing string // see previewFraming
+	sandbox string // its ID, if the host name is one of E2B's
 }
 
 func newPreviewProxy(s *core.Server) *previewProxy {
@@ -172,6 +173,10 @@ func fromAnotherOrigin(r *http.Request) bool {
 
 func previewError(c *visit, status int, text string) {
 	c.setOwnPreviewHeaders()
+	if c.sandbox != "" && !strings.Contains(c.R.Header.Get("Accept"), "text/html") {
+		e2b.WritePortError(c.W, status, c.sandbox, text)
+		return
+	}
 	http.Error(c.W, "holdfast: "+text, status)
 }
 
@@ -211,12 +216,11 @@ func (s *Routes) proxyPort(c *visit, w fsm.Workspace, port int) {
 		return
 	}
 	transport := &portTransport{Routes: s, caller: workspaceapi.NewRequest(s.Proposer, c.Call), workspace: w, port: port}
-	public, local := "https://"+c.R.Host, "localhost:"+strconv.Itoa(port)
+	public, local := "https://"+c.R.Host, e2b.RequestHost(s.workspaces.Record(w).State.Labels, port)
 	proxy := httputil.ReverseProxy{
 		Transport: transport, FlushInterval: -1,
 		ErrorLog: s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			// Development servers accept only localhost.
 			r.Out.URL.Scheme, r.Out.Host = "http", local
 			r.Out.URL.RawQuery = r.In.URL.RawQuery
 			r.SetXForwarded()
