@@ -88,6 +88,7 @@ ENV_STATEMENTS = {
 INITIAL_ENV = dict(os.environ)
 
 # IPython's escapes for a shell command and for pip, which the plain kernel has too.
+CO_COROUTINE = 0x80  # as in inspect, which is slow to load
 SHELL_LINE = re.compile(r"^([ \t]*)(?:!(?!=)|%(?=pip ))(.+)$", re.MULTILINE)
 
 # The protocol gets descriptors of its own, which the user's code does not inherit.
@@ -238,6 +239,7 @@ class Plain:
         self.results: dict[str, Any] = {}
         exec(RESULTS, self.results)  # noqa: S102
         self.results["show_images"](lambda image: self.show(image, False))
+        self.loop: Any = None  # for top-level await; it outlasts a cell
         self.count = 0
         self.running = False
         signal.signal(signal.SIGINT, self.interrupted)
@@ -288,6 +290,27 @@ class Plain:
         for stream in self.streams:
             stream.drain()
 
+    def execute(self, parts: "list[types.CodeType]") -> object:
+        """Runs the parts of a cell, and returns the value of the last."""
+        if not any(part.co_flags & CO_COROUTINE for part in parts):
+            return [eval(part, vars(self.main)) for part in parts][-1]
+        import asyncio  # only now: it is slow to load
+
+        async def cell() -> object:
+            value = None
+            for part in parts:
+                value = eval(part, vars(self.main))
+                if part.co_flags & CO_COROUTINE:
+                    value = await value
+            return value
+
+        self.loop = self.loop or asyncio.new_event_loop()
+        task = self.loop.create_task(cell())
+        try:
+            return self.loop.run_until_complete(task)
+        finally:
+            task.cancel()  # or an interrupted cell would carry on in the next
+
     def evaluate(self, code: str, name: str) -> None:
         linecache.cache[name] = (len(code), None, code.splitlines(True), name)
         try:
@@ -295,14 +318,14 @@ class Plain:
         except SyntaxError:
             plain = SHELL_LINE.sub(lambda m: f"{m[1]}_shell({m[2]!r})", code)
             tree = ast.parse(plain, name)
-        value = None
         last = tree.body[-1] if tree.body else None
         if isinstance(last, ast.Expr):
             tree.body.pop()
-        exec(compile(tree, name, "exec"), vars(self.main))  # noqa: S102
+        flags = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
+        parts = [compile(tree, name, "exec", flags)]
         if isinstance(last, ast.Expr):
-            expression = compile(ast.Expression(last.value), name, "eval")
-            value = eval(expression, vars(self.main))
+            parts.append(compile(ast.Expression(last.value), name, "eval", flags))
+        value = self.execute(parts)
         if value is not None:
             self.show(value, True)
         if pyplot := sys.modules.get("matplotlib.pyplot"):

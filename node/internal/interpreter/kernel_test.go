@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-func TestCopiedContextAdoptsTheNewVariables(t *testing.T) {
+// startPlainPython returns a function that requires the output of some code.
+func startPlainPython(t *testing.T) func(r request, code, want string) {
 	if _, err := exec.LookPath("python3"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip(err)
 	}
@@ -20,7 +21,7 @@ func TestCopiedContextAdoptsTheNewVariables(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = python.Wait() })
-	expect := func(r request, code, want string) {
+	return func(r request, code, want string) {
 		t.Helper()
 		var got string
 		events := newEventReader(t.Context(), func(e Event) error {
@@ -34,6 +35,17 @@ func TestCopiedContextAdoptsTheNewVariables(t *testing.T) {
 			t.Errorf("%s: got %q, %v; want %q", code, got, err, want)
 		}
 	}
+}
+
+func TestPlainPythonTakesTopLevelAwait(t *testing.T) {
+	expect := startPlainPython(t)
+	expect(request{}, "import asyncio\nlater = asyncio.create_task(asyncio.sleep(0.01, 7))\nawait asyncio.sleep(0, 6)", "6")
+	expect(request{}, "asyncio.run(asyncio.sleep(0, 1))", "1")
+	expect(request{}, "n = await later\nn * 6", "42")
+}
+
+func TestCopiedContextAdoptsTheNewVariables(t *testing.T) {
+	expect := startPlainPython(t)
 	const show = `print(*map(os.getenv, ["ID", "KEPT", "ADDED"]), end="")`
 	base := map[string]string{"ID": "new", "KEPT": "same", "ADDED": "added"}
 	expect(request{}, `import os; os.environ["KEPT"] = "changed"; `+show, "old changed None")
