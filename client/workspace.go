@@ -113,6 +113,9 @@ type Workspace struct {
 	Deadline     *time.Time       `json:"deadline,omitempty"`
 	OnDeadline   string           `json:"on_deadline,omitempty" enum:"stop,delete"`
 
+	RolledBackAt    *time.Time `json:"rolled_back_at,omitempty" doc:"When it last resumed from a save that may lack changes; never dismissed"`
+	ProcessesLostAt *time.Time `json:"processes_lost_at,omitempty" doc:"When it last lost its processes without its user asking for that; never dismissed"`
+
 	Runtime    string `json:"runtime,omitempty" enum:"gvisor" doc:"Absent for the native runtime"`
 	MemorySize int64  `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the last save has the running processes"`
 	Asleep     bool   `json:"asleep,omitempty" doc:"Its state is stopped, and its processes carry on at its next use"`

@@ -10,6 +10,7 @@ const maxLeftCopies = 8
 
 // opened makes a copy the current one. Leaving a dirty copy is a rollback.
 func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledBack bool) {
+	r.State.Losses = r.lossesAt(c)
 	r.State.Resumed = r.State.Copy.ID != ""
 	if !c.Restores && (r.State.Dirty || r.State.Memory.Blob != "") {
 		r = r.loseProcesses()

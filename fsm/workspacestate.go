@@ -44,6 +44,8 @@ type WorkspaceState struct {
 
 	Memory WorkspaceMemory `cbor:"91,keyasint,omitzero"`
 
+	Losses WorkspaceLosses `cbor:"85,keyasint,omitzero"`
+
 	FormerOwner string `cbor:"120,keyasint,omitempty"` // from a transfer until the next start
 
 	AutoResume  bool  `cbor:"53,keyasint,omitempty"` // a request to a port starts it, whoever stopped it
@@ -233,11 +235,13 @@ var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, 
 		deleteWorkspace(tx, w)
 		return Result{}
 	case c.Dismiss:
+		noteLoss(tx, &state.Losses.FilesAt, state.awaitsRollback())
 		state.Rollback = Rollback{}
 	case c.StayStopped == w.Task:
 		state.SleptByNode = false
 	case c.Evicted:
 		state.EvictedAt = tx.Now()
+		noteLoss(tx, &state.Losses.ProcessesAt, state.Memory.Image() == "")
 	}
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)

@@ -268,6 +268,11 @@ func TestGVisorSurvivesLostNodes(t *testing.T) {
 		m.contains(out, "resumed from the save", "later changes were lost")
 	}
 	m.contains(m.holdfast("workspace", "commit", "dev", "--name", "box:2", "--json"), `"rolled_back"`, `"notice"`)
+	m.holdfast("workspace", "start", "dev") // which dismisses the notice, as Sandbox.connect does
+	e2b := e2bClient{dialRaw(t, m.cluster, m.cluster.Running()[0]), client.E2BKey(m.cluster.AdminToken, "default")}
+	var info struct{ Metadata map[string]string }
+	m.ok(e2b.call(m.ctx, "GET /sandboxes/dev", nil, &info))
+	m.contains(fmt.Sprint(info), "rolled-back-at", "processes-lost-at")
 	m.holdfast("workspace", "create", "again", "--from-save", "two")
 	m.count("again", 3)
 }

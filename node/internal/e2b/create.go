@@ -105,6 +105,7 @@ func (c *call) create(ctx context.Context) (any, error) {
 	if err := c.decode(&n); err != nil {
 		return nil, err
 	}
+	n.dropLosses()
 	if err := n.check(); err != nil {
 		return nil, err
 	}

@@ -76,6 +76,7 @@ func (c *call) show(w *client.Workspace) sandbox {
 		Metadata: maps.Clone(labels),
 	}
 	maps.DeleteFunc(s.Metadata, func(key, _ string) bool { return strings.HasPrefix(key, labelPrefix) })
+	s.addLosses(w)
 	if c.paused(w) {
 		s.State = "paused"
 	}

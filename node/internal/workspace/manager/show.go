@@ -62,6 +62,8 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		SaveError: w.State.SaveError, RolledBack: w.State.Rollback.Happened(), Deadline: display.OptionalTime(w.State.Deadline),
 		Notice: workspace.Notice(w, true), Asleep: w.Asleep(), AutoResume: w.State.AutoResume,
 	}
+	out.RolledBackAt = display.OptionalTime(w.State.Losses.FilesAt)
+	out.ProcessesLostAt = display.OptionalTime(w.State.Losses.ProcessesAt)
 	if spec := w.Spec(); spec != nil {
 		shown := taskspec.Show(spec)
 		out.Image = shown.Image
