@@ -75,6 +75,7 @@ type WorkspaceSave struct {
 type WorkspaceSaveRequest struct {
 	Name      string `json:"name" doc:"Lower-case letters, digits and hyphens"`
 	FilesOnly bool   `json:"files_only,omitempty" doc:"On the runtime gvisor, leave out the running processes"`
+	Replace   bool   `json:"replace,omitempty" doc:"Take the place of the same owner's save of this name. Needs the action delete-workspace-save on that"`
 
 	Build *BuildSave `json:"build,omitempty" doc:"Make it an entry of the build cache, without processes. The name must start with build-cache-"`
 }

@@ -68,6 +68,15 @@ func putWorkspaceSave(tx *Tx, s *WorkspaceSave) Result {
 // CmdPutWorkspaceSave stores a WorkspaceSave.
 var CmdPutWorkspaceSave = DefineCommand(172, "put_workspace_save", WorkspaceLevel, putWorkspaceSave)
 
+// CmdReplaceWorkspaceSave stores a WorkspaceSave, in place of its owner's of the same name if there is one.
+var CmdReplaceWorkspaceSave = DefineCommand(85, "replace_workspace_save", 6, func(tx *Tx, s *WorkspaceSave) Result {
+	key := s.Namespace + "/" + s.Name
+	if old, exists := WorkspaceSaves.Get(tx, key); exists && old.Owner == s.Owner {
+		WorkspaceSaves.Delete(tx, key) // a refusal undoes this
+	}
+	return putWorkspaceSave(tx, s)
+})
+
 // DeleteWorkspaceSave removes a named save.
 type DeleteWorkspaceSave struct {
 	Namespace string `cbor:"1,keyasint"`

@@ -36,3 +36,16 @@ func TestBuildCacheHasABoundOfItsOwn(t *testing.T) {
 		t.Errorf("a full cache has no space for a named save: %v", code)
 	}
 }
+
+func TestReplacingASaveIsOneStep(t *testing.T) {
+	r := newLatestRig(t, Limits{})
+	first, second := r.putChunk("default", "a", 1), r.putChunk("default", "b", 1)
+	for i, c := range []struct{ owner, blob, want string }{
+		{"user:ann", first, first}, {"user:bob", second, first}, {"user:ann", "missing", first}, {"user:ann", second, second},
+	} {
+		result := r.do(CmdReplaceWorkspaceSave, WorkspaceSave{Namespace: "default", Name: "s", Owner: c.owner, Workspace: "w", Blob: c.blob})
+		if save, _ := WorkspaceSaves.Get(r.s, "default/s"); save.Blob != c.want || (result.Code == OK) != (c.blob == c.want) {
+			t.Errorf("step %d: %v leaves %+v", i, result.Code, save)
+		}
+	}
+}

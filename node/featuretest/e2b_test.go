@@ -77,6 +77,10 @@ func TestE2B(t *testing.T) {
 	copied := field(control(stranger, "POST /sandboxes", `{"templateID":"shared"}`), "envdAccessToken")
 	mcpContains(t, send("X-Access-Token", copied, "GET /files?path=note", ""), "200 text")
 
+	for range 2 {
+		mcpContains(t, control(key, "POST /sandboxes/"+id+"/snapshots", `{"name":"latest"}`), "201 ")
+	}
+
 	// No deadline deletes a paused sandbox.
 	mcpContains(t, control(key, "POST /sandboxes/"+id+"/pause", "{}"), "204 ")
 	if w := accessMust(n.Admin.Workspace(t.Context(), id))(t); w.State != "stopped" || w.Deadline != nil {

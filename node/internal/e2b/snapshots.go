@@ -25,7 +25,7 @@ func (c *call) createSnapshot(ctx context.Context) (any, error) {
 	if err := c.decode(&body); err != nil {
 		return nil, err
 	}
-	req := client.WorkspaceSaveRequest{Name: cmp.Or(body.Name, newID(c.Caller.Namespace, rand.Text())), FilesOnly: body.filesOnly()}
+	req := client.WorkspaceSaveRequest{Name: cmp.Or(body.Name, newID(c.Caller.Namespace, rand.Text())), FilesOnly: body.filesOnly(), Replace: body.Name != ""}
 	save, err := c.API.CreateWorkspaceSaveWith(ctx, c.r.PathValue("id"), req)
 	if err != nil {
 		return nil, err

@@ -32,6 +32,10 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 		return nil, 0, problem.InvalidAt("body.name", "%s", err)
 	}
 	*c.Target = c.Namespace + "/" + name + " as " + req.Name
+	command, err := m.saveCommand(ctx, c, req)
+	if err != nil {
+		return nil, 0, err
+	}
 	w, omitted, err := m.savedWithMemory(ctx, c, name, !req.FilesOnly)
 	if err != nil {
 		return nil, 0, err
@@ -50,7 +54,7 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 	if err != nil {
 		return nil, 0, err
 	}
-	index, err := c.Propose(ctx, id, fsm.CmdPutWorkspaceSave, save)
+	index, err := c.Propose(ctx, id, command, save)
 	if err == nil && !save.InBuildCache() {
 		workspace.Feature.Of(m.Host).PrepareForks(w)
 	}
@@ -58,6 +62,18 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 	out := m.ShowSave(c.Caller, save)
 	out.Notice = omitted.Message
 	return &out, index, err
+}
+
+// saveCommand returns the command that stores a named save. Only one that replaces another needs a newer cluster.
+func (m *Manager) saveCommand(ctx context.Context, c *Request, req client.WorkspaceSaveRequest) (fsm.CommandType, error) {
+	if !req.Replace {
+		return fsm.CmdPutWorkspaceSave, nil
+	}
+	_, err := m.FindSave(ctx, c, "delete-workspace-save", req.Name)
+	if isNotFound(err) {
+		return fsm.CmdPutWorkspaceSave, nil
+	}
+	return fsm.CmdReplaceWorkspaceSave, err
 }
 
 // Saved authorizes the request, and returns the workspace with a save of its

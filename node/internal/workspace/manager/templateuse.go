@@ -37,7 +37,7 @@ func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name 
 		req.Spec, err = m.savedSpec(c, save)
 	case isTemplate:
 		if save, _ := fsm.WorkspaceSaves.Get(view, c.Namespace+"/"+t.Save); save.Blob != t.Blob {
-			return req, pipeline.Errorf(client.CodeConflict, "the save %q of template %q was deleted: create the template again", t.Save, name)
+			return req, pipeline.Errorf(client.CodeConflict, "the save %q of template %q was deleted or replaced: create the template again", t.Save, name)
 		}
 		req.From, req.Spec, req.publicPorts = t.Blob, &client.TaskSpec{}, t.PublicPorts
 		req.author, req.createdAt = t.Owner, t.CreatedAt
