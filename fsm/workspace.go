@@ -124,6 +124,7 @@ var CmdDeleteWorkspace = DefineCommand(167, "delete_workspace", 2, func(tx *Tx, 
 
 func deleteWorkspace(tx *Tx, w Workspace) {
 	Workspaces.Delete(tx, w.Key())
+	deleteHeaderRules(tx, w.Key())
 	if state, durable := WorkspaceStates.Get(tx, w.Key()); durable {
 		WorkspaceStates.Delete(tx, w.Key())
 		if state.Automatic && tx.cluster.Level >= BlobExpiryLevel {

@@ -45,7 +45,7 @@ func (n *newSandbox) check() error {
 	case len(n.VolumeMounts) > 0:
 		return unsupported("volumes", "use a snapshot, or a template with --mount")
 	case len(n.IAM) > 0:
-		return unsupported("iam", "use a template with --credential to add a key to requests")
+		return unsupported("iam", "use network.rules, or a template with --credential to add a key to requests")
 	case len(net.DNSServers) > 0:
 		return unsupported("network.dnsServers", "the nodes resolve the names of allowed hosts")
 	case len(net.HTTPSPorts) > 0:
@@ -109,6 +109,10 @@ func (c *call) create(ctx context.Context) (any, error) {
 	if err := n.check(); err != nil {
 		return nil, err
 	}
+	headers, err := n.Network.Rules.headers()
+	if err != nil {
+		return nil, err
+	}
 	n.TemplateID = cmp.Or(n.TemplateID, "base")
 	req, public, err := c.Template(ctx, templateID(n.TemplateID), func(req *client.WorkspaceRequest) error {
 		c.Defaults(req)
@@ -121,7 +125,7 @@ func (c *call) create(ctx context.Context) (any, error) {
 	req.Name = newID(c.Caller.Namespace, c.Caller.Principal+" "+cmp.Or(key, rand.Text()))
 	creating, cancel := lingering(ctx)
 	defer cancel()
-	w, err := c.API.CreateWorkspace(creating, req)
+	w, err := c.withHeaders(creating, req.Name, headers, func() (*client.Workspace, error) { return c.API.CreateWorkspace(creating, req) })
 	if key != "" && client.IsConflict(err) { // a repetition, if it exists
 		if earlier, missing := c.API.Workspace(ctx, req.Name); missing == nil && earlier.Owner == c.Caller.Principal {
 			return c.open(ctx, earlier)

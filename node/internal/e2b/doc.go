@@ -4,6 +4,7 @@
 // its labels. Handlers act only through an API client with the caller's credential, so
 // roles, the policy, rate limits and the audit log apply to each step. A sandbox's access
 // token is that credential, encrypted for one sandbox: it ends when the credential does.
+// Only network.rules, which that API lacks, are stored from here (headerrules.go).
 //
 // Any server can answer any request. Polled watchers, builds and the tokens behind signed
 // URLs live in one server's memory, and the others look them up there. Builds wait in a

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/egress"
 )
 
 const (
@@ -49,23 +50,29 @@ func (c *call) fork(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	headers, err := c.headersOf(source)
+	if err != nil {
+		return nil, err
+	}
 	options := client.WorkspaceOptions{TTL: timeout, OnDeadline: source.OnDeadline}
 	var results []forkResult
-	for _, l := range c.launchForks(ctx, source, options, body.Count) {
+	for _, l := range c.launchForks(ctx, source, options, headers, body.Count) {
 		results = append(results, c.awaitFork(ctx, l, Pass(source) != ""))
 	}
 	return results, nil
 }
 
 // launchForks copies one instant of a sandbox. Each call of ForkWorkspace would take its own.
-func (c *call) launchForks(ctx context.Context, source *client.Workspace, options client.WorkspaceOptions, count int) []launch {
+func (c *call) launchForks(ctx context.Context, source *client.Workspace, options client.WorkspaceOptions, headers egress.Headers, count int) []launch {
 	ctx, cancel := lingering(ctx)
 	defer cancel()
 	launches := make([]launch, count)
 	if count == 1 {
 		req := client.WorkspaceFork{Name: newID(c.Caller.Namespace, rand.Text())}
 		req.WorkspaceOptions = options
-		launches[0].workspace, launches[0].err = c.API.ForkWorkspace(ctx, source.Name, req)
+		launches[0].workspace, launches[0].err = c.withHeaders(ctx, req.Name, headers, func() (*client.Workspace, error) {
+			return c.API.ForkWorkspace(ctx, source.Name, req)
+		})
 		return launches
 	}
 	save := forkSavePrefix + strings.ToLower(rand.Text())
@@ -78,7 +85,9 @@ func (c *call) launchForks(ctx context.Context, source *client.Workspace, option
 			continue
 		}
 		req := client.WorkspaceRequest{Name: newID(c.Caller.Namespace, rand.Text()), FromSave: save, WorkspaceOptions: options}
-		launches[i].workspace, launches[i].err = c.API.CreateWorkspace(ctx, req)
+		launches[i].workspace, launches[i].err = c.withHeaders(ctx, req.Name, headers, func() (*client.Workspace, error) {
+			return c.API.CreateWorkspace(ctx, req)
+		})
 	}
 	return launches
 }

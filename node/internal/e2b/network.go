@@ -15,14 +15,13 @@ const allTraffic = "0.0.0.0/0"
 
 // egressRules are the part of a sandbox's network that can change.
 type egressRules struct {
-	AllowOut, DenyOut  []string
-	Rules, EgressProxy map[string]any
+	AllowOut, DenyOut []string
+	Rules             headerRules
+	EgressProxy       map[string]any
 }
 
 func (r egressRules) check() error {
 	switch {
-	case len(r.Rules) > 0:
-		return unsupported("network.rules", "use a template with --credential to add a key to requests")
 	case len(r.EgressProxy) > 0:
 		return unsupported("network.egressProxy", "an admin can set sandbox.egress_proxy on the nodes")
 	case slices.ContainsFunc(r.DenyOut, func(s string) bool { return s != allTraffic }):
@@ -74,8 +73,11 @@ func (c *call) updateNetwork(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.API.ChangeWorkspaceHosts(ctx, w.Name, client.WorkspaceHostsChange{Clear: true, Add: hosts})
-	return nil, err
+	headers, err := req.Rules.headers()
+	if err != nil {
+		return nil, err
+	}
+	return nil, c.changeNetwork(ctx, w, hosts, headers)
 }
 
 func (c *call) templateHosts(ctx context.Context, w *client.Workspace) ([]string, error) {

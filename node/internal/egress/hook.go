@@ -25,6 +25,8 @@ type terms struct {
 	// These are set only if a workspace's hosts differ from its task's, which no older release meets.
 	Changed bool     `cbor:"3,keyasint,omitempty"`
 	Hosts   []string `cbor:"4,keyasint,omitempty"`
+
+	Headers Headers `cbor:"85,keyasint,omitempty"`
 }
 
 var fetchTerms = attempt.DefineMethod("egress.limits", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (terms, error) {
@@ -35,11 +37,16 @@ var fetchTerms = attempt.DefineMethod("egress.limits", func(ctx context.Context,
 	if err := h.Barrier(ctx); err != nil {
 		return t, err
 	}
-	hosts, known := fsm.WorkspaceHosts(h.State, fsm.NamespaceName(task.Shape.Namespace)+"/"+task.Spec.Workspace, task.ID)
+	key := task.Namespace() + "/" + task.Spec.Workspace
+	hosts, known := fsm.WorkspaceHosts(h.State, key, task.ID)
 	if known && !slices.Equal(hosts, task.Spec.AllowHosts) {
 		t.Changed, t.Hosts = true, hosts
 	}
-	return t, nil
+	var err error
+	if known {
+		t.Headers, err = HeadersOf(h.State.View(), key)
+	}
+	return t, err
 })
 
 // hosts returns all that a spec opens under these terms.
@@ -93,8 +100,11 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		exit.Egress = p.meter.totals()
 		p.report(ctx, true)
 	})
-	if len(hosts) == 0 {
+	if len(hosts)+len(t.Headers) == 0 {
 		return nil // a workspace gets its gateway with its first host
+	}
+	if err := p.interceptFor(t.Headers); err != nil {
+		return err
 	}
 	ca, err := p.addCredentials()
 	if err != nil {

@@ -27,13 +27,14 @@ const (
 	maxSwaps        = 8           // of one placeholder in a request
 )
 
-// injector is the RoundTripper for one destination with credentials.
+// injector is the RoundTripper for one destination with credentials or headers.
 type injector struct {
 	proxy        *proxy
 	host         string
 	placeholders map[string]string // to the secret's name
 
 	mu       sync.Mutex
+	headers  map[string]string    // see Headers
 	sent     []string             // values
 	rejected map[string]rejection // by name; per attempt, so no task can disable another's key
 }
@@ -43,21 +44,32 @@ type rejection struct {
 	until   time.Time
 }
 
+// injectorFor may be called only before the proxy starts.
+func (p *proxy) injectorFor(host string) (*injector, error) {
+	target, err := outbound.ParseTarget(host, 443)
+	if err != nil {
+		return nil, &worker.SpecError{Err: err}
+	}
+	if p.injectors[target] == nil {
+		p.injectors[target] = &injector{proxy: p, host: host, placeholders: map[string]string{}, rejected: map[string]rejection{}}
+	}
+	return p.injectors[target], nil
+}
+
 // addCredentials sets the placeholders and returns the CA that the task must trust.
 func (p *proxy) addCredentials() ([]byte, error) {
-	var hosts []string
 	for _, c := range p.attempt.Spec.Credentials {
-		target, err := outbound.ParseTarget(c.Host, 443)
+		in, err := p.injectorFor(c.Host)
 		if err != nil {
-			return nil, &worker.SpecError{Err: err}
-		}
-		if p.injectors[target] == nil {
-			p.injectors[target] = &injector{proxy: p, host: c.Host, placeholders: map[string]string{}, rejected: map[string]rejection{}}
-			hosts = append(hosts, target.Host)
+			return nil, err
 		}
 		placeholder := placeholderFor(p.attempt.Spec, c)
-		p.injectors[target].placeholders[placeholder] = c.Name
+		in.placeholders[placeholder] = c.Name
 		p.attempt.SetEnv(c.Env, placeholder)
+	}
+	var hosts []string
+	for target := range p.injectors {
+		hosts = append(hosts, target.Host)
 	}
 	if len(hosts) == 0 {
 		return nil, nil
@@ -104,8 +116,9 @@ func (in *injector) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
+		keys := in.addHeaders(out)
 		resp, err := in.proxy.secure.RoundTrip(out)
-		mask := in.redactor(used, out)
+		mask := in.redactor(used, keys, out)
 		if err != nil {
 			if _, denied := errors.AsType[*denial](err); !denied {
 				err = errors.New(mask.text(err.Error())) // it may quote the response
@@ -208,9 +221,9 @@ func (in *injector) notify(event string, c checkout, what string) {
 }
 
 // redactor covers a request's values, and earlier ones that the host may have kept.
-func (in *injector) redactor(used []checkout, sent *http.Request) *redactor {
+func (in *injector) redactor(used []checkout, keys []string, sent *http.Request) *redactor {
 	in.mu.Lock()
-	values := slices.Clone(in.sent)
+	values := slices.Concat(in.sent, keys)
 	in.mu.Unlock()
 	for _, c := range used {
 		values = append(values, string(c.Value))

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 // This file keeps what restored processes remember of their proxy: the addresses of
@@ -40,7 +41,7 @@ func (p *proxy) keepNames() error {
 	return nil
 }
 
-// certificate is newCertificate, unless a memory image has one. Its key never enters the sandbox.
+// certificate is newCertificate, unless a memory image has one for the hosts. Its key never enters the sandbox.
 func (p *proxy) certificate(hosts []string) (cert *tls.Certificate, ca []byte, err error) {
 	var saved struct{ Leaf, Key, CA []byte }
 	var note []byte
@@ -49,6 +50,8 @@ func (p *proxy) certificate(hosts []string) (cert *tls.Certificate, ca []byte, e
 		if err := json.Unmarshal(note, &saved); err != nil {
 			return nil, nil, fmt.Errorf("read the certificate in the memory image: %w", err)
 		}
+	}
+	if covers(saved.Leaf, hosts) {
 		key, err := x509.ParsePKCS8PrivateKey(saved.Key)
 		return &tls.Certificate{Certificate: [][]byte{saved.Leaf}, PrivateKey: key}, saved.CA, err
 	}
@@ -61,4 +64,9 @@ func (p *proxy) certificate(hosts []string) (cert *tls.Certificate, ca []byte, e
 	}
 	note, err = json.Marshal(saved)
 	return cert, saved.CA, err
+}
+
+func covers(certificate []byte, hosts []string) bool {
+	leaf, err := x509.ParseCertificate(certificate)
+	return err == nil && !slices.ContainsFunc(hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil })
 }

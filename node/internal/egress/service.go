@@ -127,6 +127,7 @@ func (p *proxy) readHosts(ctx context.Context) error {
 		return err
 	}
 	p.setLimits(t)
+	p.setHeaders(t.Headers)
 	p.grants.replace(hosts)
 	if p.gateway != nil {
 		return p.gateway.SetLoopback(hosts.loopback())
