@@ -82,6 +82,7 @@ func (c *Client) uploadSteps(ctx context.Context, o UploadOptions, steps []uploa
 	if err := u.collect(ctx, steps); err != nil {
 		return err
 	}
+	u.warnOfPrivateFiles()
 	if err := u.askCluster(ctx); err != nil {
 		return err
 	}

@@ -1,0 +1,50 @@
+package client
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"holdfast/client/private"
+)
+
+// warnOfPrivateFiles gives one warning for all inputs of an upload.
+func (u *inputUpload) warnOfPrivateFiles() {
+	if u.Warn == nil {
+		return
+	}
+	if warning := privateWarning(slices.Collect(maps.Keys(u.byPath))); warning != "" {
+		u.Warn(warning)
+	}
+}
+
+// privateWarning names what looks private in the directories among some local inputs, or
+// is "". Those files are still uploaded, because the task may need them.
+func privateWarning(inputs []Input) string {
+	var found []string
+	for _, in := range inputs {
+		if info, err := os.Stat(in.Path); err != nil || !info.IsDir() {
+			continue
+		}
+		ignored, err := Ignored(in.Path)
+		if err != nil {
+			continue // the upload reports it
+		}
+		for _, name := range private.Find(in.Path, in.FollowLinks, ignored) {
+			found = append(found, fmt.Sprintf("%.200q", filepath.Join(in.Path, name)))
+		}
+	}
+	if len(found) == 0 {
+		return ""
+	}
+	slices.Sort(found)
+	const shown = 20
+	names := strings.Join(found[:min(shown, len(found))], ", ")
+	if len(found) > shown {
+		names += fmt.Sprintf(" and %d others", len(found)-shown)
+	}
+	return fmt.Sprintf("uploading files that look private, which every viewer of the namespace can download: %s. To leave them out, list them in %s at the top of the input directory", names, IgnoreFile)
+}

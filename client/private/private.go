@@ -1,0 +1,99 @@
+// Package private has the rule for files that look as if they should not be uploaded
+// unasked. Every viewer of a namespace can download its inputs.
+package private
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+var (
+	credentialExtensions = []string{".token", ".key", ".pem"}
+	sshKeys              = []string{"id_rsa", "id_dsa", "id_ecdsa", "id_ed25519"}
+
+	// markers are hidden, but are in many projects and hold no credentials.
+	markers = []string{".dockerignore", ".DS_Store", ".editorconfig", ".gitattributes", ".gitignore", ".gitkeep", ".holdfastignore", ".snakemake_timestamp"}
+)
+
+// Name reports whether the last element of a path is hidden or usual for a credential.
+func Name(base string) bool {
+	hidden := strings.HasPrefix(base, ".") && !slices.Contains(markers, base)
+	return hidden || slices.Contains(credentialExtensions, path.Ext(base)) || slices.Contains(sshKeys, base)
+}
+
+// Rule judges the entries of one directory tree.
+type Rule struct{ byMode bool }
+
+// Beside returns the rule for a tree, given some of its ordinary files and directories. If
+// only the owner can read even those, as with a umask of 077, permissions tell nothing.
+func Beside(ordinary ...string) Rule {
+	return Rule{byMode: slices.ContainsFunc(ordinary, func(file string) bool {
+		info, err := os.Stat(file)
+		return err == nil && othersCanRead(info)
+	})}
+}
+
+func othersCanRead(info fs.FileInfo) bool { return info.Mode()&0o044 != 0 }
+
+// Matches reports whether an entry, with everything below it, looks private: by its Name,
+// or because only its owner can read it.
+func (r Rule) Matches(info fs.FileInfo) bool {
+	return Name(info.Name()) || r.byMode && !othersCanRead(info)
+}
+
+// Find returns the outermost entries of dir that look private and are not ignored, as paths
+// from dir with forward slashes. It skips what it cannot read.
+func Find(dir string, followLinks bool, ignored func(name string, isDir bool) bool) []string {
+	ordinary := []string{dir}
+	children, _ := os.ReadDir(dir)
+	for _, child := range children {
+		ordinary = append(ordinary, filepath.Join(dir, child.Name()))
+	}
+	f := finder{rule: Beside(ordinary...), top: dir, stat: os.Lstat, ignored: ignored}
+	if followLinks {
+		f.stat = os.Stat
+	}
+	top, err := os.Stat(dir)
+	if err != nil {
+		return nil
+	}
+	return f.walk(".", []fs.FileInfo{top}, false)
+}
+
+type finder struct {
+	rule    Rule
+	top     string
+	stat    func(string) (fs.FileInfo, error)
+	ignored func(name string, isDir bool) bool
+}
+
+// walk returns the matches below dir. In a private directory it stops at the first file, which
+// shows that the directory is neither empty nor ignored file by file.
+func (f finder) walk(dir string, ancestors []fs.FileInfo, inPrivate bool) (found []string) {
+	children, _ := os.ReadDir(filepath.Join(f.top, dir))
+	for _, child := range children {
+		name := path.Join(dir, child.Name())
+		info, err := f.stat(filepath.Join(f.top, name))
+		if err != nil || f.ignored(name, info.IsDir()) {
+			continue
+		}
+		var below []string
+		matches := inPrivate || f.rule.Matches(info)
+		loops := slices.ContainsFunc(ancestors, func(a fs.FileInfo) bool { return os.SameFile(a, info) })
+		if info.IsDir() && !loops {
+			below = f.walk(name, append(slices.Clip(ancestors), info), matches)
+		}
+		if matches && (info.Mode().IsRegular() || len(below) > 0) {
+			below = []string{name}
+		}
+		found = append(found, below...)
+		if inPrivate && len(found) > 0 {
+			break
+		}
+	}
+	return found
+}
