@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import math
 import os
+import secrets
 import shutil
 import tempfile
 import threading
@@ -16,10 +17,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, ParamSpec, TypeVar
 
-from . import _runner
+from . import _dask, _runner
 from ._errors import HoldfastError, failure_of
 from ._files import Outcome, read_outcome, write_pickle, write_runner
 from ._future import TaskFuture
+from ._outputs import Outputs
 from ._pipe import Pipe
 
 P = ParamSpec("P")
@@ -68,6 +70,9 @@ class Executor(concurrent.futures.Executor):
         env: Environment variables of the task.
         inputs: Local files and directories, as PATH[:NAME], for the task's working
             directory. They are uploaded once, now. Modules among them can be imported.
+        outputs: Files, directories and patterns in the task's working directory. What
+            a call writes there is copied to the same path below the directory that is
+            current now, before its future is done.
         profile: A profile of the `holdfast` command.
         namespace: The namespace to run in.
         flags: Further flags of `holdfast run`, such as ["--allow-host", "pypi.org"].
@@ -92,13 +97,14 @@ class Executor(concurrent.futures.Executor):
         retries: int = 2,
         env: Mapping[str, str] | None = None,
         inputs: Sequence[str | os.PathLike[str]] = (),
+        outputs: Sequence[str | os.PathLike[str]] = (),
         profile: str | None = None,
         namespace: str | None = None,
         flags: Sequence[str] = (),
         cli: str = "holdfast",
     ) -> None:
-        if isinstance(inputs, str) or isinstance(flags, str):
-            raise TypeError("inputs and flags are lists, not strings")
+        if any(isinstance(option, str) for option in (inputs, outputs, flags)):
+            raise TypeError("inputs, outputs and flags are lists, not strings")
         if max_workers is not None and max_workers < 1:
             raise ValueError("max_workers must be greater than 0")
         if initializer is not None and not callable(initializer):
@@ -113,11 +119,17 @@ class Executor(concurrent.futures.Executor):
             "profile": profile,
             "namespace": namespace,
             "output": _runner.OUTCOME,
+            "optional-output": _runner.CHANGES,
         }
+        variables = {"PYTHONHASHSEED": _hash_seed(), **(env or {})}
         words = [f"--{k}={v}" for k, v in options.items() if v is not None]
-        words += [f"--env={name}={value}" for name, value in (env or {}).items()]
+        words += [f"--env={name}={value}" for name, value in variables.items()]
         words += [f"--input={os.fspath(path)}" for path in inputs]
+        words += [f"--optional-output={os.fspath(path)}" for path in outputs]
         self._command = [python, f"/work/{_RUNNER}", _runner.python_version()]
+        if outputs:
+            self._command.append("outputs")
+        self._outputs = Outputs(Path.cwd())
         self._keys = itertools.count(1)
         self._max_workers = max_workers or DEFAULT_WORKERS  # Dask reads this name
         self._max_sent = max_workers or math.inf
@@ -136,6 +148,8 @@ class Executor(concurrent.futures.Executor):
         except BaseException:
             shutil.rmtree(self._directory, ignore_errors=True)
             raise
+        self._while_open = contextlib.ExitStack()
+        self._while_open.enter_context(_dask.shuffling_with_tasks())
         self._reader = threading.Thread(target=self._read_responses, daemon=True)
         self._reader.start()
         atexit.register(self.shutdown)
@@ -281,7 +295,7 @@ class Executor(concurrent.futures.Executor):
                 if task and "submitted" in response:
                     task.future._submitted(response["submitted"])
                 elif task:
-                    _resolve(task, _outcome_of(response, task))
+                    _resolve(task, _outcome_of(response, task, self._outputs))
         finally:
             self._close()
 
@@ -295,7 +309,14 @@ class Executor(concurrent.futures.Executor):
         for task in tasks:
             _resolve(task, Outcome(error=error))
         shutil.rmtree(self._directory, ignore_errors=True)
+        self._while_open.close()
         atexit.unregister(self.shutdown)
+
+
+def _hash_seed() -> str:
+    """Return a seed for all tasks, so that they agree on the hashes of strings."""
+    own = os.environ.get("PYTHONHASHSEED", "")
+    return own if own.isdigit() else str(secrets.randbits(32))
 
 
 def _write_calls(
@@ -314,13 +335,15 @@ def _write_calls(
             shutil.copyfile(first, function)
 
 
-def _outcome_of(response: dict[str, Any], task: _Task) -> Outcome:
+def _outcome_of(response: dict[str, Any], task: _Task, outputs: Outputs) -> Outcome:
     if "error" in response:
         return Outcome(error=HoldfastError(response["error"]))
     if response["task"]["state"] != "succeeded":
         return Outcome(error=failure_of(response["task"]))
+    archive = task.directory / "outputs.tar"
     try:
-        outcome = read_outcome(task.directory / "outputs.tar", response["task"]["id"])
+        outputs.receive(archive, response["task"]["id"])
+        outcome = read_outcome(archive, response["task"]["id"])
     except Exception as error:  # noqa: BLE001
         return Outcome(error=error)
     if outcome.error is None and len(outcome.results) != task.calls:

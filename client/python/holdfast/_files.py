@@ -2,10 +2,12 @@
 
 import contextlib
 import importlib
+import io
 import pickle
 import sys
 import tarfile
 import types
+import weakref
 import zipfile
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,8 +15,12 @@ from typing import IO, Any
 
 import cloudpickle
 
-from . import _runner
+from . import _dask, _runner
 from ._errors import HoldfastError, RemoteError, RemoteTraceback
+from ._runner import Call
+
+# The classes that were sent to tasks, by their id.
+_sent_classes: weakref.WeakValueDictionary[int, type] = weakref.WeakValueDictionary()
 
 
 @dataclass
@@ -38,16 +44,6 @@ def write_runner(path: Path) -> None:
             archive.writestr(entry, source.read_bytes(), zipfile.ZIP_DEFLATED)
 
 
-class _Call:
-    """Is unpickled as the result of a call."""
-
-    def __init__(self, function: object, *args: object) -> None:
-        self._reduced = (function, args)
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return self._reduced
-
-
 class _ScriptPickler(cloudpickle.CloudPickler):
     """Makes the script's functions and classes those of __main__ in the task."""
 
@@ -56,14 +52,35 @@ class _ScriptPickler(cloudpickle.CloudPickler):
         self._script = vars(sys.modules["__main__"])
         self.named: dict[str, object] = {}
         # By itself, cloudpickle would give them new globals in each pickle.
-        globals_in_task = _Call(vars, _Call(importlib.import_module, "__main__"))
+        globals_in_task = Call(vars, Call(importlib.import_module, "__main__"))
         self.globals_ref[id(self._script)] = globals_in_task
 
     def reducer_override(self, obj: Any) -> Any:  # noqa: ANN401
+        if isinstance(obj, type):
+            _dask.refuse_local_store(obj)
+            _sent_classes[id(obj)] = obj
         is_definition = isinstance(obj, types.FunctionType | type)
         if is_definition and self._script.get(obj.__qualname__) is obj:
             self.named[obj.__qualname__] = obj
         return super().reducer_override(obj)
+
+
+class _ResultUnpickler(pickle.Unpickler):
+    """Leaves this program's classes as they are.
+
+    cloudpickle recognizes a class that comes back, but then overwrites its attributes
+    and methods with the task's copies.
+    """
+
+    def find_class(self, module: str, name: str, /) -> Any:  # noqa: ANN401
+        found = super().find_class(module, name)
+        if not module.startswith("cloudpickle") or name != "_class_setstate":
+            return found
+
+        def set_state(kind: type, state: object) -> type:
+            return kind if id(kind) in _sent_classes else found(kind, state)
+
+        return set_state
 
 
 def write_pickle(path: Path, value: object) -> None:
@@ -83,7 +100,7 @@ def read_outcome(path: Path, task_id: str) -> Outcome:
         assert file
         while outcome.error is None and file.tell() < entry.size:
             try:
-                value, failure = pickle.load(file)
+                value, failure = _ResultUnpickler(file).load()
             except Exception as error:  # noqa: BLE001
                 outcome.error = HoldfastError(
                     f"a result of task {task_id} cannot be unpickled here: {error!r}"
@@ -101,7 +118,7 @@ def _exception_of(failure: dict[str, Any], task_id: str) -> BaseException:
     error: BaseException = RemoteError(failure["type"], failure["message"])
     with contextlib.suppress(Exception):  # its class may exist only in the task
         if failure["pickle"] is not None:
-            error = pickle.loads(failure["pickle"])
+            error = _ResultUnpickler(io.BytesIO(failure["pickle"])).load()
     traceback = failure["traceback"].rstrip()
     error.__cause__ = RemoteTraceback(f"in task {task_id}\n{traceback}")
     return error

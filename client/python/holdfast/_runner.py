@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import contextlib
 import importlib.machinery
+import math
 import os
 import pickle
+import stat
 import sys
 import traceback
 import types
+from collections.abc import Iterator
 from typing import Any
 
 # Files in the task's working directory.
@@ -19,6 +22,10 @@ FUNCTION = ".holdfast-function"
 ARGUMENTS = ".holdfast-arguments"
 INITIALIZER = ".holdfast-initializer"
 OUTCOME = ".holdfast-outcome"
+CHANGES = ".holdfast-changes"  # the names of the files that the calls changed, if any
+
+# Without outputs, changes are only worth a warning, and not a search of large inputs.
+MAX_WATCHED = 10_000
 
 MODULE = "_holdfast_runner"  # this file's second name in the task
 
@@ -97,20 +104,93 @@ def load_script(work: str) -> tuple[types.ModuleType, dict[str, Any]]:
     return script, loaded
 
 
-def make_calls(work: str) -> None:
-    """Write a pickle for each result, and stop after the first exception."""
+class Call:
+    """Is unpickled as the result of a call."""
+
+    def __init__(self, function: object, *args: object) -> None:
+        self._reduced = (function, args)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._reduced
+
+
+def result_pickler(script: types.ModuleType) -> type[pickle.Pickler]:
+    """Return a pickler that refers to the script's functions instead of copying them."""
     import cloudpickle
 
+    received = dict(vars(script))
+    client_script = Call(importlib.import_module, "__main__")
+
+    class ResultPickler(cloudpickle.CloudPickler):
+        def reducer_override(self, obj: Any) -> Any:  # noqa: ANN401
+            is_function = isinstance(obj, types.FunctionType)
+            is_scripts = is_function and obj.__module__ == "__main__"
+            if is_scripts and received.get(obj.__qualname__) is obj:
+                return getattr, (client_script, obj.__qualname__)
+            return super().reducer_override(obj)
+
+    return ResultPickler
+
+
+class Watch:
+    """Finds the files that are created, changed or removed below a directory."""
+
+    def __init__(self, top: str, skipped_prefix: str, max_files: float) -> None:
+        self._top = top
+        self._skipped_prefixes = (skipped_prefix, "__pycache__")
+        self._unwatched: set[str] = set()
+        self._before = self._scan(max_files)
+
+    def _scan(self, max_files: float) -> dict[str, object]:
+        files: dict[str, object] = {}
+        directories = [self._top]
+        for directory in directories:  # which grows meanwhile
+            if len(files) > max_files or directory in self._unwatched:
+                self._unwatched.add(directory)
+                continue
+            for path, info in self._entries(directory):
+                if stat.S_ISDIR(info.st_mode):
+                    directories.append(path)
+                elif stat.S_ISREG(info.st_mode) or stat.S_ISLNK(info.st_mode):
+                    files[path] = (info.st_size, info.st_mtime_ns, info.st_ctime_ns)
+        return files
+
+    def _entries(self, directory: str) -> Iterator[tuple[str, os.stat_result]]:
+        with contextlib.suppress(OSError), os.scandir(directory) as entries:
+            for entry in entries:
+                if not entry.name.startswith(self._skipped_prefixes):
+                    with contextlib.suppress(FileNotFoundError):
+                        yield entry.path, entry.stat(follow_symlinks=False)
+
+    def changes(self) -> set[str]:
+        return {path for path, _ in self._before.items() ^ self._scan(math.inf).items()}
+
+
+@contextlib.contextmanager
+def recording_changes(work: str, has_outputs: bool) -> Iterator[None]:
+    in_work = Watch(work, ".holdfast-", math.inf if has_outputs else MAX_WATCHED)
+    in_tmp = Watch("/tmp", ".", MAX_WATCHED)  # as the home directory, it holds caches
+    yield
+    names = [os.path.relpath(path, work) for path in in_work.changes()]
+    names += in_tmp.changes()
+    if names:
+        with open(os.path.join(work, CHANGES), "wb") as file:
+            pickle.dump(names, file)
+
+
+def make_calls(work: str) -> None:
+    """Write a pickle for each result, and stop after the first exception."""
     runner = os.getpid()
     with open(os.path.join(work, OUTCOME), "wb") as outcome:
         complete = 0
         try:
-            _, loaded = load_script(work)
+            script, loaded = load_script(work)
+            pickler = result_pickler(script)
             initializer, initargs = loaded[INITIALIZER]
             if initializer is not None:
                 initializer(*initargs)
             for args, kwargs in loaded[ARGUMENTS]:
-                cloudpickle.dump((loaded[FUNCTION](*args, **kwargs), None), outcome)
+                pickler(outcome).dump((loaded[FUNCTION](*args, **kwargs), None))
                 outcome.flush()  # or a call that forks would write it twice
                 complete = outcome.tell()
         except BaseException as error:
@@ -136,7 +216,8 @@ def main() -> None:
         sys.exit(VERSION_MISMATCH)
     work = working_directory()
     sys.path.insert(1, work)  # for modules among the inputs
-    make_calls(work)
+    with recording_changes(work, has_outputs="outputs" in sys.argv[2:]):
+        make_calls(work)
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import hashlib
+import importlib
 import io
 import json
 import multiprocessing
@@ -54,6 +55,9 @@ def add_prepared(n: int) -> int:
 class Box:
     def __init__(self, value: int) -> None:
         self.value = value
+
+    def prepared(self) -> int | None:
+        return prepared
 
 
 def box_sum(n: int) -> Box:
@@ -281,6 +285,65 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
         joined = delayed(" ".join)(parts)
         text = joined.compute(scheduler=self.executor(max_workers=2), chunksize=1)
         self.assertRegex(text, r"^t\d+ t\d+ t\d+$")
+
+    def test_dask_shuffle(self) -> None:
+        bag = importlib.import_module("dask.bag")
+        words = bag.from_sequence(["a", "b", "a", "c", "b", "a"], npartitions=2)
+        built_before = words.groupby(str.upper)
+        with self.executor() as executor:
+            groups = words.groupby(str.upper).compute(scheduler=executor)
+            self.assertCountEqual(groups, built_before.compute(scheduler="sync"))
+            with self.assertRaisesRegex(holdfast.HoldfastError, "dask.config.set"):
+                built_before.compute(scheduler=executor)
+        self.assertEqual(words.groupby(str.upper).name, built_before.name)
+
+    def test_tasks_share_a_hash_seed(self) -> None:
+        self.assertEqual(len(set(self.executor().map(hash, ["word"] * 3))), 1)
+        given = self.executor(env={"PYTHONHASHSEED": "7"})
+        self.assertEqual(given.submit(os.getenv, "PYTHONHASHSEED").result(), "7")
+
+    def test_results_leave_definitions_alone(self) -> None:
+        def fail() -> None:
+            raise ValueError(Box(0))
+
+        executor = self.executor()
+        prepare(1)
+        box, function = executor.submit(lambda: (Box(0), add_prepared)).result()
+        self.assertIsInstance(executor.submit(fail).exception(), ValueError)
+        prepare(2)
+        self.assertEqual([Box(0).prepared(), box.prepared(), function(0)], [2, 2, 2])
+        of_new_class = executor.submit(lambda: type("New", (), {"n": 3})()).result()
+        self.assertEqual(vars(type(of_new_class))["n"], 3)
+
+    def test_outputs(self) -> None:
+        def write(*names: str) -> None:
+            for name in names:
+                Path(name).write_text("new")
+
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(directory.name)
+        os.mkdir("out")
+        Path("out/a").write_text("old")
+        Path(".env.local").write_text("old")
+        with contextlib.redirect_stderr(io.StringIO()) as printed:
+            executor = self.executor(inputs=["."], outputs=["out", "*.csv"])
+            with executor:
+                executor.submit(write, "out/a", "t.csv", "lost", "/tmp/lost").result()
+                executor.submit(write, "out/b", "t.csv", "unnamed").result()
+                failed = executor.submit(write, "log.csv", "absent/x")
+                self.assertIsInstance(failed.exception(), FileNotFoundError)
+                os.mkdir("taken.csv")
+                with self.assertRaisesRegex(holdfast.HoldfastError, "back 'taken.csv'"):
+                    executor.submit(write, "taken.csv").result()
+        files = filter(Path.is_file, Path().rglob("*"))
+        new = [str(file) for file in files if file.read_text() == "new"]
+        self.assertCountEqual(new, ["out/a", "out/b", "t.csv", "log.csv"])
+        self.assertRegex(printed.getvalue(), "look private.*env.local")
+        self.assertIn("not copied back: '/tmp/lost', 'lost'.", printed.getvalue())
+        self.assertIn("of another task: 't.csv'.", printed.getvalue())
+        self.assertNotIn("unnamed", printed.getvalue())
 
     def test_grid_search(self) -> None:
         program = f"""import holdfast.joblib, joblib, sys

@@ -1,0 +1,49 @@
+"""Keeps Dask from shuffling through a local directory, which tasks do not share."""
+
+import contextlib
+import sys
+import threading
+from collections.abc import Iterator
+
+from ._errors import HoldfastError
+
+_lock = threading.Lock()  # guards the next two
+_executors = 0
+_changes = contextlib.ExitStack()
+
+
+def _setting() -> str:
+    """Return the name of the shuffle's setting, which Dask has changed twice."""
+    renamed = getattr(sys.modules.get("dask.config"), "deprecations", {})
+    name = "shuffle"
+    while renamed.get(name):
+        name = renamed[name]
+    return name
+
+
+@contextlib.contextmanager
+def shuffling_with_tasks() -> Iterator[None]:
+    """Change Dask's default, if it is imported, until the last executor has ended."""
+    global _executors
+    with _lock:
+        _executors += 1
+        config = sys.modules.get("dask.config")
+        if config and config.get(_setting(), None) is None:
+            _changes.enter_context(config.set({_setting(): "tasks"}))
+    try:
+        yield
+    finally:
+        with _lock:
+            _executors -= 1
+            if _executors == 0:
+                _changes.close()
+
+
+def refuse_local_store(kind: type) -> None:
+    """Refuse to send a store of partd: each task would fill a copy of its own."""
+    if str(kind.__module__).startswith("partd."):
+        raise HoldfastError(
+            "this Dask graph shuffles through a local directory, which tasks do not "
+            "share, so it would lose its rows: before you build the graph, call "
+            f'dask.config.set({{"{_setting()}": "tasks"}}), and do not ask for "disk"'
+        )
