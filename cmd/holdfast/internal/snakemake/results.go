@@ -150,6 +150,9 @@ func (r *Results) Deliver(from *os.Root, succeeded bool, move MoveFunc) error {
 			return fmt.Errorf("the job did not create its output %s", f.Name)
 		}
 	}
+	if err := r.redirectLinks(from, present); err != nil {
+		return err
+	}
 	for _, i := range present {
 		if err := r.deliver(from, i, move); err != nil {
 			return fmt.Errorf("%s: %w", r.Files[i].Name, err)
