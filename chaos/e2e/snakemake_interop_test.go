@@ -1,5 +1,7 @@
 //go:build interop
 
+//interop:apt git
+
 package e2e
 
 import (
@@ -63,14 +65,14 @@ rule:
     shell: "cksum .private >out"
 `}},
 
-	{name: "looking_outside", stops: "the Snakefile finds", files: map[string]string{"../flag": "", "Snakefile": `
+	{name: "looking_outside", stops: "params of rule 1 in the task: False", files: map[string]string{"../flag": "", "Snakefile": `
 rule:
     output: "out"
     params: os.path.exists("../flag")
     shell: "echo {params} >out"
 `}},
 
-	{name: "glob_outside", stops: "shared/a.txt on your machine", files: map[string]string{"../shared/a.txt": "", "Snakefile": `
+	{name: "glob_outside", stops: "command of rule 1 in the task: echo  >out", files: map[string]string{"../shared/a.txt": "", "Snakefile": `
 import glob
 FOUND = glob.glob("../shared/*.txt")
 rule:
@@ -78,21 +80,21 @@ rule:
     shell: "echo {FOUND} >out"
 `}},
 
-	{name: "wildcards_ignored", stops: "raw/a.txt on your machine", files: map[string]string{"raw/a.txt": "", "raw/b": "", ".holdfastignore": "raw/*.txt", "Snakefile": `
+	{name: "wildcards_ignored", stops: "on this machine: echo a >out", files: map[string]string{"raw/a.txt": "", "raw/b": "", ".holdfastignore": "raw/*.txt", "Snakefile": `
 FOUND = glob_wildcards("raw/{s}.txt").s
 rule:
     output: "out"
     shell: "echo {FOUND} >out"
 `}},
 
-	{name: "walk_ignored", stops: "flow/raw on your machine", files: map[string]string{"raw/a": "", ".holdfastignore": "raw", "Snakefile": `
+	{name: "walk_ignored", stops: "differs from its plan", files: map[string]string{"raw/a": "", ".holdfastignore": "raw", "Snakefile": `
 FOUND = list(os.walk("raw"))
 rule:
     output: "out"
     shell: "echo {FOUND:q} >out"
 `}},
 
-	{name: "withheld_from_snakefile", stops: ".params.ini, which is withheld", files: map[string]string{".params.ini": "[p]", "Snakefile": `
+	{name: "withheld_from_snakefile", stops: "on this machine: echo .params.ini", files: map[string]string{".params.ini": "[p]", "Snakefile": `
 import configparser
 FOUND = configparser.ConfigParser().read(".params.ini")
 rule:
@@ -104,7 +106,7 @@ rule:
 rule:
     output: "out"
     shell: "for f in data/*; do echo $(wc -c <$f); done >out"
-`}, run: "chmod 755 . data/a; smk"},
+`}, run: "chmod 755 . data data/a; smk"},
 
 	{name: "withheld_in_log", stops: "tried to read .private, which", files: map[string]string{".private": "p", "Snakefile": `
 rule:
@@ -113,12 +115,75 @@ rule:
     shell: "cat .private >out 2>log || true"
 `}},
 
-	{name: "variable_unset", stops: "variable THRESH, which", files: map[string]string{"Snakefile": `
+	{name: "variable_unset", stops: "in the task: echo default", files: map[string]string{"Snakefile": `
 T = os.environ.get("THRESH", "default")
 rule:
     output: "out"
     shell: "echo {T} >out"
 `}, run: "THRESH=5 smk"},
+
+	{name: "variable_in_run_block", stops: "variable threshold of rule 1 in the task", files: map[string]string{"Snakefile": `
+T = os.environ.get("THRESH", "default")
+def threshold():
+    return T
+rule:
+    output: "out"
+    run: print(threshold(), file=open("out", "w"))
+`}, run: "THRESH=5 smk"},
+
+	{name: "order_of_a_set", stops: "input of rule 1 as planned", files: map[string]string{"Snakefile": `
+rule:
+    input: list({str(n) for n in range(120)})
+    output: "out"
+    shell: "echo {input} >out"
+`}, run: "touch $(seq 0 119); smk"},
+
+	// The first job adds a file that matches the pattern, and the others form a group.
+	{name: "order_of_a_glob", files: map[string]string{"Snakefile": `
+import pathlib
+S = glob_wildcards("d/{s}.txt").s
+localrules: label
+rule label:
+    input: "third"
+    output: "out"
+    run:
+        assert open("third").read().split() == S * 4
+        shell("touch out")
+rule first:
+    input: lambda _: pathlib.Path("d").glob("?.txt")
+    output: temp("d/first.txt")
+    shell: "cat {input} >{output}"
+rule second:
+    input: "d/first.txt", expand("d/{s}.txt", s=S)
+    output: temp("second")
+    group: "g"
+    shell: "cat {input} >{output}; echo {S} >>{output}"
+rule third:
+    input: "second"
+    output: temp("third")
+    group: "g"
+    run: shell("cat second >third; echo {S} >>third")
+`}, run: "mkdir d; for s in c a f b e d; do echo $s >d/$s.txt; done; LOCAL_FLAGS=--force-use-threads smk"},
+
+	{name: "dotenv", stops: ".env, which", files: map[string]string{".env": "A=1", "Snakefile": `
+rule:
+    output: "out"
+    shell: "if [ -f .env ]; then . ./.env; fi; echo ${{A-}} >out"
+`}},
+
+	{name: "git", stops: "the job ran git", files: map[string]string{"Snakefile": `
+rule:
+    output: "out"
+    shell: "git describe 2>/dev/null >out || echo unknown >out"
+`}, run: "git init -q ..; smk"},
+
+	{name: "links_and_listed_paths", files: map[string]string{"raw/inner": "i", "../disk/outer": "o", "../big/old": "", "Snakefile": `
+rule:
+    input: "a", "b"
+    output: "results/out", "latest"
+    params: tmp=lambda _, resources: resources.tmpdir, threads=lambda _, threads: threads
+    shell: "basename -a $(readlink -f {input}) | cat - {input} $(cat list) >results/out; ln -s results/out latest"
+`}, run: `ln -s raw/inner a; ln -s ../disk/outer b; ln -s ../big results; echo "$PWD/raw/inner" >list; smk; cmp latest results/out; rm list results latest`},
 
 	{name: "changing_undeclared", stops: "changed or removed notes,", files: map[string]string{"notes": "old", "Snakefile": `
 rule:
@@ -331,6 +396,26 @@ func TestInteropWorkflowsGiveTheSameFiles(t *testing.T) {
 			}
 			t.Errorf("the cluster made %.200q, want %.200q\n%s", got, want, output)
 		})
+	}
+}
+
+func TestInteropSnakemakeExampleOfTheManual(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/snakemake.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, example, _ := strings.Cut(string(page), "## An example")
+	block := func(n int) string {
+		_, text, _ := strings.Cut(strings.Split(example, "```")[2*n+1], "\n")
+		return text
+	}
+	ctx := bounded(t)
+	r := newResearcher(t, ctx, start(t, ctx, cluster.Options{Nodes: 1, Env: []string{calm}}))
+	r.write("Snakefile", block(0))
+	r.run("/bin/sh", "-ec", block(1))
+	if got, want := r.read("table.txt"), block(2); got != want {
+		t.Errorf("the table is %q, want %q", got, want)
 	}
 }
 

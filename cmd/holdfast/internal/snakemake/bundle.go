@@ -43,7 +43,7 @@ func (l layout) writeEntries(archive *tar.Writer, entries []entry) error {
 	for i, e := range entries {
 		var err error
 		switch {
-		case e.Withheld:
+		case e.Withheld || e.Link != "": // launch.py creates them
 			withheld = append(withheld, e)
 		case e.Dir:
 			err = archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: e.Name + "/", Mode: 0o755})

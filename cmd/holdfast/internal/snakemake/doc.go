@@ -7,8 +7,9 @@
 //   - tree.go lists the tree. A file is sent with its content or withheld. A withheld file
 //     exists in the task with its size and time, but cannot be read.
 //   - parts.go divides the tree into archives that later jobs use again.
-//   - rules.go asks the user's Snakemake what the rules declare, because a job script names
-//     no benchmark, only some files of a group, and nothing of a list of over 100 files.
+//   - links.go keeps symbolic links, and absolute.go the user's absolute paths.
+//   - plan.go has the user's Snakemake resolve each job, through plan.py. In the task, plan.py
+//     resolves it again with the same directory listings, and stops it if the two differ.
 //   - launch.py runs in the task, around the job script.
 //   - results.go brings back the declared files. The task has no say in which those are.
 //

@@ -14,14 +14,13 @@ import (
 
 // Job is a job script with the properties from its second line.
 type Job struct {
-	Rule      string            `json:"rule"`
-	Group     string            `json:"groupid"`
-	Wildcards map[string]string `json:"wildcards"`
-	Input     []string          `json:"input"`  // null from version 8 on, if there are over 100
-	Output    []string          `json:"output"` // likewise
-	Log       []string          `json:"log"`
-	Threads   int               `json:"threads"`
-	Resources map[string]any    `json:"resources"`
+	Rule      string         `json:"rule"`
+	Group     string         `json:"groupid"`
+	Input     []string       `json:"input"`  // null from version 8 on, if there are over 100
+	Output    []string       `json:"output"` // likewise
+	Log       []string       `json:"log"`
+	Threads   int            `json:"threads"`
+	Resources map[string]any `json:"resources"`
 
 	dir        string // Snakemake's working directory, absolute
 	file       string // the script, absolute

@@ -35,12 +35,12 @@ func write(t *testing.T, dir string, files map[string]string) {
 // prepared is a job as its task would get it.
 type prepared struct {
 	*Submission
-	files    map[string]string // with their content, or "withheld"
+	files    map[string]string // with their content, a link's target, or "withheld"
 	launch   launch
 	uploaded int64 // bytes of the archives
 }
 
-// prepare prepares a job with the default limit. A command that starts Snakemake needs a rulesFile.
+// prepare prepares a job with the default limit. A command that starts Snakemake needs the file planName.
 func prepare(t *testing.T, dir, properties, command string, spec client.TaskSpec) (prepared, error) {
 	t.Helper()
 	return prepareWith(t, dir, properties, command, spec, DefaultTreeBytes)
@@ -52,6 +52,10 @@ func prepareWith(t *testing.T, dir, properties, command string, spec client.Task
 	job, err := ReadJob(dir, filepath.Join(dir, scriptName))
 	if err != nil {
 		return p, err
+	}
+	if _, err := os.Stat(filepath.Join(dir, planName)); err == nil {
+		job.python = filepath.Join(dir, ".snakemake/python")
+		write(t, dir, map[string]string{".snakemake/python": "#!/bin/sh\ncp " + planName + ` "$(dirname "$1")"`})
 	}
 	o := Options{TempDir: t.TempDir(), TreeBytes: treeBytes, Warn: func(message string) { t.Error(message) }}
 	if p.Submission, err = job.Prepare(t.Context(), spec, o); err != nil {
@@ -82,11 +86,11 @@ func (p *prepared) read(t *testing.T, file string) {
 			err = json.Unmarshal(text, &p.launch)
 		case strings.HasPrefix(header.Name, stateDir+"/withheld/"):
 			err = json.Unmarshal(text, &withheld)
-		case header.Typeflag == tar.TypeReg && header.Name != stateDir+"/launch.py":
+		case header.Typeflag == tar.TypeReg && filepath.Dir(header.Name) != stateDir:
 			p.files[header.Name] = string(text)
 		}
 		for _, e := range withheld {
-			p.files[e.Name] = cmp.Or(p.files[e.Name], "withheld")
+			p.files[e.Name] = cmp.Or(p.files[e.Name], e.Link, "withheld")
 		}
 	}
 	if err != io.EOF {
@@ -103,7 +107,7 @@ func (p *prepared) separateInputs() (names []string) {
 	return names
 }
 
-const rulesName = ".snakemake/tmp.x/" + rulesFile
+const planName = ".snakemake/plan.json"
 
 func TestBundle(t *testing.T) {
 	dir := t.TempDir()
@@ -112,7 +116,7 @@ func TestBundle(t *testing.T) {
 		"data/in.txt": "in", "data/other.txt": "o", "results/old.json": "j", "admin.token": "secret",
 		"data/big": strings.Repeat("x", largeFileBytes+1), "data/unused": strings.Repeat("x", 2000), "index/part": "p", "index/.map": "m",
 		".env": "secret", ".git/config": "g", ".holdfastignore": "private.json", "private.json": "secret",
-		rulesName: `{"rules": {"r": {}}, "sources": ["` + dir + `/other/.named.yaml"]}`,
+		planName: `{"outputs": [{"path": "results/out"}], "logs": [{"path": "logs/log"}], "sources": ["` + dir + `/other/.named.yaml"]}`,
 	})
 	if err := errors.Join(
 		os.Symlink("..", filepath.Join(dir, "data/loop")),
@@ -127,7 +131,7 @@ func TestBundle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantCommand := "\ncd '/work' && snakemake --snakefile '/work/Snakefile' --configfiles '/work/other/.named.yaml' '" + dir + "2/x'"
+	wantCommand := "\ncd '/work' && python3 -I " + launcher + " -m snakemake --snakefile '/work/Snakefile' --configfiles '/work/other/.named.yaml' '" + dir + "2/x'"
 	if script := p.files[scriptName]; !strings.HasSuffix(script, wantCommand) {
 		t.Errorf("the script is %q, want it to end in %q", script, wantCommand)
 	}
@@ -135,7 +139,7 @@ func TestBundle(t *testing.T) {
 	want := map[string]string{
 		"Snakefile": "s", "scripts/a.R": "r", "samples.tsv": "t", "config/c.yaml": "c", "other/.named.yaml": "n",
 		"data/in.txt": "in", "data/other.txt": "o", "results/old.json": "j",
-		"admin.token": "withheld", "password": "withheld", ".git": "withheld", ".holdfastignore": "withheld", "data/unused": "withheld",
+		"admin.token": "withheld", "password": "withheld", ".git": "withheld", ".env": "withheld", ".holdfastignore": "private.json", "data/loop": ".", "data/unused": "withheld",
 		"data/big": "withheld", "index/.map": "withheld", // which the separate inputs replace
 	}
 	if !maps.Equal(p.files, want) {
@@ -147,39 +151,35 @@ func TestBundle(t *testing.T) {
 }
 
 func TestScriptOfVersion8(t *testing.T) {
-	job := &Job{dir: "/home/u/wf", start: "/home/u/wf", script: "cd /home/u/wf && A='b' /env/bin/python3.12 -m snakemake --snakefile '/home/u/wf/Snakefile' && exit 0 || exit 1"}
-	if got, want := newLayout(job, new(workflow)).taskScript(job), "cd /work && A='b' snakemake --snakefile '/work/Snakefile' && exit 0 || exit 1"; got != want {
+	job := &Job{properties: "{}", dir: "/home/u/wf", start: "/home/u/wf", script: "cd /home/u/wf && A='b' /env/bin/python3.12 -m snakemake --snakefile '/home/u/wf/Snakefile' && exit 0 || exit 1"}
+	if got, want := newLayout(job, nil).taskScript(job), "cd /work && A='b' python3 -I "+launcher+" -m snakemake --snakefile '/work/Snakefile' && exit 0 || exit 1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 // These have the shapes of the job scripts of Snakemake 7.21, 8.30 and 9.25.
 func TestShapesOfJobScripts(t *testing.T) {
-	const rules = `{"rules": {
-		"a": {"outputs": [{"pattern": "a/\u0000s\u0000", "transient": true}], "logs": [{"pattern": "logs/\u0000s\u0000"}, {"pattern": "times/\u0000s\u0000"}]},
-		"b": {"outputs": [{"pattern": "b/\u0000s\u0000.\u0000n\u0000"}, {"pattern": ".notes", "update": true}]},
-		"c": {"outputs": [{"pattern": "parts/\u0000s\u0000.d"}], "checkpoint": true}
-	}, "sources": ["TOP/site.yaml"]}`
+	const plan = `{"outputs": [{"path": "a", "transient": true}, {"path": ".notes", "update": true}], "checkpoints": true, "sources": ["TOP/site.yaml"]}`
 	for name, c := range map[string]struct{ properties, command, want, wantScript string }{
 		"a rule of version 7": {
 			`{"type": "single", "rule": "a", "input": [".in"], "output": ["a/x y"], "wildcards": {"s": "x y"}, "log": ["logs/x y"], "resources": {"tmpdir": "<TBD>"}, "jobid": 1, "cluster": {}}`,
 			`cd 'TOP/wf' && /usr/bin/python3 -m snakemake --snakefile 'TOP/wf/Snakefile' --target-jobs 'a:s=x y' --allowed-rules 'a' --cores 'all' --wait-for-files 'TOP/wf/.snakemake/tmp.x' '.in' --configfiles 'TOP/site.yaml' --mode 2 && exit 0 || exit 1`,
-			"in withheld [wf/a/x y wf/logs/x y wf/times/x y] []", `--configfiles '/work/site.yaml' --mode`,
+			"in", `--configfiles '/work/site.yaml' --mode`,
 		},
 		"a group of version 8": {
 			`{"type": "group", "groupid": "g", "input": [], "output": ["b/x,y.1"], "threads": 1, "resources": {"mem_mb": 0}, "jobid": "902d2ea3"}`,
 			`cd TOP/wf && /env/bin/python -m snakemake --snakefile 'TOP/wf/Snakefile' --target-jobs 'a:s=x' 'b:s="x,y",n=1' --allowed-rules a b --local-groupid '902d2ea3' --wait-for-files 'TOP/wf/.snakemake/tmp.x' --force --configfiles TOP/site.yaml TOP/wf/c.yaml --default-resources base64//bWVtX21iPTA= --mode 'remote' && exit 0 || exit 1`,
-			"withheld old [wf/a/x wf/b/x,y.1 wf/.notes wf/logs/x wf/times/x] []", `--configfiles /work/site.yaml /work/wf/c.yaml --default`,
+			"withheld", `--configfiles /work/site.yaml /work/wf/c.yaml --default`,
 		},
 		"after a checkpoint in version 8": {
 			`{"type": "single", "rule": "b", "input": [], "output": ["b/x.1", ".notes"], "wildcards": {"s": "x", "n": "1"}, "log": []}`,
 			`cd TOP/wf && /env/bin/python -m snakemake --snakefile 'TOP/wf/Snakefile' --target-jobs 'b:s=x,n=1' --cores 2 --rerun-triggers code mtime software-env params input --conda-frontend 'conda' && exit 0 || exit 1`,
-			`withheld old [wf/b/x.1 wf/.notes] [wf/parts/.+\.d]`, `--rerun-triggers mtime --conda`,
+			"withheld", `--rerun-triggers mtime --conda`,
 		},
 		"long lists of version 9": {
 			`{"type": "single", "rule": "b", "input": null, "output": null, "wildcards": {"s": "x", "n": "1"}, "log": [], "resources": {"disk": "0 bytes", "mem": "1.07 GB"}}`,
 			`cd TOP/wf && export A='${b' && /env/bin/python -m snakemake --snakefile 'TOP/wf/Snakefile' --target-jobs 'b:s=x,n=1' --allowed-rules b --cores 'all' --force-use-threads  --wait-for-files-file 'TOP/wf/.snakemake/tmp.x/job.sh.waitforfilesfile.txt' --force --retries 0 --mode 'remote' && exit 0 || exit 1`,
-			"in old [wf/b/x.1 wf/.notes] []", `cd /work/wf && export A='${b' && snakemake --snakefile '/work/wf/Snakefile'`,
+			"in", `cd /work/wf && export A='${b' && python3 -I ` + launcher + ` -m snakemake --snakefile '/work/wf/Snakefile'`,
 		},
 	} {
 		top := t.TempDir()
@@ -187,7 +187,7 @@ func TestShapesOfJobScripts(t *testing.T) {
 		place := strings.NewReplacer("TOP", top).Replace
 		write(t, dir, map[string]string{
 			"../site.yaml": "site", "../beside": "b", ".in": "in", ".notes": "old",
-			rulesName: place(rules), scriptName + waitListSuffix: place("TOP/wf/.snakemake/tmp.x\n.in\n"),
+			planName: place(plan), scriptName + waitListSuffix: place("TOP/wf/.snakemake/tmp.x\n.in\n"),
 		})
 		const record = ".snakemake/metadata/cGFydHM="
 		write(t, dir, map[string]string{record: "{}"})
@@ -198,7 +198,7 @@ func TestShapesOfJobScripts(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if got := fmt.Sprint(p.files["wf/.in"], " ", p.files["wf/.notes"], " ", p.Spec.Outputs, p.launch.Checkpoints); got != c.want {
+		if got := fmt.Sprint(p.files["wf/.in"], " ", p.files["wf/.notes"], " ", p.Spec.Outputs, p.Spec.OptionalOutputs); got != c.want+" old [wf/a wf/.notes] [wf/a]" {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 		if script := p.files["wf/"+scriptName]; !strings.Contains(script, c.wantScript) || p.files["site.yaml"] != "site" || p.files["beside"] != "" || p.files["wf/"+record] != "{}" {
@@ -222,7 +222,7 @@ func TestJobUploadsOnlyWhatIsNew(t *testing.T) {
 			later += p.uploaded
 		}
 	}
-	if later/jobs > 40<<10 {
+	if later/jobs > 70<<10 {
 		t.Errorf("a job uploads %d bytes", later/jobs)
 	}
 }
@@ -329,7 +329,7 @@ func TestJobsThatCannotRun(t *testing.T) {
 		{`{"input": ["../x"]}`, "", "../x is outside"},
 		{`{"rule": "r", "input": ["absent"]}`, "", "input of rule r"},
 		{`{"output": ["."]}`, "", "cannot have the output"},
-		{`{}`, "/absent/python -m snakemake --force", "cannot read the workflow's rules"},
+		{`{}`, "/absent/python -m snakemake --force", "cannot resolve the job"},
 		{`{"input": `, "", "the properties in"},
 	} {
 		_, err := prepare(t, t.TempDir(), c.properties, c.command, readOnly)

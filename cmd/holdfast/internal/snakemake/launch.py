@@ -13,6 +13,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import stat
 import subprocess
 import sys
@@ -21,12 +22,14 @@ from collections.abc import Iterator
 from typing import IO, Any, NoReturn
 
 STATE = ".snakemake/holdfast"
+OUTSIDE = f"{STATE}/outside"  # see outsideDir in links.go
+GIT_TRACE = f"{STATE}/git-trace"
 SHOWN = 3  # names in a message
 SMALL_BYTES = 1 << 16
 DENIED = b"Permission denied"
 MAX_DENIALS = 100
 WITHHELD = (
-    "is withheld as private or beyond --max-tree-bytes: "
+    "is withheld as private, outside the workflow or beyond --max-tree-bytes: "
     "declare it as an input, or add --input to the profile"
 )
 
@@ -41,6 +44,7 @@ def stop(message: str) -> NoReturn:
 
 
 def some(names: list[str]) -> str:
+    names = [name.replace(OUTSIDE, "") for name in names]
     return ", ".join(names[:SHOWN]) + (" and others" if len(names) > SHOWN else "")
 
 
@@ -56,13 +60,30 @@ def within(name: str, tops: set[str]) -> bool:
 
 
 def link(name: str, target: str) -> None:
-    os.makedirs(os.path.dirname(name), exist_ok=True)
+    os.makedirs(os.path.dirname(name) or ".", exist_ok=True)
     os.symlink(target, name)
 
 
-def create_withheld(results: set[str]) -> list[str]:
+def link_place(name: str, target: str) -> None:
+    """Make one of the user's absolute paths lead to its place in /work."""
+    if not os.path.ismount(name):
+        link(name, target)
+        return
+    for child in os.listdir(target):
+        link(os.path.join(name, child), os.path.join(target, child))
+    os.chmod(name, 0o555)  # a new file in it would be lost
+
+
+def create_links(entries: list[dict[str, Any]]) -> None:
+    for entry in entries:
+        name = entry["name"]
+        if "link" in entry and not os.path.lexists(name):
+            link(name, os.path.relpath(entry["link"], os.path.dirname(name) or "."))
+            os.utime(name, ns=(entry.get("time", 0),) * 2, follow_symlinks=False)
+
+
+def create_withheld(entries: list[dict[str, Any]], results: set[str]) -> list[str]:
     """Create files that have their size and time, but that nobody can read."""
-    entries = [e for file in glob.glob(f"{STATE}/withheld/*") for e in load(file)]
     created = []
     for entry in sorted(entries, key=lambda entry: -entry.get("size", 0)):
         name = entry["name"]
@@ -108,6 +129,10 @@ def walk(top: str) -> Iterator[str]:
             yield os.path.normpath(os.path.join(parent, name))
 
 
+def walk_tree() -> Iterator[str]:
+    return itertools.chain(walk("."), walk(OUTSIDE))
+
+
 def check_result(result: str, reachable: set[str]) -> None:
     """Stop if part of a result would not arrive. A link arrives as its target."""
     for name in [result, *walk(result)] if os.path.lexists(result) else []:
@@ -119,10 +144,15 @@ def check_result(result: str, reachable: set[str]) -> None:
         is_inner_link = name != result and os.path.islink(name)
         if is_inner_link and os.path.isdir(name) and not within(target, reachable):
             stop(f"the output {name} links to a directory: copy it")
+        if os.path.islink(name) and os.path.isabs(os.readlink(name)):
+            # The node does not know the user's absolute paths.
+            parent = os.path.realpath(os.path.dirname(name) or ".")
+            os.remove(name)
+            os.symlink(os.path.relpath(target, parent), name)
 
 
 def written_since(start_ns: int) -> Iterator[str]:
-    for name in walk("."):
+    for name in walk_tree():
         info = os.lstat(name)
         # The user's clock may be ahead, so the modification time alone does not tell.
         is_new = min(info.st_mtime_ns, info.st_ctime_ns) > start_ns
@@ -141,28 +171,6 @@ def fingerprint(name: str) -> object:
             return hashlib.sha256(file.read()).digest()
     except OSError:
         return None
-
-
-def check_needs(job: dict[str, Any], withheld: list[str]) -> None:
-    """Stop if the Snakefile would do without something that it had for the user."""
-    unreadable = set(withheld)
-    for name, original in job.get("opened", {}).items():
-        if within(os.path.relpath(name), unreadable):
-            stop(f"the Snakefile reads {original}, which {WITHHELD}")
-    for name, original in {**job.get("probed", {}), **job.get("opened", {})}.items():
-        if not os.path.exists(name):
-            stop(
-                f"the Snakefile finds {original} on your machine, but would not in the "
-                "task: move it into the workflow's directory, where it must not be "
-                "hidden or in .holdfastignore, or add --mount to the profile"
-            )
-    for name in job.get("variables", []):
-        if name not in os.environ:
-            stop(
-                f"the Snakefile reads the variable {name}, which is set on your "
-                "machine but not in the task: list it under envvars: in the Snakefile, "
-                "or, if it is a credential, give it to the profile as a secret"
-            )
 
 
 def lines_of(file: IO[bytes]) -> Iterator[bytes]:
@@ -211,6 +219,17 @@ def check_denials(denials: list[bytes], withheld: list[str]) -> None:
         stop(f"the job tried to read {some(named)}, which {WITHHELD}")
 
 
+def check_git() -> None:
+    """Stop if git missed the repository. Its trace tells even if the job hid that."""
+    with contextlib.suppress(FileNotFoundError), open(GIT_TRACE, "rb") as trace:
+        if any(b"not a git repository" in line for line in lines_of(trace)):
+            stop(
+                "the job ran git, but the repository is withheld: list the rule under "
+                "localrules:, add --input .git to the profile, or list .git in "
+                ".holdfastignore if jobs can do without it"
+            )
+
+
 def check_undeclared(
     job: dict[str, Any], results: set[str], start_ns: int, changed: list[str]
 ) -> None:
@@ -222,13 +241,6 @@ def check_undeclared(
         return not is_extra and not within(name, declared)
 
     undeclared = sorted(filter(is_undeclared, written_since(start_ns)))
-    for output in job.get("checkpoints", []):
-        for name in undeclared:
-            if re.fullmatch(output + r"(/\.snakemake_timestamp)?", name):
-                stop(
-                    f"Snakemake ran the checkpoint for {name} again in this job: "
-                    "list the job's rule in localrules, or use Snakemake 9.6.2 or later"
-                )
     disposable = set(job.get("disposable", []))
     lost = sorted(n for n in changed if is_undeclared(n) and not within(n, disposable))
     if lost:
@@ -240,43 +252,71 @@ def check_undeclared(
         say(f"not declared as outputs, and so not copied back: {some(undeclared)}")
 
 
+def start_snakemake() -> None:
+    """Replace this process with plan.py, in the Python that has Snakemake."""
+    program = shutil.which("snakemake")
+    if program is None:
+        stop("the task has no snakemake: install it on the nodes, or add --image")
+    with open(program, "rb") as file:
+        line = os.fsdecode(file.readline(SMALL_BYTES))
+    python = line[2:].split()
+    if not line.startswith("#!") or "python" not in line:  # a wrapper, as of pyenv
+        beside = os.path.dirname(os.path.realpath(program))
+        python = [shutil.which("python3", path=beside) or sys.executable]
+    plan = os.path.join(os.path.dirname(__file__), "plan.py")
+    os.execv(python[0], [*python, plan, "check", *sys.argv[1:]])
+
+
 def main() -> None:
     work = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     os.chdir(work)
     job = load(f"{STATE}/job.json")
     results = set(job["results"] or [])
-    for name, target in sorted(job.get("links", {}).items()):
-        with contextlib.suppress(OSError):  # a job that needs the path then fails
-            link(name, target)
     if job.get("aliased"):
         for number, name in enumerate(job["results"]):
             link(f"{STATE}/results/{number}", f"../../../{name}")
-    withheld = create_withheld(results)
+    entries = [e for file in glob.glob(f"{STATE}/withheld/*") for e in load(file)]
+    create_links(entries)
+    withheld = create_withheld(entries, results)
+    real_names = set(withheld)
+    links_to_withheld = [e["name"] for e in entries if e.get("link") in real_names]
+    for name, target in sorted(job.get("links", {}).items()):
+        with contextlib.suppress(OSError):  # a job that needs the path then fails
+            link_place(name, target)
     if withheld:
         enforce_permissions(withheld[0])
     for name, time_ns in job.get("dir_times", {}).items():
         with contextlib.suppress(OSError):
             os.utime(name, ns=(time_ns, time_ns))
-    check_needs(job, withheld)
+    if job.get("repository"):
+        os.environ["GIT_TRACE2"] = os.path.abspath(GIT_TRACE)
+    if job.get("hash_seed"):
+        os.environ.setdefault("PYTHONHASHSEED", job["hash_seed"])
 
-    before = {name: fingerprint(name) for name in walk(".") if not os.path.isdir(name)}
+    before = {
+        name: fingerprint(name) for name in walk_tree() if not os.path.isdir(name)
+    }
     with open(f"{STATE}/started", "w") as marker:
         start_ns = os.fstat(marker.fileno()).st_mtime_ns
     code, denials = run(job["script"])
     changed = [name for name, old in before.items() if fingerprint(name) != old]
     remove_withheld(withheld)
+    check_git()
     if code != 0 and withheld:
         say(
             f'if the cause is "Permission denied": a job cannot read {some(withheld)}, '
-            "which are private or beyond --max-tree-bytes, unless they are its inputs"
+            "which are withheld, unless they are its inputs"
         )
     if code != 0:
         sys.exit(code if code > 0 else 128 - code)
     for name in sorted(results):
         check_result(name, set() if job.get("aliased") else results)
-    check_denials([*denials, *logged_denials(job.get("logs", []))], withheld)
+    denials += logged_denials(job.get("logs", []))
+    check_denials(denials, withheld + links_to_withheld)
     check_undeclared(job, results, start_ns, changed)
 
 
 if __name__ == "__main__":
+    if sys.argv[1:]:  # the job script calls this file in place of the user's Python
+        start_snakemake()
     main()

@@ -24,7 +24,7 @@ type layout struct {
 	files []string // sources outside the trees
 }
 
-func newLayout(j *Job, w *workflow) layout {
+func newLayout(j *Job, sources []string) layout {
 	l := layout{root: j.start, trees: []string{j.start}}
 	if j.dir != j.start {
 		l.trees = append(l.trees, j.dir)
@@ -34,7 +34,7 @@ func newLayout(j *Job, w *workflow) layout {
 			l.trees = append(l.trees, filepath.Dir(snakefile))
 		}
 	}
-	for _, source := range w.Sources {
+	for _, source := range sources {
 		if !l.covers(source) && !within(source, "/usr") {
 			l.files = append(l.files, source)
 		}
@@ -60,7 +60,12 @@ func (l layout) name(file string) string {
 }
 
 // file is the reverse of name.
-func (l layout) file(name string) string { return filepath.Join(l.root, filepath.FromSlash(name)) }
+func (l layout) file(name string) string {
+	if isOutside(name) {
+		return filepath.Join("/", strings.TrimPrefix(name, outsideDir))
+	}
+	return filepath.Join(l.root, filepath.FromSlash(name))
+}
 
 // inTask returns where the task finds an absolute path.
 func (l layout) inTask(file string) string {
@@ -73,14 +78,16 @@ func (l layout) inTask(file string) string {
 // checkOutside accepts a file that is not transferred. It must be among the task's mounts
 // or, if it is only read, programs.
 func checkOutside(file string, spec *client.TaskSpec, written bool) error {
-	below := func(dir string) bool { return blob.Within(path.Clean(file), dir) }
-	mounted := slices.ContainsFunc(spec.Mounts, func(m client.Mount) bool {
-		return below(cmp.Or(m.Target, m.Source)) && (m.Writable || !written)
-	})
-	if mounted || !written && below("/usr") {
+	if isMounted(file, spec, written) || !written && blob.Within(path.Clean(file), "/usr") {
 		return nil
 	}
 	return fmt.Errorf("%s is outside the workflow's directory: use a path inside it, which may be a symbolic link, or add --mount to the profile", file)
+}
+
+func isMounted(file string, spec *client.TaskSpec, written bool) bool {
+	return slices.ContainsFunc(spec.Mounts, func(m client.Mount) bool {
+		return blob.Within(path.Clean(file), cmp.Or(m.Target, m.Source)) && (m.Writable || !written)
+	})
 }
 
 // relocate changes a text's paths to those in the task. From version 8 on, Snakemake leaves
@@ -110,7 +117,8 @@ func (l layout) relocate(text string) string {
 
 // taskScript is the job script for the task, which has its own installation of Snakemake.
 func (l layout) taskScript(j *Job) string {
-	script := interpreter.ReplaceAllString(l.relocate(j.script), "snakemake ")
+	script := strings.Replace(j.script, j.properties, "{}", 1) // parameters may hold credentials
+	script = interpreter.ReplaceAllString(l.relocate(script), "python3 -I "+launcher+" -m snakemake ")
 	if j.mayRunOtherRules() {
 		// Parameters and code can differ by their paths alone, which is no reason to run a rule again.
 		script = rerunTriggers.ReplaceAllString(script, "--rerun-triggers mtime")
@@ -119,34 +127,3 @@ func (l layout) taskScript(j *Job) string {
 }
 
 var rerunTriggers = regexp.MustCompile(`--rerun-triggers( '?[a-z][a-z-]*'?)+`)
-
-// A scratch directory cannot be in these, or need not be because they are writable.
-var noScratch = []string{workDir, "/tmp", "/run", "/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/dev", "/proc", "/sys"}
-
-// linkAbsolutePaths lets the task use the user's own absolute paths, if the job seems to. It
-// returns the links for the task to make, and gives it a writable directory for them.
-func (l layout) linkAbsolutePaths(j *Job, mentions string, spec *client.TaskSpec) map[string]string {
-	mentioned := slices.ContainsFunc(l.trees, func(tree string) bool { return strings.Contains(mentions, tree) })
-	if !mentioned && j.dir == j.start {
-		return nil
-	}
-	links := map[string]string{}
-	for _, place := range l.places() {
-		links[place] = l.inTask(place)
-	}
-	parent := filepath.Dir(j.dir)
-	for _, tree := range l.trees {
-		if within(parent, tree) {
-			parent = filepath.Dir(tree)
-		}
-	}
-	taken := slices.Clone(noScratch)
-	for _, m := range spec.Mounts {
-		taken = append(taken, cmp.Or(m.Target, m.Source))
-	}
-	overlaps := slices.ContainsFunc(taken, func(dir string) bool { return within(parent, dir) || within(dir, parent) })
-	if spec.Scratch == nil && !overlaps {
-		spec.Scratch = &client.Scratch{Target: parent, Bytes: 1 << 20}
-	}
-	return links
-}

@@ -37,8 +37,8 @@ func (p part) size() (bytes int64) {
 }
 
 func (e entry) packedSize() int64 {
-	if e.Withheld {
-		return int64(len(e.Name))
+	if e.Withheld || e.Link != "" {
+		return int64(len(e.Name) + len(e.Link))
 	}
 	return headerBytes + e.Size
 }

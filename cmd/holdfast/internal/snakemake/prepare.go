@@ -3,28 +3,24 @@ package snakemake
 import (
 	"cmp"
 	"context"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 
 	"holdfast/client"
 	"holdfast/client/atomicfile"
 )
 
-//go:embed launch.py
-var launchProgram string
-
 const (
 	// stateDir holds this package's files, in the working directory and in /work.
 	stateDir = ".snakemake/holdfast"
+	launcher = workDir + "/" + stateDir + "/launch.py"
 
 	maxSeparate = 256 // inputs; a spec has 64 KiB
 
@@ -68,16 +64,13 @@ type launch struct {
 	Aliased bool     `json:"aliased,omitempty"` // see aliasDir
 	Extra   []string `json:"extra,omitempty"`   // the outputs from the profile's flags
 
-	Links  map[string]string `json:"links,omitempty"`  // to make, by absolute path
-	Probed map[string]string `json:"probed,omitempty"` // the user's paths, by the path that must exist
-
-	Opened     map[string]string `json:"opened,omitempty"`     // likewise, and it must not be withheld
-	Variables  []string          `json:"variables,omitempty"`  // that must be set
+	Links      map[string]string `json:"links,omitempty"`      // to make, by absolute path
 	Disposable []string          `json:"disposable,omitempty"` // undeclared files that the job may change or remove
+	Repository bool              `json:"repository,omitempty"` // git finds one on the user's machine
+	HashSeed   string            `json:"hash_seed,omitempty"`  // the user's PYTHONHASHSEED
 
-	// These keep the job's Snakemake from running a checkpoint again, and notice if it does.
-	DirTimes    map[string]int64 `json:"dir_times,omitempty"`
-	Checkpoints []string         `json:"checkpoints,omitempty"` // regular expressions for their outputs
+	// DirTimes keep the job's Snakemake from running a checkpoint again.
+	DirTimes map[string]int64 `json:"dir_times,omitempty"`
 }
 
 // preparation is the state of one call of Prepare.
@@ -85,37 +78,37 @@ type preparation struct {
 	Options
 	layout
 	*Submission
-	job      *Job
-	workflow *workflow
-	tree     *tree
+	job  *Job
+	plan *plan
+	tree *tree
 }
 
 // Prepare completes a spec, which holds the user's defaults, to run the job.
 func (j *Job) Prepare(ctx context.Context, defaults client.TaskSpec, o Options) (*Submission, error) {
-	w, err := j.readWorkflow(ctx)
+	inputs, err := j.inputs()
 	if err != nil {
 		return nil, err
 	}
-	p := preparation{Options: o, layout: newLayout(j, w), Submission: &Submission{Spec: defaults, dir: j.dir, runDir: j.runDir()}, job: j, workflow: w}
-	p.Spec.Name = cmp.Or(p.Spec.Name, j.Rule, j.Group)
-	p.Spec.Command = []string{"python3", "-I", path.Join(workDir, stateDir, "launch.py")}
-	j.setLimits(&p.Spec)
-	inputs, err := j.inputs()
+	plan, err := j.resolve(ctx, inputs, o.TempDir)
 	if err != nil {
+		return nil, err
+	}
+	p := preparation{Options: o, layout: newLayout(j, plan.Sources), Submission: &Submission{Spec: defaults, dir: j.dir, runDir: j.runDir()}, job: j, plan: plan}
+	p.Spec.Name = cmp.Or(p.Spec.Name, j.Rule, j.Group)
+	p.Spec.Command = []string{"python3", "-I", launcher}
+	j.setLimits(&p.Spec)
+	if err := p.listTree(defaults); err != nil {
 		return nil, err
 	}
 	updated, err := p.declareResults()
 	if err != nil {
 		return nil, err
 	}
-	if err := p.listTree(defaults); err != nil {
-		return nil, err
-	}
-	bundled, separate, err := p.missingFromTree(slices.Concat(inputs, updated, w.Sources), defaults)
+	bundled, separate, err := p.missingFromTree(slices.Concat(inputs, updated, plan.Sources), defaults)
 	if err != nil {
 		return nil, err
 	}
-	own, err := p.writeOwnInputs(inputs, bundled)
+	own, err := p.writeOwnInputs(p.describe(inputs, updated), bundled)
 	if err != nil {
 		return nil, err
 	}
@@ -130,14 +123,12 @@ func inputNames(spec client.TaskSpec) (names []string) {
 	return names
 }
 
-func (p *preparation) listTree(defaults client.TaskSpec) error {
-	p.tree = newTree(p.layout, slices.Concat(inputNames(defaults), defaults.Outputs), p.Warn)
-	for _, dir := range p.trees {
-		if err := p.tree.add(dir); err != nil {
-			return err
-		}
+func (p *preparation) listTree(defaults client.TaskSpec) (err error) {
+	p.tree, err = listTree(p.layout, p.job.flag("--snakefile"), slices.Concat(inputNames(defaults), defaults.Outputs), p.Warn)
+	if err != nil {
+		return err
 	}
-	if len(p.workflow.checkpointOutputs()) > 0 {
+	if p.plan.Checkpoints {
 		if err := p.tree.addMetadata(filepath.Join(p.job.dir, ".snakemake")); err != nil {
 			return err
 		}
@@ -158,9 +149,10 @@ func (p *preparation) missingFromTree(files []string, defaults client.TaskSpec) 
 			return nil, nil, err
 		}
 	}
+	names = p.tree.reachAll(names)
 	slices.Sort(names) // a directory comes before its files
 	given := inputNames(defaults)
-	for _, name := range slices.Compact(names) {
+	for _, name := range names {
 		if p.tree.has(name) || withinAny(name, given) {
 			continue
 		}
@@ -184,15 +176,18 @@ func (p *preparation) missingFromTree(files []string, defaults client.TaskSpec) 
 }
 
 // writeOwnInputs returns the inputs that no other job has, and the launcher.
-func (p *preparation) writeOwnInputs(inputs []string, bundled []entry) (own []client.Input, err error) {
-	description, err := json.Marshal(p.describe(inputs))
-	if err != nil {
-		return nil, err
+func (p *preparation) writeOwnInputs(l launch, bundled []entry) (own []client.Input, err error) {
+	encode := func(value any) string {
+		text, failure := json.Marshal(value)
+		err = errors.Join(err, failure)
+		return string(text)
 	}
-	script := p.name(p.job.file)
-	texts := map[string]string{script: p.taskScript(p.job), stateDir + "/job.json": string(description)}
+	r := request{Rule: p.job.Rule, Threads: p.job.Threads, Digests: p.plan.Digests, Places: p.plan.Places, JobListings: p.listingsInTask(p.plan.JobListings)}
+	texts := map[string]string{l.Script: p.taskScript(p.job), stateDir + "/job.json": encode(l), stateDir + "/request.json": encode(r)}
+	common := programTexts()
+	common[stateDir+"/listings.json"] = encode(p.listingsInTask(p.plan.Listings))
 	if list, err := os.ReadFile(p.job.file + waitListSuffix); err == nil {
-		texts[script+waitListSuffix] = p.relocate(string(list))
+		texts[l.Script+waitListSuffix] = p.relocate(string(list))
 	}
 	add := func(entries []entry, texts map[string]string) {
 		file, failure := p.writeArchive(p.TempDir, entries, texts)
@@ -201,14 +196,25 @@ func (p *preparation) writeOwnInputs(inputs []string, bundled []entry) (own []cl
 	}
 	// Apart from the script, the cluster can recognize the other two.
 	add(nil, texts)
-	add(nil, map[string]string{stateDir + "/launch.py": launchProgram})
+	add(nil, common)
 	if len(bundled) > 0 {
 		add(bundled, nil)
 	}
 	return own, err
 }
 
-func (p *preparation) describe(inputs []string) launch {
+// programTexts returns the Python programs by their names in /work.
+func programTexts() map[string]string {
+	texts := map[string]string{}
+	names, _ := fs.Glob(programs, "*") // embedded files can always be read
+	for _, name := range names {
+		text, _ := programs.ReadFile(name)
+		texts[path.Join(stateDir, name)] = string(text)
+	}
+	return texts
+}
+
+func (p *preparation) describe(inputs, updated []string) launch {
 	l := launch{Script: p.name(p.job.file), Aliased: p.Results.Aliased, Extra: p.Results.Extra}
 	for _, f := range p.Results.Files {
 		l.Results = append(l.Results, f.Name)
@@ -216,15 +222,16 @@ func (p *preparation) describe(inputs []string) launch {
 			l.Logs = append(l.Logs, f.Name)
 		}
 	}
-	mentions := strings.Join(slices.Concat(inputs, []string{p.job.properties, p.workflow.Mentions}), "\n")
-	l.Links = p.linkAbsolutePaths(p.job, mentions, &p.Spec)
-	p.describeNeeds(&l)
+	l.Links = p.linkAbsolutePaths(inputs)
+	l.Repository = p.lacksRepository()
+	l.HashSeed = os.Getenv("PYTHONHASHSEED")
+	for _, file := range slices.Concat(p.plan.Written, updated, p.job.flag("--unneeded-temp-files")) {
+		if file = p.job.absolute(file); p.covers(file) {
+			l.Disposable = append(l.Disposable, p.entryName(file), p.tree.reach(p.name(file)))
+		}
+	}
 	if p.job.mayRunOtherRules() {
 		l.DirTimes = p.tree.dirTimes
-		for _, output := range p.workflow.checkpointOutputs() {
-			output.Pattern = p.name(p.job.absolute(output.Pattern))
-			l.Checkpoints = append(l.Checkpoints, output.fill(regexp.QuoteMeta, func(string) string { return ".+" }))
-		}
 	}
 	return l
 }
@@ -232,7 +239,7 @@ func (p *preparation) describe(inputs []string) launch {
 // addParts adds the tree to the inputs, and space for what the node will copy of it.
 func (p *preparation) addParts() error {
 	var last sentParts
-	if text, err := os.ReadFile(p.partsFile()); err != nil || json.Unmarshal(text, &last) != nil {
+	if err := load(p.partsFile(), &last); err != nil {
 		last = sentParts{} // it only saves uploads
 	}
 	run := p.root + "\n" + p.job.runDir()
@@ -274,6 +281,14 @@ func (s *Submission) Uploaded() error {
 		s.sent.Parts[i].Blob = s.Spec.Inputs[s.firstPart+i].Blob
 	}
 	return save(s.partsFile(), s.sent)
+}
+
+func load(file string, value any) error {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, value)
 }
 
 func save(file string, value any) error {

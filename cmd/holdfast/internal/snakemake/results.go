@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"holdfast/client/blob"
 )
@@ -28,6 +29,8 @@ type Results struct {
 	Aliased bool     `json:"aliased,omitempty"`
 	Extra   []string `json:"extra,omitempty"` // the outputs from the profile's flags
 
+	Plan map[string]string `json:"plan,omitempty"` // its pieces, for Difference
+
 	// Ticket makes fetching them part of the upload's file operation, as it is for run.
 	Ticket string `json:"ticket,omitempty"`
 }
@@ -43,24 +46,24 @@ type Result struct {
 // declareResults sets the results and the spec's outputs. It returns the existing files
 // that the job updates.
 func (p *preparation) declareResults() (updated []string, err error) {
-	outputs, logs, err := p.job.products(p.workflow)
-	if err != nil {
-		return nil, err
-	}
-	p.Results = Results{Root: p.root, Extra: p.Spec.Outputs}
+	outputs, logs := p.plan.Outputs, p.plan.Logs
+	p.Results = Results{Root: p.root, Extra: p.Spec.Outputs, Plan: p.plan.Pieces}
 	var files []Result
 	for i, d := range slices.Concat(outputs, logs) {
-		local := p.job.absolute(d.Pattern)
+		if strings.Contains(d.Path, "__snakemake_dynamic__") {
+			return nil, fmt.Errorf("rule %s has a dynamic() output, which cannot be copied back: use a checkpoint, or list the rule in localrules", p.Spec.Name)
+		}
+		local := p.job.absolute(d.Path)
 		if !p.covers(local) {
-			if err := checkOutside(d.Pattern, &p.Spec, true); err != nil {
+			if err := checkOutside(d.Path, &p.Spec, true); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		isLog := i >= len(outputs)
-		f := Result{Name: p.name(local), Local: local, Log: isLog, Optional: isLog || d.Transient}
+		f := Result{Name: p.entryName(local), Local: local, Log: isLog, Optional: isLog || d.Transient}
 		if slices.Contains(p.trees, local) || !blob.ValidName(f.Name) {
-			return nil, fmt.Errorf("rule %s cannot have the output %q: give it another name", p.Spec.Name, d.Pattern)
+			return nil, fmt.Errorf("rule %s cannot have the output %q: give it another name", p.Spec.Name, d.Path)
 		}
 		if target, err := filepath.EvalSymlinks(local); err == nil && d.Update {
 			f.Local = target // a local job would write through a link
@@ -71,6 +74,14 @@ func (p *preparation) declareResults() (updated []string, err error) {
 	p.Results.Files = outermost(files)
 	p.setOutputs()
 	return updated, nil
+}
+
+// entryName returns the name in /work of a file that may be a link, or may not exist.
+func (p *preparation) entryName(file string) string {
+	name := p.name(file)
+	parent := p.tree.reach(path.Dir(name))
+	p.tree.open(parent)
+	return path.Join(parent, path.Base(name))
 }
 
 // outermost keeps the first of each name, unless it is within another.

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/private"
 )
 
 const (
@@ -22,20 +23,21 @@ const (
 	maxEntries = 100_000 // each job looks at them all, here and in its task
 )
 
-// credentialExtensions mark files that are sent only as declared inputs, like hidden ones.
-var credentialExtensions = []string{".token", ".key", ".pem"}
-
-// entry is a file, or a directory that is empty or withheld. Equal entries have equal content.
+// entry is a file, a link, or a directory that is empty or withheld. Equal entries have equal content.
 type entry struct {
 	Name     string      `json:"name"`
 	Size     int64       `json:"size,omitempty"`
 	ModTime  int64       `json:"time,omitempty"` // in Unix nanoseconds; not of a directory
 	Mode     fs.FileMode `json:"mode,omitempty"`
 	Dir      bool        `json:"dir,omitempty"`
+	Link     string      `json:"link,omitempty"` // the name of its target
 	Withheld bool        `json:"withheld,omitempty"`
 }
 
 func fileEntry(name string, info fs.FileInfo) entry {
+	if info.IsDir() {
+		return entry{Name: name, Dir: true}
+	}
 	return entry{Name: name, Size: info.Size(), ModTime: info.ModTime().UnixNano(), Mode: info.Mode().Perm()}
 }
 
@@ -46,32 +48,52 @@ type tree struct {
 	dirTimes map[string]int64 // of the directories that were read
 	partial  map[string]bool  // directories that lack some content
 
+	targets []visit // of the links that were found
+
+	realTrees []string // the trees' paths without links
+	codeDirs  []string // likewise, the Snakefile's directory, which is sent wherever it is
 	elsewhere []string // names that the profile's own inputs and outputs take
 	warn      func(string)
 }
 
-func newTree(l layout, elsewhere []string, warn func(string)) *tree {
-	return &tree{
+// visit is a name to list, with what it inherits from the directories above it.
+type visit struct {
+	name     string
+	route    string // the path from the top of its tree, which may lead through links
+	withheld bool
+	ignored  func(route string, isDir bool) bool
+	private  private.Rule
+}
+
+// listTree lists the layout's trees. It skips what vanishes: other jobs change them meanwhile.
+func listTree(l layout, snakefiles, elsewhere []string, warn func(string)) (*tree, error) {
+	t := &tree{
 		layout: l, elsewhere: elsewhere, warn: warn,
 		entries: map[string]entry{}, dirTimes: map[string]int64{}, partial: map[string]bool{},
 	}
-}
-
-// add lists a directory. It follows links, and skips what vanishes: other jobs change the
-// tree meanwhile.
-func (t *tree) add(dir string) error {
-	ignored, err := client.Ignored(dir)
-	if err != nil {
-		return err
+	for _, dir := range l.trees {
+		real, err := filepath.EvalSymlinks(dir)
+		if err != nil {
+			return nil, err
+		}
+		t.realTrees = append(t.realTrees, real)
 	}
-	info, err := os.Stat(dir)
-	if err != nil {
-		return err
+	for _, file := range snakefiles {
+		if real, err := filepath.EvalSymlinks(filepath.Dir(file)); err == nil {
+			t.codeDirs = append(t.codeDirs, real)
+		}
 	}
-	top := t.name(dir)
-	return t.addDir(top, []fs.FileInfo{info}, func(name string, isDir bool) bool {
-		return ignored(strings.TrimPrefix(name, top+"/"), isDir)
-	})
+	for _, dir := range l.trees {
+		ignored, err := client.Ignored(dir)
+		if err != nil {
+			return nil, err
+		}
+		rule := private.Beside(append([]string{dir}, snakefiles...)...)
+		if err := t.addDir(visit{name: t.name(dir), ignored: ignored, private: rule}); err != nil {
+			return nil, err
+		}
+	}
+	return t, t.addTargets()
 }
 
 // addMetadata lists Snakemake's records of finished jobs. By their checksums it knows that
@@ -91,73 +113,96 @@ func (t *tree) addMetadata(dir string) error {
 	})
 }
 
-// addDir takes the directory's own information last in ancestors.
-func (t *tree) addDir(dir string, ancestors []fs.FileInfo, ignored func(name string, isDir bool) bool) error {
-	if _, done := t.dirTimes[dir]; done {
+func (t *tree) addDir(dir visit) error {
+	if _, done := t.dirTimes[dir.name]; done {
 		return nil
 	}
-	children, err := os.ReadDir(t.file(dir))
-	if err != nil {
-		t.withhold(entry{Name: dir, Dir: true})
+	info, statErr := os.Stat(t.file(dir.name))
+	children, err := os.ReadDir(t.file(dir.name))
+	if err != nil || statErr != nil {
+		t.withhold(entry{Name: dir.name, Dir: true})
 		return nil
 	}
-	delete(t.entries, dir) // a hidden directory that turns out to be one of the trees
-	t.dirTimes[dir] = ancestors[len(ancestors)-1].ModTime().UnixNano()
+	delete(t.entries, dir.name) // a hidden directory that turns out to be one of the trees
+	t.dirTimes[dir.name] = info.ModTime().UnixNano()
 	before := len(t.entries)
 	for _, child := range children {
-		if err := t.addChild(path.Join(dir, child.Name()), ancestors, ignored); err != nil {
+		v := dir
+		v.name = path.Join(dir.name, child.Name())
+		v.route = path.Join(dir.route, child.Name())
+		if err := t.addEntry(v); err != nil {
 			return err
 		}
 	}
-	if len(t.entries) == before && dir != "." {
-		t.entries[dir] = entry{Name: dir, Dir: true}
+	if len(t.entries) == before && dir.name != "." {
+		t.entries[dir.name] = entry{Name: dir.name, Dir: true}
 	}
 	return nil
 }
 
-func (t *tree) addChild(name string, ancestors []fs.FileInfo, ignored func(name string, isDir bool) bool) error {
+func (t *tree) addEntry(v visit) error {
 	if len(t.entries) >= maxEntries {
-		return fmt.Errorf("the workflow's directory has over %d files, such as %s: list what jobs need not see in %s", maxEntries, t.file(name), client.IgnoreFile)
+		return fmt.Errorf("the workflow's directory has over %d files, such as %s: list what jobs need not see in %s", maxEntries, v.route, client.IgnoreFile)
 	}
-	base := path.Base(name)
-	info, err := os.Stat(t.file(name))
+	base := path.Base(v.route)
+	info, err := os.Lstat(t.file(v.name))
+	linked := err == nil && isLink(info)
+	if linked {
+		info, err = os.Stat(t.file(v.name))
+	}
 	if err != nil || base == ".snakemake" || strings.HasPrefix(base, ".holdfast-") {
 		return nil
 	}
+	// Other uploads ignore .env by default. Here a job must notice that it lacks the file.
+	ignored := v.route != ".env" && v.ignored(v.route, info.IsDir())
 	switch {
-	case ignored(name, info.IsDir()) || withinAny(name, t.elsewhere):
-		t.markPartial(name)
-	case !blob.ValidName(name):
-		t.warn(fmt.Sprintf("jobs cannot get %q because of its name: rename it, or list it in %s", name, client.IgnoreFile))
-		t.markPartial(name)
-	case info.IsDir() && isPrivate(base):
-		if _, isTree := t.dirTimes[name]; !isTree {
-			t.withhold(entry{Name: name, Dir: true})
-		}
-	case info.IsDir():
-		loops := slices.ContainsFunc(ancestors, func(a fs.FileInfo) bool { return os.SameFile(a, info) })
-		if !loops {
-			return t.addDir(name, append(slices.Clip(ancestors), info), ignored)
-		}
-	case isPrivate(base) || isKeptFromOthers(info, ancestors[0]) || !info.Mode().IsRegular():
-		t.withhold(fileEntry(name, info))
+	case ignored || withinAny(v.name, t.elsewhere):
+		t.markPartial(v.name)
+	case !blob.ValidName(v.name):
+		t.warn(fmt.Sprintf("jobs cannot get %q because of its name: rename it, or list it in %s", v.route, client.IgnoreFile))
+		t.markPartial(v.name)
+	case slices.Contains(t.trees, t.file(v.name)) && !isOutside(v.name) && (v.withheld || v.private.Matches(info)):
+		return nil // the user chose it, so it is listed by itself
+	case private.Name(base):
+		t.withhold(fileEntry(v.name, info))
+	case linked || isOutside(v.name) && info.IsDir():
+		return t.follow(v, info, linked)
 	default:
-		t.entries[name] = fileEntry(name, info)
+		return t.addContent(v, info)
 	}
 	return nil
 }
 
-// isPrivate reports whether a name may hold credentials. Snakemake's marker gives a directory its time.
-func isPrivate(base string) bool {
-	hidden := strings.HasPrefix(base, ".") && base != ".snakemake_timestamp"
-	return hidden || slices.Contains(credentialExtensions, path.Ext(base))
+// follow lists what may lead to another name.
+func (t *tree) follow(v visit, info fs.FileInfo, linked bool) error {
+	target := t.addLink(v.name)
+	if target == v.name {
+		v.withheld = v.withheld || linked
+		return t.addContent(v, info)
+	}
+	v.name = target
+	t.targets = append(t.targets, v)
+	return nil
 }
 
-// isKeptFromOthers reports whether only its owner can read a file, as for a token. That
-// means nothing if the same holds for the whole tree.
-func isKeptFromOthers(file, top fs.FileInfo) bool {
-	const othersRead = 0o044
-	return file.Mode()&othersRead == 0 && top.Mode()&othersRead != 0
+func (t *tree) addContent(v visit, info fs.FileInfo) error {
+	v.withheld = v.withheld || v.private.Matches(info)
+	switch {
+	case info.IsDir():
+		return t.addDir(v)
+	case v.withheld || !info.Mode().IsRegular():
+		t.withhold(fileEntry(v.name, info))
+	default:
+		t.entries[v.name] = fileEntry(v.name, info)
+	}
+	return nil
+}
+
+// lists reports whether a name is in the tree, with or without its content.
+func (t *tree) lists(name string) bool {
+	_, isEntry := t.entries[name]
+	_, isDir := t.dirTimes[name]
+	return isEntry || isDir
 }
 
 func (t *tree) withhold(e entry) {
@@ -196,7 +241,7 @@ func (t *tree) has(name string) bool {
 		return !t.partial[name]
 	}
 	e, ok := t.entries[name]
-	return ok && !e.Withheld
+	return ok && !e.Withheld && !t.partial[name]
 }
 
 // remove takes out what is below a directory that is sent by itself. Withheld entries can

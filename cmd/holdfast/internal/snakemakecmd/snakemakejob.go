@@ -175,8 +175,20 @@ func explainSnakemakeFailure(a *cli.App, t *client.Task) {
 	a.Warn("task %s (%s) %s: %s", t.ID, cli.Clean(t.Name), t.State, cli.Clean(taskio.Ending(t)))
 	if t.Result != nil && t.Result.Tail != "" {
 		a.Note("its last output (for all of it: holdfast logs --stderr %s):\n%s", t.ID, cli.Clean(strings.TrimSpace(t.Result.Tail)))
+		explainDifference(a, t)
 	}
 	taskio.HintResult(a, t)
+}
+
+// explainDifference shows the planned side too, which the task does not know.
+func explainDifference(a *cli.App, t *client.Task) {
+	results, err := snakemake.LoadResults(".", t.ID)
+	if err != nil {
+		return
+	}
+	if difference := results.Difference(t.Result.Tail); difference != "" {
+		a.Warn("task %s did not run its job, because of this difference:\n%s", t.ID, cli.Clean(difference))
+	}
 }
 
 // fetchSnakemakeResults copies back a job's declared files. A failed job has only logs.
