@@ -6,6 +6,9 @@ import "strings"
 // tasks, as in "missing:privilege". Every feature level can store that.
 const MissingAbility = "missing:"
 
+// AbilityDataDirectory is what a node misses that cannot write to its disk.
+const AbilityDataDirectory = "data-directory"
+
 // NoTasks says why a registered node offers no capacity. It is empty for other nodes.
 func (v NodeView) NoTasks() string {
 	switch {
@@ -19,6 +22,8 @@ func (v NodeView) NoTasks() string {
 		return "its cpu_millis or memory_bytes is set to -1"
 	case name == "privilege":
 		return "it lacks root privileges; start it as root"
+	case name == AbilityDataDirectory:
+		return "it cannot write to its data directory; see 'holdfast cluster status'"
 	default:
 		return "its sandbox check failed (" + name + "); see its log, or run 'holdfast doctor sandbox' there"
 	}

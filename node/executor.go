@@ -11,7 +11,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/batch"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/selftest"
+	"holdfast/node/internal/selfcheck"
 	"holdfast/node/policy"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
@@ -22,6 +22,8 @@ type executor struct {
 	runtime *sandbox.Runtime
 	gvisor  *sandbox.GVisor
 	host    *policy.Host
+	checks  *selfcheck.Checker
+	offered func() fsm.Node
 	node    string // for HOLDFAST_NODE
 	// cpuMillis is what the node offers. No sandbox gets more, even of idle CPUs.
 	cpuMillis int64
@@ -100,6 +102,7 @@ func (e executor) launch(ctx context.Context, a *attempt.Attempt) (worker.Sandbo
 		<-sb.Done()
 		return nil, ctx.Err()
 	}
+	e.checks.Shown(sandboxProbes(a.Spec)...)
 	a.Started(sb)
 	finishing, abort := context.WithCancel(ctx)
 	return running{sb, cancel, a, finishing, abort}, nil
@@ -184,7 +187,7 @@ func exitOf(res sandbox.Result) worker.Exit {
 	return exit
 }
 
-// proofPatience bounds the proof of isolation at start, on a busy host too.
+// proofPatience bounds a probe that starts sandboxes, on a busy host too.
 const proofPatience = 2 * time.Minute
 
 // startSandboxes prepares this host to run tasks. A host that cannot isolate
@@ -223,17 +226,7 @@ func (n *Node) startSandboxes() error {
 	n.gvisor = sandbox.NewGVisor(rt, n.cfg.Sandbox.GVisor)
 	n.weaker = rt.Weaker()
 	n.tellWeaker()
-	// Beside the rest of the start, which waits for an election anyway; but not
-	// while the state is read, which takes all that the processors can give.
-	n.work.Go(func() {
-		defer close(n.proved)
-		select {
-		case <-n.grouped:
-			n.prove(rt)
-		case <-n.ctx.Done():
-		}
-	})
-	return nil
+	return n.startSelfChecks()
 }
 
 // tellWeaker records what this node's sandboxes do without: that is an event
@@ -242,31 +235,5 @@ func (n *Node) tellWeaker() {
 	for _, wall := range n.weaker {
 		n.log.Warn("this host lacks an isolation feature, and the configuration allows it: tasks here run with weaker isolation", "missing", wall)
 		n.audit.Note("node:"+n.id, "", "sandbox.weaker", wall, "allowed by sandbox.allow_missing")
-	}
-}
-
-// prove tries to get out of a sandbox before this node says that it can
-// isolate. A host that cannot takes no tasks, and says why.
-func (n *Node) prove(rt *sandbox.Runtime) {
-	err := rt.Check()
-	if err == nil {
-		err = selftest.Process.Run(fmt.Sprintf("%#v", n.cfg.Sandbox), func() error {
-			ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
-			defer cancel()
-			_, err := rt.Prove(ctx)
-			return err
-		})
-	}
-	var cannot *sandbox.ErrCannotIsolate
-	switch {
-	case err == nil:
-		n.tryVolumes(rt)
-		n.tryGVisor()
-		n.isolates.Store(true)
-	case n.ctx.Err() != nil:
-	case errors.As(err, &cannot):
-		n.log.Error("this host cannot isolate tasks, so this node runs none", "reason", cannot.Reason, "remedy", cannot.Remedy)
-	default:
-		n.log.Error("this node runs no tasks: its isolation self-test failed", "error", err)
 	}
 }

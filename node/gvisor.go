@@ -15,15 +15,10 @@ import (
 // whose nodes are to use that runtime calls it first, like sandbox.RunIfChild.
 func RunIfAgent() { sessions.RunIfAgent() }
 
-// tryGVisor starts a sandbox on gVisor, if that is installed. The node's abilities then say so.
-func (n *Node) tryGVisor() {
+// keepEarlierAgent must run before the first trial of gVisor, which replaces the file.
+func (n *Node) keepEarlierAgent() {
 	if err := agentstore.KeepLeftover(n.cfg.Data); err != nil {
 		n.log.Warn("could not keep the agent of the node's earlier process, which saved processes may need", "error", err)
-	}
-	ctx, cancel := context.WithTimeout(n.ctx, proofPatience)
-	defer cancel()
-	if a := n.gvisor.Try(ctx, n.cfg.Data); !a.Available && a.Need != sandbox.NeedNote && n.ctx.Err() == nil {
-		n.log.Warn("this node gets no work for gVisor, which does not start here", "reason", a.Detail, "remedy", a.Remedy)
 	}
 }
 

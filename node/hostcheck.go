@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/selfcheck"
 	"holdfast/node/scheduler"
 	"holdfast/sandbox"
 )
@@ -25,14 +26,21 @@ func CheckHost(ctx context.Context, cfg SandboxConfig) error {
 	return err
 }
 
-// cannotIsolate says why this node failed its sandbox check, or is nil if it passed.
+// cannotIsolate says why this node can run no tasks now, or is nil if it can.
 func (n *Node) cannotIsolate() *sandbox.ErrCannotIsolate {
-	if n.isolates.Load() {
+	if err := n.checks.Err(selfcheck.Disk); err != nil {
+		return &sandbox.ErrCannotIsolate{Ability: fsm.AbilityDataDirectory, Reason: err.Error(), Remedy: "check the disk and its mount"}
+	}
+	failure := n.checks.Err(selfcheck.Sandboxes)
+	if failure == nil && n.isolates.Load() {
 		return nil
 	}
 	var cannot *sandbox.ErrCannotIsolate
 	if n.sandbox != nil && errors.As(n.sandbox.Check(), &cannot) {
 		return cannot
+	}
+	if failure != nil {
+		return &sandbox.ErrCannotIsolate{Ability: "trial", Reason: failure.Error(), Remedy: "the node keeps trying; see its log"}
 	}
 	return &sandbox.ErrCannotIsolate{Ability: "proof", Reason: "the isolation test did not finish", Remedy: "see the node's log"}
 }

@@ -26,6 +26,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outcome"
+	"holdfast/node/internal/selfcheck"
 	"holdfast/node/internal/uplink"
 	"holdfast/node/membership"
 	"holdfast/node/policy"
@@ -87,11 +88,13 @@ type Node struct {
 	leaderCalls leaderCalls
 
 	sandbox    *sandbox.Runtime
-	gvisor     *sandbox.GVisor // set with sandbox
-	host       *policy.Host    // what of this machine's files tasks may have
-	weaker     []string        // walls that it does without, as configured
-	proved     chan struct{}   // closed once isolates is decided
-	isolates   atomic.Bool     // the proof at start held: tasks may run here
+	gvisor     *sandbox.GVisor          // set with sandbox
+	host       *policy.Host             // what of this machine's files tasks may have
+	weaker     []string                 // walls that it does without, as configured
+	proved     chan struct{}            // closed once every probe has had a turn
+	isolates   atomic.Bool              // the isolation self-test has passed: tasks may run here
+	checks     *selfcheck.Checker       // set with sandbox
+	announced  atomic.Pointer[[]string] // the abilities of the last registration
 	outputs    *outputs.Store
 	disk       *diskspace.Budget
 	diskAlerts diskAlerts

@@ -44,7 +44,10 @@ func (n *Node) attempts() worker.Executor {
 		return n.parts.executor
 	}
 	// The worker stops a sixth of a lease early; half of that is left.
-	return executor{runtime: n.sandbox, gvisor: n.gvisor, host: n.host, node: n.id, cpuMillis: n.offer.CPUMillis, features: &n.features, late: time.Duration(n.cfg.Lease) / 12}
+	return executor{
+		runtime: n.sandbox, gvisor: n.gvisor, host: n.host, checks: n.checks, offered: n.description,
+		node: n.id, cpuMillis: n.offer.CPUMillis, features: &n.features, late: time.Duration(n.cfg.Lease) / 12,
+	}
 }
 
 // abilities are what this host's sandboxes can do.

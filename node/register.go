@@ -90,11 +90,13 @@ func (n *Node) register(ctx context.Context) error {
 	var refusedSince time.Time
 	told := ""
 	for {
-		draining := n.draining.Load()
 		d := n.description()
 		err := n.registerOnce(ctx, d)
-		if err == nil && n.draining.Load() != draining {
-			continue // what the cluster was told is out of date
+		if err == nil {
+			n.announced.Store(&d.Abilities)
+			if !slices.Equal(d.Abilities, n.description().Abilities) {
+				continue // it has begun to drain, or a probe has a new result
+			}
 		}
 		switch now := n.now(); {
 		case !transport.RefusedByPeer(err):

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"holdfast/sandbox/internal/agent"
 )
@@ -36,8 +37,9 @@ const (
 )
 
 var (
-	errNoGVisor = errors.New("gVisor is not installed")
-	errNoAgent  = errors.New("this program cannot be a sandbox's agent")
+	errNoGVisor      = errors.New("gVisor is not installed")
+	errTooManyGuests = fmt.Errorf("the node runs %d sandboxes on gVisor, the most at one time", guestRanges-1)
+	errNoAgent       = errors.New("this program cannot be a sandbox's agent")
 )
 
 // GVisor starts sandboxes that have a kernel of their own. It shares a Runtime's cgroups
@@ -47,6 +49,7 @@ type GVisor struct {
 	rt      *Runtime
 	dir     string       // has runsc; "" if none was found
 	program AgentProgram // set by Try
+	worked  atomic.Bool  // a trial has succeeded, and program no longer changes
 	started atomic.Uint64
 	running sync.WaitGroup
 
@@ -54,7 +57,7 @@ type GVisor struct {
 	keeper  keeper
 
 	mu     sync.Mutex
-	trial  error // nil once a sandbox has run
+	trial  error // of the last Try
 	ranges slots
 	living map[*Guest]bool
 	closed bool
@@ -87,17 +90,23 @@ func installedGVisor() string {
 }
 
 // Try starts a sandbox on a tiny volume in dir, where it keeps a file until Close. From
-// then on Ability says how that went. Call it once.
+// then on Ability says how that went. It may be called again, but not concurrently.
 func (g *GVisor) Try(ctx context.Context, dir string) Ability {
-	if g.dir != "" {
-		err := g.try(ctx, dir)
-		if err != nil {
-			_ = os.Remove(g.program.Path) // there may be none
-		}
-		g.mu.Lock()
-		g.trial = err
-		g.mu.Unlock()
+	if g.dir == "" {
+		return g.Ability()
 	}
+	err := g.try(ctx, dir)
+	switch {
+	case err == nil:
+		g.worked.Store(true)
+	case !g.worked.Load():
+		_ = os.Remove(g.program.Path) // there may be none
+	case errors.Is(ctx.Err(), context.Canceled), errors.Is(err, syscall.ENOSPC), errors.Is(err, errTooManyGuests):
+		return g.Ability() // that says nothing about gVisor
+	}
+	g.mu.Lock()
+	g.trial = err
+	g.mu.Unlock()
 	return g.Ability()
 }
 
@@ -111,7 +120,7 @@ func (g *GVisor) try(ctx context.Context, dir string) error {
 	if cannot := g.rt.host.cannotMap(firstGuestID, guestRanges*guestIDs); cannot != nil {
 		return errors.New(cannot.Reason)
 	}
-	if err := g.copyProgram(dir + "/gvisor-agent"); err != nil {
+	if err := g.provideProgram(dir + "/gvisor-agent"); err != nil {
 		return err
 	}
 	volume, err := NewDiskVolume(ctx, "", dir, trialBytes)
@@ -246,7 +255,7 @@ func (g *GVisor) admit(guest *Guest) error {
 	}
 	slot, ok := g.ranges.take()
 	if !ok {
-		return fmt.Errorf("the node runs %d sandboxes on gVisor, the most at one time", guestRanges-1)
+		return errTooManyGuests
 	}
 	guest.firstID = firstGuestID + slot*guestIDs
 	g.living[guest] = true

@@ -23,7 +23,7 @@ var agentSource = "/proc/self/exe"
 
 // Program returns the agent of the guests that Start starts. It is empty until Try has succeeded.
 func (g *GVisor) Program() AgentProgram {
-	if !g.Ability().Available {
+	if !g.worked.Load() {
 		return AgentProgram{}
 	}
 	return g.program
@@ -31,6 +31,18 @@ func (g *GVisor) Program() AgentProgram {
 
 // Program returns the guest's agent, which its memory images need.
 func (g *Guest) Program() AgentProgram { return g.program }
+
+// provideProgram makes the agent's file, unless guests already use it.
+func (g *GVisor) provideProgram(name string) error {
+	if _, err := os.Stat(name); err == nil && g.worked.Load() {
+		return nil
+	}
+	err := g.copyProgram(name)
+	if err != nil {
+		_ = os.Remove(name) // a part must not pass for the whole
+	}
+	return err
+}
 
 // copyProgram makes the file that guests run as their agent. The program's own file can
 // be replaced by an upgrade, and cannot be mounted from then on.
@@ -54,7 +66,9 @@ func (g *GVisor) copyProgram(name string) error {
 	}
 	sum := sha256.New()
 	_, err = io.Copy(io.MultiWriter(file, sum), source)
-	g.program = AgentProgram{Path: name, Digest: fmt.Sprintf("%x", sum.Sum(nil))}
+	if !g.worked.Load() {
+		g.program = AgentProgram{Path: name, Digest: fmt.Sprintf("%x", sum.Sum(nil))}
+	}
 	if err := errors.Join(err, file.Chmod(0o755), file.Close()); err != nil {
 		return fmt.Errorf("copy this program: %w", err)
 	}

@@ -39,6 +39,23 @@ type volumeTrial struct {
 	diskFull bool
 }
 
+// TryStart runs a sandbox that does nothing. Unlike Prove, it is cheap, and its failure
+// does not stop later sandboxes.
+func (r *Runtime) TryStart(ctx context.Context) error {
+	spec, err := proverSpec(challenge{Task: "nothing"}, Limits{})
+	if err != nil {
+		return err
+	}
+	s, err := r.Start(ctx, spec, Streams{})
+	if err != nil {
+		return err
+	}
+	if res := s.Wait(); res.Reason != EndExit || res.ExitCode != 0 {
+		return fmt.Errorf("an empty sandbox ended by %s, code %d (%s)", res.Reason, res.ExitCode, res.Message)
+	}
+	return nil
+}
+
 // TryVolumes creates a tiny volume in dir, and has a sandbox change a file of a layer
 // in dir through it. From then on Abilities says how AbilityDisk and AbilityWritable
 // fared. It returns those that are missing, and leaves nothing behind.

@@ -336,7 +336,7 @@ func TestDiskFull(t *testing.T) {
 	eventually(t, "the write", func() bool { return l.Head().Seq == 1 })
 	write.Store(true)
 	l.End("token:a", "", "submit-task", "during", "ok")
-	eventually(t, "the refusal", func() bool { return errors.Is(l.err(), ErrFailed) })
+	eventually(t, "the refusal", func() bool { return errors.Is(l.Err(), ErrFailed) })
 	if err := l.Begin(t.Context()); !errors.Is(err, ErrFailed) || !errors.Is(err, errDisk) {
 		t.Errorf("begin on a full disk: %v", err)
 	}
@@ -344,7 +344,7 @@ func TestDiskFull(t *testing.T) {
 		l.Note("", "", "get-task", "", "forbidden") // three find room
 	}
 	write.Store(false)
-	eventually(t, "recovery", func() bool { return l.err() == nil })
+	eventually(t, "recovery", func() bool { return l.Err() == nil })
 	record(t, l, "after")
 	closeLog(t, l)
 	if told.Load() != 1 {
@@ -389,7 +389,7 @@ func TestFailedSyncLatches(t *testing.T) {
 			record(t, l, "x")
 			eventually(t, "the first write", func() bool { return l.Head().Seq == 1 })
 			l.Note("", "", "y", "", "z")
-			eventually(t, "the refusal", func() bool { return errors.Is(l.err(), ErrFailed) })
+			eventually(t, "the refusal", func() bool { return errors.Is(l.Err(), ErrFailed) })
 			sync.Store(false)
 			l.Note("", "", "y", "", "z")
 			eventually(t, "the next write", func() bool { return l.Head().Seq == 3 })

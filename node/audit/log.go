@@ -100,7 +100,7 @@ func Open(cfg Config) (*Log, error) {
 // Begin claims room for one record; End must follow. It blocks while there is
 // none, and fails with ErrFailed, ErrClosed or ctx's error.
 func (l *Log) Begin(ctx context.Context) error {
-	if err := l.err(); err != nil {
+	if err := l.Err(); err != nil {
 		return err
 	}
 	select {
@@ -118,7 +118,8 @@ func (l *Log) Begin(ctx context.Context) error {
 	}
 }
 
-func (l *Log) err() error {
+// Err says why no record can be written now, or is nil.
+func (l *Log) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {

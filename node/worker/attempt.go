@@ -281,6 +281,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	if err != nil {
 		exit = w.notStarted(ctx, a, err)
 	}
+	exit = w.blameNode(ctx, a, Ending{Spec: a.spec, Exit: exit, Started: err == nil, OutputDropped: kept.Problem != ""})
 
 	w.mu.Lock()
 	defer w.mu.Unlock()

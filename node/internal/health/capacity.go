@@ -7,6 +7,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/selfcheck"
 )
 
 const (
@@ -50,17 +51,11 @@ func workBlocked(f *facts, _ Viewer) *client.ClusterProblem {
 	}
 }
 
-func gvisorLost(f *facts, _ Viewer) *client.ClusterProblem {
-	names := f.nodesWhere(func(n node) bool { return n.note.LostGVisor(n.NodeView) })
-	if len(names) == 0 {
-		return nil
-	}
-	return &client.ClusterProblem{
-		Summary: fmt.Sprintf("gVisor no longer works on %s, so its tasks and workspaces cannot run there.", named("node", names)),
-		Next: fmt.Sprintf("Run 'holdfast doctor sandbox' there as root, apply its remedy, and restart the node. "+
-			"If you removed gVisor on purpose, run 'holdfast nodes forget-gvisor %s'.", argument(names, "NODE")),
-		Subjects: names,
-	}
+// gvisorLost leaves out nodes on which gVisor has never worked, or has been forgotten.
+func gvisorLost(f *facts, viewer Viewer) *client.ClusterProblem {
+	names := f.nodesWhere(func(n node) bool { return n.registeredAsFailing(selfcheck.GVisor) })
+	failures := slices.DeleteFunc(f.failuresOf(selfcheck.GVisor), func(one failure) bool { return !slices.Contains(names, one.node) })
+	return describeFailures(selfcheck.GVisor, failures, viewer)
 }
 
 func evicted(f *facts, viewer Viewer) *client.ClusterProblem {

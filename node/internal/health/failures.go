@@ -19,7 +19,7 @@ type failure struct {
 	node string
 }
 
-// failuresOf returns where an activity keeps failing: on servers, then on workers.
+// failuresOf returns where an activity keeps failing. A node may appear more than once.
 func (f *facts) failuresOf(a *outcome.Activity) (found []failure) {
 	add := func(node string, reported []outcome.Failure) {
 		for _, one := range reported {
@@ -35,6 +35,9 @@ func (f *facts) failuresOf(a *outcome.Activity) (found []failure) {
 		for _, w := range r.Workers {
 			add(w.Name, w.Failures)
 		}
+	}
+	for _, name := range f.nodesWhere(func(n node) bool { return n.registeredAsFailing(a) }) {
+		found = append(found, failure{node: name})
 	}
 	return found
 }
@@ -66,7 +69,7 @@ func describeFailures(a *outcome.Activity, failures []failure, viewer Viewer) *c
 	p := &client.ClusterProblem{
 		Summary:  strings.NewReplacer("{nodes}", named("node", nodes), "{subjects}", inParentheses).Replace(a.Summary),
 		Cause:    viewer.cause(causesOf(failures)),
-		Next:     a.Next,
+		Next:     strings.ReplaceAll(a.Next, "{node}", argument(nodes, "NODE")),
 		Since:    earliest(failures),
 		Subjects: nodes,
 	}

@@ -7,6 +7,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/outcome"
+	"holdfast/node/internal/selfcheck"
 	"holdfast/sandbox"
 )
 
@@ -125,33 +127,25 @@ func diskLow(f *facts, _ Viewer) *client.ClusterProblem {
 	return &client.ClusterProblem{Summary: fmt.Sprintf("Disk space is low on %s.", named("node", names)), Next: freeSpaceAdvice, Subjects: names}
 }
 
-func cannotIsolate(f *facts, _ Viewer) *client.ClusterProblem {
-	names := f.nodesWhere(func(n node) bool {
-		return !n.Lost && len(n.Abilities) > 0 && strings.HasPrefix(n.Abilities[0], fsm.MissingAbility)
-	})
-	if len(names) == 0 {
-		return nil
+// registeredAsFailing tells a failed self-check from a node's registration. That has no error
+// and no time, but it is there before the node's report, and for releases that send none.
+func (n node) registeredAsFailing(a *outcome.Activity) bool {
+	if n.Lost {
+		return false
 	}
-	return &client.ClusterProblem{
-		Summary:  named("Node", names) + " cannot create sandboxes, so no task runs there.",
-		Next:     "Run 'holdfast doctor sandbox' there as root, apply its remedy, and restart the node.",
-		Subjects: names,
+	missing := len(n.Abilities) > 0 && strings.HasPrefix(n.Abilities[0], fsm.MissingAbility)
+	noDisk := missing && n.Abilities[0] == fsm.MissingAbility+fsm.AbilityDataDirectory
+	switch a {
+	case selfcheck.Disk:
+		return noDisk
+	case selfcheck.Sandboxes:
+		return missing && !noDisk
+	case selfcheck.Volumes: // older releases do not announce the ability
+		return n.FeatureLevel >= fsm.NeedsLevel && n.CPUMillis > 0 && !slices.Contains(n.Abilities, sandbox.AbilityDisk)
+	case selfcheck.GVisor:
+		return n.note.LostGVisor(n.NodeView)
 	}
-}
-
-// noVolumes leaves out older releases, which do not announce the ability, and nodes that run no tasks.
-func noVolumes(f *facts, _ Viewer) *client.ClusterProblem {
-	names := f.nodesWhere(func(n node) bool {
-		return n.FeatureLevel >= fsm.NeedsLevel && !n.Lost && n.CPUMillis > 0 && !slices.Contains(n.Abilities, sandbox.AbilityDisk)
-	})
-	if len(names) == 0 {
-		return nil
-	}
-	return &client.ClusterProblem{
-		Summary:  named("Node", names) + " cannot create volumes on disk, which workspaces, writable images and --disk need.",
-		Next:     "Run 'holdfast doctor sandbox' there as root. Usually the package e2fsprogs or a loop device is missing.",
-		Subjects: names,
-	}
+	return false
 }
 
 func levelHeld(f *facts, _ Viewer) *client.ClusterProblem {

@@ -40,8 +40,6 @@ var checks = []check{
 	{"worker_lost", client.SeverityWarning, workerLost},
 	{"files_under_replicated", client.SeverityWarning, filesUnderReplicated},
 	{"disk_low", client.SeverityWarning, diskLow},
-	{"cannot_isolate", client.SeverityWarning, cannotIsolate},
-	{"no_volumes", client.SeverityWarning, noVolumes},
 	{"gvisor_lost", client.SeverityWarning, gvisorLost},
 	{"workspace_evicted", client.SeverityWarning, evicted},
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},

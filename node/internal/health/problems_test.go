@@ -76,7 +76,11 @@ var faults = map[string]struct {
 	"cannot_isolate": {func(f *facts) {
 		f.nodes[3].CPUMillis = 0
 		f.nodes[3].Abilities = []string{fsm.MissingAbility + "landlock"}
-	}, "Node w cannot create sandboxes"},
+	}, "cannot be created on node w"},
+	"disk_failing": {func(f *facts) {
+		f.nodes[3].CPUMillis = 0
+		f.nodes[3].Abilities = []string{fsm.MissingAbility + fsm.AbilityDataDirectory}
+	}, "cannot be written on node w"},
 	"no_volumes": {func(f *facts) { f.nodes[3].Abilities = []string{"sandbox"} }, "e2fsprogs"},
 	"work_blocked": {func(f *facts) {
 		f.queued = []*fsm.Shape{{CPUMillis: 1}}
@@ -114,7 +118,11 @@ func TestEachFaultIsOneProblem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range checks {
+	for _, c := range allChecks() {
+		isGeneric := !slices.ContainsFunc(checks, func(own check) bool { return own.code == c.code })
+		if isGeneric && faults[c.code].inject == nil {
+			continue
+		}
 		t.Run(c.code, func(t *testing.T) {
 			f := healthy()
 			faults[c.code].inject(f)

@@ -12,7 +12,7 @@ type Activity struct {
 	// Summary is one or more sentences. In it, {nodes} becomes "node a" or "nodes a, b",
 	// and {subjects} becomes " (x, y)", or nothing if the caller may not see them.
 	Summary  string
-	Next     string // what the operator should do
+	Next     string // what the operator should do; {node} becomes a name for a command
 	Critical bool   // otherwise it is a warning
 	// PublicSubjects shows the subjects also to callers who may not see the errors.
 	PublicSubjects bool

@@ -260,7 +260,7 @@ func TestBrokenDisk(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "outputs")
 	s := open(t, Config{Dir: dir})
 	o := create(t, s, 1, 0)
-	if err := os.RemoveAll(dir); err != nil {
+	if err := os.RemoveAll(filepath.Dir(dir)); err != nil {
 		t.Fatal(err)
 	}
 	put(t, o.Stdout(), "gone")

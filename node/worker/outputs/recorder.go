@@ -175,7 +175,7 @@ func (r *recorder) open(stream Stream) (*file, error) {
 		return w, nil
 	}
 	base := r.name.file(stream)
-	f, err := os.OpenFile(filepath.Join(r.store.cfg.Dir, base), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := createFile(r.store.cfg.Dir, base)
 	if err != nil {
 		return nil, err
 	}
@@ -187,6 +187,18 @@ func (r *recorder) open(stream Stream) (*file, error) {
 	}
 	r.streams[stream] = w
 	return w, nil
+}
+
+// createFile also replaces a directory that has been deleted.
+func createFile(dir, base string) (*os.File, error) {
+	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	name := filepath.Join(dir, base)
+	f, err := os.OpenFile(name, flags, 0o600)
+	if !errors.Is(err, os.ErrNotExist) {
+		return f, err
+	}
+	_ = os.Mkdir(dir, 0o700) // if this fails, so does the open
+	return os.OpenFile(name, flags, 0o600)
 }
 
 // fail gives up keeping an attempt's output: what is on disk stays, and the
