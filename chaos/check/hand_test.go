@@ -126,7 +126,7 @@ type example struct {
 func TestByHand(t *testing.T) {
 	type seen struct{ passes, fails bool }
 	known := map[string]*seen{}
-	for _, list := range [][]example{clientExamples, linearExamples, effectExamples, stateExamples, faultExamples} {
+	for _, list := range [][]example{clientExamples, linearExamples, effectExamples, stateExamples, faultExamples, statusExamples} {
 		for _, x := range list {
 			if known[x.check] == nil {
 				known[x.check] = &seen{}

@@ -102,7 +102,7 @@ func Judge(run *history.Run, events iter.Seq2[*history.Event, error], opt Option
 	for _, add := range []func(*judge) func() Verdict{
 		checkLinear, checkLost, checkRefused, checkOnce, checkTerminal, checkViews, checkRules, checkOverlap,
 		checkSuperseded, checkLedger, checkIndex, checkStale, checkHashes, checkLeaders, checkLeaks, checkSecrets,
-		gaps.bounds, checkLeases, checkEnds, checkHealthy, checkHealed, checkBit, checkEnough,
+		gaps.bounds, checkLeases, checkStatusNames, checkEnds, checkHealthy, checkStatusClears, checkHealed, checkBit, checkEnough,
 	} {
 		j.verdicts = append(j.verdicts, add(j))
 	}

@@ -117,6 +117,14 @@ func partition(s *Strike) actions {
 	}})
 }
 
+// cutFollowers is aimed at the leader, and makes all the others its targets.
+func cutFollowers(s *Strike) actions {
+	leader := s.Targets[0]
+	s.Targets = slices.DeleteFunc(s.lab.Nodes(), func(n *Node) bool { return n == leader })
+	in := names(s.Targets)
+	return ruled(s, wire.Rule{Drop: true, Match: func(from, to string) bool { return in[from] && in[to] }})
+}
+
 // flap cuts the targets off and back, over and over.
 func flap(s *Strike) actions {
 	up, down := s.Step.With.Duration("up"), s.Step.With.Duration("down")

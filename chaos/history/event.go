@@ -91,6 +91,7 @@ type Event struct {
 
 	Fault  *Fault  `json:"fault,omitempty"`
 	State  *State  `json:"state,omitempty"`  // Sample: what the node says
+	Status *Status `json:"status,omitempty"` // Sample: the problems that it lists
 	Counts *Counts `json:"counts,omitempty"` // Sample: what its host sees of it
 	Effect *Effect `json:"effect,omitempty"`
 	Scan   *Scan   `json:"scan,omitempty"`
@@ -159,6 +160,8 @@ type Fault struct {
 	// writes then counts from the heal.
 	NoQuorum bool              `json:"no_quorum,omitempty"`
 	Params   map[string]string `json:"params,omitempty"`
+	// Harmful means that the status must name it even if the workload does not suffer yet.
+	Harmful bool `json:"harmful,omitempty"`
 }
 
 // State is what a node says of itself and of the cluster.

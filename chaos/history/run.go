@@ -63,6 +63,8 @@ type Limits struct {
 	MaxLost int `json:"max_lost,omitempty"`
 	// Healthy is how long all must go well after the last heal.
 	Healthy time.Duration `json:"healthy_ns,omitempty"`
+	// Named is how soon the status must name a fault that does harm.
+	Named time.Duration `json:"named_ns,omitempty"`
 	// LateProbes is the share of the probes that may miss their time-out
 	// meanwhile, and Silence the longest pause between acknowledged writes.
 	LateProbes float64       `json:"late_probes,omitempty"`

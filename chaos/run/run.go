@@ -70,6 +70,7 @@ type runner struct {
 	hist     *history.Writer
 	meta     *history.Run
 	tap      *scenario.Watch
+	status   check.StatusWatch
 	start    time.Time
 	// stop ends the run early, and says why.
 	stop context.CancelCauseFunc
@@ -172,6 +173,7 @@ func (r *runner) begin(ctx context.Context) error {
 	}
 	r.hist.Watch(func(e *history.Event) {
 		r.tap.See(e)
+		r.status.See(e)
 		r.others.see(e)
 	})
 	tier := "T1"
@@ -252,7 +254,17 @@ func (r *runner) phases(ctx context.Context) error {
 	}
 	r.load.Phase(history.Healthy)
 	pass(ctx, r.scn.Steady.After.D()+healthySlack)
+	r.awaitClearStatus(ctx)
 	return nil
+}
+
+// awaitClearStatus gives the problems until bounds.recover to end, however short steady.after is.
+func (r *runner) awaitClearStatus(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, r.scn.Bounds.Recover.D()-r.scn.Steady.After.D())
+	defer cancel()
+	for r.status.Lingers() && ctx.Err() == nil {
+		pass(ctx, steadyPoll)
+	}
 }
 
 // steadyPoll is how often the steady state is looked at.

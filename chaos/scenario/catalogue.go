@@ -24,6 +24,15 @@ func choice(name, about string, of ...string) Param {
 	return Param{name, Choice, of[0], of, about, false}
 }
 
+// part is the choice among the subdirectories of a data directory, and some more names in it.
+func part(more ...string) []Param {
+	directories := []string{"outputs", "audit", "events", "blobs", "snapshots", "images", "workspaces"}
+	return []Param{choice("part", "of the data directory", append(directories, more...)...)}
+}
+
+// LosesKey reports whether the part that a step takes away is one that a node cannot make again.
+func (s Step) LosesKey() bool { return s.With["part"] == "node.key" }
+
 // some is a parameter that must not be zero.
 func some(p Param) Param { p.Some = true; return p }
 
@@ -48,11 +57,14 @@ var Faults = []Fault{
 	{"starve-descriptors", "process", "exhaust the node's file descriptors", oneNode, 5 * sec, nil, liveOnly, nil},
 	{"starve-cpu", "process", "a small share of one CPU", oneOrMore, 5 * sec,
 		[]Param{ratio("share", "5%", "of one CPU")}, liveOnly, []Need{NeedCgroup}},
+	{"busy-host", "process", "other programs on the host want all of its CPU time", whole, 5 * sec,
+		[]Param{some(count("loops", "8", "for each core"))}, liveOnly, nil},
 
 	// Network.
 	{"isolate", "network", "the target cannot reach the other nodes, nor they it", oneOrMore, 4 * sec, nil, simAndLive, []Need{NeedSwitch}},
 	{"partition", "network", "split the nodes into groups", whole, 4 * sec,
 		[]Param{choice("shape", "halves; a ring, where each reaches its two neighbours; or two halves with one node that reaches both", "halves", "ring", "bridge")}, simAndLive, []Need{NeedSwitch}},
+	{"cut-followers", "network", "the other nodes reach the leader, but not each other", []string{"leader"}, 4 * sec, nil, liveOnly, []Need{NeedSwitch}},
 	{"deaf", "network", "drop the target's inbound packets", oneOrMore, 4 * sec, nil, simAndLive, []Need{NeedSwitch}},
 	{"mute", "network", "drop the target's outbound packets", oneOrMore, 4 * sec, nil, simAndLive, []Need{NeedSwitch}},
 	{"flap", "network", "repeatedly cut and restore the link", oneOrMore, 6 * sec,
@@ -82,6 +94,9 @@ var Faults = []Fault{
 	{"lose-folder", "disk", "stop the node and empty its data directory; it must not vote under its old identity", oneNode, 2 * sec, nil, simAndLive, nil},
 	{"lose-log", "disk", "stop the node and delete its log but not its keys; it must not vote under its old identity", oneNode, 2 * sec, nil, simAndLive, nil},
 	{"damage-snapshot", "disk", "stop the node, corrupt a byte of its newest snapshot, restart it", oneNode, 2 * sec, nil, liveOnly, nil},
+	{"part-read-only", "disk", "a part of the data directory, or all of it, becomes read-only", oneNode, 5 * sec, part("."), liveOnly, []Need{NeedDisk}},
+	{"part-full", "disk", "a full file system is mounted over a part of the data directory", oneNode, 5 * sec, part(), liveOnly, []Need{NeedDisk}},
+	{"part-missing", "disk", "a part of the data directory is deleted under the running node", oneNode, 5 * sec, part("node.key"), liveOnly, nil},
 
 	// Clock.
 	{"clock-jump", "clock", "the wall clock of the node's process jumps, and back at the heal", oneOrMore, 5 * sec,

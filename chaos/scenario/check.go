@@ -107,6 +107,7 @@ func (s *Scenario) problem() (string, error) {
 		{"workload.prober.every", s.Workload.Prober.Every < Duration(time.Millisecond), "at least 1ms"},
 		{"workload.prober.timeout", s.Workload.Prober.Timeout < Duration(time.Millisecond), "at least 1ms"},
 		{"steady.max_error", s.Steady.MaxError < 0 || s.Steady.MaxError > 1, "a share from 0 to 1"},
+		{"bounds.named", s.Bounds.Named < 0, "it is negative"},
 		{"stop.after", s.Stop.After < s.Workload.For, "the run cannot end before its load does"},
 	} {
 		if c.bad {

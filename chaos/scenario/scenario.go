@@ -133,6 +133,8 @@ type Bounds struct {
 	// Lost is how many attempts may end because of their node; not given: any
 	// number.
 	Lost *int `yaml:"lost,omitempty" json:"lost"`
+	// Named is how soon the cluster's status must name a fault that does harm.
+	Named Duration `yaml:"named,omitempty" json:"named,omitempty"` // default 60s
 	// Recover is the time from the last heal to the steady state.
 	Recover Duration `yaml:"recover,omitempty" json:"recover"` // default 60s
 	// Below these the run shows nothing, and its verdict is "inconclusive".

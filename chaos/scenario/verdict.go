@@ -126,7 +126,7 @@ func (s *Scenario) Run(seed uint64, tier string) *history.Run {
 		Limits: history.Limits{
 			Healthy: s.Steady.After.D(), LateProbes: s.Steady.MaxError, Silence: s.Steady.MaxPause.D(),
 			Operations: s.Bounds.MinAcknowledged, Bites: s.Bounds.MinBites,
-			Elections: s.Bounds.Elections, Lost: s.Bounds.Lost,
+			Elections: s.Bounds.Elections, Lost: s.Bounds.Lost, Named: s.Bounds.Named.D(),
 		},
 	}
 }
@@ -137,6 +137,10 @@ func (s Step) Strike(targets []string) *history.Fault {
 	switch s.Fault {
 	case "kill", "pause", "zombie", "freeze", "power", "starve-cpu":
 		f.NoQuorum = s.On.Role == Majority || s.On.Role == All
+	case "part-read-only", "part-full", "cut-followers":
+		f.Harmful = true
+	case "part-missing":
+		f.Harmful = s.LosesKey()
 	}
 	return f
 }

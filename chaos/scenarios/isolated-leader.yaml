@@ -7,4 +7,4 @@ random:
   pick:
     - {fault: isolate, on: leader, for: 4s}
 steady: {max_error: 0.2, max_pause: 3s}
-bounds: {no_writes: 4s, min_bites: 3}
+bounds: {no_writes: 4s, named: 3500ms, min_bites: 3}

@@ -15,6 +15,14 @@ var NoFreeze = Mutant{
 	New:  "			return func() error { return nil }, nil\n",
 }
 
+// BlindStatus is the negative control of the check status-names-faults.
+var BlindStatus = Mutant{
+	Name: "blind-status", Lost: "the status lists no problem",
+	File: "node/internal/health/health.go",
+	Old:  "	status.Problems = f.problems(viewer)\n",
+	New:  "	status.Problems = f.problems(viewer)[:0]\n",
+}
+
 // BuildProgram compiles holdfast with the mutant into dir, and returns its path.
 func (m Mutant) BuildProgram(ctx context.Context, module, dir string) (string, error) {
 	module, err := filepath.Abs(module)

@@ -13,7 +13,7 @@ const module = "../.."
 // between two runs of it.
 func TestMutantsHaveTheirPlace(t *testing.T) {
 	var names []string
-	for _, m := range append(Mutants(), NoFreeze) {
+	for _, m := range append(Mutants(), NoFreeze, BlindStatus) {
 		if _, err := m.Patch(module); err != nil {
 			t.Error(err)
 		}

@@ -141,6 +141,7 @@ func (s *sampler) tell(st *client.ClusterStatus, hash string) {
 	e := history.Event{Kind: history.Sample, Node: s.node.Name, State: &history.State{Down: st == nil}}
 	if st != nil {
 		e.Index = st.Index
+		e.Status = statusOf(st)
 		e.State = &history.State{
 			Leader: s.l.NodeName(st.Leader), Term: st.Term, Role: "replica", Commit: st.CommitIndex,
 			Queued: st.Queued, Running: st.Running, Finished: st.Finished, Hash: hash,
@@ -157,4 +158,26 @@ func (s *sampler) tell(st *client.ClusterStatus, hash string) {
 		}
 	}
 	s.l.cfg.Writer.Add(e)
+}
+
+// statusOf returns nil for a release that lists no problems.
+func statusOf(st *client.ClusterStatus) *history.Status {
+	if st.Problems == nil {
+		return nil
+	}
+	status := &history.Status{}
+	for _, m := range st.Members {
+		if m.ID == st.AnsweredBy {
+			status.Name = m.Name
+		}
+	}
+	for _, p := range st.Problems {
+		if len(p.Subjects) == 0 {
+			status.Problems = append(status.Problems, history.Problem{Code: p.Code})
+		}
+		for _, subject := range p.Subjects {
+			status.Problems = append(status.Problems, history.Problem{Code: p.Code, Subject: subject})
+		}
+	}
+	return status
 }
