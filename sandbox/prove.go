@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,7 +19,7 @@ import (
 // the host's files and processes, to reach listeners on the host, to gain
 // rights, to use more memory and processes than granted. If any attempt
 // succeeds the machine cannot isolate: Prove returns *ErrCannotIsolate, and so
-// does every Start that follows. A node calls it once before it takes tasks.
+// does every Start that follows. A node takes no tasks until it has passed.
 // The Proof says of each check how it ended, also beside an error.
 func (r *Runtime) Prove(ctx context.Context) (Proof, error) {
 	if err := r.Check(); err != nil {
@@ -198,7 +199,7 @@ var proverEnv = []string{"GOMAXPROCS=1", "GOTRACEBACK=none", "GORACE=atexit_slee
 
 func proverSpec(c challenge, lim Limits) (Spec, error) {
 	input, err := json.Marshal(c)
-	lim.CPUMillis, lim.WallTime = 1000, startPatience
+	lim.CPUMillis, lim.WallTime = 1000, cmp.Or(lim.WallTime, startPatience)
 	return Spec{
 		ID: "proof-" + c.Task, Command: []string{proverName}, Env: proverEnv,
 		Stdin: input, Limits: lim, Mounts: []Mount{{Source: "/proc/self/exe", Target: "/proof/" + proverName, self: true}},
@@ -221,6 +222,9 @@ func (r *Runtime) runProver(ctx context.Context, c challenge, lim Limits) (Resul
 	}
 	if res.Reason == EndLost { // says nothing about the host's isolation
 		return res, nil, fmt.Errorf("the isolation self-test was interrupted: %s", res.Message)
+	}
+	if res.Reason == EndTimeout { // nor does a host that is busy
+		return res, nil, fmt.Errorf("the isolation self-test did not finish in %v", spec.Limits.WallTime)
 	}
 	var found []finding
 	if out.Len() > 0 {

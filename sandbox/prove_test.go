@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/sandbox/cgroup"
 )
@@ -63,6 +64,17 @@ func TestProveFindsWhatIsMissing(t *testing.T) {
 }
 
 // A cancelled proof proves nothing, either way.
+func TestSlowProverIsNoLeak(t *testing.T) {
+	r := testRuntime(t, 0)
+	_, _, err := r.runProver(t.Context(), challenge{Task: proveMemory, Amount: 4 * proofMemory}, Limits{WallTime: time.Millisecond})
+	if _, final := errors.AsType[*ErrCannotIsolate](err); err == nil || final || !strings.Contains(err.Error(), "did not finish") {
+		t.Errorf("got %v", err)
+	}
+	if err := r.TryStart(t.Context()); err != nil {
+		t.Errorf("the next sandbox: %v", err)
+	}
+}
+
 func TestProveCancelled(t *testing.T) {
 	r := testRuntime(t, 0)
 	ctx, cancel := context.WithCancel(t.Context())
