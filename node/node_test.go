@@ -27,6 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	RunIfAgent()
 	sandbox.RunIfChild()
 	selftest.Process.Share()
 	// A probe of gossip that is under way when its node ends goes on until its time is over.

@@ -43,6 +43,16 @@ type probes struct {
 	warnOnce     sync.Once
 }
 
+func (p *probes) all() []selfcheck.Probe {
+	return []selfcheck.Probe{
+		{Activity: selfcheck.Disk, Try: p.disk, Every: diskProbeEvery, Timeout: followerStall, Vital: true},
+		{Activity: selfcheck.Records, Try: p.records, Every: diskProbeEvery, Timeout: followerStall},
+		{Activity: selfcheck.Sandboxes, Try: p.sandboxes, Every: sandboxProbeEvery, Timeout: proofPatience, Vital: true},
+		{Activity: selfcheck.Volumes, Try: p.volumes, Every: volumeProbeEvery, Timeout: proofPatience},
+		{Activity: selfcheck.GVisor, Try: p.gvisor, Every: gvisorProbeEvery, Timeout: proofPatience},
+	}
+}
+
 // startSelfChecks closes n.proved once each probe has had its first turn.
 func (n *Node) startSelfChecks() error {
 	dataDir, err := os.Stat(n.cfg.Data)
@@ -50,13 +60,7 @@ func (n *Node) startSelfChecks() error {
 		return err
 	}
 	p := &probes{n: n, dataDir: dataDir}
-	n.checks = selfcheck.New(n.outcomes, n.log,
-		selfcheck.Probe{Activity: selfcheck.Disk, Try: p.disk, Every: diskProbeEvery, Timeout: followerStall, Vital: true},
-		selfcheck.Probe{Activity: selfcheck.Records, Try: p.records, Every: diskProbeEvery, Timeout: followerStall},
-		selfcheck.Probe{Activity: selfcheck.Sandboxes, Try: p.sandboxes, Every: sandboxProbeEvery, Timeout: proofPatience, Vital: true},
-		selfcheck.Probe{Activity: selfcheck.Volumes, Try: p.volumes, Every: volumeProbeEvery, Timeout: proofPatience},
-		selfcheck.Probe{Activity: selfcheck.GVisor, Try: p.gvisor, Every: gvisorProbeEvery, Timeout: proofPatience},
-	)
+	n.checks = selfcheck.New(n.outcomes, n.log, p.all()...)
 	// Beside the rest of the start, which waits for an election anyway; but not
 	// while the state is read, which takes all that the processors can give.
 	n.work.Go(func() {
