@@ -23,6 +23,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/workspaceapi"
+	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
