@@ -100,8 +100,8 @@ func TestSystemdUnit(t *testing.T) {
 	if err := known(strings.Fields(words)); err != nil {
 		t.Errorf("%s: %v", words, err)
 	}
-	if !strings.Contains(words, "--data "+node.Defaults().Data) || filepath.Base(node.Defaults().Data) != unit["StateDirectory"] {
-		t.Errorf("it runs %q with the state directory %q, the default data folder is %s", words, unit["StateDirectory"], node.Defaults().Data)
+	if !strings.Contains(words, "--data "+node.Defaults().Data) || node.Defaults().Data != unit["RequiresMountsFor"] {
+		t.Errorf("it runs %q after mounting %q, the default data folder is %s", words, unit["RequiresMountsFor"], node.Defaults().Data)
 	}
 	stop, err := time.ParseDuration(unit["TimeoutStopSec"] + "s")
 	if drain := time.Duration(node.Defaults().Drain); err != nil || stop < drain+20*time.Second {
