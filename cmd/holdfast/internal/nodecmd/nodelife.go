@@ -34,7 +34,7 @@ func StartCmd(a *cli.App) *cobra.Command {
 		Use: "start", Short: "Start a node",
 		Long: `Run the node in the foreground until SIGTERM, SIGHUP or Ctrl-C. It then transfers
 leadership, stops accepting attempts and gives running ones time to finish. A
-second SIGTERM or Ctrl-C exits immediately.
+second SIGTERM or Ctrl-C exits immediately. A systemd service ignores SIGHUP.
 
 In order of precedence, settings come from flags, HOLDFAST_ variables, the
 configuration file and defaults. 'holdfast config validate' prints the result.`,
@@ -67,7 +67,7 @@ func stopped(ctx context.Context, err error) error {
 // its default action after the first signal, so that a drain can be cut short.
 func drainOnSignals(a *cli.App, c *cobra.Command) (stop func()) {
 	parent := c.Context()
-	ctx, stopHangup := cli.UntilHangup(parent)
+	ctx, stopHangup := handleHangup(parent, a)
 	c.SetContext(ctx)
 	// A hangup also ends the reader of a piped log, which must not end the drain.
 	brokenPipe := make(chan os.Signal, 1)
