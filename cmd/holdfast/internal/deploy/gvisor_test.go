@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -43,5 +44,19 @@ func TestRemoteScriptInstallsGVisor(t *testing.T) {
 	}
 	if info, err := os.Stat(host + "/lib/holdfast/gvisor/gvisor-bin/sentry"); err != nil || info.Mode() != 0o755 {
 		t.Errorf("the installed program: %v, %v", info, err)
+	}
+}
+
+func TestGVisorIsFoundOrMissed(t *testing.T) {
+	self, _ := os.Executable()
+	if dirs := gvisorDirs(self); !slices.Contains(dirs, sharedGVisor) {
+		t.Errorf("for this program: %q", dirs)
+	}
+	if dirs := gvisorDirs("/other/bin/holdfast"); slices.Contains(dirs, sharedGVisor) || !slices.Contains(dirs, "/other/lib/holdfast/gvisor") {
+		t.Errorf("for another program: %q", dirs)
+	}
+	m := &machine{binary: newBinary(nil)}
+	if err := m.installGVisor(t.Context()); err != nil || !slices.Equal(m.notes, []string{noGVisorNote}) {
+		t.Errorf("without gVisor: %q, %v", m.notes, err)
 	}
 }
