@@ -1,10 +1,13 @@
 package egress
 
 import (
+	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -25,36 +28,76 @@ var (
 // maxImageFileBytes is several times a distribution's bundle.
 const maxImageFileBytes = 1 << 20
 
-// systemBundle is the node's trust store. The CA variables replace a program's
+// systemRoots is the node's trust store. The CA variables replace a program's
 // own, so the task's bundle must include it.
-var systemBundle = sync.OnceValue(func() []byte { return readRoots("/", os.Getenv) })
+var systemRoots = rootCache{top: "/", getenv: os.Getenv}
 
-// readRoots returns the certificates of the system whose root directory is top.
-func readRoots(top string, getenv func(string) string) []byte {
-	files, directories := rootFiles, rootDirectories
+// rootCache reads a system's certificates again when they change, as by update-ca-certificates.
+type rootCache struct {
+	top    string
+	getenv func(string) string
+
+	mu      sync.Mutex
+	version string
+	roots   *trustStore
+}
+
+type trustStore struct {
+	bundle
+	certificates func() []*x509.Certificate
+}
+
+func (c *rootCache) current() *trustStore {
+	files, directories := rootPlaces(c.getenv)
+	version := ""
+	for _, path := range slices.Concat(files, directories) {
+		var st unix.Stat_t
+		_ = unix.Stat(below(c.top, path), &st) // a missing one counts as zeros
+		version += fmt.Sprintln(st.Ino, st.Size, st.Ctim)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if version != c.version {
+		store := &trustStore{}
+		store.add(readRoots(c.top, c.getenv))
+		store.certificates = sync.OnceValue(func() []*x509.Certificate { return parseCertificates(store.text) })
+		c.roots, c.version = store, version
+	}
+	return c.roots
+}
+
+func rootPlaces(getenv func(string) string) (files, directories []string) {
+	files, directories = rootFiles, rootDirectories
 	if file := getenv("SSL_CERT_FILE"); file != "" {
 		files = []string{file}
 	}
 	if list := getenv("SSL_CERT_DIR"); list != "" {
 		directories = filepath.SplitList(list)
 	}
-	below := func(path string) string {
-		if filepath.IsAbs(path) {
-			return filepath.Join(top, path)
-		}
-		return path
+	return files, directories
+}
+
+func below(top, path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Join(top, path)
 	}
+	return path
+}
+
+// readRoots returns the certificates of the system whose root directory is top.
+func readRoots(top string, getenv func(string) string) []byte {
+	files, directories := rootPlaces(getenv)
 	var roots bundle
 	for _, file := range files {
-		if text, err := os.ReadFile(below(file)); err == nil {
+		if text, err := os.ReadFile(below(top, file)); err == nil {
 			roots.add(text)
 			break
 		}
 	}
 	for _, directory := range directories {
-		entries, _ := os.ReadDir(below(directory)) // most systems lack one of them
+		entries, _ := os.ReadDir(below(top, directory)) // most systems lack one of them
 		for _, entry := range entries {
-			text, _ := os.ReadFile(filepath.Join(below(directory), entry.Name()))
+			text, _ := os.ReadFile(filepath.Join(below(top, directory), entry.Name()))
 			roots.add(text)
 		}
 	}

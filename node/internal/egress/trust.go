@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"software.sslmate.com/src/go-pkcs12"
 
@@ -36,12 +35,13 @@ var caVariables = []string{
 // trust makes the task's programs accept the node's CAs and those in the PEM text own,
 // besides those of the image.
 func (p *proxy) trust(own []byte) error {
-	fromImage, unread := p.imageCAs()
+	system := systemRoots.current()
+	fromImage, unread := p.imageCAs(system)
 	variables := caVariables
 	if len(own) == 0 { // such a file may be on a mount, or be written later
 		variables = slices.DeleteFunc(slices.Clone(variables), func(name string) bool { return slices.Contains(unread, name) })
 	}
-	bundle := p.addFile(bundleName, slices.Concat(own, fromImage, systemBundle()))
+	bundle := p.addFile(bundleName, slices.Concat(own, fromImage, system.text))
 	p.setDefault(bundle, variables...)
 	if len(own) == 0 {
 		return nil // wget and Java keep their own configuration
@@ -51,7 +51,7 @@ func (p *proxy) trust(own []byte) error {
 		wgetConfig = nil
 	}
 	p.setDefault(p.addFile(wgetConfigName, fmt.Appendf(wgetConfig, "\nca_certificate = %s\n", bundle)), "SYSTEM_WGETRC")
-	store, err := pkcs12.Passwordless.EncodeTrustStore(slices.Concat(parseCertificates(own), parseCertificates(fromImage), systemCertificates()), "")
+	store, err := pkcs12.Passwordless.EncodeTrustStore(slices.Concat(parseCertificates(own), parseCertificates(fromImage), system.certificates()), "")
 	if err != nil {
 		return fmt.Errorf("encode the trust store for Java: %w", err)
 	}
@@ -61,12 +61,12 @@ func (p *proxy) trust(own []byte) error {
 
 // imageCAs returns the certificates that the image trusts and the node does not, and the
 // variables whose files it could not take from the image.
-func (p *proxy) imageCAs() (added []byte, unread []string) {
+func (p *proxy) imageCAs(system *trustStore) (added []byte, unread []string) {
 	rootFS := p.attempt.Sandbox.RootFS
 	if rootFS == "" {
 		return nil, nil
 	}
-	all := bundle{has: maps.Clone(systemHas())}
+	all := bundle{has: maps.Clone(system.has)}
 	take := func(path string) bool {
 		text, before := readFromImage(rootFS, path), all
 		before.has = maps.Clone(all.has)
@@ -107,14 +107,6 @@ func (p *proxy) prependOption(name, option string) {
 	}
 	p.attempt.SetEnv(name, option)
 }
-
-var systemHas = sync.OnceValue(func() map[string]bool {
-	var system bundle
-	system.add(systemBundle())
-	return system.has
-})
-
-var systemCertificates = sync.OnceValue(func() []*x509.Certificate { return parseCertificates(systemBundle()) })
 
 // parseCertificates skips what it cannot parse, as x509.CertPool does.
 func parseCertificates(text []byte) (list []*x509.Certificate) {

@@ -77,7 +77,7 @@ func TestImageKeepsItsCAs(t *testing.T) {
 		if err := p.trust([]byte(own)); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := fileOf(p, "NODE_EXTRA_CA_CERTS"), own+fakeCA("extra")+fakeCA("store")+string(systemBundle()); got != want {
+		if got, want := fileOf(p, "NODE_EXTRA_CA_CERTS"), own+fakeCA("extra")+fakeCA("store")+string(systemRoots.current().text); got != want {
 			t.Errorf("the bundle starts with %.400s", got)
 		}
 		if got := p.variable("PIP_CERT"); got != "/work/mine.pem" {
@@ -113,5 +113,20 @@ func TestImageKeepsItsNoProxy(t *testing.T) {
 		if upper, lower := p.variable("NO_PROXY"), p.variable("no_proxy"); upper != c.upper || lower != c.lower {
 			t.Errorf("%+v: got %q and %q", c, upper, lower)
 		}
+	}
+}
+
+func TestRootsFollowTheHost(t *testing.T) {
+	const file = "etc/ssl/certs/ca-certificates.crt"
+	cache := rootCache{top: treeOf(t, map[string]string{file: fakeCA("old")}), getenv: func(string) string { return "" }}
+	if first := cache.current(); first != cache.current() {
+		t.Error("unchanged certificates were read again")
+	}
+	want := fakeCA("new") + fakeCA("another")
+	if err := os.WriteFile(cache.top+"/"+file, []byte(want), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if got := string(cache.current().text); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
