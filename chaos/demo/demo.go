@@ -18,7 +18,7 @@ import (
 // Options say how to run the demo.
 type Options struct {
 	Binary   string    // path of holdfast
-	Source   string    // folder of packages; FindSource gives the default
+	Source   string    // directory of packages; by default Go's standard library, or else generated ones
 	Out      io.Writer // progress and verdict
 	Terminal bool      // Out is a terminal: draw a bar
 	Log      io.Writer // every node's log; nil for none
@@ -53,10 +53,6 @@ func (v *Verdict) String() string {
 // every result and removes everything. The verdict is valid if the error is
 // nil; ask its Err.
 func Run(ctx context.Context, opt Options) (verdict *Verdict, err error) {
-	dirs, err := packages(opt.Source)
-	if err != nil {
-		return nil, err
-	}
 	work, err := os.MkdirTemp("", "holdfast-demo-")
 	if err != nil {
 		return nil, fmt.Errorf("make a directory for the demo: %w", err)
@@ -65,6 +61,15 @@ func Run(ctx context.Context, opt Options) (verdict *Verdict, err error) {
 	defer func() {
 		err = errors.Join(err, os.RemoveAll(work), leftovers(work, groupsOf(c)))
 	}()
+	if opt.Source == "" {
+		if opt.Source, err = defaultSource(work); err != nil {
+			return nil, err
+		}
+	}
+	dirs, err := packages(opt.Source)
+	if err != nil {
+		return nil, err
+	}
 
 	p := newProgress(opt.Out, opt.Terminal, len(dirs)+1)
 	p.say("starting three nodes in %s", work)

@@ -56,3 +56,26 @@ func TestPackages(t *testing.T) {
 		t.Error("the list lacks net/http or holds commands")
 	}
 }
+
+func TestSourceWithoutGo(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	root, err := defaultSource(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	dirs, err := packages(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	results := map[string]bool{}
+	for _, dir := range dirs {
+		result, err := direct(filepath.Join(root, dir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		results[result] = true
+	}
+	if len(results) != samplePackages {
+		t.Errorf("%d different results, want %d", len(results), samplePackages)
+	}
+}

@@ -21,10 +21,10 @@ func DemoCmd(a *cli.App) *cobra.Command {
 		Use:   "demo",
 		Short: "Run a workload on a local cluster while killing its leader",
 		Long: `Start a three-node cluster of this binary on loopback and upload the Go standard
-library found on this machine. Run one job, with a sandboxed task per package
-and a step that sums their outputs, and kill the leader with -9 meanwhile. Check
-every result against a direct computation while that node is down, start it
-again, and remove everything.
+library, or generated packages if Go is not installed. Run one job, with a
+sandboxed task per package and a step that sums their outputs, and kill the
+leader with -9 meanwhile. Check every result against a direct computation while
+that node is down, start it again, and remove everything.
 
 Exits with 0 only if every result is right, nothing was lost, nothing took
 effect twice, and nothing is left behind. It needs root, and exits with 7 on a
@@ -39,13 +39,10 @@ host that cannot run tasks.`,
 			if err != nil {
 				return fmt.Errorf("find this binary: %w", err)
 			}
-			if source == "" {
-				if source, err = demo.FindSource(); err != nil {
-					return err
+			if source != "" {
+				if source, err = filepath.EvalSymlinks(source); err != nil { // the search for packages does not follow symlinks
+					return fmt.Errorf("--source: %w", err)
 				}
-			}
-			if source, err = filepath.EvalSymlinks(source); err != nil { // the search for packages does not follow symlinks
-				return fmt.Errorf("--source: %w", err)
 			}
 			opt := demo.Options{Binary: binary, Source: source, Out: a.Err, Terminal: a.ErrTTY}
 			if verbose {
@@ -65,7 +62,7 @@ host that cannot run tasks.`,
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&source, "source", "", "directory of packages (default src of go env GOROOT)")
+	f.StringVar(&source, "source", "", "directory of packages (default Go's standard library, or generated ones)")
 	f.BoolVarP(&verbose, "verbose", "v", false, "show the nodes' logs")
 	return c
 }
