@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -135,7 +136,7 @@ func (a *App) Resolve() (Resolved, error) {
 	if !c.Names() {
 		var tried []string
 		if c.Socket, tried = a.localSocket(); c.Socket == "" {
-			return Resolved{}, Exit(ExitUnavailable, fmt.Errorf("no cluster is configured and no node of yours runs on this machine\n  looked for: %s\nStart one with 'holdfast dev', or name a cluster with --addr, HOLDFAST_ADDR or 'holdfast config set'%s", strings.Join(tried, ", "), others))
+			return Resolved{}, Exit(ExitUnavailable, fmt.Errorf("no cluster is configured and no node of yours runs on this machine\n  looked for: %s\n%s%s", strings.Join(tried, ", "), firstNodeAdvice(runtime.GOOS, os.Geteuid()), others))
 		}
 		source = "local node"
 	}

@@ -16,7 +16,7 @@ func requireRoot(retry string) error {
 	if os.Geteuid() == 0 {
 		return nil
 	}
-	return cli.Exit(cli.ExitCannotIsolate, fmt.Errorf("running tasks needs root, to create their sandboxes. Run:\n  sudo \"$(command -v %q)\" %s", os.Args[0], retry))
+	return cli.Exit(cli.ExitCannotIsolate, fmt.Errorf("running tasks needs root, to create their sandboxes. Run:\n  %s", cli.Sudo(retry)))
 }
 
 func cannotRunTasks(cause error) error {
@@ -25,8 +25,7 @@ func cannotRunTasks(cause error) error {
 
 // CheckDemoHost fails where the demo's tasks would wait forever.
 func CheckDemoHost(ctx context.Context, a *cli.App) error {
-	// sudo usually resets PATH, so that the demo would not find go.
-	if err := requireRoot(`demo --source "$(go env GOROOT)/src"`); err != nil {
+	if err := requireRoot("demo"); err != nil {
 		return err
 	}
 	env, err := envLookup(a)
@@ -46,7 +45,7 @@ func CheckDemoHost(ctx context.Context, a *cli.App) error {
 // runDev runs a dev node, and fails instead of calling ready if it cannot run tasks.
 func runDev(ctx context.Context, a *cli.App, cfg node.Config, ready func(node.Ready)) error {
 	wantsTasks := cfg.CPUMillis >= 0 && cfg.MemoryBytes >= 0
-	if err := requireRoot("dev\nThe commands that use this node then need sudo too."); err != nil && wantsTasks {
+	if err := requireRoot("dev\nThe commands that use this node then need sudo too.\n" + cli.DockerAdvice); err != nil && wantsTasks {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
