@@ -75,6 +75,9 @@ func (m *machine) stage(ctx context.Context, config string) error {
 	if _, err := m.output(ctx, config, "validate", suffix); err != nil {
 		return err
 	}
+	if err := m.updateUnit(ctx); err != nil {
+		return fmt.Errorf("update the systemd unit: %w", err)
+	}
 	return m.installGVisor(ctx)
 }
 

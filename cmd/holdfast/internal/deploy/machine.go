@@ -39,6 +39,7 @@ type facts struct {
 	LacksE2fsprogs    bool
 	PID               int    // 0 if the node is stopped
 	Installed, Staged string // checksums
+	Unit              string // the checksum of its systemd unit
 	GVisor            string // the checksum of the archive that deploy installed
 	Certificate       []byte
 	Config            []byte

@@ -104,7 +104,7 @@ inspect)
   done
   flag() { if "$@"; then echo true; else echo false; fi; }
   cat <<END
-{"HasWorker": $(flag has_worker), "Cordoned": $(flag test -f $data/deploy-cordoned),
+{"HasWorker": $(flag has_worker), "Cordoned": $(flag test -f $data/deploy-cordoned), "Unit": "$(checksum $unit)",
 "Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
 "LacksE2fsprogs": $(flag brings_e2fsprogs), "GVisor": "$([ ! -f $gvisor/CHECKSUM ] || cat $gvisor/CHECKSUM)",
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
@@ -141,6 +141,10 @@ install) mv $bin.new $bin ;;
 config) receive $data/config.yaml 600 "$1" ;;
 unit)
   [ -e $unit ] || receive $unit 644 "$1"
+  systemctl daemon-reload
+  ;;
+replace-unit)
+  receive $unit 644 "$1"
   systemctl daemon-reload
   ;;
 sysctl) # Containers refuse these settings; the node then warns at startup.

@@ -1,0 +1,31 @@
+package deploy
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+)
+
+// releasedUnits are the checksums of the units that earlier releases installed. When a
+// released unit changes, add its old checksum.
+var releasedUnits = []string{
+	"db7b4f81e9c19a95bb5244d497db8c3db55a30c7518413b3fc001dc197349b10", // before 0.5.0
+	"b1821fccefcdaf66e714b0175fa4da63f304839690f3d00e7ee279daa3bd1111", // 0.5.0
+	"2065318bc9214a3f279bf32e54a63c59b337e933ecb7c346ddfdeca1432e5848", // 0.5.0, of a separate worker
+}
+
+// updateUnit replaces the unit of an earlier release, unless the operator has edited it.
+// The new one also runs older binaries, so a rollback leaves it.
+func (m *machine) updateUnit(ctx context.Context) error {
+	unit := m.unit()
+	current := fmt.Sprintf("%x", sha256.Sum256([]byte(unit)))
+	if !m.Systemd || m.Unit == "" || m.Unit == current {
+		return nil
+	}
+	if !slices.Contains(releasedUnits, m.Unit) {
+		m.notes = append(m.notes, fmt.Sprintf("its systemd unit was edited, and so was kept: compare it with this release's %s.service", m.instance()))
+		return nil
+	}
+	return m.send(ctx, "replace-unit", unit)
+}
