@@ -44,7 +44,7 @@ install: $(if $(shell command -v $(GO) 2>/dev/null),build) ## Install the binary
 	@echo 'Installed $(DESTDIR)$(PREFIX)/bin/holdfast. To start a node, see docs/install.md.'
 
 .PHONY: dist
-dist: build ## Build .deb packages, archives and checksums in dist/
+dist: build ## Build .deb packages, archives, the Python wheel and checksums in dist/
 	@VERSION='$(VERSION)' STAMP='$(STAMP)' .ci/dist $(PLATFORMS)
 
 .PHONY: demo
@@ -128,11 +128,14 @@ test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgrou
 	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
 	.ci/vm .ci/v2 $(V2FLAGS)
 
+# Runs a command in a virtual machine that boots this host's systemd.
+UNDER_SYSTEMD = $(if $(wildcard /lib/systemd/systemd),,$(error install systemd first)) VM_STEADY=1 .ci/vm exec '$(CURDIR)/.ci/debian/boot'
+
 .PHONY: test-deb
 test-deb: PLATFORMS := linux/amd64
-test-deb: deps dist ## Install the .deb in a virtual machine with systemd and compile C in a task
-	@test -x /lib/systemd/systemd || { echo "the guest boots this host's systemd: install it" >&2; exit 1; }
-	.ci/vm exec '$(CURDIR)/.ci/debian/boot'
+test-deb: deps dist ## Run the packaged demo, and an operator's day in a virtual machine with systemd
+	.ci/debian/demo
+	$(UNDER_SYSTEMD) .ci/debian/check $(STEPS)
 
 .PHONY: test-install
 test-install: ## Install from a fresh clone and run the demo outside it
