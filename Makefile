@@ -5,6 +5,7 @@ BIN         := bin/holdfast
 # Tests that make test leaves out. Lint covers them.
 TAGS        := chaos,interop,gvisor,bench
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 PREFIX      ?= /usr/local
 PLATFORMS   := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 VERSION     := $(shell .ci/version)
@@ -158,6 +159,10 @@ lint-examples: ## Lint and type-check the Python package, and the examples for M
 .PHONY: apidiff
 apidiff: ## Check the exported Go API against the released version
 	@.ci/apidiff
+
+.PHONY: vuln
+vuln: ## Look for known vulnerabilities in the Go code that ships (another database: VULNDB=URL)
+	CGO_ENABLED=0 $(GO) run $(GOVULNCHECK) $(if $(VULNDB),-db '$(VULNDB)') ./cmd/holdfast
 
 .PHONY: clients
 clients: ## Check that the client builds for macOS and Windows
