@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
+	"holdfast/client/poll"
 	"holdfast/consensus/memtransport"
 	"holdfast/fsm"
 )
@@ -376,16 +377,7 @@ func (c *cluster) isolate(nd *testNode) {
 }
 
 // eventually polls on the (synctest) clock.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
-		if ok() {
-			return
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-	t.Fatalf("waited in vain for %s", what)
-}
+var eventually = poll.True
 
 func within(t testing.TB, d time.Duration) context.Context {
 	t.Helper()

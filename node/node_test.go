@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/jpillora/backoff"
 	"go.uber.org/goleak"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/consensus"
 	"holdfast/consensus/storage"
 	"holdfast/node/internal/failurelog"
@@ -77,21 +77,7 @@ func startParts(t *testing.T, cfg Config, p parts) *Node {
 }
 
 // until polls a condition that nothing announces.
-func until(t *testing.T, what string, holds func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	pause := backoff.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond, Factor: 1.1}
-	for {
-		err := holds()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("wait for %s: %v", what, err)
-		}
-		time.Sleep(pause.Duration())
-	}
-}
+var until = poll.Succeeds
 
 func ready(t *testing.T, n *Node) {
 	t.Helper()

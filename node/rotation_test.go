@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/client/sealed"
 	"holdfast/fsm"
 	"holdfast/node/internal/certs"
@@ -23,16 +24,6 @@ func pkiMust(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-func pkiAwait(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	until(t, what, func() error {
-		if !holds() {
-			return errors.New("not yet")
-		}
-		return nil
-	})
 }
 
 // pkiTrusts reports whether both of the SDK's transports accept a node under a pin.
@@ -107,9 +98,9 @@ func TestCARotation(t *testing.T) {
 		t.Fatalf("retire with a stopped node: %v", err)
 	}
 	nodes[2] = pkiRestart(t, nodes[2], func(*Config) {})
-	pkiAwait(t, "only the node that never started is behind", func() bool { return len(nodes[0].state.CA().Waiting) == 1 })
+	poll.True(t, "only the node that never started is behind", func() bool { return len(nodes[0].state.CA().Waiting) == 1 })
 	pkiMust(t, admin.RemoveNode(ctx, late.NodeID))
-	pkiAwait(t, "the rotation is ready", func() bool {
+	poll.True(t, "the rotation is ready", func() bool {
 		s, err := admin.CA(ctx)
 		return err == nil && s.Phase == client.CAReady
 	})
@@ -145,12 +136,12 @@ func TestCARotation(t *testing.T) {
 	_, err = admin.RetireCA(ctx)
 	pkiMust(t, err)
 	for _, n := range nodes {
-		pkiAwait(t, "the old CA is dropped", func() bool { return pki.Pin(n.currentCA()) == newPin })
+		poll.True(t, "the old CA is dropped", func() bool { return pki.Pin(n.currentCA()) == newPin })
 	}
 	if pkiTrusts(t, nodes[1], oldPin) || !pkiTrusts(t, nodes[1], newPin) || dialWithOldCertificate() == nil {
 		t.Fatal("only the new CA must work after the old one is retired")
 	}
-	pkiAwait(t, "connections are replaced", func() bool {
+	poll.True(t, "connections are replaced", func() bool {
 		after, err := nodes[1].mux.Dial(ctx, nodes[0].addr, transport.RPC, nodes[0].id)
 		return err == nil && after != before
 	})
@@ -254,14 +245,14 @@ func TestSealedNodeWithNewAddressAndOwnCertificate(t *testing.T) {
 	pkiStop(t, w)
 	pkiExpire(t, w, n.state.CA())
 	w = pkiRestart(t, w, func(*Config) {})
-	pkiAwait(t, "the worker renews", func() bool { return w.registered.Load() && w.trust.Load().Valid(time.Now()) })
+	poll.True(t, "the worker renews", func() bool { return w.registered.Load() && w.trust.Load().Valid(time.Now()) })
 	if !pki.IsWorker(w.cert.Get().Leaf) {
 		t.Error("the worker got a server's certificate")
 	}
 	pkiStop(t, w)
 
 	outside = pkiOperatorCertificate(t, cfg.TLS)
-	pkiAwait(t, "the certificate is reloaded and reported", func() bool {
+	poll.True(t, "the certificate is reloaded and reported", func() bool {
 		s, _ := fsm.KeyStatuses.Get(n.state, n.id)
 		return s.SealState == client.SealSealed && s.APICertExpires != 0 && pkiHandshake(n, "api.test", outside) == nil
 	})

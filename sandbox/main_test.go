@@ -15,6 +15,8 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"holdfast/client/poll"
 )
 
 func TestMain(m *testing.M) {
@@ -239,15 +241,4 @@ func diskDir(t testing.TB) string {
 }
 
 // eventually polls until ok, for states of the kernel that nothing announces.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-		<-tick.C
-	}
-}
+var eventually = poll.True

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/client/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 )
@@ -45,7 +46,7 @@ func TestAgedConnectionIsReplaced(t *testing.T) {
 	}
 	k.add(2 * time.Second)
 	var next *transport.Conn
-	transporttest.Eventually(t, "a replacement", func() bool {
+	poll.True(t, "a replacement", func() bool {
 		next = a.Peek(b.Addr().String(), transport.RPC, b.ID)
 		if next == nil {
 			t.Fatal("no connection while the replacement is dialled")

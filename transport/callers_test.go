@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/client/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 	"holdfast/transport/pki"
@@ -61,5 +62,5 @@ func TestServerCallsAWorkerOverItsConnection(t *testing.T) {
 		t.Errorf("read %q, %v", got, err)
 	}
 	check(worker.Close())
-	transporttest.Eventually(t, "the connection's end", func() bool { return server.FromWorker(worker.ID, transport.RPC) == nil })
+	poll.True(t, "the connection's end", func() bool { return server.FromWorker(worker.ID, transport.RPC) == nil })
 }

@@ -7,11 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quic-go/quic-go"
+
+	"holdfast/client/poll"
 	"holdfast/transport"
 	"holdfast/transport/faults"
 	"holdfast/transport/internal/transporttest"
-
-	"github.com/quic-go/quic-go"
 )
 
 type sign struct {
@@ -125,7 +126,7 @@ func TestSilenceEndsAConnection(t *testing.T) {
 	b := echoNode(t, c, wrapped(t, broken))
 	// A busy machine may be silent for as long before anything is broken.
 	var conn *transport.Conn
-	transporttest.Eventually(t, "a connection that works", func() bool {
+	poll.True(t, "a connection that works", func() bool {
 		var err error
 		conn, err = a.Dial(t.Context(), b.Addr().String(), transport.Raft, b.ID)
 		return err == nil && ping(conn) == nil
@@ -185,19 +186,19 @@ func TestWarm(t *testing.T) {
 	warm := func() bool {
 		return a.Peek(addr, transport.Raft, b.ID) != nil && a.Peek(addr, transport.RPC, b.ID) != nil
 	}
-	transporttest.Eventually(t, "connections are there without a dial", warm)
+	poll.True(t, "connections are there without a dial", warm)
 	if a.Peek(addr, transport.Bulk, b.ID) != nil || a.Peek(a.Addr().String(), transport.Raft, a.ID) != nil {
 		t.Error("more is kept warm than was asked for")
 	}
 	_ = a.Peek(addr, transport.Raft, b.ID).Close()
-	transporttest.Eventually(t, "a broken connection is dialled again", warm)
+	poll.True(t, "a broken connection is dialled again", warm)
 	// The peer is away for a while, and comes back.
 	_ = b.Close()
-	transporttest.Eventually(t, "the peer is gone", func() bool { return !warm() })
+	poll.True(t, "the peer is gone", func() bool { return !warm() })
 	again := c.NodeWithKey(t, b.Key, func(cfg *transport.Config) { cfg.Addr = addr })
 	handleEcho(again)
 	again.Start(t)
-	transporttest.Eventually(t, "connections are back", warm)
+	poll.True(t, "connections are back", warm)
 	a.Warm(nil)
 	_ = a.Peek(addr, transport.Raft, b.ID).Close()
 	if err := ping(dial(t, a, again, transport.RPC)); err != nil {

@@ -10,10 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quic-go/quic-go"
+
+	"holdfast/client/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
-
-	"github.com/quic-go/quic-go"
 )
 
 var nodeClasses = []transport.Class{transport.Raft, transport.Gossip, transport.RPC, transport.Bulk}
@@ -368,5 +369,5 @@ func TestKindsHaveSlotsOfTheirOwn(t *testing.T) {
 		t.Errorf("the other kind: %v", err)
 	}
 	_ = first.Close()
-	transporttest.Eventually(t, "room again", func() bool { _, err := open(1); return err == nil })
+	poll.True(t, "room again", func() bool { _, err := open(1); return err == nil })
 }

@@ -9,16 +9,11 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 )
 
-// The rhythm of waiting for a condition that nothing announces: every question
-// takes processor time from the nodes that are waited for, so who has waited for
-// long asks less often. That adds a tenth to a wait at most.
-const (
-	pollEvery   = 20 * time.Millisecond
-	pollSeldom  = 200 * time.Millisecond
-	pollPerWait = 10
-)
+// Every check takes CPU time from the nodes that are waited for.
+var pace = poll.Pace{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 
 // Client makes a client with the admin token that knows the given nodes, all
 // running ones by default, in this order. With Options.Sockets it knows the
@@ -43,18 +38,7 @@ func (c *Cluster) Client(nodes ...*Node) (*client.Client, error) {
 // Until polls a condition until it holds. The last reason why it did not is
 // part of the error.
 func Until(ctx context.Context, what string, holds func(context.Context) error) error {
-	begun := time.Now()
-	for {
-		err := holds(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-time.After(min(max(pollEvery, time.Since(begun)/pollPerWait), pollSeldom)):
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w; last: %w", what, ctx.Err(), err)
-		}
-	}
+	return pace.For(ctx, what, func() error { return holds(ctx) })
 }
 
 // Status asks one node, without waiting for a leader.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 )
 
 // askTimeout bounds one question to one node. A node that hangs must not keep
@@ -110,23 +111,13 @@ const pollEvery = 10 * time.Millisecond
 
 // until polls a condition; its last error says why it did not hold.
 func until(ctx context.Context, what string, holds func() error) error {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for {
+	return poll.Pace{Min: pollEvery}.For(ctx, what, func() error {
 		err := holds()
-		if err == nil {
-			return nil
+		if errors.As(err, new(*Violation)) {
+			return poll.Final(err)
 		}
-		var v *Violation
-		if errors.As(err, &v) {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w; last: %w", what, ctx.Err(), err)
-		}
-	}
+		return err
+	})
 }
 
 // errEnded tells that the process that was waited for is gone.

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/frames"
+	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 )
@@ -45,7 +46,7 @@ func TestFastSubmits(t *testing.T) {
 	}
 	// A record follows its answer, so that the next request may overtake it.
 	want := []string{"token:ann submit-batch t2..t4 ok", "token:ann submit-task t1 ok", "token:ann submit-task t1 ok"}
-	eventually(t, "the audit's records", func() bool { return slices.Equal(slices.Sorted(slices.Values(h.audit.all())), want) })
+	poll.True(t, "the audit's records", func() bool { return slices.Equal(slices.Sorted(slices.Values(h.audit.all())), want) })
 }
 
 // A program may begin a request over one protocol and repeat it over the
@@ -387,7 +388,7 @@ func TestFastPanics(t *testing.T) {
 	if a := other.ask(other.request("", run("true"))); a.Code != 0 {
 		t.Errorf("%+v", a)
 	}
-	eventually(t, "the audit's claims are used", func() bool {
+	poll.True(t, "the audit's claims are used", func() bool {
 		h.audit.mu.Lock()
 		defer h.audit.mu.Unlock()
 		return h.audit.pending == 0
@@ -426,7 +427,7 @@ func TestFastAudit(t *testing.T) {
 		var a frames.Answer
 		p.read(&a)
 	}
-	eventually(t, "the record", func() bool { return len(h.audit.all()) == 2 })
+	poll.True(t, "the record", func() bool { return len(h.audit.all()) == 2 })
 	lines := h.audit.all()
 	if lines[0] != "token:ann submit-batch refused invalid" && lines[0] != "token:ann submit-task refused invalid" || !strings.HasSuffix(lines[1], " ok") {
 		t.Error(lines)

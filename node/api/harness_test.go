@@ -196,22 +196,6 @@ func (a answer) problem(t testing.TB, status int, code string) *client.Problem {
 	return &p
 }
 
-// eventually waits for a condition that another goroutine brings about.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(time.Minute)
-	defer deadline.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("%s did not come about", what)
-		}
-	}
-}
-
 // unixSocket serves the same handler on a unix socket.
 func (h *harness) unixSocket() (path string) {
 	h.t.Helper()

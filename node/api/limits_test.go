@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 )
 
 // guards P10
@@ -65,7 +66,7 @@ func TestInFlight(t *testing.T) {
 		for h.do("POST", "/v1/tasks", "ann:submitter", echo).status == 429 { // the probe below was there first
 		}
 	})
-	eventually(t, "the first request", func() bool {
+	poll.True(t, "the first request", func() bool {
 		a := h.do("GET", "/v1/cluster", "ann:viewer", "")
 		if a.status == 200 {
 			return false
@@ -77,7 +78,7 @@ func TestInFlight(t *testing.T) {
 	wg.Wait()
 	// A long request does not take the place of a short one, but of a long one.
 	wg.Go(func() { h.do("GET", "/v1/tasks/t1/wait?timeout=1m", "ann:viewer", "") })
-	eventually(t, "the wait", func() bool { return h.backend.watching(1) == 1 })
+	poll.True(t, "the wait", func() bool { return h.backend.watching(1) == 1 })
 	if a := h.do("GET", "/v1/cluster", "ann:viewer", ""); a.status != 200 {
 		t.Errorf("%d %s", a.status, a.body)
 	}

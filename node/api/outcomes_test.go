@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/fsm"
 )
 
@@ -32,7 +33,7 @@ func TestUnknownOutcomeIsRecordedAsSuch(t *testing.T) {
 		}
 		gone <- err
 	}()
-	eventually(t, "the request", func() bool {
+	poll.True(t, "the request", func() bool {
 		h.audit.mu.Lock()
 		defer h.audit.mu.Unlock()
 		return h.audit.pending == 1
@@ -41,7 +42,7 @@ func TestUnknownOutcomeIsRecordedAsSuch(t *testing.T) {
 	if err := <-gone; err == nil {
 		t.Fatal("the caller did not go away")
 	}
-	eventually(t, "the record", func() bool { return slices.Equal(h.audit.all(), []string{"token:ann submit-task  unknown"}) })
+	poll.True(t, "the record", func() bool { return slices.Equal(h.audit.all(), []string{"token:ann submit-task  unknown"}) })
 }
 
 // A task whose new state cannot be shown yet is cancelled all the same.
@@ -64,5 +65,5 @@ func TestFastUnknownOutcome(t *testing.T) {
 	if a := p.ask(p.request("", run("true"))); a.Code == 0 {
 		t.Errorf("%+v", a)
 	}
-	eventually(t, "the record", func() bool { return slices.Equal(h.audit.all(), []string{"token:ann submit-task 1 request unknown"}) })
+	poll.True(t, "the record", func() bool { return slices.Equal(h.audit.all(), []string{"token:ann submit-task 1 request unknown"}) })
 }

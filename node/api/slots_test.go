@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/share"
 )
@@ -64,10 +65,10 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 	for range 2 {
 		waits.Go(func() { h.do("GET", "/v1/tasks/t1/wait?timeout=1m", "ann:viewer", "") })
 	}
-	eventually(t, "two waits", func() bool { return h.backend.watching(1) == 2 })
+	poll.True(t, "two waits", func() bool { return h.backend.watching(1) == 2 })
 	h.do("GET", "/v1/tasks/t1/wait?timeout=1m", "ann:viewer", "").problem(t, 429, client.CodeOverloaded)
 	waits.Go(func() { h.do("GET", "/v1/tasks/t1/wait?timeout=1m", "bob:viewer", "") })
-	eventually(t, "another principal's", func() bool { return h.backend.watching(1) == 3 })
+	poll.True(t, "another principal's", func() bool { return h.backend.watching(1) == 3 })
 	h.do("POST", "/v1/tasks/t1/cancel", "ann:operator", "")
 	waits.Wait()
 	h.idle()
@@ -99,7 +100,7 @@ func TestOnePrincipalHasAShare(t *testing.T) {
 func (h *harness) idle() {
 	h.t.Helper()
 	s := h.server.Config.Handler.(*Server)
-	eventually(h.t, "free slots", func() bool {
+	poll.True(h.t, "free slots", func() bool {
 		return s.core.Short.Idle() && s.core.Long.Idle()
 	})
 }

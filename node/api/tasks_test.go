@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/fsm"
 )
 
@@ -58,7 +59,7 @@ func TestSubmitGetListWait(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the wait", func() bool { return h.backend.watching(id) == 1 })
+		poll.True(t, "the wait", func() bool { return h.backend.watching(id) == 1 })
 		h.backend.run(t, id, fsm.AttemptResult{Reason: fsm.EndExit, ExitCode: 3, Tail: []byte("x\xff"), Weaker: []string{"landlock"}})
 		(<-done).into(t, 200, &got)
 		if got.State != "failed" || got.Result == nil || *got.Result.ExitCode != 3 || got.Result.Tail != "x\uFFFD" || !slices.Equal(got.Result.Weaker, []string{"landlock"}) {
@@ -136,7 +137,7 @@ func TestWaitDoesNotOutliveItsToken(t *testing.T) {
 	h.do("POST", "/v1/tasks", "ann:submitter", echo)
 	got := make(chan answer, 1)
 	go func() { got <- h.do("GET", "/v1/tasks/t1/wait?timeout=30s", "ann:submitter", "") }()
-	eventually(t, "a watcher", func() bool { return h.backend.watching(1) > 0 })
+	poll.True(t, "a watcher", func() bool { return h.backend.watching(1) > 0 })
 	auth.set()
 	h.backend.run(t, 1, fsm.AttemptResult{Reason: fsm.EndExit, Tail: []byte("what came after")})
 	if a := <-got; a.status == 200 || strings.Contains(string(a.body), "what came after") {

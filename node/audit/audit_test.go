@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"holdfast/client/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -43,21 +45,6 @@ func record(t testing.TB, l *Log, target string) {
 		t.Fatal(err)
 	}
 	l.End("token:a", "10.0.0.1:5", "submit-task", target, "ok")
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(time.Minute)
-	defer deadline.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("%s did not come about", what)
-		}
-	}
 }
 
 func TestFormat(t *testing.T) {
@@ -173,7 +160,7 @@ func TestVerifyFindsChanges(t *testing.T) {
 			l := open(t, Config{Dir: dir, Key: key, MaxBytes: 1000})
 			for i := range 20 {
 				record(t, l, fmt.Sprint("t", i))
-				eventually(t, "the write", func() bool { return l.Head().Seq == uint64(i+1) }) // so that files are rotated
+				poll.True(t, "the write", func() bool { return l.Head().Seq == uint64(i+1) }) // so that files are rotated
 			}
 			closeLog(t, l)
 			if _, err := Verify(dir, key); err != nil {
@@ -283,7 +270,7 @@ func TestMaxFiles(t *testing.T) {
 	l := open(t, Config{Dir: dir, MaxBytes: 500, MaxFiles: 2})
 	for i := range 20 {
 		record(t, l, "t")
-		eventually(t, "the write", func() bool { return l.Head().Seq == uint64(i+1) })
+		poll.True(t, "the write", func() bool { return l.Head().Seq == uint64(i+1) })
 	}
 	closeLog(t, l)
 	files, err := list(dir)
@@ -333,10 +320,10 @@ func TestDiskFull(t *testing.T) {
 	if err := l.Begin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the write", func() bool { return l.Head().Seq == 1 })
+	poll.True(t, "the write", func() bool { return l.Head().Seq == 1 })
 	write.Store(true)
 	l.End("token:a", "", "submit-task", "during", "ok")
-	eventually(t, "the refusal", func() bool { return errors.Is(l.Err(), ErrFailed) })
+	poll.True(t, "the refusal", func() bool { return errors.Is(l.Err(), ErrFailed) })
 	if err := l.Begin(t.Context()); !errors.Is(err, ErrFailed) || !errors.Is(err, errDisk) {
 		t.Errorf("begin on a full disk: %v", err)
 	}
@@ -344,7 +331,7 @@ func TestDiskFull(t *testing.T) {
 		l.Note("", "", "get-task", "", "forbidden") // three find room
 	}
 	write.Store(false)
-	eventually(t, "recovery", func() bool { return l.Err() == nil })
+	poll.True(t, "recovery", func() bool { return l.Err() == nil })
 	record(t, l, "after")
 	closeLog(t, l)
 	if told.Load() != 1 {
@@ -387,12 +374,12 @@ func TestFailedSyncLatches(t *testing.T) {
 			l := open(t, cfg)
 			sync.Store(true)
 			record(t, l, "x")
-			eventually(t, "the first write", func() bool { return l.Head().Seq == 1 })
+			poll.True(t, "the first write", func() bool { return l.Head().Seq == 1 })
 			l.Note("", "", "y", "", "z")
-			eventually(t, "the refusal", func() bool { return errors.Is(l.Err(), ErrFailed) })
+			poll.True(t, "the refusal", func() bool { return errors.Is(l.Err(), ErrFailed) })
 			sync.Store(false)
 			l.Note("", "", "y", "", "z")
-			eventually(t, "the next write", func() bool { return l.Head().Seq == 3 })
+			poll.True(t, "the next write", func() bool { return l.Head().Seq == 3 })
 			if err := l.Begin(t.Context()); !errors.Is(err, ErrFailed) {
 				t.Errorf("after a failed sync: %v", err)
 			}

@@ -10,6 +10,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"holdfast/client/poll"
 )
 
 // written makes a log of so many records in one file.
@@ -145,11 +147,11 @@ func TestWitnesses(t *testing.T) {
 func TestNewsIsWhatOthersShouldKnow(t *testing.T) {
 	l := open(t, Config{Dir: t.TempDir(), Key: key, Sync: 1})
 	record(t, l, "news")
-	eventually(t, "the sync", func() bool { return l.News().Seq == 1 })
+	poll.True(t, "the sync", func() bool { return l.News().Seq == 1 })
 	l.Note("node:b", "", ActionWitness, l.Head().Target(), "ok")
-	eventually(t, "the record", func() bool { return l.Head().Seq == 2 })
+	poll.True(t, "the record", func() bool { return l.Head().Seq == 2 })
 	record(t, l, "more news")
-	eventually(t, "the sync", func() bool { return l.News().Seq == 3 })
+	poll.True(t, "the sync", func() bool { return l.News().Seq == 3 })
 	l.Note("node:b", "", ActionWitness, l.Head().Target(), "ok")
 	closeLog(t, l)
 	if l.News().Seq != 3 {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"holdfast/client/poll"
 )
 
 // guards P8
@@ -19,7 +21,7 @@ func TestRemovedFileIsReplaced(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "audit")
 			l := open(t, Config{Dir: dir, Key: key})
 			record(t, l, "before")
-			eventually(t, "the first record", func() bool { return l.Head().Seq == 1 })
+			poll.True(t, "the first record", func() bool { return l.Head().Seq == 1 })
 			if err := remove(pathOf(dir, 1)); err != nil {
 				t.Fatal(err)
 			}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
+
+	"holdfast/client/poll"
 )
 
 // A probe that is under way when its node ends goes on until its time is over: up
@@ -89,16 +91,6 @@ func (w *world) start(t *testing.T, id string) *testNode {
 	return n
 }
 
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); {
-		if time.Now().After(end) {
-			t.Fatalf("still not: %s", what)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-}
-
 func sees(n *testNode, ids ...string) func() bool {
 	return func() bool {
 		alive := 0
@@ -120,7 +112,7 @@ func TestJoinDieAndMove(t *testing.T) {
 	w := &world{removed: map[string]bool{}}
 	a, b, c := w.start(t, "a"), w.start(t, "b"), w.start(t, "c")
 	for _, n := range []*testNode{a, b, c} {
-		await(t, "everybody sees three", sees(n, "a", "b", "c"))
+		poll.True(t, "everybody sees three", sees(n, "a", "b", "c"))
 	}
 	members := a.Members()
 	if got := members[1]; got.ID != "b" || got.Addr != b.addr || got.Meta.Name != "name of b" || got.Meta.Incarnation != 7 {
@@ -130,7 +122,7 @@ func TestJoinDieAndMove(t *testing.T) {
 	if err := b.clean(); err != nil { // a crash: no goodbye
 		t.Fatal(err)
 	}
-	await(t, "a calls b dead", func() bool { _, dead := a.dead.Load("b"); return dead && !a.Alive("b") })
+	poll.True(t, "a calls b dead", func() bool { _, dead := a.dead.Load("b"); return dead && !a.Alive("b") })
 	if addr, ok := a.Resolve("b"); !ok || addr != b.addr {
 		t.Errorf("the dead b resolves to %q, %v", addr, ok)
 	}
@@ -140,8 +132,8 @@ func TestJoinDieAndMove(t *testing.T) {
 		t.Skip("the kernel gave the same port again")
 	}
 	for _, n := range []*testNode{a, c, moved} {
-		await(t, "b is back at another address", sees(n, "a", "b", "c"))
-		await(t, "b resolves to it", func() bool { addr, _ := n.Resolve("b"); return addr == moved.addr })
+		poll.True(t, "b is back at another address", sees(n, "a", "b", "c"))
+		poll.True(t, "b resolves to it", func() bool { addr, _ := n.Resolve("b"); return addr == moved.addr })
 	}
 }
 
@@ -150,12 +142,12 @@ func TestJoinDieAndMove(t *testing.T) {
 func TestMoveBeforeDeath(t *testing.T) {
 	w := &world{removed: map[string]bool{}}
 	a, b := w.start(t, "a"), w.start(t, "b")
-	await(t, "a sees b", sees(a, "a", "b"))
+	poll.True(t, "a sees b", sees(a, "a", "b"))
 	if err := b.clean(); err != nil {
 		t.Fatal(err)
 	}
 	moved := w.start(t, "b")
-	await(t, "a sees b at its new address", func() bool { addr, _ := a.Resolve("b"); return addr == moved.addr && a.Alive("b") })
+	poll.True(t, "a sees b at its new address", func() bool { addr, _ := a.Resolve("b"); return addr == moved.addr && a.Alive("b") })
 }
 
 // A goodbye travels as a datagram: on a starved machine one may be lost, and
@@ -165,14 +157,14 @@ func TestGoodbyeIsNoDeath(t *testing.T) {
 	a := w.start(t, "a")
 	for _, id := range []string{"b", "c", "d"} {
 		n := w.start(t, id)
-		await(t, "a sees "+id, func() bool { return a.Alive(id) })
+		poll.True(t, "a sees "+id, func() bool { return a.Alive(id) })
 		a.dead.Delete(id) // it may have been silent for a moment
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		if err := n.Close(ctx); err != nil {
 			t.Fatal(err)
 		}
 		cancel()
-		await(t, "a knows that "+id+" is gone", func() bool { return !a.Alive(id) })
+		poll.True(t, "a knows that "+id+" is gone", func() bool { return !a.Alive(id) })
 		_, dead := a.dead.Load(id)
 		for _, m := range a.Members() {
 			if m.ID == id && m.Left && !dead {
@@ -188,7 +180,7 @@ func TestGoodbyeIsNoDeath(t *testing.T) {
 func TestGoodbyeThatNobodyHears(t *testing.T) {
 	w := &world{removed: map[string]bool{}}
 	a, b := w.start(t, "a"), w.start(t, "b")
-	await(t, "a sees b", func() bool { return a.Alive("b") })
+	poll.True(t, "a sees b", func() bool { return a.Alive("b") })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond) // nothing is sent so soon
 	defer cancel()
 	for _, n := range []*testNode{a, b} {
@@ -203,8 +195,8 @@ func TestRemovedIsRefused(t *testing.T) {
 	w := &world{removed: map[string]bool{"b": true}}
 	a, b := w.start(t, "a"), w.start(t, "b")
 	c := w.start(t, "c")
-	await(t, "a and c see each other", sees(a, "a", "c"))
-	await(t, "c and a see each other", sees(c, "a", "c"))
+	poll.True(t, "a and c see each other", sees(a, "a", "c"))
+	poll.True(t, "c and a see each other", sees(c, "a", "c"))
 	if _, ok := a.Resolve("b"); ok {
 		t.Error("a removed node resolves")
 	}
@@ -214,11 +206,11 @@ func TestRemovedIsRefused(t *testing.T) {
 func TestSetMeta(t *testing.T) {
 	w := &world{removed: map[string]bool{}}
 	a, b := w.start(t, "a"), w.start(t, "b")
-	await(t, "a sees b", sees(a, "a", "b"))
+	poll.True(t, "a sees b", sees(a, "a", "b"))
 	meta := Meta{Addr: b.addr, Name: "new", Voter: true}
 	// An error says that it was not sent within two seconds.
-	await(t, "b tells its new description", func() bool { return b.SetMeta(meta) == nil })
-	await(t, "a has b's new description", func() bool { return a.Members()[1].Meta == meta })
+	poll.True(t, "b tells its new description", func() bool { return b.SetMeta(meta) == nil })
+	poll.True(t, "a has b's new description", func() bool { return a.Members()[1].Meta == meta })
 	if err := b.SetMeta(Meta{Name: strings.Repeat("x", 600)}); !errors.Is(err, ErrMetaTooLong) {
 		t.Errorf("a description of 600 bytes: %v", err)
 	}

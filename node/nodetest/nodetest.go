@@ -14,9 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jpillora/backoff"
-
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node"
 	"holdfast/node/internal/failurelog"
@@ -204,15 +203,7 @@ func (n *Node) Do(t testing.TB, method, path, token, body string) (int, string) 
 // Eventually polls until check returns nil, and fails the test after a minute.
 func Eventually(t testing.TB, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(timeout)
-	// A check is often a request. During a long wait, they must leave the nodes their CPU time.
-	pause := backoff.Backoff{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond, Factor: 1.1}
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("still after %v: %v", timeout, err)
-		}
-		time.Sleep(pause.Duration())
-	}
+	poll.Succeeds(t, "the condition", check)
 }
 
 func must(t testing.TB, err error) {

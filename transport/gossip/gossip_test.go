@@ -11,11 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/transport"
-	"holdfast/transport/internal/transporttest"
-
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
+
+	"holdfast/client/poll"
+	"holdfast/transport"
+	"holdfast/transport/internal/transporttest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -114,15 +115,15 @@ func TestJoinSendAndLeave(t *testing.T) {
 	}
 	all := []*member{a, b, d}
 	for _, m := range all {
-		transporttest.Eventually(t, "everyone knows three members", func() bool { return m.NumMembers() == 3 })
+		poll.True(t, "everyone knows three members", func() bool { return m.NumMembers() == 3 })
 	}
-	transporttest.Eventually(t, "push/pull carried the delegate's state", func() bool { return a.inbox.has("state of 50000 bytes") })
+	poll.True(t, "push/pull carried the delegate's state", func() bool { return a.inbox.has("state of 50000 bytes") })
 
 	// Between members that never joined each other directly. On a busy machine one may
 	// pass for dead for a moment, and a packet is lost if its dial takes a second.
 	self := d.LocalNode() // memberlist rewrites b's record of d whenever d refutes a suspicion
 	to := &memberlist.Node{Name: self.Name, Addr: self.Addr, Port: self.Port, PMax: self.PMax}
-	transporttest.Eventually(t, "b has a connection to d", func() bool {
+	poll.True(t, "b has a connection to d", func() bool {
 		return b.member(to.Name) != nil && b.node.Peek(to.Address(), transport.Gossip, to.Name) != nil
 	})
 	large := string(bytes.Repeat([]byte("L"), 20_000))
@@ -137,10 +138,10 @@ func TestJoinSendAndLeave(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	transporttest.Eventually(t, "all messages arrived", func() bool {
+	poll.True(t, "all messages arrived", func() bool {
 		return d.inbox.has("packet", large, "stream", "stream"+large, "address")
 	})
-	transporttest.Eventually(t, "packets went as datagrams, the large one as a stream", func() bool {
+	poll.True(t, "packets went as datagrams, the large one as a stream", func() bool {
 		s := b.tr.Stats()
 		return s.Datagrams > 0 && s.Streams == 1
 	})
@@ -148,7 +149,7 @@ func TestJoinSendAndLeave(t *testing.T) {
 	// The end of a process, without a word.
 	d.node.Crash()
 	for _, m := range []*member{a, b} {
-		transporttest.Eventually(t, "the crash is noticed", func() bool { return m.NumMembers() == 2 })
+		poll.True(t, "the crash is noticed", func() bool { return m.NumMembers() == 2 })
 	}
 }
 
@@ -164,7 +165,7 @@ func TestNamesAreChecked(t *testing.T) {
 	if _, err := ta.WriteToAddress([]byte("secret"), wrong); err != nil {
 		t.Error(err)
 	}
-	transporttest.Eventually(t, "the packet is dropped", func() bool { return ta.Stats().Dropped == 1 })
+	poll.True(t, "the packet is dropped", func() bool { return ta.Stats().Dropped == 1 })
 	// The next one would be, too, if its dial took a second.
 	if _, err := a.Dial(t.Context(), b.Addr().String(), transport.Gossip, b.ID); err != nil {
 		t.Fatal(err)
@@ -212,11 +213,11 @@ func TestOversizedMessageIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = conn.SendMessage(t.Context(), make([]byte, maxMessage+1)) // may be cut off
-	transporttest.Eventually(t, "it is lost", func() bool { return tb.Stats().Lost == 1 })
+	poll.True(t, "it is lost", func() bool { return tb.Stats().Lost == 1 })
 	if err := conn.SendMessage(t.Context(), nil); err != nil {
 		t.Error(err)
 	}
-	transporttest.Eventually(t, "the empty one is lost", func() bool { return tb.Stats().Lost == 2 })
+	poll.True(t, "the empty one is lost", func() bool { return tb.Stats().Lost == 2 })
 	if err := conn.SendMessage(t.Context(), []byte("next")); err != nil {
 		t.Error(err)
 	}

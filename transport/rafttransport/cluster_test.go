@@ -9,12 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"holdfast/client/poll"
 	"holdfast/transport"
 	"holdfast/transport/evidence"
 	"holdfast/transport/internal/transporttest"
-
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
 )
 
 // machine is a state machine that keeps its commands.
@@ -146,7 +147,7 @@ func startCluster(t *testing.T, c *transporttest.Cluster, n int, timer time.Dura
 func elect(t *testing.T, v *voter) {
 	t.Helper()
 	polls := 0
-	transporttest.Eventually(t, "a leader", func() bool {
+	poll.True(t, "a leader", func() bool {
 		// Again only now and then: each injection begins a new election.
 		if polls++; polls%100 == 1 && v.raft.State() != raft.Leader {
 			// As from a leader that hands over.
@@ -163,7 +164,7 @@ func elect(t *testing.T, v *voter) {
 func leaderOf(t *testing.T, vs []*voter) *voter {
 	t.Helper()
 	var l *voter
-	transporttest.Eventually(t, "a leader", func() bool {
+	poll.True(t, "a leader", func() bool {
 		for _, v := range vs {
 			if v.raft.State() == raft.Leader && v.raft.VerifyLeader().Error() == nil {
 				l = v
@@ -179,7 +180,7 @@ func leaderOf(t *testing.T, vs []*voter) *voter {
 func apply(t *testing.T, vs []*voter, n int) {
 	t.Helper()
 	for i := range n {
-		transporttest.Eventually(t, "a write is committed", func() bool {
+		poll.True(t, "a write is committed", func() bool {
 			return leaderOf(t, vs).raft.Apply(fmt.Appendf(nil, "cmd %d", i), time.Second).Error() == nil
 		})
 	}
@@ -193,7 +194,7 @@ func TestRealRaft(t *testing.T) {
 	apply(t, vs, 30)
 	total := leaderOf(t, vs).fsm.len()
 	for _, v := range vs {
-		transporttest.Eventually(t, "every replica has every command", func() bool { return v.fsm.len() >= total })
+		poll.True(t, "every replica has every command", func() bool { return v.fsm.len() >= total })
 	}
 	preVotes := 0
 	for _, v := range vs {
@@ -229,10 +230,10 @@ func TestRealRaft(t *testing.T) {
 		}
 	}
 	fresh := startVoter(t, newEnd(t, c), raft.Configuration{}, short)
-	transporttest.Eventually(t, "the node is added", func() bool {
+	poll.True(t, "the node is added", func() bool {
 		return leaderOf(t, rest).raft.AddNonvoter(fresh.id, fresh.LocalAddr(), 0, time.Second).Error() == nil
 	})
-	transporttest.Eventually(t, "the new node caught up by snapshot", func() bool {
+	poll.True(t, "the new node caught up by snapshot", func() bool {
 		return fresh.fsm.len() >= next.fsm.len() && fresh.raft.Stats()["last_snapshot_index"] != "0"
 	})
 }
@@ -244,7 +245,7 @@ func TestInjectedTimeoutNowElects(t *testing.T) {
 	leader, follower := vs[0], vs[1]
 	elect(t, leader)
 	apply(t, vs, 1)
-	transporttest.Eventually(t, "the follower has the log", func() bool { return follower.raft.LastIndex() >= leader.raft.LastIndex() })
+	poll.True(t, "the follower has the log", func() bool { return follower.raft.LastIndex() >= leader.raft.LastIndex() })
 	elect(t, follower)
 	if n := follower.preVotes.count(); n != 0 {
 		t.Errorf("%d pre-votes for an injected election", n)
@@ -267,7 +268,7 @@ func TestElectionByEvidence(t *testing.T) {
 	}})
 	t.Cleanup(prober.Close)
 	prober.Watch(string(vs[0].id), string(vs[0].LocalAddr()))
-	transporttest.Eventually(t, "a follower has the log", func() bool { return vs[1].raft.LastIndex() >= vs[0].raft.LastIndex() })
+	poll.True(t, "a follower has the log", func() bool { return vs[1].raft.LastIndex() >= vs[0].raft.LastIndex() })
 	select {
 	case peer := <-gone:
 		t.Fatalf("evidence against %s, which is alive", peer)
@@ -329,6 +330,6 @@ func TestFollowersRecoverFromRefusals(t *testing.T) {
 	want := leader.fsm.len()
 	apply(t, []*voter{leader}, 1)
 	for _, v := range vs {
-		transporttest.Eventually(t, "every replica has every command", func() bool { return v.fsm.len() > want })
+		poll.True(t, "every replica has every command", func() bool { return v.fsm.len() > want })
 	}
 }

@@ -7,11 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/transport"
-	"holdfast/transport/internal/transporttest"
-
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
+	"holdfast/client/poll"
+	"holdfast/transport"
+	"holdfast/transport/internal/transporttest"
 )
 
 func TestRequests(t *testing.T) {
@@ -201,7 +202,7 @@ func TestPooledStreams(t *testing.T) {
 	}
 	// A pooled stream of a connection that ended must not be tried.
 	_ = a.dialRaft(t, b).Close()
-	transporttest.Eventually(t, "the connection is gone", func() bool {
+	poll.True(t, "the connection is gone", func() bool {
 		return a.node.Peek(key.addr, transport.Raft, key.id) == nil
 	})
 	if err := a.AppendEntries(b.id, b.LocalAddr(), a.appendRPC(), new(raft.AppendEntriesResponse)); err != nil {

@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"holdfast/chaos/fault/group"
 	"holdfast/chaos/fault/launch/launchtest"
+	"holdfast/client/poll"
 )
 
 func TestMain(m *testing.M) { launchtest.Main(m) }
@@ -44,21 +44,6 @@ func newGroup(t *testing.T, controller string, pid int) *group.Group {
 	return g
 }
 
-// until waits for a condition.
-func until(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.After(time.Minute)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 func TestFreeze(t *testing.T) {
 	count := filepath.Join(t.TempDir(), "count")
 	cmd := process(t, "while :; do echo x >> "+count+"; sleep 0.005; done")
@@ -69,15 +54,15 @@ func TestFreeze(t *testing.T) {
 		}
 		return st.Size()
 	}
-	until(t, "it writes", func() bool { return size() > 0 })
+	poll.True(t, "it writes", func() bool { return size() > 0 })
 	g := newGroup(t, "freezer", cmd.Process.Pid)
 	if err := g.Freeze(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it is frozen", func() bool { f, err := g.Frozen(); return err == nil && f })
+	poll.True(t, "it is frozen", func() bool { f, err := g.Frozen(); return err == nil && f })
 	// A program that the shell had started before may end its own write.
 	var still int64
-	until(t, "nothing is written any more", func() bool {
+	poll.True(t, "nothing is written any more", func() bool {
 		before := still
 		still = size()
 		return still == before && still > 0
@@ -85,7 +70,7 @@ func TestFreeze(t *testing.T) {
 	if err := g.Thaw(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it goes on", func() bool { return size() > still })
+	poll.True(t, "it goes on", func() bool { return size() > still })
 }
 
 // Some of these freezes meet the shell in a vfork.
@@ -93,11 +78,11 @@ func TestFreezeWhileProgramsStart(t *testing.T) {
 	count := filepath.Join(t.TempDir(), "count")
 	g := newGroup(t, "freezer", process(t, "while :; do : >"+count+"; /bin/true; done").Process.Pid)
 	for range 200 {
-		until(t, "it goes on", func() bool { return os.Remove(count) == nil })
+		poll.True(t, "it goes on", func() bool { return os.Remove(count) == nil })
 		if err := g.Freeze(); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "it is frozen", func() bool { f, err := g.Frozen(); return err == nil && f })
+		poll.True(t, "it is frozen", func() bool { f, err := g.Frozen(); return err == nil && f })
 		if err := g.Thaw(); err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +95,7 @@ func TestCPU(t *testing.T) {
 	if err := g.LimitCPU(0.05); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it is held back", func() bool { n, err := g.Throttled(); return err == nil && n > 3 })
+	poll.True(t, "it is held back", func() bool { n, err := g.Throttled(); return err == nil && n > 3 })
 }
 
 func TestMemory(t *testing.T) {
@@ -128,7 +113,7 @@ func TestMemory(t *testing.T) {
 	if err := os.WriteFile(start, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the kernel kills it", func() bool { n, err := g.OOMKills(); return err == nil && n > 0 })
+	poll.True(t, "the kernel kills it", func() bool { n, err := g.OOMKills(); return err == nil && n > 0 })
 }
 
 func TestUnknownControllerIsRefused(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/client/poll"
 	"holdfast/consensus"
 	"holdfast/fsm"
 	"holdfast/node/worker/lease"
@@ -172,17 +173,7 @@ func (l *Leader) Remove(ctx context.Context, g *consensus.Group, id string, guar
 func awaitHealthy(ctx context.Context, try func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	for {
-		err := try()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return err
-		}
-	}
+	return poll.Pace{Min: 20 * time.Millisecond}.Until(ctx, try)
 }
 
 // checkQuorumWithout fails if removing a member would leave no healthy majority.
