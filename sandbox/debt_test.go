@@ -5,14 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/sandbox/cgroup"
 )
 
 // A system call goes on when its group's CPU quota is used up, and the group owes
@@ -67,14 +63,9 @@ func watchQuotas(t *testing.T, n int, pids []int) (lifted func() int) {
 	}
 	t.Cleanup(func() { unix.Close(fd) })
 	watched, written := 0, 0
-	groups, _ := filepath.Glob(filepath.Join(readHostFacts().controllers[cgroup.CPU].Base, "holdfast-*", "*", "cgroup.procs"))
-	for _, procs := range groups {
-		b, _ := os.ReadFile(procs)
-		if !slices.ContainsFunc(pids, func(pid int) bool { return slices.Contains(strings.Fields(string(b)), fmt.Sprint(pid)) }) {
-			continue
-		}
+	for _, dir := range cpuGroupsOf(pids) {
 		for _, file := range []string{"cpu.cfs_quota_us", "cpu.max"} { // v1, v2
-			if _, err := unix.InotifyAddWatch(fd, filepath.Join(filepath.Dir(procs), file), unix.IN_MODIFY|unix.IN_ONESHOT); err == nil {
+			if _, err := unix.InotifyAddWatch(fd, filepath.Join(dir, file), unix.IN_MODIFY|unix.IN_ONESHOT); err == nil {
 				watched++
 			}
 		}

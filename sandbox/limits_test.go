@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -183,23 +184,34 @@ func testTmpIsBounded(t *testing.T, r *Runtime) {
 	}
 }
 
-// The share is judged by the attempt's own accounting: CPU time over its time.
+// The kernel says which quota binds the hog, and that it has held it back. A measured share
+// would also count time in which the machine stood still.
 func TestCPUHogIsThrottled(t *testing.T) {
-	share := func(off control) float64 {
-		o := probe(t, testRuntime(t, off), Spec{Limits: Limits{CPUMillis: 100, WallTime: 1500 * time.Millisecond}}, "spin")
-		wantReason(t, o, EndTimeout)
-		return o.Usage.CPU.Seconds() / o.Usage.Wall.Seconds()
+	hog := startSpinners(t, testRuntime(t, 0), 1, Limits{CPUMillis: 50})
+	var quota []byte
+	for _, dir := range cpuGroupsOf(groupPIDs(t, hog)) {
+		for _, file := range []string{"cpu.cfs_quota_us", "cpu.cfs_period_us", "cpu.max"} {
+			text, _ := os.ReadFile(filepath.Join(dir, file)) // v1 has the first two, and v2 the last
+			quota = append(quota, text...)
+		}
 	}
-	s := share(0)
-	for try := 0; s > 0.2 && try < 4; try++ { // it is charged, too, for time in which the machine stood still
-		s = share(0)
+	if !slices.Equal(strings.Fields(string(quota)), []string{"5000", "100000"}) {
+		t.Errorf("the quota and its period are %q, want 5 ms in every 100", quota)
 	}
-	if s > 0.2 || s == 0 {
-		t.Errorf("took %.2f of a CPU, granted 0.10", s)
+	eventually(t, "the quota holds the hog back", func() bool { return hog.Usage().Throttled > 300*time.Millisecond })
+}
+
+// cpuGroupsOf returns the directories of the sandboxes' CPU cgroups that hold any of the processes.
+func cpuGroupsOf(pids []int) (dirs []string) {
+	groups, _ := filepath.Glob(filepath.Join(readHostFacts().controllers[cgroup.CPU].Base, "holdfast-*", "*", "cgroup.procs"))
+	for _, procs := range groups {
+		b, _ := os.ReadFile(procs)
+		if !slices.ContainsFunc(pids, func(pid int) bool { return slices.Contains(strings.Fields(string(b)), fmt.Sprint(pid)) }) {
+			continue
+		}
+		dirs = append(dirs, filepath.Dir(procs))
 	}
-	if s := share(ctlCgroups); s < 0.22 {
-		t.Logf("without limits it took %.2f of a CPU: the machine is too busy to tell", s)
-	}
+	return dirs
 }
 
 func TestTimeoutKillsEverything(t *testing.T) { inAllModes(t, testTimeoutKillsEverything) }

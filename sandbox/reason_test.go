@@ -3,6 +3,7 @@ package sandbox
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -10,15 +11,29 @@ import (
 // of the kernel would never end them.
 func TestCPUTimeOfAllProcesses(t *testing.T) { both(t, testCPUTime) }
 
+// How far a task gets past its limit is measured on a simulated clock: on a busy machine,
+// whoever watches it may be late.
+func TestCPUTimeIsNoticedPromptly(t *testing.T) {
+	for _, millis := range []int64{10, 1000, 64_000} {
+		synctest.Test(t, func(t *testing.T) {
+			limits, begun := Limits{CPUTime: 7 * time.Second, CPUMillis: millis}, time.Now()
+			usage := func() (time.Duration, bool) { return time.Since(begun) * time.Duration(millis) / 1000, true }
+			var reason EndReason
+			watchCPU(limits, usage, func(why EndReason) { reason = why }, nil)
+			late := time.Since(begun) - limits.CPUTime*1000/time.Duration(millis)
+			if reason != EndCPUTime || late < 0 || late > 10*time.Millisecond {
+				t.Errorf("at %d millicores: %q, %v after the limit was reached", millis, reason, late)
+			}
+		})
+	}
+}
+
 func testCPUTime(t *testing.T, r *Runtime) {
 	spec := shell("while :; do (i=0; while [ $i -lt 3000 ]; do i=$((i+1)); done); done")
 	spec.Limits = Limits{CPUTime: 300 * time.Millisecond, CPUMillis: 1000, WallTime: 50 * time.Second}
 	o := runSpec(t, r, spec)
-	for try := 0; o.Usage.CPU > 700*time.Millisecond && try < 4; try++ { // on a busy machine who watches it may be late
-		o = runSpec(t, r, spec)
-	}
 	wantReason(t, o, EndCPUTime)
-	if o.Usage.CPU < 300*time.Millisecond || o.Usage.CPU > 700*time.Millisecond || !strings.Contains(o.Message, "300ms") {
+	if o.Usage.CPU < 300*time.Millisecond || !strings.Contains(o.Message, "300ms") {
 		t.Errorf("%s", o)
 	}
 	spec.Limits.CPUTime, spec.Limits.WallTime = 0, 600*time.Millisecond

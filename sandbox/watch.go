@@ -30,7 +30,7 @@ func (s *Sandbox) arm(ctx context.Context) {
 	}))
 	if s.limits.CPUTime > 0 {
 		stop, stopped := make(chan struct{}), make(chan struct{})
-		go func() { defer close(stopped); s.watchCPU(stop) }()
+		go func() { defer close(stopped); watchCPU(s.limits, s.group.CPU, s.Kill, stop) }()
 		s.stopTimers = append(s.stopTimers, func() bool { close(stop); <-stopped; return true })
 	}
 	s.mu.Lock()
@@ -120,7 +120,7 @@ const cpuWatchLeast = 5 * time.Millisecond
 // watchCPU kills the sandbox when its processes together used up their CPU time:
 // resource limits of the kernel count each process for itself, and a new one
 // starts at zero.
-func (s *Sandbox) watchCPU(stop <-chan struct{}) {
+func watchCPU(limits Limits, usage func() (time.Duration, bool), kill func(EndReason), stop <-chan struct{}) {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	for {
@@ -129,18 +129,18 @@ func (s *Sandbox) watchCPU(stop <-chan struct{}) {
 			return
 		case <-t.C:
 		}
-		used, ok := s.group.CPU()
+		used, ok := usage()
 		if !ok {
 			return // the result says so
 		}
-		left := s.limits.CPUTime - used
+		left := limits.CPUTime - used
 		if left <= 0 {
-			s.Kill(EndCPUTime)
+			kill(EndCPUTime)
 			return
 		}
 		// The quota bounds how soon that can be used up. It is given out by
 		// periods, so that a part may come at once: half of the way is safe.
-		t.Reset(max(cpuWatchLeast, min(left/2/time.Duration(s.limits.CPUQuotaMillis())*1000, time.Minute)))
+		t.Reset(max(cpuWatchLeast, min(left/2/time.Duration(limits.CPUQuotaMillis())*1000, time.Minute)))
 	}
 }
 
