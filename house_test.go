@@ -109,11 +109,12 @@ var cliParts = map[string][]string{
 	"secretcmd":    {"cli", "clispec"},
 	"snakemakecmd": {"cli", "clispec", "snakemake", "taskio"},
 	"taskcmd":      {"cli", "clispec", "jobcmd", "taskio", "taskpipe"},
-	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd"},
+	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sshbridge"},
 
 	// Libraries, which know nothing of flags or terminals.
 	"deploy":    {"sshpool"},
 	"snakemake": {},
+	"sshbridge": {},
 	"sshpool":   {},
 	"taskpipe":  {},
 	"uiproxy":   {},

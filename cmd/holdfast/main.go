@@ -87,6 +87,7 @@ var commands = runner.Commands{
 	{Group: runner.Operate, Build: accesscmd.UserCmd},
 	{Group: runner.Operate, Build: accesscmd.SessionCmd},
 	{Group: runner.Work, Build: workspacecmd.WorkspaceCmd},
+	{Group: runner.Work, Build: workspacecmd.SFTPServerCmd},
 }
 
 func main() {

@@ -30,7 +30,7 @@ resumes elsewhere from its last save, without its processes.`,
   holdfast workspace fork dev trial`,
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 		PersistentPreRunE: func(c *cobra.Command, args []string) error {
-			if !strings.HasPrefix(c.Use, "exec ") { // a command's result has the notice
+			if !strings.HasPrefix(c.Use, "exec ") && c.Name() != "ssh-proxy" { // a command's result has the notice
 				c.SetContext(client.WithNotice(c.Context(), func(notice string) { NoteWorkspace(a, notice) }))
 			}
 			return c.Root().PersistentPreRunE(c, args)
@@ -39,6 +39,7 @@ resumes elsewhere from its last save, without its processes.`,
 	c.AddCommand(workspaceCreateCmd(a), workspaceCopyCmd(a), workspaceDeleteCmd(a), workspaceListCmd(a))
 	c.AddCommand(workspaceLifeCmds(a)...)
 	c.AddCommand(workspaceTransferCmd(a))
+	c.AddCommand(sshCmd(a), sshConfigCmd(a), sshProxyCmd(a))
 	c.AddCommand(workspaceProcessCmds(a)...)
 	c.AddCommand(workspaceFileCmd(a), workspaceForwardCmd(a), workspaceHostsCmd(a), imagecmd.WorkspaceCommitCmd(a))
 	return c
