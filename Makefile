@@ -124,6 +124,10 @@ bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the nat
 interop: deps build gvisor ## Install third-party programs and run the tests against them
 	@.ci/interop $(TESTFLAGS)
 
+.PHONY: interop-ci
+interop-ci: deps build ## Run one short case each with E2B's SDK, Snakemake and OpenSSH
+	@CGO_ENABLED=0 TEST_FILES='*/quick_interop_test.go' TEST_RUNNER='.ci/suite $@' .ci/interop -timeout 10m $(SELECTED)
+
 .PHONY: test-v2
 test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
 	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
