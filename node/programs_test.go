@@ -49,7 +49,7 @@ func runPrograms(t *testing.T, cases []programCase) {
 			if failed := exit.Reason != fsm.EndExit || exit.Code != 0; failed != c.fails || stdout.String() != c.stdout {
 				t.Errorf("%+v\nstdout: %q, want %q\nstderr: %s", exit, &stdout, c.stdout, &stderr)
 			}
-			if !strings.Contains(exit.Message, c.message) || c.message == "" && exit.Message != "" {
+			if !strings.Contains(exit.Message, c.message) || c.message == "" && exit.Message != "" && !strings.HasPrefix(exit.Message, "the CPU limit") {
 				t.Errorf("message %q, want %q", exit.Message, c.message)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -81,6 +82,14 @@ func (m *machines) ok(err error) {
 
 // try runs the CLI as an admin, and returns both outputs.
 func (m *machines) try(stdin string, args ...string) (string, error) {
+	out, err := m.tryVerbatim(stdin, args...)
+	return throttlingNotice.ReplaceAllString(out, ""), err
+}
+
+// throttlingNotice comes and goes with the speed of the machine.
+var throttlingNotice = regexp.MustCompile(`holdfast: (task \w+: )?the CPU limit of .* slowed .*\n`)
+
+func (m *machines) tryVerbatim(stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(m.ctx, program, args...)
 	cmd.Env = []string{"HOME=" + m.cluster.Nodes[0].Dir, "GORACE=atexit_sleep_ms=0", "HOLDFAST_SOCKET=" + filepath.Join(m.cluster.Running()[0].Dir, "holdfast.sock")}
 	cmd.Dir = m.dir
