@@ -12,6 +12,9 @@ import (
 	"strings"
 	"time"
 
+	jsonv2 "github.com/go-json-experiment/json"
+	jsonv1 "github.com/go-json-experiment/json/v1"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
@@ -25,6 +28,9 @@ import (
 )
 
 const maxExecBytes = 1 << 20 // of a request, a line, and each output that is not streamed
+
+// lenientInput accepts what encoding/json does, without its pass that only validates.
+var lenientInput = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv1.ReportErrorsWithLegacySemantics(false))
 
 // resultLinger is the time that a caller who is still sending input gets to read the result.
 const resultLinger = time.Second
@@ -90,7 +96,8 @@ func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req clien
 		if !lines.Scan() {
 			return in, cmp.Or(lines.Err(), io.EOF)
 		}
-		if err := json.Unmarshal(lines.Bytes(), &in); err != nil {
+		// encoding/json scans each line twice, which would bound the speed of rsync and scp.
+		if err := jsonv2.Unmarshal(lines.Bytes(), &in, lenientInput); err != nil {
 			return in, fmt.Errorf("invalid input line: %w", err)
 		}
 		return in, nil
