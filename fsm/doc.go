@@ -6,7 +6,7 @@
 //
 // No clock, randomness, goroutine, channel, logging, input or output, and no
 // order of a map anywhere: TestPackageIsPure reads the syntax and fails on
-// them. Time is the batch's, given by the leader, and never falls. A bad
+// them. Time is the batch's, given by the leader, and falls only by CmdSetTime. A bad
 // command is answered by a Result and leaves the state as it was. What this
 // release does not know (a command type, version, field or format) is an error
 // of Apply, and the node stops: skipping it would make replicas differ.

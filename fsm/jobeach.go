@@ -23,7 +23,6 @@ func (p *JobPlan) featureLevel() uint32 {
 }
 
 func (c *SubmitJob) featureLevel() uint32 { return c.Plan.featureLevel() }
-func (s *Schedule) featureLevel() uint32  { return s.Plan.featureLevel() }
 
 // eachScan is where the elements of a step with Each needs stand.
 type eachScan struct {

@@ -115,8 +115,9 @@ func (m *machine) oldestLedgerDay() Day { return DayOf(m.now) - LedgerDays + 1 }
 
 func (m *machine) pruneLedger() {
 	pruned := 0
+	oldest := DayOf(m.ageTime(m.now)) - LedgerDays + 1
 	for row := range ledger.Scan(m, "", "") {
-		if row.Day >= m.oldestLedgerDay() || pruned == maxLedgerPruned {
+		if row.Day >= oldest || pruned == maxLedgerPruned {
 			return
 		}
 		ledger.Delete(m, row.key())

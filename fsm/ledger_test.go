@@ -140,6 +140,7 @@ func TestLedgerIsBounded(t *testing.T) {
 		t.Errorf("%d accounts, and %+v for the others", len(tasks), others)
 	}
 	r.now += LedgerDays * 24 * hourNanos
+	r.ok(CmdAcceptGap, AcceptGap{GapTo: r.now})
 	runAs("token:late")
 	if rows := ledger.Len(r.s); rows != 1 {
 		t.Errorf("%d rows after the first day expired", rows)

@@ -16,7 +16,7 @@ type machine struct {
 
 	// Recorded.
 	index     uint64 // of the last entry
-	now       int64  // Unix ns of the last batch; never falls
+	now       int64  // Unix ns of the last batch; falls only by CmdSetTime
 	lastTask  TaskID // the greatest ID ever given
 	accepted  uint64 // tasks ever; below lastTask after a portable restore
 	finishSeq uint64
@@ -83,8 +83,8 @@ func newMachine(limits Limits) *machine {
 // applyBatch applies the commands in order.
 func (m *machine) applyBatch(index uint64, unixNano int64, cmds [][]byte) (Applied, error) {
 	m.index = index
-	m.now = max(m.now, unixNano)
 	m.changes = nil // the caller keeps the last batch's
+	m.advanceTime(unixNano - int64(ClockOf(m).SetBack))
 	results := make([]Result, len(cmds))
 	for i, b := range cmds {
 		r, err := m.applyCommand(b)

@@ -119,7 +119,11 @@ func (s *State) graft(m *machine) error {
 	for uint64(m.finished.n) > m.limits.FinishedKept && own.cluster.Level < Segments.Level { // or else they are archived
 		m.forget(m.finished.head)
 	}
-	return m.mergeTables(own.tables)
+	if err := m.mergeTables(own.tables); err != nil {
+		return err
+	}
+	m.noteGap(own.now) // the backup may be of a cluster whose time was ahead
+	return nil
 }
 
 // graftNode adds a node whose attempts are all superseded.

@@ -36,6 +36,17 @@ type Schedule struct {
 	LastAt    int64         `cbor:"8,keyasint,omitempty"`
 	LastJob   JobID         `cbor:"9,keyasint,omitempty"`
 	Skipped   string        `cbor:"10,keyasint,omitempty"` // why the tick at LastAt submitted no job
+
+	// After the time was set back: the ticks from RanFrom to RanTo have run already, and the
+	// leader has yet to set NextAt to the first tick after ReplanAfter, unless that is 0.
+	RanFrom     int64 `cbor:"56,keyasint,omitempty"`
+	RanTo       int64 `cbor:"57,keyasint,omitempty"`
+	ReplanAfter int64 `cbor:"58,keyasint,omitempty"`
+}
+
+func (s *Schedule) featureLevel() uint32 {
+	rewound := s.RanFrom != 0 || s.RanTo != 0 || s.ReplanAfter != 0
+	return max(s.Plan.featureLevel(), levelIf(rewound, clocks.Level))
 }
 
 // Key returns the schedule's key in Schedules.
@@ -137,10 +148,13 @@ type FireSchedule struct {
 // CmdFireSchedule applies a FireSchedule. A stale one has no effect.
 var CmdFireSchedule = DefineCommand(147, "fire_schedule", 2, func(tx *Tx, c *FireSchedule) Result {
 	s, r := tx.findSchedule(c.Ref)
-	if r.Code != OK || s.NextAt != c.Due {
+	if r.Code != OK || s.NextAt != c.Due || s.ReplanAfter != 0 {
 		return Result{}
 	}
 	s.NextAt, s.LastAt, s.Skipped = c.Next, c.At, c.Skip
+	if s.RanTo != 0 && s.RanFrom <= c.At && c.At <= s.RanTo {
+		s.Skipped = "it already ran while the cluster's time was ahead"
+	}
 	if earlier, ok := tx.editJob(s.UnfinishedJob(tx)); ok && s.Skipped == "" {
 		switch s.Rules.Overlap {
 		case OverlapWait:
@@ -155,6 +169,27 @@ var CmdFireSchedule = DefineCommand(147, "fire_schedule", 2, func(tx *Tx, c *Fir
 		r := tx.submitJob(Job{Owner: s.Owner, Plan: s.Plan, Schedule: s.Name, ScheduledAt: c.At})
 		s.LastJob, s.Skipped = cmp.Or(JobID(r.First), s.LastJob), r.Detail
 	}
+	Schedules.Put(tx, s)
+	return Result{}
+})
+
+// ReplanSchedule moves the NextAt of a schedule with ReplanAfter from Due to Next, if that is earlier.
+type ReplanSchedule struct {
+	Ref  ScheduleRef `cbor:"1,keyasint"`
+	Due  int64       `cbor:"2,keyasint"`
+	Next int64       `cbor:"3,keyasint"`
+}
+
+// CmdReplanSchedule applies a ReplanSchedule. A schedule that was paused or changed meanwhile keeps its NextAt.
+var CmdReplanSchedule = DefineCommand(58, "replan_schedule", clocks.Level, func(tx *Tx, c *ReplanSchedule) Result {
+	s, r := tx.findSchedule(c.Ref)
+	if r.Code != OK || s.ReplanAfter == 0 {
+		return Result{}
+	}
+	if s.NextAt == c.Due {
+		s.NextAt = min(c.Due, c.Next)
+	}
+	s.ReplanAfter = 0
 	Schedules.Put(tx, s)
 	return Result{}
 })

@@ -65,7 +65,7 @@ func (s *State) Index() uint64 {
 	return s.m.index
 }
 
-// Now returns the state's time, Unix ns: the greatest time of any batch.
+// Now returns the state's time, Unix ns: the greatest time of any batch since it was last set.
 func (s *State) Now() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

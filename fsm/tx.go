@@ -9,7 +9,7 @@ type Tx = machine
 // View returns the tables, including the command's own writes.
 func (m *machine) View() View { return m.tables }
 
-// Now returns the time of the batch in Unix nanoseconds. It never decreases.
+// Now returns the time of the batch in Unix nanoseconds. Only CmdSetTime decreases it.
 func (m *machine) Now() int64 { return m.now }
 
 // Principal returns who proposed the command.

@@ -231,7 +231,7 @@ var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, 
 		return refuse(CodeNotFound, "workspace %.130q does not exist", c.Key)
 	case !durable:
 		return refuse(CodeConflict, "workspace %q was started before the cluster was upgraded: stop and start it first", w.Name)
-	case c.Expire && state.DeleteAtDeadline && state.Deadline != 0 && state.Deadline <= tx.Now():
+	case c.Expire && state.DeleteAtDeadline && state.Deadline != 0 && state.Deadline <= tx.ageTime(tx.Now()):
 		deleteWorkspace(tx, w)
 		return Result{}
 	case c.Dismiss:
