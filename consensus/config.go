@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -53,6 +54,14 @@ type Config struct {
 	// Elapsed is a clock that nobody sets, and whose times compare with each
 	// other alone; nil is Now, whose monotonic part is one.
 	Elapsed func() time.Time
+	// ReadClock returns the time on another server's clock, by the end of ctx at the latest.
+	// A server that cannot tell, with errors.ErrUnsupported, has no say in the time.
+	// If it is nil, a leader trusts its own clock.
+	ReadClock func(ctx context.Context, id string) (time.Time, error)
+	// LastStamp replaces State.Now for a state whose time can be set back. It returns the
+	// latest stamp, which never falls, and by how much the state's time is behind the stamps.
+	LastStamp func() (stamp int64, setBack time.Duration)
+
 	Metrics prometheus.Registerer // none
 	Logger  hclog.Logger          // none
 

@@ -9,6 +9,7 @@
 //     appended. A proposal that succeeded is applied here.
 //   - The time stamped on one leader's batches never runs back. The state takes
 //     the latest stamp it has seen, so that its time never falls, whoever leads.
+//   - The stamps jump only to a time on which a majority of the voters' clocks agree.
 //   - A read index is given only by a leader that has applied everything from
 //     before its term, and that a majority of voters followed after the read
 //     arrived.
@@ -34,6 +35,7 @@
 //   - failoverDriver.run: owns the failover;
 //   - link.pump: hands incoming requests to raft;
 //   - overlap.write: a leader's append under way to its disk, at most one;
+//   - pollClocks: one for each voter that is asked, ended with the poll;
 //   - snapshotByBytes.
 //
 // # Locks

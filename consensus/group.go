@@ -101,6 +101,10 @@ func Open(cfg Config) (*Group, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	g.cancel = cancel
+	if cfg.ReadClock != nil {
+		g.proposer.pollClocks = func() poll { return g.pollClocks(ctx) }
+		g.leadership.addDuty(g.watchClocks)
+	}
 	g.overlap.start(g.raft)
 	g.link.start()
 	g.proposing.Go(g.proposer.run)
@@ -119,6 +123,7 @@ func (g *Group) newProposer() *proposer {
 	p := newProposer()
 	p.limits, p.encode, p.now, p.smNow = g.cfg.Proposer, g.cfg.EncodeBatch, g.cfg.Now, g.cfg.State.Now
 	p.elapsed = g.cfg.Elapsed
+	p.lastStamp = g.cfg.LastStamp
 	p.leader, p.metrics = g.notLeader, g.metrics
 	p.apply = func(entry []byte, term uint64) raft.ApplyFuture {
 		return releasable(g.raft.ApplyLog(raft.Log{Data: entry, Extensions: bind(term)}, 0), g.dead)

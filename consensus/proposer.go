@@ -50,7 +50,9 @@ type proposer struct {
 	bytes    int    // of queue and late, guarded by mu
 	commands int    // of queue and late, guarded by mu
 
-	stamps stamps
+	stamps     stamps
+	pollClocks func() poll                   // nil trusts this node's clock
+	lastStamp  func() (int64, time.Duration) // nil is smNow; see Config.LastStamp
 }
 
 // gate says what becomes of proposals.

@@ -19,12 +19,25 @@ import (
 // node that has seen the state's time go on as time passes, by a clock that
 // nobody sets, lets it go on at most a tenth faster.
 //
-// What a node has not seen it cannot know: after its start its clock counts as it
-// is until it agrees with the leaders', or a batch comes that was committed since.
-// Or the time of a cluster that was down for a night would lag for days.
+// A node that has just started cannot know how long its cluster was down, so the
+// time must jump, or it would lag for days after a night's outage. It jumps only to
+// where a majority of the voters' clocks agree (see poll), and such a majority also
+// overrules the leader's clock afterwards. Without one it goes on as time passes.
+//
+// Stamps are ahead of the clocks by as much as the state's time was ever set back.
 type stamps struct {
-	mu  sync.Mutex
-	now reading // guarded by mu
+	mu   sync.Mutex
+	now  reading // guarded by mu
+	poll poll    // guarded by mu; the latest
+
+	setBack time.Duration // guarded by mu; see Config.LastStamp
+	met     bool          // guarded by mu; a stamp has been in step with this node's clock or the voters'
+}
+
+func (s *stamps) record(result poll) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.poll = result
 }
 
 // reading is a stamp and what is known of it.
@@ -62,10 +75,30 @@ func (p *proposer) witness(young bool) {
 	s := &p.stamps
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if applied := p.smNow(); applied > s.now.last || s.now.at.IsZero() {
-		s.now = s.now.take(applied, p.now().UnixNano(), p.passing(), young)
+	if applied := p.appliedStamp(); applied > s.now.last || s.now.at.IsZero() {
+		wall := p.wall()
+		s.now = s.now.take(applied, wall, p.passing(), young)
+		s.met = s.met || near(applied, wall)
 	}
 }
+
+// appliedStamp returns the state's time as a stamp. If that time has been set back,
+// it forgets what it knew of the clocks. The caller holds stamps.mu.
+func (p *proposer) appliedStamp() int64 {
+	if p.lastStamp == nil {
+		return p.smNow()
+	}
+	stamp, setBack := p.lastStamp()
+	if s := &p.stamps; setBack != s.setBack {
+		s.setBack = setBack
+		s.now.steady = false
+		s.poll = poll{}
+	}
+	return stamp
+}
+
+// wall is this node's clock as a stamp. The caller holds stamps.mu.
+func (p *proposer) wall() int64 { return p.now().UnixNano() + int64(p.stamps.setBack) }
 
 // young reports whether an entry was committed a short while ago at most: that is so
 // if the state without it was the newest then.
@@ -107,29 +140,67 @@ func (p *proposer) stamp() int64 {
 	s := &p.stamps
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.now = p.next(s.now)
+	last, at := p.current()
+	if p.mustPoll(last, at) {
+		s.mu.Unlock()
+		result := p.pollClocks()
+		s.mu.Lock()
+		last, at = p.current()
+		s.poll = result
+	}
+	s.now = p.next(last, at)
+	s.met = s.met || s.poll.agreed && s.poll.validAt(at)
 	return s.now.last
 }
 
-// time is what stamp would say. Who asks changes nothing: a follower that took
-// its own answers for stamps would not see those of its leader any more.
+// time is the state's time after a batch that is stamped now. Who asks changes nothing: a
+// follower that took its own answers for stamps would not see those of its leader any more.
 func (p *proposer) time() int64 {
 	s := &p.stamps
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return p.next(s.now).last
+	stamp := p.next(p.current()).last
+	return stamp - int64(s.setBack)
+}
+
+// current returns the reading with all that has been applied, and the time by the clock that nobody sets.
+func (p *proposer) current() (reading, time.Time) {
+	applied, at := p.appliedStamp(), p.passing()
+	s := p.stamps.now
+	if applied > s.last || s.at.IsZero() {
+		s = s.take(applied, p.wall(), at, false)
+	}
+	return s, at
+}
+
+// mustPoll reports whether the time may have to jump, and the voters have not been asked.
+func (p *proposer) mustPoll(s reading, at time.Time) bool {
+	return p.pollClocks != nil && !s.steady && !p.stamps.poll.validAt(at)
 }
 
 // next is the reading that a batch makes now.
-func (p *proposer) next(s reading) reading {
-	wall, at := p.now().UnixNano(), p.passing()
-	if applied := p.smNow(); applied > s.last || s.at.IsZero() {
-		s = s.take(applied, wall, at, false)
-	}
+func (p *proposer) next(s reading, at time.Time) reading {
 	passed := int64(max(0, at.Sub(s.at)))
+	wall, mayJump := p.target(s, at)
 	next := max(wall, s.last+passed-passed/10)
-	if s.steady {
+	if !mayJump {
 		next = min(next, s.last+passed+passed/10)
 	}
-	return reading{last: next, at: at, steady: true, since: s.since}
+	return reading{last: next, at: at, steady: s.steady || mayJump, since: s.since}
+}
+
+// target returns the stamp that the time moves toward, and whether it may jump there.
+func (p *proposer) target(s reading, at time.Time) (stamp int64, mayJump bool) {
+	if p.pollClocks == nil {
+		return p.wall(), !s.steady
+	}
+	stamp = s.last + int64(max(0, at.Sub(s.at)))
+	if poll := p.stamps.poll; poll.agreed && poll.validAt(at) {
+		stamp = poll.time + int64(at.Sub(poll.at)+p.stamps.setBack)
+		mayJump = !s.steady || !p.stamps.met
+	}
+	if wall := p.wall(); near(wall, stamp) {
+		stamp = wall
+	}
+	return stamp, mayJump
 }
