@@ -66,6 +66,8 @@ type Config struct {
 	SweepEvery time.Duration `yaml:"-" json:"-"`
 	// RosterEvery, for tests, is the mean pause between a worker-only node's requests for the list of servers.
 	RosterEvery time.Duration `yaml:"-" json:"-"`
+	// ClockAhead, for tests, makes the node's clock wrong.
+	ClockAhead time.Duration `yaml:"-" json:"-"`
 	// QueueBound bounds queued and running tasks; set at init.
 	QueueBound uint64 `yaml:"queue_bound"`
 	// FinishedKept lowers the number of finished tasks in memory; set at init.

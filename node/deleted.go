@@ -101,7 +101,7 @@ func (n *Node) findDeleted(ctx context.Context, held holdings, objects *blobs.Ob
 	if err := n.refresh(ctx); err != nil {
 		return deleted, err
 	}
-	now := n.now()
+	now := n.features.AgeTime()
 	for _, task := range held.Outputs {
 		if blobs.OutputDeleted(n.state, task, now) {
 			deleted.Outputs = append(deleted.Outputs, task)

@@ -17,6 +17,7 @@ import (
 	"holdfast/node/internal/batch"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/buildcache"
+	"holdfast/node/internal/clock"
 	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/egress"
 	"holdfast/node/internal/events"
@@ -67,6 +68,7 @@ var features = []feature.Feature{
 	backups.Feature,     // reads the state and blobs
 	mcpserver.Feature,   // this and e2b translate other protocols for the above
 	e2b.Feature,
+	clock.Feature,     // ends the grace period after a gap in time
 	integrity.Feature, // this and the rest only observe
 	netmon.Responder,
 	netmon.Feature,

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"holdfast/client"
+	"holdfast/node/internal/clock"
 	"holdfast/node/internal/health"
 )
 
@@ -21,4 +22,5 @@ func (n *Node) connectHealth() {
 		}
 		return ids
 	}
+	clock.Feature.Of(n.features).Voters = s.Voters
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"holdfast/node/audit"
 	"holdfast/node/auth"
 	"holdfast/node/forward"
+	"holdfast/node/internal/clock"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/outcome"
 	"holdfast/node/policy"
@@ -36,7 +38,7 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
 	n := &Node{
-		cfg: cfg, parts: p, log: logger, now: time.Now, folder: folder(cfg.Data),
+		cfg: cfg, parts: p, log: logger, now: func() time.Time { return time.Now().Add(cfg.ClockAhead) }, folder: folder(cfg.Data),
 		incarnation: rand.Uint64() | 1, // 0 would mean "none"
 		registry:    prometheus.NewRegistry(), grouped: make(chan struct{}), stopped: make(chan struct{}),
 	}
@@ -148,6 +150,7 @@ func (n *Node) openOutputs() (err error) {
 	n.outputs, err = outputs.Open(outputs.Config{
 		Dir: n.folder.outputs(), Key: key.Subkey(storage.LabelOutputs), MaxBytes: n.cfg.OutputBytes, Logger: n.log.Named("outputs"),
 		Forgotten: n.state.Forgotten, Space: n.disk.Ensure,
+		MaxAge: math.MaxInt64, // this host's clock may be wrong: dropDeleted applies the retention
 	})
 	if err != nil {
 		return fmt.Errorf("open the outputs in %s: %w", n.folder.outputs(), err)
@@ -183,6 +186,7 @@ func (n *Node) joinGroup() error {
 			MaxVoters: n.cfg.Voters, Stable: stable, Dead: time.Duration(n.cfg.ReplaceAfter), Interval: min(time.Second, stable),
 			Removed: func(id string) bool { return n.state.Revoked(fsm.NodeID(id)) }, MayDemote: n.mayDemote,
 		},
+		ReadClock: clock.Reader(n.rpc), LastStamp: n.state.LastStamp,
 		Now: n.now, Elapsed: bootClock, Metrics: n.registry, Logger: n.raftLogger(),
 		OnFatal: n.fail, OnApplied: n.applied, OnRestored: n.restored,
 	})

@@ -9,15 +9,20 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/pipeline"
 )
 
 // Refs is the set of things that must not be collected.
-type Refs struct{ keys map[string]bool }
+type Refs struct {
+	Now  time.Time // for holders that keep things up to an age
+	keys map[string]bool
+}
 
 // NewRefs returns an empty set.
-func NewRefs() *Refs { return &Refs{map[string]bool{}} }
+func NewRefs() *Refs { return &Refs{Now: time.Now(), keys: map[string]bool{}} }
 
 // Keys yields the set's members, as keys of fsm.Blobs or fsm.StoredFiles.
 func (r *Refs) Keys() iter.Seq[string] { return maps.Keys(r.keys) }
@@ -68,8 +73,9 @@ func HoldSpec(hold func(*fsm.Spec, *Refs)) { specHolders = append(specHolders, h
 
 // references reads the tables before and after the tasks, so that it sees a
 // reference that moves from one to the other meanwhile.
-func references(state *fsm.State) (*Refs, error) {
+func references(state *fsm.State, now time.Time) (*Refs, error) {
 	refs := NewRefs()
+	refs.Now = now
 	tables := func() {
 		for _, hold := range holders {
 			hold(state.View(), refs)
@@ -122,9 +128,10 @@ func (s *Store) collectDuty() leader.Duty {
 				return wait, nil
 			}
 			last = time.Now()
-			now := s.host.Leader.Time().UnixNano()
+			now := s.host.AgeTime().UnixNano()
 			return every, s.collect(ctx, "", cutoffs{
-				release: now - int64(retention), delete: now - int64(grace), touch: now - int64(grace/2), small: now - int64(transferTime),
+				release: now - int64(retention), delete: now - int64(grace), small: now - int64(transferTime),
+				touch: s.host.ClusterTime().Add(-grace / 2).UnixNano(),
 			})
 		},
 	}
@@ -133,7 +140,13 @@ func (s *Store) collectDuty() leader.Duty {
 // Prune deletes a namespace's outputs, logs and uploads of a given age, unless
 // something still needs them.
 func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) error {
-	before := s.host.Now().Add(-age).UnixNano()
+	before := s.host.Now().UnixNano()
+	if age > 0 {
+		if fsm.ClockOf(s.host.State).Held() {
+			return pipeline.Errorf(client.CodeConflict, "the cluster's time has jumped, so nothing is deleted for its age yet: try later, or ask an admin to check 'holdfast cluster clock'")
+		}
+		before = s.host.AgeTime().Add(-age).UnixNano()
+	}
 	if err := s.collect(ctx, namespace+"/", cutoffs{release: before, delete: before}); err != nil {
 		return err
 	}
@@ -247,7 +260,7 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 	if err := s.barrier(ctx); err != nil {
 		return err
 	}
-	refs, err := references(s.host.State)
+	refs, err := references(s.host.State, s.host.AgeTime())
 	if err != nil {
 		return err
 	}

@@ -94,3 +94,25 @@ func (s *Store) DropCached(objects []string) {
 	}
 	s.cache.shrink(math.MaxInt64) // counts again
 }
+
+// ExpiringBetween counts the tasks whose stored results reach the end of their retention between two times.
+func ExpiringBetween(view fsm.View, from, to int64) (tasks int) {
+	retention := int64(retentionSetting.Get(view))
+	expires := func(at int64) bool { return from <= at+retention && at+retention < to }
+	for f := range fsm.StoredFiles.Scan(view, "", "") {
+		if expires(f.StoredAt) {
+			tasks++
+		}
+	}
+	for segment := range fsm.Segments.Scan(view, "", "") {
+		if !expires(segment.FinishedAt) {
+			continue
+		}
+		for _, group := range segment.Groups {
+			for range group.Tasks.All() {
+				tasks++
+			}
+		}
+	}
+	return tasks
+}

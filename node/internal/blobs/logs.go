@@ -90,7 +90,7 @@ func (c *logCopier) batches() map[logSource][]*fsm.TaskView {
 	batches := map[logSource][]*fsm.TaskView{}
 	c.pending = slices.DeleteFunc(append(c.pending, finished...), func(id fsm.TaskID) bool {
 		task, ok := state.Task(id)
-		if !ok || task.FinishedAt <= since || OutputDeleted(state, id, c.host.Now()) {
+		if !ok || task.FinishedAt <= since || OutputDeleted(state, id, c.host.AgeTime()) {
 			return true
 		}
 		source := logSource{task.Node, fsm.NamespaceName(task.Shape.Namespace)}

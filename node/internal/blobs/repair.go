@@ -47,7 +47,7 @@ func (s *Store) maintain(ctx context.Context) {
 		if !asked && voter == wasVoter && time.Now().Before(due) && !fsm.Blobs.Changed(last, s.host.State.View()) {
 			continue
 		}
-		began := s.host.Now()
+		began := s.host.AgeTime()
 		if s.barrier(ctx) != nil {
 			continue
 		}

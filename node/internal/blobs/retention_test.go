@@ -150,3 +150,23 @@ func TestBlobMakesSpaceAfterAnotherExpiredOneWasKept(t *testing.T) {
 		t.Errorf("an expired blob that nothing needs is in the way: %v", err)
 	}
 }
+
+func TestNothingIsCollectedAcrossAGap(t *testing.T) {
+	s := newLeader(t)
+	task, _ := s.storeOutputs()
+	upload := s.upload(team, content)
+	before := s.state.Now()
+	s.state.Time = s.state.Time.Add(365 * day)
+	s.step(s.collectDuty())
+	s.state.Must(fsm.CmdTick, nil)
+	s.step(s.collectDuty())
+	if s.Prune(t.Context(), team, day) == nil {
+		t.Error("a prune by age reported success")
+	}
+	if _, kept := s.Outputs(team, task); !kept || !s.has(team, upload.Digest) {
+		t.Error("files were deleted for an age that is in doubt")
+	}
+	if due := ExpiringBetween(s.state.View(), before, s.state.Now()); due != 1 {
+		t.Errorf("the results of %d tasks are due, want 1", due)
+	}
+}

@@ -167,7 +167,7 @@ func (s *Store) bucketDuty() leader.Duty {
 			lost := s.bucketLoss.Load().count(s.host.State).Chunks > 0
 			list := setting != listedWith || time.Since(listed) > listEvery || lost && time.Since(listed) > listLostEvery
 			if setting.URL != "" && (list || fsm.Blobs.Changed(last, s.host.State.View())) {
-				began := s.host.Now()
+				began := s.host.AgeTime()
 				if err := s.barrier(ctx); err != nil {
 					pause = time.Second
 				} else if view := s.host.State.View(); s.trySweep(ctx, last, view, list, began) {

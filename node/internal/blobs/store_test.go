@@ -56,7 +56,11 @@ func (s *soleVoter) ok(err error) {
 	}
 }
 
-func (s *soleVoter) wait(d time.Duration) { s.state.Time = s.state.Time.Add(d) }
+// wait lets time pass as in a running cluster, which leaves no gap.
+func (s *soleVoter) wait(d time.Duration) {
+	s.state.Time = s.state.Time.Add(d)
+	s.state.Must(fsm.CmdAcceptGap, fsm.AcceptGap{GapTo: s.state.Time.UnixNano()})
+}
 
 func (s *soleVoter) upload(namespace, text string) blob.Chunk {
 	s.t.Helper()

@@ -102,7 +102,7 @@ func (c *call) deleteForkSaves(ctx context.Context, own string) {
 	}
 	for _, save := range list.Saves {
 		callers := strings.HasPrefix(save.Name, forkSavePrefix) && save.Owner == c.Caller.Principal
-		if save.Name == own || callers && c.host.Now().Sub(save.CreatedAt) > forkSaveLife {
+		if save.Name == own || callers && c.host.AgeTime().Sub(save.CreatedAt) > forkSaveLife {
 			_ = c.API.DeleteWorkspaceSave(ctx, save.Name) // otherwise a later call does
 		}
 	}

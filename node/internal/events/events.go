@@ -138,9 +138,10 @@ func (s *Service) expire(ctx context.Context) {
 	if s.host.Barrier(ctx) != nil {
 		return // a stale retention could delete too much
 	}
-	err := s.store.expire(retentionDays.Get(s.host.State))
+	now := s.host.AgeTime()
+	err := s.store.expire(now, retentionDays.Get(s.host.State))
 	if days := auditDays.Get(s.host.State); days > 0 {
-		err = cmp.Or(s.host.AuditLog.Expire(s.host.Now().AddDate(0, 0, -days)), err)
+		err = cmp.Or(s.host.AuditLog.Expire(now.AddDate(0, 0, -days)), err)
 	}
 	if err != nil {
 		s.host.Log.Warn("expired event or audit files cannot be deleted", "error", err)

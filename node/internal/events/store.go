@@ -173,10 +173,10 @@ func (s *store) scan(ctx context.Context, at position, types []string, each func
 }
 
 // expire deletes the files whose events are all older than a number of days.
-func (s *store) expire(days int) error {
+func (s *store) expire(now time.Time, days int) error {
 	names, err := s.list()
 	for _, name := range names {
-		if name < fileOf(s.now().AddDate(0, 0, -days)) {
+		if name < fileOf(now.AddDate(0, 0, -days)) {
 			err = errors.Join(err, os.Remove(filepath.Join(s.dir, name)))
 		}
 	}

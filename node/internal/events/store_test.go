@@ -60,7 +60,7 @@ func TestStore(t *testing.T) {
 	}
 
 	now = now.AddDate(0, 0, 30)
-	must(s.expire(30))
+	must(s.expire(now, 30))
 	expect(client.EventQuery{Limit: 9}, "45", false)
 
 	s.written["a.x"] = dailyTypeBytes - 1

@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/clock"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
 )
@@ -56,6 +57,7 @@ type facts struct {
 	nodes      []node // registered, not removed, by name
 	queued     []*fsm.Shape
 	backup     client.BackupStatus
+	clock      client.ClockStatus
 	workspaces []workspaceFacts
 }
 
@@ -81,11 +83,14 @@ func (s *Service) Complete(ctx context.Context, status *client.ClusterStatus, vi
 }
 
 func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *facts {
+	clocks := make(chan client.ClockStatus, 1) // read beside the reports: both may wait for a silent node
+	go func() { clocks <- clock.Feature.Of(s.host).Status(ctx, func(fsm.Workspace) bool { return true }) }()
 	f := &facts{
 		round: s.reports(ctx, status), now: s.host.Now(), status: status,
 		backup: backups.Feature.Of(s.host).Status(), workspaces: workspacesOf(s.host.State),
 	}
 	f.backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
+	f.clock = <-clocks
 	f.nodes = nodesOf(s.host.State)
 	f.queued = queuedShapes(s.host.State)
 	status.Tolerates = f.tolerance()

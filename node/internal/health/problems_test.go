@@ -56,6 +56,11 @@ var faults = map[string]struct {
 	"files_lost":        {func(f *facts) { f.status.Redundancy.Lost = 2 }, "2 chunks"},
 	"files_unavailable": {func(f *facts) { f.status.Redundancy.Unavailable = 1 }, "1 chunk of"},
 	"disk_full":         {func(f *facts) { f.nodes[3].disk = fsm.NodeDisk{Low: true, Full: true} }, "full on node w"},
+	"time_wrong":        {func(f *facts) { f.clock = client.ClockStatus{Time: testNow, Agreed: &anHourAgo, Wrong: true} }, "1h0m0s ahead"},
+	"clock_skew":        {func(f *facts) { f.clock.Nodes = []client.NodeClock{{Name: "a"}, {Name: "w", Ahead: -90, Wrong: true}} }, "node w (1m30s behind)"},
+	"deletions_held": {func(f *facts) {
+		f.clock.Gap = &client.ClockGap{DueWorkspaces: 1, Workspaces: []string{"team/dev"}, DueResults: 2}
+	}, "1 workspace (team/dev) and the results of 2 tasks"},
 	"backup_failing": {func(f *facts) {
 		f.reports[2].BackupError = "no key"
 		f.backup.Faults = &[]client.BackupFault{{Node: "c", Error: "no key"}, {Node: "b", Error: "full"}}

@@ -47,7 +47,7 @@ func (s *Service) Enroll(ctx context.Context, c *pipeline.Caller, req client.MFA
 		return out, err
 	}
 	code := randomDigits()
-	e := &enrollment{req.Method, factor{Address: req.Address}, codeDigest(req.Method, code), c.Session, s.now() + int64(challengeTTL), nil}
+	e := &enrollment{req.Method, factor{Address: req.Address}, codeDigest(req.Method, code), c.Session, s.host.SealedTime() + int64(challengeTTL), nil}
 	switch req.Method {
 	case client.MFATOTP:
 		key, err := totp.Generate(totp.GenerateOpts{Issuer: "holdfast", AccountName: u.Name})
@@ -72,7 +72,7 @@ func (s *Service) Enroll(ctx context.Context, c *pipeline.Caller, req client.MFA
 	default:
 		return out, invalid("unknown method %.20q: use totp, passkey, email or sms", req.Method)
 	}
-	message := sentMessage{At: s.now(), Method: req.Method, Unconfirmed: true}
+	message := sentMessage{At: s.host.SealedTime(), Method: req.Method, Unconfirmed: true}
 	if e.Sent != "" {
 		if err := s.limitSignedIn(ctx, u.Name); err != nil {
 			return out, err
@@ -103,7 +103,7 @@ func (s *Service) Enroll(ctx context.Context, c *pipeline.Caller, req client.MFA
 func (s *Service) Confirm(ctx context.Context, c *pipeline.Caller, req client.MFACode) (out client.RecoveryCodes, _ error) {
 	err := s.updateSelf(ctx, c, func(a *account) error {
 		e := a.Enrollment
-		if e == nil || e.Method != req.Method || e.Session != c.Session || s.now() >= e.Expires {
+		if e == nil || e.Method != req.Method || e.Session != c.Session || s.host.SealedTime() >= e.Expires {
 			return invalid("no enrollment of %.20q is in progress: run 'holdfast mfa enroll' again", req.Method)
 		}
 		if err := s.limitSignedIn(ctx, a.Name); err != nil {

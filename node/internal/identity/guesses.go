@@ -86,7 +86,7 @@ func (s *Service) prove(ctx context.Context, c *pipeline.Caller, reason string, 
 	}
 	var lockout uint32
 	err = s.updateSelf(ctx, c, func(a *account) error {
-		if lockout = a.Failures.add(s.now(), lockoutThreshold.Get(s.host.State), lockoutDuration(s.host.State)); lockout == fsm.AlreadyLocked {
+		if lockout = a.Failures.add(s.host.SealedTime(), lockoutThreshold.Get(s.host.State), lockoutDuration(s.host.State)); lockout == fsm.AlreadyLocked {
 			return errLocked
 		}
 		return nil

@@ -128,7 +128,7 @@ func (s *Service) afterFirstFactor(ctx context.Context, c *pipeline.Caller, u fs
 			return errBadLogin
 		}
 		newest := a.Challenges[max(0, len(a.Challenges)-maxChallenges+1):]
-		a.Challenges = append(newest, challenge{Token: digest(token), FirstFactor: method, Expires: s.now() + int64(challengeTTL)})
+		a.Challenges = append(newest, challenge{Token: digest(token), FirstFactor: method, Expires: s.host.SealedTime() + int64(challengeTTL)})
 		return nil
 	})
 	return client.LoginResult{MFAToken: token, MFAMethods: append(slices.Clone(u.Factors), client.MFARecovery)}, err
@@ -145,7 +145,7 @@ func (s *Service) challenged(ctx context.Context, token string) (string, error) 
 	}
 	name, _, _ := strings.Cut(token, ":")
 	if u, ok := fsm.Users.Get(s.host.State, name); ok {
-		if a, err := s.unseal(u); err != nil || a.findChallenge(token, s.now()) >= 0 {
+		if a, err := s.unseal(u); err != nil || a.findChallenge(token, s.host.SealedTime()) >= 0 {
 			return name, err
 		}
 	}
@@ -158,10 +158,10 @@ func (s *Service) SendCode(ctx context.Context, _ *pipeline.Caller, req client.M
 	if err != nil {
 		return err
 	}
-	code, address, message := randomDigits(), "", sentMessage{At: s.now(), Method: req.Method}
+	code, address, message := randomDigits(), "", sentMessage{At: s.host.SealedTime(), Method: req.Method}
 	_, err = s.update(ctx, name, func(a *account) error {
 		address = a.Enrolled[req.Method].Address
-		i := a.findChallenge(req.MFAToken, s.now())
+		i := a.findChallenge(req.MFAToken, s.host.SealedTime())
 		switch {
 		case i < 0:
 			return errBadChallenge
@@ -190,7 +190,7 @@ func (s *Service) VerifyCode(ctx context.Context, c *pipeline.Caller, req client
 	var answered challenge
 	err = s.attempt(ctx, c, name, func() (err error) {
 		u, err = s.update(ctx, name, func(a *account) error {
-			i := a.findChallenge(req.MFAToken, s.now())
+			i := a.findChallenge(req.MFAToken, s.host.SealedTime())
 			if i < 0 {
 				return errBadChallenge
 			}

@@ -71,7 +71,7 @@ func (s *Service) StartOAuth(ctx context.Context, _ *pipeline.Caller, req client
 	if err != nil {
 		return out, s.providerError(req.Provider, err)
 	}
-	sealed, err := s.seal(ctx, flow{started, req.Provider, s.now() + int64(challengeTTL)}, "oauth flow")
+	sealed, err := s.seal(ctx, flow{started, req.Provider, s.host.SealedTime() + int64(challengeTTL)}, "oauth flow")
 	out.Flow, out.ExpiresIn = sealed.KeyID+"."+base64.RawURLEncoding.EncodeToString(sealed.Data), int(challengeTTL.Seconds())
 	return out, err
 }
@@ -84,7 +84,7 @@ func (s *Service) FinishOAuth(ctx context.Context, c *pipeline.Caller, req clien
 	var f flow
 	keyID, encoded, _ := strings.Cut(req.Flow, ".")
 	data, err := base64.RawURLEncoding.DecodeString(encoded)
-	if err != nil || s.open(fsm.Sealed{KeyID: keyID, Data: data}, &f, "oauth flow") != nil || s.now() >= f.Expires {
+	if err != nil || s.open(fsm.Sealed{KeyID: keyID, Data: data}, &f, "oauth flow") != nil || s.host.SealedTime() >= f.Expires {
 		return none, errBadChallenge
 	}
 	p, ok := providers.Get(s.host.State)[f.Provider]

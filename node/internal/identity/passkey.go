@@ -142,7 +142,7 @@ func (s *Service) beginCeremony(ctx context.Context, name, binding string) (out 
 		if err != nil {
 			return err
 		}
-		a.Ceremony = &ceremony{digest(binding), *data, s.now() + int64(challengeTTL)}
+		a.Ceremony = &ceremony{digest(binding), *data, s.host.SealedTime() + int64(challengeTTL)}
 		options, err := json.Marshal(assertion.Response)
 		out.Options = string(options)
 		return err
@@ -160,7 +160,7 @@ func (s *Service) useFactor(a *account, req client.MFACode, sent, binding string
 		return err
 	}
 	parsed, err := protocol.ParseCredentialRequestResponseBytes([]byte(req.Code))
-	if err != nil || a.Ceremony == nil || !equal(a.Ceremony.For, digest(binding)) || s.now() >= a.Ceremony.Expires {
+	if err != nil || a.Ceremony == nil || !equal(a.Ceremony.For, digest(binding)) || s.host.SealedTime() >= a.Ceremony.Expires {
 		return errBadCode
 	}
 	f := a.Enrolled[client.MFAPasskey]

@@ -41,6 +41,8 @@ func ScheduleDuty(h *feature.Host, admit Admit) leader.Duty {
 			wake := Now(h).Add(missedAfter / 2) // the clock may be set meanwhile
 			for s := range fsm.Schedules.Scan(h.State, "", "") {
 				switch due := time.Unix(0, s.NextAt); {
+				case s.ReplanAfter != 0:
+					err = errors.Join(err, replan(ctx, h, s))
 				case s.NextAt == 0:
 				case due.After(Now(h)):
 					if due.Before(wake) {
@@ -81,6 +83,19 @@ func nextFiring(s fsm.Schedule, now time.Time) (fsm.FireSchedule, error) {
 		f.Skip = fmt.Sprintf("it was missed by %s", late.Round(time.Second))
 	}
 	return f, nil
+}
+
+// replan finds a schedule's next tick after the time was set back.
+func replan(ctx context.Context, h *feature.Host, s fsm.Schedule) error {
+	c, err := ParseCron(s.Rules.Cron, s.Rules.TimeZone)
+	if err != nil {
+		return fmt.Errorf("schedule %s: %w", s.Key(), err)
+	}
+	cmd := fsm.ReplanSchedule{Ref: s.Ref(), Due: s.NextAt}
+	if next := c.Next(time.Unix(0, s.ReplanAfter)); !next.IsZero() {
+		cmd.Next = next.UnixNano()
+	}
+	return h.Leader.Commit(ctx, fsm.CmdReplanSchedule, cmd)
 }
 
 func fire(ctx context.Context, h *feature.Host, admit Admit, s fsm.Schedule) error {

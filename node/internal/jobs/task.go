@@ -128,7 +128,7 @@ func holdFiles(v fsm.View, refs *blobs.Refs) {
 		holdInputs(&s.Plan)
 	}
 	for j := range fsm.Jobs.Scan(v, "", "") {
-		age := time.Since(time.Unix(0, j.FinishedAt))
+		age := refs.Now.Sub(time.Unix(0, j.FinishedAt))
 		if !j.State.Terminal() || j.State != fsm.Succeeded && age < keepForRetry {
 			holdInputs(&j.Plan)
 		} else if age > keepForDownload {

@@ -55,7 +55,7 @@ func (m *maintainer) step(ctx context.Context) error {
 	if cluster, _ := m.host.State.Cluster(); cluster.FeatureLevel < fsm.Keyring.Level {
 		return nil
 	}
-	view, now := m.host.State.View(), m.host.Now()
+	view, now := m.host.State.View(), m.host.ClusterTime()
 	active, ok := fsm.ActiveKey(view)
 	if !ok || now.Sub(time.Unix(0, active.CreatedAt)) >= RotationPeriod(view) {
 		next := NewKey()
@@ -123,7 +123,7 @@ func (m *maintainer) dropUnused(ctx context.Context) error {
 	view := m.host.State.View()
 	used := fsm.CiphertextsByKey(view)
 	for key := range fsm.Keyring.Scan(view, "", "") {
-		if used[key.ID] > 0 || !expired(key, m.host.Now()) {
+		if used[key.ID] > 0 || !expired(key, m.host.AgeTime()) {
 			continue
 		}
 		if err := m.commit(ctx, fsm.CmdDropKey, fsm.DropKey{ID: key.ID}); err != nil {

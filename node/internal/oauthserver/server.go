@@ -133,4 +133,4 @@ func (s *Server) open(purpose, text string, v any) bool {
 	return err == nil && json.Unmarshal(plaintext, v) == nil
 }
 
-func (s *Server) now() int64 { return max(s.host.Now().UnixNano(), s.host.State.Now()) }
+func (s *Server) now() int64 { return s.host.SealedTime() }

@@ -89,7 +89,7 @@ func (s *Server) redeem(ctx context.Context, c *pipeline.Caller, form url.Values
 			return r, err
 		}
 	}
-	result, err := s.host.Propose(ctx, "node:"+s.host.NodeID, fsm.CmdRedeemCode, fsm.RedeemedCode{ID: g.ID, Session: r.SessionID, ExpiresAt: g.Expires})
+	result, err := s.host.Propose(ctx, "node:"+s.host.NodeID, fsm.CmdRedeemCode, fsm.RedeemedCode{ID: g.ID, Session: r.SessionID, ExpiresAt: g.Expires - int64(fsm.ClockOf(s.host.State).SetBack)})
 	if err == nil && result.Count == 0 {
 		err = errBadCode
 	}

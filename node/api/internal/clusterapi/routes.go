@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/alerts"
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/clock"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/grade"
 	clusterhealth "holdfast/node/internal/health"
@@ -69,6 +70,7 @@ type Routes struct {
 	alerts       *alerts.Service
 	backups      *backups.Service
 	blobs        *blobs.Store
+	clock        *clock.Service
 	copies       *workspace.Service
 	events       *events.Service
 	grader       *grade.Service
@@ -98,6 +100,7 @@ func Register(server *core.Server, backend Backend, lossy LossyRemover, grants G
 		alerts:       core.Service(server, alerts.Feature),
 		backups:      core.Service(server, backups.Feature),
 		blobs:        core.Service(server, blobs.Feature),
+		clock:        core.Service(server, clock.Feature),
 		copies:       core.Service(server, workspace.Feature),
 		events:       core.Service(server, events.Feature),
 		grader:       core.Service(server, grade.Feature),
@@ -119,6 +122,7 @@ func Register(server *core.Server, backend Backend, lossy LossyRemover, grants G
 	s.registerSettings(server)
 	s.registerRevisions(server)
 	s.registerCA(server)
+	s.registerClock(server)
 	s.registerBackups(server)
 	s.registerIntegrity(server)
 	s.registerNetwork(server)

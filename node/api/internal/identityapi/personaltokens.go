@@ -69,7 +69,7 @@ func (s *Routes) createPersonalToken(ctx context.Context, c *core.Call, in *core
 	if err := s.pipe.Check(c.Caller, c.Op.ID, pipeline.Resource{Namespace: terms.Namespace}); err != nil {
 		return nil, err
 	}
-	expires := s.now().Add(cmp.Or(ttl, defaultPersonalTTL))
+	expires := s.issueTime().Add(cmp.Or(ttl, defaultPersonalTTL))
 	return s.issueToken(ctx, c, fsm.CreateToken{Name: req.Name, Role: fsm.RoleNone, Expires: expires.UnixNano(), Terms: &terms}, "personal")
 }
 

@@ -92,7 +92,7 @@ func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInp
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
 	}
-	cmd, p := tokenCommand(&req, s.now())
+	cmd, p := tokenCommand(&req, s.issueTime())
 	if p != nil {
 		return nil, p
 	}
@@ -190,4 +190,9 @@ func (s *Routes) revokeToken(ctx context.Context, c *core.Call, in *revokeInput)
 		return nil, err
 	}
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, nil
+}
+
+// issueTime is when a new token's life begins, by the clock that will check its expiry.
+func (s *Routes) issueTime() time.Time {
+	return time.Unix(0, max(s.now().UnixNano(), s.state.Now()))
 }

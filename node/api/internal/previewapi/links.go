@@ -80,6 +80,8 @@ type previewPass struct {
 	// From previewPassLevel on.
 	OnlyLink   bool   `cbor:"11,keyasint,omitempty"` // cannot make a sandbox's address public
 	Credential string `cbor:"12,keyasint,omitempty"` // see identity.Service.CredentialVersion
+
+	SetBack time.Duration `cbor:"56,keyasint,omitempty"` // see fsm.Clock: setting the time back ends a pass
 }
 
 // previewHostLabel is new for each workspace, also under an old name: a browser keeps
@@ -145,7 +147,7 @@ func (s *Routes) checkPreviewPass(pass previewPass, label string, port int) (fsm
 		return w, nil, errors.New("the workspace was deleted")
 	case now >= pass.ExpiresAt, pass.Ticket && now-pass.IssuedAt > int64(privateLinkLife), pass.Shared && now-pass.IssuedAt >= int64(previewMaxShare.Get(state)):
 		return w, nil, errors.New("the link has expired")
-	case pass.Revision < revoked.At:
+	case pass.Revision < revoked.At, pass.SetBack < fsm.ClockOf(state).SetBack:
 		return w, nil, errors.New("the link was revoked")
 	case s.identity.ActAs(creator, pass.IssuedAt) != nil || s.mayPreview(creator, w, pass.Shared) != nil:
 		return w, nil, errors.New("the link's creator has signed out or no longer has access")
@@ -192,6 +194,7 @@ func (s *Routes) createPreview(ctx context.Context, c *core.Call, in *previewInp
 	pass := previewPass{
 		Namespace: w.Namespace, Workspace: w.Name, Principal: c.Holder(), Confined: c.Confined, Shared: out.Shared,
 		IssuedAt: max(now.UnixNano(), state.Now()), ExpiresAt: out.ExpiresAt.UnixNano(), Revision: revoked.At,
+		SetBack: fsm.ClockOf(state).SetBack,
 	}
 	if state.RequireLevel(previewPassLevel, "").Code == fsm.OK {
 		pass.OnlyLink = !e2b.Publishing(ctx)

@@ -74,7 +74,8 @@ func (s *Routes) registerBlobs(server *core.Server) {
 	}, b.getStorage)
 	core.Register(server, core.Operation{
 		ID: "prune-storage", Access: core.ForOperator, Method: http.MethodPost, Path: "/v1/storage/prune", Tag: "storage", Namespaced: true,
-		Summary: "Delete old outputs, logs and unused uploads", Mutation: true, Rate: pipeline.RateFiles, Body: client.PruneRequest{}, Problems: reads,
+		Summary: "Delete old outputs, logs and unused uploads", Mutation: true, Rate: pipeline.RateFiles, Body: client.PruneRequest{},
+		Problems:    []string{client.CodeNotFound, client.CodeUnavailable, client.CodeConflict},
 		Description: "Deletes what nothing needs and is older than older_than.",
 	}, b.pruneStorage)
 }

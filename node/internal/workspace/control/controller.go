@@ -162,7 +162,11 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	}
 	records := state.Workspaces("")
 	now := c.host.Leader.Time().UnixNano()
+	deletable := c.host.AgeTime().Add(time.Minute).UnixNano() // ordinary skew must not cause a save before each deletion
 	for _, w := range records {
+		if w.State.Deadline > deletable { // the time is in doubt, so its deadline only stops it
+			w.State.DeleteAtDeadline = false
+		}
 		if next := NextStep(w, w.Assigned() && draining[w.Run.Node], now); next != StepNone {
 			c.startStep(w, next)
 		}
