@@ -40,7 +40,7 @@ type Alert struct {
 	Group      string          `json:"group,omitempty"`
 	Severity   string          `json:"severity"`
 	Count      int             `json:"count" doc:"At least this many events were in the window"`
-	Text       string          `json:"text" doc:"A summary that contains no text from clients"`
+	Text       string          `json:"text" doc:"What happened, and to what. Of text from clients it contains only names"`
 	Event      Event           `json:"event,omitzero" doc:"One of the events"`
 	Deliveries []AlertDelivery `json:"deliveries,omitempty"`
 }

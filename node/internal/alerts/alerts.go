@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -76,12 +75,9 @@ func (s *Service) observe(e client.Event) {
 	if e.Probe {
 		return
 	}
-	for _, rule := range rulesOf(s.host.State) {
-		group := groupers[rule.GroupBy]
-		if group != nil && !rule.Disabled && events.HasType(e, rule.Types) && events.AtLeast(e.Severity, rule.EventSeverity) {
-			s.windows.add(rule, group(e), e, s.host.Now())
-			signal(s.observed)
-		}
+	for _, rule := range rulesFor(s.host.State, e) {
+		s.windows.add(rule, groupers[rule.GroupBy](e), e, s.host.Now())
+		signal(s.observed)
 	}
 }
 
@@ -155,17 +151,14 @@ func (s *Service) raise(ctx context.Context, rule client.AlertRule, r report, co
 	if cmd.Duplicate(s.host.State, s.host.Leader.Time().UnixNano()) {
 		return nil
 	}
-	text := fmt.Sprintf("%s: %s on node %s", rule.Name, r.Event.Type, r.Event.Node)
-	if rule.Threshold > 1 {
-		text = fmt.Sprintf("%s: at least %d events such as %s within %v", rule.Name, count, r.Event.Type, rule.Window)
-	}
-	body, err := json.Marshal(client.Alert{Cluster: s.host.ClusterID, Severity: rule.Severity, Count: count, Text: text, Event: r.Event})
+	severity := severityOf(s.host.State, rule, r.Event)
+	body, err := json.Marshal(client.Alert{Cluster: s.host.ClusterID, Severity: severity, Count: count, Text: textOf(rule, r.Event, count), Event: r.Event})
 	if err != nil {
 		return err
 	}
 	cmd.Alert.JSON = string(body)
 	for _, sink := range Sinks.Get(s.host.State) {
-		if events.AtLeast(rule.Severity, cmp.Or(sink.Severity, client.SeverityWarning)) {
+		if events.AtLeast(severity, cmp.Or(sink.Severity, client.SeverityWarning)) {
 			cmd.Alert.Deliveries = append(cmd.Alert.Deliveries, fsm.AlertDelivery{Sink: sink.Name})
 		}
 	}

@@ -87,6 +87,28 @@ func rulesOf(state fsm.Reader) (rules []client.AlertRule) {
 	return rules
 }
 
+// rulesFor returns the rules that count an event.
+func rulesFor(state fsm.Reader, e client.Event) []client.AlertRule {
+	rules := slices.DeleteFunc(rulesOf(state), func(r client.AlertRule) bool {
+		return r.Disabled || groupers[r.GroupBy] == nil || !events.HasType(e, r.Types) || !events.AtLeast(e.Severity, r.EventSeverity)
+	})
+	// A critical problem must not page twice.
+	own, ok := findRule(rules, "cluster-problems")
+	if ok && own.Threshold == 1 && severityOf(state, own, e) == client.SeverityCritical {
+		return slices.DeleteFunc(rules, func(r client.AlertRule) bool { return r.Name == "critical-events" })
+	}
+	return rules
+}
+
+// severityOf makes the alert for a critical event critical, unless an admin has given its rule a severity.
+func severityOf(state fsm.Reader, rule client.AlertRule, e client.Event) string {
+	configured, _ := findRule(ruleSetting.Get(state), rule.Name)
+	if e.Severity == client.SeverityCritical && configured.Severity == "" {
+		return client.SeverityCritical
+	}
+	return rule.Severity
+}
+
 func checkRule(r client.AlertRule) error {
 	switch {
 	case len(r.Types) == 0 && r.EventSeverity == "", len(r.Types) > 32:

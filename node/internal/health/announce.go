@@ -15,7 +15,10 @@ import (
 const announceEvery = 15 * time.Second
 
 // announced are the conditions whose cause does not always have an event of its own.
-var announced = []string{"work_blocked", "gvisor_lost", "workspace_evicted", "time_wrong", "clock_skew", "deletions_held"}
+var announced = []string{
+	"disk_full", "files_unavailable", "backup_overdue", "work_blocked", "gvisor_lost", "workspace_evicted",
+	"time_wrong", "clock_skew", "deletions_held",
+}
 
 func needsEvent(code string) bool {
 	return slices.Contains(announced, code) ||

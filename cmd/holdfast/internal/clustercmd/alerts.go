@@ -32,13 +32,14 @@ func alertsListCmd(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List recent alerts, newest first", Args: cli.ExactArgs(0), Example: "  holdfast alerts list",
 		RunE: cli.CallAndPrint(a, fetchAlerts, func(list *client.AlertList) {
-			t := a.Table("ID", "TIME", "SEVERITY", "RULE", "GROUP", "EVENTS", "DELIVERY")
+			t := a.Table("ID", "TIME", "SEVERITY", "RULE", "GROUP", "EVENTS", "DELIVERY", "WHAT")
 			for _, alert := range list.Alerts {
 				var states []string
 				for _, d := range alert.Deliveries {
 					states = append(states, strings.TrimSuffix(d.Sink+" "+d.State+": "+d.Error, ": "))
 				}
-				t.Row(alert.ID, cli.Stamp(&alert.Time), alert.Severity, alert.Rule, alert.Group, fmt.Sprint(alert.Count), strings.Join(states, "; "))
+				t.Row(alert.ID, cli.Stamp(&alert.Time), alert.Severity, alert.Rule, alert.Group, fmt.Sprint(alert.Count), strings.Join(states, "; "),
+					strings.TrimPrefix(alert.Text, alert.Rule+": "))
 			}
 			t.PrintThings(a.Out)
 		}),
