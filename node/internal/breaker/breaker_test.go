@@ -3,6 +3,7 @@ package breaker
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,9 @@ func TestCircuitOpensAndRecovers(t *testing.T) {
 			expect(cancelled, "b", stuck, context.Canceled)
 		}
 		expect(t.Context(), "a", healthy, ErrOpen)
+		if err := g.Do(t.Context(), "a", time.Second, healthy); !strings.Contains(err.Error(), "connection closed") {
+			t.Errorf("an open circuit hides its cause: %v", err)
+		}
 		expect(t.Context(), "b", healthy, nil)
 		time.Sleep(pause + time.Second)
 		expect(t.Context(), "a", healthy, nil)

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/alerts"
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/clock"
@@ -59,6 +60,7 @@ type facts struct {
 	backup     client.BackupStatus
 	clock      client.ClockStatus
 	workspaces []workspaceFacts
+	sinks      []alerts.SinkFailure
 }
 
 // node is a node with what it has reported of its disk.
@@ -90,6 +92,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 		backup: backups.Feature.Of(s.host).Status(), workspaces: workspacesOf(s.host.State),
 	}
 	f.backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
+	f.sinks = alerts.FailingSinks(s.host.State.View())
 	f.clock = <-clocks
 	f.nodes = nodesOf(s.host.State)
 	f.queued = queuedShapes(s.host.State)

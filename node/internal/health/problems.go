@@ -33,6 +33,7 @@ var checks = []check{
 	{"work_blocked", client.SeverityCritical, workBlocked},
 	{"clock_skew", client.SeverityWarning, clockSkew},
 	{"deletions_held", client.SeverityWarning, deletionsHeld},
+	{"alerts_undelivered", client.SeverityWarning, alertsUndelivered},
 	{"backup_overdue", client.SeverityWarning, backupOverdue},
 	{"backup_damaged", client.SeverityWarning, backupDamaged},
 	{"restore_held", client.SeverityWarning, restoreHeld},

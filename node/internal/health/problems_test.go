@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/alerts"
 	"holdfast/node/internal/blobs"
 	"holdfast/sandbox"
 )
@@ -61,6 +62,7 @@ var faults = map[string]struct {
 	"deletions_held": {func(f *facts) {
 		f.clock.Gap = &client.ClockGap{DueWorkspaces: 1, Workspaces: []string{"team/dev"}, DueResults: 2}
 	}, "1 workspace (team/dev) and the results of 2 tasks"},
+	"alerts_undelivered": {func(f *facts) { f.sinks = []alerts.SinkFailure{{Sink: "ops", Error: "410"}} }, "sink ops"},
 	"backup_failing": {func(f *facts) {
 		f.reports[2].BackupError = "no key"
 		f.backup.Faults = &[]client.BackupFault{{Node: "c", Error: "no key"}, {Node: "b", Error: "full"}}

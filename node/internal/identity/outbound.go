@@ -123,7 +123,7 @@ func (s *Service) sendSMS(ctx context.Context, to, text string) error {
 	}
 	token, err := notify.Feature.Of(s.host).Secret(t.AuthToken)
 	if err != nil {
-		return s.unavailable("SMS delivery", err)
+		return s.smsFailed(err)
 	}
 	endpoint := strings.TrimSuffix(t.BaseURL, "/") + "/2010-04-01/Accounts/" + url.PathEscape(t.AccountSID) + "/Messages.json"
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, strings.NewReader(url.Values{"To": {to}, "From": {t.From}, "Body": {text}}.Encode()))
@@ -134,10 +134,11 @@ func (s *Service) sendSMS(ctx context.Context, to, text string) error {
 	req.SetBasicAuth(t.AccountSID, token)
 	resp, err := s.httpClient(t.BaseURL).Do(req)
 	if err != nil {
-		return s.unavailable("SMS delivery", err)
+		return s.smsFailed(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode/100 == 2 {
+		s.host.Outcomes.Report(notify.SendingCodes, "SMS", nil)
 		return nil
 	}
 	var refusal struct {
@@ -147,5 +148,10 @@ func (s *Service) sendSMS(ctx context.Context, to, text string) error {
 	if json.NewDecoder(resp.Body).Decode(&refusal) == nil && resp.StatusCode == http.StatusBadRequest {
 		return invalid("the SMS was refused with Twilio error %d: %.200s", refusal.Code, refusal.Message)
 	}
-	return s.unavailable("SMS delivery", fmt.Errorf("%s: error %d: %.200s", resp.Status, refusal.Code, refusal.Message))
+	return s.smsFailed(fmt.Errorf("%s: error %d: %.200s", resp.Status, refusal.Code, refusal.Message))
+}
+
+func (s *Service) smsFailed(cause error) error {
+	s.host.Outcomes.Report(notify.SendingCodes, "SMS", cause)
+	return s.unavailable("SMS delivery", cause)
 }

@@ -54,7 +54,7 @@ func (m MailServer) check() error {
 	return m.Endpoint().Check("smtp", "smtps")
 }
 
-// Mail sends plain text to one address, behind a timeout and a circuit breaker.
+// Mail sends a sign-in code to one address, behind a timeout and a circuit breaker.
 func (s *Service) Mail(ctx context.Context, to, subject, body string) error {
 	server := MailSetting.Get(s.host.State)
 	if server.URL == "" {
@@ -72,6 +72,7 @@ func (s *Service) Mail(ctx context.Context, to, subject, body string) error {
 		}
 		return err
 	})
+	s.host.Outcomes.Report(SendingCodes, "e-mail", err)
 	return cmp.Or(err, rejected)
 }
 

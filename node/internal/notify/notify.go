@@ -16,11 +16,21 @@ import (
 
 	"holdfast/node/internal/breaker"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/secrets"
 )
 
 // Timeout bounds the delivery of one message.
 const Timeout = 10 * time.Second
+
+// SendingCodes is the delivery of sign-in codes. Its subject is the channel.
+var SendingCodes = outcome.Define(outcome.Activity{
+	Code:           "codes_undelivered",
+	Summary:        "Sign-in codes{subjects} cannot be sent from {nodes}.",
+	Next:           "Check the setting mail.server or mfa.sms, and its secret. The next code that is sent clears this.",
+	PublicSubjects: true,
+	Expiry:         time.Hour,
+})
 
 // Service sends messages from one node.
 type Service struct {
