@@ -9,7 +9,7 @@ import (
 )
 
 func TestOneEventOfLostWorkAlertsByDefault(t *testing.T) {
-	for _, kind := range []string{"storage.unreachable", "workspace.save_failed", "workspace.rolled_back"} {
+	for _, kind := range []string{"storage.unreachable", "workspace.save_failed", "workspace.rolled_back", "credential.rejected"} {
 		covered := slices.ContainsFunc(builtIn, func(r client.AlertRule) bool {
 			r = withDefaults(r)
 			return r.EventSeverity == "" && events.HasType(client.Event{Type: kind}, r.Types) &&

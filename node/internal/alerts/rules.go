@@ -33,6 +33,7 @@ var builtIn = []client.AlertRule{
 	// By namespace, so that one tenant's workspaces cannot use up the groups of a rule.
 	{Name: "failed-saves", Types: []string{"workspace.save_failed"}, GroupBy: "namespace"},
 	{Name: "rollbacks", Types: []string{"workspace.rolled_back"}, GroupBy: "namespace", Dedup: 5 * minute},
+	{Name: "rejected-keys", Types: []string{"credential.rejected"}, GroupBy: "namespace"},
 	{Name: "cluster-problems", Types: []string{"cluster.problem"}, GroupBy: "target"},
 	{Name: "certificate-expiry", Types: []string{"network.cert_expiring"}, GroupBy: "target", Dedup: 23 * hour},
 	{

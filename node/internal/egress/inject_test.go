@@ -174,6 +174,7 @@ func TestFallback(t *testing.T) {
 	}{
 		"a revoked key":       {401, "", "reserve", "200 <RESERVE+BODY>", 1},
 		"no credit":           {400, "Your credit balance is too low", "reserve", "200 <RESERVE+BODY>", 1},
+		"a workspace's limit": {400, "You have reached your specified workspace API usage limits.", "reserve", "200 <RESERVE+BODY>", 1},
 		"a malformed request": {400, "max_tokens is required", "reserve", "400 max_tokens is required", 2},
 		"an outage":           {503, "", "reserve", "503 ", 2},
 		"both are revoked":    {401, "", "refused too", "401 ", 3},

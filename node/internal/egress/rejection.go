@@ -12,12 +12,12 @@ const maxErrorBytes = 4 << 10
 
 // keyErrors mark a response with status 400 as being about the key, not the request.
 var keyErrors = []string{
-	"credit balance is too low",               // Anthropic
-	"reached your specified api usage limits", // Anthropic
-	"api_key_invalid",                         // Gemini, also for an expired key
-	"api key not valid",                       // Gemini's OpenAI-compatible endpoint
-	"billing_hard_limit_reached",              // OpenAI
-	"incorrect api key provided",              // xAI
+	"credit balance is too low",  // Anthropic
+	"reached your specified",     // Anthropic: the usage limits of an organization or a workspace
+	"api_key_invalid",            // Gemini, also for an expired key
+	"api key not valid",          // Gemini's OpenAI-compatible endpoint
+	"billing_hard_limit_reached", // OpenAI
+	"incorrect api key provided", // xAI
 }
 
 // rejectsKey reports whether another key might succeed. The body remains whole.
