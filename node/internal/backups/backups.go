@@ -212,6 +212,9 @@ func (s *Service) key() (key sealed.Secret, err error) {
 
 // backUp writes a snapshot unless this server has a recent one.
 func (s *Service) backUp(ctx context.Context, now time.Time) (result, error) {
+	if err := s.requireMount(s.dir, snapshotsMounted); err != nil {
+		return result{}, err
+	}
 	if times := s.list(); len(times) > 0 && !s.due(times[len(times)-1], now) {
 		return result{at: times[len(times)-1]}, nil
 	}

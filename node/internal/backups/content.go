@@ -93,6 +93,8 @@ func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, err
 		}
 		defer b.Close()
 		loc = backup.Bucket(b, cmp.Or(target.Prefix, defaultPrefix))
+	} else if err := cmp.Or(s.requireMount(s.dir, snapshotsMounted), s.requireMount(dir, contentMounted)); err != nil {
+		return result{}, err
 	}
 	// A cluster that takes over the location must not delete the original's backups.
 	series := fmt.Sprintf("%.8s", s.host.ClusterID) + backup.ScheduledSuffix
