@@ -34,6 +34,9 @@ type Config struct {
 	// Gate, if set, may refuse a command of ProposeIn before it reaches the log.
 	// All commands of that call then get the refusal as their result.
 	Gate func(cmd []byte) fsm.Result
+	// Writable, if set, is asked before each entry with commands. While it fails, they are
+	// refused with fsm.CodeUnavailable and its error. Reads go on.
+	Writable func() error
 
 	// Compress and Decompress stand around the state in snapshots, both or
 	// none. Snapshots without compression can always be read.

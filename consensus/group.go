@@ -123,6 +123,7 @@ func (g *Group) newProposer() *proposer {
 	p := newProposer()
 	p.limits, p.encode, p.now, p.smNow = g.cfg.Proposer, g.cfg.EncodeBatch, g.cfg.Now, g.cfg.State.Now
 	p.elapsed = g.cfg.Elapsed
+	p.writable = g.cfg.Writable
 	p.lastStamp = g.cfg.LastStamp
 	p.leader, p.metrics = g.notLeader, g.metrics
 	p.apply = func(entry []byte, term uint64) raft.ApplyFuture {

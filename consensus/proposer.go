@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,6 +50,8 @@ type proposer struct {
 	late     []call // of offices before it, to be refused, guarded by mu
 	bytes    int    // of queue and late, guarded by mu
 	commands int    // of queue and late, guarded by mu
+
+	writable func() error // optional
 
 	stamps     stamps
 	pollClocks func() poll                   // nil trusts this node's clock
@@ -250,6 +253,12 @@ const transferRetry = 2 * time.Millisecond
 
 // commit appends one entry in the office of a term and waits for its results.
 func (p *proposer) commit(term uint64, cmds [][]byte) delivery {
+	if p.writable != nil {
+		if err := p.writable(); err != nil {
+			refusal := fsm.Result{Code: fsm.CodeUnavailable, Detail: err.Error()}
+			return delivery{results: slices.Repeat([]fsm.Result{refusal}, len(cmds))}
+		}
+	}
 	start := p.now()
 	for {
 		entry := p.encode(p.stamp(), cmds)

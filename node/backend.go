@@ -369,6 +369,9 @@ func (b backend) NotReady() []string {
 	if n.group.Leader().ID == "" {
 		why = append(why, "no leader known")
 	}
+	if n.logWritable() != nil {
+		why = append(why, "the Raft log was deleted")
+	}
 	if n.stalled() {
 		why = append(why, "the disk is stalled on a log write")
 	}

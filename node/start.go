@@ -73,6 +73,7 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 	n.work.Go(n.keepPeers)
 	n.work.Go(n.watchDuplicates)
 	n.work.Go(n.keepWitnesses)
+	n.work.Go(n.watchLog)
 	n.work.Go(n.sweepOutputs)
 	n.work.Go(func() { n.features.Run(n.ctx) })
 	n.log.Info("node serves", "id", n.id, "addr", n.addr, "cluster", n.clusterID, "version", Version())
@@ -186,7 +187,7 @@ func (n *Node) joinGroup() error {
 			MaxVoters: n.cfg.Voters, Stable: stable, Dead: time.Duration(n.cfg.ReplaceAfter), Interval: min(time.Second, stable),
 			Removed: func(id string) bool { return n.state.Revoked(fsm.NodeID(id)) }, MayDemote: n.mayDemote,
 		},
-		ReadClock: clock.Reader(n.rpc), LastStamp: n.state.LastStamp,
+		ReadClock: clock.Reader(n.rpc), LastStamp: n.state.LastStamp, Writable: n.logWritable,
 		Now: n.now, Elapsed: bootClock, Metrics: n.registry, Logger: n.raftLogger(),
 		OnFatal: n.fail, OnApplied: n.applied, OnRestored: n.restored,
 	})

@@ -38,6 +38,7 @@ type Store struct {
 	logs   *logStore
 	stable *stableStore
 	snaps  *snapshotStore
+	opened []openedFile
 
 	closing sync.Once
 	closed  error
@@ -199,6 +200,7 @@ func open(o Options, id Identity, lock *os.File) (*Store, error) {
 		room: room,
 	}
 	room.keep()
+	s.opened = statOpened(path, journalPath(path))
 	return s, nil
 }
 

@@ -318,6 +318,9 @@ func (s *session) commit(ctx context.Context, reports []fsm.AttemptReport) error
 	for len(reports) > 0 {
 		n := firstPart(reports)
 		result, err := s.hub.cfg.Settle(ctx, fsm.Report{Node: s.peer, Incarnation: s.incarnation, Reports: reports[:n]})
+		if result.Code == fsm.CodeUnavailable {
+			err = result.Err()
+		}
 		if err != nil {
 			return fmt.Errorf("settle a report of node %s: %w", s.peer, err)
 		}
