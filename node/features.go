@@ -31,6 +31,7 @@ import (
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/mcpserver"
 	"holdfast/node/internal/netmon"
+	"holdfast/node/internal/nodeload"
 	"holdfast/node/internal/notify"
 	"holdfast/node/internal/oauthserver"
 	"holdfast/node/internal/pipeline"
@@ -76,6 +77,7 @@ var features = []feature.Feature{
 	health.Sender,
 	health.Feature,
 	activity.Feature,
+	nodeload.Feature,
 	grade.Feature,
 }
 

@@ -46,6 +46,11 @@ func TestUsageAndJobFileRoutes(t *testing.T) {
 		want(t, 200, `"task":"`+id+`"`, http.MethodGet, path, "")
 		want(t, 200, `"tasks":[]`, http.MethodGet, path+"&namespace=other", "")
 		want(t, 200, `"tasks":[]`, http.MethodGet, path+"&task=t999", "")
+		want(t, 200, `"node":"`+strings.TrimPrefix(path, "/v1/usage?node="), http.MethodGet, "/v1/usage", "")
+		tenant := accessMust(c.CreateToken(t.Context(), client.TokenRequest{Role: "viewer", Namespace: "other"}))(t).Secret
+		if status, text := n.Do(t, http.MethodGet, "/v1/usage", tenant, ""); status != 200 || strings.Contains(text, "memory_bytes") {
+			t.Errorf("another tenant sees %d %s", status, text)
+		}
 		want(t, 422, "query.task", http.MethodGet, path+"&task=x", "")
 		want(t, 404, "no node", http.MethodGet, "/v1/usage?node=nobody", "")
 	})

@@ -26,6 +26,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/images"
+	"holdfast/node/internal/nodeload"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
@@ -76,6 +77,7 @@ type Routes struct {
 	blobs        *blobs.Store
 	host         *feature.Host // to say what a task waits for, and its line in an array
 	images       *images.Service
+	loads        *nodeload.Service
 	sessions     *sessions.Service
 	backend      Backend
 	specs        *taskspec.Admitter
@@ -104,6 +106,7 @@ func Register(server *core.Server, backend Backend, specs *taskspec.Admitter) (*
 		blobs:        core.Service(server, blobs.Feature),
 		host:         server.Host,
 		images:       core.Service(server, images.Feature),
+		loads:        core.Service(server, nodeload.Feature),
 		sessions:     core.Service(server, sessions.Feature),
 	}
 	for i, id := range []string{"submit-task", "submit-batch"} {
