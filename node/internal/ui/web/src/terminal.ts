@@ -3,8 +3,8 @@
 import { ApiError, call, chunks, request } from "./api";
 import { fromBase64, toBase64 } from "./files";
 import { change } from "./mfa";
-import type { ExecResult } from "./pages/workspaces";
 import { withQuery } from "./router";
+import type { ExecResult } from "./types";
 import type { Terminal } from "./xterm";
 
 export interface Process {

@@ -163,3 +163,47 @@ export interface Setting {
   default: unknown;
   overridden: boolean;
 }
+
+export interface Workspace {
+  name: string;
+  namespace: string;
+  owner: string;
+  created_at: string;
+  attempt: number;
+  runtime?: string;
+  labels?: Record<string, string>;
+  state: string;
+  task: string;
+  node?: string;
+  idle_timeout: string;
+  saved_at?: string;
+  notice?: string;
+  waiting?: string;
+  asleep?: boolean;
+  unsaved_since?: string;
+  image?: string;
+  resources?: { cpu_millis?: number; memory_bytes?: number };
+  disk_bytes?: number;
+  deadline?: string;
+  on_deadline?: string;
+}
+
+export interface ExecResult {
+  reason: string;
+  exit_code: number;
+  message?: string;
+  notice?: string;
+  stdout?: string;
+  stderr?: string;
+  truncated?: boolean;
+}
+
+export interface Save {
+  name: string;
+  workspace: string;
+  owner: string;
+  created_at: string;
+  size: number;
+  digest?: string;
+  recovered?: boolean;
+}

@@ -24,6 +24,8 @@ export interface Field {
   hint?: string;
 }
 
+export const nameField: Field = { name: "name", label: "Name", hint: "Lower-case letters, digits and hyphens." };
+
 export const valuesOf = (form: HTMLFormElement) => Object.fromEntries(new FormData(form)) as Values;
 
 export const filesOf = (form: HTMLFormElement, ...names: string[]): File[] =>

@@ -4,9 +4,9 @@ import { call } from "../api";
 import { words } from "../format";
 import { visible } from "../live";
 import { change } from "../mfa";
-import type { Workspace } from "../pages/workspaces";
 import { useStore } from "../store";
 import { attach, isOutage, openScreen, type Process, sizeOf } from "../terminal";
+import type { Workspace } from "../types";
 import type { Terminal as Screen } from "../xterm";
 import { Card, Empty, Notice } from "./basics";
 

@@ -14,8 +14,8 @@ import { commandLine, words } from "../format";
 import { change } from "../mfa";
 import { param, withQuery } from "../router";
 import { outputOf, type Process } from "../terminal";
+import type { Workspace } from "../types";
 import { commandField, specOf, UploadForm } from "./submit";
-import type { Workspace } from "./workspaces";
 
 const maxProxiedBytes = 16 << 20; // holdfast ui holds a request in memory
 

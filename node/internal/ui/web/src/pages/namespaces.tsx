@@ -1,14 +1,13 @@
 import { useCan } from "../access";
 import { Card, Loaded, Meter, Page } from "../components/basics";
 import { Ask } from "../components/dialog";
-import type { Field, Values } from "../components/form";
+import { type Field, nameField, type Values } from "../components/form";
 import { Table } from "../components/table";
 import { bytes, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { href } from "../router";
 import { cores } from "./cluster";
-import { nameField } from "./saves";
 
 const limits = [
   { name: "cpu_millis", label: "CPU cores", unit: 1000 },

@@ -2,25 +2,13 @@ import { useCan } from "../access";
 import { download } from "../api";
 import { Card, Loaded, Time } from "../components/basics";
 import { Ask, Button, openDialog } from "../components/dialog";
-import type { Field } from "../components/form";
+import { nameField } from "../components/form";
 import { Table } from "../components/table";
 import { bytes } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { go, href } from "../router";
-import type { Workspace } from "./workspaces";
-
-export interface Save {
-  name: string;
-  workspace: string;
-  owner: string;
-  created_at: string;
-  size: number;
-  digest?: string;
-  recovered?: boolean;
-}
-
-export const nameField: Field = { name: "name", label: "Name", hint: "Lower-case letters, digits and hyphens." };
+import type { Save, Workspace } from "../types";
 
 async function create(workspace: string, name: string | undefined, key: string): Promise<void> {
   const { notice } = await change<{ notice?: string }>("POST", `/v1/workspaces/${workspace}/saves`, { name }, key);

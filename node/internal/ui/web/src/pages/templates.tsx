@@ -1,15 +1,14 @@
 import { useCan } from "../access";
 import { Card, Loaded, Page } from "../components/basics";
 import { Ask, openDialog } from "../components/dialog";
-import type { Field, Values } from "../components/form";
+import { type Field, nameField, type Values } from "../components/form";
 import { Table } from "../components/table";
 import { limitList, runtimeName } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { go, href } from "../router";
-import type { TaskSpec } from "../types";
-import { nameField, type Save } from "./saves";
+import type { Save, TaskSpec } from "../types";
 import { specOf, useSandboxFields } from "./submit";
 
 interface Template {

@@ -2,6 +2,7 @@ import type { ComponentType } from "preact";
 import { useCan } from "../access";
 import { Badge, Card, Empty, Facts, Loaded, Notice, Page, Tabs, Time } from "../components/basics";
 import { Ask, Button } from "../components/dialog";
+import { nameField } from "../components/form";
 import { Terminal } from "../components/terminal";
 import { LiveUsage } from "../components/usage";
 import { duration, labelList, limitList, runtimeName, toSeconds } from "../format";
@@ -9,9 +10,9 @@ import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { go, href, param } from "../router";
+import type { Workspace } from "../types";
 import { Files, Previews, Processes } from "./inside";
-import { nameField, Saves } from "./saves";
-import type { Workspace } from "./workspaces";
+import { Saves } from "./saves";
 import { WorkspaceTimeline } from "./workspacetimeline";
 
 function Details({ workspace: w }: { workspace: Workspace }) {

@@ -2,50 +2,17 @@ import { useState } from "preact/hooks";
 import { useCan } from "../access";
 import { Badge, Card, Loaded, Page, Time } from "../components/basics";
 import { Ask, Button, openDialog } from "../components/dialog";
-import { type Field, Form, type Values } from "../components/form";
+import { type Field, Form, nameField, type Values } from "../components/form";
 import { Table } from "../components/table";
 import { duration, runtimeName, toSeconds, words } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { href } from "../router";
-import { nameField, Saves } from "./saves";
+import type { ExecResult, Workspace } from "../types";
+import { Saves } from "./saves";
 import { commandField, specOf, useSandboxFields } from "./submit";
 import { useTemplates } from "./templates";
-
-export interface Workspace {
-  name: string;
-  namespace: string;
-  owner: string;
-  created_at: string;
-  attempt: number;
-  runtime?: string;
-  labels?: Record<string, string>;
-  state: string;
-  task: string;
-  node?: string;
-  idle_timeout: string;
-  saved_at?: string;
-  notice?: string;
-  waiting?: string;
-  asleep?: boolean;
-  unsaved_since?: string;
-  image?: string;
-  resources?: { cpu_millis?: number; memory_bytes?: number };
-  disk_bytes?: number;
-  deadline?: string;
-  on_deadline?: string;
-}
-
-export interface ExecResult {
-  reason: string;
-  exit_code: number;
-  message?: string;
-  notice?: string;
-  stdout?: string;
-  stderr?: string;
-  truncated?: boolean;
-}
 
 function Exec({ name }: { name: string }) {
   const [result, setResult] = useState<ExecResult>();

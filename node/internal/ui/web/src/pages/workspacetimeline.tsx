@@ -6,9 +6,7 @@ import { useFetched } from "../fetched";
 import { useLive } from "../live";
 import { Name } from "../names";
 import { href, withQuery } from "../router";
-import type { SecurityEvent, Task } from "../types";
-import type { Save } from "./saves";
-import type { Workspace } from "./workspaces";
+import type { Save, SecurityEvent, Task, Workspace } from "../types";
 
 const maxRuns = 10;
 
