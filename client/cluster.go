@@ -64,8 +64,10 @@ type ClusterStatus struct {
 
 	Redundancy *Redundancy `json:"redundancy,omitempty" doc:"Of the stored files; absent until the leader has counted the copies"`
 
-	Bucket   *BucketStatus    `json:"bucket,omitempty" doc:"Absent unless files are stored in S3"`
-	Problems []ClusterProblem `json:"problems,omitzero" doc:"What is wrong now, critical problems first; absent from older releases"`
+	Bucket *BucketStatus `json:"bucket,omitempty" doc:"Absent unless files are stored in S3"`
+
+	NeverBackedUp bool             `json:"never_backed_up,omitempty" doc:"No backup or snapshot of this cluster has been recorded"`
+	Problems      []ClusterProblem `json:"problems,omitzero" doc:"What is wrong now, critical problems first; absent from older releases"`
 }
 
 // Member is one server of the raft group.

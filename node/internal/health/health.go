@@ -81,6 +81,7 @@ func (s *Service) Complete(ctx context.Context, status *client.ClusterStatus, vi
 	if status.Bucket != nil {
 		status.Bucket.Failing = noBucket
 	}
+	status.NeverBackedUp = f.backup.LastAt == nil
 	status.Problems = f.problems(viewer)
 }
 

@@ -17,6 +17,7 @@ import {
   see,
   shell,
   signIn,
+  visit,
 } from "./harness";
 
 // It accepts every object and lists none.
@@ -42,6 +43,18 @@ await signIn(page, "olga");
 test("files in S3 count as stored files", async () => {
   await see(page, /KiB in S3/, ".stat");
   await page.locator(".problems").waitFor({ state: "detached" });
+});
+
+test("hosts and workspaces show what they use, and a missing backup is mentioned", async () => {
+  await see(page, "No backup of this cluster has ever been made");
+  await see(page, /cores? of \d+ cores?\d.*reserved[\d.,]+ [MG]iB of [\d.]+ GiB.*reserved/, "tr");
+  await inspect(page, "hosts in use");
+  await admin("POST", "workspaces", { name: "dev", in_memory: true });
+  await visit(page, "workspaces");
+  await see(page, /dev.*cores? of .*[KM]iB of 512 MiB/, "tr");
+  await inspect(page, "workspaces in use");
+  await admin("DELETE", "workspaces/dev");
+  await visit(page, "cluster");
 });
 
 test("problems come first, each with its next step", async () => {

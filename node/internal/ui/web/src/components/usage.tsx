@@ -8,9 +8,6 @@ import { Plot } from "./plot";
 import { Table } from "./table";
 
 interface Sample {
-  task: string;
-  attempt: number;
-  name?: string;
   at: string;
   cpu_seconds: number;
   memory_bytes: number;
@@ -20,40 +17,65 @@ interface Sample {
   cores?: number;
 }
 
+interface TaskSample extends Sample {
+  task: string;
+  attempt: number;
+  name?: string;
+}
+
+interface HostSample extends Sample {
+  node: string;
+}
+
 const keptSamples = 300;
 
-/** The samples of each running attempt since the page was opened. */
-function useSamples(node: string, task?: string) {
-  const { data, error } = useLive<{ tasks: Sample[] }>(withQuery("/v1/usage", { node, task }));
-  const history = useRef(new Map<string, Sample[]>());
-  const series = useMemo(() => {
-    const next = new Map<string, Sample[]>();
-    for (const now of data?.tasks ?? []) {
-      const key = `${now.task} ${now.attempt}`;
+/** The samples of each attempt or host since the page was opened. */
+function useSeries<S extends Sample>(latest: S[] | undefined, keyOf: (s: S) => string, kept: number): S[][] | undefined {
+  const history = useRef(new Map<string, S[]>());
+  return useMemo(() => {
+    const next = new Map<string, S[]>();
+    for (const now of latest ?? []) {
+      const key = keyOf(now);
       const earlier = history.current.get(key) ?? [];
       const last = earlier.at(-1);
       const seconds = last ? (Date.parse(now.at) - Date.parse(last.at)) / 1000 : Infinity;
-      const cores = last && (now.cpu_seconds - last.cpu_seconds) / seconds;
+      const cores = last && Math.max(0, now.cpu_seconds - last.cpu_seconds) / seconds;
       // Over less time, the periods of the CPU quota distort the rate.
-      next.set(key, seconds < 0.5 ? earlier : [...earlier.slice(1 - keptSamples), { ...now, cores }]);
+      next.set(key, seconds < 0.5 ? earlier : [...earlier.slice(1 - kept), { ...now, cores }]);
     }
     history.current = next;
-    return data && [...next.values()];
-  }, [data]);
-  return { data: series, error };
+    return latest && [...next.values()];
+  }, [latest, keyOf, kept]);
 }
 
-const cpu = (s?: Sample) =>
+const attemptKey = (s: TaskSample) => `${s.task} ${s.attempt}`;
+const hostKey = (s: HostSample) => s.node;
+
+function useSamples(node: string, task?: string) {
+  const { data, error } = useLive<{ tasks: TaskSample[] }>(withQuery("/v1/usage", { node, task }));
+  return { data: useSeries(data?.tasks, attemptKey, keptSamples), error };
+}
+
+/** What each host uses now, by node, and each workspace, by task. */
+export function useClusterUsage() {
+  const { data } = useLive<{ tasks: TaskSample[]; nodes?: HostSample[] }>(useCan()("get-usage") && "/v1/usage");
+  const hosts = useSeries(data?.nodes, hostKey, 2)?.flat() ?? [];
+  const workspaces = useSeries(data?.tasks, attemptKey, 2)?.flat() ?? [];
+  // A map keeps the last sample of each key.
+  return { hosts: new Map(hosts.map((s) => [s.node, s])), workspaces: new Map(workspaces.map((s) => [s.task, s])) };
+}
+
+export const cpuMeter = (s?: Sample) =>
   s?.cores !== undefined && <Meter used={s.cores} limit={s.cpu_limit_millis / 1000} format={(n) => count(n, "core")} />;
 
-const memory = (s?: Sample) => s && <Meter used={s.memory_bytes} limit={s.memory_limit_bytes} format={bytes} />;
+export const memoryMeter = (s?: Sample) => s && <Meter used={s.memory_bytes} limit={s.memory_limit_bytes} format={bytes} />;
 
 function Plots({ id, node }: { id: string; node: string }) {
   return (
     <Loaded from={useSamples(node, id)}>
       {([samples = []]) => (
         <div class="columns">
-          <Card title="CPU now" actions={cpu(samples.at(-1))}>
+          <Card title="CPU now" actions={cpuMeter(samples.at(-1))}>
             <Plot
               times={samples.slice(1).map((s) => s.at)}
               series={{ Cores: samples.slice(1).map((s) => s.cores) }}
@@ -61,7 +83,7 @@ function Plots({ id, node }: { id: string; node: string }) {
               top={(samples.at(-1)?.cpu_limit_millis ?? 0) / 1000}
             />
           </Card>
-          <Card title="Memory now" actions={memory(samples.at(-1))}>
+          <Card title="Memory now" actions={memoryMeter(samples.at(-1))}>
             <Plot
               times={samples.map((s) => s.at)}
               series={{ Memory: samples.map((s) => s.memory_bytes) }}
@@ -96,8 +118,8 @@ export function NodeUsage({ node }: { node: string }) {
                   <span class="id">{s.task}</span> {s.name}
                 </a>
               ),
-              CPU: cpu,
-              Memory: memory,
+              CPU: cpuMeter,
+              Memory: memoryMeter,
             }}
           />
         )}

@@ -1,9 +1,10 @@
 import { useCan, useNodeName, useNodes } from "../access";
-import { Badge, Card, Loaded, Meter, Page, Stat, Time } from "../components/basics";
+import { Badge, Card, Loaded, Meter, Notice, Page, Stat, Time } from "../components/basics";
 import { Ask, Button } from "../components/dialog";
 import { Plot } from "../components/plot";
 import { type Problem, Problems } from "../components/problems";
 import { Table } from "../components/table";
+import { cpuMeter, memoryMeter, useClusterUsage } from "../components/usage";
 import { byName, bytes, count, duration, labelList, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
@@ -34,6 +35,7 @@ interface Status {
   tolerates: number;
   redundancy?: Redundancy;
   bucket?: Bucket;
+  never_backed_up?: boolean;
   problems?: Problem[];
   queued: number;
   running: number;
@@ -182,11 +184,20 @@ export function Drain({ node }: { node: ClusterNode }) {
   );
 }
 
+function NoBackup() {
+  return (
+    <Notice>
+      No backup of this cluster has ever been made. An admin can schedule backups, or run <code>holdfast backup create</code>.
+    </Notice>
+  );
+}
+
 export function Cluster() {
   const can = useCan();
   const status = useLive<Status>("/v1/cluster");
   const activity = useLive<Activity>(can("get-activity") && "/v1/cluster/activity");
   const nodes = useNodes();
+  const { hosts } = useClusterUsage();
   const name = useNodeName();
   const members = status.data?.members ?? [];
   const unreachable = (n: ClusterNode) =>
@@ -208,10 +219,11 @@ export function Cluster() {
       }
     >
       <Problems of={status.data?.problems} />
+      {status.data?.never_backed_up && <NoBackup />}
       <Loaded from={status}>{(s) => <Summary status={s} />}</Loaded>
       {can("get-activity") && <Loaded from={activity}>{(a) => <Plots samples={a.samples} />}</Loaded>}
       {can("list-nodes") && (
-        <Card title="Nodes">
+        <Card title="Nodes" note="Use is that of the whole host">
           <Loaded from={nodes}>
             {(d) => (
               <Table
@@ -240,8 +252,22 @@ export function Cluster() {
                     </>
                   ),
                   Tasks: (n) => number(n.running),
-                  CPU: (n) => <Meter used={n.used_cpu_millis} limit={n.cpu_millis} format={cores} />,
-                  Memory: (n) => <Meter used={n.used_memory_bytes} limit={n.memory_bytes} format={bytes} />,
+                  "CPU in use": (n) => (
+                    <>
+                      {cpuMeter(hosts.get(n.id))}
+                      <small>
+                        {cores(n.used_cpu_millis)} of {cores(n.cpu_millis)} reserved
+                      </small>
+                    </>
+                  ),
+                  "Memory in use": (n) => (
+                    <>
+                      {memoryMeter(hosts.get(n.id))}
+                      <small>
+                        {bytes(n.used_memory_bytes)} of {bytes(n.memory_bytes)} reserved
+                      </small>
+                    </>
+                  ),
                   Disk: (n) =>
                     n.disk_bytes && <Meter used={n.disk_bytes - (n.free_disk_bytes ?? 0)} limit={n.disk_bytes} format={bytes} />,
                   Version: (n) => <small>{n.version}</small>,

@@ -127,8 +127,8 @@ export function Alerts() {
                 columns={{
                   Alert: (a) => (
                     <>
-                      <strong>{a.rule}</strong>
-                      <small>{a.text.replace(`${a.rule}: `, "")}</small>
+                      <strong>{a.text.replace(`${a.rule}: `, "")}</strong>
+                      <small>{a.rule}</small>
                     </>
                   ),
                   Severity: (a) => <Badge of={a.severity} />,

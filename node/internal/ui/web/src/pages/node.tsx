@@ -1,6 +1,6 @@
 import { useCan } from "../access";
 import { Badge, Card, Facts, Loaded, Meter, Notice, Page, Stat } from "../components/basics";
-import { NodeUsage } from "../components/usage";
+import { NodeUsage, useClusterUsage } from "../components/usage";
 import { bytes, count, labelList } from "../format";
 import { useLive } from "../live";
 import { href } from "../router";
@@ -18,6 +18,7 @@ function Share({ label, used, limit, format }: { label: string; used: number; li
 export function NodePage({ id }: { id: string }) {
   const can = useCan();
   const node = useLive<ClusterNode & { abilities?: string[]; feature_level?: number }>(`/v1/nodes/${id}`);
+  const host = useClusterUsage().hosts.get(node.data?.id ?? id);
   const name = node.data?.name ?? id;
   return (
     <Page
@@ -57,6 +58,10 @@ export function NodePage({ id }: { id: string }) {
               <Stat label="Running" value={count(n.running, "task")}>
                 In all namespaces
               </Stat>
+              {host?.cores !== undefined && (
+                <Share label="CPU in use" used={1000 * host.cores} limit={host.cpu_limit_millis} format={cores} />
+              )}
+              {host && <Share label="Memory in use" used={host.memory_bytes} limit={host.memory_limit_bytes} format={bytes} />}
               <Share label="CPU reserved" used={n.used_cpu_millis} limit={n.cpu_millis} format={cores} />
               <Share label="Memory reserved" used={n.used_memory_bytes} limit={n.memory_bytes} format={bytes} />
               {!!n.disk_bytes && (

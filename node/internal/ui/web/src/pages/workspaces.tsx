@@ -4,6 +4,7 @@ import { Badge, Card, Loaded, Page, Time } from "../components/basics";
 import { Ask, Button, openDialog } from "../components/dialog";
 import { type Field, Form, nameField, type Values } from "../components/form";
 import { Table } from "../components/table";
+import { cpuMeter, memoryMeter, useClusterUsage } from "../components/usage";
 import { duration, runtimeName, toSeconds, words } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
@@ -66,6 +67,7 @@ function Create() {
 export function Workspaces() {
   const can = useCan();
   const list = useLive<{ workspaces: Workspace[] }>("/v1/workspaces");
+  const usage = useClusterUsage().workspaces;
   return (
     <Page title="Workspaces" note="Long-lived sandboxes" actions={can("create-workspace") && <Create />}>
       <Card>
@@ -92,6 +94,8 @@ export function Workspaces() {
                 ),
                 Owner: (w) => <Name of={w.owner} />,
                 Node: (w) => w.node && <Name of={w.node} />,
+                "CPU in use": (w) => cpuMeter(usage.get(w.task)),
+                "Memory in use": (w) => memoryMeter(usage.get(w.task)),
                 "Idle timeout": (w) => duration(toSeconds(w.idle_timeout)),
                 Saved: (w) => <Time at={w.saved_at} />,
               }}
