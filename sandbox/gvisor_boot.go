@@ -82,13 +82,10 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	if err := g.startKernel(ctx, out, memory); err != nil {
 		return err
 	}
-	if err := inNetwork(g.jail.network, raiseLink); err != nil {
-		return fmt.Errorf("connect to the sandbox's network: %w", err)
-	}
-	if err := g.awaitAgent(ctx); err != nil {
+	if err := g.connect(ctx, memory != ""); err != nil {
 		return err
 	}
-	if err := cmp.Or(g.connect(ctx), g.limit(false)); err != nil {
+	if err := g.limit(false); err != nil {
 		return err
 	}
 	if err := g.resetSevered(); err != nil {
@@ -97,6 +94,7 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	status, first, err := g.request(ctx, agent.Request{Op: agent.OpRun, Run: g.runRequest(out)})
 	g.status = status
 	g.busy.Store(first.Busy)
+	g.quiet.Store(first.Quiet)
 	return err
 }
 

@@ -56,6 +56,15 @@ func newLink() error {
 	)
 }
 
+// addressLink gives the node's end its address, to which sockets can bind while the link is down.
+func addressLink() error {
+	device, err := netlink.LinkByName(nodeDevice)
+	if err != nil {
+		return err
+	}
+	return netlink.AddrAdd(device, &netlink.Addr{IPNet: onLink(agent.NodeAddress, linkPrefix)})
+}
+
 // raiseLink sets up the node's end. It must come after runsc, which takes every device that is up.
 func raiseLink() error {
 	device, err := netlink.LinkByName(nodeDevice)
@@ -65,7 +74,6 @@ func raiseLink() error {
 	// A gateway makes every address local, and this route takes the guest's out again.
 	toGuest := &netlink.Route{LinkIndex: device.Attrs().Index, Dst: onLink(agent.GuestAddress, 32), Table: unix.RT_TABLE_LOCAL, Scope: netlink.SCOPE_LINK}
 	return cmp.Or(
-		netlink.AddrAdd(device, &netlink.Addr{IPNet: onLink(agent.NodeAddress, linkPrefix)}),
 		netlink.LinkSetUp(device),
 		netlink.RouteReplace(toGuest),
 	)
@@ -83,32 +91,54 @@ func (j *jail) dialAgent(ctx context.Context) (*net.TCPConn, error) {
 	return conn, err
 }
 
-// connect gives Spec.Proxy and Spec.Gateway their sockets.
-func (g *Guest) connect(ctx context.Context) error {
-	if g.spec.Proxy != nil {
-		err := inNetwork(g.jail.network, func() error {
-			listener, err := listenTCP(agent.NodeAddress.As4(), ProxyPort)
-			if err == nil {
-				g.spec.Proxy(listener)
-			}
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("open the proxy's socket: %w", err)
-		}
+// connect reaches the agent, and gives Spec.Proxy and Spec.Gateway their sockets. A restored
+// guest's processes already run, so those sockets listen before the link carries anything.
+func (g *Guest) connect(ctx context.Context, restored bool) error {
+	if err := inNetwork(g.jail.network, g.openProxy); err != nil {
+		return fmt.Errorf("open the proxy's socket: %w", err)
 	}
-	if err := g.forward(ctx, nil); err != nil {
+	var gateway *Gateway
+	var gatewayErr error
+	if g.spec.Gateway != nil {
+		gateway, gatewayErr = g.openGateway()
+	}
+	err := g.reachAgent(ctx)
+	keepsForwards := restored && gateway != nil // until Gateway.SetLoopback replaces them without a gap
+	if err == nil && !keepsForwards {
+		err = g.forward(ctx, nil)
+	}
+	if err != nil {
+		if gateway != nil {
+			gateway.Close()
+		}
 		return err
 	}
-	if g.spec.Gateway == nil {
-		return g.closeOutside(ctx)
+	if g.spec.Gateway != nil {
+		g.spec.Gateway(gateway, gatewayErr)
 	}
-	gateway, err := g.openGateway()
-	g.spec.Gateway(gateway, err)
-	if err != nil {
+	if gateway == nil {
 		return g.closeOutside(ctx)
 	}
 	return nil
+}
+
+// openProxy must run in the guest's network namespace.
+func (g *Guest) openProxy() error {
+	if err := addressLink(); err != nil || g.spec.Proxy == nil {
+		return err
+	}
+	listener, err := listenTCP(agent.NodeAddress.As4(), ProxyPort)
+	if err == nil {
+		g.spec.Proxy(listener)
+	}
+	return err
+}
+
+func (g *Guest) reachAgent(ctx context.Context) error {
+	if err := inNetwork(g.jail.network, raiseLink); err != nil {
+		return fmt.Errorf("connect to the sandbox's network: %w", err)
+	}
+	return g.awaitAgent(ctx)
 }
 
 // closeOutside makes packets to the outside fail at once, as in a native sandbox without a
