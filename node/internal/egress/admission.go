@@ -27,12 +27,14 @@ const (
 type ticket struct {
 	leaveSlot, leavePool func()
 	sent                 func() // all that the task sent has been passed on
+	exchange             *exchange
 }
 
 func (t ticket) release() {
 	t.leaveSlot()
 	t.leavePool()
 	t.sent()
+	t.exchange.end(false)
 }
 
 // admit counts one more connection against its namespace's share, and waits for its turn
@@ -49,7 +51,7 @@ func (p *proxy) admit() (ticket, error) {
 		}
 		return ticket{}, p.meter.deny(client.OtherHosts, client.DeniedConnectionLimit)
 	}
-	t := ticket{leaveSlot: sync.OnceFunc(p.slots.leave), leavePool: leavePool, sent: func() {}}
+	t := ticket{leaveSlot: sync.OnceFunc(p.slots.leave), leavePool: leavePool, sent: func() {}, exchange: p.activity.begin()}
 	if p.senders.TryAcquire(1) { // it fails during drain
 		t.sent = sync.OnceFunc(func() { p.senders.Release(1) })
 	}

@@ -102,6 +102,9 @@ func (p *proxy) ownAdmitted(conn net.Conn, t ticket) *ownedConn {
 // Read makes up for the kernel, which reports a reset to only one call, and EOF afterwards.
 func (c *ownedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.ticket.exchange.sent()
+	}
 	c.noteReset(err)
 	if err != io.EOF || isConnected(c.Conn) {
 		return n, err
@@ -117,6 +120,7 @@ func (c *ownedConn) Read(b []byte) (int, error) {
 func (c *ownedConn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+	c.ticket.exchange.received(len(b)) // first, because the next request may come before Write returns
 	n, err := c.Conn.Write(b)
 	c.noteReset(err)
 	return n, err
@@ -130,6 +134,7 @@ func (c *ownedConn) noteReset(err error) {
 
 func (c *ownedConn) Close() error {
 	c.closed.Store(true)
+	c.endExchange()
 	c.release()
 	return c.Conn.Close()
 }
@@ -139,6 +144,7 @@ func (c *ownedConn) CloseWrite() error {
 	if !ok {
 		return c.Conn.Close()
 	}
+	c.endExchange()
 	err := half.CloseWrite()
 	c.writeClosed.Store(err == nil)
 	return err
@@ -188,21 +194,23 @@ func resetSocket(conn net.Conn) {
 func isConnected(conn net.Conn) bool { return tcpState(conn) != unix.BPF_TCP_CLOSE }
 
 // tcpState returns one of the kernel's states, which package unix names only for BPF.
-func tcpState(conn net.Conn) uint8 {
+func tcpState(conn net.Conn) uint8 { return tcpInfo(conn).State }
+
+func tcpInfo(conn net.Conn) *unix.TCPInfo {
 	tcp, ok := unwrap[*net.TCPConn](conn)
 	if !ok {
-		return unix.BPF_TCP_ESTABLISHED
+		return &unix.TCPInfo{State: unix.BPF_TCP_ESTABLISHED}
 	}
 	socket, err := tcp.SyscallConn()
 	if err != nil {
-		return unix.BPF_TCP_CLOSE
+		return &unix.TCPInfo{State: unix.BPF_TCP_CLOSE}
 	}
 	var info *unix.TCPInfo
 	closed := socket.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
 	if closed != nil || err != nil {
-		return unix.BPF_TCP_CLOSE
+		return &unix.TCPInfo{State: unix.BPF_TCP_CLOSE}
 	}
-	return info.State
+	return info
 }
 
 // meteredConn is a connection to a destination. It is reset at the byte limit.

@@ -84,6 +84,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	p.setLimits(t)
 	p.grants.replace(hosts)
 	a.Traffic = p.meter.totals
+	a.Connections = p.activity.connections
 	a.Outside = outside{p}
 	if err := p.keepNames(); err != nil {
 		return err

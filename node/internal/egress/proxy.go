@@ -61,6 +61,7 @@ type proxy struct {
 
 	meter         *meter
 	slots         slots
+	activity      activity
 	slotWait      time.Duration
 	pool          *share.Pool
 	namespace     string
@@ -222,6 +223,9 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 	}
 	// Otherwise an early response closes the request body under the transport.
 	_ = http.NewResponseController(w).EnableFullDuplex()
+	if conn, ok := layerOf[*ownedConn](r); ok {
+		defer conn.beginRequest()()
+	}
 	defer r.Body.Close()
 	ctx := r.Context()
 	if tunnel, tunnelled := layerOf[*tunnelConn](r); tunnelled && r.TLS == nil {

@@ -142,6 +142,9 @@ func (p *proxy) readOpening(conn *tunnelConn) (io.Reader, error) {
 	if conn.target.Port != 443 && !startsTLS(conn, seen) {
 		return seen, nil
 	}
+	if task, ok := unwrap[*ownedConn](conn); ok {
+		task.ticket.exchange.usesTLS()
+	}
 	agrees := false
 	hello := io.MultiReader(bytes.NewReader(bytes.Clone(seen.Bytes())), io.TeeReader(io.LimitReader(conn, maxHeaderBytes), seen))
 	_ = tls.Server(muteConn{&tunnelConn{Conn: conn, reader: hello}}, &tls.Config{
