@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/client"
 	"holdfast/node/nodetest"
@@ -87,6 +88,14 @@ func TestE2B(t *testing.T) {
 		t.Errorf("a paused sandbox is %s, with the deadline %v", w.State, w.Deadline)
 	}
 	token = field(control(key, "POST /sandboxes/"+id+"/connect", "{}"), "envdAccessToken")
+	mcpContains(t, inside("GET /files?path=note", ""), "200 text")
+
+	// A connect between the two steps of a slow pause comes after it.
+	accessMust(n.Admin.UpdateWorkspace(t.Context(), id, client.WorkspaceOptions{TTL: new(client.Duration(0))}))(t)
+	paused := make(chan error, 1)
+	time.AfterFunc(200*time.Millisecond, func() { paused <- loginErr(n.Admin.StopWorkspace(t.Context(), id)) })
+	token = field(control(key, "POST /sandboxes/"+id+"/connect", "{}"), "envdAccessToken")
+	loginWant(t, "", <-paused)
 	mcpContains(t, inside("GET /files?path=note", ""), "200 text")
 
 	// Work inside a sandbox is not held to a user's general rate limit.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/workspace"
 )
 
@@ -159,6 +160,8 @@ func (c *call) await(ctx context.Context, w *client.Workspace) (*client.Workspac
 	}
 	if w, err = c.API.Workspace(ctx, w.Name); err == nil && w.State != "running" {
 		err = refuse(http.StatusTooManyRequests, "no node can start the sandbox now: "+w.Waiting)
+	} else if err == nil && w.Phase == string(fsm.PhaseRunning) { // it has started, and yet takes no session
+		err = refuse(http.StatusTooManyRequests, "the sandbox is still being paused or moved: try again")
 	}
 	return w, err
 }

@@ -12,6 +12,12 @@ import (
 // resumeTries allows for a pause and another caller's resume to come in between.
 const resumeTries = 4
 
+const (
+	// pauseLead is how long a pause may take from removing the deadline to refusing sessions.
+	pauseLead = 3 * time.Second
+	pausePoll = 50 * time.Millisecond
+)
+
 // lingering returns a context that ends cleanUpTimeout after ctx, for steps that must not be left half done.
 func lingering(ctx context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -82,7 +88,7 @@ func (c *call) connect(ctx context.Context) (any, error) {
 // resume returns a sandbox once it is ready, whoever has started it. It never shortens the life of a running one.
 func (c *call) resume(ctx context.Context, id string, timeout *client.Duration, filesOnly bool) (*client.Workspace, error) {
 	for try := 1; ; try++ {
-		seen, err := c.API.Workspace(ctx, id)
+		seen, err := c.afterPause(ctx, id)
 		if err != nil {
 			return nil, err
 		}
@@ -97,6 +103,23 @@ func (c *call) resume(ctx context.Context, id string, timeout *client.Duration, 
 		// After a start of its own, a conflict says that the sandbox does not start.
 		if !client.IsConflict(err) || startedHere || try == resumeTries {
 			return nil, err
+		}
+	}
+}
+
+// afterPause returns a sandbox once a pause that may have begun has taken hold. One that runs
+// without a deadline is being paused, unless it was started through the workspace API.
+func (c *call) afterPause(ctx context.Context, id string) (*client.Workspace, error) {
+	for began := time.Now(); ; {
+		w, err := c.API.Workspace(ctx, id)
+		pausing := err == nil && w.State != "stopped" && w.Deadline == nil && labelsOf(w)[labelTemplate] != ""
+		if !pausing || time.Since(began) >= pauseLead {
+			return w, err
+		}
+		select {
+		case <-time.After(pausePoll):
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		}
 	}
 }
