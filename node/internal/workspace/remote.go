@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -146,6 +145,15 @@ func (s *Service) Unsaved(ctx context.Context, nodes map[fsm.NodeID]bool) map[fs
 	return askNodes(ctx, s, nodes, methodUnsaved, s.localUnsaved())
 }
 
+// addOwnReports adds what a node says of the tasks that it runs, and nothing about others.
+func addOwnReports[T any](state *fsm.State, node fsm.NodeID, all, reports map[fsm.TaskID]T) {
+	for id, report := range reports {
+		if task, ok := state.Task(id); ok && task.Node == node {
+			all[id] = report
+		}
+	}
+}
+
 // askNodes adds what other nodes say of their workspaces to what this one says of its own.
 func askNodes[T any](ctx context.Context, s *Service, nodes map[fsm.NodeID]bool, method string, all map[fsm.TaskID]T) map[fsm.TaskID]T {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -158,7 +166,7 @@ func askNodes[T any](ctx context.Context, s *Service, nodes map[fsm.NodeID]bool,
 			if string(node) != s.host.NodeID && s.host.Peers.Call(ctx, string(node), method, struct{}{}, &theirs) == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				maps.Copy(all, theirs)
+				addOwnReports(s.host.State, node, all, theirs)
 			}
 		})
 	}
