@@ -4,7 +4,7 @@ import (
 	"errors"
 )
 
-// NodeDisk is what a node last reported of the file system with its data directory.
+// NodeDisk is what a node last reported of the file system with its data directory, and of its host's memory.
 type NodeDisk struct {
 	Node       NodeID `cbor:"1,keyasint"`
 	TotalBytes int64  `cbor:"2,keyasint,omitempty"`
@@ -12,7 +12,15 @@ type NodeDisk struct {
 	TaskBytes  int64  `cbor:"4,keyasint,omitempty"` // for working directories, including those in use
 	Low        bool   `cbor:"5,keyasint,omitempty"`
 	Full       bool   `cbor:"6,keyasint,omitempty"` // it could not keep a task's output
+
+	// TakenMemoryBytes is the part of the node's memory offer that other programs on its host use.
+	TakenMemoryBytes int64 `cbor:"70,keyasint,omitempty"`
 }
+
+// TakenMemoryLevel is the feature level of NodeDisk.TakenMemoryBytes.
+const TakenMemoryLevel = 6
+
+func (d *NodeDisk) featureLevel() uint32 { return levelIf(d.TakenMemoryBytes != 0, TakenMemoryLevel) }
 
 // NodeDisks has a row for each node that has reported its disk.
 var NodeDisks = DefineTable(Table[NodeDisk]{
@@ -23,7 +31,7 @@ var NodeDisks = DefineTable(Table[NodeDisk]{
 const maxDiskBytes = 1 << 60
 
 func (d *NodeDisk) validate() error {
-	if min(d.TotalBytes, d.FreeBytes, d.TaskBytes) < 0 || max(d.TotalBytes, d.FreeBytes, d.TaskBytes) > maxDiskBytes {
+	if min(d.TotalBytes, d.FreeBytes, d.TaskBytes, d.TakenMemoryBytes) < 0 || max(d.TotalBytes, d.FreeBytes, d.TaskBytes, d.TakenMemoryBytes) > maxDiskBytes {
 		return errors.New("a disk size is out of range")
 	}
 	return nil

@@ -24,6 +24,7 @@ type WorkerView struct {
 	Running          int
 	FreeSlots        int // how many more attempts the state machine lets it have
 	Disk             WorkerDisk
+	TakenMemoryBytes int64 // by other programs; FreeMemoryBytes does not count them
 }
 
 // ClassView is the head of one line: tasks of equal priority and equal demands
@@ -57,7 +58,9 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 	for _, n := range m.nodeOrder {
 		if m.takesTasks(n) {
 			w := n.workerView(m.limits.RunningPerNode)
+			report, _ := NodeDisks.Get(m, string(n.id))
 			w.Disk = m.workerDisk(n)
+			w.TakenMemoryBytes = report.TakenMemoryBytes
 			v.Workers = append(v.Workers, w)
 		}
 	}

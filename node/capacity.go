@@ -82,16 +82,18 @@ func hostMemory() (int64, error) {
 	return memTotal(text)
 }
 
-func memTotal(meminfo []byte) (int64, error) {
+func memTotal(meminfo []byte) (int64, error) { return meminfoBytes(meminfo, "MemTotal") }
+
+func meminfoBytes(meminfo []byte, name string) (int64, error) {
 	lines := bufio.NewScanner(bytes.NewReader(meminfo))
 	for lines.Scan() {
 		f := strings.Fields(lines.Text())
-		if len(f) == 3 && f[0] == "MemTotal:" && f[2] == "kB" {
+		if len(f) == 3 && f[0] == name+":" && f[2] == "kB" {
 			kib, err := strconv.ParseInt(f[1], 10, 64)
 			return kib << 10, err
 		}
 	}
-	return 0, fmt.Errorf("no MemTotal in /proc/meminfo")
+	return 0, fmt.Errorf("no %s in /proc/meminfo", name)
 }
 
 // bootClock is a clock that is never set back and goes on while the host

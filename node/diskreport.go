@@ -28,7 +28,7 @@ const (
 )
 
 // watchDisk keeps caches out of the space that the node needs, and tells the leader
-// what is left.
+// what is left of the disk and of the host's memory.
 func (n *Node) watchDisk(ctx context.Context) {
 	var told fsm.NodeDisk
 	var resendAt time.Time
@@ -37,6 +37,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 		pause := diskPoll
 		if u, ok := n.disk.Measure(); ok {
 			d := fsm.NodeDisk{Node: fsm.NodeID(n.id), TotalBytes: u.TotalBytes, FreeBytes: u.FreeBytes, TaskBytes: u.TaskBytes, Low: u.Low, Full: u.Full}
+			d.TakenMemoryBytes = takenToReport(told.TakenMemoryBytes, n.takenMemory(), n.offer.MemoryBytes)
 			changed := diskChanged(told, d)
 			if changed {
 				retries.Reset()
@@ -64,7 +65,8 @@ func (n *Node) watchDisk(ctx context.Context) {
 // diskChanged reports whether a difference is worth a Raft entry.
 func diskChanged(a, b fsm.NodeDisk) bool {
 	far := func(x, y int64) bool { return max(x-y, y-x) > max(4<<20, min(x, y)/20) }
-	return a.Node != b.Node || a.Low != b.Low || a.Full != b.Full || far(a.TaskBytes, b.TaskBytes) || far(a.FreeBytes, b.FreeBytes)
+	return a.Node != b.Node || a.Low != b.Low || a.Full != b.Full || a.TakenMemoryBytes != b.TakenMemoryBytes ||
+		far(a.TaskBytes, b.TaskBytes) || far(a.FreeBytes, b.FreeBytes)
 }
 
 func (n *Node) reportDisk(ctx context.Context, d fsm.NodeDisk) error {
@@ -102,6 +104,9 @@ func (n *Node) recordDisk(ctx context.Context, d fsm.NodeDisk) error {
 	}
 	if err := n.state.RequireLevel(fsm.NodeDisks.Level, "counting disk space").Err(); err != nil {
 		return err
+	}
+	if n.state.RequireLevel(fsm.TakenMemoryLevel, "").Code != fsm.OK {
+		d.TakenMemoryBytes = 0
 	}
 	if old, _ := fsm.NodeDisks.Get(n.state, string(d.Node)); !diskChanged(old, d) {
 		return nil

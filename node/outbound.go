@@ -20,6 +20,7 @@ func (n *Node) buildHost() (err error) {
 	n.features.Disk = n.disk
 	n.features.MemoryBytes = n.offer.MemoryBytes
 	n.features.SandboxMemory = n.sandboxMemory
+	n.features.TakenMemory = n.takenMemory
 	n.features.Agent = n.agentProgram
 	n.features.Go(n.watchDisk)
 	n.limitSandboxes()

@@ -189,7 +189,7 @@ func (w *worker) take(shape *fsm.Shape) {
 
 // freeShare is the smaller of the two free fractions of the worker, at most 1.
 func (w *worker) freeShare() float64 {
-	free := Use{w.FreeCPUMillis, w.FreeMemoryBytes}.minus(w.workspaces)
+	free := Use{w.FreeCPUMillis, w.FreeMemoryBytes - w.TakenMemoryBytes}.minus(w.workspaces)
 	return min(fraction(free.CPUMillis, w.TotalCPUMillis), fraction(free.MemoryBytes, w.TotalMemoryBytes))
 }
 
@@ -255,6 +255,9 @@ func (p *planner) pick(class *pending) choice {
 
 // shareWithBonus is freeShare, made more attractive by the content that the worker has.
 func (p *planner) shareWithBonus(w *worker, shape *fsm.Shape, content []fsm.Content) float64 {
+	if shape.Placement == fsm.Pack && int64(shape.ReservedBytes()) > w.FreeMemoryBytes-w.TakenMemoryBytes {
+		return 2 // worse than an empty worker
+	}
 	cached := p.cachedBytes(w, content)
 	if cached == 0 {
 		return w.freeShare()

@@ -50,7 +50,7 @@ func (p *planner) demandOf(class *pending) demand {
 
 // memoryShare is the part of its memory that the worker would use with so many bytes more.
 func (w *worker) memoryShare(moreBytes int64) float64 {
-	return 1 - fraction(w.FreeMemoryBytes-w.workspaces.MemoryBytes-moreBytes, w.TotalMemoryBytes)
+	return 1 - fraction(w.FreeMemoryBytes-w.TakenMemoryBytes-w.workspaces.MemoryBytes-moreBytes, w.TotalMemoryBytes)
 }
 
 // loadWith adds up how short of memory, CPU and disk the worker would be with a workspace.

@@ -73,6 +73,8 @@ type Host struct {
 	SandboxLimitBytes int64
 	// SandboxMemory returns what all sandboxes hold now, without the page cache.
 	SandboxMemory func() int64
+	// TakenMemory returns the part of MemoryBytes that other programs on the host use now.
+	TakenMemory func() int64
 	// Agent returns the program that new sandboxes on gVisor run. It is empty without gVisor.
 	Agent func() sandbox.AgentProgram
 

@@ -75,5 +75,7 @@ func (s *Service) endThrottling() {
 	}
 }
 
-// availableMemory is what tasks have not reserved.
-func (s *Service) availableMemory() int64 { return s.host.MemoryBytes - s.sessions.ReservedMemory() }
+// availableMemory is what tasks have not reserved, and other programs have not taken.
+func (s *Service) availableMemory() int64 {
+	return s.host.MemoryBytes - s.sessions.ReservedMemory() - s.host.TakenMemory()
+}
