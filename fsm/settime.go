@@ -143,8 +143,9 @@ func (r rewind) workspaces() {
 		w, _ := Workspaces.Get(r.tx, WorkspaceStates.Key(*s))
 		if w.CreatedAt > r.to && s.Deadline != 0 {
 			s.Deadline -= r.distance()
+			s.WaitingSince = max(0, s.WaitingSince-r.distance())
 		}
-		r.past(&s.AwaySince, &s.EvictedAt, &s.Rollback.SavedAt)
+		r.past(&s.AwaySince, &s.EvictedAt, &s.WaitingSince, &s.Rollback.SavedAt)
 		return true
 	})
 	rewrite(r.tx, Workspaces, func(w *Workspace) bool { return r.past(&w.CreatedAt, &w.SavedAt, &w.ResumedFrom) })

@@ -54,7 +54,7 @@ var CmdOpenWorkspace = DefineCommand(169, "open_workspace", WorkspaceLevel, func
 	if old := w.State.Copy; old.ID != "" && old.ID != c.Copy {
 		tx.changes = append(tx.changes, Change{Kind: ChangeCopies, Node: old.Node})
 	}
-	w, rolledBack := w.opened(c)
+	w, rolledBack := w.endWait(tx.Now()).opened(c)
 	if rolledBack {
 		r.Count = 1
 	}
@@ -78,14 +78,18 @@ type RecordWorkspaceSave struct {
 	MemoryError string `cbor:"91,keyasint,omitempty"` // why a final save has none
 	Agent       string `cbor:"92,keyasint,omitempty"` // the AgentProgram that Memory needs
 
-	SleptByNode bool `cbor:"53,keyasint,omitempty"` // of a final save with Memory: nobody asked for the stop
+	SleptByNode bool       `cbor:"53,keyasint,omitempty"` // of a final save with Memory: nobody asked for the stop
+	Suspension  Suspension `cbor:"70,keyasint,omitzero"`  // with SleptByNode
 }
 
 func (c *RecordWorkspaceSave) validate() error {
-	return errors.Join(validateSaveError(c.Error), validateSaveError(c.MemoryError))
+	return errors.Join(validateSaveError(c.Error), validateSaveError(c.MemoryError), c.Suspension.validate())
 }
 
 func (c *RecordWorkspaceSave) featureLevel() uint32 {
+	if c.Suspension != (Suspension{}) {
+		return SuspendLevel
+	}
 	return max(levelIf(c.Memory != "" || c.MemoryError != "", RuntimeLevel), levelIf(c.Agent != "", MemoryLevel), levelIf(c.SleptByNode, SleepLevel))
 }
 

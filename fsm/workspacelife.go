@@ -83,6 +83,8 @@ func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecor
 	if c.Final && c.Error == "" {
 		r.State.Dirty = false
 		r.State.SleptByNode = c.SleptByNode
+		r.State.Suspension = c.Suspension
+		r.State.beginWait(r.Level, now)
 	}
 	// A save that somebody asked for stays so when an automatic one has the same files.
 	r.State.Automatic = c.Automatic && (r.State.Automatic || r.Blob != c.Blob)

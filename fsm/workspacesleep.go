@@ -10,7 +10,7 @@ func (r WorkspaceRecord) Asleep() bool { return r.Ended() && r.ResumableImage() 
 // WakesOnRequest reports whether a request to a port starts the stopped workspace at a time, in
 // Unix nanoseconds. One that its node put to sleep counts as running until its deadline.
 func (r WorkspaceRecord) WakesOnRequest(now int64) bool {
-	expired := r.State.Deadline != 0 && r.State.Deadline <= now
+	expired := r.Expired(now)
 	if expired && r.State.DeleteAtDeadline {
 		return false
 	}
@@ -19,7 +19,7 @@ func (r WorkspaceRecord) WakesOnRequest(now int64) bool {
 
 // WorkspaceNeeds is what the scheduler weighs for a queued workspace, besides its shape and ContentOf.
 type WorkspaceNeeds struct {
-	Home   NodeID // has its working copy
+	Home   NodeID // has its working copy, or is where the leader resumes it
 	Pinned bool   // it starts nowhere else
 	Left   NodeID // has ended or given up its previous attempt
 
@@ -40,6 +40,10 @@ func (s *State) WorkspaceNeeds(id TaskID) (needs WorkspaceNeeds) {
 	if !w.State.InMemory {
 		needs.Home = w.Home.ID
 		needs.Pinned = w.placement(true) == placeAtHome
+	}
+	if w.Resuming() && t.attempt == 0 {
+		needs.Home = w.State.ResumeOn
+		needs.Pinned = true
 	}
 	files, _ := Blobs.Get(s.m, w.Namespace+"/"+w.Blob)
 	image, _ := Blobs.Get(s.m, w.Namespace+"/"+w.ResumableImage())

@@ -51,6 +51,10 @@ type WorkspaceState struct {
 	AutoResume  bool  `cbor:"53,keyasint,omitempty"` // a request to a port starts it, whoever stopped it
 	SleptByNode bool  `cbor:"54,keyasint,omitempty"` // its node stopped it unasked, and nobody has stopped or started it since
 	EvictedAt   int64 `cbor:"55,keyasint,omitempty"` // when a node that lacked memory or disk space last interrupted it, or ended its processes
+
+	Suspension   Suspension `cbor:"70,keyasint,omitzero"`  // of its last final save, unless a user has started it since
+	ResumeOn     NodeID     `cbor:"71,keyasint,omitempty"` // of the StartWorkspace of its latest task
+	WaitingSince int64      `cbor:"72,keyasint,omitempty"` // it has not run since: see WorkspaceRecord.DeadlineAt
 }
 
 // WorkspaceCopy is a workspace's files on one node.
@@ -135,6 +139,9 @@ func (o *WorkspaceOptions) apply(w *WorkspaceState, now int64) {
 		if w.Deadline = 0; *o.TTL > 0 {
 			w.Deadline = now + int64(*o.TTL)
 		}
+		if w.WaitingSince != 0 {
+			w.WaitingSince = now
+		}
 	}
 	if o.Delete != nil {
 		w.DeleteAtDeadline = *o.Delete
@@ -151,10 +158,12 @@ type StartWorkspace struct {
 	InMemory  bool             `cbor:"3,keyasint,omitempty"`
 	NewInputs bool             `cbor:"4,keyasint,omitempty"`  // of a restart: place them over its files
 	Memory    string           `cbor:"90,keyasint,omitempty"` // the image that belongs to Create.From
+	// ResumeOn is set if the leader resumes a suspended workspace. The scheduler prefers that node.
+	ResumeOn NodeID `cbor:"70,keyasint,omitempty"`
 }
 
 func (c *StartWorkspace) featureLevel() uint32 {
-	return max(levelIf(c.Memory != "", RuntimeLevel), c.Options.level())
+	return max(levelIf(c.Memory != "", RuntimeLevel), levelIf(c.ResumeOn != "", SuspendLevel), c.Options.level())
 }
 
 func (c *StartWorkspace) validate() error {
@@ -164,7 +173,13 @@ func (c *StartWorkspace) validate() error {
 // CmdStartWorkspace returns the task in Result.First.
 var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, func(tx *Tx, c *StartWorkspace) Result {
 	key := NamespaceName(c.Create.Task.Shape.Namespace) + "/" + c.Create.Name
-	old, restart := Workspaces.Get(tx, key)
+	old, restart := tx.findWorkspace(key)
+	if c.ResumeOn != "" && (!old.Suspended() || old.Task != c.Create.Replaces || old.Expired(tx.Now())) {
+		return refuse(CodeConflict, "workspace %q is no longer suspended", c.Create.Name)
+	}
+	if c.ResumeOn != "" {
+		c.Create.Owner = old.Owner // that user may have been deleted since the request was made
+	}
 	if !restart && c.Create.Replaces != 0 {
 		return refuse(CodeNotFound, "workspace %q does not exist", c.Create.Name)
 	}
@@ -179,12 +194,12 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 		return r
 	}
 	w, _ := Workspaces.Get(tx, key)
-	state, durable := WorkspaceStates.Get(tx, key)
+	state := old.endWait(tx.Now()).State
 	if restart {
 		w.CreatedAt, w.SavedAt = old.CreatedAt, old.SavedAt
 		Workspaces.Put(tx, w)
 	}
-	if !durable {
+	if !old.Durable {
 		state = WorkspaceState{Namespace: w.Namespace, Name: w.Name, InputsSaved: old.SavedAttempt != 0}
 	}
 	if c.NewInputs {
@@ -199,6 +214,11 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	state.Memory = memory
 	state.FormerOwner = ""
 	state.SleptByNode = false
+	state.ResumeOn = c.ResumeOn
+	if c.ResumeOn == "" {
+		state.Suspension = Suspension{}
+	}
+	state.beginWait(tx.cluster.Level, tx.Now())
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)
 	return r
@@ -224,20 +244,21 @@ func (c *UpdateWorkspace) validate() error { return c.Options.Validate() }
 
 // CmdUpdateWorkspace applies UpdateWorkspace.
 var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, func(tx *Tx, c *UpdateWorkspace) Result {
-	w, ok := Workspaces.Get(tx, c.Key)
-	state, durable := WorkspaceStates.Get(tx, c.Key)
+	w, ok := tx.findWorkspace(c.Key)
+	state := w.State
 	switch {
 	case !ok || w.CreatedAt != c.CreatedAt:
 		return refuse(CodeNotFound, "workspace %.130q does not exist", c.Key)
-	case !durable:
+	case !w.Durable:
 		return refuse(CodeConflict, "workspace %q was started before the cluster was upgraded: stop and start it first", w.Name)
-	case c.Expire && state.DeleteAtDeadline && state.Deadline != 0 && state.Deadline <= tx.ageTime(tx.Now()):
-		deleteWorkspace(tx, w)
+	case c.Expire && state.DeleteAtDeadline && w.Expired(tx.ageTime(tx.Now())):
+		deleteWorkspace(tx, w.Workspace)
 		return Result{}
 	case c.Dismiss:
 		noteLoss(tx, &state.Losses.FilesAt, state.awaitsRollback())
 		state.Rollback = Rollback{}
 	case c.StayStopped == w.Task:
+		state = w.endWait(tx.Now()).State
 		state.SleptByNode = false
 	case c.Evicted:
 		state.EvictedAt = tx.Now()

@@ -47,6 +47,8 @@ const (
 	agentBallastMiB = 32
 	// agentMiB is what a node holds for one agent, with gVisor's own memory.
 	agentMiB = 64
+	// minOfferMiB fits the task that pulls the image.
+	minOfferMiB = 208
 	// agentsStall is how long the model may go without a call. It outlasts the slow pull.
 	agentsStall = 2 * time.Minute
 )
@@ -243,7 +245,7 @@ func (m *machines) awaitCalls(ctx context.Context, model *mockModel, calls int) 
 // runAgents returns the time from the first start to the last result.
 func runAgents(t *testing.T, enoughMemory bool) time.Duration {
 	const nodes = 3
-	offerMiB := max(*agentsCount*agentMiB/3/nodes, 2*agentMiB)
+	offerMiB := max(*agentsCount*agentMiB/3/nodes, minOfferMiB)
 	if enoughMemory {
 		offerMiB = 2 * *agentsCount * agentMiB / nodes
 	}

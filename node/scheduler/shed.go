@@ -28,6 +28,8 @@ const (
 // Shedder chooses the idle workspaces that leave nodes under lasting pressure. It belongs to
 // one term of a leader, and its zero value is ready.
 type Shedder struct {
+	Images Images // if set, nothing moves to a node that lacks its image
+
 	pressedSince map[fsm.NodeID]int64
 	shedAt       int64
 }
@@ -45,7 +47,7 @@ func (s *Shedder) Shed(view fsm.PlanView, residents []Resident) (moves []Residen
 	for i, v := range view.Workers {
 		w := &workers[i]
 		w.WorkerView = v
-		used := v.TotalMemoryBytes - v.FreeMemoryBytes
+		used := v.TotalMemoryBytes - v.FreeMemoryBytes + v.TakenMemoryBytes
 		for _, r := range onNode[v.ID] {
 			w.workspaces = w.workspaces.plus(unreserved(r.Task.Shape, r.Measured))
 			used += r.Measured.MemoryBytes - int64(r.Task.Shape.MemoryBytes)
@@ -67,7 +69,7 @@ func (s *Shedder) Shed(view fsm.PlanView, residents []Resident) (moves []Residen
 		if len(moves) == maxShed {
 			break
 		}
-		if r, ok := shedOne(source, onNode[source.ID], workers, view.Now); ok {
+		if r, ok := s.shedOne(source, onNode[source.ID], workers, view.Now); ok {
 			moves = append(moves, r)
 			s.shedAt = view.Now
 		}
@@ -77,7 +79,7 @@ func (s *Shedder) Shed(view fsm.PlanView, residents []Resident) (moves []Residen
 
 // shedOne returns the longest idle workspace of a source that another worker can spare the
 // capacity for, and counts it there.
-func shedOne(source *worker, residents []Resident, workers []worker, now int64) (Resident, bool) {
+func (s *Shedder) shedOne(source *worker, residents []Resident, workers []worker, now int64) (Resident, bool) {
 	residents = slices.DeleteFunc(residents, func(r Resident) bool {
 		settling := r.Task.Attempt > 1 && now-r.Task.StartedAt < int64(settleTime)
 		return r.IdleFor < shedIdle || settling || r.Task.Shape.Placement == fsm.Pack
@@ -91,7 +93,7 @@ func shedOne(source *worker, residents []Resident, workers []worker, now int64) 
 		for i := range workers {
 			w := &workers[i]
 			spare := w.memoryShare(d.memoryBytes()) <= spareShare && w.hasCapacity(&d)
-			if spare && w.loadWith(&d) < least && w.fits(d.shape) && w.misfit(d.shape) == "" {
+			if spare && w.loadWith(&d) < least && w.fits(d.shape) && w.misfit(d.shape) == "" && s.warm(r, w) {
 				target, least = w, w.loadWith(&d)
 			}
 		}
@@ -102,4 +104,8 @@ func shedOne(source *worker, residents []Resident, workers []worker, now int64) 
 		}
 	}
 	return Resident{}, false
+}
+
+func (s *Shedder) warm(r Resident, w *worker) bool {
+	return s.Images == nil || s.Images.Warm(r.Task.ID)(w.ID)
 }

@@ -49,11 +49,12 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 // Status compares the clocks. It names the due workspaces that visible allows.
 func (s *Service) Status(ctx context.Context, visible func(fsm.Workspace) bool) client.ClockStatus {
 	status := s.compare(s.recentSurvey(ctx))
-	status.Gap = describeGap(s.host.State.View(), status.Time, visible)
+	status.Gap = describeGap(s.host.State, status.Time, visible)
 	return status
 }
 
-func describeGap(view fsm.View, now time.Time, visible func(fsm.Workspace) bool) *client.ClockGap {
+func describeGap(state *fsm.State, now time.Time, visible func(fsm.Workspace) bool) *client.ClockGap {
+	view := state.View()
 	c := fsm.ClockOf(view)
 	if !c.Held() {
 		return nil
@@ -62,13 +63,12 @@ func describeGap(view fsm.View, now time.Time, visible func(fsm.Workspace) bool)
 		From: time.Unix(0, c.GapFrom).UTC(), To: time.Unix(0, c.GapTo).UTC(), Grace: graceSetting.Get(view),
 		DueResults: blobs.ExpiringBetween(view, c.GapFrom, now.UnixNano()),
 	}
-	for w := range fsm.Workspaces.Scan(view, "", "") {
-		state, _ := fsm.WorkspaceStates.Get(view, w.Key())
-		if !state.DeleteAtDeadline || state.Deadline == 0 || state.Deadline > now.UnixNano() {
+	for _, w := range state.Workspaces("") {
+		if !w.State.DeleteAtDeadline || !w.Expired(now.UnixNano()) {
 			continue
 		}
 		gap.DueWorkspaces++
-		if len(gap.Workspaces) < maxNamed && visible(w) {
+		if len(gap.Workspaces) < maxNamed && visible(w.Workspace) {
 			gap.Workspaces = append(gap.Workspaces, w.Key())
 		}
 	}

@@ -92,6 +92,7 @@ func (n *twoNodes) startWorkspace(namespace string) *testWorkspace {
 func (w *testWorkspace) Done() <-chan struct{} { return w.done }
 func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: sandbox.EndCancelled} }
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
+func (w *testWorkspace) BeginCall() func()     { return func() {} }
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
 func (w *testWorkspace) OpenSession(context.Context) (net.Conn, error) {

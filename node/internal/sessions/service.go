@@ -40,6 +40,8 @@ type Workspace interface {
 	Closing() bool
 	// BeginWrite marks the start of an operation that may change files.
 	BeginWrite() (done func())
+	// BeginCall marks the start of an operation that a sleep would cut off.
+	BeginCall() (done func())
 	// Control performs OpSave, OpStop or OpRelocate.
 	Control(ctx context.Context, req Request) (client.ExecResult, error)
 }
@@ -265,6 +267,9 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 			defer in.releaseLinks()()
 		}
 		return in.workspace.Control(ctx, req)
+	}
+	if req.Handle == "" { // it cannot rejoin
+		defer in.workspace.BeginCall()()
 	}
 	done := in.workspace.BeginWrite()
 	defer done()

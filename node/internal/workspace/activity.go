@@ -37,9 +37,16 @@ func (in *instance) inCallSince(t time.Time) bool {
 	return in.Connections != nil && !in.Connections().InUseUntil.Before(t)
 }
 
+// sleepCutsSessions requires Service.mu. The agent of another build may be too old to let any session rejoin.
+func (in *instance) sleepCutsSessions() bool {
+	return in.incoming.Load() > 0 || in.foreignAgent && in.otherSessions() > 0
+}
+
 // work requires Service.mu.
 func (in *instance) work() pressure.Work {
 	switch {
+	case in.life.CanKeepMemory && in.sleepCutsSessions():
+		return pressure.InCall
 	case !in.hasProcesses():
 		return pressure.Nothing
 	case in.inCallSince(time.Now()):

@@ -220,7 +220,7 @@ func (s *Service) offerAgents(ctx context.Context) {
 
 func (s *Service) storeLocalAgents(ctx context.Context) error {
 	digests := s.adoptAgents()
-	if !s.atMemoryLevel() {
+	if !s.atLevel(fsm.MemoryLevel) {
 		return nil
 	}
 	var failures []error
@@ -247,7 +247,11 @@ func (s *Service) storeLocalAgent(ctx context.Context, program sandbox.AgentProg
 	return proposeAgent(ctx, s.host, fsm.AgentProgram{Digest: program.Digest, Blob: b.Digest})
 }
 
-// atMemoryLevel is false on a worker-only node, which learns the level from each origin.
-func (s *Service) atMemoryLevel() bool {
-	return !s.host.WorkerOnly() && s.host.State.RequireLevel(fsm.MemoryLevel, "").Code == fsm.OK
+// atLevel reports whether the cluster has a feature level. A worker-only node learns that from
+// the workspaces that it opens.
+func (s *Service) atLevel(level uint32) bool {
+	if s.host.WorkerOnly() {
+		return s.seenLevel.Load() >= level
+	}
+	return s.host.State.RequireLevel(level, "").Code == fsm.OK
 }

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/workspace/control"
+	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/internal/workspace/pressure"
 	"holdfast/node/rpc"
 )
@@ -35,10 +36,10 @@ func (s *Service) localUse() map[fsm.TaskID]control.Use {
 	defer s.mu.Unlock()
 	uses := map[fsm.TaskID]control.Use{}
 	for in := range s.starting {
-		uses[in.Key.Task] = control.Use{MemoryBytes: in.expectedBytes}
+		uses[in.Key.Task] = control.Use{MemoryBytes: in.expectedBytes, Waiting: in.life.State == lifecycle.Waiting}
 	}
 	for _, in := range s.instances {
-		uses[in.Key.Task] = control.Use{CPUMillis: int64(in.cpuMillis), MemoryBytes: in.load.MemoryBytes(), IdleFor: in.movableFor(now)}
+		uses[in.Key.Task] = control.Use{CPUMillis: int64(in.cpuMillis), MemoryBytes: in.load.MemoryBytes(), IdleFor: in.movableFor(now), Fixed: !in.life.CanKeepMemory}
 	}
 	return uses
 }

@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"context"
 	"slices"
 
 	"holdfast/fsm"
@@ -56,7 +57,17 @@ func (c *cluster) performEffect(a *simAttempt) {
 			done.Err = errQuota
 		}
 	case lifecycle.SaveFinal:
-		done.Err = c.saveFinal(a)
+		if a.timesOut {
+			done.Err = context.DeadlineExceeded
+			done.Temporary = c.flaw != flawNoRetry
+		} else {
+			done.Err = c.saveFinal(a)
+		}
+	case lifecycle.AwaitCalls:
+		done.InCall = a.inCall
+	case lifecycle.Checkpoint:
+		done.InCall = a.inCall && c.flaw != flawBlindToCalls
+		done.Late = c.state.Time.After(a.life.Ending.CallsUntil)
 	}
 	a.step(done)
 	if a.life.State == lifecycle.Ended {
@@ -73,6 +84,7 @@ func (c *cluster) saveFinal(a *simAttempt) error {
 	}
 	record := fsm.RecordWorkspaceSave{Automatic: true, Final: true}
 	record.SleptByNode = a.life.Ending.Cause.SleptByNode() && c.level() >= fsm.SleepLevel
+	record.Suspension = suspensionOf(a.life.Ending, a.was)
 	_, err := c.saveWith(a, record, a.life.Image == lifecycle.Written)
 	a.copy.saved = err == nil
 	if a.race {

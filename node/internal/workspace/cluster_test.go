@@ -39,7 +39,8 @@ type cluster struct {
 	images map[string]simImage // by digest
 	flaw   flaw
 
-	shedder scheduler.Shedder
+	nodeBytes int64 // if set, nodes have this little memory, and starts wait for it
+	shedder   scheduler.Shedder
 
 	onSave          func(name, files string) // the state has accepted a save
 	onRestore       func(name string, image simImage, files string)
@@ -59,6 +60,8 @@ type simNode struct {
 	broken   bool   // gVisor restores nothing
 	full     bool   // the disk takes no image
 	crowded  bool   // other workspaces use nearly all of its memory
+
+	admittedAt time.Time
 }
 
 type simCopy struct {
@@ -81,10 +84,15 @@ type simAttempt struct {
 	processes string
 	agent     string
 
-	node    *simNode
-	life    lifecycle.Life
-	pending []simEffect
-	race    bool // a request saves the files again after the final save
+	node     *simNode
+	life     lifecycle.Life
+	pending  []simEffect
+	race     bool // a request saves the files again after the final save
+	timesOut bool // no server takes the final save
+
+	inCall        bool
+	since, usedAt time.Time
+	was           interruption
 }
 
 const joinToken = "join"
@@ -131,7 +139,7 @@ func (c *cluster) boot(n *simNode) {
 	n.incarnation++
 	n.attempts = map[fsm.TaskID]*simAttempt{}
 	c.state.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
-		ID: n.id, Name: string(n.id), Addr: "n:1", CPUMillis: 4000, MemoryBytes: 8 << 30, Incarnation: n.incarnation, FeatureLevel: fsm.FeatureLevel,
+		ID: n.id, Name: string(n.id), Addr: "n:1", CPUMillis: 4000, MemoryBytes: uint64(cmp.Or(c.nodeBytes, 8<<30)), Incarnation: n.incarnation, FeatureLevel: fsm.FeatureLevel,
 		Abilities: []string{sandbox.AbilityDisk},
 	}})
 }
@@ -369,7 +377,8 @@ func (c *cluster) openCopies() {
 func (c *cluster) recordCopies() {
 	for _, n := range c.sortedNodes() {
 		for _, a := range n.sortedAttempts() {
-			if a.recorded {
+			waits := c.nodeBytes > 0 && a.life.State != lifecycle.Starting
+			if a.recorded || waits {
 				continue
 			}
 			open := fsm.OpenWorkspace{By: a.WorkspaceAttempt, Copy: a.copyID, Damaged: a.damaged, Restores: a.image != ""}

@@ -33,6 +33,7 @@
 //   - A node with a dirty or abandoned copy is removed only if an admin accepts the loss.
 //   - A memory image is restored only onto the files of its save, and only while the copy is
 //     clean. A loss of processes is announced until the workspace is used.
+//   - A workspace that a node suspends with processes runs again, unless its user stops it.
 //
 // Every decision is a pure function. The replicated ones are in fsm/workspacelife.go and
 // workspacehome.go, and those about a start and about copies in launch.go, restore.go and decide.go.
@@ -46,7 +47,7 @@
 // The other files carry the decisions out:
 //
 //	on any server    origin.go, remote.go, removal.go, notice.go
-//	for the leader   balance.go, sweep.go, collect.go, layers.go
+//	for the leader   balance.go, suspend.go, sweep.go, collect.go, layers.go
 //	events           instance.go, activity.go, monitor.go, sleep.go, pressure.go, shutdown.go, endings.go
 //	effects          effects.go, open.go, save.go, finish.go, loss.go
 //	for memory       memory.go, restore.go, memorydirs.go, agents.go

@@ -71,7 +71,7 @@ func (in *instance) perform(effect lifecycle.Effect, life lifecycle.Life) lifecy
 			return !done.InCall || time.Now().After(in.life.Ending.CallsUntil)
 		})
 	case lifecycle.AwaitSessions:
-		in.await(life, func() bool { return in.otherSessions() <= 0 || time.Since(began) >= in.life.Ending.Settle })
+		in.await(life, func() bool { return in.settled() || time.Since(began) >= in.life.Ending.Settle })
 	case lifecycle.Checkpoint:
 		done.InCall, done.Err = in.writeLastCheckpoint()
 		done.Late = time.Now().After(life.Ending.CallsUntil)
@@ -141,6 +141,14 @@ func (in *instance) respond(err error) {
 
 // otherSessions counts those that do not wait for the ending. The caller holds Service.mu.
 func (in *instance) otherSessions() int { return in.life.Sessions - len(in.requests) }
+
+// settled reports whether no session is worth waiting for. The caller holds Service.mu.
+func (in *instance) settled() bool {
+	if in.life.Ending.Turn {
+		return !in.sleepCutsSessions()
+	}
+	return in.otherSessions() <= 0
+}
 
 // delayNextEnding follows an ending that was given up. The caller holds Service.mu.
 func (in *instance) delayNextEnding(cause lifecycle.Cause, failure error) {

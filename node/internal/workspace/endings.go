@@ -7,6 +7,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workspace/lifecycle"
+	"holdfast/node/internal/workspace/pressure"
 )
 
 // This file has every way in which a node ends a workspace's sandbox.
@@ -25,11 +26,22 @@ const (
 	sleepCallWait    = 20 * time.Second
 	urgentCallWait   = 30 * time.Second // workspaces that grow are throttled meanwhile
 	moveCallWait     = time.Minute
-	evictionCallWait = 10 * time.Minute
+	evictionCallWait = pressure.CallWait
 )
 
 func sleepEnding(now time.Time) lifecycle.End {
 	return lifecycle.End{Cause: lifecycle.Sleep, Why: sleepReason, CallsUntil: now.Add(sleepCallWait)}
+}
+
+// makeSpace begins the endings that a start has asked for.
+func makeSpace(a pressure.Admission, now time.Time, stepEach func([]pressure.Workspace, lifecycle.Event)) {
+	e := sleepEnding(now)
+	stepEach(a.Sleep, e)
+	e.Turn = true
+	e.Settle = settleTime
+	stepEach(a.Yield, e)
+	e.CallsUntil = time.Time{}
+	stepEach(a.Cut, e)
 }
 
 func shedEnding(now time.Time) lifecycle.End {

@@ -54,6 +54,7 @@ func (in *instance) prepareFinalSave(life lifecycle.Life, exit *worker.Exit) {
 	if c != nil {
 		c.resume = func() {}
 		c.cause = life.Ending.Cause
+		c.suspension = suspensionOf(life.Ending, in.interrupted)
 	}
 	switch {
 	case life.Image == lifecycle.Sacrificed && c == nil:

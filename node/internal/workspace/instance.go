@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/client"
@@ -18,16 +19,18 @@ import (
 // instance is one attempt of a workspace on this node.
 type instance struct {
 	*attempt.Attempt
-	service  *Service
-	sandbox  sandbox.Instance
-	files    *copystore.Copy // nil unless the workspace is durable
-	format   savefile.Format
-	level    uint32 // the cluster's, when it started
-	restored bool   // it starts from a memory image
+	service      *Service
+	sandbox      sandbox.Instance
+	files        *copystore.Copy // nil unless the workspace is durable
+	format       savefile.Format
+	level        uint32 // the cluster's, when it started
+	restored     bool   // it starts from a memory image
+	foreignAgent bool   // that image has the agent of another build
 
 	ctx        context.Context // ends with the sandbox
 	cancel     context.CancelFunc
 	background sync.WaitGroup // its effects and its automatic save
+	incoming   atomic.Int32   // sessions that a sleep would cut off, such as connections to its ports
 
 	saving    sync.Mutex // so that an older save cannot replace a newer one
 	saveState            // guarded by saving
@@ -35,7 +38,7 @@ type instance struct {
 	// The rest is guarded by Service.mu.
 	life        lifecycle.Life
 	requests    []chan error // of the sessions that wait for an ending
-	interrupted interruption // as of when life closed
+	interrupted interruption // as of its checkpoint, or of when life closed
 	activity
 	unsaved
 	memoryUse
@@ -44,7 +47,7 @@ type instance struct {
 
 // started requires Service.mu.
 func (in *instance) started(load sandbox.Load, now time.Time) {
-	in.activity = activity{load: load, ownProcesses: load.Processes, observedAt: now, usedAt: now}
+	in.activity = activity{load: load, ownProcesses: load.Processes, observedAt: now, usedAt: now.Add(-in.idleBefore)}
 	in.since = now
 	if in.restored {
 		in.ownProcesses = 1 // the others are its user's
@@ -97,6 +100,12 @@ func (in *instance) addWriters(n int) {
 	in.writers += n
 	in.used = true
 	in.markChanged(time.Now())
+}
+
+// BeginCall implements sessions.Workspace.
+func (in *instance) BeginCall() (done func()) {
+	in.incoming.Add(1)
+	return func() { in.incoming.Add(-1) }
 }
 
 // Control implements sessions.Workspace.

@@ -35,15 +35,22 @@ var recordDisruption = attempt.DefineMethod("workspace.disrupted", func(ctx cont
 	return struct{}{}, nil
 })
 
-// interruption is what a workspace was doing when its ending closed it.
+// interruption is what a workspace was doing when its sandbox was ended.
 type interruption struct {
-	inUse, hadProcesses bool
+	inUse                        bool
+	hadProcesses, hadSessions    bool
+	idleFor                      time.Duration
+	memoryBytes, lackedDiskBytes int64
 }
 
 // interruption requires Service.mu.
 func (in *instance) interruption(now time.Time) interruption {
 	justUsed := !in.life.Ending.Cause.Optional() && now.Sub(in.usedAt) < monitorInterval
-	return interruption{inUse: in.otherSessions() > 0 || justUsed, hadProcesses: in.hasProcesses()}
+	hasSessions := in.otherSessions() > 0
+	return interruption{
+		inUse: hasSessions || justUsed, hadProcesses: in.hasProcesses(), hadSessions: hasSessions,
+		idleFor: now.Sub(in.usedAt), memoryBytes: in.load.MemoryBytes(), lackedDiskBytes: in.lackedBytes,
+	}
 }
 
 // disruptionOf describes an ending, and reports whether it is one. kept says whether the

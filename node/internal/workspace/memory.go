@@ -32,11 +32,12 @@ const (
 
 // checkpoint is a workspace's memory on its node's disk, or why that is missing.
 type checkpoint struct {
-	dir    string
-	err    error
-	digest string          // once it is stored
-	began  time.Time       // just before the pause
-	cause  lifecycle.Cause // of the ending, if it is the last
+	dir        string
+	err        error
+	digest     string          // once it is stored
+	began      time.Time       // just before the pause
+	cause      lifecycle.Cause // of the ending, if it is the last
+	suspension fsm.Suspension  // likewise
 
 	resume, remove func()
 }
@@ -89,6 +90,10 @@ func (in *instance) writeLastCheckpoint() (inCall bool, err error) {
 	if err := in.ctx.Err(); err != nil { // it has ended by itself
 		return false, err
 	}
+	in.observe(time.Now())
+	in.service.mu.Lock()
+	in.interrupted = in.interruption(time.Now())
+	in.service.mu.Unlock()
 	c := in.checkpoint(in.ctx)
 	in.lastCheckpoint = c
 	if c.err != nil {
@@ -139,7 +144,10 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	switch {
 	case c.err == nil:
 		record.Memory = c.digest
-		record.SleptByNode = c.cause.SleptByNode() && in.atMemoryLevel()
+		record.SleptByNode = c.cause.SleptByNode() && in.atLevel(fsm.MemoryLevel)
+		if in.atLevel(fsm.SuspendLevel) {
+			record.Suspension = c.suspension
+		}
 		record.Agent = in.agentOfImage(ctx)
 	case record.Final:
 		record.MemoryError = saveError(c.err.Error())
@@ -151,7 +159,7 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 // cannot: the servers then store the programs that they have, and keep them all.
 func (in *instance) agentOfImage(ctx context.Context) string {
 	guest, hasAgent := in.sandbox.(interface{ Program() sandbox.AgentProgram })
-	if !hasAgent || !in.atMemoryLevel() {
+	if !hasAgent || !in.atLevel(fsm.MemoryLevel) {
 		return ""
 	}
 	if err := in.storeAgent(ctx, guest.Program()); err != nil {
@@ -161,9 +169,7 @@ func (in *instance) agentOfImage(ctx context.Context) string {
 	return guest.Program().Digest
 }
 
-func (in *instance) atMemoryLevel() bool {
-	return in.level >= fsm.MemoryLevel || in.service.atMemoryLevel()
-}
+func (in *instance) atLevel(level uint32) bool { return in.level >= level || in.service.atLevel(level) }
 
 // imageBytes returns a little more than the size that an image would have now.
 func (in *instance) imageBytes() int64 {

@@ -3,6 +3,8 @@ package workspace
 import (
 	"context"
 	"time"
+
+	"holdfast/node/internal/workspace/lifecycle"
 )
 
 const (
@@ -49,6 +51,7 @@ func (s *Service) look(now time.Time) bool {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.stepEach(s.pressure(available, now).ToReprieve(), lifecycle.Reprieve{})
 	s.stepEach(s.pressure(available, now).ToEvict(), evictionEnding(now))
 	s.stepEach(s.pressure(available, now).ToSleep(), sleepEnding(now))
 	for _, in := range running {

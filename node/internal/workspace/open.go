@@ -37,6 +37,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		return err
 	}
 	in.level = o.Level
+	s.seenLevel.Store(o.Level)
 	s.expect(in, o)
 	if hasNativeFiles(in.Spec, o) && !o.Dirty {
 		o.Copy = "" // the native sandbox may have left it

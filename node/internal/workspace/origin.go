@@ -43,6 +43,10 @@ type origin struct {
 	MemorySavedBy int64 `cbor:"14,keyasint,omitempty"`
 	// MemoryBytes is the size of Memory. Older servers leave it 0.
 	MemoryBytes int64 `cbor:"53,keyasint,omitempty"`
+	// If the leader resumes it, ResumedBytes is the memory that it held, and IdleFor how much of
+	// its idle timeout has passed.
+	ResumedBytes int64         `cbor:"70,keyasint,omitempty"`
+	IdleFor      time.Duration `cbor:"71,keyasint,omitempty"`
 }
 
 // originOf returns the part of an origin that follows from the record.
@@ -50,6 +54,9 @@ func originOf(w fsm.WorkspaceRecord, node fsm.NodeID) origin {
 	o := origin{
 		Copy: copyToResume(w, node), Dirty: w.State.Dirty, InputsCopied: w.State.InputsCopied, Blob: w.Blob, InputsSaved: w.State.InputsSaved,
 		Level: w.Level, Memory: w.ResumableImage(), FailedRestores: len(w.State.Memory.FailedNodes()),
+	}
+	if w.Resuming() {
+		o.ResumedBytes = w.State.Suspension.MemoryBytes
 	}
 	if w.Level < fsm.MemoryLevel && w.Run != nil { // the state counts only the attempts that were lost
 		o.FailedRestores = int(w.Run.Lost)
@@ -92,6 +99,9 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	b, _ := fsm.FindBlob(h.State, w.Namespace, w.Blob)
 	o = originOf(w, task.Node)
 	o.Size = b.Size
+	if w.Resuming() {
+		o.IdleFor = idleOnResume(w, h.Now().UnixNano())
+	}
 	image, _ := fsm.FindBlob(h.State, w.Namespace, o.Memory)
 	o.MemoryBytes = image.Size
 	o.Reader = readerOf(h.State.View(), w.Workspace)

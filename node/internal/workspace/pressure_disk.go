@@ -18,11 +18,15 @@ import (
 // minGrowthBytes is what a workspace may write unchallenged: it must stay possible to delete files.
 const minGrowthBytes = 1 << 20
 
+// maxSpareBytes stands in for the space of a disk that cannot be measured.
+const maxSpareBytes = 1 << 50
+
 // diskUse is what a workspace's volume takes of the node's disk.
 type diskUse struct {
-	diskBytes int64 // when the node last had space for it
-	unwritten int64 // what it has yet to take
-	filled    bool  // it takes no more data: see chargeDisk
+	diskBytes   int64 // when the node last had space for it
+	unwritten   int64 // what it has yet to take
+	filled      bool  // it takes no more data: see chargeDisk
+	lackedBytes int64 // once it is evicted: see fsm.Suspension.DiskBytes
 }
 
 // diskShares is how the node's disk is divided. It leaves out what can be evicted.
@@ -91,6 +95,7 @@ func (s *Service) guardDisk() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for in, why := range victims {
+		in.lackedBytes = min(max(spare, 0), maxSpareBytes) + in.diskBytes + resumeGrowthBytes
 		in.throttle(true) // its checkpoint may have to wait for a turn
 		in.step(diskEnding(why))
 	}

@@ -50,7 +50,25 @@ func (s *Service) StopFilesOnly(ctx context.Context, w fsm.Workspace, why string
 	return s.stop(ctx, w, sessions.Request{Op: sessions.OpStop, Path: why})
 }
 
+// stop also ends the task with which the leader may resume the workspace meanwhile.
 func (s *Service) stop(ctx context.Context, w fsm.Workspace, req sessions.Request) error {
+	for {
+		if err := s.stopTask(ctx, w, req); err != nil {
+			return err
+		}
+		now, _ := s.host.State.Workspace(w.Key())
+		resumed := now.CreatedAt == w.CreatedAt && now.Task != w.Task && now.State.ResumeOn != ""
+		if !resumed {
+			return nil
+		}
+		w = now.Workspace
+	}
+}
+
+func (s *Service) stopTask(ctx context.Context, w fsm.Workspace, req sessions.Request) error {
+	if err := s.withdrawResume(ctx, w); err != nil {
+		return err
+	}
 	if err := s.endAttempts(ctx, w.Task, req, func(*fsm.TaskView) bool { return false }); err != nil {
 		return err
 	}
@@ -58,7 +76,18 @@ func (s *Service) stop(ctx context.Context, w fsm.Workspace, req sessions.Reques
 	if now.Task != w.Task || !now.State.SleptByNode {
 		return nil
 	}
-	return s.propose(ctx, fsm.CmdUpdateWorkspace, stayStopped(w))
+	if err := s.propose(ctx, fsm.CmdUpdateWorkspace, stayStopped(w)); err != nil {
+		return err
+	}
+	return s.host.Barrier(ctx)
+}
+
+// withdrawResume spares a request the wait for a workspace's turn.
+func (s *Service) withdrawResume(ctx context.Context, w fsm.Workspace) error {
+	if now, _ := s.host.State.Workspace(w.Key()); !now.Resuming() {
+		return nil
+	}
+	return s.propose(ctx, fsm.CmdWithdrawResume, fsm.WithdrawResume{Key: w.Key(), Task: w.Task})
 }
 
 // stayStopped keeps requests from waking a workspace that was asleep when its user stopped it.
@@ -68,6 +97,9 @@ func stayStopped(w fsm.Workspace) fsm.UpdateWorkspace {
 
 // relocate saves and ends a workspace's attempt, and returns once it has left its node.
 func (s *Service) relocate(ctx context.Context, w fsm.Workspace, why string) error {
+	if err := s.withdrawResume(ctx, w); err != nil {
+		return err
+	}
 	var from fsm.NodeID
 	return s.endAttempts(ctx, w.Task, sessions.Request{Op: sessions.OpRelocate, Path: why, Memory: true}, func(task *fsm.TaskView) bool {
 		from = cmp.Or(from, task.Node)

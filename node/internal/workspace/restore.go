@@ -195,6 +195,7 @@ func (in *instance) fetchMemory(ctx context.Context, digest string) (*attempt.Me
 	if err := errors.Join(err, json.Unmarshal(notes, &memory.Notes)); err != nil {
 		return nil, err
 	}
+	in.foreignAgent = agent != in.Host.Agent().Digest
 	memory.Agent, err = in.openAgent(ctx, agent)
 	return memory, err
 }

@@ -112,7 +112,7 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		digest, frozen, err = in.store(ctx)
 	}
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
-	freesImage := in.imageRecorded && in.atMemoryLevel()
+	freesImage := in.imageRecorded && in.atLevel(fsm.MemoryLevel)
 	if err == nil && (news || freesImage || kind != saveAutomatic) {
 		record := fsm.RecordWorkspaceSave{
 			Blob: digest, Error: saveError(in.omitted.Message), Automatic: kind != saveRequested, Final: kind == saveFinal, Used: used,

@@ -34,6 +34,7 @@ type Service struct {
 	agents        *agentstore.Store
 	agentTransfer chan struct{} // capacity 1: full while a program is sent or fetched
 
+	seenLevel     atomic.Uint32   // see atLevel
 	transfers     atomic.Int64    // of chunks, which is how a shutdown sees progress
 	keepingMemory context.Context // ends when a shutdown can wait no longer
 	giveUpMemory  context.CancelCauseFunc
@@ -86,7 +87,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		s.preparer = newPreparer()
 		h.Go(s.offerSaves)
 		s.controller = control.New(h, control.Actions{
-			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.rescue, Sweep: s.sweep, Measure: s.measure, Shed: s.shed,
+			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.rescue, Sweep: s.sweep, Measure: s.measure, Shed: s.shed, Resume: s.resume,
 		})
 		s.serveRetried()
 		h.Lead(s.controller.Duty())

@@ -1,9 +1,11 @@
 package workspace
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/internal/workspace/pressure"
@@ -15,9 +17,11 @@ const startRecheck = 50 * time.Millisecond
 
 // memoryUse is what the node keeps for its decisions about a workspace's memory.
 type memoryUse struct {
-	expectedBytes int64     // while it starts
-	since         time.Time // when it began to wait for them, or to run
-	sleepAfter    time.Time // no optional ending begins earlier
+	expectedBytes int64         // while it starts
+	since         time.Time     // when it began to wait for them, or to run
+	sleepAfter    time.Time     // no optional ending begins earlier
+	resumed       bool          // by the leader
+	idleBefore    time.Duration // see origin.IdleFor
 	throttled     bool
 }
 
@@ -25,11 +29,12 @@ type memoryUse struct {
 func (in *instance) pressure() pressure.Workspace {
 	w := pressure.Workspace{
 		Life: in.life, Task: in.Key.Task, Attempt: in.Key.Attempt, Namespace: in.namespace(), Bytes: in.expectedBytes,
-		Since: in.since, SleepAfter: in.sleepAfter,
+		Since: in.since, SleepAfter: in.sleepAfter, Resumed: in.resumed,
 	}
 	if in.life.State >= lifecycle.Running {
 		w.Bytes = in.load.MemoryBytes()
 		w.Work = in.work()
+		w.Resumable = in.atLevel(fsm.SuspendLevel)
 		w.UsedAt = in.usedAt
 	}
 	return w
@@ -90,10 +95,10 @@ func (s *Service) tryStart(in *instance) (admitted bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var decision pressure.Admission
-	if next || fits {
+	if next || fits && !in.resumed {
 		decision = s.pressure(available, now).Decide(in.pressure())
 	}
-	s.stepEach(decision.Sleep, sleepEnding(now))
+	makeSpace(decision, now, s.stepEach)
 	if decision.Admit {
 		in.step(lifecycle.Admitted{})
 		s.admittedAt = now
@@ -110,5 +115,7 @@ func (s *Service) expect(in *instance, o origin) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	in.expectedBytes = pressure.GuestBytes + o.MemoryBytes
+	in.expectedBytes = cmp.Or(o.ResumedBytes, pressure.GuestBytes+o.MemoryBytes)
+	in.resumed = o.ResumedBytes > 0
+	in.idleBefore = o.IdleFor
 }

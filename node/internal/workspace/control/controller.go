@@ -31,6 +31,7 @@ type Actions struct {
 	Sweep    func(context.Context, fsm.NodeID) error
 	Measure  func(context.Context, map[fsm.NodeID]bool) map[fsm.TaskID]Use
 	Shed     func(context.Context, *fsm.TaskView)
+	Resume   func(context.Context, Resume) error
 }
 
 // Controller is the leader's duty. It performs each workspace's next step, and sweeps
@@ -138,7 +139,7 @@ func (c *Controller) beginPass(term context.Context) {
 	defer c.mu.Unlock()
 	if c.term != term {
 		c.term = term
-		c.shedder = new(scheduler.Shedder)
+		c.shedder = &scheduler.Shedder{Images: c.host.Leader.Loop.Images}
 		c.nextAt = map[any]time.Time{}
 	}
 	for key, at := range c.nextAt {
@@ -164,7 +165,7 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	now := c.host.Leader.Time().UnixNano()
 	deletable := c.host.AgeTime().Add(time.Minute).UnixNano() // ordinary skew must not cause a save before each deletion
 	for _, w := range records {
-		if w.State.Deadline > deletable { // the time is in doubt, so its deadline only stops it
+		if w.DeadlineAt(now) > deletable { // the time is in doubt, so its deadline only stops it
 			w.State.DeleteAtDeadline = false
 		}
 		if next := NextStep(w, w.Assigned() && draining[w.Run.Node], now); next != StepNone {

@@ -18,7 +18,7 @@ const (
 // NextStep decides what the leader must do for a workspace at a time, in Unix nanoseconds.
 // draining says whether the node of its current attempt is drained.
 func NextStep(w fsm.WorkspaceRecord, draining bool, now int64) Step {
-	expired := w.State.Deadline != 0 && w.State.Deadline <= now
+	expired := w.Expired(now)
 	switch {
 	case expired && w.State.DeleteAtDeadline:
 		return StepDelete

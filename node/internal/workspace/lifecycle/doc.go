@@ -25,7 +25,7 @@
 //
 //   - No session enters from Settling on, nor once a user has asked for a stop.
 //   - A session that enters earlier cancels an ending that was chosen for idleness.
-//   - An optional ending kills the sandbox only after its memory has been stored.
+//   - An optional ending kills the sandbox only after its memory has been stored, or after Hurry.
 //   - A paused sandbox is resumed or killed.
 //   - An ending cuts a call only after its time for calls is over, or after Hurry.
 //   - A finished checkpoint is kept for as long as storing it may still succeed.

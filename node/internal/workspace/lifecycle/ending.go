@@ -32,7 +32,7 @@ type Ending struct {
 	Why   string // for people
 
 	FilesOnly bool // do not keep the processes
-	Forced    bool // of a Sleep: go ahead although the workspace is in use
+	Turn      bool // of a Sleep: the workspace is at work, and its sessions wait for its next turn
 	Evicted   bool // set by Step: an Eviction is among its causes
 
 	Grace      time.Duration // for processes that are not kept
@@ -40,7 +40,8 @@ type Ending struct {
 	CallsUntil time.Time     // calls may finish until then; zero cuts them
 }
 
-func (e Ending) yieldsToUse() bool { return !e.Forced && (e.Cause.Optional() || e.Cause == Idle) }
+func (e Ending) yieldsToCalls() bool    { return e.Cause.Optional() || e.Cause == Idle }
+func (e Ending) yieldsToSessions() bool { return e.yieldsToCalls() && !e.Turn }
 
 // merge joins two endings of one sandbox. It waits no longer than either that must happen.
 func (e Ending) merge(other Ending) Ending {

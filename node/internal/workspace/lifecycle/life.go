@@ -84,8 +84,10 @@ type (
 	Leave struct{}
 	// End asks for an ending. Unless it is rejected, Confirm or GiveUp follows.
 	End Ending
-	// Hurry makes an ending that must happen wait for no session or call.
+	// Hurry makes an ending that must happen wait for no session or call, and frees a paused sandbox.
 	Hurry struct{}
+	// Reprieve calls off an eviction that still waits for calls, because the memory is there again.
+	Reprieve struct{}
 	// Sacrifice kills an evicted sandbox without waiting for its checkpoint.
 	Sacrifice struct{}
 	// Exited says that the sandbox has ended, for whatever reason.

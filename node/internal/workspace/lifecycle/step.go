@@ -38,7 +38,7 @@ func (Enter) apply(l Life) (Life, []Effect) {
 		return l, []Effect{Reject}
 	}
 	l.Sessions++
-	if l.Ending.yieldsToUse() {
+	if l.Ending.yieldsToSessions() {
 		return l.giveUp(ErrInUse)
 	}
 	return l, nil
@@ -52,7 +52,7 @@ func (Leave) apply(l Life) (Life, []Effect) {
 func (end End) apply(l Life) (Life, []Effect) {
 	e := Ending(end)
 	e.Evicted = e.Cause == Eviction
-	inUse := e.yieldsToUse() && l.Sessions > 0
+	inUse := e.yieldsToSessions() && l.Sessions > 0
 	wouldLose := e.Cause.Optional() && !l.CanKeepMemory
 	if l.State < Running || inUse || wouldLose {
 		return l, []Effect{Reject}
@@ -87,6 +87,13 @@ func (Hurry) apply(l Life) (Life, []Effect) {
 		l.Ending.CallsUntil = time.Time{}
 	}
 	return l, nil
+}
+
+func (Reprieve) apply(l Life) (Life, []Effect) {
+	if l.State != Draining || l.Ending.Cause != Eviction || !l.sparesCalls() {
+		return l, nil
+	}
+	return l.giveUp(ErrInUse)
 }
 
 func (Sacrifice) apply(l Life) (Life, []Effect) {
@@ -156,7 +163,7 @@ func (l Life) drain() (Life, []Effect) {
 }
 
 func (l Life) drained(d Done) (Life, []Effect) {
-	if d.InCall && l.Ending.yieldsToUse() {
+	if d.InCall && l.Ending.yieldsToCalls() {
 		return l.giveUp(ErrInUse)
 	}
 	if d.InCall {
@@ -172,7 +179,7 @@ func (l Life) checkpointed(d Done) (Life, []Effect) {
 		return l.resume(d.Err)
 	case d.Err != nil:
 		return l.stop()
-	case d.InCall && d.Late && l.Ending.yieldsToUse():
+	case d.InCall && d.Late && l.sparesCalls() && l.Ending.yieldsToCalls():
 		return l.resume(ErrInUse)
 	case d.InCall && !d.Late && l.sparesCalls():
 		return l.resume(nil)

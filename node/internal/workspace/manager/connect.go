@@ -35,7 +35,7 @@ func (m *Manager) Open(ctx context.Context, c *Request, name string, req session
 
 func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace, req sessions.Request) (*sessions.Session, error) {
 	wait := attemptWait
-	if req.Observes() { // its process is under way, and may be waiting for its turn
+	if req.Observes() || m.takesTurns(w) { // its process is under way, and may be waiting for its turn
 		wait = workspaceWait
 	}
 	for starts := 0; ; starts++ {
@@ -47,11 +47,23 @@ func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace,
 			return session, err
 		}
 		record := m.Record(w)
+		if req.Observes() && record.Suspended() {
+			next, err := m.awaitResume(ctx, c, w, false)
+			if err == ErrTaskEnded {
+				return nil, m.workspaceStopped(w)
+			} else if err != nil {
+				return nil, err
+			}
+			w = next
+			continue
+		}
 		carriesOn := record.Task != w.Task || suspended(record, m.Host.Now())
 		if !carriesOn && !sessions.MayStart(ctx, req, time.Unix(0, record.State.Deadline), m.Host.Now()) {
 			return nil, m.workspaceStopped(w)
 		}
-		if task, ok := m.Host.State.Task(w.Task); starts == 3 || starts > 0 && ok && task.State != fsm.Succeeded || !workspace.Durable(m.Host.State) {
+		task, ok := m.Host.State.Task(w.Task)
+		failed := starts > 0 && ok && task.State != fsm.Succeeded && !carriesOn
+		if starts >= 3 || failed || !workspace.Durable(m.Host.State) {
 			return nil, m.workspaceStopped(w)
 		}
 		if w, err = m.startOnUse(ctx, c, w, client.WorkspaceStart{}); err != nil {
@@ -100,6 +112,12 @@ func (m *Manager) Wait(ctx context.Context, c *Request, name string) (*client.Wo
 		return nil, err
 	}
 	session, err := m.connectWorkspace(ctx, c, w, workspaceWait)
+	for err == ErrTaskEnded && m.takesTurns(w) {
+		if w, err = m.awaitResume(ctx, c, w, false); err != nil {
+			break
+		}
+		session, err = m.connectWorkspace(ctx, c, w, workspaceWait)
+	}
 	if err == ErrTaskEnded {
 		return nil, m.workspaceStopped(w)
 	} else if err != nil {

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// resumeAfter is how long a session leaves it to the cluster to resume its workspace.
+	// resumeAfter is how long a session leaves it to the cluster to resume its workspace,
+	// unless that waits for its turn.
 	resumeAfter = 5 * time.Second
 	resumePoll  = 100 * time.Millisecond
 )
@@ -21,6 +22,13 @@ const (
 func suspended(w fsm.WorkspaceRecord, now time.Time) bool {
 	w.State.AutoResume = false
 	return w.WakesOnRequest(now.UnixNano())
+}
+
+// takesTurns reports whether a workspace waits for its turn, or the leader has given it a later task.
+func (m *Manager) takesTurns(w fsm.Workspace) bool {
+	now := m.Record(w)
+	resumed := now.Task != w.Task && now.State.ResumeOn != ""
+	return now.Suspended() || now.Resuming() || resumed
 }
 
 // allowRejoin lets a session wait through a sleep or a move that the cluster has chosen.
@@ -51,7 +59,7 @@ func (m *Manager) awaitResume(ctx context.Context, c *Request, w fsm.Workspace, 
 			return record.Workspace, nil
 		case !suspended(record, m.Host.Now()):
 			return w, ErrTaskEnded
-		case mayStart && time.Since(began) >= resumeAfter:
+		case mayStart && !record.Suspended() && time.Since(began) >= resumeAfter:
 			return m.startOnUse(ctx, c, w, client.WorkspaceStart{})
 		}
 		select {

@@ -56,10 +56,11 @@ func (m *Manager) Show(c *pipeline.Caller, w fsm.Workspace) client.Workspace {
 }
 
 func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.Workspace {
+	now := m.Host.Now().UnixNano()
 	out := client.Workspace{
 		Name: w.Name, Namespace: w.Namespace, Owner: w.Owner, Task: w.Task.String(), State: "stopped", Phase: string(w.Phase()),
 		IdleTimeout: client.Duration(w.IdleTimeout), CreatedAt: time.Unix(0, w.CreatedAt).UTC(), SavedAt: display.OptionalTime(w.SavedAt),
-		SaveError: w.State.SaveError, RolledBack: w.State.Rollback.Happened(), Deadline: display.OptionalTime(w.State.Deadline),
+		SaveError: w.State.SaveError, RolledBack: w.State.Rollback.Happened(), Deadline: display.OptionalTime(w.DeadlineAt(now)),
 		Notice: workspace.Notice(w, true), Asleep: w.Asleep(), AutoResume: w.State.AutoResume,
 	}
 	out.RolledBackAt = display.OptionalTime(w.State.Losses.FilesAt)
@@ -89,7 +90,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.Save = &client.Blob{Digest: b.Digest, Size: b.Size, Namespace: w.Namespace}
 	}
 	if w.Ended() {
-		out.Notice = workspace.JoinNotices(m.whyEnded(w.Task), out.Notice)
+		out.Notice = workspace.JoinNotices(m.whyEnded(w.Task), workspace.SuspendedNotice(w, now), out.Notice)
 	} else {
 		out.State = display.Name(display.StateNames, w.Run.State)
 		out.Attempt = int(w.Run.Attempt)

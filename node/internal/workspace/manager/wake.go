@@ -30,7 +30,7 @@ func (m *Manager) Wake(ctx context.Context, c *Request, w fsm.Workspace) (fsm.Wo
 
 // wakeOnRequest reports whether a request to a port starts a stopped workspace, and what changes then.
 func wakeOnRequest(w fsm.WorkspaceRecord, now int64) (change client.WorkspaceStart, wakes bool) {
-	expired := w.State.Deadline != 0 && w.State.Deadline <= now
+	expired := w.Expired(now)
 	sandbox := e2b.LifecycleOf(w.State.Labels)
 	w.State.AutoResume = w.State.AutoResume || sandbox.AutoResume
 	if sandbox.Timeout != 0 && (expired || w.State.Deadline == 0) { // it was paused

@@ -142,3 +142,39 @@ func TestProcessesAreSacrificedLast(t *testing.T) {
 		}
 	}
 }
+
+func TestTurns(t *testing.T) {
+	working := func(key string, ran time.Duration, work Work) Workspace {
+		w := guest(key, 0)
+		w.Since = now.Add(-ran)
+		w.Work = work
+		w.Resumable = true
+		return w
+	}
+	resumed := waiter("a/resumed", time.Minute)
+	resumed.Resumed = true
+	fresh, old, older := working("a/fresh", Turn/2, Processes), working("a/old", Turn, Processes), working("a/older", time.Hour, Processes)
+	calling, pooled, modest := working("a/calling", time.Hour, InCall), working("a/pooled", time.Hour, Connected), working("b/modest", time.Hour, Processes)
+	modest.Bytes -= 1 << 20
+	for name, c := range map[string]struct {
+		start, first, second Workspace
+		yield, cut           string
+	}{
+		"no turn is over":                  {resumed, fresh, fresh, "", ""},
+		"the longest turn ends":            {resumed, old, older, "older", ""},
+		"a smaller namespace runs on":      {resumed, fresh, modest, "", ""},
+		"a user waits for less":            {waiter("a/new", idleWait), fresh, calling, "fresh", ""},
+		"but waits for calls":              {waiter("a/new", CallWait/2), calling, calling, "", ""},
+		"though not for ever":              {waiter("a/new", CallWait), calling, calling, "", "calling"},
+		"nor for a pooled connection":      {waiter("a/new", idleWait), calling, pooled, "pooled", ""},
+		"nor long beyond a tenant's share": {waiter("b/new", shareWait), calling, calling, "", "calling"},
+	} {
+		if got := nodeOf(250, c.first, c.second).Decide(c.start); got.Admit || namesOf(got.Yield) != c.yield || namesOf(got.Cut) != c.cut {
+			t.Errorf("%s: admitted %t, %q yield, and %q are cut", name, got.Admit, namesOf(got.Yield), namesOf(got.Cut))
+		}
+	}
+	user := waiter("a/user", 0)
+	if !nodeOf(250, resumed, user).IsNext(resumed) || !nodeOf(150, native("a/native", 0), resumed, user).IsNext(user) {
+		t.Error("one that resumes must go first after a turn, but only if space can be made for it")
+	}
+}

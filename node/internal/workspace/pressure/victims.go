@@ -26,7 +26,7 @@ const (
 	Nothing   Work = iota
 	Processes      // which may be waiting for a timer
 	Connected      // to the outside, but the connections seem idle
-	InCall         // a connection to the outside is in use
+	InCall         // a connection to or from the outside is in use
 )
 
 // Workspace is one attempt of a durable workspace.
@@ -37,6 +37,8 @@ type Workspace struct {
 	Namespace string
 	Bytes     int64 // that it holds or, until it runs, is expected to take
 	Work      Work
+	Resumable bool // the leader would resume it
+	Resumed   bool // the leader has started it, and no user
 
 	Since      time.Time // when it began to wait, or to run
 	UsedAt     time.Time
@@ -50,6 +52,9 @@ func (w Workspace) canSleep(now time.Time) bool {
 // IdleFor returns for how long the workspace has been idle, or 0 unless it could be put to sleep now.
 func (w Workspace) IdleFor(now time.Time) time.Duration {
 	if !w.canSleep(now) || w.Sessions > 0 || w.Work == InCall {
+		return 0
+	}
+	if w.Resumed && now.Sub(w.Since) < IdleBeforeSleep { // its timers may be about to fire
 		return 0
 	}
 	return max(0, min(now.Sub(w.UsedAt), now.Sub(w.Since)))
@@ -119,6 +124,14 @@ func (n Node) ToEvict() []Workspace {
 		return w.State >= lifecycle.Running && !freedSoon
 	})
 	return chooseVictims(candidates, n.Available, func(Workspace) bool { return true })
+}
+
+// ToReprieve returns the evicted workspaces that still run, if all fit again.
+func (n Node) ToReprieve() []Workspace {
+	if bytesOf(n.holders()) > n.Available {
+		return nil
+	}
+	return n.where(func(w Workspace) bool { return w.Ending.Evicted && !w.Closed() })
 }
 
 // ToSacrifice returns the evicted workspaces whose checkpoints the node cannot wait for, because
