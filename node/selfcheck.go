@@ -24,6 +24,10 @@ const (
 	sandboxProbeEvery = 2 * time.Minute
 	volumeProbeEvery  = 5 * time.Minute
 	gvisorProbeEvery  = 10 * time.Minute
+
+	diskRetry    = 3 * time.Second
+	sandboxRetry = 30 * time.Second
+	gvisorRetry  = 5 * time.Minute // on some hosts it never works
 )
 
 var (
@@ -45,11 +49,11 @@ type probes struct {
 
 func (p *probes) all() []selfcheck.Probe {
 	return []selfcheck.Probe{
-		{Activity: selfcheck.Disk, Try: p.disk, Every: diskProbeEvery, Timeout: followerStall, Vital: true},
-		{Activity: selfcheck.Records, Try: p.records, Every: diskProbeEvery, Timeout: followerStall},
-		{Activity: selfcheck.Sandboxes, Try: p.sandboxes, Every: sandboxProbeEvery, Timeout: proofPatience, Vital: true},
-		{Activity: selfcheck.Volumes, Try: p.volumes, Every: volumeProbeEvery, Timeout: proofPatience},
-		{Activity: selfcheck.GVisor, Try: p.gvisor, Every: gvisorProbeEvery, Timeout: proofPatience},
+		{Activity: selfcheck.Disk, Try: p.disk, Every: diskProbeEvery, Retry: diskRetry, Timeout: followerStall, Vital: true},
+		{Activity: selfcheck.Records, Try: p.records, Every: diskProbeEvery, Retry: diskRetry, Timeout: followerStall},
+		{Activity: selfcheck.Sandboxes, Try: p.sandboxes, Every: sandboxProbeEvery, Retry: sandboxRetry, Timeout: proofPatience, Vital: true},
+		{Activity: selfcheck.Volumes, Try: p.volumes, Every: volumeProbeEvery, Retry: sandboxRetry, Timeout: proofPatience},
+		{Activity: selfcheck.GVisor, Try: p.gvisor, Every: gvisorProbeEvery, Retry: gvisorRetry, Timeout: proofPatience},
 	}
 }
 

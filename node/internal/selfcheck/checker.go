@@ -13,10 +13,7 @@ import (
 )
 
 const (
-	// A probe that fails is repeated after as long as it has been failing, within these bounds
-	// and a quarter of its interval.
 	firstRetry = time.Second
-	lastRetry  = 30 * time.Second
 
 	// After a round, the checker rests for restFactor times as long as that took, up to
 	// maxRest. That bounds the probing that a flood of failing tasks can cause.
@@ -29,6 +26,8 @@ type Probe struct {
 	Activity *outcome.Activity // identifies it
 	Try      func(context.Context) error
 	Every    time.Duration
+	// A probe that fails is repeated after as long as it has been failing, up to Retry.
+	Retry time.Duration
 	// Timeout ends Try's context. The probe then counts as failing even if Try hangs.
 	Timeout time.Duration
 	// Vital means that the later probes need what it proves, and wait while it fails.
@@ -151,7 +150,7 @@ func (c *Checker) record(p *probe, err error) {
 	}
 	pause := p.Every
 	if err != nil {
-		pause = min(max(now.Sub(p.failedAt), firstRetry), lastRetry, p.Every/4)
+		pause = min(max(now.Sub(p.failedAt), firstRetry), p.Retry)
 	}
 	p.err = err
 	p.due = now.Add(pause)

@@ -20,7 +20,7 @@ import (
 type part struct{ tries, failures, takes atomic.Int64 }
 
 func (p *part) probe(a *outcome.Activity) Probe {
-	return Probe{Activity: a, Every: time.Minute, Timeout: 10 * time.Second, Vital: true, Try: func(context.Context) error {
+	return Probe{Activity: a, Every: time.Minute, Retry: 15 * time.Second, Timeout: 10 * time.Second, Vital: true, Try: func(context.Context) error {
 		p.tries.Add(1)
 		time.Sleep(time.Duration(p.takes.Load()))
 		if p.failures.Add(-1) >= 0 {
@@ -49,7 +49,7 @@ func TestNodeComesBackByItself(t *testing.T) {
 			t.Errorf("with a dead disk: %v, %+v, and %d sandboxes", c.Err(Disk), failures, sandboxes.tries.Load())
 		}
 		disk.failures.Store(0)
-		time.Sleep(lastRetry)
+		time.Sleep(30 * time.Second)
 		if failures := c.outcomes.Failures(); c.Err(Disk) != nil || len(failures) > 0 || sandboxes.tries.Load() != 1 {
 			t.Errorf("afterwards: %v, %+v, and %d sandboxes", c.Err(Disk), failures, sandboxes.tries.Load())
 		}
