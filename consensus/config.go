@@ -74,6 +74,8 @@ type Config struct {
 	OnFatal    func(error)
 	OnApplied  func(index uint64, changes []fsm.Change)
 	OnRestored func(index uint64)
+	// OnSnapshot, if set, is told how each call of Group.Snapshot has ended.
+	OnSnapshot func(error)
 
 	mutants mutants // tests only
 }

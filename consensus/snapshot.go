@@ -85,6 +85,14 @@ func snapshotBytes(threshold int64, turn, servers int) int64 {
 // Snapshot takes a snapshot now. With nothing applied it does nothing. If ctx
 // ends first the snapshot goes on.
 func (g *Group) Snapshot(ctx context.Context) error {
+	err := g.takeSnapshot(ctx)
+	if g.cfg.OnSnapshot != nil && ctx.Err() == nil {
+		g.cfg.OnSnapshot(err)
+	}
+	return err
+}
+
+func (g *Group) takeSnapshot(ctx context.Context) error {
 	if err := g.trail(); err != nil {
 		return fmt.Errorf("consensus: take a snapshot: %w", err)
 	}

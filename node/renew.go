@@ -11,6 +11,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/certs"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/seal"
 	"holdfast/transport/pki"
 )
@@ -33,6 +34,7 @@ func (n *Node) keepCertificate() {
 		if err != nil && err.Error() != logged && n.ctx.Err() == nil {
 			n.log.Warn("certificates are not up to date; retrying", "error", err)
 		}
+		n.outcomes.Report(outcome.Background, "renew certificates", err)
 		logged = fmt.Sprint(err)
 		wait := certificateCheck
 		if err != nil || n.store == nil {

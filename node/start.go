@@ -190,6 +190,7 @@ func (n *Node) joinGroup() error {
 		ReadClock: clock.Reader(n.rpc), LastStamp: n.state.LastStamp, Writable: n.logWritable,
 		Now: n.now, Elapsed: bootClock, Metrics: n.registry, Logger: n.raftLogger(),
 		OnFatal: n.fail, OnApplied: n.applied, OnRestored: n.restored,
+		OnSnapshot: func(err error) { n.outcomes.Report(outcome.Background, "take snapshots", err) },
 	})
 	if err != nil {
 		return n.adviseRejoin(fmt.Errorf("start the raft group: %w", err))

@@ -13,8 +13,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/outcome"
+	"holdfast/node/internal/pipeline"
 )
 
 const (
@@ -36,6 +39,7 @@ type logSource struct {
 // blob and one command, and a log that the task's result holds whole costs nothing.
 type logCopier struct {
 	*Store
+	term    <-chan struct{} // ends with the term of the last step
 	cursor  uint64
 	pending []fsm.TaskID
 	retryAt map[logSource]time.Time
@@ -49,6 +53,10 @@ func (s *Store) logsDuty() leader.Duty {
 func (c *logCopier) step(ctx context.Context) (time.Duration, error) {
 	if cluster, _ := c.host.State.Cluster(); cluster.FeatureLevel < fsm.StoredFiles.Level {
 		return logsEvery, nil
+	}
+	if c.term != ctx.Done() {
+		c.term = ctx.Done()
+		context.AfterFunc(ctx, func() { c.host.Outcomes.Retain(copyingLogs) })
 	}
 	var mu sync.Mutex
 	var group errgroup.Group
@@ -74,6 +82,9 @@ func (c *logCopier) step(ctx context.Context) (time.Duration, error) {
 	err := group.Wait()
 	c.pending = slices.DeleteFunc(c.pending, func(id fsm.TaskID) bool { return done[id] })
 	c.pending = append(c.pending, failed...)
+	if len(c.pending) == 0 {
+		c.host.Outcomes.Retain(copyingLogs)
+	}
 	if len(done) > 0 && len(c.pending) > 0 {
 		return logsEvery / 10, err
 	}
@@ -143,10 +154,27 @@ func (c *logCopier) copy(ctx context.Context, namespace string, tasks []*fsm.Tas
 		}
 		err = c.host.Leader.Commit(ctx, fsm.CmdSetTaskFiles, fsm.SetTaskFiles{Put: rows})
 	}
+	c.reportStored(err)
 	if err != nil && !errors.Is(err, errNoLogs) {
 		return 0, err
 	}
 	return done, unreachable
+}
+
+var copyingLogs = outcome.Define(outcome.Activity{
+	Code:    "logs_not_stored",
+	Summary: "The leader, {nodes}, cannot store the logs of finished tasks. Each is only on the node that ran its task.",
+	Next:    "Fix the cause; the logs are then copied by themselves. Remove no node before that.",
+	After:   time.Minute,
+})
+
+// reportStored leaves out a lack of space, which is a tenant's quota or a problem of its own.
+func (c *logCopier) reportStored(err error) {
+	refusal, refused := errors.AsType[*pipeline.Error](err)
+	noSpace := refused && refusal.Code == client.CodeStorageFull
+	if !noSpace && !errors.Is(err, errNoLogs) {
+		c.host.Outcomes.Report(copyingLogs, "", err)
+	}
 }
 
 type logBatch struct {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/outcome"
 )
 
 const (
@@ -66,6 +67,7 @@ func (s *Store) maintain(ctx context.Context) {
 			}
 			err = s.repair(ctx, missing)
 		}
+		s.host.Outcomes.Report(outcome.Background, "repair stored files", err)
 		last, wasVoter = view, voter
 		pause = passPause(view)
 		if err != nil && ctx.Err() == nil {

@@ -18,6 +18,7 @@ import (
 	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/settings"
 	"holdfast/node/rpc"
@@ -152,12 +153,14 @@ const (
 	listLostEvery    = 5 * time.Minute // while objects are lost, because they may be put back
 )
 
+const sweepDuty = "sweep the S3 bucket"
+
 // bucketDuty deletes objects without a row, but only in this cluster's directory:
 // a restored cluster may share the bucket with the original. It also finds the rows
 // without an object. One step lasts the whole term.
 func (s *Store) bucketDuty() leader.Duty {
 	var last fsm.View
-	return leader.Duty{Name: "sweep the S3 bucket", Step: func(ctx context.Context) (time.Duration, error) {
+	return leader.Duty{Name: sweepDuty, Step: func(ctx context.Context) (time.Duration, error) {
 		defer s.bucketLoss.Store(nil)
 		var listed time.Time
 		var listedWith S3Config
@@ -166,7 +169,9 @@ func (s *Store) bucketDuty() leader.Duty {
 			pause, setting := cmp.Or(s.SweepEvery, sweepBucketEvery), s3Setting.Get(s.host.State)
 			lost := s.bucketLoss.Load().count(s.host.State).Chunks > 0
 			list := setting != listedWith || time.Since(listed) > listEvery || lost && time.Since(listed) > listLostEvery
-			if setting.URL != "" && (list || fsm.Blobs.Changed(last, s.host.State.View())) {
+			if setting.URL == "" {
+				s.host.Outcomes.Report(outcome.Background, sweepDuty, nil)
+			} else if list || fsm.Blobs.Changed(last, s.host.State.View()) {
 				began := s.host.AgeTime()
 				if err := s.barrier(ctx); err != nil {
 					pause = time.Second
@@ -197,6 +202,7 @@ func (s *Store) trySweep(ctx context.Context, last, view fsm.View, list bool, as
 	if err != nil && ctx.Err() == nil {
 		s.host.Log.Warn("could not sweep the S3 bucket", "error", err)
 	}
+	s.host.Outcomes.Report(outcome.Background, sweepDuty, err)
 	return err == nil
 }
 

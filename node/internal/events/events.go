@@ -15,6 +15,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/audit"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/settings"
 )
 
@@ -143,6 +144,7 @@ func (s *Service) expire(ctx context.Context) {
 	if days := auditDays.Get(s.host.State); days > 0 {
 		err = cmp.Or(s.host.AuditLog.Expire(now.AddDate(0, 0, -days)), err)
 	}
+	s.host.Outcomes.Report(outcome.Background, "delete expired events", err)
 	if err != nil {
 		s.host.Log.Warn("expired event or audit files cannot be deleted", "error", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/settings"
 	"holdfast/node/rpc"
 )
@@ -144,6 +145,7 @@ func (s *Service) run(ctx context.Context) {
 func (s *Service) hash(snapshot *fsm.Snapshot) digest {
 	sum, err := snapshot.Hash()
 	snapshot.Release()
+	s.host.Outcomes.Report(outcome.Background, "hash the state", err)
 	if err != nil {
 		s.host.Log.Warn("the state could not be hashed", "error", err)
 		return digest{}

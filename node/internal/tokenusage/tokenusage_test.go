@@ -31,7 +31,7 @@ func TestFlushStoresEachRequestOnce(t *testing.T) {
 			}
 			return state.Propose(ctx, principal, kind, body)
 		}
-		c.flush(t.Context())
+		_ = c.flush(t.Context())
 		if got, _ := fsm.TokenUsages.Get(state, "t"); got.Count != step.stored {
 			t.Errorf("%s: %d requests are stored, want %d", step.name, got.Count, step.stored)
 		}

@@ -30,16 +30,7 @@ type Counter struct {
 var Feature = feature.Define(func(h *feature.Host) (*Counter, error) {
 	c := &Counter{host: h, pending: map[string]fsm.TokenUsage{}}
 	h.RPC.Handle(method, func(ctx context.Context, _ string, _ []byte) (any, error) { return c.unstored(ctx) })
-	h.Go(func(ctx context.Context) {
-		for {
-			select {
-			case <-time.After(flushInterval):
-				c.flush(ctx)
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
+	h.Every(flushInterval, "store token usage", c.flush)
 	return c, nil
 })
 
@@ -63,12 +54,14 @@ func (c *Counter) unstored(context.Context) ([]fsm.TokenUsage, error) {
 }
 
 // flush keeps what it cannot store, as below feature level 2, for the next time.
-func (c *Counter) flush(ctx context.Context) {
+func (c *Counter) flush(ctx context.Context) error {
 	all, _ := c.unstored(ctx)
+	if cluster, _ := c.host.State.Cluster(); cluster.FeatureLevel < fsm.TokenUsages.Level {
+		return nil
+	}
 	for batch := range slices.Chunk(all, flushTokens) {
 		if _, err := c.host.Propose(ctx, "node:"+c.host.NodeID, fsm.CmdAddTokenUsage, fsm.AddTokenUsage{Usage: batch}); err != nil {
-			c.host.Log.Debug("token usage was not stored", "error", err)
-			return
+			return err
 		}
 		c.mu.Lock()
 		for _, stored := range batch {
@@ -78,6 +71,7 @@ func (c *Counter) flush(ctx context.Context) {
 		}
 		c.mu.Unlock()
 	}
+	return nil
 }
 
 // Totals returns the usage by token ID: what is stored, plus what the nodes that
