@@ -15,7 +15,8 @@ const defaultNamed = time.Minute
 
 var (
 	// notices tell of something that has happened, and are meant to outlast their cause.
-	notices = []string{"workspace_evicted", "workspace_rolled_back"}
+	// The last two follow a jump of most clocks, which only an admin can undo.
+	notices = []string{"workspace_evicted", "workspace_rolled_back", "time_wrong", "deletions_held"}
 	// outsideFaults are between the clients and the cluster, which cannot know of them.
 	outsideFaults = []string{"cut-clients", "client-twice", "client-deaf", "herd"}
 )
