@@ -10,7 +10,7 @@ import (
 
 // batchReportDelay is how long a success may wait to share a commit with others, while
 // its batch goes on. It frees no capacity, so only its readers wait for it.
-const batchReportDelay = 100 * time.Millisecond
+const batchReportDelay = 250 * time.Millisecond
 
 // Batch is what attempts share that run one after another in one reservation.
 type Batch struct {

@@ -29,7 +29,7 @@ func TestBatchTakesTurnsAndSharesReports(t *testing.T) {
 		began := time.Now()
 		l.say(&batch)
 		// The first two do not wait for the slow one, and the last is reported at once.
-		for _, want := range []time.Duration{110 * time.Millisecond, 1030 * time.Millisecond} {
+		for _, want := range []time.Duration{260 * time.Millisecond, 1030 * time.Millisecond} {
 			r := l.report(time.Minute)
 			if took := time.Since(began); len(r.Reports) != 2 || took != want {
 				t.Fatalf("reported %v after %v, want two after %v", ends(r), took, want)
