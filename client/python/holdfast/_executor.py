@@ -61,6 +61,7 @@ class Executor(concurrent.futures.Executor):
         image: The container image; by default the node's own programs.
         python: The interpreter in the task.
         cpus: CPUs per task.
+        max_cpus: Lets a task use idle CPUs up to this number, beyond those it reserves.
         memory: Memory per task, in bytes or as in "2GiB". Half of it is the most
             that pickled arguments and results may take, unless there is a disk.
         disk: The size of the working directory, on the node's disk.
@@ -91,6 +92,7 @@ class Executor(concurrent.futures.Executor):
         image: str | None = None,
         python: str = "python3",
         cpus: float | None = None,
+        max_cpus: float | None = None,
         memory: int | str | None = None,
         disk: int | str | None = None,
         timeout: float | None = None,
@@ -112,6 +114,7 @@ class Executor(concurrent.futures.Executor):
         options = {
             "image": image,
             "cpus": cpus,
+            "max-cpus": max_cpus,
             "memory": memory,
             "disk": disk,
             "timeout": None if timeout is None else f"{timeout:f}s",
