@@ -35,6 +35,7 @@ func (m *machine) disown(user string) {
 	changeOwner(m, Schedules, from, to, func(s *Schedule) *string { return &s.Owner })
 	changeOwner(m, Workspaces, from, to, func(w *Workspace) *string { return &w.Owner })
 	changeOwner(m, WorkspaceSaves, from, to, func(s *WorkspaceSave) *string { return &s.Owner })
+	changeOwner(m, WorkspaceHeaderRules, from, to, func(r *HeaderRules) *string { return &r.Owner })
 	changeOwner(m, Templates, from, to, func(t *Template) *string { return &t.Owner })
 	changeOwner(m, Images, from, to, func(i *ImportedImage) *string { return &i.Owner })
 	m.disownLedger(from, to)
