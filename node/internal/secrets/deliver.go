@@ -25,6 +25,8 @@ type resolved struct {
 	// When this version was stored, and the oldest one that is kept. Older servers leave them 0.
 	CreatedAt int64 `cbor:"3,keyasint,omitempty"`
 	KeptSince int64 `cbor:"4,keyasint,omitempty"`
+	// Kept has that time of every kept version. They need not ascend, since the cluster's time can be set back.
+	Kept []int64 `cbor:"56,keyasint,omitempty"`
 }
 
 var fetch = attempt.DefineMethod("secrets", resolve)
@@ -75,7 +77,11 @@ func resolve(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{})
 		if ref.Env != "" && bytes.IndexByte(value, 0) >= 0 {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "secret %q contains a NUL byte, which a variable cannot hold: use it as a file", ref.Name)
 		}
-		values = append(values, resolved{Ref: ref, Value: value, CreatedAt: secret.Current().CreatedAt, KeptSince: secret.Versions[0].CreatedAt})
+		var kept []int64
+		for _, version := range secret.Versions {
+			kept = append(kept, version.CreatedAt)
+		}
+		values = append(values, resolved{Ref: ref, Value: value, CreatedAt: secret.Current().CreatedAt, KeptSince: kept[0], Kept: kept})
 		used[key] = secret
 	}
 	for key, secret := range used {

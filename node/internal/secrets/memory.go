@@ -29,7 +29,7 @@ func heldOf(values []resolved) held {
 }
 
 // presumedHeld is for an image of a release that kept no note: it may have any secret of its spec.
-func presumedHeld(refs []fsm.SecretRef, savedBy int64) held {
+func presumedHeld(refs []fsm.SecretRef, savedBy int64, values []resolved) held {
 	if savedBy == 0 {
 		savedBy = math.MaxInt64 // an older server does not say
 	}
@@ -37,7 +37,19 @@ func presumedHeld(refs []fsm.SecretRef, savedBy int64) held {
 	for _, ref := range refs {
 		h[ref.Name] = savedBy
 	}
+	for _, v := range values {
+		h[v.Ref.Name] = min(savedBy, v.CreatedAt)
+	}
 	return h
+}
+
+// keeps reports whether the version of a time in held is still stored.
+func (v resolved) keeps(at int64) bool {
+	if len(v.Kept) == 0 { // an older server, whose time is never set back
+		return v.KeptSince <= at
+	}
+	presumed := v.KeptSince <= at && at <= v.CreatedAt // such a time lies between two versions
+	return presumed || slices.Contains(v.Kept, at)
 }
 
 // check returns an error if a value is no longer stored: its secret has been deleted,
@@ -48,7 +60,7 @@ func (h held) check(values []resolved) error {
 		if i < 0 {
 			return fmt.Errorf("its memory may hold the secret %q, which has been deleted", name)
 		}
-		if values[i].KeptSince > h[name] {
+		if !values[i].keeps(h[name]) {
 			return fmt.Errorf("its memory may hold a value of the secret %q that has been deleted", name)
 		}
 	}
@@ -62,9 +74,7 @@ func guardMemory(ctx context.Context, a *attempt.Attempt, values []resolved) err
 	note := a.KeepWithMemory(memoryNote, func() []byte {
 		all := heldOf(values)
 		if a.Memory != nil { // the restore has succeeded
-			for name, at := range inherited {
-				all[name] = min(at, all[name])
-			}
+			maps.Copy(all, inherited)
 		}
 		text, _ := json.Marshal(all) // it has only strings and numbers
 		return text
@@ -73,7 +83,7 @@ func guardMemory(ctx context.Context, a *attempt.Attempt, values []resolved) err
 		return nil
 	}
 	if note == nil {
-		inherited = presumedHeld(a.Spec.UseSecrets, a.Memory.SavedBy)
+		inherited = presumedHeld(a.Spec.UseSecrets, a.Memory.SavedBy, values)
 	} else if err := json.Unmarshal(note, &inherited); err != nil {
 		return a.Memory.Refuse(ctx, fmt.Errorf("read which secrets its memory holds: %w", err))
 	}

@@ -30,6 +30,10 @@ func TestMemoryWithADeletedSecretIsRefused(t *testing.T) {
 		{"set pause delete set pause pause", ""},
 		{"pause set pause delete pause", `the secret "key", which has been deleted`},
 		{"set pause set set set set set pause set set set set set pause", `a value of the secret "key"`},
+		{"set rewind set pause pause", ""},
+		{"set pause rewind set pause pause", ""},
+		{"set pause rewind delete set pause", `a value of the secret "key"`},
+		{"set pause forget set pause pause", ""},
 		{"set pause forget pause", ""},
 		{"set pause forget set pause", ""},
 		{"set pause forget delete pause", `the secret "key", which has been deleted`},
@@ -56,6 +60,8 @@ func TestMemoryWithADeletedSecretIsRefused(t *testing.T) {
 				s.Must(fsm.CmdPutSecrets, fsm.PutSecrets{Namespace: "default", Writes: []fsm.SecretWrite{w}})
 			case "delete":
 				s.Must(fsm.CmdDeleteSecret, fsm.DeleteSecret{Namespace: "default", Name: "key"})
+			case "rewind":
+				s.Must(fsm.CmdSetTime, fsm.SetTime{To: s.Time.Add(-time.Hour).UnixNano()})
 			case "forget": // as in an image of feature level 4
 				image.Notes = nil
 			case "pause":
