@@ -76,11 +76,10 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 	}
 	if view.State == fsm.Queued && s.blobs != nil {
 		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
+	} else if view.Follows != 0 {
+		out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
 	} else if view.State == fsm.Running && out.Body.Spec != nil && out.Body.Spec.Image != "" {
 		out.Body.Waiting = s.images.Progress(ctx, view)
-		if view.Follows != 0 {
-			out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
-		}
 	}
 	return out, nil
 }
