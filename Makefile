@@ -142,6 +142,11 @@ test-deb: deps dist ## Run the packaged demo, and an operator's day in a virtual
 	.ci/debian/demo
 	$(UNDER_SYSTEMD) .ci/debian/check $(STEPS)
 
+.PHONY: test-container
+test-container: PLATFORMS := linux/amd64
+test-container: deps dist ## Build and use the container image with Docker in a virtual machine
+	prepared=$$(.ci/docker/prepare) && $(UNDER_SYSTEMD) .ci/docker/check "$$prepared" $(STEPS)
+
 .PHONY: test-install
 test-install: ## Install from a fresh clone and run the demo outside it
 	@.ci/fromclone
