@@ -118,6 +118,9 @@ func (m *Manager) Wait(ctx context.Context, c *Request, name string) (*client.Wo
 		}
 		session, err = m.connectWorkspace(ctx, c, w, workspaceWait)
 	}
+	if err == ErrTaskEnded && justSlept(m.Record(w), m.Host.Now()) {
+		return m.currentWorkspace(c, name) // it did start, and its first command wakes it
+	}
 	if err == ErrTaskEnded {
 		return nil, m.workspaceStopped(w)
 	} else if err != nil {

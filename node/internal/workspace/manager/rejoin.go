@@ -16,12 +16,20 @@ const (
 	// unless that waits for its turn.
 	resumeAfter = 5 * time.Second
 	resumePoll  = 100 * time.Millisecond
+	// diskWait lets a workspace move to a node with more disk space. If there is none, no turn
+	// comes, and its user must hear of that.
+	diskWait = 45 * time.Second
 )
 
 // suspended reports whether a workspace sleeps although nobody has asked for that.
 func suspended(w fsm.WorkspaceRecord, now time.Time) bool {
 	w.State.AutoResume = false
 	return w.WakesOnRequest(now.UnixNano())
+}
+
+// justSlept reports whether a full node may have put a workspace to sleep before its user saw it run.
+func justSlept(w fsm.WorkspaceRecord, now time.Time) bool {
+	return suspended(w, now) && now.Sub(time.Unix(0, w.SavedAt)) < attemptWait
 }
 
 // takesTurns reports whether a workspace waits for its turn, or the leader has given it a later task.
@@ -58,6 +66,8 @@ func (m *Manager) awaitResume(ctx context.Context, c *Request, w fsm.Workspace, 
 		case record.Task != w.Task:
 			return record.Workspace, nil
 		case !suspended(record, m.Host.Now()):
+			return w, ErrTaskEnded
+		case record.State.Suspension.DiskBytes > 0 && time.Since(began) >= diskWait:
 			return w, ErrTaskEnded
 		case mayStart && !record.Suspended() && time.Since(began) >= resumeAfter:
 			return m.startOnUse(ctx, c, w, client.WorkspaceStart{})

@@ -152,10 +152,14 @@ func (c contest) mayCut(w Workspace) bool {
 	return c.stalledFor() >= CallWait || overShare && c.Now.Sub(c.start.Since) >= shareWait
 }
 
-// mayOvercommit reports whether the evictions that would follow the start spare the calls.
+// mayOvercommit reports whether the evictions that would follow the start spare the calls,
+// and the workspaces that can take turns instead.
 func (c contest) mayOvercommit() bool {
 	after := c.Node
 	after.Available -= c.Promised() + c.start.Bytes
 	draining := c.where(func(w Workspace) bool { return w.Ending.Evicted && !w.Closed() })
-	return !slices.ContainsFunc(append(after.ToEvict(), draining...), func(w Workspace) bool { return w.Work == InCall && !c.mayCut(w) })
+	return !slices.ContainsFunc(append(after.ToEvict(), draining...), func(w Workspace) bool {
+		givesWaySoon := w.Resumable && w.CanKeepMemory && w.SleepAfter.Sub(c.Now) <= idleWait
+		return (w.Work == InCall || givesWaySoon) && !c.mayCut(w)
+	})
 }

@@ -164,6 +164,7 @@ func TestTurns(t *testing.T) {
 		"the longest turn ends":            {resumed, old, older, "older", ""},
 		"a smaller namespace runs on":      {resumed, fresh, modest, "", ""},
 		"a user waits for less":            {waiter("a/new", idleWait), fresh, calling, "fresh", ""},
+		"and evicts none that can yield":   {waiter("a/new", idleWait), working("a/newest", 0, Processes), calling, "", ""},
 		"but waits for calls":              {waiter("a/new", CallWait/2), calling, calling, "", ""},
 		"though not for ever":              {waiter("a/new", CallWait), calling, calling, "", "calling"},
 		"nor for a pooled connection":      {waiter("a/new", idleWait), calling, pooled, "pooled", ""},
