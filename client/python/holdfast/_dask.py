@@ -1,9 +1,10 @@
-"""Keeps Dask from shuffling through a local directory, which tasks do not share."""
+"""Keeps Dask from relying on local directories, which tasks do not share."""
 
 import contextlib
 import sys
 import threading
 from collections.abc import Iterator
+from typing import Any
 
 from ._errors import HoldfastError
 
@@ -46,4 +47,16 @@ def refuse_local_store(kind: type) -> None:
             "this Dask graph shuffles through a local directory, which tasks do not "
             "share, so it would lose its rows: before you build the graph, call "
             f'dask.config.set({{"{_setting()}": "tasks"}}), and do not ask for "disk"'
+        )
+
+
+def refuse_lost_file(obj: Any) -> None:  # noqa: ANN401
+    """Refuse a file that to_csv or to_textfiles would write to a task's own /tmp."""
+    core = sys.modules.get("fsspec.core")
+    if core is None or not isinstance(obj, core.OpenFile) or "r" in obj.mode:
+        return
+    if getattr(obj.fs, "local_file", False) and obj.path.startswith("/tmp/"):
+        raise HoldfastError(
+            f"a task would write {obj.path} in its own /tmp, which is deleted: "
+            "compute the result, and write it in this process"
         )

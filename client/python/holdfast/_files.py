@@ -56,6 +56,7 @@ class _ScriptPickler(cloudpickle.CloudPickler):
         self.globals_ref[id(self._script)] = globals_in_task
 
     def reducer_override(self, obj: Any) -> Any:  # noqa: ANN401
+        _dask.refuse_lost_file(obj)
         if isinstance(obj, type):
             _dask.refuse_local_store(obj)
             _sent_classes[id(obj)] = obj
