@@ -251,6 +251,7 @@ func TestGVisorRetriesARestore(t *testing.T) {
 	}
 
 	t.Log("the image leaves the quota once the workspace has run on")
+	m.holdfast("settings", "set", "rate_limit.files", "0") // each try below counts
 	until(t, m.ctx, "the image's deletion", func(ctx context.Context) error {
 		usage, err := m.cl.PruneStorage(ctx, 1)
 		if err == nil && usage.UsedBytes > 15<<20 {
