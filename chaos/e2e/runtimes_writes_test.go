@@ -37,6 +37,11 @@ func conformingWrites(m *machines, runtime string, flags []string) {
 		for path, writable := range map[string]bool{
 			"/tmp/shared": true, "/closed/shared": true, "/home/ann/own": true, "/home/ann/read-only": false, "/home/ann/roots": runtime == client.RuntimeNative,
 		} {
+			if api == "e2b" && runtime == client.RuntimeGVisor && !writable { // root writes it, and gives it to ann
+				m.ok(write(path, "new\n"))
+				m.sh(box.ID, "cat "+path+"; stat -c %u "+path, "new\n1001\n")
+				continue
+			}
 			want := "old\nrefused\n"
 			if writable {
 				want = "new\n"
