@@ -11,23 +11,21 @@ import (
 // openedFile is a file that the store keeps open.
 type openedFile struct {
 	path string
-	info fs.FileInfo
+	info fs.FileInfo // nil if the backend has no such file
 }
 
-// statOpened leaves out the files that a backend does not have.
-func statOpened(paths ...string) (files []openedFile) {
-	for _, path := range paths {
-		if info, err := os.Stat(path); err == nil {
-			files = append(files, openedFile{path, info})
-		}
-	}
-	return files
+func statOpened(path string) openedFile {
+	info, _ := os.Stat(path)
+	return openedFile{path, info}
 }
 
 // CheckInPlace fails if the next Open would not find what is written now. Writes to
 // a file that was deleted or replaced go on succeeding, so nothing else notices.
 func (s *Store) CheckInPlace() error {
 	for _, f := range s.opened {
+		if f.info == nil {
+			continue
+		}
 		info, err := os.Stat(f.path)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(info, f.info) {
 			return fmt.Errorf("%s was deleted or replaced", f.path)

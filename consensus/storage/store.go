@@ -38,7 +38,7 @@ type Store struct {
 	logs   *logStore
 	stable *stableStore
 	snaps  *snapshotStore
-	opened []openedFile
+	opened [2]openedFile // the log and its journal
 
 	closing sync.Once
 	closed  error
@@ -200,7 +200,7 @@ func open(o Options, id Identity, lock *os.File) (*Store, error) {
 		room: room,
 	}
 	room.keep()
-	s.opened = statOpened(path, journalPath(path))
+	s.opened = [2]openedFile{statOpened(path), statOpened(journalPath(path))}
 	return s, nil
 }
 
