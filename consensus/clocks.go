@@ -35,14 +35,14 @@ func AgreedOffset(offsets []time.Duration, voters int) (offset time.Duration, ok
 	return 0, false
 }
 
-// poll is what the voters' clocks said.
-type poll struct {
+// clockPoll is what the voters' clocks said.
+type clockPoll struct {
 	at     time.Time // by the clock that nobody sets
 	agreed bool
 	time   int64 // if agreed, in Unix nanoseconds
 }
 
-func (p poll) validAt(at time.Time) bool { return !p.at.IsZero() && at.Sub(p.at) < pollLifetime }
+func (p clockPoll) validAt(at time.Time) bool { return !p.at.IsZero() && at.Sub(p.at) < pollLifetime }
 
 // watchClocks is the leader's duty that keeps the poll current.
 func (g *Group) watchClocks(ctx context.Context, _ uint64) {
@@ -61,7 +61,7 @@ func (g *Group) watchClocks(ctx context.Context, _ uint64) {
 }
 
 // pollClocks returns as soon as a majority agrees.
-func (g *Group) pollClocks(ctx context.Context) poll {
+func (g *Group) pollClocks(ctx context.Context) clockPoll {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	type response struct {
@@ -96,8 +96,8 @@ func (g *Group) pollClocks(ctx context.Context) poll {
 			voters--
 		}
 		if offset, ok := AgreedOffset(offsets, voters); ok {
-			return poll{at: began, agreed: true, time: own.Add(offset).UnixNano()}
+			return clockPoll{at: began, agreed: true, time: own.Add(offset).UnixNano()}
 		}
 	}
-	return poll{at: began}
+	return clockPoll{at: began}
 }

@@ -68,13 +68,13 @@ func TestOnlyAMajorityOfClocksMakesTheTimeJump(t *testing.T) {
 
 func TestTimeCatchesUpOnceAMajorityAgrees(t *testing.T) {
 	c := newTimers()
-	c.p.pollClocks = func() poll { return poll{at: c.elapsed} }
+	c.p.pollClocks = func() clockPoll { return clockPoll{at: c.elapsed} }
 	c.state = c.wall.Add(-8 * time.Hour)
 	c.p.witness(true) // from a leader that found no majority
 	if behind := c.wall.Sub(c.lead()); behind != 8*time.Hour {
 		t.Fatalf("without a majority the time is %v behind", behind)
 	}
-	c.p.stamps.record(poll{at: c.elapsed, agreed: true, time: c.wall.UnixNano()})
+	c.p.stamps.record(clockPoll{at: c.elapsed, agreed: true, time: c.wall.UnixNano()})
 	if got := c.lead(); !got.Equal(c.wall) {
 		t.Errorf("the state's time is %v, the clocks' %v", got, c.wall)
 	}
@@ -84,7 +84,7 @@ func TestAnEarlierPollDoesNotUndoSettingTheTimeBack(t *testing.T) {
 	c := newTimers()
 	var setBack time.Duration
 	c.p.lastStamp = func() (int64, time.Duration) { return c.p.smNow(), setBack }
-	c.p.pollClocks = func() poll { return poll{at: c.elapsed, agreed: true, time: c.wall.UnixNano()} }
+	c.p.pollClocks = func() clockPoll { return clockPoll{at: c.elapsed, agreed: true, time: c.wall.UnixNano()} }
 	c.lead()
 	c.wall, setBack = c.wall.Add(-twoDays), twoDays
 	c.pass(time.Second)

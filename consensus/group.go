@@ -102,7 +102,7 @@ func Open(cfg Config) (*Group, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	g.cancel = cancel
 	if cfg.ReadClock != nil {
-		g.proposer.pollClocks = func() poll { return g.pollClocks(ctx) }
+		g.proposer.pollClocks = func() clockPoll { return g.pollClocks(ctx) }
 		g.leadership.addDuty(g.watchClocks)
 	}
 	g.overlap.start(g.raft)

@@ -54,7 +54,7 @@ type proposer struct {
 	writable func() error // optional
 
 	stamps     stamps
-	pollClocks func() poll                   // nil trusts this node's clock
+	pollClocks func() clockPoll              // nil trusts this node's clock
 	lastStamp  func() (int64, time.Duration) // nil is smNow; see Config.LastStamp
 }
 

@@ -21,20 +21,20 @@ import (
 //
 // A node that has just started cannot know how long its cluster was down, so the
 // time must jump, or it would lag for days after a night's outage. It jumps only to
-// where a majority of the voters' clocks agree (see poll), and such a majority also
+// where a majority of the voters' clocks agree (see clockPoll), and such a majority also
 // overrules the leader's clock afterwards. Without one it goes on as time passes.
 //
 // Stamps are ahead of the clocks by as much as the state's time was ever set back.
 type stamps struct {
 	mu   sync.Mutex
-	now  reading // guarded by mu
-	poll poll    // guarded by mu; the latest
+	now  reading   // guarded by mu
+	poll clockPoll // guarded by mu; the latest
 
 	setBack time.Duration // guarded by mu; see Config.LastStamp
 	met     bool          // guarded by mu; a stamp has been in step with this node's clock or the voters'
 }
 
-func (s *stamps) record(result poll) {
+func (s *stamps) record(result clockPoll) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.poll = result
@@ -92,7 +92,7 @@ func (p *proposer) appliedStamp() int64 {
 	if s := &p.stamps; setBack != s.setBack {
 		s.setBack = setBack
 		s.now.steady = false
-		s.poll = poll{}
+		s.poll = clockPoll{}
 	}
 	return stamp
 }
