@@ -2,6 +2,8 @@ package sandbox
 
 import (
 	"fmt"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,12 +13,12 @@ import (
 // startSpinners runs busy loops in a sandbox, all on the first CPU that the test may use.
 func startSpinners(t *testing.T, r *Runtime, loops int, limits Limits) *Sandbox {
 	t.Helper()
-	spec := shell(fmt.Sprintf("i=0; while [ $i -lt %d ]; do i=$((i+1)); while :; do :; done & done; echo up; wait", loops))
+	spec := shell(fmt.Sprintf("i=0; while [ $i -lt %d ]; do i=$((i+1)); while :; do :; done & done; exec sleep 1000", loops))
 	spec.Limits = limits
 	spec.Limits.WallTime = 2 * time.Minute
-	s, out, _ := start(t, r, spec)
+	s, _, _ := start(t, r, spec)
 	t.Cleanup(func() { s.Kill(EndCancelled); s.Wait() })
-	eventually(t, "the loops run", func() bool { return out.String() != "" })
+	eventually(t, "the loops run", func() bool { return slices.ContainsFunc(groupPIDs(t, s), isSleep) })
 	var allowed, one unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
 		t.Fatal(err)
@@ -32,6 +34,11 @@ func startSpinners(t *testing.T, r *Runtime, loops int, limits Limits) *Sandbox 
 		}
 	}
 	return s
+}
+
+func isSleep(pid int) bool {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // it may have ended
+	return string(name) == "sleep\n"
 }
 
 // Two sandboxes reserve all of one CPU. Other load changes how much of it they get
