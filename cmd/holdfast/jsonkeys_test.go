@@ -20,7 +20,9 @@ func oddKeys(v any) (odd []string) {
 			if !snakeCase.MatchString(k) {
 				odd = append(odd, k)
 			}
-			odd = append(odd, oddKeys(sub)...)
+			if k != "env" { // its keys are the names of variables
+				odd = append(odd, oddKeys(sub)...)
+			}
 		}
 	case []any:
 		for _, sub := range v {
