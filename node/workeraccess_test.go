@@ -129,7 +129,7 @@ func TestWorkerCertificateRights(t *testing.T) {
 		}
 	})
 	t.Run("every method", func(t *testing.T) {
-		own := []string{"roster", "register", "renew", "key_status", "identity.holder", "worker", "disk", "deleted"}
+		own := []string{"roster", "register", "renew", "key_status", "identity.holder", "worker", "disk", "deleted", "health.failures"}
 		methods := server.features.RPC.Methods()
 		if !slices.Contains(methods, methodForward) {
 			t.Fatalf("methods: %v", methods)

@@ -32,7 +32,7 @@ var accounted = map[string]string{
 	"it names the node, and grants nothing":       "data name listen advertise peers labels tls.names",
 	"it tunes availability":                       "drain lease stall_limit voters stable replace_after raft.heartbeat raft.election raft.leader_lease",
 	"it sets a capacity or a retention, and gives no access": "backup.keep backup.verify_interval egress.max_bytes egress.max_connections images.build_cache images.cache images.max_size " +
-		"storage.cache storage.grace storage.max_disk storage.quota storage.quotas storage.retention " +
+		"clock.grace storage.cache storage.grace storage.max_disk storage.quota storage.quotas storage.retention " +
 		"cpu_millis memory_bytes reserved_memory_bytes output_bytes queue_bound finished_kept sandbox.warm_max",
 }
 
