@@ -14,7 +14,7 @@ func TestTakenMemory(t *testing.T) {
 		"an offer that overcommits": {65536, 7800, 0, 0},
 	} {
 		meminfo := fmt.Appendf(nil, "MemTotal: %d kB\nMemAvailable: %d kB\n", 8192<<10, c.available<<10)
-		if got := takenOf(meminfo, c.offer<<20, func() int64 { return c.sandboxes << 20 }); got != c.want<<20 {
+		if got := takenOf(meminfo, nil, c.offer<<20, func() int64 { return c.sandboxes << 20 }); got != c.want<<20 {
 			t.Errorf("%s: %d MiB are taken, want %d", name, got>>20, c.want)
 		}
 	}
@@ -22,5 +22,13 @@ func TestTakenMemory(t *testing.T) {
 		if got := takenToReport(100, taken, 1600); got != want {
 			t.Errorf("after 100, %d is reported as %d, want %d", taken, got, want)
 		}
+	}
+}
+
+func TestCacheOfZFSIsNotTakenMemory(t *testing.T) {
+	meminfo := fmt.Appendf(nil, "MemTotal: %d kB\nMemAvailable: %d kB\n", 8192<<10, 1256<<10)
+	arcstats := fmt.Appendf(nil, "name  type data\nc_min 4    %d\nsize  4    %d\n", 256<<20, 4256<<20)
+	if got := takenOf(meminfo, arcstats, 7168<<20, func() int64 { return 2000 << 20 }); got != 168<<20 {
+		t.Errorf("%d MiB are taken, want 168", got>>20)
 	}
 }
