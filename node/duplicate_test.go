@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -117,6 +118,11 @@ func TestMissedProbeDoesNotAdmitAClone(t *testing.T) {
 	until(t, "a stopped node to be free to move", func() error { return judge.refuseDuplicate(missed, cloneOf(other)) })
 }
 
+// flipBit stands for faulty memory, which takes no lock against the byte's readers.
+//
+//go:norace
+func flipBit(b *byte) { *b ^= 0x20 }
+
 // guards P9
 func TestDivergedServerStops(t *testing.T) {
 	t.Parallel()
@@ -141,9 +147,11 @@ func TestDivergedServerStops(t *testing.T) {
 	defer done()
 	corrupted := false
 	bad.group.OnApplied(func(_ uint64, changes []fsm.Change) {
-		if len(changes) > 0 && changes[0].Kind == fsm.ChangeQueued && !corrupted {
-			v, _ := bad.state.Task(changes[0].Task)
-			v.SpecBytes[strings.Index(string(v.SpecBytes), "true")], corrupted = 'T', true
+		queued := slices.IndexFunc(changes, func(c fsm.Change) bool { return c.Kind == fsm.ChangeQueued })
+		if queued >= 0 && !corrupted { // the entry may hold other commands too
+			v, _ := bad.state.Task(changes[queued].Task)
+			flipBit(&v.SpecBytes[strings.Index(string(v.SpecBytes), "true")])
+			corrupted = true
 		}
 	})
 	if _, err := c.Submit(t.Context(), queuedForever); err != nil {
