@@ -19,6 +19,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/settings"
 	"holdfast/node/internal/workdir"
@@ -226,11 +227,14 @@ func (s *Service) backUp(ctx context.Context, now time.Time) (result, error) {
 		return result{}, err
 	}
 	times := s.list()
+	var undeleted error
 	for _, at := range times[:max(0, len(times)-keep.Get(s.host.State))] {
 		if err := os.Remove(s.path(at)); err != nil {
 			s.host.Log.Warn("an old backup could not be deleted", "error", err)
+			undeleted = errors.Join(undeleted, err)
 		}
 	}
+	s.host.Outcomes.Report(outcome.Background, "delete old backups", undeleted)
 	s.Record(ctx)
 	return result{at: now}, nil
 }

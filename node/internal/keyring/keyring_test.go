@@ -78,6 +78,17 @@ func TestCiphertextCannotBeMoved(t *testing.T) {
 	}
 }
 
+func TestFailedRotationFailsTheDuty(t *testing.T) {
+	c := newCluster(t)
+	c.store(t, "a", 0)
+	c.now = c.now.Add(RotationPeriod(c.state))
+	leader, refused := c.newLeader(), errors.New("refused")
+	leader.commit = func(context.Context, fsm.CommandType, any) error { return refused }
+	if err := leader.step(t.Context()); !errors.Is(err, refused) {
+		t.Errorf("the step returned %v", err)
+	}
+}
+
 func TestAutomaticRotationResumesUnderANewLeader(t *testing.T) {
 	c, ctx := newCluster(t), t.Context()
 	for i := range 3 * batchItems {

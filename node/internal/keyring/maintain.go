@@ -3,6 +3,8 @@ package keyring
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
+	"fmt"
 	"time"
 
 	"holdfast/client"
@@ -68,8 +70,13 @@ func (m *maintainer) step(ctx context.Context) error {
 			return err // the new key wakes the duty again
 		}
 		// Carry on: a full keyring needs the sweep to make room.
-		m.host.Log.Warn("automatic key rotation failed", "error", err)
+		return errors.Join(fmt.Errorf("rotate the key: %w", err), m.sweep(ctx, view, active, now))
 	}
+	return m.sweep(ctx, view, active, now)
+}
+
+// sweep moves all values to the active key, and drops the keys that nothing needs.
+func (m *maintainer) sweep(ctx context.Context, view fsm.View, active fsm.Key, now time.Time) error {
 	if fsm.Keyring.Len(view) == 1 || !fsm.Keyring.Changed(m.swept, view) && now.Sub(m.sweptAt).Abs() < checkInterval {
 		return nil
 	}

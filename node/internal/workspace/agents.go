@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/workspace/agentstore"
 	"holdfast/node/rpc"
 	"holdfast/sandbox"
@@ -205,11 +206,14 @@ func (s *Service) adoptAgents() (digests []string) {
 // offerAgents stores this server's programs while there are images that may need any of them.
 func (s *Service) offerAgents(ctx context.Context) {
 	for {
+		var err error
 		if _, unknown := neededAgents(s.host.State.View()); unknown {
-			if err := s.storeLocalAgents(ctx); err != nil && ctx.Err() == nil {
-				s.host.Log.Warn("could not store a holdfast binary that saved processes may need", "error", err)
-			}
+			err = s.storeLocalAgents(ctx)
 		}
+		if err != nil && ctx.Err() == nil {
+			s.host.Log.Warn("could not store a holdfast binary that saved processes may need", "error", err)
+		}
+		s.host.Outcomes.Report(outcome.Background, "store the binaries of saved processes", err)
 		select {
 		case <-ctx.Done():
 			return
