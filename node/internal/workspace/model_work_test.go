@@ -29,13 +29,12 @@ const (
 	flawNoRetry      flaw = "a final save that times out is given up"
 )
 
-// agent is a program. Each letter of its script takes a second: c in a call, w at work, s asleep.
+// agent is a program. Each letter of its script takes a second of running: c in a call, w at work, s asleep.
 // Its sandbox's processes are the letters that it has performed.
 type agent struct {
 	script  string
 	endless bool // it works on after its script
 	done    int
-	ranAt   time.Time
 	turns   int
 	stopped bool // by its user
 }
@@ -88,10 +87,6 @@ func (m *workModel) runAgent(sandbox *simAttempt) {
 	if a.stopped {
 		m.failf("%s runs, although its user has stopped it", sandbox.name)
 	}
-	for slept := now.Sub(a.ranAt); slept >= 2*time.Second && !a.finished() && a.script[a.done] == 's'; slept -= time.Second {
-		a.done++ // its clock has gone on
-	}
-	a.ranAt = now
 	doing := byte('s')
 	if !a.finished() {
 		doing = a.script[a.done]
@@ -112,7 +107,7 @@ func (m *workModel) runAgent(sandbox *simAttempt) {
 func (a *simAttempt) pressure() pressure.Workspace {
 	w := pressure.Workspace{
 		Life: a.life, Task: a.Task, Namespace: "default", Bytes: agentBytes, Work: pressure.Processes,
-		Since: a.since, UsedAt: a.usedAt, Resumable: true, Resumed: a.origin.ResumedBytes > 0,
+		Since: a.since, UsedAt: a.usedAt, Resumable: true, Resumed: a.origin.ResumedBytes > 0, WasIdle: a.origin.IdleFor > 0,
 	}
 	if a.inCall {
 		w.Work = pressure.InCall
@@ -156,10 +151,9 @@ func (m *workModel) monitor(n *simNode) {
 		}
 		makeSpace(decision, now, stepEach)
 		if decision.Admit {
-			w, _ := m.record(a.name)
 			a.step(lifecycle.Admitted{})
 			a.since = now
-			a.usedAt = now.Add(-idleOnResume(w, now.UnixNano()))
+			a.usedAt = now.Add(-a.origin.IdleFor)
 			n.admittedAt = now
 			m.agents[a.name].turns++
 		}
@@ -274,6 +268,16 @@ func TestUnfinishedWorkEventuallyRuns(t *testing.T) {
 		if err := newWorkModel(t, seed, "").explore(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
+	}
+}
+
+func TestLongTimerFiresOnAFullCluster(t *testing.T) {
+	t.Parallel()
+	m := newWorkModel(t, 1, "")
+	waiter := m.agents["a0"]
+	waiter.script = "ww" + strings.Repeat("s", 90) + "w"
+	if err := m.explore(); err != nil || !waiter.finished() {
+		t.Errorf("it has run for %d s in %d turns: %v", waiter.done, waiter.turns, err)
 	}
 }
 

@@ -57,6 +57,7 @@ func originOf(w fsm.WorkspaceRecord, node fsm.NodeID) origin {
 	}
 	if w.Resuming() {
 		o.ResumedBytes = w.State.Suspension.MemoryBytes
+		o.IdleFor = idleOnResume(w)
 	}
 	if w.Level < fsm.MemoryLevel && w.Run != nil { // the state counts only the attempts that were lost
 		o.FailedRestores = int(w.Run.Lost)
@@ -99,9 +100,6 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	b, _ := fsm.FindBlob(h.State, w.Namespace, w.Blob)
 	o = originOf(w, task.Node)
 	o.Size = b.Size
-	if w.Resuming() {
-		o.IdleFor = idleOnResume(w, h.Now().UnixNano())
-	}
 	image, _ := fsm.FindBlob(h.State, w.Namespace, o.Memory)
 	o.MemoryBytes = image.Size
 	o.Reader = readerOf(h.State.View(), w.Workspace)

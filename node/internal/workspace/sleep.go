@@ -29,7 +29,7 @@ type memoryUse struct {
 func (in *instance) pressure() pressure.Workspace {
 	w := pressure.Workspace{
 		Life: in.life, Task: in.Key.Task, Attempt: in.Key.Attempt, Namespace: in.namespace(), Bytes: in.expectedBytes,
-		Since: in.since, SleepAfter: in.sleepAfter, Resumed: in.resumed,
+		Since: in.since, SleepAfter: in.sleepAfter, Resumed: in.resumed, WasIdle: in.idleBefore > 0,
 	}
 	if in.life.State >= lifecycle.Running {
 		w.Bytes = in.load.MemoryBytes()

@@ -34,14 +34,10 @@ func suspensionOf(e lifecycle.Ending, was interruption) fsm.Suspension {
 	return s
 }
 
-// idleOnResume returns for how long a workspace that resumes at a time counts as having been
-// idle. Its processes always have time to show that they work.
-func idleOnResume(w fsm.WorkspaceRecord, now int64) time.Duration {
-	idle := w.State.Suspension.IdleFor
-	if idle == 0 {
-		return 0
-	}
-	return max(0, min(idle+time.Duration(now-w.SavedAt), w.IdleTimeout-pressure.IdleBeforeSleep))
+// idleOnResume returns for how long a workspace that resumes counts as having been idle. Its sleep
+// does not count, because its timers stood still. Its processes always have time to show that they work.
+func idleOnResume(w fsm.WorkspaceRecord) time.Duration {
+	return max(0, min(w.State.Suspension.IdleFor, w.IdleTimeout-pressure.IdleBeforeSleep))
 }
 
 // resumeCommand starts a suspended workspace as it was. As after a move, nobody is authorized again.

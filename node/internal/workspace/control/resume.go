@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/share"
@@ -13,15 +14,16 @@ import (
 // This file decides when and where suspended workspaces resume. One resumes at once where there is
 // free memory. Otherwise it joins a node's line when it is due, and that node ends another's turn.
 //
-// Idle processes may be waiting for a timer, and only running them tells. Their clocks go on while
-// they sleep, so they get a turn at growing intervals, and a last one at their idle timeout.
+// Idle processes may be waiting for a timer, and only running them tells. Timers stand still
+// during sleep, so they get turns at growing intervals, until those add up to their idle timeout.
 
 const (
 	// idleShare is the part of a node's memory up to which idle workspaces resume. It is below
 	// scheduler.FullShare, so that this puts no other to sleep.
 	idleShare = 0.7
-	// idleBackoff is how many times as long as it has been idle a workspace waits for a turn.
+	// idleBackoff is how many times as long as it has been idle a workspace waits for a turn, up to maxIdleWait.
 	idleBackoff = 3
+	maxIdleWait = 10 * time.Minute
 	// lineLength bounds the workspaces that wait on one node. The others stay free to go anywhere.
 	lineLength = 2
 	// maxResumes bounds the commands of one pass.
@@ -171,7 +173,7 @@ func (w sleeper) dueAt() int64 {
 	if w.IdleFor == 0 {
 		return w.SavedAt
 	}
-	return w.SavedAt + int64(max(pressure.Turn, min(idleBackoff*w.IdleFor, w.IdleTimeout-w.IdleFor)))
+	return w.SavedAt + int64(max(pressure.Turn, min(idleBackoff*w.IdleFor, maxIdleWait)))
 }
 
 // chooseHost returns nil if the workspace is to stay as it is.

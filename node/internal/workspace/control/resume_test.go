@@ -53,7 +53,7 @@ func TestWhoResumes(t *testing.T) {
 		"an idle one gets free memory": {clusterOf(half, suspended("a/w", 0, time.Minute)), "w"},
 		"but waits longer for a turn":  {clusterOf(full, suspended("a/w", 2*time.Minute, time.Minute)), ""},
 		"and then gets one":            {clusterOf(full, suspended("a/w", 3*time.Minute, time.Minute)), "w"},
-		"by its idle timeout":          {clusterOf(full, suspended("a/w", 10*time.Minute, 20*time.Minute)), "w"},
+		"within a bound":               {clusterOf(full, suspended("a/w", 10*time.Minute, 20*time.Minute)), "w"},
 		"the line is fair and short":   {clusterOf(full, working, suspended("a/older", time.Hour, 0), suspended("b/other", 0, 0)), "other older"},
 		"nobody can give way":          {clusterOf(Use{MemoryBytes: 950 * mib, Fixed: true}, working), ""},
 		"some stay asleep":             {clusterOf(half, stopped, expired, large), ""},

@@ -80,7 +80,10 @@ func (n Node) Decide(start Workspace) Admission {
 		return Admission{Admit: true}
 	}
 	c := contest{Node: n, start: start, held: holdingsOf(n.holders()), space: comfortable - n.Promised() - start.Bytes}
-	idle := chooseVictims(n.inState(lifecycle.Running), c.space, func(w Workspace) bool { return w.IdleFor(n.Now) >= idleBeforeYield })
+	idle := chooseVictims(n.inState(lifecycle.Running), c.space, func(w Workspace) bool {
+		keepsTurn := start.Resumed && w.runsTimers(n.Now)
+		return w.IdleFor(n.Now) >= idleBeforeYield && !keepsTurn
+	})
 	if len(idle) > 0 {
 		return Admission{Sleep: idle}
 	}

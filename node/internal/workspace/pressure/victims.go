@@ -39,6 +39,7 @@ type Workspace struct {
 	Work      Work
 	Resumable bool // the leader would resume it
 	Resumed   bool // the leader has started it, and no user
+	WasIdle   bool // when it was suspended
 
 	Since      time.Time // when it began to wait, or to run
 	UsedAt     time.Time
@@ -58,6 +59,11 @@ func (w Workspace) IdleFor(now time.Time) time.Duration {
 		return 0
 	}
 	return max(0, min(now.Sub(w.UsedAt), now.Sub(w.Since)))
+}
+
+// runsTimers reports whether the workspace has the turn in which the timers of its idle processes advance.
+func (w Workspace) runsTimers(now time.Time) bool {
+	return w.WasIdle && w.Work != Nothing && now.Sub(w.Since) < Turn
 }
 
 // costOfStop ranks what its user would notice.
@@ -113,7 +119,7 @@ func PartOf(bytes int64, share float64) int64 { return int64(float64(bytes) * sh
 // ToSleep returns the idle workspaces that should sleep before anybody needs their memory.
 func (n Node) ToSleep() []Workspace {
 	return chooseVictims(n.inState(lifecycle.Running), PartOf(n.Available, scheduler.FullShare), func(w Workspace) bool {
-		return w.Work < Connected && w.IdleFor(n.Now) >= IdleBeforeSleep
+		return w.Work < Connected && w.IdleFor(n.Now) >= IdleBeforeSleep && !w.runsTimers(n.Now)
 	})
 }
 
