@@ -52,6 +52,9 @@ func (n *Node) replaceable() bool {
 
 // abandon gives up this node's office because its disk cannot be trusted.
 func (n *Node) abandon(err error) {
+	if s := n.health.Load(); s != nil {
+		s.AnnounceExit(err) // before the connections are cut
+	}
 	select {
 	case <-n.grouped:
 		n.group.Abandon(err)

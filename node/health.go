@@ -11,6 +11,7 @@ import (
 // connectHealth gives a server's health service what only the node knows.
 func (n *Node) connectHealth() {
 	s := health.Feature.Of(n.features)
+	n.health.Store(s)
 	s.Cluster = func(ctx context.Context) (*client.ClusterStatus, error) {
 		return backend{n}.Cluster(ctx, false)
 	}

@@ -24,6 +24,7 @@ import (
 	"holdfast/node/internal/certs"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/health"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/selfcheck"
@@ -105,6 +106,7 @@ type Node struct {
 	workerDone chan struct{} // closed when the worker's Run has returned; nil without a worker
 
 	features *feature.Host
+	health   atomic.Pointer[health.Service] // the disk can fail before the features exist
 
 	uplink *uplink.Uplink // only on a worker-only node, like lock
 	lock   *os.File

@@ -34,6 +34,7 @@ type Service struct {
 
 	host    *feature.Host
 	workers workerReports
+	exits   sync.Map // of exit, by fsm.NodeID
 
 	mu    sync.Mutex
 	round round // the latest; replaced, never modified
@@ -44,6 +45,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h}
 	h.RPC.Handle(methodReport, func(context.Context, string, []byte) (any, error) { return s.ownReport(), nil })
 	h.RPC.Handle(MethodFailures, s.receiveFailures)
+	h.RPC.Handle(methodExit, s.receiveExit)
 	h.RPC.Handle(methodPing, func(context.Context, string, []byte) (any, error) { return nil, nil })
 	h.Go(s.watchLinks)
 	h.Lead(leader.Duty{Name: "announce problems", Step: s.announce})
@@ -56,6 +58,7 @@ type facts struct {
 	now        time.Time
 	status     *client.ClusterStatus
 	nodes      []node // registered, not removed, by name
+	exits      map[string]failure
 	queued     []*fsm.Shape
 	backup     client.BackupStatus
 	clock      client.ClockStatus
@@ -96,6 +99,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.sinks = alerts.FailingSinks(s.host.State.View())
 	f.clock = <-clocks
 	f.nodes = nodesOf(s.host.State)
+	f.exits = s.exitsOf(f.nodes)
 	f.queued = queuedShapes(s.host.State)
 	status.Tolerates = f.tolerance()
 	return f

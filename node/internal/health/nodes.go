@@ -55,10 +55,12 @@ func stateDiverged(f *facts, _ Viewer) *client.ClusterProblem {
 	}
 }
 
-func serverDown(f *facts, _ Viewer) *client.ClusterProblem {
+func serverDown(f *facts, viewer Viewer) *client.ClusterProblem {
 	var names []string
+	var exits []failure
 	for _, m := range f.status.Members {
 		if f.down(m) {
+			exits = append(exits, f.exits[m.ID])
 			names = append(names, memberName(m))
 		}
 	}
@@ -72,6 +74,7 @@ func serverDown(f *facts, _ Viewer) *client.ClusterProblem {
 	}
 	return &client.ClusterProblem{
 		Summary:  fmt.Sprintf("%s %s down or far behind the leader. %s", named("Server", names), pick(len(names), "is", "are"), margin),
+		Cause:    viewer.cause(causesOf(exits)),
 		Next:     restartOrRemove(names),
 		Subjects: names,
 	}
