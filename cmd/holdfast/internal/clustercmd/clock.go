@@ -57,7 +57,11 @@ func changesClock(a *cli.App, c *cobra.Command, question func(*client.ClockStatu
 		if err := a.Confirm(*yes || text == "", func() (string, error) { return text, nil }); err != nil {
 			return nil, err
 		}
-		return change(cl, ctx)
+		after, err := change(cl, ctx)
+		if err == nil && text == "" {
+			a.Note("there was nothing to %s", c.Name())
+		}
+		return after, err
 	}, func(s *client.ClockStatus) { printClock(a, s) })
 }
 
