@@ -65,6 +65,7 @@ func nameAgent(tx *Tx, image MemoryImage) {
 // deleteBlob removes a blob's row, and those that describe its content.
 func deleteBlob(tx *Tx, b Blob) {
 	Blobs.Delete(tx, b.Key())
+	MemoryVolumes.Delete(tx, b.Key())
 	if _, isImage := MemoryImages.Get(tx, b.Key()); isImage {
 		MemoryImages.Delete(tx, b.Key())
 	}

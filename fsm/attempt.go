@@ -33,7 +33,13 @@ func (m *machine) assign(a *assignment) bool {
 	var fits bool
 	if t.shape.BurstCPUMillis == 0 {
 		fits = m.fits(n, &t.shape.Shape)
-	} else if n, fits = m.homeFor(t, n); n == nil {
+	} else {
+		n, fits = m.homeFor(t, n)
+	}
+	if len(t.shape.Volumes) > 0 {
+		n, fits = m.placeWithVolumes(t, n, fits)
+	}
+	if n == nil {
 		m.postpone(t)
 		return true
 	}
@@ -236,6 +242,9 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	}
 	m.finished.push(t)
 	m.change(ChangeTerminal, t, "")
+	if len(t.shape.Volumes) > 0 {
+		m.releaseTaskVolumes(t)
+	}
 	if t.shape.Step.Job != 0 {
 		m.jobTaskFinished(t)
 	}

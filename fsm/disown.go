@@ -37,6 +37,7 @@ func (m *machine) disown(user string) {
 	changeOwner(m, WorkspaceSaves, from, to, func(s *WorkspaceSave) *string { return &s.Owner })
 	changeOwner(m, WorkspaceHeaderRules, from, to, func(r *HeaderRules) *string { return &r.Owner })
 	changeOwner(m, Templates, from, to, func(t *Template) *string { return &t.Owner })
+	changeOwner(m, Volumes, from, to, func(v *Volume) *string { return &v.Owner })
 	changeOwner(m, Images, from, to, func(i *ImportedImage) *string { return &i.Owner })
 	m.disownLedger(from, to)
 	if old := m.owners[from]; old != nil {

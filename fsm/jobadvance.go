@@ -174,6 +174,7 @@ func (m *machine) storeJob(j Job) {
 	if j.State.Terminal() {
 		j.FinishedAt = m.now
 		activeJobs.Delete(m, activeJob{Namespace: j.Plan.Namespace, ID: j.ID}.key())
+		m.unpinVolumes(j.Plan.Namespace, j.ID.String())
 	}
 	Jobs.Put(m, j)
 }

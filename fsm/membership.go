@@ -98,6 +98,7 @@ func (m *machine) applyRemoveNode(c *RemoveNode) Result {
 	m.nodeOrder = slices.Delete(m.nodeOrder, i, i+1)
 	m.addRemoved(removedNode{ID: n.id, Name: n.desc.Name, RemovedAt: m.now})
 	m.loseWorkspaceCopies(n.id)
+	m.loseVolumeCopies(n.id)
 	NodeNotes.Delete(m, string(n.id))
 	m.changeNode(n.id)
 	m.changes = append(m.changes, Change{Kind: ChangeToken, Node: n.id}) // the revocation set

@@ -137,18 +137,26 @@ const (
 	minContentBytes = 1 << 20
 )
 
-// ContentOf returns a task's image and large inputs.
+// ContentOf returns a task's image, and its large volumes and inputs.
 func (s *State) ContentOf(id TaskID) (list []Content) {
 	var spec []byte
 	var namespace string
+	var volumes []VolumeMount
 	s.mu.RLock()
 	if t := s.m.tasks.get(id); t != nil {
 		spec, namespace = t.spec, NamespaceName(t.shape.Namespace)
+		volumes = t.shape.Volumes
 	}
 	tables := s.m.tables
 	s.mu.RUnlock()
 	if image := specField(spec, specKeyImage); image != nil {
 		list = append(list, Content{namespace + "/" + string(image), nominalImageBytes})
+	}
+	for _, mount := range volumes {
+		v, _ := FindVolume(tables, namespace, mount.Name)
+		if b, _ := FindBlob(tables, namespace, v.Blob); b.Size >= minContentBytes {
+			list = append(list, Content{v.Key(), b.Size}) // its last writer's node has the next version
+		}
 	}
 	raw := specField(spec, specKeyInputs)
 	if raw == nil {

@@ -35,7 +35,11 @@ func (m *machine) applySubmit(e *envelope) (Result, error) {
 			return Result{}, err
 		}
 	}
-	if r := m.admitToNamespace(subs); r.Code != OK {
+	r := m.admitToNamespace(subs)
+	if r.Code == OK {
+		r = m.claimSubmittedVolumes(subs)
+	}
+	if r.Code != OK {
 		for _, s := range subs {
 			m.releaseShape(s.shape)
 		}

@@ -123,6 +123,8 @@ type Shape struct {
 
 	// BatchSize is how many tasks of an array may take turns in one reservation: see taskBatch.
 	BatchSize uint32 `cbor:"100,keyasint,omitempty" level:"6,batch"`
+
+	Volumes []VolumeMount `cbor:"191,keyasint,omitempty" level:"6,volumes"`
 }
 
 // Label is a key and a value on a task or a node.

@@ -17,6 +17,8 @@ func (s *Shape) Validate() error {
 		return fmt.Errorf("too much memory: %d bytes (max %d)", s.MemoryBytes, uint64(maxMemoryBytes))
 	case s.DiskBytes < 0 || s.DiskBytes > maxDiskBytes:
 		return fmt.Errorf("disk size %d is out of range", s.DiskBytes)
+	case len(s.Volumes) > MaxVolumeMounts:
+		return fmt.Errorf("too many volumes: %d (max %d)", len(s.Volumes), MaxVolumeMounts)
 	case s.BatchSize > MaxBatchSize:
 		return fmt.Errorf("a batch is too large: %d (max %d)", s.BatchSize, MaxBatchSize)
 	case s.Placement > Pack:

@@ -66,6 +66,7 @@ func createWorkspace(tx *Tx, c *CreateWorkspace) Result {
 	if _, r := FindBlob(tx, namespace, c.From); c.From != "" && r.Code != OK {
 		return r
 	}
+	tx.releaseWorkspaceVolumes(namespace, c.Name) // the submission claims those of the new spec
 	r := tx.Submit(c.Owner, c.Task)
 	if r.Code == OK {
 		Workspaces.Put(tx, Workspace{
@@ -125,6 +126,7 @@ var CmdDeleteWorkspace = DefineCommand(167, "delete_workspace", 2, func(tx *Tx, 
 func deleteWorkspace(tx *Tx, w Workspace) {
 	Workspaces.Delete(tx, w.Key())
 	deleteHeaderRules(tx, w.Key())
+	tx.releaseWorkspaceVolumes(w.Namespace, w.Name)
 	if state, durable := WorkspaceStates.Get(tx, w.Key()); durable {
 		WorkspaceStates.Delete(tx, w.Key())
 		if state.Automatic && tx.cluster.Level >= BlobExpiryLevel {

@@ -80,6 +80,9 @@ type RecordWorkspaceSave struct {
 
 	SleptByNode bool       `cbor:"53,keyasint,omitempty"` // of a final save with Memory: nobody asked for the stop
 	Suspension  Suspension `cbor:"70,keyasint,omitzero"`  // with SleptByNode
+
+	// Volumes are the versions that Memory was made on. The pointer keeps the type comparable.
+	Volumes *[]VolumeVersion `cbor:"191,keyasint,omitempty"`
 }
 
 func (c *RecordWorkspaceSave) validate() error {
@@ -87,6 +90,9 @@ func (c *RecordWorkspaceSave) validate() error {
 }
 
 func (c *RecordWorkspaceSave) featureLevel() uint32 {
+	if c.Volumes != nil {
+		return VolumeLevel
+	}
 	if c.Suspension != (Suspension{}) {
 		return SuspendLevel
 	}
@@ -103,6 +109,9 @@ var CmdRecordWorkspaceSave = DefineCommand(170, "record_workspace_save", Workspa
 	}
 	if c.Memory != "" && !c.failed() {
 		nameAgent(tx, MemoryImage{Namespace: w.Namespace, Blob: c.Memory, Agent: c.Agent})
+		if c.Volumes != nil {
+			MemoryVolumes.Put(tx, VolumePin{Namespace: w.Namespace, User: c.Memory, Versions: *c.Volumes})
+		}
 	}
 	return recordSave(tx, w, w.saved(c, tx.Now()), c.failed())
 })

@@ -98,25 +98,31 @@ func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecor
 
 // recovered settles the abandoned copy at an index of State.Left.
 func (r WorkspaceRecord) recovered(index int, c *RecoverWorkspace) WorkspaceRecord {
-	r.State.Left = slices.Clone(r.State.Left)
-	r.State.Left[index].Error = c.Error
+	r.State.Left, r.State.Rollback = c.settle(r.State.Left, index, r.State.Rollback)
+	return r
+}
+
+// settle returns the abandoned copies and the rollback that follow the recovery of one copy.
+func (c *RecoverWorkspace) settle(left []WorkspaceCopy, index int, rollback Rollback) ([]WorkspaceCopy, Rollback) {
+	left = slices.Clone(left)
+	left[index].Error = c.Error
 	if c.Error != "" {
-		return r
+		return left, rollback
 	}
-	if r.State.Rollback.Copy == c.Copy {
+	if rollback.Copy == c.Copy {
 		switch {
 		case !c.Same && c.Blob != "":
-			r.State.Rollback.Recovered = c.Name
-		case c.Same && !r.State.Rollback.BeyondCopy:
-			r.State.Rollback = Rollback{}
+			rollback.Recovered = c.Name
+		case c.Same && !rollback.BeyondCopy:
+			rollback = Rollback{}
 		}
 	}
 	if c.Keep {
-		r.State.Left[index].Kept = true
+		left[index].Kept = true
 	} else {
-		r.State.Left = slices.Delete(r.State.Left, index, index+1)
+		left = slices.Delete(left, index, index+1)
 	}
-	return r
+	return left, rollback
 }
 
 // withoutNode gives up the copies on a node that has been removed.

@@ -30,6 +30,7 @@ type WorkspaceRecord struct {
 	Run     *TaskView      // its latest task; nil once that has left the state
 	Home    NodeView       // the node of State.Copy; zero if there is none
 	Level   uint32         // the cluster's feature level
+	Volumes []Volume       // that Run writes
 }
 
 // Phase returns the workspace's phase.
@@ -117,6 +118,7 @@ func (m *machine) joinWorkspace(w Workspace) WorkspaceRecord {
 	r.State, r.Durable = WorkspaceStates.Get(m, w.Key())
 	if t := m.tasks.get(w.Task); t != nil {
 		r.Run = t.view()
+		r.Volumes = m.volumesWrittenBy(t)
 	}
 	if home := m.nodes[r.State.Copy.Node]; home != nil {
 		r.Home = m.nodeView(home)

@@ -13,9 +13,10 @@ type TransferWorkspace struct {
 
 func (c *TransferWorkspace) validate() error { return validateText("owner", c.To, 1, maxNameBytes) }
 
-// DropGrants removes the mounts, hosts, credentials and secrets of a spec.
+// DropGrants removes the mounts, volumes, hosts, credentials and secrets of a spec.
 func (s *Spec) DropGrants() {
 	s.Mounts = nil
+	s.Shape.Volumes = nil
 	s.AllowHosts = nil
 	s.Credentials = nil
 	s.Secrets = nil
@@ -54,6 +55,7 @@ var CmdTransferWorkspace = DefineCommand(132, "transfer_workspace", 5, func(tx *
 	}
 	if c.DropGrants {
 		w.State.Spec = withoutGrants(w.State.Spec)
+		tx.releaseWorkspaceVolumes(w.Namespace, w.Name)
 		w.State.Memory = WorkspaceMemory{} // the processes may hold the secrets
 	}
 	if c.To != c.From {
