@@ -59,16 +59,19 @@ type grants struct {
 	writable     bool
 	nodePrograms bool
 	user         *User
+	attachments  []Attachment
 
 	secretsLater bool // mount SecretsFolder now, and fill it in fit
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.User, false}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.User, s.Attachments, false}
 }
 
 // none says whether there is nothing to attach.
-func (g grants) none() bool { return len(g.mounts) == 0 && g.scratch == nil && len(g.secrets) == 0 }
+func (g grants) none() bool {
+	return len(g.mounts) == 0 && g.scratch == nil && len(g.secrets) == 0 && len(g.attachments) == 0
+}
 
 // newCell makes one; on error nothing is left.
 func (r *Runtime) newCell(ctx context.Context, name string, lim Limits, g grants) (*cell, error) {

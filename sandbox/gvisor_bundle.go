@@ -54,7 +54,11 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 		if b.Writable {
 			access = "rw"
 		}
-		mounts = append(mounts, specs.Mount{Destination: b.Target, Type: "bind", Source: b.source, Options: []string{"bind", access}})
+		options := []string{"bind", access}
+		if b.NoSuid {
+			options = append(options, "nosuid")
+		}
+		mounts = append(mounts, specs.Mount{Destination: b.Target, Type: "bind", Source: b.source, Options: options})
 	}
 	return specs.Spec{
 		Version: specs.Version, Hostname: strings.TrimSpace(etcFiles["hostname"]), Root: &specs.Root{Path: root}, Mounts: mounts,

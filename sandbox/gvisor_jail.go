@@ -102,6 +102,9 @@ func (b *jailBuilder) build() (err error) {
 	if err := b.addVolume(); err != nil {
 		return err
 	}
+	if err := b.addAttachments(); err != nil {
+		return err
+	}
 	root, err := b.addRoot()
 	if err != nil {
 		return err

@@ -49,8 +49,8 @@ func (h holder) namespace(kind string) (int, error) {
 	return fd, os.NewSyscallError("open a namespace", err)
 }
 
-func (h holder) mapIDs(file string, inside, outside uint32, count int) error {
-	return os.WriteFile(fmt.Sprintf("/proc/%d/%s", h.cmd.Process.Pid, file), fmt.Appendf(nil, "%d %d %d", inside, outside, count), 0)
+func (h holder) mapIDs(file, ranges string) error {
+	return os.WriteFile(fmt.Sprintf("/proc/%d/%s", h.cmd.Process.Pid, file), []byte(ranges), 0)
 }
 
 func (h holder) end() {
@@ -60,6 +60,15 @@ func (h holder) end() {
 
 // newIDMapping returns a user namespace for an ID-mapped mount.
 func newIDMapping(onDisk, shown User, count int) (fd int, err error) {
+	return newUserNamespace(idRange(onDisk.UID, shown.UID, count), idRange(onDisk.GID, shown.GID, count))
+}
+
+// idRange returns a line of a uid_map or gid_map.
+func idRange(inside, outside uint32, count int) string {
+	return fmt.Sprintf("%d %d %d\n", inside, outside, count)
+}
+
+func newUserNamespace(uidMap, gidMap string) (fd int, err error) {
 	// The caller's thread may have a mount over its root, and then cannot create one.
 	err = awaitThread(func() error {
 		// To write the mappings itself, Go would fork, which copies the node's page tables.
@@ -68,7 +77,7 @@ func newIDMapping(onDisk, shown User, count int) (fd int, err error) {
 			return err
 		}
 		defer h.end()
-		if err := cmp.Or(h.mapIDs("uid_map", onDisk.UID, shown.UID, count), h.mapIDs("gid_map", onDisk.GID, shown.GID, count)); err != nil {
+		if err := cmp.Or(h.mapIDs("uid_map", uidMap), h.mapIDs("gid_map", gidMap)); err != nil {
 			return err
 		}
 		fd, err = h.namespace("user")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,9 @@ func (g *Guest) stamp() stamp {
 	s := stamp{GVisor: GVisorVersion, Program: g.program.Digest, MemoryBytes: g.spec.Limits.MemoryBytes, Protocol: g.protocol, Keys: g.keys}
 	for _, m := range g.spec.Mounts {
 		s.Mounts = append(s.Mounts, m.Target)
+	}
+	for _, a := range g.spec.Attachments {
+		s.Mounts = append(s.Mounts, fmt.Sprintf("%s writable=%t", a.Target, a.Writable()))
 	}
 	return s
 }

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 )
@@ -239,6 +240,9 @@ func suits(spec Spec) bool {
 	if spec.Network == NetworkNone {
 		return false // lo is up, and cannot be taken down from outside without the rules
 	}
+	if slices.ContainsFunc(spec.Attachments, Attachment.Writable) {
+		return false // its Landlock rules are in force
+	}
 	for _, m := range spec.Mounts {
 		if m.HostUser != (User{}) {
 			return false // its init has another user already
@@ -260,7 +264,7 @@ func (p *pool) take(spec Spec) *cell {
 	p.demand.take(time.Now())
 	p.shape = shapeOf(spec.Limits) // tasks come in kinds: the next is most often like the last
 	// Other mounts may need yet another root, which would lack SecretsFolder.
-	spare := len(spec.Secrets) > 0 && len(spec.Mounts) == 0 && spec.Scratch == nil && spec.RootFS == ""
+	spare := len(spec.Secrets) > 0 && len(spec.Mounts)+len(spec.Attachments) == 0 && spec.Scratch == nil && spec.RootFS == ""
 	if spare {
 		p.demand.spare = spareDecays
 	}

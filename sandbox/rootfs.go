@@ -142,6 +142,9 @@ func (c *cell) openMounts(g grants) ([]*os.File, []mountTarget, error) {
 	if err == nil && (g.volume != nil || g.overlay != nil) {
 		files, targets, err = c.addVolumes(g, files, targets)
 	}
+	if err == nil && len(g.attachments) > 0 {
+		files, targets, err = c.addAttachments(g.attachments, files, targets)
+	}
 	if err != nil || g.rootFS == "" || g.writable {
 		return files, targets, err
 	}

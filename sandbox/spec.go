@@ -76,6 +76,8 @@ type Spec struct {
 
 	StdinFile *os.File // replaces Stdin; the command gets the descriptor, so it must be on a Volume
 
+	Attachments []Attachment
+
 	// Proxy, if set, gets a listener on the sandbox's ProxyPort before the command
 	// starts, and another if the start is retried. It must not block, and owns them.
 	Proxy func(net.Listener) `json:"-"`
@@ -220,6 +222,9 @@ func (s Spec) normalize() (Spec, error) {
 		return s, err
 	}
 	if err := s.validOverlay(); err != nil {
+		return s, err
+	}
+	if err := s.validAttachments(); err != nil {
 		return s, err
 	}
 	if err := s.validSecrets(); err != nil {

@@ -56,7 +56,8 @@ type mountTarget struct {
 	Dir      bool   `json:"dir"`
 	Writable bool   `json:"writable"`
 	Root     bool   `json:"root,omitempty"`     // see rootfs.go
-	Prepared bool   `json:"prepared,omitempty"` // its mount point in /tmp exists
+	Prepared bool   `json:"prepared,omitempty"` // its mount point exists
+	NoSuid   bool   `json:"-"`                  // for a guest; no native mount honours setuid bits
 
 	NodePrograms bool `json:"node_programs,omitempty"` // with Root; see Spec
 	OwnTmp       bool `json:"own_tmp,omitempty"`       // with Root: /tmp is a directory of it, and no mount

@@ -1,0 +1,181 @@
+package sandbox
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
+)
+
+// Attachment is a directory tree that outlives the sandbox. Like those of an Overlay, the files
+// that belong to user and group 0 on disk are the sandbox's user's. Setuid bits have no effect.
+type Attachment struct {
+	// Target is as of a Mount, but may lie inside the sandbox's own writable directories.
+	Target string
+	// Layers are like those of an Overlay. Without a Volume there is exactly one.
+	Layers []string
+	// Volume, if set, makes the tree writable, and holds its upper layer.
+	Volume *Volume
+	// Dir is the directory of the tree that is shown at Target. It must exist.
+	Dir string
+}
+
+// Writable reports whether the sandbox can change the tree.
+func (a Attachment) Writable() bool { return a.Volume != nil }
+
+const maxAttachments = 16
+
+func (s Spec) validAttachments() error {
+	if len(s.Attachments) == 0 {
+		return nil
+	}
+	if len(s.Attachments) > maxAttachments {
+		return invalid("Attachments", "%d, at most %d", len(s.Attachments), maxAttachments)
+	}
+	taken := []string{SecretsFolder, agent.Path}
+	if s.Scratch != nil {
+		taken = append(taken, s.Scratch.Target)
+	}
+	for i, a := range s.Attachments {
+		field := fmt.Sprintf("Attachments[%d].Target", i)
+		if err := validTarget(field, a.Target, s.Mounts); err != nil {
+			return err
+		}
+		for _, other := range taken {
+			if within(a.Target, other) || within(other, a.Target) {
+				return invalid(field, "%s and %s overlap", a.Target, other)
+			}
+		}
+		taken = append(taken, a.Target)
+	}
+	return nil
+}
+
+// mountAttachment returns a detached mount of an attachment.
+func (s *stage) mountAttachment(a Attachment, mapping int) (*os.File, error) {
+	if !a.Writable() {
+		if len(a.Layers) != 1 {
+			return nil, invalid("Attachments", "%s has %d layers, want 1", a.Target, len(a.Layers))
+		}
+		return cloneMount(path.Join(a.Layers[0], a.Dir), roFlags, mapping)
+	}
+	tree, err := s.merge(a.Volume, a.Layers, mapping)
+	if err != nil {
+		return nil, err
+	}
+	return cloneMount(path.Join(tree, a.Dir), 0, -1)
+}
+
+// makeInnerMountPoint creates the mount point of a target in dir, which the sandbox has at outer.
+func (s *stage) makeInnerMountPoint(dir, outer, target string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if err := s.actAsUser(); err != nil {
+		return err
+	}
+	return makeMountPoint(root, mountTarget{Target: strings.TrimPrefix(target, outer), Dir: true})
+}
+
+// addAttachments adds to the other mounts of a native sandbox.
+func (c *cell) addAttachments(attachments []Attachment, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
+	mapping, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerRoot: true}, nil)
+	if err != nil {
+		return files, nil, err
+	}
+	defer unix.Close(mapping)
+	s := &stage{user: c.who.host, volumes: map[*Volume]string{}, files: files, targets: targets}
+	err = awaitThread(func() error {
+		if err := s.enter(); err != nil {
+			return err
+		}
+		for _, a := range attachments {
+			if err := s.exportAttachment(a, mapping); err != nil {
+				return fmt.Errorf("mount %s: %w", a.Target, err)
+			}
+		}
+		return nil
+	})
+	return s.files, s.targets, err
+}
+
+func (s *stage) exportAttachment(a Attachment, mapping int) error {
+	outer := slices.IndexFunc(s.targets, func(m mountTarget) bool {
+		if m.Root { // it comes last
+			return m.OwnTmp || !inScratch(a.Target)
+		}
+		return within(a.Target, m.Target)
+	})
+	if outer >= 0 {
+		if err := s.makeInnerMountPoint(procPath(s.files[outer]), s.targets[outer].Target, a.Target); err != nil {
+			return err
+		}
+	}
+	mount, err := s.mountAttachment(a, mapping)
+	if err != nil {
+		return err
+	}
+	at := len(s.targets)
+	if at > 0 && s.targets[at-1].Root {
+		at--
+	}
+	s.files = slices.Insert(s.files, at, mount)
+	s.targets = slices.Insert(s.targets, at, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), Prepared: outer >= 0})
+	return nil
+}
+
+// addAttachments adds them to a guest. Its default user and its root trade IDs on disk,
+// so that files without an owner are the default user's and every user can still own some.
+func (b *jailBuilder) addAttachments() error {
+	g := b.guest
+	if len(g.spec.Attachments) == 0 {
+		return nil
+	}
+	mapping, err := newUserNamespace(tradedIDs(g.user.UID, uint32(g.firstID)), tradedIDs(g.user.GID, uint32(g.firstID)))
+	if err != nil {
+		return err
+	}
+	defer unix.Close(mapping)
+	b.user = g.onHost(g.user)
+	for _, a := range g.spec.Attachments {
+		if err := b.shareAttachment(a, mapping); err != nil {
+			return fmt.Errorf("mount %s: %w", a.Target, err)
+		}
+	}
+	return nil
+}
+
+func (b *jailBuilder) shareAttachment(a Attachment, mapping int) error {
+	if i := slices.IndexFunc(b.binds, func(outer bind) bool { return within(a.Target, outer.Target) }); i >= 0 {
+		if err := b.makeInnerMountPoint("."+b.binds[i].source, b.binds[i].Target, a.Target); err != nil {
+			return err
+		}
+	}
+	mount, err := b.mountAttachment(a, mapping)
+	if err != nil {
+		return err
+	}
+	return b.share(mount, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), NoSuid: true})
+}
+
+// tradedIDs returns the ID map of a guest's range in which 0 and another ID are exchanged.
+func tradedIDs(id, first uint32) string {
+	text := idRange(0, first+id, 1)
+	if id > 0 {
+		text += idRange(id, first, 1)
+	}
+	if id > 1 {
+		text += idRange(1, first+1, int(id)-1)
+	}
+	if rest := guestIDs - int(id) - 1; rest > 0 {
+		text += idRange(id+1, first+id+1, rest)
+	}
+	return text
+}
