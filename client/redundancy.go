@@ -76,6 +76,7 @@ type UnsavedWorkspace struct {
 	Reason    string `json:"reason"`
 	Running   bool   `json:"running,omitempty" doc:"It runs on the node, and moves once that is drained"`
 	Blocked   bool   `json:"blocked,omitempty" doc:"Waiting will not save the files; see reason"`
+	Volume    bool   `json:"volume,omitempty" doc:"It is a volume, and not a workspace"`
 }
 
 // DescribeUnsaved says in one line why some workspaces hold a node back, blocked ones first.
@@ -83,7 +84,11 @@ func DescribeUnsaved(workspaces []UnsavedWorkspace) string {
 	const shown = 3
 	var blocked, pending []string
 	for _, w := range workspaces {
-		text := fmt.Sprintf("workspace %s/%s %s", w.Namespace, w.Name, w.Reason)
+		kind := "workspace"
+		if w.Volume {
+			kind = "volume"
+		}
+		text := fmt.Sprintf("%s %s/%s %s", kind, w.Namespace, w.Name, w.Reason)
 		if w.Blocked {
 			blocked = append(blocked, text)
 		} else {
@@ -116,10 +121,14 @@ func (r *RemovalCheck) Loss() string {
 		return r.lossOfChunks()
 	}
 	var names []string
+	kinds := "workspaces"
 	for _, w := range r.Workspaces {
+		if w.Volume {
+			kinds = "workspaces and volumes"
+		}
 		names = append(names, w.Namespace+"/"+w.Name)
 	}
-	loss := "these workspaces would lose what they have not saved: " + strings.Join(names, ", ")
+	loss := "these " + kinds + " would lose what they have not saved: " + strings.Join(names, ", ")
 	if r.LostChunks > 0 {
 		loss += "; " + r.lossOfChunks()
 	}

@@ -30,6 +30,8 @@ type TaskSpec struct {
 
 	UseSecrets []SecretRef `json:"use_secrets,omitempty" maxItems:"32" doc:"Stored secrets to provide as files or variables"`
 
+	Volumes []VolumeMount `json:"volumes,omitempty" maxItems:"8" doc:"Volumes to mount"`
+
 	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, at most 24h; default a tenth of its age, from the lease (45s for a workspace) up to 5m"`
 
 	Inputs    []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Files and directories to place in /work, which becomes the working directory. Each has one of path, blob and task, and they may not overwrite each other's files"`

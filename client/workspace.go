@@ -117,6 +117,8 @@ type Workspace struct {
 	RolledBackAt    *time.Time `json:"rolled_back_at,omitempty" doc:"When it last resumed from a save that may lack changes; never dismissed"`
 	ProcessesLostAt *time.Time `json:"processes_lost_at,omitempty" doc:"When it last lost its processes without its user asking for that; never dismissed"`
 
+	Volumes *VolumeMounts `json:"volumes,omitempty"`
+
 	Runtime    string `json:"runtime,omitempty" enum:"gvisor" doc:"Absent for the native runtime"`
 	MemorySize int64  `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the last save has the running processes"`
 	Asleep     bool   `json:"asleep,omitempty" doc:"Its state is stopped, and its processes carry on at its next use"`
@@ -312,8 +314,12 @@ func (r *reportingWriter) Write(p []byte) (int, error) {
 }
 
 func (c *Client) writeWorkspace(ctx context.Context, name string, q url.Values, src blob.Source) error {
+	return c.putStream(ctx, "write to workspace", workspacePath(name)+"/files", q, src)
+}
+
+func (c *Client) putStream(ctx context.Context, op, path string, q url.Values, src blob.Source) error {
 	var sourceErr error // says nothing about the cluster, so it is no CallError
-	err := c.tryWithStepUp(ctx, "write to workspace", func(ctx context.Context, addr string) error {
+	err := c.tryWithStepUp(ctx, op, func(ctx context.Context, addr string) error {
 		r, w := io.Pipe()
 		produced := make(chan error, 1)
 		go func() {
@@ -322,7 +328,7 @@ func (c *Client) writeWorkspace(ctx context.Context, name string, q url.Values, 
 			produced <- err
 		}()
 		err := c.exchange(ctx, addr, request{
-			method: http.MethodPut, path: workspacePath(name) + "/files", query: q, body: r, length: -1,
+			method: http.MethodPut, path: path, query: q, body: r, length: -1,
 			header: http.Header{"Content-Type": {"application/octet-stream"}},
 		}, nil)
 		r.Close()
