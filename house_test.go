@@ -55,6 +55,7 @@ var resources = map[string][]string{
 	"core":         {},
 	"taskapi":      {},
 	"storageapi":   {},
+	"volumeapi":    {},
 	"secretapi":    {},
 	"identityapi":  {},
 	"clusterapi":   {},

@@ -87,6 +87,7 @@ var attemptHooks = []attempt.Hook{
 	grade.Hook,                         // before any hook that dials
 	batch.Hook,                         // offers the working directory of a running sandbox
 	images.Hook,                        // early: an image only gives defaults
+	workspace.VolumeHook,               // finishes after the outputs, which decide on success
 	workdir.Hook(workspace.ShareInput), // the working directory, with the inputs
 	sessions.Hook,                      // further commands for tasks that are not workspaces
 	workspace.Hook,                     // needs that directory, and saves it before it is removed

@@ -10,6 +10,7 @@ import (
 	"holdfast/node/api/internal/secretapi"
 	"holdfast/node/api/internal/storageapi"
 	"holdfast/node/api/internal/taskapi"
+	"holdfast/node/api/internal/volumeapi"
 	"holdfast/node/api/internal/workspaceapi"
 	"holdfast/node/internal/taskspec"
 )
@@ -34,6 +35,7 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 
 	secretapi.Register(s)
 	storage := storageapi.Register(s, specs)
+	volumeapi.Register(s)
 	jobapi.Register(s, specs, backend.openLog, storage)
 	workspaces := workspaceapi.NewManager(s, specs)
 	workspaceapi.Register(s, workspaces, storage)

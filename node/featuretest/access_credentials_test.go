@@ -64,6 +64,18 @@ var e2bExpectations = map[string][]string{
 	"GET /templates/{id}/builds/{build}/status": admitsCallers, // each finds only its own builds
 	"PUT /template-files":                       {"upload token"},
 
+	"POST /volumes":                   admitsSubmitters,
+	"GET /volumes":                    admitsReaders,
+	"GET /volumes/{id}":               admitsReaders, // its token has only the caller's rights
+	"DELETE /volumes/{id}":            admitsOperators,
+	"GET /volumecontent/{id}/path":    admitsOperators,
+	"PATCH /volumecontent/{id}/path":  admitsOperators,
+	"DELETE /volumecontent/{id}/path": admitsOperators,
+	"GET /volumecontent/{id}/dir":     admitsOperators,
+	"POST /volumecontent/{id}/dir":    admitsOperators,
+	"GET /volumecontent/{id}/file":    admitsOperators,
+	"PUT /volumecontent/{id}/file":    admitsOperators,
+
 	"GET /contexts":               admitsTraffic,
 	"POST /contexts":              admitsTraffic,
 	"DELETE /contexts/{id}":       admitsTraffic,
@@ -152,10 +164,11 @@ func newCredentialRig(t *testing.T) *credentialRig {
 	return r
 }
 
-// replaceSandbox gives the owner a running sandbox, and a snapshot of the same name.
+// replaceSandbox gives the owner a running sandbox, and a snapshot and a volume of the same name.
 func (r *credentialRig) replaceSandbox(t *testing.T) {
 	r.box = rightsOpen(t, r.loginNode, r.tokens["owner"], "", `{"envVars":{"HOLDFAST_PLAIN_PYTHON":"1"}}`)
 	accessMust(r.owner.CreateWorkspaceSave(t.Context(), r.box.ID, r.box.ID))(t)
+	accessMust(r.owner.CreateVolume(t.Context(), client.VolumeRequest{Name: r.box.ID}))(t)
 }
 
 // requireExpectations fails unless a table names exactly what is served.
@@ -306,6 +319,9 @@ func (r *credentialRig) sendE2B(t *testing.T, route, header, value, query string
 	method, path, found := strings.Cut(route, " ")
 	if !found {
 		method, path = "POST", route
+	}
+	if strings.HasPrefix(path, "/volumecontent/") {
+		query = cmp.Or(query, "?path=file")
 	}
 	parameters := strings.NewReplacer("{id}", r.box.ID, "{hash}", e2bFilesHash, "{build}", "b.e30") // {} in base64
 	send := func(contentType string, body []byte) string {

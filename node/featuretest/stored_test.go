@@ -147,6 +147,19 @@ func storeEverything(t *testing.T, n *nodetest.Node) storedThings {
 		return err
 	}, delete: func(c *client.Client) error { return c.DeleteSchedule(ctx, "yearly") }}
 
+	accessMust(c.CreateVolume(ctx, client.VolumeRequest{Name: "data"}))(t)
+	blobRun(t, c, "echo written >/data/notes", volumeSpec("rw"), "succeeded")
+	things["volume"] = storedThing{check: func(c *client.Client) error {
+		text, err := blobRead(c.ReadVolumeFile(ctx, "data", "notes"))
+		return storedMismatch(text, "written", err)
+	}, delete: func(c *client.Client) error { return c.DeleteVolume(ctx, "data") }}
+	things["mounted volume"] = storedThing{runs: true, check: func(c *client.Client) error {
+		spec := volumeSpec("rw")
+		spec.Command = []string{"cat", "/data/notes"}
+		out, err := storedRun(t, c, spec)
+		return storedMismatch(out, "written", err)
+	}}
+
 	// A start can be assigned to a node that has just died, and then waits for this long.
 	spec := &client.TaskSpec{LostAfter: client.Duration(10 * time.Second)}
 	accessMust(c.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: spec}))(t)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"holdfast/client/blob"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/workdir"
 	"holdfast/sandbox"
@@ -111,7 +112,9 @@ func Start(ctx context.Context, a *attempt.Attempt, start StartFunc) (sandbox.In
 func canShare(s sandbox.Spec) bool {
 	hasStdin := len(s.Stdin) > 0 || s.StdinFile != nil
 	binaryEnv := slices.ContainsFunc(s.Env, func(entry string) bool { return !utf8.ValidString(entry) }) // sessions carry text
-	return !hasStdin && !binaryEnv && s.Proxy == nil && s.Scratch == nil && len(s.VolumeLayers) == 0 && s.Limits.CPUTime == 0
+	// Emptying the working directory would remove a mount point in it.
+	ownVolume := slices.ContainsFunc(s.Attachments, func(a sandbox.Attachment) bool { return a.Writable() || blob.Within(a.Target, workdir.Path) })
+	return !ownVolume && !hasStdin && !binaryEnv && s.Proxy == nil && s.Scratch == nil && len(s.VolumeLayers) == 0 && s.Limits.CPUTime == 0
 }
 
 // common returns a spec without what each command has for itself.

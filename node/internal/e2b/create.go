@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"maps"
 	"net/http"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,15 +38,13 @@ type newSandbox struct {
 		MaskRequestHost        string
 	}
 	MCP, IAM     map[string]any
-	VolumeMounts []any
+	VolumeMounts []volumeMount
 }
 
 func (n *newSandbox) check() error {
 	switch net := n.Network; {
 	case n.MCP != nil:
 		return unsupported("E2B's MCP gateway", "start the MCP servers with commands.run")
-	case len(n.VolumeMounts) > 0:
-		return unsupported("volumes", "use a snapshot, or a template with --mount")
 	case len(n.IAM) > 0:
 		return unsupported("iam", "use network.rules, or a template with --credential to add a key to requests")
 	case len(net.DNSServers) > 0:
@@ -76,6 +76,15 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 		spec.Env = map[string]string{}
 	}
 	maps.Copy(spec.Env, n.EnvVars)
+	for _, mount := range n.VolumeMounts {
+		replaced := func(old client.VolumeMount) bool {
+			return old.Name == mount.Name || old.Target == path.Clean(mount.Path)
+		}
+		spec.Volumes = slices.DeleteFunc(spec.Volumes, replaced)
+	}
+	for _, mount := range n.VolumeMounts {
+		spec.Volumes = append(spec.Volumes, client.VolumeMount{Name: mount.Name, Target: path.Clean(mount.Path), Mode: client.VolumeReadWrite})
+	}
 	labels := client.WorkspaceLabels{labelTemplate: n.TemplateID, labelDir: cmp.Or(spec.WorkDir, home)}
 	maps.Copy(labels, n.Metadata)
 	if spec.Env[StartVariable] != "" || spec.Env[ReadyVariable] != "" {

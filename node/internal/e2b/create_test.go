@@ -59,7 +59,6 @@ func TestRefusedCreationLeavesNoSandbox(t *testing.T) {
 		`{"timeout":2592001}`:                     "400 ",
 		`{"timeout":9223372036854775807}`:         "400 ",
 		`{"timeout":"soon"}`:                      "400 ",
-		`{"volumeMounts":[{}]}`:                   "501 ",
 		`{"network":{"allowPublicTraffic":true}}`: "previews.max_share is 0",
 	} {
 		got := r.control("POST /sandboxes", body)

@@ -36,6 +36,9 @@ type Credential struct {
 	// Of the token in the URL for a build's files.
 	Upload  string `json:"u,omitempty"` // their hash
 	Expires int64  `json:"e,omitempty"` // Unix seconds
+
+	// Of a volume's token, which has the volume's CreatedAt.
+	Volume string `json:"v,omitempty"`
 }
 
 // IsFor reports whether the token is for the sandbox of its name that was created at a time.
@@ -61,11 +64,14 @@ func parseKey(key string) Credential {
 
 // FromSDK reports whether a request has a credential in one of E2B's own headers or URLs.
 func FromSDK(r *http.Request) bool {
-	return isUpload(r) || IsSignedURL(r) || cmp.Or(r.Header.Get("X-Api-Key"), r.Header.Get("X-Access-Token"), r.Header.Get(TrafficHeader)) != ""
+	return isUpload(r) || hasVolumeToken(r) || IsSignedURL(r) || cmp.Or(r.Header.Get("X-Api-Key"), r.Header.Get("X-Access-Token"), r.Header.Get(TrafficHeader)) != ""
 }
 
 // Identify extracts a request's credential from the headers or URLs that the SDKs use.
 func (s *Service) Identify(r *http.Request) (_ Credential, err error) {
+	if hasVolumeToken(r) {
+		return s.identifyVolume(r)
+	}
 	if isUpload(r) {
 		cred, ok := s.openFor(uploadPurpose, r.URL.Query().Get("token"))
 		if !ok || cred.Expires < s.host.Now().Unix() {
@@ -138,7 +144,7 @@ func (s *Service) DropCredentials(h http.Header, isOwn func(authorization string
 		}
 		token := words[len(words)-1]
 		_, sealed := s.openToken(token)
-		return sealed || isOwn("Bearer "+parseKey(token).Token)
+		return sealed || strings.HasPrefix(token, volumeTokenPrefix) || isOwn("Bearer "+parseKey(token).Token)
 	}
 	for _, name := range []string{"Authorization", "X-Api-Key", "X-Access-Token"} {
 		if slices.ContainsFunc(h[name], holdsCredential) {

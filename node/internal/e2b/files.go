@@ -146,16 +146,19 @@ func (c *call) remove(ctx context.Context, in *fileRequest) (object, error) {
 }
 
 func (c *call) download(ctx context.Context) (any, error) {
-	f, err := c.API.ReadWorkspaceFile(ctx, c.Sandbox, c.resolve(c.r.URL.Query().Get("path")))
+	return nil, c.sendFile(c.API.ReadWorkspaceFile(ctx, c.Sandbox, c.resolve(c.r.URL.Query().Get("path"))))
+}
+
+func (c *call) sendFile(f io.ReadCloser, err error) error {
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer f.Close()
 	c.w.Header().Set("Content-Type", "application/octet-stream") // never a page on this origin
 	if _, err := io.Copy(c.w, f); err != nil {
 		panic(http.ErrAbortHandler) // only a cut says that the file is not whole
 	}
-	return nil, nil
+	return nil
 }
 
 func (c *call) upload(ctx context.Context) (_ any, err error) {

@@ -54,6 +54,8 @@ type sandbox struct {
 		AutoResume bool   `json:"autoResume"`
 	} `json:"lifecycle"`
 
+	VolumeMounts []volumeMount `json:"volumeMounts,omitempty"`
+
 	AccessToken  string `json:"envdAccessToken,omitempty"`
 	TrafficToken string `json:"trafficAccessToken,omitempty"`
 }
@@ -77,6 +79,9 @@ func (c *call) show(w *client.Workspace) sandbox {
 	}
 	maps.DeleteFunc(s.Metadata, func(key, _ string) bool { return strings.HasPrefix(key, labelPrefix) })
 	s.addLosses(w)
+	for _, mount := range *cmp.Or(w.Volumes, &client.VolumeMounts{}) {
+		s.VolumeMounts = append(s.VolumeMounts, volumeMount{mount.Name, mount.Target})
+	}
 	if c.paused(w) {
 		s.State = "paused"
 	}

@@ -183,6 +183,17 @@ func routes() *router {
 	control("POST /v2/templates/{id}/builds/{build}", http.StatusAccepted, (*call).startBuild)
 	control("GET /templates/{id}/builds/{build}/status", http.StatusOK, (*call).buildStatus)
 	handle("PUT "+uploadPath, http.StatusOK, (*call).uploadFiles)
+	control("POST /volumes", http.StatusCreated, (*call).createVolume)
+	control("GET /volumes", http.StatusOK, (*call).listVolumes)
+	control("GET /volumes/{id}", http.StatusOK, (*call).volumeInfo)
+	control("DELETE /volumes/{id}", http.StatusNoContent, (*call).deleteVolume)
+	control("GET /volumecontent/{id}/path", http.StatusOK, inVolume(volumeCall.stat))
+	control("PATCH /volumecontent/{id}/path", http.StatusOK, inVolume(volumeCall.update))
+	control("DELETE /volumecontent/{id}/path", http.StatusNoContent, inVolume(volumeCall.remove))
+	control("GET /volumecontent/{id}/dir", http.StatusOK, inVolume(volumeCall.listDir))
+	control("POST /volumecontent/{id}/dir", http.StatusCreated, inVolume(volumeCall.makeDir))
+	control("GET /volumecontent/{id}/file", http.StatusOK, inVolume(volumeCall.read))
+	control("PUT /volumecontent/{id}/file", http.StatusCreated, inVolume(volumeCall.write))
 
 	inside("GET /health", http.StatusNoContent, func(*call, context.Context) (any, error) { return nil, nil })
 	inside("GET /files", http.StatusOK, (*call).download)
@@ -217,8 +228,6 @@ func unsupportedRoute(r *http.Request) error {
 	switch path := r.URL.Path; {
 	case strings.Contains(path, "/templates"):
 		return unsupported("publishing templates, or changing their tags", "pass tags to Template.build, and see 'holdfast template'")
-	case strings.Contains(path, "/volume"):
-		return unsupported("volumes", "use a snapshot, or a template with --mount")
 	case strings.Contains(path, "/secrets"):
 		return unsupported("E2B's secrets", "use 'holdfast secret set', and a template with --secret or --credential")
 	}

@@ -33,6 +33,7 @@ var knownTypes = []string{
 	"state.diverged",
 	"storage.damaged", "storage.degraded", "storage.lost", "storage.unreachable",
 	"user.locked",
+	"volume.recovered", "volume.rolled_back", "volume.save_failed",
 	"workspace.processes_lost", "workspace.recovered", "workspace.rolled_back", "workspace.save_failed",
 }
 

@@ -23,6 +23,7 @@ type Viewer struct {
 	Causes bool
 	// Workspace reports whether a workspace may be named. Others are only counted.
 	Workspace func(fsm.Workspace) bool
+	Volume    func(fsm.Volume) bool // likewise
 }
 
 // Service is one server's view of the cluster's health.
@@ -63,6 +64,7 @@ type facts struct {
 	backup     client.BackupStatus
 	clock      client.ClockStatus
 	workspaces []workspaceFacts
+	volumes    []fsm.VolumeRecord
 	sinks      []alerts.SinkFailure
 }
 
@@ -93,7 +95,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	go func() { clocks <- clock.Feature.Of(s.host).Status(ctx, func(fsm.Workspace) bool { return true }) }()
 	f := &facts{
 		round: s.reports(ctx, status), now: s.host.Now(), status: status,
-		backup: backups.Feature.Of(s.host).Status(), workspaces: workspacesOf(s.host.State),
+		backup: backups.Feature.Of(s.host).Status(), workspaces: workspacesOf(s.host.State), volumes: s.host.State.Volumes(""),
 	}
 	f.backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
 	f.sinks = alerts.FailingSinks(s.host.State.View())

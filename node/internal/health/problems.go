@@ -49,6 +49,7 @@ var checks = []check{
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},
 	{"workspace_stranded", client.SeverityWarning, stranded},
 	{"workspace_rolled_back", client.SeverityWarning, rolledBack},
+	{"volume_unpublished", client.SeverityWarning, volumesUnpublished},
 	{"certificate_expiring", client.SeverityWarning, certificateExpiring},
 	{"level_held", client.SeverityWarning, levelHeld},
 	{"workspace_old_mode", client.SeverityWarning, oldMode},

@@ -100,6 +100,7 @@ var faults = map[string]struct {
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
 	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},
+	"volume_unpublished":     {func(f *facts) { f.volumes = []fsm.VolumeRecord{{Volume: fsm.Volume{SaveError: "hidden-quota"}}} }, "1 volume"},
 	"certificate_expiring":   {func(f *facts) { f.reports[0].Expiring, f.reports[1].Expiring = []string{"w"}, []string{"w"} }, "certificate of w will"},
 	"level_held": {func(f *facts) {
 		f.status.FeatureLevel = 3

@@ -25,6 +25,7 @@ type sandboxArgs struct {
 	Runtime      string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
 	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
 	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
+	Volumes      []string          `json:"volumes,omitempty" jsonschema:"Existing volumes to mount, as NAME:/path[:MODE]. MODE is ro (default), cache (private, published on success) or rw (one writer at a time; the files outlive the sandbox)"`
 	CPUMillis    int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
 	MaxCPUMillis int               `json:"max_cpu_millis,omitempty" jsonschema:"Use idle CPUs beyond cpu_millis, up to this"`
 	MemoryMiB    int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`
@@ -52,6 +53,13 @@ func (c *call) spec(ctx context.Context, a sandboxArgs) (client.TaskSpec, error)
 		Image: a.Image, NoEntrypoint: a.Image != "", AllowHosts: a.AllowHosts, Credentials: a.Credentials,
 		Env: a.Env, Writable: a.Writable, Runtime: a.Runtime, DiskBytes: a.DiskMiB << 20,
 		Resources: client.Resources{CPUMillis: a.CPUMillis, MaxCPUMillis: a.MaxCPUMillis, MemoryBytes: a.MemoryMiB << 20, PIDs: a.Processes},
+	}
+	for _, text := range a.Volumes {
+		mount, err := client.ParseVolumeMount(text)
+		if err != nil {
+			return spec, fmt.Errorf("volumes: %w", err)
+		}
+		spec.Volumes = append(spec.Volumes, mount)
 	}
 	if len(a.Files) == 0 {
 		return spec, nil

@@ -49,7 +49,7 @@ func (s *Admitter) Submission(c *pipeline.Caller, t *client.TaskSpec, prefix str
 	if p := f.Problem(); p != nil {
 		return fsm.Submission{}, p
 	}
-	if p := s.Admit(c.Principal, c.PolicyRole(), &spec, prefix); p != nil {
+	if p := s.Admit(c, &spec, prefix); p != nil {
 		return fsm.Submission{}, p
 	}
 	return Encode(&spec)
@@ -57,8 +57,12 @@ func (s *Admitter) Submission(c *pipeline.Caller, t *client.TaskSpec, prefix str
 
 // Admit asks the policy for everything that a spec wants beyond the empty
 // sandbox.
-func (s *Admitter) Admit(principal string, role fsm.Role, spec *fsm.Spec, prefix string) *problem.Error {
+func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *problem.Error {
+	principal := c.Principal
 	if p := s.supported(spec); p != nil {
+		return p
+	}
+	if p := s.AdmitVolumes(c, spec, prefix); p != nil {
 		return p
 	}
 	if p := s.bindCredentials(spec, prefix); p != nil {
@@ -67,7 +71,7 @@ func (s *Admitter) Admit(principal string, role fsm.Role, spec *fsm.Spec, prefix
 	if p := s.locateImage(principal, spec, prefix); p != nil {
 		return p
 	}
-	refused := s.Grants.Check(principal, role, spec)
+	refused := s.Grants.Check(principal, c.PolicyRole(), spec)
 	if len(refused) == 0 {
 		return s.admitSpecFields(principal, spec, prefix)
 	}

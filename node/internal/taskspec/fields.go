@@ -30,6 +30,7 @@ var specFields = []specField{
 	{admit: countDisk},
 	{convert: ConvertFiles, admit: admitFiles, show: ShowFiles},
 	{convert: convertImage, admit: admitImage, show: showImage},
+	{convert: convertVolumes, admit: needLayers, show: showVolumes}, // after the files, which they must not hide
 	{convert: convertKeepTmp, show: showKeepTmp},
 	{convert: convertKernelLimits, show: showKernelLimits},
 	{admit: DeriveNeeds}, // after the fields that give a spec a disk or inputs

@@ -74,8 +74,8 @@ func (s *Admitter) locateImage(principal string, spec *fsm.Spec, prefix string) 
 		return problem.From(err)
 	}
 	// Otherwise a submitter could gain an admin's grants by importing a well-known name.
-	if byTag && owner != "" && owner != principal && len(spec.Mounts)+len(spec.AllowHosts)+len(spec.Credentials)+len(spec.Secrets) > 0 {
-		return problem.InvalidAt(prefix+"image", "was imported by %s: to trust it with host paths, network access or inline secrets, name it as %s@%s", owner, image.Name, image.Digest)
+	if byTag && owner != "" && owner != principal && len(spec.Mounts)+len(spec.Shape.Volumes)+len(spec.AllowHosts)+len(spec.Credentials)+len(spec.Secrets) > 0 {
+		return problem.InvalidAt(prefix+"image", "was imported by %s: to trust it with host paths, volumes, network access or inline secrets, name it as %s@%s", owner, image.Name, image.Digest)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (r resourceRange) Within(f *problem.Faults, at string, v, def int64) int64 
 // CheckSandbox asks the sandbox's own rules, so that what no node could start is
 // refused here and not by the worker, after a wait.
 func CheckSandbox(spec *fsm.Spec, f *problem.Faults) {
-	usual := len(spec.Mounts) == 0 && spec.Scratch == nil && spec.WorkDir == "" &&
+	usual := len(spec.Mounts)+len(spec.Shape.Volumes) == 0 && spec.Scratch == nil && spec.WorkDir == "" &&
 		spec.Shape.MemoryBytes >= sandbox.MinMemoryBytes && spec.Shape.CPUMillis >= sandbox.MinCPUMillis
 	if usual || len(f.List) > 0 { // most specs are usual, and there are many
 		return
@@ -47,6 +47,9 @@ func CheckSandbox(spec *fsm.Spec, f *problem.Faults) {
 	}
 	for _, m := range spec.Mounts {
 		s.Mounts = append(s.Mounts, sandbox.Mount{Source: m.Source, Target: m.Target, Writable: m.Writable})
+	}
+	for _, v := range spec.Shape.Volumes {
+		s.Attachments = append(s.Attachments, sandbox.Attachment{Target: v.Target})
 	}
 	if x := spec.Scratch; x != nil {
 		s.Scratch = &sandbox.Scratch{Target: x.Target, Bytes: x.Bytes, Inodes: int64(x.Inodes)}
@@ -72,6 +75,6 @@ func placeOf(field string) string {
 
 var sandboxPlaces = strings.NewReplacer(
 	"Limits.MemoryBytes", "resources.memory_bytes", "Limits.CPUMillis", "resources.cpu_millis", "Limits.PIDs", "resources.pids",
-	"Limits.TmpBytes", "resources.memory_bytes", "WorkDir", "work_dir", "Command", "command", "Env", "env",
+	"Limits.TmpBytes", "resources.memory_bytes", "WorkDir", "work_dir", "Command", "command", "Env", "env", "Attachments", "volumes",
 	"Network", "network", "Mounts", "mounts", "Scratch", "scratch", ".Source", ".source", ".Target", ".target", ".Bytes", ".bytes", ".Inodes", ".inodes",
 )

@@ -31,8 +31,11 @@ func Postpone(h *feature.Host, plan []fsm.Assignment) (p fsm.PostponeTasks) {
 	return p
 }
 
-// Waits says which content a queued task waits for, or returns "".
+// Waits says which volume or content a queued task waits for, or returns "".
 func Waits(h *feature.Host, task *fsm.TaskView) string {
+	if why := h.State.AwaitedVolume(task.ID); why != "" {
+		return why
+	}
 	if fsm.AwaitedChunks.Len(h.State) == 0 {
 		return ""
 	}
@@ -73,6 +76,12 @@ func (c awaitCheck) blobsOf(task *attempt.Task) *blobs.Refs {
 	namespace := task.Namespace()
 	refs := blobs.NewRefs()
 	refs.Spec(&task.Spec)
+	for _, mount := range task.Shape.Volumes {
+		v, _ := fsm.FindVolume(c.host.State, namespace, mount.Name)
+		pinned, _ := fsm.PinnedVersion(c.host.State, task.TaskView, v.Ref())
+		refs.Blob(namespace, v.Blob)
+		refs.Blob(namespace, pinned)
+	}
 	if element := task.Spec.Element; element != nil && element.HasLine {
 		step := task.Shape.Step
 		job, _ := fsm.Jobs.Get(c.host.State, step.Job.Key())

@@ -62,7 +62,7 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 	}
 	mayFit := !l.tally.NeedsSharing()
 	// Attempts that wait while they hold layers could wait for each other.
-	dir, err := l.share(ctx, a, shared, !mayFit && len(l.roots) == 0)
+	dir, err := l.share(ctx, a, shared, !mayFit && len(l.roots)+len(a.Sandbox.Attachments) == 0)
 	full := errors.Is(err, syscall.ENOSPC)
 	switch {
 	case errors.Is(err, copystore.ErrNoLayers), errors.Is(err, blob.ErrDoesNotFit), full && mayFit:

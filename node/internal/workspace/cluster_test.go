@@ -42,6 +42,9 @@ type cluster struct {
 	nodeBytes int64 // if set, nodes have this little memory, and starts wait for it
 	shedder   scheduler.Shedder
 
+	volume      *simVolume       // nil without one
+	volumeSaves []fsm.SaveVolume // all that attempts have sent
+
 	onSave          func(name, files string) // the state has accepted a save
 	onRestore       func(name string, image simImage, files string)
 	onFailedRestore func(name string) // an injected fault has kept an attempt from its image
@@ -76,6 +79,7 @@ type simAttempt struct {
 	copyID   string
 	copy     *simCopy
 	damaged  bool // the copy that it found
+	mount    simMount
 	recorded bool
 	used     bool // a user has been shown its notice
 
@@ -151,8 +155,7 @@ func (c *cluster) crash(n *simNode) {
 }
 
 func (c *cluster) remove(n *simNode, acceptLoss bool) error {
-	view, _ := c.state.Node(n.id)
-	if unsaved := UnsavedOn(c.state.Workspaces(""), view); len(unsaved) > 0 && !acceptLoss && !c.unguarded {
+	if unsaved := UnsavedOnNode(c.state.State, n.id); len(unsaved) > 0 && !acceptLoss && !c.unguarded {
 		return errors.New(client.DescribeUnsaved(unsaved))
 	}
 	c.crash(n)
@@ -197,6 +200,9 @@ func (c *cluster) restoreBackup() {
 func (c *cluster) launch(l *Launch, spec *fsm.Spec) error {
 	if spec == nil {
 		shape := fsm.Shape{CPUMillis: 1000, MemoryBytes: 256 << 20}
+		if c.volume != nil && l.Create.Name != "b" {
+			shape.Volumes = []fsm.VolumeMount{{Name: "v", Target: "/v", Mode: fsm.VolumeReadWrite}}
+		}
 		spec = &fsm.Spec{Command: []string{"(workspace)"}, Shape: shape}
 		if c.gvisor {
 			spec.Runtime = fsm.RuntimeGVisor
@@ -311,6 +317,7 @@ func (c *cluster) save(a *simAttempt, cmd fsm.RecordWorkspaceSave) error {
 
 // saveWith is save that may also keep the processes. It returns what it has recorded.
 func (c *cluster) saveWith(a *simAttempt, cmd fsm.RecordWorkspaceSave, memory bool) (fsm.RecordWorkspaceSave, error) {
+	c.saveVolume(a, cmd.Final)
 	digest, failure := c.put(a.copy.files)
 	cmd.By = a.WorkspaceAttempt
 	cmd.Blob = digest
@@ -334,7 +341,7 @@ func (c *cluster) report(n *simNode, task fsm.TaskID, attempt uint32, reason fsm
 }
 
 func (n *simNode) uses(id string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(n.attempts)), func(a *simAttempt) bool { return a.copyID == id })
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.attempts)), func(a *simAttempt) bool { return a.copyID == id || a.mount.Copy == id })
 }
 
 // endSuperseded kills the sandboxes of cancelled and deleted workspaces, without a save.
@@ -370,6 +377,7 @@ func (c *cluster) openCopies() {
 			n.copies[a.copyID] = a.copy
 		}
 		n.attempts[w.Task] = a
+		c.openVolume(a, w)
 		c.fetchImage(n, a, w)
 	}
 }
@@ -379,6 +387,9 @@ func (c *cluster) recordCopies() {
 		for _, a := range n.sortedAttempts() {
 			waits := c.nodeBytes > 0 && a.life.State != lifecycle.Starting
 			if a.recorded || waits {
+				continue
+			}
+			if goesOn := c.recordVolume(a); !goesOn {
 				continue
 			}
 			open := fsm.OpenWorkspace{By: a.WorkspaceAttempt, Copy: a.copyID, Damaged: a.damaged, Restores: a.image != ""}
@@ -460,6 +471,7 @@ func (c *cluster) relocate() {
 
 // readCopies begins the rescues. Anything may happen before recordRescues ends them.
 func (c *cluster) readCopies() {
+	c.readVolume()
 	c.withStep(control.StepRescue, func(w fsm.WorkspaceRecord) {
 		n := c.nodes[w.Home.ID]
 		result, ok := c.collect(n, w.State.Copy.ID)
@@ -486,7 +498,8 @@ func (c *cluster) sweep() {
 		if !n.up {
 			continue
 		}
-		plan := planSweep(c.state.Workspaces(""), n.id, slices.Sorted(maps.Keys(n.copies)))
+		c.recoverVolume(n)
+		plan := planSweep(c.state.Workspaces(""), n.id, withoutVolumeCopies(c.state.Volumes(""), slices.Sorted(maps.Keys(n.copies))))
 		for _, abandoned := range plan.recover {
 			if result, ok := c.collect(n, abandoned.ID); ok {
 				_ = c.propose(fsm.CmdRecoverWorkspace, recoverCommand(abandoned, result)) // the oracle notices a copy that is never recovered

@@ -167,13 +167,17 @@ func (s *Service) collect(ctx context.Context, w fsm.WorkspaceRecord, c fsm.Work
 		return errors.New("its spec cannot be decoded")
 	}
 	req := packRequest{Copy: c.ID, Writable: spec.Writable, Size: workdir.Bytes(spec), Format: saveFormat(s.host)}
-	conn, hangUp, err := dial(ctx, s, c.Node, methodPack, req, s.sendCopy)
+	return s.collectCopy(ctx, w.Namespace, c.Node, req, record)
+}
+
+func (s *Service) collectCopy(ctx context.Context, namespace string, node fsm.NodeID, req packRequest, record func(collected) (saved bool, err error)) error {
+	conn, hangUp, err := dial(ctx, s, node, methodPack, req, s.sendCopy)
 	if err != nil {
 		return err
 	}
 	defer hangUp()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	outcome, err := s.receiveCopy(ctx, w.Namespace, conn)
+	outcome, err := s.receiveCopy(ctx, namespace, conn)
 	if err != nil {
 		return err
 	}

@@ -51,6 +51,10 @@
 //	events           instance.go, activity.go, monitor.go, sleep.go, pressure.go, shutdown.go, endings.go
 //	effects          effects.go, open.go, save.go, finish.go, loss.go
 //	for memory       memory.go, restore.go, memorydirs.go, agents.go
+//	for volumes       volume_origin.go, volume_mount.go, volume_save.go, volume_rescue.go
+//
+// A named volume that is written has a working copy of its own, under the same invariants. It
+// is recorded in fsm.Volume, so that it outlives its writer, which may be any task.
 //
 // Package savefile is the format of a save, and package copystore keeps a node's copies.
 // Package agentstore keeps the programs that memory images need.

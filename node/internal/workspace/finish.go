@@ -35,6 +35,7 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	}
 	in.reportDisruption(ctx, life, err)
 	in.removeLastCheckpoint()
+	exit.Message = JoinNotices(exit.Message, in.volumeNotice())
 	switch {
 	case err != nil:
 		exit.Message = JoinNotices(exit.Message, "the final save failed: "+err.Error())

@@ -22,6 +22,7 @@ type instance struct {
 	service      *Service
 	sandbox      sandbox.Instance
 	files        *copystore.Copy // nil unless the workspace is durable
+	volumes      volumeMounts    // saved together with files
 	format       savefile.Format
 	level        uint32 // the cluster's, when it started
 	restored     bool   // it starts from a memory image
@@ -115,6 +116,7 @@ func (in *instance) Control(ctx context.Context, req sessions.Request) (client.E
 	}
 	if req.Op == sessions.OpSave {
 		omitted, err := in.save(ctx, saveRequested)
+		omitted.Message = JoinNotices(omitted.Message, in.volumeNotice())
 		return omitted.result(), err
 	}
 	return client.ExecResult{}, in.end(ctx, requestedEnding(req, in.Spec.KillGrace, time.Now()))

@@ -72,6 +72,10 @@ func deletedLayers(view fsm.View, layers []copystore.Layer) (names []string) {
 	for named := range fsm.WorkspaceSaves.Scan(view, "", "") {
 		saves[save{named.Namespace, named.Blob}] = true
 	}
+	for v := range fsm.Volumes.Scan(view, "", "") {
+		saves[save{v.Namespace, v.Blob}] = true
+		sources[volumeSourceName(v)] = true
+	}
 	for _, layer := range layers {
 		if !saves[save{layer.Namespace, layer.Digest}] && !sources[layer.Source] {
 			names = append(names, layer.Name)

@@ -136,6 +136,7 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	c.resume()
 	ctx, cancel := in.service.untilMemoryIsGivenUp(ctx)
 	defer cancel()
+	c.err = cmp.Or(c.err, in.volumeErr) // the processes need the volumes of the same instant
 	digest, err := in.storeMemory(ctx, c)
 	if record.Final && c.err == nil && in.worthRetrying(ctx, err) {
 		return err
@@ -144,6 +145,7 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	switch {
 	case c.err == nil:
 		record.Memory = c.digest
+		record.Volumes = in.volumes.versions()
 		record.SleptByNode = c.cause.SleptByNode() && in.atLevel(fsm.MemoryLevel)
 		if in.atLevel(fsm.SuspendLevel) {
 			record.Suspension = c.suspension
@@ -206,7 +208,7 @@ func (in *instance) storeMemory(ctx context.Context, c *checkpoint) (digest stri
 	if c.digest != "" {
 		return c.digest, nil
 	}
-	digest, err = in.upload(ctx, "", func(put putChunk) ([]blob.Chunk, error) { return memoryfile.Pack(c.dir, put) })
+	digest, err = in.service.upload(ctx, in.Attempt, in.format, "", func(put putChunk) ([]blob.Chunk, error) { return memoryfile.Pack(c.dir, put) })
 	if err != nil {
 		return "", cmp.Or(context.Cause(ctx), fmt.Errorf("store its memory: %w", err))
 	}

@@ -103,6 +103,9 @@ func (m *model) check(name, files string) {
 
 // endanger notes a fault of a node. With destroyed, its disk is gone too.
 func (m *model) endanger(node fsm.NodeID, destroyed bool) {
+	if m.volume != nil {
+		m.volume.endanger(node, destroyed)
+	}
 	for _, e := range m.want {
 		if e.node == node {
 			e.mayLose = true
@@ -120,6 +123,9 @@ func (m *model) access(name string) (*simAttempt, error) {
 	if err == nil {
 		m.checkProcesses(a)
 		a.used = true
+		if a.mount.copy != nil {
+			m.checkVolume(a.mount.copy.files)
+		}
 		m.check(name, a.copy.files)
 	}
 	return a, err
@@ -325,6 +331,11 @@ func (m *model) performOnWorkspace(command, name, arg, option string) (string, e
 		e.files = a.copy.files
 		w, _ = m.record(name)
 		e.node = w.Run.Node
+		if a.mount.copy != nil {
+			a.mount.copy.files += arg
+			m.volume.files = a.mount.copy.files
+			m.volume.node = e.node
+		}
 		return "", nil
 	case "save", "autosave":
 		return "", m.save(a, fsm.RecordWorkspaceSave{Automatic: command == "autosave"})
@@ -374,6 +385,7 @@ func (m *model) explore(seed uint64) {
 			}
 		}
 		m.checkStaysStopped()
+		m.checkFencing()
 	}
 	m.run("quota free")
 	for _, n := range m.sortedNodes() {
@@ -407,6 +419,9 @@ func (m *model) checkSwept() {
 	for _, name := range slices.Sorted(maps.Keys(m.want)) {
 		m.run("delete " + name)
 	}
+	if m.volume != nil {
+		m.checkVolumeAtEnd()
+	}
 	m.run("wait 3s")
 	for _, n := range m.sortedNodes() {
 		if len(n.copies) > 0 {
@@ -417,7 +432,7 @@ func (m *model) checkSwept() {
 
 // guards P17
 func TestWorkspaceModel(t *testing.T) {
-	for runtime, newModel := range map[string]func(testing.TB) *model{"native": newModel, "gvisor": newMemoryModel} {
+	for runtime, newModel := range map[string]func(testing.TB) *model{"native": newModel, "gvisor": newMemoryModel, "volume": newVolumeModel} {
 		t.Run(runtime, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(*modelSeeds) {

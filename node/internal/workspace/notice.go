@@ -32,7 +32,11 @@ func Notice(w fsm.WorkspaceRecord, fresh bool) string {
 	if fresh {
 		processes = processesNotice(w)
 	}
-	return JoinNotices(RollbackNotice(w), repaired, processes, unsavedNotice(w))
+	notices := []string{RollbackNotice(w), repaired, processes, unsavedNotice(w)}
+	for _, v := range w.Volumes {
+		notices = append(notices, VolumeNotice(v))
+	}
+	return JoinNotices(notices...)
 }
 
 // CommandNotice is Notice for a command. The first one after a restart also learns of that.

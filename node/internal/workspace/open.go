@@ -82,10 +82,14 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		}
 	}
 
+	hasMemory := restorableMemory(o, inputs) != ""
+	if in.volumes, err = s.mountVolumes(ctx, in.Attempt, hasMemory); err != nil {
+		return err
+	}
 	if err := s.awaitMemory(ctx, in); err != nil {
 		return err
 	}
-	if restorableMemory(o, inputs) != "" { // before the opening, so that a crash meanwhile does not void the image
+	if hasMemory { // before the opening, so that a crash meanwhile does not void the image
 		if err := in.useMemory(ctx, o); err != nil {
 			return err
 		}
@@ -106,6 +110,9 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		in.unsavedSince = time.Now()
 	} else {
 		in.saved = o.Blob
+	}
+	if slices.ContainsFunc(in.volumes, func(m *volumeMount) bool { return m.failed }) {
+		in.unsavedSince = time.Now()
 	}
 	in.mountFiles()
 	return nil
@@ -198,22 +205,27 @@ func (s *Service) storedSave(ctx context.Context, in *instance, o origin) copyst
 		if err != nil {
 			return copystore.Content{}, &originError{err}
 		}
-		content := copystore.Content{Source: detailed.Source}
-		parts := map[string]blobs.Part{}
-		for _, part := range detailed.Manifest.Parts {
-			parts[part.Digest] = part
-			content.Chunks = append(content.Chunks, blob.Chunk{Digest: part.Digest, Size: part.Size})
-		}
-		content.Read = func(chunks []blob.Chunk) io.Reader {
-			manifest := blobs.Manifest{CacheBytes: detailed.Manifest.CacheBytes}
-			for _, c := range chunks {
-				manifest.Parts = append(manifest.Parts, parts[c.Digest])
-			}
-			return blobs.Feature.Of(in.Host).Fetch(ctx, in.Attempt, manifest)
-		}
-		return content, nil
+		return contentOf(ctx, in.Attempt, detailed.Manifest, detailed.Source), nil
 	}
 	return copystore.Save{Namespace: fsm.NamespaceName(in.Spec.Shape.Namespace), Digest: o.Blob, Size: o.Size, Reader: o.Reader, Owners: hasUsers(in.Spec), Open: open}
+}
+
+// contentOf lets the copy store fetch any chunks of a blob.
+func contentOf(ctx context.Context, a *attempt.Attempt, whole blobs.Manifest, source string) copystore.Content {
+	content := copystore.Content{Source: source}
+	parts := map[string]blobs.Part{}
+	for _, part := range whole.Parts {
+		parts[part.Digest] = part
+		content.Chunks = append(content.Chunks, blob.Chunk{Digest: part.Digest, Size: part.Size})
+	}
+	content.Read = func(chunks []blob.Chunk) io.Reader {
+		manifest := blobs.Manifest{CacheBytes: whole.CacheBytes}
+		for _, c := range chunks {
+			manifest.Parts = append(manifest.Parts, parts[c.Digest])
+		}
+		return blobs.Feature.Of(a.Host).Fetch(ctx, a, manifest)
+	}
+	return content
 }
 
 // originError comes from a server, which has already said whether it is final.
@@ -279,6 +291,9 @@ func (in *instance) mountFiles() {
 }
 
 func mountsOverHome(spec *sandbox.Spec) bool {
+	if slices.ContainsFunc(spec.Attachments, func(a sandbox.Attachment) bool { return blob.Within(HomeDir, a.Target) }) {
+		return true
+	}
 	overlaps := func(target string) bool { return blob.Within(target, HomeDir) || blob.Within(HomeDir, target) }
 	if spec.Scratch != nil && overlaps(spec.Scratch.Target) {
 		return true

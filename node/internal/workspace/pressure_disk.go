@@ -55,6 +55,7 @@ func (s *Service) measureDisk(running []*instance) diskShares {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	counted := map[string]bool{}
+	s.countVolumes(d.held, counted)
 	for _, in := range running {
 		if !in.onDisk() {
 			continue

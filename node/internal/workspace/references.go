@@ -19,6 +19,7 @@ func init() {
 	})
 	blobs.Hold(holdSaves)
 	blobs.Hold(holdImages)
+	blobs.Hold(holdVolumes)
 }
 
 // lastSave returns the save that a workspace's attempt would start from, and whether

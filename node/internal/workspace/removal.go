@@ -18,7 +18,7 @@ func UnsavedOnNode(state *fsm.State, id fsm.NodeID) []client.UnsavedWorkspace {
 	if !ok || node.Removed {
 		return nil
 	}
-	return UnsavedOn(state.Workspaces(""), node)
+	return append(UnsavedOn(state.Workspaces(""), node), unsavedVolumesOn(state.Volumes(""), node)...)
 }
 
 const methodRetried = "workspace.retried"
@@ -54,7 +54,7 @@ func (s *Service) CheckRemoval(ctx context.Context, node fsm.NodeID) ([]client.U
 	}
 	unsaved := UnsavedOnNode(s.host.State, node)
 	for i, w := range unsaved {
-		if slices.Contains(retried, w.Namespace+"/"+w.Name) {
+		if !w.Volume && slices.Contains(retried, w.Namespace+"/"+w.Name) {
 			unsaved[i].Reason = "is being saved again"
 			unsaved[i].Blocked = false
 		}
@@ -76,7 +76,11 @@ func (s *Service) GuardRemoval(_ context.Context, id string) error {
 // ReportLoss raises an event for each workspace whose unsaved files were given up with a node.
 func (s *Service) ReportLoss(node string, lost []client.UnsavedWorkspace) {
 	for _, unsaved := range lost {
-		if w, ok := s.host.State.Workspace(unsaved.Namespace + "/" + unsaved.Name); ok {
+		key := unsaved.Namespace + "/" + unsaved.Name
+		if v, ok := fsm.Volumes.Get(s.host.State, key); ok && unsaved.Volume {
+			emitVolume(s.host, "volume.rolled_back", client.SeverityWarning, v, "node "+node+" was removed with files that no version holds")
+		}
+		if w, ok := s.host.State.Workspace(key); ok && !unsaved.Volume {
 			emit(s.host, "workspace.rolled_back", client.SeverityWarning, w.Workspace, "node "+node+" was removed with files that no save holds")
 		}
 	}

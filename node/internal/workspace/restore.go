@@ -121,6 +121,9 @@ func proposeFailedRestore(ctx context.Context, h *feature.Host, task *attempt.Ta
 func (in *instance) useMemory(ctx context.Context, o origin) error {
 	in.restored = true
 	in.Defer(func() { in.keepImageUnlessStarted(o) })
+	if err := in.volumes.checkImage(); err != nil {
+		return in.fallBack(ctx, o, faultUnsuitable, err)
+	}
 	memory, err := in.fetchMemory(ctx, o.Memory)
 	if ctx.Err() != nil {
 		return ctx.Err()

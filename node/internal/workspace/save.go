@@ -60,8 +60,9 @@ type saveState struct {
 	saved         string   // the digest of the last save, if the files descend from it
 	omitted       Omission // what the last save left out
 	saveFailed    bool
-	reportUse     bool // the state has yet to hear of a use since the rollback or loss of processes
-	imageRecorded bool // the state has an image that the sandbox has run on from
+	volumeErr     error // why the last save has not published a volume
+	reportUse     bool  // the state has yet to hear of a use since the rollback or loss of processes
+	imageRecorded bool  // the state has an image that the sandbox has run on from
 
 	lastCheckpoint *checkpoint // of the ending
 	crash          string      // why a sandbox that could have kept its processes has none
@@ -108,9 +109,16 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 	digest := in.saved
 	omittedBefore := in.omitted
 	var frozen time.Duration
-	if changed || newFormat {
+	var volumes volumeOutcome
+	if changed || kind != saveAutomatic {
+		volumes = in.saveVolumes(ctx, kind, memory)
+	}
+	if kind == saveFinal && in.worthRetrying(ctx, in.volumeErr) {
+		err = in.volumeErr
+	} else if changed || newFormat {
 		digest, frozen, err = in.store(ctx)
 	}
+	frozen += volumes.frozen
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
 	freesImage := in.imageRecorded && in.atLevel(fsm.MemoryLevel)
 	if err == nil && (news || freesImage || kind != saveAutomatic) {
@@ -125,7 +133,10 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 	}
 	in.completeSave(began, frozen, digest)
 	in.reportUse = in.reportUse && !used
-	return in.omitted, nil
+	if kind == saveFinal { // the leader publishes what is left
+		return in.omitted, nil
+	}
+	return in.omitted, volumes.err
 }
 
 // record tells the state of a save, and first stores its checkpoint if it has one.
@@ -238,7 +249,7 @@ func (in *instance) updateFormat(ctx context.Context) bool {
 // save, and for how long the files were frozen.
 func (in *instance) store(ctx context.Context) (digest string, frozen time.Duration, err error) {
 	var result savefile.Result
-	digest, err = in.upload(ctx, in.saved, func(put putChunk) (_ []blob.Chunk, err error) {
+	digest, err = in.service.upload(ctx, in.Attempt, in.format, in.saved, func(put putChunk) (_ []blob.Chunk, err error) {
 		result, err = in.files.Capture(ctx, copystore.CaptureOptions{Sandbox: in.sandbox, Format: in.format, Put: put})
 		return result.Chunks, err
 	})
@@ -253,9 +264,9 @@ type putChunk = func(blob.Chunk, []byte) error
 
 // upload stores the chunks that pack puts, and makes a blob of those that it returns.
 // known is a blob that exists, or "".
-func (in *instance) upload(ctx context.Context, known string, pack func(putChunk) ([]blob.Chunk, error)) (digest string, err error) {
-	claim := share.Claim{Namespace: in.namespace()}
-	release, err := in.service.saves.Take(ctx, claim, saveTimeout)
+func (s *Service) upload(ctx context.Context, a *attempt.Attempt, format savefile.Format, known string, pack func(putChunk) ([]blob.Chunk, error)) (digest string, err error) {
+	claim := share.Claim{Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace)}
+	release, err := s.saves.Take(ctx, claim, saveTimeout)
 	if err != nil {
 		return "", err
 	}
@@ -264,19 +275,19 @@ func (in *instance) upload(ctx context.Context, known string, pack func(putChunk
 	sending.SetLimit(chunksPerSave)
 	sent := 0
 	unused := map[string]bool{} // chunks that were sent, and are in no save
-	defer in.expireChunks(ctx, unused)
+	defer expireChunks(ctx, a, format, unused)
 	put := func(c blob.Chunk, data []byte) error {
 		sent++
 		unused[c.Digest] = true
 		ask := sent > chunksPerSave // a few chunks are an edit; many may be known from another save
 		sending.Go(func() error {
-			release, err := in.service.sending.Take(sendCtx, claim, saveTimeout)
+			release, err := s.sending.Take(sendCtx, claim, saveTimeout)
 			if err != nil {
 				return err
 			}
 			defer release()
-			defer in.service.transfers.Add(1)
-			return blobs.TransferFailure(blobs.SaveChunk(sendCtx, in.Attempt, c, data, ask))
+			defer s.transfers.Add(1)
+			return blobs.TransferFailure(blobs.SaveChunk(sendCtx, a, c, data, ask))
 		})
 		return context.Cause(sendCtx)
 	}
@@ -285,7 +296,7 @@ func (in *instance) upload(ctx context.Context, known string, pack func(putChunk
 		return "", err
 	}
 	if digest, _ = blob.Sum(chunks); digest != known {
-		digest, err = blobs.SaveList(ctx, in.Attempt, chunks)
+		digest, err = blobs.SaveList(ctx, a, chunks)
 	}
 	if err != nil {
 		return "", blobs.TransferFailure(err)
@@ -297,11 +308,11 @@ func (in *instance) upload(ctx context.Context, known string, pack func(putChunk
 }
 
 // expireChunks keeps what a failed save has stored from taking the quota that the next one needs.
-func (in *instance) expireChunks(ctx context.Context, digests map[string]bool) {
-	if len(digests) == 0 || in.format != savefile.Format4 { // that format shows that the servers are new enough
+func expireChunks(ctx context.Context, a *attempt.Attempt, format savefile.Format, digests map[string]bool) {
+	if len(digests) == 0 || format != savefile.Format4 { // that format shows that the servers are new enough
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_, _ = blobs.ExpireChunks.Call(ctx, in.Attempt, slices.Collect(maps.Keys(digests))) // otherwise they expire like an unused upload
+	_, _ = blobs.ExpireChunks.Call(ctx, a, slices.Collect(maps.Keys(digests))) // otherwise they expire like an unused upload
 }

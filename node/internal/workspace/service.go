@@ -11,6 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/sessions"
@@ -18,6 +21,7 @@ import (
 	"holdfast/node/internal/workspace/agentstore"
 	"holdfast/node/internal/workspace/control"
 	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workspace/savefile"
 	"holdfast/sandbox"
 )
 
@@ -30,6 +34,9 @@ type Service struct {
 	saves      *share.Pool
 	memoryDirs *memoryDirs
 	wake       chan struct{} // capacity 1: a workspace has started while the monitor slept
+
+	volumeCopies sync.Map                                   // has each *volumeMount with an open copy as a key
+	packers      *lru.Cache[fsm.VolumeRef, savefile.Packer] // of each volume's last capture
 
 	agents        *agentstore.Store
 	agentTransfer chan struct{} // capacity 1: full while a program is sent or fetched
@@ -70,6 +77,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		failedStarts:  map[string]int{},
 		readers:       map[string]*copyReader{},
 	}
+	s.packers, _ = lru.New[fsm.VolumeRef, savefile.Packer](rememberedVolumes) // the size is valid
 	s.keepingMemory, s.giveUpMemory = context.WithCancelCause(context.Background())
 	if err := errors.Join(s.copies.CleanUp(), os.RemoveAll(filepath.Join(h.DataDir, memoryDir))); err != nil {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
@@ -88,6 +96,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Go(s.offerSaves)
 		s.controller = control.New(h, control.Actions{
 			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.rescue, Sweep: s.sweep, Measure: s.measure, Shed: s.shed, Resume: s.resume,
+			RescueVolume: s.rescueVolume,
 		})
 		s.serveRetried()
 		h.Lead(s.controller.Duty())

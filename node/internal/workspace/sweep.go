@@ -87,8 +87,8 @@ func (s *Service) sweepOnce(ctx context.Context, node fsm.NodeID) (done bool, er
 	for _, c := range copies {
 		ids = append(ids, c.ID)
 	}
-	plan := planSweep(s.host.State.Workspaces(""), node, ids)
-	var failed error
+	failed := s.recoverVolumes(ctx, node)
+	plan := planSweep(s.host.State.Workspaces(""), node, withoutVolumeCopies(s.host.State.Volumes(""), ids))
 	for _, abandoned := range plan.recover {
 		if err := s.recoverCopy(ctx, abandoned); err != nil && !errors.Is(err, copystore.ErrBusy) {
 			failed = fmt.Errorf("recover the files of workspace %s from node %s: %w", abandoned.workspace.Key(), node, err)

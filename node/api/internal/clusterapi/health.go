@@ -20,5 +20,6 @@ func (s *Routes) addProblems(ctx context.Context, c *core.Call, status *client.C
 	s.health.Complete(ctx, status, clusterhealth.Viewer{
 		Causes:    holds("get-network", pipeline.Resource{}) || holds("get-integrity", pipeline.Resource{}),
 		Workspace: func(w fsm.Workspace) bool { return holds("list-workspaces", workspace.Resource(w)) },
+		Volume:    func(v fsm.Volume) bool { return holds("list-volumes", pipeline.Resource{Namespace: v.Namespace}) },
 	})
 }

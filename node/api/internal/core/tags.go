@@ -13,6 +13,7 @@ var tags = []*huma.Tag{
 	{Name: "jobs", Description: "Arrays and pipelines of tasks."},
 	{Name: "schedules", Description: "Jobs that start by the clock."},
 	{Name: "workspaces", Description: "Long-running sandboxes with their commands and files."},
+	{Name: "volumes", Description: "Named directories that sandboxes mount."},
 	{Name: "storage", Description: "Uploads, outputs and their quota."},
 	{Name: "images", Description: "Imported container images."},
 	{Name: "secrets", Description: "Stored secrets. No response contains a value."},

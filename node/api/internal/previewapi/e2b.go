@@ -21,15 +21,19 @@ import (
 const e2bBodyIdle = 2 * time.Minute
 
 func (s *Routes) registerE2B(server *core.Server) {
-	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete} {
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
 		core.Register(server, core.Operation{
 			ID: "e2b-" + strings.ToLower(method), Access: core.ForSignedIn, Method: method, Path: e2b.Prefix + "/{path...}", Tag: "workspaces",
 			Summary:     "The API of E2B's SDKs",
 			Description: "Each request is translated into calls of the workspace routes, which are authorized, rate-limited and audited as usual.",
 			Long:        true, RawQuery: true, Repeated: []string{"state"}, Rate: pipeline.RateNone, Produces: core.JSON, Problems: []string{client.CodeNotFound},
-			HoldsBody: func(c *core.Call) bool { return !strings.Contains(c.R.URL.Path+"/", "/files/") }, // uploads are streamed
+			HoldsBody: func(c *core.Call) bool { return !isE2BUpload(c.R.URL.Path) }, // those are streamed
 		}, s.serveE2B)
 	}
+}
+
+func isE2BUpload(path string) bool {
+	return strings.Contains(path+"/", "/files/") || strings.HasPrefix(path, e2b.Prefix+"/volumecontent/") && strings.HasSuffix(path, "/file")
 }
 
 func isE2B(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, e2b.Prefix+"/") }

@@ -190,7 +190,7 @@ func (f *fastSession) appendSubmission(b []byte, raw string) ([]byte, *problem.E
 	if p := found.Problem(); p != nil {
 		return b, p
 	}
-	if p := f.s.specs.Admit(f.caller.Principal, f.caller.PolicyRole(), spec, ""); p != nil {
+	if p := f.s.specs.Admit(f.caller, spec, ""); p != nil {
 		return b, p
 	}
 	return appendTask(b, spec)

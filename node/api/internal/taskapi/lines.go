@@ -83,7 +83,7 @@ func (st *stream) parse(number uint64, raw []byte, tooLong bool) line {
 func (st *stream) regrant(l *line, c *pipeline.Caller) {
 	var spec fsm.Spec
 	if l.problem = problem.From(fsm.Unmarshal(l.sub.Spec, &spec)); l.problem == nil {
-		l.problem = st.s.specs.Admit(c.Principal, c.PolicyRole(), &spec, "body.")
+		l.problem = st.s.specs.Admit(c, &spec, "body.")
 		st.auditGrant(l)
 	}
 }

@@ -1,6 +1,8 @@
 package manager
 
 import (
+	"slices"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/problem"
@@ -15,6 +17,15 @@ func checkBatch(step *client.StepSpec, f *problem.Faults) {
 		f.Add("batch", "applies only to an array")
 	case size > 1 && step.OnLost == "fail":
 		f.Add("batch", "cannot be combined with on_lost fail: a lost node would fail tasks that never began")
+	}
+}
+
+// checkVolumeWriters refuses an array whose tasks would compete for a volume.
+func checkVolumeWriters(step *client.StepSpec, plan *fsm.StepPlan, f *problem.Faults) {
+	writes := slices.ContainsFunc(step.Volumes, func(v client.VolumeMount) bool { return v.Mode == client.VolumeReadWrite })
+	isArray := step.Array != "" || step.Lines != nil
+	if writes && isArray && (plan.MaxParallel != 1 || step.Batch > 1) {
+		f.Add("volumes", "an rw volume has one writer at a time: give the array --max-parallel 1 and no --batch, or use outputs or the mode cache")
 	}
 }
 

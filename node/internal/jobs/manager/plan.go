@@ -50,6 +50,7 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 		plan.Steps[i].Name = checkStepName(spec, i, f)
 		planArray(&spec.Steps[i], &plan.Steps[i], f)
 		checkBatch(&spec.Steps[i], f)
+		checkVolumeWriters(&spec.Steps[i], &plan.Steps[i], f)
 		m.planNeeds(ctx, c, spec, &spec.Steps[i], &plan.Steps[i], f)
 	}
 	if p := f.Problem(); p != nil {
@@ -298,7 +299,7 @@ func (m *Manager) Readmit(c *pipeline.Caller, steps []fsm.StepPlan) *problem.Err
 	for _, step := range steps {
 		spec := step.Template()
 		fsm.ApplyCaps(m.Host.State, spec) // as the state does when it creates the tasks
-		if p := m.Specs.Admit(c.Principal, c.PolicyRole(), spec, "steps."+step.Name+"."); p != nil {
+		if p := m.Specs.Admit(c, spec, "steps."+step.Name+"."); p != nil {
 			return p
 		}
 	}

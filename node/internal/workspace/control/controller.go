@@ -32,6 +32,8 @@ type Actions struct {
 	Measure  func(context.Context, map[fsm.NodeID]bool) map[fsm.TaskID]Use
 	Shed     func(context.Context, *fsm.TaskView)
 	Resume   func(context.Context, Resume) error
+
+	RescueVolume func(context.Context, fsm.VolumeRecord) (pause time.Duration, err error)
 }
 
 // Controller is the leader's duty. It performs each workspace's next step, and sweeps
@@ -173,8 +175,9 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	c.startBalance(records)
+	volumesPending := c.startVolumeSteps()
 	sweepsWait := state.RequireLevel(fsm.WorkspaceLevel, "").Code == fsm.OK && c.startSweeps(records, nodes)
-	if len(records) == 0 && !sweepsWait {
+	if len(records) == 0 && !sweepsWait && !volumesPending {
 		return sweepInterval, nil
 	}
 	return stepInterval, nil

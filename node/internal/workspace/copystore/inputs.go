@@ -29,6 +29,8 @@ type Input struct {
 	Size int64
 	// Objects are the blob store's objects with the content. See DropCached.
 	Objects []string
+	// Required tries a layer on any file system, for content that cannot be copied instead.
+	Required bool
 	// Unpack is called only if the node lacks the layer. It must call reserve before it
 	// has created many more files or directories than it has reserved.
 	Unpack func(dir *os.Root, reserve func(inodes int64) error) error
@@ -59,7 +61,7 @@ func (s *Store) ShareInput(ctx context.Context, in Input, admit Admission) (dir 
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return "", nil, err
 	}
-	if !s.canLayer() {
+	if !in.Required && !s.canLayer() {
 		return "", nil, ErrNoLayers
 	}
 	name := inputLayerName(in)

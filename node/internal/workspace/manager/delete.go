@@ -1,12 +1,15 @@
 package manager
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workspace"
 )
 
 // Each deletion returns its log index. It leaves a missing object to the state machine,
@@ -14,13 +17,35 @@ import (
 
 // Delete stops a workspace and discards its files.
 func (m *Manager) Delete(ctx context.Context, c *Request, name string) (uint64, error) {
-	_, err := m.Find(ctx, c, c.Action, name)
+	w, err := m.Find(ctx, c, c.Action, name)
 	mayBeRetry := isNotFound(err) && fsm.ValidateWorkspaceName(name) == nil
 	if err != nil && !mayBeRetry {
 		return 0, err
 	}
 	cmd := fsm.DeleteWorkspace{Namespace: c.Namespace, Name: name, Owner: m.requiredOwner(c, "workspace")}
-	return c.ProposeChange(ctx, fsm.CmdDeleteWorkspace, c.Key, cmd)
+	written := m.Record(w).Volumes
+	index, err := c.ProposeChange(ctx, fsm.CmdDeleteWorkspace, c.Key, cmd)
+	if err != nil {
+		return index, err
+	}
+	return index, m.awaitVolumes(ctx, name, written)
+}
+
+// publishWait ends before clients give up. Whoever mounts the volume next waits for the rest.
+const publishWait = 8 * time.Second
+
+// awaitVolumes returns an error if the changes of a deleted workspace to its volumes cannot be published.
+func (m *Manager) awaitVolumes(ctx context.Context, name string, written []fsm.Volume) error {
+	ctx, cancel := context.WithTimeout(ctx, publishWait)
+	defer cancel()
+	for _, before := range written {
+		v, _ := workspace.AwaitVolume(ctx, m.Host.State, before.Key())
+		if v.Dirty && v.Writer == before.Writer && !v.Publishing() {
+			return problem.New(client.CodeConflict, "workspace %s was deleted, but its changes to volume %s stay on node %s until they can be published: %s",
+				name, v.Name, v.Home.Name, cmp.Or(v.SaveError, "that node is down")).WithEffect(problem.EffectOK)
+		}
+	}
+	return nil
 }
 
 // DeleteSave deletes a named save.

@@ -156,7 +156,7 @@ func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, c
 	if change.Resources != (client.Resources{}) && !workspace.AnyNodeSuits(m.Host.State, &spec.Shape) { // later uses would inherit these limits
 		return problem.New(client.CodeConflict, "workspace %s cannot be placed with these limits, and nothing was changed: %s", l.Create.Name, m.Specs.WhyQueued(&spec.Shape))
 	}
-	return m.Specs.Admit(c.Principal, c.PolicyRole(), spec, "body.spec.")
+	return m.Specs.Admit(c.Caller, spec, "body.spec.")
 }
 
 // submitLaunch proposes a launch, and returns once this server's state has it.

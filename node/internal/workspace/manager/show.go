@@ -69,6 +69,9 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		shown := taskspec.Show(spec)
 		out.Image = shown.Image
 		out.Runtime = shown.Runtime
+		if len(shown.Volumes) > 0 {
+			out.Volumes = new(client.VolumeMounts(shown.Volumes))
+		}
 		out.MemorySize = m.memorySize(w.Namespace, w.State.Memory.Image())
 		out.Resources = shown.Resources
 		out.DiskBytes = workdir.Bytes(spec)

@@ -77,6 +77,9 @@ func (m *Manager) CreateTemplate(ctx context.Context, c *Request, req client.Tem
 		changes, _ := json.Marshal(spec) // it was just decoded
 		var err error
 		if spec, err = m.savedSpec(c.Caller, save); err == nil {
+			if req.Spec != nil && len(req.Spec.Volumes) > 0 {
+				spec.Volumes = nil // or they would inherit the modes of those that they replace
+			}
 			err = json.Unmarshal(changes, spec)
 		}
 		if t.Blob = save.Blob; err != nil {
@@ -144,6 +147,11 @@ func (m *Manager) tryTemplate(ctx context.Context, c *Request, t fsm.Template, s
 	shown, err := showTemplate(t)
 	if err != nil || !e2b.NeedsTrial(&shown.Spec) {
 		return "", problem.From(err)
+	}
+	for i, volume := range shown.Spec.Volumes {
+		if volume.Mode == client.VolumeReadWrite { // a trial neither waits for a writer nor publishes
+			shown.Spec.Volumes[i].Mode = client.VolumeCache
+		}
 	}
 	api, err := m.ClientFor(c.Caller)
 	if err == nil {

@@ -119,6 +119,9 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 		if req.Spec == nil {
 			return nil
 		}
+		if len(req.Spec.Volumes) > 0 {
+			template.Spec.Volumes = nil // or they would inherit the modes of those that they replace
+		}
 		changes, _ := json.Marshal(req.Spec) // it was just decoded
 		return json.Unmarshal(changes, template.Spec)
 	})
@@ -141,6 +144,9 @@ func guardedGrants(spec *client.TaskSpec) []string {
 	}
 	for _, mount := range spec.Mounts {
 		add(mount)
+	}
+	for _, volume := range spec.Volumes {
+		add(volume)
 	}
 	for _, credential := range spec.Credentials {
 		add(credential)

@@ -99,6 +99,9 @@ func (m *Manager) mayOwn(namespace, principal string, since int64, spec *fsm.Spe
 	if m.Host.Pipeline.Check(owner, "create-workspace", pipeline.Resource{}) != nil {
 		return problem.InvalidAt("body.owner", "%s may not use workspaces in namespace %s: bind the submitter role to them there first", principal, namespace)
 	}
+	if p := m.Specs.AdmitVolumes(owner, spec, ""); p != nil {
+		return problem.InvalidAt("body.owner", "%s may not mount the workspace's volumes: share them, or drop its grants (--drop-grants)", principal)
+	}
 	refused := m.Specs.Grants.Check(principal, owner.PolicyRole(), spec)
 	if len(refused) == 0 {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"os"
+	"slices"
 	"time"
 
 	"holdfast/client/blob"
@@ -93,6 +94,15 @@ func newMemory() memory {
 
 // Forget must be called if the chunks of the last save may no longer be stored.
 func (p *Packer) Forget() { p.last = memory{} }
+
+// Within returns a packer that remembers only what lies in some chunks, by digest.
+func (p *Packer) Within(stored map[string]bool) Packer {
+	gone := func(piece *piece) bool { return !stored[piece.chunk.Digest] }
+	m := memory{segments: maps.Clone(p.last.segments), pieces: maps.Clone(p.last.pieces)}
+	maps.DeleteFunc(m.segments, func(_ [sha256.Size]byte, pieces []*piece) bool { return slices.ContainsFunc(pieces, gone) })
+	maps.DeleteFunc(m.pieces, func(_ contentKey, piece *piece) bool { return gone(piece) })
+	return Packer{m}
+}
 
 // Pack writes a save of the layers as they are at one instant. After an error, Result
 // has only the times of the freezes.

@@ -27,6 +27,8 @@ type UnpackOptions struct {
 	Overlay bool
 	// Owners gives files the users and groups that the save names. Otherwise they are the caller's.
 	Owners bool
+	// SkipFIFOs is for a layer that sandboxes mount directly, and could talk through.
+	SkipFIFOs bool
 
 	done func(*tar.Header) // is called after each entry
 }
@@ -112,7 +114,7 @@ func (u *unpacker) add(h *tar.Header) (err error) {
 	}
 	u.hasSystemFiles = u.hasSystemFiles || blob.Within(h.Name, systemDir)
 	target := layerPath(h.Name)
-	if target == "" {
+	if target == "" || u.SkipFIFOs && h.Typeflag == tar.TypeFifo {
 		return nil
 	}
 	if err := u.leaveDirs(target); err != nil {

@@ -1,0 +1,243 @@
+package volumeapi
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/volumefiles"
+	"holdfast/node/internal/workspace"
+)
+
+const (
+	maxListed = 100_000
+	// publishWait is how long a request waits for the changes of a writer that has just ended.
+	publishWait = 20 * time.Second
+)
+
+func (s *Routes) registerFiles(server *core.Server) {
+	files := func(method, path string, op core.Operation) core.Operation {
+		op.Access = forOwnerOrOperator
+		op.Long = true
+		op.Rate = pipeline.RateWorkspace
+		op.Problems = []string{client.CodeTooLarge}
+		if method != http.MethodGet {
+			op.Problems = append(op.Problems, client.CodeStorageFull)
+		}
+		return route(method, "/{name}/files"+path, op)
+	}
+	core.Register(server, files(http.MethodGet, "", core.Operation{
+		ID: taskspec.ReadVolume, Produces: core.Octets, Summary: "Download a file or directory from a volume",
+		Description: "Reads the latest version, and follows no links. Mounting a volume needs this action too.",
+	}), s.read)
+	core.Register(server, files(http.MethodGet, "/list", core.Operation{
+		ID: "list-volume-files", Summary: "Describe a path in a volume, and list what is below it", Description: "Also needs the action read-volume.",
+	}), s.listFiles)
+	core.Register(server, files(http.MethodPut, "", core.Operation{
+		ID: taskspec.WriteVolume, Status: http.StatusNoContent, Consumes: []string{core.Octets}, MaxBody: maxLimitBytes, Summary: "Upload a file to a volume",
+		Description: "Creates missing parents, and publishes a version. It is refused while the volume has a writer. Mounting a volume as cache or rw needs this action too.",
+	}), s.write)
+	core.Register(server, files(http.MethodPost, "", core.Operation{
+		ID: "edit-volume", Body: client.VolumeEdit{}, Summary: "Extract an archive into a volume, or create, change or remove a path",
+		Description: "Publishes a version with all of the change, or none. Also needs the action write-volume.",
+	}), s.edit)
+}
+
+// open authorizes a request for a path in a volume, and returns the name of its entry.
+func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path string) (_ *volumefiles.Session, name string, err error) {
+	if name, err = volumefiles.CleanName(path); err != nil {
+		return nil, "", err
+	}
+	v, err := s.find(ctx, c, volume)
+	if err != nil {
+		return nil, "", err
+	}
+	c.Target += fmt.Sprintf(" %.200q", name)
+	if err := taskspec.CheckVolume(s.pipe, c.Caller, action, v); err != nil {
+		if !c.Op.Mutation { // those are recorded anyway
+			s.pipe.Denied(c.Caller, action, v.Name, client.CodeForbidden)
+		}
+		return nil, "", err
+	}
+	waiting, cancel := context.WithTimeout(ctx, publishWait)
+	defer cancel()
+	workspace.AwaitVolume(waiting, s.state, v.Key())
+	v, r := v.Ref().Find(s.state)
+	if r.Code == fsm.OK && c.Op.Mutation {
+		r = v.RequireNoWriter()
+	}
+	if r.Code != fsm.OK {
+		return nil, "", r.Err()
+	}
+	session, err := s.versions.Open(ctx, v)
+	return session, name, err
+}
+
+// VolumeFile names a file or directory in a volume.
+type VolumeFile struct {
+	VolumePath
+	Path string `query:"path" doc:"Relative to the top of the volume"`
+}
+
+type readVolumeInput struct {
+	VolumeFile
+	Archive bool `query:"archive" doc:"Send a tar, whose names are relative to the top of the volume"`
+}
+
+func (s *Routes) read(ctx context.Context, c *core.Call, in *readVolumeInput) (*core.Written, error) {
+	session, name, err := s.open(ctx, c, taskspec.ReadVolume, in.Name, in.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+	tree, err := session.Latest()
+	if err != nil {
+		return nil, err
+	}
+	if in.Archive {
+		return nil, sendArchive(c, session, tree, name)
+	}
+	content, err := tree.Open(session, name)
+	if err != nil {
+		return nil, err
+	}
+	c.W.Begin(core.Octets)
+	return nil, core.Send(c.W, content, false)
+}
+
+func sendArchive(c *core.Call, store volumefiles.Store, tree *volumefiles.Tree, name string) error {
+	selected, err := tree.Select(name)
+	if err != nil {
+		return err
+	}
+	if _, err := selected.Size(); err != nil { // while the caller can still be told why
+		return err
+	}
+	c.W.Begin(core.Octets)
+	return selected.WriteTar(store, c.W)
+}
+
+type listVolumeFilesInput struct {
+	VolumeFile
+	Depth int `query:"depth" minimum:"0" maximum:"2048" doc:"Levels of directories to list; 0 only describes the path"`
+}
+
+func (s *Routes) listFiles(ctx context.Context, c *core.Call, in *listVolumeFilesInput) (*core.Reply[client.VolumeListing], error) {
+	session, name, err := s.open(ctx, c, taskspec.ReadVolume, in.Name, in.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+	tree, err := session.Latest()
+	if err != nil {
+		return nil, err
+	}
+	top, err := tree.Stat(name)
+	if err != nil {
+		return nil, err
+	}
+	if name == "." {
+		top.ModTime = display.Time(cmp.Or(session.Volume.UpdatedAt, session.Volume.CreatedAt))
+	}
+	below := tree.List(name, in.Depth)
+	listing := client.VolumeListing{Entry: showEntry(top), Entries: []client.VolumeEntry{}, Truncated: len(below) > maxListed}
+	for _, e := range below[:min(len(below), maxListed)] {
+		listing.Entries = append(listing.Entries, showEntry(e))
+	}
+	return &core.Reply[client.VolumeListing]{Body: listing}, nil
+}
+
+var entryTypes = map[byte]string{tar.TypeReg: "file", tar.TypeDir: "directory", tar.TypeSymlink: "symlink"}
+
+func showEntry(e volumefiles.Entry) client.VolumeEntry {
+	shown := client.VolumeEntry{Path: e.Name, Type: cmp.Or(entryTypes[e.Type], "other"), Size: e.Size, Mode: strconv.FormatInt(e.Mode, 8), Target: e.Link}
+	if modified := e.ModTime.UTC(); modified.Year() >= 0 && modified.Year() <= 9999 { // JSON has no others
+		shown.ModifiedAt = modified
+	}
+	return shown
+}
+
+func parseMode(field, text string) (int64, error) {
+	mode, err := strconv.ParseUint(text, 8, 10)
+	if err != nil {
+		return 0, problem.InvalidAt(field, "must be octal permissions, such as 755")
+	}
+	return int64(mode), nil
+}
+
+type writeVolumeInput struct {
+	VolumeFile
+	Mode string `query:"mode" doc:"Octal permissions; default those of the file that it replaces, or 644"`
+}
+
+func (s *Routes) write(ctx context.Context, c *core.Call, in *writeVolumeInput) (*core.Written, error) {
+	body := s.duplexBody(c)
+	mode, err := parseMode("query.mode", cmp.Or(in.Mode, "0"))
+	if err != nil {
+		return nil, err
+	}
+	session, name, err := s.open(ctx, c, taskspec.WriteVolume, in.Name, in.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+	chunks, err := session.Upload(body)
+	body.Done()
+	if err != nil {
+		return nil, err
+	}
+	return &core.Written{}, session.Edit(c.Principal, func(t *volumefiles.Tree) (*volumefiles.Tree, error) { return t.Write(name, mode, chunks, s.now()) })
+}
+
+func (s *Routes) edit(ctx context.Context, c *core.Call, in *volumeBodyInput) (*core.Reply[client.Volume], error) {
+	var req client.VolumeEdit
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	session, name, err := s.open(ctx, c, taskspec.WriteVolume, in.Name, req.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+	c.Target += fmt.Sprintf(" %.10q", req.Op)
+	change, err := s.changeOf(session, name, req)
+	if err != nil {
+		return nil, err
+	}
+	if err := session.Edit(c.Principal, change); err != nil {
+		return nil, err
+	}
+	if req.Op == "extract" {
+		session.Consumed(req.Blob)
+	}
+	return s.reply(c, in.Name, core.Freshness{})
+}
+
+func (s *Routes) changeOf(session *volumefiles.Session, name string, req client.VolumeEdit) (func(*volumefiles.Tree) (*volumefiles.Tree, error), error) {
+	type tree = *volumefiles.Tree
+	switch req.Op {
+	case "extract":
+		archive, err := session.Scan(req.Blob)
+		return func(t tree) (tree, error) { return t.Extract(name, archive, s.now()) }, err
+	case "mkdir":
+		mode, err := parseMode("body.mode", cmp.Or(req.Mode, "755"))
+		return func(t tree) (tree, error) { return t.Mkdir(name, mode, s.now()) }, err
+	case "chmod":
+		mode, err := parseMode("body.mode", req.Mode)
+		return func(t tree) (tree, error) { return t.Chmod(name, mode) }, err
+	case "remove":
+		return func(t tree) (tree, error) { return t.Remove(name, req.Recursive) }, nil
+	}
+	return nil, problem.InvalidAt("body.op", "is %.64q, want extract, mkdir, chmod or remove", req.Op)
+}
