@@ -75,6 +75,7 @@ func TestInteropE2B(t *testing.T) {
 			holdfast template create without-jupyter --env HOLDFAST_PLAIN_PYTHON=1
 			node --test-reporter=spec e2b-scenario.ts`)
 	})
+	t.Run("volumes", func(t *testing.T) { shell(t, c.Nodes[2], "unset E2B_VOLUME_API_URL E2B_DOMAIN; node e2b-volumes.ts") })
 	t.Run("failover", func(t *testing.T) {
 		const byName = "unset E2B_API_URL E2B_SANDBOX_URL; node example.ts "
 		leader, err := c.Leader(t.Context())

@@ -26,6 +26,19 @@ func TestInteropQuickE2B(t *testing.T) {
 	}
 }
 
+// There is no network, so a call to E2B's own service would fail.
+func TestInteropQuickE2BVolumes(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("E2B_TEST_ISOLATED") == "" {
+		repeatWithoutNetwork(t, "E2B_TEST_ISOLATED=1")
+		return
+	}
+	c := start(t, bounded(t), cluster.Options{Nodes: 1, Env: []string{calm}})
+	if got := e2bShell(t, c, "sandbox.test:7700")(t, c.Nodes[0], "node e2b-volumes.ts"); got != "kept" {
+		t.Errorf("after a kill, the file has %q", got)
+	}
+}
+
 func TestInteropQuickSnakemake(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

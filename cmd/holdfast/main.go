@@ -81,6 +81,7 @@ var commands = runner.Commands{
 	{Group: runner.Operate, Build: clustercmd.StorageCmd},
 	{Group: runner.Work, Build: taskcmd.TaskPipeCmd},
 	{Group: runner.Work, Build: workspacecmd.TemplateCmd},
+	{Group: runner.Work, Build: workspacecmd.VolumeCmd},
 	{Group: runner.Operate, Build: accesscmd.TokenCmd},
 	{Group: runner.Operate, Build: logincmd.UiCmd},
 	{Group: runner.Work, Build: clustercmd.UsageCmd},

@@ -82,7 +82,7 @@ func e2bEnv(ctx context.Context, a *cli.App, cl *client.Client, _ []string) (map
 		}
 	}
 	base := "https://" + strings.TrimSuffix(addr, ":443") + "/e2b"
-	env := map[string]string{"E2B_API_KEY": client.E2BKey(token, cfg.Namespace), "E2B_API_URL": base, "E2B_SANDBOX_URL": base}
+	env := map[string]string{"E2B_API_KEY": client.E2BKey(token, cfg.Namespace), "E2B_API_URL": base, "E2B_SANDBOX_URL": base, "E2B_VOLUME_API_URL": base}
 	if cfg.SystemRoots {
 		return env, nil
 	}

@@ -125,7 +125,7 @@ func localScript(spec *client.TaskSpec, script, dir string) (file string, sent b
 
 // mayBeOnTheNode reports whether something other than a local input could provide script.
 func mayBeOnTheNode(spec *client.TaskSpec, script string) bool {
-	if spec.Image != "" || len(spec.Mounts) > 0 || spec.WorkDir != "" {
+	if spec.Image != "" || len(spec.Mounts)+len(spec.Volumes) > 0 || spec.WorkDir != "" {
 		return true
 	}
 	if slices.ContainsFunc(spec.Inputs, func(in client.Input) bool { return in.Path == "" || in.Archive }) {

@@ -25,4 +25,5 @@ var specFeatures = []specFeature{
 	{flags: lostAfterFlags},
 	{flags: retryOnFlags},
 	{flags: secretRefFlags, grants: secretRefGrants},
+	{flags: volumeFlags, grants: volumeGrants},
 }

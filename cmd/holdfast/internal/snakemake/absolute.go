@@ -46,6 +46,9 @@ func (p *preparation) linkAbsolutePaths(inputs []string) map[string]string {
 
 func (p *preparation) canHaveScratch(target string) bool {
 	taken := slices.Clone(noScratch)
+	for _, v := range p.Spec.Volumes {
+		taken = append(taken, v.Target)
+	}
 	for _, m := range p.Spec.Mounts {
 		taken = append(taken, cmp.Or(m.Target, m.Source))
 	}

@@ -85,7 +85,8 @@ func checkOutside(file string, spec *client.TaskSpec, written bool) error {
 }
 
 func isMounted(file string, spec *client.TaskSpec, written bool) bool {
-	return slices.ContainsFunc(spec.Mounts, func(m client.Mount) bool {
+	inVolume := slices.ContainsFunc(spec.Volumes, func(v client.VolumeMount) bool { return blob.Within(path.Clean(file), v.Target) })
+	return inVolume && !written || slices.ContainsFunc(spec.Mounts, func(m client.Mount) bool {
 		return blob.Within(path.Clean(file), cmp.Or(m.Target, m.Source)) && (m.Writable || !written)
 	})
 }

@@ -68,6 +68,11 @@ func copyFromWorkspace(ctx context.Context, a *cli.App, cl *client.Client, works
 		return "", err
 	}
 	defer archive.Close()
+	return extractCopy(a, archive, source, local, meter)
+}
+
+// extractCopy unpacks the archive of source as local, or inside it, and returns where.
+func extractCopy(a *cli.App, archive io.Reader, source, local string, meter *copyMeter) (string, error) {
 	source = path.Clean("./" + source) // as the archive names it
 	dir, name := filepath.Dir(local), filepath.Base(local)
 	if info, err := os.Stat(local); err == nil && info.IsDir() {

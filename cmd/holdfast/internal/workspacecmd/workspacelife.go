@@ -167,7 +167,7 @@ func workspaceGetCmd(a *cli.App) *cobra.Command {
 				space = cli.Size(w.DiskBytes) + " in memory"
 			}
 			a.Fields("Name", w.Name, "State", shownState(w), "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
-				"Labels", cli.Labels(labelsOfWorkspace(w)), "Image", w.Image, "Runtime", w.Runtime, "Memory", cli.Size(w.Resources.MemoryBytes), "Space", space,
+				"Labels", cli.Labels(labelsOfWorkspace(w)), "Image", w.Image, "Runtime", w.Runtime, "Memory", cli.Size(w.Resources.MemoryBytes), "Space", space, "Volumes", volumesOf(w),
 				"Deadline", deadlineOf(w), "Auto-resume", autoResumeOf(w), "Saved", cli.Stamp(w.SavedAt), "Saved processes", savedProcesses(w), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
 		}),
 	}
