@@ -102,6 +102,60 @@ function Copies({ of: { redundancy: r, bucket } }: { of: Stored }) {
   );
 }
 
+interface Volume {
+  name: string;
+  owner: string;
+  share: string;
+  size_bytes: number;
+  limit_bytes: number;
+  version: number;
+  updated_at?: string;
+  held_by?: string;
+  notice?: string;
+}
+
+function Volumes() {
+  const can = useCan();
+  return (
+    <Card title="Volumes" note="Directories that tasks and workspaces mount">
+      <Loaded from={useLive<{ volumes: Volume[] }>("/v1/volumes")}>
+        {(d) => (
+          <>
+            {d.volumes.map((v) => v.notice && <Notice key={v.name}>{v.notice}</Notice>)}
+            <Table
+              rows={d.volumes}
+              id={(v) => v.name}
+              search={(v) => v.name}
+              empty="No volumes"
+              hint="Create one with holdfast volume create."
+              columns={{
+                Volume: (v) => <strong>{v.name}</strong>,
+                Size: (v) => `${bytes(v.size_bytes)} of ${bytes(v.limit_bytes)}`,
+                Version: (v) => String(v.version),
+                Published: (v) => v.updated_at && <Time at={v.updated_at} />,
+                Writer: (v) => v.held_by,
+                Shared: (v) => v.share,
+                Owner: (v) => <Name of={v.owner} />,
+              }}
+              actions={(v) =>
+                can("delete-volume", v.owner) && (
+                  <Ask
+                    danger
+                    verb="Delete"
+                    title={`Delete ${v.name}?`}
+                    text="All its files are deleted."
+                    submit={() => change("DELETE", `/v1/volumes/${encodeURIComponent(v.name)}`)}
+                  />
+                )
+              }
+            />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
 export function Storage() {
   const can = useCan();
   const usage = useLive<{ backend: string; used_bytes: number; quota_bytes: number }>("/v1/storage");
@@ -109,7 +163,7 @@ export function Storage() {
   return (
     <Page
       title="Storage"
-      note="Uploads, outputs, logs, images and saves"
+      note="Uploads, outputs, logs, images, saves and volumes"
       actions={
         can("prune-storage") && (
           <Ask
@@ -134,6 +188,7 @@ export function Storage() {
           </div>
         )}
       </Loaded>
+      {can("list-volumes") && <Volumes />}
       {can("get-cluster") && (
         <Card title="Redundancy" note="Of the files of all namespaces, which are stored in chunks of up to 4 MB">
           <Loaded from={cluster}>{(c) => <Copies of={c} />}</Loaded>
