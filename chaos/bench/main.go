@@ -65,6 +65,7 @@ func suites() []suite {
 		{"dev", "the one-node cluster for one person", runDev},
 		{"workspaces", "idle workspaces, and creating, saving and forking one, beside runc and cp", runWorkspaces},
 		{"saves", "a node's first fork, copying files, and SQLite under automatic saves", runSaves},
+		{"volumes", "a start with a large volume, and publishing a small change", runVolumes},
 		{"soak", "false elections and refusals under full load", runSoak},
 	}
 }
