@@ -77,8 +77,14 @@ func (s *Sandbox) Dial(ctx context.Context, port uint16) (conn *net.TCPConn, err
 // Files resolves absolute paths as a command in the sandbox would. The task can
 // change any of them at any time, so the kernel confines each lookup.
 type Files struct {
-	root   *os.File
-	within string // "" for the whole sandbox
+	root    *os.File
+	within  string // "" for the whole sandbox
+	noLinks bool
+}
+
+// WithoutLinks returns the same files, but a path that leads through a link fails with ELOOP.
+func (f *Files) WithoutLinks() *Files {
+	return &Files{root: f.root, within: f.within, noLinks: true}
 }
 
 // Files calls use on a thread that has the sandbox's user and no capability. Other
@@ -101,7 +107,7 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 				return err
 			}
 			defer dir.Close()
-			f = &Files{dir, within}
+			f = &Files{root: dir, within: within}
 		}
 		return use(f)
 	})
@@ -132,6 +138,9 @@ func (f *Files) Open(name string, flags int) (*os.File, error) {
 		if rest, ok := strings.CutPrefix(name, f.within); ok && (rest == "" || rest[0] == '/') {
 			relative = "." + rest
 		}
+	}
+	if f.noLinks {
+		how.Resolve |= unix.RESOLVE_NO_SYMLINKS
 	}
 	fd, err := unix.Openat2(int(f.root.Fd()), relative, &how)
 	for tries := 0; tries < 100 && (err == unix.EAGAIN || err == unix.EINTR); tries++ { // a rename anywhere disturbs ".."
@@ -165,6 +174,9 @@ func (f *Files) Dir(name string) (*os.Root, error) {
 // Follow resolves the last element of a path while it is a link. The result need
 // not exist, and must not be cleaned: a ".." in it may follow another link.
 func (f *Files) Follow(name string) (string, error) {
+	if f.noLinks {
+		return name, nil
+	}
 	buf, next := make([]byte, unix.PathMax), name
 	for range maxLinks {
 		link, err := f.Open(next, unix.O_PATH|unix.O_NOFOLLOW)

@@ -96,7 +96,7 @@ func OwnFiles(account Account, within string, use func(*Files) error) error {
 			return err
 		}
 		defer dir.Close()
-		return use(&Files{dir, within})
+		return use(&Files{root: dir, within: within})
 	})
 }
 

@@ -232,7 +232,11 @@ func TestGVisorUploadsIntoRootsDirectories(t *testing.T) {
 	}
 	for _, path := range []string{"planted/d", "/tmp/planted"} {
 		m.contains(fmt.Sprint(e2b.write(m.ctx, box, path, "text")), "a link that a user could have made")
+		m.contains(fmt.Sprint(e2b.write(m.ctx, box, path+"&username=root", "text")), "a link that a user could have made")
 	}
+	m.ok(e2b.expect(m.ctx, box, "mkdir /tmp/real; ln -s real /tmp/own", ""))
+	m.ok(e2b.write(m.ctx, box, "/tmp/own/e&username=root", "text"))
+	m.ok(e2b.expect(m.ctx, box, "stat -c %U /tmp/real/e", "root\n"))
 	m.ok(e2b.expect(m.ctx, box, "cd /tests; stat -c %n:%U . * new/c /answer | xargs", ".:root a:ann b:ann new:ann new/c:ann /answer:root\n"))
 }
 

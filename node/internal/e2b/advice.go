@@ -41,7 +41,7 @@ func withLookUpAdvice(e interpreter.Event) interpreter.Event {
 	return e
 }
 
-// withUploadAdvice explains a denied write, as with a signed URL or through a link.
+// withUploadAdvice explains a denied write, as with a signed URL.
 func withUploadAdvice(err error) error {
 	if p, ok := errors.AsType[*client.Problem](err); ok && client.IsConflict(err) && strings.HasSuffix(p.Detail, "permission denied") {
 		p.Detail += ": this upload has only its user's permissions, so pass user: 'root', or make the path writable"

@@ -3,8 +3,6 @@ package sessions
 import (
 	"cmp"
 	"crypto/rand"
-	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -19,14 +17,11 @@ import (
 // This file has root create what a user may not, and give it to that user. The sandbox's
 // programs can change paths meanwhile, and must not be able to choose where root acts.
 
-// maxLinks is the kernel's limit on the links in one path.
-const maxLinks = 40
-
 // writeAsRoot writes a file for the user of the calling thread.
 func (in *target) writeAsRoot(req Request, r io.Reader) error {
 	uid, gid := unix.Geteuid(), unix.Getegid()
 	err := in.machine.files("0:0", "", func(asRoot *sandbox.Files) error {
-		name, err := followRootsLinks(asRoot, absolute(req.Path))
+		name, err := in.resolveForWrite(asRoot.WithoutLinks(), absolute(req.Path))
 		if err != nil {
 			return err
 		}
@@ -40,50 +35,10 @@ func (in *target) writeAsRoot(req Request, r io.Reader) error {
 		defer unix.Close(dir)
 		return giveFile(req, dir, cmp.Or(base, "."), r, uid, gid)
 	})
-	if errors.Is(err, unix.ELOOP) {
-		return fmt.Errorf("%q leads through a link that a user could have made, to a place where the user may not write: %w", req.Path, fs.ErrPermission)
-	}
 	if errno, bare := err.(unix.Errno); bare {
 		return &fs.PathError{Op: "write", Path: req.Path, Err: errno}
 	}
 	return err
-}
-
-// followRootsLinks resolves the links, such as /bin, in the part of a path that only root can change.
-func followRootsLinks(asRoot *sandbox.Files, name string) (string, error) {
-	resolved, rest := "/", name
-	for links := 0; links <= maxLinks; {
-		if rest == "" {
-			return resolved, nil
-		}
-		if !onlyRootChanges(asRoot, resolved) {
-			return resolved + "/" + rest, nil
-		}
-		element, after, _ := strings.Cut(rest, "/")
-		next := path.Join(resolved, element)
-		e, _ := describeEntry(asRoot, next, nil) // it may be missing
-		if e.Type != "symlink" {
-			resolved, rest = next, after
-			continue
-		}
-		links++
-		rest = strings.TrimSuffix(e.Target+"/"+after, "/")
-		if path.IsAbs(e.Target) {
-			resolved = "/"
-		}
-	}
-	return "", unix.ELOOP
-}
-
-func onlyRootChanges(asRoot *sandbox.Files, name string) bool {
-	dir, err := asRoot.Open(name, unix.O_PATH|unix.O_DIRECTORY)
-	if err != nil {
-		return false
-	}
-	defer dir.Close()
-	var st unix.Stat_t
-	err = unix.Fstat(int(dir.Fd()), &st)
-	return err == nil && st.Uid == 0 && st.Mode&0o022 == 0
 }
 
 // openWithoutLinks returns the descriptor of a directory.

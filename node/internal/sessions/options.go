@@ -10,7 +10,8 @@ import (
 // Options change the sessions of a request that comes from this process: E2B's API and
 // MCP call the workspace routes, and promise their callers other things than those do.
 type Options struct {
-	// InPlace writes an existing file instead of replacing it.
+	// InPlace writes an existing file instead of replacing it. Such a write follows a link
+	// only to where the user who made the link may write.
 	InPlace bool
 	// Metadata, if set, replaces that of a file that is written.
 	Metadata *client.FileMetadata

@@ -36,6 +36,14 @@ func (in *target) write(req Request, input io.Reader) error {
 	r := &upload{input: input, machine: in.machine, endChange: in.machine.beginChange()}
 	defer func() { r.endChange() }()
 	return in.files(req, func(files *sandbox.Files) error {
+		if req.InPlace && req.Anywhere {
+			files = files.WithoutLinks()
+			resolved, err := in.resolveForWrite(files, absolute(req.Path))
+			if err != nil {
+				return err
+			}
+			req.Path = resolved
+		}
 		err := in.writeAsUser(req, files, r)
 		if err == nil {
 			return writeMetadata(req, files)

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/iotest"
 
@@ -22,8 +23,10 @@ type twoUsers struct{ guestMachine }
 
 func (twoUsers) files(user, within string, use func(*sandbox.Files) error) error {
 	account := sandbox.Account{User: sandbox.User{UID: 1001, GID: 1001}}
-	if user == "0:0" {
-		account = sandbox.Account{}
+	if user != "" {
+		if _, err := fmt.Sscanf(user+":"+user, "%d:%d", &account.UID, &account.GID); err != nil { // the group is optional
+			return err
+		}
 	}
 	return sandbox.OwnFiles(account, within, use)
 }
@@ -177,19 +180,34 @@ func TestRootWritesAFileAndGivesItAway(t *testing.T) {
 
 // guards P7
 func TestUsersLinkDoesNotRedirectRoot(t *testing.T) {
-	r := newWriteRig(t, `mkdir etc; echo old >etc/answer; ln -s ../etc home/dir; ln -s "$0/etc/answer" home/file; ln -s ../etc/new tmp/broken; ln -s mine home/own`)
-	write := func(name string) error {
-		return r.upload(Request{Path: name, InPlace: true, AskRoot: true, GiveFile: true}, strings.NewReader("new\n"))
-	}
-	for _, name := range []string{"home/dir/answer", "home/dir/new", "home/dir/new/f", "home/file", "tmp/broken"} {
-		if err := write(name); !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("%s: %v", name, err)
+	r := newWriteRig(t, `mkdir etc; mkdir -m 777 open; echo old >etc/answer
+		ln -s ../etc home/dir; ln -s "$0/etc/answer" home/file; ln -s ../etc/new tmp/broken; ln -s mine home/own
+		ln -s missing/../../etc home/detour; chown -h 1001:1001 home/* tmp/*
+		ln -s ../etc home/renamed; ln -s ../etc open/renamed; ln -s home/dir chain
+		ln -s ../home/mine tmp/others; chown -h 1002:1002 tmp/others
+		mkdir lib; ln -s lib roots; ln -s ../lib tmp/roots; ln -s loop loop`)
+	for _, user := range []string{"", "0:0"} {
+		write := func(name string) error {
+			return r.upload(Request{Path: name, User: user, InPlace: true, AskRoot: true, GiveFile: true}, strings.NewReader("new\n"))
+		}
+		for _, name := range []string{
+			"home/dir/answer", "home/dir/new", "home/dir/new/f", "home/file", "tmp/broken", "home/detour/answer",
+			"home/renamed/answer", "open/renamed/answer", "chain/answer", "tmp/others",
+		} {
+			if err := write(name); !errors.Is(err, fs.ErrPermission) {
+				t.Errorf("%s as %q: %v", name, user, err)
+			}
+		}
+		for _, name := range []string{"home/own", "roots/a", "tmp/roots/new/b"} {
+			if err := write(name); err != nil {
+				t.Errorf("%s as %q: %v", name, user, err)
+			}
+		}
+		if err := write("loop"); !errors.Is(err, syscall.ELOOP) {
+			t.Errorf("a loop as %q: %v", user, err)
 		}
 	}
-	if err := write("home/own"); err != nil {
-		t.Error(err)
-	}
-	if got := r.sh("ls -A etc; cat etc/answer home/mine"); got != "answer old new" {
+	if got := r.sh("ls -A etc; cat etc/answer home/mine lib/a lib/new/b"); got != "answer old new new new" {
 		t.Errorf("got %q", got)
 	}
 }
