@@ -58,3 +58,30 @@ func TestE2BRulesAddHeaders(t *testing.T) {
 	mcpContains(t, control("PUT", "/network", network(host, "first-secret", host)), "204 ")
 	expect(box.ID, host, first)
 }
+
+// guards P7
+func TestE2BRulesServeOnlyTheirOwner(t *testing.T) {
+	t.Parallel()
+	n, ctx := rightsNode(t), t.Context()
+	key := n.Token(t, "submitter")
+	box := rightsOpen(t, n, key, "", `{"network":{"rules":{"api.test":[{"transform":{"headers":{"Key":"secret"}}}]}}}`)
+	const upload, refusal = "POST /e2b/files?path=/work/a", "only its owner"
+	mcpContains(t, rightsSend(t, n, "X-Access-Token", box.Access, upload, "text"), "200 ")
+
+	command := client.ExecRequest{Command: []string{"true"}}
+	_, err := n.Admin.ExecWorkspace(ctx, box.ID, command, nil)
+	mcpContains(t, fmt.Sprint(err), refusal)
+	_, err = n.Admin.PreviewWorkspace(ctx, box.ID, 3000, client.PreviewRequest{})
+	mcpContains(t, fmt.Sprint(err), refusal)
+	w := accessMust(n.Admin.Workspace(ctx, box.ID))(t)
+	asAdmin := func(route, body string) string {
+		return rightsSend(t, n, "Authorization", "Bearer "+n.AdminToken, route, body)
+	}
+	mcpContains(t, asAdmin("POST /v1/tasks/"+w.Task+"/exec", `{"command":["true"]}`), "403 ", refusal)
+	admins := rightsOpen(t, n, n.AdminToken, "/"+box.ID+"/connect", "{}")
+	mcpContains(t, rightsSend(t, n, "X-Access-Token", admins.Access, upload, "other"), refusal)
+
+	mcpContains(t, asAdmin("GET /v1/workspaces/"+box.ID+"/files?path=a", ""), "200 text")
+	mcpContains(t, asAdmin("POST /v1/workspaces/"+box.ID+"/fork", `{"name":"copy"}`), `"copy"`)
+	accessMust(n.Admin.ExecWorkspace(ctx, "copy", command, nil))(t)
+}

@@ -207,6 +207,7 @@ func sessionUser(c *Request, task *fsm.TaskView) (string, *problem.Error) {
 
 // HoldsGrants returns a task's spec if the policy would let the caller submit it
 // now: a command in its sandbox can use all of its mounts, secrets and hosts.
+// No policy grants the header rules of somebody else's workspace.
 func (m *Manager) HoldsGrants(c *pipeline.Caller, task *fsm.TaskView) (*fsm.Spec, error) {
 	spec := new(fsm.Spec)
 	if err := fsm.Unmarshal(task.SpecBytes, spec); err != nil {
@@ -217,6 +218,10 @@ func (m *Manager) HoldsGrants(c *pipeline.Caller, task *fsm.TaskView) (*fsm.Spec
 	caller.Namespace = display.NamespaceOf(task)
 	if refused := m.Specs.Grants.Check(c.Principal, caller.PolicyRole(), spec); len(refused) > 0 {
 		return nil, problem.New(client.CodeGrantDenied, "task %s has a grant that the policy does not allow you (%s): %s", task.ID, refused[0].Location, refused[0].Message)
+	}
+	rules, hasRules := fsm.HeaderRulesOf(m.Host.State, caller.Namespace+"/"+spec.Workspace)
+	if hasRules && rules.Owner != c.Principal {
+		return nil, problem.New(client.CodeGrantDenied, "workspace %s adds its owner's keys to requests (network.rules), so only its owner can use it: 'holdfast workspace fork' makes a copy without them", spec.Workspace)
 	}
 	return spec, nil
 }
