@@ -16,6 +16,8 @@ const (
 	// pauseLead is how long a pause may take from removing the deadline to refusing sessions.
 	pauseLead = 3 * time.Second
 	pausePoll = 50 * time.Millisecond
+	// shellStart is how long a login shell on a busy node takes to reach its command on gVisor.
+	shellStart = 500 * time.Millisecond
 )
 
 // lingering returns a context that ends cleanUpTimeout after ctx, for steps that must not be left half done.
@@ -50,12 +52,36 @@ func (c *call) pause(ctx context.Context) (any, error) {
 	if _, err = c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: new(client.Duration(0))}); err != nil {
 		return nil, failure(err)
 	}
+	if w.Runtime != "" && !body.filesOnly() {
+		c.awaitShells(ctx, w.Name)
+	}
 	if _, err = stop(ctx, w.Name); client.IsConflict(err) && w.Deadline != nil { // refused, so it runs on
 		left := client.Duration(max(w.Deadline.Sub(c.host.Now()), time.Minute))
 		_, again := c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: &left})
 		err = errors.Join(err, again)
 	}
 	return nil, failure(err)
+}
+
+// awaitShells gives a command that was just started the time to begin. Its caller takes it for
+// running, but it would otherwise be frozen in /etc/profile, and begin only after the resume.
+func (c *call) awaitShells(ctx context.Context, sandbox string) {
+	ctx, cancel := context.WithTimeout(ctx, shellStart)
+	defer cancel()
+	list, err := c.API.Processes(ctx, sandbox)
+	if err != nil {
+		return // the pause does not depend on it
+	}
+	var left time.Duration
+	for _, p := range list.Processes {
+		if p.Result == nil {
+			left = max(left, shellStart-c.host.Now().Sub(p.StartedAt))
+		}
+	}
+	select {
+	case <-time.After(left):
+	case <-ctx.Done():
+	}
 }
 
 // failure hides a conflict, which the SDKs would take for a success that came earlier.

@@ -182,3 +182,19 @@ func TestForksCopyOneInstant(t *testing.T) {
 		t.Errorf("the saves are %+v", saves)
 	}
 }
+
+func TestPauseLetsANewCommandBegin(t *testing.T) {
+	r := newRig(t)
+	started := time.Now()
+	r.handle("GET /v1/workspaces/box/processes", func(*http.Request) any {
+		return object{"processes": []client.Process{{StartedAt: r.service.host.Now().Add(time.Hour)}}} // its node's clock is ahead
+	})
+	r.handle(updateRoute, r.update)
+	r.handle("POST /v1/workspaces/box/stop", func(*http.Request) any {
+		if waited := time.Since(started); waited < shellStart {
+			t.Errorf("it was stopped after %s", waited)
+		}
+		return r.box
+	})
+	r.expect(r.control("POST /sandboxes/box/pause", "{}"), "204 ")
+}
