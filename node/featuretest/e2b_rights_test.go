@@ -78,6 +78,9 @@ func TestTrafficTokenReachesOnlyPorts(t *testing.T) {
 		mcpContains(t, rightsSend(t, n, header, box.Traffic, "POST /e2b/execute", `{"code":"6*7"}`), "401 ", "reaches only ports")
 	}
 
+	expired := rightsSend(t, n, "Accept", "*/*", "GET /e2b/files?path=a&signature=v1_a&signature_expiration=1", "")
+	mcpContains(t, expired, `401 {"code":401,"message":"signature is already expired"}`)
+
 	secretOK(t, owner.RevokePreviews(t.Context(), box.ID))
 	rightsVisit(t, n, http.StatusUnauthorized, box.url(3000), e2b.TrafficHeader, box.Traffic)
 	mcpContains(t, rightsSend(t, n, e2b.TrafficHeader, box.Traffic, "GET /e2b/contexts", ""), "401 ", "revoked")

@@ -72,7 +72,11 @@ func refuseE2B(c *core.Call, p *problem.Error) bool {
 		return false
 	}
 	p.SetHeaders(c.W.Header())
-	e2b.WriteError(c.W, p.Status, p.Error())
+	message := p.Error()
+	if e2b.IsSignedURL(c.R) && p.Status == http.StatusUnauthorized {
+		message = p.Detail // programs compare the whole message with E2B's
+	}
+	e2b.WriteError(c.W, p.Status, message)
 	return true
 }
 
