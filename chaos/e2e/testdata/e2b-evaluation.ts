@@ -23,6 +23,7 @@ const kinds: [steps: string, check: string, want: string][] = [
   ['RUN apt-get update && apt-get install -y file', 'file -b /bin', 'symbolic link to usr/bin'],
   ['USER agent\nWORKDIR /srv/project\nCOPY data .\nRUN touch made', 'stat -c %U . seed made ~agent', 'agent agent agent agent'],
   ['COPY --chown=daemon:daemon data /opt/data\nENV PATH=/opt/bin:$PATH', 'stat -c %U:%G /opt/data/seed; echo ${PATH%%:*}', 'daemon:daemon /opt/bin'],
+  ['ENV APP=/srv/app A=$HOME/a\nWORKDIR $APP\nUSER user\nENV B=${HOME}/b', 'pwd; echo $A $B', '/srv/app /root/a /home/user/b'],
   ['RUN rm -r /usr/share/doc && mkdir /usr/share/doc && echo replaced >/etc/issue', 'ls /usr/share/doc; cat /etc/issue', 'replaced'],
 ]
 
