@@ -230,7 +230,7 @@ func TestGVisorUploadsIntoRootsDirectories(t *testing.T) {
 	for _, path := range []string{"/tests/a", "/app/b", "/app/new/c", "/etc/hosts"} {
 		m.ok(e2b.write(m.ctx, box, path, "text"))
 	}
-	for _, path := range []string{"planted/d", "/tmp/planted"} {
+	for _, path := range []string{"/home/user/planted/d", "/tmp/planted"} {
 		m.contains(fmt.Sprint(e2b.write(m.ctx, box, path, "text")), "a link that a user could have made")
 		m.contains(fmt.Sprint(e2b.write(m.ctx, box, path+"&username=root", "text")), "a link that a user could have made")
 	}
@@ -255,5 +255,20 @@ func TestGVisorSavesFileMetadata(t *testing.T) {
 		e, err := m.cl.StatWorkspaceFile(m.ctx, runtime, "/home/note")
 		m.ok(err)
 		m.contains(fmt.Sprint(runtime, e.Metadata), "author:ann")
+	}
+}
+
+func TestGVisorOtherUsersStartAtHome(t *testing.T) {
+	t.Parallel()
+	m := startMachines(t, 1)
+	e2b := m.dialE2B()
+	for want, flags := range map[string][]string{"/home/ann": nil, "/tmp": {"--work-dir", "/tmp"}} {
+		m.holdfast(append([]string{"template", "create", "box", "--replace", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB"}, flags...)...)
+		var box e2bSandbox
+		m.ok(e2b.call(m.ctx, "POST /sandboxes", e2bBody{"templateID": "box"}, &box))
+		m.ok(e2b.write(m.ctx, box, "note&username=ann", "at home"))
+		m.ok(e2b.expect(m.ctx, box, "cat "+want+"/note; rm -r /home/ann", "at home"))
+		m.ok(e2b.write(m.ctx, box, "note&username=ann", "without a home"))
+		m.ok(e2b.expect(m.ctx, box, "cat note", "without a home"))
 	}
 }

@@ -70,7 +70,7 @@ func TestWhatEachTokenReaches(t *testing.T) {
 	}
 
 	r.box.CreatedAt = r.box.CreatedAt.Add(time.Second) // a later workspace has the name
-	r.expect(r.with("X-Access-Token", access, health), "502 ", "was not found")
+	r.expect(r.with("X-Access-Token", access, health), "502 ", "was not found", "sandbox was killed or reached its end of life")
 	r.expect(r.with(TrafficHeader, traffic, contexts), "502 ", "was not found")
 }
 

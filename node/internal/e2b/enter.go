@@ -19,7 +19,14 @@ func (c *call) enter(ctx context.Context) error {
 	if c.Traffic {
 		return refuse(http.StatusUnauthorized, "the traffic token reaches only ports: this needs the sandbox's access token in the header X-Access-Token")
 	}
-	return c.enterWithEitherToken(ctx)
+	if err := c.enterWithEitherToken(ctx); err != nil || c.observes() {
+		return err
+	}
+	return c.explain(ctx, c.enterHome(ctx))
+}
+
+func (c *call) observes() bool {
+	return slices.Contains(observerPaths, strings.TrimPrefix(c.r.URL.Path, Prefix))
 }
 
 func (c *call) enterWithEitherToken(ctx context.Context) error {
@@ -42,7 +49,7 @@ func (c *call) enterWithEitherToken(ctx context.Context) error {
 	}
 	paused := err != nil
 	switch {
-	case w.State == "running", slices.Contains(observerPaths, strings.TrimPrefix(c.r.URL.Path, Prefix)):
+	case w.State == "running", c.observes():
 	case paused && labelsOf(w)[labelResume] != "":
 		_, err = c.resume(ctx, w.Name, new(client.Duration(defaultTimeout)), false)
 	case !paused && w.State == "stopped":
@@ -77,7 +84,7 @@ func (c *call) present(ctx context.Context) (*client.Workspace, error) {
 	w, err := c.API.Workspace(ctx, c.Sandbox)
 	switch {
 	case client.IsNotFound(err), err == nil && !c.IsFor(w.CreatedAt.UnixNano()):
-		return nil, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found")
+		return nil, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found: the sandbox was killed or reached its end of life")
 	case err != nil:
 		return nil, err
 	case c.paused(w):

@@ -23,6 +23,7 @@ func TestWhoAnUploadActsAs(t *testing.T) {
 	r := newRig(t)
 	var user string
 	var options sessions.Options
+	r.handle("GET /v1/workspaces/box/files", func(*http.Request) any { return notFound }) // /etc/passwd
 	r.handle("PUT /v1/workspaces/box/files", func(req *http.Request) any {
 		_, _ = io.Copy(io.Discard, req.Body)
 		user = req.Header.Get(client.UserHeader)
