@@ -49,6 +49,10 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 		{Destination: "/sys/fs/cgroup", Type: "cgroup"},
 		{Destination: "/dev/shm", Type: "tmpfs", Options: []string{"mode=1777", fmt.Sprint("size=", limits.MemoryBytes/2)}},
 	}
+	if !g.mountsTmp {
+		// runsc puts an empty /tmp into memory unless a mount names it, and skips a mount of an unknown type.
+		mounts = append(mounts, specs.Mount{Destination: "/tmp", Type: "part-of-the-root"})
+	}
 	for _, b := range binds {
 		access := "ro"
 		if b.Writable {

@@ -38,6 +38,9 @@ type Guest struct {
 	kernelPID int
 	status    *net.TCPConn // of agent.OpRun
 	severed   []connection // by the restore
+
+	restored  bool
+	mountsTmp bool // because its memory image expects that
 	scratch   *os.File
 	streams   []*stream
 

@@ -285,8 +285,9 @@ func (b *jailBuilder) addRoot() (string, error) {
 		old.Close()
 	}
 	overlay.Volume.merged = root
-	// Without a mount of its own, runsc would put an empty /tmp into memory.
-	b.binds = append([]bind{{"/" + tree + "/tmp", mountTarget{Target: "/tmp", Dir: true, Writable: true}}}, b.binds...)
+	if err := b.addTmp(tree, root); err != nil {
+		return "", err
+	}
 	points := []mountTarget{{Target: "/proc", Dir: true}, {Target: "/dev", Dir: true}, {Target: "/sys", Dir: true}}
 	for _, m := range b.binds {
 		points = append(points, m.mountTarget)
@@ -296,9 +297,6 @@ func (b *jailBuilder) addRoot() (string, error) {
 			return "", err
 		}
 	}
-	if info, err := root.Stat("tmp"); err == nil && info.Mode()&fs.ModeSticky == 0 {
-		_ = root.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
-	}
 	uid, gid := g.onHost(g.user).ids()
 	for _, dir := range overlay.Dirs {
 		_ = root.MkdirAll(dir[1:], 0o755) // whatever the user put in its place stays
@@ -307,6 +305,23 @@ func (b *jailBuilder) addRoot() (string, error) {
 		}
 	}
 	return "/" + tree, nil
+}
+
+// addTmp gives the root a /tmp that every user can write to.
+func (b *jailBuilder) addTmp(tree string, root *os.Root) error {
+	tmp := mountTarget{Target: "/tmp", Dir: true, Writable: true}
+	if b.guest.mountsTmp {
+		b.binds = append([]bind{{"/" + tree + "/tmp", tmp}}, b.binds...)
+	} else if b.guest.restored {
+		return nil // its files must stay as they are
+	}
+	if err := makeMountPoint(root, tmp); err != nil {
+		return err
+	}
+	if info, err := root.Stat("tmp"); err == nil && info.Mode()&fs.ModeSticky == 0 {
+		_ = root.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
+	}
+	return nil
 }
 
 // run starts a command in the jail and waits for it.

@@ -26,10 +26,13 @@ type stamp struct {
 	Keys     agent.Keys `json:",omitzero"`
 
 	Connections []connection `json:",omitempty"` // over the link; a restore resets them
+
+	TmpInRoot bool `json:",omitempty"` // earlier releases mounted /tmp
 }
 
 func (g *Guest) stamp() stamp {
 	s := stamp{GVisor: GVisorVersion, Program: g.program.Digest, MemoryBytes: g.spec.Limits.MemoryBytes, Protocol: g.protocol, Keys: g.keys}
+	s.TmpInRoot = !g.mountsTmp
 	for _, m := range g.spec.Mounts {
 		s.Mounts = append(s.Mounts, m.Target)
 	}
@@ -80,6 +83,8 @@ func (g *Guest) adoptStamp(dir string) error {
 	}
 	g.protocol = cmp.Or(saved.Protocol, agent.Version1)
 	g.keys = saved.Keys
+	g.restored = true
+	g.mountsTmp = !saved.TmpInRoot
 	g.severed = saved.Connections
 	return nil
 }
