@@ -26,7 +26,7 @@ const GVisorVersion = "v0.0.0-20261203234649-79e94b173005"
 const RemedyGVisor = "unpack the release's holdfast-gvisor archive into /usr/local/lib/holdfast, or build it with 'make gvisor'; then restart the node"
 
 const (
-	// guestIDs is the number of users and groups in a guest. Each has its own range of the host's.
+	// guestIDs is the number of users and groups for which each guest has its own range of the host's.
 	guestIDs = 1 << 16
 	// The ranges lie between those of systemd and the default ones of Config.UIDBase.
 	firstGuestID = 0x7000_0000
@@ -240,8 +240,8 @@ func (s Spec) ValidateForGVisor() error {
 		return invalid("Network", "must be loopback on gVisor, which reaches nothing outside either")
 	case s.Limits.MemoryBytes != 0 && s.Limits.MemoryBytes < MinGuestMemoryBytes:
 		return invalid("Limits.MemoryBytes", "must be at least %d MiB on gVisor", MinGuestMemoryBytes>>20)
-	case s.User != nil && max(s.User.UID, s.User.GID) >= guestIDs:
-		return invalid("User", "must have IDs below %d on gVisor", guestIDs)
+	case s.User != nil && max(s.User.UID, s.User.GID) > MaxGuestID():
+		return invalid("User", "must have IDs up to %d on gVisor", MaxGuestID())
 	}
 	return nil
 }

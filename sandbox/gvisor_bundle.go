@@ -42,7 +42,7 @@ var guestCapabilities = strings.Fields(`CAP_CHOWN CAP_DAC_OVERRIDE CAP_DAC_READ_
 func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 	const defaultOpenFiles, maxOpenFiles, cpuPeriod = 4096, 65536, 100_000
 	limits := g.spec.Limits
-	ids := []specs.LinuxIDMapping{{HostID: uint32(g.firstID), Size: guestIDs}}
+	ids := g.idRanges()
 	mounts := []specs.Mount{
 		{Destination: "/proc", Type: "proc"},
 		{Destination: "/sys", Type: "sysfs"},

@@ -68,7 +68,7 @@ type jailBuilder struct {
 }
 
 func (g *Guest) buildJail() error {
-	mapping, err := newIDMapping(User{}, g.onHost(User{}), guestIDs)
+	mapping, err := newUserNamespace(g.idMap(), g.idMap())
 	if err != nil {
 		return err
 	}
@@ -81,11 +81,6 @@ func (g *Guest) buildJail() error {
 	}
 	b := &jailBuilder{stage: stage{volumes: map[*Volume]string{}}, guest: g, mapping: mapping}
 	return awaitThread(b.build)
-}
-
-// onHost returns the IDs that a user of the guest has on the host.
-func (g *Guest) onHost(u User) User {
-	return User{uint32(g.firstID) + u.UID, uint32(g.firstID) + u.GID}
 }
 
 func (b *jailBuilder) build() (err error) {

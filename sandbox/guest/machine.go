@@ -178,8 +178,8 @@ func (m *Machine) account(name string) (a sandbox.Account, home string, err erro
 	case name != "":
 		a.User = sandbox.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
 	}
-	if max(a.UID, a.GID) > math.MaxUint16 {
-		return a, "", fmt.Errorf("the sandbox has no user or group ID above %d", math.MaxUint16)
+	if max(a.UID, a.GID) >= math.MaxInt32 {
+		return a, "", fmt.Errorf("the sandbox has no user or group ID above %d", math.MaxInt32-1)
 	}
 	for _, group := range found.Sgids {
 		a.Groups = append(a.Groups, uint32(group))

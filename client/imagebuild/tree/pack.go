@@ -30,6 +30,9 @@ const (
 // MaxBytes bounds the files of one copy.
 const MaxBytes = 16 << 30
 
+// MaxID is the highest user or group that a copy keeps. A higher one becomes 65534.
+const MaxID = 1<<31 - 2
+
 // maxHeldBytes bounds the names that a Pack keeps in memory.
 const maxHeldBytes = 32 << 20
 

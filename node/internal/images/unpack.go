@@ -21,6 +21,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"holdfast/client/safetar"
+	"holdfast/sandbox"
 )
 
 const (
@@ -234,12 +235,19 @@ func (u *unpacker) setOwner(name string, h *tar.Header) error {
 	if !u.keepOwners {
 		return nil
 	}
-	const nobody = 65534
-	err := u.root.Lchown(name, int(min(uint(h.Uid), nobody)), int(min(uint(h.Gid), nobody)))
+	err := u.root.Lchown(name, guestID(h.Uid), guestID(h.Gid))
 	if err != nil || h.Typeflag == tar.TypeSymlink {
 		return err
 	}
 	return u.root.Chmod(name, h.FileInfo().Mode()) // last, because chown clears the setuid bit
+}
+
+func guestID(id int) int {
+	const nobody = 65534
+	if uint(id) > uint(sandbox.MaxGuestID()) {
+		return nobody
+	}
+	return id
 }
 
 func (u *unpacker) makeDirs(name string) error {

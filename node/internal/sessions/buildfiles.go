@@ -260,7 +260,10 @@ func (u *buildUnpacker) setOwnerAndMode(fd int, h *tar.Header) error {
 // guestID turns an ID that a sandbox does not have into nobody, as unpacking an image does.
 func guestID(id int) int {
 	const nobody = 65534
-	return int(min(uint(id), nobody))
+	if uint(id) > tree.MaxID {
+		return nobody
+	}
+	return id
 }
 
 func setTime(dir int, name string, at time.Time) error {

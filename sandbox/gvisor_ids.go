@@ -1,0 +1,63 @@
+package sandbox
+
+import (
+	"os"
+	"sync"
+
+	specs "github.com/opencontainers/runtime-spec/specs-go"
+)
+
+// Archives name owners far above guestIDs, and the host has too few IDs to give each guest
+// its own. So all guests share the host's upper half for those. No process of the host runs
+// under them: they only own files, on mounts that are private to one jail.
+const (
+	sharedIDOffset = 1 << 31
+	maxSharedID    = 1<<31 - 2 // the next would be the host's invalid ID
+)
+
+// MaxGuestID returns the highest user or group ID of a sandbox on gVisor on this machine.
+func MaxGuestID() uint32 {
+	if hasSharedIDs() {
+		return maxSharedID
+	}
+	return guestIDs - 1
+}
+
+// hasSharedIDs is false in a user namespace that has only a part of the host's IDs.
+var hasSharedIDs = sync.OnceValue(func() bool {
+	for _, file := range []string{"/proc/self/uid_map", "/proc/self/gid_map"} {
+		text, _ := os.ReadFile(file) // without it, no ID is known to exist
+		host := hostFacts{ids: parseIDMap(string(text))}
+		if host.cannotMap(sharedIDOffset, maxSharedID+1) != nil {
+			return false
+		}
+	}
+	return true
+})
+
+// idRanges maps the guest's users, and likewise its groups, to the host's.
+func (g *Guest) idRanges() []specs.LinuxIDMapping {
+	ranges := []specs.LinuxIDMapping{{HostID: g.hostID(0), Size: guestIDs}}
+	if hasSharedIDs() {
+		ranges = append(ranges, specs.LinuxIDMapping{ContainerID: guestIDs, HostID: g.hostID(guestIDs), Size: maxSharedID + 1 - guestIDs})
+	}
+	return ranges
+}
+
+// onHost returns the IDs that a user of the guest has on the host.
+func (g *Guest) onHost(u User) User { return User{g.hostID(u.UID), g.hostID(u.GID)} }
+
+func (g *Guest) hostID(id uint32) uint32 {
+	if id >= guestIDs {
+		return sharedIDOffset + id
+	}
+	return uint32(g.firstID) + id
+}
+
+// idMap returns idRanges as a uid_map or gid_map.
+func (g *Guest) idMap() (text string) {
+	for _, r := range g.idRanges() {
+		text += idRange(r.ContainerID, r.HostID, int(r.Size))
+	}
+	return text
+}
