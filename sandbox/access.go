@@ -80,11 +80,13 @@ type Files struct {
 	root    *os.File
 	within  string // "" for the whole sandbox
 	noLinks bool
+
+	native *Sandbox // nil if this process is inside the sandbox
 }
 
 // WithoutLinks returns the same files, but a path that leads through a link fails with ELOOP.
 func (f *Files) WithoutLinks() *Files {
-	return &Files{root: f.root, within: f.within, noLinks: true}
+	return &Files{root: f.root, within: f.within, noLinks: true, native: f.native}
 }
 
 // Files calls use on a thread that has the sandbox's user and no capability. Other
@@ -100,14 +102,14 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 		if err := becomeUser(s.who.host); err != nil {
 			return fmt.Errorf("take on the sandbox's user: %w", err)
 		}
-		f := &Files{root: root}
+		f := &Files{root: root, native: s}
 		if within != "" {
 			dir, err := f.Open(within, unix.O_PATH|unix.O_DIRECTORY)
 			if err != nil {
 				return err
 			}
 			defer dir.Close()
-			f = &Files{root: dir, within: within}
+			f = &Files{root: dir, within: within, native: s}
 		}
 		return use(f)
 	})

@@ -209,7 +209,7 @@ func devices(b *base) error {
 			return fmt.Errorf("make device %s read-only: %w", name, err)
 		}
 	}
-	if err := errors.Join(os.Mkdir(dir+"/shm", 0o755), os.Mkdir(dir+"/pts", 0o755)); err != nil {
+	if err := errors.Join(os.Mkdir(dir+"/shm", 0o755), os.Mkdir(dir+"/pts", 0o755), os.Mkdir(b.at+BuildDir, 0o755)); err != nil {
 		return err
 	}
 	for name, to := range map[string]string{"ptmx": "pts/ptmx", "fd": "/proc/self/fd", "stdin": "/proc/self/fd/0", "stdout": "/proc/self/fd/1", "stderr": "/proc/self/fd/2"} {

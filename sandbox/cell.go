@@ -58,6 +58,7 @@ type grants struct {
 	overlay      *Overlay
 	writable     bool
 	nodePrograms bool
+	build        bool
 	user         *User
 	attachments  []Attachment
 
@@ -65,7 +66,7 @@ type grants struct {
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.User, s.Attachments, false}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, false}
 }
 
 // none says whether there is nothing to attach.
@@ -270,7 +271,7 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		if err != nil {
 			return files, nil, err
 		}
-		targets = append(targets, mountTarget{Target: SecretsFolder, Dir: true})
+		targets = append(targets, mountTarget{Target: secretsDir(g.build), Dir: true})
 	}
 	if g.scratch != nil {
 		bounds := *g.scratch

@@ -35,6 +35,7 @@ type Command struct {
 
 	KillRemaining bool // when it exits, kill all that it has started
 	KeepEnv       bool // do not set HOME and USER for another user
+	Unshare       bool // on gVisor, its mounts, host name and IPC objects end with it
 }
 
 // Process is a command started by Exec. The caller must call Wait once.

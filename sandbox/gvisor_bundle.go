@@ -67,7 +67,7 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 	return specs.Spec{
 		Version: specs.Version, Hostname: strings.TrimSpace(etcFiles["hostname"]), Root: &specs.Root{Path: root}, Mounts: mounts,
 		Process: &specs.Process{
-			Args: []string{agent.Path}, Cwd: "/",
+			Args: []string{g.agentPath()}, Cwd: "/",
 			Capabilities: &specs.LinuxCapabilities{Bounding: guestCapabilities, Effective: guestCapabilities, Permitted: guestCapabilities},
 			Rlimits: []specs.POSIXRlimit{
 				{Type: "RLIMIT_NOFILE", Soft: uint64(cmp.Or(limits.OpenFiles, defaultOpenFiles)), Hard: uint64(max(limits.OpenFiles, maxOpenFiles))},
@@ -84,6 +84,13 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 			Resources: &specs.LinuxResources{CPU: &specs.LinuxCPU{Quota: new(limits.CPUQuotaMillis() * cpuPeriod / 1000), Period: new(uint64(cpuPeriod))}},
 		},
 	}
+}
+
+func (g *Guest) agentPath() string {
+	if g.spec.Build {
+		return agent.BuildPath
+	}
+	return agent.Path
 }
 
 // imagePath is where a runsc command finds the directory of a memory image.

@@ -18,6 +18,9 @@ func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err 
 	if g.spec.Scratch != nil {
 		return nil, errors.New("a scratch directory is in no save, and its processes may depend on it")
 	}
+	if g.spec.Build {
+		return nil, errors.New("the mounts of a build's step are in no save")
+	}
 	image, err := os.Open(dir)
 	if err != nil {
 		return nil, err

@@ -14,8 +14,6 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/sandbox/internal/agent"
 )
 
 // A jail is the namespaces in which the runsc commands of one guest run. Its root is a
@@ -88,7 +86,7 @@ func (b *jailBuilder) build() (err error) {
 	if err := b.enter(); err != nil {
 		return err
 	}
-	if err := cmp.Or(os.Chmod(".", 0o755), b.addSystem()); err != nil {
+	if err := cmp.Or(os.Chmod(".", 0o755), b.shareBuildDir(), b.addSystem()); err != nil {
 		return err
 	}
 	if err := b.addGrants(); err != nil {
@@ -172,7 +170,7 @@ func (b *jailBuilder) addSystem() error {
 			return err
 		}
 	}
-	b.binds = append(b.binds, bind{jailAgent, mountTarget{Target: agent.Path}})
+	b.binds = append(b.binds, bind{jailAgent, mountTarget{Target: b.guest.agentPath()}})
 	return nil
 }
 
@@ -181,6 +179,19 @@ func (b *jailBuilder) share(mount *os.File, target mountTarget) error {
 	source := "/bind" + strconv.Itoa(len(b.binds))
 	b.binds = append(b.binds, bind{source, target})
 	return place(mount, source)
+}
+
+// shareBuildDir must come before the mounts within BuildDir.
+func (b *jailBuilder) shareBuildDir() error {
+	g := b.guest
+	if !g.spec.Build {
+		return nil
+	}
+	dir, err := b.openBuildDir(g.spec.Overlay.Volume, g.agentPath(), b.mapping)
+	if err != nil {
+		return err
+	}
+	return b.share(dir, mountTarget{Target: BuildDir, Dir: true, Writable: true})
 }
 
 // addGrants adds the secrets, the scratch directory and the host's paths.
@@ -195,7 +206,7 @@ func (b *jailBuilder) addGrants() error {
 		secrets.Close()
 		return err
 	}
-	if err := b.share(secrets, mountTarget{Target: SecretsFolder, Dir: true}); err != nil {
+	if err := b.share(secrets, mountTarget{Target: g.spec.SecretsDir(), Dir: true}); err != nil {
 		return err
 	}
 	if s := g.spec.Scratch; s != nil {
@@ -285,7 +296,9 @@ func (b *jailBuilder) addRoot() (string, error) {
 	}
 	points := []mountTarget{{Target: "/proc", Dir: true}, {Target: "/dev", Dir: true}, {Target: "/sys", Dir: true}}
 	for _, m := range b.binds {
-		points = append(points, m.mountTarget)
+		if !within(m.Target, BuildDir) {
+			points = append(points, m.mountTarget)
+		}
 	}
 	for _, m := range points {
 		if err := makeMountPoint(root, m); err != nil {
@@ -307,7 +320,7 @@ func (b *jailBuilder) addTmp(tree string, root *os.Root) error {
 	tmp := mountTarget{Target: "/tmp", Dir: true, Writable: true}
 	if b.guest.mountsTmp {
 		b.binds = append([]bind{{"/" + tree + "/tmp", tmp}}, b.binds...)
-	} else if b.guest.restored {
+	} else if b.guest.restored || b.guest.spec.Build {
 		return nil // its files must stay as they are
 	}
 	if err := makeMountPoint(root, tmp); err != nil {

@@ -79,7 +79,9 @@ func (s *script) landlock(abi int, req request) {
 	}
 	attr = binary.NativeEndian.AppendUint64(attr, scoped)
 	s.do("make the Landlock rules", unix.SYS_LANDLOCK_CREATE_RULESET, s.bytes(attr), len(attr), 0).into(rRuleset)
-	s.landlockAllow("/tmp", tree)
+	if !slices.ContainsFunc(req.Mounts, func(m mountTarget) bool { return m.OwnTmp }) { // a writable root need not have one
+		s.landlockAllow("/tmp", tree)
+	}
 	s.landlockAllow("/dev/shm", tree)
 	s.landlockAllow("/dev", file)
 	// Not /proc: what a process may write about itself there it can do without, and

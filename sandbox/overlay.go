@@ -63,6 +63,8 @@ func (s Spec) validOverlay() error {
 		return invalid("Writable", "needs RootFS and Overlay")
 	case s.NodePrograms && !s.Writable:
 		return invalid("NodePrograms", "needs Writable")
+	case s.Build && (!s.Writable || s.NodePrograms || !o.KeepTmp || s.Volume != nil):
+		return invalid("Build", "needs a Writable image with KeepTmp, and no Volume")
 	case o == nil:
 		return nil
 	case o.Volume == nil:
@@ -129,6 +131,11 @@ func (c *cell) addVolumes(g grants, files []*os.File, targets []mountTarget) ([]
 func (s *stage) build(g grants, mapping int) error {
 	if err := s.enter(); err != nil {
 		return err
+	}
+	if g.build {
+		if err := s.addBuildDir(g.overlay.Volume, mapping); err != nil {
+			return err
+		}
 	}
 	v := g.volume
 	if v != nil {
@@ -264,10 +271,13 @@ func (s *stage) addTmp(v *Volume) error {
 
 // prepareTreeTmp prepares the tree's own /tmp, in which an earlier sandbox may have left
 // anything in the place of a mount point.
-func (s *stage) prepareTreeTmp(merged *os.Root) error {
+func (s *stage) prepareTreeTmp(merged *os.Root, build bool) error {
 	tmp := mountTarget{Target: "/tmp", Dir: true}
-	if err := makeMountPoint(merged, tmp); err != nil {
-		return err
+	if !build {
+		if err := makeMountPoint(merged, tmp); err != nil {
+			return err
+		}
+		_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
 	}
 	for i, m := range s.targets {
 		if !within(m.Target, tmp.Target) {
@@ -278,7 +288,6 @@ func (s *stage) prepareTreeTmp(merged *os.Root) error {
 		}
 		s.targets[i].Prepared = true
 	}
-	_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
 	return nil
 }
 
@@ -302,7 +311,7 @@ func (s *stage) addOverlay(g grants, mapping int, tmpInTree bool) error {
 		return err
 	}
 	if tmpInTree {
-		if err := s.prepareTreeTmp(v.merged); err != nil {
+		if err := s.prepareTreeTmp(v.merged, g.build); err != nil {
 			return err
 		}
 	}
@@ -377,9 +386,11 @@ func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) err
 		carried = slices.Concat(carriedDirs, NodeSkeleton().mountPoints())
 		sudo = nodeSudoPath
 	}
-	points := slices.DeleteFunc(slices.Clone(s.targets), func(m mountTarget) bool { return inScratch(m.Target) })
+	points := slices.DeleteFunc(slices.Clone(s.targets), func(m mountTarget) bool { return inScratch(m.Target) || within(m.Target, BuildDir) })
 	for _, dir := range carried {
-		points = append(points, mountTarget{Target: dir, Dir: true})
+		if dir != "/tmp" || !ownTmp {
+			points = append(points, mountTarget{Target: dir, Dir: true})
+		}
 	}
 	for _, m := range points {
 		if err := makeMountPoint(merged, m); err != nil {
@@ -389,14 +400,20 @@ func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) err
 	for _, dir := range g.overlay.Dirs {
 		_ = merged.MkdirAll(dir[1:], 0o755) // whatever the user put in its place stays
 	}
-	if wantsSudo(merged, sudo) {
-		program, err := duplicateFile(s.sudo)
-		if err != nil {
+	if !g.build && wantsSudo(merged, sudo) {
+		if err := s.addSudo(sudo); err != nil {
 			return err
 		}
-		s.files, s.targets = append(s.files, program), append(s.targets, mountTarget{Target: sudo})
 	}
 	return s.export(tree, mountTarget{Root: true, NodePrograms: g.nodePrograms, OwnTmp: ownTmp})
+}
+
+func (s *stage) addSudo(target string) error {
+	program, err := duplicateFile(s.sudo)
+	if err == nil {
+		s.files, s.targets = append(s.files, program), append(s.targets, mountTarget{Target: target})
+	}
+	return err
 }
 
 // makeMountPoint makes a path reachable without a symbolic link. What is in the way is

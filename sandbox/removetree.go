@@ -25,6 +25,23 @@ func RemoveTree(parent *os.Root, name string) error {
 	return nil
 }
 
+// ForceRemoveTree is RemoveTree that also empties the caller's read-only directories.
+func ForceRemoveTree(dir *os.Root, name string) error {
+	if err := RemoveTree(dir, name); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	_ = fs.WalkDir(dir.FS(), name, func(name string, e fs.DirEntry, err error) error { // the removal reports what is left
+		if err != nil || !e.IsDir() {
+			return nil
+		}
+		if len(name) >= unix.PathMax {
+			return fs.SkipDir
+		}
+		return dir.Chmod(name, 0o700)
+	})
+	return RemoveTree(dir, name)
+}
+
 // treeRemover has only the directory open that it is in, and returns through "..".
 type treeRemover struct {
 	dir   *os.File

@@ -57,6 +57,14 @@ func PrepareRootFS(root *os.Root, dirs ...string) error {
 	return TrustRepositories(root)
 }
 
+// oneUserFiles let package managers work with one user, who has no capability.
+var oneUserFiles = map[string]string{
+	// Apt verifies that it has become the user _apt.
+	"etc/apt/apt.conf.d/00holdfast": "APT::Sandbox::User \"root\";\n",
+	// To sync a file, dpkg opens it again for writing, which fails for a read-only one.
+	"etc/dpkg/dpkg.cfg.d/holdfast": "force-unsafe-io\n",
+}
+
 // PrepareWritable is PrepareRootFS for an image that is used with Spec.Writable. Its
 // files must belong to root, who must be able to write to every directory.
 func PrepareWritable(root *os.Root, dirs ...string) error {
@@ -68,13 +76,10 @@ func PrepareWritable(root *os.Root, dirs ...string) error {
 	}
 	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
 	files := map[string]string{"etc/hosts": etcFiles["hosts"], "etc/hostname": etcFiles["hostname"], "etc/resolv.conf": etcFiles["resolv.conf"]}
-	if info, err := root.Stat("etc/apt/apt.conf.d"); err == nil && info.IsDir() {
-		// Apt verifies that it has become the user _apt.
-		files["etc/apt/apt.conf.d/00holdfast"] = "APT::Sandbox::User \"root\";\n"
-	}
-	if info, err := root.Stat("etc/dpkg/dpkg.cfg.d"); err == nil && info.IsDir() {
-		// To sync a file, dpkg opens it again for writing, which fails for a read-only one.
-		files["etc/dpkg/dpkg.cfg.d/holdfast"] = "force-unsafe-io\n"
+	for name, text := range oneUserFiles {
+		if info, err := root.Stat(path.Dir(name)); err == nil && info.IsDir() {
+			files[name] = text
+		}
 	}
 	if _, err := root.Lstat(sudoPath[1:]); errors.Is(err, fs.ErrNotExist) {
 		_ = replaceFile(root, sudoPath[1:], "") // it may lie behind a broken link

@@ -13,6 +13,8 @@ import (
 type Secret struct {
 	Name  string // within SecretsFolder
 	Value []byte
+	// Public lets every user of the sandbox read it.
+	Public bool
 }
 
 // SecretsFolder is where secrets are.
@@ -106,6 +108,11 @@ func writeSecret(dir *os.File, s Secret, user User) error {
 	defer f.Close()
 	if _, err := f.Write(s.Value); err != nil {
 		return fmt.Errorf("write the secret %s: %w", s.Name, err)
+	}
+	if s.Public {
+		if err := f.Chmod(0o444); err != nil {
+			return fmt.Errorf("make %s readable: %w", s.Name, err)
+		}
 	}
 	if err := f.Chown(user.ids()); err != nil {
 		return fmt.Errorf("give the secret %s to the task's user: %w", s.Name, err)

@@ -66,8 +66,11 @@ type Spec struct {
 	Writable bool
 	// NodePrograms keeps the host's system directories in a Writable root, whose RootFS is a Skeleton.
 	NodePrograms bool
-	Overlay      *Overlay // nil is none
-	User         *User    // nil is 1000:1000
+	// Build adds nothing to a Writable root on disk but /dev, /proc, /sys and the grants. See
+	// PrepareBuild, Volume.SetForBuild and Files.BeginStep.
+	Build   bool
+	Overlay *Overlay // nil is none
+	User    *User    // nil is 1000:1000
 
 	Volume *Volume // nil is none
 	// VolumeLayers are host directories that show through Volume, copy-on-write, the

@@ -42,7 +42,7 @@ func isSudo() bool {
 		return false
 	}
 	self, _ := os.Executable()
-	return self == sudoPath || self == nodeSudoPath
+	return self == sudoPath || self == nodeSudoPath || self == buildSudoPath
 }
 
 // sudo returns only if it executes no command.

@@ -22,7 +22,8 @@ import (
 // returns what serves the connections of sandbox.Agent.OpenSession.
 func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
 	agent.Included.Store(true)
-	if len(os.Args) != 1 || os.Args[0] != agent.Path || os.Getpid() != 1 {
+	namedAsAgent := len(os.Args) == 1 && (os.Args[0] == agent.Path || os.Args[0] == agent.BuildPath)
+	if !namedAsAgent || os.Getpid() != 1 {
 		return
 	}
 	// Go exits on these signals, which an init process survives. One that is ignored would stay

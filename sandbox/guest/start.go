@@ -137,6 +137,9 @@ func (p *Process) fork(c sandbox.Command, account sandbox.Account, streams []uin
 		Setsid: true, Setctty: c.Terminal,
 		Credential: &syscall.Credential{Uid: account.UID, Gid: account.GID, Groups: account.Groups},
 	}}
+	if c.Unshare {
+		attr.Sys.Cloneflags = unix.CLONE_NEWNS | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC
+	}
 	program := lookPath(c)
 
 	m := p.machine

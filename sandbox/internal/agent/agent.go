@@ -28,6 +28,8 @@ const (
 	// Path is where a sandbox sees this program, which runs there under the name Name.
 	Path = "/run/holdfast-agent"
 	Name = "holdfast-agent"
+	// BuildPath takes the place of Path in a sandbox for a build.
+	BuildPath = "/dev/.build/" + Name
 
 	// Port is no proof of who listens: gVisor lets every user bind low ports.
 	Port = 1
