@@ -96,8 +96,8 @@ func (p *proxy) imageCAs(system *trustStore) (added []byte, unread []string) {
 
 // addFile returns the file's path in the sandbox.
 func (p *proxy) addFile(name string, content []byte) string {
-	p.attempt.Sandbox.Secrets = append(p.attempt.Sandbox.Secrets, sandbox.Secret{Name: name, Value: content})
-	return sandbox.SecretsFolder + "/" + name
+	p.attempt.Sandbox.Secrets = append(p.attempt.Sandbox.Secrets, sandbox.Secret{Name: name, Value: content, Public: true})
+	return p.attempt.Sandbox.SecretsDir() + "/" + name
 }
 
 // prependOption adds to a variable that holds options, of which a later one wins.
