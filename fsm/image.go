@@ -62,6 +62,7 @@ var CmdSetImage = DefineCommand(135, "set_image", 2, func(tx *Tx, c *SetImage) R
 	case image.Blob == "" && !exists:
 		return refuse(CodeNotFound, "namespace %q has no imported image %s", image.Namespace, image.Name)
 	case image.Blob == "":
+		rememberImage(tx, old)
 		Images.Delete(tx, Images.Key(image))
 		return Result{}
 	case !exists && len(Images.List(tx, image.Namespace+"/")) >= maxImages(tx.cluster.Level):
@@ -69,6 +70,9 @@ var CmdSetImage = DefineCommand(135, "set_image", 2, func(tx *Tx, c *SetImage) R
 	}
 	if _, r := FindBlob(tx, image.Namespace, image.Blob); r.Code != OK {
 		return r
+	}
+	if exists && old.Digest != image.Digest {
+		rememberImage(tx, old)
 	}
 	image.ImportedAt = tx.Now()
 	Images.Put(tx, image)

@@ -130,6 +130,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 	if u := tx.usageOf(c.Name); u.Queued+u.Running > 0 {
 		return refuse(CodeConflict, "namespace %q has %d unfinished tasks: cancel them or wait", c.Name, u.Queued+u.Running)
 	}
+	dropImageTraces(tx, c.Name)
 	for section, def := range tableDefs {
 		if def == nil || !def.namespaced {
 			continue

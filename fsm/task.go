@@ -187,6 +187,7 @@ type Spec struct {
 	NativeSave string `cbor:"140,keyasint,omitempty" level:"5,runtime"`
 
 	KeepTmp bool `cbor:"95,keyasint,omitempty" level:"4,keep_tmp"` // of a workspace
+	Build   bool `cbor:"127,keyasint,omitempty" level:"6,build"`   // the workspace's root has only the image's files
 
 	OpenFiles   uint32 `cbor:"110,keyasint,omitempty" level:"4,open_files"`
 	FileWatches uint32 `cbor:"111,keyasint,omitempty" level:"4,file_watches"`
@@ -194,6 +195,9 @@ type Spec struct {
 	// MaxCPUMillis lets an attempt use idle CPUs beyond Shape.CPUMillis, up to this in all.
 	MaxCPUMillis uint32 `cbor:"100,keyasint,omitempty" level:"6,resources.max_cpu_millis"`
 }
+
+// ForBuild reports whether the spec is that of an image build's workspace.
+func (s *Spec) ForBuild() bool { return s.Build && s.Durable }
 
 // IOLimits bound what an attempt moves to and from disks. Zero is no bound.
 type IOLimits struct {

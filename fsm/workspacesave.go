@@ -14,6 +14,8 @@ const (
 	BuildLevel = 5
 	// BuildCachePrefix starts the names of the saves in which builds cache their steps.
 	BuildCachePrefix = "build-cache-"
+	// BuildImagePrefix starts the names of those that only hold an image while a build runs.
+	BuildImagePrefix = BuildCachePrefix + "image-"
 )
 
 // WorkspaceSave is a save that is kept until it is deleted, with the spec that it ran with.
@@ -75,6 +77,23 @@ var CmdReplaceWorkspaceSave = DefineCommand(85, "replace_workspace_save", 6, fun
 		WorkspaceSaves.Delete(tx, key) // a refusal undoes this
 	}
 	return putWorkspaceSave(tx, s)
+})
+
+// RenewBuildSave makes an entry of the build cache the newest, and so the last to be evicted.
+type RenewBuildSave struct {
+	Namespace string `cbor:"1,keyasint"`
+	Name      string `cbor:"2,keyasint"`
+}
+
+// CmdRenewBuildSave applies RenewBuildSave.
+var CmdRenewBuildSave = DefineCommand(126, "renew_build_save", 6, func(tx *Tx, c *RenewBuildSave) Result {
+	s, ok := WorkspaceSaves.Get(tx, c.Namespace+"/"+c.Name)
+	if !ok || !s.InBuildCache() {
+		return refuse(CodeNotFound, "the build cache has no save %.70q", c.Name)
+	}
+	s.CreatedAt = tx.Now()
+	WorkspaceSaves.Put(tx, s)
+	return Result{}
 })
 
 // DeleteWorkspaceSave removes a named save.
