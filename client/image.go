@@ -143,3 +143,9 @@ func (c *Client) Images(ctx context.Context) (*ImageList, error) {
 func (c *Client) DeleteImage(ctx context.Context, name string, opts ...CallOption) error {
 	return c.mutate(ctx, "delete image", http.MethodDelete, "/v1/images/"+url.PathEscape(name), nil, nil, opts)
 }
+
+// ForgetImage is DeleteImage, after which the name refers to its registry again. It also takes
+// the name of an image that was deleted earlier.
+func (c *Client) ForgetImage(ctx context.Context, name string, opts ...CallOption) error {
+	return c.mutate(ctx, "delete image", http.MethodDelete, "/v1/images/"+url.PathEscape(name)+"?forget=true", nil, nil, opts)
+}

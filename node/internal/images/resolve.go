@@ -63,8 +63,9 @@ func registryOf(image fsm.Image) string {
 }
 
 // Locate sets where an image comes from, without contacting a registry. It returns
-// the owner of an imported image.
-func (s *Service) Locate(ctx context.Context, namespace string, image *fsm.Image) (owner string, err error) {
+// the owner of an imported image. One that was replaced or deleted is found only if a
+// save of holder keeps it, and is otherwise refused.
+func (s *Service) Locate(ctx context.Context, namespace, holder string, image *fsm.Image) (owner string, err error) {
 	if last := s.synced.Load(); last == nil || time.Since(*last) > barrierTTL {
 		if err := s.host.Barrier(ctx); err != nil {
 			return "", err
@@ -81,8 +82,9 @@ func (s *Service) Locate(ctx context.Context, namespace string, image *fsm.Image
 	}
 	if isScratch(image.Name) {
 		image.Registry = fsm.ImportedRegistry
+		return "", nil
 	}
-	return "", nil
+	return "", locateFormer(s.host.State, namespace, holder, image)
 }
 
 // Resolve pins a located image to a digest, and checks that the namespace can read it.

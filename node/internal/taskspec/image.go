@@ -69,7 +69,7 @@ func (s *Admitter) locateImage(principal string, spec *fsm.Spec, prefix string) 
 		return problem.InvalidAt(prefix+"image", "this server does not support images")
 	}
 	byTag := image.Digest == ""
-	owner, err := images.Feature.Of(s.Host).Locate(context.Background(), fsm.NamespaceName(spec.Shape.Namespace), image)
+	owner, err := images.Feature.Of(s.Host).Locate(context.Background(), fsm.NamespaceName(spec.Shape.Namespace), principal, image)
 	if err != nil {
 		return problem.From(err)
 	}

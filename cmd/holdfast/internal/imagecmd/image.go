@@ -28,10 +28,11 @@ func ImageCmd(a *cli.App) *cobra.Command {
 			t.PrintThings(a.Out)
 		}),
 	}
-	var yes bool
+	var yes, forget bool
 	remove := &cobra.Command{
 		Use: "delete REF", Short: "Delete an imported image", Aliases: []string{"rm"}, Args: cli.ExactArgs(1),
-		Example: "  holdfast image delete --yes app:1.0",
+		Long:    "Delete an imported image. Its name is refused from then on, and is never sent to a registry,\nuntil you import it again or pass --forget.",
+		Example: "  holdfast image delete --yes app:1.0\n  holdfast image delete --forget python:3.13",
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (map[string]string, error) {
 			err := a.Confirm(yes, func() (string, error) {
 				cluster, err := a.ThisCluster()
@@ -40,10 +41,15 @@ func ImageCmd(a *cli.App) *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			return map[string]string{"deleted": args[0]}, cl.DeleteImage(ctx, args[0])
+			deleteImage := cl.DeleteImage
+			if forget {
+				deleteImage = cl.ForgetImage
+			}
+			return map[string]string{"deleted": args[0]}, deleteImage(ctx, args[0])
 		}, func(result map[string]string) { a.Say("image %s deleted", result["deleted"]) }),
 	}
 	remove.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	remove.Flags().BoolVar(&forget, "forget", false, "let the name refer to its registry again, also if the image was deleted earlier")
 	add := imageImportCmd(a)
 	c := &cobra.Command{Use: "image", Short: "Build, import and manage container images", Args: cobra.ArbitraryArgs, RunE: cli.Group, Example: add.Example}
 	c.AddCommand(imageBuildCmd(a), add, list, remove, imagePruneCmd(a))

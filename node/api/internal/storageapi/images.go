@@ -88,13 +88,27 @@ func (s *Routes) importImage(ctx context.Context, c *core.Call, in *core.BodyInp
 
 type deleteImageInput struct {
 	core.Keyed
-	Name string `path:"name" doc:"With slashes percent-encoded"`
+	Name   string `path:"name" doc:"With slashes percent-encoded"`
+	Forget bool   `query:"forget" doc:"Let the name refer to its registry again, also if its image was deleted earlier"`
 }
 
 func (s *Routes) deleteImage(ctx context.Context, c *core.Call, in *deleteImageInput) (_ *core.EmptyOutput, err error) {
 	if c.Target, err = ImportedName("path.name", in.Name); err != nil {
 		return nil, err
 	}
+	if in.Forget {
+		return s.forgetImage(ctx, c, in.Key, c.Target)
+	}
 	fresh, err := s.SetImage(ctx, c, in.Key, fsm.ImportedImage{Namespace: c.Namespace, Name: c.Target})
 	return &core.EmptyOutput{Freshness: fresh}, err
+}
+
+func (s *Routes) forgetImage(ctx context.Context, c *core.Call, key, name string) (*core.EmptyOutput, error) {
+	cmd := fsm.ForgetImage{Namespace: c.Namespace, Name: name}
+	if s.pipe.Check(c.Caller, manageImages, pipeline.Resource{Namespace: c.Namespace}) != nil {
+		cmd.Owner = c.Principal
+	}
+	c.Target += " and its name"
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdForgetImage, key, cmd)
+	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, err
 }

@@ -34,6 +34,9 @@ func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name 
 	case isSave && (save.Owner == c.Principal || !isTemplate && !builtIn):
 		req.FromSave = name
 		req.author, req.createdAt = save.Owner, save.CreatedAt
+		if stored := decodeWorkspaceSpec(save.Spec); stored != nil && stored.Image != nil {
+			req.importedImage = stored.Image.Registry == fsm.ImportedRegistry
+		}
 		req.Spec, err = m.savedSpec(c, save)
 	case isTemplate:
 		if save, _ := fsm.WorkspaceSaves.Get(view, c.Namespace+"/"+t.Save); save.Blob != t.Blob {
@@ -82,7 +85,7 @@ func (m *Manager) UseTemplate(ctx context.Context, c *pipeline.Caller, name stri
 		return t.WorkspaceRequest, t.publicPorts, nil
 	}
 	if t.importedImage {
-		if p := m.requireImported(ctx, c.Namespace, name, image); p != nil {
+		if p := m.requireImported(ctx, c, name, image); p != nil {
 			return t.WorkspaceRequest, false, &p.Problem
 		}
 	}
@@ -93,12 +96,13 @@ func (m *Manager) UseTemplate(ctx context.Context, c *pipeline.Caller, name stri
 }
 
 // requireImported refuses a template whose image would now be sought in a registry.
-func (m *Manager) requireImported(ctx context.Context, namespace, template, reference string) *problem.Error {
+func (m *Manager) requireImported(ctx context.Context, c *pipeline.Caller, template, reference string) *problem.Error {
 	image, err := images.Parse(reference)
 	if err != nil {
 		return problem.From(err)
 	}
-	if _, err := images.Feature.Of(m.Host).Locate(ctx, namespace, &image); err != nil {
+	_, err = images.Feature.Of(m.Host).Locate(ctx, c.Namespace, c.Principal, &image)
+	if err != nil && problem.From(err).Code() != client.CodeConflict {
 		return problem.From(err)
 	}
 	if image.Registry != fsm.ImportedRegistry {
@@ -174,7 +178,7 @@ func (m *Manager) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t 
 	if image.Digest != "" && !added {
 		return nil // the author held these grants for this very image
 	}
-	importer, err := images.Feature.Of(m.Host).Locate(ctx, c.Namespace, &image)
+	importer, err := images.Feature.Of(m.Host).Locate(ctx, c.Namespace, "", &image)
 	if err != nil {
 		return problem.From(err)
 	}
