@@ -23,7 +23,8 @@ type ExecRequest struct {
 	Terminal    *TerminalSize     `json:"terminal,omitempty" doc:"Run in a pseudoterminal; all output goes to stdout"`
 	OutputLimit int               `json:"output_limit_bytes,omitempty" doc:"Bytes kept from the end of each output if it is not streamed; default and maximum 1 MiB"`
 
-	BuildStep bool `json:"build_step,omitempty" doc:"As for RUN in a Dockerfile: kill what the command leaves running, and do not set HOME and USER for another user"`
+	BuildStep   bool         `json:"build_step,omitempty" doc:"As for RUN in a Dockerfile: kill what the command leaves running, and do not set HOME and USER for another user"`
+	BuildMounts []BuildMount `json:"build_mounts,omitempty" maxItems:"128" doc:"What a build step sees while it runs, outer mounts first. The workspace's spec must have build"`
 }
 
 // TerminalSize is measured in characters.

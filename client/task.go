@@ -45,6 +45,7 @@ type TaskSpec struct {
 	Runtime string `json:"runtime,omitempty" enum:"native,gvisor" doc:"gvisor gives the task a kernel of its own, with real users and root, and lets a workspace keep its processes. It needs an image, and implies writable; default native"`
 
 	KeepTmp bool `json:"keep_tmp,omitempty" doc:"In a workspace, keep and save /tmp like /work; it has no effect on a task"`
+	Build   bool `json:"build,omitempty" doc:"For the workspace of an image build: add nothing to the root, and treat /work and /tmp like any other directory. It needs a writable image, and has no effect on a task"`
 
 	OptionalOutputs []string `json:"optional_outputs,omitempty" maxItems:"64" doc:"Outputs without which the task still succeeds; they need not be repeated in outputs"`
 

@@ -28,6 +28,34 @@ type BuildSave struct {
 	Task    string `json:"task" doc:"Refuse the save unless this is still the workspace's task"`
 	Attempt int    `json:"attempt" doc:"Refuse the save unless this is still the task's attempt"`
 	Path    string `json:"path,omitempty" maxLength:"4096" doc:"Save only this directory"`
+
+	ImageOnly bool `json:"image_only,omitempty" doc:"Save no files, and ignore task and attempt. While the save exists, its owner can name the workspace's image by digest, even if that is replaced or deleted"`
+}
+
+// BuildMountsDir is where a workspace with TaskSpec.Build has the source of each BuildMount,
+// named by its index. No save includes it.
+const BuildMountsDir = "/dev/.build/mounts"
+
+// Limits of one step of a build.
+const (
+	MaxBuildMounts    = 128
+	MaxBuildVariables = 1024
+)
+
+// BuildMount is what RUN --mount gives a command.
+type BuildMount struct {
+	Target   string `json:"target" maxLength:"4096"`
+	ReadOnly bool   `json:"read_only,omitempty"`
+	Secret   string `json:"secret,omitempty" doc:"One of the workspace's secret files. Without it, the source is /dev/.build/mounts/INDEX"`
+	UID      uint32 `json:"uid,omitempty" doc:"Of a secret"`
+	GID      uint32 `json:"gid,omitempty" doc:"Of a secret"`
+	Mode     uint32 `json:"mode,omitempty" doc:"Of a secret"`
+}
+
+// UseBuildSave returns an entry of the build cache, and makes it the last to be evicted. One
+// whose content is lost is not found. It needs a cluster that accepts TaskSpec.Build.
+func (c *Client) UseBuildSave(ctx context.Context, name string) (*WorkspaceSave, error) {
+	return mutateAs[WorkspaceSave](ctx, c, "use a cached step", http.MethodPost, "/v1/workspace-saves/"+url.PathEscape(name)+"/use", nil, nil)
 }
 
 // FetchRequest names what to download through a workspace's egress proxy.

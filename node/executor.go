@@ -48,6 +48,7 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 			OpenFiles: int64(s.OpenFiles), Watches: int64(s.FileWatches), MaxCPUMillis: maxCPUMillis,
 		},
 	}
+	spec.Build = s.ForBuild()
 	if s.IO != nil {
 		spec.Limits.IOWeight, spec.Limits.IOReadBPS, spec.Limits.IOWriteBPS = int64(s.IO.Weight), s.IO.ReadBPS, s.IO.WriteBPS
 	}

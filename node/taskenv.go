@@ -13,6 +13,7 @@ import (
 // taskEnv returns an attempt's environment: the spec's variables, and a default
 // for each name that the spec leaves out.
 func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
+	limits := runtimeLimitEnv(int64(run.Spec.Shape.MemoryBytes), max(int64(run.Spec.Shape.CPUMillis), maxCPUMillis))
 	defaults := append([]string{
 		"PATH=/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/go/bin",
 		"HOME=/tmp",
@@ -20,7 +21,13 @@ func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
 		fmt.Sprintf("HOLDFAST_TASK_ID=%s", run.Key.Task),
 		fmt.Sprintf("HOLDFAST_ATTEMPT=%d", run.Key.Attempt),
 		"HOLDFAST_NODE=" + node,
-	}, runtimeLimitEnv(int64(run.Spec.Shape.MemoryBytes), max(int64(run.Spec.Shape.CPUMillis), maxCPUMillis))...)
+	}, limits...)
+	switch {
+	case run.Spec.ForBuild() && run.Spec.Runtime != "": // gVisor shows the limits in /proc
+		defaults = nil
+	case run.Spec.ForBuild():
+		defaults = limits
+	}
 	defaults = slices.DeleteFunc(defaults, func(entry string) bool {
 		prefix := entry[:strings.IndexByte(entry, '=')+1]
 		return slices.ContainsFunc(run.Spec.Env, func(own string) bool { return strings.HasPrefix(own, prefix) })

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/sys/user"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 )
 
 const (
@@ -48,6 +49,19 @@ func (b *Builder) lookUpUser(ctx context.Context, name string) (*user.ExecUser, 
 		}
 	}
 	return user.GetExecUser(name, &user.ExecUser{Home: "/"}, users, groups)
+}
+
+var plainUserName = lazyregexp.New(`^\w[\w.-]{0,63}$`)
+
+// nameForAPI returns a USER[:GROUP] in a form that the API takes, which an image's name need not have.
+func nameForAPI(name string, account *user.ExecUser) string {
+	if plainUserName.MatchString(name) {
+		return name
+	}
+	if _, group, _ := strings.Cut(name, ":"); group == "" {
+		return strconv.Itoa(account.Uid) // which keeps the user's other groups
+	}
+	return fmt.Sprintf("%d:%d", account.Uid, account.Gid)
 }
 
 // Home returns the home directory of the user of Config.

@@ -18,16 +18,17 @@ const (
 	// defaultPath is Docker's, for an image that sets none.
 	defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	rootIDs     = "0:0"
-	// workDir belongs to a workspace, and no image includes it.
+	// workDir belongs to a workspace without a plain root, and its image leaves it out.
 	workDir = "/work"
 
 	// maxTries is for a step whose workspace is interrupted.
 	maxTries = 3
 )
 
-var errWorkDir = fmt.Errorf("an image cannot hold files in %s: use another directory", workDir)
+var errWorkDir = fmt.Errorf("an image cannot hold files in %s until every node is upgraded: use another directory", workDir)
 
-// CheckPath returns an error if an image cannot hold a file at an absolute path.
+// CheckPath returns an error if an image cannot hold a file at an absolute path. It does
+// not apply to a builder that HasPlainRoot.
 func CheckPath(name string) error {
 	if blob.Within(name, workDir) {
 		return errWorkDir
@@ -64,6 +65,7 @@ type Builder struct {
 	abilities []string        // that the caller asked for
 	cache     *cache
 	secrets   *secrets
+	held      *held
 
 	hostsAdvice string
 
@@ -78,17 +80,21 @@ type Builder struct {
 func Start(ctx context.Context, api *client.Client, o Options) (*Builder, error) {
 	b := &Builder{api: api, log: cmp.Or(o.Log, io.Discard), spec: o.Spec, abilities: o.Spec.Abilities, hostsAdvice: o.HostsAdvice, from: o.From}
 	b.secrets = &secrets{common: grants{o.Spec.UseSecrets, o.Spec.Secrets}}
+	b.held = &held{}
 	b.spec.UseSecrets = nil
 	b.spec.Secrets = nil
 	b.spec.Writable = true
 	b.spec.KeepTmp = true // for later steps
 	b.spec.WorkDir = ""
+	b.spec.Build = true
 	if err := b.openBase(ctx); err != nil {
 		b.Close(ctx)
 		return nil, err
 	}
 	if b.Limited {
 		fmt.Fprintln(b.log, "until every node is upgraded, copied files lose their owners and setuid bits, and the image leaves out /tmp")
+	} else if !b.HasPlainRoot() {
+		fmt.Fprintln(b.log, "until every node is upgraded, steps see the sandbox's own files, and mounts ignore ro, uid and mode")
 	}
 	return b, nil
 }
@@ -96,7 +102,7 @@ func Start(ctx context.Context, api *client.Client, o Options) (*Builder, error)
 // StartOther is Start for another base, with the same limits and grants. The default
 // architecture is b's.
 func (b *Builder) StartOther(ctx context.Context, image, architecture string) (*Builder, error) {
-	other := &Builder{NoCache: b.NoCache, api: b.api, log: b.log, spec: b.spec, cache: b.cache, secrets: b.secrets, hostsAdvice: b.hostsAdvice}
+	other := &Builder{NoCache: b.NoCache, api: b.api, log: b.log, spec: b.spec, cache: b.cache, secrets: b.secrets, held: b.held, hostsAdvice: b.hostsAdvice}
 	other.abilities = slices.DeleteFunc(slices.Clone(b.abilities), func(ability string) bool { return strings.HasPrefix(ability, "arch_") })
 	other.spec.Abilities = append(slices.Clone(other.abilities), "arch_"+cmp.Or(architecture, b.Architecture))
 	other.spec.Image = image
@@ -111,6 +117,12 @@ func (b *Builder) StartOther(ctx context.Context, image, architecture string) (*
 func (b *Builder) openBase(ctx context.Context) error {
 	b.files = b.from
 	w, err := b.create(ctx, b.setupFor(rootIDs, nil))
+	// An older server does not know the field, and a newer one refuses it below feature level 6.
+	refused := client.HasCode(err, client.CodeInvalid) || client.HasCode(err, client.CodeConflict)
+	if refused && b.cache == nil {
+		b.spec.Build = false
+		w, err = b.create(ctx, b.setupFor(rootIDs, nil))
+	}
 	if err != nil {
 		return err
 	}
@@ -135,11 +147,16 @@ func (b *Builder) openBase(ctx context.Context) error {
 		if b.cache, err = openCache(ctx, b.api, w.Owner); err != nil {
 			return err
 		}
+		b.cache.renews = b.HasPlainRoot()
 	}
 	_, digest, _ := strings.Cut(w.Image, "@")
-	b.key = hash(w.Owner, digest, base.Architecture, b.from, b.spec.Env, b.HasUsers(), b.Limited)
-	return nil
+	b.key = hash(w.Owner, digest, base.Architecture, b.from, b.spec.Env, b.HasUsers(), b.Limited, b.HasPlainRoot())
+	return b.holdImage(ctx)
 }
+
+// HasPlainRoot reports whether steps see only the image's files and real mounts, as they do
+// from feature level 6 on.
+func (b *Builder) HasPlainRoot() bool { return b.spec.Build }
 
 // HasUsers reports whether the runtime keeps the owners of files.
 func (b *Builder) HasUsers() bool { return b.spec.Runtime == client.RuntimeGVisor }
@@ -163,20 +180,35 @@ func (b *Builder) Adopt(ctx context.Context, other *Builder) {
 // inputs must hold all that the result depends on, apart from earlier steps.
 func (b *Builder) step(ctx context.Context, change func() error, inputs ...any) (err error) {
 	key := hash(b.key, inputs)
-	digest := b.cache.find(key)
-	if b.Intermediate {
-		digest = cmp.Or(digest, b.cache.find(withWorkDir(key)))
+	digest, err := b.findStep(ctx, key)
+	if err != nil {
+		return err
 	}
-	if digest != "" && !b.NoCache {
+	if digest != "" {
 		fmt.Fprintln(b.log, "CACHED")
 	} else if digest, err = b.perform(ctx, key, change); err != nil {
 		return err
+	}
+	if b.HasPlainRoot() {
+		b.held.set(b, CachePrefix+key)
 	}
 	// With the digest, because the same command may give other files the next time.
 	b.key = hash(key, digest)
 	b.files = digest
 	b.ranAs = ""
 	return nil
+}
+
+// findStep returns the digest of a cached step, or "" if the step must run.
+func (b *Builder) findStep(ctx context.Context, key string) (string, error) {
+	if b.NoCache {
+		return "", nil
+	}
+	digest, err := b.cache.use(ctx, key)
+	if digest == "" && err == nil && b.Intermediate {
+		return b.cache.use(ctx, withWorkDir(key))
+	}
+	return digest, err
 }
 
 // withWorkDir returns the key of a step that has left files in /work.

@@ -13,7 +13,7 @@ import (
 )
 
 // CachePrefix starts the names of the saves that hold cached steps and cache mounts.
-// The cluster deletes the oldest when they exceed the setting images.build_cache.
+// The cluster deletes the least recently used when they exceed the setting images.build_cache.
 const CachePrefix = "build-cache-"
 
 // cache is one principal's part of the build cache. Anybody can make a save of any
@@ -22,6 +22,8 @@ type cache struct {
 	api   *client.Client
 	owner string
 	saves []client.WorkspaceSave // oldest first
+
+	renews bool // the cluster has UseBuildSave
 }
 
 func hash(parts ...any) string {
@@ -35,7 +37,7 @@ func openCache(ctx context.Context, api *client.Client, owner string) (*cache, e
 		return nil, err
 	}
 	saves := slices.DeleteFunc(list.Saves, func(s client.WorkspaceSave) bool {
-		return s.Owner != owner || !strings.HasPrefix(s.Name, CachePrefix)
+		return s.Owner != owner || !strings.HasPrefix(s.Name, CachePrefix) || strings.HasPrefix(s.Name, heldImagePrefix)
 	})
 	slices.SortFunc(saves, func(a, b client.WorkspaceSave) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	return &cache{api: api, owner: owner, saves: saves}, nil
@@ -46,12 +48,27 @@ func (c *cache) index(key string) int {
 	return slices.IndexFunc(c.saves, func(s client.WorkspaceSave) bool { return s.Name == name })
 }
 
-// find returns the digest of a key's save, or "".
-func (c *cache) find(key string) string {
-	if i := c.index(key); i >= 0 {
-		return c.saves[i].Digest
+// use returns the digest of a key's save, or "" if there is none that could be restored.
+func (c *cache) use(ctx context.Context, key string) (string, error) {
+	i := c.index(key)
+	if i < 0 {
+		return "", nil
 	}
-	return ""
+	if !c.renews {
+		return c.saves[i].Digest, nil
+	}
+	save, err := c.api.UseBuildSave(ctx, c.saves[i].Name)
+	switch {
+	case client.HasCode(err, client.CodeForbidden): // by a policy or a scope that predates the action
+		return c.saves[i].Digest, nil
+	case client.IsNotFound(err):
+		return "", nil
+	case err != nil:
+		return "", err
+	case save.Owner != c.owner:
+		return "", nil
+	}
+	return save.Digest, nil
 }
 
 func (c *cache) add(save client.WorkspaceSave) {

@@ -9,5 +9,5 @@
 // to the next: it is created when a step has to run, and replaced if it was interrupted.
 //
 // A Builder is not safe for concurrent use, nor are those that came from the same Start.
-// Each workspace has a goroutine that renews its Lease, until Close.
+// Each workspace has a goroutine that renews its Lease and the saves that the build needs, until Close.
 package imagebuild

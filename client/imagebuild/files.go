@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"holdfast/client"
@@ -176,7 +177,19 @@ func (b *Builder) write(ctx context.Context, dir string, each entries) error {
 	if b.Limited {
 		return b.writeLimited(ctx, dir, each)
 	}
-	return b.api.WriteBuildFiles(b.asRoot(ctx), b.workspace.name, dir, archiveOf(each))
+	var lostOwner atomic.Bool // the upload may outlast an error
+	err := b.api.WriteBuildFiles(b.asRoot(ctx), b.workspace.name, dir, archiveOf(func(visit visitor) error {
+		return each(func(h *tar.Header, content io.Reader) error {
+			if max(uint(h.Uid), uint(h.Gid)) > tree.MaxID {
+				lostOwner.Store(true)
+			}
+			return visit(h, content)
+		})
+	}))
+	if lostOwner.Load() && b.HasUsers() {
+		fmt.Fprintf(b.log, "user and group IDs above %d became 65534: to choose others, use --chown\n", tree.MaxID)
+	}
+	return err
 }
 
 // writeEntry creates what has no content.

@@ -17,6 +17,10 @@ const (
 
 // KeepAlive renews the Lease of a workspace until stop is called, which may be done more than once.
 func KeepAlive(api *client.Client, workspace string) (stop func()) {
+	return keepAlive(api, workspace, &held{})
+}
+
+func keepAlive(api *client.Client, workspace string, saves *held) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
@@ -27,7 +31,7 @@ func KeepAlive(api *client.Client, workspace string) (stop func()) {
 			case <-ctx.Done():
 				return
 			case <-ticker.C:
-				renew(ctx, api, workspace)
+				renew(ctx, api, workspace, saves)
 			}
 		}
 	})
@@ -37,9 +41,10 @@ func KeepAlive(api *client.Client, workspace string) (stop func()) {
 	}
 }
 
-func renew(ctx context.Context, api *client.Client, workspace string) {
+func renew(ctx context.Context, api *client.Client, workspace string, saves *held) {
 	ctx, cancel := context.WithTimeout(ctx, renewInterval)
 	defer cancel()
 	options := client.WorkspaceOptions{TTL: new(client.Duration(Lease))}
 	_, _ = api.UpdateWorkspace(ctx, workspace, options) // the next one tries again
+	saves.renew(ctx, api)
 }

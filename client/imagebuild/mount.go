@@ -5,16 +5,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client"
 )
-
-// A native sandbox cannot mount anything. So on both runtimes, what is at a mount's target is
-// moved aside for the step, and the mount's files are removed before the step is saved.
 
 // The types of a Mount.
 const (
@@ -32,10 +31,11 @@ type Mount struct {
 	Env    string // a variable for the secret
 	Files  *Files // of a bind mount, or what a new cache starts with
 
-	// These are for a cache.
-	ReadOnly bool // changes are discarded
+	ReadOnly bool // a secret always is
+
+	// These are for a cache or a secret.
 	UID, GID int
-	Mode     fs.FileMode // as in a tar; default 0755
+	Mode     fs.FileMode // as in a tar; default 0755 and 0400
 }
 
 // identifyMounts returns what a step's result depends on.
@@ -50,42 +50,58 @@ func (b *Builder) identifyMounts(ctx context.Context, mounts []Mount) (ids []str
 				return nil, err
 			}
 		}
-		ids = append(ids, hash(m.Type, m.Target, m.ID, m.Env, m.UID, m.GID, m.Mode, content))
+		ids = append(ids, hash(m.Type, m.Target, m.ID, m.Env, m.UID, m.GID, m.Mode, m.ReadOnly, content))
 	}
 	return ids, nil
 }
 
-// withMounts calls use with the mounts in place. After an error the workspace is of no more use.
-func (b *Builder) withMounts(ctx context.Context, mounts []Mount, use func() error) error {
-	mounts = slices.DeleteFunc(slices.Clone(mounts), func(m Mount) bool {
-		return m.Type == MountSecret && (m.Target == "" || path.Dir(m.Target) == secretsDir) // the sandbox has it there
-	})
-	slices.SortStableFunc(mounts, func(a, b Mount) int { return cmp.Compare(a.Target, b.Target) }) // outer ones first
-	var points []mountPoint
-	for _, m := range mounts {
-		point, err := b.clear(ctx, m.Target)
-		if err == nil {
-			err = b.fill(ctx, m, point.path)
-		}
-		if err != nil {
+// execWithMounts runs a command with its mounts. After an error the workspace is of no more use.
+func (b *Builder) execWithMounts(ctx, asUser context.Context, c Command, req client.ExecRequest) error {
+	mounts := outerFirst(slices.DeleteFunc(slices.Clone(c.Mounts), func(m Mount) bool { return m.Target == "" }))
+	source := func(i int) string { return fmt.Sprint(client.BuildMountsDir, "/", i) }
+	for i, m := range mounts {
+		mount := client.BuildMount{Target: m.Target, ReadOnly: m.ReadOnly}
+		if m.Type == MountSecret {
+			mount = client.BuildMount{Target: m.Target, ReadOnly: true, Secret: m.ID, UID: uint32(m.UID), GID: uint32(m.GID), Mode: uint32(cmp.Or(m.Mode, 0o400))}
+		} else if err := b.fill(ctx, m, source(i)); err != nil {
 			return fmt.Errorf("mount %s: %w", m.Target, err)
 		}
-		points = append(points, point)
+		req.BuildMounts = append(req.BuildMounts, mount)
 	}
-	if err := use(); err != nil {
+	if c.Script != "" {
+		script := File(path.Base(ScriptPath), 0o755, io.NewSectionReader(strings.NewReader(c.Script), 0, int64(len(c.Script))))
+		if err := b.place(ctx, placement{dir: path.Dir(ScriptPath)}, []Files{script}); err != nil {
+			return err
+		}
+	}
+	if err := b.exec(asUser, req); err != nil {
 		return err
 	}
-	for i, m := range slices.Backward(mounts) {
-		if m.Type == MountCache && !m.ReadOnly {
-			if _, err := b.save(ctx, b.cacheKey(m), points[i].path); err != nil {
-				fmt.Fprintf(b.log, "the cache mount %s was not kept: %v\n", m.Target, err)
-			}
+	for i, m := range mounts {
+		if m.Type == MountSecret {
+			continue
 		}
-		if err := b.restore(ctx, points[i]); err != nil {
+		b.keepCache(ctx, m, source(i))
+		if err := b.api.RemoveWorkspaceFile(b.asRoot(ctx), b.workspace.name, source(i), true); err != nil {
 			return fmt.Errorf("unmount %s: %w", m.Target, err)
 		}
 	}
 	return nil
+}
+
+func outerFirst(mounts []Mount) []Mount {
+	slices.SortStableFunc(mounts, func(a, b Mount) int { return cmp.Compare(a.Target, b.Target) })
+	return mounts
+}
+
+// keepCache saves the directory of a mount, if that is a writable cache.
+func (b *Builder) keepCache(ctx context.Context, m Mount, dir string) {
+	if m.Type != MountCache || m.ReadOnly {
+		return
+	}
+	if _, err := b.save(ctx, b.cacheKey(m), dir); err != nil {
+		fmt.Fprintf(b.log, "the cache mount %s was not kept: %v\n", m.Target, err)
+	}
 }
 
 // cacheKey names the save of a cache mount. Concurrent builds each work on a copy, and the last one stays.
@@ -93,34 +109,13 @@ func (b *Builder) cacheKey(m Mount) string {
 	return hash(MountCache, b.cache.owner, m.ID, m.UID, m.GID, m.Mode, b.HasUsers())
 }
 
-// mountPoint is a path that has been cleared for a mount.
-type mountPoint struct {
-	path    string
-	hidden  string   // where its file or directory is meanwhile, if it had one
-	missing []string // otherwise, the parents that it lacked, the deepest first
-}
-
-func (b *Builder) clear(ctx context.Context, target string) (point mountPoint, err error) {
-	var kind string
-	if point.path, kind, err = b.follow(ctx, target); err != nil {
-		return point, err
-	}
-	if kind != "" {
-		point.hidden = "/.holdfast-hidden-" + randomID()
-		return point, b.move(ctx, point.path, point.hidden)
-	}
-	for dir := path.Dir(point.path); dir != "/"; dir = path.Dir(dir) {
-		if _, kind, err := b.follow(ctx, dir); kind != "" || err != nil {
-			return point, err
-		}
-		point.missing = append(point.missing, dir)
-	}
-	return point, nil
-}
-
 func (b *Builder) fill(ctx context.Context, m Mount, target string) error {
 	if m.Type == MountCache {
-		if digest := b.cache.find(b.cacheKey(m)); digest != "" {
+		digest, err := b.cache.use(ctx, b.cacheKey(m))
+		if err != nil {
+			return err
+		}
+		if digest != "" {
 			err := b.api.RestoreBuildFiles(b.asRoot(ctx), b.workspace.name, target, digest)
 			if !client.IsNotFound(err) { // otherwise it has been evicted
 				return err
@@ -137,64 +132,4 @@ func (b *Builder) fill(ctx context.Context, m Mount, target string) error {
 		return b.writeEntry(ctx, dir, directory(name, owner{}, 0o1777))
 	}
 	return b.writeEntry(ctx, dir, directory(name, owner{m.UID, m.GID}, int64(cmp.Or(m.Mode, 0o755))))
-}
-
-func (b *Builder) restore(ctx context.Context, point mountPoint) error {
-	ctx = b.asRoot(ctx)
-	name := b.workspace.name
-	err := b.eachPart(ctx, point.path, point.path == tmpDir, func(part string) error {
-		return b.api.RemoveWorkspaceFile(ctx, name, path.Join(point.path, part), true)
-	})
-	if err != nil && !client.IsNotFound(err) {
-		return err
-	}
-	if point.hidden != "" {
-		return b.move(ctx, point.hidden, point.path)
-	}
-	for _, dir := range point.missing {
-		_ = b.api.RemoveWorkspaceFile(ctx, name, dir, false) // it stays if the command put something there
-	}
-	return nil
-}
-
-// tmpDir may be a mount of the sandbox's own, so it stays while its entries are moved or removed.
-const tmpDir = "/tmp"
-
-func (b *Builder) move(ctx context.Context, from, to string) error {
-	ctx = b.asRoot(ctx)
-	byEntries := from == tmpDir || to == tmpDir
-	if byEntries {
-		if err := b.writeEntry(ctx, to, directory(".", owner{}, 0o1777)); err != nil {
-			return err
-		}
-	}
-	err := b.eachPart(ctx, from, byEntries, func(part string) error {
-		_, err := b.api.MoveWorkspaceFile(ctx, b.workspace.name, path.Join(from, part), path.Join(to, part))
-		return err
-	})
-	if err != nil || to != tmpDir {
-		return err
-	}
-	return b.api.RemoveWorkspaceFile(ctx, b.workspace.name, from, false)
-}
-
-// eachPart calls take with ".", or with the name of each entry of a directory, which take must remove.
-func (b *Builder) eachPart(ctx context.Context, name string, byEntries bool, take func(part string) error) error {
-	if !byEntries {
-		return take(".")
-	}
-	for {
-		list, err := b.api.ListWorkspaceFiles(ctx, b.workspace.name, name, 1)
-		if err != nil {
-			return err
-		}
-		for _, e := range list.Entries {
-			if err := take(e.Name); err != nil {
-				return err
-			}
-		}
-		if !list.Truncated {
-			return nil
-		}
-	}
 }

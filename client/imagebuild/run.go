@@ -20,7 +20,11 @@ type Command struct {
 	User   string            // USER[:GROUP]; default that of Config
 	Env    map[string]string // for this step alone; variables of Config take precedence
 	Mounts []Mount
+	Script string // an executable file at ScriptPath, if the builder HasPlainRoot
 }
+
+// ScriptPath is where a command finds its Script.
+const ScriptPath = client.BuildMountsDir + "/script"
 
 // Run runs a command in the working directory, and fails unless it exits with 0. What
 // the command leaves running is killed.
@@ -42,7 +46,7 @@ func (b *Builder) Run(ctx context.Context, c Command) error {
 	dir := b.absolute(".")
 	err = b.step(ctx, func() error {
 		return b.run(ctx, c, client.ExecRequest{Command: c.Args, Env: maps.Clone(env), WorkDir: dir, BuildStep: !b.Limited})
-	}, "run", c.Args, c.User, env, dir, mounts)
+	}, "run", c.Args, c.User, env, dir, mounts, c.Script)
 	if err == nil {
 		b.ranAs = c.User
 	}
@@ -59,13 +63,17 @@ func (b *Builder) run(ctx context.Context, c Command, req client.ExecRequest) er
 	s := b.setupFor(fmt.Sprintf("%d:%d", account.Uid, account.Gid), c.Mounts)
 	asUser := ctx
 	if b.HasUsers() && !b.Limited {
-		asUser = client.AsUser(ctx, cmp.Or(c.User, "0"))
-		if s.secrets.empty() {
+		asUser = client.AsUser(ctx, nameForAPI(c.User, account))
+		if s.secrets.empty() || b.HasPlainRoot() {
 			s.ids = rootIDs
 		}
 	}
 	if err := b.resumeWith(ctx, s); err != nil {
 		return err
+	}
+	if b.HasPlainRoot() {
+		c.Mounts = append(b.secrets.common.mounts(account.Uid, account.Gid, c.Mounts), c.Mounts...)
+		return b.execWithMounts(ctx, asUser, c, req)
 	}
 	return b.withMounts(ctx, c.Mounts, func() error { return b.exec(asUser, req) })
 }
@@ -87,6 +95,9 @@ func (b *Builder) exec(ctx context.Context, req client.ExecRequest) error {
 		return err
 	}
 	message := b.explain(r)
+	if r.ExitCode != 0 && r.Message == "" && UsesSetcap(req.Command) {
+		message = "if setcap failed: " + SetcapAdvice
+	}
 	if r.ExitCode != 0 {
 		text := strings.TrimSuffix(fmt.Sprintf("the command ended with exit code %d: %s", r.ExitCode, message), ": ")
 		return &commandError{errors.New(text), r.Reason}

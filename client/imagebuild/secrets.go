@@ -18,6 +18,25 @@ type grants struct {
 
 func (g grants) empty() bool { return len(g.stored)+len(g.inline) == 0 }
 
+// mounts gives a user the secret files in secretsDir, except where a step has its own mounts.
+func (g grants) mounts(uid, gid int, own []Mount) (mounts []Mount) {
+	add := func(name string) {
+		target := path.Join(secretsDir, name)
+		if !slices.ContainsFunc(own, func(m Mount) bool { return m.Target == target }) {
+			mounts = append(mounts, Mount{Type: MountSecret, ID: name, Target: target, UID: uid, GID: gid})
+		}
+	}
+	for _, ref := range g.stored {
+		if ref.Env == "" {
+			add(ref.Name)
+		}
+	}
+	for _, secret := range g.inline {
+		add(secret.Name)
+	}
+	return mounts
+}
+
 // secrets are those that the caller gave the build. A Dockerfile can use no others.
 type secrets struct {
 	common   grants // for every step
@@ -46,10 +65,20 @@ func (b *Builder) ReserveSecret(m Mount) (given bool, err error) {
 	switch {
 	case inline && m.Env != "":
 		return true, fmt.Errorf("only a stored secret can be a variable: store %s, and pass --use-secret", m.ID)
-	case (stored || inline) && path.Dir(m.Target) == secretsDir && path.Base(m.Target) != m.ID:
+	case (stored || inline) && !b.HasPlainRoot() && path.Dir(m.Target) == secretsDir && path.Base(m.Target) != m.ID:
 		return true, fmt.Errorf("in %s a secret has its own name: use another target for %s", secretsDir, m.ID)
 	}
 	return stored || inline, nil
+}
+
+// ReserveAllSecrets is ReserveSecret for each secret file of the build's spec.
+func (b *Builder) ReserveAllSecrets() {
+	if b.secrets == nil {
+		return
+	}
+	for _, m := range b.secrets.common.mounts(0, 0, nil) {
+		_, _ = b.ReserveSecret(m) // every secret can have such a mount
+	}
 }
 
 // move does not change the elements of from.

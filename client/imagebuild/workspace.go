@@ -53,8 +53,9 @@ func randomID() string { return strings.ToLower(rand.Text()[:12]) }
 // create replaces the workspace by one with the files of all steps so far. It does not wait.
 func (b *Builder) create(ctx context.Context, s setup) (*client.Workspace, error) {
 	b.Close(ctx)
+	b.held.renew(ctx, b.api) // a workspace may end before its first renewal
 	name := "build-" + randomID()
-	b.workspace = &workspace{name: name, stopRenewing: KeepAlive(b.api, name), files: b.files}
+	b.workspace = &workspace{name: name, stopRenewing: keepAlive(b.api, name, b.held), files: b.files}
 	return b.launch(ctx, b.files, s)
 }
 
@@ -178,6 +179,9 @@ func (b *Builder) asRoot(ctx context.Context) context.Context {
 }
 
 func (b *Builder) countWorkDir(ctx context.Context) (int, error) {
+	if b.HasPlainRoot() {
+		return 0, nil // the image can have them
+	}
 	list, err := b.api.ListWorkspaceFiles(b.asRoot(ctx), b.workspace.name, workDir, 1)
 	if client.IsNotFound(err) {
 		return 0, nil

@@ -83,7 +83,7 @@ func TestDockerfileBuild(t *testing.T) {
 	const text = `FROM base
 ARG WORD=default
 ENV PATH=/opt/bin:$PATH GREETING="$WORD word"
-RUN echo app:x:1234:99::/home/app:/bin/sh >>/etc/passwd && echo $WORD >/tmp/word
+RUN echo app:x:1234:99::/home/app:/bin/sh >>/etc/passwd && mkdir /tmp && echo $WORD >/tmp/word
 USER app
 WORKDIR /srv
 COPY src/ .
@@ -108,7 +108,6 @@ CMD echo $(id -u) $PATH $GREETING [$WORD] * $(cat built main) $(readlink shell)
 
 	for steps, want := range map[string]string{
 		"RUN echo before; exit 3": "Dockerfile:2: the command ended with exit code 3",
-		"COPY src/main /work/":    "cannot hold files in /work",
 		"COPY src/private.key /":  ".dockerignore excludes it",
 		"USER absent":             "the image's user",
 	} {

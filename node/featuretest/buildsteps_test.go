@@ -44,6 +44,7 @@ func TestBuildWithStagesAndMounts(t *testing.T) {
 	secretSet(t, server.Admin, "withheld", "other-secret")
 	accessMust(server.Admin.SetSetting(ctx, "rate_limit.files", 1))(t) // for the commit
 	const text = `FROM base AS stage
+WORKDIR /work
 RUN --mount=type=cache,target=/etc/cache echo in-the-$((1+1))-cache >/etc/cache/file && chmod a-w /etc/cache
 RUN --mount=type=cache,target=/etc/cache --mount=source=bound,target=/etc/group \
 	case $(cat /etc/cache/file /etc/group) in in-*context) echo mounted >/work/a;; esac
@@ -141,5 +142,82 @@ func TestBuildDownloadsOnlyFromItsHosts(t *testing.T) {
 	secretRun(t, c, client.TaskSpec{Image: "app", Command: []string{"cat", "/file"}}, "served")
 	if strayRequests.Load() > 0 {
 		t.Error("a redirect reached a host that is not allowed")
+	}
+}
+
+// countRegistryRequests gives docker.io a mirror that has no image.
+func countRegistryRequests(t *testing.T, admin *client.Client) *atomic.Int32 {
+	var requests atomic.Int32
+	mirror := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		http.NotFound(w, r)
+	}))
+	t.Cleanup(mirror.Close)
+	accessMust(admin.SetSetting(t.Context(), "images.mirrors", map[string]string{"docker.io": mirror.URL}))(t)
+	return &requests
+}
+
+func TestBuildOutlastsItsImagesAndItsCache(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), secretCluster(t, 1)[0].Admin
+	requests := countRegistryRequests(t, c)
+	buildBase(t, c, "base", "sh", "cat")
+	buildBase(t, c, "tools", "id")
+	const cached = "FROM base\nRUN echo one >/file\nRUN echo two >>/file\n"
+	accessMust(buildApp(t, c, client.TaskSpec{}, cached, io.Discard))(t)
+	before := accessMust(c.WorkspaceSaves(ctx))(t).Saves
+	mcpContains(t, accessMust(buildApp(t, c, client.TaskSpec{}, cached, io.Discard))(t), "CACHED")
+	for i, save := range accessMust(c.WorkspaceSaves(ctx))(t).Saves {
+		if !save.CreatedAt.After(before[i].CreatedAt) {
+			t.Errorf("using %s did not renew it", save.Name)
+		}
+	}
+
+	removeAll := buildWatcher(func(output string) {
+		if strings.Contains(output, "CACHED") {
+			accessMust(imagebuild.Prune(ctx, c))(t)
+			buildBase(t, c, "base", "id")
+			secretOK(t, c.DeleteImage(ctx, "tools"))
+		}
+	})
+	log, err := buildApp(t, c, client.TaskSpec{}, cached+"COPY --from=tools /bin/id /id", removeAll)
+	if err != nil || strings.Count(log, "CACHED") != 1 || requests.Load() > 0 {
+		t.Fatalf("%v, after %d requests to the registry\n%s", err, requests.Load(), log)
+	}
+	secretRun(t, c, client.TaskSpec{Image: "app", Command: []string{"sh", "-c", "cat /file; echo /i?"}}, "one\ntwo\n/id\n")
+}
+
+func TestDeletedImageIsNotSoughtInARegistry(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	ctx, c, other := t.Context(), server.Client(t, server.Token(t, "submitter")), server.Client(t, server.Token(t, "submitter"))
+	requests := countRegistryRequests(t, server.Admin)
+	buildBase(t, c, "private", "sh")
+	create := func(c *client.Client, image string) error {
+		return loginErr(c.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "source", Spec: &client.TaskSpec{Image: image}}))
+	}
+	secretOK(t, create(c, "private"))
+	pinned := accessMust(c.WaitWorkspace(ctx, "source"))(t).Image
+	accessMust(c.CreateWorkspaceSaveWith(ctx, "source", client.WorkspaceSaveRequest{Name: "kept"}))(t)
+	buildBase(t, c, "private", "id")
+	secretOK(t, c.DeleteWorkspace(ctx, "source"))
+	mcpContains(t, fmt.Sprint(create(other, pinned)), "was replaced")
+	secretOK(t, c.DeleteImage(ctx, "private"))
+	for _, reference := range []string{"private", pinned, strings.Replace(pinned, ":latest", "", 1)} {
+		mcpContains(t, fmt.Sprint(create(other, reference)), "was deleted", "--forget")
+	}
+	fromSave := client.WorkspaceRequest{Name: "copy", Template: "kept"}
+	mcpContains(t, fmt.Sprint(loginErr(server.Admin.CreateWorkspace(ctx, fromSave))), "was deleted")
+	accessMust(c.CreateWorkspace(ctx, fromSave))(t)
+	accessMust(c.WaitWorkspace(ctx, "copy"))(t)
+
+	loginWant(t, client.CodeConflict, other.ForgetImage(ctx, "private"))
+	secretOK(t, c.ForgetImage(ctx, "private"))
+	mcpContains(t, fmt.Sprint(loginErr(server.Admin.CreateWorkspace(ctx, fromSave))), "was deleted")
+	if requests.Load() > 0 {
+		t.Error("the registry was asked")
+	}
+	if err := create(other, "private"); err == nil || requests.Load() == 0 {
+		t.Errorf("a forgotten name did not go to the registry: %v", err)
 	}
 }

@@ -79,6 +79,12 @@ func (f *File) plan(b *imagebuild.Builder, files *Context) error {
 			problems = append(problems, f.at(c.Location(), r.plan(c)))
 		}
 	}
+	for _, s := range f.stages {
+		if !s.required {
+			reserveSecrets(s, b)
+		}
+	}
+	problems = append(problems, f.at(nil, imagebuild.CheckConfig(f.stage.config)))
 	return errors.Join(problems...)
 }
 

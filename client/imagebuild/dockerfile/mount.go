@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"strings"
 
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
 
@@ -32,13 +33,12 @@ func (r *run) planMount(m *instructions.Mount) (_ *mount, err error) {
 	case m.Type == instructions.MountTypeSecret:
 		return r.planSecret(m)
 	}
-	planned := &mount{Mount: imagebuild.Mount{Type: string(m.Type), Target: r.absolute(m.Target)}}
-	if err := checkTarget(planned.Target); err != nil {
+	planned := &mount{Mount: imagebuild.Mount{Type: string(m.Type), Target: r.absolute(m.Target), ReadOnly: m.ReadOnly}}
+	if err := r.checkTarget(planned.Target); err != nil {
 		return nil, err
 	}
 	if m.Type == instructions.MountTypeCache {
 		planned.ID = cmp.Or(m.CacheID, path.Clean(m.Target))
-		planned.ReadOnly = m.ReadOnly
 		planned.UID = int(valueOf(m.UID))
 		planned.GID = int(valueOf(m.GID))
 		planned.Mode = fs.FileMode(valueOf(m.Mode))
@@ -52,9 +52,12 @@ func (r *run) planMount(m *instructions.Mount) (_ *mount, err error) {
 func valueOf(option *uint64) uint64 { return *cmp.Or(option, new(uint64)) }
 
 // checkTarget refuses what the sandbox itself has mounted, or needs.
-func checkTarget(target string) error {
-	taken := target == "/" || target == "/run" || target == "/work"
-	for _, dir := range []string{"/dev", "/proc", "/sys", "/run/secrets"} {
+func (r *run) checkTarget(target string) error {
+	taken := target == "/"
+	if !r.grants.HasPlainRoot() {
+		taken = taken || target == "/run" || target == "/work" || blob.Within(target, "/run/secrets")
+	}
+	for _, dir := range []string{"/dev", "/proc", "/sys"} {
 		taken = taken || blob.Within(target, dir)
 	}
 	if taken {
@@ -64,7 +67,10 @@ func checkTarget(target string) error {
 }
 
 func (r *run) planSecret(m *instructions.Mount) (*mount, error) {
-	secret := imagebuild.Mount{Type: imagebuild.MountSecret, ID: cmp.Or(m.Source, m.CacheID, path.Base(m.Target))}
+	secret := imagebuild.Mount{Type: imagebuild.MountSecret, ID: secretID(m)}
+	secret.UID = int(valueOf(m.UID))
+	secret.GID = int(valueOf(m.GID))
+	secret.Mode = fs.FileMode(valueOf(m.Mode))
 	if m.Env != nil {
 		secret.Env = cmp.Or(*m.Env, secret.ID)
 	}
@@ -83,7 +89,34 @@ func (r *run) planSecret(m *instructions.Mount) (*mount, error) {
 		r.notice("the step runs without the secret %s: to give it, pass --use-secret %[1]s", secret.ID)
 		return nil, nil
 	case secret.Target != "" && path.Dir(secret.Target) != "/run/secrets":
-		err = checkTarget(secret.Target)
+		err = r.checkTarget(secret.Target)
 	}
 	return &mount{Mount: secret}, err
+}
+
+func secretID(m *instructions.Mount) string { return cmp.Or(m.Source, m.CacheID, path.Base(m.Target)) }
+
+// reserveSecrets keeps the secrets that a skipped stage mounts from the steps of the others.
+func reserveSecrets(skipped *stage, b *imagebuild.Builder) {
+	for _, command := range skipped.Commands {
+		c, isRun := command.(*instructions.RunCommand)
+		if !isRun {
+			continue
+		}
+		// The parser reads a mount's options only now. The stage's variables are unknown, so a
+		// name that depends on them could be any.
+		if c.Expand(func(word string) (string, error) { return word, nil }) != nil {
+			b.ReserveAllSecrets()
+			return
+		}
+		for _, m := range instructions.GetMounts(c) {
+			switch id := secretID(m); {
+			case m.Type != instructions.MountTypeSecret:
+			case strings.ContainsAny(id, `$'"\`):
+				b.ReserveAllSecrets()
+			default:
+				_, _ = b.ReserveSecret(imagebuild.Mount{ID: id}) // only a target or a variable can be refused
+			}
+		}
+	}
 }

@@ -79,7 +79,7 @@ func (r *run) absolute(name string) string {
 
 // checkPath refuses a path that the image cannot hold, unless the stage is not part of it.
 func (r *run) checkPath(name string) error {
-	if !r.stage.buildsOn(r.current) {
+	if r.grants.HasPlainRoot() || !r.stage.buildsOn(r.current) {
 		return nil
 	}
 	return imagebuild.CheckPath(name)
@@ -158,8 +158,14 @@ func withVariable(env []string, name, value string) []string {
 
 func (r *run) planRun(c *instructions.RunCommand) error {
 	command := imagebuild.Command{Args: r.commandLine(c.ShellDependantCmdLine)}
+	if script := documentOf(c.ShellDependantCmdLine); strings.HasPrefix(script, "#!") && r.grants.HasPlainRoot() {
+		command = imagebuild.Command{Args: append(slices.Clone(r.shell), imagebuild.ScriptPath), Script: script}
+	}
+	if imagebuild.UsesSetcap(append([]string{command.Script}, command.Args...)) {
+		r.notice("%s", imagebuild.SetcapAdvice)
+	}
 	var mounts []mount
-	var problems []error
+	problems := []error{r.grants.CheckCommand(command.Args, r.step.config.Env)}
 	for _, m := range instructions.GetMounts(c) {
 		planned, err := r.planMount(m)
 		if planned != nil {
@@ -184,11 +190,8 @@ func (r *run) commandLine(c instructions.ShellDependantCmdLine) []string {
 		return c.CmdLine
 	}
 	script := strings.Join(c.CmdLine, " ")
-	if len(c.Files) == 1 && parser.MustParseHeredoc(script) != nil { // the document is the script
-		script = c.Files[0].Data
-		if c.Files[0].Chomp {
-			script = parser.ChompHeredocContent(script)
-		}
+	if document := documentOf(c); document != "" {
+		script = document
 		if strings.HasPrefix(script, "#!") {
 			const runFile = `f=$(mktemp) && printf %s "$1" >"$f" && chmod +x "$f" && "$f"; code=$?; rm -f "$f"; exit $code`
 			return []string{"/bin/sh", "-c", runFile, "sh", script}
@@ -199,4 +202,15 @@ func (r *run) commandLine(c instructions.ShellDependantCmdLine) []string {
 		}
 	}
 	return append(slices.Clone(r.shell), script)
+}
+
+// documentOf returns the here-document that is a whole command, or "".
+func documentOf(c instructions.ShellDependantCmdLine) string {
+	if !c.PrependShell || len(c.Files) != 1 || parser.MustParseHeredoc(strings.Join(c.CmdLine, " ")) == nil {
+		return ""
+	}
+	if c.Files[0].Chomp {
+		return parser.ChompHeredocContent(c.Files[0].Data)
+	}
+	return c.Files[0].Data
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client/units"
@@ -16,7 +17,11 @@ import (
 	"holdfast/node/internal/settings"
 )
 
-const trimInterval = time.Minute
+const (
+	trimInterval = time.Minute
+	// inUseFor is how long a save stays after its last use. A running build renews what it needs twice a minute.
+	inUseFor = 2 * time.Minute
+)
 
 var maxBytes = settings.Define("images.build_cache", "Size of each namespace's cached build steps, up to half of its storage quota.", "20GiB", func(text string) error {
 	_, err := units.ParseSize(text)
@@ -54,19 +59,24 @@ func (t *trimmer) step(ctx context.Context) (time.Duration, error) {
 			caches[save.Namespace] = append(caches[save.Namespace], save)
 		}
 	}
+	var again time.Duration
 	for namespace, saves := range caches {
 		find := func(digest string) fsm.Blob {
 			b, _ := fsm.FindBlob(view, namespace, digest) // a missing one takes no space
 			return b
 		}
-		for _, save := range excess(saves, t.limit(view, namespace), find) {
+		doomed, waiting := evictable(saves, t.limit(view, namespace), find, t.host.ClusterTime())
+		if waiting {
+			again = trimInterval
+		}
+		for _, save := range doomed {
 			cmd := fsm.DeleteWorkspaceSave{Namespace: namespace, Name: save.Name, Owner: save.Owner}
 			if _, err := t.host.Propose(ctx, save.Owner, fsm.CmdDeleteWorkspaceSave, cmd); err != nil {
 				return 0, err
 			}
 		}
 	}
-	return 0, nil
+	return again, nil
 }
 
 func (t *trimmer) limit(view fsm.View, namespace string) int64 {
@@ -77,7 +87,27 @@ func (t *trimmer) limit(view fsm.View, namespace string) int64 {
 	return limit
 }
 
-// excess returns the oldest saves, without which the rest fit. Each step's save has the
+// evictable returns the saves to delete now, and whether others wait for a build to end.
+func evictable(saves []fsm.WorkspaceSave, limit int64, find func(digest string) fsm.Blob, now time.Time) (doomed []fsm.WorkspaceSave, waiting bool) {
+	var images, steps []fsm.WorkspaceSave
+	for _, save := range saves {
+		if strings.HasPrefix(save.Name, fsm.BuildImagePrefix) {
+			images = append(images, save)
+		} else {
+			steps = append(steps, save)
+		}
+	}
+	for _, save := range append(images, excess(steps, limit, find)...) {
+		if now.Sub(time.Unix(0, save.CreatedAt)) < inUseFor {
+			waiting = true
+		} else {
+			doomed = append(doomed, save)
+		}
+	}
+	return doomed, waiting
+}
+
+// excess returns the least recently used saves, without which the rest fit. Each step's save has the
 // files of all earlier steps, so a chunk that several have counts once.
 func excess(saves []fsm.WorkspaceSave, limit int64, find func(digest string) fsm.Blob) []fsm.WorkspaceSave {
 	slices.SortFunc(saves, func(a, b fsm.WorkspaceSave) int { return cmp.Compare(b.CreatedAt, a.CreatedAt) })

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/fsm"
 )
@@ -30,6 +31,27 @@ func TestOldestSavesGoAndSharedChunksCountOnce(t *testing.T) {
 		}
 		if got := strings.Join(names, " "); got != want {
 			t.Errorf("with %d bytes, %q go; want %q", limit, got, want)
+		}
+	}
+}
+
+func TestWhatABuildUsesStays(t *testing.T) {
+	now := time.Unix(1000, 0)
+	find := func(digest string) fsm.Blob { return fsm.Blob{Digest: digest, Size: 10} }
+	var saves []fsm.WorkspaceSave
+	for _, prefix := range []string{fsm.BuildImagePrefix, fsm.BuildCachePrefix} {
+		saves = append(saves,
+			fsm.WorkspaceSave{Name: prefix + "used", Blob: "a", CreatedAt: now.Add(-time.Minute).UnixNano()},
+			fsm.WorkspaceSave{Name: prefix + "idle", Blob: "b", CreatedAt: now.Add(-inUseFor).UnixNano()})
+	}
+	for limit, want := range map[int64]string{0: "image-idle idle", 20: "image-idle"} {
+		doomed, waiting := evictable(saves, limit, find, now)
+		var names []string
+		for _, save := range doomed {
+			names = append(names, strings.TrimPrefix(save.Name, fsm.BuildCachePrefix))
+		}
+		if got := strings.Join(names, " "); got != want || !waiting {
+			t.Errorf("with %d bytes, %q go and waiting is %v; want %q", limit, got, waiting, want)
 		}
 	}
 }

@@ -119,7 +119,7 @@ func (b *templateBuild) prepare(ctx context.Context, spec *client.TaskSpec) erro
 	if !strings.HasPrefix(spec.Image, builtImages) {
 		config.User = cmp.Or(spec.User, defaultUser)
 		config.WorkingDir = "/"
-		script := "(" + setUpScript + ") >/dev/null"
+		script := "[ -e /tmp ] || mkdir -m 1777 /tmp\n(" + setUpScript + ") >/dev/null"
 		if b.builder.HasUsers() {
 			script += sudoersScript
 		}

@@ -158,6 +158,9 @@ func (u *unpacking) useDownloads(files map[string]*os.File) {
 
 // prepareRoot adds what a sandbox needs to an unpacked image.
 func prepareRoot(root *os.Root, u *unpacker, spec *fsm.Spec, config variant) error {
+	if spec.ForBuild() {
+		return sandbox.PrepareBuild(root)
+	}
 	for _, dir := range append([]string{config.WorkingDir}, config.Volumes...) {
 		if dir, err := safetar.LayerName(dir); err == nil {
 			_ = u.makeDirs(dir) // it may lie behind an absolute link; the sandbox reports a missing one

@@ -40,7 +40,10 @@ type chunkRequest struct {
 
 // imageSpec returns what a pull reads of a spec.
 func imageSpec(spec *fsm.Spec) fsm.Spec {
-	return fsm.Spec{Shape: fsm.Shape{Namespace: spec.Shape.Namespace}, Image: spec.Image, Writable: spec.Writable, Runtime: spec.Runtime}
+	return fsm.Spec{
+		Shape: fsm.Shape{Namespace: spec.Shape.Namespace}, Image: spec.Image, Writable: spec.Writable, Runtime: spec.Runtime,
+		Build: spec.Build, Durable: spec.ForBuild(),
+	}
 }
 
 func (s *Service) servePrefetches() {

@@ -20,6 +20,9 @@ const (
 func cacheKey(spec *fsm.Spec) string {
 	registry, repository, _ := split(spec.Image.Name)
 	key := keyOf(spec.Shape.Namespace, registry, repository, spec.Image.Digest, spec.Image.Blob)
+	if spec.ForBuild() {
+		key = keyOf(key, "build")
+	}
 	if spec.Runtime != "" {
 		return keyOf(key, "owners")
 	}

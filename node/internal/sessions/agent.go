@@ -29,6 +29,7 @@ type relayed struct {
 	DiskBytes int64    `cbor:"4,keyasint"`
 	Attempt   uint32   `cbor:"5,keyasint"`
 	Released  bool     `cbor:"85,keyasint,omitempty"` // it begins after an OpRelease
+	Build     bool     `cbor:"127,keyasint,omitempty"`
 }
 
 const maxRelayedBytes = 4 << 20
@@ -56,7 +57,7 @@ func serveAsAgent(m machine, shared *resources, conn net.Conn) {
 		p.link = shared.links.add(handle, conn, r.Released)
 		defer shared.links.remove(handle)
 	}
-	a := &attempt.Attempt{Sandbox: sandbox.Spec{Env: r.Env, WorkDir: r.WorkDir}}
+	a := &attempt.Attempt{Sandbox: sandbox.Spec{Env: r.Env, WorkDir: r.WorkDir, Build: r.Build}}
 	a.Spec = &fsm.Spec{DiskBytes: r.DiskBytes, Writable: true}
 	a.Key.Attempt = r.Attempt
 	in := &target{Attempt: a, resources: shared, machine: m, now: time.Now}
@@ -119,6 +120,7 @@ func (in *target) relay(ctx context.Context, req Request, p *peer) (client.ExecR
 		defer in.relayed.open.Add(-1)
 	}
 	first := relayed{Request: req, Env: in.Sandbox.Env, WorkDir: in.Sandbox.WorkDir, DiskBytes: in.Spec.DiskBytes, Attempt: in.Ref().Attempt}
+	first.Build = in.Sandbox.Build
 	first.Released = in.relayed.releases.Load() > 0
 	if rpc.WriteFrame(conn, first) != nil {
 		return client.ExecResult{}, errAgentLost

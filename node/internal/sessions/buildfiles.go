@@ -24,11 +24,22 @@ import (
 // This file has the two ends of a Dockerfile's COPY. Unlike other archives, theirs keep
 // owners, setuid bits and links that lead anywhere.
 
-// runtimePaths are in every sandbox, and belong to no image.
-var runtimePaths = []string{"/dev", "/proc", "/sys", sandbox.SecretsFolder, "/run/holdfast-agent"}
+// runtimePaths belong to a sandbox, and to no image.
+type runtimePaths []string
 
-func isRuntimePath(name string) bool {
-	return slices.ContainsFunc(runtimePaths, func(dir string) bool { return blob.Within(name, dir) })
+// runtimePaths returns what a copy from or to a path leaves out.
+func (in *target) runtimePaths(name string) runtimePaths {
+	switch {
+	case !in.Sandbox.Build:
+		return runtimePaths{"/dev", "/proc", "/sys", sandbox.SecretsFolder, "/run/holdfast-agent"}
+	case blob.Within(path.Clean(name), sandbox.BuildMountsDir):
+		return runtimePaths{"/proc", "/sys", in.Sandbox.SecretsDir()}
+	}
+	return runtimePaths{"/dev", "/proc", "/sys"}
+}
+
+func (p runtimePaths) has(name string) bool {
+	return slices.ContainsFunc(p, func(dir string) bool { return blob.Within(name, dir) })
 }
 
 var errNotForBuilds = errors.New("this needs a writable workspace, and the right to run commands in it")
@@ -49,8 +60,9 @@ func (in *target) packForBuild(req Request, w io.Writer) error {
 			return err
 		}
 		defer root.Close()
+		hidden := in.runtimePaths(req.Path)
 		source := tree.Tree{Root: root, Owners: in.hasUsers(), Hidden: func(name string, info fs.FileInfo) bool {
-			return isRuntimePath("/"+name) || sandbox.IsProgram(info)
+			return hidden.has("/"+name) || sandbox.IsProgram(info)
 		}}
 		buffered := bufio.NewWriterSize(w, largeChunkBytes)
 		if err := source.Pack(buffered, client.FileSelection{Path: req.Path, Parents: req.Parents, Exclude: req.Exclude}); err != nil {
@@ -68,6 +80,7 @@ func (in *target) unpackForBuild(req Request, input io.Reader) error {
 	defer func() { r.endChange() }()
 	return in.files(req, func(files *sandbox.Files) error {
 		u := &buildUnpacker{files: files, dest: absolute(req.Path), owners: in.hasUsers(), modeMask: 0o7777, buf: make([]byte, 2*ChunkBytes)}
+		u.skipped = in.runtimePaths(u.dest)
 		// The sandbox's own commands cannot leave a setuid program on the host either.
 		if slices.ContainsFunc(in.Sandbox.Mounts, func(m sandbox.Mount) bool { return m.Writable }) {
 			u.modeMask &^= unix.S_ISUID | unix.S_ISGID
@@ -84,6 +97,7 @@ func (in *target) unpackForBuild(req Request, input io.Reader) error {
 type buildUnpacker struct {
 	files    *sandbox.Files
 	dest     string
+	skipped  runtimePaths
 	owners   bool
 	modeMask uint32
 	buf      []byte
@@ -122,7 +136,7 @@ func (u *buildUnpacker) place(name string) string { return path.Join(u.dest, pat
 
 func (u *buildUnpacker) add(name string, h *tar.Header, content io.Reader) error {
 	switch {
-	case isRuntimePath(name) || h.Typeflag == tar.TypeFifo || h.Typeflag == tar.TypeXGlobalHeader:
+	case u.skipped.has(name) || h.Typeflag == tar.TypeFifo || h.Typeflag == tar.TypeXGlobalHeader:
 		return nil // no image holds them
 	case h.Typeflag == tar.TypeDir:
 		return u.addDir(name, h)

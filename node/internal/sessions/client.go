@@ -124,6 +124,8 @@ type Request struct {
 	Parents   bool     `cbor:"131,keyasint,omitempty"` // see client.FileSelection
 	Exclude   []string `cbor:"132,keyasint,omitempty"`
 
+	BuildMounts []client.BuildMount `cbor:"127,keyasint,omitempty"`
+
 	// Set by Run. An older node or agent ignores them.
 	InPlace  bool                 `cbor:"116,keyasint,omitempty"` // see Options
 	AskRoot  bool                 `cbor:"117,keyasint,omitempty"` // root creates a missing directory that the user may not, and gives it to the user

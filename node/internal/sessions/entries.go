@@ -188,20 +188,10 @@ func (w *firstBytes) Write(b []byte) (int, error) {
 // removeTree also removes read-only directories, such as those of Go's module cache, from a
 // writable native sandbox. Its one user stands for root, but cannot override permissions.
 func (in *target) removeTree(dir *os.Root, name string) error {
-	err := sandbox.RemoveTree(dir, name)
-	if !errors.Is(err, fs.ErrPermission) || in.hasUsers() || !in.Spec.Writable {
-		return err
+	if in.hasUsers() || !in.Spec.Writable {
+		return sandbox.RemoveTree(dir, name)
 	}
-	_ = fs.WalkDir(dir.FS(), name, func(name string, e fs.DirEntry, err error) error { // the removal reports what is left
-		if err != nil || !e.IsDir() {
-			return nil
-		}
-		if len(name) >= unix.PathMax {
-			return fs.SkipDir
-		}
-		return dir.Chmod(name, 0o700)
-	})
-	return sandbox.RemoveTree(dir, name)
+	return sandbox.ForceRemoveTree(dir, name)
 }
 
 // remove returns the entry as it was.

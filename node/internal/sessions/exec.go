@@ -38,6 +38,7 @@ func (in *target) command(req Request) sandbox.Command {
 	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path), NoStdin: req.NoInput}
 	c.KillRemaining = req.BuildStep
 	c.KeepEnv = req.BuildStep
+	c.Unshare = req.BuildStep && in.Sandbox.Build
 	if !path.IsAbs(c.WorkDir) {
 		c.WorkDir = path.Join(cmp.Or(in.Sandbox.WorkDir, "/tmp"), c.WorkDir)
 	}

@@ -55,6 +55,9 @@ func (in *target) performHere(ctx context.Context, req Request, p *peer) (result
 	out := output{peer: p}
 	switch req.Op {
 	case OpExec:
+		if req.BuildStep && in.Sandbox.Build {
+			return in.execBuildStep(ctx, req, p), nil
+		}
 		result = in.exec(ctx, req, p)
 	case OpRead:
 		err = in.read(req, out)

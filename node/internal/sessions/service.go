@@ -71,6 +71,7 @@ type resources struct {
 	retries         retries
 	links           links
 	makingDirs      sync.Mutex // keeps uploads from a new directory that is still root's
+	buildStep       sync.Mutex // held while one runs
 }
 
 func newResources(p *pools, namespace string) *resources {

@@ -36,6 +36,7 @@ var specFields = []specField{
 	{admit: DeriveNeeds}, // after the fields that give a spec a disk or inputs
 	{convert: convertRetryOptions, show: showRetryOptions},
 	{convert: convertRuntime, admit: admitRuntime, show: showRuntime},
+	{convert: convertBuild, show: showBuild},
 }
 
 // specConversion holds the arguments of convert. Passing the caller's own to a

@@ -24,6 +24,17 @@ func showKeepTmp(spec *fsm.Spec, t *client.TaskSpec) {
 	t.KeepTmp = spec.KeepTmp
 }
 
+func convertBuild(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	spec.Build = t.Build
+	if t.Build && (t.Image == "" || !spec.Writable) {
+		f.Add("build", "needs a writable image")
+	}
+}
+
+func showBuild(spec *fsm.Spec, t *client.TaskSpec) {
+	t.Build = spec.Build
+}
+
 const (
 	minOpenFiles   = 64 // the sandbox's init needs some for each command
 	maxOpenFiles   = 1 << 20

@@ -116,7 +116,7 @@ func sameMachine(a, b *fsm.Spec) bool {
 	if a == nil || a.Image == nil || b.Image == nil {
 		return false
 	}
-	return a.Runtime == b.Runtime && a.Image.Digest == b.Image.Digest && a.User == b.User && slices.Equal(a.Credentials, b.Credentials)
+	return a.Runtime == b.Runtime && a.Build == b.Build && a.Image.Digest == b.Image.Digest && a.User == b.User && slices.Equal(a.Credentials, b.Credentials)
 }
 
 // lackedSecret names a secret of an earlier spec, which may be nil, that a later one does not
@@ -179,6 +179,9 @@ func (l *Launch) Command(state *fsm.State) (kind fsm.CommandType, body any, err 
 		return 0, nil, err
 	}
 	l.chooseDisk(state)
+	if l.InMemory && spec.Build {
+		return 0, nil, pipeline.Errorf(client.CodeInvalid, "the workspace of a build keeps its files on disk")
+	}
 	l.needVolumes(state)
 	l.chooseTolerance(state)
 

@@ -45,7 +45,7 @@ type checkpoint struct {
 // canKeepMemory reports whether the workspace's runtime can save its processes.
 func (in *instance) canKeepMemory() bool {
 	_, can := in.sandbox.(sandbox.Checkpointer)
-	return can && in.onDisk()
+	return can && in.onDisk() && !in.Spec.Build
 }
 
 // checkpoint pauses the workspace, unless it fails. The caller holds in.saving, and must

@@ -86,6 +86,9 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	if in.volumes, err = s.mountVolumes(ctx, in.Attempt, hasMemory); err != nil {
 		return err
 	}
+	if err := files.Overlay().Volume.SetForBuild(in.Spec.Build); err != nil {
+		return fillError(ctx, in, err)
+	}
 	if err := s.awaitMemory(ctx, in); err != nil {
 		return err
 	}
@@ -183,7 +186,7 @@ func (s *Service) createCopy(ctx context.Context, in *instance, options copystor
 	switch {
 	case isNodeFull(err) || ctx.Err() != nil:
 		return nil, err
-	case options.ReservedBytes > 0 || hasUsers(in.Spec):
+	case options.ReservedBytes > 0 || hasUsers(in.Spec) || in.Spec.Build:
 		return nil, &worker.SpecError{Err: err}
 	case slices.Contains(in.Spec.Shape.Needs, sandbox.AbilityDisk):
 		return nil, err
@@ -275,6 +278,11 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 func (in *instance) mountFiles() {
 	spec := &in.Sandbox
 	spec.Overlay = in.files.Overlay()
+	if spec.Build {
+		spec.Overlay.KeepTmp = true
+		spec.WorkDir = "/"
+		return
+	}
 	spec.Overlay.Dirs = []string{workdir.Path}
 	spec.Overlay.KeepTmp = in.Spec.KeepTmp
 	spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path)

@@ -55,7 +55,7 @@ no network unless you pass --allow-host, and by default one CPU and 1 GiB of mem
 For the owners that Docker would give files, pass --runtime gvisor. A secret that RUN
 mounts must be given with --use-secret or --secret.
 
-Not supported: ONBUILD, ADD of a Git repository, files in /work, and RUN with
+Not supported: ONBUILD, ADD of a Git repository, setcap, and RUN with
 --network=none, --security=insecure or --mount=type=ssh.`,
 		Example: `  holdfast image build . --name app:1.0 --allow-host deb.debian.org
   holdfast image build . --name app:dev --file Dockerfile.dev --build-arg VERSION=2

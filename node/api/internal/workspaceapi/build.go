@@ -4,14 +4,18 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/taskspec"
 )
 
 // Each pattern is matched against each file.
@@ -58,4 +62,40 @@ func storedInputs(r io.Reader) func() (client.ExecInput, error) {
 		n, err := r.Read(buf)
 		return client.ExecInput{Stdin: buf[:n]}, err
 	}
+}
+
+// buildEnvironment takes every name that a process can have, as Docker does.
+func buildEnvironment(env map[string]string, f *problem.Faults) (entries []string) {
+	if len(env) > client.MaxBuildVariables {
+		f.Add("env", "has %d variables, at most %d", len(env), client.MaxBuildVariables)
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		entry := name + "=" + env[name]
+		if name == "" || strings.Contains(name, "=") || strings.Contains(entry, "\x00") {
+			f.Add("env", "the variable %.64q needs a name without =, and must not contain a NUL byte", name)
+		}
+		entries = append(entries, entry)
+	}
+	return entries
+}
+
+func checkBuildMounts(mounts []client.BuildMount, f *problem.Faults) {
+	if len(mounts) > client.MaxBuildMounts {
+		f.Add("build_mounts", "has %d mounts, at most %d", len(mounts), client.MaxBuildMounts)
+		return
+	}
+	for i, m := range mounts {
+		if !path.IsAbs(m.Target) || path.Clean(m.Target) == "/" {
+			f.Add(fmt.Sprintf("build_mounts[%d].target", i), "must be an absolute path below the root")
+		}
+		if m.Secret != "" && !taskspec.IsSecretName(m.Secret) {
+			f.Add(fmt.Sprintf("build_mounts[%d].secret", i), taskspec.SecretNameRule)
+		}
+	}
+}
+
+func (s *Routes) useBuildSave(ctx context.Context, c *core.Call, in *deleteWorkspaceInput) (*core.Reply[client.WorkspaceSave], error) {
+	out, index, err := s.manager.UseBuildSave(ctx, s.keyedRequest(c, in.Key, nil), in.Name)
+	return reply(index, out, err)
 }

@@ -110,8 +110,14 @@ func checkExec(req *client.ExecRequest) (sessions.Request, *problem.Error) {
 	f := &problem.Faults{Prefix: "body."}
 	out := sessions.Request{
 		Op: sessions.OpExec, Command: req.Command, Path: req.WorkDir, Terminal: req.Terminal, BuildStep: req.BuildStep,
-		Env: taskspec.Environment(&client.TaskSpec{Env: req.Env}, f), Timeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration),
+		BuildMounts: req.BuildMounts, Timeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration),
 	}
+	if req.BuildStep {
+		out.Env = buildEnvironment(req.Env, f)
+	} else {
+		out.Env = taskspec.Environment(&client.TaskSpec{Env: req.Env}, f)
+	}
+	checkBuildMounts(req.BuildMounts, f)
 	req.OutputLimit = int(f.Within("output_limit_bytes", int64(req.OutputLimit), maxExecBytes, maxExecBytes))
 	if e, ok := errors.AsType[*sandbox.ErrInvalidSpec](sandbox.Spec{ID: "exec", Command: req.Command}.Validate()); ok {
 		f.Add("command", "%s", e.Reason)
@@ -145,6 +151,9 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 	spec, err := s.manager.HoldsGrants(c.Caller, session.Task)
 	if err != nil {
 		return nil, err
+	}
+	if len(req.BuildMounts) > 0 && !(req.BuildStep && spec.ForBuild()) {
+		return nil, problem.InvalidAt("body.build_mounts", "needs build_step, and a workspace whose spec has build")
 	}
 	c.Target += fmt.Sprintf(" %.200q", strings.Join(req.Command, " "))
 	s.pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, c.Target, "started") // the end may be days away

@@ -24,6 +24,11 @@ func (s *Routes) registerSaves(server *core.Server) {
 		ID: "delete-workspace-save", Access: ForOwnerOrOperator, Method: http.MethodDelete, Path: "/v1/workspace-saves/{name}", Status: http.StatusNoContent,
 		Summary: "Delete a named save", Description: "Workspaces that were created from it keep their files.", Mutation: true,
 	}), s.deleteWorkspaceSave)
+	core.Register(server, WorkspaceRoute(core.Operation{
+		ID: "use-workspace-save", Access: ForOwner, Method: http.MethodPost, Path: "/v1/workspace-saves/{name}/use",
+		Summary: "Use an entry of the build cache", Description: "It becomes the last to be evicted. One whose content is lost is not found.",
+		Mutation: true, Long: true, Rate: pipeline.RateWorkspace,
+	}), s.useBuildSave)
 }
 
 func (s *Routes) saveWorkspace(ctx context.Context, c *core.Call, in *WorkspacePath) (*core.Reply[client.Workspace], error) {

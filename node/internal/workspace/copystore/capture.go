@@ -79,7 +79,7 @@ func (c *Copy) totalBytes() int64 { return c.UsedBytes() + layerBytes(c.base) }
 
 func (c *Copy) pack(ctx context.Context, packer *savefile.Packer, o savefile.PackOptions) (result savefile.Result, err error) {
 	o.Owners = o.Format == savefile.Format4 && !c.inMemory // on disk, the files of a sandbox with one user are root's
-	layers := savefile.Layers{Writable: c.writable, InMemory: c.inMemory, SkipTmp: c.volume.HasTemporaryTmp()}
+	layers := savefile.Layers{Writable: c.writable, InMemory: c.inMemory, SkipTmp: c.volume.HasTemporaryTmp(), RootOnly: c.volume.IsForBuild()}
 	if layers.Upper, err = c.volume.Upper().Open("."); err != nil {
 		return result, err
 	}

@@ -34,6 +34,8 @@ const (
 	systemDir = ".holdfast-system"
 	// escapedName stands for the user's own /work/.holdfast-system.
 	escapedName = systemDir + "/work"
+	// rootOnlyName is an empty file at the start of a save with Layers.RootOnly.
+	rootOnlyName = systemDir + "/root-only"
 
 	opaqueAttr   = "trusted.overlay.opaque"
 	redirectAttr = "trusted.overlay.redirect"

@@ -39,6 +39,8 @@ type Layers struct {
 	InMemory bool
 	// SkipTmp leaves out /tmp.
 	SkipTmp bool
+	// RootOnly saves /work like any other directory of the root, which may also lack it.
+	RootOnly bool
 }
 
 // PackOptions describe one save.

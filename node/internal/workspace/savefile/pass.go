@@ -109,6 +109,7 @@ func (s *saving) newPass(cleanAt time.Time, keep func(*piece, []byte) error) *pa
 		learned:       newMemory(),
 		firstNames:    map[fileID]*location{},
 	}
+	p.rootOnly = s.layers.RootOnly
 	p.skip = p.noteSkipped
 	p.options.maxExtents = cmp.Or(p.options.maxExtents, maxExtents)
 	return p

@@ -57,6 +57,8 @@ type unpacker struct {
 	innermost  string // the path of the last of those
 
 	hasSystemFiles bool
+	rootOnly       bool
+	started        bool // it has seen an entry
 	bytes, inodes  int64
 }
 
@@ -96,7 +98,7 @@ func (u *unpacker) finish() error {
 	if err := u.leaveDirs(""); err != nil {
 		return err
 	}
-	if u.hasSystemFiles && u.Overlay { // the save has all of /work, also what came from the image
+	if u.hasSystemFiles && u.Overlay && !u.rootOnly { // the save has all of /work, also what came from the image
 		if err := u.enter(WorkDir); err != nil {
 			return err
 		}
@@ -113,7 +115,14 @@ func (u *unpacker) add(h *tar.Header) (err error) {
 		return err
 	}
 	u.hasSystemFiles = u.hasSystemFiles || blob.Within(h.Name, systemDir)
-	target := layerPath(h.Name)
+	first := !u.started
+	u.started = true
+	if first && h.Name == rootOnlyName {
+		u.rootOnly = true
+		u.close()
+		return pathError("remove", WorkDir, unix.Unlinkat(u.root, WorkDir, unix.AT_REMOVEDIR))
+	}
+	target := u.layerPath(h.Name)
 	if target == "" || u.SkipFIFOs && h.Typeflag == tar.TypeFifo {
 		return nil
 	}
@@ -138,6 +147,13 @@ func (u *unpacker) add(h *tar.Header) (err error) {
 		return pathError("create", h.Name, errno)
 	}
 	return err
+}
+
+func (u *unpacker) layerPath(name string) string {
+	if u.rootOnly && isSystem(name) {
+		return name[len(SystemPrefix):]
+	}
+	return layerPath(name)
 }
 
 // chargeInode is called before an inode is created.
@@ -324,7 +340,7 @@ func (u *unpacker) addHardLink(name string, h *tar.Header) (err error) {
 		return err
 	}
 	refused := safetar.RefuseHardLink(h)
-	target := layerPath(h.Linkname)
+	target := u.layerPath(h.Linkname)
 	dir, err := openBeneath(u.root, path.Dir(target), unix.O_PATH|unix.O_DIRECTORY)
 	if err != nil {
 		return refused

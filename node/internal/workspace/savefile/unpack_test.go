@@ -115,3 +115,19 @@ func TestIndexDoesNotKeepPAXRecords(t *testing.T) {
 		t.Errorf("an index of %d entries takes %d MiB", len(index.entries), grown>>20)
 	}
 }
+
+func TestRootOnlySaveTreatsWorkLikeAnyName(t *testing.T) {
+	needRoot(t)
+	const list = `find . -mindepth 1 ! -type c -printf '%p %y %m %n %U\n' -o -type c -print | sort`
+	for _, tree := range []string{"touch a", "ln -s a work", "mknod work c 0 0", "mkdir -m 750 work; chown 7 work; touch work/a; ln work/a z"} {
+		upper, restored, store := t.TempDir(), t.TempDir(), new(chunkStore)
+		want := scriptIn(t, upper, tree+"; "+list)
+		o := store.options()
+		o.Owners = true
+		save := store.packWith(t, new(Packer), Layers{Upper: openDir(t, upper), Writable: true, RootOnly: true}, o)
+		must(t, Unpack(openDir(t, restored), store.read(save.Chunks), UnpackOptions{Overlay: true, Owners: true}))
+		if got := scriptIn(t, restored, list); got != want {
+			t.Errorf("%s: restored\n%s\nwant\n%s", tree, got, want)
+		}
+	}
+}

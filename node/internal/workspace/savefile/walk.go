@@ -83,6 +83,7 @@ type walker struct {
 	layers   [layerCount]*os.File // nil if absent
 	writable bool                 // there is an image to hide files of
 	skipTmp  bool
+	rootOnly bool
 	visit    func(*entry) error
 	skip     func(e *entry, why string)
 
@@ -124,7 +125,13 @@ func (w *walker) walk() error {
 	}
 	work := top(".", WorkDir)
 	work.whole = true
-	if err := w.walkDir(work); err != nil {
+	var err error
+	if w.rootOnly {
+		err = w.visit(&entry{child: child{name: rootOnlyName, kind: tar.TypeReg}, parent: work, archiveName: rootOnlyName})
+	} else {
+		err = w.walkDir(work)
+	}
+	if err != nil {
 		return err
 	}
 	return w.walkDir(top(path.Clean(SystemPrefix), "."))
@@ -261,7 +268,7 @@ func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, childre
 	w.listed += len(names)
 	children = slices.Grow(children, len(names))
 	for _, name := range names {
-		leftOut := d.paths[layer] == "." && (name == WorkDir || name == "tmp" && w.skipTmp)
+		leftOut := d.paths[layer] == "." && (name == WorkDir && !w.rootOnly || name == "tmp" && w.skipTmp)
 		if seen[name] || leftOut {
 			continue
 		}
