@@ -48,6 +48,8 @@ type unpacker struct {
 	totals
 	inLayer map[[sha256.Size]byte]bool // hashed paths: whiteouts affect only lower layers
 	cause   error                      // a failure that is not the layer's fault
+
+	openDirs []openDir // the outermost first
 }
 
 // totals count an image's layers so far.
@@ -147,6 +149,7 @@ func (u *unpacker) expand(ctx context.Context, diffID string, apply func(context
 
 func (u *unpacker) applyLayer(ctx context.Context, stream io.Reader) error {
 	u.inLayer = map[[sha256.Size]byte]bool{}
+	defer u.leaveDirs("")
 	archive := safetar.NewReader(stream)
 	return archive.Each(func(h *tar.Header) error {
 		if err := u.applyEntry(h, archive); err != nil {
@@ -202,6 +205,10 @@ func (u *unpacker) applyEntry(h *tar.Header, content *safetar.Reader) error {
 	case whiteout:
 		return u.hide(path.Join(dir, hidden))
 	}
+	u.leaveDirs(name)
+	if h.Typeflag == tar.TypeDir {
+		u.openDirs = append(u.openDirs, openDir{name, h.ModTime})
+	}
 	if old, err := u.root.Lstat(name); err == nil {
 		if old.IsDir() && h.Typeflag == tar.TypeDir {
 			return cmp.Or(u.root.Chmod(name, u.mode(h)), u.setOwner(name, h))
@@ -216,7 +223,7 @@ func (u *unpacker) applyEntry(h *tar.Header, content *safetar.Reader) error {
 	case tar.TypeReg:
 		return cmp.Or(u.writeFile(name, h, content), u.setOwner(name, h))
 	case tar.TypeSymlink:
-		return cmp.Or(u.root.Symlink(h.Linkname, name), u.setOwner(name, h))
+		return cmp.Or(u.root.Symlink(h.Linkname, name), u.setOwner(name, h), u.setLinkTime(name, h.ModTime))
 	case tar.TypeLink:
 		target, err := resolveParent(u.root, h.Linkname)
 		if err != nil {
