@@ -97,6 +97,8 @@ func TestInteropDockerfiles(t *testing.T) {
 	reference := newBuildah(all)
 
 	shell := t.TempDir()
+	all.ok(os.WriteFile(shell+"/Dockerfile", []byte("FROM box:1\nRUN mkdir -m 1777 /tmp"), 0o644)) // as the reference's has
+	all.holdfast("image", "build", shell, "--name", "box:1", "--runtime", "gvisor")
 	all.ok(os.WriteFile(shell+"/Dockerfile", []byte("FROM box:1\n"+`SHELL ["/bin/env", "FROM_SHELL=yes", "/bin/sh", "-c"]`), 0o644))
 	all.holdfast("image", "build", shell, "--name", "shell:1", "--runtime", "gvisor")
 	reference.build("shell:1", shell)
