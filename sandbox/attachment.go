@@ -62,13 +62,21 @@ func (s *stage) mountAttachment(a Attachment, mapping int) (*os.File, error) {
 		if len(a.Layers) != 1 {
 			return nil, invalid("Attachments", "%s has %d layers, want 1", a.Target, len(a.Layers))
 		}
-		return cloneMount(path.Join(a.Layers[0], a.Dir), roFlags, mapping)
+		return cloneDir(path.Join(a.Layers[0], a.Dir), roFlags, mapping)
 	}
 	tree, err := s.merge(a.Volume, a.Layers, mapping)
 	if err != nil {
 		return nil, err
 	}
-	return cloneMount(path.Join(tree, a.Dir), 0, -1)
+	return cloneDir(path.Join(tree, a.Dir), 0, -1)
+}
+
+// cloneDir is cloneMount for a name that an archive may have made a link.
+func cloneDir(dir string, flags uint64, mapping int) (*os.File, error) {
+	if info, err := os.Lstat(dir); err == nil && !info.IsDir() {
+		return nil, invalid("Attachments", "the content is not a directory")
+	}
+	return cloneMount(dir, flags, mapping)
 }
 
 // makeInnerMountPoint creates the mount point of a target in dir, which the sandbox has at outer.

@@ -28,7 +28,8 @@
 //
 // Unpack accepts any tar that a user uploads. It never follows a link, and takes no
 // attribute but user.* from the archive. It keeps setuid bits, so the layer must lie
-// below a directory that only root can enter, and be mounted nosuid.
+// below a directory that only root can enter, and be mounted nosuid. With
+// UnpackOptions.Overlay, WorkDir may be missing from the layer, or be a link.
 //
 // Neither direction needs more than a few descriptors. Packing holds the names of the
 // directories that it is in, and no more than maxPendingBytes of whole paths.

@@ -117,7 +117,7 @@ func (u *unpacker) add(h *tar.Header) (err error) {
 	u.hasSystemFiles = u.hasSystemFiles || blob.Within(h.Name, systemDir)
 	first := !u.started
 	u.started = true
-	if first && h.Name == rootOnlyName {
+	if first && u.Overlay && h.Name == rootOnlyName {
 		u.rootOnly = true
 		u.close()
 		return pathError("remove", WorkDir, unix.Unlinkat(u.root, WorkDir, unix.AT_REMOVEDIR))
