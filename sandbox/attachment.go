@@ -146,7 +146,7 @@ func (b *jailBuilder) addAttachments() error {
 	if len(g.spec.Attachments) == 0 {
 		return nil
 	}
-	mapping, err := newUserNamespace(tradedIDs(g.user.UID, uint32(g.firstID)), tradedIDs(g.user.GID, uint32(g.firstID)))
+	mapping, err := newUserNamespace(g.tradedIDs(g.user.UID), g.tradedIDs(g.user.GID))
 	if err != nil {
 		return err
 	}
@@ -171,19 +171,4 @@ func (b *jailBuilder) shareAttachment(a Attachment, mapping int) error {
 		return err
 	}
 	return b.share(mount, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), NoSuid: true})
-}
-
-// tradedIDs returns the ID map of a guest's range in which 0 and another ID are exchanged.
-func tradedIDs(id, first uint32) string {
-	text := idRange(0, first+id, 1)
-	if id > 0 {
-		text += idRange(id, first, 1)
-	}
-	if id > 1 {
-		text += idRange(1, first+1, int(id)-1)
-	}
-	if rest := guestIDs - int(id) - 1; rest > 0 {
-		text += idRange(id+1, first+id+1, rest)
-	}
-	return text
 }

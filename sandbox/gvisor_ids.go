@@ -54,10 +54,21 @@ func (g *Guest) hostID(id uint32) uint32 {
 	return uint32(g.firstID) + id
 }
 
-// idMap returns idRanges as a uid_map or gid_map.
-func (g *Guest) idMap() (text string) {
+// tradedIDs returns idRanges as a uid_map or gid_map, in which 0 and id are exchanged.
+func (g *Guest) tradedIDs(id uint32) string {
+	text := idRange(0, g.hostID(id), 1)
+	if id > 0 {
+		text += idRange(id, g.hostID(0), 1)
+	}
+	keep := func(first, end uint32) {
+		if first < end {
+			text += idRange(first, g.hostID(first), int(end-first))
+		}
+	}
 	for _, r := range g.idRanges() {
-		text += idRange(r.ContainerID, r.HostID, int(r.Size))
+		end := r.ContainerID + r.Size
+		keep(max(r.ContainerID, 1), min(id, end))
+		keep(max(r.ContainerID, id+1), end)
 	}
 	return text
 }

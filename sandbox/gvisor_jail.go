@@ -66,7 +66,7 @@ type jailBuilder struct {
 }
 
 func (g *Guest) buildJail() error {
-	mapping, err := newUserNamespace(g.idMap(), g.idMap())
+	mapping, err := newUserNamespace(g.tradedIDs(0), g.tradedIDs(0))
 	if err != nil {
 		return err
 	}
