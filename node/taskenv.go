@@ -13,7 +13,7 @@ import (
 // taskEnv returns an attempt's environment: the spec's variables, and a default
 // for each name that the spec leaves out.
 func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
-	limits := runtimeLimitEnv(int64(run.Spec.Shape.MemoryBytes), max(int64(run.Spec.Shape.CPUMillis), maxCPUMillis))
+	limits := runtimeLimitEnv(run.Spec.Runtime == "", int64(run.Spec.Shape.MemoryBytes), max(int64(run.Spec.Shape.CPUMillis), maxCPUMillis))
 	defaults := append([]string{
 		"PATH=/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/go/bin",
 		"HOME=/tmp",
@@ -38,12 +38,16 @@ func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
 // runtimeLimitEnv tells language runtimes how to size their heaps and thread pools.
 // In a container they read that from the cgroup file system, which a sandbox
 // hides. Heaps get only part of the memory: stacks, code and /tmp share the limit.
-func runtimeLimitEnv(memoryBytes, cpuMillis int64) []string {
+func runtimeLimitEnv(native bool, memoryBytes, cpuMillis int64) []string {
 	mib := cmp.Or(memoryBytes, sandbox.DefaultMemoryBytes) >> 20
 	cpus := (cmp.Or(cpuMillis, sandbox.DefaultCPUMillis) + 999) / 1000
+	nodeOptions := fmt.Sprint("NODE_OPTIONS=--max-old-space-size=", mib*3/4)
+	if native { // gVisor has netlink, and not this file
+		nodeOptions += " --require=" + sandbox.NodePreload
+	}
 	return []string{
 		fmt.Sprintf("JAVA_TOOL_OPTIONS=-XX:MaxRAM=%dm -XX:MaxRAMPercentage=60 -XX:ActiveProcessorCount=%d", mib, cpus),
-		fmt.Sprintf("NODE_OPTIONS=--max-old-space-size=%d --require=%s", mib*3/4, sandbox.NodePreload),
+		nodeOptions,
 		fmt.Sprintf("GOMAXPROCS=%d", cpus),
 		fmt.Sprintf("PYTHON_CPU_COUNT=%d", cpus),
 		fmt.Sprintf("OMP_NUM_THREADS=%d", cpus), // also read by nproc and OpenBLAS
