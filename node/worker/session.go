@@ -98,6 +98,9 @@ func (w *Worker) serve(ctx context.Context) (welcomed bool, err error) {
 			for _, item := range m.Items {
 				w.revoke(s, item)
 			}
+			if m.EndBatches {
+				w.endBatches()
+			}
 		case *protocol.Reported:
 			w.reported(s, m)
 		case *protocol.Refuse:

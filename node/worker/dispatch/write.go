@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"holdfast/fsm"
 	"holdfast/node/worker/protocol"
@@ -86,7 +87,24 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 			assign.Items, size = assign.Items[:0], 0
 		}
 	}
+	if s.mustEndBatches() {
+		if err := s.send(&protocol.Revoke{EndBatches: true}); err != nil {
+			return broken(err)
+		}
+	}
 	return nil
+}
+
+// mustEndBatches reports whether tasks await their turn on a drained or cordoned node.
+func (s *session) mustEndBatches() bool {
+	state := s.hub.cfg.State
+	if node, _ := state.Node(s.peer); !node.Closed() {
+		return false
+	}
+	return slices.ContainsFunc(state.Running(s.peer), func(a fsm.Assignment) bool {
+		view, ok := state.Task(a.Task)
+		return ok && view.Follows != 0
+	})
 }
 
 // current reports whether the state still holds the attempt of a change.

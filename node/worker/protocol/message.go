@@ -109,6 +109,9 @@ type Revocation struct {
 // never had is reported at once.
 type Revoke struct {
 	Items []Revocation `cbor:"1,keyasint"`
+	// EndBatches asks for the tasks of batches that have not begun. Only the worker knows
+	// which those are, so they are not superseded: it reports them with fsm.EndShutdown.
+	EndBatches bool `cbor:"100,keyasint,omitempty"`
 }
 
 // Report brings the ends of attempts. A worker has one unanswered Report at a
