@@ -58,7 +58,23 @@ func (c *Client) CreateNamespace(ctx context.Context, req NamespaceRequest, opts
 
 // SetQuota replaces a namespace's quota. Running tasks are not affected.
 func (c *Client) SetQuota(ctx context.Context, name string, quota Quota, opts ...CallOption) (*Namespace, error) {
-	return mutateAs[Namespace](ctx, c, "set the quota of namespace "+name, http.MethodPut, "/v1/namespaces/"+url.PathEscape(name)+"/quota", quota, opts)
+	put := func(body any) (*Namespace, error) {
+		return mutateAs[Namespace](ctx, c, "set the quota of namespace "+name, http.MethodPut, "/v1/namespaces/"+url.PathEscape(name)+"/quota", body, opts)
+	}
+	n, err := put(wholeQuota{quota, quota.MaxPriority, quota.DefaultMaxCPUMillis, quota.MaxCPUCeilingMillis})
+	hasCaps := quota.MaxPriority != 0 || quota.DefaultMaxCPUMillis != 0 || quota.MaxCPUCeilingMillis != 0
+	if HasCode(err, CodeInvalid) && !hasCaps { // a server before 0.6.0 does not know the fields
+		return put(quota)
+	}
+	return n, err
+}
+
+// wholeQuota has the caps even if they are zero, because a server keeps those that are omitted.
+type wholeQuota struct {
+	Quota
+	MaxPriority         int64 `json:"max_priority"`
+	DefaultMaxCPUMillis int64 `json:"default_max_cpu_millis"`
+	MaxCPUCeilingMillis int64 `json:"max_cpu_ceiling_millis"`
 }
 
 // DeleteNamespace deletes an empty namespace with its tokens, role bindings and

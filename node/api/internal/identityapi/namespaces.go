@@ -28,7 +28,7 @@ func (s *Routes) registerNamespaces(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "set-namespace-quota", Access: core.ForAdmin, Method: http.MethodPut, Path: "/v1/namespaces/{name}/quota", Tag: "namespaces",
 		Summary: "Replace a namespace's quota", Mutation: true, Body: client.Quota{}, Problems: core.AccessProblems,
-		Description: "A limit that the body omits is removed.",
+		Description: "A limit that the body omits is removed, but those for each task's priority and CPUs stay until they are set to 0.",
 	}, s.setQuota)
 	core.Register(server, core.Operation{
 		ID: "delete-namespace", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/namespaces/{name}", Tag: "namespaces", Status: http.StatusNoContent,
@@ -73,7 +73,16 @@ func (s *Routes) createNamespace(ctx context.Context, c *core.Call, in *core.Bod
 }
 
 func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyInput) (*core.Reply[client.Namespace], error) {
-	var quota client.Quota
+	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
+		return nil, err
+	}
+	// A client that does not know the caps must not remove them.
+	old, _ := fsm.FindNamespace(s.state, in.Name)
+	quota := client.Quota{
+		MaxPriority:         old.Quota.MaxPriority,
+		DefaultMaxCPUMillis: old.Quota.DefaultMaxCPUMillis,
+		MaxCPUCeilingMillis: old.Quota.MaxCPUCeilingMillis,
+	}
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
 	}
