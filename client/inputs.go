@@ -52,6 +52,8 @@ type UploadOptions struct {
 	// CheckFit refuses inputs that a task could not hold, with ErrInputsDoNotFit, before
 	// they are sent. Leave it unset for a workspace, whose limits differ.
 	CheckFit bool
+	// StdinBytes is the size of Stdin, if it is known. Too much is then refused before it is read.
+	StdinBytes int64
 }
 
 // localInput is localSource for a caller that wants errors instead of warnings.

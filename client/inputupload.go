@@ -121,7 +121,10 @@ func (u *inputUpload) collect(ctx context.Context, steps []uploadStep) error {
 		}
 	}
 	if u.Stdin != nil {
-		u.stdin = &content{source: u.Stdin, whole: true}
+		if err := checkBlobSize("standard input", u.StdinBytes); err != nil {
+			return err
+		}
+		u.stdin = &content{source: u.Stdin, outline: blob.Outline{Size: u.StdinBytes}, whole: true}
 		u.contents = append(u.contents, u.stdin)
 	}
 	return nil
@@ -217,11 +220,18 @@ func (u *inputUpload) add(ctx context.Context, inputs []Input, whole bool) error
 			u.byPath[key] = c
 			u.contents = append(u.contents, c)
 		}
-		if c.outline.Size > blob.MaxBytes {
-			return fmt.Errorf("input %q has %s, and the limit is %s: %w", in.Path, units.FormatSize(c.outline.Size), units.FormatSize(blob.MaxBytes), blob.ErrTooLarge)
+		if err := checkBlobSize(fmt.Sprintf("input %q", in.Path), c.outline.Size); err != nil {
+			return err
 		}
 		c.whole = c.whole || whole
 		u.pending[&inputs[i]] = pendingInput{to, c}
+	}
+	return nil
+}
+
+func checkBlobSize(what string, size int64) error {
+	if size > blob.MaxBytes {
+		return fmt.Errorf("%s has %s, and the limit is %s: %w", what, units.FormatSize(size), units.FormatSize(blob.MaxBytes), blob.ErrTooLarge)
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package clispec
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -171,7 +170,7 @@ func (s *Flags) Spec(f *pflag.FlagSet, command []string, stdin io.Reader) (clien
 		}
 		// The server adds defaults, which take less than 128 bytes.
 		if rest, _ := client.EncodeSpec(t); len(b)+len(rest)+128 > maxStdin {
-			s.LargeStdin = io.MultiReader(bytes.NewReader(b), stdin)
+			s.LargeStdin = unread(b, stdin)
 		} else if utf8.Valid(b) {
 			t.Stdin = string(b)
 		} else {

@@ -1,6 +1,7 @@
 package clispec
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,10 @@ func withUploadOptions(ctx context.Context, a *cli.App, dir string, stdin io.Rea
 	p := a.Progress("uploading")
 	defer p.Clear()
 	o := client.UploadOptions{Dir: dir, Progress: p.Bytes, Warn: func(message string) { p.Clear(); a.Warn("%s", cli.Clean(message)) }}
-	if stdin != nil {
+	if file, ok := stdin.(*io.SectionReader); ok {
+		o.Stdin = blob.Section(file, 0, file.Size())
+		o.StdinBytes = file.Size()
+	} else if stdin != nil {
 		f, err := os.CreateTemp("", "holdfast-stdin-") // an upload reads its source twice
 		if err != nil {
 			return err
@@ -41,6 +45,32 @@ func withUploadOptions(ctx context.Context, a *cli.App, dir string, stdin io.Rea
 		o.Stdin = blob.Section(f, 0, n)
 	}
 	return send(o)
+}
+
+// unread returns all of standard input after its head was read. For a regular file that is
+// an *io.SectionReader, which has a size and needs no copy.
+func unread(head []byte, stdin io.Reader) io.Reader {
+	stream := io.MultiReader(bytes.NewReader(head), stdin)
+	if input, ok := stdin.(*cli.Input); ok {
+		stdin = input.From
+	}
+	f, ok := stdin.(*os.File)
+	if !ok {
+		return stream
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return stream
+	}
+	at, err := f.Seek(0, io.SeekCurrent)
+	if err != nil || at > info.Size() { // files in /proc have no size
+		return stream
+	}
+	if _, err := f.Seek(info.Size(), io.SeekStart); err != nil { // a shell's next command shares the offset
+		return stream
+	}
+	start := at - int64(len(head))
+	return io.NewSectionReader(f, start, info.Size()-start)
 }
 
 // Spool copies r to f. When ctx ends it abandons a read that may never return.
