@@ -56,9 +56,10 @@ type inputUpload struct {
 
 // content is a local file or directory, which several inputs may name.
 type content struct {
-	source  blob.Source
-	outline blob.Outline
-	whole   bool // a spec uses it, so it needs a blob of its own
+	source     blob.Source
+	outline    blob.Outline
+	surveyedAt time.Time
+	whole      bool // a spec uses it, so it needs a blob of its own
 
 	chunks []blob.Chunk
 	blob   string // the digest of the blob that stores it
@@ -161,11 +162,10 @@ func (u *inputUpload) scan(ctx context.Context) (err error) {
 	for _, c := range u.contents {
 		c.chunks = u.digests.Get(c.outline)
 		if c.chunks == nil {
-			readAt := time.Now()
 			if c.chunks, err = blob.Scan(ctx, c.source, u.transfer.advance); err != nil {
 				return err
 			}
-			remembered := u.digests.Put(c.outline, readAt, c.chunks)
+			remembered := u.digests.Put(c.outline, c.surveyedAt, c.chunks)
 			cacheGrew = cacheGrew || remembered
 		}
 		c.blob, c.outline.Size = blob.Sum(c.chunks)
@@ -213,7 +213,7 @@ func (u *inputUpload) add(ctx context.Context, inputs []Input, whole bool) error
 		key := Input{Path: local, FollowLinks: in.FollowLinks}
 		c := u.byPath[key]
 		if c == nil {
-			c = &content{source: src}
+			c = &content{source: src, surveyedAt: time.Now()}
 			if c.outline, err = blob.Survey(ctx, src); err != nil {
 				return err
 			}

@@ -15,6 +15,9 @@ const (
 	MaxBytes int64 = MaxChunks * MaxChunkBytes
 
 	tarBlockBytes = 512
+
+	// freshTime spares temporary files a write to disk. Nobody can rely on so new a stamp anyway.
+	freshTime = time.Second
 )
 
 // Outline is what the metadata of a source's files say about it.
@@ -56,6 +59,9 @@ func (s *survey) Write(p []byte) (int, error) {
 func (s *survey) addFile(f *os.File, size int64) error {
 	s.outline.Size += size
 	version, changedAt := fileVersion(f)
+	if time.Since(changedAt) > freshTime {
+		exposeMappedWrites(f)
+	}
 	s.unsure = s.unsure || version == ""
 	s.stamp.Write([]byte(version))
 	if changedAt.After(s.outline.ChangedAt) {

@@ -55,7 +55,7 @@ func (c Cache) Get(o blob.Outline) []blob.Chunk {
 	return e.Chunks
 }
 
-// Put remembers the chunks of a source that was read from a moment on, after its survey.
+// Put remembers the chunks of a source that was surveyed, and then read, from a moment on.
 // It reports whether it made an entry.
 func (c Cache) Put(o blob.Outline, readAt time.Time, chunks []blob.Chunk) bool {
 	if !c.covers(o) || readAt.Sub(o.ChangedAt) < settleTime {
