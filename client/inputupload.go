@@ -137,7 +137,9 @@ func (u *inputUpload) askCluster(ctx context.Context) error {
 	var bytes int64
 	small := 0
 	for _, c := range u.contents {
-		bytes += c.outline.Size
+		if c.chunks == nil {
+			bytes += c.outline.Size
+		}
 		if c.canBePart() {
 			small++
 		}
@@ -160,7 +162,6 @@ func (u *inputUpload) askCluster(ctx context.Context) error {
 func (u *inputUpload) scan(ctx context.Context) (err error) {
 	cacheGrew := false
 	for _, c := range u.contents {
-		c.chunks = u.digests.Get(c.outline)
 		if c.chunks == nil {
 			if c.chunks, err = blob.Scan(ctx, c.source, u.transfer.advance); err != nil {
 				return err
@@ -217,6 +218,7 @@ func (u *inputUpload) add(ctx context.Context, inputs []Input, whole bool) error
 			if c.outline, err = blob.Survey(ctx, src); err != nil {
 				return err
 			}
+			c.chunks = u.digests.Get(c.outline)
 			u.byPath[key] = c
 			u.contents = append(u.contents, c)
 		}

@@ -99,19 +99,35 @@ func mac(key []byte, message ...string) []byte {
 	return h.Sum(nil)
 }
 
-func (s *Store) derive(keyID string, purpose ...string) ([]byte, error) {
+func (s *Store) openKey(keyID string) ([]byte, error) {
 	view := s.host.State.View()
 	row, _ := fsm.BlobKeys.Get(view, keyID)
 	key, err := keyring.Open(view, row.Key, keyPurpose, keyID)
 	if err != nil {
 		return nil, fmt.Errorf("open blob key %q: %w", keyID, err)
 	}
+	return key, nil
+}
+
+func (s *Store) derive(keyID string, purpose ...string) ([]byte, error) {
+	key, err := s.openKey(keyID)
+	if err != nil {
+		return nil, err
+	}
 	return mac(key, purpose...), nil
 }
 
 func (s *Store) part(b fsm.Blob) (Part, error) {
-	key, err := s.derive(b.KeyID, "chunk", b.Namespace, b.Digest)
-	return Part{b.Digest, b.Size, b.Object, key}, err
+	key, err := s.openKey(b.KeyID)
+	if err != nil {
+		return Part{}, err
+	}
+	return partOf(b, key), nil
+}
+
+// partOf takes the key that b.KeyID names.
+func partOf(b fsm.Blob, key []byte) Part {
+	return Part{b.Digest, b.Size, b.Object, mac(key, "chunk", b.Namespace, b.Digest)}
 }
 
 // Ticket returns proof that a principal's transfer of a blob has been counted

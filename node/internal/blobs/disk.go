@@ -36,10 +36,13 @@ func (d directory) create() error {
 
 // write stores an object. The caller has asked the disk budget.
 func (d directory) write(object string, data []byte, durable bool) error {
-	if err := d.create(); err != nil {
-		return err
-	}
 	f, err := os.CreateTemp(string(d), "tmp-")
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := d.create(); err != nil {
+			return err
+		}
+		f, err = os.CreateTemp(string(d), "tmp-")
+	}
 	if err != nil {
 		return err
 	}

@@ -30,16 +30,18 @@ func (s *Store) Manifest(ctx context.Context, namespace, digest string) (Manifes
 		return Manifest{}, err
 	}
 	m := Manifest{Size: b.Size, CacheBytes: cacheSetting.Get(s.host.State).bytes()}
+	keys := map[string][]byte{}
 	for digest := range b.Chunks() {
 		chunk, err := s.Stat(ctx, namespace, digest)
 		if err != nil {
 			return m, err
 		}
-		part, err := s.part(chunk)
-		if err != nil {
-			return m, err
+		if keys[chunk.KeyID] == nil {
+			if keys[chunk.KeyID], err = s.openKey(chunk.KeyID); err != nil {
+				return m, err
+			}
 		}
-		m.Parts = append(m.Parts, part)
+		m.Parts = append(m.Parts, partOf(chunk, keys[chunk.KeyID]))
 	}
 	return m, nil
 }

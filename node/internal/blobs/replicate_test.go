@@ -283,3 +283,27 @@ func TestScrubReplacesOrDropsADamagedCopy(t *testing.T) {
 		})
 	}
 }
+
+func TestSeveralChunksAreConfirmedOnlyByAMajority(t *testing.T) {
+	for faults, want := range map[string]bool{
+		"ok ok slow":     true,
+		"lacks ok ok":    true,
+		"ok lacks lacks": false,
+		"ok lacks down":  false,
+	} {
+		inBubble(t, faults, func(t *testing.T) {
+			c := newServers(t, 3)
+			var rows []fsm.Blob
+			for _, text := range []string{"another chunk", content} {
+				row, err := c.Put(t.Context(), team, blob.Bytes([]byte(text)))
+				c.ok(err)
+				rows = append(rows, row)
+			}
+			c.inject(faults)
+			began := time.Now()
+			if got := c.confirmStored(t.Context(), rows); got != want || time.Since(began) > 0 {
+				t.Errorf("got %t after %s, want %t at once", got, time.Since(began), want)
+			}
+		})
+	}
+}

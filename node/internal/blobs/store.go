@@ -177,12 +177,15 @@ func (s *Store) renew(ctx context.Context, chunks []fsm.Blob) (lost []string, er
 	if err := s.touch(ctx, keys); err != nil {
 		return nil, err
 	}
+	confirmed := s.confirmStored(ctx, chunks)
 	lost = make([]string, len(chunks))
 	var group errgroup.Group
 	group.SetLimit(16)
 	for i, b := range chunks {
 		group.Go(func() error {
-			if _, ok := fsm.Blobs.Get(s.host.State, b.Key()); !ok || !s.exists(ctx, b) {
+			_, listed := fsm.Blobs.Get(s.host.State, b.Key())
+			stored := listed && (confirmed || s.exists(ctx, b))
+			if !stored {
 				lost[i] = b.Digest
 			}
 			return ctx.Err()

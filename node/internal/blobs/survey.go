@@ -80,6 +80,41 @@ func (s *Store) askHolds(ctx context.Context, node string, req holdsRequest) (re
 	return resp, nil
 }
 
+// confirmStored reports whether a majority of the voters each hold all of several chunks. That is
+// the usual case, and takes one call to each. After false, ask for the chunks one by one.
+func (s *Store) confirmStored(ctx context.Context, chunks []fsm.Blob) bool {
+	inBucket := slices.ContainsFunc(chunks, func(b fsm.Blob) bool { return b.S3Dir != "" })
+	if inBucket || len(chunks) < 2 || len(chunks) > objectsPerCall {
+		return false
+	}
+	var req holdsRequest
+	for _, b := range chunks {
+		req.Objects = append(req.Objects, b.Object)
+	}
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, hedgeDelay)
+	defer cancel()
+	voters := s.Voters()
+	complete := make(chan bool, len(voters))
+	for _, node := range voters {
+		asking.Go(func() {
+			resp, err := s.askHolds(ctx, node, req)
+			complete <- err == nil && len(resp.Holds) == len(chunks) && !slices.Contains(resp.Holds, 0)
+		})
+	}
+	holders := 0
+	for range voters {
+		if <-complete {
+			holders++
+		}
+		if holders > len(voters)/2 {
+			return true
+		}
+	}
+	return false
+}
+
 // inventory is what one server holds of a list of chunks.
 type inventory struct {
 	consensus.Member
