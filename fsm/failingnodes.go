@@ -9,6 +9,8 @@ const (
 	// failingStreak is how many attempts of an array must fail in a row on a node before
 	// the array avoids it.
 	failingStreak = 3
+	// firstFailuresLevel is the feature level from which retries do not count against a node.
+	firstFailuresLevel = 6
 	// The first pause is short, because a few bad items can meet on a good node. Each
 	// further failure doubles it.
 	firstNodePause = time.Second
@@ -39,6 +41,9 @@ func (m *machine) noteNodeFailure(t *task) {
 	ref := t.shape.Step
 	if ref.Job == 0 || m.cluster.Level < RerunLevel {
 		return
+	}
+	if t.failures > 1 && m.cluster.Level >= firstFailuresLevel {
+		return // a task that fails again is probably at fault itself
 	}
 	j, ok := m.editJob(ref.Job)
 	if !ok || ref.Step < 0 || ref.Step >= len(j.Steps) || len(j.Plan.Steps[ref.Step].Array) == 0 {

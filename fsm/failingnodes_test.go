@@ -88,3 +88,17 @@ func TestFailingNodesWaitForTheirLevel(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
+
+func TestRetriesOfBadItemsBlameNoNode(t *testing.T) {
+	r := newBatchRig(t, 6, 0, 0)
+	for _, node := range []NodeID{"n1", "w"} {
+		for id := TaskID(1); id <= 3; id++ {
+			r.runOn(id, node, 1)
+		}
+	}
+	r.runOn(4, "n1", 0)
+	r.runOn(5, "n1", 0)
+	if failing := r.job(1).Steps[0].Failing; len(failing) > 0 {
+		t.Errorf("failing nodes: %+v", failing)
+	}
+}

@@ -129,7 +129,7 @@ func (m *Manager) jobWarnings(j *fsm.Job) (warnings []string) {
 	for i, step := range j.Steps {
 		for _, f := range step.Failing {
 			if f.Suspect() {
-				warnings = append(warnings, fmt.Sprintf("the last %d attempts of step %s on node %s failed, while %d succeeded on other nodes: check that node, or drain it",
+				warnings = append(warnings, fmt.Sprintf("the last %d attempts of step %s on node %s failed, while %d succeeded on other nodes: unless those tasks fail elsewhere too, check that node, or drain it",
 					f.Failures, j.Plan.Steps[i].Name, display.NodeName(m.Host.State, f.Node), f.Elsewhere))
 			}
 		}
