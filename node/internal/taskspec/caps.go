@@ -39,7 +39,7 @@ func holdToCaps(n fsm.Namespace, spec *fsm.Spec, prefix string) *problem.Error {
 	}
 	if most := n.Quota.CapMaxCPU(spec); most < spec.MaxCPUMillis {
 		return problem.InvalidAt(prefix+maxCPUField, "is %g CPUs, but namespace %s allows at most %g: lower --max-cpus, or ask an admin to raise the namespace's --max-cpus-ceiling",
-			cpus(spec.MaxCPUMillis), n.Name, cpus(most))
+			cpus(spec.MaxCPUMillis), n.Name, cpus(uint32(n.Quota.MaxCPUCeilingMillis)))
 	}
 	return CheckPriority(n, spec.Shape.Priority, prefix)
 }
