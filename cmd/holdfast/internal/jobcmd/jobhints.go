@@ -32,6 +32,10 @@ func unusedItemHint(step client.StepSpec) string {
 }
 
 func howItEnded(t client.JobTask) string {
+	const outputsFailed = 125 // the node sets it, and the command may have succeeded
+	if t.ExitCode == outputsFailed && t.Message != "" {
+		return fmt.Sprintf("exit code %d (%s)", t.ExitCode, t.Message)
+	}
 	if t.ExitCode != 0 {
 		return fmt.Sprintf("exit code %d", t.ExitCode)
 	}
