@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"holdfast/client/private"
 )
@@ -34,17 +33,11 @@ func privateWarning(inputs []Input) string {
 			continue // the upload reports it
 		}
 		for _, name := range private.Find(in.Path, in.FollowLinks, ignored) {
-			found = append(found, fmt.Sprintf("%.200q", filepath.Join(in.Path, name)))
+			found = append(found, filepath.Join(in.Path, name))
 		}
 	}
 	if len(found) == 0 {
 		return ""
 	}
-	slices.Sort(found)
-	const shown = 20
-	names := strings.Join(found[:min(shown, len(found))], ", ")
-	if len(found) > shown {
-		names += fmt.Sprintf(" and %d others", len(found)-shown)
-	}
-	return fmt.Sprintf("uploading files that look private, which every viewer of the namespace can download: %s. To leave them out, list them in %s at the top of the input directory", names, IgnoreFile)
+	return fmt.Sprintf("uploading files that look private, which every viewer of the namespace can download: %s. To leave them out, list them in %s at the top of the input directory", private.List(found), IgnoreFile)
 }

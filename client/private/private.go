@@ -3,6 +3,7 @@
 package private
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -62,6 +63,20 @@ func Find(dir string, followLinks bool, ignored func(name string, isDir bool) bo
 		return nil
 	}
 	return f.walk(".", []fs.FileInfo{top}, false)
+}
+
+// List quotes the first of some names for a warning.
+func List(names []string) string {
+	const shown = 20
+	var quoted []string
+	for _, name := range slices.Sorted(slices.Values(names))[:min(shown, len(names))] {
+		quoted = append(quoted, fmt.Sprintf("%.200q", name))
+	}
+	text := strings.Join(quoted, ", ")
+	if len(names) > shown {
+		text += fmt.Sprintf(" and %d others", len(names)-shown)
+	}
+	return text
 }
 
 type finder struct {

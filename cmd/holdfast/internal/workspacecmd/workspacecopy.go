@@ -13,6 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/private"
 	"holdfast/cmd/holdfast/internal/cli"
 )
 
@@ -44,8 +45,24 @@ directory are not copied.`,
 			case target == "." || strings.HasSuffix(args[1], "/"):
 				target = path.Join(target, filepath.Base(args[0]))
 			}
+			warnOfPrivateFiles(a, args[0])
 			return copyResult{target}, cl.CopyToWorkspace(ctx, to, target, args[0], meter.report)
 		}, func(copyResult) {}),
+	}
+}
+
+// warnOfPrivateFiles says what the copy of a local directory does with files that look private.
+func warnOfPrivateFiles(a *cli.App, dir string) {
+	ignored, err := client.Ignored(dir)
+	if err != nil {
+		return // it is a file, or the copy reports this
+	}
+	ignoreFile := cli.Clean(filepath.Join(dir, client.IgnoreFile))
+	if info, err := os.Lstat(filepath.Join(dir, ".env")); err == nil && ignored(".env", info.IsDir()) {
+		a.Warn("leaving out .env: to copy it, list !.env in %s", ignoreFile)
+	}
+	if found := private.Find(dir, false, ignored); len(found) > 0 {
+		a.Warn("copying files that look private, which programs in the workspace can read: %s. To leave them out, list them in %s", private.List(found), ignoreFile)
 	}
 }
 
