@@ -132,7 +132,7 @@ class Executor(concurrent.futures.Executor):
         self._command = [python, f"/work/{_RUNNER}", _runner.python_version()]
         if outputs:
             self._command.append("outputs")
-        self._outputs = Outputs(Path.cwd())
+        self._outputs = Outputs(Path.cwd(), map(os.fspath, outputs))
         self._keys = itertools.count(1)
         self._max_workers = max_workers or DEFAULT_WORKERS  # Dask reads this name
         self._max_sent = max_workers or math.inf
@@ -152,6 +152,7 @@ class Executor(concurrent.futures.Executor):
             shutil.rmtree(self._directory, ignore_errors=True)
             raise
         self._while_open = contextlib.ExitStack()
+        self._while_open.callback(self._outputs.warn_of_unwritten)
         self._while_open.enter_context(_dask.shuffling_with_tasks())
         self._reader = threading.Thread(target=self._read_responses, daemon=True)
         self._reader.start()
@@ -345,7 +346,8 @@ def _outcome_of(response: dict[str, Any], task: _Task, outputs: Outputs) -> Outc
         return Outcome(error=failure_of(response["task"]))
     archive = task.directory / "outputs.tar"
     try:
-        outputs.receive(archive, response["task"]["id"])
+        message = response["task"].get("result", {}).get("message", "")
+        outputs.receive(archive, response["task"]["id"], message)
         outcome = read_outcome(archive, response["task"]["id"])
     except Exception as error:  # noqa: BLE001
         return Outcome(error=error)

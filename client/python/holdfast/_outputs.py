@@ -6,7 +6,9 @@ import shutil
 import sys
 import tarfile
 import tempfile
-from pathlib import Path, PurePath
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+from pathlib import Path, PurePath, PurePosixPath
 
 from . import _runner
 from ._errors import HoldfastError
@@ -14,28 +16,41 @@ from ._errors import HoldfastError
 _SHOWN = 5  # names in a warning
 
 
+def _covers(pattern: str, name: str) -> bool:
+    """Tell whether an output may include a file. The node's own rule is narrower."""
+    pattern = str(PurePosixPath(pattern))
+    loose = pattern.replace("**/", "*").replace("[^", "[!")
+    paths = [name, *map(str, PurePosixPath(name).parents)]
+    return any(path == pattern or fnmatchcase(path, loose) for path in paths)
+
+
 class Outputs:
     """Copies the outputs of an executor's tasks into a directory, from one thread."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, patterns: Iterable[str]) -> None:
         self._directory = directory
+        self._patterns = list(patterns)
+        self._received = False
         self._copied: set[str] = set()
         self._warned: set[str] = set()
 
-    def receive(self, path: Path, task_id: str) -> None:
+    def receive(self, path: Path, task_id: str, message: str) -> None:
         """Copy what a task wrote out of the tar of its outputs.
 
         Unchanged inputs among them are left, as they could replace newer results.
+        The message is that of the task's result.
         """
+        self._received = True
         with tarfile.open(path, "r:") as archive:
             entries = {entry.name: entry for entry in archive}
-            if _runner.CHANGES not in entries:
-                return
-            changes = archive.extractfile(_runner.CHANGES)
-            assert changes
-            changed = set(pickle.load(changes))
+            changed: set[str] = set()
+            if _runner.CHANGES in entries:
+                changes = archive.extractfile(_runner.CHANGES)
+                assert changes
+                changed = set(pickle.load(changes))
+            directories = {name for name, entry in entries.items() if entry.isdir()}
             copied = changed & entries.keys()
-            for name in sorted(copied):
+            for name in sorted(copied | directories):
                 try:
                     self._copy(archive, entries[name])
                 except (OSError, ValueError) as error:
@@ -43,11 +58,15 @@ class Outputs:
                         f"cannot copy back {name!r}: {error}: "
                         f"try holdfast files {task_id} --to DIR"
                     ) from error
+        left = changed - copied
+        skipped: set[str] = set()
+        if "outputs: skipped" in message:
+            skipped = {n for n in left if any(_covers(p, n) for p in self._patterns)}
         self._warn_once(
             "changed files that are not copied back: {}. To keep a file, write it "
             "below the current directory and name it in outputs=",
             task_id,
-            changed - copied,
+            left - skipped,
         )
         self._warn_once(
             "replaced the output of another task: {}. Tasks do not see each other's "
@@ -56,19 +75,34 @@ class Outputs:
             copied & self._copied,
         )
         self._copied |= copied
+        if skipped:
+            raise HoldfastError(
+                f"cannot copy back {min(skipped)!r} from task {task_id}: {message}"
+            )
+
+    def warn_of_unwritten(self) -> None:
+        """Name the outputs that no call has written, once all have ended."""
+        if not self._received:
+            return
+        for pattern in self._patterns:
+            if not any(_covers(pattern, name) for name in self._copied):
+                sys.stderr.write(f"holdfast: no call wrote the output {pattern!r}\n")
 
     def _copy(self, archive: tarfile.TarFile, entry: tarfile.TarInfo) -> None:
         """Replace a file at once. A link arrives as a copy of its target."""
         name = PurePath(entry.name)
         if name.anchor or ".." in name.parts:
             raise ValueError("it is outside the directory")
+        target = self._directory / name
+        if entry.isdir():
+            target.mkdir(parents=True, exist_ok=True)
+            return
         try:
             content = archive.extractfile(entry)
         except (KeyError, RecursionError):  # a broken link
             content = None
         if content is None:
             raise ValueError("it is neither a file nor a link to one")
-        target = self._directory / name
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(
             prefix=".holdfast-", dir=target.parent

@@ -334,12 +334,15 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
         Path("out/a").write_text("old")
         Path(".env.local").write_text("old")
         with contextlib.redirect_stderr(io.StringIO()) as printed:
-            executor = self.executor(inputs=["."], outputs=["out", "*.csv"])
+            executor = self.executor(inputs=["."], outputs=["out", "*.csv", "typo"])
             with executor:
                 executor.submit(write, "out/a", "t.csv", "lost", "/tmp/lost").result()
                 executor.submit(write, "out/b", "t.csv", "unnamed").result()
                 failed = executor.submit(write, "log.csv", "absent/x")
                 self.assertIsInstance(failed.exception(), FileNotFoundError)
+                executor.submit(os.mkdir, "out/empty").result()
+                with self.assertRaisesRegex(holdfast.HoldfastError, "back 'out/c"):
+                    executor.submit(write, "out/c\\d").result()
                 os.mkdir("taken.csv")
                 with self.assertRaisesRegex(holdfast.HoldfastError, "back 'taken.csv'"):
                     executor.submit(write, "taken.csv").result()
@@ -350,6 +353,9 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
         self.assertIn("not copied back: '/tmp/lost', 'lost'.", printed.getvalue())
         self.assertIn("of another task: 't.csv'.", printed.getvalue())
         self.assertNotIn("unnamed", printed.getvalue())
+        self.assertEqual(printed.getvalue().count("no call wrote"), 1)
+        self.assertIn("no call wrote the output 'typo'", printed.getvalue())
+        self.assertTrue(os.path.isdir("out/empty"))
 
     def test_grid_search(self) -> None:
         program = f"""import holdfast.joblib, joblib, sys
