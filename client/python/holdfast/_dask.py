@@ -50,13 +50,14 @@ def refuse_local_store(kind: type) -> None:
         )
 
 
-def refuse_lost_file(obj: Any) -> None:  # noqa: ANN401
-    """Refuse a file that to_csv or to_textfiles would write to a task's own /tmp."""
+def refuse_lost_file(obj: Any, has_mounts: bool) -> None:  # noqa: ANN401
+    """Refuse a file that to_csv or to_textfiles would write inside a task's sandbox."""
     core = sys.modules.get("fsspec.core")
     if core is None or not isinstance(obj, core.OpenFile) or "r" in obj.mode:
         return
-    if getattr(obj.fs, "local_file", False) and obj.path.startswith("/tmp/"):
+    may_be_mounted = has_mounts and not obj.path.startswith("/tmp/")
+    if getattr(obj.fs, "local_file", False) and not may_be_mounted:
         raise HoldfastError(
-            f"a task would write {obj.path} in its own /tmp, which is deleted: "
+            f"a task would write {obj.path} in its own sandbox, which is deleted: "
             "compute the result, and write it in this process"
         )

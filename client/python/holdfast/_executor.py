@@ -133,6 +133,7 @@ class Executor(concurrent.futures.Executor):
         if outputs:
             self._command.append("outputs")
         self._outputs = Outputs(Path.cwd(), map(os.fspath, outputs))
+        self._has_mounts = any(f.startswith(("--mount", "--volume")) for f in flags)
         self._keys = itertools.count(1)
         self._max_workers = max_workers or DEFAULT_WORKERS  # Dask reads this name
         self._max_sent = max_workers or math.inf
@@ -145,8 +146,9 @@ class Executor(concurrent.futures.Executor):
         try:
             write_runner(self._directory / _RUNNER)
             preparation = (initializer, tuple(initargs))
-            write_pickle(self._directory / _runner.INITIALIZER, preparation)
-            words.append(f"--input={self._directory / _runner.INITIALIZER}")
+            prepared = self._directory / _runner.INITIALIZER
+            write_pickle(prepared, preparation, self._has_mounts)
+            words.append(f"--input={prepared}")
             self._pipe = Pipe(cli, [*words, *flags])
         except BaseException:
             shutil.rmtree(self._directory, ignore_errors=True)
@@ -223,7 +225,7 @@ class Executor(concurrent.futures.Executor):
         name = str(getattr(fn, "__name__", "python"))[:_MAX_NAME]
         directories = [self._directory / str(key) for key in keys]
         try:
-            _write_calls(fn, batches, directories)
+            _write_calls(fn, batches, directories, self._has_mounts)
             with self._lock:
                 self._check_open()
                 read_log = self._pipe.read_log
@@ -324,14 +326,17 @@ def _hash_seed() -> str:
 
 
 def _write_calls(
-    fn: Callable[..., Any], batches: list[list[Call]], directories: list[Path]
+    fn: Callable[..., Any],
+    batches: list[list[Call]],
+    directories: list[Path],
+    has_mounts: bool,
 ) -> None:
     for batch, directory in zip(batches, directories, strict=True):
         directory.mkdir()
-        write_pickle(directory / _runner.ARGUMENTS, batch)
+        write_pickle(directory / _runner.ARGUMENTS, batch, has_mounts)
         first, function = (d / _runner.FUNCTION for d in (directories[0], directory))
         if function == first:
-            write_pickle(function, fn)
+            write_pickle(function, fn, has_mounts)
             continue
         try:
             os.link(first, function)  # a function can hold much data

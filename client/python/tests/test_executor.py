@@ -297,10 +297,10 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
                 built_before.compute(scheduler=executor)
         self.assertEqual(words.groupby(str.upper).name, built_before.name)
 
-    def test_dask_does_not_write_to_a_tasks_tmp(self) -> None:
+    def test_dask_does_not_write_inside_a_sandbox(self) -> None:
         words = importlib.import_module("dask.bag").from_sequence(["a"])
-        refusal = self.assertRaisesRegex(holdfast.HoldfastError, "its own /tmp")
-        with tempfile.TemporaryDirectory(dir="/tmp") as directory, refusal:
+        refusal = self.assertRaisesRegex(holdfast.HoldfastError, "its own sandbox")
+        with tempfile.TemporaryDirectory(dir="/var/tmp") as directory, refusal:
             words.to_textfiles(directory, scheduler=self.executor())
 
     def test_tasks_share_a_hash_seed(self) -> None:
