@@ -10,6 +10,7 @@
 //   - links.go keeps symbolic links, and absolute.go the user's absolute paths.
 //   - plan.go has the user's Snakemake resolve each job, through plan.py. In the task, plan.py
 //     resolves it again with the same directory listings, and stops it if the two differ.
+//   - forkserver.py imports Snakemake once for all jobs of a run, on the user's machine.
 //   - launch.py runs in the task, around the job script.
 //   - results.go brings back the declared files. The task has no say in which those are.
 //

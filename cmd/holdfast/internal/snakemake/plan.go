@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -97,14 +98,18 @@ func (j *Job) resolve(ctx context.Context, inputs []string, tempDir string) (*pl
 }
 
 func (j *Job) runResolver(ctx context.Context, dir string) (*plan, error) {
-	cmd := exec.CommandContext(ctx, j.python, slices.Concat([]string{filepath.Join(dir, "plan.py"), "resolve", "-m", "snakemake"}, j.args)...)
+	args := append([]string{filepath.Join(dir, "plan.py"), "resolve", "-m", "snakemake"}, j.args...)
+	if runtime.GOOS == "linux" { // macOS's libraries do not survive a fork
+		args = slices.Insert(args, 0, filepath.Join(dir, "forkserver.py"), j.runDir())
+	}
+	cmd := exec.CommandContext(ctx, j.python, args...)
 	cmd.Dir = j.start
 	output, err := cmd.CombinedOutput()
 	p := new(plan)
 	if err == nil {
 		err = load(filepath.Join(dir, "plan.json"), p)
 	}
-	if errors.Is(err, fs.ErrNotExist) && len(output) > 0 {
+	if errors.Is(err, fs.ErrNotExist) && cmd.ProcessState != nil {
 		err = errors.New("it ended early")
 	}
 	if err != nil {
