@@ -132,7 +132,7 @@ class Executor(concurrent.futures.Executor):
         self._command = [python, f"/work/{_RUNNER}", _runner.python_version()]
         if outputs:
             self._command.append("outputs")
-        self._outputs = Outputs(Path.cwd(), map(os.fspath, outputs))
+        self._outputs = Outputs(Path.cwd(), [os.fspath(path) for path in outputs])
         self._has_mounts = any(f.startswith(("--mount", "--volume")) for f in flags)
         self._keys = itertools.count(1)
         self._max_workers = max_workers or DEFAULT_WORKERS  # Dask reads this name
