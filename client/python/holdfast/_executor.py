@@ -124,12 +124,13 @@ class Executor(concurrent.futures.Executor):
             "output": _runner.OUTCOME,
             "optional-output": _runner.CHANGES,
         }
-        variables = {"PYTHONHASHSEED": _hash_seed(), **(env or {})}
+        variables = env or {}
         words = [f"--{k}={v}" for k, v in options.items() if v is not None]
         words += [f"--env={name}={value}" for name, value in variables.items()]
         words += [f"--input={os.fspath(path)}" for path in inputs]
         words += [f"--optional-output={os.fspath(path)}" for path in outputs]
         self._command = [python, f"/work/{_RUNNER}", _runner.python_version()]
+        self._command.append(str(variables.get("PYTHONHASHSEED") or _hash_seed()))
         if outputs:
             self._command.append("outputs")
         self._outputs = Outputs(Path.cwd(), [os.fspath(path) for path in outputs])

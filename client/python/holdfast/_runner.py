@@ -205,6 +205,17 @@ def working_directory() -> str:
     return os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 
+def use_hash_seed(seed: str) -> None:
+    """Start again with the executor's seed, unless the task has a fixed one.
+
+    It is an argument, because a policy may forbid environment variables.
+    """
+    current = os.environ.get("PYTHONHASHSEED", "")
+    if current != seed and not current.isdigit():
+        os.environ["PYTHONHASHSEED"] = seed
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+
+
 def main() -> None:
     wanted = sys.argv[1]
     if python_version() != wanted:
@@ -214,9 +225,10 @@ def main() -> None:
             file=sys.stderr,
         )
         sys.exit(VERSION_MISMATCH)
+    use_hash_seed(sys.argv[2])
     work = working_directory()
     sys.path.insert(1, work)  # for modules among the inputs
-    with recording_changes(work, has_outputs="outputs" in sys.argv[2:]):
+    with recording_changes(work, has_outputs="outputs" in sys.argv[3:]):
         make_calls(work)
 
 
