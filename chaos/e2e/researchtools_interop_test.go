@@ -319,3 +319,29 @@ func TestInteropSweepsSurviveBadNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestInteropResearchToolsNeedNoGrants(t *testing.T) {
+	t.Parallel()
+	ctx := bounded(t)
+	c := start(t, ctx, cluster.Options{Nodes: 1, Env: []string{calm}})
+	r := newResearcher(t, ctx, c)
+	r.write("rules.cedar", `forbid (principal, action, resource) when { resource in [Grant::"env", Grant::"scratch"] };`)
+	r.run(program, "policy", "set", "rules.cedar", "--token-file", "../admin")
+
+	r.installPackage()
+	r.run(debianPython, "-c", `import holdfast; assert len(set(holdfast.Executor().map(hash, "aa"))) == 1`)
+
+	r.run(program, "snakemake", "profile", "../profile")
+	profile := filepath.Join(r.dir, "../profile")
+	dir, err := os.MkdirTemp("/var/tmp", "hfe2e-") // a workflow in /tmp asks for no scratch directory
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	r.dir = dir
+	r.write("Snakefile", "rule:\n    output: '{name}.out'\n    shell: 'touch {output}'\n")
+	out, err := r.command(debianSnakemake, "--profile", profile, "a.out", "b.out").CombinedOutput()
+	if err != nil || strings.Count(string(out), "forbids scratch directories") != 1 {
+		t.Errorf("got %v, want success and one warning:\n%s", err, out)
+	}
+}

@@ -14,6 +14,9 @@ import (
 // A scratch directory cannot be in these, or need not be because they are writable.
 var noScratch = []string{workDir, "/tmp", "/run", "/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/dev", "/proc", "/sys"}
 
+// scratchRefusedFile, beside the job scripts, spares each later job of a run the refusal.
+const scratchRefusedFile = "holdfast-no-scratch"
+
 // linkAbsolutePaths lets the task use the user's own absolute paths, which any file may hold.
 // It returns the links for the task to make, and gives it a writable directory for them.
 //
@@ -38,10 +41,30 @@ func (p *preparation) linkAbsolutePaths(inputs []string) map[string]string {
 	if parent := filepath.Dir(top); used && p.canHaveScratch(parent) {
 		top = parent
 	}
-	if p.canHaveScratch(top) {
+	_, err := os.Stat(filepath.Join(p.runDir, scratchRefusedFile))
+	refused := err == nil
+	wanted := used || !refused
+	if wanted && p.canHaveScratch(top) {
+		p.optionalScratch = !used
 		p.Spec.Scratch = &client.Scratch{Target: top, Bytes: scratchBytes, Inodes: 2 * maxEntries}
 	}
 	return links
+}
+
+// DropOptionalScratch is for a policy that may forbid scratch directories. It reports whether
+// it has changed Spec.
+func (s *Submission) DropOptionalScratch() bool {
+	if !s.optionalScratch {
+		return false
+	}
+	s.optionalScratch = false
+	s.Spec.Scratch = nil
+	return true
+}
+
+// RememberRefusedScratch keeps the run's later jobs from asking for an optional scratch directory.
+func (s *Submission) RememberRefusedScratch() {
+	_ = os.WriteFile(filepath.Join(s.runDir, scratchRefusedFile), nil, 0o600) // otherwise they are refused once too
 }
 
 func (p *preparation) canHaveScratch(target string) bool {

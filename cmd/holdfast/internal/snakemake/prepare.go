@@ -46,6 +46,8 @@ type Submission struct {
 	firstPart int // in Spec.Inputs
 	runDir    string
 	withheld  []string // names in /work
+
+	optionalScratch bool // the job is not known to need Spec.Scratch
 }
 
 // sentParts is the tree as the last job got it. Only jobs of the same run trust its digests,

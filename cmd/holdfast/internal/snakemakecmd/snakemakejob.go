@@ -97,7 +97,7 @@ func submitSnakemakeJob(ctx context.Context, a *cli.App, cl *client.Client, job 
 		if err := s.Uploaded(); err != nil {
 			return nil, err
 		}
-		return cl.Submit(ctx, s.Spec, client.IdempotencyKey(string(key)))
+		return submitAsPolicyAllows(ctx, a, cl, s, client.IdempotencyKey(string(key)))
 	}
 	giveUp := time.Now().Add(snakemakeSubmitTimeout)
 	t, err := submit()
@@ -122,6 +122,23 @@ func submitSnakemakeJob(ctx context.Context, a *cli.App, cl *client.Client, job 
 		a.Warn("no node can run task %s (%s), so it waits: %s", t.ID, cli.Clean(t.Name), cli.Clean(queued.Waiting))
 	}
 	return a.Emit(t, func() { fmt.Fprintln(a.Out, t.ID) })
+}
+
+// submitAsPolicyAllows does without a scratch directory that is forbidden, if the job can.
+func submitAsPolicyAllows(ctx context.Context, a *cli.App, cl *client.Client, s *snakemake.Submission, key client.CallOption) (*client.Task, error) {
+	t, err := cl.Submit(ctx, s.Spec, key)
+	if !client.IsForbidden(err) {
+		return t, err
+	}
+	if dropped := s.DropOptionalScratch(); !dropped {
+		return nil, err
+	}
+	t, err = cl.Submit(ctx, s.Spec, key)
+	if err == nil {
+		s.RememberRefusedScratch()
+		a.Warn("the policy forbids scratch directories, so jobs cannot use absolute paths into the workflow's directory")
+	}
+	return t, err
 }
 
 // mayPass reports whether an error is an outage or an overload.
