@@ -1,9 +1,12 @@
 """Keeps Dask from relying on local directories, which tasks do not share."""
 
 import contextlib
+import itertools
+import os
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 from ._errors import HoldfastError
@@ -50,13 +53,25 @@ def refuse_local_store(kind: type) -> None:
         )
 
 
-def refuse_lost_file(obj: Any, has_mounts: bool) -> None:  # noqa: ANN401
+def mount_points(flags: Sequence[str]) -> list[str]:
+    """Return where --mount and --volume, as SOURCE[:/target][:mode], put something."""
+    words = [word for flag in flags for word in flag.split("=", 1)]
+    points = []
+    for flag, value in itertools.pairwise(words):
+        if flag in ("--mount", "--volume"):
+            source, *rest = value.split(":")
+            targets = (part for part in rest if part.startswith("/"))
+            points.append(next(targets, os.path.abspath(source)))
+    return points
+
+
+def refuse_lost_file(obj: Any, mounts: list[str]) -> None:  # noqa: ANN401
     """Refuse a file that to_csv or to_textfiles would write inside a task's sandbox."""
     core = sys.modules.get("fsspec.core")
     if core is None or not isinstance(obj, core.OpenFile) or "r" in obj.mode:
         return
-    may_be_mounted = has_mounts and not obj.path.startswith("/tmp/")
-    if getattr(obj.fs, "local_file", False) and not may_be_mounted:
+    is_mounted = any(PurePosixPath(obj.path).is_relative_to(top) for top in mounts)
+    if getattr(obj.fs, "local_file", False) and not is_mounted:
         raise HoldfastError(
             f"a task would write {obj.path} in its own sandbox, which is deleted: "
             "compute the result, and write it in this process"

@@ -134,7 +134,7 @@ class Executor(concurrent.futures.Executor):
         if outputs:
             self._command.append("outputs")
         self._outputs = Outputs(Path.cwd(), [os.fspath(path) for path in outputs])
-        self._has_mounts = any(f.startswith(("--mount", "--volume")) for f in flags)
+        self._mounts = _dask.mount_points(flags)
         self._keys = itertools.count(1)
         self._max_workers = max_workers or DEFAULT_WORKERS  # Dask reads this name
         self._max_sent = max_workers or math.inf
@@ -148,7 +148,7 @@ class Executor(concurrent.futures.Executor):
             write_runner(self._directory / _RUNNER)
             preparation = (initializer, tuple(initargs))
             prepared = self._directory / _runner.INITIALIZER
-            write_pickle(prepared, preparation, self._has_mounts)
+            write_pickle(prepared, preparation, self._mounts)
             words.append(f"--input={prepared}")
             self._pipe = Pipe(cli, [*words, *flags])
         except BaseException:
@@ -226,7 +226,7 @@ class Executor(concurrent.futures.Executor):
         name = str(getattr(fn, "__name__", "python"))[:_MAX_NAME]
         directories = [self._directory / str(key) for key in keys]
         try:
-            _write_calls(fn, batches, directories, self._has_mounts)
+            _write_calls(fn, batches, directories, self._mounts)
             with self._lock:
                 self._check_open()
                 read_log = self._pipe.read_log
@@ -330,14 +330,14 @@ def _write_calls(
     fn: Callable[..., Any],
     batches: list[list[Call]],
     directories: list[Path],
-    has_mounts: bool,
+    mounts: list[str],
 ) -> None:
     for batch, directory in zip(batches, directories, strict=True):
         directory.mkdir()
-        write_pickle(directory / _runner.ARGUMENTS, batch, has_mounts)
+        write_pickle(directory / _runner.ARGUMENTS, batch, mounts)
         first, function = (d / _runner.FUNCTION for d in (directories[0], directory))
         if function == first:
-            write_pickle(function, fn, has_mounts)
+            write_pickle(function, fn, mounts)
             continue
         try:
             os.link(first, function)  # a function can hold much data

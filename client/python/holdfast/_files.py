@@ -47,9 +47,9 @@ def write_runner(path: Path) -> None:
 class _ScriptPickler(cloudpickle.CloudPickler):
     """Makes the script's functions and classes those of __main__ in the task."""
 
-    def __init__(self, file: IO[bytes], has_mounts: bool) -> None:
+    def __init__(self, file: IO[bytes], mounts: list[str]) -> None:
         super().__init__(file)
-        self._has_mounts = has_mounts
+        self._mounts = mounts
         self._script = vars(sys.modules["__main__"])
         self.named: dict[str, object] = {}
         # By itself, cloudpickle would give them new globals in each pickle.
@@ -57,7 +57,7 @@ class _ScriptPickler(cloudpickle.CloudPickler):
         self.globals_ref[id(self._script)] = globals_in_task
 
     def reducer_override(self, obj: Any) -> Any:  # noqa: ANN401
-        _dask.refuse_lost_file(obj, self._has_mounts)
+        _dask.refuse_lost_file(obj, self._mounts)
         if isinstance(obj, type):
             _dask.refuse_local_store(obj)
             _sent_classes[id(obj)] = obj
@@ -85,10 +85,10 @@ class _ResultUnpickler(pickle.Unpickler):
         return set_state
 
 
-def write_pickle(path: Path, value: object, has_mounts: bool) -> None:
+def write_pickle(path: Path, value: object, mounts: list[str]) -> None:
     """Write a value, and then the script's definitions in it, by name."""
     with path.open("wb") as file:
-        pickler = _ScriptPickler(file, has_mounts)
+        pickler = _ScriptPickler(file, mounts)
         pickler.dump(value)
         pickler.dump(dict(pickler.named))
 

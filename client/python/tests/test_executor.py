@@ -302,6 +302,9 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
         refusal = self.assertRaisesRegex(holdfast.HoldfastError, "its own sandbox")
         with tempfile.TemporaryDirectory(dir="/var/tmp") as directory, refusal:
             words.to_textfiles(directory, scheduler=self.executor())
+        flags = ["--mount=/a:rw", "-e", "X=/x", "--volume", "data:/b:rw"]
+        points = importlib.import_module("holdfast._dask").mount_points(flags)
+        self.assertEqual(points, ["/a", "/b"])
 
     def test_tasks_share_a_hash_seed(self) -> None:
         self.assertEqual(len(set(self.executor().map(hash, ["word"] * 3))), 1)
