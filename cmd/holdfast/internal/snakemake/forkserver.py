@@ -17,9 +17,11 @@ import importlib
 import json
 import os
 import runpy
+import select
 import signal
 import socket
 import sys
+import threading
 import time
 
 IDLE_SECONDS = 60  # a Snakemake that is killed does not remove the directory
@@ -75,6 +77,13 @@ def fork_for_clients(listener: socket.socket, address: str) -> socket.socket:
     os._exit(0)
 
 
+def exit_with(client: int) -> None:
+    hangup = select.poll()
+    hangup.register(client, select.POLLHUP)
+    hangup.poll()
+    os._exit(1)
+
+
 def take_place_of(client: socket.socket) -> None:
     with client, client.makefile("rb") as request:
         sys.argv[:], directory, variables = json.load(request)
@@ -84,6 +93,7 @@ def take_place_of(client: socket.socket) -> None:
         client.sendall(STARTED)
         for stream in 1, 2:
             os.dup2(client.fileno(), stream)
+    threading.Thread(target=exit_with, args=[os.dup(1)], daemon=True).start()
 
 
 def import_snakemake() -> None:
