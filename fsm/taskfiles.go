@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TransferGrace is added to RunTimeoutGrace for a task with files or an image, because
+// TransferGrace is added to RunTimeoutGrace for a task with files, volumes or an image, because
 // their transfers do not count against its timeout.
 const TransferGrace = 6 * time.Hour
 
