@@ -11,6 +11,8 @@ import (
 type Store interface {
 	Read(digest string) ([]byte, error)
 	Put(c blob.Chunk, data []byte) error
+	// Reserve is asked as a scanned Tree grows, for the memory of the new entries.
+	Reserve(bytes int64) error
 }
 
 // content is a blob.

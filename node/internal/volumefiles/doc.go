@@ -10,5 +10,6 @@
 //   - Each name occurs once, after its parent directory. A hard link follows its file.
 //   - So every stored Tree can be unpacked by package savefile.
 //
-// Links are never followed. The package has no goroutines and no locks.
+// Links are never followed. Versions connects trees to the cluster, and divides the memory
+// for them among namespaces. The package has no goroutines.
 package volumefiles

@@ -95,7 +95,11 @@ func Scan(store Store, chunks []blob.Chunk) (*Tree, error) {
 		if h.Typeflag == tar.TypeXGlobalHeader {
 			continue
 		}
+		before := t.memoryBytes
 		if err := t.add(e); err != nil {
+			return nil, err
+		}
+		if err := store.Reserve(t.memoryBytes - before); err != nil {
 			return nil, err
 		}
 	}

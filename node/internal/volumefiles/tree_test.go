@@ -40,6 +40,8 @@ func (s *memoryStore) Put(c blob.Chunk, data []byte) error {
 	return nil
 }
 
+func (s *memoryStore) Reserve(int64) error { return nil }
+
 func (s *memoryStore) upload(data []byte, chunkBytes int) (chunks []blob.Chunk) {
 	for part := range slices.Chunk(data, chunkBytes) {
 		chunks = append(chunks, blob.ChunkOf(part))

@@ -24,22 +24,30 @@ const (
 	sessionSlots = 16
 	sessionWait  = 30 * time.Second
 	cachedTrees  = 64 // of MaxTreeBytes in all
+	// treesBytes bounds the memory of their trees. An edit holds treeCopies of each.
+	treesBytes = 1 << 30
+	treeCopies = 3
 	// editTries is how often an edit starts again because another has come first.
 	editTries = 30
 )
 
 // Versions gives a server's requests the files of volumes.
 type Versions struct {
-	host  *feature.Host
-	blobs *blobs.Store
-	slots *share.Pool
-	trees *lru.Cache[string, *Tree] // by the blob's key
+	host   *feature.Host
+	blobs  *blobs.Store
+	slots  *share.Pool
+	memory *share.Pool
+	trees  *lru.Cache[string, *Tree] // by the blob's key
 }
 
 // NewVersions returns those of a server.
 func NewVersions(host *feature.Host, store *blobs.Store) *Versions {
 	trees, _ := lru.New[string, *Tree](cachedTrees) // the size is valid
-	return &Versions{host: host, blobs: store, slots: share.NewPool("requests for the files of volumes", sessionSlots), trees: trees}
+	return &Versions{
+		host: host, blobs: store, trees: trees,
+		slots:  share.NewPool("requests for the files of volumes", sessionSlots),
+		memory: share.NewPool("bytes for lists of the files of volumes", treesBytes),
+	}
 }
 
 // Session is one request's access to a volume. It is the Store of the volume's namespace.
@@ -48,6 +56,8 @@ type Session struct {
 	ctx       context.Context
 	versions  *Versions
 	release   func()
+	memory    *share.Account
+	hasLatest bool     // memory covers a version of the volume
 	temporary []string // blobs that are garbage unless a version has them
 }
 
@@ -57,12 +67,13 @@ func (vs *Versions) Open(ctx context.Context, v fsm.Volume) (*Session, error) {
 	if err != nil {
 		return nil, problem.Overloaded(err)
 	}
-	return &Session{Volume: v, ctx: ctx, versions: vs, release: release}, nil
+	return &Session{Volume: v, ctx: ctx, versions: vs, release: release, memory: vs.memory.NewAccount(v.Namespace)}, nil
 }
 
 // Close lets what the session has stored in vain leave the quota.
 func (s *Session) Close() {
 	defer s.release()
+	defer s.memory.Close()
 	state := s.versions.host.State
 	v, _ := s.Volume.Ref().Find(state)
 	latest, _ := fsm.FindBlob(state, v.Namespace, v.Blob)
@@ -85,6 +96,17 @@ func (s *Session) Put(c blob.Chunk, data []byte) error {
 		s.temporary = append(s.temporary, c.Digest)
 	}
 	return s.versions.blobs.PutChunk(s.ctx, s.Volume.Namespace, c.Digest, data)
+}
+
+// Reserve implements Store.
+func (s *Session) Reserve(bytes int64) error {
+	if s.hasLatest { // an edit starts again, and has dropped its earlier trees
+		return nil
+	}
+	if err := s.memory.Take(s.ctx, treeCopies*bytes, 0); err != nil {
+		return problem.Overloaded(err)
+	}
+	return nil
 }
 
 // Upload stores the content of a file, for Tree.Write.
@@ -113,7 +135,7 @@ func (s *Session) Latest() (*Tree, error) {
 	}
 	key := s.Volume.Namespace + "/" + s.Volume.Blob
 	if t, cached := s.versions.trees.Get(key); cached {
-		return t, nil
+		return t, s.Reserve(t.memoryBytes)
 	}
 	t, err := s.Scan(s.Volume.Blob)
 	if err == nil {
@@ -176,6 +198,7 @@ func (s *Session) tryEdit(principal string, change func(*Tree) (*Tree, error)) e
 	if err != nil {
 		return err
 	}
+	s.hasLatest = true
 	next, err := change(latest)
 	if err != nil || next == latest {
 		return err
