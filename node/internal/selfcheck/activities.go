@@ -23,7 +23,7 @@ var (
 	})
 	Volumes = outcome.Define(outcome.Activity{
 		Code:    "no_volumes",
-		Summary: "Volumes on disk, which workspaces, writable images and --disk need, do not work on {nodes}.",
+		Summary: "Disks for sandboxes, which workspaces, writable images and --disk need, do not work on {nodes}.",
 		Next:    "Run 'holdfast doctor sandbox' there as root. Usually the package e2fsprogs or a loop device is missing.",
 	})
 	GVisor = outcome.Define(outcome.Activity{

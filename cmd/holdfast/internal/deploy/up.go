@@ -171,7 +171,7 @@ func (m *machine) bringE2fsprogs(ctx context.Context) error {
 	m.progress("installing e2fsprogs")
 	if err := m.do(ctx, "e2fsprogs"); err != nil {
 		m.actions = slices.DeleteFunc(m.actions, func(action string) bool { return action == installE2fsprogs })
-		m.notes = append(m.notes, fmt.Sprintf("it has no volumes on disk, for workspaces and --disk, until you install this package: %v", err))
+		m.notes = append(m.notes, fmt.Sprintf("it has no disks for workspaces and --disk until you install this package: %v", err))
 	}
 	return ctx.Err()
 }
