@@ -113,8 +113,8 @@ func TestVolumeHasOneWriter(t *testing.T) {
 	blobRun(t, c, "printf a >/data/log; false", volumeSpec("rw"), "failed")
 	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: new(volumeSpec("rw"))})
 	workspaceExpect(t, c, "dev", "printf b >>/data/log", "")
-	accessMust(c.StopWorkspace(ctx, "dev"))(t)
 	volumeHas(t, c, "log", "ab")
+	accessMust(c.StopWorkspace(ctx, "dev"))(t)
 
 	const held = "workspace dev holds it"
 	second := volumeSpec("rw")

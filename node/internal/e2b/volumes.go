@@ -122,18 +122,7 @@ func inVolume(h func(volumeCall, context.Context) (any, error)) handler {
 		if query.Get("path") == "" {
 			return nil, refuse(http.StatusBadRequest, "the path is missing")
 		}
-		if c.r.Method == http.MethodGet {
-			c.publishWriter(ctx, v)
-		}
 		return h(volumeCall{c, v.Name, path.Clean("/" + query.Get("path")), query}, ctx)
-	}
-}
-
-// publishWriter lets a read see what the caller's running sandbox has just written, as on E2B.
-func (c *call) publishWriter(ctx context.Context, v *client.Volume) {
-	record, _ := c.host.State.Volume(v.Namespace + "/" + v.Name)
-	if w, ok := c.host.State.Workspace(v.Namespace + "/" + record.Holder.Workspace); ok && record.WriterRuns && w.Owner == c.Caller.Principal {
-		_, _ = c.API.SaveWorkspace(ctx, w.Name) // otherwise it reads the latest version, as other callers do
 	}
 }
 

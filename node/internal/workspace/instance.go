@@ -111,6 +111,9 @@ func (in *instance) BeginCall() (done func()) {
 
 // Control implements sessions.Workspace.
 func (in *instance) Control(ctx context.Context, req sessions.Request) (client.ExecResult, error) {
+	if req.Op == sessions.OpSave && req.Path == onlyVolumes {
+		return client.ExecResult{}, in.flushVolumes(ctx)
+	}
 	if req.Op == sessions.OpSave && req.Memory && in.canKeepMemory() {
 		return in.saveWithMemory(ctx)
 	}

@@ -12,6 +12,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workspace/copystore"
 	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/internal/workspace/savefile"
@@ -158,6 +159,30 @@ func (in *instance) saveVolumes(ctx context.Context, kind saveKind, memory *chec
 		in.usedAt = time.Now()
 	}
 	return out
+}
+
+// onlyVolumes is the Path of an OpSave that leaves out the workspace's own files.
+const onlyVolumes = "volumes"
+
+// FlushVolume publishes a volume now, if its writer is a running workspace of an owner.
+func (s *Service) FlushVolume(ctx context.Context, v fsm.Volume, owner string) error {
+	w, _ := s.host.State.Workspace(v.Namespace + "/" + v.Holder.Workspace)
+	if w.Owner != owner || w.Phase() != fsm.PhaseRunning {
+		return nil
+	}
+	if err := s.request(ctx, w.Run, sessions.Request{Op: sessions.OpSave, Path: onlyVolumes}); err != nil {
+		return err
+	}
+	return s.host.Barrier(ctx) // another server may have recorded it
+}
+
+func (in *instance) flushVolumes(ctx context.Context) error {
+	in.saving.Lock()
+	defer in.saving.Unlock()
+	if in.ctx.Err() != nil { // the final save publishes them
+		return nil
+	}
+	return in.saveVolumes(ctx, saveAutomatic, nil).err
 }
 
 // volumeNotice says why the last save has not published a volume, or is empty.

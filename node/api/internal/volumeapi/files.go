@@ -72,6 +72,9 @@ func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path st
 	}
 	waiting, cancel := context.WithTimeout(ctx, publishWait)
 	defer cancel()
+	if !c.Op.Mutation {
+		_ = s.workspaces.FlushVolume(waiting, v, c.Principal) // the latest version stays readable, and the volume's notice has a failure
+	}
 	workspace.AwaitVolume(waiting, s.state, v.Key())
 	v, r := v.Ref().Find(s.state)
 	if r.Code == fsm.OK && c.Op.Mutation {

@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/volumefiles"
+	"holdfast/node/internal/workspace"
 	"holdfast/node/policy"
 )
 
@@ -25,6 +26,7 @@ type Routes struct {
 	refresh    func(context.Context) error
 	duplexBody func(*core.Call) *core.IdleReader
 	versions   *volumefiles.Versions
+	workspaces *workspace.Service
 }
 
 // Register adds the routes to a server.
@@ -37,6 +39,7 @@ func Register(server *core.Server) {
 		refresh:    server.Refresh,
 		duplexBody: server.DuplexBody,
 		versions:   volumefiles.NewVersions(server.Host, core.Service(server, blobs.Feature)),
+		workspaces: core.Service(server, workspace.Feature),
 	}
 	s.registerVolumes(server)
 	s.registerFiles(server)
