@@ -226,6 +226,23 @@ func TestVolumeRights(t *testing.T) {
 	}
 }
 
+// guards P7
+func TestVolumeRightsApplyToARunningWorkspace(t *testing.T) {
+	n := volumeNode(t)
+	ctx := t.Context()
+	stranger := n.Client(t, n.Token(t, "submitter"))
+	accessMust(n.Admin.UpdateVolume(ctx, "data", client.VolumeUpdate{Share: "write"}))(t)
+	spec := volumeSpec("cache")
+	spec.Volumes[0].Target = "/work/data"
+	workspaceCreate(t, stranger, client.WorkspaceRequest{Name: "dev", Spec: &spec})
+	workspaceExpect(t, stranger, "dev", "touch data/f", "")
+	accessMust(n.Admin.UpdateVolume(ctx, "data", client.VolumeUpdate{Share: "none"}))(t)
+	_, err := stranger.ExecWorkspace(ctx, "dev", workspaceScript("true"), nil)
+	volumeRefused(t, err, "mounts volume data")
+	_, err = blobRead(stranger.ReadWorkspaceFile(ctx, "dev", "data/f"))
+	volumeRefused(t, err, "mounts volume data")
+}
+
 func TestVolumeEditsAtTheSameTimeAreAllKept(t *testing.T) {
 	c := volumeNode(t).Admin
 	var writing errgroup.Group

@@ -89,6 +89,16 @@ func CheckVolume(pipe *pipeline.Pipeline, c *pipeline.Caller, action string, v f
 	return nil
 }
 
+// CheckMount returns nil if a caller may have a volume in a mode.
+func CheckMount(pipe *pipeline.Pipeline, c *pipeline.Caller, mode fsm.VolumeMode, v fsm.Volume) error {
+	if mode != fsm.VolumeReadOnly {
+		if err := CheckVolume(pipe, c, WriteVolume, v); err != nil {
+			return err
+		}
+	}
+	return CheckVolume(pipe, c, ReadVolume, v)
+}
+
 // AdmitVolumes checks that a spec's volumes exist, and that a caller may mount them so.
 func (s *Admitter) AdmitVolumes(c *pipeline.Caller, spec *fsm.Spec, prefix string) *problem.Error {
 	if len(spec.Shape.Volumes) == 0 {
@@ -106,11 +116,7 @@ func (s *Admitter) AdmitVolumes(c *pipeline.Caller, spec *fsm.Spec, prefix strin
 		if r.Code != fsm.OK {
 			return problem.InvalidAt(fmt.Sprintf("%svolumes[%d].name", prefix, i), "volume %q does not exist: create it with 'holdfast volume create %[1]s'", mount.Name)
 		}
-		err := CheckVolume(s.Host.Pipeline, c, ReadVolume, v)
-		if err == nil && mount.Mode != fsm.VolumeReadOnly {
-			err = CheckVolume(s.Host.Pipeline, c, WriteVolume, v)
-		}
-		if err != nil {
+		if err := CheckMount(s.Host.Pipeline, c, mount.Mode, v); err != nil {
 			p := problem.New(client.CodeGrantDenied, client.SeeErrors)
 			p.Errors = []client.ProblemField{{Location: fmt.Sprintf("%svolumes[%d].name", prefix, i), Message: problem.From(err).Detail}}
 			return p

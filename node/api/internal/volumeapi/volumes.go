@@ -39,7 +39,7 @@ func (s *Routes) registerVolumes(server *core.Server) {
 	}), s.get)
 	core.Register(server, route(http.MethodPatch, "/{name}", core.Operation{
 		ID: "update-volume", Access: forOwnerOrOperator, Body: client.VolumeUpdate{},
-		Summary: "Change a volume's limit or sharing", Description: "Sandboxes that have mounted it keep their access and their space until they end.",
+		Summary: "Change a volume's limit or sharing", Description: "Processes that have it mounted keep their access and their space until their sandbox ends.",
 	}), s.update)
 	core.Register(server, route(http.MethodDelete, "/{name}", core.Operation{
 		ID: "delete-volume", Access: forOwnerOrOperator, Status: http.StatusNoContent,

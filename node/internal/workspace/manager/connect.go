@@ -4,17 +4,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/jpillora/backoff"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
 )
 
@@ -138,17 +141,23 @@ func (m *Manager) Enter(ctx context.Context, c *Request, name string, req *sessi
 		return nil, err
 	}
 	_, denied := m.HoldsGrants(c.Caller, session.Task)
-	switch req.Op {
-	case sessions.OpRead, sessions.OpStat, sessions.OpList, sessions.OpWatch, sessions.OpProcesses, sessions.OpProcess, sessions.OpSignal:
-	default:
-		if denied != nil {
-			session.Close()
-			return nil, denied
-		}
+	if denied != nil && needsGrants(req.Op, session.Task) {
+		session.Close()
+		return nil, denied
 	}
 	// The rest of the sandbox holds secrets and the node's directories.
 	req.Anywhere = denied == nil && m.Host.Pipeline.Check(c.Caller, "exec-workspace", pipeline.Resource{Kind: "workspace", Name: name, Owner: session.Task.Owner}) == nil
 	return session, nil
+}
+
+func needsGrants(op sessions.Op, task *fsm.TaskView) bool {
+	switch op {
+	case sessions.OpProcesses, sessions.OpProcess, sessions.OpSignal:
+		return false
+	case sessions.OpRead, sessions.OpStat, sessions.OpList, sessions.OpWatch:
+		return slices.ContainsFunc(task.Shape.Volumes, func(v fsm.VolumeMount) bool { return blob.Within(v.Target, workdir.Path) })
+	}
+	return true
 }
 
 // ErrTaskEnded is the error of OpenAttempt for a task that will not run again.
@@ -218,6 +227,12 @@ func (m *Manager) HoldsGrants(c *pipeline.Caller, task *fsm.TaskView) (*fsm.Spec
 	caller.Namespace = display.NamespaceOf(task)
 	if refused := m.Specs.Grants.Check(c.Principal, caller.PolicyRole(), spec); len(refused) > 0 {
 		return nil, problem.New(client.CodeGrantDenied, "task %s has a grant that the policy does not allow you (%s): %s", task.ID, refused[0].Location, refused[0].Message)
+	}
+	for _, mount := range spec.Shape.Volumes {
+		v, _ := fsm.FindVolume(m.Host.State, caller.Namespace, mount.Name) // one in use exists
+		if err := taskspec.CheckMount(m.Host.Pipeline, c, mount.Mode, v); err != nil {
+			return nil, problem.New(client.CodeGrantDenied, "task %s mounts volume %s: %s", task.ID, mount.Name, problem.From(err).Detail)
+		}
 	}
 	rules, hasRules := fsm.HeaderRulesOf(m.Host.State, caller.Namespace+"/"+spec.Workspace)
 	if hasRules && rules.Owner != c.Principal {
