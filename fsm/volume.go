@@ -39,6 +39,8 @@ type Volume struct {
 	Version   uint64 `cbor:"8,keyasint,omitempty"`
 	UpdatedAt int64  `cbor:"9,keyasint,omitempty"`
 	UpdatedBy string `cbor:"10,keyasint,omitempty"` // for people
+	// Edition is the last Version that did not come from a cache. No view of an earlier one is published.
+	Edition uint64 `cbor:"20,keyasint,omitempty"`
 
 	Holder VolumeHolder `cbor:"11,keyasint,omitzero"`
 
@@ -220,23 +222,27 @@ var CmdPublishVolume = DefineCommand(194, "publish_volume", VolumeLevel, func(tx
 	if r.Code != OK {
 		return r
 	}
+	if r := v.RequireNoWriter(); r.Code != OK {
+		return r
+	}
 	author := tx.Principal()
-	if c.By != (VolumeWriter{}) {
+	fromCache := c.By != VolumeWriter{}
+	if fromCache {
 		t := tx.attemptWith(c.By, v, VolumeCache)
 		if t == nil || t.state != Running {
 			return c.By.superseded()
+		}
+		if mounted, _ := PinnedVersion(tx, t.view(), c.Ref); mounted.Edition != v.Edition {
+			return refuse(CodeConflict, "volume %q has been changed by a writer or an upload since this view of it was made", v.Name)
 		}
 		author = holderFor(t.id, t.spec).String()
 	} else if v.Version != c.Replaces {
 		return refuse(CodeExists, "volume %q has just been changed: try again", v.Name)
 	}
-	if r := v.RequireNoWriter(); r.Code != OK {
-		return r
-	}
 	if c.Blob != v.Blob {
 		tx.forgetVolumeCopy(&v)
 	}
-	return tx.putVolumeVersion(v, c.Blob, author)
+	return tx.putVolumeVersion(v, c.Blob, author, fromCache)
 })
 
 // RequireNoWriter refuses with CodeConflict if a new version would compete with a writer's.
@@ -260,7 +266,7 @@ func (v Volume) RequireSpace(bytes int64) Result {
 }
 
 // putVolumeVersion stores a volume with a blob as its latest version.
-func (m *machine) putVolumeVersion(v Volume, digest, author string) Result {
+func (m *machine) putVolumeVersion(v Volume, digest, author string, fromCache bool) Result {
 	if digest != v.Blob {
 		b, r := FindBlob(m, v.Namespace, digest)
 		if r.Code == OK {
@@ -274,6 +280,9 @@ func (m *machine) putVolumeVersion(v Volume, digest, author string) Result {
 		v.Version++
 		v.UpdatedAt = m.now
 		v.UpdatedBy = author
+		if !fromCache {
+			v.Edition = v.Version
+		}
 	}
 	Volumes.Put(m, v)
 	return Result{}

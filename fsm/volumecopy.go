@@ -189,7 +189,7 @@ var CmdSaveVolume = DefineCommand(197, "save_volume", VolumeLevel, func(tx *Tx, 
 	if t != nil {
 		author = holderFor(t.id, t.spec)
 	}
-	return tx.putVolumeVersion(v, digest, author.String())
+	return tx.putVolumeVersion(v, digest, author.String(), false)
 })
 
 // CmdRecoverVolume settles a copy in Volume.Left. Its files become a volume of their own.

@@ -63,7 +63,7 @@ func (v Volume) heldByOther(than VolumeHolder) bool {
 func (v Volume) refuseSecondWriter() Result {
 	advice := "wait for that, or cancel it"
 	if v.Holder.Workspace != "" {
-		advice = "write through that, or delete it"
+		advice = "use that workspace, or delete the workspace first"
 	}
 	return refuse(CodeConflict, "volume %q has one writer at a time, and %s holds it: %s", v.Name, v.Holder, advice)
 }
@@ -224,8 +224,9 @@ func (s *State) AwaitedVolume(id TaskID) string {
 
 // VolumeVersion is what a mount shows.
 type VolumeVersion struct {
-	Ref  VolumeRef `cbor:"1,keyasint"`
-	Blob string    `cbor:"2,keyasint,omitempty"`
+	Ref     VolumeRef `cbor:"1,keyasint"`
+	Blob    string    `cbor:"2,keyasint,omitempty"`
+	Edition uint64    `cbor:"3,keyasint,omitempty"` // of the volume, when the mount was first made
 }
 
 // VolumePin keeps versions from being collected.
@@ -237,14 +238,14 @@ type VolumePin struct {
 
 func (p VolumePin) key() string { return p.Namespace + "/" + p.User }
 
-// Version returns the blob that is pinned of a volume.
-func (p VolumePin) Version(ref VolumeRef) (digest string, pinned bool) {
+// Version returns what is pinned of a volume.
+func (p VolumePin) Version(ref VolumeRef) (_ VolumeVersion, pinned bool) {
 	for _, version := range p.Versions {
 		if version.Ref == ref {
-			return version.Blob, true
+			return version, true
 		}
 	}
-	return "", false
+	return VolumeVersion{}, false
 }
 
 var (
@@ -254,11 +255,11 @@ var (
 	MemoryVolumes = DefineTable(Table[VolumePin]{Name: "memory_volumes", Section: 193, Level: VolumeLevel, Backup: BackupMerge, Key: VolumePin.key})
 )
 
-// PinnedVersion returns the blob that a task or its job has pinned of a volume.
-func PinnedVersion(r Reader, t *TaskView, ref VolumeRef) (digest string, pinned bool) {
+// PinnedVersion returns what a task or its job has pinned of a volume.
+func PinnedVersion(r Reader, t *TaskView, ref VolumeRef) (_ VolumeVersion, pinned bool) {
 	own, _ := VolumePins.Get(r, ref.Namespace+"/"+t.ID.String())
-	if digest, pinned = own.Version(ref); pinned {
-		return digest, true
+	if version, pinned := own.Version(ref); pinned {
+		return version, true
 	}
 	job, _ := VolumePins.Get(r, ref.Namespace+"/"+t.Shape.Step.Job.String())
 	return job.Version(ref)
@@ -289,9 +290,9 @@ var CmdPinVolumes = DefineCommand(195, "pin_volumes", VolumeLevel, func(tx *Tx, 
 		switch {
 		case mount.Mode == VolumeReadWrite:
 		case inImage:
-			tx.pinVolume(t.id.String(), VolumeVersion{v.Ref(), saved})
+			tx.pinVolume(t.id.String(), saved)
 		case mount.Mode == VolumeCache || !pinned:
-			tx.pinVolume(tx.pinUser(t, v.Name), VolumeVersion{v.Ref(), v.Blob})
+			tx.pinVolume(tx.pinUser(t, v.Name), VolumeVersion{v.Ref(), v.Blob, v.Edition})
 		}
 	}
 	return Result{}

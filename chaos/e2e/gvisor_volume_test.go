@@ -50,9 +50,11 @@ func TestGVisorKeepsVolumesWithMemory(t *testing.T) {
 	_, err := m.cl.PruneStorage(m.ctx, 1)
 	m.ok(err)
 	m.count("reader", 2)
+	m.sh("reader", "printf ! >>/cache/f", "") // this cannot be published any more
 	m.holdfast("workspace", "fork", "reader", "fork")
 	m.count("fork", 3)
-	m.sh("fork", "cat /models/f /cache/f", "oldmine")
+	m.sh("fork", "cat /models/f /cache/f", "oldmine!")
+	m.contains(m.holdfast("run", "--volume", "cache:/cache", "--", "cat", "/cache/f"), "theirs")
 	m.holdfast("workspace", "delete", "reader")
 	m.holdfast("workspace", "delete", "fork")
 

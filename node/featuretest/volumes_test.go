@@ -105,6 +105,14 @@ func TestVolumeCachePublishesOnlySuccess(t *testing.T) {
 	volumeHas(t, c, "log", "xxx")
 	blobRun(t, c, "mv /data/dir /data/moved; rm /data/log", volumeSpec("cache"), "succeeded")
 	blobRun(t, c, `test "$(ls /data)" = moved -a -s /data/moved/large`, volumeSpec("ro"), "succeeded")
+
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: new(volumeSpec("cache"))})
+	workspaceExpect(t, c, "dev", "touch /data/late", "")
+	volumeWrite(t, c, "uploaded", "kept")
+	if w := accessMust(c.StopWorkspace(ctx, "dev"))(t); !strings.Contains(w.Notice, "was not published") {
+		t.Errorf("%+v", w)
+	}
+	volumeHas(t, c, "uploaded", "kept")
 }
 
 // guards P17

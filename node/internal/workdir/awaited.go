@@ -80,7 +80,7 @@ func (c awaitCheck) blobsOf(task *attempt.Task) *blobs.Refs {
 		v, _ := fsm.FindVolume(c.host.State, namespace, mount.Name)
 		pinned, _ := fsm.PinnedVersion(c.host.State, task.TaskView, v.Ref())
 		refs.Blob(namespace, v.Blob)
-		refs.Blob(namespace, pinned)
+		refs.Blob(namespace, pinned.Blob)
 	}
 	if element := task.Spec.Element; element != nil && element.HasLine {
 		step := task.Shape.Step

@@ -136,7 +136,9 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	c.resume()
 	ctx, cancel := in.service.untilMemoryIsGivenUp(ctx)
 	defer cancel()
-	c.err = cmp.Or(c.err, in.volumeErr) // the processes need the volumes of the same instant
+	if in.volumes.anyFailed() { // the processes need the volumes of the same instant
+		c.err = cmp.Or(c.err, in.volumeErr)
+	}
 	digest, err := in.storeMemory(ctx, c)
 	if record.Final && c.err == nil && in.worthRetrying(ctx, err) {
 		return err

@@ -114,7 +114,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	} else {
 		in.saved = o.Blob
 	}
-	if slices.ContainsFunc(in.volumes, func(m *volumeMount) bool { return m.failed }) {
+	if in.volumes.anyFailed() {
 		in.unsavedSince = time.Now()
 	}
 	in.mountFiles()

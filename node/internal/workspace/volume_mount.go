@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,7 +39,7 @@ type volumeMount struct {
 	stored    map[string]bool    // the chunks of that version, until the first capture
 	saved     string             // the digest of the files at the last capture
 	recorded  string             // what the state last got of them
-	failed    bool               // the last save has
+	failed    bool               // the last save has; for a cache, only its capture counts
 	clean     bool               // the final save is recorded
 	usedBytes atomic.Int64
 	shortage  atomic.Pointer[error] // why the node has refused it more space
@@ -217,11 +218,16 @@ func (m *volumeMount) closeCopy(keep bool) {
 // checkImage returns an error unless every volume has the files on which the memory image was made.
 func (mounts volumeMounts) checkImage() error {
 	for _, m := range mounts {
-		if digest, had := m.Image.Version(m.Volume.Ref()); !had || digest != m.saved || m.failed {
+		if version, had := m.Image.Version(m.Volume.Ref()); !had || version.Blob != m.saved || m.failed {
 			return fmt.Errorf("volume %s has changed since they were saved", m.Name)
 		}
 	}
 	return nil
+}
+
+// anyFailed reports whether a volume has files that its last save lacks.
+func (mounts volumeMounts) anyFailed() bool {
+	return slices.ContainsFunc(mounts, func(m *volumeMount) bool { return m.failed })
 }
 
 // versions returns what the last save has captured, or nil without volumes.
@@ -231,7 +237,7 @@ func (mounts volumeMounts) versions() *[]fsm.VolumeVersion {
 	}
 	var versions []fsm.VolumeVersion
 	for _, m := range mounts {
-		versions = append(versions, fsm.VolumeVersion{Ref: m.Volume.Ref(), Blob: m.saved})
+		versions = append(versions, fsm.VolumeVersion{Ref: m.Volume.Ref(), Blob: m.saved, Edition: m.Volume.Edition})
 	}
 	return &versions
 }

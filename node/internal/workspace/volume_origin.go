@@ -23,7 +23,7 @@ type volumeQuery struct {
 
 // volumeOrigin is what a mount starts from.
 type volumeOrigin struct {
-	Volume   fsm.Volume     `cbor:"1,keyasint"` // its Blob is the version to mount
+	Volume   fsm.Volume     `cbor:"1,keyasint"` // its Blob and Edition are those to mount
 	Manifest blobs.Manifest `cbor:"2,keyasint"`
 	Image    fsm.VolumePin  `cbor:"3,keyasint"` // the versions that the memory image needs
 }
@@ -53,10 +53,12 @@ var findVolume = attempt.DefineMethod("volume.origin", func(ctx context.Context,
 		return o, blobs.AttemptError(r.Err())
 	}
 	if mount.Mode != fsm.VolumeReadWrite {
-		var pinned bool
-		if v.Blob, pinned = fsm.PinnedVersion(h.State, task.TaskView, v.Ref()); !pinned {
+		version, pinned := fsm.PinnedVersion(h.State, task.TaskView, v.Ref())
+		if !pinned {
 			return o, errors.New("this server has yet to learn the version")
 		}
+		v.Blob = version.Blob
+		v.Edition = version.Edition
 	}
 	o.Volume = v
 	if v.Blob != "" {
@@ -116,7 +118,8 @@ func proposeVolumeSave(ctx context.Context, h *feature.Host, cmd fsm.SaveVolume)
 
 var publishCache = attempt.DefineMethod("volume.publish", func(ctx context.Context, h *feature.Host, task *attempt.Task, version fsm.VolumeVersion) (struct{}, error) {
 	_, err := h.Propose(ctx, task.Owner, fsm.CmdPublishVolume, fsm.PublishVolume{Ref: version.Ref, Blob: version.Blob, By: writerOf(task)})
-	if isConflict(err) {
+	imageMayNeedIt := task.Spec.Workspace != "" && task.Spec.Runtime != ""
+	if isConflict(err) && !imageMayNeedIt {
 		expireVersion(ctx, h, task.Namespace(), version.Blob)
 	}
 	return struct{}{}, blobs.AttemptError(err)

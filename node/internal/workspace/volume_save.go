@@ -97,6 +97,7 @@ func (m *volumeMount) reportFailure(ctx context.Context, failure error) {
 func (m *volumeMount) saveCache(ctx context.Context, how volumeSave, frozen *time.Duration) error {
 	omitted, err := m.capture(ctx, how.sandbox, frozen)
 	m.files.Forget() // another task may replace this version at any time
+	m.failed = err != nil || omitted != ""
 	switch {
 	case omitted != "":
 		return errors.New(omitted)
