@@ -265,12 +265,23 @@ func (v Volume) RequireSpace(bytes int64) Result {
 		v.Name, wholeMiB(uint64(bytes)), v.LimitBytes>>20)
 }
 
+// DiskBytes is the size of a working copy: the limit, and what a file system takes for itself.
+func (v Volume) DiskBytes() int64 { return v.LimitBytes + v.LimitBytes/16 + 6<<20 }
+
+// RequireWriterSpace is RequireSpace with a tolerance, so that a disk that was filled can be published.
+func (v Volume) RequireWriterSpace(bytes int64) Result {
+	if bytes <= v.DiskBytes() {
+		return Result{}
+	}
+	return v.RequireSpace(bytes)
+}
+
 // putVolumeVersion stores a volume with a blob as its latest version.
 func (m *machine) putVolumeVersion(v Volume, digest, author string, fromCache bool) Result {
 	if digest != v.Blob {
 		b, r := FindBlob(m, v.Namespace, digest)
 		if r.Code == OK {
-			r = v.RequireSpace(b.Size)
+			r = v.RequireWriterSpace(b.Size)
 		}
 		if r.Code != OK {
 			return r

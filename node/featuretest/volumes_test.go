@@ -171,6 +171,7 @@ func TestVolumeKeepsWhatItCannotPublish(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	volumeRefused(t, c.WriteVolumeFile(ctx, "data", "huge", 0, blob.Bytes(make([]byte, 31<<20))), "its limit is 32 MiB")
+	blobRun(t, c, "rm /data/large; head -c 32M /dev/zero >/data/huge", volumeSpec("rw"), "succeeded")
 }
 
 // guards P16, P17

@@ -245,7 +245,7 @@ func (e Entry) header() ([]byte, error) {
 }
 
 // write produces the tree's tar: new bytes go to w, and runs of stored ones to copySpan.
-// It returns the entries as they lie in result, and the size.
+// It returns the entries as they lie in result unless that is nil, and the size.
 func (t *Tree) write(w io.Writer, copySpan func(span) error, result *content) (placed []Entry, size int64, err error) {
 	var run span
 	emit := func(literal []byte, next span) {
@@ -274,6 +274,9 @@ func (t *Tree) write(w io.Writer, copySpan func(span) error, result *content) (p
 			e.headerBytes = int64(len(header))
 			emit(header, e.data)
 			emit(make([]byte, padding(stored)), span{})
+		}
+		if result == nil {
+			continue
 		}
 		e.data = span{result, start + e.headerBytes, start + e.headerBytes + stored}
 		placed = append(placed, e)

@@ -1,7 +1,6 @@
 package volumefiles
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -204,7 +203,10 @@ func (s *Session) tryEdit(principal string, change func(*Tree) (*Tree, error)) e
 		return err
 	}
 	size, err := next.Size()
-	if err := cmp.Or(err, v.RequireSpace(size).Err()); err != nil {
+	if old, _ := fsm.FindBlob(s.versions.host.State, v.Namespace, v.Blob); err == nil && size > old.Size {
+		err = v.RequireSpace(size).Err()
+	}
+	if err != nil {
 		return err
 	}
 	stored, chunks, err := next.Save(s)

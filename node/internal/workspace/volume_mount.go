@@ -23,7 +23,7 @@ import (
 )
 
 // This file gives an attempt its volumes. A reader gets a layer that the node's other readers
-// share. A cache or a writer gets a working copy of its own, whose size is the volume's limit.
+// share. A cache or a writer gets a working copy of its own, with space for the volume's limit.
 
 // volumeMount is one volume of one attempt. Its saves must not overlap.
 type volumeMount struct {
@@ -164,7 +164,7 @@ func volumeCopyToResume(v fsm.Volume, node fsm.NodeID, onGVisor bool) string {
 // openCopy sets m.files to the volume's working copy if it may and can, and else to an empty one.
 func (m *volumeMount) openCopy(ctx context.Context) (resumed bool, err error) {
 	s := m.service
-	options := copystore.Options{SizeBytes: m.Volume.LimitBytes, Check: !m.Volume.Dirty}
+	options := copystore.Options{SizeBytes: m.Volume.DiskBytes(), Check: !m.Volume.Dirty}
 	if m.Mode == fsm.VolumeReadWrite {
 		id := volumeCopyToResume(m.Volume, fsm.NodeID(s.host.NodeID), hasUsers(m.attempt.Spec))
 		s.interruptRead(id)

@@ -19,13 +19,13 @@ import (
 
 // collectVolume is collect for a copy of a volume.
 func (s *Service) collectVolume(ctx context.Context, v fsm.Volume, c fsm.WorkspaceCopy, record func(collected) (saved bool, err error)) error {
-	return s.collectCopy(ctx, v.Namespace, c.Node, packRequest{Copy: c.ID, Size: v.LimitBytes, Format: savefile.Format4}, record)
+	return s.collectCopy(ctx, v.Namespace, c.Node, packRequest{Copy: c.ID, Size: v.DiskBytes(), Format: savefile.Format4}, record)
 }
 
 // volumeRescueCommand records what became of a volume's current copy, whose save has a size.
 func volumeRescueCommand(v fsm.Volume, c collected, bytes int64) fsm.SaveVolume {
 	cmd := fsm.SaveVolume{Ref: v.Ref(), By: v.Writer, Blob: c.blob, Error: saveError(cmp.Or(c.failure, c.omitted)), Final: true, Rescue: true, Missing: c.missing}
-	if r := v.RequireSpace(bytes); r.Code != fsm.OK {
+	if r := v.RequireWriterSpace(bytes); r.Code != fsm.OK {
 		cmd.Blob = ""
 		cmd.Error = r.Detail
 	}
