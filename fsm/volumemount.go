@@ -152,7 +152,7 @@ func (m *machine) volumePlacement(t *task, mode VolumeMode, v VolumeRecord) (_ p
 	case sameRuntime: // its user may have to delete files before it can be saved
 		return placeAtHome, "has changes that cannot be saved, so its writer needs node " + v.Home.Name
 	}
-	return placeLater, "has changes from the other runtime that cannot be saved: " + v.SaveError
+	return placeLater, "has changes that cannot be saved, and that only a writer on the other runtime can open: " + v.SaveError
 }
 
 func onGVisor(t *task) bool { return specField(t.spec, specKeyRuntime) != nil }

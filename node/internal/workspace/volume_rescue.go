@@ -144,7 +144,12 @@ func VolumeNotice(v fsm.Volume) string {
 	if v.SaveError == "" {
 		return volumeRollbackNotice(v)
 	}
-	return JoinNotices(volumeRollbackNotice(v), fmt.Sprintf("the latest changes to volume %s are only on its writer's node: %s", v.Name, v.SaveError))
+	writer := client.RuntimeNative
+	if v.OnGVisor {
+		writer = client.RuntimeGVisor
+	}
+	unsaved := fmt.Sprintf("the latest changes to volume %s are only on one node, where an rw mount on the %s runtime has them: %s", v.Name, writer, v.SaveError)
+	return JoinNotices(volumeRollbackNotice(v), unsaved)
 }
 
 var volumeRollbackCauses = map[fsm.RollbackCause]string{

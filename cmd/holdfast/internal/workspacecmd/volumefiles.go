@@ -65,12 +65,7 @@ func copyFromVolume(ctx context.Context, a *cli.App, cl *client.Client, volume, 
 		return copyResult{}, err
 	}
 	defer archive.Close()
-	if v, err := cl.Volume(ctx, volume); err == nil { // a role may allow only the files
-		a.WarnIfAny(v.Notice)
-		if v.UnsavedOn != "" {
-			a.Note("this is the latest published version; node %s may have later changes", cli.Clean(v.UnsavedOn))
-		}
-	}
+	warnOfUnpublished(ctx, a, cl, volume)
 	if source == "." { // the archive has no entry for the top
 		local += string(filepath.Separator)
 	}
@@ -86,6 +81,10 @@ func volumeFilesCmd(a *cli.App) *cobra.Command {
 	depth := c.Flags().Int("depth", 1, "levels of directories to list")
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.VolumeListing, error) {
 		volume, dir, _ := strings.Cut(args[0], ":")
+		if *depth < 1 {
+			return nil, cli.Usagef("--depth must be at least 1")
+		}
+		defer warnOfUnpublished(ctx, a, cl, volume)
 		return cl.VolumeFiles(ctx, volume, dir, *depth)
 	}, func(l *client.VolumeListing) {
 		entries := l.Entries
@@ -118,4 +117,13 @@ func volumeRemoveCmd(a *cli.App) *cobra.Command {
 		return cl.EditVolume(ctx, volume, client.VolumeEdit{Op: "remove", Path: file, Recursive: *recursive})
 	}, func(*client.Volume) {})
 	return c
+}
+
+func warnOfUnpublished(ctx context.Context, a *cli.App, cl *client.Client, volume string) {
+	if v, err := cl.Volume(ctx, volume); err == nil { // a role may allow only the files
+		a.WarnIfAny(v.Notice)
+		if v.UnsavedOn != "" {
+			a.Note("this is the latest published version; node %s may have later changes", cli.Clean(v.UnsavedOn))
+		}
+	}
 }

@@ -3,6 +3,7 @@ package manager
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"holdfast/client"
@@ -105,7 +106,8 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 	} else if out.State == "queued" {
 		out.Waiting = m.whyWorkspaceWaits(w)
 	}
-	if w.State.Dirty && out.State != "running" {
+	dirty := w.State.Dirty || slices.ContainsFunc(w.Volumes, func(v fsm.Volume) bool { return v.SaveError != "" })
+	if dirty && out.State != "running" {
 		out.UnsavedSince = cmp.Or(out.SavedAt, &out.CreatedAt)
 	}
 	return out
