@@ -161,7 +161,8 @@ func conflict(format string, args ...any) error {
 // CleanName turns a path, with or without a leading slash, into the name of an entry.
 func CleanName(name string) (string, error) {
 	clean := path.Clean(strings.TrimLeft(name, "/"))
-	if safetar.CheckName(clean) != nil || strings.ContainsRune(clean, 0) {
+	climbs := strings.Contains("/"+name+"/", "/../") // removing DIR/.. must not empty the volume
+	if climbs || safetar.CheckName(clean) != nil || strings.ContainsRune(clean, 0) {
 		return "", invalid("%.200q is not a path inside the volume", name)
 	}
 	return clean, nil
