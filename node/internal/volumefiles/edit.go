@@ -116,6 +116,10 @@ func (t *Tree) Extract(dir string, archive *Tree, now time.Time) (*Tree, error) 
 			}
 			e.Link = path.Join(dir, e.Link)
 		}
+		if e.IsDir() && e.ModTime.Unix() == 0 { // it has no time
+			e.ModTime = now
+			e.headerBytes = 0
+		}
 		if plain := dir == "." && e.uid == 0 && e.gid == 0 && e.attrs == nil && e.Mode <= 0o1777; !plain {
 			*e = Entry{Name: path.Join(dir, e.Name), Type: e.Type, Mode: e.Mode & 0o1777, Size: e.Size, ModTime: e.ModTime, Link: e.Link, data: e.data}
 		}

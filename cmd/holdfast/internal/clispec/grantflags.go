@@ -164,7 +164,7 @@ func ByWorkspaceFlags(err error) error {
 	if p, ok := errors.AsType[*client.Problem](err); ok {
 		names := strings.NewReplacer("body.spec.", "body.", "body.idle_timeout", "--idle-timeout", "body.name", "NAME",
 			"body.ttl", "--ttl", "body.on_deadline", "--on-deadline", "body.in_memory", "--in-memory", "body.from_save", "--from-save",
-			"body.template", "--template")
+			"body.template", "--template", "body.limit_bytes", "--size")
 		for i := range p.Errors {
 			p.Errors[i].Location = names.Replace(p.Errors[i].Location)
 		}

@@ -13,6 +13,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
 )
 
 // VolumeCmd returns the commands for volumes.
@@ -63,7 +64,8 @@ operators may use it. It takes only the space of its files.`,
 		if err != nil {
 			return nil, err
 		}
-		return cl.CreateVolume(ctx, client.VolumeRequest{Name: args[0], LimitBytes: options.LimitBytes, Share: options.Share})
+		v, err := cl.CreateVolume(ctx, client.VolumeRequest{Name: args[0], LimitBytes: options.LimitBytes, Share: options.Share})
+		return v, clispec.ByWorkspaceFlags(err)
 	}, func(v *client.Volume) { a.Say("volume %s created", cli.Clean(v.Name)) })
 	return c
 }
@@ -84,7 +86,8 @@ func volumeUpdateCmd(a *cli.App) *cobra.Command {
 		if update == (client.VolumeUpdate{}) {
 			return nil, cli.Usagef("give --size, --share or --dismiss")
 		}
-		return cl.UpdateVolume(ctx, args[0], update)
+		v, err := cl.UpdateVolume(ctx, args[0], update)
+		return v, clispec.ByWorkspaceFlags(err)
 	}, func(v *client.Volume) { a.Say("volume %s updated", cli.Clean(v.Name)) })
 	return c
 }

@@ -2,6 +2,7 @@ package workspacecmd
 
 import (
 	"context"
+	"io"
 	"path"
 	"path/filepath"
 	"slices"
@@ -23,7 +24,8 @@ func splitVolumePath(arg string) (volume, file string) {
 }
 
 func volumeCopyCmd(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var asTar bool
+	c := &cobra.Command{
 		Use: "cp SOURCE DESTINATION", Short: "Copy a file or directory to or from a volume", Args: cli.ExactArgs(2),
 		Long: `Copy a file or directory to or from a volume.
 
@@ -33,7 +35,9 @@ is the copy's name. Write DIR/. to copy a directory's content. Files of the same
 name are replaced, and others stay.
 
 An upload publishes one new version, or changes nothing. If it is interrupted, run it
-again: it continues. It is refused while the volume has a writer.`,
+again: it continues. It is refused while the volume has a writer. It leaves out
+sockets and FIFOs. A download skips and reports what could harm your machine, such
+as links that lead out of the copy: use --tar to get everything.`,
 		Example: "  holdfast volume cp weights/. models:\n  holdfast volume cp models:config.json .",
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (copyResult, error) {
 			meter := &copyMeter{Progress: a.Progress("copying")}
@@ -47,6 +51,10 @@ again: it continues. It is refused while the volume has a writer.`,
 				return copyResult{}, cli.Usagef("cp does not read or write standard streams: write a file named - as ./-")
 			case blob.Within(source+target, ".."):
 				return copyResult{}, cli.Usagef("%.200q is not a path inside the volume", source+target)
+			case asTar && from == "":
+				return copyResult{}, cli.Usagef("--tar applies only to a download")
+			case asTar:
+				return copyResult{args[1]}, saveVolumeTar(ctx, a, cl, from, source, args[1], meter)
 			case from != "":
 				return copyFromVolume(ctx, a, cl, from, source, args[1], meter)
 			case filepath.Base(args[0]) == "..": // like ".", it stands for its contents
@@ -57,6 +65,8 @@ again: it continues. It is refused while the volume has a writer.`,
 			return copyResult{target}, err
 		}, func(copyResult) {}),
 	}
+	c.Flags().BoolVar(&asTar, "tar", false, "download as a new tar file, with every name, link and mode as it is")
+	return c
 }
 
 func copyFromVolume(ctx context.Context, a *cli.App, cl *client.Client, volume, source, local string, meter *copyMeter) (copyResult, error) {
@@ -71,6 +81,22 @@ func copyFromVolume(ctx context.Context, a *cli.App, cl *client.Client, volume, 
 	}
 	copied, err := extractCopy(a, archive, source, local, meter)
 	return copyResult{copied}, err
+}
+
+func saveVolumeTar(ctx context.Context, a *cli.App, cl *client.Client, volume, source, local string, meter *copyMeter) error {
+	if cli.KeepFile(local, false) != nil {
+		return cli.Usagef("%s already exists: choose another name", local)
+	}
+	archive, err := cl.ReadVolumeArchive(ctx, volume, source)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	warnOfUnpublished(ctx, a, cl, volume)
+	return cli.WriteOut(local, func(w io.Writer) error {
+		_, err := io.Copy(w, io.TeeReader(archive, meter))
+		return err
+	})
 }
 
 func volumeFilesCmd(a *cli.App) *cobra.Command {
