@@ -7,12 +7,12 @@ import (
 	"maps"
 	"net/http"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workspace"
 )
 
@@ -76,15 +76,11 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 		spec.Env = map[string]string{}
 	}
 	maps.Copy(spec.Env, n.EnvVars)
+	var volumes []client.VolumeMount
 	for _, mount := range n.VolumeMounts {
-		replaced := func(old client.VolumeMount) bool {
-			return old.Name == mount.Name || old.Target == path.Clean(mount.Path)
-		}
-		spec.Volumes = slices.DeleteFunc(spec.Volumes, replaced)
+		volumes = append(volumes, client.VolumeMount{Name: mount.Name, Target: path.Clean(mount.Path), Mode: client.VolumeReadWrite})
 	}
-	for _, mount := range n.VolumeMounts {
-		spec.Volumes = append(spec.Volumes, client.VolumeMount{Name: mount.Name, Target: path.Clean(mount.Path), Mode: client.VolumeReadWrite})
-	}
+	spec.Volumes = taskspec.MergeVolumes(spec.Volumes, volumes)
 	labels := client.WorkspaceLabels{labelTemplate: n.TemplateID, labelDir: cmp.Or(spec.WorkDir, home)}
 	maps.Copy(labels, n.Metadata)
 	if spec.Env[StartVariable] != "" || spec.Env[ReadyVariable] != "" {

@@ -63,6 +63,14 @@ func showVolumes(spec *fsm.Spec, t *client.TaskSpec) {
 	}
 }
 
+// MergeVolumes returns a template's mounts with further ones, which replace those of the same name or target.
+func MergeVolumes(template, added []client.VolumeMount) []client.VolumeMount {
+	replaced := func(old client.VolumeMount) bool {
+		return slices.ContainsFunc(added, func(m client.VolumeMount) bool { return m.Name == old.Name || m.Target == old.Target })
+	}
+	return append(slices.DeleteFunc(slices.Clone(template), replaced), added...)
+}
+
 // needLayers keeps a task with volumes on the nodes that can mount them.
 func needLayers(_ *Admitter, _ string, spec *fsm.Spec, _ string) *problem.Error {
 	if len(spec.Shape.Volumes) > 0 && !slices.Contains(spec.Shape.Abilities, sandbox.AbilityWritable) {

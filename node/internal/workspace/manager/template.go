@@ -74,13 +74,10 @@ func (m *Manager) CreateTemplate(ctx context.Context, c *Request, req client.Tem
 		if err := m.authorizeOwned(c, ReadAction, saveResource(save)); err != nil {
 			return nil, 0, err
 		}
-		changes, _ := json.Marshal(spec) // it was just decoded
+		changes := spec
 		var err error
 		if spec, err = m.savedSpec(c.Caller, save); err == nil {
-			if req.Spec != nil && len(req.Spec.Volumes) > 0 {
-				spec.Volumes = nil // or they would inherit the modes of those that they replace
-			}
-			err = json.Unmarshal(changes, spec)
+			err = applyChanges(spec, changes)
 		}
 		if t.Blob = save.Blob; err != nil {
 			return nil, 0, err

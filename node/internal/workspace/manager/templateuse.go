@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
 )
 
 // resolveTemplate returns the files and spec that a name stands for. The caller's own
@@ -123,11 +124,7 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 		if req.Spec == nil {
 			return nil
 		}
-		if len(req.Spec.Volumes) > 0 {
-			template.Spec.Volumes = nil // or they would inherit the modes of those that they replace
-		}
-		changes, _ := json.Marshal(req.Spec) // it was just decoded
-		return json.Unmarshal(changes, template.Spec)
+		return applyChanges(template.Spec, req.Spec)
 	})
 	if p, ok := errors.AsType[*client.Problem](err); ok {
 		return &problem.Error{Problem: *p}
@@ -136,6 +133,15 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 	req.From = resolved.From
 	req.FromSave = resolved.FromSave
 	req.AutoResume = cmp.Or(req.AutoResume, resolved.AutoResume)
+	return err
+}
+
+// applyChanges sets the fields of a spec that another sets, but adds to its volumes.
+func applyChanges(spec, changes *client.TaskSpec) error {
+	volumes := taskspec.MergeVolumes(spec.Volumes, changes.Volumes)
+	text, _ := json.Marshal(changes) // it was just decoded
+	err := json.Unmarshal(text, spec)
+	spec.Volumes = volumes
 	return err
 }
 
