@@ -102,16 +102,18 @@ func readLink(files *sandbox.Files, name string) (symlink, bool) {
 
 // whoCanRename returns a user who can rename a file of root's or a directory above it, or "".
 func whoCanRename(files *sandbox.Files, name string) string {
+	parent := path.Dir(name)
 	for name != "/" {
 		name = path.Dir(name)
 		dir, err := statPath(files, name)
-		sticky := dir.Mode&unix.S_ISVTX != 0
+		// A user can move root's link into a sticky directory, but not root's directory.
+		sticky := dir.Mode&unix.S_ISVTX != 0 && name != parent
 		switch {
 		case dir.Uid != 0:
 			return fmt.Sprint(dir.Uid)
 		case err != nil, !sticky && dir.Mode&unix.S_IWOTH != 0:
 			return fmt.Sprintf("%d:%d", nobody, nobody)
-		case !sticky && dir.Mode&unix.S_IWGRP != 0 && dir.Gid != 0:
+		case !sticky && dir.Mode&unix.S_IWGRP != 0:
 			return fmt.Sprintf("%d:%d", nobody, dir.Gid)
 		}
 	}

@@ -184,21 +184,22 @@ func TestUsersLinkDoesNotRedirectRoot(t *testing.T) {
 		ln -s ../etc home/dir; ln -s "$0/etc/answer" home/file; ln -s ../etc/new tmp/broken; ln -s mine home/own
 		ln -s missing/../../etc home/detour; chown -h 1001:1001 home/* tmp/*
 		ln -s ../etc home/renamed; ln -s ../etc open/renamed; ln -s home/dir chain
+		ln -s ../etc tmp/renamed; mkdir -m 775 group; ln -s ../etc group/renamed
 		ln -s ../home/mine tmp/others; chown -h 1002:1002 tmp/others
-		mkdir lib; ln -s lib roots; ln -s ../lib tmp/roots; ln -s loop loop`)
+		mkdir lib; ln -s lib roots; mkdir tmp/dir; ln -s ../../lib tmp/dir/roots; ln -s loop loop`)
 	for _, user := range []string{"", "0:0"} {
 		write := func(name string) error {
 			return r.upload(Request{Path: name, User: user, InPlace: true, AskRoot: true, GiveFile: true}, strings.NewReader("new\n"))
 		}
 		for _, name := range []string{
 			"home/dir/answer", "home/dir/new", "home/dir/new/f", "home/file", "tmp/broken", "home/detour/answer",
-			"home/renamed/answer", "open/renamed/answer", "chain/answer", "tmp/others",
+			"home/renamed/answer", "open/renamed/answer", "tmp/renamed/answer", "group/renamed/answer", "chain/answer", "tmp/others",
 		} {
 			if err := write(name); !errors.Is(err, fs.ErrPermission) {
 				t.Errorf("%s as %q: %v", name, user, err)
 			}
 		}
-		for _, name := range []string{"home/own", "roots/a", "tmp/roots/new/b"} {
+		for _, name := range []string{"home/own", "roots/a", "tmp/dir/roots/new/b"} {
 			if err := write(name); err != nil {
 				t.Errorf("%s as %q: %v", name, user, err)
 			}
