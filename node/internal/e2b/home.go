@@ -22,7 +22,7 @@ func (c *call) enterHome(ctx context.Context) error {
 		return nil
 	}
 	dir, err := c.homeOf(c.asUser(ctx), name)
-	if client.IsNotFound(err) {
+	if client.IsNotFound(err) || client.IsForbidden(err) { // a key's scopes may allow only commands
 		return nil
 	}
 	if dir != "" {
