@@ -40,7 +40,7 @@ type Guest struct {
 	severed   []connection // by the restore
 
 	restored  bool
-	mountsTmp bool // because its memory image expects that
+	mountsTmp bool // see Spec.SeparateTmp; a memory image decides it
 	scratch   *os.File
 	streams   []*stream
 
@@ -62,6 +62,7 @@ type Guest struct {
 
 func newGuest(runtime *GVisor, spec Spec) *Guest {
 	g := &Guest{runtime: runtime, spec: spec, protocol: agent.Version, started: time.Now(), done: make(chan struct{})}
+	g.mountsTmp = spec.SeparateTmp
 	g.dialAgent = g.jail.dialAgent
 	g.user = *cmp.Or(spec.User, &User{})
 	g.alive, g.die = context.WithCancel(context.Background())

@@ -66,6 +66,8 @@ type Spec struct {
 	Writable bool
 	// NodePrograms keeps the host's system directories in a Writable root, whose RootFS is a Skeleton.
 	NodePrograms bool
+	// SeparateTmp makes /tmp a mount on gVisor, which earlier releases expect of a memory image.
+	SeparateTmp bool
 	// Build adds nothing to a Writable root on disk but /dev, /proc, /sys and the grants. See
 	// PrepareBuild, Volume.SetForBuild and Files.BeginStep.
 	Build   bool

@@ -274,6 +274,9 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 	return files.Sync() // after a power failure, missing files would be saved as deletions
 }
 
+// tmpInRootLevel is the feature level from which every node restores a memory image without a mount at /tmp.
+const tmpInRootLevel = 6
+
 // mountFiles puts the files into the sandbox's spec.
 func (in *instance) mountFiles() {
 	spec := &in.Sandbox
@@ -285,6 +288,7 @@ func (in *instance) mountFiles() {
 	}
 	spec.Overlay.Dirs = []string{workdir.Path}
 	spec.Overlay.KeepTmp = in.Spec.KeepTmp
+	spec.SeparateTmp = in.level < tmpInRootLevel
 	spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path)
 	if !spec.Writable && !mountsOverHome(spec) {
 		spec.Overlay.Dirs = append(spec.Overlay.Dirs, HomeDir)
