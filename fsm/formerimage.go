@@ -23,6 +23,9 @@ type FormerImage struct {
 	RemovedAt int64    `cbor:"5,keyasint,omitempty"`
 }
 
+// MayLackDigests reports whether the name may have had more digests than it lists.
+func (i FormerImage) MayLackDigests() bool { return len(i.Digests) == maxFormerDigests }
+
 // FormerImages has the same keys as Images.
 var FormerImages = DefineTable(Table[FormerImage]{
 	Name: "former_images", Section: 127, Level: formerImagesLevel, Backup: BackupMerge, Namespaced: true,

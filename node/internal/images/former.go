@@ -28,7 +28,7 @@ func locateFormer(state *fsm.State, namespace, holder string, image *fsm.Image) 
 			return pipeline.Errorf(client.CodeConflict, "the imported image %s was deleted: import it again or, "+
 				"to pull that name from its registry, run holdfast image delete --forget %[1]s", former.Name)
 		}
-		if hadDigest {
+		if hadDigest || former.MayLackDigests() {
 			return pipeline.Errorf(client.CodeConflict, "the imported image %s was replaced: its digest is now %s", former.Name, current.Digest)
 		}
 	}
