@@ -19,9 +19,10 @@ type ImageConfig struct {
 
 // WorkspaceImage describes the image of a workspace, for the architecture of its node.
 type WorkspaceImage struct {
-	Architecture string      `json:"architecture"`
-	Config       ImageConfig `json:"config"`
-	BuildSupport bool        `json:"build_support,omitempty" doc:"Every node supports the options for builds: feature level 5"`
+	Architecture     string      `json:"architecture"`
+	Config           ImageConfig `json:"config"`
+	BuildSupport     bool        `json:"build_support,omitempty" doc:"Every node supports the options for builds: feature level 5"`
+	BuildRootSupport bool        `json:"build_root_support,omitempty" doc:"Every node supports a spec with build: feature level 6"`
 }
 
 // WorkspaceImage returns the configuration of a workspace's image.

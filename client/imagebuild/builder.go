@@ -119,7 +119,9 @@ func (b *Builder) openBase(ctx context.Context) error {
 	w, err := b.create(ctx, b.setupFor(rootIDs, nil))
 	// An older server does not know the field, and a newer one refuses it below feature level 6.
 	refused := client.HasCode(err, client.CodeInvalid) || client.HasCode(err, client.CodeConflict)
+	var refusal error
 	if refused && b.cache == nil {
+		refusal = err
 		b.spec.Build = false
 		w, err = b.create(ctx, b.setupFor(rootIDs, nil))
 	}
@@ -132,6 +134,9 @@ func (b *Builder) openBase(ctx context.Context) error {
 	base, err := b.api.WorkspaceImage(ctx, w.Name)
 	if err != nil {
 		return err
+	}
+	if refusal != nil && base.BuildRootSupport { // it had another cause
+		return refusal
 	}
 	b.Architecture = base.Architecture
 	b.Limited = !base.BuildSupport

@@ -66,6 +66,7 @@ func (m *Manager) Image(ctx context.Context, c *Request, name string) (*client.W
 		return nil, err
 	}
 	image.BuildSupport = m.RequireBuildSupport() == nil
+	image.BuildRootSupport = m.Host.State.RequireLevel(fsm.BuildRootLevel, "").Code == fsm.OK
 	return &image, nil
 }
 
