@@ -223,7 +223,7 @@ func (b *jailBuilder) addGrants() error {
 	}
 	for i, m := range g.spec.Mounts {
 		fd, isDir, err := openGrant(m, fmt.Sprintf("Mounts[%d].Source", i), func(uid, gid uint32) (int, error) {
-			return newIDMapping(User{uid, gid}, user, 1)
+			return newIDMapping(User{uid, gid}, user)
 		})
 		if err != nil {
 			return err
@@ -251,7 +251,7 @@ func (b *jailBuilder) addVolume() error {
 	}
 	files := dir + "/" + volumeFiles
 	if layers := b.guest.spec.VolumeLayers; len(layers) > 0 {
-		mapping, err := newIDMapping(User{}, b.user, 1)
+		mapping, err := newIDMapping(User{}, b.user)
 		if err != nil {
 			return err
 		}

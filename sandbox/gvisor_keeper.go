@@ -59,8 +59,8 @@ func (h holder) end() {
 }
 
 // newIDMapping returns a user namespace for an ID-mapped mount.
-func newIDMapping(onDisk, shown User, count int) (fd int, err error) {
-	return newUserNamespace(idRange(onDisk.UID, shown.UID, count), idRange(onDisk.GID, shown.GID, count))
+func newIDMapping(onDisk, shown User) (fd int, err error) {
+	return newUserNamespace(idRange(onDisk.UID, shown.UID, 1), idRange(onDisk.GID, shown.GID, 1))
 }
 
 // idRange returns a line of a uid_map or gid_map.
