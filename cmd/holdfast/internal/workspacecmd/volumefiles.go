@@ -12,6 +12,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/private"
 	"holdfast/cmd/holdfast/internal/cli"
 )
 
@@ -60,6 +61,9 @@ as links that lead out of the copy: use --tar to get everything.`,
 			case filepath.Base(args[0]) == "..": // like ".", it stands for its contents
 			case target == "." || strings.HasSuffix(args[1], "/"):
 				target = path.Join(target, filepath.Base(args[0]))
+			}
+			if found := private.Find(args[0], false, func(string, bool) bool { return false }); len(found) > 0 {
+				a.Warn("copying files that look private, which every reader of the volume gets: %s", private.List(found))
 			}
 			_, err := cl.CopyToVolume(ctx, to, target, args[0], meter.Bytes)
 			return copyResult{target}, err
