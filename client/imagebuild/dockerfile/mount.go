@@ -71,6 +71,9 @@ func (r *run) planSecret(m *instructions.Mount) (*mount, error) {
 	secret.UID = int(valueOf(m.UID))
 	secret.GID = int(valueOf(m.GID))
 	secret.Mode = fs.FileMode(valueOf(m.Mode))
+	if (m.UID != nil || m.GID != nil) && !r.grants.HasUsers() {
+		r.notice("uid and gid have no effect on the native runtime, whose one user owns every secret: to keep owners, pass --runtime gvisor")
+	}
 	if m.Env != nil {
 		secret.Env = cmp.Or(*m.Env, secret.ID)
 	}
