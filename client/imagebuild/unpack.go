@@ -11,6 +11,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 	"github.com/ulikunitz/xz"
+
+	"holdfast/client/imagebuild/tree"
 )
 
 // maxProbeBytes is more than any format reads before it gives the first header of a tar.
@@ -31,7 +33,7 @@ func unpack(file io.Reader, visit visitor) (unpacked bool, content io.Reader, er
 	}
 	defer plain.Close()
 	err = readEntries(plain, func(h *tar.Header, content io.Reader) error {
-		h.PAXRecords = nil
+		h.PAXRecords = map[string]string{tree.ReplaceRecord: "true"}
 		return visit(h, content)
 	})
 	if err != nil {

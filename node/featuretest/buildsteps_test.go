@@ -17,10 +17,11 @@ import (
 	"holdfast/node"
 )
 
-// buildApp builds the image "app" from a context that has one file, and returns the log.
+// buildApp builds the image "app" from a context that has a file and an archive, and returns the log.
 func buildApp(t *testing.T, c *client.Client, spec client.TaskSpec, text string, watch io.Writer) (string, error) {
 	ctx, dir := t.Context(), t.TempDir()
 	secretOK(t, os.WriteFile(dir+"/bound", []byte("from-the-context\n"), 0o644))
+	secretOK(t, os.WriteFile(dir+"/files.tar", buildTar(t, map[string][]byte{"was-dir": []byte("file\n"), "was-file/": nil}), 0o644))
 	var log strings.Builder
 	file := accessMust(dockerfile.Parse("Dockerfile", []byte(text), nil))(t)
 	files := accessMust(dockerfile.OpenContext(dir))(t)
@@ -86,6 +87,18 @@ COPY --from=stage /work/* /tmp/
 	if left := accessMust(c.Workspaces(ctx))(t).Workspaces; len(left) > 0 {
 		t.Errorf("builds left %d workspaces", len(left))
 	}
+}
+
+func TestBuildAddsOverWhatIsInTheWay(t *testing.T) {
+	t.Parallel()
+	c := secretCluster(t, 1)[0].Admin
+	buildBase(t, c, "base", "sh", "cat", "mkdir", "ln")
+	const text = `FROM base
+RUN mkdir -p was-dir/sub && echo >was-file && ln -s missing/target dangling
+ADD files.tar /
+COPY bound /dangling/sub/
+RUN cd was-file && cat /was-dir /missing/target/sub/bound`
+	mcpContains(t, accessMust(buildApp(t, c, client.TaskSpec{}, text, io.Discard))(t), "file\nfrom-the-context\n")
 }
 
 type buildWatcher func(output string)

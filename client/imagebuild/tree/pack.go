@@ -25,6 +25,8 @@ const (
 	// IfMissingRecord marks a directory that is left as it is if it exists. Otherwise its
 	// missing parents get its owner and mode too.
 	IfMissingRecord = "HOLDFAST.if-missing"
+	// ReplaceRecord marks an entry that replaces a directory if it is a file, and a file if it is a directory.
+	ReplaceRecord = "HOLDFAST.replace"
 )
 
 // MaxBytes bounds the files of one copy.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -135,10 +136,15 @@ func (u *buildUnpacker) unpack(archive *tar.Reader) error {
 func (u *buildUnpacker) place(name string) string { return path.Join(u.dest, path.Join("/", name)) }
 
 func (u *buildUnpacker) add(name string, h *tar.Header, content io.Reader) error {
-	switch {
-	case u.skipped.has(name) || h.Typeflag == tar.TypeFifo || h.Typeflag == tar.TypeXGlobalHeader:
+	if u.skipped.has(name) || h.Typeflag == tar.TypeFifo || h.Typeflag == tar.TypeXGlobalHeader {
 		return nil // no image holds them
-	case h.Typeflag == tar.TypeDir:
+	}
+	if h.PAXRecords[tree.ReplaceRecord] != "" && name != u.dest {
+		if err := u.removeOtherKind(name, h.Typeflag == tar.TypeDir); err != nil {
+			return err
+		}
+	}
+	if h.Typeflag == tar.TypeDir {
 		return u.addDir(name, h)
 	}
 	if err := u.enterParent(path.Dir(name)); err != nil {
@@ -161,6 +167,23 @@ func (u *buildUnpacker) add(name string, h *tar.Header, content io.Reader) error
 		return u.addHardLink(dir, base, u.place(h.Linkname))
 	}
 	return errors.New("an image cannot hold a device")
+}
+
+// removeOtherKind makes way for a directory or a file. A link to a directory counts as one.
+func (u *buildUnpacker) removeOtherKind(name string, wantDir bool) error {
+	existing, err := u.files.Open(name, unix.O_PATH|unix.O_DIRECTORY)
+	existing.Close()
+	inTheWay := wantDir && errors.Is(err, unix.ENOTDIR) || !wantDir && err == nil
+	if !inTheWay {
+		return nil
+	}
+	u.closeParent()
+	parent, err := u.files.Dir(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	return sandbox.RemoveTree(parent, path.Base(name))
 }
 
 func (u *buildUnpacker) enterParent(name string) (err error) {
@@ -229,7 +252,11 @@ func (u *buildUnpacker) addDir(name string, h *tar.Header) error {
 		return nil
 	}
 	if ifMissing && errors.Is(err, fs.ErrNotExist) {
-		if err := u.addDir(path.Dir(name), h); err != nil {
+		if name, err = u.files.Follow(name); err != nil { // a dangling link gets its target
+			return err
+		}
+		parent, _ := path.Split(strings.TrimRight(name, "/"))
+		if err := u.addDir(cmp.Or(strings.TrimRight(parent, "/"), "/"), h); err != nil {
 			return err
 		}
 	}
