@@ -276,6 +276,9 @@ func runAgents(t *testing.T, enoughMemory bool) time.Duration {
 	m.ok(err)
 	m.awaitCalls(ctx, model, len(model.calls))
 	took := time.Since(began)
+	if _, asleep := m.residents(); (asleep == 0) != enoughMemory {
+		t.Errorf("%d agents sleep at the end, so the nodes do not have the memory that the scenario assumes", asleep)
+	}
 
 	until(t, m.ctx, "the fourth node's pull", func(ctx context.Context) error {
 		metrics, err := fourth.Metrics(ctx)
