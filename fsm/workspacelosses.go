@@ -8,6 +8,8 @@ const lossesLevel = 6
 type WorkspaceLosses struct {
 	FilesAt     int64 `cbor:"1,keyasint,omitempty"` // it went back to a save
 	ProcessesAt int64 `cbor:"2,keyasint,omitempty"`
+	// Unclean says that its latest start was on a copy that had no final save.
+	Unclean bool `cbor:"3,keyasint,omitempty"`
 }
 
 // lossesAt returns the losses of a workspace once an attempt has opened a copy.
@@ -16,6 +18,7 @@ func (r WorkspaceRecord) lossesAt(c *OpenWorkspace) WorkspaceLosses {
 	if r.Level < lossesLevel {
 		return losses
 	}
+	losses.Unclean = r.State.Dirty && r.State.Copy.ID == c.Copy
 	leavesChanges := r.State.Dirty && r.State.Copy.ID != c.Copy
 	rolledBack := leavesChanges || r.State.awaitsRollback()
 	if rolledBack {

@@ -16,7 +16,7 @@ func TestLossesAreThoseThatNobodyAskedFor(t *testing.T) {
 		"a move with memory":       {before: WorkspaceState{Copy: other, CopyTask: task}, restores: true},
 		"a move without":           {before: WorkspaceState{Copy: other, CopyTask: task}, want: processes},
 		"a failed checkpoint":      {before: WorkspaceState{Copy: same, Memory: WorkspaceMemory{Error: "full"}}, want: processes},
-		"a crash":                  {before: WorkspaceState{Copy: same, Dirty: true}, want: processes},
+		"a crash":                  {before: WorkspaceState{Copy: same, Dirty: true}, want: WorkspaceLosses{ProcessesAt: now, Unclean: true}},
 		"a lost node":              {before: WorkspaceState{Copy: other, Dirty: true}, want: both},
 		"a removed node":           {before: WorkspaceState{Rollback: Rollback{Cause: RollbackRemoved}}, want: both},
 		"a start after an old one": {before: WorkspaceState{Copy: same, Rollback: Rollback{Copy: "old"}, Losses: WorkspaceLosses{FilesAt: 1}}, want: WorkspaceLosses{FilesAt: 1}},

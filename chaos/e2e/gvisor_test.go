@@ -198,7 +198,7 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 	node := m.cluster.Nodes[0]
 	kill(t, node)
 	restart(t, m.ctx, m.cluster, node)
-	m.sh("dev", "cat count; ps | grep -c 'rea[d] line'", "holdfast: the workspace was restarted with all its files; earlier processes have ended\n3\n0\n")
+	m.sh("dev", "cat count; ps | grep -c 'rea[d] line'", "holdfast: the workspace was interrupted and restarted; earlier processes have ended, and if its node's host or disk failed, writes that were not synced may be missing\n3\n0\n")
 
 	t.Log("an image that cannot be restored")
 	m.holdfast("workspace", "stop", "dev")

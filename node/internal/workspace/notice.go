@@ -43,12 +43,17 @@ func Notice(w fsm.WorkspaceRecord, fresh bool) string {
 func CommandNotice(w fsm.WorkspaceRecord, fresh bool) string {
 	explained := w.State.Rollback.Happened() || processesNotice(w) != ""
 	if fresh && w.State.Resumed && !w.State.Memory.Restored && !explained {
-		return JoinNotices(restartedNotice, Notice(w, fresh))
+		return JoinNotices(restartedNotice(w), Notice(w, fresh))
 	}
 	return Notice(w, fresh)
 }
 
-const restartedNotice = "the workspace was restarted with all its files; earlier processes have ended"
+func restartedNotice(w fsm.WorkspaceRecord) string {
+	if w.State.Losses.Unclean {
+		return "the workspace was interrupted and restarted; earlier processes have ended, and if its node's host or disk failed, writes that were not synced may be missing"
+	}
+	return "the workspace was restarted with all its files; earlier processes have ended"
+}
 
 // lostProcesses reports whether a workspace on gVisor has a loss of processes to announce.
 func lostProcesses(w fsm.WorkspaceRecord) bool {
@@ -64,7 +69,7 @@ func processesNotice(w fsm.WorkspaceRecord) string {
 	case w.State.Rollback.Happened():
 		return "earlier processes have ended"
 	}
-	return restartedNotice
+	return restartedNotice(w)
 }
 
 // LostSourceNotice tells whoever copies a workspace with its processes that it has lost some.
