@@ -188,7 +188,7 @@ func TestWorkspaces(t *testing.T) {
 		workspaceExpect(t, c, "dev", "echo saved >state", "")
 		worker.Stop(t)
 		worker.Restart(t)
-		if r := workspaceExpect(t, c, "dev", "test ! -e input && cat state", "saved\n"); !strings.Contains(r.Notice, "with all its files") {
+		if r := workspaceExpect(t, c, "dev", "test ! -e input && cat state", "saved\n"); !strings.Contains(r.Notice, "earlier processes have ended") {
 			t.Errorf("%+v", r)
 		}
 		if r := workspaceExpect(t, c, "dev", "true", ""); r.Notice != "" || r.Attempt < 2 {
