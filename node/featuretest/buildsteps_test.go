@@ -113,12 +113,14 @@ func TestInterruptedStepStartsAgainFromItsSave(t *testing.T) {
 	c := secretCluster(t, 1)[0].Admin
 	ctx := t.Context()
 	buildBase(t, c, "base", "sh", "cat")
-	// The stop comes after the step has changed a file, and the next use starts the workspace with that change.
+	// The stop comes after the step has changed a file, and the workspace starts again with that change.
 	stopped := false
 	stopOnce := buildWatcher(func(output string) {
 		if strings.Contains(output, "changed") && !stopped {
 			stopped = true
-			accessMust(c.StopWorkspace(ctx, accessMust(c.Workspaces(ctx))(t).Workspaces[0].Name))(t)
+			name := accessMust(c.Workspaces(ctx))(t).Workspaces[0].Name
+			accessMust(c.StopWorkspace(ctx, name))(t)
+			accessMust(c.StartWorkspace(ctx, name, client.WorkspaceStart{}))(t)
 		}
 	})
 	log, err := buildApp(t, c, client.TaskSpec{}, "FROM base\nRUN echo first >/file\nRUN echo second >>/file; echo changed", stopOnce)
