@@ -28,8 +28,9 @@ func accessExhaust(t *testing.T, nodes []*nodetest.Node, token string) (allowed 
 	return allowed
 }
 
+// Limits are exact only while the server that counts responds within a second. Parallel tests
+// in this process can keep it from that.
 func TestRateLimitsAcrossNodes(t *testing.T) {
-	t.Parallel()
 	nodes := accessCluster(t, 3)
 	ctx, n := t.Context(), nodes[0]
 
