@@ -70,7 +70,7 @@ test: deps build ## Install what the tests need and run them (a part: PACKAGES=.
 # The race detector adds nothing to deterministic simulations, or to tests that only drive
 # the shipped binary.
 RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
-MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel)
+MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel|UnfinishedWork|LongTimerFires|BatchHoldsOneReservation|FleetOfWorkspaces)
 CONCURRENT = $(filter-out $(RUN_ONCE),$(shell .ci/concurrent))
 
 .PHONY: test-race
