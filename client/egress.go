@@ -6,6 +6,7 @@ import "strings"
 const (
 	DeniedHost            = "host_not_allowed"
 	DeniedAddress         = "private_address"
+	DeniedRange           = "address_denied"
 	DeniedMismatch        = "host_mismatch"
 	DeniedConnectionLimit = "connection_limit"
 	DeniedByteLimit       = "byte_limit"
@@ -41,6 +42,8 @@ func (t HostTraffic) Advice() string {
 		return "to allow it, add --allow-host " + strings.TrimSuffix(t.Host, ":443")
 	case DeniedAddress:
 		return "its address is local or private: an operator must add the range to the node's sandbox.egress_allow"
+	case DeniedRange:
+		return "the host is allowed, but one of its addresses is in the sandbox's deny_addresses"
 	case DeniedMismatch:
 		return "the TLS server name and the Host header must name the host that was connected to"
 	case DeniedConnectionLimit:

@@ -58,6 +58,8 @@ type TaskSpec struct {
 	AllowHosts  []string          `json:"allow_hosts,omitempty" maxItems:"64" doc:"Destinations to open: HOST[:PORT], *.DOMAIN[:PORT], or *[:PORT] for every public host; default ports 80 and 443"`
 	Credentials map[string]string `json:"credentials,omitempty" doc:"Maps variables to host-bound secrets. Each gets a placeholder that the proxy replaces in request headers to that host"`
 
+	DenyAddresses []string `json:"deny_addresses,omitempty" maxItems:"256" doc:"IP addresses and CIDR ranges that stay closed, also for an allowed host that resolves to one"`
+
 	OpenFiles   int `json:"open_files,omitempty" minimum:"0" maximum:"1048576" doc:"Open files of each process, from 64 to the node's hard limit; default 4,096, which a process can raise to 65,536"`
 	FileWatches int `json:"file_watches,omitempty" minimum:"0" maximum:"16777216" doc:"Inotify watches, up to a quarter of the node's fs.inotify.max_user_watches; default a sixteenth, from 8,192 to 65,536"`
 }

@@ -179,6 +179,8 @@ type Spec struct {
 	AllowHosts  []string     `cbor:"34,keyasint,omitempty" level:"2,allow_hosts"`
 	Credentials []Credential `cbor:"35,keyasint,omitempty" level:"2,credentials"`
 
+	DenyAddresses []string `cbor:"92,keyasint,omitempty" level:"6,deny_addresses"` // CIDR ranges; they override the two above
+
 	Resume bool `cbor:"126,keyasint,omitempty" level:"4,resume"` // an attempt starts with the outputs of the one before
 
 	Runtime string `cbor:"90,keyasint,omitempty" level:"4,runtime"` // RuntimeGVisor, or "" for the native one

@@ -12,16 +12,27 @@ const HostsLevel = 4
 // MaxAllowHosts bounds Spec.AllowHosts.
 const MaxAllowHosts = 64
 
+// DenyAddressesLevel is the feature level of Spec.DenyAddresses.
+const DenyAddressesLevel = 6
+
+// MaxDenyAddresses bounds Spec.DenyAddresses, which is searched for every connection.
+const MaxDenyAddresses = 256
+
 // WorkspaceHosts returns the hosts that a durable workspace with this task may reach now.
 // The task's own spec has those that it was submitted with.
 func WorkspaceHosts(r Reader, key string, task TaskID) (hosts []string, known bool) {
+	spec, known := CurrentWorkspaceSpec(r, key, task)
+	return spec.AllowHosts, known
+}
+
+// CurrentWorkspaceSpec returns the spec of a durable workspace with this task, as SetWorkspaceHosts has left it.
+func CurrentWorkspaceSpec(r Reader, key string, task TaskID) (spec Spec, known bool) {
 	w, _ := Workspaces.Get(r, key)
 	state, durable := WorkspaceStates.Get(r, key)
-	var spec Spec
 	if !durable || w.Task != task || Unmarshal(state.Spec, &spec) != nil {
-		return nil, false
+		return Spec{}, false
 	}
-	return spec.AllowHosts, true
+	return spec, true
 }
 
 // SetWorkspaceHosts replaces the hosts in a workspace's spec, which its later tasks and
@@ -31,13 +42,26 @@ type SetWorkspaceHosts struct {
 	Task  TaskID   `cbor:"2,keyasint"`
 	Old   []string `cbor:"3,keyasint,omitempty"`
 	Hosts []string `cbor:"4,keyasint,omitempty"`
+
+	SetDenied bool     `cbor:"92,keyasint,omitempty"` // Denied replaces Spec.DenyAddresses
+	Denied    []string `cbor:"93,keyasint,omitempty"`
+}
+
+func (c *SetWorkspaceHosts) featureLevel() uint32 {
+	if c.SetDenied || len(c.Denied) > 0 {
+		return DenyAddressesLevel
+	}
+	return HostsLevel
 }
 
 func (c *SetWorkspaceHosts) validate() error {
 	if len(c.Hosts) > MaxAllowHosts {
 		return fmt.Errorf("a workspace has up to %d hosts", MaxAllowHosts)
 	}
-	for _, host := range c.Hosts {
+	if len(c.Denied) > MaxDenyAddresses {
+		return fmt.Errorf("a workspace has up to %d denied addresses", MaxDenyAddresses)
+	}
+	for _, host := range slices.Concat(c.Hosts, c.Denied) {
 		if err := validateText("host", host, 1, maxHostBytes); err != nil {
 			return err
 		}
@@ -60,6 +84,9 @@ var CmdSetWorkspaceHosts = DefineCommand(107, "set_workspace_hosts", HostsLevel,
 		return refuse(CodeConflict, "workspace %q was restarted or given other hosts meanwhile: try again", w.Name)
 	}
 	spec.AllowHosts = c.Hosts
+	if c.SetDenied {
+		spec.DenyAddresses = c.Denied
+	}
 	encoded, err := Marshal(spec)
 	if err != nil || len(encoded) > MaxSpecBytes {
 		return refuse(CodeInvalid, "with these hosts the spec of workspace %q would exceed %d bytes", w.Name, MaxSpecBytes)

@@ -123,7 +123,8 @@ func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (clien
 		if r.FromImage != "" {
 			old := req.Spec
 			*req = client.WorkspaceRequest{Spec: &client.TaskSpec{
-				Image: r.FromImage, Runtime: old.Runtime, AllowHosts: old.AllowHosts, Credentials: old.Credentials, Resources: old.Resources, DiskBytes: old.DiskBytes,
+				Image: r.FromImage, Runtime: old.Runtime, Resources: old.Resources, DiskBytes: old.DiskBytes,
+				AllowHosts: old.AllowHosts, DenyAddresses: old.DenyAddresses, Credentials: old.Credentials,
 			}}
 		}
 		limits := &req.Spec.Resources

@@ -66,12 +66,7 @@ func (n *newSandbox) check() error {
 // so that flag can only take away. The policy judges the resulting hosts.
 func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	spec := req.Spec
-	if n.Network.deniesRest(n.Internet) {
-		spec.AllowHosts, spec.Credentials = nil, nil
-	}
-	if n.Network.AllowOut != nil {
-		spec.AllowHosts = n.Network.hosts()
-	}
+	n.Network.applyTo(spec, n.Internet)
 	if spec.Env == nil {
 		spec.Env = map[string]string{}
 	}

@@ -74,8 +74,8 @@ func (c *call) headersOf(w *client.Workspace) (egress.Headers, error) {
 	return headers, err
 }
 
-// changeNetwork replaces a sandbox's hosts and headers.
-func (c *call) changeNetwork(ctx context.Context, w *client.Workspace, hosts []string, headers egress.Headers) error {
+// changeNetwork replaces a sandbox's hosts and denied addresses by those of a spec, and its headers.
+func (c *call) changeNetwork(ctx context.Context, w *client.Workspace, spec *client.TaskSpec, headers egress.Headers) error {
 	old, err := c.headersOf(w)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (c *call) changeNetwork(ctx context.Context, w *client.Workspace, hosts []s
 			return refuse(http.StatusConflict, "network.rules cannot get the new host "+host+": name it in the rules of Sandbox.create, if need be with an empty list")
 		}
 	}
-	change := client.WorkspaceHostsChange{Clear: true, Add: hosts}
+	change := client.WorkspaceHostsChange{Clear: true, Add: spec.AllowHosts, DenyAddresses: &spec.DenyAddresses}
 	if _, err := c.API.ChangeWorkspaceHosts(ctx, w.Name, change); err != nil || len(old) == 0 {
 		return err
 	}

@@ -21,18 +21,39 @@ type egressRules struct {
 }
 
 func (r egressRules) check() error {
-	switch {
-	case len(r.EgressProxy) > 0:
+	if len(r.EgressProxy) > 0 {
 		return unsupported("network.egressProxy", "an admin can set sandbox.egress_proxy on the nodes")
-	case slices.ContainsFunc(r.DenyOut, func(s string) bool { return s != allTraffic }):
-		return unsupported("denying single hosts", "name the hosts to allow in network.allowOut")
+	}
+	if _, err := outbound.ParseDenyList(r.DenyOut); err != nil {
+		return refuse(http.StatusBadRequest, "network.denyOut: "+err.Error())
 	}
 	return nil
 }
 
-// deniesRest reports whether a request wants nothing open but AllowOut.
+// deniesRest reports whether a request wants nothing open but AllowOut. That wins over DenyOut,
+// so together with it a denied range can only be meant for the other hosts.
 func (r egressRules) deniesRest(internet *bool) bool {
-	return internet != nil && !*internet || len(r.DenyOut) > 0
+	offline := internet != nil && !*internet
+	both := r.AllowOut != nil && len(r.DenyOut) > 0
+	return offline || both || slices.Contains(r.DenyOut, allTraffic)
+}
+
+// keepsTemplate reports whether a request leaves a sandbox its template's hosts.
+func (r egressRules) keepsTemplate(internet *bool) bool {
+	return r.AllowOut == nil && !r.deniesRest(internet)
+}
+
+// applyTo turns a template's network into a sandbox's.
+func (r egressRules) applyTo(spec *client.TaskSpec, internet *bool) {
+	if r.keepsTemplate(internet) {
+		spec.DenyAddresses = slices.Concat(spec.DenyAddresses, r.DenyOut)
+		return
+	}
+	spec.AllowHosts = r.hosts()
+	spec.DenyAddresses = nil
+	if r.deniesRest(internet) {
+		spec.Credentials = nil
+	}
 }
 
 // hosts returns AllowOut as patterns. Other ranges stay as they are, and the API refuses them.
@@ -64,11 +85,11 @@ func (c *call) updateNetwork(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	hosts := req.hosts()
+	spec := &client.TaskSpec{}
 	if req.deniesRest(req.Internet) {
-		err = c.requireNoOtherCredential(ctx, w.Name, hosts)
-	} else if req.AllowOut == nil {
-		hosts, err = c.templateHosts(ctx, w)
+		err = c.requireNoOtherCredential(ctx, w.Name, req.hosts())
+	} else if req.keepsTemplate(req.Internet) {
+		spec, err = c.templateSpec(ctx, w)
 	}
 	if err != nil {
 		return nil, err
@@ -77,10 +98,11 @@ func (c *call) updateNetwork(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, c.changeNetwork(ctx, w, hosts, headers)
+	req.applyTo(spec, req.Internet)
+	return nil, c.changeNetwork(ctx, w, spec, headers)
 }
 
-func (c *call) templateHosts(ctx context.Context, w *client.Workspace) ([]string, error) {
+func (c *call) templateSpec(ctx context.Context, w *client.Workspace) (*client.TaskSpec, error) {
 	template, _, err := c.Template(ctx, templateID(labelsOf(w)[labelTemplate]), nil)
 	if client.IsNotFound(err) {
 		return nil, refuse(http.StatusConflict, "the sandbox's template is gone, so its hosts are unknown: name them in allowOut")
@@ -88,7 +110,7 @@ func (c *call) templateHosts(ctx context.Context, w *client.Workspace) ([]string
 	if err != nil {
 		return nil, err
 	}
-	return template.Spec.AllowHosts, nil
+	return template.Spec, nil
 }
 
 // requireNoOtherCredential refuses to report a host as closed that a credential keeps open.

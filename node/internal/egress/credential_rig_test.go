@@ -118,7 +118,7 @@ func (s *server) run(credential fsm.Credential, hosts ...string) *program {
 	s.Cleanup(p.close)
 	terms := must(p.fetchTerms(s.Context()))
 	p.setLimits(terms)
-	p.grants.replace(must(terms.hosts(spec)))
+	p.grants.replace(must(terms.hosts(spec)), nil)
 	p.sandbox = emptySandbox{}
 	close(p.started)
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 
 	"holdfast/client"
 	"holdfast/node/internal/outbound"
@@ -51,7 +52,7 @@ func (p *proxy) dial(ctx context.Context, dialer *outbound.Dialer, address strin
 		return nil, err
 	}
 	granted := p.grants.current().accessTo(target)
-	conn, err := p.dialWith(ctx, dialer, granted, address)
+	conn, addrs, err := p.dialWith(ctx, dialer, granted, address)
 	if err != nil {
 		return nil, err
 	}
@@ -60,11 +61,12 @@ func (p *proxy) dial(ctx context.Context, dialer *outbound.Dialer, address strin
 		p.upstreams.Add(-1)
 		p.grants.forget(owned)
 	})
+	refusal := p.grants.track(owned, use{target, granted, addrs})
 	switch {
 	case p.upstreams.Add(1) > p.maxUpstreams():
 		err = p.meter.deny(address, client.DeniedConnectionLimit) // abandoned TLS handshakes piled up
-	case !p.grants.track(owned, use{target, granted}):
-		err = p.meter.deny(address, client.DeniedHost)
+	case refusal != "":
+		err = p.meter.deny(address, refusal)
 	default:
 		err = p.meter.add(address, 1, 0, 0)
 	}
@@ -80,11 +82,11 @@ func (p *proxy) maxUpstreams() int64 {
 	return int64(2*p.slots.currentLimit() + p.plain.MaxIdleConns + p.secure.MaxIdleConns + p.forwarder.MaxIdleConns)
 }
 
-func (p *proxy) dialWith(ctx context.Context, dialer *outbound.Dialer, granted access, address string) (net.Conn, error) {
+func (p *proxy) dialWith(ctx context.Context, dialer *outbound.Dialer, granted access, address string) (net.Conn, []netip.Addr, error) {
 	whyBlocked := client.DeniedAddress
 	switch granted {
 	case noAccess:
-		return nil, p.meter.deny(address, client.DeniedHost)
+		return nil, nil, p.meter.deny(address, client.DeniedHost)
 	case publicAccess:
 		dialer, whyBlocked = dialer.PublicOnly(), client.DeniedHost
 	}
@@ -92,14 +94,17 @@ func (p *proxy) dialWith(ctx context.Context, dialer *outbound.Dialer, granted a
 		p.recheck.Do(p.readLimits) // an admin may have raised the limit
 	}
 	if err := p.meter.add(address, 0, 0, 0); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, addrs, err := dialer.Denying(p.grants.denyList()).Dial(ctx, address)
+	if errors.Is(err, outbound.ErrDenied) {
+		return nil, nil, p.meter.deny(address, client.DeniedRange)
+	}
 	if _, blocked := errors.AsType[*outbound.BlockedError](err); blocked {
-		return nil, p.meter.deny(address, whyBlocked)
+		return nil, nil, p.meter.deny(address, whyBlocked)
 	}
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
-		return nil, fmt.Errorf("the node cannot resolve %s", lookup.Name) // without its resolver's address
+		return nil, nil, fmt.Errorf("the node cannot resolve %s", lookup.Name) // without its resolver's address
 	}
-	return conn, err
+	return conn, addrs, err
 }

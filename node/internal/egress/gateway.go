@@ -105,7 +105,7 @@ func (p *proxy) probe(target outbound.Pattern) error {
 	if forwarded || p.grants.connectedTo(target) {
 		return nil
 	}
-	conn, err := p.dialWith(p.ctx, dialer, p.grants.current().accessTo(target), target.String())
+	conn, _, err := p.dialWith(p.ctx, dialer, p.grants.current().accessTo(target), target.String())
 	if err == nil {
 		conn.Close()
 	}

@@ -51,13 +51,13 @@ func TestRemovingAHostClosesItsConnections(t *testing.T) {
 	closed := map[string]bool{}
 	for _, target := range []outbound.Pattern{{Host: "kept.test", Port: 22}, {Host: "removed.test", Port: 22}, {Host: "private.test", Port: 443}} {
 		conn, _ := net.Pipe()
-		p.grants.track(p.own(conn, func() { closed[target.Host] = true }), use{target, namedAccess})
+		p.grants.track(p.own(conn, func() { closed[target.Host] = true }), use{target, namedAccess, nil})
 	}
-	p.grants.replace(hostsOf(t, "kept.test:22 *"))
+	p.grants.replace(hostsOf(t, "kept.test:22 *"), nil)
 	if closed["kept.test"] || !closed["removed.test"] || !closed["private.test"] {
 		t.Errorf("closed: %v", closed)
 	}
-	if p.grants.track(&ownedConn{}, use{outbound.Pattern{Host: "removed.test", Port: 22}, namedAccess}) {
+	if p.grants.track(&ownedConn{}, use{outbound.Pattern{Host: "removed.test", Port: 22}, namedAccess, nil}) == "" {
 		t.Error("kept a connection that was dialled before the change")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/settings"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
@@ -22,9 +23,10 @@ type terms struct {
 	Connections int   `cbor:"1,keyasint"`
 	Bytes       int64 `cbor:"2,keyasint"`
 
-	// These are set only if a workspace's hosts differ from its task's, which no older release meets.
+	// These are set only if a workspace's hosts or denied addresses differ from its task's, which no older release meets.
 	Changed bool     `cbor:"3,keyasint,omitempty"`
 	Hosts   []string `cbor:"4,keyasint,omitempty"`
+	Denied  []string `cbor:"92,keyasint,omitempty"`
 
 	Headers Headers `cbor:"85,keyasint,omitempty"`
 }
@@ -38,9 +40,11 @@ var fetchTerms = attempt.DefineMethod("egress.limits", func(ctx context.Context,
 		return t, err
 	}
 	key := task.Namespace() + "/" + task.Spec.Workspace
-	hosts, known := fsm.WorkspaceHosts(h.State, key, task.ID)
-	if known && !slices.Equal(hosts, task.Spec.AllowHosts) {
-		t.Changed, t.Hosts = true, hosts
+	now, known := fsm.CurrentWorkspaceSpec(h.State, key, task.ID)
+	same := slices.Equal(now.AllowHosts, task.Spec.AllowHosts) && slices.Equal(now.DenyAddresses, task.Spec.DenyAddresses)
+	if known && !same {
+		t.Changed, t.Hosts = true, now.AllowHosts
+		t.Denied = now.DenyAddresses
 	}
 	var err error
 	if known {
@@ -59,6 +63,14 @@ func (t terms) hosts(spec *fsm.Spec) (hostList, error) {
 		texts = append(texts, c.Host) // always with its port
 	}
 	return parseHosts(texts)
+}
+
+// denied returns what stays closed to a spec under these terms.
+func (t terms) denied(spec *fsm.Spec) (outbound.DenyList, error) {
+	if t.Changed {
+		return outbound.ParseDenyList(t.Denied)
+	}
+	return outbound.ParseDenyList(spec.DenyAddresses)
 }
 
 // Hook starts an attempt's proxy.
@@ -81,8 +93,12 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	if err != nil {
 		return &worker.SpecError{Err: err}
 	}
+	denied, err := t.denied(a.Spec)
+	if err != nil {
+		return &worker.SpecError{Err: err}
+	}
 	p.setLimits(t)
-	p.grants.replace(hosts)
+	p.grants.replace(hosts, denied)
 	a.Traffic = p.meter.totals
 	a.Connections = p.activity.connections
 	a.Outside = outside{p}

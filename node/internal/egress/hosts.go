@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"holdfast/client"
 	"holdfast/node/internal/outbound"
 	"holdfast/sandbox"
 )
@@ -76,17 +77,30 @@ func (l hostList) loopback() (addrs []netip.AddrPort) {
 	return addrs
 }
 
-// grants holds an attempt's current hosts, and the connections that depend on them.
+// grants holds an attempt's current hosts and denied addresses, and the connections that depend on them.
 type grants struct {
-	mu    sync.Mutex
-	hosts hostList
-	open  map[*ownedConn]use
+	mu     sync.Mutex
+	hosts  hostList
+	denied outbound.DenyList
+	open   map[*ownedConn]use
 }
 
 // use is the access with which a connection was made.
 type use struct {
 	target outbound.Pattern
 	access access
+	addrs  []netip.Addr // of the target; nil if only an upstream proxy knows them
+}
+
+// refusal returns the reason for which the connection could not be made now, or "".
+func (u use) refusal(hosts hostList, denied outbound.DenyList) string {
+	switch {
+	case hosts.accessTo(u.target) < u.access:
+		return client.DeniedHost
+	case denied.Denies(u.addrs):
+		return client.DeniedRange
+	}
+	return ""
 }
 
 func (g *grants) current() hostList {
@@ -95,18 +109,24 @@ func (g *grants) current() hostList {
 	return g.hosts
 }
 
-// track remembers a new connection, unless its host was removed while it was dialled.
-func (g *grants) track(conn *ownedConn, u use) bool {
+func (g *grants) denyList() outbound.DenyList {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.hosts.accessTo(u.target) < u.access {
-		return false
+	return g.denied
+}
+
+// track remembers a new connection, unless its host was removed or denied while it was dialled.
+func (g *grants) track(conn *ownedConn, u use) (refusal string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if reason := u.refusal(g.hosts, g.denied); reason != "" {
+		return reason
 	}
 	if g.open == nil {
 		g.open = map[*ownedConn]use{}
 	}
 	g.open[conn] = u
-	return true
+	return ""
 }
 
 func (g *grants) forget(conn *ownedConn) {
@@ -127,14 +147,15 @@ func (g *grants) connectedTo(target outbound.Pattern) bool {
 	return false
 }
 
-// replace resets the connections that the new hosts would not allow.
-func (g *grants) replace(hosts hostList) {
+// replace resets the connections that the new lists would not allow.
+func (g *grants) replace(hosts hostList, denied outbound.DenyList) {
 	g.mu.Lock()
 	g.hosts = hosts
+	g.denied = denied
 	open := maps.Clone(g.open)
 	g.mu.Unlock()
 	for conn, u := range open {
-		if hosts.accessTo(u.target) < u.access {
+		if u.refusal(hosts, denied) != "" {
 			conn.reset()
 		}
 	}

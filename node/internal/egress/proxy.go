@@ -149,6 +149,9 @@ func (d *denial) Error() string {
 	if d.Reason == client.DeniedHost {
 		advice += "; with E2B's SDKs, use network.allowOut or updateNetwork"
 	}
+	if d.Reason == client.DeniedRange {
+		advice += ", which E2B's SDKs call network.denyOut"
+	}
 	return fmt.Sprintf("%s is denied: %s", d.Host, advice)
 }
 

@@ -54,7 +54,7 @@ func proxyWith(t testing.TB, hosts string, config outbound.Config) *proxy {
 	p.fetchTerms = func(context.Context) (terms, error) { return terms{}, errors.New("no server") }
 	p.resolver = &fakeResolver{}
 	p.setLimits(limits)
-	p.grants.replace(hostsOf(t, hosts))
+	p.grants.replace(hostsOf(t, hosts), nil)
 	p.sandbox = emptySandbox{}
 	close(p.started)
 	t.Cleanup(p.close)

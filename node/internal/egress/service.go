@@ -126,9 +126,13 @@ func (p *proxy) readHosts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	denied, err := t.denied(p.attempt.Spec)
+	if err != nil {
+		return err
+	}
 	p.setLimits(t)
 	p.setHeaders(t.Headers)
-	p.grants.replace(hosts)
+	p.grants.replace(hosts, denied)
 	if p.gateway != nil {
 		return p.gateway.SetLoopback(hosts.loopback())
 	}

@@ -51,7 +51,7 @@ func TestTunnelPassesOnEnds(t *testing.T) {
 			wantRest(t, "server", server, "<reset>")
 		},
 		"the host is removed": func(t *testing.T, p *proxy, task, server *net.TCPConn) {
-			p.grants.replace(nil)
+			p.grants.replace(nil, nil)
 			wantRest(t, "task", task, "<reset>")
 			wantRest(t, "server", server, "<reset>")
 		},
@@ -255,4 +255,30 @@ func TestRaisedByteLimitReachesAnAttempt(t *testing.T) {
 	if err := p.meter.add("a.test", 1, 0, 0); err == nil {
 		t.Error("an unchanged limit lets the attempt go on")
 	}
+}
+
+// guards P7
+func TestDenyingAnAddressClosesOnlyItsConnections(t *testing.T) {
+	server := newDestination(t)
+	name := strings.Replace(server.address, "127.0.0.1", "localhost", 1)
+	p := proxyFor(t, name)
+	deny := func(text string) { p.grants.replace(hostsOf(t, name), must(outbound.ParseDenyList([]string{text}))) }
+	port := openPort(t, p)
+	task := port.connect(name)
+	accepted := server.accept()
+
+	deny("127.0.0.2")
+	must(io.WriteString(accepted, "a"))
+	if _, err := task.Read(make([]byte, 1)); err != nil {
+		t.Fatalf("after another address was denied: %v", err)
+	}
+
+	deny("127.0.0.0/24")
+	wantRest(t, "task", task, "<reset>")
+	for _, conn := range []net.Conn{port.request(name), port.send("GET http://%s/ HTTP/1.1\r\nHost: %[1]s\r\n\r\n", name)} {
+		if status := statusOf(conn); status != http.StatusForbidden {
+			t.Errorf("a new request got status %d", status)
+		}
+	}
+	wantDenial(t, p, name, client.DeniedRange)
 }

@@ -42,6 +42,7 @@ type nameHandling int
 
 const (
 	resolved       nameHandling = iota // the proxy gets the address that was checked
+	checked                            // the proxy gets the name, if it resolves to permitted addresses only
 	checkedIfKnown                     // the proxy gets the name, unless it resolves to refused addresses
 	unchecked                          // the proxy gets the name
 )
@@ -51,6 +52,7 @@ type Dialer struct {
 	ExtraCAs []byte // the PEM of Config.CAFile
 
 	allow      []netip.Prefix
+	deny       DenyList
 	proxy      *url.URL
 	names      nameHandling
 	bypass     bypassList
@@ -131,11 +133,18 @@ func (d *Dialer) Transport() *http.Transport {
 	}
 }
 
-// DialContext opens a TCP connection. A refusal is a *BlockedError.
+// DialContext opens a TCP connection. A refusal is a *BlockedError or ErrDenied.
 func (d *Dialer) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
+	conn, _, err := d.Dial(ctx, address)
+	return conn, err
+}
+
+// Dial is DialContext that also returns the host's permitted addresses, unless only the
+// upstream proxy has resolved it.
+func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, []netip.Addr, error) {
 	target, err := ParseTarget(address, 443)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -143,38 +152,41 @@ func (d *Dialer) DialContext(ctx context.Context, _, address string) (net.Conn, 
 	if d.Proxies(target) {
 		connect = d.connectUpstream
 		if d.forwarding || d.names != resolved && !target.IsIP() {
-			if err := d.checkName(ctx, target); err != nil {
-				return nil, err
+			addrs, err := d.checkName(ctx, target)
+			if err != nil {
+				return nil, nil, err
 			}
-			return connect(ctx, target.String())
+			conn, err := connect(ctx, target.String())
+			return conn, addrs, err
 		}
 	}
 	addrs, err := d.permittedAddresses(ctx, target.Host)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return connectFirst(ctx, connect, addrs[:min(len(addrs), maxAddresses)], target.Port)
+	conn, err := connectFirst(ctx, connect, addrs[:min(len(addrs), maxAddresses)], target.Port)
+	return conn, addrs, err
 }
 
 // checkName applies the address rule to a target that the upstream proxy resolves again.
 // The proxy may pick any of its addresses, so all must be permitted.
-func (d *Dialer) checkName(ctx context.Context, target Pattern) error {
+func (d *Dialer) checkName(ctx context.Context, target Pattern) ([]netip.Addr, error) {
 	if d.names == unchecked && !target.IsIP() {
-		return nil
+		return nil, nil
 	}
 	if d.names == checkedIfKnown {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, knownNameTimeout)
 		defer cancel()
 	}
-	_, refused, err := d.resolve(ctx, target.Host)
+	addrs, refused, err := d.resolve(ctx, target.Host)
 	if _, unknown := errors.AsType[*net.DNSError](err); unknown && d.names == checkedIfKnown {
-		return nil
+		return nil, nil
 	}
 	if err == nil && refused > 0 {
-		return &BlockedError{target.Host}
+		return nil, &BlockedError{target.Host}
 	}
-	return err
+	return addrs, err
 }
 
 func (d *Dialer) permittedAddresses(ctx context.Context, host string) ([]netip.Addr, error) {
@@ -196,6 +208,10 @@ func (d *Dialer) resolve(ctx context.Context, host string) (permitted []netip.Ad
 		return nil, 0, fmt.Errorf("list this node's addresses: %w", err)
 	}
 	permitted = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !Permitted(a, d.allow, own) })
+	// Only these are compared, or a deny list would be a way to read an internal DNS zone.
+	if len(permitted) > 0 && d.deny.Denies(permitted) {
+		return nil, 0, ErrDenied
+	}
 	return permitted, len(addrs) - len(permitted), nil
 }
 

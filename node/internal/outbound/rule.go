@@ -32,16 +32,21 @@ var (
 // Permitted is the address rule: addr must be in allow, or be a public address
 // that is not one of the node's own.
 func Permitted(addr netip.Addr, allow []netip.Prefix, own []netip.Addr) bool {
-	addr = addr.Unmap().WithZone("")
-	if nat64.Contains(addr) {
-		addr = netip.AddrFrom4([4]byte(addr.AsSlice()[12:]))
-	}
+	addr = withoutNAT64(addr.Unmap().WithZone(""))
 	contains := func(p netip.Prefix) bool { return p.Contains(addr) }
 	if slices.ContainsFunc(allow, contains) {
 		return true
 	}
 	return addr.IsGlobalUnicast() && !addr.IsPrivate() && (addr.Is4() || globalIPv6.Contains(addr)) &&
 		!slices.ContainsFunc(special, contains) && !slices.Contains(own, addr)
+}
+
+// withoutNAT64 returns the IPv4 address that a translator would connect to, or else addr.
+func withoutNAT64(addr netip.Addr) netip.Addr {
+	if nat64.Contains(addr) {
+		return netip.AddrFrom4([4]byte(addr.AsSlice()[12:]))
+	}
+	return addr
 }
 
 // BlockedError means that the address rule refused every address of a host. It

@@ -98,3 +98,26 @@ func showEgress(spec *fsm.Spec, t *client.TaskSpec) {
 		t.Credentials[c.Env] = c.Name
 	}
 }
+
+func convertDenyAddresses(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	spec.DenyAddresses = DenyAddresses(t.DenyAddresses, f)
+}
+
+// DenyAddresses returns the canonical ranges of a request's deny_addresses, each once.
+func DenyAddresses(texts []string, f *problem.Faults) (ranges []string) {
+	if len(texts) > fsm.MaxDenyAddresses {
+		f.Add("deny_addresses", "has %d, at most %d", len(texts), fsm.MaxDenyAddresses)
+		return nil
+	}
+	for i, text := range texts {
+		prefix, err := outbound.ParseRange(text)
+		if err != nil {
+			f.Add(fmt.Sprintf("deny_addresses[%d]", i), "%v", err)
+		} else if !slices.Contains(ranges, prefix.String()) {
+			ranges = append(ranges, prefix.String())
+		}
+	}
+	return ranges
+}
+
+func showDenyAddresses(spec *fsm.Spec, t *client.TaskSpec) { t.DenyAddresses = spec.DenyAddresses }

@@ -25,6 +25,7 @@ type specField struct {
 var specFields = []specField{
 	{convert: convertMaxCPU, admit: admitCaps, show: showMaxCPU},
 	{convert: convertEgress, admit: admitEgress, show: showEgress},
+	{convert: convertDenyAddresses, show: showDenyAddresses},
 	{convert: convertLostAfter, show: showLostAfter},
 	{convert: convertSecretRefs, admit: (*Admitter).admitSecretRefs, show: showSecretRefs},
 	{admit: countDisk},

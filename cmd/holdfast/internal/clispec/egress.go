@@ -25,9 +25,11 @@ func egressGrants(t *client.TaskSpec) (grants []string) {
 
 func egressFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	hosts := f.StringSlice("allow-host", nil, "HOST[:PORT] to reach; *.DOMAIN for subdomains, * for every public host (repeatable)")
+	denied := f.StringSlice("deny-address", nil, "IP address or CIDR range to keep closed, even for allowed hosts (repeatable)")
 	credentials := f.StringArray("credential", nil, "[VAR=]NAME: use a host-bound secret through a placeholder (repeatable)")
 	return func(t *client.TaskSpec) error {
 		t.AllowHosts = append(t.AllowHosts, *hosts...)
+		t.DenyAddresses = append(t.DenyAddresses, *denied...)
 		for _, word := range *credentials {
 			variable, name, renamed := strings.Cut(word, "=")
 			if !renamed {

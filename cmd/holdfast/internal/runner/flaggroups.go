@@ -13,7 +13,7 @@ import (
 var flagGroups = []struct{ title, flags string }{
 	{"Program", "image image-secret no-entrypoint writable user runtime env work-dir stdin"},
 	{"Files", "input max-tree-bytes follow-links output optional-output disk scratch keep volume mount"},
-	{"Network and secrets", "allow-host credential network use-secret secret-env secret"},
+	{"Network and secrets", "allow-host deny-address credential network use-secret secret-env secret"},
 	{"Limits", "cpus max-cpus cpu-millis memory pids open-files file-watches timeout cpu-time grace output-limit on-output-limit io-read io-write io-weight"},
 	{"Arrays and dependencies", "array each-line each-row separator header-line each-input null batch max-parallel max-failures after after-any after-each input-from"},
 	{"Scheduling and retries", "priority constraint ability placement queue-timeout retry retry-backoff retry-on resume on-lost lost-after"},

@@ -29,7 +29,7 @@ func (m *Manager) findWorkspaceSpec(ctx context.Context, c *Request, name string
 }
 
 func (m *Manager) showHosts(spec *fsm.Spec) *client.WorkspaceHosts {
-	hosts := client.WorkspaceHosts{AllowHosts: append([]string{}, spec.AllowHosts...)}
+	hosts := client.WorkspaceHosts{AllowHosts: append([]string{}, spec.AllowHosts...), DenyAddresses: spec.DenyAddresses}
 	for _, c := range spec.Credentials {
 		if !slices.Contains(hosts.CredentialHosts, c.Host) {
 			hosts.CredentialHosts = append(hosts.CredentialHosts, c.Host)
@@ -60,9 +60,18 @@ func (m *Manager) ChangeHosts(ctx context.Context, c *Request, name string, req 
 	if p != nil {
 		return nil, p
 	}
+	denied, p := m.changedDenied(spec.DenyAddresses, req)
+	if p != nil {
+		return nil, p
+	}
 	*c.Target = fmt.Sprintf("%s to %.400s", w.Key(), fmt.Sprint(hosts))
-	if !slices.Equal(hosts, spec.AllowHosts) {
-		change := fsm.SetWorkspaceHosts{Key: w.Key(), Task: w.Task, Old: spec.AllowHosts, Hosts: hosts}
+	change := fsm.SetWorkspaceHosts{Key: w.Key(), Task: w.Task, Old: spec.AllowHosts, Hosts: hosts}
+	if !slices.Equal(denied, spec.DenyAddresses) {
+		change.SetDenied = true
+		change.Denied = denied
+		*c.Target += fmt.Sprintf(" except %.400s", fmt.Sprint(denied))
+	}
+	if change.SetDenied || !slices.Equal(hosts, spec.AllowHosts) {
 		if _, err := c.ProposeChange(ctx, fsm.CmdSetWorkspaceHosts, "", change); err != nil {
 			return nil, err
 		}
@@ -76,7 +85,22 @@ func (m *Manager) ChangeHosts(ctx context.Context, c *Request, name string, req 
 			w.Name, err).WithEffect(problem.EffectOK)
 	}
 	spec.AllowHosts = hosts
+	spec.DenyAddresses = denied
 	return m.showHosts(spec), nil
+}
+
+// changedDenied applies a change to the denied addresses. The policy is not asked: it has
+// permitted the hosts without them.
+func (m *Manager) changedDenied(old []string, change client.WorkspaceHostsChange) ([]string, *problem.Error) {
+	if change.DenyAddresses == nil {
+		return old, nil
+	}
+	f := problem.Faults{Prefix: "body."}
+	denied := taskspec.DenyAddresses(*change.DenyAddresses, &f)
+	if p := f.Problem(); p != nil || len(denied) == 0 {
+		return nil, p
+	}
+	return denied, problem.FromResult(m.Host.State.RequireLevel(fsm.DenyAddressesLevel, "deny_addresses"))
 }
 
 // changedHosts applies a change to a list of canonical patterns.
