@@ -15,6 +15,7 @@ import (
 	"holdfast/client/imagebuild"
 	"holdfast/client/imagebuild/dockerfile"
 	"holdfast/node"
+	"holdfast/node/internal/workspace/copystore"
 )
 
 // buildApp builds the image "app" from a context that has a file and an archive, and returns the log.
@@ -99,6 +100,18 @@ ADD files.tar /
 COPY bound /dangling/sub/
 RUN cd was-file && cat /was-dir /missing/target/sub/bound`
 	mcpContains(t, accessMust(buildApp(t, c, client.TaskSpec{}, text, io.Discard))(t), "file\nfrom-the-context\n")
+}
+
+func TestCachedStepKeepsItsHardLinks(t *testing.T) {
+	t.Parallel()
+	c := secretCluster(t, 1)[0].Admin
+	buildBase(t, c, "base", "sh", "cat", "ln", "head")
+	first := fmt.Sprintf("FROM base\nRUN head -c %d /dev/urandom >large && echo old >a && ln a b\n", copystore.MinLayerBytes)
+	build := func(text string) string {
+		return accessMust(buildApp(t, c, client.TaskSpec{}, first+"RUN echo "+text+" >>a && cat b", io.Discard))(t)
+	}
+	mcpContains(t, build("fresh"), "old\nfresh\n")
+	mcpContains(t, build("resumed"), "CACHED", "old\nresumed\n")
 }
 
 type buildWatcher func(output string)

@@ -122,8 +122,11 @@ func hasNativeFiles(spec *fsm.Spec, o origin) bool {
 // restoreSave fills a new copy from the workspace's last save.
 func (s *Service) restoreSave(ctx context.Context, in *instance, files *copystore.Copy, o origin) error {
 	save := s.storedSave(ctx, in, o)
-	save.Private = hasNativeFiles(in.Spec, o)
-	if err := files.Restore(ctx, save); err != nil || !save.Private {
+	native := hasNativeFiles(in.Spec, o)
+	// In a shared layer, writing to a file would separate it from its hard links. The steps of a
+	// build would then have other results after a cached step than after one that ran.
+	save.Private = native || in.Spec.Build
+	if err := files.Restore(ctx, save); err != nil || !native {
 		return err
 	}
 	err := sandbox.ReadRootFS(in.Sandbox.RootFS, func(image *os.Root) error {
