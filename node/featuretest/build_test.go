@@ -258,6 +258,10 @@ func TestE2BTemplateBuild(t *testing.T) {
 	mcpContains(t, control("POST /v2/templates/other/builds/"+ids.BuildID, `{"fromTemplate":"base"}`), "400 ", "the node's own programs")
 	mcpContains(t, r.send("X-Api-Key", stranger, "POST /v2/templates/other/builds/"+ids.BuildID, `{"fromImage":"small"}`),
 		"403 ", "do not include import-image", "holdfast e2b env")
+	accessMust(n.Admin.CreateTemplate(ctx, client.TemplateRequest{Name: "theirs"}))(t)
+	for _, taken := range []string{"theirs", "base"} {
+		mcpContains(t, control("POST /v2/templates/"+taken+"/builds/"+ids.BuildID, `{"fromImage":"small"}`), "409 ", "choose another name")
+	}
 	shareBuilds(t, control)
 }
 

@@ -167,6 +167,24 @@ func (c *call) mayFinishBuild() error {
 	return nil
 }
 
+// mayTakeNames is mayFinishBuild for the templates that a build would replace.
+func (c *call) mayTakeNames(ctx context.Context, names []string) error {
+	anyOwner := c.host.Pipeline.Check(c.Caller, "delete-template", pipeline.Resource{Kind: "template"}) == nil
+	if anyOwner {
+		return nil
+	}
+	list, err := c.API.Templates(ctx)
+	if err != nil {
+		return nil // a key may lack that action, and replacing checks the owner itself
+	}
+	for _, t := range list.Templates {
+		if t.Owner != c.Caller.Principal && slices.Contains(names, t.Name) {
+			return refuse(http.StatusConflict, fmt.Sprintf("template %s belongs to %s: choose another name, or have an operator replace it", t.Name, cmp.Or(t.Owner, "the cluster")))
+		}
+	}
+	return nil
+}
+
 func (c *call) startBuild(ctx context.Context) (any, error) {
 	id, buildID := c.r.PathValue("id"), c.r.PathValue("build")
 	options, err := optionsOf(buildID)
@@ -183,13 +201,17 @@ func (c *call) startBuild(ctx context.Context) (any, error) {
 	if err := c.mayFinishBuild(); err != nil {
 		return nil, err
 	}
+	names := append([]string{id}, options.Tagged...)
+	if err := c.mayTakeNames(ctx, names); err != nil {
+		return nil, err
+	}
 	from, public, err := c.base(ctx, &r, options)
 	if err != nil {
 		return nil, err
 	}
 	b := &templateBuild{
 		call: &call{Request: c.Request, Service: c.Service}, recipe: &r,
-		names: append([]string{id}, options.Tagged...), from: from, publicPorts: public,
+		names: names, from: from, publicPorts: public,
 	}
 	content, _ := json.Marshal([]any{r, b.names, from, public}) // only plain data
 	b.order = buildOrder{Key: c.buildKey(), Template: id, Content: digest(string(content))}

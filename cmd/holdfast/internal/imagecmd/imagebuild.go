@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"path/filepath"
 	"strings"
 
@@ -91,12 +92,39 @@ Not supported: ONBUILD, ADD of a Git repository, setcap, and RUN with
 			return nil, cli.Usagef("pass --name with the reference that tasks will use, such as app:1.0")
 		}
 		// The server would refuse it only after the last step.
-		if _, err := reference.NewTag(b.tag); err != nil {
+		tag, err := reference.NewTag(b.tag)
+		if err != nil {
 			return nil, cli.Usagef("--name: %q is not an image reference: want [REGISTRY/]name[:TAG], with a lower-case name", b.tag)
+		}
+		if err := mayTakeName(ctx, cl, tag); err != nil {
+			return nil, err
 		}
 		return buildImage(ctx, a, cl, &b, args[0], spec)
 	}, func(i *client.Image) { fmt.Fprintln(a.Out, cli.Clean(i.Name+"@"+i.Digest)) })
 	return c
+}
+
+// mayTakeName refuses the name of an image that the caller cannot replace. If it cannot tell,
+// as with a key that may not list images, the server decides after the last step.
+func mayTakeName(ctx context.Context, cl *client.Client, tag reference.Tag) error {
+	manage, err := cl.CanI(ctx, "manage-images")
+	if err != nil || manage.Allowed {
+		return nil
+	}
+	list, err := cl.Images(ctx)
+	if err != nil {
+		return nil
+	}
+	for _, image := range list.Images {
+		taken, err := reference.NewTag(image.Name)
+		if err == nil && taken.Name() == tag.Name() && image.Owner != manage.Principal {
+			return &client.Problem{
+				Type: client.ProblemPrefix + client.CodeConflict, Status: http.StatusConflict, Title: "Conflict with the current state",
+				Detail: fmt.Sprintf("image %s was imported by %s, and only they or an operator can replace it: choose another --name", image.Name, image.Owner),
+			}
+		}
+	}
+	return nil
 }
 
 // readDockerfile calls architecture only if the file's stages depend on it.
