@@ -24,3 +24,22 @@ func TestSnapshotTakesOnlyAFreeNameOrItsOwners(t *testing.T) {
 		r.expect(r.control("POST /sandboxes/box/snapshots", `{"name":"`+name+`"}`), want)
 	}
 }
+
+func TestDeletingANameSparesWhatItDoesNotStandFor(t *testing.T) {
+	for save, want := range map[string]string{"app": "/v1/workspace-saves/app", "": "/v1/templates/app"} {
+		r := newRig(t)
+		r.request.Template = func(context.Context, string, func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+			return client.WorkspaceRequest{FromSave: save}, false, nil
+		}
+		var deleted string
+		r.handle("GET /v1/", func(*http.Request) any { return object{} })
+		r.handle("DELETE /v1/", func(req *http.Request) any {
+			deleted += req.URL.Path
+			return object{}
+		})
+		r.expect(r.control("DELETE /templates/app", ""), "204")
+		if deleted != want {
+			t.Errorf("deleted %s, want %s", deleted, want)
+		}
+	}
+}

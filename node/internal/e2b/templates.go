@@ -61,11 +61,15 @@ const (
 	defaultDiskBytes   = 8 << 30
 )
 
-// deleteTemplate deletes a snapshot or, if there is none of that name, a template.
+// deleteTemplate deletes the snapshot or the template that a name stands for.
 func (c *call) deleteTemplate(ctx context.Context) (any, error) {
 	id := templateID(c.r.PathValue("id"))
-	if err := c.API.DeleteWorkspaceSave(ctx, id); !client.IsNotFound(err) {
-		return nil, err
+	named, _, err := c.Template(ctx, id, nil)
+	isTemplate := err == nil && named.FromSave == ""
+	if !isTemplate {
+		if err := c.API.DeleteWorkspaceSave(ctx, id); !client.IsNotFound(err) {
+			return nil, err
+		}
 	}
 	if err := c.API.DeleteTemplate(ctx, id); err != nil {
 		return nil, err

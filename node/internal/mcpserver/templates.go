@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"holdfast/client"
 )
@@ -31,11 +32,17 @@ func (c *call) listTemplates(ctx context.Context, a cursorArgs) (templateList, e
 		return templateList{}, err
 	}
 	byName := map[string]templateSummary{}
+	caller := requestOf(ctx).Caller.Principal
+	ownSince := map[string]time.Time{}
 	for _, t := range templates.Templates {
+		if t.Owner == caller && t.CreatedAt != nil {
+			ownSince[t.Name] = *t.CreatedAt
+		}
 		byName[t.Name] = templateSummary{Template: t.Name, Image: t.Spec.Image, AllowHosts: t.Spec.AllowHosts}
 	}
 	for _, s := range cmp.Or(saves, &client.WorkspaceSaveList{}).Saves {
-		if s.Owner == requestOf(ctx).Caller.Principal { // it hides a template of its name
+		superseded := ownSince[s.Name].After(s.CreatedAt)
+		if s.Owner == caller && !superseded { // it hides a template of its name
 			byName[s.Name] = templateSummary{Template: s.Name, SaveOf: s.Workspace}
 		}
 	}

@@ -19,6 +19,7 @@ import (
 
 // resolveTemplate returns the files and spec that a name stands for. The caller's own
 // save comes before a template, so that nobody else can put something in its place.
+// Only a later template of the caller's own takes over the name.
 func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name string) (req resolvedTemplate, err error) {
 	if err := m.Host.Pipeline.Authorize(c, "create-workspace", pipeline.Resource{Name: name}); err != nil {
 		return req, err
@@ -31,8 +32,9 @@ func (m *Manager) resolveTemplate(ctx context.Context, c *pipeline.Caller, name 
 	save, isSave := fsm.WorkspaceSaves.Get(view, c.Namespace+"/"+name)
 	t, isTemplate := fsm.Templates.Get(view, c.Namespace+"/"+name)
 	spec, builtIn := builtInTemplates[name]
+	superseded := isTemplate && t.Owner == save.Owner && t.CreatedAt > save.CreatedAt
 	switch {
-	case isSave && (save.Owner == c.Principal || !isTemplate && !builtIn):
+	case isSave && !superseded && (save.Owner == c.Principal || !isTemplate && !builtIn):
 		req.FromSave = name
 		req.author, req.createdAt = save.Owner, save.CreatedAt
 		if stored := decodeWorkspaceSpec(save.Spec); stored != nil && stored.Image != nil {
