@@ -38,6 +38,14 @@ const (
 // ErrNotReady means that the attempt cannot be reached now, and that nothing was done.
 var ErrNotReady = errors.New("it is still starting, or its node does not respond")
 
+// ErrUnderWay is an ErrNotReady from a node that responds: it is starting the sandbox, or ending it.
+var ErrUnderWay error = underWayError{}
+
+type underWayError struct{}
+
+func (underWayError) Error() string { return "its node is still starting or saving it" }
+func (underWayError) Unwrap() error { return ErrNotReady }
+
 // ErrLost means that a session broke, with an unknown outcome.
 var ErrLost = pipeline.Errorf(client.CodeUnavailable, "the connection to the task's node was lost, so the outcome is unknown: check what was done before you try again")
 
@@ -213,8 +221,10 @@ func (s *Service) OpenKind(ctx context.Context, task *fsm.TaskView, kind Kind) (
 	}
 	session.Close()
 	switch {
-	case err != nil || f.Err.Code == rpc.CodeUnavailable:
+	case err != nil:
 		return nil, ErrNotReady
+	case f.Err.Code == rpc.CodeUnavailable:
+		return nil, ErrUnderWay
 	case f.Err.Code == rpc.CodeOverloaded:
 		return nil, pipeline.Errorf(client.CodeOverloaded, "%.1000s", f.Err.Message)
 	}

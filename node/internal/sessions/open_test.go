@@ -41,7 +41,7 @@ func TestOnlyARunningAttemptTakesASession(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			w := newTwoNodes(t).startWorkspace("team")
 			change(w)
-			if _, err := w.open(KindCommand); !errors.Is(err, ErrNotReady) {
+			if _, err := w.open(KindCommand); err != ErrUnderWay || !errors.Is(err, ErrNotReady) {
 				t.Errorf("got %v", err)
 			}
 		})

@@ -128,7 +128,7 @@ func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.R
 			case err == nil:
 				told = task.Attempt
 				pause.Reset()
-			case err != sessions.ErrNotReady && err != sessions.ErrLost:
+			case !errors.Is(err, sessions.ErrNotReady) && err != sessions.ErrLost:
 				return err
 			case time.Since(began) > saveTimeout:
 				return pipeline.Errorf(client.CodeConflict, "task %s cannot be stopped: %s", id, err)

@@ -1,13 +1,9 @@
 package manager
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
-
-	"github.com/jpillora/backoff"
 
 	"holdfast/client"
 	"holdfast/client/blob"
@@ -80,7 +76,7 @@ func (m *Manager) connectWorkspace(ctx context.Context, c *Request, w fsm.Worksp
 	if task, ok := m.Host.State.Task(w.Task); ok && task.State == fsm.Queued && !workspace.AnyNodeSuits(m.Host.State, task.Shape) {
 		return nil, problem.New(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, m.Specs.WhyQueued(task.Shape))
 	}
-	session, err := m.OpenAttempt(ctx, c, w.Task, wait)
+	session, err := m.openAttempt(ctx, c, w.Task, patience{stalled: wait, total: workspaceWait})
 	if err != nil {
 		if now := m.Show(c.Caller, w); now.Waiting != "" && ctx.Err() == nil {
 			err = problem.New(client.CodeConflict, "workspace %s is not ready after %s: %s", w.Name, wait, now.Waiting)
@@ -158,45 +154,6 @@ func needsGrants(op sessions.Op, task *fsm.TaskView) bool {
 		return slices.ContainsFunc(task.Shape.Volumes, func(v fsm.VolumeMount) bool { return blob.Within(v.Target, workdir.Path) })
 	}
 	return true
-}
-
-// ErrTaskEnded is the error of OpenAttempt for a task that will not run again.
-var ErrTaskEnded = errors.New("the task has ended")
-
-// OpenAttempt connects to a task's current attempt, waiting for it to start.
-func (m *Manager) OpenAttempt(ctx context.Context, c *Request, id fsm.TaskID, wait time.Duration) (*sessions.Session, error) {
-	kind := cmp.Or(c.Kind, sessions.KindSave)
-	expired := time.After(wait)
-	// A node holds a try while the sandbox starts. A slower start is seen later by a fifth at most.
-	pause := backoff.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
-	for {
-		task, ok := m.Host.State.Task(id)
-		if !ok || task.State.Terminal() {
-			return nil, ErrTaskEnded
-		}
-		user, p := sessionUser(c, task)
-		if p != nil {
-			return nil, p
-		}
-		why := "it is still queued"
-		if task.State == fsm.Running {
-			session, err := sessions.Feature.Of(m.Host).OpenKind(ctx, task, kind)
-			if err == nil {
-				session.User = user
-			}
-			if !errors.Is(err, sessions.ErrNotReady) {
-				return session, err
-			}
-			why = err.Error()
-		}
-		select {
-		case <-time.After(pause.Duration()):
-		case <-expired:
-			return nil, problem.New(client.CodeConflict, "task %s is not ready after %s (%s): check it with holdfast get %[1]s", id, wait, why)
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
 
 // sessionUser returns the user that a request names for its session with a task, or "".
