@@ -35,6 +35,7 @@ type checkpoint struct {
 	dir        string
 	err        error
 	digest     string          // once it is stored
+	agent      string          // likewise: see agentOfImage
 	began      time.Time       // just before the pause
 	cause      lifecycle.Cause // of the ending, if it is the last
 	suspension fsm.Suspension  // likewise
@@ -152,7 +153,7 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 		if in.atLevel(fsm.SuspendLevel) {
 			record.Suspension = c.suspension
 		}
-		record.Agent = in.agentOfImage(ctx)
+		record.Agent = c.agent
 	case record.Final:
 		record.MemoryError = saveError(c.err.Error())
 	}
@@ -210,6 +211,8 @@ func (in *instance) storeMemory(ctx context.Context, c *checkpoint) (digest stri
 	if c.digest != "" {
 		return c.digest, nil
 	}
+	// The agent goes first. Every image waits for it, so it must not share the network with them.
+	c.agent = in.agentOfImage(ctx)
 	digest, err = in.service.upload(ctx, in.Attempt, in.format, "", func(put putChunk) ([]blob.Chunk, error) { return memoryfile.Pack(c.dir, put) })
 	if err != nil {
 		return "", cmp.Or(context.Cause(ctx), fmt.Errorf("store its memory: %w", err))
