@@ -45,6 +45,8 @@ type Connections struct {
 	Open int
 	// InUseUntil is when the last of them, open or not, ceases to count as in use unless more happens.
 	InUseUntil time.Time
+	// LullFrom is no later. From then on, every response is probably complete.
+	LullFrom time.Time
 }
 
 // Hook prepares an attempt, and must return at once for a spec that does not use

@@ -22,6 +22,8 @@ const (
 	unclearSilence = 3 * time.Minute
 	// streamSilence is for a response that may go on.
 	streamSilence = 30 * time.Second
+	// lullSilence makes it likely that such a response has ended.
+	lullSilence = time.Second
 	// deliverySilence lets the program take a complete response.
 	deliverySilence = 50 * time.Millisecond
 
@@ -71,11 +73,12 @@ func (a *activity) begin() *exchange {
 func (a *activity) connections() attempt.Connections {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	until := a.closedUntil
+	c := attempt.Connections{Open: len(a.open), InUseUntil: a.closedUntil, LullFrom: a.closedUntil}
 	for e := range a.open {
-		until = later(until, e.lastAt.Add(e.silence()))
+		c.InUseUntil = later(c.InUseUntil, e.lastAt.Add(e.silence(streamSilence)))
+		c.LullFrom = later(c.LullFrom, e.lastAt.Add(e.silence(lullSilence)))
 	}
-	return attempt.Connections{Open: len(a.open), InUseUntil: until}
+	return c
 }
 
 func later(a, b time.Time) time.Time {
@@ -85,18 +88,19 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-func (e *exchange) silence() time.Duration {
+// silence returns for how long the connection counts as in use, given the time for one that awaits nothing.
+func (e *exchange) silence(unawaited time.Duration) time.Duration {
 	switch {
 	case e.request == requestDone:
 		return deliverySilence
 	case e.sentAt.IsZero():
-		return streamSilence
+		return unawaited
 	case e.request == requestOpen || e.replyBytes == 0:
 		return awaitingSilence
 	case e.tls && e.replyBytes < smallReplyBytes && e.lastAt.Sub(e.sentAt) < promptReply:
 		return unclearSilence
 	}
-	return streamSilence
+	return unawaited
 }
 
 func (e *exchange) record(change func()) {

@@ -43,3 +43,23 @@ func TestHowLongAConnectionIsInUse(t *testing.T) {
 		})
 	}
 }
+
+func TestPooledConnectionHasALullBetweenCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a activity
+		pooled := a.begin()
+		pooled.usesTLS()
+		pooled.sent()
+		if got := time.Until(a.connections().LullFrom); got != awaitingSilence {
+			t.Errorf("during a call, the lull begins in %s", got)
+		}
+		pooled.received(smallReplyBytes)
+		if got := time.Until(a.connections().LullFrom); got != lullSilence {
+			t.Errorf("after the response, the lull begins in %s", got)
+		}
+		a.begin().sent()
+		if got := time.Until(a.connections().LullFrom); got != awaitingSilence {
+			t.Errorf("beside another call, the lull begins in %s", got)
+		}
+	})
+}

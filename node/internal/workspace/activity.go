@@ -37,6 +37,11 @@ func (in *instance) inCallSince(t time.Time) bool {
 	return in.Connections != nil && !in.Connections().InUseUntil.Before(t)
 }
 
+// inLull reports whether the workspace is probably between two calls. The caller holds Service.mu.
+func (in *instance) inLull() bool {
+	return in.Connections != nil && in.Connections().LullFrom.Before(time.Now()) && !in.sleepCutsSessions()
+}
+
 // sleepCutsSessions requires Service.mu. The agent of another build may be too old to let any session rejoin.
 func (in *instance) sleepCutsSessions() bool {
 	return in.incoming.Load() > 0 || in.foreignAgent && in.otherSessions() > 0

@@ -27,6 +27,9 @@ const (
 	// call's namespace holds more than that of the start would.
 	CallWait  = 10 * time.Minute
 	shareWait = 30 * time.Second
+	// lullWait is when a start settles for a lull. A program that reuses a TLS connection shows
+	// no other gap, and would otherwise be cut off in the middle of a call.
+	lullWait = CallWait - 2*time.Minute
 
 	// GuestBytes is what gVisor itself takes for a small sandbox.
 	GuestBytes = 32 << 20
@@ -152,7 +155,11 @@ func (c contest) turnIsOver(w Workspace) bool {
 // mayCut reports whether the start has waited long enough for a workspace's calls.
 func (c contest) mayCut(w Workspace) bool {
 	overShare := c.held[w.Namespace] > c.held[c.start.Namespace]+c.start.Bytes
-	return c.stalledFor() >= CallWait || overShare && c.Now.Sub(c.start.Since) >= shareWait
+	wait := CallWait
+	if w.Lull && w.Work == InCall {
+		wait = lullWait
+	}
+	return c.stalledFor() >= wait || overShare && c.Now.Sub(c.start.Since) >= shareWait
 }
 
 // mayOvercommit reports whether the evictions that would follow the start spare the calls,

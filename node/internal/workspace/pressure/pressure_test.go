@@ -156,6 +156,8 @@ func TestTurns(t *testing.T) {
 	fresh, old, older := working("a/fresh", Turn/2, Processes), working("a/old", Turn, Processes), working("a/older", time.Hour, Processes)
 	calling, pooled, modest := working("a/calling", time.Hour, InCall), working("a/pooled", time.Hour, Connected), working("b/modest", time.Hour, Processes)
 	modest.Bytes -= 1 << 20
+	pooling := working("a/pooling", time.Hour, InCall)
+	pooling.Lull = true
 	for name, c := range map[string]struct {
 		start, first, second Workspace
 		yield, cut           string
@@ -166,6 +168,8 @@ func TestTurns(t *testing.T) {
 		"a user waits for less":            {waiter("a/new", idleWait), fresh, calling, "fresh", ""},
 		"and evicts none that can yield":   {waiter("a/new", idleWait), working("a/newest", 0, Processes), calling, "", ""},
 		"but waits for calls":              {waiter("a/new", CallWait/2), calling, calling, "", ""},
+		"and for a lull to end":            {waiter("a/new", lullWait/2), calling, pooling, "", ""},
+		"but takes a lull over a call":     {waiter("a/new", lullWait), calling, pooling, "", "pooling"},
 		"though not for ever":              {waiter("a/new", CallWait), calling, calling, "", "calling"},
 		"nor for a pooled connection":      {waiter("a/new", idleWait), calling, pooled, "pooled", ""},
 		"nor long beyond a tenant's share": {waiter("b/new", shareWait), calling, calling, "", "calling"},

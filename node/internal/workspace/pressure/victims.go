@@ -37,6 +37,7 @@ type Workspace struct {
 	Namespace string
 	Bytes     int64 // that it holds or, until it runs, is expected to take
 	Work      Work
+	Lull      bool // it is probably between two calls, even if it counts as InCall
 	Resumable bool // the leader would resume it
 	Resumed   bool // the leader has started it, and no user
 	WasIdle   bool // when it was suspended
