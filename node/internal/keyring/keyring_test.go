@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -139,7 +140,12 @@ func TestDamagedValueKeepsItsKey(t *testing.T) {
 	next := NewKey()
 	must(t, c.commit(t.Context(), fsm.CmdRotateKey, next))
 	c.now = c.now.Add(fsm.KeyGrace)
-	must(t, c.newLeader().step(t.Context()))
+	leader := c.newLeader()
+	for range 2 { // the second step does not sweep
+		if err := leader.step(t.Context()); err == nil || !strings.Contains(err.Error(), "default/damaged") {
+			t.Errorf("the duty does not name the value: %v", err)
+		}
+	}
 	if counts := fsm.CiphertextsByKey(c.state); counts[next.ID] != 1 || fsm.Keyring.Len(c.state) != 2 {
 		t.Errorf("%d keys, ciphertexts %v", fsm.Keyring.Len(c.state), counts)
 	}

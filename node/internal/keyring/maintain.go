@@ -42,6 +42,7 @@ type maintainer struct {
 	// must not cause a scan.
 	swept   fsm.View
 	sweptAt time.Time
+	damage  error // names a value that it could not decrypt
 }
 
 func maintenanceDuty(h *feature.Host) leader.Duty {
@@ -77,9 +78,13 @@ func (m *maintainer) step(ctx context.Context) error {
 
 // sweep moves all values to the active key, and drops the keys that nothing needs.
 func (m *maintainer) sweep(ctx context.Context, view fsm.View, active fsm.Key, now time.Time) error {
-	if fsm.Keyring.Len(view) == 1 || !fsm.Keyring.Changed(m.swept, view) && now.Sub(m.sweptAt).Abs() < checkInterval {
+	if fsm.Keyring.Len(view) == 1 {
 		return nil
 	}
+	if !fsm.Keyring.Changed(m.swept, view) && now.Sub(m.sweptAt).Abs() < checkInterval {
+		return m.damage
+	}
+	m.damage = nil
 	if err := m.reencrypt(ctx, view, active); err != nil {
 		return err
 	}
@@ -87,7 +92,7 @@ func (m *maintainer) sweep(ctx context.Context, view fsm.View, active fsm.Key, n
 		return err
 	}
 	m.swept, m.sweptAt = view, now
-	return nil
+	return m.damage
 }
 
 func (m *maintainer) reencrypt(ctx context.Context, view fsm.View, active fsm.Key) error {
@@ -100,6 +105,7 @@ func (m *maintainer) reencrypt(ctx context.Context, view fsm.View, active fsm.Ke
 		plaintext, err := decrypt(view, old, old.AAD)
 		if err != nil { // one damaged value must not hold up the others
 			m.host.Log.Error("cannot re-encrypt a value; its key is kept", "section", row.Section, "row", string(row.Key), "error", err)
+			m.damage = fmt.Errorf("the stored value %q cannot be decrypted, so set it again or delete it: %w", row.Key, err)
 			continue
 		}
 		sealed, err := encrypt(active, plaintext, old.AAD)
