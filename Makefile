@@ -71,11 +71,13 @@ test: deps build ## Install what the tests need and run them (a part: PACKAGES=.
 # the shipped binary.
 RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
 MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel|UnfinishedWork|LongTimerFires|BatchHoldsOneReservation|FleetOfWorkspaces)
+# These go through many cases of paths that other tests take with the race detector.
+CASE_LISTS := ^Test(Attack|ServedRoutesForEveryCredential)
 CONCURRENT = $(filter-out $(RUN_ONCE),$(shell .ci/concurrent))
 
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
-	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)' $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
+	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)|$(CASE_LISTS)' $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
 
 .PHONY: test-upgrade
 test-upgrade: deps build ## Upgrade clusters and data of every released version
