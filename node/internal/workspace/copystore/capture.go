@@ -89,6 +89,7 @@ func (c *Copy) pack(ctx context.Context, packer *savefile.Packer, o savefile.Pac
 			return result, err
 		}
 		defer layers.Base.Close()
+		layers.Listings = c.store.listings
 	}
 	if c.image != "" {
 		if layers.Image, err = sandbox.OpenRootFS(c.image); err != nil {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/workspace/savefile"
 	"holdfast/sandbox"
 )
 
@@ -26,6 +27,9 @@ const (
 	savedSuffix     = ".saved"     // exists while the cluster has all of its files
 )
 
+// listingsBytes of memory describe about 130,000 files of base layers.
+const listingsBytes = 16 << 20
+
 // Why a copy cannot be opened. See also DamagedError.
 var (
 	ErrNotFound = errors.New("this node does not have the workspace's files")
@@ -34,8 +38,9 @@ var (
 
 // Store is the directory with a node's copies and base layers. It is safe for concurrent use.
 type Store struct {
-	dir    string
-	budget *diskspace.Budget
+	dir      string
+	budget   *diskspace.Budget
+	listings *savefile.Listings
 
 	admitting sync.Mutex // from checking an input's share of the disk to counting it
 
@@ -49,6 +54,7 @@ type Store struct {
 // New returns the store in dir, and lets the budget evict from it.
 func New(dir string, budget *diskspace.Budget) *Store {
 	s := &Store{dir: dir, budget: budget, busy: map[string]bool{}, unpacking: map[string]chan struct{}{}, inputs: map[string]*inputLayer{}}
+	s.listings = savefile.NewListings(listingsBytes)
 	budget.AddCache(diskspace.Cache{Order: 30, Bytes: s.evictableBytes, Evict: s.evict})
 	return s
 }

@@ -33,6 +33,8 @@ const (
 // Layers are the open directories of a workspace's files.
 type Layers struct {
 	Upper, Base, Image *os.File // only Upper is required
+	// Listings, if set, spares reading the directories of Base again.
+	Listings *Listings
 	// Writable says that the workspace can change its image, so that deletions must be saved.
 	Writable bool
 	// InMemory says that Upper is on tmpfs, where writing to a mapping leaves no trace in a file's times.

@@ -110,6 +110,7 @@ func (s *saving) newPass(cleanAt time.Time, keep func(*piece, []byte) error) *pa
 		firstNames:    map[fileID]*location{},
 	}
 	p.rootOnly = s.layers.RootOnly
+	p.listings = s.layers.Listings
 	p.skip = p.noteSkipped
 	p.options.maxExtents = cmp.Or(p.options.maxExtents, maxExtents)
 	return p

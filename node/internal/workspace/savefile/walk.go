@@ -82,6 +82,7 @@ type directory struct {
 type walker struct {
 	layers   [layerCount]*os.File // nil if absent
 	writable bool                 // there is an image to hide files of
+	listings *Listings            // may be nil
 	skipTmp  bool
 	rootOnly bool
 	visit    func(*entry) error
@@ -261,29 +262,27 @@ func (w *walker) hasOpaqueParent(name string) bool {
 
 // read adds the children in one layer's directory that no higher layer hides.
 func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, children []child) ([]child, error) {
-	names, err := readNames(fd, 2*safetar.MaxEntries-w.listed) // a lower layer may repeat them
-	if err != nil {
+	files, err := w.filesIn(layer, fd)
+	if errors.Is(err, errTooManyFiles) {
 		return nil, err
 	}
-	w.listed += len(names)
-	children = slices.Grow(children, len(names))
-	for _, name := range names {
+	if err != nil {
+		return nil, pathError("list", d.paths[layer], err)
+	}
+	w.listed += len(files)
+	children = slices.Grow(children, len(files))
+	for _, file := range files {
+		name := file.name
 		leftOut := d.paths[layer] == "." && (name == WorkDir && !w.rootOnly || name == "tmp" && w.skipTmp)
 		if seen[name] || leftOut {
 			continue
 		}
-		var st unix.Stat_t
-		if err := unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err == unix.ENOENT {
-			continue
-		} else if err != nil {
-			return nil, pathError("stat", join(d.paths[layer], name), err)
-		}
 		seen[name] = true
-		c := child{name: name, file: name, layer: uint8(layer), stat: fileStatOf(&st)}
+		c := child{name: name, file: name, layer: uint8(layer), stat: file.stat}
 		if d.name == "." && name == systemDir {
 			c.name = escapedName
 		}
-		switch st.Mode & unix.S_IFMT {
+		switch file.stat.mode & unix.S_IFMT {
 		case unix.S_IFREG:
 			c.kind = tar.TypeReg
 		case unix.S_IFDIR:
@@ -300,6 +299,14 @@ func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, childre
 		children = append(children, c)
 	}
 	return children, nil
+}
+
+func (w *walker) filesIn(layer, fd int) ([]listedFile, error) {
+	limit := 2*safetar.MaxEntries - w.listed // a lower layer may repeat them
+	if layer == baseLayer && w.listings != nil {
+		return w.listings.read(w.layers[layer], fd, limit)
+	}
+	return readFiles(fd, limit)
 }
 
 // readNames lists a directory of at most limit names.
