@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -110,14 +111,21 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 	omittedBefore := in.omitted
 	var frozen time.Duration
 	var volumes volumeOutcome
+	var publishing sync.WaitGroup
 	if changed || kind != saveAutomatic {
-		volumes = in.saveVolumes(ctx, kind, memory)
+		publishing.Go(func() { volumes = in.saveVolumes(ctx, kind, memory) })
+	}
+	// Freezing a disk is mostly waiting for the kernel, so both freeze at once if a user waits too.
+	overlap := kind == saveRequested && in.files.OnDisk()
+	if !overlap {
+		publishing.Wait()
 	}
 	if kind == saveFinal && in.worthRetrying(ctx, in.volumeErr) {
 		err = in.volumeErr
 	} else if changed || newFormat {
 		digest, frozen, err = in.store(ctx)
 	}
+	publishing.Wait()
 	frozen += volumes.frozen
 	news := digest != in.saved || in.saveFailed || in.omitted != omittedBefore || used && in.reportUse
 	freesImage := in.imageRecorded && in.atLevel(fsm.MemoryLevel)

@@ -143,7 +143,7 @@ func (m *volumeMount) capture(ctx context.Context, sb sandbox.Instance, frozen *
 	return incomplete(&result.Skipped, false).Message, nil
 }
 
-// saveVolumes is the first part of a workspace's save. It requires in.saving.
+// saveVolumes is one part of a workspace's save. It requires in.saving.
 func (in *instance) saveVolumes(ctx context.Context, kind saveKind, memory *checkpoint) volumeOutcome {
 	in.service.mu.Lock()
 	planned := in.life.Ending.Cause != lifecycle.Unplanned
