@@ -292,3 +292,27 @@ func TestVolumeTokenOfE2B(t *testing.T) {
 	create("data")
 	expect("GET /e2b/volumecontent/data/dir?path=/", "", "401 ")
 }
+
+func TestVolumeDownloadKeepsItsVersion(t *testing.T) {
+	t.Parallel()
+	nodes := secretCluster(t, 2)
+	c, ctx := nodes[0].Admin, t.Context()
+	accessMust(c.CreateVolume(ctx, client.VolumeRequest{Name: "data"}))(t)
+	old := string(blobData(1, 32<<20)) // more than the connection buffers
+	volumeWrite(t, c, "f", old)
+	download := accessMust(nodes[1].Admin.ReadVolumeFile(ctx, "data", "f"))(t)
+	volumeWrite(t, c, "f", "new")
+	for _, n := range nodes {
+		accessMust(n.Admin.PruneStorage(ctx, time.Nanosecond))(t)
+	}
+	if got, err := blobRead(download, nil); err != nil || string(got) != old {
+		t.Fatalf("got %d of %d bytes: %v", len(got), len(old), err)
+	}
+	nodetest.Eventually(t, func() error {
+		accessMust(c.PruneStorage(ctx, time.Nanosecond))(t)
+		if used := fsm.BlobUsage(secretHost(nodes[0]).State, fsm.DefaultNamespace); used > 1<<20 {
+			return fmt.Errorf("%d bytes are still stored", used)
+		}
+		return nil
+	})
+}

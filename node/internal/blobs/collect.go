@@ -283,6 +283,11 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 		// Whoever used one of them later may be uploading the same content.
 		before.small = max(m.storedAt+1, j.FinishedAt, s.host.Now().Add(-transferTime).UnixNano())
 	}
+	// Only the versions of volumes are kept for readers, and deleting a job frees none.
+	var reading map[string]bool
+	if before.job == nil && fsm.Volumes.Len(view) > 0 {
+		reading = s.readingAnywhere(ctx)
+	}
 	var touch []string
 	var lists, chunks []fsm.Blob
 	live := map[string]bool{}
@@ -292,7 +297,7 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 			touch = append(touch, b.Key())
 		}
 		switch {
-		case held || b.UsedAt >= before.delete && !(b.UsedAt < before.small && (b.Small || m.freed.keys[b.Key()])):
+		case held || reading[b.Key()] || b.UsedAt >= before.delete && !(b.UsedAt < before.small && (b.Small || m.freed.keys[b.Key()])):
 			for digest := range b.Chunks() {
 				live[b.Namespace+"/"+digest] = true
 			}

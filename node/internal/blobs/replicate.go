@@ -44,6 +44,7 @@ type peerRequest struct {
 func (s *Store) servePeers() {
 	s.host.RPC.HandleStream(methodWrite, s.receiveObject)
 	s.host.RPC.Handle(methodHolds, s.serveHolds)
+	s.host.RPC.Handle(methodReading, s.serveReading)
 	s.host.RPC.Handle(methodCensus, s.serveCensus)
 	s.host.RPC.Handle(methodMissed, s.serveMissed)
 	for _, method := range []string{methodRead, methodHas, methodSpace} {

@@ -49,6 +49,7 @@ type Store struct {
 	inherited   atomic.Pointer[bucket] // of the cluster that this one was restored from
 	settled     sync.Map               // object to fsm.Blob, for this server's recent proposals that have an outcome
 	damaged     sync.Map               // S3 objects that failed verification, for an upload to replace
+	reading     sync.Map               // a pointer to the key of each blob of KeepWhileReading
 	stragglers  chan struct{}          // one slot for each write that has outlived its request
 	life        context.Context        // of those writes
 	stop        context.CancelFunc

@@ -55,6 +55,7 @@ type Session struct {
 	ctx       context.Context
 	versions  *Versions
 	release   func()
+	unkeep    func() // lets the version be collected
 	memory    *share.Account
 	hasLatest bool     // memory covers a version of the volume
 	temporary []string // blobs that are garbage unless a version has them
@@ -66,13 +67,31 @@ func (vs *Versions) Open(ctx context.Context, v fsm.Volume) (*Session, error) {
 	if err != nil {
 		return nil, problem.Overloaded(err)
 	}
-	return &Session{Volume: v, ctx: ctx, versions: vs, release: release, memory: vs.memory.NewAccount(v.Namespace)}, nil
+	s := &Session{Volume: v, ctx: ctx, versions: vs, release: release, unkeep: func() {}, memory: vs.memory.NewAccount(v.Namespace)}
+	if err := s.keepLatest(); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// keepLatest moves the session to the latest version, which stays readable even if it is replaced.
+func (s *Session) keepLatest() error {
+	v, r := s.Volume.Ref().Find(s.versions.host.State)
+	if r.Code != fsm.OK {
+		return r.Err()
+	}
+	s.unkeep()
+	s.unkeep = s.versions.blobs.KeepWhileReading(v.Namespace, v.Blob)
+	s.Volume = v
+	return nil
 }
 
 // Close lets what the session has stored in vain leave the quota.
 func (s *Session) Close() {
 	defer s.release()
 	defer s.memory.Close()
+	s.unkeep()
 	state := s.versions.host.State
 	v, _ := s.Volume.Ref().Find(state)
 	latest, _ := fsm.FindBlob(state, v.Namespace, v.Blob)
@@ -188,11 +207,10 @@ func (s *Session) Edit(principal string, change func(*Tree) (*Tree, error)) erro
 }
 
 func (s *Session) tryEdit(principal string, change func(*Tree) (*Tree, error)) error {
-	v, r := s.Volume.Ref().Find(s.versions.host.State)
-	if r.Code != fsm.OK {
-		return r.Err()
+	if err := s.keepLatest(); err != nil {
+		return err
 	}
-	s.Volume = v
+	v := s.Volume
 	latest, err := s.Latest()
 	if err != nil {
 		return err
