@@ -311,3 +311,22 @@ func mcpAccess(t *testing.T, n *nodetest.Node) {
 		t.Errorf("GET /mcp: status %d", status)
 	}
 }
+
+func TestMCPMountsVolumes(t *testing.T) {
+	n := volumeNode(t)
+	c, ctx := n.Admin, t.Context()
+	s := mcpConnect(t, n, n.AdminToken, "")
+	s.want("workspace_create", mcpJSON{"workspace": "dev", "volumes": []string{"data"}}, "error: ", "NAME:/path")
+	s.want("workspace_create", mcpJSON{"workspace": "dev", "volumes": []string{"models:/models"}}, "error: ", "volume create models")
+	accessMust(c.CreateVolume(ctx, client.VolumeRequest{Name: "models"}))(t)
+	s.want("workspace_create", mcpJSON{"workspace": "dev", "volumes": []string{"models:/work/models:rw"}}, "ok: ", "running")
+	s.want("workspace_create", mcpJSON{"workspace": "second", "volumes": []string{"models:/models:rw"}}, "error: ", "workspace dev holds it")
+	s.want("workspace_write_files", mcpJSON{"workspace": "dev", "files": []mcpJSON{{"path": "models/f", "content": "weights"}}}, "ok: ")
+	s.want("workspace_delete", mcpJSON{"workspace": "dev"}, "ok: ")
+
+	// A further volume neither replaces the template's nor gets its mode.
+	accessMust(c.CreateTemplate(ctx, client.TemplateRequest{Name: "writer", Spec: new(volumeSpec("rw"))}))(t)
+	s.want("workspace_create", mcpJSON{"workspace": "dev", "template": "writer", "volumes": []string{"models:/models"}}, "ok: ")
+	s.want("workspace_exec", mcpJSON{"workspace": "dev", "command": mcpShell("cp /models/f /data; touch /models/f")}, "Read-only")
+	volumeHas(t, c, "f", "weights")
+}

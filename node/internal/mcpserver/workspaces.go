@@ -3,7 +3,6 @@ package mcpserver
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/node/internal/taskspec"
 )
 
 // maxWrites bounds the files of one call, because each is an audited API request.
@@ -77,8 +77,7 @@ func (c *call) createWorkspace(ctx context.Context, a createArgs) (workspaceSumm
 		err = errors.New("give either template or from")
 	case a.Template != "":
 		req, err = requestOf(ctx).Template(ctx, a.Template, func(template *client.WorkspaceRequest) error {
-			changes, _ := json.Marshal(spec) // only plain data
-			return json.Unmarshal(changes, template.Spec)
+			return taskspec.ApplyChanges(template.Spec, &spec)
 		})
 	case !reflect.ValueOf(spec).IsZero(): // without one, a restart keeps the old spec
 		req.Spec = &spec

@@ -3,6 +3,7 @@ package taskspec
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
@@ -69,6 +70,15 @@ func MergeVolumes(template, added []client.VolumeMount) []client.VolumeMount {
 		return slices.ContainsFunc(added, func(m client.VolumeMount) bool { return m.Name == old.Name || m.Target == old.Target })
 	}
 	return append(slices.DeleteFunc(slices.Clone(template), replaced), added...)
+}
+
+// ApplyChanges sets the fields of a template's spec that another sets, but adds to its volumes.
+func ApplyChanges(spec, changes *client.TaskSpec) error {
+	volumes := MergeVolumes(spec.Volumes, changes.Volumes)
+	text, _ := json.Marshal(changes) // only plain data
+	err := json.Unmarshal(text, spec)
+	spec.Volumes = volumes
+	return err
 }
 
 // needLayers keeps a task with volumes on the nodes that can mount them.

@@ -77,7 +77,7 @@ func (m *Manager) CreateTemplate(ctx context.Context, c *Request, req client.Tem
 		changes := spec
 		var err error
 		if spec, err = m.savedSpec(c.Caller, save); err == nil {
-			err = applyChanges(spec, changes)
+			err = taskspec.ApplyChanges(spec, changes)
 		}
 		if t.Blob = save.Blob; err != nil {
 			return nil, 0, err

@@ -126,7 +126,7 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 		if req.Spec == nil {
 			return nil
 		}
-		return applyChanges(template.Spec, req.Spec)
+		return taskspec.ApplyChanges(template.Spec, req.Spec)
 	})
 	if p, ok := errors.AsType[*client.Problem](err); ok {
 		return &problem.Error{Problem: *p}
@@ -135,15 +135,6 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 	req.From = resolved.From
 	req.FromSave = resolved.FromSave
 	req.AutoResume = cmp.Or(req.AutoResume, resolved.AutoResume)
-	return err
-}
-
-// applyChanges sets the fields of a spec that another sets, but adds to its volumes.
-func applyChanges(spec, changes *client.TaskSpec) error {
-	volumes := taskspec.MergeVolumes(spec.Volumes, changes.Volumes)
-	text, _ := json.Marshal(changes) // it was just decoded
-	err := json.Unmarshal(text, spec)
-	spec.Volumes = volumes
 	return err
 }
 
