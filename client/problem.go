@@ -12,11 +12,15 @@ type Problem struct {
 	Status int            `json:"status"`
 	Detail string         `json:"detail,omitempty"`
 	Errors []ProblemField `json:"errors,omitempty" doc:"Errors by location in the request"`
-	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space"`
+	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space or publishing"`
 }
 
 // ReasonNoSpace is the Problem.Reason of a conflict because a workspace's disk is full.
 const ReasonNoSpace = "no_space"
+
+// ReasonPublishing is the Problem.Reason of a conflict because a workspace is deleted, but its
+// changes to volumes are still being published. The locations of the errors are their names.
+const ReasonPublishing = "publishing"
 
 // The values of Problem.Reason for CodeUnavailable. With either, the request had no effect.
 const (

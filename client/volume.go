@@ -67,6 +67,14 @@ type VolumeUpdate struct {
 	Dismiss    bool   `json:"dismiss,omitempty" doc:"Forget the rollback"`
 }
 
+// The states of a Volume.
+const (
+	VolumePublished   = "published"   // the latest version has all changes
+	VolumeWriting     = "writing"     // its writer runs
+	VolumePublishing  = "publishing"  // its writer has ended, and the last changes are on their way
+	VolumeUnpublished = "unpublished" // changes cannot be published, or their node is down
+)
+
 // Volume is a named directory that outlives the sandboxes which mount it.
 type Volume struct {
 	Name       string     `json:"name"`
@@ -79,6 +87,7 @@ type Volume struct {
 	Version    uint64     `json:"version" doc:"0 until something is published"`
 	UpdatedAt  *time.Time `json:"updated_at,omitempty"`
 	UpdatedBy  string     `json:"updated_by,omitempty" doc:"The principal, task or workspace that published the latest version"`
+	State      string     `json:"state" enum:"published,writing,publishing,unpublished" doc:"publishing: the changes of a writer that has ended are on their way; unpublished: they cannot be published, or their node is down"`
 	HeldBy     string     `json:"held_by,omitempty" doc:"Its writer, as in: task t12, or: workspace dev"`
 	UnsavedOn  string     `json:"unsaved_on,omitempty" doc:"The node that may have changes which the latest version lacks"`
 	SaveError  string     `json:"save_error,omitempty" doc:"Why they could not be published"`

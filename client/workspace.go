@@ -232,9 +232,14 @@ func reportNotice(ctx context.Context, h http.Header) {
 	}
 }
 
-// DeleteWorkspace stops a workspace and discards its files.
+// DeleteWorkspace stops a workspace and discards its files. It waits until the workspace's
+// changes to volumes are published, and returns an error if they are not.
 func (c *Client) DeleteWorkspace(ctx context.Context, name string, opts ...CallOption) error {
-	return c.mutate(ctx, "delete workspace", http.MethodDelete, workspacePath(name), nil, nil, opts)
+	err := c.mutate(ctx, "delete workspace", http.MethodDelete, workspacePath(name), nil, nil, opts)
+	if p, ok := errors.AsType[*Problem](err); ok && p.Reason == ReasonPublishing {
+		return c.awaitPublishing(ctx, name, p)
+	}
+	return err
 }
 
 // ReadWorkspaceFile downloads one file. Paths are relative to /work, or inside it.

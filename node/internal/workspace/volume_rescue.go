@@ -139,6 +139,19 @@ func unsavedVolumesOn(volumes []fsm.VolumeRecord, node fsm.NodeView) (list []cli
 	return list
 }
 
+// VolumeState returns the State of a client.Volume.
+func VolumeState(v fsm.VolumeRecord) string {
+	switch {
+	case !v.Dirty:
+		return client.VolumePublished
+	case v.Publishing():
+		return client.VolumePublishing
+	case v.WriterRuns && v.SaveError == "":
+		return client.VolumeWriting
+	}
+	return client.VolumeUnpublished
+}
+
 // VolumeNotice describes a volume's rollback and failed save, or is empty.
 func VolumeNotice(v fsm.Volume) string {
 	if v.SaveError == "" {

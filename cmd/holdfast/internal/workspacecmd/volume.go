@@ -99,9 +99,9 @@ func volumeListCmd(a *cli.App) *cobra.Command {
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.VolumeList, error) {
 			return cl.Volumes(ctx)
 		}, func(l *client.VolumeList) {
-			rows := a.Table("NAME", "SIZE", "LIMIT", "VERSION", "SHARE", "WRITER", "OWNER")
+			rows := a.Table("NAME", "STATE", "SIZE", "LIMIT", "VERSION", "SHARE", "WRITER", "OWNER")
 			for _, v := range l.Volumes {
-				rows.Row(v.Name, cli.Size(v.SizeBytes), cli.Size(v.LimitBytes), fmt.Sprint(v.Version), v.Share, v.HeldBy, v.Owner)
+				rows.Row(v.Name, v.State, cli.Size(v.SizeBytes), cli.Size(v.LimitBytes), fmt.Sprint(v.Version), v.Share, v.HeldBy, v.Owner)
 				a.WarnIfAny(v.Notice)
 			}
 			rows.PrintThings(a.Out)
@@ -116,7 +116,7 @@ func volumeGetCmd(a *cli.App) *cobra.Command {
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Volume, error) {
 			return cl.Volume(ctx, args[0])
 		}, func(v *client.Volume) {
-			a.Fields("Name", v.Name, "Owner", v.Owner, "Share", v.Share, "Size", cli.Size(v.SizeBytes)+" of "+cli.Size(v.LimitBytes),
+			a.Fields("Name", v.Name, "State", v.State, "Owner", v.Owner, "Share", v.Share, "Size", cli.Size(v.SizeBytes)+" of "+cli.Size(v.LimitBytes),
 				"Created", cli.Stamp(&v.CreatedAt), "Version", fmt.Sprint(v.Version), "Published", cli.Stamp(v.UpdatedAt), "Published by", v.UpdatedBy,
 				"Writer", v.HeldBy, "Working copy on", v.UnsavedOn, "Notice", v.Notice)
 		}),

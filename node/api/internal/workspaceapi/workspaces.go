@@ -53,7 +53,7 @@ func (s *Routes) registerWorkspaces(server *core.Server) {
 	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "delete-workspace", Access: ForOwnerOrOperator, Method: http.MethodDelete, Path: "/v1/workspaces/{name}",
 		Summary: "Stop a workspace and discard its files", Mutation: true, Status: http.StatusNoContent,
-		Description: "Submitters delete their own workspaces, and operators any.",
+		Description: "Submitters delete their own workspaces, and operators any. It is a conflict if the workspace is deleted but its changes to a volume are not published.",
 	}), s.deleteWorkspace)
 }
 

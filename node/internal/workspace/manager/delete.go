@@ -3,6 +3,7 @@ package manager
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"holdfast/client"
@@ -17,35 +18,69 @@ import (
 
 // Delete stops a workspace and discards its files.
 func (m *Manager) Delete(ctx context.Context, c *Request, name string) (uint64, error) {
-	w, err := m.Find(ctx, c, c.Action, name)
+	_, err := m.Find(ctx, c, c.Action, name)
 	mayBeRetry := isNotFound(err) && fsm.ValidateWorkspaceName(name) == nil
 	if err != nil && !mayBeRetry {
 		return 0, err
 	}
 	cmd := fsm.DeleteWorkspace{Namespace: c.Namespace, Name: name, Owner: m.requiredOwner(c, "workspace")}
-	written := m.Record(w).Volumes
+	written := m.unpublishedBy(c.Namespace, name)
 	index, err := c.ProposeChange(ctx, fsm.CmdDeleteWorkspace, c.Key, cmd)
-	if err != nil {
+	if err != nil || len(written) == 0 {
 		return index, err
 	}
 	return index, m.awaitVolumes(ctx, name, written)
 }
 
-// publishWait ends before clients give up. Whoever mounts the volume next waits for the rest.
+// unpublishedBy returns the volumes that may lack changes of a workspace. For the sake of a
+// retry, it also finds those of one that has just been deleted.
+func (m *Manager) unpublishedBy(namespace, name string) (written []fsm.Volume) {
+	for v := range fsm.Volumes.Scan(m.Host.State, namespace+"/", "") {
+		if v.Dirty && m.lastWriter(v) == name {
+			written = append(written, v)
+		}
+	}
+	return written
+}
+
+// lastWriter returns the workspace that has last opened a volume, or "" if a plain task has.
+func (m *Manager) lastWriter(v fsm.Volume) string {
+	var spec fsm.Spec
+	task, kept := m.Host.State.Task(v.Writer.Task)
+	if !kept || fsm.Unmarshal(task.SpecBytes, &spec) != nil {
+		return v.Holder.Workspace
+	}
+	return spec.Workspace
+}
+
+// publishWait ends before clients give up. They then wait by asking for the volume.
 const publishWait = 8 * time.Second
 
-// awaitVolumes returns an error if the changes of a deleted workspace to its volumes cannot be published.
+// awaitVolumes returns an error unless the changes of a deleted workspace to its volumes are published.
 func (m *Manager) awaitVolumes(ctx context.Context, name string, written []fsm.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, publishWait)
 	defer cancel()
+	deletedBut := func(format string, args ...any) *problem.Error {
+		return problem.New(client.CodeConflict, "workspace %s was deleted, but %s", name, fmt.Sprintf(format, args...)).WithEffect(problem.EffectOK)
+	}
+	var pending []client.ProblemField
 	for _, before := range written {
 		v, _ := workspace.AwaitVolume(ctx, m.Host.State, before.Key())
-		if v.Dirty && v.Writer == before.Writer && !v.Publishing() {
-			return problem.New(client.CodeConflict, "workspace %s was deleted, but its changes to volume %s stay on node %s until they can be published: %s",
-				name, v.Name, v.Home.Name, cmp.Or(v.SaveError, "that node is down")).WithEffect(problem.EffectOK)
+		switch {
+		case v.Rollback.Copy == before.Copy.ID:
+			return deletedBut("%s", workspace.VolumeNotice(v.Volume))
+		case workspace.VolumeState(v) == client.VolumeUnpublished:
+			return deletedBut("its changes to volume %s stay on node %s until they can be published: %s", v.Name, v.Home.Name, cmp.Or(v.SaveError, "that node is down"))
+		case v.Dirty && v.Writer == before.Writer:
+			pending = append(pending, client.ProblemField{Location: v.Name, Message: "see holdfast volume get " + v.Name})
 		}
 	}
-	return nil
+	if len(pending) == 0 {
+		return nil
+	}
+	p := deletedBut("its changes to volumes are still being published").WithReason(client.ReasonPublishing)
+	p.Errors = pending
+	return p
 }
 
 // DeleteSave deletes a named save.

@@ -4,9 +4,12 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/statetest"
+	"holdfast/sandbox"
 )
 
 // deletable is a kind of object. Those of these tests are named x.
@@ -98,4 +101,54 @@ func TestBuiltInTemplateIsNotCalledMissing(t *testing.T) {
 	if err := remove(); !refuses(err, client.CodeNotFound, "is built in") {
 		t.Errorf("itself: %v", err)
 	}
+}
+
+// startWriter makes x a running workspace that has opened a volume, and returns its final save.
+func (r *rig) startWriter() fsm.SaveVolume {
+	r.state.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
+		ID: statetest.NodeID, Name: "n", Addr: "n:1", CPUMillis: 8000, MemoryBytes: 8 << 30, Incarnation: 1, FeatureLevel: fsm.FeatureLevel,
+		Abilities: []string{sandbox.AbilityWritable},
+	}})
+	r.state.Must(fsm.CmdCreateVolume, fsm.CreateVolume{Namespace: fsm.DefaultNamespace, Name: "data"})
+	spec := &client.TaskSpec{Volumes: []client.VolumeMount{{Name: "data", Target: "/data", Mode: client.VolumeReadWrite}}}
+	if _, err := r.create(admin, client.WorkspaceRequest{Name: "x", Spec: spec}); err != nil {
+		r.t.Fatal(err)
+	}
+	r.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: 1, Attempt: 1, Node: statetest.NodeID}}})
+	v, _ := fsm.FindVolume(r.state.State, fsm.DefaultNamespace, "data")
+	writer := fsm.VolumeWriter{Task: 1, Attempt: 1}
+	r.state.Must(fsm.CmdOpenVolume, fsm.OpenVolume{Ref: v.Ref(), By: writer, Copy: "copy"})
+	return fsm.SaveVolume{Ref: v.Ref(), By: writer, Final: true}
+}
+
+// repeated is a request that the state machine has already applied.
+type repeated struct{ Call }
+
+func (repeated) ProposeChange(context.Context, fsm.CommandType, string, any) (uint64, error) {
+	return 1, nil
+}
+
+// guards P17
+func TestDeletingAWriterSucceedsOnlyOnceItsChangesArePublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		save := r.startWriter()
+		request := r.request(admin, "delete-workspace")
+		for range 2 {
+			if _, err := r.Delete(t.Context(), request, "x"); !refuses(err, client.CodeConflict, "still being published") {
+				t.Errorf("before the save: %v", err)
+			}
+			request.Call = repeated{request.Call}
+		}
+		failed := save
+		failed.Error = "over quota"
+		r.state.Must(fsm.CmdSaveVolume, failed)
+		if _, err := r.Delete(t.Context(), request, "x"); !refuses(err, client.CodeConflict, failed.Error) {
+			t.Errorf("after a failed save: %v", err)
+		}
+		r.state.Must(fsm.CmdSaveVolume, save)
+		if _, err := r.Delete(t.Context(), request, "x"); err != nil {
+			t.Errorf("after the save: %v", err)
+		}
+	})
 }

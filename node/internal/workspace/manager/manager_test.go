@@ -40,7 +40,7 @@ func newRig(t *testing.T) *rig {
 	h.Pipeline.State = h.State
 	for _, action := range []string{
 		"create-workspace", "start-workspace", "exec-workspace", "delete-workspace", "delete-workspace-save", "delete-template", ReadAction,
-		"commit-workspace", "import-image", "get-workspace-image",
+		"commit-workspace", "import-image", "get-workspace-image", taskspec.ReadVolume, taskspec.WriteVolume,
 	} {
 		h.Pipeline.DefineNamespaced(action, policy.Rule{Least: fsm.RoleAdmin, Own: fsm.RoleSubmitter})
 	}
