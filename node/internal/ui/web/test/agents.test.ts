@@ -183,6 +183,24 @@ test("backups", async () => {
   assertNoErrors();
 });
 
+test("volumes", async () => {
+  await visit(page, "storage");
+  await see(page, "No volumes");
+  holdfast("volume", "create", "notes", "--size", "32MiB");
+  holdfast("workspace", "create", "writer", "--volume", "notes:/notes:rw");
+  holdfast("workspace", "exec", "writer", "--", "sh", "-c", "seq 100000 >/notes/today");
+  holdfast("workspace", "save", "writer");
+  await see(page, /notes.*writing.*KiB of 32 MiB.*workspace writer/, "tr");
+  await look("volumes");
+  await page.locator("tr", { hasText: "notes" }).getByRole("button", { name: "Delete" }).click();
+  await press(page, "Delete");
+  await see(page, "is in use by workspace writer", "dialog");
+  holdfast("workspace", "delete", "writer");
+  await confirm("Delete");
+  await see(page, "No volumes");
+  assertNoErrors(/409/);
+});
+
 test("settings and storage", async () => {
   await visit(page, "settings");
   await see(page, /egress.max_bytes.*16 GiB/, "tr");

@@ -106,6 +106,7 @@ interface Volume {
   name: string;
   owner: string;
   share: string;
+  state: string;
   size_bytes: number;
   limit_bytes: number;
   version: number;
@@ -130,6 +131,7 @@ function Volumes() {
               hint="Create one with holdfast volume create."
               columns={{
                 Volume: (v) => <strong>{v.name}</strong>,
+                State: (v) => v.state,
                 Size: (v) => `${bytes(v.size_bytes)} of ${bytes(v.limit_bytes)}`,
                 Version: (v) => String(v.version),
                 Published: (v) => v.updated_at && <Time at={v.updated_at} />,
