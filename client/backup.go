@@ -76,6 +76,8 @@ func (c *Client) SaveState(ctx context.Context, w io.Writer) (chunks []StoredChu
 		if chunks, err = readState(multipart.NewReader(resp.Body, params["boundary"]), w); err != nil {
 			return &permanentError{err} // w may hold a part
 		}
+		// Closing before the end would fail the server's last write, and it would record a failure.
+		_, _ = io.CopyN(io.Discard, resp.Body, maxAnswer)
 		return nil
 	})
 	return chunks, err
