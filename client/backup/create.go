@@ -53,6 +53,7 @@ type Created struct {
 	Info
 	CopiedBytes int64    `json:"copied_bytes"` // of content that the location lacked
 	Deleted     []string `json:"deleted,omitempty"`
+	Notice      string   `json:"notice,omitempty"` // names the volumes and workspaces whose latest changes it may lack
 
 	Damaged []Inspection `json:"damaged,omitempty"` // with Recheck: backups whose index or state is damaged
 }
@@ -132,7 +133,8 @@ func (r *Repository) create(ctx context.Context, src Source, opt Options) (*Crea
 	for pass := range maxPasses {
 		sum := sha256.New()
 		err := r.write(ctx, stateFile(c.Name), r.secret, func(w io.Writer) (err error) {
-			chunks, err = src.SaveState(ctx, io.MultiWriter(w, sum))
+			noting := client.WithNotice(ctx, func(notice string) { c.Notice = notice })
+			chunks, err = src.SaveState(noting, io.MultiWriter(w, sum))
 			return err
 		})
 		if err != nil {

@@ -128,6 +128,7 @@ content, the rest is backed up and the exit code is 1.`,
 			if done(); created == nil {
 				return err
 			}
+			a.WarnIfAny(created.Notice)
 			if created.Repaired > 0 {
 				a.Warn("%d chunks in %s were damaged or gone, and were copied again. Check that storage, and verify the older backups.", created.Repaired, loc)
 			}

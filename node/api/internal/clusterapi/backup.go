@@ -17,6 +17,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workspace"
 )
 
 const (
@@ -110,6 +111,9 @@ func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *stru
 func (b *backupRoutes) saveBackup(ctx context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
 	if _, err := b.Barrier(ctx, core.ReadParams{}); err != nil {
 		return nil, err
+	}
+	if notice := workspace.BackupNotice(b.state); notice != "" {
+		c.W.Header().Set(client.NoticeHeader, notice)
 	}
 	out := bufio.NewWriterSize(c.W, 64<<10) // keeps the first error
 	parts := multipart.NewWriter(out)
