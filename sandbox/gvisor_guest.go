@@ -51,6 +51,8 @@ type Guest struct {
 	done   chan struct{} // closed when result is final
 	result Result
 
+	statusChanged chan struct{} // capacity 1; busy or quiet may have changed
+
 	endedAlone bool // not with all guests of the node, as at the end of its lease
 
 	mu    sync.Mutex
@@ -62,6 +64,7 @@ type Guest struct {
 
 func newGuest(runtime *GVisor, spec Spec) *Guest {
 	g := &Guest{runtime: runtime, spec: spec, protocol: agent.Version, started: time.Now(), done: make(chan struct{})}
+	g.statusChanged = make(chan struct{}, 1)
 	g.mountsTmp = spec.SeparateTmp
 	g.dialAgent = g.jail.dialAgent
 	g.user = *cmp.Or(spec.User, &User{})
@@ -75,6 +78,8 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 		go s.run()
 	}
 	go g.enforceTimes(ctx)
+	var reporting sync.WaitGroup
+	reporting.Go(g.reportGrowth)
 	exited := make(chan *agent.Exit, 1)
 	go func() { exited <- g.followStatus() }()
 	_ = waitGone(g.kernel) // it is closed only below
@@ -86,6 +91,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	g.Kill(EndLost)
 	g.awaitEmpty()
 	g.status.Close()
+	reporting.Wait()
 
 	use := g.group.Usage()
 	g.result = g.judge(<-exited, why, use)
@@ -109,6 +115,10 @@ func (g *Guest) followStatus() *agent.Exit {
 		}
 		g.busy.Store(reply.Busy)
 		g.quiet.Store(reply.Quiet)
+		select {
+		case g.statusChanged <- struct{}{}:
+		default:
+		}
 		pause(g.alive, statusPause)
 	}
 }

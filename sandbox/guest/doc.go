@@ -8,4 +8,5 @@
 // Everything in it is part of a memory image, and carries on after a restore.
 //
 // One goroutine reaps processes, one guards the memory limit, and each connection has one.
+// The guard polls only while memory grows, which the node reports.
 package guest

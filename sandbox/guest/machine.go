@@ -22,6 +22,9 @@ type Machine struct {
 	stopping    context.Context
 	stop        context.CancelFunc
 
+	growthReporters atomic.Int32  // open connections of agent.OpGrowth
+	grown           chan struct{} // capacity 1
+
 	mu       sync.Mutex // held while a process starts, so that it is not reaped before it is known
 	config   agent.Run
 	children map[int]*Process
@@ -33,7 +36,7 @@ type Machine struct {
 }
 
 func newMachine() *Machine {
-	m := &Machine{children: map[int]*Process{}, changed: make(chan struct{})}
+	m := &Machine{children: map[int]*Process{}, changed: make(chan struct{}), grown: make(chan struct{}, 1)}
 	m.quiet.changed = make(chan struct{}, 1)
 	m.stopping, m.stop = context.WithCancel(context.Background())
 	ended := make(chan os.Signal, 1)

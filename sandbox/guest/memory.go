@@ -3,28 +3,25 @@ package guest
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
 )
 
 // To the host, a sandbox is one process, which it can only kill whole. So the sandbox's
 // cgroup has some headroom, and the agent kills the largest processes at the limit.
 const (
-	// fastestGrowth, in bytes a second, says how soon the limit could be reached.
-	fastestGrowth = 2 << 30
-	minGuardPause = 10 * time.Millisecond
-	maxGuardPause = time.Second
 	// releaseTime is how long gVisor may take to give back the memory of a process.
 	releaseTime = 2 * time.Second
 	// maxUnstopped is how many processes may run on while the agent chooses victims. It gets no
 	// more CPU time than each of them, so more could use up the headroom meanwhile.
 	maxUnstopped = 4
-	// calmGrowthBytes, from one look to the next, leaves the agent no time for a census.
-	calmGrowthBytes = 1 << 20
 )
 
 // guardMemory runs for ever, and sleeps while the agent is alone.
@@ -44,15 +41,42 @@ func (m *Machine) guardMemory() {
 			free = m.enforceLimit(before < 2*growth, last.stopped)
 		}
 		growth = max(before-free, growth/2)
-		if growth >= calmGrowthBytes {
+		growing := growth >= agent.GrowthBytes
+		if growing { // there is no time for a census
 			m.quiet.set(false)
 		} else if time.Since(last.at) >= censusInterval {
 			next := takeCensus(allProcesses())
 			m.quiet.set(next.quietSince(last))
 			last = next
 		}
-		pause := time.Duration(float64(free) / fastestGrowth * float64(time.Second))
-		time.Sleep(min(max(pause, minGuardPause), maxGuardPause))
+		if growing || m.growthReporters.Load() == 0 {
+			time.Sleep(agent.LookPause(free))
+			continue
+		}
+		select {
+		case <-m.grown:
+		case <-time.After(censusInterval - time.Since(last.at)):
+		}
+	}
+}
+
+// followGrowth serves agent.OpGrowth. A look from inside takes gVisor a millisecond of CPU time,
+// so the guard leaves it to the node to watch memory that does not grow.
+func (m *Machine) followGrowth(reports io.Reader) {
+	m.growthReporters.Add(1)
+	defer m.wakeGuard()
+	defer m.growthReporters.Add(-1)
+	for buf := make([]byte, 64); ; m.wakeGuard() {
+		if _, err := reports.Read(buf); err != nil {
+			return
+		}
+	}
+}
+
+func (m *Machine) wakeGuard() {
+	select {
+	case m.grown <- struct{}{}:
+	default:
 	}
 }
 
@@ -96,7 +120,7 @@ func (m *Machine) enforceLimit(imminent bool, jobs []int) int64 {
 		_ = unix.Kill(pid, unix.SIGKILL) // it may have exited since
 	}
 	for deadline := time.Now().Add(releaseTime); free <= 0 && time.Now().Before(deadline); free = m.freeBytes() {
-		time.Sleep(minGuardPause)
+		time.Sleep(agent.MinLookPause)
 	}
 	return free
 }

@@ -123,6 +123,10 @@ func (s *server) serve(conn *net.TCPConn) {
 		if reply(agent.Reply{}, nil) {
 			s.session(conn)
 		}
+	case agent.OpGrowth:
+		if reply(agent.Reply{}, nil) {
+			s.machine.followGrowth(conn)
+		}
 	}
 }
 

@@ -74,6 +74,8 @@ var (
 type Op string
 
 // The operations. After the reply to OpDial or OpSession, the connection carries their data.
+// After that to OpGrowth, the node sends a byte whenever the sandbox has taken GrowthBytes more
+// memory. An older agent closes the connection instead of replying.
 const (
 	OpSetKeys Op = "set-keys"
 	OpRun     Op = "run"
@@ -83,6 +85,7 @@ const (
 	OpRead    Op = "read"
 	OpDial    Op = "dial"
 	OpSession Op = "session"
+	OpGrowth  Op = "growth"
 )
 
 // Request has the fields of its Op.
