@@ -56,6 +56,7 @@ func serveAsAgent(m machine, shared *resources, conn net.Conn) {
 	if handle := r.Request.Handle; handle != "" {
 		p.link = shared.links.add(handle, conn, r.Released)
 		defer shared.links.remove(handle)
+		_ = rpc.WriteFrame(conn, frame{Linked: true}) // the link notices a broken connection
 	}
 	a := &attempt.Attempt{Sandbox: sandbox.Spec{Env: r.Env, WorkDir: r.WorkDir, Build: r.Build}}
 	a.Spec = &fsm.Spec{DiskBytes: r.DiskBytes, Writable: true}
@@ -152,6 +153,11 @@ func relayFrames(agent net.Conn, p *peer) (client.ExecResult, error) {
 			return client.ExecResult{}, checkedError(f.Err)
 		case f.Output.Result != nil:
 			return checkedResult(*f.Output.Result), nil
+		case f.Linked:
+			p.endCall()
+			continue
+		case f.Rejoined != nil:
+			p.endCall()
 		}
 		if err := p.send(frame{Ack: f.Ack, Rejoined: f.Rejoined, Output: client.ExecOutput{Stdout: f.Output.Stdout, Stderr: f.Output.Stderr}}); err != nil {
 			return client.ExecResult{}, err

@@ -160,6 +160,7 @@ type frame struct {
 	Closing     bool   `cbor:"85,keyasint,omitempty"` // during OpConnect: the workspace is about to stop or move
 	Interrupted bool   `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
 	Rejoined    *int64 `cbor:"87,keyasint,omitempty"` // accepts an OpRejoin: the frames of input that the agent has
+	Linked      bool   `cbor:"88,keyasint,omitempty"` // from the agent to the node: the session can now be rejoined
 }
 
 func refusal(e *rpc.Error) error {

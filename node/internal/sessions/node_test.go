@@ -65,7 +65,9 @@ type testWorkspace struct {
 	done    chan struct{}
 	end     func() // ends the sandbox
 
+	agentDelay        time.Duration // before it accepts a session
 	stopping          atomic.Bool
+	calls             atomic.Int32 // that a sleep would cut off
 	sessions          atomic.Int32 // that have entered and not left
 	started, commands atomic.Int32 // so far, and running
 }
@@ -92,10 +94,15 @@ func (n *twoNodes) startWorkspace(namespace string) *testWorkspace {
 func (w *testWorkspace) Done() <-chan struct{} { return w.done }
 func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: sandbox.EndCancelled} }
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
-func (w *testWorkspace) BeginCall() func()     { return func() {} }
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
+func (w *testWorkspace) BeginCall() func() {
+	w.calls.Add(1)
+	return func() { w.calls.Add(-1) }
+}
+
 func (w *testWorkspace) OpenSession(context.Context) (net.Conn, error) {
+	time.Sleep(w.agentDelay)
 	ours, theirs := net.Pipe()
 	machine := cmp.Or(w.origin, w)
 	go serveAsAgent(machine, machine.agent, theirs)

@@ -21,12 +21,15 @@ type peer struct {
 	input   chan client.ExecInput
 	unread  client.ExecInput // see Read
 
+	// endCall says that a sleep would no longer cut the session off, because the agent has its link.
+	endCall func()
+
 	largeChunks bool // see Request
 	interrupted bool // see frame
 }
 
 func newPeer(conn net.Conn) *peer {
-	return &peer{conn: conn, input: make(chan client.ExecInput, inputWindow)}
+	return &peer{conn: conn, input: make(chan client.ExecInput, inputWindow), endCall: func() {}}
 }
 
 func (p *peer) send(f frame) error {

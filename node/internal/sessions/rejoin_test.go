@@ -109,3 +109,30 @@ func TestCommandThatNobodyRejoinsEnds(t *testing.T) {
 		})
 	}
 }
+
+// A checkpoint that comes before the agent has a command would lose it.
+func TestSessionIsACallUntilItCanBeRejoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		origin := newTwoNodes(t).startWorkspace("team")
+		first, second := origin.restored(), origin.restored()
+		first.agentDelay, second.agentDelay = time.Second, time.Second
+		expect := func(w *testWorkspace, when string, want int32) {
+			t.Helper()
+			synctest.Wait()
+			if got := w.calls.Load(); got != want || w.sessions.Load() != 1 {
+				t.Errorf("%s: %d calls in %d sessions, want %d in one", when, got, w.sessions.Load(), want)
+			}
+		}
+		session := first.mustOpen(KindCommand)
+		session.Reopen = func(context.Context, Op) (*Session, error) { return second.open(KindCommand) }
+		expect(first, "before its request", 1)
+		go session.Run(t.Context(), Request{Op: OpExec, Command: []string{"sleep"}}, Streams{})
+		expect(first, "on its way to the agent", 1)
+		time.Sleep(time.Second)
+		expect(first, "at the agent", 0)
+		first.end()
+		expect(second, "while it rejoins", 1)
+		time.Sleep(time.Second)
+		expect(second, "once it has rejoined", 0)
+	})
+}

@@ -227,6 +227,8 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 	}
 	var req Request
 	if in.workspace != nil {
+		p.endCall = sync.OnceFunc(in.workspace.BeginCall())
+		defer p.endCall()
 		leave, ok := in.workspace.Enter()
 		if !ok {
 			_ = p.send(frame{Err: errNotRunning})
@@ -264,13 +266,11 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 		return in.operate(ctx, req, p)
 	}
 	if req.Op == OpSave || req.Op == OpStop || req.Op == OpRelocate {
+		p.endCall()
 		if req.Memory && req.Op != OpRelocate {
 			defer in.releaseLinks()()
 		}
 		return in.workspace.Control(ctx, req)
-	}
-	if req.Handle == "" { // it cannot rejoin
-		defer in.workspace.BeginCall()()
 	}
 	done := in.workspace.BeginWrite()
 	defer done()

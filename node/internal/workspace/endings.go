@@ -59,7 +59,7 @@ func evictionEnding(now time.Time) lifecycle.End {
 
 // urgentEnding is for a node whose sandboxes really use more than it offers.
 func urgentEnding(now time.Time) lifecycle.End {
-	return lifecycle.End{Cause: lifecycle.Eviction, Why: memoryReason, CallsUntil: now.Add(urgentCallWait)}
+	return lifecycle.End{Cause: lifecycle.Eviction, Why: memoryReason, Turn: true, Settle: time.Second, CallsUntil: now.Add(urgentCallWait)}
 }
 
 func diskEnding(why error) lifecycle.End {

@@ -32,7 +32,7 @@ type Ending struct {
 	Why   string // for people
 
 	FilesOnly bool // do not keep the processes
-	Turn      bool // of a Sleep: the workspace is at work, and its sessions wait for its next turn
+	Turn      bool // the workspace is at work, and its sessions wait for its next turn
 	Evicted   bool // set by Step: an Eviction is among its causes
 
 	Grace      time.Duration // for processes that are not kept
@@ -52,6 +52,7 @@ func (e Ending) merge(other Ending) Ending {
 	if other.Cause < Eviction {
 		return e
 	}
+	e.Turn = e.Turn || other.Turn
 	e.Grace = min(e.Grace, other.Grace)
 	e.Settle = min(e.Settle, other.Settle)
 	if other.CallsUntil.Before(e.CallsUntil) {
