@@ -117,3 +117,16 @@ func (g *Guest) ReadFile(ctx context.Context, name string, maxBytes int64) ([]by
 	reply, err := g.call(ctx, agent.Request{Op: agent.OpRead, Path: name, MaxBytes: maxBytes})
 	return reply.Content[:min(int64(len(reply.Content)), maxBytes)], err
 }
+
+// Busy reports, at no cost, whether the agent has said that it is not alone. That report can
+// arrive later than the result of the session that has started a process.
+func (g *Guest) Busy() bool { return g.busy.Load() }
+
+// AskBusy is Busy without that delay. An agent that does not respond in time counts as busy.
+func (g *Guest) AskBusy(ctx context.Context) bool {
+	reply, err := g.call(ctx, agent.Request{Op: agent.OpBusy})
+	if err != nil {
+		return ctx.Err() != nil || g.Busy()
+	}
+	return reply.Busy
+}

@@ -185,3 +185,15 @@ func TestGuestIsKilledBeforeTheNode(t *testing.T) {
 		t.Errorf("its cgroup has %d processes", found)
 	}
 }
+
+func TestGuestSaysWhetherItIsAlone(t *testing.T) {
+	m := newMachine(t)
+	busy := m.start(t, m.spec(t, "echo >/tmp/started; sleep 600"), "")
+	awaitLines(t, busy, "/tmp/started", 1)
+	empty := m.spec(t, "")
+	empty.Idle = true
+	alone := m.start(t, empty, "")
+	if !busy.AskBusy(t.Context()) || alone.AskBusy(t.Context()) {
+		t.Errorf("with a process: %t; without: %t", busy.AskBusy(t.Context()), alone.AskBusy(t.Context()))
+	}
+}

@@ -101,6 +101,9 @@ func (s *server) serve(conn *net.TCPConn) {
 		reply(agent.Reply{}, nil)
 	case agent.OpRun:
 		s.machine.run(req.Run, reply)
+	case agent.OpBusy:
+		busy, _ := s.machine.state()
+		reply(agent.Reply{Busy: busy}, nil)
 	case agent.OpStop:
 		s.machine.stop()
 		reply(agent.Reply{}, nil)

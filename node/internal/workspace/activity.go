@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -28,6 +29,29 @@ type activity struct {
 	observedAt   time.Time // of load
 	grewAt       time.Time // when its memory last did
 	cpuMillis    float64   // a moving average
+}
+
+// lateReporter is a sandbox that may report a process after the session that started it has ended.
+type lateReporter interface {
+	Busy() bool
+	AskBusy(context.Context) bool
+}
+
+var _ lateReporter = (*sandbox.Guest)(nil)
+
+// reportsProcesses costs less than a look.
+func (in *instance) reportsProcesses() bool {
+	guest, late := in.sandbox.(lateReporter)
+	return late && guest.Busy()
+}
+
+// hasUnreportedProcesses asks a sandbox that seems to have no processes.
+func (in *instance) hasUnreportedProcesses() bool {
+	const askTimeout = 5 * time.Second
+	ctx, cancel := context.WithTimeout(in.ctx, askTimeout)
+	defer cancel()
+	guest, late := in.sandbox.(lateReporter)
+	return late && guest.AskBusy(ctx)
 }
 
 func (a *activity) hasProcesses() bool { return a.load.Processes > a.ownProcesses }
@@ -76,7 +100,7 @@ func (in *instance) observe(now time.Time) {
 	wasWriting := in.writers > 0
 	usedAt := in.usedAt
 	s.mu.Unlock()
-	if !awake {
+	if !awake && !in.reportsProcesses() {
 		return
 	}
 	load := in.sandbox.Load()

@@ -53,6 +53,23 @@ func (in *instance) interruption(now time.Time) interruption {
 	}
 }
 
+// noteInterruption is for a workspace that takes no more sessions, and is about to be paused. If
+// that has neither sessions nor processes, it will not resume by itself, so the sandbox must confirm it.
+func (in *instance) noteInterruption() {
+	s := in.service
+	in.observe(time.Now())
+	s.mu.Lock()
+	was := in.interruption(time.Now())
+	doubtful := in.used && !was.hadProcesses
+	s.mu.Unlock()
+	if doubtful {
+		was.hadProcesses = in.hasUnreportedProcesses()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in.interrupted = was
+}
+
 // disruptionOf describes an ending, and reports whether it is one. kept says whether the
 // processes were saved.
 func disruptionOf(life lifecycle.Life, was interruption, kept bool) (d disruption, is bool) {

@@ -91,10 +91,7 @@ func (in *instance) writeLastCheckpoint() (inCall bool, err error) {
 	if err := in.ctx.Err(); err != nil { // it has ended by itself
 		return false, err
 	}
-	in.observe(time.Now())
-	in.service.mu.Lock()
-	in.interrupted = in.interruption(time.Now())
-	in.service.mu.Unlock()
+	in.noteInterruption()
 	c := in.checkpoint(in.ctx)
 	in.lastCheckpoint = c
 	if c.err != nil {

@@ -86,6 +86,7 @@ const (
 	OpDial    Op = "dial"
 	OpSession Op = "session"
 	OpGrowth  Op = "growth"
+	OpBusy    Op = "busy" // an older agent does not know it either
 )
 
 // Request has the fields of its Op.
