@@ -29,6 +29,7 @@ type relayed struct {
 	DiskBytes int64    `cbor:"4,keyasint"`
 	Attempt   uint32   `cbor:"5,keyasint"`
 	Released  bool     `cbor:"85,keyasint,omitempty"` // it begins after an OpRelease
+	Workspace string   `cbor:"86,keyasint,omitempty"`
 	Build     bool     `cbor:"127,keyasint,omitempty"`
 }
 
@@ -54,7 +55,7 @@ func serveAsAgent(m machine, shared *resources, conn net.Conn) {
 		return
 	}
 	if handle := r.Request.Handle; handle != "" {
-		p.link = shared.links.add(handle, conn, r.Released)
+		p.link = shared.links.add(r, conn)
 		defer shared.links.remove(handle)
 		_ = rpc.WriteFrame(conn, frame{Linked: true}) // the link notices a broken connection
 	}
@@ -122,6 +123,7 @@ func (in *target) relay(ctx context.Context, req Request, p *peer) (client.ExecR
 	}
 	first := relayed{Request: req, Env: in.Sandbox.Env, WorkDir: in.Sandbox.WorkDir, DiskBytes: in.Spec.DiskBytes, Attempt: in.Ref().Attempt}
 	first.Build = in.Sandbox.Build
+	first.Workspace = in.Spec.Workspace
 	first.Released = in.relayed.releases.Load() > 0
 	if rpc.WriteFrame(conn, first) != nil {
 		return client.ExecResult{}, errAgentLost

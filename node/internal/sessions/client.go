@@ -95,6 +95,7 @@ const (
 	OpAbandon Op = 41 // from the node to the agent: that session's caller has left
 	OpRelease Op = 42 // likewise: the current sessions end with their connections
 	OpRetain  Op = 43 // undoes OpRelease
+	OpDisown  Op = 44 // ends the sessions of other workspaces than Request.Path
 )
 
 // Request is the server's first frame. The rest are client.ExecInput.

@@ -32,6 +32,8 @@ var (
 
 // link carries a session's frames over one connection after another.
 type link struct {
+	workspace string // that its server addressed
+
 	current  atomic.Pointer[leg]
 	released atomic.Bool // nobody will rejoin it; see OpRelease
 	answered atomic.Bool
@@ -146,12 +148,13 @@ type links struct {
 }
 
 // add returns a new link, which the caller must remove.
-func (t *links) add(handle string, conn net.Conn, released bool) *link {
+func (t *links) add(r relayed, conn net.Conn) *link {
 	l := newLink(conn)
-	l.released.Store(released)
+	l.workspace = r.Workspace
+	l.released.Store(r.Released)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.all[handle] = l
+	t.all[r.Request.Handle] = l
 	return l
 }
 
@@ -169,6 +172,17 @@ func (t *links) setReleased(released bool) {
 	defer t.mu.Unlock()
 	for _, l := range t.all {
 		l.released.Store(released)
+	}
+}
+
+// disown ends the links of all workspaces but one.
+func (t *links) disown(workspace string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, l := range t.all {
+		if l.workspace != workspace {
+			l.end()
+		}
 	}
 }
 
@@ -200,6 +214,8 @@ func (t *links) serve(req Request, conn net.Conn) bool {
 		t.remove(req.Handle)
 	case OpRelease, OpRetain:
 		t.setReleased(req.Op == OpRelease)
+	case OpDisown:
+		t.disown(req.Path)
 	default:
 		return false
 	}

@@ -73,14 +73,22 @@ type testWorkspace struct {
 }
 
 func (n *twoNodes) startWorkspace(namespace string) *testWorkspace {
+	return n.start(namespace, "dev", nil)
+}
+
+// start restores the memory of origin, unless that is nil.
+func (n *twoNodes) start(namespace, name string, origin *testWorkspace) *testWorkspace {
 	n.lastTask++
-	w := &testWorkspace{nodes: n, done: make(chan struct{}), agent: newResources(newPools(0), namespace)}
+	w := &testWorkspace{nodes: n, origin: origin, done: make(chan struct{}), agent: newResources(newPools(0), namespace)}
 	w.end = sync.OnceFunc(func() { close(w.done) })
 	w.task = &fsm.TaskView{ID: n.lastTask, Attempt: 1, Node: "worker", Shape: &fsm.Shape{Namespace: namespace}}
 	w.attempt = &attempt.Attempt{Host: n.worker.host}
 	w.attempt.Key.Task = w.task.ID
 	w.attempt.Key.Attempt = w.task.Attempt
-	w.attempt.Spec = &fsm.Spec{Shape: *w.task.Shape}
+	w.attempt.Spec = &fsm.Spec{Shape: *w.task.Shape, Workspace: name}
+	if origin != nil {
+		w.attempt.Memory = new(attempt.Memory)
+	}
 	n.worker.Accept(w.attempt, w)
 	w.attempt.Started(w)
 	n.t.Cleanup(func() {

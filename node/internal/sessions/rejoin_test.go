@@ -16,11 +16,7 @@ import (
 
 // restored returns another attempt with the same agent and commands. Ending it leaves those alive,
 // as a checkpoint does.
-func (w *testWorkspace) restored() *testWorkspace {
-	next := w.nodes.startWorkspace("team")
-	next.origin = w
-	return next
-}
+func (w *testWorkspace) restored() *testWorkspace { return w.nodes.start("team", "dev", w) }
 
 func TestCommandOutlastsSleeps(t *testing.T) {
 	for seed := range uint64(10) {
@@ -68,7 +64,7 @@ func TestCommandOutlastsSleeps(t *testing.T) {
 }
 
 func TestCommandThatNobodyRejoinsEnds(t *testing.T) {
-	for _, cause := range []string{"its caller leaves", "its user stops it", "its processes are lost", "it stays stopped"} {
+	for _, cause := range []string{"its caller leaves", "its user stops it", "its processes are lost", "it stays stopped", "it is forked"} {
 		synctest.Test(t, func(t *testing.T) {
 			nodes := newTwoNodes(t)
 			origin := nodes.startWorkspace("team")
@@ -98,6 +94,9 @@ func TestCommandThatNobodyRejoinsEnds(t *testing.T) {
 			case "its user stops it":
 				nodes.worker.running(w.attempt.Ref()).releaseLinks()
 				w.end()
+			case "it is forked":
+				w.end()
+				nodes.start("team", "fork", origin)
 			default:
 				w.end()
 				time.Sleep(rejoinWait)
@@ -115,6 +114,7 @@ func TestSessionIsACallUntilItCanBeRejoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		origin := newTwoNodes(t).startWorkspace("team")
 		first, second := origin.restored(), origin.restored()
+		synctest.Wait()
 		first.agentDelay, second.agentDelay = time.Second, time.Second
 		expect := func(w *testWorkspace, when string, want int32) {
 			t.Helper()

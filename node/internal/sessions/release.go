@@ -39,6 +39,10 @@ func (in *target) tellAgent(req Request) {
 	}
 }
 
+// disownLinks follows a restore. The image of a workspace that its node had suspended has sessions
+// that wait for a rejoin, and a fork must not carry on with their commands.
+func (in *target) disownLinks() { in.tellAgent(Request{Op: OpDisown, Path: in.Spec.Workspace}) }
+
 // releaseLinks is for a checkpoint that a user has asked for. Whoever starts from that, as a fork
 // does, must not carry on with the commands of this workspace's callers.
 func (in *target) releaseLinks() (undo func()) {

@@ -113,6 +113,9 @@ func (s *Service) Accept(a *attempt.Attempt, w Workspace) {
 		} else {
 			in.agent = sb.(sandbox.Agent)
 		}
+		if a.Memory != nil {
+			go in.disownLinks() // it ends within tellTimeout
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.targets[a.Ref()] = in
