@@ -48,9 +48,16 @@ func notFound(name string) error {
 func (t *Tree) Match(source string) ([]string, error) {
 	name := relative(source)
 	if !HasWildcard(name) {
-		_, err := t.resolve(name)
+		resolved, err := t.resolve(name)
 		if err != nil {
 			return nil, err
+		}
+		remains, err := t.remains(resolved)
+		if err != nil {
+			return nil, err
+		}
+		if !remains {
+			return nil, notFound(name)
 		}
 		return []string{name}, nil
 	}
@@ -79,7 +86,38 @@ func (t *Tree) Match(source string) ([]string, error) {
 		}
 		names = next
 	}
-	return names, nil
+	var remaining []string
+	for _, name := range names {
+		remains, err := t.remains(name)
+		if err != nil {
+			return nil, err
+		}
+		if remains {
+			remaining = append(remaining, name)
+		}
+	}
+	return remaining, nil
+}
+
+// remains reports whether a visible entry is part of the tree. As in BuildKit, an ignored
+// directory is only if an exception matches something that exists below it.
+func (t *Tree) remains(name string) (bool, error) {
+	if name == "." || !matches(t.Ignore, name) {
+		return true, nil
+	}
+	if strings.Count(name, "/") > maxDepth {
+		return true, nil // Pack refuses what is too deep
+	}
+	children, err := t.matchIn(name, "*")
+	if err != nil {
+		return false, err
+	}
+	for _, child := range children {
+		if remains, err := t.remains(child); remains || err != nil {
+			return remains, err
+		}
+	}
+	return false, nil
 }
 
 // matchIn returns the matching entries of a directory, and none for a file or a link.

@@ -19,8 +19,8 @@ import (
 )
 
 const files = `echo outside >secret; mkdir root; cd root
-mkdir -p src/sub/deep src/empty vendor/keep vendor/drop hidden
-touch src/a.c src/b.md src/sub/c.c src/sub/deep/d.md vendor/keep/k vendor/drop/x hidden/h .env
+mkdir -p src/sub/deep src/empty vendor/keep vendor/drop hidden cache/old
+touch src/a.c src/b.md src/sub/c.c src/sub/deep/d.md vendor/keep/k vendor/drop/x hidden/h .env cache/old/x
 ln src/a.c src/same.c; mkfifo src/pipe; ln -s .././a.c src/sub/link
 ln -s /src/sub absolute; ln -s ../../src/a.c climbing; ln -s ../secret out; ln -s .env to-ignored; ln -s hidden to-hidden; ln -s loop loop`
 
@@ -54,7 +54,7 @@ func TestPack(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer root.Close()
-	ignore, _ := patternmatcher.New([]string{".env", "vendor", "!vendor/keep"})
+	ignore, _ := patternmatcher.New([]string{".env", "vendor", "!vendor/keep", "cache", "!cache/*/keep"})
 	source := Tree{Root: root, Ignore: ignore, Hidden: func(name string, _ fs.FileInfo) bool { return name == "hidden" }}
 	const missing = "(missing)"
 	for line, want := range map[string]string{
@@ -76,6 +76,10 @@ func TestPack(t *testing.T) {
 		".env":                       missing,
 		"to-ignored":                 missing,
 		"vendor/drop":                missing,
+		"cache":                      missing,
+		"cache/old":                  missing,
+		"cach*":                      "",
+		"vend*":                      ". keep keep/k",
 		"to-hidden/h":                missing,
 		"h*/h":                       "",
 		"src/a.c/below":              missing,
