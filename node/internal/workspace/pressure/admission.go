@@ -154,12 +154,19 @@ func (c contest) turnIsOver(w Workspace) bool {
 
 // mayCut reports whether the start has waited long enough for a workspace's calls.
 func (c contest) mayCut(w Workspace) bool {
-	overShare := c.held[w.Namespace] > c.held[c.start.Namespace]+c.start.Bytes
+	inLull := w.Lull && w.Work == InCall
 	wait := CallWait
-	if w.Lull && w.Work == InCall {
+	if inLull {
 		wait = lullWait
 	}
-	return c.stalledFor() >= wait || overShare && c.Now.Sub(c.start.Since) >= shareWait
+	if c.stalledFor() >= wait {
+		return true
+	}
+	if c.start.Resumed && !inLull { // no user is waiting, so a share is not worth a response
+		return false
+	}
+	overShare := c.held[w.Namespace] > c.held[c.start.Namespace]+c.start.Bytes
+	return overShare && c.Now.Sub(c.start.Since) >= shareWait
 }
 
 // mayOvercommit reports whether the evictions that would follow the start spare the calls,

@@ -153,6 +153,8 @@ func TestTurns(t *testing.T) {
 	}
 	resumed := waiter("a/resumed", time.Minute)
 	resumed.Resumed = true
+	deprived := waiter("b/resumed", shareWait)
+	deprived.Resumed = true
 	fresh, old, older := working("a/fresh", Turn/2, Processes), working("a/old", Turn, Processes), working("a/older", time.Hour, Processes)
 	calling, pooled, modest := working("a/calling", time.Hour, InCall), working("a/pooled", time.Hour, Connected), working("b/modest", time.Hour, Processes)
 	modest.Bytes -= 1 << 20
@@ -173,6 +175,9 @@ func TestTurns(t *testing.T) {
 		"though not for ever":              {waiter("a/new", CallWait), calling, calling, "", "calling"},
 		"nor for a pooled connection":      {waiter("a/new", idleWait), calling, pooled, "pooled", ""},
 		"nor long beyond a tenant's share": {waiter("b/new", shareWait), calling, calling, "", "calling"},
+		"one that resumes waits even then": {deprived, calling, calling, "", ""},
+		"takes a gap without cutting":      {deprived, calling, older, "older", ""},
+		"and settles for a lull":           {deprived, calling, pooling, "", "pooling"},
 	} {
 		if got := nodeOf(250, c.first, c.second).Decide(c.start); got.Admit || namesOf(got.Yield) != c.yield || namesOf(got.Cut) != c.cut {
 			t.Errorf("%s: admitted %t, %q yield, and %q are cut", name, got.Admit, namesOf(got.Yield), namesOf(got.Cut))
