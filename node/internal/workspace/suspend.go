@@ -68,9 +68,11 @@ func (s *Service) resume(ctx context.Context, r control.Resume) error {
 	return err
 }
 
-// SuspendedNotice says what a suspended workspace waits for at a time, or is empty.
+// SuspendedNotice says what a workspace that is suspended or resuming waits for at a time, or is empty.
 func SuspendedNotice(w fsm.WorkspaceRecord, now int64) string {
 	switch {
+	case w.Resuming() && w.Assigned():
+		return "it is still asleep, and its node resumes it when its turn comes"
 	case !w.Suspended() || w.Expired(now):
 		return ""
 	case w.State.Suspension.DiskBytes > 0:

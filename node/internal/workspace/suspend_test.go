@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"cmp"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,6 +47,11 @@ func TestTimeToLivePassesOnlyWhileAWorkspaceMayRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("waiting for its turn", time.Hour, 4*time.Minute)
+	inLine := record()
+	inLine.Run = &fsm.TaskView{State: fsm.Running}
+	if notice := SuspendedNotice(inLine, m.state.Time.UnixNano()); !strings.Contains(notice, "still asleep") {
+		t.Errorf("in a node's line, its notice is %q", notice)
+	}
 	m.state.Must(fsm.CmdWithdrawResume, fsm.WithdrawResume{Key: record().Key(), Task: record().Task})
 	expect("a withdrawal", time.Hour, 4*time.Minute)
 	m.run("stop a")

@@ -23,6 +23,15 @@ func shownState(w *client.Workspace) string {
 	return w.State
 }
 
+// noteOf also marks a workspace whose state is running although its node has yet to start it.
+func noteOf(w *client.Workspace) string {
+	note := cmp.Or(w.Waiting, w.Notice)
+	if note == "" && w.Phase == "starting" {
+		return "its node is starting it, which may wait for memory or an image"
+	}
+	return note
+}
+
 // workspaceFilter selects workspaces. A namespace has at most 1,000, so the
 // server sends them all.
 type workspaceFilter struct {
@@ -87,7 +96,7 @@ func workspaceListCmd(a *cli.App) *cobra.Command {
 	}, func(l *client.WorkspaceList) {
 		t := a.Table("NAME", "STATE", "TASK", "OWNER", "SAVED", "UNSAVED", "NOTE")
 		for _, w := range l.Workspaces {
-			t.Row(w.Name, shownState(&w), w.Task, w.Owner, cli.Stamp(w.SavedAt), unsavedFor(w), cmp.Or(w.Waiting, w.Notice))
+			t.Row(w.Name, shownState(&w), w.Task, w.Owner, cli.Stamp(w.SavedAt), unsavedFor(w), noteOf(&w))
 		}
 		t.PrintThings(a.Out)
 	})

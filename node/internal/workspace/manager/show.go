@@ -99,6 +99,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.State = display.Name(display.StateNames, w.Run.State)
 		out.Attempt = int(w.Run.Attempt)
 		out.Node = string(w.Run.Node)
+		out.Notice = workspace.JoinNotices(workspace.SuspendedNotice(w, now), out.Notice)
 	}
 	if failure := workspace.FailedStart(w); failure != "" {
 		out.State = "queued"
