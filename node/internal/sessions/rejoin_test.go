@@ -126,7 +126,8 @@ func TestSessionIsACallUntilItCanBeRejoined(t *testing.T) {
 		session := first.mustOpen(KindCommand)
 		session.Reopen = func(context.Context, Op) (*Session, error) { return second.open(KindCommand) }
 		expect(first, "before its request", 1)
-		go session.Run(t.Context(), Request{Op: OpExec, Command: []string{"sleep"}}, Streams{})
+		ctx, leave := context.WithCancel(t.Context())
+		go session.Run(ctx, Request{Op: OpExec, Command: []string{"sleep"}}, Streams{})
 		expect(first, "on its way to the agent", 1)
 		time.Sleep(time.Second)
 		expect(first, "at the agent", 0)
@@ -134,5 +135,7 @@ func TestSessionIsACallUntilItCanBeRejoined(t *testing.T) {
 		expect(second, "while it rejoins", 1)
 		time.Sleep(time.Second)
 		expect(second, "once it has rejoined", 0)
+		leave()
+		time.Sleep(tellTimeout) // the clock stops with the test, and the agent has yet to hear of this
 	})
 }
