@@ -43,7 +43,7 @@ func eachRelease(t *testing.T, test func(t *testing.T, released string, level in
 	eachReleaseFrom(t, 1, test)
 }
 
-const newestReleasedLevel = 5
+const newestReleasedLevel = 6
 
 // eachReleaseFrom is eachRelease for what the release of one level added.
 func eachReleaseFrom(t *testing.T, first int, test func(t *testing.T, released string, level int)) {
