@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.6.0"
+const thisRelease = "0.7.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -33,6 +33,10 @@ var addedFields = map[string][]string{
 		"retry_exit_codes", "runtime", "spare_children", "template",
 	},
 	"0.5.0": {"auto_resume", "build", "build_step", "exclude", "items_blob", "on_build", "parents", "reason", "shell"},
+	"0.6.0": {
+		"batch", "build_mounts", "default_max_cpu_millis", "deny_addresses", "forget", "image_only", "max_cpu_ceiling_millis",
+		"max_cpu_millis", "max_priority", "part", "volumes",
+	},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
