@@ -110,15 +110,16 @@ var cliParts = map[string][]string{
 	"secretcmd":    {"cli", "clispec"},
 	"snakemakecmd": {"cli", "clispec", "snakemake", "taskio"},
 	"taskcmd":      {"cli", "clispec", "jobcmd", "taskio", "taskpipe"},
-	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sshbridge"},
+	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sftpserver", "sshbridge"},
 
 	// Libraries, which know nothing of flags or terminals.
-	"deploy":    {"sshpool"},
-	"snakemake": {},
-	"sshbridge": {},
-	"sshpool":   {},
-	"taskpipe":  {},
-	"uiproxy":   {},
+	"deploy":     {"sshpool"},
+	"sftpserver": {},
+	"snakemake":  {},
+	"sshbridge":  {},
+	"sshpool":    {},
+	"taskpipe":   {},
+	"uiproxy":    {},
 }
 
 // cliImportProblem is importProblem for an import of one package in cliPackages by another.

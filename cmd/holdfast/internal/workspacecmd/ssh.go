@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -15,11 +14,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pkg/sftp"
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/sftpserver"
 	"holdfast/cmd/holdfast/internal/sshbridge"
 )
 
@@ -118,14 +117,7 @@ func SFTPServerCmd(a *cli.App) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			home, _ := a.Env("HOME")
 			_ = os.Chdir(home) // without one, stay in the working directory as a shell does
-			server, err := sftp.NewServer(struct {
-				io.ReadCloser
-				io.Writer
-			}{io.NopCloser(bufio.NewReaderSize(a.In, pipeBytes)), a.Out})
-			if err != nil {
-				return err
-			}
-			return server.Serve()
+			return sftpserver.Serve(a.In, a.Out)
 		},
 	}
 }
