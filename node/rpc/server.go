@@ -13,9 +13,17 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// helloTimeout bounds the wait for a stream's first frame: an opener that
-// says nothing must not hold a goroutine.
+// helloTimeout bounds each silence within a stream's first frame: an opener that
+// says nothing must not hold a goroutine, but a large frame may take its time.
 const helloTimeout = 5 * time.Second
+
+// helloReader gives each read its own deadline.
+type helloReader struct{ stream net.Conn }
+
+func (r helloReader) Read(p []byte) (int, error) {
+	_ = r.stream.SetReadDeadline(time.Now().Add(helloTimeout))
+	return r.stream.Read(p)
+}
 
 type hello struct {
 	Method string          `cbor:"1,keyasint"`
@@ -72,8 +80,7 @@ func (s *Server) ServeStreamIf(ctx context.Context, peer string, stream net.Conn
 	defer func() { _ = stream.Close() }()
 
 	var h hello
-	_ = stream.SetReadDeadline(time.Now().Add(helloTimeout))
-	if err := ReadFrame(stream, &h); err != nil {
+	if err := ReadFrame(helloReader{stream}, &h); err != nil {
 		s.logger.Debug("stream without a hello", "peer", peer, "error", err)
 		return
 	}
