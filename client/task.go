@@ -146,7 +146,7 @@ type Task struct {
 	StartedAt   *time.Time  `json:"started_at,omitempty" doc:"Start of the latest attempt"`
 	FinishedAt  *time.Time  `json:"finished_at,omitempty"`
 	RetryAt     *time.Time  `json:"retry_at,omitempty" doc:"Earliest start of the next attempt"`
-	Waiting     string      `json:"waiting,omitempty" doc:"Why a queued task has not started, or how far the pull of its image has come; omitted from lists"`
+	Waiting     string      `json:"waiting,omitempty" doc:"Why a queued task has not started, or what a running one is fetching or storing; omitted from lists"`
 	Result      *TaskResult `json:"result,omitempty" doc:"Result of the latest finished attempt"`
 	Index       uint64      `json:"index" doc:"Log index of the last change"`
 

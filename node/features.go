@@ -58,6 +58,7 @@ var features = []feature.Feature{
 	oauthserver.Feature, // wraps identity with the audience of MCP
 	alerts.Feature,      // subscribes to events
 	attempt.Methods,     // what the hooks below ask of a server
+	attempt.Statuses,    // and what a server asks about their attempts
 	blobs.Feature,       // stores for images, jobs, workspaces and backups
 	archive.Feature,     // keeps finished tasks in blobs
 	images.Feature,      // pulls with secrets, and keeps imports as blobs

@@ -129,28 +129,32 @@ func cancelOnInterrupt(ctx context.Context, a *cli.App, cl *client.Client, id st
 	}
 }
 
-// tellWhyItWaits says why a task has not started, if it has not by then.
-// The returned function ends it.
+// maxStatusPause is the longest time between two looks at a task that is followed.
+const maxStatusPause = 10 * time.Second
+
+// tellWhyItWaits says why a task has not started, and how far it has come with fetching
+// and storing its files. The returned function ends it.
 func tellWhyItWaits(ctx context.Context, a *cli.App, cl *client.Client, id string) (stop func()) {
 	ctx, end := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		began := time.Now()
 		for said := ""; ; {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(cli.Patience):
+			case <-time.After(min(cli.Patience+time.Since(began)/4, maxStatusPause)):
 			}
 			t, err := cl.Get(ctx, id)
 			if err != nil { // a failure is for whoever follows the task
-				return
+				continue
 			}
-			// The reason to be queued is said once, and an image's pull whenever it changes.
+			// The reason to be queued is said once, and progress whenever it changes.
 			if t.Waiting != "" && t.Waiting != said && (said == "" || t.State != "queued") {
 				said = t.Waiting
 				a.Note("task %s waits: %s", id, cli.Clean(said))
 			}
-			if t.Spec == nil || t.Spec.Image == "" || t.State != "queued" && t.Waiting == "" {
+			if !movesFiles(t.Spec) {
 				return
 			}
 		}
@@ -159,6 +163,13 @@ func tellWhyItWaits(ctx context.Context, a *cli.App, cl *client.Client, id strin
 		end()
 		wg.Wait()
 	}
+}
+
+func movesFiles(spec *client.TaskSpec) bool {
+	if spec == nil {
+		return false
+	}
+	return spec.Image != "" || spec.StdinBlob != "" || len(spec.Inputs)+len(spec.Outputs)+len(spec.Volumes) > 0
 }
 
 // maxFollowed bounds how many attempts are followed: the API's retry limit.

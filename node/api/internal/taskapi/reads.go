@@ -12,6 +12,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/problem"
@@ -78,10 +79,19 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
 	} else if view.Follows != 0 {
 		out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
-	} else if view.State == fsm.Running && out.Body.Spec != nil && out.Body.Spec.Image != "" {
-		out.Body.Waiting = s.images.Progress(ctx, view)
+	} else if view.State == fsm.Running {
+		s.showStatus(ctx, view, out.Body)
 	}
 	return out, nil
+}
+
+// showStatus adds what only the node of a running task knows.
+func (s *Routes) showStatus(ctx context.Context, view *fsm.TaskView, task *client.Task) {
+	status := attempt.StatusOf(ctx, s.host, view)
+	task.Waiting = status.Waiting
+	if task.Waiting == "" && task.Spec != nil && task.Spec.Image != "" {
+		task.Waiting = s.images.Progress(ctx, view)
+	}
 }
 
 type waitInput struct {

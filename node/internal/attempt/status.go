@@ -1,0 +1,94 @@
+package attempt
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/feature"
+	"holdfast/node/rpc"
+)
+
+const (
+	// methodStatus goes from a server to an attempt's node: Ref -> Status.
+	methodStatus = "status.attempt"
+	// statusTimeout is how long a silent node delays the reading of its task.
+	statusTimeout = time.Second
+)
+
+// Status is what only its node knows of an attempt. It changes too often for the Raft log.
+type Status struct {
+	// Waiting says what the attempt does instead of running its command.
+	Waiting string `cbor:"1,keyasint,omitempty"`
+}
+
+// StatusBoard holds the sources of the Status of a node's attempts.
+type StatusBoard struct {
+	mu      sync.Mutex
+	sources map[Ref][]*func(*Status) // oldest first; without empty lists
+}
+
+// Statuses lets servers ask a node for the Status of its attempts.
+var Statuses = feature.DefineEverywhere(func(h *feature.Host) (*StatusBoard, error) {
+	board := &StatusBoard{sources: map[Ref][]*func(*Status){}}
+	h.RPC.Handle(methodStatus, func(_ context.Context, _ string, body []byte) (any, error) {
+		var ref Ref
+		err := rpc.Decode(body, &ref)
+		return board.status(ref), err
+	})
+	return board, nil
+})
+
+// Show has describe fill in the attempt's Status, after those before it, until hide is
+// called. describe runs on other goroutines, and must not block.
+func (a *Attempt) Show(describe func(*Status)) (hide func()) {
+	if a.Host == nil || !a.Host.Has(Statuses) {
+		return func() {}
+	}
+	board := Statuses.Of(a.Host)
+	ref := a.Ref()
+	board.mu.Lock()
+	defer board.mu.Unlock()
+	board.sources[ref] = append(board.sources[ref], &describe)
+	return func() { board.remove(ref, &describe) }
+}
+
+func (b *StatusBoard) remove(ref Ref, source *func(*Status)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sources[ref] = slices.DeleteFunc(b.sources[ref], func(other *func(*Status)) bool { return other == source })
+	if len(b.sources[ref]) == 0 {
+		delete(b.sources, ref)
+	}
+}
+
+func (b *StatusBoard) status(ref Ref) (status Status) {
+	b.mu.Lock()
+	sources := slices.Clone(b.sources[ref])
+	b.mu.Unlock()
+	for _, describe := range sources {
+		(*describe)(&status)
+	}
+	return status
+}
+
+// StatusOf asks a running task's node. The Status is empty if that node does not respond,
+// or runs an older release.
+func StatusOf(ctx context.Context, h *feature.Host, task *fsm.TaskView) (status Status) {
+	if !h.Has(Statuses) {
+		return status
+	}
+	ref := Ref{task.ID, task.Attempt}
+	if string(task.Node) == h.NodeID {
+		status = Statuses.Of(h).status(ref)
+	} else if node, _ := h.State.Node(task.Node); !node.Lost {
+		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+		defer cancel()
+		_ = h.Peers.Call(ctx, string(task.Node), methodStatus, ref, &status)
+	}
+	status.Waiting = fmt.Sprintf("%.600s", status.Waiting)
+	return status
+}
