@@ -9,7 +9,7 @@ func (m *Mux) FromWorker(nodeID string, class Class) *Conn {
 	conns := slices.Clone(m.accepted[nodeID])
 	m.mu.Unlock()
 	for _, c := range slices.Backward(conns) {
-		if c.class == class && c.Alive() && c.PeerIsWorker() {
+		if c.class == class && c.usable() && c.PeerIsWorker() {
 			return c
 		}
 	}
@@ -42,7 +42,7 @@ func (m *Mux) CallingServers() map[string]string {
 	var conns []*Conn
 	m.mu.Lock()
 	for c := range m.conns {
-		if c.accepted() && c.peer != "" {
+		if c.accepted() && c.peer != "" && !c.silent.Load() {
 			conns = append(conns, c)
 		}
 	}

@@ -64,10 +64,11 @@ type Config struct {
 // default that is written beside them.
 type Limits struct {
 	// Idle (2 s) ends a connection that has heard nothing. It bounds how long
-	// requests hang on a vanished peer; it is no failure detector. Both sides
-	// of a cluster set it: quic-go raises a remote value below 5 s to 5 s
-	// unless its own is as low.
+	// requests hang on a vanished peer; it is no failure detector.
 	Idle time.Duration
+	// Outage (90 s, at least Idle) replaces Idle for kept streams: see Stream.Keep. It
+	// covers an outage of half as long, because QUIC doubles its pause at each retransmission.
+	Outage time.Duration
 	// KeepAlive (500 ms): four chances within Idle. Where another keep-alive
 	// suffices or no stream waits in silence, it is doubled: see keepAlive.
 	KeepAlive time.Duration
@@ -80,7 +81,8 @@ type Limits struct {
 	// replaced. At twice this age it is closed even if no replacement could
 	// be dialled. It bounds how long an old certificate stays in use.
 	MaxAge time.Duration
-	// Drain (30 s) is how long a replaced connection may finish its streams.
+	// Drain (30 s) is how long a replaced connection may finish its streams,
+	// after the last kept one.
 	Drain time.Duration
 	// Upkeep (200 ms) is the rhythm of keep-warm, ageing and expiry: a new
 	// leader finds a broken connection at most this old.
@@ -153,6 +155,7 @@ func def[T comparable](v *T, d T) {
 
 func (l *Limits) fill() {
 	def(&l.Idle, 2*time.Second)
+	def(&l.Outage, max(90*time.Second, l.Idle))
 	def(&l.KeepAlive, 500*time.Millisecond)
 	def(&l.Handshake, 2*time.Second)
 	def(&l.Dial, 4*time.Second)
@@ -204,23 +207,25 @@ func (c *Config) fill() error {
 	return nil
 }
 
-// keepAlive is the period on a dialled connection. A silent Raft or gossip
-// connection is only a spare, which is dialled again if it ends.
-func (m *Mux) keepAlive(class Class) time.Duration {
-	if class == Raft || class == Gossip {
-		return 2 * m.cfg.Limits.KeepAlive
+// keepAlive is a connection's period. The dialler sets the pace. A silent Raft or
+// gossip connection is only a spare, which is dialled again if it ends.
+func (m *Mux) keepAlive(class Class, dialler bool) time.Duration {
+	period := m.cfg.Limits.KeepAlive
+	if !dialler || class == Raft || class == Gossip {
+		period *= 2
 	}
-	return m.cfg.Limits.KeepAlive
+	return min(period, m.cfg.Limits.Idle/2)
 }
 
-func (m *Mux) quicConfig(dialler bool) *quic.Config {
+// quicConfig takes class 0 for the listener, which serves all classes.
+func (m *Mux) quicConfig(class Class, dialler bool) *quic.Config {
 	l := &m.cfg.Limits
 	qc := &quic.Config{
 		// One version: nothing to negotiate, nothing to downgrade.
 		Versions:                       []quic.Version{quic.Version1},
 		HandshakeIdleTimeout:           l.Handshake,
-		MaxIdleTimeout:                 l.Idle,
-		KeepAlivePeriod:                2 * l.KeepAlive, // the dialler sets the pace
+		MaxIdleTimeout:                 l.Outage, // see silence.go
+		KeepAlivePeriod:                m.keepAlive(class, dialler),
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,
 		InitialConnectionReceiveWindow: initialConnWindow,
@@ -238,6 +243,9 @@ func (m *Mux) quicConfig(dialler bool) *quic.Config {
 		qc.MaxIncomingStreams, qc.MaxIncomingUniStreams = dialledStreams, greetStreams
 		// Dialled peers are authenticated by the handshake.
 		qc.AllowConnectionWindowIncrease = nil
+	}
+	if dialler && class != Bulk {
+		qc.MaxIdleTimeout = l.Idle
 	}
 	return qc
 }

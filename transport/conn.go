@@ -20,14 +20,25 @@ type Conn struct {
 	cluster string
 	peer    string
 	addr    string // as dialled; "" if accepted
-	mux     *Mux   // if accepted
+	mux     *Mux
 	expires time.Time
 	born    time.Time
 
 	// Owned by the upkeep goroutine, under Mux.mu.
-	retireAt time.Time
-	closeAt  time.Time
-	retiring bool
+	retireAt   time.Time
+	closeAt    time.Time
+	retiring   bool
+	keptAt     time.Time // when it last had a kept stream
+	distrusted bool      // see Reauthenticate
+
+	// See silence.go.
+	streams     streamSet
+	guarding    sync.Once
+	silent      atomic.Bool
+	spared      atomic.Bool   // without its kept streams it would have been closed
+	heardAtOpen atomic.Uint64 // packets received when the latest stream was opened
+	heard       uint64        // packets received at the last tick; owned by the upkeep goroutine
+	quiet       time.Duration // since heard changed; likewise
 }
 
 // Class returns what the connection carries.
@@ -60,7 +71,16 @@ func (c *Conn) OpenStream(ctx context.Context) (*Stream, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: open a %s stream to %s: %w", c.class, c.name(), err)
 	}
-	return &Stream{q: s, conn: c}, nil
+	c.heardAtOpen.Store(c.packetsReceived())
+	return c.newStream(s), nil
+}
+
+func (c *Conn) newStream(q *quic.Stream) *Stream {
+	s := &Stream{q: q, conn: c}
+	if c.class == Bulk {
+		c.streams.add(s)
+	}
+	return s
 }
 
 // OpenKind opens a stream for the peer's HandleStream handler of this kind.
@@ -82,7 +102,7 @@ func (c *Conn) AcceptStream(ctx context.Context) (*Stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Stream{q: s, conn: c}, nil
+	return c.newStream(s), nil
 }
 
 // SendMessage sends b as one unidirectional stream: what does not fit into a
@@ -178,6 +198,7 @@ func (s *Stream) CloseWrite() error {
 // QUIC's Close must not overlap a Write; net.Conn's may. A stream that is
 // closed in the middle of a write is aborted instead.
 func (s *Stream) Close() error {
+	s.conn.streams.remove(s)
 	s.q.CancelRead(streamCancelled)
 	if !s.wmu.TryLock() {
 		s.q.CancelWrite(streamCancelled)
@@ -191,6 +212,7 @@ func (s *Stream) Close() error {
 func (s *Stream) Abort() { s.cancel(streamCancelled) }
 
 func (s *Stream) cancel(code quic.StreamErrorCode) {
+	s.conn.streams.remove(s)
 	s.q.CancelRead(code)
 	s.q.CancelWrite(code)
 }
@@ -199,7 +221,7 @@ func (s *Stream) cancel(code quic.StreamErrorCode) {
 // its connection no longer counts as a stranger's, and may carry more at a time.
 func (s *Stream) Authenticated() {
 	c := s.conn
-	if t := ticketOf(c.q.Context()); t != nil && c.mux != nil && !c.class.Mutual() {
+	if t := ticketOf(c.q.Context()); t != nil && c.accepted() && !c.class.Mutual() {
 		t.authenticated()
 		room := new(atomic.Int64)
 		room.Store(maxClientWindow - initialConnWindow)

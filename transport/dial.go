@@ -61,13 +61,13 @@ func (m *Mux) Dial(ctx context.Context, addr string, class Class, wantNode strin
 	}
 }
 
-// Peek returns the shared connection if it is there and alive, otherwise nil.
+// Peek returns the shared connection if it is there and not silent, otherwise nil.
 // It never dials.
 func (m *Mux) Peek(addr string, class Class, wantNode string) *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if d := m.dials[dialKey{class, addr, wantNode}]; d != nil {
-		if c := d.conn(); c != nil && c.Alive() {
+		if c := d.conn(); c != nil && c.usable() {
 			return c
 		}
 	}
@@ -85,7 +85,7 @@ func (m *Mux) start(k dialKey) (*dialling, error) {
 		c := d.conn()
 		select {
 		case <-d.done:
-			if c != nil && c.Alive() {
+			if c != nil && c.usable() {
 				return d, nil
 			}
 		default:
@@ -140,7 +140,7 @@ func (m *Mux) file(k dialKey, d *dialling, c *Conn, err error) {
 			if want != k.want && old.conn() == nil {
 				continue // its own dial is under way and will file itself
 			}
-			if oc := old.conn(); oc != nil && want != k.want && oc.Alive() && !oc.retiring {
+			if oc := old.conn(); oc != nil && want != k.want && oc.usable() && !oc.retiring {
 				continue
 			}
 		}
@@ -170,7 +170,7 @@ func (m *Mux) dial(k dialKey) (*Conn, error) {
 	if err == nil && k.class.Mutual() {
 		err = awaitGreeting(ctx, q)
 	}
-	c := &Conn{q: q, class: k.class, cluster: cluster, peer: peer, addr: k.addr}
+	c := &Conn{q: q, class: k.class, cluster: cluster, peer: peer, addr: k.addr, mux: m}
 	if err == nil {
 		err = m.register(c)
 	}
@@ -204,7 +204,7 @@ func (m *Mux) DialPinned(ctx context.Context, addr string, class Class, pin stri
 		return nil, fmt.Errorf("dial %s by pin: %w", addr, err)
 	}
 	cluster, peer, err := pki.Identity(q.ConnectionState().TLS)
-	c := &Conn{q: q, class: class, cluster: cluster, peer: peer, addr: addr}
+	c := &Conn{q: q, class: class, cluster: cluster, peer: peer, addr: addr, mux: m}
 	if err == nil {
 		err = m.register(c)
 	}
@@ -220,8 +220,7 @@ func (m *Mux) handshake(ctx context.Context, addr string, class Class, conf *tls
 	if err != nil {
 		return nil, err
 	}
-	qc := m.quicConfig(true)
-	qc.KeepAlivePeriod = m.keepAlive(class)
+	qc := m.quicConfig(class, true)
 	if m.servesDialled(class) {
 		qc.MaxIncomingStreams = m.cfg.Limits.Streams
 	}

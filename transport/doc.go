@@ -41,11 +41,16 @@
 // expires, and replaces a dialled one by age, with jitter: it dials the
 // replacement first, then lets the old one drain.
 //
+// A connection that hears nothing for [Limits.Idle] is closed, unless it carries a
+// kept stream ([Stream.Keep]). Then only its other streams fail, and it is offered to
+// no new request until the peer is heard again. A kept stream also postpones the end
+// by age, but not those by expiry, revocation and [Mux.Reauthenticate].
+//
 // # Goroutines and locks
 //
 // Mux owns: one accept loop; one upkeep loop; one goroutine per handler of an
 // accepted or served connection; one short-lived goroutine per dial and per end of a
-// connection. quic-go owns its own per connection. Mux.mu guards the
-// connection tables and is a leaf lock, as is gate.mu: neither is held while
-// calling quic-go, a handler or a callback.
+// connection; two per connection that has had a kept stream. quic-go owns its own per
+// connection. Mux.mu guards the connection tables, and is taken before streamSet.mu.
+// No lock is held while calling quic-go, a handler or a callback.
 package transport

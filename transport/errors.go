@@ -31,6 +31,8 @@ var (
 	// ErrBusy: the peer serves as many streams of the kind as it may. It has done
 	// nothing with this one.
 	ErrBusy = errors.New("transport: the peer has too many streams of this kind in hand")
+	// ErrSilent ends a stream that is not kept, on a connection that waits through an outage.
+	ErrSilent = errors.New("transport: no response from the peer")
 )
 
 // RevokedByPeer reports whether err is a peer's own word that it closed
@@ -58,6 +60,7 @@ const (
 	codeRevoked  quic.ApplicationErrorCode = 3
 	codeTooMany  quic.ApplicationErrorCode = 4
 	codeExpired  quic.ApplicationErrorCode = 5 // the peer's certificate has ended
+	codeSilent   quic.ApplicationErrorCode = 6
 )
 
 // Codes that streams are cancelled with. The reason for a refusal travels in the
@@ -66,6 +69,7 @@ const (
 	streamCancelled quic.StreamErrorCode = 0
 	streamBusy      quic.StreamErrorCode = 1
 	streamForbidden quic.StreamErrorCode = 2
+	streamSilent    quic.StreamErrorCode = 3
 )
 
 // streamError tells a refusal from other ends of a stream.
@@ -76,6 +80,9 @@ func streamError(err error) error {
 	}
 	if end != nil && end.Remote && end.ErrorCode == streamForbidden {
 		return fmt.Errorf("%w: %w", ErrWorker, err)
+	}
+	if end != nil && end.ErrorCode == streamSilent {
+		return fmt.Errorf("%w: %w", ErrSilent, err)
 	}
 	return err
 }

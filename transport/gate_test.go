@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/quic-go/quic-go"
 )
 
 func from(last byte) net.Addr { return &net.UDPAddr{IP: net.IPv4(10, 0, 0, last), Port: 1} }
@@ -156,15 +158,15 @@ func TestClasses(t *testing.T) {
 	}
 }
 
-// Without faults quic-go must get the bare socket: a wrapper would cost
+// Without faults quic-go must get a socket with control messages: any other would cost
 // segmentation offload, a fifth to a third of the CPU.
-func TestSocketIsNotWrapped(t *testing.T) {
+func TestSocketKeepsItsOffloads(t *testing.T) {
 	m, err := Listen(Config{Addr: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	if _, ok := m.tr.Conn.(*net.UDPConn); !ok {
+	if _, ok := m.tr.Conn.(quic.OOBCapablePacketConn); !ok {
 		t.Errorf("quic-go got a %T", m.tr.Conn)
 	}
 }

@@ -84,7 +84,7 @@ func Listen(cfg Config) (*Mux, error) {
 	m.gate = newGate(&m.cfg.Limits)
 	m.ctx, m.cancel = context.WithCancel(context.Background()) // the Mux's own life
 	m.tr = &quic.Transport{
-		Conn:                pc,
+		Conn:                tolerateLinkDown(pc),
 		ConnectionIDLength:  connIDBytes,
 		VerifySourceAddress: m.gate.suspicious,
 		ConnContext:         m.admit,
@@ -138,7 +138,7 @@ func (m *Mux) Serve() error {
 	if m.ln != nil {
 		return errors.New("transport: Serve called twice")
 	}
-	ln, err := m.tr.Listen(m.serverTLS(), m.quicConfig(false))
+	ln, err := m.tr.Listen(m.serverTLS(), m.quicConfig(0, false))
 	if err != nil {
 		return fmt.Errorf("transport: serve on %s: %w", m.Addr(), err)
 	}

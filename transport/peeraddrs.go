@@ -3,12 +3,12 @@ package transport
 import "slices"
 
 // PeerAddrs returns, by node ID, the sorted remote addresses of all connections
-// with other nodes. Nodes dial from the socket that they listen on.
+// with nodes that respond. Nodes dial from the socket that they listen on.
 func (m *Mux) PeerAddrs() map[string][]string {
 	var conns []*Conn
 	m.mu.Lock()
 	for c := range m.conns {
-		if c.peer != "" && c.class.Mutual() {
+		if c.peer != "" && c.class.Mutual() && !c.silent.Load() {
 			conns = append(conns, c)
 		}
 	}

@@ -30,6 +30,9 @@ func (m *Mux) register(c *Conn) error {
 	}
 	if n := len(m.accepted[c.peer]); c.accepted() && c.peer != "" {
 		if n >= m.cfg.Limits.PerNode {
+			m.dropSpared(c.peer)
+		}
+		if len(m.accepted[c.peer]) >= m.cfg.Limits.PerNode {
 			m.mu.Unlock()
 			return fmt.Errorf("%w: %d from node %s", ErrTooMany, n, c.peer)
 		}
@@ -46,6 +49,19 @@ func (m *Mux) register(c *Conn) error {
 		return fmt.Errorf("%w: %s", ErrRevoked, c.peer)
 	}
 	return nil
+}
+
+// dropSpared ends a peer's oldest connection that only kept streams hold open, if
+// there is one, so that those never lock the peer out. m.mu is held.
+func (m *Mux) dropSpared(peer string) {
+	conns := m.accepted[peer]
+	i := slices.IndexFunc(conns, func(c *Conn) bool { return c.spared.Load() })
+	if i < 0 {
+		return
+	}
+	oldest := conns[i]
+	m.accepted[peer] = slices.Delete(conns, i, i+1)
+	m.wg.Go(func() { oldest.end(codeTooMany, "too many connections") })
 }
 
 func (c *Conn) accepted() bool { return c.addr == "" }
@@ -71,7 +87,8 @@ func (m *Mux) ended(c *Conn) {
 	m.mu.Unlock()
 	cause := context.Cause(c.q.Context())
 	m.cfg.Logger.Debug("connection ended", "class", c.class.String(), "peer", c.name(), "cause", cause)
-	if e, ok := evidenceOf(cause); ok && c.peer != "" && !closed {
+	// A live peer that has given up a silent connection resets it too.
+	if e, ok := evidenceOf(cause); ok && c.peer != "" && !closed && !c.silent.Load() {
 		m.cfg.OnEvidence(c.peer, e)
 	}
 }

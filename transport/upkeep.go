@@ -96,6 +96,7 @@ func (m *Mux) upkeep() {
 		case <-m.ctx.Done():
 			return
 		case <-t.C:
+			m.endSilent()
 			m.keepWarm()
 			m.retire()
 		}
@@ -142,13 +143,21 @@ func (m *Mux) retire() {
 	var ends []ending
 	m.mu.Lock()
 	for c := range m.conns {
+		if c.streams.anyKept() && !c.distrusted {
+			c.keptAt = now
+		}
+		kept := now.Before(c.keptAt.Add(m.cfg.Limits.Drain))
+		aged := now.After(c.born.Add(hardAge*m.cfg.Limits.MaxAge)) || !c.closeAt.IsZero() && now.After(c.closeAt)
+		if aged && kept {
+			c.spared.Store(true)
+		}
 		switch {
 		case c.peer == "":
 			// Without a certificate there is nothing that ages: each request
 			// is authenticated by itself.
 		case !c.expires.IsZero() && now.After(c.expires):
 			ends = append(ends, ending{c, codeExpired, "certificate expired"})
-		case now.After(c.born.Add(hardAge * m.cfg.Limits.MaxAge)), !c.closeAt.IsZero() && now.After(c.closeAt):
+		case aged && !kept:
 			ends = append(ends, ending{c, codeAged, "replaced"})
 		case !c.accepted() && !c.retiring && now.After(c.retireAt):
 			m.replace(c, now)
