@@ -10,15 +10,21 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"holdfast/node/internal/share"
 )
 
 // QUIC counts a stream's unread bytes against its connection's window, so a few slow
 // readers would stall every stream between two nodes. The opener of a paced stream
 // therefore takes all that arrives at once, and the handler sends no more than
-// paceWindow beyond what the opener's caller has read.
+// a window beyond what the opener's caller has read. The window starts at paceWindow,
+// and grows while the caller waits for data and its namespace has memory to spare.
 const (
-	paceWindow = 256 << 10
-	paceChunk  = 32 << 10 // the most data in one frame
+	paceWindow    = 256 << 10
+	maxPaceWindow = 4 << 20  // 300 Mbit/s over a round trip of 100 ms
+	paceChunk     = 32 << 10 // the most data in one frame
+	// starvedAfter is longer than a round trip on a local network, where paceWindow is enough.
+	starvedAfter = 5 * time.Millisecond
 )
 
 var errWindowExceeded = errors.New("rpc: the peer sent more than the stream's window")
@@ -26,7 +32,7 @@ var errWindowExceeded = errors.New("rpc: the peer sent more than the stream's wi
 // pacedFrame goes from the opener to the handler. The other direction is plain bytes.
 type pacedFrame struct {
 	Data []byte `cbor:"1,keyasint,omitempty"`
-	Read int    `cbor:"2,keyasint,omitempty"` // bytes, since the last such frame
+	Read int    `cbor:"2,keyasint,omitempty"` // bytes, since the last such frame, and what the window has grown by
 }
 
 // pacedOpener is the opener's end. One goroutine at a time may call Read.
@@ -34,17 +40,21 @@ type pacedOpener struct {
 	net.Conn
 	receiving  sync.WaitGroup
 	writing    sync.Mutex
-	changed    chan struct{} // capacity 1: wakes Read
-	unreported int           // read, and not yet in a pacedFrame
+	changed    chan struct{}  // capacity 1: wakes Read
+	unreported int            // read, and not yet in a pacedFrame
+	waited     time.Duration  // for data, since grow last decided
+	readSince  int            // bytes, in the same time
+	growth     *share.Account // pays for the window beyond paceWindow
 
 	mu       sync.Mutex
+	window   int // written only by Read
 	unread   bytes.Buffer
 	err      error // follows unread
 	deadline time.Time
 }
 
-func newPacedOpener(stream net.Conn) *pacedOpener {
-	o := &pacedOpener{Conn: stream, changed: make(chan struct{}, 1)}
+func newPacedOpener(stream net.Conn, growth *share.Account) *pacedOpener {
+	o := &pacedOpener{Conn: stream, changed: make(chan struct{}, 1), growth: growth, window: paceWindow}
 	o.receiving.Go(o.receive)
 	return o
 }
@@ -56,7 +66,7 @@ func (o *pacedOpener) receive() {
 		n, err = o.Conn.Read(buf)
 		o.mu.Lock()
 		o.unread.Write(buf[:n])
-		if o.unread.Len() > paceWindow {
+		if o.unread.Len() > o.window {
 			err = errWindowExceeded
 		}
 		o.err = err
@@ -82,8 +92,10 @@ func (o *pacedOpener) Read(b []byte) (int, error) {
 		if !deadline.IsZero() {
 			expired = time.After(time.Until(deadline))
 		}
+		began := time.Now()
 		select {
 		case <-o.changed:
+			o.waited += time.Since(began)
 		case <-expired:
 			return 0, os.ErrDeadlineExceeded
 		}
@@ -92,11 +104,32 @@ func (o *pacedOpener) Read(b []byte) (int, error) {
 }
 
 func (o *pacedOpener) report(read int) {
-	o.unreported += read
+	o.unreported += read + o.grow(read)
 	if o.unreported >= paceWindow/4 {
 		_ = o.send(pacedFrame{Read: o.unreported}) // the handler may have finished
 		o.unreported = 0
 	}
+}
+
+// grow doubles the window if the caller had to wait for the last half of one. It returns the increase.
+func (o *pacedOpener) grow(read int) int {
+	o.readSince += read
+	if o.readSince < o.window/2 {
+		return 0
+	}
+	starved := o.waited >= starvedAfter
+	o.readSince, o.waited = 0, 0
+	if !starved || o.window >= maxPaceWindow {
+		return 0
+	}
+	increase := o.window
+	if err := o.growth.Grow(int64(increase)); err != nil {
+		return 0
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.window += increase
+	return increase
 }
 
 func (o *pacedOpener) send(f pacedFrame) error {
@@ -130,6 +163,7 @@ func (o *pacedOpener) SetDeadline(t time.Time) error {
 func (o *pacedOpener) Close() error {
 	err := o.Conn.Close()
 	o.receiving.Wait()
+	o.growth.Close()
 	return err
 }
 

@@ -16,6 +16,9 @@ const (
 	openTimeout = 5 * time.Second
 )
 
+// windowGrowth bounds what the paced streams of this process buffer beyond paceWindow each.
+var windowGrowth = share.NewPool("bytes of stream windows", 64<<20)
+
 // SharedStream is Stream on behalf of a tenant. It waits for the namespace's share of
 // the connection, or returns a *share.FullError. However slowly the caller reads, the
 // connection's other streams are not held up.
@@ -32,7 +35,7 @@ func (c *Client) SharedStream(ctx context.Context, claim share.Claim, node, meth
 		return nil, err
 	}
 	if r.Paced { // older releases are not
-		stream = newPacedOpener(stream)
+		stream = newPacedOpener(stream, windowGrowth.NewAccount(claim.Namespace))
 	}
 	return sharedStream{stream, release}, nil
 }
