@@ -70,9 +70,11 @@ func New(cfg Config) (*Client, error) {
 	}
 	rt := cfg.transport
 	if rt == nil {
-		if rt, err = newTransport(cfg); err != nil {
+		t, err := newTransport(cfg)
+		if err != nil {
 			return nil, err
 		}
+		rt = watchSilence(t)
 	}
 	c.http = &http.Client{
 		Transport: rt,
@@ -90,8 +92,8 @@ func newTransport(cfg Config) (*http.Transport, error) {
 		IdleConnTimeout:     idleTimeout,
 		MaxIdleConnsPerHost: 8,
 		ForceAttemptHTTP2:   true,
-		// A dead node behind a live connection is found by HTTP/2 pings.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: 256 << 10},
+		// A dead node behind a live connection is found by HTTP/2 pings: see silence.go.
+		HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: outageTimeout, MaxReadFrameSize: 256 << 10},
 	}
 	if cfg.UnixSocket != "" {
 		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -132,6 +134,7 @@ type request struct {
 	header       http.Header
 	body         io.Reader // read once: a new request per attempt
 	length       int64     // of body; -1 unknown
+	keep         keeping
 }
 
 // openAs sends r to addr and returns the answer if its status is 2xx.
@@ -156,7 +159,7 @@ func (c *Client) openAs(ctx context.Context, addr, token string, r request) (*ht
 		}
 		u += separator + r.query.Encode()
 	}
-	req, err := http.NewRequestWithContext(ctx, r.method, u, r.body)
+	req, err := http.NewRequestWithContext(context.WithValue(ctx, keepingKey{}, r.keep), r.method, u, r.body)
 	if err != nil {
 		return nil, &permanentError{err}
 	}

@@ -90,8 +90,10 @@ func (c *Client) exec(ctx context.Context, path string, req ExecRequest, streams
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 		r := request{method: http.MethodPost, path: path, body: bytes.NewReader(append(body, '\n')), header: http.Header{"Content-Type": {"application/json"}}}
 		if streams == nil {
+			r.keep = keepAlways
 			err = c.exchange(ctx, addr, r, &result)
 		} else {
+			r.keep = keepOnceHeard
 			result, err = c.streamExec(ctx, addr, r, streams)
 		}
 		// A node refuses only before the start. A proxy's error has no type.

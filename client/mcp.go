@@ -30,8 +30,12 @@ func (c *Client) MCP(ctx context.Context, message json.RawMessage, opts ...CallO
 	header.Set("Content-Type", "application/json")
 	var call struct{ Params struct{ Name string } }
 	_ = json.Unmarshal(message, &call) // the server reports a malformed message
+	keep := keepNever
+	if slices.Contains(unrepeatableTools, call.Params.Name) {
+		keep = keepAlways
+	}
 	err = c.try(ctx, "send an MCP request", func(ctx context.Context, addr string) error {
-		err := c.exchange(ctx, addr, request{method: http.MethodPost, path: "/v1/mcp", header: header, body: bytes.NewReader(message)}, &response)
+		err := c.exchange(ctx, addr, request{method: http.MethodPost, path: "/v1/mcp", header: header, body: bytes.NewReader(message), keep: keep}, &response)
 		switch {
 		case HasCode(err, CodeRateLimited): // waiting would outlast the MCP client's timeout
 			return &permanentError{err}

@@ -58,7 +58,7 @@ func (c *Client) DialWorkspace(ctx context.Context, name string, port int) (conn
 		write, sent := net.Pipe()
 		context.AfterFunc(life, func() { sent.Close() })
 		resp, err := c.open(life, addr, request{
-			method: http.MethodPost, path: portPath(name, port) + "/connect", body: sent, length: -1,
+			method: http.MethodPost, path: portPath(name, port) + "/connect", body: sent, length: -1, keep: keepOnceHeard,
 			header: http.Header{"Content-Type": {"application/octet-stream"}},
 		})
 		if err != nil {

@@ -185,6 +185,7 @@ type ProcessOutput struct {
 
 // openStream returns the body of the response to a request that has none itself.
 func (c *Client) openStream(ctx context.Context, op string, r request) (body io.ReadCloser, err error) {
+	r.keep = keepOnceHeard
 	err = c.tryWithStepUp(ctx, op, func(ctx context.Context, addr string) error {
 		resp, err := c.open(ctx, addr, r)
 		if err == nil {

@@ -255,7 +255,7 @@ func (c *Client) ReadWorkspaceArchive(ctx context.Context, name, path string) (i
 
 func (c *Client) readWorkspace(ctx context.Context, name string, q url.Values) (body io.ReadCloser, err error) {
 	err = c.try(ctx, "read from workspace", func(ctx context.Context, addr string) error {
-		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: workspacePath(name) + "/files", query: q})
+		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: workspacePath(name) + "/files", query: q, keep: keepOnceHeard})
 		if err == nil {
 			body = resp.Body
 		}
@@ -333,7 +333,7 @@ func (c *Client) putStream(ctx context.Context, op, path string, q url.Values, s
 			produced <- err
 		}()
 		err := c.exchange(ctx, addr, request{
-			method: http.MethodPut, path: path, query: q, body: r, length: -1,
+			method: http.MethodPut, path: path, query: q, body: r, length: -1, keep: keepOnceHeard,
 			header: http.Header{"Content-Type": {"application/octet-stream"}},
 		}, nil)
 		r.Close()

@@ -88,7 +88,7 @@ func (c *Client) FetchThroughWorkspace(ctx context.Context, name string, req Fet
 	}
 	err = c.tryWithStepUp(ctx, "download", func(ctx context.Context, addr string) error {
 		resp, err := c.open(ctx, addr, request{
-			method: http.MethodPost, path: workspacePath(name) + "/fetch", body: bytes.NewReader(encoded),
+			method: http.MethodPost, path: workspacePath(name) + "/fetch", body: bytes.NewReader(encoded), keep: keepOnceHeard,
 			header: http.Header{"Content-Type": {"application/json"}},
 		})
 		if err == nil {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"holdfast/node/api/internal/core"
 )
 
 // idleConnectionTimeout outlasts the five or ten minutes for which clients and load
@@ -38,7 +40,7 @@ func NewHTTPServer(h http.Handler, logger hclog.Logger, connContext func(context
 			// as Python's httpx, does not answer them. TCP keep-alive finds a dead peer.
 			// Bytes that cannot be written for so long end the connection,
 			// also where no handler is writing.
-			WriteByteTimeout: 30 * time.Second,
+			WriteByteTimeout: core.OutageTimeout,
 			// What a stream or connection may send before the handler reads.
 			MaxReceiveBufferPerStream:     1 << 20,
 			MaxReceiveBufferPerConnection: 4 << 20,

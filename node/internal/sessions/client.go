@@ -33,6 +33,9 @@ const (
 
 	heartbeat      = 2 * time.Second
 	silenceTimeout = 15 * time.Second
+	// outageTimeout replaces it once the node has accepted a session. It matches
+	// transport.Limits.Outage. The transport notices a dead node sooner.
+	outageTimeout = 90 * time.Second
 )
 
 // ErrNotReady means that the attempt cannot be reached now, and that nothing was done.
@@ -213,11 +216,12 @@ func (s *Service) OpenKind(ctx context.Context, task *fsm.TaskView, kind Kind) (
 	}
 	session := &Session{Task: task, conn: conn}
 	defer context.AfterFunc(ctx, session.Close)()
-	f, err := session.read()
+	f, err := session.readWithin(silenceTimeout)
 	for err == nil && f.Queued {
-		f, err = session.read()
+		f, err = session.readWithin(silenceTimeout)
 	}
 	if err == nil && f.Err == nil {
+		rpc.Keep(conn)
 		session.Fresh = f.Fresh
 		return session, nil
 	}
@@ -266,8 +270,10 @@ func (s *Session) Close() {
 	conn.Close()
 }
 
-func (s *Session) read() (f frame, err error) {
-	if err = s.conn.SetReadDeadline(time.Now().Add(silenceTimeout)); err == nil {
+func (s *Session) read() (frame, error) { return s.readWithin(outageTimeout) }
+
+func (s *Session) readWithin(timeout time.Duration) (f frame, err error) {
+	if err = s.conn.SetReadDeadline(time.Now().Add(timeout)); err == nil {
 		err = rpc.ReadFrameUpTo(s.conn, largeChunkBytes+ChunkBytes, &f)
 	}
 	return f, err

@@ -80,7 +80,7 @@ func TestSilentNodeIsLost(t *testing.T) {
 		go func() { _, _ = io.Copy(io.Discard, theirs) }() // until Run closes the session
 		began := time.Now()
 		_, err := (&Session{conn: ours}).Run(t.Context(), Request{Op: OpExec}, Streams{})
-		if !errors.Is(err, ErrLost) || time.Since(began) != silenceTimeout {
+		if !errors.Is(err, ErrLost) || time.Since(began) != outageTimeout {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 	})

@@ -239,6 +239,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 		}
 		defer func() { leave(req.Op != 0) }()
 	}
+	rpc.Keep(conn)
 	if p.send(frame{Fresh: !in.executed.Load()}) != nil || rpc.ReadFrame(conn, &req) != nil {
 		return
 	}

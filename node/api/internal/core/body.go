@@ -89,7 +89,7 @@ func (s *Server) DuplexBody(c *Call) *IdleReader {
 		_ = c.W.Controller.EnableFullDuplex()   // only an in-process writer lacks it
 		c.W.Header().Set("Connection", "close") // an interrupted read spoils it
 	}
-	body := c.IdleBody(s.Limits.BodyTimeout)
+	body := c.IdleBody(s.Limits.StreamIdle)
 	body.Done()
 	return body
 }

@@ -2,6 +2,10 @@ package core
 
 import "time"
 
+// OutageTimeout is how long a transfer waits for a client whose link is out. It covers an
+// outage of half as long, because TCP doubles its pause at each retransmission.
+const OutageTimeout = 90 * time.Second
+
 // Limits bound the API. Zero values take the defaults.
 type Limits struct {
 	InFlight        int           // requests at a time, without the long ones; default 4096
@@ -12,7 +16,7 @@ type Limits struct {
 	ProposeTimeout  time.Duration // until a command has an outcome; default 10 s
 	BodyTimeout     time.Duration // for a whole body of a short request; default 10 s
 	StreamIdle      time.Duration // between bytes of a stream, either way; default 2 min
-	WriteTimeout    time.Duration // for one write to a client that does not read; default 30 s
+	WriteTimeout    time.Duration // for one write to a client that does not read; default 90 s
 	MaxURLBytes     int           // path and query; default 8 KiB
 	MaxSpecBody     int64         // JSON of one task; default 512 KiB
 	MaxBatchBody    int64         // JSON of a batch; default 8 MiB
@@ -34,7 +38,7 @@ func (l Limits) withDefaults() Limits {
 	set(&l.ProposeTimeout, 10*time.Second)
 	set(&l.BodyTimeout, 10*time.Second)
 	set(&l.StreamIdle, 2*time.Minute)
-	set(&l.WriteTimeout, 30*time.Second)
+	set(&l.WriteTimeout, OutageTimeout)
 	set(&l.MaxURLBytes, 8<<10)
 	// 64 KiB of spec as JSON: escaped as \u00XX, every byte takes six.
 	set(&l.MaxSpecBody, 512<<10)

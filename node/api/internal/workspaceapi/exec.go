@@ -84,6 +84,7 @@ func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req clien
 		p = core.Decode(raw, &req)
 		return req, streams, p
 	}
+	body.Idle = s.limits.BodyTimeout
 	lines := bufio.NewScanner(body)
 	lines.Buffer(nil, maxExecBytes)
 	if !lines.Scan() {
