@@ -114,11 +114,11 @@ func folder(t *testing.T) string {
 const short = `
 name: short
 about: Kill the leader and cut another node off.
-workload: {for: 8s, rate: 40}
+workload: {for: 8s, rate: 40, prober: {timeout: 5s}}
 schedule:
   - {at: 1s, fault: kill, on: leader, for: 1s}
   - {at: 5s, fault: isolate, on: follower, for: 1s}
-steady: {after: 3s, within: 5m, min_rate: 1, max_error: 1} # a busy machine is late
+steady: {after: 6s, within: 5m, min_rate: 1, max_error: 0.5, max_pause: 5s} # a busy machine is late
 bounds: {no_writes: 20s, min_bites: 2}
 `
 
@@ -138,11 +138,8 @@ func TestRunHolds(t *testing.T) {
 	if res.Bit != 2 || res.Injected != 2 || res.Elections < 1 || res.Acked < 20 {
 		t.Errorf("%+v", res)
 	}
-	for _, v := range res.Judgement.Verdicts {
-		// A busy machine may be late, and that is all that it may be.
-		if v.Outcome == check.Violated && v.Kind != check.Recovery {
-			t.Errorf("%s: %+v", v.Check, v.Violations)
-		}
+	if res.Code != check.CodeHeld {
+		t.Errorf("code %d: %q\n%+v", res.Code, res.Why, res.Judgement.Verdicts)
 	}
 	if v := res.Judgement.Verdict("journals-ledger-and-state-agree"); slices.ContainsFunc(v.Evidence, func(s string) bool { return strings.Contains(s, "no journals") }) {
 		t.Errorf("the nodes' folders told of no attempt: %v", v.Evidence)

@@ -44,18 +44,18 @@ func overlay(t *testing.T, name string) {
 // few are needed for what is broken.
 func TestShrinkASeed(t *testing.T) {
 	overlay(t, "no-self-fencing")
-	// The seed says what strikes, and not whose turn it is in between: now and then what
-	// breaks the product breaks nothing, and more faults are left or none are found.
-	for try := 1; ; try++ {
-		code, out, say := shrinkOf(t, "--sim", "--seed", "2", "--span", "25s", "--tries", "2", "--json")
-		var r shrunk
-		err := json.Unmarshal([]byte(out), &r)
-		if code == 0 && err == nil && r.After > 0 && r.After <= r.Before/2 && len(r.Left) == r.After && r.Failed > 0 &&
-			strings.Count(r.Command, "--without") == r.Before-r.After {
-			return
-		}
-		if try == 3 {
-			t.Fatalf("status %d, %v\n%s%s", code, err, out, say)
-		}
+	// The seed does not fix the order of goroutines, so a run can miss the defect. --tries is the command's remedy.
+	code, out, say := shrinkOf(t, "--sim", "--seed", "2", "--span", "25s", "--tries", "6", "--json")
+	var r shrunk
+	err := json.Unmarshal([]byte(out), &r)
+	if code != 0 || err != nil {
+		t.Fatalf("status %d, %v\n%s%s", code, err, out, say)
+	}
+	t.Logf("%d of %d kinds are left, and failed in %d of %d runs", r.After, r.Before, r.Failed, r.Tried)
+	if r.After == 0 || r.After > r.Before/2 || r.Failed == 0 {
+		t.Errorf("want a failure with at most half of the kinds:\n%s", say)
+	}
+	if len(r.Left) != r.After || strings.Count(r.Command, "--without") != r.Before-r.After {
+		t.Errorf("the list or the command contradicts the counts: %s", out)
 	}
 }
