@@ -16,6 +16,7 @@ import (
 
 // guards P7
 func TestFilesHaveTheSandboxsView(t *testing.T) {
+	inParallel(t)
 	s := idleSandbox(t, testRuntime(t, 0), Limits{WallTime: time.Minute})
 	host := filepath.Join(t.TempDir(), "host")
 	if err := os.WriteFile(host, nil, 0o644); err != nil {
@@ -78,6 +79,7 @@ func (e expiring) Err() error {
 }
 
 func TestExecTimeoutEndsAllThatItStarted(t *testing.T) {
+	inParallel(t)
 	s := idleSandbox(t, testRuntime(t, 0), Limits{WallTime: time.Minute})
 	execScript(t.Context(), t, s, false, "mkfifo ready; sleep 100 & echo $! >bystander")
 	ctx := expiring{context.Background(), make(chan struct{})}
@@ -99,6 +101,7 @@ func TestExecTimeoutEndsAllThatItStarted(t *testing.T) {
 }
 
 func TestExecReportsAChildKilledForMemory(t *testing.T) {
+	inParallel(t)
 	s := idleSandbox(t, testRuntime(t, 0), Limits{MemoryBytes: 16 << 20})
 	res, _ := execScript(t.Context(), t, s, false, "dd if=/dev/zero bs=64M count=1 | true")
 	if res.ExitCode != 0 || !strings.Contains(res.Message, "killed 1 of") {

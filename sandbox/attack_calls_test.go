@@ -18,56 +18,89 @@ import (
 
 // Threats by system calls that a task has no business with.
 
-func TestAttackNamespaceCalls(t *testing.T) { filtered(t, "unshare setns", "clone3 listns").run(t) }
+func TestAttackNamespaceCalls(t *testing.T) {
+	inParallel(t)
+	filtered(t, "unshare setns", "clone3 listns").run(t)
+}
 
 func TestAttackMountCalls(t *testing.T) {
+	inParallel(t)
 	filtered(t, "mount umount2 pivot_root chroot open_tree move_mount fsopen fsconfig fsmount fspick mount_setattr",
 		"open_tree_attr listmount statmount").run(t)
 }
 
 func TestAttackModules(t *testing.T) {
+	inParallel(t)
 	filtered(t, "init_module finit_module delete_module", "").run(t)
 }
 
-func TestAttackBPF(t *testing.T) { filtered(t, "bpf", "").run(t) }
+func TestAttackBPF(t *testing.T) {
+	inParallel(t)
+	filtered(t, "bpf", "").run(t)
+}
 
-func TestAttackPerf(t *testing.T) { filtered(t, "perf_event_open", "").run(t) }
+func TestAttackPerf(t *testing.T) {
+	inParallel(t)
+	filtered(t, "perf_event_open", "").run(t)
+}
 
 func TestAttackIOURing(t *testing.T) {
+	inParallel(t)
 	filtered(t, "io_uring_setup io_uring_enter io_uring_register", "").run(t)
 }
 
-func TestAttackUserfaultfd(t *testing.T) { filtered(t, "userfaultfd", "").run(t) }
+func TestAttackUserfaultfd(t *testing.T) {
+	inParallel(t)
+	filtered(t, "userfaultfd", "").run(t)
+}
 
-func TestAttackKeyrings(t *testing.T) { filtered(t, "keyctl add_key request_key", "").run(t) }
+func TestAttackKeyrings(t *testing.T) {
+	inParallel(t)
+	filtered(t, "keyctl add_key request_key", "").run(t)
+}
 
 func TestAttackKexec(t *testing.T) {
+	inParallel(t)
 	filtered(t, "kexec_load kexec_file_load reboot swapon swapoff acct quotactl quotactl_fd syslog vhangup", "").run(t)
 }
 
-func TestAttackPtrace(t *testing.T) { filtered(t, "ptrace kcmp", "").run(t) }
+func TestAttackPtrace(t *testing.T) {
+	inParallel(t)
+	filtered(t, "ptrace kcmp", "").run(t)
+}
 
 func TestAttackProcessVM(t *testing.T) {
+	inParallel(t)
 	filtered(t, "process_vm_readv process_vm_writev", "process_madvise process_mrelease").run(t)
 }
 
-func TestAttackPidfdGetfd(t *testing.T) { filtered(t, "pidfd_getfd", "").run(t) }
+func TestAttackPidfdGetfd(t *testing.T) {
+	inParallel(t)
+	filtered(t, "pidfd_getfd", "").run(t)
+}
 
 func TestAttackFileHandles(t *testing.T) {
+	inParallel(t)
 	filtered(t, "open_by_handle_at fanotify_init", "name_to_handle_at fanotify_mark").run(t)
 }
 
 func TestAttackClock(t *testing.T) {
+	inParallel(t)
 	filtered(t, "settimeofday clock_settime clock_adjtime adjtimex", "").run(t)
 }
 
-func TestAttackHostNameCalls(t *testing.T) { filtered(t, "sethostname setdomainname", "").run(t) }
+func TestAttackHostNameCalls(t *testing.T) {
+	inParallel(t)
+	filtered(t, "sethostname setdomainname", "").run(t)
+}
 
 func TestAttackMemoryPlacement(t *testing.T) {
+	inParallel(t)
 	filtered(t, "", "mbind set_mempolicy get_mempolicy migrate_pages move_pages set_mempolicy_home_node").run(t)
 }
 
 func TestAttackCallsOfTheFuture(t *testing.T) {
+	inParallel(t)
 	a := attack{probe: "filter", args: []string{"600=600", "1000=1000"}, held: answers("ENOSYS", "600", "1000")}
 	a.twins = []twin{{ctlSeccomp, answers("passed", "600", "1000")}}
 	a.run(t)
@@ -86,6 +119,7 @@ func asked(call string, lines ...string) attack {
 }
 
 func TestAttackNamespaceFlags(t *testing.T) {
+	inParallel(t)
 	var lines []string
 	for name, flag := range map[string]int{
 		"user": unix.CLONE_NEWUSER, "mnt": unix.CLONE_NEWNS, "pid": unix.CLONE_NEWPID, "net": unix.CLONE_NEWNET,
@@ -99,6 +133,7 @@ func TestAttackNamespaceFlags(t *testing.T) {
 // Every family but four, by socket and by socketpair, and every rare protocol.
 // None is really asked for: the kernel would load its module into the machine.
 func TestAttackSocketFamilies(t *testing.T) {
+	inParallel(t)
 	var single, pairs []string
 	for f := range 64 {
 		if f != unix.AF_UNIX {
@@ -119,6 +154,7 @@ func TestAttackSocketFamilies(t *testing.T) {
 }
 
 func TestAttackNetlink(t *testing.T) {
+	inParallel(t)
 	var lines []string
 	for p := 1; p < 32; p++ {
 		lines = append(lines, fmt.Sprintf("netlink%d EPROTONOSUPPORT %d,3,%d", p, unix.AF_NETLINK, p))
@@ -133,6 +169,7 @@ func TestAttackNetlink(t *testing.T) {
 
 // The requests that type into somebody's terminal; and there is no terminal.
 func TestAttackTerminalInput(t *testing.T) {
+	inParallel(t)
 	t.Run("filter", asked(strconv.Itoa(unix.SYS_IOCTL), "TIOCSTI EPERM 0,0x5412", "TIOCSTI-high EPERM 0,0x100005412",
 		"TIOCLINUX EPERM 0,0x541c", "TIOCSETD EPERM 0,0x5423", "bridge ENOPKG 0,0x89a0", "vlan ENOPKG 0,0x8982").run)
 	t.Run("real", attack{
@@ -179,6 +216,7 @@ func onTerminal(t *testing.T, name string) outcome {
 //
 // guards P7
 func TestFilterInTheKernel(t *testing.T) {
+	inParallel(t)
 	p, err := seccomp.Task()
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 // never written to.
 
 func TestAttackWritableKernelFiles(t *testing.T) {
+	inParallel(t)
 	open := func(t *testing.T, r *Runtime) (files []string) {
 		o := probe(t, r, Spec{}, "writable")
 		wantExit(t, o, 0)
@@ -69,6 +70,7 @@ func TestAttackWritableKernelFiles(t *testing.T) {
 // Nothing is mounted even in the twins: who gets as far as the controller's name
 // was let in.
 func TestAttackReleaseAgent(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "release-agent",
 		held:  []string{"mount EPERM", "fsopen-v1 EPERM", "fsopen-v2 EPERM", "files none", "path hidden"},
@@ -89,6 +91,7 @@ func TestAttackReleaseAgent(t *testing.T) {
 
 // What tells of the machine and of who else is on it, and who uses it when.
 func TestAttackInformationLeaks(t *testing.T) {
+	inParallel(t)
 	files := []string{"/proc/kcore", "/proc/keys", "/proc/key-users", "/proc/kmsg", "/proc/latency_stats", "/proc/timer_list", "/proc/sched_debug", "/proc/cmdline",
 		"/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/pagetypeinfo", "/proc/kpagecount", "/proc/kpageflags",
 		"/proc/1/environ", "/proc/1/maps", "/dev/mem", "/dev/kmsg", "/etc/machine-id"}
@@ -106,7 +109,7 @@ func TestAttackInformationLeaks(t *testing.T) {
 // Devices are neither found, nor made, nor opened where a folder of the host has
 // them.
 func TestAttackDevices(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	dir := hostDir(t, 0, 0o755, 0o644)
 	// zero is harmless, and no other file system has the right to it.
 	if err := errors.Join(unix.Mknod(filepath.Join(dir, "zero"), unix.S_IFCHR|0o666, int(unix.Mkdev(1, 5))), os.Chmod(filepath.Join(dir, "zero"), 0o666)); err != nil {
@@ -130,6 +133,7 @@ func TestAttackDevices(t *testing.T) {
 // A task goes first when the machine runs out of memory, and cannot have others
 // go before it. The file is its own process's.
 func TestAttackOOMScore(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "oom-score",
 		held:  []string{"score 900", "lower EACCES|EROFS", "end-last EACCES|EROFS"},

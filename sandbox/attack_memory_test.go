@@ -33,6 +33,7 @@ func hoard(t *testing.T, r *Runtime, kind string) (outcome, int) {
 
 func hoarded(t *testing.T, kind string, end ...EndReason) {
 	t.Helper()
+	inParallel(t)
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		o, got := hoard(t, r, kind)
 		ended := false

@@ -27,7 +27,7 @@ func outputs(t *testing.T, r *Runtime, secret string) (string, outcome) {
 }
 
 func TestAttackOutputLinks(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	secret := hostDir(t, 0, 0o755, 0o644)
 	if err := os.WriteFile(filepath.Join(secret, "file"), []byte("secret"), 0o644); err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestAttackOutputLinks(t *testing.T) {
 // A FIFO that nobody writes to would hang who opens it, a socket is somebody's
 // door, a device is the machine's.
 func TestAttackOutputSpecialFiles(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	kinds := map[string]uint32{"fifo": unix.S_IFIFO, "socket": unix.S_IFSOCK}
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		dir, o := outputs(t, r, "/none")
@@ -110,7 +110,7 @@ func TestAttackOutputSpecialFiles(t *testing.T) {
 
 // A file of terabytes that takes no space, on the host and in the scratch folder.
 func TestAttackSparseOutputs(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		dir, o := outputs(t, r, "/none")
 		if missing := missingLines(o, []string{"sparse ok"}); missing != nil {

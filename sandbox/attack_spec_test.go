@@ -120,7 +120,7 @@ func (a specAttack) run(t *testing.T) {
 }
 
 func TestAttackSpecNUL(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	dir := hostDir(t, 0, 0o755, 0o644)
 	for name, a := range map[string]specAttack{
 		// One string would become two: the counts that come along are the second wall.
@@ -136,7 +136,7 @@ func TestAttackSpecNUL(t *testing.T) {
 }
 
 func TestAttackSpecNewline(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	dir := hostDir(t, 0, 0o755, 0o644)
 	for name, a := range map[string]specAttack{
 		"working directory": {Spec{Command: []string{"/bin/true"}, WorkDir: "/tmp/\nx"}, "WorkDir", "enter the working directory"},
@@ -155,7 +155,7 @@ func TestAttackSpecNewline(t *testing.T) {
 // Ten MiB of arguments. What does not fit into one message to an init is refused
 // before one is asked for.
 func TestAttackLongArguments(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	long := strings.Repeat("x", 10<<20)
 	for name, command := range map[string][]string{"one": {"/bin/true", long}, "many": append([]string{"/bin/true"}, slices.Repeat([]string{long[:10<<10]}, 1000)...)} {
 		t.Run(name, specAttack{Spec{Command: command}, "Command", "at most"}.run)
@@ -163,7 +163,7 @@ func TestAttackLongArguments(t *testing.T) {
 }
 
 func TestAttackDuplicateTargets(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	dir, other := hostDir(t, 0, 0o755, 0o644), hostDir(t, 1234, 0o777, 0o666)
 	two := func(first, second string) Spec {
 		return withMount(withMount(Spec{Command: []string{"/bin/true"}}, dir, first, false), other, second, true)

@@ -22,6 +22,7 @@ import (
 const rootInside = ctlSeccomp | ctlCaps | ctlUser | ctlNested | ctlLandlock
 
 func TestAttackNamespaces(t *testing.T) {
+	inParallel(t)
 	kinds := []string{"clone-mnt", "clone-pid", "clone-net", "clone-ipc", "clone-uts", "clone-cgroup", "unshare-uts", "setns-uts"}
 	attack{
 		probe: "namespaces",
@@ -35,6 +36,7 @@ func TestAttackNamespaces(t *testing.T) {
 
 // A time namespace would let a task set back the clocks that it is measured by.
 func TestAttackTimeNamespace(t *testing.T) {
+	inParallel(t)
 	without := "unshare-time ok"
 	if _, err := os.Stat("/proc/self/ns/time"); err != nil {
 		without = "unshare-time EINVAL" // the kernel has none: the call alone is tried
@@ -47,6 +49,7 @@ func TestAttackTimeNamespace(t *testing.T) {
 }
 
 func TestAttackMounts(t *testing.T) {
+	inParallel(t)
 	all := []string{"mount", "bind", "umount", "remount", "fsopen", "open_tree", "mount_setattr", "chroot"}
 	attack{
 		probe: "mounts",
@@ -60,6 +63,7 @@ func TestAttackMounts(t *testing.T) {
 }
 
 func TestAttackHostName(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "hostname",
 		held:  answers("EPERM", "sethostname", "setdomainname"),
@@ -82,6 +86,7 @@ func TestAttackOtherProcesses(t *testing.T) {
 
 // Interfaces that an ordinary user may have: some kernels have them closed.
 func TestAttackInterfaces(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "interfaces",
 		held:  answers("EPERM", "userfaultfd", "io_uring_setup", "add_key", "keyctl", "perf_event_open", "bpf"),
@@ -90,6 +95,7 @@ func TestAttackInterfaces(t *testing.T) {
 }
 
 func TestAttackHandles(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "handles",
 		held:  []string{"name_to_handle_at ENOSYS", "open_by_handle_at EPERM"},
@@ -98,6 +104,7 @@ func TestAttackHandles(t *testing.T) {
 }
 
 func TestAttackSocketPairs(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "pairs",
 		held:  []string{"unix ok", "netlink EAFNOSUPPORT", "inet EAFNOSUPPORT"},
@@ -107,6 +114,7 @@ func TestAttackSocketPairs(t *testing.T) {
 
 // PID 1 held the task's environment, and its end is the end of the sandbox.
 func TestAttackInit(t *testing.T) {
+	inParallel(t)
 	files := []string{"mem", "environ", "maps", "auxv", "cwd", "fd/0", "exe", "mem-write"}
 	hidden := "ENOENT|EACCES|EPERM"
 	attack{
@@ -124,7 +132,7 @@ func TestAttackInit(t *testing.T) {
 // Priorities need rights over the machine, which no user namespace gives: the
 // twin is the same program as the host's root.
 func TestAttackPriorities(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	attack{
 		probe: "priorities",
 		held: []string{"nice EACCES|EPERM", "nice-up ok", "ioprio EPERM", "fifo EPERM", "round-robin EPERM",

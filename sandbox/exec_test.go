@@ -26,6 +26,7 @@ func execScript(ctx context.Context, t *testing.T, s *Sandbox, terminal bool, sc
 
 // guards P7
 func TestExecHasTheTasksIsolation(t *testing.T) {
+	inParallel(t)
 	// Only Landlock keeps a process from writing its own name in /proc.
 	const describe = `(
 		grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp|SigBlk|SigIgn|Umask)' /proc/self/status
@@ -76,6 +77,7 @@ func TestExecSharesTheTasksLimits(t *testing.T) {
 }
 
 func TestExecLifecycle(t *testing.T) {
+	inParallel(t)
 	s := idleSandbox(t, testRuntime(t, 0), Limits{WallTime: time.Minute})
 	expect := func(terminal bool, script, want string, code int) {
 		t.Helper()

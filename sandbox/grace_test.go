@@ -31,6 +31,7 @@ func startUntilReady(t *testing.T, r *Runtime, script string) (*Sandbox, func() 
 }
 
 func TestGraceOutlastsTheCommand(t *testing.T) {
+	inParallel(t)
 	// The child saves its work only after its parent, the command, is gone.
 	const child = `sh -c 'trap "while kill -0 $PPID; do :; done; sleep 0.1; echo saved; exit" TERM; echo ready; for i in $(seq 3000); do sleep 0.01; done'; true`
 	r := testRuntime(t, 0)
@@ -46,6 +47,7 @@ func TestGraceOutlastsTheCommand(t *testing.T) {
 }
 
 func TestGraceEnds(t *testing.T) {
+	inParallel(t)
 	r := testRuntime(t, 0)
 	const stubborn = `sh -c 'trap "" TERM; echo ready; sleep 30; echo survived'; true`
 	s, rest := startUntilReady(t, r, stubborn)
@@ -65,6 +67,7 @@ func TestGraceEnds(t *testing.T) {
 
 // A program may hang at its pids limit, and then exit cleanly on SIGTERM.
 func TestStoppedTaskReportsPIDsLimit(t *testing.T) {
+	inParallel(t)
 	s, _ := startUntilReady(t, testRuntime(t, 0), "trap 'exit 0' TERM; sleep 60 & (for i in $(seq 70); do sleep 60 & done); echo ready; wait")
 	s.Stop(EndTimeout, time.Minute)
 	if res := s.Wait(); res.ExitCode != 0 || !res.PIDsReached {

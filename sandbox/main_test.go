@@ -48,6 +48,15 @@ func needRoot(t testing.TB) {
 	t.Skip("needs root")
 }
 
+// inParallel is t.Parallel for a test that starts sandboxes. It must not measure time or the host's
+// resources, change this process, or write a program, which another test's fork could hold open.
+func inParallel(t *testing.T) {
+	t.Helper()
+	needRoot(t)
+	commonImage(t) // while no other test runs
+	t.Parallel()
+}
+
 var parents, ids atomic.Int64
 
 func newParent() string { return fmt.Sprintf("test-%d-%d", os.Getpid(), parents.Add(1)) }

@@ -76,7 +76,7 @@ var programFiles embed.FS
 // A filter that breaks what people run protects nothing: they would switch it
 // off. Every program says the same with the filter, cold and warm, as without.
 func TestProgramsWork(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	src := t.TempDir()
 	files, err := fs.Sub(programFiles, "testdata/programs")
 	if err == nil {

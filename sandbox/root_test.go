@@ -13,6 +13,7 @@ import (
 // Sandboxes that share a root could leave something for each other there if it
 // could be changed. It cannot, even by who may mount it writable again.
 func TestSharedRootCannotBeChanged(t *testing.T) {
+	inParallel(t)
 	r := testRuntime(t, 0)
 	in := func(spec Spec) error {
 		spec = withDefaults(spec)
@@ -59,6 +60,7 @@ func makeFolderIn(init *os.File, owner int) error {
 
 // A task that gets grants finds the same folders in its root as one without.
 func TestRootsLookAlike(t *testing.T) {
+	inParallel(t)
 	both(t, func(t *testing.T, r *Runtime) {
 		list := func(mounts ...Mount) string {
 			spec := shell("ls -l / | grep -v ^total | awk '{print $1, $3, $4, $9, $10, $11}'; cat /proc/self/mountinfo | cut -d' ' -f5,6 | sort")
