@@ -11,6 +11,8 @@ PLATFORMS   := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 VERSION     := $(shell .ci/version)
 STAMP       := -X main.releaseVersion=$(VERSION) -X holdfast/node.releaseVersion=$(VERSION)
 TESTFLAGS   ?=
+# FULL=1 adds what only a release must pass; see CONTRIBUTING.md.
+export FULL ?=
 # Packages side by side. Cluster tests mostly wait, so four fit on two cores.
 PARALLEL    ?= 4
 # Left alone, every program with the race detector sleeps for a second before it
@@ -31,7 +33,7 @@ LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cm
 
 .PHONY: help
 help: ## Show this list
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build bin/holdfast
@@ -46,6 +48,7 @@ install: $(if $(shell command -v $(GO) 2>/dev/null),build) ## Install the binary
 
 .PHONY: dist
 dist: build ## Build .deb packages, archives, the Python wheel and checksums in dist/
+	@.ci/deps dist $(PLATFORMS)
 	@VERSION='$(VERSION)' STAMP='$(STAMP)' .ci/dist $(PLATFORMS)
 
 .PHONY: demo
@@ -60,8 +63,11 @@ SELECTED  = $(if $(RUN),-run '^($(RUN))$$') $(TESTFLAGS)
 # make chaos repeats those tests with a race build.
 SUITE = GO='$(GO)' GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) \
 	.ci/suite $@ -toolexec='$(TOOLEXEC)' -p $(PARALLEL)
-# These build every released version from the git history, which takes minutes each.
-UPGRADE_TESTS := ^TestCompat
+# These build released versions from the git history, which takes minutes each.
+UPGRADE_TESTS := ^Test(Compat|RunningWorkspaceSwitchesItsSaveFormat)
+# These need a release between the oldest and the newest.
+MIDDLE_RELEASES := ^Test(RunningWorkspaceSwitchesItsSaveFormat|GVisorMemorySurvivesAnUpgrade|GVisorFindsTheEarlierAgent)
+RELEASES         = $(if $(FULL)$(RUN),,-skip '$(MIDDLE_RELEASES)')
 
 .PHONY: test
 test: deps build ## Install what the tests need and run them (a part: PACKAGES=./fsm RUN=TestModel)
@@ -73,15 +79,17 @@ RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
 MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel|UnfinishedWork|LongTimerFires|BatchHoldsOneReservation|FleetOfWorkspaces)
 # These go through many cases of paths that other tests take with the race detector.
 CASE_LISTS := ^Test(Attack|ServedRoutesForEveryCredential)
-CONCURRENT = $(filter-out $(RUN_ONCE),$(shell .ci/concurrent))
+# Without FULL, the race detector leaves out the testing tools, the command line and the two longest suites.
+RACE_IF_FULL := ./chaos/% ./cmd/holdfast ./cmd/holdfast/internal/%cmd ./node/featuretest ./sandbox
+CONCURRENT = $(filter-out $(RUN_ONCE) $(if $(FULL),,$(RACE_IF_FULL)),$(shell .ci/concurrent))
 
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
 	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)|$(CASE_LISTS)' $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
 
 .PHONY: test-upgrade
-test-upgrade: deps build ## Upgrade clusters and data of every released version
-	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(SELECTED) ./chaos/e2e
+test-upgrade: deps build ## Upgrade clusters and data of the oldest and the newest release (all: FULL=1)
+	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(RELEASES) $(SELECTED) ./chaos/e2e
 
 # The packages whose tests start clusters, sandboxes or long simulations.
 SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|cmd/holdfast/internal/(task|job|chaos)cmd|sandbox|consensus|consensus/storage)$$
@@ -109,14 +117,21 @@ docs: ## Write the route, settings and spec references from the code
 gvisor: ## Build gVisor into bin/gvisor, for --runtime gvisor
 	@.ci/gvisor/build bin/gvisor
 
-# The node's side has the race detector. The agent inside a sandbox is the shipped binary.
-# gVisor lies beside that binary alone: a node that finds it starts more slowly.
+# gVisor lies beside a copy of the binary: a node that finds it starts more slowly, which other
+# suites need not. With FULL, the node has the race detector, and its agent is the shipped binary.
+WITH_GVISOR  := $(CURDIR)/bin/with-gvisor
+GVISOR_SUITE  = TESTED_GVISOR=$(WITH_GVISOR)/gvisor TEST_RUNNER='.ci/suite $@' .ci/tagged gvisor $(RELEASES) $(SELECTED)
+
 .PHONY: test-gvisor
 test-gvisor: deps build ## Test the gVisor runtime, and that both runtimes behave alike
-	@.ci/gvisor/build bin/race/gvisor
-	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o bin/race/holdfast ./cmd/holdfast
-	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(CURDIR)/bin/race/holdfast TESTED_GVISOR=$(CURDIR)/bin/race/gvisor \
-		TEST_RUNNER='.ci/suite $@' .ci/tagged gvisor -race $(SELECTED)
+	@.ci/gvisor/build $(WITH_GVISOR)/gvisor
+ifeq ($(FULL),)
+	@install $(BIN) $(WITH_GVISOR)
+	@CGO_ENABLED=0 TESTED_HOLDFAST=$(WITH_GVISOR)/holdfast $(GVISOR_SUITE)
+else
+	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o $(WITH_GVISOR)/holdfast ./cmd/holdfast
+	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(WITH_GVISOR)/holdfast $(GVISOR_SUITE) -race
+endif
 
 .PHONY: bench-gvisor
 bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the native runtime
@@ -149,6 +164,10 @@ test-container: PLATFORMS := linux/amd64
 test-container: deps dist ## Build and use the container image with Docker in a virtual machine
 	prepared=$$(.ci/docker/prepare) && $(UNDER_SYSTEMD) .ci/docker/check "$$prepared" $(STEPS)
 
+.PHONY: test-packages
+test-packages: deps dist test-install ## Build every package, and run the demo from this architecture's .deb
+	.ci/debian/demo
+
 .PHONY: test-install
 test-install: ## Install from a fresh clone and run the demo outside it
 	@.ci/fromclone
@@ -167,18 +186,25 @@ lint-examples: ## Lint and type-check the Python package, and the examples for M
 	@EXAMPLES=e2b .ci/mcp-examples
 	@.ci/lint-python
 
+.PHONY: lint-workflows
+lint-workflows: ## Check the GitHub workflows with actionlint
+	@.ci/lint-workflows
+
 .PHONY: apidiff
-apidiff: ## Check the exported Go API against the released version
+apidiff: ## Check the exported Go API against the oldest and the newest release (all: FULL=1)
 	@.ci/apidiff
 
 .PHONY: vuln
 vuln: ## Look for known vulnerabilities in the Go code that ships (another database: VULNDB=URL)
 	CGO_ENABLED=0 $(GO) run $(GOVULNCHECK) $(if $(VULNDB),-db '$(VULNDB)') ./cmd/holdfast
 
+# The result is discarded, so the compiler need not optimize it.
+CROSS_BUILD = CGO_ENABLED=0 $(GO) build -trimpath -toolexec='$(TOOLEXEC)' -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/holdfast
+
 .PHONY: clients
-clients: ## Check that the client builds for macOS and Windows
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath -o /dev/null ./cmd/holdfast
-	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build -trimpath -o /dev/null ./cmd/holdfast
+clients: ## Check that the client builds for Windows (and macOS: FULL=1)
+	GOOS=windows GOARCH=amd64 $(CROSS_BUILD)
+	$(if $(FULL),GOOS=darwin GOARCH=arm64 $(CROSS_BUILD))
 
 .PHONY: deps
 deps: ## Install the Debian packages that the tests use, where apt-get and root are there
@@ -187,6 +213,8 @@ deps: ## Install the Debian packages that the tests use, where apt-get and root 
 # With the flags of make build, so that both share one compilation.
 .PHONY: lint
 lint: export CGO_ENABLED := 0
+lint: export GOGC := 400
+lint: export GOMEMLIMIT := 4GiB
 lint: export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath
 lint: ## gofmt, go vet, staticcheck, import rules, file sizes
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
@@ -207,7 +235,7 @@ chaos: deps build gvisor ## Run mutants, the seed search and every chaos scenari
 	@.ci/chaos all
 
 .PHONY: chaos-ci
-chaos-ci: build ## Run one simulation seed and two live chaos scenarios
+chaos-ci: deps build ## Run one simulation seed and the short scenarios in .ci/scenarios
 	@.ci/chaos ci
 
 .PHONY: fuzz

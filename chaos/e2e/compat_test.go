@@ -37,18 +37,27 @@ func startReleased(t *testing.T, ctx context.Context, binary string, opt cluster
 	return c
 }
 
-// eachRelease runs a test in a private network for each released version, which is
-// named by its feature level.
+// eachRelease runs a test in a private network for each released version that .ci/baseline
+// lists, which is named by its feature level.
 func eachRelease(t *testing.T, test func(t *testing.T, released string, level int)) {
 	eachReleaseFrom(t, 1, test)
 }
 
-const newestReleasedLevel = 6
-
 // eachReleaseFrom is eachRelease for what the release of one level added.
 func eachReleaseFrom(t *testing.T, first int, test func(t *testing.T, released string, level int)) {
 	t.Parallel()
-	for level := first; level <= newestReleasedLevel; level++ {
+	levels, err := exec.CommandContext(t.Context(), "../../.ci/baseline", "levels").Output()
+	if err != nil {
+		t.Fatalf("list the released versions: %v", err)
+	}
+	for word := range strings.FieldsSeq(string(levels)) {
+		level, err := strconv.Atoi(word)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if level < first {
+			continue
+		}
 		t.Run("level"+strconv.Itoa(level), func(t *testing.T) {
 			t.Parallel()
 			if released := releasedBinary(t, level); inPrivateNetwork(t) {

@@ -126,12 +126,9 @@ func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 
 // From feature level 5 the cluster stores the agent, so the old binary need not be kept.
 // guards P11
-func TestGVisorRestoresTheMemoryOfLevel5(t *testing.T) {
-	t.Parallel()
-	released := releasedBinary(t, 5)
-	if !inPrivateNetwork(t) {
-		return
-	}
+func TestGVisorRestoresTheMemoryOfARelease(t *testing.T) { eachReleaseFrom(t, 5, restoreMemoryOf) }
+
+func restoreMemoryOf(t *testing.T, released string, level int) {
 	u := startOnRelease(t, released, 1)
 	u.createMachine("dev")
 	u.startCounter("dev")
@@ -139,7 +136,7 @@ func TestGVisorRestoresTheMemoryOfLevel5(t *testing.T) {
 	u.holdfast("workspace", "stop", "dev")
 	u.stop(u.cluster.Nodes[0])
 	u.upgrade(0, false)
-	awaitNewLevel(t, u.ctx, u.cluster, 5)
+	awaitNewLevel(t, u.ctx, u.cluster, level)
 	u.count("dev", 2)
 	u.holdfast("workspace", "stop", "dev")
 	u.count("dev", 3)
