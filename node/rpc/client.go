@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"time"
 )
 
 // Client opens streams to other nodes.
@@ -53,7 +52,7 @@ func (c *Client) open(ctx context.Context, node string, h hello, req any) (_ net
 		return nil, nil, fmt.Errorf("rpc: %s: open a stream to node %s: %w", method, node, err)
 	}
 	// A cancelled context must unblock a read that no answer will end.
-	stop := context.AfterFunc(ctx, func() { _ = stream.SetDeadline(time.Unix(1, 0)) })
+	stop := interruptWith(ctx, stream)
 	var r reply
 	err = WriteFrame(stream, h)
 	if err == nil {

@@ -11,6 +11,9 @@
 // A tenant's stream counts against its namespace's share (shared.go). It is paced
 // (paced.go) if both the hello and the reply have {3: true}.
 //
-// Goroutines: one at each end of a paced stream, until Close. ServeStream runs on its
+// A call that may be large is a transfer (transfer.go).
+//
+// Goroutines: one at each end of a paced stream, until Close, and one beside the handler
+// of a transfer. ServeStream runs on its
 // caller's, and a stream that is still open when the context ends is closed under the handler.
 package rpc

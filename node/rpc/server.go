@@ -29,12 +29,18 @@ type hello struct {
 	Method string          `cbor:"1,keyasint"`
 	Body   cbor.RawMessage `cbor:"2,keyasint,omitempty"`
 	Paced  bool            `cbor:"3,keyasint,omitempty"` // asks for a paced stream
+
+	Load      *Load  `cbor:"100,keyasint,omitempty"` // makes the call a transfer
+	BodyBytes uint32 `cbor:"101,keyasint,omitempty"` // instead of Body, which follows after stepSend
 }
 
 type reply struct {
 	Body  cbor.RawMessage `cbor:"1,keyasint,omitempty"`
 	Err   *Error          `cbor:"2,keyasint,omitempty"`
 	Paced bool            `cbor:"3,keyasint,omitempty"`
+
+	Step      step   `cbor:"100,keyasint,omitempty"`
+	BodyBytes uint32 `cbor:"101,keyasint,omitempty"` // instead of Body, which follows the frame
 }
 
 // Unary answers one call of the authenticated node peer.
@@ -46,6 +52,11 @@ type Streaming func(ctx context.Context, peer string, body []byte, s net.Conn)
 
 // Server answers streams of any number of connections.
 type Server struct {
+	// Admit, if set, waits for a transfer's turn before its request is read, and Moved
+	// is told of its bytes. Set them before the first stream.
+	Admit func(ctx context.Context, method string, load Load) (release func(), err error)
+	Moved func(sent, received int)
+
 	logger  hclog.Logger
 	unary   map[string]Unary
 	streams map[string]Streaming
@@ -109,7 +120,13 @@ func (s *Server) ServeStreamIf(ctx context.Context, peer string, stream net.Conn
 		_ = WriteFrame(stream, reply{Err: Errorf(CodeNotFound, "no method %q on this node: it may run an older release", h.Method)})
 		return
 	}
-	if err := WriteFrame(stream, s.answer(ctx, peer, handle, h.Body)); err != nil {
+	var err error
+	if h.Load != nil {
+		err = s.serveTransfer(ctx, peer, handle, h, stream)
+	} else {
+		err = WriteFrame(stream, s.answer(ctx, peer, handle, h.Body))
+	}
+	if err != nil {
 		s.logger.Debug("answer not sent", "peer", peer, "method", h.Method, "error", err)
 	}
 }
