@@ -65,7 +65,7 @@ func Open(c Config) (*Bucket, error) {
 		direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: metadataTimeout}
 		creds = credentials.New(&credentials.IAM{Endpoint: strings.TrimSuffix(c.MetadataURL, "/"), Client: direct, Region: c.Region})
 	}
-	b.Client, err = minio.New(u.Host, &minio.Options{Creds: creds, Region: c.Region, Secure: u.Scheme == "https", Transport: b.transport, MaxRetries: 3})
+	b.Client, err = minio.New(u.Host, &minio.Options{Creds: creds, Region: c.Region, Secure: u.Scheme == "https", Transport: watchedTransport{b.transport}, MaxRetries: 3})
 	return b, err
 }
 
