@@ -235,7 +235,7 @@ func (p *packer) writeHeader(h *tar.Header) error {
 		return err
 	}
 	sum := sha256.Sum256([]byte(h.Name))
-	if s, ok := p.out.(*splitter); ok && int64(binary.BigEndian.Uint32(sum[:])%MaxChunkBytes) < h.Size+512 {
+	if s, ok := p.out.(cutter); ok && int64(binary.BigEndian.Uint32(sum[:])%MaxChunkBytes) < h.Size+512 {
 		if err := errors.Join(p.tar.Flush(), s.cut()); err != nil {
 			return err
 		}
