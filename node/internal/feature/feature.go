@@ -19,6 +19,7 @@ import (
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 	"holdfast/sandbox"
 )
@@ -51,6 +52,9 @@ type Host struct {
 	RPC         *rpc.Server   // methods that other nodes may call
 	Peers, Bulk *rpc.Client   // to other nodes: short calls, large transfers
 	LeaderID    func() string // "" while no leader is known
+
+	// Transfers must be asked before content is moved over Bulk.
+	Transfers transfer.Node
 
 	LeaderTerm func() (id string, term uint64) // on servers only
 
