@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 )
@@ -16,8 +18,10 @@ import (
 const MethodPrefix = "attempt."
 
 const (
-	callTimeout = 30 * time.Second // outlasts a failover
+	callTimeout = 30 * time.Second // of failures in a row; outlasts a failover
 	tryTimeout  = 5 * time.Second  // then the leader is looked up again
+	// longTry is the most that a failed try counts for. The rest of its time was progress.
+	longTry = 15 * time.Second
 
 	// The pause between tries is a tenth of the time so far, within these bounds: short
 	// for a failover, but a long outage must not have every worker resend its chunks at full speed.
@@ -89,8 +93,9 @@ type Method[Req, Resp any] struct {
 	stopping bool
 }
 
-// Bulk makes the method use the connection for large transfers, and allows each
-// try the given time. Call it where the method is defined.
+// Bulk makes the method's calls transfers, which may be large and take as long as they make
+// progress. A call is also retried for the given time longer, which is how long a handler
+// may go without progress. Call it where the method is defined.
 func (m *Method[Req, Resp]) Bulk(timeout time.Duration) *Method[Req, Resp] {
 	m.bulk = timeout
 	return m
@@ -145,11 +150,25 @@ func (m *Method[Req, Resp]) serve(ctx context.Context, h *feature.Host, peer str
 // the leader otherwise. Either way the handler sees every write that preceded the
 // assignment. Call retries across a failover.
 func (m *Method[Req, Resp]) Call(ctx context.Context, a *Attempt, req Req) (Resp, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout+m.bulk)
-	defer cancel()
-	began := time.Now()
-	for {
-		resp, err := m.try(ctx, a.Host, request[Req]{a.Ref(), req})
+	return m.Move(ctx, a, 0, req)
+}
+
+// Turn waits until the attempt may move a chunk of the given size.
+func (a *Attempt) Turn(ctx context.Context, line transfer.Line, bytes int64) (release func(), err error) {
+	return a.Host.Transfers.Turn(ctx, line, a.load(bytes))
+}
+
+func (a *Attempt) load(bytes int64) rpc.Load {
+	return rpc.Load{Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace), Bytes: bytes}
+}
+
+// Move is Call for a Bulk method that carries a chunk of the given size, which has its
+// Turn. Any server may handle a large one.
+func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, req Req) (Resp, error) {
+	defer stall.Pause(ctx)() // each try ends by itself
+	for failing := time.Duration(0); ; {
+		began := time.Now()
+		resp, err := m.try(ctx, a, bytes, request[Req]{a.Ref(), req})
 		refusal, refused := errors.AsType[*rpc.Error](err)
 		switch {
 		case err == nil, refused && refusal.Code == rpc.CodeForbidden:
@@ -157,28 +176,40 @@ func (m *Method[Req, Resp]) Call(ctx context.Context, a *Attempt, req Req) (Resp
 		case refused && refusal.Code == rpc.CodeInvalid:
 			return resp, &worker.SpecError{Err: err}
 		}
+		failing += min(time.Since(began), longTry)
+		pause := min(max(failing/10, minRetryPause), maxRetryPause)
+		failing += pause
 		select {
-		case <-time.After(min(max(time.Since(began)/10, minRetryPause), maxRetryPause)):
+		case <-time.After(pause):
 		case <-ctx.Done():
+		}
+		if ctx.Err() != nil || failing >= callTimeout+m.bulk {
 			return resp, fmt.Errorf("call %s: %w", m.name, err)
 		}
 	}
 }
 
-func (m *Method[Req, Resp]) try(ctx context.Context, h *feature.Host, req request[Req]) (resp Resp, err error) {
-	ctx, cancel := context.WithTimeout(ctx, max(tryTimeout, m.bulk))
+func (m *Method[Req, Resp]) try(ctx context.Context, a *Attempt, bytes int64, req request[Req]) (resp Resp, err error) {
+	ctx, cancel := stall.Watch(ctx, max(tryTimeout, m.bulk))
 	defer cancel()
+	h := a.Host
 	leader := h.LeaderID()
-	if h.State != nil && (leader == h.NodeID || runningOn(h.State, h.NodeID, req.Ref, m.stopping) != nil) {
-		return m.serve(ctx, h, h.NodeID, req)
+	switch {
+	case h.State != nil && (leader == h.NodeID || runningOn(h.State, h.NodeID, req.Ref, m.stopping) != nil):
+		resp, err = m.serve(ctx, h, h.NodeID, req)
+	case leader == "":
+		err = errors.New("no leader is known")
+	case m.bulk == 0:
+		err = h.Peers.Call(ctx, leader, m.name, req, &resp)
+	default:
+		call := transfer.Call{Transfer: rpc.Transfer{Method: m.name, Request: req, Response: &resp}, Servers: []string{leader}}
+		if bytes > 0 {
+			call.Load = a.load(bytes)
+		}
+		if bytes > transfer.SmallBytes && h.WorkerOnly() { // a follower's detour to the leader then costs little
+			call.Servers = h.Servers()
+		}
+		err = h.Transfers.Call(ctx, h.Bulk, call)
 	}
-	if leader == "" {
-		return resp, errors.New("no leader is known")
-	}
-	peers := h.Peers
-	if m.bulk > 0 {
-		peers = h.Bulk
-	}
-	err = peers.Call(ctx, leader, m.name, req, &resp)
-	return resp, err
+	return resp, stall.Explain(ctx, err)
 }

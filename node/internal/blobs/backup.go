@@ -36,8 +36,7 @@ func (s *Store) ReadChunk(ctx context.Context, namespace, digest string) ([]byte
 	if _, err := s.statChunk(ctx, namespace, digest); err != nil {
 		return nil, err
 	}
-	plain, _, err := s.load(ctx, nil, namespace, digest)
-	return plain, err
+	return s.load(ctx, nil, namespace, digest)
 }
 
 // RestoreChunk stores the content of a chunk that the state lists.

@@ -24,6 +24,8 @@ const (
 	sealLabel  = "blob/v1"
 	keyPurpose = "blob key"
 	ticketLife = 12 * time.Hour // outlasts a slow transfer
+
+	sealOverheadBytes = 4096 // at most, for one object
 )
 
 // Part is a chunk and the means to decrypt it.
@@ -41,7 +43,7 @@ var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 func borrow(n int) *bytes.Buffer {
 	buf := buffers.Get().(*bytes.Buffer)
 	buf.Reset()
-	buf.Grow(n + 4096)
+	buf.Grow(n + sealOverheadBytes)
 	return buf
 }
 

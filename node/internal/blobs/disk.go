@@ -1,13 +1,16 @@
 package blobs
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,8 +37,8 @@ func (d directory) create() error {
 	return err
 }
 
-// write stores an object. The caller has asked the disk budget.
-func (d directory) write(object string, data []byte, durable bool) error {
+// write stores an object. The caller has asked the disk budget, and syncs the directory.
+func (d directory) write(object string, content io.Reader, size int64, durable bool) error {
 	f, err := os.CreateTemp(string(d), "tmp-")
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := d.create(); err != nil {
@@ -46,7 +49,7 @@ func (d directory) write(object string, data []byte, durable bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.Write(data); err == nil && durable {
+	if _, err = io.CopyN(f, content, size); err == nil && durable {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
@@ -54,18 +57,43 @@ func (d directory) write(object string, data []byte, durable bool) error {
 	}
 	if err != nil {
 		d.remove(f.Name())
-	} else if durable {
-		err = syncDir(string(d))
 	}
 	return err
 }
 
 // keep makes an object durable on this server.
 func (s *Store) keep(object string, sealed []byte) error {
-	if err := s.host.Disk.Ensure(int64(len(sealed))); err != nil {
+	return s.keepFrom(object, bytes.NewReader(sealed), int64(len(sealed)))
+}
+
+func (s *Store) keepFrom(object string, sealed io.Reader, size int64) error {
+	if err := s.host.Disk.Ensure(size); err != nil {
 		return err
 	}
-	return s.objects.write(object, sealed, true)
+	if err := s.objects.write(object, sealed, size, true); err != nil {
+		return err
+	}
+	return s.objectsSync.do(func() error { return syncDir(string(s.objects)) })
+}
+
+// sharedSync lets the writers that wait for a sync share the next one.
+type sharedSync struct {
+	begun atomic.Uint64
+
+	mu  sync.Mutex
+	err error // of the latest
+}
+
+// do returns the result of a sync that began after the call.
+func (s *sharedSync) do(sync func() error) error {
+	before := s.begun.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.begun.Load() == before {
+		s.begun.Add(1)
+		s.err = sync()
+	}
+	return s.err
 }
 
 func syncDir(path string) error {
@@ -89,7 +117,7 @@ func (c *cache) used(object string, now time.Time) { _ = os.Chtimes(c.path(objec
 
 // add caches an object, and keeps the cache within limit.
 func (c *cache) add(object string, data []byte, limit int64) {
-	if int64(len(data)) > limit || c.write(object, data, false) != nil {
+	if int64(len(data)) > limit || c.write(object, bytes.NewReader(data), int64(len(data)), false) != nil {
 		return
 	}
 	c.mu.Lock()

@@ -21,6 +21,6 @@
 // Every server runs one loop that repairs and sweeps its disk, and one that scrubs
 // it. The leader counts copies, collects unreferenced blobs, sweeps the bucket and
 // copies logs. A bounded number of writes to slow voters outlive their requests,
-// and Fetch loads two chunks ahead.
-// All locks are leaves.
+// and Fetch loads a few chunks ahead. Package transfer says when a chunk may move.
+// All locks are leaves, except Store.stragglers.
 package blobs

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outcome"
@@ -23,7 +24,7 @@ import (
 const (
 	logsEvery      = time.Second
 	logsRetry      = 10 * time.Second
-	logsTimeout    = 5 * time.Minute // for one batch
+	logsStall      = 2 * time.Minute // outlasts the wait for a stream to the worker
 	LogsWindow     = time.Hour       // how long after a task's end copying is attempted
 	logsBatchTasks = 1000
 	logsBatchBytes = 64 << 20
@@ -128,7 +129,7 @@ func (c *logCopier) copy(ctx context.Context, namespace string, tasks []*fsm.Tas
 	if err := c.CheckQuota(namespace, fsm.Blob{}.Charge()); err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, logsTimeout)
+	ctx, cancel := stall.Watch(ctx, logsStall)
 	defer cancel()
 	var rows []fsm.TaskFiles
 	var unreachable error
@@ -154,6 +155,7 @@ func (c *logCopier) copy(ctx context.Context, namespace string, tasks []*fsm.Tas
 		}
 		err = c.host.Leader.Commit(ctx, fsm.CmdSetTaskFiles, fsm.SetTaskFiles{Put: rows})
 	}
+	err = stall.Explain(ctx, err)
 	c.reportStored(err)
 	if err != nil && !errors.Is(err, errNoLogs) {
 		return 0, err
@@ -201,7 +203,7 @@ func (b *logBatch) add(ctx context.Context, task *fsm.TaskView) (spans [2]fsm.Lo
 		if err != nil {
 			return spans, err
 		}
-		n, err := io.CopyBuffer(b.w, io.LimitReader(r, min(size, spec.OutputLimitBytes)), b.buf)
+		n, err := io.CopyBuffer(b.w, io.LimitReader(stall.Reader(ctx, r), min(size, spec.OutputLimitBytes)), b.buf)
 		r.Close()
 		spans[i] = fsm.LogSpan{Offset: b.size, Size: n}
 		b.size += n

@@ -8,11 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"sync"
 
 	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/transfer"
+	"holdfast/node/rpc"
 )
 
 // Manifest lets a node read one blob with Fetch. It contains keys, so a server
@@ -53,8 +56,7 @@ func (s *Store) Open(ctx context.Context, namespace, digest string, offset int64
 		return nil, err
 	}
 	r := &reader{parts: m.Parts, load: func(dst []byte, p Part) ([]byte, error) {
-		plain, _, err := s.load(ctx, dst, namespace, p.Digest)
-		return plain, err
+		return s.load(ctx, dst, namespace, p.Digest)
 	}}
 	for len(r.parts) > 0 && offset >= r.parts[0].Size {
 		offset, r.parts = offset-r.parts[0].Size, r.parts[1:]
@@ -79,7 +81,9 @@ func (r *reader) next() (err error) {
 	if len(r.parts) == 0 {
 		return io.EOF
 	}
-	if r.buf, err = r.load(r.buf, r.parts[0]); err == nil {
+	consumed := r.buf
+	r.buf, r.rest = nil, nil // a reader that waits for its turn holds no memory
+	if r.buf, err = r.load(consumed, r.parts[0]); err == nil {
 		r.rest, r.parts = r.buf, r.parts[1:]
 	}
 	return err
@@ -109,41 +113,6 @@ func (r *reader) WriteTo(w io.Writer) (total int64, _ error) {
 	}
 }
 
-// chunksAhead are decrypted in parallel, which takes about twice as long as writing them to a file.
-const chunksAhead = 2
-
-// readAhead makes a new reader load the next chunks while one is consumed, at the cost of
-// memory for them. loading counts the loads in progress.
-func (r *reader) readAhead(loading *sync.WaitGroup) {
-	type loaded struct {
-		data []byte
-		err  error
-	}
-	load := r.load
-	var pending []chan loaded // for the first of r.parts
-	var failure error
-	start := func(dst []byte) {
-		part, done := r.parts[len(pending)], make(chan loaded, 1)
-		pending = append(pending, done)
-		loading.Go(func() {
-			data, err := load(dst, part)
-			done <- loaded{data, err}
-		})
-	}
-	r.load = func(consumed []byte, _ Part) ([]byte, error) {
-		if failure != nil {
-			return nil, failure
-		}
-		for len(pending) < min(1+chunksAhead, len(r.parts)) {
-			start(consumed)
-			consumed = nil
-		}
-		next := <-pending[0]
-		pending, failure = pending[1:], next.err
-		return next.data, next.err
-	}
-}
-
 // loadLocal reads a chunk from this node's disk into dst, and its object into sealed
 // unless that is nil. It deletes a damaged copy.
 func (s *Store) loadLocal(dst []byte, sealed *bytes.Buffer, p Part) (plain []byte, ok bool) {
@@ -155,7 +124,7 @@ func (s *Store) loadLocal(dst []byte, sealed *bytes.Buffer, p Part) (plain []byt
 		object := io.Reader(f)
 		if sealed != nil {
 			sealed.Reset()
-			sealed.Grow(int(p.Size) + 4096)
+			sealed.Grow(int(p.Size) + sealOverheadBytes)
 			object = io.TeeReader(f, sealed)
 		}
 		plain, err = p.open(dst, object)
@@ -172,14 +141,36 @@ func (s *Store) loadLocal(dst []byte, sealed *bytes.Buffer, p Part) (plain []byt
 	return nil, false
 }
 
-// load finds an intact copy of a chunk on a server. A voter stores one that it lacks.
-func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) (plain, sealed []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
-	defer cancel()
+// SealedChunk returns the ciphertext of a chunk on a server.
+func (s *Store) SealedChunk(ctx context.Context, namespace, digest string) ([]byte, error) {
 	b, err := s.Stat(ctx, namespace, digest)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
+	plain, sealed, err := s.loadChunk(ctx, newChunk(min(b.Size, blob.MaxChunkBytes)), b, forUser(b))
+	recycleChunk(plain)
+	return sealed, err
+}
+
+func forUser(b fsm.Blob) rpc.Load { return rpc.Load{Namespace: b.Namespace, Bytes: b.Size} }
+
+func inBackground(b fsm.Blob) rpc.Load { return rpc.Load{Bytes: b.Size, Background: true} }
+
+// load returns the content of a chunk on a server, in dst if that is large enough.
+func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) ([]byte, error) {
+	b, err := s.Stat(ctx, namespace, digest)
+	if err != nil {
+		return nil, err
+	}
+	plain, _, err := s.loadChunk(ctx, dst, b, forUser(b))
+	return plain, err
+}
+
+// loadChunk finds an intact copy of a chunk. A voter stores one that it lacks.
+func (s *Store) loadChunk(ctx context.Context, dst []byte, b fsm.Blob, load rpc.Load) (plain, sealed []byte, err error) {
+	defer stall.Pause(ctx)()
+	ctx, cancel := stall.Watch(ctx, stallTimeout)
+	defer cancel()
 	p, err := s.part(b)
 	if err != nil {
 		return nil, nil, err
@@ -192,20 +183,45 @@ func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) 
 		plain, err = p.open(dst, bytes.NewReader(sealed))
 		return err
 	}
-	if b.S3Dir != "" {
+	release, err := s.host.Transfers.Turn(ctx, transfer.Copying, load)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer release()
+	switch {
+	case b.S3Dir != "":
 		sealed, err = s.getS3(ctx, b, verify)
-	} else if sealed, err = s.fromPeers(ctx, b.Object, verify); err == nil && s.isVoter() {
-		_ = s.keep(b.Object, sealed) // repair retries and reports
+	case s.isVoter():
+		sealed, err = s.copyHere(ctx, b.Object, load, verify)
+	default:
+		sealed, err = s.fromPeers(ctx, b.Object, load, verify)
 	}
 	switch _, awaited := fsm.AwaitedChunks.Get(s.host.State, b.Key()); {
 	case errors.Is(err, errNoCopy) && awaited:
-		err = pipeline.Errorf(client.CodeNotFound, "chunk %.12s has been missing since a restore: run 'holdfast backup restore --content-only'", digest)
+		err = pipeline.Errorf(client.CodeNotFound, "chunk %.12s has been missing since a restore: run 'holdfast backup restore --content-only'", b.Digest)
 	case errors.Is(err, errNoCopy):
-		err = pipeline.Errorf(client.CodeNotFound, "every copy of chunk %.12s is missing or damaged: upload the content again, or rerun the task that made it", digest)
+		err = pipeline.Errorf(client.CodeNotFound, "every copy of chunk %.12s is missing or damaged: upload the content again, or rerun the task that made it", b.Digest)
 	case err != nil:
-		err = pipeline.Errorf(client.CodeUnavailable, "read chunk %.12s: %v", digest, err)
+		err = pipeline.Errorf(client.CodeUnavailable, "read chunk %.12s: %v", b.Digest, stall.Explain(ctx, err))
 	}
 	return plain, sealed, err
+}
+
+// copyHere is fromPeers for a voter, which may already be receiving the object.
+func (s *Store) copyHere(ctx context.Context, object string, load rpc.Load, verify func([]byte) error) ([]byte, error) {
+	arrived, err := s.copying.begin(ctx, object)
+	if err != nil {
+		return nil, err
+	}
+	defer arrived()
+	sealed, err := os.ReadFile(s.objects.path(object))
+	if err == nil && verify(sealed) == nil {
+		return sealed, nil
+	}
+	if sealed, err = s.fromPeers(ctx, object, load, verify); err == nil {
+		_ = s.keep(object, sealed) // repair retries and reports
+	}
+	return sealed, err
 }
 
 func (s *Store) isVoter() bool { return slices.Contains(s.Voters(), s.host.NodeID) }

@@ -7,25 +7,26 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"holdfast/node/internal/share"
 )
 
 func TestReadAhead(t *testing.T) {
 	var loading sync.WaitGroup
 	defer loading.Wait()
 	var loads atomic.Int32
+	s := &Store{ahead: share.NewPool("chunks", 2)}
 	open := func(chunks ...string) io.Reader {
-		r := new(reader)
+		var parts []Part
 		for _, c := range chunks {
-			r.parts = append(r.parts, Part{Digest: c})
+			parts = append(parts, Part{Digest: c})
 		}
-		r.load = func(dst []byte, p Part) ([]byte, error) {
+		return s.readParts(parts, &loading, func(p Part) ([]byte, error) {
 			if loads.Add(1); p.Digest == "lost" {
 				return nil, errNoCopy
 			}
-			return append(dst[:0], p.Digest...), nil
-		}
-		r.readAhead(&loading)
-		return r
+			return []byte(p.Digest), nil
+		})
 	}
 	var got strings.Builder
 	r := open("ab", "cd", "", "ef", "g")

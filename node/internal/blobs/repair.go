@@ -16,9 +16,9 @@ import (
 const (
 	repairPoll  = time.Second // after a change
 	repairEvery = time.Minute // regardless
-	// repairStreams hides the latency of one server and one fsync. Each holds a chunk.
+	// repairStreams keeps a chunk waiting for the next background turn.
 	repairStreams = 4
-	// orphanAge is how long an object may wait for its row; well above chunkTimeout.
+	// orphanAge is how long an object may wait for its row; see copyLife.
 	orphanAge = 15 * time.Minute
 )
 
@@ -155,8 +155,12 @@ func (s *Store) repair(ctx context.Context, missing map[string]fsm.Blob) error {
 			return err
 		}
 		group.Go(func() error {
-			_, sealed, err := s.load(ctx, nil, b.Namespace, b.Digest)
-			// load stores only on a voter, and not what it found in the cache.
+			if !current(s.host.State, b) {
+				s.missing.Add(-1)
+				return nil
+			}
+			_, sealed, err := s.loadChunk(ctx, nil, b, inBackground(b))
+			// loadChunk stores only on a voter, and not what it found in the cache.
 			if row, _ := fsm.Blobs.Get(s.host.State, b.Key()); err == nil && row.Object == b.Object && !s.objects.has(b.Object) {
 				err = s.keep(b.Object, sealed)
 			}

@@ -15,6 +15,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/statetest"
+	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 )
 
@@ -173,8 +174,9 @@ func TestFewWritesOutliveTheirRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServers(t, 3)
 		c.inject("ok ok slow")
+		const maxStragglers = 4 // a namespace's share of transfer.ToVoter
 		for i := range maxStragglers + 3 {
-			c.upload(team, fmt.Sprint(i))
+			c.upload(team, string(noise(i, 2*transfer.SmallBytes)))
 			synctest.Wait()
 		}
 		time.Sleep(2 * slowDelay)
@@ -226,7 +228,7 @@ func TestReadFindsAnIntactCopy(t *testing.T) {
 		"ok down down":          {copies: "ok ok ok"},
 		"lacks down ok":         {copies: "ok ok ok"},
 		"damaged damaged ok":    {copies: "ok damaged ok"},
-		"lacks slow ok":         {copies: "ok ok ok", waits: hedgeDelay},
+		"lacks slow ok":         {copies: "ok ok ok", waits: transfer.SwitchAfter},
 		"damaged damaged lacks": {copies: "lacks damaged lacks", code: client.CodeNotFound},
 		"lacks down lacks":      {copies: "lacks ok lacks", code: client.CodeUnavailable}, // not lost: it may return
 	} {

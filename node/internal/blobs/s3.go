@@ -16,6 +16,7 @@ import (
 
 	"holdfast/client"
 	s3 "holdfast/client/bucket"
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outcome"
@@ -93,16 +94,17 @@ func (s *Store) putS3(ctx context.Context, b fsm.Blob, sealed []byte) error {
 		err = s3.Put(ctx, s3Key(b), sealed)
 	}
 	if err == nil {
+		s.host.Transfers.SentBytes.Add(int64(len(sealed)))
 		return nil
 	}
-	if !errors.Is(ctx.Err(), context.Canceled) {
+	if !errors.Is(context.Cause(ctx), context.Canceled) {
 		s.writeFailed.Store(true)
 	}
 	code := client.CodeUnavailable
 	if status := minio.ToErrorResponse(err).StatusCode; s3 == nil || status == http.StatusForbidden || status == http.StatusNotFound {
 		code = client.CodeConflict // retrying cannot help
 	}
-	return pipeline.Errorf(code, "write to the bucket of the setting storage.s3: %v", err)
+	return pipeline.Errorf(code, "write to the bucket of the setting storage.s3: %v", stall.Explain(ctx, err))
 }
 
 func (s *Store) hasS3(ctx context.Context, b fsm.Blob) bool {

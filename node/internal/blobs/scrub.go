@@ -82,9 +82,7 @@ func (s *Store) scrubChunk(ctx context.Context, b fsm.Blob) (damaged, replaced b
 	}
 	s.scrubbed.WithLabelValues("damaged").Inc()
 	s.host.Log.Warn("the scrub found a damaged copy of a blob", "file", s.objects.path(b.Object))
-	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
-	defer cancel()
-	if sealed, err = s.fromPeers(ctx, b.Object, verify); err == nil && s.keep(b.Object, sealed) == nil {
+	if sealed, err = s.fromPeers(ctx, b.Object, inBackground(b), verify); err == nil && s.keep(b.Object, sealed) == nil {
 		return true, true
 	}
 	if unreadable == nil { // so that it stops counting as a copy; a read error may pass

@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -19,16 +20,20 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/stall"
 	"holdfast/consensus"
 	"holdfast/fsm"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 const (
-	chunkTimeout   = time.Minute // to store or fetch one chunk
-	keysPerCommand = 2000        // fit in one Raft entry
+	// stallTimeout ends work on a chunk that makes no progress. It allows for the fsync of
+	// a slow disk, and leaves a handler the time to report the cause.
+	stallTimeout   = 45 * time.Second
+	keysPerCommand = 2000 // fit in one Raft entry
 )
 
 // Store is a node's access to blobs. A worker-only node has just Fetch and Save.
@@ -50,8 +55,8 @@ type Store struct {
 	settled     sync.Map               // object to fsm.Blob, for this server's recent proposals that have an outcome
 	damaged     sync.Map               // S3 objects that failed verification, for an upload to replace
 	reading     sync.Map               // a pointer to the key of each blob of KeepWhileReading
-	stragglers  chan struct{}          // one slot for each write that has outlived its request
-	life        context.Context        // of those writes
+	stragglers  sync.RWMutex           // read-locked by each call to a voter, which may outlive its request
+	life        context.Context        // of those calls
 	stop        context.CancelFunc
 	missing     atomic.Int64  // chunks that this server lacks; negative until they are counted
 	fill        chan struct{} // asks maintain to copy them now
@@ -62,14 +67,20 @@ type Store struct {
 	writeFailed atomic.Bool                // makes the bucket monitor try a write
 	borrowing   atomic.Pointer[borrowedCount]
 	scrubbed    *prometheus.CounterVec
+
+	copying, downloading arrivals // to objects, to cache
+	ahead, decrypting    *share.Pool
+	objectsSync          sharedSync
 }
 
 // Feature is the blob store.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 	s := &Store{
-		host: h, stragglers: make(chan struct{}, maxStragglers),
-		objects: directory(filepath.Join(h.DataDir, "blobs")),
-		cache:   cache{directory: directory(filepath.Join(h.DataDir, "blob-cache"))},
+		host:       h,
+		ahead:      share.NewPool("chunks read ahead", chunksAheadPerNode),
+		decrypting: share.NewPool("chunks being decrypted", decryptingChunks),
+		objects:    directory(filepath.Join(h.DataDir, "blobs")),
+		cache:      cache{directory: directory(filepath.Join(h.DataDir, "blob-cache"))},
 	}
 	h.Disk.AddCache(diskspace.Cache{Order: 10, Bytes: s.cache.size, Evict: s.cache.evict})
 	if !h.WorkerOnly() {
@@ -93,6 +104,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 func (s *Store) propose(ctx context.Context, t fsm.CommandType, body any) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+	defer stall.Pause(ctx)()
 	_, err := s.host.Propose(ctx, "node:"+s.host.NodeID, t, body)
 	return err
 }
@@ -161,7 +173,7 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 		return nil, err
 	}
 	if len(missing) > 1 && s3Setting.Get(view).URL == "" {
-		if err := s.onMajority(ctx, methodSpace, peerRequest{Size: charge}); err != nil {
+		if err := s.askMajority(ctx, methodSpace, peerRequest{Size: charge}); err != nil {
 			return nil, err
 		}
 	}
@@ -241,7 +253,7 @@ func (s *Store) PutChunk(ctx context.Context, namespace, digest string, data []b
 }
 
 func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []byte) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	ctx, cancel := stall.Watch(ctx, stallTimeout)
 	defer cancel()
 	b := fsm.Blob{Namespace: namespace, Digest: digest, Size: int64(len(data)), Object: rand.Text()}
 	old, known := fsm.Blobs.Get(s.host.State, b.Key())
@@ -261,16 +273,15 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	if err != nil {
 		return err
 	}
-	sealed := borrow(len(data))
-	release := func() { buffers.Put(sealed) }
+	sealed := bytes.NewBuffer(make([]byte, 0, len(data)+sealOverheadBytes)) // not borrowed: a write may outlive this call
 	if err := part.seal(sealed, data); err != nil {
 		return err
 	}
 	voters := s.Voters()
 	if s3Setting.Get(s.host.State).URL != "" {
 		b.S3Dir = s.host.ClusterID
-		err = s.putS3(ctx, b, sealed.Bytes()) // not released: the HTTP client may still read it
-	} else if err = s.onMajority(ctx, methodWrite, peerRequest{Object: b.Object, Data: sealed.Bytes(), release: release}); err != nil {
+		err = s.putS3(ctx, b, sealed.Bytes())
+	} else if err = s.replicate(ctx, b, sealed.Bytes()); err != nil {
 		s.objects.remove(b.Object) // other copies are swept
 	}
 	if err != nil {
@@ -279,6 +290,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	if err := s.record(ctx, b, old.Object); err != nil {
 		return err
 	}
+	s.host.Transfers.StoredBytes.Add(b.Size)
 	return s.followVoters(ctx, voters, b.Key(), data)
 }
 

@@ -12,6 +12,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/keyring"
@@ -40,7 +41,7 @@ func newServer(t *testing.T, state *statetest.State, id string) *soleVoter {
 	h := state.AuditedHost()
 	h.NodeID = id
 	h.Disk = diskspace.New(h.DataDir)
-	if err := h.Build(events.Feature, keyring.Feature, secrets.Feature, Feature); err != nil {
+	if err := h.Build(events.Feature, keyring.Feature, secrets.Feature, attempt.Statuses, Feature); err != nil {
 		t.Fatal(err)
 	}
 	s := &soleVoter{Feature.Of(h), t, state}

@@ -70,7 +70,7 @@ func (s *Store) askHolds(ctx context.Context, node string, req holdsRequest) (re
 	resp.Holds = make([]byte, len(req.Objects))
 	for i, object := range req.Objects { // an older release has only this method
 		one, cancel := context.WithTimeout(ctx, holdsTimeout)
-		_, err := s.call(one, node, methodHas, peerRequest{Object: object})
+		err := s.ask(one, node, methodHas, peerRequest{Object: object})
 		if cancel(); err == nil {
 			resp.Holds[i] = 1
 		} else if !hasCode(err, rpc.CodeNotFound) {
@@ -79,6 +79,9 @@ func (s *Store) askHolds(ctx context.Context, node string, req holdsRequest) (re
 	}
 	return resp, nil
 }
+
+// confirmTimeout is how long a silent voter delays the asking for single chunks.
+const confirmTimeout = 500 * time.Millisecond
 
 // confirmStored reports whether a majority of the voters each hold all of several chunks. That is
 // the usual case, and takes one call to each. After false, ask for the chunks one by one.
@@ -93,7 +96,7 @@ func (s *Store) confirmStored(ctx context.Context, chunks []fsm.Blob) bool {
 	}
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, hedgeDelay)
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	voters := s.Voters()
 	complete := make(chan bool, len(voters))

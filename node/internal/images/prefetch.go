@@ -2,11 +2,11 @@ package images
 
 import (
 	"context"
-	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/share"
+	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 )
 
@@ -19,8 +19,6 @@ const (
 	// MethodChunk goes from a worker to the leader, which serves it only for an image that
 	// it wants that worker to fetch: chunkRequest -> ciphertext.
 	MethodChunk = "images.chunk"
-
-	chunkTimeout = 2 * time.Minute
 	// maxInventory keeps an inventory within one frame. An image beyond it counts as missing.
 	maxInventory = 4096
 )
@@ -93,14 +91,19 @@ func (s *Service) prefetch(order prefetchOrder) error {
 
 // chunksOf reads an imported image without an attempt.
 func (s *Service) chunksOf(spec *fsm.Spec) blobs.ChunkSource {
-	return func(ctx context.Context, digest string) ([]byte, error) {
-		if !s.host.WorkerOnly() {
-			return blobs.Feature.Of(s.host).SealedChunk(ctx, namespaceOf(spec), digest)
+	return func(ctx context.Context, p blobs.Part) ([]byte, error) {
+		load := rpc.Load{Namespace: namespaceOf(spec), Bytes: p.Size}
+		release, err := s.host.Transfers.Turn(ctx, transfer.Fetching, load)
+		if err != nil {
+			return nil, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
-		defer cancel()
+		defer release()
+		if !s.host.WorkerOnly() {
+			return blobs.Feature.Of(s.host).SealedChunk(ctx, load.Namespace, p.Digest)
+		}
 		var sealed []byte
-		err := s.host.Bulk.Call(ctx, s.host.LeaderID(), MethodChunk, chunkRequest{cacheKey(spec), digest}, &sealed)
+		call := rpc.Transfer{Method: MethodChunk, Load: load, Request: chunkRequest{cacheKey(spec), p.Digest}, Response: &sealed}
+		err = s.host.Transfers.Call(ctx, s.host.Bulk, transfer.Call{Transfer: call, Servers: []string{s.host.LeaderID()}})
 		return sealed, err
 	}
 }

@@ -41,10 +41,10 @@ func (s *Service) pullFor(a *attempt.Attempt) pullRequest {
 	return pullRequest{
 		spec: a.Spec,
 		plan: func(ctx context.Context) (pullPlan, error) { return planPull.Call(ctx, a, struct{}{}) },
-		chunks: func(ctx context.Context, digest string) ([]byte, error) {
-			sealed, err := blobs.ChunksFor(a)(ctx, digest)
+		chunks: func(ctx context.Context, p blobs.Part) ([]byte, error) {
+			sealed, err := blobs.ChunksFor(a)(ctx, p)
 			if hasCode(err, rpc.CodeForbidden) { // the attempt has ended
-				return s.chunksOf(a.Spec)(ctx, digest)
+				return s.chunksOf(a.Spec)(ctx, p)
 			}
 			return sealed, err
 		},
