@@ -5,9 +5,7 @@ import (
 	"slices"
 )
 
-// This file has what happens to the working copies of volumes. The rules are those of a
-// workspace's: a copy is dirty from its opening until a complete save has followed the end of
-// its sandbox, and leaving a dirty copy is announced as a rollback.
+// This file has the commands that apply the rules of workingcopy.go to volumes.
 
 // VolumeWriter names an attempt that has volumes.
 type VolumeWriter struct {
@@ -90,17 +88,16 @@ func (m *machine) sweepCopies(id NodeID) {
 // forgetVolumeCopy makes the next writer start from the latest version.
 func (m *machine) forgetVolumeCopy(v *Volume) {
 	m.sweepCopies(v.Copy.Node)
-	v.Copy = WorkspaceCopy{}
+	v.setCopies(v.Copies().forgotten())
 	v.Writer = VolumeWriter{}
-	v.Dirty = false
 	v.SaveError = ""
-	v.AwaySince = 0
 }
 
 // loseVolumeCopy is forgetVolumeCopy that announces what a dirty copy takes with it.
 func (m *machine) loseVolumeCopy(v *Volume, cause RollbackCause) {
 	if v.Dirty {
-		v.Rollback = Rollback{Copy: v.Copy.ID, SavedAt: v.UpdatedAt, Cause: cause, BeyondCopy: v.Rollback.Happened()}
+		m.sweepCopies(v.Copy.Node)
+		v.setCopies(v.Copies().lost(cause, v.UpdatedAt))
 	}
 	m.forgetVolumeCopy(v)
 }
@@ -132,8 +129,7 @@ var CmdOpenVolume = DefineCommand(196, "open_volume", VolumeLevel, func(tx *Tx, 
 	if v.Copy.ID != c.Copy {
 		if v.Dirty {
 			r.Count = 1
-			oldest := max(0, len(v.Left)+1-maxLeftCopies)
-			v.Left = append(slices.Clone(v.Left[oldest:]), WorkspaceCopy{ID: v.Copy.ID, Node: v.Copy.Node, Blob: v.Blob})
+			v.setCopies(v.Copies().abandoned(v.Blob))
 		}
 		cause := RollbackInterrupted
 		if v.Copy.Node == t.node.id {
@@ -141,11 +137,9 @@ var CmdOpenVolume = DefineCommand(196, "open_volume", VolumeLevel, func(tx *Tx, 
 		}
 		tx.loseVolumeCopy(&v, cause)
 	}
-	v.Copy = WorkspaceCopy{ID: c.Copy, Node: t.node.id}
+	v.setCopies(v.Copies().opened(c.Copy, t.node.id))
 	v.Writer = c.By
 	v.OnGVisor = onGVisor(t)
-	v.Dirty = true
-	v.AwaySince = 0
 	Volumes.Put(tx, v)
 	return r
 })
@@ -181,8 +175,7 @@ var CmdSaveVolume = DefineCommand(197, "save_volume", VolumeLevel, func(tx *Tx, 
 	case c.Missing:
 		tx.loseVolumeCopy(&v, RollbackDamaged)
 	default:
-		v.SaveError = c.Error
-		v.Dirty = !c.Final || c.Error != ""
+		v.setCopies(v.Copies().saved(c.Final, c.Error))
 		v.AwaySince = 0
 	}
 	author := VolumeHolder{Task: c.By.Task}
@@ -195,8 +188,7 @@ var CmdSaveVolume = DefineCommand(197, "save_volume", VolumeLevel, func(tx *Tx, 
 // CmdRecoverVolume settles a copy in Volume.Left. Its files become a volume of their own.
 var CmdRecoverVolume = DefineCommand(198, "recover_volume", VolumeLevel, func(tx *Tx, c *RecoverWorkspace) Result {
 	v, _ := Volumes.Get(tx, c.Key)
-	index := slices.IndexFunc(v.Left, func(left WorkspaceCopy) bool { return left.ID == c.Copy })
-	if index < 0 || v.Left[index].Kept {
+	if !v.Copies().awaitsRecovery(c.Copy) {
 		return Result{}
 	}
 	if c.Blob != "" && !c.Same {
@@ -212,20 +204,19 @@ var CmdRecoverVolume = DefineCommand(198, "recover_volume", VolumeLevel, func(tx
 			return r
 		}
 	}
-	v.Left, v.Rollback = c.settle(v.Left, index, v.Rollback)
+	v.setCopies(v.Copies().recovered(c))
 	Volumes.Put(tx, v)
 	return Result{}
 })
 
 // loseVolumeCopies announces what the removal of a node has cost.
 func (m *machine) loseVolumeCopies(id NodeID) {
-	onNode := func(c WorkspaceCopy) bool { return c.Node == id }
 	for v := range Volumes.Scan(m, "", "") {
-		if !onNode(v.Copy) && !slices.ContainsFunc(v.Left, onNode) {
+		if !v.Copies().anyOn(id) {
 			continue
 		}
-		v.Left = slices.DeleteFunc(slices.Clone(v.Left), onNode)
-		if onNode(v.Copy) {
+		v.Left = v.Copies().leftElsewhere(id)
+		if v.Copy.Node == id {
 			m.loseVolumeCopy(&v, RollbackRemoved)
 		}
 		Volumes.Put(m, v)

@@ -201,8 +201,7 @@ func (c *RecoverWorkspace) featureLevel() uint32 { return levelIf(c.Error != "",
 // CmdRecoverWorkspace has a Result.Count of 1 if it makes a save.
 var CmdRecoverWorkspace = DefineCommand(174, "recover_workspace", WorkspaceLevel, func(tx *Tx, c *RecoverWorkspace) (r Result) {
 	w, _ := tx.findWorkspace(c.Key)
-	index := slices.IndexFunc(w.State.Left, func(left WorkspaceCopy) bool { return left.ID == c.Copy })
-	if index < 0 || w.State.Left[index].Kept {
+	if !w.State.Copies().awaitsRecovery(c.Copy) {
 		return r
 	}
 	if c.Blob != "" && !c.Same {
@@ -214,7 +213,8 @@ var CmdRecoverWorkspace = DefineCommand(174, "recover_workspace", WorkspaceLevel
 		}
 		r.Count = 1
 	}
-	tx.putWorkspace(w.recovered(index, c))
+	w.State.setCopies(w.State.Copies().recovered(c))
+	tx.putWorkspace(w)
 	return r
 })
 
@@ -223,10 +223,9 @@ func (m *machine) loseWorkspaceCopies(id NodeID) {
 	if m.cluster.Level < WorkspaceRescueLevel {
 		return // the next start announces it
 	}
-	onNode := func(c WorkspaceCopy) bool { return c.Node == id }
 	for w := range Workspaces.Scan(m, "", "") {
 		r := m.joinWorkspace(w)
-		if onNode(r.State.Copy) || slices.ContainsFunc(r.State.Left, onNode) {
+		if r.State.Copies().anyOn(id) {
 			m.putWorkspace(r.withoutNode(id))
 		}
 	}

@@ -1,12 +1,7 @@
 package fsm
 
-import "slices"
-
 // This file has the transitions of a durable workspace. Each takes a record and
 // returns the next one; the commands in workspacecopy.go check and store it.
-
-// maxLeftCopies bounds the abandoned copies of one workspace. The oldest goes first.
-const maxLeftCopies = 8
 
 // opened makes a copy the current one. Leaving a dirty copy is a rollback.
 func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledBack bool) {
@@ -25,13 +20,11 @@ func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledB
 		r.State.Rollback = Rollback{}
 	}
 	r.State.Repaired = c.Damaged && !rolledBack
-	r.State.Copy = WorkspaceCopy{ID: c.Copy, Node: r.Run.Node}
+	r.State.setCopies(r.State.Copies().opened(c.Copy, r.Run.Node))
 	r.State.CopyTask = c.By.Task
 	r.State.CopyAttempt = c.By.Attempt
-	r.State.Dirty = true
 	r.State.InputsCopied = true
 	r.State.Memory.Restored = c.Restores
-	r.State.AwaySince = 0
 	return r, rolledBack
 }
 
@@ -40,40 +33,33 @@ func (r WorkspaceRecord) loseCopy(cause RollbackCause) WorkspaceRecord {
 	if r.State.Dirty {
 		r = r.loseProcesses()
 	}
-	earlier := r.State.Rollback
-	r.State.Rollback = Rollback{Copy: r.State.Copy.ID, SavedAt: r.SavedAt}
-	if r.Level >= WorkspaceRescueLevel {
-		r.State.Rollback.Cause = cause
-		r.State.Rollback.BeyondCopy = cause == RollbackRestored || earlier.Happened() && !earlier.Seen
-		r.State.SaveError = ""
+	if r.Level < WorkspaceRescueLevel {
+		r.State.Rollback = Rollback{Copy: r.State.Copy.ID, SavedAt: r.SavedAt}
+		return r.forgetCopy()
 	}
-	return r.forgetCopy()
+	r.State.setCopies(r.State.Copies().lost(cause, r.SavedAt))
+	return r
 }
 
 // abandonCopy is loseCopy for a copy that its node may still have. The leader
 // recovers it as a named save.
 func (r WorkspaceRecord) abandonCopy(cause RollbackCause) WorkspaceRecord {
 	if !r.State.InMemory {
-		abandoned := r.State.Copy
-		abandoned.Blob = r.Blob
-		oldest := max(0, len(r.State.Left)+1-maxLeftCopies)
-		r.State.Left = append(slices.Clone(r.State.Left[oldest:]), abandoned)
+		r.State.setCopies(r.State.Copies().abandoned(r.Blob))
 	}
 	return r.loseCopy(cause)
 }
 
 // forgetCopy makes the next start use the last save.
 func (r WorkspaceRecord) forgetCopy() WorkspaceRecord {
-	r.State.Copy = WorkspaceCopy{}
-	r.State.Dirty = false
-	r.State.AwaySince = 0
+	r.State.setCopies(r.State.Copies().forgotten())
 	return r
 }
 
 // saved records a save of the current copy, or why one failed. Only a complete save
 // that follows the end of the sandbox makes the copy clean.
 func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecord {
-	r.State.SaveError = c.Error
+	r.State.setCopies(r.State.Copies().saved(c.Final, c.Error))
 	if c.Used && r.State.Rollback.Happened() {
 		r.State.Rollback.Seen = true
 	}
@@ -81,7 +67,6 @@ func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecor
 		return r
 	}
 	if c.Final && c.Error == "" {
-		r.State.Dirty = false
 		r.State.SleptByNode = c.SleptByNode
 		r.State.Suspension = c.Suspension
 		r.State.beginWait(r.Level, now)
@@ -96,38 +81,9 @@ func (r WorkspaceRecord) saved(c *RecordWorkspaceSave, now int64) WorkspaceRecor
 	return r
 }
 
-// recovered settles the abandoned copy at an index of State.Left.
-func (r WorkspaceRecord) recovered(index int, c *RecoverWorkspace) WorkspaceRecord {
-	r.State.Left, r.State.Rollback = c.settle(r.State.Left, index, r.State.Rollback)
-	return r
-}
-
-// settle returns the abandoned copies and the rollback that follow the recovery of one copy.
-func (c *RecoverWorkspace) settle(left []WorkspaceCopy, index int, rollback Rollback) ([]WorkspaceCopy, Rollback) {
-	left = slices.Clone(left)
-	left[index].Error = c.Error
-	if c.Error != "" {
-		return left, rollback
-	}
-	if rollback.Copy == c.Copy {
-		switch {
-		case !c.Same && c.Blob != "":
-			rollback.Recovered = c.Name
-		case c.Same && !rollback.BeyondCopy:
-			rollback = Rollback{}
-		}
-	}
-	if c.Keep {
-		left[index].Kept = true
-	} else {
-		left = slices.Delete(left, index, index+1)
-	}
-	return left, rollback
-}
-
 // withoutNode gives up the copies on a node that has been removed.
 func (r WorkspaceRecord) withoutNode(id NodeID) WorkspaceRecord {
-	r.State.Left = slices.DeleteFunc(slices.Clone(r.State.Left), func(c WorkspaceCopy) bool { return c.Node == id })
+	r.State.Left = r.State.Copies().leftElsewhere(id)
 	switch {
 	case r.State.Copy.Node != id:
 		return r

@@ -9,7 +9,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/images"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/rpc"
 )
 
@@ -65,7 +65,7 @@ func (n *Node) dropDeleted(ctx context.Context) error {
 		}
 		n.outputs.Delete(deleted.Outputs)
 	}
-	for _, cache := range []objectCache{blobs.Feature.Of(n.features), images.Feature.Of(n.features), workspace.Feature.Of(n.features).Layers()} {
+	for _, cache := range []objectCache{blobs.Feature.Of(n.features), images.Feature.Of(n.features), workcopy.Feature.Of(n.features).Store} {
 		for objects := range slices.Chunk(cache.CachedObjects(), maxHoldings) {
 			deleted, err := n.askDeleted(ctx, holdings{Objects: objects})
 			if err != nil {

@@ -39,6 +39,8 @@ import (
 	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/tokenusage"
+	"holdfast/node/internal/volumes"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
 	"holdfast/node/policy"
@@ -65,7 +67,9 @@ var features = []feature.Feature{
 	jobs.Feature,        // runs schedules as their owners, through identity
 	sessions.Feature,    // commands, files and ports in running tasks
 	egress.Feature,      // shares connections, and updates workspaces' hosts
-	workspace.Feature,   // saves to blobs
+	workcopy.Feature,    // saves working copies to blobs
+	volumes.Feature,     // mounts them as volumes
+	workspace.Feature,   // and as the files of workspaces
 	buildcache.Feature,  // evicts the saves that builds have cached
 	backups.Feature,     // reads the state and blobs
 	mcpserver.Feature,   // this and e2b translate other protocols for the above
@@ -85,18 +89,18 @@ var features = []feature.Feature{
 // attemptHooks prepare each attempt in this order. A later hook overrides the
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
-	grade.Hook,                         // before any hook that dials
-	batch.Hook,                         // offers the working directory of a running sandbox
-	images.Hook,                        // early: an image only gives defaults
-	workspace.VolumeHook,               // finishes after the outputs, which decide on success
-	workdir.Hook(workspace.ShareInput), // the working directory, with the inputs
-	sessions.Hook,                      // further commands for tasks that are not workspaces
-	workspace.Hook,                     // needs that directory, and saves it before it is removed
-	egress.Hook,                        // the proxy's variables replace an image's
-	jobs.Hook,                          // the HOLDFAST_ variables of jobs and arrays
-	jobs.ItemHook,                      // and those of an array's item
-	attempt.DeadlineHook,               // after those that take time
-	secrets.Hook,                       // last: nothing overrides a secret
+	grade.Hook,                        // before any hook that dials
+	batch.Hook,                        // offers the working directory of a running sandbox
+	images.Hook,                       // early: an image only gives defaults
+	volumes.Hook,                      // finishes after the outputs, which decide on success
+	workdir.Hook(workcopy.ShareInput), // the working directory, with the inputs
+	sessions.Hook,                     // further commands for tasks that are not workspaces
+	workspace.Hook,                    // needs that directory, and saves it before it is removed
+	egress.Hook,                       // the proxy's variables replace an image's
+	jobs.Hook,                         // the HOLDFAST_ variables of jobs and arrays
+	jobs.ItemHook,                     // and those of an array's item
+	attempt.DeadlineHook,              // after those that take time
+	secrets.Hook,                      // last: nothing overrides a secret
 }
 
 // requireControls refuses a list without a security control. Nothing else calls

@@ -10,7 +10,7 @@ import (
 // NoFreeze is a mutant that only real nodes can show: the simulation has no files.
 var NoFreeze = Mutant{
 	Name: "no-freeze", Lost: "a workspace is saved while its files change",
-	File: "node/internal/workspace/copystore/capture.go",
+	File: "node/internal/workcopy/copystore/capture.go",
 	Old:  "			return o.Sandbox.Freeze(c.volume, maxFreeze)\n",
 	New:  "			return func() error { return nil }, nil\n",
 }

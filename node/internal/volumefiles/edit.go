@@ -10,7 +10,7 @@ import (
 
 	"holdfast/client/blob"
 	"holdfast/client/safetar"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 )
 
 // reservedName starts the entries of a save that are not the user's files.

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 )
 
 type memoryStore struct {

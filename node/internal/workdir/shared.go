@@ -18,7 +18,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workcopy/copystore"
 )
 
 // A large input is unpacked once on the node, as a layer beneath the working directory.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/pressure"
 	"holdfast/sandbox"
 )
@@ -121,7 +122,7 @@ func (in *instance) observe(now time.Time) {
 	if in.busy(load, now) || in.inCallSince(in.observedAt) {
 		in.usedAt = now
 	}
-	if load.MemoryBytes() > in.load.MemoryBytes()+minGrowthBytes {
+	if load.MemoryBytes() > in.load.MemoryBytes()+workcopy.MinGrowthBytes {
 		in.grewAt = now
 	}
 	// Each look adds its CPU time, and what came before fades.

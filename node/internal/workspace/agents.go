@@ -137,7 +137,7 @@ func (in *instance) storeAgent(ctx context.Context, program sandbox.AgentProgram
 	err = blob.Split(fileSource(program.Path), func(data []byte) error {
 		agent.Chunks = append(agent.Chunks, blob.ChunkOf(data))
 		_, err := putAgentChunk.Call(ctx, in.Attempt, data)
-		in.service.transfers.Add(1)
+		in.service.copies.Transfers.Add(1)
 		return err
 	})
 	if err != nil {
@@ -189,7 +189,7 @@ func (in *instance) fetchAgent(ctx context.Context, digest string) error {
 			if _, err := w.Write(data); err != nil {
 				return err
 			}
-			in.service.transfers.Add(1)
+			in.service.copies.Transfers.Add(1)
 		}
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/volumes"
 )
 
 // maxBackupGaps keeps BackupNotice short enough for a header.
@@ -17,7 +18,7 @@ const maxBackupGaps = 10
 func BackupNotice(state *fsm.State) string {
 	var stuck, passing []string
 	for _, v := range state.Volumes("") {
-		switch VolumeState(v) {
+		switch volumes.State(v) {
 		case client.VolumeUnpublished:
 			stuck = append(stuck, "volume "+v.Key()+" (cannot be published)")
 		case client.VolumePublishing:

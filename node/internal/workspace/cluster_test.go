@@ -16,6 +16,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/statetest"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/control"
 	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/scheduler"
@@ -30,7 +31,7 @@ type cluster struct {
 	nodes     map[fsm.NodeID]*simNode
 	store     map[string]string // files by digest
 	quotaFull bool
-	unguarded bool // removals ignore UnsavedOn
+	unguarded bool // removals ignore workcopy.UnsavedOn
 	copies    int
 	rescues   []func() // copies that have been read, and are yet to be recorded
 	backup    []byte
@@ -436,21 +437,21 @@ func (c *cluster) schedule() {
 }
 
 // collect stores a copy for the leader, unless a sandbox uses it.
-func (c *cluster) collect(n *simNode, id string) (result collected, ok bool) {
+func (c *cluster) collect(n *simNode, id string) (result workcopy.Collected, ok bool) {
 	found := n.copies[id]
 	switch {
 	case n.uses(id):
 		return result, false
 	case found == nil:
-		return collected{missing: true}, true
+		return workcopy.Collected{Missing: true}, true
 	case found.damaged:
-		return collected{damaged: true, failure: "the working copy is damaged"}, true
+		return workcopy.Collected{Damaged: true, Failure: "the working copy is damaged"}, true
 	}
 	digest, err := c.put(found.files)
 	if err != nil {
-		return collected{failure: err.Error()}, true
+		return workcopy.Collected{Failure: err.Error()}, true
 	}
-	return collected{blob: digest, empty: found.files == ""}, true
+	return workcopy.Collected{Blob: digest, Empty: found.files == ""}, true
 }
 
 func (c *cluster) withStep(want control.Step, do func(fsm.WorkspaceRecord)) {
@@ -479,8 +480,8 @@ func (c *cluster) readCopies() {
 			return
 		}
 		c.rescues = append(c.rescues, func() {
-			if c.propose(fsm.CmdRescueWorkspace, rescueCommand(w, result)) == nil && result.blob != "" {
-				c.onSave(w.Name, c.store[result.blob])
+			if c.propose(workcopy.OfWorkspace(w).RescueCommand(result)) == nil && result.Blob != "" {
+				c.onSave(w.Name, c.store[result.Blob])
 			}
 		})
 	})
@@ -498,14 +499,13 @@ func (c *cluster) sweep() {
 		if !n.up {
 			continue
 		}
-		c.recoverVolume(n)
-		plan := planSweep(c.state.Workspaces(""), n.id, withoutVolumeCopies(c.state.Volumes(""), slices.Sorted(maps.Keys(n.copies))))
-		for _, abandoned := range plan.recover {
+		plan := workcopy.PlanSweep(workcopy.Records(c.state.State), n.id, slices.Sorted(maps.Keys(n.copies)))
+		for _, abandoned := range plan.Recover {
 			if result, ok := c.collect(n, abandoned.ID); ok {
-				_ = c.propose(fsm.CmdRecoverWorkspace, recoverCommand(abandoned, result)) // the oracle notices a copy that is never recovered
+				_ = c.propose(abandoned.Of.CmdRecover, workcopy.RecoverCommand(abandoned, result)) // the oracle notices a copy that is never recovered
 			}
 		}
-		for _, id := range plan.remove {
+		for _, id := range plan.Remove {
 			if !n.uses(id) {
 				delete(n.copies, id)
 			}
@@ -542,7 +542,7 @@ func (c *cluster) describe(name string) string {
 		return err.Error()
 	}
 	lines := []string{fmt.Sprintf("%s, copy on %s, last save %q", w.Phase(), cmp.Or(w.Home.Name, "no node"), c.store[w.Blob])}
-	if notice := JoinNotices(WhyWaiting(w), Notice(w, true)); notice != "" {
+	if notice := workcopy.JoinNotices(WhyWaiting(w), Notice(w, true)); notice != "" {
 		lines = append(lines, "notice: "+notice)
 	}
 	for _, save := range fsm.WorkspaceSaves.List(c.state, "default/"+name+"-") {

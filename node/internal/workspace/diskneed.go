@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/workcopy"
 	"holdfast/sandbox"
 )
 
@@ -26,13 +27,13 @@ func (l *Launch) needVolumes(state *fsm.State) {
 	switch {
 	case before.Home.Up() && !fsm.Meets(before.Home.Abilities, sandbox.AbilityDisk):
 		// Its node may still open the volume that it has, and nobody else has the unsaved changes.
-		l.Notice = JoinNotices(l.Notice, noVolumesNotice)
+		l.Notice = workcopy.JoinNotices(l.Notice, noVolumesNotice)
 	case exists && !l.reserveDisk && AnyNodeSuits(state, shape) && !AnyNodeSuits(state, &onDisk):
-		l.Notice = JoinNotices(l.Notice, noVolumesNotice)
+		l.Notice = workcopy.JoinNotices(l.Notice, noVolumesNotice)
 	case !exists && !l.reserveDisk && AnyNodeSuits(state, shape) && !AnyNodeSuits(state, &onDisk):
 		l.InMemory = true
 		l.Spec.DiskBytes = 0
-		l.Notice = JoinNotices(l.Notice, inMemoryNotice)
+		l.Notice = workcopy.JoinNotices(l.Notice, inMemoryNotice)
 	default:
 		*shape = onDisk
 	}

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/worker"
 )
@@ -27,7 +28,7 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	in.prepareFinalSave(life, exit)
 	describeExit(exit, life.Ending)
 
-	var omitted Omission
+	var omitted workcopy.Omission
 	var err error
 	for life.State == lifecycle.Finishing { // each try has its own pauses: see attempt.Method.Call
 		omitted, err = in.save(ctx, saveFinal)
@@ -35,12 +36,12 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 	}
 	in.reportDisruption(ctx, life, err)
 	in.removeLastCheckpoint()
-	exit.Message = JoinNotices(exit.Message, in.volumeNotice())
+	exit.Message = workcopy.JoinNotices(exit.Message, in.volumeNotice())
 	switch {
 	case err != nil:
-		exit.Message = JoinNotices(exit.Message, "the final save failed: "+err.Error())
+		exit.Message = workcopy.JoinNotices(exit.Message, "the final save failed: "+err.Error())
 	case omitted.Message != "":
-		exit.Message = JoinNotices(exit.Message, omitted.Message)
+		exit.Message = workcopy.JoinNotices(exit.Message, omitted.Message)
 	case in.onDisk():
 		in.files.MarkSaved()
 	}
@@ -50,7 +51,6 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 func (in *instance) prepareFinalSave(life lifecycle.Life, exit *worker.Exit) {
 	in.saving.Lock()
 	defer in.saving.Unlock()
-	in.exitedAt = time.Now()
 	c := in.lastCheckpoint
 	if c != nil {
 		c.resume = func() {}
@@ -72,8 +72,8 @@ func (in *instance) prepareFinalSave(life lifecycle.Life, exit *worker.Exit) {
 
 // worthRetrying reports whether the final save failed only because no server took it in time.
 func (in *instance) worthRetrying(ctx context.Context, err error) bool {
-	hasTime := ctx.Err() == nil && in.service.keepingMemory.Err() == nil && time.Since(in.exitedAt) < saveTimeout
-	return hasTime && blobs.Temporary(err) && !superseded(err)
+	hasTime := ctx.Err() == nil && in.service.keepingMemory.Err() == nil
+	return hasTime && blobs.Temporary(err) && !workcopy.Superseded(err)
 }
 
 func endedByItself(exit *worker.Exit) bool {

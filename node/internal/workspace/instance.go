@@ -1,7 +1,6 @@
 package workspace
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -10,9 +9,10 @@ import (
 	"holdfast/client"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/sessions"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/volumes"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/node/internal/workspace/lifecycle"
-	"holdfast/node/internal/workspace/savefile"
 	"holdfast/sandbox"
 )
 
@@ -22,11 +22,10 @@ type instance struct {
 	service      *Service
 	sandbox      sandbox.Instance
 	files        *copystore.Copy // nil unless the workspace is durable
-	volumes      volumeMounts    // saved together with files
-	format       savefile.Format
-	level        uint32 // the cluster's, when it started
-	restored     bool   // it starts from a memory image
-	foreignAgent bool   // that image has the agent of another build
+	volumes      volumes.Mounts  // saved together with files
+	level        uint32          // the cluster's, when it started
+	restored     bool            // it starts from a memory image
+	foreignAgent bool            // that image has the agent of another build
 
 	ctx        context.Context // ends with the sandbox
 	cancel     context.CancelFunc
@@ -41,7 +40,8 @@ type instance struct {
 	requests    []chan error // of the sessions that wait for an ending
 	interrupted interruption // as of its checkpoint, or of when life closed
 	activity
-	unsaved
+	schedule   workcopy.Schedule
+	autosaving bool
 	memoryUse
 	diskUse
 }
@@ -119,14 +119,14 @@ func (in *instance) Control(ctx context.Context, req sessions.Request) (client.E
 	}
 	if req.Op == sessions.OpSave {
 		omitted, err := in.save(ctx, saveRequested)
-		omitted.Message = JoinNotices(omitted.Message, in.volumeNotice())
-		return omitted.result(), err
+		omitted.Message = workcopy.JoinNotices(omitted.Message, in.volumeNotice())
+		return resultOf(omitted), err
 	}
 	return client.ExecResult{}, in.end(ctx, requestedEnding(req, in.Spec.KillGrace, time.Now()))
 }
 
 // markChanged notes that the files may have changed. The caller holds Service.mu.
 func (in *instance) markChanged(now time.Time) {
-	in.unsavedSince = cmp.Or(in.unsavedSince, now)
+	in.schedule.Changed(now)
 	in.awake = true
 }

@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
 )
 
@@ -59,7 +60,7 @@ func (l *Launch) Restart(w fsm.WorkspaceRecord) (*fsm.Spec, error) {
 func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 	l.Create.From = source.Blob
 	l.Memory = source.State.Memory.Image()
-	l.Notice = JoinNotices(l.Notice, LostSourceNotice(source))
+	l.Notice = workcopy.JoinNotices(l.Notice, LostSourceNotice(source))
 	l.earlier = source.Spec()
 	if !l.Options.SetLabels && len(source.State.Labels) > 0 {
 		l.Options.SetLabels = true
@@ -97,11 +98,11 @@ func specForLastSave(w fsm.WorkspaceRecord) *fsm.Spec {
 func (l *Launch) UseSpec(state *fsm.State, spec *fsm.Spec, diskGiven bool) {
 	if l.Memory != "" && !sameMachine(l.earlier, spec) {
 		l.Memory = ""
-		l.Notice = JoinNotices(l.Notice, "it starts without the saved processes, because it has another runtime, image, user or credentials")
+		l.Notice = workcopy.JoinNotices(l.Notice, "it starts without the saved processes, because it has another runtime, image, user or credentials")
 	}
 	if name, lacks := lackedSecret(l.earlier, spec); l.Memory != "" && lacks {
 		l.Memory = ""
-		l.Notice = JoinNotices(l.Notice, fmt.Sprintf("it starts without the saved processes, because they may hold the secret %q, which it is not given", name))
+		l.Notice = workcopy.JoinNotices(l.Notice, fmt.Sprintf("it starts without the saved processes, because they may hold the secret %q, which it is not given", name))
 	}
 	l.Spec = spec
 	l.reserveDisk = diskGiven

@@ -10,6 +10,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
 )
 
@@ -25,7 +26,7 @@ var recordWholeSave = attempt.DefineMethod("workspace.save", func(ctx context.Co
 })
 
 // saveWhole saves a workspace that is not durable, in a form that older nodes restore.
-func (in *instance) saveWhole(ctx context.Context) (omitted Omission, err error) {
+func (in *instance) saveWhole(ctx context.Context) (omitted workcopy.Omission, err error) {
 	var digest string
 	var skipped blob.Skipped
 	src := blob.Pack(in.Sandbox.Volume.Root(), blob.PackOptions{Snapshot: true, Portable: true, MaxBytes: workdir.Bytes(in.Spec), Unsafe: skipped.Add})
@@ -39,7 +40,7 @@ func (in *instance) saveWhole(ctx context.Context) (omitted Omission, err error)
 	if err == nil {
 		_, err = recordWholeSave.Call(ctx, in.Attempt, digest)
 	}
-	return incomplete(&skipped, false), err
+	return workcopy.Incomplete(&skipped, false), err
 }
 
 func level2Notice(w fsm.WorkspaceRecord, fresh bool) string {
@@ -53,5 +54,5 @@ func level2Notice(w fsm.WorkspaceRecord, fresh bool) string {
 	if from == 0 {
 		return "interrupted before its first save, and restarted with its initial files; changes and processes were lost"
 	}
-	return fmt.Sprintf("interrupted, and resumed from the save of %s; later changes and processes were lost", formatTime(from))
+	return fmt.Sprintf("interrupted, and resumed from the save of %s; later changes and processes were lost", workcopy.FormatTime(from))
 }

@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/lifecycle"
 )
 
@@ -26,7 +27,7 @@ var recordDisruption = attempt.DefineMethod("workspace.disrupted", func(ctx cont
 		return struct{}{}, nil
 	}
 	if d.Lost {
-		emit(h, "workspace.processes_lost", client.SeverityWarning, w.Workspace, saveError(d.Why))
+		emit(h, "workspace.processes_lost", client.SeverityWarning, w.Workspace, workcopy.SaveError(d.Why))
 	}
 	if d.Evicted && w.Level >= fsm.SleepLevel {
 		// An error is not returned, because the retry would repeat the event.
@@ -89,11 +90,11 @@ func (in *instance) reportDisruption(ctx context.Context, life lifecycle.Life, s
 	kept := in.lastCheckpoint != nil && failure == nil
 	in.saving.Unlock()
 	d, is := disruptionOf(life, in.interrupted, kept)
-	if !is || superseded(saveErr) {
+	if !is || workcopy.Superseded(saveErr) {
 		return
 	}
 	if failure != nil {
-		d.Why = JoinNotices(d.Why, failure.Error())
+		d.Why = workcopy.JoinNotices(d.Why, failure.Error())
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

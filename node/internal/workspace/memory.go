@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/internal/workspace/memoryfile"
 	"holdfast/sandbox"
@@ -79,9 +80,9 @@ func (in *instance) saveWithMemory(ctx context.Context) (client.ExecResult, erro
 	defer c.resume()
 	omitted, err := in.saveLocked(ctx, saveRequested, c)
 	if c.err != nil {
-		omitted.Message = JoinNotices(omitted.Message, "it has the files but not the running processes: "+c.err.Error())
+		omitted.Message = workcopy.JoinNotices(omitted.Message, "it has the files but not the running processes: "+c.err.Error())
 	}
-	return withInstant(omitted.result(), in.saved, c.digest), err
+	return withInstant(resultOf(omitted), in.saver.Saved, c.digest), err
 }
 
 // writeLastCheckpoint performs lifecycle.Checkpoint.
@@ -134,7 +135,7 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	c.resume()
 	ctx, cancel := in.service.untilMemoryIsGivenUp(ctx)
 	defer cancel()
-	if in.volumes.anyFailed() { // the processes need the volumes of the same instant
+	if in.volumes.AnyFailed() { // the processes need the volumes of the same instant
 		c.err = cmp.Or(c.err, in.volumeErr)
 	}
 	digest, err := in.storeMemory(ctx, c)
@@ -145,14 +146,14 @@ func (in *instance) addMemory(ctx context.Context, c *checkpoint, record *fsm.Re
 	switch {
 	case c.err == nil:
 		record.Memory = c.digest
-		record.Volumes = in.volumes.versions()
+		record.Volumes = in.volumes.Versions()
 		record.SleptByNode = c.cause.SleptByNode() && in.atLevel(fsm.MemoryLevel)
 		if in.atLevel(fsm.SuspendLevel) {
 			record.Suspension = c.suspension
 		}
 		record.Agent = c.agent
 	case record.Final:
-		record.MemoryError = saveError(c.err.Error())
+		record.MemoryError = workcopy.SaveError(c.err.Error())
 	}
 	return nil
 }
@@ -199,7 +200,7 @@ func (in *instance) writeCheckpoint(ctx context.Context, c *checkpoint) error {
 
 // storeMemory puts a checkpoint into the blob store, after the files of the same instant.
 func (in *instance) storeMemory(ctx context.Context, c *checkpoint) (digest string, err error) {
-	if in.omitted.Message != "" {
+	if in.saver.Omitted.Message != "" {
 		return "", errors.New("its save lacks some files")
 	}
 	if c.err != nil {
@@ -210,7 +211,7 @@ func (in *instance) storeMemory(ctx context.Context, c *checkpoint) (digest stri
 	}
 	// The agent goes first. Every image waits for it, so it must not share the network with them.
 	c.agent = in.agentOfImage(ctx)
-	digest, err = in.service.upload(ctx, in.Attempt, in.format, "", func(put putChunk) ([]blob.Chunk, error) { return memoryfile.Pack(c.dir, put) })
+	digest, err = in.service.copies.Upload(ctx, in.Attempt, in.saver.Format, "", func(put workcopy.PutChunk) ([]blob.Chunk, error) { return memoryfile.Pack(c.dir, put) })
 	if err != nil {
 		return "", cmp.Or(context.Cause(ctx), fmt.Errorf("store its memory: %w", err))
 	}

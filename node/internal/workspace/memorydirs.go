@@ -9,6 +9,7 @@ import (
 
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/share"
+	"holdfast/node/internal/workcopy"
 )
 
 const (
@@ -40,9 +41,7 @@ func newMemoryDirs(dataDir string, disk *diskspace.Budget) *memoryDirs {
 // create returns an empty directory, with space set aside for an image of a size. It waits
 // for its turn, and for the space that other images will free.
 func (m *memoryDirs) create(ctx context.Context, namespace string, size func() int64) (dir string, remove func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
-	defer cancel()
-	endTurn, err := m.turns.Take(ctx, share.Claim{Namespace: namespace}, saveTimeout)
+	endTurn, err := m.turns.Take(ctx, share.Claim{Namespace: namespace}, workcopy.UntilItsTurn)
 	if err != nil {
 		return "", nil, err
 	}

@@ -11,6 +11,8 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/statetest"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/volumes"
+	"holdfast/node/internal/workcopy"
 )
 
 // This file adds a volume to the model. Every workspace but "b" wants to be its writer, and
@@ -45,7 +47,7 @@ func (c *cluster) openVolume(a *simAttempt, w fsm.WorkspaceRecord) {
 		return
 	}
 	v := w.Volumes[0]
-	id := volumeCopyToResume(v, a.node.id, c.gvisor)
+	id := volumes.CopyToResume(v, a.node.id, c.gvisor)
 	if a.node.copies[id] == nil {
 		c.copies++
 		id = fmt.Sprint("c", c.copies)
@@ -91,19 +93,8 @@ func (c *cluster) readVolume() {
 		return
 	}
 	if result, ok := c.collect(c.nodes[v.Home.ID], v.Copy.ID); ok {
-		c.rescues = append(c.rescues, func() { c.publish(volumeRescueCommand(v.Volume, result, 0)) })
-	}
-}
-
-func (c *cluster) recoverVolume(n *simNode) {
-	v := c.volumeRecord()
-	for _, left := range v.Left {
-		if left.Node != n.id {
-			continue
-		}
-		if result, ok := c.collect(n, left.ID); ok {
-			c.state.Must(fsm.CmdRecoverVolume, volumeRecoverCommand(v.Volume, left, result))
-		}
+		_, cmd := workcopy.OfVolume(v).RescueCommand(result)
+		c.rescues = append(c.rescues, func() { c.publish(cmd.(fsm.SaveVolume)) })
 	}
 }
 
@@ -122,7 +113,7 @@ func (m *model) checkVolume(files string) {
 	case files == e.files:
 	case files != e.saved || !e.mayLose:
 		m.failf("the volume has %q, want %q; it was saved as %q", files, e.files, e.saved)
-	case VolumeNotice(v.Volume) == "" || v.Rollback.Copy == e.announced.Copy:
+	case volumes.Notice(v.Volume) == "" || v.Rollback.Copy == e.announced.Copy:
 		m.failf("the volume went back from %q to %q without a notice", e.files, files)
 	case !e.gone:
 		e.owed = append(e.owed, owedFiles{files: e.files, node: e.node})

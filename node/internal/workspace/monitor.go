@@ -39,7 +39,7 @@ func (s *Service) monitor(ctx context.Context) {
 		}
 		if time.Since(tidiedAt) >= layerLife {
 			tidiedAt = time.Now()
-			s.copies.ExpireLayers(layerLife)
+			s.copies.Store.ExpireLayers(layerLife)
 		}
 	}
 }
@@ -55,13 +55,12 @@ func (s *Service) look(now time.Time) bool {
 	s.stepEach(s.pressure(available, now).ToEvict(), evictionEnding(now))
 	s.stepEach(s.pressure(available, now).ToSleep(), sleepEnding(now))
 	for _, in := range running {
-		unsaved := !in.unsavedSince.IsZero()
 		idle := in.life.Sessions == 0 && now.Sub(in.usedAt) >= in.Spec.IdleTimeout
 		switch {
-		case in.life.Closed() || in.autosaving || unsaved && now.Before(in.saveAfter):
+		case in.life.Closed() || in.autosaving || in.schedule.Pausing(now):
 		case idle && !in.life.Leaving():
 			in.step(idleEnding(in.Spec, now))
-		case in.files != nil && unsaved && now.Sub(in.unsavedSince) >= saveDelay:
+		case in.files != nil && in.schedule.Due(now):
 			in.autosaving = true
 			in.background.Go(in.autosave)
 		}

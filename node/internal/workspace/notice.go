@@ -1,22 +1,14 @@
 package workspace
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
 
 	"holdfast/fsm"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/volumes"
+	"holdfast/node/internal/workcopy"
 )
 
 // This file says what a workspace's users must know about its files.
-
-// JoinNotices joins the notices that are not empty.
-func JoinNotices(notices ...string) string {
-	return strings.Join(slices.DeleteFunc(notices, func(n string) bool { return n == "" }), "; ")
-}
 
 // Notice describes a workspace's rollback and failed save, or is empty. fresh means
 // that its attempt has not run a command yet.
@@ -34,16 +26,16 @@ func Notice(w fsm.WorkspaceRecord, fresh bool) string {
 	}
 	notices := []string{RollbackNotice(w), repaired, processes, unsavedNotice(w)}
 	for _, v := range w.Volumes {
-		notices = append(notices, VolumeNotice(v))
+		notices = append(notices, volumes.Notice(v))
 	}
-	return JoinNotices(notices...)
+	return workcopy.JoinNotices(notices...)
 }
 
 // CommandNotice is Notice for a command. The first one after a restart also learns of that.
 func CommandNotice(w fsm.WorkspaceRecord, fresh bool) string {
 	explained := w.State.Rollback.Happened() || processesNotice(w) != ""
 	if fresh && w.State.Resumed && !w.State.Memory.Restored && !explained {
-		return JoinNotices(restartedNotice(w), Notice(w, fresh))
+		return workcopy.JoinNotices(restartedNotice(w), Notice(w, fresh))
 	}
 	return Notice(w, fresh)
 }
@@ -90,7 +82,7 @@ func unsavedNotice(w fsm.WorkspaceRecord) string {
 	case w.State.SaveError == "":
 		return ""
 	case w.Phase() == fsm.PhaseUnsaved:
-		return fmt.Sprintf("its latest changes are only on node %s, because they cannot be saved: %s", nodeName(w.Home), w.State.SaveError)
+		return fmt.Sprintf("its latest changes are only on node %s, because they cannot be saved: %s", workcopy.NodeName(w.Home), w.State.SaveError)
 	case w.Ended():
 		return ""
 	}
@@ -118,37 +110,12 @@ func RollbackNotice(w fsm.WorkspaceRecord) string {
 	case r.SavedAt == 0:
 		text += ", so it is back at its initial files; any changes"
 	case r.Cause == fsm.RollbackInterrupted:
-		text += ", and resumed from the save of " + formatTime(r.SavedAt) + "; any later changes"
+		text += ", and resumed from the save of " + workcopy.FormatTime(r.SavedAt) + "; any later changes"
 	default:
-		text += ", so it is back at the save of " + formatTime(r.SavedAt) + "; any later changes"
+		text += ", so it is back at the save of " + workcopy.FormatTime(r.SavedAt) + "; any later changes"
 	}
-	if r.Recovered != "" {
-		text += " are in the named save " + r.Recovered
-	} else {
-		text += " were lost"
-	}
-	if i := slices.IndexFunc(w.State.Left, func(c fsm.WorkspaceCopy) bool { return c.ID == r.Copy }); i >= 0 {
-		text += abandonedNotice(w.State.Left[i], r.Cause)
-	}
+	text += " " + workcopy.Fate(w.State.Copies(), "named save")
 	return text + fmt.Sprintf(" ('holdfast workspace start %s' dismisses this)", w.Name)
-}
-
-func abandonedNotice(c fsm.WorkspaceCopy, cause fsm.RollbackCause) string {
-	switch {
-	case c.Kept && cause == fsm.RollbackDamaged:
-		return "; the damaged files are " + keptAt(c)
-	case c.Kept:
-		return "; files that no save can hold are " + keptAt(c)
-	case c.Error != "":
-		return " unless they can be saved from its old node, which fails: " + c.Error
-	case cause == fsm.RollbackInterrupted:
-		return " unless its old node returns"
-	}
-	return " unless they can be recovered from its old node"
-}
-
-func keptAt(c fsm.WorkspaceCopy) string {
-	return fmt.Sprintf("kept in workspaces/%s%s on node %s, where an admin can read them", c.ID, copystore.VolumeSuffix, c.Node)
 }
 
 // UnsavedSourceNotice warns whoever starts from a workspace's last save that it lacks changes.
@@ -175,12 +142,12 @@ func AbandonedNotice(w fsm.WorkspaceRecord) string {
 		switch {
 		case c.ID == w.State.Rollback.Copy:
 		case c.Kept:
-			notices = append(notices, "earlier files that cannot be saved are "+keptAt(c))
+			notices = append(notices, "earlier files that cannot be saved are "+workcopy.KeptAt(c))
 		case c.Error != "":
 			notices = append(notices, fmt.Sprintf("earlier files on node %s cannot be saved yet: %s", c.Node, c.Error))
 		}
 	}
-	return JoinNotices(notices...)
+	return workcopy.JoinNotices(notices...)
 }
 
 // WhyWaiting says why a workspace with unsaved changes is not starting, or is empty.
@@ -189,11 +156,11 @@ func WhyWaiting(w fsm.WorkspaceRecord) string {
 	case w.Phase() != fsm.PhaseWaiting || w.Run.RetryAt == 0:
 		return ""
 	case w.State.AwaySince != 0:
-		return fmt.Sprintf("node %s may have unsaved changes; unless it returns soon, the workspace resumes elsewhere", nodeName(w.Home))
+		return fmt.Sprintf("node %s may have unsaved changes; unless it returns soon, the workspace resumes elsewhere", workcopy.NodeName(w.Home))
 	case w.State.SaveError != "":
-		return fmt.Sprintf("node %s has its unsaved changes, but no capacity to run it", nodeName(w.Home))
+		return fmt.Sprintf("node %s has its unsaved changes, but no capacity to run it", workcopy.NodeName(w.Home))
 	}
-	return fmt.Sprintf("its files are being saved on node %s", nodeName(w.Home))
+	return fmt.Sprintf("its files are being saved on node %s", workcopy.NodeName(w.Home))
 }
 
 // FailedStart returns why the workspace's latest attempts could not open its files, or "".
@@ -204,7 +171,3 @@ func FailedStart(w fsm.WorkspaceRecord) string {
 	}
 	return "it could not start, and is being tried again: " + w.Run.Result.Message
 }
-
-func nodeName(n fsm.NodeView) string { return cmp.Or(n.Name, string(n.ID)) }
-
-func formatTime(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format(time.RFC3339) }

@@ -4,15 +4,9 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/workcopy"
 )
-
-// Omission is what a save had to leave out. The zero value is a complete save.
-type Omission struct {
-	Message string // for people
-	System  bool   // some of it is outside /work
-}
 
 // The reasons in the result of an OpSave that left something out.
 const (
@@ -20,19 +14,7 @@ const (
 	reasonOmitsSystem = "omits_system"
 )
 
-const systemIncomplete = "the save is incomplete outside /work: "
-
-func incomplete(skipped *blob.Skipped, system bool) Omission {
-	switch {
-	case skipped.Count == 0:
-		return Omission{}
-	case system:
-		return Omission{Message: systemIncomplete + skipped.String(), System: true}
-	}
-	return Omission{Message: "the save is incomplete: " + skipped.String()}
-}
-
-func (o Omission) result() client.ExecResult {
+func resultOf(o workcopy.Omission) client.ExecResult {
 	result := client.ExecResult{Message: o.Message}
 	switch {
 	case o.System:
@@ -44,12 +26,12 @@ func (o Omission) result() client.ExecResult {
 }
 
 // OmissionOf reads the result of an OpSave.
-func OmissionOf(result *client.ExecResult) Omission {
+func OmissionOf(result *client.ExecResult) workcopy.Omission {
 	system := result.Reason == reasonOmitsSystem
 	if result.Reason == "" { // nodes below feature level 4 send only the message
-		system = strings.HasPrefix(result.Message, systemIncomplete)
+		system = strings.HasPrefix(result.Message, workcopy.SystemIncomplete)
 	}
-	return Omission{Message: result.Message, System: system}
+	return workcopy.Omission{Message: result.Message, System: system}
 }
 
 // withInstant adds the digests of a save and its memory image, which may be "", to the

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"holdfast/client"
+	"holdfast/node/internal/workcopy"
 )
 
 func TestOmissionOfASaveResult(t *testing.T) {
-	for _, want := range []Omission{{}, {Message: "any words"}, {Message: "any words", System: true}} {
-		if got := OmissionOf(new(want.result())); got != want {
+	for _, want := range []workcopy.Omission{{}, {Message: "any words"}, {Message: "any words", System: true}} {
+		if got := OmissionOf(new(resultOf(want))); got != want {
 			t.Errorf("%+v arrives as %+v", want, got)
 		}
 	}
@@ -16,7 +17,7 @@ func TestOmissionOfASaveResult(t *testing.T) {
 		"the save is incomplete outside /work: etc/.wh.x": true,
 		"the save is incomplete: .wh.x":                   false,
 	} {
-		if got := OmissionOf(&client.ExecResult{Message: message}); got != (Omission{message, system}) {
+		if got := OmissionOf(&client.ExecResult{Message: message}); got != (workcopy.Omission{Message: message, System: system}) {
 			t.Errorf("%q arrives as %+v", message, got)
 		}
 	}

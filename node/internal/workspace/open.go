@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"syscall"
@@ -16,9 +15,11 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/volumes"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/copystore"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/node/internal/workdir"
-	"holdfast/node/internal/workspace/copystore"
-	"holdfast/node/internal/workspace/savefile"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
@@ -45,7 +46,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	files, err := s.resumeCopy(ctx, in, o)
 	resumed := err == nil
 	// A clean copy may have been evicted, but a dirty one must be there.
-	damaged := isDamaged(err) || errors.Is(err, copystore.ErrNotFound) && o.Copy != "" && o.Dirty && in.Spec.DiskBytes > 0
+	damaged := workcopy.IsDamaged(err) || errors.Is(err, copystore.ErrNotFound) && o.Copy != "" && o.Dirty && in.Spec.DiskBytes > 0
 	if damaged {
 		s.host.Log.Warn("a workspace's working copy is damaged, so it starts from its last save", "task", in.Key.Task, "error", err)
 	}
@@ -83,7 +84,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	}
 
 	hasMemory := restorableMemory(o, inputs) != ""
-	if in.volumes, err = s.mountVolumes(ctx, in.Attempt, hasMemory); err != nil {
+	if in.volumes, err = volumes.Mount(ctx, in.Attempt, hasMemory); err != nil {
 		return err
 	}
 	if err := files.Overlay().Volume.SetForBuild(in.Spec.Build); err != nil {
@@ -104,18 +105,18 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		return err
 	}
 	if files.OnDisk() {
-		in.Defer(func() { s.countStart(files.ID(), in.sandbox != nil) })
+		in.Defer(func() { s.copies.CountStart(files.ID(), in.sandbox != nil) })
 	}
 	in.files = files
-	in.format = o.Format
+	in.saver = workcopy.Saver{Attempt: in.Attempt, Files: files, Format: o.Format, ReportFailure: in.reportFailedSave}
 	in.reportUse = hasNotice
 	if inputs || resumed && o.Dirty || hasNativeFiles(in.Spec, o) {
-		in.unsavedSince = time.Now()
+		in.schedule.Changed(time.Now())
 	} else {
-		in.saved = o.Blob
+		in.saver.Saved = o.Blob
 	}
-	if in.volumes.anyFailed() {
-		in.unsavedSince = time.Now()
+	if in.volumes.AnyFailed() {
+		in.schedule.Changed(time.Now())
 	}
 	in.mountFiles()
 	return nil
@@ -135,38 +136,14 @@ const maxFailedStarts = 3
 // resumeCopy opens this node's copy. It first checks one that the last save could
 // replace without loss, and one on which a sandbox has failed to start.
 func (s *Service) resumeCopy(ctx context.Context, in *instance, o origin) (*copystore.Copy, error) {
-	s.interruptRead(o.Copy)
-	s.mu.Lock()
-	failures := s.failedStarts[o.Copy]
-	s.mu.Unlock()
+	failures := s.copies.FailedStarts(o.Copy)
 	if failures >= maxFailedStarts {
-		s.forgetStarts(o.Copy)
+		s.copies.ForgetStarts(o.Copy)
 		return nil, &worker.SpecError{Err: fmt.Errorf("its sandbox failed to start %d times in a row: see the log of node %s", failures, s.host.NodeID)}
 	}
 	options := copyOptions(in)
 	options.Check = !o.Dirty || failures > 0
 	return s.copies.Open(ctx, o.Copy, options)
-}
-
-func (s *Service) countStart(copyID string, started bool) {
-	if started {
-		s.forgetStarts(copyID)
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.failedStarts[copyID]++
-}
-
-func (s *Service) forgetStarts(copyID string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.failedStarts, copyID)
-}
-
-func isDamaged(err error) bool {
-	_, damaged := errors.AsType[*copystore.DamagedError](err)
-	return damaged
 }
 
 func copyOptions(in *instance) copystore.Options {
@@ -178,7 +155,7 @@ func copyOptions(in *instance) copystore.Options {
 }
 
 func (s *Service) createCopy(ctx context.Context, in *instance, options copystore.Options) (*copystore.Copy, error) {
-	files, err := s.copies.Create(ctx, options)
+	files, err := s.copies.Store.Create(ctx, options)
 	if err == nil || options.InMemory {
 		return files, err
 	}
@@ -186,7 +163,7 @@ func (s *Service) createCopy(ctx context.Context, in *instance, options copystor
 	switch {
 	case isNodeFull(err) || ctx.Err() != nil:
 		return nil, err
-	case options.ReservedBytes > 0 || hasUsers(in.Spec) || in.Spec.Build:
+	case options.ReservedBytes > 0 || workcopy.HasUsers(in.Spec) || in.Spec.Build:
 		return nil, &worker.SpecError{Err: err}
 	case slices.Contains(in.Spec.Shape.Needs, sandbox.AbilityDisk):
 		return nil, err
@@ -195,7 +172,7 @@ func (s *Service) createCopy(ctx context.Context, in *instance, options copystor
 	s.host.Log.Warn("a workspace's files are in memory, because this host cannot keep them on disk", "task", in.Key.Task, "error", err)
 	options.InMemory = true
 	options.SizeBytes = int64(in.Spec.Shape.MemoryBytes / 2)
-	return s.copies.Create(ctx, options)
+	return s.copies.Store.Create(ctx, options)
 }
 
 // storedSave lets the copy store fetch the save that a workspace starts from.
@@ -208,27 +185,9 @@ func (s *Service) storedSave(ctx context.Context, in *instance, o origin) copyst
 		if err != nil {
 			return copystore.Content{}, &originError{err}
 		}
-		return contentOf(ctx, in.Attempt, detailed.Manifest, detailed.Source), nil
+		return workcopy.ContentOf(ctx, in.Attempt, detailed.Manifest, detailed.Source), nil
 	}
-	return copystore.Save{Namespace: fsm.NamespaceName(in.Spec.Shape.Namespace), Digest: o.Blob, Size: o.Size, Reader: o.Reader, Owners: hasUsers(in.Spec), Open: open}
-}
-
-// contentOf lets the copy store fetch any chunks of a blob.
-func contentOf(ctx context.Context, a *attempt.Attempt, whole blobs.Manifest, source string) copystore.Content {
-	content := copystore.Content{Source: source}
-	parts := map[string]blobs.Part{}
-	for _, part := range whole.Parts {
-		parts[part.Digest] = part
-		content.Chunks = append(content.Chunks, blob.Chunk{Digest: part.Digest, Size: part.Size})
-	}
-	content.Read = func(chunks []blob.Chunk) io.Reader {
-		manifest := blobs.Manifest{CacheBytes: whole.CacheBytes}
-		for _, c := range chunks {
-			manifest.Parts = append(manifest.Parts, parts[c.Digest])
-		}
-		return blobs.Feature.Of(a.Host).Fetch(ctx, a, manifest)
-	}
-	return content
+	return copystore.Save{Namespace: fsm.NamespaceName(in.Spec.Shape.Namespace), Digest: o.Blob, Size: o.Size, Reader: o.Reader, Owners: workcopy.HasUsers(in.Spec), Open: open}
 }
 
 // originError comes from a server, which has already said whether it is final.
@@ -263,7 +222,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 	}
 	defer dir.Close()
 	place := func() error { return workdir.PlaceInputs(ctx, a, dir, replace) }
-	if hasUsers(a.Spec) {
+	if workcopy.HasUsers(a.Spec) {
 		err = withLowerLayers(a, files, func(layers []string) error { return giveInputs(dir, layers, *a.Sandbox.User, place) })
 	} else {
 		err = place()

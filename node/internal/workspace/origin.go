@@ -3,7 +3,6 @@ package workspace
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"holdfast/client"
@@ -11,7 +10,8 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/node/rpc"
 )
 
@@ -82,12 +82,6 @@ func imageSavedBy(view fsm.View, w fsm.WorkspaceRecord) int64 {
 	return earliest
 }
 
-// readerOf returns origin.Reader.
-func readerOf(view fsm.View, w fsm.Workspace) string {
-	namespace, _ := fsm.FindNamespace(view, w.Namespace)
-	return fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
-}
-
 func attemptOf(task *attempt.Task) fsm.WorkspaceAttempt {
 	return fsm.WorkspaceAttempt{Key: fsm.NamespaceName(task.Shape.Namespace) + "/" + task.Spec.Workspace, Task: task.ID, Attempt: task.Attempt}
 }
@@ -102,13 +96,13 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	o.Size = b.Size
 	image, _ := fsm.FindBlob(h.State, w.Namespace, o.Memory)
 	o.MemoryBytes = image.Size
-	o.Reader = readerOf(h.State.View(), w.Workspace)
-	o.Format = saveFormat(h)
+	o.Reader = workcopy.ReaderOf(h.State.View(), w.Workspace)
+	o.Format = workcopy.SaveFormat(h)
 	if o.Memory != "" && len(task.Spec.UseSecrets) > 0 {
 		o.MemorySavedBy = imageSavedBy(h.State.View(), w)
 	}
 	if manifest {
-		o.Source = sourceOf(h.State.View(), w.Workspace)
+		o.Source = workcopy.SourceOf(h.State.View(), w.Workspace)
 		o.Manifest, err = blobs.Feature.Of(h).Manifest(ctx, w.Namespace, w.Blob)
 	}
 	return o, blobs.AttemptError(err)
@@ -137,4 +131,13 @@ func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd f
 		emit(h, "workspace.recovered", client.SeverityWarning, w.Workspace, repairedNotice)
 	}
 	return w.State.Rollback.Happened() || lostProcesses(w), nil
+}
+
+// copyToResume returns the working copy that an attempt on a node continues with,
+// or "" if it must make a new one from the last save.
+func copyToResume(w fsm.WorkspaceRecord, node fsm.NodeID) string {
+	if w.State.Copy.Node != node {
+		return ""
+	}
+	return w.State.Copy.ID
 }

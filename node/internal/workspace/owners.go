@@ -16,16 +16,14 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/workspace/copystore"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/copystore"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/sandbox"
 )
 
 // This file decides who owns the files that the node writes for a sandbox with several users.
 // No sandbox may use them meanwhile.
-
-// hasUsers reports whether a workspace's files have owners of their own.
-func hasUsers(spec *fsm.Spec) bool { return spec.Runtime != "" }
 
 func ownerOf(info fs.FileInfo) sandbox.User {
 	st := info.Sys().(*syscall.Stat_t)
@@ -65,10 +63,10 @@ func walkFiles(root *os.Root, visit func(name string, info fs.FileInfo) error) e
 // noteNativeSave records in the spec whether a workspace on gVisor starts from a native one's files.
 func (l *Launch) noteNativeSave(state *fsm.State) error {
 	save := l.Create.From
-	if !hasUsers(l.Spec) {
+	if !workcopy.HasUsers(l.Spec) {
 		return nil
 	}
-	if l.unsaved && l.earlier != nil && !hasUsers(l.earlier) {
+	if l.unsaved && l.earlier != nil && !workcopy.HasUsers(l.earlier) {
 		return pipeline.Errorf(client.CodeConflict, "workspace %[1]s has changes that are not saved yet, so it cannot change its runtime: run 'holdfast workspace save %[1]s' first", l.Create.Name)
 	}
 	source := l.earlier
@@ -83,7 +81,7 @@ func (l *Launch) noteNativeSave(state *fsm.State) error {
 }
 
 func lacksOwners(source *fsm.Spec, save string) bool {
-	return !hasUsers(source) || source.NativeSave == save
+	return !workcopy.HasUsers(source) || source.NativeSave == save
 }
 
 // specOfSave returns the spec of a workspace or a named save that has a save, or nil. It prefers

@@ -3,20 +3,14 @@ package workspace
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"math"
 	"slices"
 	"time"
 
-	"holdfast/client/units"
-	"holdfast/node/internal/share"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/copystore"
 )
 
 // Volumes take the node's disk only as they are written, so their use is watched.
-
-// minGrowthBytes is what a workspace may write unchallenged: it must stay possible to delete files.
-const minGrowthBytes = 1 << 20
 
 // maxSpareBytes stands in for the space of a disk that cannot be measured.
 const maxSpareBytes = 1 << 50
@@ -29,44 +23,17 @@ type diskUse struct {
 	lackedBytes int64 // once it is evicted: see fsm.Suspension.DiskBytes
 }
 
-// diskShares is how the node's disk is divided. It leaves out what can be evicted.
-type diskShares struct {
-	held share.Holdings
-	free int64
-}
-
-// check returns an error if a namespace is over its share.
-func (d diskShares) check(namespace string) error {
-	if d.held.Headroom(namespace, d.free) >= 0 {
-		return nil
-	}
-	return fmt.Errorf("the workspaces of namespace %s hold %s, more than its share of its node's disk: delete files or workspaces",
-		namespace, units.FormatSize(d.held[namespace]>>20<<20))
-}
-
-func (s *Service) measureDisk(running []*instance) diskShares {
-	d := diskShares{held: s.copies.UnsavedBytes(), free: math.MaxInt64 / 2}
-	for namespace, bytes := range s.copies.InputBytes() {
-		d.held[namespace] += bytes
-	}
-	if usage, ok := s.host.Disk.Measure(); ok {
-		d.free = usage.FreeBytes
-	}
+func (s *Service) openCopies(yield func(workcopy.OpenCopy) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	counted := map[string]bool{}
-	s.countVolumes(d.held, counted)
-	for _, in := range running {
+	for _, in := range s.instances {
 		if !in.onDisk() {
 			continue
 		}
-		d.held[in.namespace()] += in.diskBytes
-		if layer, bytes := in.files.BaseLayer(); !counted[layer] {
-			counted[layer] = true
-			d.held[in.namespace()] += bytes
+		if more := yield(workcopy.OpenCopy{Namespace: in.namespace(), Files: in.files, UsedBytes: in.diskBytes}); !more {
+			return
 		}
 	}
-	return d
 }
 
 // chargeDisk counts an opened copy against its namespace's share. Over that, a new copy
@@ -78,11 +45,11 @@ func (s *Service) chargeDisk(in *instance, files *copystore.Copy, isNew bool) er
 	if err := files.SetNamespace(in.namespace()); err != nil {
 		return err
 	}
-	shares := s.measureDisk(s.running())
+	shares := s.copies.MeasureDisk()
 	if !isNew {
-		shares.held[in.namespace()] += files.UsedBytes()
+		shares.Held[in.namespace()] += files.UsedBytes()
 	}
-	err := shares.check(in.namespace())
+	err := shares.Check(in.namespace())
 	if err == nil || isNew {
 		return err
 	}
@@ -110,11 +77,11 @@ func (s *Service) overDisk(running []*instance) (victims map[*instance]error, sp
 	if len(growing) == 0 && !s.anyFilled(running) {
 		return nil, spare
 	}
-	shares := s.measureDisk(running)
+	shares := s.copies.MeasureDisk()
 	s.unfill(running, shares)
 	victims = map[*instance]error{}
 	for _, in := range growing {
-		if err := shares.check(in.namespace()); err != nil {
+		if err := shares.Check(in.namespace()); err != nil {
 			victims[in] = err
 		}
 	}
@@ -130,8 +97,8 @@ func (s *Service) overDisk(running []*instance) (victims map[*instance]error, sp
 	}
 	// The others may use the margin while the largest namespace gives way. What it
 	// has saved can then be evicted.
-	largest := shares.held.Largest()
-	if over := shares.check(largest); over == nil || s.host.Disk.Ensure(growth) != nil {
+	largest := shares.Held.Largest()
+	if over := shares.Check(largest); over == nil || s.host.Disk.Ensure(growth) != nil {
 		victims[growing[0]] = full
 	} else if in := s.largestOnDisk(running, largest); in != nil {
 		victims[in] = over
@@ -143,9 +110,9 @@ var errDiskNearlyFull = errors.New("its node's disk is nearly full")
 
 // lastChanceToSleep returns the workspace that a full disk would stop, if its memory image still
 // fits and soon will not.
-func (s *Service) lastChanceToSleep(running []*instance, fastest *instance, shares diskShares, growth int64) *instance {
+func (s *Service) lastChanceToSleep(running []*instance, fastest *instance, shares workcopy.DiskShares, growth int64) *instance {
 	victim := fastest
-	if largest := shares.held.Largest(); shares.check(largest) != nil {
+	if largest := shares.Held.Largest(); shares.Check(largest) != nil {
 		victim = s.largestOnDisk(running, largest)
 	}
 	if victim == nil || !victim.canKeepMemory() {
@@ -166,13 +133,13 @@ func (s *Service) measureGrowth(running []*instance) (growing []*instance, total
 	growth := map[*instance]int64{}
 	s.mu.Lock()
 	for _, in := range running {
-		if !in.onDisk() || in.life.Closed() || !in.awake && in.unwritten < minGrowthBytes { // an ending one's volume may be closed
+		if !in.onDisk() || in.life.Closed() || !in.awake && in.unwritten < workcopy.MinGrowthBytes { // an ending one's volume may be closed
 			continue
 		}
 		used := in.files.UsedBytes()
 		in.unwritten = max(0, used-in.files.AllocatedBytes())
 		unwritten += in.unwritten
-		if used-in.diskBytes < minGrowthBytes {
+		if used-in.diskBytes < workcopy.MinGrowthBytes {
 			in.diskBytes = min(in.diskBytes, used)
 			continue
 		}
@@ -195,11 +162,11 @@ func (s *Service) anyFilled(running []*instance) bool {
 }
 
 // unfill lets workspaces write again whose namespace is back within its share.
-func (s *Service) unfill(running []*instance, shares diskShares) {
+func (s *Service) unfill(running []*instance, shares workcopy.DiskShares) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, in := range running {
-		if in.filled && !in.life.Closed() && shares.held.Headroom(in.namespace(), shares.free) >= minGrowthBytes {
+		if in.filled && !in.life.Closed() && shares.Held.Headroom(in.namespace(), shares.Free) >= workcopy.MinGrowthBytes {
 			in.filled = false
 			in.background.Go(in.files.Unfill) // it waits while a save has the volume frozen
 		}
@@ -218,7 +185,7 @@ func (s *Service) largestOnDisk(running []*instance, namespace string) (largest 
 			return nil
 		}
 		// A filled one was started to delete files.
-		if !in.filled && in.diskBytes > minGrowthBytes && (largest == nil || in.diskBytes > largest.diskBytes) {
+		if !in.filled && in.diskBytes > workcopy.MinGrowthBytes && (largest == nil || in.diskBytes > largest.diskBytes) {
 			largest = in
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/node/worker"
 )
 
@@ -15,8 +16,6 @@ import (
 const (
 	// fillCheckInterval is short, because the node writes as fast as the page cache takes it.
 	fillCheckInterval = 5 * time.Millisecond
-	// spaceTries is how many attempts look for a node with space before the workspace stops and says why.
-	spaceTries = 3
 )
 
 // spaceError means that the node, or the namespace's share of it, had no space for the first files.
@@ -26,7 +25,7 @@ func (e *spaceError) Unwrap() error { return e.error }
 
 // noSpace lets another node try, but not for long: the user must hear of the reason.
 func (in *instance) noSpace(err error) error {
-	if in.Key.Attempt >= spaceTries {
+	if in.Key.Attempt >= workcopy.SpaceTries {
 		return &worker.SpecError{Err: err}
 	}
 	return err
@@ -49,7 +48,7 @@ func (s *Service) guardWrites(ctx context.Context, in *instance, files *copystor
 				return
 			case <-tick:
 			}
-			if used := files.UsedBytes(); used-checked >= minGrowthBytes {
+			if used := files.UsedBytes(); used-checked >= workcopy.MinGrowthBytes {
 				refusal = s.checkSpace(in, files, used-checked)
 				checked = used
 			}
@@ -70,10 +69,10 @@ func (s *Service) guardWrites(ctx context.Context, in *instance, files *copystor
 func (s *Service) checkSpace(in *instance, files *copystore.Copy, growth int64) error {
 	used := files.UsedBytes()
 	unwritten := max(0, used-files.AllocatedBytes())
-	shares := s.measureDisk(s.running())
-	shares.held[in.namespace()] += used
-	shares.free -= unwritten
-	if err := shares.check(in.namespace()); err != nil {
+	shares := s.copies.MeasureDisk()
+	shares.Held[in.namespace()] += used
+	shares.Free -= unwritten
+	if err := shares.Check(in.namespace()); err != nil {
 		return err
 	}
 	return s.host.Disk.EnsureMargin(unwritten + growth)

@@ -9,15 +9,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/share"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/sandbox"
 )
 
@@ -35,21 +34,6 @@ func namesOf(instances []*instance) string {
 		names = append(names, in.Spec.Workspace)
 	}
 	return strings.Join(names, " ")
-}
-
-// guards P10
-func TestSaveWaitsForItsTurn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		in := named("team/dev")
-		in.service = &Service{saves: share.NewPool("saves", 1)}
-		if _, err := in.service.saves.TryTake(share.Claim{Namespace: "team"}); err != nil {
-			t.Fatal(err)
-		}
-		_, _, err := in.store(t.Context())
-		if full, ok := errors.AsType[*share.FullError](err); !ok || full.Held != 1 {
-			t.Errorf("a save beyond the namespace's share: %v", err)
-		}
-	})
 }
 
 // smallDisk is a node with a disk of 64 MiB, none of which its workspaces' files have
@@ -74,15 +58,14 @@ func newSmallDisk(t *testing.T) *smallDisk {
 	}
 	t.Cleanup(func() { top.Close() })
 	dir := t.TempDir()
-	return &smallDisk{t: t, dir: dir, Service: &Service{
-		host:      &feature.Host{Disk: diskspace.New(fmt.Sprint("/proc/self/fd/", top.Fd()))},
-		copies:    copystore.New(dir, diskspace.New(dir)),
-		instances: map[attempt.Ref]*instance{},
-	}}
+	h := &feature.Host{Disk: diskspace.New(fmt.Sprint("/proc/self/fd/", top.Fd()))}
+	s := &Service{host: h, copies: workcopy.New(h, copystore.New(dir, diskspace.New(dir))), instances: map[attempt.Ref]*instance{}}
+	s.copies.CountOpen(s.openCopies)
+	return &smallDisk{t: t, dir: dir, Service: s}
 }
 
 func (d *smallDisk) newCopy() *copystore.Copy {
-	files, err := d.copies.Create(d.t.Context(), copystore.Options{SizeBytes: 128 << 20})
+	files, err := d.copies.Store.Create(d.t.Context(), copystore.Options{SizeBytes: 128 << 20})
 	if err != nil {
 		d.t.Fatal(err)
 	}

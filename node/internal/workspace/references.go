@@ -7,6 +7,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/volumes"
 	"holdfast/node/internal/workdir"
 )
 
@@ -19,7 +20,6 @@ func init() {
 	})
 	blobs.Hold(holdSaves)
 	blobs.Hold(holdImages)
-	blobs.Hold(holdVolumes)
 }
 
 // lastSave returns the save that a workspace's attempt would start from, and whether
@@ -87,6 +87,8 @@ func neededAgents(view fsm.View) (digests map[string]bool, unknown bool) {
 func holdImages(view fsm.View, refs *blobs.Refs) {
 	for namespace, image := range memoryImages(view) {
 		refs.Blob(namespace, image)
+		pin, _ := fsm.MemoryVolumes.Get(view, namespace+"/"+image)
+		volumes.HoldPin(view, refs, pin)
 	}
 	needed, unknown := neededAgents(view)
 	for program := range fsm.AgentPrograms.Scan(view, "", "") {

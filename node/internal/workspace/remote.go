@@ -14,8 +14,8 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workcopy"
 )
 
 // This file has what any server can do for a workspace that runs on any node.
@@ -28,11 +28,6 @@ const (
 func (s *Service) propose(ctx context.Context, kind fsm.CommandType, body any) error {
 	_, err := s.host.Propose(ctx, "node:"+s.host.NodeID, kind, body)
 	return err
-}
-
-func isConflict(err error) bool {
-	refused, ok := errors.AsType[*fsm.RefusedError](err)
-	return ok && refused.Code == fsm.CodeConflict
 }
 
 func emit(h *feature.Host, kind, severity string, w fsm.Workspace, detail string) {
@@ -111,7 +106,6 @@ func (s *Service) relocate(ctx context.Context, w fsm.Workspace, why string) err
 // done accepts it. A task that is queued is cancelled.
 func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.Request, done func(*fsm.TaskView) bool) error {
 	var told uint32 // the last attempt that accepted the request
-	began := time.Now()
 	pause := backoff.Backoff{Min: time.Millisecond, Max: 250 * time.Millisecond, Factor: 1.2}
 	for {
 		task, ok := s.host.State.Task(id)
@@ -119,7 +113,7 @@ func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.R
 		case !ok || task.State.Terminal() || done(task):
 			return nil
 		case task.State == fsm.Queued:
-			if err := s.propose(ctx, fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{id}}); !isConflict(err) { // that means it has ended
+			if err := s.propose(ctx, fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{id}}); !workcopy.IsConflict(err) { // that means it has ended
 				return err
 			}
 		case task.Attempt != told:
@@ -130,8 +124,6 @@ func (s *Service) endAttempts(ctx context.Context, id fsm.TaskID, req sessions.R
 				pause.Reset()
 			case !errors.Is(err, sessions.ErrNotReady) && err != sessions.ErrLost:
 				return err
-			case time.Since(began) > saveTimeout:
-				return pipeline.Errorf(client.CodeConflict, "task %s cannot be stopped: %s", id, err)
 			}
 		}
 		select {
@@ -163,7 +155,7 @@ func (s *Service) localUnsaved() map[fsm.TaskID]time.Duration {
 	ages := map[fsm.TaskID]time.Duration{}
 	for _, in := range s.instances {
 		var age time.Duration
-		if since := cmp.Or(in.savingSince, in.unsavedSince); !since.IsZero() {
+		if since := in.schedule.UnsavedSince(); !since.IsZero() {
 			age = max(time.Since(since), 1)
 		}
 		ages[in.Key.Task] = age

@@ -9,16 +9,17 @@ import (
 	"holdfast/client"
 	"holdfast/consensus"
 	"holdfast/fsm"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/rpc"
 )
 
-// UnsavedOnNode is UnsavedOn for a state.
+// UnsavedOnNode is workcopy.UnsavedOn for a state.
 func UnsavedOnNode(state *fsm.State, id fsm.NodeID) []client.UnsavedWorkspace {
 	node, ok := state.Node(id)
 	if !ok || node.Removed {
 		return nil
 	}
-	return append(UnsavedOn(state.Workspaces(""), node), unsavedVolumesOn(state.Volumes(""), node)...)
+	return workcopy.UnsavedOn(workcopy.Records(state), node)
 }
 
 const methodRetried = "workspace.retried"
@@ -77,8 +78,8 @@ func (s *Service) GuardRemoval(_ context.Context, id string) error {
 func (s *Service) ReportLoss(node string, lost []client.UnsavedWorkspace) {
 	for _, unsaved := range lost {
 		key := unsaved.Namespace + "/" + unsaved.Name
-		if v, ok := fsm.Volumes.Get(s.host.State, key); ok && unsaved.Volume {
-			emitVolume(s.host, "volume.rolled_back", client.SeverityWarning, v, "node "+node+" was removed with files that no version holds")
+		if v, ok := s.host.State.Volume(key); ok && unsaved.Volume {
+			workcopy.OfVolume(v).Emit(s.host, "rolled_back", client.SeverityWarning, "node "+node+" was removed with files that no version holds")
 		}
 		if w, ok := s.host.State.Workspace(key); ok && !unsaved.Volume {
 			emit(s.host, "workspace.rolled_back", client.SeverityWarning, w.Workspace, "node "+node+" was removed with files that no save holds")

@@ -13,6 +13,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/memoryfile"
 	"holdfast/node/rpc"
 	"holdfast/sandbox"
@@ -121,7 +122,7 @@ func proposeFailedRestore(ctx context.Context, h *feature.Host, task *attempt.Ta
 func (in *instance) useMemory(ctx context.Context, o origin) error {
 	in.restored = true
 	in.Defer(func() { in.keepImageUnlessStarted(o) })
-	if err := in.volumes.checkImage(); err != nil {
+	if err := in.volumes.CheckImage(); err != nil {
 		return in.fallBack(ctx, o, faultUnsuitable, err)
 	}
 	memory, err := in.fetchMemory(ctx, o.Memory)
@@ -148,7 +149,7 @@ func (in *instance) fallBack(ctx context.Context, o origin, fault restoreFault, 
 	in.reportUse = true
 	in.Memory = nil
 	in.service.host.Log.Warn("a workspace starts from its files, because its memory cannot be restored", "task", in.Key.Task, "error", cause)
-	why := saveError(cause.Error())
+	why := workcopy.SaveError(cause.Error())
 	if next == fallbackSetAside {
 		_, err := recordSetAside.Call(ctx, in.Attempt, why)
 		if err == nil {
@@ -170,7 +171,7 @@ func (in *instance) keepImageUnlessStarted(o origin) {
 	defer cancel()
 	_, err := recordRestoreRetry.Call(ctx, in.Attempt, "its sandbox did not start")
 	if err == nil && in.files != nil { // after an error, the next attempt announces any loss
-		in.service.forgetStarts(in.files.ID())
+		in.service.copies.ForgetStarts(in.files.ID())
 	}
 }
 

@@ -2,7 +2,6 @@ package workspace
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,17 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
-	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/sessions"
-	"holdfast/node/internal/share"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/agentstore"
 	"holdfast/node/internal/workspace/control"
-	"holdfast/node/internal/workspace/copystore"
-	"holdfast/node/internal/workspace/savefile"
 	"holdfast/sandbox"
 )
 
@@ -29,35 +23,26 @@ import (
 type Service struct {
 	host       *feature.Host
 	sessions   *sessions.Service
-	copies     *copystore.Store
-	sending    *share.Pool // chunks of saves
-	saves      *share.Pool
+	copies     *workcopy.Service
 	memoryDirs *memoryDirs
 	wake       chan struct{} // capacity 1: a workspace has started while the monitor slept
-
-	volumeCopies sync.Map                                   // has each *volumeMount with an open copy as a key
-	packers      *lru.Cache[fsm.VolumeRef, savefile.Packer] // of each volume's last capture
 
 	agents        *agentstore.Store
 	agentTransfer chan struct{} // capacity 1: full while a program is sent or fetched
 
 	seenLevel     atomic.Uint32   // see atLevel
-	transfers     atomic.Int64    // of chunks, which is how a shutdown sees progress
 	keepingMemory context.Context // ends when a shutdown can wait no longer
 	giveUpMemory  context.CancelCauseFunc
 
 	controller *control.Controller // nil on a worker-only node
-	preparer   preparer            // likewise unused
 
-	mu           sync.Mutex
-	starting     map[*instance]bool
-	instances    map[attempt.Ref]*instance // whose sandboxes have started
-	draining     bool
-	admittedAt   time.Time              // when a start last got its memory
-	throttling   bool                   // guardMemory may have throttled workspaces
-	monitoring   bool                   // the monitor looks every monitorInterval, or has been woken
-	readers      map[string]*copyReader // by copy ID
-	failedStarts map[string]int         // by copy ID: sandboxes in a row that did not start on it
+	mu         sync.Mutex
+	starting   map[*instance]bool
+	instances  map[attempt.Ref]*instance // whose sandboxes have started
+	draining   bool
+	admittedAt time.Time // when a start last got its memory
+	throttling bool      // guardMemory may have throttled workspaces
+	monitoring bool      // the monitor looks every monitorInterval, or has been woken
 }
 
 // Feature is built on every node.
@@ -65,26 +50,19 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s := &Service{
 		host:          h,
 		sessions:      sessions.Feature.Of(h),
-		copies:        copystore.New(filepath.Join(h.DataDir, "workspaces"), h.Disk),
-		sending:       share.NewPool("chunks of saves", chunksPerNode),
-		saves:         share.NewPool("saves", savesPerNode),
+		copies:        workcopy.Feature.Of(h),
 		memoryDirs:    newMemoryDirs(h.DataDir, h.Disk),
 		agents:        newAgentStore(h),
 		agentTransfer: make(chan struct{}, 1),
 		starting:      map[*instance]bool{},
 		wake:          make(chan struct{}, 1),
 		instances:     map[attempt.Ref]*instance{},
-		failedStarts:  map[string]int{},
-		readers:       map[string]*copyReader{},
 	}
-	s.packers, _ = lru.New[fsm.VolumeRef, savefile.Packer](rememberedVolumes) // the size is valid
 	s.keepingMemory, s.giveUpMemory = context.WithCancelCause(context.Background())
-	if err := errors.Join(s.copies.CleanUp(), os.RemoveAll(filepath.Join(h.DataDir, memoryDir))); err != nil {
+	if err := os.RemoveAll(filepath.Join(h.DataDir, memoryDir)); err != nil {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
-	s.serveLayers()
-	s.servePreparations()
-	s.serveCopies()
+	s.copies.CountOpen(s.openCopies)
 	s.serveUnsaved()
 	s.serveBalance()
 	h.Go(s.monitor)
@@ -92,11 +70,8 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Go(func(context.Context) { s.adoptAgents() })
 	} else {
 		h.Go(s.offerAgents)
-		s.preparer = newPreparer()
-		h.Go(s.offerSaves)
 		s.controller = control.New(h, control.Actions{
-			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.rescue, Sweep: s.sweep, Measure: s.measure, Shed: s.shed, Resume: s.resume,
-			RescueVolume: s.rescueVolume,
+			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.copies.Rescue, Sweep: s.copies.Sweep, Measure: s.measure, Shed: s.shed, Resume: s.resume,
 		})
 		s.serveRetried()
 		h.Lead(s.controller.Duty())

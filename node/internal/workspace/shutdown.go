@@ -106,7 +106,7 @@ func (s *Service) shutDownAll(maxGrace time.Duration) {
 }
 
 func (s *Service) drainStatus() drainStatus {
-	status := drainStatus{progress: s.transfers.Load() + s.memoryDirs.written()}
+	status := drainStatus{progress: s.copies.Transfers.Load() + s.memoryDirs.written()}
 	hasLeader := s.host.LeaderID() != ""
 	s.mu.Lock()
 	defer s.mu.Unlock()

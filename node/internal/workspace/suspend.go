@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/control"
 	"holdfast/node/internal/workspace/lifecycle"
 	"holdfast/node/internal/workspace/pressure"
@@ -62,7 +63,7 @@ func (s *Service) resume(ctx context.Context, r control.Resume) error {
 		return err
 	}
 	err = s.propose(ctx, kind, body)
-	if isConflict(err) { // its user has started, stopped or deleted it
+	if workcopy.IsConflict(err) { // its user has started, stopped or deleted it
 		return nil
 	}
 	return err

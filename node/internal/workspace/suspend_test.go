@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/control"
 )
 
@@ -56,7 +57,7 @@ func TestTimeToLivePassesOnlyWhileAWorkspaceMayRun(t *testing.T) {
 	expect("a withdrawal", time.Hour, 4*time.Minute)
 	m.run("stop a")
 	expect("its user's stop", time.Minute, 3*time.Minute)
-	if err := resume(); !isConflict(err) {
+	if err := resume(); !workcopy.IsConflict(err) {
 		t.Errorf("the leader undoes that stop: %v", err)
 	}
 }

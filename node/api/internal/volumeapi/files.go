@@ -17,7 +17,7 @@ import (
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/volumefiles"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/volumes"
 )
 
 const (
@@ -75,7 +75,7 @@ func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path st
 	if !c.Op.Mutation {
 		_ = s.workspaces.FlushVolume(waiting, v, c.Principal) // the latest version stays readable, and the volume's notice has a failure
 	}
-	if now, _ := workspace.AwaitVolume(waiting, s.state, v.Key()); now.Publishing() {
+	if now, _ := volumes.Await(waiting, s.state, v.Key()); now.Publishing() {
 		return nil, "", problem.New(client.CodeUnavailable, "the changes of the last writer of volume %s are still being published: try again", v.Name)
 	}
 	v, r := v.Ref().Find(s.state)

@@ -14,7 +14,7 @@ import (
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/volumes"
 )
 
 const (
@@ -52,7 +52,7 @@ func (s *Routes) show(v fsm.VolumeRecord) client.Volume {
 	out := client.Volume{
 		Name: v.Name, Namespace: v.Namespace, Owner: v.Owner, Share: sharings[min(v.Sharing, fsm.ShareWriting)], CreatedAt: display.Time(v.CreatedAt),
 		SizeBytes: latest.Size, LimitBytes: v.LimitBytes, Version: v.Version, UpdatedAt: display.OptionalTime(v.UpdatedAt), UpdatedBy: v.UpdatedBy,
-		State: workspace.VolumeState(v), HeldBy: v.Holder.String(), SaveError: v.SaveError, RolledBack: v.Rollback.Happened(), Notice: workspace.VolumeNotice(v.Volume),
+		State: volumes.State(v), HeldBy: v.Holder.String(), SaveError: v.SaveError, RolledBack: v.Rollback.Happened(), Notice: volumes.Notice(v.Volume),
 	}
 	if v.Dirty {
 		out.UnsavedOn = cmp.Or(v.Home.Name, string(v.Copy.Node))

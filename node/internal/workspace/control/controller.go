@@ -11,6 +11,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/scheduler"
 )
 
@@ -27,13 +28,11 @@ const (
 type Actions struct {
 	Stop     func(context.Context, fsm.WorkspaceRecord) error // at its deadline
 	Relocate func(ctx context.Context, w fsm.Workspace, why string) error
-	Rescue   func(context.Context, fsm.WorkspaceRecord) (pause time.Duration, err error)
+	Rescue   func(context.Context, workcopy.Record) (pause time.Duration, err error)
 	Sweep    func(context.Context, fsm.NodeID) error
 	Measure  func(context.Context, map[fsm.NodeID]bool) map[fsm.TaskID]Use
 	Shed     func(context.Context, *fsm.TaskView)
 	Resume   func(context.Context, Resume) error
-
-	RescueVolume func(context.Context, fsm.VolumeRecord) (pause time.Duration, err error)
 }
 
 // Controller is the leader's duty. It performs each workspace's next step, and sweeps
@@ -55,13 +54,18 @@ type Controller struct {
 	closed bool
 }
 
-// stepKey and sweepKey name the controller's background work.
+// These keys name the controller's background work.
 type (
 	stepKey struct {
 		task fsm.TaskID
 		step Step
-		// A failed rescue is tried again at once when one of these changes.
-		quota           int64
+	}
+	// A failed rescue is tried again at once when a field changes.
+	rescueKey struct {
+		copy            string
+		openedBy        fsm.VolumeWriter
+		next            fsm.TaskID // of a workspace
+		quota, limit    int64
 		draining        bool
 		removalRequests uint64
 	}
@@ -175,22 +179,38 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	c.startBalance(records)
-	volumesPending := c.startVolumeSteps()
-	sweepsWait := state.RequireLevel(fsm.WorkspaceLevel, "").Code == fsm.OK && c.startSweeps(records, nodes)
+	volumesPending := c.rescueVolumes()
+	sweepsWait := state.RequireLevel(fsm.WorkspaceLevel, "").Code == fsm.OK && c.startSweeps(workcopy.Records(state), nodes)
 	if len(records) == 0 && !sweepsWait && !volumesPending {
 		return sweepInterval, nil
 	}
 	return stepInterval, nil
 }
 
-func (c *Controller) keyOf(w fsm.WorkspaceRecord, next Step) stepKey {
-	key := stepKey{task: w.Task, step: next}
+func (c *Controller) keyOf(w fsm.WorkspaceRecord, next Step) any {
 	if next == StepRescue {
-		key.quota = blobs.Feature.Of(c.host).Usage(w.Namespace).QuotaBytes
-		key.draining = w.Home.Draining
-		key.removalRequests = c.removalRequests.Load()
+		return c.rescueKey(workcopy.OfWorkspace(w), w.Task)
 	}
-	return key
+	return stepKey{w.Task, next}
+}
+
+func (c *Controller) rescueKey(r workcopy.Record, next fsm.TaskID) rescueKey {
+	return rescueKey{
+		copy: r.Copy.ID, openedBy: r.OpenedBy, next: next, quota: blobs.Feature.Of(c.host).Usage(r.Namespace).QuotaBytes, limit: r.LimitBytes,
+		draining: r.Home.Draining, removalRequests: c.removalRequests.Load(),
+	}
+}
+
+// rescueVolumes reports whether any volume has a copy to rescue or recover, or may soon.
+func (c *Controller) rescueVolumes() (pending bool) {
+	for _, v := range c.host.State.Volumes("") {
+		pending = pending || v.Dirty || len(v.Left) > 0
+		if v.NeedsRescue() {
+			r := workcopy.OfVolume(v)
+			c.run(c.rescueKey(r, 0), false, func(ctx context.Context) (time.Duration, error) { return c.actions.Rescue(ctx, r) })
+		}
+	}
+	return pending
 }
 
 // RetriedOn returns the keys of the workspaces whose failed save the leader is
@@ -226,7 +246,7 @@ func (c *Controller) startStep(w fsm.WorkspaceRecord, next Step) {
 				pause, err = c.rescueIfWaiting(ctx, w.Key())
 			}
 		case StepRescue:
-			pause, err = c.actions.Rescue(ctx, w)
+			return c.actions.Rescue(ctx, workcopy.OfWorkspace(w))
 		}
 		if err != nil {
 			return 0, fmt.Errorf("workspace %s: %w", w.Key(), err)
@@ -237,18 +257,18 @@ func (c *Controller) startStep(w fsm.WorkspaceRecord, next Step) {
 
 func (c *Controller) rescueIfWaiting(ctx context.Context, key string) (pause time.Duration, err error) {
 	if w, ok := c.host.State.Workspace(key); ok && needsRescue(w) {
-		return c.actions.Rescue(ctx, w)
+		return c.actions.Rescue(ctx, workcopy.OfWorkspace(w))
 	}
 	return 0, nil
 }
 
 // startSweeps sweeps each live node now and then, and at once if it has a copy to
 // recover or one that has ceased to be needed. It reports whether such a sweep has to wait.
-func (c *Controller) startSweeps(records []fsm.WorkspaceRecord, nodes []fsm.NodeView) (waiting bool) {
+func (c *Controller) startSweeps(records []workcopy.Record, nodes []fsm.NodeView) (waiting bool) {
 	copyNodes := map[string]fsm.NodeID{}
 	for _, w := range records {
-		copyNodes[w.State.Copy.ID] = w.State.Copy.Node
-		for _, abandoned := range w.State.Left {
+		copyNodes[w.Copy.ID] = w.Copy.Node
+		for _, abandoned := range w.Left {
 			copyNodes[abandoned.ID] = abandoned.Node
 			if !abandoned.Kept {
 				c.sweepDue.Store(abandoned.Node, true)

@@ -7,6 +7,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
 
@@ -58,7 +59,7 @@ func (m *Manager) checkRuntime(c *Request, req client.WorkspaceRequest, l *works
 	}
 	if fsm.ValidDigest(req.From) { // it names only files, and templates use it for theirs
 		if m.savedOnGVisor(c.Namespace, req.From) {
-			l.Notice = workspace.JoinNotices(l.Notice, "it is on the native runtime, with one user, although its files were saved on gVisor: to stay there, give the runtime and the image")
+			l.Notice = workcopy.JoinNotices(l.Notice, "it is on the native runtime, with one user, although its files were saved on gVisor: to stay there, give the runtime and the image")
 		}
 		return nil
 	}
@@ -90,13 +91,13 @@ func (m *Manager) savedOnGVisor(namespace, digest string) bool {
 func noteReplacedSpec(l *workspace.Launch, earlier *fsm.Spec, given *client.TaskSpec) {
 	switch {
 	case l.Create.Replaces != 0:
-		l.Notice = workspace.JoinNotices("restarted with only the image, limits and grants given now; the previous ones are not kept", l.Notice)
+		l.Notice = workcopy.JoinNotices("restarted with only the image, limits and grants given now; the previous ones are not kept", l.Notice)
 	case earlier != nil && earlier.Image != nil && given.Image == "":
-		l.Notice = workspace.JoinNotices("it lacks the save's image, limits and grants, because a new spec replaces all of the old one", l.Notice)
+		l.Notice = workcopy.JoinNotices("it lacks the save's image, limits and grants, because a new spec replaces all of the old one", l.Notice)
 	}
 	if l.Memory != "" && len(given.Inputs) > 0 {
 		l.Memory = ""
-		l.Notice = workspace.JoinNotices(l.Notice, "it starts without the saved processes, because inputs change its files")
+		l.Notice = workcopy.JoinNotices(l.Notice, "it starts without the saved processes, because inputs change its files")
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
-	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/volumes"
 )
 
 // Each deletion returns its log index. It leaves a missing object to the state machine,
@@ -65,11 +65,11 @@ func (m *Manager) awaitVolumes(ctx context.Context, name string, written []fsm.V
 	}
 	var pending []client.ProblemField
 	for _, before := range written {
-		v, _ := workspace.AwaitVolume(ctx, m.Host.State, before.Key())
+		v, _ := volumes.Await(ctx, m.Host.State, before.Key())
 		switch {
 		case v.Rollback.Copy == before.Copy.ID:
-			return deletedBut("%s", workspace.VolumeNotice(v.Volume))
-		case workspace.VolumeState(v) == client.VolumeUnpublished:
+			return deletedBut("%s", volumes.Notice(v.Volume))
+		case volumes.State(v) == client.VolumeUnpublished:
 			return deletedBut("its changes to volume %s stay on node %s until they can be published: %s", v.Name, v.Home.Name, cmp.Or(v.SaveError, "that node is down"))
 		case v.Dirty && v.Writer == before.Writer:
 			pending = append(pending, client.ProblemField{Location: v.Name, Message: "see holdfast volume get " + v.Name})

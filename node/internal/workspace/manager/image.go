@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
 
@@ -32,7 +33,7 @@ func (m *Manager) Commit(ctx context.Context, c *Request, name string, req clien
 	}
 	digest := req.From
 	if digest == "" {
-		var omitted workspace.Omission
+		var omitted workcopy.Omission
 		w, omitted, err = m.Saved(ctx, c, name)
 		if err != nil {
 			return none, err

@@ -13,6 +13,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
 
@@ -36,7 +37,7 @@ func (m *Manager) Fork(ctx context.Context, c *Request, name string, req client.
 	if err != nil {
 		return nil, err
 	}
-	l.Notice = workspace.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(source))
+	l.Notice = workcopy.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(source))
 	spec := l.Fork(source)
 	m.limitMemory(c, l, workspace.Resource(source.Workspace), req.FilesOnly)
 	if p := m.inheritSpec(c, l, spec, req.WorkspaceStart); p != nil {
@@ -176,7 +177,7 @@ func (m *Manager) submitLaunch(ctx context.Context, c *Request, id fsm.RequestID
 	if err != nil {
 		return nil, err
 	}
-	out.Notice = workspace.JoinNotices(l.Notice, out.Notice)
+	out.Notice = workcopy.JoinNotices(l.Notice, out.Notice)
 	return out, nil
 }
 
@@ -187,6 +188,6 @@ func (m *Manager) limitMemory(c *Request, l *workspace.Launch, source pipeline.R
 	}
 	if l.Memory != "" && !m.mayUseMemory(c, source) {
 		l.Memory = ""
-		l.Notice = workspace.JoinNotices(l.Notice, "it starts without the saved processes, which only those may get who may run commands in their workspace")
+		l.Notice = workcopy.JoinNotices(l.Notice, "it starts without the saved processes, which only those may get who may run commands in their workspace")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
 
@@ -43,7 +44,7 @@ func (m *Manager) Restore(ctx context.Context, c *Request, backup *fsm.State, re
 		}
 	}
 	if l.Create.Owner != source.Owner {
-		l.Notice = workspace.JoinNotices(l.Notice, "it is yours and not "+source.Owner+"'s, who is gone or may not have it: see holdfast workspace transfer")
+		l.Notice = workcopy.JoinNotices(l.Notice, "it is yours and not "+source.Owner+"'s, who is gone or may not have it: see holdfast workspace transfer")
 	}
 	if p := m.inheritSpec(c, l, spec, client.WorkspaceStart{}); p != nil {
 		return nil, p

@@ -8,6 +8,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
 
@@ -21,7 +22,7 @@ func (m *Manager) Save(ctx context.Context, c *Request, name string) (*client.Wo
 	record := m.Record(w)
 	out.Notice = workspace.Notice(record, false)
 	if omitted.Message != "" {
-		out.Notice = workspace.JoinNotices(workspace.RollbackNotice(record), omitted.Message)
+		out.Notice = workcopy.JoinNotices(workspace.RollbackNotice(record), omitted.Message)
 	}
 	return &out, nil
 }
@@ -43,7 +44,7 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 	save := fsm.WorkspaceSave{Namespace: w.Namespace, Name: req.Name, Owner: w.Owner, Workspace: w.Name, Blob: w.Blob}
 	if !req.FilesOnly {
 		save.Memory = w.State.Memory.Image()
-		omitted.Message = workspace.JoinNotices(omitted.Message, workspace.LostSourceNotice(w))
+		omitted.Message = workcopy.JoinNotices(omitted.Message, workspace.LostSourceNotice(w))
 	}
 	if spec := w.Spec(); spec != nil {
 		if save.Spec, err = fsm.Marshal(*spec); err != nil {
@@ -56,7 +57,7 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 	}
 	index, err := c.Propose(ctx, id, command, save)
 	if err == nil && !save.InBuildCache() {
-		workspace.Feature.Of(m.Host).PrepareForks(w)
+		workcopy.Feature.Of(m.Host).PrepareForks(w)
 	}
 	save.CreatedAt = m.Host.Now().UnixNano()
 	out := m.ShowSave(c.Caller, save)
@@ -78,7 +79,7 @@ func (m *Manager) saveCommand(ctx context.Context, c *Request, req client.Worksp
 
 // Saved authorizes the request, and returns the workspace with a save of its
 // current files. The notice says what the save left out.
-func (m *Manager) Saved(ctx context.Context, c *Request, name string) (w fsm.Workspace, omitted workspace.Omission, err error) {
+func (m *Manager) Saved(ctx context.Context, c *Request, name string) (w fsm.Workspace, omitted workcopy.Omission, err error) {
 	saved, omitted, err := m.savedWithMemory(ctx, c, name, false)
 	return saved.Workspace, omitted, err
 }
@@ -89,7 +90,7 @@ func (m *Manager) mayUseMemory(c *Request, r pipeline.Resource) bool {
 }
 
 // savedWithMemory is Saved that may also save the processes. The record is as of that save.
-func (m *Manager) savedWithMemory(ctx context.Context, c *Request, name string, memory bool) (saved fsm.WorkspaceRecord, omitted workspace.Omission, err error) {
+func (m *Manager) savedWithMemory(ctx context.Context, c *Request, name string, memory bool) (saved fsm.WorkspaceRecord, omitted workcopy.Omission, err error) {
 	w, err := m.Find(ctx, c, c.Action, name)
 	if err != nil {
 		return saved, omitted, err

@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
 	"holdfast/node/scheduler"
@@ -78,7 +79,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.DiskBytes = workdir.Bytes(spec)
 		out.InMemory = spec.DiskBytes == 0
 		if w.SavedAt == 0 { // afterwards its files depend on that digest
-			out.Notice = workspace.JoinNotices(out.Notice, images.RememberedNotice(spec.Image))
+			out.Notice = workcopy.JoinNotices(out.Notice, images.RememberedNotice(spec.Image))
 		}
 	}
 	if len(w.State.Labels) > 0 {
@@ -94,12 +95,12 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.Save = &client.Blob{Digest: b.Digest, Size: b.Size, Namespace: w.Namespace}
 	}
 	if w.Ended() {
-		out.Notice = workspace.JoinNotices(m.whyEnded(w.Task), workspace.SuspendedNotice(w, now), out.Notice)
+		out.Notice = workcopy.JoinNotices(m.whyEnded(w.Task), workspace.SuspendedNotice(w, now), out.Notice)
 	} else {
 		out.State = display.Name(display.StateNames, w.Run.State)
 		out.Attempt = int(w.Run.Attempt)
 		out.Node = string(w.Run.Node)
-		out.Notice = workspace.JoinNotices(workspace.SuspendedNotice(w, now), out.Notice)
+		out.Notice = workcopy.JoinNotices(workspace.SuspendedNotice(w, now), out.Notice)
 	}
 	if failure := workspace.FailedStart(w); failure != "" {
 		out.State = "queued"
@@ -126,7 +127,7 @@ func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fs
 	list := make([]client.Workspace, len(records))
 	for i, w := range records {
 		out := m.showRecord(c, w)
-		out.Notice = workspace.JoinNotices(out.Notice, workspace.AbandonedNotice(w))
+		out.Notice = workcopy.JoinNotices(out.Notice, workspace.AbandonedNotice(w))
 		switch age, known := ages[w.Task]; {
 		case out.State != "running":
 		case !w.Durable || !known && w.State.Dirty:

@@ -11,6 +11,7 @@ import (
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
 
@@ -82,7 +83,7 @@ func (m *Manager) transfer(ctx context.Context, c *Request, name string, req cli
 	}
 	out, err := m.currentWorkspace(c, name)
 	if err == nil && saves > 0 {
-		out.Notice = workspace.JoinNotices(out.Notice, fmt.Sprintf("its %d named save(s) went with it", saves))
+		out.Notice = workcopy.JoinNotices(out.Notice, fmt.Sprintf("its %d named save(s) went with it", saves))
 	}
 	return out, err
 }

@@ -1,4 +1,4 @@
-package workspace
+package workcopy
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/node/rpc"
 )
 
@@ -28,8 +28,8 @@ func (s *Service) serveLayers() {
 }
 
 func (s *Service) localLayers(remove []string) []copystore.Layer {
-	s.copies.RemoveLayers(remove)
-	return s.copies.UnusedLayers()
+	s.Store.RemoveLayers(remove)
+	return s.Store.UnusedLayers()
 }
 
 func (s *Service) layersOn(ctx context.Context, node fsm.NodeID, remove []string) (list []copystore.Layer, err error) {
@@ -74,7 +74,7 @@ func deletedLayers(view fsm.View, layers []copystore.Layer) (names []string) {
 	}
 	for v := range fsm.Volumes.Scan(view, "", "") {
 		saves[save{v.Namespace, v.Blob}] = true
-		sources[volumeSourceName(v)] = true
+		sources[VolumeSourceName(v)] = true
 	}
 	for _, layer := range layers {
 		if !saves[save{layer.Namespace, layer.Digest}] && !sources[layer.Source] {
@@ -87,8 +87,8 @@ func deletedLayers(view fsm.View, layers []copystore.Layer) (names []string) {
 // sourceName tells a workspace from a later one of its name.
 func sourceName(w fsm.Workspace) string { return fmt.Sprintf("%s@%d", w.Key(), w.CreatedAt) }
 
-// sourceOf names the oldest workspace that has the same owner and save as w, which may be w itself.
-func sourceOf(view fsm.View, w fsm.Workspace) string {
+// SourceOf names the oldest workspace that has the same owner and save as w, which may be w itself.
+func SourceOf(view fsm.View, w fsm.Workspace) string {
 	oldest := w
 	for other := range fsm.Workspaces.Scan(view, w.Namespace+"/", "") {
 		if other.Blob == w.Blob && other.Owner == w.Owner && other.CreatedAt < oldest.CreatedAt {
@@ -97,3 +97,12 @@ func sourceOf(view fsm.View, w fsm.Workspace) string {
 	}
 	return sourceName(oldest)
 }
+
+// ReaderOf identifies a workspace's owner within one lifetime of its namespace.
+func ReaderOf(view fsm.View, w fsm.Workspace) string {
+	namespace, _ := fsm.FindNamespace(view, w.Namespace)
+	return fmt.Sprintf("%s/%d/%s", w.Namespace, namespace.CreatedAt, w.Owner)
+}
+
+// VolumeSourceName tells a volume from a later one of its name, and from workspaces.
+func VolumeSourceName(v fsm.Volume) string { return fmt.Sprintf("volume %s@%d", v.Key(), v.CreatedAt) }

@@ -1,9 +1,8 @@
-package workspace
+package volumes
 
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"holdfast/client"
@@ -11,6 +10,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/rpc"
 )
 
@@ -38,7 +38,7 @@ var findVolume = attempt.DefineMethod("volume.origin", func(ctx context.Context,
 	}
 	pin := fsm.PinVolumes{By: writerOf(task)}
 	if q.Memory {
-		w, _ := h.State.Workspace(attemptOf(task).Key)
+		w, _ := h.State.Workspace(task.Namespace() + "/" + task.Spec.Workspace)
 		pin.Memory = w.ResumableImage()
 		o.Image, _ = fsm.MemoryVolumes.Get(h.State, task.Namespace()+"/"+pin.Memory)
 	}
@@ -82,7 +82,7 @@ func readsOnlyPinned(state *fsm.State, task *attempt.Task) bool {
 var recordVolumeOpen = attempt.DefineMethod("volume.open", func(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.OpenVolume) (string, error) {
 	cmd.By = writerOf(task)
 	r, err := h.Propose(ctx, task.Owner, fsm.CmdOpenVolume, cmd)
-	if isConflict(err) { // the next attempt may succeed
+	if workcopy.IsConflict(err) { // the next attempt may succeed
 		return "", rpc.Errorf(rpc.CodeForbidden, "%s", err)
 	}
 	if err != nil {
@@ -90,7 +90,7 @@ var recordVolumeOpen = attempt.DefineMethod("volume.open", func(ctx context.Cont
 	}
 	v, _ := cmd.Ref.Find(h.State)
 	if r.Count > 0 {
-		emitVolume(h, "volume.rolled_back", client.SeverityWarning, v, volumeRollbackNotice(v))
+		warn(h, "rolled_back", v, volumeRollbackNotice(v))
 	}
 	return volumeRollbackNotice(v), nil
 })
@@ -98,8 +98,8 @@ var recordVolumeOpen = attempt.DefineMethod("volume.open", func(ctx context.Cont
 var recordVolumeSave = attempt.DefineMethod("volume.save", func(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.SaveVolume) (struct{}, error) {
 	save := fsm.SaveVolume{Ref: cmd.Ref, By: writerOf(task), Blob: cmd.Blob, Error: cmd.Error, Final: cmd.Final}
 	err := proposeVolumeSave(ctx, h, save)
-	if isConflict(err) {
-		expireVersion(ctx, h, task.Namespace(), save.Blob)
+	if workcopy.IsConflict(err) {
+		workcopy.ExpireSave(ctx, h, task.Namespace(), save.Blob)
 	}
 	return struct{}{}, blobs.AttemptError(err)
 }).WhileStopping()
@@ -111,7 +111,7 @@ func proposeVolumeSave(ctx context.Context, h *feature.Host, cmd fsm.SaveVolume)
 	}
 	_, err := h.Propose(ctx, "node:"+h.NodeID, fsm.CmdSaveVolume, cmd)
 	if err == nil && cmd.Error != "" && before.SaveError == "" {
-		emitVolume(h, "volume.save_failed", client.SeverityWarning, before, cmd.Error)
+		warn(h, "save_failed", before, cmd.Error)
 	}
 	return err
 }
@@ -119,40 +119,12 @@ func proposeVolumeSave(ctx context.Context, h *feature.Host, cmd fsm.SaveVolume)
 var publishCache = attempt.DefineMethod("volume.publish", func(ctx context.Context, h *feature.Host, task *attempt.Task, version fsm.VolumeVersion) (struct{}, error) {
 	_, err := h.Propose(ctx, task.Owner, fsm.CmdPublishVolume, fsm.PublishVolume{Ref: version.Ref, Blob: version.Blob, By: writerOf(task)})
 	imageMayNeedIt := task.Spec.Workspace != "" && task.Spec.Runtime != ""
-	if isConflict(err) && !imageMayNeedIt {
-		expireVersion(ctx, h, task.Namespace(), version.Blob)
+	if workcopy.IsConflict(err) && !imageMayNeedIt {
+		workcopy.ExpireSave(ctx, h, task.Namespace(), version.Blob)
 	}
 	return struct{}{}, blobs.AttemptError(err)
 })
 
-// expireVersion keeps a version that was refused from taking the quota that the next one needs.
-func expireVersion(ctx context.Context, h *feature.Host, namespace, digest string) {
-	if b, r := fsm.FindBlob(h.State, namespace, digest); r.Code == fsm.OK {
-		_ = blobs.Feature.Of(h).Expire(ctx, namespace, slices.AppendSeq([]string{digest}, b.Chunks())) // otherwise it expires like an unused upload
-	}
-}
-
-func emitVolume(h *feature.Host, kind, severity string, v fsm.Volume, detail string) {
-	emit(h, kind, severity, fsm.Workspace{Namespace: v.Namespace, Name: v.Name, Owner: v.Owner}, detail)
-}
-
-// holdVolumes keeps the latest versions, and those that tasks, jobs and memory images have.
-func holdVolumes(view fsm.View, refs *blobs.Refs) {
-	hold := func(pin fsm.VolumePin) {
-		for _, version := range pin.Versions {
-			if _, r := version.Ref.Find(view); r.Code == fsm.OK {
-				refs.Blob(pin.Namespace, version.Blob)
-			}
-		}
-	}
-	for v := range fsm.Volumes.Scan(view, "", "") {
-		refs.Blob(v.Namespace, v.Blob)
-	}
-	for pin := range fsm.VolumePins.Scan(view, "", "") {
-		hold(pin)
-	}
-	for namespace, image := range memoryImages(view) {
-		pin, _ := fsm.MemoryVolumes.Get(view, namespace+"/"+image)
-		hold(pin)
-	}
+func warn(h *feature.Host, what string, v fsm.Volume, detail string) {
+	workcopy.OfVolume(fsm.VolumeRecord{Volume: v}).Emit(h, what, client.SeverityWarning, detail)
 }

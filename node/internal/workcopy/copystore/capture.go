@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/sandbox"
 )
 

@@ -7,7 +7,7 @@ import (
 	"os"
 	"sync/atomic"
 
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/sandbox"
 )
 

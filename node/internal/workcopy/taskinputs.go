@@ -1,17 +1,15 @@
-package workspace
+package workcopy
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"syscall"
 	"time"
 
-	"holdfast/client/units"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/share"
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/sandbox"
 )
 
@@ -45,8 +43,8 @@ func (s *Service) shareInput(ctx context.Context, in copystore.Input, wait bool)
 	}
 	deadline := time.Now().Add(maxSpaceWait)
 	for {
-		inUse := s.copies.InputBytes() // first, in case they are released right after the refusal
-		dir, release, err = s.copies.ShareInput(ctx, in, s.admitInput(in.Namespace))
+		inUse := s.Store.InputBytes() // first, in case they are released right after the refusal
+		dir, release, err = s.Store.ShareInput(ctx, in, s.Admission(in.Namespace))
 		if !errors.Is(err, syscall.ENOSPC) || !wait || time.Now().After(deadline) || !s.fitsAfterOthers(in, inUse) {
 			return dir, release, err
 		}
@@ -60,27 +58,14 @@ func (s *Service) shareInput(ctx context.Context, in copystore.Input, wait bool)
 
 // fitsAfterOthers reports whether inputs are or just were in use, and would leave space for another.
 func (s *Service) fitsAfterOthers(in copystore.Input, justUsed share.Holdings) bool {
-	shares := s.measureDisk(s.running())
-	inUse := s.copies.InputBytes()
+	shares := s.MeasureDisk()
+	inUse := s.Store.InputBytes()
 	for namespace, bytes := range justUsed { // the shares may still count one that is released now
 		inUse[namespace] = max(inUse[namespace], bytes)
 	}
 	for namespace, bytes := range inUse {
-		shares.held[namespace] = max(0, shares.held[namespace]-bytes)
-		shares.free += bytes
+		shares.Held[namespace] = max(0, shares.Held[namespace]-bytes)
+		shares.Free += bytes
 	}
-	return len(inUse) > 0 && shares.held.Headroom(in.Namespace, shares.free) >= in.Size
+	return len(inUse) > 0 && shares.Held.Headroom(in.Namespace, shares.Free) >= in.Size
 }
-
-func (s *Service) admitInput(namespace string) copystore.Admission {
-	return func(bytes, unwritten int64) error {
-		shares := s.measureDisk(s.running())
-		if shares.held.Headroom(namespace, shares.free-unwritten) >= bytes {
-			return nil
-		}
-		return fmt.Errorf("%s more would exceed the share of namespace %s of this node's disk: %w", units.FormatSize(bytes), namespace, syscall.ENOSPC)
-	}
-}
-
-// Layers returns this node's store, for removing the inputs that the cluster has deleted.
-func (s *Service) Layers() *copystore.Store { return s.copies }

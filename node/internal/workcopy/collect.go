@@ -1,4 +1,4 @@
-package workspace
+package workcopy
 
 import (
 	"cmp"
@@ -13,9 +13,8 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
-	"holdfast/node/internal/workdir"
-	"holdfast/node/internal/workspace/copystore"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/copystore"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/node/rpc"
 )
 
@@ -50,7 +49,7 @@ type packFrame struct {
 	Damaged bool         `cbor:"8,keyasint,omitempty"` // with Error
 }
 
-// copyReader is a server's read of a copy. It gives way to a start of the workspace.
+// copyReader is a server's read of a copy. It gives way to a start of a sandbox.
 type copyReader struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -76,10 +75,10 @@ func (s *Service) serveCopies() {
 // localCopies removes some copies and lists the rest.
 func (s *Service) localCopies(remove []copystore.Info) ([]copystore.Info, error) {
 	for _, c := range remove {
-		s.copies.Remove(c)
-		s.forgetStarts(c.ID)
+		s.Store.Remove(c)
+		s.ForgetStarts(c.ID)
 	}
-	return s.copies.List()
+	return s.Store.List()
 }
 
 // copiesOn is localCopies on any node.
@@ -139,7 +138,7 @@ func (s *Service) sendCopy(ctx context.Context, req packRequest, conn net.Conn) 
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	put := func(_ blob.Chunk, data []byte) error { return rpc.WriteFrame(conn, packFrame{Data: data}) }
 	closed := copystore.ClosedCopy{ID: req.Copy, SizeBytes: req.Size, Writable: req.Writable}
-	result, err := s.copies.Capture(ctx, closed, copystore.CaptureOptions{Format: req.Format, Put: put})
+	result, err := s.Store.Capture(ctx, closed, copystore.CaptureOptions{Format: req.Format, Put: put})
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, copystore.ErrBusy):
@@ -147,37 +146,34 @@ func (s *Service) sendCopy(ctx context.Context, req packRequest, conn net.Conn) 
 	case errors.Is(err, copystore.ErrNotFound):
 		finish(packFrame{})
 	case err != nil:
-		finish(packFrame{Error: strings.ToValidUTF8(err.Error(), "?"), Damaged: isDamaged(err)})
+		finish(packFrame{Error: strings.ToValidUTF8(err.Error(), "?"), Damaged: IsDamaged(err)})
 	default:
-		listed, _ := s.copies.List() // an unmarked copy is only kept longer
-		omitted := incomplete(&result.Skipped, result.SkippedSystem).Message
+		listed, _ := s.Store.List() // an unmarked copy is only kept longer
+		omitted := Incomplete(&result.Skipped, result.SkippedSystem).Message
 		saved := finish(packFrame{Chunks: result.Chunks, Entries: result.Entries, Partial: omitted != "", Omitted: omitted})
 		if i := slices.IndexFunc(listed, func(c copystore.Info) bool { return c.ID == req.Copy }); saved && i >= 0 {
-			s.copies.MarkSaved(listed[i])
+			s.Store.MarkSaved(listed[i])
 		}
 	}
 }
 
-// collect stores a workspace's copy from its node, and passes the outcome to record,
+// collect stores a copy from its node, and passes the outcome to record,
 // which says whether the state now has a save of all its files. It returns record's
 // error, or one that kept it from reaching the copy.
-func (s *Service) collect(ctx context.Context, w fsm.WorkspaceRecord, c fsm.WorkspaceCopy, record func(collected) (saved bool, err error)) error {
-	spec := w.Spec()
-	if spec == nil {
-		return errors.New("its spec cannot be decoded")
+func (s *Service) collect(ctx context.Context, r Record, c fsm.WorkspaceCopy, record func(Collected) (saved bool, err error)) error {
+	req, err := r.request()
+	if err != nil {
+		return err
 	}
-	req := packRequest{Copy: c.ID, Writable: spec.Writable, Size: workdir.Bytes(spec), Format: saveFormat(s.host)}
-	return s.collectCopy(ctx, w.Namespace, c.Node, req, record)
-}
-
-func (s *Service) collectCopy(ctx context.Context, namespace string, node fsm.NodeID, req packRequest, record func(collected) (saved bool, err error)) error {
-	conn, hangUp, err := dial(ctx, s, node, methodPack, req, s.sendCopy)
+	req.Copy = c.ID
+	req.Format = SaveFormat(s.host)
+	conn, hangUp, err := dial(ctx, s, c.Node, methodPack, req, s.sendCopy)
 	if err != nil {
 		return err
 	}
 	defer hangUp()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	outcome, err := s.receiveCopy(ctx, namespace, conn)
+	outcome, err := s.receiveCopy(ctx, r.Namespace, conn)
 	if err != nil {
 		return err
 	}
@@ -208,11 +204,11 @@ func dial[Req any](ctx context.Context, s *Service, node fsm.NodeID, method stri
 
 // receiveCopy stores what a node sends. A failure to read or store the copy is an
 // outcome, and a broken connection is an error.
-func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Conn) (outcome collected, err error) {
+func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Conn) (outcome Collected, err error) {
 	store := blobs.Feature.Of(s.host)
 	var stored []string
 	defer func() {
-		if outcome.blob == "" {
+		if outcome.Blob == "" {
 			_ = store.Expire(ctx, namespace, stored) // otherwise they expire like an unused upload
 		}
 	}()
@@ -220,32 +216,32 @@ func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Co
 	for {
 		f = packFrame{}
 		if err := cmp.Or(conn.SetReadDeadline(time.Now().Add(packFrameTimeout)), rpc.ReadFrame(conn, &f)); err != nil {
-			return collected{}, err
+			return Collected{}, err
 		}
 		if len(f.Data) == 0 {
 			break
 		}
 		digest := blob.ChunkOf(f.Data).Digest
 		if err := store.PutChunk(ctx, namespace, digest, f.Data); err != nil {
-			return collected{failure: err.Error()}, ctx.Err()
+			return Collected{Failure: err.Error()}, ctx.Err()
 		}
 		stored = append(stored, digest)
 	}
 	switch {
 	case f.InUse:
-		return collected{}, copystore.ErrBusy
+		return Collected{}, copystore.ErrBusy
 	case f.Error != "":
-		return collected{failure: f.Error, damaged: f.Damaged}, nil
+		return Collected{Failure: f.Error, Damaged: f.Damaged}, nil
 	case len(f.Chunks) == 0:
-		return collected{missing: true}, nil
+		return Collected{Missing: true}, nil
 	}
 	b, err := store.Compose(ctx, namespace, f.Chunks)
 	if err != nil {
-		return collected{failure: err.Error()}, ctx.Err()
+		return Collected{Failure: err.Error()}, ctx.Err()
 	}
-	outcome = collected{blob: b.Digest, empty: f.Entries == 0}
+	outcome = Collected{Blob: b.Digest, Empty: f.Entries == 0}
 	if f.Partial {
-		outcome.omitted = cmp.Or(f.Omitted, "the save is incomplete") // older nodes do not say why
+		outcome.Omitted = cmp.Or(f.Omitted, "the save is incomplete") // older nodes do not say why
 	}
 	return outcome, nil
 }

@@ -1,14 +1,18 @@
-package workspace
+package workcopy
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"holdfast/node/internal/workspace/copystore"
+	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/feature"
+	"holdfast/node/internal/workcopy/copystore"
+	"holdfast/sandbox"
 )
 
 // guards P16
@@ -40,10 +44,28 @@ func TestInputsHaveAShareOfTheDisk(t *testing.T) {
 		if time.Since(start) != 0 {
 			t.Error("waited for an input that can never fit")
 		}
-		if d.measureDisk(nil).held["a"] != 44<<20 {
+		if d.MeasureDisk().Held["a"] != 44<<20 {
 			t.Error("workspaces do not see what the namespace's inputs hold")
 		}
 		time.AfterFunc(time.Second, releaseFirst)
 		take(input("a", "second", 40), true, nil)()
 	})
+}
+
+func newSmallDisk(t *testing.T) *Service {
+	volume, err := sandbox.NewMemoryVolume("", 64<<20)
+	if err != nil && os.Getenv("CI") != "true" {
+		t.Skipf("this host has no volumes: %v", err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { volume.Close() })
+	top, err := volume.Root().Open(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { top.Close() })
+	dir := t.TempDir()
+	h := &feature.Host{Disk: diskspace.New(fmt.Sprint("/proc/self/fd/", top.Fd()))}
+	return New(h, copystore.New(dir, diskspace.New(dir)))
 }

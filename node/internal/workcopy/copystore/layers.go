@@ -16,7 +16,7 @@ import (
 
 	"holdfast/client/blob"
 	"holdfast/node/internal/diskspace"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/sandbox"
 )
 

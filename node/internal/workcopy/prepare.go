@@ -1,4 +1,4 @@
-package workspace
+package workcopy
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/share"
+	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/node/internal/workdir"
-	"holdfast/node/internal/workspace/copystore"
 	"holdfast/node/rpc"
 )
 
@@ -93,8 +93,8 @@ func (s *Service) offerSave(ctx context.Context, w fsm.WorkspaceRecord) error {
 	}
 	view := s.host.State.View()
 	req := prepareRequest{
-		Namespace: w.Namespace, Reader: readerOf(view, w.Workspace), Source: sourceOf(view, w.Workspace),
-		Owners: hasUsers(spec), VolumeBytes: workdir.Bytes(spec),
+		Namespace: w.Namespace, Reader: ReaderOf(view, w.Workspace), Source: SourceOf(view, w.Workspace),
+		Owners: HasUsers(spec), VolumeBytes: workdir.Bytes(spec),
 	}
 	for _, part := range manifest.Parts {
 		req.Chunks = append(req.Chunks, blob.Chunk{Digest: part.Digest, Size: part.Size})
@@ -149,7 +149,7 @@ func (s *Service) receiveSave(ctx context.Context, req prepareRequest, conn net.
 	save.Open = func() (copystore.Content, error) {
 		return copystore.Content{Chunks: req.Chunks, Read: ask, Source: req.Source}, nil
 	}
-	err := s.copies.Prepare(ctx, save, req.VolumeBytes)
+	err := s.Store.Prepare(ctx, save, req.VolumeBytes)
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		s.host.Log.Info("a named save will be unpacked by its first fork", "digest", digest, "error", err)
 	}

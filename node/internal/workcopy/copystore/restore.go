@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"holdfast/client/blob"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"holdfast/client/blob"
-	"holdfast/node/internal/workspace/savefile"
+	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/sandbox"
 )
 
