@@ -14,20 +14,21 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/workspace"
 )
 
 // The labels of a sandbox that are not its metadata.
 const (
 	labelPrefix   = "holdfast.e2b."
-	labelTemplate = labelPrefix + "template"
+	labelTemplate = workspace.TemplateLabel
 	labelDir      = labelPrefix + "dir"
-	labelResume   = labelPrefix + "auto-resume"
+	labelResume   = workspace.AutoResumeLabel
 	labelUser     = labelPrefix + "user"
-	labelStart    = labelPrefix + "start" // its spec has a start or ready command
+	labelStart    = workspace.StartLabel
 )
 
 const (
-	defaultTimeout = 5 * time.Minute
+	defaultTimeout = workspace.SandboxTimeout
 	maxTimeout     = 30 * 24 * time.Hour
 	maxPage        = 100
 	// noDomain keeps an SDK from sending a sandbox's traffic to its default, E2B's service.

@@ -198,9 +198,6 @@ func askNodes[T any](ctx context.Context, s *Service, nodes map[fsm.NodeID]bool,
 	return all
 }
 
-// FilesOnlyLabel marks a workspace whose processes are not saved when its deadline stops it.
-const FilesOnlyLabel = "holdfast.e2b.files-only"
-
 func (s *Service) stopAtDeadline(ctx context.Context, w fsm.WorkspaceRecord) error {
 	stop := s.Stop
 	if slices.ContainsFunc(w.State.Labels, func(l fsm.Label) bool { return l.Key == FilesOnlyLabel }) {

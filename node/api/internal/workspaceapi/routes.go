@@ -4,12 +4,14 @@ package workspaceapi
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
+	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workspace/manager"
@@ -65,6 +67,18 @@ func NewManager(s *core.Server, specs *taskspec.Admitter) *manager.Manager {
 			_, err := s.Barrier(ctx, core.ReadParams{Consistency: "stale", MinIndex: index})
 			return err
 		},
-		ClientFor: func(c *pipeline.Caller) (*client.Client, error) { return s.ClientFor(c, true) },
+		Try: func(ctx context.Context, c *pipeline.Caller, t client.Template, files string) (notice, unusable string, err error) {
+			if !e2b.NeedsTrial(&t.Spec) {
+				return "", "", nil
+			}
+			api, err := s.ClientFor(c, true)
+			if err == nil {
+				notice, err = e2b.Try(ctx, api, t.Name, t.Spec, files)
+			}
+			if refusal, ok := errors.AsType[*e2b.UnusableError](err); ok {
+				return "", refusal.Reason, nil
+			}
+			return notice, "", err
+		},
 	}
 }

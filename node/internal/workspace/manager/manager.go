@@ -26,8 +26,9 @@ type Manager struct {
 	Refresh func(context.Context) error
 	// AwaitIndex waits until the state has a log index.
 	AwaitIndex func(ctx context.Context, index uint64) error
-	// ClientFor returns a client that calls this server as the caller, within the caller's request.
-	ClientFor func(*pipeline.Caller) (*client.Client, error)
+	// Try starts a sandbox of a template and its files as the caller, if the template needs a trial.
+	// It says what the template lacks, or why it is unusable.
+	Try func(ctx context.Context, c *pipeline.Caller, t client.Template, files string) (notice, unusable string, err error)
 }
 
 // Request is the API request on whose behalf the manager acts.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/display"
-	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
@@ -142,7 +140,7 @@ func (m *Manager) tryTemplate(ctx context.Context, c *Request, t fsm.Template, s
 		return "", problem.InvalidAt("body.spec", "no node could run a sandbox of this template: %s", m.Specs.WhyQueued(&spec.Shape))
 	}
 	shown, err := showTemplate(t)
-	if err != nil || !e2b.NeedsTrial(&shown.Spec) {
+	if err != nil {
 		return "", problem.From(err)
 	}
 	for i, volume := range shown.Spec.Volumes {
@@ -150,12 +148,9 @@ func (m *Manager) tryTemplate(ctx context.Context, c *Request, t fsm.Template, s
 			shown.Spec.Volumes[i].Mode = client.VolumeCache
 		}
 	}
-	api, err := m.ClientFor(c.Caller)
-	if err == nil {
-		notice, err = e2b.Try(ctx, api, t.Name, shown.Spec, t.Blob)
-	}
-	if unusable, ok := errors.AsType[*e2b.UnusableError](err); ok {
-		return "", problem.InvalidAt("body.spec", "%s", unusable.Reason)
+	notice, unusable, err := m.Try(ctx, c.Caller, shown, t.Blob)
+	if unusable != "" {
+		return "", problem.InvalidAt("body.spec", "%s", unusable)
 	}
 	if err != nil && ctx.Err() == nil {
 		return "the template was not tried: " + err.Error(), nil

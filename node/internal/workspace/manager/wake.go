@@ -5,7 +5,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/e2b"
+	"holdfast/node/internal/workspace"
 )
 
 // Wake starts a stopped workspace for a request to one of its ports, which the caller has
@@ -31,7 +31,7 @@ func (m *Manager) Wake(ctx context.Context, c *Request, w fsm.Workspace) (fsm.Wo
 // wakeOnRequest reports whether a request to a port starts a stopped workspace, and what changes then.
 func wakeOnRequest(w fsm.WorkspaceRecord, now int64) (change client.WorkspaceStart, wakes bool) {
 	expired := w.Expired(now)
-	sandbox := e2b.LifecycleOf(w.State.Labels)
+	sandbox := workspace.LifecycleOf(w.State.Labels)
 	w.State.AutoResume = w.State.AutoResume || sandbox.AutoResume
 	if sandbox.Timeout != 0 && (expired || w.State.Deadline == 0) { // it was paused
 		change.TTL = new(client.Duration(sandbox.Timeout))

@@ -1,0 +1,40 @@
+package workspace
+
+import (
+	"time"
+
+	"holdfast/fsm"
+)
+
+// The labels with which E2B's API changes a workspace's life cycle.
+const (
+	TemplateLabel   = "holdfast.e2b.template" // it is a sandbox of that API
+	AutoResumeLabel = "holdfast.e2b.auto-resume"
+	StartLabel      = "holdfast.e2b.start"      // its spec has a start or ready command
+	FilesOnlyLabel  = "holdfast.e2b.files-only" // its processes are not saved when its deadline stops it
+)
+
+// SandboxTimeout is how long such a sandbox runs by default.
+const SandboxTimeout = 5 * time.Minute
+
+// Lifecycle is what a request to a sandbox's port must know to resume it.
+type Lifecycle struct {
+	AutoResume      bool
+	HasStartCommand bool
+	Timeout         time.Duration // of a sandbox that such a request resumes; 0 if the workspace is no sandbox
+}
+
+// LifecycleOf reads a workspace's labels.
+func LifecycleOf(labels []fsm.Label) (l Lifecycle) {
+	for _, label := range labels {
+		switch label.Key {
+		case AutoResumeLabel:
+			l.AutoResume = true
+		case StartLabel:
+			l.HasStartCommand = true
+		case TemplateLabel:
+			l.Timeout = SandboxTimeout
+		}
+	}
+	return l
+}
