@@ -4,6 +4,7 @@ package holdfast_test
 
 import (
 	"bytes"
+	"fmt"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -44,6 +45,66 @@ var extra = map[string]string{
 	// One scenario runs in simulation and on real processes.
 	"node/sim chaos/scenario":  "a scenario's file, and what its words mean",
 	"node/sim chaos/scenarios": "the shipped scenarios; its tests alone",
+}
+
+// nodePackages holds a node's features and what they are built from.
+const nodePackages = "node/internal/"
+
+// layers lists every package in nodePackages, from the bottom up. One may import those of its
+// own layer and of the layers below. Its sub-packages belong to its layer, and tests are exempt.
+var layers = []struct{ name, packages string }{
+	{"libraries", `
+		breaker certs diskspace display failurelog inprocess jsoncost outbound outcome peerlog
+		relay seal selfcheck selftest settings share sso transfer treecache ui uplink`},
+	{"framework", "attempt feature leader pipeline problem statetest"},
+	{"security", "alerts events identity keyring notify oauthserver ratelimit secrets tokenusage"},
+	{"storage", "archive backups blobs buildcache clock images volumefiles volumes workcopy workdir"},
+	{"work", "activity batch egress interpreter jobs sessions taskspec workspace"},
+	{"adapters and monitors", "e2b grade health integrity mcpserver netmon nodeload"},
+}
+
+// layerOf returns the index in layers of a directory in nodePackages, or -1.
+func layerOf(dir string) int {
+	name, _, _ := strings.Cut(strings.TrimPrefix(dir, nodePackages), "/")
+	for i, layer := range layers {
+		if slices.Contains(strings.Fields(layer.packages), name) {
+			return i
+		}
+	}
+	return -1
+}
+
+// layerProblem says why one directory may not import another, or nothing.
+func layerProblem(from, to string) string {
+	if !strings.HasPrefix(from, nodePackages) || !strings.HasPrefix(to, nodePackages) {
+		return ""
+	}
+	own, other := layerOf(from), layerOf(to)
+	if own < 0 || own >= other { // TestEveryPackageHasALayer reports the first
+		return ""
+	}
+	return fmt.Sprintf("the layer %q may not import the higher layer %q: pass in what it needs, or move a package in the list layers in house_test.go",
+		layers[own].name, layers[other].name)
+}
+
+func TestEveryPackageHasALayer(t *testing.T) {
+	entries, err := os.ReadDir(nodePackages)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if e.IsDir() && layerOf(e.Name()) < 0 {
+			t.Errorf("%s%s is in no layer: add %[2]q to the list layers in house_test.go, no lower than anything that it imports. "+
+				"docs/architecture.md#layers says what each layer is for", nodePackages, e.Name())
+		}
+	}
+}
+
+func TestLayerProblem(t *testing.T) {
+	manager, adapter := nodePackages+"workspace/manager", nodePackages+"e2b"
+	if up, down := layerProblem(manager, adapter), layerProblem(adapter, manager); up == "" || down != "" {
+		t.Errorf("upwards: %q; downwards: %q", up, down)
+	}
 }
 
 // apiPackages holds the API's core and its resources.
@@ -196,7 +257,11 @@ func TestImportRules(t *testing.T) {
 				continue
 			}
 			seen++
-			if why := importProblem(from, to); why != "" {
+			why := importProblem(from, to)
+			if why == "" && !strings.HasSuffix(file, "_test.go") {
+				why = layerProblem(from, to)
+			}
+			if why != "" {
 				t.Errorf("%s imports %s: %s", file, to, why)
 			}
 		}
