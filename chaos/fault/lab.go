@@ -30,6 +30,7 @@ type Options struct {
 	Previous string // an earlier build, for rolling upgrades; may be empty
 	First    string // the build that nodes start with; default Binary
 	Nodes    int
+	Workers  int    // worker-only nodes, in addition
 	Config   string // text of every node's configuration file
 	Env      map[string]string
 	DiskMiB  int
@@ -50,6 +51,7 @@ type Lab struct {
 	opt     Options
 	cluster *cluster.Cluster
 	net     *wire.Switch // nil on loopback
+	here    *wire.Port   // of this process
 	dir     string
 	ownDir  bool
 	lock    *os.File // of our own folder
@@ -69,11 +71,12 @@ type Node struct {
 	Name string
 	*cluster.Node
 
-	disk  *disk.Disk
-	calls *calls.Supervisor
-	port  *wire.Port
-	relay *wire.Relay
-	asker asker
+	worker bool
+	disk   *disk.Disk
+	calls  *calls.Supervisor
+	port   *wire.Port
+	relay  *wire.Relay
+	asker  asker
 	// replaces is the name by which clients know its address, if it has that
 	// of a node that is gone.
 	replaces string
@@ -118,9 +121,11 @@ func (l *Lab) start(ctx context.Context) error {
 	if l.needs(scenario.NeedSwitch) {
 		l.net = wire.New(l.opt.Seed)
 		if !l.opt.Rootless {
-			if _, err := l.net.AddHere(clientsName); err != nil {
+			here, err := l.net.AddHere(clientsName)
+			if err != nil {
 				return err
 			}
+			l.here = here
 		}
 	}
 	var env []string
@@ -139,7 +144,7 @@ func (l *Lab) start(ctx context.Context) error {
 	}
 	l.cluster = c
 	l.adopt()
-	return nil
+	return l.addWorkers(ctx)
 }
 
 func (l *Lab) needs(n scenario.Need) bool { return slices.Contains(l.opt.Needs, n) }
@@ -153,6 +158,7 @@ const nodePort = "7700"
 // prepare makes what node i needs before it is made, and gives its address.
 func (l *Lab) prepare(ctx context.Context, i int) (string, error) {
 	n := &Node{Name: fmt.Sprintf("node%d", i+1), binary: l.opt.Binary}
+	n.worker = i >= l.opt.Nodes && i < l.opt.Nodes+l.opt.Workers
 	if l.opt.First != "" {
 		n.binary = l.opt.First
 	}
@@ -160,14 +166,14 @@ func (l *Lab) prepare(ctx context.Context, i int) (string, error) {
 	l.nodes = append(l.nodes, n)
 	l.mu.Unlock()
 	dir := filepath.Join(l.dir, n.Name)
-	if l.needs(scenario.NeedDisk) {
+	if l.needs(scenario.NeedDisk) && !n.worker {
 		d, err := disk.New(ctx, dir, l.opt.DiskMiB)
 		if err != nil {
 			return "", err
 		}
 		n.disk = d
 	}
-	if l.needs(scenario.NeedCalls) {
+	if l.needs(scenario.NeedCalls) && !n.worker {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return "", err
 		}
@@ -211,6 +217,9 @@ func (l *Lab) wrap(i int, cmd *exec.Cmd) {
 	binary := n.binary
 	l.mu.Unlock()
 	cmd.Path, cmd.Args[0] = binary, binary
+	if n.worker { // a large host, so that no task waits for a core
+		cmd.Env = append(cmd.Env, "HOLDFAST_CPU_MILLIS=128000", "HOLDFAST_LABELS="+WorkerLabel+"="+n.Name)
+	}
 	if n.relay != nil {
 		cmd.Env = append(cmd.Env, "HOLDFAST_ADVERTISE="+n.relay.Addr)
 	}
@@ -261,11 +270,11 @@ func (l *Lab) adopt() {
 	}
 }
 
-// Nodes are those that have not ended for good.
+// Nodes are the servers that have not ended for good.
 func (l *Lab) Nodes() []*Node {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(l.nodes), func(n *Node) bool { return n.gone.Load() || n.Node == nil })
+	return slices.DeleteFunc(slices.Clone(l.nodes), func(n *Node) bool { return n.worker || n.gone.Load() || n.Node == nil })
 }
 
 // Access is what a client needs: addresses in the order of the nodes, the

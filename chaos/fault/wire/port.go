@@ -13,6 +13,9 @@ import (
 // mtu is that of an Ethernet.
 const mtu = 1500
 
+// devicePackets wait for the switch. The default of 500 would lose packets whenever it lacks CPU time.
+const devicePackets = 8192
+
 // Port is one host of the network.
 type Port struct {
 	Name string
@@ -98,6 +101,7 @@ func linkUp(device string, addr netip.Addr) error {
 		a := addr.As4()
 		err := errors.Join(
 			set("MTU", unix.SIOCSIFMTU, func(i *unix.Ifreq) error { i.SetUint32(mtu); return nil }),
+			set("queue", unix.SIOCSIFTXQLEN, func(i *unix.Ifreq) error { i.SetUint32(devicePackets); return nil }),
 			set("address", unix.SIOCSIFADDR, func(i *unix.Ifreq) error { return i.SetInet4Addr(a[:]) }),
 			set("netmask", unix.SIOCSIFNETMASK, func(i *unix.Ifreq) error { return i.SetInet4Addr([]byte{255, 255, 255, 0}) }),
 		)

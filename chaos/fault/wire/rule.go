@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 )
@@ -19,6 +20,8 @@ type Rule struct {
 	Delay     time.Duration
 	Jitter    time.Duration // up to so much more
 	Kbit      int           // per second and way, with a short queue; 0: any
+	Shared    bool          // Kbit is for all matching ways together, like a host's link
+	Queue     time.Duration // how long a packet may wait for Kbit; 0: 400 ms
 	MTU       int           // larger packets vanish; 0: any
 	// Gate, if set, is asked per packet whether the rule is for it.
 	Gate func(Packet) bool
@@ -58,6 +61,7 @@ func (a *Active) Remove() { a.on.remove(a) }
 type fate struct {
 	lost   bool
 	delay  time.Duration
+	queued time.Duration // the longest wait for bandwidth: of several limits, the slowest decides
 	copies int
 	flips  int
 }
@@ -90,20 +94,23 @@ func (a *Active) apply(f *fate, w way, size int, now time.Time, chance func() fl
 		late += a.ReorderBy
 	}
 	if a.Kbit > 0 {
+		if a.Shared {
+			w = way{}
+		}
 		begin := a.free[w]
 		if begin.Before(now) {
 			begin = now
 		}
-		if begin.Sub(now) > queueTime {
+		if begin.Sub(now) > cmp.Or(a.Queue, queueTime) {
 			a.lost.Add(1)
 			f.lost = true
 			return
 		}
 		end := begin.Add(time.Duration(size*8) * time.Millisecond / time.Duration(a.Kbit))
 		a.free[w] = end
-		late += end.Sub(now)
+		f.queued = max(f.queued, end.Sub(now))
 	}
-	if late > 0 {
+	if late > 0 || a.Kbit > 0 {
 		a.held.Add(1)
 		f.delay += late
 	}

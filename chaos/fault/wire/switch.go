@@ -22,6 +22,7 @@ type Switch struct {
 	byAddr map[netip.Addr]*Port
 	relays []*Relay
 	rules  []*Active
+	sent   map[way]int64 // bytes, before the rules
 	rng    *rand.Rand
 	held   heldPackets
 	serial int
@@ -34,7 +35,7 @@ type Switch struct {
 
 // New makes a switch without ports.
 func New(seed uint64) *Switch {
-	s := &Switch{byAddr: map[netip.Addr]*Port{}, rng: rand.New(rand.NewPCG(seed, 0x77697265)),
+	s := &Switch{byAddr: map[netip.Addr]*Port{}, sent: map[way]int64{}, rng: rand.New(rand.NewPCG(seed, 0x77697265)),
 		wake: make(chan struct{}, 1), done: make(chan struct{})}
 	s.wg.Add(1)
 	go s.release()
@@ -92,6 +93,18 @@ func (s *Switch) Rules() int {
 	return len(s.rules)
 }
 
+// Sent is how many bytes the hosts have sent on the matching ways, whether or not they arrived.
+func (s *Switch) Sent(match func(from, to string) bool) (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for w, n := range s.sent {
+		if match(w.from, w.to) {
+			bytes += n
+		}
+	}
+	return bytes
+}
+
 // pump takes what a host sends.
 func (s *Switch) pump(from *Port) {
 	defer s.wg.Done()
@@ -128,6 +141,7 @@ func (s *Switch) forward(from *Port, b []byte) {
 // later. More is what there is to the packet beside b.
 func (s *Switch) pass(from, to string, b []byte, more int, look func() Packet, flip func(b []byte, where int, mend bool), send func([]byte)) {
 	s.mu.Lock()
+	s.sent[way{from, to}] += int64(len(b) + more)
 	f := s.judge(way{from, to}, len(b)+more, look)
 	if s.closed || f.lost || f.delay > 0 && len(s.held)+f.copies > maxHeld {
 		s.mu.Unlock()
@@ -175,6 +189,7 @@ func (s *Switch) judge(w way, size int, look func() Packet) fate {
 			return f
 		}
 	}
+	f.delay += f.queued
 	return f
 }
 
