@@ -47,7 +47,7 @@ func (r *runner) startOwn(ctx context.Context) (err error) {
 		}
 	}
 	lab, err := fault.Start(ctx, fault.Options{
-		Binary: r.opt.Binary, Previous: r.opt.Previous, First: first, Nodes: r.scn.Cluster.Nodes,
+		Binary: r.opt.Binary, Previous: r.opt.Previous, First: first, Nodes: r.scn.Cluster.Nodes, Workers: r.scn.Cluster.Workers,
 		Config: r.scn.Cluster.Config, Env: r.scn.Cluster.Env, DiskMiB: r.scn.Cluster.DiskMiB,
 		Needs: r.scn.Needs(), Rootless: r.rootless, Seed: r.opt.Seed, Log: r.opt.Log, History: r.hist,
 		Note: func(format string, args ...any) { r.note(format, args...) },

@@ -13,6 +13,7 @@ import (
 	"holdfast/chaos/check"
 	"holdfast/chaos/fault/launch"
 	"holdfast/chaos/history"
+	"holdfast/chaos/internal/fileload"
 	"holdfast/chaos/scenario"
 	"holdfast/chaos/workload"
 )
@@ -67,6 +68,7 @@ type runner struct {
 	load     *workload.Load
 	users    *workload.Users    // nil if the scenario has none
 	counters *workload.Counters // likewise
+	files    *fileload.Load     // likewise
 	hist     *history.Writer
 	meta     *history.Run
 	tap      *scenario.Watch
@@ -94,7 +96,7 @@ func Run(ctx context.Context, scn scenario.Scenario, opt Options) (*Result, erro
 		r.res.Why = append(r.res.Why, err.Error())
 	}
 	if o, ok := r.field.(*own); ok && o.lab != nil && r.res.Code != 0 {
-		for _, n := range o.lab.Nodes() {
+		for _, n := range append(o.lab.Nodes(), o.lab.Workers()...) {
 			if err := os.WriteFile(filepath.Join(opt.Out, n.Name+".log"), n.FullLog(), 0o644); err != nil {
 				r.res.Why = append(r.res.Why, "keep a node's log: "+err.Error())
 			}
@@ -110,6 +112,8 @@ func (r *runner) all(ctx context.Context) (err error) {
 		if err := r.ordered(ctx); err != nil {
 			return err
 		}
+	case r.rootless && r.scn.Cluster.Workers > 0:
+		return errors.New("cluster.workers needs root, because workers run sandboxes")
 	case r.rootless:
 		r.without()
 	case !launch.Inside() && len(r.scn.Needs()) > 0:
@@ -195,6 +199,12 @@ func (r *runner) begin(ctx context.Context) error {
 
 // cluster is the part of the run with a cluster.
 func (r *runner) cluster(ctx context.Context) error {
+	if err := r.prepareFiles(ctx); err != nil {
+		return err
+	}
+	if r.files != nil {
+		defer r.files.Close()
+	}
 	if err := r.loaded(ctx); err != nil {
 		return err
 	}
@@ -243,7 +253,7 @@ func (r *runner) phases(ctx context.Context) error {
 	}
 	r.load.Phase(history.Faulted)
 	r.tap.Begin()
-	r.faults(ctx)
+	r.faultsAndFiles(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -298,6 +308,9 @@ func (r *runner) settle(ctx context.Context) {
 	}
 	if r.counters != nil {
 		r.verifyCounters(ctx)
+	}
+	if r.files != nil {
+		r.verifyFiles(ctx)
 	}
 	r.tell("phase", "", "settle: wait for the last task")
 	short, cancel := context.WithTimeout(ctx, settlePatience)

@@ -139,6 +139,9 @@ func (s *Scenario) problem() (string, error) {
 	if field, err := s.randomProblem(); err != nil {
 		return join("random", field), err
 	}
+	if field, err := s.filesProblem(); err != nil {
+		return field, err
+	}
 	return s.tierProblem()
 }
 
@@ -233,6 +236,8 @@ func (s *Scenario) tierProblem() (string, error) {
 		switch {
 		case !slices.Contains(everywhere, t):
 			return field, fmt.Errorf("unknown tier %q; there are sim, live and gameday", t)
+		case t != Live && s.shapesHosts():
+			return field, errors.New("only tier live has workers and limited links")
 		case !slices.Contains(possible, t):
 			return field, fmt.Errorf("tier %s has no fault %s", t, strings.Join(s.Lacks(t), ", "))
 		}

@@ -108,6 +108,9 @@ func (s *Scenario) Steps() []Step {
 // Needs are what the live tier must have, sorted.
 func (s *Scenario) Needs() []Need {
 	var out []Need
+	if s.shapesHosts() {
+		out = append(out, NeedSwitch)
+	}
 	for _, step := range s.Steps() {
 		f, _ := Find(step.Fault)
 		out = append(out, f.Needs...)

@@ -44,6 +44,11 @@ type Cluster struct {
 	// Draw lets a simulation draw time-outs, batch sizes and thresholds from
 	// the seed; default true.
 	Draw *bool `yaml:"draw,omitempty" json:"draw"`
+	// Workers are worker-only nodes in addition to Nodes, for Workload.Files; live only.
+	Workers int `yaml:"workers,omitempty" json:"workers,omitempty"`
+	// ServerLink and WorkerLink limit each host's link during the fault phase; live only.
+	ServerLink HostLink `yaml:"server_link,omitempty" json:"server_link,omitzero"`
+	WorkerLink HostLink `yaml:"worker_link,omitempty" json:"worker_link,omitzero"`
 }
 
 // Workload is the load, and what is recorded of it.
@@ -56,7 +61,8 @@ type Workload struct {
 	Prober  Prober         `yaml:"prober,omitempty" json:"prober"`
 	Users   int            `yaml:"users,omitempty" json:"users,omitempty"` // who sign in and use secrets, uploads and jobs; live only
 	// Counters are processes in gVisor workspaces that are paused, forked and drained; live only.
-	Counters int `yaml:"counters,omitempty" json:"counters,omitempty"`
+	Counters int   `yaml:"counters,omitempty" json:"counters,omitempty"`
+	Files    Files `yaml:"files,omitempty" json:"files,omitzero"`
 }
 
 // Prober writes to every node, whether or not the last write was answered.
@@ -137,6 +143,10 @@ type Bounds struct {
 	Named Duration `yaml:"named,omitempty" json:"named,omitempty"` // default 60s
 	// Recover is the time from the last heal to the steady state.
 	Recover Duration `yaml:"recover,omitempty" json:"recover"` // default 60s
+	// Finish is the time in which all of Workload.Files must succeed; default Workload.For.
+	Finish Duration `yaml:"finish,omitempty" json:"finish,omitempty"`
+	// SentRatio bounds the bytes that nodes send meanwhile, over those that the files need; 0: any.
+	SentRatio float64 `yaml:"sent_ratio,omitempty" json:"sent_ratio,omitempty"`
 	// Below these the run shows nothing, and its verdict is "inconclusive".
 	MinAcknowledged int `yaml:"min_acknowledged,omitempty" json:"min_acknowledged"` // default 20
 	MinBites        int `yaml:"min_bites,omitempty" json:"min_bites"`               // default 1 if there are faults

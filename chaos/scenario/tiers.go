@@ -5,6 +5,9 @@ import "slices"
 // possible are the tiers that have a fault of the scenario, or all if it has
 // none.
 func (s *Scenario) possible() []Tier {
+	if s.shapesHosts() {
+		return []Tier{Live}
+	}
 	steps := s.Steps()
 	return slices.DeleteFunc(slices.Clone(everywhere), func(t Tier) bool {
 		return len(steps) > 0 && !slices.ContainsFunc(steps, func(step Step) bool { return step.Has(t) })

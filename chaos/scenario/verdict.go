@@ -29,6 +29,8 @@ type Tally struct {
 	// Violations are promises that a fault itself, or the simulation, saw
 	// broken.
 	Violations []string `json:"violations,omitempty"`
+	// Missed are bounds that a workload saw broken.
+	Missed []string `json:"missed,omitempty"`
 	// NotExercised are faults of the scenario that could not be done there.
 	NotExercised []string `json:"not_exercised,omitempty"`
 	// Unhealed are nodes of a real cluster that were not seen to serve again after
@@ -78,6 +80,10 @@ func (t *Tally) Code(judged int, run *history.Run) int {
 	if most := run.Limits.Elections; most != nil && t.Elections > *most {
 		late = true
 		say("the leader changed %d times, at most %d are allowed", t.Elections, *most)
+	}
+	for _, what := range t.Missed {
+		late = true
+		say("%s", what)
 	}
 	if t.Unsteady != "" {
 		say("the steady state did not come back: %s", t.Unsteady)

@@ -27,6 +27,9 @@ const always = 1 << 20
 // nowhere is a constraint that no node fits.
 var nowhere = []client.Constraint{{Key: "chaos.holdfast/nowhere", Op: "exists"}}
 
+// onServers keeps tasks on the nodes that the history knows.
+var onServers = []client.Constraint{{Key: "worker-only", Op: "not_exists"}}
+
 // say appends a line to the ledger: one write of less than a page, which the
 // kernel does not mix with others. A task that cannot say what it does must
 // not do it.
@@ -93,6 +96,7 @@ func (l *Ledger) task(kind, key, canary string) (client.TaskSpec, history.Rules)
 	}
 	spec.Command = []string{"/bin/sh", "-c", "key=" + key + "\n" + say + body}
 	spec.Mounts = l.grant()
+	spec.Constraints = onServers
 	spec.Retry = client.Retry{Limit: rules.RetryLimit, Backoff: client.Duration(rules.Backoff)}
 	spec.Timeouts.Queue = client.Duration(rules.QueueTimeout)
 	spec.Timeouts.Run = client.Duration(rules.RunTimeout)

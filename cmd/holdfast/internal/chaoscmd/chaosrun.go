@@ -31,6 +31,7 @@ type chaosFlags struct {
 	seed     uint64
 	out      string
 	previous string
+	binary   string
 	length   time.Duration
 	after    time.Duration
 	verbose  bool
@@ -57,7 +58,7 @@ chaos halt' heals all faults and ends the run.
 			if err != nil {
 				return cli.Exit(run.CodeCouldNotRun, err)
 			}
-			repeat := repeating(c, args, "for", "after", "previous")
+			repeat := repeating(c, args, "for", "after", "previous", "binary")
 			ctx, stop := cli.UntilHangup(c.Context())
 			defer stop()
 			if os.Geteuid() != 0 {
@@ -81,6 +82,7 @@ chaos halt' heals all faults and ends the run.
 	f := c.Flags()
 	f.Uint64Var(&o.seed, "seed", 0, "seed for the plan and workload (default from the scenario, otherwise random)")
 	f.StringVar(&o.out, "out", "", "directory for the run (default a new one in the temporary directory)")
+	f.StringVar(&o.binary, "binary", "", "the holdfast that the nodes run (default this one)")
 	f.StringVar(&o.previous, "previous", "", "an earlier build, for scenarios that upgrade")
 	f.DurationVar(&o.length, "for", 0, "duration of the fault phase (default from the scenario)")
 	f.DurationVar(&o.after, "after", 0, "how long the cluster must stay healthy after the last heal (default from the scenario, usually 1m)")
@@ -155,6 +157,10 @@ func chaosRun(ctx context.Context, a *cli.App, scn scenario.Scenario, o chaosFla
 		Binary: binary, Previous: o.previous, Version: a.Version, Seed: o.seed, Out: o.out,
 		Command: repeat(o.seed),
 		Tell:    chaosProgress(a),
+	}
+	if o.binary != "" {
+		opt.Binary = o.binary
+		opt.Version = o.binary
 	}
 	if o.verbose {
 		opt.Log = a.Err
