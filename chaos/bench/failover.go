@@ -77,52 +77,65 @@ func (b *bench) insideHub(ctx context.Context, words ...string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, network.Close()) }()
+	for _, word := range words {
+		err := b.inChild(ctx, network.Name(), word, func(cmd *exec.Cmd) error { return netns.Enter(network.Hub(), cmd) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inChild runs this program for one word, in the namespace that enter selects, and takes over its figures.
+func (b *bench) inChild(ctx context.Context, network, word string, enter func(*exec.Cmd) error) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	for _, word := range words {
-		args := []string{"-netns", network.Name(), "-binary", b.binary, "-dir", b.work, "-out", b.out,
-			"-kills", strconv.Itoa(b.kills), "-cuts", strconv.Itoa(b.cuts), "-outages", strconv.Itoa(b.outages), "-lost", b.lost,
-			"-baseline", b.baseline, "-repeat", strconv.Itoa(b.repeat), "-clients", strconv.Itoa(b.clients), "-conns", strconv.Itoa(b.conns),
-			"-warmup", b.warmup.String(), "-duration", b.duration.String()}
-		cmd := exec.Command(self, args...)
-		cmd.Env = append(os.Environ(), childEnv+"="+word)
-		var out strings.Builder
-		cmd.Stdout, cmd.Stderr = &out, b.log
-		if err := netns.Enter(network.Hub(), cmd); err != nil {
-			return err
-		}
-		p, err := proc.Start(cmd)
-		if err != nil {
-			return err
-		}
-		select {
-		case <-p.Ended():
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), p.Stop(time.Minute))
-		}
-		// What it measured until it failed counts.
-		failed := p.Wait()
-		var list []figures.Figure
-		err = json.Unmarshal([]byte(out.String()), &list)
-		if err == nil {
-			err = b.set.Merge(list)
-		}
-		if err = errors.Join(failed, err); err != nil {
-			return fmt.Errorf("%s: %w", word, err)
-		}
+	args := []string{"-netns", network, "-binary", b.binary, "-dir", b.work, "-out", b.out,
+		"-kills", strconv.Itoa(b.kills), "-cuts", strconv.Itoa(b.cuts), "-outages", strconv.Itoa(b.outages), "-lost", b.lost,
+		"-baseline", b.baseline, "-repeat", strconv.Itoa(b.repeat), "-clients", strconv.Itoa(b.clients), "-conns", strconv.Itoa(b.conns),
+		"-warmup", b.warmup.String(), "-duration", b.duration.String(), "-quick=" + strconv.FormatBool(b.quick)}
+	cmd := exec.Command(self, args...)
+	cmd.Env = append(os.Environ(), childEnv+"="+word)
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, b.log
+	if err := enter(cmd); err != nil {
+		return err
+	}
+	p, err := proc.Start(cmd)
+	if err != nil {
+		return err
+	}
+	select {
+	case <-p.Ended():
+	case <-ctx.Done():
+		return errors.Join(ctx.Err(), p.Stop(time.Minute))
+	}
+	// What it measured until it failed counts.
+	failed := p.Wait()
+	var list []figures.Figure
+	err = json.Unmarshal([]byte(out.String()), &list)
+	if err == nil {
+		err = b.set.Merge(list)
+	}
+	if err = errors.Join(failed, err); err != nil {
+		return fmt.Errorf("%s: %w", word, err)
 	}
 	return nil
 }
 
 // measureInside is the process inside the hub. It prints the figures.
 func (b *bench) measureInside(ctx context.Context, out io.Writer) error {
+	word := os.Getenv(childEnv)
+	if b.child == transfersInside {
+		err := b.measureTransfers(ctx, word)
+		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))
+	}
 	network, err := netns.Attach(b.child, 3)
 	if err != nil {
 		return err
 	}
-	word := os.Getenv(childEnv)
 	if word == baselineInside {
 		err = b.measureBaseline(ctx)
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"holdfast/chaos/fault/launch"
 )
 
 // options are what the command line says.
@@ -51,14 +53,14 @@ type suite struct {
 }
 
 func suites() []suite {
-	return []suite{
+	return append([]suite{
 		{"inprocess", "commits and lives in one process, beside the stock library", runInProcess},
 		{"commits", "commits over the network, beside etcd", runCommits},
 		{"baseline", "commits, beside the released version", runBaseline},
 		{"isolation", "one sandbox, beside bubblewrap, crun, runc and none", runIsolation},
 		{"sandbox", "lives of tasks in real sandboxes", runSandbox},
 		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
-		{"analysis", "a computation, tasks with files, and a large unchanged input", runWork},
+		{"analysis", "a computation, and a large unchanged input", runWork},
 		{"million", "a full queue: memory, restart, snapshots", runMillion},
 		{"failover", "the leader's death between network namespaces", runFailover},
 		{"outages", "time without writes when the leader is lost, beside etcd", runOutages},
@@ -67,10 +69,11 @@ func suites() []suite {
 		{"saves", "a node's first fork, copying files, and SQLite under automatic saves", runSaves},
 		{"volumes", "a start with a large volume, and publishing a small change", runVolumes},
 		{"soak", "false elections and refusals under full load", runSoak},
-	}
+	}, transferSuites()...)
 }
 
 func main() {
+	launch.RunIfChild()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := execute(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
@@ -93,7 +96,7 @@ func parse(args []string, help io.Writer) (options, error) {
 	f.Usage = func() {
 		fmt.Fprintln(help, "usage: bench [flags]; the suites are:")
 		for _, s := range suites() {
-			fmt.Fprintf(help, "  %-10s %s\n", s.name, s.what)
+			fmt.Fprintf(help, "  %-19s %s\n", s.name, s.what)
 		}
 		f.PrintDefaults()
 	}

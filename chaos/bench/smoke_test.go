@@ -106,6 +106,16 @@ func TestSmokeDev(t *testing.T) {
 	measured(t, b, "dev-again")
 }
 
+// The main job at its full size: every output is right, and no command runs twice.
+func TestFilesOutlastTheLeader(t *testing.T) {
+	_, b := smokeBench(t)
+	b.quick = false
+	if err := mainJob.run(t.Context(), b); err != nil {
+		t.Fatal(err)
+	}
+	measured(t, b, mainJob.id+"/intact")
+}
+
 func TestSmokeFailover(t *testing.T) {
 	ctx, b := smokeBench(t)
 	b.kills = 1

@@ -10,14 +10,16 @@ import (
 	"holdfast/chaos/bench/figures"
 )
 
-// workSetup makes the inputs and the image, and lets every node cache the image and the large input.
-const workSetup = `head -c "$LARGE" /dev/urandom >large
-mkdir in
+// smallFilesSetup makes the inputs and the image, and lets every node cache the image.
+const smallFilesSetup = `mkdir in
 head -c $((ITEMS * 4000)) /dev/urandom | split -b 4000 -a 4 - in/
 ls in >list
 tar -chf image.tar /bin/cp $(ldd /bin/cp | grep -o '/[^ ]*')
 holdfast image import image.tar --name cp:1
-holdfast run --array 1-24 --image cp:1 -- /bin/cp --version
+holdfast run --array 1-24 --image cp:1 -- /bin/cp --version`
+
+// workSetup makes the large input, and lets every node cache it.
+const workSetup = `head -c "$LARGE" /dev/urandom >large
 holdfast run --array 1-24 --input large -- sleep 1
 holdfast run --array 1-24 --input large -- true`
 
@@ -29,20 +31,33 @@ const (
 	twentyTasks = `GODEBUG=cpu.sha=off holdfast run --array 1-20 %s -- true`
 )
 
-// workRatios divide the time of one script by that of another.
-var workRatios = []struct {
+// scriptRatio divides the time of one script by that of another.
+type scriptRatio struct {
 	figure            figures.Figure
 	dividend, divisor string
-}{
-	{figures.Figure{ID: "compute", What: "speed of one computation, beside a local one"}, computation, "holdfast run -- " + computation},
-	{figures.Figure{ID: "compute-max-cpus", What: "the same with --max-cpus 2", Bound: figures.AtLeast, Target: 0.95}, computation, "holdfast run --max-cpus 2 -- " + computation},
+}
+
+var smallFilesRatios = []scriptRatio{
 	{figures.Figure{ID: "files", What: "rate of tasks with an image, an input and an output, beside xargs -P4", Bound: figures.AtLeast, Target: 0.3}, copyLocally, fmt.Sprintf(copyInTasks, "")},
 	{figures.Figure{ID: "files-batch", What: "the same with --batch 50", Bound: figures.AtLeast, Target: 0.3}, copyLocally, fmt.Sprintf(copyInTasks, "--batch 50")},
+}
+
+var workRatios = []scriptRatio{
+	{figures.Figure{ID: "compute", What: "speed of one computation, beside a local one"}, computation, "holdfast run -- " + computation},
+	{figures.Figure{ID: "compute-max-cpus", What: "the same with --max-cpus 2", Bound: figures.AtLeast, Target: 0.95}, computation, "holdfast run --max-cpus 2 -- " + computation},
 	{figures.Figure{ID: "unchanged", What: "time of 20 tasks with a large unchanged input, beside none", Bound: figures.AtMost, Target: 1.5}, fmt.Sprintf(twentyTasks, "--input large"), fmt.Sprintf(twentyTasks, "")},
 	{figures.Figure{ID: "unchanged-hashed", What: "the same without remembered digests"}, "HOLDFAST_NO_DIGEST_CACHE=1 " + fmt.Sprintf(twentyTasks, "--input large"), fmt.Sprintf(twentyTasks, "")},
 }
 
-func runWork(ctx context.Context, b *bench) (err error) {
+func runWork(ctx context.Context, b *bench) error {
+	return b.compareScripts(ctx, workSetup, workRatios)
+}
+
+func runSmallFiles(ctx context.Context, b *bench) error {
+	return b.compareScripts(ctx, smallFilesSetup, smallFilesRatios)
+}
+
+func (b *bench) compareScripts(ctx context.Context, setup string, ratios []scriptRatio) (err error) {
 	binary, err := filepath.Abs(b.binary)
 	if err != nil {
 		return err
@@ -63,10 +78,10 @@ func runWork(ctx context.Context, b *bench) (err error) {
 			"sh", "-ec", prelude+sizes+"\n"+script, binary)
 		return time.Since(begun).Seconds(), err
 	}
-	if _, err := seconds("holdfast settings set rate_limit.files 1000\n" + workSetup); err != nil {
+	if _, err := seconds("holdfast settings set rate_limit.files 1000\n" + setup); err != nil {
 		return err
 	}
-	for _, r := range workRatios {
+	for _, r := range ratios {
 		r.figure.Unit = "x"
 		r.figure.Stat = figures.Median
 		b.set.Define(r.figure)
