@@ -25,6 +25,7 @@ type cell struct {
 	tmp   int64    // size of /tmp, bytes
 	conn  *os.File // to the init
 	pidfd *os.File // of the init
+	fence *fence   // nil without a deadline
 
 	command *os.File    // pidfd of the command's process
 	stdin   *os.File    // the command has it too
@@ -373,6 +374,7 @@ func (c *cell) dispose() {
 			defer c.rt.networks.keep(c.owner, ns)
 		}
 		_ = signalFD(c.pidfd, unix.SIGKILL, 0)
+		c.fence.remove()
 		if err := waitGone(c.pidfd); err != nil {
 			c.rt.log.Error("lost sight of a sandbox", "error", err)
 		}

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"time"
@@ -14,6 +15,8 @@ import (
 // the launcher, which is not stopped with it, holds a deadline. When it
 // passes, the launcher exits, and being PID 1 takes every sandbox along. Who owes CPU
 // time stays in sight until that is paid back, but runs no more of its program.
+//
+// This file has the deadline that all sandboxes share. See Deadline for one of their own.
 
 // errHoldOver ends a launcher whose deadline has passed.
 var errHoldOver = errors.New("the node did not renew its sandboxes' deadline: killing all of them")
@@ -75,6 +78,9 @@ func (r *Runtime) sendHold() error {
 	if l == nil || !l.alive() {
 		return nil // launch tells the next one
 	}
+	if r.deadline() == 0 && r.sentUntil.Load() == 0 {
+		return nil // there has never been a shared deadline
+	}
 	err := r.tellDeadline(l)
 	if err != nil && !l.alive() {
 		r.bury(l)
@@ -97,7 +103,7 @@ func (r *Runtime) keepHold() {
 		case <-r.stopHold:
 			return
 		}
-		if err := r.sendHold(); err != nil {
+		if err := errors.Join(r.fences.renew(), r.sendHold()); err != nil {
 			r.log.Warn("the sandboxes' hold was not extended", "error", err)
 		}
 	}
@@ -110,18 +116,27 @@ func (c *launcherClient) hold(until int64) error {
 	return err
 }
 
-// armDeadline bounds the launcher's next wait for a request by its deadline.
+// maxDeadlineWait bounds how late a deadline is enforced after the machine has slept,
+// which a socket's timeout does not count. The kernel also rounds long timeouts up.
+const maxDeadlineWait = 200 * time.Millisecond
+
+// armDeadline enforces the deadlines, and bounds the launcher's next wait for a request by the next one.
 func (l *launcher) armDeadline() error {
-	if l.until == 0 {
-		return nil
+	next, err := l.enforceFences()
+	if err != nil {
+		return err
 	}
-	left := l.until - bootNanos()
-	if left <= 0 {
-		return errHoldOver
+	if l.until != 0 {
+		if l.until <= bootNanos() {
+			return errHoldOver
+		}
+		next = min(cmp.Or(next, l.until), l.until)
 	}
-	// At least a microsecond: zero means for ever.
-	tv := unix.NsecToTimeval(max(left, int64(time.Microsecond)))
-	return unix.SetsockoptTimeval(launcherSock, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &tv)
+	var timeout unix.Timeval // zero means for ever
+	if next != 0 {
+		timeout = unix.NsecToTimeval(min(max(next-bootNanos(), int64(time.Microsecond)), int64(maxDeadlineWait)))
+	}
+	return unix.SetsockoptTimeval(launcherSock, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout)
 }
 
 func bootNanos() int64 {

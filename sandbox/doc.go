@@ -51,8 +51,9 @@
 // Freeze holds a volume still for a save. A process of its own makes and ends the
 // freeze, so that it never outlasts the node or the sandbox (freezeguard.go).
 //
-// A node that is stopped, not dead, cannot kill anything: Extend gives the
-// launcher a deadline, at which it takes every sandbox along.
+// A node that is stopped, not dead, cannot kill anything: so the launcher
+// holds each sandbox's Deadline, and freezes or kills it then. Extend sets one more
+// deadline, at which the launcher takes every sandbox along.
 //
 // # The walls
 //

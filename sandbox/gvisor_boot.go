@@ -76,6 +76,7 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("gVisor did not start within %s", timeout))
 	defer cancel()
 	defer context.AfterFunc(g.alive, cancel)()
+	defer context.AfterFunc(ctx, g.force)() // on cgroup v1, a signal does not end a suspended runsc
 	if err := g.prepare(); err != nil {
 		return err
 	}
@@ -110,9 +111,14 @@ func (g *Guest) prepare() error {
 	if err != nil {
 		return err
 	}
+	fence, err := g.spec.Deadline.enforce(g.keeper.launcher, group, nil, g.force)
 	g.mu.Lock()
 	g.group = group
+	g.fence = fence
 	g.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	if err := g.limit(true); err != nil {
 		return err
 	}

@@ -57,6 +57,7 @@ type Guest struct {
 
 	mu    sync.Mutex
 	group *cgroup.Group // nil before boot and after dispose
+	fence *fence        // nil without a deadline
 	why   EndReason     // of the first Kill or Stop
 
 	boosted, throttled bool // see applyLimits
@@ -205,6 +206,7 @@ func (g *Guest) awaitEmpty() {
 // dispose frees all that a killed guest holds.
 func (g *Guest) dispose() {
 	g.awaitEmpty()
+	g.fence.remove()
 	g.mu.Lock()
 	group := g.group
 	g.group = nil
@@ -251,6 +253,7 @@ func (g *Guest) force() {
 	g.die()
 	if g.group != nil {
 		g.group.KillAll()
+		g.fence.removeLater()
 		g.group.ReleaseCPU()
 		g.group.ReleaseIO()
 	}

@@ -85,7 +85,8 @@ func (j *jail) dialAgent(ctx context.Context) (*net.TCPConn, error) {
 	err := j.inside(func() (err error) {
 		// For one literal address, the dialer creates the socket on this thread.
 		from := netip.AddrPortFrom(agent.NodeAddress, 0)
-		conn, err = new(net.Dialer).DialTCP(ctx, "tcp4", from, netip.AddrPortFrom(agent.GuestAddress, agent.Port))
+		dialer := net.Dialer{KeepAlive: -1} // a suspended guest responds to no probe
+		conn, err = dialer.DialTCP(ctx, "tcp4", from, netip.AddrPortFrom(agent.GuestAddress, agent.Port))
 		return err
 	})
 	return conn, err

@@ -41,6 +41,8 @@ type launcher struct {
 	below    int   // its root folder, where a test has the host's tree left on top
 	until    int64 // the sandboxes' deadline, ns of CLOCK_BOOTTIME; 0 = none
 	buf, oob []byte
+
+	fences map[uint64]*heldFence
 }
 
 func (l *launcher) prepare() error {
@@ -139,6 +141,15 @@ func (l *launcher) serve() error {
 		err = l.attach(req, fds)
 	case kindHold:
 		l.until = req.Until
+	case kindFence:
+		err = l.addFence(req, fds)
+	case kindMove:
+		l.moveFences(req.Moves)
+		if _, err := l.enforceFences(); err != nil { // Deadline.Confirm relies on the response
+			return err
+		}
+	case kindUnfence:
+		l.removeFence(req.Fence)
 	case kindOwner:
 		fd, err = l.ownerNamespace(req)
 	default:

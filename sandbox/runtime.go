@@ -95,6 +95,7 @@ type Runtime struct {
 	colds                  atomic.Uint64 // cells made for one attempt, for their names
 
 	networks networks
+	fences   fences
 
 	mu       sync.Mutex
 	cannot   *ErrCannotIsolate // why nothing can run; nil when it can

@@ -68,6 +68,10 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 		return err
 	}
 	s.refreshEtc()
+	var err error
+	if s.fence, err = spec.Deadline.enforce(s.l, s.group, s.pidfd, func() { s.force(nil) }); err != nil {
+		return err
+	}
 	if err := sendFDs(s.conn, task, nil); err != nil {
 		return fmt.Errorf("hand over the task: %w", err)
 	}

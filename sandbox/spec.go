@@ -83,6 +83,8 @@ type Spec struct {
 
 	Attachments []Attachment
 
+	Deadline *Deadline `json:"-"` // nil is none
+
 	// Proxy, if set, gets a listener on the sandbox's ProxyPort before the command
 	// starts, and another if the start is retried. It must not block, and owns them.
 	Proxy func(net.Listener) `json:"-"`

@@ -16,7 +16,8 @@ import (
 // undertaker is a process that outlives this one for a moment, however that ends. The
 // kernel then kills the launcher and every sandbox, but what owes CPU time to its
 // cgroup cannot die before that is paid back, which a task can make take minutes. So
-// the undertaker lifts the quotas, and ends.
+// the undertaker lifts the quotas, and ends. On cgroup v1 it also thaws the suspended
+// sandboxes, which cannot die otherwise.
 //
 // It shares this process's memory and runs no Go but undertakerMain: it costs a
 // process ID and three descriptors. One of them keeps the groups locked, so that the
@@ -37,6 +38,16 @@ const (
 	regNode
 	regDir
 )
+
+// Further strings, whose addresses are in image.argv.
+const (
+	argFreezerDir = iota
+	argFreezerFile
+	argThawed
+	argMembersFile
+)
+
+const thawedV1 = "THAWED"
 
 func startUndertaker(q cgroup.Quotas) (*undertaker, error) {
 	im, err := newImage()
@@ -67,6 +78,10 @@ func (u *undertaker) start(q cgroup.Quotas) error {
 		regName: s.str("holdfast-heir"), regFile: s.str(q.File), regNone: s.str(q.None), regNoneSize: uintptr(len(q.None)),
 		regLock: uintptr(q.Lock), regNode: uintptr(node), regDir: uintptr(dir),
 	}
+	u.im.argv[argFreezerDir] = s.str(q.Freezer)
+	u.im.argv[argFreezerFile] = s.str("freezer.state")
+	u.im.argv[argThawed] = s.str(thawedV1)
+	u.im.argv[argMembersFile] = s.str("cgroup.procs")
 	// A signal would run this program's handlers in there, on this program's memory.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -136,6 +151,8 @@ func undertakerMain(im *image) {
 		for at := uintptr(0); at+20 < n; at += uintptr(im.msg[at+16]) | uintptr(im.msg[at+17])<<8 {
 			if im.msg[at+19] != '.' { // nor the groups above, which are not ours
 				lift(im, uintptr(unsafe.Pointer(&im.msg[at+19])))
+				endSuspended(im, uintptr(unsafe.Pointer(&im.msg[at+19])))
+				sys(unix.SYS_CLOSE_RANGE, 3, uintptr(^uint32(0)), 0)
 			}
 		}
 	}
@@ -156,4 +173,45 @@ func lift(im *image, name uintptr) {
 		sys(unix.SYS_CLOSE, file, 0, 0)
 	}
 	sys(unix.SYS_CLOSE, group, 0, 0)
+}
+
+// endSuspended kills and thaws a group that is frozen on v1. The launcher's death may not have
+// reached its processes yet, and they must not run again. The caller closes what it opens.
+//
+//go:nosplit
+//go:noinline
+//go:norace
+//go:nocheckptr
+func endSuspended(im *image, name uintptr) {
+	freezers, e := sys(unix.SYS_OPENAT, 2, im.argv[argFreezerDir], unix.O_PATH|unix.O_DIRECTORY)
+	if e != 0 {
+		return
+	}
+	// A failed open gives no descriptor, so what follows it fails too.
+	group, _ := sys(unix.SYS_OPENAT, freezers, name, unix.O_PATH|unix.O_DIRECTORY)
+	state, _ := sys(unix.SYS_OPENAT, group, im.argv[argFreezerFile], unix.O_RDWR)
+	_, e = sys(unix.SYS_READ, state, uintptr(unsafe.Pointer(&im.control)), 1)
+	if e != 0 || im.control[0] == 'T' {
+		return
+	}
+	group, _ = sys(unix.SYS_OPENAT, 2, name, unix.O_PATH|unix.O_DIRECTORY)
+	members, _ := sys(unix.SYS_OPENAT, group, im.argv[argMembersFile], unix.O_RDONLY)
+	for pid := uintptr(0); ; {
+		n, e := sys(unix.SYS_READ, members, uintptr(unsafe.Pointer(&im.control)), 1)
+		if e != 0 {
+			return // the node's next start thaws it
+		}
+		if n == 0 {
+			break
+		}
+		if im.control[0] != '\n' {
+			pid = 10*pid + uintptr(im.control[0]-'0')
+			continue
+		}
+		if pid > 1 {
+			sys(unix.SYS_KILL, pid, uintptr(unix.SIGKILL), 0)
+		}
+		pid = 0
+	}
+	sys(unix.SYS_WRITE, state, im.argv[argThawed], uintptr(len(thawedV1)))
 }

@@ -284,6 +284,7 @@ func (s *Sandbox) force(of *launcherClient) {
 	}
 	s.releaseCPU()
 	s.group.KillAll()
+	s.fence.removeLater()
 	if s.limits.anyIO() {
 		s.group.ReleaseIO()
 	}

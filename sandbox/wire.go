@@ -37,7 +37,17 @@ type request struct {
 	Setuid    bool          `json:"setuid,omitempty"`   // it may set setuid bits: none of its files is visible on the host
 	Explain   bool          `json:"explain,omitempty"`  // name Step of what would be run, and run nothing
 	Step      int           `json:"step,omitempty"`
-	Until     int64         `json:"until,omitempty"` // kindHold: ns of CLOCK_BOOTTIME
+	Until     int64         `json:"until,omitempty"` // kindHold and kindFence: ns of CLOCK_BOOTTIME
+
+	Fence  uint64      `json:"fence,omitempty"`
+	Freeze string      `json:"freeze,omitempty"` // this and the next as in heldFence
+	Thaw   string      `json:"thaw,omitempty"`
+	Moves  []fenceMove `json:"moves,omitempty"`
+}
+
+type fenceMove struct {
+	Fence uint64 `json:"fence"`
+	Until int64  `json:"until"`
 }
 
 // Kinds of request.
@@ -45,6 +55,9 @@ const (
 	kindSandbox = "sandbox" // an init; answered with its pidfd
 	kindOwner   = "owner"   // a user namespace for an idmapped mount; answered with it
 	kindHold    = "hold"    // the deadline of every sandbox
+	kindFence   = "fence"   // the deadline of one sandbox; its descriptors are those of heldFence
+	kindMove    = "move"    // new values for such deadlines
+	kindUnfence = "unfence" // the end of one
 	kindAttach  = "attach"  // grants for a waiting init; its pidfd comes in the place of streams and cgroups
 )
 

@@ -140,7 +140,7 @@ func grouped(s *Strike, controller string, set, bit func(*Node, *group.Group) er
 func freeze(s *Strike) actions {
 	return grouped(s, "freezer",
 		func(n *Node, g *group.Group) error {
-			return errors.Join(g.Add(descendants(n.PID())), g.Freeze())
+			return errors.Join(g.Freeze(), g.Add(descendants(n.PID())))
 		},
 		func(_ *Node, g *group.Group) error {
 			frozen, err := g.Frozen()
@@ -149,7 +149,7 @@ func freeze(s *Strike) actions {
 			}
 			return err
 		},
-		(*group.Group).Thaw)
+		nil) // leaving the group thaws a process; one that forked in there would have a child without an origin
 }
 
 // descendants are the processes below one.

@@ -409,7 +409,7 @@ func TestSweepOrphans(t *testing.T) {
 		swept += sweeper.SweepOrphans()
 	}
 	for _, h := range living.hier {
-		if h.rare() || h.onlyFreezes() {
+		if h.rare() {
 			continue
 		}
 		if _, err := os.Stat(filepath.Join(h.dir, "a")); err != nil {

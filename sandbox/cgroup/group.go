@@ -49,7 +49,6 @@ type Group struct {
 	procs   []*os.File // see Procs
 	limits  Limits     // in force
 	spoilt  bool       // a limit could not be set
-	freezer string     // its directory in v1's freezer hierarchy, once it has been frozen
 	missing [][]string // what they lack, by directory and at last for IO
 
 	throttledBefore time.Duration // of earlier attempts: the counter cannot be reset
@@ -83,7 +82,7 @@ func (m *Manager) Create(name string, io bool) (*Group, error) {
 	}
 	g := &Group{}
 	for _, h := range m.hier {
-		if h.rare() && !io || h.onlyFreezes() {
+		if h.rare() && !io {
 			continue
 		}
 		dir := groupDir{version: h.version, path: filepath.Join(h.dir, name), controllers: h.controllers, mount: h.mount, maxPIDs: h.maxPIDs}
@@ -308,7 +307,6 @@ func (g *Group) Remove() error {
 	for _, f := range g.procs {
 		f.Close()
 	}
-	g.thaw()
 	for _, d := range g.dirs {
 		d.closeCounters()
 		errs = append(errs, removeDir(d.path, func(try int) {
@@ -316,10 +314,8 @@ func (g *Group) Remove() error {
 				g.ReleaseCPU()
 			}
 			killAll(d.path)
+			g.thaw()
 		}))
-	}
-	if g.freezer != "" {
-		errs = append(errs, removeDir(g.freezer, nil))
 	}
 	return errors.Join(errs...)
 }

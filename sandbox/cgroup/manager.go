@@ -238,7 +238,7 @@ func (m *Manager) Stale() (int, error) {
 				dir := filepath.Join(h.dir, e.Name())
 				if len(m.stuck) > 0 { // one wait is enough: the node has yet to thaw what they wait for
 					killAll(dir)
-					err = os.Remove(dir)
+					err = os.NewSyscallError("remove cgroup "+dir, rmdir(dir))
 				} else {
 					err = removeDir(dir, func(int) { killAll(dir) })
 				}
@@ -303,7 +303,7 @@ func (m *Manager) sweep(name string) (gone, more bool) {
 		thawAll(parent)
 		entries, _ := os.ReadDir(parent)
 		for _, e := range entries {
-			if e.IsDir() && unix.Rmdir(filepath.Join(parent, e.Name())) == nil && time.Since(begun) > sweepHold {
+			if e.IsDir() && rmdir(filepath.Join(parent, e.Name())) == nil && time.Since(begun) > sweepHold {
 				return false, true
 			}
 		}
@@ -347,7 +347,7 @@ func removeDir(dir string, busy func(try int)) error {
 	wait := 50 * time.Microsecond
 	var err error
 	for try := range removeTries {
-		err = unix.Rmdir(dir)
+		err = rmdir(dir)
 		if err == nil || errors.Is(err, unix.ENOENT) {
 			return nil
 		}
@@ -372,10 +372,22 @@ func killAll(dir string) {
 	}
 }
 
-// members lists the processes in a group. Those outside of our pid namespace have no
+// members lists the processes in a group.
+func members(dir string) ([]int, error) {
+	pids, err := readIDs(filepath.Join(dir, "cgroup.procs"))
+	paused, _ := readIDs(filepath.Join(dir, pausedChild, "cgroup.procs")) // few groups have that child
+	if len(paused) == 0 {
+		return pids, err
+	}
+	pids = append(pids, paused...)
+	slices.Sort(pids)
+	return slices.Compact(pids), err
+}
+
+// readIDs reads a list of processes or threads. Those outside of our pid namespace have no
 // number here but 0, and are left out: kill(0) would hit us.
-func members(dir string) (pids []int, err error) {
-	b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+func readIDs(file string) (pids []int, err error) {
+	b, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("list the processes of a cgroup: %w", err)
 	}

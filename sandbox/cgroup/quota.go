@@ -51,6 +51,7 @@ type Quotas struct {
 	Dir        string // with a folder for each attempt
 	File, None string // in each, and what lifts the quota
 	Lock       int    // the descriptor that keeps a successor from the groups
+	Freezer    string // like Dir, for v1's freezer; "" without one
 }
 
 // Quotas returns that of an open Manager.
@@ -58,6 +59,9 @@ func (m *Manager) Quotas() Quotas {
 	q := Quotas{Lock: m.lock}
 	for _, h := range m.hier {
 		for _, c := range h.controllers {
+			if c == Freezer {
+				q.Freezer = h.dir
+			}
 			if c == CPU {
 				q.Dir, q.File, q.None = h.dir, quotaFile[h.version], noQuota[h.version]
 			}

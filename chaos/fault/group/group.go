@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -20,6 +21,9 @@ type Group struct {
 	dir    string
 	origin string // the group that the process came from
 	v2     bool
+
+	controller string
+	origins    *sync.Map // of the processes that were added, by ID
 }
 
 // New moves a process into a new group of a controller: "freezer", "cpu" or
@@ -29,6 +33,8 @@ func New(controller string, pid int, name string) (*Group, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a cgroup for process %d: %w", pid, err)
 	}
+	g.controller = controller
+	g.origins = new(sync.Map)
 	g.dir = filepath.Join(g.dir, fmt.Sprintf("%s%d-%s", prefix, os.Getpid(), name))
 	if err := os.Mkdir(g.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make a cgroup for process %d: %w", pid, err)
@@ -181,7 +187,7 @@ func (g *Group) Close(ctx context.Context) error {
 		s, err := g.read("cgroup.procs")
 		for _, pid := range strings.Fields(s) {
 			// One that has just died cannot be moved, and need not.
-			_ = os.WriteFile(filepath.Join(g.origin, "cgroup.procs"), []byte(pid), 0o600)
+			_ = os.WriteFile(filepath.Join(g.originOf(pid), "cgroup.procs"), []byte(pid), 0o600)
 		}
 		if err == nil {
 			err = os.Remove(g.dir)
@@ -200,9 +206,20 @@ func (g *Group) Close(ctx context.Context) error {
 // Add moves further processes in. One that has just ended need not be moved.
 func (g *Group) Add(pids []int) error {
 	for _, pid := range pids {
+		if from, err := locate(g.controller, pid); err == nil && from.origin != g.dir {
+			g.origins.Store(strconv.Itoa(pid), from.origin)
+		}
 		if err := g.write("cgroup.procs", strconv.Itoa(pid)); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return fmt.Errorf("move process %d to %s: %w", pid, g.dir, err)
 		}
 	}
 	return nil
+}
+
+// originOf returns the group that a process came from. A sandbox that stayed outside its own could not be suspended.
+func (g *Group) originOf(pid string) string {
+	if origin, added := g.origins.Load(pid); added {
+		return origin.(string)
+	}
+	return g.origin
 }
