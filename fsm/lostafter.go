@@ -12,7 +12,7 @@ const (
 	// MaxLostAfter bounds Shape.LostAfter.
 	MaxLostAfter = 24 * time.Hour
 
-	// By default an attempt tolerates a tenth of its age, up to five minutes.
+	// By default an attempt tolerates a tenth of its age, up to five minutes. See also State.ToleranceOf.
 	defaultLostAfterParts = 10
 	maxDefaultLostAfter   = 5 * time.Minute
 	lostAfterLevel        = 2
@@ -27,12 +27,7 @@ const (
 // LeaseExtension returns how much longer than the lease an attempt may run
 // without a renewal. renewedAt is State.LeaseTime as of the last renewal.
 func (s *Shape) LeaseExtension(lease time.Duration, startedAt, renewedAt int64) time.Duration {
-	tolerance := s.LostAfter
-	if tolerance == 0 {
-		tolerance = min(durationBetween(startedAt, renewedAt)/defaultLostAfterParts, maxDefaultLostAfter)
-		tolerance = max(tolerance, s.MinLostAfter)
-	}
-	return max(0, tolerance-lease)
+	return s.Tolerance().Extension(lease, startedAt, renewedAt)
 }
 
 // waitForHome is how long a queued workspace waits for the node that has its unsaved changes.

@@ -21,6 +21,9 @@ func (t *task) timerAt(level uint32) (at int64, ok bool) {
 		if level >= 3 && transfersFiles(t.spec) || len(t.shape.Volumes) > 0 {
 			limit += TransferGrace
 		}
+		if level >= LongWorkLevel {
+			limit += RunTimerSlack
+		}
 		return t.reservedSince() + int64(limit), true
 	case t.state == Queued && !t.ready && t.held == 0:
 		return t.dueAt, true

@@ -13,6 +13,7 @@ func (n *Node) leaderChanged(prober *evidence.Prober, l consensus.LeaderInfo) {
 	n.forward.LeaderChanged()
 	n.leaderCalls.leaderChanged()
 	n.worker.LeaderChanged()
+	n.leader.Leases.LeaderChanged(l.ID != "")
 	if l.ID == "" || l.Self {
 		prober.Watch("", "")
 		return

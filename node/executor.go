@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,8 @@ type executor struct {
 	node    string // for HOLDFAST_NODE
 	// cpuMillis is what the node offers. No sandbox gets more, even of idle CPUs.
 	cpuMillis int64
-	// late is how much longer than the worker's own deadline the sandboxes
-	// hold: the worker, if it can, ends them in good order first.
+	// late is how much longer than the worker's own deadline the sandboxes that cannot
+	// be suspended hold: the worker, if it can, ends them in good order first.
 	late time.Duration
 	// features points to the node's field, which is set after the executor is made.
 	features **feature.Host
@@ -47,6 +48,9 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 			MemoryBytes: int64(s.Shape.MemoryBytes), CPUMillis: int64(s.Shape.CPUMillis), PIDs: int64(s.PIDs), CPUTime: s.CPUTimeLimit,
 			OpenFiles: int64(s.OpenFiles), Watches: int64(s.FileWatches), MaxCPUMillis: maxCPUMillis,
 		},
+	}
+	if d, ok := run.Deadline.(sandboxDeadline); ok {
+		spec.Deadline = d.Deadline
 	}
 	spec.Build = s.ForBuild()
 	if s.IO != nil {
@@ -75,19 +79,34 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 	if err != nil {
 		a.Close()
 	}
-	if errors.Is(err, batch.ErrPrepareAgain) {
+	if errors.Is(err, batch.ErrPrepareAgain) || errors.Is(err, errPreparedInOutage) {
 		return e.Start(ctx, run, stdout, stderr)
 	}
 	return sb, err
 }
 
+var errPreparedInOutage = errors.New("the servers were out of reach while the attempt was prepared")
+
+// prepareAttempt runs the hooks, and returns once the worker has a lease.
+func prepareAttempt(ctx context.Context, a *attempt.Attempt) error {
+	err := a.Prepare(ctx, attemptHooks)
+	outage := a.AwaitLease(ctx)
+	claimsFiles := a.Spec.Durable || len(a.Spec.Shape.Volumes) > 0 // those are opened once for each attempt
+	if err != nil && outage && !claimsFiles && ctx.Err() == nil {
+		return errPreparedInOutage
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
 // launch runs the attempt's hooks and starts its sandbox.
 func (e executor) launch(ctx context.Context, a *attempt.Attempt) (worker.Sandbox, error) {
-	if err := a.Prepare(ctx, attemptHooks); err != nil {
+	if err := prepareAttempt(ctx, a); err != nil {
 		return nil, err
 	}
-	if err := e.runtime.ConfirmHold(); err != nil {
-		return nil, fmt.Errorf("set the sandboxes' deadline: %w", err)
+	if d := a.Sandbox.Deadline; d != nil {
+		if err := d.Confirm(); err != nil {
+			return nil, fmt.Errorf("set the sandbox's deadline: %w", err)
+		}
 	}
 	// The context ends the start alone, not the sandbox: the worker owns its
 	// life from then on.
@@ -125,15 +144,6 @@ func (e executor) Extend(until time.Time) {
 	e.runtime.ExtendTo(until.Add(e.late).UnixNano()) // both read CLOCK_BOOTTIME
 }
 
-// Outlast implements worker.Outlaster.
-func (e executor) Outlast(until time.Time) {
-	if until.IsZero() {
-		e.runtime.OutlastTo(0)
-		return
-	}
-	e.runtime.OutlastTo(until.Add(e.late).UnixNano())
-}
-
 type running struct {
 	sandbox.Instance
 	cancel context.CancelFunc
@@ -162,6 +172,7 @@ func (r running) Wait() worker.Exit {
 	defer r.abort()
 	defer r.attempt.Close()
 	res := r.Instance.Wait()
+	r.attempt.StopTimeout()
 	res.TmpFull = res.TmpFull && r.attempt.Spec.DiskBytes == 0 // otherwise the hook that made the disk explains it
 	exit := exitOf(withLimitHints(res, r.attempt.Sandbox.Limits))
 	r.attempt.Finish(r.finishing, &exit)

@@ -35,6 +35,8 @@ type Config struct {
 	Doubles       float64       // chance that a client sends a write twice
 	Herd          bool          // sometimes a hundred clients come at once
 	Faults        []string      // in use
+
+	thawsBeforeKill bool // a test's negative control
 }
 
 // pick draws one of a list.

@@ -16,8 +16,8 @@ import (
 )
 
 // sandboxes are a machine's. They outlive the process that started them for a
-// moment, and stay frozen for nobody: when the process stands still, its
-// dead-man's handle is what ends them.
+// moment, and stay frozen for nobody: when the process stands still, their
+// deadlines are what stops them.
 type sandboxes struct {
 	host *host
 
@@ -27,13 +27,7 @@ type sandboxes struct {
 }
 
 // executor is one process's way to its machine's sandboxes.
-type executor struct {
-	p *proc
-
-	mu    sync.Mutex
-	fuse  *time.Timer // guarded by mu: the dead-man's handle
-	until time.Time   // guarded by mu
-}
+type executor struct{ p *proc }
 
 // script is what an attempt does, drawn from the seed and its token.
 type script struct {
@@ -70,6 +64,7 @@ func (e *executor) Start(ctx context.Context, run worker.Run, stdout, _ io.Write
 	if err := p.host.w.net.awake(ctx, p.host.id); err != nil {
 		return nil, err
 	}
+	run.AwaitLease(ctx)
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -79,36 +74,12 @@ func (e *executor) Start(ctx context.Context, run worker.Run, stdout, _ io.Write
 	}
 	_, _ = io.WriteString(stdout, s.token()+"\n")
 	s.arm(s.script.runs, worker.Exit{Reason: fsm.EndExit, Code: s.script.code}, true)
+	run.Deadline.(*deadline).attach(s)
 	return s, nil
 }
 
-// Extend rewinds the dead-man's handle, which is a little longer than the
-// worker's own deadline (see node's executor).
-func (e *executor) Extend(until time.Time) {
-	e.p.whenAwake(func() { e.extend(until) })
-}
-
-func (e *executor) extend(until time.Time) {
-	late := e.p.host.w.cfg.Lease / 12
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if until.Before(e.until) { // calls made during a pause resume in any order
-		return
-	}
-	e.until = until
-	if e.fuse != nil {
-		e.fuse.Stop()
-	}
-	e.fuse = time.AfterFunc(e.p.host.clock.left(until)+late, func() { e.p.host.sandboxes.kill(e.p) })
-}
-
-func (e *executor) close() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.fuse != nil {
-		e.fuse.Stop()
-	}
-}
+// Extend is not called, because each sandbox has its own deadline.
+func (*executor) Extend(time.Time) {}
 
 func (s *sandboxes) add(b *sandbox) bool {
 	s.mu.Lock()
@@ -191,6 +162,9 @@ type sandbox struct {
 	over   bool        // guarded by mu
 	exit   worker.Exit
 	done   chan struct{}
+
+	ownEnd           bool // guarded by mu, as are the next: the timer is for the end of its script
+	endsAt, frozenAt time.Time
 }
 
 // token is what the attempt calls itself; no two starts have the same.
@@ -207,6 +181,8 @@ func (s *sandbox) arm(d time.Duration, exit worker.Exit, own bool) {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
+	s.ownEnd = own
+	s.endsAt = time.Now().Add(d)
 	s.timer = time.AfterFunc(d, func() { s.end(exit, own) })
 }
 
@@ -259,6 +235,9 @@ func (s *sandbox) Stop(grace time.Duration) {
 func (s *sandbox) Kill() { s.p.whenAwake(s.kill) }
 
 func (s *sandbox) kill() {
+	if s.p.host.w.cfg.thawsBeforeKill {
+		s.setFrozen(false)
+	}
 	s.mu.Lock()
 	killed := s.killed
 	s.killed = true

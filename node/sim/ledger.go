@@ -58,7 +58,17 @@ func (l *ledger) begin(node fsm.NodeID, key protocol.Key) {
 	l.live[key.Task] = append(l.live[key.Task], running{key, node})
 }
 
-// finish notes a sandbox's end; own says that nobody killed it.
+// resume notes that a frozen sandbox goes on.
+func (l *ledger) resume(node fsm.NodeID, key protocol.Key) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if newest := l.newest[key.Task]; key.Attempt < newest {
+		l.w.problem("superseded effect", "%s: attempt %d on %s is thawed after attempt %d has started", key.Task, key.Attempt, node, newest)
+	}
+	l.live[key.Task] = append(l.live[key.Task], running{key, node})
+}
+
+// finish notes a sandbox's end, or its freeze; own says that nobody killed it.
 func (l *ledger) finish(node fsm.NodeID, key protocol.Key, own bool, code int32, output string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

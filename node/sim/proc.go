@@ -91,6 +91,7 @@ func (p *proc) open(bootstrap bool) error {
 	p.group.OnLeaderChange(func(l consensus.LeaderInfo) {
 		p.forward.LeaderChanged()
 		p.worker.LeaderChanged()
+		p.leader.Leases.LeaderChanged(l.ID != "")
 		if l.Self {
 			w.trace("leader %s term %d", p.host.id, l.Term)
 			w.count("leaders")
@@ -127,7 +128,6 @@ func (p *proc) end(power bool) {
 	w := p.host.w
 	p.cancel(errPowerLost)
 	p.raftEnd.cancel()
-	p.exec.close()
 	p.mu.Lock()
 	var conns []*conn
 	for c := range p.conns {

@@ -32,8 +32,11 @@ type attempt struct {
 	batch *Batch // nil outside a batch
 
 	startedAt int64 // by the state's time
+	tolerance fsm.Tolerance
+	leases    uint64 // see hadOutage
+	suspension
 
-	beganAt, exitedAt time.Time // of the sandbox and its command, by the worker's clock
+	beganAt, exitedAt time.Time // of the sandbox and its command, by clockOf
 
 	sandbox Sandbox // nil until started
 	cancel  context.CancelFunc
@@ -41,9 +44,12 @@ type attempt struct {
 
 	runTimeout time.Duration // the spec's, until the job is updated
 
-	forced   fsm.EndReason // why we end it; EndNone = it ends by itself
-	graceful bool          // SIGTERM first; only until somebody kills
-	unwanted bool          // lost, superseded or in the way of a shutdown, whatever came first
+	forced     fsm.EndReason // why we end it; EndNone = it ends by itself
+	why        string        // replaces forcedMessage
+	graceEnds  time.Time     // by time.Now, as the sandbox counts it
+	graceful   bool          // SIGTERM first; only until somebody kills
+	superseded bool          // the state no longer holds it
+	unwanted   bool          // lost, superseded or in the way of a shutdown, whatever came first
 
 	result   fsm.AttemptResult
 	deferred bool // its report can wait for others
@@ -69,6 +75,7 @@ func (a *attempt) signal() {
 		return
 	}
 	if a.graceful {
+		a.graceEnds = time.Now().Add(a.spec.KillGrace)
 		a.sandbox.Stop(a.spec.KillGrace)
 	} else {
 		a.sandbox.Kill()
@@ -94,6 +101,16 @@ func (a *attempt) end(reason fsm.EndReason, graceful bool) {
 	}
 	a.signal()
 }
+
+// lose kills a running attempt, which counts as lost.
+func (a *attempt) lose(why string) {
+	if a.forced != fsm.EndLost {
+		a.why = why
+	}
+	a.end(fsm.EndLost, false)
+}
+
+func (a *attempt) killed() bool { return a.forced != fsm.EndNone && !a.graceful }
 
 // assign takes an assignment from the leader of the current session.
 func (w *Worker) assign(s *session, item *protocol.Assignment) {
@@ -150,6 +167,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		return
 	}
 	a.spec = spec
+	a.tolerance = cmp.Or(item.Tolerance, spec.Shape.Tolerance())
 	a.runTimeout = spec.Shape.RunTimeout
 	w.joinBatch(a, item.Follows)
 	if need := a.demand(); need.CPUMillis > w.cfg.Capacity.CPUMillis || need.MemoryBytes > w.cfg.Capacity.MemoryBytes {
@@ -197,6 +215,10 @@ func (w *Worker) supersede(a *attempt, graceful bool) {
 		w.unqueue(a)
 		w.finish(a, fsm.AttemptResult{Reason: fsm.EndCancelled, Message: forcedMessage(fsm.EndCancelled)})
 	case running:
+		if !graceful && !a.superseded {
+			w.cfg.Logger.Warn("killing an attempt that the leader has given up", "task", a.key.Task, "attempt", a.key.Attempt, "suspended", a.suspended)
+		}
+		a.superseded = true
 		a.end(fsm.EndCancelled, graceful)
 	}
 }
@@ -234,6 +256,7 @@ func (w *Worker) startWaiting() {
 			a.batch.current = a
 		}
 		w.live[a.key.Task] = a
+		a.leases = w.leases
 		w.admitDeadline(a)
 		w.metrics.running.Inc()
 		ctx, cancel := context.WithCancel(w.ctx)
@@ -268,7 +291,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 			output.OnExceeded(func() { w.exceeded(a) })
 		}
 		var sandbox Sandbox
-		run := Run{Key: a.key, Owner: a.owner, Spec: a.spec, Batch: a.batch, worker: w, attempt: a}
+		run := Run{Key: a.key, Owner: a.owner, Spec: a.spec, Batch: a.batch, Deadline: a.deadline, worker: w, attempt: a}
 		if s := a.spec.Scratch; s != nil && s.Keep {
 			run.Files = &files{WriteCloser: output.Files(), w: w, a: a}
 		}
@@ -293,6 +316,9 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	w.free.MemoryBytes += need.MemoryBytes
 	delete(w.live, a.key.Task)
 	w.metrics.running.Dec()
+	if a.suspended {
+		w.metrics.suspended.Dec()
+	}
 	if w.until.IsZero() {
 		poke(w.watchFence) // it may have held back the executor's deadline
 	}
@@ -305,15 +331,16 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	}
 	if a.forced != fsm.EndNone {
 		result.Reason = a.forced
-		result.Message = forcedMessage(a.forced)
+		result.Message = cmp.Or(a.why, forcedMessage(a.forced))
 		if exit.Message != "" && exit.Reason == fsm.EndCancelled {
 			// The sandbox that we stopped may know why the task hung.
 			result.Message += "; " + exit.Message
 		}
 	}
 	if kept.Problem != "" {
-		result.Message = strings.TrimPrefix(result.Message+"; the output is truncated: "+kept.Problem, "; ")
+		addNote(&result, "the output is truncated: "+kept.Problem)
 	}
+	a.explainSuspension(&result)
 	w.finish(a, result)
 	w.startWaiting()
 	if a.batch.busy() && result.Success() {
@@ -395,9 +422,9 @@ func (w *Worker) began(a *attempt, sandbox Sandbox) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a.sandbox = sandbox
-	a.beganAt = w.cfg.Now()
+	a.beganAt = w.clockOf(a)
 	w.failing = time.Time{}
-	if !w.leased() && !w.survives(a) && a.forced == fsm.EndNone {
+	if a.deadline == nil && !w.leased() && !w.survives(a) && a.forced == fsm.EndNone {
 		// The deadline passed while it started and the fence has not woken yet.
 		a.forced = fsm.EndLost
 	}
@@ -411,6 +438,9 @@ func (w *Worker) began(a *attempt, sandbox Sandbox) {
 // finish gives an attempt its result and hands it to the reporter. The caller
 // holds mu.
 func (w *Worker) finish(a *attempt, result fsm.AttemptResult) {
+	if result.Reason == fsm.EndLost {
+		w.cfg.Logger.Warn("an attempt was lost", "task", a.key.Task, "attempt", a.key.Attempt, "reason", result.Message)
+	}
 	result.Message = clip(result.Message)
 	a.phase, a.result = ended, result
 	a.sandbox, a.cancel, a.timeout = nil, nil, nil
@@ -418,6 +448,10 @@ func (w *Worker) finish(a *attempt, result fsm.AttemptResult) {
 	w.unreported = append(w.unreported, a)
 	poke(w.reportReady)
 	w.changed()
+}
+
+func addNote(result *fsm.AttemptResult, note string) {
+	result.Message = strings.TrimPrefix(result.Message+"; "+note, "; ")
 }
 
 func forcedMessage(reason fsm.EndReason) string {

@@ -18,7 +18,8 @@ type Batch struct {
 	// The worker closes it unless that one starts at once.
 	Kept interface{ Close() }
 
-	current *attempt // the latest that started; Worker.mu guards it
+	current  *attempt // the latest that started; Worker.mu guards it
+	deadline Deadline // of its sandboxes; likewise
 }
 
 func (b *Batch) busy() bool { return b != nil && b.current != nil && b.current.phase == running }

@@ -138,6 +138,8 @@ type Run struct {
 	// closed when that is whole; nil if the spec does not want it kept.
 	Files io.WriteCloser
 	Batch *Batch // nil outside a batch
+	// Deadline is nil unless the executor is a Suspender.
+	Deadline Deadline
 
 	worker  *Worker // nil in tests of an Executor
 	attempt *attempt

@@ -1,32 +1,57 @@
 package worker
 
+import (
+	"time"
+
+	"holdfast/fsm"
+)
+
+// maxKeep is how long a worker keeps outputs that it cannot store.
+const maxKeep = fsm.MaxLostAfter
+
 // StopTimeout says that the command has ended, so that what follows, such as storing
-// its outputs, does not count against the run timeout.
+// its outputs, does not count against the run timeout. Only the first call counts.
 func (r Run) StopTimeout() {
 	if r.worker == nil {
 		return
 	}
 	r.worker.mu.Lock()
 	defer r.worker.mu.Unlock()
-	r.attempt.exitedAt = r.worker.cfg.Now()
-	if r.attempt.timeout != nil {
-		r.attempt.timeout.Stop()
+	a := r.attempt
+	if !a.exitedAt.IsZero() {
+		return
+	}
+	a.exitedAt = r.worker.clockOf(a)
+	a.leases = r.worker.leases
+	if a.timeout != nil {
+		a.timeout.Stop()
 	}
 }
 
 // MayRetry reports, after StopTimeout, whether it is worth another try to store the
-// attempt's result. It is until the attempt's tolerance (see fsm.Shape.LeaseExtension)
-// has passed since the command ended, unless the result is no longer wanted.
+// attempt's result. It is while KeepsFor is positive, and after a try that has met an
+// outage of the servers, unless the result is no longer wanted.
 func (r Run) MayRetry() bool {
 	if r.worker == nil {
 		return false
 	}
+	inTime := r.KeepsFor() > 0
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	outage := r.attempt.deadline != nil && r.worker.hadOutage(r.attempt)
+	return !r.attempt.unwanted && (inTime || outage)
+}
+
+// KeepsFor returns, after StopTimeout, how much longer the worker keeps a result that it cannot
+// store. In all that is the attempt's tolerance or as long as it ran, whichever is longer, up to a day.
+func (r Run) KeepsFor() time.Duration {
+	if r.worker == nil {
+		return 0
+	}
 	r.worker.mu.Lock()
 	defer r.worker.mu.Unlock()
 	a := r.attempt
-	if a.unwanted {
-		return false
-	}
-	tolerance := a.spec.Shape.LeaseExtension(0, 0, int64(a.exitedAt.Sub(a.beganAt)))
-	return r.worker.cfg.Now().Sub(a.exitedAt) < tolerance
+	ran := a.exitedAt.Sub(a.beganAt)
+	limit := min(max(a.tolerance.At(ran), ran), maxKeep)
+	return limit - r.worker.clockOf(a).Sub(a.exitedAt)
 }

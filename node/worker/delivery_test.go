@@ -14,22 +14,22 @@ func TestResultIsRetriedForItsTolerance(t *testing.T) {
 		want           time.Duration
 	}{
 		"as given":                 {2 * time.Hour, time.Second, nil, 2 * time.Hour},
-		"a tenth of its age":       {0, 20 * time.Minute, nil, 2 * time.Minute},
-		"at most five minutes":     {0, 10 * time.Hour, nil, 5 * time.Minute},
+		"as long as it ran":        {time.Minute, 20 * time.Minute, nil, 20 * time.Minute},
+		"at most a day":            {0, 100 * time.Hour, nil, 24 * time.Hour},
 		"after a timeout":          {time.Hour, time.Second, []fsm.EndReason{fsm.EndTimeout}, time.Hour},
 		"cancelled":                {time.Hour, time.Second, []fsm.EndReason{fsm.EndCancelled}, 0},
 		"lost":                     {time.Hour, time.Second, []fsm.EndReason{fsm.EndLost}, 0},
 		"shutdown after a timeout": {time.Hour, time.Second, []fsm.EndReason{fsm.EndTimeout, fsm.EndShutdown}, 0},
 	} {
 		now := time.Now()
-		a := &attempt{spec: &fsm.Spec{Shape: fsm.Shape{LostAfter: c.lostAfter}}, beganAt: now.Add(-c.ran)}
+		a := &attempt{tolerance: (&fsm.Shape{LostAfter: c.lostAfter}).Tolerance(), beganAt: now.Add(-c.ran)}
 		run := Run{worker: &Worker{cfg: Config{Now: func() time.Time { return now }}}, attempt: a}
 		run.StopTimeout()
 		for _, reason := range c.ends {
 			a.end(reason, true)
 		}
 		var got time.Duration
-		for ; run.MayRetry() && got < fsm.MaxLostAfter; got += time.Second {
+		for ; run.MayRetry() && got < 2*fsm.MaxLostAfter; got += time.Second {
 			now = now.Add(time.Second)
 		}
 		if got != c.want {

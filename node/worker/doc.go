@@ -11,13 +11,16 @@
 // off is told nothing, while the leader hands its tasks to somebody else. So
 // the right to run is a lease: a renewal that was sent at s and acknowledged
 // lets the worker run until s + lease - margin by its own clock. When that
-// moment comes without another acknowledgement it kills every sandbox and
-// reports EndLost for each, whatever the sandbox still answers. The leader
+// moment comes without another acknowledgement every sandbox stops. The leader
 // waits a whole lease from the receipt, which is later than s. Package
 // worker/lease holds the other half of the argument.
 //
-// An attempt with an extension (fsm.Shape.LeaseExtension) is killed that much
-// later. Nothing starts without a lease.
+// An attempt with an extension (fsm.Tolerance) stops that much later. Nothing
+// starts without a lease.
+//
+// With a Suspender, to stop is to be frozen. The next Welcome either confirms the
+// attempt, which goes on, or supersedes it, and it is killed while still frozen.
+// What cannot be frozen is killed and reports EndLost, whatever its sandbox says.
 //
 // The lease counts from the sending, not from the answer, so a slow network
 // shortens it and never stretches it. The clock is injected: a node passes
@@ -27,7 +30,8 @@
 //
 // What a fenced worker cannot do for itself: while its whole process is
 // stopped (SIGSTOP) or starved, nobody looks at the deadline. The executor
-// must bring its own dead-man's handle for that; Executor.Extend feeds it, and
+// must bring its own dead-man's handle for that. A Suspender has one for each
+// sandbox. Any other has one for all: Executor.Extend feeds it, and
 // Outlaster lets it wait as long as the least tolerant attempt allows.
 //
 // # Capacity

@@ -6,10 +6,10 @@ import (
 	"holdfast/fsm"
 )
 
-// deadline is when an attempt must be killed unless the lease is renewed. All
+// deadline is when an attempt must stop unless the lease is renewed. All
 // functions in this file but loseLease require mu.
 func (w *Worker) deadline(a *attempt) time.Time {
-	return w.granted.Add(a.spec.Shape.LeaseExtension(w.lease, a.startedAt, w.leaseTime))
+	return w.granted.Add(a.tolerance.Extension(w.lease, a.startedAt, w.leaseTime))
 }
 
 // survives reports whether an attempt may run on without a lease.
@@ -18,21 +18,25 @@ func (w *Worker) survives(a *attempt) bool {
 	return a.forced != fsm.EndLost && end.After(w.granted) && end.After(w.cfg.Now())
 }
 
-// fenceExtended kills the attempts whose extensions are over, on a worker
-// without a lease. It returns how many run on.
+// fenceExtended suspends or kills the attempts whose extensions are over, on a
+// worker without a lease. It returns how many are left.
 func (w *Worker) fenceExtended() (survivors int) {
 	for _, a := range w.live {
-		if w.survives(a) {
-			survivors++
-		} else {
+		if a.deadline != nil {
+			w.enforceDeadline(a)
+		} else if !w.survives(a) {
 			a.end(fsm.EndLost, false)
+		}
+		if a.forced != fsm.EndLost {
+			survivors++
 		}
 	}
 	w.holdExtended()
 	return survivors
 }
 
-// holdExtended moves the executor's deadline past the end of the lease. That
+// holdExtended serves an executor that is no Suspender, as do hold and outlast.
+// It moves the executor's deadline past the end of the lease. That
 // deadline covers all sandboxes and never moves back, so it advances by less
 // than a lease at a time, and never past that of an attempt not yet killed.
 func (w *Worker) holdExtended() {
@@ -52,7 +56,7 @@ func (w *Worker) holdExtended() {
 }
 
 func (w *Worker) hold(until time.Time) {
-	if until.After(w.held) {
+	if w.suspender == nil && until.After(w.held) {
 		w.held = until
 		w.cfg.Executor.Extend(until)
 	}
@@ -82,6 +86,10 @@ func (w *Worker) outlast(until time.Time) {
 
 // admitDeadline follows the addition of an attempt to the running ones.
 func (w *Worker) admitDeadline(a *attempt) {
+	if w.suspender != nil {
+		w.giveDeadline(a)
+		return
+	}
 	if end := w.deadline(a); len(w.live) == 1 || end.Before(w.outlastUntil) {
 		w.outlast(end)
 	}
@@ -91,7 +99,7 @@ func (w *Worker) admitDeadline(a *attempt) {
 func (w *Worker) nextFence() time.Duration {
 	next, now := w.lease/fenceParts, w.cfg.Now()
 	for _, a := range w.live {
-		if a.forced != fsm.EndLost {
+		if !a.killed() && !a.suspended {
 			next = min(next, w.deadline(a).Sub(now))
 		}
 	}

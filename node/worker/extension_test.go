@@ -126,7 +126,7 @@ func TestRemovalWaitsForSupersededAttemptsWithExtensions(t *testing.T) {
 		}
 		c.Submit(1, fsm.Shape{CPUMillis: 500, RunTimeout: time.Hour, RetryLimit: 9}, 0)
 		c.Await(time.Second, "it runs", func() bool { return c.Book.Live() == 1 })
-		c.Jump(time.Hour + fsm.RunTimeoutGrace)
+		c.Jump(time.Hour + fsm.RunTimeoutGrace + fsm.RunTimerSlack)
 		time.Sleep(simLease / 3) // at least one renewal
 		if n, _ := c.Leader().State.Node("node-2"); n.Superseded != 1 {
 			t.Fatalf("node-2 has %d superseded attempts, want 1", n.Superseded)
@@ -135,16 +135,16 @@ func TestRemovalWaitsForSupersededAttemptsWithExtensions(t *testing.T) {
 		if err := c.Leader().Keeper.Retire(t.Context(), "node-2"); !errors.Is(err, lease.ErrExtended) {
 			t.Fatalf("retiring it during the extension: %v", err)
 		}
-		time.Sleep(6 * time.Minute) // the default extension is at most five
+		time.Sleep(62 * time.Minute) // the default extension is at most an hour
 		c.Remove(2)
 	})
 }
 
 // guards P3: simulate fails on any overlap of two attempts.
 func TestExtendedAttemptsNeverOverlap(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(8) {
 		random := rand.New(rand.NewPCG(seed, 2))
-		simulate(t, workertest.Config{Script: forever(400 * time.Millisecond)}, func(t *testing.T, c *workertest.Cluster) {
+		simulate(t, workertest.Config{Script: forever(400 * time.Millisecond), Suspend: seed >= 4}, func(t *testing.T, c *workertest.Cluster) {
 			ids := onLastNode(c, 0, 0, 4*time.Second, 7*time.Second, 12*time.Second)
 			pause := func() { time.Sleep(time.Duration(random.IntN(8000)) * time.Millisecond) }
 			leader := 0

@@ -17,18 +17,24 @@ func (w *Worker) leased() bool {
 func (w *Worker) extend(sent time.Time, leaseTime int64) {
 	until := sent.Add(w.lease - w.lease/marginParts)
 	if until.After(w.until) {
-		began := w.until.IsZero()
+		began := !w.leased()
 		w.until = until
 		w.granted, w.leaseTime = until, leaseTime
-		w.hold(until)
-		w.outlast(w.firstDeadline())
+		if w.suspender != nil {
+			w.renewDeadlines()
+		} else {
+			w.hold(until)
+			w.outlast(w.firstDeadline())
+		}
 		if began { // otherwise the watch finds the new end when it looks at the old one
 			poke(w.watchFence)
+			w.leases++
+			w.changed()
 		}
 	}
 }
 
-// watchLease kills everything when the lease runs out.
+// watchLease stops the attempts when the lease runs out.
 func (w *Worker) watchLease(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -64,38 +70,40 @@ func (w *Worker) fenceIfDue() time.Duration {
 	}
 	w.dropLease()
 	extended := w.fenceExtended()
-	w.cfg.Logger.Warn("could not renew the lease in time, killing every attempt that is past its lost_after", "lease", w.lease, "killed", len(w.live)-extended, "running", extended)
+	w.cfg.Logger.Warn("could not renew the lease in time, stopping each attempt once it is past its lost_after", "lease", w.lease, "killed", len(w.live)-extended, "kept", extended)
 	w.metrics.fences.Inc()
 	return w.nextFence()
 }
 
 // loseAll is the fence by order: the state has given everything away, or Run
-// is over.
-func (w *Worker) loseAll() {
+// is over. It gives up the lease, the session and every attempt that has not ended.
+func (w *Worker) loseAll(why string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lose()
-}
-
-// lose gives up the lease, the session and every attempt that has not ended.
-// The caller holds mu.
-func (w *Worker) lose() {
 	w.dropLease()
+	w.endQueued(fsm.EndLost)
 	w.outlast(time.Time{})
 	for _, a := range w.live {
-		a.end(fsm.EndLost, false)
+		a.lose(why)
 	}
 }
 
-// dropLease is lose without the running attempts.
+// dropLease gives up the lease and the session. The caller holds mu, as for endQueued.
 func (w *Worker) dropLease() {
 	w.until = time.Time{}
 	if w.session != nil {
 		w.session.close()
 		w.session = nil
 	}
+	if w.suspender == nil { // they would hold back the deadline that all sandboxes share
+		w.endQueued(fsm.EndLost)
+	}
+}
+
+// endQueued gives back the attempts that have not started.
+func (w *Worker) endQueued(reason fsm.EndReason) {
 	for _, a := range w.queue {
-		w.finish(a, fsm.AttemptResult{Reason: fsm.EndLost, Message: forcedMessage(fsm.EndLost)})
+		w.finish(a, fsm.AttemptResult{Reason: reason, Message: forcedMessage(reason)})
 	}
 	w.queue = nil
 }

@@ -338,7 +338,7 @@ func TestRemovedNodesTasksAreFree(t *testing.T) {
 		"running": {fsm.Shape{CPUMillis: 500}, 0, time.Hour},
 		// A renewal after the jump would make the attempts an hour old, and by default extend
 		// their lease: see TestRemovalWaitsForSupersededAttemptsWithExtensions.
-		"superseded": {fsm.Shape{CPUMillis: 500, RunTimeout: time.Hour, RetryLimit: 9, LostAfter: simLease}, time.Hour + simLease + fsm.RunTimeoutGrace, 0},
+		"superseded": {fsm.Shape{CPUMillis: 500, RunTimeout: time.Hour, RetryLimit: 9, LostAfter: simLease}, time.Hour + simLease + fsm.RunTimeoutGrace + fsm.RunTimerSlack, 0},
 	} {
 		for _, cut := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, cut off %v", name, cut), func(t *testing.T) {

@@ -101,6 +101,9 @@ func (w *Worker) serve(ctx context.Context) (welcomed bool, err error) {
 			if m.EndBatches {
 				w.endBatches()
 			}
+			if m.Checkpoint {
+				w.checkpoint("the node was drained, and stopped the task so that it resumes from its outputs")
+			}
 		case *protocol.Reported:
 			w.reported(s, m)
 		case *protocol.Refuse:
@@ -192,10 +195,15 @@ func (w *Worker) renewed(s *session, seq uint64, leaseTime int64) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.session == s {
-		w.extend(sent, leaseTime)
-		w.startWaiting()
+	if w.session != s {
+		return
 	}
+	if w.suspender != nil && !w.leased() {
+		s.close() // only a Welcome says which attempts may be thawed
+		return
+	}
+	w.extend(sent, leaseTime)
+	w.startWaiting()
 }
 
 // write sends renewals and reports until the session ends.

@@ -11,13 +11,40 @@ func (w *Worker) armTimeout(a *attempt) {
 	if a.runTimeout == 0 {
 		return
 	}
-	a.timeout = time.AfterFunc(a.runTimeout-w.cfg.Now().Sub(a.beganAt), func() {
+	wait := w.timeLeft(a)
+	if a.suspended {
+		wait = max(wait, w.lease/fenceParts) // what is left does not shrink
+	}
+	a.timeout = time.AfterFunc(wait, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if a.phase == running {
+		switch {
+		case a.phase != running || !a.exitedAt.IsZero() || a.runTimeout == 0 || a.killed():
+		case w.timeLeft(a) > time.Millisecond: // it has been suspended, or has got more time
+			w.armTimeout(a)
+		default:
 			a.end(fsm.EndTimeout, true)
 		}
 	})
+}
+
+func (w *Worker) timeLeft(a *attempt) time.Duration {
+	return a.runTimeout - w.clockOf(a).Sub(a.beganAt)
+}
+
+// TimeLeft returns how much longer the command may run. Suspended time does not count.
+// ok is false without a run timeout, and unless the command is running.
+func (r Run) TimeLeft() (left time.Duration, ok bool) {
+	if r.worker == nil {
+		return 0, false
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	a := r.attempt
+	if a.runTimeout == 0 || a.sandbox == nil || !a.exitedAt.IsZero() {
+		return 0, false
+	}
+	return max(0, r.worker.timeLeft(a)), true
 }
 
 // updateTimeout adopts the run timeout of a repeated assignment. The caller holds mu.

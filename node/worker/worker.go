@@ -19,6 +19,8 @@ type Worker struct {
 	group   sync.WaitGroup // one per running attempt
 	metrics metrics
 
+	suspender Suspender // the executor, if it is one
+
 	reportReady chan struct{} // capacity 1: something to report
 	watchFence  chan struct{} // capacity 1: the fence has something to watch
 	newLeader   chan struct{} // capacity 1: the leader has changed
@@ -31,6 +33,7 @@ type Worker struct {
 	until     time.Time       // end of the lease minus the margin; zero = none
 	granted   time.Time       // until, kept when the lease is lost: extensions count from here
 	leaseTime int64           // the state's time that came with granted
+	leases    uint64          // counts the times that a lease began
 	held      time.Time       // the executor's deadline
 
 	outlastUntil time.Time // what the executor was last told; see Outlaster
@@ -45,14 +48,15 @@ type Worker struct {
 	unreported  []*attempt              // ended, in order of their ends
 	reportTimer *time.Timer             // see deferReport
 	started     history
-	idle        chan struct{} // closed and replaced whenever an attempt ends or is forgotten
+	idle        chan struct{} // closed and replaced whenever an attempt ends or is forgotten, or a lease begins
 }
 
 // New makes a Worker that does nothing until Run.
 func New(cfg Config) *Worker {
 	cfg = cfg.withDefaults()
+	suspender, _ := cfg.Executor.(Suspender)
 	return &Worker{
-		cfg: cfg, metrics: newMetrics(cfg.Registerer),
+		cfg: cfg, suspender: suspender, metrics: newMetrics(cfg.Registerer),
 		reportReady: make(chan struct{}, 1), watchFence: make(chan struct{}, 1), newLeader: make(chan struct{}, 1),
 		ctx:    context.Background(), // replaced by Run, before anything can start
 		giveUp: func() {},
@@ -81,8 +85,8 @@ func (w *Worker) Run(ctx context.Context) error {
 	var fence sync.WaitGroup
 	fence.Go(func() { w.watchLease(ctx) })
 	err := w.sessions(ctx)
+	w.loseAll("the node stopped before the task was done")
 	cancel()
-	w.loseAll()
 	fence.Wait()
 	w.group.Wait()
 	return err
@@ -107,7 +111,7 @@ func (w *Worker) sessions(ctx context.Context) error {
 				// The state gave our attempts away: nothing of them may live
 				// when it counts us as alive again. Extended ones may still be ours.
 				if !refused.Keep || !w.loseLease() {
-					w.loseAll()
+					w.loseAll("the leader had declared its worker lost")
 					w.group.Wait()
 				}
 				if failed := w.cfg.Register(ctx); failed != nil {
@@ -143,39 +147,6 @@ func (w *Worker) LeaderChanged() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.giveUp()
-}
-
-// Drain ends the worker's work politely: it takes no new attempts, lets the
-// running ones go on for grace, then stops them (each with its own kill grace)
-// with EndShutdown, and returns when all ends are reported, or with ctx's
-// error. Tell the cluster first (fsm.DrainNode), otherwise it goes on
-// assigning what is turned down here.
-func (w *Worker) Drain(ctx context.Context, grace time.Duration) error {
-	return w.DrainExcept(ctx, grace, func(*fsm.Spec) bool { return false })
-}
-
-// DrainExcept is Drain, but leaves it to the caller to end the attempts that spare selects.
-func (w *Worker) DrainExcept(ctx context.Context, grace time.Duration, spare func(*fsm.Spec) bool) error {
-	w.mu.Lock()
-	w.draining = true
-	for _, a := range w.queue {
-		w.finish(a, fsm.AttemptResult{Reason: fsm.EndShutdown, Message: forcedMessage(fsm.EndShutdown)})
-	}
-	w.queue = nil
-	w.mu.Unlock()
-
-	graced, cancel := context.WithTimeout(ctx, grace)
-	defer cancel()
-	if w.await(graced, func() bool { return len(w.live) == 0 }) != nil {
-		w.mu.Lock()
-		for _, a := range w.live {
-			if !spare(a.spec) {
-				a.end(fsm.EndShutdown, true)
-			}
-		}
-		w.mu.Unlock()
-	}
-	return w.await(ctx, func() bool { return len(w.attempts) == 0 })
 }
 
 // Running is the number of sandboxes that live now.
@@ -250,7 +221,7 @@ func poke(c chan struct{}) {
 }
 
 type metrics struct {
-	running             prometheus.Gauge
+	running, suspended  prometheus.Gauge
 	ends                *prometheus.CounterVec
 	fences, sessionEnds prometheus.Counter
 }
@@ -258,15 +229,17 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) metrics {
 	m := metrics{
 		running: prometheus.NewGauge(prometheus.GaugeOpts{Name: "holdfast_worker_running", Help: "Attempts that run on this node."}),
+		suspended: prometheus.NewGauge(prometheus.GaugeOpts{Name: "holdfast_worker_suspended",
+			Help: "Attempts on this node that are frozen until a leader confirms them."}),
 		ends: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "holdfast_worker_ends_total",
 			Help: "Attempts that ended on this node, by reason."}, []string{"reason"}),
 		fences: prometheus.NewCounter(prometheus.CounterOpts{Name: "holdfast_worker_fences_total",
-			Help: "Times that this node killed its attempts because its lease ran out."}),
+			Help: "Times that this node's lease ran out."}),
 		sessionEnds: prometheus.NewCounter(prometheus.CounterOpts{Name: "holdfast_worker_session_ends_total",
 			Help: "Sessions with a leader that closed or failed to open."}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.running, m.ends, m.fences, m.sessionEnds)
+		reg.MustRegister(m.running, m.suspended, m.ends, m.fences, m.sessionEnds)
 	}
 	return m
 }

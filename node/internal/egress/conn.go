@@ -78,7 +78,13 @@ type ownedConn struct {
 func (p *proxy) own(conn net.Conn, closed func()) *ownedConn {
 	c := &ownedConn{Conn: conn}
 	stop := context.AfterFunc(p.ctx, c.abort)
+	// A frozen task must hold no transaction open, and nothing may be sent for it.
+	stopSuspension := context.AfterFunc(p.attempt.Active(), func() {
+		p.attempt.Disturb()
+		c.abort()
+	})
 	c.release = sync.OnceFunc(func() {
+		stopSuspension()
 		stop()
 		closed()
 	})

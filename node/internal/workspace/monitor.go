@@ -57,6 +57,8 @@ func (s *Service) look(now time.Time) bool {
 	for _, in := range running {
 		idle := in.life.Sessions == 0 && now.Sub(in.usedAt) >= in.Spec.IdleTimeout
 		switch {
+		case in.Suspended(): // it cannot be saved, and is not idle by choice
+			in.usedAt = now
 		case in.life.Closed() || in.autosaving || in.schedule.Pausing(now):
 		case idle && !in.life.Leaving():
 			in.step(idleEnding(in.Spec, now))

@@ -37,3 +37,12 @@ func (s *session) noteEnded(keys []protocol.Key) {
 		}
 	}
 }
+
+// toleranceOf returns what the leases grant an attempt, or zero for that of its shape.
+func (s *session) toleranceOf(task *fsm.TaskView) fsm.Tolerance {
+	state, ok := s.hub.cfg.State.(*fsm.State)
+	if !ok || s.leaseTime() == 0 {
+		return fsm.Tolerance{}
+	}
+	return state.ToleranceOf(task)
+}

@@ -74,7 +74,7 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 			if view, ok := s.hub.cfg.State.Task(c.Task); ok && s.current(view, c) {
 				assign.Items = append(assign.Items, protocol.Assignment{
 					Key: protocol.Key{Task: c.Task, Attempt: c.Attempt}, Spec: view.SpecBytes, Owner: view.Owner, StartedAt: view.StartedAt,
-					Follows: view.Follows,
+					Follows: view.Follows, Tolerance: s.toleranceOf(view),
 				})
 				size += len(view.SpecBytes) + len(view.Owner)
 			}

@@ -10,7 +10,7 @@
 // Let L be the lease and M the margin.
 //
 //  1. A worker that sends a renewal at s, and gets its acknowledgement, may
-//     run attempts until s + L - M by its own clock; then it kills them all.
+//     run attempts until s + L - M by its own clock; then it stops them all.
 //
 //  2. The leader that acknowledged received the renewal at r >= s, recorded r
 //     (Keeper.Heard), and only afterwards verified that a majority still
@@ -34,7 +34,7 @@
 //     follows clocks that are set.
 //
 // So whoever decides, the decision falls at least M after the worker began to
-// kill. M pays for the killing and for the drift between two clocks that run
+// stop them. M pays for the stopping and for the drift between two clocks that run
 // at the same rate to within some parts in a thousand: no clock is compared
 // with another, only durations are.
 //
@@ -43,7 +43,7 @@
 //
 // # Extensions
 //
-// An attempt may run E longer, where E is fsm.Shape.LeaseExtension of its
+// An attempt may run E longer, where E is fsm.Tolerance.Extension of its
 // committed start time and the committed state time that came with the last
 // acknowledgement. The state's time never falls, so this leader and any later
 // one compute an E that is at least the worker's, whatever their clocks say.
@@ -51,9 +51,35 @@
 // and an allowance for drift. Every expiry follows rules 2 to 5, and a lost
 // worker learns what it has lost (Welcome) before it gets a lease again.
 //
+// The leader sends the tolerance with the assignment. It follows from the task's shape,
+// its count of lost attempts and the feature level, of which none ever falls.
+//
 // The least tolerance of a workspace is part of its committed shape (MinLostAfter),
 // which no task has until every node knows the field. Stopping such a workspace
 // does not shorten the wait, because it can start again (fsm.State.MayRunAgain).
+//
+// # Suspension
+//
+// To stop an attempt is to freeze or to kill it. Either way it takes no step after
+// s + L - M + E, so the above holds as long as no replaced attempt is thawed.
+//
+//  7. A worker whose lease has run out takes a new one only from a Welcome. Its
+//     Hello, sent at s', lists every attempt that it holds, and is a renewal.
+//
+//  8. The leader records that renewal (rule 2) only while no expiry of the worker
+//     is in flight, and reads the state afterwards. By rules 4 and 5 every earlier
+//     expiry has then been applied, so the Welcome names each replaced attempt.
+//
+//  9. The worker kills those first, without a grace, and never moves the deadline
+//     of an attempt that it has killed. The others are still current, and by rules
+//     2 and 3 stay so until s' + L + E. Their new deadline counts from s', so a
+//     Welcome that was delayed thaws nothing.
+//
+// No rule bounds how late a loss is declared. A leader that follows an outage, or
+// has stood still itself, therefore gives workers more time to return (excuse).
+//
+// An operator who declares a lost node dead (fsm.DeclareDead) ends its extensions at
+// once. Their word then stands in for rule 1. Rules 7 to 9 hold regardless.
 //
 // # Who owns what
 //

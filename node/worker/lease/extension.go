@@ -37,7 +37,7 @@ func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry) (x extensions) {
 	for _, a := range slices.Concat(state.Running(id), state.Superseded(id)) {
 		var left time.Duration
 		if t, ok := state.Task(a.Task); ok && state.MayRunAgain(a.Task) && !e.ended[attempt{a.Task, a.Attempt}] {
-			if d := t.Shape.LeaseExtension(k.cfg.Duration, t.StartedAt, e.leaseTime); d > 0 {
+			if d := state.ToleranceOf(t).Extension(k.cfg.Duration, t.StartedAt, e.leaseTime); d > 0 {
 				left = d + d/driftParts - overdue
 			}
 		}

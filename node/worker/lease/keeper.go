@@ -65,6 +65,12 @@ type Keeper struct {
 	mu      sync.Mutex
 	office  context.Context // nil = not leading
 	entries map[fsm.NodeID]*entry
+
+	looksAt time.Time // when Run is to call due next; zero before the first call
+
+	hadLeader       bool
+	leaderlessSince time.Time     // zero while there is one
+	outage          time.Duration // before the latest leader
 }
 
 type entry struct {
@@ -78,6 +84,8 @@ type entry struct {
 	lost      bool             // as in Worker
 	leaseTime int64            // at least the highest that the worker was told
 	ended     map[attempt]bool // see Ended
+
+	excusedUntil time.Time // see excuse
 }
 
 // NewKeeper makes a Keeper that knows nobody until Run.
@@ -124,6 +132,7 @@ func (k *Keeper) Heard(node fsm.NodeID, incarnation uint64) error {
 		return ErrLost
 	}
 	e.heard = k.cfg.Now()
+	e.excusedUntil = time.Time{}
 	e.leaseTime = max(e.leaseTime, k.Time())
 	return nil
 }
@@ -152,7 +161,9 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 	k.forgetAll()
 	k.office = ctx
+	k.looksAt = time.Time{}
 	k.refresh()
+	k.excuseOutage()
 	k.mu.Unlock()
 	defer func() {
 		k.mu.Lock()
@@ -237,9 +248,16 @@ func (k *Keeper) due() (lost []loss, next time.Duration) {
 	defer k.mu.Unlock()
 	k.refresh()
 	now := k.cfg.Now()
+	stall := k.cfg.Duration / stallParts
+	if late := now.Sub(k.looksAt); !k.looksAt.IsZero() && late >= stall {
+		k.excuse(late + stall) // it may have stood still since its last look
+	}
 	next = time.Hour
 	for id, e := range k.entries {
-		left := k.cfg.Duration - now.Sub(e.heard)
+		if !e.idle {
+			next = min(next, stall)
+		}
+		left := max(k.cfg.Duration-now.Sub(e.heard), e.excusedUntil.Sub(now))
 		if left > 0 && !e.expiring {
 			next = min(next, left)
 			continue
@@ -254,6 +272,7 @@ func (k *Keeper) due() (lost []loss, next time.Duration) {
 		e.expiring = true
 		lost = append(lost, loss{Worker{Node: id, Incarnation: e.incarnation, Lost: e.lost}, x.keep})
 	}
+	k.looksAt = now.Add(next)
 	slices.SortFunc(lost, func(a, b loss) int { return cmp.Compare(a.Node, b.Node) })
 	return lost, next
 }

@@ -90,6 +90,8 @@ type Assignment struct {
 	StartedAt int64 `cbor:"4,keyasint,omitempty"`
 	// Follows is the task before this one in its batch. That was assigned earlier.
 	Follows fsm.TaskID `cbor:"100,keyasint,omitempty"`
+	// Tolerance, unless it is zero, replaces that of the spec's shape.
+	Tolerance fsm.Tolerance `cbor:"115,keyasint,omitzero"`
 }
 
 // Assign tells the worker what to start. Repeats are harmless.
@@ -112,6 +114,8 @@ type Revoke struct {
 	// EndBatches asks for the tasks of batches that have not begun. Only the worker knows
 	// which those are, so they are not superseded: it reports them with fsm.EndShutdown.
 	EndBatches bool `cbor:"100,keyasint,omitempty"`
+	// Checkpoint asks the worker to stop the tasks that resume from their outputs, in the same way.
+	Checkpoint bool `cbor:"115,keyasint,omitempty"`
 }
 
 // Report brings the ends of attempts. A worker has one unanswered Report at a

@@ -42,6 +42,15 @@ func (b *Book) begin(node fsm.NodeID, key protocol.Key) {
 	}
 }
 
+func (b *Book) resume(key protocol.Key) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if other, runs := b.live[key.Task]; runs {
+		b.overlaps = append(b.overlaps, fmt.Sprintf("%s: attempt %d was thawed beside attempt %d", key.Task, key.Attempt, other.Attempt))
+	}
+	b.live[key.Task] = key
+}
+
 func (b *Book) end(key protocol.Key) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -177,6 +186,8 @@ type process struct {
 	over   bool
 	exit   worker.Exit
 	done   chan struct{}
+
+	endsAt, frozenAt time.Time
 }
 
 func (p *process) arm(d time.Duration, exit worker.Exit) {
@@ -189,6 +200,7 @@ func (p *process) arm(d time.Duration, exit worker.Exit) {
 		p.finishLocked(exit)
 		return
 	}
+	p.endsAt = time.Now().Add(d)
 	p.timer = time.AfterFunc(d, func() { p.finish(exit) })
 }
 
