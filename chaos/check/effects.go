@@ -6,7 +6,7 @@ import (
 	"holdfast/chaos/history"
 )
 
-// checkOverlap: at most one attempt of a task runs at a time. The ledger is a
+// checkOverlap: at most one attempt of a task makes progress at a time. The ledger is a
 // file that all attempts append to: once an attempt has written, no earlier
 // one may.
 func checkOverlap(j *judge) func() Verdict {

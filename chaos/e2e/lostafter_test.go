@@ -10,8 +10,8 @@ import (
 	"holdfast/client"
 )
 
-// The sandboxes share one deadline, which must outlast the lease for one task
-// although another is killed.
+// Each sandbox has its own deadline: one task runs on, one is suspended, and one that
+// writes to the host is killed.
 func TestTaskOutlivesLossOfQuorum(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -22,6 +22,7 @@ func TestTaskOutlivesLossOfQuorum(t *testing.T) {
 	spec.LostAfter = client.Duration(time.Hour)
 	long := runOn(t, ctx, cl, c, survivor, spec)
 	short := runOn(t, ctx, cl, c, survivor, shell("short", forever))
+	writer := runOn(t, ctx, cl, c, survivor, newLedger(t).task("writer"))
 	effectsOf(t, ctx, l, 1)
 
 	kill(t, others...)
@@ -38,8 +39,10 @@ func TestTaskOutlivesLossOfQuorum(t *testing.T) {
 		return err
 	})
 	restart(t, ctx, c, others...)
-	reach(t, ctx, cl, short.ID, "retried", func(task *client.Task) bool { return task.Attempt > short.Attempt })
-	if task := reach(t, ctx, cl, long.ID, "running", running); task.Attempt != long.Attempt {
-		t.Errorf("the long task was retried: %s", describe(task))
+	reach(t, ctx, cl, writer.ID, "retried", func(task *client.Task) bool { return task.Attempt > writer.Attempt })
+	for _, before := range []*client.Task{long, short} {
+		if task := reach(t, ctx, cl, before.ID, "running", running); task.Attempt != before.Attempt {
+			t.Errorf("it was retried: %s", describe(task))
+		}
 	}
 }

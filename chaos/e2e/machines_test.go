@@ -1,4 +1,4 @@
-//go:build gvisor || interop
+//go:build gvisor || interop || chaos
 
 package e2e
 
@@ -42,7 +42,7 @@ func startMachinesWith(t *testing.T, opt cluster.Options) *machines {
 	ctx := bounded(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "served") }))
 	t.Cleanup(server.Close)
-	opt.Env = append(opt.Env, calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32")
+	opt.Env = append([]string{calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32"}, opt.Env...)
 	c := start(t, ctx, opt)
 	m := &machines{T: t, ctx: ctx, cluster: c, cl: dial(t, c), server: server.Listener.Addr().String()}
 	dir := t.TempDir()
