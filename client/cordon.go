@@ -23,6 +23,8 @@ type CordonRequest struct {
 type ReasonedDrainRequest struct {
 	Drain  bool   `json:"drain"`
 	Reason string `json:"reason,omitempty" maxLength:"256" doc:"One line, shown in listings; from feature level 5"`
+
+	Checkpoint bool `json:"checkpoint,omitempty" doc:"Stop the tasks with resume, each with its grace, so that they move; from feature level 7"`
 }
 
 // Cordon keeps new work off a node. What runs there stays. The reason may be empty.
@@ -38,6 +40,19 @@ func (c *Client) Uncordon(ctx context.Context, id string, opts ...CallOption) (*
 // DrainBecause is Drain with a reason, which may be empty.
 func (c *Client) DrainBecause(ctx context.Context, id, reason string, opts ...CallOption) (*Node, error) {
 	return mutateAs[Node](ctx, c, "drain node "+id, http.MethodPost, nodePath(id)+"/drain", ReasonedDrainRequest{Drain: true, Reason: reason}, opts)
+}
+
+// DrainAndCheckpoint is DrainBecause, and also moves the tasks with Resume: each gets
+// SIGTERM and its grace, and goes on elsewhere from its outputs.
+func (c *Client) DrainAndCheckpoint(ctx context.Context, id, reason string, opts ...CallOption) (*Node, error) {
+	req := ReasonedDrainRequest{Drain: true, Reason: reason, Checkpoint: true}
+	return mutateAs[Node](ctx, c, "drain node "+id, http.MethodPost, nodePath(id)+"/drain", req, opts)
+}
+
+// DeclareDead lets the work of a lost node start elsewhere at once. The caller promises that
+// the node runs nothing: if it is only cut off, its tasks run twice at the same time.
+func (c *Client) DeclareDead(ctx context.Context, id string, opts ...CallOption) (*Node, error) {
+	return mutateAs[Node](ctx, c, "declare node "+id+" dead", http.MethodPost, nodePath(id)+"/dead", nil, opts)
 }
 
 // ForgetGVisor accepts that a node no longer offers gVisor, which ends the problem gvisor_lost.

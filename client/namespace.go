@@ -25,6 +25,8 @@ type Quota struct {
 	MaxPriority         int64 `json:"max_priority,omitempty" minimum:"0" maximum:"100" doc:"Highest priority of a task"`
 	DefaultMaxCPUMillis int64 `json:"default_max_cpu_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Default of a task's max_cpu_millis"`
 	MaxCPUCeilingMillis int64 `json:"max_cpu_ceiling_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Highest max_cpu_millis of a task"`
+
+	DefaultLostAfter Duration `json:"default_lost_after,omitempty" doc:"Default of a task's lost_after; at most 24h"`
 }
 
 // NamespaceUsage is what counts against a Quota.
@@ -61,7 +63,12 @@ func (c *Client) SetQuota(ctx context.Context, name string, quota Quota, opts ..
 	put := func(body any) (*Namespace, error) {
 		return mutateAs[Namespace](ctx, c, "set the quota of namespace "+name, http.MethodPut, "/v1/namespaces/"+url.PathEscape(name)+"/quota", body, opts)
 	}
-	n, err := put(wholeQuota{quota, quota.MaxPriority, quota.DefaultMaxCPUMillis, quota.MaxCPUCeilingMillis})
+	whole := wholeQuota{quota, quota.MaxPriority, quota.DefaultMaxCPUMillis, quota.MaxCPUCeilingMillis, &quota.DefaultLostAfter}
+	n, err := put(whole)
+	if HasCode(err, CodeInvalid) && quota.DefaultLostAfter == 0 { // a server before 0.7.0 does not know the field
+		whole.DefaultLostAfter = nil
+		n, err = put(whole)
+	}
 	hasCaps := quota.MaxPriority != 0 || quota.DefaultMaxCPUMillis != 0 || quota.MaxCPUCeilingMillis != 0
 	if HasCode(err, CodeInvalid) && !hasCaps { // a server before 0.6.0 does not know the fields
 		return put(quota)
@@ -75,6 +82,8 @@ type wholeQuota struct {
 	MaxPriority         int64 `json:"max_priority"`
 	DefaultMaxCPUMillis int64 `json:"default_max_cpu_millis"`
 	MaxCPUCeilingMillis int64 `json:"max_cpu_ceiling_millis"`
+
+	DefaultLostAfter *Duration `json:"default_lost_after,omitempty"`
 }
 
 // DeleteNamespace deletes an empty namespace with its tokens, role bindings and

@@ -33,10 +33,13 @@ func (s *Shape) LeaseExtension(lease time.Duration, startedAt, renewedAt int64) 
 // waitForHome is how long a queued workspace waits for the node that has its unsaved changes.
 // By default that includes the time for which the node was lost while its attempts ran on.
 func (m *machine) waitForHome(t *task, home NodeID, since int64) time.Duration {
+	note, _ := NodeNotes.Get(m, string(home))
+	if note.Dead {
+		return 0
+	}
 	if t.shape.LostAfter != 0 {
 		return t.shape.LostAfter
 	}
-	note, _ := NodeNotes.Get(m, string(home))
 	if note.LostAt == 0 {
 		return homeWait
 	}

@@ -24,7 +24,10 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 	restarted := n.registered && n.desc.Incarnation != c.Node.Incarnation
 	m.noteGVisor(n, &c.Node)
 	if n.lost {
-		m.editNote(n, func(note *NodeNote) { note.LostAt = 0 })
+		m.editNote(n, func(note *NodeNote) {
+			note.LostAt = 0
+			note.Dead = false
+		})
 	}
 	n.desc = c.Node
 	n.registered, n.lost = true, false

@@ -77,6 +77,8 @@ func (c *PutNamespace) validate() error {
 	switch q := c.Quota; {
 	case min(q.QueuedTasks, q.CPUMillis, q.MemoryBytes, q.Weight, q.MaxPriority, q.DefaultMaxCPUMillis, q.MaxCPUCeilingMillis) < 0:
 		return fmt.Errorf("a quota must not be negative; use 0 for no limit")
+	case q.DefaultLostAfter < 0 || q.DefaultLostAfter > MaxLostAfter:
+		return fmt.Errorf("the default for --lost-after is %v, want up to %v, or 0 for none", q.DefaultLostAfter, MaxLostAfter)
 	case q.MaxPriority > maxPriority:
 		return fmt.Errorf("the highest priority is %d, want 1 to %d, or 0 for no limit", q.MaxPriority, maxPriority)
 	case max(q.DefaultMaxCPUMillis, q.MaxCPUCeilingMillis) > maxTaskCPUMillis:
@@ -88,6 +90,9 @@ func (c *PutNamespace) validate() error {
 }
 
 func (c *PutNamespace) featureLevel() uint32 {
+	if c.Quota.DefaultLostAfter != 0 {
+		return LongWorkLevel
+	}
 	if q := c.Quota; q.MaxPriority != 0 || q.DefaultMaxCPUMillis != 0 || q.MaxCPUCeilingMillis != 0 {
 		return capsLevel
 	}

@@ -28,6 +28,9 @@ type NodeNote struct {
 	Drain     *Closure `cbor:"3,keyasint,omitempty"` // nil for a drain from below CordonLevel
 	HadGVisor bool     `cbor:"4,keyasint,omitempty"` // an earlier registration offered it
 	LostAt    int64    `cbor:"5,keyasint,omitempty"` // while it is lost, if it kept attempts then
+
+	Dead       bool `cbor:"115,keyasint,omitempty"` // see DeclareDead
+	Checkpoint bool `cbor:"116,keyasint,omitempty"` // see CloseNode; it ends with the drain
 }
 
 // NodeNotes has a row for each node with something to note.
@@ -75,7 +78,10 @@ func (m *machine) closure(earlier *Closure, closed bool, reason string) *Closure
 }
 
 func (m *machine) noteDrain(n *node, reason string) {
-	m.editNote(n, func(note *NodeNote) { note.Drain = m.closure(note.Drain, n.draining, reason) })
+	m.editNote(n, func(note *NodeNote) {
+		note.Drain = m.closure(note.Drain, n.draining, reason)
+		note.Checkpoint = note.Checkpoint && n.draining
+	})
 }
 
 // noteGVisor remembers gVisor while a node's registration lacks it, as at each shutdown.
@@ -104,6 +110,16 @@ type CloseNode struct {
 	Drain  bool   `cbor:"2,keyasint,omitempty"` // otherwise it is about the cordon
 	Closed bool   `cbor:"3,keyasint,omitempty"`
 	Reason string `cbor:"4,keyasint,omitempty"`
+
+	// Checkpoint has a drain stop the tasks that resume from their outputs, so that they move.
+	Checkpoint bool `cbor:"115,keyasint,omitempty"`
+}
+
+func (c *CloseNode) featureLevel() uint32 {
+	if c.Checkpoint {
+		return LongWorkLevel
+	}
+	return CordonLevel
 }
 
 func (c *CloseNode) validate() error { return errors.Join(c.Node.validate(), ValidateReason(c.Reason)) }
@@ -116,6 +132,9 @@ var CmdCloseNode = DefineCommand(130, "close_node", CordonLevel, func(tx *Tx, c 
 	}
 	if c.Drain {
 		n.draining = c.Closed
+		if c.Checkpoint {
+			tx.editNote(n, func(note *NodeNote) { note.Checkpoint = true })
+		}
 		tx.noteDrain(n, c.Reason)
 	} else {
 		tx.editNote(n, func(note *NodeNote) { note.Cordon = tx.closure(note.Cordon, c.Closed, c.Reason) })

@@ -1,5 +1,7 @@
 package fsm
 
+import "time"
+
 // unlimited is the headroom without a quota.
 const unlimited = 1<<31 - 1
 
@@ -14,6 +16,8 @@ type Quota struct {
 	// The default and the ceiling of Spec.MaxCPUMillis.
 	DefaultMaxCPUMillis int64 `cbor:"101,keyasint,omitempty"`
 	MaxCPUCeilingMillis int64 `cbor:"102,keyasint,omitempty"`
+
+	DefaultLostAfter time.Duration `cbor:"115,keyasint,omitempty"` // of Shape.LostAfter
 }
 
 // capsLevel is the feature level of a quota's caps on single tasks.

@@ -51,6 +51,8 @@ type Config struct {
 	Log LogConfig `yaml:"log"`
 	// Drain is how long a stopping node lets running tasks finish.
 	Drain Duration `yaml:"drain"`
+	// StopLimit is how much longer it waits for tasks that are within their own grace, or are storing their files.
+	StopLimit Duration `yaml:"stop_limit"`
 	// Lease is how long a silent worker keeps its attempts.
 	Lease Duration `yaml:"lease"`
 	// StallLimit is how long one write of the log may take before a
@@ -164,6 +166,7 @@ func Defaults() Config {
 		OutputBytes: 10 << 30,
 		Log:         LogConfig{Level: "info", Format: "text", MaxMiB: 64, Keep: 5},
 		Drain:       Duration(30 * time.Second),
+		StopLimit:   Duration(2 * time.Hour), // the longest grace, and as long again for the upload
 		Lease:       Duration(3 * time.Second),
 		StallLimit:  Duration(2 * time.Second),
 		Voters:      5,
@@ -281,6 +284,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	number("SANDBOX_UID_COUNT", func(n int64) { c.Sandbox.UIDCount = int(n) })
 	number("VOTERS", func(n int64) { c.Voters = int(n) })
 	duration("DRAIN", &c.Drain)
+	duration("STOP_LIMIT", &c.StopLimit)
 	duration("LEASE", &c.Lease)
 	duration("STALL_LIMIT", &c.StallLimit)
 	duration("STABLE", &c.Stable)
@@ -361,6 +365,9 @@ func (c *Config) Validate() error {
 	if d := time.Duration(c.Lease); d < 500*time.Millisecond || d >= fsm.RemoveGrace {
 		// Longer, and a removed worker could still run what another was given.
 		bad("lease", "%v: want 500ms to less than %v; to outlast longer outages, give tasks --lost-after", d, fsm.RemoveGrace)
+	}
+	if d := time.Duration(c.StopLimit); d < 0 || d > 24*time.Hour {
+		bad("stop_limit", "%v: want 0s to 24h", d)
 	}
 	if d := time.Duration(c.Drain); d < 0 || d > 24*time.Hour {
 		bad("drain", "%v: want 0s to 24h", d)

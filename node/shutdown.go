@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,9 +23,10 @@ const (
 )
 
 // StopTimeout is the longest that Run takes to stop a node with this configuration. A
-// service manager should wait longer than that before it kills the node.
+// service manager should wait longer than that before it kills the node. The node
+// asks systemd for the time that it needs.
 func (c Config) StopTimeout() time.Duration {
-	return time.Duration(c.Drain) + 2*reportPatience + workspace.MaxDrainExtension
+	return time.Duration(c.Drain+c.StopLimit) + 2*reportPatience + workspace.MaxDrainExtension
 }
 
 // Shutdown ends the node politely: no new tasks, leadership moves first,
@@ -70,6 +72,11 @@ func (n *Node) drain(ctx context.Context) {
 	grace := time.Duration(n.cfg.Drain)
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
+	n.work.Go(func() {
+		if err := extendStopTimeout(bounded, os.Getenv("NOTIFY_SOCKET")); err != nil {
+			n.log.Warn("could not ask systemd for more time to stop", "error", err)
+		}
+	})
 	if !n.workerOnly() {
 		n.work.Go(func() { retryHandOver(bounded, n.group.Leader, n.handOver) })
 	}
@@ -80,6 +87,11 @@ func (n *Node) drain(ctx context.Context) {
 		select {
 		case <-time.After(max(grace+reportPatience-time.Since(began), time.Second)):
 		case <-bounded.Done():
+			return
+		}
+		if n.worker.Finishing() {
+			n.log.Info("waiting for tasks that are within their grace or are storing their files", "running", n.runningTasks(), "stop_limit", time.Duration(n.cfg.StopLimit))
+			awaitFinishing(bounded, time.Duration(n.cfg.StopLimit), n.worker.Finishing)
 		}
 	})
 	if err := n.worker.DrainExcept(bounded, grace, workspace.KeepsMemory); err != nil {

@@ -107,7 +107,10 @@ func TestSystemdUnit(t *testing.T) {
 	if drain := time.Duration(node.Defaults().Drain); err != nil || stop < drain+20*time.Second {
 		t.Errorf("systemd kills the node after %v (%v), and it drains for %v", stop, err, drain)
 	}
-	if longest := node.Defaults().StopTimeout(); stop <= longest {
+	if unit["NotifyAccess"] != "main" {
+		t.Error("the node cannot ask systemd for the time of its stop_limit")
+	}
+	if longest := node.Defaults().StopTimeout() - time.Duration(node.Defaults().StopLimit); stop <= longest {
 		t.Errorf("systemd kills the node after %v, and it may save memory for %v", stop, longest)
 	}
 	for _, controller := range []string{"cpu", "io", "memory", "pids"} {

@@ -48,7 +48,8 @@ func (w *Worker) checkpoint(why string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, a := range w.live {
-		if a.spec.Resume && a.forced == fsm.EndNone && a.exitedAt.IsZero() {
+		resumes := a.spec.Resume && a.spec.Shape.OnLost == fsm.OnLostRetry
+		if resumes && a.forced == fsm.EndNone && a.exitedAt.IsZero() {
 			a.end(fsm.EndShutdown, true)
 			a.why = why
 			a.unwanted = false // its outputs are the checkpoint

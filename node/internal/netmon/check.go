@@ -68,6 +68,15 @@ func (s *Service) ping(ctx context.Context, node string) (v validity, err error)
 	return v, err
 }
 
+// Responds reports whether a node responds to this one now.
+func (s *Service) Responds(ctx context.Context, node string) bool {
+	const timeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_, err := s.ping(ctx, node)
+	return err == nil
+}
+
 // connect opens a connection and closes it without sending a request.
 func connect(ctx context.Context, to notify.Endpoint) (validity, error) {
 	conn, err := to.Dial(ctx)

@@ -34,6 +34,9 @@ func holdToCaps(n fsm.Namespace, spec *fsm.Spec, prefix string) *problem.Error {
 	if spec.Shape.Priority == defaultPriority {
 		spec.Shape.Priority = n.Quota.CapPriority(defaultPriority)
 	}
+	if spec.Shape.LostAfter == 0 {
+		spec.Shape.LostAfter = n.Quota.DefaultLostAfter
+	}
 	if spec.MaxCPUMillis == 0 && n.Quota.DefaultMaxCPUMillis > int64(spec.Shape.CPUMillis) {
 		spec.MaxCPUMillis = uint32(n.Quota.DefaultMaxCPUMillis)
 	}

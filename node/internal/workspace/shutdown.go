@@ -84,6 +84,7 @@ func (s *Service) Drain(ctx context.Context, grace time.Duration) {
 		s.shutDownAll(grace / 2)
 		giveUp, over := clock.observe(time.Now(), s.drainStatus())
 		if over {
+			s.giveUpMemory(errMemoryNotSaved) // a final save that is under way may finish, but is not repeated
 			return
 		}
 		if giveUp {

@@ -87,8 +87,9 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 			assign.Items, size = assign.Items[:0], 0
 		}
 	}
-	if s.mustEndBatches() {
-		if err := s.send(&protocol.Revoke{EndBatches: true}); err != nil {
+	vacate := protocol.Revoke{EndBatches: s.mustEndBatches(), Checkpoint: s.mustCheckpoint()}
+	if vacate.EndBatches || vacate.Checkpoint {
+		if err := s.send(&vacate); err != nil {
 			return broken(err)
 		}
 	}
@@ -105,6 +106,16 @@ func (s *session) mustEndBatches() bool {
 		view, ok := state.Task(a.Task)
 		return ok && view.Follows != 0
 	})
+}
+
+// mustCheckpoint reports whether the node's drain moves the tasks that resume from their outputs.
+func (s *session) mustCheckpoint() bool {
+	state, ok := s.hub.cfg.State.(*fsm.State)
+	if !ok {
+		return false
+	}
+	note, _ := fsm.NodeNotes.Get(state, string(s.peer))
+	return note.Checkpoint
 }
 
 // current reports whether the state still holds the attempt of a change.

@@ -54,7 +54,7 @@ func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry) (x extensions) {
 }
 
 func (x extensions) err() error {
-	return fmt.Errorf("%w: wait up to %v, or cancel %v", ErrExtended, x.last.Truncate(time.Second)+time.Second, x.keep[:min(len(x.keep), 10)])
+	return fmt.Errorf("%w: wait up to %v, cancel %v, or, if the node is switched off, run holdfast nodes declare-dead", ErrExtended, x.last.Truncate(time.Second)+time.Second, x.keep[:min(len(x.keep), 10)])
 }
 
 // Time returns the value from which a worker computes its extensions. Read it

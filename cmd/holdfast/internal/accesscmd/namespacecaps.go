@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -17,6 +18,7 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	priority := f.Int64("max-priority", 0, "highest --priority of a task; at 50 nobody overtakes ordinary work, and 0 is no limit")
 	f.Float64("default-max-cpus", 0, "the --max-cpus of a task that gives none; 0 keeps it to its --cpus")
 	f.Float64("max-cpus-ceiling", 0, "highest --max-cpus of a task; 0 is no limit")
+	lostAfter := f.Duration("default-lost-after", 0, "the --lost-after of a task that gives none; 0 goes by its age")
 	setCPUs := func(name string, millis *int64) error {
 		cpus, _ := f.GetFloat64(name) // defined above
 		if inRange := cpus >= 0.01 && cpus <= 1024; cpus != 0 && !inRange {
@@ -34,6 +36,12 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 		if f.Changed("max-priority") {
 			q.MaxPriority = *priority
 		}
+		if *lostAfter < 0 || *lostAfter > 24*time.Hour {
+			return cli.Usagef("--default-lost-after must be from 0 to 24h")
+		}
+		if f.Changed("default-lost-after") {
+			q.DefaultLostAfter = client.Duration(*lostAfter)
+		}
 		return cmp.Or(setCPUs("default-max-cpus", &q.DefaultMaxCPUMillis), setCPUs("max-cpus-ceiling", &q.MaxCPUCeilingMillis))
 	}
 }
@@ -48,6 +56,9 @@ func describeCaps(q client.Quota) string {
 	}
 	if q.MaxCPUCeilingMillis > 0 {
 		caps = append(caps, fmt.Sprintf("max-cpus up to %g", float64(q.MaxCPUCeilingMillis)/1000))
+	}
+	if q.DefaultLostAfter > 0 {
+		caps = append(caps, fmt.Sprintf("lost-after %v by default", time.Duration(q.DefaultLostAfter)))
 	}
 	return strings.Join(caps, ", ")
 }

@@ -49,13 +49,13 @@ func NodesCmd(a *cli.App) *cobra.Command {
 	c.AddCommand(list, get,
 		drainCmd(a, "drain", "Stop scheduling on nodes; running tasks continue and workspaces move", true),
 		drainCmd(a, "undrain", "Resume scheduling on drained nodes", false),
-		removeNodeCmd(a))
+		declareDeadCmd(a), removeNodeCmd(a))
 	c.AddCommand(cordonCmds(a)...)
 	return c
 }
 
 func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
-	var wait bool
+	var wait, checkpoint bool
 	var reason string
 	c := &cobra.Command{
 		Use: name + " NODE...", Short: short, Args: cli.SomeIDs, ValidArgsFunction: completeNodes(a),
@@ -63,6 +63,9 @@ func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.With(func(cl *client.Client) error {
 				set := func(id string) (*client.Node, error) {
+					if checkpoint {
+						return cl.DrainAndCheckpoint(c.Context(), id, reason)
+					}
 					if drain {
 						return cl.DrainBecause(c.Context(), id, reason)
 					}
@@ -93,8 +96,9 @@ func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 	}
 	if drain {
 		c.Flags().BoolVar(&wait, "wait", false, "return when the nodes' tasks have finished and their workspaces are saved")
+		c.Flags().BoolVar(&checkpoint, "checkpoint", false, "also move tasks with --resume: each gets SIGTERM now, and then its --grace")
 		c.Flags().StringVar(&reason, "reason", "", reasonUsage)
-		c.Example += "\n  holdfast nodes drain --wait --reason 'new disk' NODE"
+		c.Example += "\n  holdfast nodes drain --wait --reason 'new disk' NODE\n  holdfast nodes drain --wait --checkpoint NODE"
 	}
 	return c
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	actionTimeout  = 3 * time.Minute
-	stopTimeout    = 690 * time.Second // the unit's, for the actions that stop a node
+	stopTimeout    = 690*time.Second + 2*time.Hour // the unit's and the default stop_limit, for the actions that stop a node
 	cleanupTimeout = 15 * time.Second
 )
 

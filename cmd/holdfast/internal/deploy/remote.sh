@@ -58,8 +58,8 @@ stop() {
     while p=$(pid); [ "$p" != 0 ]; do
       case $ticks in
       0) kill "$p" || true ;;
-      3450) kill -9 "$p" || true ;; # after 690 s, like the unit
-      3500) fail "process $p does not exit" ;;
+      39450) kill -9 "$p" || true ;; # after the unit's 690 s and the default stop_limit
+      39500) fail "process $p does not exit" ;;
       esac
       ticks=$((ticks + 1))
       sleep 0.2

@@ -64,7 +64,7 @@ func (h Host) split(sshIP string) (server, worker Host, err error) {
 	worker.Advertise = net.JoinHostPort(address, strconv.FormatUint(number+1, 10))
 	worker.Config = map[string]any{"reserved_memory_bytes": serverMemoryBytes}
 	for key, value := range h.Config {
-		if key == "sandbox" || key == "drain" || slices.Contains(workerKeys, key) {
+		if key == "sandbox" || key == "drain" || key == "stop_limit" || slices.Contains(workerKeys, key) {
 			worker.Config[key] = value
 		}
 	}

@@ -13,6 +13,8 @@ var releasedUnits = []string{
 	"db7b4f81e9c19a95bb5244d497db8c3db55a30c7518413b3fc001dc197349b10", // before 0.5.0
 	"b1821fccefcdaf66e714b0175fa4da63f304839690f3d00e7ee279daa3bd1111", // 0.5.0
 	"2065318bc9214a3f279bf32e54a63c59b337e933ecb7c346ddfdeca1432e5848", // 0.5.0, of a separate worker
+	"9d90f01a7a61de24f426f59bd8532d245f39425d78a919ad05f29c0fdab2c549", // 0.6.0
+	"10a206381a9dc6d01c971a27d4ef3b39906d0ca5b2e4e58d3f8b7df739396b61", // 0.6.0, of a separate worker
 }
 
 // updateUnit replaces the unit of an earlier release, unless the operator has edited it.

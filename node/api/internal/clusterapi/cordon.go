@@ -47,11 +47,14 @@ func (s *Routes) closeNode(ctx context.Context, c *core.Call, key string, cmd fs
 	if cmd.Reason != "" {
 		c.Target += fmt.Sprintf(" reason=%q", cmd.Reason)
 	}
-	feature := "a cordon"
+	feature, level := "a cordon", uint32(fsm.CordonLevel)
 	if cmd.Drain {
 		feature = "the reason for a drain"
 	}
-	if err := s.state.RequireLevel(fsm.CordonLevel, feature).Err(); err != nil {
+	if cmd.Checkpoint {
+		feature, level = "a drain with checkpoints", fsm.LongWorkLevel
+	}
+	if err := s.state.RequireLevel(level, feature).Err(); err != nil {
 		return nil, err
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdCloseNode, key, cmd)

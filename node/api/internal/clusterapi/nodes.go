@@ -27,7 +27,7 @@ func (s *Routes) registerNodes(server *core.Server) {
 	}, s.getNode)
 	core.Register(server, core.Operation{
 		ID: "drain-node", Method: http.MethodPost, Path: "/v1/nodes/{id}/drain", Tag: "nodes", Mutation: true,
-		Summary: "Drain or undrain a node", Description: "Running tasks continue. Workspaces are saved and move.",
+		Summary: "Drain or undrain a node", Description: "Running tasks continue, unless checkpoint moves them. Workspaces are saved and move.",
 		MaxBody: 4 << 10, Body: client.ReasonedDrainRequest{},
 		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 	}, s.drainNode)
@@ -98,8 +98,9 @@ type drainInput struct {
 func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*core.Reply[client.Node], error) {
 	c.Target = in.ID
 	var req struct {
-		Drain  *bool  `json:"drain"`
-		Reason string `json:"reason"`
+		Drain      *bool  `json:"drain"`
+		Reason     string `json:"reason"`
+		Checkpoint bool   `json:"checkpoint"`
 	}
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
@@ -108,8 +109,14 @@ func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*
 		return nil, problem.InvalidAt("body.drain", "is missing: want true or false")
 	}
 	c.Target = fmt.Sprintf("%s drain=%t", in.ID, *req.Drain)
-	if req.Reason != "" {
-		return s.closeNode(ctx, c, in.Key, fsm.CloseNode{Node: fsm.NodeID(in.ID), Drain: true, Closed: *req.Drain, Reason: req.Reason})
+	if req.Checkpoint {
+		if !*req.Drain {
+			return nil, problem.InvalidAt("body.checkpoint", "needs drain to be true")
+		}
+		c.Target += " checkpoint=true"
+	}
+	if req.Reason != "" || req.Checkpoint {
+		return s.closeNode(ctx, c, in.Key, fsm.CloseNode{Node: fsm.NodeID(in.ID), Drain: true, Closed: *req.Drain, Reason: req.Reason, Checkpoint: req.Checkpoint})
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDrainNode, in.Key, fsm.DrainNode{Node: fsm.NodeID(in.ID), Drain: *req.Drain})
 	if err != nil {

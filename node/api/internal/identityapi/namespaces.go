@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -38,7 +39,7 @@ func (s *Routes) registerNamespaces(server *core.Server) {
 
 func (s *Routes) namespaceView(n fsm.Namespace) client.Namespace {
 	return client.Namespace{
-		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: client.Quota(n.Quota), Usage: client.NamespaceUsage(s.state.NamespaceUsage(n.Name)),
+		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: showQuota(n.Quota), Usage: client.NamespaceUsage(s.state.NamespaceUsage(n.Name)),
 	}
 }
 
@@ -69,7 +70,7 @@ func (s *Routes) createNamespace(ctx context.Context, c *core.Call, in *core.Bod
 	if grade.Reserved(req.Name) {
 		return nil, problem.InvalidAt("body.name", "is reserved for the security grade: choose another name")
 	}
-	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: req.Name, Quota: fsm.Quota(req.Quota)})
+	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: req.Name, Quota: storedQuota(req.Quota)})
 }
 
 func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyInput) (*core.Reply[client.Namespace], error) {
@@ -82,11 +83,12 @@ func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyIn
 		MaxPriority:         old.Quota.MaxPriority,
 		DefaultMaxCPUMillis: old.Quota.DefaultMaxCPUMillis,
 		MaxCPUCeilingMillis: old.Quota.MaxCPUCeilingMillis,
+		DefaultLostAfter:    client.Duration(old.Quota.DefaultLostAfter),
 	}
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
 	}
-	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: in.Name, Quota: fsm.Quota(quota), Update: true})
+	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: in.Name, Quota: storedQuota(quota), Update: true})
 }
 
 func (s *Routes) putNamespace(ctx context.Context, c *core.Call, key string, cmd fsm.PutNamespace) (*core.Reply[client.Namespace], error) {
@@ -104,4 +106,18 @@ func (s *Routes) deleteNamespace(ctx context.Context, c *core.Call, in *core.Nam
 	c.Target = in.Name
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDeleteNamespace, in.Key, fsm.DeleteNamespace{Name: in.Name})
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, err
+}
+
+func storedQuota(q client.Quota) fsm.Quota {
+	return fsm.Quota{
+		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
+		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: time.Duration(q.DefaultLostAfter),
+	}
+}
+
+func showQuota(q fsm.Quota) client.Quota {
+	return client.Quota{
+		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
+		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: client.Duration(q.DefaultLostAfter),
+	}
 }
