@@ -48,6 +48,7 @@ type attempt struct {
 	why        string        // replaces forcedMessage
 	graceEnds  time.Time     // by time.Now, as the sandbox counts it
 	graceful   bool          // SIGTERM first; only until somebody kills
+	keeping    bool          // it has failed to store its result
 	superseded bool          // the state no longer holds it
 	unwanted   bool          // lost, superseded or in the way of a shutdown, whatever came first
 
@@ -219,7 +220,7 @@ func (w *Worker) supersede(a *attempt, graceful bool) {
 			w.cfg.Logger.Warn("killing an attempt that the leader has given up", "task", a.key.Task, "attempt", a.key.Attempt, "suspended", a.suspended)
 		}
 		a.superseded = true
-		a.end(fsm.EndCancelled, graceful)
+		a.end(fsm.EndCancelled, graceful && !a.keeping)
 	}
 }
 

@@ -39,6 +39,7 @@ func (r Run) MayRetry() bool {
 	r.worker.mu.Lock()
 	defer r.worker.mu.Unlock()
 	outage := r.attempt.deadline != nil && r.worker.hadOutage(r.attempt)
+	r.attempt.keeping = true
 	return !r.attempt.unwanted && (inTime || outage)
 }
 

@@ -9,9 +9,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client/blob"
 	"holdfast/fsm"
@@ -21,8 +18,6 @@ import (
 )
 
 const exitOutputsFailed = 125 // as when the CLI itself fails
-
-const retryPause = time.Second
 
 // prepareOutput creates an output's parents, and itself if it ends in a slash. An
 // input's link that leads nowhere in the working directory makes way.
@@ -82,14 +77,15 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 		}
 		archive = blob.Bytes(make([]byte, 1024)) // an empty tar, for the tasks that depend on this one
 	}
-	err := keepTrying(ctx, a.Host.Log.With("task", a.Key.Task), a.MayRetry, func() error { return saveOutputs(ctx, a, archive) })
+	err := storeOrKeep(ctx, a, archive)
 	if err != nil {
 		note("the outputs were not stored: " + err.Error())
 	} else if skipped.Count > 0 {
 		note("outputs: " + skipped.String())
 	}
+	cutShort := fixable(err) && a.KeepsFor() > 0 // as by a shutdown
 	switch {
-	case succeeded && blobs.Temporary(err):
+	case succeeded && (blobs.Temporary(err) || cutShort):
 		exit.Reason = fsm.EndLost
 	case succeeded && err != nil:
 		exit.Code = exitOutputsFailed
@@ -103,22 +99,4 @@ func saveOutputs(ctx context.Context, a *attempt.Attempt, archive blob.Source) e
 	}
 	_, err = recordOutputs.Call(ctx, a, digest)
 	return blobs.TransferFailure(err)
-}
-
-// keepTrying outlasts an outage of the servers or the bucket, for the attempt's
-// tolerance. Each try already retries for a while, and sends only what is missing.
-func keepTrying(ctx context.Context, log hclog.Logger, mayRetry func() bool, save func() error) error {
-	err := save()
-	for tries := 1; blobs.Temporary(err) && mayRetry(); tries++ {
-		if tries == 1 {
-			log.Warn("keeping a finished task's outputs until they can be stored", "error", err)
-		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-			return err
-		}
-		err = save()
-	}
-	return err
 }

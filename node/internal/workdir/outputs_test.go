@@ -3,11 +3,10 @@ package workdir
 import (
 	"context"
 	"errors"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"holdfast/node/internal/blobs"
 	"holdfast/node/worker"
@@ -16,6 +15,7 @@ import (
 func TestOutputsOutlastAnOutage(t *testing.T) {
 	down := blobs.TransferFailure(errors.New("no leader is known"))
 	overQuota := blobs.TransferFailure(&worker.SpecError{Err: errors.New("over quota")})
+	tooLarge := blameFiles(func(io.Writer) error { return errors.New("too large") })(io.Discard)
 	const never = 24 * time.Hour
 	for name, c := range map[string]struct {
 		failure        error
@@ -23,23 +23,24 @@ func TestOutputsOutlastAnOutage(t *testing.T) {
 		want           error
 		wantAfter      time.Duration
 	}{
-		"within the tolerance": {down, 130 * time.Second, never, nil, 130 * time.Second},
-		"beyond it":            {down, never, never, down, time.Hour},
-		"killed meanwhile":     {down, never, time.Minute, down, time.Minute},
-		"a final refusal":      {overQuota, time.Minute, never, overQuota, 0},
+		"within the tolerance":   {down, 130 * time.Second, never, nil, 130 * time.Second},
+		"beyond it":              {down, never, never, down, time.Hour},
+		"killed meanwhile":       {down, never, time.Minute, down, time.Minute},
+		"a quota that is raised": {overQuota, time.Minute, never, nil, time.Minute},
+		"bad files":              {tooLarge, time.Minute, never, tooLarge, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.killed)
 			defer cancel()
 			began := time.Now()
 			mayRetry := func() bool { return time.Since(began) < time.Hour }
-			err := keepTrying(ctx, hclog.NewNullLogger(), mayRetry, func() error {
+			err := keepTrying(ctx, mayRetry, func(error) {}, func() error {
 				if time.Since(began) < c.outage {
 					return c.failure
 				}
 				return nil
 			})
-			if !errors.Is(err, c.want) || time.Since(began) != c.wantAfter {
+			if late := time.Since(began) - c.wantAfter; !errors.Is(err, c.want) || late < 0 || late > maxRetryPause {
 				t.Errorf("%s: %v after %v", name, err, time.Since(began))
 			}
 		})

@@ -1,0 +1,104 @@
+package workdir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"holdfast/client/blob"
+	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/outcome"
+)
+
+// This file keeps the outputs that cannot be stored yet. Their attempt goes on holding its
+// reservation, so they count against its namespace as the running command did.
+
+// The pause between tries is a tenth of the wait so far, within these bounds, because each reads all outputs.
+const (
+	minRetryPause = time.Second
+	maxRetryPause = 15 * time.Second
+)
+
+var keepingOutputs = outcome.Define(outcome.Activity{
+	Code:    "outputs_waiting",
+	Summary: "Finished tasks{subjects} cannot store their outputs, which are kept on {nodes} for now.",
+	Next:    "Fix the cause, such as a full quota; the outputs are then stored by themselves. 'holdfast get TASK' says for how long they are kept.",
+	After:   minRetryPause,
+})
+
+// badOutputsError is a fault of the files themselves, which nobody can fix any more.
+type badOutputsError struct{ error }
+
+// storeOrKeep stores an archive, and says what the attempt waits for while that fails.
+func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) error {
+	var failure atomic.Pointer[string]
+	hide := a.Show(func(s *attempt.Status) {
+		if text := failure.Load(); text != nil {
+			s.Waiting = *text
+		}
+	})
+	defer hide()
+	subject := fmt.Sprintf("%s/%s", fsm.NamespaceName(a.Spec.Shape.Namespace), a.Key.Task)
+	defer a.Host.Outcomes.Report(keepingOutputs, subject, nil)
+	onFailure := func(err error) {
+		until := time.Now().Add(max(0, a.KeepsFor())).UTC().Format("2006-01-02 15:04 MST")
+		text := fmt.Sprintf("the command has ended, and its outputs are kept until %s, but cannot be stored yet: %v", until, err)
+		if failure.Swap(&text) == nil {
+			a.Host.Log.Warn("keeping a finished task's outputs until they can be stored", "task", a.Key.Task, "error", err)
+		}
+		a.Host.Outcomes.Report(keepingOutputs, subject, err)
+	}
+	return keepTrying(ctx, a.MayRetry, onFailure, func() error { return saveOutputs(ctx, a, blameFiles(archive)) })
+}
+
+// keepTrying repeats a save while mayRetry allows. Each try sends only what is missing.
+func keepTrying(ctx context.Context, mayRetry func() bool, onFailure func(error), save func() error) error {
+	began := time.Now()
+	for {
+		err := save()
+		if !fixable(err) || ctx.Err() != nil || !mayRetry() {
+			return err
+		}
+		onFailure(err)
+		select {
+		case <-time.After(min(max(time.Since(began)/10, minRetryPause), maxRetryPause)):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+func fixable(err error) bool { return err != nil && !errors.As(err, new(badOutputsError)) }
+
+// blameFiles marks the errors of an archive that come neither from its writer nor from the node.
+func blameFiles(archive blob.Source) blob.Source {
+	return func(w io.Writer) error {
+		destination := &watchedWriter{w: w}
+		err := archive(destination)
+		if err == nil || destination.failed || nodeIsShort(err) {
+			return err
+		}
+		return badOutputsError{err}
+	}
+}
+
+func nodeIsShort(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return errno.Temporary() || errno == syscall.ENOMEM || errno == syscall.ENOSPC || errno == syscall.EIO
+}
+
+type watchedWriter struct {
+	w      io.Writer
+	failed bool
+}
+
+func (w *watchedWriter) Write(p []byte) (int, error) {
+	n, err := w.w.Write(p)
+	w.failed = w.failed || err != nil
+	return n, err
+}
