@@ -32,7 +32,7 @@ type TaskSpec struct {
 
 	Volumes []VolumeMount `json:"volumes,omitempty" maxItems:"8" doc:"Volumes to mount"`
 
-	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, at most 24h; default a tenth of its age, from the lease (45s for a workspace) up to 5m"`
+	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, before it is suspended and may be replaced; at most 24h. The default is its namespace's, or a tenth of its age, from the lease (45s for a workspace) up to 1h"`
 
 	Inputs    []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Files and directories to place in /work, which becomes the working directory. Each has one of path, blob and task, and they may not overwrite each other's files"`
 	Outputs   []string `json:"outputs,omitempty" maxItems:"64" doc:"Paths or patterns in /work that are stored before the task can succeed"`

@@ -9,7 +9,7 @@ import (
 )
 
 func lostAfterFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
-	d := f.Duration("lost-after", 0, "how long to keep running during an outage (default a tenth of its age, 3s to 5m; at least 45s for a workspace)")
+	d := f.Duration("lost-after", 0, "how long to keep running during an outage (default a tenth of its age, 3s to 1h; at least 45s for a workspace)")
 	return func(t *client.TaskSpec) error {
 		if *d < 0 {
 			return errors.New("--lost-after: must not be negative")
