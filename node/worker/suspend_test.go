@@ -110,12 +110,14 @@ func TestRerunToleratesMore(t *testing.T) {
 func TestDeclaringANodeDeadEndsTheWait(t *testing.T) {
 	simulate(t, workertest.Config{Script: forever(0), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, time.Hour)
+		c.Cut(2)
 		c.Crash(2)
 		time.Sleep(2 * simLease)
 		wantAttempts(t, c, fsm.Running, ids, 1)
 		c.Do(c.Leader(), fsm.CmdDeclareDead, fsm.DeclareDead{Node: "node-2"})
 		time.Sleep(time.Second)
 		wantAttempts(t, c, fsm.Running, ids, 2)
+		c.Heal(2)
 		c.Start(2)
 		time.Sleep(simLease)
 		if note, _ := fsm.NodeNotes.Get(c.Leader().State, "node-2"); note.Dead {
