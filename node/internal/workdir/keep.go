@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -12,7 +11,9 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/outcome"
+	"holdfast/node/worker"
 )
 
 // This file keeps the outputs that cannot be stored yet. Their attempt goes on holding its
@@ -30,9 +31,6 @@ var keepingOutputs = outcome.Define(outcome.Activity{
 	Next:    "Fix the cause, such as a full quota; the outputs are then stored by themselves. 'holdfast get TASK' says for how long they are kept.",
 	After:   minRetryPause,
 })
-
-// badOutputsError is a fault of the files themselves, which nobody can fix any more.
-type badOutputsError struct{ error }
 
 // storeOrKeep stores an archive, and says what the attempt waits for while that fails.
 func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) error {
@@ -53,7 +51,7 @@ func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) e
 		}
 		a.Host.Outcomes.Report(keepingOutputs, subject, err)
 	}
-	return keepTrying(ctx, a.MayRetry, onFailure, func() error { return saveOutputs(ctx, a, blameFiles(archive)) })
+	return keepTrying(ctx, a.MayRetry, onFailure, func() error { return saveOutputs(ctx, a, archive) })
 }
 
 // keepTrying repeats a save while mayRetry allows. Each try sends only what is missing.
@@ -73,32 +71,11 @@ func keepTrying(ctx context.Context, mayRetry func() bool, onFailure func(error)
 	}
 }
 
-func fixable(err error) bool { return err != nil && !errors.As(err, new(badOutputsError)) }
-
-// blameFiles marks the errors of an archive that come neither from its writer nor from the node.
-func blameFiles(archive blob.Source) blob.Source {
-	return func(w io.Writer) error {
-		destination := &watchedWriter{w: w}
-		err := archive(destination)
-		if err == nil || destination.failed || nodeIsShort(err) {
-			return err
-		}
-		return badOutputsError{err}
-	}
-}
-
-func nodeIsShort(err error) bool {
+// fixable is false for a fault of the files themselves, such as their size. A server's refusal, as
+// for a full quota, is a *worker.SpecError.
+func fixable(err error) bool {
+	_, refused := errors.AsType[*worker.SpecError](err)
 	errno, _ := errors.AsType[syscall.Errno](err)
-	return errno.Temporary() || errno == syscall.ENOMEM || errno == syscall.ENOSPC || errno == syscall.EIO
-}
-
-type watchedWriter struct {
-	w      io.Writer
-	failed bool
-}
-
-func (w *watchedWriter) Write(p []byte) (int, error) {
-	n, err := w.w.Write(p)
-	w.failed = w.failed || err != nil
-	return n, err
+	nodeIsShort := errno.Temporary() || errno == syscall.ENOMEM || errno == syscall.ENOSPC || errno == syscall.EIO
+	return blobs.Temporary(err) || refused || nodeIsShort
 }

@@ -3,7 +3,6 @@ package workdir
 import (
 	"context"
 	"errors"
-	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +14,7 @@ import (
 func TestOutputsOutlastAnOutage(t *testing.T) {
 	down := blobs.TransferFailure(errors.New("no leader is known"))
 	overQuota := blobs.TransferFailure(&worker.SpecError{Err: errors.New("over quota")})
-	tooLarge := blameFiles(func(io.Writer) error { return errors.New("too large") })(io.Discard)
+	tooLarge := errors.New("too large")
 	const never = 24 * time.Hour
 	for name, c := range map[string]struct {
 		failure        error
