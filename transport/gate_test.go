@@ -5,9 +5,8 @@ import (
 	"net"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"github.com/quic-go/quic-go"
+	"pgregory.net/rapid"
 )
 
 func from(last byte) net.Addr { return &net.UDPAddr{IP: net.IPv4(10, 0, 0, last), Port: 1} }
