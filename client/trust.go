@@ -27,6 +27,21 @@ const ClusterTrustALPN = "holdfast-cluster-ca"
 // ErrUntrusted is wrapped by every refusal of a server's certificate.
 var ErrUntrusted = errors.New("the server is not a node of the trusted cluster")
 
+// ErrNotYetValid is wrapped, with ErrUntrusted, if the server's or its CA's certificate dates from the future.
+var ErrNotYetValid = errors.New("the cluster's certificate is not yet valid")
+
+// notYetValidError leaves out ErrUntrusted's text, which would suggest a wrong cluster.
+type notYetValidError struct {
+	from, now time.Time
+	cause     error
+}
+
+func (e notYetValidError) Error() string {
+	return fmt.Sprintf("%v: it begins at %s, and this machine's clock says %s", ErrNotYetValid, e.from.UTC().Format(time.RFC3339), e.now.UTC().Format(time.RFC3339))
+}
+
+func (e notYetValidError) Unwrap() []error { return []error{ErrNotYetValid, ErrUntrusted, e.cause} }
+
 // ErrNoTrustAnchor means that neither a CA pin nor a CA certificate was given. It wraps ErrConfig.
 var ErrNoTrustAnchor = fmt.Errorf("%w: no trust anchor: give the cluster's CA pin (sha256:...) or its certificate", ErrConfig)
 
@@ -124,10 +139,14 @@ func (v *verifier) verifyLeaf(cs tls.ConnectionState, leaf *x509.Certificate) er
 		candidates = cs.PeerCertificates[1:]
 	}
 	roots, found := x509.NewCertPool(), false
+	validFrom := leaf.NotBefore
 	for _, c := range candidates {
 		if c.IsCA && v.pinned(c) {
 			roots.AddCert(c)
 			found = true
+			if c.NotBefore.After(validFrom) && leaf.CheckSignatureFrom(c) == nil {
+				validFrom = c.NotBefore
+			}
 		}
 	}
 	if !found {
@@ -141,6 +160,9 @@ func (v *verifier) verifyLeaf(cs tls.ConnectionState, leaf *x509.Certificate) er
 		Roots: roots, Intermediates: inter, CurrentTime: v.now(),
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})
+	if err != nil && v.now().Before(validFrom) {
+		return notYetValidError{validFrom, v.now(), err}
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}

@@ -49,7 +49,7 @@ func Init(ctx context.Context, cfg Config) (*InitResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
+	now := time.Now().Add(cfg.ClockAhead)
 	ca, err := pki.NewCA(clusterID, now, pki.CALifetime)
 	if err != nil {
 		return nil, err

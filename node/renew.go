@@ -35,6 +35,7 @@ func (n *Node) keepCertificate() {
 			n.log.Warn("certificates are not up to date; retrying", "error", err)
 		}
 		n.outcomes.Report(outcome.Background, "renew certificates", err)
+		n.checkCADate()
 		logged = fmt.Sprint(err)
 		wait := certificateCheck
 		if err != nil || n.store == nil {

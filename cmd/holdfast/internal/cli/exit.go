@@ -116,6 +116,9 @@ func (a *App) Hint(err error) string {
 		return hint
 	}
 	switch {
+	case errors.Is(err, client.ErrNotYetValid):
+		return "Either this machine's clock is slow, or the server's was fast when it made the certificate. Correct the clock.\n" +
+			"If it was fast during 'holdfast init', then run 'holdfast cluster status' as root on the server for the next steps."
 	case errors.Is(err, client.ErrUntrusted) && errors.As(err, new(*tls.CertificateVerificationError)):
 		return "With --system-roots, connect by a name in the node's tls.cert_file. On Linux, SSL_CERT_FILE names a private root."
 	case errors.Is(err, client.ErrUntrusted):
