@@ -53,7 +53,7 @@ func (c *call) enterWithEitherToken(ctx context.Context) error {
 	case paused && labelsOf(w)[labelResume] != "":
 		_, err = c.resume(ctx, w.Name, new(client.Duration(defaultTimeout)), false)
 	case !paused && w.State == "stopped":
-		left := max(w.Deadline.Sub(c.host.Now()), time.Millisecond) // zero would mean never
+		left := max(w.Deadline.Sub(c.host.ClusterTime()), time.Millisecond) // zero would mean never
 		_, err = c.resume(ctx, w.Name, new(client.Duration(left)), false)
 	case !paused:
 		err = runStartCommand(ctx, c.API, w)
@@ -72,7 +72,7 @@ func (c *call) explain(ctx context.Context, err error) error {
 // alive is present, and also fails for a sandbox that is being stopped at its timeout.
 func (c *call) alive(ctx context.Context) error {
 	w, err := c.present(ctx)
-	if err == nil && w.Deadline != nil && !w.Deadline.After(c.host.Now()) {
+	if err == nil && w.Deadline != nil && !w.Deadline.After(c.host.ClusterTime()) {
 		err = refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found running: it has reached its timeout")
 	}
 	return err

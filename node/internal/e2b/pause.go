@@ -56,7 +56,7 @@ func (c *call) pause(ctx context.Context) (any, error) {
 		c.awaitShells(ctx, w.Name)
 	}
 	if _, err = stop(ctx, w.Name); client.IsConflict(err) && w.Deadline != nil { // refused, so it runs on
-		left := client.Duration(max(w.Deadline.Sub(c.host.Now()), time.Minute))
+		left := client.Duration(max(w.Deadline.Sub(c.host.ClusterTime()), time.Minute))
 		_, again := c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: &left})
 		err = errors.Join(err, again)
 	}
@@ -155,7 +155,7 @@ func (c *call) startFor(ctx context.Context, seen *client.Workspace, timeout *cl
 	ctx, cancel := lingering(ctx)
 	defer cancel()
 	start := client.WorkspaceStart{FilesOnly: filesOnly}
-	if c.paused(seen) || seen.Deadline != nil && seen.Deadline.Sub(c.host.Now()) < time.Duration(*timeout) {
+	if c.paused(seen) || seen.Deadline != nil && seen.Deadline.Sub(c.host.ClusterTime()) < time.Duration(*timeout) {
 		start.TTL = timeout
 	}
 	w, err := c.API.StartWorkspace(ctx, seen.Name, start)

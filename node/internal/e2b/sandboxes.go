@@ -67,7 +67,7 @@ func labelsOf(w *client.Workspace) map[string]string {
 
 // paused tells a pause from a stop that the cluster chose, which the next use undoes.
 func (s *Service) paused(w *client.Workspace) bool {
-	return w.State == "stopped" && (w.Deadline == nil || !w.Deadline.After(s.host.Now()))
+	return w.State == "stopped" && (w.Deadline == nil || !w.Deadline.After(s.host.ClusterTime()))
 }
 
 func (c *call) show(w *client.Workspace) sandbox {

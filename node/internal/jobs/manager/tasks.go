@@ -102,7 +102,7 @@ func (p *taskPage) add(ctx context.Context, step *fsm.StepPlan, position int, t 
 	if v != nil {
 		task.State = v.State.String()
 		if p.seesTasks {
-			showAttempt(&task, v, p.Host.Now())
+			showAttempt(&task, v, p.Host.ClusterTime())
 		}
 		if p.withLogs {
 			p.addLog(&task, v)

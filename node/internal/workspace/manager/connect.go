@@ -56,8 +56,8 @@ func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace,
 			w = next
 			continue
 		}
-		carriesOn := record.Task != w.Task || suspended(record, m.Host.Now())
-		if !carriesOn && !sessions.MayStart(ctx, req, time.Unix(0, record.State.Deadline), m.Host.Now()) {
+		carriesOn := record.Task != w.Task || suspended(record, m.Host.ClusterTime())
+		if !carriesOn && !sessions.MayStart(ctx, req, time.Unix(0, record.State.Deadline), m.Host.ClusterTime()) {
 			return nil, m.workspaceStopped(w)
 		}
 		task, ok := m.Host.State.Task(w.Task)
@@ -117,7 +117,7 @@ func (m *Manager) Wait(ctx context.Context, c *Request, name string) (*client.Wo
 		}
 		session, err = m.connectWorkspace(ctx, c, w, workspaceWait)
 	}
-	if err == ErrTaskEnded && justSlept(m.Record(w), m.Host.Now()) {
+	if err == ErrTaskEnded && justSlept(m.Record(w), m.Host.ClusterTime()) {
 		return m.currentWorkspace(c, name) // it did start, and its first command wakes it
 	}
 	if err == ErrTaskEnded {

@@ -58,7 +58,7 @@ func (m *Manager) Show(c *pipeline.Caller, w fsm.Workspace) client.Workspace {
 }
 
 func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.Workspace {
-	now := m.Host.Now().UnixNano()
+	now := m.Host.ClusterTime().UnixNano()
 	out := client.Workspace{
 		Name: w.Name, Namespace: w.Namespace, Owner: w.Owner, Task: w.Task.String(), State: "stopped", Phase: string(w.Phase()),
 		IdleTimeout: client.Duration(w.IdleTimeout), CreatedAt: time.Unix(0, w.CreatedAt).UTC(), SavedAt: display.OptionalTime(w.SavedAt),

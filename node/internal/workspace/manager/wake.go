@@ -21,7 +21,7 @@ func (m *Manager) Wake(ctx context.Context, c *Request, w fsm.Workspace) (fsm.Wo
 	if now.Task != w.Task {
 		return now.Workspace, nil
 	}
-	change, wakes := wakeOnRequest(now, m.Host.Now().UnixNano())
+	change, wakes := wakeOnRequest(now, m.Host.ClusterTime().UnixNano())
 	if !wakes {
 		return w, ErrTaskEnded
 	}
