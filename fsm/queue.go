@@ -24,7 +24,7 @@ func (t *task) timerAt(level uint32) (at int64, ok bool) {
 		if level >= LongWorkLevel {
 			limit += RunTimerSlack
 		}
-		return t.reservedSince() + int64(limit), true
+		return t.runTimerStart(level) + int64(limit), true
 	case t.state == Queued && !t.ready && t.held == 0:
 		return t.dueAt, true
 	case t.state == Queued && t.shape.QueueTimeout > 0:

@@ -11,7 +11,7 @@ import (
 const minSetBack = 30 * time.Second
 
 // SetTime sets the state's time. Setting it back revives no credential, repeats no
-// tick of a schedule, and leaves every timer at least the time that it had left.
+// tick of a schedule, and leaves every timer at least the time that it had left. For forward, see leap.
 type SetTime struct {
 	To int64 `cbor:"1,keyasint"` // Unix ns
 }
@@ -27,7 +27,7 @@ func (c *SetTime) validate() error {
 var CmdSetTime = DefineCommand(57, "set_time", clocks.Level, func(tx *Tx, c *SetTime) Result {
 	r := rewind{tx: tx, from: tx.now, to: c.To}
 	if r.distance() < int64(minSetBack) {
-		tx.advanceTime(c.To)
+		tx.leap(c.To)
 		return Result{}
 	}
 	tx.now = c.To

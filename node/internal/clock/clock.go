@@ -43,6 +43,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	}
 	s := &Service{host: h}
 	h.Lead(s.graceDuty())
+	h.Lead(s.wakeDuty())
 	return s, nil
 })
 
