@@ -20,6 +20,20 @@ type OutputOptions struct {
 // attemptHeader says which attempt's output an answer carries.
 const attemptHeader = "Holdfast-Attempt"
 
+// cutShortHeader says that the rest of the output was lost.
+const cutShortHeader = "Holdfast-Output-Cut-Short"
+
+// OutputStatus is implemented by the reader that Output returns. Do not use it during a Read.
+type OutputStatus interface {
+	// Attempt returns the attempt whose output is read, or 0 if the task has had none.
+	Attempt() int
+	// CutShort reports, after io.EOF, whether the task's node or its disk stopped while the output was written.
+	CutShort() bool
+}
+
+func (r *outputReader) Attempt() int   { return r.opts.Attempt }
+func (r *outputReader) CutShort() bool { return r.cutShort }
+
 // Output returns a task's output. A read that breaks off goes on at another
 // node from the byte where it stopped. Close it.
 func (c *Client) Output(ctx context.Context, id string, o OutputOptions) (io.ReadCloser, error) {
@@ -54,6 +68,8 @@ type outputReader struct {
 	id     string
 	opts   OutputOptions
 	blob   *Blob // if set, it is read instead of a task's output
+
+	cutShort bool
 
 	mu   sync.Mutex
 	body io.ReadCloser // nil between two connections
@@ -93,6 +109,7 @@ func (r *outputReader) open() error {
 		if n, err := strconv.Atoi(resp.Header.Get(attemptHeader)); err == nil && n > 0 {
 			r.opts.Attempt = n
 		}
+		r.cutShort = resp.Header.Get(cutShortHeader) == "true"
 		r.mu.Lock()
 		r.body, r.addr = resp.Body, addr
 		r.mu.Unlock()

@@ -34,6 +34,7 @@ type outputHead struct {
 	Total     int64      `cbor:"2,keyasint,omitempty"`
 	Ended     bool       `cbor:"3,keyasint,omitempty"`
 	Truncated bool       `cbor:"4,keyasint,omitempty"`
+	CutShort  bool       `cbor:"125,keyasint,omitempty"`
 }
 
 // Output opens an attempt's output on whichever node ran it.
@@ -156,6 +157,7 @@ func (n *Node) openOutput(ctx context.Context, node string, q api.OutputRequest)
 	}
 	switch {
 	case err == nil:
+		_, info.CutShort = r.(cutShortOutput)
 		return r, info, nil
 	case errors.Is(err, outputs.ErrNotFound) && info.Total == 0 && (info.Ended || n.runsOn(node, q) || n.endedSilently(q)):
 		return io.NopCloser(eof{}), info, nil // it wrote nothing, so that there is no file
@@ -187,7 +189,8 @@ func (n *Node) endedSilently(q api.OutputRequest) bool {
 }
 
 // superseded reports whether a task was cancelled while its latest attempt ran. That
-// one has no result: the task's is of the attempt before. (A restore leaves gaps in the
+// one has no result until its worker reports: the task's may be of the attempt before.
+// (A restore leaves gaps in the
 // numbers; then the sizes of a task that was cancelled later count as unknown.)
 func superseded(v *fsm.TaskView) bool {
 	return v.State == fsm.Cancelled && v.Failures+v.Lost < v.Attempt
@@ -224,7 +227,7 @@ func (n *Node) remoteOutput(ctx context.Context, node string, q api.OutputReques
 		return nil, api.OutputInfo{}, outputRefused(node, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	return &remoteReader{conn, stop}, api.OutputInfo{Attempt: q.Attempt, Total: head.Total, Ended: head.Ended, Truncated: head.Truncated}, nil
+	return &remoteReader{conn, stop}, api.OutputInfo{Attempt: q.Attempt, Total: head.Total, Ended: head.Ended, Truncated: head.Truncated, CutShort: head.CutShort}, nil
 }
 
 // outputRefused sorts why another node gave no output.
@@ -274,7 +277,7 @@ func (n *Node) sendOutput(ctx context.Context, peer string, body []byte, conn ne
 		r, info, err = n.localOutput(ctx, api.OutputRequest{
 			Task: fsm.TaskID(q.Task), Attempt: q.Attempt, Stderr: q.Stderr, Files: files, Offset: q.Offset, Follow: q.Follow,
 		})
-		head = outputHead{Total: info.Total, Ended: info.Ended, Truncated: info.Truncated}
+		head = outputHead{Total: info.Total, Ended: info.Ended, Truncated: info.Truncated, CutShort: info.CutShort}
 	}
 	if err != nil {
 		code := rpc.CodeInternal

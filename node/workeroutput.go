@@ -31,10 +31,31 @@ func (n *Node) storedOutput(ctx context.Context, node string, q api.OutputReques
 		return n.fetchStoredOutput(ctx, node, q)
 	case q.Files:
 		return n.outputs.Files(ctx, q.Task, q.Attempt, q.Offset)
-	case q.Stderr:
-		return n.outputs.Read(ctx, q.Task, q.Attempt, outputs.Stderr, q.Offset, q.Follow)
 	}
-	return n.outputs.Read(ctx, q.Task, q.Attempt, outputs.Stdout, q.Offset, q.Follow)
+	stream := outputs.Stdout
+	if q.Stderr {
+		stream = outputs.Stderr
+	}
+	r, err := n.outputs.Read(ctx, q.Task, q.Attempt, stream, q.Offset, q.Follow)
+	if err != nil {
+		return nil, err
+	}
+	if r.CutShort() {
+		return cutShortOutput{r}, nil
+	}
+	return r, nil
+}
+
+// cutShortOutput marks an output that a crash interrupted. It ends with io.EOF, because an
+// error would abort the streams that carry it, and drop what they have not yet delivered.
+type cutShortOutput struct{ io.ReadCloser }
+
+func (o cutShortOutput) Read(b []byte) (int, error) {
+	n, err := o.ReadCloser.Read(b)
+	if errors.Is(err, outputs.ErrCutShort) {
+		err = io.EOF
+	}
+	return n, err
 }
 
 // outputClaim is what reading an output takes of the streams to its node.
@@ -57,7 +78,11 @@ func (n *Node) fetchStoredOutput(ctx context.Context, node string, q api.OutputR
 	_ = conn.SetReadDeadline(time.Now().Add(outputWait))
 	if err = rpc.ReadFrame(conn, &head); err == nil && head.Err == nil {
 		_ = conn.SetReadDeadline(time.Time{})
-		return &remoteReader{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}, nil
+		r := &remoteReader{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}
+		if head.CutShort {
+			return cutShortOutput{r}, nil
+		}
+		return r, nil
 	}
 	_ = conn.Close()
 	switch {
@@ -89,7 +114,8 @@ func (n *Node) serveStoredOutput(_ context.Context, _ string, body []byte, conn 
 		return
 	}
 	defer func() { _ = r.Close() }()
-	if err = rpc.WriteFrame(stream, outputHead{}); err == nil {
+	_, cutShort := r.(cutShortOutput)
+	if err = rpc.WriteFrame(stream, outputHead{CutShort: cutShort}); err == nil {
 		_, err = io.Copy(stream, r)
 	}
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -85,6 +86,17 @@ func (r *Reader) Read(p []byte) (int, error) {
 			return 0, r.ctx.Err()
 		}
 	}
+}
+
+// CutShort reports whether reading will end with ErrCutShort. It is false while the attempt runs.
+func (r *Reader) CutShort() bool {
+	if _, live := r.live(); live {
+		return false
+	}
+	end := Reader{ctx: r.ctx, store: r.store, name: r.name, stream: r.stream, offset: math.MaxInt64}
+	defer end.Close()
+	_, err := end.Read(make([]byte, 1))
+	return errors.Is(err, ErrCutShort)
 }
 
 // live reports whether the attempt is still being written, and the channel

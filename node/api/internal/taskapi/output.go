@@ -17,6 +17,7 @@ const (
 	totalHeader     = "Holdfast-Output-Total"
 	endedHeader     = "Holdfast-Output-Ended"
 	truncatedHeader = "Holdfast-Output-Truncated"
+	cutShortHeader  = "Holdfast-Output-Cut-Short"
 )
 
 func (s *Routes) registerOutput(server *core.Server) {
@@ -25,7 +26,8 @@ func (s *Routes) registerOutput(server *core.Server) {
 		Summary: "Read a task's output",
 		Description: "Returns the bytes as the command wrote them. Headers: " + attemptHeader + " is the attempt; " +
 			totalHeader + " is the total size in bytes; " + endedHeader + " is true if no more will come; " + truncatedHeader +
-			" is true if the command wrote more than was kept. With follow the response continues until the attempt ends.",
+			" is true if the command wrote more than was kept; " + cutShortHeader + " is present if its node or disk stopped while it was written. " +
+			"With follow the response continues until the attempt ends.",
 		Problems: []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld, client.CodeWorkerSilent},
 	}, s.getOutput)
 }
@@ -100,6 +102,9 @@ func (s *Routes) sendOutput(ctx context.Context, c *core.Call, task core.TaskPat
 	h.Set(totalHeader, strconv.FormatInt(info.Total, 10))
 	h.Set(endedHeader, strconv.FormatBool(info.Ended))
 	h.Set(truncatedHeader, strconv.FormatBool(info.Truncated))
+	if info.CutShort {
+		h.Set(cutShortHeader, "true")
+	}
 	c.W.Begin("application/octet-stream")
 	return nil, core.Send(c.W, out, q.Follow)
 }

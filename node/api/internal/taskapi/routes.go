@@ -56,6 +56,7 @@ type OutputInfo struct {
 	Total     int64 // bytes kept so far, from offset 0
 	Ended     bool  // nothing will be added
 	Truncated bool  // more came than was kept
+	CutShort  bool  // its node or disk stopped while it was written
 }
 
 // Routes has the handlers, and what they need.
