@@ -17,7 +17,7 @@ import (
 // App is one invocation: its streams, environment and global flags. Commands
 // write to Out and Err alone, never to os.Stdout, so that tests see all.
 type App struct {
-	Reached, ToldOutage atomic.Bool // see persist
+	Reached, ToldOutage, ToldWorkerAway atomic.Bool // see persist
 
 	connected atomic.Pointer[client.Client] // during with; see names
 

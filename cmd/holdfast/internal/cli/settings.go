@@ -182,6 +182,7 @@ func (a *App) ClientConfig() (client.Config, error) {
 		return cfg, err
 	}
 	cfg.OnRetry = a.tellRetries(time.Now())
+	cfg.OnAnswer = func(client.Answer) { a.Reached.Store(true) }
 	cfg.DigestCache = a.digestCache()
 	if len(r.Addrs) > 0 && r.Socket != "" {
 		return cfg, Usagef("an address (%s) and a socket (%s) are mutually exclusive", strings.Join(r.Addrs, ","), r.Socket)

@@ -270,13 +270,3 @@ func settled(ctx context.Context, a *cli.App, cl *client.Client, id string, atte
 		}
 	}
 }
-
-func copyOutput(ctx context.Context, cl *client.Client, id string, to io.Writer, o client.OutputOptions) error {
-	r, err := cl.Output(ctx, id, o)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	_, err = io.Copy(to, r)
-	return err
-}

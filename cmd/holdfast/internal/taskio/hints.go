@@ -77,9 +77,18 @@ func likelyLimit(t *client.Task) string {
 }
 
 // Logs prints one stream of a task's output, and then says what is missing from it.
-func Logs(ctx context.Context, a *cli.App, cl *client.Client, id string, o client.OutputOptions) error {
-	if err := copyOutput(ctx, cl, id, a.Out, o); err != nil {
+func Logs(ctx context.Context, a *cli.App, cl *client.Client, id string, o client.OutputOptions) (err error) {
+	c := outputCopy{cl: cl, id: id, to: a.Out, next: o}
+	if o.Follow {
+		err = c.throughOutages(ctx, a)
+	} else {
+		err = c.once(ctx)
+	}
+	if err != nil {
 		return err
+	}
+	if c.cutShort {
+		a.Warn("the output of attempt %d of task %s was cut short: its node or that node's disk stopped", c.next.Attempt, id)
 	}
 	// Output can be read without a leader; the hints must not wait for one.
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -91,6 +100,9 @@ func Logs(ctx context.Context, a *cli.App, cl *client.Client, id string, o clien
 	}
 	if err != nil || t.Result == nil || o.Attempt != 0 && o.Attempt != t.Attempt {
 		return nil // the output was delivered, and there is no result to compare it with
+	}
+	if t.Result.Reason == "lost" && !c.cutShort { // a replicated copy does not say so
+		a.Warn("the output of attempt %d of task %s was cut short: its node was lost", t.Attempt, id)
 	}
 	warnTruncated(a, t)
 	if o.Stream == "stdout" && t.Result.StdoutBytes == 0 && t.Result.StderrBytes > 0 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,9 +27,7 @@ func IsOutage(err error) bool {
 func Persist[T any](ctx context.Context, a *cli.App, id string, call func() (T, error)) (T, error) {
 	for {
 		result, err := call()
-		if failed, ok := errors.AsType[*client.CallError](err); err == nil || ok && failed.Unsure {
-			a.Reached.Store(true)
-		}
+		NoteReached(a, err)
 		if limit, _ := a.Attempts(); !IsOutage(err) || limit > 0 || !a.Reached.Load() {
 			return result, err
 		}
@@ -45,37 +42,11 @@ func Persist[T any](ctx context.Context, a *cli.App, id string, call func() (T, 
 	}
 }
 
-// StreamOutput is copyOutput through outages of the cluster. One that affects only
-// the output is an error.
-func StreamOutput(ctx context.Context, a *cli.App, cl *client.Client, id string, to io.Writer, o client.OutputOptions) error {
-	for inVain := 0; ; {
-		counted := &countingWriter{to: to}
-		err := copyOutput(ctx, cl, id, counted, o)
-		if limit, _ := a.Attempts(); !IsOutage(err) || limit > 0 {
-			return err
-		}
-		o.Offset += counted.n
-		calls := 0
-		if _, err := Persist(ctx, a, id, func() (*client.Task, error) { calls++; return cl.Get(ctx, id) }); err != nil {
-			return err
-		}
-		if calls == 1 && counted.n == 0 {
-			if inVain++; inVain == 2 {
-				return err
-			}
-		}
+// NoteReached notes that the cluster exists, if a call's outcome shows that.
+func NoteReached(a *cli.App, err error) {
+	if failed, ok := errors.AsType[*client.CallError](err); err == nil || ok && failed.Unsure {
+		a.Reached.Store(true)
 	}
-}
-
-type countingWriter struct {
-	to io.Writer
-	n  int64
-}
-
-func (w *countingWriter) Write(p []byte) (int, error) {
-	n, err := w.to.Write(p)
-	w.n += int64(n)
-	return n, err
 }
 
 // CheckOutputPlaces finds, before the work starts, what would keep outputs from being copied here.
