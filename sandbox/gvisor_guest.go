@@ -52,6 +52,7 @@ type Guest struct {
 	result Result
 
 	statusChanged chan struct{} // capacity 1; busy or quiet may have changed
+	memoryKills   atomic.Int64  // as the agent last reported
 
 	endedAlone bool // not with all guests of the node, as at the end of its lease
 
@@ -116,6 +117,7 @@ func (g *Guest) followStatus() *agent.Exit {
 		}
 		g.busy.Store(reply.Busy)
 		g.quiet.Store(reply.Quiet)
+		g.memoryKills.Store(reply.MemoryKills)
 		select {
 		case g.statusChanged <- struct{}{}:
 		default:
@@ -283,6 +285,7 @@ func (g *Guest) Load() (l Load) {
 		l.Processes++
 	}
 	l.Quiet = g.quiet.Load()
+	l.MemoryKills = g.memoryKills.Load()
 	l.CPU, _ = g.group.CPU()
 	l.ResidentBytes, l.KernelBytes = g.group.Memory()
 	return l

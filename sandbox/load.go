@@ -12,6 +12,7 @@ type Load struct {
 	Processes     int           // including its own
 	ResidentBytes int64         // without the page cache
 	KernelBytes   int64         // besides those: buffers of sockets and pipes, page tables and the like
+	MemoryKills   int64         // of its processes so far
 }
 
 // MemoryBytes is all the memory that the machine cannot take back while the sandbox runs.
@@ -24,6 +25,7 @@ func (s *Sandbox) Load() (l Load) {
 		l.Processes = len(pids)
 		l.CPU, _ = s.group.CPU()
 		l.ResidentBytes, l.KernelBytes = s.group.Memory()
+		l.MemoryKills = s.group.OOMKills()
 	})
 	return l
 }

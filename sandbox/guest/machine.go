@@ -76,6 +76,11 @@ func (m *Machine) setBusy(busy bool) {
 		return
 	}
 	m.busy = busy
+	m.announce()
+}
+
+// announce wakes those who wait for a change of the status. It requires mu.
+func (m *Machine) announce() {
 	close(m.changed)
 	m.changed = make(chan struct{})
 }
@@ -106,7 +111,7 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 	go func() { exited <- m.runCommand(config) }()
 	for {
 		busy, changed := m.state()
-		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load()}, nil) {
+		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load(), MemoryKills: m.memoryKills.Load()}, nil) {
 			return
 		}
 		select {

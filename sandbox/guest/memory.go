@@ -178,6 +178,7 @@ func (m *Machine) noteKills(pids []int) {
 	m.memoryKills.Add(int64(len(pids)))
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.announce()
 	for _, p := range m.children {
 		if slices.ContainsFunc(members(p.group), func(pid int) bool { return slices.Contains(pids, pid) }) {
 			p.killed.Store(true)

@@ -20,6 +20,7 @@ type turn struct {
 	sandbox.Instance
 	done   chan struct{}
 	result sandbox.Result
+	before sandbox.Load // of the earlier turns
 
 	mu          sync.Mutex
 	interrupted bool // by Kill or Stop
@@ -39,7 +40,7 @@ type (
 )
 
 func startTurn(ctx context.Context, instance sandbox.Instance, a *attempt.Attempt) sandbox.Instance {
-	t := &turn{Instance: instance, done: make(chan struct{})}
+	t := &turn{Instance: instance, done: make(chan struct{}), before: instance.Load()}
 	command := sandbox.Command{Command: a.Sandbox.Command, Env: a.Sandbox.Env, WorkDir: a.Sandbox.WorkDir}
 	go t.run(ctx, command, a.Streams)
 	if host, direct := instance.(sandbox.Host); direct {
@@ -124,5 +125,8 @@ func (t *turn) Load() sandbox.Load {
 	if ended(t) {
 		return sandbox.Load{}
 	}
-	return t.Instance.Load()
+	load := t.Instance.Load()
+	load.CPU = max(0, load.CPU-t.before.CPU)
+	load.MemoryKills = max(0, load.MemoryKills-t.before.MemoryKills)
+	return load
 }

@@ -125,9 +125,12 @@ type Reply struct {
 	Refused bool   `json:",omitempty"` // nothing listens on the port
 	Content []byte `json:",omitempty"`
 
-	Busy  bool  `json:",omitempty"` // there are processes besides the agent
-	Quiet bool  `json:",omitempty"` // they use next to no CPU; an older agent never says so
-	Exit  *Exit `json:",omitempty"` // in the last reply to OpRun
+	Busy  bool `json:",omitempty"` // there are processes besides the agent
+	Quiet bool `json:",omitempty"` // they use next to no CPU; an older agent never says so
+
+	MemoryKills int64 `json:",omitempty"` // so far; an older agent tells only in Exit
+
+	Exit *Exit `json:",omitempty"` // in the last reply to OpRun
 }
 
 // Exit says how a sandbox's command ended.
