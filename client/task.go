@@ -159,6 +159,8 @@ type Task struct {
 	Stopping bool `json:"stopping,omitempty" doc:"Cancelled, but its last attempt may still store outputs; omitted from lists"`
 
 	Unschedulable bool `json:"unschedulable,omitempty" doc:"Queued, and would not start even on an idle cluster: waiting says why; omitted from lists"`
+
+	Live *RunningUsage `json:"live,omitempty" doc:"Present while its command runs and its node responds; only when a single task is fetched"`
 }
 
 // Terminal reports whether the task can never change again.

@@ -119,6 +119,7 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 		r := &reports[i]
 		if m.clearZombie(n, r.Task, r.Attempt) {
 			m.chargeLateReport(r.Task, &r.Result)
+			m.keepCancelledUsage(r)
 			continue
 		}
 		t := m.tasks.get(r.Task)

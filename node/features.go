@@ -99,6 +99,7 @@ var attemptHooks = []attempt.Hook{
 	egress.Hook,                       // the proxy's variables replace an image's
 	jobs.Hook,                         // the HOLDFAST_ variables of jobs and arrays
 	jobs.ItemHook,                     // and those of an array's item
+	attempt.UsageHook,                 // only watches
 	attempt.DeadlineHook,              // after those that take time
 	secrets.Hook,                      // last: nothing overrides a secret
 }

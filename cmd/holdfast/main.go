@@ -38,6 +38,7 @@ var commands = runner.Commands{
 	{Group: runner.Work, Build: taskcmd.RunCmd},
 	{Group: runner.Work, Build: taskcmd.SubmitCmd},
 	{Group: runner.Work, Build: taskcmd.FilesCmd},
+	{Group: runner.Work, Build: taskcmd.UpdateCmd},
 	{Group: runner.Work, Build: taskcmd.CancelCmd},
 	{Group: runner.Node, Build: nodecmd.DevCmd},
 	{Group: runner.Node, Build: nodecmd.InitCmd},

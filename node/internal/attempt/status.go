@@ -23,6 +23,8 @@ const (
 type Status struct {
 	// Waiting says what the attempt does instead of running its command.
 	Waiting string `cbor:"1,keyasint,omitempty"`
+	// Usage is nil unless the command runs.
+	Usage *Usage `cbor:"125,keyasint,omitempty"`
 }
 
 // StatusBoard holds the sources of the Status of a node's attempts.

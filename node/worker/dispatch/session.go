@@ -242,11 +242,11 @@ func (s *session) welcome(hello *protocol.Hello, term uint64, leaseTime int64) e
 	return nil
 }
 
-// mayHaveNewTimeout reports whether an attempt's job could have been updated while its
+// mayHaveNewTimeout reports whether an attempt's task or job could have been updated while its
 // worker had no session. Assigning it again tells the worker.
 func (s *session) mayHaveNewTimeout(c fsm.Change) bool {
 	view, ok := s.hub.cfg.State.Task(c.Task)
-	return ok && c.Kind == fsm.ChangeAssigned && view.Shape != nil && view.Shape.Step.Job != 0 && view.Shape.RunTimeout > 0
+	return ok && c.Kind == fsm.ChangeAssigned && view.Shape != nil && view.Shape.RunTimeout > 0
 }
 
 // read takes the worker's messages until the stream ends.

@@ -57,6 +57,7 @@ func showTask(a *cli.App, t *client.Task) {
 		pairs = append(pairs, "Attempt", attempts(t), "Node", t.Node)
 	}
 	pairs = append(pairs, "Submitted", cli.Stamp(&t.SubmittedAt), "Started", cli.Stamp(t.StartedAt), "Finished", cli.Stamp(t.FinishedAt), "Retry at", cli.Stamp(t.RetryAt), "Waiting", t.Waiting)
+	pairs = append(pairs, liveFields(t)...)
 	if r := t.Result; r != nil {
 		pairs = append(pairs, "Ended", taskio.Ending(t),
 			"Usage", fmt.Sprintf("%.2f s CPU, %.2f s wall, %s memory", r.Usage.CPUSeconds, r.Usage.WallSeconds, cli.Size(r.Usage.MemoryPeakBytes)),
@@ -66,6 +67,19 @@ func showTask(a *cli.App, t *client.Task) {
 	}
 	a.Fields(pairs...)
 	taskio.HintResult(a, t)
+}
+
+// liveFields shows what a running task has used, and what it has left.
+func liveFields(t *client.Task) []string {
+	live := t.Live
+	if live == nil || t.Spec == nil {
+		return nil
+	}
+	pairs := []string{"Usage", fmt.Sprintf("%.2f s CPU, %s of %s memory", live.CPUSeconds, cli.Size(live.MemoryBytes), cli.Size(t.Spec.Resources.MemoryBytes))}
+	if live.MemoryKills > 0 {
+		pairs = append(pairs, "Killed", fmt.Sprintf("%d of its processes, for lack of memory", live.MemoryKills))
+	}
+	return append(pairs, "Deadline", cli.Stamp(live.Deadline))
 }
 
 // attempts tells why there was more than one.
@@ -218,7 +232,9 @@ func wait(ctx context.Context, a *cli.App, cl *client.Client, ids []string, time
 	finished := make([]*client.Task, len(ids))
 	if len(ids) > 1 && !slices.ContainsFunc(ids, cli.IsJobID) {
 		// Single waits take over what this leaves, as on an older node, and give the errors.
-		finished, _ = cl.WaitAll(ctx, ids)
+		var err error
+		finished, err = cl.WaitAll(ctx, ids)
+		taskio.NoteReached(a, err)
 	}
 	for i, id := range ids {
 		if ends[i].t = finished[i]; ends[i].t != nil {

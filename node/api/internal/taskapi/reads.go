@@ -89,6 +89,7 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 func (s *Routes) showStatus(ctx context.Context, view *fsm.TaskView, task *client.Task) {
 	status := attempt.StatusOf(ctx, s.host, view)
 	task.Waiting = status.Waiting
+	task.Live = status.Usage.Live(s.now())
 	if task.Waiting == "" && task.Spec != nil && task.Spec.Image != "" {
 		task.Waiting = s.images.Progress(ctx, view)
 	}

@@ -116,6 +116,7 @@ export interface Task {
   array_line?: string;
   spec?: TaskSpec;
   result?: TaskResult;
+  live?: { cpu_seconds: number; memory_bytes: number; memory_kills: number; deadline?: string };
 }
 
 export type JobCounts = Record<"total" | "pending" | "running" | "succeeded" | "failed" | "cancelled", number>;

@@ -113,11 +113,12 @@ export function Tasks() {
   );
 }
 
-function Usage({ task: { spec, result, state, started_at, workspace } }: { task: Task }) {
+function Usage({ task: { spec, result, live, state, started_at, workspace } }: { task: Task }) {
   const now = useStore(clock);
   // The result of a running task is that of its previous attempt.
   const usage = state !== "running" && result?.usage.wall_seconds ? result.usage : undefined;
   const elapsed = state === "running" && started_at ? (now - Date.parse(started_at)) / 1000 : undefined;
+  const cpuSeconds = (live ?? usage)?.cpu_seconds;
   const against = (used: number | undefined, limit: number | undefined, format: (n: number) => string) =>
     used === undefined ? limit && `up to ${format(limit)}` : <Meter used={used} limit={limit} format={format} />;
   return (
@@ -129,8 +130,12 @@ function Usage({ task: { spec, result, state, started_at, workspace } }: { task:
             (spec?.resources?.cpu_millis ?? 0) / 1000,
             (n) => count(n, "core"),
           ),
-          "Peak memory": against(usage?.memory_peak_bytes, spec?.resources?.memory_bytes, bytes),
+          "CPU time": cpuSeconds !== undefined && duration(cpuSeconds),
+          Memory: live && against(live.memory_bytes, spec?.resources?.memory_bytes, bytes),
+          "Peak memory": !live && against(usage?.memory_peak_bytes, spec?.resources?.memory_bytes, bytes),
+          "Processes killed for memory": live && live.memory_kills > 0 && number(live.memory_kills),
           "Run time": against(usage?.wall_seconds ?? elapsed, toSeconds(spec?.timeouts?.run), duration),
+          Deadline: live?.deadline && <Time at={live.deadline} />,
           Output:
             !workspace && against(usage && result && result.stdout_bytes + result.stderr_bytes, spec?.output_limit_bytes, bytes),
         }}

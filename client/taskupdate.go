@@ -1,0 +1,25 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// RunningUsage is what a running attempt has used so far, as its node reports it.
+type RunningUsage struct {
+	CPUSeconds  float64    `json:"cpu_seconds"`
+	MemoryBytes int64      `json:"memory_bytes" doc:"In use now, without the page cache"`
+	MemoryKills int64      `json:"memory_kills" doc:"Processes that were killed for lack of memory"`
+	Deadline    *time.Time `json:"deadline,omitempty" doc:"When its run timeout ends it, by the responding server's clock"`
+}
+
+// TaskUpdate changes a queued or running task.
+type TaskUpdate struct {
+	Timeout Duration `json:"timeout" doc:"New run timeout, counted from the start of each attempt"`
+}
+
+// UpdateTask changes a task that has not finished.
+func (c *Client) UpdateTask(ctx context.Context, id string, update TaskUpdate, opts ...CallOption) (*Task, error) {
+	return mutateAs[Task](ctx, c, "update task "+id, http.MethodPatch, taskPath(id, ""), update, opts)
+}

@@ -1,0 +1,55 @@
+package fsm
+
+import (
+	"fmt"
+	"time"
+)
+
+// UpdateTaskLevel is the feature level from which a task's timeout can change, and a cancelled task keeps its usage.
+const UpdateTaskLevel = 7
+
+// UpdateTask gives a queued or running task another run timeout.
+type UpdateTask struct {
+	ID         TaskID        `cbor:"1,keyasint"`
+	RunTimeout time.Duration `cbor:"2,keyasint"`
+}
+
+func (c *UpdateTask) validate() error {
+	if c.RunTimeout <= 0 || c.RunTimeout > MaxDuration {
+		return fmt.Errorf("the timeout must be positive, and at most %v", MaxDuration)
+	}
+	return nil
+}
+
+// CmdUpdateTask applies an UpdateTask.
+var CmdUpdateTask = DefineCommand(101, "update_task", UpdateTaskLevel, func(tx *Tx, c *UpdateTask) Result {
+	t := tx.tasks.get(c.ID)
+	switch {
+	case t == nil:
+		return refuse(CodeNotFound, "task %s is unknown or was forgotten", c.ID)
+	case t.state.Terminal():
+		return refuse(CodeConflict, "task %s has already ended: it is %s", c.ID, t.state)
+	}
+	tx.updateTask(t, &UpdateJob{RunTimeout: c.RunTimeout})
+	if t.shape.RunTimeout != c.RunTimeout {
+		return refuse(CodeConflict, "the spec of task %s cannot take that timeout", c.ID)
+	}
+	return Result{}
+})
+
+// keepCancelledUsage records what a cancelled task's last attempt used. How the command ended
+// does not count, and the task's index stays that of its end.
+func (m *machine) keepCancelledUsage(report *AttemptReport) {
+	t := m.tasks.get(report.Task)
+	if m.cluster.Level < UpdateTaskLevel || t == nil || t.state != Cancelled || t.attempt != report.Attempt {
+		return
+	}
+	endedAt := t.index
+	m.touch(t)
+	t.index = endedAt
+	r := &report.Result
+	t.result = &AttemptResult{
+		Reason: EndCancelled, CPUTime: r.CPUTime, MemoryPeakBytes: r.MemoryPeakBytes, WallTime: r.WallTime,
+		StdoutBytes: r.StdoutBytes, StderrBytes: r.StderrBytes, Truncated: r.Truncated, Egress: r.Egress,
+	}
+}

@@ -1,0 +1,101 @@
+package taskapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/display"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
+	"holdfast/node/policy"
+)
+
+func (s *Routes) registerUpdate(server *core.Server) {
+	core.Register(server, core.Operation{
+		ID: "update-task", Access: policy.Rule{Least: fsm.RoleOperator, Own: fsm.RoleSubmitter}, Namespaced: true,
+		Method: http.MethodPatch, Path: "/v1/tasks/{id}", Tag: "tasks", Mutation: true, Body: client.TaskUpdate{},
+		Summary:     "Change an unfinished task's timeout",
+		Description: "Applies to the running attempt too. Also requires submit-task, and the policy must allow the result.",
+		Problems:    []string{client.CodeNotFound, client.CodeConflict, client.CodeGrantDenied, client.CodeUnavailable},
+	}, s.updateTask)
+}
+
+type updateInput struct {
+	core.Keyed
+	core.TaskPath
+	RawBody []byte `contentType:"application/json"`
+}
+
+func (s *Routes) updateTask(ctx context.Context, c *core.Call, in *updateInput) (*core.Reply[client.Task], error) {
+	id, err := core.TaskID(in.ID)
+	if err != nil {
+		return nil, err
+	}
+	c.Target = id.String()
+	var req client.TaskUpdate
+	if p := core.Decode(in.RawBody, &req); p != nil {
+		return nil, p
+	}
+	timeout := time.Duration(req.Timeout)
+	if timeout <= 0 || timeout > fsm.MaxDuration {
+		return nil, problem.InvalidAt("body.timeout", "must be positive, and at most %v", fsm.MaxDuration)
+	}
+	c.Target += fmt.Sprintf(" timeout %v", timeout)
+	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
+		return nil, err
+	}
+	view, err := s.RequireTask(ctx, c, id)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.admitTimeout(c, view, timeout); err != nil {
+		return nil, err
+	}
+	index, applied, err := s.ProposeChange(ctx, c, fsm.CmdUpdateTask, in.Key, fsm.UpdateTask{ID: id, RunTimeout: timeout})
+	if err != nil {
+		return nil, err
+	}
+	view, ok := s.state.Task(id)
+	if !ok || !applied {
+		return nil, problem.New(client.CodeUnavailable, "task %s is updated, but this node cannot show it yet: fetch it again", id).WithEffect(problem.EffectOK)
+	}
+	task, err := taskspec.ShowTask(view, false)
+	if err != nil {
+		return nil, err
+	}
+	return &core.Reply[client.Task]{Freshness: core.Freshness{Index: index}, Body: *task}, nil
+}
+
+// admitTimeout requires that the caller could submit the task now: more time is also more time with its grants.
+func (s *Routes) admitTimeout(c *core.Call, view *fsm.TaskView, timeout time.Duration) error {
+	caller := *c.Caller
+	caller.Namespace = display.NamespaceOf(view)
+	task := pipeline.Resource{Kind: "task", Name: view.ID.String(), Owner: view.Owner, Namespace: caller.Namespace}
+	if err := s.pipe.Check(&caller, c.Op.ID, task); err != nil {
+		return err
+	}
+	if err := s.pipe.Check(&caller, "submit-task", pipeline.Resource{}); err != nil {
+		return err
+	}
+	var spec fsm.Spec
+	if err := fsm.Unmarshal(view.SpecBytes, &spec); err != nil {
+		return fmt.Errorf("decode the spec of task %s: %w", view.ID, err)
+	}
+	if spec.Workspace != "" {
+		return problem.New(client.CodeConflict, "task %s runs a workspace: use 'holdfast workspace update %s --ttl DURATION'", view.ID, spec.Workspace)
+	}
+	spec.Shape.RunTimeout = timeout
+	if _, p := taskspec.Encode(&spec); p != nil {
+		return p
+	}
+	if p := s.specs.Admit(&caller, &spec, "spec."); p != nil {
+		return p
+	}
+	return nil
+}
