@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
+	"holdfast/client/stall"
 )
 
 const chunksPerRequest = 1000
@@ -108,15 +109,15 @@ func readState(parts *multipart.Reader, w io.Writer) (chunks []StoredChunk, err 
 // ReadChunk returns the content of a chunk. The error has CodeNotFound if the
 // chunk was deleted or is lost.
 func (c *Client) ReadChunk(ctx context.Context, chunk StoredChunk) (data []byte, err error) {
-	err = c.try(ctx, "read a chunk", func(ctx context.Context, addr string) error {
-		ctx, cancel := context.WithTimeout(ctx, max(c.cfg.Timeout, chunkTimeout))
+	err = c.try(movingChunks(ctx), "read a chunk", func(ctx context.Context, addr string) error {
+		ctx, cancel := limitAttempt(ctx, max(c.cfg.Timeout, chunkTimeout))
 		defer cancel()
 		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: chunk.path()})
 		if err != nil {
 			return err
 		}
 		defer resp.Body.Close()
-		if data, err = io.ReadAll(io.LimitReader(resp.Body, blob.MaxChunkBytes)); err == nil && blob.ChunkOf(data).Digest != chunk.Digest {
+		if data, err = io.ReadAll(io.LimitReader(stall.Reader(ctx, resp.Body), blob.MaxChunkBytes)); err == nil && blob.ChunkOf(data).Digest != chunk.Digest {
 			err = fmt.Errorf("the response does not match the digest %s", chunk.Digest)
 		}
 		return err
@@ -139,7 +140,7 @@ func (c *Client) MissingChunks(ctx context.Context, chunks []StoredChunk) (missi
 // RestoreChunk gives the cluster the content of a chunk that it lists.
 func (c *Client) RestoreChunk(ctx context.Context, chunk StoredChunk, data []byte) error {
 	r := request{method: http.MethodPut, path: chunk.path(), header: http.Header{"Content-Type": {"application/octet-stream"}}}
-	return c.unary(ctx, "restore a chunk", r, data, nil, max(c.cfg.Timeout, chunkTimeout))
+	return c.unary(movingChunks(ctx), "restore a chunk", r, data, nil, max(c.cfg.Timeout, chunkTimeout))
 }
 
 // RecordBackup notes that a backup with content is complete; see BackupStatus.

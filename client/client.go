@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/client/stall"
 	"holdfast/client/unixsock"
 )
 
@@ -166,6 +167,9 @@ func (c *Client) openAs(ctx context.Context, addr, token string, r request) (*ht
 	if r.length != 0 {
 		req.ContentLength = r.length
 	}
+	if r.length > 0 && movesChunks(ctx) {
+		req.Body = io.NopCloser(stall.Reader(ctx, r.body))
+	}
 	for k, v := range r.header {
 		req.Header[k] = v
 	}
@@ -248,7 +252,7 @@ func (c *Client) mutate(ctx context.Context, op, method, path string, in, out an
 // that an answer that breaks off is tried again.
 func (c *Client) roundTrip(ctx context.Context, op string, r request, body []byte, out any, timeout time.Duration) error {
 	return c.try(ctx, op, func(ctx context.Context, addr string) error {
-		actx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no response within %v", timeout))
+		actx, cancel := limitAttempt(ctx, timeout)
 		defer cancel()
 		if body != nil {
 			r.body, r.length = bytes.NewReader(body), int64(len(body))

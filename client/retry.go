@@ -43,6 +43,7 @@ func newRetrier(cfg Config, addrs []string) *retrier {
 // first try took effect gets the first one's result.
 func (r *retrier) try(ctx context.Context, op string, fn attempt) error {
 	var call *CallError // success at the first attempt allocates nothing
+	allowed := r.limits.Attempts
 	for {
 		i, addr := r.ends.pick()
 		err := fn(ctx, addr)
@@ -58,7 +59,10 @@ func (r *retrier) try(ctx context.Context, op string, fn attempt) error {
 		}
 		err = markUntrusted(err)
 		call.tried(addr, err)
-		again := ctx.Err() == nil && call.Attempts < r.limits.Attempts && r.worthRetry(ctx, err)
+		if allowed > 1 && movesChunks(ctx) && HasCode(err, CodeOverloaded) {
+			allowed++
+		}
+		again := ctx.Err() == nil && call.Attempts < allowed && r.worthRetry(ctx, err)
 		if again {
 			r.pause(ctx, call, addr)
 		}

@@ -18,10 +18,7 @@ import (
 // have no space for the content.
 const CodeStorageFull = "storage_full"
 
-const (
-	chunkTimeout      = 6 * time.Minute // outlasts the server's own limits
-	outputsPerRequest = 500
-)
+const outputsPerRequest = 500
 
 // Blob is content in the cluster's store.
 type Blob struct {
@@ -88,7 +85,7 @@ func (c *Client) Upload(ctx context.Context, progress TransferProgress, sources 
 
 // OpenBlob downloads a blob. The reader resumes after a broken connection.
 func (c *Client) OpenBlob(ctx context.Context, b Blob) (io.ReadCloser, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(movingChunks(ctx))
 	r := &outputReader{c: c, ctx: ctx, cancel: cancel, blob: &b}
 	if err := r.open(); err != nil {
 		cancel()

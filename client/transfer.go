@@ -135,6 +135,7 @@ func (t *transfer) start(ctx context.Context, req UploadRequest) error {
 // send uploads the chunks that the plan lacks: first the files of one chunk, several at a
 // time, and then the others, which overlap their own chunks and may contain those.
 func (t *transfer) send(ctx context.Context, sources []blob.Source, lists []ChunkList) error {
+	ctx = movingChunks(ctx)
 	missing := t.missingChunks(lists)
 	small, smallCtx := errgroup.WithContext(ctx)
 	small.SetLimit(parallelBlobs)

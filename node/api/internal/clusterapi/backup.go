@@ -2,6 +2,7 @@ package clusterapi
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -155,7 +156,7 @@ func (b *backupRoutes) getChunk(ctx context.Context, c *core.Call, in *chunkInpu
 	data, err := b.blobs.ReadChunk(ctx, in.Owner, in.Digest)
 	if err == nil {
 		c.W.Begin(core.Octets)
-		_, err = c.W.Write(data)
+		err = core.Send(c.W, bytes.NewReader(data), false) // in pieces, each with its own deadline
 	}
 	return nil, err
 }

@@ -26,8 +26,8 @@ const (
 	// A transfer holds about three chunks in memory.
 	transferSlots = 32
 
-	transferWait     = 5 * time.Second // for a slot
-	chunkBodyTimeout = 5 * time.Minute
+	transferWait  = 5 * time.Second // for a slot
+	chunkBodyIdle = time.Minute     // without a byte
 )
 
 // blobRoutes serves the blob store.
@@ -161,15 +161,15 @@ func (b *blobRoutes) putBlob(ctx context.Context, c *core.Call, in *putBlobInput
 	defer chunkBuffers.Put(buf)
 	buf.Reset()
 	buf.Grow(int(c.R.ContentLength) + bytes.MinRead)
-	_ = c.W.Controller.SetReadDeadline(c.W.Now().Add(chunkBodyTimeout)) // HTTP/3 has its own timeouts
-	n, err := buf.ReadFrom(io.LimitReader(c.R.Body, blob.MaxChunkBytes+1))
+	body := c.IdleBody(chunkBodyIdle)
+	n, err := buf.ReadFrom(io.LimitReader(body, blob.MaxChunkBytes+1))
 	if err != nil {
 		return nil, problem.New(client.CodeUnavailable, "the upload was interrupted: %v", err)
 	}
 	if n > blob.MaxChunkBytes {
 		return nil, problem.New(client.CodeTooLarge, "a chunk has at most %d bytes: split the content", blob.MaxChunkBytes)
 	}
-	_ = c.W.Controller.SetReadDeadline(time.Time{})
+	body.Done()
 	err = b.blobs.PutChunk(ctx, c.Namespace, in.Digest, buf.Bytes())
 	return &core.Reply[client.Blob]{Body: client.Blob{Digest: in.Digest, Size: n}}, err
 }
