@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	snapshotChunk = 256 << 10
+	// snapshotChunk must get through within the stall time, on a link that files are filling.
+	snapshotChunk = 32 << 10
 	// snapshotAnswer plus a second per snapshotRate bytes is how long the
 	// follower may take to restore: raft answers after that. The connection's
 	// own idle time notices a dead follower in 2 s.
