@@ -95,6 +95,7 @@ func (c *Client) exchange(ctx context.Context, node string, h hello, request []b
 	stream, err := c.Open(ctx, node)
 	if err == nil {
 		defer stream.Close()
+		keepIfLarge(stream, h)
 		defer interruptWith(ctx, stream)()
 		counted := countedStream{stream, moved}
 		r, err = converse(stall.Reader(ctx, counted), stall.Writer(ctx, counted), h, request)
@@ -142,6 +143,7 @@ func (s *Server) serveTransfer(ctx context.Context, peer string, handle Unary, h
 	ctx, cancel := stall.Watch(ctx, handlerTimeout)
 	defer cancel()
 	defer interruptWith(ctx, stream)()
+	keepIfLarge(stream, h)
 	counted := countedStream{stream, s.Moved}
 	stopReporting := reportWorking(stream, cancel)
 	defer stopReporting()
@@ -196,6 +198,13 @@ func reportWorking(stream net.Conn, gone func()) (stop func()) {
 		close(stopping)
 		reporting.Wait()
 	})
+}
+
+// keepIfLarge has a transfer outlast a short outage, unless it is cheaper to repeat it elsewhere.
+func keepIfLarge(stream net.Conn, h hello) {
+	if h.BodyBytes > 0 || h.Load.Bytes > inlineBytes {
+		Keep(stream)
+	}
 }
 
 // interruptWith fails a stream's reads and writes once ctx has ended.
