@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/outbound"
 )
 
 // This file tells a connection that is in use from one that lies in a program's pool, so that a
@@ -17,36 +18,42 @@ import (
 const (
 	// awaitingSilence is for one that awaits a response. The SDKs of models wait as long.
 	awaitingSilence = 10 * time.Minute
-	// unclearSilence is for TLS that got only a small, prompt reply. That may be the response, or
-	// only session tickets and HTTP/2 acknowledgements.
-	unclearSilence = 3 * time.Minute
-	// streamSilence is for a response that may go on.
-	streamSilence = 30 * time.Second
-	// lullSilence makes it likely that such a response has ended.
+	// streamSilence is for a response that may go on, as when a model thinks between two parts of
+	// it. A tunnel cannot tell that from a connection in a pool.
+	streamSilence = 5 * time.Minute
+	// unusedSilence is for a connection without a request, and for the unread end of a closed one.
+	unusedSilence = 30 * time.Second
+	// lullSilence makes it likely that a response has ended.
 	lullSilence = time.Second
 	// deliverySilence lets the program take a complete response.
 	deliverySilence = 50 * time.Millisecond
 
+	// Such a reply to TLS may be only session tickets and HTTP/2 acknowledgements.
 	smallReplyBytes = 2 << 10
 	promptReply     = time.Second
 )
 
 // activity knows the task's connections. Its zero value is ready.
 type activity struct {
+	stopping func() bool // may be nil; see proxy.sandboxStopping
+
 	mu          sync.Mutex
 	open        map[*exchange]bool
 	closedUntil time.Time // the closed ones count as in use until then
+	cut         []notice
 }
 
 // exchange is what has passed over one connection. A nil one records nothing.
 type exchange struct {
 	all *activity // its mu guards the rest
 
-	lastAt     time.Time // of anything
+	lastAt     time.Time // of anything but pings
 	sentAt     time.Time // of the task's latest bytes; zero before the first
 	replyBytes int       // since then
 	tls        bool
 	request    requestState
+	host       string
+	held       []piece // may be pings
 }
 
 // requestState is known for the connections whose requests the proxy forwards one by one.
@@ -75,6 +82,7 @@ func (a *activity) connections() attempt.Connections {
 	defer a.mu.Unlock()
 	c := attempt.Connections{Open: len(a.open), InUseUntil: a.closedUntil, LullFrom: a.closedUntil}
 	for e := range a.open {
+		e.settleOverdue()
 		c.InUseUntil = later(c.InUseUntil, e.lastAt.Add(e.silence(streamSilence)))
 		c.LullFrom = later(c.LullFrom, e.lastAt.Add(e.silence(lullSilence)))
 	}
@@ -94,14 +102,16 @@ func (e *exchange) silence(unawaited time.Duration) time.Duration {
 	case e.request == requestDone:
 		return deliverySilence
 	case e.sentAt.IsZero():
-		return unawaited
-	case e.request == requestOpen || e.replyBytes == 0:
+		return min(unawaited, unusedSilence)
+	case e.awaits():
 		return awaitingSilence
 	case e.tls && e.replyBytes < smallReplyBytes && e.lastAt.Sub(e.sentAt) < promptReply:
-		return unclearSilence
+		return streamSilence
 	}
 	return unawaited
 }
+
+func (e *exchange) awaits() bool { return e.request == requestOpen || e.replyBytes == 0 }
 
 func (e *exchange) record(change func()) {
 	if e == nil {
@@ -109,43 +119,57 @@ func (e *exchange) record(change func()) {
 	}
 	e.all.mu.Lock()
 	defer e.all.mu.Unlock()
-	e.lastAt = time.Now()
+	e.settle()
 	change()
+	e.lastAt = time.Now()
 }
 
-func (e *exchange) sent() {
-	e.record(func() {
-		e.sentAt = e.lastAt
-		e.replyBytes = 0
-		if e.request == requestDone {
-			e.request = requestUnknown
-		}
-	})
+// count requires activity.mu.
+func (e *exchange) count(p piece) {
+	e.lastAt = p.at
+	if !p.fromTask {
+		e.replyBytes += p.bytes
+		return
+	}
+	e.sentAt = p.at
+	e.replyBytes = 0
+	if e.request == requestDone {
+		e.request = requestUnknown
+	}
 }
 
-func (e *exchange) received(bytes int)        { e.record(func() { e.replyBytes += bytes }) }
+func (e *exchange) sent(b []byte)             { e.carried(b, true) }
+func (e *exchange) received(b []byte)         { e.carried(b, false) }
 func (e *exchange) usesTLS()                  { e.record(func() { e.tls = true }) }
 func (e *exchange) setRequest(r requestState) { e.record(func() { e.request = r }) }
 
 // end says that the task gets no more data. undelivered means that some is still in the node's socket.
 func (e *exchange) end(undelivered bool) {
+	cut := e.stopping()
 	e.record(func() {
 		if !e.all.open[e] {
 			return
 		}
 		delete(e.all.open, e)
+		if cut {
+			e.noteCut()
+		}
 		silence := deliverySilence
 		if undelivered {
-			silence = streamSilence
+			silence = unusedSilence
 		}
-		e.all.closedUntil = later(e.all.closedUntil, e.lastAt.Add(silence))
+		e.all.closedUntil = later(e.all.closedUntil, time.Now().Add(silence))
 	})
 }
 
 // beginRequest marks a request on the task's connection, until the result is called.
-func (c *ownedConn) beginRequest() (end func()) {
+func (c *ownedConn) beginRequest(target outbound.Pattern) (end func()) {
+	c.ticket.exchange.leadsTo(target)
 	c.ticket.exchange.setRequest(requestOpen)
 	return func() {
+		if c.ticket.exchange.stopping() { // which may be what has ended the request
+			return
+		}
 		state := requestDone
 		if hasUnsent(c) {
 			state = requestUnknown

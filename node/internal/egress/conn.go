@@ -109,7 +109,7 @@ func (p *proxy) ownAdmitted(conn net.Conn, t ticket) *ownedConn {
 func (c *ownedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.ticket.exchange.sent()
+		c.ticket.exchange.sent(b[:n])
 	}
 	c.noteReset(err)
 	if err != io.EOF || isConnected(c.Conn) {
@@ -126,7 +126,7 @@ func (c *ownedConn) Read(b []byte) (int, error) {
 func (c *ownedConn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	c.ticket.exchange.received(len(b)) // first, because the next request may come before Write returns
+	c.ticket.exchange.received(b) // first, because the next request may come before Write returns
 	n, err := c.Conn.Write(b)
 	c.noteReset(err)
 	return n, err

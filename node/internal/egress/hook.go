@@ -110,7 +110,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		close(p.started)
 	})
 	a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
-		if !a.Spec.Durable { // a workspace is stopped, and does not exit
+		if a.Spec.Durable { // a workspace is stopped, and does not exit
+			p.announceCutCalls()
+		} else {
 			p.drain(ctx)
 		}
 		p.close()

@@ -96,6 +96,7 @@ func newProxy(a *attempt.Attempt, pool *share.Pool) *proxy {
 		resolver:   net.DefaultResolver,
 		fetchTerms: func(ctx context.Context) (terms, error) { return fetchTerms.Call(ctx, a, struct{}{}) },
 	}
+	p.activity.stopping = p.sandboxStopping
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.kernel, p.endKernel = context.WithCancel(context.Background())
 	p.plain.DialContext = p.pooledDial(dialer)
@@ -227,7 +228,7 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 	// Otherwise an early response closes the request body under the transport.
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	if conn, ok := layerOf[*ownedConn](r); ok {
-		defer conn.beginRequest()()
+		defer conn.beginRequest(target)()
 	}
 	defer r.Body.Close()
 	ctx := r.Context()

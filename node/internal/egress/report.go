@@ -15,6 +15,7 @@ import (
 const (
 	eventTraffic  = "egress.traffic"
 	eventDenied   = "egress.denied"
+	eventCallCut  = "egress.call_cut"
 	eventUsed     = "secret.used"
 	eventRejected = "credential.rejected"
 
@@ -26,7 +27,7 @@ const (
 // severities lists the only events that a worker can cause.
 var severities = map[string]string{
 	eventTraffic: client.SeverityInfo, eventUsed: client.SeverityInfo,
-	eventDenied: client.SeverityWarning, eventRejected: client.SeverityWarning,
+	eventDenied: client.SeverityWarning, eventRejected: client.SeverityWarning, eventCallCut: client.SeverityWarning,
 }
 
 // notice is an event without the attempt's identity, which the server adds.

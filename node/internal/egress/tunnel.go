@@ -92,6 +92,7 @@ func (p *proxy) tunnel(conn *tunnelConn, upstream net.Conn) {
 	server, _ := unwrap[*ownedConn](upstream)
 	defer task.Close()
 	defer server.Close()
+	task.ticket.exchange.leadsTo(conn.target)
 	var download sync.WaitGroup
 	var downloadErr error
 	download.Go(func() { // at once, because in some protocols the server speaks first

@@ -17,7 +17,7 @@ var knownTypes = []string{
 	"cluster.problem",
 	"credential.rejected",
 	"disk.low",
-	"egress.denied", "egress.traffic",
+	"egress.call_cut", "egress.denied", "egress.traffic",
 	"events.dropped",
 	"key.changed",
 	"login.failed", "login.succeeded",

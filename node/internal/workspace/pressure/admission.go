@@ -27,6 +27,8 @@ const (
 	// call's namespace holds more than that of the start would.
 	CallWait  = 10 * time.Minute
 	shareWait = 30 * time.Second
+	// resumeWait replaces shareWait if no user waits. What looks like a lull may be a model that thinks.
+	resumeWait = 5 * time.Minute
 	// lullWait is when a start settles for a lull. A program that reuses a TLS connection shows
 	// no other gap, and would otherwise be cut off in the middle of a call.
 	lullWait = CallWait - 2*time.Minute
@@ -162,10 +164,10 @@ func (c contest) mayCut(w Workspace) bool {
 	if c.stalledFor() >= wait {
 		return true
 	}
-	if c.start.Resumed && !inLull { // no user is waiting, so a share is not worth a response
-		return false
-	}
 	overShare := c.held[w.Namespace] > c.held[c.start.Namespace]+c.start.Bytes
+	if c.start.Resumed { // no user is waiting, so a share is not worth a response
+		return overShare && inLull && c.Now.Sub(c.start.Since) >= resumeWait
+	}
 	return overShare && c.Now.Sub(c.start.Since) >= shareWait
 }
 

@@ -153,7 +153,8 @@ func TestTurns(t *testing.T) {
 	}
 	resumed := waiter("a/resumed", time.Minute)
 	resumed.Resumed = true
-	deprived := waiter("b/resumed", shareWait)
+	early, deprived := waiter("b/resumed", shareWait), waiter("b/resumed", resumeWait)
+	early.Resumed = true
 	deprived.Resumed = true
 	fresh, old, older := working("a/fresh", Turn/2, Processes), working("a/old", Turn, Processes), working("a/older", time.Hour, Processes)
 	calling, pooled, modest := working("a/calling", time.Hour, InCall), working("a/pooled", time.Hour, Connected), working("b/modest", time.Hour, Processes)
@@ -178,6 +179,7 @@ func TestTurns(t *testing.T) {
 		"one that resumes waits even then": {deprived, calling, calling, "", ""},
 		"takes a gap without cutting":      {deprived, calling, older, "older", ""},
 		"and settles for a lull":           {deprived, calling, pooling, "", "pooling"},
+		"but only after minutes":           {early, calling, pooling, "", ""},
 	} {
 		if got := nodeOf(250, c.first, c.second).Decide(c.start); got.Admit || namesOf(got.Yield) != c.yield || namesOf(got.Cut) != c.cut {
 			t.Errorf("%s: admitted %t, %q yield, and %q are cut", name, got.Admit, namesOf(got.Yield), namesOf(got.Cut))
