@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -18,20 +17,13 @@ import (
 // This file adds headers to a workspace's HTTPS requests. Unlike a credential, a rule needs no
 // placeholder in the request, and does not open its host.
 
-const (
-	maxHeadersPerHost = 20
-	// minKeyBytes tells a key from a value such as a version, which responses must be able to contain.
-	minKeyBytes = 12
-)
+const maxHeadersPerHost = 20
 
-var (
-	// proxyHeaders frame a request, or let the proxy redact its response.
-	proxyHeaders = []string{
-		"Host", "Connection", "Upgrade", "Content-Length", "Transfer-Encoding", "Te", "Trailer",
-		"Accept-Encoding", "Range", "If-Range", "Sec-Websocket-Extensions",
-	}
-	publicHeaders = []string{"Accept", "Accept-Language", "Content-Type", "Origin", "Referer", "User-Agent"}
-)
+// proxyHeaders frame a request, or let the proxy redact its response.
+var proxyHeaders = []string{
+	"Host", "Connection", "Upgrade", "Content-Length", "Transfer-Encoding", "Te", "Trailer",
+	"Accept-Encoding", "Range", "If-Range", "Sec-Websocket-Extensions",
+}
 
 // Headers are values by HOST:PORT and name.
 type Headers map[string]map[string]string
@@ -123,11 +115,7 @@ func (in *injector) addHeaders(r *http.Request) (keys []string) {
 	defer in.mu.Unlock()
 	for name, value := range in.headers {
 		r.Header.Set(name, value)
-		for word := range strings.FieldsSeq(value) { // as in "Bearer KEY"
-			if len(word) >= minKeyBytes && !slices.Contains(publicHeaders, name) {
-				keys = append(keys, word)
-			}
-		}
+		keys = append(keys, keysIn(name, value)...)
 	}
 	return keys
 }

@@ -40,3 +40,26 @@ func TestHeadersBelongToOneWorkspaceOfOneOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyWhatMayBeAKeyIsHidden(t *testing.T) {
+	const random = "3f2b8c1e-77aa-4d0e-9c55-0b1f6e2d9a41"
+	for header, want := range map[string]string{
+		"X-Tenant: acme-production":                 "",
+		"X-Tenant-Id: " + random:                    "",
+		"X-Pool: eu-central-1":                      "",
+		"Anthropic-Beta: token-counting-2024-11-01": "",
+		"Content-Type: application/x-ndjson":        "",
+		"Authorization: Bearer acme-production":     "acme-production",
+		"X-Tenant-Key: acme-production":             "acme-production",
+		"X-Auth-User: acme-production":              "acme-production",
+		"X-Pool: Bearer acme-production":            "acme-production",
+		"X-Pool: " + random:                         random,
+		"X-Pool: qhzkwmvbtrxa":                      "qhzkwmvbtrxa",
+		"X-Pool: plum-river-stone-lamp":             "plum-river-stone-lamp",
+	} {
+		name, value, _ := strings.Cut(header, ": ")
+		if got := strings.Join(keysIn(name, value), " "); got != want {
+			t.Errorf("%s: %q is hidden, want %q", header, got, want)
+		}
+	}
+}
