@@ -2,8 +2,10 @@ package e2b
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -25,6 +27,11 @@ func (r headerRules) headers() (egress.Headers, error) {
 		for _, rule := range rules {
 			maps.Copy(all, rule.Transform.Headers)
 		}
+		for name, value := range all {
+			if strings.Contains(value, "${e2b.") {
+				return nil, refuse(http.StatusBadRequest, fmt.Sprintf("network.rules: the header %.64q has a ${e2b...} placeholder, which holdfast does not fill in: put the value itself in the rule, which is stored encrypted and never enters the sandbox", name))
+			}
+		}
 		if err := headers.Add(host, all); err != nil {
 			return nil, refuse(http.StatusBadRequest, "network.rules: "+err.Error())
 		}
@@ -33,6 +40,11 @@ func (r headerRules) headers() (egress.Headers, error) {
 }
 
 func (c *call) storeHeaders(ctx context.Context, command fsm.CommandType, sandbox string, headers egress.Headers) error {
+	if headers.HasWildcard() {
+		if r := c.host.State.RequireLevel(egress.WildcardRulesLevel, "a wildcard in network.rules"); r.Code != fsm.OK {
+			return refuse(http.StatusConflict, r.Detail)
+		}
+	}
 	key, err := c.keys.Active(ctx)
 	if err != nil {
 		return err

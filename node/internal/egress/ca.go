@@ -9,18 +9,41 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"net"
+	"slices"
 	"time"
 )
 
-// newCertificate returns a certificate for hosts and the PEM of its CA, whose
-// key is discarded.
-func newCertificate(hosts []string) (*tls.Certificate, []byte, error) {
+// certificates are what the proxy shows to a task for the hosts whose TLS it terminates.
+type certificates struct {
+	ca   []byte // PEM
+	leaf *tls.Certificate
+	// issuer is the CA with its key, which is kept only for wildcards: in a certificate, one covers a single label.
+	issuer *tls.Certificate
+}
+
+func newCertificates(hosts []string) (c certificates, err error) {
 	ca, err := sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "holdfast attempt CA"}, IsCA: true, KeyUsage: x509.KeyUsageCertSign,
 	}, nil)
 	if err != nil {
-		return nil, nil, err
+		return c, err
 	}
+	if slices.ContainsFunc(hosts, isWildcard) {
+		c.issuer = ca
+	}
+	c.ca = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Leaf.Raw})
+	c.leaf, err = issue(hosts, ca)
+	return c, err
+}
+
+func (c certificates) forHost(host string) (*tls.Certificate, error) {
+	if c.issuer == nil {
+		return c.leaf, nil
+	}
+	return issue([]string{host}, c.issuer)
+}
+
+func issue(hosts []string, ca *tls.Certificate) (*tls.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:  pkix.Name{CommonName: "holdfast egress proxy"},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
@@ -32,8 +55,7 @@ func newCertificate(hosts []string) (*tls.Certificate, []byte, error) {
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	leaf, err := sign(template, ca)
-	return leaf, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Leaf.Raw}), err
+	return sign(template, ca)
 }
 
 // sign issues a certificate with a new key; a nil issuer makes it self-signed.

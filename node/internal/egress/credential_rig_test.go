@@ -36,6 +36,7 @@ type server struct {
 	host  *feature.Host
 	cert  *tls.Certificate
 	ca    []byte
+	rules Headers // of its task
 }
 
 func newServer(t *testing.T) *server {
@@ -58,9 +59,8 @@ func (s *server) ok(err error) {
 }
 
 func (s *server) newCertificate() (*tls.Certificate, []byte) {
-	cert, ca, err := newCertificate([]string{"127.0.0.1"})
-	s.ok(err)
-	return cert, ca
+	c := must(newCertificates([]string{"127.0.0.1"}))
+	return c.leaf, c.ca
 }
 
 // set stores the next version of a secret in the default namespace.
@@ -122,6 +122,7 @@ func (s *server) run(credential fsm.Credential, hosts ...string) *program {
 	p.sandbox = emptySandbox{}
 	close(p.started)
 
+	s.ok(p.interceptFor(s.rules))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(must(p.addCredentials()))
 	roots.AppendCertsFromPEM(s.ca)

@@ -11,7 +11,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/keyring"
-	"holdfast/node/internal/outbound"
+	"holdfast/node/worker"
 )
 
 // This file adds headers to a workspace's HTTPS requests. Unlike a credential, a rule needs no
@@ -28,9 +28,9 @@ var proxyHeaders = []string{
 // Headers are values by HOST:PORT and name.
 type Headers map[string]map[string]string
 
-// Add adds headers for a host, whose default port is 443. Its errors quote no value.
+// Add adds headers for a host or *.NAME, whose default port is 443. Its errors quote no value.
 func (h Headers) Add(host string, headers map[string]string) error {
-	target, err := outbound.ParseTarget(host, 443)
+	target, err := parseRuleHost(host)
 	if err != nil {
 		return err
 	}
@@ -92,19 +92,21 @@ func HeadersOf(view fsm.View, workspaceKey string) (Headers, error) {
 
 // interceptFor gives the hosts of some headers their injectors. It comes before addCredentials.
 func (p *proxy) interceptFor(h Headers) error {
+	p.firstHeaders = h
 	for host := range h {
-		if _, err := p.injectorFor(host); err != nil {
-			return err
+		pattern, err := parseRuleHost(host)
+		if err != nil {
+			return &worker.SpecError{Err: err}
 		}
+		p.injectorFor(pattern)
 	}
-	p.setHeaders(h)
 	return nil
 }
 
 func (p *proxy) setHeaders(h Headers) {
 	for target, in := range p.injectors {
 		in.mu.Lock()
-		in.headers = h[target.String()]
+		in.headers = h.of(target)
 		in.mu.Unlock()
 	}
 }

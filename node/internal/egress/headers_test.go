@@ -10,7 +10,7 @@ import (
 
 func TestBadHeadersAreRefusedWithoutTheirValues(t *testing.T) {
 	for _, c := range []struct{ host, name, value string }{
-		{"*.a.test", "Key", canary}, {"a.test:80", "Key", canary}, {"a.test", "two words", canary}, {"a.test", "host", canary},
+		{"*", "Key", canary}, {"a.test:80", "Key", canary}, {"a.test", "two words", canary}, {"a.test", "host", canary},
 		{"a.test", "accept-encoding", canary}, {"a.test", "Key", canary + "\r\nOther: 1"}, {"a.test", "Key", strings.Repeat(canary, 3000)},
 	} {
 		if err := (Headers{}).Add(c.host, map[string]string{c.name: c.value}); err == nil || strings.Contains(err.Error(), canary) {

@@ -27,7 +27,7 @@ const (
 	maxSwaps        = 8           // of one placeholder in a request
 )
 
-// injector is the RoundTripper for one destination with credentials or headers.
+// injector is the RoundTripper for one destination, or one wildcard, with credentials or headers.
 type injector struct {
 	proxy        *proxy
 	host         string
@@ -45,26 +45,24 @@ type rejection struct {
 }
 
 // injectorFor may be called only before the proxy starts.
-func (p *proxy) injectorFor(host string) (*injector, error) {
-	target, err := outbound.ParseTarget(host, 443)
-	if err != nil {
-		return nil, &worker.SpecError{Err: err}
-	}
+func (p *proxy) injectorFor(target outbound.Pattern) *injector {
 	if p.injectors[target] == nil {
-		p.injectors[target] = &injector{proxy: p, host: host, placeholders: map[string]string{}, rejected: map[string]rejection{}}
+		p.injectors[target] = &injector{
+			proxy: p, host: target.String(), headers: p.firstHeaders.of(target), placeholders: map[string]string{}, rejected: map[string]rejection{},
+		}
 	}
-	return p.injectors[target], nil
+	return p.injectors[target]
 }
 
 // addCredentials sets the placeholders and returns the CA that the task must trust.
 func (p *proxy) addCredentials() ([]byte, error) {
 	for _, c := range p.attempt.Spec.Credentials {
-		in, err := p.injectorFor(c.Host)
+		target, err := outbound.ParseTarget(c.Host, 443)
 		if err != nil {
-			return nil, err
+			return nil, &worker.SpecError{Err: err}
 		}
 		placeholder := placeholderFor(p.attempt.Spec, c)
-		in.placeholders[placeholder] = c.Name
+		p.injectorFor(target).placeholders[placeholder] = c.Name
 		p.attempt.SetEnv(c.Env, placeholder)
 	}
 	var hosts []string
@@ -74,17 +72,21 @@ func (p *proxy) addCredentials() ([]byte, error) {
 	if len(hosts) == 0 {
 		return nil, nil
 	}
-	cert, ca, err := p.certificate(hosts)
+	certs, err := p.certificates(hosts)
+	if err != nil {
+		return nil, err
+	}
 	p.serverTLS = &tls.Config{
 		NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			if target := hello.Conn.(*tunnelConn).target; !namesTarget(hello, target) {
+			target := hello.Conn.(*tunnelConn).target
+			if !namesTarget(hello, target) {
 				return nil, p.meter.deny(target.String(), client.DeniedMismatch)
 			}
-			return cert, nil
+			return certs.forHost(target.Host)
 		},
 	}
-	return ca, err
+	return certs.ca, nil
 }
 
 // placeholderFor is random for a task. A workspace's may be written to its files, as

@@ -41,29 +41,62 @@ func (p *proxy) keepNames() error {
 	return nil
 }
 
-// certificate is newCertificate, unless a memory image has one for the hosts. Its key never enters the sandbox.
-func (p *proxy) certificate(hosts []string) (cert *tls.Certificate, ca []byte, err error) {
-	var saved struct{ Leaf, Key, CA []byte }
+// savedCertificates is the form of certificates in a memory image.
+type savedCertificates struct {
+	Leaf, Key, CA []byte
+	Issuer        []byte `json:",omitempty"`
+	IssuerKey     []byte `json:",omitempty"`
+}
+
+// certificates is newCertificates, unless a memory image has some for the hosts. Their keys never enter the sandbox.
+func (p *proxy) certificates(hosts []string) (c certificates, err error) {
+	var saved savedCertificates
 	var note []byte
 	note = p.attempt.KeepWithMemory("egress.certificate", func() []byte { return note })
 	if note != nil {
 		if err := json.Unmarshal(note, &saved); err != nil {
-			return nil, nil, fmt.Errorf("read the certificate in the memory image: %w", err)
+			return c, fmt.Errorf("read the certificate in the memory image: %w", err)
 		}
 	}
-	if covers(saved.Leaf, hosts) {
-		key, err := x509.ParsePKCS8PrivateKey(saved.Key)
-		return &tls.Certificate{Certificate: [][]byte{saved.Leaf}, PrivateKey: key}, saved.CA, err
+	if saved.Issuer != nil || covers(saved.Leaf, hosts) {
+		return saved.restore()
 	}
-	if cert, saved.CA, err = newCertificate(hosts); err != nil {
-		return nil, nil, err
+	if c, err = newCertificates(hosts); err != nil {
+		return c, err
 	}
-	saved.Leaf = cert.Certificate[0]
-	if saved.Key, err = x509.MarshalPKCS8PrivateKey(cert.PrivateKey); err != nil {
-		return nil, nil, err
+	if saved, err = c.save(); err != nil {
+		return c, err
 	}
 	note, err = json.Marshal(saved)
-	return cert, saved.CA, err
+	return c, err
+}
+
+func (c certificates) save() (s savedCertificates, err error) {
+	s = savedCertificates{CA: c.ca, Leaf: c.leaf.Leaf.Raw}
+	s.Key, err = x509.MarshalPKCS8PrivateKey(c.leaf.PrivateKey)
+	if err == nil && c.issuer != nil {
+		s.Issuer = c.issuer.Leaf.Raw
+		s.IssuerKey, err = x509.MarshalPKCS8PrivateKey(c.issuer.PrivateKey)
+	}
+	return s, err
+}
+
+func (s savedCertificates) restore() (c certificates, err error) {
+	c.ca = s.CA
+	c.leaf, err = parseKeyPair(s.Leaf, s.Key)
+	if err == nil && s.Issuer != nil {
+		c.issuer, err = parseKeyPair(s.Issuer, s.IssuerKey)
+	}
+	return c, err
+}
+
+func parseKeyPair(certificate, key []byte) (*tls.Certificate, error) {
+	leaf, err := x509.ParseCertificate(certificate)
+	if err != nil {
+		return nil, err
+	}
+	private, err := x509.ParsePKCS8PrivateKey(key)
+	return &tls.Certificate{Certificate: [][]byte{certificate}, PrivateKey: private, Leaf: leaf}, err
 }
 
 func covers(certificate []byte, hosts []string) bool {

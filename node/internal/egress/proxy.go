@@ -59,6 +59,8 @@ type proxy struct {
 	injectors map[outbound.Pattern]*injector
 	serverTLS *tls.Config
 
+	firstHeaders Headers // until setHeaders
+
 	meter         *meter
 	slots         slots
 	activity      activity
@@ -222,7 +224,7 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 			}
 		},
 	}
-	if in := p.injectors[target]; in != nil && scheme == "https" {
+	if in := p.injectorOf(target); in != nil && scheme == "https" {
 		relay.Transport = in
 	}
 	// Otherwise an early response closes the request body under the transport.

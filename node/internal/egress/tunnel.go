@@ -49,7 +49,7 @@ func (p *proxy) connect(w http.ResponseWriter, r *http.Request, target outbound.
 // servesHTTP reports whether the HTTP server checks and forwards a target's requests one by
 // one: those for a credential's host, and plain HTTP with its Host headers.
 func (p *proxy) servesHTTP(target outbound.Pattern) bool {
-	return p.injectors[target] != nil || target.Port == 80
+	return p.injectorOf(target) != nil || target.Port == 80
 }
 
 // openTunnel connects to a target. It returns nil after servesHTTP.
@@ -65,7 +65,7 @@ func (p *proxy) relay(conn *tunnelConn, upstream *meteredConn) {
 	switch {
 	case upstream != nil:
 		p.tunnel(conn, upstream)
-	case p.injectors[conn.target] != nil:
+	case p.injectorOf(conn.target) != nil:
 		p.serve(tls.Server(conn, p.serverTLS))
 	default:
 		p.serve(conn)
