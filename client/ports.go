@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httputil"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -41,12 +42,17 @@ func (c *Client) RevokePreviews(ctx context.Context, name string, opts ...CallOp
 	return c.mutate(ctx, "revoke preview links", http.MethodDelete, workspacePath(name)+"/previews", nil, nil, opts)
 }
 
+// HalfCloseHeader asks for a connection to a port that stays open after the port has finished sending.
+const HalfCloseHeader = "Holdfast-Half-Close"
+
 // PortConn is a TCP connection to a port in a workspace.
 type PortConn struct {
 	net.Conn          // the read side
 	write    net.Conn // separate, so that it can be closed first
 	cancel   func()
 	broken   atomic.Pointer[error]
+	complete atomic.Bool // all that the server sent has been read
+	done     <-chan struct{}
 }
 
 // DialWorkspace connects to a port on a workspace's loopback interface. ctx bounds
@@ -59,20 +65,20 @@ func (c *Client) DialWorkspace(ctx context.Context, name string, port int) (conn
 		context.AfterFunc(life, func() { sent.Close() })
 		resp, err := c.open(life, addr, request{
 			method: http.MethodPost, path: portPath(name, port) + "/connect", body: sent, length: -1, keep: keepOnceHeard,
-			header: http.Header{"Content-Type": {"application/octet-stream"}},
+			header: http.Header{"Content-Type": {"application/octet-stream"}, HalfCloseHeader: {"chunked"}},
 		})
 		if err != nil {
 			cancel()
 			return err
 		}
 		read, received := net.Pipe()
-		opened := &PortConn{Conn: read, write: write, cancel: cancel}
+		opened := &PortConn{Conn: read, write: write, cancel: cancel, done: life.Done()}
 		conn = opened
 		go func() {
 			defer cancel()
 			defer received.Close()
 			defer resp.Body.Close()
-			if _, err := io.Copy(received, resp.Body); err != nil {
+			if err := opened.receive(received, resp); err != nil {
 				opened.broken.Store(&err)
 			}
 		}()
@@ -81,10 +87,36 @@ func (c *Client) DialWorkspace(ctx context.Context, name string, port int) (conn
 	return conn, err
 }
 
-// Read returns io.EOF only if the server in the workspace closed the connection.
+// receive returns when the connection has ended in both directions.
+func (p *PortConn) receive(to io.WriteCloser, resp *http.Response) error {
+	download := io.Reader(resp.Body)
+	if resp.Header.Get(HalfCloseHeader) != "" { // earlier releases end both directions together
+		download = httputil.NewChunkedReader(resp.Body)
+	}
+	if _, err := io.Copy(to, download); err != nil {
+		return err
+	}
+	p.complete.Store(true)
+	to.Close()
+	_, err := io.Copy(io.Discard, resp.Body)
+	return err
+}
+
+// Done is closed when the connection has ended in both directions.
+func (p *PortConn) Done() <-chan struct{} { return p.done }
+
+// Err returns what broke the connection, if anything has.
+func (p *PortConn) Err() error {
+	if broken := p.broken.Load(); broken != nil {
+		return *broken
+	}
+	return nil
+}
+
+// Read returns io.EOF only if the server in the workspace has finished sending. It may still read.
 func (p *PortConn) Read(b []byte) (int, error) {
 	n, err := p.Conn.Read(b)
-	if broken := p.broken.Load(); err == io.EOF && broken != nil {
+	if broken := p.broken.Load(); err == io.EOF && broken != nil && !p.complete.Load() {
 		err = *broken
 	}
 	return n, err
@@ -95,7 +127,7 @@ func (p *PortConn) Write(b []byte) (int, error) { return p.write.Write(b) }
 // CloseWrite tells the server that nothing more will be sent.
 func (p *PortConn) CloseWrite() error { return p.write.Close() }
 
-// Close drops what is still in transit. To avoid that, call CloseWrite and read to the end.
+// Close drops what is still in transit. To avoid that, call CloseWrite, read to the end and wait for Done.
 func (p *PortConn) Close() error {
 	p.cancel()
 	p.write.Close()

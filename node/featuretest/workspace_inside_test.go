@@ -196,6 +196,20 @@ func TestInsideAWorkspace(t *testing.T) {
 			t.Errorf("%d bytes, %v", len(got), err)
 		}
 	})
+	t.Run("a port that has finished sending still reads", func(t *testing.T) {
+		workspaceServe(t, c, "dev", 7001, `shutdown $c, 1; while (read($c, $_, 8192)) { open F, ">>uploaded"; print F $_; close F }`)
+		conn, err := c.DialWorkspace(ctx, "dev", 7001)
+		secretOK(t, err)
+		defer conn.Close()
+		_, err = io.ReadAll(conn)
+		secretOK(t, err)
+		_, err = conn.Write([]byte("late"))
+		secretOK(t, err)
+		secretOK(t, conn.CloseWrite())
+		<-conn.Done()
+		secretOK(t, conn.Err())
+		workspaceExpect(t, c, "dev", "for i in $(seq 600); do [ -s uploaded ] || sleep 0.05; done; cat uploaded", "late")
+	})
 	t.Run("others are refused", func(t *testing.T) {
 		operator := server.Token(t, "operator")
 		for _, path := range []string{"processes", "processes/cat/output", "files/list", "files/watch"} {

@@ -130,6 +130,10 @@ type Request struct {
 
 	LargeChunks bool `cbor:"95,keyasint,omitempty"` // the server reads frames of largeChunkBytes; set by Run
 
+	SSH           bool   `cbor:"105,keyasint,omitempty"` // see client.ExecRequest
+	TerminalModes []byte `cbor:"106,keyasint,omitempty"`
+	HalfClose     bool   `cbor:"107,keyasint,omitempty"` // for OpConnect: input may go on after the port has finished sending
+
 	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
 
 	BuildStep bool     `cbor:"130,keyasint,omitempty"` // see client.ExecRequest
@@ -159,7 +163,8 @@ type frame struct {
 	Fresh  bool              `cbor:"4,keyasint,omitempty"` // in the frame that accepts the session
 	Queued bool              `cbor:"5,keyasint,omitempty"` // before that one: the session waits for its turn
 
-	Connected bool `cbor:"20,keyasint,omitempty"` // see OpConnect
+	Connected  bool `cbor:"20,keyasint,omitempty"`  // see OpConnect
+	HalfClosed bool `cbor:"105,keyasint,omitempty"` // see Request.HalfClose
 
 	Closing     bool   `cbor:"85,keyasint,omitempty"` // during OpConnect: the workspace is about to stop or move
 	Interrupted bool   `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
@@ -281,12 +286,13 @@ func (s *Session) readWithin(timeout time.Duration) (f frame, err error) {
 
 // Streams carries a session's data. Every field is optional.
 type Streams struct {
-	Initial   []byte                           // comes before all other input
-	Input     func() (client.ExecInput, error) // until io.EOF; another error ends the session
-	Interrupt func()                           // makes a blocked Input return
-	Output    func(client.ExecOutput) error    // gets an empty value for each heartbeat
-	Connected func()                           // OpConnect has reached its port
-	Closing   func()                           // the workspace of an OpConnect is about to stop or move
+	Initial    []byte                           // comes before all other input
+	Input      func() (client.ExecInput, error) // until io.EOF; another error ends the session
+	Interrupt  func()                           // makes a blocked Input return
+	Output     func(client.ExecOutput) error    // gets an empty value for each heartbeat
+	Connected  func()                           // OpConnect has reached its port
+	HalfClosed func()                           // that port has finished sending
+	Closing    func()                           // the workspace of an OpConnect is about to stop or move
 }
 
 // Run performs the request. Of the result, operations other than OpExec set only Message.
@@ -339,6 +345,8 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 			return f.Output.Result, nil
 		case f.Connected && streams.Connected != nil:
 			streams.Connected()
+		case f.HalfClosed && streams.HalfClosed != nil:
+			streams.HalfClosed()
 		case f.Closing && streams.Closing != nil:
 			streams.Closing()
 		case f.Ack:

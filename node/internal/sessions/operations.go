@@ -22,7 +22,7 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 		defer release()
 	}
 	if req.Op == OpConnect {
-		return result, in.connect(ctx, req.Port, p)
+		return result, in.connect(ctx, req, p)
 	}
 	if req.Op == OpFetch {
 		return result, in.fetch(ctx, req, output{peer: p})

@@ -19,8 +19,8 @@ import (
 const dialTimeout = 10 * time.Second
 
 // connect joins the session to a port. Its first frame says that the port accepted.
-func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
-	err := in.copyPort(ctx, port, p)
+func (in *target) connect(ctx context.Context, req Request, p *peer) error {
+	err := in.copyPort(ctx, req, p)
 	if in.stopping() { // a server that is killed closes its connections as if it had finished
 		p.interrupted = true
 		return errStopped
@@ -28,7 +28,8 @@ func (in *target) connect(ctx context.Context, port uint16, p *peer) error {
 	return err
 }
 
-func (in *target) copyPort(ctx context.Context, port uint16, p *peer) error {
+func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
+	port := req.Port
 	if port == sandbox.ProxyPort && in.Sandbox.Proxy != nil { // it adds the workspace's credentials to requests
 		return fmt.Errorf("port %d is the workspace's egress proxy, which only its own commands may use", port)
 	}
@@ -56,13 +57,48 @@ func (in *target) copyPort(ctx context.Context, port uint16, p *peer) error {
 	if err := p.send(frame{Connected: true}); err != nil {
 		return err
 	}
+	uploaded := make(chan struct{})
 	p.work.Go(func() {
+		defer close(uploaded)
 		if _, err := io.Copy(conn, p); err == nil {
 			_ = conn.CloseWrite() // reading reports a broken connection
 		}
 	})
 	_, err = io.Copy(&portOutput{peer: p, workspace: in.workspace}, conn)
-	return err
+	if err != nil || !req.HalfClose || in.stopping() {
+		return err
+	}
+	if err := p.send(frame{HalfClosed: true}); err != nil {
+		return err
+	}
+	in.awaitUpload(ctx, conn, uploaded)
+	return nil
+}
+
+// awaitUpload keeps a connection whose server has finished sending, for as long as that may still read.
+func (in *target) awaitUpload(ctx context.Context, conn *net.TCPConn, uploaded <-chan struct{}) {
+	_ = conn.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true}) // only a probe tells a close from a half-close
+	for tick := time.Tick(heartbeat); ; {
+		select {
+		case <-uploaded:
+			return
+		case <-ctx.Done():
+			return
+		case <-tick:
+			if in.stopping() || !isConnected(conn) {
+				return
+			}
+		}
+	}
+}
+
+func isConnected(conn *net.TCPConn) bool {
+	socket, err := conn.SyscallConn()
+	if err != nil {
+		return false
+	}
+	closed := socket.Control(func(fd uintptr) { _, err = syscall.Getpeername(int(fd)) })
+	return closed == nil && err == nil
 }
 
 // portOutput warns the server ahead of a response that no further request should follow it.

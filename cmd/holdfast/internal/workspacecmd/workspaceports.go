@@ -136,7 +136,10 @@ func relayPort(ctx context.Context, cl *client.Client, workspace string, port in
 	}()
 	if _, err := io.Copy(local, remote); err != nil {
 		_ = local.SetLinger(0) // so that a cut response does not look complete
+		return nil
 	}
+	_ = local.CloseWrite() // the client may be gone
+	<-remote.Done()
 	return nil
 }
 

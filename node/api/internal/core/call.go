@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,6 +57,7 @@ type Response struct {
 	http.ResponseWriter
 	Controller *http.ResponseController
 	Now        func() time.Time
+	timing     sync.Mutex // guards timeout; see AllowPauses
 	timeout    time.Duration
 	Status     int
 	failed     bool // a write failed: the caller is gone
@@ -102,7 +104,11 @@ func (w *Response) Flush() error {
 
 // extend moves the deadline. A server without deadlines (HTTP/3, a test's
 // recorder) refuses, and then bounds its clients in its own way.
-func (w *Response) extend() { _ = w.Controller.SetWriteDeadline(w.Now().Add(w.timeout)) }
+func (w *Response) extend() {
+	w.timing.Lock()
+	defer w.timing.Unlock()
+	_ = w.Controller.SetWriteDeadline(w.Now().Add(w.timeout))
+}
 
 // Flushable lets http.ResponseController find response.Flush.
 type Flushable struct{ *Response }

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httputil"
+	"sync"
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
@@ -15,7 +18,8 @@ import (
 func (s *Routes) registerPorts(server *core.Server) {
 	core.Register(server, insideRoute(http.MethodPost, "/ports/{port}/connect", core.Operation{
 		ID: "connect-port", Session: sessions.KindStream, Consumes: []string{core.Octets}, MaxBody: 1 << 62, Produces: core.Octets, Summary: "Connect to a TCP port in a workspace",
-		Description: "The two bodies are the two directions of the connection, so a proxy must not buffer them. The response begins once the port has accepted.",
+		Description: "The two bodies are the two directions of the connection, so a proxy must not buffer them. The response begins once the port has accepted. " +
+			"With the header " + client.HalfCloseHeader + ": chunked, which the response repeats, its body has a chunked coding of its own, whose last chunk says that the port has finished sending.",
 	}), s.connectPort)
 }
 
@@ -35,8 +39,17 @@ func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*
 		return nil, err
 	}
 	defer session.Close()
+	defer c.W.AllowPauses(ctx, manager.MaxIdleTimeout)()
+	download, finish := io.Writer(c.W), func() {}
+	if c.R.Header.Get(client.HalfCloseHeader) == "chunked" {
+		req.HalfClose = true
+		c.W.Header().Set(client.HalfCloseHeader, "chunked")
+		chunks := httputil.NewChunkedWriter(c.W)
+		download = chunks
+		finish = sync.OnceFunc(func() { _ = cmp.Or(chunks.Close(), c.W.Flush()) }) // the client notices a missing end
+	}
 	_, err = session.Run(ctx, req, sessions.Streams{
-		Input: bodyInputs(body, sessions.ChunkBytes), Interrupt: body.End,
+		Input: bodyInputs(body, sessions.ChunkBytes), Interrupt: body.End, HalfClosed: finish,
 		Connected: func() {
 			c.W.Begin(core.Octets)
 			_ = c.W.Flush() // reading reports a broken connection
@@ -45,9 +58,12 @@ func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*
 			if len(out.Stdout) == 0 {
 				return nil
 			}
-			_, err := c.W.Write(out.Stdout)
+			_, err := download.Write(out.Stdout)
 			return cmp.Or(err, c.W.Flush())
 		},
 	})
+	if err == nil {
+		finish() // a node of an earlier release reports no half-close
+	}
 	return nil, err
 }
