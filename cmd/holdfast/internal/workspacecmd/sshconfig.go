@@ -30,18 +30,25 @@ const (
 
 func sshConfigCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "ssh-config", Short: "Print the SSH configuration that reaches workspaces", Args: cli.ExactArgs(0),
+		Use: "ssh-config", Short: "Print or install the SSH configuration that reaches workspaces", Args: cli.ExactArgs(0),
 		Long: `Print a block for ~/.ssh/config. With it, ssh, scp, sftp, rsync, git and editors
 reach each workspace as NAME.holdfast, with your sign-in. It needs no sshd.
 
-Put the block above any "Host *" block that sets User or a proxy: ssh takes the
-first value that it finds. Connection flags, such as --profile and --namespace,
-become part of it. Give each cluster or namespace its own --suffix.`,
-		Example: `  holdfast workspace ssh-config >> ~/.ssh/config
-  holdfast workspace ssh-config --profile lab --suffix lab >> ~/.ssh/config`,
+--install writes the block to the top of that file, or updates it there. If you
+add it by hand, put it above any "Host *" block that sets User or a proxy.
+
+Connection flags, such as --profile and --namespace, become part of the block.
+Give each cluster or namespace its own --suffix.`,
+		Example: `  holdfast workspace ssh-config --install
+  holdfast workspace ssh-config --install --profile lab --suffix lab`,
 	}
 	suffix := c.Flags().String("suffix", defaultSSHSuffix, "what follows the workspace's name and a dot")
+	install := c.Flags().Bool("install", false, "write the block to ~/.ssh/config instead of printing it")
+	file := c.Flags().String("file", "", "with --install, another file than ~/.ssh/config")
 	c.RunE = func(*cobra.Command, []string) error {
+		if *file != "" && !*install {
+			return cli.Usagef("--file needs --install")
+		}
 		if !regexp.MustCompile(`^[a-z0-9-]+$`).MatchString(*suffix) {
 			return cli.Usagef("--suffix: %q: want lowercase letters, digits and hyphens", *suffix)
 		}
@@ -52,7 +59,16 @@ become part of it. Give each cluster or namespace its own --suffix.`,
 		// The host's name reaches a shell in single quotes, so it must not have one. The
 		// first newline ends the last line of the file that this is appended to.
 		text := fmt.Sprintf("\nHost *.%s \"!*'*\"\n  %s\n", *suffix, strings.Join(options, "\n  "))
-		return a.Emit(map[string]string{"config": text}, func() { fmt.Fprint(a.Out, text) })
+		if !*install {
+			return a.Emit(map[string]string{"config": text}, func() { fmt.Fprint(a.Out, text) })
+		}
+		written, err := installSSHBlock(*file, *suffix, text)
+		if err != nil {
+			return err
+		}
+		return a.Emit(map[string]string{"config": text, "file": written}, func() {
+			a.Say("updated %s: connect with ssh NAME.%s", cli.Clean(written), *suffix)
+		})
 	}
 	return c
 }
