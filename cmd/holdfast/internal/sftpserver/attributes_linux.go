@@ -2,6 +2,8 @@ package sftpserver
 
 import (
 	"cmp"
+	"fmt"
+	"io"
 
 	"golang.org/x/crypto/cryptobyte"
 	"golang.org/x/crypto/ssh"
@@ -81,7 +83,7 @@ type setters[File any] struct {
 }
 
 // apply makes every change that it can, and reports the last failure.
-func (set setters[File]) apply(f File, encoded []byte) reply {
+func (set setters[File]) apply(f File, encoded []byte, warnings io.Writer) reply {
 	a, err := parseAttributes(encoded)
 	if err != nil {
 		return status(err)
@@ -90,7 +92,11 @@ func (set setters[File]) apply(f File, encoded []byte) reply {
 		err = set.truncate(f, int64(a.Size))
 	}
 	if a.has(hasMode) {
-		err = cmp.Or(set.chmod(f, a.permissionsOr(0)), err)
+		refused := set.chmod(f, a.permissionsOr(0))
+		if refused == unix.EPERM && a.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 {
+			fmt.Fprint(warnings, "holdfast: only a file's owner can set setuid and setgid bits, and only in a workspace with --writable or on gVisor\r\n")
+		}
+		err = cmp.Or(refused, err)
 	}
 	if a.has(hasTimes) {
 		err = cmp.Or(set.utimes(f, []unix.Timeval{{Sec: int64(a.Accessed)}, {Sec: int64(a.Modified)}}), err)
@@ -101,19 +107,19 @@ func (set setters[File]) apply(f File, encoded []byte) reply {
 	return status(err)
 }
 
-func (*server) setstat(r named) reply {
-	return setters[string]{unix.Truncate, unix.Chmod, unix.Utimes, unix.Chown}.apply(r.Name, r.Rest)
+func (s *server) setstat(r named) reply {
+	return setters[string]{unix.Truncate, unix.Chmod, unix.Utimes, unix.Chown}.apply(r.Name, r.Rest, s.warnings)
 }
 
-func (*server) fsetstat(f file, rest []byte) reply {
-	return setters[int]{unix.Ftruncate, unix.Fchmod, unix.Futimes, unix.Fchown}.apply(f.fd(), rest)
+func (s *server) fsetstat(f file, rest []byte) reply {
+	return setters[int]{unix.Ftruncate, unix.Fchmod, unix.Futimes, unix.Fchown}.apply(f.fd(), rest, s.warnings)
 }
 
-func (*server) lsetstat(r named) reply {
+func (s *server) lsetstat(r named) reply {
 	if a, err := parseAttributes(r.Rest); err != nil || a.has(hasSize) {
 		return status(unix.EINVAL)
 	}
-	return setters[string]{chmod: lchmod, utimes: unix.Lutimes, chown: unix.Lchown}.apply(r.Name, r.Rest)
+	return setters[string]{chmod: lchmod, utimes: unix.Lutimes, chown: unix.Lchown}.apply(r.Name, r.Rest, s.warnings)
 }
 
 // lchmod does without fchmodat2, which needs Linux 6.6.

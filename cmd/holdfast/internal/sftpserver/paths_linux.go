@@ -32,15 +32,21 @@ func (*server) mkdir(r named) reply {
 	return status(unix.Mkdir(r.Name, a.permissionsOr(0o777)))
 }
 
-// rename never replaces a file. Clients use that for locks.
+// rename never replaces a file, which clients use for locks. As with OpenSSH, only a link that
+// leads nowhere may give way, and not to a regular file.
 func (*server) rename(r twoPaths) reply {
-	if _, err := os.Lstat(r.Old); err != nil {
+	old, err := os.Lstat(r.Old)
+	if err != nil {
 		return status(err)
 	}
-	if _, err := os.Lstat(r.New); err == nil {
+	stat, flags := os.Stat, uint(0)
+	if old.Mode().IsRegular() {
+		stat, flags = os.Lstat, unix.RENAME_NOREPLACE
+	}
+	if _, err := stat(r.New); err == nil {
 		return status(unix.EEXIST)
 	}
-	err := unix.Renameat2(unix.AT_FDCWD, r.Old, unix.AT_FDCWD, r.New, unix.RENAME_NOREPLACE)
+	err = unix.Renameat2(unix.AT_FDCWD, r.Old, unix.AT_FDCWD, r.New, flags)
 	if err == unix.EINVAL { // the file system may lack the flag
 		err = unix.Rename(r.Old, r.New)
 	}

@@ -101,6 +101,7 @@ type server struct {
 	handles       int    // how many were given out
 	data          []byte // of one read
 	users, groups func(id uint32) string
+	warnings      io.Writer
 }
 
 // handler performs a request, given what follows its ID.
@@ -128,11 +129,11 @@ func decoded[Request any](perform func(*server, Request) reply) handler {
 	}
 }
 
-// Serve performs requests until in ends.
-func Serve(in io.Reader, out io.Writer) error {
+// Serve performs requests until in ends. warnings gets explanations, because clients show only the code of a status.
+func Serve(in io.Reader, out, warnings io.Writer) error {
 	s := &server{
 		files: map[string]file{}, directories: map[string]*directory{}, data: make([]byte, maxDataBytes),
-		users: remembered(userName), groups: remembered(groupName),
+		users: remembered(userName), groups: remembered(groupName), warnings: warnings,
 	}
 	defer s.closeAll()
 	in = bufio.NewReaderSize(in, pipeBytes)

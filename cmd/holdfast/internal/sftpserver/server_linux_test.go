@@ -35,7 +35,7 @@ func connect(t *testing.T) *sftp.Client {
 	t.Chdir(t.TempDir())
 	ours, theirs := net.Pipe()
 	served := make(chan error)
-	go func() { served <- Serve(theirs, theirs) }()
+	go func() { served <- Serve(theirs, theirs, io.Discard) }()
 	c := must(sftp.NewClientPipe(ours, ours))
 	t.Cleanup(func() {
 		c.Close()
@@ -65,7 +65,7 @@ func TestOverlappingWritesKeepTheirOrder(t *testing.T) {
 		copy(want[w.Offset:], w.Data)
 		in.Write(packet(typeWrite, w))
 	}
-	check(t, Serve(in, io.Discard))
+	check(t, Serve(in, io.Discard, io.Discard))
 	if !bytes.Equal(must(os.ReadFile("file")), want) {
 		t.Error("the file is not the result of its writes in order")
 	}
@@ -129,12 +129,12 @@ func TestRealPath(t *testing.T) {
 func TestMalformedRequestsGetAStatus(t *testing.T) {
 	for kind := byte(typeOpen); kind != 0; kind++ {
 		var out bytes.Buffer
-		check(t, Serve(bytes.NewReader(packet(kind, struct{ Length uint32 }{9})), &out))
+		check(t, Serve(bytes.NewReader(packet(kind, struct{ Length uint32 }{9})), &out, io.Discard))
 		if code := binary.BigEndian.Uint32(out.Bytes()[4+headerBytes:]); code != statusBadMessage && code != statusUnsupported {
 			t.Errorf("type %d: got %x", kind, out.Bytes())
 		}
 	}
-	if Serve(bytes.NewReader([]byte("Last login")), io.Discard) == nil {
+	if Serve(bytes.NewReader([]byte("Last login")), io.Discard, io.Discard) == nil {
 		t.Error("text was accepted")
 	}
 }

@@ -8,4 +8,4 @@ import (
 )
 
 // Serve fails, because sandboxes run only on Linux.
-func Serve(io.Reader, io.Writer) error { return errors.New("the SFTP server needs Linux") }
+func Serve(io.Reader, io.Writer, io.Writer) error { return errors.New("the SFTP server needs Linux") }

@@ -96,7 +96,8 @@ func serveSSH(ctx context.Context, a *cli.App, cl *client.Client, name string) e
 	if _, err := cl.Workspace(ctx, name); err != nil {
 		return err
 	}
-	signal.Ignore(os.Interrupt) // in sftp, Ctrl-C ends one transfer
+	// In sftp, Ctrl-C ends one transfer. ssh sends SIGHUP as it exits, when an upload may still be on its way.
+	signal.Ignore(os.Interrupt, syscall.SIGHUP)
 	bridge := sshbridge.Bridge{
 		HostKey: key,
 		Exec: func(ctx context.Context, req client.ExecRequest, streams *client.ExecStreams) (*client.ExecResult, error) {
@@ -117,7 +118,7 @@ func SFTPServerCmd(a *cli.App) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			home, _ := a.Env("HOME")
 			_ = os.Chdir(home) // without one, stay in the working directory as a shell does
-			return sftpserver.Serve(a.In, a.Out)
+			return sftpserver.Serve(a.In, a.Out, a.Err)
 		},
 	}
 }
