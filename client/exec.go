@@ -25,6 +25,13 @@ type ExecRequest struct {
 
 	BuildStep   bool         `json:"build_step,omitempty" doc:"As for RUN in a Dockerfile: kill what the command leaves running, and do not set HOME and USER for another user"`
 	BuildMounts []BuildMount `json:"build_mounts,omitempty" maxItems:"128" doc:"What a build step sees while it runs, outer mounts first. The workspace's spec must have build"`
+
+	SSH *SSHSession `json:"ssh,omitempty" doc:"Run it as an SSH server does: wait until its outputs close, let the reader pause, and only close its streams if the caller leaves"`
+}
+
+// SSHSession has what only the command of an SSH session needs.
+type SSHSession struct {
+	TerminalModes []byte `json:"terminal_modes,omitempty" doc:"Encoded as in RFC 4254, section 8"`
 }
 
 // TerminalSize is measured in characters.
@@ -50,6 +57,9 @@ type ExecInput struct {
 	Stdin  []byte        `json:"stdin,omitempty"`
 	EOF    bool          `json:"eof,omitempty"`
 	Resize *TerminalSize `json:"resize,omitempty"`
+
+	CloseStdout bool   `json:"close_stdout,omitempty" doc:"Only in a streamed exec: make the command's further writes to stdout fail"`
+	Signal      string `json:"signal,omitempty" doc:"Only in a streamed exec: a signal for the command's process group, such as SIGINT"`
 }
 
 // ExecOutput is a line of a streamed response. The last has the Result.
@@ -65,6 +75,7 @@ type ExecStreams struct {
 	Stdin          io.Reader // a blocked Read may outlive the call
 	Stdout, Stderr io.Writer
 	Resize         <-chan TerminalSize
+	Controls       <-chan ExecInput    // signals and the like, which follow the input that was read before
 	Started        func(notice string) // called before any input is read
 }
 
@@ -112,7 +123,7 @@ func (c *Client) streamExec(ctx context.Context, addr string, r request, s *Exec
 	rest, input := io.Pipe()
 	context.AfterFunc(ctx, func() { input.CloseWithError(ctx.Err()) })
 	r.header.Set("Content-Type", "application/x-ndjson")
-	if s.Stdin != nil || s.Resize != nil {
+	if s.Stdin != nil || s.Resize != nil || s.Controls != nil {
 		r.length, r.body = -1, struct {
 			io.Reader
 			io.Closer
@@ -133,7 +144,8 @@ func (c *Client) streamExec(ctx context.Context, addr string, r request, s *Exec
 				s.Started(out.Notice)
 			}
 			go s.sendStdin(input)
-			go s.sendSizes(ctx, input)
+			go sendEach(ctx, input, s.Resize, func(size TerminalSize) ExecInput { return ExecInput{Resize: &size} })
+			go sendEach(ctx, input, s.Controls, func(in ExecInput) ExecInput { return in })
 		}
 		if len(out.Stdout) > 0 && s.Stdout != nil {
 			_, err = s.Stdout.Write(out.Stdout)
@@ -164,13 +176,13 @@ func (s *ExecStreams) sendStdin(w *io.PipeWriter) {
 	}
 }
 
-func (s *ExecStreams) sendSizes(ctx context.Context, w io.Writer) {
+func sendEach[T any](ctx context.Context, w io.Writer, values <-chan T, asInput func(T) ExecInput) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case size, ok := <-s.Resize:
-			if !ok || json.NewEncoder(w).Encode(ExecInput{Resize: &size}) != nil {
+		case value, ok := <-values:
+			if !ok || json.NewEncoder(w).Encode(asInput(value)) != nil {
 				return
 			}
 		}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/ttymodes"
 )
 
 const (
@@ -32,6 +34,8 @@ type Command struct {
 	NoStdin       bool // standard input is empty; ignored with a terminal
 	Terminal      bool // all output goes to stdout
 	Rows, Columns uint16
+	TerminalModes []byte // as in RFC 4254, section 8
+	AwaitOutputs  bool   // without a terminal, Wait lasts until every process has closed them
 
 	KillRemaining bool // when it exits, kill all that it has started
 	KeepEnv       bool // do not set HOME and USER for another user
@@ -52,6 +56,7 @@ type Process struct {
 	oomKills int64 // before the start
 
 	killRemaining bool
+	awaitsOutputs bool
 
 	pid, supervisor int    // inside the sandbox; 0 if it did not start
 	failure         Result // in that case
@@ -83,6 +88,7 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize) // sending reports a lack of space
 	}
 	p := &Process{sandbox: s, ended: make(chan struct{}), conn: os.NewFile(uintptr(pair[0]), "exec"), terminal: c.Terminal, killRemaining: c.KillRemaining}
+	p.awaitsOutputs = c.AwaitOutputs && !c.Terminal
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	s.withGroup(func() { p.oomKills = s.group.OOMKills() })
 	p.stop = context.AfterFunc(ctx, func() { p.conn.Close() })
@@ -163,6 +169,9 @@ func (p *Process) startInTerminal(sock int, task []byte, c Command) error {
 	p.stdin = os.NewFile(uintptr(master), "terminal")
 	p.outputs = []*os.File{p.stdin}
 	p.Resize(c.Rows, c.Columns)
+	if err := ttymodes.Set(master, c.TerminalModes); err != nil {
+		return fmt.Errorf("set the terminal's modes: %w", err)
+	}
 	binary.NativeEndian.PutUint32(task[taskHead-4:], taskTerminal)
 	if err := sendFDs(p.conn, task, nil); !errors.Is(err, unix.EPIPE) {
 		return err
@@ -234,7 +243,11 @@ func (p *Process) Wait(stdout, stderr io.Writer) Result {
 	}
 	res := p.failure
 	if p.pid != 0 {
-		res = p.result(p.nextReport())
+		rep, err := p.nextReport()
+		if p.awaitsOutputs && err == nil {
+			p.awaitOutputs(copying.Wait)
+		}
+		res = p.result(rep, err)
 		if p.killRemaining && (res.Reason != EndExit || p.mayHaveDescendants()) {
 			p.signalUntilGone(true, unix.SIGKILL, killTimeout)
 		}

@@ -46,6 +46,7 @@ type Process struct {
 	status           unix.WaitStatus
 	beforeLastOutput func() // may be nil
 	killRemaining    bool
+	awaitsOutputs    bool
 }
 
 // PID returns the command's process ID.
@@ -129,6 +130,9 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 		copying.Go(func() { p.copyOutput([]io.Writer{stdout, stderr}[i], r) })
 	}
 	p.status = <-p.exited
+	if p.awaitsOutputs {
+		p.awaitOutputs(copying.Wait)
+	}
 	result := p.result()
 	if p.killRemaining {
 		p.signalUntilGone(true, unix.SIGKILL, killTimeout)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox"
+	"holdfast/sandbox/internal/ttymodes"
 )
 
 // StartError says why a command's program could not be executed.
@@ -41,6 +42,7 @@ func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) 
 	}
 	p := &Process{machine: m, terminal: c.Terminal, exited: make(chan unix.WaitStatus, 1), ended: make(chan struct{}), killsBefore: m.memoryKills.Load()}
 	p.killRemaining = c.KillRemaining
+	p.awaitsOutputs = c.AwaitOutputs && !c.Terminal
 	theirs, err := p.openStreams(c, account.User)
 	defer closeFiles(theirs)
 	if err == nil {
@@ -117,6 +119,7 @@ func (p *Process) openTerminal(c sandbox.Command) ([]*os.File, error) {
 		if err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err == nil {
 			number, err = unix.IoctlGetUint32(fd, unix.TIOCGPTN)
 		}
+		err = errors.Join(err, ttymodes.Set(fd, c.TerminalModes))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open a terminal: %w", err)

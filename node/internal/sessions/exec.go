@@ -37,6 +37,8 @@ func Lost(err error) *client.ExecResult {
 func (in *target) command(req Request) sandbox.Command {
 	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path), NoStdin: req.NoInput}
 	c.KillRemaining = req.BuildStep
+	c.AwaitOutputs = req.SSH
+	c.TerminalModes = req.TerminalModes
 	c.KeepEnv = req.BuildStep
 	c.Unshare = req.BuildStep && in.Sandbox.Build
 	if !path.IsAbs(c.WorkDir) {
@@ -59,12 +61,15 @@ func (in *target) exec(ctx context.Context, req Request, p *peer) client.ExecRes
 		return resultOf(sandbox.Result{Reason: sandbox.EndStartFailed, Message: fmt.Sprintf("the task runs %d commands, the most at one time: wait for one to finish", maxCommands)})
 	}
 	defer in.commands.Release(1)
+	if req.SSH {
+		return in.execSSH(ctx, req, p)
+	}
 	process, wait, err := in.launch(ctx, req)
 	if err != nil {
 		return resultOf(sandbox.Result{Reason: sandbox.EndStartFailed, Message: err.Error()})
 	}
 	if !req.NoInput {
-		p.work.Go(func() { p.feed(process) })
+		p.work.Go(func() { p.feed(process, req) })
 	}
 	return wait(output{peer: p}, output{peer: p, stderr: true})
 }
@@ -104,7 +109,8 @@ func (in *target) withDenials(result client.ExecResult, before []client.HostTraf
 }
 
 // feed passes the session's input on to a command.
-func (p *peer) feed(process command) {
+func (p *peer) feed(process command, req Request) {
+	ignoresEOF := req.SSH && req.Terminal != nil // a program would take Ctrl-D for a key
 	for input, ok := p.next(); ok; input, ok = p.next() {
 		if input.Resize != nil {
 			process.Resize(input.Resize.Rows, input.Resize.Columns)
@@ -112,8 +118,14 @@ func (p *peer) feed(process command) {
 		if len(input.Stdin) > 0 {
 			_, _ = process.Write(input.Stdin) // a command need not read its input
 		}
-		if input.EOF {
+		if input.EOF && !ignoresEOF {
 			process.CloseStdin()
+		}
+		if input.CloseStdout {
+			process.CloseStdout()
+		}
+		if input.Signal != "" {
+			process.Signal(unix.SignalNum(input.Signal))
 		}
 	}
 }

@@ -181,6 +181,7 @@ func (t *links) disown(workspace string) {
 	defer t.mu.Unlock()
 	for _, l := range t.all {
 		if l.workspace != workspace {
+			l.released.Store(true)
 			l.end()
 		}
 	}

@@ -27,6 +27,8 @@ type command interface {
 	Write([]byte) (int, error)
 	SetWriteDeadline(time.Time) error
 	CloseStdin()
+	CloseStdout()
+	HangUp()
 	Resize(rows, columns uint16)
 	Signal(unix.Signal)
 	KillCommand()
@@ -82,6 +84,8 @@ func (unstarted) PID() int                         { return 0 }
 func (unstarted) Write([]byte) (int, error)        { return 0, io.ErrClosedPipe }
 func (unstarted) SetWriteDeadline(time.Time) error { return nil }
 func (unstarted) CloseStdin()                      {}
+func (unstarted) CloseStdout()                     {}
+func (unstarted) HangUp()                          {}
 func (unstarted) Resize(_, _ uint16)               {}
 func (unstarted) Signal(unix.Signal)               {}
 func (unstarted) KillCommand()                     {}

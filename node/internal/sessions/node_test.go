@@ -170,6 +170,8 @@ type testCommand struct {
 
 func (c *testCommand) PID() int           { return c.pid }
 func (c *testCommand) CloseStdin()        { c.Close() }
+func (c *testCommand) CloseStdout()       {}
+func (c *testCommand) HangUp()            { c.Close() }
 func (c *testCommand) Resize(_, _ uint16) {}
 func (c *testCommand) KillCommand()       { c.Signal(unix.SIGKILL) }
 func (c *testCommand) Terminate()         { c.Signal(unix.SIGTERM) }

@@ -133,6 +133,8 @@ func (in *target) controlProcess(ctx context.Context, req Request) (client.Proce
 
 func (p *process) input(ctx context.Context, in client.ExecInput) error {
 	switch {
+	case in.CloseStdout || in.Signal != "":
+		return errors.New("close_stdout and signal are only for a streamed exec: signal a background process with holdfast workspace kill")
 	case !p.running():
 		return errors.New("the process has ended")
 	case p.writing == nil:

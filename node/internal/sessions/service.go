@@ -66,6 +66,7 @@ type target struct {
 type resources struct {
 	pools           *pools
 	commands, ports *semaphore.Weighted
+	hungUp          *semaphore.Weighted // commands of SSH sessions whose callers have left
 	watches         atomic.Int32
 	processes       *processTable
 	retries         retries
@@ -78,7 +79,7 @@ func newResources(p *pools, namespace string) *resources {
 	return &resources{
 		pools: p, processes: newProcessTable(p.processMemory, namespace),
 		links:    links{all: map[string]*link{}},
-		commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections),
+		commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections), hungUp: semaphore.NewWeighted(maxRunning),
 	}
 }
 

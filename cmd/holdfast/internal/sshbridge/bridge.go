@@ -10,6 +10,7 @@ package sshbridge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -25,6 +26,10 @@ import (
 
 // DefaultUser is the SSH user name that stands for the workspace's own user.
 const DefaultUser = "default"
+
+// serverVersion must begin like OpenSSH's. Its client tells no other server that the reader of its
+// output has left, as in "ssh HOST yes | head".
+const serverVersion = "SSH-2.0-OpenSSH_compatible holdfast"
 
 // Bridge connects an SSH client to one workspace.
 type Bridge struct {
@@ -42,12 +47,11 @@ var unsupported = map[string]string{
 	"direct-streamlocal@openssh.com":  "forwarding to a unix socket is not supported: use a TCP port",
 	"auth-agent-req@openssh.com":      "agent forwarding (-A) is not supported: it would lend your keys to the workspace's programs",
 	"x11-req":                         "X11 forwarding (-X) is not supported",
-	"signal":                          "signals are not supported: close the session to end its command",
 }
 
 // Serve returns when in ends or the client disconnects.
 func (b *Bridge) Serve(ctx context.Context, in io.Reader, out io.Writer) error {
-	config := &ssh.ServerConfig{NoClientAuth: true, ServerVersion: "SSH-2.0-holdfast"}
+	config := &ssh.ServerConfig{NoClientAuth: true, ServerVersion: serverVersion}
 	config.Ciphers = []string{ssh.CipherAES128GCM, ssh.CipherAES256GCM} // OpenSSH would choose a slower one
 	config.AddHostKey(b.HostKey)
 	conn, channels, requests, err := ssh.NewServerConn(streamConn{in, out}, config)
@@ -114,27 +118,53 @@ func (b *Bridge) forward(ctx context.Context, opening ssh.NewChannel) {
 		return
 	}
 	defer channel.Close()
+	if err := relay(ctx, channel, requests, port); err != nil {
+		b.Warn(fmt.Sprintf("the connection to port %d broke: %v", to.Port, err))
+	}
+}
+
+// These are the times for what a client sent before closing a channel to reach the port.
+const (
+	// abortLinger is for a client that did not await the end of the response.
+	abortLinger = 2 * time.Minute
+	// uploadLinger is for one that did. Megabytes may be on their way over a slow link.
+	uploadLinger = 10 * time.Minute
+)
+
+// relay copies both ways until both have ended.
+func relay(ctx context.Context, channel ssh.Channel, requests <-chan *ssh.Request, port *client.PortConn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { port.Close() })
+	keepPort := context.AfterFunc(ctx, func() { port.Close() })
 	go func() {
 		ssh.DiscardRequests(requests) // until the channel closes
-		time.AfterFunc(forwardLinger, cancel)
+		time.AfterFunc(abortLinger, cancel)
 	}()
 	go func() {
 		_, _ = io.Copy(port, channel) // the other direction reports a broken connection
 		_ = port.CloseWrite()
 	}()
-	_, err = io.Copy(channel, port)
-	closedByClient := err == io.EOF || ctx.Err() != nil
-	if err != nil && !closedByClient {
-		b.Warn(fmt.Sprintf("the connection to port %d broke: %v", to.Port, err))
+	_, err := io.Copy(channel, port)
+	if closedByClient := err == io.EOF || ctx.Err() != nil; closedByClient {
+		return nil
 	}
+	if err != nil {
+		return err
+	}
+	keepPort()
 	_ = channel.CloseWrite()
+	select {
+	case <-port.Done():
+		return port.Err()
+	case <-ctx.Done():
+	}
+	select {
+	case <-port.Done():
+		return port.Err()
+	case <-time.After(uploadLinger):
+		return errors.New("its server did not read the rest of the upload")
+	}
 }
-
-// forwardLinger is the time for what a client sent before closing a channel to reach the port.
-const forwardLinger = 10 * time.Second
 
 // streamConn is as much of a net.Conn as package ssh uses.
 type streamConn struct {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -73,16 +74,16 @@ func TestHowASessionEnds(t *testing.T) {
 func TestTerminalFollowsItsWindowUntilItCloses(t *testing.T) {
 	events := make(chan string, 2)
 	exec := func(ctx context.Context, req client.ExecRequest, s *client.ExecStreams) (*client.ExecResult, error) {
-		events <- fmt.Sprint(req.Env, *req.Terminal, <-s.Resize)
+		events <- fmt.Sprint([]string{req.Env["A"], req.Env["TERM"]}, req.SSH.TerminalModes, *req.Terminal, <-s.Resize)
 		<-ctx.Done()
 		close(events)
 		return nil, ctx.Err()
 	}
 	session := must(connect(t, &Bridge{Exec: exec}).NewSession())
-	if err := errors.Join(session.Setenv("A", "b"), session.RequestPty("xterm", 24, 80, nil), session.Shell(), session.WindowChange(50, 120)); err != nil {
+	if err := errors.Join(session.Setenv("A", "b"), session.RequestPty("xterm", 24, 80, ssh.TerminalModes{ssh.ECHO: 1}), session.Shell(), session.WindowChange(50, 120)); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-events; got != "map[A:b TERM:xterm] {24 80} {50 120}" {
+	if got := <-events; got != "[b xterm] [53 0 0 0 1 0] {24 80} {50 120}" {
 		t.Error(got)
 	}
 	if ok, _ := session.SendRequest("shell", true, nil); ok {
@@ -122,5 +123,37 @@ func TestRefusalsHaveReasons(t *testing.T) {
 	}
 	if _, err := c.Dial("tcp", "other.invalid:80"); err == nil || !strings.Contains(err.Error(), "use localhost") {
 		t.Errorf("forwarding to another host: %v", err)
+	}
+}
+
+func TestOutputThatNobodyReadsEnds(t *testing.T) {
+	exec := func(_ context.Context, _ client.ExecRequest, s *client.ExecStreams) (_ *client.ExecResult, err error) {
+		if first, second := <-s.Controls, <-s.Controls; first.Signal != "SIGINT" || !second.CloseStdout {
+			t.Errorf("got %+v and %+v", first, second)
+		}
+		for output := make([]byte, 1<<20); err == nil; { // as if its node ignored both
+			_, err = s.Stdout.Write(output)
+		}
+		return nil, err
+	}
+	session := must(connect(t, &Bridge{Exec: exec}).NewSession())
+	if err := errors.Join(session.Start("yes"), session.Signal(ssh.SIGINT)); err != nil {
+		t.Fatal(err)
+	}
+	must(session.SendRequest("eow@openssh.com", false, nil))
+	if exit, ok := errors.AsType[*ssh.ExitError](session.Wait()); !ok || exit.ExitStatus() != exitBrokenPipe {
+		t.Errorf("got %v", exit)
+	}
+}
+
+func TestOlderServerRunsAnOrdinaryCommand(t *testing.T) {
+	exec := func(_ context.Context, req client.ExecRequest, _ *client.ExecStreams) (*client.ExecResult, error) {
+		if req.SSH != nil {
+			return nil, &client.Problem{Status: http.StatusBadRequest}
+		}
+		return &client.ExecResult{Reason: "exit"}, nil
+	}
+	if err := must(connect(t, &Bridge{Exec: exec}).NewSession()).Run("true"); err != nil {
+		t.Error(err)
 	}
 }

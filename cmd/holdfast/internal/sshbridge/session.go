@@ -2,8 +2,10 @@ package sshbridge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"unicode/utf8"
 
@@ -19,20 +21,25 @@ const (
 	// holdfast whatever the image has.
 	sandboxProgram = "/proc/self/exe"
 
-	// shellScript starts in the home directory, because scp sends "~/name" as "name". The
-	// shell is not a login shell, whose /etc/profile would replace the image's PATH.
-	shellScript = `cd 2>&-; export SHELL="${SHELL:-$(command -v bash || echo /bin/sh)}"; exec "$SHELL" "$@"`
+	// maxControls bounds the signals that wait behind unread input.
+	maxControls = 16
 
+	exitBrokenPipe     = 141 // of a command that SIGPIPE has ended
 	exitUnknownCommand = 2   // of holdfast
 	exitSSHFailed      = 255 // of ssh, when the command's own status is unknown
 )
 
+// signals are those that a client may send (RFC 4254, section 6.10).
+var signals = []string{"ABRT", "ALRM", "FPE", "HUP", "ILL", "INT", "KILL", "PIPE", "QUIT", "SEGV", "TERM", "USR1", "USR2"}
+
 // session is a channel that runs one command (RFC 4254, section 6).
 type session struct {
 	*Bridge
-	channel ssh.Channel
-	request client.ExecRequest       // does not change once it has a Command
-	sizes   chan client.TerminalSize // holds the latest
+	channel  ssh.Channel
+	request  client.ExecRequest       // does not change once it has a Command
+	sizes    chan client.TerminalSize // holds the latest
+	controls chan client.ExecInput
+	stdout   stdout
 }
 
 func (b *Bridge) serveSession(ctx context.Context, opening ssh.NewChannel) {
@@ -44,14 +51,19 @@ func (b *Bridge) serveSession(ctx context.Context, opening ssh.NewChannel) {
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := &session{Bridge: b, channel: channel, sizes: make(chan client.TerminalSize, 1)}
+	s := &session{Bridge: b, channel: channel, sizes: make(chan client.TerminalSize, 1), controls: make(chan client.ExecInput, maxControls)}
+	s.stdout.channel = channel
+	s.request.SSH = new(client.SSHSession)
 	s.request.Env = map[string]string{}
 	for r := range requests {
 		started := s.request.Command != nil
 		accepted := false
-		if r.Type == "window-change" {
+		switch {
+		case r.Type == "window-change":
 			accepted = s.resize(r.Payload)
-		} else if !started {
+		case started:
+			accepted = s.control(r)
+		default:
 			accepted = s.prepare(r)
 		}
 		if !accepted {
@@ -82,19 +94,24 @@ func (s *session) prepare(r *ssh.Request) bool {
 		s.request.Env[first.Text] = value.Text
 	case "pty-req":
 		size, ok := terminalSize(first.Rest)
-		if !ok {
+		var terminal struct {
+			Size  [16]byte
+			Modes []byte
+		}
+		if !ok || ssh.Unmarshal(first.Rest, &terminal) != nil {
 			return false
 		}
 		s.request.Terminal = &size
+		s.request.SSH.TerminalModes = terminal.Modes
 		s.request.Env["TERM"] = first.Text
 	case "shell":
-		s.request.Command = []string{"/bin/sh", "-c", shellScript, "ssh"}
+		s.useShell()
 	case "exec":
 		if !utf8.ValidString(first.Text) { // JSON would change it
 			s.Warn("the command must be UTF-8")
 			return false
 		}
-		s.request.Command = []string{"/bin/sh", "-c", shellScript, "ssh", "-c", first.Text}
+		s.useShell("-c", first.Text)
 	case "subsystem":
 		if first.Text != "sftp" {
 			s.Warn("the only subsystem is sftp")
@@ -130,6 +147,30 @@ func (s *session) resize(payload []byte) bool {
 	return true
 }
 
+// control passes a request on to the running command, and reports whether it could.
+func (s *session) control(r *ssh.Request) bool {
+	var in client.ExecInput
+	switch r.Type {
+	case "eow@openssh.com":
+		s.stdout.closed.Store(true)
+		in.CloseStdout = true
+	case "signal":
+		var signal struct{ Name string }
+		if ssh.Unmarshal(r.Payload, &signal) != nil || !slices.Contains(signals, signal.Name) {
+			return false
+		}
+		in.Signal = "SIG" + signal.Name
+	default:
+		return false
+	}
+	select {
+	case s.controls <- in:
+		return true
+	default:
+		return false
+	}
+}
+
 func (s *session) run(ctx context.Context) {
 	defer s.channel.Close()
 	status := s.execute(ctx)
@@ -138,8 +179,12 @@ func (s *session) run(ctx context.Context) {
 }
 
 func (s *session) execute(ctx context.Context) (status int) {
-	streams := &client.ExecStreams{Stdin: s.channel, Stdout: s.channel, Stderr: s.channel.Stderr(), Resize: s.sizes, Started: s.tell}
-	result, err := s.Exec(ctx, s.request, streams)
+	result, err := s.call(ctx, client.ExecStreams{
+		Stdin: s.channel, Stdout: &s.stdout, Stderr: s.channel.Stderr(), Resize: s.sizes, Controls: s.controls, Started: s.tell,
+	})
+	if errors.Is(err, errStdoutClosed) {
+		return exitBrokenPipe
+	}
 	if err != nil {
 		s.tell(err.Error())
 		return exitSSHFailed

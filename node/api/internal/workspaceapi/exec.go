@@ -14,6 +14,7 @@ import (
 
 	jsonv2 "github.com/go-json-experiment/json"
 	jsonv1 "github.com/go-json-experiment/json/v1"
+	"golang.org/x/sys/unix"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -101,6 +102,9 @@ func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req clien
 		if err := jsonv2.Unmarshal(lines.Bytes(), &in, lenientInput); err != nil {
 			return in, fmt.Errorf("invalid input line: %w", err)
 		}
+		if in.Signal != "" && unix.SignalNum(in.Signal) == 0 {
+			return in, fmt.Errorf("invalid input line: unknown signal %.20q: want a name such as SIGINT", in.Signal)
+		}
 		return in, nil
 	}
 	p = core.Decode(lines.Bytes(), &req)
@@ -117,6 +121,13 @@ func checkExec(req *client.ExecRequest) (sessions.Request, *problem.Error) {
 		out.Env = buildEnvironment(req.Env, f)
 	} else {
 		out.Env = taskspec.Environment(&client.TaskSpec{Env: req.Env}, f)
+	}
+	if req.SSH != nil {
+		out.SSH = true
+		out.TerminalModes = req.SSH.TerminalModes
+	}
+	if out.SSH && req.BuildStep {
+		f.Add("ssh", "cannot be combined with build_step")
 	}
 	checkBuildMounts(req.BuildMounts, f)
 	req.OutputLimit = int(f.Within("output_limit_bytes", int64(req.OutputLimit), maxExecBytes, maxExecBytes))
@@ -175,6 +186,9 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 		result := run(tail.add)
 		result.Stdout, result.Stderr, result.Truncated = string(tail.stdout), string(tail.stderr), tail.truncated
 		return &core.Reply[client.ExecResult]{Freshness: core.Freshness{Index: s.state.Index()}, Body: *result}, nil
+	}
+	if command.SSH {
+		defer c.W.AllowPauses(ctx, manager.MaxIdleTimeout)()
 	}
 	c.W.Begin(core.NDJSON)
 	send := func(out client.ExecOutput) error { return cmp.Or(json.NewEncoder(c.W).Encode(out), c.W.Flush()) }

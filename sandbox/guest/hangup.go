@@ -1,0 +1,32 @@
+package guest
+
+import (
+	"context"
+
+	"golang.org/x/sys/unix"
+)
+
+// CloseStdout makes the command's further writes to its standard output fail, unless that is a terminal.
+func (p *Process) CloseStdout() {
+	if !p.terminal {
+		p.outputs[0].Close()
+	}
+}
+
+// HangUp closes the command's streams. Only a command in a terminal gets a signal, which is SIGHUP.
+func (p *Process) HangUp() {
+	if p.terminal {
+		p.Signal(unix.SIGHUP)
+		p.Signal(unix.SIGCONT)
+	}
+	p.stdin.Close()
+	closeFiles(p.outputs)
+}
+
+// awaitOutputs is for sandbox.Command.AwaitOutputs, once the command has exited.
+func (p *Process) awaitOutputs(copied func()) {
+	p.stdin.Close()
+	stop := context.AfterFunc(p.ctx, p.HangUp)
+	defer stop()
+	copied()
+}
