@@ -24,9 +24,17 @@ func newSSHUser(t *testing.T, ctx context.Context, c *cluster.Cluster) *research
 	}
 	r.run("/bin/sh", "-ec", `
 		cp ../token "it's 100% a token"
-		holdfast workspace ssh-config --token-file "it's 100% a token" >../ssh_config
-		printf 'Host *\n ProxyCommand false\n' >>../ssh_config`)
+		printf 'Host *\n ProxyCommand false\n' >../ssh_config
+		holdfast workspace ssh-config --token-file "it's 100% a token" --install --file ../ssh_config`)
 	return r
+}
+
+// addOpenSSH makes the host "openssh" this machine, through a server that listens on no port.
+func (r *researcher) addOpenSSH() {
+	loginOK(r.t, os.MkdirAll("/run/sshd", 0o755))
+	r.sshScript("", `cd
+		ssh-keygen -qt ed25519 -N '' -f key; echo "openssh $(cat key.pub)" >known
+		sed -i "1i Host openssh\n IdentityFile $HOME/key\n UserKnownHostsFile $HOME/known\n ProxyCommand /usr/sbin/sshd -i -f none -h $HOME/key -o AuthorizedKeysFile=$HOME/key.pub -o StrictModes=no -o AcceptEnv=COLOR -o 'Subsystem=sftp internal-sftp'" ssh_config`)
 }
 
 // sshScript runs a script in a new directory, with a workspace's name in $w and its host in $h.
@@ -44,6 +52,8 @@ ssh $h cat <random 2>said | cmp - random
 fails 7 oops ssh $h 'echo oops >&2; exit 7'
 [ "$(echo 'test $PWD = $HOME && echo no banner' | ssh -T $h)" = 'no banner' ]
 ssh -tt $h 'test -t 0'
+[ "$(ssh $h '(sleep 0.2; echo late) &')" = late ]
+[ "$(ssh $h yes | head -1)" = y ]
 fails 3 direct holdfast workspace ssh $w -- 'echo direct >&2; exit 3'
 `
 
@@ -146,11 +156,9 @@ func TestInteropSSH(t *testing.T) {
 func TestInteropSSHSpeed(t *testing.T) {
 	ctx := bounded(t)
 	r := newSSHUser(t, ctx, start(t, ctx, cluster.Options{Nodes: 1, Env: []string{calm}}))
-	loginOK(t, os.MkdirAll("/run/sshd", 0o755))
+	r.addOpenSSH()
 	r.sshScript("", `cd; head -c 300M /dev/urandom >large
-		holdfast workspace create dev --cpus 2 --memory 1GiB --disk 2GiB
-		ssh-keygen -qt ed25519 -N '' -f key; echo "openssh $(cat key.pub)" >known
-		sed -i "1i Host openssh\n IdentityFile $HOME/key\n UserKnownHostsFile $HOME/known\n ProxyCommand /usr/sbin/sshd -i -f none -h $HOME/key -o AuthorizedKeysFile=$HOME/key.pub -o StrictModes=no" ssh_config`)
+		holdfast workspace create dev --cpus 2 --memory 1GiB --disk 2GiB`)
 	seconds := func(host, file string) float64 {
 		begun := time.Now()
 		r.sshScript("", "rsync ~/large "+host+":"+file)
