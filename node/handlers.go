@@ -21,6 +21,7 @@ const kindRPC byte = 'R'
 // mux serves.
 func (n *Node) serveRPC() *rpc.Server {
 	s := rpc.NewServer(n.log.Named("rpc"))
+	s.Scale = n.scale()
 	s.HandleStream(methodForward, func(ctx context.Context, peer string, _ []byte, conn net.Conn) {
 		if err := forward.Serve(ctx, n.group, conn); err != nil {
 			n.log.Debug("a follower's stream ended", "peer", peer, "error", err)

@@ -65,10 +65,11 @@ func anyPort(listen string) bool {
 // transportLimits slows a worker-only node's timers. It keeps a connection to every
 // server (see warmServers), so each server responds to the keep-alives of the whole fleet.
 func (n *Node) transportLimits() transport.Limits {
+	limits := transport.Limits{Streams: baseStreams * n.scale()}
 	if n.workerOnly() {
-		return transport.Limits{KeepAlive: time.Second, Upkeep: time.Second}
+		limits.KeepAlive, limits.Upkeep = time.Second, time.Second
 	}
-	return transport.Limits{}
+	return limits
 }
 
 func (n *Node) listenOnce(secret []byte) error {
@@ -118,7 +119,7 @@ func (n *Node) refresh(ctx context.Context) error {
 func (n *Node) serveAPI() error {
 	n.followPolicy()
 	server, err := api.New(api.Config{
-		Backend: backend{n}, Authenticator: n.auth,
+		Backend: backend{n}, Authenticator: n.auth, Limits: api.Limits{LongInFlight: baseLongRequests * int(n.scale())},
 		Policy: policy.Default(), Grants: n.grants, Audit: n.audit, Logger: n.log.Named("api"), Registry: n.registry, Now: n.now, Version: Version(),
 		Minter: &auth.Minter{Rand: rand.Reader, CAPin: n.pinBytes, Addrs: n.joinAddrs},
 	})

@@ -111,6 +111,7 @@ func (n *Node) serveServers() (err error) {
 	n.bulk = &rpc.Client{Open: n.openStream(transport.Bulk)}
 	n.newWorker()
 	methods := rpc.NewServer(n.log.Named("rpc"))
+	methods.Scale = n.scale()
 	n.serveIdentity(methods)
 	methods.HandleStream(methodStoredOutput, n.serveStoredOutput)
 	methods.Handle(methodCallBack, func(ctx context.Context, server string, _ []byte) (any, error) {

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/node"
 	"holdfast/node/nodetest"
 )
 
@@ -64,7 +65,7 @@ func TestSessionsAreShared(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
 	blobSetting(t, server, "rate_limit.files", 0)
-	nodetest.StartWorker(t, server)
+	nodetest.StartWorker(t, server, func(c *node.Config) { c.MemoryBytes = 4 << 30 }) // for the smallest bounds
 	ctx := t.Context()
 	flood, token := shareTenant(t, server, "flood")
 	other, _ := shareTenant(t, server, "other")

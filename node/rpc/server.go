@@ -38,6 +38,7 @@ type reply struct {
 	Body  cbor.RawMessage `cbor:"1,keyasint,omitempty"`
 	Err   *Error          `cbor:"2,keyasint,omitempty"`
 	Paced bool            `cbor:"3,keyasint,omitempty"`
+	Scale int64           `cbor:"105,keyasint,omitempty"` // see Server
 
 	Step      step   `cbor:"100,keyasint,omitempty"`
 	BodyBytes uint32 `cbor:"101,keyasint,omitempty"` // instead of Body, which follows the frame
@@ -52,6 +53,10 @@ type Streaming func(ctx context.Context, peer string, body []byte, s net.Conn)
 
 // Server answers streams of any number of connections.
 type Server struct {
+	// Scale tells the openers of shared streams that this node's connections serve so many
+	// times the default number. Set it before the first stream.
+	Scale int64
+
 	// Admit, if set, waits for a transfer's turn before its request is read, and Moved
 	// is told of its bytes. Set them before the first stream.
 	Admit func(ctx context.Context, method string, load Load) (release func(), err error)
@@ -104,7 +109,7 @@ func (s *Server) ServeStreamIf(ctx context.Context, peer string, stream net.Conn
 		return
 	}
 	if handle, ok := s.streams[h.Method]; ok {
-		if WriteFrame(stream, reply{Paced: h.Paced}) != nil {
+		if WriteFrame(stream, reply{Scale: s.Scale, Paced: h.Paced}) != nil {
 			return
 		}
 		conn := stream

@@ -10,7 +10,7 @@ import (
 
 const (
 	// sharedStreams is what tenants may have open to one node. A connection serves 448,
-	// and the rest are for the nodes' own calls, such as those of saves.
+	// and the rest are for the nodes' own calls, such as those of saves. Server.Scale multiplies both.
 	sharedStreams = 384
 	// openTimeout is for opening a shared stream once it has its turn.
 	openTimeout = 5 * time.Second
@@ -23,7 +23,7 @@ var windowGrowth = share.NewPool("bytes of stream windows", 64<<20)
 // the connection, or returns a *share.FullError. However slowly the caller reads, the
 // connection's other streams are not held up.
 func (c *Client) SharedStream(ctx context.Context, claim share.Claim, node, method string, req any) (net.Conn, error) {
-	release, err := c.poolOf(node).Take(ctx, claim, share.MaxWait)
+	release, err := c.poolOf(node).Take(ctx, claim, share.WaitWithin(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -34,6 +34,7 @@ func (c *Client) SharedStream(ctx context.Context, claim share.Claim, node, meth
 		release()
 		return nil, err
 	}
+	c.poolOf(node).Resize(sharedStreams * min(max(r.Scale, 1), share.MaxScale))
 	if r.Paced { // older releases are not
 		stream = newPacedOpener(stream, windowGrowth.NewAccount(claim.Namespace))
 	}

@@ -204,7 +204,8 @@ type Session struct {
 // opening is the body of a session's hello.
 type opening struct {
 	attempt.Ref
-	Kind Kind `cbor:"20,keyasint,omitempty"`
+	Kind Kind          `cbor:"20,keyasint,omitempty"`
+	Wait time.Duration `cbor:"105,keyasint,omitempty"` // for a turn; earlier releases take share.MaxWait
 }
 
 // Open is OpenKind for a stop or a move.
@@ -243,7 +244,7 @@ func (s *Service) OpenKind(ctx context.Context, task *fsm.TaskView, kind Kind) (
 }
 
 func (s *Service) dial(ctx context.Context, task *fsm.TaskView, kind Kind) (net.Conn, error) {
-	o := opening{Ref: attempt.Ref{Task: task.ID, Attempt: task.Attempt}, Kind: kind}
+	o := opening{Ref: attempt.Ref{Task: task.ID, Attempt: task.Attempt}, Kind: kind, Wait: share.WaitWithin(ctx)}
 	if string(task.Node) == s.host.NodeID {
 		ours, theirs := net.Pipe()
 		go s.serve(ctx, o, theirs)

@@ -219,7 +219,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 		_ = p.send(frame{Err: errNotRunning}) // nobody else to tell
 		return
 	}
-	release, err := in.admit(ctx, o.Kind, p)
+	release, err := in.admit(ctx, o, p)
 	if err != nil {
 		_ = p.send(frame{Err: overloaded(err)})
 		return

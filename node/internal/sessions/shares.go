@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"holdfast/node/rpc"
 )
 
-// What sessions can make a node hold. docs/limits.md lists these bounds.
+// What sessions can make a node hold. docs/limits.md lists these bounds. share.Scale multiplies the first four.
 const (
 	nodeSessions = 512
 	nodeControls = 512 // saves, stops and moves
@@ -59,11 +60,12 @@ type pools struct {
 }
 
 func newPools(offeredBytes int64) *pools {
+	scale := share.Scale(offeredBytes)
 	return &pools{
-		sessions:      share.NewPool("commands, file operations and streams", nodeSessions),
-		controls:      share.NewPool("saves and stops", nodeControls),
-		listings:      share.NewPool("directory listings", nodeListings),
-		archives:      share.NewPool("archives being read or written", nodeArchives),
+		sessions:      share.NewPool("commands, file operations and streams", scale*nodeSessions),
+		controls:      share.NewPool("saves and stops", scale*nodeControls),
+		listings:      share.NewPool("directory listings", scale*nodeListings),
+		archives:      share.NewPool("archives being read or written", scale*nodeArchives),
 		watches:       share.NewPool("file watches", nodeWatches),
 		processMemory: share.NewPool("bytes for background processes", max(offeredBytes/processMemoryPart, minProcessMemoryBytes)),
 	}
@@ -105,7 +107,8 @@ func awaitTurn(ctx context.Context, places *semaphore.Weighted, wait time.Durati
 }
 
 // admit waits for a session's turn, and tells the server meanwhile that it is queued.
-func (in *target) admit(ctx context.Context, kind Kind, p *peer) (release func(), err error) {
+func (in *target) admit(ctx context.Context, o opening, p *peer) (release func(), err error) {
+	kind := o.Kind
 	pool := in.pools.of(kind)
 	claim := kind.claim(in.namespace())
 	release, err = pool.TryTake(claim)
@@ -119,7 +122,7 @@ func (in *target) admit(ctx context.Context, kind Kind, p *peer) (release func()
 		defer cancel()
 		p.repeat(ctx, frame{Queued: true})
 	}()
-	release, err = pool.Take(ctx, claim, share.MaxWait)
+	release, err = pool.Take(ctx, claim, cmp.Or(o.Wait, share.MaxWait))
 	cancel()
 	<-told
 	return release, err

@@ -41,13 +41,13 @@ func (e *FullError) Error() string {
 
 // Pool is a bounded resource. Its methods are safe for concurrent use.
 type Pool struct {
-	what     string
-	capacity int64
+	what string
 
-	mu      sync.Mutex
-	used    int64
-	held    map[string]int64        // by namespace, without zeros
-	waiting map[queueKey]*list.List // of *waiter, oldest first; without empty lists
+	mu       sync.Mutex
+	capacity int64
+	used     int64
+	held     map[string]int64        // by namespace, without zeros
+	waiting  map[queueKey]*list.List // of *waiter, oldest first; without empty lists
 }
 
 // queueKey separates lasting claims, so that one that waits holds up no brief one.
