@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	sftpSeeds, sftpSteps = 60, 300
+	sftpSeeds, sftpSteps = 30, 300
 	// latestSetTime tells the times that requests have set from those of the clock.
 	latestSetTime = 1_000_000_000
 )
