@@ -128,7 +128,7 @@ func startSmallNode(t *testing.T, ctx context.Context) *cluster.Cluster {
 	dir := filepath.Join(scratch(t), "c")
 	mountSmallDisk(t, filepath.Join(dir, "node2"), smallNodeDiskMiB)
 	offers := [][]string{
-		{"HOLDFAST_CPU_MILLIS=-1"},
+		{"HOLDFAST_CPU_MILLIS=-1", fmt.Sprint("HOLDFAST_MEMORY_BYTES=", smallNodeMemoryMiB<<20)},
 		{"HOLDFAST_CPU_MILLIS=4000", fmt.Sprint("HOLDFAST_MEMORY_BYTES=", smallNodeMemoryMiB<<20)},
 	}
 	c := start(t, ctx, cluster.Options{Nodes: 1, Dir: dir, Env: []string{"HOLDFAST_LEASE=14s"}, Wrap: func(i int, cmd *exec.Cmd) {
