@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/treecache"
 	"holdfast/sandbox"
 )
 
@@ -34,6 +35,7 @@ type cache struct {
 
 	mu      sync.Mutex
 	entries map[string]*entry
+	uses    treecache.Set[*entry]
 	bytes   int64 // including entries that are being filled
 }
 
@@ -48,15 +50,13 @@ type entry struct {
 	Layer  bool   `json:"layer,omitempty"` // it is no image
 	Totals totals `json:"totals,omitzero"` // of a layer and those below it
 
-	dir      string
-	parent   *entry
-	children int // which keep it from being evicted
-	proofs   proofs
-	pull     pullState
-	users    int
-	used     time.Time
-	filling  chan struct{} // nil once it is complete
-	err      error         // set before filling is closed
+	dir     string
+	parent  *entry
+	proofs  proofs
+	pull    pullState
+	used    time.Time     // by an earlier process
+	filling chan struct{} // nil once it is complete
+	err     error         // set before filling is closed
 
 	namespace string // known while it is in use
 	allowance int64  // bytes that it may grow by before its share is checked again
@@ -97,7 +97,7 @@ func readEntry(dir string) *entry {
 
 // openCache also returns the directories that a crash left behind.
 func openCache(dir string, disk *diskspace.Budget) (c *cache, incomplete []string) {
-	c = &cache{dir: dir, disk: disk, entries: map[string]*entry{}}
+	c = &cache{dir: dir, disk: disk, entries: map[string]*entry{}, uses: treecache.Set[*entry]{}}
 	found, _ := os.ReadDir(dir) // it is created on first use
 	byParent := map[string][]*entry{}
 	for _, f := range found {
@@ -135,6 +135,7 @@ func (c *cache) adopt(byParent map[string][]*entry, parent *entry) {
 		}
 		c.entries[e.Key] = e
 		c.bytes += e.Bytes
+		c.uses.Add(e, e.used)
 		c.setParent(e, parent)
 		c.adopt(byParent, e)
 	}
@@ -147,12 +148,9 @@ func (c *cache) setParent(e, parent *entry) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e.parent != nil {
-		e.parent.children--
-	}
 	e.parent = parent
 	e.Parent = parent.Key
-	parent.children++
+	c.uses.SetParent(e, parent)
 }
 
 // discard leaves what it cannot remove to the next start.
@@ -186,10 +184,11 @@ func (c *cache) acquireEntry(ctx context.Context, key string, layer bool, fill f
 		if !found {
 			e = &entry{Key: key, Layer: layer, dir: filepath.Join(c.dir, rand.Text()), filling: make(chan struct{})}
 			c.entries[key] = e
+			c.uses.Add(e, time.Now())
 		}
 		filling := e.filling
 		if !found || filling == nil {
-			e.users++
+			c.uses.Pin(e)
 		}
 		c.mu.Unlock()
 		switch {
@@ -263,22 +262,14 @@ func (c *cache) forget(e *entry) {
 	}
 	delete(c.entries, e.Key)
 	c.bytes -= e.Bytes
-	if e.parent != nil {
-		e.parent.children--
-	}
+	c.uses.Remove(e)
 }
-
-// removable needs c.mu.
-func (e *entry) removable() bool { return e.users == 0 && e.children == 0 }
 
 func (c *cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e.users--
-	e.admitted = e.admitted && e.users > 0
-	for now := time.Now(); e != nil; e = e.parent {
-		e.used = now
-	}
+	c.uses.Unpin(e)
+	e.admitted = e.admitted && c.uses.Pinned(e)
 }
 
 // grow makes space for n more bytes of an entry, both within limit and on the disk.
@@ -307,7 +298,7 @@ func (c *cache) grow(e *entry, n, limit int64) error {
 func (c *cache) idleBytes() (n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	inUse := c.inUse()
+	inUse := c.uses.InUse()
 	for _, e := range c.entries {
 		if !inUse[e] {
 			n += e.Bytes
@@ -318,22 +309,8 @@ func (c *cache) idleBytes() (n int64) {
 
 // evict removes idle entries, the least recently used first, until it has freed want bytes.
 func (c *cache) evict(want int64) (freed int64) {
-	for freed < want {
-		c.mu.Lock()
-		var oldest *entry
-		for _, e := range c.entries {
-			if e.removable() && (oldest == nil || e.used.Before(oldest.used)) {
-				oldest = e
-			}
-		}
-		if oldest == nil {
-			c.mu.Unlock()
-			break
-		}
-		c.forget(oldest)
-		c.mu.Unlock()
-		discard(oldest.dir)
-		freed += oldest.Bytes
-	}
-	return freed
+	return c.uses.Evict(want, &c.mu, func(e *entry) (int64, func()) {
+		c.forget(e)
+		return e.Bytes, func() { discard(e.dir) }
+	})
 }

@@ -22,7 +22,7 @@ func (s *Service) DropCached(objects []string) {
 		deleted[object] = true
 	}
 	isDoomed := func(e *entry) bool {
-		return e.removable() && slices.ContainsFunc(e.Objects, func(object string) bool { return deleted[object] })
+		return s.cache.uses.Removable(e) && slices.ContainsFunc(e.Objects, func(object string) bool { return deleted[object] })
 	}
 	var dirs []string
 	s.cache.mu.Lock()

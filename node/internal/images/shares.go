@@ -23,21 +23,10 @@ func (c *cache) own(e *entry, namespace string) {
 	}
 }
 
-// inUse returns the entries that cannot be evicted. It requires mu.
-func (c *cache) inUse() map[*entry]bool {
-	inUse := map[*entry]bool{}
-	for _, e := range c.entries {
-		for below := e; e.users > 0 && below != nil; below = below.parent {
-			inUse[below] = true
-		}
-	}
-	return inUse
-}
-
 // headroom returns how much more a namespace may use of a cache of some size. It requires mu.
 func (c *cache) headroom(namespace string, limit int64) int64 {
 	held, free, images := share.Holdings{}, limit, 0
-	for e := range c.inUse() {
+	for e := range c.uses.InUse() {
 		held[e.namespace] += e.Bytes
 		free -= e.Bytes
 		if e.namespace == namespace && !e.Layer {

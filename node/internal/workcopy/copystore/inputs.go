@@ -46,7 +46,6 @@ type inputLayer struct {
 	objects   []string
 	bytes     int64 // including inodes
 	unwritten int64
-	users     int
 }
 
 func inputLayerName(in Input) string {
@@ -80,10 +79,11 @@ func (s *Store) ShareInput(ctx context.Context, in Input, admit Admission) (dir 
 	if err != nil {
 		s.mu.Lock()
 		delete(s.inputs, name)
+		s.layers.Remove(name)
 		s.mu.Unlock()
 		return "", nil, err
 	}
-	return s.layerDir(name), func() { s.unpinInput(name, layer) }, nil
+	return s.layerDir(name), func() { s.unpinInput(name) }, nil
 }
 
 // pinInput keeps a layer from being removed, and reports whether it is on the disk.
@@ -91,8 +91,8 @@ func (s *Store) ShareInput(ctx context.Context, in Input, admit Admission) (dir 
 func (s *Store) pinInput(name string, in Input, admit Admission) (_ *inputLayer, exists bool, err error) {
 	s.mu.Lock()
 	layer := s.inputs[name]
-	if layer != nil && layer.users > 0 { // the namespace is charged already
-		layer.users++
+	if layer != nil && s.layers.Pinned(name) { // the namespace is charged already
+		s.layers.Pin(name)
 		s.mu.Unlock()
 		return layer, true, nil
 	}
@@ -112,15 +112,14 @@ func (s *Store) pinInput(name string, in Input, admit Admission) (_ *inputLayer,
 		s.inputs[name] = layer
 	}
 	layer.objects = in.Objects
-	layer.users++
+	s.layers.Pin(name)
 	return layer, exists, nil
 }
 
-func (s *Store) unpinInput(name string, layer *inputLayer) {
+func (s *Store) unpinInput(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	layer.users--
-	_ = s.touchLayer(name) // at worst it expires sooner
+	s.layers.Unpin(name)
 }
 
 func (s *Store) unpackInput(name string, layer *inputLayer, in Input, admit Admission) error {
@@ -167,8 +166,8 @@ func (s *Store) InputBytes() share.Holdings {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	held := share.Holdings{}
-	for _, layer := range s.inputs {
-		if layer.users > 0 {
+	for name, layer := range s.inputs {
+		if s.layers.Pinned(name) {
 			held[layer.namespace] += layer.bytes
 		}
 	}
@@ -179,8 +178,8 @@ func (s *Store) InputBytes() share.Holdings {
 func (s *Store) CachedObjects() (objects []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, layer := range s.inputs {
-		if layer.users == 0 {
+	for name, layer := range s.inputs {
+		if !s.layers.Pinned(name) {
 			objects = append(objects, layer.objects...)
 		}
 	}

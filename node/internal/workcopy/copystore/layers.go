@@ -76,14 +76,44 @@ func (s *Store) canLayer() bool {
 	return slices.Contains([]int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}, int64(st.Type))
 }
 
-// touchLayer restarts the time that ExpireLayers looks at. It fails if there is no such layer.
+// touchLayer records a use for the next process. It fails if there is no such layer.
 func (s *Store) touchLayer(name string) error {
 	return os.Chtimes(s.layerDir(name), time.Time{}, time.Now())
 }
 
 // writeBaseLink keeps a layer from being removed. The caller holds mu.
 func (s *Store) writeBaseLink(id, name string) error {
-	return os.Symlink(filepath.Join(layersDir, name), s.path(id, baseSuffix))
+	err := os.Symlink(filepath.Join(layersDir, name), s.path(id, baseSuffix))
+	if err == nil {
+		s.layers.Pin(name)
+	}
+	return err
+}
+
+func (s *Store) removeBaseLink(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	name := filepath.Base(s.baseOf(id))
+	if err := os.Remove(s.path(id, baseSuffix)); err == nil {
+		s.layers.Unpin(name)
+	}
+}
+
+// findLayers learns of the layers that an earlier process has left, and which of them its copies need.
+func (s *Store) findLayers(copies []Info) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range copies {
+		if base := s.baseOf(c.ID); base != "" {
+			s.layers.Pin(filepath.Base(base))
+		}
+	}
+	entries, _ := os.ReadDir(s.layerDir("")) // there may be none
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil && layerBytes(entry.Name()) > 0 {
+			s.layers.Add(entry.Name(), info.ModTime())
+		}
+	}
 }
 
 // linkLayer gives a copy a base layer if the node has it, and reports whether it did.
@@ -187,16 +217,21 @@ func (s *Store) fillLayer(name string, fill func(dir string) error) error {
 	if err := fill(s.layerDir(partial)); err != nil {
 		return err
 	}
-	return os.Rename(s.layerDir(partial), s.layerDir(name))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := os.Rename(s.layerDir(partial), s.layerDir(name))
+	if err == nil {
+		s.layers.Add(name, time.Now())
+	}
+	return err
 }
 
 // reserveInodes makes sure that the node keeps inodes and space for its own files.
 func (s *Store) reserveInodes(n int64) error {
-	if !s.hasInodes(n) {
-		s.ExpireLayers(0)
-	}
-	if !s.hasInodes(n) {
-		return fmt.Errorf("no inodes are left: %w", new(diskspace.FullError))
+	for !s.hasInodes(n) {
+		if freed := s.evictLayers(1); freed == 0 {
+			return fmt.Errorf("no inodes are left: %w", new(diskspace.FullError))
+		}
 	}
 	return s.budget.Ensure(n * inodeBytes)
 }
@@ -273,33 +308,16 @@ func (s *Store) unusedLayerBytes() (bytes int64) {
 }
 
 func (s *Store) unusedLayers() (list []Layer) {
-	layers, _ := os.ReadDir(filepath.Join(s.dir, layersDir)) // there may be none
-	files, err := os.ReadDir(s.dir)
-	if err != nil {
-		return nil
-	}
-	used := map[string]bool{}
-	for name, input := range s.inputs {
-		used[name] = input.users > 0
-	}
-	for _, file := range files {
-		if id, ok := strings.CutSuffix(file.Name(), baseSuffix); ok {
-			used[filepath.Base(s.baseOf(id))] = true
-		}
-	}
-	for _, entry := range layers {
-		name := entry.Name()
-		fields := strings.SplitN(name, "-", 3)
-		info, err := entry.Info()
-		if err != nil || used[name] || layerBytes(name) == 0 || len(fields) < 3 {
-			continue
-		}
-		layer := Layer{Name: name, Digest: strings.TrimSuffix(fields[1], ownersMark), Namespace: fields[2], usedAt: info.ModTime()}
+	for name, usedAt := range s.layers.Idle {
+		_, rest, _ := strings.Cut(name, "-")
+		digest, namespace, _ := strings.Cut(rest, "-")
+		layer := Layer{Name: name, Digest: strings.TrimSuffix(digest, ownersMark), Namespace: namespace, usedAt: usedAt}
 		if i := slices.IndexFunc(s.recent, func(r recentLayer) bool { return r.name == name }); i >= 0 {
 			layer.Source = s.recent[i].source
 		}
 		list = append(list, layer)
 	}
+	slices.SortFunc(list, func(a, b Layer) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -308,29 +326,42 @@ func (s *Store) RemoveLayers(names []string) {
 	s.removeUnusedLayers(func(layer Layer) bool { return slices.Contains(names, layer.Name) })
 }
 
-// ExpireLayers removes the unused layers that have not become a base for a time, and returns their size.
+// ExpireLayers removes the unused layers that have been so for a time, and returns their size.
 func (s *Store) ExpireLayers(age time.Duration) (freed int64) {
 	return s.removeUnusedLayers(func(layer Layer) bool { return age == 0 || time.Since(layer.usedAt) >= age })
 }
 
 func (s *Store) removeUnusedLayers(match func(Layer) bool) (freed int64) {
-	var doomed []string
+	var deletions []func()
 	s.mu.Lock()
 	for _, layer := range s.unusedLayers() {
-		partial := partialPrefix + rand.Text()
-		if !match(layer) || os.Rename(s.layerDir(layer.Name), s.layerDir(partial)) != nil {
-			continue
+		if match(layer) {
+			bytes, deleteFiles := s.detachLayer(layer.Name)
+			freed += bytes
+			deletions = append(deletions, deleteFiles)
 		}
-		doomed = append(doomed, partial)
-		delete(s.inputs, layer.Name)
-		freed += layerBytes(layer.Name)
-		s.recent = slices.DeleteFunc(s.recent, func(r recentLayer) bool { return r.name == layer.Name })
 	}
 	s.mu.Unlock()
-	for _, name := range doomed {
-		_ = s.removeLayerDir(name) // CleanUp tries again
+	for _, deleteFiles := range deletions {
+		deleteFiles()
 	}
 	return freed
+}
+
+func (s *Store) evictLayers(want int64) (freed int64) {
+	return s.layers.Evict(want, &s.mu, s.detachLayer)
+}
+
+// detachLayer takes an unused layer's name away. The caller holds mu.
+func (s *Store) detachLayer(name string) (bytes int64, deleteFiles func()) {
+	partial := partialPrefix + rand.Text()
+	if err := os.Rename(s.layerDir(name), s.layerDir(partial)); err != nil {
+		return 0, func() {}
+	}
+	s.layers.Remove(name)
+	delete(s.inputs, name)
+	s.recent = slices.DeleteFunc(s.recent, func(r recentLayer) bool { return r.name == name })
+	return layerBytes(name), func() { _ = s.removeLayerDir(partial) } // CleanUp tries again
 }
 
 func (s *Store) removePartialLayers() (err error) {

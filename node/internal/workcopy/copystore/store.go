@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/treecache"
 	"holdfast/node/internal/workcopy/savefile"
 	"holdfast/sandbox"
 )
@@ -45,6 +46,7 @@ type Store struct {
 	admitting sync.Mutex // from checking an input's share of the disk to counting it
 
 	mu        sync.Mutex
+	layers    treecache.Set[string]    // by name; pinned by the links of copies, and by attempts
 	inputs    map[string]*inputLayer   // by the layer's name
 	busy      map[string]bool          // copies that are open, or being opened or removed
 	unpacking map[string]chan struct{} // layers, until they are complete
@@ -54,6 +56,7 @@ type Store struct {
 // New returns the store in dir, and lets the budget evict from it.
 func New(dir string, budget *diskspace.Budget) *Store {
 	s := &Store{dir: dir, budget: budget, busy: map[string]bool{}, unpacking: map[string]chan struct{}{}, inputs: map[string]*inputLayer{}}
+	s.layers = treecache.Set[string]{}
 	s.listings = savefile.NewListings(listingsBytes)
 	budget.AddCache(diskspace.Cache{Order: 30, Bytes: s.evictableBytes, Evict: s.evict})
 	return s
@@ -62,13 +65,17 @@ func New(dir string, budget *diskspace.Budget) *Store {
 // CleanUp deals with what an earlier process has left: frozen volumes, inputs, and layers
 // that are half unpacked or half removed. Call it before any other method.
 func (s *Store) CleanUp() error {
-	list, err := s.List()
+	list, listErr := s.List()
+	err := listErr
 	var volumes []string
 	for _, c := range list {
 		volumes = append(volumes, s.path(c.ID, VolumeSuffix))
 	}
 	if len(volumes) > 0 {
 		err = errors.Join(err, sandbox.ThawVolumes(volumes))
+	}
+	if listErr == nil { // or else it is unknown which layers are needed
+		s.findLayers(list)
 	}
 	s.removeUnusedLayers(Layer.isInput)
 	return errors.Join(err, s.removePartialLayers())
@@ -169,9 +176,10 @@ func (s *Store) MarkSaved(c Info) bool {
 }
 
 func (s *Store) removeFiles(id string) {
-	for _, suffix := range []string{VolumeSuffix, savedSuffix, baseSuffix, imageSuffix, namespaceSuffix} {
+	for _, suffix := range []string{VolumeSuffix, savedSuffix, imageSuffix, namespaceSuffix} {
 		_ = os.Remove(s.path(id, suffix)) // List goes on reporting what stays
 	}
+	s.removeBaseLink(id)
 }
 
 // markUnsaved must be durable before the copy changes, or a crash would let it be evicted.
@@ -223,10 +231,11 @@ func (s *Store) evictableBytes() (bytes int64) {
 }
 
 func (s *Store) evict(want int64) (freed int64) {
-	freed = s.ExpireLayers(0)
+	freed = s.evictLayers(want)
 	for _, c := range s.savedCopies() {
 		if freed < want && s.Remove(c) {
-			freed += c.allocatedBytes + s.ExpireLayers(0)
+			freed += c.allocatedBytes
+			freed += s.evictLayers(want - freed)
 		}
 	}
 	return freed
