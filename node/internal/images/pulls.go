@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"runtime"
 	"sync"
-	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -20,8 +20,7 @@ import (
 // that takes longer than its users wait would never arrive.
 
 const (
-	pullTimeout = time.Hour
-	maxPulls    = 8 // at a time; each may hold maxZstdWindow
+	maxPulls = 8 // at a time; each may hold maxZstdWindow
 	// maxUnattended of them may be for no attempt, so that an attempt's pull finds a place.
 	maxUnattended = maxPulls / 2
 )
@@ -88,7 +87,7 @@ func (p *pullers) close() {
 // outlive returns a pull's context. It ends with its caller's only if the namespace
 // has its whole share of unattended pulls.
 func (p *pullers) outlive(caller context.Context, namespace string) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(p.ctx, pullTimeout)
+	ctx, cancel := context.WithCancel(p.ctx) // its transfers end by themselves when they stall
 	stop := context.AfterFunc(caller, func() {
 		release, err := p.unattended.TryTake(share.Claim{Namespace: namespace})
 		if err != nil {
@@ -133,7 +132,7 @@ func (s *Service) acquire(ctx context.Context, r pullRequest) (*entry, error) {
 
 // pullInTurn fills a cache entry. It needs its caller only until it has a turn and a plan.
 func (s *Service) pullInTurn(caller context.Context, r pullRequest, e *entry) error {
-	release, err := s.pulls.turns.Take(caller, share.Claim{Namespace: namespaceOf(r.spec)}, pullTimeout)
+	release, err := s.pulls.turns.Take(caller, share.Claim{Namespace: namespaceOf(r.spec)}, math.MaxInt64)
 	if err != nil {
 		return err
 	}

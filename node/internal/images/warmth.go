@@ -13,6 +13,9 @@ import (
 // for an image that it has in its cache, and cold otherwise.
 
 const (
+	// wantedFor is how long a node may take to fetch an image ahead of its tasks.
+	wantedFor = time.Hour
+
 	// recentFor is how long an image counts as in use after a workspace was placed with it.
 	recentFor = 6 * time.Hour
 	// maxRecent is per namespace. A node that joins fetches that many.
@@ -109,7 +112,7 @@ func (n *nodeImages) want(image usedImage, now time.Time) *wantedImage {
 	if held == maxWanted {
 		return nil
 	}
-	n.wanted[image.key] = &wantedImage{usedImage: image, expires: now.Add(pullTimeout)}
+	n.wanted[image.key] = &wantedImage{usedImage: image, expires: now.Add(wantedFor)}
 	return n.wanted[image.key]
 }
 

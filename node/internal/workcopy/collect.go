@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/workcopy/copystore"
@@ -26,7 +27,8 @@ const (
 	methodCopies = "workspace.copies"
 	methodPack   = "workspace.recover"
 
-	packFrameTimeout = time.Minute
+	// streamStall ends the transfer of a copy or a save that has made no progress for so long.
+	streamStall = 2 * time.Minute
 )
 
 // packRequest asks for the files of a copy.
@@ -167,6 +169,8 @@ func (s *Service) collect(ctx context.Context, r Record, c fsm.WorkspaceCopy, re
 	}
 	req.Copy = c.ID
 	req.Format = SaveFormat(s.host)
+	ctx, cancel := stall.Watch(ctx, streamStall)
+	defer cancel()
 	conn, hangUp, err := dial(ctx, s, c.Node, methodPack, req, s.sendCopy)
 	if err != nil {
 		return err
@@ -215,8 +219,8 @@ func (s *Service) receiveCopy(ctx context.Context, namespace string, conn net.Co
 	var f packFrame
 	for {
 		f = packFrame{}
-		if err := cmp.Or(conn.SetReadDeadline(time.Now().Add(packFrameTimeout)), rpc.ReadFrame(conn, &f)); err != nil {
-			return Collected{}, err
+		if err := rpc.ReadFrame(stall.Reader(ctx, conn), &f); err != nil {
+			return Collected{}, stall.Explain(ctx, err)
 		}
 		if len(f.Data) == 0 {
 			break

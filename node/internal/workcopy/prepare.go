@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"time"
 
 	"holdfast/client/blob"
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/share"
@@ -25,8 +25,6 @@ const (
 
 	// maxPreparations are under way or wait, on one server. Further saves are unpacked by their first fork.
 	maxPreparations = 32
-	// prepareTimeout also bounds how long a fork can wait for a server that hangs.
-	prepareTimeout = 2 * time.Minute
 )
 
 // prepareRequest offers a save to a node.
@@ -83,7 +81,7 @@ func (s *Service) offerSaves(ctx context.Context) {
 
 // offerSave is the server's side of methodPrepare. It returns when the node has finished.
 func (s *Service) offerSave(ctx context.Context, w fsm.WorkspaceRecord) error {
-	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	ctx, cancel := stall.Watch(ctx, streamStall)
 	defer cancel()
 	store := blobs.Feature.Of(s.host)
 	manifest, err := store.Manifest(ctx, w.Namespace, w.Blob)
@@ -113,7 +111,7 @@ func (s *Service) offerSave(ctx context.Context, w fsm.WorkspaceRecord) error {
 	if err != nil {
 		return err
 	}
-	if _, err := io.Copy(conn, content); err != nil {
+	if _, err := io.Copy(stall.Writer(ctx, conn), content); err != nil {
 		return err
 	}
 	if _, err := io.Copy(io.Discard, conn); err != nil {
@@ -137,12 +135,12 @@ func (s *Service) servePreparations() {
 
 // receiveSave is the node's side of methodPrepare.
 func (s *Service) receiveSave(ctx context.Context, req prepareRequest, conn net.Conn) {
-	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	ctx, cancel := stall.Watch(ctx, streamStall)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	ask := func([]blob.Chunk) io.Reader {
 		_ = rpc.WriteFrame(conn, true) // if this fails, so does reading
-		return conn
+		return stall.Reader(ctx, conn)
 	}
 	digest, size := blob.Sum(req.Chunks)
 	save := copystore.Save{Namespace: req.Namespace, Digest: digest, Size: size, Reader: req.Reader, Owners: req.Owners}

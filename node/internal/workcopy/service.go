@@ -25,7 +25,6 @@ type Service struct {
 	Transfers atomic.Int64
 
 	host       *feature.Host
-	sending    *share.Pool // chunks of saves
 	saves      *share.Pool
 	preparer   preparer // unused on a worker-only node
 	openCopies []iter.Seq[OpenCopy]
@@ -40,7 +39,6 @@ func New(h *feature.Host, store *copystore.Store) *Service {
 	return &Service{
 		Store:        store,
 		host:         h,
-		sending:      share.NewPool("chunks of saves", chunksPerNode),
 		saves:        share.NewPool("saves", savesPerNode),
 		preparer:     newPreparer(),
 		readers:      map[string]*copyReader{},

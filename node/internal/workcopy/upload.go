@@ -19,8 +19,7 @@ import (
 )
 
 const (
-	chunksPerSave = 3 // in flight
-	chunksPerNode = 8
+	chunksPerSave = 3  // in flight
 	savesPerNode  = 16 // each holds its chunks in memory
 
 	// UntilItsTurn is the wait for a share.Pool of work that only its context may end.
@@ -49,11 +48,6 @@ func (s *Service) Upload(ctx context.Context, a *attempt.Attempt, format savefil
 		unused[c.Digest] = true
 		ask := sent > chunksPerSave // a few chunks are an edit; many may be known from another save
 		sending.Go(func() error {
-			release, err := s.sending.Take(sendCtx, claim, UntilItsTurn)
-			if err != nil {
-				return err
-			}
-			defer release()
 			defer s.Transfers.Add(1)
 			return blobs.TransferFailure(blobs.SaveChunk(sendCtx, a, c, data, ask))
 		})

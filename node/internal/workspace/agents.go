@@ -136,7 +136,7 @@ func (in *instance) storeAgent(ctx context.Context, program sandbox.AgentProgram
 	}
 	err = blob.Split(fileSource(program.Path), func(data []byte) error {
 		agent.Chunks = append(agent.Chunks, blob.ChunkOf(data))
-		_, err := putAgentChunk.Call(ctx, in.Attempt, data)
+		_, err := putAgentChunk.Move(ctx, in.Attempt, int64(len(data)), data)
 		in.service.copies.Transfers.Add(1)
 		return err
 	})
@@ -182,7 +182,7 @@ func (in *instance) fetchAgent(ctx context.Context, digest string) error {
 	_, size := blob.Sum(agent.Chunks)
 	return in.service.agents.Add(size, func(w io.Writer) error {
 		for _, chunk := range agent.Chunks {
-			data, err := readAgentChunk.Call(ctx, in.Attempt, chunk.Digest)
+			data, err := readAgentChunk.Move(ctx, in.Attempt, chunk.Size, chunk.Digest)
 			if err != nil {
 				return err
 			}

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/lifecycle"
@@ -26,7 +27,8 @@ import (
 const (
 	notesFile = "notes.json"
 
-	checkpointTimeout = 2 * time.Minute
+	// checkpointStall ends a checkpoint whose image has not grown for so long.
+	checkpointStall = 2 * time.Minute
 	// checkpointSlackBytes is for gVisor's own state, and for what grows until the pause.
 	checkpointSlackBytes = 32 << 20
 )
@@ -186,12 +188,13 @@ func (in *instance) writeCheckpoint(ctx context.Context, c *checkpoint) error {
 		return err
 	}
 	c.dir, c.remove = dir, remove
-	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
+	ctx, cancel := stall.Watch(ctx, checkpointStall)
 	defer cancel()
+	go reportGrowth(ctx, dir)
 	c.began = time.Now()
 	resume, err := in.sandbox.(sandbox.Checkpointer).Checkpoint(ctx, dir)
 	if err != nil {
-		return err
+		return stall.Explain(ctx, err)
 	}
 	c.resume = sync.OnceFunc(resume)
 	notes, _ := json.Marshal(in.Notes()) // it has only strings and bytes

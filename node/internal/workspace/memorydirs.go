@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
+	"holdfast/client/stall"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/share"
 	"holdfast/node/internal/workcopy"
@@ -122,4 +124,20 @@ func dirBytes(dir string) (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// reportGrowth counts the growth of a directory as progress, until ctx ends.
+func reportGrowth(ctx context.Context, dir string) {
+	var last int64
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		if size := dirBytes(dir); size > last {
+			last = size
+			stall.Progress(ctx)
+		}
+	}
 }
