@@ -210,7 +210,7 @@ func (c *Client) CopyToVolume(ctx context.Context, name, target, local string, p
 	}
 	// With their final names, the server need not rewrite the uploaded chunks.
 	rename := func(entry string) string { return path.Join(".", target, strings.TrimPrefix(entry+"/", top+"/")) }
-	archive := blob.Pack(root, blob.PackOptions{Paths: []string{top}, Snapshot: true, Rename: rename})
+	archive := blob.Pack(root, blob.PackOptions{Paths: []string{top}, Snapshot: true, Rename: rename, AsSave: true})
 	upload := transfer{client: c, progress: progress, sources: []blob.Source{archive}}
 	upload.check = func(*InputLimits) error {
 		if size := upload.blobs[0].Size; size > v.LimitBytes {

@@ -49,6 +49,8 @@ type PackOptions struct {
 	OuterLink func(name, target string)
 	// Rename, if set, maps each entry's name to the one that the archive records.
 	Rename func(name string) string
+	// AsSave cuts the archive into Segments, as a node would when it saves these files.
+	AsSave bool
 }
 
 // Pack returns a Source for a tar of root. It records names, permission bits, hard
@@ -57,7 +59,13 @@ func Pack(root *os.Root, o PackOptions) Source {
 	return func(w io.Writer) error {
 		p := packer{PackOptions: o, root: root, out: w, tar: tar.NewWriter(w), buf: make([]byte, copyBytes)}
 		p.survey, _ = w.(*survey)
+		if o.AsSave {
+			p.segments = SegmentsFor(p.count().Bytes)
+		}
 		if err := p.walk(); err != nil {
+			return err
+		}
+		if err := p.cutIf(p.segmentEnded); err != nil {
 			return err
 		}
 		return p.tar.Close()
@@ -72,6 +80,9 @@ type packer struct {
 	buf  []byte
 
 	survey *survey // out, if it wants no content
+
+	segments     Segments // with AsSave
+	segmentEnded bool
 
 	used    Stats
 	stored  map[fileID]string // the first name of each file
@@ -216,10 +227,7 @@ func (p *packer) takeSpare(n int64) bool {
 		return true
 	}
 	if p.spare == nil {
-		count := packer{PackOptions: p.PackOptions, root: p.root, spare: new(int64)}
-		count.Unsafe, count.OuterLink = func(error) {}, nil
-		_ = count.walk() // the real walk meets the same error
-		p.spare = new(p.MaxBytes - count.used.Bytes)
+		p.spare = new(p.MaxBytes - p.count().Bytes)
 	}
 	if n > *p.spare {
 		return false
@@ -228,17 +236,19 @@ func (p *packer) takeSpare(n int64) bool {
 	return true
 }
 
+// count measures the files without reading them.
+func (p *packer) count() Stats {
+	count := packer{PackOptions: p.PackOptions, root: p.root, spare: new(int64)}
+	count.Unsafe, count.OuterLink = func(error) {}, nil
+	_ = count.walk() // the real walk meets the same error
+	return count.used
+}
+
 // writeHeader starts a new chunk at some entries, chosen by name and size alone,
 // so that a change to one file does not shift all later chunks.
 func (p *packer) writeHeader(h *tar.Header) error {
 	if err := p.used.add(h, p.MaxBytes); err != nil || p.tar == nil {
 		return err
-	}
-	sum := sha256.Sum256([]byte(h.Name))
-	if s, ok := p.out.(cutter); ok && int64(binary.BigEndian.Uint32(sum[:])%MaxChunkBytes) < h.Size+512 {
-		if err := errors.Join(p.tar.Flush(), s.cut()); err != nil {
-			return err
-		}
 	}
 	recorded := *h
 	if p.Rename != nil {
@@ -246,5 +256,21 @@ func (p *packer) writeHeader(h *tar.Header) error {
 			recorded.Linkname = p.Rename(h.Linkname)
 		}
 	}
+	sum := sha256.Sum256([]byte(h.Name))
+	starts := int64(binary.BigEndian.Uint32(sum[:])%MaxChunkBytes) < h.Size+512
+	if p.AsSave {
+		starts = p.segmentEnded || p.segments.StartsAt(h.Size)
+		p.segmentEnded = p.segments.EndsAfter(recorded.Name, h.Size)
+	}
+	if err := p.cutIf(starts); err != nil {
+		return err
+	}
 	return p.tar.WriteHeader(&recorded)
+}
+
+func (p *packer) cutIf(wanted bool) error {
+	if s, splits := p.out.(*splitter); splits && wanted {
+		return errors.Join(p.tar.Flush(), s.cut())
+	}
+	return nil
 }

@@ -90,26 +90,35 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-const (
-	// seamBytes is the size of the chunks at a seam, and so about what a small edit stores.
-	seamBytes = 1 << 20
-	// minReusedBytes keeps many edits from leaving many tiny chunks.
-	minReusedBytes = seamBytes / 4
-)
-
 // splicer makes a blob of new bytes and of spans of other blobs.
 type splicer struct {
 	loader
 	result *content
+	cuts   []int64 // see Tree.cuts
 	buffer []byte
 }
 
+// space returns how many bytes precede the next cut.
+func (s *splicer) space() int64 {
+	at := s.result.size() + int64(len(s.buffer))
+	next, _ := slices.BinarySearch(s.cuts, at+1)
+	return s.cuts[next] - at
+}
+
 func (s *splicer) Write(p []byte) (int, error) {
-	s.buffer = append(s.buffer, p...)
-	if len(s.buffer) < seamBytes {
-		return len(p), nil
+	for rest := p; len(rest) > 0; {
+		space := s.space()
+		n := min(space, int64(len(rest)))
+		s.buffer = append(s.buffer, rest[:n]...)
+		rest = rest[n:]
+		if n < space {
+			break
+		}
+		if err := s.flush(); err != nil {
+			return 0, err
+		}
 	}
-	return len(p), s.flush()
+	return len(p), nil
 }
 
 func (s *splicer) flush() error {
@@ -128,7 +137,9 @@ func (s *splicer) splice(from span) (err error) {
 		chunk, start := from.source.chunkAt(at)
 		end := min(from.end, start+chunk.Size)
 		whole := end-at == chunk.Size
-		if whole && (len(s.buffer) == 0 || chunk.Size >= minReusedBytes) {
+		// Away from a seam, chunks stay as they are, even if an earlier release has cut them elsewhere.
+		atSeam := len(s.buffer) > 0 || from.end-at < s.space()
+		if whole && (!atSeam || chunk.Size > s.space()) {
 			err = s.flush()
 			s.result.add(chunk)
 		} else {

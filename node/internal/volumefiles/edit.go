@@ -140,7 +140,10 @@ func (t *Tree) merge(added []Entry, now time.Time) (*Tree, error) {
 	for i := 0; i < len(added) && err == nil; i++ {
 		err = next.addWithParents(added[i], now)
 	}
-	return next, err
+	if err != nil {
+		return nil, err
+	}
+	return next.sorted()
 }
 
 func (t *Tree) addWithParents(e Entry, now time.Time) error {

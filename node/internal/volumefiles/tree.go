@@ -304,7 +304,11 @@ func (t *Tree) WriteTar(store Store, w io.Writer) error {
 
 // Save stores the tree's tar, and returns what Scan would for its chunks.
 func (t *Tree) Save(store Store) (*Tree, []blob.Chunk, error) {
-	s := &splicer{loader: loader{store: store}, result: new(content)}
+	cuts, err := t.cuts()
+	if err != nil {
+		return nil, nil, err
+	}
+	s := &splicer{loader: loader{store: store}, result: new(content), cuts: cuts}
 	placed, _, err := t.write(s, s.splice, s.result)
 	if err != nil {
 		return nil, nil, err

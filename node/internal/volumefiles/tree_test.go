@@ -105,7 +105,7 @@ func (s *memoryStore) unpack(t *testing.T, chunks []blob.Chunk) map[string]strin
 }
 
 func TestEditsMatchAMap(t *testing.T) {
-	linked := archiveOf(t, tar.Header{Name: "x"}, tar.Header{Name: "y", Typeflag: tar.TypeLink, Linkname: "x"}, tar.Header{Name: "z", Typeflag: tar.TypeLink, Linkname: "x"})
+	linked := archiveOf(t, tar.Header{Name: "y"}, tar.Header{Name: "x", Typeflag: tar.TypeLink, Linkname: "y"}, tar.Header{Name: "z", Typeflag: tar.TypeLink, Linkname: "y"})
 	for seed := range uint64(40) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		s, tree, want := newStore(), new(Tree), map[string]string{}
@@ -119,7 +119,7 @@ func TestEditsMatchAMap(t *testing.T) {
 			case op == 0:
 				tree, err = s.extract(tree, dir, linked)
 				for _, file := range "xyz" {
-					want[path.Join(dir, string(file))] = "x"
+					want[path.Join(dir, string(file))] = "y"
 				}
 			case op == 1 && exists:
 				tree, err = tree.Remove(dir, true)
@@ -154,17 +154,61 @@ func TestEditsMatchAMap(t *testing.T) {
 
 func TestEditTouchesOnlyTheSeams(t *testing.T) {
 	s := newStore()
-	tree, err := new(Tree).Write("large", 0, s.upload(make([]byte, 20<<20), 1<<20), time.Unix(1, 0))
+	tree, err := new(Tree).Write("large", 0, s.upload(make([]byte, 40<<20), 1<<20), time.Unix(1, 0))
 	check(t, err)
-	_, chunks, err := tree.Save(s)
-	check(t, err)
-	tree, err = Scan(s, chunks)
-	check(t, err)
+	tree, _, err = tree.Save(s)
+	if err != nil || s.putBytes > 2*blob.MaxChunkBytes {
+		t.Fatalf("stored %d bytes of an upload again: %v", s.putBytes, err)
+	}
+	s.readBytes, s.putBytes = 0, 0
 	tree, err = tree.Mkdir("d", 0o755, time.Unix(1, 0))
 	check(t, err)
 	_, _, err = tree.Save(s)
 	if err != nil || s.readBytes+s.putBytes > 20<<10 {
 		t.Errorf("read %d bytes and stored %d: %v", s.readBytes, s.putBytes, err)
+	}
+}
+
+func TestWriterFindsTheChunksOfUploads(t *testing.T) {
+	s, random := newStore(), rand.NewChaCha8([32]byte{})
+	data := func(size int) []byte {
+		b := make([]byte, size)
+		_, _ = random.Read(b)
+		return b
+	}
+	var uploaded []blob.Chunk
+	upload := func(b []byte) error {
+		uploaded = append(uploaded, s.upload(bytes.Clone(b), len(b))...)
+		return nil
+	}
+	local, err := os.OpenRoot(t.TempDir())
+	check(t, err)
+	defer local.Close()
+	check(t, errors.Join(local.Mkdir("d", 0o755), local.WriteFile("d.large", data(9<<20), 0o644), local.Symlink("d", "link"), local.Link("d.large", "same")))
+	for i := range 100 {
+		check(t, local.WriteFile(fmt.Sprint("d/", i), data(i*2000), 0o644))
+	}
+	check(t, blob.Split(blob.Pack(local, blob.PackOptions{Snapshot: true, AsSave: true}), upload))
+	archive, err := Scan(s, uploaded)
+	check(t, err)
+	tree, err := new(Tree).Extract(".", archive, time.Unix(1, 1))
+	check(t, err)
+	uploaded = nil
+	check(t, splitFile(bytes.NewReader(data(13<<20+1)), upload))
+	tree, err = tree.Write("d/50-later", 0, uploaded, time.Unix(1, 1))
+	check(t, err)
+	tree, chunks, err := tree.Save(s)
+	check(t, err)
+
+	var whole bytes.Buffer
+	check(t, tree.WriteTar(s, &whole))
+	layer, err := os.Open(t.TempDir())
+	check(t, err)
+	defer layer.Close()
+	check(t, savefile.Unpack(layer, &whole, savefile.UnpackOptions{}))
+	saved, err := new(savefile.Packer).Pack(t.Context(), savefile.Layers{Upper: layer}, savefile.PackOptions{Format: savefile.Format4, Put: s.Put})
+	if err != nil || !slices.Equal(saved.Chunks, chunks) {
+		t.Errorf("the uploads made %.6v, and a writer %.6v: %v", chunks, saved.Chunks, err)
 	}
 }
 

@@ -130,11 +130,7 @@ func (s *Session) Reserve(bytes int64) error {
 // Upload stores the content of a file, for Tree.Write.
 func (s *Session) Upload(r io.Reader) (chunks []blob.Chunk, err error) {
 	var size int64
-	source := func(w io.Writer) error {
-		_, err := io.Copy(w, r)
-		return err
-	}
-	err = blob.Split(source, func(data []byte) error {
+	err = splitFile(r, func(data []byte) error {
 		size += int64(len(data))
 		if err := s.Volume.RequireSpace(size).Err(); err != nil {
 			return err
@@ -177,7 +173,10 @@ func (s *Session) Scan(digest string) (*Tree, error) {
 
 // Consumed says that an upload has become part of a version. Its list of chunks would
 // otherwise keep them in the quota for a day, even if the volume is deleted.
-func (s *Session) Consumed(digest string) { s.temporary = append(s.temporary, digest) }
+func (s *Session) Consumed(digest string) {
+	upload, _ := fsm.FindBlob(s.versions.host.State, s.Volume.Namespace, digest)
+	s.temporary = slices.AppendSeq(append(s.temporary, digest), upload.Chunks())
+}
 
 func (vs *Versions) remember(key string, t *Tree) {
 	vs.trees.Add(key, t)

@@ -8,10 +8,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"hash/maphash"
 	"io/fs"
-	"math/bits"
 	"os"
 	"slices"
 	"strings"
@@ -24,8 +22,6 @@ import (
 )
 
 const (
-	minSegmentBytes = 1 << 20
-	maxSegments     = 4096 // on average; segments grow to keep a save within blob.MaxChunks
 	// maxPendingBytes ends a segment whose entries' names take this much memory.
 	maxPendingBytes = 8 << 20
 	entryBytes      = 200 // of memory, besides the names
@@ -66,10 +62,10 @@ type pass struct {
 	// settledBefore is the change time below which a file cannot change again unnoticed.
 	settledBefore int64
 	// unfrozen makes the pass store only what is settled. It is no save by itself.
-	unfrozen     bool
-	budgetBytes  int64 // zero is none
-	spentBytes   int64
-	segmentBytes int64
+	unfrozen    bool
+	budgetBytes int64 // zero is none
+	spentBytes  int64
+	segments    blob.Segments
 
 	pieces        []*piece
 	learned       memory
@@ -105,7 +101,7 @@ func (s *saving) newPass(cleanAt time.Time, keep func(*piece, []byte) error) *pa
 		options: s.options, inMemory: s.layers.InMemory, known: s.known, keep: keep,
 
 		settledBefore: cleanAt.Add(-clockTick).UnixNano(),
-		segmentBytes:  minSegmentBytes << bits.Len64(uint64(s.options.TotalBytes/(minSegmentBytes*maxSegments))),
+		segments:      blob.SegmentsFor(s.options.TotalBytes),
 		learned:       newMemory(),
 		firstNames:    map[fileID]*location{},
 	}
@@ -154,7 +150,7 @@ func (p *pass) take(e *entry) error {
 		return nil
 	}
 	size := e.dataBytes()
-	if size >= p.segmentBytes { // a large file is not read again for its neighbours' sake
+	if p.segments.StartsAt(size) {
 		if err := p.cut(false); err != nil {
 			return err
 		}
@@ -163,7 +159,7 @@ func (p *pass) take(e *entry) error {
 	if p.entries > safetar.MaxEntries {
 		return errTooManyFiles
 	}
-	endsSegment := int64(crc32.ChecksumIEEE([]byte(e.archiveName)))%p.segmentBytes < size+blockBytes
+	endsSegment := p.segments.EndsAfter(e.archiveName, size)
 	if endsSegment || p.segment.memoryBytes > maxPendingBytes {
 		return p.cut(false)
 	}
@@ -219,7 +215,7 @@ func (p *pass) add(e *entry) {
 	if !p.settled(e.stat) || p.inMemory && e.kind == tar.TypeReg {
 		s.unsettled = true
 	}
-	if p.unfrozen && !p.inMemory && e.dataBytes() >= max(draftedFileBytes, p.segmentBytes) {
+	if p.unfrozen && !p.inMemory && e.dataBytes() >= max(draftedFileBytes, int64(p.segments)) {
 		p.large = append(p.large, *e)
 	}
 	if e.dataBytes() >= hugeFileBytes {
