@@ -17,7 +17,7 @@ import (
 type Attachment struct {
 	// Target is as of a Mount, but may lie inside the sandbox's own writable directories.
 	Target string
-	// Layers are like those of an Overlay. Without a Volume there is exactly one.
+	// Layers are like those of an Overlay. Without a Volume there is at least one.
 	Layers []string
 	// Volume, if set, makes the tree writable, and holds its upper layer.
 	Volume *Volume
@@ -59,16 +59,40 @@ func (s Spec) validAttachments() error {
 // mountAttachment returns a detached mount of an attachment.
 func (s *stage) mountAttachment(a Attachment, mapping int) (*os.File, error) {
 	if !a.Writable() {
-		if len(a.Layers) != 1 {
-			return nil, invalid("Attachments", "%s has %d layers, want 1", a.Target, len(a.Layers))
-		}
-		return cloneDir(path.Join(a.Layers[0], a.Dir), roFlags, mapping)
+		return s.mountReadOnly(a, mapping)
 	}
 	tree, err := s.merge(a.Volume, a.Layers, mapping)
 	if err != nil {
 		return nil, err
 	}
 	return cloneDir(path.Join(tree, a.Dir), 0, -1)
+}
+
+func (s *stage) mountReadOnly(a Attachment, mapping int) (_ *os.File, err error) {
+	switch len(a.Layers) {
+	case 0:
+		return nil, invalid("Attachments", "%s has no layers", a.Target)
+	case 1:
+		return cloneDir(path.Join(a.Layers[0], a.Dir), roFlags, mapping)
+	}
+	lower := make([]string, len(a.Layers))
+	for i, layer := range a.Layers {
+		if lower[i], err = s.attachMapped(layer, roFlags, mapping); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.actAsUser(); err != nil {
+		return nil, err
+	}
+	mount, err := newMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{{"lowerdir", strings.Join(lower, ":")}})
+	if err != nil {
+		return nil, err
+	}
+	tree, err := s.attach(mount)
+	if err != nil {
+		return nil, err
+	}
+	return cloneDir(path.Join(tree, a.Dir), roFlags, -1)
 }
 
 // cloneDir is cloneMount for a name that an archive may have made a link.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -80,30 +79,11 @@ func (m *volumeMount) startError(ctx context.Context, err error) error {
 // mountLayer waits for disk space only if told to: attempts that hold layers could wait for each other.
 func (m *volumeMount) mountLayer(ctx context.Context, wait bool) error {
 	a := m.Attempt
-	owners := workcopy.HasUsers(a.Spec)
-	shared := copystore.Input{
-		Namespace: m.Volume.Namespace, Key: fmt.Sprintf("volume %s %t", m.Volume.Blob, owners), Size: max(m.Manifest.Size, 1), Required: true,
-		Unpack: func(root *os.Root, reserve func(int64) error) error {
-			dir, err := root.Open(".")
-			if err != nil {
-				return err
-			}
-			defer dir.Close()
-			options := savefile.UnpackOptions{MaxBytes: m.Manifest.Size, ReserveInodes: reserve, Owners: owners, SkipFIFOs: true}
-			if err := savefile.Unpack(dir, blobs.Feature.Of(a.Host).Fetch(ctx, a, m.Manifest), options); err != nil {
-				return err
-			}
-			return root.Chmod(savefile.WorkDir, 0o755) // whatever the umask
-		},
-	}
-	for _, part := range m.Manifest.Parts {
-		shared.Objects = append(shared.Objects, part.Object)
-	}
-	layer, err := workcopy.ShareInput(ctx, a, shared, wait)
+	layers, err := m.service.copies.ShareSave(ctx, a, m.version(), m.Manifest, wait)
 	if err != nil {
 		return err
 	}
-	a.Sandbox.Attachments = append(a.Sandbox.Attachments, sandbox.Attachment{Target: m.Target, Layers: []string{layer}, Dir: savefile.WorkDir})
+	a.Sandbox.Attachments = append(a.Sandbox.Attachments, sandbox.Attachment{Target: m.Target, Layers: layers, Dir: savefile.WorkDir})
 	return nil
 }
 
@@ -187,11 +167,16 @@ func (m *volumeMount) fillCopy(ctx context.Context) error {
 		defer dir.Close()
 		return cmp.Or(dir.Chmod(".", 0o755), m.Files.Sync())
 	}
-	source := workcopy.VolumeSourceName(v)
-	open := func() (copystore.Content, error) {
-		return workcopy.ContentOf(ctx, m.Attempt, m.Manifest, source), admit(m.Manifest.Size, 0)
+	version := m.version()
+	version.Open = func() (copystore.Content, error) {
+		return workcopy.ContentOf(ctx, m.Attempt, m.Manifest, version.Reader), admit(m.Manifest.Size, 0)
 	}
-	return m.Files.Restore(ctx, copystore.Save{Namespace: v.Namespace, Digest: v.Blob, Size: m.Manifest.Size, Reader: source, Owners: workcopy.HasUsers(m.Attempt.Spec), Open: open})
+	return m.Files.Restore(ctx, version)
+}
+
+func (m *volumeMount) version() copystore.Save {
+	v := m.Volume
+	return copystore.Save{Namespace: v.Namespace, Digest: v.Blob, Size: m.Manifest.Size, Reader: workcopy.VolumeSourceName(v), Owners: workcopy.HasUsers(m.Attempt.Spec)}
 }
 
 func (m *volumeMount) closeCopy(keep bool) {

@@ -110,6 +110,7 @@ func ContentOf(ctx context.Context, a *attempt.Attempt, whole blobs.Manifest, so
 		manifest := blobs.Manifest{CacheBytes: whole.CacheBytes}
 		for _, c := range chunks {
 			manifest.Parts = append(manifest.Parts, parts[c.Digest])
+			manifest.Size += c.Size
 		}
 		return blobs.Feature.Of(a.Host).Fetch(ctx, a, manifest)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/share"
 	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/sandbox"
@@ -33,6 +34,26 @@ func ShareInput(ctx context.Context, a *attempt.Attempt, in copystore.Input, wai
 	}
 	a.Defer(release)
 	return dir, nil
+}
+
+// ShareSave is ShareInput for a save that an attempt mounts read-only. It returns the layers, the topmost first.
+func (s *Service) ShareSave(ctx context.Context, a *attempt.Attempt, save copystore.Save, manifest blobs.Manifest, wait bool) ([]string, error) {
+	if !sandbox.LayersWork() {
+		return nil, copystore.ErrNoLayers
+	}
+	shared := copystore.ReadOnly{Save: save, Content: ContentOf(ctx, a, manifest, "")}
+	shared.Share = func(in copystore.Input, mayWait bool) (string, func(), error) {
+		return s.shareInput(ctx, in, wait && mayWait)
+	}
+	for _, part := range manifest.Parts {
+		shared.Objects = append(shared.Objects, part.Object)
+	}
+	layers, release, err := s.Store.ShareSave(shared)
+	if err != nil {
+		return nil, err
+	}
+	a.Defer(release)
+	return layers, nil
 }
 
 func (s *Service) shareInput(ctx context.Context, in copystore.Input, wait bool) (dir string, release func(), err error) {

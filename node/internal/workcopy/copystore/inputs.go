@@ -43,6 +43,7 @@ type Admission func(bytes, unwritten int64) error
 // inputLayer is what the store knows of an input's layer. Store.mu guards it.
 type inputLayer struct {
 	namespace string
+	key       string
 	objects   []string
 	bytes     int64 // including inodes
 	unwritten int64
@@ -108,7 +109,7 @@ func (s *Store) pinInput(name string, in Input, admit Admission) (_ *inputLayer,
 	layer = s.inputs[name]
 	exists = layer != nil && s.touchLayer(name) == nil
 	if !exists {
-		layer = &inputLayer{namespace: in.Namespace, bytes: in.Size, unwritten: in.Size}
+		layer = &inputLayer{namespace: in.Namespace, key: in.Key, bytes: in.Size, unwritten: in.Size}
 		s.inputs[name] = layer
 	}
 	layer.objects = in.Objects

@@ -262,8 +262,10 @@ func (s *Store) remember(layer recentLayer) {
 
 // nearestLayer returns the reader's layer with the smallest delta, if that is small beside a volume.
 func (s *Store) nearestLayer(save Save, chunks []blob.Chunk, volumeBytes int64) (name string, best *savefile.Delta) {
-	reader := save.layerReader()
-	limit := min(maxDeltaBytes, save.Size/2, volumeBytes/16)
+	return s.nearestWithin(save.layerReader(), chunks, min(savefile.MaxHeldDeltaBytes, save.Size/2, volumeBytes/16))
+}
+
+func (s *Store) nearestWithin(reader string, chunks []blob.Chunk, limit int64) (name string, best *savefile.Delta) {
 	s.mu.Lock()
 	recent := slices.Clone(s.recent)
 	s.mu.Unlock()

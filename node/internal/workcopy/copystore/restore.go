@@ -9,12 +9,8 @@ import (
 	"holdfast/node/internal/workcopy/savefile"
 )
 
-const (
-	// MinLayerBytes is the smallest save that is worth sharing as a base layer.
-	MinLayerBytes = 4 << 20
-	// maxDeltaBytes bounds a delta, which is held in memory.
-	maxDeltaBytes = 16 << 20
-)
+// MinLayerBytes is the smallest save that is worth sharing as a base layer.
+const MinLayerBytes = 4 << 20
 
 // Save is a stored save.
 type Save struct {

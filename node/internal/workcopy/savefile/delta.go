@@ -27,7 +27,7 @@ type Delta struct {
 	kept []bool         // by the base's groups
 	runs [][]blob.Chunk // the save's other chunks
 
-	archive []byte                // the content of the runs
+	archive func() io.Reader      // the content of the runs
 	entries map[string]indexEntry // in archive
 	removed []string              // the topmost names that the save lacks
 }
@@ -71,33 +71,44 @@ func (x *Index) groupStarts(i int, rest []blob.Chunk) bool {
 	return slices.EqualFunc(group, rest[:len(group)], func(digest string, c blob.Chunk) bool { return digest == c.Digest })
 }
 
-// Load reads the delta into memory, and reports whether an upper layer can express it.
+// MaxHeldDeltaBytes is the largest delta that is kept in memory. A larger one is read twice.
+const MaxHeldDeltaBytes = 16 << 20
+
+// Load reads the delta, and reports whether an upper layer can express it. After a failure to
+// read, unpacking the whole save reports the cause.
 func (d *Delta) Load(read func([]blob.Chunk) io.Reader, writable bool) bool {
-	d.archive = make([]byte, d.Bytes)
 	d.entries = map[string]indexEntry{}
-	rest := d.archive
+	var held bytes.Buffer
+	holds := d.Bytes <= MaxHeldDeltaBytes
+	d.archive = func() io.Reader { return read(slices.Concat(d.runs...)) }
+	if holds {
+		held.Grow(int(d.Bytes))
+		d.archive = func() io.Reader { return bytes.NewReader(held.Bytes()) }
+	}
 	for i, run := range d.runs {
 		_, size := blob.Sum(run)
-		if _, err := io.ReadFull(read(run), rest[:size]); err != nil {
-			return false // unpacking the whole save reports it
+		content := read(run)
+		if holds {
+			content = io.TeeReader(content, &held)
 		}
 		endsSave := i == len(d.runs)-1 && !d.kept[len(d.kept)-1]
-		if !d.parse(rest[:size], endsSave) {
+		if whole := d.parse(&io.LimitedReader{R: content, N: size}, endsSave); !whole || size%blockBytes != 0 {
 			return false
 		}
-		rest = rest[size:]
 	}
 	return d.addsOnlyFiles() && d.findRemoved(writable)
 }
 
 // parse reports whether a run consists of whole entries, and ends the tar only if it ends the save.
-func (d *Delta) parse(run []byte, endsSave bool) bool {
-	r := bytes.NewReader(run)
-	archive := tar.NewReader(r)
+func (d *Delta) parse(run *io.LimitedReader, endsSave bool) bool {
+	archive := tar.NewReader(run)
 	for {
 		h, err := archive.Next()
+		if err == io.EOF && endsSave {
+			_, _ = io.Copy(io.Discard, run) // after an error, some of the run is left
+		}
 		if err != nil {
-			return err == io.EOF && len(run)%blockBytes == 0 && (endsSave || r.Len() == 0)
+			return err == io.EOF && run.N == 0
 		}
 		name := h.Name
 		if _, repeated := d.entries[name]; repeated || safetar.CheckName(name) != nil || layerPath(name) == "" {
@@ -128,6 +139,8 @@ func (d *Delta) addsOnlyFiles() bool {
 		case isEscaped(name) || !d.hasDir(path.Dir(name)):
 			return false
 		case e.hardLink != "" && !hasTarget:
+			return false
+		case replaces && e.kind == tar.TypeFifo && old.kind != tar.TypeFifo: // with SkipFIFOs, the old file would show
 			return false
 		case !replaces && isMarker(name):
 			return false
@@ -177,7 +190,7 @@ func (d *Delta) Apply(upper, base *os.File, o UnpackOptions) error {
 			return pathError("hide", target, err)
 		}
 	}
-	if err := u.extract(bytes.NewReader(d.archive)); err != nil {
+	if err := u.extract(d.archive()); err != nil {
 		return err
 	}
 	// The parents that were created on the way hide those of the base.
