@@ -128,6 +128,7 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 		}
 		result := r.Result
 		m.touch(t)
+		result.Volumes = m.volumeUsesOf(t)
 		m.chargeAttempt(t, &result)
 		m.endAttempt(t)
 		m.settle(t, &result, m.now)
@@ -189,7 +190,7 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 func (m *machine) fail(t *task, reason EndReason) {
 	t.failures++
 	m.noteNodeFailure(t)
-	if t.failures > t.shape.RetryLimit || !t.shape.retries(t.result) {
+	if t.failures > t.shape.RetryLimit || !t.shape.retries(t.result) || m.failedOnlyToPublish(t) {
 		m.finish(t, Failed, reason)
 		return
 	}

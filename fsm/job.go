@@ -42,6 +42,8 @@ type StepProgress struct {
 	// From RerunLevel.
 	Sparse  bool          `cbor:"125,keyasint,omitempty"` // reopened in part: only empty positions get a task
 	Failing []FailingNode `cbor:"126,keyasint,omitempty"`
+
+	Volumes []VolumeUse `cbor:"135,keyasint,omitempty"` // of its first task that succeeded
 }
 
 // activeJob indexes an unfinished job by namespace, oldest first.

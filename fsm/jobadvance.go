@@ -136,6 +136,7 @@ func (m *machine) advanceJob(j Job) Result {
 				m.endStep(&j, i, move.end, move.reason)
 				again = true
 			case move.met:
+				m.unpinVolumes(j.Plan.Namespace, StepRef{j.ID, i}.pinUser()) // a need that ran again may have published
 				j.Steps[i].Waits = slices.DeleteFunc(slices.Clone(j.Steps[i].Waits), func(n Need) bool { return n.metBy(m.stateOfNeed(&j, n)) })
 				again = true
 			case move.pass:
@@ -174,7 +175,7 @@ func (m *machine) storeJob(j Job) {
 	if j.State.Terminal() {
 		j.FinishedAt = m.now
 		activeJobs.Delete(m, activeJob{Namespace: j.Plan.Namespace, ID: j.ID}.key())
-		m.unpinVolumes(j.Plan.Namespace, j.ID.String())
+		m.unpinJobVolumes(&j)
 	}
 	Jobs.Put(m, j)
 }
@@ -241,6 +242,9 @@ func (m *machine) jobTaskFinished(t *task) {
 	switch t.state {
 	case Succeeded:
 		s.Succeeded++
+		if s.Succeeded == 1 {
+			s.Volumes = t.result.Volumes
+		}
 		s.Failing = afterSuccess(s.Failing, t.last)
 	case Cancelled:
 		s.Cancelled++

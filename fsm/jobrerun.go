@@ -262,7 +262,7 @@ func (m *machine) awaitNeedsAgain(j *Job, step int) {
 // cancels the unfinished tasks among them. It counts the step's other tasks again.
 func (m *machine) reopenStep(j *Job, step int, positions []int) {
 	old := j.Steps[step]
-	s := StepProgress{State: Queued, Waits: old.Waits, Failing: old.Failing}
+	s := StepProgress{State: Queued, Waits: old.Waits, Failing: old.Failing, Volumes: old.Volumes}
 	var cancel Cancel
 	for page := range jobPages.Scan(m, sortableKey(uint64(j.ID), uint64(step)), "") {
 		page.Tasks = slices.Clone(page.Tasks)

@@ -93,9 +93,13 @@ func (m *machine) updateTask(t *task, c *UpdateJob) {
 	if string(encodedShape) == t.shape.key {
 		return
 	}
+	_ = m.replaceTaskSpec(t, encodedShape, encodedSpec) // the step's own spec, with the same change, was valid
+}
+
+func (m *machine) replaceTaskSpec(t *task, encodedShape, encodedSpec []byte) error {
 	updated, err := m.acquireShape(encodedShape)
-	if err != nil { // the step's own spec, with the same change, was valid
-		return
+	if err != nil {
+		return err
 	}
 	m.touch(t)
 	if t.ready {
@@ -114,4 +118,5 @@ func (m *machine) updateTask(t *task, c *UpdateJob) {
 	case t.state == Running:
 		m.change(ChangeAssigned, t, t.node.id)
 	}
+	return nil
 }

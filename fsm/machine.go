@@ -85,6 +85,7 @@ func (m *machine) applyBatch(index uint64, unixNano int64, cmds [][]byte) (Appli
 	m.index = index
 	m.changes = nil // the caller keeps the last batch's
 	m.advanceTime(unixNano - int64(ClockOf(m).SetBack))
+	before := m.tables
 	results := make([]Result, len(cmds))
 	for i, b := range cmds {
 		r, err := m.applyCommand(b)
@@ -93,6 +94,7 @@ func (m *machine) applyBatch(index uint64, unixNano int64, cmds [][]byte) (Appli
 		}
 		results[i] = r
 	}
+	m.wakeVolumeWaiters(before)
 	return Applied{Results: results, Changes: m.changes}, nil
 }
 

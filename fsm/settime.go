@@ -150,6 +150,13 @@ func (r rewind) workspaces() {
 	})
 	rewrite(r.tx, Workspaces, func(w *Workspace) bool { return r.past(&w.CreatedAt, &w.SavedAt, &w.ResumedFrom) })
 	rewrite(r.tx, WorkspaceSaves, func(s *WorkspaceSave) bool { return r.past(&s.CreatedAt) })
+	rewrite(r.tx, Volumes, func(v *Volume) bool {
+		v.History = slices.Clone(v.History)
+		for i := range v.History {
+			r.past(&v.History[i].ReplacedAt)
+		}
+		return true
+	})
 	rewrite(r.tx, Templates, func(t *Template) bool { return r.past(&t.CreatedAt) })
 }
 

@@ -263,6 +263,8 @@ type AttemptResult struct {
 	Weaker          []string      `cbor:"12,keyasint,omitempty"` // walls that the sandbox did without, by its node's configuration
 	NotEnforced     []string      `cbor:"13,keyasint,omitempty"` // what the spec limits and the worker cannot; at most 16
 	Egress          []HostTraffic `cbor:"14,keyasint,omitempty"` // only for specs with egress, which need level 2
+
+	Volumes []VolumeUse `cbor:"135,keyasint,omitempty"` // added by the state, never by the worker
 }
 
 // Success reports whether the attempt ended as its owner wanted.

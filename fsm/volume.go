@@ -52,6 +52,9 @@ type Volume struct {
 	AwaySince int64           `cbor:"17,keyasint,omitempty"` // when a writer began to wait for the node of Copy
 	Left      []WorkspaceCopy `cbor:"18,keyasint,omitempty"` // earlier copies that were dirty, and await recovery
 	Rollback  Rollback        `cbor:"19,keyasint,omitzero"`  // its Recovered names a volume
+
+	History    []EarlierVersion `cbor:"135,keyasint,omitempty"` // the oldest first
+	FormerName string           `cbor:"136,keyasint,omitempty"` // in the backup that it was restored from, until that is dismissed
 }
 
 // Key returns the volume's key in Volumes.
@@ -151,6 +154,7 @@ var CmdUpdateVolume = DefineCommand(192, "update_volume", VolumeLevel, func(tx *
 	}
 	if c.Dismiss {
 		v.Rollback = Rollback{}
+		v.FormerName = ""
 		v.Left = slices.DeleteFunc(slices.Clone(v.Left), func(left WorkspaceCopy) bool { return left.Kept })
 	}
 	Volumes.Put(tx, v)
@@ -167,7 +171,9 @@ var CmdDeleteVolume = DefineCommand(193, "delete_volume", VolumeLevel, func(tx *
 		return refuse(CodeConflict, "volume %q is in use by %s", v.Name, user)
 	}
 	Volumes.Delete(tx, v.Key())
-	expireSave(tx, v.Blob, Blob{Namespace: v.Namespace})
+	for _, digest := range v.Blobs() {
+		expireSave(tx, digest, Blob{Namespace: v.Namespace})
+	}
 	for _, n := range tx.nodeOrder { // any of them may have unpacked it
 		tx.sweepCopies(n.id)
 	}
@@ -236,6 +242,7 @@ var CmdPublishVolume = DefineCommand(194, "publish_volume", VolumeLevel, func(tx
 			return refuse(CodeConflict, "volume %q has been changed by a writer or an upload since this view of it was made", v.Name)
 		}
 		author = holderFor(t.id, t.spec).String()
+		tx.notePublished(t, v, c.Blob)
 	} else if v.Version != c.Replaces {
 		return refuse(CodeExists, "volume %q has just been changed: try again", v.Name)
 	}
@@ -251,9 +258,13 @@ func (v Volume) RequireNoWriter() Result {
 	case v.Holder != VolumeHolder{}:
 		return v.refuseSecondWriter()
 	case v.Dirty:
-		return refuse(CodeConflict, "the changes of the last writer of volume %q are not published yet: see holdfast volume get %[1]s", v.Name)
+		return v.refuseUnpublished()
 	}
 	return Result{}
+}
+
+func (v Volume) refuseUnpublished() Result {
+	return refuse(CodeConflict, "the changes of the last writer of volume %q are not published yet: see holdfast volume get %[1]s, or give them up with holdfast volume discard %[1]s", v.Name)
 }
 
 // RequireSpace refuses a version that exceeds the volume's limit.
@@ -286,7 +297,7 @@ func (m *machine) putVolumeVersion(v Volume, digest, author string, fromCache bo
 		if r.Code != OK {
 			return r
 		}
-		expireSave(m, v.Blob, b)
+		m.retireVersion(&v, b)
 		v.Blob = digest
 		v.Version++
 		v.UpdatedAt = m.now

@@ -140,6 +140,7 @@ var CmdOpenVolume = DefineCommand(196, "open_volume", VolumeLevel, func(tx *Tx, 
 	v.setCopies(v.Copies().opened(c.Copy, t.node.id))
 	v.Writer = c.By
 	v.OnGVisor = onGVisor(t)
+	tx.noteUse(t.id.String(), v, func(use *VolumeUse, again bool) { *use = VolumeUse{Name: v.Name, Read: v.Version, Continued: again} })
 	Volumes.Put(tx, v)
 	return r
 })
@@ -181,6 +182,7 @@ var CmdSaveVolume = DefineCommand(197, "save_volume", VolumeLevel, func(tx *Tx, 
 	author := VolumeHolder{Task: c.By.Task}
 	if t != nil {
 		author = holderFor(t.id, t.spec)
+		tx.notePublished(t, v, digest)
 	}
 	return tx.putVolumeVersion(v, digest, author.String(), false)
 })
@@ -221,24 +223,4 @@ func (m *machine) loseVolumeCopies(id NodeID) {
 		}
 		Volumes.Put(m, v)
 	}
-}
-
-// A restore keeps the files of the cluster's own volumes. Tasks and workspaces are the
-// backup's, and so are their holds.
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		for v := range Volumes.Scan(tx, "", "") {
-			saved, _ := Volumes.Get(backup, v.Key())
-			v.Holder = saved.Holder
-			if t := tx.tasks.get(v.Holder.Task); t == nil || t.state.Terminal() {
-				v.Holder.Task = 0
-			}
-			if _, kept := Volumes.Get(own, v.Key()); !kept {
-				v.Left = nil
-				tx.loseVolumeCopy(&v, RollbackRestored)
-			}
-			Volumes.Put(tx, v)
-		}
-		return nil
-	})
 }

@@ -5,8 +5,7 @@ import (
 	"slices"
 )
 
-// This file has how tasks use volumes: who holds one, where its writer may start,
-// and which versions are kept for whom.
+// This file has how tasks use volumes: who holds one, and where its writer may start.
 
 // MaxVolumeMounts bounds Shape.Volumes.
 const MaxVolumeMounts = 8
@@ -28,6 +27,15 @@ type VolumeMount struct {
 	Name   string     `cbor:"1,keyasint"`
 	Target string     `cbor:"2,keyasint"`
 	Mode   VolumeMode `cbor:"3,keyasint,omitempty"`
+}
+
+// WritesVolume reports whether a task of the shape is the one writer of some volume.
+func (s *Shape) WritesVolume() bool {
+	return slices.ContainsFunc(s.Volumes, func(mount VolumeMount) bool { return mount.Mode == VolumeReadWrite })
+}
+
+func (s *Shape) publishes(volume string) bool {
+	return slices.ContainsFunc(s.Volumes, func(mount VolumeMount) bool { return mount.Name == volume && mount.Mode != VolumeReadOnly })
 }
 
 // VolumeHolder is who alone may write a volume: a task until it ends, or a workspace
@@ -116,6 +124,7 @@ func (m *machine) releaseTaskVolumes(t *task) {
 		m.releaseVolume(v, VolumeHolder{Task: t.id})
 	}
 	m.unpinVolumes(NamespaceName(t.shape.Namespace), t.id.String())
+	volumeWaiters.Delete(m, t.id.String())
 }
 
 func (m *machine) releaseVolume(v Volume, holder VolumeHolder) {
@@ -189,6 +198,7 @@ func (m *machine) nodeForVolumes(t *task) (required *node, ready bool) {
 // placeWithVolumes corrects the choice of a node, which is nil if the task must wait.
 // If the task then fits, it holds the volumes that it writes.
 func (m *machine) placeWithVolumes(t *task, chosen *node, fits bool) (*node, bool) {
+	volumeWaiters.Delete(m, t.id.String())
 	required, ready := m.nodeForVolumes(t)
 	if !ready || chosen == nil {
 		return nil, false
@@ -220,115 +230,4 @@ func (s *State) AwaitedVolume(id TaskID) string {
 		}
 	}
 	return ""
-}
-
-// VolumeVersion is what a mount shows.
-type VolumeVersion struct {
-	Ref     VolumeRef `cbor:"1,keyasint"`
-	Blob    string    `cbor:"2,keyasint,omitempty"`
-	Edition uint64    `cbor:"3,keyasint,omitempty"` // of the volume, when the mount was first made
-}
-
-// VolumePin keeps versions from being collected.
-type VolumePin struct {
-	Namespace string          `cbor:"1,keyasint"`
-	User      string          `cbor:"2,keyasint"`
-	Versions  []VolumeVersion `cbor:"3,keyasint,omitempty"`
-}
-
-func (p VolumePin) key() string { return p.Namespace + "/" + p.User }
-
-// Version returns what is pinned of a volume.
-func (p VolumePin) Version(ref VolumeRef) (_ VolumeVersion, pinned bool) {
-	for _, version := range p.Versions {
-		if version.Ref == ref {
-			return version, true
-		}
-	}
-	return VolumeVersion{}, false
-}
-
-var (
-	// VolumePins has the versions of unfinished tasks and jobs, whose IDs are the users.
-	VolumePins = DefineTable(Table[VolumePin]{Name: "volume_pins", Section: 192, Level: VolumeLevel, Backup: BackupReplace, Key: VolumePin.key})
-	// MemoryVolumes has the versions that memory images were made on. Their digests are the users.
-	MemoryVolumes = DefineTable(Table[VolumePin]{Name: "memory_volumes", Section: 193, Level: VolumeLevel, Backup: BackupMerge, Key: VolumePin.key})
-)
-
-// PinnedVersion returns what a task or its job has pinned of a volume.
-func PinnedVersion(r Reader, t *TaskView, ref VolumeRef) (_ VolumeVersion, pinned bool) {
-	own, _ := VolumePins.Get(r, ref.Namespace+"/"+t.ID.String())
-	if version, pinned := own.Version(ref); pinned {
-		return version, true
-	}
-	job, _ := VolumePins.Get(r, ref.Namespace+"/"+t.Shape.Step.Job.String())
-	return job.Version(ref)
-}
-
-// PinVolumes chooses the versions that an attempt reads. A task keeps those of its earlier
-// attempts and of its job, but a cache is always the latest.
-type PinVolumes struct {
-	By     VolumeWriter `cbor:"1,keyasint"`
-	Memory string       `cbor:"2,keyasint,omitempty"` // the image that it starts from, whose versions come first
-}
-
-// CmdPinVolumes refuses a superseded attempt.
-var CmdPinVolumes = DefineCommand(195, "pin_volumes", VolumeLevel, func(tx *Tx, c *PinVolumes) Result {
-	t := tx.tasks.get(c.By.Task)
-	if t == nil || t.state != Running || t.attempt != c.By.Attempt {
-		return c.By.superseded()
-	}
-	namespace := NamespaceName(t.shape.Namespace)
-	image, _ := MemoryVolumes.Get(tx, namespace+"/"+c.Memory)
-	for _, mount := range t.shape.Volumes {
-		v, r := FindVolume(tx, namespace, mount.Name)
-		if r.Code != OK {
-			return r
-		}
-		saved, inImage := image.Version(v.Ref())
-		_, pinned := PinnedVersion(tx, t.view(), v.Ref())
-		switch {
-		case mount.Mode == VolumeReadWrite:
-		case inImage:
-			tx.pinVolume(t.id.String(), saved)
-		case mount.Mode == VolumeCache || !pinned:
-			tx.pinVolume(tx.pinUser(t, v.Name), VolumeVersion{v.Ref(), v.Blob, v.Edition})
-		}
-	}
-	return Result{}
-})
-
-// pinUser returns the ID of a task's job, unless that writes the volume: its later steps
-// must see what the earlier ones wrote.
-func (m *machine) pinUser(t *task, volume string) string {
-	j, inJob := Jobs.Get(m, t.shape.Step.Job.Key())
-	writes := func(step StepPlan) bool {
-		return slices.ContainsFunc(step.Template().Shape.Volumes, func(mount VolumeMount) bool { return mount.Name == volume && mount.Mode != VolumeReadOnly })
-	}
-	if !inJob || j.State.Terminal() || slices.ContainsFunc(j.Plan.Steps, writes) {
-		return t.id.String()
-	}
-	return j.ID.String()
-}
-
-func (m *machine) pinVolume(user string, version VolumeVersion) {
-	pin := VolumePin{Namespace: version.Ref.Namespace, User: user}
-	old, _ := VolumePins.Get(m, pin.key())
-	others := slices.DeleteFunc(slices.Clone(old.Versions), func(v VolumeVersion) bool { return v.Ref == version.Ref })
-	pin.Versions = append(others, version)
-	VolumePins.Put(m, pin)
-}
-
-// unpinVolumes also lets the versions that have been replaced meanwhile leave the quota.
-func (m *machine) unpinVolumes(namespace, user string) {
-	pin, exists := VolumePins.Get(m, namespace+"/"+user)
-	if !exists {
-		return
-	}
-	VolumePins.Delete(m, pin.key())
-	for _, version := range pin.Versions {
-		if v, _ := version.Ref.Find(m); v.Blob != version.Blob {
-			expireBlob(m, namespace+"/"+version.Blob)
-		}
-	}
 }

@@ -138,5 +138,8 @@ func (m *machine) postpone(t *task) {
 	t.ready = false
 	t.waited += m.now - t.dueAt
 	t.dueAt = m.now + int64(homeRecheck)
+	if len(t.shape.Volumes) > 0 && m.cluster.Level >= VolumeHistoryLevel {
+		m.awaitVolumes(t)
+	}
 	m.place(t)
 }

@@ -315,6 +315,9 @@ func (s *session) report(ctx context.Context) {
 // than one entry of the log takes, and are settled in parts. Applying one twice is
 // harmless, because only the current attempt of a task counts.
 func (s *session) commit(ctx context.Context, reports []fsm.AttemptReport) error {
+	for i := range reports {
+		reports[i].Result.Volumes = nil // the state adds them, and an older server would stop at the field
+	}
 	for len(reports) > 0 {
 		n := firstPart(reports)
 		result, err := s.hub.cfg.Settle(ctx, fsm.Report{Node: s.peer, Incarnation: s.incarnation, Reports: reports[:n]})

@@ -1,0 +1,155 @@
+package fsm
+
+import "slices"
+
+// This file records which versions of its volumes a task has read and published.
+
+// ExitUnpublished is the exit code of a task whose command has succeeded, but whose volume could not be published.
+const ExitUnpublished = 125
+
+// VolumeUse is what an attempt has done with a volume.
+type VolumeUse struct {
+	Name      string `cbor:"1,keyasint,omitempty"`
+	Read      uint64 `cbor:"2,keyasint,omitempty"` // the version that it started from
+	Published uint64 `cbor:"3,keyasint,omitempty"` // the last that it made, if any
+	Continued bool   `cbor:"4,keyasint,omitempty"` // an earlier attempt of the task was its writer too
+}
+
+// Use returns what the pin's user has done with a volume.
+func (p VolumePin) Use(volume string) (_ VolumeUse, used bool) {
+	for _, use := range p.Uses {
+		if use.Name == volume {
+			return use, true
+		}
+	}
+	return VolumeUse{Name: volume}, false
+}
+
+func (m *machine) noteUse(user string, v Volume, change func(use *VolumeUse, again bool)) {
+	if m.cluster.Level < VolumeHistoryLevel {
+		return
+	}
+	pin, _ := VolumePins.Get(m, v.Namespace+"/"+user)
+	pin.Namespace, pin.User = v.Namespace, user
+	use, again := pin.Use(v.Name)
+	change(&use, again)
+	others := slices.DeleteFunc(slices.Clone(pin.Uses), func(other VolumeUse) bool { return other.Name == v.Name })
+	pin.Uses = append(others, use)
+	VolumePins.Put(m, pin)
+}
+
+// notePublished precedes putVolumeVersion for a task's save.
+func (m *machine) notePublished(t *task, v Volume, digest string) {
+	if t.state == Running && digest != v.Blob {
+		m.noteUse(t.id.String(), v, func(use *VolumeUse, _ bool) { use.Published = v.Version + 1 })
+	}
+}
+
+func (m *machine) volumeUsesOf(t *task) (uses []VolumeUse) {
+	for _, mount := range t.shape.Volumes {
+		if use, used := findUse(m, NamespaceName(t.shape.Namespace), pinUsers(t.id, t.shape.Step), mount.Name); used {
+			uses = append(uses, use)
+		}
+	}
+	return uses
+}
+
+func findUse(r Reader, namespace string, users []string, volume string) (_ VolumeUse, used bool) {
+	for _, user := range users {
+		pin, _ := VolumePins.Get(r, namespace+"/"+user)
+		if use, used := pin.Use(volume); used {
+			return use, true
+		}
+	}
+	return VolumeUse{}, false
+}
+
+// failedOnlyToPublish reports whether a retry would make the changes of a successful command a second time.
+func (m *machine) failedOnlyToPublish(t *task) bool {
+	if m.cluster.Level < VolumeHistoryLevel || t.result.Reason != EndExit || t.result.ExitCode != ExitUnpublished {
+		return false
+	}
+	return slices.ContainsFunc(m.volumesWrittenBy(t), func(v Volume) bool { return v.Dirty && v.Writer == VolumeWriter{t.id, t.attempt} })
+}
+
+// MixedVolume is a volume of which the tasks that run again would read another version than those that are kept.
+type MixedVolume struct {
+	Name       string
+	Kept, Next uint64
+}
+
+// MixedVolumes leaves out the volumes that the job itself publishes.
+func (r *Rerun) MixedVolumes() (mixed []MixedVolume) {
+	j := r.job
+	for step, progress := range j.Steps {
+		if len(progress.Volumes) == 0 || r.Kept(step) == 0 {
+			continue
+		}
+		for _, kept := range progress.Volumes {
+			next, read := r.nextVersion(kept.Name)
+			listed := slices.ContainsFunc(mixed, func(v MixedVolume) bool { return v.Name == kept.Name })
+			if read && next != kept.Read && !listed && !j.Plan.publishes(kept.Name) {
+				mixed = append(mixed, MixedVolume{kept.Name, kept.Read, next})
+			}
+		}
+	}
+	return mixed
+}
+
+// nextVersion returns what the first step that runs again with a volume would read of it.
+func (r *Rerun) nextVersion(volume string) (version uint64, read bool) {
+	j := r.job
+	for step, plan := range j.Plan.Steps {
+		mounts := slices.ContainsFunc(plan.Template().Shape.Volumes, func(mount VolumeMount) bool { return mount.Name == volume })
+		if !mounts || !r.Reopens(step) {
+			continue
+		}
+		if use, pinned := findUse(r.view, j.Plan.Namespace, pinUsers(0, StepRef{j.ID, step}), volume); pinned {
+			return use.Read, true
+		}
+		v, _ := FindVolume(r.view, j.Plan.Namespace, volume)
+		return v.Version, true
+	}
+	return 0, false
+}
+
+func (w *wire) volumeUses() (list []VolumeUse) {
+	for n := w.array(MaxVolumeMounts); n > 0 && w.err == nil; n-- {
+		var use VolumeUse
+		for f := w.fields(); f.next(w); {
+			switch f.key {
+			case 1:
+				use.Name = string(w.text(maxVolumeNameBytes))
+			case 2:
+				use.Read = w.uint(1<<64 - 1)
+			case 3:
+				use.Published = w.uint(1<<64 - 1)
+			case 4:
+				use.Continued = w.bool()
+			default:
+				f.unknown(w, "the use of a volume")
+			}
+		}
+		list = append(list, use)
+	}
+	if len(list) == 0 {
+		w.fail("an empty array must be omitted")
+	}
+	return list
+}
+
+func (f *fieldWriter) volumeUses(key uint64, list []VolumeUse) {
+	if len(list) == 0 {
+		return
+	}
+	f.key(key)
+	f.b = appendHead(f.b, majorArray, uint64(len(list)))
+	for _, use := range list {
+		item := newFieldWriter(f.b)
+		item.text(1, use.Name)
+		item.uint(2, use.Read)
+		item.uint(3, use.Published)
+		item.bool(4, use.Continued)
+		f.b = item.done()
+	}
+}

@@ -1,0 +1,32 @@
+package volumes
+
+import (
+	"encoding/json"
+	"slices"
+
+	"holdfast/client"
+	"holdfast/fsm"
+)
+
+// The state machine binds restored work to renamed volumes, but cannot read a template's spec.
+func init() { fsm.OnRestore(rebindTemplates) }
+
+func rebindTemplates(tx *fsm.Tx, own, backup fsm.View) error {
+	for t := range fsm.Templates.Scan(tx, "", "") {
+		var spec client.TaskSpec
+		if _, had := fsm.Templates.Get(own, fsm.Templates.Key(t)); had || json.Unmarshal(t.Spec, &spec) != nil {
+			continue
+		}
+		before := slices.Clone(spec.Volumes)
+		for i, mount := range before {
+			if v, r := fsm.FindVolume(backup, t.Namespace, mount.Name); r.Code == fsm.OK {
+				spec.Volumes[i].Name = fsm.RestoredVolumeName(own, backup, v)
+			}
+		}
+		if !slices.Equal(before, spec.Volumes) {
+			t.Spec, _ = json.Marshal(spec) // it was decoded from JSON
+			fsm.Templates.Put(tx, t)
+		}
+	}
+	return nil
+}
