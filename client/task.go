@@ -189,6 +189,8 @@ type TaskResult struct {
 	NotEnforced []string `json:"not_enforced,omitempty" doc:"Limits of the spec that the worker's kernel cannot enforce"`
 
 	Egress []HostTraffic `json:"egress,omitempty" doc:"Traffic and denials by destination"`
+
+	Volumes []VolumeUse `json:"volumes,omitempty" doc:"The versions that it read and published"`
 }
 
 // Usage is what an attempt used.

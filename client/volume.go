@@ -64,7 +64,7 @@ type VolumeRequest struct {
 type VolumeUpdate struct {
 	LimitBytes int64  `json:"limit_bytes,omitempty" doc:"The most that it may hold"`
 	Share      string `json:"share,omitempty" enum:"none,read,write" doc:"What the namespace's other submitters may do"`
-	Dismiss    bool   `json:"dismiss,omitempty" doc:"Forget the rollback"`
+	Dismiss    bool   `json:"dismiss,omitempty" doc:"Forget the rollback, and the former name"`
 }
 
 // The states of a Volume.
@@ -92,6 +92,7 @@ type Volume struct {
 	UnsavedOn  string     `json:"unsaved_on,omitempty" doc:"The node that may have changes which the latest version lacks"`
 	SaveError  string     `json:"save_error,omitempty" doc:"Why they could not be published"`
 	RolledBack bool       `json:"rolled_back,omitempty" doc:"It lacks changes that a writer may have made; see notice"`
+	FormerName string     `json:"former_name,omitempty" doc:"Its name in a restored backup, which another volume had taken"`
 	Notice     string     `json:"notice,omitempty"`
 }
 
@@ -136,6 +137,11 @@ func (c *Client) CreateVolume(ctx context.Context, req VolumeRequest, opts ...Ca
 // Volumes lists the namespace's volumes.
 func (c *Client) Volumes(ctx context.Context) (*VolumeList, error) {
 	return getAs[VolumeList](ctx, c, "list volumes", "/v1/volumes", nil)
+}
+
+// VolumesIn is Volumes for another namespace than the client's.
+func (c *Client) VolumesIn(ctx context.Context, namespace string) (*VolumeList, error) {
+	return workspaceCall[VolumeList](ctx, c, "list volumes", request{method: http.MethodGet, path: "/v1/volumes", query: url.Values{"namespace": {namespace}}}, nil)
 }
 
 // Volume describes a volume.

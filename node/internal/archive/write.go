@@ -109,7 +109,7 @@ func (s *Archive) archive(ctx context.Context, namespace string, records []*Reco
 		return err
 	}
 	var cmd fsm.ArchiveTasks
-	if err := s.store.CheckQuota(namespace, fsm.Blob{Size: int64(len(data))}.Charge()); err != nil {
+	if err := s.store.MakeSpace(ctx, namespace, fsm.Blob{Size: int64(len(data))}.Charge()); err != nil {
 		s.host.Log.Warn("forgetting a namespace's oldest finished tasks: its storage quota has no space to archive them", "namespace", namespace, "tasks", len(records))
 		for _, r := range records {
 			cmd.Discard = append(cmd.Discard, r.ID)

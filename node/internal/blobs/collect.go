@@ -129,6 +129,9 @@ func (s *Store) collectDuty() leader.Duty {
 			}
 			last = time.Now()
 			now := s.host.AgeTime().UnixNano()
+			if err := s.trimHistory(ctx, "", now-int64(fsm.VolumeHistoryAge)); err != nil {
+				return every, err
+			}
 			return every, s.collect(ctx, "", cutoffs{
 				release: now - int64(retention), delete: now - int64(grace), small: now - int64(transferTime),
 				touch: s.host.ClusterTime().Add(-grace / 2).UnixNano(),
@@ -137,7 +140,7 @@ func (s *Store) collectDuty() leader.Duty {
 	}
 }
 
-// Prune deletes a namespace's outputs, logs and uploads of a given age, unless
+// Prune deletes a namespace's outputs, logs, uploads and earlier versions of volumes of a given age, unless
 // something still needs them.
 func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) error {
 	before := s.host.Now().UnixNano()
@@ -146,6 +149,9 @@ func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) 
 			return pipeline.Errorf(client.CodeConflict, "the cluster's time has jumped, so nothing is deleted for its age yet: try later, or ask an admin to check 'holdfast cluster clock'")
 		}
 		before = s.host.AgeTime().Add(-age).UnixNano()
+	}
+	if err := s.trimHistory(ctx, namespace+"/", before); err != nil {
+		return err
 	}
 	if err := s.collect(ctx, namespace+"/", cutoffs{release: before, delete: before}); err != nil {
 		return err

@@ -126,7 +126,7 @@ var errNoLogs = errors.New("no logs to store")
 
 // copy stores the logs of some tasks as one blob, and returns how many it dealt with.
 func (c *logCopier) copy(ctx context.Context, namespace string, tasks []*fsm.TaskView) (done int, err error) {
-	if err := c.CheckQuota(namespace, fsm.Blob{}.Charge()); err != nil {
+	if err := c.MakeSpace(ctx, namespace, fsm.Blob{}.Charge()); err != nil {
 		return 0, err
 	}
 	ctx, cancel := stall.Watch(ctx, logsStall)

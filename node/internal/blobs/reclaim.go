@@ -19,12 +19,16 @@ type reclaimer struct {
 	kept map[string][]string // by namespace: the digests of expired blobs that were still referenced last time
 }
 
-// makeSpace is CheckQuota, but first deletes expired blobs if they are in the way.
-func (s *Store) makeSpace(ctx context.Context, namespace string, more int64) error {
+// MakeSpace is CheckQuota, but first deletes expired blobs and earlier versions of volumes if they are in the way.
+func (s *Store) MakeSpace(ctx context.Context, namespace string, more int64) error {
 	if s.CheckQuota(namespace, more) == nil {
 		return nil
 	}
 	s.reclaim(ctx, namespace)
+	if fsm.BlobUsage(s.host.State, namespace)+more <= s.quotaFor(ctx, namespace) {
+		return nil
+	}
+	s.giveUpHistory(ctx, namespace, more)
 	return s.CheckQuota(namespace, more)
 }
 

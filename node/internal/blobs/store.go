@@ -169,7 +169,7 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 			}
 		}
 	}
-	if err := s.makeSpace(ctx, namespace, charge); err != nil {
+	if err := s.MakeSpace(ctx, namespace, charge); err != nil {
 		return nil, err
 	}
 	if len(missing) > 1 && s3Setting.Get(view).URL == "" {
@@ -261,7 +261,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 		if lost, err := s.renew(ctx, []fsm.Blob{old}); err != nil || len(lost) == 0 {
 			return err
 		}
-	} else if err := s.makeSpace(ctx, namespace, b.Charge()); err != nil {
+	} else if err := s.MakeSpace(ctx, namespace, b.Charge()); err != nil {
 		return err
 	}
 	if s.borrowed(old) {
@@ -295,10 +295,10 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 }
 
 func (s *Store) record(ctx context.Context, b fsm.Blob, replaces string) error {
-	cmd := fsm.PutBlob{Blob: b, Quota: quota(s.host.State, b.Namespace), Replaces: replaces}
+	cmd := fsm.PutBlob{Blob: b, Quota: s.quotaFor(ctx, b.Namespace), Replaces: replaces}
 	err := s.propose(ctx, fsm.CmdPutBlob, cmd)
 	refused, ok := errors.AsType[*fsm.RefusedError](err)
-	if ok && refused.Code == fsm.CodeQueueFull && s.makeSpace(ctx, b.Namespace, b.Charge()) == nil {
+	if ok && refused.Code == fsm.CodeQueueFull && s.MakeSpace(ctx, b.Namespace, b.Charge()) == nil {
 		err = s.propose(ctx, fsm.CmdPutBlob, cmd)
 		refused, ok = errors.AsType[*fsm.RefusedError](err)
 	}

@@ -31,6 +31,9 @@ func AttemptError(err error) error {
 // DefineMethod declares a call from a worker that acts in its task's namespace.
 func DefineMethod[Req, Resp any](name string, handle func(ctx context.Context, s *Store, task *attempt.Task, req Req) (Resp, error)) *attempt.Method[Req, Resp] {
 	return attempt.DefineMethod("blobs."+name, func(ctx context.Context, h *feature.Host, task *attempt.Task, req Req) (Resp, error) {
+		if task.Shape.WritesVolume() {
+			ctx = WithOverdraft(ctx, writerOverdraftBytes)
+		}
 		resp, err := handle(ctx, Feature.Of(h), task, req)
 		return resp, AttemptError(err)
 	}).Bulk(time.Minute)

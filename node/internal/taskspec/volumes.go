@@ -13,6 +13,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
 	"holdfast/sandbox"
 )
@@ -61,6 +62,15 @@ func filesOverlap(spec *fsm.Spec, target string) bool {
 func showVolumes(spec *fsm.Spec, t *client.TaskSpec) {
 	for _, mount := range spec.Shape.Volumes {
 		t.Volumes = append(t.Volumes, client.VolumeMount{Name: mount.Name, Target: mount.Target, Mode: volumeModes[min(mount.Mode, fsm.VolumeReadWrite)]})
+	}
+}
+
+func showVolumeUses(uses []fsm.VolumeUse, result *client.TaskResult) {
+	for _, use := range uses {
+		result.Volumes = append(result.Volumes, client.VolumeUse(use))
+		if use.Continued {
+			result.Message = workcopy.JoinNotices(result.Message, "this attempt started with what an earlier one had left in volume "+use.Name)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -28,6 +29,8 @@ const (
 	treeCopies = 3
 	// editTries is how often an edit starts again because another has come first.
 	editTries = 30
+	// maxPinnedVersions bounds what deletions can add beyond the quota: a reader keeps the chunks at the seams.
+	maxPinnedVersions = 16
 )
 
 // Versions gives a server's requests the files of volumes.
@@ -51,14 +54,15 @@ func NewVersions(host *feature.Host, store *blobs.Store) *Versions {
 
 // Session is one request's access to a volume. It is the Store of the volume's namespace.
 type Session struct {
-	Volume    fsm.Volume
-	ctx       context.Context
-	versions  *Versions
-	release   func()
-	unkeep    func() // lets the version be collected
-	memory    *share.Account
-	hasLatest bool     // memory covers a version of the volume
-	temporary []string // blobs that are garbage unless a version has them
+	Volume        fsm.Volume
+	ctx           context.Context
+	versions      *Versions
+	release       func()
+	unkeep        func() // lets the version be collected
+	memory        *share.Account
+	uploadedBytes int64
+	hasLatest     bool     // memory covers a version of the volume
+	temporary     []string // blobs that are garbage unless a version has them
 }
 
 // Open waits for the namespace's turn. The caller has authorized the request, and must call Close.
@@ -139,6 +143,7 @@ func (s *Session) Upload(r io.Reader) (chunks []blob.Chunk, err error) {
 		chunks = append(chunks, chunk)
 		return s.Put(chunk, data)
 	})
+	s.uploadedBytes = size
 	return chunks, err
 }
 
@@ -220,12 +225,14 @@ func (s *Session) tryEdit(principal string, change func(*Tree) (*Tree, error)) e
 		return err
 	}
 	size, err := next.Size()
-	if old, _ := fsm.FindBlob(s.versions.host.State, v.Namespace, v.Blob); err == nil && size > old.Size {
+	old, _ := fsm.FindBlob(s.versions.host.State, v.Namespace, v.Blob)
+	if err == nil && size > old.Size {
 		err = v.RequireSpace(size).Err()
 	}
 	if err != nil {
 		return err
 	}
+	s.ctx = blobs.WithOverdraft(s.ctx, s.overdraft(size < old.Size))
 	stored, chunks, err := next.Save(s)
 	if err != nil {
 		return err
@@ -238,4 +245,17 @@ func (s *Session) tryEdit(principal string, change func(*Tree) (*Tree, error)) e
 	s.versions.remember(b.Key(), stored)
 	_, err = s.versions.host.Propose(s.ctx, principal, fsm.CmdPublishVolume, fsm.PublishVolume{Ref: v.Ref(), Blob: b.Digest, Replaces: v.Version})
 	return err
+}
+
+// overdraft returns by how much an edit may exceed the quota.
+func (s *Session) overdraft(shrinks bool) int64 {
+	pinned := map[string]bool{}
+	for pin := range fsm.VolumePins.Scan(s.versions.host.State, s.Volume.Namespace+"/", "") {
+		version, _ := pin.Version(s.Volume.Ref())
+		pinned[version.Blob] = true
+	}
+	if shrinks && len(pinned) <= maxPinnedVersions {
+		return math.MaxInt64 / 2
+	}
+	return min(s.uploadedBytes, 2*blob.MaxChunkBytes) // the ends of an upload are stored again, and then expire
 }

@@ -97,6 +97,13 @@ var recordVolumeOpen = attempt.DefineMethod("volume.open", func(ctx context.Cont
 
 var recordVolumeSave = attempt.DefineMethod("volume.save", func(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.SaveVolume) (struct{}, error) {
 	save := fsm.SaveVolume{Ref: cmd.Ref, By: writerOf(task), Blob: cmd.Blob, Error: cmd.Error, Final: cmd.Final}
+	v, r := fsm.FindVolume(h.State, task.Namespace(), cmd.Ref.Name)
+	if r.Code != fsm.OK {
+		return struct{}{}, blobs.AttemptError(r.Err())
+	}
+	if err := workcopy.AdmitVersion(ctx, h, v, save.Blob); err != nil {
+		return struct{}{}, blobs.AttemptError(err)
+	}
 	err := proposeVolumeSave(ctx, h, save)
 	if workcopy.IsConflict(err) {
 		workcopy.ExpireSave(ctx, h, task.Namespace(), save.Blob)

@@ -47,10 +47,12 @@ func (s *Service) openCopies(yield func(workcopy.OpenCopy) bool) {
 
 func init() { blobs.Hold(holdVersions) }
 
-// holdVersions keeps the latest versions, and those that tasks and jobs have.
+// holdVersions keeps the versions of volumes, and those that tasks and jobs have.
 func holdVersions(view fsm.View, refs *blobs.Refs) {
 	for v := range fsm.Volumes.Scan(view, "", "") {
-		refs.Blob(v.Namespace, v.Blob)
+		for _, digest := range v.Blobs() {
+			refs.Blob(v.Namespace, digest)
+		}
 	}
 	for pin := range fsm.VolumePins.Scan(view, "", "") {
 		HoldPin(view, refs, pin)

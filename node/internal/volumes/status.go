@@ -32,14 +32,21 @@ func State(v fsm.VolumeRecord) string {
 // Notice describes a volume's rollback and failed save, or is empty.
 func Notice(v fsm.Volume) string {
 	if v.SaveError == "" {
-		return volumeRollbackNotice(v)
+		return workcopy.JoinNotices(renamedNotice(v), volumeRollbackNotice(v))
 	}
 	writer := client.RuntimeNative
 	if v.OnGVisor {
 		writer = client.RuntimeGVisor
 	}
 	unsaved := fmt.Sprintf("the latest changes to volume %s are only on one node, where an rw mount on the %s runtime has them: %s", v.Name, writer, v.SaveError)
-	return workcopy.JoinNotices(volumeRollbackNotice(v), unsaved)
+	return workcopy.JoinNotices(renamedNotice(v), volumeRollbackNotice(v), unsaved)
+}
+
+func renamedNotice(v fsm.Volume) string {
+	if v.FormerName == "" {
+		return ""
+	}
+	return fmt.Sprintf("the backup's volume %s was restored as %s, because another had its name; restored work mounts it ('holdfast volume update %[2]s --dismiss' dismisses this)", v.FormerName, v.Name)
 }
 
 var volumeRollbackCauses = map[fsm.RollbackCause]string{

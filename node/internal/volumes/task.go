@@ -15,9 +15,6 @@ import (
 	"holdfast/sandbox"
 )
 
-// exitUnpublished is the exit code of a task that has succeeded but for its volume, as for its outputs.
-const exitUnpublished = 125
-
 // volumeTask saves the volumes of a task that is no workspace.
 type volumeTask struct {
 	*attempt.Attempt
@@ -78,7 +75,7 @@ func (t *volumeTask) finish(ctx context.Context, exit *worker.Exit) {
 		out = t.mounts.Save(ctx, Save{Final: true, Caches: true})
 	}
 	if succeeded && out.Err != nil {
-		exit.Code = exitUnpublished
+		exit.Code = fsm.ExitUnpublished
 	}
 	if err := cmp.Or(out.Err, out.CacheErr); err != nil {
 		exit.Message = workcopy.JoinNotices(exit.Message, err.Error())

@@ -1,6 +1,7 @@
 package workcopy
 
 import (
+	"context"
 	"errors"
 
 	"holdfast/client"
@@ -29,7 +30,7 @@ type Record struct {
 	// rescued returns the command that records a rescue.
 	rescued func(blob, failure string, missing bool) (fsm.CommandType, any)
 	// admit refuses a save that is too large.
-	admit func(bytes int64) fsm.Result
+	admit func(ctx context.Context, h *feature.Host, digest string) error
 }
 
 // Kind is what has working copies.
@@ -49,7 +50,7 @@ func OfWorkspace(w fsm.WorkspaceRecord) Record {
 	r := Record{
 		Copies: w.State.Copies(), Kind: workspaceKind, Namespace: w.Namespace, Name: w.Name, Owner: w.Owner, Home: w.Home,
 		OpenedBy: fsm.VolumeWriter{Task: w.State.CopyTask, Attempt: w.State.CopyAttempt}, level: w.Level, awaited: !w.Ended(),
-		admit: func(int64) fsm.Result { return fsm.Result{} },
+		admit: func(context.Context, *feature.Host, string) error { return nil },
 	}
 	r.Dirty = w.UnsavedOnDisk()
 	if w.Assigned() {
@@ -73,7 +74,10 @@ func OfWorkspace(w fsm.WorkspaceRecord) Record {
 func OfVolume(v fsm.VolumeRecord) Record {
 	r := Record{
 		Copies: v.Copies(), Kind: volumeKind, Namespace: v.Namespace, Name: v.Name, Owner: v.Owner, Home: v.Home,
-		OpenedBy: v.Writer, LimitBytes: v.LimitBytes, level: fsm.VolumeLevel, holder: v.Holder.String(), admit: v.RequireWriterSpace,
+		OpenedBy: v.Writer, LimitBytes: v.LimitBytes, level: fsm.VolumeLevel, holder: v.Holder.String(),
+		admit: func(ctx context.Context, h *feature.Host, digest string) error {
+			return AdmitVersion(ctx, h, v.Volume, digest)
+		},
 	}
 	if v.Dirty && v.WriterRuns {
 		r.runsOn = v.Copy.Node

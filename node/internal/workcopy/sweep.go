@@ -12,6 +12,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/workcopy/copystore"
 )
 
@@ -31,10 +32,8 @@ func (s *Service) Rescue(ctx context.Context, r Record) (pause time.Duration, er
 	began := time.Now()
 	var outcome Collected
 	err = s.collect(ctx, r, r.Copy, func(c Collected) (saved bool, err error) {
-		b, _ := fsm.FindBlob(s.host.State, r.Namespace, c.Blob)
-		if refusal := r.admit(b.Size); refusal.Code != fsm.OK {
-			ExpireSave(ctx, s.host, r.Namespace, c.Blob)
-			c = Collected{Failure: refusal.Detail}
+		if err := r.admit(ctx, s.host, c.Blob); err != nil {
+			c = Collected{Failure: err.Error()}
 		}
 		outcome = c
 		if c.Failure != "" && c.saveError() == r.SaveError {
@@ -63,6 +62,31 @@ func (s *Service) Rescue(ctx context.Context, r Record) (pause time.Duration, er
 		pause = awaitedRescueInterval
 	}
 	return max(pause, 10*time.Since(began)), nil
+}
+
+// AdmitVersion refuses and expires a volume's save that exceeds its limit. Only one that is no
+// larger than the latest version may exceed the quota.
+func AdmitVersion(ctx context.Context, h *feature.Host, v fsm.Volume, digest string) error {
+	if _, r := fsm.FindBlob(h.State, v.Namespace, digest); digest != "" && r.Code != fsm.OK { // another server has stored it
+		if err := h.Barrier(ctx); err != nil {
+			return err
+		}
+	}
+	next, _ := fsm.FindBlob(h.State, v.Namespace, digest)
+	latest, _ := fsm.FindBlob(h.State, v.Namespace, v.Blob)
+	if next.Size <= latest.Size {
+		return nil
+	}
+	var err error
+	if r := v.RequireWriterSpace(next.Size); r.Code != fsm.OK {
+		err = pipeline.Errorf(client.CodeConflict, "%s", r.Detail)
+	} else {
+		err = blobs.Feature.Of(h).RequireQuota(ctx, v.Namespace)
+	}
+	if err != nil {
+		ExpireSave(ctx, h, v.Namespace, digest)
+	}
+	return err
 }
 
 // ExpireSave keeps a save that was refused from taking the quota that the next one needs.

@@ -318,6 +318,7 @@ lacks is copied. That resumes an interrupted restore, and repairs lost files.`,
 				a.Warn(resumeAdvice, b.Name)
 				return err
 			}
+			warnOfRenamedVolumes(ctx, a, cl)
 			return errors.Join(a.Emit(r, func() { a.Say("restored backup %s; copied %s of content", r.Name, cli.Size(r.SentBytes)) }),
 				r.err("Work that needs them stays queued: try --content-only with another backup"))
 		})

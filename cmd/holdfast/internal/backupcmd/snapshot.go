@@ -224,6 +224,7 @@ and revived, and asks; otherwise it needs --yes.`,
 				if _, err := afterRestore(c.Context(), a, cl, flags); err != nil {
 					return err
 				}
+				warnOfRenamedVolumes(c.Context(), a, cl)
 				return a.Emit(snapshotReport{File: args[0], Bytes: in.Size, SHA256: in.SHA256}, func() { a.Say("restored %s, %s", args[0], cli.Size(in.Size)) })
 			})
 		},

@@ -29,6 +29,7 @@ templates mount it with --volume NAME:/path[:MODE].
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
 	c.AddCommand(volumeCreateCmd(a), volumeListCmd(a), volumeGetCmd(a), volumeUpdateCmd(a), volumeDeleteCmd(a), volumeCopyCmd(a), volumeFilesCmd(a), volumeRemoveCmd(a))
+	c.AddCommand(volumeHistoryCmd(a), volumeRestoreCmd(a), volumeDiscardCmd(a))
 	return c
 }
 

@@ -75,6 +75,9 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		out.Body.Waiting = s.specs.WhyQueued(&spec.Shape) + s.avoidedNodes(id)
 		out.Body.Unschedulable = s.specs.Unschedulable(&spec.Shape)
 	}
+	if view.State == fsm.Queued && s.state.AwaitedVolume(id) != "" {
+		out.Body.RetryAt = nil // it starts as soon as the volume is free
+	}
 	if view.State == fsm.Queued && s.blobs != nil {
 		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
 	} else if view.Follows != 0 {

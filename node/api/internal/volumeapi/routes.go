@@ -43,6 +43,7 @@ func Register(server *core.Server) {
 	}
 	s.registerVolumes(server)
 	s.registerFiles(server)
+	s.registerHistory(server)
 }
 
 var forOwnerOrOperator = policy.Rule{Least: fsm.RoleOperator, Own: fsm.RoleSubmitter}

@@ -48,10 +48,10 @@ func (s *Routes) registerVolumes(server *core.Server) {
 }
 
 func (s *Routes) show(v fsm.VolumeRecord) client.Volume {
-	latest, _ := fsm.FindBlob(s.state, v.Namespace, v.Blob) // its digest would let every viewer download it
+	latest, _ := fsm.FindBlob(s.state, v.Namespace, v.Blob)
 	out := client.Volume{
 		Name: v.Name, Namespace: v.Namespace, Owner: v.Owner, Share: sharings[min(v.Sharing, fsm.ShareWriting)], CreatedAt: display.Time(v.CreatedAt),
-		SizeBytes: latest.Size, LimitBytes: v.LimitBytes, Version: v.Version, UpdatedAt: display.OptionalTime(v.UpdatedAt), UpdatedBy: v.UpdatedBy,
+		SizeBytes: latest.Size, LimitBytes: v.LimitBytes, Version: v.Version, UpdatedAt: display.OptionalTime(v.UpdatedAt), UpdatedBy: v.UpdatedBy, FormerName: v.FormerName,
 		State: volumes.State(v), HeldBy: v.Holder.String(), SaveError: v.SaveError, RolledBack: v.Rollback.Happened(), Notice: volumes.Notice(v.Volume),
 	}
 	if v.Dirty {

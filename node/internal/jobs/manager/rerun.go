@@ -38,7 +38,11 @@ func (m *Manager) PlanRerun(c *pipeline.Caller, j *fsm.Job, req *client.JobRerun
 	if p != nil {
 		return nil, p
 	}
-	return &Rerun{Kind: kind, Body: body, Warnings: keptWithOldInputs(j, rerun, req.Inputs)}, nil
+	warnings := keptWithOldInputs(j, rerun, req.Inputs)
+	for _, v := range rerun.MixedVolumes() {
+		warnings = append(warnings, fmt.Sprintf("tasks that are kept read version %d of volume %s, and those that run again will read version %d: use --all to run every task with that", v.Kept, v.Name, v.Next))
+	}
+	return &Rerun{Kind: kind, Body: body, Warnings: warnings}, nil
 }
 
 func stepOfJob(j *fsm.Job, name string) int {

@@ -47,11 +47,12 @@ func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.
 	if req.Priority != nil {
 		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
 	}
-	hasArray := false
+	var hasArray, hasWriters bool
 	for i, step := range j.Plan.Steps {
 		if req.Step == "" || req.Step == step.Name {
 			cmd.Steps = append(cmd.Steps, i)
 			hasArray = hasArray || len(step.Array) > 0
+			hasWriters = hasWriters || len(step.Array) > 0 && !j.Steps[i].State.Terminal() && step.Template().Shape.WritesVolume()
 		}
 	}
 	if req.MaxParallel != nil {
@@ -64,6 +65,8 @@ func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.
 		return nil, problem.InvalidAt("body", "give timeout, priority or max_parallel")
 	case req.MaxParallel != nil && !hasArray:
 		f.Add("max_parallel", "applies only to an array")
+	case req.MaxParallel != nil && *req.MaxParallel != 1 && hasWriters:
+		f.Add("max_parallel", "must stay 1 for an array with an rw volume, which has one writer at a time: name another step with --step")
 	}
 	return cmd, f.Problem()
 }
