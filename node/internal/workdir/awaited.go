@@ -1,8 +1,10 @@
 package workdir
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"holdfast/fsm"
@@ -42,6 +44,10 @@ func Waits(h *feature.Host, task *fsm.TaskView) string {
 	key := newAwaitCheck(h).awaitedBlob(task)
 	if key == "" {
 		return ""
+	}
+	// Viewers see this, so it has only a digest that the spec shows them anyway.
+	if _, digest, _ := strings.Cut(key, "/"); !bytes.Contains(task.SpecBytes, []byte(digest)) {
+		return "its content has been missing since a restore: run 'holdfast backup restore --content-only'"
 	}
 	return fmt.Sprintf("its content (blob %s) has been missing since a restore: run 'holdfast backup restore --content-only', or upload it again", key)
 }

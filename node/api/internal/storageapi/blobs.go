@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/share"
+	"holdfast/node/internal/taskspec"
 )
 
 const (
@@ -185,6 +186,12 @@ func (b *blobRoutes) composeBlob(ctx context.Context, c *core.Call, in *core.Bod
 		return nil, err
 	}
 	defer release()
+	guard := taskspec.GuardDigests(b.state, b.pipe, c.Caller)
+	for _, chunk := range list.Chunks { // a small version is a single chunk
+		if err := guard.Check(chunk.Digest); err != nil {
+			return nil, err
+		}
+	}
 	made, err := b.blobs.Compose(ctx, c.Namespace, list.Chunks)
 	return &core.Reply[client.Blob]{Body: client.Blob{Digest: made.Digest, Size: made.Size}}, err
 }
@@ -201,6 +208,9 @@ func (b *blobRoutes) getBlob(ctx context.Context, c *core.Call, in *getBlobInput
 		return nil, err
 	}
 	defer release()
+	if err := taskspec.GuardDigests(b.state, b.pipe, c.Caller).Check(in.Digest); err != nil {
+		return nil, err
+	}
 	r, err := b.archive.OpenDownload(ctx, c.Namespace, in.Digest, in.Offset)
 	if err != nil {
 		return nil, err

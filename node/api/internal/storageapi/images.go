@@ -2,7 +2,9 @@ package storageapi
 
 import (
 	"context"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"holdfast/client"
@@ -11,6 +13,7 @@ import (
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
 )
 
 // manageImages allows replacing and deleting what others imported.
@@ -74,6 +77,9 @@ func (s *Routes) importImage(ctx context.Context, c *core.Call, in *core.BodyInp
 		return nil, p
 	}
 	if c.Target, err = ImportedName("body.name", req.Name); err != nil {
+		return nil, err
+	}
+	if err := taskspec.GuardDigests(s.state, s.pipe, c.Caller).Check(slices.Collect(maps.Values(req.Files))...); err != nil {
 		return nil, err
 	}
 	image, err := s.images.Import(ctx, c.Namespace, c.Target, req.Files)

@@ -216,6 +216,9 @@ func (s *Routes) edit(ctx context.Context, c *core.Call, in *volumeBodyInput) (*
 	}
 	defer session.Close()
 	c.Target += fmt.Sprintf(" %.10q", req.Op)
+	if err := taskspec.GuardDigests(s.state, s.pipe, c.Caller).Check(req.Blob); err != nil {
+		return nil, err
+	}
 	change, err := s.changeOf(session, name, req)
 	if err != nil {
 		return nil, err

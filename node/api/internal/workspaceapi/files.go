@@ -203,7 +203,7 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 	defer session.Close()
 	streams := sessions.Streams{Interrupt: body.End, Input: bodyInputs(body, sessions.UploadChunkBytes)}
 	if in.Build && in.Blob != "" {
-		stored, err := s.manager.OpenStored(ctx, c.Namespace, "query.blob", in.Blob)
+		stored, err := s.manager.OpenStored(ctx, c.Caller, "query.blob", in.Blob)
 		if err != nil {
 			return nil, err
 		}

@@ -14,6 +14,7 @@ import (
 	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/jobs"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 )
@@ -62,9 +63,9 @@ func inlineItems(items []client.Item) itemSource {
 }
 
 // planItems checks and stores a step's items, and adds them to its spec.
-func (m *Manager) planItems(ctx context.Context, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
+func (m *Manager) planItems(ctx context.Context, c *pipeline.Caller, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
 	if step.ItemsBlob != "" {
-		return m.planItemsBlob(ctx, step.ItemsBlob, plan, prefix)
+		return m.planItemsBlob(ctx, c, step.ItemsBlob, plan, prefix)
 	}
 	if !slices.ContainsFunc(step.Items, hasContent) {
 		return nil
@@ -73,7 +74,7 @@ func (m *Manager) planItems(ctx context.Context, step *client.StepSpec, plan *fs
 		return p
 	}
 	items := inlineItems(step.Items)
-	found, err := m.checkItems(items, plan.Template(), prefix)
+	found, err := m.checkItems(c, items, plan.Template(), prefix)
 	if err != nil {
 		return err
 	}
@@ -90,18 +91,22 @@ type itemSummary struct {
 }
 
 // checkItems also refuses an item whose inputs are missing, or do not fit beside the step's.
-func (m *Manager) checkItems(items itemSource, spec *fsm.Spec, prefix string) (itemSummary, error) {
+func (m *Manager) checkItems(c *pipeline.Caller, items itemSource, spec *fsm.Spec, prefix string) (itemSummary, error) {
 	var found itemSummary
 	common, misfit := m.Specs.TallyInputs(spec, prefix)
 	namespace := fsm.NamespaceName(spec.Shape.Namespace)
 	f := &problem.Faults{Prefix: prefix}
 	hasInputs := false
+	guard := taskspec.GuardDigests(m.Host.State, m.Host.Pipeline, c)
 	err := items(func(at string, item client.Item) error {
 		found.count++
 		found.hasContent = found.hasContent || hasContent(item)
 		hasInputs = hasInputs || len(item.Inputs) > 0
 		tally := common
 		for n, in := range convertItem(item, spec, at, f).Inputs {
+			if err := guard.Check(in.Blob); err != nil {
+				return err
+			}
 			if misfit == nil {
 				misfit = m.countItemInput(namespace, in, fmt.Sprintf("%s%s.inputs[%d]", prefix, at, n), &tally)
 			}

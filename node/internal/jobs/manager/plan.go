@@ -75,7 +75,7 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, m.Host, c.Namespace, step.Lines)
 		}
 		if err == nil {
-			err = m.planItems(ctx, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
+			err = m.planItems(ctx, c, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
 		}
 	}
 	return plan, err

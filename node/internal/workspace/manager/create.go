@@ -7,6 +7,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
@@ -133,7 +134,7 @@ func (m *Manager) chooseFiles(ctx context.Context, c *Request, req client.Worksp
 		return spec, true, nil
 	case req.From == "" || fsm.ValidDigest(req.From):
 		l.Create.From = req.From
-		return nil, false, nil
+		return nil, false, taskspec.GuardDigests(m.Host.State, m.Host.Pipeline, c.Caller).Check(req.From)
 	}
 	source, err := m.Find(ctx, c, ReadAction, req.From)
 	if err != nil {

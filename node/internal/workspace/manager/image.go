@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
@@ -43,7 +44,7 @@ func (m *Manager) Commit(ctx context.Context, c *Request, name string, req clien
 		}
 		digest = w.Blob
 	}
-	saved, err := m.OpenStored(ctx, c.Namespace, "body.from", digest)
+	saved, err := m.OpenStored(ctx, c.Caller, "body.from", digest)
 	if err != nil {
 		return none, err
 	}
@@ -72,11 +73,14 @@ func (m *Manager) Image(ctx context.Context, c *Request, name string) (*client.W
 }
 
 // OpenStored reads a blob that a request names by its digest in a field.
-func (m *Manager) OpenStored(ctx context.Context, namespace, field, digest string) (io.Reader, error) {
+func (m *Manager) OpenStored(ctx context.Context, c *pipeline.Caller, field, digest string) (io.Reader, error) {
 	if !fsm.ValidDigest(digest) {
 		return nil, problem.InvalidAt(field, "must be a digest of 64 lower-case hex digits")
 	}
-	return blobs.Feature.Of(m.Host).Open(ctx, namespace, digest, 0)
+	if err := taskspec.GuardDigests(m.Host.State, m.Host.Pipeline, c).Check(digest); err != nil {
+		return nil, err
+	}
+	return blobs.Feature.Of(m.Host).Open(ctx, c.Namespace, digest, 0)
 }
 
 // architectureOf returns the one that a task requires, that of its node, or else this server's.
