@@ -15,6 +15,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/volumes"
 )
 
 const (
@@ -154,7 +155,7 @@ func showVolumeEntry(e client.VolumeEntry) volumeEntry {
 
 func (c volumeCall) stat(ctx context.Context) (any, error) {
 	listing, err := c.API.VolumeFiles(ctx, c.name, c.path, 0)
-	if err != nil {
+	if err := c.unlessOutdated(err); err != nil {
 		return nil, err
 	}
 	return showVolumeEntry(listing.Entry), nil
@@ -166,7 +167,7 @@ func (c volumeCall) listDir(ctx context.Context) (any, error) {
 		return nil, refuse(http.StatusBadRequest, "the depth must be a number")
 	}
 	listing, err := c.API.VolumeFiles(ctx, c.name, c.path, max(depth, 1))
-	switch {
+	switch err := c.unlessOutdated(err); {
 	case err != nil:
 		return nil, err
 	case listing.Entry.Type != "directory":
@@ -182,7 +183,22 @@ func (c volumeCall) listDir(ctx context.Context) (any, error) {
 }
 
 func (c volumeCall) read(ctx context.Context) (any, error) {
-	return nil, c.sendFile(c.API.ReadVolumeFile(ctx, c.name, c.path))
+	file, err := c.API.ReadVolumeFile(ctx, c.name, c.path)
+	if err == nil {
+		defer file.Close()
+	}
+	return nil, c.sendFile(file, c.unlessOutdated(err))
+}
+
+// unlessOutdated replaces the outcome of a read if the volume has changes that it lacks.
+// The SDKs show no notices.
+func (c volumeCall) unlessOutdated(err error) error {
+	v, _ := c.host.State.Volume(c.Caller.Namespace + "/" + c.name)
+	wasRead := err == nil || client.IsNotFound(err)
+	if !wasRead || volumes.State(v) != client.VolumeUnpublished {
+		return err
+	}
+	return refuse(http.StatusConflict, "the latest changes to the volume could not be published: "+cmp.Or(v.SaveError, "their node is down"))
 }
 
 // volumeMetadata has decimal numbers, each of which may be absent.

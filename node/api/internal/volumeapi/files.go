@@ -70,11 +70,13 @@ func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path st
 		}
 		return nil, "", err
 	}
+	if !c.Op.Mutation {
+		if err := s.flush(ctx, c, v); err != nil {
+			return nil, "", err
+		}
+	}
 	waiting, cancel := context.WithTimeout(ctx, publishWait)
 	defer cancel()
-	if !c.Op.Mutation {
-		_ = s.workspaces.FlushVolume(waiting, v, c.Principal) // the latest version stays readable, and the volume's notice has a failure
-	}
 	if now, _ := volumes.Await(waiting, s.state, v.Key()); now.Publishing() {
 		return nil, "", problem.New(client.CodeUnavailable, "the changes of the last writer of volume %s are still being published: try again", v.Name)
 	}
@@ -87,6 +89,22 @@ func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path st
 	}
 	session, err := s.versions.Open(ctx, v)
 	return session, name, err
+}
+
+// flush publishes what the caller's workspace has written. The latest version stays readable
+// after a failure only if the volume's state tells of that.
+func (s *Routes) flush(ctx context.Context, c *core.Call, v fsm.Volume) error {
+	failure := s.workspaces.FlushVolume(ctx, v, c.Principal)
+	if failure == nil {
+		return nil
+	}
+	if err := s.refresh(ctx); err != nil {
+		return err
+	}
+	if now, _ := s.state.Volume(v.Key()); volumes.State(now) == client.VolumeWriting {
+		return problem.New(client.CodeUnavailable, "the changes of %s to volume %s could not be published: %v", v.Holder, v.Name, failure)
+	}
+	return nil
 }
 
 // VolumeFile names a file or directory in a volume.
