@@ -26,6 +26,7 @@ type WorkspaceRequest struct {
 	FromSave    string    `json:"from_save,omitempty" doc:"Start from a named save; without spec, also with its image, limits and grants"`
 	Template    string    `json:"template,omitempty" doc:"Start with the files, image, limits and grants of a template; the fields of spec override them"`
 	InMemory    bool      `json:"in_memory,omitempty" doc:"Keep the files off the node's disk; a restart then loses unsaved changes"`
+	NoVolumes   bool      `json:"no_volumes,omitempty" doc:"Leave out the volumes of the save or template"`
 	WorkspaceOptions
 }
 
@@ -52,7 +53,8 @@ type WorkspaceStart struct {
 
 // WorkspaceFork names a copy of a workspace, and how it differs.
 type WorkspaceFork struct {
-	Name string `json:"name"`
+	Name      string `json:"name"`
+	NoVolumes bool   `json:"no_volumes,omitempty" doc:"Leave out the volumes of the source"`
 	WorkspaceStart
 }
 

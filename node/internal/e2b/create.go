@@ -18,6 +18,8 @@ import (
 
 const (
 	home = "/home/user" // which programs for E2B spell out
+	// keyVolumes, as metadata with the value "none", leaves out the volumes of a template or snapshot.
+	keyVolumes = "holdfast.volumes"
 	// startWait ends before the SDKs give up on a request.
 	startWait = 50 * time.Second
 )
@@ -74,6 +76,10 @@ func (n *newSandbox) apply(req *client.WorkspaceRequest) (err error) {
 	var volumes []client.VolumeMount
 	for _, mount := range n.VolumeMounts {
 		volumes = append(volumes, client.VolumeMount{Name: mount.Name, Target: path.Clean(mount.Path), Mode: client.VolumeReadWrite})
+	}
+	if n.Metadata[keyVolumes] == "none" {
+		spec.Volumes = nil
+		req.NoVolumes = true
 	}
 	spec.Volumes = taskspec.MergeVolumes(spec.Volumes, volumes)
 	labels := client.WorkspaceLabels{labelTemplate: n.TemplateID, labelDir: cmp.Or(spec.WorkDir, home)}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -249,11 +248,13 @@ func (in *instance) mountFiles() {
 	spec.Overlay.KeepTmp = in.Spec.KeepTmp
 	spec.SeparateTmp = in.level < tmpInRootLevel
 	spec.WorkDir = cmp.Or(in.Spec.WorkDir, workdir.Path)
-	if !spec.Writable && !mountsOverHome(spec) {
+	savesHome := !spec.Writable && !mountsOverHome(spec)
+	if savesHome {
 		spec.Overlay.Dirs = append(spec.Overlay.Dirs, HomeDir)
-		if !slices.ContainsFunc(in.Spec.Env, func(entry string) bool { return strings.HasPrefix(entry, "HOME=") }) {
-			in.SetEnv("HOME", HomeDir)
-		}
+	}
+	homeIsVolume := !spec.Writable && slices.ContainsFunc(in.Spec.Shape.Volumes, servesAsHome)
+	if (savesHome || homeIsVolume) && !setsHome(in.Spec) {
+		in.SetEnv("HOME", HomeDir)
 	}
 	if !in.files.OnDisk() { // the kernel charges what this process wrote to this process
 		wholeMiB := in.files.UsedBytes() >> 20 << 20

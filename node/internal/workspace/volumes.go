@@ -3,8 +3,12 @@ package workspace
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/volumes"
@@ -62,4 +66,22 @@ func (in *instance) volumeNotice() string {
 		return ""
 	}
 	return in.volumeErr.Error()
+}
+
+func servesAsHome(mount fsm.VolumeMount) bool {
+	return mount.Target == HomeDir && mount.Mode != fsm.VolumeReadOnly
+}
+
+func setsHome(spec *fsm.Spec) bool {
+	return slices.ContainsFunc(spec.Env, func(entry string) bool { return strings.HasPrefix(entry, "HOME=") })
+}
+
+// HomeNotice warns of a volume that hides a workspace's home directory without replacing it, or is empty.
+func HomeNotice(spec *fsm.Spec) string {
+	for _, mount := range spec.Shape.Volumes {
+		if blob.Within(HomeDir, mount.Target) && !servesAsHome(mount) && !spec.Writable && !setsHome(spec) {
+			return fmt.Sprintf("volume %s hides %s, so files in ~ are not saved: mount it at %[2]s as rw, or set HOME", mount.Name, HomeDir)
+		}
+	}
+	return ""
 }

@@ -95,6 +95,7 @@ saved files of the same name.`,
 	from := f.String("from", "", "start from a save: its digest, or a workspace's name for its last")
 	fromSave := f.String("from-save", "", "start from a named save, with its image, limits and grants unless you give any other setting")
 	template := f.String("template", "", "start with a template's files, image, limits and grants; other flags override them")
+	noVolumes := f.Bool("no-volumes", false, "leave out the volumes of the save or template")
 	inMemory := f.Bool("in-memory", false, "keep its files off the node's disk; a restart then loses unsaved changes")
 	keepTmp := f.Bool("keep-tmp", false, "keep and save /tmp too, instead of emptying it at each start")
 	options := workspaceOptionFlags(f)
@@ -114,7 +115,7 @@ saved files of the same name.`,
 		if err != nil {
 			return nil, err
 		}
-		req := client.WorkspaceRequest{Name: args[0], From: *from, FromSave: *fromSave, Template: *template, InMemory: *inMemory, IdleTimeout: client.Duration(*idle)}
+		req := client.WorkspaceRequest{Name: args[0], From: *from, FromSave: *fromSave, Template: *template, InMemory: *inMemory, NoVolumes: *noVolumes, IdleTimeout: client.Duration(*idle)}
 		if req.WorkspaceOptions, err = options(); err != nil {
 			return nil, err
 		}

@@ -123,12 +123,18 @@ For a running workspace, this dismisses the notice of a rollback.`,
 		Example: "  holdfast workspace start dev --memory 4GiB",
 	}, func(ctx context.Context, cl *client.Client, args []string, req client.WorkspaceStart) (*client.Workspace, error) {
 		return cl.StartWorkspace(ctx, args[0], req)
-	}), launchCmd(a, &cobra.Command{
+	}), workspaceForkCmd(a), workspaceStopCmd(a)}
+}
+
+func workspaceForkCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
 		Use: "fork SOURCE NEW", Short: "Copy a workspace with its files, image, limits and grants", Args: cli.ExactArgs(2),
 		Example: "  holdfast workspace fork dev experiment",
-	}, func(ctx context.Context, cl *client.Client, args []string, req client.WorkspaceStart) (*client.Workspace, error) {
-		return cl.ForkWorkspace(ctx, args[0], client.WorkspaceFork{Name: args[1], WorkspaceStart: req})
-	}), workspaceStopCmd(a)}
+	}
+	noVolumes := c.Flags().Bool("no-volumes", false, "leave out the volumes of the source")
+	return launchCmd(a, c, func(ctx context.Context, cl *client.Client, args []string, req client.WorkspaceStart) (*client.Workspace, error) {
+		return cl.ForkWorkspace(ctx, args[0], client.WorkspaceFork{Name: args[1], NoVolumes: *noVolumes, WorkspaceStart: req})
+	})
 }
 
 func workspaceStopCmd(a *cli.App) *cobra.Command {

@@ -14,6 +14,7 @@ import (
 
 // Create starts a workspace: a new one, or a stopped one with a new spec.
 func (m *Manager) Create(ctx context.Context, c *Request, req client.WorkspaceRequest) (*client.Workspace, error) {
+	asked := cmp.Or(req.Spec, &client.TaskSpec{}).Volumes
 	if err := m.applyTemplate(ctx, c.Caller, &req); err != nil {
 		return nil, err
 	}
@@ -26,6 +27,9 @@ func (m *Manager) Create(ctx context.Context, c *Request, req client.WorkspaceRe
 	earlier, inherits, err := m.chooseFiles(ctx, c, req, l)
 	if err != nil {
 		return nil, err
+	}
+	if req.NoVolumes {
+		leaveOutVolumes(l, earlier)
 	}
 	keepsSpec := inherits && req.Spec == nil && earlier != nil
 	if !keepsSpec {
@@ -49,7 +53,7 @@ func (m *Manager) Create(ctx context.Context, c *Request, req client.WorkspaceRe
 	if err != nil {
 		return nil, err
 	}
-	return m.submitLaunch(ctx, c, id, l)
+	return m.submitNew(ctx, c, id, l, asked)
 }
 
 // checkRuntime keeps a launch with a new spec from taking files off gVisor unless it asks for that.

@@ -40,6 +40,9 @@ func (m *Manager) Fork(ctx context.Context, c *Request, name string, req client.
 	l.Notice = workcopy.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(source))
 	spec := l.Fork(source)
 	m.limitMemory(c, l, workspace.Resource(source.Workspace), req.FilesOnly)
+	if req.NoVolumes {
+		leaveOutVolumes(l, spec)
+	}
 	if p := m.inheritSpec(c, l, spec, req.WorkspaceStart); p != nil {
 		return nil, p
 	}
@@ -47,7 +50,7 @@ func (m *Manager) Fork(ctx context.Context, c *Request, name string, req client.
 	if err != nil {
 		return nil, err
 	}
-	return m.submitLaunch(ctx, c, id, l)
+	return m.submitNew(ctx, c, id, l, nil)
 }
 
 func workspaceOptions(o client.WorkspaceOptions, f *problem.Faults) (out fsm.WorkspaceOptions) {

@@ -37,7 +37,7 @@ func (m *Manager) Restore(ctx context.Context, c *Request, backup *fsm.State, re
 		spec.DropGrants()
 	}
 	l.Memory = "" // the processes would repeat what they have done since
-	l.Notice = restoreNotice(source)
+	l.Notice = workcopy.JoinNotices(restoreNotice(source), rebindVolumes(m.Host.State.View(), backup.View(), spec))
 	if hasAccount := strings.HasPrefix(source.Owner, "user:") || strings.HasPrefix(source.Owner, "token:"); hasAccount {
 		if m.mayOwn(c.Namespace, source.Owner, source.CreatedAt, spec) == nil {
 			l.Create.Owner = source.Owner

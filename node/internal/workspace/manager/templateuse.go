@@ -123,6 +123,9 @@ func (m *Manager) applyTemplate(ctx context.Context, c *pipeline.Caller, req *cl
 		return problem.InvalidAt("body.template", "a workspace starts from either a template or a save")
 	}
 	resolved, _, err := m.UseTemplate(ctx, c, req.Template, func(template *client.WorkspaceRequest) error {
+		if req.NoVolumes {
+			template.Spec.Volumes = nil
+		}
 		if req.Spec == nil {
 			return nil
 		}
