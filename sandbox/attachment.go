@@ -1,7 +1,9 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"slices"
@@ -195,4 +197,26 @@ func (b *jailBuilder) shareAttachment(a Attachment, mapping int) error {
 		return err
 	}
 	return b.share(mount, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), NoSuid: true})
+}
+
+// makeAttachmentPoints creates their mount points in a guest's root. The missing parents become the default user's.
+func (b *jailBuilder) makeAttachmentPoints(root *os.Root) error {
+	uid, gid := b.guest.onHost(b.guest.user).ids()
+	for _, a := range b.guest.spec.Attachments {
+		var missing []string
+		for dir := path.Dir(a.Target); dir != "/"; dir = path.Dir(dir) {
+			if _, err := root.Lstat(dir[1:]); errors.Is(err, fs.ErrNotExist) {
+				missing = append(missing, dir[1:])
+			}
+		}
+		if err := makeMountPoint(root, mountTarget{Target: a.Target, Dir: true}); err != nil {
+			return err
+		}
+		for _, dir := range missing {
+			if err := root.Lchown(dir, uid, gid); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -300,6 +300,9 @@ func (b *jailBuilder) addRoot() (string, error) {
 			points = append(points, m.mountTarget)
 		}
 	}
+	if err := b.makeAttachmentPoints(root); err != nil {
+		return "", err
+	}
 	for _, m := range points {
 		if err := makeMountPoint(root, m); err != nil {
 			return "", err
