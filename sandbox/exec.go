@@ -37,7 +37,7 @@ type Command struct {
 	TerminalModes []byte // as in RFC 4254, section 8
 	AwaitOutputs  bool   // without a terminal, Wait lasts until every process has closed them
 
-	KillRemaining bool // when it exits, kill all that it has started
+	KillRemaining bool // end it like the sandbox's own command: Stop signals it first, and otherwise its exit kills what it has started
 	KeepEnv       bool // do not set HOME and USER for another user
 	Unshare       bool // on gVisor, its mounts, host name and IPC objects end with it
 }
@@ -243,13 +243,16 @@ func (p *Process) Wait(stdout, stderr io.Writer) Result {
 	}
 	res := p.failure
 	if p.pid != 0 {
+		if p.killRemaining {
+			p.lead()
+		}
 		rep, err := p.nextReport()
 		if p.awaitsOutputs && err == nil {
 			p.awaitOutputs(copying.Wait)
 		}
 		res = p.result(rep, err)
-		if p.killRemaining && (res.Reason != EndExit || p.mayHaveDescendants()) {
-			p.signalUntilGone(true, unix.SIGKILL, killTimeout)
+		if p.killRemaining {
+			p.endRemaining(res)
 		}
 	}
 	if !p.stop() {

@@ -12,6 +12,10 @@ import (
 
 // terminateCommand sends SIGTERM to the command's process group. The caller holds mu.
 func (s *Sandbox) terminateCommand() {
+	if s.leader != 0 {
+		s.terminateLeader()
+		return
+	}
 	s.pgid = pidOf(s.command)
 	if s.pgid == 0 {
 		return // it has just exited, and endRemaining signals the rest
@@ -44,6 +48,47 @@ func (s *Sandbox) endRemaining() {
 	}
 	if err = errors.Join(err, signalFD(s.pidfd, unix.SIGKILL, 0)); err != nil {
 		s.rt.log.Error("end a task's remaining processes", "sandbox", s.id, "error", err)
+	}
+}
+
+// lead makes Stop treat the process as the command of an idle sandbox.
+func (p *Process) lead() {
+	p.sandbox.mu.Lock()
+	defer p.sandbox.mu.Unlock()
+	if p.sandbox.idle {
+		p.sandbox.leader = p.pid
+	}
+}
+
+// terminateLeader is terminateCommand for such a process.
+func (s *Sandbox) terminateLeader() {
+	pids, _ := s.group.PIDs() // whoever is missed is killed after the grace
+	for _, pid := range pids {
+		if lastNumber(readText(fmt.Sprintf("/proc/%d/status", pid)), "NSpid") == s.leader {
+			s.pgid = pid
+			_ = unix.Kill(-pid, unix.SIGTERM) // it may have exited since
+		}
+	}
+}
+
+// endRemaining follows the exit of a process with KillRemaining. After Stop it ends the idle
+// command, so that the sandbox gives the other processes their grace, and waits for them.
+func (p *Process) endRemaining(res Result) {
+	s := p.sandbox
+	s.mu.Lock()
+	stopping := s.stopped != nil
+	if s.leader == p.pid {
+		s.leader = 0
+		if stopping && s.command != nil {
+			_ = signalFD(s.command, unix.SIGTERM, 0) // the grace may be over
+		}
+	}
+	s.mu.Unlock()
+	switch {
+	case stopping:
+		<-s.Done()
+	case res.Reason != EndExit || p.mayHaveDescendants():
+		p.signalUntilGone(true, unix.SIGKILL, killTimeout)
 	}
 }
 

@@ -42,10 +42,12 @@ type Sandbox struct {
 	ended    bool      // the init reported the command's end
 	stopped  *time.Timer
 	pgid     int // the process group that Stop signalled, by its number on the host
+	idle     bool
+	leader   int // see Process.lead: its ID inside the sandbox, or 0
 }
 
 func newSandbox(r *Runtime, spec Spec) *Sandbox {
-	s := &Sandbox{rt: r, id: spec.ID, limits: spec.Limits, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
+	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
 	// A warm cell already has its stdin, its user and its Landlock rules.
 	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil
 	for _, m := range spec.Mounts {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 func conformingBatch(m *machines, box []string) {
@@ -30,6 +31,9 @@ test $HOLDFAST_ARRAY_LINE != c || exit 7`
 	if got, err := os.ReadFile(results[0]); string(got) != "BB!\n" {
 		m.Errorf("the second task's output is %q: %v", got, err)
 	}
+	const wrapper = `sh -c 'trap "sleep 0.2; echo saved$((1 + 1)); exit" TERM; sleep 60 & wait'; true`
+	out, _ = m.try("", slices.Concat(strings.Fields("run --array 1-2 --batch 2 --max-parallel 1 --max-failures 1 --timeout 3s --grace 20s"), box, []string{"--", "sh", "-c", wrapper})...)
+	m.contains(out, "saved2")
 }
 
 func conformingMaxCPUs(m *machines, box []string) {

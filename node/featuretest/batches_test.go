@@ -54,3 +54,34 @@ func TestBatchOfBundledInputsOnAWorker(t *testing.T) {
 	secretOK(t, err)
 	awaitInputJob(t, c, job.ID)
 }
+
+func TestTaskEndsAlikeInABatch(t *testing.T) {
+	t.Parallel()
+	c := secretCluster(t, 1)[0].Admin
+	const saver = `sh -c 'trap "sleep 0.2; echo saved; exit" TERM; sleep 60 & wait'`
+	for name, end := range map[string]struct{ script, reason, tail string }{
+		"a wrapper's child has the grace": {saver + "; true", "timeout", "saved\n"},
+		"a daemon follows the command":    {`setsid ` + saver + ` & trap "sleep 0.5; echo first; exit" TERM; wait`, "timeout", "first\nsaved\n"},
+		"the grace ends":                  {`trap "" TERM; sleep 60`, "timeout", ""},
+		"an exit kills the rest":          {saver + " & exit 3", "exit", ""},
+		"a signal":                        {"kill -KILL $$", "signal", ""},
+	} {
+		jobs := map[int]string{}
+		for _, batch := range []int{0, 2} {
+			step := client.StepSpec{Array: "1-2", Batch: batch, MaxParallel: 1, MaxFailures: 1}
+			step.Command = []string{"sh", "-c", end.script}
+			step.Resources = client.Resources{CPUMillis: 100, MemoryBytes: 32 << 20}
+			step.Timeouts = client.Timeouts{Run: client.Duration(2 * time.Second), Grace: client.Duration(3 * time.Second)}
+			jobs[batch] = accessMust(c.SubmitJob(t.Context(), client.JobSpec{Steps: []client.StepSpec{step}}))(t).ID
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for batch, id := range jobs {
+				accessMust(c.WaitJob(t.Context(), id, nil))(t)
+				if r := taskOfJob(t, c, id, 0).Result; r.Reason != end.reason || r.Tail != end.tail {
+					t.Errorf("with a batch of %d: %+v", batch, r)
+				}
+			}
+		})
+	}
+}

@@ -19,6 +19,7 @@ import (
 // Machine is the sandbox as its agent sees it.
 type Machine struct {
 	memoryKills atomic.Int64
+	leading     sync.RWMutex // read-locked for each process that leads
 	stopping    context.Context
 	stop        context.CancelFunc
 
@@ -129,6 +130,8 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 func (m *Machine) runCommand(config agent.Run) agent.Exit {
 	if len(config.Command) == 0 {
 		<-m.stopping.Done()
+		m.leading.Lock() // after this, no process leads
+		defer m.leading.Unlock()
 		m.endRemaining(0)
 		return agent.Exit{Status: uint32(unix.SIGTERM)}
 	}
@@ -137,14 +140,26 @@ func (m *Machine) runCommand(config agent.Run) agent.Exit {
 	if err != nil {
 		return agent.Exit{StartError: fmt.Sprintf("%.1000s", err)}
 	}
-	defer context.AfterFunc(m.stopping, func() { p.Signal(unix.SIGTERM) })()
+	defer m.lead(p)()
+	p.Wait(os.Stdout, os.Stderr)
+	return agent.Exit{Status: uint32(p.status), MemoryKills: m.memoryKills.Load()}
+}
+
+// lead makes a stop signal a process first, and the others once it has exited.
+func (m *Machine) lead(p *Process) (done func()) {
+	if leads := m.leading.TryRLock(); !leads { // all processes are being ended already
+		return func() {}
+	}
+	stop := context.AfterFunc(m.stopping, func() { p.Signal(unix.SIGTERM) })
 	p.beforeLastOutput = func() {
 		if m.stopping.Err() != nil {
 			m.endRemaining(p.pid)
 		}
 	}
-	p.Wait(os.Stdout, os.Stderr)
-	return agent.Exit{Status: uint32(p.status), MemoryKills: m.memoryKills.Load()}
+	return func() {
+		stop()
+		m.leading.RUnlock()
+	}
 }
 
 // endRemaining sends SIGTERM to the processes outside a process group that has had one,

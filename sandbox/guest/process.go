@@ -129,12 +129,15 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 	for i, r := range p.outputs {
 		copying.Go(func() { p.copyOutput([]io.Writer{stdout, stderr}[i], r) })
 	}
+	if p.killRemaining {
+		defer p.machine.lead(p)()
+	}
 	p.status = <-p.exited
 	if p.awaitsOutputs {
 		p.awaitOutputs(copying.Wait)
 	}
 	result := p.result()
-	if p.killRemaining {
+	if p.killRemaining && p.machine.stopping.Err() == nil {
 		p.signalUntilGone(true, unix.SIGKILL, killTimeout)
 	}
 	if p.beforeLastOutput != nil {
