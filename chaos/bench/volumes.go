@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"holdfast/chaos/bench/figures"
 )
@@ -21,6 +22,8 @@ func runVolumes(ctx context.Context, b *bench) error {
 	b.set.Define(
 		ratio("vol-run/none", "holdfast run with a volume of 2 GiB that its node has, beside none", 1.5),
 		ms("vol-run", "- with it"), ms("vol-run-none", "- without"), ms("vol-upload", "- volume cp of that"), ms("vol-first", "- the node's first task with it"),
+		ratio("vol-changed/first", "the first task after one byte was added to that volume, beside the node's first", 0.1), ms("vol-changed", "- that task"),
+		ratio("vol-changed-disk/first", "the disk space that it takes, likewise", 0.1),
 		ratio("vol-publish/cp", "publishing one changed file of 10,000, beside cp -a of all", 0.2),
 		ms("vol-publish", "- a workspace's save"), ms("vol-publish-cp", "- cp -a"), ms("vol-cache", "- a whole task that changes it as a cache"),
 	)
@@ -40,8 +43,19 @@ func (w *workspaceBench) startWithVolume(ctx context.Context) error {
 		return err
 	}
 	upload := func() error { return w.cli(ctx, "volume", "cp", filepath.Join(dir, "model"), "data:") }
-	_, err := w.timeEach(step{"vol-upload", upload}, w.cliStep(ctx, "vol-first", mounted))
-	if err := errors.Join(err, shellIn(ctx, dir, "rm model; sync -f .")); err != nil {
+	_, err := w.timeEach(step{"vol-upload", upload})
+	if err := errors.Join(err, shellIn(ctx, dir, "rm model; echo >byte; sync -f .")); err != nil {
+		return err
+	}
+	firstTime, firstBytes, err := w.timeAndSpace(dir, w.cliStep(ctx, "vol-first", mounted))
+	if err := errors.Join(err, w.cli(ctx, "volume", "cp", filepath.Join(dir, "byte"), "data:"), shellIn(ctx, dir, "sync -f .")); err != nil {
+		return err
+	}
+	nextTime, nextBytes, err := w.timeAndSpace(dir, w.cliStep(ctx, "vol-changed", mounted+" -a -s /data/byte"))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(w.set.Add("vol-changed/first", nextTime/firstTime), w.set.Add("vol-changed-disk/first", nextBytes/firstBytes)); err != nil {
 		return err
 	}
 	for range runsPerRepeat * w.repeat {
@@ -54,6 +68,19 @@ func (w *workspaceBench) startWithVolume(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// timeAndSpace also returns how much a step takes of the file system with dir.
+func (w *workspaceBench) timeAndSpace(dir string, s step) (ms, bytes float64, err error) {
+	var before, after syscall.Statfs_t
+	if err := syscall.Statfs(dir, &before); err != nil {
+		return 0, 0, err
+	}
+	took, err := w.timeEach(s)
+	if err := errors.Join(err, syscall.Statfs(dir, &after)); err != nil {
+		return 0, 0, err
+	}
+	return took[0], max(0, float64(before.Bfree)-float64(after.Bfree)) * float64(after.Bsize), nil
 }
 
 func (w *workspaceBench) publishVolume(ctx context.Context) error {

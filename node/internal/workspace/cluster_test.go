@@ -45,6 +45,8 @@ type cluster struct {
 
 	volume      *simVolume       // nil without one
 	volumeSaves []fsm.SaveVolume // all that attempts have sent
+	jobs        *simJobs         // nil without any
+	moreWork    []func()         // for background
 
 	onSave          func(name, files string) // the state has accepted a save
 	onRestore       func(name string, image simImage, files string)
@@ -201,7 +203,7 @@ func (c *cluster) restoreBackup() {
 func (c *cluster) launch(l *Launch, spec *fsm.Spec) error {
 	if spec == nil {
 		shape := fsm.Shape{CPUMillis: 1000, MemoryBytes: 256 << 20}
-		if c.volume != nil && l.Create.Name != "b" {
+		if c.volume != nil && (l.Create.Name == "c" || l.Create.Name == "a" && c.jobs == nil) {
 			shape.Volumes = []fsm.VolumeMount{{Name: "v", Target: "/v", Mode: fsm.VolumeReadWrite}}
 		}
 		spec = &fsm.Spec{Command: []string{"(workspace)"}, Shape: shape}
@@ -519,7 +521,7 @@ func (c *cluster) background() []func() {
 	if c.gvisor {
 		work = append(work, c.offerAgents, c.collectImages, c.shed)
 	}
-	return work
+	return append(work, c.moreWork...)
 }
 
 // wait lets some time pass in three rounds.

@@ -158,6 +158,8 @@ func (m *model) perform(command, name, arg, option string) (string, error) {
 			return "", err
 		}
 		m.want[name] = &expectation{inMemory: l.InMemory}
+	case "jobs":
+		return "", m.performOnJobs(name)
 	case "quota":
 		m.quotaFull = name == "full"
 	case "wait":
@@ -364,6 +366,9 @@ func (m *model) randomCommand(r *rand.Rand, step int) string {
 	)
 	if m.gvisor {
 		commands = append(commands, memoryCommands(r, step, name, other, node)...)
+	}
+	if m.jobs != nil {
+		commands = append(commands, jobCommands...)
 	}
 	return commands[r.IntN(len(commands))]
 }

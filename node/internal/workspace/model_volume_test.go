@@ -30,8 +30,9 @@ type simMount struct {
 	copy *simCopy
 }
 
-func newVolumeModel(t testing.TB) *model {
-	m := newModel(t)
+func newVolumeModel(t testing.TB) *model { return withVolume(newModel(t)) }
+
+func withVolume(m *model) *model {
 	m.volume = new(simVolume)
 	m.state.Must(fsm.CmdCreateVolume, fsm.CreateVolume{Namespace: "default", Name: "v", LimitBytes: 1 << 30})
 	return m
@@ -82,7 +83,7 @@ func (c *cluster) saveVolume(a *simAttempt, final bool) {
 func (c *cluster) publish(cmd fsm.SaveVolume) bool {
 	published := c.propose(fsm.CmdSaveVolume, cmd) == nil && cmd.Blob != ""
 	if published {
-		c.volume.saved = c.store[cmd.Blob]
+		c.notePublished(c.store[cmd.Blob])
 	}
 	return published
 }
@@ -136,6 +137,7 @@ func (m *model) checkFencing() {
 
 // checkVolumeAtEnd requires that the deleted writers' changes are published, and deletes the volume.
 func (m *model) checkVolumeAtEnd() {
+	m.checkJobsEnd()
 	m.run("wait 3s")
 	m.checkVolume(m.store[m.volumeRecord().Blob])
 	for _, o := range m.volume.owed {
