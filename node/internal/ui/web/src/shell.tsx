@@ -27,6 +27,7 @@ import { Templates } from "./pages/templates";
 import { Tokens } from "./pages/tokens";
 import { Usage } from "./pages/usage";
 import { Sessions, Users } from "./pages/users";
+import { VolumePage } from "./pages/volumes";
 import { WorkspacePage } from "./pages/workspace";
 import { Workspaces } from "./pages/workspaces";
 import { go, here, href, param, route } from "./router";
@@ -53,6 +54,7 @@ const views: View[] = [
   { group: "Data", path: "storage", action: "get-storage", page: Storage },
   { group: "Data", path: "backups", action: "get-integrity", page: Backups },
   { path: "outputs", action: "list-tasks", page: Tasks, detail: Outputs },
+  { path: "volumes", action: "get-volume", page: Storage, detail: VolumePage },
   { path: "nodes", action: "get-cluster", page: Cluster, detail: NodePage },
   { path: "submit", action: "submit-task", page: Submit },
   { path: "account", action: "whoami", page: Account },

@@ -187,6 +187,7 @@ export interface Workspace {
   disk_bytes?: number;
   deadline?: string;
   on_deadline?: string;
+  volumes?: { name: string; target: string; mode: string }[];
 }
 
 export interface ExecResult {

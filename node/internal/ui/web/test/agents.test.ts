@@ -192,6 +192,14 @@ test("volumes", async () => {
   holdfast("workspace", "save", "writer");
   await see(page, /notes.*writing.*KiB of 32 MiB.*workspace writer/, "tr");
   await look("volumes");
+  await page.getByRole("link", { name: "workspace writer" }).click();
+  await page.getByRole("link", { name: "Details" }).click();
+  await see(page, "holdfast workspace ssh --namespace default writer");
+  await page.getByRole("link", { name: "notes" }).click();
+  await see(page, /KiB.*workspace writer/, "tr");
+  await see(page, "No readers");
+  await look("volume");
+  await visit(page, "storage");
   await page.locator("tr", { hasText: "notes" }).getByRole("button", { name: "Delete" }).click();
   await press(page, "Delete");
   await see(page, "is in use by workspace writer", "dialog");

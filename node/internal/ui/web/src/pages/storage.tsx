@@ -6,6 +6,7 @@ import { bytes, count } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
+import { Volumes } from "./volumes";
 
 interface Image {
   name: string;
@@ -99,62 +100,6 @@ function Copies({ of: { redundancy: r, bucket } }: { of: Stored }) {
         }}
       />
     </>
-  );
-}
-
-interface Volume {
-  name: string;
-  owner: string;
-  share: string;
-  state: string;
-  size_bytes: number;
-  limit_bytes: number;
-  version: number;
-  updated_at?: string;
-  held_by?: string;
-  notice?: string;
-}
-
-function Volumes() {
-  const can = useCan();
-  return (
-    <Card title="Volumes" note="Directories that tasks and workspaces mount">
-      <Loaded from={useLive<{ volumes: Volume[] }>("/v1/volumes")}>
-        {(d) => (
-          <>
-            {d.volumes.map((v) => v.notice && <Notice key={v.name}>{v.notice}</Notice>)}
-            <Table
-              rows={d.volumes}
-              id={(v) => v.name}
-              search={(v) => v.name}
-              empty="No volumes"
-              hint="Create one with holdfast volume create."
-              columns={{
-                Volume: (v) => <strong>{v.name}</strong>,
-                State: (v) => v.state,
-                Size: (v) => `${bytes(v.size_bytes)} of ${bytes(v.limit_bytes)}`,
-                Version: (v) => String(v.version),
-                Published: (v) => v.updated_at && <Time at={v.updated_at} />,
-                Writer: (v) => v.held_by,
-                Shared: (v) => v.share,
-                Owner: (v) => <Name of={v.owner} />,
-              }}
-              actions={(v) =>
-                can("delete-volume", v.owner) && (
-                  <Ask
-                    danger
-                    verb="Delete"
-                    title={`Delete ${v.name}?`}
-                    text="All its files are deleted."
-                    submit={() => change("DELETE", `/v1/volumes/${encodeURIComponent(v.name)}`)}
-                  />
-                )
-              }
-            />
-          </>
-        )}
-      </Loaded>
-    </Card>
   );
 }
 

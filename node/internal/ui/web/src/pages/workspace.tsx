@@ -26,6 +26,12 @@ function Details({ workspace: w }: { workspace: Workspace }) {
               Image: w.image,
               Runtime: runtimeName(w.runtime),
               Limits: limitList(w),
+              Volumes: w.volumes?.map((v) => (
+                <div key={v.name}>
+                  <a href={href(`volumes/${v.name}`)}>{v.name}</a> at <code>{v.target}</code> ({v.mode})
+                </div>
+              )),
+              SSH: <code>{`holdfast workspace ssh --namespace ${w.namespace} ${w.name}`}</code>,
               Labels: labelList(w.labels),
               Node: w.node && <Name of={w.node} />,
               Task: <a href={href(`tasks/${w.task}`)}>{w.task}</a>,
