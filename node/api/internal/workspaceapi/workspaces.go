@@ -43,7 +43,7 @@ func (s *Routes) registerWorkspaces(server *core.Server) {
 	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "wait-workspace", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/workspaces/{name}/wait",
 		Summary: "Wait until a workspace takes commands", Long: true,
-		Description: "Waits for up to 10 minutes.",
+		Description: "Waits for up to 10 minutes while it is queued.",
 	}), s.waitWorkspace)
 	core.Register(server, WorkspaceRoute(core.Operation{
 		ID: "save-workspace", Access: ForOwnerOrOperator, Method: http.MethodPost, Path: "/v1/workspaces/{name}/save",

@@ -53,7 +53,7 @@ func (m *Manager) tryAttempt(ctx context.Context, c *Request, id fsm.TaskID) (*s
 // patience is how long a request waits for an attempt.
 type patience struct {
 	stalled time.Duration // while it is queued, or its node does not respond
-	total   time.Duration // also while that node starts or saves it
+	total   time.Duration // also while that node starts or saves it; 0 is no limit
 }
 
 func (p patience) retry(ctx context.Context, id fsm.TaskID, open func() (*sessions.Session, error)) (*sessions.Session, error) {
@@ -75,7 +75,7 @@ func (p patience) retry(ctx context.Context, id fsm.TaskID, open func() (*sessio
 		if err != sessions.ErrUnderWay {
 			stalled += time.Since(triedAt)
 		}
-		if waited := time.Since(began); stalled >= p.stalled || waited >= p.total {
+		if waited := time.Since(began); stalled >= p.stalled || p.total > 0 && waited >= p.total {
 			return nil, problem.New(client.CodeConflict, "task %s is not ready after %s (%s): check it with holdfast get %[1]s", id, waited.Truncate(time.Second), err)
 		}
 	}

@@ -20,13 +20,13 @@ func TestRequestWaitsLongerForANodeAtWork(t *testing.T) {
 	}{
 		"a slow sleep":       {[]phase{{5 * time.Minute, sessions.ErrUnderWay}}, ""},
 		"a slow move":        {[]phase{{2 * time.Minute, sessions.ErrUnderWay}, {150 * time.Second, errQueued}, {5 * time.Minute, sessions.ErrUnderWay}}, ""},
-		"an endless start":   {[]phase{{time.Hour, sessions.ErrUnderWay}}, "after 10m0s (its node is still starting"},
+		"a slow start":       {[]phase{{time.Hour, sessions.ErrUnderWay}}, ""},
 		"no node takes it":   {[]phase{{time.Hour, errQueued}}, "after 1m0s (it is still queued)"},
 		"its node goes away": {[]phase{{2 * time.Minute, sessions.ErrUnderWay}, {time.Hour, sessions.ErrNotReady}}, "after 3m0s"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			_, err := patience{stalled: attemptWait, total: workspaceWait}.retry(t.Context(), 1, func() (*sessions.Session, error) {
+			_, err := patience{stalled: attemptWait}.retry(t.Context(), 1, func() (*sessions.Session, error) {
 				for _, p := range c.phases {
 					if time.Since(began) < p.until {
 						return nil, p.err

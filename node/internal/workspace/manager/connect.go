@@ -76,7 +76,7 @@ func (m *Manager) connectWorkspace(ctx context.Context, c *Request, w fsm.Worksp
 	if task, ok := m.Host.State.Task(w.Task); ok && task.State == fsm.Queued && !workspace.AnyNodeSuits(m.Host.State, task.Shape) {
 		return nil, problem.New(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, m.Specs.WhyQueued(task.Shape))
 	}
-	session, err := m.openAttempt(ctx, c, w.Task, patience{stalled: wait, total: workspaceWait})
+	session, err := m.openAttempt(ctx, c, w.Task, patience{stalled: wait})
 	if err != nil {
 		if now := m.Show(c.Caller, w); now.Waiting != "" && ctx.Err() == nil {
 			err = problem.New(client.CodeConflict, "workspace %s is not ready after %s: %s", w.Name, wait, now.Waiting)
