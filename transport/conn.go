@@ -31,6 +31,8 @@ type Conn struct {
 	keptAt     time.Time // when it last had a kept stream
 	distrusted bool      // see Reauthenticate
 
+	throttle throttle // for class Bulk
+
 	// See silence.go.
 	streams     streamSet
 	guarding    sync.Once
@@ -177,7 +179,7 @@ func (s *Stream) Read(b []byte) (int, error) {
 func (s *Stream) Write(b []byte) (int, error) {
 	s.wmu.Lock()
 	defer s.wmu.Unlock()
-	n, err := s.q.Write(b)
+	n, err := s.writeThrottled(b)
 	if err != nil {
 		err = streamError(err)
 	}

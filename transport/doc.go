@@ -8,6 +8,7 @@
 // peer, told apart by ALPN. Streams of one QUIC connection share its
 // congestion window and its flow control, so a snapshot on the connection of
 // the heartbeats would delay them; a snapshot on its own connection cannot.
+// A Bulk connection also keeps the queues along its path short (throttle.go).
 //
 // A worker-only node may be behind NAT, so a server opens its streams to the worker
 // on the connections that the worker has dialled ([Mux.FromWorker]).
