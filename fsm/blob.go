@@ -170,7 +170,9 @@ func (c *PutBlob) featureLevel() uint32 {
 }
 
 // CmdPutBlob applies a PutBlob.
-var CmdPutBlob = DefineCommand(121, "put_blob", 2, func(tx *Tx, c *PutBlob) Result {
+var CmdPutBlob = DefineCommand(121, "put_blob", 2, putBlob)
+
+func putBlob(tx *Tx, c *PutBlob) Result {
 	b := c.Blob
 	if len(b.Parts) > 0 {
 		b.Size = 0
@@ -200,7 +202,7 @@ var CmdPutBlob = DefineCommand(121, "put_blob", 2, func(tx *Tx, c *PutBlob) Resu
 		return Result{}
 	}
 	return tx.RequireNamespace(b.Namespace)
-})
+}
 
 // SweepBlobs renews the grace period of some blobs and deletes others, by key.
 type SweepBlobs struct {

@@ -90,7 +90,9 @@ type SetTaskFiles struct {
 }
 
 // CmdSetTaskFiles applies a SetTaskFiles.
-var CmdSetTaskFiles = DefineCommand(123, "set_task_files", 2, func(tx *Tx, c *SetTaskFiles) Result {
+var CmdSetTaskFiles = DefineCommand(123, "set_task_files", 2, setTaskFiles)
+
+func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 	for _, f := range c.Put {
 		t := tx.tasks.get(f.Task)
 		current := t != nil && t.attempt == f.Attempt && NamespaceName(t.shape.Namespace) == f.Namespace
@@ -115,7 +117,7 @@ var CmdSetTaskFiles = DefineCommand(123, "set_task_files", 2, func(tx *Tx, c *Se
 		StoredFiles.Delete(tx, key)
 	}
 	return Result{}
-})
+}
 
 // LogsInTail reports whether Tail is the whole output, all from one stream.
 func (r *AttemptResult) LogsInTail() bool {

@@ -1,16 +1,15 @@
 package blob
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"hash"
 )
 
 // List is Scan for a process that reads many sources at once: it uses one CPU, and keeps
-// no content in memory.
-func List(ctx context.Context, src Source) ([]Chunk, error) {
-	l := &lister{ctx: ctx, hash: sha256.New()}
+// no content in memory. Before it hashes some bytes it calls pace, which may wait or fail.
+func List(src Source, pace func(bytes int) error) ([]Chunk, error) {
+	l := &lister{pace: pace, hash: sha256.New()}
 	if err := src(l); err != nil {
 		return nil, err
 	}
@@ -28,7 +27,7 @@ type cutter interface{ cut() error }
 
 // lister cuts at the same places as a splitter.
 type lister struct {
-	ctx    context.Context
+	pace   func(bytes int) error
 	chunks []Chunk
 	hash   hash.Hash // of the current chunk
 	size   int
@@ -37,6 +36,9 @@ type lister struct {
 func (l *lister) Write(p []byte) (written int, err error) {
 	for written < len(p) && err == nil {
 		n := min(len(p)-written, MaxChunkBytes-l.size)
+		if err := l.pace(n); err != nil {
+			return written, err
+		}
 		l.hash.Write(p[written : written+n])
 		written += n
 		l.size += n
@@ -57,5 +59,5 @@ func (l *lister) cut() error {
 	l.chunks = append(l.chunks, Chunk{hex.EncodeToString(l.hash.Sum(nil)), int64(l.size)})
 	l.hash.Reset()
 	l.size = 0
-	return l.ctx.Err()
+	return nil
 }

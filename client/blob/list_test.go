@@ -29,7 +29,7 @@ func TestListCutsLikeScan(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := List(t.Context(), src); err != nil || !slices.Equal(got, want) {
+		if got, err := List(src, func(int) error { return nil }); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, %v, want %v", name, got, err, want)
 		}
 	}

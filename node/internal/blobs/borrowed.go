@@ -122,5 +122,5 @@ func (s *Store) adopt(ctx context.Context, b fsm.Blob) error {
 	if err != nil {
 		return err
 	}
-	return s.putChunk(ctx, b.Namespace, b.Digest, data)
+	return s.putChunk(ctx, b.Namespace, b.Digest, data, s.proposeBlob)
 }

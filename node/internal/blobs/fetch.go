@@ -4,16 +4,12 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"math"
 	"sync"
 
 	"holdfast/node/internal/attempt"
-	"holdfast/node/internal/share"
 	"holdfast/node/internal/transfer"
+	"holdfast/node/rpc"
 )
-
-// decryptingChunks bounds the memory that a crowd needs to read cached content.
-const decryptingChunks = 10
 
 // fetchChunk returns ciphertext, which is useless without a Manifest.
 var fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (sharedBytes, error) {
@@ -73,10 +69,14 @@ func (s *Store) fetchPart(ctx context.Context, source ChunkSource, p Part, cache
 	defer arrived()
 	if s.objects.has(p.Object) || s.cache.has(p.Object) {
 		arrived()
-		intact := false
-		err := s.decryptInTurn(ctx, func() { plain, intact = s.loadLocal(newChunk(p.Size), nil, p) })
-		if intact || err != nil {
-			return plain, err
+		release, err := s.host.Transfers.Turn(ctx, transfer.Computing, rpc.Load{Bytes: p.Size})
+		if err != nil {
+			return nil, err
+		}
+		plain, intact := s.loadLocal(newChunk(p.Size), nil, p)
+		release()
+		if intact {
+			return plain, nil
 		}
 	}
 	sealed, err := source(ctx, p)
@@ -90,14 +90,4 @@ func (s *Store) fetchPart(ctx context.Context, source ChunkSource, p Part, cache
 		s.cache.add(p.Object, sealed, cacheBytes)
 	}
 	return plain, nil
-}
-
-func (s *Store) decryptInTurn(ctx context.Context, decrypt func()) error {
-	release, err := s.decrypting.Take(ctx, share.Claim{}, math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	defer release()
-	decrypt()
-	return nil
 }

@@ -36,7 +36,7 @@ const (
 	keysPerCommand = 2000 // fit in one Raft entry
 )
 
-// Store is a node's access to blobs. A worker-only node has just Fetch and Save.
+// Store is a node's access to blobs. A worker-only node has just Fetch and SaveLive.
 type Store struct {
 	// The node sets these before it serves. ReadLog opens a stream of a finished
 	// attempt on its worker, and returns fs.ErrNotExist if that has none. Members
@@ -69,18 +69,17 @@ type Store struct {
 	scrubbed    *prometheus.CounterVec
 
 	copying, downloading arrivals // to objects, to cache
-	ahead, decrypting    *share.Pool
+	ahead                *share.Pool
 	objectsSync          sharedSync
 }
 
 // Feature is the blob store.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 	s := &Store{
-		host:       h,
-		ahead:      share.NewPool("chunks read ahead", chunksAheadPerNode),
-		decrypting: share.NewPool("chunks being decrypted", decryptingChunks),
-		objects:    directory(filepath.Join(h.DataDir, "blobs")),
-		cache:      cache{directory: directory(filepath.Join(h.DataDir, "blob-cache"))},
+		host:    h,
+		ahead:   share.NewPool("chunks read ahead", chunksAheadPerNode),
+		objects: directory(filepath.Join(h.DataDir, "blobs")),
+		cache:   cache{directory: directory(filepath.Join(h.DataDir, "blob-cache"))},
 	}
 	h.Disk.AddCache(diskspace.Cache{Order: 10, Bytes: s.cache.size, Evict: s.cache.evict})
 	if !h.WorkerOnly() {
@@ -246,13 +245,28 @@ func mib(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
 // PutChunk verifies a chunk and returns once it is durable.
 func (s *Store) PutChunk(ctx context.Context, namespace, digest string, data []byte) error {
+	if err := checkContent(digest, data); err != nil {
+		return err
+	}
+	return s.putChunk(ctx, namespace, digest, data, s.proposeBlob)
+}
+
+func checkContent(digest string, data []byte) error {
 	if len(data) > blob.MaxChunkBytes || blob.ChunkOf(data).Digest != digest {
 		return pipeline.Errorf(client.CodeInvalid, "the content does not match its SHA-256 digest: if a file changed during the upload, try again")
 	}
-	return s.putChunk(ctx, namespace, digest, data)
+	return nil
 }
 
-func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []byte) (err error) {
+// commitFunc proposes a blob's row, maybe together with other changes.
+type commitFunc func(context.Context, fsm.PutBlob) error
+
+func (s *Store) proposeBlob(ctx context.Context, cmd fsm.PutBlob) error {
+	return s.propose(ctx, fsm.CmdPutBlob, cmd)
+}
+
+// putChunk does not call commit if the store has the chunk.
+func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []byte, commit commitFunc) (err error) {
 	ctx, cancel := stall.Watch(ctx, stallTimeout)
 	defer cancel()
 	b := fsm.Blob{Namespace: namespace, Digest: digest, Size: int64(len(data)), Object: rand.Text()}
@@ -287,19 +301,19 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	if err != nil {
 		return err
 	}
-	if err := s.record(ctx, b, old.Object); err != nil {
+	if err := s.record(ctx, b, old.Object, commit); err != nil {
 		return err
 	}
 	s.host.Transfers.StoredBytes.Add(b.Size)
 	return s.followVoters(ctx, voters, b.Key(), data)
 }
 
-func (s *Store) record(ctx context.Context, b fsm.Blob, replaces string) error {
+func (s *Store) record(ctx context.Context, b fsm.Blob, replaces string, commit commitFunc) error {
 	cmd := fsm.PutBlob{Blob: b, Quota: s.quotaFor(ctx, b.Namespace), Replaces: replaces}
-	err := s.propose(ctx, fsm.CmdPutBlob, cmd)
+	err := commit(ctx, cmd)
 	refused, ok := errors.AsType[*fsm.RefusedError](err)
 	if ok && refused.Code == fsm.CodeQueueFull && s.MakeSpace(ctx, b.Namespace, b.Charge()) == nil {
-		err = s.propose(ctx, fsm.CmdPutBlob, cmd)
+		err = commit(ctx, cmd)
 		refused, ok = errors.AsType[*fsm.RefusedError](err)
 	}
 	if (err == nil || ok) && b.Object != "" {
@@ -328,7 +342,7 @@ func (s *Store) Compose(ctx context.Context, namespace string, chunks []blob.Chu
 		for _, c := range chunks {
 			b.Parts, _ = hex.AppendDecode(b.Parts, []byte(c.Digest)) // checked above
 		}
-		if err := s.record(ctx, b, ""); err != nil {
+		if err := s.record(ctx, b, "", s.proposeBlob); err != nil {
 			return b, err
 		}
 	}
@@ -344,7 +358,7 @@ func (s *Store) Put(ctx context.Context, namespace string, src blob.Source) (fsm
 		if failed == nil {
 			c := blob.ChunkOf(data)
 			chunks = append(chunks, c)
-			failed = s.putChunk(ctx, namespace, c.Digest, data)
+			failed = s.putChunk(ctx, namespace, c.Digest, data, s.proposeBlob)
 		}
 		return failed
 	})

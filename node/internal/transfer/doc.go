@@ -8,7 +8,7 @@
 //
 // Turns are taken in this order, which rules out a deadlock between nodes: Fetching or
 // Storing, the Line of the worker's method, and then Copying, ToVoter or the Line of
-// a method between servers.
+// a method between servers. A turn in Computing waits for no other.
 //
 // Node.Call starts one goroutine, and waits for it. All locks are leaves.
 package transfer

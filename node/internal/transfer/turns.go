@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"math"
+	"runtime"
 	"sync"
 
 	"holdfast/client/stall"
@@ -34,6 +35,10 @@ var (
 	Storing  = Line{"storing", 8}  // likewise
 	Copying  = Line{"copying", 8}  // of chunks that this server lacks
 )
+
+// Computing is for hashing and decrypting content that is already on the node. A crowd of
+// goroutines that did so at once would keep the one that renews the lease from running.
+var Computing = Line{"computing", int64(min(runtime.GOMAXPROCS(0)+2, 16))}
 
 // ToVoter is the Line of the copies that this server writes to a voter.
 func ToVoter(id string) Line { return Line{"to " + id, 5} }

@@ -51,7 +51,7 @@ func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) e
 		}
 		a.Host.Outcomes.Report(keepingOutputs, subject, err)
 	}
-	return keepTrying(ctx, a.MayRetry, onFailure, func() error { return saveOutputs(ctx, a, archive) })
+	return keepTrying(ctx, a.MayRetry, onFailure, func() error { return blobs.SaveOutputs(ctx, a, archive) })
 }
 
 // keepTrying repeats a save while mayRetry allows. Each try sends only what is missing.

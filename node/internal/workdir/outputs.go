@@ -40,11 +40,6 @@ func prepareOutput(root *os.Root, output string) error {
 	return nil
 }
 
-var recordOutputs = blobs.DefineMethod("outputs", func(ctx context.Context, s *blobs.Store, task *attempt.Task, digest string) (struct{}, error) {
-	files := fsm.TaskFiles{Namespace: task.Namespace(), Task: task.ID, Attempt: task.Attempt, Outputs: digest}
-	return struct{}{}, s.SetTaskFiles(ctx, files)
-}).WhileStopping()
-
 // storeOutputs stores the outputs, even of a failed or cancelled command, and withholds
 // success unless they are durable.
 func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit *worker.Exit) {
@@ -90,13 +85,4 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 	case succeeded && err != nil:
 		exit.Code = exitOutputsFailed
 	}
-}
-
-func saveOutputs(ctx context.Context, a *attempt.Attempt, archive blob.Source) error {
-	digest, err := blobs.Feature.Of(a.Host).Save(ctx, a, archive)
-	if err != nil {
-		return err
-	}
-	_, err = recordOutputs.Call(ctx, a, digest)
-	return blobs.TransferFailure(err)
 }

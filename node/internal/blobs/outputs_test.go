@@ -55,10 +55,9 @@ func TestSaveWaitsForItsTurnAndSaysSo(t *testing.T) {
 		data := noise(1, blob.MaxChunkBytes+1<<20)
 		c.upload(team, string(data[:blob.MaxChunkBytes]))
 		c.occupy(transfer.Storing, time.Hour)
-		var digest string
 		var err error
 		var saving sync.WaitGroup
-		saving.Go(func() { digest, err = c.Save(t.Context(), a, blob.Bytes(data)) })
+		saving.Go(func() { err = SaveOutputs(t.Context(), a, blob.Bytes(data)) })
 		synctest.Wait()
 
 		task, _ := c.state.Task(a.Key.Task)
@@ -67,13 +66,14 @@ func TestSaveWaitsForItsTurnAndSaysSo(t *testing.T) {
 		}
 		began := time.Now()
 		for _, small := range []string{"", "small"} {
-			if _, err := c.Save(t.Context(), a, blob.Bytes([]byte(small))); err != nil || time.Since(began) > 0 {
+			if err := SaveOutputs(t.Context(), a, blob.Bytes([]byte(small))); err != nil || time.Since(began) > 0 {
 				t.Errorf("saving %q gave %v after %v", small, err, time.Since(began))
 			}
 		}
 		saving.Wait()
 		c.ok(err)
-		if got, err := c.text(team, digest, 0); err != nil || got != string(data) {
+		outputs, _ := c.Outputs(team, a.Key.Task)
+		if got, err := c.text(team, outputs.Digest, 0); err != nil || got != string(data) {
 			t.Errorf("read %d bytes, %v", len(got), err)
 		}
 		if got := attempt.StatusOf(t.Context(), c.host, task).Waiting; got != "" {
@@ -82,13 +82,32 @@ func TestSaveWaitsForItsTurnAndSaysSo(t *testing.T) {
 	})
 }
 
+func TestNewSmallOutputsTakeOneCommit(t *testing.T) {
+	s := newSoleVoter(t)
+	s.register()
+	s.upload(team, "known")
+	commits := 0
+	s.host.Propose = func(ctx context.Context, principal string, kind fsm.CommandType, body any) (fsm.Result, error) {
+		commits++
+		return s.state.Propose(ctx, principal, kind, body)
+	}
+	for text, want := range map[string]int{"new": 1, "known": 2} {
+		a := s.newAttempt()
+		commits = 0
+		s.ok(SaveOutputs(t.Context(), a, blob.Bytes([]byte(text))))
+		if got, _ := s.Outputs(team, a.Key.Task); got.Digest != blob.ChunkOf([]byte(text)).Digest || commits != want {
+			t.Errorf("%s: recorded %+v in %d commits", text, got, commits)
+		}
+	}
+}
+
 func TestSaveRefusesASourceThatChanges(t *testing.T) {
 	const size = 2 * transfer.SmallBytes
 	for name, second := range map[string][]byte{"shorter": noise(1, size-1), "longer": noise(1, size+1), "different": noise(2, size)} {
 		inBubble(t, name, func(t *testing.T) {
 			c := newServers(t, 1)
 			data := noise(1, size)
-			_, err := c.Save(t.Context(), c.newAttempt(), func(w io.Writer) error {
+			err := SaveOutputs(t.Context(), c.newAttempt(), func(w io.Writer) error {
 				_, err := w.Write(data)
 				data = second
 				return err
