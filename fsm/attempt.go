@@ -171,6 +171,7 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 		// The worker's end, not the command's. Cancelled comes from a worker
 		// that was told so by mistake: this attempt is not superseded.
 		t.lost++
+		m.noteLoss(t)
 		if t.shape.OnLost == OnLostFail || t.lost >= MaxLostAttempts {
 			m.finish(t, Failed, EndLost)
 			return

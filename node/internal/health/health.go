@@ -60,6 +60,7 @@ type facts struct {
 	status     *client.ClusterStatus
 	nodes      []node // registered, not removed, by name
 	exits      map[string]failure
+	losses     []failure
 	queued     []*fsm.Shape
 	backup     client.BackupStatus
 	clock      client.ClockStatus
@@ -102,6 +103,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.clock = <-clocks
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
+	f.losses = lossesOf(s.host.State, f.clock.Time)
 	f.queued = queuedShapes(s.host.State)
 	status.Tolerates = f.tolerance()
 	return f

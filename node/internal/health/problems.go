@@ -44,6 +44,7 @@ var checks = []check{
 	{"worker_lost", client.SeverityWarning, workerLost},
 	{"files_under_replicated", client.SeverityWarning, filesUnderReplicated},
 	{"disk_low", client.SeverityWarning, diskLow},
+	{losingAttempts.Code, client.SeverityWarning, attemptsLost},
 	{"gvisor_lost", client.SeverityWarning, gvisorLost},
 	{"workspace_evicted", client.SeverityWarning, evicted},
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},

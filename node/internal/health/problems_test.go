@@ -95,6 +95,7 @@ var faults = map[string]struct {
 			f.nodes[i].Draining, f.nodes[i].Cordoned = i > 0, i == 0
 		}
 	}, "drained or cordoned: a, b, c, w."},
+	"attempts_lost":          {func(f *facts) { f.losses = []failure{{failed(&losingAttempts, "hidden/t1", "hidden")[0], "w"}} }, "cordon w"},
 	"gvisor_lost":            {func(f *facts) { f.nodes[3].note.HadGVisor = true }, "forget-gvisor w"},
 	"workspace_evicted":      {func(f *facts) { f.workspaces[0].State.EvictedAt = testNow.Add(-time.Minute).UnixNano() }, "team/dev was interrupted"},
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
