@@ -39,7 +39,13 @@ func LeaveWith(ctx context.Context, cfg Config, o client.RemoveOptions) error {
 	if len(status.Members) == 1 {
 		return errors.New("this is the only node of its cluster: stop it and remove its data directory instead")
 	}
-	if err := drainAndRemove(ctx, c, status.AnsweredBy, time.Duration(cfg.Drain), o); err != nil {
+	awaitTasks := func() error {
+		if err := waitIdle(ctx, c, status.AnsweredBy, time.Duration(cfg.Drain)); err != nil {
+			return err
+		}
+		return waitStored(ctx, c, socket, status.AnsweredBy, time.Duration(cfg.StopLimit))
+	}
+	if err := drainAndRemove(ctx, c, status.AnsweredBy, awaitTasks, o); err != nil {
 		return err
 	}
 	return folder(cfg.Data).waitReleased(ctx)
@@ -50,7 +56,7 @@ const undrainPatience = 10 * time.Second
 
 // drainAndRemove takes a node out of its cluster. One that must stay is as it was
 // before: drained, it would take no more tasks, and nobody would see why.
-func drainAndRemove(ctx context.Context, c *client.Client, id string, grace time.Duration, o client.RemoveOptions) error {
+func drainAndRemove(ctx context.Context, c *client.Client, id string, awaitTasks func() error, o client.RemoveOptions) error {
 	before, err := c.Node(ctx, id)
 	if err != nil {
 		return fmt.Errorf("ask for node %s: %w", id, err)
@@ -58,7 +64,7 @@ func drainAndRemove(ctx context.Context, c *client.Client, id string, grace time
 	if _, err := c.Drain(ctx, id, true); err != nil {
 		return fmt.Errorf("drain node %s: %w", id, err)
 	}
-	if err = waitIdle(ctx, c, id, grace); err == nil {
+	if err = awaitTasks(); err == nil {
 		if err = c.RemoveNodeAndWait(ctx, id, o); err == nil {
 			return nil
 		}

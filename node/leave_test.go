@@ -41,7 +41,7 @@ func TestRefusedLeaveGivesTheNodeBack(t *testing.T) {
 		}
 		stuck = f.stuck
 		s.Inject(clienttest.Fault{Method: "DELETE", Path: "/v1/nodes/node2", Times: 1, Status: 409})
-		err := drainAndRemove(t.Context(), c, "node2", 0, client.RemoveOptions{})
+		err := drainAndRemove(t.Context(), c, "node2", func() error { return nil }, client.RemoveOptions{})
 		if err == nil || !strings.Contains(err.Error(), "remove node node2") || !strings.Contains(err.Error(), f.says) {
 			t.Errorf("%+v: %v", f, err)
 		}
