@@ -83,7 +83,7 @@ func (n *Node) drain(ctx context.Context) {
 	n.work.Go(func() {
 		defer cancel()
 		began := time.Now()
-		workspace.Feature.Of(n.features).Drain(bounded, grace+reportPatience)
+		workspace.Feature.Of(n.features).Drain(bounded, grace+reportPatience, time.Duration(n.cfg.StopLimit))
 		select {
 		case <-time.After(max(grace+reportPatience-time.Since(began), time.Second)):
 		case <-bounded.Done():
@@ -91,7 +91,8 @@ func (n *Node) drain(ctx context.Context) {
 		}
 		if n.worker.Finishing() {
 			n.log.Info("waiting for tasks that are within their grace or are storing their files", "running", n.runningTasks(), "stop_limit", time.Duration(n.cfg.StopLimit))
-			awaitFinishing(bounded, time.Duration(n.cfg.StopLimit), n.worker.Finishing)
+			left := grace + reportPatience + time.Duration(n.cfg.StopLimit) - time.Since(began)
+			awaitFinishing(bounded, left, n.worker.Finishing)
 		}
 	})
 	if err := n.worker.DrainExcept(bounded, grace, workspace.KeepsMemory); err != nil {

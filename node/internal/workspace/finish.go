@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"holdfast/fsm"
@@ -30,8 +31,12 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 
 	var omitted workcopy.Omission
 	var err error
+	s.storing.Add(1)
+	tried := sync.OnceFunc(func() { s.storing.Add(-1) })
+	defer tried()
 	for life.State == lifecycle.Finishing { // each try has its own pauses: see attempt.Method.Call
 		omitted, err = in.save(ctx, saveFinal)
+		tried()
 		life = in.send(lifecycle.Done{Round: life.Round, Err: err, Temporary: in.worthRetrying(ctx, err)})
 	}
 	in.reportDisruption(ctx, life, err)

@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"holdfast/node/internal/workspace/lifecycle"
@@ -52,8 +53,10 @@ func (s *Service) look(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stepEach(s.pressure(available, now).ToReprieve(), lifecycle.Reprieve{})
-	s.stepEach(s.pressure(available, now).ToEvict(), evictionEnding(now))
-	s.stepEach(s.pressure(available, now).ToSleep(), sleepEnding(now))
+	if !slices.ContainsFunc(running, (*instance).Suspended) { // a frozen one would lose its processes
+		s.stepEach(s.pressure(available, now).ToEvict(), evictionEnding(now))
+		s.stepEach(s.pressure(available, now).ToSleep(), sleepEnding(now))
+	}
 	for _, in := range running {
 		idle := in.life.Sessions == 0 && now.Sub(in.usedAt) >= in.Spec.IdleTimeout
 		switch {

@@ -31,6 +31,7 @@ type Service struct {
 	agentTransfer chan struct{} // capacity 1: full while a program is sent or fetched
 
 	seenLevel     atomic.Uint32   // see atLevel
+	storing       atomic.Int32    // final saves that are under way, and have not failed
 	keepingMemory context.Context // ends when a shutdown can wait no longer
 	giveUpMemory  context.CancelCauseFunc
 

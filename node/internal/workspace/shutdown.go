@@ -11,7 +11,7 @@ import (
 // This file ends the workspaces of a node that shuts down.
 
 const (
-	// MaxDrainExtension is how much longer than its grace Drain may take to store memory.
+	// MaxDrainExtension is how much longer than its grace Drain may take to store memory, unless it is given more.
 	MaxDrainExtension = 10 * time.Minute
 	// drainStall is how long Drain waits for the next sign of progress.
 	drainStall = 20 * time.Second
@@ -33,12 +33,14 @@ type drainStatus struct {
 	workspaces    int   // that are starting or running
 	keepingMemory bool  // one of them can save its processes
 	inMemory      bool  // one has its files only in memory, and a leader could take them
+	storing       bool  // a final save moves or awaits its turn, and fails by itself if it stalls
 	progress      int64 // changes while images are written, stored or fetched
 }
 
 // drainClock decides how long a shutdown waits.
 type drainClock struct {
 	grace      time.Duration
+	extension  time.Duration
 	began      time.Time
 	deadline   time.Time
 	last       drainStatus
@@ -46,14 +48,14 @@ type drainClock struct {
 	gaveUp     bool
 }
 
-func newDrainClock(now time.Time, grace time.Duration) *drainClock {
-	return &drainClock{grace: grace, began: now, deadline: now.Add(grace), progressAt: now}
+func newDrainClock(now time.Time, grace, extension time.Duration) *drainClock {
+	return &drainClock{grace: grace, extension: max(extension, MaxDrainExtension), began: now, deadline: now.Add(grace), progressAt: now}
 }
 
 // observe says whether to give up the memory that is not stored yet, and whether the drain
 // is over. Half of the grace always remains in between, for the files.
 func (c *drainClock) observe(now time.Time, status drainStatus) (giveUp, over bool) {
-	if status.progress != c.last.progress || status.workspaces != c.last.workspaces {
+	if status.storing || status.progress != c.last.progress || status.workspaces != c.last.workspaces {
 		c.progressAt = now
 	}
 	c.last = status
@@ -62,7 +64,7 @@ func (c *drainClock) observe(now time.Time, status drainStatus) (giveUp, over bo
 			c.deadline = forFiles
 		}
 		stalled := now.Sub(c.progressAt) >= drainStall
-		tooLong := c.deadline.Sub(c.began) >= c.grace+MaxDrainExtension
+		tooLong := c.deadline.Sub(c.began) >= c.grace+c.extension
 		c.gaveUp = stalled || tooLong
 	}
 	deadline := c.deadline
@@ -74,12 +76,12 @@ func (c *drainClock) observe(now time.Time, status drainStatus) (giveUp, over bo
 
 // Drain saves and ends this node's workspaces, so that they resume. One that is starting
 // may finish that first. Drain returns when all have ended, or after the grace. It takes
-// longer for as long as the saving of memory makes progress.
-func (s *Service) Drain(ctx context.Context, grace time.Duration) {
+// longer for as long as the saving of memory makes progress, up to the extension.
+func (s *Service) Drain(ctx context.Context, grace, extension time.Duration) {
 	s.mu.Lock()
 	s.draining = true
 	s.mu.Unlock()
-	clock := newDrainClock(time.Now(), grace)
+	clock := newDrainClock(time.Now(), grace, extension)
 	for tick := time.Tick(10 * time.Millisecond); ; {
 		s.shutDownAll(grace / 2)
 		giveUp, over := clock.observe(time.Now(), s.drainStatus())
@@ -109,6 +111,7 @@ func (s *Service) shutDownAll(maxGrace time.Duration) {
 func (s *Service) drainStatus() drainStatus {
 	status := drainStatus{progress: s.copies.Transfers.Load() + s.memoryDirs.written()}
 	hasLeader := s.host.LeaderID() != ""
+	status.storing = hasLeader && s.storing.Load() > 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status.workspaces = len(s.starting) + len(s.instances)

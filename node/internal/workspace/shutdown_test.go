@@ -14,6 +14,7 @@ func TestShutdownWaitsWhileMemoryIsSaved(t *testing.T) {
 	}{
 		"all saved at once":       {drainStatus{keepingMemory: true}, time.Hour, 3 * time.Second, never, 3 * time.Second},
 		"slow, with progress":     {drainStatus{keepingMemory: true}, time.Hour, 5 * time.Minute, never, 5 * time.Minute},
+		"waiting for its turn":    {drainStatus{keepingMemory: true, storing: true}, 0, 5 * time.Minute, never, 5 * time.Minute},
 		"no progress":             {drainStatus{keepingMemory: true}, 0, time.Hour, drainStall, grace},
 		"progress that ends":      {drainStatus{keepingMemory: true}, time.Minute, time.Hour, time.Minute + drainStall, time.Minute + drainStall + grace/2},
 		"endless progress":        {drainStatus{keepingMemory: true}, time.Hour, time.Hour, MaxDrainExtension + grace/2, MaxDrainExtension + grace},
@@ -21,7 +22,7 @@ func TestShutdownWaitsWhileMemoryIsSaved(t *testing.T) {
 		"files that are not safe": {drainStatus{inMemory: true}, 0, time.Hour, never, grace + inMemoryWait},
 	} {
 		began := time.Unix(0, 0)
-		clock := newDrainClock(began, grace)
+		clock := newDrainClock(began, grace, 0)
 		gaveUpAt := time.Duration(never)
 		var elapsed time.Duration
 		for ; ; elapsed += time.Second {
