@@ -251,13 +251,15 @@ func TestGVisorSurvivesLostNodes(t *testing.T) {
 		t.Fatal("its node has no gVisor kernel")
 	}
 	m.ok(home.Pause())
+	others := slices.DeleteFunc(slices.Clone(m.cluster.Nodes), func(n *cluster.Node) bool { return n == home })
+	until(t, m.ctx, "the node to be lost", nodeState(dial(t, m.cluster, others...), home.ID, "lost"))
+	kill(t, home) // its sandbox is frozen by now
 	until(t, m.ctx, "the end of its sandbox", func(context.Context) error {
 		if left := guestKernels(home); len(left) > 0 {
 			return fmt.Errorf("processes %v still run", left)
 		}
 		return nil
 	})
-	kill(t, home)
 	m.cl = dial(t, m.cluster)
 	m.holdfast("nodes", "remove", home.ID, "--accept-data-loss", "--yes")
 	// The counter had run on since that save, so it must not come back by itself.

@@ -4,10 +4,11 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"io/fs"
+	"io"
+	"net"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -43,13 +44,17 @@ func (m *machines) startScript(runtime, script string, flags ...string) string {
 	m.Helper()
 	args := slices.Concat([]string{"run", "--detach", "--disk", "32MiB"}, onAWorker(runtime), flags, []string{"--", "sh", "-c", "echo began; " + script})
 	id := regexp.MustCompile(`\bt\d+\b`).FindString(m.holdfast(args...))
+	m.awaitBeginning(id)
+	return id
+}
+
+func (m *machines) awaitBeginning(id string, flags ...string) {
 	until(m.T, m.ctx, "the script of "+id, func(context.Context) error {
-		if out, _ := m.try("", "logs", id); !strings.Contains(out, "began") {
+		if out, _ := m.try("", append([]string{"logs", id}, flags...)...); !strings.Contains(out, "began") {
 			return fmt.Errorf("its log has %q", out)
 		}
 		return nil
 	})
-	return id
 }
 
 // guards P3
@@ -99,22 +104,16 @@ func TestAllServersStopForThreeMinutes(t *testing.T) {
 	}
 }
 
-// lastSteps returns the time of each runtime's last step in the logs that a node keeps.
-func lastSteps(n *cluster.Node) map[string]int64 {
-	const maxLogBytes = 1 << 20
-	step, last := regexp.MustCompile(`step (\w+) (\d+)\n`), map[string]int64{}
-	_ = filepath.WalkDir(n.Dir, func(path string, _ fs.DirEntry, _ error) error {
-		if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() > maxLogBytes {
-			return nil
-		}
-		text, _ := os.ReadFile(path) // it may be gone
-		for _, match := range step.FindAllStringSubmatch(string(text), -1) {
-			at, _ := strconv.ParseInt(match[2], 10, 64)
-			last[match[1]] = max(last[match[1]], at)
-		}
-		return nil
-	})
-	return last
+// lastStep waits for the end of a task's first attempt, and returns the last time that it printed.
+func (m *machines) lastStep(id string) int64 {
+	output, err := m.cl.Output(m.ctx, id, client.OutputOptions{Attempt: 1, Follow: true})
+	m.ok(err)
+	defer output.Close()
+	text, err := io.ReadAll(output)
+	m.ok(err)
+	at, err := strconv.ParseInt(strings.TrimSpace(regexp.MustCompile(`\d+\n$`).FindString(string(text))), 10, 64)
+	m.ok(err)
+	return at
 }
 
 // guards P3
@@ -126,7 +125,7 @@ func TestReplacedTaskTakesNoFurtherStep(t *testing.T) {
 	tolerant := m.startScript("native", "sleep 1000", "--lost-after", "1h")
 	tasks := map[string]string{}
 	for _, runtime := range bothRuntimes {
-		tasks[runtime] = m.startScript(runtime, `while :; do date "+step `+runtime+` %s"; sleep 0.05; done`)
+		tasks[runtime] = m.startScript(runtime, `while :; do date +%s; sleep 0.05; done`)
 	}
 	m.holdfast("nodes", "uncordon", spare.ID)
 
@@ -144,11 +143,9 @@ func TestReplacedTaskTakesNoFurtherStep(t *testing.T) {
 		}
 		return nil
 	})
-	time.Sleep(2 * time.Second) // for a step that must not come
-	last := lastSteps(victim)
 	for runtime, replaced := range replacedAt {
-		if last[runtime] == 0 || last[runtime] > replaced {
-			t.Errorf("%s: the first attempt's last step was at %d, and the second began at %d", runtime, last[runtime], replaced)
+		if last := m.lastStep(tasks[runtime]); last > replaced {
+			t.Errorf("%s: the first attempt's last step was at %d, and the second began at %d", runtime, last, replaced)
 		}
 	}
 	if task := reach(t, m.ctx, m.cl, tolerant, "running", running); task.Attempt != 1 {
@@ -177,4 +174,48 @@ func TestShutdownWaitsForACheckpoint(t *testing.T) {
 		m.contains(m.holdfast("logs", id), "checkpoint")
 	}
 	ended(t, m.ctx, workers[0])
+}
+
+// The server only stands still, and must not take its own silence for its workers'.
+func TestSuspensionResetsOutsideConnections(t *testing.T) {
+	t.Parallel()
+	m, _ := startFleet(t, 1)
+	outside, err := net.Listen("tcp", "127.0.0.1:0")
+	m.ok(err)
+	defer outside.Close()
+	defer context.AfterFunc(m.ctx, func() { outside.Close() })()
+	quiet := m.startScript("native", "sleep 1000")
+	address := outside.Addr().String()
+	connected := m.startScript("native", "[ $HOLDFAST_ATTEMPT = 2 ] || wget -O- http://"+address, "--allow-host", address)
+	conn, err := outside.Accept()
+	m.ok(err)
+	defer conn.Close()
+
+	server := m.cluster.Nodes[0]
+	m.ok(server.Pause())
+	m.ok(conn.SetDeadline(time.Now().Add(time.Minute)))
+	_, err = io.ReadAll(conn)
+	time.Sleep(3 * time.Second) // until every lease has run out
+	m.ok(server.Resume())
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal("the connection stayed open")
+	}
+	wait(t, m.ctx, m.cl, connected, "succeeded") // it has no retries
+	if task := reach(t, m.ctx, m.cl, quiet, "running", running); task.Attempt != 1 {
+		t.Errorf("it was retried: %s", describe(task))
+	}
+}
+
+func TestLeavingNodeWaitsForACheckpoint(t *testing.T) {
+	t.Parallel()
+	m := startMachines(t, 2)
+	staying, leaving := m.cluster.Nodes[0], m.cluster.Nodes[1]
+	m.holdfast("nodes", "cordon", staying.ID)
+	m.holdfast("namespace", "create", "lab")
+	const script = `[ $HOLDFAST_ATTEMPT = 1 ] || exec cat state; trap 'sleep 2; echo checkpoint >state; exit' TERM; echo began; sleep 1000 & wait`
+	m.holdfast("run", "--namespace", "lab", "--detach", "--resume", "--grace", "5m", "--output", "state", "--", "sh", "-c", script)
+	m.awaitBeginning("t1", "--namespace", "lab")
+	m.holdfast("nodes", "uncordon", staying.ID)
+	m.ok(m.cluster.Holdfast(m.ctx, leaving, nil, "leave", "--yes", "--data", leaving.Dir))
+	m.holdfast("wait", "t1", "--namespace", "lab")
 }

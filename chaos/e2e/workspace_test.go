@@ -108,7 +108,9 @@ func TestWorkspaceFilesSurvive(t *testing.T) {
 		}
 		home, others, before := locate()
 		fault.inject(home, others)
-		w.await("a new attempt after "+fault.name, func(now *client.Workspace) bool { return now.Attempt > before.Attempt })
+		if onlySuspends := fault.name == "lost quorum"; !onlySuspends {
+			w.await("a new attempt after "+fault.name, func(now *client.Workspace) bool { return now.Attempt > before.Attempt })
+		}
 		if n, notice := w.intact("dev"); n != len(w.written) || strings.Contains(notice, "lost") {
 			t.Fatalf("after %s: %d of %d files; notice %q", fault.name, n, len(w.written), notice)
 		}
