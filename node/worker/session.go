@@ -19,6 +19,8 @@ func (e *refusedError) Error() string {
 	return fmt.Sprintf("the leader refused the session (code %d): %s", e.Code, e.Detail)
 }
 
+var errNoWelcome = errors.New("the leader did not respond in time")
+
 var errStaleLeader = errors.New("the session is with a leader of an earlier term")
 
 // session is one stream to one leader. The reader's goroutine is Worker.serve,
@@ -45,7 +47,7 @@ func (s *session) close() {
 }
 
 // serve holds one session from dialling to its end.
-func (w *Worker) serve(ctx context.Context) (welcomed bool, err error) {
+func (w *Worker) serve(ctx context.Context, welcomeTimeout time.Duration) (welcomed bool, err error) {
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	w.mu.Lock()
@@ -63,11 +65,14 @@ func (w *Worker) serve(ctx context.Context) (welcomed bool, err error) {
 	defer stop()
 	// Until the Welcome, and then whenever a renewal stays unanswered, the
 	// session is given up: a stream alone would wait for ever.
-	patience := time.AfterFunc(helloTimeout, s.close)
+	patience := time.AfterFunc(welcomeTimeout, s.close)
 	defer patience.Stop()
 
 	reader, lease, err := w.open(s)
 	if err != nil {
+		if inTime := patience.Stop(); !inTime {
+			err = errors.Join(errNoWelcome, err)
+		}
 		return false, err
 	}
 	pause := lease/renewParts + lease/sessionParts

@@ -95,8 +95,17 @@ func (w *Worker) Run(ctx context.Context) error {
 // sessions keeps a session to the leader, one after the other.
 func (w *Worker) sessions(ctx context.Context) error {
 	pauses := backoff.Backoff{Min: firstReconnect, Max: lastReconnect}
+	timeouts := 0 // in a row
 	for ctx.Err() == nil {
-		welcomed, err := w.serve(ctx)
+		welcomeTimeout := helloTimeout
+		if timeouts >= 2 { // a dead leader would have been replaced by now, so this one is slow
+			welcomeTimeout = 2 * helloTimeout
+		}
+		welcomed, err := w.serve(ctx, welcomeTimeout)
+		timeouts++
+		if !errors.Is(err, errNoWelcome) {
+			timeouts = 0
+		}
 		if welcomed {
 			pauses.Reset()
 		}

@@ -20,7 +20,7 @@
 // # Who owns what
 //
 // Lead belongs to one goroutine, once per office. Serve is called by one
-// goroutine per stream and starts two more, for writing and for reports; all
+// goroutine per stream and starts more, for writing, reports and renewals; all
 // end before it returns. Notify never blocks. Hub.mu guards the set of
 // sessions, session.mu one session's queues; neither is held while the other
 // is taken, nor during I/O, a proposal or a verification.

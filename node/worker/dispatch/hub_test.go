@@ -194,6 +194,33 @@ func TestLeasesWithoutAnOffice(t *testing.T) {
 	})
 }
 
+func TestRenewalsDoNotPileUpBehindSlowVerifications(t *testing.T) {
+	onStage(t, func(t *testing.T, s *stage) {
+		const renewals, pause, verification = 40, 500 * time.Millisecond, 700 * time.Millisecond
+		s.hub.verifier.verify = func(context.Context) error {
+			time.Sleep(verification)
+			return nil
+		}
+		s.begin()
+		began := time.Now()
+		go func() {
+			for seq := range uint64(renewals) {
+				time.Sleep(time.Until(began.Add(time.Duration(seq) * pause)))
+				frame, _ := protocol.Append(nil, &protocol.Renew{Seq: seq + 1})
+				_, _ = s.stream.Write(frame) // the reader sees a failure too
+			}
+		}()
+		for range renewals {
+			if _, err := s.reader.Next(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if late := time.Since(began) - (renewals-1)*pause; late > 2*verification {
+			t.Errorf("the last renewal was acknowledged after %v", late)
+		}
+	})
+}
+
 // An office that ends late, or begins when it is over, leaves the next one alone.
 func TestOfficesMayOverlap(t *testing.T) {
 	onStage(t, func(t *testing.T, s *stage) {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"holdfast/fsm"
 	"holdfast/node/worker/lease"
 	"holdfast/node/worker/protocol"
@@ -23,6 +25,8 @@ const (
 	// maxPending bounds the changes that wait for one session's writer. A
 	// session that falls behind further starts anew, from the state.
 	maxPending = 2 * protocol.MaxAttempts
+	// maxRenewals of one session are verified at a time, which is those of a whole lease.
+	maxRenewals = 6
 	// settleBytes is where the next part of a Report begins. The log refuses a
 	// proposal over 512 KiB for ever; half of that leaves heartbeats their turn.
 	settleBytes = 256 << 10
@@ -251,6 +255,9 @@ func (s *session) mayHaveNewTimeout(c fsm.Change) bool {
 
 // read takes the worker's messages until the stream ends.
 func (s *session) read(ctx, office context.Context, reader *protocol.Reader) error {
+	var renewing errgroup.Group
+	renewing.SetLimit(maxRenewals)
+	defer renewing.Wait()
 	for {
 		message, err := reader.Next()
 		if err != nil {
@@ -261,7 +268,10 @@ func (s *session) read(ctx, office context.Context, reader *protocol.Reader) err
 		}
 		switch m := message.(type) {
 		case *protocol.Renew:
-			s.renew(ctx, office, m)
+			renewing.Go(func() error {
+				s.renew(ctx, office, m)
+				return nil
+			})
 		case *protocol.Report:
 			select {
 			case s.reports <- m:
@@ -275,8 +285,8 @@ func (s *session) read(ctx, office context.Context, reader *protocol.Reader) err
 }
 
 // renew acknowledges a renewal if that is safe, and ends the session if not.
-// Reading waits meanwhile, which only makes later renewals look later, on the
-// safe side; and while leadership cannot be verified no report could commit.
+// It runs beside later renewals: on a full link a verification takes longer than
+// the pause between two, and in a queue each would be older than the last.
 func (s *session) renew(ctx, office context.Context, m *protocol.Renew) {
 	leaseTime := s.leaseTime()
 	if refuse := s.heard(office); refuse != nil {
