@@ -99,6 +99,8 @@ type SandboxConfig struct {
 	WarmMax int `yaml:"warm_max"`
 	// Root is a folder whose system folders tasks see in place of the host's.
 	Root string `yaml:"root"`
+	// Etc are paths below /etc that tasks without an image see, besides the unchanged files of packages.
+	Etc []string `yaml:"etc"`
 	// Paths are what of this host's files tasks may be granted, with what is below
 	// them: /srv/data to be read, /srv/out:rw to be written, too. The cluster's
 	// rules say to whom; what is not here, they cannot give to anybody.
@@ -292,6 +294,9 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	if v, ok := lookup("HOLDFAST_SANDBOX_ALLOW_MISSING"); ok {
 		c.Sandbox.AllowMissing = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
 	}
+	if v, ok := lookup("HOLDFAST_SANDBOX_ETC"); ok {
+		c.Sandbox.Etc = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
+	}
 	if v, ok := lookup("HOLDFAST_SANDBOX_PATHS"); ok {
 		c.Sandbox.Paths = strings.FieldsFunc(v, func(r rune) bool { return r == ',' })
 	}
@@ -406,6 +411,9 @@ func (c *Config) Validate() error {
 	c.TLS.validate(bad)
 	if !validCgroup(c.Cgroup) {
 		bad("cgroup", "%q: want lower-case letters, digits and - only", c.Cgroup)
+	}
+	if err := sandbox.ValidEtc(c.Sandbox.Etc); err != nil {
+		bad("sandbox.etc", "%v", err)
 	}
 	if err := sandbox.ValidAllowMissing(c.Sandbox.AllowMissing); err != nil {
 		bad("sandbox.allow_missing", "%v", err)

@@ -222,7 +222,7 @@ func (n *Node) startSandboxes() error {
 	}
 	warm := n.warmMax()
 	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
-		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, AllowMissing: n.cfg.Sandbox.AllowMissing,
+		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, Etc: n.cfg.Sandbox.Etc, AllowMissing: n.cfg.Sandbox.AllowMissing,
 		HostUsers: n.host.Users(), Logger: n.log.Named("sandbox"),
 	}))
 	if err != nil {

@@ -39,7 +39,7 @@ func buildBase(c class) (base, error) {
 	if b.root, b.at, err = c.places(); err != nil {
 		return b, err
 	}
-	if err := unix.Mount("tmpfs", b.at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "size=32m,nr_inodes=16k,mode=755"); err != nil {
+	if err := unix.Mount("tmpfs", b.at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "size=1g,nr_inodes=1m,mode=755"); err != nil {
 		return b, fmt.Errorf("mount the base: %w", err)
 	}
 	if b.writable, err = unix.OpenTree(unix.AT_FDCWD, b.at, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC); err != nil {
@@ -129,6 +129,7 @@ const mountTable = "/proc/self/mounts"
 // etcShared is taken from the host: what programs there need to find each other.
 var etcShared = []string{"alternatives"}
 
+// etc makes what is not copied from the host. The node adds the rest: see etcMirror.
 func etc(b *base) error {
 	dir := b.at + "/etc"
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -159,9 +160,6 @@ func etc(b *base) error {
 		if err := bindReadOnly(b.root+"/etc/"+name, to); err != nil {
 			return err
 		}
-	}
-	if err := copyEtc(b.root+"/etc", dir); err != nil {
-		return err
 	}
 	b.dirs = append(b.dirs, "/etc")
 	return selfBind(dir)

@@ -16,7 +16,8 @@ import (
 // interpreters that were started beforehand would be further
 // classes, with a launcher each.
 type class struct {
-	root string // folder of the host whose system folders are shown; "" is the host's own
+	root string   // folder of the host whose system folders are shown; "" is the host's own
+	etc  []string // Config.Etc; the launcher is not told
 
 	off control // of a test, for the launcher itself
 }
@@ -43,6 +44,9 @@ func classOfEnvironment() class {
 
 // validate looks at the folder, for a clear word at the start of a node.
 func (c class) validate() error {
+	if err := ValidEtc(c.etc); err != nil {
+		return fmt.Errorf("sandbox configuration: Etc: %w", err)
+	}
 	if c.root == "" {
 		return nil
 	}

@@ -58,7 +58,7 @@ func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherCli
 		buf:  make([]byte, maxControlMessage),
 		oob:  make([]byte, unix.CmsgSpace(4)),
 		dead: make(chan struct{}),
-		etc:  newEtcMirror(cl.root+"/etc", User{uint32(users.base), uint32(groups.base)}),
+		etc:  &etcMirror{class: cl, owner: User{uint32(users.base), uint32(groups.base)}},
 	}
 	started := make(chan error)
 	onThread(func() { c.run(cl, theirs, users, groups, weaker, started) })

@@ -9,11 +9,11 @@ import (
 	"slices"
 )
 
-// etcCopied are the parts of the host's /etc that programs below /usr need, and
-// that hold no credentials. They are copied: another mount would cost
+// etcCopied are the parts of the host's /etc that programs below /usr need, and that hold no
+// credentials even where they are generated or edited. They are copied: another mount would cost
 // every sandbox, a few hundred KiB cost the launcher once.
 var etcCopied = []string{
-	"os-release", "debian_version", "services", "protocols", "mime.types", "fonts", "chromium.d", "matplotlibrc",
+	"os-release", "debian_version", "services", "protocols", "mime.types", "fonts", "chromium.d", "matplotlibrc", "papersize", "texmf/web2c",
 	// Debian and Ubuntu
 	"java-*-openjdk", "maven/m2.conf", "maven/logging", "ssl/openssl.cnf", "ssl/certs/ca-certificates.crt", "ssl/certs/java/cacerts",
 	// RHEL and Fedora
@@ -49,8 +49,7 @@ func copyEtc(from, to string) error {
 			if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
 				return err
 			}
-			// A link may match both lists.
-			if err := copySmall(source, target); err != nil && !errors.Is(err, fs.ErrExist) {
+			if err := copySmall(source, target); err != nil {
 				return err
 			}
 		}
@@ -58,8 +57,7 @@ func copyEtc(from, to string) error {
 	return nil
 }
 
-// A folder that holds more is not what it is taken for, and is left out. The
-// base has 32 MiB and 16,384 inodes.
+// A folder that holds more is not what it is taken for, and is left out.
 const (
 	maxCopiedBytes = 1 << 20
 	maxCopiedFiles = 512
@@ -71,9 +69,17 @@ var errTooMuch = errors.New("too much to copy")
 // large. The launcher is nobody on the host: what is not for everybody it cannot
 // open. Links are copied as they are, and lead into the sandbox's own root.
 func copySmall(from, to string) error {
-	files, left := 0, int64(maxCopiedBytes)
+	err := copyReadable(from, to, maxCopiedFiles, maxCopiedBytes)
+	if errors.Is(err, errTooMuch) {
+		return os.RemoveAll(to)
+	}
+	return err
+}
+
+// copyReadable leaves alone what is there already.
+func copyReadable(from, to string, files int, left int64) error {
 	err := filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
-		if files++; files > maxCopiedFiles {
+		if files--; files < 0 {
 			return errTooMuch
 		}
 		if err != nil {
@@ -84,6 +90,9 @@ func copySmall(from, to string) error {
 			return err
 		}
 		target := filepath.Join(to, rel)
+		if _, err := os.Lstat(target); err == nil {
+			return nil
+		}
 		switch {
 		case e.IsDir():
 			return os.Mkdir(target, 0o755)
@@ -107,11 +116,8 @@ func copySmall(from, to string) error {
 		if err != nil {
 			return nil
 		}
-		return os.WriteFile(target, b, 0o444)
+		return os.WriteFile(target, b, readOnlyMode(info))
 	})
-	if errors.Is(err, errTooMuch) {
-		return os.RemoveAll(to)
-	}
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", from, err)
 	}

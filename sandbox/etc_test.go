@@ -1,6 +1,8 @@
 package sandbox
 
 import (
+	"crypto/md5"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -102,5 +104,51 @@ func TestEtcFollowsTheHost(t *testing.T) {
 	p.Wait(&out, os.Stderr)
 	if want := "sandbox\nmore libraries\ntwo CAs\n"; out.String() != want {
 		t.Errorf("a running sandbox has %q, want %q", &out, want)
+	}
+}
+
+// guards P7
+func TestEtcShowsOnlyWhatPackagesShip(t *testing.T) {
+	needRoot(t)
+	if _, err := os.Stat("/usr/bin/dpkg-query"); err != nil {
+		t.Skip("needs dpkg")
+	}
+	root := rootFolder(t)
+	put := func(name, text string) {
+		mustDo(t, os.MkdirAll(filepath.Dir(root+name), 0o755), os.WriteFile(root+name, []byte(text), 0o644))
+	}
+	sum := func(text string) string { return fmt.Sprintf("%x", md5.Sum([]byte(text))) }
+	status := "Package: app\nStatus: install ok installed\nVersion: 1\nArchitecture: all\nConffiles:\n"
+	install := func(names ...string) {
+		for _, name := range names {
+			put("/etc/app/"+name, "stock")
+			status += " /etc/app/" + name + " " + sum("stock") + "\n"
+		}
+		put("/var/lib/dpkg/status", status)
+	}
+	install("unchanged", "edited", "closed", "named")
+	for _, name := range []string{"edited", "named", "named-closed", "local", "filled-in"} {
+		put("/etc/app/"+name, "secret")
+	}
+	put("/etc/app/template", "stock")
+	put("/var/lib/ucf/hashfile", sum("stock")+"  /etc/app/template\n"+sum("secret")+"  /etc/app/filled-in\n")
+	put("/var/lib/dpkg/info/app.md5sums", sum("stock")+"  usr/share/app/template\n")
+	app := root + "/etc/app/"
+	mustDo(t, os.Chmod(app+"closed", 0o640), os.Chmod(app+"named-closed", 0o640), os.Symlink("unchanged", app+"link"), os.Symlink("/srv/secret", app+"outward"))
+
+	r := runtimeOf(t, Config{Root: root, Etc: []string{"/etc/app/named-closed", "/etc/missing", "/etc/app/named"}}, 0)
+	list := shell("cd /etc/app; echo *")
+	wantOutput(t, runSpec(t, r, list), "link named template unchanged\n")
+	install("later")
+	wantOutput(t, runSpec(t, r, list), "later link named template unchanged\n")
+}
+
+func TestValidEtc(t *testing.T) {
+	for name, valid := range map[string]bool{
+		"/etc/R": true, "/etc/R/": true, "R": false, "/etc": false, "/etc/": false, "/etc/../root": false, "/etc/passwd": false, "/etc/alternatives/cc": false,
+	} {
+		if err := ValidEtc([]string{name}); (err == nil) != valid {
+			t.Errorf("%q: %v", name, err)
+		}
 	}
 }

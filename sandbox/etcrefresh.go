@@ -7,18 +7,19 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/packaged"
 )
 
-// etcMirror keeps what a launcher has copied from the host's /etc up to date, for example
-// after ldconfig or update-ca-certificates. The launcher cannot: it no longer sees the host.
+// etcMirror copies parts of the host's /etc into a launcher's root, and again after an installation,
+// ldconfig or update-ca-certificates. The launcher cannot: it no longer sees the host.
 // All of its sandboxes share that one copy, so running ones get the change too.
 type etcMirror struct {
-	source string
-	owner  User // the launcher's IDs on the host
+	class class
+	owner User // the launcher's IDs on the host
 
 	mu   sync.Mutex
 	base *os.File // a writable mount of the launcher's root; nil after close
@@ -38,9 +39,17 @@ func versionOf(name string) fileVersion {
 	return fileVersion{st.Ino, st.Size, st.Ctim}
 }
 
-// newEtcMirror must be called before the launcher makes its copy.
-func newEtcMirror(source string, owner User) *etcMirror {
-	return &etcMirror{source: source, owner: owner, seen: etcVersions(source)}
+// versions covers all sources of the copy.
+func (m *etcMirror) versions() map[string]fileVersion {
+	root := m.class.root
+	versions := etcVersions(root + "/etc")
+	if database := packaged.Database(root); database != "" {
+		versions[database] = versionOf(database)
+	}
+	for _, name := range m.class.etc {
+		versions[root+name] = versionOf(root + name)
+	}
+	return versions
 }
 
 // etcVersions covers what copyEtc names, and the directories above. It leaves out the
@@ -68,7 +77,7 @@ func (m *etcMirror) outdated() bool {
 			return true
 		}
 	}
-	return false
+	return m.seen == nil
 }
 
 // refresh copies the files again if they have changed.
@@ -78,32 +87,41 @@ func (m *etcMirror) refresh() error {
 	if m.base == nil || !m.outdated() {
 		return nil
 	}
-	versions := etcVersions(m.source)
-	if err := awaitThread(m.copyAsLauncher); err != nil {
-		return err
+	versions := m.versions()
+	// These two failures are reported once. Trying again before each command would not help.
+	files, listErr := packagedFiles(m.class.root)
+	var namedErr error
+	err := asLauncher(m.owner, func() error {
+		if err := unix.Fchdir(int(m.base.Fd())); err != nil {
+			return err
+		}
+		const current, next = "etc", "etc.next"
+		source := m.class.root + "/etc"
+		defer os.RemoveAll(next)
+		if err := cmp.Or(os.MkdirAll(next, 0o755), copyEtc(source, next), copyPackaged(source, next, files)); err != nil {
+			return err
+		}
+		namedErr = copyNamed(source, next, m.class.etc)
+		return moveChanges(next, current, isOwnEtc)
+	})
+	if err == nil {
+		m.seen = versions
 	}
-	m.seen = versions
-	return nil
+	return errors.Join(err, listErr, namedErr)
 }
 
-// copyAsLauncher runs on a thread that ends with it. With the launcher's IDs, it can read
-// only what every user may.
-func (m *etcMirror) copyAsLauncher() error {
-	if err := unix.Unshare(unix.CLONE_FS); err != nil {
-		return err
-	}
-	unix.Umask(0o022)
-	err := cmp.Or(unix.Fchdir(int(m.base.Fd())), unix.Setgroups(nil), unix.Setfsgid(int(m.owner.GID)), unix.Setfsuid(int(m.owner.UID)))
-	if err != nil {
-		return err
-	}
-	const current, next = "etc", "etc.next"
-	defer os.RemoveAll(next)
-	if err := cmp.Or(os.MkdirAll(next, 0o755), copyEtc(m.source, next)); err != nil {
-		return err
-	}
-	return moveChanges(next, current, func(name string) bool {
-		return etcFiles[name] != "" || name == "mtab" || slices.Contains(etcShared, name)
+// asLauncher calls f on a thread that has the launcher's IDs and a working directory of its own.
+// It can create files in the launcher's root, and read only what every user of the host may.
+func asLauncher(owner User, f func() error) error {
+	return awaitThread(func() error {
+		if err := unix.Unshare(unix.CLONE_FS); err != nil {
+			return err
+		}
+		unix.Umask(0o022)
+		if err := cmp.Or(unix.Setgroups(nil), unix.Setfsgid(int(owner.GID)), unix.Setfsuid(int(owner.UID))); err != nil {
+			return err
+		}
+		return f()
 	})
 }
 
@@ -156,6 +174,6 @@ func (m *etcMirror) close() {
 // refreshEtc comes before each command. Most commands work with the old files, so a failure stops none.
 func (s *Sandbox) refreshEtc() {
 	if err := s.l.etc.refresh(); err != nil {
-		s.rt.log.Warn("sandboxes have an outdated copy of the host's library cache and CA certificates", "error", err)
+		s.rt.log.Warn("sandboxes have an incomplete or outdated copy of the host's /etc", "error", err)
 	}
 }

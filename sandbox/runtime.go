@@ -36,6 +36,9 @@ type Config struct {
 	// Root is a folder whose system folders (usr, bin, lib and so on) the
 	// sandboxes show in place of the host's. Empty is the host's.
 	Root string
+	// Etc are files and directories below /etc that sandboxes see besides the unchanged
+	// files of packages, as far as every user may read them.
+	Etc []string
 	// AllowMissing names walls that this machine may lack, of those that
 	// Weakenable lists. One that is missing and not named here is a reason to
 	// run nothing.
@@ -143,7 +146,7 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 		return nil, fmt.Errorf("sandbox configuration: AllowMissing: %w", err)
 	}
 	host.uids, host.allow = [2]int{cfg.UIDBase, cfg.UIDCount}, cfg.AllowMissing
-	cl := class{root: cfg.Root, off: off}
+	cl := class{root: cfg.Root, etc: cfg.Etc, off: off}
 	if err := cl.validate(); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ var accounted = map[string]string{
 	"no valid value is over a week":               "previews.max_share",
 	"check runtime":                               "sandbox.gvisor",
 	"check node-options":                          "sandbox.paths sandbox.allow_missing sandbox.egress_allow",
-	"check isolation runs with them":              "sandbox.root sandbox.uid_base sandbox.uid_count cgroup",
+	"check isolation runs with them":              "sandbox.root sandbox.etc sandbox.uid_base sandbox.uid_count cgroup",
 	"checks sealed, certificates and canary":      "unseal_file tls.cert_file tls.key_file log.level log.file",
 	"only exact HTTPS origins and URLs are valid": "login.passkey_origins mfa.sms",
 	"the interface has the API's authorization":   "mcp.enabled e2b.enabled",
