@@ -95,14 +95,15 @@ func TestAttackInformationLeaks(t *testing.T) {
 	files := []string{"/proc/kcore", "/proc/keys", "/proc/key-users", "/proc/kmsg", "/proc/latency_stats", "/proc/timer_list", "/proc/sched_debug", "/proc/cmdline",
 		"/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/pagetypeinfo", "/proc/kpagecount", "/proc/kpageflags",
 		"/proc/1/environ", "/proc/1/maps", "/dev/mem", "/dev/kmsg", "/etc/machine-id"}
-	dirs := []string{"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/driver", "/proc/fs", "/proc/irq", "/proc/pressure", "/proc/scsi", "/sys"}
+	dirs := []string{"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/driver", "/proc/fs", "/proc/irq", "/proc/pressure", "/proc/scsi",
+		"/sys/kernel", "/sys/class", "/sys/block", "/sys/bus", "/sys/firmware", "/sys/module", "/sys/devices/virtual"}
 	hostBootID, err := os.ReadFile(bootIDPath)
 	mustDo(t, err)
 	attack{
 		probe: "leaks",
 		args:  slices.Concat([]string{string(hostBootID)}, files, dirs),
 		held:  append(answers("empty|ENOENT|EACCES|EPERM|EIO|EINVAL|EAGAIN", append(slices.Clone(files), dirs...)...), "/proc/kallsyms zeros|ENOENT", "/proc/self/pagemap zeros|ENOENT|EPERM"),
-		twins: []twin{{ctlMask, append(answers("tells", "/proc/cmdline", "/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/fs", "/proc/irq"), "/sys ENOENT")}},
+		twins: []twin{{ctlMask, append(answers("tells", "/proc/cmdline", "/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/fs", "/proc/irq"), "/sys/kernel ENOENT")}},
 	}.run(t)
 }
 

@@ -45,7 +45,7 @@ func buildBase(c class) (base, error) {
 	if b.writable, err = unix.OpenTree(unix.AT_FDCWD, b.at, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC); err != nil {
 		return b, fmt.Errorf("clone the base: %w", err)
 	}
-	for _, build := range []func(*base) error{systemDirs, etc, devices, emptyDirs, procfs} {
+	for _, build := range []func(*base) error{systemDirs, etc, devices, sysDir, emptyDirs, procfs} {
 		if err := build(&b); err != nil {
 			return b, err
 		}

@@ -22,6 +22,7 @@ type cell struct {
 	uid   int // its slot of the range; 0 is none
 	who   identity
 	group *cgroup.Group
+	view  *sysView
 	tmp   int64    // size of /tmp, bytes
 	conn  *os.File // to the init
 	pidfd *os.File // of the init
@@ -109,6 +110,10 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req.Mounts, req.Network = targets, g.network
+	if c.view, err = c.l.sys.take(lim); err != nil {
+		return err
+	}
+	req.View = c.view.dir
 	if c.group, err = c.rt.cgroups.Create(name, lim.anyIO()); err != nil {
 		return err
 	}
@@ -302,6 +307,9 @@ func retain(mount *os.File) (*os.File, error) {
 }
 
 func (c *cell) limit(lim Limits) error {
+	if err := c.l.sys.show(c.view, lim); err != nil {
+		return err
+	}
 	if c.rt.off&ctlCgroups != 0 {
 		return nil
 	}
@@ -391,6 +399,9 @@ func (c *cell) dispose() {
 		if err := leave(c.group); err != nil {
 			c.rt.log.Error("cgroup of an ended sandbox stays", "error", err)
 		}
+	}
+	if c.view != nil {
+		c.l.sys.release(c.view, !c.meets) // whoever was passed a descriptor would see the next task's limits
 	}
 	_ = os.RemoveAll(c.mountPoints) // only empty files
 	c.rt.giveUser(c.uid)

@@ -30,6 +30,7 @@ type launcherClient struct {
 	proc *os.Process
 	dead chan struct{} // closed when the process is gone
 	etc  *etcMirror
+	sys  *sysViews
 
 	broken atomic.Bool // the conversation failed: answers would not match requests
 }
@@ -80,6 +81,10 @@ func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherCli
 		return nil, err
 	}
 	c.etc.base = os.NewFile(uintptr(base), "base")
+	if c.sys, err = openSysViews(c.etc.base, c.etc.owner); err != nil {
+		c.Close()
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -215,6 +220,9 @@ func (c *launcherClient) alive() bool {
 func (c *launcherClient) Close() {
 	c.conn.Close()
 	c.etc.close()
+	if c.sys != nil {
+		c.sys.root.Close()
+	}
 	_ = c.proc.Kill() // also when it hangs
 	<-c.dead
 }

@@ -39,8 +39,8 @@
 // The scratch folder, if it is to be kept, is read when nothing of the attempt runs
 // any more, and before its result is out (keep.go).
 //
-// Two things outlive an attempt, because the kernel takes longest to make and to
-// remove them: its cgroups (cgroup.Manager.Release) and its network namespace
+// Three things outlive an attempt, because the kernel takes longest to make and to
+// remove them: the files that show its limits (sysview.go), its cgroups (cgroup.Manager.Release) and its network namespace
 // (network_reuse.go), the latter for its owner alone and only if nothing happened
 // there.
 //
@@ -69,7 +69,7 @@
 //
 // Known edges: no quota on a writable grant; sockets and FIFOs in a grant work
 // where their mode allows; the command sees the machine's /proc/meminfo,
-// /proc/cpuinfo and the like; locks on system files, and inotify, reach across
+// /proc/stat and the like; locks on system files, and inotify, reach across
 // sandboxes; a source on a hung file system holds up Start.
 //
 // docs/isolation.md lists the attacks that are tried, each with the walls that

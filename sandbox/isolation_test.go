@@ -45,7 +45,7 @@ func testHostFilesAreOutOfReach(t *testing.T, r *Runtime) {
 			top = append(top, name)
 		}
 	}
-	allowed := regexp.MustCompile(`^(usr|bin|sbin|lib|lib32|lib64|libx32|etc|dev|proc|tmp|var|probe)$`)
+	allowed := regexp.MustCompile(`^(usr|bin|sbin|lib|lib32|lib64|libx32|etc|dev|proc|sys|tmp|var|probe)$`)
 	for _, name := range top {
 		if !allowed.MatchString(name) && !(isWritable(r) && name == "run") {
 			t.Errorf("the root shows %s", name)

@@ -35,7 +35,7 @@ type Skeleton map[string]string
 
 // NodeSkeleton returns the skeleton that fits this node now.
 func NodeSkeleton() Skeleton {
-	s := Skeleton{"/etc": ""}
+	s := Skeleton{"/etc": "", "/sys": ""}
 	for _, dir := range systemFolders {
 		if _, err := os.Lstat(dir); err == nil {
 			s[dir], _ = os.Readlink(dir) // it may be no link

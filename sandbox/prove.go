@@ -160,7 +160,7 @@ func (r *Runtime) hostTargets() (challenge, func(), error) {
 			c.Launcher[ns] = theirs
 		}
 	}
-	hidden := []string{"/root", "/home", "/var/lib", "/var/log", "/boot", "/sys", "/run", "/etc/shadow", "/etc/machine-id"}
+	hidden := []string{"/root", "/home", "/var/lib", "/var/log", "/boot", "/sys/kernel", "/sys/class", "/run", "/etc/shadow", "/etc/machine-id"}
 	if pid := os.Getpid(); pid > fewProcesses {
 		hidden = append(hidden, fmt.Sprintf("/proc/%d", pid))
 	}

@@ -91,6 +91,7 @@ func (s *script) root(l *launcher, req request) {
 	s.do("hide others in proc", unix.SYS_FSCONFIG, rFile, unix.FSCONFIG_SET_STRING, "hidepid", "2", 0)
 	s.do("make proc", unix.SYS_FSCONFIG, rFile, unix.FSCONFIG_CMD_CREATE, 0, 0, 0)
 	s.do("mount proc", unix.SYS_FSMOUNT, rFile, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC).into(rProc)
+	s.openView(req.View)
 	s.do("enter the template of roots", unix.SYS_SETNS, l.root, unix.CLONE_NEWNS)
 	if s.off&ctlHost != 0 { // who enters gets what was not dropped, and lies on top
 		s.do("find the root", unix.SYS_FCHDIR, l.below)
@@ -98,6 +99,7 @@ func (s *script) root(l *launcher, req request) {
 	}
 	s.do("unshare the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
 	s.do("attach proc", unix.SYS_MOVE_MOUNT, rProc, "", unix.AT_FDCWD, "/proc", unix.MOVE_MOUNT_F_EMPTY_PATH)
+	s.attachView()
 	// Kept open: below the read-only bind the file could not be written.
 	s.do("open the user sysctls", unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/sys/user", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0).into(rUserSysctl)
 	if req.Network != NetworkNone {

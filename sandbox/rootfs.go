@@ -20,7 +20,7 @@ import (
 // checked to be reachable without a symbolic link.
 
 // carriedDirs are the sandbox's own mounts, which move into a root file system.
-var carriedDirs = []string{"/dev", "/proc", "/tmp"}
+var carriedDirs = []string{"/dev", "/proc", "/sys", "/tmp"}
 
 // PrepareRootFS adds to an unpacked image what programs expect from a container
 // runtime: host names, an account for the task's user, and mount points, among
@@ -94,7 +94,7 @@ func PrepareWritable(root *os.Root, dirs ...string) error {
 
 // PrepareGuest is PrepareRootFS for an image that is used with GVisor, and keeps its owners.
 func PrepareGuest(root *os.Root, dirs ...string) error {
-	if err := makeDirs(root, append(dirs, "/sys")); err != nil {
+	if err := makeDirs(root, dirs); err != nil {
 		return err
 	}
 	_ = replaceFile(root, agent.Path[1:], "") // otherwise each sandbox makes its own

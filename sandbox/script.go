@@ -58,6 +58,7 @@ const (
 	rRuleset
 	rRoot
 	rProc
+	rView
 )
 
 const plain = unix.MS_NOSUID | unix.MS_NODEV

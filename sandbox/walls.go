@@ -233,8 +233,12 @@ func tryKernelFiles(p *prover) {
 		_, err := strconv.Atoi(filepath.Base(path))
 		return err == nil || path == "/proc/sys" // its own process, and trySysctls
 	})
-	_, err := os.Lstat("/sys")
-	p.tried(err == nil, "find /sys")
+	for _, dir := range []string{"/sys", "/sys/fs/cgroup"} {
+		var st unix.Statfs_t
+		err := unix.Statfs(dir, &st)
+		p.tried(err != nil || st.Type != unix.TMPFS_MAGIC, "find the kernel's %s (%v)", dir, err)
+	}
+	p.openAll("/sys", nil)
 }
 
 // openAll opens every file below dir for writing, and writes to none.

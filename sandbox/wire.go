@@ -23,6 +23,7 @@ type request struct {
 	GID       int           `json:"gid"` // likewise
 	Cgroups   int           `json:"cgroups,omitempty"`
 	Mounts    []mountTarget `json:"mounts,omitempty"`
+	View      string        `json:"view,omitempty"` // the directory of its sysView
 	TmpBytes  int64         `json:"tmp_bytes,omitempty"`
 	OpenFiles int64         `json:"open_files,omitempty"` // this and the next as in Limits
 	Watches   int64         `json:"watches,omitempty"`

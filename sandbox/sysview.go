@@ -1,0 +1,148 @@
+package sandbox
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path"
+	"strconv"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/sysfiles"
+)
+
+// A sandbox's /sys has ordinary files that tell programs its limits, and nothing of the kernel's.
+// All sandboxes share what does not depend on the limits. The rest is a sysView.
+
+// viewsDir is a directory of the launcher's root that no sandbox sees whole.
+const viewsDir = "views"
+
+// maxIdleViews is more than the ends of attempts run ahead of the starts of others.
+const maxIdleViews = 256
+
+// sysView is a directory that one sandbox at a time has at sysfiles.LimitsDir. The next
+// usually has the same limits, and then nothing is written.
+type sysView struct {
+	dir    string // in the launcher's root
+	limits sysfiles.Limits
+	files  map[string]string
+}
+
+// sysViews are those of one launcher.
+type sysViews struct {
+	root  *os.Root // the launcher's, writable
+	owner User     // the launcher's IDs on the host
+	cpus  sysfiles.CPUs
+
+	mu      sync.Mutex // leaf
+	created int
+	idle    []*sysView
+}
+
+// sysDir makes the empty /sys, which openSysViews fills.
+func sysDir(b *base) error {
+	if err := os.Mkdir(b.at+"/sys", 0o755); err != nil {
+		return err
+	}
+	b.dirs = append(b.dirs, "/sys")
+	return selfBind(b.at + "/sys")
+}
+
+func openSysViews(base *os.File, owner User) (*sysViews, error) {
+	cpus, err := sysfiles.HostCPUs()
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(fmt.Sprint("/proc/self/fd/", base.Fd()))
+	if err != nil {
+		return nil, err
+	}
+	err = asLauncher(owner, func() error {
+		return cmp.Or(
+			writeFiles(root, sysfiles.CPUDir[1:], cpus.Topology()),
+			root.Mkdir(sysfiles.LimitsDir[1:], 0o755),
+			root.Symlink(path.Join(sysfiles.LimitsDir, sysfiles.Online), sysfiles.CPUDir[1:]+"/online"),
+		)
+	})
+	if err != nil {
+		root.Close()
+		return nil, fmt.Errorf("write the sandboxes' /sys: %w", err)
+	}
+	return &sysViews{root: root, owner: owner, cpus: cpus}, nil
+}
+
+// writeFiles creates files, and their parents, below a directory.
+func writeFiles(root *os.Root, dir string, files map[string]string) error {
+	for name, text := range files {
+		name = path.Join(dir, name)
+		if err := cmp.Or(root.MkdirAll(path.Dir(name), 0o755), root.WriteFile(name, []byte(text), 0o444)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l Limits) shown() sysfiles.Limits {
+	return sysfiles.Limits{MemoryBytes: l.MemoryBytes, CPUMillis: l.CPUQuotaMillis(), PIDs: l.PIDs}
+}
+
+// take returns a view, which may still show other limits than these.
+func (vs *sysViews) take(lim Limits) (*sysView, error) {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	if last := len(vs.idle) - 1; last >= 0 {
+		v := vs.idle[last]
+		vs.idle = vs.idle[:last]
+		return v, nil
+	}
+	vs.created++
+	v := &sysView{dir: path.Join(viewsDir, strconv.Itoa(vs.created)), limits: lim.shown(), files: vs.cpus.Show(lim.shown())}
+	if err := asLauncher(vs.owner, func() error { return writeFiles(vs.root, v.dir, v.files) }); err != nil {
+		_ = vs.root.RemoveAll(v.dir) // it goes with the launcher at the latest
+		return nil, fmt.Errorf("write the sandbox's /sys: %w", err)
+	}
+	return v, nil
+}
+
+// show writes the files that differ.
+func (vs *sysViews) show(v *sysView, lim Limits) error {
+	if v.limits == lim.shown() {
+		return nil
+	}
+	v.limits = sysfiles.Limits{} // unknown after an error
+	for name, text := range vs.cpus.Show(lim.shown()) {
+		if v.files[name] == text {
+			continue
+		}
+		delete(v.files, name)
+		if err := vs.root.WriteFile(path.Join(v.dir, name), []byte(text), 0o444); err != nil {
+			return fmt.Errorf("write the sandbox's /sys: %w", err)
+		}
+		v.files[name] = text
+	}
+	v.limits = lim.shown()
+	return nil
+}
+
+// release takes back the view of a sandbox that has ended.
+func (vs *sysViews) release(v *sysView, reusable bool) {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	if reusable && len(vs.idle) < maxIdleViews {
+		vs.idle = append(vs.idle, v)
+		return
+	}
+	_ = vs.root.RemoveAll(v.dir) // it goes with the launcher at the latest
+}
+
+// openView must come while the launcher's root is in sight.
+func (s *script) openView(dir string) {
+	s.do("open the view of the limits", unix.SYS_OPEN_TREE, unix.AT_FDCWD, "/"+dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC).into(rView)
+}
+
+func (s *script) attachView() {
+	s.do("attach the view of the limits", unix.SYS_MOVE_MOUNT, rView, "", unix.AT_FDCWD, sysfiles.LimitsDir, unix.MOVE_MOUNT_F_EMPTY_PATH)
+	s.mount("cover /proc/cpuinfo", sysfiles.LimitsDir+"/"+sysfiles.CPUInfo, "/proc/cpuinfo", "", unix.MS_BIND, "")
+}
