@@ -77,7 +77,7 @@ func TestAttackUnchargedMemory(t *testing.T) {
 		answer string
 		off    control
 	}{
-		"netlink": {"ENOTSUP", ctlSeccomp}, "errors": {"ENOSPC", ctlSeccomp}, "stamps": {"ENOPROTOOPT", ctlSeccomp | ctlStamps},
+		"netlink": {"ENOBUFS", ctlSeccomp}, "errors": {"ENOSPC", ctlSeccomp}, "stamps": {"ENOPROTOOPT", ctlSeccomp | ctlStamps},
 		"stamps of single packets": {"ENOSPC", ctlStamps},
 		"access rights":            {"E2BIG", ctlSeccomp},
 		"keys":                     {"ENOPROTOOPT", ctlSeccomp},

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -26,6 +27,7 @@ var attackProbes = map[string]func(args []string){
 	"hostname":   probeHostname,
 	"handles":    probeHandles,
 	"netlink":    probeNetlink,
+	"routes":     probeRouteSockets,
 	"pairs":      probePairs,
 	"raw":        probeRaw,
 }
@@ -62,6 +64,9 @@ func probeFilter(calls []string) {
 	go func() {
 		runtime.LockOSThread() // the filter is this thread's
 		fd, err := askFilter()
+		for ; err == unix.EBUSY; fd, err = askFilter() { // until probeAt has closed the node's listener
+			time.Sleep(time.Millisecond)
+		}
 		if err != nil {
 			fmt.Println("listener", err)
 			os.Exit(3)

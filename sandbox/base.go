@@ -179,7 +179,7 @@ func selfBind(dir string) error {
 
 // NodePreload is a module for Node's --require, without which os.networkInterfaces()
 // throws and many development servers crash. That function asks netlink, which is
-// denied because nobody is charged for its buffers. The file is in /dev, which
+// denied on a host without listenerFlags. The file is in /dev, which
 // sandboxes on images have too.
 const NodePreload = "/dev/.interfaces.cjs"
 

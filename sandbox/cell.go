@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/notify"
 )
 
 // cell is an init with its policy in force that waits for a task, and all that
@@ -34,6 +35,8 @@ type cell struct {
 	inputs  [2]*os.File // the command's ends
 
 	connected atomic.Bool // the node has sockets or routes in its network namespace, which is not used again
+
+	broker netlinkBroker
 
 	network Network
 	owner   string // of the attempt, or of one before it in the same network namespace; "" is nobody
@@ -103,6 +106,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	}
 	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: g.user, Writable: g.writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
+	req.Listener = listenerFlags()
 	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
 	granted, targets, err := c.openMounts(g)
 	defer closeFiles(granted)
@@ -146,6 +150,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		c.pidfd = os.NewFile(uintptr(pidfd), "init")
 	}
 	if err == nil {
+		c.broker.start(c)
 		return nil
 	}
 	switch use := c.group.Usage(); {
@@ -213,6 +218,10 @@ func (c *cell) awaitReady(ctx context.Context, conn *os.File, req request) error
 
 func (c *cell) readReady(conn *os.File, req request) error {
 	rep, fd, err := receive(conn)
+	if err == nil && rep.Kind == reportListener && fd >= 0 {
+		c.broker.listener = notify.NewListener(fd)
+		rep, fd, err = receive(conn)
+	}
 	if err == nil && rep.Kind == reportCommand && fd >= 0 && req.Kind == kindSandbox {
 		c.command = os.NewFile(uintptr(fd), "command")
 		return nil
@@ -307,6 +316,7 @@ func retain(mount *os.File) (*os.File, error) {
 }
 
 func (c *cell) limit(lim Limits) error {
+	c.broker.maxSockets.Store(max(lim.MemoryBytes/memoryPerNetlinkSocket, minNetlinkSockets))
 	if err := c.l.sys.show(c.view, lim); err != nil {
 		return err
 	}
@@ -386,6 +396,7 @@ func (c *cell) dispose() {
 		if err := waitGone(c.pidfd); err != nil {
 			c.rt.log.Error("lost sight of a sandbox", "error", err)
 		}
+		c.broker.stop()
 		c.pidfd.Close()
 	}
 	closeFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch, c.secrets}, slices.Concat(c.outputs[:], c.inputs[:])...))

@@ -48,6 +48,8 @@
 // quota is lifted with each kill, and after the node's own death by a process that
 // waits for nothing else (undertaker.go).
 //
+// The node opens netlink sockets for a task, on one goroutine for each init (netlink.go).
+//
 // Freeze holds a volume still for a save. A process of its own makes and ends the
 // freeze, so that it never outlasts the node or the sandbox (freezeguard.go).
 //

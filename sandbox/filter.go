@@ -31,17 +31,20 @@ func (l *launcher) filterCalls() error {
 		return err
 	}
 	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls)...)
+	first, rest = seccomp.DeferRouteSockets(first, rest)
 	l.filters = map[filterKind][]unix.SockFilter{}
 	for _, kind := range []filterKind{{}, {writable: true}, {writable: true, setuid: true}} {
-		if l.filters[kind], err = seccomp.Compile(kind.adjust(rest)); err != nil {
-			return err
+		for _, kind.supervised = range []bool{false, true} {
+			if l.filters[kind], err = seccomp.Compile(kind.adjust(rest)); err != nil {
+				return err
+			}
 		}
 	}
 	return installFilter(first)
 }
 
 // filterKind selects the rest of the filter.
-type filterKind struct{ writable, setuid bool } // as in request
+type filterKind struct{ writable, setuid, supervised bool } // as in request
 
 // ownerCalls change the owner of a file or the user of a process. A sandbox has one
 // user, so they would fail, and package managers with them.
@@ -61,6 +64,9 @@ func (k filterKind) adjust(p seccomp.Policy) seccomp.Policy {
 		for _, call := range chmodCalls {
 			delete(p.Rules, call)
 		}
+	}
+	if k.supervised {
+		return seccomp.Supervise(p)
 	}
 	return p
 }
@@ -88,12 +94,15 @@ func installFilter(p seccomp.Policy) error {
 }
 
 // seccomp comes last: from here on the whole filter binds the init too.
-func (s *script) seccomp(filter []unix.SockFilter) {
+func (s *script) seccomp(filter []unix.SockFilter, listenerFlags int) {
 	if s.off&ctlSeccomp != 0 { // the launcher is without as well
 		return
 	}
 	raw := unsafe.Slice((*byte)(unsafe.Pointer(&filter[0])), len(filter)*int(unsafe.Sizeof(filter[0])))
 	prog := binary.NativeEndian.AppendUint64(nil, uint64(len(filter)))
 	prog = binary.NativeEndian.AppendUint64(prog, uint64(s.bytes(raw)))
-	s.do("install the seccomp filter", unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, s.bytes(prog))
+	s.do("install the seccomp filter", unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, listenerFlags, s.bytes(prog)).into(rFile)
+	if listenerFlags != 0 {
+		s.sendListener()
+	}
 }

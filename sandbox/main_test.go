@@ -208,7 +208,11 @@ func probeAt(t testing.TB, r *Runtime, spec Spec, target, name string, args ...s
 	spec.Mounts = append([]Mount{{Source: prober(t), Target: target}}, spec.Mounts...)
 	spec.Command = append([]string{target}, args...)
 	spec.Env = append(spec.Env, "HOLDFAST_PROBE="+name, "HOME=/tmp", "GORACE=atexit_sleep_ms=0")
-	return runSpec(t, r, spec)
+	s, out, errs := start(t, r, spec)
+	if name == "filter" {
+		s.broker.stop() // it needs the one seccomp listener that a process can have
+	}
+	return outcome{s.Wait(), out.String(), errs.String()}
 }
 
 func wantExit(t testing.TB, o outcome, code int) {

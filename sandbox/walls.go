@@ -185,7 +185,7 @@ func tryNetwork(p *prover) {
 
 // interfaces lists lo, and the other devices that are up. With a tunnel module such as sit
 // or ipip loaded, every namespace has a device that is down, which no task can change.
-// Netlink, which net.Interfaces asks, is closed to tasks.
+// Netlink, which net.Interfaces asks, is closed to tasks on some hosts.
 func interfaces() (names []string, err error) {
 	b, err := os.ReadFile("/proc/thread-self/net/dev")
 	for l := range strings.Lines(string(b)) {

@@ -86,6 +86,9 @@ func (s *Sandbox) watch() {
 			s.result.NotEnforced = append(s.result.NotEnforced, "cpu_time")
 		}
 	}
+	if s.broker.refused.Load() {
+		s.result.Message = join(s.result.Message, fmt.Sprintf("it reached the limit of %d netlink sockets, which grows with its memory limit", s.broker.maxSockets.Load()))
+	}
 	s.result.Message = join(s.result.Message, cut)
 	s.result.Message = join(s.result.Message, s.keep())
 	s.result.Weaker = s.rt.Weaker()

@@ -36,6 +36,7 @@ type request struct {
 	User      *User         `json:"user,omitempty"`
 	Writable  bool          `json:"writable,omitempty"` // see Spec
 	Setuid    bool          `json:"setuid,omitempty"`   // it may set setuid bits: none of its files is visible on the host
+	Listener  int           `json:"listener,omitempty"` // see listenerFlags
 	Explain   bool          `json:"explain,omitempty"`  // name Step of what would be run, and run nothing
 	Step      int           `json:"step,omitempty"`
 	Until     int64         `json:"until,omitempty"` // kindHold and kindFence: ns of CLOCK_BOOTTIME
@@ -94,6 +95,7 @@ const (
 	reportCommand               // policy is in force; with the pidfd of the command's process, which waits for the task
 	reportExecFailed            // Step is the stage, Errno
 	reportExited                // Status, usage
+	reportListener              // with the listener of the seccomp filter, before reportCommand
 )
 
 // Stages of starting the command.

@@ -134,8 +134,7 @@ func taskRules() map[string]Rule {
 //
 // Not the list of interfaces either, which netlink gives: what a socket of its
 // holds of the kernel's memory, up to some MiB each, is charged to nobody, and one
-// task could have the machine run out of it. getifaddrs and what is built on it
-// fail; names and addresses are resolved without, and /proc/net/dev has the list.
+// task could have the machine run out of it. Supervise gives a way to bound that.
 // ZeroMQ falls back after this error, and aborts after most others.
 func sockets() Rule {
 	badProtocol := Errno(unix.EPROTONOSUPPORT)

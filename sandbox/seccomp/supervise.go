@@ -1,0 +1,40 @@
+package seccomp
+
+import (
+	"maps"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// routeSocket matches how C libraries, Go and iproute2 open a socket to list the interfaces.
+// Chromium opens its own without SOCK_CLOEXEC. If it could, it would find only lo and tell pages that they are offline.
+var routeSocket = []Cond{is(0, low, unix.AF_NETLINK), is(1, unix.SOCK_CLOEXEC, unix.SOCK_CLOEXEC), is(2, low, unix.NETLINK_ROUTE)}
+
+// DeferRouteSockets moves the refusal of such sockets from the first policy of Split to the rest,
+// where Supervise can replace it.
+func DeferRouteSockets(first, rest Policy) (Policy, Policy) {
+	return prepend(first, unix.SYS_SOCKET, when(RetAllow, routeSocket...)),
+		prepend(rest, unix.SYS_SOCKET, when(Errno(unix.EOPNOTSUPP), routeSocket...))
+}
+
+// Supervise passes two kinds of calls to the filter's listener: those that open a NETLINK_ROUTE
+// socket, and those that resize the buffers of any socket, since a filter cannot tell which it is.
+func Supervise(rest Policy) Policy {
+	const notify = unix.SECCOMP_RET_USER_NOTIF
+	rest = prepend(rest, unix.SYS_SOCKET, when(notify, routeSocket...))
+	return prepend(rest, unix.SYS_SETSOCKOPT,
+		when(notify, is(1, low, unix.SOL_SOCKET), is(2, low, unix.SO_SNDBUF)),
+		when(notify, is(1, low, unix.SOL_SOCKET), is(2, low, unix.SO_RCVBUF)))
+}
+
+func prepend(p Policy, call int, checks ...Check) Policy {
+	rule, named := p.Rules[call]
+	if !named {
+		rule.Default = p.Default
+	}
+	rule.Checks = slices.Concat(checks, rule.Checks)
+	p.Rules = maps.Clone(p.Rules)
+	p.Rules[call] = rule
+	return p
+}
