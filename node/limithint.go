@@ -19,7 +19,7 @@ func withLimitHints(res sandbox.Result, limits sandbox.Limits) sandbox.Result {
 	if res.Message != "" {
 		parts = append(parts, res.Message)
 	}
-	if res.Reason == sandbox.EndOutOfMemory {
+	if res.Reason == sandbox.EndOutOfMemory || res.MemoryReached {
 		parts = append(parts, fmt.Sprintf("%s above %d MiB", raiseMemory, mib))
 	}
 	if res.TmpFull {

@@ -54,7 +54,8 @@ type Guest struct {
 	statusChanged chan struct{} // capacity 1; busy or quiet may have changed
 	memoryKills   atomic.Int64  // as the agent last reported
 
-	endedAlone bool // not with all guests of the node, as at the end of its lease
+	reached    agent.Reached // written by followStatus
+	endedAlone bool          // not with all guests of the node, as at the end of its lease
 
 	mu    sync.Mutex
 	group *cgroup.Group // nil before boot and after dispose
@@ -112,12 +113,13 @@ func (g *Guest) followStatus() *agent.Exit {
 		if agent.ReadUpTo(g.status, agent.MaxReplyBytes, &reply) != nil {
 			return nil
 		}
+		g.reached = reply.Reached
 		if reply.Exit != nil {
 			return reply.Exit
 		}
 		g.busy.Store(reply.Busy)
 		g.quiet.Store(reply.Quiet)
-		g.memoryKills.Store(reply.MemoryKills)
+		g.memoryKills.Store(reply.Reached.MemoryKills)
 		select {
 		case g.statusChanged <- struct{}{}:
 		default:
@@ -182,15 +184,23 @@ func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result 
 		res.Message = "its agent or gVisor crashed, or was killed: root in the sandbox can cause that"
 	case exit == nil:
 		res.Message = "the sandbox vanished without a report"
-	case exit.MemoryKills > 0:
-		res.Message = fmt.Sprintf("%d of its processes were killed at the memory limit of %d MiB", exit.MemoryKills, limit>>20)
-		if res.ExitCode != 0 {
-			res.Reason = EndOutOfMemory
-		}
-	case res.ExitCode != 0 && full(g.scratch):
-		res.Reason = EndDiskLimit
-		res.Message = "it failed with its scratch directory full"
 	}
+	kills := g.reached.MemoryKills
+	if exit != nil {
+		kills = exit.MemoryKills
+	}
+	if kills > 0 {
+		res.blame(EndOutOfMemory, fmt.Sprintf("%d of its processes were killed at the memory limit of %d MiB", kills, limit>>20))
+	}
+	if !res.failed() {
+		return res
+	}
+	if full(g.scratch) {
+		res.blame(EndDiskLimit, "it failed with its scratch directory full")
+	}
+	res.MemoryReached = kills > 0
+	res.PIDsReached = g.reached.PIDs
+	res.ShmFull = g.reached.Shm
 	return res
 }
 

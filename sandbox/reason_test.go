@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -92,5 +93,27 @@ func TestScratchSpecs(t *testing.T) {
 		if (err == nil) != (c.field == "") || err != nil && !strings.Contains(err.Error(), c.field) {
 			t.Errorf("%+v: %v", c.scratch, err)
 		}
+	}
+}
+
+func TestKilledTaskNamesEveryLimit(t *testing.T) {
+	spec := shell(`exec 2>/dev/null; for dir in /tmp /dev/shm /scratch; do cat /dev/zero >$dir/f; done
+		tail /dev/zero; (for i in $(seq 20); do sleep 100 & done); echo hangs; exec sleep 100`)
+	spec.Scratch = &Scratch{Target: "/scratch", Bytes: 1 << 20, Inodes: 8}
+	spec.Limits = Limits{MemoryBytes: 32 << 20, TmpBytes: 1 << 20, PIDs: 8}
+	output, stdout := io.Pipe()
+	s, err := testRuntime(t, 0).Start(t.Context(), withDefaults(spec), Streams{Stdout: stdout})
+	mustDo(t, err)
+	go func() {
+		s.Wait()
+		stdout.Close()
+	}()
+	_, err = output.Read(make([]byte, 64))
+	mustDo(t, err)
+	s.Kill(EndTimeout)
+	res := s.Wait()
+	flagged := res.MemoryReached && res.PIDsReached && res.TmpFull && res.ShmFull
+	if res.Reason != EndTimeout || !flagged || !strings.Contains(res.Message, "killed") || !strings.Contains(res.Message, "scratch") {
+		t.Errorf("%+v", res)
 	}
 }

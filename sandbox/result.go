@@ -32,9 +32,10 @@ type Result struct {
 	// kernel cannot enforce, for example cpu_time.
 	NotEnforced []string
 	// Likely causes of a failure; all are false if the attempt succeeded.
-	PIDsReached bool // a process or thread was refused at Limits.PIDs
-	TmpFull     bool // /tmp was full when the command ended
-	ShmFull     bool // likewise /dev/shm
+	PIDsReached   bool // a process or thread was refused at Limits.PIDs
+	TmpFull       bool // /tmp was full when the command ended
+	ShmFull       bool // likewise /dev/shm
+	MemoryReached bool // a process was killed at Limits.MemoryBytes
 }
 
 // Usage is what the attempt consumed, by the counters of its cgroups.
@@ -42,4 +43,16 @@ type Usage struct {
 	CPU, Wall       time.Duration
 	MemoryPeakBytes int64
 	Throttled       time.Duration // spent waiting for the CPU quota, summed over all CPUs
+}
+
+// failed also covers a command that has exited with 0 after it was told to stop.
+func (r Result) failed() bool { return r.Reason != EndExit || r.ExitCode != 0 }
+
+// blame names a limit that the attempt has reached. That becomes the reason if the
+// command has failed by itself, and no other limit was blamed.
+func (r *Result) blame(reason EndReason, message string) {
+	r.Message = join(r.Message, message)
+	if r.failed() && (r.Reason == EndExit || r.Reason == EndSignal) {
+		r.Reason = reason
+	}
 }

@@ -44,6 +44,8 @@ type Sandbox struct {
 	pgid     int // the process group that Stop signalled, by its number on the host
 	idle     bool
 	leader   int // see Process.lead: its ID inside the sandbox, or 0
+
+	tmpFull, shmFull bool // see noteFull; final once ended is set
 }
 
 func newSandbox(r *Runtime, spec Spec) *Sandbox {

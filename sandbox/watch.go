@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"syscall"
 	"time"
@@ -78,8 +79,8 @@ func (s *Sandbox) watch() {
 	use := s.group.Usage()
 	s.result = s.judge(last, err, why, use)
 	s.result.PIDsReached = (s.result.ExitCode != 0 || why != "") && s.group.PIDsReached()
-	s.result.TmpFull = last.TmpFull != 0
-	s.result.ShmFull = last.ShmFull != 0
+	s.result.TmpFull = last.TmpFull != 0 || s.tmpFull
+	s.result.ShmFull = last.ShmFull != 0 || s.shmFull
 	s.result.NotEnforced = s.group.NotEnforced()
 	if s.limits.CPUTime > 0 {
 		if _, ok := s.group.CPU(); !ok {
@@ -203,22 +204,53 @@ func (s *Sandbox) judge(last report, err error, why EndReason, use cgroup.Usage)
 		if why == EndCPUTime {
 			res.Message = fmt.Sprintf("it used its %s of CPU time", s.limits.CPUTime)
 		}
-	case use.HostOOM && res.ExitCode != 0:
-		res.Reason = EndLost
-		res.Message = fmt.Sprintf("the machine ran out of memory, not the task: the kernel killed %d of its processes", use.OOMKills)
+	case use.OOMKills > 0 && res.Reason == EndLost:
+		res.Reason = EndSignal // its init was among them
+	}
+	switch {
+	case use.HostOOM && res.failed():
+		res.blame(EndLost, fmt.Sprintf("the machine ran out of memory, not the task: the kernel killed %d of its processes", use.OOMKills))
 	case use.HostOOM:
 		res.Message = fmt.Sprintf("%d of its processes were killed because the machine ran out of memory", use.OOMKills)
-	case use.OOMKills > 0 && res.ExitCode != 0:
-		res.Reason = EndOutOfMemory
-		res.Message = fmt.Sprintf("the kernel killed %d of its processes at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes)
-	case res.ExitCode != 0 && full(s.scratch):
-		// As with memory: a command that copes with it succeeds.
-		res.Reason, res.Message = EndDiskLimit, "it failed with its scratch directory full"
+	case use.OOMKills > 0 && res.failed():
+		res.MemoryReached = true
+		res.blame(EndOutOfMemory, fmt.Sprintf("the kernel killed %d of its processes at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes))
 	case use.OOMKills > 0:
 		res.Message = fmt.Sprintf("%d of its processes were killed at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes)
 	}
+	if res.failed() && full(s.scratch) { // as with memory, a command that copes with it succeeds
+		res.blame(EndDiskLimit, "it failed with its scratch directory full")
+	}
 	return res
 }
+
+// noteFull looks at /tmp and /dev/shm before a kill, which leaves the init no time to. It requires mu.
+func (s *Sandbox) noteFull() {
+	if !s.armed || s.ended {
+		return
+	}
+	root, err := os.OpenFile(fmt.Sprintf("/proc/%d/root", pidOf(s.pidfd)), unix.O_PATH, 0)
+	if err != nil {
+		return
+	}
+	defer root.Close()
+	isFull := func(name string) bool {
+		// A kill must not wait for a disk.
+		how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | resolveCached}
+		fd, err := unix.Openat2(int(root.Fd()), name, &how)
+		if err != nil {
+			return false
+		}
+		dir := os.NewFile(uintptr(fd), name)
+		defer dir.Close()
+		return full(dir)
+	}
+	s.tmpFull = s.tmpFull || isFull("tmp")
+	s.shmFull = s.shmFull || isFull("dev/shm")
+}
+
+// resolveCached is RESOLVE_CACHED of openat2(2).
+const resolveCached = 0x20
 
 func startFailure(r report) string {
 	e := unix.Errno(r.Errno)
@@ -269,6 +301,7 @@ func (s *Sandbox) Kill(reason EndReason) {
 	if s.why == "" && !s.ended {
 		s.why = reason
 	}
+	s.noteFull()
 	s.mu.Unlock()
 	s.force(nil)
 }
@@ -309,6 +342,7 @@ func (s *Sandbox) Stop(reason EndReason, grace time.Duration) {
 	if s.why == "" {
 		s.why = reason
 	}
+	s.noteFull()
 	s.stopped = time.AfterFunc(grace, func() { s.Kill(reason) })
 	s.terminateCommand()
 }

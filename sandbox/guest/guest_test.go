@@ -197,3 +197,12 @@ func TestGuestSaysWhetherItIsAlone(t *testing.T) {
 		t.Errorf("with a process: %t; without: %t", busy.AskBusy(t.Context()), alone.AskBusy(t.Context()))
 	}
 }
+
+func TestFailureNamesEveryLimit(t *testing.T) {
+	m := newMachine(t)
+	spec := m.spec(t, `tail /dev/zero; cat /dev/zero >/dev/shm/f; for i in $(seq 20); do sleep 60 & done`)
+	spec.Limits.PIDs = 8
+	if out, res := m.run(t, spec); !res.MemoryReached || !res.ShmFull || !res.PIDsReached {
+		t.Errorf("%+v: %s", res, out)
+	}
+}

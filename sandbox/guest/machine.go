@@ -23,6 +23,9 @@ type Machine struct {
 	stopping    context.Context
 	stop        context.CancelFunc
 
+	pidsReached, shmFull atomic.Bool
+	reachedMore          chan struct{} // capacity 1
+
 	growthReporters atomic.Int32  // open connections of agent.OpGrowth
 	grown           chan struct{} // capacity 1
 
@@ -38,6 +41,7 @@ type Machine struct {
 
 func newMachine() *Machine {
 	m := &Machine{children: map[int]*Process{}, changed: make(chan struct{}), grown: make(chan struct{}, 1)}
+	m.reachedMore = make(chan struct{}, 1)
 	m.quiet.changed = make(chan struct{}, 1)
 	m.stopping, m.stop = context.WithCancel(context.Background())
 	ended := make(chan os.Signal, 1)
@@ -112,14 +116,16 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 	go func() { exited <- m.runCommand(config) }()
 	for {
 		busy, changed := m.state()
-		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load(), MemoryKills: m.memoryKills.Load()}, nil) {
+		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load(), Reached: m.reached()}, nil) {
 			return
 		}
 		select {
 		case <-changed:
 		case <-m.quiet.changed:
+		case <-m.reachedMore:
 		case exit := <-exited:
-			reply(agent.Reply{Exit: &exit}, nil)
+			m.lookAtLimits()
+			reply(agent.Reply{Exit: &exit, Reached: m.reached()}, nil)
 			return
 		}
 	}

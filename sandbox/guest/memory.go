@@ -48,6 +48,9 @@ func (m *Machine) guardMemory() {
 			next := takeCensus(allProcesses())
 			m.quiet.set(next.quietSince(last))
 			last = next
+			if !m.quiet.Load() {
+				m.lookAtLimits()
+			}
 		}
 		if growing || m.growthReporters.Load() == 0 {
 			time.Sleep(agent.LookPause(free))
@@ -176,6 +179,7 @@ func processSizes() (processes []processSize) {
 // noteKills tells the commands that started some processes why those end.
 func (m *Machine) noteKills(pids []int) {
 	m.memoryKills.Add(int64(len(pids)))
+	m.reportReached()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.announce()

@@ -191,6 +191,9 @@ func (p *Process) result() sandbox.Result {
 	limitMiB := p.machine.limits().MemoryBytes >> 20
 	kills := p.machine.memoryKills.Load() - p.killsBefore
 	switch {
+	case p.timedOut() && kills > 0:
+		message := fmt.Sprintf("the command timed out; while it ran, the kernel killed %d of the sandbox's processes at its memory limit of %d MiB", kills, limitMiB)
+		return sandbox.Result{ExitCode: -1, Reason: sandbox.EndTimeout, Message: message}
 	case p.timedOut():
 		return sandbox.Result{ExitCode: -1, Reason: sandbox.EndTimeout, Message: "the command timed out"}
 	case p.killed.Load() && (p.status.Signal() == unix.SIGKILL || res.ExitCode == 128+int(unix.SIGKILL)):

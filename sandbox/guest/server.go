@@ -105,6 +105,7 @@ func (s *server) serve(conn *net.TCPConn) {
 		busy, _ := s.machine.state()
 		reply(agent.Reply{Busy: busy}, nil)
 	case agent.OpStop:
+		s.machine.lookAtLimits()
 		s.machine.stop()
 		reply(agent.Reply{}, nil)
 	case agent.OpForward:

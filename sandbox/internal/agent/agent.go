@@ -125,12 +125,17 @@ type Reply struct {
 	Refused bool   `json:",omitempty"` // nothing listens on the port
 	Content []byte `json:",omitempty"`
 
-	Busy  bool `json:",omitempty"` // there are processes besides the agent
-	Quiet bool `json:",omitempty"` // they use next to no CPU; an older agent never says so
+	Busy  bool  `json:",omitempty"` // there are processes besides the agent
+	Quiet bool  `json:",omitempty"` // they use next to no CPU; an older agent never says so
+	Exit  *Exit `json:",omitempty"` // in the last reply to OpRun
 
-	MemoryKills int64 `json:",omitempty"` // so far; an older agent tells only in Exit
+	Reached Reached `json:",omitzero"` // in each reply to OpRun, except from an older agent
+}
 
-	Exit *Exit `json:",omitempty"` // in the last reply to OpRun
+// Reached has the limits that a sandbox has reached so far.
+type Reached struct {
+	MemoryKills int64
+	PIDs, Shm   bool
 }
 
 // Exit says how a sandbox's command ended.

@@ -1,0 +1,38 @@
+package guest
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/agent"
+)
+
+// lookAtLimits notes the limits at which the sandbox is now. gVisor does not count refused
+// forks, so one that is reached only between two looks is missed.
+func (m *Machine) lookAtLimits() {
+	var threads int64
+	_, _ = fmt.Sscan(readSmall(limitGroup+"/pids.current"), &threads) // root may have removed the group
+	if threads > 0 && threads >= m.limits().PIDs && !m.pidsReached.Load() {
+		m.pidsReached.Store(true)
+		m.reportReached()
+	}
+	var shm unix.Statfs_t
+	err := unix.Statfs("/dev/shm", &shm)
+	if err == nil && shm.Blocks > 0 && shm.Bavail == 0 && !m.shmFull.Load() {
+		m.shmFull.Store(true)
+		m.reportReached()
+	}
+}
+
+// reportReached tells the node at once, because a sandbox that it kills sends no last report.
+func (m *Machine) reportReached() {
+	select {
+	case m.reachedMore <- struct{}{}:
+	default:
+	}
+}
+
+func (m *Machine) reached() agent.Reached {
+	return agent.Reached{MemoryKills: m.memoryKills.Load(), PIDs: m.pidsReached.Load(), Shm: m.shmFull.Load()}
+}
