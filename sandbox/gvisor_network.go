@@ -28,6 +28,15 @@ const (
 	loopbackAlias = 240
 )
 
+// The hardware addresses are fixed, because a restored guest remembers them.
+var guestHardware, nodeHardware = net.HardwareAddr{2, 0, 0, 0, 0, 6}, net.HardwareAddr{2, 0, 0, 0, 0, 5}
+
+// addNeighbour adds a permanent entry. Those that the kernel learns share one table for all
+// namespaces, which by default holds 1,024.
+func addNeighbour(device netlink.Link, addr netip.Addr, hardware net.HardwareAddr) error {
+	return netlink.NeighSet(&netlink.Neigh{LinkIndex: device.Attrs().Index, State: netlink.NUD_PERMANENT, IP: addr.AsSlice(), HardwareAddr: hardware})
+}
+
 func onLink(addr netip.Addr, prefix int) *net.IPNet {
 	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(prefix, 32)}
 }
@@ -37,14 +46,17 @@ func newLink() error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return os.NewSyscallError("unshare", err)
 	}
-	// The hardware addresses are fixed, because a restored guest remembers them.
+	// The link carries no IPv6, whose multicast would fill a neighbour table too. lo keeps it.
+	_ = os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0) // a kernel may lack IPv6
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = guestDevice
 	attrs.MTU = linkMTU
-	attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, 6}
+	attrs.NumTxQueues = 1 // the default is one for each CPU
+	attrs.NumRxQueues = 1
+	attrs.HardwareAddr = guestHardware
 	pair := netlink.NewVeth(attrs)
 	pair.PeerName = nodeDevice
-	pair.PeerHardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, 5}
+	pair.PeerHardwareAddr = nodeHardware
 	if err := netlink.LinkAdd(pair); err != nil {
 		return err
 	}
@@ -52,6 +64,7 @@ func newLink() error {
 		netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}),
 		netlink.AddrAdd(pair, &netlink.Addr{IPNet: onLink(agent.GuestAddress, linkPrefix)}),
 		netlink.LinkSetUp(pair),
+		addNeighbour(pair, agent.NodeAddress, nodeHardware), // runsc passes it on
 		netlink.RouteAdd(&netlink.Route{LinkIndex: pair.Index, Gw: agent.NodeAddress.AsSlice()}),
 	)
 }
@@ -75,6 +88,7 @@ func raiseLink() error {
 	toGuest := &netlink.Route{LinkIndex: device.Attrs().Index, Dst: onLink(agent.GuestAddress, 32), Table: unix.RT_TABLE_LOCAL, Scope: netlink.SCOPE_LINK}
 	return cmp.Or(
 		netlink.LinkSetUp(device),
+		addNeighbour(device, agent.GuestAddress, guestHardware),
 		netlink.RouteReplace(toGuest),
 	)
 }
