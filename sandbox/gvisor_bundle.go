@@ -40,7 +40,7 @@ var guestCapabilities = strings.Fields(`CAP_CHOWN CAP_DAC_OVERRIDE CAP_DAC_READ_
 
 // bundle returns the OCI configuration. It has nothing of the task's command, which the agent gets later.
 func (g *Guest) bundle(root string, binds []bind) specs.Spec {
-	const defaultOpenFiles, maxOpenFiles, cpuPeriod = 4096, 65536, 100_000
+	const defaultOpenFiles, maxOpenFiles = 4096, 65536
 	limits := g.spec.Limits
 	ids := g.idRanges()
 	mounts := []specs.Mount{
@@ -80,8 +80,6 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 				{Type: specs.UserNamespace}, {Type: specs.PIDNamespace}, {Type: specs.MountNamespace}, {Type: specs.IPCNamespace},
 				{Type: specs.UTSNamespace}, {Type: specs.NetworkNamespace, Path: "/proc/self/ns/net"},
 			},
-			// This only sets the number of CPUs that the guest sees.
-			Resources: &specs.LinuxResources{CPU: &specs.LinuxCPU{Quota: new(limits.CPUQuotaMillis() * cpuPeriod / 1000), Period: new(uint64(cpuPeriod))}},
 		},
 	}
 }

@@ -171,7 +171,22 @@ func (b *jailBuilder) addSystem() error {
 		}
 	}
 	b.binds = append(b.binds, bind{jailAgent, mountTarget{Target: b.guest.agentPath()}})
-	return nil
+	return b.showCPULimit()
+}
+
+// showCPULimit writes the files from which runsc takes the guest's quota and its number of CPUs.
+// The real cgroup would not do, because it has a higher quota while gVisor starts.
+func (b *jailBuilder) showCPULimit() error {
+	const dir = "sys/fs/cgroup"
+	if err := unix.Mount("tmpfs", dir, "tmpfs", plain, "mode=755"); err != nil {
+		return &fs.PathError{Op: "mount", Path: dir, Err: err}
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return writeFiles(root, ".", b.guest.spec.Limits.shown().Cgroup())
 }
 
 // share shows a detached mount to the guest, and closes it.
@@ -379,6 +394,9 @@ func runStarter(cgroups string, args []string) error {
 	for fd := 4; err == nil && fd < 4+count; fd++ {
 		_, err = unix.Write(fd, []byte("0"))
 		unix.Close(fd)
+	}
+	if err == nil {
+		err = unix.Unshare(unix.CLONE_NEWCGROUP) // runsc then looks at the top of /sys/fs/cgroup
 	}
 	if err != nil {
 		return fmt.Errorf("enter the cgroups: %w", err)

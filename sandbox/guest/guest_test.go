@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,8 @@ func TestGuest(t *testing.T) {
 		reason       sandbox.EndReason
 	}{
 		{"its own kernel", `dmesg | grep -c gVisor; grep MemTotal /proc/meminfo | tr -s ' '`, nil, "1\nMemTotal: 131072 kB\n", sandbox.EndExit},
+		{"CPU limit", `cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us; nproc`, func(s *sandbox.Spec) { s.Limits.MaxCPUMillis = 2500 },
+			fmt.Sprintf("250000\n%d\n", min(3, runtime.NumCPU())), sandbox.EndExit},
 		{"real users", `echo x >/answer; chmod 600 /answer; su user -c 'id -u; cat /answer' || true`, nil, "1000\ncat: can't open '/answer': Permission denied\n", sandbox.EndExit},
 		{"the agent takes no requests from inside", `echo '{}' | nc -w 2 192.0.0.6 1 | wc -c; kill -9 1; echo alive`, nil, "0\nalive\n", sandbox.EndExit},
 		{"signals to the agent", `for signal in $(seq 64); do kill -$signal 1; done; sleep 0.5; echo alive`, nil, "alive\n", sandbox.EndExit},
