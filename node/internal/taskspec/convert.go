@@ -18,7 +18,6 @@ import (
 const (
 	defaultMemoryBytes = 512 << 20
 	defaultCPUMillis   = 500
-	defaultPIDs        = 64
 	defaultPriority    = 50
 	defaultOutput      = 64 << 20
 	defaultGrace       = 5 * time.Second
@@ -53,7 +52,7 @@ func Convert(t *client.TaskSpec, f *problem.Faults) fsm.Spec {
 	spec := fsm.Spec{
 		Name: t.Name, Command: t.Command, WorkDir: t.WorkDir, Stdin: t.StdinBase64,
 		Env: Environment(t, f), Mounts: mounts(t, f), Shape: shape(t, f),
-		PIDs:             uint32(f.Within("resources.pids", int64(t.Resources.PIDs), defaultPIDs, maxPIDs)),
+		PIDs:             uint32(f.Within("resources.pids", int64(t.Resources.PIDs), DefaultPIDs(t.Resources), maxPIDs)),
 		OutputLimitBytes: f.Within("output_limit_bytes", t.OutputLimit, defaultOutput, maxOutput),
 		KillGrace:        f.Duration("timeouts.grace", t.Timeouts.Grace, defaultGrace, maxGrace),
 		CPUTimeLimit:     f.Duration("timeouts.cpu", t.Timeouts.CPU, 0, fsm.MaxDuration),
@@ -68,6 +67,14 @@ func Convert(t *client.TaskSpec, f *problem.Faults) fsm.Spec {
 	}
 	convertSpecFields(t, &spec, f)
 	return spec
+}
+
+// DefaultPIDs has room for several pools of the task's own size, or for one that has counted
+// the cores of a large host.
+func DefaultPIDs(r client.Resources) int64 {
+	const least, perCPU = 256, 32
+	millis := min(int64(max(r.CPUMillis, r.MaxCPUMillis)), maxCPUMillis)
+	return max(least, perCPU*millis/1000)
 }
 
 func command(t *client.TaskSpec, f *problem.Faults) {

@@ -50,7 +50,7 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.Float64Var(&s.maxCPUs, "max-cpus", 0, "use idle CPUs up to this number, while --cpus is what is reserved (default the namespace's, or --cpus)")
 	f.IntVar(&s.cpuMillis, "cpu-millis", 0, "thousandths of a CPU (default 500)")
 	f.StringVar(&s.Memory, "memory", "", "memory, as in 256MiB or 1GiB (default 512MiB)")
-	f.IntVar(&s.pids, "pids", 0, "processes and threads (default 64)")
+	f.IntVar(&s.pids, "pids", 0, "processes and threads (default 32 per CPU, at least 256)")
 	f.IntVar(&s.priority, "priority", 50, "0 to 100, higher goes first")
 	f.StringArrayVar(&s.constraints, "constraint", nil, "nodes by label: zone=a,b or zone!=a,b or zone or !zone (repeatable)")
 	f.StringArrayVar(&s.abilities, "ability", nil, "sandbox ability that the node must have (repeatable)")

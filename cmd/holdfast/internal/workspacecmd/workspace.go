@@ -89,7 +89,7 @@ saved files of the same name.`,
 	hideFlags(f, commandFlags...)
 	f.Lookup("label").Usage = "key=value, for the filters of 'workspace list' (repeatable)"
 	f.Lookup("writable").Usage = "give it a private writable root and, with --image, the image's user"
-	f.Lookup("pids").Usage = "processes and threads (default 1024)"
+	f.Lookup("pids").Usage = "processes and threads (default 32 per CPU, at least 1024)"
 	f.Lookup("disk").Usage = "reserve this much space for its files (default up to 8GiB, not reserved)"
 	f.Lookup("work-dir").Usage = "working directory of commands (default /work)"
 	from := f.String("from", "", "start from a save: its digest, or a workspace's name for its last")
