@@ -72,8 +72,8 @@ func List(root string) (Files, error) {
 	return files, nil
 }
 
-// addTemplates adds what Debian's ucf has copied from a package's file. It leaves out
-// what ucf was given by a script, which may have filled in a password.
+// addTemplates adds what Debian's ucf has copied from a package's file. A script may have filled in
+// a password, so what it gave ucf counts only if the package presents that as a part of /usr.
 func (f Files) addTemplates(root string) {
 	read := func(name string) []byte {
 		text, _ := os.ReadFile(name) // what cannot be read vouches for nothing
@@ -98,11 +98,29 @@ func (f Files) addTemplates(root string) {
 			}
 		}
 	}
+	eachPair(read(root+"/var/lib/ucf/registry"), func(owner, path string) {
+		if linksTo(root, read(root+"/var/lib/dpkg/info/"+owner+".list"), path) {
+			f.add(path, digests[path])
+		}
+	})
 	for path, digest := range digests {
 		if shipped[digest] {
 			f.add(path, digest)
 		}
 	}
+}
+
+// linksTo reports whether a package's list has a link in /usr/lib to a file of the same name.
+func linksTo(root string, list []byte, path string) bool {
+	for name := range strings.SplitSeq(string(list), "\n") {
+		if !strings.HasPrefix(name, "/usr/lib/") || filepath.Base(name) != filepath.Base(path) {
+			continue
+		}
+		if target, _ := os.Readlink(root + name); target == path {
+			return true
+		}
+	}
+	return false
 }
 
 // eachPair calls f with the first two words of each line.
