@@ -110,7 +110,7 @@ func (b *jailBuilder) build() (err error) {
 	if err := cmp.Or(os.WriteFile("."+jailConfig, config, 0o644), os.WriteFile("."+jailMemInfo, memInfo, 0o644)); err != nil {
 		return err
 	}
-	if err := newLink(); err != nil {
+	if err := newLink(g.startsRouted()); err != nil {
 		return fmt.Errorf("create the sandbox's network: %w", err)
 	}
 	if g.jail.network, err = os.Open("/proc/thread-self/ns/net"); err != nil {

@@ -42,7 +42,7 @@ func onLink(addr netip.Addr, prefix int) *net.IPNet {
 }
 
 // newLink moves this thread into a new network namespace, with the device that runsc is to take.
-func newLink() error {
+func newLink(defaultRoute bool) error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return os.NewSyscallError("unshare", err)
 	}
@@ -60,14 +60,21 @@ func newLink() error {
 	if err := netlink.LinkAdd(pair); err != nil {
 		return err
 	}
-	return cmp.Or(
+	err := cmp.Or(
 		netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}),
 		netlink.AddrAdd(pair, &netlink.Addr{IPNet: onLink(agent.GuestAddress, linkPrefix)}),
 		netlink.LinkSetUp(pair),
 		addNeighbour(pair, agent.NodeAddress, nodeHardware), // runsc passes it on
-		netlink.RouteAdd(&netlink.Route{LinkIndex: pair.Index, Gw: agent.NodeAddress.AsSlice()}),
 	)
+	if err != nil || !defaultRoute {
+		return err
+	}
+	return netlink.RouteAdd(&netlink.Route{LinkIndex: pair.Index, Gw: agent.NodeAddress.AsSlice()})
 }
+
+// startsRouted reports whether the guest begins with a default route. A restored one may have
+// connections that need it to be reset.
+func (g *Guest) startsRouted() bool { return g.spec.Gateway != nil || g.restored }
 
 // addressLink gives the node's end its address, to which sockets can bind while the link is down.
 func addressLink() error {
@@ -119,7 +126,8 @@ func (g *Guest) connect(ctx context.Context, restored bool) error {
 	}
 	err := g.reachAgent(ctx)
 	keepsForwards := restored && gateway != nil // until Gateway.SetLoopback replaces them without a gap
-	if err == nil && !keepsForwards {
+	hasNoForwards := !restored && g.spec.Proxy == nil
+	if err == nil && !keepsForwards && !hasNoForwards {
 		err = g.forward(ctx, nil)
 	}
 	if err != nil {
@@ -162,6 +170,9 @@ func (g *Guest) closeOutside(ctx context.Context) error {
 	// This refuses what still arrives: restored connections, and all from an agent without OpRoute.
 	if err := inNetwork(g.jail.network, routeAllToLoopback); err != nil {
 		return fmt.Errorf("close the sandbox's network: %w", err)
+	}
+	if !g.startsRouted() {
+		return nil
 	}
 	return g.setDefaultRoute(ctx, false)
 }

@@ -15,7 +15,7 @@ func TestGuestLinkHasOnlyPermanentNeighbours(t *testing.T) {
 	needRoot(t)
 	var neighbours []netlink.Neigh
 	mustDo(t, awaitThread(func() error {
-		if err := newLink(); err != nil {
+		if err := newLink(true); err != nil {
 			return err
 		}
 		device, err := netlink.LinkByName(guestDevice)

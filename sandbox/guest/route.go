@@ -10,7 +10,7 @@ import (
 	"holdfast/sandbox/internal/agent"
 )
 
-// setDefaultRoute adds or removes the route through the node. Every start and restore begins with it.
+// setDefaultRoute adds or removes the route through the node. Every restore begins with it.
 func setDefaultRoute(wanted bool) error {
 	const device = "eth0"
 	link, err := netlink.LinkByName(device)
