@@ -24,7 +24,6 @@ type Machine struct {
 	stop        context.CancelFunc
 
 	pidsReached, shmFull atomic.Bool
-	reachedMore          chan struct{} // capacity 1
 
 	growthReporters atomic.Int32  // open connections of agent.OpGrowth
 	grown           chan struct{} // capacity 1
@@ -41,7 +40,6 @@ type Machine struct {
 
 func newMachine() *Machine {
 	m := &Machine{children: map[int]*Process{}, changed: make(chan struct{}), grown: make(chan struct{}, 1)}
-	m.reachedMore = make(chan struct{}, 1)
 	m.quiet.changed = make(chan struct{}, 1)
 	m.stopping, m.stop = context.WithCancel(context.Background())
 	ended := make(chan os.Signal, 1)
@@ -122,7 +120,6 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 		select {
 		case <-changed:
 		case <-m.quiet.changed:
-		case <-m.reachedMore:
 		case exit := <-exited:
 			m.lookAtLimits()
 			reply(agent.Reply{Exit: &exit, Reached: m.reached()}, nil)

@@ -179,7 +179,6 @@ func processSizes() (processes []processSize) {
 // noteKills tells the commands that started some processes why those end.
 func (m *Machine) noteKills(pids []int) {
 	m.memoryKills.Add(int64(len(pids)))
-	m.reportReached()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.announce()

@@ -27,10 +27,9 @@ func (m *Machine) lookAtLimits() {
 
 // reportReached tells the node at once, because a sandbox that it kills sends no last report.
 func (m *Machine) reportReached() {
-	select {
-	case m.reachedMore <- struct{}{}:
-	default:
-	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.announce()
 }
 
 func (m *Machine) reached() agent.Reached {

@@ -86,6 +86,7 @@ func (t *turn) endSandbox(res sandbox.Result, interrupted bool) sandbox.Result {
 	case interrupted:
 		res.Reason = end.Reason
 		res.Message = end.Message
+		res.MemoryReached = end.MemoryReached
 	case res.Reason == sandbox.EndLost && end.Reason != sandbox.EndCancelled && end.Reason != sandbox.EndExit:
 		end.Message = cmp.Or(end.Message, res.Message)
 		return end
