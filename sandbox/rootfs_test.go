@@ -54,7 +54,7 @@ func TestRootFSHasTheSameIsolation(t *testing.T) {
 	both(t, func(t *testing.T, r *Runtime) {
 		spec := shell(`grep -E '^(Cap|NoNewPrivs|Seccomp|Uid|Gid|Groups)' /proc/self/status
 			grep -c . /proc/keys /proc/net/dev /proc/self/uid_map; echo /dev/* /proc/[0-9]*
-			grep -E ' /(proc|dev|tmp)' /proc/mounts | sort; grep task /etc/passwd
+			grep -E ' /(proc|dev|tmp)|^tmpfs /sys\S* tmpfs ro,' /proc/mounts | sort; grep task /etc/passwd
 			for f in /new /etc/hosts /proc/self/oom_score_adj /tmp/new /var/tmp/new; do (echo 1000 > $f) && echo wrote $f; done`)
 		onHost := runSpec(t, r, spec)
 		wantExit(t, onHost, 0)
@@ -62,7 +62,7 @@ func TestRootFSHasTheSameIsolation(t *testing.T) {
 		if o := runSpec(t, r, spec); o.stdout != onHost.stdout || o.stderr != onHost.stderr {
 			t.Errorf("on the image: %s\non the host: %s", o, onHost)
 		}
-		spec.Command[2] = `echo /usr/bin/* /../../usr/bin/*; grep -Ev ' /(proc|dev|tmp)' /proc/mounts`
+		spec.Command[2] = `echo /usr/bin/* /../../usr/bin/*; grep -Ev ' /(proc|dev|tmp)|^tmpfs /sys\S* tmpfs ro,' /proc/mounts`
 		want := regexp.MustCompile(`^/usr/bin/sort /../../usr/bin/sort\n\S+ / \S+ ro,nosuid,nodev.*\n$`)
 		if o := runSpec(t, r, spec); !want.MatchString(o.stdout) {
 			t.Errorf("want only the image, read-only: %s", o)
