@@ -101,7 +101,7 @@ type Mount struct {
 type Resources struct {
 	CPUMillis   int   `json:"cpu_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Thousandths of one CPU, at least 10; default 500"`
 	MemoryBytes int64 `json:"memory_bytes,omitempty" minimum:"0" doc:"Total for memory, swap, /tmp and /dev/shm, from 4 MiB to 1 PiB; default 512 MiB. On cgroup v1, TCP and UDP buffers may use another 25%"`
-	PIDs        int   `json:"pids,omitempty" minimum:"0" maximum:"1048576" doc:"Processes and threads, capped at 1/8 of the host's limit; default 64"`
+	PIDs        int   `json:"pids,omitempty" minimum:"0" maximum:"1048576" doc:"Processes and threads, capped at 1/8 of the host's limit; default 32 per CPU, at least 256"`
 	IOWeight    int   `json:"io_weight,omitempty" minimum:"0" maximum:"1000" doc:"Relative share of disk I/O under contention; default 100"`
 	IOReadBPS   int64 `json:"io_read_bps,omitempty" minimum:"0" doc:"Bytes per second read from each disk, from 1 MiB; default no limit"`
 	IOWriteBPS  int64 `json:"io_write_bps,omitempty" minimum:"0" doc:"Bytes per second written to each disk, from 1 MiB; default no limit"`
