@@ -22,6 +22,9 @@ func (t *transferBench) farCopy(ctx context.Context) error {
 	if t.quick {
 		size /= 4
 	}
+	// Before the first bulk connection: QUIC takes a delay that comes later for a full queue.
+	lift := t.lab.Shape(t.row.serverLink, t.row.workerLink)
+	defer lift()
 	request := client.WorkspaceRequest{Name: "far", Spec: &client.TaskSpec{Constraints: t.load.OnWorker(0)}}
 	if _, err := t.load.Client.CreateWorkspace(ctx, request); err != nil {
 		return err
@@ -34,8 +37,6 @@ func (t *transferBench) farCopy(ctx context.Context) error {
 	if _, err := t.load.Client.SaveWorkspace(ctx, "far"); err != nil { // or an automatic save would share the link
 		return err
 	}
-	lift := t.lab.Shape(t.row.serverLink, t.row.workerLink)
-	defer lift()
 
 	addrs, token, pin := t.lab.Access()
 	local := filepath.Join(t.work, "file")
