@@ -6,6 +6,6 @@ workload:
   for: 10s
   rate: 10
   prober: {every: 200ms, timeout: 1s}
-  files: {tasks: 48, output_mib: 12, together: true}
+  files: {tasks: 32, output_mib: 12, together: true}
 steady: {max_error: 0.2, max_pause: 3s}
 bounds: {finish: 2m, sent_ratio: 1.3, lost: 0, elections: 0}

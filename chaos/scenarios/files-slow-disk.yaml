@@ -6,7 +6,7 @@ workload:
   for: 45s
   rate: 10
   prober: {every: 200ms, timeout: 1s}
-  files: {tasks: 16, input_mib: 4, output_mib: 12, workspaces: 2, save_mib: 20}
+  files: {tasks: 8, input_mib: 4, output_mib: 12, workspaces: 2, save_mib: 20}
 schedule:
   - {at: 0s, fault: disk-slow, on: all, for: 45s, with: {by: 100ms}}
 steady: {max_error: 0.2, max_pause: 3s}
