@@ -77,8 +77,8 @@ func (b *StatusBoard) status(ref Ref) (status Status) {
 	return status
 }
 
-// StatusOf asks a running task's node. The Status is empty if that node does not respond,
-// or runs an older release.
+// StatusOf asks a running task's node. The Status is empty if that node does not respond
+// and is not lost yet, or runs an older release.
 func StatusOf(ctx context.Context, h *feature.Host, task *fsm.TaskView) (status Status) {
 	if !h.Has(Statuses) {
 		return status
@@ -86,7 +86,10 @@ func StatusOf(ctx context.Context, h *feature.Host, task *fsm.TaskView) (status 
 	ref := Ref{task.ID, task.Attempt}
 	if string(task.Node) == h.NodeID {
 		status = Statuses.Of(h).status(ref)
-	} else if node, _ := h.State.Node(task.Node); !node.Lost {
+	} else if node, _ := h.State.Node(task.Node); node.Lost {
+		status.Waiting = "its node is lost, and may still be running it. The task waits for that node until its --lost-after has passed, " +
+			"or an operator runs 'holdfast nodes declare-dead'"
+	} else {
 		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
 		_ = h.Peers.Call(ctx, string(task.Node), methodStatus, ref, &status)
