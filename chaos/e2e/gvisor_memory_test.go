@@ -257,3 +257,22 @@ func TestGVisorRetriesARestore(t *testing.T) {
 		return err
 	})
 }
+
+// guards P11
+func TestGVisorRestoresALargeImageOfTheLastRelease(t *testing.T) {
+	t.Parallel()
+	released := releasedBinary(t, 6)
+	if !inPrivateNetwork(t) {
+		return
+	}
+	u := startOnRelease(t, released, 1)
+	u.createMachine("dev")
+	u.startCounter("dev")
+	u.count("dev", 1)
+	u.sh("dev", "dd if=/dev/urandom of=/dev/shm/state bs=1M count=40 2>/dev/null; md5sum /dev/shm/state >sum", "")
+	u.holdfast("workspace", "stop", "dev")
+	u.stop(u.cluster.Nodes[0])
+	u.upgrade(0, true)
+	u.count("dev", 2)
+	u.sh("dev", "md5sum -c sum", "/dev/shm/state: OK\n")
+}
