@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"hash/maphash"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -115,9 +116,16 @@ func (s *witness) ended(by string, v *fsm.TaskView) {
 	old, ok := s.ends[v.ID]
 	if !ok {
 		s.ends[v.ID] = now
-	} else if old.end != now.end {
+	} else if old.end != now.end && !onlyGainedUsage(old.end, now.end) {
 		s.w.problem("terminal", "%s ended as %s on %s, and as %s on %s", v.ID, old.end, old.by, now.end, by)
 	}
+}
+
+// onlyGainedUsage allows the one change after an end: a cancelled task's result is replaced
+// by what its last attempt used, without an exit code or output.
+func onlyGainedUsage(before, after string) bool {
+	end, _, cancelled := strings.Cut(before, ", cancelled (")
+	return cancelled && after == end+`, cancelled (cancelled 0 "")`
 }
 
 func endOf(v *fsm.TaskView) string {
