@@ -23,7 +23,7 @@ func TestGVisorSharesVolumesWithTheNativeRuntime(t *testing.T) {
 	const asAnn = "--runtime gvisor --user ann --volume data:"
 	run("--volume data:/data:rw", "echo one >/data/log; chmod 600 /data/log; head -c 5000000 /dev/urandom >/data/big", "")
 	run(asAnn+"/work/data:cache --optional-output out", "echo two >>data/log; stat -c %u data/log", "1001\n")
-	run(asAnn+"/work/app/modules", "touch app/beside; cat app/modules/log", "one\ntwo\n")
+	run(asAnn+"/work/app/modules", "cd /work; touch app/beside; cat app/modules/log", "one\ntwo\n")
 	run(asAnn+"/home/ann/.cache/pip", "stat -c %u /home/ann/.cache", "1001\n")
 
 	m.createMachine("dev", "--user", "ann", "--volume", "data:/data:rw")
