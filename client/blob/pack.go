@@ -269,7 +269,7 @@ func (p *packer) writeHeader(h *tar.Header) error {
 }
 
 func (p *packer) cutIf(wanted bool) error {
-	if s, splits := p.out.(*splitter); splits && wanted {
+	if s, splits := p.out.(cutter); splits && wanted {
 		return errors.Join(p.tar.Flush(), s.cut())
 	}
 	return nil
