@@ -152,7 +152,7 @@ func TestBackstopAllowsForTransfers(t *testing.T) {
 	r.assign(r.ok(CmdSubmit, Submit{[]Submission{{Shape{RunTimeout: time.Second}, raw}}}).First, 1, "w")
 	before, _ := r.s.NextDeadline()
 	r.ok(CmdSetFeatureLevel, SetFeatureLevel{FeatureLevel})
-	if after, _ := r.s.NextDeadline(); time.Duration(before-r.now) != time.Second+RunTimeoutGrace || time.Duration(after-before) != TransferGrace {
+	if after, _ := r.s.NextDeadline(); time.Duration(before-r.now) != time.Second+RunTimeoutGrace || time.Duration(after-before) != TransferGrace+RunTimerSlack {
 		t.Errorf("the deadline is %v away, and %v after the upgrade", time.Duration(before-r.now), time.Duration(after-r.now))
 	}
 }
