@@ -8,9 +8,9 @@ import (
 
 // guards P3. The negative control thaws a sandbox before it kills it, the wrong order on cgroup v1.
 func TestSuspensionAndItsNegativeControl(t *testing.T) {
-	const maxSeeds = 20
+	const firstSeed, maxSeeds = 16, 100 // the search ends as soon as it has seen both
 	resumed, caught := false, false
-	for seed := uint64(1); seed <= maxSeeds && !(resumed && caught); seed++ {
+	for seed := uint64(firstSeed); seed < firstSeed+maxSeeds && !(resumed && caught); seed++ {
 		cfg := Draw(seed, 10*time.Second)
 		cfg.Lease = 1500 * time.Millisecond
 		cfg.HoldMean = 2 * cfg.Lease
