@@ -282,7 +282,7 @@ func TestFastSlowReader(t *testing.T) {
 			}
 			written++
 		}
-		if err := p.wait(); err == nil || time.Since(started) > time.Minute {
+		if err := p.wait(); err == nil || time.Since(started) > core.OutageTimeout {
 			t.Errorf("ended with %v after %v", err, time.Since(started))
 		}
 		const readBuffer = 32 << 10 // of a session
