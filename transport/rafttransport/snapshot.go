@@ -17,8 +17,8 @@ const (
 	// snapshotChunk must get through within the stall time, on a link that files are filling.
 	snapshotChunk = 32 << 10
 	// snapshotAnswer plus a second per snapshotRate bytes is how long the
-	// follower may take to restore: raft answers after that. The connection's
-	// own idle time notices a dead follower in 2 s.
+	// follower may take to restore: raft answers after that. The connection
+	// notices a follower whose process has died.
 	snapshotAnswer = time.Minute
 	snapshotRate   = 1 << 20
 )
@@ -44,6 +44,7 @@ func (t *Transport) install(k poolKey, args *raft.InstallSnapshotRequest, resp *
 		return err
 	}
 	defer q.Abort()
+	q.Keep() // a large snapshot may outlast its connection's replacement
 	stop := context.AfterFunc(t.ctx, q.Abort)
 	defer stop()
 	s := &stream{Stream: q, key: k, r: bufio.NewReaderSize(q, readBuffer)}
@@ -111,6 +112,7 @@ func (t *Transport) serveSnapshot(_ context.Context, s *transport.Stream) {
 	defer t.wg.Done()
 	defer context.AfterFunc(t.ctx, s.Abort)()
 	defer s.Close()
+	s.Keep()
 	r := bufio.NewReaderSize(s, readBuffer)
 	_ = s.SetReadDeadline(time.Now().Add(t.cfg.Timeout))
 	typ, body, err := readFrame(r)
