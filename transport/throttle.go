@@ -23,9 +23,9 @@ const (
 	// maxFutileCuts that have not shortened the round trip show that the delay has another cause.
 	maxFutileCuts = 5
 	// growthStep is added to the rate's growth in each interval in which the queue is nearly empty.
-	growthStep = 0.02
+	growthStep = 0.01
 	// fairStepBytes is added to the rate in each interval, so that connections end up with equal parts.
-	fairStepBytes     = 4 << 10
+	fairStepBytes     = 2 << 10
 	minBytesPerSecond = 16 << 10
 
 	// throttledPieceBytes is written at a time. Smaller writes, such as keystrokes, never wait.
@@ -72,7 +72,7 @@ func (d *delayControl) grow(queue time.Duration, windowRate float64) {
 		return
 	}
 	d.growth += growthStep
-	if queue > maxQueueDelay/4 {
+	if queue > maxQueueDelay/10 {
 		d.growth = 0
 	}
 	d.limit += d.growth*d.limit + fairStepBytes
