@@ -21,6 +21,9 @@ const (
 	// reluctant once half of its bytes have moved, because they would move again.
 	earlyLag = 4
 	lateLag  = 12
+	// unfinishedFactor guesses how much longer it would have taken there. The server then gets
+	// nothing for sampleLife, even while the others have several transfers each.
+	unfinishedFactor = 8
 )
 
 var (
@@ -128,8 +131,8 @@ func (t *try) run(parent context.Context, peers *rpc.Client, transfer rpc.Transf
 	switch code := codeOf(err); {
 	case err == nil:
 		t.routes.end(t.server, sample{began, time.Since(began), t.moved()}, false)
-	case errors.Is(err, errLagging): // it was far from its end
-		t.routes.end(t.server, sample{began, 2 * time.Since(began), size}, false)
+	case errors.Is(err, errLagging):
+		t.routes.end(t.server, sample{began, unfinishedFactor * time.Since(began), size}, false)
 	default:
 		blameless := parent.Err() != nil || code == rpc.CodeInvalid || code == rpc.CodeForbidden || code == rpc.CodeNotFound
 		t.routes.end(t.server, sample{}, !blameless)
