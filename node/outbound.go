@@ -22,13 +22,13 @@ func (n *Node) buildHost() (err error) {
 	n.features.SandboxMemory = n.sandboxMemory
 	n.features.TakenMemory = n.takenMemory
 	n.features.Agent = n.agentProgram
-	n.features.Transfers.Serve(n.features.RPC, n.registry)
 	n.features.Go(n.watchDisk)
 	n.limitSandboxes()
 	if n.features.Outbound, err = n.cfg.Sandbox.dialer(); err != nil {
 		return err
 	}
 	if err = n.features.Build(features...); err == nil {
+		n.features.Transfers.Serve(n.features.RPC, n.registry)
 		n.attachGrade()
 	}
 	return err

@@ -53,8 +53,8 @@ type Host struct {
 	Peers, Bulk *rpc.Client   // to other nodes: short calls, large transfers
 	LeaderID    func() string // "" while no leader is known
 
-	// Transfers must be asked before content is moved over Bulk.
-	Transfers transfer.Node
+	// Transfers must be asked before content is moved over Bulk. Build sets it.
+	Transfers *transfer.Node
 
 	LeaderTerm func() (id string, term uint64) // on servers only
 
@@ -152,6 +152,7 @@ func (h *Host) Has(f Feature) bool {
 // Build constructs the features in order. The node calls it once.
 func (h *Host) Build(features ...Feature) error {
 	h.services = map[Feature]any{}
+	h.Transfers = new(transfer.Node)
 	for _, f := range slices.Concat(features, forTests) {
 		service, err := f.build(h)
 		if err != nil {
