@@ -198,7 +198,7 @@ func (p *sftpPeer) open(request string, fields ...any) sftpHandle {
 	if kind != sftpHandleResponse {
 		return sftpHandle{}
 	}
-	return sftpHandle{string(body[4:]), fmt.Sprint(fields)}
+	return sftpHandle{string(body[4:]), fmt.Sprint(fields...)}
 }
 
 // flush sends the queued requests at once, and returns the last response.
