@@ -76,7 +76,7 @@ func (m *Mux) serve(q *quic.Conn) {
 		_ = q.CloseWithError(codeNormal, "no such protocol")
 		return
 	}
-	c := &Conn{q: q, class: class, mux: m}
+	c := &Conn{q: q, class: class, mux: m, streams: new(streamSet)}
 	if class.Mutual() {
 		var err error
 		if c.cluster, c.peer, err = pki.Identity(cs); err != nil { // verified in the handshake

@@ -34,7 +34,7 @@ type Conn struct {
 	throttle throttle // for class Bulk
 
 	// See silence.go.
-	streams     streamSet
+	streams     *streamSet // a pointer keeps Conn comparable, as it was released
 	guarding    sync.Once
 	silent      atomic.Bool
 	spared      atomic.Bool   // without its kept streams it would have been closed

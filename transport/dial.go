@@ -170,7 +170,7 @@ func (m *Mux) dial(k dialKey) (*Conn, error) {
 	if err == nil && k.class.Mutual() {
 		err = awaitGreeting(ctx, q)
 	}
-	c := &Conn{q: q, class: k.class, cluster: cluster, peer: peer, addr: k.addr, mux: m}
+	c := &Conn{q: q, class: k.class, cluster: cluster, peer: peer, addr: k.addr, mux: m, streams: new(streamSet)}
 	if err == nil {
 		err = m.register(c)
 	}
@@ -204,7 +204,7 @@ func (m *Mux) DialPinned(ctx context.Context, addr string, class Class, pin stri
 		return nil, fmt.Errorf("dial %s by pin: %w", addr, err)
 	}
 	cluster, peer, err := pki.Identity(q.ConnectionState().TLS)
-	c := &Conn{q: q, class: class, cluster: cluster, peer: peer, addr: addr, mux: m}
+	c := &Conn{q: q, class: class, cluster: cluster, peer: peer, addr: addr, mux: m, streams: new(streamSet)}
 	if err == nil {
 		err = m.register(c)
 	}
