@@ -179,9 +179,14 @@ func (s *session) run(ctx context.Context) {
 }
 
 func (s *session) execute(ctx context.Context) (status int) {
-	result, err := s.call(ctx, client.ExecStreams{
+	streams := client.ExecStreams{
 		Stdin: s.channel, Stdout: &s.stdout, Stderr: s.channel.Stderr(), Resize: s.sizes, Controls: s.controls, Started: s.tell,
-	})
+	}
+	isSFTP := s.request.Command[0] == sandboxProgram
+	if isSFTP {
+		streams.Stdout = &sftpOutput{Writer: &s.stdout, warn: s.tell}
+	}
+	result, err := s.call(ctx, streams)
 	if errors.Is(err, errStdoutClosed) {
 		return exitBrokenPipe
 	}
@@ -193,7 +198,7 @@ func (s *session) execute(ctx context.Context) (status int) {
 	if result.Reason == "lost" {
 		return exitSSHFailed
 	}
-	if s.request.Command[0] == sandboxProgram && result.ExitCode == exitUnknownCommand {
+	if isSFTP && result.ExitCode == exitUnknownCommand {
 		s.tell("the workspace was started by a release without SFTP: upgrade its node and restart it without its processes, or use rsync or scp -O")
 	}
 	return result.ExitCode
