@@ -69,7 +69,7 @@ func workspaceCall[T any](ctx context.Context, c *Client, op string, r request, 
 		}
 		r.header.Set("Content-Type", "application/json")
 	}
-	err = c.unary(ctx, op, r, body, &out, workspaceTimeout)
+	err = c.unary(ctx, op, r, body, &out, noTimeout)
 	return out, err
 }
 

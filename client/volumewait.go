@@ -14,8 +14,6 @@ const publishPoll = 2 * time.Second
 // awaitPublishing waits for the volumes of a problem with ReasonPublishing. It returns nil
 // only if all their changes are published.
 func (c *Client) awaitPublishing(ctx context.Context, workspace string, pending *Problem) error {
-	ctx, cancel := context.WithTimeout(ctx, workspaceTimeout)
-	defer cancel()
 	reportNotice(ctx, http.Header{NoticeHeader: {"publishing the changes to its volumes takes a while"}})
 	for _, field := range pending.Errors {
 		failure, err := c.awaitVolume(ctx, field.Location)

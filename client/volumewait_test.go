@@ -1,13 +1,16 @@
 package client
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // slowPublisher deletes a workspace whose volume then goes through some states, and stays in the last.
@@ -40,6 +43,7 @@ func TestDeleteWorkspaceWaitsForItsVolumes(t *testing.T) {
 		{slowPublisher{publishing, publishing, {State: VolumePublished}}, "<nil>"},
 		{slowPublisher{publishing, {State: VolumeWriting}}, "<nil>"},
 		{slowPublisher{{State: VolumePublishing, RolledBack: true, Notice: rolledBack.Notice}, rolledBack}, "<nil>"},
+		{append(slices.Repeat(slowPublisher{publishing}, int(50*time.Minute/publishPoll)), Volume{State: VolumePublished}), "<nil>"},
 		{slowPublisher{publishing, rolledBack}, "rolled back"},
 		{slowPublisher{publishing, {State: VolumeUnpublished, Notice: "over quota"}}, "over quota"},
 		{slowPublisher{publishing, {State: VolumeUnpublished, UnsavedOn: "b"}}, "node b"},
@@ -50,7 +54,9 @@ func TestDeleteWorkspaceWaitsForItsVolumes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := fmt.Sprint(cl.DeleteWorkspace(t.Context(), "dev")); !strings.Contains(got, c.want) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			if got := fmt.Sprint(cl.DeleteWorkspace(ctx, "dev")); !strings.Contains(got, c.want) {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -132,8 +133,9 @@ type WorkspaceList struct {
 	Workspaces []Workspace `json:"workspaces"`
 }
 
-// workspaceTimeout outlasts the server's own limits on starting and saving.
-const workspaceTimeout = 20 * time.Minute
+// noTimeout is for a start or a save, which takes as long as its files need. The server
+// gives up on one that stalls, and the connection's pings find a dead server.
+const noTimeout = time.Duration(math.MaxInt64)
 
 func workspacePath(name string) string { return "/v1/workspaces/" + url.PathEscape(name) }
 
@@ -213,7 +215,7 @@ func slowCall[T any](ctx context.Context, c *Client, op, method, path string, bo
 			return nil, err
 		}
 	}
-	err = c.unary(ctx, op, req, encoded, &out, workspaceTimeout)
+	err = c.unary(ctx, op, req, encoded, &out, noTimeout)
 	return out, err
 }
 
