@@ -208,18 +208,20 @@ func showJobProgress(ctx context.Context, a *cli.App, cl *client.Client, id stri
 	if !p.On && enough == nil {
 		return cl.WaitJob(ctx, id, nil)
 	}
+	var saidAt time.Time
 	return cl.WaitJob(ctx, id, func(j *client.Job) bool {
 		a.Reached.Store(true)
 		n := j.Tasks
-		// The reason to be queued is said once, and an image's pull whenever it changes.
+		// The reason to be queued is said once, and a transfer's progress every few seconds.
 		why := ""
 		if i := slices.IndexFunc(j.Steps, func(s client.JobStep) bool { return s.Tasks.Running > 0 && s.Reason != "" }); i >= 0 {
 			why = j.Steps[i].Reason
 		} else if said == "" && n.Running == 0 && (n.Pending == n.Total || j.Steps[0].State == "running") {
 			why = j.Steps[0].Reason
 		}
-		if why != "" && why != said {
+		if why != "" && why != said && time.Since(saidAt) > 5*time.Second {
 			said = why
+			saidAt = time.Now()
 			p.Clear()
 			a.Note("job %s is waiting: %s", id, cli.Clean(why))
 		}

@@ -1,15 +1,18 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/jobs"
@@ -28,33 +31,54 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 			}
 		}
 		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
-			out.Steps[i].Reason = m.Specs.WhyQueued(&j.Plan.Steps[i].Template().Shape)
+			awaited := m.Host.State.AwaitedVolume(m.firstUnfinished(&j, i))
+			out.Steps[i].Reason = cmp.Or(awaited, m.Specs.WhyQueued(&j.Plan.Steps[i].Template().Shape))
 		}
 	}
 	for i, step := range out.Steps {
-		if step.Tasks.Running > 0 && j.Plan.Steps[i].Template().Image != nil {
-			out.Steps[i].Reason = m.pullOfStep(ctx, c, &j, i)
+		if step.Tasks.Running > 0 && movesFiles(j.Plan.Steps[i].Template()) {
+			out.Steps[i].Reason = m.transferOfStep(ctx, c, &j, i)
 			break // each costs a call to another node
 		}
 	}
 	return out
 }
 
-// pullOfStep describes the pull that a step's first unfinished task waits for, or is "".
-func (m *Manager) pullOfStep(ctx context.Context, c *pipeline.Caller, j *fsm.Job, step int) string {
+// briefTask is the age below which a transfer is not worth a mention. In a large array, one is always under way.
+const briefTask = 3 * time.Second
+
+func movesFiles(spec *fsm.Spec) bool {
+	return spec.Image != nil || len(spec.Inputs)+len(spec.Outputs)+len(spec.Shape.Volumes) > 0
+}
+
+// transferOfStep describes the transfer or pull that a step's first unfinished task waits for, or is "".
+func (m *Manager) transferOfStep(ctx context.Context, c *pipeline.Caller, j *fsm.Job, step int) string {
 	if !jobs.SeesTasks(m.Host, c, j) {
 		return ""
 	}
-	for _, t := range fsm.JobTasks(m.Host.State, fsm.StepRef{Job: j.ID, Step: step}, 0) {
-		if t.End != 0 {
-			continue
-		}
-		if v, _ := m.FindTask(ctx, j.Plan.Namespace, t.ID); v != nil && v.State == fsm.Running {
-			return images.Feature.Of(m.Host).Progress(ctx, v)
-		}
-		break
+	task, found := m.Host.State.Task(m.firstUnfinished(j, step))
+	if !found || task.State != fsm.Running {
+		return ""
 	}
-	return ""
+	if m.Host.ClusterTime().Sub(time.Unix(0, task.StartedAt)) > briefTask {
+		if waiting := attempt.StatusOf(ctx, m.Host, task).Waiting; waiting != "" {
+			return fmt.Sprintf("task %s: %s", task.ID, waiting)
+		}
+	}
+	if j.Plan.Steps[step].Template().Image == nil {
+		return ""
+	}
+	return images.Feature.Of(m.Host).Progress(ctx, task)
+}
+
+// firstUnfinished returns 0 if a step has no such task.
+func (m *Manager) firstUnfinished(j *fsm.Job, step int) fsm.TaskID {
+	for _, t := range fsm.JobTasks(m.Host.State, fsm.StepRef{Job: j.ID, Step: step}, 0) {
+		if t.End == 0 {
+			return t.ID
+		}
+	}
+	return 0
 }
 
 var indexInReason = regexp.MustCompile(`\(index (\d+)\)`)
