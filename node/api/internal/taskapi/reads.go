@@ -84,6 +84,8 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
 	} else if view.State == fsm.Running {
 		s.showStatus(ctx, view, out.Body)
+	} else if out.Body.Stopping {
+		out.Body.Waiting = attempt.StatusOf(ctx, s.host, view).Waiting
 	}
 	return out, nil
 }
