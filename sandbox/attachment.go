@@ -199,12 +199,13 @@ func (b *jailBuilder) shareAttachment(a Attachment, mapping int) error {
 	return b.share(mount, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), NoSuid: true})
 }
 
-// makeAttachmentPoints creates their mount points in a guest's root. The missing parents become the default user's.
+// makeAttachmentPoints creates their mount points in a guest's root. New directories become the
+// default user's, including the point itself, which a copy without the attachment will show.
 func (b *jailBuilder) makeAttachmentPoints(root *os.Root) error {
 	uid, gid := b.guest.onHost(b.guest.user).ids()
 	for _, a := range b.guest.spec.Attachments {
 		var missing []string
-		for dir := path.Dir(a.Target); dir != "/"; dir = path.Dir(dir) {
+		for dir := a.Target; dir != "/"; dir = path.Dir(dir) {
 			if _, err := root.Lstat(dir[1:]); errors.Is(err, fs.ErrNotExist) {
 				missing = append(missing, dir[1:])
 			}

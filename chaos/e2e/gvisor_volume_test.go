@@ -28,6 +28,10 @@ func TestGVisorSharesVolumesWithTheNativeRuntime(t *testing.T) {
 
 	m.createMachine("dev", "--user", "ann", "--volume", "data:/data:rw")
 	m.holdfast("workspace", "exec", "dev", "--user", "root", "--", "sh", "-ec", "cd /data; touch roots sevens; chmod 4700 roots; chown 7 sevens")
+	m.holdfast("workspace", "stop", "dev", "--files-only")
+	m.holdfast("workspace", "fork", "dev", "bare", "--no-volumes")
+	m.sh("bare", "touch /data/own; ls /data", "own\n")
+	m.holdfast("workspace", "delete", "bare")
 	m.holdfast("workspace", "delete", "dev")
 	run(asAnn+"/data", "cd /data; stat -c %u roots sevens log; touch log 2>/dev/null || grep -c ' /data .*nosuid' /proc/self/mountinfo", "0\n7\n1001\n1\n")
 	run("--writable --volume data:/root/.cache/x:rw", "cd /root/.cache/x; echo three >>log; echo >roots; echo >sevens", "")
