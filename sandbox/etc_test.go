@@ -74,6 +74,12 @@ func TestEtcShowsNothingClosed(t *testing.T) {
 	}
 }
 
+func TestEtcNamesUTC(t *testing.T) {
+	needRoot(t)
+	r := runtimeOf(t, Config{}, 0)
+	wantOutput(t, runSpec(t, r, shell("readlink /etc/localtime")), "/usr/share/zoneinfo/Etc/UTC\n")
+}
+
 func TestEtcFollowsTheHost(t *testing.T) {
 	needRoot(t)
 	root := rootFolder(t)

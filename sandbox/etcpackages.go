@@ -122,6 +122,12 @@ func addFile(name string, create func() error) error {
 	return create()
 }
 
+// addTimeZone names UTC, unless the operator has chosen the host's zone. R does not assume it.
+func addTimeZone(etc string) error {
+	link := filepath.Join(etc, "localtime")
+	return addFile(link, func() error { return os.Symlink("/usr/share/zoneinfo/Etc/UTC", link) })
+}
+
 func readOnlyMode(info fs.FileInfo) fs.FileMode { return 0o444 | info.Mode()&0o111 }
 
 // copyNamed copies what every user may read of the paths in Config.Etc, as far as it can.

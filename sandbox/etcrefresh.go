@@ -102,6 +102,9 @@ func (m *etcMirror) refresh() error {
 			return err
 		}
 		namedErr = copyNamed(source, next, m.class.etc)
+		if err := addTimeZone(next); err != nil {
+			return err
+		}
 		return moveChanges(next, current, isOwnEtc)
 	})
 	if err == nil {
