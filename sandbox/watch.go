@@ -214,9 +214,9 @@ func (s *Sandbox) judge(last report, err error, why EndReason, use cgroup.Usage)
 		res.Message = fmt.Sprintf("%d of its processes were killed because the machine ran out of memory", use.OOMKills)
 	case use.OOMKills > 0 && res.failed():
 		res.MemoryReached = true
-		res.blame(EndOutOfMemory, fmt.Sprintf("the kernel killed %d of its processes at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes))
+		res.blame(EndOutOfMemory, fmt.Sprintf("the kernel killed %d of its processes at the limit of %d MiB", use.OOMKills, s.limits.MemoryBytes>>20))
 	case use.OOMKills > 0:
-		res.Message = fmt.Sprintf("%d of its processes were killed at the limit of %d bytes", use.OOMKills, s.limits.MemoryBytes)
+		res.Message = fmt.Sprintf("%d of its processes were killed at the limit of %d MiB", use.OOMKills, s.limits.MemoryBytes>>20)
 	}
 	if res.failed() && full(s.scratch) { // as with memory, a command that copes with it succeeds
 		res.blame(EndDiskLimit, "it failed with its scratch directory full")
