@@ -89,7 +89,7 @@ func attempts(t *client.Task) string {
 		why = append(why, fmt.Sprintf("%d failed", t.Failures))
 	}
 	if t.Lost > 0 {
-		why = append(why, fmt.Sprintf("%d lost with their node", t.Lost))
+		why = append(why, fmt.Sprintf("%d lost", t.Lost))
 	}
 	if t.Attempt < 2 || why == nil {
 		return fmt.Sprint(t.Attempt)
