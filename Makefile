@@ -135,6 +135,7 @@ endif
 
 .PHONY: bench-gvisor
 bench-gvisor: deps build gvisor ## Measure gVisor beside runsc alone and the native runtime
+	@.ci/deps bench-gvisor
 	@TESTED_HOLDFAST=$(CURDIR)/$(BIN) .ci/gotest -tags gvisor,bench -trimpath -vet=off -count=1 -parallel 1 -timeout 30m -v -run '^TestBenchGVisor' ./chaos/e2e $(TESTFLAGS)
 
 .PHONY: interop
