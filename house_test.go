@@ -177,7 +177,7 @@ var cliParts = map[string][]string{
 	"deploy":     {"sshpool"},
 	"sftpserver": {},
 	"snakemake":  {},
-	"sshbridge":  {},
+	"sshbridge":  {"sftpserver"},
 	"sshpool":    {},
 	"taskpipe":   {},
 	"uiproxy":    {},
