@@ -7,7 +7,30 @@ type Mutant struct {
 	File string // relative to the module
 	Old  string // the exact text, there once
 	New  string
+
+	// Scenario is played with each seed, if random faults seldom reach the safeguard.
+	Scenario string
 }
+
+// cutOffWorker outlasts its lease while it runs tasks, which are replaced before it returns.
+const cutOffWorker = `
+name: cut-off-worker
+about: A busy worker is cut off, and returns.
+workload: {for: 12s, rate: 20, tasks: {long: 1}}
+schedule: [{at: 3s, fault: isolate, on: follower, for: 7s}]
+steady: {after: 3s}
+`
+
+// jumpWhileCutOff would end a lease early, at a worker that cannot be told.
+const jumpWhileCutOff = `
+name: jump-while-cut-off
+about: The leader's clock jumps ahead just after a busy worker is cut off.
+workload: {for: 8s, rate: 20, tasks: {long: 1}}
+schedule:
+  - {at: 3s, fault: isolate, on: follower, for: 4s}
+  - {at: 3100ms, fault: clock-jump, on: leader, with: {by: 30s}, for: 3s}
+steady: {after: 3s}
+`
 
 // Mutants are all of them, in the order of the table.
 func Mutants() []Mutant {
@@ -85,15 +108,15 @@ func taskMutants() []Mutant {
 			File: "node/worker/lease/keeper.go",
 			Old:  "			k.entries[w.Node] = &entry{incarnation: w.Incarnation, heard: now}\n",
 			New:  "			k.entries[w.Node] = &entry{incarnation: w.Incarnation, heard: now.Add(-k.cfg.Duration * 9 / 10)}\n"},
-		{Name: "expiry-by-wall-clock", Lost: "leases are measured by a clock that jumps",
+		{Name: "expiry-by-wall-clock", Lost: "leases are measured by a clock that jumps", Scenario: jumpWhileCutOff,
 			File: "node/worker/lease/keeper.go",
-			Old:  "	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), entries: map[fsm.NodeID]*entry{}}\n",
-			New:  "	now := cfg.Now\n	cfg.Now = func() time.Time { return now().Round(0) }\n	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), entries: map[fsm.NodeID]*entry{}}\n"},
+			Old:  "max(k.cfg.Duration-now.Sub(e.heard), ",
+			New:  "max(k.cfg.Duration-now.Round(0).Sub(e.heard), "},
 		{Name: "term-unbound", Lost: "a leader commits what it decided in an earlier term",
 			File: "node/internal/leader/leader.go",
 			Old:  "ProposeIn(termOf(ctx), ",
 			New:  "ProposeIn(0, "},
-		{Name: "replaced-attempt-thawed", Lost: "a worker that returns resumes the attempts that have been replaced",
+		{Name: "replaced-attempt-thawed", Lost: "a worker that returns resumes the attempts that have been replaced", Scenario: cutOffWorker,
 			File: "node/worker/session.go",
 			Old:  "range welcome.Superseded {\n",
 			New:  "range welcome.Superseded[:0] {\n"},

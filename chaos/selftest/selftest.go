@@ -2,6 +2,7 @@ package selftest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -47,7 +48,7 @@ func Run(ctx context.Context, o Options) ([]Finding, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := sound(ctx, o); err != nil {
+	if err := sound(ctx, o, mutants); err != nil {
 		return nil, err
 	}
 	var findings []Finding
@@ -93,16 +94,23 @@ func named(names []string) ([]Mutant, error) {
 // that what they say of mutants means nothing.
 var ErrUnsound = errors.New("a check fails without any mutant")
 
-// sound runs the product as it is with the seeds that the mutants will get.
-func sound(ctx context.Context, o Options) error {
-	f, err := try(ctx, o, Mutant{Name: "none"})
-	if err != nil {
-		return err
+// sound runs the product as it is with the seeds and scenarios that the mutants will get.
+func sound(ctx context.Context, o Options, mutants []Mutant) error {
+	tried := map[string]bool{}
+	for _, m := range mutants {
+		if tried[m.Scenario] {
+			continue
+		}
+		tried[m.Scenario] = true
+		f, err := try(ctx, o, Mutant{Name: "none", Scenario: m.Scenario})
+		if err != nil {
+			return err
+		}
+		if f.Found > 0 {
+			return fmt.Errorf("%w, in %d of %d seeds: %s: %s", ErrUnsound, f.Found, f.Seeds, f.by(), f.First)
+		}
 	}
-	if f.Found > 0 {
-		return fmt.Errorf("%w, in %d of %d seeds: %s: %s", ErrUnsound, f.Found, f.Seeds, f.by(), f.First)
-	}
-	_, _ = fmt.Fprintf(o.Out, "%-28s found in %d of %d seeds\n", "(none)", f.Found, f.Seeds)
+	_, _ = fmt.Fprintf(o.Out, "%-28s found in 0 of %d seeds\n", "(none)", o.Seeds)
 	return nil
 }
 
@@ -164,20 +172,41 @@ func try(ctx context.Context, o Options, m Mutant) (Finding, error) {
 		return f, fmt.Errorf("build mutant %s: %w", m.Name, err)
 	}
 	defer b.Close()
-	count := func(one, _ sim.Result) {
-		for _, check := range one.Broken() {
-			f.Checks[check]++
-		}
+	count := func(one, _ sim.Result) { f.count(one) }
+	if m.Scenario == "" {
+		_, err = b.Run(ctx, sim.Options{Module: o.Module, From: 1, Seeds: o.Seeds, Span: o.Span, Out: io.Discard, Each: count})
+	} else {
+		err = f.play(ctx, o, b)
 	}
-	r, err := b.Run(ctx, sim.Options{Module: o.Module, From: 1, Seeds: o.Seeds, Span: o.Span, Out: io.Discard, Each: count})
 	if err != nil {
 		return f, fmt.Errorf("run mutant %s: %w", m.Name, err)
 	}
-	f.Seeds, f.Found = r.Seeds, len(r.Failed)
-	if f.Found > 0 {
-		f.First = r.Problems[0]
-	}
 	return f, nil
+}
+
+// play runs the mutant's scenario with each seed.
+func (f *Finding) play(ctx context.Context, o Options, b sim.Binary) error {
+	for seed := range uint64(o.Seeds) {
+		one, err := b.Run(ctx, sim.Options{Module: o.Module, Seed: seed + 1, Scenario: []byte(f.Mutant.Scenario), Out: io.Discard})
+		if err != nil {
+			return err
+		}
+		f.count(one)
+	}
+	return nil
+}
+
+// count adds the result of one seed.
+func (f *Finding) count(one sim.Result) {
+	f.Seeds++
+	if len(one.Problems) == 0 {
+		return
+	}
+	f.Found++
+	f.First = cmp.Or(f.First, one.Problems[0])
+	for _, check := range one.Broken() {
+		f.Checks[check]++
+	}
 }
 
 // mostNamed keeps a line of the table readable: a lost vote shows everywhere.
