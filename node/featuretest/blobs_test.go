@@ -213,7 +213,7 @@ func TestBlobs(t *testing.T) {
 
 	t.Run("uploading replaces lost content", func(t *testing.T) {
 		for _, file := range blobFiles(n, "blobs") {
-			secretOK(t, os.Remove(file))
+			secretOK(t, os.RemoveAll(file)) // the node may just have removed one of the deleted job
 		}
 		if _, err := c.OpenBlob(ctx, b); !client.IsNotFound(err) {
 			t.Errorf("reading lost content: %v", err)
