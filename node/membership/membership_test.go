@@ -158,6 +158,7 @@ func TestGoodbyeIsNoDeath(t *testing.T) {
 	for _, id := range []string{"b", "c", "d"} {
 		n := w.start(t, id)
 		poll.True(t, "a sees "+id, func() bool { return a.Alive(id) })
+		poll.True(t, id+" has somebody to say goodbye to", func() bool { return n.Alive("a") })
 		a.dead.Delete(id) // it may have been silent for a moment
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		if err := n.Close(ctx); err != nil {
