@@ -34,7 +34,7 @@ func TestGVisorSharesVolumesWithTheNativeRuntime(t *testing.T) {
 	m.holdfast("workspace", "delete", "bare")
 	m.holdfast("workspace", "delete", "dev")
 	run(asAnn+"/data", "cd /data; stat -c %u roots sevens log; touch log 2>/dev/null || grep -c ' /data .*nosuid' /proc/self/mountinfo", "0\n7\n1001\n1\n")
-	run("--writable --volume data:/root/.cache/x:rw", "cd /root/.cache/x; echo three >>log; echo >roots; echo >sevens", "")
+	run("--writable --volume data:/root/store/x:rw", "cd /root/store/x; echo three >>log; echo >roots; echo >sevens", "")
 	run("--volume data:/data", "cat /data/log; grep -c ' /data .*nosuid' /proc/self/mountinfo", "one\ntwo\nthree\n1\n")
 }
 
