@@ -31,7 +31,7 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 			}
 		}
 		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
-			awaited := m.Host.State.AwaitedVolume(m.firstUnfinished(&j, i))
+			awaited := m.volumeOfStep(c, &j, i)
 			out.Steps[i].Reason = cmp.Or(awaited, m.Specs.WhyQueued(&j.Plan.Steps[i].Template().Shape))
 		}
 	}
@@ -42,6 +42,14 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 		}
 	}
 	return out
+}
+
+// volumeOfStep describes the volume that a step's first unfinished task waits for, or is "".
+func (m *Manager) volumeOfStep(c *pipeline.Caller, j *fsm.Job, step int) string {
+	if len(j.Plan.Steps[step].Template().Shape.Volumes) == 0 || !jobs.SeesTasks(m.Host, c, j) {
+		return ""
+	}
+	return m.Host.State.AwaitedVolume(m.firstUnfinished(j, step))
 }
 
 // briefTask is the age below which a transfer is not worth a mention. In a large array, one is always under way.
