@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.7.0"
+const thisRelease = "0.8.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -37,6 +37,7 @@ var addedFields = map[string][]string{
 		"batch", "build_mounts", "default_max_cpu_millis", "deny_addresses", "forget", "image_only", "max_cpu_ceiling_millis",
 		"max_cpu_millis", "max_priority", "part", "volumes",
 	},
+	"0.7.0": {"checkpoint", "close_stdout", "default_lost_after", "dismiss", "no_volumes", "ssh", "terminal_modes"},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
