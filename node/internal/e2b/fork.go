@@ -59,6 +59,14 @@ func (c *call) fork(ctx context.Context) (any, error) {
 	for _, l := range c.launchForks(ctx, source, options, headers, body.Count) {
 		results = append(results, c.awaitFork(ctx, l, Pass(source) != ""))
 	}
+	if ctx.Err() != nil { // nobody learns the IDs of those that were ready in time
+		for _, result := range results {
+			if result.Sandbox != nil {
+				discard(ctx, c.API, result.Sandbox.ID)
+			}
+		}
+		return nil, ctx.Err()
+	}
 	return results, nil
 }
 
