@@ -12,6 +12,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/egress"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/workspace"
 )
@@ -116,35 +117,54 @@ func (c *call) create(ctx context.Context) (any, error) {
 	if err := n.check(); err != nil {
 		return nil, err
 	}
-	headers, err := n.Network.Rules.headers()
-	if err != nil {
-		return nil, err
-	}
 	n.TemplateID = cmp.Or(n.TemplateID, "base")
-	req, public, err := c.Template(ctx, templateID(n.TemplateID), func(req *client.WorkspaceRequest) error {
-		c.Defaults(req)
-		return n.apply(req)
-	})
+	key := c.r.Header.Get("Idempotency-Key")
+	id := newID(c.Caller.Namespace, c.Caller.Principal+" "+cmp.Or(key, rand.Text()))
+	if key != "" {
+		return c.createOnce(ctx, id, &n)
+	}
+	plan, err := c.plan(ctx, id, &n)
 	if err != nil {
 		return nil, err
 	}
-	key := c.r.Header.Get("Idempotency-Key")
-	req.Name = newID(c.Caller.Namespace, c.Caller.Principal+" "+cmp.Or(key, rand.Text()))
-	creating, cancel := lingering(ctx)
-	defer cancel()
-	w, err := c.withHeaders(creating, req.Name, headers, func() (*client.Workspace, error) { return c.API.CreateWorkspace(creating, req) })
-	if key != "" && client.IsConflict(err) { // a repetition, if it exists
-		if earlier, missing := c.API.Workspace(ctx, req.Name); missing == nil && earlier.Owner == c.Caller.Principal {
-			return c.open(ctx, earlier)
-		}
-	}
-	if err == nil {
-		w, err = c.awaitNew(ctx, w, req.Spec, *cmp.Or(n.Network.AllowPublicTraffic, &public))
-	}
+	w, err := c.launch(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
 	return c.openNew(ctx, w)
+}
+
+// sandboxPlan is all that a new sandbox is made from.
+type sandboxPlan struct {
+	client.WorkspaceRequest
+	headers egress.Headers
+	public  bool
+}
+
+func (c *call) plan(ctx context.Context, id string, n *newSandbox) (sandboxPlan, error) {
+	headers, err := n.Network.Rules.headers()
+	if err != nil {
+		return sandboxPlan{}, err
+	}
+	req, public, err := c.Template(ctx, templateID(n.TemplateID), func(req *client.WorkspaceRequest) error {
+		c.Defaults(req)
+		return n.apply(req)
+	})
+	req.Name = id
+	return sandboxPlan{req, headers, *cmp.Or(n.Network.AllowPublicTraffic, &public)}, err
+}
+
+// launch creates a sandbox, and returns once it is ready or has been deleted again.
+func (c *call) launch(ctx context.Context, plan sandboxPlan) (*client.Workspace, error) {
+	creating, cancel := lingering(ctx)
+	defer cancel()
+	w, err := c.withHeaders(creating, plan.Name, plan.headers, func() (*client.Workspace, error) {
+		return c.API.CreateWorkspace(creating, plan.WorkspaceRequest)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c.awaitNew(ctx, w, plan.Spec, plan.public)
 }
 
 // openNew deletes a new sandbox for which there are no tokens, since nobody learns its ID.

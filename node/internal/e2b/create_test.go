@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path"
 	"strings"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
 )
 
@@ -33,15 +36,33 @@ func (r *rig) allowCreation(created func(name string)) map[string]client.Workspa
 		return req, false, err
 	}
 	r.handle("POST /v1/workspaces", func(req *http.Request) any {
-		name := bodyOf[client.WorkspaceRequest](req).Name
+		body := bodyOf[client.WorkspaceRequest](req)
+		name := body.Name
 		if _, taken := existing[name]; taken {
 			return conflict
 		}
-		existing[name] = client.Workspace{Name: name, Owner: r.request.Caller.Principal, State: "queued"}
+		existing[name] = client.Workspace{Name: name, Owner: r.request.Caller.Principal, State: "queued", Labels: body.Labels, OnDeadline: body.OnDeadline}
 		created(name)
 		return existing[name]
 	})
-	r.handle("GET /v1/workspaces/{name}", func(req *http.Request) any { return existing[req.PathValue("name")] })
+	r.handle("GET /v1/workspaces/{name}", func(req *http.Request) any {
+		if w, ok := existing[req.PathValue("name")]; ok {
+			return w
+		}
+		return notFound
+	})
+	r.service.host.Propose = func(_ context.Context, _ string, _ fsm.CommandType, body any) (fsm.Result, error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		update := body.(fsm.UpdateWorkspace)
+		w := existing[path.Base(update.Key)]
+		w.Labels = new(client.WorkspaceLabels(display.Labels(update.Options.Labels)))
+		if !*update.Options.Delete {
+			w.OnDeadline = "stop"
+		}
+		existing[w.Name] = w
+		return fsm.Result{}, nil
+	}
 	r.handle("DELETE /v1/workspaces/{name}", func(req *http.Request) any {
 		if req.Context().Err() == nil {
 			delete(existing, req.PathValue("name"))
@@ -130,5 +151,25 @@ func TestSandboxWithoutTokensIsDeleted(t *testing.T) {
 		if len(existing) > 0 {
 			t.Errorf("%s: a sandbox is left whose ID nobody has learned", route)
 		}
+	}
+}
+
+func TestCallerWhoHangsUpLeavesNoForks(t *testing.T) {
+	r := newRig(t)
+	ctx, hangUp := context.WithCancel(t.Context())
+	defer hangUp()
+	count := 0
+	existing := r.allowCreation(func(name string) {
+		if count++; count == 2 { // the first is ready by the time that this one is awaited
+			r.handle("GET /v1/workspaces/"+name+"/wait", func(*http.Request) any {
+				hangUp()
+				return conflict
+			})
+		}
+	})
+	r.handle("POST /v1/workspaces/box/saves", func(*http.Request) any { return client.WorkspaceSave{} })
+	r.serve("", newRequest(ctx, "POST /sandboxes/box/fork", strings.NewReader(`{"count":2}`)))
+	if count != 2 || len(existing) > 0 {
+		t.Errorf("%d of %d forks are left, after the calls %q", len(existing), count, r.calls)
 	}
 }

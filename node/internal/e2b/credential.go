@@ -105,15 +105,24 @@ func (s *Service) Identify(r *http.Request) (_ Credential, err error) {
 func (s *Service) openToken(sealed string) (Credential, bool) { return s.openFor(tokenPurpose, sealed) }
 
 func (s *Service) openFor(purpose, sealed string) (cred Credential, ok bool) {
-	keyID, encoded, _ := strings.Cut(sealed, ".")
-	data, _ := base64.RawURLEncoding.DecodeString(encoded) // what is not whole does not open
-	plaintext, err := s.keys.Open(fsm.Sealed{KeyID: keyID, Data: data}, purpose)
-	ok = err == nil && json.Unmarshal(plaintext, &cred) == nil
+	plaintext, ok := s.openText(purpose, sealed)
+	ok = ok && json.Unmarshal(plaintext, &cred) == nil
 	return cred, ok
 }
 
 func (s *Service) sealFor(ctx context.Context, purpose string, cred Credential) (string, error) {
 	plaintext, _ := json.Marshal(cred) // only strings, numbers and booleans
+	return s.sealText(ctx, purpose, plaintext)
+}
+
+func (s *Service) openText(purpose, sealed string) (plaintext []byte, ok bool) {
+	keyID, encoded, _ := strings.Cut(sealed, ".")
+	data, _ := base64.RawURLEncoding.DecodeString(encoded) // what is not whole does not open
+	plaintext, err := s.keys.Open(fsm.Sealed{KeyID: keyID, Data: data}, purpose)
+	return plaintext, err == nil
+}
+
+func (s *Service) sealText(ctx context.Context, purpose string, plaintext []byte) (string, error) {
 	sealed, err := s.keys.Seal(ctx, plaintext, purpose)
 	return sealed.KeyID + "." + base64.RawURLEncoding.EncodeToString(sealed.Data), err
 }
