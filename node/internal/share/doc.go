@@ -6,6 +6,9 @@
 // keep asking end up with equal parts. Lasting claims stop at two thirds, so that a
 // namespace's open streams leave space for its own commands.
 //
+// A few namespaces together can fill a Pool. One that holds nothing and waits then gets a
+// single small claim beyond the capacity, at most one such namespace each second.
+//
 // Memory and disk are used without asking. Holdings says which namespace is over its
 // share, and which gives way when they run out.
 //

@@ -11,6 +11,14 @@ import (
 // MaxWait is how long a request waits for its turn, unless its caller has a reason for less.
 const MaxWait = time.Minute
 
+const (
+	// stuckTime is how long namespaces that hold nothing wait before one of them is served
+	// beyond the capacity. While turns end faster than that, the capacity holds.
+	stuckTime = time.Second
+	// overdraftPart of the capacity is the largest claim that is served beyond it.
+	overdraftPart = 32
+)
+
 // Claim asks for a part of a Pool.
 type Claim struct {
 	Namespace string
@@ -48,6 +56,8 @@ type Pool struct {
 	used     int64
 	held     map[string]int64        // by namespace, without zeros
 	waiting  map[queueKey]*list.List // of *waiter, oldest first; without empty lists
+	// newcomerServed is when a namespace that held nothing last got a claim that it had waited for.
+	newcomerServed time.Time
 }
 
 // queueKey separates lasting claims, so that one that waits holds up no brief one.
@@ -99,13 +109,7 @@ func (p *Pool) Take(ctx context.Context, c Claim, wait time.Duration) (release f
 	place := p.waiting[key].PushBack(w)
 
 	p.mu.Unlock()
-	timer := time.NewTimer(wait)
-	select {
-	case <-w.granted:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	timer.Stop()
+	p.await(ctx, w, wait)
 	p.mu.Lock()
 
 	select {
@@ -119,6 +123,39 @@ func (p *Pool) Take(ctx context.Context, c Claim, wait time.Duration) (release f
 		return nil, err
 	}
 	return nil, p.full(c)
+}
+
+// await returns once a claim is granted or its wait has ended.
+func (p *Pool) await(ctx context.Context, w *waiter, wait time.Duration) {
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	stuck := time.NewTicker(stuckTime)
+	defer stuck.Stop()
+	for {
+		select {
+		case <-stuck.C:
+			p.overdraw(w)
+		case <-w.granted:
+			return
+		case <-timer.C:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// overdraw grants the first claim of a namespace that holds nothing although the pool is
+// full, because the other namespaces could keep theirs for as long as they like.
+func (p *Pool) overdraw(w *waiter) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	queue := p.waiting[queueKey{w.Namespace, w.Lasting}]
+	first := queue != nil && queue.Front().Value == w && p.held[w.Namespace] == 0
+	small := w.amount() <= max(p.capacity/overdraftPart, 1)
+	if first && small && time.Since(p.newcomerServed) >= stuckTime {
+		p.serve(w)
+	}
 }
 
 func (p *Pool) release(c Claim) {
@@ -167,9 +204,17 @@ func (p *Pool) grant() {
 		if next == nil {
 			return
 		}
-		key := queueKey{next.Namespace, next.Lasting}
-		p.dequeue(key, p.waiting[key].Front())
-		p.add(next.Namespace, next.amount())
-		close(next.granted)
+		p.serve(next)
 	}
+}
+
+// serve grants the claim at the front of a queue.
+func (p *Pool) serve(w *waiter) {
+	if p.held[w.Namespace] == 0 {
+		p.newcomerServed = time.Now()
+	}
+	key := queueKey{w.Namespace, w.Lasting}
+	p.dequeue(key, p.waiting[key].Front())
+	p.add(w.Namespace, w.amount())
+	close(w.granted)
 }

@@ -163,3 +163,50 @@ func TestBufferIsChargedAsItGrows(t *testing.T) {
 		t.Errorf("a closed account holds %d", p.Used())
 	}
 }
+
+// guards P10
+func TestNamespaceThatHoldsNothingGetsATurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("transfers", 32)
+		for _, namespace := range []string{"a", "b", "c"} {
+			fill(p, Claim{Namespace: namespace})
+		}
+		began := time.Now()
+		var waiting sync.WaitGroup
+		for _, namespace := range []string{"d", "e", "f"} {
+			waiting.Go(func() {
+				if _, err := p.Take(t.Context(), Claim{Namespace: namespace}, MaxWait); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		waiting.Wait()
+		if p.Used() != 35 || time.Since(began) != 3*stuckTime {
+			t.Errorf("%d are held after %v, want 35 after three waits", p.Used(), time.Since(began))
+		}
+		for _, c := range []Claim{{Namespace: "a"}, {Namespace: "d"}, {Namespace: "large", Amount: 2}} {
+			if _, err := p.Take(t.Context(), c, MaxWait); err == nil {
+				t.Errorf("%+v was granted beyond the capacity", c)
+			}
+		}
+	})
+}
+
+func TestCapacityHoldsWhileTurnsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("saves", 4)
+		var saving sync.WaitGroup
+		for i := range 100 {
+			saving.Go(func() {
+				release, err := p.Take(t.Context(), Claim{Namespace: string(rune('A' + i))}, MaxWait)
+				if err != nil || p.Used() > 4 {
+					t.Errorf("%d are held: %v", p.Used(), err)
+					return
+				}
+				time.Sleep(stuckTime / 2)
+				release()
+			})
+		}
+		saving.Wait()
+	})
+}
