@@ -35,6 +35,10 @@ type Blob struct {
 	// Small marks outputs or logs below the minimum charge. They are charged by size,
 	// because their row leaves the state when their task does.
 	Small bool `cbor:"40,keyasint,omitempty"`
+
+	// Withdrawn marks a version of a volume that was deleted, replaced or restored. Only a
+	// volume that still has it gives access to it, until somebody stores its content again.
+	Withdrawn bool `cbor:"29,keyasint,omitempty"`
 }
 
 // Key returns the blob's key in Blobs.
@@ -153,13 +157,16 @@ type PutBlob struct {
 }
 
 func (c *PutBlob) validate() error {
-	if b := c.Blob; !ValidDigest(b.Digest) || b.Size < 0 || len(b.Parts)%digestBytes != 0 || (b.Object == "") == (len(b.Parts) == 0) || b.Small {
+	if b := c.Blob; !ValidDigest(b.Digest) || b.Size < 0 || len(b.Parts)%digestBytes != 0 || (b.Object == "") == (len(b.Parts) == 0) || b.Small || b.Withdrawn {
 		return errors.New("a blob needs a digest, and either an object or parts")
 	}
 	return nil
 }
 
 func (c *PutBlob) featureLevel() uint32 {
+	if c.Blob.Withdrawn {
+		return WithdrawalLevel
+	}
 	if c.Blob.Namespace == ClusterBlobs {
 		return MemoryLevel
 	}
@@ -197,6 +204,7 @@ func putBlob(tx *Tx, c *PutBlob) Result {
 		b.Small = old.Small
 	}
 	b.UsedAt = tx.Now()
+	b.Withdrawn = false
 	Blobs.Put(tx, b)
 	if b.Namespace == ClusterBlobs {
 		return Result{}

@@ -172,7 +172,7 @@ var CmdDeleteVolume = DefineCommand(193, "delete_volume", VolumeLevel, func(tx *
 	}
 	Volumes.Delete(tx, v.Key())
 	for _, digest := range v.Blobs() {
-		expireSave(tx, digest, Blob{Namespace: v.Namespace})
+		releaseVersion(tx, digest, Blob{Namespace: v.Namespace})
 	}
 	for _, n := range tx.nodeOrder { // any of them may have unpacked it
 		tx.sweepCopies(n.id)

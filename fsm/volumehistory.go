@@ -38,14 +38,14 @@ func (v Volume) Blobs() []string {
 // retireVersion moves the latest version, which next is about to replace, to the history.
 func (m *machine) retireVersion(v *Volume, next Blob) {
 	if m.cluster.Level < VolumeHistoryLevel || v.Blob == "" {
-		expireSave(m, v.Blob, next)
+		releaseVersion(m, v.Blob, next)
 		return
 	}
 	old, _ := FindBlob(m, v.Namespace, v.Blob)
 	v.History = append(slices.Clone(v.History), EarlierVersion{v.Version, v.Blob, v.UpdatedAt, v.UpdatedBy, m.now, next.Size < old.Size/2})
 	if len(v.History) > maxEarlierVersions {
 		i := leastMissed(v.History, m.now)
-		expireSave(m, v.History[i].Blob, next)
+		releaseVersion(m, v.History[i].Blob, next)
 		v.History = slices.Delete(v.History, i, i+1)
 	}
 }
@@ -86,7 +86,7 @@ var CmdTrimVolumeHistory = DefineCommand(136, "trim_volume_history", VolumeHisto
 			if earlier.ReplacedAt > c.ReplacedBy {
 				kept = append(kept, earlier)
 			} else {
-				expireSave(tx, earlier.Blob, latest)
+				releaseVersion(tx, earlier.Blob, latest)
 			}
 		}
 		if len(kept) < len(v.History) {

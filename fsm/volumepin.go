@@ -168,6 +168,7 @@ func (m *machine) unpinVolumes(namespace, user string) {
 	VolumePins.Delete(m, pin.key())
 	for _, version := range pin.Versions {
 		if v, _ := version.Ref.Find(m); v.Blob != version.Blob {
+			withdrawBlob(m, namespace, version.Blob)
 			expireBlob(m, namespace+"/"+version.Blob)
 		}
 	}

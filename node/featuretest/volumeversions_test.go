@@ -1,13 +1,16 @@
 package featuretest
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 	"holdfast/fsm"
 )
 
@@ -98,4 +101,29 @@ func TestVolumeDigestGivesNoAccess(t *testing.T) {
 		volumeRefused(t, err, refusal)
 		accessMust(blobRead(n.Admin.OpenBlob(ctx, client.Blob{Digest: digest, Size: b.Size})))(t)
 	}
+}
+
+// guards P7
+func TestDeletingAVolumeOpensNothing(t *testing.T) {
+	n := volumeNode(t)
+	ctx, state := t.Context(), secretHost(n).State
+	stranger := n.Client(t, n.Token(t, "submitter"))
+	volumeWrite(t, n.Admin, "f", "private")
+	v, _ := fsm.FindVolume(state, fsm.DefaultNamespace, "data")
+	stored, _ := fsm.FindBlob(state, v.Namespace, v.Blob)
+	version := client.Blob{Digest: stored.Digest, Size: stored.Size}
+	content := accessMust(blobRead(n.Admin.OpenBlob(ctx, version)))(t)
+	secretOK(t, n.Admin.DeleteVolume(ctx, "data"))
+
+	announced := client.ChunkList{Chunks: []blob.Chunk{blob.ChunkOf(content)}}
+	unknown := errors.New("the stranger has only the digest")
+	err := stranger.UploadChunks(ctx, nil, announced, func(context.Context, blob.Chunk) ([]byte, error) { return nil, unknown })
+	volumeRefused(t, err, unknown.Error())
+	_, err = blobRead(stranger.OpenBlob(ctx, version))
+	volumeRefused(t, err, "has been deleted")
+	_, err = stranger.Submit(ctx, client.TaskSpec{Command: []string{"cat"}, StdinBlob: version.Digest})
+	volumeRefused(t, err, "has been deleted")
+
+	accessMust(stranger.Upload(ctx, nil, blob.Bytes(content)))(t)
+	blobExpect(t, stranger, version, content)
 }

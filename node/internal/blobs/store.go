@@ -160,7 +160,9 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 				continue
 			}
 			seen[c.Digest] = true
-			if b, _ := fsm.Blobs.Get(view, namespace+"/"+c.Digest); b.Object != "" {
+			if b, _ := fsm.Blobs.Get(view, namespace+"/"+c.Digest); b.Withdrawn {
+				missing = append(missing, c.Digest) // knowing its digest is not enough
+			} else if b.Object != "" {
 				known = append(known, b)
 			} else {
 				missing = append(missing, c.Digest)
@@ -272,8 +274,10 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	b := fsm.Blob{Namespace: namespace, Digest: digest, Size: int64(len(data)), Object: rand.Text()}
 	old, known := fsm.Blobs.Get(s.host.State, b.Key())
 	if known {
-		if lost, err := s.renew(ctx, []fsm.Blob{old}); err != nil || len(lost) == 0 {
+		if lost, err := s.renew(ctx, []fsm.Blob{old}); err != nil {
 			return err
+		} else if len(lost) == 0 {
+			return s.reinstate(ctx, old)
 		}
 	} else if err := s.MakeSpace(ctx, namespace, b.Charge()); err != nil {
 		return err
@@ -306,6 +310,16 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	}
 	s.host.Transfers.StoredBytes.Add(b.Size)
 	return s.followVoters(ctx, voters, b.Key(), data)
+}
+
+// reinstate makes a withdrawn chunk an ordinary one, for a caller who has shown its content.
+func (s *Store) reinstate(ctx context.Context, b fsm.Blob) error {
+	if !b.Withdrawn {
+		return nil
+	}
+	b.Withdrawn = false
+	b.Small = false // a proposal may not set it, and the row keeps its own
+	return s.proposeBlob(ctx, fsm.PutBlob{Blob: b})
 }
 
 func (s *Store) record(ctx context.Context, b fsm.Blob, replaces string, commit commitFunc) error {

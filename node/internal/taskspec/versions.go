@@ -15,6 +15,7 @@ const emptyTarBytes = 1024
 // DigestGuard keeps a caller who names a blob by its digest from getting a volume's files.
 type DigestGuard struct {
 	state   fsm.View
+	prefix  string // of the namespace's keys
 	pipe    *pipeline.Pipeline
 	caller  *pipeline.Caller
 	volumes map[string][]*fsm.Volume // by the digests of their versions
@@ -22,8 +23,8 @@ type DigestGuard struct {
 
 // GuardDigests returns the guard for one request.
 func GuardDigests(state fsm.Reader, pipe *pipeline.Pipeline, c *pipeline.Caller) DigestGuard {
-	g := DigestGuard{state.View(), pipe, c, map[string][]*fsm.Volume{}}
 	prefix := fsm.NamespaceName(c.Namespace) + "/"
+	g := DigestGuard{state.View(), prefix, pipe, c, map[string][]*fsm.Volume{}}
 	for v := range fsm.Volumes.Scan(g.state, prefix, "") {
 		for _, digest := range v.Blobs() {
 			g.volumes[digest] = append(g.volumes[digest], &v)
@@ -39,15 +40,18 @@ func GuardDigests(state fsm.Reader, pipe *pipeline.Pipeline, c *pipeline.Caller)
 	return g
 }
 
-// Check refuses a digest that is a version only of volumes which the caller may not read.
+// Check refuses a digest that is a version only of volumes which the caller may not read,
+// or that no volume has any more.
 func (g DigestGuard) Check(digests ...string) error {
 	readable := func(v *fsm.Volume) bool { return CheckVolume(g.pipe, g.caller, ReadVolume, *v) == nil }
 	for _, digest := range digests {
 		owners := g.volumes[digest]
-		if len(owners) == 0 || slices.ContainsFunc(owners, readable) {
-			continue
-		}
-		if b, _ := fsm.FindBlob(g.state, owners[0].Namespace, digest); b.Size > emptyTarBytes {
+		b, _ := fsm.Blobs.Get(g.state, g.prefix+digest)
+		switch {
+		case b.Size <= emptyTarBytes:
+		case len(owners) == 0 && b.Withdrawn:
+			return pipeline.Errorf(client.CodeNotFound, "blob %s has been deleted: upload it again", digest)
+		case len(owners) > 0 && !slices.ContainsFunc(owners, readable):
 			return pipeline.Errorf(client.CodeForbidden, "blob %s has the files of a volume that you may not read: ask its owner to share it", digest)
 		}
 	}

@@ -1,0 +1,39 @@
+package fsm
+
+// WithdrawalLevel is the feature level of Blob.Withdrawn.
+const WithdrawalLevel = 8
+
+// withdrawBlob marks a version that a volume or a pin lets go of. Its row stays until the
+// next collection, and nothing else would then say that its content is private.
+func withdrawBlob(tx *Tx, namespace, digest string) {
+	b, ok := Blobs.Get(tx, namespace+"/"+digest)
+	if ok && tx.cluster.Level >= WithdrawalLevel {
+		b.Withdrawn = true
+		Blobs.Put(tx, b)
+	}
+}
+
+// releaseVersion ends a volume's hold on a version. The chunks of next stay.
+func releaseVersion(tx *Tx, digest string, next Blob) {
+	withdrawBlob(tx, next.Namespace, digest)
+	expireSave(tx, digest, next)
+}
+
+// A restore keeps the blobs of both states, but only some of the rows that made them private.
+func init() {
+	OnRestore(func(tx *Tx, own, backup View) error {
+		for _, view := range []View{own, backup} {
+			for v := range Volumes.Scan(view, "", "") {
+				for _, digest := range v.Blobs() {
+					withdrawBlob(tx, v.Namespace, digest)
+				}
+			}
+			for _, pin := range append(VolumePins.List(view, ""), MemoryVolumes.List(view, "")...) {
+				for _, version := range pin.Versions {
+					withdrawBlob(tx, pin.Namespace, version.Blob)
+				}
+			}
+		}
+		return nil
+	})
+}
