@@ -22,11 +22,15 @@ func (instant) Start(context.Context, worker.Run, io.Writer, io.Writer) (worker.
 
 func (instant) Extend(time.Time) {}
 
+func (instant) NewDeadline(*fsm.Spec) worker.Deadline { return over{} }
+
 type over struct{}
 
 func (over) Wait() worker.Exit  { return worker.Exit{Reason: fsm.EndExit} }
 func (over) Stop(time.Duration) {}
 func (over) Kill()              {}
+func (over) Set(time.Time)      {}
+func (over) Suspends() bool     { return true }
 
 // lifeBatch is how many tasks one submission holds.
 const lifeBatch = 100

@@ -137,12 +137,8 @@ func blame(err error) error {
 	return err
 }
 
-// Extend keeps the sandboxes alive with the lease. When this process is
-// stopped and cannot kill them, they end by themselves, before anybody else is
-// given their tasks.
-func (e executor) Extend(until time.Time) {
-	e.runtime.ExtendTo(until.Add(e.late).UnixNano()) // both read CLOCK_BOOTTIME
-}
+// Extend is never called, because each sandbox has its own deadline: see NewDeadline.
+func (executor) Extend(time.Time) {}
 
 type running struct {
 	sandbox.Instance

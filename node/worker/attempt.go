@@ -235,8 +235,7 @@ func (w *Worker) unqueue(a *attempt) {
 
 // startWaiting starts, in order of arrival, whatever fits. The caller holds mu.
 func (w *Worker) startWaiting() {
-	// Just after an outage, the executor might let a new attempt outlive the lease.
-	if !w.leased() || w.held.After(w.until) {
+	if !w.leased() {
 		return
 	}
 	left := w.queue[:0]
@@ -258,7 +257,7 @@ func (w *Worker) startWaiting() {
 		}
 		w.live[a.key.Task] = a
 		a.leases = w.leases
-		w.admitDeadline(a)
+		w.giveDeadline(a)
 		w.metrics.running.Inc()
 		ctx, cancel := context.WithCancel(w.ctx)
 		a.cancel = cancel
@@ -425,10 +424,6 @@ func (w *Worker) began(a *attempt, sandbox Sandbox) {
 	a.sandbox = sandbox
 	a.beganAt = w.clockOf(a)
 	w.failing = time.Time{}
-	if a.deadline == nil && !w.leased() && !w.survives(a) && a.forced == fsm.EndNone {
-		// The deadline passed while it started and the fence has not woken yet.
-		a.forced = fsm.EndLost
-	}
 	if a.forced != fsm.EndNone {
 		a.signal()
 		return

@@ -98,7 +98,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Executor starts sandboxes.
+// Executor starts sandboxes. It should also be a Suspender; otherwise its attempts are
+// killed when the lease ends, whatever they would tolerate.
 type Executor interface {
 	// Start starts an attempt's command and returns. When ctx ends first it
 	// returns an error and leaves nothing running. The error becomes the
@@ -109,11 +110,13 @@ type Executor interface {
 	// a dead-man's handle can kill by itself when this process hangs. It is a
 	// moment of Config.Now and no duration: the process may hang between the
 	// decision and the call, and a duration would count from its return. It must
-	// not block.
+	// not block. The worker calls it only if the executor is no Suspender.
 	Extend(until time.Time)
 }
 
 // Outlaster is an Executor whose dead-man's handle can wait for longer than Extend says.
+//
+// Deprecated: The worker does not call it. Implement Suspender.
 type Outlaster interface {
 	// Outlast tells until when every attempt may run without another renewal. It replaces
 	// the earlier moment, also by an earlier one, and must be in force before the next Start
@@ -138,7 +141,7 @@ type Run struct {
 	// closed when that is whole; nil if the spec does not want it kept.
 	Files io.WriteCloser
 	Batch *Batch // nil outside a batch
-	// Deadline is nil unless the executor is a Suspender.
+	// Deadline is from the executor's NewDeadline.
 	Deadline Deadline
 
 	worker  *Worker // nil in tests of an Executor

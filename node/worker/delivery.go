@@ -38,7 +38,7 @@ func (r Run) MayRetry() bool {
 	inTime := r.KeepsFor() > 0
 	r.worker.mu.Lock()
 	defer r.worker.mu.Unlock()
-	outage := r.attempt.deadline != nil && r.worker.hadOutage(r.attempt)
+	outage := r.worker.hadOutage(r.attempt)
 	r.attempt.keeping = true
 	return !r.attempt.unwanted && (inTime || outage)
 }

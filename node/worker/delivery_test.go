@@ -23,7 +23,8 @@ func TestResultIsRetriedForItsTolerance(t *testing.T) {
 	} {
 		now := time.Now()
 		a := &attempt{tolerance: (&fsm.Shape{LostAfter: c.lostAfter}).Tolerance(), beganAt: now.Add(-c.ran)}
-		run := Run{worker: &Worker{cfg: Config{Now: func() time.Time { return now }}}, attempt: a}
+		leased := &Worker{cfg: Config{Now: func() time.Time { return now }}, until: now.Add(3 * fsm.MaxLostAfter)}
+		run := Run{worker: leased, attempt: a}
 		run.StopTimeout()
 		for _, reason := range c.ends {
 			a.end(reason, true)

@@ -18,7 +18,7 @@
 // An attempt with an extension (fsm.Tolerance) stops that much later. Nothing
 // starts without a lease.
 //
-// With a Suspender, to stop is to be frozen. The next Welcome either confirms the
+// To stop is to be frozen. The next Welcome either confirms the
 // attempt, which goes on, or supersedes it, and it is killed while still frozen.
 // What cannot be frozen is killed and reports EndLost, whatever its sandbox says.
 //
@@ -30,9 +30,7 @@
 //
 // What a fenced worker cannot do for itself: while its whole process is
 // stopped (SIGSTOP) or starved, nobody looks at the deadline. The executor
-// must bring its own dead-man's handle for that. A Suspender has one for each
-// sandbox. Any other has one for all: Executor.Extend feeds it, and
-// Outlaster lets it wait as long as the least tolerant attempt allows.
+// must bring its own dead-man's handle for that, one for each sandbox: see Deadline.
 //
 // # Capacity
 //

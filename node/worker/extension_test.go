@@ -46,9 +46,6 @@ func TestLostAfterIsPerAttempt(t *testing.T) {
 		wantAttempts(t, c, fsm.Running, ids, 2, 1, 1)
 		time.Sleep(12 * time.Second)
 		wantAttempts(t, c, fsm.Running, ids, 2, 2, 1)
-		if left := time.Until(c.Nodes[2].Executor.Until()); left <= 0 || left >= simLease {
-			t.Errorf("the sandboxes' deadline is in %v, want within a lease", left)
-		}
 		c.Lead(1)
 		c.Depose(0)
 		time.Sleep(10 * time.Second)
@@ -65,13 +62,9 @@ func TestOldAttemptSurvivesLossOfQuorum(t *testing.T) {
 	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, 0, time.Second)
 		time.Sleep(100 * time.Second)
-		c.Cut(0)
-		c.Depose(0)
-		time.Sleep(7 * time.Second)
-		c.Heal(0)
-		c.Lead(1)
+		loseQuorum(t, c, 7*time.Second, 1)
 		time.Sleep(5 * time.Second)
-		wantAttempts(t, c, fsm.Running, ids, 1, 2)
+		wantAttempts(t, c, fsm.Running, ids, 1, 1)
 		c.Cut(2)
 		time.Sleep(13 * time.Second)
 		wantAttempts(t, c, fsm.Running, ids[:1], 2)
@@ -144,7 +137,7 @@ func TestRemovalWaitsForSupersededAttemptsWithExtensions(t *testing.T) {
 func TestExtendedAttemptsNeverOverlap(t *testing.T) {
 	for seed := range uint64(8) {
 		random := rand.New(rand.NewPCG(seed, 2))
-		simulate(t, workertest.Config{Script: forever(400 * time.Millisecond), Suspend: seed >= 4}, func(t *testing.T, c *workertest.Cluster) {
+		simulate(t, workertest.Config{Script: eitherKind(seed >= 4, forever(400*time.Millisecond))}, func(t *testing.T, c *workertest.Cluster) {
 			ids := onLastNode(c, 0, 0, 4*time.Second, 7*time.Second, 12*time.Second)
 			pause := func() { time.Sleep(time.Duration(random.IntN(8000)) * time.Millisecond) }
 			leader := 0
@@ -169,22 +162,11 @@ func TestExtendedAttemptsNeverOverlap(t *testing.T) {
 	}
 }
 
-// guards P3: a pause of the worker's process is tolerated only as long as every attempt allows.
-func TestLeastTolerantAttemptBoundsAPause(t *testing.T) {
-	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
-		left := func() time.Duration { return time.Until(c.Nodes[2].Executor.OutlastsUntil()) }
-		onLastNode(c, time.Minute, time.Hour)
-		time.Sleep(2 * simLease)
-		if got := left(); got < time.Minute-simLease || got >= time.Minute {
-			t.Errorf("the sandboxes outlast %v, want almost a minute", got)
-		}
-		for _, n := range c.Nodes[:2] {
-			c.Do(c.Leader(), fsm.CmdDrainNode, fsm.DrainNode{Node: n.ID, Drain: true})
-		}
-		c.Submit(1, fsm.Shape{CPUMillis: 500}, 0)
-		c.Await(time.Second, "all run", func() bool { return c.Book.Live() == 3 })
-		if got := left(); got > 0 {
-			t.Errorf("with a young task, the sandboxes outlast %v", got)
-		}
+func TestAttemptThatCannotBeFrozenIsLostInAnOutage(t *testing.T) {
+	simulate(t, workertest.Config{Script: unfrozen(forever(0))}, func(t *testing.T, c *workertest.Cluster) {
+		ids := onLastNode(c, time.Minute, time.Second)
+		loseQuorum(t, c, 7*time.Second, 1)
+		time.Sleep(5 * time.Second)
+		wantAttempts(t, c, fsm.Running, ids, 1, 2)
 	})
 }

@@ -20,12 +20,7 @@ func (w *Worker) extend(sent time.Time, leaseTime int64) {
 		began := !w.leased()
 		w.until = until
 		w.granted, w.leaseTime = until, leaseTime
-		if w.suspender != nil {
-			w.renewDeadlines()
-		} else {
-			w.hold(until)
-			w.outlast(w.firstDeadline())
-		}
+		w.renewDeadlines()
 		if began { // otherwise the watch finds the new end when it looks at the old one
 			poke(w.watchFence)
 			w.leases++
@@ -63,9 +58,6 @@ func (w *Worker) fenceIfDue() time.Duration {
 		return left // nothing could go on for too long; an assignment wakes the watch
 	}
 	if left > 0 {
-		if left < w.lease/sessionParts { // early, so that a late timer costs no extended attempt
-			w.holdExtended()
-		}
 		return min(left, max(w.lease/fenceParts, time.Millisecond))
 	}
 	w.dropLease()
@@ -82,7 +74,6 @@ func (w *Worker) loseAll(why string) {
 	defer w.mu.Unlock()
 	w.dropLease()
 	w.endQueued(fsm.EndLost)
-	w.outlast(time.Time{})
 	for _, a := range w.live {
 		a.lose(why)
 	}
@@ -94,9 +85,6 @@ func (w *Worker) dropLease() {
 	if w.session != nil {
 		w.session.close()
 		w.session = nil
-	}
-	if w.suspender == nil { // they would hold back the deadline that all sandboxes share
-		w.endQueued(fsm.EndLost)
 	}
 }
 

@@ -25,23 +25,42 @@ func forever(dies time.Duration) func(protocol.Key) workertest.Script {
 	return func(protocol.Key) workertest.Script { return workertest.Script{Runs: 100 * time.Hour, Dies: dies} }
 }
 
+type scripts = func(protocol.Key) workertest.Script
+
+// unfrozen makes attempts that are killed at their deadline.
+func unfrozen(of scripts) scripts {
+	return func(k protocol.Key) workertest.Script {
+		script := of(k)
+		script.NoFreeze = true
+		return script
+	}
+}
+
+func eitherKind(freezes bool, of scripts) scripts {
+	if freezes {
+		return of
+	}
+	return unfrozen(of)
+}
+
 // guards P3: a worker that is cut off at any moment between two renewals has
-// killed everything before the leader gives its tasks away.
-func TestCutOffWorkerKillsFirst(t *testing.T) {
-	for offset := range 12 {
-		simulate(t, workertest.Config{Script: forever(400 * time.Millisecond)}, func(t *testing.T, c *workertest.Cluster) {
+// frozen or killed everything before the leader gives its tasks away.
+func TestCutOffWorkerStopsFirst(t *testing.T) {
+	for i := range 24 {
+		offset, freezes := i/2, i%2 == 0
+		simulate(t, workertest.Config{Script: eitherKind(freezes, forever(400*time.Millisecond))}, func(t *testing.T, c *workertest.Cluster) {
 			first := c.Submit(24, fsm.Shape{CPUMillis: 500}, 0) // fills all three
 			c.Await(time.Second, "all run", func() bool { return c.Book.Live() == 24 })
 			time.Sleep(time.Duration(offset) * 50 * time.Millisecond)
 			c.Cut(2)
 			cut := time.Now()
-			c.Await(5*time.Second, "the cut-off worker killed its own", func() bool { return c.Nodes[2].Worker.Running() == 0 })
-			killed := time.Since(cut)
+			c.Await(5*time.Second, "the cut-off worker stopped its own", func() bool { return c.Book.Live() == 16 })
+			stopped := time.Since(cut)
 			if lost := c.Leader().State.Running("node-2"); len(lost) != 8 {
-				t.Errorf("when the last attempt died the leader had already given away %d of 8", 8-len(lost))
+				t.Errorf("when the last attempt stopped the leader had already given away %d of 8", 8-len(lost))
 			}
 			c.Await(5*time.Second, "the leader declared it lost", func() bool { return len(c.Leader().State.Running("node-2")) == 0 })
-			t.Logf("offset %d: killed after %v, given away after %v", offset, killed, time.Since(cut))
+			t.Logf("offset %d: stopped after %v, given away after %v", offset, stopped, time.Since(cut))
 			c.Heal(2)
 			c.Await(5*time.Second, "it is back and works", func() bool { return len(c.Leader().State.Running("node-2")) == 8 && c.Book.Live() == 24 })
 			if v, _ := c.Leader().State.Task(first); v.State != fsm.Running {
@@ -54,7 +73,7 @@ func TestCutOffWorkerKillsFirst(t *testing.T) {
 // guards P3: timers stand still while the machine sleeps, the lease does not.
 // What was assigned to a worker that had nothing to watch is watched too.
 func TestFenceAfterASleep(t *testing.T) {
-	play(t, forever(0), func(t *testing.T, l *leader) {
+	play(t, unfrozen(forever(0)), func(t *testing.T, l *leader) {
 		l.accept()
 		l.welcome()
 		time.Sleep(simLease / 8) // the worker idles: it looks at nothing before the lease's end
@@ -77,6 +96,7 @@ func TestDeadMansHandleEndsWithTheLease(t *testing.T) {
 		play(t, forever(0), func(t *testing.T, l *leader) {
 			l.accept()
 			l.welcome()
+			l.assign(key(1, 1))
 			renew, ok := (<-l.in).(*protocol.Renew)
 			if !ok {
 				t.Fatal("the worker does not renew")
@@ -125,7 +145,7 @@ func TestDeposedLeaderCannotExtend(t *testing.T) {
 		c.Isolate(old, c.Nodes[2])
 		c.Lead(1)
 		begin := time.Now()
-		c.Await(4*time.Second, "the worker of the deposed leader killed its own", func() bool { return c.Nodes[2].Worker.Running() == 0 })
+		c.Await(4*time.Second, "the workers of the deposed leader froze their own", func() bool { return c.Book.Live() == 8 })
 		if since := time.Since(begin); since >= simLease {
 			t.Errorf("it took %v, the new leader waits %v", since, simLease)
 		}
@@ -136,7 +156,7 @@ func TestDeposedLeaderCannotExtend(t *testing.T) {
 // guards P3: what a fenced attempt still says does not count as a success.
 func TestFencedAttemptsReportLost(t *testing.T) {
 	script := func(protocol.Key) workertest.Script {
-		return workertest.Script{Runs: 2700 * time.Millisecond, Dies: 300 * time.Millisecond, Exit: worker.Exit{Reason: fsm.EndExit}}
+		return workertest.Script{Runs: 2700 * time.Millisecond, Dies: 300 * time.Millisecond, Exit: worker.Exit{Reason: fsm.EndExit}, NoFreeze: true}
 	}
 	simulate(t, workertest.Config{Nodes: 2, Script: script}, func(t *testing.T, c *workertest.Cluster) {
 		first := c.Submit(16, fsm.Shape{CPUMillis: 500}, 0)

@@ -203,7 +203,7 @@ func (w *Worker) renewed(s *session, seq uint64, leaseTime int64) {
 	if w.session != s {
 		return
 	}
-	if w.suspender != nil && !w.leased() {
+	if !w.leased() {
 		s.close() // only a Welcome says which attempts may be thawed
 		return
 	}

@@ -47,11 +47,16 @@ func (l *leader) clock() time.Time {
 // play runs a worker against a scripted leader, in a bubble.
 func play(t *testing.T, script func(protocol.Key) workertest.Script, f func(t *testing.T, l *leader)) {
 	t.Helper()
+	playWith(t, func(e *workertest.Executor) worker.Executor { return e }, script, f)
+}
+
+func playWith(t *testing.T, wrap func(*workertest.Executor) worker.Executor, script scripts, f func(t *testing.T, l *leader)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &leader{t: t, streams: make(chan io.ReadWriteCloser), ended: make(chan error, 1), cpu: 600}
 		l.exec = &workertest.Executor{Node: "n", Book: workertest.NewBook(), Script: script}
 		l.w = worker.New(worker.Config{Node: "n", Incarnation: 7, Capacity: worker.Capacity{CPUMillis: 1000, MemoryBytes: 1000},
-			Executor: l.exec, Outputs: workertest.Outputs{},
+			Executor: wrap(l.exec), Outputs: workertest.Outputs{},
 			Now:      l.clock,
 			Register: func(context.Context) error { l.registers.Add(1); return nil },
 			Connect: func(ctx context.Context) (io.ReadWriteCloser, error) {

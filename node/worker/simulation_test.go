@@ -139,9 +139,9 @@ func TestChaos(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		runs := func(k protocol.Key) workertest.Script {
 			return workertest.Script{Runs: time.Duration(k.Task%7) * 300 * time.Millisecond, Exit: worker.Exit{Reason: fsm.EndExit},
-				Dies: time.Duration(k.Task%5) * 100 * time.Millisecond, Stubborn: k.Task%3 == 0}
+				Dies: time.Duration(k.Task%5) * 100 * time.Millisecond, Stubborn: k.Task%3 == 0, NoFreeze: k.Task%2 == 0}
 		}
-		simulate(t, workertest.Config{Nodes: 5, Script: runs, Suspend: seed%2 == 1}, func(t *testing.T, c *workertest.Cluster) {
+		simulate(t, workertest.Config{Nodes: 5, Script: runs}, func(t *testing.T, c *workertest.Cluster) {
 			first := c.Submit(1000, fsm.Shape{CPUMillis: 500, RetryLimit: 100}, time.Second)
 			down, cut := -1, -1
 			for range 40 {

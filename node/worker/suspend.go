@@ -23,7 +23,15 @@ type Deadline interface {
 	Suspends() bool
 }
 
-// suspension is the part of a running attempt that only a Suspender gives it. Worker.mu guards it.
+// plainExecutor adapts an Executor that is no Suspender. Its one deadline for all
+// sandboxes is the end of the lease, so its attempts get no extension.
+type plainExecutor struct{ Executor }
+
+func (p plainExecutor) NewDeadline(*fsm.Spec) Deadline { return p }
+func (p plainExecutor) Set(until time.Time)            { p.Extend(until) }
+func (plainExecutor) Suspends() bool                   { return false }
+
+// suspension is what a running attempt knows of its deadline. Worker.mu guards it.
 type suspension struct {
 	deadline     Deadline
 	until        time.Time     // what deadline was last told
@@ -51,7 +59,7 @@ func (w *Worker) giveDeadline(a *attempt) {
 
 // enforceDeadline catches up with the executor, which has stopped an attempt that is past its deadline.
 func (w *Worker) enforceDeadline(a *attempt) {
-	if a.deadline == nil || a.killed() {
+	if a.killed() {
 		return
 	}
 	overdue := w.cfg.Now().Sub(a.until)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/worker"
 	"holdfast/node/worker/workertest"
 )
 
@@ -24,7 +25,7 @@ func loseQuorum(t *testing.T, c *workertest.Cluster, outage time.Duration, still
 
 // guards P3
 func TestOutageSuspendsEachAttemptAtItsOwnTime(t *testing.T) {
-	simulate(t, workertest.Config{Script: succeed(4 * time.Minute), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
+	simulate(t, workertest.Config{Script: succeed(4 * time.Minute)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, 0, time.Minute, time.Hour)
 		loseQuorum(t, c, 3*time.Minute, 1)
 		time.Sleep(4 * time.Minute)
@@ -36,7 +37,7 @@ func TestOutageSuspendsEachAttemptAtItsOwnTime(t *testing.T) {
 }
 
 func TestSuspendedTimeIsNotRunTime(t *testing.T) {
-	simulate(t, workertest.Config{Script: forever(0), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
+	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := []fsm.TaskID{c.Submit(1, fsm.Shape{CPUMillis: 500, RunTimeout: 20 * time.Second}, 0)}
 		c.Await(time.Second, "it runs", func() bool { return c.Book.Live() == 1 })
 		loseQuorum(t, c, 2*fsm.RunTimeoutGrace, 0)
@@ -49,7 +50,7 @@ func TestSuspendedTimeIsNotRunTime(t *testing.T) {
 
 // guards P3: the book takes a thaw beside the next attempt for an overlap.
 func TestReplacedAttemptIsNeverThawed(t *testing.T) {
-	simulate(t, workertest.Config{Script: forever(time.Second), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
+	simulate(t, workertest.Config{Script: forever(time.Second)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, 0, 0)
 		c.Cut(2)
 		time.Sleep(2 * simLease)
@@ -70,7 +71,7 @@ func TestReplacedAttemptIsNeverThawed(t *testing.T) {
 }
 
 func TestWorkersGetTimeToReturnAfterAnOutage(t *testing.T) {
-	simulate(t, workertest.Config{Script: forever(0), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
+	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, 0)
 		next := c.Nodes[1].Keeper
 		next.LeaderChanged(true)
@@ -90,7 +91,7 @@ func TestWorkersGetTimeToReturnAfterAnOutage(t *testing.T) {
 }
 
 func TestRerunToleratesMore(t *testing.T) {
-	simulate(t, workertest.Config{Script: forever(0), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
+	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, 0)
 		c.Do(c.Leader(), fsm.CmdDrainNode, fsm.DrainNode{Node: "node-0", Drain: true})
 		c.Cut(2)
@@ -108,7 +109,7 @@ func TestRerunToleratesMore(t *testing.T) {
 }
 
 func TestDeclaringANodeDeadEndsTheWait(t *testing.T) {
-	simulate(t, workertest.Config{Script: forever(0), Suspend: true}, func(t *testing.T, c *workertest.Cluster) {
+	simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
 		ids := onLastNode(c, time.Hour)
 		c.Cut(2)
 		c.Crash(2)
@@ -122,6 +123,23 @@ func TestDeclaringANodeDeadEndsTheWait(t *testing.T) {
 		time.Sleep(simLease)
 		if note, _ := fsm.NodeNotes.Get(c.Leader().State, "node-2"); note.Dead {
 			t.Error("the node has come back, and still counts as dead")
+		}
+	})
+}
+
+// guards P3
+func TestExecutorThatIsNoSuspenderKillsAtTheLeasesEnd(t *testing.T) {
+	plain := func(e *workertest.Executor) worker.Executor { return struct{ worker.Executor }{e} }
+	playWith(t, plain, forever(0), func(t *testing.T, l *leader) {
+		l.accept()
+		l.welcome()
+		l.assign(key(1, 1))
+		if left := time.Until(l.exec.Until()); left <= 0 || left >= simLease {
+			t.Errorf("the executor's deadline is in %v, want within a lease", left)
+		}
+		time.Sleep(simLease)
+		if l.exec.Book.Started() != 1 || l.w.Running() != 0 {
+			t.Errorf("%d attempts started, and %d outlived the lease", l.exec.Book.Started(), l.w.Running())
 		}
 	})
 }

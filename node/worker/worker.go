@@ -19,7 +19,7 @@ type Worker struct {
 	group   sync.WaitGroup // one per running attempt
 	metrics metrics
 
-	suspender Suspender // the executor, if it is one
+	suspender Suspender // the executor, or a plainExecutor around it
 
 	reportReady chan struct{} // capacity 1: something to report
 	watchFence  chan struct{} // capacity 1: the fence has something to watch
@@ -34,9 +34,6 @@ type Worker struct {
 	granted   time.Time       // until, kept when the lease is lost: extensions count from here
 	leaseTime int64           // the state's time that came with granted
 	leases    uint64          // counts the times that a lease began
-	held      time.Time       // the executor's deadline
-
-	outlastUntil time.Time // what the executor was last told; see Outlaster
 
 	lease       time.Duration // as the last Welcome said
 	draining    bool
@@ -54,7 +51,10 @@ type Worker struct {
 // New makes a Worker that does nothing until Run.
 func New(cfg Config) *Worker {
 	cfg = cfg.withDefaults()
-	suspender, _ := cfg.Executor.(Suspender)
+	suspender, suspends := cfg.Executor.(Suspender)
+	if !suspends {
+		suspender = plainExecutor{cfg.Executor}
+	}
 	return &Worker{
 		cfg: cfg, suspender: suspender, metrics: newMetrics(cfg.Registerer),
 		reportReady: make(chan struct{}, 1), watchFence: make(chan struct{}, 1), newLeader: make(chan struct{}, 1),

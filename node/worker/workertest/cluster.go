@@ -43,7 +43,7 @@ type Config struct {
 	Scheduler func(Leader) Scheduler
 	// MayBeRemoved lets workers end with worker.ErrRemoved.
 	MayBeRemoved bool
-	// Suspend makes each node's executor a Suspender.
+	// Deprecated: Every executor suspends. See Script.NoFreeze.
 	Suspend bool
 }
 
@@ -254,13 +254,9 @@ func (c *Cluster) Start(i int) {
 	n.run++
 	incarnation := n.run
 	n.Executor = &Executor{Node: n.ID, Book: c.Book, Script: c.cfg.Script}
-	var executor worker.Executor = n.Executor
-	if c.cfg.Suspend {
-		executor = Suspender{n.Executor}
-	}
 	w := worker.New(worker.Config{Node: n.ID, Incarnation: incarnation, Capacity: c.cfg.Capacity, Connect: n.connect,
 		Register: func(ctx context.Context) error { return n.register(ctx, incarnation) },
-		Executor: executor, Outputs: Outputs{}})
+		Executor: n.Executor, Outputs: Outputs{}})
 	ctx, cancel := context.WithCancel(c.ctx)
 	c.mu.Lock()
 	n.Worker, n.crash = w, cancel

@@ -89,12 +89,14 @@ type Script struct {
 	Dies      time.Duration
 	Stubborn  bool
 	StartFail error
+	NoFreeze  bool // it is killed at its deadline, like a task that writes to the host
 }
 
 // ErrCrashed is what a start gets in a process that has crashed.
 var ErrCrashed = errors.New("this process has crashed")
 
-// Executor is a worker.Executor that runs scripts.
+// Executor is a worker.Executor and a worker.Suspender that runs scripts. It freezes each at
+// its own deadline, and a frozen one is not live in the Book.
 type Executor struct {
 	Node   fsm.NodeID
 	Book   *Book
@@ -108,7 +110,9 @@ type Executor struct {
 	outlast time.Time
 }
 
-// Outlast implements worker.Outlaster.
+// Outlast records a moment.
+//
+// Deprecated: The worker does not call it.
 func (e *Executor) Outlast(until time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -116,20 +120,22 @@ func (e *Executor) Outlast(until time.Time) {
 }
 
 // OutlastsUntil is the moment of the last Outlast.
+//
+// Deprecated: The worker does not call Outlast.
 func (e *Executor) OutlastsUntil() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.outlast
 }
 
-// Extend records the last extension.
+// Extend records the last deadline that a sandbox was given.
 func (e *Executor) Extend(until time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.until = until
 }
 
-// Until is when a dead-man's handle would end the sandboxes.
+// Until is the last deadline that a sandbox was given.
 func (e *Executor) Until() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -161,6 +167,9 @@ func (e *Executor) Start(ctx context.Context, run worker.Run, stdout, _ io.Write
 	e.mu.Unlock()
 	_, _ = fmt.Fprintf(stdout, "%s/%d\n", run.Key.Task, run.Key.Attempt)
 	p.arm(script.Runs, script.Exit)
+	if d, ok := run.Deadline.(*deadline); ok {
+		d.watch(p)
+	}
 	return p, nil
 }
 

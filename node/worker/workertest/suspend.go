@@ -10,36 +10,46 @@ import (
 	"holdfast/node/worker"
 )
 
-// Suspender is an Executor that freezes each script at its own deadline. A frozen one is not live in the Book.
+// Suspender is its Executor.
+//
+// Deprecated: Use Executor.
 type Suspender struct{ *Executor }
 
 // NewDeadline implements worker.Suspender.
-func (Suspender) NewDeadline(*fsm.Spec) worker.Deadline { return &deadline{} }
+func (s Suspender) NewDeadline(spec *fsm.Spec) worker.Deadline { return s.Executor.NewDeadline(spec) }
 
 // Start begins a script.
 func (s Suspender) Start(ctx context.Context, run worker.Run, stdout, stderr io.Writer) (worker.Sandbox, error) {
-	sandbox, err := s.Executor.Start(ctx, run, stdout, stderr)
-	if err != nil {
-		return nil, err
-	}
-	d := run.Deadline.(*deadline)
-	d.mu.Lock()
-	d.process = sandbox.(*process)
-	d.mu.Unlock()
-	d.enforce()
-	return sandbox, nil
+	return s.Executor.Start(ctx, run, stdout, stderr)
 }
 
+// NewDeadline implements worker.Suspender.
+func (e *Executor) NewDeadline(*fsm.Spec) worker.Deadline { return &deadline{executor: e} }
+
 type deadline struct {
+	executor *Executor
+
 	mu      sync.Mutex
 	until   time.Time
 	timer   *time.Timer
 	process *process
 }
 
-func (*deadline) Suspends() bool { return true }
+func (d *deadline) watch(p *process) {
+	d.mu.Lock()
+	d.process = p
+	d.mu.Unlock()
+	d.enforce()
+}
+
+func (d *deadline) Suspends() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.process == nil || !d.process.script.NoFreeze
+}
 
 func (d *deadline) Set(until time.Time) {
+	d.executor.Extend(until)
 	d.mu.Lock()
 	d.until = until
 	if d.timer != nil {
@@ -53,7 +63,7 @@ func (d *deadline) Set(until time.Time) {
 func (d *deadline) enforce() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.process != nil {
+	if d.process != nil && !d.process.script.NoFreeze {
 		d.process.setFrozen(!time.Now().Before(d.until))
 	}
 }
