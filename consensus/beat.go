@@ -20,6 +20,9 @@ func (l *link) heartbeat(rpc raft.RPC, short func(raft.RPC)) {
 	if l.beat(rpc, short) {
 		return
 	}
+	if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		l.noteLeader(request)
+	}
 	select {
 	case l.consumer <- rpc:
 	case <-l.stop:

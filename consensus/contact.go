@@ -41,6 +41,7 @@ type contact struct {
 	seq    uint64    // when the answered request was sent
 	sentAt time.Time // the same as a time
 	last   uint64    // last index in its log
+	sent   uint64    // last index of the latest entries sent to it
 
 	vouching vouching
 }

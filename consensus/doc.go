@@ -22,6 +22,8 @@
 //     on it, although it is replicated earlier: see overlap, with the proof.
 //   - An entry that the state machine refuses stops this node. It is never
 //     skipped.
+//   - A leader whose disk stalls resigns if the others can elect, and returns as a
+//     follower: see stall.go.
 //   - Every wait on the library ends: with the group's end at the latest.
 //
 // # Goroutines

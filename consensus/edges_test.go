@@ -185,7 +185,7 @@ func (s *stuckLogs) hang() (release func()) {
 }
 
 // guards P12: the heartbeats of a leader whose disk hangs keep it in office;
-// Abandon must end that. Fails when it does not cut the link.
+// Abandon must end that even so. Fails when it does not cut the link.
 func TestAbandonALeaderWhoseDiskHangs(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		disks := map[string]*stuckLogs{}

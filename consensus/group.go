@@ -43,6 +43,7 @@ type Group struct {
 	proposing  sync.WaitGroup
 	dead       chan struct{} // closed when raft is gone or given up: frees all futures
 	deadOnce   sync.Once
+	inFlight   releaser // frees the proposer's future: with dead, or after a stall
 	fatalOnce  sync.Once
 	closeOnce  sync.Once
 	closeErr   error
@@ -65,6 +66,7 @@ func Open(cfg Config) (*Group, error) {
 		configuring:  make(chan struct{}, 1),
 		restoring:    make(chan struct{}, 1),
 		dead:         make(chan struct{}),
+		inFlight:     releaser{c: make(chan struct{})},
 	}
 	g.overlap = newOverlap(&g.cfg, g.dead, g.Abandon)
 	g.applier = &applier{
@@ -90,7 +92,7 @@ func Open(cfg Config) (*Group, error) {
 	g.reader = &reader{g: g, wake: make(chan struct{}, 1)}
 	g.failover = newFailoverDriver(g)
 	g.link.ahead, g.link.yield = g.failover.ahead, g.failover.yield
-	g.leadership = &leadership{g: g}
+	g.leadership = &leadership{g: g, stalled: make(chan struct{}, 1)}
 	g.leadership.info.Store(&LeaderInfo{})
 	g.link.leads = func(term uint64) bool { return g.inOffice(term) == nil }
 	if !cfg.Autopilot.Disabled {
@@ -127,7 +129,7 @@ func (g *Group) newProposer() *proposer {
 	p.lastStamp = g.cfg.LastStamp
 	p.leader, p.metrics = g.notLeader, g.metrics
 	p.apply = func(entry []byte, term uint64) raft.ApplyFuture {
-		return releasable(g.raft.ApplyLog(raft.Log{Data: entry, Extensions: bind(term)}, 0), g.dead)
+		return releasable(g.raft.ApplyLog(raft.Log{Data: entry, Extensions: bind(term)}, enqueueTimeout), g.inFlight.channel())
 	}
 	p.stuck, p.onStuck = g.transferStuckAfter(), func() { g.Abandon(ErrTransferStuck) }
 	return p
@@ -242,13 +244,19 @@ func (g *Group) Shutdown() error {
 		case <-time.After(g.drainTime()):
 			g.closeErr = fmt.Errorf("consensus: raft did not stop in %v: is the disk stuck?", g.drainTime())
 		}
-		g.deadOnce.Do(func() { close(g.dead) })
+		g.releaseFutures()
 		g.link.close()
 		g.applier.applied.fail(ErrStopped)
 		<-drained
 		g.background.Wait()
 	})
 	return g.closeErr
+}
+
+// releaseFutures ends every wait on the library.
+func (g *Group) releaseFutures() {
+	g.deadOnce.Do(func() { close(g.dead) })
+	g.inFlight.end()
 }
 
 // restoreGrace is how long Shutdown waits for a user's restore that is under

@@ -35,7 +35,8 @@ type leadership struct {
 	info   atomic.Pointer[LeaderInfo]
 	office atomic.Pointer[office] // nil when not in office or not leader
 
-	current *office // owned by run
+	current *office       // owned by run
+	stalled chan struct{} // capacity 1: see DiskStalled
 
 	mu       sync.Mutex
 	duties   []func(ctx context.Context, term uint64) // guarded by mu
@@ -71,6 +72,12 @@ func (l *leadership) run(ctx context.Context, events <-chan raft.Observation) {
 			if s, ok := e.Data.(raft.RaftState); ok && s == raft.Candidate {
 				l.g.metrics.elections.WithLabelValues(l.g.link.takeCause()).Inc()
 			}
+		case <-l.stalled:
+			l.resign()
+			l.look(ctx)
+			if l.current == nil {
+				l.g.inFlight.release()
+			}
 		case <-tick.C:
 		case <-ctx.Done():
 			l.leave()
@@ -83,8 +90,12 @@ func (l *leadership) run(ctx context.Context, events <-chan raft.Observation) {
 func (l *leadership) look(ctx context.Context) {
 	r := l.g.raft
 	term := r.CurrentTerm()
-	leads := r.State() == raft.Leader && r.CurrentTerm() == term
+	leads := r.State() == raft.Leader && r.CurrentTerm() == term && term > l.g.link.resigned.Load()
 	addr, id := r.LeaderWithID()
+	if heard := l.g.link.newLeader.Load(); heard != nil && heard.Term > term {
+		leads = false
+		term, addr, id = heard.Term, raft.ServerAddress(heard.Addr), raft.ServerID(heard.ID)
+	}
 
 	if l.current != nil && (!leads || l.current.term != term) {
 		l.leave()
@@ -94,6 +105,7 @@ func (l *leadership) look(ctx context.Context) {
 		of.ctx, of.cancel = context.WithCancel(ctx)
 		l.current = of
 		// Before anyone is told who leads: they send what they have at once.
+		l.g.inFlight.renew()
 		l.g.proposer.open(term)
 		of.work.Go(func() { l.take(of) })
 	}

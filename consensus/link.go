@@ -55,6 +55,9 @@ type link struct {
 	pumped   sync.WaitGroup
 	cutOff   atomic.Bool
 
+	resigned  atomic.Uint64              // the latest term in which this node has resigned, see stall.go
+	newLeader atomic.Pointer[LeaderInfo] // see noteLeader
+
 	// electionCause is why the next election is started here: "" is the timer.
 	electionCause atomic.Pointer[string]
 }
@@ -134,6 +137,7 @@ func (l *link) inspect(rpc *raft.RPC) error {
 			return err
 		}
 		l.ear.heard.Add(1)
+		l.noteLeader(cmd)
 		if cmd.LeaderCommitIndex > 0 {
 			l.contacts.heard(cmd, l.applied.index.Load())
 		}
@@ -251,8 +255,14 @@ func (l *link) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *
 	if l.cutOff.Load() {
 		return errCut
 	}
+	if args.Term <= l.resigned.Load() {
+		return errResigned
+	}
 	if l.behindGap(args.Entries) {
 		return errGap
+	}
+	if n := len(args.Entries); n > 0 {
+		l.contacts.sending(string(id), args.Entries[n-1].Index)
 	}
 	// In raft's own request, which it makes anew each time: a transport may send
 	// fewer entries, and raft counts those that the request then holds.
@@ -320,6 +330,9 @@ func (l *link) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args 
 func (l *link) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if l.cutOff.Load() {
 		return errCut
+	}
+	if args.Term <= l.resigned.Load() {
+		return errResigned
 	}
 	return l.Transport.InstallSnapshot(id, target, args, resp, data)
 }

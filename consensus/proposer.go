@@ -251,6 +251,10 @@ func (p *proposer) take(buf []call) ([]call, gate, uint64) {
 // transfer ends within two election timeouts, so waiting beats refusing.
 const transferRetry = 2 * time.Millisecond
 
+// enqueueTimeout is how long an entry waits for raft's main goroutine, which may be in a
+// stalled write, before the proposer checks that this node still leads.
+const enqueueTimeout = 250 * time.Millisecond
+
 // commit appends one entry in the office of a term and waits for its results.
 func (p *proposer) commit(term uint64, cmds [][]byte) delivery {
 	if p.writable != nil {
@@ -260,18 +264,23 @@ func (p *proposer) commit(term uint64, cmds [][]byte) delivery {
 		}
 	}
 	start := p.now()
+	refusedSince := start
 	for {
 		entry := p.encode(p.stamp(), cmds)
 		f := p.apply(entry, term)
 		err := f.Error()
-		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		transferring := errors.Is(err, raft.ErrLeadershipTransferInProgress)
+		if transferring || errors.Is(err, raft.ErrEnqueueTimeout) {
 			p.mu.Lock()
 			open := p.gate == gateOpen && p.term == term
 			p.mu.Unlock()
 			if !open {
 				return delivery{err: p.leader()}
 			}
-			if p.now().Sub(start) > p.stuck {
+			if !transferring {
+				refusedSince = p.now()
+			}
+			if p.now().Sub(refusedSince) > p.stuck {
 				p.onStuck()
 				return delivery{err: ErrStopped}
 			}

@@ -108,14 +108,12 @@ func (g *Group) StepDown(ctx context.Context, reason string) error {
 }
 
 // Abandon makes this node as good as gone for its peers and then calls OnFatal:
-// the process must exit. It is what helps when the disk hangs: raft's main loop
-// then sits in a write, cannot run a transfer or a step-down, and its
-// heartbeats, which need no disk, would keep it in office for as long as the
-// disk hangs. With the connections cut the others elect, by evidence or by
-// their timers.
+// the process must exit. It is for failures that only a restart ends, such as a
+// failed write. With the connections cut the others elect, by evidence or by
+// their timers. For a write that is only late, see DiskStalled.
 func (g *Group) Abandon(reason error) {
 	g.link.cut(reason.Error())
 	g.proposer.shut(gateStopped)
-	g.deadOnce.Do(func() { close(g.dead) }) // frees who waits for a stuck write
+	g.releaseFutures()
 	g.fatal(reason)
 }

@@ -133,7 +133,7 @@ func (d *disk) write(op string, change func(*image)) error {
 	if err := d.w.net.awake(ended, d.host); err != nil {
 		return errPowerLost
 	}
-	watch := newWatch(owner, op)
+	watch := newWatch(owner)
 	defer watch.stop()
 	if op == snapshotWrite { // before it can be seen
 		owner.host.passes(atSnapshot)
@@ -273,16 +273,15 @@ func (d *disk) read(f func(*image) error) error {
 }
 
 // watch is the watchdog around one write: the node hears of it again and again
-// until it has heard enough (see node.diskStalls).
+// until it ends (see node.diskStalls).
 type watch struct {
 	mu    sync.Mutex
 	timer *time.Timer
 	over  bool
 }
 
-func newWatch(p *proc, op string) *watch {
+func newWatch(p *proc) *watch {
 	limit := p.host.w.cfg.StallLimit
-	began := time.Now()
 	wd := &watch{}
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
@@ -292,9 +291,8 @@ func newWatch(p *proc, op string) *watch {
 		if wd.over || p.ctx.Err() != nil {
 			return
 		}
-		if !p.diskStalls(op, time.Since(began)) {
-			wd.timer.Reset(limit / 8)
-		}
+		p.diskStalls()
+		wd.timer.Reset(limit / 8)
 	})
 	return wd
 }

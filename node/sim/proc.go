@@ -201,23 +201,14 @@ func (p *proc) exit() {
 	}
 }
 
-// diskStalls is node's rule for a write that takes too long, where others vote.
-func (p *proc) diskStalls(op string, elapsed time.Duration) (enough bool) {
+// diskStalls is node's rule for a write that takes too long.
+func (p *proc) diskStalls() {
 	select {
 	case <-p.grouped:
+		p.host.w.count("disk stalls")
+		p.group.DiskStalled()
 	default:
-		return false
 	}
-	if !p.group.Leader().Self && elapsed < 30*time.Second {
-		return false
-	}
-	err := fmt.Errorf("the disk has not finished one %s in %v", op, elapsed)
-	p.host.w.count("disk stalls")
-	p.host.w.group.Go(func() {
-		p.group.Abandon(err)
-		p.fail(err)
-	})
-	return true
 }
 
 func (p *proc) applied(index uint64, changes []fsm.Change) {
