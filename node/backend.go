@@ -12,6 +12,7 @@ import (
 	"holdfast/node/api"
 	"holdfast/node/forward"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/problem"
 	"holdfast/node/rpc"
 	"holdfast/transport"
 	"holdfast/transport/pki"
@@ -81,7 +82,7 @@ func apiError(err error) error {
 // ReadBarrier returns once the state may be read as the options ask.
 func (b backend) ReadBarrier(ctx context.Context, o api.ReadOptions) (api.ReadInfo, error) {
 	n, min := b.n, o.MinIndex
-	info, wait := api.ReadInfo{}, n.group.WaitApplied
+	info := api.ReadInfo{}
 	if o.Stale {
 		age, ok := n.ageWithin(ctx, o.MaxAge)
 		if o.MaxAge > 0 && (!ok || age > o.MaxAge) {
@@ -90,7 +91,6 @@ func (b backend) ReadBarrier(ctx context.Context, o api.ReadOptions) (api.ReadIn
 		if info.Age = age; !ok {
 			info.Age = -1
 		}
-		wait = n.awaitIndex
 	} else {
 		index, err := n.readIndex(ctx)
 		if err != nil {
@@ -98,7 +98,7 @@ func (b backend) ReadBarrier(ctx context.Context, o api.ReadOptions) (api.ReadIn
 		}
 		min = max(min, index)
 	}
-	if err := wait(ctx, min); err != nil {
+	if err := n.awaitIndex(ctx, min, o.Stale); err != nil {
 		return info, apiError(err)
 	}
 	info.Index = n.group.AppliedIndex()
@@ -108,9 +108,13 @@ func (b backend) ReadBarrier(ctx context.Context, o api.ReadOptions) (api.ReadIn
 // leaderPatience is longer than an election takes that has a majority.
 const leaderPatience = 1500 * time.Millisecond
 
-// awaitIndex waits until this node has applied an index. Without a leader none
-// will come: who asked is told so while he can still ask elsewhere.
-func (n *Node) awaitIndex(ctx context.Context, index uint64) error {
+// awaitIndex waits until this node has applied an index. While its disk is stalled none
+// will come, nor without a leader, which a stale read does not wait for. The caller is
+// told so in time to ask elsewhere.
+func (n *Node) awaitIndex(ctx context.Context, index uint64, stale bool) error {
+	if n.group.AppliedIndex() >= index {
+		return nil
+	}
 	var since time.Time // when there was no leader first
 	for {
 		short, cancel := context.WithTimeout(ctx, leaderPatience/10)
@@ -120,7 +124,9 @@ func (n *Node) awaitIndex(ctx context.Context, index uint64) error {
 			return err
 		}
 		switch now := n.now(); {
-		case n.group.Leader().ID != "":
+		case n.leftBehind():
+			return problem.ErrDiskStalled
+		case !stale || n.group.Leader().ID != "":
 			since = time.Time{}
 		case since.IsZero():
 			since = now

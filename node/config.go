@@ -56,7 +56,7 @@ type Config struct {
 	// Lease is how long a silent worker keeps its attempts.
 	Lease Duration `yaml:"lease"`
 	// StallLimit is how long one write of the log may take before a
-	// leader gives up its office. A follower waits longer (followerStall).
+	// leader resigns and the status reports a stall.
 	StallLimit Duration `yaml:"stall_limit"`
 	// Voters is how many nodes vote at most; odd.
 	Voters int `yaml:"voters"`

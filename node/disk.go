@@ -1,37 +1,106 @@
 package node
 
 import (
-	"fmt"
+	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"holdfast/consensus"
+	"holdfast/node/internal/selfcheck"
 )
 
-// followerStall is how long a follower, or a voter that is alone, waits for one
-// write of its log. It does no harm meanwhile, as long as others acknowledge; and
-// nodes whose disks are one slow device would all end at the leader's limit, and
-// lose their majority until somebody starts them again. Longer than any pause of
-// a disk that works, and short enough that a voter with a dead one is noticed.
-const followerStall = 30 * time.Second
+// stallPoll is how soon a node notices that a stalled write has completed.
+const stallPoll = 50 * time.Millisecond
 
-// diskStalls hears of a write of the log that takes too long, again and again
-// while it does, and says when that was enough.
-func (n *Node) diskStalls(op string, elapsed time.Duration) (enough bool) {
-	limit := time.Duration(n.cfg.StallLimit)
-	if !n.replaceable() && elapsed < followerStall {
-		if elapsed <= limit+limit/8 { // the first time
-			n.log.Warn("the disk is stalled on a log write: this node is not ready until it completes, and will exit if it leads other voters", "write", op, "elapsed", elapsed, "ends_after", followerStall)
-		}
-		return false
+var errDiskStalled = errors.New("the disk is stalled: a write has not completed")
+
+// stalls is what a node knows of writes that take too long. The node waits for them
+// however long they take, and keeps its sandboxes.
+type stalls struct {
+	noticed chan struct{} // capacity 1: wakes watchStalls
+	probe   atomic.Bool   // the self-check's write is overdue
+	ongoing atomic.Bool   // set by watchStalls
+}
+
+func (s *stalls) notice() {
+	select {
+	case s.noticed <- struct{}{}:
+	default:
 	}
-	n.abandon(fmt.Errorf("the disk has not finished a log write (%s) in %v: this node is exiting so that the cluster can continue; check the disk, then restart it", op, elapsed.Round(time.Millisecond)))
-	return true
+}
+
+// diskStalls is called repeatedly while a write of the log takes too long.
+func (n *Node) diskStalls(string, time.Duration) (enough bool) {
+	n.stalls.notice()
+	select {
+	case <-n.grouped:
+		n.group.DiskStalled()
+	default:
+	}
+	return n.ctx.Err() != nil
+}
+
+// timeProbe counts a self-check's writes as a stall if they take too long. That covers
+// nodes that are not writing to a log.
+func (n *Node) timeProbe(write func() error) error {
+	const writes = 3 // about; each may take as long as a write of the log
+	marked := make(chan struct{})
+	overdue := time.AfterFunc(writes*time.Duration(n.cfg.StallLimit), func() {
+		defer close(marked)
+		n.stalls.probe.Store(true)
+		n.stalls.notice()
+	})
+	err := write()
+	if inTime := overdue.Stop(); !inTime {
+		<-marked
+		n.stalls.probe.Store(false)
+	}
+	return err
 }
 
 // stalled reports whether a write of the log takes too long just now.
 func (n *Node) stalled() bool {
-	return n.store.LongestWrite() > time.Duration(n.cfg.StallLimit)
+	return n.store != nil && n.store.LongestWrite() > time.Duration(n.cfg.StallLimit)
+}
+
+// leftBehind reports whether this node's disk is stalled, and the cluster does not wait for it.
+func (n *Node) leftBehind() bool {
+	return n.stalls.ongoing.Load() && (n.workerOnly() || !n.leads())
+}
+
+// watchStalls puts each stall into the cluster's status, and keeps new tasks away meanwhile.
+func (n *Node) watchStalls() {
+	for {
+		select {
+		case <-n.stalls.noticed:
+		case <-n.ctx.Done():
+			return
+		}
+		if n.stalled() || n.stalls.probe.Load() {
+			n.awaitDisk()
+		}
+	}
+}
+
+func (n *Node) awaitDisk() {
+	const subject = "disk" // the self-check reports under its own, empty subject
+	began := time.Now()
+	n.log.Warn("the disk is stalled: this node waits for it, and keeps its sandboxes")
+	n.stalls.ongoing.Store(true)
+	n.outcomes.Report(selfcheck.Disk, subject, errDiskStalled)
+	for n.stalled() || n.stalls.probe.Load() {
+		n.checks.Changed() // also when this node stops leading
+		select {
+		case <-time.After(stallPoll):
+		case <-n.ctx.Done():
+			return
+		}
+	}
+	n.outcomes.Report(selfcheck.Disk, subject, nil)
+	n.stalls.ongoing.Store(false)
+	n.checks.Changed()
+	n.log.Info("the disk works again", "after", time.Since(began).Round(time.Millisecond))
 }
 
 // leads reports whether raft takes this node for the leader, in office or not.
@@ -44,8 +113,7 @@ func (n *Node) leads() bool {
 	}
 }
 
-// replaceable reports whether this node leads and another voter could do so. A
-// lone voter that ended would take the cluster with it, for a pause of its disk.
+// replaceable reports whether this node leads and another voter could do so.
 func (n *Node) replaceable() bool {
 	return n.leads() && slices.ContainsFunc(n.group.Members(), func(m consensus.Member) bool { return m.Voter && m.ID != n.id })
 }

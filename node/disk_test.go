@@ -1,19 +1,21 @@
 package node
 
 import (
-	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"holdfast/client"
 	"holdfast/consensus/storage"
+	"holdfast/fsm"
+	"holdfast/node/api"
+	"holdfast/node/internal/problem"
 )
 
 // frozen is a disk whose appends hang while the lock is held.
@@ -31,7 +33,7 @@ func (f frozen) StoreLogs(l []*raft.Log) error {
 func (f frozen) StoreLog(l *raft.Log) error { return f.StoreLogs([]*raft.Log{l}) }
 
 // guards P12: a follower whose disk hangs waits for it, not ready meanwhile; a
-// leader gives up its place.
+// leader resigns, keeps its lease, and returns as a follower.
 func TestHungDisksOfFollowerAndLeader(t *testing.T) {
 	disks := map[string]*sync.RWMutex{"a": {}, "b": {}, "c": {}}
 	nodes := threeNodesOf(t, func(c *Config) parts {
@@ -82,14 +84,55 @@ func TestHungDisksOfFollowerAndLeader(t *testing.T) {
 	follower = others[0]
 	thaw = freeze(leader)
 	submit(follower)
-	until(t, "the leader gives up its place", func() error {
-		if err := leader.Cause(); err == nil || !strings.Contains(err.Error(), "this node is exiting") {
-			return errors.Join(errors.New("it goes on"), err)
+	until(t, "the leader resigns, and knows its successor", func() error {
+		if l := leader.group.Leader(); l.Self || l.ID == "" {
+			return fmt.Errorf("its leader is %+v", l)
 		}
 		return nil
 	})
 	submit(follower)
+	awaitStall(t, follower, leader)
+	if _, err := (backend{leader}).ReadBarrier(t.Context(), api.ReadOptions{}); !errors.Is(err, problem.ErrDiskStalled) {
+		t.Errorf("a read on the stalled server: %v", err)
+	}
+	until(t, "the stall outlasts a lease", func() error {
+		if v, _ := follower.state.Node(fsm.NodeID(leader.id)); v.Lost {
+			t.Fatal("the stalled server has lost its lease")
+		}
+		if leader.store.LongestWrite() < time.Duration(leader.cfg.StallLimit+leader.cfg.Lease)+time.Second {
+			return errors.New("not yet")
+		}
+		return nil
+	})
 	thaw()
+	ready(t, leader)
+	submit(leader)
+	until(t, "the problem ends", func() error {
+		if found := leader.outcomes.Failures(); len(found) > 0 {
+			return fmt.Errorf("%+v", found)
+		}
+		return leader.Cause()
+	})
+}
+
+// awaitStall waits until a server's status names a stalled one, and does not call it down.
+func awaitStall(t *testing.T, asked, stalled *Node) {
+	t.Helper()
+	cl := socketClient(t, asked)
+	until(t, "the status names the stall", func() error {
+		status, err := cl.Cluster(t.Context())
+		if err != nil {
+			return err
+		}
+		named := slices.ContainsFunc(status.Problems, func(p client.ClusterProblem) bool {
+			return p.Code == "disk_failing" && slices.Equal(p.Subjects, []string{stalled.cfg.Name}) && strings.Contains(p.Cause, "stalled")
+		})
+		down := slices.ContainsFunc(status.Problems, func(p client.ClusterProblem) bool { return p.Code == "server_down" })
+		if !named || down {
+			return fmt.Errorf("%+v", status.Problems)
+		}
+		return nil
+	})
 }
 
 // A voter that is alone waits for its disk: nobody would go on in its place.
@@ -118,22 +161,25 @@ func TestLoneVoterWaitsForItsDisk(t *testing.T) {
 		}
 		return nil
 	})
+	awaitStall(t, n, n)
 	thaw()
 	if err := <-submitted; err != nil || n.Cause() != nil {
 		t.Errorf("%v; the node: %v", err, n.Cause())
 	}
 }
 
-// The wait of a follower ends, too.
-func TestFollowerStallEnds(t *testing.T) {
-	n := &Node{cfg: Defaults(), log: hclog.NewNullLogger(), grouped: make(chan struct{})}
-	n.ctx, n.cancel = context.WithCancelCause(t.Context())
-	for _, early := range []time.Duration{time.Duration(n.cfg.StallLimit), followerStall - 1} {
-		if n.diskStalls("store logs", early) || n.Cause() != nil {
-			t.Errorf("it ends after %v", early)
+// A node that writes no log, such as a worker, learns of a stall from its self-check.
+func TestOverdueProbeIsAStall(t *testing.T) {
+	n := &Node{cfg: Config{StallLimit: Duration(time.Millisecond)}}
+	n.stalls.noticed = make(chan struct{}, 1)
+	err := n.timeProbe(func() error {
+		<-n.stalls.noticed
+		if !n.stalls.probe.Load() {
+			return errors.New("no stall while the probe waits")
 		}
-	}
-	if !n.diskStalls("store logs", followerStall) || n.Cause() == nil {
-		t.Error("it waits for ever")
+		return nil
+	})
+	if err != nil || n.stalls.probe.Load() {
+		t.Errorf("%v; stalled afterwards: %t", err, n.stalls.probe.Load())
 	}
 }

@@ -28,7 +28,11 @@ func CheckHost(ctx context.Context, cfg SandboxConfig) error {
 
 // cannotIsolate says why this node can run no tasks now, or is nil if it can.
 func (n *Node) cannotIsolate() *sandbox.ErrCannotIsolate {
-	if err := n.checks.Err(selfcheck.Disk); err != nil {
+	err := n.checks.Err(selfcheck.Disk)
+	if n.leftBehind() {
+		err = errDiskStalled
+	}
+	if err != nil {
 		return &sandbox.ErrCannotIsolate{Ability: fsm.AbilityDataDirectory, Reason: err.Error(), Remedy: "check the disk and its mount"}
 	}
 	failure := n.checks.Err(selfcheck.Sandboxes)

@@ -99,6 +99,7 @@ type Node struct {
 	outputs    *outputs.Store
 	disk       *diskspace.Budget
 	diskAlerts diskAlerts
+	stalls     stalls
 	blobs      atomic.Pointer[blobs.Store] // for autopilot, which starts before the features
 	offer      worker.Capacity             // what the worker has, and the cluster is told
 	worker     *worker.Worker

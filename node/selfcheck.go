@@ -28,6 +28,9 @@ const (
 	diskRetry    = 3 * time.Second
 	sandboxRetry = 30 * time.Second
 	gvisorRetry  = 5 * time.Minute // on some hosts it never works
+
+	// diskProbeTimeout is longer than any pause of a disk that works.
+	diskProbeTimeout = 30 * time.Second
 )
 
 var (
@@ -49,8 +52,8 @@ type probes struct {
 
 func (p *probes) all() []selfcheck.Probe {
 	return []selfcheck.Probe{
-		{Activity: selfcheck.Disk, Try: p.disk, Every: diskProbeEvery, Retry: diskRetry, Timeout: followerStall, Vital: true},
-		{Activity: selfcheck.Records, Try: p.records, Every: diskProbeEvery, Retry: diskRetry, Timeout: followerStall},
+		{Activity: selfcheck.Disk, Try: p.timedDisk, Every: diskProbeEvery, Retry: diskRetry, Timeout: diskProbeTimeout, Vital: true},
+		{Activity: selfcheck.Records, Try: p.records, Every: diskProbeEvery, Retry: diskRetry, Timeout: diskProbeTimeout},
 		{Activity: selfcheck.Sandboxes, Try: p.sandboxes, Every: sandboxProbeEvery, Retry: sandboxRetry, Timeout: proofPatience, Vital: true},
 		{Activity: selfcheck.Volumes, Try: p.volumes, Every: volumeProbeEvery, Retry: sandboxRetry, Timeout: proofPatience},
 		{Activity: selfcheck.GVisor, Try: p.gvisor, Every: gvisorProbeEvery, Retry: gvisorRetry, Timeout: proofPatience},
@@ -97,7 +100,9 @@ func (n *Node) announceChanges() {
 	}
 }
 
-func (p *probes) disk(context.Context) error {
+func (p *probes) timedDisk(context.Context) error { return p.n.timeProbe(p.disk) }
+
+func (p *probes) disk() error {
 	data := p.n.cfg.Data
 	current, err := os.Stat(data)
 	if err != nil {

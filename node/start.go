@@ -43,6 +43,7 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 		registry:    prometheus.NewRegistry(), grouped: make(chan struct{}), stopped: make(chan struct{}),
 	}
 	n.outcomes = outcome.NewTracker(n.now)
+	n.stalls.noticed = make(chan struct{}, 1)
 	n.ctx, n.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	defer func() {
@@ -74,6 +75,7 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 	n.work.Go(n.watchDuplicates)
 	n.work.Go(n.keepWitnesses)
 	n.work.Go(n.watchLog)
+	n.work.Go(n.watchStalls)
 	n.work.Go(n.sweepOutputs)
 	n.work.Go(func() { n.features.Run(n.ctx) })
 	n.log.Info("node serves", "id", n.id, "addr", n.addr, "cluster", n.clusterID, "version", Version())

@@ -48,6 +48,7 @@ func (n *Node) startWorkerOnly(ctx context.Context) error {
 	close(n.grouped) // starts the isolation self-test
 	n.startWorker()
 	n.work.Go(n.watchSocket)
+	n.work.Go(n.watchStalls)
 	n.work.Go(n.keepCertificate)
 	n.work.Go(n.keepRoster)
 	n.work.Go(n.sweepOutputs)

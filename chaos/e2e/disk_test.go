@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -208,25 +207,17 @@ func TestLeaderWhoseFsyncHangs(t *testing.T) {
 		}
 		return err
 	})
-	after := submit(t, ctx, cl, shell("after", "echo after"))
-	for _, id := range []string{during.ID, after.ID} {
-		wait(t, ctx, cl, id, "succeeded")
-	}
-	until(t, ctx, "the log to say why", func(context.Context) error {
-		if log := hung.Log(); !strings.Contains(log, "this node is exiting") {
-			return fmt.Errorf("the hung node's log:\n%s", log)
+	until(t, ctx, "the hung node to take no more tasks", func(ctx context.Context) error {
+		n, err := cl.Node(ctx, hung.ID)
+		if err == nil && n.CPUMillis > 0 {
+			err = fmt.Errorf("it offers %d millicores", n.CPUMillis)
 		}
-		return nil
+		return err
 	})
-	// A process cannot leave a frozen file system before the kernel lets it.
-	thaw()
-	short, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	if code := ended(t, short, hung); code <= 0 {
-		t.Errorf("the hung node ended with status %d", code)
-	}
+	after := submit(t, ctx, cl, shell("after", "echo after"))
+	wait(t, ctx, cl, after.ID, "succeeded")
 
-	restart(t, ctx, c, hung)
+	thaw() // nobody restarts it
 	own := dial(t, c, hung)
 	for _, id := range []string{first.ID, during.ID, after.ID} {
 		wait(t, ctx, own, id, "succeeded")

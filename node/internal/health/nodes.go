@@ -27,6 +27,13 @@ func (f *facts) down(m client.Member) bool {
 	return f.status.Leader != "" && !m.Healthy && m.ID != f.status.AnsweredBy
 }
 
+// waitsForDisk reports whether a server is running, and says that it cannot write.
+// That is a problem of its own, and no reason to start or remove the server.
+func (f *facts) waitsForDisk(m client.Member) bool {
+	isDisk := func(one outcome.Failure) bool { return one.Code == selfcheck.Disk.Code }
+	return slices.ContainsFunc(f.reports, func(r report) bool { return r.id == m.ID && slices.ContainsFunc(r.Failures, isDisk) })
+}
+
 func noLeader(f *facts, _ Viewer) *client.ClusterProblem {
 	if f.status.Leader != "" {
 		return nil
@@ -59,7 +66,7 @@ func serverDown(f *facts, viewer Viewer) *client.ClusterProblem {
 	var names []string
 	var exits []failure
 	for _, m := range f.status.Members {
-		if f.down(m) {
+		if f.down(m) && !f.waitsForDisk(m) {
 			exits = append(exits, f.exits[m.ID])
 			names = append(names, memberName(m))
 		}

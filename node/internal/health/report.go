@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/events"
@@ -24,6 +25,8 @@ const (
 
 	// reportTimeout is short because the status is read most while servers fail.
 	reportTimeout = 750 * time.Millisecond
+	// unhealthyTimeout is for a server that the leader does not hear, which is probably down.
+	unhealthyTimeout = 250 * time.Millisecond
 	// roundLifetime bounds the calls that polling the status can cause.
 	roundLifetime = time.Second
 )
@@ -73,7 +76,7 @@ func (r *report) failures() (all []outcome.Failure) {
 	return sanitized(all)
 }
 
-// round is the reports of the healthy servers at one time.
+// round is the reports of the running servers at one time.
 type round struct {
 	at      time.Time
 	reports []report // by server
@@ -93,6 +96,7 @@ func (s *Service) ownReport() report {
 }
 
 // reports returns a recent round. It does not wait for servers that are known to be down.
+// One that is behind but renews its lease, as with a stalled disk, can say why.
 func (s *Service) reports(ctx context.Context, status *client.ClusterStatus) round {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,9 +104,11 @@ func (s *Service) reports(ctx context.Context, status *client.ClusterStatus) rou
 		return s.round
 	}
 	// Others wait for this round, so it outlives a caller who gives up.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
-	defer cancel()
-	asked := slices.DeleteFunc(slices.Clone(status.Members), func(m client.Member) bool { return !m.Healthy && m.ID != s.host.NodeID })
+	ctx = context.WithoutCancel(ctx)
+	asked := slices.DeleteFunc(slices.Clone(status.Members), func(m client.Member) bool {
+		v, _ := s.host.State.Node(fsm.NodeID(m.ID))
+		return !m.Healthy && v.Lost && m.ID != s.host.NodeID
+	})
 	slices.SortFunc(asked, func(a, b client.Member) int { return cmp.Compare(memberName(a), memberName(b)) })
 	reports := make([]report, len(asked))
 	errs := make([]error, len(asked))
@@ -112,7 +118,15 @@ func (s *Service) reports(ctx context.Context, status *client.ClusterStatus) rou
 			reports[i] = s.ownReport()
 			continue
 		}
-		calls.Go(func() { errs[i] = s.host.Peers.Call(ctx, m.ID, methodReport, nil, &reports[i]) })
+		timeout := reportTimeout
+		if !m.Healthy {
+			timeout = unhealthyTimeout
+		}
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			errs[i] = s.host.Peers.Call(ctx, m.ID, methodReport, nil, &reports[i])
+		})
 	}
 	calls.Wait()
 
@@ -126,7 +140,7 @@ func (s *Service) reports(ctx context.Context, status *client.ClusterStatus) rou
 			reports[i].server = memberName(m)
 			s.round.reports = append(s.round.reports, reports[i])
 		case responded && remote.Code == rpc.CodeNotFound: // an older release, which is a problem of its own
-		default:
+		case m.Healthy:
 			s.round.silent = append(s.round.silent, memberName(m))
 		}
 	}

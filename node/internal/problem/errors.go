@@ -21,6 +21,8 @@ var (
 	ErrTooLarge = errors.New("too large")
 	// ErrStopping: this node is going down; others serve.
 	ErrStopping = errors.New("stopping")
+	// ErrDiskStalled: this node cannot catch up until its disk works; others may serve.
+	ErrDiskStalled = errors.New("disk stalled")
 	// ErrTooStale: this node's state is older than the caller allows.
 	ErrTooStale = errors.New("state is too old")
 	// ErrNotFound: no such output (any more).

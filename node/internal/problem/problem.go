@@ -140,6 +140,8 @@ func From(err error) *Error {
 		p = New(client.CodeUnavailable, "the cluster has no leader right now, and "+client.NothingChanged+": try again").WithReason(client.ReasonNoLeader)
 	case errors.Is(err, ErrStopping):
 		p = New(client.CodeUnavailable, "this node is shutting down: try another one").WithEffect(EffectUnknown)
+	case errors.Is(err, ErrDiskStalled):
+		p = New(client.CodeUnavailable, "this server's disk is stalled: try again, or ask another server").WithEffect(EffectUnknown)
 	case errors.Is(err, ErrTooLarge):
 		p = New(client.CodeTooLarge, "a batch must fit in one log entry of 512 KiB: split it, or use a stream")
 	case errors.Is(err, ErrOverloaded):

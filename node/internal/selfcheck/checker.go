@@ -171,6 +171,13 @@ func signal(c chan<- struct{}) {
 	}
 }
 
+// Changed signals Probed, for a finding that comes from outside the probes. c may be nil.
+func (c *Checker) Changed() {
+	if c != nil {
+		signal(c.probed)
+	}
+}
+
 // Probed signals that a round has ended, or that a probe hangs.
 func (c *Checker) Probed() <-chan struct{} { return c.probed }
 
