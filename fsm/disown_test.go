@@ -62,19 +62,18 @@ func TestDisownCoversEveryTableWithOwners(t *testing.T) {
 		fillSample(sample, "")
 		sample.FieldByName("Owner").SetString("user:u")
 		record, _ := Marshal(sample.Interface())
-		key, row, err := def.decode(record)
+		e, err := def.decode(record)
 		if err != nil {
 			t.Fatalf("%s: %v", def.name, err)
 		}
-		tree, _, _ := m.tables.tree(uint8(section)).Insert([]byte(key), row)
+		tree := m.tables.tree(uint8(section)).put(e)
 		m.tables = m.tables.with(uint8(section), tree)
 		m.disown("u")
-		m.tables.tree(uint8(section)).Root().Walk(func(_ []byte, row any) bool {
+		for _, row := range m.tables.rows(uint8(section)) {
 			if checked++; reflect.Indirect(reflect.ValueOf(row)).FieldByName("Owner").String() != "deleted:u" {
 				t.Errorf("disown leaves a row of %s: %+v", def.name, row)
 			}
-			return false
-		})
+		}
 	}
 	if checked == 0 {
 		t.Error("no table has owners")

@@ -46,8 +46,11 @@ func storedForms() map[string]storedForm {
 		}
 		if d := tableDefs[n]; d != nil {
 			forms[fmt.Sprintf("form-table-%03d-%s", n, d.name)] = storedForm{d.row, d.level, func(b []byte) (any, error) {
-				_, row, err := d.decode(b)
-				return row, err
+				e, err := d.decode(b)
+				if err != nil {
+					return nil, err
+				}
+				return d.rowOf(e), nil
 			}}
 		}
 	}
@@ -173,7 +176,7 @@ func snapshotKeepsItsBytes(t *testing.T, level uint32) {
 		t.Fatal(err)
 	}
 	for section, def := range tableDefs[:firstTestNumber] {
-		if def != nil && def.level <= level && s.View().tree(uint8(section)).Len() == 0 {
+		if def != nil && def.level <= level && s.View().tree(uint8(section)).len() == 0 {
 			t.Errorf("the table %s has no row", def.name)
 		}
 	}

@@ -107,7 +107,7 @@ func (m *machine) openLedgerRow(day Day, namespace, owner string) ledgerRow {
 // putLedgerRow is Put without a ChangeTable, which would wake the leader's duties
 // after every attempt.
 func (m *machine) putLedgerRow(row ledgerRow) {
-	tree, _, _ := m.tables.tree(ledger.Section).Insert([]byte(row.key()), row)
+	tree := m.tables.tree(ledger.Section).put(&rowEntry{row.key(), row})
 	m.tables = m.tables.with(ledger.Section, tree)
 }
 

@@ -44,8 +44,8 @@ func addConsumption(sums map[Account]Consumption, a Account, c Consumption) {
 // firstRecordedDay is the day of the oldest row or running attempt.
 func (m *machine) firstRecordedDay(now int64) Day {
 	first := DayOf(now)
-	if _, row, ok := m.tables.tree(ledger.Section).Root().Minimum(); ok {
-		first = min(first, row.(ledgerRow).Day)
+	if oldest := m.tables.tree(ledger.Section).first(); oldest != nil {
+		first = min(first, ledger.rowOf(oldest).Day)
 	}
 	for _, n := range m.nodeOrder {
 		for t := n.running.head; t != nil; t = t.next {

@@ -140,9 +140,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 		if def == nil || !def.namespaced {
 			continue
 		}
-		rows := tx.tables.tree(uint8(section)).Root().Iterator()
-		rows.SeekPrefix([]byte(c.Name + "/"))
-		if _, _, found := rows.Next(); found {
+		if tx.tables.tree(uint8(section)).hasPrefix(c.Name + "/") {
 			return refuse(CodeConflict, "namespace %q still has %s: delete them first", c.Name, def.name)
 		}
 	}

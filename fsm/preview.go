@@ -109,24 +109,23 @@ var bookkeeping = []string{
 
 func (p *restorePreview) compareTable(section uint8, own, merged View) {
 	before, after := own.tree(section), merged.tree(section)
-	note := func(effect string, key []byte, row any) {
-		kind, name := describeRow(string(key), row)
-		p.note(cmp.Or(kind, strings.ReplaceAll(tableDefs[section].name, "_", " ")), effect, name)
+	def := tableDefs[section]
+	note := func(effect string, e *rowEntry) {
+		kind, name := describeRow(e.key, def.rowOf(e))
+		p.note(cmp.Or(kind, strings.ReplaceAll(def.name, "_", " ")), effect, name)
 	}
-	before.Root().Walk(func(key []byte, row any) bool {
-		if next, kept := after.Get(key); !kept {
-			note(EffectRemoved, key, row)
-		} else if tableDefs[section].backup == BackupReplace && !sameRow(row, next) {
-			note(EffectReverted, key, row)
+	for e := range before.from("") {
+		if next := after.get(e.key); next == nil {
+			note(EffectRemoved, e)
+		} else if def.backup == BackupReplace && !sameRow(def.rowOf(e), def.rowOf(next)) {
+			note(EffectReverted, e)
 		}
-		return false
-	})
-	after.Root().Walk(func(key []byte, row any) bool {
-		if _, known := before.Get(key); !known {
-			note(EffectAdded, key, row)
+	}
+	for e := range after.from("") {
+		if before.get(e.key) == nil {
+			note(EffectAdded, e)
 		}
-		return false
-	})
+	}
 }
 
 func sameRow(a, b any) bool {

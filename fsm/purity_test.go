@@ -20,7 +20,7 @@ import (
 var allowedImports = []string{
 	"bufio", "bytes", "cmp", "crypto/sha256", "encoding/binary", "errors", "fmt", "hash", "hash/crc32", "io",
 	"slices", "strconv", "strings", "sync", "time", "unicode/utf8", "github.com/fxamacker/cbor/v2",
-	"crypto/subtle", "encoding/hex", "iter", "github.com/hashicorp/go-immutable-radix",
+	"crypto/subtle", "encoding/hex", "iter", "unique",
 }
 
 // allowedUses restricts packages to some of their names; deniedUses forbids

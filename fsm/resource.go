@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-
-	"github.com/hashicorp/go-immutable-radix"
 )
 
 // Table describes a replicated resource: rows ordered by a string key. Snapshots,
@@ -43,7 +41,8 @@ type tableDef struct {
 	level  uint32
 	backup BackupMode
 	local  func(row any) bool
-	decode func(record []byte) (key string, row any, err error)
+	decode func(record []byte) (*rowEntry, error)
+	rowOf  func(*rowEntry) any
 	row    any // a pointer to a zero row, for the golden files
 
 	namespaced bool
@@ -52,7 +51,6 @@ type tableDef struct {
 var (
 	tableDefs    [256]*tableDef // by section
 	restoreHooks []func(tx *Tx, own, backup View) error
-	emptyTree    = iradix.New()
 )
 
 // DefineTable registers a table during package initialization. It panics if the
@@ -68,15 +66,46 @@ func DefineTable[Row any](t Table[Row]) *Table[Row] {
 	tableDefs[s] = &tableDef{
 		name: t.Name, level: t.Level, backup: t.Backup, namespaced: t.Namespaced, row: new(Row),
 		local: func(row any) bool { return t.Backup == BackupOmit || t.Local != nil && t.Local(row.(Row)) },
-		decode: func(record []byte) (string, any, error) {
+		rowOf: func(e *rowEntry) any {
+			if compact, ok := e.stored.(compacted[Row]); ok {
+				return compact.expand(e.key)
+			}
+			return e.stored
+		},
+		decode: func(record []byte) (*rowEntry, error) {
 			var row Row
 			if err := decodeCanonical(rowMode, record, &row); err != nil {
-				return "", nil, err
+				return nil, err
 			}
-			return t.Key(row), row, nil
+			return t.entryOf(row), nil
 		},
 	}
 	return &t
+}
+
+// A row that is a compactor is kept in memory as what compact returns: itself, or a compacted.
+type (
+	compactor          interface{ compact() any }
+	compacted[Row any] interface{ expand(key string) Row }
+)
+
+func (t *Table[Row]) entryOf(row Row) *rowEntry {
+	e := &rowEntry{t.Key(row), row}
+	if c, ok := e.stored.(compactor); ok {
+		e.stored = c.compact()
+	}
+	return e
+}
+
+// rowOf returns the zero row for nil.
+func (t *Table[Row]) rowOf(e *rowEntry) (row Row) {
+	if e == nil {
+		return row
+	}
+	if row, plain := e.stored.(Row); plain {
+		return row
+	}
+	return e.stored.(compacted[Row]).expand(e.key)
 }
 
 // OnRestore registers, during package initialization, a function that runs after
@@ -89,7 +118,7 @@ type Reader interface{ View() View }
 
 // View is an immutable copy of all tables. It is free to take and needs no lock
 // or release. Use one for several reads that must agree with each other.
-type View struct{ trees []*iradix.Tree } // by section
+type View struct{ trees []*rowTree } // by section
 
 // View returns v.
 func (v View) View() View { return v }
@@ -101,29 +130,39 @@ func (s *State) View() View {
 	return s.m.tables
 }
 
-func (v View) tree(s uint8) *iradix.Tree {
-	if int(s) >= len(v.trees) || v.trees[s] == nil {
-		return emptyTree
+func (v View) tree(s uint8) *rowTree {
+	if int(s) >= len(v.trees) {
+		return nil
 	}
 	return v.trees[s]
 }
 
-func (v View) with(s uint8, tree *iradix.Tree) View {
-	trees := make([]*iradix.Tree, max(len(v.trees), int(s)+1))
+func (v View) with(s uint8, tree *rowTree) View {
+	trees := make([]*rowTree, max(len(v.trees), int(s)+1))
 	copy(trees, v.trees)
 	trees[s] = tree
 	return View{trees}
 }
 
+// rows yields the keys and rows of a section's table.
+func (v View) rows(s uint8) iter.Seq2[string, any] {
+	return func(yield func(string, any) bool) {
+		for e := range v.tree(s).from("") {
+			if !yield(e.key, tableDefs[s].rowOf(e)) {
+				return
+			}
+		}
+	}
+}
+
 // Get returns the row with a key.
 func (t *Table[Row]) Get(r Reader, key string) (Row, bool) {
-	v, _ := r.View().tree(t.Section).Get([]byte(key))
-	row, ok := v.(Row)
-	return row, ok
+	e := r.View().tree(t.Section).get(key)
+	return t.rowOf(e), e != nil
 }
 
 // Len returns the number of rows.
-func (t *Table[Row]) Len(r Reader) int { return r.View().tree(t.Section).Len() }
+func (t *Table[Row]) Len(r Reader) int { return r.View().tree(t.Section).len() }
 
 // List returns the rows whose keys have a prefix, in key order.
 func (t *Table[Row]) List(r Reader, prefix string) []Row {
@@ -134,17 +173,26 @@ func (t *Table[Row]) List(r Reader, prefix string) []Row {
 // is empty, are greater than after. It does not see changes made after the call,
 // so a command may write to the table inside the loop.
 func (t *Table[Row]) Scan(r Reader, prefix, after string) iter.Seq[Row] {
-	root := r.View().tree(t.Section).Root()
+	tree, from := r.View().tree(t.Section), prefix
+	if after != "" {
+		from = max(prefix, after+"\x00")
+	}
 	return func(yield func(Row) bool) {
-		it := root.Iterator()
-		if after == "" || after < prefix {
-			it.SeekPrefix([]byte(prefix))
-		} else {
-			it.SeekLowerBound([]byte(after + "\x00"))
+		for e := range tree.from(from) {
+			if !strings.HasPrefix(e.key, prefix) || !yield(t.rowOf(e)) {
+				return
+			}
 		}
-		for {
-			key, row, ok := it.Next()
-			if !ok || !strings.HasPrefix(string(key), prefix) || !yield(row.(Row)) {
+	}
+}
+
+// Diff yields, in key order, the old and the new row of each key that was written or deleted
+// between two views. A view that lacks the key gives the zero row. The time depends on the
+// number of changes, but across a restored snapshot every row counts as written.
+func (t *Table[Row]) Diff(before, after View) iter.Seq2[Row, Row] {
+	return func(yield func(Row, Row) bool) {
+		for a, b := range diffRows(before.tree(t.Section), after.tree(t.Section)) {
+			if !yield(t.rowOf(a), t.rowOf(b)) {
 				return
 			}
 		}
@@ -157,20 +205,20 @@ func (t *Table[Row]) Changed(a, b View) bool { return a.tree(t.Section) != b.tre
 
 // Put adds a row, or replaces the one with the same key.
 func (t *Table[Row]) Put(tx *Tx, row Row) {
-	tree, _, _ := tx.tables.tree(t.Section).Insert([]byte(t.Key(row)), row)
-	t.store(tx, tree)
+	t.store(tx, tx.tables.tree(t.Section).put(t.entryOf(row)))
 }
 
 // Delete removes a row and reports whether it existed.
 func (t *Table[Row]) Delete(tx *Tx, key string) bool {
-	tree, _, found := tx.tables.tree(t.Section).Delete([]byte(key))
+	tree := tx.tables.tree(t.Section)
+	found := tree.get(key) != nil
 	if found {
-		t.store(tx, tree)
+		t.store(tx, tree.without(key))
 	}
 	return found
 }
 
-func (t *Table[Row]) store(tx *Tx, tree *iradix.Tree) {
+func (t *Table[Row]) store(tx *Tx, tree *rowTree) {
 	tx.tables = tx.tables.with(t.Section, tree)
 	if n := len(tx.changes); t.Level > BaseFeatureLevel && (n == 0 || tx.changes[n-1].Kind != ChangeTable) {
 		tx.changes = append(tx.changes, Change{Kind: ChangeTable})
@@ -180,47 +228,56 @@ func (t *Table[Row]) store(tx *Tx, tree *iradix.Tree) {
 // write adds the tables with sections in [from, to) to a snapshot.
 func (v View) write(f *frameWriter, from, to section, portable bool) {
 	for s := from; s < to; s++ {
-		v.tree(uint8(s)).Root().Walk(func(_ []byte, row any) bool {
+		for _, row := range v.rows(uint8(s)) {
+			if f.err != nil {
+				return
+			}
 			if !portable || !tableDefs[s].local(row) {
 				f.value(s, row)
 			}
-			return f.err != nil
-		})
+		}
 	}
 }
 
-func (m *machine) restoreRow(s section, record []byte) error {
-	def, tree := tableDefs[s], m.tables.tree(uint8(s))
-	if def.level > m.cluster.Level {
-		return fmt.Errorf("the table needs feature level %d, but the snapshot is at level %d", def.level, m.cluster.Level)
+// rowReader gathers the rows of a snapshot, by section.
+type rowReader [len(tableDefs)][]*rowEntry
+
+func (r *rowReader) restore(s section, record []byte, level uint32) error {
+	def := tableDefs[s]
+	if def.level > level {
+		return fmt.Errorf("the table needs feature level %d, but the snapshot is at level %d", def.level, level)
 	}
-	key, row, err := def.decode(record)
+	e, err := def.decode(record)
 	if err != nil {
 		return err
 	}
-	if last, _, ok := tree.Root().Maximum(); ok && string(last) >= key {
-		return fmt.Errorf("row %q is out of order", key)
+	if n := len(r[s]); n > 0 && r[s][n-1].key >= e.key {
+		return fmt.Errorf("row %q is out of order", e.key)
 	}
-	tree, _, _ = tree.Insert([]byte(key), row)
-	m.tables = m.tables.with(uint8(s), tree)
+	r[s] = append(r[s], e)
 	return nil
+}
+
+func (r *rowReader) view() (v View) {
+	for s, entries := range r {
+		if len(entries) > 0 {
+			v = v.with(uint8(s), buildRowTree(entries))
+		}
+	}
+	return v
 }
 
 // mergeTables adds the cluster's own rows to those that m read from a backup.
 func (m *machine) mergeTables(own View) error {
 	backup := m.tables
 	for s, tree := range own.trees {
-		if tree == nil {
-			continue
-		}
-		merged := backup.tree(uint8(s)).Txn()
-		tree.Root().Walk(func(key []byte, row any) bool {
-			if def := tableDefs[s]; def.backup == BackupMerge || def.local(row) {
-				merged.Insert(key, row)
+		merged := backup.tree(uint8(s))
+		for e := range tree.from("") {
+			if def := tableDefs[s]; def.backup == BackupMerge || def.local(def.rowOf(e)) {
+				merged = merged.put(e)
 			}
-			return false
-		})
-		m.tables = m.tables.with(uint8(s), merged.Commit())
+		}
+		m.tables = m.tables.with(uint8(s), merged)
 	}
 	for _, fix := range restoreHooks {
 		if err := fix(m, own, backup); err != nil {

@@ -32,6 +32,7 @@ func readSnapshot(r io.Reader, limits Limits, kind byte) (*machine, error) {
 	}
 	m := newMachine(limits)
 	tasks := taskReader{m: m}
+	var rows rowReader
 	for first := true; ; first = false {
 		s, record, err := f.next()
 		if errors.Is(err, io.EOF) {
@@ -43,9 +44,12 @@ func readSnapshot(r io.Reader, limits Limits, kind byte) (*machine, error) {
 		if (s == sectionMeta) != first {
 			return nil, f.errorAt(errors.New("the meta record must come first, once"))
 		}
-		if s == sectionTask {
+		switch {
+		case s == sectionTask:
 			err = tasks.restore(record)
-		} else {
+		case tableDefs[s] != nil:
+			err = rows.restore(s, record, m.cluster.Level)
+		default:
 			err = m.restoreRecord(s, record)
 		}
 		if err != nil {
@@ -55,6 +59,7 @@ func readSnapshot(r io.Reader, limits Limits, kind byte) (*machine, error) {
 	if f.counts[sectionMeta-1] != 1 {
 		return nil, errors.New("snapshot section meta is missing")
 	}
+	m.tables = rows.view()
 	if err := m.link(); err != nil {
 		return nil, fmt.Errorf("snapshot contradicts itself: %w", err)
 	}
@@ -68,7 +73,7 @@ func kindName(kind byte) string {
 	return "full"
 }
 
-// restoreRecord takes one record that is no task's. Sections come in order.
+// restoreRecord takes one record that is no task or row. Sections come in order.
 func (m *machine) restoreRecord(s section, record []byte) error {
 	switch s {
 	case sectionMeta:
@@ -93,8 +98,6 @@ func (m *machine) restoreRecord(s section, record []byte) error {
 			return fmt.Errorf("request %x is there twice or is zero", e.id)
 		}
 		m.requests.add(e, m.limits.RequestIDsKept)
-	default:
-		return m.restoreRow(s, record)
 	}
 	return nil
 }

@@ -70,10 +70,9 @@ func Ciphertexts(r Reader) iter.Seq2[SealedRow, Sealed] {
 			if table == nil {
 				continue
 			}
-			it := view.tree(uint8(s)).Root().Iterator()
-			for key, row, ok := it.Next(); ok; key, row, ok = it.Next() {
+			for key, row := range view.rows(uint8(s)) {
 				for _, field := range table.fields(row) {
-					if field != nil && field.KeyID != "" && !yield(SealedRow{uint8(s), key}, *field) {
+					if field != nil && field.KeyID != "" && !yield(SealedRow{uint8(s), []byte(key)}, *field) {
 						return
 					}
 				}

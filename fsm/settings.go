@@ -41,9 +41,7 @@ var (
 
 // LatestRevision returns the newest revision of a history, or version 0.
 func LatestRevision(r Reader, history *Table[Revision]) Revision {
-	_, row, _ := r.View().tree(history.Section).Root().Maximum()
-	latest, _ := row.(Revision)
-	return latest
+	return history.rowOf(r.View().tree(history.Section).last())
 }
 
 // addRevision appends r to a history unless it changes nothing.
