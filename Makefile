@@ -25,7 +25,7 @@ TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 # An emulated processor takes ten times as long: by default, what cgroups are for.
 V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf|LimitsAreShown|TestInterfaces|NamesEveryLimit'
 # The packages that take longest go first: one that began last would leave a core
-# without work at the end. Each is run once, though ./... names it again.
+# without work at the end.
 LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim \
 	./node/internal/workspace ./transport/rafttransport
 
@@ -69,9 +69,21 @@ UPGRADE_TESTS := ^Test(Compat|RunningWorkspaceSwitchesItsSaveFormat)
 MIDDLE_RELEASES := ^Test(RunningWorkspaceSwitchesItsSaveFormat|GVisorMemorySurvivesAnUpgrade|GVisorFindsTheEarlierAgent)
 RELEASES         = $(if $(FULL)$(RUN),,-skip '$(MIDDLE_RELEASES)')
 
+# Tests that are named by RUN or PACKAGES run whatever their marks.
+PART       = $(RUN)$(PACKAGES)
+marked     = $(shell .ci/marked names $(1))
+ONLY_FULL  = $(if $(FULL)$(RUN),,|$(call marked,full))
+longest_first = $(filter $(1),$(LONGEST)) $(filter-out $(LONGEST),$(1))
+
 .PHONY: test
-test: deps build ## Install what the tests need and run them (a part: PACKAGES=./fsm RUN=TestModel)
-	@CGO_ENABLED=0 $(SUITE) -skip '$(UPGRADE_TESTS)' $(SELECTED) $(or $(PACKAGES),$(LONGEST) ./... ./.ci/testlog)
+test: deps build ## Install what the tests need, and run all but the cluster tests (a part: PACKAGES=./fsm RUN=TestModel)
+	@CGO_ENABLED=0 $(SUITE) -skip '$(UPGRADE_TESTS)$(if $(PART),,|$(call marked,cluster full))' $(SELECTED) \
+		$(or $(PACKAGES),$(if $(RUN),./...,$(call longest_first,$(shell .ci/marked others cluster full))))
+
+.PHONY: test-cluster
+test-cluster: deps build ## Run the tests that start clusters (also the slowest: FULL=1)
+	@CGO_ENABLED=0 $(SUITE) -run '$(call marked,cluster full)' -skip '$(UPGRADE_TESTS)$(ONLY_FULL)' $(SELECTED) \
+		$(or $(PACKAGES),$(call longest_first,$(shell .ci/marked packages cluster full)))
 
 # The race detector adds nothing to deterministic simulations, or to tests that only drive
 # the shipped binary.
@@ -85,29 +97,27 @@ CONCURRENT = $(filter-out $(RUN_ONCE) $(if $(FULL),,$(RACE_IF_FULL)),$(shell .ci
 
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
-	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)|$(CASE_LISTS)' $(SELECTED) $(or $(PACKAGES),$(filter $(CONCURRENT),$(LONGEST)) $(CONCURRENT))
+	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)|$(CASE_LISTS)$(ONLY_FULL)' $(SELECTED) $(or $(PACKAGES),$(call longest_first,$(CONCURRENT)))
 
 .PHONY: test-upgrade
 test-upgrade: deps build ## Upgrade clusters and data of the oldest and the newest release (all: FULL=1)
 	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(RELEASES) $(SELECTED) ./chaos/e2e
 
-# The packages whose tests start clusters, sandboxes or long simulations.
-SLOW := chaos/(e2e|docs|run|fault|sim|demo|gameday|selftest|cluster|bench)|holdfast/(node|node/featuretest|node/nodetest|node/sim|node/internal/grade|cmd/holdfast|cmd/holdfast/internal/(task|job|chaos)cmd|sandbox|consensus|consensus/storage)$$
-
 .PHONY: check
-check: lint ## Lint, and run the tests that need no cluster
-	CGO_ENABLED=0 $(GO) test -trimpath -vet=off -short $(TESTFLAGS) $$($(GO) list ./... | grep -Ev '$(SLOW)') ./chaos/docs
+check: lint test ## Lint, and make test
 
 # The time limit of make flakes, a pattern that selects its packages, and its flags for go test.
 FLAKES_SECONDS  ?= 5400
 FLAKES_PACKAGES ?= .
 FLAKES_FLAGS    ?= -race
-TESTED           = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -E '$(FLAKES_PACKAGES)'
+CLUSTER_PACKAGES = $(shell .ci/marked packages cluster full)
+flaky_candidates = $$(printf '%s\n' $(1) | grep -E '$(FLAKES_PACKAGES)')
 
 .PHONY: flakes
 flakes: deps build ## Repeat the tests beside a busy core, for FLAKES_SECONDS at most
 	@GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HOLDFAST_RACE=$(CURDIR)/$(BIN) GO='$(GO)' \
-		.ci/flakes $(FLAKES_SECONDS) "$$($(TESTED) | grep -Ev '$(SLOW)')" "$$($(TESTED) | grep -E '$(SLOW)')" $(FLAKES_FLAGS) $(TESTFLAGS)
+		.ci/flakes $(FLAKES_SECONDS) "$(call flaky_candidates,$(filter-out $(CLUSTER_PACKAGES),$(shell .ci/marked others cluster full)))" \
+		"$(call flaky_candidates,$(CLUSTER_PACKAGES))" $(FLAKES_FLAGS) $(TESTFLAGS)
 
 .PHONY: docs
 docs: ## Write the route, settings and spec references from the code

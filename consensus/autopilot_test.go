@@ -158,6 +158,8 @@ func TestStabilityStartsAnewWithEachTerm(t *testing.T) {
 
 // A cluster grows from one node: servers join without a vote and get it once
 // they are stable; a dead voter is replaced and stays as a replica.
+//
+//test:cluster
 func TestAutopilotGrowsAndHeals(t *testing.T) {
 	var copied atomic.Bool
 	tune := func(c *Config) {
@@ -229,6 +231,7 @@ func TestAutopilotGrowsAndHeals(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestMembershipByHand(t *testing.T) {
 	simulate(t, 4, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -277,6 +280,8 @@ func TestMembershipByHand(t *testing.T) {
 }
 
 // A replica has no vote, also if something claims that the leader is dead.
+//
+//test:cluster
 func TestReplicaStartsNoElection(t *testing.T) {
 	simulate(t, 4, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

@@ -12,6 +12,8 @@ import (
 // later one, as the library's short way for heartbeats would (raft issue 695).
 //
 // guards P1
+//
+//test:cluster
 func TestHeartbeatOfALaterTermEndsACandidacy(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		n2, n3 := c.net.Join("n2"), c.net.Join("n3") // no raft behind them

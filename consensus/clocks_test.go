@@ -10,6 +10,8 @@ import (
 const twoDays = 48 * time.Hour
 
 // A cluster starts after a night, and n1 leads.
+//
+//test:cluster
 func TestOnlyAMajorityOfClocksMakesTheTimeJump(t *testing.T) {
 	const night = 8 * time.Hour
 	for name, tc := range map[string]struct {

@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+//test:cluster
 func TestRestoreWaitsForAChangeOfMembers(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

@@ -17,6 +17,8 @@ import (
 // Whatever the leader sends it then, its state never goes back, and it follows on.
 //
 // guards P4, P9
+//
+//test:cluster
 func TestFollowerAheadOfWhatItsLeaderKnows(t *testing.T) {
 	for name, x := range map[string]struct{ leader, follower bool }{ // who takes a snapshot
 		"entries in front of its log":    {false, true},
@@ -105,6 +107,8 @@ func (s laggingState) Apply(index uint64, batch []byte) (fsm.Applied, error) {
 // it: what counts is where the state will be when the snapshot's turn comes.
 //
 // guards P4, P9
+//
+//test:cluster
 func TestLateSnapshot(t *testing.T) {
 	// Two writes, each with a snapshot behind it; it returns the index of the second.
 	twice := func(t *testing.T, c *cluster, l *testNode) (last uint64) {
@@ -187,6 +191,8 @@ func sendSnapshot(t *testing.T, from, to *testNode, term uint64, age int) (resp 
 // Only what the snapshot is known to have is acknowledged without being stored.
 //
 // guards P1
+//
+//test:cluster
 func TestWhatASnapshotCovers(t *testing.T) {
 	type request struct{ prev, entries, commit uint64 }
 	for name, x := range map[string]struct {

@@ -189,6 +189,8 @@ func TestElectionsByEvidenceAreLimited(t *testing.T) {
 
 // guards P5: with evidence the next write does not wait for a timer, which
 // takes at least a heartbeat timeout.
+//
+//test:cluster
 func TestFailoverByEvidenceBeatsTheTimers(t *testing.T) {
 	for _, kind := range evidenceKinds {
 		t.Run(kind, func(t *testing.T) {
@@ -227,6 +229,8 @@ func TestFailoverByEvidenceBeatsTheTimers(t *testing.T) {
 // A follower whose log is behind loses the vote it asks for; the one that is up
 // to date must be elected at once, not in its turn nor after a timeout, and also
 // if it has no evidence of its own yet.
+//
+//test:cluster
 func TestFailoverSurvivesALostVote(t *testing.T) {
 	for _, witnesses := range []int{2, 1} {
 		t.Run(fmt.Sprint(witnesses, " with evidence"), func(t *testing.T) { testLostVote(t, witnesses) })

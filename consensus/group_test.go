@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+//test:cluster
 func TestProposeAndReadOnThreeNodes(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -32,6 +33,7 @@ func TestProposeAndReadOnThreeNodes(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestFollowerRefusesWithTheLeadersAddress(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -49,6 +51,7 @@ func TestFollowerRefusesWithTheLeadersAddress(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestRestartFromStores(t *testing.T) {
 	// guards P1
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
@@ -76,6 +79,7 @@ func TestRestartFromStores(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestLeadershipContextEndsWithTheOffice(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		type term struct {
@@ -111,6 +115,8 @@ func TestLeadershipContextEndsWithTheOffice(t *testing.T) {
 // Five voters lose two, one of them the leader, and go on; with a third one
 // gone nothing is acknowledged.
 // guards P1
+//
+//test:cluster
 func TestFiveNodesLoseTwo(t *testing.T) {
 	simulate(t, 5, 5, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

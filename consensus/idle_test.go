@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+//test:cluster
 func TestIdleLeaderIsQuietAndWakesAtOnce(t *testing.T) {
 	simulate(t, 3, 3, func(c *Config) { c.Timing = Timing{} }, func(t *testing.T, c *cluster) {
 		c.startAll()

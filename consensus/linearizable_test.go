@@ -93,6 +93,8 @@ func (c *cluster) readValue(ctx context.Context, at int) (string, error) {
 // deposed by evidence and by timers, again and again. The history must be
 // linearizable and every append must take effect once.
 // guards P1, P4
+//
+//test:cluster
 func TestLinearizableUnderChangesOfLeader(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -69,6 +69,8 @@ func lateAndEarly(t *testing.T, without mutants, leaks func(t *testing.T, c *clu
 }
 
 // guards P1
+//
+//test:cluster
 func TestEntryIsAppliedWhenItIsDurableHere(t *testing.T) {
 	lateAndEarly(t, mutants{noApplyWait: true}, func(t *testing.T, c *cluster) bool {
 		f := holdEntry(t, c)
@@ -88,6 +90,8 @@ func TestEntryIsAppliedWhenItIsDurableHere(t *testing.T) {
 }
 
 // guards P9
+//
+//test:cluster
 func TestFollowersHearOfDurableCommits(t *testing.T) {
 	lateAndEarly(t, mutants{noClamp: true}, func(t *testing.T, c *cluster) bool {
 		f := holdEntry(t, c)
@@ -106,6 +110,8 @@ func TestFollowersHearOfDurableCommits(t *testing.T) {
 // A leader that becomes a follower and gets its own entry back, as a successor
 // may send it, vouches for it only when it is durable.
 // guards P1
+//
+//test:cluster
 func TestFollowerAnswersWhenItsTailIsDurable(t *testing.T) {
 	lateAndEarly(t, mutants{noYield: true}, func(t *testing.T, c *cluster) bool {
 		f := holdEntry(t, c)
@@ -136,6 +142,8 @@ func TestFollowerAnswersWhenItsTailIsDurable(t *testing.T) {
 
 // The library gives a snapshot the index of the last entry that passed the
 // apply goroutine, also of a barrier.
+//
+//test:cluster
 func TestSnapshotCoversWhatIsDurable(t *testing.T) {
 	lateAndEarly(t, mutants{noSnapshotWait: true}, func(t *testing.T, c *cluster) bool {
 		disks := hangable(c)
@@ -161,6 +169,8 @@ func TestSnapshotCoversWhatIsDurable(t *testing.T) {
 
 // A change of the configuration is sent and answered when its entry is durable here,
 // and the next one waits for it.
+//
+//test:cluster
 func TestConfigurationChangeWaitsForTheDisk(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		disks := hangable(c)
@@ -191,6 +201,8 @@ func TestConfigurationChangeWaitsForTheDisk(t *testing.T) {
 
 // A restore over an entry in flight: whatever becomes of the entry, the state
 // is the restored one everywhere.
+//
+//test:cluster
 func TestUserRestoreOverAnEntryInFlight(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		f := holdEntry(t, c)
@@ -235,6 +247,8 @@ func (f failingLogs) StoreLogs(l []*raft.Log) error {
 
 // guards P12: the entry of a failed append is never released as a success, also
 // when all others have it, and the leader is gone for its peers.
+//
+//test:cluster
 func TestFailedAppendEndsTheLeader(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		disks := map[string]failingLogs{}
@@ -274,6 +288,8 @@ func TestFailedAppendEndsTheLeader(t *testing.T) {
 
 // An append that outlives the group's end is not applied when it comes, nor is
 // anything after it: what was answered as unknown stays unknown here.
+//
+//test:cluster
 func TestNothingIsAppliedAfterAHungAppend(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		f := holdEntry(t, c)
@@ -292,6 +308,8 @@ func TestNothingIsAppliedAfterAHungAppend(t *testing.T) {
 
 // Alone, a leader has nothing to do meanwhile; and what is not an append of the
 // leader's own present term is a follower's.
+//
+//test:cluster
 func TestAppendsThatAreWrittenThrough(t *testing.T) {
 	simulate(t, 1, 1, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

@@ -61,6 +61,8 @@ func TestConfirmationCountsOnlyVotersAskedAfterTheStart(t *testing.T) {
 // guards P4: a leader that is cut off from the voters must not answer a
 // linearizable read, also while its lease lasts, and also if a replica still
 // follows it. The library's VerifyLeader counts the replica and would answer.
+//
+//test:cluster
 func TestCutOffLeaderAnswersNoRead(t *testing.T) {
 	simulate(t, 4, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -93,6 +95,8 @@ func TestCutOffLeaderAnswersNoRead(t *testing.T) {
 }
 
 // A read may only share a round that starts after it arrived.
+//
+//test:cluster
 func TestReadsShareRounds(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -138,6 +142,7 @@ func TestReadsShareRounds(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestReadGivesUpWithItsContext(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -152,6 +157,7 @@ func TestReadGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestAge(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -176,6 +182,8 @@ func TestAge(t *testing.T) {
 }
 
 // A node that led and lost its quorum knows how old its state is.
+//
+//test:cluster
 func TestAgeAfterTheOffice(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -200,6 +208,8 @@ func TestAgeAfterTheOffice(t *testing.T) {
 
 // Heartbeats go on while replication is stuck; they must not make a follower
 // look fresh.
+//
+//test:cluster
 func TestAgeGrowsWhenOnlyHeartbeatsArrive(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

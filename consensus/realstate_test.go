@@ -54,6 +54,8 @@ func (h hashed) Restore(r io.Reader) error {
 
 // The real state machine: its batches (the empty one too), its snapshots,
 // compressed, and a restart over them.
+//
+//test:cluster
 func TestRealStateMachine(t *testing.T) {
 	var states []*fsm.State
 	var taken, restored [32]byte

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+//test:cluster
 func TestUserRestore(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -47,6 +48,8 @@ func TestUserRestore(t *testing.T) {
 
 // What is proposed while a restore is made waits, instead of being acknowledged
 // into a state that is about to go. guards P1
+//
+//test:cluster
 func TestHoldKeepsProposalsBack(t *testing.T) {
 	simulate(t, 1, 1, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -76,6 +79,8 @@ func TestHoldKeepsProposalsBack(t *testing.T) {
 
 // A snapshot that was made in one term does not replace what another leader has
 // acknowledged since. guards P1
+//
+//test:cluster
 func TestRestoreEndsWithItsTerm(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -113,6 +118,8 @@ func TestRestoreEndsWithItsTerm(t *testing.T) {
 
 // A leader that dies in the middle of a restore has the restored state on its disk,
 // at an index where the others then commit something else. guards P1, P9
+//
+//test:cluster
 func TestRestoreThatDiedWithItsLeader(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -152,6 +159,8 @@ func TestRestoreThatDiedWithItsLeader(t *testing.T) {
 // without awaitRestore. And a snapshot that passes the check and still cannot be
 // restored stops the node with an error; when Restore returns it, the library
 // panics instead.
+//
+//test:cluster
 func TestUnusableSnapshotStopsTheNodeWithoutPanic(t *testing.T) {
 	tune := func(c *Config) { c.CheckSnapshot = func(io.Reader) error { return nil } }
 	simulate(t, 1, 1, tune, func(t *testing.T, c *cluster) {
@@ -169,6 +178,8 @@ func TestUnusableSnapshotStopsTheNodeWithoutPanic(t *testing.T) {
 // It must not keep, beside them, a state that the group never took.
 //
 // guards P9
+//
+//test:cluster
 func TestCutOffLeaderDoesNotKeepItsRestore(t *testing.T) {
 	for _, entries := range []int{3, 100} {
 		t.Run(fmt.Sprint(entries), func(t *testing.T) {

@@ -257,6 +257,8 @@ func TestTimePassesDuringAnElection(t *testing.T) {
 
 // A node comes back with a clock an hour ahead, follows for some seconds, and leads:
 // nothing that may wait for less ends.
+//
+//test:cluster
 func TestRestartWithAWrongClock(t *testing.T) {
 	simulate(t, 2, 2, func(cfg *Config) { cfg.Elapsed = time.Now }, func(t *testing.T, c *cluster) {
 		c.startAll()

@@ -29,6 +29,8 @@ func TestTrailingLogs(t *testing.T) {
 }
 
 // guards P12: what stays in the log behind a snapshot is bounded in bytes.
+//
+//test:cluster
 func TestLargeEntriesLeaveAShorterLog(t *testing.T) {
 	simulate(t, 1, 1, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

@@ -157,6 +157,8 @@ func TestWordInARequest(t *testing.T) {
 // A leader that was cut off goes on for a while, and so does who is cut off with it.
 //
 // guards P4
+//
+//test:cluster
 func TestFollowerOfADeposedLeaderKnowsItsAge(t *testing.T) {
 	simulate(t, 5, 5, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

@@ -13,6 +13,8 @@ import (
 
 // guards P8: a node's own log cannot show that its end was cut off while the
 // node was stopped; those of the others do.
+//
+//test:cluster
 func TestCutAuditLogIsKnownToOthers(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

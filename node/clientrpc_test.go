@@ -130,6 +130,8 @@ func awaitLeader(t *testing.T, nodes []*Node) (leader *Node, others []*Node) {
 }
 
 // guards P1, P4
+//
+//test:cluster
 func TestFastThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	leader, others := awaitLeader(t, threeNodes(t))
@@ -165,6 +167,8 @@ func TestFastThroughAnyNode(t *testing.T) {
 }
 
 // guards P8
+//
+//test:cluster
 func TestFastAccess(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {
@@ -205,6 +209,8 @@ func TestFastAccess(t *testing.T) {
 }
 
 // guards P1, P5: what was acknowledged while leaders changed is there, once.
+//
+//test:cluster
 func TestFastThroughLeaderChanges(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
@@ -234,6 +240,8 @@ func TestFastThroughLeaderChanges(t *testing.T) {
 
 // Whatever waits at a node that stops ends by itself: nothing has to be cut
 // off.
+//
+//test:cluster
 func TestStoppingEndsWhatWaits(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

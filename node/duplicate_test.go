@@ -50,6 +50,8 @@ func awaitEvent(t *testing.T, c *client.Client, kind string) {
 }
 
 // guards P1
+//
+//test:cluster
 func TestClonedVoterIsRefused(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodesOf(t, withoutSandboxes)
@@ -93,6 +95,7 @@ func TestClonedVoterIsRefused(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestMissedProbeDoesNotAdmitAClone(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodesOf(t, withoutSandboxes)
@@ -124,6 +127,8 @@ func TestMissedProbeDoesNotAdmitAClone(t *testing.T) {
 func flipBit(b *byte) { *b ^= 0x20 }
 
 // guards P9
+//
+//test:cluster
 func TestDivergedServerStops(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodesOf(t, withoutSandboxes)

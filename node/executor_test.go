@@ -30,6 +30,8 @@ func TestBlame(t *testing.T) {
 
 // A node whose host cannot isolate takes no task, and is alive all the same: it
 // keeps its lease.
+//
+//test:cluster
 func TestNodeWithoutSandboxesKeepsItsLease(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 )
 
+//test:cluster
 func TestStatusSaysWhyAServerExited(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodesOf(t, withoutSandboxes)

@@ -33,6 +33,7 @@ func upgradedServer(t *testing.T) (*Node, *client.Client) {
 	return n, socketClient(t, n)
 }
 
+//test:cluster
 func TestRestartedMinorityIsRescued(t *testing.T) {
 	t.Parallel()
 	ctx, nodes := t.Context(), threeNodesOf(t, withoutSandboxes)
@@ -71,6 +72,7 @@ func TestRestartedMinorityIsRescued(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestScheduledBackups(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

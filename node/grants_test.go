@@ -13,6 +13,8 @@ import (
 
 // guards P7: the cluster's rules say who may grant a path, and the machine that
 // runs the task whether it can be granted at all.
+//
+//test:cluster
 func TestHostDecidesLast(t *testing.T) {
 	dir := t.TempDir() // below a folder that others may enter, as the sandbox wants of a grant
 	for _, name := range []string{"shared", "private"} {
@@ -81,6 +83,8 @@ func TestHostDecidesLast(t *testing.T) {
 }
 
 // A folder that is kept is read through any node, and goes nowhere else.
+//
+//test:cluster
 func TestKeptFolderThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

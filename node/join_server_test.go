@@ -64,6 +64,8 @@ func TestBadJoinsAreLimited(t *testing.T) {
 }
 
 // The audit's promise holds for who joins, too. guards P8
+//
+//test:cluster
 func TestNoJoinWithoutAudit(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {
@@ -107,6 +109,8 @@ func requestToJoin(t *testing.T, token string) *joinRequest {
 
 // A stranger's frame is read only if it is as short as a request to join.
 // guards P10
+//
+//test:cluster
 func TestLongJoinRequestIsNotRead(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

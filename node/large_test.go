@@ -12,6 +12,8 @@ import (
 )
 
 // Tasks that are valid one by one are so together, in a stream without a key too.
+//
+//test:cluster
 func TestStreamOfLargeTasks(t *testing.T) {
 	n := oneNode(t)
 	batch := make([]client.TaskSpec, 1000)

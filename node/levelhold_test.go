@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 )
 
+//test:cluster
 func TestHeldFeatureLevel(t *testing.T) {
 	t.Parallel()
 	const next = fsm.FeatureLevel + 1

@@ -13,6 +13,8 @@ import (
 
 // guards P11: a rolling upgrade to a release that knows another level. The
 // level rises with the last node, and the old release is refused from then on.
+//
+//test:cluster
 func TestRollingUpgradeRaisesTheLevel(t *testing.T) {
 	t.Parallel()
 	const next = fsm.FeatureLevel + 1

@@ -40,6 +40,8 @@ func narrowHop(t *testing.T, addr string, dropped *atomic.Int64) string {
 
 // Not even a probe may be larger: had it passed, a later drop of the MTU would
 // leave the connection stuck.
+//
+//test:cluster
 func TestPacketsFitAnMTUOf1280(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

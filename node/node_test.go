@@ -146,6 +146,7 @@ func threeNodesOf(t *testing.T, of func(*Config) parts) []*Node {
 	return nodes
 }
 
+//test:cluster
 func TestThreeNodesRunATask(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
@@ -239,6 +240,7 @@ func followAndLeave(t *testing.T, c *client.Client, nodes []*Node) {
 	}
 }
 
+//test:cluster
 func TestLeaderIsRemovedPolitely(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
@@ -274,6 +276,7 @@ func TestLeaderIsRemovedPolitely(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestJoinIsRefusedClearly(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t, "a")
@@ -327,6 +330,8 @@ func TestJoinIsRefusedClearly(t *testing.T) {
 
 // A pin is all that a joining node trusts: a cluster with another key is
 // refused before anything is sent to it.
+//
+//test:cluster
 func TestJoinTrustsOnlyThePin(t *testing.T) {
 	a, b := testConfig(t, "a"), testConfig(t, "b")
 	for _, c := range []Config{a, b} {
@@ -353,6 +358,7 @@ func TestJoinTrustsOnlyThePin(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestStartRefusesBadFolders(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Start(t.Context(), cfg, hclog.NewNullLogger()); !errors.Is(err, ErrNotInitialised) {
@@ -399,6 +405,8 @@ func TestStartRefusesBadFolders(t *testing.T) {
 }
 
 // An emptied store must not vote under its old identity. guards P1
+//
+//test:cluster
 func TestEmptiedStoreMustRejoin(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {
@@ -420,6 +428,8 @@ func TestEmptiedStoreMustRejoin(t *testing.T) {
 
 // A portable snapshot of one cluster becomes the tasks of another, which
 // keeps its own identity.
+//
+//test:cluster
 func TestRestoreThroughAFollower(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

@@ -71,6 +71,8 @@ func TestAbandonedRoundIsCancelled(t *testing.T) {
 }
 
 // guards P10: many who ask for the state's hash make one computation at a time.
+//
+//test:cluster
 func TestStateHashIsShared(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {
@@ -114,6 +116,8 @@ func TestStateHashIsShared(t *testing.T) {
 
 // guards P4: who asks a node that was started without a majority for his own
 // write is told that it cannot come, and does not run into his own time-out.
+//
+//test:cluster
 func TestStaleReadOfTheFutureWithoutALeader(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

@@ -9,6 +9,8 @@ import (
 )
 
 // Each reason of death comes through to the client as itself.
+//
+//test:cluster
 func TestReasonsOfDeath(t *testing.T) {
 	n := oneNode(t)
 	c := socketClient(t, n)

@@ -27,6 +27,8 @@ func joinAs(t *testing.T, cfg Config, through *Node) {
 }
 
 // Raft's configuration keeps the address at which a node was first.
+//
+//test:cluster
 func TestJoinAtAnOldAddressOfAnother(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {
@@ -92,6 +94,8 @@ func TestNodeRegistersWhatItsWorkerHas(t *testing.T) {
 }
 
 // The scheduler gives work to whoever is registered.
+//
+//test:cluster
 func TestNodeOutsideTheRaftGroupIsNotRegistered(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

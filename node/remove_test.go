@@ -14,6 +14,8 @@ import (
 // Who asks for the removal of one of two voters is gone the moment that one's
 // certificate is refused, and so is that one. The other goes on alone.
 // guards P1
+//
+//test:cluster
 func TestRemovalNeedsNobodyWhoIsGone(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

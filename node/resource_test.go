@@ -32,6 +32,8 @@ var cmdCreateTestNote = fsm.DefineCommand(240, "create_test_note", testNoteLevel
 })
 
 // guards P11
+//
+//test:cluster
 func TestResourceSurvivesRestartSnapshotAndBackup(t *testing.T) {
 	t.Parallel()
 	next := parts{executor: instant{}, level: testNoteLevel}

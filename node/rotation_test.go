@@ -74,6 +74,8 @@ func pkiRestart(t *testing.T, n *Node, change func(*Config)) *Node {
 }
 
 // guards P6
+//
+//test:cluster
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	nodes, ctx := threeNodes(t), t.Context()
@@ -204,6 +206,7 @@ func pkiOperatorCertificate(t *testing.T, c TLSConfig) *x509.CertPool {
 	return ca.Pool()
 }
 
+//test:cluster
 func TestSealedNodeWithNewAddressAndOwnCertificate(t *testing.T) {
 	t.Parallel()
 	cfg, dir := testConfig(t, "a"), t.TempDir()

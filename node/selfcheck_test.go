@@ -10,6 +10,7 @@ import (
 	"holdfast/node/internal/selfcheck"
 )
 
+//test:cluster
 func TestDeletedSnapshotsAreReplaced(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

@@ -34,6 +34,7 @@ func (e endless) Wait() worker.Exit {
 	return worker.Exit{Reason: fsm.EndExit}
 }
 
+//test:cluster
 func TestDrainingLeaderHandsOverOnceItCan(t *testing.T) {
 	t.Parallel()
 	ctx, cfg := t.Context(), testConfig(t, "a")
@@ -83,6 +84,7 @@ func TestHandOverIsRetriedUntilAnotherNodeLeads(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestWorkerRestartsWhileAChildSharesItsLock(t *testing.T) {
 	t.Parallel()
 	ctx, cfg := t.Context(), testConfig(t, "a")

@@ -12,6 +12,8 @@ import (
 
 // A node that lost its socket ends for that. One that closed it ends for the
 // reason it had, which may come a while later.
+//
+//test:cluster
 func TestOnlyALostSocketEndsTheNode(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

@@ -7,6 +7,7 @@ import (
 	"holdfast/client"
 )
 
+//test:cluster
 func TestStateHashComesWithItsIndex(t *testing.T) {
 	cfg := testConfig(t, "a")
 	_, err := Init(t.Context(), cfg)

@@ -24,6 +24,8 @@ func TestDefaultWarm(t *testing.T) {
 }
 
 // A node has a warm sandbox for the task that follows another.
+//
+//test:cluster
 func TestNodeKeepsWarmSandboxes(t *testing.T) {
 	n := oneNode(t)
 	c := socketClient(t, n)

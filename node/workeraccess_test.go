@@ -46,6 +46,7 @@ func joinInRole(t *testing.T, server *Node, cfg Config, role string) error {
 	return err
 }
 
+//test:cluster
 func TestNodesListenOnAllAddresses(t *testing.T) {
 	wildcard := func(name string) Config {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -80,6 +81,8 @@ func TestNodesListenOnAllAddresses(t *testing.T) {
 }
 
 // guards P6
+//
+//test:cluster
 func TestWorkerCertificateRights(t *testing.T) {
 	ctx, cfg := t.Context(), testConfig(t, "server")
 	cluster, err := Init(ctx, cfg)

@@ -27,6 +27,7 @@ func (e failingExecutor) Start(_ context.Context, _ worker.Run, stdout, _ io.Wri
 
 func (failingExecutor) Wait() worker.Exit { return worker.Exit{Reason: fsm.EndExit, Code: 1} }
 
+//test:cluster
 func TestWorkerSuppliesOnlyItsOwnEarlierOutput(t *testing.T) {
 	ctx, cfg := t.Context(), testConfig(t, "server")
 	_, err := Init(ctx, cfg)

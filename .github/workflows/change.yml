@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        stage: [lint, test, gvisor, upgrade, interop, race, chaos]
+        stage: [lint, test, cluster, gvisor, upgrade, interop, race, chaos]
         include:
           - {runner: ubuntu-24.04, stage: lint-scripts}
     uses: ./.github/workflows/stage.yml

@@ -16,7 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        stage: [lint, test, gvisor, upgrade, interop, race, chaos, packages]
+        stage: [lint, test, cluster, gvisor, upgrade, interop, race, chaos, packages]
         include:
           - {runner: ubuntu-24.04, stage: lint-scripts}
           - {runner: ubuntu-24.04, stage: fuzz}

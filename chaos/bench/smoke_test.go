@@ -21,8 +21,6 @@ import (
 func smokeBench(t *testing.T) (context.Context, *bench) {
 	t.Helper()
 	switch {
-	case testing.Short():
-		t.Skip("starts whole clusters")
 	case os.Geteuid() != 0 && os.Getenv("CI") == "true":
 		t.Fatal("the benchmarks need root")
 	case os.Geteuid() != 0:

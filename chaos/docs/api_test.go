@@ -114,6 +114,8 @@ func allPages(t *testing.T) string {
 // TestRoutes compares the table of routes with the description that a node
 // serves, and tries every route with the role that the table names and with
 // the one below.
+//
+//test:cluster
 func TestRoutes(t *testing.T) {
 	call, _, tokens := startOne(t)
 	status, b := call.do(t, "GET", "/openapi.json", "")

@@ -28,7 +28,7 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if binary = *given; testing.Short() || binary != "" {
+	if binary = *given; binary != "" {
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "holdfast-docs-")
@@ -48,8 +48,6 @@ func run(m *testing.M) int {
 func needRoot(t *testing.T) {
 	t.Helper()
 	switch {
-	case testing.Short():
-		t.Skip("starts whole clusters")
 	case os.Geteuid() == 0:
 	case os.Getenv("CI") == "true":
 		t.Fatal("these tests need root")
@@ -88,6 +86,8 @@ func pages(t *testing.T) map[string]string {
 const patience = 5 * time.Minute
 
 // TestPages runs every command of every page, in order.
+//
+//test:cluster
 func TestPages(t *testing.T) {
 	for name, text := range pages(t) {
 		blocks, err := docs.Blocks(text)

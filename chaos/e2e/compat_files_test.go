@@ -13,6 +13,8 @@ import (
 
 // What the release of feature level 2 added is still there after an upgrade.
 // guards P11
+//
+//test:cluster
 func TestCompatStoredFiles(t *testing.T) { eachReleaseFrom(t, 2, storedFiles) }
 
 func storedFiles(t *testing.T, released string, level int) {

@@ -209,6 +209,8 @@ func requirePreserved(t *testing.T, what string, before, after []any) {
 }
 
 // guards P11
+//
+//test:cluster
 func TestCompatStoredData(t *testing.T) { eachRelease(t, storedData) }
 
 func storedData(t *testing.T, released string, level int) {

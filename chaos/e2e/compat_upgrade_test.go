@@ -16,6 +16,8 @@ import (
 )
 
 // guards P11
+//
+//test:cluster
 func TestCompatRollingUpgrade(t *testing.T) { eachRelease(t, rollingUpgrade) }
 
 func rollingUpgrade(t *testing.T, released string, releasedLevel int) {

@@ -10,6 +10,8 @@ import (
 )
 
 // guards P11
+//
+//test:cluster
 func TestCompatVolumes(t *testing.T) { eachReleaseFrom(t, 6, storedVolumes) }
 
 func storedVolumes(t *testing.T, released string, level int) {

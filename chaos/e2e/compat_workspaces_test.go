@@ -58,6 +58,8 @@ func requireCopies(t *testing.T, n *cluster.Node, suffix string, least int) {
 // Every kind of workspace of feature level 3 opens whole after an upgrade, can be
 // saved again, and comes back from the release's backup.
 // guards P11, P17
+//
+//test:cluster
 func TestCompatWorkspaces(t *testing.T) { eachReleaseFrom(t, 3, storedWorkspaces) }
 
 func storedWorkspaces(t *testing.T, released string, level int) {
@@ -144,6 +146,8 @@ func storedWorkspaces(t *testing.T, released string, level int) {
 
 // What else the release of feature level 3 added is still there after an upgrade.
 // guards P11
+//
+//test:cluster
 func TestCompatArchiveAndPeople(t *testing.T) { eachReleaseFrom(t, 3, storedArchiveAndPeople) }
 
 func storedArchiveAndPeople(t *testing.T, released string, level int) {

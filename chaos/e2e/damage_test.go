@@ -23,6 +23,8 @@ import (
 // where; it votes no more under its name, and a new node takes its place.
 //
 // guards P1
+//
+//test:cluster
 func TestDamagedNodesRefuseAndAreRebuilt(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -35,6 +35,8 @@ func (s *screen) String() string {
 }
 
 // The first minute of a new user: start it, paste the line that it prints.
+//
+//test:cluster
 func TestDevPrintsALineThatWorks(t *testing.T) {
 	t.Parallel()
 	needRoot(t)

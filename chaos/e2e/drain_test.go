@@ -19,6 +19,8 @@ import (
 // SIGTERM of a leader that runs tasks: leadership moves while they still run,
 // they get their time and are reported, nothing new comes, and nobody's
 // submission fails.
+//
+//test:cluster
 func TestSIGTERMDrains(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -86,6 +88,8 @@ func TestSIGTERMDrains(t *testing.T) {
 }
 
 // SIGHUP drains too, and a second one, as a closing terminal sends, does not cut that short.
+//
+//test:cluster
 func TestSIGHUPDrains(t *testing.T) {
 	t.Parallel()
 	if signal.Ignored(syscall.SIGHUP) {
@@ -118,6 +122,8 @@ func TestSIGHUPDrains(t *testing.T) {
 }
 
 // A grace that is too short: the task is told, then killed, and runs elsewhere.
+//
+//test:cluster
 func TestDrainIsBounded(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -17,6 +17,8 @@ import (
 )
 
 // guards P4
+//
+//test:cluster
 func TestEveryNodeAnswersEverything(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -12,6 +12,8 @@ import (
 // process is gone, and one of them acts on it.
 //
 // guards P5
+//
+//test:cluster
 func TestDeathIsSeenAcrossAWire(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

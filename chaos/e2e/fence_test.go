@@ -46,6 +46,8 @@ func effectsOf(t *testing.T, ctx context.Context, l *ledger, n int) (seen int) {
 // anyone else may run them.
 //
 // guards P3
+//
+//test:cluster
 func TestCutOffWorkerKillsItsTasksFirst(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -73,6 +75,8 @@ func TestCutOffWorkerKillsItsTasksFirst(t *testing.T) {
 }
 
 // guards P3
+//
+//test:cluster
 func TestKilledWorkersTasksDieWithIt(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -10,6 +10,8 @@ import (
 // it must, before its lease is over.
 //
 // guards P3
+//
+//test:cluster
 func TestStoppedWorkersTasksDieWithItsLease(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

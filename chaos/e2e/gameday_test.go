@@ -18,6 +18,8 @@ import (
 // A game day on a real cluster: the leader stands still by a signed order,
 // another leads meanwhile, and its guardian heals it and sees it serve. With a
 // node down there is nothing to spare, and the next order is refused.
+//
+//test:cluster
 func TestGameday(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -10,6 +10,8 @@ import (
 )
 
 // guards P9
+//
+//test:cluster
 func TestStateHashesAgree(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -28,8 +28,6 @@ const calm = "HOLDFAST_LEASE=6s"
 func needRoot(t *testing.T) {
 	t.Helper()
 	switch {
-	case testing.Short():
-		t.Skip("starts whole clusters")
 	case os.Geteuid() == 0:
 	case os.Getenv("CI") == "true":
 		t.Fatal("these tests need root")

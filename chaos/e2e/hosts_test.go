@@ -80,6 +80,7 @@ func (a *account) startNode() (ready map[string]string) {
 	return ready
 }
 
+//test:cluster
 func TestHostWithoutRoot(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t, nobody)
@@ -94,6 +95,8 @@ func TestHostWithoutRoot(t *testing.T) {
 }
 
 // Root in a user namespace with few IDs, as in an unprivileged container.
+//
+//test:cluster
 func TestHostThatCannotIsolate(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t, 0)
@@ -108,6 +111,7 @@ func TestHostThatCannotIsolate(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestHostWithLongSymlinkedDataDirectory(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t, 0)
@@ -119,6 +123,7 @@ func TestHostWithLongSymlinkedDataDirectory(t *testing.T) {
 	a.expect(0, "hello", "run", "--", "echo", "hello")
 }
 
+//test:cluster
 func TestHostWithUIDRange(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t, 0, "HOLDFAST_SANDBOX_UID_BASE=1990000000")
@@ -135,6 +140,7 @@ func TestHostWithUIDRange(t *testing.T) {
 	t.Error("no launcher uses the configured range")
 }
 
+//test:cluster
 func TestHostBehindProxy(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t, nobody)

@@ -31,6 +31,8 @@ func exitCode(t *testing.T, ctx context.Context, c *cluster.Cluster, args ...str
 }
 
 // guards P6 P8
+//
+//test:cluster
 func TestJoinTokens(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -19,6 +19,8 @@ import (
 // verdicts over what the recording clients saw of it.
 //
 // guards P1, P2, P3, P4, P6, P9, P10
+//
+//test:cluster
 func TestJudgedRun(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -11,6 +11,8 @@ import (
 )
 
 // guards P1 P2 P5
+//
+//test:cluster
 func TestLeaderKilledUnderSubmissions(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

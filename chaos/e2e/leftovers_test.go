@@ -19,6 +19,8 @@ import (
 // that has stopped.
 //
 // guards P6
+//
+//test:cluster
 func TestNothingInClearAndNothingLeft(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

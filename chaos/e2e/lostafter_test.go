@@ -12,6 +12,8 @@ import (
 
 // Each sandbox has its own deadline: one task runs on, one is suspended, and one that
 // writes to the host is killed.
+//
+//test:cluster
 func TestTaskOutlivesLossOfQuorum(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

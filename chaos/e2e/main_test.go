@@ -32,9 +32,6 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if testing.Short() {
-		return m.Run() // every test skips itself
-	}
 	dir, err := os.MkdirTemp("", "holdfast-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

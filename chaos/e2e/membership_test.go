@@ -13,6 +13,8 @@ import (
 )
 
 // guards P1 P6
+//
+//test:cluster
 func TestNodesLeaveForGood(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -77,6 +79,8 @@ func TestNodesLeaveForGood(t *testing.T) {
 
 // Three voters of which one is dead: the dead one may be removed, a living one
 // may not.
+//
+//test:cluster
 func TestNoRemovalBelowAMajority(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -141,6 +145,8 @@ func votersOf(st *client.ClusterStatus) map[string]bool {
 }
 
 // At most five vote; a voter that stays dead is replaced by the sixth.
+//
+//test:cluster
 func TestDeadVoterIsReplaced(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

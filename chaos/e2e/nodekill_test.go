@@ -10,6 +10,8 @@ import (
 // asked not to, and nobody else notices.
 //
 // guards P1 P2 P3
+//
+//test:cluster
 func TestWorkerKilledInMidTask(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -16,6 +16,8 @@ import (
 // back, the leader stays, and what was accepted is all there.
 //
 // guards P1 P10
+//
+//test:cluster
 func TestTenTimesTheQueue(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -17,6 +17,8 @@ import (
 // what it says when it wakes up is neither stale nor counts twice.
 //
 // guards P1 P2 P4 P5
+//
+//test:cluster
 func TestLeaderPausedUnderLoad(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -9,6 +9,8 @@ import (
 )
 
 // guards P1
+//
+//test:cluster
 func TestRestarts(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

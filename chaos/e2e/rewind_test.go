@@ -9,6 +9,8 @@ import (
 
 // A snapshot from before a task's attempt brings the task back as queued: the
 // worker that has run the attempt under the same number must run it again.
+//
+//test:cluster
 func TestRestoreOfTheSameClusterRunsTasksAgain(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -12,6 +12,7 @@ import (
 	"holdfast/client"
 )
 
+//test:cluster
 func TestSoleServerFollowsItsClockAfterAPause(t *testing.T) {
 	t.Parallel()
 	if runtime.GOARCH != "amd64" {

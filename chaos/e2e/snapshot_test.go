@@ -13,6 +13,8 @@ import (
 // A snapshot of one cluster, saved and restored by the commands, becomes the
 // work of another: the second keeps its identity, what was queued or running
 // is done there, and nodes can still join.
+//
+//test:cluster
 func TestSnapshotMovesToAnotherCluster(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

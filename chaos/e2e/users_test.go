@@ -13,6 +13,7 @@ import (
 	"holdfast/client"
 )
 
+//test:cluster
 func TestUsersWorkloadDetectsLoss(t *testing.T) {
 	t.Parallel()
 	check := func(_ any, err error) {

@@ -42,9 +42,6 @@ func run(m *testing.M) int {
 		return 1
 	}
 	flag.Parse()
-	if testing.Short() {
-		return m.Run()
-	}
 	if os.Geteuid() != 0 {
 		if os.Getenv("CI") == "true" {
 			fmt.Fprintln(os.Stderr, "these tests need root")
@@ -103,9 +100,6 @@ func copied(program string) (string, error) {
 // newLab starts a cluster on which every fault is possible, with some load.
 func newLab(t *testing.T, ctx context.Context) *Lab {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	l, err := Start(ctx, Options{
 		Binary: program, Previous: earlier, Nodes: 3, DiskMiB: 384, Seed: 1, Note: t.Logf,
 		Needs: []scenario.Need{scenario.NeedSwitch, scenario.NeedDisk, scenario.NeedCalls},
@@ -180,6 +174,8 @@ func strike(t *testing.T, ctx context.Context, l *Lab, step scenario.Step) {
 }
 
 // Every fault of the catalogue bites a real cluster, proves it, and is mended.
+//
+//test:cluster
 func TestFaultsBite(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()

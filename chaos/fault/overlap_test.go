@@ -14,9 +14,6 @@ import (
 // overlapLab is a cluster for one test, and the time that the test has.
 func overlapLab(t *testing.T, nodes int) (context.Context, *Lab) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	l, err := Start(ctx, Options{Binary: program, Nodes: nodes, Seed: 1, Note: t.Logf, Needs: []scenario.Need{scenario.NeedSwitch}})
@@ -33,6 +30,8 @@ func overlapLab(t *testing.T, nodes int) (context.Context, *Lab) {
 
 // Two faults at a time do not take each other's proof: one that cannot bite makes a
 // soak of hours inconclusive, as it did with seed 11431822569905141919.
+//
+//test:cluster
 func TestOverlappingStrikes(t *testing.T) {
 	ctx, l := overlapLab(t, 3)
 	step := func(fault, role string) scenario.Step {
@@ -84,6 +83,8 @@ func TestOverlappingStrikes(t *testing.T) {
 }
 
 // A fault of the clock owns no process, and so meets those that do.
+//
+//test:cluster
 func TestStrikesOnOneNode(t *testing.T) {
 	ctx, l := overlapLab(t, 1)
 	n := l.Nodes()[0]

@@ -94,10 +94,9 @@ func victim() error {
 
 // A tester that is killed in the middle of its faults leaves processes that
 // cannot die. The next one ends them.
+//
+//test:cluster
 func TestSweepAfterAKilledTester(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs root")
-	}
 	t.Setenv("TMPDIR", t.TempDir()) // other testers' sweeps look elsewhere
 	self, err := os.Executable()
 	if err != nil {

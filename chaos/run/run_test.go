@@ -36,7 +36,7 @@ func run(m *testing.M) int {
 		idle()
 	}
 	flag.Parse()
-	if testing.Short() || os.Geteuid() != 0 {
+	if os.Geteuid() != 0 {
 		return finish(m)
 	}
 	inside, status, err := launch.Private()
@@ -74,8 +74,6 @@ func finish(m *testing.M) int {
 func needCluster(t *testing.T) {
 	t.Helper()
 	switch {
-	case testing.Short():
-		t.Skip("starts a cluster")
 	case os.Geteuid() == 0:
 	case os.Getenv("CI") == "true":
 		t.Fatal("this test needs root")
@@ -124,6 +122,8 @@ bounds: {no_writes: 20s, min_bites: 2}
 
 // A whole run on a real cluster: both faults bite and are healed, and every
 // check that this much load can exercise holds.
+//
+//test:cluster
 func TestRunHolds(t *testing.T) {
 	needCluster(t)
 	dir := folder(t)
@@ -150,6 +150,8 @@ func TestRunHolds(t *testing.T) {
 }
 
 // A halt heals what is broken and still judges what was seen.
+//
+//test:cluster
 func TestHaltHeals(t *testing.T) {
 	needCluster(t)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -183,6 +183,7 @@ func (s *listingS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+//test:cluster
 func TestStatusNamesFiveFaults(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("sandboxes need root")

@@ -11,6 +11,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestProfileOutlivesItsServerAndItsCA(t *testing.T) {
 	t.Parallel()
 	nodes, home := nodetest.Start(t, 3), t.TempDir()

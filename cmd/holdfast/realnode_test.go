@@ -16,6 +16,8 @@ import (
 // TestNodeScripts runs each testdata/node/*.txtar against its own real node, as
 // a remote admin. $VIEWER, $SUBMITTER and $OPERATOR are tokens of those roles,
 // and $DATA is the node's data directory.
+//
+//test:cluster
 func TestNodeScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/node", RequireExplicitExec: true,

@@ -13,6 +13,8 @@ import (
 )
 
 // TestFeature runs the feature of example_feature_test.go through a follower.
+//
+//test:cluster
 func TestFeature(t *testing.T) {
 	nodes := nodetest.Start(t, 2)
 	n := nodes[1]

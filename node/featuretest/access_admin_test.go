@@ -28,6 +28,7 @@ func accessAdminOnly(t *testing.T, n *nodetest.Node) {
 	accessRefused(t, http.StatusUnprocessableEntity)(n.Admin.CreateRole(ctx, client.RoleRequest{Name: "tuner", Actions: []string{"change-settings"}}))
 }
 
+//test:cluster
 func TestRequestsCauseOneEventInTheirNamespace(t *testing.T) {
 	t.Parallel()
 	ctx, n := t.Context(), accessCluster(t, 1, "ml")[0]

@@ -192,6 +192,8 @@ func requireExpectations(t *testing.T, served []string, table map[string][]strin
 // TestServedRoutesForEveryRole varies the role of an API token. This varies the kind of
 // credential, and goes on to the routes and tools behind /e2b and /mcp.
 // guards P8
+//
+//test:cluster
 func TestServedRoutesForEveryCredential(t *testing.T) {
 	t.Parallel()
 	r := newCredentialRig(t)

@@ -30,6 +30,8 @@ func accessExhaust(t *testing.T, nodes []*nodetest.Node, token string) (allowed 
 
 // Limits are exact only while the server that counts responds within a second. Parallel tests
 // in this process can keep it from that.
+//
+//test:cluster
 func TestRateLimitsAcrossNodes(t *testing.T) {
 	nodes := accessCluster(t, 3)
 	ctx, n := t.Context(), nodes[0]

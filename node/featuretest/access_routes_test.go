@@ -87,6 +87,8 @@ func accessRefusal(r accessRoute, role, held, namespace string) int {
 
 // guards P8: every route that a real node serves admits exactly the roles that
 // the docs name, and only in their namespaces. A new route needs no entry here.
+//
+//test:cluster
 func TestServedRoutesForEveryRole(t *testing.T) {
 	t.Parallel()
 	n := accessCluster(t, 1, "own", "other")[0]

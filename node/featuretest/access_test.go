@@ -95,6 +95,7 @@ func accessSend(t *testing.T, n *nodetest.Node, method, path, token string, head
 	return resp
 }
 
+//test:cluster
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
 	n := accessCluster(t, 1, "a", "b", "c")[0]

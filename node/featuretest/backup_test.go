@@ -58,6 +58,8 @@ func backupRestoreContent(t *testing.T, b *backup.Backup, c *client.Client) int6
 }
 
 // guards P15
+//
+//test:cluster
 func TestDestroyedClusterComesBackFromOneBackup(t *testing.T) {
 	t.Parallel()
 	ctx, old := t.Context(), secretCluster(t, 1)[0]
@@ -151,6 +153,8 @@ func TestDestroyedClusterComesBackFromOneBackup(t *testing.T) {
 }
 
 // guards P15
+//
+//test:cluster
 func TestRestoredTaskWaitsForFilesCopiedByHand(t *testing.T) {
 	t.Parallel()
 	ctx, old, restored := t.Context(), secretCluster(t, 1)[0], nodetest.Start(t, 1, func(c *node.Config) { c.Labels = map[string]string{"new": "yes"} })[0]
@@ -192,6 +196,7 @@ func useMetadataMock(t *testing.T, accessKey, sessionToken string) {
 	}
 }
 
+//test:cluster
 func TestScheduledBackupsWithContent(t *testing.T) {
 	useMetadataMock(t, "temporary", "session")
 	ctx, s3 := t.Context(), newS3Mock(t, "temporary", "session")

@@ -13,6 +13,8 @@ import (
 )
 
 // A batch is cancelled in the middle, and its retry still finds the bundle of its inputs.
+//
+//test:cluster
 func TestBatchOfBundledInputsOnAWorker(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]
@@ -55,6 +57,7 @@ func TestBatchOfBundledInputsOnAWorker(t *testing.T) {
 	awaitInputJob(t, c, job.ID)
 }
 
+//test:cluster
 func TestTaskEndsAlikeInABatch(t *testing.T) {
 	t.Parallel()
 	c := secretCluster(t, 1)[0].Admin

@@ -94,6 +94,7 @@ func blobAwaitFiles(t testing.TB, n *nodetest.Node, want int) {
 	})
 }
 
+//test:cluster
 func TestBlobsSurviveTheirNodes(t *testing.T) {
 	t.Parallel()
 	nodes := secretCluster(t, 3)
@@ -158,6 +159,7 @@ func TestBlobsSurviveTheirNodes(t *testing.T) {
 	blobAwaitFiles(t, nodes[1], objects+1)
 }
 
+//test:cluster
 func TestBlobs(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]
@@ -282,6 +284,7 @@ func TestBlobs(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestBlobsAfterRestore(t *testing.T) {
 	t.Parallel()
 	old, restored := nodetest.Start(t, 1)[0], nodetest.Start(t, 1)[0]

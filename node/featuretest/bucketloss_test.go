@@ -31,6 +31,7 @@ func awaitLost(t *testing.T, n *nodetest.Node, chunks int) {
 	})
 }
 
+//test:cluster
 func TestObjectsMissingFromTheBucketAreLost(t *testing.T) {
 	t.Parallel()
 	ctx, s3, nodes := t.Context(), newS3Mock(t, "access", ""), nodetest.Start(t, 2)

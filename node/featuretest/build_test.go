@@ -54,6 +54,7 @@ func buildBase(t *testing.T, c *client.Client, name string, programs ...string) 
 	accessMust(c.ImportImage(t.Context(), name, bytes.NewReader(buildTar(t, files)), nil))(t)
 }
 
+//test:cluster
 func TestDockerfileBuild(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -191,6 +192,7 @@ func newRoundRobin(t *testing.T) *roundRobin {
 	return r
 }
 
+//test:cluster
 func TestE2BTemplateBuild(t *testing.T) {
 	t.Parallel()
 	r := newRoundRobin(t)
@@ -265,6 +267,7 @@ func TestE2BTemplateBuild(t *testing.T) {
 	shareBuilds(t, control)
 }
 
+//test:cluster
 func TestTemplateThatCannotWorkIsRefused(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

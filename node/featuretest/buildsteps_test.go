@@ -37,6 +37,7 @@ func buildApp(t *testing.T, c *client.Client, spec client.TaskSpec, text string,
 	return log.String(), err
 }
 
+//test:cluster
 func TestBuildWithStagesAndMounts(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -90,6 +91,7 @@ COPY --from=stage /work/* /tmp/
 	}
 }
 
+//test:cluster
 func TestBuildAddsOverWhatIsInTheWay(t *testing.T) {
 	t.Parallel()
 	c := secretCluster(t, 1)[0].Admin
@@ -102,6 +104,7 @@ RUN cd was-file && cat /was-dir /missing/target/sub/bound`
 	mcpContains(t, accessMust(buildApp(t, c, client.TaskSpec{}, text, io.Discard))(t), "file\nfrom-the-context\n")
 }
 
+//test:cluster
 func TestCachedStepKeepsItsHardLinks(t *testing.T) {
 	t.Parallel()
 	c := secretCluster(t, 1)[0].Admin
@@ -121,6 +124,7 @@ func (w buildWatcher) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+//test:cluster
 func TestInterruptedStepStartsAgainFromItsSave(t *testing.T) {
 	t.Parallel()
 	c := secretCluster(t, 1)[0].Admin
@@ -143,6 +147,7 @@ func TestInterruptedStepStartsAgainFromItsSave(t *testing.T) {
 	secretRun(t, c, client.TaskSpec{Image: "app", Command: []string{"cat", "/file"}}, "first\nsecond\n")
 }
 
+//test:cluster
 func TestBuildDownloadsOnlyFromItsHosts(t *testing.T) {
 	t.Parallel()
 	var strayRequests atomic.Int32
@@ -185,6 +190,7 @@ func countRegistryRequests(t *testing.T, admin *client.Client) *atomic.Int32 {
 	return &requests
 }
 
+//test:cluster
 func TestBuildOutlastsItsImagesAndItsCache(t *testing.T) {
 	t.Parallel()
 	ctx, c := t.Context(), secretCluster(t, 1)[0].Admin
@@ -215,6 +221,7 @@ func TestBuildOutlastsItsImagesAndItsCache(t *testing.T) {
 	secretRun(t, c, client.TaskSpec{Image: "app", Command: []string{"sh", "-c", "cat /file; echo /i?"}}, "one\ntwo\n/id\n")
 }
 
+//test:cluster
 func TestDeletedImageIsNotSoughtInARegistry(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

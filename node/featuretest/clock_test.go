@@ -29,6 +29,7 @@ func clockProblems(t *testing.T, n *nodetest.Node, want ...string) {
 	})
 }
 
+//test:cluster
 func TestSoleServerBootsWithAFastClock(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodetest.Start(t, 1)[0], t.Context()
@@ -93,6 +94,7 @@ func TestSoleServerBootsWithAFastClock(t *testing.T) {
 	clockProblems(t, n)
 }
 
+//test:cluster
 func TestWrongClocksAreOutvotedAndNamed(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)

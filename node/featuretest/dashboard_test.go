@@ -31,6 +31,7 @@ func dashboardDo(t *testing.T, n loginNode, status int, method, path, body strin
 	return resp, text
 }
 
+//test:cluster
 func TestDashboardServer(t *testing.T) {
 	t.Parallel()
 	n := loginOn(t, accessCluster(t, 1, "own")[0])

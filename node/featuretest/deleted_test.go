@@ -29,6 +29,8 @@ func deletedLeft(n *nodetest.Node) (tasks []string) {
 
 // Output leaves a server and a worker that stay up, and a worker that returns.
 // guards P14
+//
+//test:cluster
 func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

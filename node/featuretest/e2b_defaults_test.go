@@ -16,6 +16,8 @@ import (
 )
 
 // TestE2BDefaults uses the built-in template through two servers in turn.
+//
+//test:cluster
 func TestE2BDefaults(t *testing.T) {
 	t.Parallel()
 	if err := sandbox.CanOverlay(); err != nil && os.Getenv("CI") != "true" {

@@ -11,6 +11,8 @@ import (
 )
 
 // guards P7
+//
+//test:cluster
 func TestE2BRulesAddHeaders(t *testing.T) {
 	t.Parallel()
 	rig := newEgressRig(t)
@@ -60,6 +62,8 @@ func TestE2BRulesAddHeaders(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestE2BRulesServeOnlyTheirOwner(t *testing.T) {
 	t.Parallel()
 	n, ctx := rightsNode(t), t.Context()

@@ -64,6 +64,8 @@ func rightsNode(t *testing.T) loginNode {
 }
 
 // guards P8
+//
+//test:cluster
 func TestTrafficTokenReachesOnlyPorts(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)
@@ -90,6 +92,8 @@ func TestTrafficTokenReachesOnlyPorts(t *testing.T) {
 }
 
 // guards P8
+//
+//test:cluster
 func TestDeletedSandboxKeepsItsAddress(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)
@@ -112,6 +116,8 @@ func TestDeletedSandboxKeepsItsAddress(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestTemplateImageGetsOnlyItsAuthorsGrants(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)
@@ -143,6 +149,8 @@ func TestTemplateImageGetsOnlyItsAuthorsGrants(t *testing.T) {
 }
 
 // guards P8
+//
+//test:cluster
 func TestPreviewsEndWithTheirSecret(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)
@@ -196,6 +204,8 @@ func TestPreviewsEndWithTheirSecret(t *testing.T) {
 }
 
 // guards P8
+//
+//test:cluster
 func TestApplicationsSeeNoCredentialOfE2B(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)

@@ -16,6 +16,8 @@ import (
 // TestE2B sends what E2B's Python SDK sends. The JavaScript SDKs run in TestInteropE2B.
 //
 // guards P8
+//
+//test:cluster
 func TestE2B(t *testing.T) {
 	t.Parallel()
 	n := loginOn(t, secretCluster(t, 1)[0])

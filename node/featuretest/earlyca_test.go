@@ -14,6 +14,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestInitUnderAFastClock(t *testing.T) {
 	t.Parallel()
 	cfg, ctx := node.Defaults(), t.Context()

@@ -9,6 +9,8 @@ import (
 )
 
 // guards P7
+//
+//test:cluster
 func TestDeniedAddressesStayWithAWorkspace(t *testing.T) {
 	t.Parallel()
 	r, ctx := newEgressRig(t), t.Context()

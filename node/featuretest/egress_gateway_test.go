@@ -75,6 +75,8 @@ func serveGreeting(t *testing.T) string {
 const greetFunction = `greet() { bash -c "head -n 1 </dev/tcp/$1/$2" 2>/dev/null || echo closed; }; `
 
 // guards P7
+//
+//test:cluster
 func TestEgressWithoutProxyVariables(t *testing.T) {
 	t.Parallel()
 	greeter := serveGreeting(t)

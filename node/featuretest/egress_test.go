@@ -52,6 +52,8 @@ func egressEcho(w http.ResponseWriter, req *http.Request) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestEgress(t *testing.T) {
 	t.Parallel()
 	r := newEgressRig(t)

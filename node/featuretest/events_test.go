@@ -76,6 +76,7 @@ func eventsCertificate(t *testing.T) (tls.Certificate, string) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
+//test:cluster
 func TestBurstAcrossNodesRaisesOneAlert(t *testing.T) {
 	t.Parallel()
 	var received atomic.Int32
@@ -196,6 +197,7 @@ func TestBurstAcrossNodesRaisesOneAlert(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestEventSources(t *testing.T) {
 	t.Parallel()
 	n := nodetest.Start(t, 1)[0]

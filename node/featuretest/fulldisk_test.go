@@ -25,6 +25,8 @@ func fillDisk(t *testing.T, dir string, leave int64) (free func()) {
 }
 
 // guards P16
+//
+//test:cluster
 func TestWorkerWithASmallDisk(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

@@ -39,6 +39,7 @@ func awaitCachedImages(t *testing.T, n *nodetest.Node, want int) {
 	})
 }
 
+//test:cluster
 func TestColdNode(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

@@ -73,6 +73,7 @@ func imageRefused(t *testing.T, c *client.Client, spec client.TaskSpec, want str
 	}
 }
 
+//test:cluster
 func TestImages(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

@@ -32,6 +32,7 @@ func jobsAwaitSchedule(t *testing.T, c *client.Client, name string, holds func(c
 	})
 }
 
+//test:cluster
 func TestJobsAccess(t *testing.T) {
 	t.Parallel()
 	n, ctx := accessCluster(t, 1, "a", "b")[0], t.Context()
@@ -91,6 +92,7 @@ func TestJobsAccess(t *testing.T) {
 	jobsAwaitSchedule(t, n.Admin, "s", skipped("disabled"))
 }
 
+//test:cluster
 func TestScheduleFiresOnceAcrossFailover(t *testing.T) {
 	t.Parallel()
 	nodes, ctx := nodetest.Start(t, 3), t.Context()

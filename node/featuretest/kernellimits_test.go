@@ -6,6 +6,7 @@ import (
 	"holdfast/client"
 )
 
+//test:cluster
 func TestKernelLimitsOfASpec(t *testing.T) {
 	t.Parallel()
 	r := newEgressRig(t)

@@ -46,6 +46,7 @@ func loginTwilio(t *testing.T, n loginNode) (codes chan string, down *atomic.Boo
 	return codes, down
 }
 
+//test:cluster
 func TestMFA(t *testing.T) {
 	t.Parallel()
 	n, ctx := loginOn(t, nodetest.Start(t, 1)[0]), t.Context()

@@ -109,6 +109,7 @@ func (m *loginProviders) token(r *http.Request) (int, loginJSON) {
 	return 200, loginJSON{"access_token": "upstream", "token_type": "bearer", "id_token": signed}
 }
 
+//test:cluster
 func TestProviderSignIn(t *testing.T) {
 	t.Parallel()
 	n, ctx := loginOn(t, nodetest.Start(t, 1)[0]), t.Context()

@@ -74,6 +74,7 @@ func loginAwait(t *testing.T, c *client.Client, code string) {
 	})
 }
 
+//test:cluster
 func TestUsersAndSessions(t *testing.T) {
 	t.Parallel()
 	n, ctx := loginOn(t, nodetest.Start(t, 1)[0]), t.Context()

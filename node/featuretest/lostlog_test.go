@@ -12,6 +12,8 @@ import (
 )
 
 // guards P1
+//
+//test:cluster
 func TestSoleServerWithoutItsLogRefusesWrites(t *testing.T) {
 	t.Parallel()
 	n := nodetest.Start(t, 1)[0]
@@ -32,6 +34,7 @@ func TestSoleServerWithoutItsLogRefusesWrites(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestLeaderWithoutItsLogHandsOver(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)

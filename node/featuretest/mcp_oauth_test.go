@@ -135,6 +135,7 @@ func mcpOAuth(t *testing.T, n loginNode) {
 	refused(app.Exchange(ctx, b.redirected.Get("code"), proof))
 }
 
+//test:cluster
 func TestMCPWithProviderAndClientDocument(t *testing.T) {
 	t.Parallel()
 	site := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -78,6 +78,7 @@ func mcpPost(t *testing.T, n *nodetest.Node, token, body string, headers ...stri
 
 func mcpShell(script string) []string { return []string{"sh", "-c", script} }
 
+//test:cluster
 func TestMCP(t *testing.T) {
 	t.Parallel()
 	n := loginOn(t, secretCluster(t, 1)[0])
@@ -312,6 +313,7 @@ func mcpAccess(t *testing.T, n *nodetest.Node) {
 	}
 }
 
+//test:cluster
 func TestMCPMountsVolumes(t *testing.T) {
 	n := volumeNode(t)
 	c, ctx := n.Admin, t.Context()

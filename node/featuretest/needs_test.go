@@ -45,6 +45,7 @@ func runCopies(t *testing.T, admin *client.Client, spec client.TaskSpec, on *nod
 	}
 }
 
+//test:cluster
 func TestDiskWorkAvoidsANodeWithoutVolumes(t *testing.T) {
 	needsRoot(t)
 	breakMkfs(t, "n1")
@@ -88,6 +89,8 @@ func TestDiskWorkAvoidsANodeWithoutVolumes(t *testing.T) {
 
 // Earlier releases ran such a workspace in memory, so its files must still open.
 // guards P11
+//
+//test:cluster
 func TestWorkspaceOnDiskStartsWhereNoNodeHasVolumes(t *testing.T) {
 	needsRoot(t)
 	n := nodetest.Start(t, 1)[0]
@@ -116,6 +119,7 @@ func TestWorkspaceOnDiskStartsWhereNoNodeHasVolumes(t *testing.T) {
 	workspaceExpect(t, n.Admin, "dev", "cat f; stat -fc %T .", "kept\ntmpfs\n")
 }
 
+//test:cluster
 func TestMountsGoToNodesThatOfferThem(t *testing.T) {
 	needsRoot(t)
 	t.Parallel()

@@ -8,6 +8,8 @@ import (
 )
 
 // guards P8
+//
+//test:cluster
 func TestPersonalTokenIssuesNoCredential(t *testing.T) {
 	t.Parallel()
 	n := loginOn(t, nodetest.Start(t, 1)[0])
@@ -44,6 +46,8 @@ func TestPersonalTokenIssuesNoCredential(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestNamesakeInheritsNoRule(t *testing.T) {
 	t.Parallel()
 	n := loginOn(t, nodetest.Start(t, 1)[0])

@@ -20,6 +20,7 @@ func loginEnroll(t *testing.T, c *client.Client) {
 	accessMust(c.ConfirmMFA(t.Context(), "totp", accessMust(totp.GenerateCode(e.Secret, time.Now()))(t)))(t)
 }
 
+//test:cluster
 func TestPeopleComeAndGo(t *testing.T) {
 	t.Parallel()
 	n, ctx := loginOn(t, nodetest.Start(t, 1)[0]), t.Context()
@@ -108,6 +109,7 @@ func TestPeopleComeAndGo(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestLimitsCountWhatPeopleDo(t *testing.T) {
 	t.Parallel()
 	n, ctx := loginOn(t, nodetest.Start(t, 1)[0]), t.Context()

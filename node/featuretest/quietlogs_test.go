@@ -67,6 +67,7 @@ func restartWithLog(t *testing.T, n *nodetest.Node) *capturedLog {
 	return log
 }
 
+//test:cluster
 func TestDeadServerIsLoggedOnceByName(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 2) // n2 is a replica, so n1 leads without it
@@ -84,6 +85,7 @@ func TestDeadServerIsLoggedOnceByName(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestWorkerBehindNATLogsNoWarnings(t *testing.T) {
 	t.Parallel()
 	worker := nodetest.StartWorker(t, nodetest.Start(t, 1)[0])

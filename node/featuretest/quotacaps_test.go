@@ -8,6 +8,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestOlderClientKeepsAQuotasCaps(t *testing.T) {
 	t.Parallel()
 	n := nodetest.Start(t, 1)[0]

@@ -37,6 +37,8 @@ func awaitAlertOn(t *testing.T, n *nodetest.Node, eventType string) {
 }
 
 // guards P13
+//
+//test:cluster
 func TestReplacingEveryServerKeepsFiles(t *testing.T) {
 	t.Parallel()
 	old := nodetest.Start(t, 3)
@@ -55,6 +57,8 @@ func TestReplacingEveryServerKeepsFiles(t *testing.T) {
 }
 
 // guards P13
+//
+//test:cluster
 func TestSoleVoterLeavesItsFilesToAReplica(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 2)
@@ -75,6 +79,8 @@ func TestSoleVoterLeavesItsFilesToAReplica(t *testing.T) {
 }
 
 // guards P13
+//
+//test:cluster
 func TestRemovingADeadServer(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)
@@ -105,6 +111,8 @@ func TestRemovingADeadServer(t *testing.T) {
 }
 
 // guards P13
+//
+//test:cluster
 func TestScrubReplacesADamagedCopy(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)

@@ -129,6 +129,8 @@ func referenceSettings(t *testing.T, n *nodetest.Node) string {
 }
 
 // The references are what a node says of itself. make docs writes them.
+//
+//test:cluster
 func TestReferences(t *testing.T) {
 	t.Parallel()
 	n := nodetest.Start(t, 1)[0]

@@ -192,12 +192,16 @@ func restoreDrill(t *testing.T, config bucket.Config) {
 }
 
 // guards P15
+//
+//test:cluster
 func TestRestoreDrillLeavesProductionAlone(t *testing.T) {
 	t.Parallel()
 	restoreDrill(t, newS3Mock(t, "access", "").config())
 }
 
 // guards P15
+//
+//test:cluster
 func TestRestoreNeedsNoBucket(t *testing.T) {
 	t.Parallel()
 	s3, old := newS3Mock(t, "access", ""), nodetest.Start(t, 1)[0]
@@ -259,6 +263,8 @@ func awaitAlertOf(t *testing.T, n *nodetest.Node, eventType string) {
 }
 
 // guards P15
+//
+//test:cluster
 func TestEveryServerReportsDamagedAndFailingBackups(t *testing.T) {
 	t.Parallel()
 	repairDrill(t, newS3Mock(t, "access", "").config())

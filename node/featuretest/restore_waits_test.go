@@ -14,6 +14,8 @@ import (
 )
 
 // guards P15
+//
+//test:cluster
 func TestRestoredWorkWaitsForContentOutsideItsSpec(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {

@@ -52,6 +52,8 @@ func resultsAwaitListed(t testing.TB, c *client.Client, most int) {
 }
 
 // guards P14
+//
+//test:cluster
 func TestResultsOutlastTheState(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
@@ -126,6 +128,7 @@ func TestResultsOutlastTheState(t *testing.T) {
 	blobExpectOutput(t, quiet, mine.ID, []byte("mine"))
 }
 
+//test:cluster
 func TestCancelKeepsTheCheckpoint(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]

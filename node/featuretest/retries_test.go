@@ -14,6 +14,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestRetriesAcrossNodes(t *testing.T) {
 	needsRoot(t)
 	t.Parallel()

@@ -100,6 +100,7 @@ func secretAwaitReencryption(t testing.TB, c *client.Client) {
 	})
 }
 
+//test:cluster
 func TestStoredSecrets(t *testing.T) {
 	t.Parallel()
 	nodes, ctx := secretCluster(t, 3), t.Context()

@@ -23,6 +23,7 @@ func makeReadOnly(t *testing.T, dir string) (undo func()) {
 	return undo
 }
 
+//test:cluster
 func TestWorkerWhoseDiskFailsLosesNoTask(t *testing.T) {
 	needsRoot(t)
 	for name, diskBytes := range map[string]int64{"log": 0, "volume": 16 << 20} {

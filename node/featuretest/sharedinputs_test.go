@@ -52,6 +52,7 @@ func postAsSmallInputs(t *testing.T, n *nodetest.Node, token, body string) (stat
 	return resp.StatusCode
 }
 
+//test:cluster
 func TestLargeAndItemInputs(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]

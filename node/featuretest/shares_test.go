@@ -61,6 +61,8 @@ func shareStreams(t *testing.T, server *nodetest.Node, token, path string, count
 }
 
 // guards P10
+//
+//test:cluster
 func TestSessionsAreShared(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

@@ -29,6 +29,7 @@ func awaitCause(t *testing.T, n *nodetest.Node, code, text string) {
 	})
 }
 
+//test:cluster
 func TestAWebhookThatIsGoneIsAProblem(t *testing.T) {
 	t.Parallel()
 	var fixed atomic.Bool

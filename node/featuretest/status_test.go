@@ -9,6 +9,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestStatusAsServersFail(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)

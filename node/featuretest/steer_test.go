@@ -13,6 +13,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestOwnerSeesAndSteersARunningTask(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodetest.Start(t, 1)[0], t.Context()
@@ -55,6 +56,7 @@ func TestOwnerSeesAndSteersARunningTask(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestOutputThatWasCutShortIsServed(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodetest.Start(t, 1)[0], t.Context()

@@ -207,6 +207,8 @@ const storedFinishedKept = 20
 func storedArchivesEarly(c *node.Config) { c.FinishedKept = storedFinishedKept }
 
 // guards P13, P15, P17
+//
+//test:cluster
 func TestStoredData(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
@@ -273,6 +275,8 @@ func TestStoredData(t *testing.T) {
 }
 
 // guards P16, P17
+//
+//test:cluster
 func TestStoredDataOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {

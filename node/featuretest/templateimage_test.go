@@ -10,6 +10,7 @@ import (
 	"holdfast/client"
 )
 
+//test:cluster
 func TestRegistryDoesNotStandInForATemplatesDeletedImage(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)

@@ -6,6 +6,7 @@ import (
 	"holdfast/client"
 )
 
+//test:cluster
 func TestOnlyItsOwnersTemplateTakesTheNameOfASave(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

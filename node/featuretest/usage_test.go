@@ -12,6 +12,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestUsageAndJobFileRoutes(t *testing.T) {
 	t.Parallel()
 	n := nodetest.Start(t, 1)[0]

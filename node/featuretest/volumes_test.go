@@ -50,6 +50,7 @@ func volumeNode(t *testing.T) *nodetest.Node {
 	return n
 }
 
+//test:cluster
 func TestVolumeReadersKeepTheirVersion(t *testing.T) {
 	n := volumeNode(t)
 	c, ctx := n.Admin, t.Context()
@@ -88,6 +89,7 @@ func TestVolumeReadersKeepTheirVersion(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestVolumeCachePublishesOnlySuccess(t *testing.T) {
 	c, ctx := volumeNode(t).Admin, t.Context()
 	volumeWrite(t, c, "dir/large", string(blobData(1, 5<<20))) // so that views lie over a layer
@@ -116,6 +118,8 @@ func TestVolumeCachePublishesOnlySuccess(t *testing.T) {
 }
 
 // guards P17
+//
+//test:cluster
 func TestVolumeHasOneWriter(t *testing.T) {
 	c, ctx := volumeNode(t).Admin, t.Context()
 	blobRun(t, c, "printf a >/data/log; false", volumeSpec("rw"), "failed")
@@ -144,6 +148,8 @@ func TestVolumeHasOneWriter(t *testing.T) {
 }
 
 // guards P17
+//
+//test:cluster
 func TestVolumeKeepsWhatItCannotPublish(t *testing.T) {
 	n := volumeNode(t)
 	c, ctx := n.Admin, t.Context()
@@ -175,6 +181,8 @@ func TestVolumeKeepsWhatItCannotPublish(t *testing.T) {
 }
 
 // guards P16, P17
+//
+//test:cluster
 func TestVolumeOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1, func(c *node.Config) {
@@ -196,6 +204,8 @@ func TestVolumeOnAFullDisk(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestVolumeRights(t *testing.T) {
 	n := volumeNode(t)
 	ctx := t.Context()
@@ -236,6 +246,8 @@ func TestVolumeRights(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestVolumeRightsApplyToARunningWorkspace(t *testing.T) {
 	n := volumeNode(t)
 	ctx := t.Context()
@@ -252,6 +264,7 @@ func TestVolumeRightsApplyToARunningWorkspace(t *testing.T) {
 	volumeRefused(t, err, "mounts volume data")
 }
 
+//test:cluster
 func TestVolumeEditsAtTheSameTimeAreAllKept(t *testing.T) {
 	c := volumeNode(t).Admin
 	var writing errgroup.Group
@@ -264,6 +277,7 @@ func TestVolumeEditsAtTheSameTimeAreAllKept(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestVolumeTokenOfE2B(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)
@@ -293,6 +307,7 @@ func TestVolumeTokenOfE2B(t *testing.T) {
 	expect("GET /e2b/volumecontent/data/dir?path=/", "", "401 ")
 }
 
+//test:cluster
 func TestVolumeDownloadKeepsItsVersion(t *testing.T) {
 	t.Parallel()
 	nodes := secretCluster(t, 2)

@@ -24,6 +24,7 @@ func taskOfJob(t *testing.T, c *client.Client, job string, position int) *client
 	return accessMust(c.Get(t.Context(), ids[position]))(t)
 }
 
+//test:cluster
 func TestVolumeUnderATightQuota(t *testing.T) {
 	n := volumeNode(t)
 	c, ctx, dir := n.Admin, t.Context(), t.TempDir()
@@ -67,6 +68,7 @@ func TestVolumeUnderATightQuota(t *testing.T) {
 	accessMust(c.EditVolume(ctx, "data", remove))(t)
 }
 
+//test:cluster
 func TestVolumeReaderUnpacksOnlyTheChange(t *testing.T) {
 	n := volumeNode(t)
 	c := n.Admin
@@ -80,6 +82,8 @@ func TestVolumeReaderUnpacksOnlyTheChange(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestVolumeDigestGivesNoAccess(t *testing.T) {
 	n := volumeNode(t)
 	ctx, state := t.Context(), secretHost(n).State
@@ -104,6 +108,8 @@ func TestVolumeDigestGivesNoAccess(t *testing.T) {
 }
 
 // guards P7
+//
+//test:cluster
 func TestDeletingAVolumeOpensNothing(t *testing.T) {
 	n := volumeNode(t)
 	ctx, state := t.Context(), secretHost(n).State

@@ -29,6 +29,7 @@ func workersStartBare(t *testing.T, cfg node.Config) *node.Node {
 	return n
 }
 
+//test:cluster
 func TestWorkerBehindNAT(t *testing.T) {
 	t.Parallel()
 	ctx, servers := t.Context(), nodetest.Start(t, 2)
@@ -64,6 +65,7 @@ func TestWorkerBehindNAT(t *testing.T) {
 	workersRun(t, servers[1].Admin, workersSpec("yes | head -c 300000"), strings.Repeat("y\n", 150_000))
 }
 
+//test:cluster
 func TestStoppedWorkerFindsReplacedServers(t *testing.T) {
 	t.Parallel()
 	ctx, old := t.Context(), nodetest.Start(t, 1, func(c *node.Config) { c.Lease = node.Duration(3 * time.Second) })[0]

@@ -56,6 +56,7 @@ func workersExpect(t *testing.T, c *client.Client, id, want string) {
 	}
 }
 
+//test:cluster
 func TestWorkerOnlyNode(t *testing.T) {
 	t.Parallel()
 	ctx, server := t.Context(), nodetest.Start(t, 1)[0]
@@ -152,6 +153,8 @@ func TestWorkerOnlyNode(t *testing.T) {
 }
 
 // guards P5
+//
+//test:cluster
 func TestWorkerOnlyNodeSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	ctx, servers := t.Context(), nodetest.Start(t, 3)

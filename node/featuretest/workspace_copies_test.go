@@ -14,6 +14,8 @@ import (
 // Every operation that copies a workspace's files needs the right to read them, and no
 // other response has a save's digest, with which any viewer could download it.
 // guards P8
+//
+//test:cluster
 func TestCopyingAWorkspaceNeedsTheRightToReadIt(t *testing.T) {
 	t.Parallel()
 	n := rightsNode(t)

@@ -15,6 +15,8 @@ import (
 )
 
 // guards P7
+//
+//test:cluster
 func TestWorkspaceGrants(t *testing.T) {
 	t.Parallel()
 	r := newEgressRig(t)

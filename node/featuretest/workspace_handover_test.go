@@ -25,6 +25,8 @@ func newSubmitter(t *testing.T, n *nodetest.Node) (string, *client.Client) {
 }
 
 // guards P8
+//
+//test:cluster
 func TestTransferEndsTheFormerOwnersAccess(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -67,6 +69,8 @@ func TestTransferEndsTheFormerOwnersAccess(t *testing.T) {
 }
 
 // guards P15
+//
+//test:cluster
 func TestRestoreOneWorkspace(t *testing.T) {
 	t.Parallel()
 	source, target := secretCluster(t, 1)[0], secretCluster(t, 1)[0]

@@ -37,6 +37,7 @@ type processWriter func([]byte)
 
 func (w processWriter) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
+//test:cluster
 func TestInsideAWorkspace(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

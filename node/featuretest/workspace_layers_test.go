@@ -10,6 +10,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestNamedSaveIsUnpackedBeforeItsFirstFork(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -38,6 +39,8 @@ func TestNamedSaveIsUnpackedBeforeItsFirstFork(t *testing.T) {
 }
 
 // A fork may lie over a similar save, whose other files it only hides.
+//
+//test:cluster
 func TestWorkspaceBaseIsNeverAnotherOwners(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

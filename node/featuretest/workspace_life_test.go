@@ -39,6 +39,8 @@ func workspaceEvent(t *testing.T, c *client.Client, kind, detail string) {
 func workspaceIsStopped(w *client.Workspace) bool { return w.State == "stopped" }
 
 // guards P17
+//
+//test:cluster
 func TestWorkspaceLife(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

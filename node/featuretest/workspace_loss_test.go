@@ -34,6 +34,8 @@ func workspaceNotice(t *testing.T, c *client.Client, name, text string) *client.
 }
 
 // guards P17
+//
+//test:cluster
 func TestRemovingANodeKeepsItsWorkspaces(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -92,6 +94,8 @@ func TestRemovingANodeKeepsItsWorkspaces(t *testing.T) {
 }
 
 // guards P17
+//
+//test:cluster
 func TestRestoreRevertsAWorkspace(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -120,6 +124,8 @@ func TestRestoreRevertsAWorkspace(t *testing.T) {
 }
 
 // guards P17
+//
+//test:cluster
 func TestDamagedCopyGivesWayToItsSave(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -151,6 +157,8 @@ func TestDamagedCopyGivesWayToItsSave(t *testing.T) {
 }
 
 // guards P17
+//
+//test:cluster
 func TestFilesThatNoSaveCanHoldStayOnTheirNode(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -186,6 +194,7 @@ func TestFilesThatNoSaveCanHoldStayOnTheirNode(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestReplacedSavesDoNotFillTheQuota(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -200,6 +209,7 @@ func TestReplacedSavesDoNotFillTheQuota(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestFailedSaveLeavesTheQuotaToOthers(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

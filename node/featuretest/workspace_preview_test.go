@@ -40,6 +40,8 @@ func previewOpen(t *testing.T, n *nodetest.Node, address string, header ...strin
 }
 
 // guards P7, P8
+//
+//test:cluster
 func TestPreviews(t *testing.T) {
 	t.Parallel()
 	nodes := secretCluster(t, 3)

@@ -16,6 +16,8 @@ func workspaceFork(t *testing.T, c *client.Client, source, name string) {
 }
 
 // guards P17
+//
+//test:cluster
 func TestWorkspaceSaveKeepsMetadata(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -38,6 +40,7 @@ mkdir -p closed/sub; chmod 555 closed; chmod 1777 closed/sub; `+list), nil)
 	workspaceExpect(t, c, "one", "head -n1 fifo", "one\n")
 }
 
+//test:cluster
 func TestDeletedWorkspaceLeavesNoLayer(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -63,6 +66,7 @@ func TestDeletedWorkspaceLeavesNoLayer(t *testing.T) {
 	awaitFiles("layers/*", 0)
 }
 
+//test:cluster
 func TestWorkspaceKeepsTmpOnRequest(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

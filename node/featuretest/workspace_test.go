@@ -47,6 +47,7 @@ func workspaceRefused(t *testing.T, err error, code string) {
 	}
 }
 
+//test:cluster
 func TestWorkspaces(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

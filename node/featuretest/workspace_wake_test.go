@@ -11,6 +11,8 @@ import (
 )
 
 // On the native runtime no server survives, so a request that wakes a workspace finds its port closed.
+//
+//test:cluster
 func TestRequestWakesAWorkspace(t *testing.T) {
 	t.Parallel()
 	nodes := secretCluster(t, 2)
@@ -61,6 +63,7 @@ func TestRequestWakesAWorkspace(t *testing.T) {
 	expect("stopped")
 }
 
+//test:cluster
 func TestStopCutsOffRequests(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]

@@ -41,6 +41,7 @@ func rootFSTar(t *testing.T) []byte {
 	return archive.Bytes()
 }
 
+//test:cluster
 func TestWritableImages(t *testing.T) {
 	t.Parallel()
 	if err := sandbox.CanOverlay(); err != nil && os.Getenv("CI") != "true" {

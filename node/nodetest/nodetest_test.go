@@ -12,6 +12,7 @@ import (
 	"holdfast/node"
 )
 
+//test:cluster
 func TestClusterRunsATaskAndSurvivesARestart(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("sandboxes need root")
@@ -29,6 +30,8 @@ func TestClusterRunsATaskAndSurvivesARestart(t *testing.T) {
 }
 
 // A process that keeps its stopped nodes spends its time collecting garbage and forking.
+//
+//test:cluster
 func TestParallelTestReleasesItsNodes(t *testing.T) {
 	var stopped weak.Pointer[node.Node]
 	t.Run("parallel", func(t *testing.T) {

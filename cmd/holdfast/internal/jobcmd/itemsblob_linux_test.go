@@ -10,6 +10,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestItemsBlob(t *testing.T) {
 	n := nodetest.Start(t, 1)[0]
 	cl := n.Client(t, n.Token(t, "submitter"))

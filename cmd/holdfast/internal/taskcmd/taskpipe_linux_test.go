@@ -16,6 +16,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
+//test:cluster
 func TestTaskPipe(t *testing.T) {
 	n := nodetest.Start(t, 1)[0]
 	cl := n.Client(t, n.Token(t, "submitter"))
@@ -88,6 +89,7 @@ func TestTaskPipe(t *testing.T) {
 	await("t3", "cancelled")
 }
 
+//test:cluster
 func TestTaskPipeCapturesInputsAndWarns(t *testing.T) {
 	n := nodetest.Start(t, 1)[0]
 	cl := n.Client(t, n.Token(t, "submitter"))
