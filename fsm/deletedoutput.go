@@ -29,7 +29,7 @@ var CmdRecordPruning = DefineCommand(83, "record_pruning", 4, func(tx *Tx, p *Pr
 
 // CmdForgetJobTasks removes the finished tasks of a job that was deleted, so that their
 // results go and the nodes delete their output. It keeps those that other work needs:
-// the ones whose files the store has not released, and those that a job waits for.
+// the ones whose files the store has not released, and those that a job waits for or reuses.
 var CmdForgetJobTasks = DefineCommand(84, "forget_job_tasks", 4, func(tx *Tx, c *ForgetJobTasks) Result {
 	if _, exists := Jobs.Get(tx, c.Job.Key()); exists || c.Job == 0 {
 		return refuse(CodeConflict, "job %s has not been deleted", c.Job)
@@ -41,6 +41,11 @@ var CmdForgetJobTasks = DefineCommand(84, "forget_job_tasks", 4, func(tx *Tx, c 
 			for _, need := range step.Needs {
 				needed[need.Task] = true
 			}
+		}
+	}
+	for j := range Jobs.Scan(tx, "", "") {
+		for _, id := range ReusedTasks(tx, &j) {
+			needed[id] = true
 		}
 	}
 	var next *task

@@ -25,6 +25,8 @@ type Job struct {
 	Schedule    string         `cbor:"8,keyasint,omitempty"`
 	ScheduledAt int64          `cbor:"9,keyasint,omitempty"`
 	RequestHash [32]byte       `cbor:"10,keyasint,omitzero"` // detects a reused idempotency key
+
+	ReusedFrom JobID `cbor:"157,keyasint,omitempty"` // the job whose results it was offered
 }
 
 // StepProgress is the state of a step.
@@ -44,6 +46,10 @@ type StepProgress struct {
 	Failing []FailingNode `cbor:"126,keyasint,omitempty"`
 
 	Volumes []VolumeUse `cbor:"135,keyasint,omitempty"` // of its first task that succeeded
+
+	// From ReuseLevel.
+	Reused         int   `cbor:"157,keyasint,omitempty"` // of Succeeded
+	LargestOutputs int64 `cbor:"158,keyasint,omitempty"` // in bytes, of a task with temporary outputs
 }
 
 // activeJob indexes an unfinished job by namespace, oldest first.
@@ -85,6 +91,7 @@ func init() {
 type SubmitJob struct {
 	Plan        JobPlan  `cbor:"1,keyasint"`
 	RequestHash [32]byte `cbor:"2,keyasint,omitzero"`
+	Reuse       *Reuse   `cbor:"157,keyasint,omitempty"`
 }
 
 func (c *SubmitJob) validate() error { return c.Plan.Validate() }
@@ -97,7 +104,7 @@ type JobRef struct {
 // The commands of jobs.
 var (
 	CmdSubmitJob = DefineCommand(140, "submit_job", 2, func(tx *Tx, c *SubmitJob) Result {
-		return tx.submitJob(Job{Owner: tx.Principal(), Plan: c.Plan, RequestHash: c.RequestHash})
+		return tx.submitJobReusing(Job{Owner: tx.Principal(), Plan: c.Plan, RequestHash: c.RequestHash}, c.Reuse)
 	})
 	CmdCancelJob = defineJobCommand(141, "cancel_job", func(tx *Tx, j Job) Result {
 		return tx.cancelJob(j, "cancelled by "+tx.Principal())
@@ -124,20 +131,38 @@ func (m *machine) editJob(id JobID) (Job, bool) {
 	return j, ok
 }
 
-func (m *machine) submitJob(j Job) Result {
+func (m *machine) submitJob(j Job) Result { return m.submitJobReusing(j, nil) }
+
+// submitJobReusing takes an optional Reuse.
+func (m *machine) submitJobReusing(j Job, reuse *Reuse) Result {
 	if r := m.admitJob(&j.Plan); r.Code != OK {
 		return r
 	}
-	if !m.evictJobsFor(&j.Plan) {
+	var reused JobID
+	if reuse != nil {
+		if r := reuse.check(m, &j.Plan); r.Code != OK {
+			return r
+		}
+		reused = reuse.From
+	}
+	if !m.evictJobsFor(&j.Plan, reused) {
 		return refuse(CodeQueueFull, "the cluster has too many unfinished jobs")
 	}
 	ledger, _ := jobLedgers.Get(m, jobLedgerKey)
 	j.ID, j.SubmittedAt = ledger.Last+1, m.now
-	jobLedgers.Put(m, jobLedger{j.ID, ledger.Cost + j.Plan.cost()})
-	for _, s := range j.Plan.Steps {
-		j.Steps = append(j.Steps, StepProgress{State: Queued, Waits: slices.DeleteFunc(slices.Clone(s.Needs), func(n Need) bool { return n.Each })})
+	j.Steps = j.Plan.newSteps()
+	if reuse != nil {
+		m.keepReused(&j, reuse, PlanReuse(m.tables, &j.Plan, j.Owner, reuse))
 	}
+	jobLedgers.Put(m, jobLedger{j.ID, ledger.Cost + j.Plan.cost()})
 	return m.startJob(j)
+}
+
+func (p *JobPlan) newSteps() (steps []StepProgress) {
+	for _, s := range p.Steps {
+		steps = append(steps, StepProgress{State: Queued, Waits: slices.DeleteFunc(slices.Clone(s.Needs), func(n Need) bool { return n.Each })})
+	}
+	return steps
 }
 
 func (m *machine) startJob(j Job) Result {
@@ -249,7 +274,7 @@ func (p *JobPlan) markNeeds(needed map[JobID]JobID, by JobID) {
 
 // evictJobsFor makes space for a new job, and reports whether there is enough. It
 // frees more than it must, so that few submissions pay for the scan.
-func (m *machine) evictJobsFor(p *JobPlan) bool {
+func (m *machine) evictJobsFor(p *JobPlan, reused JobID) bool {
 	ledger, _ := jobLedgers.Get(m, jobLedgerKey)
 	cost := ledger.Cost + p.cost()
 	if cost <= maxJobBytes {
@@ -257,6 +282,7 @@ func (m *machine) evictJobsFor(p *JobPlan) bool {
 	}
 	needed := m.neededJobs()
 	p.markNeeds(needed, ledger.Last+1)
+	needed[reused] = ledger.Last + 1
 	// Before level 3 all namespaces shared one line, so one could push out another's jobs.
 	type holder struct {
 		cost      int

@@ -41,7 +41,16 @@ func (s *State) JobsToAdvance() (ids []JobID, unfinished int) {
 	return ids, unfinished
 }
 
-func (m *machine) nextMove(j *Job, step int) (move stepMove) {
+func (m *machine) nextMove(j *Job, step int) stepMove {
+	move := m.dueMove(j, step)
+	if move.release > 0 && j.Plan.paced(step) {
+		move.release = min(move.release, m.writersThatFit(j, step))
+	}
+	return move
+}
+
+// dueMove is nextMove without regard to the storage quota.
+func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 	plan, s := &j.Plan.Steps[step], &j.Steps[step]
 	if s.State.Terminal() {
 		return move
@@ -236,7 +245,12 @@ func (m *machine) jobTaskFinished(t *task) {
 	if !ok || Unmarshal(specField(t.spec, specKeyElement), &e) != nil || FindJobTask(m, ref, e.Position).ID != t.id {
 		return
 	}
-	m.recordJobTasks(ref, []int{e.Position}, JobTask{ID: t.id, End: t.state})
+	ended := JobTask{ID: t.id, End: t.state}
+	temporary := j.Plan.Steps[ref.Step].Temporary
+	if temporary {
+		ended.Outputs = OutputsTemporary
+	}
+	m.recordJobTasks(ref, []int{e.Position}, ended)
 	s := &j.Steps[ref.Step]
 	s.Active--
 	switch t.state {
@@ -245,6 +259,10 @@ func (m *machine) jobTaskFinished(t *task) {
 		if s.Succeeded == 1 {
 			s.Volumes = t.result.Volumes
 		}
+		if temporary {
+			m.noteTemporary(&j, ref.Step, t.id)
+		}
+		m.discardRead(&j, ref.Step, e.Position)
 		s.Failing = afterSuccess(s.Failing, t.last)
 	case Cancelled:
 		s.Cancelled++

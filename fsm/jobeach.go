@@ -14,6 +14,9 @@ func (s *StepPlan) byElement() bool {
 }
 
 func (p *JobPlan) featureLevel() uint32 {
+	if p.StorageQuota != 0 || slices.ContainsFunc(p.Steps, func(s StepPlan) bool { return s.Temporary || s.MaxOutputBytes != 0 }) {
+		return ReuseLevel
+	}
 	for _, s := range p.Steps {
 		if len(s.SourceDirs) > 0 || slices.ContainsFunc(s.Needs, func(n Need) bool { return n.Any || n.Each }) {
 			return 3
@@ -22,7 +25,9 @@ func (p *JobPlan) featureLevel() uint32 {
 	return 2
 }
 
-func (c *SubmitJob) featureLevel() uint32 { return c.Plan.featureLevel() }
+func (c *SubmitJob) featureLevel() uint32 {
+	return max(c.Plan.featureLevel(), levelIf(c.Reuse != nil, ReuseLevel))
+}
 
 // eachScan is where the elements of a step with Each needs stand.
 type eachScan struct {

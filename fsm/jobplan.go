@@ -35,11 +35,14 @@ func ParseJobID(s string) (JobID, error) {
 	return JobID(n), nil
 }
 
-// JobPlan is what a job is to run. Only its steps' specs and MaxParallel can change.
+// JobPlan is what a job is to run. Only StorageQuota, and its steps' specs and MaxParallel, can change.
 type JobPlan struct {
 	Name      string     `cbor:"1,keyasint,omitempty"`
 	Namespace string     `cbor:"2,keyasint"`
 	Steps     []StepPlan `cbor:"3,keyasint"`
+
+	// StorageQuota is the namespace's, in bytes, for a job with temporary outputs. 0 is no limit.
+	StorageQuota int64 `cbor:"157,keyasint,omitempty"`
 }
 
 // StepPlan describes a step: one task, or one for each element of an array.
@@ -53,6 +56,9 @@ type StepPlan struct {
 	MaxParallel int          `cbor:"7,keyasint,omitempty"`
 	MaxFailures int          `cbor:"8,keyasint,omitempty"`
 	SourceDirs  []string     `cbor:"40,keyasint,omitempty"` // where the first Sources go; "" is the default
+
+	Temporary      bool  `cbor:"157,keyasint,omitempty"` // its outputs go once their readers have succeeded
+	MaxOutputBytes int64 `cbor:"158,keyasint,omitempty"` // with Temporary: what a task could store
 }
 
 // Need is what must succeed before a step starts: a task, another job or, if

@@ -75,6 +75,8 @@ type Rerun struct {
 	job   *Job
 	cmd   *RerunJob
 	steps []stepRerun
+
+	recomputed [][]int // by step: ascending positions whose temporary outputs are gone and needed
 }
 
 type stepRerun struct {
@@ -85,9 +87,12 @@ type stepRerun struct {
 
 // PlanRerun works out the effect of a command on a job, and changes nothing.
 func PlanRerun(v View, j *Job, c *RerunJob) *Rerun {
-	r := &Rerun{view: v, job: j, cmd: c, steps: make([]stepRerun, len(j.Steps))}
-	for step := range j.Steps {
-		r.plan(step)
+	r := &Rerun{view: v, job: j, cmd: c, recomputed: make([][]int, len(j.Steps))}
+	for again := true; again; again = r.recomputeGone() {
+		r.steps = make([]stepRerun, len(j.Steps))
+		for step := range j.Steps {
+			r.plan(step)
+		}
 	}
 	return r
 }
@@ -177,7 +182,7 @@ func (r *Rerun) plan(step int) *stepRerun {
 		}
 	}
 	for position, t := range JobTasks(r.view, StepRef{r.job.ID, step}, 0) {
-		if t.ID < staleBefore || r.cmd.selects(step, position, t) || r.counterpartChanged(needs, position, t) {
+		if t.ID < staleBefore || r.cmd.selects(step, position, t) || r.Recomputes(step, position) || r.counterpartChanged(needs, position, t) {
 			s.dropped = append(s.dropped, position)
 			s.reopens = true
 		}
@@ -262,7 +267,7 @@ func (m *machine) awaitNeedsAgain(j *Job, step int) {
 // cancels the unfinished tasks among them. It counts the step's other tasks again.
 func (m *machine) reopenStep(j *Job, step int, positions []int) {
 	old := j.Steps[step]
-	s := StepProgress{State: Queued, Waits: old.Waits, Failing: old.Failing, Volumes: old.Volumes}
+	s := StepProgress{State: Queued, Waits: old.Waits, Failing: old.Failing, Volumes: old.Volumes, LargestOutputs: old.LargestOutputs}
 	var cancel Cancel
 	for page := range jobPages.Scan(m, sortableKey(uint64(j.ID), uint64(step)), "") {
 		page.Tasks = slices.Clone(page.Tasks)
@@ -278,6 +283,9 @@ func (m *machine) reopenStep(j *Job, step int, positions []int) {
 				cancel.Tasks = append(cancel.Tasks, t.ID)
 				fallthrough
 			default:
+				if t.Outputs == OutputsTemporary {
+					m.deleteOutputs(j.Plan.Namespace, t.ID)
+				}
 				page.Tasks[i] = JobTask{}
 			}
 		}
@@ -296,6 +304,9 @@ func (m *machine) countJobTask(s *StepProgress, t JobTask) {
 		return
 	case Succeeded:
 		s.Succeeded++
+		if t.Reused {
+			s.Reused++
+		}
 		return
 	case Cancelled:
 		s.Cancelled++

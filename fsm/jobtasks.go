@@ -13,6 +13,10 @@ const jobPageSize = 64
 type JobTask struct {
 	ID  TaskID    `cbor:"1,keyasint,omitempty"`
 	End TaskState `cbor:"2,keyasint,omitempty"` // 0 while it is unfinished
+
+	// From ReuseLevel.
+	Reused  bool        `cbor:"3,keyasint,omitempty"` // an earlier job created it
+	Outputs OutputsFate `cbor:"4,keyasint,omitempty"`
 }
 
 // jobPage holds the tasks at the positions from Number*jobPageSize.

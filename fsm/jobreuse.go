@@ -1,0 +1,221 @@
+package fsm
+
+import "slices"
+
+// A job that reuses another starts with that job's unchanged tasks in its pages, and is then
+// retried: the rules for stale results decide which of them it keeps. Tasks are shared, not copied.
+
+// ReuseLevel is the feature level of Reuse and of temporary outputs.
+const ReuseLevel = 8
+
+// MaxReuseRuns bounds the runs of all steps of a Reuse, which shares a command with a plan.
+const MaxReuseRuns = 5000
+
+// Reuse offers a new job the tasks of an earlier one. The proposer has compared their specs and items.
+type Reuse struct {
+	From   JobID       `cbor:"1,keyasint"`
+	Newest TaskID      `cbor:"2,keyasint,omitempty"` // the proposer has not seen later tasks
+	Steps  []StepReuse `cbor:"3,keyasint,omitempty"` // by step of the new job
+}
+
+// StepReuse names the elements of a step that would do what those of an earlier step did.
+type StepReuse struct {
+	From    int         `cbor:"1,keyasint,omitempty"` // the earlier step
+	Runs    []ReuseRun  `cbor:"2,keyasint,omitempty"` // ascending
+	Volumes []VolumeUse `cbor:"3,keyasint,omitempty"` // the versions that they have read
+}
+
+// ReuseRun is Count elements from Position, which equal those from position From of the earlier step.
+type ReuseRun struct {
+	Position int `cbor:"1,keyasint,omitempty"`
+	From     int `cbor:"2,keyasint,omitempty"`
+	Count    int `cbor:"3,keyasint,omitempty"`
+}
+
+// check refuses a Reuse that does not fit a plan, or whose job is gone.
+func (c *Reuse) check(r Reader, plan *JobPlan) Result {
+	earlier, ok := Jobs.Get(r, c.From.Key())
+	if !ok || earlier.Plan.Namespace != plan.Namespace {
+		return refuse(CodeNotFound, "job %s is unknown or no longer retained", c.From)
+	}
+	if len(c.Steps) != len(plan.Steps) {
+		return refuse(CodeInvalid, "the reuse has %d steps, and the job %d", len(c.Steps), len(plan.Steps))
+	}
+	for i, step := range c.Steps {
+		if step.From < 0 || step.From >= len(earlier.Steps) {
+			return refuse(CodeInvalid, "job %s has no step number %d", c.From, step.From)
+		}
+		next, size := 0, plan.Steps[i].Size()
+		for _, run := range step.Runs {
+			if run.Position < next || run.Count < 1 || run.Count > size-run.Position || run.From < 0 || run.From > MaxJobTasks {
+				return refuse(CodeInvalid, "the reused tasks of step %q are out of order or bounds", plan.Steps[i].Name)
+			}
+			next = run.Position + run.Count
+		}
+	}
+	return Result{}
+}
+
+// offeredTask is a task of the earlier job, as the new job would have it.
+type offeredTask struct {
+	JobTask
+	position, from int
+}
+
+// ReusePlan is what a Reuse would keep.
+type ReusePlan struct {
+	*Rerun
+	offered [][]offeredTask // by step
+}
+
+// PlanReuse works out which tasks the next job would keep, and changes nothing.
+func PlanReuse(v View, plan *JobPlan, owner string, c *Reuse) *ReusePlan {
+	ledger, _ := jobLedgers.Get(v, jobLedgerKey)
+	j := &Job{ID: ledger.Last + 1, Owner: owner, Plan: *plan, Steps: plan.newSteps()}
+	p := &ReusePlan{offered: make([][]offeredTask, len(j.Steps))}
+	scratch := &machine{tables: v}
+	for step := range j.Steps {
+		p.offered[step] = c.offer(v, j, step)
+		scratch.putOffered(StepRef{j.ID, step}, p.offered[step])
+		if len(p.offered[step]) == plan.Steps[step].Size() {
+			j.Steps[step].State = Succeeded
+		}
+	}
+	Jobs.Put(scratch, *j)
+	p.Rerun = PlanRerun(scratch.tables, j, &RerunJob{ID: j.ID, Unsuccessful: true})
+	return p
+}
+
+// offer returns those of a step's unchanged tasks that have succeeded, and whose outputs
+// exist or can be computed again.
+func (c *Reuse) offer(v View, j *Job, step int) (offered []offeredTask) {
+	plan, reuse, namespace := &j.Plan.Steps[step], &c.Steps[step], j.Plan.Namespace
+	for _, use := range reuse.Volumes {
+		if volume, _ := FindVolume(v, namespace, use.Name); volume.Version != use.Read {
+			return nil
+		}
+	}
+	earlier, _ := Jobs.Get(v, c.From.Key())
+	// Only one job can have a temporary output, since that job deletes it.
+	takesOver := earlier.State.Terminal() && earlier.Owner == j.Owner
+	hasOutputs := len(plan.Template().Outputs) > 0
+	for _, run := range reuse.Runs {
+		for from, t := range jobElements(v, StepRef{c.From, reuse.From}, run.From) {
+			if from == run.From+run.Count {
+				break
+			}
+			if t.End != Succeeded || t.ID > c.Newest {
+				continue
+			}
+			if t.Outputs == OutputsTemporary && !takesOver || hasOutputs && !mayHaveOutputs(v, namespace, t.ID) {
+				t.Outputs = OutputsGone
+			}
+			if t.Outputs == OutputsGone && !plan.Temporary {
+				continue
+			}
+			if !plan.Temporary {
+				t.Outputs = OutputsKept
+			}
+			t.Reused = true
+			offered = append(offered, offeredTask{t, run.Position + from - run.From, from})
+		}
+	}
+	return offered
+}
+
+// mayHaveOutputs leaves an archived task to the proposer, which can read its record.
+func mayHaveOutputs(v View, namespace string, id TaskID) bool {
+	if files, ok := StoredFiles.Get(v, TaskFiles{Namespace: namespace, Task: id}.Key()); ok {
+		return files.Outputs != ""
+	}
+	_, archived := FindArchived(v, id)
+	return archived != 0
+}
+
+func (m *machine) putOffered(step StepRef, offered []offeredTask) {
+	for len(offered) > 0 {
+		page := jobPage{Step: step, Number: offered[0].position / jobPageSize}
+		for ; len(offered) > 0 && offered[0].position/jobPageSize == page.Number; offered = offered[1:] {
+			gap := offered[0].position%jobPageSize - len(page.Tasks)
+			page.Tasks = append(page.Tasks, make([]JobTask, gap)...)
+			page.Tasks = append(page.Tasks, offered[0].JobTask)
+		}
+		jobPages.Put(m, page)
+	}
+}
+
+// Offered reports whether an element had a usable task, which may still be stale.
+func (p *ReusePlan) Offered(step, position int) bool {
+	return FindJobTask(p.view, StepRef{p.job.ID, step}, position).ID != 0
+}
+
+// keepReused gives a new job the tasks that it keeps.
+func (m *machine) keepReused(j *Job, c *Reuse, p *ReusePlan) {
+	earlier, _ := Jobs.Get(m, c.From.Key())
+	j.ReusedFrom = c.From
+	for step, reuse := range c.Steps {
+		kept := slices.DeleteFunc(p.offered[step], func(t offeredTask) bool { return p.steps[step].drops(t.position) })
+		if len(kept) == 0 {
+			continue
+		}
+		m.putOffered(StepRef{j.ID, step}, kept)
+		s := &j.Steps[step]
+		s.Succeeded, s.Reused, s.Volumes = len(kept), len(kept), reuse.Volumes
+		if j.Plan.Steps[step].Temporary {
+			s.LargestOutputs = earlier.Steps[reuse.From].LargestOutputs
+		}
+		var taken []int
+		for _, t := range kept {
+			if t.Outputs != OutputsGone {
+				taken = append(taken, t.from)
+			}
+		}
+		slices.Sort(taken)
+		m.giveUpTemporary(StepRef{c.From, reuse.From}, taken)
+		m.pinReusedVolumes(j, reuse.Volumes)
+	}
+	for step := range j.Steps {
+		m.discardSpent(j, step, 0, j.Plan.Steps[step].Size())
+	}
+}
+
+// pinReusedVolumes makes the tasks that run read the versions that the kept ones did.
+func (m *machine) pinReusedVolumes(j *Job, uses []VolumeUse) {
+	Jobs.Put(m, *j) // for followsWriter
+	for _, use := range uses {
+		v, r := FindVolume(m, j.Plan.Namespace, use.Name)
+		if r.Code == OK && !m.followsWriter(*j, use.Name) {
+			m.pinVolume(j.ID.String(), VolumeVersion{v.Ref(), v.Blob, v.Edition})
+			m.noteUse(j.ID.String(), v, func(pinned *VolumeUse, _ bool) { pinned.Read = v.Version })
+		}
+	}
+}
+
+// NewestTask returns the greatest ID among a job's tasks.
+func NewestTask(v View, job JobID) TaskID { return newestJobTask(v, sortableKey(uint64(job))) }
+
+// ReusedTasks returns the tasks that a job has from earlier jobs.
+func ReusedTasks(r Reader, j *Job) (ids []TaskID) {
+	for step, progress := range j.Steps {
+		if progress.Reused == 0 {
+			continue
+		}
+		for _, t := range JobTasks(r, StepRef{j.ID, step}, 0) {
+			if t.Reused {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	return ids
+}
+
+// JobOfArchived returns the job that created an archived task, or 0.
+func JobOfArchived(r Reader, id TaskID) JobID {
+	segment, _ := FindArchived(r, id)
+	for _, g := range segment.Groups {
+		if g.Tasks.has(id) {
+			return g.Job
+		}
+	}
+	return 0
+}

@@ -1,0 +1,240 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A step's outputs can be temporary. Its readers are the steps of the same job that have it as
+// a source. An output goes once every task that reads it has succeeded, or to a job that reuses
+// it. A rerun that would leave a reader without it computes it again.
+
+// OutputsFate says what a job does with a finished task's outputs.
+type OutputsFate uint8
+
+// The fates. The numbers are stored.
+const (
+	OutputsKept      OutputsFate = iota // for the retention
+	OutputsTemporary                    // this job deletes them; no other job has them
+	OutputsGone
+)
+
+// reader is a step that takes another's outputs as inputs.
+type reader struct {
+	step int
+	each bool // only those of its own position
+}
+
+func (p *JobPlan) readersOf(source int) (readers []reader) {
+	for i, s := range p.Steps {
+		if slices.Contains(s.Sources, StepRef{Step: source}) {
+			readers = append(readers, reader{i, slices.Contains(s.Needs, Need{Step: source, Each: true})})
+		}
+	}
+	return readers
+}
+
+// IsRead reports whether another step takes a step's outputs as inputs.
+func (p *JobPlan) IsRead(step int) bool { return len(p.readersOf(step)) > 0 }
+
+// noteTemporary measures the outputs of a task that has succeeded.
+func (m *machine) noteTemporary(j *Job, step int, id TaskID) {
+	files, _ := StoredFiles.Get(m, TaskFiles{Namespace: j.Plan.Namespace, Task: id}.Key())
+	b, _ := FindBlob(m, j.Plan.Namespace, files.Outputs)
+	s := &j.Steps[step]
+	s.LargestOutputs = max(s.LargestOutputs, b.Size+ListCharge(len(b.Parts)/digestBytes))
+}
+
+// discardRead deletes the temporary outputs of which a task that has succeeded was the last reader.
+func (m *machine) discardRead(j *Job, step, position int) {
+	plan := &j.Plan.Steps[step]
+	for _, source := range plan.Sources {
+		switch {
+		case source.Job != 0 || source.Step < 0 || source.Step >= len(j.Steps):
+		case slices.Contains(plan.Needs, Need{Step: source.Step, Each: true}):
+			m.discardSpent(j, source.Step, position, position+1)
+		case j.Steps[step].Succeeded == plan.Size():
+			m.discardSpent(j, source.Step, 0, j.Plan.Steps[source.Step].Size())
+		}
+	}
+}
+
+// discardSpent deletes a step's temporary outputs between two positions if all their readers have succeeded.
+func (m *machine) discardSpent(j *Job, step, from, end int) {
+	if !j.Plan.Steps[step].Temporary {
+		return
+	}
+	readers := j.Plan.readersOf(step)
+	var spent []int
+	for position, t := range jobElements(m.tables, StepRef{j.ID, step}, from) {
+		if position == end {
+			break
+		}
+		waits := func(r reader) bool {
+			if r.each {
+				return FindJobTask(m, StepRef{j.ID, r.step}, position).End != Succeeded
+			}
+			return j.Steps[r.step].Succeeded < j.Plan.Steps[r.step].Size()
+		}
+		if t.Outputs == OutputsTemporary && t.End == Succeeded && !slices.ContainsFunc(readers, waits) {
+			m.deleteOutputs(j.Plan.Namespace, t.ID)
+			spent = append(spent, position)
+		}
+	}
+	m.giveUpTemporary(StepRef{j.ID, step}, spent)
+}
+
+// giveUpTemporary records that a job no longer has the temporary outputs at ascending positions.
+func (m *machine) giveUpTemporary(step StepRef, positions []int) {
+	for len(positions) > 0 {
+		page := jobPageOf(m, step, positions[0])
+		page.Tasks = slices.Clone(page.Tasks)
+		for ; len(positions) > 0 && positions[0]/jobPageSize == page.Number; positions = positions[1:] {
+			if t := &page.Tasks[positions[0]%jobPageSize]; t.Outputs == OutputsTemporary {
+				t.Outputs = OutputsGone
+			}
+		}
+		jobPages.Put(m, page)
+	}
+}
+
+// deleteOutputs releases a task's outputs and ends their grace period. A chunk that was
+// used since keeps it, because another upload may count on it.
+func (m *machine) deleteOutputs(namespace string, id TaskID) {
+	files, _ := StoredFiles.Get(m, TaskFiles{Namespace: namespace, Task: id}.Key())
+	outputs, r := FindBlob(m, namespace, files.Outputs)
+	if r.Code != OK {
+		return
+	}
+	for _, digest := range slices.AppendSeq([]string{outputs.Digest}, outputs.Chunks()) {
+		if b, _ := FindBlob(m, namespace, digest); b.UsedAt <= files.StoredAt {
+			expireBlob(m, b.Key())
+		}
+	}
+	files.Outputs = ""
+	StoredFiles.Put(m, files)
+}
+
+// recomputeGone selects the tasks whose outputs are gone and would be read again. It reports whether it found any.
+func (r *Rerun) recomputeGone() (found bool) {
+	for step := range r.steps {
+		if !r.job.Plan.Steps[step].Temporary {
+			continue
+		}
+		readers := r.job.Plan.readersOf(step)
+		allAreRead := slices.ContainsFunc(readers, func(by reader) bool {
+			return !by.each && r.Kept(by.step) < r.job.Plan.Steps[by.step].Size()
+		})
+		for position, t := range JobTasks(r.view, StepRef{r.job.ID, step}, 0) {
+			if t.Outputs != OutputsGone || r.steps[step].drops(position) {
+				continue
+			}
+			if allAreRead || slices.ContainsFunc(readers, func(by reader) bool { return by.each && !r.Keeps(by.step, position) }) {
+				r.recomputed[step] = append(r.recomputed[step], position)
+				found = true
+			}
+		}
+		slices.Sort(r.recomputed[step])
+	}
+	return found
+}
+
+// Keeps reports whether an element has succeeded and does not run again.
+func (r *Rerun) Keeps(step, position int) bool {
+	return FindJobTask(r.view, StepRef{r.job.ID, step}, position).End == Succeeded && !r.steps[step].drops(position)
+}
+
+// Recomputes reports whether an element runs again only because its temporary outputs are needed.
+func (r *Rerun) Recomputes(step, position int) bool {
+	_, found := slices.BinarySearch(r.recomputed[step], position)
+	return found
+}
+
+// paced reports whether a step's tasks wait for storage. Waiting cannot help if a reader needs all their outputs at once.
+func (p *JobPlan) paced(step int) bool {
+	return p.StorageQuota > 0 && p.Steps[step].Temporary && !slices.ContainsFunc(p.readersOf(step), func(r reader) bool { return !r.each })
+}
+
+// expectedOutputs is how many bytes a step's next task is assumed to store.
+func (j *Job) expectedOutputs(step int) int64 {
+	return max(1, cmp.Or(j.Steps[step].LargestOutputs, j.Plan.Steps[step].MaxOutputBytes))
+}
+
+// writersThatFit returns how many more tasks of a paced step the storage quota has space for. It leaves
+// space for one further task of any step, so that readers can store their own temporary outputs.
+func (m *machine) writersThatFit(j *Job, step int) int {
+	free, spare := j.Plan.StorageQuota-BlobUsage(m, j.Plan.Namespace), int64(0)
+	for i, s := range j.Steps {
+		if j.Plan.Steps[i].Temporary && !s.State.Terminal() {
+			free -= int64(s.Active) * j.expectedOutputs(i)
+			spare = max(spare, j.expectedOutputs(i))
+		}
+	}
+	if fit := (free - spare) / j.expectedOutputs(step); fit > 0 {
+		return int(min(fit, releaseTasks))
+	}
+	s := &j.Steps[step]
+	showsSize := s.Active == 0 && s.LargestOutputs == 0
+	if showsSize || m.onlyWayForward(j, step) {
+		return 1
+	}
+	return 0
+}
+
+// onlyWayForward reports whether a job would stand still unless a paced step starts a task.
+// Of several such steps, it picks the one that is furthest behind.
+func (m *machine) onlyWayForward(j *Job, step int) bool {
+	if slices.ContainsFunc(j.Steps, func(s StepProgress) bool { return s.Active > 0 }) {
+		return false
+	}
+	left := func(i int) int { return j.Plan.Steps[i].Size() - j.Steps[i].Succeeded - j.Steps[i].Failed }
+	for other := range j.Steps {
+		if other == step || m.dueMove(j, other) == (stepMove{}) {
+			continue
+		}
+		if !j.Plan.paced(other) || left(other) > left(step) {
+			return false
+		}
+	}
+	return true
+}
+
+// AwaitsStorage reports whether a step would start tasks if the storage quota had more space.
+func (s *State) AwaitsStorage(j *Job, step int) bool {
+	if !j.Plan.paced(step) {
+		return false
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.m.dueMove(j, step).release > 0 && s.m.writersThatFit(j, step) == 0
+}
+
+// JobsWithTemporaryOutputs returns the unfinished jobs that have such a step.
+func JobsWithTemporaryOutputs(r Reader) (jobs []Job) {
+	for a := range activeJobs.Scan(r, "", "") {
+		if j, _ := Jobs.Get(r, a.ID.Key()); j.Plan.HasTemporaryOutputs() {
+			jobs = append(jobs, j)
+		}
+	}
+	return jobs
+}
+
+// HasTemporaryOutputs reports whether any step has.
+func (p *JobPlan) HasTemporaryOutputs() bool {
+	return slices.ContainsFunc(p.Steps, func(s StepPlan) bool { return s.Temporary })
+}
+
+// SetJobQuota tells a job that the storage quota of its namespace has changed.
+type SetJobQuota struct {
+	ID    JobID `cbor:"1,keyasint"`
+	Bytes int64 `cbor:"2,keyasint,omitempty"`
+}
+
+// CmdSetJobQuota applies a SetJobQuota.
+var CmdSetJobQuota = DefineCommand(157, "set_job_quota", ReuseLevel, func(tx *Tx, c *SetJobQuota) Result {
+	if j, ok := Jobs.Get(tx, c.ID.Key()); ok {
+		j.Plan.StorageQuota = c.Bytes
+		Jobs.Put(tx, j)
+	}
+	return Result{}
+})
