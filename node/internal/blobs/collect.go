@@ -271,6 +271,7 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 		return err
 	}
 	view := s.host.State.View()
+	holdForReuse(view, refs, before.release)
 	m := marker{cutoffs: before, refs: refs, freed: NewRefs()}
 	release, archived := m.markFiles(s.host.State, view, prefix), m.markArchive(view, prefix)
 	if j := before.job; j != nil {

@@ -93,6 +93,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 		h.Go(s.scrub)
 		h.Lead(s.censusDuty())
 		h.Lead(s.collectDuty())
+		h.Lead(s.temporaryDuty())
 		h.Lead(s.bucketDuty())
 		h.Lead(s.adoptDuty())
 		h.Lead(s.logsDuty())

@@ -226,12 +226,24 @@ func (m *Manager) readmitRerun(c *pipeline.Caller, j *fsm.Job, rerun *fsm.Rerun,
 		if !revised && !rerun.Reopens(i) {
 			continue
 		}
-		if _, stored := fsm.Blobs.Get(m.Host.State, j.Plan.Namespace+"/"+step.Lines); step.Lines != "" && !stored {
+		if m.itemsExpired(j.Plan.Namespace, &step) {
 			return problem.New(client.CodeConflict, "the lines of step %q have expired: submit the job again", step.Name)
 		}
 		again = append(again, step)
 	}
 	return m.readmitSteps(c, j, again)
+}
+
+// itemsExpired also looks at the items' inputs, which expire before their lines.
+func (m *Manager) itemsExpired(namespace string, step *fsm.StepPlan) bool {
+	digests := []string{step.Lines}
+	if items := step.Template().Items; items != nil {
+		digests = append(digests, items.Content...)
+	}
+	return slices.ContainsFunc(digests, func(digest string) bool {
+		_, stored := fsm.Blobs.Get(m.Host.State, namespace+"/"+digest)
+		return digest != "" && !stored
+	})
 }
 
 func (m *Manager) readmitSteps(c *pipeline.Caller, j *fsm.Job, steps []fsm.StepPlan) *problem.Error {
