@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -185,6 +186,9 @@ func (m *Membership) note(n *memberlist.Node, alive bool) {
 	old, known := m.members[member.ID]
 	if known && old.Alive == alive {
 		member.Since = old.Since
+	}
+	if len(m.members) >= maxRemembered { // ephemeral workers come and go without end
+		maps.DeleteFunc(m.members, func(_ string, other Member) bool { return !other.Alive })
 	}
 	if known || len(m.members) < maxRemembered {
 		m.members[member.ID] = member
