@@ -54,12 +54,12 @@ const nodePackages = "node/internal/"
 // own layer and of the layers below. Its sub-packages belong to its layer, and tests are exempt.
 var layers = []struct{ name, packages string }{
 	{"libraries", `
-		breaker certs diskspace display failurelog inprocess jsoncost outbound outcome peerlog
+		breaker certs diskspace display failurelog inprocess jsoncost outbound outcome peerlog pools
 		relay seal selfcheck selftest settings share sso transfer treecache ui uplink`},
 	{"framework", "attempt feature leader pipeline problem statetest"},
 	{"security", "alerts events identity keyring notify oauthserver ratelimit secrets tokenusage"},
 	{"storage", "archive backups blobs buildcache clock images volumefiles volumes workcopy workdir"},
-	{"work", "activity batch egress interpreter jobs sessions taskspec workspace"},
+	{"work", "activity batch egress ephemeral interpreter jobs sessions taskspec workspace"},
 	{"adapters and monitors", "e2b grade health integrity mcpserver netmon nodeload"},
 }
 

@@ -30,6 +30,8 @@ type Node struct {
 	Drain      *NodeNote `json:"drain,omitempty" doc:"Present while it is drained, unless that began below feature level 5"`
 	LostGVisor bool      `json:"lost_gvisor,omitempty" doc:"It offered gVisor before, and no longer does"`
 
+	Ephemeral bool `json:"ephemeral,omitempty" doc:"A worker that leaves the cluster when it stops, and is removed when it stays lost"`
+
 	UnsavedWorkspaces []UnsavedWorkspace `json:"unsaved_workspaces,omitempty" doc:"Workspaces that may have files only on this node; left out of lists"`
 }
 

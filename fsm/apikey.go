@@ -22,6 +22,8 @@ type TokenTerms struct {
 	Personal bool `cbor:"8,keyasint,omitempty"`
 	// Worker makes a join token admit worker-only nodes.
 	Worker bool `cbor:"20,keyasint,omitempty"`
+	// Ephemeral makes those workers leave the cluster when they stop or stay lost.
+	Ephemeral bool `cbor:"108,keyasint,omitempty"`
 }
 
 // TokenRotation is a token's latest rotation.
@@ -67,6 +69,9 @@ func FindToken(r Reader, id string) (TokenView, bool) {
 }
 
 func (c *CreateToken) featureLevel() uint32 {
+	if c.Terms != nil && c.Terms.Ephemeral {
+		return EphemeralLevel
+	}
 	if c.Creator != "" || c.Terms != nil && c.Terms.Personal {
 		return 3
 	}

@@ -130,10 +130,10 @@ var CmdRetireCA = DefineCommand(67, "retire_ca", 2, func(tx *Tx, _ *RetireCA) Re
 })
 
 // nodesBehind lists the members that have not reported an epoch, including
-// those that are down or have joined but never started.
+// those that are down or have joined but never started. For ephemeral workers see holdsRotation.
 func (m *machine) nodesBehind(epoch CAEpoch) (ids []string) {
 	for _, n := range m.nodeOrder {
-		if s, _ := KeyStatuses.Get(m, string(n.id)); s.Epoch < epoch {
+		if s, _ := KeyStatuses.Get(m, string(n.id)); s.Epoch < epoch && m.holdsRotation(n, epoch) {
 			ids = append(ids, string(n.id))
 		}
 	}

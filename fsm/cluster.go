@@ -55,7 +55,7 @@ func (m *machine) applySetFeatureLevel(e *envelope) (Result, error) {
 		return Result{}, nil
 	}
 	for _, n := range m.nodeOrder {
-		if n.registered && n.desc.featureLevel() < c.Level {
+		if m.holdsLevel(n, c.Level) {
 			return refuse(CodeConflict, "node %s knows feature level %d only: upgrade or remove it", n.id, n.desc.featureLevel()), nil
 		}
 	}

@@ -16,7 +16,7 @@ func (s *State) RequireLevel(level uint32, feature string) Result {
 	}
 	var old []string
 	for _, n := range s.m.nodeOrder {
-		if n.registered && n.desc.featureLevel() < level {
+		if s.m.holdsLevel(n, level) {
 			old = append(old, cmp.Or(n.desc.Name, string(n.id)))
 		}
 	}

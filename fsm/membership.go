@@ -88,9 +88,11 @@ func (m *machine) applyRemoveNode(c *RemoveNode) Result {
 	if n == nil {
 		return refusal
 	}
-	if len(m.removed) >= m.limits.Removed {
+	forgotten := m.workersToForget()
+	if len(m.removed)-len(forgotten) >= m.limits.Removed {
 		return refuse(CodeConflict, "the revocation set is full: %d nodes", len(m.removed))
 	}
+	m.forgetWorkers(forgotten)
 	notBefore := m.now
 	if !n.lost {
 		notBefore += int64(RemoveGrace)
@@ -149,7 +151,7 @@ func (m *machine) applyAdmitNode(c *AdmitNode) Result {
 	}
 	n.tokenID = t.ID
 	if worker {
-		workerNodes.Put(m, workerNode{n.id})
+		m.admitWorker(n.id, *t.Terms)
 	}
 	m.changeNode(c.Node)
 	return Result{}

@@ -42,7 +42,7 @@ type removedNode struct {
 }
 
 func (m *machine) takesTasks(n *node) bool {
-	return n.registered && !n.lost && !n.draining && n.desc.CPUMillis > 0 && !m.cordoned(n)
+	return n.registered && !n.lost && !n.draining && n.desc.CPUMillis > 0 && !m.cordoned(n) && !m.outdated(n)
 }
 
 func (n *node) hasRoom(s *Shape) bool {

@@ -59,6 +59,9 @@ type TaskFiles struct {
 	Outputs   string     `cbor:"5,keyasint,omitempty"` // a tar of the declared outputs
 	Logs      string     `cbor:"6,keyasint,omitempty"` // a blob that several tasks may share
 	Streams   [2]LogSpan `cbor:"7,keyasint"`           // stdout and stderr in Logs
+
+	// Earlier marks a further row of the task, with only the log of an attempt that did not end it.
+	Earlier bool `cbor:"108,keyasint,omitempty"`
 }
 
 // LogSpan is a range of bytes in a blob.
@@ -68,7 +71,12 @@ type LogSpan struct {
 }
 
 // Key returns the row's key in StoredFiles.
-func (f TaskFiles) Key() string { return f.Namespace + "/" + f.Task.String() }
+func (f TaskFiles) Key() string {
+	if f.Earlier {
+		return f.Namespace + "/" + f.Task.String() + "/" + sortableKey(uint64(f.Attempt))
+	}
+	return f.Namespace + "/" + f.Task.String()
+}
 
 // StoredFiles has a row for each task with stored outputs or logs.
 var StoredFiles = DefineTable(Table[TaskFiles]{Name: "task_files", Section: 123, Level: 2, Backup: BackupReplace, Key: TaskFiles.Key})
@@ -94,6 +102,10 @@ var CmdSetTaskFiles = DefineCommand(123, "set_task_files", 2, setTaskFiles)
 
 func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 	for _, f := range c.Put {
+		if f.Earlier {
+			tx.putEarlierLog(f)
+			continue
+		}
 		t := tx.tasks.get(f.Task)
 		current := t != nil && t.attempt == f.Attempt && NamespaceName(t.shape.Namespace) == f.Namespace
 		if f.Outputs != "" {

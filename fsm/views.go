@@ -72,6 +72,8 @@ type NodeView struct {
 	UsedMemoryBytes int64
 	Running         int
 	Superseded      int // attempts that were superseded and not yet reported
+
+	Ephemeral bool // see TokenTerms
 }
 
 // Closed reports whether an operator keeps new work off the node.
@@ -81,11 +83,12 @@ func (m *machine) nodeView(n *node) NodeView {
 	return NodeView{
 		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Cordoned: m.cordoned(n), Lost: n.lost,
 		UsedCPUMillis: n.cpuMillis, UsedMemoryBytes: n.memory, Running: n.running.n, Superseded: len(n.zombies),
+		Ephemeral: m.ephemeral(n.id),
 	}
 }
 
-func (r *removedNode) view() NodeView {
-	return NodeView{Node: Node{ID: r.ID, Name: r.Name}, Removed: true, RemovedAt: r.RemovedAt}
+func (m *machine) removedView(r *removedNode) NodeView {
+	return NodeView{Node: Node{ID: r.ID, Name: r.Name}, Removed: true, RemovedAt: r.RemovedAt, Ephemeral: m.ephemeral(r.ID)}
 }
 
 // Nodes returns all nodes by ID, and then the removed ones in the order of
@@ -98,7 +101,7 @@ func (s *State) Nodes() []NodeView {
 		views = append(views, s.m.nodeView(n))
 	}
 	for i := range s.m.removed {
-		views = append(views, s.m.removed[i].view())
+		views = append(views, s.m.removedView(&s.m.removed[i]))
 	}
 	return views
 }
@@ -111,7 +114,7 @@ func (s *State) Node(id NodeID) (NodeView, bool) {
 		return s.m.nodeView(n), true
 	}
 	if i, ok := s.m.removedAt[id]; ok {
-		return s.m.removed[i].view(), true
+		return s.m.removedView(&s.m.removed[i]), true
 	}
 	return NodeView{}, false
 }

@@ -33,6 +33,7 @@ func (m *machine) recordWorkerAttempt(t *task) {
 }
 
 func (m *machine) forgetWorkerAttempts(t *task) {
+	m.forgetEarlierLogs(t)
 	if t.attempt > 1 && workerHistories.Len(m) > 0 {
 		workerHistories.Delete(m, t.id.String())
 	}

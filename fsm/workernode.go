@@ -4,9 +4,12 @@ package fsm
 const WorkerRole = "worker"
 
 // workerNode marks a node that a worker token admitted. The row outlives the
-// node's removal, so that its key can never be certified as a server's.
+// node's removal, for as long as the revocation set has the node.
 type workerNode struct {
 	ID NodeID `cbor:"1,keyasint"`
+
+	Ephemeral bool    `cbor:"108,keyasint,omitempty"`
+	Epoch     CAEpoch `cbor:"109,keyasint,omitempty"` // at which an ephemeral worker was admitted
 }
 
 var workerNodes = DefineTable(Table[workerNode]{

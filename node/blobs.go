@@ -46,8 +46,14 @@ func (n *Node) mayDemote(ctx context.Context, id string) error {
 
 // replicatedOutput opens the replicated copy of a log, or returns nil.
 func (n *Node) replicatedOutput(ctx context.Context, task *fsm.TaskView, q api.OutputRequest) (io.Reader, error) {
-	if q.Files || q.Attempt != task.Attempt {
+	if q.Files {
 		return nil, nil
 	}
-	return blobs.Feature.Of(n.features).OpenLog(ctx, task, q.Stderr, q.Offset)
+	store := blobs.Feature.Of(n.features)
+	if q.Attempt == task.Attempt {
+		if r, err := store.OpenLog(ctx, task, q.Stderr, q.Offset); r != nil || err != nil {
+			return r, err
+		}
+	}
+	return store.OpenEarlierLog(ctx, task, q.Attempt, q.Stderr, q.Offset)
 }

@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/clock"
 	"holdfast/node/internal/e2b"
 	"holdfast/node/internal/egress"
+	"holdfast/node/internal/ephemeral"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/grade"
@@ -71,6 +72,7 @@ var features = []feature.Feature{
 	volumes.Feature,     // mounts them as volumes
 	workspace.Feature,   // and as the files of workspaces
 	buildcache.Feature,  // evicts the saves that builds have cached
+	ephemeral.Feature,   // lets workers go once their logs and copies are stored
 	backups.Feature,     // reads the state and blobs
 	mcpserver.Feature,   // this and e2b translate other protocols for the above
 	e2b.Feature,
@@ -139,6 +141,7 @@ func (n *Node) buildFeatures(methods *rpc.Server) error {
 	}
 	n.connectBlobs()
 	n.connectHealth()
+	n.connectEphemeral()
 	return nil
 }
 

@@ -45,6 +45,7 @@ type JoinResult struct {
 	Addr       string `json:"addr"`
 	Data       string `json:"data"`
 	WorkerOnly bool   `json:"worker_only,omitempty"`
+	Ephemeral  bool   `json:"ephemeral,omitempty"`
 }
 
 // Join makes a node of an existing cluster in cfg.Data: it makes a key, asks
@@ -116,10 +117,13 @@ func join(ctx context.Context, cfg Config, token string, addrs []string, level u
 	if err := f.saveConfig(cfg); err != nil {
 		return nil, err
 	}
+	if err := f.markEphemeral(answer.Ephemeral); err != nil {
+		return nil, err
+	}
 	if err := f.saveBundle(answer.bundle()); err != nil {
 		return nil, err
 	}
-	return &JoinResult{NodeID: nodeID, ClusterID: creds.clusterID, CAPin: pki.Pin(ca), Addr: cfg.advertised(), Data: cfg.Data, WorkerOnly: f.isWorker()}, nil
+	return &JoinResult{NodeID: nodeID, ClusterID: creds.clusterID, CAPin: pki.Pin(ca), Addr: cfg.advertised(), Data: cfg.Data, WorkerOnly: f.isWorker(), Ephemeral: answer.Ephemeral}, nil
 }
 
 const (

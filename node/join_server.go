@@ -156,7 +156,8 @@ func (n *Node) admit(ctx context.Context, q *joinRequest, c fsm.AdmitNode, sourc
 	if err != nil {
 		return refuse("internal", "%v", err), id
 	}
-	return joinAnswer{Cert: b.Chains[0].Leaf, CACert: b.Chains[0].CA, Bundle: b.IfRotated(), Peers: n.knownPeers()}, id
+	member, _ := n.state.Node(c.Node)
+	return joinAnswer{Cert: b.Chains[0].Leaf, CACert: b.Chains[0].CA, Bundle: b.IfRotated(), Peers: n.knownPeers(), Ephemeral: member.Ephemeral}, id
 }
 
 // knownPeers is every server's address, this node's included.

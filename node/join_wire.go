@@ -21,6 +21,8 @@ type joinAnswer struct {
 	CACert  []byte            `cbor:"4,keyasint,omitempty"`  // DER
 	Peers   map[string]string `cbor:"5,keyasint,omitempty"`  // node ID to host:port
 	Bundle  *certs.Bundle     `cbor:"10,keyasint,omitempty"` // replaces Cert and CACert from the first CA rotation on
+
+	Ephemeral bool `cbor:"11,keyasint,omitempty"`
 }
 
 func (a *joinAnswer) bundle() certs.Bundle {

@@ -90,7 +90,7 @@ func (n *Node) listenOnce(secret []byte) error {
 	mux, err := transport.Listen(transport.Config{
 		Addr: addr, PacketConn: socket, NodeID: n.id, ClusterID: n.clusterID,
 		Certificate: n.cert.Get, PublicCertificate: n.publicCertificate, Roots: n.roots,
-		Revoked:    n.revoked,
+		Revoked: n.revoked, ConfirmWorker: n.confirmWorker,
 		OnEvidence: n.evidence, OnRejected: n.auditRejectedPeers(), ResetSecret: secret, Logger: n.log.Named("transport"),
 		Limits: n.transportLimits(), ServeDialled: n.workerOnly(),
 	})

@@ -68,7 +68,7 @@ func (b backend) Output(ctx context.Context, q api.OutputRequest) (io.ReadCloser
 		return n.localOutput(ctx, q)
 	}
 	if node != "" {
-		if n.state.Revoked(fsm.NodeID(node)) {
+		if n.state.Gone(fsm.NodeID(node)) {
 			return nil, api.OutputInfo{}, cmp.Or(unreadable, fmt.Errorf("%w: it was on node %s, which was removed", api.ErrNotFound, node))
 		}
 		return n.remoteOutput(ctx, node, q)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +10,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/uplink"
+	"holdfast/transport"
 )
 
 // A removed server keeps a valid certificate, and may come back from an old disk in
@@ -48,4 +50,19 @@ func (n *Node) dropRemovedServers(news, all []string) {
 		n.mux.CloseNode(id)
 	}
 	n.worker.ForgetTerm()
+}
+
+// confirmWorker refuses a worker that was removed so long ago that the state has forgotten it.
+func (n *Node) confirmWorker(ctx context.Context, id string) error {
+	if !n.state.Gone(fsm.NodeID(id)) {
+		return nil
+	}
+	// This server may only be behind, and a worker that is told of its removal exits.
+	if err := n.refresh(ctx); err != nil {
+		return fmt.Errorf("cannot tell whether worker %s is a member: %w", id, err)
+	}
+	if n.state.Gone(fsm.NodeID(id)) {
+		return fmt.Errorf("%w: %s", transport.ErrRevoked, id)
+	}
+	return nil
 }

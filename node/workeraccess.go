@@ -7,6 +7,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/ephemeral"
 	"holdfast/node/internal/health"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/uplink"
@@ -29,7 +30,8 @@ const (
 // openToWorkers lists the methods that act only for the calling node.
 func openToWorkers(method string) bool {
 	switch method {
-	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, images.MethodChunk, health.MethodFailures:
+	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, images.MethodChunk, health.MethodFailures,
+		ephemeral.MethodLeave:
 		return true
 	}
 	return strings.HasPrefix(method, attempt.MethodPrefix)

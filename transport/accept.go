@@ -113,6 +113,11 @@ func (m *Mux) enlist(c *Conn) error {
 	if !c.class.Mutual() {
 		return nil
 	}
+	if m.cfg.ConfirmWorker != nil && c.PeerIsWorker() {
+		if err := m.cfg.ConfirmWorker(c.q.Context(), c.peer); err != nil {
+			return err
+		}
+	}
 	m.know(c, nil)
 	return greet(c.q)
 }

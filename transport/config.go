@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -41,6 +42,9 @@ type Config struct {
 	// Revoked tells whether a node was removed. nil: nobody is. Called from
 	// handshakes: it must be fast and must not call the Mux.
 	Revoked func(nodeID string) bool
+	// ConfirmWorker, if set, may refuse the connection of a worker that has passed the handshake.
+	// It may block. An error that wraps ErrRevoked tells the worker that it was removed.
+	ConfirmWorker func(ctx context.Context, nodeID string) error
 	// OnEvidence, if set, hears that a peer's process ended. It must not block.
 	OnEvidence func(peer string, kind Evidence)
 	// OnRejected, if set, hears that an incoming peer's certificate was refused.

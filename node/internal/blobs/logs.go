@@ -138,7 +138,7 @@ func (c *logCopier) copy(ctx context.Context, namespace string, tasks []*fsm.Tas
 		for ; done < len(tasks) && batch.size < logsBatchBytes; done++ {
 			task := tasks[done]
 			if spans, err := batch.add(ctx, task); err == nil {
-				rows = append(rows, fsm.TaskFiles{Namespace: namespace, Task: task.ID, Attempt: task.Attempt, Streams: spans})
+				rows = append(rows, fsm.TaskFiles{Namespace: namespace, Task: task.ID, Attempt: task.Attempt, Streams: spans, Earlier: !task.State.Terminal()})
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				unreachable = err
 				break

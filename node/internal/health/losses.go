@@ -27,8 +27,9 @@ func lossesOf(state *fsm.State, now time.Time) (losses []failure) {
 	for loss := range fsm.RepeatedLosses.Scan(state.View(), "", "") {
 		task, kept := state.Task(loss.Task)
 		on, _ := state.Node(loss.Node)
+		gone := state.Gone(loss.Node) || on.Ephemeral && on.Lost
 		recovered := !kept || task.State.Terminal() && task.EndReason != fsm.EndLost
-		if recovered || on.Removed || !loss.Recent(now.UnixNano()) {
+		if recovered || gone || !loss.Recent(now.UnixNano()) {
 			continue
 		}
 		described := outcome.Failure{

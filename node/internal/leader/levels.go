@@ -32,11 +32,11 @@ func (l *Leader) featureLevelDuty() Duty {
 
 // nextLevel is the feature level that every registered node knows, if the
 // cluster is below it, else 0. A node that was admitted and never ran does not
-// count: it is refused later if it is too old.
+// count: it is refused later if it is too old. Nor does an ephemeral worker.
 func nextLevel(own, cluster uint32, nodes []fsm.NodeView) uint32 {
 	level := own
 	for _, v := range nodes {
-		if v.Registered && !v.Removed {
+		if v.Registered && !v.Removed && !v.Ephemeral {
 			level = min(level, max(v.FeatureLevel, fsm.BaseFeatureLevel))
 		}
 	}

@@ -31,13 +31,16 @@ func (l *Leader) Register(ctx context.Context, g *consensus.Group, d fsm.Node, a
 	}
 	worker := l.cfg.State.IsWorker(d.ID)
 	if worker {
-		d.Labels = withWorkerLabel(d.Labels)
+		d.Labels = withLabel(d.Labels, fsm.LabelWorkerOnly)
+	}
+	known, ok := l.cfg.State.Node(d.ID)
+	if known.Ephemeral {
+		d.Labels = withLabel(d.Labels, fsm.LabelEphemeral)
 	}
 	cmd, err := fsm.NewCommand(fsm.CmdRegisterNode, fsm.RequestID{}, "node:"+string(d.ID), fsm.RegisterNode{Node: d})
 	if err != nil {
 		return fsm.Result{Code: fsm.CodeInvalid, Detail: err.Error()}, nil
 	}
-	known, ok := l.cfg.State.Node(d.ID)
 	cluster, _ := l.cfg.State.Cluster()
 	if ok && !worker && !known.Removed && max(d.FeatureLevel, fsm.BaseFeatureLevel) >= cluster.FeatureLevel && fsm.Check(cmd) == nil {
 		accepted()
@@ -52,10 +55,10 @@ func (l *Leader) Register(ctx context.Context, g *consensus.Group, d fsm.Node, a
 	return results[0], nil
 }
 
-// withWorkerLabel adds the label by which tasks choose or avoid worker-only nodes.
+// withLabel adds a label by which tasks choose or avoid a kind of worker.
 // The leader sets it, so that a worker cannot pass for a server.
-func withWorkerLabel(labels []fsm.Label) []fsm.Label {
-	mark := fsm.Label{Key: "worker-only", Value: "true"}
+func withLabel(labels []fsm.Label, key string) []fsm.Label {
+	mark := fsm.Label{Key: key, Value: "true"}
 	labels = append(slices.DeleteFunc(labels, func(l fsm.Label) bool { return l.Key == mark.Key }), mark)
 	slices.SortFunc(labels, func(a, b fsm.Label) int { return strings.Compare(a.Key, b.Key) })
 	return labels

@@ -121,7 +121,11 @@ func certificateExpiry(seconds int64) *time.Time {
 // keyStatuses yields each member with its latest report, which may be empty.
 func (s *Routes) keyStatuses(yield func(fsm.NodeView, fsm.KeyStatus) bool) {
 	for _, n := range s.state.Nodes() {
-		if report, _ := fsm.KeyStatuses.Get(s.state, string(n.ID)); !n.Removed && !yield(n, report) {
+		if n.Removed || n.Ephemeral && n.Lost {
+			continue
+		}
+		report, _ := fsm.KeyStatuses.Get(s.state, string(n.ID))
+		if !yield(n, report) {
 			return
 		}
 	}

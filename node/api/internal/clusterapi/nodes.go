@@ -17,7 +17,7 @@ import (
 func (s *Routes) registerNodes(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "list-nodes", Method: http.MethodGet, Path: "/v1/nodes", Tag: "nodes",
-		Summary: "List nodes", Description: "Includes removed nodes. Raft and gossip status reflect the responding node's view.",
+		Summary: "List nodes", Description: "Includes removed servers, and the latest removed workers unless they were ephemeral. Raft and gossip status reflect the responding node's view.",
 		Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
 	}, s.listNodes)
 	core.Register(server, core.Operation{
@@ -56,6 +56,9 @@ func (s *Routes) listNodes(ctx context.Context, _ *core.Call, in *core.ReadInput
 	out := &core.Reply[client.NodeList]{Freshness: fresh, Body: client.NodeList{Nodes: []client.Node{}, Index: fresh.Index}}
 	peers := s.backend.Peers()
 	for _, v := range s.backendState().Nodes() {
+		if v.Removed && v.Ephemeral {
+			continue
+		}
 		out.Body.Nodes = append(out.Body.Nodes, s.nodeWithDisk(v, peers))
 	}
 	return out, nil
@@ -184,7 +187,7 @@ func nodeOf(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
 		ID: string(v.ID), Name: v.Name, Addr: v.Addr, Version: v.Version, State: "ready", Role: "worker",
 		CPUMillis: int(v.CPUMillis), MemoryBytes: int64(v.MemoryBytes),
 		UsedCPUMillis: int(v.UsedCPUMillis), UsedMemoryBytes: v.UsedMemoryBytes, Running: v.Running,
-		Abilities: v.Abilities, Weaker: v.Weaker, FeatureLevel: int(v.FeatureLevel), NoTasks: v.NoTasks(),
+		Abilities: v.Abilities, Weaker: v.Weaker, FeatureLevel: int(v.FeatureLevel), NoTasks: v.NoTasks(), Ephemeral: v.Ephemeral,
 	}
 	if len(v.Abilities) == 1 && strings.HasPrefix(v.Abilities[0], fsm.MissingAbility) {
 		n.Abilities = nil

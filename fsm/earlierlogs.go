@@ -1,0 +1,71 @@
+package fsm
+
+import "slices"
+
+// The log of an attempt that another follows stays on its node. Before an ephemeral worker
+// leaves, such logs are stored too, each as a row of StoredFiles that is marked Earlier.
+
+func (c *SetTaskFiles) featureLevel() uint32 {
+	return levelIf(slices.ContainsFunc(c.Put, func(f TaskFiles) bool { return f.Earlier }), EphemeralLevel)
+}
+
+// putEarlierLog ignores the log of a task that has left the state meanwhile.
+func (m *machine) putEarlierLog(f TaskFiles) {
+	t := m.tasks.get(f.Task)
+	if t == nil || t.attempt < f.Attempt || NamespaceName(t.shape.Namespace) != f.Namespace {
+		return
+	}
+	f.Outputs = ""
+	f.StoredAt = m.now
+	StoredFiles.Put(m, f)
+	markSmall(m, f.Namespace, f.Logs)
+}
+
+// forgetEarlierLogs runs when a task leaves the state. The archive has only its last attempt.
+func (m *machine) forgetEarlierLogs(t *task) {
+	ranOnce := t.attempt <= 1 && t.failures+t.lost == 0
+	if ranOnce || StoredFiles.Len(m) == 0 {
+		return
+	}
+	prefix := TaskFiles{Namespace: NamespaceName(t.shape.Namespace), Task: t.id}.Key() + "/"
+	for _, f := range StoredFiles.List(m, prefix) {
+		StoredFiles.Delete(m, f.Key())
+	}
+}
+
+// EarlierLog returns where the log of an attempt was stored when its worker left.
+func EarlierLog(r Reader, task *TaskView, attempt uint32) (TaskFiles, bool) {
+	return StoredFiles.Get(r, TaskFiles{Namespace: NamespaceName(task.Shape.Namespace), Task: task.ID, Attempt: attempt, Earlier: true}.Key())
+}
+
+// EarlierAttemptsOn returns the attempts that ended on a worker-only node without ending their task.
+func (s *State) EarlierAttemptsOn(node NodeID) (attempts []Assignment) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	m := s.m
+	add := func(t *task) {
+		if t.last == node {
+			attempts = append(attempts, Assignment{Task: t.id, Attempt: t.attempt, Node: node})
+		}
+	}
+	for i := range m.backlogs {
+		for _, c := range m.backlogs[i].classes.items {
+			for _, t := range c.back.items {
+				add((*task)(t))
+			}
+		}
+	}
+	for _, timer := range m.timers.items {
+		if awaitsRetry := timer.t.state == Queued && !timer.t.ready; awaitsRetry {
+			add(timer.t)
+		}
+	}
+	for h := range workerHistories.Scan(m, "", "") {
+		for _, a := range h.Attempts {
+			if a.Node == node {
+				attempts = append(attempts, Assignment{Task: h.Task, Attempt: a.Attempt, Node: node})
+			}
+		}
+	}
+	return attempts
+}
