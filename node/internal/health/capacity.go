@@ -17,14 +17,6 @@ const (
 	evictionMemory = 10 * time.Minute
 )
 
-// queuedShapes returns what the tasks that are ready to start demand of a node.
-func queuedShapes(state *fsm.State) (shapes []*fsm.Shape) {
-	for _, class := range state.PlanView(0, maxQueueClasses).Classes {
-		shapes = append(shapes, class.Shape)
-	}
-	return shapes
-}
-
 func (n node) suits(s *fsm.Shape) bool {
 	return n.Up() && n.CPUMillis >= s.CPUMillis && n.MemoryBytes >= s.ReservedBytes() && s.Fits(n.Labels, n.Abilities)
 }

@@ -62,6 +62,7 @@ type facts struct {
 	exits      map[string]failure
 	losses     []failure
 	queued     []*fsm.Shape
+	poolWaits  []poolWait
 	backup     client.BackupStatus
 	clock      client.ClockStatus
 	workspaces []workspaceFacts
@@ -104,14 +105,15 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
 	f.losses = lossesOf(s.host.State, f.clock.Time)
-	f.queued = queuedShapes(s.host.State)
+	f.queued, f.poolWaits = queuedWork(s.host.State, f.clock.Time)
 	status.Tolerates = f.tolerance()
 	return f
 }
 
 func nodesOf(state *fsm.State) (nodes []node) {
 	for _, v := range state.Nodes() {
-		if v.Registered && !v.Removed {
+		departed := v.Removed || v.Ephemeral && v.Lost // the leader will remove it
+		if v.Registered && !departed {
 			disk, _ := fsm.NodeDisks.Get(state, string(v.ID))
 			note, _ := fsm.NodeNotes.Get(state, string(v.ID))
 			nodes = append(nodes, node{v, disk, note})

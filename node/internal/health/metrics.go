@@ -9,6 +9,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/pools"
 )
 
 // scrapeTimeout leaves most of Prometheus' default of 10 s to the other collectors.
@@ -67,6 +68,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	f.backupMetrics(set)
 	f.diskMetrics(set)
 	f.workspaceMetrics(set)
+	demandMetrics(pools.Demand(c.host.State), set)
 }
 
 type setGauge func(d *prometheus.Desc, value float64, labels ...string)

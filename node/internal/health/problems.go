@@ -31,6 +31,7 @@ var checks = []check{
 	{"disk_full", client.SeverityCritical, diskFull},
 	{"backup_failing", client.SeverityCritical, backupFailing},
 	{"work_blocked", client.SeverityCritical, workBlocked},
+	{"pool_empty", client.SeverityCritical, poolEmpty},
 	{"clock_skew", client.SeverityWarning, clockSkew},
 	{"deletions_held", client.SeverityWarning, deletionsHeld},
 	{"alerts_undelivered", client.SeverityWarning, alertsUndelivered},

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/pools"
 	"holdfast/node/internal/problem"
 	"holdfast/sandbox"
 )
@@ -50,7 +51,7 @@ func DeriveNeeds(s *Admitter, _ string, spec *fsm.Spec, _ string) *problem.Error
 // anyNodeMeets reports whether a node has the labels and abilities for a shape, or
 // may have them when it has started.
 func (s *Admitter) anyNodeMeets(shape *fsm.Shape) bool {
-	return slices.ContainsFunc(s.Host.State.Nodes(), func(n fsm.NodeView) bool {
+	return pools.MayStart(s.Host.State, shape) || slices.ContainsFunc(s.Host.State.Nodes(), func(n fsm.NodeView) bool {
 		// A node names its abilities only after its trials, and serves requests before that.
 		starting := len(n.Abilities) == 0 && (!n.Lost || string(n.ID) == s.Host.NodeID)
 		return !n.Removed && (starting || shape.Fits(n.Labels, n.Abilities))

@@ -2,6 +2,7 @@ package taskspec
 
 import (
 	"holdfast/fsm"
+	"holdfast/node/internal/pools"
 	"holdfast/node/scheduler"
 )
 
@@ -9,5 +10,6 @@ import (
 func (s *Admitter) Unschedulable(shape *fsm.Shape) bool {
 	n, _ := fsm.FindNamespace(s.Host.State, fsm.NamespaceName(shape.Namespace))
 	beyondQuota := n.Quota.Headroom(fsm.NamespaceUsage{}, shape) == 0
-	return beyondQuota || !scheduler.FitsWhenIdle(s.Host.State.PlanView(0, 0), shape)
+	hasNode := scheduler.FitsWhenIdle(s.Host.State.PlanView(0, 0), shape) || pools.MayStart(s.Host.State, shape)
+	return beyondQuota || !hasNode
 }

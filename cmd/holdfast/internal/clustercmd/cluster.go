@@ -66,7 +66,7 @@ func ClusterCmd(a *cli.App) *cobra.Command {
 			})
 		},
 	}
-	c.AddCommand(status, transfer, clockCmd(a), integrityCmd(a))
+	c.AddCommand(status, transfer, clockCmd(a), demandCmd(a), integrityCmd(a))
 	return c
 }
 

@@ -117,6 +117,7 @@ func Register(server *core.Server, backend Backend, lossy LossyRemover, grants G
 	}
 	s.registerRemovalCheck(server)
 	s.registerCordons(server)
+	s.registerDemand(server)
 	s.registerDeadNodes(server)
 	s.registerHostKeys(server)
 	s.registerNames(server)

@@ -1,0 +1,116 @@
+package pools
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+)
+
+const (
+	// maxGroups and maxTextBytes bound the series that tenants' constraints can add to the metrics.
+	maxGroups    = 64
+	maxTextBytes = 1024
+	// other is the constraint of the groups beyond those bounds. They still count for their pools.
+	other = "(other)"
+)
+
+type groupKey struct{ pool, constraints, abilities string }
+
+type groups map[groupKey]*client.DemandGroup
+
+// Demand sums up the waiting work by what it requires of a node, largest first.
+func Demand(state *fsm.State) []client.DemandGroup { return group(All(state), state.Demand()) }
+
+func group(pools []Pool, demands []fsm.Demand) []client.DemandGroup {
+	all := groups{}
+	for _, d := range demands {
+		pool, _ := For(pools, d.Shape)
+		key := groupKey{pool.Name, describe(d.Shape.Constraints), strings.Join(slices.Sorted(slices.Values(d.Shape.Abilities)), " ")}
+		if len(key.constraints)+len(key.abilities) > maxTextBytes {
+			key = groupKey{pool: pool.Name, constraints: other}
+		}
+		all.add(key, groupOf(d))
+	}
+	kept, hasGroup := groups{}, map[string]bool{}
+	for i, g := range all.sorted() {
+		key := groupKey{g.Pool, g.Constraints, g.Abilities}
+		if i >= maxGroups {
+			key = groupKey{pool: g.Pool, constraints: other}
+		}
+		kept.add(key, g)
+		hasGroup[g.Pool] = true
+	}
+	for _, p := range pools {
+		if !hasGroup[p.Name] { // an autoscaler must see a zero, and not a gap
+			kept.add(groupKey{pool: p.Name}, client.DemandGroup{})
+		}
+	}
+	return kept.sorted()
+}
+
+func groupOf(d fsm.Demand) client.DemandGroup {
+	cpu, memory := int64(d.Shape.CPUMillis), int64(d.Shape.ReservedBytes())
+	sum := func(tasks int) client.DemandSum {
+		n := int64(tasks)
+		return client.DemandSum{Tasks: n, CPUMillis: n * cpu, MemoryBytes: n * min(memory, math.MaxInt64/max(n, 1))}
+	}
+	g := client.DemandGroup{Waiting: sum(d.Tasks), HeldByQuota: sum(d.HeldByQuota)}
+	if d.Tasks > 0 {
+		g.LargestCPUMillis, g.LargestMemoryBytes = cpu, memory
+	}
+	return g
+}
+
+func (all groups) add(key groupKey, more client.DemandGroup) {
+	g := all[key]
+	if g == nil {
+		g = &client.DemandGroup{Pool: key.pool, Constraints: key.constraints, Abilities: key.abilities}
+		all[key] = g
+	}
+	g.Waiting = plus(g.Waiting, more.Waiting)
+	g.HeldByQuota = plus(g.HeldByQuota, more.HeldByQuota)
+	g.LargestCPUMillis = max(g.LargestCPUMillis, more.LargestCPUMillis)
+	g.LargestMemoryBytes = max(g.LargestMemoryBytes, more.LargestMemoryBytes)
+}
+
+// plus saturates the memory, which a tenant could otherwise make negative.
+func plus(a, b client.DemandSum) client.DemandSum {
+	memory := a.MemoryBytes + min(b.MemoryBytes, math.MaxInt64-a.MemoryBytes)
+	return client.DemandSum{Tasks: a.Tasks + b.Tasks, CPUMillis: a.CPUMillis + b.CPUMillis, MemoryBytes: memory}
+}
+
+func (all groups) sorted() []client.DemandGroup {
+	list := []client.DemandGroup{}
+	for _, g := range all {
+		list = append(list, *g)
+	}
+	slices.SortFunc(list, func(a, b client.DemandGroup) int {
+		return cmp.Or(cmp.Compare(b.Waiting.CPUMillis, a.Waiting.CPUMillis),
+			cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Constraints, b.Constraints), cmp.Compare(a.Abilities, b.Abilities))
+	})
+	return list
+}
+
+// describe writes constraints as --constraint takes them, in a fixed order.
+func describe(constraints []fsm.Constraint) string {
+	var words []string
+	for _, c := range constraints {
+		values := strings.Join(slices.Sorted(slices.Values(c.Values)), ",")
+		switch c.Op {
+		case fsm.In:
+			words = append(words, c.Key+"="+values)
+		case fsm.NotIn:
+			words = append(words, c.Key+"!="+values)
+		case fsm.Exists:
+			words = append(words, c.Key)
+		case fsm.NotExists:
+			words = append(words, "!"+c.Key)
+		}
+	}
+	slices.Sort(words)
+	return strings.Join(words, " ")
+}
