@@ -79,6 +79,8 @@ type TrimVolumeHistory struct {
 
 // CmdTrimVolumeHistory applies TrimVolumeHistory.
 var CmdTrimVolumeHistory = DefineCommand(136, "trim_volume_history", VolumeHistoryLevel, func(tx *Tx, c *TrimVolumeHistory) Result {
+	pruned := tx.cluster.Level >= WithdrawalLevel && durationBetween(c.ReplacedBy, tx.now) < VolumeHistoryAge
+	trimmed := false
 	for v := range Volumes.Scan(tx, c.Namespace+"/", "") {
 		latest, _ := FindBlob(tx, v.Namespace, v.Blob)
 		var kept []EarlierVersion
@@ -91,7 +93,16 @@ var CmdTrimVolumeHistory = DefineCommand(136, "trim_volume_history", VolumeHisto
 		}
 		if len(kept) < len(v.History) {
 			v.History = kept
+			if pruned && v.RequireNoWriter().Code == OK {
+				tx.forgetVolumeCopy(&v) // its base layer may be one of those versions
+			}
 			Volumes.Put(tx, v)
+			trimmed = true
+		}
+	}
+	if trimmed {
+		for _, n := range tx.nodeOrder { // any of them may have unpacked one
+			tx.sweepCopies(n.id)
 		}
 	}
 	return Result{}

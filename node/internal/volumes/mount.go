@@ -176,7 +176,10 @@ func (m *volumeMount) fillCopy(ctx context.Context) error {
 
 func (m *volumeMount) version() copystore.Save {
 	v := m.Volume
-	return copystore.Save{Namespace: v.Namespace, Digest: v.Blob, Size: m.Manifest.Size, Reader: workcopy.VolumeSourceName(v), Owners: workcopy.HasUsers(m.Attempt.Spec)}
+	return copystore.Save{
+		Namespace: v.Namespace, Digest: v.Blob, Size: m.Manifest.Size, Versions: v.Blobs(),
+		Reader: workcopy.VolumeSourceName(v), Owners: workcopy.HasUsers(m.Attempt.Spec),
+	}
 }
 
 func (m *volumeMount) closeCopy(keep bool) {

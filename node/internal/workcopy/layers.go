@@ -73,8 +73,9 @@ func deletedLayers(view fsm.View, layers []copystore.Layer) (names []string) {
 		saves[save{named.Namespace, named.Blob}] = true
 	}
 	for v := range fsm.Volumes.Scan(view, "", "") {
-		saves[save{v.Namespace, v.Blob}] = true
-		sources[VolumeSourceName(v)] = true
+		for _, digest := range v.Blobs() {
+			saves[save{v.Namespace, digest}] = true
+		}
 	}
 	for _, layer := range layers {
 		if !saves[save{layer.Namespace, layer.Digest}] && !sources[layer.Source] {

@@ -36,8 +36,8 @@ const (
 
 // recentLayer is what the store knows of a layer that this process has unpacked.
 type recentLayer struct {
-	name, reader, source string
-	index                *savefile.Index
+	name, digest, reader, source string
+	index                        *savefile.Index
 }
 
 // layerName includes the size, which is thus known without a walk.
@@ -148,7 +148,7 @@ func (s *Store) ensureLayer(ctx context.Context, save Save, content Content, vol
 	// A workspace can have as many files in its volume as in its base.
 	index, err := s.unpackLayer(save, content, 2*sandbox.VolumeInodes(volumeBytes))
 	if index != nil {
-		s.remember(recentLayer{name: name, reader: save.layerReader(), source: content.Source, index: index})
+		s.remember(recentLayer{name: name, digest: save.Digest, reader: save.layerReader(), source: content.Source, index: index})
 	}
 	return err
 }
@@ -262,15 +262,16 @@ func (s *Store) remember(layer recentLayer) {
 
 // nearestLayer returns the reader's layer with the smallest delta, if that is small beside a volume.
 func (s *Store) nearestLayer(save Save, chunks []blob.Chunk, volumeBytes int64) (name string, best *savefile.Delta) {
-	return s.nearestWithin(save.layerReader(), chunks, min(savefile.MaxHeldDeltaBytes, save.Size/2, volumeBytes/16))
+	return s.nearestWithin(save.layerReader(), save.Versions, chunks, min(savefile.MaxHeldDeltaBytes, save.Size/2, volumeBytes/16))
 }
 
-func (s *Store) nearestWithin(reader string, chunks []blob.Chunk, limit int64) (name string, best *savefile.Delta) {
+func (s *Store) nearestWithin(reader string, versions []string, chunks []blob.Chunk, limit int64) (name string, best *savefile.Delta) {
 	s.mu.Lock()
 	recent := slices.Clone(s.recent)
 	s.mu.Unlock()
 	for _, layer := range recent {
-		if reader == "" || layer.reader != reader {
+		released := versions != nil && !slices.Contains(versions, layer.digest)
+		if reader == "" || layer.reader != reader || released {
 			continue
 		}
 		if delta := layer.index.Compare(chunks); delta.Bytes <= limit {

@@ -24,7 +24,7 @@ type ReadOnly struct {
 // If the node has unpacked a similar save for the same reader, it adds only the difference.
 func (s *Store) ShareSave(r ReadOnly) (layers []string, release func(), err error) {
 	reader := r.layerReader() + ", read-only" // such a layer is not synced, so it is no base for a copy
-	base, delta := s.nearestWithin(reader, r.Content.Chunks, r.Size/2)
+	base, delta := s.nearestWithin(reader, r.Versions, r.Content.Chunks, r.Size/2)
 	whole := r.input("", r.Size)
 	if delta != nil && base != inputLayerName(whole) {
 		if layers, release, err = s.shareDelta(r, base, delta); err == nil {
@@ -38,7 +38,7 @@ func (s *Store) ShareSave(r ReadOnly) (layers []string, release func(), err erro
 	})
 	dir, release, err := r.Share(whole, true)
 	if err == nil && index != nil && s.worthLayer(r.Save) {
-		s.remember(recentLayer{name: inputLayerName(whole), reader: reader, index: index})
+		s.remember(recentLayer{name: inputLayerName(whole), digest: r.Digest, reader: reader, index: index})
 	}
 	return []string{dir}, release, err
 }
@@ -56,7 +56,7 @@ func (s *Store) shareDelta(r ReadOnly, base string, delta *savefile.Delta) ([]st
 	}
 	upper := r.input(base, delta.Bytes)
 	upper.Unpack = r.unpackWith(func(dir *os.File, o savefile.UnpackOptions) error {
-		if expressible := delta.Load(r.Content.Read, false); !expressible {
+		if usable := r.loadDelta(delta, r.Content, false); !usable {
 			return errNoDelta
 		}
 		return withFile(lowerDir, func(base *os.File) error { return delta.Apply(dir, base, o) })

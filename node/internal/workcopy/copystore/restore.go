@@ -22,6 +22,9 @@ type Save struct {
 	Owners bool
 	// Private unpacks it into the volume, where the caller may change the files.
 	Private bool
+	// Versions is set for a volume, to the digests of those that it still has. No other may lie
+	// under the save, nor one with files that the save lacks, so that a prune can erase them.
+	Versions []string
 	// Open is called only if the node has not unpacked the save already.
 	Open func() (Content, error)
 }
@@ -32,6 +35,12 @@ func (save Save) layerReader() string {
 		return save.Reader + " with owners"
 	}
 	return save.Reader
+}
+
+// loadDelta reports whether the save may lie over the delta's base.
+func (save Save) loadDelta(delta *savefile.Delta, content Content, writable bool) bool {
+	expressible := delta.Load(content.Read, writable)
+	return expressible && (save.Versions == nil || !delta.Removes())
 }
 
 func (s *Store) worthLayer(save Save) bool {
@@ -67,7 +76,7 @@ func (c *Copy) Restore(ctx context.Context, save Save) error {
 		})
 	}
 	base, delta := s.nearestLayer(save, content.Chunks, c.size)
-	if delta != nil && delta.Load(content.Read, c.writable) && c.useLayer(base) {
+	if delta != nil && save.loadDelta(delta, content, c.writable) && c.useLayer(base) {
 		return c.writeUpper(delta.Bytes, func(upper *os.File) error {
 			return withFile(c.base, func(base *os.File) error {
 				return delta.Apply(upper, base, savefile.UnpackOptions{MaxBytes: c.size, Owners: save.Owners})

@@ -326,3 +326,49 @@ func TestRecoveryKeepsRenamedDirectoriesOfTheImage(t *testing.T) {
 		t.Errorf("recovered %q", got)
 	}
 }
+
+// guards P7
+func TestRemovedFileLiesUnderNoLaterVersion(t *testing.T) {
+	s, stored := newStore(t), storage{}
+	source := create(t, s, Options{SizeBytes: testSize})
+	defer source.Close()
+	write(t, source, "big", randomBytes(MinLayerBytes))
+	write(t, source, "secret", []byte("1"))
+	var versions []string
+	// publish returns the lowest layer of a reader and of a writer.
+	publish := func() (bases [2]string) {
+		chunks := stored.capture(t, source)
+		save := stored.save("volume", chunks)
+		versions = append(versions, save.Digest)
+		save.Versions = versions
+		share := func(in Input, _ bool) (string, func(), error) { return s.ShareInput(t.Context(), in, admitAll) }
+		layers, release, err := s.ShareSave(ReadOnly{Save: save, Content: Content{Chunks: chunks, Read: stored.read}, Share: share})
+		must(t, err)
+		release()
+		writer := create(t, s, Options{SizeBytes: testSize})
+		defer writer.Discard()
+		must(t, writer.Restore(t.Context(), save))
+		return [2]string{layers[len(layers)-1], writer.base}
+	}
+	if !s.canLayer() {
+		skipWithoutLayers(t)
+	}
+	first := publish()
+	write(t, source, "notes", []byte("1"))
+	if got := publish(); got != first {
+		t.Errorf("a new file was unpacked whole: %v", got)
+	}
+	work, err := source.OpenWorkDir()
+	must(t, err)
+	defer work.Close()
+	must(t, work.Remove("secret"))
+	removed := publish()
+	if removed[0] == first[0] || removed[1] == first[1] {
+		t.Errorf("the removed file lies under %v", removed)
+	}
+	write(t, source, "notes", []byte("2"))
+	versions = nil // pruned
+	if got := publish(); got[0] == removed[0] || got[1] == removed[1] {
+		t.Errorf("a pruned version lies under %v", got)
+	}
+}

@@ -99,6 +99,9 @@ func (d *Delta) Load(read func([]blob.Chunk) io.Reader, writable bool) bool {
 	return d.addsOnlyFiles() && d.findRemoved(writable)
 }
 
+// Removes reports whether the base of a loaded delta has names that the save lacks.
+func (d *Delta) Removes() bool { return len(d.removed) > 0 }
+
 // parse reports whether a run consists of whole entries, and ends the tar only if it ends the save.
 func (d *Delta) parse(run *io.LimitedReader, endsSave bool) bool {
 	archive := tar.NewReader(run)
