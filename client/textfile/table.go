@@ -196,19 +196,3 @@ func (t *Table) checkNames(header Row) error {
 	}
 	return nil
 }
-
-// noteOddRows points out a row of units or of totals. Only the user knows that it is no data.
-func (t *Table) noteOddRows() {
-	if len(t.Rows) < 3 {
-		return
-	}
-	first, last := t.Rows[0], t.Rows[len(t.Rows)-1]
-	below := reading{header: first, data: t.Rows[1:min(len(t.Rows), sampleRows)]}
-	if below.namesNumbers() && !slices.ContainsFunc(first.Values, isNumber) {
-		t.Notes = append(t.Notes, fmt.Sprintf("line %d has text above numbers, as units would be, and counts as a row", first.Line))
-	}
-	label := strings.ToLower(strings.Trim(last.Values[0], " :"))
-	if slices.Contains([]string{"total", "grand total", "sum", "summe"}, label) {
-		t.Notes = append(t.Notes, fmt.Sprintf("line %d looks like a total, and counts as a row", last.Line))
-	}
-}

@@ -159,7 +159,7 @@ func TestTableNotes(t *testing.T) {
 		t.Errorf("got %+v and %v", table, err)
 	}
 	table, err = ReadTable("t.csv", []byte("id,size\n,mm\na,1\nTotal,1\n"))
-	want = []string{"line 2 has text above numbers, as units would be, and counts as a row", "line 4 looks like a total, and counts as a row"}
+	want = []string{"line 2 looks like units, and counts as a row: remove it unless it is data", "line 4 looks like a total, and counts as a row: remove it unless it is data"}
 	if err != nil || !slices.Equal(table.Notes, want) {
 		t.Errorf("got %+v and %v", table, err)
 	}

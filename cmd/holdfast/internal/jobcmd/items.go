@@ -40,7 +40,7 @@ func readRows(a *cli.App, path, separator string, headerLine int) (_ []client.It
 		return nil, cli.Usagef("%w", err)
 	}
 	for _, note := range table.Notes {
-		a.Note("%s: %s", name, note)
+		a.Warn("%s: %s", name, note)
 	}
 	var columns []string
 	for _, column := range table.Columns {

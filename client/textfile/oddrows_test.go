@@ -1,0 +1,34 @@
+package textfile
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestRowsOfUnitsAndTotalsAreNoted(t *testing.T) {
+	for text, want := range map[string]string{
+		"id,mass\n,mg\na,1\nb,NA\nc,\n":                 "line 2 looks like units",
+		"id,mass\n,mg\na,1\n":                           "line 2 looks like units",
+		"id,mass\n,-\na,1\nb,2\n":                       "line 2 looks like units",
+		"id,day\n,[date]\na,2024-01-02\nb,2024-01-03\n": "line 2 looks like units",
+		"id,mass\na,1\nb,5\nTotals:,6\n":                "line 4 looks like a total",
+		"id,mass\na,1\nb,5\nTOTAL (n=2),6\n":            "line 4 looks like a total",
+		"n,id,mass\n1,a,1\n2,b,5\n,Mean,3\n":            "line 4 looks like a total",
+		"id\tmass\na\t1,5\nb\t5,1\n\t6,6\n":             "line 4 looks like a total",
+
+		"id,mass\na,1\nb,2\nc,3\n":                   "",
+		"id,mass\na,NA\nb,2\nc,4\n":                  "",
+		"id,mass\na,1\nb,2\n,4\n":                    "",
+		"id,kit\na,total RNA\nb,mRNA\nc,total RNA\n": "",
+		"id,mass\na,1\nb,2\ntotal_rna,7\n":           "",
+	} {
+		table, err := ReadTable("t.csv", []byte(text))
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+			continue
+		}
+		if got := strings.Join(table.Notes, "; "); !strings.HasPrefix(got, want) || want == "" && got != "" || len(table.Notes) > 1 {
+			t.Errorf("%q: the notes are %q, want %q", text, got, want)
+		}
+	}
+}
