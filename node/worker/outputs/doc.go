@@ -14,8 +14,8 @@
 //
 // # Bounds
 //
-// Each attempt has a limit over both streams, the folder one over all
-// attempts, in bytes, number and age. The oldest finished attempts go first. The
+// Each attempt has a limit over both streams, within which each stream keeps its
+// beginning and its end. The folder has one over all attempts, in bytes, number and age. The oldest finished attempts go first. The
 // node deletes those whose output the cluster has deleted.
 // The running attempts of a namespace have a share of the bytes.
 // What does not fit (a limit, a full disk, an I/O error) is dropped, and the

@@ -181,13 +181,13 @@ func TestLimit(t *testing.T) {
 	put(t, o.Stderr(), "abcd")
 	put(t, o.Stdout(), "the end")
 	sum := o.Finish()
-	if sum.StdoutBytes != 8 || sum.StderrBytes != 2 || !sum.Truncated {
+	if sum.StdoutBytes != 7 || sum.StderrBytes != 3 || !sum.Truncated {
 		t.Errorf("summary %+v", sum)
 	}
 	if !strings.HasSuffix(string(sum.Tail), "the end") {
 		t.Errorf("the tail shows the last bytes, kept or not: %q", sum.Tail)
 	}
-	if got, err := get(t, s, 1, Stderr, 0, false); got != "ab" || err != nil {
+	if got, err := get(t, s, 1, Stderr, 0, false); got != "acd" || err != nil {
 		t.Errorf("stderr: %q, %v", got, err)
 	}
 }
@@ -370,7 +370,7 @@ func TestRingProperty(t *testing.T) {
 			for i := range p {
 				p[i] = byte(len(all) + i)
 			}
-			r.write(p)
+			r.write(p, tailBytes)
 			all = append(all, p...)
 		}
 		want := all[max(0, len(all)-tailBytes):]

@@ -53,6 +53,9 @@ type recorder struct {
 	kept      [2]int64            // plaintext bytes of the output
 	written   int64               // bytes on disk
 	tail      ring
+	came      int64   // bytes of both streams, kept or not
+	reserved  int64   // the part of limit that is for the streams' ends
+	ends      [2]ring // what came after a stream's beginning
 	truncated bool
 	exceeded  func() // called once, when more comes than the limit; nil is nothing to call
 	failed    bool   // the disk or the folder's bound, not the limit
@@ -116,6 +119,9 @@ func (r *recorder) OnExceeded(call func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.exceeded = call
+	if !r.ours {
+		r.reserved = 0 // the attempt ends at the limit, so it has no other end
+	}
 }
 
 func (r *recorder) Stderr() io.Writer {
@@ -135,10 +141,10 @@ func (r *recorder) write(stream Stream, p []byte) (int, error) {
 	if r.finished || len(p) == 0 {
 		return len(p), nil
 	}
-	r.tail.write(p)
-	keep := p
-	if room := r.limit - r.kept[Stdout] - r.kept[Stderr]; int64(len(keep)) > room {
-		keep, r.truncated = keep[:room], true
+	r.tail.write(p, tailBytes)
+	r.came += int64(len(p))
+	if r.came > r.limit {
+		r.truncated = true
 		// The limit of the store, or of a disk that is full, is not the spec's.
 		if !r.failed && !r.ours {
 			exceeded, r.exceeded = r.exceeded, nil
@@ -146,18 +152,15 @@ func (r *recorder) write(stream Stream, p []byte) (int, error) {
 			r.problem = fmt.Sprintf("this node keeps at most %s of an attempt's output on its disk (output_bytes)", units.FormatSize(r.limit))
 		}
 	}
-	if len(keep) == 0 {
+	if r.failed {
 		return len(p), nil
 	}
-	w, err := r.open(stream)
-	if err == nil {
-		_, err = w.Write(keep)
-	}
-	if err != nil {
-		r.fail(stream, err)
+	n := min(int64(len(p)), r.spaceForBeginning(stream))
+	r.ends[stream].write(p[n:], int(r.reserved))
+	if n == 0 {
 		return len(p), nil
 	}
-	r.kept[stream] += int64(len(keep))
+	r.keep(stream, p[:n])
 	if !r.dirty {
 		r.dirty = true
 		if r.flush == nil {
@@ -167,6 +170,22 @@ func (r *recorder) write(stream Stream, p []byte) (int, error) {
 		}
 	}
 	return len(p), nil
+}
+
+// keep appends to a stream's file.
+func (r *recorder) keep(stream Stream, p []byte) {
+	if len(p) == 0 || r.failed {
+		return
+	}
+	w, err := r.open(stream)
+	if err == nil {
+		_, err = w.Write(p)
+	}
+	if err != nil {
+		r.fail(stream, err)
+		return
+	}
+	r.kept[stream] += int64(len(p))
 }
 
 // open returns a stream's file, and makes it at the first byte.
@@ -201,15 +220,14 @@ func createFile(dir, base string) (*os.File, error) {
 	return os.OpenFile(name, flags, 0o600)
 }
 
-// fail gives up keeping an attempt's output: what is on disk stays, and the
-// limit becomes what has been kept.
+// fail gives up keeping an attempt's output: what is on disk stays.
 func (r *recorder) fail(stream Stream, err error) {
 	if w := r.streams[stream]; w != nil {
 		r.kept[stream] = w.Flushed()
 	} else {
 		r.kept[stream] = 0
 	}
-	r.truncated, r.limit = true, r.kept[Stdout]+r.kept[Stderr]
+	r.truncated = true
 	if r.failed {
 		return
 	}
@@ -255,6 +273,7 @@ func (r *recorder) Finish() worker.OutputSummary {
 			r.flush.Stop()
 		}
 		r.finishFiles()
+		r.keepEnds()
 		for stream, w := range r.streams[:Files] {
 			if w == nil {
 				continue
@@ -289,34 +308,4 @@ func (r *recorder) state() <-chan struct{} {
 		return nil
 	}
 	return r.more
-}
-
-// ring keeps the last tailBytes bytes. It grows with what it holds.
-type ring struct {
-	buf  []byte
-	next int // where the oldest byte is, once full
-}
-
-func (t *ring) write(p []byte) {
-	if len(p) >= tailBytes {
-		t.buf, t.next = append(t.buf[:0], p[len(p)-tailBytes:]...), 0
-		return
-	}
-	if room := tailBytes - len(t.buf); room > 0 {
-		n := min(room, len(p))
-		t.buf = append(t.buf, p[:n]...)
-		p = p[n:]
-	}
-	for len(p) > 0 {
-		n := copy(t.buf[t.next:], p)
-		p, t.next = p[n:], (t.next+n)%tailBytes
-	}
-}
-
-func (t *ring) bytes() []byte {
-	if len(t.buf) == 0 {
-		return nil
-	}
-	out := make([]byte, 0, len(t.buf))
-	return append(append(out, t.buf[t.next:]...), t.buf[:t.next]...)
 }

@@ -220,6 +220,7 @@ func (s *Store) Create(task fsm.TaskID, attempt uint32, limit int64) (worker.Out
 	if most := s.mostOfOne(); limit > most {
 		r.limit, r.ours = most, true
 	}
+	r.reserved = min(r.limit/2, maxReservedBytes)
 	s.live[n] = r
 	return r, nil
 }
