@@ -5,7 +5,7 @@
 // bits, modification times and hard links are kept. So is a symbolic link to something
 // in the archive; an absolute one becomes relative. A link to a file elsewhere in the
 // root is stored as that file. What remains (other links, sockets, FIFOs, devices,
-// unreadable files, invalid names, sparse files that do not fit) is reported and
+// unreadable files, and names and holes that the options exclude) is reported and
 // skipped, and never costs another entry.
 //
 // Extract trusts nothing in an archive, and Pack nothing in a directory. Only

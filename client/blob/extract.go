@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -35,12 +36,13 @@ var ErrDoesNotFit = safetar.ErrDoesNotFit
 
 // Stats counts what an archive holds.
 type Stats struct {
-	Files   int // regular files
-	Bytes   int64
-	entries int
+	Files     int // regular files
+	Bytes     int64
+	allocated int64 // Bytes without the holes
+	entries   int
 }
 
-func (s *Stats) add(h *tar.Header, maxBytes int64) error {
+func (s *Stats) add(h *tar.Header, allocated, maxBytes int64) error {
 	if s.entries++; s.entries > safetar.MaxEntries {
 		return safetar.Refuse(h.Name, "there are more than %d entries", safetar.MaxEntries)
 	}
@@ -50,11 +52,12 @@ func (s *Stats) add(h *tar.Header, maxBytes int64) error {
 	if h.Typeflag != tar.TypeReg {
 		return nil
 	}
-	if err := safetar.CheckSize(h.Name, h.Size, s.Bytes, maxBytes); err != nil {
+	if err := safetar.CheckSize(h.Name, allocated, s.allocated, maxBytes); err != nil {
 		return err
 	}
 	s.Files++
-	s.Bytes += h.Size
+	s.Bytes += min(h.Size, math.MaxInt64-s.Bytes)
+	s.allocated += allocated
 	return nil
 }
 
@@ -74,24 +77,16 @@ func orAll(paths []string) []string {
 	return paths
 }
 
-// checkName refuses a name that is not valid or, with anyLocal, that leaves the root.
-func checkName(name string, anyLocal bool) error {
-	if anyLocal {
-		return safetar.CheckName(name)
-	}
-	if ValidName(name) {
-		return nil
-	}
-	return safetar.Refuse(name, `a name must be relative UTF-8 of up to %d bytes, without "..", backslashes or control characters`, safetar.MaxPortableNameBytes)
-}
-
 // ExtractOptions bound what Extract accepts.
 type ExtractOptions struct {
 	Paths    []string // entries and their links must stay within these paths or patterns; default "."
-	MaxBytes int64    // of all files; zero is no limit
+	MaxBytes int64    // of all files, without their holes; zero is no limit
 
+	// AnyName accepts every name that Linux allows in a path, except on Windows. A
+	// task's outputs may have such names.
+	AnyName bool
 	// AnyLink accepts symbolic links that lead anywhere. Snapshot also accepts any
-	// name within the root, skips FIFOs, and keeps the holes of files in GNU tar's sparse format 0.1.
+	// name within the root, and skips FIFOs.
 	// They are only for a directory that a sandbox will use.
 	AnyLink, Snapshot bool
 
@@ -107,15 +102,15 @@ type ExtractOptions struct {
 
 // Extract unpacks a tar into root, with its modification times. By default it overwrites
 // nothing. It never writes through a link, makes hard links only to files of the archive,
-// drops setuid and setgid bits, and keeps directories open to their owner. After an error
-// the caller should discard the directory.
+// drops setuid and setgid bits, and keeps directories open to their owner. It keeps the
+// holes of files in GNU tar's sparse format 0.1. After an error the caller should discard the directory.
 func Extract(root *os.Root, r io.Reader, o ExtractOptions) (stats Stats, err error) {
 	expected, err := Matcher(orAll(o.Paths)...)
 	if err != nil {
 		return stats, err
 	}
 	x := extractor{
-		ExtractOptions: o, root: root, archive: safetar.NewReader(r), expected: expected,
+		ExtractOptions: o, root: root, archive: safetar.NewReader(r), expected: expected, names: nameRuleFor(o.AnyName, o.Snapshot),
 		files: map[nameHash]bool{}, dirTimes: map[string]time.Time{},
 	}
 	defer x.leave()
@@ -134,6 +129,7 @@ type extractor struct {
 	root     *os.Root
 	archive  *safetar.Reader
 	expected func(name string) bool
+	names    nameRule
 
 	stats     Stats
 	longNames int                  // their bytes
@@ -176,7 +172,7 @@ func (x *extractor) setDirTimes(current string) {
 
 func (x *extractor) localName(name string) string {
 	name = safetar.TrimName(name)
-	if x.Rename != nil && checkName(name, x.Snapshot) == nil {
+	if x.Rename != nil && x.names.check(name) == nil {
 		return x.Rename(name)
 	}
 	return name
@@ -204,11 +200,8 @@ func (x *extractor) addChecked(h *tar.Header) error {
 		x.Unsafe(err)
 		return nil
 	}
-	var extents []safetar.Extent
-	if x.Snapshot {
-		extents = safetar.Extents(h)
-	}
-	if err := errors.Join(err, x.stats.add(&tar.Header{Typeflag: h.Typeflag, Name: h.Name, Size: safetar.StoredBytes(h, extents)}, x.MaxBytes)); err != nil {
+	extents := safetar.Extents(h)
+	if err := errors.Join(err, x.stats.add(h, allocatedBytes(h, extents), x.MaxBytes)); err != nil {
 		return err
 	}
 	if dir := path.Dir(h.Name); dir != x.parent {
@@ -233,7 +226,7 @@ func (x *extractor) leave() {
 }
 
 func (x *extractor) check(h *tar.Header) error {
-	if err := checkName(h.Name, x.Snapshot); err != nil {
+	if err := x.names.check(h.Name); err != nil {
 		return err
 	}
 	if len(h.Name) > safetar.MaxLinuxNameBytes {
@@ -299,7 +292,7 @@ func (x *extractor) openCopy(h *tar.Header) (*os.File, error) {
 		return nil, err
 	}
 	x.stats.Files--
-	if err := x.stats.add(&tar.Header{Typeflag: tar.TypeReg, Name: h.Name, Size: info.Size()}, x.MaxBytes); err != nil {
+	if err := x.stats.add(&tar.Header{Typeflag: tar.TypeReg, Name: h.Name, Size: info.Size()}, info.Size(), x.MaxBytes); err != nil {
 		return nil, err
 	}
 	return x.root.OpenFile(h.Linkname, os.O_RDONLY|syscall.O_NONBLOCK, 0)

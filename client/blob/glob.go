@@ -33,7 +33,8 @@ func Matcher(paths ...string) (func(name string) bool, error) {
 	}
 	return func(name string) bool {
 		return withinAny(name, paths) || slices.ContainsFunc(matchers, func(m *patternmatcher.PatternMatcher) bool {
-			match, _ := m.MatchesOrParentMatches(name)
+			// The library's "**" stops at a newline. No pattern has a control character.
+			match, _ := m.MatchesOrParentMatches(strings.ReplaceAll(name, "\n", "\t"))
 			return match
 		})
 	}, nil
@@ -48,7 +49,7 @@ func Glob(root *os.Root, paths []string, dirs ...string) (found, missing []strin
 		if _, err := root.Lstat(p.locate(name)); err == nil {
 			found = append(found, name)
 		} else if match, err := Matcher(name); err == nil && IsPattern(name) {
-			_ = fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+			_ = fs.WalkDir(FS(root), ".", func(name string, entry fs.DirEntry, err error) error {
 				if err != nil || name == "." || !match(name) {
 					return nil
 				}

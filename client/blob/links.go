@@ -26,9 +26,9 @@ func withoutDots(target string) string {
 	return cmp.Or(strings.Join(parts, "/"), ".")
 }
 
-// linkStays is safetar.LinkStays for an entry that is extracted.
+// linkStays reports whether an extracted link leads to an expected name.
 func (x *extractor) linkStays(h *tar.Header) bool {
-	return safetar.LinkStays(h.Name, withoutDots(h.Linkname), x.expected)
+	return x.names.linkStays(h.Name, withoutDots(h.Linkname), x.expected)
 }
 
 // postpone keeps a link such as "a/../b", which leads where the rest of the archive decides.
@@ -36,7 +36,7 @@ func (x *extractor) postpone(h *tar.Header) bool {
 	if h.Typeflag != tar.TypeSymlink || x.AnyLink || x.Snapshot || safetar.IsAbs(h.Linkname) || x.linkStays(h) {
 		return false
 	}
-	if len(x.postponed) == maxPostponedLinks || len(h.Linkname) > safetar.MaxPortableNameBytes || !ValidName(h.Name) {
+	if len(x.postponed) == maxPostponedLinks || len(h.Linkname) > safetar.MaxPortableNameBytes || x.names.check(h.Name) != nil {
 		return false
 	}
 	x.postponed = append(x.postponed, &tar.Header{Typeflag: h.Typeflag, Name: strings.Clone(h.Name), Linkname: strings.Clone(h.Linkname)})
@@ -63,7 +63,7 @@ func withinAny(name string, tops []string) bool {
 }
 
 func outerLink(name, target string) error {
-	return safetar.Refuse(name, "the link to %.200q leads outside the directory", target)
+	return noContentError{safetar.Refuse(name, "the link to %.200q leads outside the directory", target)}
 }
 
 func (p *packer) addLink(h *tar.Header, from source) error {
@@ -73,11 +73,11 @@ func (p *packer) addLink(h *tar.Header, from source) error {
 	}
 	h.Typeflag, h.Linkname = tar.TypeSymlink, filepath.ToSlash(target)
 	tops := func(name string) bool { return withinAny(name, orAll(p.Paths)) }
-	if p.Snapshot || from == (source{p.root, h.Name}) && safetar.LinkStays(h.Name, h.Linkname, tops) {
+	if p.Snapshot || from == (source{p.root, h.Name}) && p.names().linkStays(h.Name, h.Linkname, tops) {
 		return p.writeHeader(h)
 	}
 	if to, inside := p.resolve(from.path); inside && from.root == p.root {
-		if relative, err := filepath.Rel(path.Dir(h.Name), to); err == nil && safetar.LinkStays(h.Name, filepath.ToSlash(relative), tops) {
+		if relative, err := filepath.Rel(path.Dir(h.Name), to); err == nil && p.names().linkStays(h.Name, filepath.ToSlash(relative), tops) {
 			h.Linkname = filepath.ToSlash(relative)
 			return p.writeHeader(h)
 		}
@@ -101,7 +101,7 @@ func (p *packer) addLink(h *tar.Header, from source) error {
 func (p *packer) follow(h *tar.Header, from source) error {
 	to, err := filepath.EvalSymlinks(filepath.Join(from.root.Name(), filepath.FromSlash(from.path)))
 	if err != nil {
-		return safetar.Refuse(h.Name, "the link to %.200q is broken", h.Linkname)
+		return noContentError{safetar.Refuse(h.Name, "the link to %.200q is broken", h.Linkname)}
 	}
 	root, err := os.OpenRoot(filepath.Dir(to))
 	if err != nil {

@@ -20,14 +20,20 @@ import (
 type PackOptions struct {
 	// Paths are the slash-separated files and directories to pack; default ".".
 	Paths []string
-	// MaxBytes bounds the sum of the file sizes. Sparse files get only what the
-	// other files leave. Zero is no limit.
+	// MaxBytes bounds the sum of the file sizes. Holes get only what the
+	// files' content leaves. Zero is no limit.
 	MaxBytes int64
 	// Ignore, if set, leaves out an entry and everything below it.
 	Ignore func(name string, dir bool) bool
 	// Unsafe, if set, is told of each entry that cannot be stored, which is then
 	// left out. Otherwise such an entry is an error.
 	Unsafe func(error)
+	// Lost, if set, is told instead of Unsafe when the entry is a file or a directory.
+	Lost func(error)
+	// AnyName keeps every name that Linux allows in a path. Extract needs AnyName for them.
+	AnyName bool
+	// Sparse records the holes of files, which then do not count against MaxBytes.
+	Sparse bool
 	// Snapshot is for a tree in use that is restored in the same place. It implies
 	// Times, records all names and links as they are, and skips entries that vanish.
 	// Without Unsafe it also skips sockets and FIFOs.
@@ -35,7 +41,8 @@ type PackOptions struct {
 	// Times records modification times.
 	Times bool
 	// Portable keeps the archive readable for releases before feature level 3: a hard
-	// link becomes a copy if MaxBytes allows, and a snapshot has only valid names.
+	// link becomes a copy and holes are filled if MaxBytes allows, and a snapshot has
+	// only valid names.
 	Portable bool
 
 	// Dirs are the absolute paths under which programs see the root. Links into
@@ -116,12 +123,22 @@ func (p *packer) add(name string, from source) error {
 	switch {
 	case p.Snapshot && len(p.parents) > 0 && errors.Is(err, fs.ErrNotExist):
 		return nil
+	case p.Lost != nil && errors.Is(err, ErrUnsafe) && !errors.As(err, new(noContentError)):
+		p.Lost(err)
+		return nil
 	case p.Unsafe != nil && errors.Is(err, ErrUnsafe):
 		p.Unsafe(err)
 		return nil
 	}
 	return err
 }
+
+// noContentError refuses an entry that holds no data, such as a socket or a link.
+type noContentError struct{ error }
+
+func (e noContentError) Unwrap() error { return e.error }
+
+func (p *packer) names() nameRule { return nameRuleFor(p.AnyName, p.Snapshot && !p.Portable) }
 
 func (p *packer) addEntry(name string, from source) error {
 	info, err := from.root.Lstat(from.path)
@@ -131,7 +148,7 @@ func (p *packer) addEntry(name string, from source) error {
 	if name != "." && p.Ignore != nil && p.Ignore(name, info.IsDir()) {
 		return nil
 	}
-	if err := checkName(name, p.Snapshot && !p.Portable); err != nil {
+	if err := p.names().check(name); err != nil {
 		return err
 	}
 	h := &tar.Header{Name: name, Mode: int64(info.Mode().Perm())}
@@ -146,7 +163,7 @@ func (p *packer) addEntry(name string, from source) error {
 		if p.Snapshot && p.Unsafe == nil && len(p.parents) > 0 {
 			return nil
 		}
-		return safetar.Refuse(name, "not a regular file, directory or link")
+		return noContentError{safetar.Refuse(name, "not a regular file, directory or link")}
 	}
 	f, err := from.root.OpenFile(from.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may be a FIFO by now
 	if err != nil {
@@ -172,7 +189,7 @@ func unreadable(name string, err error) error {
 
 func (p *packer) addDir(h *tar.Header, from source, f *os.File, info fs.FileInfo) error {
 	if slices.ContainsFunc(p.parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }) {
-		return safetar.Refuse(h.Name, "a link to a directory that contains it")
+		return noContentError{safetar.Refuse(h.Name, "a link to a directory that contains it")}
 	}
 	children, err := f.Readdirnames(safetar.MaxEntries + 1)
 	if err != nil && err != io.EOF {
@@ -189,18 +206,22 @@ func (p *packer) addDir(h *tar.Header, from source, f *os.File, info fs.FileInfo
 	return err
 }
 
-func (p *packer) addFile(h *tar.Header, f *os.File, info fs.FileInfo) error {
+func (p *packer) addFile(h *tar.Header, f *os.File, info fs.FileInfo) (err error) {
 	id, allocated := identify(info)
 	first, again := p.stored[id]
-	switch {
-	case again && !(p.Portable && p.takeSpare(info.Size())):
+	if again && !(p.Portable && p.takeSpare(info.Size())) {
 		h.Typeflag, h.Linkname = tar.TypeLink, first
 		return p.writeHeader(h)
-	case !again && allocated < info.Size() && !p.takeSpare(info.Size()):
-		return safetar.Refuse(h.Name, "a sparse file of %d bytes: %w", info.Size(), ErrDoesNotFit)
 	}
 	h.Typeflag, h.Size = tar.TypeReg, info.Size()
-	if err := p.writeHeader(h); err != nil {
+	var extents []safetar.Extent
+	if !again && allocated < h.Size {
+		if extents, err = p.planHoles(h, f); err != nil {
+			return err
+		}
+	}
+	recorded, err := p.startEntry(h, allocatedBytes(h, extents))
+	if err != nil {
 		return err
 	}
 	if !again && id != (fileID{}) {
@@ -209,15 +230,17 @@ func (p *packer) addFile(h *tar.Header, f *os.File, info fs.FileInfo) error {
 	if p.tar == nil {
 		return nil
 	}
+	if extents != nil {
+		return p.writeSparse(recorded, f, extents)
+	}
+	if err := p.tar.WriteHeader(recorded); err != nil {
+		return err
+	}
 	if p.survey != nil {
 		p.tar = tar.NewWriter(p.out) // the old one waits for the content
 		return p.survey.addFile(f, (h.Size+tarBlockBytes-1)/tarBlockBytes*tarBlockBytes)
 	}
-	n, err := io.CopyBuffer(p.tar, io.LimitReader(f, h.Size), p.buf)
-	if err == nil && n < h.Size {
-		err = fmt.Errorf("%q: %w", h.Name, ErrChanged)
-	}
-	return err
+	return p.copyExtent(p.tar, h.Name, f, safetar.Extent{Length: h.Size})
 }
 
 // takeSpare reports whether n bytes that take no space in the directory fit in the
@@ -227,7 +250,7 @@ func (p *packer) takeSpare(n int64) bool {
 		return true
 	}
 	if p.spare == nil {
-		p.spare = new(p.MaxBytes - p.count().Bytes)
+		p.spare = new(p.MaxBytes - p.count().allocated)
 	}
 	if n > *p.spare {
 		return false
@@ -239,16 +262,25 @@ func (p *packer) takeSpare(n int64) bool {
 // count measures the files without reading them.
 func (p *packer) count() Stats {
 	count := packer{PackOptions: p.PackOptions, root: p.root, spare: new(int64)}
-	count.Unsafe, count.OuterLink = func(error) {}, nil
+	count.Unsafe, count.Lost, count.OuterLink = func(error) {}, nil, nil
 	_ = count.walk() // the real walk meets the same error
 	return count.used
 }
 
-// writeHeader starts a new chunk at some entries, chosen by name and size alone,
-// so that a change to one file does not shift all later chunks.
+// writeHeader writes an entry that has no content.
 func (p *packer) writeHeader(h *tar.Header) error {
-	if err := p.used.add(h, p.MaxBytes); err != nil || p.tar == nil {
+	recorded, err := p.startEntry(h, 0)
+	if err != nil || p.tar == nil {
 		return err
+	}
+	return p.tar.WriteHeader(recorded)
+}
+
+// startEntry counts an entry and returns the header to record. It starts a new chunk at some
+// entries, chosen by name and size alone, so that a change to one file does not shift all later chunks.
+func (p *packer) startEntry(h *tar.Header, allocated int64) (*tar.Header, error) {
+	if err := p.used.add(h, allocated, p.MaxBytes); err != nil || p.tar == nil {
+		return nil, err
 	}
 	recorded := *h
 	if p.Rename != nil {
@@ -257,15 +289,12 @@ func (p *packer) writeHeader(h *tar.Header) error {
 		}
 	}
 	sum := sha256.Sum256([]byte(h.Name))
-	starts := int64(binary.BigEndian.Uint32(sum[:])%MaxChunkBytes) < h.Size+512
+	starts := int64(binary.BigEndian.Uint32(sum[:])%MaxChunkBytes) < allocated+512
 	if p.AsSave {
 		starts = p.segmentEnded || p.segments.StartsAt(h.Size)
 		p.segmentEnded = p.segments.EndsAfter(recorded.Name, h.Size)
 	}
-	if err := p.cutIf(starts); err != nil {
-		return err
-	}
-	return p.tar.WriteHeader(&recorded)
+	return &recorded, p.cutIf(starts)
 }
 
 func (p *packer) cutIf(wanted bool) error {

@@ -65,6 +65,9 @@ func TestArchiveRules(t *testing.T) {
 		"no space for a copy":   {"echo 1 >o/a; ln o/a o/b; echo 2 >o/c", PackOptions{Portable: true, MaxBytes: 5}, "o/a:2 o/b=o/a o/c:2", 0},
 		"sparse file":           {"dd of=o/a bs=1 seek=99999 count=0; echo 1 >o/b", PackOptions{MaxBytes: 100_000}, "o/b:2", 1},
 		"sparse file that fits": {"dd of=o/a bs=1 seek=99998 count=0; echo 1 >o/b", PackOptions{MaxBytes: 100_000}, "o/a:99998 o/b:2", 0},
+		"holes":                 {"echo 1 >o/a; dd of=o/a bs=1 seek=9999999 count=0; echo 1 >o/b", PackOptions{Sparse: true, Portable: true, MaxBytes: 100_000}, "o/a:9999999 o/b:2", 0},
+		"only a hole":           {"dd of=o/a bs=1 seek=9999999 count=0; ln o/a o/b", PackOptions{Sparse: true, Portable: true, MaxBytes: 1}, "o/a:9999999 o/b=o/a", 0},
+		"any name":              {`echo 1 >'o/b\c'; ln -s 'b\c' o/l`, PackOptions{AnyName: true}, `o/b\c:2 o/l->b\c`, 0},
 		"link between outputs":  {"echo 1 >o/a; ln -s o latest", PackOptions{Paths: []string{"o", "latest"}}, "latest->o o/a:2", 0},
 		"absolute link":         {"echo 1 >o/a; ln -s /work/o/a o/b", PackOptions{Paths: out}, "o/a:2 o/b->a", 0},
 		"unclean link":          {"mkdir o/d; echo 1 >o/a; ln -s d/..//a o/b", PackOptions{}, "o/a:2 o/b->a", 0},
@@ -83,7 +86,7 @@ func TestArchiveRules(t *testing.T) {
 		c.o.Unsafe, c.o.Dirs = skipped.Add, []string{"/work"}
 		must(t, Pack(treeOf(t, "mkdir o; "+c.script), c.o)(&archive))
 		to := tempRoot(t)
-		_, err := Extract(to, &archive, ExtractOptions{Paths: c.o.Paths, MaxBytes: c.o.MaxBytes, Snapshot: c.o.Snapshot, AnyLink: c.o.OuterLink != nil})
+		_, err := Extract(to, &archive, ExtractOptions{Paths: c.o.Paths, MaxBytes: c.o.MaxBytes, Snapshot: c.o.Snapshot, AnyName: c.o.AnyName, AnyLink: c.o.OuterLink != nil})
 		if got := describe(t, to.Name()); err != nil || got != c.want || skipped.Count != c.skipped {
 			t.Errorf("%s: got %q, want %q; %v; %s", name, got, c.want, err, &skipped)
 		}

@@ -29,13 +29,18 @@ func (s *Skipped) Add(err error) {
 	s.first = append(s.first, text)
 }
 
+// Names lists the first entries, each with its reason.
+func (s *Skipped) Names() string {
+	if s.Count > len(s.first) {
+		return fmt.Sprintf("%d entries, such as %s", s.Count, strings.Join(s.first, ", "))
+	}
+	return strings.Join(s.first, ", ")
+}
+
 // String returns the warning, or "" if nothing was left out.
 func (s *Skipped) String() string {
-	switch {
-	case s.Count == 0:
+	if s.Count == 0 {
 		return ""
-	case s.Count > len(s.first):
-		return fmt.Sprintf("skipped %d entries, such as %s", s.Count, strings.Join(s.first, ", "))
 	}
-	return "skipped " + strings.Join(s.first, ", ")
+	return "skipped " + s.Names()
 }

@@ -5,10 +5,10 @@
 // leave the destination (os.Root or openat2). They differ on purpose:
 //
 //	format            names       symbolic links   a link in an entry's path
-//	inputs, outputs   IsPortable  LinkStays        is refused
+//	inputs, outputs   CheckName   LinkIsLocal      is refused
 //	workspace saves   CheckName   lead anywhere    is refused
 //	image layers      LayerName   lead anywhere    is resolved within the image
 //
-// Inputs and outputs land among a user's own files, on any system. The links of the other
-// two are only followed inside a sandbox.
+// Inputs and outputs land among a user's own files; on Windows their names must pass
+// IsPortable. The links of the other two are only followed inside a sandbox.
 package safetar

@@ -98,9 +98,14 @@ func IsAbs(target string) bool { return path.IsAbs(target) || filepath.VolumeNam
 // LinkStays reports whether a symbolic link leads to an expected name, whatever other
 // links that pass this test exist.
 func LinkStays(name, target string, expected func(string) bool) bool {
+	return LinkIsLocal(name, target, func(to string) bool { return IsPortable(to) && expected(to) })
+}
+
+// LinkIsLocal is LinkStays for a target that need not be portable.
+func LinkIsLocal(name, target string, expected func(string) bool) bool {
 	// In a clean target ".." comes only first, where it climbs real directories.
 	// Later it could climb from wherever another link leads.
 	target = strings.TrimSuffix(strings.TrimPrefix(target, "./"), "/")
 	resolved := path.Join(path.Dir(name), target)
-	return !IsAbs(target) && path.Clean(target) == target && IsPortable(resolved) && expected(resolved)
+	return !IsAbs(target) && path.Clean(target) == target && CheckName(resolved) == nil && expected(resolved)
 }

@@ -108,7 +108,7 @@ func (s *saving) newPass(cleanAt time.Time, keep func(*piece, []byte) error) *pa
 	p.rootOnly = s.layers.RootOnly
 	p.listings = s.layers.Listings
 	p.skip = p.noteSkipped
-	p.options.maxExtents = cmp.Or(p.options.maxExtents, maxExtents)
+	p.options.maxExtents = cmp.Or(p.options.maxExtents, safetar.MaxExtents)
 	return p
 }
 

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 )
 
 var zeros [2 * blockBytes]byte
@@ -100,7 +101,7 @@ func (p *pass) writeOpenEntry(e *entry, h *tar.Header, fd int) error {
 	if e.stat.isSparse() {
 		return p.writeSparse(h, fd)
 	}
-	return p.writeFile(h, fd, extent{0, h.Size})
+	return p.writeFile(h, fd, safetar.Extent{Length: h.Size})
 }
 
 // describe adds as much metadata to a header as the format has.
@@ -135,7 +136,7 @@ func (p *pass) readLink(e *entry) (string, error) {
 // writeHeader uses a tar.Writer for one header, so that content can bypass it.
 func (p *pass) writeHeader(h *tar.Header) error { return tar.NewWriter(p).WriteHeader(h) }
 
-func (p *pass) writeFile(h *tar.Header, fd int, content extent) error {
+func (p *pass) writeFile(h *tar.Header, fd int, content safetar.Extent) error {
 	if err := p.writeHeader(h); err != nil {
 		return err
 	}
@@ -143,12 +144,12 @@ func (p *pass) writeFile(h *tar.Header, fd int, content extent) error {
 }
 
 // writeContent reads parts of a file straight into pieces, and pads them to a whole block.
-func (p *pass) writeContent(fd int, extents ...extent) error {
+func (p *pass) writeContent(fd int, extents ...safetar.Extent) error {
 	var total int64
 	for _, e := range extents {
-		total += e.end - e.start
-		for offset := e.start; offset < e.end; {
-			n, err := unix.Pread(fd, p.space(e.end-offset), offset)
+		total += e.Length
+		for offset, end := e.Offset, e.Offset+e.Length; offset < end; {
+			n, err := unix.Pread(fd, p.space(end-offset), offset)
 			if err == unix.EINTR {
 				continue
 			}
