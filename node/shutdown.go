@@ -94,6 +94,12 @@ func (n *Node) drain(ctx context.Context) {
 			left := grace + reportPatience + time.Duration(n.cfg.StopLimit) - time.Since(began)
 			awaitFinishing(bounded, left, n.worker.Finishing)
 		}
+		if gaveUp := n.worker.GiveUpResults(); gaveUp {
+			select {
+			case <-time.After(reportPatience):
+			case <-bounded.Done(): // all are reported
+			}
+		}
 	})
 	if err := n.worker.DrainExcept(bounded, grace, workspace.KeepsMemory); err != nil {
 		n.log.Warn("some task results could not be reported", "error", err)

@@ -30,17 +30,27 @@ func (w *Worker) DrainExcept(ctx context.Context, grace time.Duration, spare fun
 	if w.await(graced, func() bool { return len(w.live) == 0 }) != nil {
 		w.mu.Lock()
 		for _, a := range w.live {
-			if spare(a.spec) {
-				continue
-			}
-			a.unwanted = true
-			if a.exitedAt.IsZero() {
+			if !spare(a.spec) && a.exitedAt.IsZero() {
 				a.end(fsm.EndShutdown, true)
 			}
 		}
 		w.mu.Unlock()
 	}
 	return w.await(ctx, func() bool { return len(w.attempts) == 0 })
+}
+
+// GiveUpResults ends the attempts that keep a result which they cannot store, so that their
+// tasks can run elsewhere at once. It reports whether there were any.
+func (w *Worker) GiveUpResults() (some bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, a := range w.live {
+		if a.keeping {
+			a.end(fsm.EndShutdown, false)
+			some = true
+		}
+	}
+	return some
 }
 
 // checkpoint stops the commands that resume from their outputs, each with its own grace.
