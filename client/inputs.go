@@ -17,6 +17,7 @@ import (
 	"github.com/moby/patternmatcher/ignorefile"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 	"holdfast/client/textfile"
 )
 
@@ -58,11 +59,18 @@ type UploadOptions struct {
 
 // localInput is localSource for a caller that wants errors instead of warnings.
 func localInput(in Input, local string) (Input, blob.Source, error) {
-	return localSource(in, local, nil)
+	return localSource(in, local, directoryRules{anyNames: func() (bool, error) { return false, nil }})
+}
+
+// directoryRules say what to do with the unusual entries of a directory.
+type directoryRules struct {
+	warn func(string) // see UploadOptions
+	// anyNames reports whether the receiver takes names that are not portable. It is only called for such a name.
+	anyNames func() (bool, error)
 }
 
 // localSource returns an input with its defaults but without Path, and its content.
-func localSource(in Input, local string, warn func(string)) (Input, blob.Source, error) {
+func localSource(in Input, local string, rules directoryRules) (Input, blob.Source, error) {
 	follow := in.FollowLinks
 	in.FollowLinks = false
 	info, err := os.Stat(local)
@@ -83,9 +91,9 @@ func localSource(in Input, local string, warn func(string)) (Input, blob.Source,
 	case info.IsDir():
 		in.Archive = true
 		return in, func(w io.Writer) error {
-			err := packDirectory(w, local, follow, warn)
-			if warn != nil {
-				warn = func(string) {} // an upload reads its source twice
+			err := packDirectory(w, local, follow, rules)
+			if rules.warn != nil {
+				rules.warn = func(string) {} // an upload reads its source twice
 			}
 			return err
 		}, nil
@@ -98,7 +106,8 @@ func localSource(in Input, local string, warn func(string)) (Input, blob.Source,
 	return in, blob.File(local), nil
 }
 
-func packDirectory(w io.Writer, dir string, follow bool, warn func(string)) error {
+func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) error {
+	warn := rules.warn
 	ignored, err := readIgnoreFile(filepath.Join(dir, IgnoreFile))
 	if err != nil {
 		return err
@@ -108,21 +117,39 @@ func packDirectory(w io.Writer, dir string, follow bool, warn func(string)) erro
 		return err
 	}
 	defer root.Close()
-	o := blob.PackOptions{Ignore: ignored, Times: true, FollowLinks: follow}
+	var skipped blob.Skipped
+	var nameErr error
+	leaveOut := func(name string, dir bool) bool {
+		if isIgnored := ignored(name, dir); isIgnored || blob.ValidName(name) {
+			return isIgnored
+		}
+		accepted, err := rules.anyNames()
+		if accepted {
+			return false
+		}
+		refusal := safetar.Refuse(name, "a name must be UTF-8 of up to %d bytes, without backslashes or control characters", safetar.MaxPortableNameBytes)
+		skipped.Add(refusal)
+		if warn == nil {
+			err = cmp.Or(err, refusal)
+		}
+		nameErr = cmp.Or(nameErr, err)
+		return true
+	}
+	o := blob.PackOptions{Ignore: leaveOut, Times: true, FollowLinks: follow, AnyName: true}
 	if abs, err := filepath.Abs(dir); err == nil {
 		real, _ := filepath.EvalSymlinks(abs)
 		o.Dirs = []string{abs, cmp.Or(real, abs)}
 	}
-	var skipped blob.Skipped
 	var outer []string
 	if warn != nil {
 		o.Unsafe, o.OuterLink = skipped.Add, func(name, target string) { outer = append(outer, fmt.Sprintf("%.200q to %.200q", name, target)) }
 	}
 	err = blob.Pack(root, o)(w)
+	err = cmp.Or(nameErr, err)
 	if errors.Is(err, blob.ErrUnsafe) {
 		return fmt.Errorf("input %q: %w; to leave it out, list it in %s", dir, err, filepath.Join(dir, IgnoreFile))
 	}
-	if skipped.Count > 0 {
+	if skipped.Count > 0 && err == nil {
 		warn(fmt.Sprintf("input %q: %s; list what the task does not need in %s", dir, &skipped, IgnoreFile))
 	}
 	if len(outer) > 0 {

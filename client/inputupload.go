@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"holdfast/client/blob"
@@ -52,6 +53,7 @@ type inputUpload struct {
 	stdin    *content // nil without Stdin
 	byPath   map[Input]*content
 	pending  map[*Input]pendingInput
+	anyNames func() (bool, error) // asks the cluster once
 }
 
 // content is a local file or directory, which several inputs may name.
@@ -77,6 +79,10 @@ func (c *Client) uploadSteps(ctx context.Context, o UploadOptions, steps []uploa
 		UploadOptions: o, transfer: transfer{client: c, progress: o.Progress, forInputs: true, total: -1},
 		digests: digestcache.Cache(c.cfg.DigestCache), byPath: map[Input]*content{}, pending: map[*Input]pendingInput{},
 	}
+	u.anyNames = sync.OnceValues(func() (bool, error) {
+		err := u.transfer.start(ctx, UploadRequest{Blobs: []ChunkList{}})
+		return u.transfer.plan.AnyNames, err
+	})
 	if o.CheckFit {
 		u.transfer.check = func(limits *InputLimits) error { return u.checkFit(limits, steps) }
 	}
@@ -207,7 +213,7 @@ func (u *inputUpload) add(ctx context.Context, inputs []Input, whole bool) error
 		if !filepath.IsAbs(local) {
 			local = filepath.Join(u.Dir, local)
 		}
-		to, src, err := localSource(in, local, u.Warn)
+		to, src, err := localSource(in, local, directoryRules{u.Warn, u.anyNames})
 		if err != nil {
 			return fmt.Errorf("input %q: %w", in.Path, err)
 		}

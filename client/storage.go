@@ -48,6 +48,7 @@ type UploadPlan struct {
 	ModTimes    bool         `json:"mod_times,omitempty" doc:"The cluster accepts mod_time in inputs"`
 	InputLimits *InputLimits `json:"input_limits,omitempty" doc:"Tell whether a task's inputs will fit, before they are sent"`
 	InputParts  bool         `json:"input_parts,omitempty" doc:"The cluster accepts part in the inputs of items"`
+	AnyNames    bool         `json:"any_names,omitempty" doc:"The names in an archive may have any bytes that Linux allows"`
 }
 
 // OutputList maps task IDs to tar archives of their declared outputs.
@@ -103,7 +104,7 @@ func (b *Blob) request(offset int64) request {
 }
 
 // Outputs returns, by task ID, the tar archives of those tasks that have stored
-// outputs. Read one with OpenBlob and blob.Extract. Every 500 tasks count as one
+// outputs. Read one with OpenBlob, and blob.Extract with AnyName. Every 500 tasks count as one
 // file operation, including their downloads. A single task whose inputs were this
 // client's latest upload does not count again.
 func (c *Client) Outputs(ctx context.Context, tasks ...string) (map[string]Blob, error) {

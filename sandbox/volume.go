@@ -203,7 +203,7 @@ func (v *Volume) Close() error {
 	if v.onDisk && !v.persistent {
 		// Unmounting would first write out the cached data of files that still exist.
 		budget := 10_000
-		_ = fs.WalkDir(v.top.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		_ = fs.WalkDir(anyNameFS{v.top}, ".", func(name string, d fs.DirEntry, err error) error {
 			if budget--; err != nil || budget < 0 || strings.Count(name, "/") > maxDepth {
 				return fs.SkipAll
 			}
@@ -228,7 +228,7 @@ func (v *Volume) release() (err error) {
 
 // handOver gives one of the volume's directories and its content to a user.
 func (v *Volume) handOver(dir string, user User) error {
-	err := fs.WalkDir(v.top.FS(), dir, func(name string, _ fs.DirEntry, err error) error {
+	err := fs.WalkDir(anyNameFS{v.top}, dir, func(name string, _ fs.DirEntry, err error) error {
 		return cmp.Or(err, v.top.Lchown(name, int(user.UID), int(user.GID)))
 	})
 	if err != nil {
@@ -236,6 +236,11 @@ func (v *Volume) handOver(dir string, user User) error {
 	}
 	return nil
 }
+
+// anyNameFS is Root.FS for a tree whose names need not be UTF-8, which that refuses.
+type anyNameFS struct{ *os.Root }
+
+func (f anyNameFS) Open(name string) (fs.File, error) { return f.Root.Open(name) }
 
 func duplicateFile(f *os.File) (*os.File, error) {
 	fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)

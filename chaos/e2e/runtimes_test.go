@@ -20,6 +20,7 @@ func TestRuntimesConform(t *testing.T) {
 	for _, runtime := range []string{"native", "gvisor"} {
 		box := []string{"--runtime", runtime, "--image", "box:1", "--writable", "--disk", "64MiB", "--memory", "128MiB"}
 		t.Run(runtime+"/task", func(t *testing.T) { conformingTask(all.in(t), box) })
+		t.Run(runtime+"/job", func(t *testing.T) { conformingJob(all.in(t), runtime) })
 		t.Run(runtime+"/batch", func(t *testing.T) { conformingBatch(all.in(t), box) })
 		t.Run(runtime+"/max cpus", func(t *testing.T) { conformingMaxCPUs(all.in(t), box) })
 		t.Run(runtime+"/writes", func(t *testing.T) { conformingWrites(all.in(t), runtime, box) })

@@ -32,6 +32,17 @@ type workflowCase struct {
 	stops   string            // what the cluster's run must fail with, instead of giving the same files
 }
 
+// unusualFilesWorkflow makes a sparse file that is larger than its task's /work, and names that are not UTF-8.
+const unusualFilesWorkflow = `
+rule count:
+    input: "made"
+    output: "out"
+    shell: "find made -type f -print0 | LC_ALL=C sort -z | xargs -0 cksum >out"
+rule make:
+    output: directory("made")
+    shell: r"""n=$(printf 'caf\351'); mkdir -p made/$n; echo 1 >made/$n/$n; echo 2 >made/m.bin; truncate -s 150M made/m.bin"""
+`
+
 var workflowCases = []workflowCase{
 	{name: "undeclared_files", files: map[string]string{"meta/sheet.tsv": "a\nb\n", "data/extra": "x\n", "Snakefile": `
 SAMPLES = open("meta/sheet.tsv").read().split()
@@ -41,6 +52,8 @@ rule:
     params: samples=SAMPLES, mode=MODE
     shell: "echo {params} >out; cat data/extra >>out; stat -c '%s %a' data/extra >>out; ls empty >>out"
 `}, run: "mkdir empty; smk"},
+
+	{name: "sparse_and_latin1", flags: []string{"--memory", "256MiB"}, files: map[string]string{"Snakefile": unusualFilesWorkflow}},
 
 	{name: "beyond_the_limit", flags: []string{"--max-tree-bytes", "100KiB"}, files: map[string]string{
 		"big/seen": strings.Repeat("s", 200<<10), "big/read": strings.Repeat("r", 2<<20), "index/a": strings.Repeat("i", 300<<10), "index/.b": "b", ".private": "p", "Snakefile": `
@@ -422,14 +435,15 @@ func TestInteropSnakemakeExampleOfTheManual(t *testing.T) {
 // readTree returns the content of the files in dir, without Snakemake's own.
 func readTree(t *testing.T, dir, varying string) map[string]string {
 	files := map[string]string{}
-	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(file string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			if err == nil && entry.Name() == ".snakemake" {
 				return fs.SkipDir
 			}
 			return err
 		}
-		text, err := os.ReadFile(filepath.Join(dir, name))
+		name := file[len(dir)+1:]
+		text, err := os.ReadFile(file)
 		files[name] = string(text)
 		if name == "flow/"+varying {
 			files[name], _, _ = strings.Cut(files[name], "\n")

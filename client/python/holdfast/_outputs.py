@@ -9,11 +9,13 @@ import tempfile
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath, PurePosixPath
+from typing import IO, cast
 
 from . import _runner
 from ._errors import HoldfastError
 
 _SHOWN = 5  # names in a warning
+_COPY_BYTES = 1 << 20
 
 
 def _covers(pattern: str, name: str) -> bool:
@@ -22,6 +24,20 @@ def _covers(pattern: str, name: str) -> bool:
     loose = pattern.replace("**/", "*").replace("[^", "[!")
     paths = [name, *map(str, PurePosixPath(name).parents)]
     return any(path == pattern or fnmatchcase(path, loose) for path in paths)
+
+
+def _copy_content(entry: tarfile.TarInfo, content: IO[bytes], file: IO[bytes]) -> None:
+    """Copy a file of a tar, and keep its holes."""
+    extents = cast("list[tuple[int, int]] | None", entry.sparse)
+    if extents is None:
+        shutil.copyfileobj(content, file)
+        return
+    file.truncate(entry.size)
+    for offset, length in extents:
+        content.seek(offset)
+        file.seek(offset)
+        for done in range(0, length, _COPY_BYTES):
+            file.write(content.read(min(_COPY_BYTES, length - done)))
 
 
 class Outputs:
@@ -33,6 +49,7 @@ class Outputs:
         self._received = False
         self._copied: set[str] = set()
         self._warned: set[str] = set()
+        self._warned_of_result = False
 
     def receive(self, path: Path, task_id: str, message: str) -> None:
         """Copy what a task wrote out of the tar of its outputs.
@@ -79,6 +96,9 @@ class Outputs:
             raise HoldfastError(
                 f"cannot copy back {min(skipped)!r} from task {task_id}: {message}"
             )
+        if message and not self._warned_of_result:
+            self._warned_of_result = True
+            sys.stderr.write(f"holdfast: task {task_id}: {message}\n")
 
     def warn_of_unwritten(self) -> None:
         """Name the outputs that no call has written, once all have ended."""
@@ -110,7 +130,7 @@ class Outputs:
             fresh = Path(temp, "file")
             fresh.touch(0o666 if entry.issym() else entry.mode & 0o777 | 0o600)
             with fresh.open("wb") as file:
-                shutil.copyfileobj(content, file)
+                _copy_content(entry, content, file)
             os.replace(fresh, target)
 
     def _warn_once(self, message: str, task_id: str, names: set[str]) -> None:

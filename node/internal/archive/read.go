@@ -159,25 +159,39 @@ type Outputs struct {
 	Digest string // for OpenDownload
 	Size   int64
 	Data   []byte // if they are in a segment
+	// Message is that of the task's result, which says what they lack.
+	Message string
 }
 
 // FindOutputs returns the outputs of a task, archived or not, or nil.
 func (s *Archive) FindOutputs(ctx context.Context, namespace string, id fsm.TaskID) (*Outputs, error) {
 	b, ok := s.store.Outputs(namespace, id)
+	var result *fsm.AttemptResult
+	if task, inState := s.host.State.Task(id); inState {
+		result = task.Result
+	}
 	if !ok && s.host.State.Forgotten(id) {
 		a, err := s.Find(ctx, namespace, id)
 		if a == nil {
 			return nil, err
 		}
+		result = a.Result
 		if len(a.OutputsData) > 0 {
-			return &Outputs{fmt.Sprintf("%s%016x", embeddedPrefix, uint64(id)), int64(len(a.OutputsData)), a.OutputsData}, nil
+			return &Outputs{fmt.Sprintf("%s%016x", embeddedPrefix, uint64(id)), int64(len(a.OutputsData)), a.OutputsData, messageOf(result)}, nil
 		}
 		b, ok = fsm.Blobs.Get(s.host.State, namespace+"/"+a.Outputs)
 	}
 	if !ok {
 		return nil, nil
 	}
-	return &Outputs{Digest: b.Digest, Size: b.Size}, nil
+	return &Outputs{Digest: b.Digest, Size: b.Size, Message: messageOf(result)}, nil
+}
+
+func messageOf(result *fsm.AttemptResult) string {
+	if result == nil {
+		return ""
+	}
+	return result.Message
 }
 
 // OpenDownload is blobs.Store.Open, and also takes the digests of FindOutputs.

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client/blob"
@@ -57,6 +58,9 @@ var inputSources []InputSource
 // blobs.Hold what the source returns.
 func AddInputs(source InputSource) { inputSources = append(inputSources, source) }
 
+// AnyNamesLevel is the feature level from which every worker unpacks names that are not portable.
+const AnyNamesLevel = 8
+
 // stdinName stands for standard input in a list of inputs.
 const stdinName = ""
 
@@ -69,6 +73,7 @@ type resolvedInput struct {
 	Snapshot bool           `cbor:"3,keyasint,omitempty"`
 	ModTime  int64          `cbor:"40,keyasint,omitempty"` // of a plain file
 	Data     []byte         `cbor:"41,keyasint,omitempty"` // instead of Manifest, which would open a whole segment to the worker
+	Skipped  string         `cbor:"42,keyasint,omitempty"` // what the task whose outputs these are left out of them
 }
 
 type inputPage struct {
@@ -161,9 +166,8 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 		}
 		in.Blob = outputs.Digest
 		in.Archive = true
-		if outputs.Data != nil {
-			return resolvedInput{Input: in.Input, Data: outputs.Data}, nil
-		}
+		in.Data = outputs.Data
+		_, resolved.Skipped, _ = strings.Cut(outputs.Message, skippedNote)
 	}
 	resolved.Input = in.Input
 	resolved.ModTime = in.ModTime
@@ -193,6 +197,7 @@ func PlaceInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 
 // placeInputs adds the large inputs to shared, if that can share, and copies the others into root.
 func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool, shared *layers) error {
+	var gaps inputGaps
 	for done := uint(0); ; {
 		page, err := listInputs.Call(ctx, a, done)
 		if err != nil {
@@ -209,10 +214,12 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 			if err != nil {
 				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), err)
 			}
+			gaps.add(in)
 			done++
 			replace = replace || in.Snapshot
 		}
 		if !page.More {
+			gaps.noteOnFinish(a)
 			return shared.checkOverlaps(root)
 		}
 	}
@@ -245,6 +252,7 @@ func placeArchive(root *os.Root, in resolvedInput, content io.Reader, o blob.Ext
 	}
 	defer dir.Close()
 	o.AnyLink = true
+	o.AnyName = true
 	_, err = blob.Extract(dir, content, o)
 	return err
 }

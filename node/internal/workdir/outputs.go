@@ -44,7 +44,7 @@ func prepareOutput(root *os.Root, output string) error {
 // success unless they are durable.
 func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit *worker.Exit) {
 	a.StopTimeout()
-	note := func(text string) { exit.Message = strings.TrimPrefix(exit.Message+"; "+text, "; ") }
+	note := func(text string) { addNote(exit, text) }
 	volume := a.Sandbox.Volume
 	succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
 	noteFullDisk(a.Spec, volume, exit)
@@ -59,11 +59,12 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 			note(fmt.Sprintf("the command did not create the output %q in %s", output, Path))
 		}
 	}
-	var skipped blob.Skipped
+	var skipped, lost blob.Skipped
 	archive := func(w io.Writer) error {
-		skipped = blob.Skipped{}
+		skipped, lost = blob.Skipped{}, blob.Skipped{}
 		return blob.Pack(volume.Files(), blob.PackOptions{
-			Paths: found, MaxBytes: maxBytes, Unsafe: skipped.Add, Times: true, Portable: true, Dirs: []string{Path},
+			Paths: found, MaxBytes: maxBytes, Unsafe: skipped.Add, Lost: lost.Add, Dirs: []string{Path},
+			Times: true, AnyName: true, Sparse: true, Portable: true,
 		})(w)
 	}
 	if len(found) == 0 {
@@ -73,16 +74,19 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 		archive = blob.Bytes(make([]byte, 1024)) // an empty tar, for the tasks that depend on this one
 	}
 	err := storeOrKeep(ctx, a, archive)
-	if err != nil {
+	switch {
+	case err != nil:
 		note("the outputs were not stored: " + err.Error())
-	} else if skipped.Count > 0 {
-		note("outputs: " + skipped.String())
+	case lost.Count > 0:
+		note("the outputs cannot keep " + lost.Names())
+	case skipped.Count > 0:
+		note(skippedNote + skipped.Names())
 	}
 	cutShort := fixable(err) && a.KeepsFor() > 0 // as by a shutdown
 	switch {
 	case succeeded && (blobs.Temporary(err) || cutShort):
 		exit.Reason = fsm.EndLost
-	case succeeded && err != nil:
+	case succeeded && (err != nil || lost.Count > 0):
 		exit.Code = exitOutputsFailed
 	}
 }

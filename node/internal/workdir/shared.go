@@ -149,7 +149,7 @@ func (l *layers) checkOverlaps(copied *os.Root) error {
 
 // checkOverlap returns an error that wraps fs.ErrExist if two trees share more than directories.
 func checkOverlap(a, b *os.Root, dir string) error {
-	entries, err := fs.ReadDir(a.FS(), dir)
+	entries, err := fs.ReadDir(blob.FS(a), dir)
 	if err != nil {
 		return err
 	}

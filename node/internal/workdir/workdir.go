@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"strings"
 	"syscall"
 
 	"holdfast/client"
@@ -128,7 +127,7 @@ func shareMemory(a *attempt.Attempt, volume *sandbox.Volume, mounted bool) {
 func noteFullDisk(spec *fsm.Spec, volume *sandbox.Volume, exit *worker.Exit) {
 	if _, full := volume.Used(); full && exit.Reason == fsm.EndExit && exit.Code != 0 {
 		exit.Reason = fsm.EndDiskLimit
-		exit.Message = strings.TrimPrefix(exit.Message+"; "+SizeAdvice(spec), "; ")
+		addNote(exit, SizeAdvice(spec))
 	}
 }
 

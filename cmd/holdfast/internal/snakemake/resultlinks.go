@@ -41,7 +41,7 @@ func redirect(from *os.Root, name string, destinations map[string]string) error 
 		return err
 	}
 	if info.IsDir() {
-		children, err := fs.ReadDir(from.FS(), name)
+		children, err := fs.ReadDir(blob.FS(from), name)
 		for i := 0; err == nil && i < len(children); i++ {
 			err = redirect(from, path.Join(name, children[i].Name()), destinations)
 		}

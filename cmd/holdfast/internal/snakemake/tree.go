@@ -159,7 +159,7 @@ func (t *tree) addEntry(v visit) error {
 	case ignored || withinAny(v.name, t.elsewhere):
 		t.markPartial(v.name)
 	case !blob.ValidName(v.name):
-		t.warn(fmt.Sprintf("jobs cannot get %q because of its name: rename it, or list it in %s", v.route, client.IgnoreFile))
+		t.warn(fmt.Sprintf("because of its name, %q reaches only the jobs that have its directory as an input: rename it, or list it in %s", v.route, client.IgnoreFile))
 		t.markPartial(v.name)
 	case slices.Contains(t.trees, t.file(v.name)) && !isOutside(v.name) && (v.withheld || v.private.Matches(info)):
 		return nil // the user chose it, so it is listed by itself

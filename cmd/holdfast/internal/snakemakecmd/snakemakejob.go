@@ -176,10 +176,13 @@ func snakemakeStatus(ctx context.Context, a *cli.App, cl *client.Client, id stri
 	return "success", nil
 }
 
-// repeatSnakemakeWarning shows what the task said of files that it left behind.
+// repeatSnakemakeWarning shows what the task and its node said of files that were left behind.
 func repeatSnakemakeWarning(a *cli.App, t *client.Task) {
 	if t.Result == nil {
 		return
+	}
+	if t.Result.Message != "" {
+		a.Warn("task %s (%s): %s", t.ID, cli.Clean(t.Name), cli.Clean(t.Result.Message))
 	}
 	tail := strings.TrimSpace(t.Result.Tail)
 	last := tail[strings.LastIndexByte(tail, '\n')+1:]

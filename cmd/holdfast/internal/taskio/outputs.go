@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jpillora/backoff"
@@ -62,7 +63,13 @@ func OutputFiles(ctx context.Context, a *cli.App, cl *client.Client, t *client.T
 		return fmt.Errorf("task %s is still %s: holdfast wait %s", t.ID, t.State, t.ID)
 	case !ok:
 		return fmt.Errorf("task %s has no stored outputs: it made none, or they have expired", t.ID)
-	case to == "":
+	}
+	if t.State == "succeeded" && t.Result != nil && t.Result.Message != "" {
+		a.Warn("task %s: %s", t.ID, cli.Clean(t.Result.Message))
+	} else if t.State != "succeeded" {
+		a.Warn("task %s did not succeed, so its outputs may be incomplete: %s", t.ID, cli.Clean(Ending(t)))
+	}
+	if to == "" {
 		r, err := cl.OpenBlob(ctx, archive)
 		if err != nil {
 			return err
@@ -117,7 +124,7 @@ func (m *downloadMeter) Download(ctx context.Context, cl *client.Client, archive
 		}
 		defer os.Remove(dir) // only if it stays empty
 	}
-	limits := blob.ExtractOptions{MaxBytes: 64 * archive.Size} // hard links may have to be copied
+	limits := blob.ExtractOptions{MaxBytes: 64 * archive.Size, AnyName: true} // hard links may have to be copied
 	for _, output := range outputs {
 		limits.Paths = append(limits.Paths, path.Clean(output))
 	}
@@ -140,6 +147,9 @@ func (m *downloadMeter) Download(ctx context.Context, cl *client.Client, archive
 	}
 	defer staging.Close()
 	if got, err = blob.Extract(staging, io.TeeReader(r, m), limits); err != nil {
+		if errors.Is(err, blob.ErrUnsafe) || errors.Is(err, syscall.EILSEQ) { // as for a name that this system cannot have
+			err = fmt.Errorf("%w; without --to, 'holdfast files' writes the outputs as a tar", err)
+		}
 		return got, err
 	}
 	moves, err := PlanMerge(staging, dir, outputs)
@@ -158,7 +168,7 @@ func LinksToDir(name string) bool {
 // PlanMerge lists the entries to move so that dir has everything in from. It follows
 // a link in dir only on the way to one of outputs, which the user named.
 func PlanMerge(from *os.Root, dir string, outputs []string) (moves []string, err error) {
-	err = fs.WalkDir(from.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+	err = fs.WalkDir(blob.FS(from), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
 		}
@@ -213,7 +223,7 @@ func MoveEntry(from *os.Root, name, dir string) error {
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() {
-		w.CloseWithError(blob.Pack(parent, blob.PackOptions{Paths: []string{path.Base(name)}, Snapshot: true})(w))
+		w.CloseWithError(blob.Pack(parent, blob.PackOptions{Paths: []string{path.Base(name)}, Snapshot: true, Sparse: true})(w))
 	}()
 	_, err = blob.Extract(to, r, blob.ExtractOptions{Snapshot: true, Replace: true}) // its links were checked on arrival
 	return err

@@ -21,6 +21,7 @@ import (
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/share"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/workdir"
 )
 
 const (
@@ -137,6 +138,7 @@ func (b *blobRoutes) startUpload(ctx context.Context, c *core.Call, in *core.Bod
 	plan := client.UploadPlan{Digests: digests, Missing: missing, Tickets: map[string]string{}, InputLimits: b.specs.InputLimits()}
 	plan.ModTimes = b.state.RequireLevel(3, "").Code == fsm.OK
 	plan.InputParts = b.state.RequireLevel(jobs.PartsLevel, "").Code == fsm.OK
+	plan.AnyNames = b.state.RequireLevel(workdir.AnyNamesLevel, "").Code == fsm.OK
 	for _, digest := range slices.Concat(digests, missing) {
 		if plan.Tickets[digest], err = b.blobs.Ticket(ctx, c.Principal, digest); err != nil {
 			return nil, err

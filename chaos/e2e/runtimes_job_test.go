@@ -1,0 +1,47 @@
+//go:build gvisor
+
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"holdfast/client"
+)
+
+// conformingJob wants a job file with a sparse output and Latin-1 names to give the same files as the host.
+func conformingJob(m *machines, runtime string) {
+	const (
+		write = `n=$(printf 'caf\351'); mkdir -p out/$n; echo 1 >out/$n/$n; echo 2 >out/m.bin; truncate -s 300M out/m.bin; echo 3 >>out/m.bin`
+		list  = `find out -type f | LC_ALL=C sort | xargs md5sum`
+	)
+	onHost := func(dir, script string) string {
+		cmd := exec.Command("sh", "-ec", script)
+		cmd.Dir = dir
+		out, err := cmd.Output()
+		m.ok(err)
+		return string(out)
+	}
+	want := onHost(m.TempDir(), write+"; "+list)
+
+	step := func(name, script, output string) client.StepSpec {
+		return client.StepSpec{TaskSpec: client.TaskSpec{Name: name, Command: []string{"sh", "-ec", script}, Outputs: []string{output}, Runtime: runtime, Image: "box:1"}}
+	}
+	count := step("count", "cd write; "+list+" >../list", "list")
+	count.InputsFrom = []string{"write"}
+	file, err := json.Marshal(client.JobSpec{Steps: []client.StepSpec{step("write", write, "out"), count}})
+	m.ok(err)
+	m.dir = m.TempDir()
+	m.ok(os.WriteFile(filepath.Join(m.dir, "job.json"), file, 0o644))
+	var job client.Job
+	m.ok(json.Unmarshal([]byte(m.holdfast("job", "submit", "job.json", "--wait", "--json", "--quiet")), &job))
+	m.holdfast("job", "files", job.ID, "--to", "got")
+	if got := onHost(m.dir, "cat got/count/list"); got != want {
+		m.Errorf("the next step has\n%q, want\n%q", got, want)
+	}
+	if got := onHost(m.dir, "cd got/write; "+list); got != want {
+		m.Errorf("the download has\n%q, want\n%q", got, want)
+	}
+}

@@ -1,0 +1,45 @@
+package workdir
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"holdfast/node/internal/attempt"
+	"holdfast/node/worker"
+)
+
+// skippedNote starts the part of a result's message that lists what its outputs lack. Stored
+// results and the Python package have these words, so they cannot change.
+const skippedNote = "outputs: skipped "
+
+func addNote(exit *worker.Exit, text string) {
+	exit.Message = strings.TrimPrefix(exit.Message+"; "+text, "; ")
+}
+
+// inputGaps passes on the warnings of the tasks whose outputs an attempt gets.
+type inputGaps struct {
+	count int
+	first string
+}
+
+func (g *inputGaps) add(in resolvedInput) {
+	if in.Skipped == "" {
+		return
+	}
+	g.count++
+	if g.count == 1 {
+		g.first = fmt.Sprintf("the input from task %s lacks %.150s", in.Input.Task, in.Skipped)
+	}
+}
+
+func (g *inputGaps) noteOnFinish(a *attempt.Attempt) {
+	if g.count == 0 {
+		return
+	}
+	note := g.first
+	if g.count > 1 {
+		note += fmt.Sprintf(", and %d other inputs lack entries too", g.count-1)
+	}
+	a.OnFinish(func(_ context.Context, exit *worker.Exit) { addNote(exit, note) })
+}
