@@ -87,9 +87,8 @@ func (s JobSpec) hasItemsBlob() bool {
 	return slices.ContainsFunc(s.Steps, func(step StepSpec) bool { return step.ItemsBlob != "" })
 }
 
-// submitLongJob is SubmitJob with time for the server to read the items.
-func (c *Client) submitLongJob(ctx context.Context, spec JobSpec, opts []CallOption) (*Job, error) {
-	const op = "submit the job"
+// postLongJob sends a job with time for the server to read its items, or the tasks that it reuses.
+func postLongJob[Reply any](ctx context.Context, c *Client, op, path string, spec JobSpec, opts []CallOption) (*Reply, error) {
 	header, err := writeHeader(opts)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", op, err)
@@ -99,10 +98,10 @@ func (c *Client) submitLongJob(ctx context.Context, spec JobSpec, opts []CallOpt
 	if err != nil {
 		return nil, fmt.Errorf("%s: encode the request: %w", op, err)
 	}
-	job := new(Job)
-	req := request{method: http.MethodPost, path: "/v1/jobs", header: header}
-	if err := c.unary(ctx, op, req, body, job, max(c.cfg.Timeout, longJobTimeout)); err != nil {
+	reply := new(Reply)
+	req := request{method: http.MethodPost, path: path, header: header}
+	if err := c.unary(ctx, op, req, body, reply, max(c.cfg.Timeout, longJobTimeout)); err != nil {
 		return nil, err
 	}
-	return job, nil
+	return reply, nil
 }

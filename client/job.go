@@ -14,6 +14,7 @@ import (
 type JobSpec struct {
 	Name  string     `json:"name,omitempty" maxLength:"128" doc:"For display; need not be unique"`
 	Steps []StepSpec `json:"steps" minItems:"1" maxItems:"100"`
+	Reuse string     `json:"reuse,omitempty" maxLength:"24" example:"j12" doc:"An earlier job, whose successful tasks are kept where they did the same work"`
 }
 
 // StepSpec is a task spec with dependencies and, optionally, an array. Its Name
@@ -33,6 +34,9 @@ type StepSpec struct {
 	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes"`
 
 	Batch int `json:"batch,omitempty" minimum:"0" maximum:"1000" doc:"Run up to this many of the array's tasks one after another in one sandbox; max_parallel then counts batches"`
+
+	TemporaryOutputs bool  `json:"temporary_outputs,omitempty" doc:"Delete each task's outputs once the tasks of this job that read them have succeeded"`
+	Reusable         *bool `json:"reusable,omitempty" doc:"Whether reuse may keep its tasks; default true unless it has hosts, mounts, secrets or writable volumes"`
 }
 
 // TaskSpecs returns the steps' task specs, for UploadInputs.
@@ -65,6 +69,7 @@ type Job struct {
 	ScheduledAt *time.Time `json:"scheduled_at,omitempty" doc:"The time of that schedule's tick"`
 	SubmittedAt time.Time  `json:"submitted_at"`
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
+	ReusedFrom  string     `json:"reused_from,omitempty" doc:"The job that it was submitted to reuse"`
 
 	Warnings []string `json:"warnings,omitempty" doc:"What may keep a step from starting, what a retry does to other results, nodes on which failures gather, and stale steps; omitted from lists"`
 }
@@ -82,7 +87,8 @@ type JobStep struct {
 	Task   string    `json:"task,omitempty" doc:"The task of a step that is not an array, once it is queued"`
 	Tasks  JobCounts `json:"tasks"`
 
-	HasOutputs bool `json:"has_outputs,omitempty" doc:"Its tasks declare outputs"`
+	HasOutputs       bool `json:"has_outputs,omitempty" doc:"Its tasks declare outputs"`
+	TemporaryOutputs bool `json:"temporary_outputs,omitempty" doc:"Its outputs are deleted once they have been read"`
 
 	Priority    int      `json:"priority"`
 	Timeout     Duration `json:"timeout,omitempty" doc:"Longest run of one attempt"`
@@ -98,7 +104,7 @@ type UnmetNeed struct {
 	State string `json:"state,omitempty" doc:"Omitted if it is no longer retained"`
 }
 
-// JobCounts counts the tasks of a job or step. The other fields add up to Total.
+// JobCounts counts the tasks of a job or step. Those from Pending to Cancelled add up to Total.
 type JobCounts struct {
 	Total     int `json:"total"`
 	Pending   int `json:"pending" doc:"Queued, or not yet created"`
@@ -106,6 +112,8 @@ type JobCounts struct {
 	Succeeded int `json:"succeeded"`
 	Failed    int `json:"failed" doc:"Including expired tasks"`
 	Cancelled int `json:"cancelled" doc:"Including tasks that were never created"`
+
+	Reused int `json:"reused,omitempty" doc:"Those of the succeeded tasks that an earlier job ran"`
 }
 
 // Finished returns how many tasks have ended.
@@ -135,6 +143,8 @@ type JobTask struct {
 
 	ExitCode int `json:"exit_code,omitempty" doc:"With the reason exit, the command's exit code"`
 
+	Reused bool `json:"reused,omitempty" doc:"An earlier job ran it"`
+
 	Node            string  `json:"node,omitempty" doc:"Node of the latest attempt"`
 	WallSeconds     float64 `json:"wall_seconds,omitempty" doc:"Run time of the latest attempt, so far if it still runs"`
 	MemoryPeakBytes int64   `json:"memory_peak_bytes,omitempty" doc:"Of the latest attempt, once it has ended"`
@@ -158,8 +168,8 @@ func jobPath(id string) string { return "/v1/jobs/" + url.PathEscape(id) }
 
 // SubmitJob submits a job in one request. It is durable once acknowledged.
 func (c *Client) SubmitJob(ctx context.Context, spec JobSpec, opts ...CallOption) (*Job, error) {
-	if spec.hasItemsBlob() {
-		return c.submitLongJob(ctx, spec, opts)
+	if spec.hasItemsBlob() || spec.Reuse != "" {
+		return postLongJob[Job](ctx, c, "submit the job", "/v1/jobs", spec, opts)
 	}
 	return mutateAs[Job](ctx, c, "submit the job", http.MethodPost, "/v1/jobs", spec.whole(), opts)
 }

@@ -42,6 +42,8 @@ type ItemInput struct {
 	ChunksAt int `json:"c,omitempty"`
 	// Part is set if Blob is a bundle of small inputs. It needs PartsLevel.
 	Part client.BlobPart `json:"p,omitzero"`
+	// PartDigest identifies the part's content in any bundle. StoreItems sets it.
+	PartDigest string `json:"d,omitempty"`
 }
 
 func init() {
@@ -65,7 +67,7 @@ func holdItems(spec *fsm.Spec, refs *blobs.Refs) {
 
 // StoreItems stores an array's items, for fsm.Spec.Items. produce must add count of them.
 func StoreItems(ctx context.Context, h *feature.Host, namespace string, count int, produce func(add func(Item) error) error) (*fsm.Items, error) {
-	content := itemContent{store: blobs.Feature.Of(h), namespace: namespace, firstRecord: count, chunksAt: map[string]int{}}
+	content := itemContent{host: h, store: blobs.Feature.Of(h), namespace: namespace, firstRecord: count, chunksAt: map[string]int{}}
 	records, err := StreamLines(ctx, h, namespace, func(addRecord func(string) error) error {
 		err := produce(func(item Item) error {
 			if err := content.add(ctx, item.Inputs); err != nil {
@@ -88,6 +90,7 @@ func StoreItems(ctx context.Context, h *feature.Host, namespace string, count in
 
 // itemContent collects the chunks of the items' inputs.
 type itemContent struct {
+	host        *feature.Host
 	store       *blobs.Store
 	namespace   string
 	firstRecord int // the position of records[0]
@@ -97,7 +100,7 @@ type itemContent struct {
 	chunksAt map[string]int // by blob
 }
 
-// add sets the inputs' ChunksAt.
+// add sets the inputs' ChunksAt and PartDigest.
 func (c *itemContent) add(ctx context.Context, inputs []ItemInput) error {
 	for i, in := range inputs {
 		if _, known := c.chunksAt[in.Blob]; !known {
@@ -116,6 +119,13 @@ func (c *itemContent) add(ctx context.Context, inputs []ItemInput) error {
 		inputs[i].ChunksAt = c.chunksAt[in.Blob]
 		if in.Part.Size > 0 && inputs[i].ChunksAt != 0 { // only its chunks would be kept
 			return pipeline.Errorf(client.CodeInvalid, "input %.100q is a part, so its blob must be a single chunk", in.Name)
+		}
+		if in.Part.Size > 0 {
+			data, err := readPart(ctx, c.host, c.namespace, in)
+			if err != nil {
+				return err
+			}
+			inputs[i].PartDigest = blob.ChunkOf(data).Digest
 		}
 		if len(c.chunks) > maxContentBlobs*blob.MaxChunks {
 			return pipeline.Errorf(client.CodeTooLarge, "the items' inputs have more than %d chunks: split the array", maxContentBlobs*blob.MaxChunks)
@@ -148,7 +158,11 @@ func listChunks(ctx context.Context, store *blobs.Store, namespace string, diges
 
 // readRecord decodes one record of a task's array.
 func readRecord(ctx context.Context, h *feature.Host, task *attempt.Task, index int, into any) error {
-	record, err := readLine(ctx, h, task.Namespace(), task.Spec.Items.Records, index)
+	return decodeRecord(ctx, h, task.Namespace(), task.Spec.Items.Records, index, into)
+}
+
+func decodeRecord(ctx context.Context, h *feature.Host, namespace, records string, index int, into any) error {
+	record, err := readLine(ctx, h, namespace, records, index)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func Positions(step *fsm.StepPlan, indexes string) ([]int, error) {
 	}
 	var positions []int
 	for i := range wanted.Size() {
-		position, ok := positionOf(step.Array, wanted.Index(i))
+		position, ok := PositionOf(step, wanted.Index(i))
 		if !ok {
 			return nil, fmt.Errorf("step %q has no index %d", step.Name, wanted.Index(i))
 		}
@@ -33,8 +33,12 @@ func Positions(step *fsm.StepPlan, indexes string) ([]int, error) {
 	return positions, nil
 }
 
-func positionOf(array []fsm.IndexRange, index int64) (position int, ok bool) {
-	for _, r := range array {
+// PositionOf returns where a step has an index. A step without an array has only the index 0.
+func PositionOf(step *fsm.StepPlan, index int64) (position int, ok bool) {
+	if len(step.Array) == 0 {
+		return 0, index == 0
+	}
+	for _, r := range step.Array {
 		offset := index - r.First
 		if offset >= 0 && offset%r.Stride == 0 && offset/r.Stride < int64(r.Count) {
 			return position + int(offset/r.Stride), true

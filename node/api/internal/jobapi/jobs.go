@@ -74,15 +74,11 @@ type changeJobInput struct {
 }
 
 func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.Job], error) {
-	var spec client.JobSpec
-	if p := core.Decode(in.RawBody, &spec); p != nil {
-		return nil, p
-	}
-	plan, err := s.manager.Plan(ctx, c.Caller, &spec, "body.")
+	plan, reuse, err := s.planJob(ctx, c, in.RawBody)
 	if err != nil {
 		return nil, err
 	}
-	cmd := fsm.SubmitJob{Plan: *plan, RequestHash: sha256.Sum256(in.RawBody)}
+	cmd := fsm.SubmitJob{Plan: *plan, RequestHash: sha256.Sum256(in.RawBody), Reuse: reuse.Offer}
 	result, index, err := s.Propose(ctx, c, fsm.CmdSubmitJob, in.Key, cmd)
 	if err != nil {
 		return nil, err
@@ -93,7 +89,7 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 		return nil, problem.New(client.CodeConflict, "this Idempotency-Key was used for another job, %s: use a new key", j.ID)
 	}
 	if err == nil {
-		out.Body.Warnings = s.manager.InputCollisions(ctx, plan)
+		out.Body.Warnings = append(s.manager.InputCollisions(ctx, plan), reuse.Warnings...)
 	}
 	return out, err
 }
@@ -152,12 +148,17 @@ func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput
 	if err != nil {
 		return nil, err
 	}
+	origins := s.blobs.Origins(&j)
 	// The command may commit after its caller has hung up, and the files must go then too.
 	index, _, err := s.ProposeChange(context.WithoutCancel(ctx), c, fsm.CmdDeleteJob, in.Key, fsm.JobRef{ID: j.ID})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.blobs.ReleaseJob(ctx, &j); err != nil {
+	err = s.blobs.ReleaseJob(ctx, &j)
+	if err == nil {
+		err = s.blobs.ReleaseOrigins(ctx, j.Plan.Namespace, origins)
+	}
+	if err != nil {
 		return nil, problem.New(client.CodeUnavailable, "job %s is deleted, but its files stay until they expire or are pruned: %v", j.ID, err).WithEffect(problem.EffectOK)
 	}
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, nil

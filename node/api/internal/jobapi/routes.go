@@ -38,6 +38,7 @@ func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.Ope
 	s.manager = &manager.Manager{Host: server.Host, Specs: specs, Refresh: server.Refresh, FindTask: server.TaskIn, OpenLog: openLog}
 	s.registerJobs(server)
 	s.registerJobFiles(server)
+	s.registerPreview(server)
 	s.registerRerun(server)
 	s.registerUpdate(server)
 	s.registerSchedules(server)

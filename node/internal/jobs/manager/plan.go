@@ -70,6 +70,9 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 	if err != nil {
 		return nil, problem.InvalidAt(prefix+"steps", "%s", err)
 	}
+	if p := m.planTemporary(spec, plan, prefix); p != nil {
+		return nil, p
+	}
 	for i, step := range spec.Steps {
 		if err == nil && len(step.Lines) > 0 {
 			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, m.Host, c.Namespace, step.Lines)

@@ -104,6 +104,9 @@ func checkSchedule(row fsm.Schedule) *problem.Error {
 }
 
 func (m *Manager) schedulePlan(ctx context.Context, c *pipeline.Caller, job *client.JobSpec) (*fsm.JobPlan, error) {
+	if job.Reuse != "" {
+		return nil, problem.InvalidAt("body.job.reuse", "a schedule would outlive the job that it reuses")
+	}
 	plan, err := m.Plan(ctx, c, job, "body.job.")
 	if err != nil {
 		return nil, err

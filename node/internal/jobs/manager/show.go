@@ -30,6 +30,9 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 				out.Steps[i].Reason = strings.Replace(step.Reason, match[0], fmt.Sprintf("(index %d: %.200q)", index, line), 1)
 			}
 		}
+		if m.Host.State.AwaitsStorage(&j, i) {
+			out.Steps[i].Reason = "its further tasks wait for space in the storage quota"
+		}
 		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
 			awaited := m.volumeOfStep(c, &j, i)
 			out.Steps[i].Reason = cmp.Or(awaited, m.Specs.WhyQueued(&j.Plan.Steps[i].Template().Shape))
@@ -37,7 +40,7 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 	}
 	for i, step := range out.Steps {
 		if step.Tasks.Running > 0 && movesFiles(j.Plan.Steps[i].Template()) {
-			out.Steps[i].Reason = m.transferOfStep(ctx, c, &j, i)
+			out.Steps[i].Reason = cmp.Or(m.transferOfStep(ctx, c, &j, i), step.Reason)
 			break // each costs a call to another node
 		}
 	}
@@ -97,6 +100,9 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		ID: j.ID.String(), Name: j.Plan.Name, Namespace: j.Plan.Namespace, Owner: j.Owner, State: StateName(j.State),
 		Schedule: j.Schedule, ScheduledAt: display.OptionalTime(j.ScheduledAt), SubmittedAt: display.Time(j.SubmittedAt), FinishedAt: display.OptionalTime(j.FinishedAt),
 	}
+	if j.ReusedFrom != 0 {
+		out.ReusedFrom = j.ReusedFrom.String()
+	}
 	names := func(needs []fsm.Need) (list []string) {
 		for _, n := range needs {
 			_, name := j.Plan.NeedName(n)
@@ -109,6 +115,7 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		step := client.JobStep{Name: plan.Name, State: StateName(p.State), Reason: p.Reason, Needs: names(plan.Needs), Array: len(plan.Array) > 0}
 		spec := plan.Template()
 		step.HasOutputs = len(spec.Outputs) > 0
+		step.TemporaryOutputs = plan.Temporary
 		step.UnmetNeeds = m.unmetNeeds(&j, i)
 		step.Priority = int(spec.Shape.Priority)
 		step.Timeout = client.Duration(spec.Shape.RunTimeout)
@@ -120,13 +127,14 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 			step.Reason = "each task needs the one of its index in " + strings.Join(step.Needs, ", ")
 		case p.State == fsm.Queued:
 			step.Reason = "it waits for space in the queue"
-		case !step.Array && p.Next > 0:
+		case !step.Array && p.Next+p.Succeeded > 0:
 			step.Task = fsm.FindJobTask(m.Host.State, ref, 0).ID.String()
 		}
 		for _, n := range []*client.JobCounts{&step.Tasks, &out.Tasks} {
 			n.Total += plan.Size()
 			n.Running += min(running[ref], p.Active)
 			n.Succeeded += p.Succeeded
+			n.Reused += p.Reused
 			n.Failed += p.Failed
 			n.Cancelled += p.Cancelled
 			n.Pending = n.Total - n.Running - n.Finished()

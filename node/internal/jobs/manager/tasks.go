@@ -39,6 +39,7 @@ type TaskQuery struct {
 // taskPage is a page of tasks while it is being filled.
 type taskPage struct {
 	*Manager
+	caller    *pipeline.Caller
 	job       *fsm.Job
 	query     TaskQuery
 	seesTasks bool
@@ -53,7 +54,7 @@ type taskPage struct {
 func (m *Manager) Tasks(ctx context.Context, c *pipeline.Caller, j *fsm.Job, q TaskQuery) (client.JobTaskList, error) {
 	timed, cancel := context.WithTimeout(ctx, pageTime)
 	defer cancel()
-	page := &taskPage{Manager: m, job: j, query: q, timed: timed, tasks: []client.JobTask{}}
+	page := &taskPage{Manager: m, caller: c, job: j, query: q, timed: timed, tasks: []client.JobTask{}}
 	page.seesTasks = jobs.SeesTasks(m.Host, c, j)
 	page.withLogs = q.Logs && m.seesLogs(c, j)
 	before := 0 // the positions of earlier steps
@@ -86,7 +87,7 @@ func (p *taskPage) full() bool {
 }
 
 func (p *taskPage) add(ctx context.Context, step *fsm.StepPlan, position int, t fsm.JobTask) error {
-	task := client.JobTask{ID: t.ID.String(), Step: step.Name, State: cmp.Or(t.End, fsm.Running).String()}
+	task := client.JobTask{ID: t.ID.String(), Step: step.Name, State: cmp.Or(t.End, fsm.Running).String(), Reused: t.Reused}
 	if len(step.Array) > 0 {
 		task.Index = new(step.Index(position))
 	}
@@ -98,6 +99,10 @@ func (p *taskPage) add(ctx context.Context, step *fsm.StepPlan, position int, t 
 	v, err := p.FindTask(ctx, p.job.Plan.Namespace, t.ID)
 	if err != nil && p.query.Logs {
 		return err
+	}
+	if v != nil && t.Reused && v.Owner != p.job.Owner && p.checkResults(p.caller, p.job.Plan.Namespace, v.Owner) != nil {
+		p.tasks = append(p.tasks, task)
+		return nil
 	}
 	if v != nil {
 		task.State = v.State.String()

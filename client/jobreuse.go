@@ -1,0 +1,30 @@
+package client
+
+import "context"
+
+// JobPreview is what a job would run if it were submitted now.
+type JobPreview struct {
+	Steps    []StepPreview `json:"steps"`
+	Warnings []string      `json:"warnings,omitempty"`
+}
+
+// StepPreview is what a step would keep from the earlier job, and what it would run.
+type StepPreview struct {
+	Name   string       `json:"name"`
+	Total  int          `json:"total"`
+	Reused int          `json:"reused"`
+	Runs   []TasksToRun `json:"runs,omitempty" doc:"The other tasks, by the reason for which they run"`
+}
+
+// TasksToRun are the tasks of a step that run for one reason.
+type TasksToRun struct {
+	Count   int    `json:"count"`
+	Indexes string `json:"indexes,omitempty" example:"7,12-15" doc:"In an array, the first of their indexes; ... stands for more"`
+	Reason  string `json:"reason"`
+}
+
+// PreviewJob checks a job as SubmitJob does and says what would run, but submits nothing.
+// Upload its inputs first.
+func (c *Client) PreviewJob(ctx context.Context, spec JobSpec, opts ...CallOption) (*JobPreview, error) {
+	return postLongJob[JobPreview](ctx, c, "preview the job", "/v1/jobs/preview", spec, opts)
+}

@@ -1,0 +1,162 @@
+package manager
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
+)
+
+// This file decides whether a task of an earlier job did the work that a step asks for.
+
+// work strips a spec of its limits, its placement and its place in a job. Every
+// other field, including any that is added later, may change a result.
+func work(spec *fsm.Spec) *fsm.Spec {
+	w := *spec
+	w.Shape = fsm.Shape{Volumes: spec.Shape.Volumes}
+	w.Name, w.Element, w.Items, w.InputTimes, w.Resume = "", nil, nil, nil, false
+	w.PIDs, w.OpenFiles, w.FileWatches, w.MaxCPUMillis, w.IO = 0, 0, 0, 0, nil
+	w.DiskBytes, w.CPUTimeLimit, w.KillGrace, w.OutputLimitBytes, w.OnOutputLimit = 0, 0, 0, 0, 0
+	if spec.Image != nil {
+		w.Image = &fsm.Image{Digest: spec.Image.Digest}
+	}
+	if spec.Scratch != nil {
+		w.Scratch = &fsm.Scratch{Target: spec.Scratch.Target}
+	}
+	w.Secrets = nil
+	for _, secret := range spec.Secrets { // the archive has no values
+		w.Secrets = append(w.Secrets, fsm.Secret{Name: secret.Name})
+	}
+	return &w
+}
+
+// workDifference says how one result of work differs from an earlier one, or returns "".
+func workDifference(now, earlier *fsm.Spec) string {
+	switch {
+	case reflect.DeepEqual(now, earlier):
+		return ""
+	case !slices.Equal(now.Command, earlier.Command):
+		return "its command has changed"
+	case !slices.Equal(now.Env, earlier.Env):
+		return "its variables have changed"
+	case !reflect.DeepEqual(now.Image, earlier.Image):
+		return "its image has changed"
+	case !slices.Equal(now.Outputs, earlier.Outputs):
+		return "it declares other outputs"
+	case !bytes.Equal(now.Stdin, earlier.Stdin) || now.StdinBlob != earlier.StdinBlob:
+		return "its standard input has changed"
+	}
+	for i, in := range now.Inputs {
+		if i >= len(earlier.Inputs) || !reflect.DeepEqual(in, earlier.Inputs[i]) {
+			return fmt.Sprintf("its input %.100q has changed", in.Name)
+		}
+	}
+	if len(now.Inputs) < len(earlier.Inputs) {
+		return "it has fewer inputs"
+	}
+	return "its spec has changed"
+}
+
+// unseen names something that a task can read or change without the cluster's knowledge, or returns "".
+func unseen(spec *fsm.Spec) string {
+	switch {
+	case len(spec.AllowHosts)+len(spec.Credentials) > 0:
+		return "it reaches other hosts"
+	case len(spec.Mounts) > 0:
+		return "it mounts a host path"
+	case slices.ContainsFunc(spec.Shape.Volumes, func(v fsm.VolumeMount) bool { return v.Mode != fsm.VolumeReadOnly }):
+		return "it has a writable volume"
+	case len(spec.Secrets)+len(spec.UseSecrets) > 0:
+		return "it reads secrets"
+	}
+	return ""
+}
+
+// readOnlyVolumes returns the volumes of which a task with a spec would read the present version.
+func readOnlyVolumes(view fsm.View, spec *fsm.Spec) (volumes []fsm.Volume) {
+	for _, mount := range spec.Shape.Volumes {
+		if mount.Mode == fsm.VolumeReadOnly {
+			v, _ := fsm.FindVolume(view, fsm.NamespaceName(spec.Shape.Namespace), mount.Name)
+			v.Name = mount.Name // also if it was deleted meanwhile
+			volumes = append(volumes, v)
+		}
+	}
+	return volumes
+}
+
+// volumeDifference names a volume of which a task has read another version, or returns "".
+// The times tell apart the versions of a volume that was created again or restored.
+func volumeDifference(volumes []fsm.Volume, task *fsm.TaskView) string {
+	for _, v := range volumes {
+		read := task.Result != nil && slices.ContainsFunc(task.Result.Volumes, func(use fsm.VolumeUse) bool { return use.Name == v.Name && use.Read == v.Version })
+		if !read || max(v.CreatedAt, v.UpdatedAt) > task.FinishedAt {
+			return fmt.Sprintf("volume %s has changed", v.Name)
+		}
+	}
+	return ""
+}
+
+// dependencies describes what a step needs and reads in terms that hold across jobs. It
+// includes the indexes of each step that is needed as a whole.
+func dependencies(plan *fsm.JobPlan, step *fsm.StepPlan) (list []string) {
+	for _, n := range step.Needs {
+		if !n.IsStep() {
+			list = append(list, fmt.Sprintf("needs %+v", n))
+			continue
+		}
+		needed := &plan.Steps[n.Step]
+		if n.Each {
+			list = append(list, "each of "+needed.Name)
+		} else {
+			list = append(list, fmt.Sprintf("all of %s %v", needed.Name, needed.Array))
+		}
+	}
+	for i, source := range step.Sources {
+		name, dir := fmt.Sprint(source), ""
+		if source.Job == 0 {
+			name = plan.Steps[source.Step].Name
+		}
+		if i < len(step.SourceDirs) {
+			dir = step.SourceDirs[i]
+		}
+		list = append(list, fmt.Sprintf("reads %s into %q", name, dir))
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Bounds of the search for a variable's name in a step's uploaded inputs.
+const (
+	maxScriptBytes = 1 << 20
+	maxSearchBytes = 16 << 20
+)
+
+// mentions reports whether a variable's name is in a spec, or in one of its small uploaded inputs.
+func (m *Manager) mentions(ctx context.Context, spec *fsm.Spec, variable string) (bool, error) {
+	if strings.Contains(strings.Join(slices.Concat(spec.Command, spec.Env), " ")+string(spec.Stdin), variable) {
+		return true, nil
+	}
+	namespace, left := fsm.NamespaceName(spec.Shape.Namespace), int64(maxSearchBytes)
+	for _, in := range append(slices.Clip(spec.Inputs), fsm.Input{Blob: spec.StdinBlob}) {
+		b, stored := fsm.Blobs.Get(m.Host.State, namespace+"/"+in.Blob)
+		if !stored || b.Size > min(maxScriptBytes, left) {
+			continue
+		}
+		left -= b.Size
+		r, err := blobs.Feature.Of(m.Host).Open(ctx, namespace, in.Blob, 0)
+		if err != nil {
+			return false, err
+		}
+		content, err := io.ReadAll(r)
+		if err != nil || bytes.Contains(content, []byte(variable)) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}

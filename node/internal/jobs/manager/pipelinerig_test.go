@@ -1,0 +1,241 @@
+package manager
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/blob"
+	"holdfast/fsm"
+	"holdfast/node/internal/archive"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/events"
+	"holdfast/node/internal/jobs"
+	"holdfast/node/internal/keyring"
+	"holdfast/node/internal/secrets"
+	"holdfast/node/internal/statetest"
+	"holdfast/node/policy"
+)
+
+const testNamespace = fsm.DefaultNamespace
+
+// failer is a *testing.T or a *rapid.T.
+type failer interface {
+	Helper()
+	Fatalf(format string, args ...any)
+}
+
+// pipelineRig is a rig with a real blob store, which plays the leader and a worker. A
+// task's output is a text that lists all that the task was given.
+type pipelineRig struct {
+	*rig
+	t           *testing.T
+	fail        failer
+	store       *blobs.Store
+	incarnation uint64
+	outputBytes func(step string) int64
+	texts       map[string]string     // of outputs, by digest
+	running     map[fsm.TaskID]string // what each task has computed
+}
+
+func newPipelineRig(t *testing.T) *pipelineRig {
+	r := &pipelineRig{rig: newRig(t), t: t, fail: t, texts: map[string]string{}, outputBytes: func(string) int64 { return 1 << 20 }}
+	h := r.Host
+	h.AuditLog = r.state.AuditedHost().AuditLog
+	h.Disk = diskspace.New(h.DataDir)
+	h.Pipeline.DefineNamespaced("list-outputs", policy.Rule{Least: fsm.RoleSubmitter})
+	r.ok(h.Build(events.Feature, keyring.Feature, secrets.Feature, attempt.Statuses, blobs.Feature, archive.Feature, jobs.Feature))
+	r.store = blobs.Feature.Of(h)
+	r.store.Voters = func() []string { return []string{statetest.NodeID} }
+	r.restartWorker()
+	return r
+}
+
+func (r *pipelineRig) ok(err error) {
+	r.fail.Helper()
+	if err != nil {
+		r.fail.Fatalf("%v", err)
+	}
+}
+
+func (r *pipelineRig) restartWorker() {
+	r.incarnation++
+	r.running = map[fsm.TaskID]string{}
+	r.state.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
+		ID: statetest.NodeID, Addr: "n:1", CPUMillis: 1_000_000, MemoryBytes: 1 << 40, Incarnation: r.incarnation, FeatureLevel: fsm.FeatureLevel,
+	}})
+}
+
+func (r *pipelineRig) setQuota(size string) {
+	r.state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: "storage.quota", JSON: `"` + size + `"`}}})
+}
+
+// wait lets time pass as in a running cluster, which leaves no gap.
+func (r *pipelineRig) wait(d time.Duration) {
+	r.state.Time = r.state.Time.Add(d)
+	r.state.Must(fsm.CmdAcceptGap, fsm.AcceptGap{GapTo: r.state.Time.UnixNano()})
+}
+
+func (r *pipelineRig) job(id fsm.JobID) *fsm.Job {
+	j, _ := fsm.Jobs.Get(r.state, id.Key())
+	return &j
+}
+
+// trySubmit does what the API does, and checks the job against its preview.
+func (r *pipelineRig) trySubmit(reuse fsm.JobID, steps ...client.StepSpec) (fsm.JobID, client.JobPreview, error) {
+	spec := client.JobSpec{Steps: slices.Clone(steps)}
+	if reuse != 0 {
+		spec.Reuse = reuse.String()
+	}
+	plan, err := r.Plan(r.t.Context(), r.caller, &spec, "")
+	if err != nil {
+		return 0, client.JobPreview{}, err
+	}
+	compared, err := r.PlanReuse(r.t.Context(), r.caller, &spec, plan, "")
+	if err != nil {
+		return 0, client.JobPreview{}, err
+	}
+	preview := r.Preview(r.caller.Principal, plan, compared)
+	result, err := r.state.Propose(r.t.Context(), r.caller.Principal, fsm.CmdSubmitJob, fsm.SubmitJob{Plan: *plan, Reuse: compared.Offer})
+	r.ok(err)
+	id := fsm.JobID(result.First)
+	for i, s := range r.job(id).Steps {
+		if s.Reused != preview.Steps[i].Reused {
+			r.fail.Fatalf("step %d reuses %d tasks, but the preview was %+v", i, s.Reused, preview.Steps[i])
+		}
+	}
+	return id, preview, nil
+}
+
+// run submits a job, and runs every task with success.
+func (r *pipelineRig) run(reuse fsm.JobID, steps ...client.StepSpec) (fsm.JobID, client.JobPreview) {
+	r.fail.Helper()
+	id, preview, err := r.trySubmit(reuse, steps...)
+	r.ok(err)
+	r.drain(func(*fsm.TaskView) int32 { return 0 })
+	if j := r.job(id); j.State != fsm.Succeeded {
+		r.fail.Fatalf("job %s is %s: %+v", id, j.State, j.Steps)
+	}
+	return id, preview
+}
+
+func (r *pipelineRig) deleteJob(id fsm.JobID) error {
+	j := r.job(id)
+	origins := r.store.Origins(j)
+	if _, err := r.state.Propose(r.t.Context(), "test", fsm.CmdDeleteJob, fsm.JobRef{ID: id}); err != nil {
+		return err
+	}
+	r.ok(r.store.ReleaseJob(r.t.Context(), j))
+	r.ok(r.store.ReleaseOrigins(r.t.Context(), testNamespace, origins))
+	return nil
+}
+
+// advance plays the leader, and returns the queued tasks.
+func (r *pipelineRig) advance() []*fsm.TaskView {
+	for range 100 {
+		r.ok(r.store.MakeSpaceForJobs(r.t.Context()))
+		due, _ := r.state.JobsToAdvance()
+		if len(due) == 0 {
+			return r.state.List(fsm.Filter{States: []fsm.TaskState{fsm.Queued}})
+		}
+		r.state.Must(fsm.CmdAdvanceJob, fsm.JobRef{ID: due[0]})
+	}
+	r.fail.Fatalf("the jobs never come to rest")
+	return nil
+}
+
+func (r *pipelineRig) runningTasks() []*fsm.TaskView {
+	return r.state.List(fsm.Filter{States: []fsm.TaskState{fsm.Running}})
+}
+
+// drain runs all queued tasks at once, again and again.
+func (r *pipelineRig) drain(exitCode func(*fsm.TaskView) int32) {
+	for {
+		for _, v := range r.runningTasks() {
+			r.end(v, exitCode(v))
+		}
+		queued := r.advance()
+		if len(queued) == 0 {
+			return
+		}
+		for _, v := range queued {
+			r.start(v)
+		}
+	}
+}
+
+// output returns what a task of a job has stored.
+func (r *pipelineRig) output(step fsm.StepRef, position int) (text string, stored bool) {
+	outputs, err := archive.Feature.Of(r.Host).FindOutputs(r.t.Context(), testNamespace, fsm.FindJobTask(r.state, step, position).ID)
+	r.ok(err)
+	if outputs == nil {
+		return "", false
+	}
+	return r.texts[outputs.Digest], true
+}
+
+func describeWork(command []string, position int, line string, inputs []string) string {
+	return fmt.Sprintf("%s[%d %s](%s)", strings.Join(command, " "), position, line, strings.Join(inputs, ", "))
+}
+
+// start fails the test if one of a task's inputs is missing.
+func (r *pipelineRig) start(v *fsm.TaskView) {
+	if r.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: v.ID, Attempt: v.Attempt + 1, Node: statetest.NodeID}}}).Count != 1 {
+		r.fail.Fatalf("task %s cannot start", v.ID)
+	}
+	spec, j := (&fsm.StepPlan{Spec: v.SpecBytes}).Template(), r.job(v.Shape.Step.Job)
+	step, position := &j.Plan.Steps[v.Shape.Step.Step], spec.Element.Position
+	var inputs []string
+	for _, source := range step.Sources {
+		for at := range j.Plan.Steps[source.Step].Size() {
+			if needsEach(step, source) && at != position {
+				continue
+			}
+			text, stored := r.output(fsm.StepRef{Job: j.ID, Step: source.Step}, at)
+			if !stored {
+				r.fail.Fatalf("%s[%d] of job %s lacks the output of %s[%d]", step.Name, position, j.ID, j.Plan.Steps[source.Step].Name, at)
+			}
+			inputs = append(inputs, text)
+		}
+	}
+	r.running[v.ID] = describeWork(spec.Command, position, jobs.Line(r.t.Context(), r.Host, testNamespace, step, position), inputs)
+}
+
+// end stores a task's output, of which only the row exists. A full quota fails the task.
+func (r *pipelineRig) end(v *fsm.TaskView, code int32) {
+	r.state.Time = r.state.Time.Add(time.Millisecond)
+	if code == 0 {
+		digest := blob.ChunkOf(fmt.Append(nil, len(r.texts))).Digest // as times make every archive differ
+		r.texts[digest] = r.running[v.ID]
+		size := r.outputBytes(r.job(v.Shape.Step.Job).Plan.Steps[v.Shape.Step.Step].Name)
+		if r.store.MakeSpace(r.t.Context(), testNamespace, size) == nil {
+			put := fsm.PutBlob{Blob: fsm.Blob{Namespace: testNamespace, Digest: digest, Size: size, Object: digest}}
+			r.state.Must(fsm.CmdPutOutputs, fsm.PutOutputs{Put: put, Task: v.ID, Attempt: v.Attempt})
+		} else {
+			code = 125
+		}
+	}
+	report := fsm.AttemptReport{Task: v.ID, Attempt: v.Attempt, Result: fsm.AttemptResult{Reason: fsm.EndExit, ExitCode: code}}
+	r.state.Must(fsm.CmdReport, fsm.Report{Node: statetest.NodeID, Incarnation: r.incarnation, Reports: []fsm.AttemptReport{report}})
+}
+
+// samplePipeline aligns and counts each sample, and then reports on all.
+func samplePipeline(samples ...string) []client.StepSpec {
+	steps := []client.StepSpec{step("align", nil), step("count", nil), step("report", nil)}
+	steps[0].Lines = samples
+	steps[1].Array = fmt.Sprint("1-", len(samples))
+	steps[1].AfterEach = []string{"align"}
+	for i := range steps {
+		steps[i].Command = []string{steps[i].Name}
+		steps[i].Outputs = []string{steps[i].Name + ".out"}
+		if i > 0 {
+			steps[i].InputsFrom = []string{steps[i-1].Name}
+		}
+	}
+	return steps
+}

@@ -1,0 +1,246 @@
+package manager
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/archive"
+	"holdfast/node/internal/jobs"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+)
+
+// Reuse is the comparison of a new job with an earlier one.
+type Reuse struct {
+	Offer    *fsm.Reuse // nil without an earlier job
+	Warnings []string
+
+	// changes has, by step and position, why an element cannot have its earlier task, or "".
+	changes [][]string
+}
+
+// comparison is a Reuse while it is made.
+type comparison struct {
+	*Manager
+	view     fsm.View
+	caller   *pipeline.Caller
+	plan     *fsm.JobPlan
+	earlier  *fsm.Job
+	readable map[string]bool // by the owner of a task
+	runsLeft int
+}
+
+// PlanReuse finds the tasks of the job spec.Reuse that did what a plan's would. The state
+// machine then leaves out the stale ones. prefix starts the locations in a problem.
+func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *client.JobSpec, plan *fsm.JobPlan, prefix string) (*Reuse, error) {
+	if spec.Reuse == "" {
+		return &Reuse{}, nil
+	}
+	if p := problem.FromResult(m.Host.State.RequireLevel(fsm.ReuseLevel, "reusing a job's results")); p != nil {
+		return nil, p
+	}
+	id, err := fsm.ParseJobID(spec.Reuse)
+	if err != nil {
+		return nil, problem.InvalidAt(prefix+"reuse", "%s", err)
+	}
+	view := m.Host.State.View()
+	earlier, _ := fsm.Jobs.Get(view, id.Key())
+	if earlier.Plan.Namespace != plan.Namespace {
+		return nil, problem.InvalidAt(prefix+"reuse", "job %s does not exist in namespace %q, or is no longer retained", id, plan.Namespace)
+	}
+	if m.checkResults(c, plan.Namespace, earlier.Owner) != nil {
+		return nil, problem.New(client.CodeForbidden, "you may not read the tasks, logs or outputs of job %s, so you cannot reuse it: submit without reuse", id)
+	}
+	compare := &comparison{Manager: m, view: view, caller: c, plan: plan, earlier: &earlier, readable: map[string]bool{}, runsLeft: fsm.MaxReuseRuns}
+	r := &Reuse{Offer: &fsm.Reuse{From: id, Newest: fsm.NewestTask(view, id)}}
+	for i := range plan.Steps {
+		offer, changes, err := compare.step(ctx, i, spec.Steps[i].Reusable)
+		if err != nil {
+			return nil, fmt.Errorf("compare step %s with job %s: %w", plan.Steps[i].Name, id, err)
+		}
+		r.Offer.Steps = append(r.Offer.Steps, offer)
+		r.changes = append(r.changes, changes)
+	}
+	r.Warnings = compare.warnings(r.Offer)
+	return r, nil
+}
+
+// checkResults refuses a caller who may not read the results of an owner's tasks.
+func (m *Manager) checkResults(c *pipeline.Caller, namespace, owner string) error {
+	task := pipeline.Resource{Kind: "task", Owner: owner, Namespace: namespace}
+	check := m.Host.Pipeline.Check
+	return cmp.Or(check(c, "get-task", task), check(c, "get-output", task), check(c, "list-outputs", pipeline.Resource{Namespace: namespace}))
+}
+
+// step compares each element of a step with the earlier one of the same index.
+func (c *comparison) step(ctx context.Context, i int, reusable *bool) (offer fsm.StepReuse, changes []string, err error) {
+	step := &c.plan.Steps[i]
+	from := stepOfJob(c.earlier, step.Name)
+	if len(c.plan.Steps) == 1 && len(c.earlier.Steps) == 1 {
+		from = 0
+	}
+	why, err := c.stepDifference(ctx, step, from, reusable)
+	changes = slices.Repeat([]string{why}, step.Size())
+	if why != "" || err != nil {
+		return offer, changes, err
+	}
+	offer.From = from
+	earlier := &c.earlier.Plan.Steps[from]
+	want := wanted{work: work(step.Template()), volumes: readOnlyVolumes(c.view, step.Template()), temporary: step.Temporary}
+	for _, v := range want.volumes {
+		offer.Volumes = append(offer.Volumes, fsm.VolumeUse{Name: v.Name, Read: v.Version})
+	}
+	elements, earlierElements := jobs.ElementsOf(step), jobs.ElementsOf(earlier)
+	for position := range changes {
+		at, found := jobs.PositionOf(earlier, step.Index(position))
+		if !found {
+			changes[position] = "its index is new"
+			continue
+		}
+		t := fsm.FindJobTask(c.view, fsm.StepRef{Job: c.earlier.ID, Step: from}, at)
+		why, err := c.taskDifference(ctx, t, &want)
+		if why == "" && err == nil && (elements != earlierElements || at != position) {
+			why, err = c.elementDifference(ctx, elements, position, earlierElements, at)
+		}
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return offer, nil, err
+		}
+		// The state machine passes over a failed task itself, so that need not end a run.
+		offered := why == "" || t.End != 0 && t.End != fsm.Succeeded
+		if offered && !c.extend(&offer, position, at) {
+			why = cmp.Or(why, "the unchanged tasks are too scattered to list")
+		}
+		changes[position] = why
+	}
+	return offer, changes, nil
+}
+
+// extend adds an element to an offer, and reports whether there was space.
+func (c *comparison) extend(offer *fsm.StepReuse, position, from int) bool {
+	if n := len(offer.Runs); n > 0 {
+		if last := &offer.Runs[n-1]; last.Position+last.Count == position && last.From+last.Count == from {
+			last.Count++
+			return true
+		}
+	}
+	if c.runsLeft == 0 {
+		return false
+	}
+	c.runsLeft--
+	offer.Runs = append(offer.Runs, fsm.ReuseRun{Position: position, From: from, Count: 1})
+	return true
+}
+
+// stepDifference says why none of a step's tasks can be kept, or returns "".
+func (c *comparison) stepDifference(ctx context.Context, step *fsm.StepPlan, from int, reusable *bool) (string, error) {
+	spec := step.Template()
+	switch {
+	case reusable != nil && !*reusable:
+		return "the step is not reusable", nil
+	case from < 0:
+		return "the step is new", nil
+	case reusable == nil && unseen(spec) != "":
+		return unseen(spec) + ", which may have changed: mark the step as reusable to keep its results anyway", nil
+	}
+	earlier := &c.earlier.Plan.Steps[from]
+	switch {
+	case (len(step.Array) > 0) != (len(earlier.Array) > 0) || (step.Lines != "") != (earlier.Lines != ""):
+		return "its array has changed", nil
+	case !slices.Equal(dependencies(c.plan, step), dependencies(&c.earlier.Plan, earlier)):
+		return "the set of tasks that it needs has changed", nil
+	}
+	var changed []string // variables that few commands read
+	if step.Size() != earlier.Size() {
+		changed = append(changed, "HOLDFAST_ARRAY_SIZE")
+	}
+	if c.earlier.ScheduledAt != 0 {
+		changed = append(changed, "HOLDFAST_SCHEDULED_AT")
+	}
+	for _, variable := range changed {
+		if found, err := c.mentions(ctx, spec, variable); found || err != nil {
+			return "it reads " + variable + ", which has changed", err
+		}
+	}
+	return "", nil
+}
+
+// wanted is what the tasks of a step have in common.
+type wanted struct {
+	work      *fsm.Spec
+	volumes   []fsm.Volume
+	temporary bool
+}
+
+// taskDifference looks at a task's own spec, because a retry may have changed its step's.
+func (c *comparison) taskDifference(ctx context.Context, t fsm.JobTask, want *wanted) (string, error) {
+	switch t.End {
+	case fsm.Succeeded:
+	case 0:
+		return "it has not finished in the earlier job", nil
+	default:
+		return "it did not succeed in the earlier job", nil
+	}
+	namespace := c.plan.Namespace
+	task, err := c.FindTask(ctx, namespace, t.ID)
+	var spec fsm.Spec
+	if task == nil || fsm.Unmarshal(task.SpecBytes, &spec) != nil {
+		return "its earlier result has expired", err
+	}
+	if _, known := c.readable[task.Owner]; !known {
+		c.readable[task.Owner] = c.checkResults(c.caller, namespace, task.Owner) == nil
+	}
+	if !c.readable[task.Owner] {
+		return "you may not read its earlier result", nil
+	}
+	if why := cmp.Or(workDifference(want.work, work(&spec)), volumeDifference(want.volumes, task)); why != "" {
+		return why, nil
+	}
+	if want.temporary && t.Outputs == fsm.OutputsGone {
+		return "", nil // the state machine computes them again if they are needed
+	}
+	if stored, err := archive.Feature.Of(c.Host).HasResult(ctx, task, len(spec.Outputs) > 0); !stored {
+		return "its earlier outputs or logs are no longer stored", err
+	}
+	return "", nil
+}
+
+func (c *comparison) elementDifference(ctx context.Context, now jobs.Elements, position int, earlier jobs.Elements, at int) (string, error) {
+	before, err := earlier.Read(ctx, c.Host, c.plan.Namespace, at)
+	if errors.Is(err, jobs.ErrItemsExpired) {
+		return "the earlier job's lines have expired", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	element, err := now.Read(ctx, c.Host, c.plan.Namespace, position)
+	return element.Difference(before), err
+}
+
+// warnings says what the comparison could not see.
+func (c *comparison) warnings(offer *fsm.Reuse) (warnings []string) {
+	kept := fsm.PlanReuse(c.view, c.plan, c.caller.Principal, offer)
+	var onHost []string
+	for i := range c.plan.Steps {
+		step, earlier := &c.plan.Steps[i], &c.earlier.Plan.Steps[offer.Steps[i].From]
+		if kept.Kept(i) == 0 {
+			continue
+		}
+		if step.Template().Image == nil {
+			onHost = append(onHost, step.Name)
+		}
+		byIndexAlone := step.Lines == "" && !slices.ContainsFunc(step.Needs, func(n fsm.Need) bool { return n.Each })
+		if byIndexAlone && step.Size() != earlier.Size() {
+			warnings = append(warnings, fmt.Sprintf("the reused tasks of step %s ran with HOLDFAST_ARRAY_SIZE=%d: if they divide work by that, mark the step as not reusable", step.Name, earlier.Size()))
+		}
+	}
+	if len(onHost) > 0 {
+		warnings = append(warnings, fmt.Sprintf("without an image, the reused results of %s depend on the nodes' programs, which may have changed since", strings.Join(onHost, ", ")))
+	}
+	return warnings
+}
