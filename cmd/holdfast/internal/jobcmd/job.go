@@ -48,9 +48,9 @@ in dependency order. Submit one from a file, or give 'holdfast run' one of
 
 func taskCounts(n client.JobCounts) string {
 	text := fmt.Sprintf("%d/%d succeeded", n.Succeeded, n.Total)
-	for i, count := range []int{n.Running, n.Failed, n.Cancelled} {
+	for i, count := range []int{n.Reused, n.Running, n.Failed, n.Cancelled} {
 		if count > 0 {
-			text += fmt.Sprintf(", %d %s", count, []string{"running", "failed", "cancelled"}[i])
+			text += fmt.Sprintf(", %d %s", count, []string{"of them reused", "running", "failed", "cancelled"}[i])
 		}
 	}
 	return text
@@ -60,13 +60,15 @@ func sayJobState(a *cli.App, j *client.Job) { a.Say("job %s %s", j.ID, j.State) 
 
 func ShowJob(a *cli.App, j *client.Job) {
 	a.Fields("ID", j.ID, "Name", j.Name, "State", j.State, "Namespace", j.Namespace, "Owner", j.Owner, "Schedule", j.Schedule,
-		"Tick", cli.Stamp(j.ScheduledAt), "Submitted", cli.Stamp(&j.SubmittedAt), "Finished", cli.Stamp(j.FinishedAt), "Tasks", taskCounts(j.Tasks))
+		"Tick", cli.Stamp(j.ScheduledAt), "Submitted", cli.Stamp(&j.SubmittedAt), "Finished", cli.Stamp(j.FinishedAt), "Tasks", taskCounts(j.Tasks), "Reuses", j.ReusedFrom)
 	fmt.Fprintln(a.Out)
 	t := a.Table("STEP", "STATE", "TASKS", "NEEDS", "REASON")
 	for _, s := range j.Steps {
 		tasks := s.Task
 		if s.Array {
 			tasks = taskCounts(s.Tasks)
+		} else if s.Tasks.Reused > 0 {
+			tasks += " (reused)"
 		}
 		t.Row(s.Name, s.State, tasks, strings.Join(s.Needs, ","), s.Reason)
 	}
@@ -79,8 +81,8 @@ func jobSubmitCmd(a *cli.App) *cobra.Command {
 		Use: "submit FILE", Short: "Submit a job from a file", Args: cli.ExactArgs(1),
 		Long: `Submit a job from a YAML or JSON file, or from standard input for "-", and print
 its ID. A step is a task spec that may also have needs, inputs_from, after_any,
-after_each, array, lines, each_line, max_parallel and max_failures. Local paths
-are relative to the file:
+after_each, array, lines, each_line, each_row, max_parallel, max_failures,
+temporary_outputs and reusable. Local paths are relative to the file:
 
   steps:
     - name: square
@@ -90,15 +92,21 @@ are relative to the file:
     - name: report
       inputs_from: [square]
       command: [sh, -c, 'sort -n square/*/n']`,
-		Example: "  holdfast job submit pipeline.yaml --wait",
+		Example: "  holdfast job submit pipeline.yaml --wait\n  holdfast job submit pipeline.yaml --reuse j12 --dry-run",
 	}
 	wait := c.Flags().Bool("wait", false, "wait for the job, and exit with 1 unless it succeeds")
 	given := c.Flags().String("idempotency-key", "", "submit at most once per key, even if this command is repeated")
+	var reuse reuseFlags
+	reuse.add(c.Flags())
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if err := reuse.check(c.Flags()); err != nil {
+			return err
+		}
 		file, err := readJobFile(a, args[0])
 		if err != nil {
 			return err
 		}
+		file.spec.Reuse = reuse.job
 		for _, step := range file.spec.Steps {
 			clispec.WarnAboutScript(a, step, filepath.Dir(file.path))
 		}
@@ -106,6 +114,9 @@ are relative to the file:
 			ctx, key := c.Context(), taskio.KeyOf(*given)
 			if err := clispec.UploadJob(ctx, a, cl, filepath.Dir(file.path), nil, &file.spec); err != nil {
 				return err
+			}
+			if reuse.dryRun {
+				return previewJob(ctx, a, cl, file.spec, file.locate)
 			}
 			j, err := cl.SubmitJob(ctx, file.spec, client.IdempotencyKey(string(key)))
 			if err != nil {
@@ -120,6 +131,7 @@ are relative to the file:
 // startedJob prints a job's ID and optionally waits for it.
 func startedJob(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, wait bool) error {
 	clispec.RecordInputs(a, j)
+	noteReuse(a, j)
 	warnAboutJob(a, j)
 	if !a.JSON {
 		fmt.Fprintln(a.Out, j.ID)
@@ -223,7 +235,7 @@ func jobTasksCmd(a *cli.App) *cobra.Command {
 		for _, t := range l.Tasks {
 			switch {
 			case !*lines && !*null:
-				table.Row(t.ID, t.Step, ArrayIndex(t.Index), t.State, howItEnded(t), t.Node, runTime(t), peakMemory(t), t.Line)
+				table.Row(t.ID, t.Step, ArrayIndex(t.Index), stateOfTask(t), howItEnded(t), t.Node, runTime(t), peakMemory(t), t.Line)
 			case t.Line == "":
 				a.Warn("task %s has no line, or it has expired", t.ID)
 			case *null:

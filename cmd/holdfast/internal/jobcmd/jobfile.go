@@ -121,7 +121,7 @@ func relocate(err error, to func(field string) string) error {
 	if p, ok := errors.AsType[*client.Problem](err); ok {
 		for i, e := range p.Errors {
 			field := strings.TrimPrefix(strings.TrimPrefix(e.Location, "body."), "job.")
-			p.Errors[i].Location = cmp.Or(map[string]string{"overlap": "--overlap", "catch_up": "--catch-up"}[field], to(field))
+			p.Errors[i].Location = cmp.Or(map[string]string{"overlap": "--overlap", "catch_up": "--catch-up", "reuse": "--reuse"}[field], to(field))
 		}
 	}
 	return err

@@ -35,6 +35,8 @@ type StepFlags struct {
 	eachInput   []string
 	followLinks bool
 	null        bool
+	reuse       reuseFlags
+	reusable    bool
 }
 
 func (s *StepFlags) AddArray(f *pflag.FlagSet) {
@@ -55,6 +57,12 @@ func (s *StepFlags) AddDependencies(f *pflag.FlagSet) {
 	f.StringArrayVar(&s.Step.InputsFrom, "input-from", nil, "like --after, and the outputs of `ID` become inputs; ID:DIR puts them in DIR (repeatable)")
 	f.StringArrayVar(&s.Step.AfterAny, "after-any", nil, "start once the task or job with this `ID` has finished, whatever the outcome (repeatable)")
 	f.StringArrayVar(&s.Step.AfterEach, "after-each", nil, "start each index once the same index of the array with this `ID` has succeeded (repeatable)")
+}
+
+// AddReuse adds the flags that keep an earlier job's results.
+func (s *StepFlags) AddReuse(f *pflag.FlagSet) {
+	s.reuse.add(f)
+	f.BoolVar(&s.reusable, "reusable", false, "let --reuse keep results although the command has hosts, mounts, secrets or writable volumes")
 }
 
 // Check reports whether any of the flags was given. An empty value is refused,
@@ -82,8 +90,17 @@ func (s *StepFlags) Check(f *pflag.FlagSet) (given bool, err error) {
 	if s.Step.Array != "" && (s.eachRow != "" || len(s.eachInput) > 0) || s.eachRow != "" && s.eachLine != "" {
 		return true, cli.Usagef("give only one of --array, --each-line and --each-row; --each-input needs lines or rows")
 	}
+	if err := s.reuse.check(f); err != nil {
+		return true, err
+	}
+	if f.Changed("reusable") {
+		if s.reuse.job == "" {
+			return true, cli.Usagef("--reusable needs --reuse")
+		}
+		s.Step.Reusable = &s.reusable
+	}
 	s.followLinks, _ = f.GetBool("follow-links") // false for a command without that flag
-	return given || len(s.eachInput) > 0, nil
+	return given || len(s.eachInput) > 0 || s.reuse != reuseFlags{}, nil
 }
 
 func (s *StepFlags) IsArray() bool { return s.Step.Array != "" || s.eachLine != "" || s.eachRow != "" }
@@ -106,7 +123,7 @@ func (s *StepFlags) job(a *cli.App, spec client.TaskSpec) (_ client.JobSpec, err
 	if hint := cmp.Or(columnHint(step), outputHint(step)); err == nil && hint != "" {
 		a.Warn("%s", hint)
 	}
-	return client.JobSpec{Name: spec.Name, Steps: []client.StepSpec{step}}, err
+	return client.JobSpec{Name: spec.Name, Steps: []client.StepSpec{step}, Reuse: s.reuse.job}, err
 }
 
 // splitIDs splits at commas and white space. It keeps an empty value, for the
@@ -131,6 +148,13 @@ func RunJob(ctx context.Context, a *cli.App, cl *client.Client, flags *StepFlags
 	if err := clispec.UploadJob(ctx, a, cl, "", stdin, &spec); err != nil {
 		return clispec.UploadFailed(ctx, err)
 	}
+	if flags.reuse.dryRun {
+		err := previewJob(ctx, a, cl, spec, locateInFlags)
+		if client.IsInvalid(err) {
+			return cli.Exit(cli.ExitUsage, err)
+		}
+		return err
+	}
 	j, err := cl.SubmitJob(ctx, spec, client.IdempotencyKey(string(key)))
 	if err = locateInFlags(err); client.IsInvalid(err) {
 		return cli.Exit(cli.ExitUsage, err)
@@ -139,6 +163,7 @@ func RunJob(ctx context.Context, a *cli.App, cl *client.Client, flags *StepFlags
 		return cli.SelfFailed(ctx, taskio.Unsure(ctx, a, err, key))
 	}
 	clispec.RecordInputs(a, j)
+	noteReuse(a, j)
 	warnAboutJob(a, j)
 	if detach {
 		return a.Emit(j, func() { fmt.Fprintln(a.Out, j.ID) })
@@ -242,11 +267,15 @@ const parallelDownloads = 4
 func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, step, dir string) (files int64, err error) {
 	var stored, without []client.JobTask
 	hasOutputs := map[string]bool{} // by step
+	temporary := map[string]bool{}  // likewise; their outputs come only on request
+	for _, s := range j.Steps {
+		temporary[s.Name] = s.TemporaryOutputs && s.Name != step
+	}
 	for t, err := range cl.JobOutputs(ctx, j.ID, step) {
 		switch {
 		case err != nil:
 			return 0, err
-		case t.State != "succeeded":
+		case t.State != "succeeded" || temporary[t.Step]:
 		case t.Outputs == nil:
 			without = append(without, t)
 		default:

@@ -86,6 +86,7 @@ With --json, the finished task is printed instead of its output.
 	flags.Add(c.Flags())
 	step.AddArray(c.Flags())
 	step.AddDependencies(c.Flags())
+	step.AddReuse(c.Flags())
 	clispec.CompleteSpecWords(c)
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "print the task's ID and leave it running")
 	c.Flags().StringVar(&key, "idempotency-key", "", "submit at most once per key, even if this command is repeated")

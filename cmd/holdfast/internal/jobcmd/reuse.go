@@ -1,0 +1,78 @@
+package jobcmd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// reuseFlags are those of the commands that submit a job.
+type reuseFlags struct {
+	job    string
+	dryRun bool
+}
+
+func (r *reuseFlags) add(f *pflag.FlagSet) {
+	f.StringVar(&r.job, "reuse", "", "keep the results of the job with this `ID` where command, variables, image, inputs and volumes are unchanged")
+	f.BoolVar(&r.dryRun, "dry-run", false, "upload the inputs and say which tasks would run and why, but submit nothing")
+}
+
+// check refuses an empty ID, which is probably an unset shell variable.
+func (r *reuseFlags) check(f *pflag.FlagSet) error {
+	if f.Changed("reuse") && r.job == "" {
+		return cli.Usagef("--reuse is empty")
+	}
+	return nil
+}
+
+// previewJob prints what a job would run. locate rewrites the server's errors.
+func previewJob(ctx context.Context, a *cli.App, cl *client.Client, spec client.JobSpec, locate func(error) error) error {
+	preview, err := cl.PreviewJob(ctx, spec)
+	if err != nil {
+		return locate(err)
+	}
+	return a.Emit(preview, func() {
+		t := a.Table("STEP", "REUSED", "TO RUN", "INDEXES", "REASON")
+		for _, step := range preview.Steps {
+			name, reused := step.Name, strconv.Itoa(step.Reused)
+			if len(step.Runs) == 0 {
+				t.Row(name, reused, "0", "", "")
+			}
+			for _, run := range step.Runs {
+				t.Row(name, reused, strconv.Itoa(run.Count), run.Indexes, run.Reason)
+				reused = ""
+			}
+		}
+		t.Print(a.Out)
+		for _, w := range preview.Warnings {
+			a.Warn("%s", cli.Clean(w))
+		}
+	})
+}
+
+// reuseSummary says how much a job has from an earlier one, or returns "".
+func reuseSummary(j *client.Job) string {
+	if j.ReusedFrom == "" {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d tasks from job %s", j.Tasks.Reused, j.Tasks.Total, j.ReusedFrom)
+}
+
+func noteReuse(a *cli.App, j *client.Job) {
+	if summary := reuseSummary(j); summary != "" {
+		a.Note("job %s reuses %s", j.ID, summary)
+	}
+}
+
+// stateOfTask marks a reused task.
+func stateOfTask(t client.JobTask) string {
+	if t.Reused {
+		return t.State + " (reused)"
+	}
+	return t.State
+}
