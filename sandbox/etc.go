@@ -14,16 +14,13 @@ import (
 // every sandbox, a few hundred KiB cost the launcher once.
 var etcCopied = []string{
 	"services", "mime.types", "fonts", "chromium.d", "matplotlibrc",
+	"os-release", "debian_version", "protocols", "papersize", "texmf/web2c",
 	// Debian and Ubuntu
 	"java-*-openjdk", "maven/m2.conf", "maven/logging", "ssl/openssl.cnf", "ssl/certs/ca-certificates.crt", "ssl/certs/java/cacerts",
 	// RHEL and Fedora
 	"java/*", "crypto-policies/back-ends", "pki/tls/openssl.cnf",
 	"pki/ca-trust/extracted/*/*bundle*", "pki/ca-trust/extracted/java/cacerts",
 }
-
-// etcInstalled are like etcCopied, but change only when a package is installed. So the check
-// before each command leaves them out.
-var etcInstalled = []string{"os-release", "debian_version", "protocols", "papersize", "texmf/web2c"}
 
 // etcLinks are copied only if they are symbolic links. Those lead to public CA
 // certificates; a regular file beside them may be the host's own, with its key.
@@ -32,14 +29,14 @@ var etcLinks = []string{"ssl/cert.pem", "ssl/certs/*", "pki/tls/cert.pem", "pki/
 // libraryCache is copied whatever its size. A mount would keep the file that ldconfig has replaced.
 const libraryCache = "ld.so.cache"
 
-// copyEtc copies whatever the host has of libraryCache, etcCopied, etcInstalled and etcLinks.
+// copyEtc copies whatever the host has of libraryCache, etcCopied and etcLinks.
 func copyEtc(from, to string) error {
 	if cache, err := os.ReadFile(filepath.Join(from, libraryCache)); err == nil {
 		if err := os.WriteFile(filepath.Join(to, libraryCache), cache, 0o444); err != nil {
 			return err
 		}
 	}
-	for _, pattern := range slices.Concat(etcCopied, etcInstalled, etcLinks) {
+	for _, pattern := range slices.Concat(etcCopied, etcLinks) {
 		names, err := fs.Glob(os.DirFS(from), pattern)
 		if err != nil {
 			return err

@@ -147,6 +147,32 @@ func TestEtcShowsOnlyWhatPackagesShip(t *testing.T) {
 	wantOutput(t, runSpec(t, r, list), "link named template unchanged\n")
 	install("later")
 	wantOutput(t, runSpec(t, r, list), "later link named template unchanged\n")
+	mustDo(t, os.Chmod(app+"later", 0o600))
+	wantOutput(t, runSpec(t, r, list), "link named template unchanged\n")
+	put("/etc/app/template", "secret")
+	mustDo(t, os.Remove(app+"link"))
+	wantOutput(t, runSpec(t, r, list), "named unchanged\n")
+	mustDo(t, os.Chmod(app+"later", 0o644))
+	wantOutput(t, runSpec(t, r, list), "later named unchanged\n")
+}
+
+// guards P7
+func TestEtcForgetsWhatIsClosedOrRemoved(t *testing.T) {
+	needRoot(t)
+	root := rootFolder(t)
+	files := []string{"/etc/fonts/conf.d/a", "/etc/fonts/conf.d/b", "/etc/named/deep/c", "/etc/named/deep/d", "/etc/named/shut/e", "/etc/protocols"}
+	for _, name := range files {
+		mustDo(t, os.MkdirAll(filepath.Dir(root+name), 0o755), os.WriteFile(root+name, nil, 0o644))
+	}
+	r := runtimeOf(t, Config{Root: root, Etc: []string{"/etc/named"}}, 0)
+	count := shell("n=0; for f in " + strings.Join(files, " ") + "; do [ -e $f ] && n=$((n+1)); done; echo $n")
+	closeFile := func(name string) error { return os.Chmod(name, 0o600) }
+	closeDir := func(name string) error { return os.Chmod(filepath.Dir(name), 0o700) }
+	wantOutput(t, runSpec(t, r, count), fmt.Sprintln(len(files)))
+	for i, hide := range []func(string) error{closeFile, os.Remove, closeFile, os.Remove, closeDir, closeFile} {
+		mustDo(t, hide(root+files[i]))
+		wantOutput(t, runSpec(t, r, count), fmt.Sprintln(len(files)-i-1))
+	}
 }
 
 func TestValidEtc(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"holdfast/sandbox/internal/changes"
 	"holdfast/sandbox/internal/packaged"
 )
 
@@ -49,14 +50,14 @@ func ValidEtc(paths []string) error {
 // lastPackaged saves asking the package manager again for each launcher and each new certificate.
 var lastPackaged struct {
 	sync.Mutex
-	version fileVersion
+	version changes.Version
 	files   packaged.Files
 }
 
 func packagedFiles(root string) (packaged.Files, error) {
 	lastPackaged.Lock()
 	defer lastPackaged.Unlock()
-	version := versionOf(packaged.Database(root))
+	version := changes.VersionOf(packaged.Database(root))
 	if version != lastPackaged.version {
 		files, err := packaged.List(root)
 		if err != nil {

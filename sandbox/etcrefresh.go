@@ -11,83 +11,57 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/sandbox/internal/changes"
 	"holdfast/sandbox/internal/packaged"
 )
 
-// etcMirror copies parts of the host's /etc into a launcher's root, and again after an installation,
-// ldconfig or update-ca-certificates. The launcher cannot: it no longer sees the host.
+// etcMirror copies parts of the host's /etc into a launcher's root, and again after
+// any change there. The launcher cannot: it no longer sees the host.
 // All of its sandboxes share that one copy, so running ones get the change too.
 type etcMirror struct {
 	class class
 	owner User // the launcher's IDs on the host
 
-	mu   sync.Mutex
-	base *os.File // a writable mount of the launcher's root; nil after close
-	seen map[string]fileVersion
+	mu      sync.Mutex
+	base    *os.File // a writable mount of the launcher's root; nil after close
+	sources changes.Watcher
+	copied  bool // since sources was last reset
 }
 
-// fileVersion changes when a file is written or replaced. It is zero for a missing file.
-type fileVersion struct {
-	inode   uint64
-	size    int64
-	changed unix.Timespec
-}
-
-func versionOf(name string) fileVersion {
-	var st unix.Stat_t
-	_ = unix.Stat(name, &st)
-	return fileVersion{st.Ino, st.Size, st.Ctim}
-}
-
-// versions covers all sources of the copy.
-func (m *etcMirror) versions() map[string]fileVersion {
+// watchSources notes the state of all that the copy is made from.
+func (m *etcMirror) watchSources() {
 	root := m.class.root
-	versions := etcVersions(root + "/etc")
+	m.sources.Reset()
+	m.sources.AddTree(root+"/etc", func(name string) bool { return isOwnEtc(name) || isMachineEtc(name) })
 	if database := packaged.Database(root); database != "" {
-		versions[database] = versionOf(database)
+		m.sources.Add(path.Dir(database))
+		m.sources.Add(database)
 	}
-	for _, name := range m.class.etc {
-		versions[root+name] = versionOf(root + name)
-	}
-	return versions
-}
-
-// etcVersions covers what copyEtc names, and the directories above. It leaves out the
-// content of copied directories, to keep the check before each command short.
-func etcVersions(source string) map[string]fileVersion {
+	// These may be reached through links that lead out of /etc.
 	patterns := append([]string{libraryCache}, etcCopied...)
 	for _, pattern := range etcLinks {
 		patterns = append(patterns, path.Dir(pattern))
 	}
-	versions := map[string]fileVersion{source: versionOf(source)}
+	var names []string
 	for _, pattern := range patterns {
-		for ; pattern != "."; pattern = path.Dir(pattern) {
-			names, _ := fs.Glob(os.DirFS(source), pattern) // the patterns are valid
-			for _, name := range names {
-				versions[source+"/"+name] = versionOf(source + "/" + name)
-			}
+		matches, _ := fs.Glob(os.DirFS(root+"/etc"), pattern) // the patterns are valid
+		for _, name := range matches {
+			names = append(names, "/etc/"+name)
 		}
 	}
-	return versions
-}
-
-func (m *etcMirror) outdated() bool {
-	for name, version := range m.seen {
-		if versionOf(name) != version {
-			return true
-		}
+	for _, name := range append(names, m.class.etc...) {
+		m.sources.AddTree(root+name, func(string) bool { return false })
 	}
-	return m.seen == nil
 }
 
 // refresh copies the files again if they have changed.
 func (m *etcMirror) refresh() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.base == nil || !m.outdated() {
+	if m.base == nil || m.copied && !m.sources.Changed() {
 		return nil
 	}
-	versions := m.versions()
+	m.watchSources()
 	// These two failures are reported once. Trying again before each command would not help.
 	files, listErr := packagedFiles(m.class.root)
 	var namedErr error
@@ -107,9 +81,7 @@ func (m *etcMirror) refresh() error {
 		}
 		return moveChanges(next, current, isOwnEtc)
 	})
-	if err == nil {
-		m.seen = versions
-	}
+	m.copied = err == nil
 	return errors.Join(err, listErr, namedErr)
 }
 
@@ -172,6 +144,7 @@ func (m *etcMirror) close() {
 		m.base.Close()
 		m.base = nil
 	}
+	m.sources.Close()
 }
 
 // refreshEtc comes before each command. Most commands work with the old files, so a failure stops none.
