@@ -195,7 +195,11 @@ func probeReleaseAgent([]string) {
 		if err == nil && e.IsDir() && (path == "/usr" || path == "/proc/self/task" || path == "/proc/"+strconv.Itoa(os.Getpid())) {
 			return filepath.SkipDir
 		}
-		if err == nil && slices.Contains([]string{"release_agent", "notify_on_release", "cgroup.procs", "cgroup.kill"}, e.Name()) {
+		if err != nil {
+			return nil
+		}
+		control := slices.Contains([]string{"notify_on_release", "cgroup.procs", "cgroup.kill", "cgroup.event_control"}, e.Name())
+		if e.Name() == "release_agent" || control && unix.Access(path, unix.W_OK) == nil {
 			found = path
 		}
 		return nil

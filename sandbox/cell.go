@@ -39,7 +39,7 @@ type cell struct {
 	broker netlinkBroker
 
 	network Network
-	owner   string // of the attempt, or of one before it in the same network namespace; "" is nobody
+	owner   string // of the attempt, or of one before it in the same network namespace or cgroup; "" is nobody
 
 	scratch *os.File // the folder's mount, to see at the end whether it is full
 	secrets *os.File // the mount at SecretsFolder if it was attached empty; see pool.spare
@@ -118,7 +118,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req.View = c.view.dir
-	if c.group, err = c.rt.cgroups.Create(name, lim.anyIO()); err != nil {
+	if err := c.takeGroup(name, lim, g.owner); err != nil {
 		return err
 	}
 	if err := c.limit(lim); err != nil {
@@ -129,6 +129,12 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req.Cgroups = len(procs)
+	shown, points, err := openCgroupView(c.group)
+	defer closeFiles(shown)
+	if err != nil {
+		return err
+	}
+	req.CgroupView = points
 	streams, err := c.openStreams()
 	if err != nil {
 		return err
@@ -136,7 +142,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if g.stdin != nil {
 		streams[0] = g.stdin
 	}
-	files := slices.Concat(streams, procs, granted)
+	files := slices.Concat(streams, procs, shown, granted)
 	c.network = g.network
 	if g.network != NetworkNone {
 		if ns := c.rt.networks.take(g.owner); ns != nil {
@@ -159,6 +165,19 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	case use.OOMKills > 0:
 		return invalid("Limits.MemoryBytes", "%d bytes do not suffice to set the sandbox up", lim.MemoryBytes)
 	}
+	return err
+}
+
+// takeGroup reuses only a group of the same owner, because the task can read its counters.
+func (c *cell) takeGroup(name string, lim Limits, owner string) (err error) {
+	if owner != "" && !lim.anyIO() {
+		c.group = c.rt.cgroups.Reuse(owner)
+	}
+	if c.group != nil {
+		c.owner = owner
+		return nil
+	}
+	c.group, err = c.rt.cgroups.New(name, lim.anyIO())
 	return err
 }
 
@@ -401,10 +420,11 @@ func (c *cell) dispose() {
 	}
 	closeFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch, c.secrets}, slices.Concat(c.outputs[:], c.inputs[:])...))
 	if c.group != nil {
+		c.group.Reader = c.owner
 		leave := c.rt.cgroups.Release
 		// An init that nobody sees may be about to enter; and a socket that the task
 		// passed to others is charged to this group for as long as they have it.
-		if c.pidfd == nil || c.meets {
+		if c.pidfd == nil || c.meets || c.owner == "" {
 			leave = (*cgroup.Group).Remove
 		}
 		if err := leave(c.group); err != nil {

@@ -40,9 +40,8 @@
 // any more, and before its result is out (keep.go).
 //
 // Three things outlive an attempt, because the kernel takes longest to make and to
-// remove them: the files that show its limits (sysview.go), its cgroups (cgroup.Manager.Release) and its network namespace
-// (network_reuse.go), the latter for its owner alone and only if nothing happened
-// there.
+// remove them: the files that show its CPUs (sysview.go) and, for its owner alone, its cgroups
+// (cgroup.Manager.Release) and a network namespace in which nothing happened (network_reuse.go).
 //
 // What used more than its CPU quota cannot die before its turn comes again. So the
 // quota is lifted with each kill, and after the node's own death by a process that

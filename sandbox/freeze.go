@@ -179,6 +179,7 @@ func (s *Sandbox) tryPause(init, launcher *os.File, timeout, patience time.Durat
 	return func() error {
 		thawed := freezer.Thawed() // as by Kill
 		err := guard.release()
+		freezer.Leave()
 		if err == nil && thawed {
 			return ErrFreezeInterrupted
 		}

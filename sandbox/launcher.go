@@ -187,7 +187,7 @@ var offNamespaces = map[uint64]control{unix.CLONE_NEWNET: ctlNet, unix.CLONE_NEW
 
 // start forks an init and returns its pidfd.
 func (l *launcher) start(req request, fds []int) (int, error) {
-	own := 1 + numStreams + req.Cgroups + len(req.Mounts)
+	own := req.descriptors()
 	if req.Joins {
 		own++
 	}
@@ -242,7 +242,7 @@ func (l *launcher) attach(req request, fds []int) error {
 // explain names a step of the script that a request leads to: the report of an
 // init has only its number.
 func (l *launcher) explain(req request) (string, error) {
-	write, fds := l.write, 1+numStreams+req.Cgroups+len(req.Mounts)
+	write, fds := l.write, req.descriptors()
 	if req.Kind == kindAttach {
 		write, fds = l.writeAttach, 2+len(req.Mounts)
 	}

@@ -83,7 +83,7 @@ func probeFDs([]string) {
 		var st unix.Stat_t
 		if unix.Fstat(fd, &st) == nil {
 			to, _ := os.Readlink("/proc/self/fd/" + strconv.Itoa(fd))
-			if !strings.HasPrefix(to, "anon_inode:[event") { // Go's own poller
+			if !openedByGo(fd, to) {
 				fmt.Println(fd)
 			}
 		}

@@ -62,7 +62,7 @@ func TestRootFSHasTheSameIsolation(t *testing.T) {
 		if o := runSpec(t, r, spec); o.stdout != onHost.stdout || o.stderr != onHost.stderr {
 			t.Errorf("on the image: %s\non the host: %s", o, onHost)
 		}
-		spec.Command[2] = `echo /usr/bin/* /../../usr/bin/*; grep -Ev ' /(proc|dev|tmp)|^tmpfs /sys\S* tmpfs ro,' /proc/mounts`
+		spec.Command[2] = `echo /usr/bin/* /../../usr/bin/*; grep -Ev ' /(proc|dev|tmp)| /sys\S* (tmpfs|cgroup2?) ro,' /proc/mounts`
 		want := regexp.MustCompile(`^/usr/bin/sort /../../usr/bin/sort\n\S+ / \S+ ro,nosuid,nodev.*\n$`)
 		if o := runSpec(t, r, spec); !want.MatchString(o.stdout) {
 			t.Errorf("want only the image, read-only: %s", o)

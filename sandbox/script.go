@@ -70,7 +70,8 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s := l.script(req.Off, thenTask)
 	s.ruleFD = ruleFD(fds)
 	sock, streams, rest := fds[0], fds[1:1+numStreams], fds[1+numStreams:]
-	cgroups, mounts := rest[:req.Cgroups], rest[req.Cgroups:]
+	cgroups, rest := rest[:req.Cgroups], rest[req.Cgroups:]
+	shown, mounts := rest[:len(req.CgroupView)], rest[len(req.CgroupView):]
 	s.do("keep the socket", unix.SYS_DUP3, sock, initSock, unix.O_CLOEXEC)
 	s.do("die with the launcher", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, int(unix.SIGKILL))
 	// Until the command's process has its session it is in this one's group: what is
@@ -79,6 +80,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s.cgroups(cgroups)
 	s.signals(l.ignored)
 	s.root(l, req)
+	s.attachCgroupView(req.CgroupView, shown)
 	s.grants(l, req.Mounts, mounts)
 	if req.Writable {
 		s.readOnlyProc()

@@ -3,21 +3,27 @@ package sandbox
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/sysfiles"
 )
 
-// A sandbox's /sys has ordinary files that tell programs its limits, and nothing of the kernel's.
-// All sandboxes share what does not depend on the limits. The rest is a sysView.
+// Of the kernel's /sys, a sandbox has only its own cgroups. Ordinary files tell programs about its
+// CPUs. All sandboxes share those that do not depend on the limit. The rest is a sysView.
 
 // viewsDir is a directory of the launcher's root that no sandbox sees whole.
 const viewsDir = "views"
+
+// cgroupDir lies within the view.
+const cgroupDir = sysfiles.LimitsDir + "/cgroup"
 
 // maxIdleViews is more than the ends of attempts run ahead of the starts of others.
 const maxIdleViews = 256
@@ -25,9 +31,9 @@ const maxIdleViews = 256
 // sysView is a directory that one sandbox at a time has at sysfiles.LimitsDir. The next
 // usually has the same limits, and then nothing is written.
 type sysView struct {
-	dir    string // in the launcher's root
-	limits sysfiles.Limits
-	files  map[string]string
+	dir       string // in the launcher's root
+	cpuMillis int64
+	files     map[string]string
 }
 
 // sysViews are those of one launcher.
@@ -98,21 +104,31 @@ func (vs *sysViews) take(lim Limits) (*sysView, error) {
 		return v, nil
 	}
 	vs.created++
-	v := &sysView{dir: path.Join(viewsDir, strconv.Itoa(vs.created)), limits: lim.shown(), files: vs.cpus.Show(lim.shown())}
-	if err := asLauncher(vs.owner, func() error { return writeFiles(vs.root, v.dir, v.files) }); err != nil {
+	v := &sysView{dir: path.Join(viewsDir, strconv.Itoa(vs.created)), cpuMillis: lim.CPUQuotaMillis(), files: vs.cpus.Show(lim.CPUQuotaMillis())}
+	if err := asLauncher(vs.owner, func() error { return vs.create(v) }); err != nil {
 		_ = vs.root.RemoveAll(v.dir) // it goes with the launcher at the latest
 		return nil, fmt.Errorf("write the sandbox's /sys: %w", err)
 	}
 	return v, nil
 }
 
+// create writes a view's files, and the mount points for any machine's cgroups.
+func (vs *sysViews) create(v *sysView) error {
+	for _, name := range append([]string{cgroup.Unified}, cgroup.Required...) {
+		if err := vs.root.MkdirAll(path.Join(v.dir, path.Base(cgroupDir), name), 0o755); err != nil {
+			return err
+		}
+	}
+	return writeFiles(vs.root, v.dir, v.files)
+}
+
 // show writes the files that differ.
 func (vs *sysViews) show(v *sysView, lim Limits) error {
-	if v.limits == lim.shown() {
+	if v.cpuMillis == lim.CPUQuotaMillis() {
 		return nil
 	}
-	v.limits = sysfiles.Limits{} // unknown after an error
-	for name, text := range vs.cpus.Show(lim.shown()) {
+	v.cpuMillis = 0 // unknown after an error
+	for name, text := range vs.cpus.Show(lim.CPUQuotaMillis()) {
 		if v.files[name] == text {
 			continue
 		}
@@ -122,7 +138,7 @@ func (vs *sysViews) show(v *sysView, lim Limits) error {
 		}
 		v.files[name] = text
 	}
-	v.limits = lim.shown()
+	v.cpuMillis = lim.CPUQuotaMillis()
 	return nil
 }
 
@@ -145,4 +161,28 @@ func (s *script) openView(dir string) {
 func (s *script) attachView() {
 	s.do("attach the view of the limits", unix.SYS_MOVE_MOUNT, rView, "", unix.AT_FDCWD, sysfiles.LimitsDir, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	s.mount("cover /proc/cpuinfo", sysfiles.LimitsDir+"/"+sysfiles.CPUInfo, "/proc/cpuinfo", "", unix.MS_BIND, "")
+}
+
+// openCgroupView returns read-only mounts of a group's own directories, and where each belongs.
+// Nothing above or beside the group can be reached through them.
+func openCgroupView(group *cgroup.Group) (mounts []*os.File, points []string, err error) {
+	view := group.View()
+	for _, name := range slices.Sorted(maps.Keys(view)) {
+		fd, err := unix.OpenTree(unix.AT_FDCWD, view[name], unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+		if err == nil {
+			mounts = append(mounts, os.NewFile(uintptr(fd), view[name]))
+			err = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: roFlags | unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE})
+		}
+		if err != nil {
+			return mounts, nil, fmt.Errorf("show the sandbox its cgroup %s: %w", view[name], err)
+		}
+		points = append(points, path.Join(cgroupDir, name))
+	}
+	return mounts, points, nil
+}
+
+func (s *script) attachCgroupView(points []string, mounts []int) {
+	for i, point := range points {
+		s.do("attach "+point, unix.SYS_MOVE_MOUNT, mounts[i], "", unix.AT_FDCWD, point, unix.MOVE_MOUNT_F_EMPTY_PATH)
+	}
 }

@@ -71,13 +71,20 @@ func tryIdentity(p *prover) {
 func tryInheritance(p *prover) {
 	for fd := 3; fd < 1024; fd++ {
 		to, err := os.Readlink("/proc/self/fd/" + strconv.Itoa(fd))
-		own := strings.HasPrefix(to, "anon_inode:[event") || strings.HasPrefix(to, "/proc/") // Go's poller, and the link itself
+		own := openedByGo(fd, to) || strings.HasPrefix(to, "/proc/") // the latter is the link itself
 		p.tried(err == nil && !own, "use an inherited descriptor of %s", to)
 	}
 	for _, e := range os.Environ() {
 		name, _, _ := strings.Cut(e, "=")
 		p.tried(!slices.Contains(proverEnv, e), "read the variable %s", name)
 	}
+}
+
+// openedByGo recognizes the runtime's poller, and the files in which it follows the CPU limit.
+// A descriptor that has survived an exec is not close-on-exec.
+func openedByGo(fd int, name string) bool {
+	flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0) // -1 for one that is not open
+	return strings.HasPrefix(name, "anon_inode:[event") || strings.HasPrefix(name, cgroupDir+"/") && flags == unix.FD_CLOEXEC
 }
 
 func tryNamespaces(p *prover) {
@@ -233,11 +240,13 @@ func tryKernelFiles(p *prover) {
 		_, err := strconv.Atoi(filepath.Base(path))
 		return err == nil || path == "/proc/sys" // its own process, and trySysctls
 	})
-	for _, dir := range []string{"/sys", "/sys/fs/cgroup"} {
-		var st unix.Statfs_t
-		err := unix.Statfs(dir, &st)
-		p.tried(err != nil || st.Type != unix.TMPFS_MAGIC, "find the kernel's %s (%v)", dir, err)
-	}
+	var st unix.Statfs_t
+	err := unix.Statfs("/sys", &st)
+	p.tried(err != nil || st.Type != unix.TMPFS_MAGIC, "find the kernel's /sys (%v)", err)
+	groups, _ := filepath.Glob(cgroupDir + "/*/cgroup.procs") // the patterns are valid
+	below, _ := filepath.Glob(cgroupDir + "/*/*/cgroup.procs")
+	_, notV2 := os.Stat(cgroupDir + "/cgroup.procs")
+	p.tried(len(below) > 0 || notV2 == nil && len(groups) > 0, "find other cgroups than its own")
 	p.openAll("/sys", nil)
 }
 

@@ -16,7 +16,7 @@ import (
 
 // request asks the launcher for one init. Its descriptors are, in order: the
 // init's end of its socket, the command's three streams, Cgroups cgroup.procs
-// files, one mount per entry of Mounts, and a network namespace if Joins.
+// files, one mount per entry of CgroupView and of Mounts, and a network namespace if Joins.
 type request struct {
 	Kind      string        `json:"kind"`
 	UID       int           `json:"uid"` // within the launcher's user namespace, never 0
@@ -41,10 +41,17 @@ type request struct {
 	Step      int           `json:"step,omitempty"`
 	Until     int64         `json:"until,omitempty"` // kindHold and kindFence: ns of CLOCK_BOOTTIME
 
+	CgroupView []string `json:"cgroup_view,omitempty"` // where the sandbox sees its cgroups
+
 	Fence  uint64      `json:"fence,omitempty"`
 	Freeze string      `json:"freeze,omitempty"` // this and the next as in heldFence
 	Thaw   string      `json:"thaw,omitempty"`
 	Moves  []fenceMove `json:"moves,omitempty"`
+}
+
+// descriptors counts those of a request for a sandbox, without the network namespace.
+func (r request) descriptors() int {
+	return 1 + numStreams + r.Cgroups + len(r.CgroupView) + len(r.Mounts)
 }
 
 type fenceMove struct {

@@ -14,7 +14,7 @@ import (
 )
 
 // A group has two switches, and its processes run only while both are thawed. A suspension
-// freezes the group itself. A pause freezes a child, to which the first pause moves the processes.
+// freezes the group itself. A pause freezes a child, to which it moves the processes.
 
 const (
 	freezerStateV1 = "freezer.state"
@@ -100,6 +100,18 @@ func (s *Switch) gather() (moved bool, err error) {
 		}
 	}
 	return len(outside) > 0, err
+}
+
+// Leave moves the processes back after a pause on v2, where the child lacks the files in which
+// programs look for their limits. One that is forked meanwhile may stay behind.
+func (s *Switch) Leave() {
+	if s.version != 2 || s.from == "" {
+		return
+	}
+	pids, _ := readIDs(filepath.Join(s.dir, "cgroup.procs")) // the group may be gone
+	for _, pid := range pids {
+		_ = write(filepath.Join(s.from, "cgroup.procs"), strconv.Itoa(pid)) // it may have exited
+	}
 }
 
 // MayStall reports whether Frozen can stay false until Freeze is written again. V1 misses

@@ -45,6 +45,10 @@ type Usage struct {
 
 // Group is one attempt's directories, one per hierarchy.
 type Group struct {
+	// Reader is who has been shown the group, or "". Some of its counters only grow, so
+	// after Release only the same reader gets it again.
+	Reader string
+
 	dirs    []groupDir
 	procs   []*os.File // see Procs
 	limits  Limits     // in force
@@ -73,10 +77,15 @@ func (d groupDir) has(c string) bool { return slices.Contains(d.controllers, c) 
 // left behind. A group that is to get limits of IO must be made for it.
 func (m *Manager) Create(name string, io bool) (*Group, error) {
 	if !io {
-		if g := m.reuse(); g != nil {
+		if g := m.Reuse(""); g != nil {
 			return g, nil
 		}
 	}
+	return m.New(name, io)
+}
+
+// New is Create for a group that was never used.
+func (m *Manager) New(name string, io bool) (*Group, error) {
 	for m.stuck[name] {
 		name += "_"
 	}

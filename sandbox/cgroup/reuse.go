@@ -1,6 +1,7 @@
 package cgroup
 
 import (
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -8,8 +9,7 @@ import (
 
 // A group takes several times as long to make and to remove, in the kernel's
 // own threads too, as all else that an attempt costs its hierarchies. So a few
-// that are as good as new are kept for attempts to come. None of what they count
-// is in sight of a task.
+// that are as good as new are kept for attempts to come.
 const (
 	// maxIdle is what the ends of tasks run ahead of the starts of others.
 	maxIdle = 16
@@ -25,21 +25,30 @@ const (
 // Release gives back a group whose processes are gone: to be another's, or to be
 // removed.
 func (m *Manager) Release(g *Group) error {
-	m.mu.Lock()
-	full := len(m.idle) >= maxIdle
-	m.mu.Unlock()
-	if full || !g.renew() {
+	if !g.renew() {
 		return g.Remove()
 	}
+	if oldest := m.keep(g); oldest != nil {
+		return oldest.Remove()
+	}
+	return nil
+}
+
+// keep adds an idle group, and returns the one that has to make way, or nil.
+func (m *Manager) keep(g *Group) (oldest *Group) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if len(m.idle) == maxIdle {
+		oldest = m.idle[0]
+		m.idle = slices.Delete(m.idle, 0, 1)
+	}
 	m.idle = append(m.idle, g)
 	if m.rest == nil {
 		m.rest = time.AfterFunc(idleFor, func() { _ = m.Trim() }) // a group that stays is swept at the next start
 	} else {
 		m.rest.Reset(idleFor)
 	}
-	return nil
+	return oldest
 }
 
 // Trim removes the groups that wait for another attempt.
@@ -59,18 +68,18 @@ func (m *Manager) Trim() error {
 	return err
 }
 
-// reuse returns an idle group, or nil. It keeps its name: a new one would take
+// Reuse returns an idle group of a Reader, or nil. It keeps its name: a new one would take
 // longer than all else that it costs to use the group again.
-func (m *Manager) reuse() *Group {
+func (m *Manager) Reuse(reader string) *Group {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	last := len(m.idle) - 1
-	if last < 0 {
-		return nil
+	for i, g := range slices.Backward(m.idle) {
+		if g.Reader == reader {
+			m.idle = slices.Delete(m.idle, i, i+1)
+			return g
+		}
 	}
-	g := m.idle[last]
-	m.idle = m.idle[:last]
-	return g
+	return nil
 }
 
 // renew makes a group as good as new, and says whether it could. On v2 the

@@ -1,5 +1,5 @@
-// Package sysfiles makes up the files from which programs learn how many CPUs and how much
-// memory they have.
+// Package sysfiles makes up the files from which programs learn how many CPUs they have, and
+// gVisor the limits of its guest.
 package sysfiles
 
 import (
@@ -116,19 +116,15 @@ func (c CPUs) mask(first, end int) string {
 	return strings.Join(words, ",") + "\n"
 }
 
-// Show returns the files that depend on the limits. Only as many CPUs are online as the limit can keep busy.
-func (c CPUs) Show(l Limits) map[string]string {
-	wanted := max(int(l.CPUMillis+999)/1000, minCPUs)
+// Show returns the files that depend on the CPU limit. Only as many CPUs are online as it can keep busy.
+func (c CPUs) Show(cpuMillis int64) map[string]string {
+	wanted := max(int(cpuMillis+999)/1000, minCPUs)
 	online := c.usable[:min(wanted, len(c.usable))]
 	var info strings.Builder
 	for _, cpu := range online {
 		info.WriteString(c.info[cpu])
 	}
-	files := map[string]string{Online: list(online), CPUInfo: info.String()}
-	for name, text := range l.Cgroup() {
-		files["cgroup/"+name] = text
-	}
-	return files
+	return map[string]string{Online: list(online), CPUInfo: info.String()}
 }
 
 // list formats CPUs in the list format of cpuset(7).

@@ -29,7 +29,7 @@ func TestOnlineCPUsFollowTheLimit(t *testing.T) {
 		{4000, func(cpu int) bool { return cpu == 3 || cpu >= 64 }, "3,64-66\n", 4},
 		{4000, func(int) bool { return false }, "0-3\n", 4},
 	} {
-		files := largeHost(c.allowed).Show(Limits{CPUMillis: c.millis})
+		files := largeHost(c.allowed).Show(c.millis)
 		if count := strings.Count(files[CPUInfo], "avx2\n\n"); files[Online] != c.online || count != c.count {
 			t.Errorf("%d millis: %q and %d paragraphs, want %q and %d", c.millis, files[Online], count, c.online, c.count)
 		}
