@@ -85,3 +85,8 @@ func TestCgroupShowsNothingOfOtherOwners(t *testing.T) {
 		wantOutput(t, o, "1\n2\n")
 	})
 }
+
+func TestPinningHasNoEffect(t *testing.T) {
+	o := runSpec(t, testRuntime(t, 0), shell(`taskset -c $(cut -d- -f1 /sys/devices/system/cpu/online | cut -d, -f1) nproc`))
+	wantOutput(t, o, fmt.Sprintln(runtime.NumCPU()))
+}

@@ -97,8 +97,12 @@ func taskRules() map[string]Rule {
 		// the kernel kill it for the time that it takes to reap others: the node would
 		// take that for a fault of its own. Programs do name others than themselves here,
 		// their threads first of all.
-		"sched_setscheduler": notInit(0), "sched_setparam": notInit(0), "sched_setattr": notInit(0), "sched_setaffinity": notInit(0),
+		"sched_setscheduler": notInit(0), "sched_setparam": notInit(0), "sched_setattr": notInit(0),
 		"setpriority": notInits(unix.PRIO_USER), "ioprio_set": notInits(ioprioUser),
+
+		// Programs pin their threads to the first CPUs, where those of all tasks would meet.
+		// Many give up after an error, so the call succeeds without effect.
+		"sched_setaffinity": {Checks: notInit(0).Checks, Default: Errno(0)},
 
 		// A list of access rights on a file in memory is charged to nobody, and may
 		// have 64 KiB. Thirty entries fit into this. Where the size cannot be seen, the

@@ -72,7 +72,7 @@ func TestTaskPolicy(t *testing.T) {
 		{"lock", unix.SYS_FCNTL, []uint64{3, unix.F_OFD_SETLKW}, RetAllow},
 		{"seal", unix.SYS_FCNTL, []uint64{3, unix.F_ADD_SEALS, 1}, RetAllow},
 		{"processors of PID 1", unix.SYS_SCHED_SETAFFINITY, []uint64{1 | 1<<32}, eperm},
-		{"processors of a thread", unix.SYS_SCHED_SETAFFINITY, []uint64{11}, RetAllow},
+		{"processors of a thread", unix.SYS_SCHED_SETAFFINITY, []uint64{11}, Errno(0)},
 		{"priority of PID 1", unix.SYS_SETPRIORITY, []uint64{unix.PRIO_PROCESS, 1, 19}, eperm},
 		{"priority of a user", unix.SYS_SETPRIORITY, []uint64{unix.PRIO_USER, 0, 19}, eperm},
 		{"own priority", unix.SYS_SETPRIORITY, []uint64{unix.PRIO_PROCESS, 0, 19}, RetAllow},
