@@ -221,6 +221,7 @@ func (g *GVisor) start(ctx context.Context, spec Spec, out Streams, memory strin
 		guest.dispose()
 		return nil, err
 	}
+	guest.gauge = startGauge(guest.group, nil)
 	go guest.watch(ctx, out)
 	return guest, nil
 }

@@ -37,6 +37,7 @@ type Guest struct {
 	kernel    *os.File // a pidfd
 	kernelPID int
 	status    *net.TCPConn // of agent.OpRun
+	gauge     *gauge
 	severed   []connection // by the restore
 
 	restored  bool
@@ -96,12 +97,15 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	g.status.Close()
 	reporting.Wait()
 
+	g.gauge.stop()
 	use := g.group.Usage()
 	g.result = g.judge(<-exited, why, use)
+	g.gauge.explainThrashing(&g.result, g.spec.Limits.MemoryBytes)
 	g.result.Message = join(g.result.Message, finish(g.streams))
 	g.result.Message = join(g.result.Message, keepScratch(out.Files, g.scratch))
 	g.result.NotEnforced = g.group.NotEnforced()
-	g.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes, Throttled: g.group.Throttled()}
+	g.result.Usage = g.gauge.usage(use, 0)
+	g.result.Usage.Wall = wall
 	g.dispose()
 }
 

@@ -1,10 +1,6 @@
 package sandbox
 
-import (
-	"time"
-
-	"holdfast/sandbox/cgroup"
-)
+import "time"
 
 // Meter is an instance that tells what it has consumed while it runs.
 type Meter interface {
@@ -31,19 +27,14 @@ func Measure(instance Instance) func() Usage {
 		}
 		return Usage{
 			CPU: max(0, now.CPU-before.CPU), Throttled: max(0, now.Throttled-before.Throttled),
-			Wall: time.Since(began), MemoryPeakBytes: now.MemoryPeakBytes,
+			Wall: time.Since(began), MemoryPeakBytes: now.MemoryPeakBytes, MemoryCacheBytes: now.MemoryCacheBytes,
 		}
 	}
 }
 
-func usageSoFar(group *cgroup.Group) Usage {
-	use := group.Usage()
-	return Usage{CPU: use.CPU, MemoryPeakBytes: use.MemoryPeakBytes, Throttled: group.Throttled()}
-}
-
 // Usage implements Meter.
 func (s *Sandbox) Usage() (u Usage) {
-	s.withGroup(func() { u = usageSoFar(s.group) })
+	s.withGroup(func() { u = s.gauge.usage(s.group.Usage(), 0) })
 	return u
 }
 
@@ -54,7 +45,7 @@ func (g *Guest) Usage() Usage {
 	if g.alive.Err() != nil {
 		return Usage{}
 	}
-	return usageSoFar(g.group)
+	return g.gauge.usage(g.group.Usage(), 0)
 }
 
 // Caveats implements Meter.

@@ -33,16 +33,17 @@ type Result struct {
 	NotEnforced []string
 	// Likely causes of a failure; all are false if the attempt succeeded.
 	PIDsReached   bool // a process or thread was refused at Limits.PIDs
-	TmpFull       bool // /tmp was full when the command ended
+	TmpFull       bool // /tmp was full, or nearly, at some time
 	ShmFull       bool // likewise /dev/shm
-	MemoryReached bool // a process was killed at Limits.MemoryBytes
+	MemoryReached bool // a process was killed at Limits.MemoryBytes, or it thrashed there
 }
 
 // Usage is what the attempt consumed, by the counters of its cgroups.
 type Usage struct {
-	CPU, Wall       time.Duration
-	MemoryPeakBytes int64
-	Throttled       time.Duration // spent waiting for the CPU quota, summed over all CPUs
+	CPU, Wall        time.Duration
+	MemoryPeakBytes  int64         // without the file cache
+	MemoryCacheBytes int64         // the peak of that cache
+	Throttled        time.Duration // spent waiting for the CPU quota, summed over all CPUs
 }
 
 // failed also covers a command that has exited with 0 after it was told to stop.

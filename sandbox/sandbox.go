@@ -27,6 +27,7 @@ type Sandbox struct {
 	files      io.WriteCloser // see Streams
 	stopTimers []func() bool
 	result     Result
+	gauge      *gauge
 
 	taskRead atomic.Bool  // see requestExec
 	discards atomic.Int32 // running calls of discard

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"syscall"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/agent"
 )
 
 // arm starts the clocks and the goroutines of a sandbox that runs.
@@ -34,6 +36,8 @@ func (s *Sandbox) arm(ctx context.Context) {
 		go func() { defer close(stopped); watchCPU(s.limits, s.group.CPU, s.Kill, stop) }()
 		s.stopTimers = append(s.stopTimers, func() bool { close(stop); <-stopped; return true })
 	}
+	s.gauge = startGauge(s.group, s.lookAtScratch)
+	s.stopTimers = append(s.stopTimers, s.gauge.stop)
 	s.mu.Lock()
 	s.armed = true
 	why := s.why
@@ -79,8 +83,11 @@ func (s *Sandbox) watch() {
 	use := s.group.Usage()
 	s.result = s.judge(last, err, why, use)
 	s.result.PIDsReached = (s.result.ExitCode != 0 || why != "") && s.group.PIDsReached()
-	s.result.TmpFull = last.TmpFull != 0 || s.tmpFull
-	s.result.ShmFull = last.ShmFull != 0 || s.shmFull
+	if s.result.failed() {
+		s.result.TmpFull = last.TmpFull != 0 || s.tmpFull
+		s.result.ShmFull = last.ShmFull != 0 || s.shmFull
+	}
+	s.gauge.explainThrashing(&s.result, s.limits.MemoryBytes)
 	s.result.NotEnforced = s.group.NotEnforced()
 	if s.limits.CPUTime > 0 {
 		if _, ok := s.group.CPU(); !ok {
@@ -93,13 +100,11 @@ func (s *Sandbox) watch() {
 	s.result.Message = join(s.result.Message, cut)
 	s.result.Message = join(s.result.Message, s.keep())
 	s.result.Weaker = s.rt.Weaker()
-	s.result.Usage = Usage{CPU: use.CPU, Wall: wall, MemoryPeakBytes: use.MemoryPeakBytes, Throttled: s.group.Throttled()}
+	s.result.Usage = s.gauge.usage(use, last.MaxRSS<<10)
+	s.result.Usage.Wall = wall
 	if last.Kind == reportExited { // what the machine's cgroups do not count
 		if use.CPU == 0 {
 			s.result.Usage.CPU = time.Duration(last.User+last.System) * time.Microsecond
-		}
-		if use.MemoryPeakBytes == 0 {
-			s.result.Usage.MemoryPeakBytes = last.MaxRSS << 10
 		}
 	}
 	close(s.done)
@@ -224,14 +229,23 @@ func (s *Sandbox) judge(last report, err error, why EndReason, use cgroup.Usage)
 	return res
 }
 
-// noteFull looks at /tmp and /dev/shm before a kill, which leaves the init no time to. It requires mu.
-func (s *Sandbox) noteFull() {
+// lookAtScratch is noteFull for the gauge. A program that runs out of space often removes its files before it exits.
+func (s *Sandbox) lookAtScratch() (leastFreeBytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.noteFull()
+}
+
+// noteFull looks at /tmp and /dev/shm, also before a kill, which leaves the init no time to.
+// It returns the least free space of those that have not been full yet. It requires mu.
+func (s *Sandbox) noteFull() (leastFreeBytes int64) {
+	leastFreeBytes = math.MaxInt64
 	if !s.armed || s.ended {
-		return
+		return leastFreeBytes
 	}
 	root, err := os.OpenFile(fmt.Sprintf("/proc/%d/root", pidOf(s.pidfd)), unix.O_PATH, 0)
 	if err != nil {
-		return
+		return leastFreeBytes
 	}
 	defer root.Close()
 	isFull := func(name string) bool {
@@ -241,12 +255,20 @@ func (s *Sandbox) noteFull() {
 		if err != nil {
 			return false
 		}
-		dir := os.NewFile(uintptr(fd), name)
-		defer dir.Close()
-		return full(dir)
+		defer unix.Close(fd)
+		var st unix.Statfs_t
+		if unix.Fstatfs(fd, &st) != nil || st.Blocks == 0 {
+			return false
+		}
+		if st.Bavail == 0 || st.Ffree == 0 || st.Type == unix.TMPFS_MAGIC && agent.NearlyFull(st.Bavail, st.Blocks) {
+			return true
+		}
+		leastFreeBytes = min(leastFreeBytes, int64(st.Bavail)*st.Bsize)
+		return false
 	}
 	s.tmpFull = s.tmpFull || isFull("tmp")
 	s.shmFull = s.shmFull || isFull("dev/shm")
+	return leastFreeBytes
 }
 
 // resolveCached is RESOLVE_CACHED of openat2(2).

@@ -34,6 +34,6 @@ func (m *Manager) LimitMemory(bytes int64) error {
 
 // MemoryBytes returns the sum of both figures of Group.Memory over all attempts.
 func (m *Manager) MemoryBytes() int64 {
-	resident, kernel := m.parent().held()
-	return resident + kernel
+	stat := m.parent().memoryStat()
+	return stat.ResidentBytes + stat.KernelBytes
 }

@@ -42,8 +42,10 @@ func (m *Machine) guardMemory() {
 		}
 		growth = max(before-free, growth/2)
 		growing := growth >= agent.GrowthBytes
+		room := free
 		if growing { // there is no time for a census
 			m.quiet.set(false)
+			room = min(free, m.lookAtShm()/2)
 		} else if time.Since(last.at) >= censusInterval {
 			next := takeCensus(allProcesses())
 			m.quiet.set(next.quietSince(last))
@@ -53,7 +55,7 @@ func (m *Machine) guardMemory() {
 			}
 		}
 		if growing || m.growthReporters.Load() == 0 {
-			time.Sleep(agent.LookPause(free))
+			time.Sleep(agent.LookPause(room))
 			continue
 		}
 		select {

@@ -2,6 +2,7 @@ package guest
 
 import (
 	"fmt"
+	"math"
 
 	"golang.org/x/sys/unix"
 
@@ -17,12 +18,20 @@ func (m *Machine) lookAtLimits() {
 		m.pidsReached.Store(true)
 		m.reportReached()
 	}
+	m.lookAtShm()
+}
+
+// lookAtShm returns how much more /dev/shm can take, if it is in use and has not been full yet.
+func (m *Machine) lookAtShm() (freeBytes int64) {
 	var shm unix.Statfs_t
-	err := unix.Statfs("/dev/shm", &shm)
-	if err == nil && shm.Blocks > 0 && shm.Bavail == 0 && !m.shmFull.Load() {
+	if m.shmFull.Load() || unix.Statfs("/dev/shm", &shm) != nil || shm.Bavail == shm.Blocks {
+		return math.MaxInt64
+	}
+	if agent.NearlyFull(shm.Bavail, shm.Blocks) {
 		m.shmFull.Store(true)
 		m.reportReached()
 	}
+	return int64(shm.Bavail) * shm.Bsize
 }
 
 // reportReached tells the node at once, because a sandbox that it kills sends no last report.
