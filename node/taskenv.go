@@ -36,8 +36,8 @@ func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
 }
 
 // runtimeLimitEnv tells language runtimes how to size their heaps and thread pools.
-// In a container they read that from the kernel's cgroup file system, which a sandbox
-// only imitates. Heaps get only part of the memory: stacks, code and /tmp share the limit.
+// Others read that from the cgroup. Go never reads the memory limit there, and Java would take a
+// quarter of it. Heaps get only part of the memory: stacks, code and /tmp share the limit.
 func runtimeLimitEnv(native bool, memoryBytes, cpuMillis int64) []string {
 	mib := cmp.Or(memoryBytes, sandbox.DefaultMemoryBytes) >> 20
 	cpus := (cmp.Or(cpuMillis, sandbox.DefaultCPUMillis) + 999) / 1000
@@ -49,9 +49,10 @@ func runtimeLimitEnv(native bool, memoryBytes, cpuMillis int64) []string {
 		fmt.Sprintf("JAVA_TOOL_OPTIONS=-XX:MaxRAM=%dm -XX:MaxRAMPercentage=60.0 -XX:ActiveProcessorCount=%d", mib, cpus),
 		nodeOptions,
 		fmt.Sprintf("GOMAXPROCS=%d", cpus),
+		fmt.Sprintf("GOMEMLIMIT=%dMiB", mib*4/5),
 		fmt.Sprintf("PYTHON_CPU_COUNT=%d", cpus),
 		fmt.Sprintf("OMP_NUM_THREADS=%d", cpus), // also read by nproc and OpenBLAS
-		// Otherwise the ranks of all tasks would crowd onto the host's first cores.
+		// Binding has no effect, and Open MPI could only fail at it.
 		"OMPI_MCA_hwloc_base_binding_policy=none",
 		// Open MPI 4 does not check whether a process may read another's memory.
 		"OMPI_MCA_btl_vader_single_copy_mechanism=none",
