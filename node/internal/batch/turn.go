@@ -72,6 +72,8 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 
 // endSandbox ends the sandbox of a command that did not succeed, and adds what it knows of the cause.
 func (t *turn) endSandbox(res sandbox.Result, interrupted bool) sandbox.Result {
+	killedForMemory := t.Load().MemoryKills > 0
+	failedByItself := res.Reason == sandbox.EndExit || res.Reason == sandbox.EndSignal
 	if !interrupted {
 		if res.Reason == sandbox.EndLost { // it is probably ending, and Stop would replace its reason
 			select {
@@ -90,6 +92,11 @@ func (t *turn) endSandbox(res sandbox.Result, interrupted bool) sandbox.Result {
 	case res.Reason == sandbox.EndLost && end.Reason != sandbox.EndCancelled && end.Reason != sandbox.EndExit:
 		end.Message = cmp.Or(end.Message, res.Message)
 		return end
+	case killedForMemory && failedByItself && end.MemoryReached: // as without a batch
+		res.Reason = sandbox.EndOutOfMemory
+	case killedForMemory && failedByItself: // the machine ran out of it
+		res.Reason = sandbox.EndLost
+		res.Message = end.Message
 	}
 	res.PIDsReached = end.PIDsReached
 	res.TmpFull = end.TmpFull
