@@ -173,7 +173,7 @@ func (r running) Wait() worker.Exit {
 	exit := exitOf(withLimitHints(res, r.attempt.Sandbox.Limits))
 	r.attempt.Finish(r.finishing, &exit)
 	// A failure has more pressing causes, unless the worker has stopped the command, as at its timeout.
-	speedMatters := exit.Reason == fsm.EndExit && exit.Code == 0 || exit.Reason == fsm.EndCancelled
+	speedMatters := exit.Reason == fsm.EndExit && exit.Code == 0 || exit.Reason == fsm.EndCancelled && !res.MemoryReached
 	if speedMatters && r.attempt.Spec.Workspace == "" {
 		exit.Message = attempt.NoteThrottling(exit.Message, res.Usage, r.attempt.Sandbox.Limits)
 	}

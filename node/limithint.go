@@ -23,10 +23,10 @@ func withLimitHints(res sandbox.Result, limits sandbox.Limits) sandbox.Result {
 		parts = append(parts, fmt.Sprintf("%s above %d MiB", raiseMemory, mib))
 	}
 	if res.TmpFull {
-		parts = append(parts, fmt.Sprintf("/tmp was full (%d MiB, at most half of the memory limit): %s", cmp.Or(limits.TmpBytes>>20, mib/2), raiseMemory))
+		parts = append(parts, fmt.Sprintf("/tmp was full or nearly full (%d MiB, at most half of the memory limit): %s", cmp.Or(limits.TmpBytes>>20, mib/2), raiseMemory))
 	}
 	if shmMiB := cmp.Or(limits.TmpBytes>>20, mib/2); res.ShmFull {
-		parts = append(parts, fmt.Sprintf("/dev/shm was full (%d MiB, at most half of the memory limit): %s", shmMiB, raiseMemory))
+		parts = append(parts, fmt.Sprintf("/dev/shm was full or nearly full (%d MiB, at most half of the memory limit): %s", shmMiB, raiseMemory))
 	} else if !res.TmpFull && (res.Signal == "SIGBUS" || res.ExitCode == shellCodeOfSIGBUS) {
 		// A library may have removed its segment before the sandbox looked.
 		parts = append(parts, fmt.Sprintf("SIGBUS often means that /dev/shm was full (%d MiB, at most half of the memory limit): %s", shmMiB, raiseMemory))

@@ -77,8 +77,8 @@ func TestFailuresNameTheLimit(t *testing.T) {
 		// These would get the cgroups of the tasks above, if those were reused.
 		{name: "no limit", script: "exit 1", fails: true},
 		{name: "no limit again", script: "exit 1", fails: true},
-		{name: "tmp", memoryMiB: 32, script: "head -c 20M /dev/zero > /var/tmp/x", fails: true, message: "/tmp was full (16 MiB"},
-		{name: "shm", memoryMiB: 32, script: "head -c 20M /dev/zero > /dev/shm/x", fails: true, message: "/dev/shm was full (16 MiB"},
+		{name: "tmp", memoryMiB: 32, script: "head -c 20M /dev/zero > /var/tmp/x", fails: true, message: "/tmp was full or nearly full (16 MiB"},
+		{name: "shm", memoryMiB: 32, script: "head -c 20M /dev/zero > /dev/shm/x", fails: true, message: "/dev/shm was full or nearly full (16 MiB"},
 		{name: "bus error", memoryMiB: 32, script: "kill -BUS $$", fails: true, message: "SIGBUS often means that /dev/shm was full (16 MiB"},
 		{name: "memory", memoryMiB: 16, script: "dd if=/dev/zero of=/dev/null bs=64M count=1", fails: true, message: "raise --memory"},
 	})

@@ -68,6 +68,9 @@ func likelyLimit(t *client.Task) string {
 		return "its heap was full; the default heap size follows the memory limit: raise --memory"
 	case strings.Contains(tail, "ignoring go.mod in system temp root"):
 		return "Go ignores a go.mod directly in /tmp: work in a subdirectory, or add --input . to start in /work"
+	case strings.Contains(tail, "insufficient shared memory"), strings.Contains(tail, "out of shared memory"),
+		strings.Contains(tail, "no space left on device") && (strings.Contains(tail, "/torch_") || strings.Contains(tail, "shm")):
+		return "/dev/shm may have been full; it holds half of the memory limit: raise --memory"
 	case strings.Contains(tail, "no space left on device") && t.Spec != nil && len(t.Spec.Inputs) > 0:
 		return "changing a large input copies all of it into /work: raise --disk; if /tmp was full instead, raise --memory"
 	case strings.Contains(tail, "no space left on device"):

@@ -1,6 +1,7 @@
 package taskio
 
 import (
+	"strings"
 	"testing"
 
 	"holdfast/client"
@@ -21,5 +22,12 @@ func TestLikelyLimit(t *testing.T) {
 		if (got != "") != c.hint {
 			t.Errorf("%+v: %q", c, got)
 		}
+	}
+}
+
+func TestFullSharedMemoryIsNotBlamedOnTmp(t *testing.T) {
+	result := &client.TaskResult{Tail: "RuntimeError: unable to write to file </torch_7_1_0>: No space left on device (28)"}
+	if got := likelyLimit(&client.Task{State: "failed", Result: result}); !strings.HasPrefix(got, "/dev/shm") {
+		t.Errorf("the hint is %q", got)
 	}
 }
