@@ -174,7 +174,7 @@ func (t *Task) Terminal() bool {
 
 // TaskResult is how an attempt ended.
 type TaskResult struct {
-	Reason      string `json:"reason" enum:"exit,signal,timeout,out_of_memory,cancelled,lost,queue_timeout,start_failed,shutdown,cpu_time,output_limit,disk_limit"`
+	Reason      string `json:"reason" enum:"exit,signal,timeout,out_of_memory,cancelled,lost,queue_timeout,start_failed,shutdown,cpu_time,output_limit,disk_limit,postponed"`
 	ExitCode    *int   `json:"exit_code,omitempty" doc:"When the command exited by itself"`
 	Signal      string `json:"signal,omitempty" doc:"When a signal ended it, as in SIGSEGV"`
 	Message     string `json:"message,omitempty"`

@@ -101,7 +101,8 @@ func (s *State) NodesToAvoid(id TaskID, now int64) []NodeID {
 		return s.m.nodesThatFailedToRestore(t, now) // otherwise a workspace follows its files
 	}
 	var failedOn []NodeID
-	if t.failures > 0 && t.result != nil && t.result.Reason != EndLost && t.result.Reason != EndShutdown {
+	failed := t.failures > 0 && t.result != nil && t.result.Reason != EndLost && t.result.Reason != EndShutdown
+	if failed || t.result != nil && t.result.Reason == EndPostponed {
 		failedOn = []NodeID{t.last}
 	}
 	for _, avoid := range [][]NodeID{append(s.m.failingNodes(t, now), failedOn...), failedOn} {

@@ -12,7 +12,14 @@ type Image struct {
 	// Remembered says that the registry failed at submission, and Digest is from its last good response.
 	// It is set only from feature level 5 on.
 	Remembered bool `cbor:"7,keyasint,omitempty"`
+
+	// Helper says that the credentials come from the servers' credential helper for Registry.
+	// It is set only from CredentialHelperLevel on.
+	Helper bool `cbor:"71,keyasint,omitempty"`
 }
+
+// CredentialHelperLevel is the feature level of Image.Helper, and of the policy's action login.
+const CredentialHelperLevel = 8
 
 // ImportedRegistry is what the policy calls the source of imported images.
 const ImportedRegistry = "imported"

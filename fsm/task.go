@@ -37,6 +37,7 @@ const (
 	EndCPUTime                // the limit of CPU time
 	EndOutputLimit            // more output than its limit, where the spec says that this ends it
 	EndDiskLimit              // it failed with its scratch folder full
+	EndPostponed              // see PostponeAttempt; it ends no task, and no worker reports it
 
 	lastReason = EndDiskLimit
 )

@@ -33,6 +33,13 @@ func ShowTask(v *fsm.TaskView, withSpec bool) (*client.Task, error) {
 	return t, nil
 }
 
+func expiredWaitingFor(v *fsm.TaskView) string {
+	if v.State != fsm.Expired {
+		return ""
+	}
+	return v.Postponed()
+}
+
 // ResultOf is the end of the latest attempt, or of a task that ended without
 // one. While an attempt runs, the end of the one before is not its result.
 func ResultOf(v *fsm.TaskView) *client.TaskResult {
@@ -41,7 +48,7 @@ func ResultOf(v *fsm.TaskView) *client.TaskResult {
 	case v.State == fsm.Running:
 		return nil
 	case v.State.Terminal() && (r == nil || r.Reason != v.EndReason):
-		return &client.TaskResult{Reason: display.Name(display.ReasonNames, v.EndReason)}
+		return &client.TaskResult{Reason: display.Name(display.ReasonNames, v.EndReason), Message: expiredWaitingFor(v)}
 	case r == nil:
 		return nil
 	}

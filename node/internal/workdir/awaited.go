@@ -33,9 +33,12 @@ func Postpone(h *feature.Host, plan []fsm.Assignment) (p fsm.PostponeTasks) {
 	return p
 }
 
-// Waits says which volume or content a queued task waits for, or returns "".
+// Waits says which volume, content or outside service a queued task waits for, or returns "".
 func Waits(h *feature.Host, task *fsm.TaskView) string {
 	if why := h.State.AwaitedVolume(task.ID); why != "" {
+		return why
+	}
+	if why := task.Postponed(); why != "" && task.RetryAt != 0 {
 		return why
 	}
 	if fsm.AwaitedChunks.Len(h.State) == 0 {

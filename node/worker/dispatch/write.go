@@ -124,10 +124,11 @@ func (s *session) current(view *fsm.TaskView, c fsm.Change) bool {
 }
 
 // revocation names a superseded attempt. Only a cancelled task is in no hurry:
-// of any other another attempt may follow.
+// of any other another attempt may follow. A postponed attempt has no command to kill.
 func (s *session) revocation(key protocol.Key) protocol.Revocation {
 	view, ok := s.hub.cfg.State.Task(key.Task)
-	return protocol.Revocation{Key: key, Grace: ok && view.State == fsm.Cancelled}
+	postponed := ok && view.Attempt == key.Attempt && view.Postponed() != ""
+	return protocol.Revocation{Key: key, Grace: postponed || ok && view.State == fsm.Cancelled}
 }
 
 // broken ends a session whose stream no longer takes anything.

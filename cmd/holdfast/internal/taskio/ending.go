@@ -66,7 +66,7 @@ func Ending(t *client.Task) string {
 	r := t.Result
 	s := map[string]string{
 		"timeout": "run timeout", "queue_timeout": "queue timeout", "out_of_memory": "out of memory", "lost": "its worker was lost",
-		"start_failed": "could not be started", "shutdown": "its worker was stopped", "cancelled": "cancelled",
+		"start_failed": "could not be started", "shutdown": "its worker was stopped", "cancelled": "cancelled", "postponed": "postponed",
 		"cpu_time": "out of CPU time", "output_limit": "too much output", "disk_limit": "its scratch directory was full",
 	}[r.Reason]
 	switch {

@@ -150,7 +150,7 @@ func tellWhyItWaits(ctx context.Context, a *cli.App, cl *client.Client, id strin
 				continue
 			}
 			// The reason to be queued is said once, and progress whenever it changes.
-			if t.Waiting != "" && t.Waiting != said && (said == "" || t.State != "queued") {
+			if t.Waiting != "" && t.Waiting != said && (said == "" || t.State != "queued" || isPostponed(t)) {
 				said = t.Waiting
 				a.Note("task %s waits: %s", id, cli.Clean(said))
 			}
@@ -169,7 +169,7 @@ func movesFiles(spec *client.TaskSpec) bool {
 	if spec == nil {
 		return false
 	}
-	return spec.Image != "" || spec.StdinBlob != "" || len(spec.Inputs)+len(spec.Outputs)+len(spec.Volumes) > 0
+	return spec.Image != "" || spec.StdinBlob != "" || len(spec.Inputs)+len(spec.Outputs)+len(spec.Volumes)+len(spec.Mounts) > 0
 }
 
 // maxFollowed bounds how many attempts are followed: the API's retry limit.
@@ -183,7 +183,7 @@ var errUnread = errors.New("nobody reads it")
 // "| head", the task is cancelled: the same command in a shell would end, too.
 func follow(ctx context.Context, a *cli.App, cl *client.Client, id string, attempt int) (t *client.Task, missed, err error) {
 	var closed atomic.Bool
-	for ; attempt <= maxFollowed; attempt++ {
+	for limit := maxFollowed; attempt <= limit; attempt++ {
 		var wg sync.WaitGroup
 		errs := make([]error, 2)
 		for i, s := range []struct {
@@ -222,6 +222,9 @@ func follow(ctx context.Context, a *cli.App, cl *client.Client, id string, attem
 			return t, errUnread, nil
 		case last:
 			return t, err, nil
+		case wasPostponed(t, attempt): // it had no output, and tellWhyItWaits gives the reason
+			limit++
+			continue
 		case err != nil:
 			a.Warn("output of attempt %d is incomplete: %v", attempt, err)
 		}
@@ -229,6 +232,16 @@ func follow(ctx context.Context, a *cli.App, cl *client.Client, id string, attem
 	}
 	t, err = cl.Wait(ctx, id)
 	return t, nil, err
+}
+
+func isPostponed(t *client.Task) bool { return t.Result != nil && t.Result.Reason == "postponed" }
+
+// wasPostponed is for an attempt that was not the task's last.
+func wasPostponed(t *client.Task, attempt int) bool {
+	if t.Attempt == attempt {
+		return isPostponed(t)
+	}
+	return t.Lost+t.Failures == 0
 }
 
 // endOfAttempt says why another one follows.

@@ -34,7 +34,7 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 			out.Steps[i].Reason = "its further tasks wait for space in the storage quota"
 		}
 		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
-			awaited := m.volumeOfStep(c, &j, i)
+			awaited := cmp.Or(m.volumeOfStep(c, &j, i), m.postponementOfStep(c, &j, i))
 			out.Steps[i].Reason = cmp.Or(awaited, m.Specs.WhyQueued(&j.Plan.Steps[i].Template().Shape))
 		}
 	}
@@ -55,11 +55,24 @@ func (m *Manager) volumeOfStep(c *pipeline.Caller, j *fsm.Job, step int) string 
 	return m.Host.State.AwaitedVolume(m.firstUnfinished(j, step))
 }
 
+// postponementOfStep says why a step's first unfinished task was postponed, or is "".
+func (m *Manager) postponementOfStep(c *pipeline.Caller, j *fsm.Job, step int) string {
+	spec := j.Plan.Steps[step].Template()
+	if spec.Image == nil && len(spec.Mounts) == 0 || !jobs.SeesTasks(m.Host, c, j) {
+		return ""
+	}
+	task, found := m.Host.State.Task(m.firstUnfinished(j, step))
+	if !found || task.RetryAt == 0 {
+		return ""
+	}
+	return task.Postponed()
+}
+
 // briefTask is the age below which a transfer is not worth a mention. In a large array, one is always under way.
 const briefTask = 3 * time.Second
 
 func movesFiles(spec *fsm.Spec) bool {
-	return spec.Image != nil || len(spec.Inputs)+len(spec.Outputs)+len(spec.Shape.Volumes) > 0
+	return spec.Image != nil || len(spec.Inputs)+len(spec.Outputs)+len(spec.Shape.Volumes)+len(spec.Mounts) > 0
 }
 
 // transferOfStep describes the transfer or pull that a step's first unfinished task waits for, or is "".
