@@ -15,6 +15,7 @@ import (
 	"holdfast/client/textfile"
 	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/node/internal/images"
 	"holdfast/node/policy"
 	"holdfast/sandbox"
 )
@@ -81,6 +82,8 @@ type Config struct {
 	Cgroup string `yaml:"cgroup"`
 	// Sandbox is how this node runs attempts.
 	Sandbox SandboxConfig `yaml:"sandbox"`
+	// CredentialHelpers names Docker's credential helper for each registry that has one. Only servers run them.
+	CredentialHelpers map[string]string `yaml:"credential_helpers"`
 	// TLS sets the certificates that clients see.
 	TLS TLSConfig `yaml:"tls"`
 	// UnsealFile holds the secret or the recovery key of a sealed data directory.
@@ -398,6 +401,9 @@ func (c *Config) Validate() error {
 	}
 	if r := c.Sandbox.Root; r != "" && !filepath.IsAbs(r) {
 		bad("sandbox.root", "%q is not an absolute path", r)
+	}
+	if err := images.CheckHelpers(c.CredentialHelpers); err != nil {
+		bad("credential_helpers", "%v", err)
 	}
 	if _, err := policy.NewHost(c.Sandbox.Paths); err != nil {
 		bad("sandbox.paths", "%v", err)

@@ -68,6 +68,9 @@ type Host struct {
 	// Outbound must make every connection whose destination a non-admin can choose.
 	Outbound *outbound.Dialer
 
+	// CredentialHelpers are the names of Docker's credential helpers, by registry.
+	CredentialHelpers map[string]string
+
 	// Disk must be asked before writing much under DataDir.
 	Disk *diskspace.Budget
 

@@ -34,6 +34,10 @@ type pullPlan struct {
 	Access     access         `cbor:"3,keyasint"`
 	Bundle     blobs.Manifest `cbor:"4,keyasint"`
 	Variants   []variant      `cbor:"5,keyasint"` // of Bundle
+
+	Documents   map[string][]byte `cbor:"71,keyasint,omitempty"` // see documentsOf
+	MayPostpone bool              `cbor:"72,keyasint,omitempty"` // the cluster's feature level allows it
+	NoLogin     string            `cbor:"73,keyasint,omitempty"` // why a credential helper gave no Access
 }
 
 var planPull = attempt.DefineMethod("images.plan", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (pullPlan, error) {
@@ -48,8 +52,15 @@ func (s *Service) plan(ctx context.Context, owner string, spec *fsm.Spec) (plan 
 	case image == nil:
 		err = rpc.Errorf(rpc.CodeForbidden, "the task has no image")
 	case image.Blob == "":
-		if plan.Access, err = s.accessTo(namespace, image); err == nil {
+		plan.MayPostpone = h.State.RequireLevel(fsm.PostponeLevel, "").Code == fsm.OK
+		plan.Access, err = s.accessTo(namespace, image)
+		if failed, ok := errors.AsType[*helperError](err); ok {
+			plan.NoLogin = failed.text
+			return plan, nil
+		}
+		if err == nil {
 			s.recordSecretUse(owner, namespace, image)
+			plan.Documents = s.documentsOf(ctx, namespace, image, plan.Access)
 		}
 	default:
 		if plan.Variants, err = s.readBundle(ctx, namespace, image.Blob); err == nil {
@@ -77,6 +88,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	}
 	s := Feature.Of(a.Host)
 	e, err := s.acquire(ctx, s.pullFor(a))
+	if outage, ok := errors.AsType[*outageError](err); ok {
+		return a.Postpone(ctx, fmt.Errorf("image %s: %w", image.Name, outage))
+	}
 	if err == nil {
 		a.Defer(func() { s.cache.release(e) })
 		err = s.checkShare(ctx, a, e)

@@ -20,9 +20,16 @@ type access struct {
 	Auth   authn.AuthConfig `cbor:"2,keyasint"`
 }
 
+func hasCredentials(image *fsm.Image) bool { return image.Secret != "" || image.Helper }
+
 func (s *Service) accessTo(namespace string, image *fsm.Image) (access, error) {
 	view := s.host.State.View()
 	a := access{Mirror: mirrors.Get(view)[image.Registry]}
+	if image.Helper {
+		var err error
+		a.Auth, err = s.credentialsFromHelper(image.Registry)
+		return a, err
+	}
 	if image.Secret == "" {
 		return a, nil
 	}

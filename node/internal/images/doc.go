@@ -11,6 +11,8 @@
 //   - Every cache key includes the namespace, and an image's also its source. An image
 //     shares a layer only if it has the content. So knowing a digest gives no access.
 //   - A registry's last good response is used only while it fails, and never after a denial.
+//   - A node sends no request before a registry's Retry-After has passed. A task whose registry
+//     fails, or refuses its credentials, is postponed (outage.go).
 //   - A cached image is complete and durable, and is not evicted while in use.
 //   - A layer is not evicted before all that lies on it.
 //

@@ -40,6 +40,7 @@ type downloads struct {
 type download struct {
 	key, digest string
 	maxBytes    int64
+	document    bool // a manifest or configuration
 	// open returns the content from offset on, or from 0 if the registry cannot resume.
 	open     func(offset int64) (r io.ReadCloser, from int64, err error)
 	progress func(bytes int64) // may be nil

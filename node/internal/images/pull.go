@@ -18,7 +18,8 @@ import (
 
 const (
 	firstRetryPause, lastRetryPause = 250 * time.Millisecond, 30 * time.Second
-	// defaultOutageTimeout is how long a pull keeps trying without getting any further.
+	// defaultOutageTimeout is how long a pull keeps trying without getting any further, in a
+	// cluster that cannot postpone its task yet.
 	defaultOutageTimeout = 10 * time.Minute
 )
 
@@ -26,10 +27,15 @@ const (
 // hundred times, and blame the node.
 var errPullStalled = errors.New("the pull made no progress")
 
-// fetch downloads a registry's image for this node's architecture, and outlasts
-// failures of the registry. It returns the layers by digest, for the caller to close.
+// fetch downloads a registry's image for this node's architecture, and outlasts brief
+// failures of the registry. After others it returns an *outageError, if the plan allows
+// that. It returns the layers by digest, for the caller to close.
 func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image, plan pullPlan, report func(pullState)) (v variant, layers map[string]*os.File, err error) {
+	if plan.NoLogin != "" {
+		return v, nil, s.beginOutage(namespace, image, newOutage(plan.NoLogin, 0, 0))
+	}
 	defer s.downloads.trim(plan.CacheBytes)
+	patience := s.patienceFor(namespace, image)
 	layers = map[string]*os.File{}
 	var complete, furthest int64 // bytes
 	advanced := time.Now()
@@ -39,10 +45,15 @@ func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image,
 		if complete+bytes > furthest {
 			furthest = complete + bytes
 			advanced = time.Now()
+			patience = briefOutage
 			pauses.Reset()
 		}
 	}
 	try := func(r *registry) error {
+		r.elsewhere = func(_, digest string) []byte { return plan.Documents[digest] }
+		r.onSlow = func() {
+			s.host.Outcomes.Report(Pulling, image.Name, fmt.Errorf("%s takes more than %s to respond", r.host, slowResponse))
+		}
 		variants, err := describe(r, image.Digest, []string{runtime.GOARCH})
 		if err != nil {
 			return err
@@ -65,14 +76,23 @@ func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image,
 	for {
 		err = s.withRegistry(ctx, namespace, image, plan.Access, try)
 		errno, _ := errors.AsType[syscall.Errno](err)
-		if err == nil || final(err) || slices.Contains(nodeFaults, errno) {
+		if err == nil {
+			s.host.Outcomes.Report(Pulling, image.Name, nil)
+		}
+		if err == nil || ctx.Err() != nil || slices.Contains(nodeFaults, errno) {
+			return v, layers, err
+		}
+		if outage := outageOf(image, err, time.Since(advanced), patience); outage != nil && plan.MayPostpone {
+			return v, layers, s.beginOutage(namespace, image, outage)
+		}
+		if final(err) {
 			return v, layers, err
 		}
 		if time.Since(advanced) > s.outageTimeout {
 			return v, layers, fmt.Errorf("%w for %s: %w; try again once the registry works, or use 'holdfast image import'", errPullStalled, s.outageTimeout, err)
 		}
 		report(pullState{bytes: furthest, err: err})
-		pause := pauses.Duration()
+		pause := max(pauses.Duration(), min(askedWait(err), lastRetryPause))
 		s.host.Log.Warn("an image pull failed and will be resumed", "name", image.Name, "error", err, "pause", pause)
 		select {
 		case <-ctx.Done():

@@ -132,6 +132,9 @@ func (s *Service) acquire(ctx context.Context, r pullRequest) (*entry, error) {
 
 // pullInTurn fills a cache entry. It needs its caller only until it has a turn and a plan.
 func (s *Service) pullInTurn(caller context.Context, r pullRequest, e *entry) error {
+	if err := s.ongoingOutage(namespaceOf(r.spec), r.spec.Image); err != nil {
+		return err
+	}
 	release, err := s.pulls.turns.Take(caller, share.Claim{Namespace: namespaceOf(r.spec)}, math.MaxInt64)
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ func TestPullWaitsForItsTurn(t *testing.T) {
 		if _, err := s.pulls.turns.TryTake(share.Claim{Namespace: "team"}); err != nil {
 			t.Fatal(err)
 		}
-		spec := &fsm.Spec{Shape: fsm.Shape{Namespace: "team"}}
+		spec := &fsm.Spec{Shape: fsm.Shape{Namespace: "team"}, Image: &fsm.Image{}}
 		err := s.pullInTurn(t.Context(), pullRequest{spec: spec}, nil)
 		if full, ok := errors.AsType[*share.FullError](err); !ok || full.Held != 1 || final(err) {
 			t.Errorf("a pull beyond the namespace's share: %v", err)

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,12 +40,19 @@ type registry struct {
 	downloads *downloads
 
 	namespace, host string // as in the image's name
+
+	account   string // whom the registry's limits apply to
+	throttles *recent[*throttledError]
+	// elsewhere returns a document that the cluster has already, or nil.
+	elsewhere func(key, digest string) []byte
+	onSlow    func() // may be nil; see slowResponse
 }
 
 // withRegistry calls f with an image's repository, and explains its error.
 func (s *Service) withRegistry(ctx context.Context, namespace string, image *fsm.Image, a access, f func(*registry) error) error {
 	host, repository, _ := split(image.Name)
-	r := &registry{ctx: ctx, downloads: s.downloads, namespace: namespace, host: host}
+	r := &registry{ctx: ctx, downloads: s.downloads, namespace: namespace, host: host, throttles: &s.throttles}
+	r.elsewhere = func(key, digest string) []byte { return s.askServers(ctx, key, digest) }
 	mirror, err := url.Parse(a.Mirror)
 	if err != nil {
 		return err
@@ -69,11 +76,13 @@ func (s *Service) withRegistry(ctx context.Context, namespace string, image *fsm
 		return err
 	}
 	auth := authn.Anonymous
-	if image.Secret != "" {
+	r.account = host
+	if hasCredentials(image) {
 		auth = authn.FromConfig(a.Auth)
+		r.account = keyOf(host, namespace, image.Secret)
 	}
 	r.repo = endpoint.Repo(strings.Trim(mirror.Path, "/"), repository)
-	r.client = sync.OnceValues(func() (*http.Client, error) {
+	r.client = untilSuccess(func() (*http.Client, error) {
 		retrying := transport.NewRetry(t, transport.WithRetryStatusCodes(
 			http.StatusRequestTimeout, http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout))
 		authorized, err := transport.NewWithContext(ctx, endpoint, auth, transport.NewUserAgent(retrying, "holdfast"), []string{r.repo.Scope(transport.PullScope)})
@@ -81,6 +90,21 @@ func (s *Service) withRegistry(ctx context.Context, namespace string, image *fsm
 		return &http.Client{Transport: authorized, CheckRedirect: func(*http.Request, []*http.Request) error { return nil }}, err
 	})
 	return explain(host, f(r))
+}
+
+// untilSuccess returns a function that calls connect until that has succeeded once.
+func untilSuccess(connect func() (*http.Client, error)) func() (*http.Client, error) {
+	var connected *http.Client
+	return func() (*http.Client, error) {
+		if connected != nil {
+			return connected, nil
+		}
+		client, err := connect()
+		if err == nil {
+			connected = client
+		}
+		return client, err
+	}
 }
 
 // explain leaves out the body of a response, which is the registry's own text.
@@ -91,6 +115,13 @@ func explain(host string, err error) error {
 	if failed, ok := errors.AsType[*net.OpError](err); ok { // the library would list every scheme that it tried
 		return fmt.Errorf("cannot reach %s: %w", host, failed)
 	}
+	if throttled, ok := errors.AsType[*throttledError](err); ok {
+		advice := ""
+		if throttled.status == http.StatusTooManyRequests {
+			advice = " (for a higher limit, pass credentials with --image-secret, or have an admin set images.mirrors)"
+		}
+		return fmt.Errorf("%s responded with %w%s", host, throttled, advice)
+	}
 	refusal, ok := errors.AsType[*transport.Error](err)
 	if !ok {
 		return err
@@ -99,7 +130,7 @@ func explain(host string, err error) error {
 	case http.StatusNotFound:
 		return invalid("not found at %s: check the name and tag, or use 'holdfast image import'", host)
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return invalid("%s denied access: check the name, and pass valid credentials with --image-secret (image_secret)", host)
+		return &deniedError{host, invalid("%s denied access: check the name, and pass valid credentials with --image-secret (image_secret)", host)}
 	}
 	return fmt.Errorf("%s responded with %d %s", host, refusal.StatusCode, http.StatusText(refusal.StatusCode))
 }
@@ -110,6 +141,13 @@ var manifestTypes = strings.Join([]string{
 
 // request asks for a manifest or a blob, from an offset.
 func (r *registry) request(method, kind, reference string, offset int64) (*http.Response, error) {
+	return r.honourThrottle(method+" "+kind, func() (*http.Response, error) { return r.send(method, kind, reference, offset) })
+}
+
+func (r *registry) send(method, kind, reference string, offset int64) (*http.Response, error) {
+	if r.onSlow != nil {
+		defer time.AfterFunc(slowResponse, r.onSlow).Stop()
+	}
 	client, err := r.client()
 	if err != nil {
 		return nil, err
@@ -156,7 +194,7 @@ func (r *registry) digestOf(reference string) (string, error) {
 		} else if digest := resp.Header.Get("Docker-Content-Digest"); validDigest(digest) {
 			return digest, nil
 		}
-	} else if status := statusOf(err); status == 0 || status == http.StatusTooManyRequests || status == http.StatusUnauthorized || status == http.StatusForbidden {
+	} else if status := statusOf(err); status == 0 || status == http.StatusUnauthorized || status == http.StatusForbidden {
 		return "", err
 	}
 	return readJSON(func(string) (io.ReadCloser, error) {
@@ -173,6 +211,11 @@ func (r *registry) download(kind string, want download) (*os.File, error) {
 		return nil, invalid("%.100q is not a SHA-256 digest", want.digest)
 	}
 	want.open = func(offset int64) (io.ReadCloser, int64, error) {
+		if want.document {
+			if content := r.elsewhere(want.key, want.digest); content != nil {
+				return io.NopCloser(bytes.NewReader(content)), 0, nil
+			}
+		}
 		resp, err := r.request(http.MethodGet, kind, want.digest, offset)
 		if statusOf(err) == http.StatusRequestedRangeNotSatisfiable {
 			resp, err = r.request(http.MethodGet, kind, want.digest, 0)
@@ -189,7 +232,7 @@ func (r *registry) download(kind string, want download) (*os.File, error) {
 }
 
 func (r *registry) document(kind, digest string) (io.ReadCloser, error) {
-	return r.download(kind, download{key: keyOf(r.namespace, r.host, r.repo.RepositoryStr(), digest), digest: digest, maxBytes: maxDocumentBytes})
+	return r.download(kind, download{key: keyOf(r.namespace, r.host, r.repo.RepositoryStr(), digest), digest: digest, maxBytes: maxDocumentBytes, document: true})
 }
 
 func (r *registry) manifest(digest string) (io.ReadCloser, error) {
@@ -283,6 +326,11 @@ func (g *guard) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		cancel(err)
 		return nil, err
+	}
+	if throttled := throttleOf(resp); throttled != nil { // the library would drop the header, or try again too early
+		resp.Body.Close()
+		cancel(nil)
+		return nil, throttled
 	}
 	g.aliasTokenServer(resp.Header)
 	resp.Body = stallReader{resp.Body, cancel}

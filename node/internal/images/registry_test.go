@@ -3,7 +3,6 @@ package images
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -31,9 +30,8 @@ type testRegistry struct {
 	content map[string][]byte // by digest or tag
 
 	status, manifestGets, blobBytes, breakAfter atomic.Int64
+	retryAfter, refused                         atomic.Int64
 }
-
-func digestOfBytes(data []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(data)) }
 
 func (r *testRegistry) add(data string) string {
 	r.content[digestOfBytes([]byte(data))] = []byte(data)
@@ -82,6 +80,10 @@ func startRegistry(t *testing.T) (*testRegistry, *Service) {
 			w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="%s/token"`, storage.URL))
 			w.WriteHeader(http.StatusUnauthorized)
 		case r.status.Load() != 0:
+			if seconds := r.retryAfter.Load(); seconds > 0 {
+				w.Header().Set("Retry-After", fmt.Sprint(seconds))
+			}
+			r.refused.Add(1)
 			w.WriteHeader(int(r.status.Load()))
 		case strings.Contains(req.URL.Path, "/blobs/"):
 			http.Redirect(w, req, storage.URL+"/"+reference, http.StatusTemporaryRedirect)
@@ -142,7 +144,7 @@ func TestStalledPullFailsTheAttempt(t *testing.T) {
 	_, _, err := s.fetch(t.Context(), "a", image, pullPlan{CacheBytes: 1 << 30, MaxBytes: 1 << 30, Access: access{Mirror: r.url}}, func(pullState) {})
 	for _, workspace := range []bool{false, true} {
 		failed, ok := errors.AsType[*worker.SpecError](startError(&fsm.Spec{Image: image, Durable: workspace}, err))
-		if ok == workspace || ok && !strings.Contains(failed.Error(), "429 Too Many Requests; try again") {
+		if ok == workspace || ok && !strings.Contains(failed.Error(), "429 Too Many Requests") {
 			t.Errorf("workspace %v: fails %v with %v", workspace, ok, err)
 		}
 	}

@@ -111,6 +111,9 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	// it must not be derived from a password.
 	secret, _ := fsm.Secrets.Get(s.host.State, fsm.SecretKey(namespace, image.Secret))
 	scope := keyOf(namespace, registryName, repository, access.Mirror, image.Secret, fmt.Sprint(secret.Current().Version, secret.Current().CreatedAt))
+	if image.Helper {
+		scope = keyOf(scope, "helper")
+	}
 	ask := func(reference string) (resolution, error) {
 		s.recordSecretUse(principal, namespace, image)
 		return s.checkAccess(ctx, scope, reference, func(ctx context.Context, f func(*registry) error) error {
@@ -203,6 +206,8 @@ func validDigest(digest string) bool {
 	hex, isSHA256 := strings.CutPrefix(digest, "sha256:")
 	return isSHA256 && fsm.ValidDigest(hex)
 }
+
+func digestOfBytes(data []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(data)) }
 
 func keyOf(parts ...any) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -31,6 +32,9 @@ type Service struct {
 	unpacks   prometheus.Counter
 	tags      memo[resolution]
 	contents  memo[Summary]
+	logins    memo[authn.AuthConfig] // from credential helpers, by registry
+	throttles recent[*throttledError]
+	outages   recent[*outageError]
 	synced    atomic.Pointer[time.Time] // the last read barrier
 
 	lastCacheBytes atomic.Int64 // the setting images.cache, as a server last told it
@@ -64,6 +68,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s.servePrefetches()
 	if !h.WorkerOnly() {
 		s.startWarmer()
+		h.RPC.Handle(methodDocument, s.serveDocument)
 	}
 	h.RPC.Handle(methodProgress, s.serveProgress)
 	return s, nil
@@ -99,10 +104,17 @@ func sizeSetting(name, description, fallback string) func(fsm.Reader) int64 {
 	}
 }
 
+func checkRegistryName(registry string) error {
+	if image, err := Parse(registry + "/any"); err != nil || registryOf(image) != registry {
+		return fmt.Errorf("%.100q is not a registry name such as docker.io or registry.example.com:5000", registry)
+	}
+	return nil
+}
+
 func checkMirrors(all map[string]string) error {
 	for registry, mirror := range all {
-		if image, err := Parse(registry + "/any"); err != nil || registryOf(image) != registry {
-			return fmt.Errorf("%.100q is not a registry name such as docker.io or registry.example.com:5000", registry)
+		if err := checkRegistryName(registry); err != nil {
+			return err
 		}
 		u, err := url.Parse(mirror)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(mirror, "@?#") {

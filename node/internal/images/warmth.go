@@ -50,7 +50,7 @@ type wantedImage struct {
 // mayGoTo reports whether a node may be told how to fetch the image. Its credentials reach a
 // worker-only node only with a task.
 func (w *wantedImage) mayGoTo(n fsm.NodeView, workerOnly bool) bool {
-	secret := workerOnly && w.spec.Image.Secret != ""
+	secret := workerOnly && hasCredentials(w.spec.Image)
 	return !secret && w.shape.Fits(n.Labels, n.Abilities)
 }
 
