@@ -22,9 +22,11 @@ permit (principal in Role::"submitter", action == Action::"use", resource);
 permit (principal in Role::"admin", action in [Action::"read", Action::"write"], resource);
 `
 
-// builtIn adds the rules of feature level 2 to BuiltIn, whose value is released.
+// builtIn adds the rules of later feature levels to BuiltIn, whose value is released.
 const builtIn = BuiltIn + `// Network destinations: only admins, until other rules say more.
 permit (principal in Role::"admin", action == Action::"connect", resource);
+// The servers' credential helpers for registries: likewise.
+permit (principal in Role::"admin", action == Action::"login", resource);
 `
 
 // Grants decides what a spec may ask for beyond the empty sandbox.

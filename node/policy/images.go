@@ -13,6 +13,9 @@ import (
 
 const typeRegistry cedar.EntityType = "Registry" // HOST[:PORT], or "imported"
 
+// actionLogin on a registry lets a task's image be pulled with the servers' credential helper.
+const actionLogin = "login"
+
 var registryID = regexp.MustCompile(`^([a-z0-9.-]*[a-z0-9]|\[[0-9a-f:]+\])(:[0-9]+)?$`)
 
 // validRegistry refuses spellings that no normalized image name has.
@@ -28,6 +31,9 @@ func (r *rules) refusedImage(who cedar.Entity, spec *fsm.Spec) []client.ProblemF
 	if name := spec.Image.Secret; why == "" && name != "" {
 		secret := uid(typeSecret, fsm.SecretKey(spec.Shape.Namespace, name))
 		at, why = "image_secret", cmp.Or(r.refuses(who, "use", uid(typeGrant, "secrets")), r.refuses(who, "use", secret))
+	}
+	if why == "" && spec.Image.Helper {
+		why = r.refuses(who, actionLogin, uid(typeRegistry, spec.Image.Registry))
 	}
 	if why == "" {
 		return nil

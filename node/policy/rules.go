@@ -147,7 +147,7 @@ func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 			names = append(names, r.String())
 		}
 	case typeAction:
-		names = []string{"read", "write", "use", "connect"}
+		names = []string{"read", "write", "use", "connect", actionLogin}
 	case typeRuntime:
 		names = []string{client.RuntimeNative, client.RuntimeGVisor}
 	case typePreview:
@@ -204,7 +204,7 @@ func (r *rules) try() error {
 	}
 	for _, role := range ladder {
 		who := g.entity("token:any", role, "")
-		for _, action := range []string{"read", "write", "use", "connect"} {
+		for _, action := range []string{"read", "write", "use", "connect", actionLogin} {
 			for _, what := range resources {
 				if _, d := r.ask(who, action, what); len(d.Errors) > 0 {
 					return fmt.Errorf("line %d: %s: entities have no attributes", d.Errors[0].Position.Line, d.Errors[0].Message)

@@ -74,6 +74,7 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 	if p := s.locateImage(principal, spec, prefix); p != nil {
 		return p
 	}
+	s.offerCredentialHelper(c, spec)
 	refused := s.Grants.Check(principal, c.PolicyRole(), spec)
 	if len(refused) == 0 {
 		return s.admitSpecFields(principal, spec, prefix)

@@ -80,6 +80,26 @@ func (s *Admitter) locateImage(principal string, spec *fsm.Spec, prefix string) 
 	return nil
 }
 
+// offerCredentialHelper has an image without a secret pulled with its registry's credential
+// helper, if the policy lets the caller use that. Others pull anonymously.
+func (s *Admitter) offerCredentialHelper(c *pipeline.Caller, spec *fsm.Spec) {
+	image := spec.Image
+	if image == nil || image.Resolved || image.Secret != "" || !images.Feature.Of(s.Host).HasHelper(image.Registry) {
+		return
+	}
+	login := &fsm.Spec{Shape: fsm.Shape{Namespace: spec.Shape.Namespace}, Network: spec.Network, Runtime: spec.Runtime}
+	login.Image = &fsm.Image{Registry: image.Registry, Helper: true}
+	image.Helper = len(s.Grants.Check(c.Principal, c.PolicyRole(), login)) == 0
+}
+
+// helperAdvice is for an image that could not be read.
+func (s *Admitter) helperAdvice(image *fsm.Image) string {
+	if image.Helper || image.Secret != "" || !images.Feature.Of(s.Host).HasHelper(image.Registry) {
+		return ""
+	}
+	return `; to use the servers' credential helper instead, an admin can permit Action::"login" on this registry`
+}
+
 func admitImage(s *Admitter, principal string, spec *fsm.Spec, prefix string) *problem.Error {
 	if spec.NodePrograms && !slices.Contains(spec.Shape.Abilities, sandbox.AbilityWritable) {
 		spec.Shape.Abilities = slices.Sorted(slices.Values(append(slices.Clone(spec.Shape.Abilities), sandbox.AbilityWritable)))
@@ -91,7 +111,7 @@ func admitImage(s *Admitter, principal string, spec *fsm.Spec, prefix string) *p
 	found, err := images.Feature.Of(s.Host).Resolve(context.Background(), principal, fsm.NamespaceName(spec.Shape.Namespace), image)
 	switch e, ours := errors.AsType[*pipeline.Error](err); {
 	case ours && e.Code == client.CodeInvalid:
-		return problem.InvalidAt(prefix+"image", "%s: %s", image.Name, e.Detail)
+		return problem.InvalidAt(prefix+"image", "%s: %s%s", image.Name, e.Detail, s.helperAdvice(image))
 	case err != nil && image.Blob != "":
 		return problem.From(err)
 	case err != nil:
