@@ -52,6 +52,8 @@ type exchange struct {
 	replyBytes int       // since then
 	tls        bool
 	request    requestState
+	requests   int  // that are open
+	http2      bool // the task also sends bytes that begin no request
 	host       string
 	held       []piece // may be pings
 }
@@ -111,7 +113,7 @@ func (e *exchange) silence(unawaited time.Duration) time.Duration {
 	return unawaited
 }
 
-func (e *exchange) awaits() bool { return e.request == requestOpen || e.replyBytes == 0 }
+func (e *exchange) awaits() bool { return e.request == requestOpen || e.replyBytes == 0 && !e.http2 }
 
 func (e *exchange) record(change func()) {
 	if e == nil {
@@ -133,15 +135,29 @@ func (e *exchange) count(p piece) {
 	}
 	e.sentAt = p.at
 	e.replyBytes = 0
-	if e.request == requestDone {
+	if e.request == requestDone && !e.http2 {
 		e.request = requestUnknown
 	}
 }
 
-func (e *exchange) sent(b []byte)             { e.carried(b, true) }
-func (e *exchange) received(b []byte)         { e.carried(b, false) }
-func (e *exchange) usesTLS()                  { e.record(func() { e.tls = true }) }
-func (e *exchange) setRequest(r requestState) { e.record(func() { e.request = r }) }
+func (e *exchange) sent(b []byte)     { e.carried(b, true) }
+func (e *exchange) received(b []byte) { e.carried(b, false) }
+func (e *exchange) usesTLS()          { e.record(func() { e.tls = true }) }
+func (e *exchange) usesHTTP2()        { e.record(func() { e.http2 = true }) }
+
+// setRequest begins a request, or ends one. The connection's state is that of the last to end.
+func (e *exchange) setRequest(r requestState) {
+	e.record(func() {
+		if r == requestOpen {
+			e.requests++
+		} else {
+			e.requests = max(0, e.requests-1)
+		}
+		if r == requestOpen || e.requests == 0 {
+			e.request = r
+		}
+	})
+}
 
 // end says that the task gets no more data. undelivered means that some is still in the node's socket.
 func (e *exchange) end(undelivered bool) {
@@ -163,8 +179,11 @@ func (e *exchange) end(undelivered bool) {
 }
 
 // beginRequest marks a request on the task's connection, until the result is called.
-func (c *ownedConn) beginRequest(target outbound.Pattern) (end func()) {
+func (c *ownedConn) beginRequest(target outbound.Pattern, http2 bool) (end func()) {
 	c.ticket.exchange.leadsTo(target)
+	if http2 {
+		c.ticket.exchange.usesHTTP2()
+	}
 	c.ticket.exchange.setRequest(requestOpen)
 	return func() {
 		if c.ticket.exchange.stopping() { // which may be what has ended the request

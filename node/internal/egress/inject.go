@@ -77,7 +77,7 @@ func (p *proxy) addCredentials() ([]byte, error) {
 		return nil, err
 	}
 	p.serverTLS = &tls.Config{
-		NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true,
+		NextProtos: []string{"h2", "http/1.1"}, SessionTicketsDisabled: true,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			target := hello.Conn.(*tunnelConn).target
 			if !namesTarget(hello, target) {
@@ -104,28 +104,56 @@ func (in *injector) RoundTrip(r *http.Request) (*http.Response, error) {
 	// Leave behind ReverseProxy's trace, which would relay 1xx headers unredacted.
 	ctx := r.Context().Value(requestKey{}).(context.Context)
 	r = r.WithContext(context.WithValue(ctx, requestKey{}, ctx))
-	// Only a whole, decoded response can be redacted. The transport handles gzip.
-	for _, name := range []string{"Accept-Encoding", "Range", "If-Range", "Sec-WebSocket-Extensions"} {
+	// Only a decoded response can be redacted. The transport handles gzip.
+	for _, name := range []string{"Accept-Encoding", "Grpc-Accept-Encoding", "Sec-WebSocket-Extensions"} {
 		r.Header.Del(name)
 	}
 	if !isWebSocket(r.Header) {
 		r.Header.Del("Upgrade")
 		r.Header.Del("Connection")
 	}
+	wanted := takeRange(r)
+	resp, mask, err := in.send(r, wanted)
+	if err != nil {
+		return nil, err
+	}
+	if wanted == nil || resp.StatusCode != http.StatusPartialContent && !isEncoded(resp.Header) {
+		return mask.response(resp)
+	}
+	if part, safe := wanted.cutOf(resp, mask.longest); safe {
+		out, err := mask.response(resp)
+		if err == nil {
+			part.apply(out)
+		}
+		return out, err
+	}
+	resp.Body.Close()
+	resp, mask, err = in.send(r, nil) // for the whole, which the transport also decodes
+	if err != nil {
+		return nil, err
+	}
+	return mask.response(resp)
+}
+
+// send returns the host's response as it is, and what redacts it. wanted may be nil.
+func (in *injector) send(r *http.Request, wanted *byteRange) (*http.Response, *redactor, error) {
 	for retried := false; ; retried = true {
 		out := r.Clone(r.Context())
 		used, err := in.inject(out)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		keys := in.addHeaders(out)
+		if wanted != nil {
+			wanted.askWider(out.Header, in.redactor(used, keys, out).longest)
+		}
 		resp, err := in.proxy.secure.RoundTrip(out)
 		mask := in.redactor(used, keys, out)
 		if err != nil {
 			if _, denied := errors.AsType[*denial](err); !denied {
 				err = errors.New(mask.text(err.Error())) // it may quote the response
 			}
-			return nil, err
+			return nil, nil, err
 		}
 		if len(used) > 0 && rejectsKey(resp) {
 			in.reject(used, resp.StatusCode)
@@ -134,7 +162,7 @@ func (in *injector) RoundTrip(r *http.Request) (*http.Response, error) {
 				continue
 			}
 		}
-		return mask.response(resp)
+		return resp, mask, nil
 	}
 }
 

@@ -120,7 +120,7 @@ func TestResponsesHoldNoValue(t *testing.T) {
 		}, `\n\*{6} Basic \*{12}\n`},
 		"a range": {func(w http.ResponseWriter, r *http.Request, key string) {
 			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(key))
-		}, `(?s)200 OK.*\n\*{6}$`},
+		}, `(?s)206 Partial.*\n\*{3}$`},
 		"gzip": {func(w http.ResponseWriter, _ *http.Request, key string) {
 			w.Header().Set("Content-Encoding", "gzip")
 			z := gzip.NewWriter(w)

@@ -63,6 +63,7 @@ type proxy struct {
 
 	meter         *meter
 	slots         slots
+	streams       slots // of HTTP/2
 	activity      activity
 	slotWait      time.Duration
 	pool          *share.Pool
@@ -108,6 +109,7 @@ func newProxy(a *attempt.Attempt, pool *share.Pool) *proxy {
 	p.forwarder.DisableCompression = true
 	p.server = &http.Server{
 		Handler: p, ErrorLog: quiet, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: maxHeaderBytes, DisableGeneralOptionsHandler: true,
+		HTTP2:       http2Limits(),
 		BaseContext: func(net.Listener) context.Context { return p.ctx },
 		// It must derive from ctx, or ReverseProxy would end a broken response like a whole one.
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
@@ -207,7 +209,7 @@ func resetIfAborted(r *http.Request) {
 	if cause == nil {
 		return
 	}
-	if conn, ok := layerOf[*ownedConn](r); ok {
+	if conn, ok := layerOf[*ownedConn](r); ok && r.ProtoMajor == 1 { // HTTP/2 resets only the stream
 		conn.reset()
 	}
 	panic(cause)
@@ -230,11 +232,23 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 	// Otherwise an early response closes the request body under the transport.
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	if conn, ok := layerOf[*ownedConn](r); ok {
-		defer conn.beginRequest(target)()
+		defer conn.beginRequest(target, r.ProtoMajor == 2)()
 	}
 	defer r.Body.Close()
+	if r.ProtoMajor == 2 {
+		release, err := p.admitStream(r.Context())
+		if err != nil {
+			writeError(w, r, err)
+			return
+		}
+		defer release()
+		relay.ModifyResponse = func(resp *http.Response) error {
+			resp.Body = duplexBody{resp.Body, r.Body}
+			return nil
+		}
+	}
 	ctx := r.Context()
-	if tunnel, tunnelled := layerOf[*tunnelConn](r); tunnelled && r.TLS == nil {
+	if tunnel, tunnelled := layerOf[*tunnelConn](r); tunnelled && r.TLS == nil && r.ProtoMajor == 1 {
 		var cancel context.CancelFunc
 		ctx, cancel = p.outlastHalfClose(ctx, tunnel)
 		defer cancel()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 const tokenAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_+/="
@@ -80,30 +81,62 @@ func (r *redactor) unfinished(b []byte) (n int) {
 	return n
 }
 
+var errEncoded = errors.New("the response uses an encoding from which credentials cannot be redacted")
+
+func isEncoded(h http.Header) bool {
+	encodings := slices.Concat(h.Values("Content-Encoding"), h.Values("Grpc-Encoding"))
+	return slices.ContainsFunc(encodings, func(e string) bool { return e != "" && e != "identity" })
+}
+
 func (r *redactor) response(resp *http.Response) (*http.Response, error) {
-	encoded := slices.ContainsFunc(resp.Header.Values("Content-Encoding"), func(e string) bool { return e != "" && e != "identity" })
 	socket, upgraded := resp.Body.(io.ReadWriteCloser)
-	if encoded && resp.ContentLength != 0 && resp.Request.Method != http.MethodHead ||
+	if isEncoded(resp.Header) && resp.ContentLength != 0 && resp.Request.Method != http.MethodHead ||
 		resp.StatusCode == http.StatusSwitchingProtocols && (!upgraded || !isWebSocket(resp.Header) || !isWebSocket(resp.Request.Header)) {
 		resp.Body.Close()
-		return nil, errors.New("the response uses an encoding from which credentials cannot be redacted")
+		return nil, errEncoded
 	}
-	out := &http.Response{ // without trailers
-		StatusCode: resp.StatusCode, ContentLength: resp.ContentLength, Header: http.Header{},
-		Body: &redactedBody{ReadCloser: resp.Body, redactor: r},
-	}
-	if resp.StatusCode == http.StatusSwitchingProtocols {
+	out := &http.Response{StatusCode: resp.StatusCode, ContentLength: resp.ContentLength, Header: http.Header{}, Trailer: http.Header{}}
+	r.copyHeaders(out.Header, resp.Header)
+	body := &trailedBody{resp.Body, sync.OnceFunc(func() { r.copyHeaders(out.Trailer, resp.Trailer) })}
+	switch {
+	case resp.StatusCode == http.StatusSwitchingProtocols:
 		out.Body, out.ProtoMajor, out.ProtoMinor = r.socket(socket), 1, 1 // written as it is
+	case isGRPC(resp):
+		out.Body = &grpcBody{ReadCloser: body, redactor: r}
+		moveStatusToTrailers(out)
+	default:
+		out.Body = &redactedBody{ReadCloser: body, redactor: r}
 	}
-	for name, values := range resp.Header {
-		if !slices.ContainsFunc(r.values, func(v string) bool { return strings.Contains(strings.ToLower(name), strings.ToLower(v)) }) {
-			for _, v := range values {
-				out.Header.Add(name, r.text(v))
+	return out, nil
+}
+
+func (r *redactor) copyHeaders(to, from http.Header) {
+	for name, values := range from {
+		lower := strings.ToLower(name)
+		if slices.ContainsFunc(r.values, func(v string) bool { return strings.Contains(lower, strings.ToLower(v)) }) {
+			continue
+		}
+		for _, v := range values {
+			if strings.HasSuffix(lower, "-bin") {
+				v = r.binaryText(v)
 			}
+			to.Add(name, r.text(v))
 		}
 	}
-	out.Header.Del("Accept-Ranges")
-	return out, nil
+}
+
+// trailedBody says when the response's trailers have arrived.
+type trailedBody struct {
+	io.ReadCloser
+	ended func()
+}
+
+func (b *trailedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF {
+		b.ended()
+	}
+	return n, err
 }
 
 type redactedBody struct {

@@ -161,5 +161,6 @@ func (p *proxy) readLimits() {
 
 func (p *proxy) setLimits(t terms) {
 	p.slots.setLimit(t.Connections)
+	p.streams.setLimit(t.Connections)
 	p.meter.setLimit(t.Bytes)
 }
