@@ -15,7 +15,7 @@ const (
 	SeverityCritical = "critical"
 )
 
-// Event is a security event. Its text may come from untrusted clients.
+// Event is a security or lifecycle event. Its text may come from untrusted clients.
 type Event struct {
 	Time      time.Time `json:"time"`
 	Node      string    `json:"node" doc:"Name of the node that recorded it"`
@@ -29,6 +29,17 @@ type Event struct {
 	Outcome   string    `json:"outcome,omitempty"`
 	Detail    string    `json:"detail,omitempty"`
 	Probe     bool      `json:"probe,omitempty" doc:"Caused by the cluster's self-test; raises no alert"`
+}
+
+// IsLifecycleType reports whether a type or category has only lifecycle events.
+func IsLifecycleType(kind string) bool {
+	switch kind {
+	case "job", "job.cancelled", "job.failed", "job.succeeded":
+		return true
+	case "workspace.created", "workspace.deleted", "workspace.resumed", "workspace.stopped":
+		return true
+	}
+	return false
 }
 
 // EventQuery selects events. Empty fields match everything.
@@ -45,6 +56,9 @@ type EventQuery struct {
 	Limit        int    // default 100, at most 1000; with Cursor, per node
 	Summary      bool   // count the events instead of listing them
 	Cursor       string // from an earlier EventList: only events recorded after it
+	// Lifecycle selects the events of the workspaces and jobs in the client's namespace, which its
+	// members may read, instead of the security events. Namespace must then be empty.
+	Lifecycle bool
 }
 
 // EventList is the result of an EventQuery.
@@ -94,6 +108,9 @@ func (c *Client) Events(ctx context.Context, q EventQuery) (*EventList, error) {
 	}
 	if q.Summary {
 		query.Set("summary", "true")
+	}
+	if q.Lifecycle {
+		return getAs[EventList](ctx, c, "list lifecycle events", "/v1/lifecycle-events", query)
 	}
 	return getAs[EventList](ctx, c, "list events", "/v1/events", query)
 }

@@ -126,6 +126,8 @@ type Workspace struct {
 	MemorySize int64  `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the last save has the running processes"`
 	Asleep     bool   `json:"asleep,omitempty" doc:"Its state is stopped, and its processes carry on at its next use"`
 	AutoResume bool   `json:"auto_resume,omitempty" doc:"A request to a preview starts it, whoever stopped it"`
+
+	Stopped *WorkspaceStop `json:"stopped,omitempty" doc:"Why it is stopped, and who stopped it"`
 }
 
 // WorkspaceList holds a namespace's workspaces.

@@ -251,6 +251,7 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	if t.shape.Step.Job != 0 {
 		m.jobTaskFinished(t)
 	}
+	m.workspaceTaskFinished(t)
 	m.trimFinished()
 }
 

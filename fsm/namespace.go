@@ -136,6 +136,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 		return refuse(CodeConflict, "namespace %q has %d unfinished tasks: cancel them or wait", c.Name, u.Queued+u.Running)
 	}
 	dropImageTraces(tx, c.Name)
+	dropWorkspaceEnds(tx, c.Name)
 	for section, def := range tableDefs {
 		if def == nil || !def.namespaced {
 			continue

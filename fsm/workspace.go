@@ -119,12 +119,13 @@ var CmdDeleteWorkspace = DefineCommand(167, "delete_workspace", 2, func(tx *Tx, 
 	if !ok || c.Owner != "" && c.Owner != w.Owner {
 		return refuse(CodeNotFound, "workspace %q does not exist", c.Name)
 	}
-	deleteWorkspace(tx, w)
+	deleteWorkspace(tx, w, StopRequested)
 	return Result{}
 })
 
-func deleteWorkspace(tx *Tx, w Workspace) {
+func deleteWorkspace(tx *Tx, w Workspace, reason StopReason) {
 	Workspaces.Delete(tx, w.Key())
+	tx.workspaceDeleted(w, reason)
 	deleteHeaderRules(tx, w.Key())
 	tx.releaseWorkspaceVolumes(w.Namespace, w.Name)
 	if state, durable := WorkspaceStates.Get(tx, w.Key()); durable {

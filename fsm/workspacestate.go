@@ -221,6 +221,7 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	state.beginWait(tx.cluster.Level, tx.Now())
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)
+	tx.workspaceStarted(w, restart)
 	return r
 })
 
@@ -252,7 +253,7 @@ var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, 
 	case !w.Durable:
 		return refuse(CodeConflict, "workspace %q was started before the cluster was upgraded: stop and start it first", w.Name)
 	case c.Expire && state.DeleteAtDeadline && w.Expired(tx.ageTime(tx.Now())):
-		deleteWorkspace(tx, w.Workspace)
+		deleteWorkspace(tx, w.Workspace, StopDeadline)
 		return Result{}
 	case c.Dismiss:
 		noteLoss(tx, &state.Losses.FilesAt, state.awaitsRollback())

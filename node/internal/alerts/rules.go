@@ -91,7 +91,7 @@ func rulesOf(state fsm.Reader) (rules []client.AlertRule) {
 // rulesFor returns the rules that count an event.
 func rulesFor(state fsm.Reader, e client.Event) []client.AlertRule {
 	rules := slices.DeleteFunc(rulesOf(state), func(r client.AlertRule) bool {
-		return r.Disabled || groupers[r.GroupBy] == nil || !events.HasType(e, r.Types) || !events.AtLeast(e.Severity, r.EventSeverity)
+		return r.Disabled || groupers[r.GroupBy] == nil || !events.RuleCounts(e, r.Types) || !events.AtLeast(e.Severity, r.EventSeverity)
 	})
 	// A critical problem must not page twice.
 	own, ok := findRule(rules, "cluster-problems")

@@ -21,6 +21,9 @@ var wordings = map[string]string{
 	"cluster.problem":          "{detail}",
 	"credential.rejected":      "a provider rejected the key in secret {target} ({detail})",
 	"disk.low":                 "node {target} is low on disk space: {detail}",
+	"job.cancelled":            "job {target}, {detail}, was cancelled",
+	"job.failed":               "job {target}, {detail}, has failed",
+	"job.succeeded":            "job {target}, {detail}, has succeeded",
 	"key.changed":              "a key of the cluster or of a node was changed",
 	"login.failed":             "a sign-in failed on node {node}",
 	"network.cert_expiring":    "the certificate of {target} {detail}",
@@ -39,9 +42,13 @@ var wordings = map[string]string{
 	"storage.lost":             "stored files are lost: {detail}",
 	"storage.unreachable":      "server {node} cannot use {detail}",
 	"user.locked":              "{principal} is locked out after too many failed attempts",
+	"workspace.created":        "workspace {target} was created",
+	"workspace.deleted":        "workspace {target} was deleted ({outcome})",
 	"workspace.processes_lost": "workspace {target} has lost its processes",
+	"workspace.resumed":        "workspace {target} was resumed",
 	"workspace.rolled_back":    "workspace {target} went back to its last save, and may have lost changes",
 	"workspace.save_failed":    "workspace {target} cannot be saved",
+	"workspace.stopped":        "workspace {target} has stopped ({outcome})",
 }
 
 // textOf words the alert that count events have raised, of which e is one.
@@ -49,7 +56,7 @@ func textOf(rule client.AlertRule, e client.Event, count int) string {
 	if name, isNode := strings.CutPrefix(e.Target, "peer "); isNode {
 		e.Target = "node " + name
 	}
-	fields := strings.NewReplacer("{node}", e.Node, "{target}", e.Target, "{detail}", e.Detail, "{namespace}", e.Namespace, "{principal}", e.Principal)
+	fields := strings.NewReplacer("{node}", e.Node, "{target}", e.Target, "{detail}", e.Detail, "{namespace}", e.Namespace, "{principal}", e.Principal, "{outcome}", e.Outcome)
 	text := fields.Replace(cmp.Or(wordings[e.Type], "node {node} recorded the event "+e.Type))
 	if rule.Threshold > 1 {
 		text += fmt.Sprintf(" (at least %d such events within %v)", count, rule.Window)

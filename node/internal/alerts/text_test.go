@@ -57,3 +57,21 @@ func TestAProblemAlertsWithItsSeverity(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRulesThatNameThemCountLifecycleEvents(t *testing.T) {
+	state := statetest.New(t)
+	state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: "alerts.rules", JSON: `[
+		{"name":"workspaces","types":["workspace"]}, {"name":"all","event_severity":"info"},
+		{"name":"jobs","types":["job"]}, {"name":"stops","types":["workspace.stopped"]}]`}}})
+	for kind, want := range map[string][]string{
+		"job.failed": {"jobs"}, "workspace.stopped": {"stops"}, "workspace.created": nil, "workspace.recovered": {"workspaces", "all"},
+	} {
+		var got []string
+		for _, rule := range rulesFor(state, client.Event{Type: kind, Severity: client.SeverityWarning}) {
+			got = append(got, rule.Name)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s counts for %q, want %q", kind, got, want)
+		}
+	}
+}

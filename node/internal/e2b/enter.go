@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/display"
 )
 
 // observerPaths are requested by the SDKs on their own, as after a broken stream. They start nothing.
@@ -84,7 +85,7 @@ func (c *call) present(ctx context.Context) (*client.Workspace, error) {
 	w, err := c.API.Workspace(ctx, c.Sandbox)
 	switch {
 	case client.IsNotFound(err), err == nil && !c.IsFor(w.CreatedAt.UnixNano()):
-		return nil, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found: the sandbox was killed or reached its end of life")
+		return nil, refuse(http.StatusBadGateway, "sandbox "+c.Sandbox+" was not found: the sandbox was killed or reached its end of life"+display.Deletion(c.host.State, c.Caller.Namespace, c.Sandbox))
 	case err != nil:
 		return nil, err
 	case c.paused(w):

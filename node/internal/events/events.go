@@ -58,7 +58,9 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 			s.recordIn(namespace, e)
 		}
 	})
-	h.RPC.Handle(methodQuery, s.serveQuery)
+	h.RPC.Handle(methodQuery, serveQuery(s.queryOwn))
+	h.RPC.Handle(methodLifecycle, serveQuery(s.queryOwnLifecycle))
+	h.Lead(s.lifecycleDuty())
 	h.Go(s.run)
 	return s, nil
 })
@@ -81,10 +83,15 @@ func (s *Service) Subscribe(f func(client.Event)) { s.subscribers = append(s.sub
 
 func (s *Service) record(e client.Event) { s.recordIn(e.Namespace, e) }
 
-// recordIn sets the namespace after it has looked for probe marks: anyone can name
-// a self-test's namespace in a request, and must not escape alerts that way.
 func (s *Service) recordIn(namespace string, e client.Event) {
-	e.Time, e.Severity = s.host.Now().UTC(), cmp.Or(e.Severity, client.SeverityInfo)
+	e.Time = s.host.Now().UTC()
+	s.publish(s.store, namespace, e)
+}
+
+// publish sets the namespace after it has looked for probe marks: anyone can name
+// a self-test's namespace in a request, and must not escape alerts that way.
+func (s *Service) publish(to *store, namespace string, e client.Event) {
+	e.Severity = cmp.Or(e.Severity, client.SeverityInfo)
 	self, _ := s.host.State.Node(fsm.NodeID(s.host.NodeID))
 	e.Node = cmp.Or(self.Name, s.host.NodeID)
 	e.Probe = e.Probe || s.probes.match(e)
@@ -93,7 +100,7 @@ func (s *Service) recordIn(namespace string, e client.Event) {
 		*field = Clip(*field)
 	}
 	s.total.WithLabelValues(e.Type).Inc()
-	s.store.add(e)
+	to.add(e)
 	for _, f := range s.subscribers {
 		f(e)
 	}
@@ -140,7 +147,8 @@ func (s *Service) expire(ctx context.Context) {
 		return // a stale retention could delete too much
 	}
 	now := s.host.AgeTime()
-	err := s.store.expire(now, retentionDays.Get(s.host.State))
+	retention := retentionDays.Get(s.host.State)
+	err := cmp.Or(s.store.expire(now, retention), s.expireLifecycle(now, retention))
 	if days := auditDays.Get(s.host.State); days > 0 {
 		err = cmp.Or(s.host.AuditLog.Expire(now.AddDate(0, 0, -days)), err)
 	}

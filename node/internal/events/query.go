@@ -68,17 +68,28 @@ type timedEvent struct {
 	Nanos int64
 }
 
-// Query searches the events of every node. It needs no leader.
-func (s *Service) Query(ctx context.Context, q client.EventQuery) (list client.EventList, err error) {
+// ownQuery searches one node's files.
+type ownQuery func(context.Context, client.EventQuery) (page, error)
+
+// Query searches the security events of every node. It needs no leader.
+func (s *Service) Query(ctx context.Context, q client.EventQuery) (client.EventList, error) {
+	if err := checkSearch(q.Types, false); err != nil {
+		return client.EventList{}, err
+	}
+	return s.queryAll(ctx, methodQuery, s.queryOwn, q)
+}
+
+func (s *Service) queryOwn(ctx context.Context, q client.EventQuery) (page, error) {
+	return s.store.query(ctx, s.host.NodeID, q)
+}
+
+func (s *Service) queryAll(ctx context.Context, method string, own ownQuery, q client.EventQuery) (list client.EventList, err error) {
 	q.Limit = min(cmp.Or(q.Limit, 100), MaxLimit)
 	at := cursor{s.host.Now(), map[string]position{}}
 	if q.Cursor != "" {
 		if at, err = parseCursor(q.Cursor); err != nil {
 			return list, err
 		}
-	}
-	if err := CheckTypes(q.Types); err != nil {
-		return list, pipeline.Errorf(client.CodeInvalid, "%v", err)
 	}
 	nodes := Nodes(s.host)
 	if q.Node != "" {
@@ -91,8 +102,8 @@ func (s *Service) Query(ctx context.Context, q client.EventQuery) (list client.E
 	if err != nil {
 		return list, err
 	}
-	pages, missing := gatherFrom(ctx, s.host, nodes, methodQuery, request, callTimeout, func(ctx context.Context) (page, error) {
-		return s.store.query(ctx, s.host.NodeID, q)
+	pages, missing := gatherFrom(ctx, s.host, nodes, method, request, callTimeout, func(ctx context.Context) (page, error) {
+		return own(ctx, q)
 	})
 	list = client.EventList{Events: []client.Event{}, Missing: missing}
 	for node, p := range pages {
@@ -115,16 +126,18 @@ func (s *Service) Query(ctx context.Context, q client.EventQuery) (list client.E
 	return list, err
 }
 
-func (s *Service) serveQuery(ctx context.Context, _ string, body []byte) (any, error) {
-	var request []byte
-	if err := rpc.Decode(body, &request); err != nil {
-		return nil, err
+func serveQuery(own ownQuery) func(context.Context, string, []byte) (any, error) {
+	return func(ctx context.Context, _ string, body []byte) (any, error) {
+		var request []byte
+		if err := rpc.Decode(body, &request); err != nil {
+			return nil, err
+		}
+		var q client.EventQuery
+		if err := json.Unmarshal(request, &q); err != nil {
+			return nil, err
+		}
+		return own(ctx, q)
 	}
-	var q client.EventQuery
-	if err := json.Unmarshal(request, &q); err != nil {
-		return nil, err
-	}
-	return s.store.query(ctx, s.host.NodeID, q)
 }
 
 func addCount(counts []client.EventCount, c client.EventCount) []client.EventCount {

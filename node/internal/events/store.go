@@ -39,6 +39,10 @@ type store struct {
 	dropped prometheus.Counter
 	wake    chan struct{}
 
+	parents   []string // of dir, below the data directory
+	typeBytes int      // the daily limit of each type
+	overLimit string   // says what becomes of the events beyond it
+
 	mu      sync.Mutex
 	pending []client.Event
 
@@ -48,7 +52,10 @@ type store struct {
 }
 
 func newStore(dir string, now func() time.Time, dropped prometheus.Counter) *store {
-	return &store{dir: dir, now: now, dropped: dropped, wake: make(chan struct{}, 1)}
+	return &store{
+		dir: dir, now: now, dropped: dropped, wake: make(chan struct{}, 1),
+		typeBytes: dailyTypeBytes, overLimit: "daily size limit reached: today's further events of this type are only in the audit log",
+	}
 }
 
 func fileOf(t time.Time) string { return t.UTC().Format(fileLayout) }
@@ -83,15 +90,15 @@ func (s *store) flush() error {
 	count := 0
 	for _, e := range batch {
 		line, err := json.Marshal(e)
-		if err != nil || s.written[e.Type] >= dailyTypeBytes {
+		if err != nil || s.written[e.Type] >= s.typeBytes {
 			s.dropped.Inc()
 			continue
 		}
 		lines, count = append(append(lines, line...), '\n'), count+1
-		if s.written[e.Type] += len(line); s.written[e.Type] >= dailyTypeBytes {
+		if s.written[e.Type] += len(line); s.written[e.Type] >= s.typeBytes {
 			s.add(client.Event{
 				Time: e.Time, Node: e.Node, Type: "events.dropped", Severity: client.SeverityWarning, Target: e.Type,
-				Detail: "daily size limit reached: today's further events of this type are only in the audit log",
+				Detail: s.overLimit,
 			})
 		}
 	}
@@ -106,7 +113,7 @@ func (s *store) flush() error {
 }
 
 func (s *store) append(lines []byte) error {
-	if err := os.Mkdir(s.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := s.makeDir(); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(filepath.Join(s.dir, s.current), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
@@ -121,6 +128,16 @@ func (s *store) append(lines []byte) error {
 	}
 	_, err = f.Write(lines)
 	return errors.Join(err, f.Close())
+}
+
+// makeDir does not bring back a data directory that has been removed.
+func (s *store) makeDir() error {
+	for _, dir := range append(slices.Clone(s.parents), s.dir) {
+		if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // list returns the names of the event files, oldest first.

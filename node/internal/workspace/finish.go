@@ -40,6 +40,7 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 		life = in.send(lifecycle.Done{Round: life.Round, Err: err, Temporary: in.worthRetrying(ctx, err)})
 	}
 	in.reportDisruption(ctx, life, err)
+	in.explainOwnStop(ctx, life.Ending.Cause)
 	in.removeLastCheckpoint()
 	exit.Message = workcopy.JoinNotices(exit.Message, in.volumeNotice())
 	switch {

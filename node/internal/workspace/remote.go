@@ -35,19 +35,22 @@ func emit(h *feature.Host, kind, severity string, w fsm.Workspace, detail string
 }
 
 // Stop saves and stops a workspace, and returns once its task has ended.
-// Its processes are saved too, where its runtime can.
-func (s *Service) Stop(ctx context.Context, w fsm.Workspace, why string) error {
-	return s.stop(ctx, w, sessions.Request{Op: sessions.OpStop, Path: why, Memory: true})
+// Its processes are saved too, where its runtime can. by is who has asked, or "" at the deadline.
+func (s *Service) Stop(ctx context.Context, w fsm.Workspace, by, why string) error {
+	return s.stop(ctx, w, by, sessions.Request{Op: sessions.OpStop, Path: why, Memory: true})
 }
 
 // StopFilesOnly is Stop that ends the processes.
-func (s *Service) StopFilesOnly(ctx context.Context, w fsm.Workspace, why string) error {
-	return s.stop(ctx, w, sessions.Request{Op: sessions.OpStop, Path: why})
+func (s *Service) StopFilesOnly(ctx context.Context, w fsm.Workspace, by, why string) error {
+	return s.stop(ctx, w, by, sessions.Request{Op: sessions.OpStop, Path: why})
 }
 
 // stop also ends the task with which the leader may resume the workspace meanwhile.
-func (s *Service) stop(ctx context.Context, w fsm.Workspace, req sessions.Request) error {
+func (s *Service) stop(ctx context.Context, w fsm.Workspace, by string, req sessions.Request) error {
 	for {
+		if err := s.explainStop(ctx, w, by); err != nil {
+			return err
+		}
 		if err := s.stopTask(ctx, w, req); err != nil {
 			return err
 		}
@@ -203,5 +206,5 @@ func (s *Service) stopAtDeadline(ctx context.Context, w fsm.WorkspaceRecord) err
 	if slices.ContainsFunc(w.State.Labels, func(l fsm.Label) bool { return l.Key == FilesOnlyLabel }) {
 		stop = s.StopFilesOnly
 	}
-	return stop(ctx, w.Workspace, "its deadline passed")
+	return stop(ctx, w.Workspace, "", "its deadline passed")
 }

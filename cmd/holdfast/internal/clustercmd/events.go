@@ -19,12 +19,17 @@ func EventsCmd(a *cli.App) *cobra.Command {
 	var since, until string
 	var follow, probes bool
 	c := &cobra.Command{
-		Use: "events", Short: "Search the security events of all nodes", Args: cli.ExactArgs(0),
+		Use: "events", Short: "Search security events, or those of workspaces and jobs", Args: cli.ExactArgs(0),
 		Long: `Search the security events of all nodes: refusals, logins, key and policy
 changes, secret use, sandbox limit kills, rejected peers and network problems.
+
+With --lifecycle, search what happened in one namespace instead: workspaces that
+were created, stopped, resumed or deleted, and jobs that ended. Every member of
+the namespace may do so.
+
 Times are in UTC. If a node does not respond, it is named, the events of the
 others are shown, and the exit code is 5.`,
-		Example: "  holdfast events --summary --since 24h\n  holdfast events --type auth,access.denied --source 192.0.2.7\n  holdfast events --follow --severity warning --json",
+		Example: "  holdfast events --summary --since 24h\n  holdfast events --type auth,access.denied --source 192.0.2.7\n  holdfast events --follow --severity warning --json\n  holdfast events --lifecycle --follow\n  holdfast events --type job.failed --since 24h",
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if follow && (q.Summary || until != "") {
 				return cli.Usagef("--follow cannot be combined with --summary or --until")
@@ -39,12 +44,18 @@ others are shown, and the exit code is 5.`,
 				return cli.Usagef("--until %w", err)
 			}
 			q.HideProbes = !probes
-			q.Namespace, _ = c.Flags().GetString("namespace") // a profile's namespace hides no events
+			q.Lifecycle = q.Lifecycle || slices.ContainsFunc(q.Types, client.IsLifecycleType)
+			if !q.Lifecycle {
+				q.Namespace, _ = c.Flags().GetString("namespace") // a profile's namespace hides no events
+			}
 			return a.With(func(cl *client.Client) error {
 				if follow {
 					return followEvents(c.Context(), a, cl, q)
 				}
 				list, err := cl.Events(c.Context(), q)
+				if client.IsForbidden(err) && !q.Lifecycle {
+					return fmt.Errorf("%w; for your namespace's workspaces and jobs, add --lifecycle", err)
+				}
 				if err != nil {
 					return err
 				}
@@ -57,6 +68,7 @@ others are shown, and the exit code is 5.`,
 	}
 	f := c.Flags()
 	f.StringSliceVar(&q.Types, "type", nil, "types such as auth.failed, or categories such as auth")
+	f.BoolVar(&q.Lifecycle, "lifecycle", false, "the namespace's workspaces and jobs; implied by one of their types")
 	f.StringVar(&q.Severity, "severity", "", "least severity: info, warning or critical")
 	f.StringVar(&since, "since", "", "from this date, time or age, such as 2h")
 	f.StringVar(&until, "until", "", "before this date, time or age")

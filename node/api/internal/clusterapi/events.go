@@ -16,9 +16,15 @@ func (s *Routes) registerEvents(server *core.Server) {
 		Summary: "Search the security events of all nodes", Problems: []string{client.CodeNotFound},
 		Description: "Returns the newest matches or a summary. Send the response's cursor to get later ones.",
 	}, s.listEvents)
+	core.Register(server, core.Operation{
+		ID: "list-lifecycle-events", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/lifecycle-events", Tag: "cluster", Long: true,
+		Summary: "Search the events of a namespace's workspaces and jobs", Namespaced: true, Problems: []string{client.CodeNotFound, client.CodeConflict},
+		Description: "Returns the newest matches or a summary. Send the response's cursor to get later ones.",
+	}, s.listLifecycleEvents)
 }
 
-type eventsInput struct {
+// EventFilter is the query of both kinds of events.
+type EventFilter struct {
 	core.ReadParams           // accepted but unused: events are not replicated
 	Types           []string  `query:"type" doc:"Types such as auth.failed, or categories such as auth"`
 	Severity        string    `query:"severity" enum:"info,warning,critical" doc:"This severity or higher"`
@@ -27,7 +33,6 @@ type eventsInput struct {
 	Node            string    `query:"node" doc:"Name or ID"`
 	Principal       string    `query:"principal" doc:"Only events of this principal, such as user:alice"`
 	Source          string    `query:"source" doc:"An address, with or without its port"`
-	Namespace       string    `query:"in_namespace" doc:"Only events in this namespace"`
 	Target          string    `query:"target" doc:"A substring of the target"`
 	HideProbes      bool      `query:"hide_probes" doc:"Leave out events that the cluster's self-tests caused"`
 	Limit           int       `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"With a cursor, per node"`
@@ -35,17 +40,39 @@ type eventsInput struct {
 	Cursor          string    `query:"cursor" doc:"From an earlier response: only events recorded after it"`
 }
 
-func (s *Routes) listEvents(ctx context.Context, _ *core.Call, in *eventsInput) (*core.Reply[client.EventList], error) {
+type eventsInput struct {
+	EventFilter
+	Namespace string `query:"in_namespace" doc:"Only events in this namespace"`
+}
+
+func (in *EventFilter) query(namespace string) (client.EventQuery, error) {
 	if in.Summary && in.Cursor != "" {
-		return nil, problem.InvalidAt("query.summary", "cannot be combined with a cursor")
+		return client.EventQuery{}, problem.InvalidAt("query.summary", "cannot be combined with a cursor")
 	}
 	if !in.Until.IsZero() && in.Until.Before(in.Since) {
-		return nil, problem.InvalidAt("query.until", "is earlier than since")
+		return client.EventQuery{}, problem.InvalidAt("query.until", "is earlier than since")
 	}
-	list, err := s.events.Query(ctx, client.EventQuery{
+	return client.EventQuery{
 		Types: in.Types, Severity: in.Severity, Since: in.Since, Until: in.Until, Node: in.Node, Principal: in.Principal,
-		Source: in.Source, Namespace: in.Namespace, Target: in.Target, Limit: in.Limit, Summary: in.Summary, Cursor: in.Cursor,
+		Source: in.Source, Namespace: namespace, Target: in.Target, Limit: in.Limit, Summary: in.Summary, Cursor: in.Cursor,
 		HideProbes: in.HideProbes,
-	})
+	}, nil
+}
+
+func (s *Routes) listEvents(ctx context.Context, _ *core.Call, in *eventsInput) (*core.Reply[client.EventList], error) {
+	q, err := in.query(in.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	list, err := s.events.Query(ctx, q)
+	return &core.Reply[client.EventList]{Body: list}, err
+}
+
+func (s *Routes) listLifecycleEvents(ctx context.Context, c *core.Call, in *EventFilter) (*core.Reply[client.EventList], error) {
+	q, err := in.query(c.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	list, err := s.events.QueryLifecycle(ctx, q)
 	return &core.Reply[client.EventList]{Body: list}, err
 }

@@ -150,7 +150,7 @@ func (l *leftovers) work(ctx context.Context) {
 		if l.owners[w.Owner] {
 			l.tasks[w.Task] = true
 			l.add(func() error {
-				return l.copies.StopFilesOnly(ctx, w, "stopped by "+l.call.Principal)
+				return l.copies.StopFilesOnly(ctx, w, l.call.Principal, "stopped by "+l.call.Principal)
 			},
 				client.Leftover{Kind: "workspace", ID: w.Name, Namespace: w.Namespace, Owner: w.Owner})
 		}

@@ -65,6 +65,7 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 		if err != nil {
 			return nil, err
 		}
+		taskspec.ExplainCancelled(s.state, v, t)
 		out.Body.Tasks = append(out.Body.Tasks, *t)
 		out.Index = max(out.Index, v.Index) // the state may have gone on since the barrier
 	}

@@ -66,6 +66,7 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 		return nil, err
 	}
 	s.showLine(ctx, c, view, out.Body)
+	taskspec.ExplainCancelled(s.state, view, out.Body)
 	out.Body.Stopping = s.state.Stopping(id)
 	if view.State == fsm.Queued && view.RetryAt == 0 {
 		var spec fsm.Spec
@@ -158,7 +159,11 @@ func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*ta
 			out := &taskOutput{Freshness: fresh}
 			out.Index = max(out.Index, view.Index)
 			out.Body, err = taskspec.ShowTask(view, true)
-			return out, err
+			if err != nil {
+				return nil, err
+			}
+			taskspec.ExplainCancelled(s.state, view, out.Body)
+			return out, nil
 		}
 	}
 }

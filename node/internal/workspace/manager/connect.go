@@ -101,7 +101,7 @@ func (m *Manager) workspaceStopped(w fsm.Workspace) error {
 	} else if !workspace.Durable(m.Host.State) {
 		format = "workspace %s has stopped (%s): restart it with holdfast workspace create %[1]s --from %[1]s"
 	}
-	return problem.New(client.CodeConflict, format, w.Name, m.whyEnded(w.Task))
+	return problem.New(client.CodeConflict, format, w.Name, m.whyStopped(w))
 }
 
 // Wait returns a workspace once it takes commands. It does not start a stopped one.

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/display"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/pipeline"
@@ -65,7 +66,7 @@ func (m *Manager) Find(ctx context.Context, c *Request, action, name string) (fs
 	}
 	w, ok := fsm.Workspaces.Get(m.Host.State, c.Namespace+"/"+name)
 	if !ok {
-		return w, problem.New(client.CodeNotFound, "workspace %.70q does not exist: see holdfast workspace list", name)
+		return w, problem.New(client.CodeNotFound, "workspace %.70q does not exist%s: see holdfast workspace list", name, display.Deletion(m.Host.State, c.Namespace, name))
 	}
 	return w, m.authorizeOwned(c, action, workspace.Resource(w))
 }

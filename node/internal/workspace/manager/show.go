@@ -95,7 +95,8 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.Save = &client.Blob{Digest: b.Digest, Size: b.Size, Namespace: w.Namespace}
 	}
 	if w.Ended() {
-		out.Notice = workcopy.JoinNotices(m.whyEnded(w.Task), workspace.SuspendedNotice(w, now), out.Notice)
+		out.Stopped = m.showStop(w.Workspace)
+		out.Notice = workcopy.JoinNotices(m.whyStopped(w.Workspace), workspace.SuspendedNotice(w, now), out.Notice)
 	} else {
 		out.State = display.Name(display.StateNames, w.Run.State)
 		out.Attempt = int(w.Run.Attempt)
@@ -149,6 +150,21 @@ func (m *Manager) whyWorkspaceWaits(w fsm.WorkspaceRecord) string {
 		return ""
 	}
 	return m.Specs.WhyQueued(w.Run.Shape)
+}
+
+func (m *Manager) showStop(w fsm.Workspace) *client.WorkspaceStop {
+	end, ok := fsm.FindWorkspaceEnd(m.Host.State, w.Key(), w.Task)
+	if !ok {
+		return nil
+	}
+	return &client.WorkspaceStop{Reason: string(end.Reason), By: end.By, At: display.Time(end.At)}
+}
+
+func (m *Manager) whyStopped(w fsm.Workspace) string {
+	if end, ok := fsm.FindWorkspaceEnd(m.Host.State, w.Key(), w.Task); ok {
+		return display.WhyEnded(end)
+	}
+	return m.whyEnded(w.Task)
 }
 
 func (m *Manager) whyEnded(id fsm.TaskID) string {

@@ -124,7 +124,7 @@ func (m *Manager) Stop(ctx context.Context, c *Request, name string, filesOnly b
 	if filesOnly {
 		stop = workspace.Feature.Of(m.Host).StopFilesOnly
 	}
-	if err := stop(ctx, w, "stopped by "+c.Principal); err != nil {
+	if err := stop(ctx, w, c.Principal, "stopped by "+c.Principal); err != nil {
 		return nil, err
 	}
 	out, err := m.currentWorkspace(c, name)

@@ -70,7 +70,7 @@ func (m *Manager) transfer(ctx context.Context, c *Request, name string, req cli
 	if req.DropGrants {
 		stop = workspace.Feature.Of(m.Host).StopFilesOnly
 	}
-	if err := stop(ctx, found, "stopped by "+c.Principal+" to transfer it"); err != nil {
+	if err := stop(ctx, found, c.Principal, "stopped by "+c.Principal+" to transfer it"); err != nil {
 		return nil, err
 	}
 	saves := len(fsm.SavesOf(m.Host.State, found))
