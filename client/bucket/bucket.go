@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -37,7 +38,9 @@ type Config struct {
 type Bucket struct {
 	*minio.Client
 	Config
-	transport *http.Transport
+	transport    *http.Transport
+	pacer        *pacer
+	wroteVersion atomic.Bool
 }
 
 // Open checks a configuration. It does not connect.
@@ -50,23 +53,33 @@ func Open(c Config) (*Bucket, error) {
 		return nil, fmt.Errorf("bucket %q: %w", c.Name, err)
 	}
 	b := &Bucket{Config: c}
-	if b.transport, err = minio.DefaultTransport(u.Scheme == "https"); err != nil {
+	if b.transport, err = newTransport(u.Scheme == "https", c.CACert); err != nil {
 		return nil, err
 	}
-	if c.CACert != "" {
-		b.transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-		if !b.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(c.CACert)) {
-			return nil, errors.New("the bucket's CA certificate is not in PEM format")
-		}
-	}
+	b.pacer = newPacer(watchedTransport{b.transport})
 	creds := credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken)
 	if c.InstanceRole {
 		// Without a proxy, which would return the credentials of its own host.
 		direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: metadataTimeout}
 		creds = credentials.New(&credentials.IAM{Endpoint: strings.TrimSuffix(c.MetadataURL, "/"), Client: direct, Region: c.Region})
 	}
-	b.Client, err = minio.New(u.Host, &minio.Options{Creds: creds, Region: c.Region, Secure: u.Scheme == "https", Transport: watchedTransport{b.transport}, MaxRetries: 3})
+	b.Client, err = minio.New(u.Host, &minio.Options{Creds: creds, Region: c.Region, Secure: u.Scheme == "https", Transport: b.pacer, MaxRetries: 3})
 	return b, err
+}
+
+func newTransport(secure bool, caCert string) (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, err
+	}
+	transport.MaxIdleConnsPerHost = parallelRemovals
+	if caCert != "" {
+		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+		if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(caCert)) {
+			return nil, errors.New("the bucket's CA certificate is not in PEM format")
+		}
+	}
+	return transport, nil
 }
 
 // Close drops idle connections. The bucket may be nil.

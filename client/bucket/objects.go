@@ -5,7 +5,10 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -20,8 +23,13 @@ const (
 // Put writes an object with a checksum, so that the service refuses what was damaged on the way.
 func (b *Bucket) Put(ctx context.Context, key string, data []byte) error {
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
-	_, err := b.PutObject(ctx, b.Name, key, bytes.NewReader(data), int64(len(data)), options)
-	return err
+	return persist(ctx, func() error {
+		info, err := b.PutObject(ctx, b.Name, key, bytes.NewReader(data), int64(len(data)), options)
+		if err == nil {
+			b.wroteVersion.Store(info.VersionID != "" && info.VersionID != "null")
+		}
+		return err
+	})
 }
 
 // PutStream is Put for content of unknown size. If reading fails, no object appears.
@@ -37,13 +45,20 @@ func (b *Bucket) PutStream(ctx context.Context, key string, r io.Reader) error {
 		return b.Put(ctx, key, part.Bytes())
 	}
 	core := minio.Core{Client: b.Client}
-	upload, err := core.NewMultipartUpload(ctx, b.Name, key, minio.PutObjectOptions{})
+	var upload string
+	err := persist(ctx, func() (err error) {
+		upload, err = core.NewMultipartUpload(ctx, b.Name, key, minio.PutObjectOptions{})
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	sent, err := b.putParts(ctx, key, upload, &part, r)
 	if err == nil {
-		_, err = core.CompleteMultipartUpload(ctx, b.Name, key, upload, sent, minio.PutObjectOptions{})
+		err = persist(ctx, func() error {
+			_, err := core.CompleteMultipartUpload(ctx, b.Name, key, upload, sent, minio.PutObjectOptions{})
+			return err
+		})
 	}
 	if err != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
@@ -60,7 +75,11 @@ func (b *Bucket) putParts(ctx context.Context, key, upload string, part *bytes.B
 		number := len(sent) + 1
 		sum := md5.Sum(part.Bytes())
 		options := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(sum[:])}
-		stored, err := core.PutObjectPart(ctx, b.Name, key, upload, number, bytes.NewReader(part.Bytes()), int64(part.Len()), options)
+		var stored minio.ObjectPart
+		err := persist(ctx, func() (err error) {
+			stored, err = core.PutObjectPart(ctx, b.Name, key, upload, number, bytes.NewReader(part.Bytes()), int64(part.Len()), options)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -79,14 +98,56 @@ func readPart(part *bytes.Buffer, r io.Reader) error {
 	return err
 }
 
-// Remove deletes an object, if it exists. Amazon S3 reports success for a missing
-// key, but Google Cloud Storage does not.
-func (b *Bucket) Remove(ctx context.Context, key string) error {
-	err := b.RemoveObject(ctx, b.Name, key, minio.RemoveObjectOptions{})
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return nil
+// Get opens an object.
+func (b *Bucket) Get(ctx context.Context, key string) (io.ReadCloser, error) {
+	return b.get(ctx, key, minio.GetObjectOptions{})
+}
+
+func (b *Bucket) get(ctx context.Context, key string, options minio.GetObjectOptions) (io.ReadCloser, error) {
+	var body io.ReadCloser
+	err := persist(ctx, func() (err error) {
+		body, _, _, err = minio.Core{Client: b.Client}.GetObject(ctx, b.Name, key, options)
+		return err
+	})
+	return body, err
+}
+
+// Readable returns nil if an object that is not empty can be read. It reads one byte, because
+// HEAD costs the same and succeeds for an archived object.
+func (b *Bucket) Readable(ctx context.Context, key string) error {
+	var options minio.GetObjectOptions
+	options.Set("Range", "bytes=0-0")
+	body, err := b.get(ctx, key, options)
+	if err != nil {
+		return err
 	}
+	defer body.Close()
+	_, err = io.Copy(io.Discard, io.LimitReader(body, 2)) // reaching the end keeps the connection
 	return err
+}
+
+// List calls each for every object with a prefix.
+func (b *Bucket) List(ctx context.Context, prefix string, each func(key string, written time.Time)) error {
+	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
+	for {
+		from := options.StartAfter
+		err := persist(ctx, func() error {
+			for object := range b.ListObjectsIter(ctx, b.Name, options) {
+				if object.Err != nil {
+					return object.Err
+				}
+				each(object.Key, object.LastModified)
+				options.StartAfter = object.Key
+			}
+			return ctx.Err() // the iterator may end without reporting it
+		})
+		if err == nil {
+			return nil
+		}
+		if !IsThrottled(err) || options.StartAfter == from {
+			return fmt.Errorf("list s3://%s/%s: %w", b.Name, prefix, err)
+		}
+	}
 }
 
 // Check proves the service, the credentials and the bucket by reading an object that need
@@ -97,14 +158,14 @@ func (b *Bucket) Check(ctx context.Context, key string) error {
 	if err == nil {
 		return object.Close()
 	}
-	switch minio.ToErrorResponse(err).Code {
-	case minio.NoSuchKey:
-		return nil
-	case minio.AccessDenied: // Amazon S3 may hide a missing key from those who may list only a prefix
+	if minio.ToErrorResponse(err).Code == minio.AccessDenied { // Amazon S3 may hide a missing key from those who may list only a prefix
 		for listed := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: key, MaxKeys: 1}) {
-			return listed.Err
+			return classify(listed.Err)
 		}
 		return ctx.Err() // the iterator may end without reporting it
+	}
+	if err = classify(err); errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrArchived) {
+		return nil
 	}
 	return err
 }

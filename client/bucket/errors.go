@@ -1,0 +1,51 @@
+package bucket
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"slices"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// These classify the errors of a Bucket's own methods, together with fs.ErrNotExist for a
+// missing object and fs.ErrPermission for a request that the service does not allow.
+var (
+	ErrThrottled = errors.New("the bucket is throttling requests")
+	ErrArchived  = errors.New("the object is archived, as by a lifecycle rule, and must be restored in the bucket first")
+)
+
+// IsThrottled reports whether err is ErrThrottled.
+func IsThrottled(err error) bool { return errors.Is(err, ErrThrottled) }
+
+func isThrottling(status int, code string) bool {
+	codes := []string{"SlowDown", "SlowDownRead", "SlowDownWrite", "RequestLimitExceeded"}
+	return status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable && slices.Contains(codes, code)
+}
+
+// classified is an error of the service that also is a kind.
+type classified struct {
+	error
+	kind error
+}
+
+func (c classified) Unwrap() []error { return []error{c.error, c.kind} }
+
+func classify(err error) error {
+	refusal := minio.ToErrorResponse(err)
+	locked := refusal.StatusCode == http.StatusConflict || refusal.StatusCode == http.StatusMethodNotAllowed ||
+		slices.Contains([]string{"InvalidRequest", "ObjectLocked"}, refusal.Code) // what services say of an object under retention
+	switch {
+	case isThrottling(refusal.StatusCode, refusal.Code):
+		return fmt.Errorf("%w: %w", ErrThrottled, err)
+	case refusal.Code == "InvalidObjectState":
+		return ErrArchived
+	case refusal.Code == minio.NoSuchKey:
+		return classified{err, fs.ErrNotExist}
+	case refusal.StatusCode == http.StatusForbidden, locked:
+		return classified{err, fs.ErrPermission}
+	}
+	return err
+}

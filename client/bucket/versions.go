@@ -1,0 +1,51 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+)
+
+// WroteVersion reports whether the latest Put has created a version.
+func (b *Bucket) WroteVersion() bool { return b.wroteVersion.Load() }
+
+// CheckVersions returns an error if deleting the objects with a prefix frees no space, because the
+// bucket keeps their versions. Only then does it need the right to read the lifecycle rules.
+func (b *Bucket) CheckVersions(ctx context.Context, prefix string) error {
+	versioned := b.WroteVersion()
+	if !versioned {
+		config, _ := b.GetBucketVersioning(ctx, b.Name) // without the right to ask, the next write tells
+		versioned = config.Enabled()
+	}
+	if !versioned {
+		return ctx.Err()
+	}
+	rules, err := b.GetBucketLifecycle(ctx, b.Name)
+	refusal, _ := errors.AsType[minio.ErrorResponse](err)
+	if outage := refusal.StatusCode == 0 || refusal.StatusCode == http.StatusServiceUnavailable; err != nil && outage {
+		return ctx.Err() // nothing is known
+	}
+	if err != nil && refusal.Code != "NoSuchLifecycleConfiguration" {
+		return fmt.Errorf("bucket %s is versioned, and its lifecycle rules cannot be read: %w", b.Name, err)
+	}
+	if err == nil && slices.ContainsFunc(rules.Rules, func(rule lifecycle.Rule) bool { return expiresVersions(rule, prefix) }) {
+		return nil
+	}
+	return fmt.Errorf("bucket %s is versioned, and no lifecycle rule expires the noncurrent versions under %s", b.Name, prefix)
+}
+
+func expiresVersions(rule lifecycle.Rule, prefix string) bool {
+	filter := rule.RuleFilter
+	tagged := !filter.Tag.IsEmpty() || len(filter.And.Tags) > 0
+	covers := strings.HasPrefix(prefix, rule.Prefix+filter.Prefix+filter.And.Prefix) // at most one is set
+	expiry := rule.NoncurrentVersionExpiration
+	// An object has only one version, so a rule that keeps the newest ones frees nothing.
+	expires := expiry.NoncurrentDays > 0 && expiry.NewerNoncurrentVersions == 0
+	return rule.Status == "Enabled" && covers && !tagged && expires
+}
