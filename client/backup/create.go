@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"holdfast/client"
+	"holdfast/client/bucket"
 	"holdfast/client/lazyregexp"
 	"holdfast/client/sealed"
 )
@@ -122,15 +124,17 @@ func (r *Repository) create(ctx context.Context, src Source, opt Options) (*Crea
 		return nil, err
 	}
 	c := &Created{Info: Info{Version: formatVersion, CreatedAt: opt.Now().UTC()}}
-	for at := c.CreatedAt; c.Name == "" || slices.Contains(names, c.Name); at = at.Add(time.Millisecond) {
-		c.Name = at.Format(timeLayout) + "-" + opt.Series
-	}
+	c.Name = unusedName(names, c.CreatedAt, opt.Series)
 	check, err := r.newChecker(ctx, names, c.CreatedAt, opt)
 	if err != nil {
 		return nil, err
 	}
 	var chunks, missing []client.StoredChunk
 	for pass := range maxPasses {
+		if pass > 0 && r.loc.remove(ctx, stateFile(c.Name)) != nil { // then it may not be overwritten either
+			names = append(names, c.Name)
+			c.Name = unusedName(names, c.CreatedAt, opt.Series)
+		}
 		sum := sha256.New()
 		err := r.write(ctx, stateFile(c.Name), r.secret, func(w io.Writer) (err error) {
 			noting := client.WithNotice(ctx, func(notice string) { c.Notice = notice })
@@ -159,6 +163,15 @@ func (r *Repository) create(ctx context.Context, src Source, opt Options) (*Crea
 	return c, nil
 }
 
+func unusedName(taken []string, at time.Time, series string) string {
+	for ; ; at = at.Add(time.Millisecond) {
+		name := at.Format(timeLayout) + "-" + series
+		if !slices.Contains(taken, name) {
+			return name
+		}
+	}
+}
+
 // copyChunks copies what the location lacks or has damaged, and returns what the source lacks too.
 func (r *Repository) copyChunks(ctx context.Context, src Source, chunks []client.StoredChunk, check *checker, opt Options, copied *int64) ([]client.StoredChunk, error) {
 	held, err := r.loc.list(ctx, "chunks")
@@ -180,22 +193,24 @@ func (r *Repository) copyChunks(ctx context.Context, src Source, chunks []client
 	defer func() { *copied += bytes.Load() }()
 	ensure := func(ctx context.Context, c client.StoredChunk) (bool, error) {
 		file := r.chunkFile(c)
+		var damage error
 		if _, ok := held[file]; ok {
-			_, err := r.readChunk(ctx, c)
-			if unusable(err) { // a download that was cut looks the same
-				_, err = r.readChunk(ctx, c)
+			_, damage = r.readChunk(ctx, c)
+			if unusable(damage) { // a download that was cut looks the same
+				_, damage = r.readChunk(ctx, c)
 			}
-			if err == nil {
+			if damage == nil {
 				check.markIntact(file)
 			}
-			if !unusable(err) {
-				return true, err
+			if !unusable(damage) {
+				return true, damage
 			}
 			check.markDamaged(file)
 		}
 		err := r.copyChunk(ctx, src, c)
-		if client.IsNotFound(err) {
-			return false, nil
+		overwriteRefused := damage != nil && errors.Is(err, fs.ErrPermission)
+		if client.IsNotFound(err) || overwriteRefused {
+			return errors.Is(damage, bucket.ErrArchived), nil // an archived copy is still a copy
 		}
 		if err == nil {
 			bytes.Add(c.Size)
@@ -241,6 +256,7 @@ func (r *Repository) prune(ctx context.Context, newest string, keep int) (delete
 	}
 	_, series, _ := ParseName(newest)
 	haveComplete := false
+	var refused error
 	for _, name := range slices.Backward(names) {
 		if _, s, _ := ParseName(name); s != series || name > newest { // a clock error must not cost new backups
 			continue
@@ -250,18 +266,23 @@ func (r *Repository) prune(ctx context.Context, newest string, keep int) (delete
 			return deleted, err
 		}
 		complete := err == nil && info.Missing == 0
-		if keep--; keep < 0 && (haveComplete || !complete) {
-			if err := r.loc.remove(ctx, indexFile(name)); err != nil {
+		mayBeComplete := complete || errors.Is(err, bucket.ErrArchived)
+		if keep--; keep < 0 && (haveComplete || !mayBeComplete) {
+			switch err := r.loc.remove(ctx, indexFile(name)); {
+			case err == nil:
+				deleted = append(deleted, name)
+			case errors.Is(err, fs.ErrPermission): // the retention of an older one may be over
+				refused = cmp.Or(refused, err)
+			default:
 				return deleted, err
 			}
-			deleted = append(deleted, name)
 		}
 		haveComplete = haveComplete || complete
 	}
 	if len(deleted) == 0 {
-		return nil, nil
+		return nil, refused
 	}
-	return deleted, r.sweep(ctx)
+	return deleted, cmp.Or(r.sweep(ctx), refused)
 }
 
 // sweep deletes the snapshots and chunks that no index lists.
@@ -277,21 +298,19 @@ func (r *Repository) sweep(ctx context.Context) error {
 			return err
 		}
 	}
+	var unused []string
 	for _, dir := range []string{"backups", "chunks"} {
 		files, err := r.loc.list(ctx, dir)
 		if err != nil {
 			return err
 		}
 		for file := range files {
-			if needed[file] || !ownFile.MatchString(file) {
-				continue
-			}
-			if err := errors.Join(ctx.Err(), r.loc.remove(ctx, file)); err != nil {
-				return err
+			if !needed[file] && ownFile.MatchString(file) {
+				unused = append(unused, file)
 			}
 		}
 	}
-	return nil
+	return r.loc.remove(ctx, unused...)
 }
 
 // ownFile matches what sweep may delete, temporary files included, so that it

@@ -7,7 +7,7 @@
 //	backups/NAME.hfsnap   the state: an ordinary snapshot, under the user's secret
 //	backups/NAME.index    JSON lines, under the random key: an Info, then its chunks
 //	chunks/XX/ID          an S2 block, under the random key; ID is an HMAC of its digest
-//	locks/ID              an empty file for each writer
+//	locks/ID              an empty file for each writer; see lock.go for the others there
 //
 // Invariants:
 //
@@ -15,6 +15,7 @@
 //     interrupted backup has copied is used by the next one.
 //   - A chunk is deleted only if every index could be read and none lists it.
 //   - One writer works at a time. Readers need no lock and no write access.
+//   - Only Options.Keep needs to delete, and only a repair needs to overwrite.
 //   - Every chunk that is read is checked against its digest.
 //   - Each backup reads a share of the chunks that it reuses (check.go). It replaces a
 //     damaged one, and never deletes it: the fault may have been on the way.

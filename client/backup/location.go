@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,10 +10,9 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
-
-	"github.com/minio/minio-go/v7"
 
 	"holdfast/client/atomicfile"
 	"holdfast/client/bucket"
@@ -27,7 +27,8 @@ type Location interface {
 	get(ctx context.Context, name string) (io.ReadCloser, error)
 	// list returns the files below a directory, with the times of their last writes.
 	list(ctx context.Context, dir string) (map[string]time.Time, error)
-	remove(ctx context.Context, name string) error
+	// remove goes on past files that it cannot delete, and returns the first error.
+	remove(ctx context.Context, names ...string) error
 }
 
 // Directory returns a location in the file system. If spare is not nil, it is asked
@@ -106,11 +107,16 @@ func (d directory) list(_ context.Context, dir string) (map[string]time.Time, er
 	})
 }
 
-func (d directory) remove(_ context.Context, name string) error {
-	if err := os.Remove(d.path(name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+func (d directory) remove(ctx context.Context, names ...string) (failure error) {
+	for _, name := range names {
+		if err := ctx.Err(); err != nil { // the lock may be lost
+			return err
+		}
+		if err := os.Remove(d.path(name)); !errors.Is(err, fs.ErrNotExist) {
+			failure = cmp.Or(failure, err)
+		}
 	}
-	return nil
+	return failure
 }
 
 // Bucket returns the location of the objects whose keys start with prefix and a slash.
@@ -134,24 +140,27 @@ func (o objects) put(ctx context.Context, name string, fill func(io.Writer) erro
 }
 
 func (o objects) get(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := minio.Core{Client: o.Client}.GetObject(ctx, o.Name, o.key(name), minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
-		err = &fs.PathError{Op: "read", Path: name, Err: fs.ErrNotExist}
+	body, err := o.Get(ctx, o.key(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fs.ErrNotExist // without the service's words
 	}
-	return body, err
+	if err != nil {
+		return nil, &fs.PathError{Op: "read", Path: name, Err: err}
+	}
+	return body, nil
 }
 
 func (o objects) list(ctx context.Context, dir string) (map[string]time.Time, error) {
 	files, prefix := map[string]time.Time{}, o.key(dir)+"/"
-	for object := range o.ListObjectsIter(ctx, o.Name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-		if object.Err != nil {
-			return nil, object.Err
-		}
-		files[dir+"/"+strings.TrimPrefix(object.Key, prefix)] = object.LastModified
-	}
-	return files, ctx.Err() // which ends the list early
+	err := o.List(ctx, prefix, func(key string, written time.Time) { files[dir+"/"+strings.TrimPrefix(key, prefix)] = written })
+	return files, err
 }
 
-func (o objects) remove(ctx context.Context, name string) error {
-	return o.Remove(ctx, o.key(name))
+func (o objects) remove(ctx context.Context, names ...string) error {
+	var keys []string
+	for _, name := range names {
+		keys = append(keys, o.key(name))
+	}
+	_, err := o.RemoveAll(ctx, slices.Values(keys))
+	return err
 }

@@ -20,6 +20,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/bucket"
 	"holdfast/client/sealed"
 )
 
@@ -136,9 +137,9 @@ func (r *Repository) readChunk(ctx context.Context, c client.StoredChunk) (data 
 	return data, err
 }
 
-// unusable tells a file that is absent or damaged from a location that cannot be read.
+// unusable tells a file that is absent, archived or damaged from a location that cannot be read.
 func unusable(err error) bool {
-	return slices.ContainsFunc([]error{fs.ErrNotExist, errDigest, errOtherState, sealed.ErrDamaged, sealed.ErrTruncated, sealed.ErrFormat, sealed.ErrSecret, sealed.ErrKind},
+	return slices.ContainsFunc([]error{fs.ErrNotExist, bucket.ErrArchived, errDigest, errOtherState, sealed.ErrDamaged, sealed.ErrTruncated, sealed.ErrFormat, sealed.ErrSecret, sealed.ErrKind},
 		func(kind error) bool { return errors.Is(err, kind) })
 }
 
