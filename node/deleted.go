@@ -79,25 +79,24 @@ func (n *Node) dropDeleted(ctx context.Context) error {
 
 func (n *Node) askDeleted(ctx context.Context, held holdings) (deleted holdings, err error) {
 	if !n.workerOnly() {
-		return n.findDeleted(ctx, held, new(blobs.ObjectIndex))
+		return n.findDeleted(ctx, held)
 	}
 	err = n.callLeader(ctx, methodDeleted, held, &deleted)
 	return deleted, err
 }
 
 func (n *Node) answerDeleted() rpc.Unary {
-	objects := new(blobs.ObjectIndex) // shared by all workers' questions
 	return func(ctx context.Context, peer string, body []byte) (any, error) {
 		var held holdings
 		if err := rpc.Decode(body, &held); err != nil || max(len(held.Outputs), len(held.Objects)) > maxHoldings {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "the holdings of node %s are malformed, or more than %d", peer, maxHoldings)
 		}
-		return n.findDeleted(ctx, held, objects)
+		return n.findDeleted(ctx, held)
 	}
 }
 
 // findDeleted judges by a current state: an old one may lack a restored task or a new object.
-func (n *Node) findDeleted(ctx context.Context, held holdings, objects *blobs.ObjectIndex) (deleted holdings, err error) {
+func (n *Node) findDeleted(ctx context.Context, held holdings) (deleted holdings, err error) {
 	if err := n.refresh(ctx); err != nil {
 		return deleted, err
 	}
@@ -107,6 +106,6 @@ func (n *Node) findDeleted(ctx context.Context, held holdings, objects *blobs.Ob
 			deleted.Outputs = append(deleted.Outputs, task)
 		}
 	}
-	deleted.Objects = objects.Deleted(n.state.View(), held.Objects)
+	deleted.Objects = blobs.Feature.Of(n.features).DeletedObjects(held.Objects)
 	return deleted, nil
 }

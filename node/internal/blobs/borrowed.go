@@ -38,21 +38,7 @@ func (s *Store) borrowedChunks(view fsm.View) (chunks []fsm.Blob) {
 
 // Borrowed returns how many chunks this cluster has not yet copied from the bucket of
 // the cluster that it was restored from.
-func (s *Store) Borrowed() int {
-	view := s.host.State.View()
-	count := s.borrowing.Load()
-	if count == nil || fsm.Blobs.Changed(count.view, view) {
-		count = &borrowedCount{view, len(s.borrowedChunks(view))}
-		s.borrowing.Store(count)
-	}
-	return count.chunks
-}
-
-// borrowedCount saves a scan of rows that have not changed.
-type borrowedCount struct {
-	view   fsm.View
-	chunks int
-}
+func (s *Store) Borrowed() int { return s.counts().borrowed }
 
 // adoptDuty copies the borrowed chunks. Only a restore adds any.
 func (s *Store) adoptDuty() leader.Duty {

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"sync"
 	"time"
 
 	"holdfast/client"
+	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/outcome"
@@ -18,15 +18,14 @@ const (
 	// Requests cost money, so a working bucket is probed seldom unless a write fails.
 	probeEvery        = 15 * time.Second
 	probeFailingEvery = 3 * time.Second
-	probeTimeout      = 5 * time.Second
-	probePoll         = time.Second // so that a changed setting is tried at once
+	probeTimeout      = 10 * time.Second
+	slowProbe         = 2 * time.Second // to respond to a request for no data
+	probePoll         = time.Second     // so that a changed setting is tried at once
 
 	// bucketAlarmAfter lets a second probe confirm a failure before it raises an event.
 	bucketAlarmAfter = probeFailingEvery
 	// probeObject cannot be the name of a chunk, which is random and longer.
 	probeObject = "probe"
-
-	usageLifetime = 2 * time.Second // counting reads every row
 )
 
 // UsingBucket is the outcome of a server's probes of the bucket of storage.s3.
@@ -38,15 +37,27 @@ var UsingBucket = outcome.Define(outcome.Activity{
 	OwnEvent: true,
 })
 
+var (
+	bucketThrottling = outcome.Define(outcome.Activity{
+		Code:    "bucket_throttling",
+		Summary: "The S3 bucket is throttling requests from {nodes}. Uploads, inputs, outputs and workspace saves go on more slowly.",
+		Next:    "Nothing is lost. If this lasts, raise the service's limit on requests, or find what else uses the bucket.",
+		After:   8 * time.Second, // outlasts what one refusal causes
+	})
+	bucketSlow = outcome.Define(outcome.Activity{
+		Code:    "bucket_slow",
+		Summary: "The S3 bucket takes seconds to respond to {nodes}. Uploads, inputs, outputs and workspace saves wait for it.",
+		Next:    "Check the S3 service, and the network between it and the servers.",
+		After:   probeFailingEvery,
+	})
+)
+
 // BucketMonitor is what one server knows of the bucket.
 type BucketMonitor struct {
-	store   *Store
-	host    *feature.Host
-	failing bool // at the last probe; only run uses it
+	store *Store
+	host  *feature.Host
 
-	mu        sync.Mutex
-	usage     client.BucketStatus
-	countedAt time.Time
+	failing, slow bool // at the last probe; only run uses them
 }
 
 // Monitor gives access to a server's BucketMonitor.
@@ -58,22 +69,11 @@ var Monitor = feature.Define(func(h *feature.Host) (*BucketMonitor, error) {
 
 // Usage counts the chunks in S3. It returns nil if the cluster does not use S3.
 func (m *BucketMonitor) Usage() *client.BucketStatus {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if time.Since(m.countedAt) > usageLifetime {
-		m.usage = client.BucketStatus{}
-		for b := range fsm.Blobs.Scan(m.host.State.View(), "", "") {
-			if b.S3Dir != "" {
-				m.usage.Chunks++
-				m.usage.Bytes += b.Size
-			}
-		}
-		m.countedAt = time.Now()
-	}
-	if m.usage.Chunks == 0 && s3Setting.Get(m.host.State).URL == "" {
+	stored := m.store.counts().inBucket
+	if stored.Chunks == 0 && s3Setting.Get(m.host.State).URL == "" {
 		return nil
 	}
-	return new(m.usage)
+	return &client.BucketStatus{Chunks: stored.Chunks, Bytes: stored.Bytes}
 }
 
 // run probes the bucket, and reports when it fails and when it works again.
@@ -87,8 +87,9 @@ func (m *BucketMonitor) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		throttled := m.reportThrottling()
 		pause := probeEvery
-		if m.failing {
+		if m.failing || m.slow || throttled {
 			pause = probeFailingEvery
 		} else if m.store.writeFailed.Load() {
 			pause = 0
@@ -97,7 +98,7 @@ func (m *BucketMonitor) run(ctx context.Context) {
 		if setting == probed && time.Since(probedAt) < pause {
 			continue
 		}
-		err := m.probeBucket(ctx, setting)
+		err := m.timeProbe(ctx, setting)
 		if ctx.Err() != nil {
 			return
 		}
@@ -110,6 +111,40 @@ func (m *BucketMonitor) run(ctx context.Context) {
 	}
 }
 
+func (m *BucketMonitor) throttled() bool {
+	b := m.store.bucket.Load()
+	return b != nil && b.Throttled()
+}
+
+func (m *BucketMonitor) reportThrottling() (throttled bool) {
+	var err error
+	if m.throttled() {
+		err = s3.ErrThrottled
+	}
+	m.host.Outcomes.Report(bucketThrottling, "", err)
+	return err != nil
+}
+
+// timeProbe reports a slow bucket, and returns the error of one that fails. A throttled one is neither.
+func (m *BucketMonitor) timeProbe(ctx context.Context, setting S3Config) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	began := time.Now()
+	err := m.probeBucket(ctx, setting)
+	took := time.Since(began)
+	throttled := m.throttled()
+	if s3.IsThrottled(err) || throttled && ctx.Err() != nil {
+		err = nil
+	}
+	var slowness error
+	m.slow = err == nil && !throttled && took > slowProbe
+	if m.slow {
+		slowness = fmt.Errorf("%s took %v to respond", setting.URL, took.Round(100*time.Millisecond))
+	}
+	m.host.Outcomes.Report(bucketSlow, "", slowness)
+	return err
+}
+
 // probeBucket reads, which needs the service, the credentials and the bucket. Only
 // after a failed write does it write, because a bucket may keep every version.
 func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error {
@@ -117,8 +152,6 @@ func (m *BucketMonitor) probeBucket(ctx context.Context, setting S3Config) error
 		m.store.writeFailed.Store(false)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	b, err := m.store.openBucket()
 	if err != nil {
 		return err

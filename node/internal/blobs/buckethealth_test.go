@@ -22,7 +22,7 @@ func TestProbeLeavesNothingInTheBucket(t *testing.T) {
 	now := time.Now()
 	s.place(probe, []byte(probeObject), now.Add(-time.Hour))
 	view := s.state.View()
-	s.ok(s.sweepBucket(t.Context(), view, view, true, now))
+	s.ok(s.sweeperSince(view).sweep(t.Context(), view, true, now))
 	if s.bucketHas(probe) {
 		t.Error("the sweep has left the object of an abandoned probe")
 	}

@@ -2,6 +2,8 @@ package blobs
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"iter"
 	"maps"
@@ -261,6 +263,25 @@ func (m *marker) markArchive(view fsm.View, prefix string) (release []fsm.Releas
 	return release
 }
 
+// chunkSet holds raw digests, by namespace. It may have millions.
+type chunkSet map[string]map[[sha256.Size]byte]struct{}
+
+func (set chunkSet) addParts(list fsm.Blob) {
+	if set[list.Namespace] == nil {
+		set[list.Namespace] = map[[sha256.Size]byte]struct{}{}
+	}
+	for digest := range slices.Chunk(list.Parts, sha256.Size) {
+		set[list.Namespace][[sha256.Size]byte(digest)] = struct{}{}
+	}
+}
+
+func (set chunkSet) has(chunk fsm.Blob) bool {
+	var digest [sha256.Size]byte
+	_, _ = hex.AppendDecode(digest[:0], []byte(chunk.Digest)) // the state has checked it
+	_, ok := set[chunk.Namespace][digest]
+	return ok
+}
+
 // collect marks and sweeps the rows with a key prefix.
 func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) error {
 	if err := s.barrier(ctx); err != nil {
@@ -297,24 +318,33 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 	}
 	var touch []string
 	var lists, chunks []fsm.Blob
-	live := map[string]bool{}
-	for b := range fsm.Blobs.Scan(view, prefix, "") {
-		held := refs.keys[b.Key()]
+	keep := func(b fsm.Blob) bool {
+		key := b.Key()
+		held := refs.keys[key]
 		if held && b.UsedAt < before.touch && !b.Small {
-			touch = append(touch, b.Key())
+			touch = append(touch, key)
 		}
+		endsEarly := b.UsedAt < before.small && (b.Small || m.freed.keys[key])
+		return held || reading[key] || b.UsedAt >= before.delete && !endsEarly
+	}
+	listed := chunkSet{}
+	for b := range fsm.Blobs.Scan(view, prefix, "") {
 		switch {
-		case held || reading[b.Key()] || b.UsedAt >= before.delete && !(b.UsedAt < before.small && (b.Small || m.freed.keys[b.Key()])):
-			for digest := range b.Chunks() {
-				live[b.Namespace+"/"+digest] = true
-			}
-		case len(b.Parts) > 0:
-			lists = append(lists, b)
+		case len(b.Parts) == 0:
+		case keep(b):
+			listed.addParts(b)
 		default:
+			lists = append(lists, b)
+		}
+	}
+	for b := range fsm.Blobs.Scan(view, prefix, "") {
+		if len(b.Parts) > 0 {
+			continue
+		}
+		if kept := keep(b); !kept && !listed.has(b) {
 			chunks = append(chunks, b)
 		}
 	}
-	chunks = slices.DeleteFunc(chunks, func(b fsm.Blob) bool { return live[b.Key()] })
 	// In this order, an interrupted collection leaves no dangling reference.
 	for batch := range slices.Chunk(release, keysPerCommand) {
 		if err := s.propose(ctx, fsm.CmdSetTaskFiles, fsm.SetTaskFiles{Release: batch}); err != nil {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"math"
 	"os"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"holdfast/fsm"
@@ -39,36 +37,6 @@ func OutputDeleted(state *fsm.State, id fsm.TaskID, now time.Time) bool {
 	}
 	_, stored := state.FilesOf(namespace, id)
 	return !stored
-}
-
-// ObjectIndex is the set of the objects that a state lists. The zero value is ready for use.
-type ObjectIndex struct {
-	mu      sync.Mutex
-	view    fsm.View
-	builtAt time.Time
-	live    map[string]bool
-}
-
-// objectIndexAge keeps a fleet's questions from costing a scan each.
-const objectIndexAge = 5 * time.Second
-
-// Deleted returns those of some objects that no blob has.
-// An object that is seconds old may be among them, so use it only for caches.
-func (index *ObjectIndex) Deleted(view fsm.View, objects []string) []string {
-	if len(objects) == 0 {
-		return nil
-	}
-	index.mu.Lock()
-	defer index.mu.Unlock()
-	if fsm.Blobs.Changed(index.view, view) && time.Since(index.builtAt) > objectIndexAge {
-		index.view = view
-		index.builtAt = time.Now()
-		index.live = map[string]bool{}
-		for b := range fsm.Blobs.Scan(view, "", "") {
-			index.live[b.Object] = true
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(objects), func(object string) bool { return index.live[object] })
 }
 
 // CachedObjects lists this node's cache.

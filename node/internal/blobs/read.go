@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	s3 "holdfast/client/bucket"
 	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
@@ -44,7 +45,8 @@ func (s *Store) Manifest(ctx context.Context, namespace, digest string) (Manifes
 				return m, err
 			}
 		}
-		m.Parts = append(m.Parts, partOf(chunk, keys[chunk.KeyID]))
+		part := partOf(chunk, keys[chunk.KeyID])
+		m.Parts = append(m.Parts, part)
 	}
 	return m, nil
 }
@@ -199,6 +201,8 @@ func (s *Store) loadChunk(ctx context.Context, dst []byte, b fsm.Blob, load rpc.
 	switch _, awaited := fsm.AwaitedChunks.Get(s.host.State, b.Key()); {
 	case errors.Is(err, errNoCopy) && awaited:
 		err = pipeline.Errorf(client.CodeNotFound, "chunk %.12s has been missing since a restore: run 'holdfast backup restore --content-only'", b.Digest)
+	case errors.Is(err, s3.ErrArchived):
+		err = pipeline.Errorf(client.CodeNotFound, "chunk %.12s: %v; or upload the content again", b.Digest, err)
 	case errors.Is(err, errNoCopy):
 		err = pipeline.Errorf(client.CodeNotFound, "every copy of chunk %.12s is missing or damaged: upload the content again, or rerun the task that made it", b.Digest)
 	case err != nil:

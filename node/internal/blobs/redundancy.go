@@ -198,6 +198,47 @@ func (a *lossAlarm) ring(lost, awaited int, now time.Time) bool {
 	return a.lost.ring(lost > awaited, now) || stalled
 }
 
+// copyCounter remembers the latest census that was settled, so that the next one need only
+// ask for the chunks that are new.
+type copyCounter struct {
+	settled *census // nil if there is none
+	view    fsm.View
+	began   time.Time // when all chunks were last asked for
+}
+
+// countCopies returns a new census, and the number of chunks that it asked for.
+func (s *Store) countCopies(ctx context.Context, counter *copyCounter, view fsm.View, members []consensus.Member) (*census, int) {
+	var chunks []fsm.Blob
+	// A census does not know in which group a deleted chunk was.
+	if counter.settled != nil && counter.settled.settled(members) && len(deleted(counter.view, view)) == 0 {
+		chunks = chunksSince(counter.view, view)
+	} else {
+		*counter = copyCounter{began: s.host.Now()}
+		chunks = s.chunksOnDisk(view)
+	}
+	c := tally(s.survey(ctx, members, chunks, nil), chunks, func(b fsm.Blob) bool { return current(s.host.State, b) })
+	if counter.settled != nil {
+		c.add(counter.settled.Groups)
+	}
+	if c.settled(members) {
+		counter.settled = c
+		counter.view = view
+	}
+	return c, len(chunks)
+}
+
+func (c *census) add(groups []*holding) {
+	for _, g := range groups {
+		i := slices.IndexFunc(c.Groups, func(own *holding) bool { return slices.Equal(own.Servers, g.Servers) })
+		if i < 0 {
+			c.Groups = append(c.Groups, new(*g))
+			continue
+		}
+		c.Groups[i].Chunks += g.Chunks
+		c.Groups[i].Bytes += g.Bytes
+	}
+}
+
 // censusDuty counts the copies of every chunk. One step lasts the whole term.
 func (s *Store) censusDuty() leader.Duty {
 	return leader.Duty{Name: "count copies", Step: func(ctx context.Context) (time.Duration, error) {
@@ -208,12 +249,15 @@ func (s *Store) censusDuty() leader.Duty {
 		lost, degraded := newLossAlarm(), alarm{after: degradedAfter}
 		var last fsm.View
 		var lastLoss *bucketLoss
+		var copies copyCounter
 		for ctx.Err() == nil {
 			view, members, c := s.host.State.View(), s.Members(ctx), s.census.Load()
-			loss := s.bucketLoss.Load()
-			if c == nil || loss != lastLoss || fsm.Blobs.Changed(last, view) || !c.settled(members) || s.host.Now().Sub(c.At).Abs() > censusEvery {
-				chunks := chunksSince(fsm.View{}, view)
-				c = tally(s.survey(ctx, members, chunks, nil), chunks, func(b fsm.Blob) bool { return current(s.host.State, b) })
+			loss, surveyed := s.bucketLoss.Load(), 0
+			if s.host.Now().Sub(copies.began).Abs() > s.fullPassEvery(censusEvery) {
+				copies, c = copyCounter{}, nil
+			}
+			if c == nil || loss != lastLoss || fsm.Blobs.Changed(last, view) || !c.settled(members) {
+				c, surveyed = s.countCopies(ctx, &copies, view, members)
 				c.LostInS3, lastLoss = loss.count(s.host.State), loss
 				c.At, last = s.host.Now(), view
 				s.census.Store(c)
@@ -226,7 +270,7 @@ func (s *Store) censusDuty() leader.Duty {
 				s.emit("storage.degraded", client.SeverityWarning, r.String())
 			}
 			select {
-			case <-time.After(passPause(view)):
+			case <-time.After(passPause(surveyed)):
 			case <-ctx.Done():
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 
 const (
 	repairPoll  = time.Second // after a change
-	repairEvery = time.Minute // regardless
+	repairEvery = time.Minute // regardless; see fullPassEvery
 	// repairStreams keeps a chunk waiting for the next background turn.
 	repairStreams = 4
 	// orphanAge is how long an object may wait for its row; see copyLife.
@@ -28,7 +29,8 @@ func (s *Store) maintain(ctx context.Context) {
 	defer func() { s.bucket.Load().close() }()
 	defer func() { s.inherited.Load().close() }()
 	var last fsm.View
-	var due time.Time
+	var missing map[string]fsm.Blob // by object
+	var fullPassDue, retryDue time.Time
 	var wasVoter bool
 	for pause := repairPoll; ; {
 		asked := false // by a removal, which may need a replica's copies too
@@ -43,9 +45,12 @@ func (s *Store) maintain(ctx context.Context) {
 		if fsm.BlobKeys.Len(s.host.State) == 0 {
 			continue
 		}
+		s.warnOfChunkLimit()
 		s.sweepRecent(ctx)
 		voter := s.isVoter()
-		if !asked && voter == wasVoter && time.Now().Before(due) && !fsm.Blobs.Changed(last, s.host.State.View()) {
+		full := asked || voter != wasVoter || time.Now().After(fullPassDue)
+		again := voter && len(missing) > 0 && time.Now().After(retryDue)
+		if !full && !again && !fsm.Blobs.Changed(last, s.host.State.View()) {
 			continue
 		}
 		began := s.host.AgeTime()
@@ -53,32 +58,40 @@ func (s *Store) maintain(ctx context.Context) {
 			continue
 		}
 		view := s.host.State.View()
-		missing, err := s.sweep(last, view, began)
-		due = time.Now().Add(repairEvery)
+		var err error
+		if full || missing == nil {
+			missing, err = s.sweep(last, view, began)
+			fullPassDue = time.Now().Add(s.fullPassEvery(repairEvery))
+		} else {
+			s.sweepChanges(last, view, missing, voter)
+		}
+		retryDue = time.Now().Add(repairEvery)
+		pause = repairPoll
 		if err == nil {
 			s.missing.Store(int64(len(missing)))
 		}
 		if err == nil && (voter || asked) {
+			overdue := maps.Clone(missing)
 			for object, b := range missing {
 				if _, seen := fsm.Blobs.Get(last, b.Key()); !seen && !asked { // it may be on its way: look again next time
-					delete(missing, object)
-					due = time.Time{}
+					delete(overdue, object)
+					retryDue = time.Time{}
 				}
 			}
-			err = s.repair(ctx, missing)
+			err = s.repair(ctx, overdue)
+			pause = passPause(len(missing))
 		}
 		s.host.Outcomes.Report(outcome.Background, "repair stored files", err)
 		last, wasVoter = view, voter
-		pause = passPause(view)
 		if err != nil && ctx.Err() == nil {
 			s.host.Log.Warn("could not repair all blobs", "error", err)
 		}
 	}
 }
 
-// passPause is the least time between two passes that visit every row.
-func passPause(view fsm.View) time.Duration {
-	return min(repairPoll+time.Duration(fsm.Blobs.Len(view))*200*time.Microsecond, repairEvery)
+// passPause is the least time after a pass that has looked for the files of some chunks.
+func passPause(chunks int) time.Duration {
+	return min(repairPoll+time.Duration(chunks)*200*time.Microsecond, repairEvery)
 }
 
 // sweepRecent deletes objects that this server wrote and that were refused, proved
@@ -102,38 +115,56 @@ func (s *Store) sweepRecent(ctx context.Context) {
 	}
 }
 
-// objectsOf maps the objects in one location to their rows.
-func objectsOf(view fsm.View, s3Dir string) map[string]fsm.Blob {
-	objects := map[string]fsm.Blob{}
-	for b := range fsm.Blobs.Scan(view, "", "") {
-		if b.Object != "" && b.S3Dir == s3Dir {
-			objects[b.Object] = b
+// chunksOnDisk lists the chunks of a view that are on the servers' disks. If the state has none by
+// now, it returns none, without a look at the rows.
+func (s *Store) chunksOnDisk(view fsm.View) []fsm.Blob {
+	if s.counts().onDisk == 0 {
+		return nil
+	}
+	return chunksSince(fsm.View{}, view)
+}
+
+// deleted lists the objects on the servers' disks whose rows went away between two views.
+func deleted(before, after fsm.View) (objects []string) {
+	for old, now := range fsm.Blobs.Diff(before, after) {
+		if old.Object != "" && old.S3Dir == "" && old.Object != now.Object {
+			objects = append(objects, old.Object)
 		}
 	}
 	return objects
 }
 
-// deleted lists the chunks in one location whose rows went away between two views.
-func deleted(before, after fsm.View, s3Dir string) (gone []fsm.Blob) {
-	for b := range fsm.Blobs.Scan(before, "", "") {
-		if now, _ := fsm.Blobs.Get(after, b.Key()); b.Object != now.Object && b.S3Dir == s3Dir {
-			gone = append(gone, b)
+// sweepChanges is sweep for the rows that have changed, and updates its result. With recheck, it
+// also looks for the files that were missing before.
+func (s *Store) sweepChanges(last, view fsm.View, missing map[string]fsm.Blob, recheck bool) {
+	for _, object := range deleted(last, view) {
+		s.objects.remove(object)
+		delete(missing, object)
+	}
+	if recheck {
+		maps.DeleteFunc(missing, func(object string, _ fsm.Blob) bool { return s.objects.has(object) })
+	}
+	for _, b := range chunksSince(last, view) {
+		if !s.objects.has(b.Object) {
+			missing[b.Object] = b
 		}
 	}
-	return gone
 }
 
 // sweep deletes the files that have no row in view, which was current at asOf, and
 // returns the rows that have no file.
 func (s *Store) sweep(last, view fsm.View, asOf time.Time) (missing map[string]fsm.Blob, err error) {
-	for _, b := range deleted(last, view, "") {
-		s.objects.remove(b.Object)
+	for _, object := range deleted(last, view) {
+		s.objects.remove(object)
 	}
 	entries, err := os.ReadDir(string(s.objects))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	missing = objectsOf(view, "")
+	missing = map[string]fsm.Blob{}
+	for _, b := range s.chunksOnDisk(view) {
+		missing[b.Object] = b
+	}
 	for _, entry := range entries {
 		if _, ok := missing[entry.Name()]; ok {
 			delete(missing, entry.Name())
@@ -141,7 +172,7 @@ func (s *Store) sweep(last, view fsm.View, asOf time.Time) (missing map[string]f
 			s.objects.remove(entry.Name())
 		}
 	}
-	return missing, nil
+	return maps.Collect(maps.All(missing)), nil // in a map that is no larger than it needs to be
 }
 
 // repair copies chunks from the other servers. A chunk that cannot be read does not
@@ -180,8 +211,8 @@ func (s *Store) countMissing() int64 {
 		return n
 	}
 	n = 0 // there was no pass yet, and without a leader there will be none
-	for object := range objectsOf(s.host.State.View(), "") {
-		if !s.objects.has(object) {
+	for _, b := range s.chunksOnDisk(s.host.State.View()) {
+		if !s.objects.has(b.Object) {
 			n++
 		}
 	}

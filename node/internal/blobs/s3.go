@@ -1,13 +1,13 @@
 package blobs
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
-	"maps"
+	"io/fs"
 	"net/http"
-	"path"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -18,7 +18,6 @@ import (
 	s3 "holdfast/client/bucket"
 	"holdfast/client/stall"
 	"holdfast/fsm"
-	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/settings"
@@ -89,19 +88,20 @@ func (s *Store) connect(setting S3Config, slot *atomic.Pointer[bucket]) (*bucket
 func s3Key(b fsm.Blob) string { return "holdfast/" + b.S3Dir + "/" + b.Object }
 
 func (s *Store) putS3(ctx context.Context, b fsm.Blob, sealed []byte) error {
-	s3, err := s.openBucket()
+	own, err := s.openBucket()
 	if err == nil {
-		err = s3.Put(ctx, s3Key(b), sealed)
+		err = own.Put(ctx, s3Key(b), sealed)
 	}
 	if err == nil {
 		s.host.Transfers.SentBytes.Add(int64(len(sealed)))
 		return nil
 	}
-	if !errors.Is(context.Cause(ctx), context.Canceled) {
+	if !errors.Is(context.Cause(ctx), context.Canceled) && !s3.IsThrottled(err) {
 		s.writeFailed.Store(true)
 	}
 	code := client.CodeUnavailable
-	if status := minio.ToErrorResponse(err).StatusCode; s3 == nil || status == http.StatusForbidden || status == http.StatusNotFound {
+	refusal, _ := errors.AsType[minio.ErrorResponse](err)
+	if own == nil || refusal.StatusCode == http.StatusForbidden || refusal.StatusCode == http.StatusNotFound {
 		code = client.CodeConflict // retrying cannot help
 	}
 	return pipeline.Errorf(code, "write to the bucket of the setting storage.s3: %v", stall.Explain(ctx, err))
@@ -112,10 +112,7 @@ func (s *Store) hasS3(ctx context.Context, b fsm.Blob) bool {
 		return false
 	}
 	buckets, _ := s.bucketsOf(b)
-	return slices.ContainsFunc(buckets, func(s3 *bucket) bool {
-		_, err := s3.StatObject(ctx, s3.Name, s3Key(b), minio.StatObjectOptions{})
-		return err == nil
-	})
+	return slices.ContainsFunc(buckets, func(s3 *bucket) bool { return s3.Readable(ctx, s3Key(b)) == nil })
 }
 
 func (s *Store) getS3(ctx context.Context, b fsm.Blob, verify func([]byte) error) (sealed []byte, _ error) {
@@ -128,17 +125,27 @@ func (s *Store) getS3(ctx context.Context, b fsm.Blob, verify func([]byte) error
 	return sealed, err
 }
 
-func (s *Store) getObject(ctx context.Context, s3 *bucket, b fsm.Blob, verify func([]byte) error) ([]byte, error) {
-	object, err := s3.GetObject(ctx, s3.Name, s3Key(b), minio.GetObjectOptions{})
-	if err != nil {
-		return nil, err
-	}
-	defer object.Close()
-	sealed, err := io.ReadAll(io.LimitReader(object, rpc.MaxFrameBytes))
-	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+var readingArchived = outcome.Define(outcome.Activity{
+	Code:    "bucket_archives_files",
+	Summary: "Stored files cannot be read from {nodes}, because the S3 bucket has archived them.",
+	Next:    "Exclude holdfast/ from the bucket's lifecycle transitions, and restore the objects there or upload the files again.",
+	Expiry:  time.Hour,
+})
+
+func (s *Store) getObject(ctx context.Context, from *bucket, b fsm.Blob, verify func([]byte) error) ([]byte, error) {
+	object, err := from.Get(ctx, s3Key(b))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		s.reportMissed(ctx, b)
 		return nil, errNoCopy
+	case errors.Is(err, s3.ErrArchived):
+		s.host.Outcomes.Report(readingArchived, "", fmt.Errorf("%s: %w", s3Key(b), err))
+		return nil, err
+	case err != nil:
+		return nil, fmt.Errorf("the bucket of the setting storage.s3: %w", err)
 	}
+	defer object.Close()
+	sealed, err := readSealed(object, b.Size)
 	if err == nil && verify(sealed) != nil {
 		// It is the only copy and the fault may be in transit, so it is not deleted.
 		s.host.Log.Warn("a blob in S3 is damaged", "key", s3Key(b))
@@ -148,96 +155,9 @@ func (s *Store) getObject(ctx context.Context, s3 *bucket, b fsm.Blob, verify fu
 	return sealed, err
 }
 
-// Listing costs money.
-const (
-	sweepBucketEvery = 10 * time.Second
-	listEvery        = 6 * time.Hour
-	listLostEvery    = 5 * time.Minute // while objects are lost, because they may be put back
-)
-
-const sweepDuty = "sweep the S3 bucket"
-
-// bucketDuty deletes objects without a row, but only in this cluster's directory:
-// a restored cluster may share the bucket with the original. It also finds the rows
-// without an object. One step lasts the whole term.
-func (s *Store) bucketDuty() leader.Duty {
-	var last fsm.View
-	return leader.Duty{Name: sweepDuty, Step: func(ctx context.Context) (time.Duration, error) {
-		defer s.bucketLoss.Store(nil)
-		var listed time.Time
-		var listedWith S3Config
-		relist := s.relist
-		for ctx.Err() == nil {
-			pause, setting := cmp.Or(s.SweepEvery, sweepBucketEvery), s3Setting.Get(s.host.State)
-			lost := s.bucketLoss.Load().count(s.host.State).Chunks > 0
-			list := setting != listedWith || time.Since(listed) > listEvery || lost && time.Since(listed) > listLostEvery
-			if setting.URL == "" {
-				s.host.Outcomes.Report(outcome.Background, sweepDuty, nil)
-			} else if list || fsm.Blobs.Changed(last, s.host.State.View()) {
-				began := s.host.AgeTime()
-				if err := s.barrier(ctx); err != nil {
-					pause = time.Second
-				} else if view := s.host.State.View(); s.trySweep(ctx, last, view, list, began) {
-					last = view
-					if list {
-						listed, listedWith = time.Now(), setting
-					}
-				} else {
-					pause *= 3
-				}
-			}
-			select {
-			case <-relist:
-				listed = time.Time{}
-				relist = nil // so that reads cause at most one listing in each pause
-			case <-time.After(pause):
-				relist = s.relist
-			case <-ctx.Done():
-			}
-		}
-		return 0, nil
-	}}
-}
-
-func (s *Store) trySweep(ctx context.Context, last, view fsm.View, list bool, asOf time.Time) (ok bool) {
-	err := s.sweepBucket(ctx, last, view, list, asOf)
-	if err != nil && ctx.Err() == nil {
-		s.host.Log.Warn("could not sweep the S3 bucket", "error", err)
-	}
-	s.host.Outcomes.Report(outcome.Background, sweepDuty, err)
-	return err == nil
-}
-
-func (s *Store) sweepBucket(ctx context.Context, last, view fsm.View, list bool, asOf time.Time) error {
-	s3, err := s.openBucket()
-	if err != nil {
-		return err
-	}
-	dir := s.host.ClusterID
-	gone := deleted(last, view, dir)
-	if list {
-		live := objectsOf(view, dir)
-		unseen := maps.Clone(live)
-		for o := range s3.ListObjectsIter(ctx, s3.Name, minio.ListObjectsOptions{Prefix: s3Key(fsm.Blob{S3Dir: dir}), Recursive: true}) {
-			if o.Err != nil {
-				return o.Err
-			}
-			object := path.Base(o.Key)
-			delete(unseen, object)
-			// S3 tolerates 15 minutes of clock skew.
-			if _, ok := live[object]; !ok && asOf.Sub(o.LastModified) > orphanAge+15*time.Minute {
-				gone = append(gone, fsm.Blob{S3Dir: dir, Object: object})
-			}
-		}
-		if ctx.Err() != nil {
-			return ctx.Err() // the iterator may end without reporting it
-		}
-		s.bucketLoss.Store(&bucketLoss{unseen})
-	}
-	for _, b := range gone {
-		if err := s3.remove(ctx, b); err != nil {
-			return err
-		}
-	}
-	return nil
+// readSealed reads the object of a chunk with a given size.
+func readSealed(object io.Reader, size int64) ([]byte, error) {
+	sealed := bytes.NewBuffer(make([]byte, 0, size+sealOverheadBytes))
+	_, err := sealed.ReadFrom(io.LimitReader(object, rpc.MaxFrameBytes))
+	return sealed.Bytes(), err
 }

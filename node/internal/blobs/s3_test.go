@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ type withBucket struct {
 	*soleVoter
 	config   S3Config
 	inBucket sync.Map // key to bucketObject
+	// intercept, if set, may respond in the bucket's place.
+	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) (handled bool)]
 }
 
 type bucketObject struct {
@@ -57,6 +60,9 @@ func (s *withBucket) applyConfig() {
 }
 
 func (s *withBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if intercept := s.intercept.Load(); intercept != nil && (*intercept)(w, r) {
+		return
+	}
 	key := strings.TrimPrefix(r.URL.Path, "/work/")
 	object, found := s.inBucket.Load(key)
 	w.Header().Set("ETag", `"1"`)
@@ -101,6 +107,10 @@ func (s *withBucket) keyOf(chunk blob.Chunk) string {
 	return s3Key(row)
 }
 
+func (s *withBucket) sweeperSince(last fsm.View) *bucketSweeper {
+	return &bucketSweeper{Store: s.Store, setting: s.config, last: last, undeleted: map[string]bool{}}
+}
+
 func TestWhatTheSweepDeletesInABucket(t *testing.T) {
 	s := newWithBucket(t)
 	pruned := s.keyOf(s.upload(team, "pruned"))
@@ -124,7 +134,7 @@ func TestWhatTheSweepDeletesInABucket(t *testing.T) {
 	for _, c := range cases {
 		s.place(c.key, nil, now.Add(-c.age))
 	}
-	s.ok(s.sweepBucket(t.Context(), before, s.state.View(), true, now))
+	s.ok(s.sweeperSince(before).sweep(t.Context(), s.state.View(), true, now))
 	for name, c := range cases {
 		if s.bucketHas(c.key) != c.kept {
 			t.Errorf("%s: want kept = %v", name, c.kept)
@@ -163,7 +173,7 @@ func TestRestoredClusterCopiesWhatItBorrows(t *testing.T) {
 	if err != nil || gone != 1 || s.Borrowed() != 1 {
 		t.Errorf("%d chunks are gone and %d still borrowed: %v", gone, s.Borrowed(), err)
 	}
-	s.ok(s.sweepBucket(t.Context(), before, s.state.View(), true, time.Now().Add(day)))
+	s.ok(s.sweeperSince(before).sweep(t.Context(), s.state.View(), true, time.Now().Add(day)))
 	if !s.bucketHas(original) {
 		t.Error("the original cluster's object was deleted")
 	}

@@ -44,6 +44,10 @@ func (s *Store) scrub(ctx context.Context) {
 		if to.Sub(from).Abs() < min(scrubStep, interval) {
 			continue
 		}
+		if s.counts().onDisk == 0 {
+			from = to
+			continue
+		}
 		damaged, replaced := 0, 0
 		for b := range fsm.Blobs.Scan(s.host.State.View(), "", "") {
 			if b.Object == "" || b.S3Dir != "" || ctx.Err() != nil || !scrubDue(s.host.NodeID, b.Object, from, to, interval) {

@@ -65,7 +65,7 @@ type Store struct {
 	bucketLoss  atomic.Pointer[bucketLoss] // on the leader
 	relist      chan struct{}              // asks it to list the bucket now
 	writeFailed atomic.Bool                // makes the bucket monitor try a write
-	borrowing   atomic.Pointer[borrowedCount]
+	index       chunkIndex
 	scrubbed    *prometheus.CounterVec
 
 	copying, downloading arrivals // to objects, to cache
@@ -148,6 +148,7 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 	view, seen := s.host.State.View(), map[string]bool{}
 	var known []fsm.Blob
 	var charge int64
+	added := 0
 	for _, chunks := range blobs {
 		if err := checkChunks(chunks); err != nil {
 			return nil, err
@@ -168,10 +169,11 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 			} else {
 				missing = append(missing, c.Digest)
 				charge += fsm.Blob{Size: c.Size}.Charge()
+				added++
 			}
 		}
 	}
-	if err := s.MakeSpace(ctx, namespace, charge); err != nil {
+	if err := cmp.Or(s.MakeSpace(ctx, namespace, charge), s.checkChunkLimit(added)); err != nil {
 		return nil, err
 	}
 	if len(missing) > 1 && s3Setting.Get(view).URL == "" {
@@ -280,7 +282,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 		} else if len(lost) == 0 {
 			return s.reinstate(ctx, old)
 		}
-	} else if err := s.MakeSpace(ctx, namespace, b.Charge()); err != nil {
+	} else if err := cmp.Or(s.MakeSpace(ctx, namespace, b.Charge()), s.checkChunkLimit(1)); err != nil {
 		return err
 	}
 	if s.borrowed(old) {

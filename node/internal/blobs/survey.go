@@ -167,8 +167,8 @@ func (s *Store) nodeName(id string) string {
 
 // chunksSince lists the chunks on the servers' disks that view has and before has not.
 func chunksSince(before, view fsm.View) (chunks []fsm.Blob) {
-	for b := range fsm.Blobs.Scan(view, "", "") {
-		if b.Object != "" && b.S3Dir == "" && !current(before, b) {
+	for old, b := range fsm.Blobs.Diff(before, view) {
+		if b.Object != "" && b.S3Dir == "" && b.Object != old.Object {
 			chunks = append(chunks, b)
 		}
 	}

@@ -20,13 +20,15 @@ import (
 	"holdfast/node/rpc"
 )
 
-var interval = settings.Define("integrity.interval", "How often the servers compare state hashes.",
+var interval = settings.Define("integrity.interval", "How often the servers compare state hashes. It is at least 100 s for each million stored chunks.",
 	client.Duration(time.Minute), settings.DurationBetween(time.Second, 24*time.Hour))
 
 const (
 	methodHash  = "integrity.hash"
 	hashTimeout = 20 * time.Second // a million tasks take about a second
 	hashesKept  = 64               // more than the checkpoints within hashTimeout
+	// pausePerBlob keeps the hashing of millions of rows to about a hundredth of a core.
+	pausePerBlob = 100 * time.Microsecond
 )
 
 // ErrDiverged stops a server whose state differs from the majority's.
@@ -85,7 +87,7 @@ func (s *Service) checkpoint() fsm.SetCheckpoint {
 }
 
 func (s *Service) schedule(ctx context.Context) (time.Duration, error) {
-	every := time.Duration(interval.Get(s.host.State))
+	every := max(time.Duration(interval.Get(s.host.State)), time.Duration(fsm.Blobs.Len(s.host.State))*pausePerBlob)
 	s.mu.Lock()
 	left := every - s.host.Now().Sub(s.seenAt)
 	s.mu.Unlock()
