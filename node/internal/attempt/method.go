@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"holdfast/client/stall"
@@ -27,6 +28,8 @@ const (
 	// for a failover, but a long outage must not have every worker resend its chunks at full speed.
 	minRetryPause = 50 * time.Millisecond
 	maxRetryPause = 2 * time.Second
+
+	showFailureAfter = 2 * time.Second // outlasts a failover
 )
 
 // Ref names an attempt in a request.
@@ -166,6 +169,8 @@ func (a *Attempt) load(bytes int64) rpc.Load {
 // Turn. Any server may handle a large one.
 func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, req Req) (Resp, error) {
 	defer stall.Pause(ctx)() // each try ends by itself
+	hide := func() {}
+	defer func() { hide() }()
 	for failing := time.Duration(0); ; {
 		began := time.Now()
 		resp, err := m.try(ctx, a, bytes, request[Req]{a.Ref(), req})
@@ -179,6 +184,10 @@ func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, r
 		failing += min(time.Since(began), longTry)
 		pause := min(max(failing/10, minRetryPause), maxRetryPause)
 		failing += pause
+		if failing > showFailureAfter {
+			hide()
+			hide = a.showFailure(err)
+		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -187,6 +196,16 @@ func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, r
 			return resp, fmt.Errorf("call %s: %w", m.name, err)
 		}
 	}
+}
+
+// showFailure adds the cause to the status of an attempt that says what it waits for.
+func (a *Attempt) showFailure(err error) (hide func()) {
+	const retrying = "; retrying after: "
+	return a.Show(func(status *Status) {
+		if status.Waiting != "" && !strings.Contains(status.Waiting, retrying) {
+			status.Waiting += retrying + err.Error()
+		}
+	})
 }
 
 func (m *Method[Req, Resp]) try(ctx context.Context, a *Attempt, bytes int64, req request[Req]) (resp Resp, err error) {

@@ -34,6 +34,7 @@ type Part struct {
 	Size   int64  `cbor:"2,keyasint"`
 	Object string `cbor:"3,keyasint"`
 	Key    []byte `cbor:"4,keyasint"`
+	Direct bool   `cbor:"5,keyasint,omitempty"` // a worker may read it from the bucket
 }
 
 var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
@@ -129,7 +130,7 @@ func (s *Store) part(b fsm.Blob) (Part, error) {
 
 // partOf takes the key that b.KeyID names.
 func partOf(b fsm.Blob, key []byte) Part {
-	return Part{b.Digest, b.Size, b.Object, mac(key, "chunk", b.Namespace, b.Digest)}
+	return Part{Digest: b.Digest, Size: b.Size, Object: b.Object, Key: mac(key, "chunk", b.Namespace, b.Digest)}
 }
 
 // Ticket returns proof that a principal's transfer of a blob has been counted

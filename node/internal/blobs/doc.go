@@ -14,13 +14,14 @@
 //   - A server checks a chunk's digest before encrypting it. The key depends on the
 //     namespace and the digest, so decryption verifies every read.
 //   - A worker gets only the keys of chunks that its attempts need, and caches
-//     only ciphertext.
+//     only ciphertext. It may read that from the bucket, without credentials (direct.go).
 //   - A cluster writes and deletes only in its own directory of a bucket. It copies
 //     what a restore lists in another's (borrowed.go).
 //
 // Every server runs one loop that repairs and sweeps its disk, and one that scrubs
 // it. The leader counts copies, collects unreferenced blobs, sweeps the bucket and
-// copies logs. A bounded number of writes to slow voters outlive their requests,
+// copies logs. Apart from the collection, these follow the changes of the rows, and visit
+// all of them only seldom (index.go). A bounded number of writes to slow voters outlive their requests,
 // and Fetch loads a few chunks ahead. Package transfer says when a chunk may move.
 // All locks are leaves, except Store.stragglers.
 package blobs

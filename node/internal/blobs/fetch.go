@@ -3,31 +3,62 @@ package blobs
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"sync"
+	"time"
 
+	"holdfast/client"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 )
 
 // fetchChunk returns ciphertext, which is useless without a Manifest.
 var fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (sharedBytes, error) {
-	return s.SealedChunk(ctx, task.Namespace(), digest)
+	sealed, err := s.SealedChunk(ctx, task.Namespace(), digest)
+	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Code == client.CodeUnavailable {
+		err = rpc.Errorf(rpc.CodeUnavailable, "%s", e.Detail)
+	}
+	return sealed, err
 })
+
+// outageTimeout is how long an attempt waits for content that the servers cannot get at, as
+// while the bucket is down. It then gives up its node, in case another has more luck.
+const outageTimeout = 15 * time.Minute
 
 // ChunkSource returns the ciphertext of a chunk. It waits for its turn in transfer.Fetching.
 type ChunkSource func(ctx context.Context, p Part) ([]byte, error)
 
 // ChunksFor reads from an attempt's namespace, for as long as the attempt runs.
 func ChunksFor(a *attempt.Attempt) ChunkSource {
-	return func(ctx context.Context, p Part) ([]byte, error) {
+	return outlastingOutages(func(ctx context.Context, p Part) ([]byte, error) {
 		release, err := a.Turn(ctx, transfer.Fetching, p.Size)
 		if err != nil {
 			return nil, err
 		}
 		defer release()
-		return fetchChunk.Move(ctx, a, p.Size, p.Digest)
+		fromServers := func() ([]byte, error) { return fetchChunk.Move(ctx, a, p.Size, p.Digest) }
+		if !a.Host.WorkerOnly() {
+			return fromServers()
+		}
+		sign := func(ctx context.Context) (signedChunk, error) { return signChunk.Call(ctx, a, p.Digest) }
+		return Feature.Of(a.Host).fromBucketOr(ctx, p, sign, fromServers)
+	})
+}
+
+// outlastingOutages repeats a read that the servers cannot serve yet. Each try of source makes
+// its own pauses, and gives up its turn at the end.
+func outlastingOutages(source ChunkSource) ChunkSource {
+	return func(ctx context.Context, p Part) ([]byte, error) {
+		began := time.Now()
+		for {
+			sealed, err := source(ctx, p)
+			if !hasCode(err, rpc.CodeUnavailable) || ctx.Err() != nil || time.Since(began) > outageTimeout {
+				return sealed, err
+			}
+		}
 	}
 }
 

@@ -46,6 +46,7 @@ func (s *Store) Manifest(ctx context.Context, namespace, digest string) (Manifes
 			}
 		}
 		part := partOf(chunk, keys[chunk.KeyID])
+		part.Direct = s.readDirectly(chunk)
 		m.Parts = append(m.Parts, part)
 	}
 	return m, nil

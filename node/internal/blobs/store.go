@@ -66,6 +66,7 @@ type Store struct {
 	relist      chan struct{}              // asks it to list the bucket now
 	writeFailed atomic.Bool                // makes the bucket monitor try a write
 	index       chunkIndex
+	direct      directReader
 	scrubbed    *prometheus.CounterVec
 
 	copying, downloading arrivals // to objects, to cache
@@ -82,6 +83,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 		cache:   cache{directory: directory(filepath.Join(h.DataDir, "blob-cache"))},
 	}
 	h.Disk.AddCache(diskspace.Cache{Order: 10, Bytes: s.cache.size, Evict: s.cache.evict})
+	h.Go(s.direct.closeAfter)
 	if !h.WorkerOnly() {
 		s.life, s.stop = context.WithCancel(context.Background())
 		s.fill = make(chan struct{}, 1)
