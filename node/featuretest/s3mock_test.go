@@ -19,7 +19,10 @@ import (
 // checksums and, like Google Cloud Storage, refuses to delete a missing key.
 type s3Mock struct {
 	*httptest.Server
-	gone    atomic.Bool // the bucket was deleted
+	gone        atomic.Bool  // the bucket was deleted
+	protected   atomic.Bool  // nothing may be deleted
+	signedBytes atomic.Int64 // read by signed URLs
+
 	mu      sync.Mutex
 	objects map[string]s3Object
 }
@@ -43,8 +46,10 @@ func newS3Mock(t *testing.T, accessKey, sessionToken string) *s3Mock {
 		key := strings.TrimPrefix(r.URL.Path, "/work/")
 		object, found := m.objects[key]
 		w.Header().Set("ETag", `"1"`)
+		signedURL := r.Method == http.MethodGet && strings.HasPrefix(r.URL.Query().Get("X-Amz-Credential"), accessKey+"/")
+		signedHeader := strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/") && r.Header.Get("X-Amz-Security-Token") == sessionToken
 		switch {
-		case !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/") || r.Header.Get("X-Amz-Security-Token") != sessionToken:
+		case !signedURL && !signedHeader, r.Method == http.MethodDelete && m.protected.Load():
 			refuse(http.StatusForbidden, "AccessDenied")
 		case m.gone.Load():
 			refuse(http.StatusNotFound, "NoSuchBucket")
@@ -69,6 +74,9 @@ func newS3Mock(t *testing.T, accessKey, sessionToken string) *s3Mock {
 		case !found:
 			refuse(http.StatusNotFound, "NoSuchKey")
 		default:
+			if signedURL {
+				m.signedBytes.Add(int64(len(object.data)))
+			}
 			http.ServeContent(w, r, "", object.LastModified, strings.NewReader(string(object.data)))
 		}
 	}))

@@ -26,9 +26,12 @@ import (
 )
 
 const (
-	keySecret     = secrets.SystemPrefix + "backup-key"
-	pollInterval  = 2 * time.Second
-	retryInterval = 30 * time.Second
+	keySecret    = secrets.SystemPrefix + "backup-key"
+	pollInterval = 2 * time.Second
+	// The pause after a failure is a tenth of the time so far, within these bounds: a try may
+	// leave files in a location that deletes none.
+	minRetryPause = 30 * time.Second
+	maxRetryPause = 10 * time.Minute
 	recordTimeout = 5 * time.Second
 	nameLayout    = "20060102T150405Z.hfsnap"
 )
@@ -130,57 +133,86 @@ type schedule struct {
 	failure atomic.Value // a string: why the last backup failed
 
 	// These belong to its goroutine.
-	current     target
-	last        time.Time
-	unpublished *fsm.BackupFault
+	current      target
+	last         time.Time
+	failingSince time.Time // or being kept out by another writer
+	retryAt      time.Time
+	unpublished  *fsm.BackupFault
 }
 
 func (s *Service) run(ctx context.Context, kind *schedule) {
-	for pause := pollInterval; ; {
+	for {
 		select {
-		case <-time.After(pause):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return
 		}
-		pause = s.step(ctx, kind)
+		s.step(ctx, kind)
 		if kind.unpublished != nil && s.publish(ctx, *kind.unpublished) {
 			kind.unpublished = nil
 		}
 	}
 }
 
-// step makes a backup if one is due, and returns the time until the next step.
-func (s *Service) step(ctx context.Context, kind *schedule) time.Duration {
+// step makes a backup if one is due.
+func (s *Service) step(ctx context.Context, kind *schedule) {
 	if to := kind.target(); to != kind.current {
 		kind.current = to
 		kind.last = time.Time{}
+		kind.failingSince = time.Time{}
+		kind.retryAt = time.Time{}
 		kind.unpublished = nil
 		kind.failure.Store("")
+		if kind == &s.content {
+			s.forgetWarnings()
+		}
 	}
 	now := s.host.Now().Round(0)
+	if kind.current.kind == "" || time.Now().Before(kind.retryAt) {
+		return
+	}
 	// Without a barrier, copies of a stale state would displace good backups.
-	if kind.current.kind == "" || !s.due(kind.last, now) || s.host.Barrier(ctx) != nil || !s.due(kind.last, now) {
-		return pollInterval
+	if !s.due(kind.last, now) || s.host.Barrier(ctx) != nil || !s.due(kind.last, now) {
+		return
 	}
 	latest, err := kind.backUp(ctx, now)
-	if errors.Is(err, backup.ErrBusy) || ctx.Err() != nil {
-		return retryInterval
+	if ctx.Err() != nil {
+		return
+	}
+	if latest.at.IsZero() && err != nil {
+		kind.retryLater()
+	} else { // it was written, and another would be no better
+		kind.last = latest.at
+		kind.failingSince = time.Time{}
+	}
+	if errors.Is(err, backup.ErrBusy) && time.Since(kind.failingSince) < s.busyTimeout(kind.current) {
+		return
 	}
 	kind.unpublished = new(s.faultOf(kind.current.kind, latest, err))
 	if err == nil {
-		kind.last = latest.at
 		kind.failure.Store("")
-		return pollInterval
+		return
 	}
 	if before, _ := kind.failure.Swap(err.Error()).(string); before == "" {
 		s.host.Log.Error("a scheduled backup failed", "error", err)
 		s.alert("backup.failed", err.Error())
 	}
-	if latest.at.IsZero() {
-		return retryInterval
+}
+
+func (kind *schedule) retryLater() {
+	if kind.failingSince.IsZero() {
+		kind.failingSince = time.Now()
 	}
-	kind.last = latest.at // it was written, and another would be no better
-	return pollInterval
+	kind.retryAt = time.Now().Add(min(max(time.Since(kind.failingSince)/10, minRetryPause), maxRetryPause))
+}
+
+// busyTimeout is how long another writer may keep a scheduled backup out before that is a failure.
+func (s *Service) busyTimeout(to target) time.Duration {
+	const crashedWriter = 4 * time.Minute // outlasts its lock
+	if to.kind == fsm.BackupBucket {
+		return crashedWriter
+	}
+	return crashedWriter + time.Duration(interval.Get(s.host.State)) // servers may share a directory
 }
 
 func (s *Service) path(at time.Time) string {

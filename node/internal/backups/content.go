@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client"
@@ -18,13 +19,15 @@ import (
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/settings"
 )
 
 type s3Location struct {
 	blobs.S3Config
-	Prefix string `json:"prefix,omitempty"`
+	Prefix  string `json:"prefix,omitempty"`
+	KeepAll bool   `json:"keep_all,omitempty"` // backup.keep does not apply
 }
 
 // defaultPrefix is outside the directories of the blob store, which may share the bucket.
@@ -37,6 +40,18 @@ var (
 	verifySetting = settings.Define("backup.verify_interval", "Time in which scheduled backups read back all the content that they reuse.",
 		client.Duration(7*24*time.Hour), settings.DurationBetween(time.Minute, 365*24*time.Hour))
 )
+
+var deletingBackups = outcome.Define(outcome.Activity{
+	Code:    "backups_not_deleted",
+	Summary: "Scheduled backups succeed on {nodes}, but old ones cannot be deleted.",
+	Next:    "If the bucket is meant to refuse deletes, add 'keep_all: true' to the setting backup.s3. Otherwise fix the cause; the next backup tries again.",
+})
+
+// forgetWarnings drops what was found out about a location that is no longer this server's.
+func (s *Service) forgetWarnings() {
+	s.host.Outcomes.Report(deletingBackups, "", nil)
+	s.host.Outcomes.Report(blobs.FreeingSpace, s3Setting.Name, nil)
+}
 
 // contentTarget returns the value of BackupStatus.Content.
 func (s *Service) contentTarget() string {
@@ -82,6 +97,7 @@ func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, err
 	}
 	dir := filepath.Join(s.dir, "content")
 	loc := backup.Directory(dir, func(n int64) error { return storage.Spare(dir, n) })
+	kept := keep.Get(s.host.State)
 	if target := s3Setting.Get(s.host.State); target.URL != "" {
 		config, err := target.Resolve(s.host)
 		if err != nil {
@@ -92,7 +108,13 @@ func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, err
 			return result{}, err
 		}
 		defer b.Close()
-		loc = backup.Bucket(b, cmp.Or(target.Prefix, defaultPrefix))
+		prefix := strings.Trim(cmp.Or(target.Prefix, defaultPrefix), "/")
+		loc = backup.Bucket(b, prefix)
+		if target.KeepAll {
+			kept = 0
+		} else {
+			defer func() { s.host.Outcomes.Report(blobs.FreeingSpace, s3Setting.Name, b.CheckVersions(ctx, prefix+"/")) }()
+		}
 	} else if err := cmp.Or(s.requireMount(s.dir, snapshotsMounted), s.requireMount(dir, contentMounted)); err != nil {
 		return result{}, err
 	}
@@ -100,7 +122,7 @@ func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, err
 	series := fmt.Sprintf("%.8s", s.host.ClusterID) + backup.ScheduledSuffix
 	names, err := backup.Names(ctx, loc)
 	if err != nil {
-		return result{}, fmt.Errorf("list %s: %w", loc, err)
+		return result{}, fmt.Errorf("read %s: %w", loc, err)
 	}
 	for _, name := range slices.Backward(names) {
 		if at, of, _ := backup.ParseName(name); of == series && !s.due(at, now) {
@@ -110,7 +132,7 @@ func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, err
 		}
 	}
 	created, err := backup.Create(ctx, loc, key, s, backup.Options{
-		Series: series, Keep: keep.Get(s.host.State), VerifyInterval: time.Duration(verifySetting.Get(s.host.State)), Now: s.host.Now,
+		Series: series, Keep: kept, VerifyInterval: time.Duration(verifySetting.Get(s.host.State)), Now: s.host.Now,
 	})
 	if created == nil {
 		return result{}, err
@@ -121,8 +143,8 @@ func (s *Service) backUpContent(ctx context.Context, now time.Time) (result, err
 	if created.Missing == 0 {
 		s.RecordContent(ctx)
 	}
-	latest, incomplete := resultOf(created.Info)
-	return latest, errors.Join(incomplete, err)
+	s.host.Outcomes.Report(deletingBackups, "", err) // without Recheck, nothing else fails once a backup is written
+	return resultOf(created.Info)
 }
 
 func stat(ctx context.Context, loc backup.Location, key sealed.Secret, name string) (backup.Info, error) {
@@ -137,7 +159,7 @@ func stat(ctx context.Context, loc backup.Location, key sealed.Secret, name stri
 func resultOf(info backup.Info) (result, error) {
 	r := result{at: info.CreatedAt, repaired: info.Repaired}
 	if info.Missing > 0 {
-		return r, fmt.Errorf("backup %s lacks %d of %d chunks, which the cluster has lost: see 'holdfast cluster status'", info.Name, info.Missing, info.Chunks)
+		return r, fmt.Errorf("backup %s lacks %d of %d chunks, which the cluster has lost or could not replace there: see 'holdfast cluster status'", info.Name, info.Missing, info.Chunks)
 	}
 	return r, nil
 }

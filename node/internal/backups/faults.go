@@ -55,7 +55,7 @@ func (s *Service) publish(ctx context.Context, f fsm.BackupFault) bool {
 
 func (s *Service) alertDamage(location fmt.Stringer, repaired int) {
 	s.host.Log.Warn("a scheduled backup replaced damaged content", "location", location.String(), "chunks", repaired)
-	s.alert("backup.damaged", fmt.Sprintf("%d chunks in %s were damaged or gone, and were copied again: check that storage, and verify the older backups", repaired, location))
+	s.alert("backup.damaged", fmt.Sprintf("%d chunks in %s were damaged, archived or gone, and were copied again: check that storage and its lifecycle rules, and verify the older backups", repaired, location))
 }
 
 func (s *Service) alert(kind, detail string) {
