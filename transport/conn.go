@@ -25,11 +25,12 @@ type Conn struct {
 	born    time.Time
 
 	// Owned by the upkeep goroutine, under Mux.mu.
-	retireAt   time.Time
-	closeAt    time.Time
-	retiring   bool
-	keptAt     time.Time // when it last had a kept stream
-	distrusted bool      // see Reauthenticate
+	retireAt    time.Time
+	closeAt     time.Time
+	retiring    bool
+	keptAt      time.Time // when it last had a kept stream
+	distrusted  bool      // see Reauthenticate
+	longerSince time.Time // see outgrown
 
 	throttle throttle // for class Bulk
 

@@ -221,6 +221,9 @@ func (m *Mux) handshake(ctx context.Context, addr string, class Class, conf *tls
 		return nil, err
 	}
 	qc := m.quicConfig(class, true)
+	if class == Bulk {
+		widen(qc)
+	}
 	if m.servesDialled(class) {
 		qc.MaxIncomingStreams = m.cfg.Limits.Streams
 	}

@@ -29,6 +29,8 @@ type Mux struct {
 	slots  chan struct{} // one per dial in progress
 	known  sync.Map      // *quic.Conn -> what its window may grow by: see know
 
+	nodeSockets socketSet
+
 	mu       sync.Mutex
 	closed   bool
 	ln       *quic.Listener
@@ -138,7 +140,7 @@ func (m *Mux) Serve() error {
 	if m.ln != nil {
 		return errors.New("transport: Serve called twice")
 	}
-	ln, err := m.tr.Listen(m.serverTLS(), m.quicConfig(0, false))
+	ln, err := m.tr.Listen(m.serverTLS(), m.listenerConfig())
 	if err != nil {
 		return fmt.Errorf("transport: serve on %s: %w", m.Addr(), err)
 	}

@@ -42,7 +42,14 @@ func (m *Mux) register(c *Conn) error {
 	m.wakeUpkeep()
 	m.wg.Add(1)
 	m.mu.Unlock()
-	context.AfterFunc(c.q.Context(), func() { m.ended(c) })
+	forget := func() {}
+	if c.peer != "" {
+		forget = m.nodeSockets.add(c.RemoteAddr().String())
+	}
+	context.AfterFunc(c.q.Context(), func() {
+		forget()
+		m.ended(c)
+	})
 	// Only now: CloseNode either sees the connection in the table or has been
 	// preceded by the revocation that is seen here.
 	if c.peer != "" && m.cfg.Revoked(c.peer) {

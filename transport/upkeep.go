@@ -161,6 +161,8 @@ func (m *Mux) retire() {
 			ends = append(ends, ending{c, codeAged, "replaced"})
 		case !c.accepted() && !c.retiring && now.After(c.retireAt):
 			m.replace(c, now)
+		case !c.accepted() && !c.retiring && c.outgrown(now):
+			m.replace(c, now)
 		}
 	}
 	m.mu.Unlock()
