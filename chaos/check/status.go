@@ -19,6 +19,13 @@ var (
 	notices = []string{"workspace_evicted", "workspace_rolled_back", "time_wrong", "deletions_held"}
 	// outsideFaults are between the clients and the cluster, which cannot know of them.
 	outsideFaults = []string{"cut-clients", "client-twice", "client-deaf", "herd"}
+	// causes are the faults that the status must always name, and by which problems.
+	causes = map[string][]string{
+		"bucket-slow":     {"bucket_slow"},
+		"bucket-throttle": {"bucket_throttling"},
+		"bucket-refuse":   {"bucket_failing"},
+		"bucket-password": {"bucket_failing"},
+	}
 )
 
 // StatusWatch follows the problems in a history. The zero value is ready, and safe for concurrent use.
@@ -112,7 +119,7 @@ func (s *symptoms) hurts() bool {
 	if slices.Contains(outsideFaults, s.Fault.Type) {
 		return false
 	}
-	return s.Fault.Harmful || s.lost || 2*s.failed > s.calls
+	return s.Fault.Harmful || causes[s.Fault.Type] != nil || s.lost || 2*s.failed > s.calls
 }
 
 // naming gathers the symptoms of each fault.
@@ -150,6 +157,9 @@ func (n *naming) seeEvent(e *history.Event) {
 	for _, s := range n.inForce() {
 		s.statuses++
 		i := slices.IndexFunc(added, func(p history.Problem) bool {
+			if codes := causes[s.Fault.Type]; codes != nil {
+				return slices.Contains(codes, p.Code)
+			}
 			// This code says only that the status is incomplete.
 			return p.Code != "server_silent" && s.concerns(cmp.Or(n.places[p.Subject], p.Subject))
 		})

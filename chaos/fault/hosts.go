@@ -66,6 +66,12 @@ func (l *Lab) Shape(servers, workers scenario.HostLink) (lift func()) {
 	}
 }
 
+// LoseToWorkers drops a share of the packets that reach workers, until lift is called. It needs a lab with a switch.
+func (l *Lab) LoseToWorkers(share float64) (lift func()) {
+	workers := names(l.Workers())
+	return l.net.Set(wire.Rule{Loss: share, Match: func(_, to string) bool { return workers[to] }}).Remove
+}
+
 // Traffic is a number of bytes between nodes.
 type Traffic struct {
 	All     int64

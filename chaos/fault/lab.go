@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,9 @@ type Lab struct {
 	nodes []*Node
 	owner map[*Node]*Strike // whose the node's process is
 
+	services []*http.Server // outside the cluster
+	bucket   labBucket      // has a lock of its own
+
 	lasting *Strike // that may take a member for good; nil: none
 }
 
@@ -89,8 +93,8 @@ type Node struct {
 }
 
 // nodeEnv has nodes with short patience, as nobody here has time, and room for
-// more tasks than this machine has cores.
-var nodeEnv = map[string]string{"HOLDFAST_DRAIN": "1s", "HOLDFAST_CPU_MILLIS": "4000", "HOLDFAST_SANDBOX_WARM_MAX": "4"}
+// more tasks than this machine has cores. No proxy could reach the lab's services.
+var nodeEnv = map[string]string{"HOLDFAST_DRAIN": "1s", "HOLDFAST_CPU_MILLIS": "4000", "HOLDFAST_SANDBOX_WARM_MAX": "4", "NO_PROXY": "*"}
 
 // Start makes a lab whose nodes are all up and vote as many as there are to
 // vote. With the needs of network or disk this process must be in namespaces of
@@ -144,6 +148,11 @@ func (l *Lab) start(ctx context.Context) error {
 	}
 	l.cluster = c
 	l.adopt()
+	if l.needs(scenario.NeedBucket) {
+		if err := l.useBucket(ctx); err != nil {
+			return err
+		}
+	}
 	return l.addWorkers(ctx)
 }
 
@@ -343,8 +352,11 @@ func (l *Lab) Close(ctx context.Context) error {
 		errs = append(errs, l.cluster.Close())
 	}
 	l.mu.Lock()
-	nodes := l.nodes
+	nodes, services := l.nodes, l.services
 	l.mu.Unlock()
+	for _, service := range services {
+		errs = append(errs, service.Close())
+	}
 	for _, n := range nodes {
 		errs = append(errs, n.close(ctx))
 	}

@@ -74,6 +74,11 @@ var makers = map[string]func(*Strike) actions{
 	"client-twice": clientTwice,
 	"client-deaf":  clientDeaf,
 	"herd":         herd,
+
+	"bucket-slow":     bucketFault,
+	"bucket-throttle": bucketFault,
+	"bucket-refuse":   bucketFault,
+	"bucket-password": bucketFault,
 }
 
 // each does f for every target at once.

@@ -68,6 +68,7 @@ func Examine(ctx context.Context) []Ability {
 		{scenario.NeedCalls, tryCalls},
 		{scenario.NeedClock, tryClock},
 		{scenario.NeedCgroup, tryCgroups},
+		{scenario.NeedBucket, func(context.Context) error { return nil }},
 		{scenario.NeedBuild, func(context.Context) error { return errNoBuild }},
 	}
 	var out []Ability

@@ -127,4 +127,11 @@ var Faults = []Fault{
 	{"client-deaf", "client", "drop responses to clients after the request was sent", []string{Clients}, 5 * sec,
 		[]Param{ratio("share", "50%", "of the responses")}, simAndLive, []Need{NeedSwitch}},
 	{"herd", "client", "many clients at once", []string{Clients}, 4 * sec, []Param{some(count("clients", "200", "at a time"))}, simAndLive, nil},
+
+	// Outside service.
+	{"bucket-slow", "service", "the bucket responds late", whole, 10 * sec, []Param{some(span("by", "3s", "each response"))}, liveOnly, []Need{NeedBucket}},
+	{"bucket-throttle", "service", "the bucket refuses requests beyond a rate with 503 SlowDown", whole, 10 * sec,
+		[]Param{some(count("rate", "2", "requests a second"))}, liveOnly, []Need{NeedBucket}},
+	{"bucket-refuse", "service", "the bucket responds to every request with an error", whole, 10 * sec, nil, liveOnly, []Need{NeedBucket}},
+	{"bucket-password", "service", "the bucket's key expires; the cluster gets a new one at the heal", whole, 10 * sec, nil, liveOnly, []Need{NeedBucket}},
 }

@@ -11,7 +11,7 @@ import (
 // Fault is an entry of the catalogue.
 type Fault struct {
 	Name   string   `json:"name"`
-	Group  string   `json:"group"` // process, network, disk, clock, cluster, worker, client
+	Group  string   `json:"group"` // process, network, disk, clock, cluster, worker, client, service
 	About  string   `json:"about"`
 	On     []string `json:"on"`  // roles it may aim at; the first is the default
 	For    Duration `json:"for"` // default time until the heal; 0: it is over by itself
@@ -31,6 +31,7 @@ const (
 	NeedClock  Need = "clock"  // the node's vDSO can be patched: ptrace rights, amd64
 	NeedCgroup Need = "cgroup" // cgroups for the nodes' processes: root and their controllers
 	NeedBuild  Need = "build"  // an earlier build of the binary: --previous
+	NeedBucket Need = "bucket" // the cluster stores its files in a mock of S3
 )
 
 // Param is a parameter of a fault.

@@ -98,6 +98,9 @@ func (l *Load) ready(ctx context.Context) error {
 			return fmt.Errorf("%s is %s", w.Name, n.State)
 		}
 	}
+	if l.lab.HasBucket() {
+		return nil
+	}
 	inputs := l.files.Tasks
 	if l.files.SharedInput {
 		inputs = min(1, inputs)
