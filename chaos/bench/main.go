@@ -20,30 +20,32 @@ import (
 
 // options are what the command line says.
 type options struct {
-	binary   string // holdfast
-	baseline string // the released holdfast
-	peer     string // the load of etcd
-	nodeTest string // the test binary of package node
-	boxTest  string // the test binary of package sandbox
-	dir      string // folder for everything
-	out      string // JSON of the results
-	run      *regexp.Regexp
-	quick    bool
-	strict   bool
-	child    string // netns: this process measures one suite inside it
-	repeat   int
-	clients  int
-	conns    int
-	warmup   time.Duration
-	duration time.Duration
-	tasks    int // of the suite of a full queue
-	kills    int
-	cuts     int
-	soak     time.Duration
-	soakers  int
-	hogs     int
-	outages  int
-	lost     string
+	binary    string // holdfast
+	baseline  string // the released holdfast
+	peer      string // the load of etcd
+	nodeTest  string // the test binary of package node
+	boxTest   string // the test binary of package sandbox
+	dir       string // folder for everything
+	out       string // JSON of the results
+	run       *regexp.Regexp
+	quick     bool
+	strict    bool
+	child     string // netns: this process measures one suite inside it
+	repeat    int
+	clients   int
+	conns     int
+	warmup    time.Duration
+	duration  time.Duration
+	tasks     int // of the suite of a full queue
+	chunks    int
+	chunksFor time.Duration
+	kills     int
+	cuts      int
+	soak      time.Duration
+	soakers   int
+	hogs      int
+	outages   int
+	lost      string
 }
 
 // suite is a number of figures that are measured together.
@@ -62,6 +64,7 @@ func suites() []suite {
 		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
 		{"analysis", "a computation, and a large unchanged input", runWork},
 		{"million", "a full queue: memory, restart, snapshots", runMillion},
+		{"chunks", "many chunks in a bucket: CPU time, memory, restart, failover, deletion", runChunks},
 		{"failover", "the leader's death between network namespaces", runFailover},
 		{"outages", "time without writes when the leader is lost, beside etcd", runOutages},
 		{"dev", "the one-node cluster for one person", runDev},
@@ -86,7 +89,8 @@ func main() {
 
 // quick is what -quick stands for.
 var quick = map[string]string{
-	"repeat": "1", "warmup": "300ms", "duration": "1s", "tasks": "20000", "kills": "2", "cuts": "1", "outages": "1", "soak": "5s", "soak-clients": "64",
+	"repeat": "1", "warmup": "300ms", "duration": "1s", "tasks": "20000", "chunks": "20000", "chunks-for": "5s",
+	"kills": "2", "cuts": "1", "outages": "1", "soak": "5s", "soak-clients": "64",
 }
 
 func parse(args []string, help io.Writer) (options, error) {
@@ -120,6 +124,8 @@ func parse(args []string, help io.Writer) (options, error) {
 	f.DurationVar(&o.warmup, "warmup", 2*time.Second, "load before each measurement")
 	f.DurationVar(&o.duration, "duration", 5*time.Second, "of each measurement")
 	f.IntVar(&o.tasks, "tasks", 1_000_000, "tasks of the full queue")
+	f.IntVar(&o.chunks, "chunks", 2_000_000, "stored chunks")
+	f.DurationVar(&o.chunksFor, "chunks-for", 10*time.Minute, "how long their server is measured")
 	f.IntVar(&o.kills, "kills", 100, "leaders to kill")
 	f.IntVar(&o.cuts, "cuts", 50, "leaders to cut off, and to stop")
 	f.IntVar(&o.outages, "outages", 50, "leaders to lose in each way, of each cluster that is compared")
@@ -142,8 +148,8 @@ func parse(args []string, help io.Writer) (options, error) {
 			}
 		}
 	}
-	if o.repeat < 1 || o.clients < 1 || o.conns < 1 || o.duration <= 0 || o.tasks < 1000 || o.kills < 1 || o.cuts < 1 || o.outages < 1 || o.soakers < 1 {
-		return o, errors.New("counts and durations must be positive, and tasks at least 1,000")
+	if o.repeat < 1 || o.clients < 1 || o.conns < 1 || o.duration <= 0 || o.tasks < 1000 || o.chunks < 4000 || o.chunksFor <= 0 || o.kills < 1 || o.cuts < 1 || o.outages < 1 || o.soakers < 1 {
+		return o, errors.New("counts and durations must be positive, tasks at least 1,000, and chunks at least 4,000")
 	}
 	for id := range strings.SplitSeq(o.lost, ",") {
 		if o.lost != "" && !slices.ContainsFunc(losses(), func(l loss) bool { return l.id == id }) {

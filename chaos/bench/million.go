@@ -162,7 +162,7 @@ func (b *bench) restartAll(ctx context.Context, c *cluster.Cluster) error {
 			return err
 		}
 	}
-	if err := firstWrite(ctx, c); err != nil {
+	if err := firstWrite(ctx, c, c.Nodes...); err != nil {
 		return err
 	}
 	took := time.Since(begun)
@@ -170,9 +170,9 @@ func (b *bench) restartAll(ctx context.Context, c *cluster.Cluster) error {
 	return errors.Join(b.set.Add("restart-all", took.Seconds()), c.WaitVoters(ctx, 3))
 }
 
-// firstWrite submits until it succeeds.
-func firstWrite(ctx context.Context, c *cluster.Cluster) error {
-	cfg := config(c, c.Nodes...)
+// firstWrite submits to some nodes until it succeeds.
+func firstWrite(ctx context.Context, c *cluster.Cluster, nodes ...*cluster.Node) error {
+	cfg := config(c, nodes...)
 	cfg.Retry = client.Retries{Attempts: 1000, MinBackoff: time.Millisecond, MaxBackoff: 10 * time.Millisecond}
 	f, err := client.NewFast(cfg)
 	if err != nil {

@@ -28,6 +28,7 @@ type transferRow struct {
 	id, what               string
 	target                 float64 // 0: none
 	workers                int
+	bucket                 bool
 	serverLink, workerLink scenario.HostLink
 	files                  scenario.Files
 	measure                func(*transferBench, context.Context) error
@@ -37,7 +38,7 @@ func transferRows() []transferRow {
 	link := func(mbit int, delay time.Duration) scenario.HostLink {
 		return scenario.HostLink{Mbit: mbit, Delay: scenario.Duration(delay)}
 	}
-	return []transferRow{{
+	return append([]transferRow{{
 		id: "transfers/outputs", what: "16 outputs of 12 MiB at 100 Mbit/s, beside what the link needs", target: 1.5,
 		workers: 1, workerLink: link(100, 0),
 		files: scenario.Files{Tasks: 16, OutputMiB: 12}, measure: (*transferBench).move,
@@ -60,7 +61,7 @@ func transferRows() []transferRow {
 	}, {
 		id: "transfers/far-copy", what: "workspace cp of 40 MiB from a worker 80 ms away at 100 Mbit/s, beside TCP", target: 2,
 		workers: 1, workerLink: link(100, 80*time.Millisecond), measure: (*transferBench).farCopy,
-	}, mainJob}
+	}, mainJob}, roundTripRows()...)
 }
 
 var mainJobLink = scenario.HostLink{Mbit: 100, Delay: scenario.Duration(10 * time.Millisecond)}
@@ -119,8 +120,11 @@ func (b *bench) measureTransfers(ctx context.Context, id string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Minute)
 	defer cancel()
 	opt := faultlab.Options{Binary: b.binary, Nodes: 3, Workers: t.row.workers, Dir: b.work, Log: log}
-	if t.row.workerLink.Mbit > 0 {
+	if t.row.workerLink != (scenario.HostLink{}) {
 		opt.Needs = []scenario.Need{scenario.NeedSwitch}
+	}
+	if t.row.bucket {
+		opt.Needs = append(opt.Needs, scenario.NeedBucket)
 	}
 	if t.lab, err = faultlab.Start(ctx, opt); err != nil {
 		return err
