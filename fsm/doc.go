@@ -62,7 +62,7 @@
 //
 // # Tables
 //
-// Every resource other than tasks and nodes is a Table: an immutable radix tree,
+// Every resource other than tasks and nodes is a Table: an immutable search tree,
 // so a write copies one path and readers and snapshots need no lock. A resource's
 // file registers it with DefineTable and its commands with DefineCommand. See
 // "Add a resource" in CONTRIBUTING.md.
