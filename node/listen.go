@@ -23,6 +23,7 @@ import (
 	"holdfast/node/auth"
 	"holdfast/node/policy"
 	"holdfast/transport"
+	"holdfast/transport/pki"
 )
 
 // listen takes the one port, UDP for the QUIC of nodes and fast clients, TCP for HTTPS.
@@ -197,7 +198,17 @@ func (n *Node) followPolicy() {
 	}
 }
 
-func (n *Node) pinBytes() [32]byte { return sha256.Sum256(n.currentCA().RawSubjectPublicKeyInfo) }
+// pinBytes is the pin for a join token. It prefers the state's CA, because this node's
+// own certificates follow the retirement of the old one up to a second later.
+func (n *Node) pinBytes() [32]byte {
+	ca := n.currentCA()
+	if view := n.state.CA(); n.canIssue(view) {
+		if current, err := pki.DecodeCerts(view.CAs[0].Cert); err == nil {
+			ca = current[0]
+		}
+	}
+	return sha256.Sum256(ca.RawSubjectPublicKeyInfo)
+}
 
 // joinAddrs are the addresses that a join token carries: this node's, and a
 // few others in case it is down by then.
