@@ -61,7 +61,8 @@ func NodeNames(ctx context.Context, cl *client.Client, given []string) (string, 
 	for _, g := range given {
 		name := g
 		for _, n := range l.Nodes {
-			if n.ID == g || n.Name == g && n.State != "removed" {
+			yields := n.State == "removed" || n.State == "lost" && name != g // to a live node of its name
+			if n.ID == g || n.Name == g && !yields {
 				name = fmt.Sprintf("%s (%s)", n.Name, n.ID)
 			}
 		}

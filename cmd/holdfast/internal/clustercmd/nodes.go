@@ -132,7 +132,9 @@ be done, the command says what is at stake and removes nothing, unless you pass
 				}
 				return a.Each(args, func(id string) error {
 					options, done := RemoveOptions(a, id, yes, acceptLoss)
-					err := byName(c.Context(), cl, id, func(real string) error { id = real; return cl.RemoveNodeAndWait(c.Context(), real, options) })
+					remove := func(real string) error { id = real; return cl.RemoveNodeAndWait(c.Context(), real, options) }
+					// Who removes a name may well mean a lost node, unless that goes by itself.
+					err := byNameExcept(c.Context(), cl, id, func(n client.Node) bool { return isLost(n) && n.Ephemeral }, remove)
 					done()
 					if err != nil {
 						return err
@@ -182,9 +184,33 @@ func RemoveOptions(a *cli.App, node string, yes, acceptLoss bool) (o client.Remo
 	return o, line.Clear
 }
 
-// byName does something to a node. What is no ID may be a name, if one node
-// alone has it.
+func isLost(n client.Node) bool { return n.State == "lost" }
+
+// byName does something to a node, given its ID or its name. A name means the live node.
 func byName(ctx context.Context, cl *client.Client, node string, do func(id string) error) error {
+	return byNameExcept(ctx, cl, node, isLost, do)
+}
+
+// nodesNamed returns the members with a name. Those that yield count only if there is no other.
+func nodesNamed(nodes []client.Node, name string, yields func(client.Node) bool) (ids []string) {
+	var yielding []string
+	for _, n := range nodes {
+		switch {
+		case n.Name != name || n.State == "removed":
+		case yields(n):
+			yielding = append(yielding, n.ID)
+		default:
+			ids = append(ids, n.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return yielding
+	}
+	return ids
+}
+
+// byNameExcept is byName with another choice of the nodes that yield their name.
+func byNameExcept(ctx context.Context, cl *client.Client, node string, yields func(client.Node) bool, do func(id string) error) error {
 	err := do(node)
 	if client.IsForbidden(err) {
 		if n, _ := cl.Node(ctx, node); n != nil && n.State == "removed" {
@@ -199,12 +225,7 @@ func byName(ctx context.Context, cl *client.Client, node string, do func(id stri
 	if listErr != nil {
 		return err
 	}
-	var ids []string
-	for _, n := range l.Nodes {
-		if n.Name == node && n.State != "removed" {
-			ids = append(ids, n.ID)
-		}
-	}
+	ids := nodesNamed(l.Nodes, node, yields)
 	switch len(ids) {
 	case 0:
 		return fmt.Errorf("%w\n'holdfast nodes' lists them, with their names", err)
