@@ -90,6 +90,7 @@ type Token struct {
 	CreatedAt time.Time  `json:"created_at"`
 	ExpiresAt *time.Time `json:"expires_at,omitempty"`
 	UsesLeft  *int       `json:"uses_left,omitempty" doc:"Join tokens: nodes that may still join"`
+	Ephemeral bool       `json:"ephemeral,omitempty" doc:"It admits ephemeral workers"`
 
 	Namespace     string             `json:"namespace,omitempty" doc:"The only namespace that the token reaches"`
 	Restrictions  *TokenRestrictions `json:"restrictions,omitempty"`
@@ -111,7 +112,9 @@ type TokenRequest struct {
 	Name string   `json:"name,omitempty" maxLength:"128"`
 	Role string   `json:"role" doc:"viewer, submitter, operator, admin, auditor, none, node, worker or a custom role"`
 	TTL  Duration `json:"ttl,omitempty" doc:"Empty: never expires; join tokens default to 1h"`
-	Uses int      `json:"uses,omitempty" minimum:"0" maximum:"10000" doc:"Join tokens: how many nodes may join; default 1"`
+	Uses int      `json:"uses,omitempty" minimum:"0" maximum:"10000" doc:"Join tokens: how many nodes may join; default 1, or any number if ephemeral"`
+
+	Ephemeral bool `json:"ephemeral,omitempty" doc:"With role worker: its workers leave the cluster when they stop, and are removed when they stay lost"`
 
 	Namespace    string             `json:"namespace,omitempty" maxLength:"63" doc:"Confine the token; default: the namespace that the request names, if any"`
 	Restrictions *TokenRestrictions `json:"restrictions,omitempty"`

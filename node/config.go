@@ -54,6 +54,10 @@ type Config struct {
 	Drain Duration `yaml:"drain"`
 	// StopLimit is how much longer it waits for tasks that are within their own grace, or are storing their files.
 	StopLimit Duration `yaml:"stop_limit"`
+	// Notice is how long an ephemeral worker has to shut down; 30 seconds by default.
+	Notice Duration `yaml:"notice"`
+	// IdleExit is how long an ephemeral worker may be idle before it leaves; for ever by default.
+	IdleExit Duration `yaml:"idle_exit"`
 	// Lease is how long a silent worker keeps its attempts.
 	Lease Duration `yaml:"lease"`
 	// StallLimit is how long one write of the log may take before a
@@ -172,6 +176,7 @@ func Defaults() Config {
 		Log:         LogConfig{Level: "info", Format: "text", MaxMiB: 64, Keep: 5},
 		Drain:       Duration(30 * time.Second),
 		StopLimit:   Duration(2 * time.Hour), // the longest grace, and as long again for the upload
+		Notice:      Duration(defaultNotice),
 		Lease:       Duration(3 * time.Second),
 		StallLimit:  Duration(2 * time.Second),
 		Voters:      5,
@@ -290,6 +295,8 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	number("VOTERS", func(n int64) { c.Voters = int(n) })
 	duration("DRAIN", &c.Drain)
 	duration("STOP_LIMIT", &c.StopLimit)
+	duration("NOTICE", &c.Notice)
+	duration("IDLE_EXIT", &c.IdleExit)
 	duration("LEASE", &c.Lease)
 	duration("STALL_LIMIT", &c.StallLimit)
 	duration("STABLE", &c.Stable)
@@ -414,6 +421,7 @@ func (c *Config) Validate() error {
 	if _, err := c.Sandbox.dialer(); err != nil {
 		errs = append(errs, err)
 	}
+	c.validateDeparture(bad)
 	c.TLS.validate(bad)
 	if !validCgroup(c.Cgroup) {
 		bad("cgroup", "%q: want lower-case letters, digits and - only", c.Cgroup)

@@ -1,14 +1,36 @@
 package node
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"os"
+	"sync"
+	"time"
 
 	"holdfast/node/internal/ephemeral"
+	"holdfast/transport"
+)
+
+// This file is an ephemeral worker's side of its departure. Package ephemeral has the leader's.
+
+const (
+	// defaultNotice is the shortest that the large clouds give before they reclaim a spot machine.
+	defaultNotice = 30 * time.Second
+	// leaveRetry is the pause between two requests to leave.
+	leaveRetry = 250 * time.Millisecond
+	// idleLeaveTimeout bounds how long an idle worker takes no tasks because it tries to leave.
+	idleLeaveTimeout = 2 * time.Minute
 )
 
 // ephemeralMark exists if an ephemeral token admitted the node.
 func (f folder) ephemeralMark() string { return f.path("ephemeral") }
+
+func (f folder) isEphemeral() bool {
+	_, err := os.Stat(f.ephemeralMark())
+	return err == nil
+}
 
 // markEphemeral also clears the mark of an interrupted attempt to join.
 func (f folder) markEphemeral(is bool) error {
@@ -21,8 +43,110 @@ func (f folder) markEphemeral(is bool) error {
 	return nil
 }
 
+func (c *Config) notice() time.Duration { return cmp.Or(time.Duration(c.Notice), defaultNotice) }
+
+func (c *Config) validateDeparture(bad func(key, format string, args ...any)) {
+	if d := c.notice(); d < 5*time.Second || d > 24*time.Hour {
+		bad("notice", "%v: want 5s to 24h", d)
+	}
+	if d := time.Duration(c.IdleExit); d != 0 && d < time.Second {
+		bad("idle_exit", "%v: at least 1s, or 0s for never", d)
+	}
+}
+
+// applyEphemeral adapts the configuration to the kind of node.
+func (n *Node) applyEphemeral() error {
+	n.ephemeral = n.folder.isEphemeral()
+	if n.ephemeral {
+		n.cfg.Drain = min(n.cfg.Drain, Duration(n.cfg.notice()/6))
+	} else if n.cfg.IdleExit != 0 && n.folder.initialised() {
+		return errors.New("configuration: idle_exit is only for an ephemeral worker: remove it, or join with a token from 'holdfast token create --role worker --ephemeral'")
+	}
+	return nil
+}
+
 func (n *Node) connectEphemeral() {
 	s := ephemeral.Feature.Of(n.features)
 	s.Remove = n.removeMember
 	s.RemoveAtALoss = n.removeMemberAtALoss
+}
+
+// drainAndLeave is the drain of an ephemeral worker. Commands have half of the notice to end.
+// The other half is for storing what they leave.
+func (n *Node) drainAndLeave(ctx context.Context) {
+	n.leaving.Store(true)
+	notice := n.cfg.notice()
+	ctx, cancel := context.WithTimeout(ctx, notice)
+	var draining sync.WaitGroup
+	defer draining.Wait()
+	defer cancel()
+	halfTime := time.AfterFunc(notice/2, n.worker.EndGraces)
+	defer halfTime.Stop()
+	// A result that still cannot be stored would keep its task from running elsewhere.
+	lastCall := time.AfterFunc(notice-notice/10, func() { n.worker.GiveUpResults() })
+	defer lastCall.Stop()
+	draining.Go(func() { n.drain(ctx) })
+	// Each request also has the leader store the logs of the attempts that have ended so far.
+	var obstacle error
+	for {
+		select {
+		case <-time.After(leaveRetry):
+		case <-ctx.Done():
+			n.log.Warn("stopping without having left the cluster, which removes this worker unless it returns", "reason", obstacle)
+			return
+		}
+		err := n.askToLeave(ctx)
+		if err == nil {
+			n.log.Info("left the cluster")
+			return
+		}
+		if obstacle == nil || ctx.Err() == nil {
+			obstacle = err
+		}
+	}
+}
+
+// askToLeave returns nil once this worker has been removed.
+func (n *Node) askToLeave(ctx context.Context) error {
+	leader, err := n.locateLeader(ctx)
+	if err == nil {
+		err = n.rpc.Call(ctx, leader, ephemeral.MethodLeave, nil, nil)
+	}
+	// The removal closes the connection, usually before the response is sent.
+	if transport.RevokedByPeer(err) || errors.Is(n.Cause(), ErrRemoved) {
+		return nil
+	}
+	return err
+}
+
+// leaveWhenIdle ends the node once it has had no work for the configured time, and holds nothing unsaved.
+func (n *Node) leaveWhenIdle() {
+	idleFor := time.Duration(n.cfg.IdleExit)
+	for idleFor > 0 && n.worker.AwaitIdle(n.ctx, idleFor) == nil {
+		err := n.tryToLeave()
+		if err == nil {
+			n.log.Info("left the cluster", "idle_for", idleFor)
+			n.cancel(fmt.Errorf("%w: it was idle for %v", ErrRemoved, idleFor))
+			return
+		}
+		if n.ctx.Err() != nil || n.draining.Load() {
+			return
+		}
+		n.log.Info("this worker is idle, but cannot leave yet", "reason", err)
+		n.leaving.Store(false)
+		if err := n.register(n.ctx); err != nil {
+			n.workerEnded(err)
+		}
+	}
+}
+
+// tryToLeave first withdraws the worker's offer, so that no task is assigned while it leaves.
+func (n *Node) tryToLeave() error {
+	ctx, cancel := context.WithTimeout(n.ctx, idleLeaveTimeout)
+	defer cancel()
+	n.leaving.Store(true)
+	if err := n.register(ctx); err != nil {
+		return err
+	}
+	return n.askToLeave(ctx)
 }

@@ -20,6 +20,9 @@ func LeaveWith(ctx context.Context, cfg Config, o client.RemoveOptions) error {
 	if !f.initialised() {
 		return fmt.Errorf("%s: %w", f, ErrNotInitialised)
 	}
+	if f.isEphemeral() {
+		return errors.New("an ephemeral worker leaves its cluster when it shuts down: stop it")
+	}
 	if f.isWorker() {
 		return errors.New("a worker-only node has no right to change the cluster: as an admin, run holdfast nodes drain and then holdfast nodes remove for it")
 	}

@@ -112,6 +112,8 @@ type Node struct {
 	uplink *uplink.Uplink // only on a worker-only node, like lock
 	lock   *os.File
 
+	ephemeral bool // see ephemeral.go
+
 	server  atomic.Pointer[api.Server] // nil until the API serves
 	api     []*http.Server
 	asked   context.Context // of every request over HTTP; outlives ctx by a moment
@@ -124,6 +126,7 @@ type Node struct {
 	cancel     context.CancelCauseFunc
 	work       sync.WaitGroup // goroutines that end with ctx
 	draining   atomic.Bool
+	leaving    atomic.Bool   // an ephemeral worker is asking to be removed
 	registered atomic.Bool   // the cluster has taken this incarnation
 	holding    atomic.Bool   // watchHold is waiting
 	stopped    chan struct{} // closed when nothing of the node is left
@@ -152,7 +155,8 @@ func (n *Node) Cause() error { return context.Cause(n.ctx) }
 
 // fail ends the node's work for a reason. The first one counts.
 func (n *Node) fail(err error) {
-	if n.ctx.Err() == nil {
+	intended := n.leaving.Load() && errors.Is(err, ErrRemoved)
+	if n.ctx.Err() == nil && !intended {
 		n.log.Error("the node stops", "reason", err)
 	}
 	n.cancel(err)

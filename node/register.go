@@ -46,7 +46,7 @@ func (n *Node) description() fsm.Node {
 		d.Abilities = []string{fsm.MissingAbility + cannot.Ability}
 		return d
 	}
-	if n.draining.Load() {
+	if n.draining.Load() || n.leaving.Load() {
 		return d
 	}
 	d.CPUMillis, d.MemoryBytes = uint32(n.offer.CPUMillis), uint64(n.offer.MemoryBytes)

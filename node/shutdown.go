@@ -38,7 +38,9 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		defer close(n.stopped)
 		healthy := n.ctx.Err() == nil
 		n.draining.Store(true)
-		if healthy {
+		if healthy && n.ephemeral {
+			n.drainAndLeave(ctx)
+		} else if healthy {
 			n.drain(ctx)
 		}
 		n.cancel(errStopped)

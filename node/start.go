@@ -52,6 +52,9 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 			n.release()
 		}
 	}()
+	if err := n.applyEphemeral(); err != nil {
+		return nil, err
+	}
 	if n.folder.isWorker() {
 		if err := n.startWorkerOnly(ctx); err != nil {
 			return nil, err

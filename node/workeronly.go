@@ -51,6 +51,7 @@ func (n *Node) startWorkerOnly(ctx context.Context) error {
 	n.work.Go(n.watchStalls)
 	n.work.Go(n.keepCertificate)
 	n.work.Go(n.keepRoster)
+	n.work.Go(n.leaveWhenIdle)
 	n.work.Go(n.sweepOutputs)
 	n.work.Go(func() { n.features.Run(n.ctx) })
 	n.log.Info("worker-only node serves", "id", n.id, "addr", n.addr, "cluster", n.clusterID, "version", Version())

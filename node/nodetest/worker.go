@@ -17,6 +17,19 @@ func OnWorkers() []client.Constraint { return []client.Constraint{{Key: "worker-
 // ends. The worker's clients reach the cluster through its relay.
 func StartWorker(t testing.TB, server *Node, configure ...func(*node.Config)) *Node {
 	t.Helper()
+	return startWorker(t, server, client.TokenRequest{Role: "worker"}, configure)
+}
+
+// StartEphemeralWorker is StartWorker with an ephemeral token. Shutdown makes the worker leave, and Stop does not.
+func StartEphemeralWorker(t testing.TB, server *Node, configure ...func(*node.Config)) *Node {
+	t.Helper()
+	return startWorker(t, server, client.TokenRequest{Role: "worker", Ephemeral: true}, configure)
+}
+
+func startWorker(t testing.TB, server *Node, req client.TokenRequest, configure []func(*node.Config)) *Node {
+	t.Helper()
+	token, err := server.Admin.CreateToken(t.Context(), req)
+	must(t, err)
 	dir, err := os.MkdirTemp("", "hf")
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -26,7 +39,7 @@ func StartWorker(t testing.TB, server *Node, configure ...func(*node.Config)) *N
 	for _, change := range configure {
 		change(&cfg)
 	}
-	_, err = node.Join(t.Context(), cfg, server.Token(t, "worker"), []string{server.Addr()})
+	_, err = node.Join(t.Context(), cfg, token.Secret, []string{server.Addr()})
 	must(t, err)
 	n := &Node{Config: cfg, CAPin: server.CAPin, AdminToken: server.AdminToken}
 	n.start(t)

@@ -46,12 +46,16 @@ func tokenCreateCmd(a *cli.App) *cobra.Command {
 shown again. A join token (--role node or worker) pins the cluster's CA, and by
 default is valid for one use and one hour.
 
+With --ephemeral, any number of workers can join. Each leaves the cluster when it
+shuts down, and is removed if it stays lost. Use it for spot machines.
+
 With --namespace, the token is confined to that namespace.
 
 With --personal, a signed-in submitter needs no admin: the token acts as you, with your
 roles at any time. It lasts 90 days by default, and ends with your account.`,
 		Example: `  holdfast token create --role node --ttl 1h --uses 1
   holdfast token create --role worker --uses 20
+  holdfast token create --role worker --ephemeral --ttl 90d
   holdfast token create --personal --name laptop
   holdfast token create --role submitter --name ci --token-out ~/.holdfast-ci
   holdfast token create --role submitter --namespace ml --rotate-every 30d
@@ -68,6 +72,9 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 			}
 			if req.Uses > 0 && req.Role != "node" && req.Role != "worker" {
 				return cli.Usagef("--uses is for join tokens, --role node or worker")
+			}
+			if req.Ephemeral && req.Role != "worker" {
+				return cli.Usagef("--ephemeral needs --role worker")
 			}
 			if err := cli.KeepFile(out, *force); err != nil {
 				return err
@@ -101,7 +108,8 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 	f.DurationVar(&rotateEvery, "rotate-every", 0, "stop working unless rotated this often, as in 30d")
 	f.StringVar(&req.Name, "name", "", "display name")
 	f.DurationVar(&ttl, "ttl", 0, "lifetime (default no expiry; 1h for join tokens)")
-	f.IntVar(&req.Uses, "uses", 0, "join tokens: how many nodes may join (default 1)")
+	f.IntVar(&req.Uses, "uses", 0, "join tokens: how many nodes may join (default 1; any number with --ephemeral)")
+	f.BoolVar(&req.Ephemeral, "ephemeral", false, "with --role worker: its workers leave the cluster when they stop or stay lost")
 	f.StringVar(&out, "token-out", "", "write the token to this file, mode 0600, instead of printing it")
 	force = cli.ForceFlag(f)
 	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
@@ -128,6 +136,9 @@ func userIsForbidden(a *cli.App, err error) bool {
 func tokenRole(t client.Token) string {
 	if t.Personal {
 		return "personal"
+	}
+	if t.Ephemeral {
+		return "ephemeral " + t.Role
 	}
 	return t.Role
 }

@@ -69,6 +69,7 @@ func (s *Routes) tokensWhere(ctx context.Context, in *core.ReadInput, listed fun
 func (s *Routes) tokenOf(v fsm.TokenView) client.Token {
 	t := client.Token{ID: v.ID, Name: v.Name, Role: v.RoleName(), CreatedAt: display.Time(v.CreatedAt), ExpiresAt: display.OptionalTime(v.Expires)}
 	showTerms(&t, v)
+	t.Ephemeral = v.TermsOrZero().Ephemeral
 	origin, _ := fsm.TokenOrigins.Get(s.state, v.ID)
 	t.CreatedBy, t.Owner, t.Personal = origin.Creator, origin.Owner, v.TermsOrZero().Personal
 	if name, isUser := strings.CutPrefix(t.Owner, "user:"); isUser {
@@ -100,7 +101,7 @@ func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInp
 		return nil, err
 	}
 	if req.Role == fsm.WorkerRole {
-		cmd.Terms = &fsm.TokenTerms{Worker: true}
+		cmd.Terms = &fsm.TokenTerms{Worker: true, Ephemeral: req.Ephemeral}
 	}
 	return s.issueToken(ctx, c, cmd, req.Role)
 }
@@ -145,6 +146,9 @@ func tokenCommand(req *client.TokenRequest, now time.Time) (fsm.CreateToken, *pr
 	if req.Role == "" {
 		f.Add("role", "is required: see holdfast role list")
 	}
+	if req.Ephemeral && req.Role != fsm.WorkerRole {
+		f.Add("ephemeral", "applies only to the role worker")
+	}
 	f.Text("name", req.Name, 0, maxName)
 	ttl := f.Duration("ttl", req.TTL, 0, fsm.MaxDuration)
 	uses := f.Within("uses", int64(req.Uses), 0, maxUses)
@@ -152,7 +156,7 @@ func tokenCommand(req *client.TokenRequest, now time.Time) (fsm.CreateToken, *pr
 		if ttl == 0 {
 			ttl = defaultJoinTTL
 		}
-		if uses == 0 {
+		if uses == 0 && !req.Ephemeral {
 			uses = defaultJoinUses
 		}
 	} else if uses != 0 {

@@ -1,0 +1,155 @@
+package featuretest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node"
+	"holdfast/node/internal/uplink"
+	"holdfast/node/nodetest"
+)
+
+func ephemeralListed(t *testing.T, c *client.Client, id string) bool {
+	return slices.ContainsFunc(accessMust(c.Nodes(t.Context()))(t).Nodes, func(n client.Node) bool { return n.ID == id })
+}
+
+// ephemeralLog checks a stream of a task's first attempt.
+func ephemeralLog(t *testing.T, c *client.Client, task, stream, want string) error {
+	r, err := c.Output(t.Context(), task, client.OutputOptions{Attempt: 1, Stream: stream})
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	got, err := io.ReadAll(r)
+	if err == nil && string(got) != want {
+		err = fmt.Errorf("%s of task %s is %q, want %q", stream, task, got, want)
+	}
+	return err
+}
+
+func ephemeralAwaitExit(t *testing.T, n *node.Node) {
+	t.Helper()
+	nodetest.Eventually(t, func() error {
+		if !errors.Is(n.Cause(), node.ErrRemoved) {
+			return fmt.Errorf("the worker has not noticed a removal: %v", n.Cause())
+		}
+		return nil
+	})
+}
+
+//test:cluster
+func TestEphemeralWorkerLeavesWithinItsNotice(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c, ctx := server.Admin, t.Context()
+	roomy := func(cfg *node.Config) {
+		cfg.CPUMillis = 8000
+		cfg.Drain = node.Duration(time.Hour)
+		cfg.Notice = node.Duration(12 * time.Second)
+	}
+	worker := nodetest.StartEphemeralWorker(t, server, roomy)
+	// Neither task ends at SIGTERM, and both would have an hour.
+	ordinary := workersSpec(`[ $HOLDFAST_ATTEMPT = 1 ] || exec echo again; trap "" TERM; echo err >&2; echo up; sleep 600`)
+	resuming := workersSpec(`[ -e state ] && exec cat state; trap "echo saved >state" TERM; echo up; while :; do sleep 0.1; done`)
+	resuming.Resume, resuming.Outputs = true, []string{"state"}
+	var tasks []string
+	for _, spec := range []client.TaskSpec{ordinary, resuming} {
+		spec.Timeouts.Grace = client.Duration(time.Hour)
+		id := accessMust(c.Submit(ctx, spec))(t).ID
+		nodetest.Eventually(t, func() error { return ephemeralLog(t, c, id, "stdout", "up\n") })
+		tasks = append(tasks, id)
+	}
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{Constraints: nodetest.OnWorkers()}})
+	workspaceExpect(t, c, "dev", "echo late >note", "")
+
+	workersMust(t, worker.Shutdown(ctx))
+	if ephemeralListed(t, c, worker.ID()) {
+		t.Fatal("the worker has not left")
+	}
+	workersMust(t, ephemeralLog(t, c, tasks[0], "stdout", "up\n"))
+	nodetest.StartEphemeralWorker(t, server, roomy)
+	for i, want := range []string{"again\n", "saved\n"} {
+		nodetest.Eventually(t, func() error {
+			task, err := c.Get(ctx, tasks[i])
+			if err == nil && task.State != "succeeded" {
+				err = fmt.Errorf("%+v after %+v", task, task.Result)
+			}
+			return err
+		})
+		workersExpect(t, c, tasks[i], want)
+		workersMust(t, ephemeralLog(t, c, tasks[i], "stdout", "up\n"))
+	}
+	workersMust(t, ephemeralLog(t, c, tasks[0], "stderr", "err\n"))
+	workspaceExpect(t, c, "dev", "cat note", "late\n")
+}
+
+//test:cluster
+func TestIdleWorkerStaysUntilAllIsSaved(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c, ctx := server.Admin, t.Context()
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{Constraints: nodetest.OnWorkers()}})
+	worker := nodetest.StartEphemeralWorker(t, server, func(cfg *node.Config) { cfg.IdleExit = node.Duration(2 * time.Second) })
+	blobSetting(t, server, "storage.quota", "100KiB")
+	workspaceExpect(t, c, "dev", "seq 300000 >only", "")
+	if w := accessMust(c.StopWorkspace(ctx, "dev"))(t); w.Phase != "unsaved" {
+		t.Fatalf("%+v", w)
+	}
+	select {
+	case <-worker.Failed():
+		t.Fatalf("the worker left with the only copy: %v", worker.Cause())
+	case <-time.After(2 * time.Duration(worker.Config.IdleExit)):
+	}
+	task := workersRun(t, c, workersSpec("echo still"), "still\n")
+
+	blobSetting(t, server, "storage.quota", "1GiB")
+	ephemeralAwaitExit(t, worker.Node)
+	workersExpect(t, c, task, "still\n")
+	nodetest.StartEphemeralWorker(t, server)
+	workspaceExpect(t, c, "dev", "tail -n1 only", "300000\n")
+}
+
+//test:cluster
+func TestLostEphemeralWorkerIsRemovedAndStaysOut(t *testing.T) {
+	t.Parallel()
+	server := nodetest.Start(t, 1, func(cfg *node.Config) { cfg.Lease = node.Duration(3 * time.Second) })[0]
+	c, ctx := server.Admin, t.Context()
+	worker := nodetest.StartEphemeralWorker(t, server)
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{Constraints: nodetest.OnWorkers()}})
+	blobSetting(t, server, "storage.quota", "100KiB")
+	workspaceExpect(t, c, "dev", "seq 300000 >only", "")
+	accessMust(c.StopWorkspace(ctx, "dev"))(t)
+	worker.Stop(t)
+	blobSetting(t, server, "workers.remove_after", "1s")
+	workspaceEvent(t, c, "workspace.rolled_back", "was removed")
+	workspaceEvent(t, c, "node.changed", "it was lost for 1s")
+	if ephemeralListed(t, c, worker.ID()) {
+		t.Error("the worker is still listed")
+	}
+
+	// Its certificate is still valid when the state has forgotten it.
+	blobSetting(t, server, "workers.remove_after", "1h")
+	host := secretHost(server)
+	propose := func(kind fsm.CommandType, body any) { accessMust(host.Propose(ctx, "test", kind, body))(t) }
+	propose(fsm.CmdCreateToken, fsm.CreateToken{ID: "many", Role: fsm.RoleNode, Hash: [32]byte{1}, Terms: &fsm.TokenTerms{Worker: true}})
+	for i := range fsm.RemovedWorkersKept {
+		id := fsm.NodeID(fmt.Sprint("w", i))
+		propose(fsm.CmdAdmitNode, fsm.AdmitNode{TokenID: "many", Hash: [32]byte{1}, Node: id})
+		propose(fsm.CmdRemoveNode, fsm.RemoveNode{Node: id})
+	}
+	if host.State.Revoked(fsm.NodeID(worker.ID())) {
+		t.Fatal("the state still has the worker")
+	}
+	back := workersStartBare(t, worker.Config)
+	ephemeralAwaitExit(t, back)
+	if !errors.Is(back.Cause(), uplink.ErrRefused) {
+		t.Errorf("its connection was accepted: %v", back.Cause())
+	}
+	nodetest.StartEphemeralWorker(t, server)
+}
