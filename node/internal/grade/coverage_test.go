@@ -31,7 +31,7 @@ var accounted = map[string]string{
 	"it only observes":                            "network.cert_warning_days network.interval network.services network.timeout log.format log.max_mib log.keep",
 	"it names the node, and grants nothing":       "data name listen advertise peers labels tls.names",
 	"workers get only what a server would send":   "storage.direct_reads",
-	"it tunes availability":                       "drain stop_limit lease stall_limit voters stable replace_after raft.heartbeat raft.election raft.leader_lease",
+	"it tunes availability":                       "drain stop_limit notice idle_exit workers.pools workers.remove_after lease stall_limit voters stable replace_after raft.heartbeat raft.election raft.leader_lease",
 	"it sets a capacity or a retention, and gives no access": "backup.keep backup.verify_interval egress.max_bytes egress.max_connections images.build_cache images.cache images.max_size " +
 		"clock.grace storage.cache storage.grace storage.max_chunks storage.max_disk storage.quota storage.quotas storage.retention " +
 		"cpu_millis memory_bytes reserved_memory_bytes output_bytes queue_bound finished_kept sandbox.warm_max",
