@@ -13,6 +13,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/alerts"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/pools"
 	"holdfast/sandbox"
 )
 
@@ -95,6 +96,10 @@ var faults = map[string]struct {
 			f.nodes[i].Draining, f.nodes[i].Cordoned = i > 0, i == 0
 		}
 	}, "drained or cordoned: a, b, c, w."},
+	"pool_empty": {func(f *facts) {
+		f.clock.Time = testNow
+		f.poolWaits = []poolWait{{pools.Pool{Name: "spot"}, &fsm.Shape{Abilities: []string{"rare"}}, anHourAgo}}
+	}, "pool spot has no worker"},
 	"attempts_lost":          {func(f *facts) { f.losses = []failure{{failed(&losingAttempts, "hidden/t1", "hidden")[0], "w"}} }, "cordon w"},
 	"gvisor_lost":            {func(f *facts) { f.nodes[3].note.HadGVisor = true }, "forget-gvisor w"},
 	"workspace_evicted":      {func(f *facts) { f.workspaces[0].State.EvictedAt = testNow.Add(-time.Minute).UnixNano() }, "team/dev was interrupted"},

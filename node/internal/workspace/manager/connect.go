@@ -10,6 +10,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/pools"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/taskspec"
@@ -73,7 +74,9 @@ func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace,
 
 // connectWorkspace returns ErrTaskEnded for a stopped workspace.
 func (m *Manager) connectWorkspace(ctx context.Context, c *Request, w fsm.Workspace, wait time.Duration) (*sessions.Session, error) {
-	if task, ok := m.Host.State.Task(w.Task); ok && task.State == fsm.Queued && !workspace.AnyNodeSuits(m.Host.State, task.Shape) {
+	task, ok := m.Host.State.Task(w.Task)
+	queued := ok && task.State == fsm.Queued
+	if queued && !workspace.AnyNodeSuits(m.Host.State, task.Shape) && !pools.MayStart(m.Host.State, task.Shape) {
 		return nil, problem.New(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, m.Specs.WhyQueued(task.Shape))
 	}
 	session, err := m.openAttempt(ctx, c, w.Task, patience{stalled: wait})
