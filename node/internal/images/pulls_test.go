@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/diskspace"
@@ -19,8 +20,9 @@ func TestPullWaitsForItsTurn(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec := &fsm.Spec{Shape: fsm.Shape{Namespace: "team"}, Image: &fsm.Image{}}
-		err := s.pullInTurn(t.Context(), pullRequest{spec: spec}, nil)
-		if full, ok := errors.AsType[*share.FullError](err); !ok || full.Held != 1 || final(err) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if err := s.pullInTurn(ctx, pullRequest{spec: spec}, nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a pull beyond the namespace's share: %v", err)
 		}
 	})
