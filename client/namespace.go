@@ -27,6 +27,7 @@ type Quota struct {
 	MaxCPUCeilingMillis int64 `json:"max_cpu_ceiling_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Highest max_cpu_millis of a task"`
 
 	DefaultLostAfter Duration `json:"default_lost_after,omitempty" doc:"Default of a task's lost_after; at most 24h"`
+	MaxGrace         Duration `json:"max_grace,omitempty" doc:"Longest timeouts.grace of a task"`
 }
 
 // NamespaceUsage is what counts against a Quota.
@@ -35,6 +36,7 @@ type NamespaceUsage struct {
 	Running     int64 `json:"running_tasks"`
 	CPUMillis   int64 `json:"cpu_millis"`
 	MemoryBytes int64 `json:"memory_bytes"`
+	Stopping    int64 `json:"stopping_tasks,omitempty" doc:"Cancelled or timed out, but not yet ended; their CPUs and memory count"`
 }
 
 // NamespaceRequest asks for a new namespace.
@@ -63,8 +65,12 @@ func (c *Client) SetQuota(ctx context.Context, name string, quota Quota, opts ..
 	put := func(body any) (*Namespace, error) {
 		return mutateAs[Namespace](ctx, c, "set the quota of namespace "+name, http.MethodPut, "/v1/namespaces/"+url.PathEscape(name)+"/quota", body, opts)
 	}
-	whole := wholeQuota{quota, quota.MaxPriority, quota.DefaultMaxCPUMillis, quota.MaxCPUCeilingMillis, &quota.DefaultLostAfter}
+	whole := wholeQuota{quota, quota.MaxPriority, quota.DefaultMaxCPUMillis, quota.MaxCPUCeilingMillis, &quota.DefaultLostAfter, &quota.MaxGrace}
 	n, err := put(whole)
+	if HasCode(err, CodeInvalid) && quota.MaxGrace == 0 { // a server before 0.8.0 does not know the field
+		whole.MaxGrace = nil
+		n, err = put(whole)
+	}
 	if HasCode(err, CodeInvalid) && quota.DefaultLostAfter == 0 { // a server before 0.7.0 does not know the field
 		whole.DefaultLostAfter = nil
 		n, err = put(whole)
@@ -84,6 +90,7 @@ type wholeQuota struct {
 	MaxCPUCeilingMillis int64 `json:"max_cpu_ceiling_millis"`
 
 	DefaultLostAfter *Duration `json:"default_lost_after,omitempty"`
+	MaxGrace         *Duration `json:"max_grace,omitempty"`
 }
 
 // DeleteNamespace deletes an empty namespace with its tokens, role bindings and

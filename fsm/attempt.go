@@ -152,9 +152,9 @@ func (m *machine) endAttempt(t *task) {
 func (m *machine) supersede(t *task, revoke bool) {
 	n := t.node
 	m.chargeAttempt(t, nil)
-	z := t.zombie(!t.sharesBatch()) // the rest of a batch keeps its reservation
+	z := m.zombieOf(t, !t.sharesBatch()) // the rest of a batch keeps its reservation
 	m.endAttempt(t)
-	n.addZombie(z)
+	m.addZombie(n, z)
 	t.held++
 	if revoke {
 		m.change(ChangeRevoked, t, n.id)

@@ -157,8 +157,8 @@ func (m *machine) chargeAttempt(t *task, r *AttemptResult) {
 	m.charge(t, attemptSpan{from: millisOf(from), to: millisOf(m.now), reserved: &t.shape.Shape, report: r})
 }
 
-// chargeLateReport records what a superseded attempt used. Its reservation was
-// charged when it was superseded.
+// chargeLateReport records what a superseded attempt used. Its reservation is
+// charged when it is superseded, and by chargeStopping.
 func (m *machine) chargeLateReport(id TaskID, r *AttemptResult) {
 	t := m.tasks.get(id)
 	if t == nil {
@@ -177,7 +177,7 @@ func (m *machine) charge(t *task, span attemptSpan) {
 	for day := first; day <= last; day++ {
 		row := m.openLedgerRow(day, NamespaceName(t.shape.Namespace), ledgerOwner(t))
 		row.Sum.add(span.within(day, day))
-		if day == last && span.reserved != nil {
+		if day == last && span.reserved != nil && !span.counted {
 			row.Sum.Attempts++
 		}
 		m.putLedgerRow(row)
@@ -196,6 +196,7 @@ type attemptSpan struct {
 	from, to int64
 	reserved *Shape         // optional
 	report   *AttemptResult // optional
+	counted  bool           // an earlier span has added it to Attempts
 }
 
 // within returns the part of the attempt that falls on some days. CPU time is

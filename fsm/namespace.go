@@ -79,6 +79,8 @@ func (c *PutNamespace) validate() error {
 		return fmt.Errorf("a quota must not be negative; use 0 for no limit")
 	case q.DefaultLostAfter < 0 || q.DefaultLostAfter > MaxLostAfter:
 		return fmt.Errorf("the default for --lost-after is %v, want up to %v, or 0 for none", q.DefaultLostAfter, MaxLostAfter)
+	case q.MaxGrace < 0 || q.MaxGrace > MaxDuration:
+		return fmt.Errorf("the longest --grace is %v, want a positive duration, or 0 for no limit", q.MaxGrace)
 	case q.MaxPriority > maxPriority:
 		return fmt.Errorf("the highest priority is %d, want 1 to %d, or 0 for no limit", q.MaxPriority, maxPriority)
 	case max(q.DefaultMaxCPUMillis, q.MaxCPUCeilingMillis) > maxTaskCPUMillis:
@@ -90,6 +92,9 @@ func (c *PutNamespace) validate() error {
 }
 
 func (c *PutNamespace) featureLevel() uint32 {
+	if c.Quota.MaxGrace != 0 {
+		return StoppingLevel
+	}
 	if c.Quota.DefaultLostAfter != 0 {
 		return LongWorkLevel
 	}
@@ -157,6 +162,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 			Bindings.Delete(tx, b.key())
 		}
 	}
+	tx.killZombies(func(z zombie) bool { return z.Charge.Namespace == c.Name })
 	tx.forgetJobsOf(c.Name)
 	for t := tx.finished.head; t != nil; {
 		next := t.next

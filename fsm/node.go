@@ -32,6 +32,8 @@ type zombie struct {
 	Attempt     uint32 `cbor:"2,keyasint"`
 	CPUMillis   uint32 `cbor:"3,keyasint,omitempty"`
 	MemoryBytes uint64 `cbor:"4,keyasint,omitempty"`
+
+	Charge zombieCharge `cbor:"29,keyasint,omitzero"`
 }
 
 // removedNode is a member of the revocation set.
@@ -59,19 +61,11 @@ func (n *node) use(s *Shape, sign int64) {
 // attempts counts all that the node's worker holds.
 func (n *node) attempts() int { return n.running.n + n.awaiting + len(n.zombies) }
 
-// zombie returns what remains of a running attempt once it is superseded.
-func (t *task) zombie(keepsReservation bool) zombie {
-	if !keepsReservation {
-		return zombie{Task: t.id, Attempt: t.attempt}
-	}
-	return zombie{t.id, t.attempt, t.shape.CPUMillis, t.shape.ReservedBytes()}
-}
-
-func (n *node) addZombie(z zombie) {
+func (m *machine) addZombie(n *node, z zombie) {
 	// Appending never changes what a snapshot sees of the array; removing
 	// copies (clearZombie).
 	n.zombies = append(n.zombies, z)
-	n.use(&Shape{CPUMillis: z.CPUMillis, MemoryBytes: z.MemoryBytes}, 1)
+	m.useZombie(n, z, 1)
 }
 
 // clearZombie ends a superseded attempt for good, if it is one.
@@ -83,12 +77,13 @@ func (m *machine) clearZombie(n *node, id TaskID, attempt uint32) bool {
 	z := n.zombies[i]
 	n.zombies = slices.Concat(n.zombies[:i], n.zombies[i+1:])
 	m.buryZombie(n, z)
+	m.passReservation(n, z)
 	return true
 }
 
 func (m *machine) buryZombie(n *node, z zombie) {
-	n.cpuMillis -= int64(z.CPUMillis)
-	n.memory -= int64(z.MemoryBytes)
+	m.useZombie(n, z, -1)
+	m.chargeStopping(z)
 	t := m.tasks.get(z.Task)
 	if t == nil || t.held == 0 {
 		return

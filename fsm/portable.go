@@ -133,7 +133,7 @@ func (m *machine) graftNode(own *node, running []*task) {
 		zombies: slices.Clone(own.zombies),
 	}
 	for _, t := range running {
-		n.zombies = append(n.zombies, t.zombie(!t.awaitsTurn))
+		n.zombies = append(n.zombies, m.zombieOf(t, !t.awaitsTurn))
 	}
 	for _, z := range n.zombies {
 		m.holdZombie(n, z)

@@ -18,6 +18,7 @@ type Quota struct {
 	MaxCPUCeilingMillis int64 `cbor:"102,keyasint,omitempty"`
 
 	DefaultLostAfter time.Duration `cbor:"115,keyasint,omitempty"` // of Shape.LostAfter
+	MaxGrace         time.Duration `cbor:"29,keyasint,omitempty"`  // the ceiling of Spec.KillGrace
 }
 
 // capsLevel is the feature level of a quota's caps on single tasks.
@@ -39,18 +40,28 @@ func (q Quota) CapMaxCPU(spec *Spec) uint32 {
 	return min(spec.MaxCPUMillis, max(uint32(q.MaxCPUCeilingMillis), spec.Shape.CPUMillis))
 }
 
+// CapGrace returns a grace period under the ceiling.
+func (q Quota) CapGrace(grace time.Duration) time.Duration {
+	if q.MaxGrace == 0 {
+		return grace
+	}
+	return min(grace, q.MaxGrace)
+}
+
 // ApplyCaps lowers a stored spec to the caps that its namespace has now.
 func ApplyCaps(r Reader, spec *Spec) {
 	n, _ := FindNamespace(r, NamespaceName(spec.Shape.Namespace))
 	spec.Shape.Priority = n.Quota.CapPriority(spec.Shape.Priority)
 	spec.MaxCPUMillis = n.Quota.CapMaxCPU(spec)
+	spec.KillGrace = n.Quota.CapGrace(spec.KillGrace)
 }
 
 // NamespaceUsage is what a namespace's unfinished tasks take. It is derived from
 // the tasks, and not stored.
 type NamespaceUsage struct {
 	Queued, Running        int64
-	CPUMillis, MemoryBytes int64 // of running tasks
+	CPUMillis, MemoryBytes int64 // of running tasks and stopping attempts
+	Stopping               int64 // see StoppingAttempt
 }
 
 // Headroom returns how many more tasks of a shape may run at a given usage.
@@ -84,8 +95,8 @@ func (m *machine) usageOf(name string) NamespaceUsage {
 func (m *machine) count(t *task, queued, running int) {
 	m.queued += queued
 	m.running += running
-	name := t.shape.Namespace
-	u := m.usageOf(NamespaceName(name))
+	name := NamespaceName(t.shape.Namespace)
+	u := m.usageOf(name)
 	u.Queued += int64(queued)
 	u.Running += int64(running)
 	if !t.awaitsTurn {
@@ -93,8 +104,12 @@ func (m *machine) count(t *task, queued, running int) {
 		u.CPUMillis += int64(running) * cpu
 		u.MemoryBytes += int64(running) * memory
 	}
+	m.setUsage(name, u)
+}
+
+func (m *machine) setUsage(name string, u NamespaceUsage) {
 	switch {
-	case name == "":
+	case name == DefaultNamespace:
 		m.defaultUsage = u
 	case u == NamespaceUsage{}:
 		delete(m.usage, name)

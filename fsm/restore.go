@@ -187,8 +187,7 @@ func (m *machine) link() error {
 
 // holdZombie accounts for a superseded attempt that the node's list has.
 func (m *machine) holdZombie(n *node, z zombie) {
-	n.cpuMillis += int64(z.CPUMillis)
-	n.memory += int64(z.MemoryBytes)
+	m.useZombie(n, z, 1)
 	if t := m.tasks.get(z.Task); t != nil {
 		t.held++
 	}

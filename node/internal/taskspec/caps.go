@@ -34,6 +34,12 @@ func holdToCaps(n fsm.Namespace, spec *fsm.Spec, prefix string) *problem.Error {
 	if spec.Shape.Priority == defaultPriority {
 		spec.Shape.Priority = n.Quota.CapPriority(defaultPriority)
 	}
+	if spec.KillGrace == defaultGrace {
+		spec.KillGrace = n.Quota.CapGrace(defaultGrace)
+	}
+	if most := n.Quota.CapGrace(spec.KillGrace); most < spec.KillGrace {
+		return problem.InvalidAt(prefix+"timeouts.grace", "is %v, but namespace %s allows at most %v: lower --grace, or ask an admin to raise the namespace's --max-grace", spec.KillGrace, n.Name, most)
+	}
 	if spec.Shape.LostAfter == 0 {
 		spec.Shape.LostAfter = n.Quota.DefaultLostAfter
 	}

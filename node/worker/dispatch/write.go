@@ -128,7 +128,9 @@ func (s *session) current(view *fsm.TaskView, c fsm.Change) bool {
 func (s *session) revocation(key protocol.Key) protocol.Revocation {
 	view, ok := s.hub.cfg.State.Task(key.Task)
 	postponed := ok && view.Attempt == key.Attempt && view.Postponed() != ""
-	return protocol.Revocation{Key: key, Grace: postponed || ok && view.State == fsm.Cancelled}
+	state, isFSM := s.hub.cfg.State.(*fsm.State)
+	killed := isFSM && state.Killed(s.peer, key.Task)
+	return protocol.Revocation{Key: key, Grace: postponed || ok && view.State == fsm.Cancelled && !killed}
 }
 
 // broken ends a session whose stream no longer takes anything.

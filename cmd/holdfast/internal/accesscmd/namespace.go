@@ -48,7 +48,11 @@ func showNamespaces(a *cli.App, list ...client.Namespace) {
 	t := a.Table(columns...)
 	for _, n := range list {
 		u, q := n.Usage, n.Quota
-		row := []string{n.Name, number(u.Running), of(number, u.Queued, q.QueuedTasks), of(cpus, u.CPUMillis, q.CPUMillis), of(cli.Size, u.MemoryBytes, q.MemoryBytes), number(max(q.Weight, 1)), describeCaps(q)}
+		running := number(u.Running)
+		if u.Stopping > 0 {
+			running += fmt.Sprintf(" and %d stopping", u.Stopping)
+		}
+		row := []string{n.Name, running, of(number, u.Queued, q.QueuedTasks), of(cpus, u.CPUMillis, q.CPUMillis), of(cli.Size, u.MemoryBytes, q.MemoryBytes), number(max(q.Weight, 1)), describeCaps(q)}
 		t.Row(row[:len(columns)]...)
 	}
 	t.PrintThings(a.Out)
@@ -138,7 +142,8 @@ func namespaceDeleteCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "Delete an empty namespace", Args: cli.ExactArgs(1), Aliases: []string{"rm"},
 		Long: `Delete a namespace with its tokens, role bindings and finished tasks. It must
-have no unfinished tasks, secrets or other objects.`,
+have no unfinished tasks, secrets or other objects. Cancelled tasks that are still
+stopping are killed.`,
 		Example: "  holdfast namespace delete ml --yes",
 	}
 	yes := c.Flags().BoolP("yes", "y", false, "do not ask for confirmation")

@@ -19,6 +19,7 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	f.Float64("default-max-cpus", 0, "the --max-cpus of a task that gives none; 0 keeps it to its --cpus")
 	f.Float64("max-cpus-ceiling", 0, "highest --max-cpus of a task; 0 is no limit")
 	lostAfter := f.Duration("default-lost-after", 0, "the --lost-after of a task that gives none; 0 goes by its age")
+	grace := f.Duration("max-grace", 0, "longest --grace of a task; 0 is no limit")
 	setCPUs := func(name string, millis *int64) error {
 		cpus, _ := f.GetFloat64(name) // defined above
 		if inRange := cpus >= 0.01 && cpus <= 1024; cpus != 0 && !inRange {
@@ -42,6 +43,12 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 		if f.Changed("default-lost-after") {
 			q.DefaultLostAfter = client.Duration(*lostAfter)
 		}
+		if *grace < 0 || *grace > time.Hour {
+			return cli.Usagef("--max-grace must be from 0 to 1h")
+		}
+		if f.Changed("max-grace") {
+			q.MaxGrace = client.Duration(*grace)
+		}
 		return cmp.Or(setCPUs("default-max-cpus", &q.DefaultMaxCPUMillis), setCPUs("max-cpus-ceiling", &q.MaxCPUCeilingMillis))
 	}
 }
@@ -59,6 +66,9 @@ func describeCaps(q client.Quota) string {
 	}
 	if q.DefaultLostAfter > 0 {
 		caps = append(caps, fmt.Sprintf("lost-after %v by default", time.Duration(q.DefaultLostAfter)))
+	}
+	if q.MaxGrace > 0 {
+		caps = append(caps, fmt.Sprintf("grace up to %v", time.Duration(q.MaxGrace)))
 	}
 	return strings.Join(caps, ", ")
 }

@@ -29,7 +29,7 @@ func (s *Routes) registerNamespaces(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "set-namespace-quota", Access: core.ForAdmin, Method: http.MethodPut, Path: "/v1/namespaces/{name}/quota", Tag: "namespaces",
 		Summary: "Replace a namespace's quota", Mutation: true, Body: client.Quota{}, Problems: core.AccessProblems,
-		Description: "A limit that the body omits is removed, but those for each task's priority and CPUs stay until they are set to 0.",
+		Description: "A limit that the body omits is removed, but those for each task stay until they are set to 0.",
 	}, s.setQuota)
 	core.Register(server, core.Operation{
 		ID: "delete-namespace", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/namespaces/{name}", Tag: "namespaces", Status: http.StatusNoContent,
@@ -84,6 +84,7 @@ func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyIn
 		DefaultMaxCPUMillis: old.Quota.DefaultMaxCPUMillis,
 		MaxCPUCeilingMillis: old.Quota.MaxCPUCeilingMillis,
 		DefaultLostAfter:    client.Duration(old.Quota.DefaultLostAfter),
+		MaxGrace:            client.Duration(old.Quota.MaxGrace),
 	}
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
@@ -112,6 +113,7 @@ func storedQuota(q client.Quota) fsm.Quota {
 	return fsm.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: time.Duration(q.DefaultLostAfter),
+		MaxGrace: time.Duration(q.MaxGrace),
 	}
 }
 
@@ -119,5 +121,6 @@ func showQuota(q fsm.Quota) client.Quota {
 	return client.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: client.Duration(q.DefaultLostAfter),
+		MaxGrace: client.Duration(q.MaxGrace),
 	}
 }

@@ -120,6 +120,7 @@ func Register(server *core.Server, backend Backend, specs *taskspec.Admitter) (*
 	s.registerFiles(server)
 	if server.IsNode {
 		s.registerCancelBatch(server)
+		s.registerKill(server)
 		s.registerUpdate(server)
 		s.registerWaitAll(server)
 		s.registerUsage(server)
