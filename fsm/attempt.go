@@ -179,6 +179,7 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 		m.requeue(t, notBefore)
 	case EndExit:
 		if r.ExitCode == 0 {
+			m.noteOwnerSuccess(t)
 			m.finish(t, Succeeded, EndExit)
 			return
 		}

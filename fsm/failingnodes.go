@@ -21,7 +21,8 @@ const (
 	elsewhereWait = 30 * time.Second
 )
 
-// FailingNode is a node on which the latest attempts of an array have all failed.
+// FailingNode is a node on which the latest attempts of an array, or of an owner's other
+// tasks, have all failed.
 type FailingNode struct {
 	Node      NodeID `cbor:"1,keyasint"`
 	Failures  int    `cbor:"2,keyasint"`
@@ -36,35 +37,54 @@ func (f FailingNode) pausedUntil() int64 {
 	return f.LastAt + int64(min(backoff(firstNodePause, uint32(f.Failures-failingStreak+1)), lastNodePause))
 }
 
+// arrayOf returns the progress of the array that a task belongs to, if it does.
+func (m *machine) arrayOf(t *task) (step StepProgress, ok bool) {
+	ref := t.shape.Step
+	if ref.Job == 0 {
+		return step, false
+	}
+	j, _ := Jobs.Get(m, ref.Job.Key())
+	if ref.Step < 0 || ref.Step >= len(j.Steps) || len(j.Plan.Steps[ref.Step].Array) == 0 {
+		return step, false
+	}
+	return j.Steps[ref.Step], true
+}
+
 // noteNodeFailure counts a task's failed attempt against its node.
 func (m *machine) noteNodeFailure(t *task) {
-	ref := t.shape.Step
-	if ref.Job == 0 || m.cluster.Level < RerunLevel {
+	if m.cluster.Level < RerunLevel {
 		return
 	}
 	if t.failures > 1 && m.cluster.Level >= firstFailuresLevel {
 		return // a task that fails again is probably at fault itself
 	}
-	j, ok := m.editJob(ref.Job)
-	if !ok || ref.Step < 0 || ref.Step >= len(j.Steps) || len(j.Plan.Steps[ref.Step].Array) == 0 {
+	step, inArray := m.arrayOf(t)
+	if !inArray {
+		m.noteOwnerFailure(t)
 		return
 	}
-	nodes := slices.Clone(j.Steps[ref.Step].Failing)
-	at := slices.IndexFunc(nodes, func(f FailingNode) bool { return f.Node == t.last })
-	if at < 0 {
-		if len(nodes) == maxFailingNodes {
-			return
-		}
-		at = len(nodes)
-		nodes = append(nodes, FailingNode{Node: t.last})
-	}
-	nodes[at].Failures++
-	nodes[at].LastAt = m.now
-	j.Steps[ref.Step].Failing = nodes
+	j, _ := m.editJob(t.shape.Step.Job)
+	j.Steps[t.shape.Step.Step].Failing = afterFailure(step.Failing, t.last, m.now)
 	Jobs.Put(m, j)
 }
 
-// afterSuccess returns a step's failing nodes once one of its tasks has succeeded on a node.
+// afterFailure returns a list of failing nodes once another task has failed on a node.
+func afterFailure(nodes []FailingNode, on NodeID, now int64) []FailingNode {
+	nodes = slices.Clone(nodes)
+	at := slices.IndexFunc(nodes, func(f FailingNode) bool { return f.Node == on })
+	if at < 0 {
+		if len(nodes) == maxFailingNodes {
+			return nodes
+		}
+		at = len(nodes)
+		nodes = append(nodes, FailingNode{Node: on})
+	}
+	nodes[at].Failures++
+	nodes[at].LastAt = now
+	return nodes
+}
+
+// afterSuccess returns a list of failing nodes once another task has succeeded on a node.
 func afterSuccess(nodes []FailingNode, on NodeID) (still []FailingNode) {
 	for _, f := range nodes {
 		if f.Node != on {
@@ -87,7 +107,7 @@ func renewSuspects(nodes []FailingNode, now int64) (suspects []FailingNode) {
 }
 
 // NodesToAvoid returns the nodes on which a ready task should not start now: the one
-// where it has just failed, and those where its array keeps failing. It returns none
+// where it has just failed, and those where its array or owner keeps failing. It returns none
 // unless another node is worth waiting for. This is advice to the scheduler, which no
 // command enforces.
 func (s *State) NodesToAvoid(id TaskID, now int64) []NodeID {
@@ -113,18 +133,18 @@ func (s *State) NodesToAvoid(id TaskID, now int64) []NodeID {
 	return nil
 }
 
-// failingNodes returns the nodes that a task avoids because of its array. After its
+// failingNodes returns the nodes that a task avoids because of other tasks. After its
 // pause a node gets another chance, but not with a task that has failed before.
 func (m *machine) failingNodes(t *task, now int64) (nodes []NodeID) {
-	ref := t.shape.Step
-	if ref.Job == 0 {
+	step, inArray := m.arrayOf(t)
+	failing := step.Failing
+	if !inArray {
+		failing = m.failingOwnerOf(t).recent(now)
+	}
+	if len(failing) == maxFailingNodes {
 		return nil
 	}
-	j, _ := Jobs.Get(m, ref.Job.Key())
-	if ref.Step < 0 || ref.Step >= len(j.Steps) || len(j.Steps[ref.Step].Failing) == maxFailingNodes {
-		return nil
-	}
-	for _, f := range j.Steps[ref.Step].Failing {
+	for _, f := range failing {
 		if f.Failures >= failingStreak && (t.failures > 0 || now < f.pausedUntil()) {
 			nodes = append(nodes, f.Node)
 		}
