@@ -19,7 +19,8 @@ type ScheduleRules struct {
 type ScheduleSpec struct {
 	Name string `json:"name" maxLength:"63" doc:"Lower-case letters, digits and inner hyphens"`
 	ScheduleRules
-	Job JobSpec `json:"job"`
+	Job        JobSpec `json:"job"`
+	FollowTags bool    `json:"follow_tags,omitempty" doc:"Look up the tags of the job's images at each tick; by default their first digests stay"`
 }
 
 // Schedule submits a job periodically, in its owner's name.
@@ -35,6 +36,10 @@ type Schedule struct {
 	LastJobState string     `json:"last_job_state,omitempty" doc:"The state of that job, while it is retained"`
 	Skipped      string     `json:"skipped,omitempty" doc:"Why the latest tick submitted no job"`
 	CreatedAt    time.Time  `json:"created_at"`
+
+	FollowTags  bool `json:"follow_tags,omitempty" doc:"It looks up the tags of its images at each tick"`
+	PinsImages  bool `json:"pins_images,omitempty" doc:"It has an image whose digest stays the same"`
+	FailedTicks int  `json:"failed_ticks,omitempty" doc:"Ticks in a row that were refused or missed, or whose jobs failed"`
 }
 
 // ScheduleList has a namespace's schedules by name.
@@ -90,6 +95,8 @@ type ScheduleChange struct {
 	Overlap  string   `json:"overlap,omitempty" enum:"skip,wait,replace,allow"`
 	CatchUp  string   `json:"catch_up,omitempty" enum:"last,all,none"`
 	Job      *JobSpec `json:"job,omitempty" doc:"Replaces the job, and makes the caller the owner"`
+
+	FollowTags bool `json:"follow_tags,omitempty" doc:"With job: look up the tags of its images at each tick"`
 }
 
 // Schedule returns a schedule.

@@ -185,6 +185,7 @@ func (m *machine) storeJob(j Job) {
 		j.FinishedAt = m.now
 		activeJobs.Delete(m, activeJob{Namespace: j.Plan.Namespace, ID: j.ID}.key())
 		m.unpinJobVolumes(&j)
+		m.countTick(&j)
 		m.announceJob(&j)
 	}
 	Jobs.Put(m, j)

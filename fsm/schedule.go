@@ -42,11 +42,14 @@ type Schedule struct {
 	RanFrom     int64 `cbor:"56,keyasint,omitempty"`
 	RanTo       int64 `cbor:"57,keyasint,omitempty"`
 	ReplanAfter int64 `cbor:"58,keyasint,omitempty"`
+
+	Follows     []int `cbor:"29,keyasint,omitempty"` // the steps whose image's tag is looked up at each tick
+	FailedTicks int   `cbor:"30,keyasint,omitempty"` // in a row: they were refused or missed, or their jobs failed
 }
 
 func (s *Schedule) featureLevel() uint32 {
 	rewound := s.RanFrom != 0 || s.RanTo != 0 || s.ReplanAfter != 0
-	return max(s.Plan.featureLevel(), levelIf(rewound, clocks.Level))
+	return max(s.Plan.featureLevel(), levelIf(rewound, clocks.Level), levelIf(len(s.Follows) > 0 || s.FailedTicks != 0, SteeringLevel))
 }
 
 // Key returns the schedule's key in Schedules.
@@ -152,6 +155,7 @@ var CmdFireSchedule = DefineCommand(147, "fire_schedule", 2, func(tx *Tx, c *Fir
 		return Result{}
 	}
 	s.NextAt, s.LastAt, s.Skipped = c.Next, c.At, c.Skip
+	failed := c.Skip != ""
 	if s.RanTo != 0 && s.RanFrom <= c.At && c.At <= s.RanTo {
 		s.Skipped = "it already ran while the cluster's time was ahead"
 	}
@@ -168,6 +172,10 @@ var CmdFireSchedule = DefineCommand(147, "fire_schedule", 2, func(tx *Tx, c *Fir
 	if s.Skipped == "" {
 		r := tx.submitJob(Job{Owner: s.Owner, Plan: s.Plan, Schedule: s.Name, ScheduledAt: c.At})
 		s.LastJob, s.Skipped = cmp.Or(JobID(r.First), s.LastJob), r.Detail
+		failed = r.Code != OK
+	}
+	if failed && tx.cluster.Level >= SteeringLevel {
+		s.FailedTicks++
 	}
 	Schedules.Put(tx, s)
 	return Result{}
@@ -202,7 +210,10 @@ type UpdateSchedule struct {
 	NextAt   int64         `cbor:"3,keyasint,omitempty"` // 0 keeps the next tick
 	Plan     *JobPlan      `cbor:"4,keyasint,omitempty"`
 	Confined bool          `cbor:"5,keyasint,omitempty"`
+	Follows  []int         `cbor:"29,keyasint,omitempty"` // of Plan
 }
+
+func (c *UpdateSchedule) featureLevel() uint32 { return levelIf(len(c.Follows) > 0, SteeringLevel) }
 
 // CmdUpdateSchedule applies an UpdateSchedule. A paused schedule stays paused.
 var CmdUpdateSchedule = DefineCommand(151, "update_schedule", 3, func(tx *Tx, c *UpdateSchedule) Result {
@@ -219,6 +230,7 @@ var CmdUpdateSchedule = DefineCommand(151, "update_schedule", 3, func(tx *Tx, c 
 		if err := c.Plan.Validate(); err != nil || c.Plan.Namespace != s.Plan.Namespace {
 			return refuse(CodeInvalid, "the new job of schedule %q is invalid or in another namespace", s.Name)
 		}
+		s.Follows, s.FailedTicks = c.Follows, 0
 		if s.Plan, s.Confined = *c.Plan, c.Confined; s.Owner != tx.Principal() {
 			s.Owner, s.CreatedAt = tx.Principal(), tx.Now()
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/events"
@@ -27,20 +29,57 @@ const (
 	missedAfter = time.Minute // far longer than a failover
 	// rescanPause spaces out the scans that busy jobs cause by changing tables.
 	rescanPause = 100 * time.Millisecond
+	// namespaceTurn ends a round of ticks that wait for registries, so that other namespaces'
+	// next ticks are seen. Each tick that has fired wakes the duty for those that are left.
+	namespaceTurn = 5 * time.Second
 )
 
 // Admit says why a caller may not run a plan now, or returns "". After an error
 // it is asked again.
 type Admit func(*pipeline.Caller, *fsm.JobPlan) (refusal string, err error)
 
-// ScheduleDuty returns the leader's duty that fires schedules.
-func ScheduleDuty(h *feature.Host, admit Admit) leader.Duty {
+// Repin returns the command that gives a schedule the images that its tags name now, or
+// says why the caller cannot have them.
+type Repin func(*pipeline.Caller, fsm.Schedule) (_ fsm.RepinSchedule, refusal string)
+
+// ScheduleDuties returns the leader's duties that fire schedules. Those that follow tags
+// have their own, because they wait for registries.
+func ScheduleDuties(h *feature.Host, admit Admit, repin Repin) []leader.Duty {
+	fireAll := func(ctx context.Context, due []fsm.Schedule) (err error) {
+		for _, s := range due {
+			err = errors.Join(err, fire(ctx, h, admit, repin, s))
+		}
+		return err
+	}
+	fireByNamespace := func(ctx context.Context, due []fsm.Schedule) error {
+		byNamespace := map[string][]fsm.Schedule{}
+		for _, s := range due {
+			byNamespace[s.Plan.Namespace] = append(byNamespace[s.Plan.Namespace], s)
+		}
+		var namespaces errgroup.Group
+		turnEnds := time.Now().Add(namespaceTurn)
+		for _, schedules := range byNamespace {
+			namespaces.Go(func() (err error) {
+				for ; len(schedules) > 0 && time.Now().Before(turnEnds); schedules = schedules[1:] {
+					err = errors.Join(err, fire(ctx, h, admit, repin, schedules[0]))
+				}
+				return err
+			})
+		}
+		return namespaces.Wait()
+	}
+	return []leader.Duty{scheduleDuty(h, "fire schedules", false, fireAll), scheduleDuty(h, "fire schedules that follow tags", true, fireByNamespace)}
+}
+
+func scheduleDuty(h *feature.Host, name string, followTags bool, fireDue func(context.Context, []fsm.Schedule) error) leader.Duty {
 	return leader.Duty{
-		Name: "fire schedules", WakeOn: func(c fsm.Change) bool { return c.Kind == fsm.ChangeTable },
+		Name: name, WakeOn: func(c fsm.Change) bool { return c.Kind == fsm.ChangeTable },
 		Step: func(ctx context.Context) (again time.Duration, err error) {
 			wake := Now(h).Add(missedAfter / 2) // the clock may be set meanwhile
+			var ticks []fsm.Schedule
 			for s := range fsm.Schedules.Scan(h.State, "", "") {
 				switch due := time.Unix(0, s.NextAt); {
+				case (len(s.Follows) > 0) != followTags:
 				case s.ReplanAfter != 0:
 					err = errors.Join(err, replan(ctx, h, s))
 				case s.NextAt == 0:
@@ -49,9 +88,10 @@ func ScheduleDuty(h *feature.Host, admit Admit) leader.Duty {
 						wake = due
 					}
 				case s.Rules.Overlap != fsm.OverlapWait || s.UnfinishedJob(h.State) == 0:
-					err = errors.Join(err, fire(ctx, h, admit, s))
+					ticks = append(ticks, s)
 				}
 			}
+			err = errors.Join(err, fireDue(ctx, ticks))
 			select {
 			case <-time.After(rescanPause):
 			case <-ctx.Done():
@@ -98,14 +138,27 @@ func replan(ctx context.Context, h *feature.Host, s fsm.Schedule) error {
 	return h.Leader.Commit(ctx, fsm.CmdReplanSchedule, cmd)
 }
 
-func fire(ctx context.Context, h *feature.Host, admit Admit, s fsm.Schedule) error {
+func fire(ctx context.Context, h *feature.Host, admit Admit, repin Repin, s fsm.Schedule) error {
 	f, err := nextFiring(s, Now(h))
 	if err != nil {
 		return err
 	}
-	if owner, err := resolveOwner(h, s); err != nil {
+	owner, err := resolveOwner(h, s)
+	if err != nil {
 		f.Skip = fmt.Sprintf("its owner %s has lost access: %v", s.Owner, err)
-	} else if f.Skip == "" {
+	}
+	var pins fsm.RepinSchedule
+	if f.Skip == "" {
+		pins, f.Skip = repin(owner, s)
+	}
+	if len(pins.Images) > 0 {
+		if err := h.Leader.Commit(ctx, fsm.CmdRepinSchedule, pins); err != nil {
+			return err
+		}
+		repinned, _ := fsm.Schedules.Get(h.State, s.Key())
+		s.Plan = repinned.Plan
+	}
+	if f.Skip == "" {
 		if f.Skip, err = admit(owner, &s.Plan); err != nil {
 			return err
 		}

@@ -75,6 +75,9 @@ func showSchedules(a *cli.App, l *client.ScheduleList) {
 
 func latestTick(s *client.Schedule) string {
 	job := strings.TrimSpace(s.LastJob + " " + s.LastJobState)
+	if s.FailedTicks > 1 {
+		job = strings.TrimSpace(fmt.Sprintf("%s (%d ticks in a row have failed)", job, s.FailedTicks))
+	}
 	if s.Skipped == "" {
 		return job
 	}
@@ -82,8 +85,14 @@ func latestTick(s *client.Schedule) string {
 }
 
 func showSchedule(a *cli.App, s *client.ScheduleDetails) {
+	var images string
+	if s.FollowTags {
+		images = "follow their tags"
+	} else if s.PinsImages {
+		images = "pinned"
+	}
 	a.Fields("Name", s.Name, "Namespace", s.Namespace, "Owner", s.Owner, "Cron", s.Cron, "Time zone", s.TimeZone, "Overlap", s.Overlap,
-		"Catch-up", s.CatchUp, "Next", nextTick(&s.Schedule), "Latest", latestTick(&s.Schedule))
+		"Catch-up", s.CatchUp, "Images", images, "Next", nextTick(&s.Schedule), "Latest", latestTick(&s.Schedule))
 	fmt.Fprintln(a.Out)
 	t := a.Table("STEP", "TASKS", "COMMAND", "GRANTS")
 	for _, step := range s.Steps {
@@ -101,8 +110,9 @@ func scheduleWriteCmd(a *cli.App, update bool) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME --cron EXPR (--file FILE | [flags] -- COMMAND [ARGUMENT...])", Short: "Create a schedule", Args: cli.SomeArgs,
 		Long: `Create a schedule for a job file, or for a command with the flags of 'holdfast
-run'. Inputs are uploaded once, now. It stops submitting if your token or user
-loses the right to run the job.`,
+run'. Inputs are uploaded once, now, and images are pinned unless you give
+--follow-tags. It stops submitting if your token or user loses the right to run
+the job.`,
 		Example: `  holdfast schedule create nightly --cron '30 2 * * *' --time-zone Europe/Berlin --file job.yaml
   holdfast schedule create check --cron '@every 10m' --input check.sh -- sh check.sh`,
 	}
@@ -115,6 +125,8 @@ loses the right to run the job.`,
 	f.StringVar(&spec.TimeZone, "time-zone", "", "IANA time zone, such as Europe/Berlin (default UTC)")
 	f.StringVar(&spec.Overlap, "overlap", "", "while an earlier job is unfinished: skip, wait, replace or allow (default skip)")
 	f.StringVar(&spec.CatchUp, "catch-up", "", "which missed ticks run late: last, all or none (default last)")
+	f.BoolVar(&spec.FollowTags, "follow-tags", false, "look up the tags of the job's images at each tick, instead of pinning their digests now")
+	var newJob bool
 	read := func(command []string) (locate func(error) error, err error) {
 		if *path == "" {
 			t, err := task.Spec(f, command, a.In)
@@ -147,7 +159,7 @@ replaces its whole job, and makes you its owner.`
 		c.Example = "  holdfast schedule update nightly --cron '0 4 * * *'\n  holdfast schedule update nightly --file job.yaml"
 	}
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Schedule, error) {
-		change := client.ScheduleChange{Cron: spec.Cron, TimeZone: spec.TimeZone, Overlap: spec.Overlap, CatchUp: spec.CatchUp}
+		change := client.ScheduleChange{Cron: spec.Cron, TimeZone: spec.TimeZone, Overlap: spec.Overlap, CatchUp: spec.CatchUp, FollowTags: spec.FollowTags}
 		if update && *path == "" && len(args) == 1 {
 			valid := change != client.ScheduleChange{}
 			commandFlags.VisitAll(func(flag *pflag.Flag) { valid = valid && !flag.Changed })
@@ -160,6 +172,7 @@ replaces its whole job, and makes you its owner.`
 		if spec.Name = args[0]; spec.Cron == "" && !update || (*path == "") == (len(args) == 1) || len(args) > 1 && c.ArgsLenAtDash() != 1 {
 			return nil, cli.Usagef("give a name, --cron in quotes, and either --file or a command after --\nUsage: %s", c.UseLine())
 		}
+		newJob = true
 		locate, err := read(args[1:])
 		if err == nil {
 			err = clispec.UploadJob(ctx, a, cl, filepath.Dir(*path), task.LargeStdin, &spec.Job)
@@ -173,7 +186,12 @@ replaces its whole job, and makes you its owner.`
 		}
 		s, err := cl.CreateSchedule(ctx, spec)
 		return s, locate(err)
-	}, func(s *client.Schedule) { a.Say("schedule %s %s tick: %s", s.Name, done, nextTick(s)) })
+	}, func(s *client.Schedule) {
+		a.Say("schedule %s %s tick: %s", s.Name, done, nextTick(s))
+		if newJob && s.PinsImages && !s.FollowTags {
+			a.Note("its images are pinned to their present digests, and its jobs fail if a registry deletes those: --follow-tags looks each tag up at every tick")
+		}
+	})
 	return c
 }
 

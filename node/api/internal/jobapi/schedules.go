@@ -53,7 +53,9 @@ func (s *Routes) registerSchedules(server *core.Server) {
 		ID: "run-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/run", Tag: "schedules",
 		Summary: "Submit a schedule's job now", Description: "The job belongs to the caller, and the next tick stays. Also requires submit-task.", Mutation: true, Problems: jobStartProblems,
 	}, s.runSchedule)
-	server.Host.Lead(jobs.ScheduleDuty(server.Host, s.manager.AdmitTick))
+	for _, duty := range jobs.ScheduleDuties(server.Host, s.manager.AdmitTick, s.manager.Repin) {
+		server.Host.Lead(duty)
+	}
 }
 
 func (s *Routes) listSchedules(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.ScheduleList], error) {
@@ -195,10 +197,29 @@ func (s *Routes) updateSchedule(ctx context.Context, c *core.Call, in *updateSch
 	return s.proposeSchedule(ctx, c, id, fsm.CmdUpdateSchedule, cmd)
 }
 
+// followTags returns a schedule with the images that its tags name now.
+func (s *Routes) followTags(ctx context.Context, c *core.Call, row fsm.Schedule) (fsm.Schedule, error) {
+	pins, refusal := s.manager.Repin(c.Caller, row)
+	if refusal != "" {
+		return row, problem.New(client.CodeConflict, "schedule %q cannot follow its tags: %s", row.Name, refusal)
+	}
+	if len(pins.Images) == 0 {
+		return row, nil
+	}
+	_, index, err := s.Propose(ctx, c, fsm.CmdRepinSchedule, "", pins)
+	if err != nil {
+		return row, err
+	}
+	return s.findSchedule(ctx, c, core.ReadParams{Consistency: "stale", MinIndex: index})
+}
+
 func (s *Routes) runSchedule(ctx context.Context, c *core.Call, in *core.NameInput) (*core.Reply[client.Job], error) {
 	c.Target = in.Name
 	row, err := s.findSchedule(ctx, c, core.ReadParams{})
 	if err != nil {
+		return nil, err
+	}
+	if row, err = s.followTags(ctx, c, row); err != nil {
 		return nil, err
 	}
 	if p := s.manager.Readmit(c.Caller, row.Plan.Steps); p != nil {

@@ -24,7 +24,9 @@ func NewSchedule(c *pipeline.Caller, spec client.ScheduleSpec) (fsm.Schedule, er
 	if p := checkSchedule(row); p != nil {
 		return row, p
 	}
-	return row, checkNewCron(spec.Cron)
+	var err error
+	row.Follows, err = followedSteps(&spec.Job, spec.FollowTags)
+	return row, cmp.Or(checkNewCron(spec.Cron), err)
 }
 
 func checkNewCron(expr string) error {
@@ -67,6 +69,9 @@ func (m *Manager) PlanScheduleChange(ctx context.Context, c *pipeline.Caller, ro
 		if cmd.NextAt, err = m.FirstTick(row); err != nil {
 			return cmd, err
 		}
+	}
+	if cmd.Follows, err = followedSteps(change.Job, change.FollowTags); err != nil {
+		return cmd, err
 	}
 	if change.Job != nil {
 		change.Job.Name = cmp.Or(change.Job.Name, row.Name)
@@ -139,6 +144,7 @@ func (m *Manager) ShowSchedule(row fsm.Schedule) client.Schedule {
 	out := client.Schedule{
 		Name: row.Name, Namespace: row.Plan.Namespace, Owner: row.Owner, ScheduleRules: client.ScheduleRules(row.Rules), Paused: row.NextAt == 0,
 		NextAt: display.OptionalTime(row.NextAt), LastAt: display.OptionalTime(row.LastAt), Skipped: row.Skipped, CreatedAt: display.Time(row.CreatedAt),
+		FollowTags: len(row.Follows) > 0, PinsImages: pinsImages(row), FailedTicks: row.FailedTicks,
 	}
 	if row.LastJob != 0 {
 		out.LastJob = row.LastJob.String()

@@ -1,0 +1,59 @@
+package fsm
+
+import "testing"
+
+func (r *rig) nightly() Schedule {
+	s, _ := Schedules.Get(r.s, DefaultNamespace+"/nightly")
+	return s
+}
+
+func (r *rig) fireNightly(skip string) {
+	s := r.nightly()
+	r.ok(CmdFireSchedule, FireSchedule{Ref: s.Ref(), Due: s.NextAt, At: s.NextAt, Next: s.NextAt + second, Skip: skip})
+}
+
+func TestFailedTicksAreCounted(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	r.ok(CmdCreateSchedule, Schedule{Name: "nightly", Plan: planOf(r.step("a", 1)), Rules: ScheduleRules{Overlap: OverlapSkip}, NextAt: epoch})
+	want := func(n int, after string) {
+		t.Helper()
+		if got := r.nightly().FailedTicks; got != n {
+			t.Fatalf("%d failed ticks after %s, want %d", got, after, n)
+		}
+	}
+	finish := func(code int32) {
+		r.runOn(r.advanceJobs()[0].ID, "w", code)
+		r.advanceJobs()
+	}
+	r.fireNightly("its owner has lost access")
+	want(1, "a refusal")
+	r.fireNightly("")
+	r.fireNightly("")
+	want(1, "an overlap")
+	finish(1)
+	want(2, "a failed job")
+	r.fireNightly("")
+	finish(0)
+	want(0, "a success")
+}
+
+func TestOnlyAFollowedTagIsRepinned(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	old := Image{Name: "example.com/app:latest", Digest: "sha256:1"}
+	plan := planOf(r.step("follows", 1), r.step("pinned", 1))
+	for i := range plan.Steps {
+		plan.Steps[i].Spec, _ = Marshal(Spec{Command: []string{"true"}, Image: &old})
+	}
+	r.ok(CmdCreateSchedule, Schedule{Name: "nightly", Plan: plan, Follows: []int{0}, NextAt: epoch})
+	moved := Image{Name: old.Name, Digest: "sha256:2"}
+	for _, stale := range []StepImage{{Step: 1, Image: moved}, {Image: Image{Name: "example.com/other:latest"}}} {
+		if result := r.do(CmdRepinSchedule, RepinSchedule{r.nightly().Ref(), []StepImage{stale}}); result.Code != CodeUnavailable {
+			t.Errorf("%+v: %+v", stale, result)
+		}
+	}
+	r.ok(CmdRepinSchedule, RepinSchedule{r.nightly().Ref(), []StepImage{{Image: moved}}})
+	r.fireNightly("")
+	if steps := r.job(1).Plan.Steps; *steps[0].Template().Image != moved || *steps[1].Template().Image != old {
+		t.Errorf("the job has %+v and %+v", steps[0].Template().Image, steps[1].Template().Image)
+	}
+}

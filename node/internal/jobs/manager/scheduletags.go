@@ -1,0 +1,66 @@
+package manager
+
+import (
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+)
+
+// followedSteps returns the steps whose tags a schedule follows: with follow, those that
+// name their image without a digest.
+func followedSteps(job *client.JobSpec, follow bool) (steps []int, err error) {
+	if !follow {
+		return nil, nil
+	}
+	if job == nil {
+		return nil, problem.InvalidAt("body.follow_tags", "needs the job too, because the schedule has kept only its images' digests")
+	}
+	for i, step := range job.Steps {
+		if step.Image != "" && !strings.Contains(step.Image, "@") {
+			steps = append(steps, i)
+		}
+	}
+	if len(steps) == 0 {
+		return nil, problem.InvalidAt("body.follow_tags", "has no effect, because no step names an image by its tag alone")
+	}
+	return steps, nil
+}
+
+// Repin implements jobs.Repin. Each image is admitted as in a new submission.
+func (m *Manager) Repin(c *pipeline.Caller, row fsm.Schedule) (cmd fsm.RepinSchedule, refusal string) {
+	cmd.Ref = row.Ref()
+	for i, step := range row.Plan.Steps {
+		if !slices.Contains(row.Follows, i) {
+			continue
+		}
+		spec := step.Template()
+		old := spec.Image
+		if old == nil {
+			continue
+		}
+		spec.Image = &fsm.Image{Name: old.Name, Secret: old.Secret}
+		fsm.ApplyCaps(m.Host.State, spec)
+		if p := m.Specs.Admit(c, spec, "steps."+step.Name+"."); p != nil {
+			return fsm.RepinSchedule{}, p.Error()
+		}
+		// What this server remembers of a registry that fails may be older than what the schedule has.
+		if *spec.Image != *old && !spec.Image.Remembered {
+			cmd.Images = append(cmd.Images, fsm.StepImage{Step: i, Image: *spec.Image, Abilities: spec.Shape.Abilities})
+		}
+	}
+	return cmd, ""
+}
+
+// pinsImages reports whether a schedule has an image that stays the same at every tick.
+func pinsImages(row fsm.Schedule) bool {
+	for i, step := range row.Plan.Steps {
+		if !slices.Contains(row.Follows, i) && step.Template().Image != nil {
+			return true
+		}
+	}
+	return false
+}
