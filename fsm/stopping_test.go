@@ -28,7 +28,7 @@ func (r *rig) wantUsage(namespace string, want NamespaceUsage) {
 func TestStoppingAttemptCountsAgainstItsQuota(t *testing.T) {
 	cancel := func(r *rig, id TaskID) { r.ok(CmdCancel, Cancel{Tasks: []TaskID{id}}) }
 	timeOut := func(r *rig, _ TaskID) {
-		r.now += int64(24 * time.Hour)
+		r.now += int64(2*time.Minute + RunTimeoutGrace + RunTimerSlack)
 		r.ok(CmdTick, nil)
 	}
 	report := func(r *rig, id TaskID) { r.report(id, 1, "w", AttemptResult{Reason: EndCancelled}) }
