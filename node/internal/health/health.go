@@ -61,6 +61,7 @@ type facts struct {
 	nodes      []node // registered, not removed, by name
 	exits      map[string]failure
 	losses     []failure
+	tenants    tenantFacts
 	queued     []*fsm.Shape
 	poolWaits  []poolWait
 	backup     client.BackupStatus
@@ -102,6 +103,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.backup.BorrowedChunks = blobs.Feature.Of(s.host).Borrowed()
 	f.sinks = alerts.FailingSinks(s.host.State.View())
 	f.clock = <-clocks
+	f.tenants = tenantFactsOf(s.host.State, f.clock.Time)
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
 	f.losses = lossesOf(s.host.State, f.clock.Time)

@@ -100,7 +100,12 @@ var faults = map[string]struct {
 		f.clock.Time = testNow
 		f.poolWaits = []poolWait{{pools.Pool{Name: "spot"}, &fsm.Shape{Abilities: []string{"rare"}}, anHourAgo}}
 	}, "pool spot has no worker"},
-	"attempts_lost":          {func(f *facts) { f.losses = []failure{{failed(&losingAttempts, "hidden/t1", "hidden")[0], "w"}} }, "cordon w"},
+	"attempts_lost": {func(f *facts) { f.losses = []failure{{failed(&losingAttempts, "hidden/t1", "hidden")[0], "w"}} }, "cordon w"},
+	"node_fails_tasks": {func(f *facts) {
+		f.tenants.suspects = []failure{{failed(&failingTasks, "namespace hidden", "hidden")[0], "w"}}
+	}, "cordon w"},
+	"tasks_stopping":         {func(f *facts) { f.tenants.stopping = []failure{{failed(&stoppingSlowly, "hidden/t1", "")[0], "w"}} }, "cancel --now"},
+	"schedule_failing":       {func(f *facts) { f.tenants.failingSchedules = []string{"hidden/nightly"} }, "schedule hidden/nightly"},
 	"gvisor_lost":            {func(f *facts) { f.nodes[3].note.HadGVisor = true }, "forget-gvisor w"},
 	"workspace_evicted":      {func(f *facts) { f.workspaces[0].State.EvictedAt = testNow.Add(-time.Minute).UnixNano() }, "team/dev was interrupted"},
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
