@@ -195,9 +195,10 @@ type TaskResult struct {
 
 // Usage is what an attempt used.
 type Usage struct {
-	CPUSeconds      float64 `json:"cpu_seconds"`
-	WallSeconds     float64 `json:"wall_seconds"`
-	MemoryPeakBytes int64   `json:"memory_peak_bytes"`
+	CPUSeconds       float64 `json:"cpu_seconds"`
+	WallSeconds      float64 `json:"wall_seconds"`
+	MemoryPeakBytes  int64   `json:"memory_peak_bytes" doc:"What it needed, without the file cache"`
+	MemoryCacheBytes int64   `json:"memory_cache_bytes,omitempty" doc:"The peak of its file cache, which gives way at the limit"`
 }
 
 // TaskList is one page of tasks.

@@ -212,6 +212,8 @@ func (w *wire) attemptResult() (r AttemptResult) {
 			r.NotEnforced = w.texts(maxNotEnforced, maxNotEnforcedBytes)
 		case 14:
 			r.Egress = w.traffic()
+		case 59:
+			r.MemoryCacheBytes = w.uint(1<<64 - 1)
 		case 135:
 			r.Volumes = w.volumeUses()
 		default:
@@ -242,6 +244,7 @@ func appendAttemptResult(b []byte, r *AttemptResult) []byte {
 	f.texts(12, r.Weaker)
 	f.texts(13, r.NotEnforced)
 	f.traffic(14, r.Egress)
+	f.uint(59, r.MemoryCacheBytes)
 	f.volumeUses(135, r.Volumes)
 	return f.done()
 }

@@ -248,6 +248,9 @@ type Mount struct {
 	Writable bool   `cbor:"3,keyasint,omitempty"`
 }
 
+// MemoryCacheLevel is the feature level of AttemptResult.MemoryCacheBytes.
+const MemoryCacheLevel = 8
+
 // AttemptResult is what a worker reports about one attempt.
 type AttemptResult struct {
 	Reason          EndReason     `cbor:"1,keyasint"`
@@ -264,6 +267,8 @@ type AttemptResult struct {
 	Weaker          []string      `cbor:"12,keyasint,omitempty"` // walls that the sandbox did without, by its node's configuration
 	NotEnforced     []string      `cbor:"13,keyasint,omitempty"` // what the spec limits and the worker cannot; at most 16
 	Egress          []HostTraffic `cbor:"14,keyasint,omitempty"` // only for specs with egress, which need level 2
+
+	MemoryCacheBytes uint64 `cbor:"59,keyasint,omitempty"` // from MemoryCacheLevel on; not in MemoryPeakBytes
 
 	Volumes []VolumeUse `cbor:"135,keyasint,omitempty"` // added by the state, never by the worker
 }

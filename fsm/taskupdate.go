@@ -49,7 +49,7 @@ func (m *machine) keepCancelledUsage(report *AttemptReport) {
 	t.index = endedAt
 	r := &report.Result
 	t.result = &AttemptResult{
-		Reason: EndCancelled, CPUTime: r.CPUTime, MemoryPeakBytes: r.MemoryPeakBytes, WallTime: r.WallTime,
+		Reason: EndCancelled, CPUTime: r.CPUTime, MemoryPeakBytes: r.MemoryPeakBytes, MemoryCacheBytes: r.MemoryCacheBytes, WallTime: r.WallTime,
 		StdoutBytes: r.StdoutBytes, StderrBytes: r.StderrBytes, Truncated: r.Truncated, Egress: r.Egress,
 	}
 }

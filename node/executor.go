@@ -189,6 +189,7 @@ func exitOf(res sandbox.Result) worker.Exit {
 		Reason: reason, Signal: res.Signal, Message: res.Message,
 		CPUTime: res.Usage.CPU, MemoryPeakBytes: uint64(max(0, res.Usage.MemoryPeakBytes)), Weaker: res.Weaker, NotEnforced: res.NotEnforced,
 	}
+	exit.MemoryCacheBytes = uint64(max(0, res.Usage.MemoryCacheBytes))
 	if reason == fsm.EndExit {
 		exit.Code = int32(res.ExitCode)
 	}

@@ -323,7 +323,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 		poke(w.watchFence) // it may have held back the executor's deadline
 	}
 	result := fsm.AttemptResult{Reason: exit.Reason, ExitCode: exit.Code, Signal: exit.Signal, Message: exit.Message,
-		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, WallTime: w.cfg.Now().Sub(begin),
+		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, MemoryCacheBytes: exit.MemoryCacheBytes, WallTime: w.cfg.Now().Sub(begin),
 		Tail: kept.Tail, StdoutBytes: kept.StdoutBytes, StderrBytes: kept.StderrBytes, Truncated: kept.Truncated,
 		Weaker: exit.Weaker, NotEnforced: exit.NotEnforced, Egress: exit.Egress}
 	if w.ctx.Err() != nil && a.forced == fsm.EndNone {

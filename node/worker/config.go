@@ -161,15 +161,16 @@ type Sandbox interface {
 
 // Exit is how a sandbox ended by itself.
 type Exit struct {
-	Reason          fsm.EndReason // EndExit, EndSignal, EndOutOfMemory, EndCPUTime, EndDiskLimit or EndStartFailed
-	Code            int32
-	Signal          string // as in SIGSEGV
-	Message         string
-	CPUTime         time.Duration
-	MemoryPeakBytes uint64
-	Weaker          []string // walls that this host's sandboxes do without
-	NotEnforced     []string // limits of the spec that this host's kernel cannot enforce
-	Egress          []fsm.HostTraffic
+	Reason           fsm.EndReason // EndExit, EndSignal, EndOutOfMemory, EndCPUTime, EndDiskLimit or EndStartFailed
+	Code             int32
+	Signal           string // as in SIGSEGV
+	Message          string
+	CPUTime          time.Duration
+	MemoryPeakBytes  uint64
+	MemoryCacheBytes uint64
+	Weaker           []string // walls that this host's sandboxes do without
+	NotEnforced      []string // limits of the spec that this host's kernel cannot enforce
+	Egress           []fsm.HostTraffic
 }
 
 // Outputs keeps what attempts write.

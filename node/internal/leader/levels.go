@@ -45,3 +45,13 @@ func nextLevel(own, cluster uint32, nodes []fsm.NodeView) uint32 {
 	}
 	return level
 }
+
+// settle commits a worker's report, without the fields at which an older server would stop.
+func (l *Leader) settle(ctx context.Context, report fsm.Report) (fsm.Result, error) {
+	if cluster, _ := l.cfg.State.Cluster(); cluster.FeatureLevel < fsm.MemoryCacheLevel {
+		for i := range report.Reports {
+			report.Reports[i].Result.MemoryCacheBytes = 0
+		}
+	}
+	return l.scheduler.Settle(ctx, report)
+}

@@ -58,6 +58,7 @@ func ResultOf(v *fsm.TaskView) *client.TaskResult {
 		Tail:        strings.ToValidUTF8(string(r.Tail), string(utf8.RuneError)),
 		StdoutBytes: r.StdoutBytes, StderrBytes: r.StderrBytes, Truncated: r.Truncated, Weaker: r.Weaker, NotEnforced: r.NotEnforced,
 	}
+	t.Usage.MemoryCacheBytes = int64(r.MemoryCacheBytes)
 	showVolumeUses(r.Volumes, t)
 	for _, host := range r.Egress {
 		t.Egress = append(t.Egress, client.HostTraffic(host))

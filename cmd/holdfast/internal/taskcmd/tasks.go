@@ -61,6 +61,7 @@ func showTask(a *cli.App, t *client.Task) {
 	if r := t.Result; r != nil {
 		pairs = append(pairs, "Ended", taskio.Ending(t),
 			"Usage", fmt.Sprintf("%.2f s CPU, %.2f s wall, %s memory", r.Usage.CPUSeconds, r.Usage.WallSeconds, cli.Size(r.Usage.MemoryPeakBytes)),
+			"File cache", fileCache(r.Usage),
 			"Output", fmt.Sprintf("%s stdout, %s stderr", cli.Size(r.StdoutBytes), cli.Size(r.StderrBytes)),
 			"Egress", taskio.DescribeEgress(r.Egress),
 			"Ran without", strings.Join(r.Weaker, ", "), "Not enforced", strings.Join(r.NotEnforced, ", "), "Volumes", volumeUses(r), "Tail", r.Tail)
@@ -376,4 +377,11 @@ func completeTasks(a *cli.App) cobra.CompletionFunc {
 			return out, nil
 		})
 	}
+}
+
+func fileCache(u client.Usage) string {
+	if u.MemoryCacheBytes == 0 {
+		return ""
+	}
+	return cli.Size(u.MemoryCacheBytes) + " besides, which gives way at the memory limit"
 }
