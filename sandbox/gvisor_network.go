@@ -92,7 +92,10 @@ func raiseLink() error {
 		return err
 	}
 	// A gateway makes every address local, and this route takes the guest's out again.
+	// The locked MTU lets the guest fragment what it forwards to a bridge. Otherwise it drops large segments.
 	toGuest := &netlink.Route{LinkIndex: device.Attrs().Index, Dst: onLink(agent.GuestAddress, 32), Table: unix.RT_TABLE_LOCAL, Scope: netlink.SCOPE_LINK}
+	toGuest.MTU = linkMTU
+	toGuest.MTULock = true
 	return cmp.Or(
 		netlink.LinkSetUp(device),
 		addNeighbour(device, agent.GuestAddress, guestHardware),
