@@ -62,6 +62,17 @@ func ImageProgram(dir string) (string, error) {
 	return saved.Program, err
 }
 
+// imageBytes is a little more than the image's processes hold.
+func imageBytes(dir string) (total int64) {
+	entries, _ := os.ReadDir(dir) // the restore reports an error
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil {
+			total += info.Size()
+		}
+	}
+	return total
+}
+
 // adoptStamp checks that the guest can continue a memory image, and prepares it to talk to that agent.
 func (g *Guest) adoptStamp(dir string) error {
 	saved, err := readStamp(dir)
@@ -78,8 +89,8 @@ func (g *Guest) adoptStamp(dir string) error {
 		return errors.New("its memory was saved by another build of holdfast")
 	case !slices.Equal(saved.Mounts, own.Mounts):
 		return &ErrUnfitImage{"its mounts have changed"}
-	case saved.MemoryBytes != own.MemoryBytes:
-		return &ErrUnfitImage{"its memory limit has changed"}
+	case saved.MemoryBytes > own.MemoryBytes && imageBytes(dir) > own.MemoryBytes:
+		return &ErrUnfitImage{"they do not fit its new memory limit"}
 	}
 	g.protocol = cmp.Or(saved.Protocol, agent.Version1)
 	g.keys = saved.Keys

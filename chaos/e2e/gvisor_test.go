@@ -200,11 +200,6 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 	restart(t, m.ctx, m.cluster, node)
 	m.sh("dev", "cat count; ps | grep -c 'rea[d] line'", "holdfast: the workspace was interrupted and restarted; earlier processes have ended, and if its node's host or disk failed, writes that were not synced may be missing\n3\n0\n")
 
-	t.Log("an image that cannot be restored")
-	m.holdfast("workspace", "stop", "dev")
-	m.holdfast("workspace", "start", "dev", "--memory", "192MiB")
-	m.contains(m.holdfast("workspace", "exec", "dev", "--", "cat", "count"), "starts from its files: its memory limit has changed", "3\n")
-
 	t.Log("a disk that fills up during the checkpoint")
 	m.sh("dev", "head -c 30000000 /dev/urandom >/dev/shm/data", "")
 	m.ok(unix.Mount("tmpfs", node.Dir+"/memory", "tmpfs", 0, "size=1m"))

@@ -103,6 +103,9 @@ func (m *Machine) limits() agent.Run {
 // run serves agent.OpRun.
 func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 	m.mu.Lock()
+	if old := m.config.MemoryBytes; old != 0 && old != config.MemoryBytes { // a restore has kept the old one
+		_ = writeNumber("/sys/fs/cgroup/memory/memory.limit_in_bytes", config.MemoryBytes) // it only informs
+	}
 	m.config = config
 	err := limitProcesses(config.PIDs)
 	m.mu.Unlock()

@@ -141,6 +141,9 @@ func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, c
 		l.Notice = "started with default limits and no grants: the previous spec is no longer retained, or is not yours"
 		return m.describeLaunch(c, l, &client.TaskSpec{Resources: change.Resources, DiskBytes: change.DiskBytes})
 	}
+	if p := m.checkProcessesFit(c.Namespace, l, spec, change.Resources.MemoryBytes); p != nil {
+		return p
+	}
 	f := &problem.Faults{Prefix: "body."}
 	fsm.ApplyCaps(m.Host.State, spec)
 	resources := mergeResources(taskspec.Show(spec).Resources, change.Resources)
@@ -193,4 +196,15 @@ func (m *Manager) limitMemory(c *Request, l *workspace.Launch, source pipeline.R
 		l.Memory = ""
 		l.Notice = workcopy.JoinNotices(l.Notice, "it starts without the saved processes, which only those may get who may run commands in their workspace")
 	}
+}
+
+// checkProcessesFit refuses a restart with a lower memory limit that would cost the saved processes.
+func (m *Manager) checkProcessesFit(namespace string, l *workspace.Launch, earlier *fsm.Spec, limitBytes int64) *problem.Error {
+	size := m.memorySize(namespace, l.Memory)
+	lowered := limitBytes > 0 && uint64(limitBytes) < earlier.Shape.MemoryBytes
+	if l.Create.Replaces == 0 || !lowered || size <= limitBytes {
+		return nil
+	}
+	return problem.New(client.CodeConflict, "the saved processes of workspace %s take %d MiB, and nothing was changed: give it more memory, or end them with --files-only (files_only)",
+		l.Create.Name, size>>20+1)
 }
