@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/safetar"
+	"holdfast/sandbox/nested"
 )
 
 // These bound the names that are longer than syscallNameBytes, and stay below what
@@ -75,6 +76,7 @@ type directory struct {
 	paths    [layerCount]string // in each layer; "" if that does not contribute
 	foundIn  int                // the layer in which its parent has it; -1 at the top
 	whole    bool               // save all of it, and not only how it differs from the image
+	nested   bool               // it lies in a live directory of package nested
 }
 
 // walker merges the layers as overlayfs does, so that it needs no sandbox. The sandbox
@@ -152,7 +154,11 @@ func (w *walker) walkDir(d *directory) error {
 			w.skip(&e, "the path is too long")
 			continue
 		}
-		if c.file != "" && isMarker(e.archiveName) {
+		if len(c.name) > unix.NAME_MAX && d.nested {
+			w.skip(&e, "the name is too long for a container's deleted file")
+			continue
+		}
+		if c.file != "" && (isMarker(e.archiveName) || d.nested && strings.HasPrefix(c.name, nested.WhiteoutPrefix)) {
 			w.skip(&e, "the name is reserved")
 			continue
 		}
@@ -170,7 +176,7 @@ func (w *walker) walkDir(d *directory) error {
 }
 
 func subdirectory(e *entry) *directory {
-	d := &directory{name: e.archiveName, location: &location{e.parent.location, e.name}, foundIn: int(e.layer), whole: e.parent.whole}
+	d := &directory{name: e.archiveName, location: &location{e.parent.location, e.name}, foundIn: int(e.layer), whole: e.parent.whole, nested: e.parent.nested}
 	for layer := d.foundIn; layer < layerCount; layer++ {
 		if parent := e.parent.paths[layer]; parent != "" {
 			d.paths[layer] = join(parent, e.file)
@@ -198,13 +204,16 @@ func (w *walker) list(d *directory) (children []child, err error) {
 			return nil, err
 		}
 		w.followAttributes(d, layer, fd)
+		if d.nested && attribute(fd, nested.OpaqueAttr) == "y" {
+			children = append(children, child{name: nested.OpaqueName, kind: tar.TypeReg})
+		}
 		children, err = w.read(d, layer, fd, seen, children)
 		unix.Close(fd)
 		if err != nil {
 			return nil, err
 		}
 	}
-	if d.whole || !w.writable {
+	if (d.whole || !w.writable) && !d.nested {
 		children = slices.DeleteFunc(children, func(c child) bool { return c.file == "" })
 	}
 	if d.whole && !parentIsWhole && w.writable {
@@ -221,6 +230,7 @@ func (w *walker) followAttributes(d *directory, layer, fd int) {
 	}
 	if attribute(fd, opaqueAttr) == "y" {
 		clear(d.paths[layer+1:])
+		d.nested = d.nested || layer == upperLayer && nested.IsLive(fd)
 		d.whole = true
 		return
 	}
@@ -293,6 +303,9 @@ func (w *walker) read(d *directory, layer, fd int, seen map[string]bool, childre
 			c.kind = tar.TypeFifo
 		case unix.S_IFCHR:
 			c = child{name: safetar.WhiteoutPrefix + name, kind: tar.TypeReg}
+			if d.nested {
+				c.name = nested.WhiteoutPrefix + name
+			}
 		default:
 			continue // a socket means nothing without its process
 		}
