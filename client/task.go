@@ -44,6 +44,8 @@ type TaskSpec struct {
 
 	Runtime string `json:"runtime,omitempty" enum:"native,gvisor" doc:"gvisor gives the task a kernel of its own, with real users and root, and lets a workspace keep its processes. It needs an image, and implies writable; default native"`
 
+	Docker bool `json:"docker,omitempty" doc:"Have the image's Docker daemon ready whenever a command runs. It needs the runtime gvisor, and a workspace then keeps no processes but starts its containers again"`
+
 	KeepTmp bool `json:"keep_tmp,omitempty" doc:"In a workspace, keep and save /tmp like /work; it has no effect on a task"`
 	Build   bool `json:"build,omitempty" doc:"For the workspace of an image build: add nothing to the root, and treat /work and /tmp like any other directory. It needs a writable image, and has no effect on a task"`
 

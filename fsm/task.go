@@ -186,6 +186,8 @@ type Spec struct {
 
 	Runtime string `cbor:"90,keyasint,omitempty" level:"4,runtime"` // RuntimeGVisor, or "" for the native one
 
+	Docker bool `cbor:"59,keyasint,omitempty" level:"8,docker"` // needs RuntimeGVisor
+
 	// NativeSave is the save with which a workspace moved to gVisor. It has no owners.
 	NativeSave string `cbor:"140,keyasint,omitempty" level:"5,runtime"`
 

@@ -53,6 +53,7 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 		spec.Deadline = d.Deadline
 	}
 	spec.Build = s.ForBuild()
+	spec.Docker = s.Docker
 	if s.IO != nil {
 		spec.Limits.IOWeight, spec.Limits.IOReadBPS, spec.Limits.IOWriteBPS = int64(s.IO.Weight), s.IO.ReadBPS, s.IO.WriteBPS
 	}

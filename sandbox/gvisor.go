@@ -244,7 +244,7 @@ func (s Spec) ValidateForGVisor() error {
 	case s.User != nil && max(s.User.UID, s.User.GID) > MaxGuestID():
 		return invalid("User", "must have IDs up to %d on gVisor", MaxGuestID())
 	}
-	return nil
+	return s.validDocker()
 }
 
 // admit gives a guest its range of IDs.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -93,6 +94,9 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 		g.runtime.rt.log.Warn("a restored sandbox's old connections are reset only once it writes to them", "sandbox", g.spec.ID, "error", err)
 	}
 	status, first, err := g.request(ctx, agent.Request{Op: agent.OpRun, Run: g.runRequest(out)})
+	if first.NoDocker {
+		return errNoDocker
+	}
 	g.status = status
 	g.busy.Store(first.Busy)
 	g.quiet.Store(first.Quiet)
@@ -135,6 +139,9 @@ func (g *Guest) startKernel(ctx context.Context, out Streams, memory string) err
 		}
 		defer dir.Close()
 		cmd = runscCommand(dir, "restore", "--detach", "--bundle=/", "--pid-file="+jailPIDFile, "--background=false", imagePath)
+	}
+	if g.spec.Docker && len(g.spec.Mounts) == 0 { // then no mount changes from outside, and gVisor need not check at each lookup
+		cmd.Args = slices.Insert(cmd.Args, 1, "--file-access-mounts=exclusive")
 	}
 	cgroups, err := g.group.Procs()
 	if err != nil {
@@ -231,6 +238,10 @@ func namespacePIDs(pid int) [][]byte {
 func (g *Guest) runRequest(out Streams) agent.Run {
 	spec := g.spec
 	run := agent.Run{WorkDir: spec.WorkDir, UID: g.user.UID, GID: g.user.GID, MemoryBytes: spec.Limits.MemoryBytes, PIDs: spec.Limits.PIDs}
+	if spec.Docker {
+		run.Docker = true
+		run.DockerEnv = dockerEnv(spec.Env)
+	}
 	if spec.Idle {
 		return run
 	}

@@ -21,6 +21,9 @@ func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err 
 	if g.spec.Build {
 		return nil, errors.New("the mounts of a build's step are in no save")
 	}
+	if g.spec.Docker {
+		return nil, errRunsDocker
+	}
 	image, err := os.Open(dir)
 	if err != nil {
 		return nil, err
@@ -28,6 +31,9 @@ func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err 
 	defer image.Close()
 	if err := g.limit(true); err != nil {
 		return nil, err
+	}
+	if err := g.checkRestorable(ctx); err != nil { // with the boost, since the agent must respond
+		return nil, errors.Join(err, g.limit(false))
 	}
 	// An interrupted pause could take effect after the resume.
 	pausing, cancel := context.WithTimeout(g.alive, startPatience)

@@ -53,6 +53,7 @@ type Guest struct {
 	result Result
 
 	statusChanged chan struct{} // capacity 1; busy or quiet may have changed
+	unrestorable  atomic.Bool   // see MayCheckpoint
 	memoryKills   atomic.Int64  // as the agent last reported
 
 	reached    agent.Reached // written by followStatus

@@ -294,7 +294,13 @@ func (b *jailBuilder) addRoot() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	tree, err := b.merge(overlay.Volume, slices.Concat(overlay.Layers, image), b.mapping)
+	layers := slices.Concat(overlay.Layers, image)
+	if g.spec.Docker {
+		if err := b.addDocker(layers); err != nil {
+			return "", err
+		}
+	}
+	tree, err := b.merge(overlay.Volume, layers, b.mapping)
 	if err != nil {
 		return "", err
 	}

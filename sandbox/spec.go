@@ -83,6 +83,9 @@ type Spec struct {
 
 	Attachments []Attachment
 
+	// Docker has the image's Docker daemon ready for each command, on gVisor only.
+	Docker bool
+
 	Deadline *Deadline `json:"-"` // nil is none
 
 	// Proxy, if set, gets a listener on the sandbox's ProxyPort before the command

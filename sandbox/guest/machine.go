@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -35,7 +36,8 @@ type Machine struct {
 	busy     bool          // there are other processes
 	changed  chan struct{} // closed and replaced when busy changes
 
-	quiet quietFlag // not guarded by mu
+	quiet  quietFlag    // not guarded by mu
+	docker dockerDaemon // likewise
 }
 
 func newMachine() *Machine {
@@ -102,6 +104,10 @@ func (m *Machine) limits() agent.Run {
 
 // run serves agent.OpRun.
 func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
+	if config.Docker && !isBuild() && findProgram("dockerd") == "" {
+		reply(agent.Reply{NoDocker: true}, os.ErrNotExist)
+		return
+	}
 	m.mu.Lock()
 	if old := m.config.MemoryBytes; old != 0 && old != config.MemoryBytes { // a restore has kept the old one
 		_ = writeNumber("/sys/fs/cgroup/memory/memory.limit_in_bytes", config.MemoryBytes) // it only informs
@@ -112,6 +118,9 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 	if err != nil {
 		reply(agent.Reply{}, err)
 		return
+	}
+	if !isBuild() { // a build has no name server between its steps
+		m.startDocker()
 	}
 	exited := make(chan agent.Exit, 1)
 	go func() { exited <- m.runCommand(config) }()
@@ -142,7 +151,7 @@ func (m *Machine) runCommand(config agent.Run) agent.Exit {
 		return agent.Exit{Status: uint32(unix.SIGTERM)}
 	}
 	c := sandbox.Command{Command: texts(config.Command), Env: texts(config.Env), WorkDir: config.WorkDir}
-	p, err := m.start(context.Background(), c, startOptions{stdin: os.Stdin, oneOutput: config.OneOutput})
+	p, err := m.startWithDocker(context.Background(), c, startOptions{stdin: os.Stdin, oneOutput: config.OneOutput})
 	if err != nil {
 		return agent.Exit{StartError: fmt.Sprintf("%.1000s", err)}
 	}
@@ -171,7 +180,14 @@ func (m *Machine) lead(p *Process) (done func()) {
 // endRemaining sends SIGTERM to the processes outside a process group that has had one,
 // and waits for all. The node kills them when the grace period is over.
 func (m *Machine) endRemaining(signalled int) {
+	if m.limits().Docker {
+		rememberContainers()
+	}
+	daemon, ofDocker := m.dockerProcesses()
 	for _, pid := range allProcesses() {
+		if pid != daemon && slices.Contains(ofDocker, pid) {
+			continue
+		}
 		if group, err := unix.Getpgid(pid); err == nil && group != signalled {
 			_ = unix.Kill(pid, unix.SIGTERM) // it may have exited since
 		}
@@ -180,6 +196,8 @@ func (m *Machine) endRemaining(signalled int) {
 		<-changed
 	}
 }
+
+func isBuild() bool { return os.Args[0] == agent.BuildPath }
 
 func texts(list [][]byte) (out []string) {
 	for _, b := range list {

@@ -104,6 +104,8 @@ func (s *server) serve(conn *net.TCPConn) {
 	case agent.OpBusy:
 		busy, _ := s.machine.state()
 		reply(agent.Reply{Busy: busy}, nil)
+	case agent.OpObstacle:
+		reply(agent.Reply{Obstacle: findObstacle()}, nil)
 	case agent.OpStop:
 		s.machine.lookAtLimits()
 		s.machine.stop()

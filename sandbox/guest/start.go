@@ -23,13 +23,26 @@ func (e *StartError) Error() string { return e.Message }
 
 // Exec is sandbox.Sandbox.Exec for a user of the sandbox, or for its default user.
 func (m *Machine) Exec(ctx context.Context, c sandbox.Command, user string) (*Process, error) {
-	return m.start(ctx, c, startOptions{user: user})
+	return m.startWithDocker(ctx, c, startOptions{user: user})
+}
+
+// startWithDocker waits for the Docker daemon, if there is to be one. A task fails without it.
+// Other commands are only told, because one of them may have to repair it.
+func (m *Machine) startWithDocker(ctx context.Context, c sandbox.Command, o startOptions) (*Process, error) {
+	warning, err := m.awaitDocker(ctx)
+	isTask := o.stdin != nil || c.KillRemaining && !isBuild()
+	if err != nil && (isTask || ctx.Err() != nil) {
+		return nil, &StartError{err.Error()}
+	}
+	o.warning = errors.Join(warning, err)
+	return m.start(ctx, c, o)
 }
 
 type startOptions struct {
 	user      string
 	stdin     *os.File // given to the command itself, unless it is nil
 	oneOutput bool
+	warning   error // for its standard error
 }
 
 func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) (*Process, error) {
@@ -52,6 +65,9 @@ func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) 
 		}
 		if o.oneOutput {
 			streams[2] = streams[1]
+		}
+		if o.warning != nil { // a pipe or terminal holds this much without a reader
+			fmt.Fprintf(theirs[2], "holdfast: %.1000s\n", o.warning)
 		}
 		err = p.fork(c, account, streams)
 	}

@@ -117,6 +117,20 @@ func (r *recipe) check() error {
 	return nil
 }
 
+// dockerVariable, set to 1 by any step, gives the whole build and its template client.TaskSpec.Docker.
+const dockerVariable = "HOLDFAST_DOCKER"
+
+func (r *recipe) wantsDocker() bool {
+	return slices.ContainsFunc(r.Steps, func(s step) bool {
+		for i := 0; s.Type == "ENV" && i < len(s.Args); i += 2 {
+			if s.arg(i) == dockerVariable && s.arg(i+1) == "1" {
+				return true
+			}
+		}
+		return false
+	})
+}
+
 // base returns what a build starts from. An image gets the runtime, hosts and limits of the template base.
 func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (client.WorkspaceRequest, bool, error) {
 	req, public, err := c.Template(ctx, templateID(cmp.Or(r.FromTemplate, "base")), func(req *client.WorkspaceRequest) error {
@@ -126,6 +140,10 @@ func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (clien
 				Image: r.FromImage, Runtime: old.Runtime, Resources: old.Resources, DiskBytes: old.DiskBytes,
 				AllowHosts: old.AllowHosts, DenyAddresses: old.DenyAddresses, Credentials: old.Credentials,
 			}}
+		}
+		if r.wantsDocker() {
+			req.Spec.Docker = true
+			req.Spec.Runtime = client.RuntimeGVisor
 		}
 		limits := &req.Spec.Resources
 		limits.CPUMillis = cmp.Or(options.CPUCount*1000, limits.CPUMillis)

@@ -53,6 +53,9 @@ elif command -v chown >/dev/null; then
 	chown -hR "user:$(id -g user)" /home/user || exit
 fi
 ! command -v chmod >/dev/null || chmod 777 /code`
+	// dockerGroupScript gives no more than sudo does.
+	dockerGroupScript = ` || exit
+id -nG user | grep -qw docker || sed -i -e '/^docker:.*[^:]$/s/$/,/' -e '/^docker:/s/$/user/' /etc/group`
 )
 
 // step is an instruction of a build, with the arguments that the SDKs give it.
@@ -144,6 +147,9 @@ func (b *templateBuild) finish(ctx context.Context) error {
 	defer func(dir string) { config.WorkingDir = dir }(config.WorkingDir)
 	config.WorkingDir = "/" // a step may have removed the other
 	script := "PATH=$PATH:/usr/sbin:/usr/bin:/sbin:/bin\n(" + addUserScript + ") || exit" + finishScript
+	if b.from.Spec.Docker {
+		script += dockerGroupScript
+	}
 	return b.builder.Run(ctx, imagebuild.Command{Args: []string{"/bin/sh", "-c", script, "sh", defaultUser}, User: "0"})
 }
 

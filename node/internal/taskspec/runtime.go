@@ -16,8 +16,12 @@ func isWritable(t *client.TaskSpec) bool { return t.Writable || t.Runtime == cli
 func convertRuntime(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	switch t.Runtime {
 	case "", client.RuntimeNative:
+		if t.Docker {
+			f.Add("docker", "needs a kernel of its own: add --runtime gvisor, and an image that has Docker")
+		}
 	case client.RuntimeGVisor:
 		spec.Runtime = fsm.RuntimeGVisor
+		spec.Docker = t.Docker
 		if t.Image == "" {
 			f.Add("image", "is required with the runtime gvisor, as in debian:13: a kernel of its own cannot use the node's programs")
 		}
@@ -53,4 +57,5 @@ func admitRuntime(s *Admitter, _ string, spec *fsm.Spec, prefix string) *problem
 
 func showRuntime(spec *fsm.Spec, t *client.TaskSpec) {
 	t.Runtime = spec.Runtime
+	t.Docker = spec.Docker
 }

@@ -39,7 +39,7 @@ func (s *Service) localUse() map[fsm.TaskID]control.Use {
 		uses[in.Key.Task] = control.Use{MemoryBytes: in.expectedBytes, Waiting: in.life.State == lifecycle.Waiting}
 	}
 	for _, in := range s.instances {
-		uses[in.Key.Task] = control.Use{CPUMillis: int64(in.cpuMillis), MemoryBytes: in.load.MemoryBytes(), IdleFor: in.movableFor(now), Fixed: !in.life.CanKeepMemory}
+		uses[in.Key.Task] = control.Use{CPUMillis: int64(in.cpuMillis), MemoryBytes: in.load.MemoryBytes(), IdleFor: in.movableFor(now), Fixed: !in.life.CanKeepMemory || !in.mayKeepMemory()}
 	}
 	return uses
 }

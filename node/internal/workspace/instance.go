@@ -55,6 +55,10 @@ func (in *instance) started(load sandbox.Load, now time.Time) {
 		in.imageRecorded = true
 		in.markChanged(now) // the next save frees the image's quota
 	}
+	if in.Spec.Docker { // the daemon and its containers count as its user's too
+		in.ownProcesses = 1
+		in.markChanged(now)
+	}
 	if in.onDisk() {
 		in.diskBytes = in.files.UsedBytes()
 	}

@@ -117,7 +117,7 @@ func sameMachine(a, b *fsm.Spec) bool {
 	if a == nil || a.Image == nil || b.Image == nil {
 		return false
 	}
-	return a.Runtime == b.Runtime && a.Build == b.Build && a.Image.Digest == b.Image.Digest && a.User == b.User && slices.Equal(a.Credentials, b.Credentials)
+	return a.Runtime == b.Runtime && a.Build == b.Build && a.Docker == b.Docker && a.Image.Digest == b.Image.Digest && a.User == b.User && slices.Equal(a.Credentials, b.Credentials)
 }
 
 // lackedSecret names a secret of an earlier spec, which may be nil, that a later one does not

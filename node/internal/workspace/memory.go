@@ -52,6 +52,12 @@ func (in *instance) canKeepMemory() bool {
 	return can && in.onDisk() && !in.Spec.Build
 }
 
+// mayKeepMemory is false while its processes have something that its runtime cannot restore.
+func (in *instance) mayKeepMemory() bool {
+	guest, tells := in.sandbox.(interface{ MayCheckpoint() bool })
+	return !tells || guest.MayCheckpoint()
+}
+
 // checkpoint pauses the workspace, unless it fails. The caller holds in.saving, and must
 // call the result's resume or kill the sandbox, and call its remove.
 func (in *instance) checkpoint(ctx context.Context) *checkpoint {

@@ -33,6 +33,7 @@ func (in *instance) pressure() pressure.Workspace {
 	}
 	if in.life.State >= lifecycle.Running {
 		w.Bytes = in.load.MemoryBytes()
+		w.CanKeepMemory = w.CanKeepMemory && in.mayKeepMemory()
 		w.Work = in.work()
 		w.Lull = in.inLull()
 		w.Resumable = in.atLevel(fsm.SuspendLevel)

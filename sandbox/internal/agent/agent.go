@@ -77,16 +77,17 @@ type Op string
 // After that to OpGrowth, the node sends a byte whenever the sandbox has taken GrowthBytes more
 // memory. An older agent closes the connection instead of replying.
 const (
-	OpSetKeys Op = "set-keys"
-	OpRun     Op = "run"
-	OpStop    Op = "stop"
-	OpForward Op = "forward"
-	OpRoute   Op = "route"
-	OpRead    Op = "read"
-	OpDial    Op = "dial"
-	OpSession Op = "session"
-	OpGrowth  Op = "growth"
-	OpBusy    Op = "busy" // an older agent does not know it either
+	OpSetKeys  Op = "set-keys"
+	OpRun      Op = "run"
+	OpStop     Op = "stop"
+	OpForward  Op = "forward"
+	OpRoute    Op = "route"
+	OpRead     Op = "read"
+	OpDial     Op = "dial"
+	OpSession  Op = "session"
+	OpGrowth   Op = "growth"
+	OpBusy     Op = "busy"     // an older agent does not know it either
+	OpObstacle Op = "obstacle" // nor this
 )
 
 // Request has the fields of its Op.
@@ -117,6 +118,9 @@ type Run struct {
 	UID, GID     uint32
 	MemoryBytes  int64
 	PIDs         int64
+
+	Docker    bool     `json:",omitempty"` // such a sandbox has no memory image, so its agent knows the field
+	DockerEnv [][]byte `json:",omitempty"` // of the daemon
 }
 
 // Reply answers a request.
@@ -124,6 +128,9 @@ type Reply struct {
 	Error   string `json:",omitempty"`
 	Refused bool   `json:",omitempty"` // nothing listens on the port
 	Content []byte `json:",omitempty"`
+
+	NoDocker bool   `json:",omitempty"` // with the Error of OpRun: the image lacks the daemon
+	Obstacle string `json:",omitempty"` // what the sandbox has that a memory image would lose
 
 	Busy  bool  `json:",omitempty"` // there are processes besides the agent
 	Quiet bool  `json:",omitempty"` // they use next to no CPU; an older agent never says so

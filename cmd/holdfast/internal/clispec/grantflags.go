@@ -41,7 +41,7 @@ var Places = map[string]string{
 	"retry.limit": "retry", "retry.backoff": "retry-backoff", "on_lost": "on-lost", "output_limit_bytes": "output-limit",
 	"on_output_limit": "on-output-limit", "scratch": "scratch", "scratch.keep": "keep", "secrets": "secret", "network": "network",
 	"allow_hosts": "allow-host", "credentials": "credential", "image": "image", "image_secret": "image-secret",
-	"writable": "writable", "user": "user", "runtime": "runtime", "inputs": "input",
+	"writable": "writable", "user": "user", "runtime": "runtime", "docker": "docker", "inputs": "input",
 	"outputs": "output", "disk_bytes": "disk", "stdin_blob": "stdin", "optional_outputs": "optional-output",
 	"open_files": "open-files", "file_watches": "file-watches", "lost_after": "lost-after", "retry_exit_codes": "retry-on",
 	"resume": "resume", "volumes": "volume", "resources.max_cpu_millis": "max-cpus", "deny_addresses": "deny-address",

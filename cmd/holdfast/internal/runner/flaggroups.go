@@ -11,7 +11,7 @@ import (
 
 // flagGroups order the help of the commands that take a spec's flags.
 var flagGroups = []struct{ title, flags string }{
-	{"Program", "image image-secret no-entrypoint writable user runtime env work-dir stdin"},
+	{"Program", "image image-secret no-entrypoint writable user runtime docker env work-dir stdin"},
 	{"Files", "input max-tree-bytes follow-links output optional-output disk scratch keep volume mount"},
 	{"Network and secrets", "allow-host deny-address credential network use-secret secret-env secret"},
 	{"Limits", "cpus max-cpus cpu-millis memory pids open-files file-watches timeout cpu-time grace output-limit on-output-limit io-read io-write io-weight"},

@@ -1,0 +1,81 @@
+package guest
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"holdfast/sandbox"
+)
+
+// Docker starts only the containers with a restart policy again. The agent starts all that were
+// running. After a crash or in a fork their own records say so, until the daemon corrects them.
+// A daemon that is stopped corrects them too, so they are listed in a file before either.
+
+const restartList = sandbox.DockerDir + "/holdfast-restart.json"
+
+// container has the fields of Docker's config.v2.json that matter here.
+type container struct {
+	ID, Name string
+	State    struct {
+		Running   bool
+		StartedAt time.Time
+	}
+}
+
+// rememberContainers adds those that are recorded as running to the list, and returns it in the order of their starts.
+func rememberContainers() []container {
+	var list []container
+	readJSON(restartList, &list)
+	records, _ := filepath.Glob(sandbox.DockerDir + "/containers/*/config.v2.json") // the pattern is valid
+	for _, name := range records {
+		var c container
+		readJSON(name, &c)
+		listed := slices.ContainsFunc(list, func(other container) bool { return other.ID == c.ID })
+		if c.State.Running && !listed {
+			list = append(list, c)
+		}
+	}
+	slices.SortFunc(list, func(a, b container) int { return a.State.StartedAt.Compare(b.State.StartedAt) })
+	text, _ := json.Marshal(list) // only plain data
+	if len(list) > 0 && os.WriteFile(restartList+".new", text, 0o600) == nil {
+		_ = os.Rename(restartList+".new", restartList) // a full disk must not keep the daemon from starting
+	}
+	return list
+}
+
+// readJSON leaves the value alone if the file is missing or damaged.
+func readJSON(name string, value any) {
+	if text, err := os.ReadFile(name); err == nil {
+		_ = json.Unmarshal(text, value)
+	}
+}
+
+func restartContainers(ctx context.Context, list []container) error {
+	var errs []error
+	for _, c := range list {
+		if err := callDocker(ctx, http.MethodPost, "/containers/"+c.ID+"/start"); err != nil {
+			errs = append(errs, fmt.Errorf("the container %s was running, and did not start again: %w", filepath.Base(c.Name), err))
+		}
+	}
+	if ctx.Err() == nil {
+		_ = os.Remove(restartList) // usually there is none
+	}
+	return errors.Join(errs...)
+}
+
+func dockerError(resp *http.Response) error {
+	if resp.StatusCode == http.StatusNotFound {
+		return errors.New("it has been removed, as --rm does")
+	}
+	body := struct{ Message string }{resp.Status}
+	_ = json.NewDecoder(io.LimitReader(resp.Body, 4096)).Decode(&body) // the status is left
+	return errors.New(body.Message)
+}

@@ -1,0 +1,239 @@
+package guest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox"
+)
+
+const (
+	dockerSocket  = "/var/run/docker.sock"
+	dockerPIDFile = "/var/run/docker.pid"
+	// dockerRunDir is in memory, so that nothing of an earlier daemon is found there after a start.
+	dockerRunDir = "/var/run/docker"
+	dockerLog    = dockerRunDir + "/dockerd.log"
+	// dockerPrograms come first in the daemon's PATH.
+	dockerPrograms = dockerRunDir + "/bin"
+	// systemPath is not the task's, in which its user might put programs for root to run.
+	systemPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+	dockerStartTimeout = 3 * time.Minute // with its containers, on a fraction of a CPU
+	dockerPoll         = 50 * time.Millisecond
+	maxDockerLogBytes  = 1 << 20
+)
+
+// dockerDaemon is the Docker daemon of a sandbox with agent.Run.Docker.
+type dockerDaemon struct {
+	mounted bool // only one start runs at a time
+
+	mu      sync.Mutex   // leaf
+	start   *dockerStart // nil once its daemon has ended, or has failed to start
+	process *Process     // of the latest start
+}
+
+// dockerStart is one start of the daemon and its containers.
+type dockerStart struct {
+	done    chan struct{}
+	err     error
+	warning error // for the first command; guarded by dockerDaemon.mu
+}
+
+func findProgram(name string) string {
+	return lookPath(sandbox.Command{Command: []string{name}, Env: []string{"PATH=" + systemPath}})
+}
+
+// awaitDocker returns when the daemon is ready, and starts it if it does not run. warning names
+// containers that did not start again. The image of a build may not have Docker yet.
+func (m *Machine) awaitDocker(ctx context.Context) (warning, err error) {
+	start := m.startDocker()
+	if start == nil {
+		return nil, nil
+	}
+	select {
+	case <-start.done:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	m.docker.mu.Lock()
+	defer m.docker.mu.Unlock()
+	warning = start.warning
+	start.warning = nil
+	return warning, start.err
+}
+
+// startDocker does not wait. It returns nil if there is to be no daemon.
+func (m *Machine) startDocker() *dockerStart {
+	if !m.limits().Docker || m.stopping.Err() != nil || isBuild() && findProgram("dockerd") == "" {
+		return nil
+	}
+	d := &m.docker
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.start == nil {
+		d.start = &dockerStart{done: make(chan struct{})}
+		go m.runDocker(d.start)
+	}
+	return d.start
+}
+
+// runDocker lasts as long as the daemon.
+func (m *Machine) runDocker(start *dockerStart) {
+	ctx, cancel := context.WithTimeoutCause(context.Background(), dockerStartTimeout, fmt.Errorf("it was not ready within %s", dockerStartTimeout))
+	defer cancel()
+	containers := rememberContainers()
+	ended, err := m.launchDocker(ctx)
+	if err == nil {
+		start.warning = restartContainers(ctx, containers)
+		close(start.done)
+		<-ended
+	}
+	m.docker.mu.Lock()
+	m.docker.start = nil
+	m.docker.mu.Unlock()
+	if err != nil {
+		start.err = fmt.Errorf("the Docker daemon did not start: %w", err)
+		close(start.done)
+	}
+}
+
+// launchDocker returns when the daemon responds. After an error it has ended.
+func (m *Machine) launchDocker(ctx context.Context) (ended <-chan struct{}, err error) {
+	if err := m.docker.prepare(); err != nil {
+		return nil, err
+	}
+	log := &tailFile{name: dockerLog}
+	env := append(texts(m.limits().DockerEnv), "PATH="+dockerPrograms+":"+systemPath, "DOCKER_DRIVER=overlay2")
+	p, err := m.start(context.Background(), sandbox.Command{Command: []string{"dockerd"}, Env: env, WorkDir: "/", NoStdin: true}, startOptions{user: "0:0", oneOutput: true})
+	if err != nil {
+		return nil, err
+	}
+	m.docker.mu.Lock()
+	m.docker.process = p
+	m.docker.mu.Unlock()
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		p.Wait(log, log)
+	}()
+	for poll := time.Tick(dockerPoll); callDocker(ctx, http.MethodGet, "/_ping") != nil; {
+		select {
+		case <-poll:
+		case <-exited:
+			return nil, fmt.Errorf("%s; see %s", log.lastLine(), dockerLog)
+		case <-ctx.Done():
+			p.Terminate()
+			<-exited
+			return nil, fmt.Errorf("%w: raise --cpus or --memory, or see %s", context.Cause(ctx), dockerLog)
+		}
+	}
+	return exited, nil
+}
+
+func (d *dockerDaemon) prepare() error {
+	_ = os.Remove(dockerPIDFile) // usually there is none
+	if d.mounted {
+		return nil
+	}
+	for _, dir := range []string{"/run/containerd", dockerRunDir} {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+		if err := unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755"); err != nil {
+			return fmt.Errorf("mount %s: %w", dir, err)
+		}
+	}
+	d.mounted = true
+	err := os.Mkdir(dockerPrograms, 0o755)
+	// Distributions prefer the iptables that needs nftables, which gVisor lacks.
+	for _, name := range []string{"iptables", "ip6tables"} {
+		if legacy := findProgram(name + "-legacy"); legacy != "" {
+			err = errors.Join(err, os.Symlink(legacy, dockerPrograms+"/"+name))
+		}
+	}
+	return err
+}
+
+// dockerProcesses returns those that the daemon has started. At a stop it ends them in good order.
+func (m *Machine) dockerProcesses() (daemon int, all []int) {
+	m.docker.mu.Lock()
+	p := m.docker.process
+	m.docker.mu.Unlock()
+	if p == nil || p.ctx.Err() != nil {
+		return 0, nil
+	}
+	return p.pid, members(p.group)
+}
+
+var dockerClient = http.Client{Transport: &http.Transport{
+	DisableKeepAlives: true,
+	DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", dockerSocket)
+	},
+}}
+
+func callDocker(ctx context.Context, method, path string) error {
+	req, err := http.NewRequestWithContext(ctx, method, "http://docker"+path, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := dockerClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode < http.StatusBadRequest {
+		return nil
+	}
+	return dockerError(resp)
+}
+
+// tailFile is a log that starts again when it is full.
+type tailFile struct {
+	name string
+
+	mu      sync.Mutex
+	written int
+	last    []byte
+}
+
+func (f *tailFile) Write(b []byte) (int, error) {
+	const keptBytes = 2048
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.last = append(f.last, b...)
+	f.last = f.last[max(0, len(f.last)-keptBytes):]
+	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
+	if f.written == 0 || f.written > maxDockerLogBytes {
+		flags |= os.O_TRUNC
+		f.written = 0
+	}
+	f.written += len(b)
+	if file, err := os.OpenFile(f.name, flags, 0o600); err == nil {
+		_, _ = file.Write(b) // an error would end the daemon with SIGPIPE
+		file.Close()
+	}
+	return len(b), nil
+}
+
+// lastLine leaves out the advice and the exit status that Docker appends to an error of iptables.
+func (f *tailFile) lastLine() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	text := strings.TrimSpace(string(f.last))
+	from := strings.LastIndex(text, "failed to start daemon")
+	if from < 0 {
+		from = strings.LastIndexByte(text, '\n') + 1
+	}
+	line, _, _ := strings.Cut(text[from:], "\n")
+	return fmt.Sprintf("%.300s", line)
+}
