@@ -1,0 +1,196 @@
+//go:build interop
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/rogpeppe/go-internal/txtar"
+
+	"holdfast/chaos/cluster"
+)
+
+// outside is an address of the test's own network namespace. Containers cannot reach the node's loopback.
+const outside = "10.77.0.10"
+
+// dockerHost is a cluster with the image "docker:local", a registry and a Compose project.
+type dockerHost struct {
+	*machines
+	registry        string
+	allowed, denied string // servers of 20 MB
+}
+
+// dockerImages returns the directory with the tar files of the images.
+func dockerImages(t *testing.T) string {
+	cmd := exec.CommandContext(t.Context(), "../../.ci/gvisor/docker")
+	cmd.Stderr = os.Stderr
+	dir, err := cmd.Output()
+	loginOK(t, err)
+	return strings.TrimSpace(string(dir))
+}
+
+//go:embed testdata/compose.txtar
+var composeProject []byte
+
+// startDockerHost must run in a network namespace of its own.
+func startDockerHost(t *testing.T, nodes int, images string) dockerHost {
+	loginOK(t, exec.Command("ip", "address", "replace", outside+"/32", "dev", "lo").Run())
+	h := dockerHost{registry: serveImages(t, images), allowed: serveZeros(t), denied: serveZeros(t)}
+	c, err := cluster.Start(t.Context(), cluster.Options{
+		Binary: program, Nodes: nodes, Env: []string{calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32," + outside + "/32"},
+		Listen: func(i int) (string, error) { return fmt.Sprintf("127.0.0.%d:7700", i+1), nil },
+	})
+	loginOK(t, err)
+	t.Cleanup(func() { c.Close() })
+	h.machines = &machines{T: t, ctx: t.Context(), cluster: c, cl: dial(t, c), dir: t.TempDir()}
+	h.awaitGVisor()
+	h.holdfast("image", "import", images+"/docker.tar", "--name", "docker:local")
+
+	h.ok(txtar.Write(txtar.Parse(bytes.ReplaceAll(composeProject, []byte("REGISTRY"), []byte(h.registry))), h.dir+"/project"))
+	h.ok(exec.Command("tar", "-C", h.dir+"/project", "-cf", h.dir+"/project.tar", ".").Run())
+	return h
+}
+
+func serveImages(t *testing.T, dir string) (address string) {
+	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
+	t.Cleanup(server.Close)
+	address = server.Listener.Addr().String()
+	for _, repository := range []string{"busybox", "redis", "postgres"} {
+		layer, err := tarball.LayerFromFile(dir+"/"+repository+".tar", tarball.WithCompressionLevel(0))
+		loginOK(t, err)
+		base, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", RootFS: v1.RootFS{Type: "layers"}})
+		loginOK(t, err)
+		image, err := mutate.AppendLayers(base, layer)
+		loginOK(t, err)
+		tag, err := name.NewTag(address + "/" + repository + ":1")
+		loginOK(t, err)
+		loginOK(t, remote.Write(tag, image))
+	}
+	return address
+}
+
+func serveZeros(t *testing.T) (address string) {
+	listener, err := net.Listen("tcp", outside+":0")
+	loginOK(t, err)
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 20e6)) })}
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() { server.Close() })
+	return listener.Addr().String()
+}
+
+func (h dockerHost) flags(more ...string) []string {
+	return append(more, "--docker", "--runtime", "gvisor", "--image", "docker:local", "--memory", "2GiB", "--cpus", "1", "--max-cpus", "2",
+		"--allow-host", h.registry, "--allow-host", h.allowed)
+}
+
+// exec requires a script to succeed, and to print want among its notices.
+func (h dockerHost) exec(workspace, script, want string) string {
+	h.Helper()
+	began := time.Now()
+	out, err := h.try("", "workspace", "exec", workspace, "--timeout", "3m", "--", "sh", "-ec", script)
+	h.Logf("%s: %.40q took %s", workspace, script, time.Since(began).Round(time.Millisecond))
+	if err != nil || !strings.Contains(out, want) {
+		state, _ := h.try("", "workspace", "exec", workspace, "--", "sh", "-c", "tail -n 20 /var/run/docker/dockerd.log; docker ps -a; docker-compose logs --tail 10")
+		h.Errorf("%s: %s: %v, want %q in:\n%s\n%s", workspace, script, err, want, out, state)
+	}
+	return out
+}
+
+func (h dockerHost) passes(workspace string, rows int) string {
+	h.Helper()
+	return h.exec(workspace, "sh test.sh", fmt.Sprintf("built\nPONG\n%d\n", rows))
+}
+
+func TestInteropDockerInAWorkspace(t *testing.T) {
+	images := dockerImages(t)
+	if repeatedInIsolation(t) {
+		return
+	}
+	h := startDockerHost(t, 3, images)
+	h.holdfast(h.flags("workspace", "create", "dev", "--input", "project.tar", "--lost-after", "5s")...)
+	h.exec("dev", "docker info", "Storage Driver: overlay2")
+	h.exec("dev", "tar -xf project.tar; docker-compose up -d", "")
+	h.passes("dev", 1)
+	if t.Failed() {
+		return
+	}
+	h.exec("dev", "timeout 60 docker run --rm app wget -qO- http://"+h.allowed+" | wc -c", "20000000\n")
+	h.exec("dev", "docker run --rm app wget -T 5 -qO- http://"+h.denied+" | wc -c | grep -x 0", "0\n")
+	h.exec("dev", "TESTCONTAINERS_RYUK_DISABLED=true node testcontainers.cjs", "+PONG")
+
+	h.holdfast("workspace", "stop", "dev")
+	h.contains(h.passes("dev", 2), "it runs Docker")
+
+	h.contains(h.holdfast("workspace", "fork", "dev", "fork"), "it runs Docker")
+	h.passes("dev", 3)
+	h.passes("fork", 3)
+	h.holdfast("workspace", "delete", "fork")
+
+	h.holdfast("workspace", "save", "dev")
+	w, err := h.cl.Workspace(h.ctx, "dev")
+	h.ok(err)
+	kill(t, h.cluster.Nodes[slices.IndexFunc(h.cluster.Nodes, func(n *cluster.Node) bool { return n.ID == w.Node })])
+	until(t, bounded(t), "the workspace on another node", func(context.Context) error {
+		out, err := h.try("", "workspace", "exec", "dev", "--", "true")
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+	h.passes("dev", 4)
+}
+
+func TestInteropDockerInE2B(t *testing.T) {
+	if os.Getenv("E2B_TEST_ISOLATED") == "" {
+		repeatWithoutNetwork(t, "E2B_TEST_ISOLATED="+dockerImages(t))
+		return
+	}
+	h := startDockerHost(t, 1, os.Getenv("E2B_TEST_ISOLATED"))
+	h.holdfast("template", "create", "base", "--image", "docker:local", "--allow-host", h.registry, "--permit-hosts")
+	e2bShell(t, h.cluster, "sandbox.test:7700")(t, h.cluster.Nodes[0], "node e2b-docker.ts "+h.registry+" "+h.dir+"/project.tar")
+}
+
+// TestInteropDockerFigures measures two ratios in a task. It fails only if the task does.
+func TestInteropDockerFigures(t *testing.T) {
+	images := dockerImages(t)
+	if repeatedInIsolation(t) {
+		return
+	}
+	h := startDockerHost(t, 1, images)
+	// The second daemon has its files in memory. Neither gives its containers a network.
+	script := fmt.Sprintf(`image=%s/busybox:1 url=http://%s memory='-H unix:///mnt/sock'
+		mkdir -p /mnt; mount -t tmpfs none /mnt
+		dockerd $memory --data-root /mnt/data --exec-root /mnt/run -p /mnt/pid -b none --iptables=false >/dev/null 2>&1 &
+		until docker $memory pull -q $image 2>/dev/null; do sleep 0.2; done; docker pull -q $image
+		ms() { start=$(date +%%s%%N); "$@" >/dev/null; echo $((($(date +%%s%%N) - start) / 1000000)); }
+		for i in 1 2 3 4 5; do
+			disk=$((disk + $(ms docker run --rm --network none $image true)))
+			tmpfs=$((tmpfs + $(ms docker $memory run --rm --network none $image true)))
+		done
+		echo "FIGURE docker run on disk against a tmpfs: $disk ms against $tmpfs ms"
+		fetch="for i in 1 2 3 4 5; do wget -Y off -qO /dev/null $url; done"; id=$(docker run -d $image sleep 600)
+		bridged=$(($(ms docker exec $id sh -ec "$fetch") - $(ms docker exec $id true)))
+		echo "FIGURE a bridged download against the sandbox's own: $bridged ms against $(ms sh -ec "$fetch") ms"`, h.registry, h.allowed)
+	t.Log(h.holdfast(append(h.flags("run", "--timeout", "5m"), "--", "bash", "-ec", script)...))
+}
