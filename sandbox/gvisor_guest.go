@@ -52,9 +52,9 @@ type Guest struct {
 	done   chan struct{} // closed when result is final
 	result Result
 
-	statusChanged chan struct{} // capacity 1; busy or quiet may have changed
-	unrestorable  atomic.Bool   // see MayCheckpoint
-	memoryKills   atomic.Int64  // as the agent last reported
+	statusChanged chan struct{}             // capacity 1; busy or quiet may have changed
+	refusedAt     atomic.Pointer[time.Time] // see MayCheckpoint
+	memoryKills   atomic.Int64              // as the agent last reported
 
 	reached    agent.Reached // written by followStatus
 	endedAlone bool          // not with all guests of the node, as at the end of its lease

@@ -15,8 +15,14 @@ import (
 
 var errRunsDocker = errors.New("it runs Docker, whose networks gVisor cannot restore; containers that were running are started again")
 
+// obstacleMemory is how long a refused checkpoint counts. A namespace may last for only one command.
+const obstacleMemory = 10 * time.Minute
+
 // MayCheckpoint reports, at no cost, whether Checkpoint is worth trying. It goes by the last try.
-func (g *Guest) MayCheckpoint() bool { return !g.spec.Docker && !g.unrestorable.Load() }
+func (g *Guest) MayCheckpoint() bool {
+	refusedAt := g.refusedAt.Load()
+	return !g.spec.Docker && (refusedAt == nil || time.Since(*refusedAt) > obstacleMemory)
+}
 
 // checkRestorable refuses a guest that a checkpoint would damage. An agent that does not respond
 // prevents nothing.
@@ -31,9 +37,10 @@ func (g *Guest) checkRestorable(ctx context.Context) error {
 			obstacle = "Docker's networks"
 		}
 	}
-	g.unrestorable.Store(obstacle != "")
-	if obstacle != "" {
-		return fmt.Errorf("it has %.80s, which gVisor cannot restore", printable(obstacle))
+	if obstacle == "" {
+		g.refusedAt.Store(nil)
+		return nil
 	}
-	return nil
+	g.refusedAt.Store(new(time.Now()))
+	return fmt.Errorf("it has %.80s, which gVisor cannot restore", printable(obstacle))
 }
