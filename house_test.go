@@ -167,6 +167,7 @@ var cliParts = map[string][]string{
 	"imagecmd":     {"cli", "clispec"},
 	"jobcmd":       {"cli", "clispec", "taskio"},
 	"logincmd":     {"cli", "nodecmd", "uiproxy"},
+	"manualcmd":    {"cli"},
 	"nodecmd":      {"cli", "clustercmd"},
 	"secretcmd":    {"cli", "clispec"},
 	"snakemakecmd": {"cli", "clispec", "snakemake", "taskio"},

@@ -19,6 +19,7 @@ import (
 	"holdfast/cmd/holdfast/internal/imagecmd"
 	"holdfast/cmd/holdfast/internal/jobcmd"
 	"holdfast/cmd/holdfast/internal/logincmd"
+	"holdfast/cmd/holdfast/internal/manualcmd"
 	"holdfast/cmd/holdfast/internal/nodecmd"
 	"holdfast/cmd/holdfast/internal/runner"
 	"holdfast/cmd/holdfast/internal/secretcmd"
@@ -90,6 +91,7 @@ var commands = runner.Commands{
 	{Group: runner.Operate, Build: accesscmd.SessionCmd},
 	{Group: runner.Work, Build: workspacecmd.WorkspaceCmd},
 	{Group: runner.Work, Build: workspacecmd.SFTPServerCmd},
+	{Group: runner.Self, Build: manualcmd.ManualCmd},
 }
 
 func main() {
