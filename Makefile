@@ -42,7 +42,7 @@ build: ## Build bin/holdfast
 
 # sudo usually drops Go from the PATH; install then takes what make build left.
 .PHONY: install
-install: $(if $(shell command -v $(GO) 2>/dev/null),build) ## Install the binary, unit, completions and docs under PREFIX
+install: $(if $(shell command -v $(GO) 2>/dev/null),build) ## Install the binary, unit, completions, man pages and docs under PREFIX
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' .ci/install $(BIN)
 	@echo 'Installed $(DESTDIR)$(PREFIX)/bin/holdfast. To start a node, see docs/install.md.'
 
@@ -122,6 +122,11 @@ flakes: deps build ## Repeat the tests beside a busy core, for FLAKES_SECONDS at
 .PHONY: docs
 docs: ## Write the route, settings and spec references from the code
 	$(GO) test ./node/featuretest -count=1 -run '^TestReferences$$' -update
+
+.PHONY: manual
+manual: build ## Build the manual as a site with search, in bin/manual
+	@.ci/deps manual
+	@python3 .ci/manual/build.py $(BIN) bin/manual
 
 .PHONY: gvisor
 gvisor: ## Build gVisor into bin/gvisor, for --runtime gvisor
