@@ -23,7 +23,7 @@ GORACE      ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=67108864
 # A fifth of the compiler's time is garbage collection. The tests keep the default.
 TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
 # An emulated processor takes ten times as long: by default, what cgroups are for.
-V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf|LimitsAreShown|TestInterfaces|NamesEveryLimit'
+V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf|LimitsAreShown|TestInterfaces|NamesEveryLimit|UsageIsShown|TestCgroup|PinningHasNoEffect|TestProve$$|AttackReleaseAgent|AttackWritableKernelFiles'
 # The packages that take longest go first: one that began last would leave a core
 # without work at the end.
 LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim \
