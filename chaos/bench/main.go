@@ -61,6 +61,7 @@ func suites() []suite {
 		{"baseline", "commits, beside the released version", runBaseline},
 		{"isolation", "one sandbox, beside bubblewrap, crun, runc and none", runIsolation},
 		{"sandbox", "lives of tasks in real sandboxes", runSandbox},
+		{"schedulers", "a lone task and an array, beside Slurm and Nomad", runSchedulers},
 		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
 		{"analysis", "a computation, and a large unchanged input", runWork},
 		{"million", "a full queue: memory, restart, snapshots", runMillion},
