@@ -112,7 +112,7 @@ def main(holdfast: str, site: Path) -> None:
             "nav": navigation(parts, source),
         }
         Path(work, "mkdocs.yml").write_text(json.dumps(config))
-        built = subprocess.run(["mkdocs", "build", "--strict"], cwd=work)
+        built = subprocess.run(["mkdocs", "build", "--strict"], cwd=work, check=False)
         if built.returncode != 0:
             sys.exit(built.returncode)
         listed = {page for pages in parts.values() for page in pages.values()}
