@@ -27,15 +27,18 @@ import (
 const IgnoreFile = ".holdfastignore"
 
 // Input is a file or directory in a task's working directory. It has exactly one of
-// Path, Blob and Task.
+// Path, URL, Blob and Task.
 type Input struct {
-	Name    string `json:"name,omitempty" doc:"Path in the working directory, of up to 1,024 bytes; default the last element of path, or else the directory itself"`
+	Name    string `json:"name,omitempty" doc:"Path in the working directory, of up to 1,024 bytes; default the last element of path or url, or else the directory itself"`
 	Path    string `json:"path,omitempty" doc:"A local file or directory, relative to the spec file, which the CLI or SDK uploads and replaces with blob"`
 	Blob    string `json:"blob,omitempty" doc:"Digest of an uploaded blob"`
 	Task    string `json:"task,omitempty" doc:"ID of a finished task in the same namespace whose outputs to use"`
 	Archive bool   `json:"archive,omitempty" doc:"The content is an uncompressed tar of up to 1,000,000 entries to extract"`
 	Mode    string `json:"mode,omitempty" doc:"Octal permissions of a single file; default that of path, or 644"`
 	ModTime string `json:"mod_time,omitempty" doc:"Modification time of a single file, in RFC 3339; default that of path, or else the start of the task"`
+
+	URL     string `json:"url,omitempty" doc:"An s3:// or https:// URL, which the task's node downloads; an s3:// URL that ends with / is a directory. #sha256=DIGEST at its end is verified"`
+	Version string `json:"version,omitempty" doc:"With url: the version that it must have, as a submitted task shows it; default the current one"`
 
 	FollowLinks bool `json:"follow_links,omitempty" doc:"With path, upload the targets of links that lead out of the directory"`
 
@@ -82,8 +85,8 @@ func localSource(in Input, local string, rules directoryRules) (Input, blob.Sour
 	switch {
 	case err != nil:
 		return in, nil, err
-	case in.Blob != "" || in.Task != "":
-		return in, nil, errors.New("path cannot be combined with blob or task")
+	case in.Blob != "" || in.Task != "" || in.URL != "":
+		return in, nil, errors.New("path cannot be combined with url, blob or task")
 	case unnamed && !blob.ValidName(in.Name):
 		return in, nil, fmt.Errorf("it cannot be called %q in the working directory: give it a name, as in --input PATH:NAME", in.Name)
 	case !blob.ValidName(in.Name):

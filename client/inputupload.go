@@ -206,7 +206,10 @@ func (u *inputUpload) store(ctx context.Context) (err error) {
 
 func (u *inputUpload) add(ctx context.Context, inputs []Input, whole bool) error {
 	for i, in := range inputs {
-		if in.Path == "" {
+		if IsURL(in.Path) && in.URL == "" {
+			inputs[i].URL, inputs[i].Path, inputs[i].FollowLinks = in.Path, "", false
+		}
+		if inputs[i].Path == "" {
 			continue
 		}
 		local := in.Path

@@ -33,6 +33,8 @@ type StepSpec struct {
 
 	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes"`
 
+	EachObject string `json:"each_object,omitempty" example:"s3://lab/reads/*.fq" doc:"Instead of lines: one task per object that this PATTERN[:NAME] matches, with the object as an input and its URL as the line"`
+
 	Batch int `json:"batch,omitempty" minimum:"0" maximum:"1000" doc:"Run up to this many of the array's tasks one after another in one sandbox; max_parallel then counts batches"`
 
 	TemporaryOutputs bool  `json:"temporary_outputs,omitempty" doc:"Delete each task's outputs once the tasks of this job that read them have succeeded"`

@@ -25,6 +25,9 @@ type SecretValue struct {
 	Host       string  `json:"host,omitempty" maxLength:"260" doc:"Bind the value to HOST[:PORT]: tasks can use it as a credential, but not read it"`
 	Fallback   *string `json:"fallback,omitempty" maxLength:"64" doc:"Secret to use while the host rejects this one; empty removes it"`
 	DailyLimit *uint64 `json:"daily_limit,omitempty" doc:"Most requests per UTC day; 0 removes the limit"`
+
+	S3Endpoint string `json:"s3_endpoint,omitempty" maxLength:"300" doc:"Instead of host: the value is ACCESS_KEY:SECRET_KEY[:SESSION_TOKEN] for this S3 service, and serves only inputs that name s3:// URLs. The secret's name is s3.BUCKET, or s3 for all buckets"`
+	S3Region   string `json:"s3_region,omitempty" maxLength:"64" doc:"With s3_endpoint; default the region in an Amazon endpoint's name, or us-east-1"`
 }
 
 // SecretImport sets several secrets atomically.
@@ -51,6 +54,8 @@ type SecretInfo struct {
 	Host       string     `json:"host,omitempty" doc:"The destination that the secret is bound to"`
 	Fallback   string     `json:"fallback,omitempty"`
 	DailyLimit uint64     `json:"daily_limit,omitempty"`
+	S3Endpoint string     `json:"s3_endpoint,omitempty" doc:"Set if the secret is the key of a bucket"`
+	S3Region   string     `json:"s3_region,omitempty"`
 }
 
 // SecretList is a list of secrets.

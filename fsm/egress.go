@@ -24,6 +24,11 @@ type HostBinding struct {
 	Host       string `cbor:"1,keyasint"` // HOST:PORT
 	Fallback   string `cbor:"2,keyasint,omitempty"`
 	DailyLimit uint64 `cbor:"3,keyasint,omitempty"` // requests; 0 is unlimited
+
+	// S3Endpoint, the URL of Host, makes the value a bucket's key. Servers sign with it, and the
+	// proxy never gets it. From RemoteLevel.
+	S3Endpoint string `cbor:"39,keyasint,omitempty"`
+	S3Region   string `cbor:"40,keyasint,omitempty"`
 }
 
 // UsesOn returns the uses on the UTC day of a time.

@@ -6,4 +6,6 @@ type Items struct {
 	Content []string `cbor:"2,keyasint,omitempty"` // blobs that list the chunks of all their inputs
 	// NeedSharing is set if some element's inputs fit only on a node that can share them.
 	NeedSharing bool `cbor:"3,keyasint,omitempty"`
+
+	Access []RemoteAccess `cbor:"39,keyasint,omitempty"` // of all their inputs that name URLs
 }

@@ -134,6 +134,15 @@ type SecretWrite struct {
 	Binding *HostBinding `cbor:"5,keyasint,omitempty"`
 }
 
+func (c *PutSecrets) featureLevel() uint32 {
+	for _, w := range c.Writes {
+		if w.Binding != nil && w.Binding.S3Endpoint != "" {
+			return RemoteLevel
+		}
+	}
+	return 0
+}
+
 func (c *PutSecrets) validate() error {
 	for _, w := range c.Writes {
 		if err := validateText("secret name", w.Name, 1, maxKeyBytes); err != nil {

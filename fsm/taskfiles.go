@@ -48,6 +48,9 @@ type Input struct {
 	Archive bool   `cbor:"3,keyasint,omitempty"` // Blob is a tar to extract
 	Mode    uint32 `cbor:"4,keyasint,omitempty"` // of a plain file; 0 is 0644
 	Task    TaskID `cbor:"5,keyasint,omitempty"` // instead of Blob: that task's outputs
+
+	// Remote is content outside the cluster. For a prefix, Blob lists its objects. From RemoteLevel.
+	Remote *Remote `cbor:"39,keyasint,omitempty"`
 }
 
 // TaskFiles says where the blob store has what an attempt produced.

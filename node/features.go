@@ -40,6 +40,7 @@ import (
 	"holdfast/node/internal/secrets"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/tokenusage"
+	"holdfast/node/internal/urlinput"
 	"holdfast/node/internal/volumes"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
@@ -65,6 +66,7 @@ var features = []feature.Feature{
 	blobs.Feature,       // stores for images, jobs, workspaces and backups
 	archive.Feature,     // keeps finished tasks in blobs
 	images.Feature,      // pulls with secrets, and keeps imports as blobs
+	urlinput.Feature,    // signs with secrets, and keeps listings as blobs
 	jobs.Feature,        // runs schedules as their owners, through identity
 	sessions.Feature,    // commands, files and ports in running tasks
 	egress.Feature,      // shares connections, and updates workspaces' hosts

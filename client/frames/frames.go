@@ -92,7 +92,7 @@ func CodeOf(problem string) Code {
 	if problem == "mfa_required" { // it has no code of its own
 		return Forbidden
 	}
-	if problem == "registry_failed" {
+	if problem == "registry_failed" || problem == "source_failed" {
 		return Invalid
 	}
 	for c, d := range codes {

@@ -109,6 +109,7 @@ func ListColumns(values map[string]string, before, after string) string {
 
 // AddItemInputs gives each of a step's lines or items an input for each template, PATH[:NAME].
 // In a template, {} stands for the line, and {COLUMN} for a value. Relative paths start at dir.
+// For a step without lines or items, a single template may be a pattern of objects in a bucket.
 func AddItemInputs(step *client.StepSpec, templates []string, dir string, followLinks bool) error {
 	if len(templates) == 0 {
 		return nil
@@ -117,8 +118,12 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 		step.Items = append(step.Items, client.Item{Line: line})
 	}
 	step.Lines = nil
+	if len(step.Items) == 0 && len(templates) == 1 && client.IsURL(templates[0]) && !placeholder.MatchString(templates[0]) {
+		step.EachObject = templates[0]
+		return nil
+	}
 	if len(step.Items) == 0 {
-		return errors.New("it needs lines or rows, from --each-line or --each-row")
+		return errors.New("it needs lines or rows, from --each-line or --each-row, or must be one pattern such as s3://BUCKET/DIR/*")
 	}
 	for _, template := range templates {
 		local, name := splitTemplate(template)
@@ -131,8 +136,8 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 			if err != nil {
 				return fmt.Errorf("%q: item %d (%.80q): %w", template, i+1, item.Line, err)
 			}
-			if in.Path != "" {
-				in.FollowLinks = followLinks
+			in.FollowLinks = followLinks && in.Path != ""
+			if in.Path != "" || in.URL != "" {
 				item.Inputs = append(item.Inputs, in)
 			}
 		}
@@ -140,9 +145,13 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 	return nil
 }
 
-// splitTemplate splits at the last colon that belongs to neither a drive nor a placeholder.
+// splitTemplate splits at the last colon that belongs to no drive, host or placeholder.
 func splitTemplate(template string) (local, name string) {
 	masked := placeholder().ReplaceAllStringFunc(template, func(p string) string { return strings.Repeat("_", len(p)) })
+	if client.IsURL(template) {
+		url, name := client.SplitInputURL(masked)
+		return template[:len(url)], template[len(template)-len(name):]
+	}
 	colon := strings.LastIndexByte(masked, ':')
 	if colon < len(filepath.VolumeName(template)) {
 		return template, ""
@@ -163,6 +172,9 @@ func itemInput(item *client.Item, local, name, dir string) (in client.Input, err
 		return in, err
 	}
 	in.Name = filepath.ToSlash(in.Name)
+	if client.IsURL(in.Path) {
+		return client.Input{URL: strings.TrimSpace(in.Path), Name: in.Name}, nil
+	}
 	// The task finds a relative path where its line says.
 	if same := path.Clean(filepath.ToSlash(in.Path)); in.Name == "" && blob.ValidName(same) {
 		in.Name = same

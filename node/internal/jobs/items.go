@@ -42,14 +42,18 @@ type ItemInput struct {
 	ChunksAt int `json:"c,omitempty"`
 	// Part is set if Blob is a bundle of small inputs. It needs PartsLevel.
 	Part client.BlobPart `json:"p,omitzero"`
+	// Remote is set if the input names a URL; see fsm.Input.
+	Remote *fsm.Remote `json:"r,omitempty"`
 	// PartDigest identifies the part's content in any bundle. StoreItems sets it.
 	PartDigest string `json:"d,omitempty"`
 }
 
 func init() {
 	workdir.AddInputs(workdir.InputSource{
-		Applies: func(spec *fsm.Spec) bool { return spec.Items != nil && len(spec.Items.Content) > 0 },
-		Listed:  itemInputs,
+		Applies: func(spec *fsm.Spec) bool {
+			return spec.Items != nil && len(spec.Items.Content)+len(spec.Items.Access) > 0
+		},
+		Listed: itemInputs,
 	})
 	blobs.HoldSpec(holdItems)
 }
@@ -103,6 +107,9 @@ type itemContent struct {
 // add sets the inputs' ChunksAt and PartDigest.
 func (c *itemContent) add(ctx context.Context, inputs []ItemInput) error {
 	for i, in := range inputs {
+		if in.Blob == "" { // it names a URL
+			continue
+		}
 		if _, known := c.chunksAt[in.Blob]; !known {
 			b, err := c.store.Stat(ctx, c.namespace, in.Blob)
 			if err != nil {
@@ -187,7 +194,7 @@ func itemInputs(ctx context.Context, h *feature.Host, task *attempt.Task) ([]wor
 	}
 	inputs := make([]workdir.Input, len(item.Inputs))
 	for i, in := range item.Inputs {
-		inputs[i].Input = fsm.Input{Name: in.Name, Blob: in.Blob, Archive: in.Archive, Mode: in.Mode}
+		inputs[i].Input = fsm.Input{Name: in.Name, Blob: in.Blob, Archive: in.Archive, Mode: in.Mode, Remote: in.Remote}
 		inputs[i].ModTime = in.ModTime
 		switch {
 		case in.Part.Size > 0:

@@ -77,6 +77,9 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 	s.offerCredentialHelper(c, spec)
 	refused := s.Grants.Check(principal, c.PolicyRole(), spec)
 	if len(refused) == 0 {
+		if p := s.AdmitURLs(c, spec, prefix); p != nil {
+			return p
+		}
 		return s.admitSpecFields(principal, spec, prefix)
 	}
 	p := problem.New(client.CodeGrantDenied, client.SeeErrors)

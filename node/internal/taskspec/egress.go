@@ -79,7 +79,7 @@ func (s *Admitter) bindCredentials(spec *fsm.Spec, prefix string) *problem.Error
 	spec.Credentials = slices.Clone(spec.Credentials)
 	for i, c := range spec.Credentials {
 		secret, _ := fsm.Secrets.Get(s.Host.State, fsm.SecretKey(spec.Shape.Namespace, c.Name))
-		if b := secret.Current().Binding; b != nil {
+		if b := secret.Current().Binding; b != nil && b.S3Endpoint == "" {
 			spec.Credentials[i].Host, spec.Credentials[i].Fallback = b.Host, b.Fallback
 			continue
 		}

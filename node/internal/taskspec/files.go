@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/urlinput"
 	"holdfast/node/internal/workdir"
 )
 
@@ -82,20 +83,28 @@ func ConvertFiles(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 }
 
 func ConvertInput(in client.Input, at string, f *problem.Faults) fsm.Input {
-	out := fsm.Input{Name: path.Clean(in.Name), Blob: in.Blob, Archive: in.Archive || in.Task != ""}
+	var remote *fsm.Remote
 	var err error
+	if in.URL != "" {
+		remote, err = CompleteURLInput(&in)
+	}
+	out := fsm.Input{Name: path.Clean(in.Name), Blob: in.Blob, Archive: in.Archive || in.Task != "", Remote: remote}
 	switch {
+	case err != nil:
+		f.Add(at+".url", "%s", err)
 	case in.Path != "":
 		f.Add(at+".path", "is a path on the client: upload it first and give its digest in blob")
-	case (in.Blob == "") == (in.Task == ""):
-		f.Add(at, "needs exactly one of path, blob and task")
+	case in.URL != "" && in.Blob+in.Task != "", in.URL == "" && (in.Blob == "") == (in.Task == ""):
+		f.Add(at, "needs exactly one of path, url, blob and task")
+	case in.URL == "" && in.Version != "":
+		f.Add(at+".version", "applies only to a url")
 	case !blob.ValidName(out.Name) || out.Name == "." && !out.Archive:
 		f.Add(at+".name", "%.200q must be a relative path inside the working directory", in.Name)
 	case in.Task != "":
 		if out.Task, err = fsm.ParseTaskID(in.Task); err != nil {
 			f.Add(at+".task", "%s", err)
 		}
-	case !fsm.ValidDigest(in.Blob):
+	case in.URL == "" && !fsm.ValidDigest(in.Blob):
 		f.Add(at+".blob", "must be 64 lower-case hex digits")
 	}
 	if in.Mode != "" {
@@ -125,6 +134,9 @@ func ShowFiles(spec *fsm.Spec, t *client.TaskSpec) {
 		shown := client.Input{Name: in.Name, Blob: in.Blob, Archive: in.Archive}
 		if i < len(spec.InputTimes) && spec.InputTimes[i] != 0 {
 			shown.ModTime = display.Time(spec.InputTimes[i]).Format(time.RFC3339Nano)
+		}
+		if in.Remote != nil {
+			shown.URL, shown.Version, shown.Blob = urlinput.Text(in.Remote), in.Remote.Version, ""
 		}
 		if in.Task != 0 {
 			shown.Task = in.Task.String()

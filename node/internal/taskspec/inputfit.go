@@ -36,7 +36,14 @@ func (s *Admitter) TallyInputs(spec *fsm.Spec, prefix string) (client.InputTally
 	}
 	namespace := fsm.NamespaceName(spec.Shape.Namespace)
 	for i, in := range spec.Inputs {
-		if p := s.CountBlob(namespace, in.Blob, fmt.Sprintf("%sinputs[%d]", prefix, i), tally.Add); p != nil {
+		at := fmt.Sprintf("%sinputs[%d]", prefix, i)
+		var p *problem.Error
+		if in.Remote != nil {
+			p = CountRemote(in.Remote, at, &tally)
+		} else {
+			p = s.CountBlob(namespace, in.Blob, at, tally.Add)
+		}
+		if p != nil {
 			return tally, p
 		}
 	}

@@ -17,6 +17,9 @@ func (p *Progress) String() string {
 	return fmt.Sprintf("%.1f of %.1f MiB", float64(p.done.Load())/(1<<20), float64(p.Total)/(1<<20))
 }
 
+// Add counts bytes that have moved without Track.
+func (p *Progress) Add(n int64) { p.done.Add(n) }
+
 // Track returns the context for one chunk's calls, which then count as they go. Call
 // complete when the chunk has arrived by any means.
 func (p *Progress) Track(ctx context.Context, size int64) (_ context.Context, complete func()) {

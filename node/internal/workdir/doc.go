@@ -3,5 +3,5 @@
 // declared outputs after it ends. A task succeeds only once its outputs are durable.
 //
 // On a server, the package also keeps tasks queued whose inputs have not arrived
-// since a restore. It starts no goroutines and has no locks.
+// since a restore. It has no locks, and waits for the goroutines that it starts.
 package workdir

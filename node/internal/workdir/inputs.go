@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/urlinput"
 	"holdfast/node/rpc"
 )
 
@@ -147,9 +148,12 @@ func resolvePage(ctx context.Context, h *feature.Host, task *attempt.Task, skip 
 		if err != nil {
 			return page, err
 		}
-		resolved.Snapshot = resolved.Input.Blob == snapshot
+		resolved.Snapshot = snapshot != "" && resolved.Input.Blob == snapshot
 		page.Inputs = append(page.Inputs, resolved)
 		parts += max(1, len(resolved.Manifest.Parts)) + len(resolved.Data)>>10
+		if in.Remote != nil {
+			parts += len(in.Remote.URL) >> 10
+		}
 	}
 	return page, nil
 }
@@ -175,6 +179,12 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 		resolved.Data = in.Data
 		return resolved, nil
 	}
+	if in.Remote != nil {
+		err := urlinput.Feature.Of(h).Authorize(task.Namespace(), in.Remote)
+		if err != nil || in.Blob == "" {
+			return resolved, err
+		}
+	}
 	if len(in.Chunks) == 0 {
 		in.Chunks = []string{in.Blob}
 	}
@@ -198,6 +208,9 @@ func PlaceInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 // placeInputs adds the large inputs to shared, if that can share, and copies the others into root.
 func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool, shared *layers) error {
 	var gaps inputGaps
+	open := func(ctx context.Context, m blobs.Manifest) io.Reader {
+		return blobs.Feature.Of(a.Host).Fetch(ctx, a, m)
+	}
 	for done := uint(0); ; {
 		page, err := listInputs.Call(ctx, a, done)
 		if err != nil {
@@ -206,10 +219,12 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 		if shared.share != nil {
 			shared.tally.MaxSharedBytes = page.MaxSharedBytes
 		}
-		for _, in := range page.Inputs {
-			isShared, err := shared.add(ctx, a, in)
-			if err == nil && !isShared {
-				err = copyInput(ctx, a, root, in, replace)
+		for in, err := range readAhead(ctx, page.Inputs, open) {
+			if err == nil {
+				err = shared.place(ctx, a, root, in, replace)
+			}
+			if errors.As(err, new(*urlinput.OutageError)) {
+				return blobs.TransferFailure(a.Postpone(ctx, fmt.Errorf("it waits for its input %w", err)))
 			}
 			if err != nil {
 				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), err)
@@ -223,6 +238,18 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 			return shared.checkOverlaps(root)
 		}
 	}
+}
+
+// place shares one input, or copies it into root.
+func (l *layers) place(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolvedInput, replace bool) error {
+	isShared, err := l.add(ctx, a, in)
+	switch {
+	case err != nil || isShared:
+		return err
+	case in.Input.Remote != nil:
+		return l.copyDownload(ctx, a, root, in, replace)
+	}
+	return copyInput(ctx, a, root, in, replace)
 }
 
 // copyInput writes one input. It may replace files only if they were restored from a snapshot.

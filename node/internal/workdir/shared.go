@@ -45,24 +45,17 @@ type noSpaceError struct{ error }
 
 // add shares an input, and reports false if it is to be copied instead.
 func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) (bool, error) {
-	size := in.Manifest.Size
+	size, shareLayer := in.Manifest.Size, l.blobLayer
+	if in.Input.Remote != nil {
+		size, shareLayer = in.Input.Remote.Size, l.downloadLayer
+	}
 	if in.Input.Name == stdinName || !l.tally.Share(size) {
 		_ = l.tally.Copy(size) // the volume decides whether it fits
 		return false, nil
 	}
-	shared := copystore.Input{
-		Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace), Size: size,
-		Key: fmt.Sprintf("%s %t %o %d %s", in.Input.Blob, in.Input.Archive, in.Input.Mode, in.ModTime, in.Input.Name),
-		Unpack: func(dir *os.Root, reserve func(int64) error) error {
-			return unpackLayer(dir, in, blobs.Feature.Of(a.Host).Fetch(ctx, a, in.Manifest), reserve)
-		},
-	}
-	for _, part := range in.Manifest.Parts {
-		shared.Objects = append(shared.Objects, part.Object)
-	}
 	mayFit := !l.tally.NeedsSharing()
 	// Attempts that wait while they hold layers could wait for each other.
-	dir, err := l.share(ctx, a, shared, !mayFit && len(l.roots)+len(a.Sandbox.Attachments) == 0)
+	dir, err := shareLayer(ctx, a, in, !mayFit && len(l.roots)+len(a.Sandbox.Attachments) == 0)
 	full := errors.Is(err, syscall.ENOSPC)
 	switch {
 	case errors.Is(err, copystore.ErrNoLayers), errors.Is(err, blob.ErrDoesNotFit), full && mayFit:
@@ -80,6 +73,21 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 	l.bytes += size
 	a.Sandbox.VolumeLayers = append(a.Sandbox.VolumeLayers, dir)
 	return true, nil
+}
+
+// blobLayer is l.share for an input in the blob store.
+func (l *layers) blobLayer(ctx context.Context, a *attempt.Attempt, in resolvedInput, wait bool) (dir string, _ error) {
+	shared := copystore.Input{
+		Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace), Size: in.Manifest.Size,
+		Key: fmt.Sprintf("%s %t %o %d %s", in.Input.Blob, in.Input.Archive, in.Input.Mode, in.ModTime, in.Input.Name),
+		Unpack: func(dir *os.Root, reserve func(int64) error) error {
+			return unpackLayer(dir, in, blobs.Feature.Of(a.Host).Fetch(ctx, a, in.Manifest), reserve)
+		},
+	}
+	for _, part := range in.Manifest.Parts {
+		shared.Objects = append(shared.Objects, part.Object)
+	}
+	return l.share(ctx, a, shared, wait)
 }
 
 func (l *layers) close() {

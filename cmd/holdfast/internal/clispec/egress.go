@@ -54,8 +54,13 @@ func HostBindingFlags(f *pflag.FlagSet) func(value []byte) (client.SecretValue, 
 	host := f.String("host", "", "bind to HOST[:PORT]: tasks use it with --credential and cannot read it")
 	fallback := f.String("fallback", "", "secret to use while the host rejects this one; - removes it")
 	limit := f.Uint64("daily-limit", 0, "most requests per UTC day, over all tasks; 0 removes the limit")
+	endpoint := f.String("s3-endpoint", "", "the value is ACCESS_KEY:SECRET_KEY at this `URL`, for --input s3://BUCKET/KEY; name the secret s3.BUCKET")
+	region := f.String("s3-region", "", "the region of --s3-endpoint (default that in an Amazon endpoint's name, or us-east-1)")
 	return func(value []byte) (client.SecretValue, error) {
-		v := client.SecretValue{ValueBase64: value, Host: *host}
+		v := client.SecretValue{ValueBase64: value, Host: *host, S3Endpoint: *endpoint, S3Region: *region}
+		if f.Changed("s3-endpoint") && *endpoint == "" {
+			return v, cli.Usagef("--s3-endpoint is empty: want https://HOST[:PORT]")
+		}
 		if f.Changed("host") && *host == "" {
 			return v, cli.Usagef("--host is empty: want HOST[:PORT]")
 		}
@@ -73,6 +78,9 @@ func HostBindingFlags(f *pflag.FlagSet) func(value []byte) (client.SecretValue, 
 }
 
 func DescribeHostBinding(s *client.SecretInfo) string {
+	if s.S3Endpoint != "" {
+		return "S3 at " + s.S3Endpoint
+	}
 	text := s.Host
 	if s.Fallback != "" {
 		text += ", fallback " + s.Fallback

@@ -28,7 +28,7 @@ func fileGrants(t *client.TaskSpec) (words []string) {
 }
 
 func fileFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
-	inputs := f.StringArray("input", nil, "upload a file or directory into /work, as PATH[:NAME] (repeatable)")
+	inputs := f.StringArray("input", nil, "put a file or directory into /work, as PATH[:NAME]; PATH may be an s3:// or https:// URL (repeatable)")
 	outputs := f.StringArray("output", nil, "path in /work to store and copy back, or a pattern such as '*.csv'; DIR/ is created first (repeatable)")
 	optional := f.StringArray("optional-output", nil, "like --output, but the task succeeds without it (repeatable)")
 	follow := f.Bool("follow-links", false, "upload the targets of links that lead out of an --input directory")
@@ -36,6 +36,10 @@ func fileFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	return func(t *client.TaskSpec) (err error) {
 		for _, word := range *inputs {
 			in := ParseInput(word)
+			if in.URL != "" {
+				t.Inputs = append(t.Inputs, in)
+				continue
+			}
 			if _, err := os.Stat(in.Path); err != nil && strings.Contains(word, "{") && (f.Changed("each-line") || f.Changed("each-row")) {
 				return fmt.Errorf("--input %q is the same for all tasks: for a file of each item, use --each-input", word)
 			} else if err != nil {
@@ -57,6 +61,10 @@ func fileFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 
 // ParseInput splits PATH[:NAME], unless the colon belongs to a drive or an existing file.
 func ParseInput(word string) client.Input {
+	if client.IsURL(word) {
+		url, name := client.SplitInputURL(word)
+		return client.Input{URL: url, Name: name}
+	}
 	colon := strings.LastIndexByte(word, ':')
 	if _, err := os.Lstat(word); err == nil || colon < len(filepath.VolumeName(word)) {
 		return client.Input{Path: word}

@@ -45,7 +45,7 @@ func (s *StepFlags) AddArray(f *pflag.FlagSet) {
 	f.StringVar(&s.eachRow, "each-row", "", "run one task per row of this CSV or TSV `file` with a header; see $HOLDFAST_ROW_COLUMN")
 	f.StringVar(&s.separator, "separator", "", "what separates the values of --each-row: tab, space, or one of , ; | : (default what the file shows)")
 	f.IntVar(&s.headerLine, "header-line", 0, "the line of --each-row that names the columns, from 1 (default what the file shows)")
-	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row (repeatable)")
+	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row; a pattern such as s3://BUCKET/DIR/* runs one task per object (repeatable)")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
 	f.IntVar(&s.Step.Batch, "batch", 0, "run up to `N` short tasks of an array one after another in one sandbox; they share /tmp, but each has its own result and /work")
 	f.IntVar(&s.Step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
@@ -103,7 +103,9 @@ func (s *StepFlags) Check(f *pflag.FlagSet) (given bool, err error) {
 	return given || len(s.eachInput) > 0 || s.reuse != reuseFlags{}, nil
 }
 
-func (s *StepFlags) IsArray() bool { return s.Step.Array != "" || s.eachLine != "" || s.eachRow != "" }
+func (s *StepFlags) IsArray() bool {
+	return s.Step.Array != "" || s.eachLine != "" || s.eachRow != "" || len(s.eachInput) > 0
+}
 
 func (s *StepFlags) job(a *cli.App, spec client.TaskSpec) (_ client.JobSpec, err error) {
 	step := s.Step

@@ -197,6 +197,9 @@ func (p *pipe) submit(ctx context.Context, batch []Request) {
 	case p.added <- struct{}{}:
 	default:
 	}
+	if err := p.pinTemplate(ctx, ids[0]); err != nil {
+		p.warn(fmt.Sprintf("later tasks may get other versions of the inputs that name URLs: %v", err))
+	}
 	p.checkFit(ctx, ids[0])
 }
 

@@ -13,6 +13,7 @@ import (
 type template struct {
 	local    client.TaskSpec // whose inputs name files
 	uploaded client.TaskSpec // whose inputs name blobs
+	pinned   bool            // its URLs have their versions
 }
 
 // uploadTemplate uploads the template's inputs. After the first time, they must be unchanged.
@@ -30,5 +31,27 @@ func (p *pipe) uploadTemplate(ctx context.Context) error {
 		}
 	}
 	t.uploaded = spec
+	return nil
+}
+
+// pinTemplate has later tasks ask for the versions of the URLs that a task got.
+func (p *pipe) pinTemplate(ctx context.Context, id string) error {
+	t := p.template
+	if !slices.ContainsFunc(t.local.Inputs, func(in client.Input) bool { return in.URL != "" && in.Version == "" }) || t.pinned {
+		return nil
+	}
+	var task *client.Task
+	err := p.persist(ctx, func() (err error) {
+		task, err = p.client.Get(ctx, id)
+		return err
+	})
+	if err != nil || task.Spec == nil {
+		return err
+	}
+	for i, in := range task.Spec.Inputs[len(task.Spec.Inputs)-len(t.local.Inputs):] {
+		t.local.Inputs[i].Version = in.Version
+		t.uploaded.Inputs[i].Version = in.Version
+	}
+	t.pinned = true
 	return nil
 }

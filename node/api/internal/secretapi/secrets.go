@@ -18,6 +18,7 @@ import (
 	"holdfast/node/internal/problem"
 	secretstore "holdfast/node/internal/secrets"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/urlinput"
 )
 
 const (
@@ -92,6 +93,7 @@ func (s *Routes) secretInfo(secret fsm.StoredSecret) client.SecretInfo {
 		Namespace: secret.Namespace, Name: secret.Name, Version: current.Version, UpdatedAt: display.Time(current.CreatedAt),
 		Age: age, Overdue: age >= secretstore.MaxAge.Get(s.state), Uses: secret.Uses, LastUsedAt: display.OptionalTime(secret.LastUsedAt),
 		UsesToday: secret.UsesOn(s.now().UnixNano()), Host: binding.Host, Fallback: binding.Fallback, DailyLimit: binding.DailyLimit,
+		S3Endpoint: binding.S3Endpoint, S3Region: binding.S3Region,
 	}
 }
 
@@ -159,6 +161,8 @@ type secretChange struct {
 	Host       string
 	Fallback   *string
 	DailyLimit *uint64
+
+	S3Endpoint, S3Region string `json:",omitempty"`
 }
 
 func newSecretValue(at, name, text string, raw []byte) (secretChange, error) {
@@ -185,6 +189,7 @@ func (s *Routes) setSecret(ctx context.Context, c *core.Call, in *secretWriteInp
 		return nil, err
 	}
 	change.Host, change.Fallback, change.DailyLimit = req.Host, req.Fallback, req.DailyLimit
+	change.S3Endpoint, change.S3Region = req.S3Endpoint, req.S3Region
 	return s.changeSecret(ctx, c, in.Key, change)
 }
 
@@ -301,8 +306,10 @@ func (change secretChange) encrypt(view fsm.View, key fsm.Key, namespace string)
 	if err != nil {
 		return write, err
 	}
-	if old.Binding != nil {
-		change.Host = old.Binding.Host // a value never moves to another host
+	if b := old.Binding; b != nil && b.S3Endpoint != "" { // a value never moves to another host
+		change.S3Endpoint, change.S3Region = b.S3Endpoint, b.S3Region
+	} else if b != nil {
+		change.Host = b.Host
 	}
 	write, err = change.nextVersion(view, key, namespace, value)
 	write.RestoredFrom = old.Version
@@ -322,6 +329,10 @@ func (s *Routes) deleteSecret(ctx context.Context, c *core.Call, in *secretDelet
 func (change secretChange) binding(view fsm.View, namespace string, value []byte) (*fsm.HostBinding, error) {
 	secret, _ := fsm.Secrets.Get(view, fsm.SecretKey(namespace, change.Name))
 	b := *cmp.Or(secret.Current().Binding, &fsm.HostBinding{})
+	if change.S3Endpoint+change.S3Region != "" || b.S3Endpoint != "" && change.Host == "" {
+		return change.bucketBinding(b, value)
+	}
+	b.S3Endpoint, b.S3Region = "", ""
 	if change.Host != "" {
 		target, err := outbound.ParseTarget(change.Host, 443)
 		if err != nil {
@@ -348,6 +359,22 @@ func (change secretChange) binding(view fsm.View, namespace string, value []byte
 		}
 	}
 	return &b, nil
+}
+
+// bucketBinding is binding for the key of a bucket. A new endpoint does not inherit the region.
+func (change secretChange) bucketBinding(old fsm.HostBinding, value []byte) (*fsm.HostBinding, error) {
+	if change.Host != "" || change.Fallback != nil || change.DailyLimit != nil {
+		return nil, problem.InvalidAt("body.s3_endpoint", "the key of a bucket cannot have a host, a fallback or a daily limit")
+	}
+	endpoint, region := change.S3Endpoint, change.S3Region
+	if endpoint == "" {
+		endpoint, region = old.S3Endpoint, cmp.Or(region, old.S3Region)
+	}
+	b, err := urlinput.Bind(change.Name, endpoint, region, value)
+	if err != nil {
+		return nil, problem.New(client.CodeInvalid, "%v", err)
+	}
+	return b, nil
 }
 
 // nextVersion encrypts a value and gives it its binding.

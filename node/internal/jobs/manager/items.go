@@ -17,6 +17,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/urlinput"
 )
 
 const (
@@ -63,9 +64,9 @@ func inlineItems(items []client.Item) itemSource {
 }
 
 // planItems checks and stores a step's items, and adds them to its spec.
-func (m *Manager) planItems(ctx context.Context, c *pipeline.Caller, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
+func (m *Manager) planItems(ctx context.Context, c *pipeline.Caller, pinner jobPinner, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
 	if step.ItemsBlob != "" {
-		return m.planItemsBlob(ctx, c, step.ItemsBlob, plan, prefix)
+		return m.planItemsBlob(ctx, c, pinner, step.ItemsBlob, plan, prefix)
 	}
 	if !slices.ContainsFunc(step.Items, hasContent) {
 		return nil
@@ -74,7 +75,7 @@ func (m *Manager) planItems(ctx context.Context, c *pipeline.Caller, step *clien
 		return p
 	}
 	items := inlineItems(step.Items)
-	found, err := m.checkItems(c, items, plan.Template(), prefix)
+	found, err := m.checkItems(ctx, c, pinner, items, plan.Template(), prefix)
 	if err != nil {
 		return err
 	}
@@ -88,11 +89,27 @@ type itemSummary struct {
 	count       int
 	hasContent  bool
 	needSharing bool
+
+	hasURLs bool
+	pinner  *urlinput.Pinner // nil until they have been looked up
+	access  []fsm.RemoteAccess
 }
 
 // checkItems also refuses an item whose inputs are missing, or do not fit beside the step's.
-func (m *Manager) checkItems(c *pipeline.Caller, items itemSource, spec *fsm.Spec, prefix string) (itemSummary, error) {
-	var found itemSummary
+func (m *Manager) checkItems(ctx context.Context, c *pipeline.Caller, pinner jobPinner, items itemSource, spec *fsm.Spec, prefix string) (itemSummary, error) {
+	found, err := m.summarizeItems(c, nil, items, spec, prefix)
+	if err != nil || !found.hasURLs {
+		return found, err
+	}
+	if err := lookUpItems(ctx, pinner(), items, prefix); err != nil {
+		return found, err
+	}
+	return m.summarizeItems(c, pinner(), items, spec, prefix) // now with their sizes
+}
+
+// summarizeItems is one pass of checkItems. Without a pinner, URLs count as empty.
+func (m *Manager) summarizeItems(c *pipeline.Caller, pinner *urlinput.Pinner, items itemSource, spec *fsm.Spec, prefix string) (itemSummary, error) {
+	found := itemSummary{pinner: pinner}
 	common, misfit := m.Specs.TallyInputs(spec, prefix)
 	namespace := fsm.NamespaceName(spec.Shape.Namespace)
 	f := &problem.Faults{Prefix: prefix}
@@ -103,7 +120,11 @@ func (m *Manager) checkItems(c *pipeline.Caller, items itemSource, spec *fsm.Spe
 		found.hasContent = found.hasContent || hasContent(item)
 		hasInputs = hasInputs || len(item.Inputs) > 0
 		tally := common
-		for n, in := range convertItem(item, spec, at, f).Inputs {
+		converted := convertItem(item, spec, at, f)
+		if err := found.pinItem(converted, prefix+at); err != nil {
+			return err
+		}
+		for n, in := range converted.Inputs {
 			if err := guard.Check(in.Blob); err != nil {
 				return err
 			}
@@ -128,6 +149,9 @@ func (m *Manager) checkItems(c *pipeline.Caller, items itemSource, spec *fsm.Spe
 
 // countItemInput adds an input to a tally, and refuses a part that its blob does not have.
 func (m *Manager) countItemInput(namespace string, in jobs.ItemInput, at string, tally *client.InputTally) *problem.Error {
+	if in.Remote != nil {
+		return taskspec.CountRemote(in.Remote, at, tally)
+	}
 	part := in.Part
 	if part == (client.BlobPart{}) {
 		return m.Specs.CountBlob(namespace, in.Blob, at, tally.Add)
@@ -150,12 +174,19 @@ func (m *Manager) countItemInput(namespace string, in jobs.ItemInput, at string,
 func (m *Manager) storeItems(ctx context.Context, items itemSource, found itemSummary, plan *fsm.StepPlan, prefix string) (err error) {
 	spec := plan.Template()
 	spec.Items, err = jobs.StoreItems(ctx, m.Host, fsm.NamespaceName(spec.Shape.Namespace), found.count, func(add func(jobs.Item) error) error {
-		return items(func(at string, item client.Item) error { return add(convertItem(item, spec, at, new(problem.Faults))) })
+		return items(func(at string, item client.Item) error {
+			converted := convertItem(item, spec, at, new(problem.Faults))
+			if err := found.pinItem(converted, prefix+at); err != nil {
+				return err
+			}
+			return add(converted)
+		})
 	})
 	if err != nil {
 		return err
 	}
 	spec.Items.NeedSharing = found.needSharing
+	spec.Items.Access = found.access
 	if p := taskspec.DeriveNeeds(m.Specs, "", spec, prefix); p != nil {
 		return p
 	}
@@ -186,7 +217,10 @@ func convertItem(item client.Item, spec *fsm.Spec, at string, f *problem.Faults)
 			f.Add(at, "two inputs are named %q", input.Name)
 		}
 		own = append(own, input)
-		converted := jobs.ItemInput{Name: input.Name, Blob: input.Blob, Archive: input.Archive, Mode: input.Mode, Part: in.Part}
+		converted := jobs.ItemInput{Name: input.Name, Blob: input.Blob, Archive: input.Archive, Mode: input.Mode, Part: in.Part, Remote: input.Remote}
+		if in.URL != "" && in.Part != (client.BlobPart{}) {
+			f.Add(at+".part", "applies only to a blob")
+		}
 		if in.ModTime != "" {
 			modTime, err := time.Parse(time.RFC3339Nano, in.ModTime)
 			if err != nil || input.Archive {

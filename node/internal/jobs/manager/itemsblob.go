@@ -27,7 +27,7 @@ const (
 )
 
 // planItemsBlob is planItems for items that are too many to keep in memory. It also stores their lines.
-func (m *Manager) planItemsBlob(ctx context.Context, c *pipeline.Caller, digest string, plan *fsm.StepPlan, prefix string) error {
+func (m *Manager) planItemsBlob(ctx context.Context, c *pipeline.Caller, pinner jobPinner, digest string, plan *fsm.StepPlan, prefix string) error {
 	if p := problem.FromResult(m.Host.State.RequireLevel(itemsBlobLevel, "an array whose lines or rows exceed one request")); p != nil {
 		return p
 	}
@@ -41,7 +41,7 @@ func (m *Manager) planItemsBlob(ctx context.Context, c *pipeline.Caller, digest 
 		size += indexes.Count
 	}
 	items := m.blobItems(ctx, namespace, digest, size, prefix)
-	found, err := m.checkItems(c, items, spec, prefix)
+	found, err := m.checkItems(ctx, c, pinner, items, spec, prefix)
 	if err != nil {
 		return err
 	}

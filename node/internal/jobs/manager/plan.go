@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"holdfast/client"
 	"holdfast/client/blob"
@@ -17,6 +18,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/urlinput"
 	"holdfast/node/internal/workdir"
 )
 
@@ -41,8 +43,12 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 	plan := &fsm.JobPlan{Name: spec.Name, Namespace: c.Namespace, Steps: make([]fsm.StepPlan, len(spec.Steps))}
 	f := &problem.Faults{Prefix: prefix}
 	f.Text("name", spec.Name, 0, taskspec.MaxName)
+	pinner := sync.OnceValue(func() *urlinput.Pinner { return m.Specs.NewPinner(c) })
 	for i := range spec.Steps { // first, because a step looks at the arrays of others
 		f.Prefix = fmt.Sprintf("%ssteps[%d].", prefix, i)
+		if err := expandObjects(ctx, pinner, &spec.Steps[i], f.Prefix); err != nil {
+			return nil, err
+		}
 		linesFromItems(&spec.Steps[i], f)
 	}
 	for i := range spec.Steps {
@@ -78,7 +84,7 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, m.Host, c.Namespace, step.Lines)
 		}
 		if err == nil {
-			err = m.planItems(ctx, c, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
+			err = m.planItems(ctx, c, pinner, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
 		}
 	}
 	return plan, err

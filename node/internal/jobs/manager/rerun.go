@@ -27,7 +27,12 @@ func (m *Manager) PlanRerun(c *pipeline.Caller, j *fsm.Job, req *client.JobRerun
 		return nil, p
 	}
 	rerun := fsm.PlanRerun(m.Host.State.View(), j, cmd)
-	cmd.Specs, p = revisedSpecs(j, cmd, rerun, req, prefix)
+	for i := range req.Inputs {
+		if req.Inputs[i].URL != "" {
+			_, _ = taskspec.CompleteURLInput(&req.Inputs[i]) // for its name; the conversion reports an error
+		}
+	}
+	cmd.Specs, p = m.revisedSpecs(c, j, cmd, rerun, req, prefix)
 	if p != nil {
 		return nil, p
 	}
@@ -86,7 +91,7 @@ func selectTasks(j *fsm.Job, req *client.JobRerun, prefix string) (*fsm.RerunJob
 
 // revisedSpecs returns a job's specs with a request's limits and inputs, as RerunJob.Specs.
 // A step that runs again only because it is stale keeps its limits, which may be higher.
-func revisedSpecs(j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun, req *client.JobRerun, prefix string) ([][]byte, *problem.Error) {
+func (m *Manager) revisedSpecs(c *pipeline.Caller, j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun, req *client.JobRerun, prefix string) ([][]byte, *problem.Error) {
 	if req.Step != "" && cmd.Unsuccessful && !rerun.Reopens(stepOfJob(j, req.Step)) {
 		return nil, problem.New(client.CodeInvalid, "job %s has no step %q that would run again: see holdfast job get %[1]s", j.ID, req.Step)
 	}
@@ -106,6 +111,9 @@ func revisedSpecs(j *fsm.Job, cmd *fsm.RerunJob, rerun *fsm.Rerun, req *client.J
 		replaceInputs(spec, req.Inputs, used, f)
 		taskspec.CheckSandbox(spec, f)
 		if p := f.Problem(); p != nil {
+			return nil, p
+		}
+		if p := m.Specs.AdmitURLs(c, spec, prefix); p != nil {
 			return nil, p
 		}
 		sub, p := taskspec.Encode(spec)
@@ -157,17 +165,22 @@ func checkReplacements(spec *fsm.Spec, inputs []client.Input, originals map[stri
 func replaceInputs(spec *fsm.Spec, inputs []client.Input, used []bool, f *problem.Faults) {
 	var shown client.TaskSpec
 	taskspec.ShowFiles(spec, &shown)
-	replaced := false
+	replaced := map[int]bool{}
 	for i, in := range inputs {
 		if at := uploadNamed(spec, in.Name); at >= 0 {
 			shown.Inputs[at] = in
 			used[i] = true
-			replaced = true
+			replaced[at] = true
 		}
 	}
-	if replaced {
+	if len(replaced) > 0 {
 		var converted fsm.Spec
 		taskspec.ConvertFiles(&client.TaskSpec{Inputs: shown.Inputs}, &converted, f)
+		for i := range converted.Inputs {
+			if !replaced[i] {
+				converted.Inputs[i] = spec.Inputs[i] // a URL stays pinned
+			}
+		}
 		spec.Inputs = converted.Inputs
 		spec.InputTimes = converted.InputTimes
 	}
@@ -203,7 +216,7 @@ func keptWithOldInputs(j *fsm.Job, rerun *fsm.Rerun, inputs []client.Input) (war
 		spec := step.Template()
 		at := slices.IndexFunc(inputs, func(in client.Input) bool {
 			old := uploadNamed(spec, in.Name)
-			return old >= 0 && spec.Inputs[old].Blob != in.Blob
+			return old >= 0 && (spec.Inputs[old].Blob != in.Blob || in.URL != "")
 		})
 		if at < 0 {
 			continue

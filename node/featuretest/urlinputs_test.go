@@ -1,0 +1,225 @@
+package featuretest
+
+import (
+	"crypto/md5"
+	"encoding/xml"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/node/nodetest"
+)
+
+// labBucket serves the bucket "lab" to one access key, and counts the bytes that it is asked for.
+type labBucket struct {
+	host string
+
+	mu        sync.Mutex
+	accessKey string
+	objects   map[string]string
+	reads     map[string]int // of first ranges, by key
+}
+
+func newLabBucket(t *testing.T, r *egressRig, objects map[string]string) *labBucket {
+	b := &labBucket{accessKey: "access", objects: objects, reads: map[string]int{}}
+	b.host = r.serve(t, "https", b.ServeHTTP)
+	b.setKey(t, r.Admin, "access")
+	return b
+}
+
+func (b *labBucket) setKey(t *testing.T, c *client.Client, accessKey string) {
+	t.Helper()
+	_, err := c.SetSecret(t.Context(), "s3.lab", client.SecretValue{Value: accessKey + ":secret", S3Endpoint: "https://" + b.host})
+	secretOK(t, err)
+}
+
+func (b *labBucket) change(f func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	f()
+}
+
+func (b *labBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	etag := func(content string) string { return fmt.Sprintf(`"%x"`, md5.Sum([]byte(content))) }
+	key, query := strings.TrimPrefix(r.URL.Path, "/lab/"), r.URL.Query()
+	content, found := b.objects[key]
+	switch {
+	case !strings.Contains(r.Header.Get("Authorization")+"="+query.Get("X-Amz-Credential"), "="+b.accessKey+"/"):
+		http.Error(w, "<Error><Code>InvalidAccessKeyId</Code></Error>", http.StatusForbidden)
+	case query.Has("list-type"):
+		type entry struct {
+			Key, ETag string
+			Size      int
+		}
+		var list struct {
+			XMLName  xml.Name `xml:"ListBucketResult"`
+			Contents []entry
+		}
+		for _, key := range slices.Sorted(maps.Keys(b.objects)) {
+			if strings.HasPrefix(key, query.Get("prefix")) {
+				list.Contents = append(list.Contents, entry{key, etag(b.objects[key]), len(b.objects[key])})
+			}
+		}
+		_ = xml.NewEncoder(w).Encode(list)
+	case !found:
+		http.Error(w, "<Error><Code>NoSuchKey</Code></Error>", http.StatusNotFound)
+	default:
+		if strings.HasPrefix(r.Header.Get("Range"), "bytes=0-") {
+			b.reads[key]++
+		}
+		w.Header().Set("ETag", etag(content))
+		http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader(content))
+	}
+}
+
+func readingURLs(script string, urls ...string) client.TaskSpec {
+	spec := client.TaskSpec{Command: []string{"sh", "-ec", script}, Resources: client.Resources{MemoryBytes: 16 << 20}}
+	for _, url := range urls {
+		spec.Inputs = append(spec.Inputs, client.Input{URL: url})
+	}
+	return spec
+}
+
+//test:cluster
+func TestURLInputs(t *testing.T) {
+	t.Parallel()
+	r := newEgressRig(t)
+	c, ctx := r.Admin, t.Context()
+	nodetest.StartWorker(t, r.Node, r.configure)
+	b := newLabBucket(t, r, map[string]string{
+		"ref.bin": strings.Repeat("r", 9<<20), "small": "s", "index/": "", "index/a b+c": "a", "index/d/empty": "", "index/d/e": "e",
+		"reads/1.fq": "one", "reads/2.fq": "two", "reads/notes": "", "both/a": "", "both/a/b": "", "up/../x": "", "moving": "old", "late": "late",
+	})
+	refuses := func(t *testing.T, c *client.Client, spec client.TaskSpec, want string) {
+		t.Helper()
+		if _, err := c.Submit(ctx, spec); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want %q", spec.Inputs, err, want)
+		}
+	}
+	// held submits a job that starts only when release is called.
+	held := func(t *testing.T, spec client.TaskSpec) (release func() (task string)) {
+		gate, err := c.Submit(ctx, client.TaskSpec{Command: []string{"true"}, Constraints: []client.Constraint{{Key: "none", Op: "exists"}}})
+		secretOK(t, err)
+		j, err := c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{{TaskSpec: spec, AfterAny: []string{gate.ID}}}})
+		secretOK(t, err)
+		return func() string {
+			_, err := c.Cancel(ctx, gate.ID)
+			secretOK(t, err)
+			nodetest.Eventually(t, func() (err error) {
+				if j, err = c.Job(ctx, j.ID); err == nil && j.Steps[0].Task == "" {
+					err = fmt.Errorf("the job is %s", j.State)
+				}
+				return err
+			})
+			return j.Steps[0].Task
+		}
+	}
+
+	t.Run("an array downloads each object once", func(t *testing.T) {
+		step := client.StepSpec{EachObject: "s3://lab/reads/*.fq:in", TaskSpec: readingURLs(
+			`test -f index/d/empty; echo $HOLDFAST_ARRAY_LINE $(cat in small index/a* index/d/e) $(wc -c <ref.bin); echo >>small`,
+			"s3://lab/ref.bin", "s3://lab/small", "s3://lab/index/")}
+		step.Constraints = nodetest.OnWorkers()
+		j, err := c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step}})
+		secretOK(t, err)
+		awaitInputJob(t, c, j.ID)
+		got := ""
+		for task, err := range c.JobTasks(ctx, j.ID) {
+			secretOK(t, err)
+			got += stdoutOfTask(t, c, task.ID)
+		}
+		if want := "s3://lab/reads/1.fq onesae 9437184\ns3://lab/reads/2.fq twosae 9437184\n"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		b.change(func() {
+			if len(b.reads) != 6 || slices.Max(slices.Collect(maps.Values(b.reads))) != 1 {
+				t.Errorf("the downloads were %v", b.reads)
+			}
+		})
+	})
+
+	t.Run("refused at submission", func(t *testing.T) {
+		for url, want := range map[string]string{
+			"s3://lab/absent": "no such object", "s3://lab/none/": "no object matches", "s3://other/a": "secret set s3.other",
+			"s3://lab/both/": "both an object and a directory", "s3://lab/up/": "cannot be a file's path",
+			"https://" + b.host + "/lab/small": "403 Forbidden",
+		} {
+			refuses(t, c, readingURLs("true", url), want)
+		}
+		refuses(t, c, client.TaskSpec{Command: []string{"true"}, Inputs: []client.Input{{URL: "s3://lab/small", Version: `"0"`}}}, "has changed")
+		refuses(t, c, client.TaskSpec{Command: []string{"true"}, UseSecrets: []client.SecretRef{{Name: "s3.lab"}}}, "cannot be read")
+		refuses(t, c, client.TaskSpec{Command: []string{"true"}, Credentials: map[string]string{"K": "s3.lab"}}, "no host-bound secret")
+	})
+
+	t.Run("the policy decides on every host", func(t *testing.T) {
+		mirror := r.serve(t, "https", func(w http.ResponseWriter, r *http.Request) {
+			http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader("mirrored"))
+		})
+		front := r.serve(t, "https", http.RedirectHandler("https://"+mirror+"/x", http.StatusFound).ServeHTTP)
+		submitter := r.Client(t, r.Token(t, "submitter"))
+		spec, policy := readingURLs("cat f small", "https://"+front+"/f", "s3://lab/small"), ""
+		for _, host := range []string{front, mirror, b.host} {
+			some := spec
+			if host != b.host {
+				some.Inputs = spec.Inputs[:1]
+			}
+			refuses(t, submitter, some, "an input reads from "+host)
+			policy += fmt.Sprintf("permit (principal, action == Action::\"connect\", resource in Host::%q);\n", host)
+			_, err := c.SetPolicy(ctx, policy)
+			secretOK(t, err)
+		}
+		if task := runToEnd(t, submitter, spec); task.Result.Tail != "mirroreds" {
+			t.Errorf("%+v", task.Result)
+		}
+	})
+
+	t.Run("a change fails the task, until a retry names the URL", func(t *testing.T) {
+		release := held(t, readingURLs("cat moving small", "s3://lab/moving", "s3://lab/small"))
+		b.change(func() { b.objects["moving"] = "new" })
+		task, err := c.Wait(ctx, release())
+		secretOK(t, err)
+		if task.State != "failed" || !strings.Contains(task.Result.Message, `"s3://lab/moving": it has changed`) {
+			t.Errorf("%s: %+v", task.State, task.Result)
+		}
+		jobs, err := c.Jobs(ctx, client.JobFilter{Limit: 1})
+		secretOK(t, err)
+		_, err = c.RerunJob(ctx, jobs.Jobs[0].ID, client.JobRerun{All: true, Inputs: []client.Input{{URL: "s3://lab/moving"}}})
+		secretOK(t, err)
+		awaitInputJob(t, c, jobs.Jobs[0].ID)
+	})
+
+	t.Run("an expired key makes the task wait in the queue", func(t *testing.T) {
+		release := held(t, readingURLs("cat late", "s3://lab/late"))
+		b.change(func() { b.accessKey = "renewed" })
+		id := release()
+		nodetest.Eventually(t, func() error {
+			task, err := c.Get(ctx, id)
+			if err == nil && (task.State != "queued" || !strings.Contains(task.Waiting, `check the key in secret "s3.lab"`)) {
+				err = fmt.Errorf("the task is %s: %q", task.State, task.Waiting)
+			}
+			return err
+		})
+		b.setKey(t, c, "renewed")
+		if task, err := c.Wait(ctx, id); err != nil || task.State != "succeeded" || task.Result.Tail != "late" {
+			t.Errorf("%+v, %v", task, err)
+		}
+	})
+
+	t.Run("a deleted key closes the cached copy", func(t *testing.T) {
+		spec := readingURLs("cat small", "s3://lab/small")
+		spec.Constraints = nodetest.OnWorkers()
+		release := held(t, spec)
+		secretOK(t, c.DeleteSecret(ctx, "s3.lab"))
+		if task, err := c.Wait(ctx, release()); err != nil || !strings.Contains(task.Result.Message, `secret "s3.lab" has been deleted`) {
+			t.Errorf("%+v, %v", task, err)
+		}
+	})
+}

@@ -1,0 +1,133 @@
+package taskspec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/urlinput"
+)
+
+// CompleteURLInput gives an input that names a URL its defaults. It returns the unpinned Remote.
+func CompleteURLInput(in *client.Input) (*fsm.Remote, error) {
+	remote, base, err := urlinput.Parse(in.URL)
+	if err != nil {
+		return nil, err
+	}
+	remote.Version = in.Version
+	isPrefix := urlinput.IsPrefix(remote)
+	if in.Name == "" || !isPrefix && strings.HasSuffix(in.Name, "/") { // as in cp
+		in.Name = path.Join(in.Name, base)
+	}
+	if in.Archive && !isPrefix {
+		return nil, errors.New("an archive at a URL is not extracted: let the command do that")
+	}
+	in.Archive = isPrefix
+	return remote, nil
+}
+
+// NewPinner returns a Pinner that reads only what the policy lets a caller read.
+func (s *Admitter) NewPinner(c *pipeline.Caller) *urlinput.Pinner {
+	return urlinput.Feature.Of(s.Host).NewPinner(fsm.NamespaceName(c.Namespace), func(access fsm.RemoteAccess) error {
+		if p := s.permitAccess(c, access); p != nil {
+			return p
+		}
+		return nil
+	})
+}
+
+// permitAccess asks the policy what it is asked about an allowed host, or about a credential.
+func (s *Admitter) permitAccess(c *pipeline.Caller, access fsm.RemoteAccess) *problem.Error {
+	if p := problem.FromResult(s.RequireLevel(fsm.RemoteLevel, "an input that names a URL")); p != nil {
+		return p
+	}
+	asked := fsm.Spec{Shape: fsm.Shape{Namespace: fsm.ShapeNamespace(c.Namespace)}}
+	place := "allow_hosts"
+	if access.Secret == "" {
+		asked.AllowHosts = []string{access.Host}
+	} else {
+		place = "credentials"
+		asked.Credentials = []fsm.Credential{{Name: access.Secret, Host: access.Host}}
+	}
+	for _, refusal := range s.Grants.Check(c.Principal, c.PolicyRole(), &asked) {
+		if strings.HasPrefix(refusal.Location, place) { // the others are about the empty spec
+			return problem.New(client.CodeGrantDenied, "an input reads from %s: %s", access.Host, refusal.Message)
+		}
+	}
+	return nil
+}
+
+// AdmitURLs pins a spec's new inputs that name URLs, and asks the policy again about the others.
+func (s *Admitter) AdmitURLs(c *pipeline.Caller, spec *fsm.Spec, prefix string) *problem.Error {
+	var unpinned []*fsm.Remote
+	var accesses []fsm.RemoteAccess
+	if spec.Items != nil {
+		accesses = slices.Clone(spec.Items.Access)
+	}
+	for _, in := range spec.Inputs {
+		if isUnpinned(in) {
+			unpinned = append(unpinned, in.Remote)
+		} else if in.Remote != nil {
+			accesses = AddAccess(accesses, in.Remote)
+		}
+	}
+	for _, access := range accesses {
+		if p := s.permitAccess(c, access); p != nil {
+			return p
+		}
+	}
+	if len(unpinned) == 0 {
+		return nil
+	}
+	pinner := s.NewPinner(c)
+	if err := pinner.LookUp(context.Background(), unpinned); err != nil { // it has its own timeout
+		return URLProblem(err, prefix+"inputs")
+	}
+	spec.Inputs = slices.Clone(spec.Inputs)
+	for i, in := range spec.Inputs {
+		if !isUnpinned(in) {
+			continue
+		}
+		var err error
+		if spec.Inputs[i].Remote, spec.Inputs[i].Blob, err = pinner.Pin(in.Remote); err != nil {
+			return URLProblem(err, fmt.Sprintf("%sinputs[%d]", prefix, i))
+		}
+	}
+	return nil
+}
+
+func isUnpinned(in fsm.Input) bool { return in.Remote != nil && len(in.Remote.Access) == 0 }
+
+// AddAccess adds to a list what it lacks of a Remote's Access.
+func AddAccess(list []fsm.RemoteAccess, r *fsm.Remote) []fsm.RemoteAccess {
+	for _, access := range r.Access {
+		if !slices.Contains(list, access) {
+			list = append(list, access)
+		}
+	}
+	return list
+}
+
+// URLProblem locates a Pinner's refusal in a request.
+func URLProblem(err error, at string) *problem.Error {
+	p := problem.From(err)
+	if p != nil && p.Code() == client.CodeInvalid {
+		return problem.InvalidAt(at, "%s", p.Detail)
+	}
+	return p
+}
+
+// CountRemote is CountBlob for an input that names a URL. One that is not pinned yet counts as empty.
+func CountRemote(r *fsm.Remote, at string, tally *client.InputTally) *problem.Error {
+	if err := tally.Add(r.Size); err != nil {
+		return problem.InvalidAt(at, "%s", err)
+	}
+	return nil
+}
