@@ -73,7 +73,7 @@ type Job struct {
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
 	ReusedFrom  string     `json:"reused_from,omitempty" doc:"The job that it was submitted to reuse"`
 
-	Warnings []string `json:"warnings,omitempty" doc:"What may keep a step from starting, what a retry does to other results, nodes on which failures gather, and stale steps; omitted from lists"`
+	Warnings []string `json:"warnings,omitempty" doc:"What may keep a step from starting, what a retry does to other results, the warnings of tasks that succeeded, nodes on which failures gather, and stale steps; omitted from lists"`
 }
 
 // Terminal reports whether the job has finished. Only a retry changes it then.

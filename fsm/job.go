@@ -50,6 +50,10 @@ type StepProgress struct {
 	// From ReuseLevel.
 	Reused         int   `cbor:"157,keyasint,omitempty"` // of Succeeded
 	LargestOutputs int64 `cbor:"158,keyasint,omitempty"` // in bytes, of a task with temporary outputs
+
+	// From WarningsLevel.
+	Warned       int    `cbor:"39,keyasint,omitempty"` // of Succeeded
+	FirstWarning string `cbor:"40,keyasint,omitempty"` // names the first of them, with its message
 }
 
 // activeJob indexes an unfinished job by namespace, oldest first.
@@ -225,7 +229,7 @@ func (m *machine) retryJob(j Job) Result {
 	}
 	for i, s := range j.Steps {
 		if s.State != Succeeded {
-			j.Steps[i] = StepProgress{State: Queued, Waits: s.Waits, Succeeded: s.Succeeded}
+			j.Steps[i] = StepProgress{State: Queued, Waits: s.Waits, Succeeded: s.Succeeded, Warned: s.Warned, FirstWarning: s.FirstWarning}
 			for _, n := range j.Plan.Steps[i].Needs { // what failed runs again first
 				if n.Any && !slices.Contains(s.Waits, n) {
 					j.Steps[i].Waits = append(slices.Clip(j.Steps[i].Waits), n)

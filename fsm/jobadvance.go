@@ -247,7 +247,7 @@ func (m *machine) jobTaskFinished(t *task) {
 	if !ok || Unmarshal(specField(t.spec, specKeyElement), &e) != nil || FindJobTask(m, ref, e.Position).ID != t.id {
 		return
 	}
-	ended := JobTask{ID: t.id, End: t.state}
+	ended := JobTask{ID: t.id, End: t.state, Warned: m.succeededWithWarning(t)}
 	temporary := j.Plan.Steps[ref.Step].Temporary
 	if temporary {
 		ended.Outputs = OutputsTemporary
@@ -258,6 +258,7 @@ func (m *machine) jobTaskFinished(t *task) {
 	switch t.state {
 	case Succeeded:
 		s.Succeeded++
+		s.countWarning(ended, t)
 		if s.Succeeded == 1 {
 			s.Volumes = t.result.Volumes
 		}

@@ -304,6 +304,7 @@ func (m *machine) countJobTask(s *StepProgress, t JobTask) {
 		return
 	case Succeeded:
 		s.Succeeded++
+		s.countWarning(t, m.tasks.get(t.ID))
 		if t.Reused {
 			s.Reused++
 		}

@@ -166,6 +166,7 @@ func (m *machine) keepReused(j *Job, c *Reuse, p *ReusePlan) {
 		}
 		var taken []int
 		for _, t := range kept {
+			s.countWarning(t.JobTask, m.tasks.get(t.ID))
 			if t.Outputs != OutputsGone {
 				taken = append(taken, t.from)
 			}

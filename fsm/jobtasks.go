@@ -17,6 +17,8 @@ type JobTask struct {
 	// From ReuseLevel.
 	Reused  bool        `cbor:"3,keyasint,omitempty"` // an earlier job created it
 	Outputs OutputsFate `cbor:"4,keyasint,omitempty"`
+
+	Warned bool `cbor:"39,keyasint,omitempty"` // it succeeded with a message; from WarningsLevel
 }
 
 // jobPage holds the tasks at the positions from Number*jobPageSize.

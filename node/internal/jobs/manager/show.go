@@ -177,9 +177,13 @@ func StateName(state fsm.TaskState) string {
 	return state.String()
 }
 
-// jobWarnings names the nodes on which a job's failures gather, and its stale results.
+// jobWarnings repeats the warnings of a job's results, and names the nodes on which its
+// failures gather, and its stale results.
 func (m *Manager) jobWarnings(j *fsm.Job) (warnings []string) {
 	for i, step := range j.Steps {
+		if step.Warned > 0 {
+			warnings = append(warnings, fmt.Sprintf("%d task(s) of step %s succeeded with a warning, starting with %s", step.Warned, j.Plan.Steps[i].Name, step.FirstWarning))
+		}
 		for _, f := range step.Failing {
 			if f.Suspect() {
 				warnings = append(warnings, fmt.Sprintf("the last %d attempts of step %s on node %s failed, while %d succeeded on other nodes: unless those tasks fail elsewhere too, check that node, or drain it",
