@@ -14,6 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"holdfast/client/safetar"
 )
 
 // Sizes that leave room in a model's context.
@@ -28,6 +30,9 @@ const (
 	// follows next_offset still gets the whole file.
 	imagePageBytes = 24
 	sniffBytes     = 512
+
+	// maxSparseOffset bounds the CPU time for reading through holes, which no stored bytes pay for.
+	maxSparseOffset = 1 << 30
 )
 
 type pageArgs struct {
@@ -108,6 +113,9 @@ func (c *call) readMember(a pageArgs, archive io.Reader, name string) (page, err
 			return page{}, err
 		case h.Typeflag != tar.TypeReg:
 		case path.Clean(h.Name) == name:
+			if a.Offset > maxSparseOffset && safetar.Extents(h) != nil {
+				return page{}, fmt.Errorf("only the first %d bytes of a sparse file can be read here: let a task read the rest", maxSparseOffset)
+			}
 			if _, err := io.CopyN(io.Discard, r, min(a.Offset, h.Size)); err != nil {
 				return page{}, err
 			}
