@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/client/atomicfile"
@@ -120,7 +121,9 @@ func (j *Job) Prepare(ctx context.Context, defaults client.TaskSpec, o Options) 
 
 func inputNames(spec client.TaskSpec) (names []string) {
 	for _, in := range spec.Inputs {
-		names = append(names, cmp.Or(in.Name, filepath.Base(in.Path)))
+		address, _, _ := strings.Cut(in.URL, "#sha256=")
+		address, _, _ = strings.Cut(address, "?")
+		names = append(names, cmp.Or(in.Name, filepath.Base(in.Path+address))) // it has one of the two
 	}
 	return names
 }
