@@ -144,6 +144,9 @@ func roundTripRows() []transferRow {
 		id: "transfers/bucket", what: "8 workers at 50 Mbit/s read one input of 48 MiB from a bucket, beside one worker", target: 1.3,
 		workers: 8, bucket: true, workerLink: scenario.HostLink{Mbit: 50}, measure: (*transferBench).readBucket,
 	}, {
+		id: "transfers/gather", what: "a step gets 100 small outputs from a bucket 100 ms away", target: 2,
+		workers: 2, bucket: true, measure: (*transferBench).gather,
+	}, {
 		id: "transfers/far-live-copy", what: "workspace cp of 40 MiB once a live connection's round trip has grown to 80 ms, beside TCP", target: 1.5,
 		workers: 1, workerLink: scenario.HostLink{Mbit: 100, Delay: far}, measure: (*transferBench).liveFarCopy,
 	}, {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -25,6 +26,11 @@ type labBucket struct {
 
 // HasBucket reports whether the cluster stores its files in the lab's bucket.
 func (l *Lab) HasBucket() bool { return l.bucketKey() != "" }
+
+// DelayBucket makes each of the bucket's responses late, until the rule is removed.
+func (l *Lab) DelayBucket(by time.Duration) *outside.Active {
+	return l.bucket.gate.Set(outside.Rule{Delay: by})
+}
 
 func (l *Lab) bucketKey() string {
 	l.bucket.mu.Lock()
