@@ -24,6 +24,9 @@ func (s *Routes) request(c *core.Call) *manager.Request { return NewRequest(s.Pr
 func (s *Routes) keyedRequest(c *core.Call, key string, body []byte) *manager.Request {
 	r := s.request(c)
 	r.Key, r.Body = key, body
+	if strings.Contains(c.Op.Path, "{name}") { // a key that has started one workspace must not answer for another
+		r.Body = append([]byte(c.R.URL.Path+"\n"), body...)
+	}
 	return r
 }
 
