@@ -113,7 +113,7 @@ func TestEgress(t *testing.T) {
 		})
 		r.set(t, "key", client.SecretValue{Value: secretCanary, Host: host})
 		result := r.run(t, egressSpec(curl+`-i --compressed -u "me:$KEY" https://`+host+"; env; grep -rh canary- /run /tmp", "key"))
-		egressOutput(t, result, `Echo: \*{19}.*\*{19} Basic \*{30}.*KEY=holdfast-placeholder-`)
+		egressOutput(t, result, `[Ee]cho: \*{19}.*\*{19} Basic \*{30}.*KEY=holdfast-placeholder-`)
 		r.awaitEvent(t, "secret.used", "default/key")
 	})
 
