@@ -55,7 +55,10 @@ func copyEtc(from, to string) error {
 			}
 		}
 	}
-	return nil
+	return withRoot(to, func(root *os.Root) error {
+		linkChromiumPolicies(root, ".")
+		return nil
+	})
 }
 
 // A folder that holds more is not what it is taken for, and is left out.

@@ -264,7 +264,7 @@ func (p *pool) take(spec Spec) *cell {
 	p.demand.take(time.Now())
 	p.shape = shapeOf(spec.Limits) // tasks come in kinds: the next is most often like the last
 	// Other mounts may need yet another root, which would lack SecretsFolder.
-	spare := len(spec.Secrets) > 0 && len(spec.Mounts)+len(spec.Attachments) == 0 && spec.Scratch == nil && spec.RootFS == ""
+	spare := len(spec.Secrets) > 0 && len(spec.Mounts)+len(spec.Attachments) == 0 && spec.Scratch == nil && spec.RootFS == "" && !spec.hasOwnCAs()
 	if spare {
 		p.demand.spare = spareDecays
 	}

@@ -167,6 +167,7 @@ func (s *script) grants(l *launcher, mounts []mountTarget, fds []int) {
 	for i, m := range mounts {
 		s.grant(m, fds[i])
 	}
+	s.coverTrustStores(mounts)
 	if own {
 		s.group = ctlReadOnly
 		s.mount("make the root read-only", "", "/", "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|plain, "")

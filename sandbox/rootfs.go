@@ -35,6 +35,7 @@ func PrepareRootFS(root *os.Root, dirs ...string) error {
 		return err
 	}
 	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	LinkTrustStores(root)
 	for _, file := range []string{"hosts", "hostname", "resolv.conf", "passwd", "group"} {
 		name, text := "etc/"+file, etcFiles[file]
 		if info, err := root.Lstat(name); err == nil && (file == "passwd" || file == "group") {
@@ -75,6 +76,7 @@ func PrepareWritable(root *os.Root, dirs ...string) error {
 		return err
 	}
 	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	LinkTrustStores(root)
 	files := map[string]string{"etc/hosts": etcFiles["hosts"], "etc/hostname": etcFiles["hostname"], "etc/resolv.conf": etcFiles["resolv.conf"]}
 	for name, text := range oneUserFiles {
 		if info, err := root.Stat(path.Dir(name)); err == nil && info.IsDir() {
@@ -102,6 +104,7 @@ func PrepareGuest(root *os.Root, dirs ...string) error {
 		return err
 	}
 	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	LinkTrustStores(root)
 	for _, name := range []string{"hosts", "hostname", "resolv.conf"} {
 		if err := replaceFile(root, "etc/"+name, etcFiles[name]); err != nil {
 			return err
@@ -262,5 +265,8 @@ func (s *script) rootFS(l *launcher, kind mountTarget, root int, mounts []mountT
 		} else {
 			s.do("attach the grant at "+m.Target, unix.SYS_MOVE_MOUNT, fds[i], "", unix.AT_FDCWD, m.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)
 		}
+	}
+	if kind.NodePrograms {
+		s.coverTrustStores(mounts)
 	}
 }

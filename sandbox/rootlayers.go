@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -79,7 +80,7 @@ func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Symlink(target, dir+lowerSuffix); err != nil {
+	if err := os.Symlink(target, dir+lowerSuffix); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
 	layers, err := rootLayers(dir)

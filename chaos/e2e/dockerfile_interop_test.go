@@ -22,7 +22,7 @@ import (
 // listFiles describes a root, without what either runtime puts there, such as directories for volumes.
 const listFiles = `cd /; export PATH=/bin
 each() { find . \( -path ./proc -o -path ./sys -o -path ./dev -o -path ./run -o -path ./work -o -path './volume*' \
-	-o -path ./etc/hosts -o -path ./etc/hostname -o -path ./etc/resolv.conf -o -path ./etc/mtab \) -prune -o "$@"; }
+	-o -path ./etc/hosts -o -path ./etc/hostname -o -path ./etc/resolv.conf -o -path ./etc/mtab -o -path ./etc/chromium -o -path ./etc/opt \) -prune -o "$@"; }
 {
 	each -type l -exec stat -c '%N %u:%g' {} +
 	each -type d ! -path . ! -path ./tmp ! -path ./var ! -path ./etc -exec stat -c '%n/ %u:%g %a' {} +

@@ -83,7 +83,7 @@ func TestWritableImages(t *testing.T) {
 		workspaceExpect(t, c, "dev", "mkdir /opt && echo >/opt/tool && rm /etc/old && echo >/work/project", "")
 		_, err := c.CommitWorkspace(ctx, "dev", "tools:1")
 		secretOK(t, err)
-		secretRun(t, c, writable("tools:1", "", "echo $(id -u) /opt/* /etc/o* /work/*"), "1234 /opt/tool /etc/o* /work/*\n")
+		secretRun(t, c, writable("tools:1", "", "echo $(id -u) /opt/* /etc/ol* /work/*"), "1234 /opt/tool /etc/ol* /work/*\n")
 		workspaceCreate(t, c, client.WorkspaceRequest{Name: "plain"})
 		_, err = c.CommitWorkspace(ctx, "plain", "tools:2")
 		workspaceRefused(t, err, client.CodeConflict)
@@ -97,7 +97,7 @@ func TestWritableImages(t *testing.T) {
 		}
 		workspaceCreate(t, c, client.WorkspaceRequest{Name: "copy", From: accessMust(c.SaveWorkspace(ctx, "moved"))(t).Save.Digest,
 			Spec: &client.TaskSpec{Image: "plain", Writable: true, KeepTmp: true}})
-		workspaceExpect(t, c, "copy", "echo /tmp/* /too* /settings/o*", "/tmp/* /tool /settings/old\n")
+		workspaceExpect(t, c, "copy", "echo /tmp/* /too* /settings/ol*", "/tmp/* /tool /settings/old\n")
 	})
 	t.Run("failures", func(t *testing.T) {
 		imageRefused(t, c, client.TaskSpec{Writable: true, User: "app", Command: []string{"true"}}, "is required with user")

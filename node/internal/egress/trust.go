@@ -3,6 +3,7 @@ package egress
 import (
 	"cmp"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"maps"
@@ -13,12 +14,8 @@ import (
 	"holdfast/sandbox"
 )
 
-// Files in sandbox.SecretsFolder. No secret's name starts with a dot.
-const (
-	bundleName     = ".egress-ca.pem"
-	wgetConfigName = ".egress-wgetrc"
-	javaStoreName  = ".egress-ca.p12"
-)
+// wgetConfigName is a file in sandbox.SecretsFolder. No secret's name starts with a dot.
+const wgetConfigName = ".egress-wgetrc"
 
 // What is taken from an image must fit into a sandbox's 1 MiB of secrets. The CAs count twice.
 const (
@@ -41,7 +38,7 @@ func (p *proxy) trust(own []byte) error {
 	if len(own) == 0 { // such a file may be on a mount, or be written later
 		variables = slices.DeleteFunc(slices.Clone(variables), func(name string) bool { return slices.Contains(unread, name) })
 	}
-	bundle := p.addFile(bundleName, slices.Concat(own, fromImage, system.text))
+	bundle := p.addFile(sandbox.CABundleSecret, slices.Concat(own, fromImage, system.text))
 	p.setDefault(bundle, variables...)
 	if len(own) == 0 {
 		return nil // wget and Java keep their own configuration
@@ -55,8 +52,19 @@ func (p *proxy) trust(own []byte) error {
 	if err != nil {
 		return fmt.Errorf("encode the trust store for Java: %w", err)
 	}
-	p.prependOption("JAVA_TOOL_OPTIONS", "-Djavax.net.ssl.trustStore="+p.addFile(javaStoreName, store))
+	p.prependOption("JAVA_TOOL_OPTIONS", "-Djavax.net.ssl.trustStore="+p.addFile(sandbox.JavaTrustStoreSecret, store))
+	p.addFile(sandbox.ChromiumPolicySecret, chromiumPolicy(parseCertificates(own)))
 	return nil
+}
+
+// chromiumPolicy adds to the CAs that Chromium has built in.
+func chromiumPolicy(certificates []*x509.Certificate) []byte {
+	var policy struct{ CACertificates [][]byte }
+	for _, cert := range certificates {
+		policy.CACertificates = append(policy.CACertificates, cert.Raw)
+	}
+	text, _ := json.Marshal(policy) // only bytes, which become base64
+	return text
 }
 
 // imageCAs returns the certificates that the image trusts and the node does not, and the

@@ -137,6 +137,12 @@ func (c *cache) adopt(byParent map[string][]*entry, parent *entry) {
 		c.bytes += e.Bytes
 		c.uses.Add(e, e.used)
 		c.setParent(e, parent)
+		if !e.Layer { // likewise
+			_ = e.write(func(root *os.Root) error { // programs that read the variables work without
+				sandbox.LinkTrustStores(root)
+				return nil
+			})
+		}
 		c.adopt(byParent, e)
 	}
 }

@@ -1,0 +1,31 @@
+package sandbox
+
+import (
+	"errors"
+	"os"
+	"testing"
+)
+
+func TestImageLinksToTheCAsAndKeepsItsOwn(t *testing.T) {
+	const temurin, old, own = "opt/java/openjdk/lib/security", "usr/lib/jvm/java-8/jre/lib/security", "opt/own/lib/security"
+	err := withRoot(t.TempDir(), func(root *os.Root) error {
+		err := errors.Join(root.MkdirAll(temurin, 0o755), root.MkdirAll(old, 0o755), root.MkdirAll(own, 0o755), root.Symlink("mine", own+"/jssecacerts"))
+		if err := errors.Join(err, PrepareGuest(root)); err != nil {
+			return err
+		}
+		for link, want := range map[string]string{
+			temurin + "/jssecacerts":                         "/run/secrets/.egress-ca.p12",
+			old + "/jssecacerts":                             "/run/secrets/.egress-ca.p12",
+			own + "/jssecacerts":                             "mine",
+			"etc/chromium/policies/managed/00-holdfast.json": "/run/secrets/.egress-chromium.json",
+		} {
+			if got, err := root.Readlink(link); got != want {
+				t.Errorf("%s leads to %q (%v), want %q", link, got, err, want)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
