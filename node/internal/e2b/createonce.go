@@ -56,14 +56,27 @@ func (c *call) createOnce(ctx context.Context, id string, n *newSandbox) (sandbo
 		if labelsOf(w)[labelCreating] == "" {
 			return c.open(ctx, w)
 		}
+		if err := c.awaitCreation(ctx, id, giveUp); err != nil {
+			return sandbox{}, err
+		}
+		w, err = c.API.Workspace(ctx, id)
+	}
+}
+
+// awaitCreation watches this server's state, since calls of the API would use up the caller's rate limit.
+func (c *call) awaitCreation(ctx context.Context, id string, giveUp <-chan time.Time) error {
+	for {
 		select {
 		case <-time.After(creationPoll):
 		case <-giveUp:
-			return sandbox{}, refuse(http.StatusTooManyRequests, "an earlier request with this Idempotency-Key is still creating the sandbox: try again")
+			return refuse(http.StatusTooManyRequests, "an earlier request with this Idempotency-Key is still creating the sandbox: try again")
 		case <-ctx.Done():
-			return sandbox{}, ctx.Err()
+			return ctx.Err()
 		}
-		w, err = c.API.Workspace(ctx, id)
+		w, _ := fsm.WorkspaceStates.Get(c.host.State, c.Caller.Namespace+"/"+id)
+		if !slices.ContainsFunc(w.Labels, func(l fsm.Label) bool { return l.Key == labelCreating }) {
+			return nil
+		}
 	}
 }
 
