@@ -138,13 +138,18 @@ func (c *cache) adopt(byParent map[string][]*entry, parent *entry) {
 		c.uses.Add(e, e.used)
 		c.setParent(e, parent)
 		if !e.Layer { // likewise
-			_ = e.write(func(root *os.Root) error { // programs that read the variables work without
-				sandbox.LinkTrustStores(root)
-				return nil
-			})
+			_ = e.write(addTrustLinks) // programs that read the variables work without
 		}
 		c.adopt(byParent, e)
 	}
+}
+
+// addTrustLinks leaves the root of a build, which has no directory for secrets, as its image has it.
+func addTrustLinks(root *os.Root) error {
+	if _, err := root.Lstat(sandbox.SecretsFolder[1:]); err == nil {
+		sandbox.LinkTrustStores(root)
+	}
+	return nil
 }
 
 // setParent puts an entry on a layer that cannot be evicted meanwhile, or on nil.
