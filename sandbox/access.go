@@ -98,7 +98,7 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 		return err
 	}
 	defer root.Close()
-	return awaitThread(func() error {
+	return s.awaitCall(func() error {
 		if err := becomeUser(s.who.host); err != nil {
 			return fmt.Errorf("take on the sandbox's user: %w", err)
 		}

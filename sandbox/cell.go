@@ -283,7 +283,7 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 	}
 	for i, m := range g.mounts {
 		m.off = c.rt.off
-		fd, dir, err := openGrant(m, fmt.Sprintf("Mounts[%d].Source", i), owner)
+		fd, dir, err := openInTime(m, func() (int, bool, error) { return openGrant(m, fmt.Sprintf("Mounts[%d].Source", i), owner) })
 		if err != nil {
 			return files, nil, err
 		}

@@ -71,7 +71,7 @@
 // Known edges: no quota on a writable grant; sockets and FIFOs in a grant work
 // where their mode allows; the command sees the machine's /proc/meminfo,
 // /proc/stat and the like; locks on system files, and inotify, reach across
-// sandboxes; a source on a hung file system holds up Start.
+// sandboxes.
 //
 // docs/isolation.md lists the attacks that are tried, each with the walls that
 // hold it. A test keeps it true.
@@ -85,7 +85,8 @@
 //     user namespace, where the command's user is nobody.
 //   - A path of the host is looked up once, without following symbolic links;
 //     afterwards only descriptors are used.
-//   - After Wait no process of the task is left, and no goroutine holds its
+//   - After Wait no process of the task is left, except killed ones that are stuck in a
+//     grant (stuck.go), and no goroutine holds its
 //     streams. Its init and mounts go a moment later, and its cgroups go or are
 //     another's; Close waits. The command writes to the host's disk only in its
 //     writable grants and its Volume. The node adds temporary mount points beside a RootFS.

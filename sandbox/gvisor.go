@@ -284,6 +284,8 @@ func (g *GVisor) Close() {
 	g.keeping.Lock()
 	defer g.keeping.Unlock()
 	g.endKeeper()
-	g.running.Wait()
+	if g.rt.stuck.Load() == 0 { // the keeper ends only after its last guest
+		g.running.Wait()
+	}
 	_ = os.Remove(g.program.Path) // there may be none
 }

@@ -57,6 +57,7 @@ type Guest struct {
 	memoryKills   atomic.Int64              // as the agent last reported
 
 	reached    agent.Reached // written by followStatus
+	stuck      bool          // its killed processes wait for a grant, see stuck.go
 	endedAlone bool          // not with all guests of the node, as at the end of its lease
 
 	mu    sync.Mutex
@@ -87,7 +88,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	reporting.Go(g.reportGrowth)
 	exited := make(chan *agent.Exit, 1)
 	go func() { exited <- g.followStatus() }()
-	_ = waitGone(g.kernel) // it is closed only below
+	g.awaitKernel()
 	wall := time.Since(g.started)
 	g.mu.Lock()
 	why := g.why
@@ -211,12 +212,14 @@ func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result 
 
 // awaitEmpty kills until no process is left: one may have been starting during a kill.
 func (g *Guest) awaitEmpty() {
-	for g.group != nil {
+	began := time.Now()
+	for g.group != nil && !g.stuck {
 		if pids, _ := g.group.PIDs(); len(pids) == 0 { // an error counts as none
 			return
 		}
 		g.force()
 		time.Sleep(time.Millisecond)
+		g.stuck = len(g.spec.Mounts) > 0 && time.Since(began) > stuckAfter
 	}
 }
 
@@ -233,7 +236,9 @@ func (g *Guest) dispose() {
 		s.r.Close()
 	}
 	close(g.done)
-	if group != nil {
+	if group != nil && g.stuck {
+		g.runtime.rt.removeLater(g.spec.ID, group)
+	} else if group != nil {
 		if err := g.runtime.rt.cgroups.Release(group); err != nil {
 			g.runtime.rt.log.Warn("a sandbox's cgroup was not removed", "sandbox", g.spec.ID, "error", err)
 		}

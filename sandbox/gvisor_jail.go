@@ -73,7 +73,17 @@ func (g *Guest) buildJail() error {
 	defer unix.Close(mapping)
 	// An automount may not reach the jail's namespace once that exists, so trigger it first.
 	for _, m := range g.spec.Mounts {
-		if source, err := openSource(m); err == nil { // addGrants reports the error
+		source, _, err := openInTime(m, func() (int, bool, error) {
+			fd, err := openSource(m)
+			if err == nil {
+				_ = unix.Fstatfs(fd, new(unix.Statfs_t)) // it would hang in addGrants
+			}
+			return fd, false, err
+		})
+		if errors.Is(err, errGrantHung) {
+			return err
+		}
+		if err == nil { // addGrants reports other errors
 			defer unix.Close(source)
 		}
 	}

@@ -97,6 +97,7 @@ type Runtime struct {
 	warmStarts, coldStarts atomic.Uint64
 	colds                  atomic.Uint64 // cells made for one attempt, for their names
 
+	stuck    atomic.Int32 // sandboxes whose processes cannot die yet; see disposeLater
 	networks networks
 	fences   fences
 
@@ -319,14 +320,21 @@ func (r *Runtime) Close() error {
 		}
 		r.launching.Lock() // a start in flight notices closed
 		defer r.launching.Unlock()
+		stuck := r.stuck.Load()
 		if r.launcher != nil {
-			r.launcher.Close()
+			r.burials.Go(r.launcher.Close)
 		}
-		r.burials.Wait()
+		if stuck == 0 { // a launcher ends only after its last sandbox
+			r.burials.Wait()
+		}
 		r.networks.close()
 		r.undertaker.end()
 		if r.cgroups != nil {
 			err = r.cgroups.Close()
+		}
+		if stuck > 0 {
+			r.log.Warn("killed processes are stuck in a file system; the next start removes their cgroups", "sandboxes", stuck, "error", err)
+			err = nil
 		}
 	})
 	return err

@@ -15,6 +15,7 @@ type Sandbox struct {
 	rt      *Runtime
 	id      string
 	folders []string // see Holdings
+	granted bool     // it has paths of the host, which may hang
 	limits  Limits
 	started time.Time
 	done    chan struct{} // closed when result is final
@@ -53,6 +54,7 @@ func newSandbox(r *Runtime, spec Spec) *Sandbox {
 	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
 	// A warm cell already has its stdin, its user and its Landlock rules.
 	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil
+	s.granted = len(spec.Mounts) > 0 && !spec.proof()
 	for _, m := range spec.Mounts {
 		if m.Writable {
 			s.folders = append(s.folders, m.Source)

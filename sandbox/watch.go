@@ -60,12 +60,11 @@ func (s *Sandbox) watch() {
 	// Alone, the init waits for its end, and nobody needs to wait for that.
 	// Otherwise the kernel kills whatever the command left, and the pidfd
 	// is readable when all of it is gone.
+	gone := true
 	if alone := err == nil && last.Kind == reportExited && last.Step == leftNothing; !alone {
 		s.releaseCPU()
 		late := time.AfterFunc(slowEnd, s.tellSlowEnd)
-		if werr := waitGone(s.pidfd); werr != nil {
-			s.rt.log.Error("lost sight of a sandbox", "sandbox", s.id, "error", werr)
-		}
+		gone = s.awaitEnd()
 		late.Stop()
 	}
 	wall := time.Since(s.started)
@@ -118,7 +117,11 @@ func (s *Sandbox) watch() {
 	s.mu.Unlock()
 	// What is left: the init with its mounts, and empty cgroups, whose removal
 	// takes longer than a whole short life. Close waits for it.
-	s.dispose()
+	if gone {
+		s.dispose()
+	} else {
+		s.disposeLater()
+	}
 	s.rt.release(s)
 }
 
