@@ -217,7 +217,7 @@ func TestImages(t *testing.T) {
 		}
 	})
 	t.Run("failing pull", func(t *testing.T) {
-		push("slow", imageWithShell(t, runtime.GOARCH, "slow"))
+		push("slow", imageWithShell(t, runtime.GOARCH, "slow", "app/new-layer"))
 		spec := pulled("slow")
 		spec.OnLost, spec.Abilities = "fail", []string{"absent"}
 		_, err := c.Submit(ctx, spec) // only resolves the image
@@ -243,7 +243,7 @@ func TestImages(t *testing.T) {
 			return nil
 		})
 		layersFail.Store(false)
-		if task, err = c.Wait(ctx, task.ID); err != nil || task.State != "succeeded" || task.Attempt != 1 {
+		if task, err = c.Wait(ctx, task.ID); err != nil || task.State != "succeeded" || task.Lost+task.Failures > 0 {
 			t.Errorf("%+v, %v", task, err)
 		}
 	})
