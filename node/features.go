@@ -25,6 +25,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/grade"
 	"holdfast/node/internal/health"
+	"holdfast/node/internal/hostmounts"
 	"holdfast/node/internal/identity"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/integrity"
@@ -63,6 +64,7 @@ var features = []feature.Feature{
 	alerts.Feature,      // subscribes to events
 	attempt.Methods,     // what the hooks below ask of a server
 	attempt.Statuses,    // and what a server asks about their attempts
+	hostmounts.Feature,  // probes the file systems that tasks mount
 	blobs.Feature,       // stores for images, jobs, workspaces and backups
 	archive.Feature,     // keeps finished tasks in blobs
 	images.Feature,      // pulls with secrets, and keeps imports as blobs
@@ -93,6 +95,7 @@ var features = []feature.Feature{
 // attemptHooks prepare each attempt in this order. A later hook overrides the
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
+	hostmounts.Hook,                   // first: an attempt that it postpones has prepared nothing
 	grade.Hook,                        // before any hook that dials
 	batch.Hook,                        // offers the working directory of a running sandbox
 	images.Hook,                       // early: an image only gives defaults

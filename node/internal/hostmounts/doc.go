@@ -1,0 +1,11 @@
+// Package hostmounts keeps a hung file system, such as an NFS share without its server,
+// from holding up anything but the tasks that mount it.
+//
+// A call into such a file system cannot be cancelled. So a probe goes first, on a goroutine
+// that nobody has to wait for. While it has not returned, attempts that need the file system
+// are postponed, running ones say what they wait for, and the cluster's status names it.
+//
+// At most one probe is in flight for each mount of the host, whatever paths the tasks name,
+// and at most maxProbes in all. A stuck one outlives the node. Each running attempt with
+// mounts has a goroutine. The lock is a leaf, and is not held during a probe.
+package hostmounts
