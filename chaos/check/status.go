@@ -25,6 +25,14 @@ var (
 		"bucket-throttle": {"bucket_throttling"},
 		"bucket-refuse":   {"bucket_failing"},
 		"bucket-password": {"bucket_failing"},
+
+		"registry-slow":     {"registry_failing"},
+		"registry-throttle": {"registry_failing"},
+		"registry-refuse":   {"registry_failing"},
+		"registry-password": {"registry_failing"},
+
+		"disk-hang":  {"disk_failing"},
+		"share-hang": {"mount_hung"},
 	}
 )
 

@@ -92,29 +92,34 @@ func diskSlow(s *Strike) actions {
 
 // diskHang has every write wait. The process cannot even end before the heal.
 func diskHang(s *Strike) actions {
-	n := s.Targets[0]
 	return actions{
 		owns:   true,
-		inject: func(context.Context) error { return n.disk.Freeze() },
+		inject: func(context.Context) error { return s.each(func(n *Node) error { return n.disk.Freeze() }) },
 		bit: func(context.Context) (string, error) {
-			back := make(chan error, 1)
-			// It waits for the heal, as the node's own writes do: in a process of its own,
-			// that a sweep finds. A tester that is killed while a thread of it waits there
-			// would live on, and keep the lock by which a sweep knows that it is gone.
-			try := exec.Command("/bin/sh", "-c", `: > "$0"; rm "$0"`, filepath.Join(n.Dir, "chaos-hang"))
-			if err := try.Start(); err != nil {
-				return "", fmt.Errorf("try a write on %s: %w", n.Name, err)
-			}
-			go func() { back <- try.Wait() }()
-			const enough = 100 * time.Millisecond
-			select {
-			case err := <-back:
-				return "", fmt.Errorf("a write came back: %w", err)
-			case <-time.After(enough):
-				return "a write on " + n.Name + " did not come back", nil
-			}
+			return "a write on " + joined(s.Targets) + " did not come back", s.each(writeHangs)
 		},
-		heal: func(ctx context.Context) error { return errors.Join(n.disk.Thaw(), s.revive(ctx)) },
+		heal: func(ctx context.Context) error {
+			return errors.Join(s.each(func(n *Node) error { return n.disk.Thaw() }), s.revive(ctx))
+		},
+	}
+}
+
+func writeHangs(n *Node) error {
+	back := make(chan error, 1)
+	// It waits for the heal, as the node's own writes do: in a process of its own,
+	// that a sweep finds. A tester that is killed while a thread of it waits there
+	// would live on, and keep the lock by which a sweep knows that it is gone.
+	try := exec.Command("/bin/sh", "-c", `: > "$0"; rm "$0"`, filepath.Join(n.Dir, "chaos-hang"))
+	if err := try.Start(); err != nil {
+		return fmt.Errorf("try a write: %w", err)
+	}
+	go func() { back <- try.Wait() }()
+	const enough = 100 * time.Millisecond
+	select {
+	case err := <-back:
+		return fmt.Errorf("a write came back: %w", err)
+	case <-time.After(enough):
+		return nil
 	}
 }
 

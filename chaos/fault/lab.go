@@ -66,6 +66,7 @@ type Lab struct {
 
 	services []*http.Server // outside the cluster
 	bucket   labBucket      // has a lock of its own
+	registry labRegistry    // likewise
 
 	lasting *Strike // that may take a member for good; nil: none
 }

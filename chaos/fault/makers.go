@@ -52,6 +52,7 @@ var makers = map[string]func(*Strike) actions{
 	"part-read-only": partReadOnly,
 	"part-full":      partFull,
 	"part-missing":   partMissing,
+	"share-hang":     shareHang,
 
 	"clock-jump":   clockJump,
 	"clock-strobe": clockStrobe,
@@ -79,6 +80,11 @@ var makers = map[string]func(*Strike) actions{
 	"bucket-throttle": bucketFault,
 	"bucket-refuse":   bucketFault,
 	"bucket-password": bucketFault,
+
+	"registry-slow":     registryFault,
+	"registry-throttle": registryFault,
+	"registry-refuse":   registryFault,
+	"registry-password": registryFault,
 }
 
 // each does f for every target at once.

@@ -69,6 +69,8 @@ func Examine(ctx context.Context) []Ability {
 		{scenario.NeedClock, tryClock},
 		{scenario.NeedCgroup, tryCgroups},
 		{scenario.NeedBucket, func(context.Context) error { return nil }},
+		{scenario.NeedRegistry, func(context.Context) error { return nil }},
+		{scenario.NeedFUSE, tryFUSE},
 		{scenario.NeedBuild, func(context.Context) error { return errNoBuild }},
 	}
 	var out []Ability
@@ -93,6 +95,13 @@ func tryTun(context.Context) error {
 		return fmt.Errorf("open /dev/net/tun: %w; load the module tun", err)
 	}
 	return unix.Close(fd)
+}
+
+func tryFUSE(context.Context) error {
+	if _, err := os.Stat("/dev/fuse"); err != nil {
+		return fmt.Errorf("%w; load the module fuse", err)
+	}
+	return nil
 }
 
 func tryDisk(context.Context) error {

@@ -87,7 +87,7 @@ var Faults = []Fault{
 	{"disk-sync-error", "disk", "fsync fails with EIO", oneNode, 4 * sec,
 		[]Param{count("nth", "0", "fail only the n-th call; 0 fails all")}, simAndLive, []Need{NeedCalls}},
 	{"disk-slow", "disk", "every fsync takes longer", oneOrMore, 5 * sec, []Param{span("by", "50ms", "each")}, simAndLive, []Need{NeedCalls}},
-	{"disk-hang", "disk", "writes block until healed", oneNode, 5 * sec, nil, simAndLive, []Need{NeedDisk}},
+	{"disk-hang", "disk", "writes block until healed", oneOrMore, 5 * sec, nil, simAndLive, []Need{NeedDisk}},
 	{"power", "disk", "power failure: what was not synced is gone, and the process with it", oneOrMore, 2 * sec, nil, simAndLive, []Need{NeedDisk}},
 	{"flip-byte", "disk", "stop the node, corrupt a byte of its log, restart it", oneNode, 2 * sec, nil, liveOnly, nil},
 	{"truncate", "disk", "stop the node, truncate its log, restart it", oneNode, 2 * sec, nil, liveOnly, nil},
@@ -97,6 +97,7 @@ var Faults = []Fault{
 	{"part-read-only", "disk", "a part of the data directory, or all of it, becomes read-only", oneNode, 5 * sec, part("."), liveOnly, []Need{NeedDisk}},
 	{"part-full", "disk", "a full file system is mounted over a part of the data directory", oneNode, 5 * sec, part(), liveOnly, []Need{NeedDisk}},
 	{"part-missing", "disk", "a part of the data directory is deleted under the running node", oneNode, 5 * sec, part("node.key"), liveOnly, nil},
+	{"share-hang", "disk", "a file system that some tasks mount does not respond", whole, 10 * sec, nil, liveOnly, []Need{NeedFUSE}},
 
 	// Clock.
 	{"clock-jump", "clock", "the wall clock of the node's process jumps, and back at the heal", oneOrMore, 5 * sec,
@@ -134,4 +135,8 @@ var Faults = []Fault{
 		[]Param{some(count("rate", "2", "requests a second"))}, liveOnly, []Need{NeedBucket}},
 	{"bucket-refuse", "service", "the bucket responds to every request with an error", whole, 10 * sec, nil, liveOnly, []Need{NeedBucket}},
 	{"bucket-password", "service", "the bucket's key expires; the cluster gets a new one at the heal", whole, 10 * sec, nil, liveOnly, []Need{NeedBucket}},
+	{"registry-slow", "service", "a registry responds late", whole, 10 * sec, []Param{some(span("by", "7s", "each response"))}, liveOnly, []Need{NeedRegistry}},
+	{"registry-throttle", "service", "a registry refuses every request with 429 and Retry-After", whole, 10 * sec, nil, liveOnly, []Need{NeedRegistry}},
+	{"registry-refuse", "service", "a registry responds to every request with an error", whole, 10 * sec, nil, liveOnly, []Need{NeedRegistry}},
+	{"registry-password", "service", "a registry's password expires; the secret is replaced at the heal", whole, 10 * sec, nil, liveOnly, []Need{NeedRegistry}},
 }

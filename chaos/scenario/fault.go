@@ -32,6 +32,9 @@ const (
 	NeedCgroup Need = "cgroup" // cgroups for the nodes' processes: root and their controllers
 	NeedBuild  Need = "build"  // an earlier build of the binary: --previous
 	NeedBucket Need = "bucket" // the cluster stores its files in a mock of S3
+
+	NeedRegistry Need = "registry" // tasks pull images from a mock of a registry
+	NeedFUSE     Need = "fuse"     // a file system that can hang: root and /dev/fuse
 )
 
 // Param is a parameter of a fault.

@@ -141,7 +141,7 @@ func (s *Scenario) Run(seed uint64, tier string) *history.Run {
 func (s Step) Strike(targets []string) *history.Fault {
 	f := &history.Fault{Type: s.Fault, Targets: targets, Role: s.On.String(), Params: s.With}
 	switch s.Fault {
-	case "kill", "pause", "zombie", "freeze", "power", "starve-cpu":
+	case "kill", "pause", "zombie", "freeze", "power", "starve-cpu", "disk-hang":
 		f.NoQuorum = s.On.Role == Majority || s.On.Role == All
 	case "part-read-only", "part-full", "cut-followers":
 		f.Harmful = true
