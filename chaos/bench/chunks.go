@@ -33,6 +33,7 @@ func runChunks(ctx context.Context, b *bench) (err error) {
 		figures.Figure{ID: "chunks/rss-start", What: n + "the most that was resident after its start", Unit: "MiB", Stat: figures.Median},
 		figures.Figure{ID: "chunks/commit", What: n + "p99 of its commits meanwhile", Unit: "ms", Stat: figures.Median},
 		figures.Figure{ID: "chunks/restart", What: n + "its start, until the first write", Unit: "s", Stat: figures.Median},
+		figures.Figure{ID: "chunks/cpu-start", What: n + "CPU time of that start, and of listing the bucket", Unit: "s", Stat: figures.Median},
 		figures.Figure{ID: "chunks/failover", What: n + "the leader of three is killed, until the next write", Unit: "ms", Stat: figures.Median},
 		figures.Figure{ID: "chunks/delete", What: n + "objects deleted, with the bucket 20 ms away", Unit: "/s", Stat: figures.Median, Bound: figures.AtLeast, Target: 1000},
 	)
@@ -98,6 +99,8 @@ func (c *chunksBench) load(ctx context.Context, bucketURL string) error {
 }
 
 func (c *chunksBench) restart(ctx context.Context) error {
+	pages := c.gate.Set(outside.Rule{Match: outside.IsListing})
+	defer pages.Remove()
 	begun := time.Now()
 	sole := c.cluster.Nodes[0]
 	if err := c.cluster.StartNode(sole); err != nil {
@@ -109,11 +112,21 @@ func (c *chunksBench) restart(ctx context.Context) error {
 	if err := firstWrite(ctx, c.cluster, sole); err != nil {
 		return err
 	}
-	return c.set.Add("chunks/restart", time.Since(begun).Seconds())
+	took := time.Since(begun)
+	err := cluster.Until(ctx, "the new leader's listing", func(context.Context) error {
+		if n := pages.Struck(); n <= int64(c.chunks/outside.KeysPerPage) {
+			return fmt.Errorf("it has read %d pages", n)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	started, err := proc.Tree(sole.PID())
+	return errors.Join(err, c.set.Add("chunks/restart", took.Seconds()), c.set.Add("chunks/cpu-start", started.CPU.Seconds()))
 }
 
-// trickle measures a server that gets a chunk and ten other writes each second. The time includes
-// what it does once after a start, such as listing the bucket.
+// trickle measures a server that gets a chunk and a task each second.
 func (c *chunksBench) trickle(ctx context.Context) error {
 	cl, err := c.cluster.Client()
 	if err != nil {
@@ -127,18 +140,15 @@ func (c *chunksBench) trickle(ctx context.Context) error {
 	}
 	var commits load.Histogram
 	now, peak, begun := before, before.RSSBytes, time.Now()
-	tick := time.NewTicker(100 * time.Millisecond)
+	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for i := 0; time.Since(begun) < c.chunksFor; i++ {
+	for time.Since(begun) < c.chunksFor {
 		<-tick.C
 		asked := time.Now()
 		if _, err := cl.Submit(ctx, client.TaskSpec{Command: []string{"/bin/true"}}); err != nil {
 			return err
 		}
 		commits.Add(time.Since(asked))
-		if i%10 > 0 {
-			continue
-		}
 		if err := uploadChunk(ctx, cl); err != nil {
 			return err
 		}

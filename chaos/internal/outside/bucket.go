@@ -20,7 +20,8 @@ import (
 // BucketName is the one bucket that a Bucket serves.
 const BucketName = "work"
 
-const keysPerPage = 1000
+// KeysPerPage is the length of one page of a listing.
+const KeysPerPage = 1000
 
 // Bucket is an S3 service in memory, with what the blob store uses. It checks no signature.
 // The zero value is ready for use.
@@ -50,6 +51,9 @@ func SignedBy(r *http.Request, accessKey string) bool {
 		strings.HasPrefix(r.URL.Query().Get("X-Amz-Credential"), accessKey+"/")
 }
 
+// IsListing reports whether a request lists objects.
+func IsListing(r *http.Request) bool { return r.URL.Query().Has("list-type") }
+
 // IsDelete reports whether a request deletes an object.
 func IsDelete(r *http.Request) bool { return r.Method == http.MethodDelete }
 
@@ -74,7 +78,7 @@ func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key := strings.TrimPrefix(r.URL.Path, "/"+BucketName+"/")
 	w.Header().Set("ETag", `"1"`)
 	switch {
-	case r.URL.Query().Has("list-type"):
+	case IsListing(r):
 		b.list(w, r)
 	case r.Method == http.MethodPut:
 		body := io.Reader(r.Body)
@@ -87,7 +91,7 @@ func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		b.Put(key, data)
-	case r.Method == http.MethodDelete:
+	case IsDelete(r):
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.objects, key)
@@ -126,7 +130,7 @@ func (b *Bucket) list(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(key, prefix) {
 			break
 		}
-		if len(page.Contents) == keysPerPage {
+		if len(page.Contents) == KeysPerPage {
 			page.IsTruncated = true
 			break
 		}
