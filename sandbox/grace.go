@@ -44,7 +44,9 @@ func (s *Sandbox) endRemaining() {
 	if stopping {
 		// Many programs take a second SIGTERM as an order to skip their cleanup.
 		err = s.terminate(func(pgid int) bool { return pgid != signalled })
-		err = errors.Join(err, waitGone(s.pidfd))
+		if waited := waitGone(s.pidfd); !errors.Is(waited, os.ErrDeadlineExceeded) { // see boundEnd
+			err = errors.Join(err, waited)
+		}
 	}
 	if err = errors.Join(err, signalFD(s.pidfd, unix.SIGKILL, 0)); err != nil {
 		s.rt.log.Error("end a task's remaining processes", "sandbox", s.id, "error", err)

@@ -47,6 +47,8 @@ type Sandbox struct {
 	idle     bool
 	leader   int // see Process.lead: its ID inside the sandbox, or 0
 
+	endBounded bool // see boundEnd
+
 	tmpFull, shmFull bool // see noteFull; final once ended is set
 }
 

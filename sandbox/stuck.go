@@ -49,17 +49,24 @@ func openInTime(m Mount, open func() (fd int, dir bool, err error)) (int, bool, 
 	}
 }
 
+// boundEnd limits the waits for a killed sandbox's processes. It requires mu.
+func (s *Sandbox) boundEnd() {
+	if s.granted && !s.endBounded {
+		s.endBounded = true
+		_ = s.pidfd.SetReadDeadline(time.Now().Add(stuckAfter)) // it is pollable
+	}
+}
+
 // awaitEnd waits until the processes of an ending sandbox are gone. It reports false if
 // they are stuck. They have then been killed, and will run no further instruction.
 func (s *Sandbox) awaitEnd() (gone bool) {
-	if s.granted {
-		_ = s.pidfd.SetReadDeadline(time.Now().Add(stuckAfter)) // it is pollable
-	}
+	s.mu.Lock()
+	s.boundEnd()
+	s.mu.Unlock()
 	err := waitGone(s.pidfd)
-	_ = s.pidfd.SetReadDeadline(time.Time{})
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.force(nil)
-		return false
+		return !s.alive()
 	}
 	if err != nil {
 		s.rt.log.Error("lost sight of a sandbox", "sandbox", s.id, "error", err)

@@ -115,6 +115,7 @@ func (s *Sandbox) watch() {
 	s.mu.Lock()
 	s.released = true
 	s.mu.Unlock()
+	_ = s.pidfd.SetReadDeadline(time.Time{}) // see boundEnd
 	// What is left: the init with its mounts, and empty cgroups, whose removal
 	// takes longer than a whole short life. Close waits for it.
 	if gone {
@@ -343,6 +344,7 @@ func (s *Sandbox) force(of *launcherClient) {
 	if err := signalFD(s.pidfd, unix.SIGKILL, 0); err != nil {
 		s.rt.log.Error("kill a sandbox", "sandbox", s.id, "error", err)
 	}
+	s.boundEnd()
 	s.releaseCPU()
 	s.group.KillAll()
 	s.fence.removeLater()

@@ -66,8 +66,8 @@ func TestInteropHungShare(t *testing.T) {
 	mount := client.Mount{Source: share, Target: "/share"}
 	namesShare := func(task *client.Task) bool { return strings.Contains(task.Waiting, share+" does not respond") }
 	// A process that has a file open cannot even die: closing it asks the server.
-	hangWithOpenFile := func() string {
-		id := submit(t, ctx, cl, whole("exec 3</share/data; echo open; sleep 600", mount)).ID
+	hangWithOpenFile := func(script string) string {
+		id := submit(t, ctx, cl, whole(script, mount)).ID
 		reach(t, ctx, cl, id, "running", running)
 		out, err := cl.Output(ctx, id, client.OutputOptions{Follow: true})
 		if err == nil {
@@ -82,7 +82,7 @@ func TestInteropHungShare(t *testing.T) {
 		return id
 	}
 
-	stuck := hangWithOpenFile()
+	stuck := hangWithOpenFile("(exec 3</share/data; echo open; sleep 600) & wait") // the command itself can exit
 	if _, err := cl.Cancel(ctx, stuck); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestInteropHungShare(t *testing.T) {
 	signal(syscall.SIGCONT)
 	wait(t, ctx, cl, waiting, "succeeded")
 
-	hangWithOpenFile()
+	hangWithOpenFile("exec 3</share/data; echo open; sleep 600")
 	if err := c.Nodes[0].Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
