@@ -157,6 +157,8 @@ func WhyWaiting(w fsm.WorkspaceRecord) string {
 		return ""
 	case w.State.AwaySince != 0:
 		return fmt.Sprintf("node %s may have unsaved changes; unless it returns soon, the workspace resumes elsewhere", workcopy.NodeName(w.Home))
+	case w.Run.Postponed() != "":
+		return w.Run.Postponed()
 	case w.State.SaveError != "":
 		return fmt.Sprintf("node %s has its unsaved changes, but no capacity to run it", workcopy.NodeName(w.Home))
 	}
