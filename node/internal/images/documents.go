@@ -54,7 +54,7 @@ func (s *Service) askServers(ctx context.Context, key, digest string) []byte {
 	for _, id := range servers {
 		go func() {
 			var content []byte
-			if id != s.host.NodeID {
+			if server, _ := s.host.State.Node(fsm.NodeID(id)); id != s.host.NodeID && !server.Lost {
 				_ = s.host.Peers.Call(ctx, id, methodDocument, documentRequest{key}, &content) // then the registry is asked
 			}
 			responses <- content
