@@ -9,6 +9,8 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/outcome"
+	"holdfast/node/internal/selfcheck"
 	"holdfast/node/rpc"
 )
 
@@ -29,13 +31,15 @@ type Status struct {
 
 // StatusBoard holds the sources of the Status of a node's attempts.
 type StatusBoard struct {
+	outcomes *outcome.Tracker
+
 	mu      sync.Mutex
 	sources map[Ref][]*func(*Status) // oldest first; without empty lists
 }
 
 // Statuses lets servers ask a node for the Status of its attempts.
 var Statuses = feature.DefineEverywhere(func(h *feature.Host) (*StatusBoard, error) {
-	board := &StatusBoard{sources: map[Ref][]*func(*Status){}}
+	board := &StatusBoard{outcomes: h.Outcomes, sources: map[Ref][]*func(*Status){}}
 	h.RPC.Handle(methodStatus, func(_ context.Context, _ string, body []byte) (any, error) {
 		var ref Ref
 		err := rpc.Decode(body, &ref)
@@ -74,7 +78,14 @@ func (b *StatusBoard) status(ref Ref) (status Status) {
 	for _, describe := range sources {
 		(*describe)(&status)
 	}
+	if commandRuns := status.Usage != nil; !commandRuns && b.diskFails() {
+		status.Waiting = "its node cannot write to its disk"
+	}
 	return status
+}
+
+func (b *StatusBoard) diskFails() bool {
+	return slices.ContainsFunc(b.outcomes.Failures(), func(f outcome.Failure) bool { return f.Code == selfcheck.Disk.Code })
 }
 
 // StatusOf asks a running task's node. The Status is empty if that node does not respond
