@@ -158,7 +158,7 @@ type Task struct {
 
 	Workspace string `json:"workspace,omitempty" doc:"The workspace that it runs"`
 
-	Stopping bool `json:"stopping,omitempty" doc:"Cancelled, but its last attempt may still store outputs; omitted from lists"`
+	Stopping bool `json:"stopping,omitempty" doc:"Cancelled, but its last attempt may still run or store outputs"`
 
 	Unschedulable bool `json:"unschedulable,omitempty" doc:"Queued, and would not start even on an idle cluster: waiting says why; omitted from lists"`
 

@@ -44,7 +44,7 @@ func GetCmd(a *cli.App) *cobra.Command {
 }
 
 func showTask(a *cli.App, t *client.Task) {
-	pairs := []string{"ID", t.ID, "Name", t.Name, "State", t.State, "Namespace", t.Namespace, "Owner", t.Owner, "Job", t.Job, "Index", jobcmd.ArrayIndex(t.ArrayIndex), "Line", t.ArrayLine}
+	pairs := []string{"ID", t.ID, "Name", t.Name, "State", stateOf(t), "Namespace", t.Namespace, "Owner", t.Owner, "Job", t.Job, "Index", jobcmd.ArrayIndex(t.ArrayIndex), "Line", t.ArrayLine}
 	if t.Workspace != "" {
 		pairs = append(pairs, "Workspace", t.Workspace)
 	} else if t.Spec != nil {
@@ -181,7 +181,7 @@ func list(ctx context.Context, a *cli.App, cl *client.Client, f client.ListFilte
 			if t.Attempt > 0 {
 				attempt = fmt.Sprint(t.Attempt)
 			}
-			cells := []string{t.ID, t.State, t.Name, t.Owner, attempt, t.Node, cli.Stamp(&t.SubmittedAt), end, t.Namespace}
+			cells := []string{t.ID, stateOf(t), t.Name, t.Owner, attempt, t.Node, cli.Stamp(&t.SubmittedAt), end, t.Namespace}
 			tb.Row(cells[:len(head)]...)
 		}
 	}
@@ -327,39 +327,6 @@ func LogsCmd(a *cli.App) *cobra.Command {
 	f.Int64Var(&o.Offset, "offset", 0, "bytes to skip")
 	f.IntVar(&o.Attempt, "attempt", 0, "number of the attempt (default the latest)")
 	return c
-}
-
-func CancelCmd(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use: "cancel TASK...", Short: "Cancel tasks", Args: cli.SomeIDs,
-		Long: `Cancel tasks. A running task gets SIGTERM, then SIGKILL after its grace period.
-Use 'holdfast wait' to wait for it to stop.`,
-		Example:           "  holdfast cancel t1042 t1043",
-		ValidArgsFunction: completeTasks(a),
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.With(func(cl *client.Client) error {
-				outcome := cancelAll(c.Context(), a, cl, slices.DeleteFunc(slices.Clone(args), cli.IsJobID))
-				return a.Each(args, func(id string) error {
-					if cli.IsJobID(id) {
-						j, err := cl.CancelJob(c.Context(), id)
-						if err != nil {
-							return err
-						}
-						return emitJobLine(a, j)
-					}
-					t, err := outcome(id)
-					if err != nil {
-						return err
-					}
-					if a.JSON {
-						return a.EmitLine(t)
-					}
-					a.Say("%s  %s", t.ID, t.State)
-					return nil
-				})
-			})
-		},
-	}
 }
 
 // completeTasks offers the newest tasks.
