@@ -32,6 +32,8 @@ type JobUpdate struct {
 	Timeout     Duration `json:"timeout,omitempty" doc:"New run timeout, counted from the start of each attempt"`
 	Priority    *int     `json:"priority,omitempty" minimum:"0" maximum:"100"`
 	MaxParallel *int     `json:"max_parallel,omitempty" minimum:"0" maximum:"1000000" doc:"Most tasks of an array queued or running at once; 0 is no limit"`
+	Held        *bool    `json:"held,omitempty" doc:"While true, no task starts; those that run go on"`
+	TaskLimits
 }
 
 // UpdateJob changes a job that has not finished.

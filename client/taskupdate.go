@@ -14,9 +14,18 @@ type RunningUsage struct {
 	Deadline    *time.Time `json:"deadline,omitempty" doc:"When its run timeout ends it, by the responding server's clock"`
 }
 
-// TaskUpdate changes a queued or running task.
+// TaskLimits replace those of a task that is not running. Zero fields change nothing.
+type TaskLimits struct {
+	CPUMillis   int   `json:"cpu_millis,omitempty" minimum:"0" doc:"New CPU reservation, unless the task runs"`
+	MemoryBytes int64 `json:"memory_bytes,omitempty" minimum:"0" doc:"New memory limit, unless the task runs"`
+	DiskBytes   int64 `json:"disk_bytes,omitempty" minimum:"0" doc:"New size of /work on disk, unless the task runs"`
+}
+
+// TaskUpdate changes a queued or running task. Zero fields change nothing.
 type TaskUpdate struct {
-	Timeout Duration `json:"timeout" doc:"New run timeout, counted from the start of each attempt"`
+	Timeout  Duration `json:"timeout,omitempty" doc:"New run timeout, counted from the start of each attempt"`
+	Priority *int     `json:"priority,omitempty" minimum:"0" maximum:"100"`
+	TaskLimits
 }
 
 // UpdateTask changes a task that has not finished.

@@ -184,6 +184,10 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 			return
 		}
 		m.fail(t, r.Reason)
+	case EndOutOfMemory:
+		if retried := m.retryWithMoreMemory(t); !retried {
+			m.fail(t, r.Reason)
+		}
 	default:
 		m.fail(t, r.Reason)
 	}

@@ -13,6 +13,13 @@ type UpdateJob struct {
 	RunTimeout  time.Duration `cbor:"3,keyasint,omitempty"`
 	Priority    *uint8        `cbor:"4,keyasint,omitempty"`
 	MaxParallel *int          `cbor:"5,keyasint,omitempty"` // 0 is no limit
+
+	Limits TaskLimits `cbor:"29,keyasint,omitzero"` // running tasks keep theirs
+	Held   *bool      `cbor:"30,keyasint,omitempty"`
+}
+
+func (c *UpdateJob) featureLevel() uint32 {
+	return levelIf(c.Limits != TaskLimits{} || c.Held != nil, SteeringLevel)
 }
 
 // Change applies the update to a spec.
@@ -23,6 +30,10 @@ func (c *UpdateJob) Change(spec *Spec) {
 	if c.Priority != nil {
 		spec.Shape.Priority = *c.Priority
 	}
+	if c.Held != nil {
+		spec.Shape.Held = *c.Held
+	}
+	c.Limits.Change(spec)
 }
 
 // CmdUpdateJob applies an UpdateJob.
@@ -41,6 +52,9 @@ var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *U
 		changed = append(changed, step)
 		spec := j.Plan.Steps[step].Template()
 		c.Change(spec)
+		if r := tx.fitsQuota(&spec.Shape); r.Code != OK && c.Limits != (TaskLimits{}) {
+			return r
+		}
 		specs[step], _ = Marshal(spec) // it was decoded from CBOR
 		if c.MaxParallel != nil {
 			j.Plan.Steps[step].MaxParallel = *c.MaxParallel
@@ -87,7 +101,11 @@ func (m *machine) updateTask(t *task, c *UpdateJob) {
 	if t == nil || Unmarshal(t.spec, &spec) != nil {
 		return
 	}
-	c.Change(&spec)
+	change := *c
+	if t.state == Running {
+		change.Limits = TaskLimits{} // its node and its namespace count what it has
+	}
+	change.Change(&spec)
 	encodedShape, _ := Marshal(spec.Shape) // both were decoded from CBOR
 	encodedSpec, _ := Marshal(spec)
 	if string(encodedShape) == t.shape.key {

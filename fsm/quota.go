@@ -143,8 +143,7 @@ func (m *machine) admitToNamespace(subs []submission) Result {
 			return refuse(CodeInvalid, "the tasks of a submission must be in one namespace")
 		}
 		if n.Quota.Headroom(NamespaceUsage{}, s) == 0 {
-			cpu, memory := s.Charged()
-			return refuse(CodeInvalid, "a task with %d CPU millis and %d MiB exceeds the whole quota of namespace %q: request less, or have the quota raised", cpu, memory>>20, n.Name)
+			return m.fitsQuota(s)
 		}
 	}
 	if limit, queued := n.Quota.QueuedTasks, m.usageOf(n.Name).Queued; limit > 0 && queued+int64(len(subs)) > limit {

@@ -76,6 +76,7 @@ func placementShape(s *Shape) Shape {
 		Needs:            s.Needs,
 		Placement:        s.Placement,
 		Namespace:        s.Namespace,
+		Held:             s.Held,
 	}
 	if s.BatchSize > 0 { // batches are filled from a line that has only their step
 		placement.BatchSize = s.BatchSize

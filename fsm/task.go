@@ -125,6 +125,12 @@ type Shape struct {
 	// BatchSize is how many tasks of an array may take turns in one reservation: see taskBatch.
 	BatchSize uint32 `cbor:"100,keyasint,omitempty" level:"6,batch"`
 
+	// Held keeps the task from starting another attempt. Only UpdateJob sets it.
+	Held bool `cbor:"30,keyasint,omitempty" level:"8,held"`
+
+	// RetryMemoryBytes is the most that MemoryBytes grows to: see retryWithMoreMemory.
+	RetryMemoryBytes uint64 `cbor:"31,keyasint,omitempty" level:"8,retry_memory_bytes"`
+
 	Volumes []VolumeMount `cbor:"191,keyasint,omitempty" level:"6,volumes"`
 }
 

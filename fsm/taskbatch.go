@@ -132,7 +132,11 @@ func (s *StepPlan) maxActive() int {
 }
 
 // batchHeadroom returns how many more batches of a shape its step's MaxParallel allows.
+// A held shape may start nothing, in a batch or not.
 func (m *machine) batchHeadroom(s *Shape) int {
+	if s.Held {
+		return 0
+	}
 	if s.BatchSize == 0 {
 		return unlimited
 	}

@@ -1,5 +1,63 @@
 package fsm
 
+import "slices"
+
 // SteeringLevel is the feature level of TaskLimits, held jobs, Shape.RetryMemoryBytes,
-// failingOwners, and of schedules that follow tags or count their failures.
+// FailingOwners, and of schedules that follow tags or count their failures.
 const SteeringLevel = 8
+
+// TaskLimits replace those of a task that is not running. Zero fields change nothing.
+type TaskLimits struct {
+	CPUMillis   uint32 `cbor:"1,keyasint,omitempty"`
+	MemoryBytes uint64 `cbor:"2,keyasint,omitempty"`
+	DiskBytes   int64  `cbor:"3,keyasint,omitempty"`
+}
+
+// diskNeed is the ability of a node that can give a task a disk.
+const diskNeed = "disk"
+
+// Change applies the limits to a spec.
+func (l TaskLimits) Change(spec *Spec) {
+	if l.CPUMillis != 0 {
+		spec.Shape.CPUMillis = l.CPUMillis
+	}
+	if l.CPUMillis > spec.MaxCPUMillis {
+		spec.MaxCPUMillis = 0 // it would take away from what the task reserves
+	}
+	if l.MemoryBytes != 0 {
+		spec.Shape.MemoryBytes = l.MemoryBytes
+	}
+	if l.DiskBytes == 0 {
+		return
+	}
+	spec.DiskBytes, spec.Shape.DiskBytes = l.DiskBytes, l.DiskBytes
+	if at, has := slices.BinarySearch(spec.Shape.Needs, diskNeed); !has {
+		spec.Shape.Needs = slices.Insert(slices.Clone(spec.Shape.Needs), at, diskNeed)
+	}
+}
+
+// fitsQuota refuses a shape that could not run even if its namespace ran nothing else.
+func (m *machine) fitsQuota(s *Shape) Result {
+	n, _ := FindNamespace(m, NamespaceName(s.Namespace))
+	if n.Quota.Headroom(NamespaceUsage{}, s) > 0 {
+		return Result{}
+	}
+	cpu, memory := s.Charged()
+	return refuse(CodeInvalid, "a task with %d CPU millis and %d MiB exceeds the whole quota of namespace %q: request less, or have the quota raised", cpu, memory>>20, n.Name)
+}
+
+// retryWithMoreMemory queues a task that was killed for memory again, with twice as much as
+// far as its spec and the quota allow. That uses no retry, and is not held against the node.
+func (m *machine) retryWithMoreMemory(t *task) (retried bool) {
+	n, _ := FindNamespace(m, NamespaceName(t.shape.Namespace))
+	more := min(2*t.shape.MemoryBytes, t.shape.RetryMemoryBytes)
+	if n.Quota.MemoryBytes > 0 {
+		more = min(more, uint64(n.Quota.MemoryBytes))
+	}
+	if more <= t.shape.MemoryBytes || t.shape.BurstMemoryBytes != 0 {
+		return false
+	}
+	m.requeue(t, m.now)
+	m.updateTask(t, &UpdateJob{Limits: TaskLimits{MemoryBytes: more}})
+	return true
+}

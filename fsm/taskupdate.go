@@ -8,18 +8,32 @@ import (
 // UpdateTaskLevel is the feature level from which a task's timeout can change, and a cancelled task keeps its usage.
 const UpdateTaskLevel = 7
 
-// UpdateTask gives a queued or running task another run timeout.
+// UpdateTask changes a queued or running task. Zero fields change nothing.
 type UpdateTask struct {
 	ID         TaskID        `cbor:"1,keyasint"`
 	RunTimeout time.Duration `cbor:"2,keyasint"`
+
+	Limits   TaskLimits `cbor:"29,keyasint,omitzero"` // only of a queued task
+	Priority *uint8     `cbor:"30,keyasint,omitempty"`
 }
 
+func (c *UpdateTask) steers() bool { return c.Limits != TaskLimits{} || c.Priority != nil }
+
+func (c *UpdateTask) featureLevel() uint32 { return levelIf(c.steers(), SteeringLevel) }
+
 func (c *UpdateTask) validate() error {
-	if c.RunTimeout <= 0 || c.RunTimeout > MaxDuration {
+	if c.RunTimeout < 0 || c.RunTimeout > MaxDuration || c.RunTimeout == 0 && !c.steers() {
 		return fmt.Errorf("the timeout must be positive, and at most %v", MaxDuration)
 	}
 	return nil
 }
+
+func (c *UpdateTask) asJobUpdate() *UpdateJob {
+	return &UpdateJob{RunTimeout: c.RunTimeout, Priority: c.Priority, Limits: c.Limits}
+}
+
+// Change applies the update to a spec.
+func (c *UpdateTask) Change(spec *Spec) { c.asJobUpdate().Change(spec) }
 
 // CmdUpdateTask applies an UpdateTask.
 var CmdUpdateTask = DefineCommand(101, "update_task", UpdateTaskLevel, func(tx *Tx, c *UpdateTask) Result {
@@ -29,9 +43,21 @@ var CmdUpdateTask = DefineCommand(101, "update_task", UpdateTaskLevel, func(tx *
 		return refuse(CodeNotFound, "task %s is unknown or was forgotten", c.ID)
 	case t.state.Terminal():
 		return refuse(CodeConflict, "task %s has already ended: it is %s", c.ID, t.state)
+	case t.state == Running && c.Limits != TaskLimits{}:
+		return refuse(CodeConflict, "task %s has started, so its CPUs, memory and disk cannot change: cancel it, and submit it again", c.ID)
 	}
-	tx.updateTask(t, &UpdateJob{RunTimeout: c.RunTimeout})
-	if t.shape.RunTimeout != c.RunTimeout {
+	if c.steers() {
+		changed := Spec{Shape: t.shape.Shape}
+		c.Change(&changed)
+		if err := changed.Shape.Validate(); err != nil {
+			return refuse(CodeInvalid, "%v", err)
+		}
+		if r := tx.fitsQuota(&changed.Shape); r.Code != OK {
+			return r
+		}
+	}
+	tx.updateTask(t, c.asJobUpdate())
+	if c.RunTimeout != 0 && t.shape.RunTimeout != c.RunTimeout {
 		return refuse(CodeConflict, "the spec of task %s cannot take that timeout", c.ID)
 	}
 	return Result{}

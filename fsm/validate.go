@@ -15,6 +15,8 @@ func (s *Shape) Validate() error {
 		return fmt.Errorf("too many CPU millis: %d (max %d)", s.CPUMillis, maxCPUMillis)
 	case s.MemoryBytes > maxMemoryBytes:
 		return fmt.Errorf("too much memory: %d bytes (max %d)", s.MemoryBytes, uint64(maxMemoryBytes))
+	case s.RetryMemoryBytes > maxMemoryBytes:
+		return fmt.Errorf("too much memory for a retry: %d bytes (max %d)", s.RetryMemoryBytes, uint64(maxMemoryBytes))
 	case s.DiskBytes < 0 || s.DiskBytes > maxDiskBytes:
 		return fmt.Errorf("disk size %d is out of range", s.DiskBytes)
 	case len(s.Volumes) > MaxVolumeMounts:

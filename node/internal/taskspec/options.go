@@ -60,6 +60,10 @@ func convertRetryOptions(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) 
 	if t.Resume && len(t.Outputs)+len(t.OptionalOutputs) == 0 {
 		f.Add("resume", "needs outputs: declare the checkpoint as one")
 	}
+	spec.Shape.RetryMemoryBytes = uint64(MemoryRange.Within(f, "retry_memory_bytes", t.RetryMemoryBytes, 0))
+	if most := spec.Shape.RetryMemoryBytes; most != 0 && most < spec.Shape.MemoryBytes {
+		f.Add("retry_memory_bytes", "is %d MiB, less than the %d MiB that the task starts with", most>>20, spec.Shape.MemoryBytes>>20)
+	}
 	if len(t.RetryExitCodes) == 0 {
 		return
 	}
@@ -77,6 +81,9 @@ func convertRetryOptions(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) 
 
 func showRetryOptions(spec *fsm.Spec, t *client.TaskSpec) {
 	t.Resume = spec.Resume
+	if most := spec.Shape.RetryMemoryBytes; most != 0 {
+		t.RetryMemoryBytes = int64(max(most, spec.Shape.MemoryBytes)) // an update may have given it more
+	}
 	for _, code := range spec.Shape.RetryExitCodes {
 		t.RetryExitCodes = append(t.RetryExitCodes, int(code))
 	}

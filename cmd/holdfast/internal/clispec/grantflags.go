@@ -44,7 +44,7 @@ var Places = map[string]string{
 	"writable": "writable", "user": "user", "runtime": "runtime", "docker": "docker", "inputs": "input",
 	"outputs": "output", "disk_bytes": "disk", "stdin_blob": "stdin", "optional_outputs": "optional-output",
 	"open_files": "open-files", "file_watches": "file-watches", "lost_after": "lost-after", "retry_exit_codes": "retry-on",
-	"resume": "resume", "volumes": "volume", "resources.max_cpu_millis": "max-cpus", "deny_addresses": "deny-address",
+	"retry_memory_bytes": "retry-memory", "resume": "resume", "volumes": "volume", "resources.max_cpu_millis": "max-cpus", "deny_addresses": "deny-address",
 }
 
 // ByFlags names the places of a refused spec as who used the flags knows them.

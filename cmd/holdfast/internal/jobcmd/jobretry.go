@@ -107,34 +107,3 @@ func retryJob(ctx context.Context, a *cli.App, cl *client.Client, id string, rer
 	rerun.Inputs = files.Inputs
 	return cl.RerunJob(ctx, id, rerun)
 }
-
-func jobUpdateCmd(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "update ID", Short: "Change a job's timeout, priority or parallelism", Args: cli.ExactArgs(1),
-		Long: `Change the unfinished steps of a job, including its queued and running tasks.
-The policy must allow the new values. A lower --max-parallel lets running tasks finish.`,
-		Example: "  holdfast job update j12 --timeout 6h\n  holdfast job update j12 --max-parallel 20 --priority 30",
-	}
-	f := c.Flags()
-	timeout := f.Duration("timeout", 0, "maximum run time per attempt, counted from its start")
-	priority := f.Int("priority", 0, "0 to 100; higher goes first")
-	parallel := f.Int("max-parallel", 0, "most tasks of an array at once; 0 is no limit")
-	step := f.String("step", "", "change only this step")
-	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
-		update := client.JobUpdate{Step: *step, Timeout: client.Duration(*timeout)}
-		if f.Changed("priority") {
-			update.Priority = priority
-		}
-		if f.Changed("max-parallel") {
-			update.MaxParallel = parallel
-		}
-		switch {
-		case f.Changed("timeout") && *timeout <= 0:
-			return nil, cli.Usagef("--timeout must be positive")
-		case update == client.JobUpdate{Step: *step}:
-			return nil, cli.Usagef("give --timeout, --priority or --max-parallel")
-		}
-		return cl.UpdateJob(ctx, args[0], update)
-	}, func(j *client.Job) { a.Say("job %s updated", j.ID) })
-	return c
-}

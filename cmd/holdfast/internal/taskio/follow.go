@@ -249,6 +249,8 @@ func endOfAttempt(t *client.Task, attempt int) string {
 	switch {
 	case t.Attempt == attempt && t.Result != nil && t.Result.Reason != "lost":
 		return "has ended: " + cli.Clean(Ending(t))
+	case t.Attempt > attempt && t.Lost == 0 && t.Spec != nil && t.Spec.RetryMemoryBytes > 0 && t.Failures == 0:
+		return "was killed for memory"
 	case t.Attempt > attempt && t.Failures > 0 && t.Spec != nil && t.Spec.Retry.Limit > 0:
 		return "has ended" // or it was lost: its result is gone with the next one's start
 	}

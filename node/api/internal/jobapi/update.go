@@ -12,8 +12,8 @@ import (
 func (s *Routes) registerUpdate(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "update-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPatch, Path: "/v1/jobs/{id}", Tag: "jobs",
-		Summary: "Change an unfinished job's timeout, priority or parallelism", Mutation: true, Body: client.JobUpdate{}, Problems: jobStartProblems,
-		Description: "Applies to queued and running tasks too. Also requires submit-task, and the policy must allow the result.",
+		Summary: "Change, hold or release an unfinished job", Mutation: true, Body: client.JobUpdate{}, Problems: jobStartProblems,
+		Description: "Applies to queued tasks too, and except for their CPUs, memory and disk to running ones. Also requires submit-task, and the policy must allow the result.",
 	}, s.updateJob)
 }
 

@@ -185,5 +185,5 @@ func (s *Routes) avoidedNodes(id fsm.TaskID) string {
 		return ""
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("; it avoids %s, where it or its array has failed", strings.Join(slices.Compact(names), ", "))
+	return fmt.Sprintf("; it avoids %s, where it or similar tasks have failed", strings.Join(slices.Compact(names), ", "))
 }

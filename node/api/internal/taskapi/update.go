@@ -2,9 +2,9 @@ package taskapi
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
-	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -20,8 +20,8 @@ func (s *Routes) registerUpdate(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "update-task", Access: policy.Rule{Least: fsm.RoleOperator, Own: fsm.RoleSubmitter}, Namespaced: true,
 		Method: http.MethodPatch, Path: "/v1/tasks/{id}", Tag: "tasks", Mutation: true, Body: client.TaskUpdate{},
-		Summary:     "Change an unfinished task's timeout",
-		Description: "Applies to the running attempt too. Also requires submit-task, and the policy must allow the result.",
+		Summary:     "Change an unfinished task's timeout, priority or limits",
+		Description: "The timeout applies to a running attempt too. Also requires submit-task, and the policy must allow the result.",
 		Problems:    []string{client.CodeNotFound, client.CodeConflict, client.CodeGrantDenied, client.CodeUnavailable},
 	}, s.updateTask)
 }
@@ -42,11 +42,12 @@ func (s *Routes) updateTask(ctx context.Context, c *core.Call, in *updateInput) 
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
 	}
-	timeout := time.Duration(req.Timeout)
-	if timeout <= 0 || timeout > fsm.MaxDuration {
-		return nil, problem.InvalidAt("body.timeout", "must be positive, and at most %v", fsm.MaxDuration)
+	cmd, p := updateCommand(id, req)
+	if p != nil {
+		return nil, p
 	}
-	c.Target += fmt.Sprintf(" timeout %v", timeout)
+	changes, _ := json.Marshal(req) // it was decoded from JSON
+	c.Target += " " + string(changes)
 	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
 		return nil, err
 	}
@@ -54,10 +55,10 @@ func (s *Routes) updateTask(ctx context.Context, c *core.Call, in *updateInput) 
 	if err != nil {
 		return nil, err
 	}
-	if err := s.admitTimeout(c, view, timeout); err != nil {
+	if err := s.admitUpdate(c, view, cmd); err != nil {
 		return nil, err
 	}
-	index, applied, err := s.ProposeChange(ctx, c, fsm.CmdUpdateTask, in.Key, fsm.UpdateTask{ID: id, RunTimeout: timeout})
+	index, applied, err := s.ProposeChange(ctx, c, fsm.CmdUpdateTask, in.Key, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -72,8 +73,20 @@ func (s *Routes) updateTask(ctx context.Context, c *core.Call, in *updateInput) 
 	return &core.Reply[client.Task]{Freshness: core.Freshness{Index: index}, Body: *task}, nil
 }
 
-// admitTimeout requires that the caller could submit the task now: more time is also more time with its grants.
-func (s *Routes) admitTimeout(c *core.Call, view *fsm.TaskView, timeout time.Duration) error {
+func updateCommand(id fsm.TaskID, req client.TaskUpdate) (*fsm.UpdateTask, *problem.Error) {
+	if req == (client.TaskUpdate{}) {
+		return nil, problem.InvalidAt("body", "give a positive timeout, a priority or a limit")
+	}
+	f := &problem.Faults{Prefix: "body."}
+	cmd := &fsm.UpdateTask{ID: id, RunTimeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration), Limits: taskspec.ConvertLimits(req.TaskLimits, f)}
+	if req.Priority != nil {
+		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
+	}
+	return cmd, f.Problem()
+}
+
+// admitUpdate requires that the caller could submit the task now: more time is also more time with its grants.
+func (s *Routes) admitUpdate(c *core.Call, view *fsm.TaskView, cmd *fsm.UpdateTask) error {
 	caller := *c.Caller
 	caller.Namespace = display.NamespaceOf(view)
 	task := pipeline.Resource{Kind: "task", Name: view.ID.String(), Owner: view.Owner, Namespace: caller.Namespace}
@@ -90,8 +103,14 @@ func (s *Routes) admitTimeout(c *core.Call, view *fsm.TaskView, timeout time.Dur
 	if spec.Workspace != "" {
 		return problem.New(client.CodeConflict, "task %s runs a workspace: use 'holdfast workspace update %s --ttl DURATION'", view.ID, spec.Workspace)
 	}
-	spec.Shape.RunTimeout = timeout
-	if _, p := taskspec.Encode(&spec); p != nil {
+	if cmd.Priority != nil {
+		namespace, _ := fsm.FindNamespace(s.state, caller.Namespace)
+		if p := taskspec.CheckPriority(namespace, *cmd.Priority, "body."); p != nil {
+			return p
+		}
+	}
+	cmd.Change(&spec)
+	if _, p := taskspec.EncodeUpdated(&spec); p != nil {
 		return p
 	}
 	if p := s.specs.Admit(&caller, &spec, "spec."); p != nil {

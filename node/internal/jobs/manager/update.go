@@ -22,13 +22,17 @@ func (m *Manager) PlanUpdate(c *pipeline.Caller, j *fsm.Job, req *client.JobUpda
 			return nil, p
 		}
 	}
-	var updated []fsm.StepPlan
 	cmd.Steps = slices.DeleteFunc(cmd.Steps, func(i int) bool { return j.Steps[i].State.Terminal() })
+	onlyHolds := *req == client.JobUpdate{Step: req.Step, Held: req.Held} && *req.Held
+	if onlyHolds {
+		return cmd, nil // even a job that the policy has come to refuse
+	}
+	var updated []fsm.StepPlan
 	for _, i := range cmd.Steps {
 		step := j.Plan.Steps[i]
 		spec := step.Template()
 		cmd.Change(spec)
-		sub, p := taskspec.Encode(spec)
+		sub, p := taskspec.EncodeUpdated(spec)
 		if p != nil {
 			return nil, p
 		}
@@ -44,6 +48,8 @@ func (m *Manager) PlanUpdate(c *pipeline.Caller, j *fsm.Job, req *client.JobUpda
 func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.Error) {
 	f := &problem.Faults{Prefix: "body."}
 	cmd := &fsm.UpdateJob{ID: j.ID, RunTimeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration), MaxParallel: req.MaxParallel}
+	cmd.Limits = taskspec.ConvertLimits(req.TaskLimits, f)
+	cmd.Held = req.Held
 	if req.Priority != nil {
 		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
 	}
@@ -62,7 +68,7 @@ func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.
 	case len(cmd.Steps) == 0:
 		return nil, unknownStep(j, req.Step)
 	case *req == client.JobUpdate{Step: req.Step}:
-		return nil, problem.InvalidAt("body", "give timeout, priority or max_parallel")
+		return nil, problem.InvalidAt("body", "give timeout, priority, max_parallel, held or a limit")
 	case req.MaxParallel != nil && !hasArray:
 		f.Add("max_parallel", "applies only to an array")
 	case req.MaxParallel != nil && *req.MaxParallel != 1 && hasWriters:

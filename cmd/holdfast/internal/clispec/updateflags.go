@@ -1,0 +1,39 @@
+package clispec
+
+import (
+	"math"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// UpdateFlags adds the flags that update and job update share. read returns those that were given.
+func UpdateFlags(f *pflag.FlagSet) (read func() (client.TaskUpdate, error)) {
+	timeout := f.Duration("timeout", 0, "maximum run time per attempt, counted from its start")
+	priority := f.Int("priority", 0, "0 to 100; higher goes first")
+	cpus := f.Float64("cpus", 0, "CPUs to reserve, as in 2 or 0.5; not for a running task")
+	memory := f.String("memory", "", "memory limit, as in 4GiB; not for a running task")
+	disk := f.String("disk", "", "size of /work on disk; not for a running task")
+	return func() (u client.TaskUpdate, err error) {
+		if f.Changed("timeout") && *timeout <= 0 {
+			return u, cli.Usagef("--timeout must be positive")
+		}
+		if inRange := *cpus >= 0.01 && *cpus <= 1024; f.Changed("cpus") && !inRange {
+			return u, cli.Usagef("--cpus must be from 0.01 to 1024")
+		}
+		u.Timeout = client.Duration(*timeout)
+		u.CPUMillis = int(math.Round(*cpus * 1000))
+		if f.Changed("priority") {
+			u.Priority = priority
+		}
+		if u.MemoryBytes, err = ParseSize(*memory); err != nil {
+			return u, cli.Usagef("--memory: %w", err)
+		}
+		if u.DiskBytes, err = ParseSize(*disk); err != nil {
+			return u, cli.Usagef("--disk: %w", err)
+		}
+		return u, nil
+	}
+}

@@ -1,0 +1,64 @@
+package jobcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
+)
+
+func jobUpdateCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "update ID", Short: "Change a job's timeout, priority, limits or parallelism", Args: cli.ExactArgs(1),
+		Long: `Change the unfinished steps of a job, including its queued and running tasks.
+Running tasks keep their CPUs, memory and disk, and a lower --max-parallel lets
+them finish. The policy must allow the new values.`,
+		Example: "  holdfast job update j12 --timeout 6h\n  holdfast job update j12 --max-parallel 20 --priority 30\n  holdfast job update j12 --step align --memory 8GiB",
+	}
+	f := c.Flags()
+	read := clispec.UpdateFlags(f)
+	parallel := f.Int("max-parallel", 0, "most tasks of an array at once; 0 is no limit")
+	step := f.String("step", "", "change only this step")
+	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
+		each, err := read()
+		if err != nil {
+			return nil, err
+		}
+		update := client.JobUpdate{Step: *step, Timeout: each.Timeout, Priority: each.Priority, TaskLimits: each.TaskLimits}
+		if f.Changed("max-parallel") {
+			update.MaxParallel = parallel
+		}
+		if update == (client.JobUpdate{Step: *step}) {
+			return nil, cli.Usagef("give --timeout, --priority, --max-parallel, --cpus, --memory or --disk")
+		}
+		return cl.UpdateJob(ctx, args[0], update)
+	}, func(j *client.Job) { a.Say("job %s updated", j.ID) })
+	return c
+}
+
+func jobHoldCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "hold ID", Short: "Keep a job's tasks from starting", Args: cli.ExactArgs(1),
+		Long: `Keep a job's tasks from starting, until 'holdfast job release'. Tasks and batches
+that are running go on. A queue timeout keeps counting.`,
+		Example: "  holdfast job hold j12\n  holdfast job hold j12 --step publish",
+	}
+	return withHeld(a, c, true, "held")
+}
+
+func jobReleaseCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "release ID", Short: "Let a held job's tasks start", Args: cli.ExactArgs(1), Example: "  holdfast job release j12"}
+	return withHeld(a, c, false, "released")
+}
+
+// withHeld makes a command hold or release a job.
+func withHeld(a *cli.App, c *cobra.Command, held bool, done string) *cobra.Command {
+	step := c.Flags().String("step", "", "only this step")
+	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
+		return cl.UpdateJob(ctx, args[0], client.JobUpdate{Step: *step, Held: &held})
+	}, func(j *client.Job) { a.Say("job %s %s", j.ID, done) })
+	return c
+}
