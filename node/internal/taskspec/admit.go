@@ -12,8 +12,16 @@ import (
 
 // WhyQueued says why a task of a shape has not started.
 func (s *Admitter) WhyQueued(shape *fsm.Shape) string {
+	if shape.Held {
+		return "its job is held: see holdfast job release"
+	}
 	if s.ExceedsQuota(shape) {
-		return fmt.Sprintf("it would exceed the CPU or memory quota of namespace %s", fsm.NamespaceName(shape.Namespace))
+		namespace := fsm.NamespaceName(shape.Namespace)
+		why := "it would exceed the CPU or memory quota of namespace " + namespace
+		if stopping := s.Host.State.NamespaceUsage(namespace).Stopping; stopping > 0 {
+			why += fmt.Sprintf(", which includes %d task(s) that are still stopping: see holdfast cancel --now", stopping)
+		}
+		return why
 	}
 	return s.Waits(shape)
 }
