@@ -45,7 +45,13 @@ var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *U
 	j.Plan.Steps = slices.Clone(j.Plan.Steps)
 	specs := make([][]byte, len(j.Steps))
 	var changed []int
+	releases := c.Held != nil && !*c.Held
 	for step := range j.Steps {
+		if releases && j.Steps[step].State.Terminal() { // it may have ended while held, and may be retried
+			spec := j.Plan.Steps[step].Template()
+			spec.Shape.Held = false
+			specs[step], _ = Marshal(spec) // it was decoded from CBOR
+		}
 		if j.Steps[step].State.Terminal() || !slices.Contains(c.Steps, step) {
 			continue
 		}

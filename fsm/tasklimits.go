@@ -47,10 +47,14 @@ func (m *machine) fitsQuota(s *Shape) Result {
 }
 
 // retryWithMoreMemory queues a task that was killed for memory again, with twice as much as
-// far as its spec and the quota allow. That uses no retry, and is not held against the node.
+// far as its spec, the quota and the largest node allow. That uses no retry, and is not held
+// against the node.
 func (m *machine) retryWithMoreMemory(t *task) (retried bool) {
+	if t.shape.RetryMemoryBytes == 0 {
+		return false
+	}
 	n, _ := FindNamespace(m, NamespaceName(t.shape.Namespace))
-	more := min(2*t.shape.MemoryBytes, t.shape.RetryMemoryBytes)
+	more := m.memoryThatFits(t.shape.Shape, min(2*t.shape.MemoryBytes, t.shape.RetryMemoryBytes))
 	if n.Quota.MemoryBytes > 0 {
 		more = min(more, uint64(n.Quota.MemoryBytes))
 	}
@@ -59,5 +63,21 @@ func (m *machine) retryWithMoreMemory(t *task) (retried bool) {
 	}
 	m.requeue(t, m.now)
 	m.updateTask(t, &UpdateJob{Limits: TaskLimits{MemoryBytes: more}})
+	if t.shape.MemoryBytes != more { // its shape has no space for the change, and it must not loop
+		m.finish(t, Failed, EndOutOfMemory)
+	}
 	return true
+}
+
+// memoryThatFits lowers a shape's wanted memory to what the largest node that suits it offers.
+func (m *machine) memoryThatFits(s Shape, wanted uint64) uint64 {
+	s.MemoryBytes = wanted
+	overhead := s.ReservedBytes() - wanted
+	var largest uint64
+	for _, n := range m.nodeOrder {
+		if n.desc.CPUMillis >= s.CPUMillis && s.Fits(n.desc.Labels, n.desc.Abilities) {
+			largest = max(largest, n.desc.MemoryBytes)
+		}
+	}
+	return min(wanted, largest-min(largest, overhead))
 }

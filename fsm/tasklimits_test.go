@@ -78,3 +78,30 @@ func TestHeldJobStartsNothing(t *testing.T) {
 	r.runOn(2, "w", 0)
 	replay(t, r, len(r.log)-6)
 }
+
+func TestRetryAsksForNoMoreMemoryThanANodeHas(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	id := r.submitSpec(Shape{MemoryBytes: 3 << 30, RetryMemoryBytes: 64 << 30})
+	for attempt := uint32(1); attempt <= 2; attempt++ {
+		if !r.assign(id, attempt, "w") {
+			t.Fatalf("attempt %d does not fit: %+v", attempt, r.task(id).Shape)
+		}
+		r.report(id, attempt, "w", AttemptResult{Reason: EndOutOfMemory})
+	}
+	if v := r.task(id); v.State != Failed || v.Shape.MemoryBytes != 4<<30 {
+		t.Errorf("it is %s with %d bytes", v.State, v.Shape.MemoryBytes)
+	}
+}
+
+func TestReleaseReachesAStepThatEndedWhileHeld(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("a", 1), r.step("b", 1))})
+	r.assign(1, 1, "w")
+	r.ok(CmdUpdateJob, UpdateJob{ID: 1, Steps: []int{0, 1}, Held: new(true)})
+	r.report(1, 1, "w", AttemptResult{Reason: EndExit})
+	r.advanceJobs()
+	r.ok(CmdUpdateJob, UpdateJob{ID: 1, Steps: []int{1}, Held: new(false)})
+	if r.job(1).Plan.Steps[0].Template().Shape.Held {
+		t.Error("a retry of the first step would be held")
+	}
+}
