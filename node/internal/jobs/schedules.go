@@ -39,8 +39,29 @@ const (
 type Admit func(*pipeline.Caller, *fsm.JobPlan) (refusal string, err error)
 
 // Repin returns the command that gives a schedule the images that its tags name now, or
-// says why the caller cannot have them.
-type Repin func(*pipeline.Caller, fsm.Schedule) (_ fsm.RepinSchedule, refusal string)
+// says why the caller cannot have them. After an error it is asked again.
+type Repin func(*pipeline.Caller, fsm.Schedule) (_ fsm.RepinSchedule, refusal string, err error)
+
+// within returns when ctx ends, so that a silent registry cannot hold up the end of a term.
+// The lookup goes on until its own timeout, and changes nothing.
+func (repin Repin) within(ctx context.Context, c *pipeline.Caller, s fsm.Schedule) (fsm.RepinSchedule, string, error) {
+	type outcome struct {
+		cmd     fsm.RepinSchedule
+		refusal string
+		err     error
+	}
+	done := make(chan outcome, 1)
+	go func() {
+		cmd, refusal, err := repin(c, s)
+		done <- outcome{cmd, refusal, err}
+	}()
+	select {
+	case o := <-done:
+		return o.cmd, o.refusal, o.err
+	case <-ctx.Done():
+		return fsm.RepinSchedule{}, "", ctx.Err()
+	}
+}
 
 // ScheduleDuties returns the leader's duties that fire schedules. Those that follow tags
 // have their own, because they wait for registries.
@@ -148,8 +169,10 @@ func fire(ctx context.Context, h *feature.Host, admit Admit, repin Repin, s fsm.
 		f.Skip = fmt.Sprintf("its owner %s has lost access: %v", s.Owner, err)
 	}
 	var pins fsm.RepinSchedule
-	if f.Skip == "" {
-		pins, f.Skip = repin(owner, s)
+	if f.Skip == "" && len(s.Follows) > 0 {
+		if pins, f.Skip, err = repin.within(ctx, owner, s); err != nil {
+			return err
+		}
 	}
 	if len(pins.Images) > 0 {
 		if err := h.Leader.Commit(ctx, fsm.CmdRepinSchedule, pins); err != nil {

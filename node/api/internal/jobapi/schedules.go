@@ -199,7 +199,10 @@ func (s *Routes) updateSchedule(ctx context.Context, c *core.Call, in *updateSch
 
 // followTags returns a schedule with the images that its tags name now.
 func (s *Routes) followTags(ctx context.Context, c *core.Call, row fsm.Schedule) (fsm.Schedule, error) {
-	pins, refusal := s.manager.Repin(c.Caller, row)
+	pins, refusal, err := s.manager.Repin(c.Caller, row)
+	if err != nil {
+		return row, err
+	}
 	if refusal != "" {
 		return row, problem.New(client.CodeConflict, "schedule %q cannot follow its tags: %s", row.Name, refusal)
 	}

@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -31,7 +32,7 @@ func followedSteps(job *client.JobSpec, follow bool) (steps []int, err error) {
 }
 
 // Repin implements jobs.Repin. Each image is admitted as in a new submission.
-func (m *Manager) Repin(c *pipeline.Caller, row fsm.Schedule) (cmd fsm.RepinSchedule, refusal string) {
+func (m *Manager) Repin(c *pipeline.Caller, row fsm.Schedule) (cmd fsm.RepinSchedule, refusal string, err error) {
 	cmd.Ref = row.Ref()
 	for i, step := range row.Plan.Steps {
 		if !slices.Contains(row.Follows, i) {
@@ -44,15 +45,19 @@ func (m *Manager) Repin(c *pipeline.Caller, row fsm.Schedule) (cmd fsm.RepinSche
 		}
 		spec.Image = &fsm.Image{Name: old.Name, Secret: old.Secret}
 		fsm.ApplyCaps(m.Host.State, spec)
-		if p := m.Specs.Admit(c, spec, "steps."+step.Name+"."); p != nil {
-			return fsm.RepinSchedule{}, p.Error()
+		switch p := m.Specs.Admit(c, spec, "steps."+step.Name+"."); {
+		case p == nil:
+		case p.Status >= http.StatusInternalServerError && p.Code() != client.CodeRegistryFailed:
+			return fsm.RepinSchedule{}, "", p
+		default:
+			return fsm.RepinSchedule{}, p.Error(), nil
 		}
 		// What this server remembers of a registry that fails may be older than what the schedule has.
 		if *spec.Image != *old && !spec.Image.Remembered {
 			cmd.Images = append(cmd.Images, fsm.StepImage{Step: i, Image: *spec.Image, Abilities: spec.Shape.Abilities})
 		}
 	}
-	return cmd, ""
+	return cmd, "", nil
 }
 
 // pinsImages reports whether a schedule has an image that stays the same at every tick.
