@@ -43,15 +43,20 @@ var CmdForgetJobTasks = DefineCommand(84, "forget_job_tasks", 4, func(tx *Tx, c 
 			}
 		}
 	}
+	reusers := map[TaskID]int{}
 	for j := range Jobs.Scan(tx, "", "") {
 		for _, id := range ReusedTasks(tx, &j) {
-			needed[id] = true
+			reusers[id]++
 		}
 	}
+	tx.inheritTemporary(func(id TaskID) bool {
+		t := tx.tasks.get(id)
+		return reusers[id] == 1 && t != nil && t.shape.Step.Job == c.Job
+	})
 	var next *task
 	for t := tx.finished.head; t != nil; t = next {
 		next = t.next
-		if t.shape.Step.Job != c.Job || needed[t.id] {
+		if t.shape.Step.Job != c.Job || needed[t.id] || reusers[t.id] > 0 {
 			continue
 		}
 		files := TaskFiles{Namespace: NamespaceName(t.shape.Namespace), Task: t.id}

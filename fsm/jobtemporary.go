@@ -98,6 +98,30 @@ func (m *machine) giveUpTemporary(step StepRef, positions []int) {
 	}
 }
 
+// inheritTemporary lets steps with temporary outputs delete those of reused tasks that no other job has any more.
+func (m *machine) inheritTemporary(unshared func(TaskID) bool) {
+	for j := range Jobs.Scan(m, "", "") {
+		for step, progress := range j.Steps {
+			if progress.Reused == 0 || !j.Plan.Steps[step].Temporary {
+				continue
+			}
+			for page := range jobPages.Scan(m, sortableKey(uint64(j.ID), uint64(step)), "") {
+				tasks := slices.Clone(page.Tasks)
+				for i, t := range tasks {
+					if t.Reused && t.Outputs == OutputsKept && unshared(t.ID) {
+						tasks[i].Outputs = OutputsTemporary
+					}
+				}
+				if !slices.Equal(tasks, page.Tasks) {
+					page.Tasks = tasks
+					jobPages.Put(m, page)
+					m.discardSpent(&j, step, page.Number*jobPageSize, page.Number*jobPageSize+len(tasks))
+				}
+			}
+		}
+	}
+}
+
 // deleteOutputs releases a task's outputs and ends their grace period. A chunk that was
 // used since keeps it, because another upload may count on it.
 func (m *machine) deleteOutputs(namespace string, id TaskID) {

@@ -231,3 +231,16 @@ func TestUnreadTemporaryOutputsAreReused(t *testing.T) {
 		t.Errorf("temporary outputs without a reader: %v", err)
 	}
 }
+
+func TestOutputsThatBecameTemporaryGoWithTheEarlierJob(t *testing.T) {
+	r := newPipelineRig(t)
+	steps := samplePipeline("a", "b")
+	first, _ := r.run(0, steps...)
+	steps[0].TemporaryOutputs = true
+	second, _ := r.run(first, steps...)
+	_, before := r.output(fsm.StepRef{Job: first}, 0)
+	r.ok(r.deleteJob(first))
+	if _, after := r.output(fsm.StepRef{Job: second}, 0); !before || after {
+		t.Errorf("stored before the deletion: %v; after it: %v", before, after)
+	}
+}
