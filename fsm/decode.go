@@ -216,11 +216,17 @@ func (w *wire) attemptResult() (r AttemptResult) {
 			r.MemoryCacheBytes = w.uint(1<<64 - 1)
 		case 135:
 			r.Volumes = w.volumeUses()
+		case 157:
+			r.SetupTime = w.duration()
+		case 158:
+			r.StoreTime = w.duration()
+		case 159:
+			r.FilesInMemory = w.uint(1<<64 - 1)
 		default:
 			f.unknown(w, "an attempt's result")
 		}
 	}
-	if r.CPUTime < 0 || r.WallTime < 0 || r.StdoutBytes < 0 || r.StderrBytes < 0 {
+	if r.CPUTime < 0 || r.WallTime < 0 || r.SetupTime < 0 || r.StoreTime < 0 || r.StdoutBytes < 0 || r.StderrBytes < 0 {
 		w.fail("an attempt's result has a negative measure")
 	}
 	return r
@@ -246,5 +252,8 @@ func appendAttemptResult(b []byte, r *AttemptResult) []byte {
 	f.traffic(14, r.Egress)
 	f.uint(59, r.MemoryCacheBytes)
 	f.volumeUses(135, r.Volumes)
+	f.int(157, int64(r.SetupTime))
+	f.int(158, int64(r.StoreTime))
+	f.uint(159, r.FilesInMemory)
 	return f.done()
 }

@@ -279,6 +279,11 @@ type AttemptResult struct {
 	MemoryCacheBytes uint64 `cbor:"59,keyasint,omitempty"` // from MemoryCacheLevel on; not in MemoryPeakBytes
 
 	Volumes []VolumeUse `cbor:"135,keyasint,omitempty"` // added by the state, never by the worker
+
+	// From MemoryCacheLevel on.
+	SetupTime     time.Duration `cbor:"157,keyasint,omitempty"` // of WallTime, before the command: its image, inputs and sandbox
+	StoreTime     time.Duration `cbor:"158,keyasint,omitempty"` // of WallTime, after the command: its outputs and volumes
+	FilesInMemory uint64        `cbor:"159,keyasint,omitempty"` // bytes in a working directory without a disk, at the end
 }
 
 // Success reports whether the attempt ended as its owner wanted.
