@@ -27,10 +27,8 @@ in dependency order. Submit one from a file, or give 'holdfast run' one of
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
 	c.AddCommand(jobSubmitCmd(a), jobListCmd(a), jobWaitCmd(a), jobRetryCmd(a), jobUpdateCmd(a), jobTasksCmd(a), jobLogsCmd(a), JobFilesCmd(a), &cobra.Command{
-		Use: "get ID", Short: "Show a job's steps and progress", Args: cli.ExactArgs(1), Example: "  holdfast job get j12",
-		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
-			return cl.Job(ctx, args[0])
-		}, func(j *client.Job) { ShowJob(a, j) }),
+		Use: "get ID", Short: "Show a job's steps, their progress, and the time and memory that they use", Args: cli.ExactArgs(1), Example: "  holdfast job get j12",
+		RunE: cli.CallAndPrint(a, getMeasuredJob, func(j measuredJob) { showMeasuredJob(a, j) }),
 	}, &cobra.Command{
 		Use: "cancel ID", Short: "Cancel a job and its tasks", Args: cli.ExactArgs(1), Example: "  holdfast job cancel j12",
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {

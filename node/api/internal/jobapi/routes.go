@@ -41,5 +41,6 @@ func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.Ope
 	s.registerPreview(server)
 	s.registerRerun(server)
 	s.registerUpdate(server)
+	s.registerUsage(server)
 	s.registerSchedules(server)
 }

@@ -31,7 +31,7 @@ func (r *rig) Check(_ string, _ fsm.Role, spec *fsm.Spec) []client.ProblemField 
 	return nil
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t testing.TB) *rig {
 	r := &rig{state: statetest.New(t), maxPriority: 50}
 	h := r.state.Host()
 	h.Pipeline = pipeline.New(func(_ context.Context, c *pipeline.Caller) error {
@@ -56,7 +56,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-func (r *rig) signIn(t *testing.T, user string) *pipeline.Caller {
+func (r *rig) signIn(t testing.TB, user string) *pipeline.Caller {
 	t.Helper()
 	caller, err := r.Host.Pipeline.Authenticate(t.Context(), pipeline.Credential{Source: user})
 	if err != nil {
@@ -74,12 +74,12 @@ func step(name string, change func(*client.StepSpec)) client.StepSpec {
 	return s
 }
 
-func (r *rig) submit(t *testing.T, steps ...client.StepSpec) *fsm.Job {
+func (r *rig) submit(t testing.TB, steps ...client.StepSpec) *fsm.Job {
 	t.Helper()
 	return r.submitJob(t, client.JobSpec{Steps: steps})
 }
 
-func (r *rig) submitJob(t *testing.T, spec client.JobSpec) *fsm.Job {
+func (r *rig) submitJob(t testing.TB, spec client.JobSpec) *fsm.Job {
 	t.Helper()
 	plan, err := r.Plan(t.Context(), r.caller, &spec, "")
 	if err != nil {

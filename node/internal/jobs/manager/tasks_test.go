@@ -41,10 +41,13 @@ func (r *rig) finish(results ...fsm.AttemptResult) {
 		ID: statetest.NodeID, Addr: "n:1", CPUMillis: 8000, MemoryBytes: 8 << 30, Incarnation: 1, FeatureLevel: fsm.FeatureLevel,
 	}})
 	for i, result := range results {
-		id := fsm.TaskID(i + 1)
-		r.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: id, Attempt: 1, Node: statetest.NodeID}}})
-		r.state.Must(fsm.CmdReport, fsm.Report{Node: statetest.NodeID, Incarnation: 1, Reports: []fsm.AttemptReport{{Task: id, Attempt: 1, Result: result}}})
+		r.finishTask(fsm.TaskID(i+1), result)
 	}
+}
+
+func (r *rig) finishTask(id fsm.TaskID, result fsm.AttemptResult) {
+	r.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: id, Attempt: 1, Node: statetest.NodeID}}})
+	r.state.Must(fsm.CmdReport, fsm.Report{Node: statetest.NodeID, Incarnation: 1, Reports: []fsm.AttemptReport{{Task: id, Attempt: 1, Result: result}}})
 }
 
 // storeLogs gives every task the same two streams.

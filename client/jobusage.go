@@ -1,0 +1,57 @@
+package client
+
+import (
+	"context"
+	"strconv"
+	"time"
+)
+
+// JobUsage is what a job's tasks have used.
+type JobUsage struct {
+	Steps    []StepUsage  `json:"steps"`
+	Timeline *JobTimeline `json:"timeline,omitempty" doc:"With timeline=true"`
+	Partial  bool         `json:"partial,omitempty" doc:"Some tasks have expired, or could not be read in time"`
+}
+
+// StepUsage compares what a step's successful tasks used with what it asks for.
+type StepUsage struct {
+	Name     string `json:"name"`
+	Measured int    `json:"measured" doc:"Successful tasks, including reused ones"`
+
+	MedianSeconds     float64 `json:"median_seconds,omitempty"`
+	MaxSeconds        float64 `json:"max_seconds,omitempty"`
+	MedianMemoryBytes int64   `json:"median_memory_bytes,omitempty"`
+	MaxMemoryBytes    int64   `json:"max_memory_bytes,omitempty"`
+
+	MemoryBytes int64    `json:"memory_bytes" doc:"The step's limit"`
+	Timeout     Duration `json:"timeout,omitempty" doc:"The step's limit"`
+	OutOfMemory int      `json:"out_of_memory,omitempty" doc:"Tasks that failed at their memory limit"`
+	TimedOut    int      `json:"timed_out,omitempty" doc:"Tasks that failed at their timeout"`
+
+	SuggestedMemoryBytes int64    `json:"suggested_memory_bytes,omitempty" doc:"Omitted if the limit fits"`
+	SuggestedTimeout     Duration `json:"suggested_timeout,omitempty" doc:"Omitted if the limit fits"`
+}
+
+// JobTimeline divides a job's time into equal intervals. Each of its lists has the mean
+// number of tasks in each interval. It shows each task's latest attempt, and no reused task.
+type JobTimeline struct {
+	From    time.Time      `json:"from"`
+	To      time.Time      `json:"to"`
+	Waiting []float64      `json:"waiting" doc:"Created but not started; includes earlier attempts"`
+	Nodes   []NodeTimeline `json:"nodes"`
+}
+
+// NodeTimeline is what a job's tasks did on one node.
+type NodeTimeline struct {
+	Node         string    `json:"node,omitempty" doc:"Omitted for the sum of all nodes beyond the first 32"`
+	Tasks        int       `json:"tasks"`
+	Transferring []float64 `json:"transferring" doc:"Getting the image and inputs, or storing outputs; known once an attempt has ended"`
+	Running      []float64 `json:"running"`
+}
+
+// JobUsage measures a job's tasks, with a timeline on request.
+func (c *Client) JobUsage(ctx context.Context, id string, timeline bool, opts ...CallOption) (*JobUsage, error) {
+	q := c.readQuery(opts)
+	q.Set("timeline", strconv.FormatBool(timeline))
+	return getAs[JobUsage](ctx, c, "measure job "+id, jobPath(id)+"/usage", q)
+}
