@@ -6,12 +6,13 @@ import { Failure } from "../components/failure";
 import type { Field } from "../components/form";
 import { Graph, Progress, stepName } from "../components/graph";
 import { Filters, filterValues, isFiltered, Pager, searchField, Table } from "../components/table";
-import { count, number } from "../format";
+import { bytes, count, duration, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
 import { here, href, param, withQuery } from "../router";
 import type { Job } from "../types";
+import { JobUsage } from "./jobusage";
 import { taskStateField } from "./tasks";
 
 const filters: Field[] = [
@@ -103,6 +104,10 @@ interface JobTask {
   state: string;
   line?: string;
   stdout?: string;
+  reused?: boolean;
+  node?: string;
+  wall_seconds?: number;
+  memory_peak_bytes?: number;
 }
 
 function JobTasks({ job }: { job: Job }) {
@@ -145,7 +150,15 @@ function JobTasks({ job }: { job: Job }) {
                       </code>
                     ),
                 }),
-                State: (t) => <Badge of={t.state} />,
+                State: (t) => (
+                  <>
+                    <Badge of={t.state} />
+                    {t.reused && <small>reused</small>}
+                  </>
+                ),
+                Node: (t) => t.node && <Name of={t.node} />,
+                Duration: (t) => t.wall_seconds && duration(t.wall_seconds),
+                Memory: (t) => t.memory_peak_bytes && bytes(t.memory_peak_bytes),
                 "Output or error": (t) =>
                   t.state === "failed" ? <Failure id={t.id} /> : t.stdout && <code class="clip">{t.stdout}</code>,
               }}
@@ -160,6 +173,7 @@ function JobTasks({ job }: { job: Job }) {
 
 export function JobPage({ id }: { id: string }) {
   const job = useLive<Job>(`/v1/jobs/${id}`);
+  const can = useCan();
   return (
     <Page
       title={job.data?.name ?? `Job ${id}`}
@@ -208,6 +222,7 @@ export function JobPage({ id }: { id: string }) {
                 }}
               />
             </Card>
+            {can("get-task", j.owner) && <JobUsage job={j} />}
             <JobTasks job={j} />
           </>
         )}

@@ -1,0 +1,28 @@
+import { test } from "node:test";
+import { addUser, admin, assertNoErrors, inspect, newPage, origin, see, shell, signIn, visit } from "./harness";
+
+await addUser("alice", "operator");
+const page = await newPage();
+await page.goto(`${origin}/ui/`);
+await signIn(page, "alice");
+
+test("a job shows its steps' sizes, a timeline, and which tasks it has reused", async () => {
+  const steps = (array: string) => [
+    { ...shell("make", "head -c 20000000 /dev/urandom >data; sleep 0.3"), array, outputs: ["data"], temporary_outputs: true },
+    { ...shell("read", "wc -c <data; sleep 0.2"), array, after_each: ["make"], inputs_from: ["make"] },
+  ];
+  const first = await admin("POST", "jobs", { steps: steps("1-2") });
+  await admin("GET", `jobs/${first.id}/wait`);
+  const { id } = await admin("POST", "jobs", { steps: steps("1-8"), reuse: first.id });
+  await admin("GET", `jobs/${id}/wait`);
+  await visit(page, `jobs/${id}`);
+  await see(page, /read\[8\]succeeded.*\d m?s.*iB/, "tr");
+  await see(page, /make\[1\]succeededreused/, "tr");
+  await see(page, /read.*iB.*128 MiB/, "tr");
+  await see(page, /Queue.*tasks?, up to/, ".lanes");
+  await page.setViewportSize({ width: 1360, height: 1500 });
+  await inspect(page, "job-usage");
+  await page.setViewportSize({ width: 375, height: 2400 });
+  await inspect(page, "phone-job-usage");
+  assertNoErrors();
+});
