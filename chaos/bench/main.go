@@ -64,6 +64,7 @@ func suites() []suite {
 		{"schedulers", "a lone task and an array, beside Slurm and Nomad", runSchedulers},
 		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
 		{"analysis", "a computation, and a large unchanged input", runWork},
+		{"pipeline", "a pipeline's second run, beside its first", runPipeline},
 		{"million", "a full queue: memory, restart, snapshots", runMillion},
 		{"chunks", "many chunks in a bucket: CPU time, memory, restart, failover, deletion", runChunks},
 		{"failover", "the leader's death between network namespaces", runFailover},

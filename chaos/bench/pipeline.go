@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"holdfast/chaos/bench/figures"
+	"holdfast/chaos/docs"
+)
+
+// pipelinePage has the example's files. The path is from the repository's root.
+const pipelinePage = "docs/pipelines.md"
+
+// pipelineSetup runs the example once, then edits its last step and appends a sample.
+const pipelineSetup = `{ echo sample,reads; seq -f 's%%g,20000' %d; } >samples.csv
+holdfast job submit pipeline.yaml --wait >first
+sed -i 's/wc -l/sort -n | tail -1/' pipeline.yaml
+echo appended,20000 >>samples.csv`
+
+func runPipeline(ctx context.Context, b *bench) error {
+	page, err := os.ReadFile(pipelinePage)
+	if err != nil {
+		return fmt.Errorf("run this suite in the repository's root: %w", err)
+	}
+	blocks, err := docs.Blocks(string(page))
+	if err != nil {
+		return err
+	}
+	var setup string
+	for _, block := range blocks {
+		if name, ok := block.Value("file"); ok {
+			setup += fmt.Sprintf("cat >%s <<'END'\n%s\nEND\n", name, block.Text)
+		}
+	}
+	samples := 200
+	if b.quick {
+		samples = 10
+	}
+	return b.compareScripts(ctx, setup+fmt.Sprintf(pipelineSetup, samples), []scriptRatio{{
+		figures.Figure{ID: "reuse", What: "time of a pipeline's second run, after an edit and an appended sample, beside a first", Bound: figures.AtMost, Target: 0.1},
+		`holdfast job submit pipeline.yaml --reuse "$(cat first)" --wait`, "holdfast job submit pipeline.yaml --wait",
+	}})
+}
