@@ -71,6 +71,7 @@ type Job struct {
 	ScheduledAt *time.Time `json:"scheduled_at,omitempty" doc:"The time of that schedule's tick"`
 	SubmittedAt time.Time  `json:"submitted_at"`
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
+	Held        bool       `json:"held,omitempty" doc:"An unfinished step starts no tasks until the job is released"`
 	ReusedFrom  string     `json:"reused_from,omitempty" doc:"The job that it was submitted to reuse"`
 
 	Warnings []string `json:"warnings,omitempty" doc:"What may keep a step from starting, what a retry does to other results, the warnings of tasks that succeeded, nodes on which failures gather, and stale steps; omitted from lists"`

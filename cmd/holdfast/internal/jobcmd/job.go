@@ -26,7 +26,7 @@ in dependency order. Submit one from a file, or give 'holdfast run' one of
 --array, --each-line, --after and --input-from.`,
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
-	c.AddCommand(jobSubmitCmd(a), jobListCmd(a), jobWaitCmd(a), jobRetryCmd(a), jobUpdateCmd(a), jobTasksCmd(a), jobLogsCmd(a), JobFilesCmd(a), &cobra.Command{
+	c.AddCommand(jobSubmitCmd(a), jobListCmd(a), jobWaitCmd(a), jobRetryCmd(a), jobUpdateCmd(a), jobHoldCmd(a), jobReleaseCmd(a), jobTasksCmd(a), jobLogsCmd(a), JobFilesCmd(a), &cobra.Command{
 		Use: "get ID", Short: "Show a job's steps, their progress, and the time and memory that they use", Args: cli.ExactArgs(1), Example: "  holdfast job get j12",
 		RunE: cli.CallAndPrint(a, getMeasuredJob, func(j measuredJob) { showMeasuredJob(a, j) }),
 	}, &cobra.Command{
@@ -57,7 +57,7 @@ func taskCounts(n client.JobCounts) string {
 func sayJobState(a *cli.App, j *client.Job) { a.Say("job %s %s", j.ID, j.State) }
 
 func ShowJob(a *cli.App, j *client.Job) {
-	a.Fields("ID", j.ID, "Name", j.Name, "State", j.State, "Namespace", j.Namespace, "Owner", j.Owner, "Schedule", j.Schedule,
+	a.Fields("ID", j.ID, "Name", j.Name, "State", stateWithHold(j.State, j.Held), "Namespace", j.Namespace, "Owner", j.Owner, "Schedule", j.Schedule,
 		"Tick", cli.Stamp(j.ScheduledAt), "Submitted", cli.Stamp(&j.SubmittedAt), "Finished", cli.Stamp(j.FinishedAt), "Tasks", taskCounts(j.Tasks), "Reuses", j.ReusedFrom)
 	fmt.Fprintln(a.Out)
 	t := a.Table("STEP", "STATE", "TASKS", "NEEDS", "REASON")
@@ -194,7 +194,7 @@ func jobListCmd(a *cli.App) *cobra.Command {
 	}, func(l *client.JobList) {
 		t := a.Table("ID", "NAME", "STATE", "TASKS", "SUBMITTED")
 		for _, j := range l.Jobs {
-			t.Row(j.ID, j.Name, j.State, taskCounts(j.Tasks), cli.Stamp(&j.SubmittedAt))
+			t.Row(j.ID, j.Name, stateWithHold(j.State, j.Held), taskCounts(j.Tasks), cli.Stamp(&j.SubmittedAt))
 		}
 		t.PrintThings(a.Out)
 		if l.Cursor != "" {

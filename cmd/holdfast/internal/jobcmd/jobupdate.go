@@ -62,3 +62,10 @@ func withHeld(a *cli.App, c *cobra.Command, held bool, done string) *cobra.Comma
 	}, func(j *client.Job) { a.Say("job %s %s", j.ID, done) })
 	return c
 }
+
+func stateWithHold(state string, held bool) string {
+	if held {
+		return state + " (held)"
+	}
+	return state
+}

@@ -133,6 +133,7 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		step.Priority = int(spec.Shape.Priority)
 		step.Timeout = client.Duration(spec.Shape.RunTimeout)
 		step.MaxParallel = plan.MaxParallel
+		out.Held = out.Held || spec.Shape.Held && !p.State.Terminal()
 		switch {
 		case p.State == fsm.Queued && len(p.Waits) > 0:
 			step.Reason = "it needs " + strings.Join(names(p.Waits), ", ")
