@@ -246,6 +246,7 @@ func jobTasksCmd(a *cli.App) *cobra.Command {
 		}
 		if !*lines && !*null {
 			table.PrintThings(a.Out)
+			warnOfResults(a, l.Tasks)
 		}
 	})
 	return c
@@ -294,6 +295,7 @@ for an array. STEP is left out if there is only one, or with --step.`,
 		if err != nil {
 			return err
 		}
+		warnAboutJob(a, j)
 		return a.Emit(map[string]any{"folder": *to, "files": files}, func() { a.Say("%s: %d files", *to, files) })
 	})
 }

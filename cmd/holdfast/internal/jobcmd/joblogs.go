@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,13 +87,19 @@ func JobLogs(ctx context.Context, a *cli.App, cl *client.Client, id string, o Jo
 	if len(p.cut) > 0 {
 		a.Warn("the output of %d of the tasks is truncated, starting with %s: raise --output-limit", len(p.cut), taskLabel(p.cut[0]))
 	}
-	if len(p.warned) > 0 {
-		a.Warn("%d of the tasks succeeded with a warning, starting with %s: %s", len(p.warned), taskLabel(p.warned[0]), cli.Clean(p.warned[0].Message))
-	}
+	warnOfResults(a, p.warned)
 	if len(p.gone) > 0 {
 		return fmt.Errorf("the logs of %d tasks of job %s are no longer retained", len(p.gone), id)
 	}
 	return nil
+}
+
+// warnOfResults points out the tasks that succeeded with a warning.
+func warnOfResults(a *cli.App, tasks []client.JobTask) {
+	warned := slices.DeleteFunc(slices.Clone(tasks), func(t client.JobTask) bool { return t.State != "succeeded" || t.Message == "" })
+	if len(warned) > 0 {
+		a.Warn("%d of the tasks succeeded with a warning, starting with %s: %s", len(warned), taskLabel(warned[0]), cli.Clean(warned[0].Message))
+	}
 }
 
 func (p *jobLogPrinter) print(ctx context.Context, a *cli.App, cl *client.Client, id string) error {
