@@ -46,12 +46,19 @@ func nextLevel(own, cluster uint32, nodes []fsm.NodeView) uint32 {
 	return level
 }
 
-// settle commits a worker's report, without the fields at which an older server would stop.
+// settle commits a worker's report.
 func (l *Leader) settle(ctx context.Context, report fsm.Report) (fsm.Result, error) {
-	if cluster, _ := l.cfg.State.Cluster(); cluster.FeatureLevel < fsm.MemoryCacheLevel {
-		for i := range report.Reports {
-			report.Reports[i].Result.MemoryCacheBytes = 0
-		}
-	}
+	cluster, _ := l.cfg.State.Cluster()
+	dropNewerFields(report.Reports, cluster.FeatureLevel)
 	return l.scheduler.Settle(ctx, report)
+}
+
+// dropNewerFields clears those at which a server of the cluster's level would stop.
+func dropNewerFields(reports []fsm.AttemptReport, level uint32) {
+	if level >= fsm.MemoryCacheLevel {
+		return
+	}
+	for i := range reports {
+		reports[i].Result.MemoryCacheBytes = 0
+	}
 }

@@ -34,3 +34,14 @@ func TestNextLevel(t *testing.T) {
 		}
 	}
 }
+
+// guards P11
+func TestOlderServersGetNoFileCache(t *testing.T) {
+	for level, want := range map[uint32]uint64{fsm.MemoryCacheLevel - 1: 0, fsm.MemoryCacheLevel: 7} {
+		reports := []fsm.AttemptReport{{Result: fsm.AttemptResult{MemoryCacheBytes: 7}}}
+		dropNewerFields(reports, level)
+		if got := reports[0].Result.MemoryCacheBytes; got != want {
+			t.Errorf("level %d: %d bytes, want %d", level, got, want)
+		}
+	}
+}
