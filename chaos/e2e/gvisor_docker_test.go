@@ -14,7 +14,7 @@ func TestGVisorKeepsProcessesWithAnotherMemoryLimit(t *testing.T) {
 	m.holdfast("workspace", "start", "dev", "--memory", "320MiB")
 	m.count("dev", 2)
 	m.sh("dev", "dd if=/dev/zero of=/dev/null bs=200M count=1 2>/dev/null && grep MemTotal /proc/meminfo | xargs; cat /sys/fs/cgroup/memory/memory.limit_in_bytes", "MemTotal: 327680 kB\n335544320\n")
-	m.sh("dev", "mount -t tmpfs none /home; head -c 70000000 /dev/urandom >/home/data", "")
+	m.sh("dev", "mount -t tmpfs none /home; dd if=/dev/urandom of=/home/data bs=1M count=70 2>/dev/null", "")
 	m.holdfast("workspace", "stop", "dev")
 	refusal, _ := m.try("", "workspace", "start", "dev", "--memory", "64MiB")
 	m.contains(refusal, "nothing was changed", "--files-only")
