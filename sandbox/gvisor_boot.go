@@ -74,12 +74,20 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 		}
 		timeout += time.Duration(g.spec.Limits.MemoryBytes/restoreBytesPerSecond) * time.Second
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("gVisor did not start within %s", timeout))
-	defer cancel()
-	defer context.AfterFunc(g.alive, cancel)()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	late := time.AfterFunc(timeout, func() { cancel(fmt.Errorf("gVisor did not start within %s", timeout)) })
+	defer late.Stop()
+	defer context.AfterFunc(g.alive, func() { cancel(nil) })()
 	defer context.AfterFunc(ctx, g.force)() // on cgroup v1, a signal does not end a suspended runsc
+	if g.spec.Docker {                      // the copy of its images takes as long as they are large
+		late.Stop()
+	}
 	if err := g.prepare(); err != nil {
 		return err
+	}
+	if g.spec.Docker {
+		late.Reset(timeout)
 	}
 	if err := g.startKernel(ctx, out, memory); err != nil {
 		return err

@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -100,7 +101,7 @@ func (b *jailBuilder) reviveDocker(volume string, layers []string) error {
 		return err
 	}
 	next, upper := volume+"/"+volumeDockerNext, volume+"/"+volumeUpper+DockerDir
-	err = copyDocker(next, tree, upper)
+	err = copyDocker(b.guest.alive, next, tree, upper)
 	// An overlay's upper layer must not change beneath it.
 	if err := cmp.Or(err, unix.Unmount(tree, unix.MNT_DETACH)); err != nil {
 		return err
@@ -111,7 +112,7 @@ func (b *jailBuilder) reviveDocker(volume string, layers []string) error {
 	return os.NewSyscallError("renameat2", unix.Renameat2(unix.AT_FDCWD, next, unix.AT_FDCWD, upper, unix.RENAME_EXCHANGE))
 }
 
-func copyDocker(next, tree, upper string) error {
+func copyDocker(ctx context.Context, next, tree, upper string) error {
 	root, err := os.OpenRoot(tree)
 	if err != nil {
 		return err
@@ -133,7 +134,7 @@ func copyDocker(next, tree, upper string) error {
 		}
 		dirs = append(dirs, dir)
 	}
-	return nested.Revive(dirs[0], dirs[1], dirs[2])
+	return nested.Revive(ctx, dirs[0], dirs[1], dirs[2])
 }
 
 // dockerEnv returns the variables by which the daemon finds the sandbox's proxy and CAs.

@@ -8,6 +8,7 @@
 package nested
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +30,12 @@ const (
 	liveAttr       = "trusted.holdfast.nested"
 	hostOpaqueAttr = "trusted.overlay.opaque"
 
-	maxDepth = 1000 // each level holds three descriptors
+	// These are the bounds of a save. Each level holds three descriptors.
+	maxDepth, maxPathBytes = 2000, 32 << 10
+	// maxLinkedBytes bounds the paths that are remembered. Further hard links become copies.
+	maxLinkedBytes = 32 << 20
+	// copyStepBytes are copied between two looks at the context.
+	copyStepBytes = 64 << 20
 )
 
 // IsLive reports whether an open directory of an upper layer is the top of a live one.
@@ -41,8 +47,8 @@ func IsLive(dir int) bool {
 // Revive fills the empty directory to with the live form of stored. upper is the part of stored
 // that lies on the same mount as to, whose files are linked instead of copied. Nothing may
 // change the three meanwhile. Their content is untrusted, so no symbolic link is followed.
-func Revive(to, stored, upper *os.File) error {
-	r := reviver{top: int(to.Fd()), copies: map[inode]string{}}
+func Revive(ctx context.Context, to, stored, upper *os.File) error {
+	r := reviver{ctx: ctx, top: int(to.Fd()), copies: map[inode]string{}}
 	if err := r.fill(r.top, int(stored.Fd()), int(upper.Fd()), "."); err != nil {
 		return err
 	}
@@ -52,8 +58,10 @@ func Revive(to, stored, upper *os.File) error {
 type inode struct{ device, number uint64 }
 
 type reviver struct {
-	top    int
-	copies map[inode]string // of files with several names: the first, relative to top
+	ctx         context.Context
+	top         int
+	linkedBytes int
+	copies      map[inode]string // of files with several names: the first, relative to top
 }
 
 func open(dir int, name string, flags int) (int, error) {
@@ -62,14 +70,17 @@ func open(dir int, name string, flags int) (int, error) {
 
 // fill gives a directory its entries and metadata. upper is -1 where that layer lacks it.
 func (r *reviver) fill(to, from, upper int, path string) error {
-	if strings.Count(path, "/") > maxDepth {
-		return fmt.Errorf("%.100q has more than %d levels", path, maxDepth)
+	if strings.Count(path, "/") > maxDepth || len(path) > maxPathBytes {
+		return fmt.Errorf("%.100q: the path is too long", path)
 	}
 	names, err := list(from)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
+		if err := r.ctx.Err(); err != nil {
+			return err
+		}
 		err := r.add(to, from, upper, name, path+"/"+name)
 		if errno, ok := err.(unix.Errno); ok {
 			return fmt.Errorf("%.200q: %w", path+"/"+name, errno)
@@ -171,7 +182,8 @@ func (r *reviver) copy(to, from int, name, path string, st *unix.Stat_t) error {
 		if copied {
 			return unix.Linkat(r.top, first, to, name, 0)
 		}
-		if len(path) < unix.PathMax {
+		if len(path) < unix.PathMax && r.linkedBytes < maxLinkedBytes {
+			r.linkedBytes += len(path)
 			r.copies[inode{st.Dev, st.Ino}] = path
 		}
 	}
@@ -189,7 +201,7 @@ func (r *reviver) copy(to, from int, name, path string, st *unix.Stat_t) error {
 	}
 	defer unix.Close(target)
 	if st.Mode&unix.S_IFMT == unix.S_IFREG {
-		if err := copyContent(target, source, st.Size); err != nil {
+		if err := copyContent(r.ctx, target, source, st.Size); err != nil {
 			return err
 		}
 	}
@@ -197,7 +209,7 @@ func (r *reviver) copy(to, from int, name, path string, st *unix.Stat_t) error {
 }
 
 // copyContent keeps holes.
-func copyContent(to, from int, size int64) error {
+func copyContent(ctx context.Context, to, from int, size int64) error {
 	for offset := int64(0); offset < size; {
 		start, err := unix.Seek(from, offset, unix.SEEK_DATA)
 		if err == unix.ENXIO {
@@ -214,7 +226,10 @@ func copyContent(to, from int, size int64) error {
 			return err
 		}
 		for offset = start; offset < end; {
-			n, err := unix.Sendfile(to, from, &offset, int(min(end-offset, 1<<30)))
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			n, err := unix.Sendfile(to, from, &offset, int(min(end-offset, copyStepBytes)))
 			if err != nil && err != unix.EINTR {
 				return err
 			}

@@ -16,7 +16,7 @@ func TestSaveKeepsTheLayersOfContainers(t *testing.T) {
 	revive := func(stored, upper string) (layer string) {
 		layer = t.TempDir()
 		scriptIn(t, layer, "mkdir work docker")
-		must(t, nested.Revive(openDir(t, layer+"/docker"), openDir(t, stored), openDir(t, upper)))
+		must(t, nested.Revive(t.Context(), openDir(t, layer+"/docker"), openDir(t, stored), openDir(t, upper)))
 		return layer
 	}
 	live, store := revive(t.TempDir(), t.TempDir()), new(chunkStore)
