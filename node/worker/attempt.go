@@ -282,6 +282,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	begin := w.cfg.Now()
 	var exit Exit
 	var kept OutputSummary
+	var setup time.Duration
 	output, err := w.cfg.Outputs.Create(a.key.Task, a.key.Attempt, a.spec.OutputLimitBytes)
 	if err == nil {
 		if shared, ok := output.(sharedOutput); ok {
@@ -295,7 +296,9 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 		if s := a.spec.Scratch; s != nil && s.Keep {
 			run.Files = &files{WriteCloser: output.Files(), w: w, a: a}
 		}
-		if sandbox, err = w.cfg.Executor.Start(ctx, run, output.Stdout(), output.Stderr()); err == nil {
+		sandbox, err = w.cfg.Executor.Start(ctx, run, output.Stdout(), output.Stderr())
+		setup = max(0, w.cfg.Now().Sub(begin))
+		if err == nil {
 			w.began(a, sandbox)
 			exit = sandbox.Wait()
 		}
@@ -324,6 +327,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	}
 	result := fsm.AttemptResult{Reason: exit.Reason, ExitCode: exit.Code, Signal: exit.Signal, Message: exit.Message,
 		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, MemoryCacheBytes: exit.MemoryCacheBytes, WallTime: w.cfg.Now().Sub(begin),
+		SetupTime: setup, StoreTime: exit.StoreTime, FilesInMemory: exit.FilesInMemory,
 		Tail: kept.Tail, StdoutBytes: kept.StdoutBytes, StderrBytes: kept.StderrBytes, Truncated: kept.Truncated,
 		Weaker: exit.Weaker, NotEnforced: exit.NotEnforced, Egress: exit.Egress}
 	if w.ctx.Err() != nil && a.forced == fsm.EndNone {

@@ -171,6 +171,9 @@ type Exit struct {
 	Weaker           []string // walls that this host's sandboxes do without
 	NotEnforced      []string // limits of the spec that this host's kernel cannot enforce
 	Egress           []fsm.HostTraffic
+
+	StoreTime     time.Duration // see fsm.AttemptResult
+	FilesInMemory uint64
 }
 
 // Outputs keeps what attempts write.

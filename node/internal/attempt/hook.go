@@ -91,7 +91,9 @@ func (a *Attempt) Started(sb sandbox.Instance) {
 // Finish runs the OnFinish callbacks, newest first.
 func (a *Attempt) Finish(ctx context.Context, exit *worker.Exit) {
 	for _, f := range slices.Backward(a.finish) {
+		began := time.Now()
 		f(ctx, exit)
+		exit.StoreTime += time.Since(began)
 	}
 }
 

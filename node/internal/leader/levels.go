@@ -59,6 +59,7 @@ func dropNewerFields(reports []fsm.AttemptReport, level uint32) {
 		return
 	}
 	for i := range reports {
-		reports[i].Result.MemoryCacheBytes = 0
+		r := &reports[i].Result
+		r.MemoryCacheBytes, r.FilesInMemory, r.SetupTime, r.StoreTime = 0, 0, 0, 0
 	}
 }

@@ -45,3 +45,12 @@ func TestOlderServersGetNoFileCache(t *testing.T) {
 		}
 	}
 }
+
+// guards P11
+func TestOlderServersGetNoTransferTimes(t *testing.T) {
+	reports := []fsm.AttemptReport{{Result: fsm.AttemptResult{SetupTime: 1, StoreTime: 2, FilesInMemory: 3}}}
+	dropNewerFields(reports, fsm.MemoryCacheLevel-1)
+	if r := reports[0].Result; r.SetupTime != 0 || r.StoreTime != 0 || r.FilesInMemory != 0 {
+		t.Errorf("%+v", r)
+	}
+}

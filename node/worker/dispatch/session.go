@@ -31,7 +31,7 @@ const (
 	// proposal over 512 KiB for ever; half of that leaves heartbeats their turn.
 	settleBytes = 256 << 10
 	// resultBytes is more than an encoded result takes besides its texts.
-	resultBytes = 128
+	resultBytes = 176
 )
 
 // ErrProtocol is wrapped by errors about a worker that breaks the protocol.
