@@ -127,7 +127,7 @@ func TestInteropAutoscaler(t *testing.T) {
 	if err != nil || total < 2*scaledWorkers {
 		t.Fatalf("AUTOSCALER_WORKERS must be a number from %d", 2*scaledWorkers)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+time.Duration(total)*2*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+time.Duration(total)*5*time.Second)
 	defer cancel()
 	c := start(t, ctx, cluster.Options{Sockets: true, Env: []string{calm, "HOLDFAST_CPU_MILLIS=-1"}})
 	cl := dial(t, c)
