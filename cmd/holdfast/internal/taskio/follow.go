@@ -241,16 +241,19 @@ func wasPostponed(t *client.Task, attempt int) bool {
 	if t.Attempt == attempt {
 		return isPostponed(t)
 	}
-	return t.Lost+t.Failures == 0
+	return t.Lost+t.Failures == 0 && !retriesMemory(t)
 }
+
+// retriesMemory reports whether an attempt can be followed by another without counting as failed or lost.
+func retriesMemory(t *client.Task) bool { return t.Spec != nil && t.Spec.RetryMemoryBytes > 0 }
 
 // endOfAttempt says why another one follows.
 func endOfAttempt(t *client.Task, attempt int) string {
 	switch {
 	case t.Attempt == attempt && t.Result != nil && t.Result.Reason != "lost":
 		return "has ended: " + cli.Clean(Ending(t))
-	case t.Attempt > attempt && t.Lost == 0 && t.Spec != nil && t.Spec.RetryMemoryBytes > 0 && t.Failures == 0:
-		return "was killed for memory"
+	case t.Attempt > attempt && t.Lost == 0 && retriesMemory(t):
+		return "has ended"
 	case t.Attempt > attempt && t.Failures > 0 && t.Spec != nil && t.Spec.Retry.Limit > 0:
 		return "has ended" // or it was lost: its result is gone with the next one's start
 	}
