@@ -178,19 +178,21 @@ func TestInteropDockerFigures(t *testing.T) {
 		return
 	}
 	h := startDockerHost(t, 1, images)
-	// The second daemon has its files in memory. Neither gives its containers a network.
+	// The second daemon has its files in memory. It comes last, because it removes the bridge.
 	script := fmt.Sprintf(`image=%s/busybox:1 url=http://%s memory='-H unix:///mnt/sock'
+		shopt -s inherit_errexit
+		ms() { start=${EPOCHREALTIME/./}; "$@" >/dev/null; echo $(((${EPOCHREALTIME/./} - start) / 1000)); }
+		fetch="for i in 1 2 3 4 5; do wget -Y off -qO /dev/null $url; done"; id=$(docker run -d $image sleep 600)
+		bridged=$(ms docker exec $id sh -ec "$fetch"); idle=$(ms docker exec $id true); own=$(ms sh -ec "$fetch")
+		echo "FIGURE a bridged download against the sandbox's own: $((bridged - idle)) ms against $own ms"
 		mkdir -p /mnt; mount -t tmpfs none /mnt
 		dockerd $memory --data-root /mnt/data --exec-root /mnt/run -p /mnt/pid -b none --iptables=false >/dev/null 2>&1 &
-		until docker $memory pull -q $image 2>/dev/null; do sleep 0.2; done; docker pull -q $image
-		ms() { start=$(date +%%s%%N); "$@" >/dev/null; echo $((($(date +%%s%%N) - start) / 1000000)); }
+		until docker $memory pull -q $image 2>/dev/null; do sleep 0.2; done
+		docker $memory info 2>/dev/null | grep 'Storage Driver: overlay2'
 		for i in 1 2 3 4 5; do
-			disk=$((disk + $(ms docker run --rm --network none $image true)))
-			tmpfs=$((tmpfs + $(ms docker $memory run --rm --network none $image true)))
+			took=$(ms docker run --rm --network none $image true); disk=$((disk + took))
+			took=$(ms docker $memory run --rm --network none $image true); tmpfs=$((tmpfs + took))
 		done
-		echo "FIGURE docker run on disk against a tmpfs: $disk ms against $tmpfs ms"
-		fetch="for i in 1 2 3 4 5; do wget -Y off -qO /dev/null $url; done"; id=$(docker run -d $image sleep 600)
-		bridged=$(($(ms docker exec $id sh -ec "$fetch") - $(ms docker exec $id true)))
-		echo "FIGURE a bridged download against the sandbox's own: $bridged ms against $(ms sh -ec "$fetch") ms"`, h.registry, h.allowed)
+		echo "FIGURE docker run on disk against a tmpfs: $disk ms against $tmpfs ms"`, h.registry, h.allowed)
 	t.Log(h.holdfast(append(h.flags("run", "--timeout", "5m"), "--", "bash", "-ec", script)...))
 }
