@@ -23,6 +23,7 @@ import (
 // noPreVote hides the method, as a wrapper easily does.
 type noPreVote struct{ raft.Transport }
 
+//test:cluster
 func TestTransportWithoutPreVoteIsRefused(t *testing.T) {
 	c := newCluster(t, 1, 1, nil)
 	s := newTestState()
@@ -43,6 +44,8 @@ func TestOpenNeedsItsParts(t *testing.T) {
 
 // A node that comes back from a partition must not depose a healthy leader.
 // Fails with PreVoteDisabled.
+//
+//test:cluster
 func TestReturningNodeDoesNotDisturb(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -76,6 +79,8 @@ func (deafPipeline) Close() error                       { return nil }
 
 // Replication must not go through a pipeline. Fails when the link hands on the
 // transport's pipeline: entries are sent into it and never committed.
+//
+//test:cluster
 func TestPipelinesAreNotUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, 3, nil)
@@ -88,6 +93,7 @@ func TestPipelinesAreNotUsed(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestTransferLeadership(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -117,6 +123,8 @@ func TestTransferLeadership(t *testing.T) {
 
 // A TimeoutNow that is never answered must not leave a leader that refuses
 // every entry. Fails without the bound in link.TimeoutNow.
+//
+//test:cluster
 func TestTransferThatIsSwallowed(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -142,6 +150,7 @@ func TestTransferThatIsSwallowed(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestTransferWithNobodyThere(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -186,6 +195,8 @@ func (s *stuckLogs) hang() (release func()) {
 
 // guards P12: the heartbeats of a leader whose disk hangs keep it in office;
 // Abandon must end that even so. Fails when it does not cut the link.
+//
+//test:cluster
 func TestAbandonALeaderWhoseDiskHangs(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		disks := map[string]*stuckLogs{}
@@ -229,6 +240,7 @@ func TestAbandonALeaderWhoseDiskHangs(t *testing.T) {
 	})
 }
 
+//test:cluster
 func TestStepDownWithAStuckDiskAbandons(t *testing.T) {
 	simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {
 		disks := map[string]*stuckLogs{}
@@ -256,6 +268,8 @@ func TestStepDownWithAStuckDiskAbandons(t *testing.T) {
 
 // guards P9: an entry that the state machine refuses stops the node, and is
 // not skipped.
+//
+//test:cluster
 func TestPoisonStopsTheNode(t *testing.T) {
 	simulate(t, 1, 1, nil, func(t *testing.T, c *cluster) {
 		c.startAll()
@@ -301,6 +315,7 @@ func TestSnapshotHeaderIsGolden(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestSnapshotsByBytes(t *testing.T) {
 	tune := func(c *Config) { c.Snapshot = SnapshotPolicy{Bytes: 10_000, Pause: time.Second} }
 	simulate(t, 1, 1, tune, func(t *testing.T, c *cluster) {
@@ -325,6 +340,8 @@ func TestSnapshotsByBytes(t *testing.T) {
 }
 
 // What is replayed after a start asks for a snapshot, but not at once.
+//
+//test:cluster
 func TestNoSnapshotRightAfterAStart(t *testing.T) {
 	tune := func(c *Config) { c.Snapshot = SnapshotPolicy{Bytes: 10_000, Pause: time.Minute} }
 	simulate(t, 1, 1, tune, func(t *testing.T, c *cluster) {
@@ -348,6 +365,8 @@ func TestNoSnapshotRightAfterAStart(t *testing.T) {
 
 // A node that never lives until the library counts its entries takes a snapshot all
 // the same, when there are enough of them since the last.
+//
+//test:cluster
 func TestShortLivesTakeSnapshotsByCount(t *testing.T) {
 	tune := func(c *Config) { c.Snapshot.Entries = 50 }
 	simulate(t, 1, 1, tune, func(t *testing.T, c *cluster) {
@@ -371,6 +390,8 @@ func TestShortLivesTakeSnapshotsByCount(t *testing.T) {
 
 // A follower that is far behind gets a snapshot, and knows what it has applied
 // although the snapshot carries no entries.
+//
+//test:cluster
 func TestFollowerIsBroughtUpBySnapshot(t *testing.T) {
 	tune := func(c *Config) { c.Snapshot.TrailingLogs = 1 }
 	simulate(t, 3, 3, tune, func(t *testing.T, c *cluster) {
@@ -411,6 +432,8 @@ func (monotonic) IsMonotonic() bool { return true }
 // A follower with a conflicting tail past the snapshot's index gets the same
 // snapshot for ever. Without the count this test never ends; without dropTail
 // the node that restarts over a store that is not monotonic loops again.
+//
+//test:cluster
 func TestInstallLoopIsBroken(t *testing.T) {
 	for _, mono := range []bool{false, true} {
 		t.Run(fmt.Sprintf("monotonic %v", mono), func(t *testing.T) {
@@ -525,6 +548,8 @@ func TestOnlyMessagesWithACommitIndexMakeFresh(t *testing.T) {
 
 // releasable leans on a field of the library's futures. If an update takes it
 // away, this hangs until synctest sees the deadlock.
+//
+//test:cluster
 func TestFuturesCanBeReleased(t *testing.T) {
 	simulate(t, 1, 1, nil, func(t *testing.T, c *cluster) {
 		c.startAll()

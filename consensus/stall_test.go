@@ -32,6 +32,8 @@ func proposeInBackground(t *testing.T, nd *testNode) <-chan error {
 }
 
 // guards P12
+//
+//test:cluster
 func TestLeaderWhoseDiskStallsResignsAndReturns(t *testing.T) {
 	for name, mainLoopWaits := range map[string]bool{"the library runs": false, "the library is in the write": true} {
 		t.Run(name, func(t *testing.T) {
@@ -83,6 +85,7 @@ func TestLeaderWhoseDiskStallsResignsAndReturns(t *testing.T) {
 	}
 }
 
+//test:cluster
 func TestLeaderStaysIfNobodyCanReplaceIt(t *testing.T) {
 	withStuckDisks(t, func(t *testing.T, c *cluster, disks map[string]*stuckLogs) {
 		l := c.leader()

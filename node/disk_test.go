@@ -34,6 +34,8 @@ func (f frozen) StoreLog(l *raft.Log) error { return f.StoreLogs([]*raft.Log{l})
 
 // guards P12: a follower whose disk hangs waits for it, not ready meanwhile; a
 // leader resigns, keeps its lease, and returns as a follower.
+//
+//test:cluster
 func TestHungDisksOfFollowerAndLeader(t *testing.T) {
 	disks := map[string]*sync.RWMutex{"a": {}, "b": {}, "c": {}}
 	nodes := threeNodesOf(t, func(c *Config) parts {
@@ -136,6 +138,8 @@ func awaitStall(t *testing.T, asked, stalled *Node) {
 }
 
 // A voter that is alone waits for its disk: nobody would go on in its place.
+//
+//test:cluster
 func TestLoneVoterWaitsForItsDisk(t *testing.T) {
 	cfg, disk := testConfig(t, "a"), new(sync.RWMutex)
 	cfg.StallLimit = Duration(200 * time.Millisecond)

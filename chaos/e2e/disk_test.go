@@ -144,6 +144,8 @@ func bulky(i int) client.TaskSpec {
 }
 
 // guards P1 P12
+//
+//test:cluster
 func TestLeaderWithFullDisk(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -187,6 +189,8 @@ func TestLeaderWithFullDisk(t *testing.T) {
 }
 
 // guards P12
+//
+//test:cluster
 func TestLeaderWhoseFsyncHangs(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
