@@ -185,6 +185,7 @@ func follow(ctx context.Context, a *cli.App, cl *client.Client, id string, attem
 	var closed atomic.Bool
 	for limit := maxFollowed; attempt <= limit; attempt++ {
 		var wg sync.WaitGroup
+		var printed atomic.Bool
 		errs := make([]error, 2)
 		for i, s := range []struct {
 			name string
@@ -193,6 +194,9 @@ func follow(ctx context.Context, a *cli.App, cl *client.Client, id string, attem
 			wg.Go(func() {
 				to := &screen{to: s.to}
 				errs[i] = StreamOutput(ctx, a, cl, id, to, client.OutputOptions{Stream: s.name, Attempt: attempt, Follow: true})
+				if to.used {
+					printed.Store(true)
+				}
 				if to.closed {
 					closed.Store(true)
 					_, errs[i] = cl.Cancel(ctx, id)
@@ -222,7 +226,7 @@ func follow(ctx context.Context, a *cli.App, cl *client.Client, id string, attem
 			return t, errUnread, nil
 		case last:
 			return t, err, nil
-		case wasPostponed(t, attempt): // it had no output, and tellWhyItWaits gives the reason
+		case !printed.Load() && wasPostponed(t, attempt): // tellWhyItWaits gives the reason
 			limit++
 			continue
 		case err != nil:
@@ -264,10 +268,12 @@ func endOfAttempt(t *client.Task, attempt int) string {
 type screen struct {
 	to     io.Writer
 	closed bool
+	used   bool
 }
 
 func (s *screen) Write(b []byte) (int, error) {
 	n, err := s.to.Write(b)
+	s.used = s.used || n > 0
 	s.closed = s.closed || errors.Is(err, syscall.EPIPE)
 	return n, err
 }
