@@ -139,7 +139,7 @@ func TestAttackMemoryPageCache(t *testing.T) {
 		spec := withMount(Spec{Command: []string{"/bin/dd", "if=/data", "of=/dev/null", "bs=1M"}, Limits: Limits{MemoryBytes: hoardLimit * mib}}, name, "/data", false)
 		o := runSpec(t, r, spec)
 		wantExit(t, o, 0)
-		return o, o.Usage.MemoryPeakBytes / mib
+		return o, (o.Usage.MemoryPeakBytes + o.Usage.MemoryCacheBytes) / mib
 	}
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		if o, peak := read(t, r); peak > hoardLimit+1 || peak < hoardLimit/2 {

@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,6 @@ func TestStampTellsWhatChanged(t *testing.T) {
 		"build of holdfast": func(s *stamp) { s.Program = "0" },
 		"newer release":     func(s *stamp) { s.Protocol = agent.Version + 1 },
 		"mounts":            func(s *stamp) { s.Mounts = nil },
-		"memory limit":      func(s *stamp) { s.MemoryBytes *= 2 },
 	} {
 		saved := g.stamp()
 		change(&saved)
@@ -49,6 +49,23 @@ func TestStampTellsWhatChanged(t *testing.T) {
 		}
 		if err := g.adoptStamp(dir); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want an error about %q", err, want)
+		}
+	}
+}
+
+func TestImageMustFitASmallerMemoryLimit(t *testing.T) {
+	g := &Guest{spec: Spec{Limits: Limits{MemoryBytes: 64 * mib}}}
+	saved := g.stamp()
+	saved.MemoryBytes *= 2
+	text, _ := json.Marshal(saved)
+	for size, fits := range map[int64]bool{32 * mib: true, 100 * mib: false} {
+		dir := t.TempDir()
+		pages := filepath.Join(dir, "pages.img")
+		if err := errors.Join(os.WriteFile(filepath.Join(dir, stampFile), text, 0o600), os.WriteFile(pages, nil, 0o600), os.Truncate(pages, size)); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.adoptStamp(dir); (err == nil) != fits || err != nil && !strings.Contains(err.Error(), "memory limit") {
+			t.Errorf("an image of %d MiB: %v", size/mib, err)
 		}
 	}
 }
