@@ -210,10 +210,10 @@ type UpdateSchedule struct {
 	NextAt   int64         `cbor:"3,keyasint,omitempty"` // 0 keeps the next tick
 	Plan     *JobPlan      `cbor:"4,keyasint,omitempty"`
 	Confined bool          `cbor:"5,keyasint,omitempty"`
-	Follows  []int         `cbor:"29,keyasint,omitempty"` // of Plan
+	Follows  *[]int        `cbor:"29,keyasint,omitempty"` // of Plan; a pointer, so that the struct stays comparable
 }
 
-func (c *UpdateSchedule) featureLevel() uint32 { return levelIf(len(c.Follows) > 0, SteeringLevel) }
+func (c *UpdateSchedule) featureLevel() uint32 { return levelIf(c.Follows != nil, SteeringLevel) }
 
 // CmdUpdateSchedule applies an UpdateSchedule. A paused schedule stays paused.
 var CmdUpdateSchedule = DefineCommand(151, "update_schedule", 3, func(tx *Tx, c *UpdateSchedule) Result {
@@ -230,7 +230,11 @@ var CmdUpdateSchedule = DefineCommand(151, "update_schedule", 3, func(tx *Tx, c 
 		if err := c.Plan.Validate(); err != nil || c.Plan.Namespace != s.Plan.Namespace {
 			return refuse(CodeInvalid, "the new job of schedule %q is invalid or in another namespace", s.Name)
 		}
-		s.Follows, s.FailedTicks = c.Follows, 0
+		s.FailedTicks = 0
+		s.Follows = nil
+		if c.Follows != nil {
+			s.Follows = *c.Follows
+		}
 		if s.Plan, s.Confined = *c.Plan, c.Confined; s.Owner != tx.Principal() {
 			s.Owner, s.CreatedAt = tx.Principal(), tx.Now()
 		}

@@ -70,8 +70,12 @@ func (m *Manager) PlanScheduleChange(ctx context.Context, c *pipeline.Caller, ro
 			return cmd, err
 		}
 	}
-	if cmd.Follows, err = followedSteps(change.Job, change.FollowTags); err != nil {
+	follows, err := followedSteps(change.Job, change.FollowTags)
+	if err != nil {
 		return cmd, err
+	}
+	if len(follows) > 0 {
+		cmd.Follows = &follows
 	}
 	if change.Job != nil {
 		change.Job.Name = cmp.Or(change.Job.Name, row.Name)
