@@ -132,14 +132,16 @@ func threeNodesOf(t *testing.T, of func(*Config) parts) []*Node {
 		nodes = append(nodes, n)
 	}
 	until(t, "three voters", func() error {
-		voters := 0
-		for _, m := range nodes[0].group.Members() {
-			if m.Voter {
-				voters++
+		for i, n := range nodes {
+			voters := 0
+			for _, m := range n.group.Members() {
+				if m.Voter {
+					voters++
+				}
 			}
-		}
-		if voters != 3 {
-			return fmt.Errorf("%d", voters)
+			if voters != 3 {
+				return fmt.Errorf("node %d knows %d", i, voters)
+			}
 		}
 		return nil
 	})
