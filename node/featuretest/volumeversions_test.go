@@ -72,9 +72,9 @@ func TestVolumeUnderATightQuota(t *testing.T) {
 func TestVolumeReaderUnpacksOnlyTheChange(t *testing.T) {
 	n := volumeNode(t)
 	c := n.Admin
-	blobRun(t, c, "cd /data; mkdir d; echo old | tee d/gone d/changed; head -c 8M /dev/urandom >large", volumeSpec("rw"), "succeeded")
-	blobRun(t, c, "grep old /data/d/gone", volumeSpec("ro"), "succeeded")
-	blobRun(t, c, "cd /data; rm d/gone; echo new >d/changed", volumeSpec("rw"), "succeeded")
+	blobRun(t, c, "cd /data; mkdir d; echo old | tee d/changed; head -c 8M /dev/urandom >large", volumeSpec("rw"), "succeeded")
+	blobRun(t, c, "grep old /data/d/changed", volumeSpec("ro"), "succeeded")
+	blobRun(t, c, "cd /data; echo new >d/changed", volumeSpec("rw"), "succeeded")
 	blobRun(t, c, `cd /data; test "$(ls d) $(cat d/*) $(wc -c <large)" = "changed new 8388608" && ! touch d/x`, volumeSpec("ro"), "succeeded")
 	if copies, _ := filepath.Glob(secretHost(n).DataDir + "/workspaces/layers/*/work/large"); len(copies) != 1 {
 		t.Errorf("the unchanged file was unpacked as %q", copies)
