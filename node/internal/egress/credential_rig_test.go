@@ -36,7 +36,8 @@ type server struct {
 	host  *feature.Host
 	cert  *tls.Certificate
 	ca    []byte
-	rules Headers // of its task
+	rules Headers      // of its task
+	tune  func(*proxy) // optional; runs before the proxy listens
 }
 
 func newServer(t *testing.T) *server {
@@ -121,6 +122,9 @@ func (s *server) run(credential fsm.Credential, hosts ...string) *program {
 	p.grants.replace(must(terms.hosts(spec)), nil)
 	p.sandbox = emptySandbox{}
 	close(p.started)
+	if s.tune != nil {
+		s.tune(p)
+	}
 
 	s.ok(p.interceptFor(s.rules))
 	roots := x509.NewCertPool()

@@ -114,12 +114,13 @@ func TestCompressedGRPCMessageEndsOnlyItsStream(t *testing.T) {
 }
 
 func TestStreamsCountAgainstTheLimit(t *testing.T) {
-	p, address := newServer(t).runHTTP2(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(t)
+	s.tune = func(p *proxy) { p.slotWait = time.Millisecond }
+	p, address := s.runHTTP2(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w)
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	})
-	p.proxy.slotWait = time.Millisecond
 	p.proxy.streams.setLimit(1)
 	first := must(p.do(p.request(address, "")))
 	defer first.Body.Close()
