@@ -202,6 +202,7 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 
 	t.Log("a disk that fills up during the checkpoint")
 	m.sh("dev", "head -c 30000000 /dev/urandom >/dev/shm/data", "")
+	m.ok(os.MkdirAll(node.Dir+"/memory", 0o700))
 	m.ok(unix.Mount("tmpfs", node.Dir+"/memory", "tmpfs", 0, "size=1m"))
 	forked, err := m.try("", "workspace", "fork", "dev", "full")
 	m.ok(errors.Join(err, unix.Unmount(node.Dir+"/memory", unix.MNT_DETACH)))

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"holdfast/client"
 )
@@ -29,14 +30,15 @@ func conformingJob(m *machines, runtime string) {
 	step := func(name, script, output string) client.StepSpec {
 		return client.StepSpec{TaskSpec: client.TaskSpec{Name: name, Command: []string{"sh", "-ec", script}, Outputs: []string{output}, Runtime: runtime, Image: "box:1"}}
 	}
-	count := step("count", "cd write; "+list+" >../list", "list")
+	count := step("count", list+" >list", "list")
 	count.InputsFrom = []string{"write"}
 	file, err := json.Marshal(client.JobSpec{Steps: []client.StepSpec{step("write", write, "out"), count}})
 	m.ok(err)
 	m.dir = m.TempDir()
 	m.ok(os.WriteFile(filepath.Join(m.dir, "job.json"), file, 0o644))
 	var job client.Job
-	m.ok(json.Unmarshal([]byte(m.holdfast("job", "submit", "job.json", "--wait", "--json", "--quiet")), &job))
+	printed := m.holdfast("job", "submit", "job.json", "--wait", "--json", "--quiet")
+	m.ok(json.NewDecoder(strings.NewReader(printed)).Decode(&job)) // a warning about the CPU limit may follow
 	m.holdfast("job", "files", job.ID, "--to", "got")
 	if got := onHost(m.dir, "cat got/count/list"); got != want {
 		m.Errorf("the next step has\n%q, want\n%q", got, want)
