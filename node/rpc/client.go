@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
 )
 
 // Client opens streams to other nodes.
@@ -12,7 +11,7 @@ type Client struct {
 	// Open gives a new stream to a node over an authenticated connection.
 	Open func(ctx context.Context, node string) (net.Conn, error)
 
-	pools sync.Map // by node: the *share.Pool of SharedStream
+	pools nodePools
 }
 
 // Call sends req to a method of a node and reads its answer into resp, which

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"net"
+	"sync"
 	"time"
 
 	"holdfast/node/internal/share"
@@ -23,10 +24,16 @@ var windowGrowth = share.NewPool("bytes of stream windows", 64<<20)
 // the connection, or returns a *share.FullError. However slowly the caller reads, the
 // connection's other streams are not held up.
 func (c *Client) SharedStream(ctx context.Context, claim share.Claim, node, method string, req any) (net.Conn, error) {
-	release, err := c.poolOf(node).Take(ctx, claim, share.WaitWithin(ctx))
+	pool := c.pools.use(node)
+	give, err := pool.Take(ctx, claim, share.WaitWithin(ctx))
 	if err != nil {
+		c.pools.leave(node)
 		return nil, err
 	}
+	release := sync.OnceFunc(func() {
+		give()
+		c.pools.leave(node)
+	})
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	stream, r, err := c.open(ctx, node, hello{Method: method, Paced: true}, req)
@@ -34,19 +41,48 @@ func (c *Client) SharedStream(ctx context.Context, claim share.Claim, node, meth
 		release()
 		return nil, err
 	}
-	c.poolOf(node).Resize(sharedStreams * min(max(r.Scale, 1), share.MaxScale))
+	pool.Resize(sharedStreams * min(max(r.Scale, 1), share.MaxScale))
 	if r.Paced { // older releases are not
 		stream = newPacedOpener(stream, windowGrowth.NewAccount(claim.Namespace))
 	}
 	return sharedStream{stream, release}, nil
 }
 
-func (c *Client) poolOf(node string) *share.Pool {
-	pool, ok := c.pools.Load(node)
-	if !ok {
-		pool, _ = c.pools.LoadOrStore(node, share.NewPool("streams to another node", sharedStreams))
+// nodePools has a pool for each node to which a shared stream is open or awaited.
+// Others are dropped, because workers come and go.
+type nodePools struct {
+	mu     sync.Mutex
+	byNode map[string]*nodePool
+}
+
+type nodePool struct {
+	*share.Pool
+	users int
+}
+
+// use returns the node's pool, which lasts until each use has had its leave.
+func (p *nodePools) use(node string) *share.Pool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byNode == nil {
+		p.byNode = map[string]*nodePool{}
 	}
-	return pool.(*share.Pool)
+	if p.byNode[node] == nil {
+		p.byNode[node] = &nodePool{Pool: share.NewPool("streams to another node", sharedStreams)}
+	}
+	pool := p.byNode[node]
+	pool.users++
+	return pool.Pool
+}
+
+func (p *nodePools) leave(node string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	pool := p.byNode[node]
+	pool.users--
+	if pool.users == 0 {
+		delete(p.byNode, node)
+	}
 }
 
 type sharedStream struct {

@@ -76,8 +76,8 @@ func TestPacedHandlerLearnsThatTheOpenerLeft(t *testing.T) {
 		}
 		synctest.Wait()
 		stream.Close()
-		if err := <-ended; err == nil || c.poolOf("n1").Used() != 0 {
-			t.Errorf("the write returned %v, and %d streams are held", err, c.poolOf("n1").Used())
+		if err := <-ended; err == nil || len(c.pools.byNode) != 0 {
+			t.Errorf("the write returned %v, and the client has %d pools", err, len(c.pools.byNode))
 		}
 	})
 }
