@@ -71,8 +71,9 @@ func (s *soak) events() iter.Seq2[*history.Event, error] {
 	}
 }
 
-// heap is the memory in use.
+// heap is the memory in use. The buffers in package json's pools survive one collection.
 func heap() uint64 {
+	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
