@@ -40,7 +40,7 @@ func startSlurm(ctx context.Context) (scheduler, error) {
 	}
 	s := slurm{p}
 	if err := s.start(ctx); err != nil {
-		return nil, errors.Join(err, s.close())
+		return nil, errors.Join(err, p.close())
 	}
 	return s, nil
 }
@@ -66,6 +66,18 @@ func (s slurm) start(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// close waits for the last tasks' slurmstepd, which would outlive the daemons.
+func (s slurm) close() error {
+	err := s.awaitReady(context.Background(), func() error {
+		jobs, err := s.run(context.Background(), "squeue", "--noheader")
+		if err == nil && jobs != "" {
+			err = fmt.Errorf("it still has jobs: %s", jobs)
+		}
+		return err
+	})
+	return errors.Join(err, s.peerNode.close())
 }
 
 func (s slurm) echo(ctx context.Context, tasks int) error {
