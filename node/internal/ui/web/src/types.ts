@@ -110,6 +110,7 @@ export interface Task {
   finished_at?: string;
   retry_at?: string;
   waiting?: string;
+  stopping?: boolean;
   job?: string;
   workspace?: string;
   array_index?: number;
@@ -138,6 +139,7 @@ export interface Job {
   tasks: JobCounts;
   steps: JobStep[];
   schedule?: string;
+  held?: boolean;
   warnings?: string[];
   submitted_at: string;
   finished_at?: string;

@@ -118,7 +118,21 @@ export function Loaded<T>({
 const tones = {
   good: ["succeeded", "ready", "active", "pass", "delivered", "live", "sealed", "enrolled", "current"],
   info: ["running", "leader", "info"],
-  warn: ["queued", "waiting", "pending", "cordoned", "draining", "warning", "stale", "overdue", "paused", "unsealed", "invited"],
+  warn: [
+    "queued",
+    "waiting",
+    "pending",
+    "cordoned",
+    "draining",
+    "warning",
+    "stale",
+    "overdue",
+    "paused",
+    "held",
+    "stopping",
+    "unsealed",
+    "invited",
+  ],
   bad: ["failed", "fail", "expired", "lost", "critical", "locked", "unreachable", "damaged"],
 };
 

@@ -21,6 +21,8 @@ const filters: Field[] = [
   { name: "schedule", label: "Schedule", placeholder: "exact name" },
 ];
 
+const shownState = (job: Job) => (job.held ? "held" : job.state);
+
 export function Jobs() {
   const list = useLive<{ jobs: Job[]; cursor?: string }>(
     withQuery("/v1/jobs", { ...filterValues(filters), cursor: param("cursor") }),
@@ -53,7 +55,7 @@ export function Jobs() {
                       <span class="id">{j.id}</span> {j.name}
                     </a>
                   ),
-                  State: (j) => <Badge of={j.state} />,
+                  State: (j) => <Badge of={shownState(j)} />,
                   Progress: (j) => <Progress of={j.tasks} />,
                   Owner: (j) => <Name of={j.owner} />,
                   Schedule: (j) => j.schedule,
@@ -179,7 +181,7 @@ export function JobPage({ id }: { id: string }) {
       title={job.data?.name ?? `Job ${id}`}
       note={
         <>
-          <a href={href("jobs")}>Jobs</a> / {id} {job.data && <Badge of={job.data.state} />}
+          <a href={href("jobs")}>Jobs</a> / {id} {job.data && <Badge of={shownState(job.data)} />}
         </>
       }
       actions={job.data && <Actions job={job.data} />}

@@ -33,6 +33,8 @@ const filters: Field[] = [
 
 const principal = (owner: string) => (owner && !owner.includes(":") ? `user:${owner.trim().toLowerCase()}` : owner);
 
+const shownState = (task: Task) => (task.stopping ? "stopping" : task.state);
+
 function Hint() {
   const id = param("search");
   if (/^t\d+$/.test(id)) return <a href={href(`tasks/${id}`)}>Open the task with the ID {id}</a>;
@@ -95,7 +97,7 @@ export function Tasks() {
                       {t.array_index !== undefined && `[${t.array_index}]`}
                     </a>
                   ),
-                  State: (t) => <Badge of={t.state} />,
+                  State: (t) => <Badge of={shownState(t)} />,
                   Result: outcome,
                   "Part of": partOf,
                   Owner: (t) => <Name of={t.owner} />,
@@ -208,7 +210,7 @@ export function TaskPage({ id }: { id: string }) {
       title={task.data?.name ?? `Task ${id}`}
       note={
         <>
-          <a href={href("tasks")}>Tasks</a> / {id} {task.data && <Badge of={task.data.state} />}
+          <a href={href("tasks")}>Tasks</a> / {id} {task.data && <Badge of={shownState(task.data)} />}
         </>
       }
       actions={task.data && <Actions task={task.data} />}
