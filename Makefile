@@ -27,7 +27,7 @@ V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|Re
 # The packages that take longest go first: one that began last would leave a core
 # without work at the end.
 LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim \
-	./node/internal/workspace ./transport/rafttransport
+	./node/internal/workspace ./node/internal/workcopy/savefile ./node/worker
 
 .DEFAULT_GOAL := help
 
@@ -65,14 +65,12 @@ SUITE = GO='$(GO)' GORACE='$(GORACE)' TESTED_HOLDFAST=$(CURDIR)/$(BIN) TESTED_HO
 	.ci/suite $@ -toolexec='$(TOOLEXEC)' -p $(PARALLEL)
 # These build released versions from the git history, which takes minutes each.
 UPGRADE_TESTS := ^Test(Compat|RunningWorkspaceSwitchesItsSaveFormat)
-# These need a release between the oldest and the newest.
-MIDDLE_RELEASES := ^Test(RunningWorkspaceSwitchesItsSaveFormat|GVisorMemorySurvivesAnUpgrade|GVisorFindsTheEarlierAgent)
-RELEASES         = $(if $(FULL)$(RUN),,-skip '$(MIDDLE_RELEASES)')
 
 # Tests that are named by RUN or PACKAGES run whatever their marks.
 PART       = $(RUN)$(PACKAGES)
 marked     = $(shell .ci/marked names $(1))
 ONLY_FULL  = $(if $(FULL)$(RUN),,|$(call marked,full))
+SKIP_FULL  = $(if $(FULL)$(RUN),,-skip '$(call marked,full)')
 longest_first = $(filter $(1),$(LONGEST)) $(filter-out $(LONGEST),$(1))
 
 .PHONY: test
@@ -90,7 +88,7 @@ test-cluster: deps build ## Run the tests that start clusters (also the slowest:
 RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
 MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel|UnfinishedWork|LongTimerFires|BatchHoldsOneReservation|FleetOfWorkspaces)
 # These go through many cases of paths that other tests take with the race detector.
-CASE_LISTS := ^Test(Attack|ServedRoutesForEveryCredential)
+CASE_LISTS := ^Test(Attack|ServedRoutesForEveryCredential|FilterProofCanFail|RestoreFindsCorruption|StartOnAFullDisk|SoundPagesPass|EveryCheckCanFail|HardLinksWithLongPaths|DraftsFollowTheirFile)
 # Without FULL, the race detector leaves out the testing tools, the command line and the two longest suites.
 RACE_IF_FULL := ./chaos/% ./cmd/holdfast ./cmd/holdfast/internal/%cmd ./node/featuretest ./sandbox
 CONCURRENT = $(filter-out $(RUN_ONCE) $(if $(FULL),,$(RACE_IF_FULL)),$(shell .ci/concurrent))
@@ -101,7 +99,7 @@ test-race: deps build ## Run the packages that have concurrency with the race de
 
 .PHONY: test-upgrade
 test-upgrade: deps build ## Upgrade clusters and data of the oldest and the newest release (all: FULL=1)
-	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(RELEASES) $(SELECTED) ./chaos/e2e
+	@CGO_ENABLED=0 $(SUITE) -run '$(UPGRADE_TESTS)' $(SKIP_FULL) $(SELECTED) ./chaos/e2e
 
 .PHONY: check
 check: lint test ## Lint, and make test
@@ -135,7 +133,7 @@ gvisor: ## Build gVisor into bin/gvisor, for --runtime gvisor
 # gVisor lies beside a copy of the binary: a node that finds it starts more slowly, which other
 # suites need not. With FULL, the node has the race detector, and its agent is the shipped binary.
 WITH_GVISOR  := $(CURDIR)/bin/with-gvisor
-GVISOR_SUITE  = TESTED_GVISOR=$(WITH_GVISOR)/gvisor TEST_RUNNER='.ci/suite $@' .ci/tagged gvisor $(RELEASES) $(SELECTED)
+GVISOR_SUITE  = TESTED_GVISOR=$(WITH_GVISOR)/gvisor TEST_RUNNER='.ci/suite $@' .ci/tagged gvisor $(SKIP_FULL) $(SELECTED)
 
 .PHONY: test-gvisor
 test-gvisor: deps build ## Test the gVisor runtime, and that both runtimes behave alike

@@ -210,7 +210,7 @@ func TestFastAccess(t *testing.T) {
 
 // guards P1, P5: what was acknowledged while leaders changed is there, once.
 //
-//test:cluster
+//test:full
 func TestFastThroughLeaderChanges(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

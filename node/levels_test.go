@@ -14,7 +14,7 @@ import (
 // guards P11: a rolling upgrade to a release that knows another level. The
 // level rises with the last node, and the old release is refused from then on.
 //
-//test:cluster
+//test:full
 func TestRollingUpgradeRaisesTheLevel(t *testing.T) {
 	t.Parallel()
 	const next = fsm.FeatureLevel + 1

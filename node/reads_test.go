@@ -117,7 +117,7 @@ func TestStateHashIsShared(t *testing.T) {
 // guards P4: who asks a node that was started without a majority for his own
 // write is told that it cannot come, and does not run into his own time-out.
 //
-//test:cluster
+//test:full
 func TestStaleReadOfTheFutureWithoutALeader(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

@@ -28,7 +28,7 @@ func joinAs(t *testing.T, cfg Config, through *Node) {
 
 // Raft's configuration keeps the address at which a node was first.
 //
-//test:cluster
+//test:full
 func TestJoinAtAnOldAddressOfAnother(t *testing.T) {
 	cfg := testConfig(t, "a")
 	if _, err := Init(t.Context(), cfg); err != nil {

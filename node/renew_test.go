@@ -29,7 +29,7 @@ func expire(t *testing.T, n *Node, ca *pki.CA) {
 // A cluster that was off until all its certificates had ended comes back by
 // itself, also one so quiet that it has no snapshot yet. guards P1
 //
-//test:cluster
+//test:full
 func TestClusterComesBackWithEndedCertificates(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)

@@ -55,20 +55,28 @@ func guards(t *testing.T) map[string]map[string]bool {
 	return out
 }
 
+var markedFullRE = regexp.MustCompile(`(?m)^//test:full\nfunc (Test\w+)`)
+
 // TestPromises wants every promise on the page, each with tests that exist and
-// at least one that says it guards it.
+// at least one that says it guards it and runs on every change.
 func TestPromises(t *testing.T) {
 	known := guards(t)
+	onlyFull := map[string]bool{}
+	eachSource(t, func(_, text string) {
+		for _, m := range markedFullRE.FindAllStringSubmatch(text, -1) {
+			onlyFull[m[1]] = true
+		}
+	})
 	promises := map[string]bool{}
 	for _, row := range rows(t, "architecture.md", "Promises") {
 		promises[row[0]] = true
 		names := namedRE.FindAllStringSubmatch(row[2], -1)
 		guarded := false
 		for _, n := range names {
-			guarded = guarded || known[n[1]][row[0]]
+			guarded = guarded || known[n[1]][row[0]] && !onlyFull[n[1]]
 		}
 		if !guarded {
-			t.Errorf("%s: none of its tests says that it guards it", row[0])
+			t.Errorf("%s: none of its tests both says that it guards it and runs on every change", row[0])
 		}
 	}
 	for i := 1; i <= 17; i++ {

@@ -24,7 +24,7 @@ import (
 //
 // guards P1
 //
-//test:cluster
+//test:full
 func TestDamagedNodesRefuseAndAreRebuilt(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

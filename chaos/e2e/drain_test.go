@@ -123,7 +123,7 @@ func TestSIGHUPDrains(t *testing.T) {
 
 // A grace that is too short: the task is told, then killed, and runs elsewhere.
 //
-//test:cluster
+//test:full
 func TestDrainIsBounded(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

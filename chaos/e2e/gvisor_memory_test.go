@@ -64,6 +64,8 @@ func (u *upgradable) upgrade(node int, keepPrevious bool) {
 }
 
 // guards P11
+//
+//test:full
 func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 	t.Parallel()
 	released := releasedBinary(t, 4)
@@ -143,6 +145,8 @@ func restoreMemoryOf(t *testing.T, released string, level int) {
 }
 
 // guards P11
+//
+//test:full
 func TestGVisorFindsTheEarlierAgent(t *testing.T) {
 	t.Parallel()
 	released := releasedBinary(t, 4)
@@ -208,6 +212,8 @@ func TestGVisorMemoryLosesDeletedSecrets(t *testing.T) {
 }
 
 // The tests' drain is half a second, and there are more sandboxes than may save at once.
+//
+//test:full
 func TestGVisorShutdownKeepsAllMemory(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 1)
@@ -232,6 +238,7 @@ func TestGVisorShutdownKeepsAllMemory(t *testing.T) {
 	}
 }
 
+//test:full
 func TestGVisorRetriesARestore(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 2)
@@ -259,6 +266,8 @@ func TestGVisorRetriesARestore(t *testing.T) {
 }
 
 // guards P11
+//
+//test:full
 func TestGVisorRestoresALargeImageOfTheLastRelease(t *testing.T) {
 	t.Parallel()
 	released := releasedBinary(t, 6)

@@ -28,6 +28,7 @@ func (w *stalledWriter) Write(p []byte) (int, error) {
 	return w.text.Write(p)
 }
 
+//test:full
 func TestGVisorCommandsOutlastASleepAndAMove(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 2, fmt.Sprint("HOLDFAST_MEMORY_BYTES=", 256<<20))

@@ -14,7 +14,7 @@ import (
 
 // guards P1 P6
 //
-//test:cluster
+//test:full
 func TestNodesLeaveForGood(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -80,7 +80,7 @@ func TestNodesLeaveForGood(t *testing.T) {
 // Three voters of which one is dead: the dead one may be removed, a living one
 // may not.
 //
-//test:cluster
+//test:full
 func TestNoRemovalBelowAMajority(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)
@@ -146,7 +146,7 @@ func votersOf(st *client.ClusterStatus) map[string]bool {
 
 // At most five vote; a voter that stays dead is replaced by the sixth.
 //
-//test:cluster
+//test:full
 func TestDeadVoterIsReplaced(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -17,7 +17,7 @@ import (
 //
 // guards P1 P10
 //
-//test:cluster
+//test:full
 func TestTenTimesTheQueue(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -18,7 +18,7 @@ import (
 //
 // guards P1 P2 P4 P5
 //
-//test:cluster
+//test:full
 func TestLeaderPausedUnderLoad(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -10,7 +10,7 @@ import (
 
 // guards P1
 //
-//test:cluster
+//test:full
 func TestRestarts(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

@@ -14,7 +14,7 @@ import (
 // work of another: the second keeps its identity, what was queued or running
 // is done there, and nodes can still join.
 //
-//test:cluster
+//test:full
 func TestSnapshotMovesToAnotherCluster(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

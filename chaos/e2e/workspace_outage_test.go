@@ -49,6 +49,7 @@ func TestWorkspaceOutlastsAnOutage(t *testing.T) {
 	}
 }
 
+//test:full
 func TestRunningWorkspaceSwitchesItsSaveFormat(t *testing.T) {
 	t.Parallel()
 	const level = 3

@@ -175,7 +175,7 @@ func strike(t *testing.T, ctx context.Context, l *Lab, step scenario.Step) {
 
 // Every fault of the catalogue bites a real cluster, proves it, and is mended.
 //
-//test:cluster
+//test:full
 func TestFaultsBite(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()

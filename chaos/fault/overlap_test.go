@@ -31,7 +31,7 @@ func overlapLab(t *testing.T, nodes int) (context.Context, *Lab) {
 // Two faults at a time do not take each other's proof: one that cannot bite makes a
 // soak of hours inconclusive, as it did with seed 11431822569905141919.
 //
-//test:cluster
+//test:full
 func TestOverlappingStrikes(t *testing.T) {
 	ctx, l := overlapLab(t, 3)
 	step := func(fault, role string) scenario.Step {

@@ -123,7 +123,7 @@ bounds: {no_writes: 20s, min_bites: 2}
 // A whole run on a real cluster: both faults bite and are healed, and every
 // check that this much load can exercise holds.
 //
-//test:cluster
+//test:full
 func TestRunHolds(t *testing.T) {
 	needCluster(t)
 	dir := folder(t)
@@ -151,7 +151,7 @@ func TestRunHolds(t *testing.T) {
 
 // A halt heals what is broken and still judges what was seen.
 //
-//test:cluster
+//test:full
 func TestHaltHeals(t *testing.T) {
 	needCluster(t)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -94,7 +94,7 @@ func TestSoleServerBootsWithAFastClock(t *testing.T) {
 	clockProblems(t, n)
 }
 
-//test:cluster
+//test:full
 func TestWrongClocksAreOutvotedAndNamed(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)

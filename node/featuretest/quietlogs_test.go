@@ -67,7 +67,7 @@ func restartWithLog(t *testing.T, n *nodetest.Node) *capturedLog {
 	return log
 }
 
-//test:cluster
+//test:full
 func TestDeadServerIsLoggedOnceByName(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 2) // n2 is a replica, so n1 leads without it

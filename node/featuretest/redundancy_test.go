@@ -80,7 +80,7 @@ func TestSoleVoterLeavesItsFilesToAReplica(t *testing.T) {
 
 // guards P13
 //
-//test:cluster
+//test:full
 func TestRemovingADeadServer(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)

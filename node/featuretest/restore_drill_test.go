@@ -193,7 +193,7 @@ func restoreDrill(t *testing.T, config bucket.Config) {
 
 // guards P15
 //
-//test:cluster
+//test:full
 func TestRestoreDrillLeavesProductionAlone(t *testing.T) {
 	t.Parallel()
 	restoreDrill(t, newS3Mock(t, "access", "").config())
@@ -264,7 +264,7 @@ func awaitAlertOf(t *testing.T, n *nodetest.Node, eventType string) {
 
 // guards P15
 //
-//test:cluster
+//test:full
 func TestEveryServerReportsDamagedAndFailingBackups(t *testing.T) {
 	t.Parallel()
 	repairDrill(t, newS3Mock(t, "access", "").config())

@@ -23,7 +23,7 @@ func makeReadOnly(t *testing.T, dir string) (undo func()) {
 	return undo
 }
 
-//test:cluster
+//test:full
 func TestWorkerWhoseDiskFailsLosesNoTask(t *testing.T) {
 	needsRoot(t)
 	for name, diskBytes := range map[string]int64{"log": 0, "volume": 16 << 20} {

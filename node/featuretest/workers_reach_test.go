@@ -65,7 +65,7 @@ func TestWorkerBehindNAT(t *testing.T) {
 	workersRun(t, servers[1].Admin, workersSpec("yes | head -c 300000"), strings.Repeat("y\n", 150_000))
 }
 
-//test:cluster
+//test:full
 func TestStoppedWorkerFindsReplacedServers(t *testing.T) {
 	t.Parallel()
 	ctx, old := t.Context(), nodetest.Start(t, 1, func(c *node.Config) { c.Lease = node.Duration(3 * time.Second) })[0]

@@ -16,7 +16,7 @@ import (
 // The cluster's first server is replaced, and then starts alone from a copy of its disk.
 // guards P6
 //
-//test:cluster
+//test:full
 func TestRemovedServerDoesNotKeepAWorker(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -70,7 +70,7 @@ func TestTransferEndsTheFormerOwnersAccess(t *testing.T) {
 
 // guards P15
 //
-//test:cluster
+//test:full
 func TestRestoreOneWorkspace(t *testing.T) {
 	t.Parallel()
 	source, target := secretCluster(t, 1)[0], secretCluster(t, 1)[0]

@@ -10,7 +10,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
-//test:cluster
+//test:full
 func TestNamedSaveIsUnpackedBeforeItsFirstFork(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

@@ -35,7 +35,7 @@ func workspaceNotice(t *testing.T, c *client.Client, name, text string) *client.
 
 // guards P17
 //
-//test:cluster
+//test:full
 func TestRemovingANodeKeepsItsWorkspaces(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
@@ -158,7 +158,7 @@ func TestDamagedCopyGivesWayToItsSave(t *testing.T) {
 
 // guards P17
 //
-//test:cluster
+//test:full
 func TestFilesThatNoSaveCanHoldStayOnTheirNode(t *testing.T) {
 	t.Parallel()
 	server := secretCluster(t, 1)[0]

@@ -28,6 +28,8 @@ var (
 // chaos/sim runs all without it.
 //
 // guards P1, P2, P3, P4, P9, P12
+//
+//test:cluster
 func TestScenarios(t *testing.T) {
 	if *simScenario != "" {
 		scn, err := readScenario(*simScenario)

@@ -124,6 +124,8 @@ const usualSeeds = 4
 // TestSimulation runs seeds: a few known ones, or those that it is told.
 //
 // guards P1, P2, P3, P4, P9, P10, P12
+//
+//test:cluster
 func TestSimulation(t *testing.T) {
 	var out io.Writer
 	if *simTrace {
@@ -167,6 +169,8 @@ func TestSimulation(t *testing.T) {
 }
 
 // Seeds that have found something are run again.
+//
+//test:cluster
 func TestKnownSeeds(t *testing.T) {
 	file, err := os.ReadFile("testdata/seeds.txt")
 	if err != nil {
