@@ -191,8 +191,8 @@ func (g *GVisor) Restore(ctx context.Context, spec Spec, out Streams, memory str
 // RestoreWithAgent is Restore for memory that needs the agent of any release: see ImageProgram.
 // The caller vouches for the program's digest, and keeps its file until the guest is Done.
 func (g *GVisor) RestoreWithAgent(ctx context.Context, spec Spec, out Streams, memory string, program AgentProgram) (*Guest, error) {
-	if a := g.Ability(); !a.Available {
-		return nil, &ErrCannotIsolate{Ability: a.Name, Reason: a.Detail, Remedy: a.Remedy}
+	if err := g.require(); err != nil {
+		return nil, err
 	}
 	if memory == "" && program != g.program {
 		return nil, errors.New("only a restore can use another agent")
@@ -200,7 +200,29 @@ func (g *GVisor) RestoreWithAgent(ctx context.Context, spec Spec, out Streams, m
 	return g.start(ctx, spec, out, memory, program)
 }
 
+// require is Ability as an error.
+func (g *GVisor) require() error {
+	if a := g.Ability(); !a.Available {
+		return &ErrCannotIsolate{Ability: a.Name, Reason: a.Detail, Remedy: a.Remedy}
+	}
+	return nil
+}
+
 func (g *GVisor) start(ctx context.Context, spec Spec, out Streams, memory string, program AgentProgram) (*Guest, error) {
+	guest, err := g.newAdmitted(spec, program)
+	if err != nil {
+		return nil, err
+	}
+	if err := guest.boot(ctx, out, memory); err != nil {
+		guest.abandon()
+		return nil, err
+	}
+	guest.follow(ctx, out)
+	return guest, nil
+}
+
+// newAdmitted returns a guest that has yet to boot. The caller must follow or abandon it.
+func (g *GVisor) newAdmitted(spec Spec, program AgentProgram) (*Guest, error) {
 	spec, err := spec.normalize()
 	if err == nil {
 		err = spec.ValidateForGVisor()
@@ -216,13 +238,6 @@ func (g *GVisor) start(ctx context.Context, spec Spec, out Streams, memory strin
 	if err := g.admit(guest); err != nil {
 		return nil, err
 	}
-	if err := guest.boot(ctx, out, memory); err != nil {
-		guest.Kill(EndLost)
-		guest.dispose()
-		return nil, err
-	}
-	guest.gauge = startGauge(guest.group, nil)
-	go guest.watch(ctx, out)
 	return guest, nil
 }
 

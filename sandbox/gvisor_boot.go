@@ -65,7 +65,8 @@ func (g *Guest) applyLimits() error {
 	return g.group.Limit(limits)
 }
 
-// boot returns when the agent has taken the command. After an error the caller disposes of the guest.
+// boot returns when the agent has taken the command or, in an early guest, waits for it. After an
+// error the caller disposes of the guest.
 func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	timeout := startPatience
 	if memory != "" {
@@ -92,7 +93,18 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	if err := g.startKernel(ctx, out, memory); err != nil {
 		return err
 	}
-	if err := g.connect(ctx, memory != ""); err != nil {
+	if err := inNetwork(g.jail.network, addressLink); err != nil {
+		return fmt.Errorf("connect to the sandbox's network: %w", err)
+	}
+	if g.early {
+		return g.reachAgent(ctx)
+	}
+	return g.run(ctx, out)
+}
+
+// run connects a guest whose kernel runs, and gives its agent the command.
+func (g *Guest) run(ctx context.Context, out Streams) error {
+	if err := g.connect(ctx, g.restored); err != nil {
 		return err
 	}
 	if err := g.limit(false); err != nil {
@@ -123,18 +135,24 @@ func (g *Guest) prepare() error {
 	if err != nil {
 		return err
 	}
-	fence, err := g.spec.Deadline.enforce(g.keeper.launcher, group, nil, g.force)
 	g.mu.Lock()
 	g.group = group
-	g.fence = fence
 	g.mu.Unlock()
-	if err != nil {
+	if err := g.enforceDeadline(); err != nil {
 		return err
 	}
 	if err := g.limit(true); err != nil {
 		return err
 	}
 	return g.buildJail()
+}
+
+func (g *Guest) enforceDeadline() error {
+	fence, err := g.spec.Deadline.enforce(g.keeper.launcher, g.group, nil, g.force)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.fence = fence
+	return err
 }
 
 // startKernel runs runsc, which leaves gVisor's kernel running.

@@ -40,6 +40,9 @@ type Guest struct {
 	gauge     *gauge
 	severed   []connection // by the restore
 
+	early     bool     // see Booted
+	secrets   *os.File // the mount that an early guest's start fills
+	linked    bool     // the node has reached the agent
 	restored  bool
 	mountsTmp bool // see Spec.SeparateTmp; a memory image decides it
 	scratch   *os.File
@@ -76,6 +79,18 @@ func newGuest(runtime *GVisor, spec Spec) *Guest {
 	g.user = *cmp.Or(spec.User, &User{})
 	g.alive, g.die = context.WithCancel(context.Background())
 	return g
+}
+
+// follow takes over a guest whose agent has its command.
+func (g *Guest) follow(ctx context.Context, out Streams) {
+	g.gauge = startGauge(g.group, nil)
+	go g.watch(ctx, out)
+}
+
+// abandon ends a guest that did not start.
+func (g *Guest) abandon() {
+	g.Kill(EndLost)
+	g.dispose()
 }
 
 // watch lives as long as the guest and makes its result.
@@ -231,7 +246,7 @@ func (g *Guest) dispose() {
 	group := g.group
 	g.group = nil
 	g.mu.Unlock()
-	closeFiles([]*os.File{g.kernel, g.scratch, g.jail.mounts, g.jail.pids, g.jail.network})
+	closeFiles([]*os.File{g.kernel, g.scratch, g.secrets, g.jail.mounts, g.jail.pids, g.jail.network})
 	for _, s := range g.streams {
 		s.r.Close()
 	}

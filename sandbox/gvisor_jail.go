@@ -227,7 +227,12 @@ func (b *jailBuilder) addGrants() error {
 	if err != nil {
 		return err
 	}
-	if err := fillSecrets(secrets, g.spec.Secrets, user); err != nil {
+	if g.early {
+		g.secrets, err = duplicateFile(secrets)
+	} else {
+		err = fillSecrets(secrets, g.spec.Secrets, user)
+	}
+	if err != nil {
 		secrets.Close()
 		return err
 	}

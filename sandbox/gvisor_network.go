@@ -74,7 +74,7 @@ func newLink(defaultRoute bool) error {
 
 // startsRouted reports whether the guest begins with a default route. A restored one may have
 // connections that need it to be reset.
-func (g *Guest) startsRouted() bool { return g.spec.Gateway != nil || g.restored }
+func (g *Guest) startsRouted() bool { return g.spec.Gateway != nil && !g.early || g.restored }
 
 // addressLink gives the node's end its address, to which sockets can bind while the link is down.
 func addressLink() error {
@@ -145,13 +145,16 @@ func (g *Guest) connect(ctx context.Context, restored bool) error {
 	if gateway == nil {
 		return g.closeOutside(ctx)
 	}
+	if !g.startsRouted() {
+		return g.setDefaultRoute(ctx, true)
+	}
 	return nil
 }
 
 // openProxy must run in the guest's network namespace.
 func (g *Guest) openProxy() error {
-	if err := addressLink(); err != nil || g.spec.Proxy == nil {
-		return err
+	if g.spec.Proxy == nil {
+		return nil
 	}
 	listener, err := listenTCP(agent.NodeAddress.As4(), ProxyPort)
 	if err == nil {
@@ -161,6 +164,10 @@ func (g *Guest) openProxy() error {
 }
 
 func (g *Guest) reachAgent(ctx context.Context) error {
+	if g.linked {
+		return nil
+	}
+	g.linked = true // or else the guest is abandoned
 	if err := inNetwork(g.jail.network, raiseLink); err != nil {
 		return fmt.Errorf("connect to the sandbox's network: %w", err)
 	}
