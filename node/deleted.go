@@ -10,6 +10,8 @@ import (
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/workcopy"
+	"holdfast/node/internal/workspace"
+	"holdfast/node/internal/workspace/spares"
 	"holdfast/node/rpc"
 )
 
@@ -33,6 +35,8 @@ const (
 type holdings struct {
 	Outputs []fsm.TaskID `cbor:"1,keyasint,omitempty"`
 	Objects []string     `cbor:"2,keyasint,omitempty"` // of the blob store: cached, or unpacked as an image or input
+	// Spares are those of booted sandboxes. They also count as deleted once the node is drained or cordoned.
+	Spares []spares.Source `cbor:"3,keyasint,omitempty"`
 }
 
 // objectCache holds content of the blob store outside it.
@@ -74,12 +78,23 @@ func (n *Node) dropDeleted(ctx context.Context) error {
 			cache.DropCached(deleted.Objects)
 		}
 	}
-	return nil
+	return n.dropDeletedSpares(ctx)
+}
+
+func (n *Node) dropDeletedSpares(ctx context.Context) error {
+	workspaces := workspace.Feature.Of(n.features)
+	sources := workspaces.SpareSources()
+	if len(sources) == 0 {
+		return nil
+	}
+	deleted, err := n.askDeleted(ctx, holdings{Spares: sources})
+	workspaces.DropSpares(deleted.Spares)
+	return err
 }
 
 func (n *Node) askDeleted(ctx context.Context, held holdings) (deleted holdings, err error) {
 	if !n.workerOnly() {
-		return n.findDeleted(ctx, held)
+		return n.findDeleted(ctx, n.id, held)
 	}
 	err = n.callLeader(ctx, methodDeleted, held, &deleted)
 	return deleted, err
@@ -88,15 +103,15 @@ func (n *Node) askDeleted(ctx context.Context, held holdings) (deleted holdings,
 func (n *Node) answerDeleted() rpc.Unary {
 	return func(ctx context.Context, peer string, body []byte) (any, error) {
 		var held holdings
-		if err := rpc.Decode(body, &held); err != nil || max(len(held.Outputs), len(held.Objects)) > maxHoldings {
+		if err := rpc.Decode(body, &held); err != nil || max(len(held.Outputs), len(held.Objects)) > maxHoldings || len(held.Spares) > maxSpares {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "the holdings of node %s are malformed, or more than %d", peer, maxHoldings)
 		}
-		return n.findDeleted(ctx, held)
+		return n.findDeleted(ctx, peer, held)
 	}
 }
 
 // findDeleted judges by a current state: an old one may lack a restored task or a new object.
-func (n *Node) findDeleted(ctx context.Context, held holdings) (deleted holdings, err error) {
+func (n *Node) findDeleted(ctx context.Context, holder string, held holdings) (deleted holdings, err error) {
 	if err := n.refresh(ctx); err != nil {
 		return deleted, err
 	}
@@ -107,5 +122,10 @@ func (n *Node) findDeleted(ctx context.Context, held holdings) (deleted holdings
 		}
 	}
 	deleted.Objects = blobs.Feature.Of(n.features).DeletedObjects(held.Objects)
+	for _, source := range held.Spares {
+		if !workspace.IsRepeatable(n.state, fsm.NodeID(holder), source) {
+			deleted.Spares = append(deleted.Spares, source)
+		}
+	}
 	return deleted, nil
 }

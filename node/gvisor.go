@@ -48,5 +48,13 @@ func (e executor) startSandbox(ctx context.Context, a *attempt.Attempt) (sandbox
 			return nil, err
 		}
 	}
+	if a.Booted != nil {
+		guest, err := a.Booted.Start(ctx, a.Sandbox, a.Streams)
+		if err == nil || ctx.Err() != nil {
+			return guest, err
+		}
+		a.Booted.Close()
+		a.Host.Log.Warn("a booted sandbox could not be used, so the workspace starts cold", "task", a.Key.Task, "error", err)
+	}
 	return e.gvisor.Start(ctx, a.Sandbox, a.Streams)
 }

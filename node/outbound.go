@@ -23,6 +23,10 @@ func (n *Node) buildHost() (err error) {
 	n.features.SandboxMemory = n.sandboxMemory
 	n.features.TakenMemory = n.takenMemory
 	n.features.Agent = n.agentProgram
+	if n.gvisor != nil {
+		n.features.BootGuest = n.gvisor.Boot
+		n.features.MaxSpares = spareLimit(n.warmMax(), n.offer.MemoryBytes)
+	}
 	n.features.Go(n.watchDisk)
 	n.limitSandboxes()
 	if n.features.Outbound, err = n.cfg.Sandbox.dialer(); err != nil {

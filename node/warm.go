@@ -20,6 +20,9 @@ const (
 	maxWarm = 1024
 	// defaultMaxWarm is far above what a burst needs on a large machine.
 	defaultMaxWarm = 128
+	// A node keeps one booted gVisor sandbox, of about 20 MiB, for so much of the memory that it offers.
+	memoryPerSpareBytes = 512 << 20
+	maxSpares           = 16
 )
 
 // warmMax is how many sandboxes this node keeps ready at most.
@@ -36,6 +39,11 @@ func (n *Node) warmMax() int {
 
 func defaultWarm(cores int, memory int64) int {
 	return min(warmPerCore*cores, int(memory/warmMemoryPart/warmBytes), defaultMaxWarm)
+}
+
+// spareLimit is how many booted gVisor sandboxes a node keeps at most.
+func spareLimit(warmMax int, memory int64) int {
+	return min(warmMax, int(memory/memoryPerSpareBytes), maxSpares)
 }
 
 func sandboxMetrics(rt *sandbox.Runtime) []prometheus.Collector {

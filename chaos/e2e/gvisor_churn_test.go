@@ -158,6 +158,7 @@ func TestGVisorChurnLeaksNothing(t *testing.T) {
 		t.Error("no client hung up")
 	}
 	m.ok(c.cycle(ctx, nil))
+	m.holdfast("nodes", "cordon", node.ID) // or its spares would stay for minutes
 
 	// A client that hangs up may miss that its sandbox was created, or was not deleted.
 	settling, cancel := context.WithTimeout(ctx, 2*time.Minute)

@@ -22,6 +22,8 @@ type Attempt struct {
 	Sandbox sandbox.Spec
 	Streams sandbox.Streams
 	Memory  *Memory // nil starts from the files
+	// Booted is a sandbox that already runs on the files of Sandbox.Overlay, or nil. Its hook closes it.
+	Booted *sandbox.Booted
 
 	// KeptVolume is the emptied volume of a sandbox that the attempt's batch has running, or nil.
 	KeptVolume *sandbox.Volume

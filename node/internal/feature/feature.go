@@ -84,6 +84,9 @@ type Host struct {
 	TakenMemory func() int64
 	// Agent returns the program that new sandboxes on gVisor run. It is empty without gVisor.
 	Agent func() sandbox.AgentProgram
+	// BootGuest is sandbox.GVisor.Boot, for at most MaxSpares sandboxes at a time.
+	BootGuest func(context.Context, sandbox.Spec) (*sandbox.Booted, error)
+	MaxSpares int
 
 	loops    []func(context.Context)
 	services map[Feature]any

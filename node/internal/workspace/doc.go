@@ -46,6 +46,7 @@
 //	for memory       memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package agentstore keeps the programs that memory images need.
+// spare.go and package spares boot sandboxes ahead of their workspaces.
 // level2.go serves workspaces from before they were durable.
 //
 // One loop on each node starts saves and endings. Each save and each effect has its own

@@ -50,13 +50,16 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 		s.host.Log.Warn("a workspace's working copy is damaged, so it starts from its last save", "task", in.Key.Task, "error", err)
 	}
 	if damaged || errors.Is(err, copystore.ErrNotFound) {
-		files, err = s.createCopy(ctx, in, copyOptions(in))
+		files, err = s.newCopy(ctx, in, o)
 	}
 	if err != nil {
 		return err
 	}
 	recorded := resumed
 	in.Defer(func() {
+		if in.Booted != nil {
+			in.Booted.Close()
+		}
 		if recorded {
 			files.Close()
 		} else {
@@ -67,7 +70,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	if err := s.chargeDisk(in, files, !resumed); err != nil {
 		return in.noSpace(err)
 	}
-	restore := !resumed && o.Blob != ""
+	restore := !resumed && o.Blob != "" && in.Booted == nil
 	inputs := len(in.Spec.Inputs) > 0 && (resumed && !o.InputsCopied || !resumed && !o.InputsSaved)
 	if restore {
 		err := s.guardWrites(ctx, in, files, func(ctx context.Context) error { return s.restoreSave(ctx, in, files, o) })

@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workcopy/savefile"
+	"holdfast/node/internal/workspace/spares"
 	"holdfast/node/rpc"
 )
 
@@ -47,6 +48,8 @@ type origin struct {
 	// its idle timeout has passed.
 	ResumedBytes int64         `cbor:"70,keyasint,omitempty"`
 	IdleFor      time.Duration `cbor:"71,keyasint,omitempty"`
+	// Repeatable is the result of IsRepeatable. Older servers leave it false.
+	Repeatable bool `cbor:"85,keyasint,omitempty"`
 }
 
 // originOf returns the part of an origin that follows from the record.
@@ -98,6 +101,7 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	o.MemoryBytes = image.Size
 	o.Reader = workcopy.ReaderOf(h.State.View(), w.Workspace)
 	o.Format = workcopy.SaveFormat(h)
+	o.Repeatable = KeepsMemory(&task.Spec) && IsRepeatable(h.State, task.Node, spares.Source{Namespace: w.Namespace, Reader: o.Reader, Save: o.Blob})
 	if o.Memory != "" && len(task.Spec.UseSecrets) > 0 {
 		o.MemorySavedBy = imageSavedBy(h.State.View(), w)
 	}

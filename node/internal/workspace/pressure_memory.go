@@ -29,6 +29,7 @@ func (s *Service) guardMemory(now time.Time) time.Duration {
 		s.endThrottling()
 		return timeToFill(spare)
 	}
+	s.spares.DropAll()
 	running := s.observeAll(now)
 	available := s.availableMemory()
 	headroom := s.host.SandboxLimitBytes - offer

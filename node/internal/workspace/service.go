@@ -10,12 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace/agentstore"
 	"holdfast/node/internal/workspace/control"
+	"holdfast/node/internal/workspace/spares"
 	"holdfast/sandbox"
 )
 
@@ -29,6 +32,9 @@ type Service struct {
 
 	agents        *agentstore.Store
 	agentTransfer chan struct{} // capacity 1: full while a program is sent or fetched
+
+	spares      spares.Pool[spare]
+	sparesTaken prometheus.Counter
 
 	seenLevel     atomic.Uint32   // see atLevel
 	storing       atomic.Int32    // final saves that are under way, and have not failed
@@ -66,6 +72,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s.copies.CountOpen(s.openCopies)
 	s.serveUnsaved()
 	s.serveBalance()
+	s.serveSpares()
 	h.Go(s.monitor)
 	if h.WorkerOnly() {
 		h.Go(func(context.Context) { s.adoptAgents() })

@@ -81,6 +81,7 @@ func (s *Service) Drain(ctx context.Context, grace, extension time.Duration) {
 	s.mu.Lock()
 	s.draining = true
 	s.mu.Unlock()
+	s.spares.DropAll() // their memory may be needed for the saves
 	clock := newDrainClock(time.Now(), grace, extension)
 	for tick := time.Tick(10 * time.Millisecond); ; {
 		s.shutDownAll(grace / 2)

@@ -90,6 +90,9 @@ func (s *Service) tryStart(in *instance) (admitted bool, err error) {
 	next := node.IsNext(in.pressure())
 	fits := used+node.Promised()+in.expectedBytes <= pressure.PartOf(available, pressure.StartShare)
 	s.mu.Unlock()
+	if !fits {
+		s.spares.DropAll()
+	}
 	if next && !fits {
 		s.observeAll(now)
 	}

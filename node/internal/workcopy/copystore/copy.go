@@ -23,6 +23,9 @@ type Options struct {
 	Image string
 	// Check makes Open look for damage. It is for a copy that a save could replace.
 	Check bool
+	// Hidden keeps a new copy out of List until Reveal, so that no sweep waits for it. A later
+	// process lists what this one leaves.
+	Hidden bool
 }
 
 // Copy is an open copy. Capture, Forget and MarkSaved must not run at the same time.
@@ -51,6 +54,9 @@ func (s *Store) newCopy(id string, o Options) *Copy {
 func (s *Store) Create(ctx context.Context, o Options) (*Copy, error) {
 	c := s.newCopy(rand.Text(), o)
 	s.acquire(c.id)
+	if o.Hidden {
+		s.hidden.Store(c.id, true)
+	}
 	if err := c.create(ctx, o.ReservedBytes); err != nil {
 		c.Discard()
 		return nil, err
@@ -142,6 +148,9 @@ func (c *Copy) linkImage() error {
 
 // ID names the copy for Open.
 func (c *Copy) ID() string { return c.id }
+
+// Reveal undoes Options.Hidden.
+func (c *Copy) Reveal() { c.store.hidden.Delete(c.id) }
 
 // OnDisk reports whether the copy outlives Close.
 func (c *Copy) OnDisk() bool { return !c.inMemory }

@@ -44,6 +44,7 @@ type Store struct {
 	listings *savefile.Listings
 
 	admitting sync.Mutex // from checking an input's share of the disk to counting it
+	hidden    sync.Map   // the IDs of open copies with Options.Hidden
 
 	mu        sync.Mutex
 	layers    treecache.Set[string]    // by name; pinned by the links of copies, and by attempts
@@ -112,6 +113,7 @@ func (s *Store) release(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.busy, id)
+	s.hidden.Delete(id)
 }
 
 // Info describes a copy on disk. Nodes send it to the leader.
@@ -138,7 +140,8 @@ func (s *Store) List() ([]Info, error) {
 	var list []Info
 	for _, e := range entries {
 		id, _, isCopy := strings.Cut(e.Name(), ".")
-		if isCopy && (len(list) == 0 || list[len(list)-1].ID != id) {
+		_, hidden := s.hidden.Load(id)
+		if isCopy && !hidden && (len(list) == 0 || list[len(list)-1].ID != id) {
 			list = append(list, s.describe(id))
 		}
 	}
