@@ -147,18 +147,25 @@ func TestInteropDockerInAWorkspace(t *testing.T) {
 	h.passes("fork", 3)
 	h.holdfast("workspace", "delete", "fork")
 
-	h.holdfast("workspace", "save", "dev")
-	w, err := h.cl.Workspace(h.ctx, "dev")
+	h.loseNodeOf("dev")
+	h.passes("dev", 4)
+}
+
+// loseNodeOf saves a workspace, kills its node, and returns when it runs on another.
+func (h dockerHost) loseNodeOf(workspace string) {
+	h.holdfast("workspace", "save", workspace)
+	w, err := h.cl.Workspace(h.ctx, workspace)
 	h.ok(err)
-	kill(t, h.cluster.Nodes[slices.IndexFunc(h.cluster.Nodes, func(n *cluster.Node) bool { return n.ID == w.Node })])
-	until(t, bounded(t), "the workspace on another node", func(context.Context) error {
-		out, err := h.try("", "workspace", "exec", "dev", "--", "true")
+	kill(h.T, h.cluster.Nodes[slices.IndexFunc(h.cluster.Nodes, func(n *cluster.Node) bool { return n.ID == w.Node })])
+	ctx, cancel := context.WithTimeout(h.ctx, patience+time.Minute) // by default, a workspace waits 45 s for its node
+	defer cancel()
+	until(h.T, ctx, "the workspace on another node", func(context.Context) error {
+		out, err := h.try("", "workspace", "exec", workspace, "--", "true")
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
-	h.passes("dev", 4)
 }
 
 func TestInteropDockerInE2B(t *testing.T) {
@@ -166,9 +173,12 @@ func TestInteropDockerInE2B(t *testing.T) {
 		repeatWithoutNetwork(t, "E2B_TEST_ISOLATED="+dockerImages(t))
 		return
 	}
-	h := startDockerHost(t, 1, os.Getenv("E2B_TEST_ISOLATED"))
+	h := startDockerHost(t, 3, os.Getenv("E2B_TEST_ISOLATED"))
 	h.holdfast("template", "create", "base", "--image", "docker:local", "--allow-host", h.registry, "--permit-hosts")
-	e2bShell(t, h.cluster, "sandbox.test:7700")(t, h.cluster.Nodes[0], "node e2b-docker.ts "+h.registry+" "+h.dir+"/project.tar")
+	shell := e2bShell(t, h.cluster, "sandbox.test:7700")
+	id := shell(t, h.cluster.Nodes[0], "node e2b-docker.ts "+h.registry+" "+h.dir+"/project.tar")
+	h.loseNodeOf(id)
+	shell(t, h.cluster.Running()[0], "node e2b-docker.ts --again "+id)
 }
 
 // TestInteropDockerFigures measures two ratios in a task. It fails only if the task does.

@@ -1,26 +1,50 @@
 // Builds a template that holds a pulled image, and runs a Compose project in it.
 //
-//   node e2b-docker.ts REGISTRY PROJECT_TAR
+//   node e2b-docker.ts REGISTRY PROJECT_TAR    prints the ID of a sandbox that has three rows
+//   node e2b-docker.ts --again ID              runs the project's test in that sandbox once more
 import assert from 'node:assert/strict'
 import { openAsBlob } from 'node:fs'
 import { Sandbox, Template } from 'e2b'
 
-const [registry = '', project = ''] = process.argv.slice(2)
-const timeoutMs = 5 * 60_000
+const timeoutMs = 15 * 60_000
 
-const template = Template()
-  .fromImage('docker:local')
-  .setEnvs({ HOLDFAST_DOCKER: '1' })
-  .runCmd(`docker pull ${registry}/busybox:1`, { user: 'root' })
-await Template.build(template, 'compose', { cpuCount: 2, memoryMB: 2048, onBuildLogs: (entry) => console.error(entry.message) })
+const run = async (sandbox: Sandbox, command: string): Promise<string> => (await sandbox.commands.run(command, { timeoutMs })).stdout
 
-const sandbox = await Sandbox.create('compose', { timeoutMs })
-const run = async (command: string): Promise<string> => (await sandbox.commands.run(command, { timeoutMs })).stdout
-assert.equal(await run('docker images --format {{.Repository}}'), `${registry}/busybox\n`)
-await sandbox.files.write('project.tar', await openAsBlob(project))
-await run('tar -xf project.tar && docker-compose up -d')
-assert.equal(await run('sh test.sh'), 'built\nPONG\n1\n')
-await sandbox.pause()
-await sandbox.connect({ timeoutMs })
-assert.equal(await run('sh test.sh'), 'built\nPONG\n2\n')
-await sandbox.kill()
+async function passes(sandbox: Sandbox, rows: number): Promise<void> {
+  assert.equal(await run(sandbox, 'sh test.sh'), `built\nPONG\n${rows}\n`)
+}
+
+async function prepare(registry: string, project: string): Promise<void> {
+  const template = Template()
+    .fromImage('docker:local')
+    .setEnvs({ HOLDFAST_DOCKER: '1' })
+    .runCmd(`docker pull ${registry}/busybox:1`, { user: 'root' })
+  await Template.build(template, 'compose', { cpuCount: 2, memoryMB: 2048, onBuildLogs: (entry) => console.error(entry.message) })
+
+  const sandbox = await Sandbox.create('compose', { timeoutMs })
+  assert.equal(await run(sandbox, 'docker images --format {{.Repository}}'), `${registry}/busybox\n`)
+  await sandbox.files.write('project.tar', await openAsBlob(project))
+  await run(sandbox, 'tar -xf project.tar && docker-compose up -d')
+  await passes(sandbox, 1)
+  assert.match(await run(sandbox, 'TESTCONTAINERS_RYUK_DISABLED=true node testcontainers.cjs'), /\+PONG/)
+
+  await sandbox.pause()
+  await sandbox.connect({ timeoutMs })
+  await passes(sandbox, 2)
+
+  const [fork] = await sandbox.fork({ timeoutMs })
+  if (!(fork instanceof Sandbox)) throw new Error('the fork failed', { cause: fork })
+  await passes(sandbox, 3)
+  await passes(fork, 3)
+  await fork.kill()
+  console.log(sandbox.sandboxId)
+}
+
+const [first = '', second = ''] = process.argv.slice(2)
+if (first === '--again') {
+  const sandbox = await Sandbox.connect(second, { timeoutMs })
+  await passes(sandbox, 4)
+  await sandbox.kill()
+} else {
+  await prepare(first, second)
+}
