@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -100,8 +101,8 @@ func (m *machines) mustCreate(name, runtime, image string, memoryMiB int64) {
 }
 
 // startUnlimited has no rate limits.
-func startUnlimited(t *testing.T, nodes int) *machines {
-	m := startMachines(t, nodes)
+func startUnlimited(t *testing.T, nodes int, env ...string) *machines {
+	m := startMachines(t, nodes, env...)
 	for _, class := range []string{"general", "files", "workspace"} {
 		m.holdfast("settings", "set", "rate_limit."+class, "0")
 	}
@@ -116,22 +117,64 @@ func debianFor(m *machines) (dir string) {
 	return dir
 }
 
-func TestBenchGVisorStarts(t *testing.T) {
-	m := startUnlimited(t, 3)
-	b := bare{m, scratch(t)}
+func startBare(m *machines) bare {
+	b := bare{m, scratch(m.T)}
 	m.ok(os.Mkdir(b.dir+"/root", 0o755))
 	m.ok(exec.Command("tar", "-C", b.dir+"/root", "-xf", debianFor(m)+"/debian.tar").Run())
+	return b
+}
 
+// spareCounts adds up the nodes' metrics.
+func (m *machines) spareCounts() (ready, taken int) {
+	for _, n := range m.cluster.Nodes {
+		ready += m.metric(n, "holdfast_gvisor_spares")
+		taken += m.sparesTaken(n)
+	}
+	return ready, taken
+}
+
+func TestBenchGVisorCreates(t *testing.T) {
+	const rounds = 15
+	b := startBare(startUnlimited(t, 3))
 	b.configure("echo")
-	compare(t, "create and first output, against runsc run", 15, func(i int) time.Duration {
-		name := fmt.Sprint("start", i)
-		defer func() { m.ok(m.cl.DeleteWorkspace(m.ctx, name)) }()
-		return timed(func() {
-			m.mustCreate(name, "gvisor", "debian:1", 512)
-			m.mustExec(name, "echo")
+	// Each create waits until the next spare has booted, so that neither side competes with that.
+	create := func(name string, memoryMiB int64) (took time.Duration, warm bool) {
+		readyBefore, takenBefore := b.spareCounts()
+		took = timed(func() {
+			b.mustCreate(name, "gvisor", "debian:1", memoryMiB)
+			b.mustExec(name, "echo")
 		})
-	}, func(i int) time.Duration { return timed(func() { b.runsc("output", "run", fmt.Sprint("start", i)) }) })
+		b.ok(b.cl.DeleteWorkspace(b.ctx, name))
+		_, taken := b.spareCounts()
+		until(t, b.ctx, "the next spare", func(context.Context) error {
+			if ready, _ := b.spareCounts(); ready < readyBefore {
+				return errors.New("it is booting")
+			}
+			return nil
+		})
+		return took, taken > takenBefore
+	}
+	runsc := func(i int) time.Duration { return timed(func() { b.runsc("output", "run", fmt.Sprint("start", i)) }) }
 
+	compare(t, "cold create and first output, against runsc run", rounds, func(i int) time.Duration {
+		took, _ := create(fmt.Sprint("cold", i), 513+int64(i)) // no limit repeats, so no node boots a spare
+		return took
+	}, runsc)
+	compare(t, "warm create and first output, against runsc run", rounds, func(i int) time.Duration {
+		for range rounds { // a node has a spare only after its first two creates
+			took, warm := create(fmt.Sprint("warm", i), 512)
+			if warm {
+				return took
+			}
+		}
+		t.Fatal("no create was warm")
+		return 0
+	}, runsc)
+}
+
+func TestBenchGVisorResumes(t *testing.T) {
+	m := startUnlimited(t, 3)
+	b := startBare(m)
 	m.mustCreate("state", "gvisor", "debian:1", 512)
 	_, err := m.cl.StartProcess(m.ctx, "state", client.ProcessRequest{Command: []string{"python3", "-c", stateServer}, Tag: "python", OpenStdin: true})
 	m.ok(err)
@@ -190,7 +233,7 @@ func TestBenchGVisorCosts(t *testing.T) {
 
 func TestBenchGVisorIdle(t *testing.T) {
 	const count = 200
-	m := startUnlimited(t, 1)
+	m := startUnlimited(t, 1, "HOLDFAST_SANDBOX_WARM_MAX=-1")
 	available := func() (kib int64) {
 		text, _ := os.ReadFile("/proc/meminfo")
 		_, after, _ := strings.Cut(string(text), "MemAvailable:")
