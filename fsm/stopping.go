@@ -16,12 +16,13 @@ type zombieCharge struct {
 	CPUMillis   int64   `cbor:"4,keyasint,omitempty"`
 	MemoryBytes int64   `cbor:"5,keyasint,omitempty"`
 	Killed      bool    `cbor:"6,keyasint,omitempty"` // its grace period is cut short
+	Owner       string  `cbor:"7,keyasint,omitempty"`
 }
 
 // zombieOf returns what remains of a running attempt once it is superseded.
 func (m *machine) zombieOf(t *task, keepsReservation bool) zombie {
 	z := zombie{Task: t.id, Attempt: t.attempt}
-	charge := zombieCharge{Namespace: NamespaceName(t.shape.Namespace), Step: t.shape.Step, Since: m.now}
+	charge := zombieCharge{Namespace: NamespaceName(t.shape.Namespace), Step: t.shape.Step, Since: m.now, Owner: t.owner.name}
 	if keepsReservation {
 		z.CPUMillis, z.MemoryBytes = t.shape.CPUMillis, t.shape.ReservedBytes()
 		charge.CPUMillis, charge.MemoryBytes = t.shape.Charged()
@@ -80,6 +81,7 @@ type StoppingAttempt struct {
 	Task      TaskID
 	Node      NodeID
 	Namespace string
+	Owner     string
 	Job       JobID // 0 without one
 	Since     int64 // Unix ns
 }
@@ -91,7 +93,7 @@ func (s *State) StoppingAttempts() (attempts []StoppingAttempt) {
 	for _, n := range s.m.nodeOrder {
 		for _, z := range n.zombies {
 			if c := z.Charge; c.Namespace != "" {
-				attempts = append(attempts, StoppingAttempt{z.Task, n.id, c.Namespace, c.Step.Job, c.Since})
+				attempts = append(attempts, StoppingAttempt{z.Task, n.id, c.Namespace, c.Owner, c.Step.Job, c.Since})
 			}
 		}
 	}

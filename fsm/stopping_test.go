@@ -101,6 +101,12 @@ func TestGracePeriodCanBeCutShort(t *testing.T) {
 	}
 	wantKilled(named, cmd(t, CmdKillStopping, RequestID{}, KillStopping{Tasks: []TaskID{running, named}}))
 	wantKilled(ofNamespace, cmd(t, CmdDeleteNamespace, RequestID{}, DeleteNamespace{Name: "ml"}))
+
+	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("a", 1))})
+	ofJob := running + 1
+	r.assign(ofJob, 1, "w")
+	r.ok(CmdCancelJob, JobRef{1})
+	wantKilled(ofJob, cmd(t, CmdDeleteJob, RequestID{}, JobRef{1}))
 }
 
 func TestStoppingIsNotChargedBelowItsLevel(t *testing.T) {

@@ -62,10 +62,7 @@ func (s *Routes) findStopping(c *core.Call, names []string) (ids []fsm.TaskID, r
 		if !named[a.Task.String()] && !ofNamedJob || !s.Sees(c, a.Namespace) {
 			continue
 		}
-		task := pipeline.Resource{Kind: "task", Name: a.Task.String(), Namespace: a.Namespace}
-		if view, kept := s.state.Task(a.Task); kept {
-			task.Owner = view.Owner
-		}
+		task := pipeline.Resource{Kind: "task", Name: a.Task.String(), Namespace: a.Namespace, Owner: a.Owner}
 		if s.pipe.Check(c.Caller, "cancel-task", task) != nil {
 			return nil, result, problem.New(client.CodeForbidden, "task %s is not yours: an operator may kill the tasks of others", a.Task)
 		}
