@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/node/internal/ephemeral"
+	"holdfast/node/internal/workspace"
 	"holdfast/transport"
 )
 
@@ -71,8 +72,8 @@ func (n *Node) connectEphemeral() {
 	s.RemoveAtALoss = n.removeMemberAtALoss
 }
 
-// drainAndLeave is the drain of an ephemeral worker. Commands have half of the notice to end.
-// The other half is for storing what they leave.
+// drainAndLeave is the drain of an ephemeral worker. Commands have half of the notice to end,
+// and workspaces to store their memory. The other half is for the files that they leave.
 func (n *Node) drainAndLeave(ctx context.Context) {
 	n.leaving.Store(true)
 	notice := n.cfg.notice()
@@ -80,7 +81,10 @@ func (n *Node) drainAndLeave(ctx context.Context) {
 	var draining sync.WaitGroup
 	defer draining.Wait()
 	defer cancel()
-	halfTime := time.AfterFunc(notice/2, n.worker.EndGraces)
+	halfTime := time.AfterFunc(notice/2, func() {
+		n.worker.EndGraces()
+		workspace.Feature.Of(n.features).GiveUpMemory()
+	})
 	defer halfTime.Stop()
 	// A result that still cannot be stored would keep its task from running elsewhere.
 	lastCall := time.AfterFunc(notice-notice/10, func() { n.worker.GiveUpResults() })

@@ -101,6 +101,14 @@ func (c *Cluster) Grow(ctx context.Context) (*Node, error) { return c.grow(ctx, 
 // GrowWorker is Grow with a worker-only node.
 func (c *Cluster) GrowWorker(ctx context.Context) (*Node, error) { return c.grow(ctx, "worker") }
 
+// ephemeralWorker stands for the role of a worker whose token is ephemeral.
+const ephemeralWorker = "ephemeral worker"
+
+// GrowEphemeralWorker is GrowWorker with a worker that leaves the cluster when it shuts down.
+func (c *Cluster) GrowEphemeralWorker(ctx context.Context) (*Node, error) {
+	return c.grow(ctx, ephemeralWorker)
+}
+
 func (c *Cluster) grow(ctx context.Context, role string) (*Node, error) {
 	if err := c.add(ctx, len(c.Nodes), role); err != nil {
 		return nil, err
@@ -169,7 +177,11 @@ func (c *Cluster) joinToken(ctx context.Context, role string) (string, error) {
 		return "", err
 	}
 	defer cl.Close()
-	t, err := cl.CreateToken(ctx, client.TokenRequest{Role: role, TTL: client.Duration(time.Hour), Uses: 1})
+	request := client.TokenRequest{Role: role, TTL: client.Duration(time.Hour), Uses: 1}
+	if role == ephemeralWorker {
+		request.Role, request.Ephemeral = "worker", true
+	}
+	t, err := cl.CreateToken(ctx, request)
 	if err != nil {
 		return "", fmt.Errorf("create a join token: %w", err)
 	}

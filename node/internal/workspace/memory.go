@@ -46,6 +46,10 @@ type checkpoint struct {
 	resume, remove func()
 }
 
+// GiveUpMemory is for a shutdown that is short of time. The workspaces whose memory is not
+// stored yet end with their files alone.
+func (s *Service) GiveUpMemory() { s.giveUpMemory(errMemoryNotSaved) }
+
 // canKeepMemory reports whether the workspace's runtime can save its processes.
 func (in *instance) canKeepMemory() bool {
 	_, can := in.sandbox.(sandbox.Checkpointer)
