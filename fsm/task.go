@@ -283,7 +283,7 @@ type AttemptResult struct {
 	// From MemoryCacheLevel on.
 	SetupTime     time.Duration `cbor:"157,keyasint,omitempty"` // of WallTime, before the command: its image, inputs and sandbox
 	StoreTime     time.Duration `cbor:"158,keyasint,omitempty"` // of WallTime, after the command: its outputs and volumes
-	FilesInMemory uint64        `cbor:"159,keyasint,omitempty"` // bytes in a working directory without a disk, at the end
+	FilesInMemory uint64        `cbor:"159,keyasint,omitempty"` // bytes in a working directory without a disk, at its fullest
 }
 
 // Success reports whether the attempt ended as its owner wanted.

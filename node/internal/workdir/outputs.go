@@ -48,10 +48,6 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 	volume := a.Sandbox.Volume
 	succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
 	noteFullDisk(a.Spec, volume, exit)
-	if a.Spec.DiskBytes == 0 {
-		used, _ := volume.Used()
-		exit.FilesInMemory = uint64(used)
-	}
 	var wanted []string
 	for _, output := range a.Spec.Outputs {
 		wanted = append(wanted, path.Clean(output))

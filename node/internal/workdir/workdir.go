@@ -106,6 +106,9 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	if mounted {
 		a.Sandbox.Volume = volume
 		a.Sandbox.WorkDir = cmp.Or(a.Spec.WorkDir, Path)
+		if a.Spec.DiskBytes == 0 {
+			reportFilesInMemory(a, volume)
+		}
 		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { storeOutputs(ctx, a, Bytes(a.Spec)+shared.bytes, exit) })
 	}
 	return nil
