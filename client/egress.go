@@ -36,6 +36,9 @@ func (t HostTraffic) Advice() string {
 		if t.Host == OtherHosts {
 			return "each host needs --allow-host"
 		}
+		if strings.HasPrefix(t.Host, "localhost:") { // the program ignores no_proxy
+			return "for a server in the sandbox, unset http_proxy and https_proxy; for one on the node, add --allow-host " + t.Host
+		}
 		if !strings.Contains(t.Host, ":") { // the program got no further than DNS
 			return "to allow it, add --allow-host " + t.Host + " (or " + t.Host + ":PORT, for a port other than 80 and 443)"
 		}

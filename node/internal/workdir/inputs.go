@@ -166,7 +166,7 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 			return resolved, err
 		}
 		if outputs == nil {
-			return resolved, rpc.Errorf(rpc.CodeInvalid, "task %s has no stored outputs: it declared none, has not finished, or they have expired", in.Task)
+			return resolved, rpc.Errorf(rpc.CodeInvalid, "task %s has no stored outputs: it declared none, has not finished, or they have expired or were temporary", in.Task)
 		}
 		in.Blob = outputs.Digest
 		in.Archive = true

@@ -29,7 +29,11 @@ func (g *inputGaps) add(in resolvedInput) {
 	}
 	g.count++
 	if g.count == 1 {
-		g.first = fmt.Sprintf("the input from task %s lacks %.150s", in.Input.Task, in.Skipped)
+		names := fmt.Sprintf("%.150s", in.Skipped)
+		if names != in.Skipped {
+			names += "..."
+		}
+		g.first = fmt.Sprintf("the input from task %s lacks %s", in.Input.Task, names)
 	}
 }
 

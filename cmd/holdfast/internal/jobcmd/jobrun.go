@@ -232,6 +232,14 @@ func WatchJob(ctx context.Context, a *cli.App, cl *client.Client, id string, eno
 func showJobProgress(ctx context.Context, a *cli.App, cl *client.Client, id string, enough func(*client.Job) bool) (*client.Job, error) {
 	p, said := a.Progress("job "+id), ""
 	defer p.Clear()
+	j, err := cl.Job(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	a.Reached.Store(true)
+	if j.Held {
+		a.Warn("job %s is held, and will not finish before: holdfast job release %[1]s", id)
+	}
 	if !p.On && enough == nil {
 		return cl.WaitJob(ctx, id, nil)
 	}
@@ -285,7 +293,7 @@ func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job,
 		}
 	}
 	if len(stored) == 0 {
-		return 0, fmt.Errorf("job %s has no stored outputs: no task that succeeded declared any, or they have expired", j.ID)
+		return 0, fmt.Errorf("job %s has no stored outputs: no task that succeeded declared any, or they have expired or were temporary", j.ID)
 	}
 	meter := taskio.DownloadMeter(a, 0)
 	defer meter.Clear()

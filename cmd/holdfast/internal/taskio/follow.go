@@ -58,7 +58,7 @@ func FollowToEnd(ctx, interruptible context.Context, a *cli.App, cl *client.Clie
 			return err
 		}
 	} else if r := t.Result; t.State != "succeeded" && (r == nil || r.Reason != "exit" || r.Message != "") {
-		a.Note("task %s: %s", t.ID, cli.Clean(Ending(t)))
+		a.Warn("task %s: %s", t.ID, cli.Clean(Ending(t)))
 	} else if r != nil && r.Message != "" {
 		a.Warn("task %s: %s", t.ID, cli.Clean(r.Message))
 	}

@@ -62,7 +62,7 @@ func OutputFiles(ctx context.Context, a *cli.App, cl *client.Client, t *client.T
 	case !ok && !t.Terminal():
 		return fmt.Errorf("task %s is still %s: holdfast wait %s", t.ID, t.State, t.ID)
 	case !ok:
-		return fmt.Errorf("task %s has no stored outputs: it made none, or they have expired", t.ID)
+		return fmt.Errorf("task %s has no stored outputs: it made none, or they have expired or were temporary", t.ID)
 	}
 	if t.State == "succeeded" && t.Result != nil && t.Result.Message != "" {
 		a.Warn("task %s: %s", t.ID, cli.Clean(t.Result.Message))
