@@ -10,14 +10,18 @@ import (
 	"holdfast/chaos/history"
 )
 
-// The page says which checks there are, what a violation of each means, and
+// The reference says which checks there are, what a violation of each means, and
 // which promises they guard.
 func TestPageListsEveryCheck(t *testing.T) {
 	page, err := os.ReadFile("../../docs/chaos.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := docs.Table(string(page), "What each check proves")
+	reference, err := os.ReadFile("../../docs/chaos-scenarios.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows, err := docs.Table(string(reference), "What each check proves")
 	if err != nil {
 		t.Fatal(err)
 	}
