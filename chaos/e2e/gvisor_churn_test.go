@@ -116,7 +116,7 @@ func holdings(ctx context.Context, n *cluster.Node) (map[string]int, error) {
 		held["children"] += len(strings.Fields(string(text)))
 	}
 	for _, file := range glob(n.Dir + "/*/*") {
-		if file == filepath.Join(n.Dir, "events", "namespaces") { // the lifecycle events
+		if filepath.Dir(file) == filepath.Join(n.Dir, "events") { // the lifecycle events, and that of the cordon
 			continue
 		}
 		if dir := filepath.Base(filepath.Dir(file)); dir != "blobs" && dir != "images" { // a grace period, and a cache
