@@ -150,7 +150,7 @@ func TestURLInputs(t *testing.T) {
 		for url, want := range map[string]string{
 			"s3://lab/absent": "no such object", "s3://lab/none/": "no object matches", "s3://other/a": "secret set s3.other",
 			"s3://lab/both/": "both an object and a directory", "s3://lab/up/": "cannot be a file's path",
-			"https://" + b.host + "/lab/small": "403 Forbidden",
+			"https://" + b.host + "/lab/small": "403 Forbidden", "s3://lab/reads/*.fq": "use --each-input",
 		} {
 			refuses(t, c, readingURLs("true", url), want)
 		}

@@ -321,7 +321,7 @@ func (d *download) request(ctx context.Context, r *byteRange) error {
 	return stall.Explain(ctx, err)
 }
 
-var errChanged = refuse("it has changed or been deleted since the task was submitted")
+var errChanged = refuse("it has changed or been deleted since the task was submitted: submit it again for the current version")
 
 // checkResponse does not rely on the server to honour a request's conditions.
 func (d *download) checkResponse(resp *http.Response, r *byteRange) error {

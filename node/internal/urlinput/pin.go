@@ -134,7 +134,7 @@ func (p *Pinner) Pin(r *fsm.Remote) (pinned *fsm.Remote, listing string, _ error
 	case r.Version != "" && r.Version != found.Version:
 		return nil, "", explain(r, refuse("it has changed: its version is %.100s, not %.100s", found.Version, r.Version))
 	case found.Version == "" && r.SHA256 == "":
-		return nil, "", explain(r, refuse("its server sends neither an ETag nor a time, so a change would go unnoticed: add %sDIGEST to the URL", digestMark))
+		return nil, "", explain(r, refuse("its server sends neither a strong ETag nor a time, so a change would go unnoticed: add %sDIGEST to the URL", digestMark))
 	}
 	return &found.Remote, found.listing, nil
 }
@@ -223,6 +223,9 @@ func (p *Pinner) lookUpObject(ctx context.Context, url string) (pin, error) {
 	}
 	info, err := c.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
 	if minio.ToErrorResponse(err).StatusCode == http.StatusNotFound {
+		if strings.ContainsAny(key, "*?[") {
+			return pin{}, refuse("no such object; for one task for each object that matches a pattern, use --each-input (each_object)")
+		}
 		return pin{}, refuse("no such object or bucket; to name a prefix, end the URL with /")
 	}
 	return objectPin(info, access), bucketError(err, access)
@@ -293,7 +296,8 @@ func (p *Pinner) lookUpFile(ctx context.Context, url string) (found pin, _ error
 	if found.Size < 0 {
 		return found, refuse("its server does not tell its size: download it, and give the file as an input")
 	}
-	if found.Version = resp.Header.Get("ETag"); !isETag(found.Version) { // a weak one does not stand for the bytes
+	found.Version = resp.Header.Get("ETag")
+	if !isETag(found.Version) { // a weak one does not stand for the bytes
 		found.Version = resp.Header.Get("Last-Modified")
 	}
 	return found, nil
