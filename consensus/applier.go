@@ -32,9 +32,19 @@ type applier struct {
 	compress   func(raft.FSMSnapshot) raft.FSMSnapshot
 	decompress func(io.ReadCloser) (io.ReadCloser, error)
 
-	bytes     atomic.Int64  // applied since the last snapshot
-	snapBytes int64         // that ask for the next one
-	snapAsk   chan struct{} // capacity 1
+	bytes      atomic.Int64  // applied since the last snapshot
+	stateBytes atomic.Int64  // the size of that snapshot, uncompressed
+	snapBytes  int64         // SnapshotPolicy.Bytes
+	snapAsk    chan struct{} // capacity 1
+}
+
+// snapshotThreshold is how many applied bytes ask for the next snapshot. By default it grows
+// with the state, so that snapshots never write much more than the log does.
+func (a *applier) snapshotThreshold() int64 {
+	if a.snapBytes > 0 {
+		return a.snapBytes
+	}
+	return max(defaultSnapshotBytes, a.stateBytes.Load())
 }
 
 // outcome is what the library hands from the apply goroutine to the proposer.
@@ -90,7 +100,7 @@ func (a *applier) applyOne(l *raft.Log) *outcome {
 	for _, f := range a.onApplied.list() {
 		f(l.Index, applied.Changes)
 	}
-	if a.bytes.Add(int64(len(l.Data))) >= a.snapBytes {
+	if a.bytes.Add(int64(len(l.Data))) >= a.snapshotThreshold() {
 		select {
 		case a.snapAsk <- struct{}{}:
 		default:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,6 +79,50 @@ func TestEntryOfAnotherOfficeTakesNoEffect(t *testing.T) {
 	a.ApplyBatch([]*raft.Log{bound(6, 9, nil)}) // of a release that bound nothing
 	if s.get("a") != "6" {
 		t.Errorf("an entry that is bound to no office was not applied")
+	}
+}
+
+func TestSnapshotThresholdGrowsWithTheState(t *testing.T) {
+	byDefault := func() *applier {
+		a, _ := newTestApplier(t, newTestState())
+		a.snapBytes = 0
+		return a
+	}
+	writer, reader := byDefault(), byDefault()
+	writer.Apply(command(1, testCommand{Key: "a", Value: strings.Repeat("x", 5000)}))
+	store := raft.NewInmemSnapshotStore()
+	sink, err := store.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	snapshot, err := writer.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Release()
+	if err := snapshot.Persist(sink); err != nil {
+		t.Fatal(err)
+	}
+	meta, content, err := store.Open(sink.ID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := reader.Restore(content); err != nil {
+		t.Fatal(err)
+	}
+	for name, a := range map[string]*applier{"written": writer, "restored": reader} {
+		if size := a.stateBytes.Load(); size != meta.Size-snapshotHeaderSize || a.snapshotThreshold() != defaultSnapshotBytes {
+			t.Errorf("%s: a snapshot of %d bytes counts as %d, and the threshold is %d", name, meta.Size, size, a.snapshotThreshold())
+		}
+	}
+
+	writer.stateBytes.Store(2 * defaultSnapshotBytes)
+	for i, asks := range []int{0, 1} {
+		writer.bytes.Add(defaultSnapshotBytes)
+		writer.Apply(command(uint64(2+i), testCommand{Key: "b"}))
+		if len(writer.snapAsk) != asks {
+			t.Errorf("%d requests for a snapshot after %d bytes", len(writer.snapAsk), writer.bytes.Load())
+		}
 	}
 }
 

@@ -100,9 +100,10 @@ type ProposerLimits struct {
 
 // SnapshotPolicy says when a snapshot is taken.
 type SnapshotPolicy struct {
-	// Bytes applied since the last snapshot that ask for one: 64 MiB, on some
-	// nodes up to half as many again, so that not all write one at the same
-	// time. The library counts entries, which says nothing under group commit.
+	// Bytes applied since the last snapshot that ask for one: 64 MiB, or the size of
+	// that snapshot if it is larger. Some nodes wait for up to half as many again, so that
+	// not all write one at the same time. The library counts entries, which says nothing
+	// under group commit.
 	Bytes int64
 	// Entries since the last snapshot that ask for one: 32,768. It bounds the time
 	// of a start where entries are small. They are counted when the pause after a
@@ -154,7 +155,6 @@ func (c *Config) setDefaults() {
 	orDefault(&c.Proposer.EntryBytes, defaultEntryBytes)
 	orDefault(&c.Proposer.QueueBytes, defaultQueueEntries*c.Proposer.EntryBytes)
 	orDefault(&c.Proposer.QueueCommands, defaultQueueCommands)
-	orDefault(&c.Snapshot.Bytes, defaultSnapshotBytes)
 	orDefault(&c.Snapshot.Entries, defaultSnapshotCount)
 	orDefault(&c.Snapshot.Pause, defaultSnapshotPause)
 	orDefault(&c.Snapshot.TrailingLogs, defaultTrailingLogs)

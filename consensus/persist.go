@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -87,9 +89,11 @@ func (a *applier) restore(rc io.Reader) (uint64, error) {
 		defer d.Close() //nolint:errcheck // only read
 		r = d
 	}
-	if err := a.sm.Restore(r); err != nil {
+	counted := &io.LimitedReader{R: r, N: math.MaxInt64}
+	if err := a.sm.Restore(counted); err != nil {
 		return 0, err
 	}
+	a.stateBytes.Store(math.MaxInt64 - counted.N)
 	// Stores authenticate while they stream: only the end is proof of it all.
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return 0, fmt.Errorf("read the snapshot to its end: %w", err)
@@ -107,7 +111,7 @@ type persister struct {
 
 // Persist implements raft.FSMSnapshot.
 func (p *persister) Persist(sink raft.SnapshotSink) error {
-	var body raft.FSMSnapshot = plainState{p.state}
+	var body raft.FSMSnapshot = plainState{p.state, &p.a.stateBytes}
 	magic := magicPlain
 	if p.a.compress != nil {
 		body, magic = p.a.compress(body), magicCompressed
@@ -127,11 +131,16 @@ func (p *persister) Persist(sink raft.SnapshotSink) error {
 func (p *persister) Release() { p.state.Release() }
 
 // plainState writes the state and closes the sink, as raft.FSMSnapshot demands.
-type plainState struct{ StateSnapshot }
+type plainState struct {
+	StateSnapshot
+	size *atomic.Int64 // gets the number of bytes written
+}
 
 func (p plainState) Persist(sink raft.SnapshotSink) error {
-	if _, err := p.WriteTo(sink); err != nil {
+	written, err := p.WriteTo(sink)
+	if err != nil {
 		return err
 	}
+	p.size.Store(written)
 	return sink.Close()
 }

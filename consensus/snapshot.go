@@ -29,7 +29,7 @@ func (g *Group) snapshotByBytes(ctx context.Context) {
 			return
 		}
 		servers := g.servers()
-		if g.applier.bytes.Load() < snapshotBytes(g.applier.snapBytes, snapshotTurn(g.id, servers), len(servers)) {
+		if g.applier.bytes.Load() < snapshotBytes(g.applier.snapshotThreshold(), snapshotTurn(g.id, servers), len(servers)) {
 			continue // just taken by hand, or others come first; every entry asks again
 		}
 		wait := least
