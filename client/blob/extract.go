@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	copyBytes = 256 << 10
-
 	// maxLongNamesBytes bounds all the names of a snapshot that are longer than PATH_MAX.
 	maxLongNamesBytes = 32 << 20
 
@@ -353,7 +351,7 @@ func WriteFile(root *os.Root, name string, mode fs.FileMode, r io.Reader) error 
 
 func copyFrom(r io.Reader) func(*os.File) error {
 	return func(f *os.File) error {
-		_, err := io.CopyBuffer(struct{ io.Writer }{f}, r, make([]byte, copyBytes)) // File.ReadFrom would ignore the buffer
+		_, err := copyBuffered(struct{ io.Writer }{f}, r) // File.ReadFrom would ignore the buffer
 		return err
 	}
 }

@@ -64,7 +64,7 @@ type PackOptions struct {
 // links and content, but no owners. Without Times, equal trees have equal digests.
 func Pack(root *os.Root, o PackOptions) Source {
 	return func(w io.Writer) error {
-		p := packer{PackOptions: o, root: root, out: w, tar: tar.NewWriter(w), buf: make([]byte, copyBytes)}
+		p := packer{PackOptions: o, root: root, out: w, tar: tar.NewWriter(w)}
 		p.survey, _ = w.(*survey)
 		if o.AsSave {
 			p.segments = SegmentsFor(p.count().Bytes)
@@ -84,7 +84,6 @@ type packer struct {
 	root *os.Root
 	out  io.Writer
 	tar  *tar.Writer // nil to count only
-	buf  []byte
 
 	survey *survey // out, if it wants no content
 

@@ -55,7 +55,7 @@ func (p *packer) writeSparse(h *tar.Header, f *os.File, extents []safetar.Extent
 }
 
 func (p *packer) copyExtent(to io.Writer, name string, f *os.File, e safetar.Extent) error {
-	n, err := io.CopyBuffer(to, io.NewSectionReader(f, e.Offset, e.Length), p.buf)
+	n, err := copyBuffered(to, io.NewSectionReader(f, e.Offset, e.Length))
 	if err == nil && n < e.Length {
 		return fmt.Errorf("%q: %w", name, ErrChanged)
 	}

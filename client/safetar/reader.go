@@ -23,7 +23,7 @@ type Reader struct {
 
 // NewReader reads an uncompressed tar.
 func NewReader(r io.Reader) *Reader {
-	return &Reader{source: r, archive: tar.NewReader(r), buf: make([]byte, copyBytes)}
+	return &Reader{source: r, archive: tar.NewReader(r)}
 }
 
 // Each visits the entries, and then reads the source to its end, where it may verify a
@@ -113,13 +113,21 @@ func (r *Reader) CopyTo(f File, h *tar.Header, extents []Extent) error {
 	}
 	r.archive = tar.NewReader(r.source)
 	padding := -total & (blockBytes - 1)
-	_, err := io.ReadFull(r.source, r.buf[:padding])
+	_, err := io.ReadFull(r.source, r.buffer(padding))
 	return err
+}
+
+// buffer returns the first n bytes of buf. That grows as needed, because most archives are small.
+func (r *Reader) buffer(n int64) []byte {
+	if have := int64(len(r.buf)); have < n {
+		r.buf = make([]byte, min(max(n, 2*have), copyBytes))
+	}
+	return r.buf[:n]
 }
 
 func (r *Reader) copyExtent(f File, from io.Reader, e Extent) error {
 	for done := int64(0); done < e.Length; {
-		n, err := io.ReadFull(from, r.buf[:min(e.Length-done, copyBytes)])
+		n, err := io.ReadFull(from, r.buffer(min(e.Length-done, copyBytes)))
 		if err == io.EOF {
 			return io.ErrUnexpectedEOF
 		}
