@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/batch"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/selfcheck"
 	"holdfast/node/policy"
@@ -95,6 +96,9 @@ func prepareAttempt(ctx context.Context, a *attempt.Attempt) error {
 	claimsFiles := a.Spec.Durable || len(a.Spec.Shape.Volumes) > 0 // those are opened once for each attempt
 	if err != nil && outage && !claimsFiles && ctx.Err() == nil {
 		return errPreparedInOutage
+	}
+	if !a.Spec.Durable {
+		err = blobs.PostponeOnOutage(ctx, a, err)
 	}
 	return cmp.Or(err, ctx.Err())
 }

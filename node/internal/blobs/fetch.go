@@ -3,25 +3,18 @@ package blobs
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"sync"
 	"time"
 
-	"holdfast/client"
 	"holdfast/node/internal/attempt"
-	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 )
 
 // fetchChunk returns ciphertext, which is useless without a Manifest.
 var fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (sharedBytes, error) {
-	sealed, err := s.SealedChunk(ctx, task.Namespace(), digest)
-	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Code == client.CodeUnavailable {
-		err = rpc.Errorf(rpc.CodeUnavailable, "%s", e.Detail)
-	}
-	return sealed, err
+	return s.SealedChunk(ctx, task.Namespace(), digest)
 })
 
 // outageTimeout is how long an attempt waits for content that the servers cannot get at, as

@@ -19,7 +19,10 @@ import (
 // AttemptError converts a Store's error for an attempt.Handler to return, so that
 // the worker retries only what can change.
 func AttemptError(err error) error {
-	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Code != client.CodeUnavailable {
+	if e, ok := errors.AsType[*pipeline.Error](err); ok {
+		if e.Code == client.CodeUnavailable {
+			return rpc.Errorf(rpc.CodeUnavailable, "%s", e.Detail)
+		}
 		return rpc.Errorf(rpc.CodeInvalid, "%s", e.Detail)
 	}
 	if e, ok := errors.AsType[*fsm.RefusedError](err); ok && e.Code != fsm.CodeUnavailable {
@@ -57,6 +60,15 @@ func Temporary(err error) bool {
 	_, transfer := errors.AsType[transferError](err)
 	_, final := errors.AsType[*worker.SpecError](err)
 	return transfer && !final
+}
+
+// PostponeOnOutage returns a hook's error. If the servers could not get at stored content, as
+// while the bucket is down, it first returns the task to the queue, so that no attempt is lost.
+func PostponeOnOutage(ctx context.Context, a *attempt.Attempt, err error) error {
+	if !hasCode(err, rpc.CodeUnavailable) || ctx.Err() != nil {
+		return err
+	}
+	return a.Postpone(ctx, err)
 }
 
 // showProgress has the attempt's status describe a transfer, unless it has a graver reason to wait.
