@@ -84,13 +84,11 @@ func (t *transferBench) readBucket(ctx context.Context) error {
 }
 
 // chunkRoundTrips compares a task that moves one large chunk with one that moves a small one, on connections in use.
+// What the larger chunk costs without any delay, such as hashing and syncing it, is not counted as round trips.
 func (t *transferBench) chunkRoundTrips(ctx context.Context) error {
 	const small, large, warmUp, tries = 300 << 10, blob.MaxChunkBytes - 100<<10, 64 << 20, 3
-	defer t.lab.Shape(t.row.serverLink, t.row.workerLink)()
-	if _, err := t.timeTasks(ctx, 1, warmUp, warmUp); err != nil {
-		return err
-	}
-	var failure error
+	lift := t.lab.Shape(t.row.serverLink, t.row.workerLink)
+	_, failure := t.timeTasks(ctx, 1, warmUp, warmUp)
 	fastest := func(inputBytes, outputBytes int) time.Duration {
 		best := time.Hour
 		for range tries {
@@ -100,13 +98,21 @@ func (t *transferBench) chunkRoundTrips(ctx context.Context) error {
 		}
 		return best
 	}
-	base, fetching, storing := fastest(small, small), fastest(large, small), fastest(small, large)
+	extraTime := func() (fetching, storing time.Duration) {
+		base := fastest(small, small)
+		return fastest(large, small) - base, fastest(small, large) - base
+	}
+	farFetching, farStoring := extraTime()
+	lift()
+	nearFetching, nearStoring := extraTime()
 	if failure != nil {
 		return failure
 	}
 	roundTrip := t.row.workerLink.Delay.D().Seconds()
-	t.report("fetch", t.row.what+": fetching", "round trips", (fetching-base).Seconds()/roundTrip, t.row.target)
-	t.report("store", "- storing", "round trips", (storing-base).Seconds()/roundTrip, t.row.target)
+	t.report("fetch", t.row.what+": fetching", "round trips", (farFetching-nearFetching).Seconds()/roundTrip, t.row.target)
+	t.report("store", "- storing", "round trips", (farStoring-nearStoring).Seconds()/roundTrip, t.row.target)
+	t.report("fetch-near", "- what fetching it takes longer without a delay", "s", nearFetching.Seconds(), 0)
+	t.report("store-near", "- what storing it takes longer without a delay", "s", nearStoring.Seconds(), 0)
 	return nil
 }
 
