@@ -29,7 +29,7 @@ func startReleased(t *testing.T, ctx context.Context, binary string, opt cluster
 	c := &releasedCluster{upgraded: map[*cluster.Node]bool{}}
 	opt.Wrap = func(i int, cmd *exec.Cmd) {
 		cmd.Env = append([]string{"HOLDFAST_LABELS=index=" + strconv.Itoa(i)}, cmd.Env...) // Node.Env overrides it
-		if c.Cluster == nil || !c.upgraded[c.Nodes[i]] {
+		if c.Cluster == nil || i == len(c.Nodes) || !c.upgraded[c.Nodes[i]] {
 			cmd.Path = binary
 		}
 	}

@@ -1,0 +1,96 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"holdfast/chaos/cluster"
+	services "holdfast/chaos/internal/outside"
+	"holdfast/client"
+)
+
+// Released workers and clients move files beside current ones, which read the bucket themselves.
+// guards P11
+//
+//test:cluster
+func TestCompatWorkersBesideABucket(t *testing.T) { eachReleaseFrom(t, 7, workersBesideABucket) }
+
+func workersBesideABucket(t *testing.T, released string, _ int) {
+	ctx := bounded(t)
+	var bucket services.Bucket
+	var signedReads atomic.Int64
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("X-Amz-Signature") {
+			signedReads.Add(1)
+		}
+		bucket.ServeHTTP(w, r)
+	}))
+	t.Cleanup(service.Close)
+	c := startReleased(t, ctx, released, cluster.Options{Nodes: 1, Env: []string{calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32"}})
+	upgrade := func(n *cluster.Node) {
+		kill(t, n)
+		c.upgraded[n] = true
+		restart(t, ctx, c.Cluster, n)
+	}
+	const oldWorker, newWorker = 1, 2
+	for range 2 {
+		if _, err := c.GrowWorker(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	upgrade(c.Nodes[0])
+	upgrade(c.Nodes[newWorker])
+	cl := dial(t, c.Cluster, c.Nodes[0])
+	if err := services.UseBucket(ctx, cl, service.URL, "access"); err != nil {
+		t.Fatal(err)
+	}
+	old := cliUser{t, ctx, released, scratch(t)}
+	current := cliUser{t, ctx, program, old.home}
+	users := map[string]cliUser{"released": old, "current": current}
+	old.login(c.Cluster)
+	current.run("settings set rate_limit.files 0")
+	current.run("settings set storage.direct_reads true")
+
+	for name, user := range users {
+		for _, worker := range []int{oldWorker, newWorker} {
+			content := make([]byte, 1<<20)
+			rand.Read(content)
+			user.write("in", string(content))
+			before := signedReads.Load()
+			user.run("run --memory 64MiB --input in --output out --constraint index="+strconv.Itoa(worker), "--", "cp", "in", "out")
+			out, err := os.ReadFile(filepath.Join(user.home, "out"))
+			direct := signedReads.Load() > before
+			if !bytes.Equal(out, content) || direct != (worker == newWorker) {
+				t.Errorf("%s client, worker %d: %d bytes came back (%v); read from the bucket: %v", name, worker, len(out), err, direct)
+			}
+		}
+	}
+
+	bucket.Put("ref", []byte("from the bucket"))
+	url := "s3://" + services.BucketName + "/ref"
+	setKey := func(ctx context.Context) error {
+		_, err := cl.SetSecret(ctx, "s3", client.SecretValue{Value: "access:secret", S3Endpoint: service.URL})
+		return err
+	}
+	if err := setKey(ctx); !client.IsConflict(err) || !strings.HasSuffix(err.Error(), "upgrade or remove these nodes: node2") {
+		t.Errorf("a key for URLs beside a released worker: %v", err)
+	}
+	upgrade(c.Nodes[oldWorker])
+	until(t, ctx, "the feature level to rise", setKey)
+	task := current.run("run -d --memory 64MiB --output copy --input", url, "--", "cp", "ref", "copy")
+	for name, user := range users {
+		user.run("wait", task)
+		if got := user.run("run --memory 64MiB --input-from", task, "--", "cat", "copy"); got != "from the bucket" {
+			t.Errorf("%s client: a task with the output of one that read a URL printed %q", name, got)
+		}
+	}
+}
