@@ -25,12 +25,13 @@ type Conn struct {
 	born    time.Time
 
 	// Owned by the upkeep goroutine, under Mux.mu.
-	retireAt    time.Time
-	closeAt     time.Time
-	retiring    bool
-	keptAt      time.Time // when it last had a kept stream
-	distrusted  bool      // see Reauthenticate
-	longerSince time.Time // see outgrown
+	retireAt   time.Time
+	closeAt    time.Time
+	retiring   bool
+	keptAt     time.Time // when it last had a kept stream
+	distrusted bool      // see Reauthenticate
+	path       pathWatch
+	outgrown   bool // see replaceIfOutgrown
 
 	throttle throttle // for class Bulk
 

@@ -146,6 +146,9 @@ func (m *Mux) retire() {
 		if c.streams.anyKept() && !c.distrusted {
 			c.keptAt = now
 		}
+		if c.finishing() {
+			c.closeAt = now.Add(m.cfg.Limits.Drain)
+		}
 		kept := now.Before(c.keptAt.Add(m.cfg.Limits.Drain))
 		aged := now.After(c.born.Add(hardAge*m.cfg.Limits.MaxAge)) || !c.closeAt.IsZero() && now.After(c.closeAt)
 		if aged && kept {
@@ -161,8 +164,8 @@ func (m *Mux) retire() {
 			ends = append(ends, ending{c, codeAged, "replaced"})
 		case !c.accepted() && !c.retiring && now.After(c.retireAt):
 			m.replace(c, now)
-		case !c.accepted() && !c.retiring && c.outgrown(now):
-			m.replace(c, now)
+		case !c.accepted() && !c.retiring:
+			m.replaceIfOutgrown(c, now)
 		}
 	}
 	m.mu.Unlock()

@@ -69,28 +69,53 @@ func (s *socketSet) has(addr string) bool {
 const (
 	longerPathBy  = 30 * time.Millisecond // more than a delayed acknowledgement
 	longerPathFor = time.Second           // two keep-alives
+	// quietBytes between two ticks of the upkeep are too few to fill a queue.
+	quietBytes = 8 << 10
 )
 
-// outgrown reports whether an unused Bulk connection should be replaced because its path has
-// become longer. Only the upkeep goroutine calls it.
-func (c *Conn) outgrown(now time.Time) bool {
+// pathWatch tells a path that has become longer from a queue that its connection has filled.
+type pathWatch struct {
+	previous    quic.ConnectionStats // at the last tick
+	busyAt      time.Time
+	longerSince time.Time
+}
+
+// longer reports whether the round trip was long while the connection was quiet, and has
+// stayed long since, even if a transfer has begun meanwhile.
+func (w *pathWatch) longer(now time.Time, stats quic.ConnectionStats) bool {
+	moved := stats.BytesSent + stats.BytesReceived - w.previous.BytesSent - w.previous.BytesReceived
+	if moved > quietBytes {
+		w.busyAt = now
+	}
+	measuredWhileQuiet := stats.LatestRTT != w.previous.LatestRTT && now.Sub(w.busyAt) > 2*stats.LatestRTT
+	w.previous = stats
+	switch {
+	case stats.LatestRTT <= stats.MinRTT+max(longerPathBy, stats.MinRTT/2):
+		w.longerSince = time.Time{}
+	case w.longerSince.IsZero() && measuredWhileQuiet:
+		w.longerSince = now
+	}
+	return !w.longerSince.IsZero() && now.Sub(w.longerSince) >= longerPathFor
+}
+
+// replaceIfOutgrown replaces a Bulk connection whose path has become longer. The streams that
+// it has may take their time to finish. Only the upkeep goroutine calls it, and holds m.mu.
+func (m *Mux) replaceIfOutgrown(c *Conn, now time.Time) {
 	if c.class != Bulk {
-		return false
+		return
 	}
-	stats := c.q.ConnectionStats()
-	longer := stats.LatestRTT > stats.MinRTT+max(longerPathBy, stats.MinRTT/2)
-	if !longer || !c.streams.empty() {
-		c.longerSince = time.Time{}
-		return false
+	longer := c.path.longer(now, c.q.ConnectionStats())
+	if !longer {
+		return
 	}
-	if c.longerSince.IsZero() {
-		c.longerSince = now
-	}
-	if now.Sub(c.longerSince) < longerPathFor {
-		return false
-	}
-	c.longerSince = now.Add(retireRetry) // in case the dial fails
-	return true
+	c.path.longerSince = now.Add(retireRetry) // in case the dial fails
+	c.outgrown = true
+	m.replace(c, now)
+}
+
+// finishing reports whether a connection was replaced only for its speed, and still has streams.
+func (c *Conn) finishing() bool {
+	return c.outgrown && !c.closeAt.IsZero() && !c.distrusted && !c.streams.empty()
 }
 
 func (set *streamSet) empty() bool {

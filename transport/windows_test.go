@@ -52,7 +52,7 @@ func TestChunkFitsTheFirstWindowInBothDirections(t *testing.T) {
 	}
 }
 
-func TestUnusedBulkConnectionIsReplacedWhenItsPathGetsLonger(t *testing.T) {
+func TestBulkConnectionIsReplacedWhenItsPathGetsLonger(t *testing.T) {
 	t.Parallel()
 	socket, err := net.ListenPacket("udp", transporttest.Addr(t))
 	if err != nil {
@@ -61,17 +61,30 @@ func TestUnusedBulkConnectionIsReplacedWhenItsPathGetsLonger(t *testing.T) {
 	path := faults.New(1, time.Now)
 	often := func(cfg *transport.Config) {
 		cfg.Limits.KeepAlive, cfg.Limits.Upkeep = 25*time.Millisecond, 5*time.Millisecond
+		cfg.Limits.Drain = 50 * time.Millisecond
 	}
 	cluster := transporttest.New(t, "blue")
 	a, b := cluster.Node(t, often, func(cfg *transport.Config) { cfg.PacketConn = path.Wrap(socket) }), cluster.Node(t, often)
 	for _, class := range []transport.Class{transport.RPC, transport.Bulk} {
-		b.HandleStream(class, kindPlain, func(_ context.Context, s *transport.Stream) { _ = s.Close() })
+		b.HandleStream(class, kindPlain, func(_ context.Context, s *transport.Stream) {
+			defer s.Close()
+			_, _ = io.Copy(s, s)
+		})
 	}
 	b.Start(t)
 	calls, bulk := dial(t, a, b, transport.RPC), dial(t, a, b, transport.Bulk)
+	session, err := bulk.OpenKind(t.Context(), kindPlain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
 	path.Set(faults.Everyone, faults.Out, faults.Rule{Delay: 200 * time.Millisecond})
 	poll.True(t, "a new connection", func() bool { return dial(t, a, b, transport.Bulk) != bulk })
 	if dial(t, a, b, transport.RPC) != calls {
 		t.Error("a connection of another class was replaced")
 	}
+	_, _ = io.WriteString(session, "a round trip takes longer than Drain")
+	expect(t, session, "a round trip takes longer than Drain")
+	_ = session.Close()
+	poll.True(t, "the end of the old connection", func() bool { return !bulk.Alive() })
 }
