@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
@@ -228,7 +229,7 @@ var fetchItemVariables = attempt.DefineMethod("jobs.item", func(ctx context.Cont
 		variables = append(variables, variable{"HOLDFAST_ARRAY_INPUT", item.Inputs[0].Name})
 	}
 	return variables, nil
-})
+}).Bulk(time.Minute)
 
 // ItemHook sets the variables of an array's item.
 func ItemHook(ctx context.Context, a *attempt.Attempt) error {

@@ -72,7 +72,7 @@ var fetchLine = attempt.DefineMethod("jobs.line", func(ctx context.Context, h *f
 	}
 	line, err := readLine(ctx, h, fsm.NamespaceName(task.Shape.Namespace), step.Lines, task.Spec.Element.Position)
 	return line, blobs.AttemptError(err)
-})
+}).Bulk(time.Minute)
 
 // sourceInputs lists the outputs of a step's sources. Those of an array go to
 // STEP/INDEX, and others to the working directory itself.
