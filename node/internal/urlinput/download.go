@@ -118,6 +118,9 @@ func newDownload(t Target, transport http.RoundTripper, report func(error)) *dow
 
 func (d *download) run(ctx context.Context) error {
 	objects := []object{{Size: d.Remote.Size, Version: d.Remote.Version}}
+	if d.Remote.SHA256 != "" && !isETag(d.Remote.Version) {
+		objects[0].Version = "" // the same content may get a new time, so the digest decides
+	}
 	if IsPrefix(d.Remote) {
 		var err error
 		if objects, err = d.readListing(); err != nil {

@@ -113,6 +113,18 @@ func TestDownloadResumes(t *testing.T) {
 	}
 }
 
+func TestDigestOverridesAChangedTime(t *testing.T) {
+	for digest, accepted := range map[string]bool{blob.ChunkOf(content()).Digest: true, strings.Repeat("0", 64): false, "": false} {
+		_, err := downloadFrom(t, &origin{content: content()}, func(r *fsm.Remote) {
+			r.Version = "Sun, 09 Sep 2001 01:46:40 GMT"
+			r.SHA256 = digest
+		})
+		if accepted != (err == nil) {
+			t.Errorf("with the digest %q: %v", digest, err)
+		}
+	}
+}
+
 func TestDownloadRefusesOtherContent(t *testing.T) {
 	redirect := func(_ int64, resp *http.Response) {
 		resp.StatusCode = http.StatusFound
