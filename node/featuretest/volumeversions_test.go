@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/nodetest"
 )
 
 func taskOfJob(t *testing.T, c *client.Client, job string, position int) *client.Task {
@@ -79,6 +81,27 @@ func TestVolumeReaderUnpacksOnlyTheChange(t *testing.T) {
 	if copies, _ := filepath.Glob(secretHost(n).DataDir + "/workspaces/layers/*/work/large"); len(copies) != 1 {
 		t.Errorf("the unchanged file was unpacked as %q", copies)
 	}
+}
+
+//test:cluster
+func TestDeletedVolumeLeavesNoLayer(t *testing.T) {
+	n := volumeNode(t)
+	volumeWrite(t, n.Admin, "f", "private")
+	blobRun(t, n.Admin, "grep private /data/f", volumeSpec("ro"), "succeeded")
+	unpacked := func() []string {
+		copies, _ := filepath.Glob(secretHost(n).DataDir + "/workspaces/layers/*/work/f")
+		return copies
+	}
+	if len(unpacked()) == 0 {
+		t.Fatal("the reader left no layer")
+	}
+	secretOK(t, n.Admin.DeleteVolume(t.Context(), "data"))
+	nodetest.Eventually(t, func() error {
+		if copies := unpacked(); len(copies) > 0 {
+			return fmt.Errorf("the node has %q", copies)
+		}
+		return nil
+	})
 }
 
 // guards P7

@@ -167,6 +167,13 @@ func (s *Store) Prune(ctx context.Context, namespace string, age time.Duration) 
 	return s.tellNodes(ctx, fsm.CmdRecordPruning, fsm.Pruning{Namespace: namespace, Before: before})
 }
 
+// CollectExpired deletes what the next collection would of a namespace's unreferenced blobs,
+// such as the versions of a deleted volume. The nodes then drop what they have unpacked from them.
+func (s *Store) CollectExpired(ctx context.Context, namespace string) error {
+	grace := time.Duration(graceSetting.Get(s.host.State))
+	return s.collect(ctx, namespace+"/", cutoffs{delete: s.host.AgeTime().Add(-grace).UnixNano()})
+}
+
 // ReleaseJob deletes the outputs, logs and tasks of a job that was deleted,
 // unless something else needs them. It outlasts ctx, because nobody can ask again for
 // a job that is gone. Each of its steps has a timeout.

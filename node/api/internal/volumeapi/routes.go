@@ -25,6 +25,7 @@ type Routes struct {
 	now        func() time.Time
 	refresh    func(context.Context) error
 	duplexBody func(*core.Call) *core.IdleReader
+	blobs      *blobs.Store
 	versions   *volumefiles.Versions
 	workspaces *workspace.Service
 }
@@ -38,6 +39,7 @@ func Register(server *core.Server) {
 		now:        server.Now,
 		refresh:    server.Refresh,
 		duplexBody: server.DuplexBody,
+		blobs:      core.Service(server, blobs.Feature),
 		versions:   volumefiles.NewVersions(server.Host, core.Service(server, blobs.Feature)),
 		workspaces: core.Service(server, workspace.Feature),
 	}

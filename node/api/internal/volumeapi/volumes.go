@@ -189,5 +189,8 @@ func (s *Routes) delete(ctx context.Context, c *core.Call, in *deleteVolumeInput
 		return nil, err
 	}
 	_, index, err := s.ProposeAs(ctx, c, id, fsm.CmdDeleteVolume, fsm.VolumeRef{Namespace: c.Namespace, Name: in.Name, CreatedAt: v.CreatedAt})
+	if err == nil && v.Blob != "" {
+		_ = s.blobs.CollectExpired(ctx, c.Namespace) // otherwise the leader does it within minutes
+	}
 	return &core.Freshness{Index: index}, err
 }
