@@ -102,6 +102,23 @@ func volumeDifference(volumes []fsm.Volume, task *fsm.TaskView) string {
 	return ""
 }
 
+// limitDifference says why a success may be incomplete under a limit that has since been raised, or returns "".
+func limitDifference(now, before *fsm.Spec, result *fsm.AttemptResult) string {
+	if result == nil {
+		return ""
+	}
+	if result.Truncated && now.OutputLimitBytes != before.OutputLimitBytes {
+		return "its log was cut, and its output limit has changed"
+	}
+	// A shell's pipeline succeeds although one of its processes was killed.
+	limit := before.Shape.MemoryBytes
+	warnedAtTheLimit := result.Message != "" && result.MemoryPeakBytes+result.FilesInMemory >= limit-limit/10
+	if warnedAtTheLimit && now.Shape.MemoryBytes > limit {
+		return "it had a warning at its memory limit, which has been raised"
+	}
+	return ""
+}
+
 // dependencies describes what a step needs and reads in terms that hold across jobs. It
 // includes the indexes of each step that is needed as a whole.
 func dependencies(plan *fsm.JobPlan, step *fsm.StepPlan) (list []string) {

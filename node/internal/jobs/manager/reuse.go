@@ -92,7 +92,7 @@ func (c *comparison) step(ctx context.Context, i int, reusable *bool) (offer fsm
 	}
 	offer.From = from
 	earlier := &c.earlier.Plan.Steps[from]
-	want := wanted{work: work(step.Template()), volumes: readOnlyVolumes(c.view, step.Template()), temporary: step.Temporary}
+	want := wanted{spec: step.Template(), work: work(step.Template()), volumes: readOnlyVolumes(c.view, step.Template()), temporary: step.Temporary}
 	for _, v := range want.volumes {
 		offer.Volumes = append(offer.Volumes, fsm.VolumeUse{Name: v.Name, Read: v.Version})
 	}
@@ -172,6 +172,7 @@ func (c *comparison) stepDifference(ctx context.Context, step *fsm.StepPlan, fro
 
 // wanted is what the tasks of a step have in common.
 type wanted struct {
+	spec      *fsm.Spec
 	work      *fsm.Spec
 	volumes   []fsm.Volume
 	temporary bool
@@ -198,7 +199,7 @@ func (c *comparison) taskDifference(ctx context.Context, t fsm.JobTask, want *wa
 	if !c.readable[task.Owner] {
 		return "you may not read its earlier result", nil
 	}
-	if why := cmp.Or(workDifference(want.work, work(&spec)), volumeDifference(want.volumes, task)); why != "" {
+	if why := cmp.Or(workDifference(want.work, work(&spec)), volumeDifference(want.volumes, task), limitDifference(want.spec, &spec, task.Result)); why != "" {
 		return why, nil
 	}
 	if want.temporary && t.Outputs == fsm.OutputsGone {

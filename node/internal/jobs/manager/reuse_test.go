@@ -118,6 +118,28 @@ func TestReuseComparesVolumeVersions(t *testing.T) {
 	}
 }
 
+func TestResultThatALimitCutRunsAgainUnderAHigherOne(t *testing.T) {
+	before := fsm.Spec{Shape: fsm.Shape{MemoryBytes: 64 << 20}, OutputLimitBytes: 2 << 10}
+	raised := fsm.Spec{Shape: fsm.Shape{MemoryBytes: 512 << 20}, OutputLimitBytes: 10 << 20}
+	for name, c := range map[string]struct {
+		result fsm.AttemptResult
+		again  bool
+	}{
+		"a killed process":        {fsm.AttemptResult{Message: "killed", MemoryPeakBytes: 64 << 20}, true},
+		"beside inputs in memory": {fsm.AttemptResult{Message: "killed", MemoryPeakBytes: 44 << 20, FilesInMemory: 20 << 20}, true},
+		"a cut log":               {fsm.AttemptResult{Truncated: true}, true},
+		"a close fit":             {fsm.AttemptResult{MemoryPeakBytes: 63 << 20}, false},
+		"another warning":         {fsm.AttemptResult{Message: "slowed down", MemoryPeakBytes: 8 << 20}, false},
+	} {
+		if why := limitDifference(&raised, &before, &c.result); (why != "") != c.again {
+			t.Errorf("%s, with higher limits: %q", name, why)
+		}
+		if why := limitDifference(&before, &before, &c.result); why != "" {
+			t.Errorf("%s, with the same limits: %q", name, why)
+		}
+	}
+}
+
 func TestReuseComparesContentNotTimesOrBundles(t *testing.T) {
 	r := newPipelineRig(t)
 	array := func(bundle, modTime string) client.StepSpec {
