@@ -2,6 +2,7 @@ package workdir
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"holdfast/client/blob"
+	"holdfast/client/safetar"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -40,6 +42,18 @@ func prepareOutput(root *os.Root, output string) error {
 	return nil
 }
 
+// isLinkToData reports whether a skipped entry is one of the outputs itself, and a link to
+// anything but the system's programs. Whoever asked for that output would get nothing.
+func isLinkToData(root *os.Root, outputs []string, skipped error) bool {
+	entry, ok := errors.AsType[*safetar.EntryError](skipped)
+	if !ok || !slices.Contains(outputs, entry.Name) {
+		return false
+	}
+	target, err := root.Readlink(entry.Name)
+	isProgram := slices.ContainsFunc([]string{"/usr/", "/bin/", "/sbin/"}, func(dir string) bool { return strings.HasPrefix(target, dir) })
+	return err == nil && !isProgram
+}
+
 // storeOutputs stores the outputs, even of a failed or cancelled command, and withholds
 // success unless they are durable.
 func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit *worker.Exit) {
@@ -62,8 +76,15 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 	var skipped, lost blob.Skipped
 	archive := func(w io.Writer) error {
 		skipped, lost = blob.Skipped{}, blob.Skipped{}
+		skip := func(err error) {
+			if isLinkToData(volume.Files(), found, err) {
+				lost.Add(err)
+			} else {
+				skipped.Add(err)
+			}
+		}
 		return blob.Pack(volume.Files(), blob.PackOptions{
-			Paths: found, MaxBytes: maxBytes, Unsafe: skipped.Add, Lost: lost.Add, Dirs: []string{Path},
+			Paths: found, MaxBytes: maxBytes, Unsafe: skip, Lost: lost.Add, Dirs: []string{Path},
 			Times: true, AnyName: true, Sparse: true, Portable: true,
 		})(w)
 	}
