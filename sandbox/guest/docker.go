@@ -71,6 +71,16 @@ func (m *Machine) awaitDocker(ctx context.Context) (warning, err error) {
 	return warning, start.err
 }
 
+// awaitContainers returns once a start of the daemon that is under way has ended.
+func (m *Machine) awaitContainers() {
+	m.docker.mu.Lock()
+	start := m.docker.start
+	m.docker.mu.Unlock()
+	if start != nil {
+		<-start.done
+	}
+}
+
 // startDocker does not wait. It returns nil if there is to be no daemon.
 func (m *Machine) startDocker() *dockerStart {
 	if !m.limits().Docker || m.stopping.Err() != nil || isBuild() && findProgram("dockerd") == "" {

@@ -119,6 +119,10 @@ func (s *server) serve(conn *net.TCPConn) {
 		reply(agent.Reply{Content: content}, err)
 	case agent.OpDial:
 		port, err := s.dial(req.Port)
+		if errors.Is(err, unix.ECONNREFUSED) { // a container that is about to start again may publish it
+			s.machine.awaitContainers()
+			port, err = s.dial(req.Port)
+		}
 		if err == nil {
 			defer port.Close()
 		}

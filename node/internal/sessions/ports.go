@@ -16,7 +16,11 @@ import (
 	"holdfast/sandbox"
 )
 
-const dialTimeout = 10 * time.Second
+const (
+	dialTimeout = 10 * time.Second
+	// dockerDialTimeout allows for the containers' start after a stop.
+	dockerDialTimeout = 2 * time.Minute
+)
 
 // connect joins the session to a port. Its first frame says that the port accepted.
 func (in *target) connect(ctx context.Context, req Request, p *peer) error {
@@ -37,7 +41,11 @@ func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
 		return rpc.Errorf(rpc.CodeOverloaded, "the workspace has %d connections to its ports, the most at one time: close some streams or WebSockets", maxConnections)
 	}
 	defer in.ports.Release(1)
-	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	timeout := dialTimeout
+	if in.Spec.Docker {
+		timeout = dockerDialTimeout
+	}
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := in.sandbox.Dial(dialing, port)
 	if errors.Is(err, syscall.ECONNREFUSED) {
