@@ -14,8 +14,8 @@ func CancelCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "cancel TASK...", Short: "Cancel tasks", Args: cli.SomeIDs,
 		Long: `Cancel tasks. A running task gets SIGTERM, then SIGKILL after its grace period.
-Until it has stopped, it counts against its namespace's quota. Use 'holdfast wait'
-to wait for that, or --now to end the grace period.`,
+Until it has stopped, it counts against its namespace's quota. 'holdfast list'
+shows it as stopping, and --now ends the grace period.`,
 		Example:           "  holdfast cancel t1042 t1043\n  holdfast cancel --now t1042 j12",
 		ValidArgsFunction: completeTasks(a),
 	}
