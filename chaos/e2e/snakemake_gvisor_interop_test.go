@@ -13,7 +13,7 @@ import (
 
 // snakemakeImage packs the host's Snakemake, with the Debian packages that it and its jobs need.
 const snakemakeImage = `apt-cache depends --recurse --important --installed snakemake bash dash coreutils findutils | grep '^[a-z]' |
-xargs dpkg -L 2>/dev/null | grep -E '^/usr/(bin|lib|lib64)(/|$)' | sort -u |
+xargs dpkg -L 2>/dev/null | sed -E 's,^/(bin|lib|lib64)(/|$),/usr&,' | grep -E '^/usr/(bin|lib|lib64)(/|$)' | sort -u |
 tar --no-recursion --ignore-failed-read -cf "$0" /bin /lib /lib64 /usr -T -`
 
 func TestInteropWorkflowOnGVisorGivesTheSameFiles(t *testing.T) {

@@ -18,7 +18,7 @@ test("a job shows its steps' sizes, a timeline, and which tasks it has reused", 
   await visit(page, `jobs/${id}`);
   await see(page, /read\[8\]succeeded.*\d m?s.*iB/, "tr");
   await see(page, /make\[1\]succeededreused/, "tr");
-  await see(page, /read.*iB.*512 MiB64 MiB of memory/, "tr");
+  await see(page, /make.*iB.*512 MiB64 MiB of memory/, "tr");
   await see(page, /Queue.*tasks?, up to/, ".lanes");
   await page.setViewportSize({ width: 1360, height: 1500 });
   await inspect(page, "job-usage");
