@@ -142,7 +142,8 @@ func TestDeletingAVolumeOpensNothing(t *testing.T) {
 	stored, _ := fsm.FindBlob(state, v.Namespace, v.Blob)
 	version := client.Blob{Digest: stored.Digest, Size: stored.Size}
 	content := accessMust(blobRead(n.Admin.OpenBlob(ctx, version)))(t)
-	secretOK(t, n.Admin.DeleteVolume(ctx, "data"))
+	// The route would also collect the version. A server may fail before it does.
+	accessMust(secretHost(n).Propose(ctx, "node:test", fsm.CmdDeleteVolume, v.Ref()))(t)
 
 	announced := client.ChunkList{Chunks: []blob.Chunk{blob.ChunkOf(content)}}
 	unknown := errors.New("the stranger has only the digest")
