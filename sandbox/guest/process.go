@@ -132,7 +132,7 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 	if p.killRemaining {
 		defer p.machine.lead(p)()
 	}
-	p.status = <-p.exited
+	p.status = p.awaitExit()
 	if p.awaitsOutputs {
 		p.awaitOutputs(copying.Wait)
 	}
@@ -157,6 +157,21 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 	defer p.machine.mu.Unlock()
 	p.machine.groups.finish(p.group)
 	return result
+}
+
+// awaitExit gives up on a process that was killed but cannot die, as in a mount that hangs.
+func (p *Process) awaitExit() unix.WaitStatus {
+	select {
+	case status := <-p.exited:
+		return status
+	case <-p.ended:
+	}
+	select {
+	case status := <-p.exited:
+		return status
+	case <-time.After(killTimeout):
+		return unix.WaitStatus(unix.SIGKILL)
+	}
 }
 
 func (p *Process) copyOutput(w io.Writer, r *os.File) {

@@ -30,8 +30,11 @@ func (m *Machine) Exec(ctx context.Context, c sandbox.Command, user string) (*Pr
 // Other commands are only told, because one of them may have to repair it.
 func (m *Machine) startWithDocker(ctx context.Context, c sandbox.Command, o startOptions) (*Process, error) {
 	warning, err := m.awaitDocker(ctx)
+	if err != nil && ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
 	isTask := o.stdin != nil || c.KillRemaining && !isBuild()
-	if err != nil && (isTask || ctx.Err() != nil) {
+	if err != nil && isTask {
 		return nil, &StartError{err.Error()}
 	}
 	o.warning = errors.Join(warning, err)
@@ -47,6 +50,10 @@ type startOptions struct {
 
 func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) (*Process, error) {
 	account, home, err := m.account(o.user)
+	if err != nil {
+		return nil, err
+	}
+	program, err := locate(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +76,7 @@ func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) 
 		if o.warning != nil { // a pipe or terminal holds this much without a reader
 			fmt.Fprintf(theirs[2], "holdfast: %.1000s\n", o.warning)
 		}
-		err = p.fork(c, account, streams)
+		err = p.fork(program, c, account, streams)
 	}
 	if err != nil {
 		closeFiles(append(p.outputs, p.stdin))
@@ -148,10 +155,29 @@ func (p *Process) openTerminal(c sandbox.Command) ([]*os.File, error) {
 	return []*os.File{terminal, terminal, terminal}, nil
 }
 
-func (p *Process) fork(c sandbox.Command, account sandbox.Account, streams []uintptr) error {
-	if _, err := os.Stat(c.WorkDir); err != nil {
-		return &StartError{fmt.Sprint("enter the working directory: ", errors.Unwrap(err))}
+// locate checks a command's working directory, and finds its program. Either may be in a mount
+// that hangs, which a fork would wait for with the machine's lock held.
+func locate(ctx context.Context, c sandbox.Command) (string, error) {
+	var program string
+	done := make(chan error, 1)
+	go func() {
+		if _, err := os.Stat(c.WorkDir); err != nil {
+			done <- &StartError{fmt.Sprint("enter the working directory: ", errors.Unwrap(err))}
+			return
+		}
+		program = lookPath(c)
+		_, _ = os.Stat(program) // the fork explains an error
+		done <- nil
+	}()
+	select {
+	case err := <-done:
+		return program, err
+	case <-ctx.Done():
+		return "", ctx.Err()
 	}
+}
+
+func (p *Process) fork(program string, c sandbox.Command, account sandbox.Account, streams []uintptr) error {
 	attr := &syscall.ProcAttr{Dir: c.WorkDir, Env: c.Env, Files: streams, Sys: &syscall.SysProcAttr{
 		Setsid: true, Setctty: c.Terminal,
 		Credential: &syscall.Credential{Uid: account.UID, Gid: account.GID, Groups: account.Groups},
@@ -159,7 +185,6 @@ func (p *Process) fork(c sandbox.Command, account sandbox.Account, streams []uin
 	if c.Unshare {
 		attr.Sys.Cloneflags = unix.CLONE_NEWNS | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC
 	}
-	program := lookPath(c)
 
 	m := p.machine
 	m.mu.Lock()

@@ -63,7 +63,10 @@ type guestMachine struct{ *guest.Machine }
 func (m guestMachine) exec(ctx context.Context, c sandbox.Command, user string) (command, error) {
 	process, err := m.Exec(ctx, c, user)
 	if failure, ok := errors.AsType[*guest.StartError](err); ok {
-		return unstarted{failure.Message}, nil
+		return unstarted{sandbox.EndStartFailed, failure.Message}, nil
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return unstarted{sandbox.EndTimeout, "the command timed out before it could start"}, nil
 	}
 	return process, err
 }
@@ -78,7 +81,10 @@ func (m guestMachine) files(user, within string, use func(*sandbox.Files) error)
 func (guestMachine) beginChange() func() { return func() {} }
 
 // unstarted is a command that could not be executed. Like a sandbox.Process, it says so in its result.
-type unstarted struct{ message string }
+type unstarted struct {
+	reason  sandbox.EndReason
+	message string
+}
 
 func (unstarted) PID() int                         { return 0 }
 func (unstarted) Write([]byte) (int, error)        { return 0, io.ErrClosedPipe }
@@ -92,5 +98,5 @@ func (unstarted) KillCommand()                     {}
 func (unstarted) Terminate()                       {}
 
 func (u unstarted) Wait(_, _ io.Writer) sandbox.Result {
-	return sandbox.Result{Reason: sandbox.EndStartFailed, Message: u.message}
+	return sandbox.Result{Reason: u.reason, Message: u.message}
 }

@@ -148,7 +148,7 @@ func (w *testWorkspace) mustOpen(kind Kind) *Session {
 
 func (w *testWorkspace) exec(ctx context.Context, c sandbox.Command, _ string) (command, error) {
 	if c.Command[0] == "missing" {
-		return unstarted{"no such program"}, nil
+		return unstarted{sandbox.EndStartFailed, "no such program"}, nil
 	}
 	w.commands.Add(1)
 	p := &testCommand{name: c.Command[0], pid: 100 + int(w.started.Add(1)), ctx: ctx, workspace: w, signals: make(chan unix.Signal, 1)}
