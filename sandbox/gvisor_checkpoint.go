@@ -35,17 +35,34 @@ func (g *Guest) Checkpoint(ctx context.Context, dir string) (resume func(), err 
 	if err := g.checkRestorable(ctx); err != nil { // with the boost, since the agent must respond
 		return nil, errors.Join(err, g.limit(false))
 	}
-	// An interrupted pause could take effect after the resume.
-	pausing, cancel := context.WithTimeout(g.alive, startPatience)
-	defer cancel()
-	if err = g.runsc(pausing, runscCommand(nil, "pause")); err == nil {
-		err = g.writeImage(ctx, image)
+	if err := g.pause(); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if err := g.writeImage(ctx, image); err != nil {
 		g.resume()
 		return nil, err
 	}
 	return g.resume, nil
+}
+
+// pause is never interrupted: gVisor would stop the processes, and then refuse to resume them.
+// One that is late is undone when it ends.
+func (g *Guest) pause() error {
+	paused := make(chan error, 1)
+	go func() { paused <- g.runsc(g.alive, runscCommand(nil, "pause")) }()
+	select {
+	case err := <-paused:
+		if err != nil {
+			g.resume()
+		}
+		return err
+	case <-time.After(startPatience):
+	}
+	go func() {
+		<-paused
+		g.resume()
+	}()
+	return fmt.Errorf("its processes did not pause within %v: one may be waiting for a mount that hangs", startPatience)
 }
 
 // writeImage saves a paused guest into a directory.
