@@ -6,6 +6,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -109,4 +110,34 @@ func TestInteropHungShare(t *testing.T) {
 	if code := ended(t, ctx, c.Nodes[0]); code != 0 {
 		t.Errorf("the node ended with status %d:\n%s", code, c.Nodes[0].Log())
 	}
+}
+
+func TestInteropHungShareInAGVisorWorkspace(t *testing.T) {
+	m := startMachines(t, 1)
+	share, server := mountShare(t, m.ctx)
+	hung := share + " does not respond"
+	m.holdfast("workspace", "create", "dev", "--runtime", "gvisor", "--image", "box:1", "--mount", share+":/share")
+	m.sh("dev", "cat /share/data", "text\n")
+	m.ok(server.Signal(syscall.SIGSTOP))
+	until(t, m.ctx, "the workspace to name the share", func(ctx context.Context) error {
+		w, err := m.cl.Workspace(ctx, "dev")
+		if err == nil && !strings.Contains(w.Notice, hung) {
+			err = fmt.Errorf("its notice is %q", w.Notice)
+		}
+		return err
+	})
+
+	// The first hangs once it runs, and the second before.
+	for _, command := range [][]string{{"cat", "/share/data"}, {"/share/program"}} {
+		out, err := m.try("", append([]string{"workspace", "exec", "dev", "--timeout", "1s", "--"}, command...)...)
+		if exit, _ := errors.AsType[*exec.ExitError](err); exit == nil || exit.ExitCode() != 124 {
+			t.Errorf("%q ended with %v", command, err)
+		}
+		m.contains(out, "timed out", hung)
+	}
+	m.sh("dev", "echo kept >/file; cat /file", "kept\n")
+	m.contains(m.holdfast("workspace", "stop", "dev"), "its processes could not be kept", hung)
+
+	m.ok(server.Signal(syscall.SIGCONT))
+	m.contains(m.holdfast("workspace", "exec", "dev", "--", "cat", "/file", "/share/data"), "kept\ntext\n")
 }

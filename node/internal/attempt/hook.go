@@ -13,6 +13,14 @@ import (
 	"holdfast/sandbox"
 )
 
+// Mounts watches the file systems behind an attempt's mounts.
+type Mounts interface {
+	// Hung names one that did not respond at the last look, a few seconds ago, or is empty.
+	Hung() string
+	// Await returns nil once all have responded. If ctx ends first, it names one that has not.
+	Await(ctx context.Context) error
+}
+
 // Attempt is one run of a task on this node.
 type Attempt struct {
 	worker.Run
@@ -27,6 +35,9 @@ type Attempt struct {
 
 	// KeptVolume is the emptied volume of a sandbox that the attempt's batch has running, or nil.
 	KeptVolume *sandbox.Volume
+
+	// Mounts is nil without a mount of the host's.
+	Mounts Mounts
 
 	// Traffic returns the egress proxy's totals so far. It is nil without a proxy.
 	Traffic func() []fsm.HostTraffic

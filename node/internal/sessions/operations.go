@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/node/internal/attempt"
@@ -39,6 +40,9 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 	}
 	if req.Op == OpExec && (result.ExitCode == 0 || result.Reason == string(sandbox.EndTimeout)) {
 		result.Message = attempt.NoteThrottling(result.Message, used(), in.Sandbox.Limits)
+	}
+	if result.Reason == string(sandbox.EndTimeout) && in.Mounts != nil {
+		result.Message = strings.TrimSuffix(result.Message+"; "+in.Mounts.Hung(), "; ")
 	}
 	op := req.operation()
 	if op == OpWatch && err == errAgentLost {

@@ -29,6 +29,8 @@ const (
 
 	// checkpointStall ends a checkpoint whose image has not grown for so long.
 	checkpointStall = 2 * time.Minute
+	// mountPatience is how long a checkpoint waits for a share that hangs.
+	mountPatience = 10 * time.Second
 	// checkpointSlackBytes is for gVisor's own state, and for what grows until the pause.
 	checkpointSlackBytes = 32 << 20
 )
@@ -192,7 +194,20 @@ func (in *instance) imageBytes() int64 {
 	return resident + resident/8 + checkpointSlackBytes
 }
 
+// awaitMounts precedes a checkpoint, because gVisor cannot pause a process that waits for a share.
+func (in *instance) awaitMounts(ctx context.Context) error {
+	if in.Mounts == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, mountPatience)
+	defer cancel()
+	return in.Mounts.Await(ctx)
+}
+
 func (in *instance) writeCheckpoint(ctx context.Context, c *checkpoint) error {
+	if err := in.awaitMounts(ctx); err != nil {
+		return err
+	}
 	dir, remove, err := in.service.memoryDirs.create(ctx, in.namespace(), in.imageBytes)
 	if err != nil {
 		return err

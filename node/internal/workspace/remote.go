@@ -22,6 +22,7 @@ import (
 
 const (
 	methodUnsaved = "workspace.unsaved"
+	methodHung    = "workspace.hung"
 	askTimeout    = time.Second
 )
 
@@ -147,7 +148,8 @@ func (s *Service) request(ctx context.Context, task *fsm.TaskView, req sessions.
 	return err
 }
 
-func (s *Service) serveUnsaved() {
+func (s *Service) serveReports() {
+	s.host.RPC.Handle(methodHung, func(context.Context, string, []byte) (any, error) { return s.localHungMounts(), nil })
 	s.host.RPC.Handle(methodUnsaved, func(context.Context, string, []byte) (any, error) { return s.localUnsaved(), nil })
 }
 
@@ -170,6 +172,26 @@ func (s *Service) localUnsaved() map[fsm.TaskID]time.Duration {
 // there are none. It leaves out those of nodes that do not respond at once.
 func (s *Service) Unsaved(ctx context.Context, nodes map[fsm.NodeID]bool) map[fsm.TaskID]time.Duration {
 	return askNodes(ctx, s, nodes, methodUnsaved, s.localUnsaved())
+}
+
+func (s *Service) localHungMounts() map[fsm.TaskID]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hung := map[fsm.TaskID]string{}
+	for _, in := range s.instances {
+		if in.Mounts == nil {
+			continue
+		}
+		if why := in.Mounts.Hung(); why != "" {
+			hung[in.Key.Task] = why
+		}
+	}
+	return hung
+}
+
+// HungMounts asks nodes which of their workspaces have a mount that does not respond.
+func (s *Service) HungMounts(ctx context.Context, nodes map[fsm.NodeID]bool) map[fsm.TaskID]string {
+	return askNodes(ctx, s, nodes, methodHung, s.localHungMounts())
 }
 
 // addOwnReports adds what a node says of the tasks that it runs, and nothing about others.

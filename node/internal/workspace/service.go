@@ -70,7 +70,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
 	s.copies.CountOpen(s.openCopies)
-	s.serveUnsaved()
+	s.serveReports()
 	s.serveBalance()
 	s.serveSpares()
 	h.Go(s.monitor)

@@ -3,7 +3,9 @@ package manager
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/client"
@@ -116,7 +118,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 	return out
 }
 
-// ShowAll also asks the nodes about unsaved changes.
+// ShowAll also asks the nodes about unsaved changes and mounts that hang.
 func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fsm.WorkspaceRecord) []client.Workspace {
 	nodes := map[fsm.NodeID]bool{}
 	for _, w := range records {
@@ -124,11 +126,16 @@ func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fs
 			nodes[w.Run.Node] = true
 		}
 	}
-	ages := workspace.Feature.Of(m.Host).Unsaved(ctx, nodes)
+	service := workspace.Feature.Of(m.Host)
+	var hung map[fsm.TaskID]string
+	var asking sync.WaitGroup
+	asking.Go(func() { hung = service.HungMounts(ctx, nodes) })
+	ages := service.Unsaved(ctx, nodes)
+	asking.Wait()
 	list := make([]client.Workspace, len(records))
 	for i, w := range records {
 		out := m.showRecord(c, w)
-		out.Notice = workcopy.JoinNotices(out.Notice, workspace.AbandonedNotice(w))
+		out.Notice = workcopy.JoinNotices(fmt.Sprintf("%.600s", hung[w.Task]), out.Notice, workspace.AbandonedNotice(w))
 		switch age, known := ages[w.Task]; {
 		case out.State != "running":
 		case !w.Durable || !known && w.State.Dirty:
