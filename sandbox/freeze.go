@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -115,26 +116,10 @@ func (s *Sandbox) pause(init, launcher *os.File, timeout time.Duration) (thaw fu
 	}, nil
 }
 
-// pausePatience is how long a first pause may take where it can stall: two periods of a CPU quota.
-const pausePatience = 200 * time.Millisecond
+// pausePatience is how long a pause may take before it counts as stalled, where it can.
+const pausePatience = 2 * time.Millisecond
 
-var errPauseStalled = errors.New("not every process has stopped")
-
-// pauseProcesses starts a pause that has stalled afresh. If the node repeated the freeze
-// itself, that could come after the guard's thaw, and last for good.
 func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration) (resume func() error, err error) {
-	deadline := time.Now().Add(timeout)
-	for patience := pausePatience; timeout > 0; patience *= 2 {
-		resume, err = s.tryPause(init, launcher, timeout, patience)
-		if !errors.Is(err, errPauseStalled) {
-			return resume, err
-		}
-		timeout = time.Until(deadline)
-	}
-	return nil, ErrFreezeTimeout
-}
-
-func (s *Sandbox) tryPause(init, launcher *os.File, timeout, patience time.Duration) (resume func() error, err error) {
 	var freezer *cgroup.Switch
 	err = ErrFreezeInterrupted
 	s.withGroup(func() { freezer, err = s.rt.cgroups.Switch(s.group) })
@@ -164,12 +149,13 @@ func (s *Sandbox) tryPause(init, launcher *os.File, timeout, patience time.Durat
 		case err != nil || frozen:
 		case time.Since(began) > timeout:
 			err = ErrFreezeTimeout
-		case time.Since(began) > patience && freezer.MayStall():
-			err = errPauseStalled
+		case freezer.Thawed(): // as by Kill
+			err = ErrFreezeInterrupted
+		case time.Since(began) > pausePatience && freezer.MayStall():
+			guard.repeat()
 		}
 		if err != nil {
-			_ = guard.release() // it can only repeat the reason
-			return nil, err
+			return nil, cmp.Or(guard.release(), err)
 		}
 		if frozen {
 			break

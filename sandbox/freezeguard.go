@@ -55,6 +55,12 @@ const (
 	argPolls // three of struct pollfd
 )
 
+// What the node asks of the guard.
+const (
+	askThaw = iota
+	askFreeze
+)
+
 // The exit codes of the guard.
 const (
 	guardReleased = iota
@@ -138,10 +144,16 @@ func (g *freezeGuard) start(init, launcher *os.File) error {
 	return nil
 }
 
+// repeat makes the freeze once more. If the node did, that could come after the guard's
+// thaw, and last for good.
+func (g *freezeGuard) repeat() {
+	_ = unix.Send(int(g.conn.Fd()), []byte{askFreeze}, unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT) // release tells if it was gone
+}
+
 // release ends the freeze, and returns an error if it had ended before.
 func (g *freezeGuard) release() error {
 	defer g.close()
-	_ = unix.Send(int(g.conn.Fd()), []byte{0}, unix.MSG_NOSIGNAL) // its exit code tells if it was gone
+	_ = unix.Send(int(g.conn.Fd()), []byte{askThaw}, unix.MSG_NOSIGNAL) // its exit code tells if it was gone
 	var status unix.WaitStatus
 	for {
 		if _, err := unix.Wait4(g.process.pid, &status, unix.WALL, nil); err != unix.EINTR {
@@ -192,9 +204,20 @@ func freezeGuardMain(im *image) {
 	im.argv[argPolls] = guardNode | unix.POLLIN<<32
 	im.argv[argPolls+1] = guardInit
 	im.argv[argPolls+2] = guardLauncher
-	ready, errno := uintptr(0), unix.EINTR
-	for errno == unix.EINTR {
+	var ready uintptr
+	for { // each poll reduces the timeout
 		ready, errno = sys(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&im.argv[argPolls])), 3, uintptr(unsafe.Pointer(&im.argv[argTimeout])))
+		if errno == unix.EINTR {
+			continue
+		}
+		im.msg[0] = askThaw
+		if im.argv[argPolls]>>48 == unix.POLLIN {
+			sys(unix.SYS_READ, guardNode, uintptr(unsafe.Pointer(&im.msg)), 1)
+		}
+		if im.msg[0] == askThaw {
+			break
+		}
+		sys(im.argv[argFreeze], guardTarget, im.argv[argFreeze+1], im.argv[argFreeze+2])
 	}
 	sys(im.argv[argThaw], guardTarget, im.argv[argThaw+1], im.argv[argThaw+2])
 	switch {
