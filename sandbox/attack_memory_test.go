@@ -73,6 +73,7 @@ func TestAttackMemoryUDPSockets(t *testing.T) { hoarded(t, "udp", EndExit, EndOu
 // What a socket holds that no counter knows, of the groups or of the network: the
 // filter refuses the socket, or the option. The limit holds none of it.
 func TestAttackUnchargedMemory(t *testing.T) {
+	inParallel(t)
 	for kind, c := range map[string]struct {
 		answer string
 		off    control
@@ -112,6 +113,7 @@ const (
 
 // What no limit holds, so that the page on isolation stays true.
 func TestUnchargedMemoryThatStays(t *testing.T) {
+	inParallel(t)
 	if o, got := hoard(t, testRuntime(t, 0), "locks"); got != 2*hoardLimit {
 		t.Errorf("locks on files are held back at %d MiB: tell docs/isolation.md: %s", got, o)
 	}

@@ -132,6 +132,7 @@ func bareCommand(t *testing.T, script string) (string, error) {
 //
 // guards P10
 func TestAttackOutputFlood(t *testing.T) {
+	inParallel(t)
 	flood := func(r *Runtime, out Streams, wall time.Duration) (string, outcome) {
 		var errs bytes.Buffer
 		out.Stderr = &errs
@@ -192,6 +193,7 @@ func TestAttackHostProcesses(t *testing.T) {
 
 // No signal from inside ends PID 1; one to an ordinary process of the user would.
 func TestAttackInitSignals(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "init-signals",
 		held:  []string{"init survives"},

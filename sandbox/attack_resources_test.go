@@ -87,9 +87,15 @@ func fillFolder(t *testing.T, off control, warm int, dir, what string) outcome {
 }
 
 // guards P7
-func TestAttackDiskFill(t *testing.T) { folders(t, "bytes") }
+func TestAttackDiskFill(t *testing.T) {
+	inParallel(t)
+	folders(t, "bytes")
+}
 
-func TestAttackInodeFill(t *testing.T) { folders(t, "inodes") }
+func TestAttackInodeFill(t *testing.T) {
+	inParallel(t)
+	folders(t, "inodes")
+}
 
 func folders(t *testing.T, what string) {
 	for _, dir := range []string{"/tmp", "/dev/shm", "/scratch"} {
@@ -108,6 +114,7 @@ func folders(t *testing.T, what string) {
 const taskFiles = 4096
 
 func TestAttackDescriptors(t *testing.T) {
+	inParallel(t)
 	enoughDescriptors(t)
 	attack{
 		probe: "descriptors",
@@ -142,6 +149,7 @@ func TestAttackDescriptorRing(t *testing.T) {
 
 // What a kernel counts for the whole machine, or for the host's root too.
 func TestAttackSharedCounters(t *testing.T) {
+	inParallel(t)
 	attack{
 		probe: "counters",
 		spec:  Spec{Limits: Limits{TmpBytes: 512 * mib}}, // with an inode for each watch

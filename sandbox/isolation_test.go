@@ -56,7 +56,10 @@ func testHostFilesAreOutOfReach(t *testing.T, r *Runtime) {
 	}
 }
 
-func TestHostEtcIsNotShown(t *testing.T) { inAllModes(t, testHostEtcIsNotShown) }
+func TestHostEtcIsNotShown(t *testing.T) {
+	inParallel(t)
+	inAllModes(t, testHostEtcIsNotShown)
+}
 
 func testHostEtcIsNotShown(t *testing.T, r *Runtime) {
 	o := probe(t, r, Spec{}, "open", "/etc/shadow", "/etc/machine-id", "/etc/ssh", "/root", "/home", "/var/lib", "/var/log", "/etc/ssl/private", "/sys/kernel", "/run", "/etc/passwd", "/usr/bin/env")
@@ -115,7 +118,10 @@ func identityComplaints(status, id string) []string {
 }
 
 // guards P7
-func TestIdentity(t *testing.T) { inAllModes(t, testIdentity) }
+func TestIdentity(t *testing.T) {
+	inParallel(t)
+	inAllModes(t, testIdentity)
+}
 
 func testIdentity(t *testing.T, r *Runtime) {
 	o := probe(t, r, Spec{}, "status")
@@ -126,6 +132,7 @@ func testIdentity(t *testing.T, r *Runtime) {
 }
 
 func TestIdentityTestCanFail(t *testing.T) {
+	inParallel(t)
 	for _, c := range []struct {
 		off  control
 		want string
@@ -189,7 +196,10 @@ func testHostUsers(t *testing.T, r *Runtime) {
 	}
 }
 
-func TestSystemIsReadOnly(t *testing.T) { inAllModes(t, testSystemIsReadOnly) }
+func TestSystemIsReadOnly(t *testing.T) {
+	inParallel(t)
+	inAllModes(t, testSystemIsReadOnly)
+}
 
 func testSystemIsReadOnly(t *testing.T, r *Runtime) {
 	paths := []string{"/", "/usr/bin", "/etc", "/etc/passwd", "/dev", "/proc/sys/kernel/hostname", "/proc/sys/vm/drop_caches", "/proc/sys/net/ipv4/ip_forward"}
@@ -218,6 +228,7 @@ func testSystemIsReadOnly(t *testing.T, r *Runtime) {
 }
 
 func TestProcIsMasked(t *testing.T) {
+	inParallel(t)
 	masked := func(off control) bool {
 		o := probe(t, testRuntime(t, off), Spec{}, "open", "/proc/cmdline")
 		return lines(o.stdout)["/proc/cmdline ok"] && runSpec(t, testRuntime(t, off), shell("cat /proc/cmdline")).stdout == ""
@@ -236,7 +247,10 @@ func wantCoreLimit() uint64 {
 	return min(1, hardLimit(unix.RLIMIT_CORE))
 }
 
-func TestSystemCalls(t *testing.T) { inAllModes(t, testSystemCalls) }
+func TestSystemCalls(t *testing.T) {
+	inParallel(t)
+	inAllModes(t, testSystemCalls)
+}
 
 func testSystemCalls(t *testing.T, r *Runtime) {
 	o := probe(t, r, Spec{}, "calls")
@@ -265,6 +279,7 @@ func testSystemCalls(t *testing.T, r *Runtime) {
 
 // Two layers forbid user namespaces inside: either suffices.
 func TestNoUserNamespacesInside(t *testing.T) {
+	inParallel(t)
 	for _, c := range []struct {
 		off  control
 		want string

@@ -16,7 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestExitAndOutput(t *testing.T) { both(t, testExitAndOutput) }
+func TestExitAndOutput(t *testing.T) {
+	inParallel(t)
+	both(t, testExitAndOutput)
+}
 
 func testExitAndOutput(t *testing.T, r *Runtime) {
 	spec := shell(`echo out; echo err >&2; echo more > /dev/stdout; cat; pwd; echo "$A"; exit 7`)
@@ -45,7 +48,10 @@ func TestNothingIsInherited(t *testing.T) {
 }
 
 // With nobody listening the streams are there all the same.
-func TestNoStreams(t *testing.T) { both(t, testNoStreams) }
+func TestNoStreams(t *testing.T) {
+	inParallel(t)
+	both(t, testNoStreams)
+}
 
 func testNoStreams(t *testing.T, r *Runtime) {
 	s, err := r.Start(t.Context(), withDefaults(shell("cat; echo x && echo y >&2 && echo z > /dev/stdout && echo u > /dev/null && cat /dev/stdin")), Streams{})
@@ -191,6 +197,7 @@ func (failer) Write([]byte) (int, error) { return 0, errors.New("disk full") }
 
 // guards P10
 func TestFloodIsHeldByTheWriter(t *testing.T) {
+	inParallel(t)
 	r := testRuntime(t, 0)
 	b := blocker{make(chan struct{}), make(chan struct{}, 100)}
 	s, err := r.Start(t.Context(), withDefaults(shell("yes")), Streams{Stdout: b})

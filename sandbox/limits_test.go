@@ -124,7 +124,10 @@ func hostWithin(t *testing.T, lim cgroup.Limits) hostFacts {
 	return host
 }
 
-func TestMemoryHog(t *testing.T) { inAllModes(t, testMemoryHog) }
+func TestMemoryHog(t *testing.T) {
+	inParallel(t)
+	inAllModes(t, testMemoryHog)
+}
 
 func testMemoryHog(t *testing.T, r *Runtime) {
 	lim := Limits{MemoryBytes: 64 << 20, TmpBytes: 256 << 20}
@@ -174,7 +177,10 @@ func TestMachineOutOfMemory(t *testing.T) {
 	}
 }
 
-func TestTmpIsBounded(t *testing.T) { inAllModes(t, testTmpIsBounded) }
+func TestTmpIsBounded(t *testing.T) {
+	inParallel(t)
+	inAllModes(t, testTmpIsBounded)
+}
 
 func testTmpIsBounded(t *testing.T, r *Runtime) {
 	o := runSpec(t, r, Spec{Command: []string{"/bin/dd", "if=/dev/zero", "of=/tmp/x", "bs=1M", "count=20"}, Limits: Limits{TmpBytes: 8 << 20}})

@@ -39,6 +39,7 @@ func probeRouteSockets([]string) {
 
 // guards P7
 func TestInterfacesAreListedWithinBounds(t *testing.T) {
+	inParallel(t)
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		o := probe(t, r, Spec{Limits: Limits{MemoryBytes: 96 << 20}}, "routes")
 		const want = "change EPERM\n100000 ok\n100000 ok\n32768 ok\n4096 ok\nclosed EBADF\n24 ENOBUFS\n"

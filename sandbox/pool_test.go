@@ -52,7 +52,7 @@ func TestDemand(t *testing.T) {
 }
 
 func TestPoolFollowsDemand(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	r, err := newRuntime(Config{CgroupParent: newParent(), Warm: 1, WarmMax: 8}, 0)
 	if err != nil {
 		t.Fatal(err)

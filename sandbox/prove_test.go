@@ -12,7 +12,10 @@ import (
 )
 
 // guards P7
-func TestProve(t *testing.T) { both(t, testProve) }
+func TestProve(t *testing.T) {
+	inParallel(t)
+	both(t, testProve)
+}
 
 func testProve(t *testing.T, r *Runtime) {
 	p, err := r.Prove(t.Context())
@@ -27,6 +30,7 @@ func testProve(t *testing.T, r *Runtime) {
 
 // With any wall missing the proof fails, names it, and nothing runs any more.
 func TestProveFindsWhatIsMissing(t *testing.T) {
+	inParallel(t)
 	for name, c := range map[string]struct {
 		off  control
 		want string

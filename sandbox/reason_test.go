@@ -10,7 +10,10 @@ import (
 
 // Processes that each stay below the limit pass it together: a resource limit
 // of the kernel would never end them.
-func TestCPUTimeOfAllProcesses(t *testing.T) { both(t, testCPUTime) }
+func TestCPUTimeOfAllProcesses(t *testing.T) {
+	inParallel(t)
+	both(t, testCPUTime)
+}
 
 // How far a task gets past its limit is measured on a simulated clock: on a busy machine,
 // whoever watches it may be late.

@@ -61,6 +61,7 @@ func TestCgroupIsTheRootOfItsMount(t *testing.T) {
 
 // guards P7
 func TestCgroupShowsNothingOfOtherOwners(t *testing.T) {
+	inParallel(t)
 	both(t, func(t *testing.T, r *Runtime) {
 		const faults = `cd /sys/fs/cgroup; cat memory.stat memory/memory.stat | grep '^pgfault ' | cut -d' ' -f2`
 		for _, owners := range [][2]string{{"ann", "bob"}, {"ann", ""}, {"", ""}, {"", "bob"}} {

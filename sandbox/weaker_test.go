@@ -119,6 +119,7 @@ func weakerRuntime(t *testing.T, name string, allow []string) *Runtime {
 // everything else holds, and each result says what was done without.
 // guards P7
 func TestRunWithout(t *testing.T) {
+	inParallel(t)
 	for _, name := range Weakenable() {
 		t.Run(name, func(t *testing.T) {
 			r := weakerRuntime(t, name, nil)
@@ -158,7 +159,7 @@ func TestRunWithout(t *testing.T) {
 
 // What is allowed to be missing and is there is enforced like everywhere.
 func TestAllowedAndThere(t *testing.T) {
-	needRoot(t)
+	inParallel(t)
 	r, err := New(Config{CgroupParent: newParent(), AllowMissing: Weakenable()})
 	if err != nil {
 		t.Fatal(err)
