@@ -18,8 +18,16 @@ import (
 	"holdfast/fsm"
 )
 
+// defaultSeeds is larger in the full run of CI.
+func defaultSeeds() int {
+	if os.Getenv("FULL") != "" {
+		return 300
+	}
+	return 80
+}
+
 var (
-	modelSeeds  = flag.Int("seeds", 300, "how many random runs TestWorkspaceModel makes")
+	modelSeeds  = flag.Int("seeds", defaultSeeds(), "how many random runs TestWorkspaceModel makes")
 	transcripts = flag.Bool("update-transcripts", false, "write the results into testdata/life")
 )
 
