@@ -11,6 +11,18 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 )
 
+func fill(t *testing.T, f *pflag.Flag) {
+	var err error
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		err = list.Replace([]string{"x"})
+	} else {
+		err = f.Value.Set("x")
+	}
+	if err != nil {
+		t.Fatalf("--%s: %v", f.Name, err)
+	}
+}
+
 // No flag of any command takes nothing for something.
 func TestEmptyFlagsAreRefused(t *testing.T) {
 	var text bytes.Buffer
@@ -29,15 +41,11 @@ func TestEmptyFlagsAreRefused(t *testing.T) {
 				return
 			}
 			seen++
-			// Of a root of its own: flags remember that they were given.
-			cmd, _, err := commands.Root(a).Find(strings.Fields(c.CommandPath())[1:])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := cmd.ParseFlags([]string{"--" + f.Name + "="}); err != nil {
+			defer fill(t, f) // flags remember that they were given
+			if err := c.ParseFlags([]string{"--" + f.Name + "="}); err != nil {
 				t.Fatalf("%s --%s: %v", c.CommandPath(), f.Name, err)
 			}
-			if err := cli.NoEmptyFlags(cmd, nil); err == nil || !strings.Contains(err.Error(), "--"+f.Name+" is empty") {
+			if err := cli.NoEmptyFlags(c, nil); err == nil || !strings.Contains(err.Error(), "--"+f.Name+" is empty") {
 				t.Errorf("%s --%s '': %v", c.CommandPath(), f.Name, err)
 			}
 		}
