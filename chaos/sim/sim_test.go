@@ -33,7 +33,9 @@ func TestFindModule(t *testing.T) {
 }
 
 // A run of the real thing, and what is made of it.
-func TestRun(t *testing.T) {
+//
+//test:full
+func TestRunOfSeeds(t *testing.T) {
 	var out bytes.Buffer
 	r, err := Run(context.Background(), Options{Module: module, Seed: 3, Span: 5 * time.Second, Out: &out})
 	if err != nil || r.Seeds != 1 || r.Simulated < 5*time.Second || len(r.Problems) != 0 {
@@ -65,7 +67,9 @@ bounds: {min_bites: 2}
 
 // A scenario's file in simulation: what can be done bites, what cannot is named,
 // and the run is kept as every chaos run.
-func TestPlay(t *testing.T) {
+//
+//test:cluster
+func TestPlayInSimulation(t *testing.T) {
 	var out bytes.Buffer
 	b, err := Build(t.Context(), module)
 	if err != nil {
