@@ -20,8 +20,7 @@ PARALLEL    ?= 4
 # It also remaps the shadow memory of each large buffer, which costs more in page
 # faults than clearing it does.
 GORACE      ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=67108864
-# A fifth of the compiler's time is garbage collection. The tests keep the default.
-TOOLEXEC    ?= env GOGC=400 GOMEMLIMIT=2GiB
+TOOLEXEC    ?= "$(CURDIR)/.ci/toolexec"
 # An emulated processor takes ten times as long: by default, what cgroups are for.
 V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf|LimitsAreShown|TestInterfaces|NamesEveryLimit|UsageIsShown|TestCgroup|PinningHasNoEffect|TestProve$$|AttackReleaseAgent|AttackWritableKernelFiles'
 # The packages that take longest go first: one that began last would leave a core
@@ -257,5 +256,5 @@ fuzz: ## Run every fuzz target for 20 seconds
 	@.ci/fuzz 20s
 
 .PHONY: clean
-clean: ## Remove what was built
-	rm -rf bin dist
+clean: ## Remove what was built, and the kept test binaries
+	rm -rf bin dist "$${XDG_CACHE_HOME:-$$HOME/.cache}/holdfast/tests"
