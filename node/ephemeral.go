@@ -72,12 +72,14 @@ func (n *Node) connectEphemeral() {
 	s.RemoveAtALoss = n.removeMemberAtALoss
 }
 
+var errNoticeOver = errors.New("the notice ended before this worker had left the cluster; start it again to store what it still holds")
+
 // drainAndLeave is the drain of an ephemeral worker. Commands have half of the notice to end,
 // and workspaces to store their memory. The other half is for the files that they leave.
-func (n *Node) drainAndLeave(ctx context.Context) {
+func (n *Node) drainAndLeave(ctx context.Context) error {
 	n.leaving.Store(true)
 	notice := n.cfg.notice()
-	ctx, cancel := context.WithTimeout(ctx, notice)
+	ctx, cancel := context.WithTimeoutCause(ctx, notice, errNoticeOver)
 	var draining sync.WaitGroup
 	defer draining.Wait()
 	defer cancel()
@@ -97,12 +99,15 @@ func (n *Node) drainAndLeave(ctx context.Context) {
 		case <-time.After(leaveRetry):
 		case <-ctx.Done():
 			n.log.Warn("stopping without having left the cluster, which removes this worker unless it returns", "reason", obstacle)
-			return
+			if context.Cause(ctx) != errNoticeOver { // the caller chose not to wait
+				return nil
+			}
+			return errors.Join(errNoticeOver, obstacle)
 		}
 		err := n.askToLeave(ctx)
 		if err == nil {
 			n.log.Info("left the cluster")
-			return
+			return nil
 		}
 		if obstacle == nil || ctx.Err() == nil {
 			obstacle = err

@@ -39,12 +39,12 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		healthy := n.ctx.Err() == nil
 		n.draining.Store(true)
 		if healthy && n.ephemeral {
-			n.drainAndLeave(ctx)
+			n.stopErr = n.drainAndLeave(ctx)
 		} else if healthy {
 			n.drain(ctx)
 		}
 		n.cancel(errStopped)
-		n.stopErr = n.release()
+		n.stopErr = errors.Join(n.stopErr, n.release())
 	})
 	<-n.stopped
 	return n.stopErr

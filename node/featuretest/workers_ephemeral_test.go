@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -87,6 +88,22 @@ func TestEphemeralWorkerLeavesWithinItsNotice(t *testing.T) {
 	}
 	workersMust(t, ephemeralLog(t, c, tasks[0], "stderr", "err\n"))
 	workspaceExpect(t, c, "dev", "cat note", "late\n")
+}
+
+//test:cluster
+func TestWorkerThatCannotLeaveInTimeFails(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c := server.Admin
+	first := nodetest.StartEphemeralWorker(t, server, func(cfg *node.Config) { cfg.Notice = node.Duration(5 * time.Second) })
+	first.Stop(t)
+	worker := workersStartBare(t, first.Config)
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{Constraints: nodetest.OnWorkers()}})
+	blobSetting(t, server, "storage.quota", "100KiB")
+	workspaceExpect(t, c, "dev", "seq 300000 >only", "")
+	if err := worker.Shutdown(t.Context()); err == nil || !strings.Contains(err.Error(), "start it again") {
+		t.Errorf("it stopped with the only copy, and returned %v", err)
+	}
 }
 
 //test:cluster
