@@ -136,10 +136,17 @@ func (a *App) Hint(err error) string {
 		return "The cluster is at its limit; try again later, or raise the limit."
 	case client.HasCode(err, client.CodeWorkerSilent):
 		return "Start that node again: kept directories, and logs that were not replicated, are only on its disk."
+	case client.HasCode(err, client.CodeUnavailable) && !lacksLeader(err):
+		return "'holdfast cluster status' shows what is failing, such as a server or a bucket."
 	case client.IsUnavailable(err):
 		return "Check that the nodes are running and a majority of the voters is up; 'holdfast config show' prints the addresses used."
 	}
 	return ""
+}
+
+func lacksLeader(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Reason == client.ReasonNoLeader
 }
 
 func MissingNodesError(missing []client.MissingNode) error {
