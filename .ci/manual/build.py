@@ -21,6 +21,9 @@ ROOT = HERE.parents[1]
 
 PROJECT = {"Contributing": "CONTRIBUTING.md", "Changelog": "CHANGELOG.md"}
 
+# People paste flags and messages, in which the search would find its operators.
+PLAIN_QUERY = """query => query.replace(/[-+:^~*"]/g, " ").trim()"""
+
 # A part's pages, by title.
 Parts = dict[str, dict[str, str]]
 
@@ -61,11 +64,16 @@ def navigation(parts: Parts, source: Path) -> list[object]:
 
 def search_offline(site: Path) -> None:
     """A page that is opened as a file may load scripts, but no data and no worker."""
-    index = (site / "search/search_index.json").read_text()
+    index = json.loads((site / "search/search_index.json").read_text())
+    # It mentions every topic, and would come before the page on each.
+    index["docs"] = [
+        doc for doc in index["docs"] if not doc["location"].startswith("CHANGELOG")
+    ]
     worker = next(site.glob("assets/javascripts/workers/search*.js")).read_text()
     (site / "search/offline.js").write_text(
-        f"var __search = {{index: Promise.resolve({index}),"
-        f" worker: URL.createObjectURL(new Blob([{json.dumps(worker)}]))}};\n"
+        f"var __search = {{index: Promise.resolve({json.dumps(index)}),"
+        f" worker: URL.createObjectURL(new Blob([{json.dumps(worker)}])),"
+        f" transform: {PLAIN_QUERY}}};\n"
     )
 
 
