@@ -2,6 +2,7 @@ package manualcmd
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,9 @@ import (
 )
 
 var markup = regexp.MustCompile("[\\\\`*_<>\\[\\]~#|]")
+
+// noDefault are the values of a flag that is not set. Cobra would show them as its default.
+var noDefault = []string{"", "0", "0s", "[]"}
 
 // writeManPages writes a page for each command. It changes the tree's texts, because
 // cobra reads them as Markdown, in which a pattern such as *.csv or <NAME> would get lost.
@@ -24,8 +28,11 @@ func writeManPages(root *cobra.Command, version, dir string) error {
 		c.Long = escapeText(c.Long)
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if !escaped[f] {
-				_, usage := pflag.UnquoteUsage(f)
+				valueName, usage := pflag.UnquoteUsage(f)
 				f.Usage = escape(usage)
+				if slices.Contains(noDefault, f.DefValue) {
+					f.DefValue = escape(valueName)
+				}
 				escaped[f] = true
 			}
 		})

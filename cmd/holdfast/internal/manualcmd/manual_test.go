@@ -40,6 +40,9 @@ func TestPagesKeepTheHelpAsItIs(t *testing.T) {
 				t.Errorf("%s lacks %q:\n%s", file, want, page)
 			}
 		}
+		if format == "man" && !strings.Contains(text, `--only\fP="pattern"`) {
+			t.Errorf("%s does not name the flag's value:\n%s", file, page)
+		}
 		if strings.Contains(string(page), "secret") {
 			t.Errorf("%s shows a hidden command:\n%s", file, page)
 		}
