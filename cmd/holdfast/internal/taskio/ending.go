@@ -67,7 +67,7 @@ func Ending(t *client.Task) string {
 	s := map[string]string{
 		"timeout": "run timeout", "queue_timeout": "queue timeout", "out_of_memory": "out of memory", "lost": "its worker was lost",
 		"start_failed": "could not be started", "shutdown": "its worker was stopped", "cancelled": "cancelled", "postponed": "postponed",
-		"cpu_time": "out of CPU time", "output_limit": "too much output", "disk_limit": "its scratch directory was full",
+		"cpu_time": "out of CPU time", "output_limit": "too much output", "disk_limit": "out of disk space",
 	}[r.Reason]
 	switch {
 	case r.Reason == "exit" && r.ExitCode != nil:
@@ -79,6 +79,10 @@ func Ending(t *client.Task) string {
 	}
 	if r.Message != "" {
 		s += ": " + r.Message
+	}
+	flag := map[string]string{"cpu_time": "--cpu-time", "disk_limit": "--scratch"}[r.Reason]
+	if advised := strings.Contains(r.Message, "--"); flag != "" && !advised { // as for a full /work
+		s += "; raise " + flag
 	}
 	return s
 }

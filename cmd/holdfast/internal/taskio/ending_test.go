@@ -1,6 +1,7 @@
 package taskio
 
 import (
+	"strings"
 	"testing"
 
 	"holdfast/client"
@@ -45,5 +46,17 @@ func TestTaskCode(t *testing.T) {
 		if got := TaskCode(&client.Task{State: tt.state, Result: tt.r}); got != tt.want && !(tt.r != nil && tt.r.ExitCode != nil && *tt.r.ExitCode == 256 && got == 1) {
 			t.Errorf("%s %+v: %d, want %d", tt.state, tt.r, got, tt.want)
 		}
+	}
+}
+
+func TestEndingNamesTheFlagToRaise(t *testing.T) {
+	for reason, flag := range map[string]string{"cpu_time": "--cpu-time", "disk_limit": "--scratch"} {
+		if text := Ending(&client.Task{Result: &client.TaskResult{Reason: reason}}); !strings.HasSuffix(text, "raise "+flag) {
+			t.Errorf("%s: %q", reason, text)
+		}
+	}
+	fullWork := &client.TaskResult{Reason: "disk_limit", Message: "request more with --disk"}
+	if text := Ending(&client.Task{Result: fullWork}); strings.Contains(text, "scratch") {
+		t.Errorf("a full working directory: %q", text)
 	}
 }
