@@ -88,7 +88,9 @@ RUN_ONCE  := ./chaos/sim ./node/sim ./chaos/e2e ./chaos/docs
 MODELS    := ^Test(AllShortOrders|Model|JobModel|WorkspaceModel|UnfinishedWork|LongTimerFires|BatchHoldsOneReservation|FleetOfWorkspaces)
 # These go through many cases of paths that other tests take with the race detector.
 CASE_LISTS := ^Test(Attack|ServedRoutesForEveryCredential|FilterProofCanFail|RestoreFindsCorruption|StartOnAFullDisk|SoundPagesPass|EveryCheckCanFail|HardLinksWithLongPaths|DraftsFollowTheirFile)
-# Without FULL, the race detector leaves out the testing tools, the command line and the longest suites.
+# These handle much data on one goroutine, which takes ten times as long with the race detector.
+MUCH_DATA := |^Test(SnapshotIsOfOneIndex|TaskTable|TableSnapshotIsIsolated|NamespaceHoldsASuite|PackageIsPure|RowOfAChunk|JournalSurvivesLosses|FlippedBytes|LargestHonestReplies|ReuseModel|CompressedMessageIsCharged|LostAttemptGoesElsewhereBehindAWall|EncryptedKeyAndAgent)
+# Without FULL, the race detector leaves out those, the testing tools, the command line and the longest suites.
 RACE_IF_FULL := ./chaos/% ./cmd/holdfast ./cmd/holdfast/internal/%cmd ./node ./node/featuretest ./sandbox
 # It then runs these tests of whole nodes instead.
 RACE_NODES   := ^Test(ThreeNodesRunATask|LeaderIsRemovedPolitely|KeptFolderThroughAnyNode|ResourceSurvivesRestartSnapshotAndBackup)$$
@@ -96,7 +98,7 @@ CONCURRENT = $(filter-out $(RUN_ONCE) $(if $(FULL),,$(RACE_IF_FULL)),$(shell .ci
 
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
-	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)|$(CASE_LISTS)$(ONLY_FULL)' $(SELECTED) $(or $(PACKAGES),$(call longest_first,$(CONCURRENT)))
+	@CGO_ENABLED=1 $(SUITE) -race -shuffle=on -skip '$(MODELS)|$(CASE_LISTS)$(if $(FULL)$(RUN),,$(MUCH_DATA))$(ONLY_FULL)' $(SELECTED) $(or $(PACKAGES),$(call longest_first,$(CONCURRENT)))
 	@$(if $(FULL)$(PART),,CGO_ENABLED=1 $(SUITE) -race -run '$(RACE_NODES)' $(TESTFLAGS) ./node)
 
 .PHONY: test-upgrade
