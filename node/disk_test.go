@@ -35,7 +35,7 @@ func (f frozen) StoreLog(l *raft.Log) error { return f.StoreLogs([]*raft.Log{l})
 // guards P12: a follower whose disk hangs waits for it, not ready meanwhile; a
 // leader resigns, keeps its lease, and returns as a follower.
 //
-//test:cluster
+//test:full
 func TestHungDisksOfFollowerAndLeader(t *testing.T) {
 	disks := map[string]*sync.RWMutex{"a": {}, "b": {}, "c": {}}
 	nodes := threeNodesOf(t, func(c *Config) parts {

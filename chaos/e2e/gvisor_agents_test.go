@@ -294,6 +294,8 @@ func runAgents(t *testing.T, enoughMemory bool) time.Duration {
 
 // Detached agents call a model, compute and sleep. Three nodes have memory for a third of
 // them, and a fourth joins behind a slow registry.
+//
+//test:full
 func TestGVisorAgentsFinish(t *testing.T) { runAgents(t, *agentsEnough) }
 
 func TestBenchGVisorAgents(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 )
 
+//test:full
 func TestBuildStepsSeeWhatTheyWouldInDocker(t *testing.T) {
 	all := startMachines(t, 1)
 	cases, err := txtar.ParseFile("testdata/buildsteps.txtar")

@@ -126,6 +126,7 @@ func holdings(ctx context.Context, n *cluster.Node) (map[string]int, error) {
 	return held, nil
 }
 
+//test:full
 func TestGVisorChurnLeaksNothing(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 1)

@@ -16,6 +16,7 @@ import (
 
 // These wait for real pressure to build up, which takes too long for the tag gvisor alone.
 
+//test:full
 func TestGVisorPressureMovesIdleOnesToANewNode(t *testing.T) {
 	s := startSleepers(t, 1, 512)
 	sites := s.createSites(4, 1, 256, 76) // with gVisor's own, three quarters of the node
@@ -62,6 +63,7 @@ func TestGVisorPressureWithAFullQuota(t *testing.T) {
 	})
 }
 
+//test:full
 func TestGVisorPressureOnTheDisk(t *testing.T) {
 	needRoot(t)
 	dir := filepath.Join(scratch(t), "c")

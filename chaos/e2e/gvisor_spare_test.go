@@ -161,6 +161,7 @@ func TestGVisorSpareBecomesAnOrdinaryWorkspace(t *testing.T) {
 	})
 }
 
+//test:full
 func TestGVisorSpareHasItsTemplatesSave(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 1)
@@ -198,6 +199,8 @@ func TestGVisorSpareHasItsTemplatesSave(t *testing.T) {
 }
 
 // guards P3
+//
+//test:full
 func TestGVisorSparesLeaveNothing(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 1, "HOLDFAST_LEASE=3s", fmt.Sprint("HOLDFAST_MEMORY_BYTES=", 1<<30))

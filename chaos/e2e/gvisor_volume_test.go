@@ -38,6 +38,7 @@ func TestGVisorSharesVolumesWithTheNativeRuntime(t *testing.T) {
 	run("--volume data:/data", "cat /data/log; grep -c ' /data .*nosuid' /proc/self/mountinfo", "one\ntwo\nthree\n1\n")
 }
 
+//test:full
 func TestGVisorKeepsVolumesWithMemory(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 2)

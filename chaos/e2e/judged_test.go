@@ -20,7 +20,7 @@ import (
 //
 // guards P1, P2, P3, P4, P6, P9, P10
 //
-//test:cluster
+//test:full
 func TestJudgedRun(t *testing.T) {
 	t.Parallel()
 	ctx := bounded(t)

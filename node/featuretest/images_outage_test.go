@@ -55,7 +55,7 @@ func startPrivateRegistry(t *testing.T, server *nodetest.Node, password string) 
 	return p
 }
 
-//test:cluster
+//test:full
 func TestTasksWaitForAnExpiredRegistryPassword(t *testing.T) {
 	t.Parallel()
 	servers := secretCluster(t, 2)

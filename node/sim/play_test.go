@@ -29,7 +29,7 @@ var (
 //
 // guards P1, P2, P3, P4, P9, P12
 //
-//test:cluster
+//test:full
 func TestScenarios(t *testing.T) {
 	if *simScenario != "" {
 		scn, err := readScenario(*simScenario)

@@ -122,7 +122,7 @@ func alterAudit(t *testing.T, change func([]byte) []byte) grade.Weakness {
 // Every check fails, for the right reason, when its control is missing.
 // TestInteropGrade shows that they pass when it is there.
 //
-//test:cluster
+//test:full
 func TestEveryCheckCanFail(t *testing.T) {
 	t.Parallel()
 	c, ctx, covered := startCluster(t, 1), t.Context(), map[string]bool{}
