@@ -201,9 +201,19 @@ func outside(pid int, lo, hi uint64) (safe, still bool) {
 		if err != nil {
 			return false, false
 		}
-		if pc >= lo && pc < hi {
+		if pc >= lo && pc < hi || inSignalHandler(pid, t.Name()) {
 			safe = false
 		}
 	}
 	return safe, true
+}
+
+// inSignalHandler finds a thread that may return into the page. Go blocks SIGURG only
+// in its handlers, and briefly while it starts a thread or process.
+func inSignalHandler(pid int, thread string) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%s/status", pid, thread)) // one that has ended is in none
+	_, rest, _ := strings.Cut(string(status), "\nSigBlk:")
+	var blocked uint64
+	_, _ = fmt.Sscanf(rest, "%x", &blocked)
+	return blocked&(1<<(syscall.SIGURG-1)) != 0
 }

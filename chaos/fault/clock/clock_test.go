@@ -14,11 +14,15 @@ import (
 	"holdfast/chaos/fault/clock"
 	"holdfast/chaos/fault/launch/launchtest"
 	"holdfast/chaos/proc"
+	"holdfast/client/poll"
 )
 
 const childEnv = "CLOCK_TEST"
 
 func TestMain(m *testing.M) {
+	if os.Getenv(childEnv) == "preempted" && len(os.Args) == 1 {
+		readWhilePreempted()
+	}
 	if os.Getenv(childEnv) != "" && len(os.Args) == 1 {
 		tell()
 		return
@@ -33,6 +37,42 @@ func tell() {
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		now := time.Now()
 		fmt.Println(now.UnixNano(), int64(now.Sub(start)))
+	}
+}
+
+// readWhilePreempted reads the clock on a thread that keeps getting the signal with which Go preempts.
+func readWhilePreempted() {
+	runtime.LockOSThread()
+	thread := syscall.Gettid()
+	go func() {
+		for range time.Tick(time.Millisecond) {
+			_ = syscall.Tgkill(os.Getpid(), thread, syscall.SIGURG)
+		}
+	}()
+	fmt.Println("reading")
+	for began := time.Now(); time.Since(began) < time.Minute; {
+	}
+	os.Exit(0)
+}
+
+// A signal handler may return into the code that is being replaced.
+func TestShiftSparesAThreadInASignalHandler(t *testing.T) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(self)
+	cmd.Env = append(os.Environ(), childEnv+"=preempted")
+	p, err := proc.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = p.Kill() }()
+	poll.True(t, "the process reads its clock", func() bool { return p.Output() != "" })
+	for i := range 30 {
+		if err := clock.Shift(p.PID(), time.Duration(i%2)*time.Hour); err != nil {
+			t.Fatalf("shift %d: %v\n%.600s", i, err, p.Output())
+		}
 	}
 }
 

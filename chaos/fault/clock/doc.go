@@ -4,8 +4,8 @@
 // monotonic clock stays as it is, as on a machine whose wall clock is set.
 //
 // Invariants: a process is stopped while it is patched, and only at a moment
-// when none of its threads is inside the vDSO; a Shift by 0 puts back the
-// kernel's own bytes.
+// when none of its threads is inside the vDSO or a signal handler; a Shift by 0
+// puts back the kernel's own bytes.
 //
 // Goroutines: none. amd64 alone.
 package clock
