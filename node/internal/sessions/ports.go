@@ -18,8 +18,9 @@ import (
 
 const (
 	dialTimeout = 10 * time.Second
-	// dockerDialTimeout allows for the containers' start after a stop.
-	dockerDialTimeout = 2 * time.Minute
+	// agentDialTimeout allows for an agent that is paused for a save or short of CPU time after a
+	// restore, and for the containers' start after a stop.
+	agentDialTimeout = 2 * time.Minute
 )
 
 // connect joins the session to a port. Its first frame says that the port accepted.
@@ -42,8 +43,8 @@ func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
 	}
 	defer in.ports.Release(1)
 	timeout := dialTimeout
-	if in.Spec.Docker {
-		timeout = dockerDialTimeout
+	if in.agent != nil {
+		timeout = agentDialTimeout
 	}
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
