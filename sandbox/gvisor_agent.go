@@ -21,7 +21,7 @@ func (g *Guest) request(ctx context.Context, req agent.Request) (*net.TCPConn, a
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	defer context.AfterFunc(g.alive, cancel)()
-	conn, err := g.dialAgent(ctx)
+	conn, err := agent.Redial(ctx, g.dialAgent)
 	if err != nil {
 		return nil, agent.Reply{}, fmt.Errorf("reach the sandbox's agent: %w", err)
 	}

@@ -1,10 +1,13 @@
 package guest
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -72,12 +75,40 @@ func (s *server) dial(port uint16) (*net.TCPConn, error) {
 	if forwarded { // it would lend the caller the sandbox's access to the outside
 		return nil, unix.ECONNREFUSED
 	}
-	conn, err := net.DialTCP("tcp4", nil, net.TCPAddrFromAddrPort(v4))
+	conn, err := dialLoopback(v4)
 	if err == nil {
 		return conn, nil
 	}
-	if conn, _ := net.DialTCP("tcp6", nil, &net.TCPAddr{IP: net.IPv6loopback, Port: int(port)}); conn != nil {
+	if conn, _ := dialLoopback(netip.AddrPortFrom(netip.IPv6Loopback(), port)); conn != nil {
 		return conn, nil
 	}
 	return nil, err
+}
+
+// dialTimeout ends the wait for a server that accepts no connections.
+const dialTimeout = 10 * time.Second
+
+func dialLoopback(to netip.AddrPort) (*net.TCPConn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	defer cancel()
+	return agent.Redial(ctx, func(ctx context.Context) (*net.TCPConn, error) {
+		var dialer net.Dialer
+		return dialer.DialTCP(ctx, "tcp", netip.AddrPort{}, to)
+	})
+}
+
+// nextSourcePorts maps a range of source ports to that of the next start. The first is gVisor's default.
+var nextSourcePorts = map[string]string{
+	"16000 65535\n": "40768 65535\n",
+	"40768 65535\n": "16000 40767\n",
+	"16000 40767\n": "40768 65535\n",
+}
+
+// alternateSourcePorts spares restored programs the ports that they used before the save, on which
+// a connection can hang: see agent.Redial. A range that the user has set stays.
+func alternateSourcePorts() {
+	const file = "/proc/sys/net/ipv4/ip_local_port_range"
+	if next, ours := nextSourcePorts[readSmall(file)]; ours {
+		_ = os.WriteFile(file, []byte(next), 0) // the old range still works
+	}
 }

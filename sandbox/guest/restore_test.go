@@ -5,6 +5,7 @@ package guest_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -114,5 +115,63 @@ func TestRestoreResetsOutsideConnections(t *testing.T) {
 		if got := awaitLines(t, g, name, 2); !strings.Contains(got, "Connection reset") {
 			t.Errorf("%s: %q", name, got)
 		}
+	}
+}
+
+// fetch makes one request to the guest's port 8000.
+func fetch(ctx context.Context, g *sandbox.Guest) error {
+	conn, err := g.Dial(ctx, 8000)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "GET /ranges HTTP/1.0\r\n\r\n")
+	response, err := io.ReadAll(conn)
+	if !strings.Contains(string(response), "200 OK") {
+		return fmt.Errorf("the response is %q: %v", response, err)
+	}
+	return nil
+}
+
+const portRange = "/proc/sys/net/ipv4/ip_local_port_range"
+
+// The server closes first, so its ends are in TIME-WAIT when the guest is saved. With so few source
+// ports, some connections after the restore have the same ports as one of those.
+func TestRestoredServerAcceptsEveryConnection(t *testing.T) {
+	const connections, ownRange = 40, "40000 40199"
+	m := newMachine(t)
+	spec := m.spec(t, fmt.Sprintf(`[ -e /ranges ] || { echo %s >%s; httpd -p 8000; }; cat %[2]s >>/ranges; sleep 600`, ownRange, portRange))
+	g := m.start(t, spec, "")
+	awaitLines(t, g, "/ranges", 1)
+	for range connections {
+		check(t, fetch(t.Context(), g))
+	}
+	g = m.start(t, spec, suspend(t, g))
+	if got := awaitLines(t, g, "/ranges", 2); got != strings.Repeat(ownRange+"\n", 2) {
+		t.Fatalf("its own range of ports, at each start: %q", got)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second) // TIME-WAIT lasts a minute
+	defer cancel()
+	for range connections {
+		check(t, fetch(ctx, g))
+	}
+}
+
+func TestRestoredProgramsConnectFromOtherPorts(t *testing.T) {
+	m := newMachine(t)
+	spec := m.spec(t, "cat "+portRange+" >>/ranges; sleep 600")
+	var memory string
+	var oldFirst, oldLast int
+	for restores := range 3 {
+		g := m.start(t, spec, memory)
+		ranges := strings.Split(awaitLines(t, g, "/ranges", restores+1), "\n")
+		var first, last int
+		_, err := fmt.Sscan(ranges[restores], &first, &last)
+		check(t, err)
+		if first <= oldLast && oldFirst <= last {
+			t.Errorf("the ports %d to %d follow %d to %d", first, last, oldFirst, oldLast)
+		}
+		oldFirst, oldLast = first, last
+		memory = suspend(t, g)
 	}
 }

@@ -94,7 +94,8 @@ func (s *server) serve(conn *net.TCPConn) {
 		return agent.Write(conn, r) == nil && err == nil
 	}
 	switch req.Op {
-	case agent.OpSetKeys:
+	case agent.OpSetKeys: // the first request after each start or restore
+		alternateSourcePorts()
 		s.mu.Lock()
 		s.keys = req.Keys
 		s.mu.Unlock()
