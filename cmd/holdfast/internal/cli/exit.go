@@ -137,7 +137,7 @@ func (a *App) Hint(err error) string {
 	case client.HasCode(err, client.CodeWorkerSilent):
 		return "Start that node again: kept directories, and logs that were not replicated, are only on its disk."
 	case client.HasCode(err, client.CodeUnavailable) && !lacksLeader(err):
-		return "'holdfast cluster status' shows what is failing, such as a server or a bucket."
+		return "'holdfast cluster status' shows what is failing, such as a server or a bucket. Without a cluster-wide role, ask an admin."
 	case client.IsUnavailable(err):
 		return "Check that the nodes are running and a majority of the voters is up; 'holdfast config show' prints the addresses used."
 	}
