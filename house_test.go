@@ -56,7 +56,7 @@ var layers = []struct{ name, packages string }{
 	{"libraries", `
 		breaker certs diskspace display failurelog inprocess jsoncost outbound outcome peerlog pools
 		relay seal selfcheck selftest settings share sso transfer treecache ui uplink`},
-	{"framework", "attempt feature leader pipeline problem statetest"},
+	{"framework", "attempt feature leader lifetime pipeline problem statetest"},
 	{"security", "alerts events identity keyring notify oauthserver ratelimit secrets tokenusage"},
 	{"storage", "archive backups blobs buildcache clock hostmounts images urlinput volumefiles volumes workcopy workdir"},
 	{"work", "activity batch egress ephemeral interpreter jobs sessions taskspec workspace"},

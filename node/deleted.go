@@ -9,6 +9,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/images"
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 	"holdfast/node/internal/workspace/spares"
@@ -37,12 +38,20 @@ type holdings struct {
 	Objects []string     `cbor:"2,keyasint,omitempty"` // of the blob store: cached, or unpacked as an image or input
 	// Spares are those of booted sandboxes. They also count as deleted once the node is drained or cordoned.
 	Spares []spares.Source `cbor:"3,keyasint,omitempty"`
+	// Namespaces are those for which the node has content from other hosts.
+	Namespaces []lifetime.ID `cbor:"205,keyasint,omitempty"`
 }
 
 // objectCache holds content of the blob store outside it.
 type objectCache interface {
 	CachedObjects() []string
 	DropCached(objects []string)
+}
+
+// namespaceCache holds what namespaces have read from other hosts.
+type namespaceCache interface {
+	CachedLifetimes() []lifetime.ID // may repeat them
+	DropLifetime(ended lifetime.ID)
 }
 
 func (n *Node) sweepOutputs() {
@@ -78,7 +87,30 @@ func (n *Node) dropDeleted(ctx context.Context) error {
 			cache.DropCached(deleted.Objects)
 		}
 	}
-	return n.dropDeletedSpares(ctx)
+	if err := n.dropDeletedSpares(ctx); err != nil {
+		return err
+	}
+	return n.dropDeletedNamespaces(ctx, workcopy.Feature.Of(n.features).Store)
+}
+
+func (n *Node) dropDeletedNamespaces(ctx context.Context, caches ...namespaceCache) error {
+	var held []lifetime.ID
+	for _, cache := range caches {
+		held = append(held, cache.CachedLifetimes()...)
+	}
+	slices.Sort(held)
+	for some := range slices.Chunk(slices.Compact(held), maxHoldings) {
+		deleted, err := n.askDeleted(ctx, holdings{Namespaces: some})
+		if err != nil {
+			return err
+		}
+		for _, ended := range deleted.Namespaces {
+			for _, cache := range caches {
+				cache.DropLifetime(ended)
+			}
+		}
+	}
+	return nil
 }
 
 func (n *Node) dropDeletedSpares(ctx context.Context) error {
@@ -103,7 +135,7 @@ func (n *Node) askDeleted(ctx context.Context, held holdings) (deleted holdings,
 func (n *Node) answerDeleted() rpc.Unary {
 	return func(ctx context.Context, peer string, body []byte) (any, error) {
 		var held holdings
-		if err := rpc.Decode(body, &held); err != nil || max(len(held.Outputs), len(held.Objects)) > maxHoldings || len(held.Spares) > maxSpares {
+		if err := rpc.Decode(body, &held); err != nil || max(len(held.Outputs), len(held.Objects), len(held.Namespaces)) > maxHoldings || len(held.Spares) > maxSpares {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "the holdings of node %s are malformed, or more than %d", peer, maxHoldings)
 		}
 		return n.findDeleted(ctx, peer, held)
@@ -122,6 +154,11 @@ func (n *Node) findDeleted(ctx context.Context, holder string, held holdings) (d
 		}
 	}
 	deleted.Objects = blobs.Feature.Of(n.features).DeletedObjects(held.Objects)
+	for _, namespace := range held.Namespaces {
+		if namespace.Ended(n.state) {
+			deleted.Namespaces = append(deleted.Namespaces, namespace)
+		}
+	}
 	for _, source := range held.Spares {
 		if !workspace.IsRepeatable(n.state, fsm.NodeID(holder), source) {
 			deleted.Spares = append(deleted.Spares, source)

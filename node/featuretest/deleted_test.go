@@ -17,6 +17,13 @@ import (
 
 func sweepOften(c *node.Config) { c.SweepEvery = 500 * time.Millisecond }
 
+// tenantIn creates a namespace, and returns a client of its admin.
+func tenantIn(t *testing.T, n *nodetest.Node, namespace string) *client.Client {
+	t.Helper()
+	accessMust(n.Admin.CreateNamespace(t.Context(), client.NamespaceRequest{Name: namespace}))(t)
+	return n.Client(t, accessToken(t, n.Admin, client.TokenRequest{Role: "admin", Namespace: namespace}).Secret)
+}
+
 // deletedLeft returns the tasks that have files in a node's output directory.
 func deletedLeft(n *nodetest.Node) (tasks []string) {
 	entries, _ := os.ReadDir(filepath.Join(n.Config.Data, "outputs"))
@@ -43,11 +50,7 @@ func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 		"up":               nodetest.StartWorker(t, server, label("up"), sweepOften),
 		"away":             nodetest.StartWorker(t, server, label("away"), sweepOften),
 	}
-	in := func(namespace string) *client.Client {
-		accessMust(server.Admin.CreateNamespace(ctx, client.NamespaceRequest{Name: namespace}))(t)
-		return server.Client(t, accessToken(t, server.Admin, client.TokenRequest{Role: "operator", Namespace: namespace}).Secret)
-	}
-	keeper, pruner, leaver := server.Admin, in("pruned"), in("deleted")
+	keeper, pruner, leaver := server.Admin, tenantIn(t, server, "pruned"), tenantIn(t, server, "deleted")
 	input, _ := blobUpload(t, leaver, blobData(1, 100_000))
 	large, _ := blobUpload(t, leaver, make([]byte, 9<<20)) // it fits only if it is shared
 	accessMust(leaver.ImportImage(ctx, "private", bytes.NewReader(rootFSTar(t)), nil))(t)

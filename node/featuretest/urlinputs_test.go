@@ -93,7 +93,7 @@ func TestURLInputs(t *testing.T) {
 	t.Parallel()
 	r := newEgressRig(t)
 	c, ctx := r.Admin, t.Context()
-	nodetest.StartWorker(t, r.Node, r.configure)
+	worker := nodetest.StartWorker(t, r.Node, r.configure, sweepOften)
 	b := newLabBucket(t, r, map[string]string{
 		"ref.bin": strings.Repeat("r", 9<<20), "small": "s", "index/": "", "index/a b+c": "a", "index/d/empty": "", "index/d/e": "e",
 		"reads/1.fq": "one", "reads/2.fq": "two", "reads/notes": "", "both/a": "", "both/a/b": "", "up/../x": "", "moving": "old", "late": "late",
@@ -211,6 +211,30 @@ func TestURLInputs(t *testing.T) {
 		if task, err := c.Wait(ctx, id); err != nil || task.State != "succeeded" || task.Result.Tail != "late" {
 			t.Errorf("%+v, %v", task, err)
 		}
+	})
+
+	t.Run("a namesake cannot read a deleted namespace's copy", func(t *testing.T) {
+		b.change(func() { b.objects["private"] = "private" })
+		spec := readingURLs("cat private", "s3://lab/private")
+		spec.Constraints = nodetest.OnWorkers()
+		before := len(inputLayers(worker))
+		first := tenantIn(t, r.Node, "team")
+		b.setKey(t, first, "renewed")
+		spec.Inputs[0].Version = fmt.Sprintf(`"%x"`, md5.Sum([]byte("private")))
+		if task := runToEnd(t, first, spec); task.Result.Tail != "private" || len(inputLayers(worker)) <= before {
+			t.Fatalf("%+v, with the layers %v", task.Result, inputLayers(worker))
+		}
+		secretOK(t, first.DeleteSecret(ctx, "s3.lab"))
+		secretOK(t, c.DeleteNamespace(ctx, "team"))
+		namesake := tenantIn(t, r.Node, "team")
+		b.setKey(t, namesake, "wrong")
+		refuses(t, namesake, spec, "the bucket refuses it")
+		nodetest.Eventually(t, func() error {
+			if left := inputLayers(worker); len(left) != before {
+				return fmt.Errorf("the worker has %v, want %d layers", left, before)
+			}
+			return nil
+		})
 	})
 
 	t.Run("a deleted key closes the cached copy", func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -49,7 +50,10 @@ type Service struct {
 	recent    *lru.Cache[recentKey, pin]
 }
 
-type recentKey struct{ namespace, url, version string }
+type recentKey struct {
+	namespace    lifetime.ID
+	url, version string
+}
 
 // pin is the result of looking a URL up.
 type pin struct {
@@ -163,7 +167,8 @@ func explain(r *fsm.Remote, err error) error {
 }
 
 func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
-	found, isRecent := p.recent.Get(recentKey{p.namespace, r.URL, r.Version})
+	namespace := lifetime.Of(p.host.State, p.namespace)
+	found, isRecent := p.recent.Get(recentKey{namespace, r.URL, r.Version})
 	if isRecent && r.Version != "" && time.Since(found.at) < recentPinTime && p.Authorize(p.namespace, &found.Remote) == nil {
 		p.remember(found)
 		for _, access := range found.Access {
@@ -192,7 +197,7 @@ func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
 	}
 	found.URL, found.at = r.URL, time.Now()
 	p.remember(found)
-	p.recent.Add(recentKey{p.namespace, r.URL, found.Version}, found)
+	p.recent.Add(recentKey{namespace, r.URL, found.Version}, found)
 	return nil
 }
 

@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/urlinput"
 	"holdfast/node/rpc"
 )
@@ -72,9 +73,10 @@ type resolvedInput struct {
 	Input    fsm.Input      `cbor:"1,keyasint"`
 	Manifest blobs.Manifest `cbor:"2,keyasint"`
 	Snapshot bool           `cbor:"3,keyasint,omitempty"`
-	ModTime  int64          `cbor:"40,keyasint,omitempty"` // of a plain file
-	Data     []byte         `cbor:"41,keyasint,omitempty"` // instead of Manifest, which would open a whole segment to the worker
-	Skipped  string         `cbor:"42,keyasint,omitempty"` // what the task whose outputs these are left out of them
+	ModTime  int64          `cbor:"40,keyasint,omitempty"`  // of a plain file
+	Data     []byte         `cbor:"41,keyasint,omitempty"`  // instead of Manifest, which would open a whole segment to the worker
+	Skipped  string         `cbor:"42,keyasint,omitempty"`  // what the task whose outputs these are left out of them
+	Lifetime lifetime.ID    `cbor:"205,keyasint,omitempty"` // of the namespace, for an input that names a URL
 }
 
 type inputPage struct {
@@ -180,6 +182,7 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 		return resolved, nil
 	}
 	if in.Remote != nil {
+		resolved.Lifetime = lifetime.Of(h.State, task.Namespace())
 		err := urlinput.Feature.Of(h).Authorize(task.Namespace(), in.Remote)
 		if err != nil || in.Blob == "" {
 			return resolved, err

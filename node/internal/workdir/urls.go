@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/urlinput"
 	"holdfast/node/internal/workcopy/copystore"
 	"holdfast/node/rpc"
@@ -55,15 +56,16 @@ func download(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolve
 }
 
 // downloadLayer is l.share for an input that names a URL. The layer's key has all that the
-// submitter was permitted, so that a cached layer opens nothing more.
+// submitter was permitted, so that a cached layer opens nothing more, also to a later namespace of the same name.
 func (l *layers) downloadLayer(ctx context.Context, a *attempt.Attempt, in resolvedInput, wait bool) (dir string, _ error) {
 	defer a.Show(func(s *attempt.Status) {
 		s.Waiting = fmt.Sprintf("its input %.100q waits for disk space, or for another task's download of it", in.Input.Name)
 	})()
-	remote := in.Input.Remote
+	remote, namespace := in.Input.Remote, fsm.NamespaceName(a.Spec.Shape.Namespace)
+	owner := cmp.Or(in.Lifetime, lifetime.Unknown(namespace))
 	return l.share(ctx, a, copystore.Input{
-		Namespace: fsm.NamespaceName(a.Spec.Shape.Namespace), Size: remote.Size,
-		Key:    fmt.Sprintf("%#v %o %d %s", *remote, in.Input.Mode, in.ModTime, in.Input.Name),
+		Namespace: namespace, Lifetime: owner, Size: remote.Size,
+		Key:    fmt.Sprintf("%s %#v %o %d %s", owner, *remote, in.Input.Mode, in.ModTime, in.Input.Name),
 		Unpack: func(dir *os.Root, reserve func(int64) error) error { return download(ctx, a, dir, in, false, reserve) },
 	}, wait)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/share"
 )
 
@@ -29,6 +30,8 @@ type Input struct {
 	Size int64
 	// Objects are the blob store's objects with the content. See DropCached.
 	Objects []string
+	// Lifetime is that of the namespace, for content from outside the blob store. Key must include it.
+	Lifetime lifetime.ID
 	// Required tries a layer on any file system, for content that cannot be copied instead.
 	Required bool
 	// Unpack is called only if the node lacks the layer. It must call reserve before it
@@ -45,6 +48,7 @@ type inputLayer struct {
 	namespace string
 	key       string
 	objects   []string
+	lifetime  lifetime.ID
 	bytes     int64 // including inodes
 	unwritten int64
 }
@@ -109,7 +113,7 @@ func (s *Store) pinInput(name string, in Input, admit Admission) (_ *inputLayer,
 	layer = s.inputs[name]
 	exists = layer != nil && s.touchLayer(name) == nil
 	if !exists {
-		layer = &inputLayer{namespace: in.Namespace, key: in.Key, bytes: in.Size, unwritten: in.Size}
+		layer = &inputLayer{namespace: in.Namespace, key: in.Key, lifetime: in.Lifetime, bytes: in.Size, unwritten: in.Size}
 		s.inputs[name] = layer
 	}
 	layer.objects = in.Objects
@@ -200,5 +204,25 @@ func (s *Store) DropCached(objects []string) {
 	s.removeUnusedLayers(func(l Layer) bool {
 		layer := s.inputs[l.Name]
 		return layer != nil && slices.ContainsFunc(layer.objects, func(object string) bool { return deleted[object] })
+	})
+}
+
+// CachedLifetimes lists the namespaces that have inputs from outside the blob store here.
+func (s *Store) CachedLifetimes() (lifetimes []lifetime.ID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, layer := range s.inputs {
+		if layer.lifetime != "" {
+			lifetimes = append(lifetimes, layer.lifetime)
+		}
+	}
+	return lifetimes
+}
+
+// DropLifetime removes the unused inputs of a deleted namespace.
+func (s *Store) DropLifetime(ended lifetime.ID) {
+	s.removeUnusedLayers(func(l Layer) bool {
+		layer := s.inputs[l.Name]
+		return layer != nil && layer.lifetime == ended
 	})
 }
