@@ -105,3 +105,16 @@ func TestRefusedInputLeavesNothing(t *testing.T) {
 		t.Errorf("unpacked %d times, want only once it was admitted", unpacked.Load())
 	}
 }
+
+func TestEmptyInputIsSharedAgainAfterARestart(t *testing.T) {
+	dir := t.TempDir()
+	empty := Input{Namespace: "a", Key: "key", Unpack: func(dir *os.Root, _ func(int64) error) error {
+		return dir.WriteFile("_SUCCESS", nil, 0o644)
+	}}
+	for start := range 2 {
+		layer, _, err := inputStore(t, dir).ShareInput(t.Context(), empty, admitAll)
+		if err != nil || !exists(layer+"/_SUCCESS") {
+			t.Fatalf("start %d: %v", start+1, err)
+		}
+	}
+}

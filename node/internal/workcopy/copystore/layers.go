@@ -110,7 +110,7 @@ func (s *Store) findLayers(copies []Info) {
 	}
 	entries, _ := os.ReadDir(s.layerDir("")) // there may be none
 	for _, entry := range entries {
-		if info, err := entry.Info(); err == nil && layerBytes(entry.Name()) > 0 {
+		if info, err := entry.Info(); err == nil && !strings.HasPrefix(entry.Name(), partialPrefix) {
 			s.layers.Add(entry.Name(), info.ModTime())
 		}
 	}
