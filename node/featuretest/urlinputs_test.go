@@ -144,6 +144,17 @@ func TestURLInputs(t *testing.T) {
 				t.Errorf("the downloads were %v", b.reads)
 			}
 		})
+		nodetest.Eventually(t, func() error {
+			list, err := c.Events(ctx, client.EventQuery{Types: []string{"secret.used"}, Target: "default/s3.lab"})
+			if err != nil {
+				return err
+			}
+			uses := fmt.Sprint(list.Events)
+			if strings.Count(uses, "bucket for a submission") != 1 || !strings.Contains(uses, "bucket for task t") {
+				return fmt.Errorf("the uses of the key are %s", uses)
+			}
+			return nil
+		})
 	})
 
 	t.Run("refused at submission", func(t *testing.T) {

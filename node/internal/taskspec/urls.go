@@ -35,7 +35,8 @@ func CompleteURLInput(in *client.Input) (*fsm.Remote, error) {
 
 // NewPinner returns a Pinner that reads only what the policy lets a caller read.
 func (s *Admitter) NewPinner(c *pipeline.Caller) *urlinput.Pinner {
-	return urlinput.Feature.Of(s.Host).NewPinner(fsm.NamespaceName(c.Namespace), func(access fsm.RemoteAccess) error {
+	reader := urlinput.Reader{Namespace: fsm.NamespaceName(c.Namespace), Principal: c.Principal, Purpose: "a submission"}
+	return urlinput.Feature.Of(s.Host).NewPinner(reader, func(access fsm.RemoteAccess) error {
 		if p := s.permitAccess(c, access); p != nil {
 			return p
 		}

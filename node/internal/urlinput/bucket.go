@@ -13,7 +13,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/events"
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/secrets"
 	"holdfast/node/rpc"
@@ -29,7 +31,23 @@ const (
 
 	// maxLinks keeps a response within a message.
 	maxLinks = 128
+
+	// One reader's uses of a key within useEventEvery are one event, because an array makes thousands.
+	useEventEvery = time.Minute
+	recentUses    = 1024
 )
+
+// Reader is for whom a bucket's key is used.
+type Reader struct {
+	Namespace, Principal string
+	Purpose              string // such as "task t1, attempt 1"
+}
+
+type keyUse struct {
+	Reader
+	secret    string
+	createdAt int64 // of its version
+}
 
 // Bind returns the binding of a secret that holds a bucket's key.
 func Bind(name, endpoint, region string, value []byte) (*fsm.HostBinding, error) {
@@ -94,8 +112,8 @@ func (s *Service) keyOf(namespace string, access fsm.RemoteAccess) (fsm.StoredSe
 }
 
 // connect returns a client with the current version of a bucket's key. It makes no request.
-func (s *Service) connect(namespace string, access fsm.RemoteAccess) (_ *minio.Client, isAnonymous bool, _ error) {
-	secret, err := s.keyOf(namespace, access)
+func (s *Service) connect(reader Reader, access fsm.RemoteAccess) (_ *minio.Client, isAnonymous bool, _ error) {
+	secret, err := s.keyOf(reader.Namespace, access)
 	if err != nil {
 		return nil, false, err
 	}
@@ -112,12 +130,26 @@ func (s *Service) connect(namespace string, access fsm.RemoteAccess) (_ *minio.C
 	if err != nil {
 		return nil, false, err
 	}
-	secrets.Feature.Of(s.host).CountUse(secret)
+	s.recordUse(reader, secret)
 	c, err := minio.New(endpoint.Host, &minio.Options{
 		Creds: key, Secure: endpoint.Scheme == "https", Transport: s.transport, MaxRetries: 3,
 		Region: cmp.Or(binding.S3Region, s3utils.GetRegionFromURL(*endpoint), "us-east-1"),
 	})
 	return c, string(value) == anonymous, err
+}
+
+func (s *Service) recordUse(reader Reader, secret fsm.StoredSecret) {
+	secrets.Feature.Of(s.host).CountUse(secret)
+	use := keyUse{reader, secret.Name, secret.Current().CreatedAt}
+	last, known, _ := s.uses.PeekOrAdd(use, time.Now())
+	if known && time.Since(last) < useEventEvery {
+		return
+	}
+	s.uses.Add(use, time.Now())
+	events.Feature.Of(s.host).Emit(client.Event{
+		Type: "secret.used", Principal: reader.Principal, Namespace: reader.Namespace, Target: fsm.Secrets.Key(secret),
+		Detail: fmt.Sprintf("version %d to read a bucket for %s", secret.Current().Version, reader.Purpose),
+	})
 }
 
 // Authorize returns an *rpc.Error if a namespace's tasks may no longer have a Remote, even from a node's cache.
@@ -130,11 +162,11 @@ func (s *Service) Authorize(namespace string, r *fsm.Remote) error {
 }
 
 // Sign returns links for a worker: to some names below a prefix, or to the object itself for the name "".
-func (s *Service) Sign(ctx context.Context, namespace string, r *fsm.Remote, names []string) (links []string, err error) {
+func (s *Service) Sign(ctx context.Context, reader Reader, r *fsm.Remote, names []string) (links []string, err error) {
 	if !IsS3(r) || len(names) > maxLinks {
 		return nil, rpc.Errorf(rpc.CodeInvalid, "cannot sign %d links for %s", len(names), describe(r, ""))
 	}
-	c, isAnonymous, err := s.connect(namespace, r.Access[0])
+	c, isAnonymous, err := s.connect(reader, r.Access[0])
 	if err != nil {
 		return nil, err
 	}

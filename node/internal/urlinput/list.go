@@ -86,7 +86,7 @@ func (p *Pinner) lookUpPrefix(ctx context.Context, url string) (found pin, _ err
 	if err != nil {
 		return found, err
 	}
-	stored, err := blobs.Feature.Of(p.host).Put(ctx, p.namespace, blob.Bytes(listing))
+	stored, err := blobs.Feature.Of(p.host).Put(ctx, p.Namespace, blob.Bytes(listing))
 	if err != nil {
 		return found, problem.From(err)
 	}
@@ -144,7 +144,7 @@ func (p *Pinner) expand(ctx context.Context, pattern string) (urls []string, _ e
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	release, err := p.lookups.Take(ctx, share.Claim{Namespace: p.namespace, Amount: listingCost}, lookupTimeout)
+	release, err := p.lookups.Take(ctx, share.Claim{Namespace: p.Namespace, Amount: listingCost}, lookupTimeout)
 	if err != nil {
 		return nil, err
 	}

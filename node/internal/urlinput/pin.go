@@ -48,6 +48,7 @@ type Service struct {
 	transport *http.Transport
 	lookups   *share.Pool
 	recent    *lru.Cache[recentKey, pin]
+	uses      *lru.Cache[keyUse, time.Time] // when each was last recorded
 }
 
 type recentKey struct {
@@ -65,12 +66,13 @@ type pin struct {
 // Feature provides the Service.
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	recent, err := lru.New[recentKey, pin](recentPins)
-	s := &Service{host: h, transport: newTransport(h.Outbound), lookups: share.NewPool("lookups of URLs", serverLookups), recent: recent}
+	uses, usesErr := lru.New[keyUse, time.Time](recentUses)
+	s := &Service{host: h, transport: newTransport(h.Outbound), lookups: share.NewPool("lookups of URLs", serverLookups), recent: recent, uses: uses}
 	h.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		s.transport.CloseIdleConnections()
 	})
-	return s, err
+	return s, errors.Join(err, usesErr)
 })
 
 func newTransport(dialer *outbound.Dialer) *http.Transport {
@@ -84,16 +86,16 @@ func newTransport(dialer *outbound.Dialer) *http.Transport {
 // Pinner pins the URLs of one spec or array, each once, so that all its tasks get the same version.
 type Pinner struct {
 	*Service
-	namespace string
-	permit    func(fsm.RemoteAccess) error
+	Reader
+	permit func(fsm.RemoteAccess) error
 
 	mu     sync.Mutex
 	pinned map[string]pin // by URL
 }
 
 // NewPinner returns a Pinner that asks permit, from any goroutine, before it contacts a host.
-func (s *Service) NewPinner(namespace string, permit func(fsm.RemoteAccess) error) *Pinner {
-	return &Pinner{Service: s, namespace: namespace, permit: permit, pinned: map[string]pin{}}
+func (s *Service) NewPinner(reader Reader, permit func(fsm.RemoteAccess) error) *Pinner {
+	return &Pinner{Service: s, Reader: reader, permit: permit, pinned: map[string]pin{}}
 }
 
 // Has reports whether a URL has been looked up.
@@ -167,9 +169,9 @@ func explain(r *fsm.Remote, err error) error {
 }
 
 func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
-	namespace := lifetime.Of(p.host.State, p.namespace)
+	namespace := lifetime.Of(p.host.State, p.Namespace)
 	found, isRecent := p.recent.Get(recentKey{namespace, r.URL, r.Version})
-	if isRecent && r.Version != "" && time.Since(found.at) < recentPinTime && p.Authorize(p.namespace, &found.Remote) == nil {
+	if isRecent && r.Version != "" && time.Since(found.at) < recentPinTime && p.Authorize(p.Namespace, &found.Remote) == nil {
 		p.remember(found)
 		for _, access := range found.Access {
 			if err := p.permit(access); err != nil {
@@ -184,7 +186,7 @@ func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
 	} else if IsS3(r) {
 		look = p.lookUpObject
 	}
-	release, err := p.lookups.Take(ctx, share.Claim{Namespace: p.namespace, Amount: cost}, lookupTimeout)
+	release, err := p.lookups.Take(ctx, share.Claim{Namespace: p.Namespace, Amount: cost}, lookupTimeout)
 	if err != nil {
 		return err
 	}
@@ -203,20 +205,20 @@ func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
 
 // openBucket returns a client for a bucket that the submitter may read.
 func (p *Pinner) openBucket(bucket string) (*minio.Client, fsm.RemoteAccess, error) {
-	access, ok := p.accessTo(p.namespace, bucket)
+	access, ok := p.accessTo(p.Namespace, bucket)
 	if !ok {
 		if err := p.host.Barrier(context.Background()); err != nil { // it may just have been set through another node
 			return nil, access, problem.From(err)
 		}
-		access, ok = p.accessTo(p.namespace, bucket)
+		access, ok = p.accessTo(p.Namespace, bucket)
 	}
 	if !ok {
-		return nil, access, refuse("namespace %q has no key for the bucket: store ACCESS_KEY:SECRET_KEY with 'holdfast secret set %s.%s --s3-endpoint URL'", p.namespace, anyBucketSecret, bucket)
+		return nil, access, refuse("namespace %q has no key for the bucket: store ACCESS_KEY:SECRET_KEY with 'holdfast secret set %s.%s --s3-endpoint URL'", p.Namespace, anyBucketSecret, bucket)
 	}
 	if err := p.permit(access); err != nil {
 		return nil, access, err
 	}
-	c, _, err := p.connect(p.namespace, access)
+	c, _, err := p.connect(p.Reader, access)
 	return c, access, err
 }
 

@@ -37,7 +37,8 @@ var signLinks = attempt.DefineMethod("inputs.sign", func(ctx context.Context, h 
 	if i < 0 {
 		return nil, rpc.Errorf(rpc.CodeInvalid, "task %s has no such input", task.ID)
 	}
-	return urlinput.Feature.Of(h).Sign(ctx, task.Namespace(), inputs[i].Remote, req.Names)
+	reader := urlinput.Reader{Namespace: task.Namespace(), Principal: task.Owner, Purpose: fmt.Sprintf("task %s, attempt %d", task.ID, task.Attempt)}
+	return urlinput.Feature.Of(h).Sign(ctx, reader, inputs[i].Remote, req.Names)
 }).Bulk(time.Minute)
 
 // download writes an input that names a URL. reserve may be nil.
