@@ -224,6 +224,18 @@ func TestURLInputs(t *testing.T) {
 		}
 	})
 
+	t.Run("a retry uses the key of the job's namespace", func(t *testing.T) {
+		other := tenantIn(t, r.Node, "other")
+		b.setKey(t, other, "renewed")
+		spec := readingURLs("true", "s3://lab/small")
+		j := resultsJob(t, other, client.StepSpec{TaskSpec: spec}, "succeeded")
+		b.setKey(t, other, "wrong")
+		_, err := c.RerunJob(ctx, j.ID, client.JobRerun{All: true, Inputs: spec.Inputs})
+		if err == nil || !strings.Contains(err.Error(), "the bucket refuses it") {
+			t.Errorf("a retry from the default namespace: %v", err)
+		}
+	})
+
 	t.Run("a namesake cannot read a deleted namespace's copy", func(t *testing.T) {
 		b.change(func() { b.objects["private"] = "private" })
 		spec := readingURLs("cat private", "s3://lab/private")

@@ -22,6 +22,7 @@ type Rerun struct {
 
 // PlanRerun checks a request to retry or rerun a job. prefix starts the locations in a problem.
 func (m *Manager) PlanRerun(c *pipeline.Caller, j *fsm.Job, req *client.JobRerun, prefix string) (*Rerun, error) {
+	c = inNamespaceOf(j, c)
 	cmd, p := selectTasks(j, req, prefix)
 	if p != nil {
 		return nil, p
@@ -244,7 +245,7 @@ func (m *Manager) readmitRerun(c *pipeline.Caller, j *fsm.Job, rerun *fsm.Rerun,
 		}
 		again = append(again, step)
 	}
-	return m.readmitSteps(c, j, again)
+	return m.Readmit(c, again)
 }
 
 // itemsExpired also looks at the items' inputs, which expire before their lines.
@@ -259,10 +260,11 @@ func (m *Manager) itemsExpired(namespace string, step *fsm.StepPlan) bool {
 	})
 }
 
-func (m *Manager) readmitSteps(c *pipeline.Caller, j *fsm.Job, steps []fsm.StepPlan) *problem.Error {
+// inNamespaceOf returns the caller as it acts on a job, which a request can name from another namespace.
+func inNamespaceOf(j *fsm.Job, c *pipeline.Caller) *pipeline.Caller {
 	caller := *c
 	caller.Namespace = j.Plan.Namespace
-	return m.Readmit(&caller, steps)
+	return &caller
 }
 
 // rerunCommand returns cmd or, during an upgrade, an older command with the same effect.

@@ -39,7 +39,7 @@ func (m *Manager) PlanUpdate(c *pipeline.Caller, j *fsm.Job, req *client.JobUpda
 		step.Spec = sub.Spec
 		updated = append(updated, step)
 	}
-	if p := m.readmitSteps(c, j, updated); p != nil {
+	if p := m.Readmit(inNamespaceOf(j, c), updated); p != nil {
 		return nil, p
 	}
 	return cmd, nil
