@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.8.0"
+const thisRelease = "0.9.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -38,6 +38,10 @@ var addedFields = map[string][]string{
 		"max_cpu_millis", "max_priority", "part", "volumes",
 	},
 	"0.7.0": {"checkpoint", "close_stdout", "default_lost_after", "dismiss", "no_volumes", "ssh", "terminal_modes"},
+	"0.8.0": {
+		"any_names", "docker", "each_object", "ephemeral", "follow_tags", "held", "max_grace", "retry_memory_bytes", "reusable", "reuse",
+		"s3_endpoint", "s3_region", "temporary_outputs", "url", "version",
+	},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
