@@ -120,7 +120,7 @@ func (n *Node) refresh(ctx context.Context) error {
 func (n *Node) serveAPI() error {
 	n.followPolicy()
 	server, err := api.New(api.Config{
-		Backend: backend{n}, Authenticator: n.auth, Limits: api.Limits{LongInFlight: baseLongRequests * int(n.scale())},
+		Backend: backend{n}, Authenticator: n.auth, Limits: api.Limits{LongInFlight: baseLongRequests * int(n.scale()), LargeInFlight: int(n.scale())},
 		Policy: policy.Default(), Grants: n.grants, Audit: n.audit, Logger: n.log.Named("api"), Registry: n.registry, Now: n.now, Version: Version(),
 		Minter: &auth.Minter{Rand: rand.Reader, CAPin: n.pinBytes, Addrs: n.joinAddrs},
 	})

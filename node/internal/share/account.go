@@ -9,11 +9,18 @@ import (
 // Account collects the claims of one request or attempt, which end together. It is safe for concurrent use.
 type Account struct {
 	pool      *Pool
+	turns     *Pool // of a Budget
 	namespace string
 
-	mu     sync.Mutex
-	held   int64
-	closed bool
+	reserving sync.Mutex // guards the next three, also while Reserve waits
+	reserved  int64
+	covered   int64 // the part of held that is for reserved
+	hasTurn   bool
+
+	mu      sync.Mutex
+	held    int64
+	endTurn func()
+	closed  bool
 }
 
 // NewAccount returns an empty account, which the caller must close.
@@ -57,6 +64,9 @@ func (a *Account) Close() {
 	defer a.mu.Unlock()
 	if !a.closed && a.held > 0 {
 		a.pool.release(Claim{Namespace: a.namespace, Amount: a.held})
+	}
+	if a.endTurn != nil {
+		a.endTurn()
 	}
 	a.closed = true
 }

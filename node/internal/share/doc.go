@@ -12,5 +12,7 @@
 // Memory and disk are used without asking. Holdings says which namespace is over its
 // share, and which gives way when they run out.
 //
-// The package starts no goroutines, and takes Account.mu before Pool.mu.
+// A Budget is for memory that work asks for as it learns how much it needs.
+//
+// The package starts no goroutines, and takes Account.reserving, Account.mu and Pool.mu in that order.
 package share

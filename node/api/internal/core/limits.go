@@ -10,6 +10,7 @@ const OutageTimeout = 90 * time.Second
 type Limits struct {
 	InFlight        int           // requests at a time, without the long ones; default 4096
 	LongInFlight    int           // waits, streams, outputs, snapshots at a time; default 4096
+	LargeInFlight   int           // requests at a time that need over 24 MiB to work in; default 1
 	RatePerSecond   float64       // tasks and other requests of one principal; default 50,000
 	Burst           int           // of the same; default 100,000, at least 1,000 (a batch)
 	ReadTimeout     time.Duration // until a read is fresh; default 5 s
@@ -29,6 +30,7 @@ type Limits struct {
 func (l Limits) withDefaults() Limits {
 	set(&l.InFlight, 4096)
 	set(&l.LongInFlight, 4096)
+	set(&l.LargeInFlight, 1)
 	// Far above what a cluster commits: these limits keep one runaway client
 	// from starving the others, admission is the queue's bound.
 	set(&l.RatePerSecond, 50_000)

@@ -177,9 +177,7 @@ func (s *Server) run(c *Call, in any) (any, *problem.Error) {
 		// The body is here; its deadline would cancel the rest.
 		_ = c.W.Controller.SetReadDeadline(time.Time{})
 	}
-	if op.Long {
-		ctx = share.WithAccount(ctx, c.Buffers)
-	}
+	ctx = share.WithAccount(ctx, c.Buffers)
 	if op.Long && !op.Unwatched && !op.public {
 		var stop func()
 		ctx, stop = s.Pipe.Watch(ctx, c.Caller, op.ID, c.Resource)

@@ -47,7 +47,7 @@ type Server struct {
 	Short   *Slots
 	Long    *Slots
 	Guests  *Slots // of the public routes of features
-	Buffers *share.Pool
+	Buffers *share.Budget
 
 	mux     *http.ServeMux
 	actions map[string]Operation // by ID
@@ -86,7 +86,7 @@ func New(cfg Config) (*Server, error) {
 		Short:   NewSlots("requests", cfg.Limits.InFlight),
 		Long:    NewSlots("long requests", cfg.Limits.LongInFlight),
 		Guests:  NewSlots("requests without a credential", cfg.Limits.InFlight),
-		Buffers: share.NewPool("bytes for requests and results", bufferBytes),
+		Buffers: share.NewBudget("requests and results", bufferBytes, int64(cfg.Limits.LargeInFlight)),
 		mux:     http.NewServeMux(),
 		actions: map[string]Operation{},
 		routes:  map[string]*Route{},

@@ -14,7 +14,6 @@ import (
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
-	"holdfast/node/internal/share"
 )
 
 const (
@@ -31,8 +30,8 @@ func (m *Manager) planItemsBlob(ctx context.Context, c *pipeline.Caller, pinner 
 	if p := problem.FromResult(m.Host.State.RequireLevel(itemsBlobLevel, "an array whose lines or rows exceed one request")); p != nil {
 		return p
 	}
-	if p := problem.Overloaded(share.AccountOf(ctx).Grow(itemsBlobBufferBytes)); p != nil {
-		return p
+	if err := reserve(ctx, itemsBlobBufferBytes); err != nil {
+		return err
 	}
 	spec := plan.Template()
 	namespace := fsm.NamespaceName(spec.Shape.Namespace)

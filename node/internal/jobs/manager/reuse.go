@@ -57,6 +57,9 @@ func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *clien
 	if m.checkResults(c, plan.Namespace, earlier.Owner) != nil {
 		return nil, problem.New(client.CodeForbidden, "you may not read the tasks, logs or outputs of job %s, so you cannot reuse it: submit without reuse", id)
 	}
+	if err := ReserveForTasks(ctx, plan); err != nil {
+		return nil, err
+	}
 	compare := &comparison{Manager: m, view: view, caller: c, plan: plan, earlier: &earlier, readable: map[string]bool{}, runsLeft: fsm.MaxReuseRuns}
 	r := &Reuse{Offer: &fsm.Reuse{From: id, Newest: fsm.NewestTask(view, id)}}
 	for i := range plan.Steps {

@@ -1,0 +1,30 @@
+package manager
+
+import (
+	"context"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
+)
+
+// taskPlanBytes is what it takes to work out whether one task of a job is kept or runs.
+const taskPlanBytes = 64
+
+// ReserveForTasks charges a request for going through every task of a job. A request of
+// a few bytes can name a million.
+func ReserveForTasks(ctx context.Context, plan *fsm.JobPlan) error {
+	var tasks int64
+	for i := range plan.Steps {
+		tasks += int64(plan.Steps[i].Size())
+	}
+	return reserve(ctx, tasks*taskPlanBytes)
+}
+
+// reserve waits until a request may use more memory.
+func reserve(ctx context.Context, bytes int64) error {
+	if p := problem.Overloaded(share.AccountOf(ctx).Reserve(ctx, bytes)); p != nil {
+		return p
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package share
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// LargeBytes is the most that Reserve takes from a Budget's bytes for one account.
+	LargeBytes = 24 << 20
+	// TurnBytes is about the most that the holder of a turn may use.
+	TurnBytes = 64 << 20
+	// turnWait is less than any client waits for a response.
+	turnWait = 10 * time.Second
+)
+
+// Budget is a Pool of bytes, and a few turns for work that needs more than LargeBytes. As a
+// claim on the Pool, such work could wait for ever behind another namespace's small claims.
+type Budget struct {
+	*Pool
+	turns *Pool
+}
+
+// NewBudget returns an empty budget. what names the work in errors, in the plural.
+func NewBudget(what string, bytes, turns int64) *Budget {
+	return &Budget{Pool: NewPool("bytes for "+what, bytes), turns: NewPool("turns for large "+what, turns)}
+}
+
+// NewAccount returns an empty account that can Reserve. The caller must close it.
+func (b *Budget) NewAccount(namespace string) *Account {
+	return &Account{pool: b.Pool, turns: b.turns, namespace: namespace}
+}
+
+// Reserve charges memory that is about to be used, in addition to earlier calls. If the sum is
+// above LargeBytes or the Budget's bytes are used up, it waits for a turn, which covers all
+// further calls until Close. The holder of a turn thus waits for no other account.
+//
+// A nil Account has no bound. Any other must come from a Budget.
+func (a *Account) Reserve(ctx context.Context, bytes int64) error {
+	if a == nil {
+		return nil
+	}
+	a.reserving.Lock()
+	defer a.reserving.Unlock()
+	wanted := a.reserved + bytes
+	if err := a.cover(ctx, wanted); err != nil {
+		return err
+	}
+	a.reserved = wanted
+	return nil
+}
+
+// cover requires reserving.
+func (a *Account) cover(ctx context.Context, wanted int64) error {
+	missing := wanted - a.covered - FreeBytes
+	if a.hasTurn || missing <= 0 {
+		return nil
+	}
+	if wanted <= LargeBytes {
+		step := max(missing, FreeBytes) // spares the pool many small calls
+		err := a.Take(ctx, step, 0)
+		if err == nil {
+			a.covered += step
+			return nil
+		}
+	}
+	release, err := a.turns.Take(ctx, Claim{Namespace: a.namespace}, turnWait)
+	if err != nil {
+		return err
+	}
+	a.hasTurn = true
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.closed {
+		release()
+	} else {
+		a.endTurn = release
+	}
+	return nil
+}
