@@ -17,6 +17,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 const MediaType = "application/problem+json"
@@ -233,6 +234,9 @@ func StatusOf(code string) int { return codes[code].status }
 func Overloaded(err error) *Error {
 	if err == nil {
 		return nil
+	}
+	if errors.Is(err, share.ErrTooLarge) {
+		return New(client.CodeTooLarge, "%s", err)
 	}
 	return New(client.CodeOverloaded, "%s", err)
 }

@@ -2,17 +2,21 @@ package share
 
 import (
 	"context"
+	"fmt"
 	"time"
 )
 
 const (
 	// LargeBytes is the most that Reserve takes from a Budget's bytes for one account.
 	LargeBytes = 24 << 20
-	// TurnBytes is about the most that the holder of a turn may use.
-	TurnBytes = 64 << 20
+	// TurnBytes is the most that the holder of a turn may reserve.
+	TurnBytes = 128 << 20
 	// turnWait is less than any client waits for a response.
 	turnWait = 10 * time.Second
 )
+
+// ErrTooLarge says that work needs more than TurnBytes, so that waiting would not help.
+var ErrTooLarge = fmt.Errorf("it would take more than %d MiB of the server's memory: split it", TurnBytes>>20)
 
 // Budget is a Pool of bytes, and a few turns for work that needs more than LargeBytes. As a
 // claim on the Pool, such work could wait for ever behind another namespace's small claims.
@@ -43,11 +47,24 @@ func (a *Account) Reserve(ctx context.Context, bytes int64) error {
 	a.reserving.Lock()
 	defer a.reserving.Unlock()
 	wanted := a.reserved + bytes
+	if wanted > TurnBytes {
+		return ErrTooLarge
+	}
 	if err := a.cover(ctx, wanted); err != nil {
 		return err
 	}
 	a.reserved = wanted
 	return nil
+}
+
+// Unreserve lets a later Reserve use memory that is free again. The account keeps its claims.
+func (a *Account) Unreserve(bytes int64) {
+	if a == nil {
+		return
+	}
+	a.reserving.Lock()
+	defer a.reserving.Unlock()
+	a.reserved -= bytes
 }
 
 // cover requires reserving.

@@ -34,6 +34,13 @@ func TestLargeWorkTakesTurns(t *testing.T) {
 			}
 			other.Close()
 		}
+		if err := first.Reserve(t.Context(), TurnBytes/2); !errors.Is(err, ErrTooLarge) {
+			t.Errorf("beyond a turn: %v", err)
+		}
+		first.Unreserve(TurnBytes / 2)
+		if err := first.Reserve(t.Context(), TurnBytes/2); err != nil {
+			t.Errorf("memory that was free again: %v", err)
+		}
 		go first.Close()
 		next, err := reserve("a", TurnBytes)
 		if err != nil {

@@ -132,7 +132,7 @@ func (s *Service) connect(reader Reader, access fsm.RemoteAccess) (_ *minio.Clie
 	}
 	s.recordUse(reader, secret)
 	c, err := minio.New(endpoint.Host, &minio.Options{
-		Creds: key, Secure: endpoint.Scheme == "https", Transport: s.transport, MaxRetries: 3,
+		Creds: key, Secure: endpoint.Scheme == "https", Transport: meteredPages{s.transport}, MaxRetries: 3,
 		Region: cmp.Or(binding.S3Region, s3utils.GetRegionFromURL(*endpoint), "us-east-1"),
 	})
 	return c, string(value) == anonymous, err

@@ -3,7 +3,7 @@
 //
 //   - pin.go: at submission, a server looks each URL up, and records its size and version in
 //     an fsm.Remote. The policy is asked before any host is contacted, also after a redirect.
-//   - list.go: a prefix is pinned as a blob that lists its objects.
+//   - list.go: a prefix is pinned as a blob that lists its objects. page.go bounds what a bucket can make the server decode.
 //   - bucket.go: a bucket's key is a secret that only servers open. They sign links for workers.
 //   - download.go: the worker fetches ranges of exactly that version. It waits out faults.
 //

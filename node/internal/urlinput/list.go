@@ -1,8 +1,10 @@
 package urlinput
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
+	"io"
 	"path"
 	"strings"
 
@@ -21,6 +23,11 @@ const (
 	maxListedBytes   = 16 << 20 // of keys and versions
 	listingCost      = 64
 
+	listingBytes = 96 << 20 // of all that a server makes at a time, without the large ones
+	// What an object takes beside its name: in a listing, and as the pin and the item of an array.
+	listedObjectBytes   = 192
+	expandedObjectBytes = 512
+
 	// maxObjectBytes keeps the sum of all sizes from overflowing.
 	maxObjectBytes = 1 << 46
 )
@@ -33,7 +40,8 @@ type object struct {
 }
 
 // list returns the objects whose keys start with a prefix and match. Their names are their whole keys.
-func (p *Pinner) list(ctx context.Context, bucket, prefix string, match func(key string) bool) (objects []object, _ fsm.RemoteAccess, _ error) {
+// It asks reserve for the memory of each. ctx must have a pageMeter.
+func (p *Pinner) list(ctx context.Context, bucket, prefix string, match func(key string) bool, reserve func(object) error) (objects []object, _ fsm.RemoteAccess, _ error) {
 	c, access, err := p.openBucket(bucket)
 	if err != nil {
 		return nil, access, err
@@ -54,6 +62,9 @@ func (p *Pinner) list(ctx context.Context, bucket, prefix string, match func(key
 		if !strings.HasPrefix(o.Name, prefix) || o.Size < 0 || o.Size > maxObjectBytes || o.Version == "" || len(o.Version) > maxVersionBytes {
 			return nil, access, refuse("the bucket's entry for %.200q is not valid", o.Name)
 		}
+		if err := reserve(o); err != nil {
+			return nil, access, err
+		}
 		objects = append(objects, o)
 		bytes += len(o.Name) + len(o.Version)
 		if len(objects) > maxListedObjects || bytes > maxListedBytes {
@@ -71,7 +82,11 @@ func (p *Pinner) list(ctx context.Context, bucket, prefix string, match func(key
 
 func (p *Pinner) lookUpPrefix(ctx context.Context, url string) (found pin, _ error) {
 	bucket, prefix := splitS3(url)
-	objects, access, err := p.list(ctx, bucket, prefix, func(string) bool { return true })
+	account := p.listings.NewAccount(p.Namespace)
+	defer account.Close()
+	objects, access, err := p.list(withPageMeter(ctx, account), bucket, prefix, func(string) bool { return true }, func(o object) error {
+		return account.Reserve(ctx, int64(len(o.Name)+len(o.Version)+listedObjectBytes))
+	})
 	if err != nil {
 		return found, err
 	}
@@ -82,17 +97,31 @@ func (p *Pinner) lookUpPrefix(ctx context.Context, url string) (found pin, _ err
 	if err := checkTree(objects); err != nil {
 		return found, err
 	}
-	listing, err := json.Marshal(objects)
-	if err != nil {
-		return found, err
-	}
-	stored, err := blobs.Feature.Of(p.host).Put(ctx, p.Namespace, blob.Bytes(listing))
+	stored, err := blobs.Feature.Of(p.host).Put(ctx, p.Namespace, func(w io.Writer) error { return writeListing(w, objects) })
 	if err != nil {
 		return found, problem.From(err)
 	}
 	found.Ranges, found.Access = true, []fsm.RemoteAccess{access}
 	found.Version, found.listing = stored.Digest, stored.Digest
 	return found, nil
+}
+
+// writeListing encodes one object at a time, because escapes can make a name six times as long.
+// There must be at least one.
+func writeListing(w io.Writer, objects []object) error {
+	out := bufio.NewWriter(w) // Flush returns its first error
+	separator := byte('[')
+	for _, o := range objects {
+		entry, err := json.Marshal(o)
+		if err != nil {
+			return err
+		}
+		_ = out.WriteByte(separator)
+		_, _ = out.Write(entry)
+		separator = ','
+	}
+	_ = out.WriteByte(']')
+	return out.Flush()
 }
 
 // checkTree refuses objects that cannot all be files, such as a and a/b.
@@ -149,17 +178,18 @@ func (p *Pinner) expand(ctx context.Context, pattern string) (urls []string, _ e
 		return nil, err
 	}
 	defer release()
-	objects, access, err := p.list(ctx, bucket, prefix, match)
+	pages := p.listings.NewAccount(p.Namespace)
+	defer pages.Close()
+	objects, access, err := p.list(withPageMeter(ctx, pages), bucket, prefix, match, func(o object) error {
+		// The request keeps them. It has each name twice: as it is here, and in a URL.
+		return share.AccountOf(ctx).Reserve(ctx, int64(2*len(o.Name)+len(o.Version)+expandedObjectBytes))
+	})
 	if err != nil {
 		return nil, err
 	}
-	const overheadBytes = 256 // of a pin and its item
 	accesses := []fsm.RemoteAccess{access}
 	for _, o := range objects {
 		url := s3Scheme + bucket + "/" + o.Name
-		if err := share.AccountOf(ctx).Grow(int64(len(url) + overheadBytes)); err != nil {
-			return nil, err
-		}
 		p.remember(pin{Remote: fsm.Remote{URL: url, Version: o.Version, Size: o.Size, Ranges: true, Access: accesses}})
 		urls = append(urls, url)
 	}

@@ -47,6 +47,7 @@ type Service struct {
 	host      *feature.Host
 	transport *http.Transport
 	lookups   *share.Pool
+	listings  *share.Budget
 	recent    *lru.Cache[recentKey, pin]
 	uses      *lru.Cache[keyUse, time.Time] // when each was last recorded
 }
@@ -68,6 +69,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	recent, err := lru.New[recentKey, pin](recentPins)
 	uses, usesErr := lru.New[keyUse, time.Time](recentUses)
 	s := &Service{host: h, transport: newTransport(h.Outbound), lookups: share.NewPool("lookups of URLs", serverLookups), recent: recent, uses: uses}
+	s.listings = share.NewBudget("listings of buckets", listingBytes, share.Scale(h.MemoryBytes))
 	h.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		s.transport.CloseIdleConnections()
@@ -160,7 +162,7 @@ func explain(r *fsm.Remote, err error) error {
 	switch {
 	case err == nil, errors.As(err, new(*problem.Error)), errors.As(err, new(*pipeline.Error)):
 		return err
-	case errors.As(err, new(*share.FullError)):
+	case errors.As(err, new(*share.FullError)), errors.Is(err, share.ErrTooLarge):
 		return problem.Overloaded(err)
 	case isFinal(err):
 		return pipeline.Errorf(client.CodeInvalid, "%s: %v", describe(r, ""), err)

@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 const (
@@ -33,6 +34,7 @@ func (m *Manager) planItemsBlob(ctx context.Context, c *pipeline.Caller, pinner 
 	if err := reserve(ctx, itemsBlobBufferBytes); err != nil {
 		return err
 	}
+	defer share.AccountOf(ctx).Unreserve(itemsBlobBufferBytes)
 	spec := plan.Template()
 	namespace := fsm.NamespaceName(spec.Shape.Namespace)
 	size := 0
