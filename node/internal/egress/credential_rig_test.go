@@ -21,7 +21,6 @@ import (
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/secrets"
-	"holdfast/node/internal/share"
 	"holdfast/node/internal/statetest"
 	"holdfast/node/worker"
 )
@@ -115,7 +114,7 @@ func (s *server) run(credential fsm.Credential, hosts ...string) *program {
 	a := &attempt.Attempt{Run: worker.Run{Spec: spec}, Host: s.host}
 	a.Key.Task, a.Key.Attempt = 1, 1
 
-	p := newProxy(a, share.NewPool("connections", 1000))
+	p := newProxy(a, newShares(1000, 1))
 	s.Cleanup(p.close)
 	terms := must(p.fetchTerms(s.Context()))
 	p.setLimits(terms)

@@ -79,7 +79,7 @@ func (p *proxy) dial(ctx context.Context, dialer *outbound.Dialer, address strin
 
 // maxUpstreams counts a connection for each slot, as many retired ones, and the idle ones.
 func (p *proxy) maxUpstreams() int64 {
-	return int64(2*p.slots.currentLimit() + p.plain.MaxIdleConns + p.secure.MaxIdleConns + p.forwarder.MaxIdleConns)
+	return int64(2*p.slots.currentLimit() + p.plain.MaxIdleConns + p.secure.MaxIdleConns + p.narrow.MaxIdleConns + p.forwarder.MaxIdleConns)
 }
 
 func (p *proxy) dialWith(ctx context.Context, dialer *outbound.Dialer, granted access, address string) (net.Conn, []netip.Addr, error) {

@@ -80,7 +80,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	if len(a.Spec.AllowHosts)+len(a.Spec.Credentials) == 0 && !a.Spec.Durable {
 		return nil
 	}
-	p := newProxy(a, Feature.Of(a.Host).connections)
+	p := newProxy(a, Feature.Of(a.Host).shares)
 	a.Defer(p.close)
 	if a.Spec.Durable {
 		a.Defer(Feature.Of(a.Host).register(p)) // before the terms are read, or a change could be missed

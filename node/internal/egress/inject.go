@@ -147,7 +147,7 @@ func (in *injector) send(r *http.Request, wanted *byteRange) (*http.Response, *r
 		if wanted != nil {
 			wanted.askWider(out.Header, in.redactor(used, keys, out).longest)
 		}
-		resp, err := in.proxy.secure.RoundTrip(out)
+		resp, err := in.proxy.roundTripSecure(out)
 		mask := in.redactor(used, keys, out)
 		if err != nil {
 			if _, denied := errors.AsType[*denial](err); !denied {

@@ -67,6 +67,8 @@ type proxy struct {
 	activity      activity
 	slotWait      time.Duration
 	pool          *share.Pool
+	windows       *share.Pool
+	replays       *share.Pool
 	namespace     string
 	senders       *semaphore.Weighted // connections on which the task may have sent more
 	upstreams     atomic.Int64        // open connections to destinations
@@ -79,6 +81,7 @@ type proxy struct {
 	server        *http.Server
 	incoming      chan net.Conn // for that server
 	plain, secure *http.Transport
+	narrow        *http.Transport // secure, with a narrow window
 	forwarder     *outbound.Forwarder
 
 	resolver   resolver
@@ -86,16 +89,17 @@ type proxy struct {
 }
 
 // newProxy returns a proxy that needs setLimits.
-func newProxy(a *attempt.Attempt, pool *share.Pool) *proxy {
+func newProxy(a *attempt.Attempt, shares shares) *proxy {
 	dialer := a.Host.Outbound
 	p := &proxy{
 		attempt: a, injectors: map[outbound.Pattern]*injector{}, started: make(chan struct{}), incoming: make(chan net.Conn),
-		pool: pool, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
+		pool: shares.connections, windows: shares.windows, replays: shares.replays, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
 		meter: newMeter(0), slotWait: maxSlotWait, senders: semaphore.NewWeighted(allSenders), recheck: rate.Sometimes{Interval: time.Second},
 		pace:          rate.NewLimiter(operationsPerSecond, operationsPerSecond),
 		handshakePace: rate.NewLimiter(operationsPerSecond, operationsPerSecond),
 		dnsPace:       rate.NewLimiter(2*operationsPerSecond, 2*operationsPerSecond), // a lookup asks for IPv4 and IPv6
-		plain:         dialer.Transport(), secure: dialer.Transport(), forwarder: dialer.Forwarder(),
+		plain:         withWindow(dialer.Transport(), narrowWindow), forwarder: dialer.Forwarder(),
+		secure: withWindow(dialer.Transport(), wideWindow), narrow: withWindow(dialer.Transport(), narrowWindow),
 		resolver:   net.DefaultResolver,
 		fetchTerms: func(ctx context.Context) (terms, error) { return fetchTerms.Call(ctx, a, struct{}{}) },
 	}
@@ -104,6 +108,7 @@ func newProxy(a *attempt.Attempt, pool *share.Pool) *proxy {
 	p.kernel, p.endKernel = context.WithCancel(context.Background())
 	p.plain.DialContext = p.pooledDial(dialer)
 	p.secure.DialContext = p.pooledDial(dialer)
+	p.narrow.DialContext = p.pooledDial(dialer)
 	p.forwarder.DialContext = p.pooledDial(dialer.Forwarding())
 	p.plain.DisableCompression = true
 	p.forwarder.DisableCompression = true
@@ -217,12 +222,14 @@ func resetIfAborted(r *http.Request) {
 
 // forward relays one request. Redirects go back to the task, which has only placeholders.
 func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, target outbound.Pattern) {
+	kept := p.replays.NewAccount(p.namespace)
+	defer kept.Close()
 	relay := httputil.ReverseProxy{
 		Transport: uninjected{p}, FlushInterval: -1, ErrorLog: quiet, ErrorHandler: writeError,
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.URL.RawQuery = scheme, target.String(), r.URL.RawQuery
 			if scheme == "https" {
-				allowReplay(pr.Out)
+				allowReplay(pr.Out, kept)
 			}
 		},
 	}

@@ -38,7 +38,7 @@ func TestRejectsKey(t *testing.T) {
 func TestReplay(t *testing.T) {
 	body := strings.Repeat("0123456789", maxReplayBytes/5)
 	r := httptest.NewRequest("POST", "/", strings.NewReader(body))
-	allowReplay(r)
+	allowReplay(r, nil)
 	abandoned := r.Body
 	if _, err := io.CopyN(io.Discard, abandoned, 70_000); err != nil || !rewind(r) {
 		t.Fatalf("cannot rewind a large body of which little was sent: %v", err)

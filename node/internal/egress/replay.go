@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"sync"
+
+	"holdfast/node/internal/share"
 )
 
 // maxReplayBytes bounds what is kept of a request body for sending it again.
@@ -14,12 +16,12 @@ var errNoReplay = errors.New("the request body cannot be sent again")
 
 // allowReplay sets r.GetBody, which the transport needs after an HTTP/2 GOAWAY, and
 // the injector for a fallback. The body still streams. GetBody fails once more than
-// maxReplayBytes have been sent.
-func allowReplay(r *http.Request) {
+// maxReplayBytes have been sent, or more than the account has space for.
+func allowReplay(r *http.Request, account *share.Account) {
 	if r.Body == nil || r.Body == http.NoBody {
 		return
 	}
-	rec := &recording{source: r.Body}
+	rec := &recording{source: r.Body, buffer: share.Buffer{Account: account}}
 	r.GetBody = rec.rewind
 	r.Body, _ = rec.rewind() // nothing was read yet
 }
@@ -29,6 +31,7 @@ type recording struct {
 	mu       sync.Mutex
 	source   io.Reader
 	kept     []byte
+	buffer   share.Buffer // pays for kept
 	overflow bool
 	current  *playback // earlier ones may still be read by an abandoned request
 }
@@ -41,6 +44,14 @@ func (r *recording) rewind() (io.ReadCloser, error) {
 	}
 	r.current = &playback{recording: r}
 	return r.current, nil
+}
+
+func (r *recording) fits(bytes int) bool {
+	if bytes > maxReplayBytes {
+		return false
+	}
+	_, err := r.buffer.Fit(bytes)
+	return err == nil
 }
 
 type playback struct {
@@ -58,7 +69,8 @@ func (p *playback) Read(b []byte) (n int, err error) {
 		n = copy(b, p.kept[p.offset:])
 	default:
 		n, err = p.source.Read(b)
-		if p.overflow = p.overflow || len(p.kept)+n > maxReplayBytes; p.overflow {
+		p.overflow = p.overflow || !p.fits(len(p.kept)+n)
+		if p.overflow {
 			p.kept = nil
 		} else {
 			p.kept = append(p.kept, b[:n]...)

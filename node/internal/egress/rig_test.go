@@ -20,7 +20,6 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/outbound"
-	"holdfast/node/internal/share"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
@@ -49,7 +48,7 @@ func proxyFor(t testing.TB, hosts string) *proxy { return proxyWith(t, hosts, ou
 func proxyWith(t testing.TB, hosts string, config outbound.Config) *proxy {
 	config.Allow = []string{"127.0.0.1/32"}
 	host := &feature.Host{Log: hclog.NewNullLogger(), Outbound: must(outbound.New(config))}
-	p := newProxy(&attempt.Attempt{Run: worker.Run{Spec: &fsm.Spec{}}, Host: host}, share.NewPool("connections", 1000))
+	p := newProxy(&attempt.Attempt{Run: worker.Run{Spec: &fsm.Spec{}}, Host: host}, newShares(1000, 1))
 	limits := terms{Connections: 128, Bytes: 1 << 30}
 	p.fetchTerms = func(context.Context) (terms, error) { return terms{}, errors.New("no server") }
 	p.resolver = &fakeResolver{}

@@ -24,8 +24,8 @@ const (
 
 // Service is what the proxies of one node have in common.
 type Service struct {
-	host        *feature.Host
-	connections *share.Pool // of tasks to their proxies
+	host   *feature.Host
+	shares shares
 
 	mu         sync.Mutex
 	workspaces map[fsm.TaskID]*proxy
@@ -33,7 +33,7 @@ type Service struct {
 
 // Feature is built on every node.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
-	s := &Service{host: h, connections: share.NewPool("network connections", connectionCapacity()), workspaces: map[fsm.TaskID]*proxy{}}
+	s := &Service{host: h, shares: newShares(connectionCapacity(), share.Scale(h.MemoryBytes)), workspaces: map[fsm.TaskID]*proxy{}}
 	h.RPC.Handle(methodRefresh, func(ctx context.Context, _ string, body []byte) (any, error) {
 		var task fsm.TaskID
 		if err := rpc.Decode(body, &task); err != nil {

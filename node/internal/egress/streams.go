@@ -11,9 +11,12 @@ import (
 
 // This file has what differs for a task that speaks HTTP/2 to the host of a credential.
 
+// maxFrameBytes is the buffer in which each HTTP/2 connection reads a frame.
+const maxFrameBytes = 64 << 10
+
 // http2Limits bound what a task can make the node buffer for one connection.
 func http2Limits() *http.HTTP2Config {
-	return &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 64 << 10, MaxReceiveBufferPerStream: 256 << 10, MaxReceiveBufferPerConnection: 1 << 20}
+	return &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerStream: 256 << 10, MaxReceiveBufferPerConnection: 1 << 20}
 }
 
 // admitStream is admit for a request that shares its connection, and costs the node as much as one.
