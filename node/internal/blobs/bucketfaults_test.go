@@ -13,6 +13,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/outcome"
+	"holdfast/node/internal/statetest"
 )
 
 // refuse makes the bucket respond with an error to the requests that match, and counts them.
@@ -111,7 +112,7 @@ func TestArchivedObjectIsNamedAndReplacedByAnUpload(t *testing.T) {
 func TestChunkLimit(t *testing.T) {
 	s := newSoleVoter(t)
 	s.trackOutcomes()
-	s.state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: maxChunksSetting.Name, JSON: "5"}}})
+	s.state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: maxChunksSetting.Name, JSON: "6"}}}) // of which its share is 5
 	for i := range 5 {
 		s.upload(team, fmt.Sprint(i))
 		s.warnOfChunkLimit()
@@ -127,7 +128,26 @@ func TestChunkLimit(t *testing.T) {
 		t.Errorf("sending another: %v", err)
 	}
 	s.upload(team, "0") // it adds none
+	if failures := s.host.Outcomes.Failures(); len(failures) != 1 || failures[0].Subject != team {
+		t.Errorf("the warning does not name the namespace: %v", failures)
+	}
+	s.upload(fsm.DefaultNamespace, "another tenant's output")
 	s.wait(time.Hour)
 	s.ok(s.Prune(t.Context(), team, time.Minute))
 	s.upload(team, "more")
+	s.warnOfChunkLimit()
+	if s.failing(nearChunkLimit) {
+		t.Errorf("after the prune: %v", s.host.Outcomes.Failures())
+	}
+}
+
+func TestOnlyNamespaceGetsAllChunks(t *testing.T) {
+	s := newServer(t, statetest.New(t), statetest.NodeID)
+	s.state.Must(fsm.CmdChangeSettings, fsm.ChangeSettings{Set: []fsm.Setting{{Name: maxChunksSetting.Name, JSON: "8"}}})
+	for i := range 8 {
+		s.upload(fsm.DefaultNamespace, fmt.Sprint(i))
+	}
+	if _, err := s.Put(t.Context(), fsm.DefaultNamespace, blob.Bytes([]byte("more"))); codeOf(err) != client.CodeStorageFull {
+		t.Errorf("beyond the limit: %v", err)
+	}
 }

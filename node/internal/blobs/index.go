@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/share"
 )
 
 // chunkIndex summarizes the rows of chunks. It follows the state at the cost of what has changed.
@@ -13,6 +14,7 @@ type chunkIndex struct {
 	mu      sync.Mutex
 	view    fsm.View
 	byDir   map[string]holding  // by Blob.S3Dir
+	byOwner share.Holdings      // chunks by Blob.Namespace, without zeros
 	objects map[string]struct{} // nil until somebody asks
 }
 
@@ -20,6 +22,7 @@ type chunkIndex struct {
 func (x *chunkIndex) follow(state *fsm.State) {
 	if x.byDir == nil {
 		x.byDir = map[string]holding{}
+		x.byOwner = share.Holdings{}
 	}
 	view := state.View()
 	for old, now := range fsm.Blobs.Diff(x.view, view) {
@@ -37,6 +40,10 @@ func (x *chunkIndex) count(b fsm.Blob, sign int) {
 	sum.Chunks += sign
 	sum.Bytes += int64(sign) * b.Size
 	x.byDir[b.S3Dir] = sum
+	x.byOwner[b.Namespace] += int64(sign)
+	if x.byOwner[b.Namespace] == 0 {
+		delete(x.byOwner, b.Namespace)
+	}
 	if sign < 0 {
 		delete(x.objects, b.Object)
 	} else if x.objects != nil {

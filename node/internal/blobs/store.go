@@ -175,7 +175,7 @@ func (s *Store) Missing(ctx context.Context, namespace string, blobs ...[]blob.C
 			}
 		}
 	}
-	if err := cmp.Or(s.MakeSpace(ctx, namespace, charge), s.checkChunkLimit(added)); err != nil {
+	if err := cmp.Or(s.MakeSpace(ctx, namespace, charge), s.checkChunkLimit(namespace, added)); err != nil {
 		return nil, err
 	}
 	if len(missing) > 1 && s3Setting.Get(view).URL == "" {
@@ -284,7 +284,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 		} else if len(lost) == 0 {
 			return s.reinstate(ctx, old)
 		}
-	} else if err := cmp.Or(s.MakeSpace(ctx, namespace, b.Charge()), s.checkChunkLimit(1)); err != nil {
+	} else if err := cmp.Or(s.MakeSpace(ctx, namespace, b.Charge()), s.checkChunkLimit(namespace, 1)); err != nil {
 		return err
 	}
 	if s.borrowed(old) {
