@@ -3,5 +3,5 @@
 // gets at its start. Package fsm decides how a job advances, and package manager
 // what becomes of a request.
 //
-// It starts no goroutines. Its only lock guards the cache of arrays' lines.
+// Ticks run in goroutines of their namespaces (lanes.go). The locks are leaves.
 package jobs

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/events"
@@ -29,9 +27,6 @@ const (
 	missedAfter = time.Minute // far longer than a failover
 	// rescanPause spaces out the scans that busy jobs cause by changing tables.
 	rescanPause = 100 * time.Millisecond
-	// namespaceTurn ends a round of ticks that wait for registries, so that other namespaces'
-	// next ticks are seen. Each tick that has fired wakes the duty for those that are left.
-	namespaceTurn = 5 * time.Second
 )
 
 // Admit says why a caller may not run a plan now, or returns "". After an error
@@ -42,82 +37,37 @@ type Admit func(*pipeline.Caller, *fsm.JobPlan) (refusal string, err error)
 // says why the caller cannot have them. After an error it is asked again.
 type Repin func(*pipeline.Caller, fsm.Schedule) (_ fsm.RepinSchedule, refusal string, err error)
 
-// within returns when ctx ends, so that a silent registry cannot hold up the end of a term.
-// The lookup goes on until its own timeout, and changes nothing.
-func (repin Repin) within(ctx context.Context, c *pipeline.Caller, s fsm.Schedule) (fsm.RepinSchedule, string, error) {
-	type outcome struct {
-		cmd     fsm.RepinSchedule
-		refusal string
-		err     error
-	}
-	done := make(chan outcome, 1)
-	go func() {
-		cmd, refusal, err := repin(c, s)
-		done <- outcome{cmd, refusal, err}
-	}()
-	select {
-	case o := <-done:
-		return o.cmd, o.refusal, o.err
-	case <-ctx.Done():
-		return fsm.RepinSchedule{}, "", ctx.Err()
-	}
-}
-
-// ScheduleDuties returns the leader's duties that fire schedules. Those that follow tags
-// have their own, because they wait for registries.
-func ScheduleDuties(h *feature.Host, admit Admit, repin Repin) []leader.Duty {
-	fireAll := func(ctx context.Context, due []fsm.Schedule) (err error) {
-		for _, s := range due {
-			err = errors.Join(err, fire(ctx, h, admit, repin, s))
-		}
-		return err
-	}
-	fireByNamespace := func(ctx context.Context, due []fsm.Schedule) error {
-		byNamespace := map[string][]fsm.Schedule{}
-		for _, s := range due {
-			byNamespace[s.Plan.Namespace] = append(byNamespace[s.Plan.Namespace], s)
-		}
-		var namespaces errgroup.Group
-		turnEnds := time.Now().Add(namespaceTurn)
-		for _, schedules := range byNamespace {
-			namespaces.Go(func() (err error) {
-				for ; len(schedules) > 0 && time.Now().Before(turnEnds); schedules = schedules[1:] {
-					err = errors.Join(err, fire(ctx, h, admit, repin, schedules[0]))
-				}
-				return err
-			})
-		}
-		return namespaces.Wait()
-	}
-	return []leader.Duty{scheduleDuty(h, "fire schedules", false, fireAll), scheduleDuty(h, "fire schedules that follow tags", true, fireByNamespace)}
-}
-
-func scheduleDuty(h *feature.Host, name string, followTags bool, fireDue func(context.Context, []fsm.Schedule) error) leader.Duty {
+// ScheduleDuty returns the leader's duty that fires schedules.
+func ScheduleDuty(h *feature.Host, admit Admit, repin Repin) leader.Duty {
+	ticks := newLanes(func(ctx context.Context, s fsm.Schedule) error { return fire(ctx, h, admit, repin, s) })
 	return leader.Duty{
-		Name: name, WakeOn: func(c fsm.Change) bool { return c.Kind == fsm.ChangeTable },
+		Name: "fire schedules", WakeOn: func(c fsm.Change) bool { return c.Kind == fsm.ChangeTable },
 		Step: func(ctx context.Context) (again time.Duration, err error) {
 			wake := Now(h).Add(missedAfter / 2) // the clock may be set meanwhile
-			var ticks []fsm.Schedule
+			var due []fsm.Schedule
 			for s := range fsm.Schedules.Scan(h.State, "", "") {
-				switch due := time.Unix(0, s.NextAt); {
-				case (len(s.Follows) > 0) != followTags:
+				switch next := time.Unix(0, s.NextAt); {
 				case s.ReplanAfter != 0:
 					err = errors.Join(err, replan(ctx, h, s))
 				case s.NextAt == 0:
-				case due.After(Now(h)):
-					if due.Before(wake) {
-						wake = due
+				case next.After(Now(h)):
+					if next.Before(wake) {
+						wake = next
 					}
 				case s.Rules.Overlap != fsm.OverlapWait || s.UnfinishedJob(h.State) == 0:
-					ticks = append(ticks, s)
+					due = append(due, s)
 				}
 			}
-			err = errors.Join(err, fireDue(ctx, ticks))
+			err = errors.Join(err, ticks.start(ctx, due))
 			select {
 			case <-time.After(rescanPause):
 			case <-ctx.Done():
 			}
-			return max(wake.Sub(Now(h)), time.Millisecond), err
+			again = max(wake.Sub(Now(h)), time.Millisecond)
+			if len(due) > 0 { // their lanes may end without a change that wakes the duty
+				again = min(again, lanePause)
+			}
+			return again, err
 		},
 	}
 }
@@ -170,7 +120,7 @@ func fire(ctx context.Context, h *feature.Host, admit Admit, repin Repin, s fsm.
 	}
 	var pins fsm.RepinSchedule
 	if f.Skip == "" && len(s.Follows) > 0 {
-		if pins, f.Skip, err = repin.within(ctx, owner, s); err != nil {
+		if pins, f.Skip, err = repin(owner, s); err != nil {
 			return err
 		}
 	}

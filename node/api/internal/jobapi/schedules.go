@@ -53,9 +53,7 @@ func (s *Routes) registerSchedules(server *core.Server) {
 		ID: "run-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/run", Tag: "schedules",
 		Summary: "Submit a schedule's job now", Description: "The job belongs to the caller, and the next tick stays. Also requires submit-task.", Mutation: true, Problems: jobStartProblems,
 	}, s.runSchedule)
-	for _, duty := range jobs.ScheduleDuties(server.Host, s.manager.AdmitTick, s.manager.Repin) {
-		server.Host.Lead(duty)
-	}
+	server.Host.Lead(jobs.ScheduleDuty(server.Host, s.manager.AdmitTick, s.manager.Repin))
 }
 
 func (s *Routes) listSchedules(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.ScheduleList], error) {
