@@ -117,7 +117,7 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 	var count uint32
 	for i := range reports {
 		r := &reports[i]
-		if m.clearZombie(n, r.Task, r.Attempt) {
+		if m.endStopping(n, r.Task, r.Attempt) {
 			m.chargeLateReport(r.Task, &r.Result)
 			m.keepCancelledUsage(r)
 			continue
@@ -152,10 +152,10 @@ func (m *machine) endAttempt(t *task) {
 func (m *machine) supersede(t *task, revoke bool) {
 	n := t.node
 	m.chargeAttempt(t, nil)
-	z := m.zombieOf(t, !t.sharesBatch()) // the rest of a batch keeps its reservation
+	a := m.stoppingOf(t, !t.sharesBatch()) // the rest of a batch keeps its reservation
 	m.endAttempt(t)
-	m.addZombie(n, z)
-	t.held++
+	m.addStopping(n, a)
+	t.stopping++
 	if revoke {
 		m.change(ChangeRevoked, t, n.id)
 	}
@@ -216,7 +216,7 @@ func (m *machine) requeue(t *task, dueAt int64) {
 	t.state = Queued
 	t.dueAt = dueAt
 	m.count(t, 1, 0)
-	if t.held > 0 || dueAt > m.now {
+	if t.stopping > 0 || dueAt > m.now {
 		m.change(ChangeQueued, t, "") // place says so only when the task may run
 	}
 	m.place(t)

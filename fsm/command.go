@@ -124,7 +124,7 @@ type DrainNode struct {
 
 // RemoveNode ends a node's membership for ever: its attempts are lost and its
 // ID joins the revocation set. Whoever proposes it sees to it before that the
-// node holds no attempt, running or superseded: see RemoveGrace.
+// node holds no attempt, running or stopping: see RemoveGrace.
 type RemoveNode struct {
 	Node NodeID `cbor:"1,keyasint"`
 }

@@ -64,7 +64,7 @@ func (s *State) ToArchive(limit int, logsSince int64) (tasks []*TaskView) {
 	excess := used - bound
 	excess = min(excess, held[largest]-max(0, total-excess)/len(held))
 	for t := m.finished.head; t != nil && excess > 0 && len(tasks) < limit; t = t.next {
-		if t.shape.Namespace == largest && t.held == 0 && !m.awaitsLogs(t, logsSince) {
+		if t.shape.Namespace == largest && t.stopping == 0 && !m.awaitsLogs(t, logsSince) {
 			tasks, excess = append(tasks, t.view()), excess-weigh(t)
 		}
 	}
@@ -92,5 +92,5 @@ func (s *State) Stopping(id TaskID) bool {
 }
 
 func (m *machine) stopping(t *task) bool {
-	return m.cluster.Level >= 3 && t.state == Cancelled && t.held > 0
+	return m.cluster.Level >= 3 && t.state == Cancelled && t.stopping > 0
 }

@@ -18,11 +18,11 @@ func TestRestoreReadsInAnyPieces(t *testing.T) {
 		sub.Tasks = append(sub.Tasks, Submission{Shape: shapes[i%len(shapes)], Spec: spec(t, strings.Repeat("x", i*1500))})
 	}
 	r.batch(cmd(t, CmdSubmit, RequestID{8}, sub))
-	long := make([]zombie, 5000)
+	long := make([]stoppingAttempt, 5000)
 	for i := range long {
-		long[i] = zombie{Task: TaskID(1<<40 + i), Attempt: 1 << 30, CPUMillis: 1 << 20, MemoryBytes: 1 << 40}
+		long[i] = stoppingAttempt{Task: TaskID(1<<40 + i), Attempt: 1 << 30, CPUMillis: 1 << 20, MemoryBytes: 1 << 40}
 	}
-	r.s.m.nodes["n2"].zombies = long
+	r.s.m.nodes["n2"].stopping = long
 	good := write(t, r.s)
 	if b, _ := encMode.Marshal(r.s.m.nodes["n2"].record()); len(b) <= windowBytes {
 		t.Fatalf("the longest record has %d bytes, which fit the window", len(b))

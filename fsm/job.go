@@ -254,7 +254,7 @@ func (m *machine) deleteJob(j Job) Result {
 	if by := m.neededJobs()[j.ID]; by != 0 {
 		return refuse(CodeConflict, "job %s is needed by job %s, which has not finished", j.ID, by)
 	}
-	m.killZombies(func(z zombie) bool { return z.Charge.Step.Job == j.ID }) // nothing would show them
+	m.killStopping(func(a stoppingAttempt) bool { return a.Charge.Step.Job == j.ID }) // nothing would show them
 	m.forgetJob(j)
 	return Result{}
 }

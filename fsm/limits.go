@@ -70,7 +70,7 @@ const maxGrace = 24 * time.Hour
 // the removed worker, which can no longer renew, has killed its sandboxes by
 // then. It is a second line of defence, and no good as the first: it is measured
 // by the state's time, which the wrong clock of a new leader can move on by an
-// hour, and what superseded attempts hold back does not wait for it. So leaders
+// hour, and what stopping attempts reserve does not wait for it. So leaders
 // remove nodes only when they hold no attempt any more.
 const RemoveGrace = 15 * time.Second
 
@@ -89,7 +89,7 @@ type Limits struct {
 	Nodes          int    // admitted and not removed
 	Removed        int    // the revocation set
 	Tokens         int
-	RunningPerNode int // attempts of one worker, superseded ones included
+	RunningPerNode int // attempts of one worker, stopping ones included
 
 	// FeatureLevel is what this release knows; a test that sets it plays
 	// another release.

@@ -20,7 +20,7 @@ type modelNode struct {
 	cpu, mem      int64
 	incarnation   uint64
 	drained, lost bool
-	zombies       map[string]*modelTask // "task/attempt"
+	stopping      map[string]*modelTask // "task/attempt"
 	registered    bool
 }
 
@@ -33,9 +33,9 @@ type model struct {
 
 func key(id TaskID, attempt uint32) string { return fmt.Sprintf("%s/%d", id, attempt) }
 
-func (m *model) held(id TaskID) bool {
+func (m *model) hasStopping(id TaskID) bool {
 	for _, n := range m.nodes {
-		for k := range n.zombies {
+		for k := range n.stopping {
 			var i TaskID
 			var a uint32
 			fmt.Sscanf(k, "t%d/%d", &i, &a)
@@ -54,7 +54,7 @@ func (m *model) used(id NodeID) (cpu, mem int64) {
 			add(t)
 		}
 	}
-	for _, t := range m.nodes[id].zombies {
+	for _, t := range m.nodes[id].stopping {
 		add(t)
 	}
 	return cpu, mem
@@ -101,8 +101,8 @@ func (m *model) failTask(t *modelTask, code int32, held bool) {
 
 func (m *model) lose(id NodeID, due int64) {
 	n := m.nodes[id]
-	freed := n.zombies
-	n.zombies = map[string]*modelTask{}
+	freed := n.stopping
+	n.stopping = map[string]*modelTask{}
 	m.releaseOf(freed)
 	for _, t := range m.tasks {
 		if t.state == Running && t.node == id {
@@ -118,7 +118,7 @@ func (m *model) releaseOf(freed map[string]*modelTask) {
 		var i TaskID
 		var a uint32
 		fmt.Sscanf(k, "t%d/%d", &i, &a)
-		if t.state == Queued && !t.ready && t.due <= m.now && !m.held(i) {
+		if t.state == Queued && !t.ready && t.due <= m.now && !m.hasStopping(i) {
 			t.ready = true
 		}
 	}
@@ -128,13 +128,13 @@ func (m *model) tick() {
 	for i, t := range m.tasks {
 		id := TaskID(i + 1)
 		if t.state == Running && t.shape.RunTimeout > 0 && t.started+int64(t.shape.RunTimeout+RunTimeoutGrace) <= m.now {
-			m.nodes[t.node].zombies[key(id, t.attempt)] = t
+			m.nodes[t.node].stopping[key(id, t.attempt)] = t
 			m.failTask(t, 124, true)
 		}
-		if t.state == Queued && !t.ready && t.due <= m.now && !m.held(id) {
+		if t.state == Queued && !t.ready && t.due <= m.now && !m.hasStopping(id) {
 			t.ready = true
 		}
-		if t.state == Queued && (t.ready || m.held(id)) && t.shape.QueueTimeout > 0 &&
+		if t.state == Queued && (t.ready || m.hasStopping(id)) && t.shape.QueueTimeout > 0 &&
 			t.due+int64(t.shape.QueueTimeout)-t.waited <= m.now {
 			m.end(t, Expired)
 		}

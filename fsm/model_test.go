@@ -94,17 +94,17 @@ func (w *walk) Report(t *rapid.T) {
 	attempt := max(1, mt.attempt) - uint32(rapid.SampledFrom([]int{0, 0, 0, 1}).Draw(t, "back"))
 	reason := rapid.SampledFrom([]EndReason{EndExit, EndExit, EndSignal, EndLost, EndShutdown}).Draw(t, "reason")
 	code := rapid.Int32Range(0, 2).Draw(t, "code")
-	zombie := n.zombies[key(id, attempt)]
-	want := zombie == nil && mt.state == Running && mt.node == nid && mt.attempt == attempt
+	stopping := n.stopping[key(id, attempt)]
+	want := stopping == nil && mt.state == Running && mt.node == nid && mt.attempt == attempt
 	res := w.ok(CmdReport, Report{Node: nid, Incarnation: n.incarnation,
 		Reports: []AttemptReport{{id, attempt, AttemptResult{Reason: reason, ExitCode: code}}}})
 	if (res.Count == 1) != want {
 		t.Fatalf("report of %s attempt %d: count %d, want %v", id, attempt, res.Count, want)
 	}
 	switch {
-	case zombie != nil:
-		delete(n.zombies, key(id, attempt))
-		w.m.releaseOf(map[string]*modelTask{key(id, attempt): zombie})
+	case stopping != nil:
+		delete(n.stopping, key(id, attempt))
+		w.m.releaseOf(map[string]*modelTask{key(id, attempt): stopping})
 	case !want:
 	case reason == EndLost || reason == EndShutdown:
 		w.m.loseTask(mt, w.now)
@@ -128,7 +128,7 @@ func (w *walk) Cancel(t *rapid.T) {
 	}
 	if want == OK {
 		if mt.state == Running {
-			w.m.nodes[mt.node].zombies[key(id, mt.attempt)] = mt
+			w.m.nodes[mt.node].stopping[key(id, mt.attempt)] = mt
 		}
 		w.m.end(mt, Cancelled)
 	}
@@ -200,7 +200,7 @@ func (w *walk) Check(t *rapid.T) {
 	for id, mn := range w.m.nodes {
 		v, _ := w.s.Node(id)
 		cpu, mem := w.m.used(id)
-		if v.UsedCPUMillis != cpu || v.UsedMemoryBytes != mem || v.Superseded != len(mn.zombies) {
+		if v.UsedCPUMillis != cpu || v.UsedMemoryBytes != mem || v.Superseded != len(mn.stopping) {
 			t.Fatalf("node %s: %+v, model %d CPU %d memory", id, v, cpu, mem)
 		}
 		if cpu > mn.cpu || mem > mn.mem || cpu < 0 || mem < 0 {
@@ -250,7 +250,7 @@ func TestModel(t *testing.T) {
 		r.node("n1", nil)
 		r.node("n2", nil)
 		node := func() *modelNode {
-			return &modelNode{cpu: 4000, mem: 4 << 30, incarnation: 1, registered: true, zombies: map[string]*modelTask{}}
+			return &modelNode{cpu: 4000, mem: 4 << 30, incarnation: 1, registered: true, stopping: map[string]*modelTask{}}
 		}
 		w := &walk{rig: r, m: &model{now: r.now, nodes: map[NodeID]*modelNode{"n1": node(), "n2": node()}}}
 		rt.Repeat(map[string]func(*rapid.T){

@@ -13,27 +13,27 @@ type node struct {
 	registered bool
 	draining   bool
 	lost       bool
-	zombies    []zombie    // superseded attempts that may still run
+	stopping   []stoppingAttempt
 	batches    []taskBatch // replaced whole, because snapshots share it
 
 	running   taskList // those that hold a reservation
 	awaiting  int      // tasks that await their turn in a batch
-	cpuMillis int64    // in use, by running and superseded attempts
+	cpuMillis int64    // in use, by running and stopping attempts
 	memory    int64
 	disk      int64 // by running attempts only
 }
 
-// zombie is an attempt that was superseded while its worker was alive. It
+// stoppingAttempt was superseded while its worker was alive, and may still run. It
 // keeps its share of the worker's capacity, and its task is given to nobody,
 // until the worker has reported it, restarted, or been lost: otherwise two
 // attempts could run at once, or more than the worker has.
-type zombie struct {
+type stoppingAttempt struct {
 	Task        TaskID `cbor:"1,keyasint"`
 	Attempt     uint32 `cbor:"2,keyasint"`
 	CPUMillis   uint32 `cbor:"3,keyasint,omitempty"`
 	MemoryBytes uint64 `cbor:"4,keyasint,omitempty"`
 
-	Charge zombieCharge `cbor:"29,keyasint,omitzero"`
+	Charge stoppingCharge `cbor:"29,keyasint,omitzero"`
 }
 
 // removedNode is a member of the revocation set.
@@ -59,54 +59,54 @@ func (n *node) use(s *Shape, sign int64) {
 }
 
 // attempts counts all that the node's worker holds.
-func (n *node) attempts() int { return n.running.n + n.awaiting + len(n.zombies) }
+func (n *node) attempts() int { return n.running.n + n.awaiting + len(n.stopping) }
 
-func (m *machine) addZombie(n *node, z zombie) {
+func (m *machine) addStopping(n *node, a stoppingAttempt) {
 	// Appending never changes what a snapshot sees of the array; removing
-	// copies (clearZombie).
-	n.zombies = append(n.zombies, z)
-	m.useZombie(n, z, 1)
+	// copies (endStopping).
+	n.stopping = append(n.stopping, a)
+	m.countStopping(n, a, 1)
 }
 
-// clearZombie ends a superseded attempt for good, if it is one.
-func (m *machine) clearZombie(n *node, id TaskID, attempt uint32) bool {
-	i := slices.IndexFunc(n.zombies, func(z zombie) bool { return z.Task == id && z.Attempt == attempt })
+// endStopping ends a stopping attempt for good, if it is one.
+func (m *machine) endStopping(n *node, id TaskID, attempt uint32) bool {
+	i := slices.IndexFunc(n.stopping, func(a stoppingAttempt) bool { return a.Task == id && a.Attempt == attempt })
 	if i < 0 {
 		return false
 	}
-	z := n.zombies[i]
-	n.zombies = slices.Concat(n.zombies[:i], n.zombies[i+1:])
-	m.buryZombie(n, z)
-	m.passReservation(n, z)
+	a := n.stopping[i]
+	n.stopping = slices.Concat(n.stopping[:i], n.stopping[i+1:])
+	m.releaseStopping(n, a)
+	m.passReservation(n, a)
 	return true
 }
 
-func (m *machine) buryZombie(n *node, z zombie) {
-	m.useZombie(n, z, -1)
-	m.chargeStopping(z)
-	t := m.tasks.get(z.Task)
-	if t == nil || t.held == 0 {
+func (m *machine) releaseStopping(n *node, a stoppingAttempt) {
+	m.countStopping(n, a, -1)
+	m.chargeStopping(a)
+	t := m.tasks.get(a.Task)
+	if t == nil || t.stopping == 0 {
 		return
 	}
-	if t.held--; t.held == 0 && t.state == Queued {
+	if t.stopping--; t.stopping == 0 && t.state == Queued {
 		m.touch(t)
 		m.place(t)
 	}
 }
 
-// loseAttempts ends every attempt of a node, superseded ones too, because its
+// loseAttempts ends every attempt of a node, stopping ones too, because its
 // process is gone or must be taken for gone. They go back to the queue in the
 // order of their IDs, not before the given time. The tasks in keep, which is
 // sorted, are left alone.
 func (m *machine) loseAttempts(n *node, notBefore int64, message string, keep ...TaskID) {
-	zombies := n.zombies
-	n.zombies = nil
-	for _, z := range zombies {
-		if _, ok := slices.BinarySearch(keep, z.Task); ok {
-			n.zombies = append(n.zombies, z)
+	stopping := n.stopping
+	n.stopping = nil
+	for _, a := range stopping {
+		if _, ok := slices.BinarySearch(keep, a.Task); ok {
+			n.stopping = append(n.stopping, a)
 			continue
 		}
-		m.buryZombie(n, z)
+		m.releaseStopping(n, a)
 	}
 	for _, t := range m.runningByID(n) {
 		if _, ok := slices.BinarySearch(keep, t.id); ok {

@@ -130,18 +130,18 @@ func (s *State) graft(m *machine) error {
 func (m *machine) graftNode(own *node, running []*task) {
 	n := &node{
 		id: own.id, desc: own.desc, tokenID: own.tokenID, registered: own.registered, draining: own.draining, lost: own.lost,
-		zombies: slices.Clone(own.zombies),
+		stopping: slices.Clone(own.stopping),
 	}
 	for _, t := range running {
-		n.zombies = append(n.zombies, m.zombieOf(t, !t.awaitsTurn))
+		n.stopping = append(n.stopping, m.stoppingOf(t, !t.awaitsTurn))
 	}
-	for _, z := range n.zombies {
-		m.holdZombie(n, z)
-		t := m.tasks.get(z.Task)
+	for _, a := range n.stopping {
+		m.restoreStopping(n, a)
+		t := m.tasks.get(a.Task)
 		if t == nil || t.state.Terminal() {
 			continue
 		}
-		t.attempt = max(t.attempt, z.Attempt)
+		t.attempt = max(t.attempt, a.Attempt)
 		if t.ready {
 			m.unline(t)
 			t.ready = false

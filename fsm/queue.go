@@ -25,7 +25,7 @@ func (t *task) timerAt(level uint32) (at int64, ok bool) {
 			limit += RunTimerSlack
 		}
 		return t.runTimerStart(level) + int64(limit), true
-	case t.state == Queued && !t.ready && t.held == 0:
+	case t.state == Queued && !t.ready && t.stopping == 0:
 		return t.dueAt, true
 	case t.state == Queued && t.shape.QueueTimeout > 0:
 		return t.dueAt + int64(t.shape.QueueTimeout) - t.waited, true
@@ -111,9 +111,9 @@ func (m *machine) moveClass(c *class) {
 }
 
 // place decides where a Queued task that is in no line waits: in line, for its
-// due time, or for its superseded attempts to be gone.
+// due time, or for its stopping attempts to be gone.
 func (m *machine) place(t *task) {
-	if t.held == 0 && t.dueAt <= m.now {
+	if t.stopping == 0 && t.dueAt <= m.now {
 		t.ready = true
 		m.line(t)
 		m.change(ChangeQueued, t, "")

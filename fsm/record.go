@@ -17,18 +17,18 @@ type metaRecord struct {
 
 // nodeRecord is what is kept of a node.
 type nodeRecord struct {
-	Node       Node     `cbor:"1,keyasint"`
-	TokenID    string   `cbor:"2,keyasint,omitempty"`
-	Registered bool     `cbor:"3,keyasint,omitempty"`
-	Draining   bool     `cbor:"4,keyasint,omitempty"`
-	Lost       bool     `cbor:"5,keyasint,omitempty"`
-	Zombies    []zombie `cbor:"6,keyasint,omitempty"`
+	Node       Node              `cbor:"1,keyasint"`
+	TokenID    string            `cbor:"2,keyasint,omitempty"`
+	Registered bool              `cbor:"3,keyasint,omitempty"`
+	Draining   bool              `cbor:"4,keyasint,omitempty"`
+	Lost       bool              `cbor:"5,keyasint,omitempty"`
+	Stopping   []stoppingAttempt `cbor:"6,keyasint,omitempty"`
 
 	Batches []taskBatch `cbor:"100,keyasint,omitempty"`
 }
 
 func (n *node) record() nodeRecord {
-	return nodeRecord{n.desc, n.tokenID, n.registered, n.draining, n.lost, n.zombies, n.batches}
+	return nodeRecord{n.desc, n.tokenID, n.registered, n.draining, n.lost, n.stopping, n.batches}
 }
 
 // appendTask appends a task's record.

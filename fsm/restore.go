@@ -129,7 +129,7 @@ func (m *machine) restoreNode(record []byte) error {
 	}
 	n := &node{
 		id: r.Node.ID, desc: r.Node, tokenID: r.TokenID, registered: r.Registered, draining: r.Draining, lost: r.Lost,
-		zombies: r.Zombies, batches: r.Batches,
+		stopping: r.Stopping, batches: r.Batches,
 	}
 	m.nodes[n.id] = n
 	m.nodeOrder = append(m.nodeOrder, n)
@@ -139,11 +139,11 @@ func (m *machine) restoreNode(record []byte) error {
 // link derives what a snapshot does not hold.
 func (m *machine) link() error {
 	for _, n := range m.nodeOrder {
-		for _, z := range n.zombies {
-			if z.CPUMillis > maxCPUMillis || z.MemoryBytes > maxMemoryBytes {
-				return fmt.Errorf("node %s: a superseded attempt of task %s is out of bounds", n.id, z.Task)
+		for _, a := range n.stopping {
+			if a.CPUMillis > maxCPUMillis || a.MemoryBytes > maxMemoryBytes {
+				return fmt.Errorf("node %s: a stopping attempt of task %s is out of bounds", n.id, a.Task)
 			}
-			m.holdZombie(n, z)
+			m.restoreStopping(n, a)
 		}
 		if err := m.linkBatches(n); err != nil {
 			return err
@@ -155,7 +155,7 @@ func (m *machine) link() error {
 		switch {
 		case t.state == Running:
 			m.occupy(t)
-		case t.ready && t.held > 0:
+		case t.ready && t.stopping > 0:
 			err = fmt.Errorf("task %s is ready while an older attempt may run", t.id)
 		case t.state == Queued:
 			m.count(t, 1, 0)
@@ -185,10 +185,10 @@ func (m *machine) link() error {
 	return nil
 }
 
-// holdZombie accounts for a superseded attempt that the node's list has.
-func (m *machine) holdZombie(n *node, z zombie) {
-	m.useZombie(n, z, 1)
-	if t := m.tasks.get(z.Task); t != nil {
-		t.held++
+// restoreStopping accounts for a stopping attempt that the node's list has.
+func (m *machine) restoreStopping(n *node, a stoppingAttempt) {
+	m.countStopping(n, a, 1)
+	if t := m.tasks.get(a.Task); t != nil {
+		t.stopping++
 	}
 }

@@ -2,14 +2,14 @@ package fsm
 
 import "slices"
 
-// A superseded attempt can go on for its whole grace period, and for as long as it stores
+// A stopping attempt can go on for its whole grace period, and for as long as it stores
 // its outputs. This file keeps it charged to its namespace until its worker reports the end.
 
-// StoppingLevel is the feature level of zombieCharge, KillStopping and Quota.MaxGrace.
+// StoppingLevel is the feature level of stoppingCharge, KillStopping and Quota.MaxGrace.
 const StoppingLevel = 8
 
-// zombieCharge is what a superseded attempt owes. It outlasts the task, which may be archived.
-type zombieCharge struct {
+// stoppingCharge is what a stopping attempt owes. It outlasts the task, which may be archived.
+type stoppingCharge struct {
 	Namespace   string  `cbor:"1,keyasint"` // its name; "" if it was superseded below StoppingLevel
 	Step        StepRef `cbor:"2,keyasint,omitzero"`
 	Since       int64   `cbor:"3,keyasint,omitempty"`
@@ -19,61 +19,61 @@ type zombieCharge struct {
 	Owner       string  `cbor:"7,keyasint,omitempty"`
 }
 
-// zombieOf returns what remains of a running attempt once it is superseded.
-func (m *machine) zombieOf(t *task, keepsReservation bool) zombie {
-	z := zombie{Task: t.id, Attempt: t.attempt}
-	charge := zombieCharge{Namespace: NamespaceName(t.shape.Namespace), Step: t.shape.Step, Since: m.now, Owner: t.owner.name}
+// stoppingOf returns what remains of a running attempt once it is superseded.
+func (m *machine) stoppingOf(t *task, keepsReservation bool) stoppingAttempt {
+	a := stoppingAttempt{Task: t.id, Attempt: t.attempt}
+	charge := stoppingCharge{Namespace: NamespaceName(t.shape.Namespace), Step: t.shape.Step, Since: m.now, Owner: t.owner.name}
 	if keepsReservation {
-		z.CPUMillis, z.MemoryBytes = t.shape.CPUMillis, t.shape.ReservedBytes()
+		a.CPUMillis, a.MemoryBytes = t.shape.CPUMillis, t.shape.ReservedBytes()
 		charge.CPUMillis, charge.MemoryBytes = t.shape.Charged()
 	}
 	if m.cluster.Level >= StoppingLevel {
-		z.Charge = charge
+		a.Charge = charge
 	}
-	return z
+	return a
 }
 
-func (z zombie) reserves() bool { return z.CPUMillis > 0 || z.MemoryBytes > 0 }
+func (a stoppingAttempt) reserves() bool { return a.CPUMillis > 0 || a.MemoryBytes > 0 }
 
-// useZombie counts a superseded attempt against its node and its namespace, or with -1 undoes that.
-func (m *machine) useZombie(n *node, z zombie, sign int64) {
-	n.use(&Shape{CPUMillis: z.CPUMillis, MemoryBytes: z.MemoryBytes}, sign)
-	if z.Charge.Namespace == "" {
+// countStopping counts a stopping attempt against its node and its namespace, or with -1 undoes that.
+func (m *machine) countStopping(n *node, a stoppingAttempt, sign int64) {
+	n.use(&Shape{CPUMillis: a.CPUMillis, MemoryBytes: a.MemoryBytes}, sign)
+	if a.Charge.Namespace == "" {
 		return
 	}
-	u := m.usageOf(z.Charge.Namespace)
+	u := m.usageOf(a.Charge.Namespace)
 	u.Stopping += sign
-	u.CPUMillis += sign * z.Charge.CPUMillis
-	u.MemoryBytes += sign * z.Charge.MemoryBytes
-	m.setUsage(z.Charge.Namespace, u)
+	u.CPUMillis += sign * a.Charge.CPUMillis
+	u.MemoryBytes += sign * a.Charge.MemoryBytes
+	m.setUsage(a.Charge.Namespace, u)
 }
 
 // passReservation gives what an ended attempt has reserved to one of its array that is still
 // stopping without any. When a batch is cancelled, its reservation goes to the last task,
-// which has not begun, while the first is the one that runs. n.zombies must not be shared.
-func (m *machine) passReservation(n *node, ended zombie) {
+// which has not begun, while the first is the one that runs. n.stopping must not be shared.
+func (m *machine) passReservation(n *node, ended stoppingAttempt) {
 	if ended.Charge.Step.Job == 0 || !ended.reserves() {
 		return
 	}
-	i := slices.IndexFunc(n.zombies, func(z zombie) bool { return z.Charge.Step == ended.Charge.Step && !z.reserves() })
+	i := slices.IndexFunc(n.stopping, func(a stoppingAttempt) bool { return a.Charge.Step == ended.Charge.Step && !a.reserves() })
 	if i < 0 {
 		return
 	}
-	heir := &n.zombies[i]
-	m.useZombie(n, *heir, -1)
+	heir := &n.stopping[i]
+	m.countStopping(n, *heir, -1)
 	heir.CPUMillis, heir.MemoryBytes = ended.CPUMillis, ended.MemoryBytes
 	heir.Charge.CPUMillis, heir.Charge.MemoryBytes = ended.Charge.CPUMillis, ended.Charge.MemoryBytes
 	heir.Charge.Since = m.now
-	m.useZombie(n, *heir, 1)
+	m.countStopping(n, *heir, 1)
 }
 
-// chargeStopping records in the ledger for how long a superseded attempt has kept its reservation.
-func (m *machine) chargeStopping(z zombie) {
-	t := m.tasks.get(z.Task)
-	if t == nil || z.Charge.Namespace == "" || !z.reserves() {
+// chargeStopping records in the ledger for how long a stopping attempt has kept its reservation.
+func (m *machine) chargeStopping(a stoppingAttempt) {
+	t := m.tasks.get(a.Task)
+	if t == nil || a.Charge.Namespace == "" || !a.reserves() {
 		return
 	}
-	m.charge(t, attemptSpan{from: millisOf(z.Charge.Since), to: millisOf(m.now), reserved: &t.shape.Shape, counted: true})
+	m.charge(t, attemptSpan{from: millisOf(a.Charge.Since), to: millisOf(m.now), reserved: &t.shape.Shape, counted: true})
 }
 
 // StoppingAttempt is an attempt that no longer counts, and may still run.
@@ -91,21 +91,21 @@ func (s *State) StoppingAttempts() (attempts []StoppingAttempt) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, n := range s.m.nodeOrder {
-		for _, z := range n.zombies {
-			if c := z.Charge; c.Namespace != "" {
-				attempts = append(attempts, StoppingAttempt{z.Task, n.id, c.Namespace, c.Owner, c.Step.Job, c.Since})
+		for _, a := range n.stopping {
+			if c := a.Charge; c.Namespace != "" {
+				attempts = append(attempts, StoppingAttempt{a.Task, n.id, c.Namespace, c.Owner, c.Step.Job, c.Since})
 			}
 		}
 	}
 	return attempts
 }
 
-// Killed reports whether a task's superseded attempt on a node gets no grace period.
+// Killed reports whether a task's stopping attempt on a node gets no grace period.
 func (s *State) Killed(node NodeID, id TaskID) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := s.m.nodes[node]
-	return n != nil && slices.ContainsFunc(n.zombies, func(z zombie) bool { return z.Task == id && z.Charge.Killed })
+	return n != nil && slices.ContainsFunc(n.stopping, func(a stoppingAttempt) bool { return a.Task == id && a.Charge.Killed })
 }
 
 // KillStopping ends the grace period of tasks that are stopping.
@@ -116,21 +116,21 @@ type KillStopping struct {
 // CmdKillStopping ignores other tasks.
 var CmdKillStopping = DefineCommand(29, "kill_stopping", StoppingLevel, func(tx *Tx, c *KillStopping) Result {
 	ids := slices.Sorted(slices.Values(c.Tasks))
-	tx.killZombies(func(z zombie) bool {
-		_, named := slices.BinarySearch(ids, z.Task)
+	tx.killStopping(func(a stoppingAttempt) bool {
+		_, named := slices.BinarySearch(ids, a.Task)
 		return named
 	})
 	return Result{}
 })
 
-// killZombies revokes the charged attempts that match once more, now without a grace period.
-func (m *machine) killZombies(match func(zombie) bool) {
+// killStopping revokes the charged attempts that match once more, now without a grace period.
+func (m *machine) killStopping(match func(stoppingAttempt) bool) {
 	for _, n := range m.nodeOrder {
-		n.zombies = slices.Clone(n.zombies) // snapshots share it
-		for i, z := range n.zombies {
-			if z.Charge.Namespace != "" && match(z) {
-				n.zombies[i].Charge.Killed = true
-				m.changes = append(m.changes, Change{Kind: ChangeRevoked, Task: z.Task, Attempt: z.Attempt, Node: n.id})
+		n.stopping = slices.Clone(n.stopping) // snapshots share it
+		for i, a := range n.stopping {
+			if a.Charge.Namespace != "" && match(a) {
+				n.stopping[i].Charge.Killed = true
+				m.changes = append(m.changes, Change{Kind: ChangeRevoked, Task: a.Task, Attempt: a.Attempt, Node: n.id})
 			}
 		}
 	}

@@ -31,7 +31,7 @@ type task struct {
 	submittedAt int64
 	startedAt   int64 // of the last attempt
 	finishedAt  int64
-	dueAt       int64 // Queued: since when it waits, or until when it is held back
+	dueAt       int64 // Queued: since when it waits, or when it becomes ready
 	waited      int64 // ns in the queue, over the earlier attempts
 	attempt     uint32
 	failures    uint32
@@ -45,7 +45,7 @@ type task struct {
 	timerPos   int32  // in machine.timers, 0 = none
 	backPos    int32  // in class.back, 0 = none
 	gen        uint32 // of the last snapshot that has seen this record change
-	held       uint16 // superseded attempts that may still run
+	stopping   uint16 // attempts; see stoppingAttempt
 	awaitsTurn bool   // Running, behind another task of its batch
 }
 

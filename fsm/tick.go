@@ -35,7 +35,7 @@ func (m *machine) expire(t *task) {
 			Message:  "the worker did not report within the grace after the run timeout",
 			WallTime: durationBetween(t.startedAt, m.now),
 		}, m.now)
-	case !t.ready && t.held == 0:
+	case !t.ready && t.stopping == 0:
 		m.place(t)
 	default:
 		m.finish(t, Expired, EndQueueTimeout)

@@ -13,7 +13,7 @@ type TaskView struct {
 	SubmittedAt int64  // Unix ns, as are the others; 0 = not yet
 	StartedAt   int64  // of the last attempt
 	FinishedAt  int64
-	RetryAt     int64          // Queued and held back: the earliest time of the next attempt
+	RetryAt     int64          // Queued and not ready: the earliest time of the next attempt
 	Failures    uint32         // attempts that count toward the retry limit
 	Lost        uint32         // attempts that ended because of their worker
 	Result      *AttemptResult // of the last attempt that ended
@@ -68,10 +68,10 @@ type NodeView struct {
 	Lost            bool
 	Removed         bool
 	RemovedAt       int64 // Unix ns
-	UsedCPUMillis   int64 // by running attempts, and by superseded ones that may still run
+	UsedCPUMillis   int64 // by running and stopping attempts
 	UsedMemoryBytes int64
 	Running         int
-	Superseded      int // attempts that were superseded and not yet reported
+	Superseded      int // attempts that are stopping
 
 	Ephemeral bool // see TokenTerms
 }
@@ -82,7 +82,7 @@ func (n NodeView) Closed() bool { return n.Draining || n.Cordoned }
 func (m *machine) nodeView(n *node) NodeView {
 	return NodeView{
 		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Cordoned: m.cordoned(n), Lost: n.lost,
-		UsedCPUMillis: n.cpuMillis, UsedMemoryBytes: n.memory, Running: n.running.n, Superseded: len(n.zombies),
+		UsedCPUMillis: n.cpuMillis, UsedMemoryBytes: n.memory, Running: n.running.n, Superseded: len(n.stopping),
 		Ephemeral: m.ephemeral(n.id),
 	}
 }
@@ -144,9 +144,8 @@ func (s *State) Running(id NodeID) []Assignment {
 	return as
 }
 
-// Superseded returns the attempts of a node that were superseded and that its
-// worker has not reported: it may still run them, and their capacity is in
-// use until then.
+// Superseded returns a node's stopping attempts. Its worker must report each, even
+// one that it never received.
 func (s *State) Superseded(id NodeID) []Assignment {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -154,9 +153,9 @@ func (s *State) Superseded(id NodeID) []Assignment {
 	if n == nil {
 		return nil
 	}
-	as := make([]Assignment, 0, len(n.zombies))
-	for _, z := range n.zombies {
-		as = append(as, Assignment{Task: z.Task, Attempt: z.Attempt, Node: id})
+	as := make([]Assignment, 0, len(n.stopping))
+	for _, a := range n.stopping {
+		as = append(as, Assignment{Task: a.Task, Attempt: a.Attempt, Node: id})
 	}
 	return as
 }

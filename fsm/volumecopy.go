@@ -74,7 +74,7 @@ func (m *machine) joinVolume(v Volume) VolumeRecord {
 	r.Home = m.nodeView(home)
 	t := m.attemptWith(v.Writer, v, VolumeReadWrite)
 	r.WriterRuns = t != nil && t.state == Running && t.node == home
-	r.WriterStopping = slices.ContainsFunc(home.zombies, func(z zombie) bool { return v.Writer == VolumeWriter{z.Task, z.Attempt} })
+	r.WriterStopping = slices.ContainsFunc(home.stopping, func(a stoppingAttempt) bool { return v.Writer == VolumeWriter{a.Task, a.Attempt} })
 	return r
 }
 

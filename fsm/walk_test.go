@@ -98,14 +98,14 @@ func (w *walker) essence(s *State) string {
 	var b bytes.Buffer
 	for _, id := range walkTasks {
 		t := s.m.tasks.get(id)
-		fmt.Fprintf(&b, "%d %v %d %d %d %v %d", id, t.state, t.attempt, t.failures, t.lost, t.ready, t.held)
+		fmt.Fprintf(&b, "%d %v %d %d %d %v %d", id, t.state, t.attempt, t.failures, t.lost, t.ready, t.stopping)
 		if t.node != nil {
 			fmt.Fprintf(&b, " on %s", t.node.id)
 		}
 		b.WriteByte('\n')
 	}
 	for _, n := range s.m.nodeOrder {
-		fmt.Fprintf(&b, "%s %v %d %v\n", n.id, n.lost, n.desc.Incarnation, n.zombies)
+		fmt.Fprintf(&b, "%s %v %d %v\n", n.id, n.lost, n.desc.Incarnation, n.stopping)
 	}
 	return b.String()
 }

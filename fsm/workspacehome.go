@@ -128,7 +128,7 @@ func (m *machine) earlierSandboxMayRun(w WorkspaceRecord) bool {
 		last = left[len(left)-1]
 	}
 	n := m.nodes[last.Node]
-	return n != nil && slices.ContainsFunc(n.zombies, func(z zombie) bool { return z.Task == w.State.CopyTask })
+	return n != nil && slices.ContainsFunc(n.stopping, func(a stoppingAttempt) bool { return a.Task == w.State.CopyTask })
 }
 
 // postpone takes a ready task out of its line for a moment.
