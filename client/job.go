@@ -98,6 +98,8 @@ type JobStep struct {
 	MaxParallel int      `json:"max_parallel,omitempty"`
 
 	UnmetNeeds []UnmetNeed `json:"unmet_needs,omitempty" doc:"For a finished step, the needs that would cancel its tasks again in a retry"`
+
+	WaitingFor *WaitReason `json:"waiting_for,omitempty" doc:"Why it waits, with a code and subject; lists give only needs and queue"`
 }
 
 // UnmetNeed is something that a step needs, and that has ended without success.

@@ -164,6 +164,8 @@ type Task struct {
 	Unschedulable bool `json:"unschedulable,omitempty" doc:"Queued, and would not start even on an idle cluster: waiting says why; omitted from lists"`
 
 	Live *RunningUsage `json:"live,omitempty" doc:"Present while its command runs and its node responds; only when a single task is fetched"`
+
+	WaitingFor *WaitReason `json:"waiting_for,omitempty" doc:"The reason in waiting, with its code and subject"`
 }
 
 // Terminal reports whether the task can never change again.

@@ -107,7 +107,7 @@ type Workspace struct {
 	UnsavedSince *time.Time       `json:"unsaved_since,omitempty" doc:"Changes since then may exist only on its node"`
 	SaveError    string           `json:"save_error,omitempty" doc:"Why the latest save failed"`
 	RolledBack   bool             `json:"rolled_back,omitempty" doc:"It resumed from a save that may lack changes; see notice"`
-	Waiting      string           `json:"waiting,omitempty" doc:"Why it is queued"`
+	Waiting      string           `json:"waiting,omitempty" doc:"Why it is queued, or what it waits for on its node"`
 	Unchanged    bool             `json:"unchanged,omitempty" doc:"From start and stop: it was already in that state"`
 	Image        string           `json:"image,omitempty"`
 	Resources    Resources        `json:"resources,omitzero"`
@@ -128,6 +128,8 @@ type Workspace struct {
 	AutoResume bool   `json:"auto_resume,omitempty" doc:"A request to a preview starts it, whoever stopped it"`
 
 	Stopped *WorkspaceStop `json:"stopped,omitempty" doc:"Why it is stopped, and who stopped it"`
+
+	WaitingFor *WaitReason `json:"waiting_for,omitempty" doc:"The reason in waiting, with its code and subject"`
 }
 
 // WorkspaceList holds a namespace's workspaces.

@@ -40,7 +40,7 @@ func (m *machine) assign(a *assignment) bool {
 		n, fits = m.placeWithVolumes(t, n, fits)
 	}
 	if n == nil {
-		m.postpone(t)
+		m.awaitFiles(t)
 		return true
 	}
 	if !fits {

@@ -1,10 +1,5 @@
 package fsm
 
-import (
-	"errors"
-	"time"
-)
-
 // AwaitedChunk is a chunk that a restored state lists and whose content has not
 // been seen in this cluster yet.
 type AwaitedChunk struct {
@@ -42,32 +37,4 @@ var CmdFoundChunks = DefineCommand(185, "found_chunks", 3, func(tx *Tx, c *Found
 		AwaitedChunks.Delete(tx, key)
 	}
 	return Result{}
-})
-
-// PostponeTasks takes ready tasks out of line for a while, so that others get
-// their turn. It uses no attempt, and the wait is not part of a queue timeout.
-type PostponeTasks struct {
-	Tasks []TaskID      `cbor:"1,keyasint"`
-	Delay time.Duration `cbor:"2,keyasint"`
-}
-
-func (c *PostponeTasks) validate() error {
-	if c.Delay <= 0 || c.Delay > time.Hour {
-		return errors.New("the delay must be positive and at most an hour")
-	}
-	return nil
-}
-
-// CmdPostponeTasks applies a PostponeTasks. Result.Count is the number of tasks moved.
-var CmdPostponeTasks = DefineCommand(186, "postpone_tasks", 3, func(tx *Tx, c *PostponeTasks) (r Result) {
-	for _, id := range c.Tasks {
-		if t := tx.tasks.get(id); t != nil && t.ready {
-			tx.touch(t)
-			tx.unline(t)
-			t.ready, t.dueAt = false, tx.now+int64(c.Delay)
-			tx.setTimer(t)
-			r.Count++
-		}
-	}
-	return r
 })

@@ -1,9 +1,21 @@
 package fsm
 
-import "time"
+import (
+	"cmp"
+	"errors"
+	"time"
+)
 
-// PostponeLevel is the feature level from which an attempt can be postponed.
-const PostponeLevel = 8
+// A task is postponed when something that it needs is not there: by its worker
+// (PostponeAttempt), by the scheduler (PostponeTasks) or by Assign (awaitFiles).
+
+const (
+	// PostponeLevel is the feature level from which an attempt can be postponed.
+	PostponeLevel = 8
+	// WaitCodeLevel is the feature level from which a postponed attempt has a code and a subject,
+	// and every postponement counts against the queue timeout.
+	WaitCodeLevel = 9
+)
 
 // The pause before the next attempt doubles with each one. The longest is how late a task
 // notices that its wait is over.
@@ -12,17 +24,44 @@ const (
 	lastPostponement  = 30 * time.Second
 )
 
-// PostponeAttempt returns a task to the queue because something outside the cluster, such as
-// a registry, keeps its command from starting. That is neither a failure nor a loss, and
-// the time counts against the queue timeout.
+// postponeUntil counts a pause against a task's queue timeout, and returns its end, which
+// is no later than that of the timeout.
+func (m *machine) postponeUntil(t *task, pause time.Duration) (dueAt int64) {
+	if limit := t.shape.QueueTimeout; limit > 0 {
+		pause = min(pause, max(1, limit-time.Duration(t.waited)))
+	}
+	t.waited += int64(pause)
+	return m.now + int64(pause)
+}
+
+// leaveLine makes a ready task one that is not.
+func (m *machine) leaveLine(t *task) {
+	m.touch(t)
+	m.unline(t)
+	t.ready = false
+}
+
+// PostponeAttempt returns a task to the queue because an outage, as of a registry, keeps
+// its command from starting. That is neither a failure nor a loss.
 type PostponeAttempt struct {
 	Task    TaskID `cbor:"1,keyasint"`
 	Attempt uint32 `cbor:"2,keyasint"`
 	Message string `cbor:"3,keyasint"` // what the task waits for
+
+	// The state only stores these. They are those of the API's reason to wait.
+	Code    string `cbor:"210,keyasint,omitempty"`
+	Subject string `cbor:"211,keyasint,omitempty"`
+}
+
+func (c *PostponeAttempt) featureLevel() uint32 {
+	return levelIf(c.Code != "" || c.Subject != "", WaitCodeLevel)
 }
 
 func (c *PostponeAttempt) validate() error {
-	return validateText("message", c.Message, 1, MaxMessageBytes)
+	return cmp.Or(
+		validateText("message", c.Message, 1, MaxMessageBytes),
+		validateText("code", c.Code, 0, maxNameBytes),
+		validateText("subject", c.Subject, 0, MaxMessageBytes))
 }
 
 // CmdPostponeAttempt applies PostponeAttempt. It does nothing if the attempt has ended.
@@ -33,19 +72,48 @@ var CmdPostponeAttempt = DefineCommand(71, "postpone_attempt", PostponeLevel, fu
 	}
 	m.touch(t)
 	m.supersede(t, true)
-	t.result = &AttemptResult{Reason: EndPostponed, Message: c.Message}
+	t.result = &AttemptResult{Reason: EndPostponed, Message: c.Message, WaitCode: c.Code, WaitSubject: c.Subject}
 	t.waited += int64(durationBetween(t.startedAt, m.now))
-	pause := int64(min(backoff(firstPostponement, t.attempt), lastPostponement))
-	if limit := int64(t.shape.QueueTimeout); limit > 0 {
-		if t.waited >= limit {
-			m.finish(t, Expired, EndQueueTimeout)
-			return Result{}
-		}
-		pause = min(pause, limit-t.waited)
+	if limit := int64(t.shape.QueueTimeout); limit > 0 && t.waited >= limit {
+		m.finish(t, Expired, EndQueueTimeout)
+		return Result{}
 	}
-	t.waited += pause // a pause before a retry is not counted otherwise
-	m.requeue(t, m.now+pause)
+	m.requeue(t, m.postponeUntil(t, min(backoff(firstPostponement, t.attempt), lastPostponement)))
 	return Result{}
+})
+
+// PostponeTasks takes ready tasks out of line for a while, so that others get
+// their turn. It uses no attempt.
+type PostponeTasks struct {
+	Tasks []TaskID      `cbor:"1,keyasint"`
+	Delay time.Duration `cbor:"2,keyasint"`
+}
+
+func (c *PostponeTasks) validate() error {
+	if c.Delay <= 0 || c.Delay > time.Hour {
+		return errors.New("the delay must be positive and at most an hour")
+	}
+	return nil
+}
+
+// CmdPostponeTasks applies a PostponeTasks. Result.Count is the number of tasks moved.
+var CmdPostponeTasks = DefineCommand(186, "postpone_tasks", 3, func(tx *Tx, c *PostponeTasks) (r Result) {
+	for _, id := range c.Tasks {
+		t := tx.tasks.get(id)
+		if t == nil || !t.ready {
+			continue
+		}
+		tx.leaveLine(t)
+		if tx.cluster.Level >= WaitCodeLevel {
+			t.waited += tx.now - t.dueAt
+			t.dueAt = tx.postponeUntil(t, c.Delay)
+		} else {
+			t.dueAt = tx.now + int64(c.Delay)
+		}
+		tx.setTimer(t)
+		r.Count++
+	}
+	return r
 })
 
 // Postponed says what the task was waiting for when its last attempt was postponed, or is "".

@@ -67,9 +67,9 @@ func TestRestoredChunksAreAwaited(t *testing.T) {
 	}
 }
 
-func TestPostponedTaskKeepsItsAttemptsAndDoesNotExpire(t *testing.T) {
+func TestPostponedTaskKeepsItsAttempts(t *testing.T) {
 	r := newLatestRig(t, Limits{})
-	id := r.submit(Shape{CPUMillis: 100, MemoryBytes: 1 << 20, QueueTimeout: time.Second})
+	id := r.submit(Shape{CPUMillis: 100, MemoryBytes: 1 << 20})
 	if n := r.ok(CmdPostponeTasks, PostponeTasks{Tasks: []TaskID{id, id, 99}, Delay: time.Minute}).Count; n != 1 || r.assign(id, 1, "n1") {
 		t.Fatalf("postponed %d tasks, or assigned a postponed one", n)
 	}

@@ -284,6 +284,10 @@ type AttemptResult struct {
 	SetupTime     time.Duration `cbor:"157,keyasint,omitempty"` // of WallTime, before the command: its image, inputs and sandbox
 	StoreTime     time.Duration `cbor:"158,keyasint,omitempty"` // of WallTime, after the command: its outputs and volumes
 	FilesInMemory uint64        `cbor:"159,keyasint,omitempty"` // bytes in a working directory without a disk, at its fullest
+
+	// With EndPostponed, from WaitCodeLevel on. See PostponeAttempt.
+	WaitCode    string `cbor:"210,keyasint,omitempty"`
+	WaitSubject string `cbor:"211,keyasint,omitempty"`
 }
 
 // Success reports whether the attempt ended as its owner wanted.

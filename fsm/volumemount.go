@@ -215,19 +215,30 @@ func (m *machine) placeWithVolumes(t *task, chosen *node, fits bool) (*node, boo
 	return chosen, fits
 }
 
-// AwaitedVolume says which volume a queued task waits for and why, or returns "".
-func (s *State) AwaitedVolume(id TaskID) string {
+// VolumeWait returns the volume that a queued task waits for, and what is the matter with it, or nothing.
+func (s *State) VolumeWait(id TaskID) (volume, why string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	t := s.m.tasks.get(id)
 	if t == nil {
-		return ""
+		return "", ""
 	}
 	for _, mount := range t.shape.Volumes {
 		v, _ := FindVolume(s.m, NamespaceName(t.shape.Namespace), mount.Name)
 		if _, why := s.m.volumePlacement(t, mount.Mode, s.m.joinVolume(v)); why != "" {
-			return "volume " + v.Name + " " + why
+			return v.Name, why
 		}
 	}
-	return ""
+	return "", ""
+}
+
+// AwaitedVolume is VolumeWait as a sentence, or "".
+//
+// Deprecated: Use VolumeWait.
+func (s *State) AwaitedVolume(id TaskID) string {
+	volume, why := s.VolumeWait(id)
+	if why == "" {
+		return ""
+	}
+	return "volume " + volume + " " + why
 }

@@ -11,7 +11,7 @@ import (
 // maxVolumeWait is when a waiter looks again without a known reason.
 const maxVolumeWait = MaxRetryBackoff
 
-// volumeWaiter is a queued task that one of its mounts holds back.
+// volumeWaiter is a queued task that waits for one of its mounts.
 type volumeWaiter struct {
 	Task      TaskID     `cbor:"1,keyasint"`
 	Volume    string     `cbor:"2,keyasint"` // its key
@@ -24,25 +24,30 @@ var volumeWaiters = DefineTable(Table[volumeWaiter]{
 	Key: func(w volumeWaiter) string { return w.Task.String() },
 })
 
-// awaitVolumes sets when a postponed task is due. Unlike a backoff, the wait counts against its
-// queue timeout: it is added now, and wake takes back what is left of it.
-func (m *machine) awaitVolumes(t *task) {
-	wait := homeRecheck
-	for _, mount := range t.shape.Volumes {
-		v, _ := FindVolume(m, NamespaceName(t.shape.Namespace), mount.Name)
-		if where, until := m.volumeWait(t, mount.Mode, v); until > wait {
-			wait = min(until, maxVolumeWait)
-			volumeWaiters.Put(m, volumeWaiter{t.id, v.Key(), mount.Mode, where})
+// awaitFiles postpones a ready task whose volumes or working copy keep it from every node. If
+// that ends sooner than expected, wake gives the rest of the pause back to its queue timeout.
+func (m *machine) awaitFiles(t *task) {
+	m.leaveLine(t)
+	t.waited += m.now - t.dueAt
+	pause := homeRecheck
+	watchesVolumes := len(t.shape.Volumes) > 0 && m.cluster.Level >= VolumeHistoryLevel
+	if watchesVolumes {
+		for _, mount := range t.shape.Volumes {
+			v, _ := FindVolume(m, NamespaceName(t.shape.Namespace), mount.Name)
+			if where, until := m.volumeWait(t, mount.Mode, v); until > pause {
+				pause = min(until, maxVolumeWait)
+				volumeWaiters.Put(m, volumeWaiter{t.id, v.Key(), mount.Mode, where})
+			}
 		}
 	}
-	if t.shape.QueueTimeout > 0 {
-		wait = min(wait, max(1, t.shape.QueueTimeout-time.Duration(t.waited)))
+	t.dueAt = m.now + int64(pause)
+	if watchesVolumes || m.cluster.Level >= WaitCodeLevel {
+		t.dueAt = m.postponeUntil(t, pause)
 	}
-	t.dueAt = m.now + int64(wait)
-	t.waited += int64(wait)
+	m.place(t)
 }
 
-// volumeWait returns for how long a volume holds a task back, unless it or a node changes.
+// volumeWait returns for how long a task has to wait for a volume, unless it or a node changes.
 func (m *machine) volumeWait(t *task, mode VolumeMode, v Volume) (placement, time.Duration) {
 	record := m.joinVolume(v)
 	where, _ := m.volumePlacement(t, mode, record)

@@ -51,6 +51,9 @@ func (r WorkspaceRecord) placement(fitsAtHome bool) placement {
 	if r.State.CopyTask == r.Task {
 		failedStarts -= min(failedStarts, r.State.CopyAttempt)
 	}
+	if r.Level >= WaitCodeLevel {
+		failedStarts = min(failedStarts, r.Run.Lost+r.Run.Failures) // a postponed attempt has not failed
+	}
 	switch {
 	case r.Home.ID == "" || r.State.InMemory || failedStarts >= homeTries:
 		return placeAnywhere
@@ -129,17 +132,4 @@ func (m *machine) earlierSandboxMayRun(w WorkspaceRecord) bool {
 	}
 	n := m.nodes[last.Node]
 	return n != nil && slices.ContainsFunc(n.stopping, func(a stoppingAttempt) bool { return a.Task == w.State.CopyTask })
-}
-
-// postpone takes a ready task out of its line for a moment.
-func (m *machine) postpone(t *task) {
-	m.touch(t)
-	m.unline(t)
-	t.ready = false
-	t.waited += m.now - t.dueAt
-	t.dueAt = m.now + int64(homeRecheck)
-	if len(t.shape.Volumes) > 0 && m.cluster.Level >= VolumeHistoryLevel {
-		m.awaitVolumes(t)
-	}
-	m.place(t)
 }

@@ -12,10 +12,9 @@ import (
 	"holdfast/node/api"
 	"holdfast/node/forward"
 	"holdfast/node/internal/blobs"
-	"holdfast/node/internal/pools"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/waiting"
 	"holdfast/node/rpc"
-	"holdfast/node/scheduler"
 	"holdfast/transport"
 	"holdfast/transport/pki"
 )
@@ -179,13 +178,7 @@ func (n *Node) askReadIndex(ctx context.Context) (uint64, error) {
 func (b backend) WatchTask(id fsm.TaskID) (<-chan struct{}, func()) { return b.n.watch.task(id) }
 
 // Waits asks the scheduler's rules, on this node's copy of the state.
-func (b backend) Waits(shape *fsm.Shape) string {
-	if pools.MayStart(b.n.state, shape) && !scheduler.FitsWhenIdle(b.n.state.PlanView(0, 0), shape) {
-		pool, _ := pools.For(pools.All(b.n.state), shape)
-		return fmt.Sprintf("it waits for a worker of pool %s to start", pool.Name)
-	}
-	return explainWait(b.n.state.PlanView(0, 0), b.n.state.Nodes(), shape)
-}
+func (b backend) Waits(shape *fsm.Shape) string { return waiting.ForShape(b.n.state, shape).Text }
 
 // Cluster is the status as this node sees it.
 func (b backend) Cluster(ctx context.Context, hash bool) (*client.ClusterStatus, error) {

@@ -67,5 +67,8 @@ func movesFiles(ctx context.Context, socket string, listed *client.Task) (bool, 
 	if err != nil {
 		return false, err
 	}
-	return task.State == "running" && task.Waiting != "", nil
+	if task.WaitingFor == nil { // an older server gives only the text
+		return task.State == "running" && task.Waiting != "", nil
+	}
+	return task.State == "running" && task.WaitingFor.Is(client.WaitFetching, client.WaitStoring, client.WaitOther), nil
 }

@@ -12,6 +12,19 @@ import (
 // waited so far, so a long wait leaves the CPU to whatever it waits for.
 type Pace struct{ Min, Max time.Duration }
 
+// After returns the pause for a wait that has lasted so long.
+func (p Pace) After(waited time.Duration) time.Duration { return max(p.Min, min(waited/10, p.Max)) }
+
+// Sleep makes that pause. It returns the error of ctx if that ends first.
+func (p Pace) Sleep(ctx context.Context, waited time.Duration) error {
+	select {
+	case <-time.After(p.After(waited)):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 type finalError struct{ error }
 
 // Final marks a check's error as one that waiting will not change.
@@ -28,9 +41,7 @@ func (p Pace) Until(ctx context.Context, check func() error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(max(p.Min, min(time.Since(begun)/10, p.Max))):
-		case <-ctx.Done():
+		if ended := p.Sleep(ctx, time.Since(begun)); ended != nil {
 			return err
 		}
 	}

@@ -57,6 +57,7 @@ type Backend interface {
 	// task terminal (or has forgotten it), or spuriously. stop frees it.
 	WatchTask(id fsm.TaskID) (changed <-chan struct{}, stop func())
 	// Waits says for people why a queued task of this shape has not started.
+	// A node's own API does not ask, because it knows more.
 	Waits(shape *fsm.Shape) string
 	// Output opens one attempt's output, or its kept folder, wherever it lies. The
 	// reader ends with io.EOF at the end of what there is or, to follow, of the

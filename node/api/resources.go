@@ -19,7 +19,7 @@ import (
 // the tasks, which also serve the pipelined RPC.
 func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 	backend := adapter{cfg.Backend}
-	specs := &taskspec.Admitter{Host: s.Host, Grants: cfg.Grants, RequireLevel: backend.requireLevel, Waits: backend.Waits}
+	specs := &taskspec.Admitter{Host: s.Host, Grants: cfg.Grants, RequireLevel: backend.requireLevel}
 	lossy, _ := cfg.Backend.(clusterapi.LossyRemover)
 
 	// These have routes for any Backend, and more on a node.

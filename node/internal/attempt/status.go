@@ -7,7 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/display"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/selfcheck"
@@ -25,8 +27,22 @@ const (
 type Status struct {
 	// Waiting says what the attempt does instead of running its command.
 	Waiting string `cbor:"1,keyasint,omitempty"`
+	// Code and Subject are those of a client.WaitReason. A node of an older release sends neither.
+	Code    string `cbor:"210,keyasint,omitempty"`
+	Subject string `cbor:"211,keyasint,omitempty"`
 	// Usage is nil unless the command runs.
 	Usage *Usage `cbor:"125,keyasint,omitempty"`
+}
+
+// Wait sets the reason for which the attempt waits.
+func (s *Status) Wait(code, subject, text string) { s.Code, s.Subject, s.Waiting = code, subject, text }
+
+// WaitReason returns what a worker has said, within bounds and with a code that this release knows.
+func WaitReason(code, subject, text string) *client.WaitReason {
+	if !slices.Contains(client.WaitCodes, code) {
+		code = client.WaitOther
+	}
+	return &client.WaitReason{Code: code, Subject: fmt.Sprintf("%.120s", subject), Text: fmt.Sprintf("%.600s", text)}
 }
 
 // StatusBoard holds the sources of the Status of a node's attempts.
@@ -79,7 +95,7 @@ func (b *StatusBoard) status(ref Ref) (status Status) {
 		(*describe)(&status)
 	}
 	if commandRuns := status.Usage != nil; !commandRuns && b.diskFails() {
-		status.Waiting = "its node cannot write to its disk"
+		status.Wait(client.WaitDisk, "", "its node cannot write to its disk")
 	}
 	return status
 }
@@ -88,23 +104,23 @@ func (b *StatusBoard) diskFails() bool {
 	return slices.ContainsFunc(b.outcomes.Failures(), func(f outcome.Failure) bool { return f.Code == selfcheck.Disk.Code })
 }
 
-// StatusOf asks a running task's node. The Status is empty if that node does not respond
-// and is not lost yet, or runs an older release.
+// StatusOf asks the node of a task that is running or stopping. The Status is empty if that
+// node does not respond and is not lost yet, or runs an older release.
 func StatusOf(ctx context.Context, h *feature.Host, task *fsm.TaskView) (status Status) {
-	if !h.Has(Statuses) {
+	onNode := task.State == fsm.Running && task.Follows == 0 || h.State.Stopping(task.ID)
+	if !onNode || !h.Has(Statuses) {
 		return status
 	}
 	ref := Ref{task.ID, task.Attempt}
 	if string(task.Node) == h.NodeID {
 		status = Statuses.Of(h).status(ref)
 	} else if node, _ := h.State.Node(task.Node); node.Lost {
-		status.Waiting = "its node is lost, and may still be running it. The task waits for that node until its --lost-after has passed, " +
-			"or an operator runs 'holdfast nodes declare-dead'"
+		status.Wait(client.WaitNodeLost, display.NodeName(h.State, task.Node), "its node is lost, and may still be running it. "+
+			"The task waits for that node until its --lost-after has passed, or an operator runs 'holdfast nodes declare-dead'")
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
 		_ = h.Peers.Call(ctx, string(task.Node), methodStatus, ref, &status)
 	}
-	status.Waiting = fmt.Sprintf("%.600s", status.Waiting)
 	return status
 }

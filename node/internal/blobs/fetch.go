@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/client"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
@@ -67,7 +68,7 @@ func (s *Store) Fetch(ctx context.Context, a *attempt.Attempt, m Manifest) io.Re
 		progress.Total += p.Size
 	}
 	return s.readParts(m.Parts, loading, func(p Part) ([]byte, error) {
-		defer showProgress(a, "fetching its files", progress)()
+		defer showProgress(a, client.WaitFetching, func() string { return "fetching its files: " + progress.String() })()
 		ctx, complete := progress.Track(ctx, p.Size)
 		defer complete()
 		plain, err := s.fetchPart(ctx, ChunksFor(a), p, m.CacheBytes)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -63,7 +64,7 @@ func SaveOutputs(ctx context.Context, a *attempt.Attempt, src blob.Source) error
 
 // listInTurns hashes a source, with a turn for each chunk's worth. A small one needs none.
 func listInTurns(ctx context.Context, a *attempt.Attempt, src blob.Source) ([]blob.Chunk, error) {
-	defer a.Show(func(status *attempt.Status) { status.Waiting = cmp.Or(status.Waiting, "reading its outputs") })()
+	defer showProgress(a, client.WaitStoring, func() string { return "reading its outputs" })()
 	release := func() {}
 	defer func() { release() }()
 	allowed := transfer.SmallBytes
@@ -91,7 +92,7 @@ func sendMissing(ctx context.Context, a *attempt.Attempt, src blob.Source, chunk
 		w.missing[digest] = true
 	}
 	_, w.progress.Total = blob.Sum(chunks)
-	defer showProgress(a, "storing its outputs", &w.progress)()
+	defer showProgress(a, client.WaitStoring, func() string { return "storing its outputs: " + w.progress.String() })()
 
 	err := w.begin()
 	if err == nil {

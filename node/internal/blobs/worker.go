@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
-	"holdfast/node/internal/transfer"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 )
@@ -72,8 +70,10 @@ func PostponeOnOutage(ctx context.Context, a *attempt.Attempt, err error) error 
 }
 
 // showProgress has the attempt's status describe a transfer, unless it has a graver reason to wait.
-func showProgress(a *attempt.Attempt, activity string, progress *transfer.Progress) (hide func()) {
+func showProgress(a *attempt.Attempt, code string, describe func() string) (hide func()) {
 	return a.Show(func(status *attempt.Status) {
-		status.Waiting = cmp.Or(status.Waiting, activity+": "+progress.String())
+		if status.Waiting == "" {
+			status.Wait(code, "", describe())
+		}
 	})
 }

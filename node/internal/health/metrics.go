@@ -10,6 +10,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pools"
+	"holdfast/node/internal/waiting"
 )
 
 // scrapeTimeout leaves most of Prometheus' default of 10 s to the other collectors.
@@ -29,6 +30,7 @@ var (
 	toleranceDesc      = describe("holdfast_cluster_failure_tolerance", "Voters that may fail before writes stop or stored files become unavailable.")
 	votersDesc         = describe("holdfast_cluster_voters", "Voters in the Raft group, healthy or not.")
 	tasksDesc          = describe("holdfast_cluster_tasks", "Tasks that are queued or running.", "state")
+	waitingDesc        = describe("holdfast_cluster_queued_tasks", "Queued tasks by the reason for which they wait.", "reason")
 	queueLimitDesc     = describe("holdfast_cluster_queue_limit", "Queued tasks at which submissions are refused.")
 	backupDesc         = describe("holdfast_backup_last_success_timestamp_seconds", "When the last good backup was made; 0 if a scheduled kind has none yet.", "kind")
 	backupIntervalDesc = describe("holdfast_backup_interval_seconds", "Time between scheduled backups; 0 if there are none.")
@@ -69,6 +71,10 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	f.diskMetrics(set)
 	f.workspaceMetrics(set)
 	demandMetrics(pools.Demand(c.host.State), set)
+	queued := waiting.CountQueued(ctx, c.host)
+	for _, code := range client.WaitCodes {
+		set(waitingDesc, float64(queued[code]), code)
+	}
 }
 
 type setGauge func(d *prometheus.Desc, value float64, labels ...string)

@@ -87,7 +87,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		return nil
 	}
 	s := Feature.Of(a.Host)
+	hide := s.showPull(a)
 	e, err := s.acquire(ctx, s.pullFor(a))
+	hide()
 	if outage, ok := errors.AsType[*outageError](err); ok {
 		return a.Postpone(ctx, fmt.Errorf("image %s: %w", image.Name, outage))
 	}

@@ -1,19 +1,12 @@
 package images
 
 import (
-	"context"
 	"fmt"
-	"time"
 
+	"holdfast/client"
 	"holdfast/client/units"
 	"holdfast/fsm"
-	"holdfast/node/rpc"
-)
-
-const (
-	methodProgress = "images.progress"
-	// progressTimeout keeps an unreachable node from holding up the read of a task.
-	progressTimeout = 300 * time.Millisecond
+	"holdfast/node/internal/attempt"
 )
 
 // cacheKey names an unpacked image. One for a writable root is unpacked differently.
@@ -32,46 +25,31 @@ func cacheKey(spec *fsm.Spec) string {
 	return key
 }
 
-// Progress describes the pull that a running task waits for, or is "".
-func (s *Service) Progress(ctx context.Context, task *fsm.TaskView) (text string) {
-	var spec fsm.Spec
-	if fsm.Unmarshal(task.SpecBytes, &spec) != nil || spec.Image == nil {
-		return ""
-	}
-	if string(task.Node) == s.host.NodeID {
-		text = s.cache.status(cacheKey(&spec))
-	} else {
-		ctx, cancel := context.WithTimeout(ctx, progressTimeout)
-		defer cancel()
-		_ = s.host.Peers.Call(ctx, string(task.Node), methodProgress, cacheKey(&spec), &text) // an older node has no such method
-	}
-	if text == "" {
-		return ""
-	}
-	return fmt.Sprintf("pulling %s: %.300s", spec.Image.Name, text)
-}
-
-func (s *Service) serveProgress(_ context.Context, _ string, body []byte) (any, error) {
-	var key string
-	err := rpc.Decode(body, &key)
-	return s.cache.status(key), err
+// showPull has an attempt say how far the pull of its image is.
+func (s *Service) showPull(a *attempt.Attempt) (hide func()) {
+	key, name := cacheKey(a.Spec), a.Spec.Image.Name
+	return a.Show(func(status *attempt.Status) {
+		if code, text := s.cache.status(key); text != "" {
+			status.Wait(code, name, fmt.Sprintf("pulling %s: %.300s", name, text))
+		}
+	})
 }
 
 // status returns what the filler of an entry last reported.
-func (c *cache) status(key string) string {
+func (c *cache) status(key string) (code, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch e := c.entries[key]; {
 	case e == nil || e.filling == nil:
-		return ""
+		return "", ""
 	case e.pull.unpacked > 0:
-		return units.FormatSize(e.pull.unpacked) + " unpacked"
+		return client.WaitFetching, units.FormatSize(e.pull.unpacked) + " unpacked"
 	case e.pull.err != nil:
-		return fmt.Sprintf("%s downloaded; trying again after: %v", units.FormatSize(e.pull.bytes), e.pull.err)
+		return client.WaitRegistry, fmt.Sprintf("%s downloaded; trying again after: %v", units.FormatSize(e.pull.bytes), e.pull.err)
 	case e.pull.layers > 0:
-		return fmt.Sprintf("layer %d of %d, %s downloaded", e.pull.layer, e.pull.layers, units.FormatSize(e.pull.bytes))
+		return client.WaitFetching, fmt.Sprintf("layer %d of %d, %s downloaded", e.pull.layer, e.pull.layers, units.FormatSize(e.pull.bytes))
 	}
-	return "starting"
+	return client.WaitFetching, "starting"
 }
 
 // pullState is how far a download has come.

@@ -70,7 +70,6 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		s.startWarmer()
 		h.RPC.Handle(methodDocument, s.serveDocument)
 	}
-	h.RPC.Handle(methodProgress, s.serveProgress)
 	return s, nil
 })
 

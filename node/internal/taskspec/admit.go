@@ -1,35 +1,12 @@
 package taskspec
 
 import (
-	"fmt"
-
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 )
-
-// WhyQueued says why a task of a shape has not started.
-func (s *Admitter) WhyQueued(shape *fsm.Shape) string {
-	if shape.Held {
-		return "its job is held: see holdfast job release"
-	}
-	if s.ExceedsQuota(shape) {
-		namespace := fsm.NamespaceName(shape.Namespace)
-		why := "it would exceed the CPU or memory quota of namespace " + namespace
-		if stopping := s.Host.State.NamespaceUsage(namespace).Stopping; stopping > 0 {
-			why += fmt.Sprintf(", which includes %d task(s) that are still stopping: see holdfast cancel --now", stopping)
-		}
-		return why
-	}
-	return s.Waits(shape)
-}
-
-func (s *Admitter) ExceedsQuota(shape *fsm.Shape) bool {
-	n, _ := fsm.FindNamespace(s.Host.State, fsm.NamespaceName(shape.Namespace))
-	return n.Quota.Headroom(s.Host.State.NamespaceUsage(n.Name), shape) == 0
-}
 
 // Grants is the policy that decides what specs may ask for.
 type Grants interface {
@@ -43,8 +20,6 @@ type Admitter struct {
 	Grants Grants
 	// RequireLevel is that of the state which will store the task.
 	RequireLevel func(level uint32, what string) fsm.Result
-	// Waits says why the scheduler has not started a task of a shape.
-	Waits func(*fsm.Shape) string
 }
 
 // Submission checks a spec that a principal submits, and encodes it for the

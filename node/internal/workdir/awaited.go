@@ -33,14 +33,8 @@ func Postpone(h *feature.Host, plan []fsm.Assignment) (p fsm.PostponeTasks) {
 	return p
 }
 
-// Waits says which volume, content or outside service a queued task waits for, or returns "".
-func Waits(h *feature.Host, task *fsm.TaskView) string {
-	if why := h.State.AwaitedVolume(task.ID); why != "" {
-		return why
-	}
-	if why := task.Postponed(); why != "" && task.RetryAt != 0 {
-		return why
-	}
+// MissingContent says which content of a queued task has not arrived since a restore, or returns "".
+func MissingContent(h *feature.Host, task *fsm.TaskView) string {
 	if fsm.AwaitedChunks.Len(h.State) == 0 {
 		return ""
 	}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -37,7 +38,7 @@ func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) e
 	var failure atomic.Pointer[string]
 	hide := a.Show(func(s *attempt.Status) {
 		if text := failure.Load(); text != nil {
-			s.Waiting = *text
+			s.Wait(client.WaitStoring, "", *text)
 		}
 	})
 	defer hide()

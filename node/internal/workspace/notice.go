@@ -158,18 +158,15 @@ func WhyWaiting(w fsm.WorkspaceRecord) string {
 	case w.State.AwaySince != 0:
 		return fmt.Sprintf("node %s may have unsaved changes; unless it returns soon, the workspace resumes elsewhere", workcopy.NodeName(w.Home))
 	case w.Run.Postponed() != "":
-		return w.Run.Postponed()
+		return "" // it waits for what postponed it
 	case w.State.SaveError != "":
 		return fmt.Sprintf("node %s has its unsaved changes, but no capacity to run it", workcopy.NodeName(w.Home))
 	}
 	return fmt.Sprintf("its files are being saved on node %s", workcopy.NodeName(w.Home))
 }
 
-// FailedStart returns why the workspace's latest attempts could not open its files, or "".
-func FailedStart(w fsm.WorkspaceRecord) string {
+// FailsToStart reports whether the workspace's latest attempts could not open its files.
+func FailsToStart(w fsm.WorkspaceRecord) bool {
 	// Opening a copy resets the count, and the first loss after that is an interruption.
-	if w.Ended() || w.Phase() == fsm.PhaseRunning || w.Run.Lost < 2 || w.Run.Result == nil {
-		return ""
-	}
-	return "it could not start, and is being tried again: " + w.Run.Result.Message
+	return !w.Ended() && w.Phase() != fsm.PhaseRunning && w.Run.Lost >= 2 && w.Run.Result != nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/workspace/lifecycle"
@@ -69,6 +70,7 @@ func (s *Service) awaitMemory(ctx context.Context, in *instance) error {
 	in.since = time.Now()
 	in.step(lifecycle.Opened{})
 	s.mu.Unlock()
+	defer in.Show(func(status *attempt.Status) { status.Wait(client.WaitCapacity, "", "it waits for memory on its node") })()
 	for tick := time.Tick(startRecheck); ; {
 		admitted, err := s.tryStart(in)
 		if admitted || err != nil {

@@ -326,7 +326,8 @@ func (s *session) report(ctx context.Context) {
 // harmless, because only the current attempt of a task counts.
 func (s *session) commit(ctx context.Context, reports []fsm.AttemptReport) error {
 	for i := range reports {
-		reports[i].Result.Volumes = nil // the state adds them, and an older server would stop at the field
+		r := &reports[i].Result
+		r.Volumes, r.WaitCode, r.WaitSubject = nil, "", "" // the state sets them, and an older server would stop at the fields
 	}
 	for len(reports) > 0 {
 		n := firstPart(reports)

@@ -1,23 +1,18 @@
 package taskapi
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/attempt"
-	"holdfast/node/internal/display"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
-	"holdfast/node/internal/workdir"
+	"holdfast/node/internal/waiting"
 )
 
 func (s *Routes) registerReads(server *core.Server) {
@@ -68,37 +63,20 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 	s.showLine(ctx, c, view, out.Body)
 	taskspec.ExplainCancelled(s.state, view, out.Body)
 	out.Body.Stopping = s.state.Stopping(id)
-	if view.State == fsm.Queued && view.RetryAt == 0 {
-		var spec fsm.Spec
-		if err := fsm.Unmarshal(view.SpecBytes, &spec); err != nil {
-			return nil, err
-		}
-		out.Body.Waiting = s.specs.WhyQueued(&spec.Shape) + s.avoidedNodes(id)
-		out.Body.Unschedulable = s.specs.Unschedulable(&spec.Shape)
+	out.Body.Unschedulable = view.State == fsm.Queued && view.RetryAt == 0 && s.specs.Unschedulable(view.Shape)
+	status := attempt.StatusOf(ctx, s.host, view)
+	if view.State == fsm.Running {
+		out.Body.Live = status.Usage.Live(s.now())
 	}
-	if view.State == fsm.Queued && s.state.AwaitedVolume(id) != "" {
+	why := waiting.Reason(s.host, view, status)
+	if view.State == fsm.Queued && !s.isNode {
+		why = &client.WaitReason{Code: client.WaitOther, Text: s.backend.Waits(view.Shape)}
+	}
+	out.Body.Waiting, out.Body.WaitingFor = why.String(), why
+	if why.Is(client.WaitVolume) {
 		out.Body.RetryAt = nil // it starts as soon as the volume is free
 	}
-	if view.State == fsm.Queued && s.blobs != nil {
-		out.Body.Waiting = cmp.Or(workdir.Waits(s.host, view), out.Body.Waiting)
-	} else if view.Follows != 0 {
-		out.Body.Waiting = "it follows task " + view.Follows.String() + " in its batch"
-	} else if view.State == fsm.Running {
-		s.showStatus(ctx, view, out.Body)
-	} else if out.Body.Stopping {
-		out.Body.Waiting = attempt.StatusOf(ctx, s.host, view).Waiting
-	}
 	return out, nil
-}
-
-// showStatus adds what only the node of a running task knows.
-func (s *Routes) showStatus(ctx context.Context, view *fsm.TaskView, task *client.Task) {
-	status := attempt.StatusOf(ctx, s.host, view)
-	task.Waiting = status.Waiting
-	task.Live = status.Usage.Live(s.now())
-	if task.Waiting == "" && task.Spec != nil && task.Spec.Image != "" {
-		task.Waiting = s.images.Progress(ctx, view)
-	}
 }
 
 type waitInput struct {
@@ -173,17 +151,4 @@ func (s *Routes) showLine(ctx context.Context, c *core.Call, v *fsm.TaskView, t 
 	if j, ok := fsm.Jobs.Get(s.state, v.Shape.Step.Job.Key()); ok && t.ArrayIndex != nil && v.Shape.Step.Step < len(j.Steps) {
 		t.ArrayLine = jobs.VisibleLine(ctx, s.host, c.Caller, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
 	}
-}
-
-// avoidedNodes continues the reason of a task that waits although a node may be free.
-func (s *Routes) avoidedNodes(id fsm.TaskID) string {
-	var names []string
-	for _, node := range s.state.NodesToAvoid(id, time.Now().UnixNano()) {
-		names = append(names, display.NodeName(s.state, node))
-	}
-	if len(names) == 0 {
-		return ""
-	}
-	slices.Sort(names)
-	return fmt.Sprintf("; it avoids %s, where it or similar tasks have failed", strings.Join(slices.Compact(names), ", "))
 }

@@ -25,7 +25,6 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
-	"holdfast/node/internal/images"
 	"holdfast/node/internal/nodeload"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -37,6 +36,7 @@ import (
 type Backend interface {
 	ProposeAsync(deadline time.Time, cmd []byte, done func(fsm.Result, uint64, error))
 	WatchTask(id fsm.TaskID) (changed <-chan struct{}, stop func())
+	Waits(shape *fsm.Shape) string
 	Output(ctx context.Context, req OutputRequest) (io.ReadCloser, OutputInfo, error)
 }
 
@@ -77,7 +77,7 @@ type Routes struct {
 	logFailure   func(*core.Call, *problem.Error)
 	blobs        *blobs.Store
 	host         *feature.Host // to say what a task waits for, and its line in an array
-	images       *images.Service
+	isNode       bool
 	loads        *nodeload.Service
 	sessions     *sessions.Service
 	backend      Backend
@@ -106,7 +106,7 @@ func Register(server *core.Server, backend Backend, specs *taskspec.Admitter) (*
 		logFailure:   server.LogFailure,
 		blobs:        core.Service(server, blobs.Feature),
 		host:         server.Host,
-		images:       core.Service(server, images.Feature),
+		isNode:       server.IsNode,
 		loads:        core.Service(server, nodeload.Feature),
 		sessions:     core.Service(server, sessions.Feature),
 	}

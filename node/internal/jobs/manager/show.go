@@ -1,7 +1,6 @@
 package manager
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -14,9 +13,9 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/display"
-	"holdfast/node/internal/images"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/waiting"
 )
 
 // Show is Summary with the job's warnings, and the reasons for which its steps wait.
@@ -31,68 +30,61 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 			}
 		}
 		if m.Host.State.AwaitsStorage(&j, i) {
-			out.Steps[i].Reason = "its further tasks wait for space in the storage quota"
+			setReason(&out.Steps[i], &client.WaitReason{Code: client.WaitStorageQuota, Subject: j.Plan.Namespace, Text: "its further tasks wait for space in the storage quota"})
 		}
 		if j.Steps[i].Active > 0 && step.Tasks.Running == 0 {
-			awaited := cmp.Or(m.volumeOfStep(c, &j, i), m.postponementOfStep(c, &j, i))
-			out.Steps[i].Reason = cmp.Or(awaited, m.Specs.WhyQueued(&j.Plan.Steps[i].Template().Shape))
+			setReason(&out.Steps[i], m.whyStepWaits(ctx, c, &j, i))
 		}
 	}
 	for i, step := range out.Steps {
 		if step.Tasks.Running > 0 && movesFiles(j.Plan.Steps[i].Template()) {
-			out.Steps[i].Reason = cmp.Or(m.transferOfStep(ctx, c, &j, i), step.Reason)
+			if why := m.whyStepWaits(ctx, c, &j, i); !why.Is(busyCodes...) {
+				setReason(&out.Steps[i], why)
+			}
 			break // each costs a call to another node
 		}
 	}
 	return out
 }
 
-// volumeOfStep describes the volume that a step's first unfinished task waits for, or is "".
-func (m *Manager) volumeOfStep(c *pipeline.Caller, j *fsm.Job, step int) string {
-	if len(j.Plan.Steps[step].Template().Shape.Volumes) == 0 || !jobs.SeesTasks(m.Host, c, j) {
-		return ""
-	}
-	return m.Host.State.AwaitedVolume(m.firstUnfinished(j, step))
-}
+// busyCodes are no news about a step that has running tasks.
+var busyCodes = []string{client.WaitTurn, client.WaitCapacity, client.WaitQuota, client.WaitRetry}
 
-// postponementOfStep says why a step's first unfinished task was postponed, or is "".
-func (m *Manager) postponementOfStep(c *pipeline.Caller, j *fsm.Job, step int) string {
-	spec := j.Plan.Steps[step].Template()
-	if spec.Image == nil && len(spec.Mounts) == 0 || !jobs.SeesTasks(m.Host, c, j) {
-		return ""
+// setReason ignores nil.
+func setReason(step *client.JobStep, why *client.WaitReason) {
+	if why != nil {
+		step.Reason, step.WaitingFor = why.Text, why
 	}
-	task, found := m.Host.State.Task(m.firstUnfinished(j, step))
-	if !found || task.RetryAt == 0 {
-		return ""
-	}
-	return task.Postponed()
 }
 
 // briefTask is the age below which a transfer is not worth a mention. In a large array, one is always under way.
 const briefTask = 3 * time.Second
 
 func movesFiles(spec *fsm.Spec) bool {
-	return spec.Image != nil || len(spec.Inputs)+len(spec.Outputs)+len(spec.Shape.Volumes)+len(spec.Mounts) > 0
+	return spec.Image != nil || spec.StdinBlob != "" || len(spec.Inputs)+len(spec.Outputs)+len(spec.Shape.Volumes)+len(spec.Mounts) > 0
 }
 
-// transferOfStep describes the transfer or pull that a step's first unfinished task waits for, or is "".
-func (m *Manager) transferOfStep(ctx context.Context, c *pipeline.Caller, j *fsm.Job, step int) string {
-	if !jobs.SeesTasks(m.Host, c, j) {
-		return ""
-	}
+// whyStepWaits returns the reason of a step's first unfinished task. A caller who may not
+// see that task gets only what follows from the step's shape.
+func (m *Manager) whyStepWaits(ctx context.Context, c *pipeline.Caller, j *fsm.Job, step int) *client.WaitReason {
 	task, found := m.Host.State.Task(m.firstUnfinished(j, step))
-	if !found || task.State != fsm.Running {
-		return ""
+	switch {
+	case !found:
+		return nil
+	case task.State == fsm.Queued && !jobs.SeesTasks(m.Host, c, j):
+		return waiting.ForShape(m.Host.State, task.Shape)
+	case task.State == fsm.Queued:
+		return waiting.Reason(m.Host, task, attempt.Status{})
+	case !jobs.SeesTasks(m.Host, c, j):
+		return nil
 	}
-	if m.Host.ClusterTime().Sub(time.Unix(0, task.StartedAt)) > briefTask {
-		if waiting := attempt.StatusOf(ctx, m.Host, task).Waiting; waiting != "" {
-			return fmt.Sprintf("task %s: %s", task.ID, waiting)
-		}
+	why := waiting.Reason(m.Host, task, attempt.StatusOf(ctx, m.Host, task))
+	brief := m.Host.ClusterTime().Sub(time.Unix(0, task.StartedAt)) < briefTask
+	if why == nil || brief && why.Is(client.WaitFetching, client.WaitStoring) {
+		return nil
 	}
-	if j.Plan.Steps[step].Template().Image == nil {
-		return ""
-	}
-	return images.Feature.Of(m.Host).Progress(ctx, task)
+	why.Text = fmt.Sprintf("task %s: %s", task.ID, why.Text)
+	return why
 }
 
 // firstUnfinished returns 0 if a step has no such task.
@@ -136,11 +128,13 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		out.Held = out.Held || spec.Shape.Held && !p.State.Terminal()
 		switch {
 		case p.State == fsm.Queued && len(p.Waits) > 0:
-			step.Reason = "it needs " + strings.Join(names(p.Waits), ", ")
+			needs := strings.Join(names(p.Waits), ", ")
+			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs})
 		case p.State == fsm.Queued && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
-			step.Reason = "each task needs the one of its index in " + strings.Join(step.Needs, ", ")
+			needs := strings.Join(step.Needs, ", ")
+			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "each task needs the one of its index in " + needs})
 		case p.State == fsm.Queued:
-			step.Reason = "it waits for space in the queue"
+			setReason(&step, &client.WaitReason{Code: client.WaitQueue, Text: "it waits for space in the queue"})
 		case !step.Array && p.Next+p.Succeeded > 0:
 			step.Task = fsm.FindJobTask(m.Host.State, ref, 0).ID.String()
 		}

@@ -14,6 +14,7 @@ import (
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/waiting"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
 )
@@ -77,7 +78,7 @@ func (m *Manager) connectWorkspace(ctx context.Context, c *Request, w fsm.Worksp
 	task, ok := m.Host.State.Task(w.Task)
 	queued := ok && task.State == fsm.Queued
 	if queued && !workspace.AnyNodeSuits(m.Host.State, task.Shape) && !pools.MayStart(m.Host.State, task.Shape) {
-		return nil, problem.New(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, m.Specs.WhyQueued(task.Shape))
+		return nil, problem.New(client.CodeConflict, "workspace %s cannot be placed: %s. It starts when such a node joins; otherwise stop it and start it with other limits, or delete it", w.Name, waiting.ForShape(m.Host.State, task.Shape))
 	}
 	session, err := m.openAttempt(ctx, c, w.Task, patience{stalled: wait})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/waiting"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workspace"
 )
@@ -161,7 +162,7 @@ func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, c
 		return p
 	}
 	if change.Resources != (client.Resources{}) && !workspace.AnyNodeSuits(m.Host.State, &spec.Shape) { // later uses would inherit these limits
-		return problem.New(client.CodeConflict, "workspace %s cannot be placed with these limits, and nothing was changed: %s", l.Create.Name, m.Specs.WhyQueued(&spec.Shape))
+		return problem.New(client.CodeConflict, "workspace %s cannot be placed with these limits, and nothing was changed: %s", l.Create.Name, waiting.ForShape(m.Host.State, &spec.Shape))
 	}
 	return m.Specs.Admit(c.Caller, spec, "body.spec.")
 }

@@ -44,7 +44,7 @@ func newRig(t *testing.T) *rig {
 	} {
 		h.Pipeline.DefineNamespaced(action, policy.Rule{Least: fsm.RoleAdmin, Own: fsm.RoleSubmitter})
 	}
-	specs := &taskspec.Admitter{Host: h, Grants: r, RequireLevel: h.State.RequireLevel, Waits: func(*fsm.Shape) string { return "no node" }}
+	specs := &taskspec.Admitter{Host: h, Grants: r, RequireLevel: h.State.RequireLevel}
 	r.Manager = &Manager{Host: h, Specs: specs, Refresh: h.Barrier, AwaitIndex: func(context.Context, uint64) error { return nil }}
 	return r
 }

@@ -8,18 +8,27 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/sessions"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/waiting"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/internal/workspace"
-	"holdfast/node/scheduler"
+)
+
+// A list waits no longer for the nodes of starting workspaces, and asks about no more at a time.
+const (
+	statusesTimeout  = time.Second
+	parallelStatuses = 16
 )
 
 // currentWorkspace shows a workspace that the caller has just acted on.
@@ -56,10 +65,10 @@ func (m *Manager) ShowSave(c *pipeline.Caller, save fsm.WorkspaceSave) client.Wo
 
 // Show returns a workspace as a caller may see it.
 func (m *Manager) Show(c *pipeline.Caller, w fsm.Workspace) client.Workspace {
-	return m.showRecord(c, m.Record(w))
+	return m.showRecord(c, m.Record(w), attempt.Status{})
 }
 
-func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.Workspace {
+func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord, status attempt.Status) client.Workspace {
 	now := m.Host.ClusterTime().UnixNano()
 	out := client.Workspace{
 		Name: w.Name, Namespace: w.Namespace, Owner: w.Owner, Task: w.Task.String(), State: "stopped", Phase: string(w.Phase()),
@@ -105,11 +114,14 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 		out.Node = string(w.Run.Node)
 		out.Notice = workcopy.JoinNotices(workspace.SuspendedNotice(w, now), out.Notice)
 	}
-	if failure := workspace.FailedStart(w); failure != "" {
+	if workspace.FailsToStart(w) {
 		out.State = "queued"
-		out.Waiting = failure
-	} else if out.State == "queued" {
-		out.Waiting = m.whyWorkspaceWaits(w)
+	}
+	if !w.Ended() {
+		why := waiting.Reason(m.Host, w.Run, status)
+		if aboutToStart := why.Is(client.WaitTurn); !aboutToStart {
+			out.Waiting, out.WaitingFor = why.String(), why
+		}
 	}
 	dirty := w.State.Dirty || slices.ContainsFunc(w.Volumes, func(v fsm.Volume) bool { return v.SaveError != "" })
 	if dirty && out.State != "running" {
@@ -118,7 +130,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord) client.W
 	return out
 }
 
-// ShowAll also asks the nodes about unsaved changes and mounts that hang.
+// ShowAll also asks the nodes about unsaved changes, and what their workspaces wait for.
 func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fsm.WorkspaceRecord) []client.Workspace {
 	nodes := map[fsm.NodeID]bool{}
 	for _, w := range records {
@@ -132,9 +144,10 @@ func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fs
 	asking.Go(func() { hung = service.HungMounts(ctx, nodes) })
 	ages := service.Unsaved(ctx, nodes)
 	asking.Wait()
+	statuses := m.askStatuses(ctx, records, hung)
 	list := make([]client.Workspace, len(records))
 	for i, w := range records {
-		out := m.showRecord(c, w)
+		out := m.showRecord(c, w, statuses[i])
 		out.Notice = workcopy.JoinNotices(fmt.Sprintf("%.600s", hung[w.Task]), out.Notice, workspace.AbandonedNotice(w))
 		switch age, known := ages[w.Task]; {
 		case out.State != "running":
@@ -148,15 +161,23 @@ func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fs
 	return list
 }
 
-// whyWorkspaceWaits is empty for a workspace that is about to start.
-func (m *Manager) whyWorkspaceWaits(w fsm.WorkspaceRecord) string {
-	if why := cmp.Or(workspace.WhyWaiting(w), workdir.Waits(m.Host, w.Run)); why != "" {
-		return why
+// askStatuses asks the nodes of the workspaces that are starting, or have a mount that hangs.
+func (m *Manager) askStatuses(ctx context.Context, records []fsm.WorkspaceRecord, hung map[fsm.TaskID]string) []attempt.Status {
+	ctx, cancel := context.WithTimeout(ctx, statusesTimeout)
+	defer cancel()
+	statuses := make([]attempt.Status, len(records))
+	var calls errgroup.Group
+	calls.SetLimit(parallelStatuses)
+	for i, w := range records {
+		if w.Phase() == fsm.PhaseStarting || hung[w.Task] != "" && w.Assigned() {
+			calls.Go(func() error {
+				statuses[i] = attempt.StatusOf(ctx, m.Host, w.Run)
+				return nil
+			})
+		}
 	}
-	if !m.Specs.ExceedsQuota(w.Run.Shape) && scheduler.FitsNow(m.Host.State.PlanView(0, 0), w.Run.Shape) {
-		return ""
-	}
-	return m.Specs.WhyQueued(w.Run.Shape)
+	_ = calls.Wait() // none fails
+	return statuses
 }
 
 func (m *Manager) showStop(w fsm.Workspace) *client.WorkspaceStop {

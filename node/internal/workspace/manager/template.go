@@ -15,6 +15,7 @@ import (
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
+	"holdfast/node/internal/waiting"
 	"holdfast/node/internal/workspace"
 )
 
@@ -137,7 +138,7 @@ func (m *Manager) Templates(namespace string) (_ []client.Template, err error) {
 // says what it lacks, or why it could not be tried.
 func (m *Manager) tryTemplate(ctx context.Context, c *Request, t fsm.Template, spec *fsm.Spec) (notice string, _ *problem.Error) {
 	if !workspace.AnyNodeSuits(m.Host.State, &spec.Shape) {
-		return "", problem.InvalidAt("body.spec", "no node could run a sandbox of this template: %s", m.Specs.WhyQueued(&spec.Shape))
+		return "", problem.InvalidAt("body.spec", "no node could run a sandbox of this template: %s", waiting.ForShape(m.Host.State, &spec.Shape))
 	}
 	shown, err := showTemplate(t)
 	if err != nil {
