@@ -152,14 +152,13 @@ func (l *link) inspect(rpc *raft.RPC) error {
 	case *raft.TimeoutNowRequest:
 		l.setCause(causeTransfer)
 	case *raft.RequestVoteRequest:
+		own := *cmd // others may read the same one
+		rpc.Command = &own
+		l.admitCandidate(&own)
 		// The library refuses while it names a leader, also one that nobody hears any
 		// more, unless that has asked for the election. The candidate would wait for
 		// another timeout, with a majority's agreement in its hands.
-		if !cmd.LeadershipTransfer && l.silent() {
-			own := *cmd // others may read the same one
-			own.LeadershipTransfer = true
-			rpc.Command = &own
-		}
+		own.LeadershipTransfer = cmd.LeadershipTransfer || l.silent()
 	}
 	return nil
 }

@@ -35,6 +35,23 @@ func (l *link) voters() []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
+func (l *link) isVoter(id []byte) bool {
+	return slices.ContainsFunc(l.voters(), func(s raft.Server) bool { return string(s.ID) == string(id) })
+}
+
+// admitCandidate lets raft vote for a candidate whose promotion this node may have missed.
+//
+// The library refuses whoever is no voter in this node's configuration. But the candidate
+// has a longer log and will not vote for this node, so a majority could run without a
+// leader. Raft's safety does not rest on that refusal: servers are meant to vote without
+// consulting their configuration (Ongaro, "Consensus: Bridging Theory and Practice", 4.1).
+// The library skips it for a request without an ID, and records its vote by the address.
+func (l *link) admitCandidate(cmd *raft.RequestVoteRequest) {
+	if l.last().before(position{cmd.LastLogTerm, cmd.LastLogIndex}) && !l.isVoter(cmd.ID) {
+		cmd.ID = nil
+	}
+}
+
 // silent says whether this node has not heard its leader for half a timeout.
 func (l *link) silent() bool {
 	return l.raft.State() != raft.Leader && l.ear.quiet.Load() >= int64(l.timing.Heartbeat)/2
@@ -42,9 +59,9 @@ func (l *link) silent() bool {
 
 // agrees answers the question whether somebody else may start an election, where
 // the library could only refuse: as long as its own timer runs, it holds on to a
-// leader that nobody hears any more. In all else the rules are the library's, and
-// what they refuse is left to it. An answer binds nobody: votes are asked for
-// after it.
+// leader that nobody hears any more. In all else but admitCandidate the rules are the
+// library's, and what they refuse is left to it. An answer binds nobody: votes are
+// asked for after it.
 func (l *link) agrees(rpc *raft.RPC) bool {
 	cmd, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok || !l.silent() {
@@ -53,8 +70,8 @@ func (l *link) agrees(rpc *raft.RPC) bool {
 	if cmd.Term < l.raft.CurrentTerm() || (position{cmd.LastLogTerm, cmd.LastLogIndex}).before(l.last()) {
 		return false
 	}
-	if !slices.ContainsFunc(l.voters(), func(s raft.Server) bool { return string(s.ID) == string(cmd.ID) }) {
-		return false
+	if !l.isVoter(cmd.ID) && !l.last().before(position{cmd.LastLogTerm, cmd.LastLogIndex}) {
+		return false // see admitCandidate
 	}
 	resp := &raft.RequestPreVoteResponse{RPCHeader: l.header(), Term: cmd.Term, Granted: true}
 	select {
