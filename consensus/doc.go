@@ -38,7 +38,7 @@
 //   - link.pump: hands incoming requests to raft;
 //   - overlap.write: a leader's append under way to its disk, at most one;
 //   - pollClocks: one for each voter that is asked, ended with the poll;
-//   - snapshotByBytes.
+//   - snapshotByBytes, and keepApplied with its one write.
 //
 // # Locks
 //

@@ -118,6 +118,7 @@ func Open(cfg Config) (*Group, error) {
 	g.background.Go(func() { g.reader.run(ctx) })
 	g.background.Go(func() { g.failover.run(ctx) })
 	g.background.Go(func() { g.snapshotByBytes(ctx) })
+	g.background.Go(func() { g.keepApplied(ctx, g.storedApplied()) })
 	return g, nil
 }
 

@@ -180,16 +180,21 @@ func (b backend) WatchTask(id fsm.TaskID) (<-chan struct{}, func()) { return b.n
 // Waits asks the scheduler's rules, on this node's copy of the state.
 func (b backend) Waits(shape *fsm.Shape) string { return waiting.ForShape(b.n.state, shape).Text }
 
+// stateTimeout is how long after its start a server may still be loading its state.
+const stateTimeout = 5 * time.Second
+
 // Cluster is the status as this node sees it.
 func (b backend) Cluster(ctx context.Context, hash bool) (*client.ClusterStatus, error) {
 	n := b.n
 	view, ok := n.state.Cluster()
-	if !ok {
+	leader, counts := n.group.Leader(), n.state.Counts()
+	// A leader sends the state soon. Without one, the voters are what an operator must know.
+	alone := leader.ID == "" && time.Since(n.started) > stateTimeout && len(n.group.Members()) > 0
+	if !ok && !alone {
 		return nil, fmt.Errorf("%w: this node has not received the cluster's state yet", api.ErrNoLeader)
 	}
-	leader, counts := n.group.Leader(), n.state.Counts()
 	s := &client.ClusterStatus{
-		ClusterID: view.ClusterID, Leader: leader.ID, LeaderAddr: leader.Addr, Term: leader.Term,
+		ClusterID: n.clusterID, Leader: leader.ID, LeaderAddr: leader.Addr, Term: leader.Term,
 		Index: n.group.AppliedIndex(), CommitIndex: n.group.CommitIndex(), AnsweredBy: n.id,
 		Queued: counts.Queued, Running: counts.Running, Finished: counts.Kept,
 		FeatureLevel: int(view.FeatureLevel), CAPin: pki.Pin(n.currentCA()),

@@ -52,6 +52,7 @@ type Node struct {
 	id          string
 	clusterID   string
 	incarnation uint64
+	started     time.Time
 	addr        string // host:port at which others reach this node
 	registry    *prometheus.Registry
 	outcomes    *outcome.Tracker

@@ -40,6 +40,7 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 	n := &Node{
 		cfg: cfg, parts: p, log: logger, now: func() time.Time { return time.Now().Add(cfg.ClockAhead) }, folder: folder(cfg.Data),
 		incarnation: rand.Uint64() | 1, // 0 would mean "none"
+		started:     time.Now(),
 		registry:    prometheus.NewRegistry(), grouped: make(chan struct{}), stopped: make(chan struct{}),
 	}
 	n.outcomes = outcome.NewTracker(n.now)

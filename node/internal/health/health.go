@@ -89,8 +89,12 @@ func (s *Service) Complete(ctx context.Context, status *client.ClusterStatus, vi
 	if status.Bucket != nil {
 		status.Bucket.Failing = noBucket
 	}
-	status.NeverBackedUp = f.backup.LastAt == nil
 	status.Problems = f.problems(viewer)
+	if _, known := s.host.State.Cluster(); !known { // all else would describe an empty cluster
+		status.Problems = slices.DeleteFunc(status.Problems, func(p client.ClusterProblem) bool { return p.Code != codeNoLeader })
+		return
+	}
+	status.NeverBackedUp = f.backup.LastAt == nil
 }
 
 func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *facts {

@@ -56,7 +56,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	status, err := c.Cluster(ctx)
-	if err != nil {
+	cluster, known := c.host.State.Cluster()
+	if err != nil || !known {
 		return // this server has not received the state yet
 	}
 	f := c.gather(ctx, status)
@@ -64,7 +65,6 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	set := func(d *prometheus.Desc, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
-	cluster, _ := c.host.State.Cluster()
 	set(queueLimitDesc, float64(cluster.Settings.QueueBound))
 	f.clusterMetrics(set)
 	f.backupMetrics(set)

@@ -34,6 +34,8 @@ func (f *facts) waitsForDisk(m client.Member) bool {
 	return slices.ContainsFunc(f.reports, func(r report) bool { return r.id == m.ID && slices.ContainsFunc(r.Failures, isDisk) })
 }
 
+const codeNoLeader = "no_leader"
+
 func noLeader(f *facts, _ Viewer) *client.ClusterProblem {
 	if f.status.Leader != "" {
 		return nil
@@ -80,7 +82,7 @@ func serverDown(f *facts, viewer Viewer) *client.ClusterProblem {
 		margin = fmt.Sprintf("The cluster tolerates %s.", count(f.status.Tolerates, "more failure"))
 	}
 	return &client.ClusterProblem{
-		Summary:  fmt.Sprintf("%s %s down or far behind the leader. %s", named("Server", names), pick(len(names), "is", "are"), margin),
+		Summary:  fmt.Sprintf("%s %s down, or not keeping up with the leader. %s", named("Server", names), pick(len(names), "is", "are"), margin),
 		Cause:    viewer.cause(causesOf(exits)),
 		Next:     restartOrRemove(names),
 		Subjects: names,

@@ -23,7 +23,7 @@ type check struct {
 // checks finds the problems that are conditions of the cluster. Work that fails needs none:
 // see package outcome. Causes come before their effects. docs/operate.md lists the codes.
 var checks = []check{
-	{"no_leader", client.SeverityCritical, noLeader},
+	{codeNoLeader, client.SeverityCritical, noLeader},
 	{"state_diverged", client.SeverityCritical, stateDiverged},
 	{"time_wrong", client.SeverityCritical, timeWrong},
 	{"files_lost", client.SeverityCritical, filesLost},
