@@ -19,11 +19,11 @@ type AutopilotConfig struct {
 	Interval time.Duration
 	// Stable is how long a server must be healthy before it may vote: 10 s.
 	Stable time.Duration
-	// Contact is the longest silence of a healthy server: 2 s, two and
-	// a half heartbeat timeouts.
+	// Contact is the longest that a healthy server is silent, or takes to store an
+	// entry: 2 s, two and a half heartbeat timeouts.
 	Contact time.Duration
-	// Dead is the silence after which a voter may be replaced: 30 s, longer
-	// than a restart.
+	// Dead is how long a voter may be silent, or store nothing, before it may be
+	// replaced: 30 s, longer than a restart.
 	Dead time.Duration
 	// Trailing is how many entries a healthy server may be behind: 1,024,
 	// far below what the leader keeps in its log.
@@ -53,7 +53,7 @@ type memberState struct {
 	health      Health
 	healthy     bool
 	stableSince time.Time // zero when not healthy
-	silentSince time.Time // zero when in contact
+	silentSince time.Time // zero while it responds and stores
 }
 
 // stability remembers since when servers are healthy, within one term: a new
@@ -69,7 +69,11 @@ type stability struct {
 func (g *Group) observe(term uint64) map[string]memberState {
 	health := g.contacts.health(term)
 	now, last := g.cfg.Now(), g.raft.LastIndex()
-	health[g.id] = Health{LastContact: now, LastIndex: last}
+	own := Health{LastContact: now, LastIndex: last, stored: g.overlap.clamp(last)}
+	if since := g.overlap.storingSince.Load(); since != nil {
+		own.owedSince = now.Add(-time.Since(*since))
+	}
+	health[g.id] = own
 	return g.stability.update(g.cfg.Autopilot, now, term, last, g.servers(), health)
 }
 
@@ -85,13 +89,16 @@ func (st *stability) update(cfg AutopilotConfig, now time.Time, term, last uint6
 		old, h := st.states[id], health[id]
 		m := memberState{health: h, silentSince: h.LastContact}
 		contact := !h.LastContact.IsZero() && now.Sub(h.LastContact) <= cfg.Contact
+		stores := h.owedSince.IsZero() || now.Sub(h.owedSince) <= cfg.Contact
 		switch {
-		case contact:
+		case contact && stores:
 			m.silentSince = time.Time{}
+		case contact:
+			m.silentSince = h.owedSince
 		case h.LastContact.IsZero():
 			m.silentSince = st.since // never heard of in this term
 		}
-		m.healthy = contact && h.LastIndex+cfg.Trailing >= last
+		m.healthy = contact && stores && h.LastIndex+cfg.Trailing >= last && !cfg.removed(id)
 		if m.healthy {
 			m.stableSince = old.stableSince
 			if m.stableSince.IsZero() {
@@ -223,7 +230,7 @@ func (g *Group) carryOut(ctx context.Context, step planStep) error {
 				return err
 			}
 		}
-		return g.configure(ctx, "demote", func(*office) error { return g.demote(step.id) })
+		return g.configure(ctx, "demote", func(of *office) error { return g.demote(of, step.id) })
 	case planRemove:
 		return g.RemoveServer(ctx, step.id)
 	}

@@ -43,6 +43,11 @@ type contact struct {
 	last   uint64    // last index in its log
 	sent   uint64    // last index of the latest entries sent to it
 
+	// Of the term storeTerm. A stalled disk stops these, but not the answers to heartbeats.
+	storeTerm uint64
+	stored    uint64    // last index that it has acknowledged
+	owedSince time.Time // since when it has acknowledged none of the entries sent to it
+
 	vouching vouching
 }
 
@@ -80,6 +85,42 @@ func (c *contacts) answered(peer string, term, seq uint64, sentAt time.Time, las
 	select {
 	case c.acked <- struct{}{}:
 	default:
+	}
+}
+
+// storingLocked returns a peer, with what it has stored in a term. It returns nil if a
+// later term has begun.
+func (c *contacts) storingLocked(peer string, term uint64) *contact {
+	p := c.peerLocked(peer)
+	if term < p.storeTerm {
+		return nil
+	}
+	if term > p.storeTerm {
+		p.storeTerm, p.stored, p.owedSince = term, 0, time.Time{}
+	}
+	return p
+}
+
+// sending records the index of the last entry in a request to a peer.
+func (c *contacts) sending(peer string, term, index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.storingLocked(peer, term)
+	if p == nil {
+		return
+	}
+	p.sent = index
+	if p.owedSince.IsZero() {
+		p.owedSince = c.now()
+	}
+}
+
+// acknowledged records that a peer has stored entries or a snapshot up to an index.
+func (c *contacts) acknowledged(peer string, term, index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p := c.storingLocked(peer, term); p != nil {
+		p.stored, p.owedSince = index, time.Time{}
 	}
 }
 
@@ -167,6 +208,9 @@ func (c *contacts) fresh(applied uint64) time.Time {
 type Health struct {
 	LastContact time.Time // when the last answered request was sent; zero = never in this term
 	LastIndex   uint64    // last index in its log, as of then
+
+	stored    uint64    // see contact
+	owedSince time.Time // zero if it owes nothing
 }
 
 // health returns what answers of this term say.
@@ -175,9 +219,14 @@ func (c *contacts) health(term uint64) map[string]Health {
 	defer c.mu.Unlock()
 	out := make(map[string]Health, len(c.peers))
 	for id, p := range c.peers {
-		if p.term == term {
-			out[id] = Health{LastContact: p.sentAt, LastIndex: p.last}
+		if p.term != term {
+			continue
 		}
+		h := Health{LastContact: p.sentAt, LastIndex: p.last}
+		if p.storeTerm == term {
+			h.stored, h.owedSince = p.stored, p.owedSince
+		}
+		out[id] = h
 	}
 	return out
 }

@@ -24,6 +24,8 @@
 //     skipped.
 //   - A leader whose disk stalls resigns if the others can elect, and returns as a
 //     follower: see stall.go.
+//   - The voters change only if a majority of the new ones has just stored an entry: see
+//     quorum.go.
 //   - Every wait on the library ends: with the group's end at the latest.
 //
 // # Goroutines

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -37,6 +38,7 @@ type Group struct {
 	configuring  chan struct{} // the same, for changes of the configuration
 	restoring    chan struct{} // the same, for user restores
 	stability    stability
+	changing     atomic.Pointer[string] // see Member.Changing
 
 	cancel     context.CancelFunc
 	background sync.WaitGroup

@@ -261,7 +261,7 @@ func (l *link) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *
 		return errGap
 	}
 	if n := len(args.Entries); n > 0 {
-		l.contacts.sending(string(id), args.Entries[n-1].Index)
+		l.contacts.sending(string(id), args.Term, args.Entries[n-1].Index)
 	}
 	// In raft's own request, which it makes anew each time: a transport may send
 	// fewer entries, and raft counts those that the request then holds.
@@ -274,6 +274,9 @@ func (l *link) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *
 	accepted := err == nil && resp.Term == args.Term
 	if accepted {
 		l.contacts.answered(string(id), args.Term, seq, at, resp.LastLog)
+	}
+	if n := len(args.Entries); n > 0 && accepted && resp.Success {
+		l.contacts.acknowledged(string(id), args.Term, args.Entries[n-1].Index)
 	}
 	l.contacts.vouched(string(id), seq, accepted)
 	l.rest(id, args, accepted && resp.Success)
@@ -333,7 +336,12 @@ func (l *link) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args
 	if args.Term <= l.resigned.Load() {
 		return errResigned
 	}
-	return l.Transport.InstallSnapshot(id, target, args, resp, data)
+	l.contacts.sending(string(id), args.Term, args.LastLogIndex)
+	err := l.Transport.InstallSnapshot(id, target, args, resp, data)
+	if err == nil && resp.Success {
+		l.contacts.acknowledged(string(id), args.Term, args.LastLogIndex)
+	}
+	return err
 }
 
 // TimeoutNow implements raft.Transport with a bound. The library holds "a

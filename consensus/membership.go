@@ -16,11 +16,14 @@ type Member struct {
 	ID, Addr string
 	Voter    bool
 	Leader   bool
-	// As seen by this node if it leads; otherwise zero.
+	// As seen by this node if it leads; otherwise zero, except that the leader is healthy.
 	LastContact time.Time // zero: not in this term
 	LastIndex   uint64
 	Healthy     bool
 	StableSince time.Time // since when it is healthy; zero if it is not
+	Changing    bool      // it is gaining or losing its vote, and that is not committed yet
+
+	stored uint64 // see contact
 }
 
 // Members lists the configuration, by ID. Health is known on the leader only.
@@ -30,12 +33,16 @@ func (g *Group) Members() []Member {
 	if of := g.leadership.office.Load(); of != nil {
 		states = g.observe(of.term)
 	}
+	servers := g.servers()
+	changing := g.changing.Load() // after the configuration: it is set before that changes
 	var out []Member
-	for _, s := range g.servers() {
+	for _, s := range servers {
 		id := string(s.ID)
 		m := Member{ID: id, Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Leader: id == info.ID}
+		m.Healthy = m.Leader
+		m.Changing = changing != nil && *changing == id
 		if st, ok := states[id]; ok {
-			m.LastContact, m.LastIndex = st.health.LastContact, st.health.LastIndex
+			m.LastContact, m.LastIndex, m.stored = st.health.LastContact, st.health.LastIndex, st.health.stored
 			m.Healthy, m.StableSince = st.healthy, st.stableSince
 		}
 		out = append(out, m)
@@ -136,15 +143,25 @@ func (g *Group) AddNonvoter(ctx context.Context, id, addr string) error {
 }
 
 // Promote gives a server a vote, if it is in the configuration. That is autopilot's
-// job, except when a sole voter needs a successor.
+// job, except when a voter needs a successor. It refuses (ErrUnsafe) a server that is
+// not healthy, and what would leave no majority of healthy voters.
 func (g *Group) Promote(ctx context.Context, id string) error {
+	return g.configure(ctx, "promote", func(of *office) error { return g.promote(of, id) })
+}
+
+func (g *Group) promote(of *office, id string) error {
+	defer g.changing.Store(nil)
 	var addr raft.ServerAddress
-	return g.change(ctx, "promote", func(servers []raft.Server) (bool, error) {
+	return g.enter("promote", func(servers []raft.Server) (bool, error) {
 		s, ok := findServer(servers, id)
 		addr = s.Address
 		// It may have been removed while this waited for its turn.
-		return !ok || s.Suffrage == raft.Voter || g.cfg.Autopilot.removed(id), nil
+		if !ok || s.Suffrage == raft.Voter || g.cfg.Autopilot.removed(id) {
+			return true, nil
+		}
+		return false, g.checkProven(of.ctx, "", func(members []Member) error { return checkChange(members, id, "") })
 	}, func() raft.IndexFuture {
+		g.changing.Store(&id)
 		return g.raft.AddVoter(raft.ServerID(id), addr, 0, configChangeTimeout)
 	})
 }
@@ -162,10 +179,16 @@ func (g *Group) Promote(ctx context.Context, id string) error {
 // again; or it was told, and the next leader's autopilot takes it out (see
 // AutopilotConfig.Removed).
 //
+// A voter's Successor is promoted before all that, so that the group tolerates as many
+// failures throughout.
+//
 // Errors are revoke's and those of RemoveServer.
 func (g *Group) Expel(ctx context.Context, id string, revoke func(ctx context.Context, term uint64) error) error {
 	return g.configure(ctx, "expel", func(of *office) error {
-		if err := g.demote(id); err != nil {
+		if err := g.promoteSuccessor(of, id); err != nil {
+			return err
+		}
+		if err := g.demote(of, id); err != nil {
 			return err
 		}
 		if err := revoke(of.ctx, of.term); err != nil {
@@ -175,60 +198,53 @@ func (g *Group) Expel(ctx context.Context, id string, revoke func(ctx context.Co
 	})
 }
 
+func (g *Group) promoteSuccessor(of *office, id string) error {
+	if id == g.id || Successor(g.Members(), id) == "" {
+		return nil
+	}
+	successor, err := g.planRemoval(of.ctx, id)
+	if err != nil {
+		return err
+	}
+	return g.promote(of, successor)
+}
+
 // RemoveServer takes a server out of the configuration; one that is not in it
 // is done already. It refuses (ErrUnsafe) what would leave no majority of
 // healthy voters. A leader that is to be removed must transfer first.
 func (g *Group) RemoveServer(ctx context.Context, id string) error {
-	return g.configure(ctx, "remove", func(*office) error { return g.remove(id) })
+	return g.configure(ctx, "remove", func(of *office) error {
+		if err := g.demote(of, id); err != nil {
+			return err
+		}
+		return g.remove(id)
+	})
 }
 
+// remove takes out a server that has no vote.
 func (g *Group) remove(id string) error {
 	return g.enter("remove", func(servers []raft.Server) (bool, error) {
-		if _, ok := findServer(servers, id); !ok {
-			return true, nil
-		}
-		return false, g.safeWithout(servers, id)
+		_, ok := findServer(servers, id)
+		return !ok, nil
 	}, func() raft.IndexFuture {
 		return g.raft.RemoveServer(raft.ServerID(id), 0, configChangeTimeout)
 	})
 }
 
 // demote takes a server's vote, if it has one.
-func (g *Group) demote(id string) error {
+func (g *Group) demote(of *office, id string) error {
+	defer g.changing.Store(nil)
 	return g.enter("demote", func(servers []raft.Server) (bool, error) {
 		s, ok := findServer(servers, id)
 		if !ok || s.Suffrage != raft.Voter {
 			return true, nil
 		}
-		return false, g.safeWithout(servers, id)
+		if id == g.id {
+			return false, fmt.Errorf("%w: %s is the leader; transfer the leadership first", ErrUnsafe, id)
+		}
+		return false, g.checkProven(of.ctx, id, func(members []Member) error { return checkChange(members, "", id) })
 	}, func() raft.IndexFuture {
+		g.changing.Store(&id)
 		return g.raft.DemoteVoter(raft.ServerID(id), 0, configChangeTimeout)
 	})
-}
-
-// safeWithout reports whether the voters without id still have a majority of
-// healthy ones, and that id does not lead.
-func (g *Group) safeWithout(servers []raft.Server, id string) error {
-	if id == g.id {
-		return fmt.Errorf("%w: %s is the leader; transfer the leadership first", ErrUnsafe, id)
-	}
-	of := g.leadership.office.Load()
-	if of == nil {
-		return g.notLeader()
-	}
-	states := g.observe(of.term)
-	voters, healthy := 0, 0
-	for _, s := range servers {
-		if s.Suffrage != raft.Voter || string(s.ID) == id {
-			continue
-		}
-		voters++
-		if states[string(s.ID)].healthy {
-			healthy++
-		}
-	}
-	if healthy <= voters/2 {
-		return fmt.Errorf("%w: without %s %d of %d voters are healthy", ErrUnsafe, id, healthy, voters)
-	}
-	return nil
 }

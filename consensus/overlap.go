@@ -6,6 +6,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -84,6 +85,7 @@ type overlap struct {
 	onFailed      func(error)     // the write in flight has failed
 	mutants       mutants
 	idle          idler
+	storingSince  atomic.Pointer[time.Time] // nil between writes
 
 	pending atomic.Pointer[pendingWrite] // nil: all is durable. A failed one stays.
 	work    chan *pendingWrite           // capacity 1
@@ -196,6 +198,9 @@ func (o *overlap) closeGap(logs []*raft.Log) error {
 
 // store writes entries, and before them the term and the vote that they may rest on.
 func (o *overlap) store(logs []*raft.Log) error {
+	began := time.Now()
+	o.storingSince.Store(&began)
+	defer o.storingSince.Store(nil)
 	if err := o.ballot.settle(); err != nil {
 		return err
 	}

@@ -64,13 +64,6 @@ func (g *Group) replaceable(term uint64) bool {
 	return working > len(voters)/2
 }
 
-// sending records the index of the last entry in a request to a peer.
-func (c *contacts) sending(peer string, index uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.peerLocked(peer).sent = index
-}
-
 func (c *contacts) lastSent(peer string) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -39,7 +39,7 @@ func (g *Group) TransferLeadership(ctx context.Context) error {
 	target, ok := g.successor(of.term)
 	if !ok {
 		g.metrics.transfers.WithLabelValues("failed").Inc()
-		return fmt.Errorf("consensus: transfer the leadership: no voter answered within %v", g.cfg.Timing.Heartbeat)
+		return fmt.Errorf("consensus: transfer the leadership: no healthy voter answered within %v", g.cfg.Timing.Heartbeat)
 	}
 	f := releasable(g.raft.LeadershipTransferToServer(target.ID, target.Address), g.dead)
 	done := make(chan error, 1)
@@ -72,16 +72,17 @@ func (g *Group) TransferLeadership(ctx context.Context) error {
 	return nil
 }
 
-// successor picks the voter with the longest log among those that answered
+// successor picks the voter with the longest log among the healthy ones that answered
 // lately. The library's own choice does not ask whether the target is alive;
 // a transfer to a dead one is what leads to issue 696.
 func (g *Group) successor(term uint64) (raft.Server, bool) {
-	health := g.contacts.health(term)
+	states := g.observe(term)
 	var best raft.Server
 	var bestIndex uint64
 	for _, s := range g.servers() {
-		h, ok := health[string(s.ID)]
-		if s.Suffrage != raft.Voter || string(s.ID) == g.id || !ok || g.cfg.Now().Sub(h.LastContact) > g.cfg.Timing.Heartbeat {
+		state := states[string(s.ID)]
+		h := state.health
+		if s.Suffrage != raft.Voter || string(s.ID) == g.id || !state.healthy || g.cfg.Now().Sub(h.LastContact) > g.cfg.Timing.Heartbeat {
 			continue
 		}
 		if best.ID == "" || h.LastIndex > bestIndex {

@@ -199,25 +199,21 @@ func (b backend) Cluster(ctx context.Context, hash bool) (*client.ClusterStatus,
 		Queued: counts.Queued, Running: counts.Running, Finished: counts.Kept,
 		FeatureLevel: int(view.FeatureLevel), CAPin: pki.Pin(n.currentCA()),
 	}
-	voters := 0
 	members := n.membersFromLeader(ctx)
 	for _, m := range members {
-		member := client.Member{ID: m.ID, Addr: firstAddr(&m), Role: memberRole(m), Healthy: m.Healthy || m.Leader}
+		member := client.Member{ID: m.ID, Addr: firstAddr(&m), Role: memberRole(m), Healthy: m.Healthy}
 		if v, ok := n.state.Node(fsm.NodeID(m.ID)); ok {
 			member.Name, member.FeatureLevel = v.Name, int(v.FeatureLevel)
 			if v.Addr != "" {
 				member.Addr = v.Addr
 			}
 		}
-		if m.Voter && member.Healthy {
-			voters++
-		}
 		s.Members = append(s.Members, member)
 	}
 	if leader.ID != "" { // otherwise a state that is not yet replayed would pass for one without files
 		s.Redundancy = blobs.Feature.Of(n.features).Redundancy(ctx, members)
 	}
-	s.Tolerates = tolerates(s.Members, voters)
+	s.Tolerates = consensus.Tolerates(members)
 	if r := s.Redundancy; r != nil && r.Chunks > r.Lost {
 		s.Tolerates = max(0, min(s.Tolerates, r.Copies-1))
 	}
@@ -244,17 +240,6 @@ func (n *Node) hashState(context.Context) (hashedState, error) {
 	defer snap.Release()
 	sum, err := snap.Hash()
 	return hashedState{sum, max(applied, snap.Index())}, err
-}
-
-// tolerates is how many of the healthy voters may fail before writes stop.
-func tolerates(members []client.Member, healthy int) int {
-	voters := 0
-	for _, m := range members {
-		if m.Role != "replica" {
-			voters++
-		}
-	}
-	return max(0, healthy-(voters/2+1))
 }
 
 // membersFromLeader asks who is healthy: only the leader knows. Without it

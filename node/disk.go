@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/consensus"
+	"holdfast/fsm"
 	"holdfast/node/internal/selfcheck"
 )
 
@@ -89,6 +90,7 @@ func (n *Node) awaitDisk() {
 	n.log.Warn("the disk is stalled: this node waits for it, and keeps its sandboxes")
 	n.stalls.ongoing.Store(true)
 	n.outcomes.Report(selfcheck.Disk, subject, errDiskStalled)
+	n.revealStall()
 	for n.stalled() || n.stalls.probe.Load() {
 		n.checks.Changed() // also when this node stops leading
 		select {
@@ -101,6 +103,19 @@ func (n *Node) awaitDisk() {
 	n.stalls.ongoing.Store(false)
 	n.checks.Changed()
 	n.log.Info("the disk works again", "after", time.Since(began).Round(time.Millisecond))
+}
+
+// revealStall asks the leader for an entry. The leader judges a server by the entries that
+// it stores, and an idle cluster would send it none.
+func (n *Node) revealStall() {
+	if n.workerOnly() {
+		return
+	}
+	const timeout = 10 * time.Second // outlasts an election; a new leader sends an entry anyway
+	tick, err := fsm.NewCommand(fsm.CmdTick, fsm.RequestID{}, "", nil)
+	if err == nil {
+		n.forward.ProposeAsync(n.now().Add(timeout), tick, func(fsm.Result, uint64, error) {})
+	}
 }
 
 // leads reports whether raft takes this node for the leader, in office or not.

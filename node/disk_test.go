@@ -76,6 +76,14 @@ func TestHungDisksOfFollowerAndLeader(t *testing.T) {
 		}
 		return nil
 	})
+	awaitStall(t, leader, follower)
+	status, err := socketClient(t, leader).Cluster(t.Context())
+	if err != nil || status.Tolerates != 0 {
+		t.Errorf("with a stalled follower: %+v, %v", status, err)
+	}
+	if err := socketClient(t, leader).RemoveNode(t.Context(), others[1].id); !client.HasCode(err, client.CodeConflict) {
+		t.Errorf("removing the other follower: %v", err)
+	}
 	thaw()
 	if err := follower.Cause(); err != nil {
 		t.Fatalf("the follower ended: %v", err)

@@ -23,13 +23,11 @@ const (
 	logsWait, logsRecent = 2*logsEvery + logsEvery/2, 30 * time.Second
 )
 
-// remainingVoters returns the voters without a server.
+// remainingVoters returns the voters once a server is removed.
 func remainingVoters(members []consensus.Member, id string) (voters []string) {
-	if next := leader.Successor(members, id); next != "" {
-		return []string{next}
-	}
+	successor := consensus.Successor(members, id)
 	for _, m := range members {
-		if m.Voter && m.ID != id {
+		if m.ID == successor || m.Voter && m.ID != id {
 			voters = append(voters, m.ID)
 		}
 	}

@@ -42,7 +42,8 @@ func TestJudgeRemoval(t *testing.T) {
 		"x:lacks a:has b:lacks":               "pending",
 		"x:down a:has b:lacks":                "pending",
 		"x:down a:lacks b:lacks C:has":        "pending",
-		"x:has a:has b:lacks C:has":           "pending", // a replica's copy makes no majority
+		"x:has a:has b:lacks C:has":           "safe",    // the replica is promoted first
+		"x:has a:has b:lacks c:lacks D:has":   "pending", // another replica's copy makes no majority
 		"x:has a:has b:has c:lacks d:full":    "pending",
 		"x:has a:lacks b:lacks":               "pending lost",
 		"X:has a:lacks":                       "pending lost",

@@ -87,23 +87,6 @@ type Guard func(ctx context.Context, id string) error
 // Unguarded is the Guard that allows every removal.
 func Unguarded(context.Context, string) error { return nil }
 
-// Successor returns the healthy replica that takes over if the server id is the only
-// voter, or "".
-func Successor(members []consensus.Member, id string) (successor string) {
-	for _, m := range members {
-		switch {
-		case m.Voter != (m.ID == id):
-			return ""
-		case !m.Voter && m.Healthy && successor == "":
-			successor = m.ID
-		}
-	}
-	if !slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == id }) {
-		return ""
-	}
-	return successor
-}
-
 // Remove ends a node's membership. It first retires the node's lease, which takes
 // up to one lease if it runs tasks; until then a failed call can be repeated.
 // The node then loses its vote, its place in the state and its place in g, even
@@ -122,7 +105,8 @@ func (l *Leader) Remove(ctx context.Context, g *consensus.Group, id string, guar
 			return err
 		}
 		err := awaitHealthy(ctx, func() error {
-			if next := Successor(g.Members(), id); next != "" {
+			members := g.Members()
+			if next := consensus.Successor(members, id); next != "" && soleVoter(members, id) {
 				if err := g.Promote(ctx, next); err != nil {
 					return err
 				}
@@ -138,7 +122,7 @@ func (l *Leader) Remove(ctx context.Context, g *consensus.Group, id string, guar
 		}
 		return &consensus.NotLeaderError{} // the next leader does the rest
 	}
-	safe := func() error { return checkQuorumWithout(g.Members(), id) }
+	safe := func() error { return g.CheckRemoval(ctx, id) }
 	if err := awaitHealthy(ctx, safe); err != nil {
 		return err
 	}
@@ -179,24 +163,7 @@ func awaitHealthy(ctx context.Context, try func() error) error {
 	return poll.Pace{Min: 20 * time.Millisecond}.Until(ctx, try)
 }
 
-// checkQuorumWithout fails if removing a member would leave no healthy majority.
-func checkQuorumWithout(members []consensus.Member, id string) error {
-	voters, healthy, member := 0, 0, false
-	for _, m := range members {
-		if !m.Voter {
-			continue
-		}
-		if m.ID == id {
-			member = true
-			continue
-		}
-		voters++
-		if m.Healthy || m.Leader {
-			healthy++
-		}
-	}
-	if member && (voters == 0 || healthy < voters/2+1) {
-		return fmt.Errorf("%w: without node %s %d of %d voters would be healthy", consensus.ErrUnsafe, id, healthy, voters)
-	}
-	return nil
+// soleVoter reports whether no server but id has a vote.
+func soleVoter(members []consensus.Member, id string) bool {
+	return !slices.ContainsFunc(members, func(m consensus.Member) bool { return m.Voter && m.ID != id })
 }

@@ -124,7 +124,7 @@ func showCluster(a *cli.App, s *client.ClusterStatus) {
 	for _, m := range s.Members {
 		healthy := "yes"
 		switch {
-		case m.Healthy, m.ID == s.AnsweredBy:
+		case m.Healthy, m.ID == s.AnsweredBy && s.Leader == "":
 		case s.Leader == "": // who else would know
 			healthy = "unknown"
 		default:

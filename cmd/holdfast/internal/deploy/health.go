@@ -123,3 +123,23 @@ func votersHealthy(s client.ClusterStatus) error {
 	}
 	return nil
 }
+
+// stallShows is how long after a write the status shows a voter that has not stored it.
+const stallShows = 3 * time.Second
+
+// votersStayHealthy returns a check for use after a write, such as a drain. It passes once
+// votersHealthy has held for long enough to prove that every voter's disk works.
+func votersStayHealthy() func(client.ClusterStatus) error {
+	var since time.Time
+	return func(s client.ClusterStatus) error {
+		if err := votersHealthy(s); err != nil {
+			since = time.Time{}
+			return err
+		}
+		since = cmp.Or(since, time.Now())
+		if time.Since(since) < stallShows {
+			return errors.New("the voters do not stay healthy")
+		}
+		return nil
+	}
+}

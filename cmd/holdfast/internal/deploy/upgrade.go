@@ -112,7 +112,7 @@ func (f *Fleet) vacateNext(ctx context.Context, candidates []*machine) (m *machi
 	}
 	m = candidates[max(0, slices.IndexFunc(candidates, func(m *machine) bool { return m.nodeID != status.Leader }))]
 	if before, err = f.vacate(ctx, m, status.FeatureLevel); err == nil {
-		status, err = f.awaitCluster(ctx, votersHealthy) // draining may have taken hours
+		status, err = f.awaitLeader(ctx, f.opt.HealthTimeout+stallShows, votersStayHealthy()) // draining may have taken hours
 	}
 	if err != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
