@@ -62,6 +62,7 @@ var makers = map[string]func(*Strike) actions{
 	"leave":                   leave,
 	"replace":                 replace,
 	"replace-all":             replaceAll,
+	"change-voters":           changeVoters,
 	"promote-during-snapshot": promoteDuringSnapshot,
 	"rolling-restart":         rolling,
 	"rolling-upgrade":         rolling,

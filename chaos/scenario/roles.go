@@ -108,7 +108,7 @@ func (s Step) reports() bool {
 // the other.
 func (s Step) ForGood() bool {
 	switch s.Fault {
-	case "join", "leave", "replace", "replace-all", "promote-during-snapshot", "flip-byte", "truncate", "lose-log", "lose-folder", "damage-snapshot":
+	case "join", "leave", "replace", "replace-all", "change-voters", "promote-during-snapshot", "flip-byte", "truncate", "lose-log", "lose-folder", "damage-snapshot":
 		return true
 	}
 	return false

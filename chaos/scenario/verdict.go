@@ -143,6 +143,8 @@ func (s Step) Strike(targets []string) *history.Fault {
 	switch s.Fault {
 	case "kill", "pause", "zombie", "freeze", "power", "starve-cpu", "disk-hang":
 		f.NoQuorum = s.On.Role == Majority || s.On.Role == All
+	case "change-voters": // it judges the writes itself
+		f.NoQuorum = true
 	case "part-read-only", "part-full", "cut-followers":
 		f.Harmful = true
 	case "part-missing":
