@@ -27,6 +27,8 @@ type Job struct {
 	RequestHash [32]byte       `cbor:"10,keyasint,omitzero"` // detects a reused idempotency key
 
 	ReusedFrom JobID `cbor:"157,keyasint,omitempty"` // the job whose results it was offered
+
+	Pairings Pairings `cbor:"220,keyasint,omitempty"` // of the plan's Joins
 }
 
 // StepProgress is the state of a step.
@@ -54,6 +56,9 @@ type StepProgress struct {
 	// From WarningsLevel.
 	Warned       int    `cbor:"39,keyasint,omitempty"` // of Succeeded
 	FirstWarning string `cbor:"40,keyasint,omitempty"` // names the first of them, with its message
+
+	// LostKeys are the elements with keys whose Labels are in FirstLoss, in that order. From KeysLevel.
+	LostKeys []StepElement `cbor:"220,keyasint,omitempty"`
 }
 
 // activeJob indexes an unfinished job by namespace, oldest first.
@@ -141,6 +146,11 @@ func (m *machine) submitJob(j Job) Result { return m.submitJobReusing(j, nil) }
 func (m *machine) submitJobReusing(j Job, reuse *Reuse) Result {
 	if r := m.admitJob(&j.Plan); r.Code != OK {
 		return r
+	}
+	var err error
+	j.Pairings, err = j.Plan.Pairings()
+	if err != nil {
+		return refuse(CodeInvalid, "%v", err)
 	}
 	var reused JobID
 	if reuse != nil {

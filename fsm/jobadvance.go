@@ -215,7 +215,7 @@ func (m *machine) releaseTasks(j *Job, step, n int) {
 	ApplyCaps(m, spec)
 	spec.Shape.Step = ref
 	spec.Element = &JobElement{HasLine: plan.Lines != "", HasSources: len(plan.Sources) > 0, ScheduledAt: j.ScheduledAt}
-	if len(plan.Array) > 0 {
+	if len(plan.Array) > 0 && !plan.HasKeys() {
 		spec.Element.ArraySize = plan.Size()
 	}
 	positions := m.openPositions(ref, s.Next, n)
@@ -225,7 +225,10 @@ func (m *machine) releaseTasks(j *Job, step, n int) {
 	}
 	subs := make([]Submission, n)
 	for i, position := range positions {
-		spec.Element.Position, spec.Element.Index = position, plan.Index(position)
+		spec.Element.Position = position
+		if !plan.HasKeys() {
+			spec.Element.Index = plan.Index(position)
+		}
 		raw, _ := Marshal(spec) // Submit refuses an empty spec
 		subs[i] = Submission{spec.Shape, raw}
 	}
@@ -273,25 +276,31 @@ func (m *machine) jobTaskFinished(t *task) {
 		s.Failed++
 	}
 	if t.state != Succeeded && s.FirstLoss == "" {
-		s.FirstLoss = describeLoss(t, &e)
+		s.noteLoss(&j, StepElement{ref, e.Position}, ended, t)
 	}
 	Jobs.Put(m, j)
 }
 
-func describeLoss(t *task, e *JobElement) string {
-	name := "task " + t.id.String()
-	if e.ArraySize > 0 {
-		name += fmt.Sprintf(" (index %d)", e.Index)
+// noteLoss describes a task that did not succeed. kept is nil if the state no longer has it.
+func (s *StepProgress) noteLoss(j *Job, at StepElement, t JobTask, kept *task) {
+	plan := &j.Plan.Steps[at.Step.Step]
+	name := "task " + t.ID.String()
+	switch {
+	case plan.HasKeys():
+		name = fmt.Sprintf("%s (%s)", plan.Label(at.Position), name)
+		s.LostKeys = []StepElement{at}
+	case kept != nil && len(plan.Array) > 0:
+		name += fmt.Sprintf(" (index %d)", plan.Index(at.Position))
 	}
-	if t.state != Failed || t.result == nil {
-		return name + " " + pastTense(t.state)
+	s.FirstLoss = name + " " + pastTense(t.End)
+	if kept == nil || kept.state != Failed || kept.result == nil {
+		return
 	}
-	how := fmt.Sprintf("%s failed (%s)", name, t.reason)
-	if t.reason == EndExit {
-		how = fmt.Sprintf("%s exited with code %d", name, t.result.ExitCode)
+	s.FirstLoss = fmt.Sprintf("%s failed (%s)", name, kept.reason)
+	if kept.reason == EndExit {
+		s.FirstLoss = fmt.Sprintf("%s exited with code %d", name, kept.result.ExitCode)
 	}
-	if t.result.Message != "" {
-		how += ": " + t.result.Message
+	if kept.result.Message != "" {
+		s.FirstLoss += ": " + kept.result.Message
 	}
-	return how
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 )
 
@@ -14,6 +15,9 @@ func (s *StepPlan) byElement() bool {
 }
 
 func (p *JobPlan) featureLevel() uint32 {
+	if slices.ContainsFunc(p.Steps, func(s StepPlan) bool { return s.HasKeys() || s.Keys != "" || len(s.Joins) > 0 }) {
+		return KeysLevel
+	}
 	if p.StorageQuota != 0 || slices.ContainsFunc(p.Steps, func(s StepPlan) bool { return s.Temporary || s.MaxOutputBytes != 0 }) {
 		return ReuseLevel
 	}
@@ -34,48 +38,85 @@ type eachScan struct {
 	ready []int // positions that can start
 	next  int   // every earlier position has a task or is dead
 	dead  int   // how many between the step's Next and next can never start
+
+	firstDead int // the position of the first of those
 }
 
-func (m *machine) scanEach(j *Job, step, limit int) eachScan {
-	plan, scan := &j.Plan.Steps[step], eachScan{next: j.Steps[step].Next}
-	from := scan.next
-	const ready, waiting, dead = 0, 1, 2
-	status := make([]byte, min(eachWindow, plan.Size()-from))
-	for _, n := range plan.Needs {
+// eachNeed is an Each need of a step, as it stands.
+type eachNeed struct {
+	source   Job
+	step     int
+	progress StepProgress
+	find     func(position int) JobTask
+	missing  func(position int) int // a partner that has not succeeded, or -1
+}
+
+func (m *machine) eachNeeds(j *Job, step int) (needs []eachNeed) {
+	for _, n := range j.Plan.Steps[step].Needs {
 		if !n.Each {
 			continue
 		}
-		source, progress := j, StepProgress{State: Cancelled}
+		need := eachNeed{source: *j, step: n.Step, progress: StepProgress{State: Cancelled}}
 		if n.Job != 0 {
-			other, _ := Jobs.Get(m, n.Job.Key())
-			source = &other
+			need.source, _ = Jobs.Get(m, n.Job.Key())
 		}
-		if source.Plan.Namespace == j.Plan.Namespace && n.Step < len(source.Steps) {
-			progress = source.Steps[n.Step]
+		if need.source.Plan.Namespace == j.Plan.Namespace && n.Step < len(need.source.Steps) {
+			need.progress = need.source.Steps[n.Step]
 		}
-		for position, t := range jobElements(m.tables, StepRef{source.ID, n.Step}, from) {
-			i := position - from
-			if i == len(status) {
-				break
-			}
-			switch {
-			case t.End == Succeeded:
-			case progress.State.Terminal(), position < progress.Next && (t.ID == 0 || t.End != 0): // later ones await a retry
-				status[i] = dead
-			default:
-				status[i] = max(status[i], waiting)
-			}
-		}
+		find := taskFinder(m.tables, StepRef{need.source.ID, n.Step})
+		need.find = find
+		need.missing = perGroup(j.Pairings.Find(step, n.Source()), (*Pairing).Partners, func(partners []int32) int {
+			return lastThat(partners, func(at int) bool { return find(at).End != Succeeded })
+		})
+		needs = append(needs, need)
 	}
+	return needs
+}
+
+// isLost reports whether an element of the source that has not succeeded never will. Those from Next on await a retry.
+func (n *eachNeed) isLost(position int) bool {
+	t := n.find(position)
+	return n.progress.State.Terminal() || position < n.progress.Next && (t.ID == 0 || t.End != 0)
+}
+
+// standing reports whether an element can start. If it never can, it also returns the need that is to blame.
+func standing(needs []eachNeed, position int) (ready bool, lost *eachNeed) {
+	ready = true
+	for i := range needs {
+		partner := needs[i].missing(position)
+		if partner < 0 {
+			continue
+		}
+		if needs[i].isLost(partner) {
+			return false, &needs[i]
+		}
+		ready = false
+	}
+	return ready, nil
+}
+
+func (m *machine) scanEach(j *Job, step, limit int) eachScan {
+	from := j.Steps[step].Next
+	end := min(from+eachWindow, j.Plan.Steps[step].Size())
+	scan, needs := eachScan{next: from}, m.eachNeeds(j, step)
 	for position, t := range jobElements(m.tables, StepRef{j.ID, step}, from) {
-		switch i := position - from; {
-		case i == len(status), position > scan.next && len(scan.ready) >= limit:
-			return scan
-		case position == scan.next && t.ID != 0:
+		if position >= end || position > scan.next && len(scan.ready) >= limit {
+			break
+		}
+		if t.ID != 0 {
+			if position == scan.next {
+				scan.next++
+			}
+			continue
+		}
+		switch ready, lost := standing(needs, position); {
+		case lost != nil && position == scan.next:
+			if scan.dead == 0 {
+				scan.firstDead = position
+			}
 			scan.next++
-		case position == scan.next && status[i] == dead:
-			scan.next, scan.dead = scan.next+1, scan.dead+1
-		case t.ID == 0 && status[i] == ready && len(scan.ready) < limit:
+			scan.dead++
+		case ready && len(scan.ready) < limit:
 			scan.ready = append(scan.ready, position)
 		}
 	}
@@ -85,9 +126,36 @@ func (m *machine) scanEach(j *Job, step, limit int) eachScan {
 // passEach moves a step past its decided elements.
 func (m *machine) passEach(j *Job, step int) {
 	s, scan := &j.Steps[step], m.scanEach(j, step, 0)
-	if s.Next, s.Cancelled = scan.next, s.Cancelled+scan.dead; scan.dead > 0 {
-		s.FirstLoss = cmp.Or(s.FirstLoss, "the task of the same index that one of its tasks needs did not succeed")
+	s.Next = scan.next
+	s.Cancelled += scan.dead
+	switch {
+	case scan.dead == 0 || s.FirstLoss != "":
+	case m.cluster.Level < KeysLevel:
+		s.FirstLoss = "the task of the same index that one of its tasks needs did not succeed"
+	default:
+		s.FirstLoss, s.LostKeys = m.describeDead(j, step, scan.firstDead)
 	}
+}
+
+// describeDead says why an element can never start, for FirstLoss and LostKeys.
+func (m *machine) describeDead(j *Job, step, position int) (loss string, keyed []StepElement) {
+	plan := &j.Plan.Steps[step]
+	if plan.HasKeys() {
+		keyed = append(keyed, StepElement{StepRef{j.ID, step}, position})
+	}
+	_, need := standing(m.eachNeeds(j, step), position)
+	if need.source.Plan.Namespace != j.Plan.Namespace || need.step >= len(need.source.Steps) {
+		return plan.Label(position) + " needs a job that is no longer retained", keyed
+	}
+	partner := need.missing(position)
+	if plan.HasKeys() {
+		keyed = append(keyed, StepElement{StepRef{need.source.ID, need.step}, partner})
+	}
+	name := need.source.Plan.Steps[need.step].Label(partner)
+	if need.source.ID != j.ID {
+		name += " of job " + need.source.ID.String()
+	}
+	return fmt.Sprintf("%s needs %s, which %s", plan.Label(position), name, pastTense(cmp.Or(need.find(partner).End, Cancelled))), keyed
 }
 
 // reopenEach forgets a step's tasks that did not succeed. Its tasks start in any

@@ -22,11 +22,15 @@ type jobWalk struct {
 	results map[element]TaskID            // of the successes that still count
 	sawOf   map[TaskID]map[element]TaskID // the results that a task started with
 	updates map[StepRef]UpdateJob         // the latest of each step
+	groups  map[joinOf][2][]int32         // of a step and its source, if they have keys
 }
+
+type joinOf struct{ step, source StepRef }
 
 const modelSize = 3
 
-func drawPlan(t *rapid.T, r *rig, other JobID) JobPlan {
+func (w *jobWalk) drawPlan(t *rapid.T, other JobID) JobPlan {
+	r := w.rig
 	steps := make([]StepPlan, rapid.IntRange(1, 3).Draw(t, "steps"))
 	for i := range steps {
 		steps[i] = r.step(string(rune('a'+i)), modelSize)
@@ -40,9 +44,18 @@ func drawPlan(t *rapid.T, r *rig, other JobID) JobPlan {
 			candidates = append(candidates, Need{Job: other})
 		}
 		for _, n := range candidates {
-			kind := rapid.SampledFrom([]string{"none", "success", "any", "each"}).Draw(t, "need")
+			kind := rapid.SampledFrom([]string{"none", "success", "any", "each", "keys"}).Draw(t, "need")
 			n.Any = kind == "any"
-			n.Each = kind == "each"
+			n.Each = kind == "each" || kind == "keys"
+			if kind == "keys" {
+				theirs := rapid.SliceOfN(rapid.Int32Range(0, modelSize), modelSize, modelSize).Draw(t, "source's groups")
+				theirs[0] = max(theirs[0], 1)
+				needed := slices.DeleteFunc(slices.Clone(theirs), func(group int32) bool { return group == 0 })
+				own := rapid.SliceOfN(rapid.SampledFrom(needed), modelSize, modelSize).Draw(t, "groups")
+				steps[i].KeyColumns = []string{"K"}
+				steps[i].Joins = append(steps[i].Joins, NewJoin(n.Source(), own, theirs))
+				w.groups[joinOf{StepRef{other + 1, i}, n.Source()}] = [2][]int32{own, theirs}
+			}
 			if kind != "none" {
 				steps[i].Needs = append(steps[i].Needs, n)
 			}
@@ -65,7 +78,11 @@ func (w *jobWalk) needed(e element) (list []element) {
 		for step := range w.job(job).Steps {
 			for position := range modelSize {
 				wholeJob := n.Job != 0 && !n.Each
-				if (wholeJob || step == n.Step) && (!n.Each || position == e.position) {
+				partner := position == e.position
+				if groups, keyed := w.groups[joinOf{e.step, n.Source()}]; keyed {
+					partner = groups[0][e.position] == groups[1][position]
+				}
+				if (wholeJob || step == n.Step) && (!n.Each || partner) {
 					list = append(list, element{StepRef{job, step}, position})
 				}
 			}
@@ -234,8 +251,9 @@ func TestJobModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := newJobRig(t, Limits{})
 		w := &jobWalk{rig: r, results: map[element]TaskID{}, sawOf: map[TaskID]map[element]TaskID{}, updates: map[StepRef]UpdateJob{}}
-		r.ok(CmdSubmitJob, SubmitJob{Plan: drawPlan(t, r, 0)})
-		r.ok(CmdSubmitJob, SubmitJob{Plan: drawPlan(t, r, 1)})
+		w.groups = map[joinOf][2][]int32{}
+		r.ok(CmdSubmitJob, SubmitJob{Plan: w.drawPlan(t, 0)})
+		r.ok(CmdSubmitJob, SubmitJob{Plan: w.drawPlan(t, 1)})
 		t.Repeat(map[string]func(*rapid.T){
 			"start": w.Start, "end": w.End, "drain": w.Drain, "cancel": w.Cancel,
 			"rerun": w.Rerun, "rerun2": w.Rerun, "update": w.Update, "": w.Check,

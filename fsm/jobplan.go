@@ -59,6 +59,11 @@ type StepPlan struct {
 
 	Temporary      bool  `cbor:"157,keyasint,omitempty"` // its outputs go once their readers have succeeded
 	MaxOutputBytes int64 `cbor:"158,keyasint,omitempty"` // with Temporary: what a task could store
+
+	// From KeysLevel.
+	KeyColumns []string `cbor:"220,keyasint,omitempty"`
+	Keys       string   `cbor:"221,keyasint,omitempty"` // a blob with a key for each element
+	Joins      []Join   `cbor:"222,keyasint,omitempty"` // of the Each needs that do not pair equal positions
 }
 
 // Need is what must succeed before a step starts: a task, another job or, if
@@ -69,7 +74,7 @@ type Need struct {
 	Step int    `cbor:"3,keyasint,omitempty"`
 
 	Any  bool `cbor:"40,keyasint,omitempty"` // it only has to finish
-	Each bool `cbor:"41,keyasint,omitempty"` // each element needs the one at its position in Step, of Job if that is set
+	Each bool `cbor:"41,keyasint,omitempty"` // each element needs its partners in Step, of Job if that is set
 }
 
 // IsStep reports whether the need is a step of the same job.
@@ -92,7 +97,7 @@ type IndexRange struct {
 type JobElement struct {
 	Position    int   `cbor:"1,keyasint,omitempty"` // from 0
 	Index       int64 `cbor:"2,keyasint,omitempty"`
-	ArraySize   int   `cbor:"3,keyasint,omitempty"` // 0 outside an array
+	ArraySize   int   `cbor:"3,keyasint,omitempty"` // 0 outside an array, and with a key
 	HasLine     bool  `cbor:"4,keyasint,omitempty"`
 	HasSources  bool  `cbor:"5,keyasint,omitempty"`
 	ScheduledAt int64 `cbor:"6,keyasint,omitempty"`
@@ -140,6 +145,7 @@ func (p *JobPlan) cost() int {
 	n := 4096
 	for _, s := range p.Steps {
 		n += 1024 + len(s.Spec) + 48*(len(s.Needs)+len(s.Sources)+len(s.Array)) + 20*s.Size()
+		n += pairingBytes*s.joinedElements() + s.joinBytes()
 	}
 	return n
 }
@@ -149,7 +155,7 @@ func (p *JobPlan) Validate() error {
 	if len(p.Steps) == 0 || len(p.Steps) > MaxJobSteps {
 		return fmt.Errorf("the job has %d steps, want 1 to %d", len(p.Steps), MaxJobSteps)
 	}
-	tasks := 0
+	tasks, joined := 0, 0
 	for i := range p.Steps {
 		if err := p.validateStep(&p.Steps[i]); err != nil {
 			return fmt.Errorf("step %q: %w", p.Steps[i].Name, err)
@@ -157,6 +163,10 @@ func (p *JobPlan) Validate() error {
 		if tasks += p.Steps[i].Size(); tasks > MaxJobTasks {
 			return fmt.Errorf("the job has more than %d tasks: split it", MaxJobTasks)
 		}
+		joined += p.Steps[i].joinedElements()
+	}
+	if joined > MaxJoinedElements {
+		return fmt.Errorf("the job's steps are joined by %d keys in all (max %d): split it", joined, MaxJoinedElements)
 	}
 	if raw, _ := Marshal(p); len(raw) > MaxJobPlanBytes {
 		return fmt.Errorf("the steps take %d KiB (max %d): move large values into input files", len(raw)>>10, MaxJobPlanBytes>>10)
@@ -186,6 +196,8 @@ func (p *JobPlan) validateStep(s *StepPlan) error {
 		return errors.New("it needs a step that does not exist")
 	case len(s.Array) > MaxArrayRanges || slices.ContainsFunc(s.Array, func(r IndexRange) bool { return r.Count < 1 || r.Count > MaxJobTasks }):
 		return errors.New("its array is out of bounds")
+	case slices.ContainsFunc(s.Joins, func(j Join) bool { return !p.fitsSource(j) }):
+		return errors.New("its join is out of bounds")
 	}
 	return spec.Shape.Validate()
 }

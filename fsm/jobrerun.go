@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -77,6 +76,7 @@ type Rerun struct {
 	steps []stepRerun
 
 	recomputed [][]int // by step: ascending positions whose temporary outputs are gone and needed
+	rounds     int     // of planning so far
 }
 
 type stepRerun struct {
@@ -89,6 +89,7 @@ type stepRerun struct {
 func PlanRerun(v View, j *Job, c *RerunJob) *Rerun {
 	r := &Rerun{view: v, job: j, cmd: c, recomputed: make([][]int, len(j.Steps))}
 	for again := true; again; again = r.recomputeGone() {
+		r.rounds++
 		r.steps = make([]stepRerun, len(j.Steps))
 		for step := range j.Steps {
 			r.plan(step)
@@ -181,8 +182,9 @@ func (r *Rerun) plan(step int) *stepRerun {
 			s.reopens = true // it has stopped waiting for a job that now runs again
 		}
 	}
+	newestPartner := r.newestPartner(step)
 	for position, t := range JobTasks(r.view, StepRef{r.job.ID, step}, 0) {
-		if t.ID < staleBefore || r.cmd.selects(step, position, t) || r.Recomputes(step, position) || r.counterpartChanged(needs, position, t) {
+		if t.ID < staleBefore || r.cmd.selects(step, position, t) || r.Recomputes(step, position) || t.ID < newestPartner(position) {
 			s.dropped = append(s.dropped, position)
 			s.reopens = true
 		}
@@ -218,23 +220,34 @@ func newestJobTask(v View, pagePrefix string) (newest TaskID) {
 	return newest
 }
 
-// counterpartChanged reports whether a task is stale by one of its Each needs.
-func (r *Rerun) counterpartChanged(needs []Need, position int, t JobTask) bool {
-	return slices.ContainsFunc(needs, func(n Need) bool {
+// newestPartner returns newestTask for what an element of a step needs by its Each needs.
+func (r *Rerun) newestPartner(step int) func(position int) TaskID {
+	var byNeed []func(int) TaskID
+	for _, n := range r.job.Plan.Steps[step].Needs {
 		if !n.Each {
-			return false
-		}
-		if n.IsStep() && r.steps[n.Step].drops(position) {
-			return true
+			continue
 		}
 		source := cmp.Or(n.Job, r.job.ID)
-		counterpart := FindJobTask(r.view, StepRef{source, n.Step}, position)
-		if counterpart.ID == 0 { // it runs again, unless its job is gone
-			_, retained := Jobs.Get(r.view, source.Key())
-			return retained
+		_, retained := Jobs.Get(r.view, source.Key())
+		find := taskFinder(r.view, StepRef{source, n.Step})
+		byNeed = append(byNeed, perGroup(r.job.Pairings.Find(step, n.Source()), (*Pairing).Partners, func(partners []int32) (newest TaskID) {
+			for _, at := range partners {
+				id := find(int(at)).ID
+				runsAgain := id == 0 && retained || n.IsStep() && r.steps[n.Step].drops(int(at))
+				if runsAgain {
+					return maxTaskID
+				}
+				newest = max(newest, id)
+			}
+			return newest
+		}))
+	}
+	return func(position int) (newest TaskID) {
+		for _, newestOf := range byNeed {
+			newest = max(newest, newestOf(position))
 		}
-		return counterpart.ID > t.ID
-	})
+		return newest
+	}
 }
 
 // replaceSpecs gives steps new specs. An empty one stays as it is.
@@ -278,7 +291,7 @@ func (m *machine) reopenStep(j *Job, step int, positions []int) {
 			switch {
 			case t.ID == 0:
 			case !dropped && !leftByRetry:
-				m.countJobTask(&s, t)
+				m.countJobTask(&s, j, StepElement{page.Step, position}, t)
 			case t.End == 0:
 				cancel.Tasks = append(cancel.Tasks, t.ID)
 				fallthrough
@@ -296,7 +309,7 @@ func (m *machine) reopenStep(j *Job, step int, positions []int) {
 	m.applyCancel(&cancel) // their positions are empty, so the job does not count them
 }
 
-func (m *machine) countJobTask(s *StepProgress, t JobTask) {
+func (m *machine) countJobTask(s *StepProgress, j *Job, at StepElement, t JobTask) {
 	switch t.End {
 	case 0:
 		s.Active++
@@ -314,13 +327,8 @@ func (m *machine) countJobTask(s *StepProgress, t JobTask) {
 	default:
 		s.Failed++
 	}
-	if s.FirstLoss != "" {
-		return
-	}
-	s.FirstLoss = fmt.Sprintf("task %s %s", t.ID, pastTense(t.End))
-	var e JobElement
-	if kept := m.tasks.get(t.ID); kept != nil && Unmarshal(specField(kept.spec, specKeyElement), &e) == nil {
-		s.FirstLoss = describeLoss(kept, &e)
+	if s.FirstLoss == "" {
+		s.noteLoss(j, at, t, m.tasks.get(t.ID))
 	}
 }
 

@@ -72,6 +72,7 @@ type ReusePlan struct {
 func PlanReuse(v View, plan *JobPlan, owner string, c *Reuse) *ReusePlan {
 	ledger, _ := jobLedgers.Get(v, jobLedgerKey)
 	j := &Job{ID: ledger.Last + 1, Owner: owner, Plan: *plan, Steps: plan.newSteps()}
+	j.Pairings, _ = plan.Pairings() // a submission refuses damaged ones
 	p := &ReusePlan{offered: make([][]offeredTask, len(j.Steps))}
 	scratch := &machine{tables: v}
 	for step := range j.Steps {
@@ -176,7 +177,7 @@ func (m *machine) keepReused(j *Job, c *Reuse, p *ReusePlan) {
 		m.pinReusedVolumes(j, reuse.Volumes)
 	}
 	for step := range j.Steps {
-		m.discardSpent(j, step, 0, j.Plan.Steps[step].Size())
+		m.discardAllSpent(j, step)
 	}
 }
 

@@ -63,6 +63,17 @@ func FindJobTask(r Reader, step StepRef, position int) JobTask {
 	return jobPageOf(r, step, position).at(position)
 }
 
+// taskFinder returns FindJobTask for one step of a view. It is faster for neighbouring positions.
+func taskFinder(v View, step StepRef) func(position int) JobTask {
+	page := jobPage{Number: -1}
+	return func(position int) JobTask {
+		if position/jobPageSize != page.Number {
+			page = jobPageOf(v, step, position)
+		}
+		return page.at(position)
+	}
+}
+
 // JobTasks yields a step's tasks with their positions, starting at from.
 func JobTasks(r Reader, step StepRef, from int) iter.Seq2[int, JobTask] {
 	return func(yield func(int, JobTask) bool) {

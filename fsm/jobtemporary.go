@@ -22,7 +22,7 @@ const (
 // reader is a step that takes another's outputs as inputs.
 type reader struct {
 	step int
-	each bool // only those of its own position
+	each bool // only those of its partners
 }
 
 func (p *JobPlan) readersOf(source int) (readers []reader) {
@@ -50,38 +50,66 @@ func (m *machine) discardRead(j *Job, step, position int) {
 	plan := &j.Plan.Steps[step]
 	for _, source := range plan.Sources {
 		switch {
-		case source.Job != 0 || source.Step < 0 || source.Step >= len(j.Steps):
+		case source.Job != 0 || source.Step < 0 || source.Step >= len(j.Steps) || !j.Plan.Steps[source.Step].Temporary:
 		case slices.Contains(plan.Needs, Need{Step: source.Step, Each: true}):
-			m.discardSpent(j, source.Step, position, position+1)
+			pairing := j.Pairings.Find(step, source)
+			partners := pairing.Partners(position)
+			if len(partners) > 0 && !m.awaitsReader(j, source.Step, reader{step, true})(int(partners[0])) { // they have the same readers in this step
+				m.discardSpent(j, source.Step, partners)
+			}
 		case j.Steps[step].Succeeded == plan.Size():
-			m.discardSpent(j, source.Step, 0, j.Plan.Steps[source.Step].Size())
+			m.discardAllSpent(j, source.Step)
 		}
+	}
+	if plan.HasKeys() { // no task may have its key
+		m.discardSpent(j, step, []int32{int32(position)})
 	}
 }
 
-// discardSpent deletes a step's temporary outputs between two positions if all their readers have succeeded.
-func (m *machine) discardSpent(j *Job, step, from, end int) {
+// awaitsReader returns a function that reports whether a reader still needs the outputs at a position of a step.
+func (m *machine) awaitsReader(j *Job, step int, by reader) func(position int) bool {
+	if !by.each {
+		return func(int) bool { return j.Steps[by.step].Succeeded < j.Plan.Steps[by.step].Size() }
+	}
+	find := taskFinder(m.tables, StepRef{j.ID, by.step})
+	return j.Pairings.Find(by.step, StepRef{Step: step}).anyDependent(func(at int) bool { return find(at).End != Succeeded })
+}
+
+func (m *machine) discardAllSpent(j *Job, step int) {
 	if !j.Plan.Steps[step].Temporary {
 		return
 	}
-	readers := j.Plan.readersOf(step)
+	var positions []int32
+	for position := range JobTasks(m, StepRef{j.ID, step}, 0) {
+		positions = append(positions, int32(position))
+	}
+	m.discardSpent(j, step, positions)
+}
+
+// discardSpent deletes a step's temporary outputs at ascending positions if all their readers have succeeded.
+func (m *machine) discardSpent(j *Job, step int, positions []int32) {
+	if !j.Plan.Steps[step].Temporary {
+		return
+	}
+	var awaits []func(int) bool
+	for _, by := range j.Plan.readersOf(step) {
+		awaits = append(awaits, m.awaitsReader(j, step, by))
+	}
+	find := taskFinder(m.tables, StepRef{j.ID, step})
 	var spent []int
-	for position, t := range jobElements(m.tables, StepRef{j.ID, step}, from) {
-		if position == end {
-			break
-		}
-		waits := func(r reader) bool {
-			if r.each {
-				return FindJobTask(m, StepRef{j.ID, r.step}, position).End != Succeeded
-			}
-			return j.Steps[r.step].Succeeded < j.Plan.Steps[r.step].Size()
-		}
-		if t.Outputs == OutputsTemporary && t.End == Succeeded && !slices.ContainsFunc(readers, waits) {
+	for _, at := range positions {
+		position := int(at)
+		t := find(position)
+		if t.Outputs == OutputsTemporary && t.End == Succeeded && !anyHolds(awaits, position) {
 			m.deleteOutputs(j.Plan.Namespace, t.ID)
 			spent = append(spent, position)
 		}
 	}
 	m.giveUpTemporary(StepRef{j.ID, step}, spent)
+}
+
+func anyHolds(tests []func(position int) bool, position int) bool {
+	return slices.ContainsFunc(tests, func(holds func(int) bool) bool { return holds(position) })
 }
 
 // giveUpTemporary records that a job no longer has the temporary outputs at ascending positions.
@@ -105,6 +133,7 @@ func (m *machine) inheritTemporary(unshared func(TaskID) bool) {
 			if progress.Reused == 0 || !j.Plan.Steps[step].Temporary {
 				continue
 			}
+			var changed []int32
 			for page := range jobPages.Scan(m, sortableKey(uint64(j.ID), uint64(step)), "") {
 				tasks := slices.Clone(page.Tasks)
 				for i, t := range tasks {
@@ -115,9 +144,12 @@ func (m *machine) inheritTemporary(unshared func(TaskID) bool) {
 				if !slices.Equal(tasks, page.Tasks) {
 					page.Tasks = tasks
 					jobPages.Put(m, page)
-					m.discardSpent(&j, step, page.Number*jobPageSize, page.Number*jobPageSize+len(tasks))
+					for i := range tasks {
+						changed = append(changed, int32(page.Number*jobPageSize+i))
+					}
 				}
 			}
+			m.discardSpent(&j, step, changed)
 		}
 	}
 }
@@ -139,6 +171,10 @@ func (m *machine) deleteOutputs(namespace string, id TaskID) {
 	StoredFiles.Put(m, files)
 }
 
+// extraRounds bounds the rounds of recomputeGone beyond one for each step. Joins on different columns can
+// pass a recomputation from key to key through a whole step. After that many rounds, all its outputs are recomputed.
+const extraRounds = 16
+
 // recomputeGone selects the tasks whose outputs are gone and would be read again. It reports whether it found any.
 func (r *Rerun) recomputeGone() (found bool) {
 	for step := range r.steps {
@@ -149,11 +185,19 @@ func (r *Rerun) recomputeGone() (found bool) {
 		allAreRead := slices.ContainsFunc(readers, func(by reader) bool {
 			return !by.each && r.Kept(by.step) < r.job.Plan.Steps[by.step].Size()
 		})
+		spreads := len(r.job.Pairings) > 0 && r.rounds > len(r.steps)+extraRounds
+		var readAgain []func(int) bool
+		for _, by := range readers {
+			if by.each {
+				pairing := r.job.Pairings.Find(by.step, StepRef{Step: step})
+				readAgain = append(readAgain, pairing.anyDependent(func(at int) bool { return !r.Keeps(by.step, at) }))
+			}
+		}
 		for position, t := range JobTasks(r.view, StepRef{r.job.ID, step}, 0) {
 			if t.Outputs != OutputsGone || r.steps[step].drops(position) {
 				continue
 			}
-			if allAreRead || slices.ContainsFunc(readers, func(by reader) bool { return by.each && !r.Keeps(by.step, position) }) {
+			if allAreRead || spreads || anyHolds(readAgain, position) {
 				r.recomputed[step] = append(r.recomputed[step], position)
 				found = true
 			}

@@ -21,6 +21,7 @@ var allowedImports = []string{
 	"bufio", "bytes", "cmp", "crypto/sha256", "encoding/binary", "errors", "fmt", "hash", "hash/crc32", "io",
 	"slices", "strconv", "strings", "sync", "time", "unicode/utf8", "github.com/fxamacker/cbor/v2",
 	"crypto/subtle", "encoding/hex", "iter", "unique",
+	"compress/flate", // commands only decompress
 }
 
 // allowedUses restricts packages to some of their names; deniedUses forbids

@@ -91,7 +91,7 @@ func (m *machine) addSchedule(s *Schedule) Result {
 	all, bytes := append(Schedules.List(m, s.Plan.Namespace+"/"), *s), 0
 	for _, other := range all {
 		for _, step := range other.Plan.Steps {
-			bytes += len(step.Spec)
+			bytes += len(step.Spec) + step.joinBytes()
 		}
 	}
 	if len(all) > maxSchedules || bytes > maxScheduleBytes {

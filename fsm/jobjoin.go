@@ -1,0 +1,223 @@
+package fsm
+
+import (
+	"bufio"
+	"bytes"
+	"compress/flate"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// The elements of a step can have keys, which are in the blob store. The state knows only what
+// follows from them: for an Each need, the proposer numbers the groups of elements that agree on
+// the key columns that both steps have. An element's partners are the other step's elements in its
+// group. Without a Join, its partner is the element at its own position.
+
+// KeysLevel is the feature level of steps with keys.
+const KeysLevel = 9
+
+// MaxJoinedElements bounds the elements on both sides of all Joins of a job, so that the job fits in a row.
+const MaxJoinedElements = 3_000_000
+
+// pairingBytes is what a Pairing takes for each element, at most.
+const pairingBytes = 12
+
+// Join is the form of a Pairing that is small enough for a command.
+type Join struct {
+	Source     StepRef `cbor:"1,keyasint"`
+	SourceSize int     `cbor:"2,keyasint"`
+	// Groups has the group of each element of the step, and then of the source, as the
+	// varint of its difference from the one before. It is compressed with DEFLATE.
+	Groups []byte `cbor:"3,keyasint"`
+}
+
+// NewJoin is for proposers. own and theirs have the groups of a step's elements and of its source's.
+// Groups count from 1, and 0 is for an element of the source that nothing needs.
+func NewJoin(source StepRef, own, theirs []int32) Join {
+	var varints []byte
+	last := int32(0)
+	for _, group := range slices.Concat(own, theirs) {
+		varints = binary.AppendVarint(varints, int64(group-last))
+		last = group
+	}
+	var packed bytes.Buffer
+	w, _ := flate.NewWriter(&packed, flate.DefaultCompression) // the level is valid, and a Buffer takes every write
+	_, _ = w.Write(varints)
+	_ = w.Close()
+	return Join{Source: source, SourceSize: len(theirs), Groups: packed.Bytes()}
+}
+
+func (j *Join) unpack(size int) (own, theirs []int32, err error) {
+	r := bufio.NewReader(flate.NewReader(bytes.NewReader(j.Groups)))
+	groups := make([]int32, size+j.SourceSize)
+	group := int64(0)
+	for i := range groups {
+		difference, err := binary.ReadVarint(r)
+		group += difference
+		if err != nil || group < 0 || group > int64(size) {
+			return nil, nil, errors.New("its join is damaged")
+		}
+		groups[i] = int32(group)
+	}
+	return groups[:size:size], groups[size:], nil
+}
+
+// joinedElements counts the elements on both sides of a step's Joins.
+func (s *StepPlan) joinedElements() (n int) {
+	for _, join := range s.Joins {
+		n += s.Size() + join.SourceSize
+	}
+	return n
+}
+
+func (s *StepPlan) joinBytes() (n int) {
+	for _, join := range s.Joins {
+		n += len(join.Groups)
+	}
+	return n
+}
+
+func (p *JobPlan) fitsSource(j Join) bool {
+	if j.Source.Job != 0 {
+		return j.SourceSize >= 1 && j.SourceSize <= MaxJobTasks
+	}
+	return uint(j.Source.Step) < uint(len(p.Steps)) && j.SourceSize == p.Steps[j.Source.Step].Size()
+}
+
+// HasKeys reports whether keys identify the step's elements. They are then in the order of their keys.
+func (s *StepPlan) HasKeys() bool { return len(s.KeyColumns) > 0 }
+
+// Pairing relates the elements of a step to those of a source of an Each need. A nil Pairing relates equal positions.
+type Pairing struct {
+	Step   int      `cbor:"1,keyasint,omitempty"`
+	Source StepRef  `cbor:"2,keyasint"`
+	Own    grouping `cbor:"3,keyasint"`
+	Theirs grouping `cbor:"4,keyasint"`
+}
+
+// grouping divides the elements of a step into groups.
+type grouping struct {
+	Of      []int32 `cbor:"1,keyasint"` // by position
+	Members []int32 `cbor:"2,keyasint"` // positions, by group
+	Starts  []int32 `cbor:"3,keyasint"` // of each group in Members, and the end of the last
+}
+
+func newGrouping(of []int32, lastGroup int32) grouping {
+	g := grouping{Of: of, Members: make([]int32, len(of)), Starts: make([]int32, lastGroup+2)}
+	for _, group := range of {
+		g.Starts[group+1]++
+	}
+	for group := range lastGroup + 1 {
+		g.Starts[group+1] += g.Starts[group]
+	}
+	next := slices.Clone(g.Starts)
+	for position, group := range of {
+		g.Members[next[group]] = int32(position)
+		next[group]++
+	}
+	return g
+}
+
+func (g *grouping) members(group int32) []int32 { return g.Members[g.Starts[group]:g.Starts[group+1]] }
+
+// Pairings are those of a job.
+type Pairings []Pairing
+
+// Pairings unpacks the Joins of a valid plan.
+func (p *JobPlan) Pairings() (pairings Pairings, _ error) {
+	for i := range p.Steps {
+		step := &p.Steps[i]
+		for _, join := range step.Joins {
+			own, theirs, err := join.unpack(step.Size())
+			if err != nil {
+				return nil, fmt.Errorf("step %q: %w", step.Name, err)
+			}
+			lastGroup := max(slices.Max(own), slices.Max(theirs))
+			pairings = append(pairings, Pairing{i, join.Source, newGrouping(own, lastGroup), newGrouping(theirs, lastGroup)})
+		}
+	}
+	return pairings, nil
+}
+
+// Find returns the Pairing of a step with a source, which is nil for equal positions.
+func (list Pairings) Find(step int, source StepRef) *Pairing {
+	for i := range list {
+		if list[i].Step == step && list[i].Source == source {
+			return &list[i]
+		}
+	}
+	return nil
+}
+
+// Source returns the step that an Each need names.
+func (n Need) Source() StepRef { return StepRef{n.Job, n.Step} }
+
+// Partners returns the ascending positions in the source that an element needs. The caller must not change them.
+func (p *Pairing) Partners(position int) []int32 {
+	if p == nil {
+		return []int32{int32(position)}
+	}
+	return p.Theirs.members(p.Own.Of[position])
+}
+
+// Dependents is the inverse of Partners.
+func (p *Pairing) Dependents(sourcePosition int) []int32 {
+	if p == nil {
+		return []int32{int32(sourcePosition)}
+	}
+	return p.Own.members(p.Theirs.Of[sourcePosition])
+}
+
+// perGroup returns f of a list of related positions, which it computes once for each group.
+// Two large steps may form a single group, and must not cost the product of their sizes.
+func perGroup[T any](p *Pairing, related func(*Pairing, int) []int32, f func(positions []int32) T) func(position int) T {
+	if p == nil {
+		same := make([]int32, 1)
+		return func(position int) T {
+			same[0] = int32(position)
+			return f(same)
+		}
+	}
+	known := map[int32]T{} // by the first position
+	return func(position int) T {
+		positions := related(p, position)
+		if len(positions) < 2 {
+			return f(positions)
+		}
+		result, ok := known[positions[0]]
+		if !ok {
+			result = f(positions)
+			known[positions[0]] = result
+		}
+		return result
+	}
+}
+
+// lastThat returns the last of some positions that passes a test, or -1. Tasks mostly
+// finish in order, so the search for an unfinished one ends soonest from the end.
+func lastThat(positions []int32, test func(position int) bool) int {
+	for _, position := range slices.Backward(positions) {
+		if test(int(position)) {
+			return int(position)
+		}
+	}
+	return -1
+}
+
+// anyDependent returns a function that reports whether an element of the source has a dependent that passes a test.
+func (p *Pairing) anyDependent(test func(position int) bool) func(sourcePosition int) bool {
+	return perGroup(p, (*Pairing).Dependents, func(positions []int32) bool { return lastThat(positions, test) >= 0 })
+}
+
+// StepElement names an element of a step.
+type StepElement struct {
+	Step     StepRef `cbor:"1,keyasint"`
+	Position int     `cbor:"2,keyasint,omitempty"`
+}
+
+// Label names an element by its index, as in align[7].
+func (s *StepPlan) Label(position int) string {
+	return fmt.Sprintf("%s[%d]", s.Name, s.Index(position))
+}
