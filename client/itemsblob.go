@@ -73,6 +73,9 @@ func (s *StepSpec) writeItems(w io.Writer) error {
 	buffered := bufio.NewWriter(w)
 	encoder := json.NewEncoder(buffered)
 	encoder.SetEscapeHTML(false)
+	if len(s.Key) > 0 {
+		s = &StepSpec{Items: s.inKeyOrder()}
+	}
 	var err error
 	for i := 0; err == nil && i < len(s.Lines); i++ {
 		err = encoder.Encode(Item{Line: s.Lines[i]})

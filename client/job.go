@@ -15,6 +15,8 @@ type JobSpec struct {
 	Name  string     `json:"name,omitempty" maxLength:"128" doc:"For display; need not be unique"`
 	Steps []StepSpec `json:"steps" minItems:"1" maxItems:"100"`
 	Reuse string     `json:"reuse,omitempty" maxLength:"24" example:"j12" doc:"An earlier job, whose successful tasks are kept where they did the same work"`
+
+	Env map[string]string `json:"env,omitempty" doc:"Variables of every step; a step's own env takes precedence"`
 }
 
 // StepSpec is a task spec with dependencies and, optionally, an array. Its Name
@@ -24,16 +26,18 @@ type StepSpec struct {
 	Needs       []string `json:"needs,omitempty" maxItems:"100" doc:"Step names, task IDs or job IDs that must succeed first"`
 	InputsFrom  []string `json:"inputs_from,omitempty" maxItems:"100" doc:"Like needs, and their outputs become inputs; NAME:DIR puts them in DIR"`
 	AfterAny    []string `json:"after_any,omitempty" maxItems:"100" doc:"Like needs, but they only have to finish"`
-	AfterEach   []string `json:"after_each,omitempty" maxItems:"100" doc:"Arrays with the same indexes; each task needs only the one of its index"`
+	AfterEach   []string `json:"after_each,omitempty" maxItems:"100" doc:"Arrays of which each task needs only those tasks that agree with it on the key columns that both have or, without keys, the one of its index"`
 	Array       string   `json:"array,omitempty" example:"1-1000" doc:"One task per index: ranges such as 1-10,15,20-100:5; %10 at the end sets max_parallel"`
 	Lines       []string `json:"lines,omitzero" maxItems:"1000000" doc:"One task per line, given in HOLDFAST_ARRAY_LINE"`
 	Items       []Item   `json:"items,omitzero" maxItems:"1000000" doc:"Instead of lines: one task per item, with its own values and inputs"`
 	MaxParallel int      `json:"max_parallel,omitempty" minimum:"0" doc:"Most tasks queued or running at once; default no limit"`
 	MaxFailures int      `json:"max_failures,omitempty" minimum:"0" doc:"Cancel the step's other tasks once this many have failed; default never"`
 
-	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes"`
+	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes. With a key, they must be sorted by the bytes of its values"`
 
 	EachObject string `json:"each_object,omitempty" example:"s3://lab/reads/*.fq" doc:"Instead of lines: one task per object that this PATTERN[:NAME] matches, with the object as an input and its URL as the line"`
+
+	Key Key `json:"key,omitempty" maxItems:"8" doc:"The columns that identify the items, instead of their indexes; for lines and objects, any one name"`
 
 	Batch int `json:"batch,omitempty" minimum:"0" maximum:"1000" doc:"Run up to this many of the array's tasks one after another in one sandbox; max_parallel then counts batches"`
 
@@ -90,6 +94,8 @@ type JobStep struct {
 	Task   string    `json:"task,omitempty" doc:"The task of a step that is not an array, once it is queued"`
 	Tasks  JobCounts `json:"tasks"`
 
+	Key []string `json:"key,omitempty" doc:"The columns that identify its tasks"`
+
 	HasOutputs       bool `json:"has_outputs,omitempty" doc:"Its tasks declare outputs"`
 	TemporaryOutputs bool `json:"temporary_outputs,omitempty" doc:"Its outputs are deleted once they have been read"`
 
@@ -134,7 +140,7 @@ type JobList struct {
 type JobTask struct {
 	ID    string `json:"id"`
 	Step  string `json:"step"`
-	Index *int64 `json:"index,omitempty" doc:"HOLDFAST_ARRAY_INDEX, in an array"`
+	Index *int64 `json:"index,omitempty" doc:"HOLDFAST_ARRAY_INDEX, in an array; with a key, only its place in the order of the keys"`
 	State string `json:"state" enum:"queued,running,succeeded,failed,cancelled,expired"`
 	// Stdout saves a request per task for short results.
 	Stdout  *string `json:"stdout,omitempty" doc:"A finished task's standard output, if it is empty, or at most 4 KiB of text with nothing on stderr; more with logs=true"`
@@ -147,6 +153,9 @@ type JobTask struct {
 	Stderr    *string `json:"stderr,omitempty" doc:"With logs=true and stderr=true, its standard error, if that is short text"`
 
 	ExitCode int `json:"exit_code,omitempty" doc:"With the reason exit, the command's exit code"`
+
+	Key string `json:"key,omitempty" example:"liver7,L1" doc:"The values of its key, separated by commas"`
+	Dir string `json:"dir,omitempty" example:"liver7_L1" doc:"With a key, the name of the directory for its outputs"`
 
 	Reused bool `json:"reused,omitempty" doc:"An earlier job ran it"`
 
@@ -206,12 +215,31 @@ func (c *Client) JobTasks(ctx context.Context, id string, opts ...CallOption) it
 // JobLogs is JobTasks for one step, or all if step is empty, with Stdout set for up
 // to 256 KiB of text. Where it is nil, call Output.
 func (c *Client) JobLogs(ctx context.Context, id, step string, opts ...CallOption) iter.Seq2[JobTask, error] {
-	return c.jobTasks(ctx, id, step, url.Values{"logs": {"true"}}, opts)
+	return c.FindJobTasks(ctx, id, JobTaskFilter{Step: step, Stream: "stdout"}, opts...)
 }
 
 // JobErrors is JobLogs for standard error, with Stderr set.
 func (c *Client) JobErrors(ctx context.Context, id, step string, opts ...CallOption) iter.Seq2[JobTask, error] {
-	return c.jobTasks(ctx, id, step, url.Values{"logs": {"true"}, "stderr": {"true"}}, opts)
+	return c.FindJobTasks(ctx, id, JobTaskFilter{Step: step, Stream: "stderr"}, opts...)
+}
+
+// JobTaskFilter selects some of a job's tasks, and their logs. Zero fields select all tasks and no logs.
+type JobTaskFilter struct {
+	Step   string
+	Keys   []string // as in JobRerun
+	Stream string   // "stdout" as for JobLogs, or "stderr" as for JobErrors
+}
+
+// FindJobTasks is JobTasks with a filter.
+func (c *Client) FindJobTasks(ctx context.Context, id string, f JobTaskFilter, opts ...CallOption) iter.Seq2[JobTask, error] {
+	q := url.Values{"key": f.Keys}
+	if f.Stream != "" {
+		q.Set("logs", "true")
+	}
+	if f.Stream == "stderr" {
+		q.Set("stderr", "true")
+	}
+	return c.jobTasks(ctx, id, f.Step, q, opts)
 }
 
 // JobOutputs is JobTasks for one step, or all if step is empty, with Outputs set.

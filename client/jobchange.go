@@ -6,12 +6,14 @@ import (
 )
 
 // JobRerun says which of a job's tasks run again, and with what. Whatever was computed
-// from them runs again too. Without All or Indexes, those that did not succeed run
+// from them runs again too. Without All, Indexes or Keys, those that did not succeed run
 // again, and the job must have finished.
 type JobRerun struct {
 	Step    string `json:"step,omitempty" maxLength:"256" doc:"The step to which the other fields apply; default every step that is selected"`
 	All     bool   `json:"all,omitempty" doc:"Select every task, whatever its state"`
 	Indexes string `json:"indexes,omitempty" example:"7,12-15" doc:"Select up to 10,000 tasks of an array, whatever their state"`
+
+	Keys []string `json:"keys,omitempty" maxItems:"1000" doc:"Like indexes: keys such as liver7,L1, their first values such as liver7, or the names of their directories"`
 
 	MemoryBytes int64    `json:"memory_bytes,omitempty" minimum:"0" doc:"New memory limit"`
 	DiskBytes   int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"New size of /work on disk"`

@@ -21,6 +21,8 @@ type TasksToRun struct {
 	Count   int    `json:"count"`
 	Indexes string `json:"indexes,omitempty" example:"7,12-15" doc:"In an array, the first of their indexes; ... stands for more"`
 	Reason  string `json:"reason"`
+
+	Keys string `json:"keys,omitempty" example:"liver7,L1 liver7,L2" doc:"Instead of indexes, the first of their keys, separated by spaces; ... stands for more"`
 }
 
 // PreviewJob checks a job as SubmitJob does and says what would run, but submits nothing.

@@ -156,6 +156,7 @@ type Task struct {
 	Job        string `json:"job,omitempty" doc:"The job that created it"`
 	ArrayIndex *int64 `json:"array_index,omitempty"`
 	ArrayLine  string `json:"array_line,omitempty" doc:"HOLDFAST_ARRAY_LINE; only when a single task is fetched"`
+	ArrayKey   string `json:"array_key,omitempty" doc:"Instead of array_index, the values of its key; only when a single task is fetched"`
 
 	Workspace string `json:"workspace,omitempty" doc:"The workspace that it runs"`
 

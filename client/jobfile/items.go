@@ -21,8 +21,7 @@ import (
 const RowPrefix = "HOLDFAST_ROW_"
 
 const (
-	maxColumns   = 256
-	maxNameBytes = 64
+	maxColumns = 256
 
 	// These are the server's limits, so that an error can speak of the file.
 	maxRows     = 1_000_000
@@ -33,9 +32,8 @@ const (
 )
 
 var (
-	placeholder  = lazyregexp.New(`\{[^{}]*\}`)
-	rowVariable  = lazyregexp.New(RowPrefix + `\w+`)
-	notInVarName = lazyregexp.New(`[^A-Z0-9]+`)
+	placeholder = lazyregexp.New(`\{[^{}]*\}`)
+	rowVariable = lazyregexp.New(RowPrefix + `\w+`)
 )
 
 // RowItems returns an item for each row of a CSV or TSV file. The name is used in errors.
@@ -57,7 +55,7 @@ func TableItems(name string, table *textfile.Table) ([]client.Item, error) {
 	}
 	var names []string
 	for i, column := range table.Columns {
-		variable := cmp.Or(valueName(column), strconv.Itoa(i+1))
+		variable := cmp.Or(client.ValueName(column), strconv.Itoa(i+1))
 		if other := slices.Index(names, variable); other >= 0 {
 			return nil, fmt.Errorf("%s: the columns %.70q and %.70q would both be %s%s: rename one", name, table.Columns[other], column, RowPrefix, variable)
 		}
@@ -74,12 +72,6 @@ func TableItems(name string, table *textfile.Table) ([]client.Item, error) {
 		}
 	}
 	return items, nil
-}
-
-// valueName turns a column's name into what a shell accepts in a variable's. It may be "".
-func valueName(column string) string {
-	name := strings.Trim(strings.Join(notInVarName().Split(strings.ToUpper(column), -1), "_"), "_")
-	return name[:min(len(name), maxNameBytes)]
 }
 
 // CheckRowVariables refuses a command that names a column which its items lack. A shell
@@ -193,7 +185,7 @@ var errEmptyValue = errors.New("is empty")
 
 func expand(template string, item *client.Item) (text string, err error) {
 	text = placeholder().ReplaceAllStringFunc(template, func(p string) string {
-		value, ok := item.Values[valueName(p)]
+		value, ok := item.Values[client.ValueName(p)]
 		switch {
 		case p == "{}" && item.Values == nil:
 			value = item.Line

@@ -13,6 +13,8 @@ import (
 type JobFile struct {
 	Name  string     `json:"name,omitempty"`
 	Steps []FileStep `json:"steps"`
+
+	Env map[string]string `json:"env,omitempty" doc:"Variables of every step; a step's own env takes precedence"`
 }
 
 // FileStep is a step of a JobFile.

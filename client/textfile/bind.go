@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"math"
 	"reflect"
@@ -61,6 +62,11 @@ func bind(n *yaml.Node, v reflect.Value, path string) error {
 			return errorAt(n.Line, path, "%w", err)
 		}
 		v.SetBytes(data)
+	case kind == reflect.Slice && isText && reflect.PointerTo(v.Type()).Implements(reflect.TypeFor[json.Unmarshaler]()):
+		text, _ := json.Marshal(n.Value) // a list that may be written as its only element
+		if err := json.Unmarshal(text, v.Addr().Interface()); err != nil {
+			return errorAt(n.Line, path, "%w", err)
+		}
 	case kind == reflect.Slice:
 		return bindList(n, v, path)
 	case kind == reflect.Struct:

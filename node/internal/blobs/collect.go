@@ -305,6 +305,7 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 	if j := before.job; j != nil {
 		for _, step := range j.Plan.Steps {
 			m.freed.Blob(j.Plan.Namespace, step.Lines)
+			m.freed.Blob(j.Plan.Namespace, step.Keys)
 			if items := step.Template().Items; items != nil {
 				m.freed.Blob(j.Plan.Namespace, items.Records)
 			}

@@ -27,6 +27,7 @@ func holdForReuse(view fsm.View, refs *Refs, finishedBefore int64) {
 				continue // items have lines too
 			}
 			refs.Blob(j.Plan.Namespace, step.Lines)
+			refs.Blob(j.Plan.Namespace, step.Keys)
 			if items := step.Template().Items; items != nil {
 				refs.Blob(j.Plan.Namespace, items.Records)
 			}

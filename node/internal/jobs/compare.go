@@ -1,12 +1,16 @@
 package jobs
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"maps"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 )
 
@@ -25,7 +29,7 @@ func ElementsOf(step *fsm.StepPlan) Elements {
 	return e
 }
 
-// Element is what one task of an array gets, without what cannot change its result.
+// Element is what one task of an array gets.
 type Element struct {
 	Line string
 	Item
@@ -44,23 +48,53 @@ func (e Elements) Read(ctx context.Context, h *feature.Host, namespace string, p
 	if err == nil && e.records != "" {
 		err = decodeRecord(ctx, h, namespace, e.records, position, &element.Item)
 	}
-	for i := range element.Inputs {
-		in := &element.Inputs[i]
-		in.ModTime, in.ChunksAt = 0, 0
-		if in.PartDigest != "" { // its bundle depends on the other items
-			in.Blob, in.Part, in.PartDigest = in.PartDigest, client.BlobPart{}, ""
-		}
-	}
 	return element, err
 }
 
-// Difference says how an element differs from an earlier one, or returns "".
-func (e Element) Difference(earlier Element) string {
-	switch {
-	case e.Line != earlier.Line || !maps.Equal(e.Values, earlier.Values):
-		return "its line or row has changed"
-	case encodeRecord(e.Inputs) != encodeRecord(earlier.Inputs):
-		return "its own inputs have changed"
+// SameRow reports whether two elements have the same values, and lines that only spell those out, in whatever way.
+func (e Element) SameRow(other Element) bool {
+	if len(e.Values) == 0 || !maps.Equal(e.Values, other.Values) {
+		return false
 	}
-	return ""
+	var values, line, otherLine byteCounts
+	for _, value := range e.Values {
+		values.add(value)
+	}
+	line.add(e.Line)
+	otherLine.add(other.Line)
+	return line == values && otherLine == values
+}
+
+// byteCounts counts the bytes of a row that are neither quotes nor separators.
+type byteCounts [256]int32
+
+func (c *byteCounts) add(text string) {
+	for i := range len(text) {
+		switch b := text[i]; b {
+		case '"', '\\', ',', ';', '|', ':', '\t', ' ':
+		default:
+			c[b]++
+		}
+	}
+}
+
+// Digest identifies the input's content, in any bundle.
+func (in ItemInput) Digest() string { return cmp.Or(in.PartDigest, in.Blob) }
+
+// SameButForContent reports whether two inputs differ in nothing that can change a result, except maybe their Digests.
+func (in ItemInput) SameButForContent(other ItemInput) bool {
+	sameRemote := in.Remote == other.Remote || encodeRecord(in.Remote) == encodeRecord(other.Remote)
+	return sameRemote && in.Name == other.Name && in.Archive == other.Archive && in.Mode == other.Mode
+}
+
+// Open reads an uploaded input. Its error is ErrItemsExpired if that is no longer stored.
+func (in ItemInput) Open(ctx context.Context, h *feature.Host, namespace string) (io.Reader, error) {
+	if _, stored := fsm.Blobs.Get(h.State, namespace+"/"+in.Blob); !stored {
+		return nil, ErrItemsExpired
+	}
+	if in.Part == (client.BlobPart{}) {
+		return blobs.Feature.Of(h).Open(ctx, namespace, in.Blob, 0)
+	}
+	data, err := readPart(ctx, h, namespace, in)
+	return bytes.NewReader(data), err
 }

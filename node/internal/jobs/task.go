@@ -1,10 +1,7 @@
 package jobs
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -30,7 +27,8 @@ var Hook attempt.Hook = setEnvironment
 func init() {
 	workdir.AddInputs(workdir.InputSource{
 		Applies: func(spec *fsm.Spec) bool { return spec.Element != nil && spec.Element.HasSources },
-		Inputs:  sourceInputs,
+		Listed:  SourceInputs,
+		Awaited: sourceContent,
 	})
 	blobs.Hold(holdFiles)
 }
@@ -74,44 +72,6 @@ var fetchLine = attempt.DefineMethod("jobs.line", func(ctx context.Context, h *f
 	return line, blobs.AttemptError(err)
 }).Bulk(time.Minute)
 
-// sourceInputs lists the outputs of a step's sources. Those of an array go to
-// STEP/INDEX, and others to the working directory itself.
-func sourceInputs(h *feature.Host, task *attempt.Task) (inputs []fsm.Input, err error) {
-	v := h.State.View()
-	step, err := findStep(v, task.Shape.Namespace, task.Shape.Step)
-	if err != nil {
-		return nil, err
-	}
-	for i, ref := range step.Sources {
-		dir := ""
-		if i < len(step.SourceDirs) {
-			dir = step.SourceDirs[i]
-		}
-		each := slices.Contains(step.Needs, fsm.Need{Job: ref.Job, Step: ref.Step, Each: true})
-		if ref.Job == 0 {
-			ref.Job = task.Shape.Step.Job
-		}
-		source, err := findStep(v, task.Shape.Namespace, ref)
-		if err != nil {
-			return nil, err
-		}
-		if each {
-			inputs = append(inputs, fsm.Input{Name: cmp.Or(dir, "."), Task: fsm.FindJobTask(v, ref, task.Spec.Element.Position).ID, Archive: true})
-			continue
-		}
-		for position, t := range fsm.JobTasks(v, ref, 0) {
-			in := fsm.Input{Name: cmp.Or(dir, "."), Task: t.ID, Archive: true}
-			if len(source.Array) > 0 {
-				in.Name = fmt.Sprintf("%s/%d", cmp.Or(dir, source.Name), source.Index(position))
-			}
-			if t.End == fsm.Succeeded { // others are allowed by an Any need
-				inputs = append(inputs, in)
-			}
-		}
-	}
-	return inputs, nil
-}
-
 // holdFiles keeps what schedules and jobs may still read from being collected.
 func holdFiles(v fsm.View, refs *blobs.Refs) {
 	outputs := map[fsm.StepRef]string{} // to namespace
@@ -119,6 +79,7 @@ func holdFiles(v fsm.View, refs *blobs.Refs) {
 		for _, step := range p.Steps {
 			refs.Spec(step.Template())
 			refs.Blob(p.Namespace, step.Lines)
+			refs.Blob(p.Namespace, step.Keys)
 			for _, ref := range step.Sources {
 				outputs[ref] = p.Namespace
 			}
@@ -141,6 +102,9 @@ func holdFiles(v fsm.View, refs *blobs.Refs) {
 		}
 	}
 	for ref, namespace := range outputs {
+		if step, err := findStep(v, namespace, ref); err == nil {
+			refs.Blob(namespace, step.Keys) // they name the outputs
+		}
 		for _, t := range fsm.JobTasks(v, ref, 0) {
 			refs.Outputs(namespace, t.ID)
 		}

@@ -101,9 +101,8 @@ func (c awaitCheck) blobsOf(task *attempt.Task) *blobs.Refs {
 			digest, _ := source.Snapshot(c.host, task)
 			refs.Blob(namespace, digest)
 		}
-		if source.Inputs != nil {
-			more, _ := source.Inputs(c.host, task) // the attempt reports an error
-			inputs = append(inputs, more...)
+		if source.Awaited != nil {
+			inputs = append(inputs, source.Awaited(c.host, task)...)
 		}
 	}
 	for _, in := range inputs {

@@ -29,10 +29,11 @@ import (
 type InputSource struct {
 	// Applies runs on the worker for every attempt. True gives it a working directory.
 	Applies func(*fsm.Spec) bool
-	// Inputs runs on a server, maybe repeatedly, and must keep its order. It may be nil.
-	Inputs func(*feature.Host, *attempt.Task) ([]fsm.Input, error)
-	// Listed is like Inputs for a source that has to read the blob store. The spec must hold them.
+	// Listed runs on a server, maybe repeatedly, and must keep its order. It may be nil.
 	Listed func(context.Context, *feature.Host, *attempt.Task) ([]Input, error)
+	// Awaited, if set, returns the blobs and outputs that Listed needs and that the spec does
+	// not hold. A restored task waits for them. It must not read the blob store.
+	Awaited func(*feature.Host, *attempt.Task) []fsm.Input
 	// Snapshot, if set, runs on a server and names a saved working directory to restore
 	// first, or "". If it is complete, the other inputs are left out.
 	Snapshot func(*feature.Host, *attempt.Task) (digest string, complete bool)
@@ -112,13 +113,6 @@ func allInputs(ctx context.Context, h *feature.Host, task *attempt.Task) (inputs
 				inputs = nil
 				break
 			}
-		}
-		if source.Inputs != nil {
-			more, err := source.Inputs(h, task)
-			if err != nil {
-				return nil, "", err
-			}
-			inputs = append(inputs, plainInputs(more...)...)
 		}
 		if source.Listed != nil {
 			more, err := source.Listed(ctx, h, task)

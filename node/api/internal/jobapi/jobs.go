@@ -89,7 +89,7 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 		return nil, problem.New(client.CodeConflict, "this Idempotency-Key was used for another job, %s: use a new key", j.ID)
 	}
 	if err == nil {
-		out.Body.Warnings = append(s.manager.InputCollisions(ctx, plan), reuse.Warnings...)
+		out.Body.Warnings = append(s.manager.Warnings(ctx, c.Caller, plan), reuse.Warnings...)
 	}
 	return out, err
 }
@@ -223,13 +223,14 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 
 type jobTasksInput struct {
 	core.ReadParams
-	Step    string `query:"step" doc:"Only the tasks of this step"`
-	Logs    bool   `query:"logs" doc:"Include every stdout that is at most 256 KiB of text; requires get-output"`
-	Stderr  bool   `query:"stderr" doc:"With logs, include standard error instead"`
-	Outputs bool   `query:"outputs" doc:"Include the archives of declared outputs; requires list-outputs, and is a file operation"`
-	Ticket  string `query:"ticket" doc:"With outputs: from the previous page, or from the upload of one of the job's inputs"`
-	ID      string `path:"id" example:"j12" maxLength:"24"`
-	Cursor  string `query:"cursor" pattern:"^[0-9]{1,9}$" doc:"Cursor from the previous page"`
+	Step    string   `query:"step" doc:"Only the tasks of this step"`
+	Keys    []string `query:"key,explode" maxItems:"100" doc:"Only the tasks with this key, or whose key starts with these values"`
+	Logs    bool     `query:"logs" doc:"Include every stdout that is at most 256 KiB of text; requires get-output"`
+	Stderr  bool     `query:"stderr" doc:"With logs, include standard error instead"`
+	Outputs bool     `query:"outputs" doc:"Include the archives of declared outputs; requires list-outputs, and is a file operation"`
+	Ticket  string   `query:"ticket" doc:"With outputs: from the previous page, or from the upload of one of the job's inputs"`
+	ID      string   `path:"id" example:"j12" maxLength:"24"`
+	Cursor  string   `query:"cursor" pattern:"^[0-9]{1,9}$" doc:"Cursor from the previous page"`
 }
 
 func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInput) (*core.Reply[client.JobTaskList], error) {
@@ -237,7 +238,7 @@ func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInp
 	if err != nil {
 		return nil, err
 	}
-	query := manager.TaskQuery{Step: in.Step, Logs: in.Logs, Stderr: in.Stderr}
+	query := manager.TaskQuery{Step: in.Step, Keys: in.Keys, Logs: in.Logs, Stderr: in.Stderr}
 	query.From, _ = strconv.Atoi(in.Cursor) // digits, or empty for the first page
 	var ticket string
 	if in.Outputs {

@@ -38,7 +38,7 @@ func (s *Routes) previewJob(ctx context.Context, c *core.Call, in *core.BodyInpu
 	if err != nil {
 		return nil, err
 	}
-	preview := s.manager.Preview(c.Principal, plan, reuse)
-	preview.Warnings = append(preview.Warnings, s.manager.InputCollisions(ctx, plan)...)
+	preview := s.manager.Preview(ctx, c.Principal, plan, reuse)
+	preview.Warnings = append(preview.Warnings, s.manager.Warnings(ctx, c.Caller, plan)...)
 	return &core.Reply[client.JobPreview]{Body: preview}, nil
 }

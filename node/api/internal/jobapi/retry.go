@@ -56,7 +56,7 @@ func (s *Routes) runAgain(ctx context.Context, c *core.Call, id, key string, req
 	if err != nil {
 		return nil, err
 	}
-	again, err := s.manager.PlanRerun(c.Caller, &j, req, prefix)
+	again, err := s.manager.PlanRerun(ctx, c.Caller, &j, req, prefix)
 	if err != nil {
 		return nil, err
 	}

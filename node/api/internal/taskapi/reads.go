@@ -146,9 +146,16 @@ func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*ta
 	}
 }
 
-// showLine adds to a job's task its line.
+// showLine adds to a job's task its line and key.
 func (s *Routes) showLine(ctx context.Context, c *core.Call, v *fsm.TaskView, t *client.Task) {
-	if j, ok := fsm.Jobs.Get(s.state, v.Shape.Step.Job.Key()); ok && t.ArrayIndex != nil && v.Shape.Step.Step < len(j.Steps) {
-		t.ArrayLine = jobs.VisibleLine(ctx, s.host, c.Caller, &j, v.Shape.Step.Step, int(*t.ArrayIndex)-1)
+	step := v.Shape.Step.Step
+	j, ok := fsm.Jobs.Get(s.state, v.Shape.Step.Job.Key())
+	if !ok || step >= len(j.Steps) || j.Plan.Steps[step].Lines == "" {
+		return
+	}
+	var spec fsm.Spec
+	if fsm.Unmarshal(v.SpecBytes, &spec) == nil && spec.Element != nil {
+		t.ArrayLine = jobs.VisibleLine(ctx, s.host, c.Caller, &j, step, spec.Element.Position)
+		t.ArrayKey = jobs.VisibleKey(ctx, s.host, c.Caller, &j, step, spec.Element.Position)
 	}
 }

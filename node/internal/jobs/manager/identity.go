@@ -2,15 +2,11 @@ package manager
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"reflect"
 	"slices"
-	"strings"
 
 	"holdfast/fsm"
-	"holdfast/node/internal/blobs"
 )
 
 // This file decides whether a task of an earlier job did the work that a step asks for.
@@ -117,63 +113,4 @@ func limitDifference(now, before *fsm.Spec, result *fsm.AttemptResult) string {
 		return "it had a warning at its memory limit, which has been raised"
 	}
 	return ""
-}
-
-// dependencies describes what a step needs and reads in terms that hold across jobs. It
-// includes the indexes of each step that is needed as a whole.
-func dependencies(plan *fsm.JobPlan, step *fsm.StepPlan) (list []string) {
-	for _, n := range step.Needs {
-		if !n.IsStep() {
-			list = append(list, fmt.Sprintf("needs %+v", n))
-			continue
-		}
-		needed := &plan.Steps[n.Step]
-		if n.Each {
-			list = append(list, "each of "+needed.Name)
-		} else {
-			list = append(list, fmt.Sprintf("all of %s %v", needed.Name, needed.Array))
-		}
-	}
-	for i, source := range step.Sources {
-		name, dir := fmt.Sprint(source), ""
-		if source.Job == 0 {
-			name = plan.Steps[source.Step].Name
-		}
-		if i < len(step.SourceDirs) {
-			dir = step.SourceDirs[i]
-		}
-		list = append(list, fmt.Sprintf("reads %s into %q", name, dir))
-	}
-	slices.Sort(list)
-	return list
-}
-
-// Bounds of the search for a variable's name in a step's uploaded inputs.
-const (
-	maxScriptBytes = 1 << 20
-	maxSearchBytes = 16 << 20
-)
-
-// mentions reports whether a variable's name is in a spec, or in one of its small uploaded inputs.
-func (m *Manager) mentions(ctx context.Context, spec *fsm.Spec, variable string) (bool, error) {
-	if strings.Contains(strings.Join(slices.Concat(spec.Command, spec.Env), " ")+string(spec.Stdin), variable) {
-		return true, nil
-	}
-	namespace, left := fsm.NamespaceName(spec.Shape.Namespace), int64(maxSearchBytes)
-	for _, in := range append(slices.Clip(spec.Inputs), fsm.Input{Blob: spec.StdinBlob}) {
-		b, stored := fsm.Blobs.Get(m.Host.State, namespace+"/"+in.Blob)
-		if !stored || b.Size > min(maxScriptBytes, left) {
-			continue
-		}
-		left -= b.Size
-		r, err := blobs.Feature.Of(m.Host).Open(ctx, namespace, in.Blob, 0)
-		if err != nil {
-			return false, err
-		}
-		content, err := io.ReadAll(r)
-		if err != nil || bytes.Contains(content, []byte(variable)) {
-			return err == nil, err
-		}
-	}
-	return false, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/jobs"
 )
 
 // InputCollisions finds steps that would get the same path from two tasks, or from a
@@ -56,7 +57,7 @@ func (m *Manager) InputCollisions(ctx context.Context, plan *fsm.JobPlan) (warni
 			if n < len(step.SourceDirs) {
 				dir = step.SourceDirs[n]
 			}
-			if source := &steps[ref.Step]; len(source.Array) == 0 || needsEach(step, ref) {
+			if source := &steps[ref.Step]; len(source.Array) == 0 || needsEach(step, ref) && !jobs.Merges(step, source) {
 				_, writer := plan.NeedName(fsm.Need{Job: ref.Job, Step: ref.Step})
 				write(writer, dir, source.Template().Outputs...)
 			}

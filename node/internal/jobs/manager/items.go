@@ -52,10 +52,14 @@ func linesFromItems(step *client.StepSpec, f *problem.Faults) {
 // itemSource calls visit with each of a step's items, until it returns an error.
 type itemSource func(visit func(at string, item client.Item) error) error
 
-func inlineItems(items []client.Item) itemSource {
+// inlineItems visits items as inOrder would list them.
+func inlineItems(items []client.Item, order []int) itemSource {
 	return func(visit func(string, client.Item) error) error {
-		for i, item := range items {
-			if err := visit(fmt.Sprintf("items[%d]", i), item); err != nil {
+		for i := range items {
+			if order != nil {
+				i = order[i]
+			}
+			if err := visit(fmt.Sprintf("items[%d]", i), items[i]); err != nil {
 				return err
 			}
 		}
@@ -64,17 +68,14 @@ func inlineItems(items []client.Item) itemSource {
 }
 
 // planItems checks and stores a step's items, and adds them to its spec.
-func (m *Manager) planItems(ctx context.Context, c *pipeline.Caller, pinner jobPinner, step *client.StepSpec, plan *fsm.StepPlan, prefix string) error {
-	if step.ItemsBlob != "" {
-		return m.planItemsBlob(ctx, c, pinner, step.ItemsBlob, plan, prefix)
-	}
-	if !slices.ContainsFunc(step.Items, hasContent) {
+func (m *Manager) planItems(ctx context.Context, c *pipeline.Caller, pinner jobPinner, list []client.Item, order []int, plan *fsm.StepPlan, prefix string) error {
+	if !slices.ContainsFunc(list, hasContent) {
 		return nil
 	}
 	if p := problem.FromResult(m.Host.State.RequireLevel(itemsLevel, "an array with values or inputs for each item")); p != nil {
 		return p
 	}
-	items := inlineItems(step.Items)
+	items := inlineItems(list, order)
 	found, err := m.checkItems(ctx, c, pinner, items, plan.Template(), prefix)
 	if err != nil {
 		return err

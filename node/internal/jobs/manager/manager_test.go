@@ -139,11 +139,11 @@ func TestRerunAsksThePolicyOfToday(t *testing.T) {
 	j := r.submit(t, step("a", nil))
 	r.state.Must(fsm.CmdCancelJob, fsm.JobRef{ID: j.ID})
 	*j, _ = fsm.Jobs.Get(r.state.State, j.ID.Key())
-	if again, err := r.PlanRerun(r.caller, j, &client.JobRerun{}, ""); err != nil || again.Kind != fsm.CmdRerunJob {
+	if again, err := r.PlanRerun(t.Context(), r.caller, j, &client.JobRerun{}, ""); err != nil || again.Kind != fsm.CmdRerunJob {
 		t.Fatalf("got %+v, %v", again, err)
 	}
 	r.maxPriority = 0
-	if _, err := r.PlanRerun(r.caller, j, &client.JobRerun{}, ""); refusedAt(err) != "steps.a.priority" {
+	if _, err := r.PlanRerun(t.Context(), r.caller, j, &client.JobRerun{}, ""); refusedAt(err) != "steps.a.priority" {
 		t.Errorf("after the policy has changed: %v", err)
 	}
 	if why, err := r.AdmitTick(r.caller, &j.Plan); err != nil || !strings.Contains(why, "too high") {

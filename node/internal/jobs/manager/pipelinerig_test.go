@@ -34,7 +34,7 @@ type failer interface {
 // task's output is a text that lists all that the task was given.
 type pipelineRig struct {
 	*rig
-	t           *testing.T
+	t           testing.TB
 	fail        failer
 	store       *blobs.Store
 	incarnation uint64
@@ -43,7 +43,7 @@ type pipelineRig struct {
 	running     map[fsm.TaskID]string // what each task has computed
 }
 
-func newPipelineRig(t *testing.T) *pipelineRig {
+func newPipelineRig(t testing.TB) *pipelineRig {
 	r := &pipelineRig{rig: newRig(t), t: t, fail: t, texts: map[string]string{}, outputBytes: func(string) int64 { return 1 << 20 }}
 	h := r.Host
 	h.AuditLog = r.state.AuditedHost().AuditLog
@@ -100,7 +100,8 @@ func (r *pipelineRig) trySubmit(reuse fsm.JobID, steps ...client.StepSpec) (fsm.
 	if err != nil {
 		return 0, client.JobPreview{}, err
 	}
-	preview := r.Preview(r.caller.Principal, plan, compared)
+	preview := r.Preview(r.t.Context(), r.caller.Principal, plan, compared)
+	preview.Warnings = append(preview.Warnings, r.Warnings(r.t.Context(), r.caller, plan)...)
 	result, err := r.state.Propose(r.t.Context(), r.caller.Principal, fsm.CmdSubmitJob, fsm.SubmitJob{Plan: *plan, Reuse: compared.Offer})
 	r.ok(err)
 	id := fsm.JobID(result.First)
@@ -135,13 +136,13 @@ func (r *pipelineRig) deleteJob(id fsm.JobID) error {
 	return nil
 }
 
-// advance plays the leader, and returns the queued tasks.
+// advance plays the leader, and returns the queued tasks that are not held.
 func (r *pipelineRig) advance() []*fsm.TaskView {
 	for range 100 {
 		r.ok(r.store.MakeSpaceForJobs(r.t.Context()))
 		due, _ := r.state.JobsToAdvance()
 		if len(due) == 0 {
-			return r.state.List(fsm.Filter{States: []fsm.TaskState{fsm.Queued}})
+			return slices.DeleteFunc(r.state.List(fsm.Filter{States: []fsm.TaskState{fsm.Queued}}), func(v *fsm.TaskView) bool { return v.Shape.Held })
 		}
 		r.state.Must(fsm.CmdAdvanceJob, fsm.JobRef{ID: due[0]})
 	}
@@ -171,7 +172,11 @@ func (r *pipelineRig) drain(exitCode func(*fsm.TaskView) int32) {
 
 // output returns what a task of a job has stored.
 func (r *pipelineRig) output(step fsm.StepRef, position int) (text string, stored bool) {
-	outputs, err := archive.Feature.Of(r.Host).FindOutputs(r.t.Context(), testNamespace, fsm.FindJobTask(r.state, step, position).ID)
+	return r.outputOf(fsm.FindJobTask(r.state, step, position).ID)
+}
+
+func (r *pipelineRig) outputOf(id fsm.TaskID) (text string, stored bool) {
+	outputs, err := archive.Feature.Of(r.Host).FindOutputs(r.t.Context(), testNamespace, id)
 	r.ok(err)
 	if outputs == nil {
 		return "", false
@@ -179,8 +184,9 @@ func (r *pipelineRig) output(step fsm.StepRef, position int) (text string, store
 	return r.texts[outputs.Digest], true
 }
 
-func describeWork(command []string, position int, line string, inputs []string) string {
-	return fmt.Sprintf("%s[%d %s](%s)", strings.Join(command, " "), position, line, strings.Join(inputs, ", "))
+// describeWork is the output of a task. index is 0 if it gets none.
+func describeWork(command []string, index int64, line string, inputs []string) string {
+	return fmt.Sprintf("%s[%d %s](%s)", strings.Join(command, " "), index, line, strings.Join(inputs, ", "))
 }
 
 // start fails the test if one of a task's inputs is missing.
@@ -188,22 +194,19 @@ func (r *pipelineRig) start(v *fsm.TaskView) {
 	if r.state.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: v.ID, Attempt: v.Attempt + 1, Node: statetest.NodeID}}}).Count != 1 {
 		r.fail.Fatalf("task %s cannot start", v.ID)
 	}
-	spec, j := (&fsm.StepPlan{Spec: v.SpecBytes}).Template(), r.job(v.Shape.Step.Job)
-	step, position := &j.Plan.Steps[v.Shape.Step.Step], spec.Element.Position
+	spec := (&fsm.StepPlan{Spec: v.SpecBytes}).Template()
+	step, position := &r.job(v.Shape.Step.Job).Plan.Steps[v.Shape.Step.Step], spec.Element.Position
+	sources, err := jobs.SourceInputs(r.t.Context(), r.Host, &attempt.Task{TaskView: v, Spec: *spec})
+	r.ok(err)
 	var inputs []string
-	for _, source := range step.Sources {
-		for at := range j.Plan.Steps[source.Step].Size() {
-			if needsEach(step, source) && at != position {
-				continue
-			}
-			text, stored := r.output(fsm.StepRef{Job: j.ID, Step: source.Step}, at)
-			if !stored {
-				r.fail.Fatalf("%s[%d] of job %s lacks the output of %s[%d]", step.Name, position, j.ID, j.Plan.Steps[source.Step].Name, at)
-			}
-			inputs = append(inputs, text)
+	for _, in := range sources {
+		text, stored := r.outputOf(in.Task)
+		if !stored {
+			r.fail.Fatalf("%s of job %s lacks %s, the output of task %s", step.Label(position), v.Shape.Step.Job, in.Name, in.Task)
 		}
+		inputs = append(inputs, in.Name+"="+text)
 	}
-	r.running[v.ID] = describeWork(spec.Command, position, jobs.Line(r.t.Context(), r.Host, testNamespace, step, position), inputs)
+	r.running[v.ID] = describeWork(spec.Command, spec.Element.Index, jobs.Line(r.t.Context(), r.Host, testNamespace, step, position), inputs)
 }
 
 // end stores a task's output, of which only the row exists. A full quota fails the task.

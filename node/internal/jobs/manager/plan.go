@@ -3,6 +3,7 @@ package manager
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -50,11 +51,13 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 			return nil, err
 		}
 		linesFromItems(&spec.Steps[i], f)
+		inheritEnv(&spec.Steps[i], spec.Env)
 	}
 	for i := range spec.Steps {
 		f.Prefix = fmt.Sprintf("%ssteps[%d].", prefix, i)
 		plan.Steps[i].Name = checkStepName(spec, i, f)
 		planArray(&spec.Steps[i], &plan.Steps[i], f)
+		planKeyColumns(&spec.Steps[i], &plan.Steps[i], f)
 		checkBatch(&spec.Steps[i], f)
 		checkVolumeWriters(&spec.Steps[i], &plan.Steps[i], f)
 		m.planNeeds(ctx, c, spec, &spec.Steps[i], &plan.Steps[i], f)
@@ -79,15 +82,43 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 	if p := m.planTemporary(spec, plan, prefix); p != nil {
 		return nil, p
 	}
-	for i, step := range spec.Steps {
-		if err == nil && len(step.Lines) > 0 {
-			plan.Steps[i].Lines, err = jobs.StoreLines(ctx, m.Host, c.Namespace, step.Lines)
-		}
-		if err == nil {
-			err = m.planItems(ctx, c, pinner, &step, &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i))
+	for i := range spec.Steps {
+		if err := m.planElements(ctx, c, pinner, &spec.Steps[i], &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i)); err != nil {
+			return nil, err
 		}
 	}
-	return plan, err
+	if err := m.planJoins(ctx, plan, prefix); err != nil {
+		return nil, err
+	}
+	return plan, nil
+}
+
+// planElements stores a step's keys, lines and items.
+func (m *Manager) planElements(ctx context.Context, c *pipeline.Caller, pinner jobPinner, step *client.StepSpec, plan *fsm.StepPlan, prefix string) (err error) {
+	var order []int
+	if plan.HasKeys() {
+		if order, err = m.planKeys(ctx, c.Namespace, step, plan, prefix); err != nil {
+			return err
+		}
+	}
+	if step.ItemsBlob != "" {
+		return m.planItemsBlob(ctx, c, pinner, step.ItemsBlob, plan, prefix)
+	}
+	if len(step.Lines) > 0 {
+		if plan.Lines, err = jobs.StoreLines(ctx, m.Host, c.Namespace, inOrder(step.Lines, order)); err != nil {
+			return err
+		}
+	}
+	return m.planItems(ctx, c, pinner, step.Items, order, plan, prefix)
+}
+
+// inheritEnv gives a step those of its job's variables that it does not set itself.
+func inheritEnv(step *client.StepSpec, env map[string]string) {
+	if len(env) > 0 {
+		own := step.Env
+		step.Env = maps.Clone(env)
+		maps.Copy(step.Env, own)
+	}
 }
 
 func stepNamed(spec *client.JobSpec, name string) int {
@@ -159,8 +190,11 @@ func (m *Manager) planNeeds(ctx context.Context, c *pipeline.Caller, job *client
 			at = "after_any"
 		}
 		d, ok, err := m.findDependency(ctx, c, job, name)
-		if d.need.Any = slices.Contains(step.AfterAny, name); ok && slices.Contains(step.AfterEach, name) && !m.matchEach(job, plan, &d) {
-			f.Add("after_each", "%.70s must be or end in an array with the same indexes as this one, and cannot also be in after_any", name)
+		d.need.Any = slices.Contains(step.AfterAny, name)
+		if ok && slices.Contains(step.AfterEach, name) {
+			if why := m.matchEach(job, plan, &d); why != "" && at == "after_each" {
+				f.Add(at, "%.70s %s", name, why)
+			}
 		}
 		switch {
 		case err != nil:
@@ -231,7 +265,7 @@ func (m *Manager) checkArraySources(plan *fsm.StepPlan, f *problem.Faults) {
 		for _, output := range step.Template().Outputs {
 			place := step.Name + "/INDEX/" + output
 			for _, other := range writers[place] {
-				if !strings.HasSuffix(output, "/") && !blob.IsPattern(output) && shareIndex(step, other.step) {
+				if !strings.HasSuffix(output, "/") && !blob.IsPattern(output) && shareElement(step, other.step) {
 					f.Add("inputs_from", "jobs %s and %s both have the output %.200q: give each a directory, as in %[1]s:a and %[2]s:b", other.job, j.ID, place)
 					return
 				}
@@ -241,8 +275,11 @@ func (m *Manager) checkArraySources(plan *fsm.StepPlan, f *problem.Faults) {
 	}
 }
 
-// shareIndex finds arrays of which one has the other's first index.
-func shareIndex(a, b *fsm.StepPlan) bool {
+// shareElement finds arrays that have the same keys, or of which one has the other's first index.
+func shareElement(a, b *fsm.StepPlan) bool {
+	if a.HasKeys() || b.HasKeys() {
+		return a.Keys == b.Keys
+	}
 	first := max(a.Index(0), b.Index(0))
 	has := func(r fsm.IndexRange) bool {
 		return first >= r.First && (first-r.First)%r.Stride == 0 && (first-r.First)/r.Stride < int64(r.Count)
@@ -250,8 +287,8 @@ func shareIndex(a, b *fsm.StepPlan) bool {
 	return slices.ContainsFunc(a.Array, has) && slices.ContainsFunc(b.Array, has)
 }
 
-// matchEach makes a dependency index by index, if it has an array like the step's.
-func (m *Manager) matchEach(job *client.JobSpec, plan *fsm.StepPlan, d *dependency) bool {
+// matchEach makes a dependency element by element. It says why that cannot be, or returns "".
+func (m *Manager) matchEach(job *client.JobSpec, plan *fsm.StepPlan, d *dependency) string {
 	var source fsm.StepPlan
 	if other, ok := fsm.Jobs.Get(m.Host.State, d.need.Job.Key()); ok {
 		d.need.Step = len(other.Steps) - 1
@@ -259,9 +296,13 @@ func (m *Manager) matchEach(job *client.JobSpec, plan *fsm.StepPlan, d *dependen
 		d.sources = slices.DeleteFunc(d.sources, func(ref fsm.StepRef) bool { return ref.Step != d.need.Step })
 	} else if d.need.IsStep() {
 		planArray(&job.Steps[d.need.Step], &source, &problem.Faults{})
+		source.KeyColumns = keyColumns(&job.Steps[d.need.Step])
 	}
 	d.need.Each = true
-	return !d.need.Any && len(plan.Array) > 0 && slices.Equal(plan.Array, source.Array)
+	if d.need.Any {
+		return "cannot also be in after_any"
+	}
+	return whyNotEach(plan, &source)
 }
 
 // dependency is a need and, if it has outputs, where they are.
@@ -273,7 +314,7 @@ type dependency struct {
 
 func (m *Manager) findDependency(ctx context.Context, c *pipeline.Caller, job *client.JobSpec, name string) (d dependency, ok bool, err error) {
 	if i := stepNamed(job, name); i >= 0 && name != "" {
-		if d.need.Step = i; len(job.Steps[i].Outputs) > 0 {
+		if d.need.Step = i; len(job.Steps[i].Outputs)+len(job.Steps[i].OptionalOutputs) > 0 {
 			d.sources = []fsm.StepRef{{Step: i}}
 		}
 		return d, true, nil

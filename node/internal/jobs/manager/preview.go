@@ -1,19 +1,21 @@
 package manager
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/jobs"
 )
 
-// maxListedRanges bounds the indexes that a preview shows for one reason.
+// maxListedRanges bounds the keys, or ranges of indexes, that a preview shows for one reason.
 const maxListedRanges = 8
 
 // Preview says which tasks of a plan would run, and why.
-func (m *Manager) Preview(owner string, plan *fsm.JobPlan, reuse *Reuse) client.JobPreview {
+func (m *Manager) Preview(ctx context.Context, owner string, plan *fsm.JobPlan, reuse *Reuse) client.JobPreview {
 	out := client.JobPreview{Warnings: reuse.Warnings}
 	whyRuns := func(int, int) string { return "no job is reused" }
 	if reuse.Offer != nil {
@@ -37,7 +39,9 @@ func (m *Manager) Preview(owner string, plan *fsm.JobPlan, reuse *Reuse) client.
 				indexes = append(indexes, indexList{})
 			}
 			shown.Runs[at].Count++
-			if len(step.Array) > 0 {
+			if step.HasKeys() {
+				m.listKey(ctx, plan.Namespace, step, position, &shown.Runs[at])
+			} else if len(step.Array) > 0 {
 				indexes[at].add(step.Index(position))
 			}
 		}
@@ -47,6 +51,17 @@ func (m *Manager) Preview(owner string, plan *fsm.JobPlan, reuse *Reuse) client.
 		out.Steps = append(out.Steps, shown)
 	}
 	return out
+}
+
+// listKey adds the key of an element that has just been counted.
+func (m *Manager) listKey(ctx context.Context, namespace string, step *fsm.StepPlan, position int, run *client.TasksToRun) {
+	switch {
+	case run.Count <= maxListedRanges:
+		key, _ := jobs.ReadKey(ctx, m.Host, namespace, step, position) // Plan has just stored it
+		run.Keys = strings.TrimSpace(fmt.Sprintf("%s %.100s", run.Keys, key))
+	case run.Count == maxListedRanges+1:
+		run.Keys += " ..."
+	}
 }
 
 // whyRuns returns "" for an element that is kept.

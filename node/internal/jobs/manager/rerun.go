@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,9 +22,12 @@ type Rerun struct {
 }
 
 // PlanRerun checks a request to retry or rerun a job. prefix starts the locations in a problem.
-func (m *Manager) PlanRerun(c *pipeline.Caller, j *fsm.Job, req *client.JobRerun, prefix string) (*Rerun, error) {
+func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job, req *client.JobRerun, prefix string) (*Rerun, error) {
 	c = inNamespaceOf(j, c)
 	cmd, p := selectTasks(j, req, prefix)
+	if len(req.Keys) > 0 && p == nil {
+		cmd, p = m.selectKeys(ctx, j, req, prefix)
+	}
 	if p != nil {
 		return nil, p
 	}
@@ -86,6 +90,29 @@ func selectTasks(j *fsm.Job, req *client.JobRerun, prefix string) (*fsm.RerunJob
 	var err error
 	if cmd.Positions, err = jobs.Positions(&j.Plan.Steps[cmd.Steps[0]], req.Indexes); err != nil {
 		return nil, problem.InvalidAt(prefix+"indexes", "%s", err)
+	}
+	return cmd, nil
+}
+
+// selectKeys is selectTasks for a request with keys.
+func (m *Manager) selectKeys(ctx context.Context, j *fsm.Job, req *client.JobRerun, prefix string) (*fsm.RerunJob, *problem.Error) {
+	cmd := &fsm.RerunJob{ID: j.ID}
+	for i, step := range j.Plan.Steps {
+		if (req.Step == "" || req.Step == step.Name) && step.HasKeys() {
+			cmd.Steps = append(cmd.Steps, i)
+		}
+	}
+	switch {
+	case req.All || req.Indexes != "":
+		return nil, problem.InvalidAt(prefix+"keys", "cannot be combined with all or indexes")
+	case len(cmd.Steps) == 0:
+		return nil, problem.InvalidAt(prefix+"keys", "applies only to a step with a key: use --index or --all")
+	case len(cmd.Steps) > 1:
+		return nil, problem.InvalidAt(prefix+"keys", "job %s has several steps with a key: name the first that should run again with --step", j.ID)
+	}
+	var err error
+	if cmd.Positions, err = jobs.PositionsOfKeys(ctx, m.Host, j.Plan.Namespace, &j.Plan.Steps[cmd.Steps[0]], req.Keys); err != nil {
+		return nil, problem.InvalidAt(prefix+"keys", "%s", err)
 	}
 	return cmd, nil
 }
@@ -250,7 +277,7 @@ func (m *Manager) readmitRerun(c *pipeline.Caller, j *fsm.Job, rerun *fsm.Rerun,
 
 // itemsExpired also looks at the items' inputs, which expire before their lines.
 func (m *Manager) itemsExpired(namespace string, step *fsm.StepPlan) bool {
-	digests := []string{step.Lines}
+	digests := []string{step.Lines, step.Keys}
 	if items := step.Template().Items; items != nil {
 		digests = append(digests, items.Content...)
 	}

@@ -3,7 +3,6 @@ package manager
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,6 +33,17 @@ type comparison struct {
 	earlier  *fsm.Job
 	readable map[string]bool // by the owner of a task
 	runsLeft int
+
+	pairings  fsm.Pairings // of plan
+	content   *contentReader
+	jobHashes map[fsm.JobID]string
+	hints     []stepHints // by step
+}
+
+// stepHints are what the comparison of a step's elements has noticed.
+type stepHints struct {
+	requoted bool // an element is the same but for the spelling of its line
+	moved    bool // without keys, a line is at another index
 }
 
 // PlanReuse finds the tasks of the job spec.Reuse that did what a plan's would. The state
@@ -61,6 +71,10 @@ func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *clien
 		return nil, err
 	}
 	compare := &comparison{Manager: m, view: view, caller: c, plan: plan, earlier: &earlier, readable: map[string]bool{}, runsLeft: fsm.MaxReuseRuns}
+	compare.pairings, _ = plan.Pairings() // Plan has made them
+	compare.content = &contentReader{Manager: m, namespace: plan.Namespace, trees: map[[2]string]bool{}}
+	compare.jobHashes = map[fsm.JobID]string{}
+	compare.hints = make([]stepHints, len(plan.Steps))
 	r := &Reuse{Offer: &fsm.Reuse{From: id, Newest: fsm.NewestTask(view, id)}}
 	for i := range plan.Steps {
 		offer, changes, err := compare.step(ctx, i, spec.Steps[i].Reusable)
@@ -81,7 +95,7 @@ func (m *Manager) checkResults(c *pipeline.Caller, namespace, owner string) erro
 	return cmp.Or(check(c, "get-task", task), check(c, "get-output", task), check(c, "list-outputs", pipeline.Resource{Namespace: namespace}))
 }
 
-// step compares each element of a step with the earlier one of the same index.
+// step compares each element of a step with the earlier one of the same key or index.
 func (c *comparison) step(ctx context.Context, i int, reusable *bool) (offer fsm.StepReuse, changes []string, err error) {
 	step := &c.plan.Steps[i]
 	from := stepOfJob(c.earlier, step.Name)
@@ -99,17 +113,24 @@ func (c *comparison) step(ctx context.Context, i int, reusable *bool) (offer fsm
 	for _, v := range want.volumes {
 		offer.Volumes = append(offer.Volumes, fsm.VolumeUse{Name: v.Name, Read: v.Version})
 	}
-	elements, earlierElements := jobs.ElementsOf(step), jobs.ElementsOf(earlier)
+	elements := &elementComparison{comparison: c, step: step, before: earlier, elements: jobs.ElementsOf(step), oldElements: jobs.ElementsOf(earlier), noticed: &c.hints[i]}
+	partners := c.partnerChecks(i, from)
 	for position := range changes {
-		at, found := jobs.PositionOf(earlier, step.Index(position))
-		if !found {
-			changes[position] = "its index is new"
+		at, unmatched, err := elements.match(ctx, position)
+		if err != nil {
+			return offer, nil, err
+		}
+		if unmatched != "" {
+			changes[position] = unmatched
 			continue
 		}
 		t := fsm.FindJobTask(c.view, fsm.StepRef{Job: c.earlier.ID, Step: from}, at)
 		why, err := c.taskDifference(ctx, t, &want)
-		if why == "" && err == nil && (elements != earlierElements || at != position) {
-			why, err = c.elementDifference(ctx, elements, position, earlierElements, at)
+		if why == "" && err == nil {
+			why, err = elements.difference(ctx, position, at)
+		}
+		if why == "" && err == nil {
+			why, err = c.partnerDifference(ctx, partners, position, at)
 		}
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return offer, nil, err
@@ -155,22 +176,29 @@ func (c *comparison) stepDifference(ctx context.Context, step *fsm.StepPlan, fro
 	switch {
 	case (len(step.Array) > 0) != (len(earlier.Array) > 0) || (step.Lines != "") != (earlier.Lines != ""):
 		return "its array has changed", nil
-	case !slices.Equal(dependencies(c.plan, step), dependencies(&c.earlier.Plan, earlier)):
-		return "the set of tasks that it needs has changed", nil
+	case !slices.Equal(step.KeyColumns, earlier.KeyColumns):
+		return "the columns of its key have changed", nil
+	case !slices.Equal(c.dependencies(c.plan, step), c.dependencies(&c.earlier.Plan, earlier)):
+		return needsChanged, nil
 	}
 	var changed []string // variables that few commands read
-	if step.Size() != earlier.Size() {
-		changed = append(changed, "HOLDFAST_ARRAY_SIZE")
+	if arraySizeChanged(step, earlier) {
+		changed = append(changed, arraySizeVariable)
 	}
 	if c.earlier.ScheduledAt != 0 {
 		changed = append(changed, "HOLDFAST_SCHEDULED_AT")
 	}
 	for _, variable := range changed {
-		if found, err := c.mentions(ctx, spec, variable); found || err != nil {
+		if found, err := c.content.mentions(ctx, spec, variable); found || err != nil {
 			return "it reads " + variable + ", which has changed", err
 		}
 	}
 	return "", nil
+}
+
+// arraySizeChanged reports whether the tasks of two steps get different values of arraySizeVariable.
+func arraySizeChanged(step, earlier *fsm.StepPlan) bool {
+	return !step.HasKeys() && step.Size() != earlier.Size()
 }
 
 // wanted is what the tasks of a step have in common.
@@ -202,6 +230,9 @@ func (c *comparison) taskDifference(ctx context.Context, t fsm.JobTask, want *wa
 	if !c.readable[task.Owner] {
 		return "you may not read its earlier result", nil
 	}
+	if err := c.content.adoptEqualTrees(ctx, want.spec, &spec); err != nil {
+		return "", err
+	}
 	if why := cmp.Or(workDifference(want.work, work(&spec)), volumeDifference(want.volumes, task), limitDifference(want.spec, &spec, task.Result)); why != "" {
 		return why, nil
 	}
@@ -214,33 +245,27 @@ func (c *comparison) taskDifference(ctx context.Context, t fsm.JobTask, want *wa
 	return "", nil
 }
 
-func (c *comparison) elementDifference(ctx context.Context, now jobs.Elements, position int, earlier jobs.Elements, at int) (string, error) {
-	before, err := earlier.Read(ctx, c.Host, c.plan.Namespace, at)
-	if errors.Is(err, jobs.ErrItemsExpired) {
-		return "the earlier job's lines have expired", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	element, err := now.Read(ctx, c.Host, c.plan.Namespace, position)
-	return element.Difference(before), err
-}
-
 // warnings says what the comparison could not see.
 func (c *comparison) warnings(offer *fsm.Reuse) (warnings []string) {
 	kept := fsm.PlanReuse(c.view, c.plan, c.caller.Principal, offer)
 	var onHost []string
 	for i := range c.plan.Steps {
 		step, earlier := &c.plan.Steps[i], &c.earlier.Plan.Steps[offer.Steps[i].From]
+		if c.hints[i].moved {
+			warnings = append(warnings, fmt.Sprintf("lines or rows of step %s have moved, so they run again: give the step a key to match them by name", step.Name))
+		}
 		if kept.Kept(i) == 0 {
 			continue
 		}
 		if step.Template().Image == nil {
 			onHost = append(onHost, step.Name)
 		}
-		byIndexAlone := step.Lines == "" && !slices.ContainsFunc(step.Needs, func(n fsm.Need) bool { return n.Each })
-		if byIndexAlone && step.Size() != earlier.Size() {
-			warnings = append(warnings, fmt.Sprintf("the reused tasks of step %s ran with HOLDFAST_ARRAY_SIZE=%d: if they divide work by that, mark the step as not reusable", step.Name, earlier.Size()))
+		// A name can be out of the search's reach: in an image, a download, or a compressed or very large input.
+		if arraySizeChanged(step, earlier) {
+			warnings = append(warnings, fmt.Sprintf("the reused tasks of step %s ran with %s=%d: if they depend on that, mark the step as not reusable", step.Name, arraySizeVariable, earlier.Size()))
+		}
+		if c.hints[i].requoted {
+			warnings = append(warnings, fmt.Sprintf("reused tasks of step %s had the same values, but spelled otherwise in %s: if they depend on that, mark the step as not reusable", step.Name, arrayLineVariable))
 		}
 	}
 	if len(onHost) > 0 {

@@ -17,7 +17,7 @@ func toRun(p client.JobPreview) string {
 	var parts []string
 	for _, s := range p.Steps {
 		for _, run := range s.Runs {
-			parts = append(parts, fmt.Sprintf("%s[%s] %s", s.Name, run.Indexes, run.Reason))
+			parts = append(parts, fmt.Sprintf("%s[%s] %s", s.Name, run.Indexes+run.Keys, run.Reason))
 		}
 	}
 	return strings.Join(parts, "; ")
@@ -177,7 +177,7 @@ func TestTaskFromBeforeACorrectedInputIsNotReused(t *testing.T) {
 	})
 	first, _ := r.run(0, array)
 	array.Inputs = []client.Input{{Name: "script", Blob: r.upload("corrected")}}
-	again, err := r.PlanRerun(r.caller, r.job(first), &client.JobRerun{Indexes: "2", Inputs: array.Inputs}, "")
+	again, err := r.PlanRerun(t.Context(), r.caller, r.job(first), &client.JobRerun{Indexes: "2", Inputs: array.Inputs}, "")
 	r.ok(err)
 	r.state.Must(again.Kind, again.Body)
 	r.drain(func(*fsm.TaskView) int32 { return 0 })

@@ -2,7 +2,6 @@ package manager
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"testing"
 
@@ -11,104 +10,6 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 )
-
-// modelStep is a step of a job file that a user keeps editing.
-type modelStep struct {
-	version   int
-	array     bool
-	reads     []int // earlier steps; an array reads an array element by element
-	temporary bool
-}
-
-type modelFile struct {
-	steps   []modelStep
-	samples []string
-}
-
-func drawFile(t *rapid.T) modelFile {
-	f := modelFile{steps: make([]modelStep, rapid.IntRange(2, 4).Draw(t, "steps")), samples: []string{"a", "b"}}
-	for i := range f.steps {
-		s := &f.steps[i]
-		s.array = rapid.IntRange(0, 3).Draw(t, "array") > 0
-		s.temporary = rapid.Bool().Draw(t, "temporary")
-		for earlier := range i {
-			if rapid.IntRange(0, 2).Draw(t, "reads") > 0 {
-				s.reads = append(s.reads, earlier)
-			}
-		}
-	}
-	return f
-}
-
-func (f modelFile) edited(t *rapid.T) modelFile {
-	f.steps, f.samples = slices.Clone(f.steps), slices.Clone(f.samples)
-	s := &f.steps[rapid.IntRange(0, len(f.steps)-1).Draw(t, "step")]
-	switch rapid.SampledFrom([]string{"nothing", "command", "temporary", "reads", "append", "remove", "sample"}).Draw(t, "edit") {
-	case "command":
-		s.version = 1 - s.version
-	case "temporary":
-		s.temporary = !s.temporary
-	case "reads":
-		s.reads = s.reads[min(1, len(s.reads)):]
-	case "append":
-		f.samples = append(f.samples, "c")
-	case "remove":
-		f.samples = f.samples[:max(1, len(f.samples)-1)]
-	case "sample":
-		f.samples[0] += "'"
-	}
-	return f
-}
-
-func (f modelFile) isTemporary(i int) bool {
-	return f.steps[i].temporary && slices.ContainsFunc(f.steps, func(s modelStep) bool { return slices.Contains(s.reads, i) })
-}
-
-func (f modelFile) command(i int) []string {
-	return []string{fmt.Sprint("s", i), fmt.Sprint("v", f.steps[i].version)}
-}
-
-func (f modelFile) specs() (specs []client.StepSpec) {
-	for i, s := range f.steps {
-		spec := step(fmt.Sprint("s", i), nil)
-		spec.Command, spec.Outputs, spec.TemporaryOutputs = f.command(i), []string{spec.Name + ".out"}, f.isTemporary(i)
-		if s.array {
-			spec.Lines = f.samples
-		}
-		for _, source := range s.reads {
-			spec.InputsFrom = append(spec.InputsFrom, fmt.Sprint("s", source))
-			if s.array && f.steps[source].array {
-				spec.AfterEach = append(spec.AfterEach, fmt.Sprint("s", source))
-			}
-		}
-		specs = append(specs, spec)
-	}
-	return specs
-}
-
-func (f modelFile) size(i int) int {
-	if f.steps[i].array {
-		return len(f.samples)
-	}
-	return 1
-}
-
-// fresh returns what an element computes in a job that reuses nothing.
-func (f modelFile) fresh(i, position int) string {
-	s, line := f.steps[i], ""
-	var inputs []string
-	for _, source := range s.reads {
-		for at := range f.size(source) {
-			if !s.array || !f.steps[source].array || at == position {
-				inputs = append(inputs, f.fresh(source, at))
-			}
-		}
-	}
-	if s.array {
-		line = f.samples[position]
-	}
-	return describeWork(f.command(i), position, line, inputs)
-}
 
 // reuseWalk submits edits of a job file, each reusing some earlier job.
 type reuseWalk struct {
@@ -160,6 +61,15 @@ func (w *reuseWalk) Retry(t *rapid.T) {
 	_, _ = w.state.Propose(w.t.Context(), "test", fsm.CmdRerunJob, c) // there may be nothing to retry
 }
 
+// hold holds or releases a job, unless it has finished.
+func (w *reuseWalk) hold(j *fsm.Job, held bool) {
+	c := fsm.UpdateJob{ID: j.ID, Held: &held}
+	for i := range j.Steps {
+		c.Steps = append(c.Steps, i)
+	}
+	_, _ = w.state.Propose(w.t.Context(), "test", fsm.CmdUpdateJob, c)
+}
+
 func (w *reuseWalk) Backup(*rapid.T) {
 	var backup bytes.Buffer
 	snapshot := w.state.Snapshot()
@@ -181,11 +91,15 @@ func (w *reuseWalk) Restore(t *rapid.T) {
 
 // Check compares each result with that of a fresh job. A result may be missing only if it is temporary.
 func (w *reuseWalk) Check(t *rapid.T) {
-	w.advance()
+	for _, v := range w.advance() {
+		if step := v.Shape.Step; w.job(step.Job).Plan.Steps[step.Step].Template().Shape.Held {
+			t.Fatalf("task %s can start although %+v is held", v.ID, step)
+		}
+	}
 	for j := range fsm.Jobs.Scan(w.state, "", "") {
 		f := w.files[j.ID]
 		for i := range j.Steps {
-			ref := fsm.StepRef{Job: j.ID, Step: i}
+			ref, fresh := fsm.StepRef{Job: j.ID, Step: i}, f.fresh(i)
 			for position, task := range fsm.JobTasks(w.state, ref, 0) {
 				text, stored := w.output(ref, position)
 				_, known := w.state.Task(task.ID)
@@ -193,8 +107,8 @@ func (w *reuseWalk) Check(t *rapid.T) {
 				case task.End != fsm.Succeeded:
 				case !known || !stored && !f.isTemporary(i):
 					t.Fatalf("%+v[%d] has lost the result of task %s", ref, position, task.ID)
-				case stored && text != f.fresh(i, position):
-					t.Fatalf("%+v[%d] has %s, but a fresh job has %s", ref, position, text, f.fresh(i, position))
+				case stored && text != fresh[position]:
+					t.Fatalf("%+v[%d] has %s, but a fresh job has %s", ref, position, text, fresh[position])
 				case stored && f.isTemporary(i) && j.State == fsm.Succeeded && !task.Reused && !w.isReused(task.ID):
 					t.Fatalf("%+v[%d] still has its temporary output", ref, position)
 				}
@@ -207,7 +121,7 @@ func (w *reuseWalk) isReused(id fsm.TaskID) bool {
 	return slices.ContainsFunc(fsm.Jobs.List(w.state, ""), func(j fsm.Job) bool { return slices.Contains(fsm.ReusedTasks(w.state, &j), id) })
 }
 
-// Whatever is edited, reused, retried, cancelled, deleted or restored, and however full the quota,
+// Whatever is edited, reused, retried, held, cancelled, deleted or restored, and however full the quota,
 // no task lacks an input, every result equals that of a fresh job, and a retry completes a job.
 func TestReuseModel(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
@@ -224,14 +138,19 @@ func TestReuseModel(outer *testing.T) {
 			"cancel": func(t *rapid.T) {
 				_, _ = w.state.Propose(outer.Context(), "test", fsm.CmdCancelJob, fsm.JobRef{ID: w.anyJob(t)}) // or finished
 			},
+			"hold":  func(t *rapid.T) { w.hold(w.job(w.anyJob(t)), rapid.Bool().Draw(t, "held")) },
 			"quota": func(t *rapid.T) { w.setQuota(rapid.SampledFrom([]string{"3MiB", "12MiB", "0B"}).Draw(t, "quota")) },
 		})
 		w.setQuota("0B")
 		succeed := func(*fsm.TaskView) int32 { return 0 }
+		for _, j := range fsm.Jobs.List(w.state, "") {
+			w.hold(&j, false)
+		}
 		w.drain(succeed)
 		for j := range fsm.Jobs.Scan(w.state, "", "") {
 			if j.State != fsm.Succeeded {
 				w.state.Must(fsm.CmdRerunJob, fsm.RerunJob{ID: j.ID, Unsuccessful: true})
+				w.hold(&j, false)
 				w.drain(succeed)
 			}
 			again, preview := w.run(j.ID, w.files[j.ID].specs()...)
@@ -241,5 +160,38 @@ func TestReuseModel(outer *testing.T) {
 			}
 		}
 		w.Check(t)
+	})
+}
+
+// After any edits of its sheet, a job that reuses the one before has the results of a fresh
+// job, and has run only the tasks whose results are new.
+func TestEditedSheetRunsOnlyWhatItTouches(outer *testing.T) {
+	rapid.Check(outer, func(t *rapid.T) {
+		w := &reuseWalk{pipelineRig: newPipelineRig(outer), files: map[fsm.JobID]modelFile{}}
+		w.fail = t
+		f := drawFile(t)
+		for i := range f.steps {
+			f.steps[i].temporary = false
+			if s := &f.steps[i]; s.array && s.key == nil {
+				s.key = []string{"sample"}
+			}
+		}
+		earlier, _ := w.run(0, f.specs()...)
+		w.files[earlier] = f
+		for range rapid.IntRange(1, 3).Draw(t, "runs") {
+			before := f
+			for range rapid.IntRange(1, 3).Draw(t, "edits") {
+				f = f.withEditedSheet(t)
+			}
+			id, preview := w.run(earlier, f.specs()...)
+			w.files[id], earlier = f, id
+			w.Check(t)
+			for i, s := range preview.Steps {
+				unchanged := slices.DeleteFunc(f.fresh(i), func(result string) bool { return !slices.Contains(before.fresh(i), result) })
+				if s.Reused != len(unchanged) {
+					t.Fatalf("step %d has %d unchanged results, but runs %s", i, len(unchanged), toRun(preview))
+				}
+			}
+		}
 	})
 }

@@ -23,7 +23,9 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 	out := m.Summary(j, m.Host.State.RunningBySteps())
 	out.Warnings = m.jobWarnings(&j)
 	for i, step := range out.Steps {
-		if match := indexInReason.FindStringSubmatch(step.Reason); match != nil {
+		if j.Plan.Steps[i].HasKeys() {
+			out.Steps[i].Reason = m.withKeys(ctx, c, &j, i, step.Reason)
+		} else if match := indexInReason.FindStringSubmatch(step.Reason); match != nil {
 			index, _ := strconv.Atoi(match[1])
 			if line := jobs.VisibleLine(ctx, m.Host, c, &j, i, index-1); line != "" {
 				out.Steps[i].Reason = strings.Replace(step.Reason, match[0], fmt.Sprintf("(index %d: %.200q)", index, line), 1)
@@ -119,6 +121,7 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		plan, ref := &j.Plan.Steps[i], fsm.StepRef{Job: j.ID, Step: i}
 		step := client.JobStep{Name: plan.Name, State: StateName(p.State), Reason: p.Reason, Needs: names(plan.Needs), Array: len(plan.Array) > 0}
 		spec := plan.Template()
+		step.Key = shownColumns(plan)
 		step.HasOutputs = len(spec.Outputs) > 0
 		step.TemporaryOutputs = plan.Temporary
 		step.UnmetNeeds = m.unmetNeeds(&j, i)
@@ -131,8 +134,11 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 			needs := strings.Join(names(p.Waits), ", ")
 			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs})
 		case p.State == fsm.Queued && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
-			needs := strings.Join(step.Needs, ", ")
-			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "each task needs the one of its index in " + needs})
+			needs, partners := strings.Join(step.Needs, ", "), "the one of its index"
+			if plan.HasKeys() {
+				partners = "those of its key"
+			}
+			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "each task needs " + partners + " in " + needs})
 		case p.State == fsm.Queued:
 			setReason(&step, &client.WaitReason{Code: client.WaitQueue, Text: "it waits for space in the queue"})
 		case !step.Array && p.Next+p.Succeeded > 0:

@@ -3,6 +3,7 @@ package manager
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"strconv"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 )
 
@@ -28,10 +30,11 @@ const (
 
 // TaskQuery selects a page of a job's tasks, and what is shown of each.
 type TaskQuery struct {
-	Step   string // or "" for all
-	From   int    // a position counted over the selected steps
-	Logs   bool   // include each stdout that is short text
-	Stderr bool   // with Logs: include stderr instead
+	Step   string   // or "" for all
+	Keys   []string // if set, only the tasks whose keys these select
+	From   int      // a position counted over the selected steps
+	Logs   bool     // include each stdout that is short text
+	Stderr bool     // with Logs: include stderr instead
 	// Outputs, if set, returns the archive of a task's declared outputs, or nil.
 	Outputs func(fsm.TaskID) (*client.Blob, error)
 }
@@ -44,6 +47,7 @@ type taskPage struct {
 	query     TaskQuery
 	seesTasks bool
 	withLogs  bool
+	keys      map[string]bool // of the query
 	timed     context.Context // ends after pageTime; only reads of logs are cut short by it
 
 	tasks     []client.JobTask
@@ -57,6 +61,13 @@ func (m *Manager) Tasks(ctx context.Context, c *pipeline.Caller, j *fsm.Job, q T
 	page := &taskPage{Manager: m, caller: c, job: j, query: q, timed: timed, tasks: []client.JobTask{}}
 	page.seesTasks = jobs.SeesTasks(m.Host, c, j)
 	page.withLogs = q.Logs && m.seesLogs(c, j)
+	if len(q.Keys) > 0 && !page.seesTasks {
+		return client.JobTaskList{}, problem.New(client.CodeForbidden, "you may not read the tasks of job %s, so you cannot select them by key", j.ID)
+	}
+	page.keys = map[string]bool{}
+	for _, key := range q.Keys {
+		page.keys[key] = true
+	}
 	before := 0 // the positions of earlier steps
 	for i := range j.Plan.Steps {
 		step := &j.Plan.Steps[i]
@@ -91,6 +102,20 @@ func (p *taskPage) add(ctx context.Context, step *fsm.StepPlan, position int, t 
 	if len(step.Array) > 0 {
 		task.Index = new(step.Index(position))
 	}
+	var key jobs.Key
+	if step.HasKeys() && (p.seesTasks || p.query.Outputs != nil) { // keys name the outputs
+		var err error
+		key, err = jobs.ReadKey(ctx, p.Host, p.job.Plan.Namespace, step, position)
+		dependsOnKey := p.query.Outputs != nil || len(p.keys) > 0
+		if err != nil && dependsOnKey && !errors.Is(err, jobs.ErrItemsExpired) {
+			return err
+		}
+	}
+	if len(p.keys) > 0 && (key.ID == "" || !key.IsAmong(p.keys)) {
+		return nil
+	}
+	task.Key, task.Dir = key.String(), key.Dir
+	p.textBytes += int64(len(task.Key) + len(task.Dir))
 	if p.seesTasks && step.Lines != "" {
 		task.Line = jobs.Line(ctx, p.Host, p.job.Plan.Namespace, step, position)
 		p.textBytes += int64(len(task.Line))
