@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,8 +80,9 @@ func jobSubmitCmd(a *cli.App) *cobra.Command {
 		Use: "submit FILE", Short: "Submit a job from a file", Args: cli.ExactArgs(1),
 		Long: `Submit a job from a YAML or JSON file, or from standard input for "-", and print
 its ID. A step is a task spec that may also have needs, inputs_from, after_any,
-after_each, array, lines, each_line, each_row, max_parallel, max_failures,
-temporary_outputs and reusable. Local paths are relative to the file:
+after_each, array, lines, each_line, each_row, key, max_parallel, max_failures,
+temporary_outputs and reusable. An env beside steps applies to them all. Local
+paths are relative to the file:
 
   steps:
     - name: square
@@ -90,10 +92,11 @@ temporary_outputs and reusable. Local paths are relative to the file:
     - name: report
       inputs_from: [square]
       command: [sh, -c, 'sort -n square/*/n']`,
-		Example: "  holdfast job submit pipeline.yaml --wait\n  holdfast job submit pipeline.yaml --reuse j12 --dry-run",
+		Example: "  holdfast job submit pipeline.yaml --wait\n  holdfast job submit pipeline.yaml --reuse j12 --dry-run\n  holdfast job submit pipeline.yaml --env MIN_QUALITY=30",
 	}
 	wait := c.Flags().Bool("wait", false, "wait for the job, and exit with 1 unless it succeeds")
 	given := c.Flags().String("idempotency-key", "", "submit at most once per key, even if this command is repeated")
+	env := c.Flags().StringArrayP("env", "e", nil, "add to or override the job's env, as KEY=value; KEY alone copies your value (repeatable)")
 	var reuse reuseFlags
 	reuse.add(c.Flags())
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -105,6 +108,9 @@ temporary_outputs and reusable. Local paths are relative to the file:
 			return err
 		}
 		file.spec.Reuse = reuse.job
+		if err := overrideEnv(a, &file.spec, *env); err != nil {
+			return err
+		}
 		for _, step := range file.spec.Steps {
 			clispec.WarnAboutScript(a, step, filepath.Dir(file.path))
 		}
@@ -229,11 +235,11 @@ func jobTasksCmd(a *cli.App) *cobra.Command {
 		}
 		return list, nil
 	}, func(l client.JobTaskList) {
-		table := a.Table("ID", "STEP", "INDEX", "STATE", "ENDED", "NODE", "TIME", "PEAK MEMORY", "LINE")
+		table := a.Table("ID", "STEP", elementHeading(l.Tasks), "STATE", "ENDED", "NODE", "TIME", "PEAK MEMORY", "LINE")
 		for _, t := range l.Tasks {
 			switch {
 			case !*lines && !*null:
-				table.Row(t.ID, t.Step, ArrayIndex(t.Index), stateOfTask(t), howItEnded(t), t.Node, runTime(t), peakMemory(t), t.Line)
+				table.Row(t.ID, t.Step, cmp.Or(t.Key, ArrayIndex(t.Index)), stateOfTask(t), howItEnded(t), t.Node, runTime(t), peakMemory(t), t.Line)
 			case t.Line == "":
 				a.Warn("task %s has no line, or it has expired", t.ID)
 			case *null:
@@ -250,6 +256,13 @@ func jobTasksCmd(a *cli.App) *cobra.Command {
 		}
 	})
 	return c
+}
+
+func elementHeading(tasks []client.JobTask) string {
+	if slices.ContainsFunc(tasks, func(t client.JobTask) bool { return t.Key != "" }) {
+		return "KEY"
+	}
+	return "INDEX"
 }
 
 func ArrayIndex(index *int64) string {
@@ -277,27 +290,6 @@ func onJobStep(a *cli.App, c *cobra.Command, f func(ctx context.Context, cl *cli
 		})
 	}
 	return c
-}
-
-func JobFilesCmd(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "files ID", Short: "Download a job's outputs", Args: cli.ExactArgs(1),
-		Long: `Download the outputs of a job's succeeded tasks into DIR/STEP, or DIR/STEP/INDEX
-for an array. STEP is left out if there is only one, or with --step.`,
-		Example: "  holdfast job files j12 --to results",
-	}
-	to := c.Flags().String("to", "", "`directory` to download into (default the job's ID)")
-	return onJobStep(a, c, func(ctx context.Context, cl *client.Client, j *client.Job, step string) error {
-		if *to == "" {
-			*to = j.ID
-		}
-		files, err := jobFiles(ctx, a, cl, j, step, *to)
-		if err != nil {
-			return err
-		}
-		warnAboutJob(a, j)
-		return a.Emit(map[string]any{"folder": *to, "files": files}, func() { a.Say("%s: %d files", *to, files) })
-	})
 }
 
 func runTime(t client.JobTask) string {

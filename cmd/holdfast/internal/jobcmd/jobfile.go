@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -95,7 +96,7 @@ func readJobFile(a *cli.App, path string) (*jobFile, error) {
 	if err != nil {
 		return nil, cli.Usagef("%w", err)
 	}
-	out := &jobFile{spec: client.JobSpec{Name: file.Name}, path: path, text: text}
+	out := &jobFile{spec: client.JobSpec{Name: file.Name, Env: file.Env}, path: path, text: text}
 	for i, step := range file.Steps {
 		if lines := step.EachLine; lines != "" {
 			if !filepath.IsAbs(lines) {
@@ -113,6 +114,26 @@ func readJobFile(a *cli.App, path string) (*jobFile, error) {
 		out.spec.Steps = append(out.spec.Steps, step.StepSpec)
 	}
 	return out, nil
+}
+
+// overrideEnv applies the values of --env to a job.
+func overrideEnv(a *cli.App, job *client.JobSpec, words []string) error {
+	env, err := clispec.ParseEnv(words)
+	if err != nil {
+		return cli.Usagef("--env: %w", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if job.Env == nil {
+			job.Env = map[string]string{}
+		}
+		job.Env[name] = env[name]
+		for _, step := range job.Steps {
+			if own, set := step.Env[name]; set && own != env[name] {
+				a.Warn("--env: step %s keeps its own %s", cli.Clean(step.Name), cli.Clean(name))
+			}
+		}
+	}
+	return nil
 }
 
 // relocate rewrites the locations in a problem about a job or schedule. to gets

@@ -20,23 +20,28 @@ type JobLogOptions struct {
 	step                   string
 	Stderr, Follow, prefix bool
 	failed                 bool
+	keys                   []string
 }
 
 func jobLogsCmd(a *cli.App) *cobra.Command {
 	var o JobLogOptions
 	c := &cobra.Command{
 		Use: "logs ID", Short: "Print the output of a job's finished tasks in order", Args: cli.ExactArgs(1),
-		Example: "  holdfast job logs j12 --step report\n  holdfast job logs j12 --stderr --prefix --follow",
+		Example: "  holdfast job logs j12 --step report\n  holdfast job logs j12 --key liver7\n  holdfast job logs j12 --stderr --prefix --follow",
 	}
 	c.Flags().BoolVar(&o.Stderr, "stderr", false, "print standard error instead of standard output")
 	c.Flags().BoolVarP(&o.Follow, "follow", "f", false, "print each further task's output when it ends, until the job does")
 	c.Flags().BoolVar(&o.failed, "failed", false, "only the tasks that failed")
-	c.Flags().BoolVar(&o.prefix, "prefix", false, "start each line with its task's step, index and item")
+	c.Flags().BoolVar(&o.prefix, "prefix", false, "start each line with its task's step, and its key or its index and item")
+	c.Flags().StringArrayVar(&o.keys, "key", nil, "only the tasks with this `key`, or whose key starts with these values, as in liver7 or liver7,L1 (repeatable)")
 	return onJobStep(a, c, func(ctx context.Context, cl *client.Client, j *client.Job, step string) error {
 		if a.JSON {
 			return cli.Usagef("job logs prints raw output: omit --json, or use 'holdfast job tasks --json'")
 		}
 		o.step = step
+		if len(o.keys) > 0 && !slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return len(s.Key) > 0 }) {
+			return cli.Usagef("--key: no step of job %s has a key", j.ID)
+		}
 		return JobLogs(ctx, a, cl, j.ID, o)
 	})
 }
@@ -44,6 +49,8 @@ func jobLogsCmd(a *cli.App) *cobra.Command {
 // taskLabel names a job's task as its user knows it.
 func taskLabel(t client.JobTask) string {
 	switch {
+	case t.Key != "":
+		return fmt.Sprintf("%s[%.200s]", t.Step, cli.Clean(t.Key))
 	case t.Line != "":
 		return fmt.Sprintf("%s[%d] %.200q", t.Step, *t.Index, t.Line)
 	case t.Index != nil:
@@ -57,6 +64,7 @@ type jobLogPrinter struct {
 	JobLogOptions
 	printed           map[string]bool
 	gone, cut, warned []client.JobTask
+	listed            bool // any task, in any state
 }
 
 // JobLogs prints the output of a job's finished tasks, or one step's, in order.
@@ -84,6 +92,9 @@ func JobLogs(ctx context.Context, a *cli.App, cl *client.Client, id string, o Jo
 			}
 		}
 	}
+	if len(p.keys) > 0 && !p.listed {
+		return fmt.Errorf("job %s has created no task with the key %.200q: see holdfast job tasks %[1]s", id, p.keys[0])
+	}
 	if len(p.cut) > 0 {
 		a.Warn("the output of %d of the tasks is truncated, starting with %s: raise --output-limit", len(p.cut), taskLabel(p.cut[0]))
 	}
@@ -103,14 +114,15 @@ func warnOfResults(a *cli.App, tasks []client.JobTask) {
 }
 
 func (p *jobLogPrinter) print(ctx context.Context, a *cli.App, cl *client.Client, id string) error {
-	list, stream := cl.JobLogs, "stdout"
+	stream := "stdout"
 	if p.Stderr {
-		list, stream = cl.JobErrors, "stderr"
+		stream = "stderr"
 	}
-	for t, err := range list(ctx, id, p.step) {
+	for t, err := range cl.FindJobTasks(ctx, id, client.JobTaskFilter{Step: p.step, Keys: p.keys, Stream: stream}) {
 		if err != nil {
 			return err
 		}
+		p.listed = true
 		if t.State != "succeeded" && t.State != "failed" || p.printed[t.ID] {
 			continue
 		}

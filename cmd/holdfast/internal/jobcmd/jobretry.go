@@ -27,10 +27,11 @@ func jobRetryCmd(a *cli.App) *cobra.Command {
 		Long: `Run the failed and cancelled tasks of a finished job again, and whatever was
 computed from them. Other tasks keep their results. The job keeps its ID.
 
---index and --all restart tasks in any state, also while the job runs.`,
+--key, --index and --all restart tasks in any state, also while the job runs.`,
 		Example: `  holdfast job retry j12 --wait
   holdfast job retry j12 --memory 4GiB --timeout 2h
   holdfast job retry j12 --input fixed.py:analyze.py
+  holdfast job retry j12 --step align --key liver7
   holdfast job retry j12 --index 17`,
 	}
 	var flags retryFlags
@@ -41,6 +42,7 @@ computed from them. Other tasks keep their results. The job keeps its ID.
 	f.StringArrayVar(&flags.inputs, "input", nil, "replace the input of the same name, as PATH[:NAME] (repeatable)")
 	f.BoolVar(&flags.followLinks, "follow-links", false, "upload the targets of links that lead out of an --input directory")
 	f.StringVar(&flags.rerun.Indexes, "index", "", "restart only these `indexes` of an array, as in 7,12-15")
+	f.StringArrayVar(&flags.rerun.Keys, "key", nil, "restart only the tasks with this `key`, or whose key starts with these values, as in liver7 or liver7,L1 (repeatable)")
 	f.BoolVar(&flags.rerun.All, "all", false, "restart every task, including those that succeeded")
 	f.StringVar(&flags.rerun.Step, "step", "", "apply the other flags only to this step")
 	f.BoolVar(&flags.wait, "wait", false, "wait for the job, and exit with 1 unless it succeeds")
@@ -83,14 +85,18 @@ func (f *retryFlags) parse() (err error) {
 		return cli.Usagef("--timeout must not be negative")
 	case r.All && r.Indexes != "":
 		return cli.Usagef("--all and --index cannot be combined")
+	case len(r.Keys) > 0 && (r.All || r.Indexes != ""):
+		return cli.Usagef("--key cannot be combined with --all or --index")
 	case r.Step != "" && onlyLimits(r) && limitsOf(r) == client.RetryLimits{Step: r.Step}:
-		return cli.Usagef("--step needs --memory, --disk, --timeout, --input, --index or --all; without the last two, every step that did not succeed runs again")
+		return cli.Usagef("--step needs --memory, --disk, --timeout, --input, --key, --index or --all; without the last three, every step that did not succeed runs again")
 	}
 	return nil
 }
 
 // onlyLimits reports whether RetryJobWith, which every server has, can do a rerun.
-func onlyLimits(r *client.JobRerun) bool { return !r.All && r.Indexes == "" && len(r.Inputs) == 0 }
+func onlyLimits(r *client.JobRerun) bool {
+	return !r.All && r.Indexes == "" && len(r.Keys)+len(r.Inputs) == 0
+}
 
 func limitsOf(r *client.JobRerun) client.RetryLimits {
 	return client.RetryLimits{MemoryBytes: r.MemoryBytes, DiskBytes: r.DiskBytes, Timeout: time.Duration(r.Timeout), Step: r.Step}

@@ -8,11 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
-	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
@@ -23,6 +21,7 @@ import (
 var stepFieldFlags = map[string]string{
 	"array": "--array", "lines": "--each-line", "items": "--each-row", "max_parallel": "--max-parallel", "max_failures": "--max-failures",
 	"needs": "--after", "inputs_from": "--input-from", "after_any": "--after-any", "after_each": "--after-each", "batch": "--batch",
+	"key": "--key",
 }
 
 // StepFlags turn a command into a job of one step.
@@ -46,6 +45,7 @@ func (s *StepFlags) AddArray(f *pflag.FlagSet) {
 	f.StringVar(&s.separator, "separator", "", "what separates the values of --each-row: tab, space, or one of , ; | : (default what the file shows)")
 	f.IntVar(&s.headerLine, "header-line", 0, "the line of --each-row that names the columns, from 1 (default what the file shows)")
 	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row; a pattern such as s3://BUCKET/DIR/* runs one task per object (repeatable)")
+	f.StringSliceVar((*[]string)(&s.Step.Key), "key", nil, "identify the tasks by these `columns` of their rows instead of by index, as in sample,lane; for lines and objects, give any one name")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
 	f.IntVar(&s.Step.Batch, "batch", 0, "run up to `N` short tasks of an array one after another in one sandbox; they share /tmp, but each has its own result and /work")
 	f.IntVar(&s.Step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
@@ -56,7 +56,7 @@ func (s *StepFlags) AddDependencies(f *pflag.FlagSet) {
 	f.StringArrayVar(&s.Step.Needs, "after", nil, "start once the task or job with this `ID` has succeeded (repeatable)")
 	f.StringArrayVar(&s.Step.InputsFrom, "input-from", nil, "like --after, and the outputs of `ID` become inputs; ID:DIR puts them in DIR (repeatable)")
 	f.StringArrayVar(&s.Step.AfterAny, "after-any", nil, "start once the task or job with this `ID` has finished, whatever the outcome (repeatable)")
-	f.StringArrayVar(&s.Step.AfterEach, "after-each", nil, "start each index once the same index of the array with this `ID` has succeeded (repeatable)")
+	f.StringArrayVar(&s.Step.AfterEach, "after-each", nil, "start each task once those of its key, or its index, have succeeded in the array with this `ID` (repeatable)")
 }
 
 // AddReuse adds the flags that keep an earlier job's results.
@@ -198,8 +198,10 @@ func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Jo
 		err = JobLogs(ctx, a, cl, j.ID, JobLogOptions{})
 	}
 	if err == nil && slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.HasOutputs && s.Tasks.Succeeded > 0 }) {
-		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, "", j.ID) }); err != nil {
+		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, filesOptions{dir: j.ID}) }); err != nil {
 			err = fmt.Errorf("%w\nTry: holdfast job files %s --to DIR", err, j.ID)
+		} else if len(j.Steps) == 1 && len(j.Steps[0].Key) > 0 {
+			a.Note("the outputs are in %s", filepath.Join(j.ID, "KEY"))
 		} else if len(j.Steps) == 1 {
 			a.Note("the outputs are in %s", filepath.Join(j.ID, "INDEX"))
 		} else {
@@ -266,69 +268,4 @@ func showJobProgress(ctx context.Context, a *cli.App, cl *client.Client, id stri
 		}
 		return enough == nil || !enough(j)
 	})
-}
-
-// parallelDownloads hides the round trips of a large array's small outputs. It is
-// half of what a node allows one principal.
-const parallelDownloads = 4
-
-// jobFiles downloads the outputs of succeeded tasks into dir/STEP/INDEX, leaving
-// out STEP if there is only one. It returns the number of files.
-func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, step, dir string) (files int64, err error) {
-	var stored, without []client.JobTask
-	hasOutputs := map[string]bool{} // by step
-	temporary := map[string]bool{}  // likewise; their outputs come only on request
-	for _, s := range j.Steps {
-		temporary[s.Name] = s.TemporaryOutputs && s.Name != step
-	}
-	for t, err := range cl.JobOutputs(ctx, j.ID, step) {
-		switch {
-		case err != nil:
-			return 0, err
-		case t.State != "succeeded" || temporary[t.Step]:
-		case t.Outputs == nil:
-			without = append(without, t)
-		default:
-			stored, hasOutputs[t.Step] = append(stored, t), true
-		}
-	}
-	if len(stored) == 0 {
-		return 0, fmt.Errorf("job %s has no stored outputs: no task that succeeded declared any, or they have expired or were temporary", j.ID)
-	}
-	meter := taskio.DownloadMeter(a, 0)
-	defer meter.Clear()
-	byStep := step == "" && len(j.Steps) > 1
-	for _, t := range stored {
-		if meter.Total += t.Outputs.Size; byStep && !filepath.IsLocal(t.Step) {
-			return 0, fmt.Errorf("step %q cannot name a directory here: select it with --step", t.Step)
-		}
-	}
-	var count atomic.Int64
-	downloads, ctx := errgroup.WithContext(ctx)
-	downloads.SetLimit(parallelDownloads)
-	for _, t := range stored {
-		to := dir
-		if byStep {
-			to = filepath.Join(to, t.Step)
-		}
-		to = filepath.Join(to, ArrayIndex(t.Index))
-		downloads.Go(func() error {
-			got, err := meter.Download(ctx, cl, *t.Outputs, nil, to)
-			if err != nil {
-				return fmt.Errorf("download the outputs of task %s into %s: %w", t.ID, to, err)
-			}
-			count.Add(int64(got.Files))
-			return nil
-		})
-	}
-	err = downloads.Wait()
-	if files = count.Load(); err != nil {
-		return files, err
-	}
-	for _, t := range without {
-		if hasOutputs[t.Step] {
-			return files, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", dir, t.ID)
-		}
-	}
-	return files, nil
 }

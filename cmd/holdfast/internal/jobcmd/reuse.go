@@ -1,8 +1,10 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/pflag"
@@ -18,8 +20,22 @@ type reuseFlags struct {
 }
 
 func (r *reuseFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&r.job, "reuse", "", "keep the results of the job with this `ID` where command, variables, image, inputs and volumes are unchanged")
+	f.Var((*singleID)(&r.job), "reuse", "keep the results of the job with this `ID` where command, variables, image, inputs and volumes are unchanged")
 	f.BoolVar(&r.dryRun, "dry-run", false, "upload the inputs and say which tasks would run and why, but submit nothing")
+}
+
+// singleID is the value of a flag that must not name two jobs.
+type singleID string
+
+func (s *singleID) String() string { return string(*s) }
+func (s *singleID) Type() string   { return "string" }
+
+func (s *singleID) Set(id string) error {
+	if *s != "" && string(*s) != id {
+		return fmt.Errorf("a job can reuse only one other, and %s is given too: name the later, which has all that it reused", *s)
+	}
+	*s = singleID(id)
+	return nil
 }
 
 // check refuses an empty ID, which is probably an unset shell variable.
@@ -37,14 +53,18 @@ func previewJob(ctx context.Context, a *cli.App, cl *client.Client, spec client.
 		return locate(err)
 	}
 	return a.Emit(preview, func() {
-		t := a.Table("STEP", "REUSED", "TO RUN", "INDEXES", "REASON")
+		which := "INDEXES"
+		if slices.ContainsFunc(spec.Steps, func(s client.StepSpec) bool { return len(s.Key) > 0 }) {
+			which = "KEYS"
+		}
+		t := a.Table("STEP", "REUSED", "TO RUN", which, "REASON")
 		for _, step := range preview.Steps {
 			name, reused := step.Name, strconv.Itoa(step.Reused)
 			if len(step.Runs) == 0 {
 				t.Row(name, reused, "0", "", "")
 			}
 			for _, run := range step.Runs {
-				t.Row(name, reused, strconv.Itoa(run.Count), run.Indexes, run.Reason)
+				t.Row(name, reused, strconv.Itoa(run.Count), cmp.Or(run.Keys, run.Indexes), run.Reason)
 				reused = ""
 			}
 		}

@@ -48,6 +48,7 @@ var addedFields = map[string][]string{
 var fieldFlags = map[string][]string{
 	"use_secrets": {"use-secret", "secret-env"},
 	"labels":      {"label", "metadata"},
+	"keys":        {"key"},
 	"items":       {"each-row", "each-input"},
 }
 

@@ -44,7 +44,7 @@ func GetCmd(a *cli.App) *cobra.Command {
 }
 
 func showTask(a *cli.App, t *client.Task) {
-	pairs := []string{"ID", t.ID, "Name", t.Name, "State", stateOf(t), "Namespace", t.Namespace, "Owner", t.Owner, "Job", t.Job, "Index", jobcmd.ArrayIndex(t.ArrayIndex), "Line", t.ArrayLine}
+	pairs := []string{"ID", t.ID, "Name", t.Name, "State", stateOf(t), "Namespace", t.Namespace, "Owner", t.Owner, "Job", t.Job, "Index", jobcmd.ArrayIndex(t.ArrayIndex), "Key", t.ArrayKey, "Line", t.ArrayLine}
 	if t.Workspace != "" {
 		pairs = append(pairs, "Workspace", t.Workspace)
 	} else if t.Spec != nil {

@@ -152,11 +152,25 @@ func (m *downloadMeter) Download(ctx context.Context, cl *client.Client, archive
 		}
 		return got, err
 	}
-	moves, err := PlanMerge(staging, dir, outputs)
-	for i := 0; err == nil && i < len(moves); i++ {
-		err = MoveEntry(staging, moves[i], dir)
+	return got, merge(staging, dir, outputs)
+}
+
+// Merge moves everything in one directory into another.
+func Merge(from, dir string) error {
+	root, err := os.OpenRoot(from)
+	if err != nil {
+		return err
 	}
-	return got, err
+	defer root.Close()
+	return merge(root, dir, nil)
+}
+
+func merge(from *os.Root, dir string, outputs []string) error {
+	moves, err := PlanMerge(from, dir, outputs)
+	for i := 0; err == nil && i < len(moves); i++ {
+		err = MoveEntry(from, moves[i], dir)
+	}
+	return err
 }
 
 func LinksToDir(name string) bool {
