@@ -114,6 +114,7 @@ export interface Task {
   job?: string;
   workspace?: string;
   array_index?: number;
+  array_key?: string;
   array_line?: string;
   spec?: TaskSpec;
   result?: TaskResult;
@@ -127,6 +128,7 @@ export interface JobStep {
   state: string;
   reason?: string;
   needs?: string[];
+  key?: string[];
   task?: string;
   tasks: JobCounts;
 }

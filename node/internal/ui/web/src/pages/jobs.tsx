@@ -103,6 +103,7 @@ interface JobTask {
   id: string;
   step: string;
   index?: number;
+  key?: string;
   state: string;
   line?: string;
   stdout?: string;
@@ -114,9 +115,10 @@ interface JobTask {
 
 function JobTasks({ job }: { job: Job }) {
   const fields: Field[] = [{ name: "step", label: "Step", options: ["", ...job.steps.map((s) => s.name)] }, taskStateField];
+  if (job.steps.some((s) => s.key)) fields.push({ name: "key", label: "Key", placeholder: "exact value" });
   const state = param("state");
   const list = useLive<{ tasks: JobTask[]; cursor?: string }>(
-    withQuery(`/v1/jobs/${job.id}/tasks`, { step: param("step"), cursor: param("cursor") }),
+    withQuery(`/v1/jobs/${job.id}/tasks`, { step: param("step"), key: param("key"), cursor: param("cursor") }),
   );
   // The links of the steps above change this list, which can be off the screen.
   const anchor = useRef<HTMLDivElement>(null);
@@ -141,7 +143,7 @@ function JobTasks({ job }: { job: Job }) {
                 Task: (t) => (
                   <a href={href(`tasks/${t.id}`)}>
                     <span class="id">{t.id}</span> {t.step}
-                    {t.index !== undefined && `[${t.index}]`}
+                    {t.index !== undefined && `[${t.key ?? t.index}]`}
                   </a>
                 ),
                 ...(d.tasks.some((t) => t.line) && {

@@ -250,6 +250,7 @@ export function TaskPage({ id }: { id: string }) {
                       <>
                         <a href={href(`jobs/${t.job}`)}>{t.job}</a>
                         {t.array_index !== undefined && `, index ${t.array_index}`}
+                        {t.array_key && `, key ${t.array_key}`}
                       </>
                     ),
                     Item: t.array_line && <code>{t.array_line}</code>,
