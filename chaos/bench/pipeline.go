@@ -12,11 +12,13 @@ import (
 // pipelinePage has the example's files. The path is from the repository's root.
 const pipelinePage = "docs/pipelines.md"
 
-// pipelineSetup runs the example once, then edits its last step and appends a sample.
-const pipelineSetup = `{ echo sample,reads; seq -f 's%%g,20000' %d; } >samples.csv
+// pipelineSetup runs the example once, then edits its last step and inserts a sample.
+const pipelineSetup = `{ echo sample; seq -f 's%%g' %[1]d; } >samples.csv
+{ echo sample,lane,reads; seq -f 's%%g,L1,20000' %[1]d; seq -f 's%%g,L2,10000' %[1]d; } >lanes.csv
 holdfast job submit pipeline.yaml --wait >first
 sed -i 's/wc -l/sort -n | tail -1/' pipeline.yaml
-echo appended,20000 >>samples.csv`
+sed -i '1a inserted' samples.csv
+sed -i '1a inserted,L1,20000' lanes.csv`
 
 func runPipeline(ctx context.Context, b *bench) error {
 	page, err := os.ReadFile(pipelinePage)
@@ -38,7 +40,7 @@ func runPipeline(ctx context.Context, b *bench) error {
 		samples = 10
 	}
 	return b.compareScripts(ctx, setup+fmt.Sprintf(pipelineSetup, samples), []scriptRatio{{
-		figures.Figure{ID: "reuse", What: "time of a pipeline's second run, after an edit and an appended sample, beside a first", Bound: figures.AtMost, Target: 0.1},
+		figures.Figure{ID: "reuse", What: "time of a pipeline's second run, after an edit and an inserted sample, beside a first", Bound: figures.AtMost, Target: 0.1},
 		`holdfast job submit pipeline.yaml --reuse "$(cat first)" --wait`, "holdfast job submit pipeline.yaml --wait",
 	}})
 }
