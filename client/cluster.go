@@ -116,6 +116,8 @@ type TokenRequest struct {
 
 	Ephemeral bool `json:"ephemeral,omitempty" doc:"With role worker: its workers leave the cluster when they stop, and are removed when they stay lost"`
 
+	JoinAddr string `json:"join_addr,omitempty" maxLength:"255" doc:"Join tokens: a host:port whose name resolves to the servers, in place of their current addresses"`
+
 	Namespace    string             `json:"namespace,omitempty" maxLength:"63" doc:"Confine the token; default: the namespace that the request names, if any"`
 	Restrictions *TokenRestrictions `json:"restrictions,omitempty"`
 	RotateEvery  Duration           `json:"rotate_every,omitempty" doc:"After this long without a rotation, the token can only rotate itself"`
@@ -125,6 +127,8 @@ type TokenRequest struct {
 type NewToken struct {
 	Token
 	Secret string `json:"secret" doc:"The whole token to present; it is not stored and cannot be shown again"`
+
+	Warning string `json:"warning,omitempty" doc:"Why the token may stop working before it expires"`
 }
 
 // Policy are the rules of what specs may be granted, in Cedar.

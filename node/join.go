@@ -97,6 +97,9 @@ func join(ctx context.Context, cfg Config, token string, addrs []string, level u
 	if named && errors.Is(err, ErrWrongCluster) {
 		return nil, fmt.Errorf("%w\nCreate a token on that cluster (holdfast token create --role node), or omit the address to join the token's cluster", err)
 	}
+	if !named && errors.Is(err, ErrNotJoined) && !errors.Is(err, ErrWrongCluster) {
+		return nil, fmt.Errorf("%w\nIf the servers have been replaced since the token was created, name a current one with --addr", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +147,28 @@ func askToJoin(ctx context.Context, addrs []string, pin string, q joinRequest) (
 		return nil, err
 	}
 	defer func() { _ = mux.Close() }()
+	addrs = expandNames(ctx, addrs, net.DefaultResolver.LookupHost)
 	return inRounds(ctx, addrs, func(addr string) (*joinAnswer, error) { return askOne(ctx, mux, addr, pin, q) })
+}
+
+// expandNames replaces each name that has several addresses with all of them: a dial
+// tries only the first, and that server may be down. Other entries stay, and the dial reports their errors.
+func expandNames(ctx context.Context, addrs []string, lookup func(context.Context, string) ([]string, error)) (expanded []string) {
+	for _, addr := range addrs {
+		var ips []string
+		host, port, err := net.SplitHostPort(addr)
+		if err == nil {
+			ips, _ = lookup(ctx, host)
+		}
+		if len(ips) < 2 {
+			expanded = append(expanded, addr)
+			continue
+		}
+		for _, ip := range ips {
+			expanded = append(expanded, net.JoinHostPort(ip, port))
+		}
+	}
+	return expanded
 }
 
 // inRounds tries the addresses in turn, and again while what failed may pass. A

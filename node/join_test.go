@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,5 +43,19 @@ func TestJoinAsksAgain(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestJoinTriesEveryAddressOfAName(t *testing.T) {
+	lookup := func(_ context.Context, host string) ([]string, error) {
+		ips := map[string][]string{"servers": {"192.0.2.1", "2001:db8::1"}, "one": {"192.0.2.3"}}[host]
+		if ips == nil {
+			return nil, errors.New("no such host")
+		}
+		return ips, nil
+	}
+	got := expandNames(t.Context(), []string{"unknown:1", "servers:2", "one:3", "no port"}, lookup)
+	if want := []string{"unknown:1", "192.0.2.1:2", "[2001:db8::1]:2", "one:3", "no port"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -44,7 +44,8 @@ func tokenCreateCmd(a *cli.App) *cobra.Command {
 		Use: "create", Short: "Create a token and print its secret once", Args: cli.ExactArgs(0),
 		Long: `Create a token and print it. The cluster stores only a hash, so it cannot be
 shown again. A join token (--role node or worker) pins the cluster's CA, and by
-default is valid for one use and one hour.
+default is valid for one use and one hour. It lists the servers' current addresses.
+If it must outlast their machines, give --join-addr a DNS name that resolves to them.
 
 With --ephemeral, any number of workers can join. Each leaves the cluster when it
 shuts down, and is removed if it stays lost. Use it for spot machines.
@@ -55,7 +56,7 @@ With --personal, a signed-in submitter needs no admin: the token acts as you, wi
 roles at any time. It lasts 90 days by default, and ends with your account.`,
 		Example: `  holdfast token create --role node --ttl 1h --uses 1
   holdfast token create --role worker --uses 20
-  holdfast token create --role worker --ephemeral --ttl 90d
+  holdfast token create --role worker --ephemeral --ttl 90d --join-addr holdfast.internal:7700
   holdfast token create --personal --name laptop
   holdfast token create --role submitter --name ci --token-out ~/.holdfast-ci
   holdfast token create --role submitter --namespace ml --rotate-every 30d
@@ -88,6 +89,7 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 				if err != nil {
 					return err
 				}
+				a.WarnIfAny(t.Warning)
 				if out != "" {
 					if err := cli.WritePrivate(out, []byte(t.Secret+"\n")); err != nil {
 						return fmt.Errorf("%w; token %s was created but not saved, revoke it", err, t.ID)
@@ -110,6 +112,7 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 	f.DurationVar(&ttl, "ttl", 0, "lifetime (default no expiry; 1h for join tokens)")
 	f.IntVar(&req.Uses, "uses", 0, "join tokens: how many nodes may join (default 1; any number with --ephemeral)")
 	f.BoolVar(&req.Ephemeral, "ephemeral", false, "with --role worker: its workers leave the cluster when they stop or stay lost")
+	f.StringVar(&req.JoinAddr, "join-addr", "", "join tokens: host:port at which nodes find the servers (default their current addresses)")
 	f.StringVar(&out, "token-out", "", "write the token to this file, mode 0600, instead of printing it")
 	force = cli.ForceFlag(f)
 	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))

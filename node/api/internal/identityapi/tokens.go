@@ -103,7 +103,11 @@ func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInp
 	if req.Role == fsm.WorkerRole {
 		cmd.Terms = &fsm.TokenTerms{Worker: true, Ephemeral: req.Ephemeral}
 	}
-	return s.issueToken(ctx, c, cmd, req.Role)
+	reply, err := s.issueToken(ctx, c, cmd, req.Role)
+	if err != nil || cmd.Role != fsm.RoleNode {
+		return reply, err
+	}
+	return reply, nameServers(&reply.Body, &req)
 }
 
 // issueToken gives a checked token its ID and secret, and stores it.
@@ -149,6 +153,7 @@ func tokenCommand(req *client.TokenRequest, now time.Time) (fsm.CreateToken, *pr
 	if req.Ephemeral && req.Role != fsm.WorkerRole {
 		f.Add("ephemeral", "applies only to the role worker")
 	}
+	checkJoinAddr(f, req.JoinAddr, role)
 	f.Text("name", req.Name, 0, maxName)
 	ttl := f.Duration("ttl", req.TTL, 0, fsm.MaxDuration)
 	uses := f.Within("uses", int64(req.Uses), 0, maxUses)
