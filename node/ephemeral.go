@@ -107,6 +107,7 @@ func (n *Node) drainAndLeave(ctx context.Context) error {
 		err := n.askToLeave(ctx)
 		if err == nil {
 			n.log.Info("left the cluster")
+			n.markRemoved()
 			return nil
 		}
 		if obstacle == nil || ctx.Err() == nil {

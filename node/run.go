@@ -34,7 +34,7 @@ type Ready struct {
 
 // Run runs the node in cfg.Data until ctx ends, then drains it. It calls
 // ready once the node is a registered member that knows its leader. A node that leaves its cluster while it
-// runs ends without an error.
+// runs ends without an error, as does an ephemeral worker that was removed earlier.
 func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	logger, closer, err := NewLogger(cfg.Log)
 	if err != nil {
@@ -71,14 +71,21 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	go func() { ended <- n.Shutdown(context.WithoutCancel(ctx)) }()
 	select {
 	case err := <-ended:
-		if errors.Is(cause, ErrRemoved) && n.registered.Load() {
-			// Tells 'deploy down --purge' that the cluster no longer needs these files.
-			_ = os.WriteFile(n.folder.path("removed"), nil, 0o600)
+		// An ephemeral worker is also removed while it is down, and that is a normal end.
+		if errors.Is(cause, ErrRemoved) && (n.registered.Load() || n.ephemeral) {
+			n.markRemoved()
 			return nil
 		}
 		return errors.Join(cause, err)
 	case <-time.After(releasePatience):
 		return fmt.Errorf("%w (and shutdown did not finish within %v)", cause, releasePatience)
+	}
+}
+
+// markRemoved tells 'deploy down --purge' and a spot machine's unit that the cluster no longer needs these files.
+func (n *Node) markRemoved() {
+	if err := os.WriteFile(n.folder.path("removed"), nil, 0o600); err != nil {
+		n.log.Warn("could not record this node's removal in its data directory", "error", err)
 	}
 }
 

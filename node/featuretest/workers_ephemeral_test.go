@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -73,6 +75,7 @@ func TestEphemeralWorkerLeavesWithinItsNotice(t *testing.T) {
 	if ephemeralListed(t, c, worker.ID()) {
 		t.Fatal("the worker has not left")
 	}
+	accessMust(os.Stat(filepath.Join(worker.Config.Data, "removed")))(t)
 	workersMust(t, ephemeralLog(t, c, tasks[0], "stdout", "up\n"))
 	nodetest.StartEphemeralWorker(t, server, roomy)
 	for i, want := range []string{"again\n", "saved\n"} {
