@@ -173,9 +173,9 @@ UNDER_SYSTEMD = $(if $(wildcard /lib/systemd/systemd),,$(error install systemd f
 
 .PHONY: test-deb
 test-deb: PLATFORMS := linux/amd64
-test-deb: deps dist ## Run the packaged demo, and an operator's day in a virtual machine with systemd
+test-deb: deps dist ## Run the packaged demo, then an operator's day and a spot machine in a virtual machine with systemd
 	.ci/debian/demo
-	$(UNDER_SYSTEMD) .ci/debian/check $(STEPS)
+	cloud_init=$$(.ci/debian/cloud-init) && $(UNDER_SYSTEMD) .ci/debian/check "$$cloud_init" $(STEPS)
 
 .PHONY: test-container
 test-container: PLATFORMS := linux/amd64
