@@ -10,15 +10,17 @@ type Demand struct {
 
 // DemandGroup is the waiting work that requires the same labels and abilities.
 type DemandGroup struct {
-	Pool        string `json:"pool,omitempty" doc:"The first pool in the setting workers.pools whose labels meet the constraints"`
+	Pool        string `json:"pool,omitempty" doc:"The first pool in the setting workers.pools that can run the work, or else whose labels meet the constraints"`
 	Constraints string `json:"constraints" doc:"As for --constraint, separated by spaces; (other) stands for the groups beyond the 64 largest"`
 	Abilities   string `json:"abilities,omitempty" doc:"What a node must offer, such as gvisor, separated by spaces"`
 
 	Waiting     DemandSum `json:"waiting" doc:"What more nodes would start, including the tasks that arrays have yet to create"`
 	HeldByQuota DemandSum `json:"held_by_quota" doc:"What a namespace's quota would hold back even then"`
 
-	LargestCPUMillis   int64 `json:"largest_cpu_millis" doc:"Of one waiting task"`
-	LargestMemoryBytes int64 `json:"largest_memory_bytes" doc:"Of one waiting task"`
+	Unschedulable DemandSum `json:"unschedulable" doc:"What the pool's latest workers were too small for, or lacked an ability for"`
+
+	LargestCPUMillis   int64 `json:"largest_cpu_millis" doc:"Of one waiting or unschedulable task"`
+	LargestMemoryBytes int64 `json:"largest_memory_bytes" doc:"Of one waiting or unschedulable task"`
 }
 
 // DemandSum is what some tasks would reserve if they all ran at once.

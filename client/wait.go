@@ -19,7 +19,7 @@ const (
 	WaitQuota        = "quota"         // it would exceed a CPU or memory quota: the namespace
 	WaitTurn         = "turn"          // a node could take it, but other tasks go first
 	WaitCapacity     = "capacity"      // the nodes that could run it are busy
-	WaitNoNode       = "no_node"       // no node could run it, even if idle
+	WaitNoNode       = "no_node"       // no node could run it, even if idle: the pool that cannot either
 	WaitPool         = "pool"          // a worker has yet to be started: the pool
 	WaitRetry        = "retry"         // an attempt has failed, and the next is not due
 	WaitStopping     = "stopping"      // an earlier attempt may still run: its node

@@ -7,5 +7,5 @@
 // One leader duty removes the workers that never ask: those that stay lost, and those that a CA
 // rotation or the feature level has left behind. It announces what is lost with them. It counts
 // on its own monotonic clock from the start of its term, so neither a wrong clock nor an outage
-// of the servers can remove a worker early.
+// of the servers can remove a worker early. Another duty keeps the records of package pools.
 package ephemeral

@@ -13,6 +13,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/leader"
+	"holdfast/node/internal/pools"
 	"holdfast/node/internal/settings"
 	"holdfast/node/internal/workspace"
 	"holdfast/node/rpc"
@@ -23,6 +24,8 @@ const MethodLeave = "ephemeral.leave"
 
 const (
 	checkEvery = time.Second
+	// recordPoolsEvery is for what changes no node: the setting, and a worker's report of its disk.
+	recordPoolsEvery = 5 * time.Second
 	// removalTimeout outlasts the longest lease, which a removal may wait for.
 	removalTimeout = 30 * time.Second
 )
@@ -46,9 +49,19 @@ type Service struct {
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h}
 	h.RPC.Handle(MethodLeave, s.answerLeave)
-	h.Lead(leader.Duty{Name: "remove ephemeral workers", Step: s.step, WakeOn: func(c fsm.Change) bool { return c.Kind == fsm.ChangeNode }})
+	nodeChanged := func(c fsm.Change) bool { return c.Kind == fsm.ChangeNode }
+	h.Lead(leader.Duty{Name: "remove ephemeral workers", Step: s.step, WakeOn: nodeChanged})
+	h.Lead(leader.Duty{Name: "record the pools' workers", Step: s.recordPools, WakeOn: nodeChanged})
 	return s, nil
 })
+
+func (s *Service) recordPools(ctx context.Context) (time.Duration, error) {
+	var errs []error
+	for _, change := range pools.Changes(s.host.State) {
+		errs = append(errs, s.host.Leader.Commit(ctx, fsm.CmdSetPool, change))
+	}
+	return recordPoolsEvery, errors.Join(errs...)
+}
 
 func (s *Service) answerLeave(ctx context.Context, peer string, _ []byte) (any, error) {
 	if s.host.LeaderID() != s.host.NodeID {

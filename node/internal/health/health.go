@@ -111,7 +111,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
 	f.losses = lossesOf(s.host.State, f.clock.Time)
-	f.queued, f.poolWaits = queuedWork(s.host.State, f.clock.Time)
+	f.queued, f.poolWaits = queuedWork(s.host.State)
 	status.Tolerates = f.tolerance()
 	return f
 }

@@ -70,7 +70,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	f.backupMetrics(set)
 	f.diskMetrics(set)
 	f.workspaceMetrics(set)
-	demandMetrics(pools.Demand(c.host.State), set)
+	demandMetrics(pools.Demand(c.host.State, c.host.Now()), set)
 	queued := waiting.CountQueued(ctx, c.host)
 	for _, code := range client.WaitCodes {
 		set(waitingDesc, float64(queued[code]), code)

@@ -49,6 +49,7 @@ var checks = []check{
 	{failingTasks.Code, client.SeverityWarning, nodeFailsTasks},
 	{stoppingSlowly.Code, client.SeverityWarning, tasksStopping},
 	{"schedule_failing", client.SeverityWarning, scheduleFailing},
+	{"pool_unsuitable", client.SeverityWarning, poolUnsuitable},
 	{"gvisor_lost", client.SeverityWarning, gvisorLost},
 	{"workspace_evicted", client.SeverityWarning, evicted},
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},

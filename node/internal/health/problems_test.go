@@ -100,6 +100,11 @@ var faults = map[string]struct {
 		f.clock.Time = testNow
 		f.poolWaits = []poolWait{{pools.Pool{Name: "spot"}, &fsm.Shape{Abilities: []string{"rare"}}, anHourAgo}}
 	}, "pool spot has no worker"},
+	"pool_unsuitable": {func(f *facts) {
+		f.clock.Time = testNow
+		small := pools.Pool{Name: "spot", Record: fsm.PoolRecord{Name: "spot"}}
+		f.poolWaits = append(f.poolWaits, poolWait{small, &fsm.Shape{Abilities: []string{"hidden"}}, anHourAgo})
+	}, "pool spot are too small"},
 	"attempts_lost": {func(f *facts) { f.losses = []failure{{failed(&losingAttempts, "hidden/t1", "hidden")[0], "w"}} }, "cordon w"},
 	"node_fails_tasks": {func(f *facts) {
 		f.tenants.suspects = []failure{{failed(&failingTasks, "namespace hidden", "hidden")[0], "w"}}

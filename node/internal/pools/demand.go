@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -16,6 +17,9 @@ const (
 	maxTextBytes = 1024
 	// other is the constraint of the groups beyond those bounds. They still count for their pools.
 	other = "(other)"
+	// recheckAfter is how long an empty pool trusts its record. It then asks for one worker if
+	// it has unschedulable work: its machines may have changed, or the last may have been faulty.
+	recheckAfter = time.Hour
 )
 
 type groupKey struct{ pool, constraints, abilities string }
@@ -23,17 +27,30 @@ type groupKey struct{ pool, constraints, abilities string }
 type groups map[groupKey]*client.DemandGroup
 
 // Demand sums up the waiting work by what it requires of a node, largest first.
-func Demand(state *fsm.State) []client.DemandGroup { return group(All(state), state.Demand()) }
+func Demand(state *fsm.State, now time.Time) []client.DemandGroup {
+	return group(All(state), state.Demand(), now)
+}
 
-func group(pools []Pool, demands []fsm.Demand) []client.DemandGroup {
-	all := groups{}
+func group(pools []Pool, demands []fsm.Demand, now time.Time) []client.DemandGroup {
+	all, rechecked := groups{}, map[string]bool{}
 	for _, d := range demands {
 		pool, _ := For(pools, d.Shape)
 		key := groupKey{pool.Name, describe(d.Shape.Constraints), strings.Join(slices.Sorted(slices.Values(d.Shape.Abilities)), " ")}
 		if len(key.constraints)+len(key.abilities) > maxTextBytes {
 			key = groupKey{pool: pool.Name, constraints: other}
 		}
-		all.add(key, groupOf(d))
+		g := groupOf(d)
+		if d.Tasks > 0 && pool.Misfit(d.Shape) != "" {
+			g.Unschedulable = g.Waiting
+			g.Waiting = client.DemandSum{}
+			if now.Sub(pool.EmptySince(now)) > recheckAfter && !rechecked[pool.Name] {
+				rechecked[pool.Name] = true
+				g.Waiting = client.DemandSum{
+					Tasks: 1, CPUMillis: min(g.LargestCPUMillis, pool.Record.CPUMillis), MemoryBytes: min(g.LargestMemoryBytes, pool.Record.MemoryBytes),
+				}
+			}
+		}
+		all.add(key, g)
 	}
 	kept, hasGroup := groups{}, map[string]bool{}
 	for i, g := range all.sorted() {
@@ -73,6 +90,7 @@ func (all groups) add(key groupKey, more client.DemandGroup) {
 	}
 	g.Waiting = plus(g.Waiting, more.Waiting)
 	g.HeldByQuota = plus(g.HeldByQuota, more.HeldByQuota)
+	g.Unschedulable = plus(g.Unschedulable, more.Unschedulable)
 	g.LargestCPUMillis = max(g.LargestCPUMillis, more.LargestCPUMillis)
 	g.LargestMemoryBytes = max(g.LargestMemoryBytes, more.LargestMemoryBytes)
 }

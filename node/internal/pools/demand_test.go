@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -31,7 +32,7 @@ func TestDemandIsGroupedByConstraintsAndPool(t *testing.T) {
 		{Shape: shape(4000, in("size", "huge", "big"), spot), Tasks: 1},
 		{Shape: shape(2000, spot, in("size", "big", "huge")), Tasks: 3},
 		{Shape: shape(500, fsm.Constraint{Key: fsm.LabelEphemeral, Op: fsm.NotExists}), Tasks: 1},
-	})
+	}, time.Now())
 	want := []client.DemandGroup{
 		{Pool: "big", Constraints: "ephemeral size=big,huge", Waiting: sum(4, 10_000), LargestCPUMillis: 4000, LargestMemoryBytes: 1 << 20},
 		{Pool: "plain", Waiting: sum(2, 2000), HeldByQuota: sum(1, 9000), LargestCPUMillis: 1000, LargestMemoryBytes: 1 << 20},
@@ -50,7 +51,7 @@ func TestManyConstraintsHideNoPoolsDemand(t *testing.T) {
 		huge.MemoryBytes = 1 << 50
 		demands = append(demands, fsm.Demand{Shape: huge, Tasks: 1_000_000})
 	}
-	got := group([]Pool{{Name: "small", Labels: map[string]string{"pool": "small"}}}, demands)
+	got := group([]Pool{{Name: "small", Labels: map[string]string{"pool": "small"}}}, demands, time.Now())
 	if len(got) != maxGroups+2 {
 		t.Fatalf("%d groups", len(got))
 	}

@@ -1,5 +1,6 @@
 // Package pools knows the groups of ephemeral workers that an autoscaler starts on demand, and
-// sums up that demand. Everything is derived from the state on request.
+// sums up that demand. The leader commits Changes, so that the state remembers what an empty pool's
+// workers offered. Everything else is derived from the state on request.
 package pools
 
 import (
@@ -25,6 +26,8 @@ type Pool struct {
 	Name        string            `json:"name"`
 	Labels      map[string]string `json:"labels,omitempty"`
 	StartWithin client.Duration   `json:"start_within,omitempty"`
+
+	Record fsm.PoolRecord `json:"-"` // set by All; zero until it has had a worker
 }
 
 var setting = settings.Define("workers.pools", "Pools of ephemeral workers that scale from zero, each with a name, its workers' labels, and start_within (default 10m).",
@@ -35,26 +38,52 @@ var setting = settings.Define("workers.pools", "Pools of ephemeral workers that 
 		return p.Name, nil
 	}))
 
-// All returns the pools in the operator's order. The list is shared.
-func All(r fsm.Reader) []Pool { return setting.Get(r) }
+// All returns the pools in the operator's order.
+func All(r fsm.Reader) []Pool {
+	pools := slices.Clone(setting.Get(r))
+	for i := range pools {
+		pools[i].Record, _ = fsm.Pools.Get(r, pools[i].Name)
+	}
+	return pools
+}
 
-// For returns the first pool whose workers meet a shape's constraints.
-func For(pools []Pool, s *fsm.Shape) (Pool, bool) {
+// For returns the first pool that can run a shape. If there is none, it returns the
+// first whose labels meet the constraints: its Misfit says what it lacks.
+func For(pools []Pool, s *fsm.Shape) (pool Pool, found bool) {
 	for _, p := range pools {
 		labels := p.workerLabels()
 		unmet := slices.ContainsFunc(s.Constraints, func(c fsm.Constraint) bool { return !c.Matches(labels) })
-		if !unmet {
+		switch {
+		case unmet:
+		case p.Misfit(s) == "":
 			return p, true
+		case !found:
+			pool, found = p, true
 		}
 	}
-	return Pool{}, false
+	return pool, found
 }
 
 // MayStart reports whether a worker for a shape may yet be started. While a pool has workers,
 // they show what it can run.
 func MayStart(state *fsm.State, s *fsm.Shape) bool {
-	pool, served := For(All(state), s)
-	return served && !slices.ContainsFunc(state.Nodes(), func(n fsm.NodeView) bool { return n.Up() && !n.Closed() && pool.Has(n) })
+	pool, found := For(All(state), s)
+	if !found || pool.Misfit(s) != "" {
+		return false
+	}
+	return !slices.ContainsFunc(state.Nodes(), func(n fsm.NodeView) bool { return n.Up() && !n.Closed() && pool.Has(n) })
+}
+
+// EmptySince returns when the last worker stopped taking tasks. That is now while the
+// record still has workers, and the zero time if the pool has never had one.
+func (p Pool) EmptySince(now time.Time) time.Time {
+	switch {
+	case !p.seen():
+		return time.Time{}
+	case p.Record.EmptySince == 0:
+		return now
+	}
+	return time.Unix(0, p.Record.EmptySince)
 }
 
 // Timeout is how long the pool may stay empty while work waits for it.
@@ -63,8 +92,10 @@ func (p Pool) Timeout() time.Duration {
 }
 
 // Has reports whether a node is one of the pool's workers.
-func (p Pool) Has(n fsm.NodeView) bool {
-	lacks := slices.ContainsFunc(p.workerLabels(), func(l fsm.Label) bool { return !slices.Contains(n.Labels, l) })
+func (p Pool) Has(n fsm.NodeView) bool { return containsAll(n.Labels, p.workerLabels()) }
+
+func containsAll(labels, wanted []fsm.Label) bool {
+	lacks := slices.ContainsFunc(wanted, func(l fsm.Label) bool { return !slices.Contains(labels, l) })
 	return !lacks
 }
 

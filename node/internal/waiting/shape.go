@@ -31,9 +31,11 @@ func ForShape(state *fsm.State, shape *fsm.Shape) *client.WaitReason {
 	}
 	view := state.PlanView(0, 0)
 	code := client.WaitNoNode
+	pool, _ := pools.For(pools.All(state), shape)
 	switch fitsWhenIdle := scheduler.FitsWhenIdle(view, shape); {
+	case !fitsWhenIdle && pool.Misfit(shape) != "":
+		return reason(client.WaitNoNode, pool.Name, "the workers of pool %s %s; %s", pool.Name, pool.Misfit(shape), explainWait(view, state.Nodes(), shape))
 	case !fitsWhenIdle && pools.MayStart(state, shape):
-		pool, _ := pools.For(pools.All(state), shape)
 		return reason(client.WaitPool, pool.Name, "it waits for a worker of pool %s to start", pool.Name)
 	case scheduler.FitsNow(view, shape):
 		code = client.WaitTurn

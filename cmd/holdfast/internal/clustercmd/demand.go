@@ -18,17 +18,18 @@ func demandCmd(a *cli.App) *cobra.Command {
 		Use: "demand", Short: "Show the CPU and memory that waiting work needs", Args: cli.ExactArgs(0),
 		Long: `Show what more nodes would start, by constraint and pool, for an autoscaler. It
 includes the tasks that arrays have yet to create. Tasks that a quota would hold
-back even then are counted apart.`,
+back even then are counted apart, as are those that their pool's workers cannot
+run.`,
 		Example: "  holdfast cluster demand\n  holdfast cluster demand --json | jq '[.groups[].waiting.cpu_millis] | add'",
 		RunE: cli.CallAndPrint(a, get, func(d *client.Demand) {
 			if len(d.Groups) == 0 {
 				a.Say("No work waits for a node.")
 				return
 			}
-			t := a.Table("POOL", "CONSTRAINTS", "ABILITIES", "TASKS", "CPU", "MEMORY", "HELD BY QUOTA")
+			t := a.Table("POOL", "CONSTRAINTS", "ABILITIES", "TASKS", "CPU", "MEMORY", "HELD BY QUOTA", "UNSCHEDULABLE")
 			for _, g := range d.Groups {
 				t.Row(g.Pool, g.Constraints, g.Abilities, fmt.Sprint(g.Waiting.Tasks),
-					fmt.Sprintf("%dm", g.Waiting.CPUMillis), cli.Size(g.Waiting.MemoryBytes), fmt.Sprint(g.HeldByQuota.Tasks))
+					fmt.Sprintf("%dm", g.Waiting.CPUMillis), cli.Size(g.Waiting.MemoryBytes), fmt.Sprint(g.HeldByQuota.Tasks), fmt.Sprint(g.Unschedulable.Tasks))
 			}
 			t.Print(a.Out)
 		}),

@@ -23,5 +23,5 @@ func (s *Routes) getDemand(ctx context.Context, _ *core.Call, in *core.ReadInput
 	if err != nil {
 		return nil, err
 	}
-	return &core.Reply[client.Demand]{Freshness: fresh, Body: client.Demand{Groups: pools.Demand(s.state), Index: fresh.Index}}, nil
+	return &core.Reply[client.Demand]{Freshness: fresh, Body: client.Demand{Groups: pools.Demand(s.state, s.now()), Index: fresh.Index}}, nil
 }

@@ -1,0 +1,98 @@
+package pools
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"holdfast/client/units"
+	"holdfast/fsm"
+)
+
+// Changes returns the commands that bring the pools' records up to date, deletions first.
+func Changes(state *fsm.State) (changes []fsm.SetPool) {
+	if state.RequireLevel(fsm.PoolLevel, "").Code != fsm.OK {
+		return nil
+	}
+	declared := All(state)
+	for _, record := range fsm.Pools.List(state, "") {
+		if !slices.ContainsFunc(declared, func(p Pool) bool { return p.Name == record.Name }) {
+			changes = append(changes, fsm.SetPool{Pool: fsm.PoolRecord{Name: record.Name}, Delete: true})
+		}
+	}
+	if len(declared) == 0 {
+		return changes
+	}
+	workers := state.PlanView(0, 0).Workers
+	for _, p := range declared {
+		record, hasWorkers := p.observe(workers)
+		switch {
+		case hasWorkers && !reflect.DeepEqual(record, p.Record):
+			changes = append(changes, fsm.SetPool{Pool: record})
+		case !hasWorkers && p.seen() && p.Record.EmptySince == 0:
+			changes = append(changes, fsm.SetPool{Pool: p.Record, Empty: true})
+		}
+	}
+	return changes
+}
+
+// observe adds the pool's current workers to its record. The first after an empty
+// time starts a new record, because the pool's machines may have changed.
+func (p Pool) observe(workers []fsm.WorkerView) (record fsm.PoolRecord, hasWorkers bool) {
+	if p.Record.EmptySince == 0 {
+		record = p.Record
+	}
+	record.Name = p.Name
+	abilities := map[string]bool{}
+	for _, a := range record.Abilities {
+		abilities[a] = true
+	}
+	labels := p.workerLabels()
+	for _, w := range workers {
+		if !containsAll(w.Labels, labels) {
+			continue
+		}
+		hasWorkers = true
+		record.CPUMillis = max(record.CPUMillis, w.TotalCPUMillis)
+		record.MemoryBytes = max(record.MemoryBytes, w.TotalMemoryBytes)
+		record.DiskBytes = max(record.DiskBytes, w.Disk.TotalBytes)
+		for _, a := range w.Abilities {
+			if len(abilities) < fsm.MaxPoolAbilities {
+				abilities[a] = true
+			}
+		}
+	}
+	record.Abilities = slices.Sorted(maps.Keys(abilities))
+	return record, hasWorkers
+}
+
+// seen reports whether the pool has had a worker.
+func (p Pool) seen() bool { return p.Record.Name != "" }
+
+// Misfit says why the pool's workers cannot run a shape, as in "have only 1 GiB of memory, ...".
+// It returns "" if they can, or if the pool has never had one.
+func (p Pool) Misfit(s *fsm.Shape) string {
+	r := p.Record
+	switch memory := int64(s.ReservedBytes()); {
+	case !p.seen():
+		return ""
+	case r.CPUMillis < int64(s.CPUMillis):
+		return fmt.Sprintf("have only %d CPU millis, the task wants %d", r.CPUMillis, s.CPUMillis)
+	case r.MemoryBytes < memory:
+		return fmt.Sprintf("have only %s of memory, the task wants %s", units.FormatSize(r.MemoryBytes), units.FormatSize(memory))
+	case r.DiskBytes > 0 && r.DiskBytes < s.DiskBytes:
+		return fmt.Sprintf("have only %s of disk, the task wants %s", units.FormatSize(r.DiskBytes), units.FormatSize(s.DiskBytes))
+	}
+	for _, ability := range s.Abilities {
+		if !slices.Contains(r.Abilities, ability) {
+			return "lack ability " + ability
+		}
+	}
+	for _, need := range s.Needs {
+		if !fsm.Meets(r.Abilities, need) {
+			return "lack ability " + need
+		}
+	}
+	return ""
+}
