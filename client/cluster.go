@@ -32,6 +32,8 @@ type Node struct {
 
 	Ephemeral bool `json:"ephemeral,omitempty" doc:"A worker that leaves the cluster when it stops, and is removed when it stays lost"`
 
+	ExitWaitsFor *WaitReason `json:"exit_waits_for,omitempty" doc:"What keeps an ephemeral worker from its idle exit; only when one node is read"`
+
 	UnsavedWorkspaces []UnsavedWorkspace `json:"unsaved_workspaces,omitempty" doc:"Workspaces that may have files only on this node; left out of lists"`
 }
 

@@ -23,6 +23,8 @@ const (
 	leaveRetry = 250 * time.Millisecond
 	// idleLeaveTimeout bounds how long an idle worker takes no tasks because it tries to leave.
 	idleLeaveTimeout = 2 * time.Minute
+	// idleLeaveRetry is the pause between an idle worker's tries. Each has it register twice.
+	idleLeaveRetry = 30 * time.Second
 )
 
 // ephemeralMark exists if an ephemeral token admitted the node.
@@ -133,21 +135,40 @@ func (n *Node) askToLeave(ctx context.Context) error {
 func (n *Node) leaveWhenIdle() {
 	idleFor := time.Duration(n.cfg.IdleExit)
 	for idleFor > 0 && n.worker.AwaitIdle(n.ctx, idleFor) == nil {
-		err := n.tryToLeave()
-		if err == nil {
-			n.log.Info("left the cluster", "idle_for", idleFor)
-			n.cancel(fmt.Errorf("%w: it was idle for %v", ErrRemoved, idleFor))
-			return
+		for idle := true; idle; idle = n.worker.StaysIdle(n.ctx, min(idleFor, idleLeaveRetry)) {
+			err := n.tryToLeave()
+			if err == nil {
+				n.log.Info("left the cluster", "idle_for", idleFor)
+				n.cancel(fmt.Errorf("%w: it was idle for %v", ErrRemoved, idleFor))
+				return
+			}
+			if n.ctx.Err() != nil || n.draining.Load() {
+				return
+			}
+			n.log.Info("this worker is idle, but cannot leave yet", "reason", err)
+			n.reportLeaving(err)
+			n.leaving.Store(false)
+			if err := n.register(n.ctx); err != nil {
+				n.workerEnded(err)
+			}
 		}
-		if n.ctx.Err() != nil || n.draining.Load() {
-			return
-		}
-		n.log.Info("this worker is idle, but cannot leave yet", "reason", err)
-		n.leaving.Store(false)
-		if err := n.register(n.ctx); err != nil {
-			n.workerEnded(err)
-		}
+		n.reportLeaving(nil)
 	}
+}
+
+// reportLeaving keeps the error of a try to leave for 'nodes get' and the status. nil clears it.
+func (n *Node) reportLeaving(err error) {
+	failure := ""
+	if err != nil {
+		failure = err.Error()
+	}
+	n.leaveFailure.Store(failure)
+	n.outcomes.Report(ephemeral.Leaving, "", err)
+}
+
+func (n *Node) answerIdleExit(context.Context, string, []byte) (any, error) {
+	failure, _ := n.leaveFailure.Load().(string)
+	return ephemeral.IdleExit{After: time.Duration(n.cfg.IdleExit), Failure: failure}, nil
 }
 
 // tryToLeave first withdraws the worker's offer, so that no task is assigned while it leaves.

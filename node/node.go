@@ -133,6 +133,8 @@ type Node struct {
 	stopped    chan struct{} // closed when nothing of the node is left
 	stopOnce   sync.Once
 	stopErr    error
+
+	leaveFailure atomic.Value // string: see ephemeral.IdleExit
 }
 
 // ErrRemoved ends a node that was removed from its cluster.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/consensus/storage"
+	"holdfast/node/internal/ephemeral"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/uplink"
 	"holdfast/node/rpc"
@@ -115,6 +116,7 @@ func (n *Node) serveServers() (err error) {
 	methods := rpc.NewServer(n.log.Named("rpc"))
 	methods.Scale = n.scale()
 	n.serveIdentity(methods)
+	methods.Handle(ephemeral.MethodIdleExit, n.answerIdleExit)
 	methods.HandleStream(methodStoredOutput, n.serveStoredOutput)
 	methods.Handle(methodCallBack, func(ctx context.Context, server string, _ []byte) (any, error) {
 		_, err := n.mux.Dial(ctx, n.uplink.Addrs()[server], transport.Bulk, server)

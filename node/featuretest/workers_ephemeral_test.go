@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node"
+	"holdfast/node/internal/ephemeral"
 	"holdfast/node/internal/uplink"
 	"holdfast/node/nodetest"
 )
@@ -126,6 +127,9 @@ func TestIdleWorkerStaysUntilAllIsSaved(t *testing.T) {
 		t.Fatalf("the worker left with the only copy: %v", worker.Cause())
 	case <-time.After(2 * time.Duration(worker.Config.IdleExit)):
 	}
+	if why := accessMust(c.Node(ctx, worker.ID()))(t).ExitWaitsFor; !why.Is(client.WaitUnsaved) || !strings.Contains(why.Text, "default/dev") {
+		t.Errorf("its exit waits for %+v", why)
+	}
 	task := workersRun(t, c, workersSpec("echo still"), "still\n")
 
 	blobSetting(t, server, "storage.quota", "1GiB")
@@ -133,6 +137,59 @@ func TestIdleWorkerStaysUntilAllIsSaved(t *testing.T) {
 	workersExpect(t, c, task, "still\n")
 	nodetest.StartEphemeralWorker(t, server)
 	workspaceExpect(t, c, "dev", "tail -n1 only", "300000\n")
+}
+
+//test:full
+func TestWorkerThatCannotStoreItsLogsSaysSo(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c, ctx := server.Admin, t.Context()
+	blobSetting(t, server, "storage.quota", "100KiB")
+	accessMust(c.Submit(ctx, workersSpec("head -c 500000 /dev/urandom")))(t)
+	worker := nodetest.StartEphemeralWorker(t, server, func(cfg *node.Config) { cfg.IdleExit = node.Duration(2 * time.Second) })
+	nodetest.Eventually(t, func() error {
+		if why := accessMust(c.Node(ctx, worker.ID()))(t).ExitWaitsFor; !why.Is(client.WaitRetry) || !strings.Contains(why.Text, "logs") {
+			return fmt.Errorf("its exit waits for %+v", why)
+		}
+		return nil
+	})
+	select {
+	case <-worker.Failed():
+		t.Fatalf("the worker left with the only copy: %v", worker.Cause())
+	case <-time.After(ephemeral.Leaving.After):
+	}
+	nodetest.Eventually(t, func() error {
+		problems := accessMust(c.Cluster(ctx))(t).Problems
+		if !slices.ContainsFunc(problems, func(p client.ClusterProblem) bool { return p.Code == ephemeral.Leaving.Code }) {
+			return fmt.Errorf("the status has %+v", problems)
+		}
+		return nil
+	})
+	blobSetting(t, server, "storage.quota", "1GiB")
+	ephemeralAwaitExit(t, worker.Node)
+}
+
+//test:cluster
+func TestTaskThatIsTooLargeForItsPoolSaysSo(t *testing.T) {
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c, ctx := server.Admin, t.Context()
+	blobSetting(t, server, "workers.pools", []map[string]string{{"name": "spot"}})
+	spec := workersSpec("true")
+	spec.Resources.MemoryBytes = 3 << 30
+	id := accessMust(c.Submit(ctx, spec))(t).ID
+	worker := nodetest.StartEphemeralWorker(t, server, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
+	saysSo := func() error {
+		why, demand := accessMust(c.Get(ctx, id))(t).WaitingFor, accessMust(c.Demand(ctx))(t).Groups[0]
+		named := why.Is(client.WaitNoNode) && strings.Contains(why.Text, "pool spot have only 1 GiB")
+		if !named || demand.Waiting.Tasks != 0 || demand.Unschedulable.Tasks != 1 {
+			return fmt.Errorf("it waits for %+v, and the demand is %+v", why, demand)
+		}
+		return nil
+	}
+	nodetest.Eventually(t, saysSo)
+	workersMust(t, worker.Shutdown(ctx))
+	workersMust(t, saysSo())
 }
 
 //test:cluster

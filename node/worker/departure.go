@@ -25,6 +25,23 @@ func (w *Worker) AwaitIdle(ctx context.Context, idleFor time.Duration) error {
 	}
 }
 
+// StaysIdle waits, and reports whether an idle worker has had no attempt meanwhile and has kept its lease.
+func (w *Worker) StaysIdle(ctx context.Context, wait time.Duration) bool {
+	w.mu.Lock()
+	changed := w.idle
+	w.mu.Unlock()
+	select {
+	case <-time.After(wait):
+	case <-changed:
+		return false
+	case <-ctx.Done():
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.attempts) == 0 && w.leased()
+}
+
 // EndGraces kills the commands that were told to stop and are still within their grace, so
 // that there is time to store their outputs. It leaves workspaces to their own shutdown.
 func (w *Worker) EndGraces() {

@@ -283,7 +283,7 @@ func showNode(a *cli.App, n *client.Node) {
 		"CPU", fmt.Sprintf("%d of %d millis", n.UsedCPUMillis, n.CPUMillis),
 		"Memory", cli.Size(n.UsedMemoryBytes)+" of "+cli.Size(n.MemoryBytes), "Disk", freeDisk(n),
 		"Running", fmt.Sprint(n.Running), "Labels", cli.Labels(n.Labels), "Abilities", strings.Join(n.Abilities, ", "),
-		"Weaker", strings.Join(n.Weaker, ", "), "No tasks", n.NoTasks, "Gossip", n.Gossip)
+		"Weaker", strings.Join(n.Weaker, ", "), "No tasks", n.NoTasks, "Stays because", n.ExitWaitsFor.String(), "Gossip", n.Gossip)
 }
 
 func completeNodes(a *cli.App) cobra.CompletionFunc {

@@ -18,8 +18,14 @@ func (s *Routes) addProblems(ctx context.Context, c *core.Call, status *client.C
 	}
 	holds := func(action string, r pipeline.Resource) bool { return s.pipe.Check(c.Caller, action, r) == nil }
 	s.health.Complete(ctx, status, clusterhealth.Viewer{
-		Causes:    holds("get-network", pipeline.Resource{}) || holds("get-integrity", pipeline.Resource{}),
+		Causes:    s.seesCauses(c),
 		Workspace: func(w fsm.Workspace) bool { return holds("list-workspaces", workspace.Resource(w)) },
 		Volume:    func(v fsm.Volume) bool { return holds("list-volumes", pipeline.Resource{Namespace: v.Namespace}) },
 	})
+}
+
+// seesCauses reports whether a caller may read the nodes' errors, which can name hosts and paths.
+func (s *Routes) seesCauses(c *core.Call) bool {
+	holds := func(action string) bool { return s.pipe.Check(c.Caller, action, pipeline.Resource{}) == nil }
+	return holds("get-network") || holds("get-integrity")
 }

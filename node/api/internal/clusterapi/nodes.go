@@ -74,12 +74,17 @@ type nodeInput struct {
 	core.ReadParams
 }
 
-func (s *Routes) getNode(ctx context.Context, _ *core.Call, in *nodeInput) (*core.Reply[client.Node], error) {
+func (s *Routes) getNode(ctx context.Context, c *core.Call, in *nodeInput) (*core.Reply[client.Node], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
 	if err != nil {
 		return nil, err
 	}
-	return s.showNode(fsm.NodeID(in.ID), fresh)
+	reply, err := s.showNode(fsm.NodeID(in.ID), fresh)
+	if err == nil && reply.Body.Ephemeral && s.ephemeral != nil {
+		worker, _ := s.state.Node(fsm.NodeID(in.ID))
+		reply.Body.ExitWaitsFor = s.ephemeral.ExitWaitsFor(ctx, worker, s.seesCauses(c))
+	}
+	return reply, err
 }
 
 func (s *Routes) showNode(id fsm.NodeID, fresh core.Freshness) (*core.Reply[client.Node], error) {

@@ -15,6 +15,7 @@ import (
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/clock"
+	"holdfast/node/internal/ephemeral"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/grade"
 	clusterhealth "holdfast/node/internal/health"
@@ -72,6 +73,7 @@ type Routes struct {
 	blobs        *blobs.Store
 	clock        *clock.Service
 	copies       *workspace.Service
+	ephemeral    *ephemeral.Service
 	events       *events.Service
 	grader       *grade.Service
 	health       *clusterhealth.Service
@@ -102,6 +104,7 @@ func Register(server *core.Server, backend Backend, lossy LossyRemover, grants G
 		blobs:        core.Service(server, blobs.Feature),
 		clock:        core.Service(server, clock.Feature),
 		copies:       core.Service(server, workspace.Feature),
+		ephemeral:    core.Service(server, ephemeral.Feature),
 		events:       core.Service(server, events.Feature),
 		grader:       core.Service(server, grade.Feature),
 		health:       core.Service(server, clusterhealth.Feature),
