@@ -129,3 +129,25 @@ func TestCredentialHelperNeedsThePolicy(t *testing.T) {
 		t.Errorf("%+v, %v", task, err)
 	}
 }
+
+//test:cluster
+func TestPublicImageNeedsNoLogin(t *testing.T) {
+	dir := t.TempDir()
+	script := "#!/bin/sh\necho credentials not found in native keychain\nexit 1\n"
+	secretOK(t, os.WriteFile(filepath.Join(dir, "docker-credential-test"), []byte(script), 0o700))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	server := secretCluster(t, 1, func(c *node.Config) { c.CredentialHelpers = map[string]string{"docker.io": "test"} })[0]
+	r := startPrivateRegistry(t, server, "")
+
+	task, err := server.Admin.Submit(t.Context(), client.TaskSpec{Image: "app:1"})
+	secretOK(t, err)
+	if task, err = server.Admin.Wait(t.Context(), task.ID); err != nil || task.State != "succeeded" {
+		t.Errorf("%+v, %v", task, err)
+	}
+
+	r.password.Store(new("private"))
+	_, err = server.Admin.Submit(t.Context(), client.TaskSpec{Image: "app:2"})
+	if !client.HasCode(err, client.CodeRegistryFailed) || !strings.Contains(err.Error(), "gave no login") {
+		t.Errorf("a private image: %v", err)
+	}
+}

@@ -44,11 +44,19 @@ func (s *Service) HasHelper(registry string) bool {
 	return s.host.CredentialHelpers[registry] != "" && s.host.State.RequireLevel(fsm.CredentialHelperLevel, "").Code == fsm.OK
 }
 
-// helperError is shown to a task's owner, so it has nothing that the helper printed.
+// helperError is a server's lack of a helper. It is shown to a task's owner.
 type helperError struct{ text string }
 
 func (e *helperError) Error() string { return e.text }
 
+// HelperHasLogin reports whether a registry's helper gives credentials now.
+func (s *Service) HelperHasLogin(registry string) bool {
+	auth, _ := s.credentialsFromHelper(registry)
+	return auth != authn.AuthConfig{}
+}
+
+// credentialsFromHelper returns empty credentials if the helper gives none, as Docker does: the
+// image may be public. Helpers differ in how they say that nobody has logged in, so any failure counts.
 func (s *Service) credentialsFromHelper(registry string) (authn.AuthConfig, error) {
 	helper := s.host.CredentialHelpers[registry]
 	if helper == "" {
@@ -60,8 +68,7 @@ func (s *Service) credentialsFromHelper(registry string) (authn.AuthConfig, erro
 		defer cancel()
 		auth, err := runHelper(ctx, helperPrefix+helper, registry)
 		if err != nil {
-			s.host.Log.Warn("a credential helper failed", "helper", helper, "registry", registry, "error", err)
-			return auth, &helperError{fmt.Sprintf("the credential helper for %s failed: the servers' logs say why", registry)}
+			s.host.Log.Warn("a credential helper gave no login, so images are pulled anonymously", "helper", helper, "registry", registry, "error", err)
 		}
 		return auth, nil
 	})

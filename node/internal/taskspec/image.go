@@ -110,6 +110,8 @@ func admitImage(s *Admitter, principal string, spec *fsm.Spec, prefix string) *p
 	}
 	found, err := images.Feature.Of(s.Host).Resolve(context.Background(), principal, fsm.NamespaceName(spec.Shape.Namespace), image)
 	switch e, ours := errors.AsType[*pipeline.Error](err); {
+	case ours && e.Code == client.CodeInvalid && image.Helper && !images.Feature.Of(s.Host).HelperHasLogin(image.Registry):
+		return problem.New(client.CodeRegistryFailed, "image %s: the credential helper for %s gave no login (the servers' logs say why), and without one: %s", image.Name, image.Registry, e.Detail)
 	case ours && e.Code == client.CodeInvalid:
 		return problem.InvalidAt(prefix+"image", "%s: %s%s", image.Name, e.Detail, s.helperAdvice(image))
 	case err != nil && image.Blob != "":
