@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/atomicfile"
 	"holdfast/client/backup"
+	"holdfast/client/poll"
 	"holdfast/client/sealed"
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
@@ -203,7 +204,7 @@ func (kind *schedule) retryLater() {
 	if kind.failingSince.IsZero() {
 		kind.failingSince = time.Now()
 	}
-	kind.retryAt = time.Now().Add(min(max(time.Since(kind.failingSince)/10, minRetryPause), maxRetryPause))
+	kind.retryAt = time.Now().Add(poll.Pace{Min: minRetryPause, Max: maxRetryPause}.After(time.Since(kind.failingSince)))
 }
 
 // busyTimeout is how long another writer may keep a scheduled backup out before that is a failure.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
 )
@@ -45,7 +46,7 @@ func (s *Store) AwaitPause() time.Duration {
 		since = s.host.Now().Sub(time.Unix(0, c.Since))
 		break
 	}
-	return min(max(since/10, time.Second), time.Minute)
+	return poll.Pace{Min: time.Second, Max: time.Minute}.After(since)
 }
 
 // Awaited reports whether the blob with a key has a chunk that has not arrived since

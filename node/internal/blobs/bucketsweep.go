@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outcome"
@@ -56,7 +57,7 @@ func (r *retry) note(err error, leastPause time.Duration) {
 		r.since = time.Now()
 	}
 	r.err = err
-	r.at = time.Now().Add(min(max(time.Since(r.since)/10, leastPause), maxSweepRetry))
+	r.at = time.Now().Add(poll.Pace{Min: leastPause, Max: maxSweepRetry}.After(time.Since(r.since)))
 }
 
 // bucketSweeper deletes objects without a row, but only in this cluster's directory: a restored

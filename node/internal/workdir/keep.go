@@ -10,6 +10,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -20,17 +21,14 @@ import (
 // This file keeps the outputs that cannot be stored yet. Their attempt goes on holding its
 // reservation, so they count against its namespace as the running command did.
 
-// The pause between tries is a tenth of the wait so far, within these bounds, because each reads all outputs.
-const (
-	minRetryPause = time.Second
-	maxRetryPause = 15 * time.Second
-)
+// keepPace is slow, because each try reads all outputs.
+var keepPace = poll.Pace{Min: time.Second, Max: 15 * time.Second}
 
 var keepingOutputs = outcome.Define(outcome.Activity{
 	Code:    "outputs_waiting",
 	Summary: "Finished tasks{subjects} cannot store their outputs, which are kept on {nodes} for now.",
 	Next:    "Fix the cause, such as a full quota; the outputs are then stored by themselves. 'holdfast get TASK' says for how long they are kept.",
-	After:   minRetryPause,
+	After:   keepPace.Min,
 })
 
 // storeOrKeep stores an archive, and says what the attempt waits for while that fails.
@@ -57,19 +55,14 @@ func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) e
 
 // keepTrying repeats a save while mayRetry allows. Each try sends only what is missing.
 func keepTrying(ctx context.Context, mayRetry func() bool, onFailure func(error), save func() error) error {
-	began := time.Now()
-	for {
+	return keepPace.Until(ctx, func() error {
 		err := save()
 		if !fixable(err) || ctx.Err() != nil || !mayRetry() {
-			return err
+			return poll.Final(err)
 		}
 		onFailure(err)
-		select {
-		case <-time.After(min(max(time.Since(began)/10, minRetryPause), maxRetryPause)):
-		case <-ctx.Done():
-			return err
-		}
-	}
+		return err
+	})
 }
 
 // fixable is false for a fault of the files themselves, such as their size. A server's refusal, as

@@ -39,7 +39,7 @@ func TestOutputsOutlastAnOutage(t *testing.T) {
 				}
 				return nil
 			})
-			if late := time.Since(began) - c.wantAfter; !errors.Is(err, c.want) || late < 0 || late > maxRetryPause {
+			if late := time.Since(began) - c.wantAfter; !errors.Is(err, c.want) || late < 0 || late > keepPace.Max {
 				t.Errorf("%s: %v after %v", name, err, time.Since(began))
 			}
 		})
