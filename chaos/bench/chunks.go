@@ -15,13 +15,14 @@ import (
 	"holdfast/chaos/proc"
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/bucket/buckettest"
 )
 
 // chunksBench is a cluster whose state lists many chunks in a bucket. Their objects are empty.
 type chunksBench struct {
 	*bench
 	cluster *cluster.Cluster
-	bucket  outside.Bucket
+	bucket  buckettest.Bucket
 	gate    outside.Gate
 }
 
@@ -99,7 +100,7 @@ func (c *chunksBench) load(ctx context.Context, bucketURL string) error {
 }
 
 func (c *chunksBench) restart(ctx context.Context) error {
-	pages := c.gate.Set(outside.Rule{Match: outside.IsListing})
+	pages := c.gate.Set(outside.Rule{Match: buckettest.IsListing})
 	defer pages.Remove()
 	begun := time.Now()
 	sole := c.cluster.Nodes[0]
@@ -114,7 +115,7 @@ func (c *chunksBench) restart(ctx context.Context) error {
 	}
 	took := time.Since(begun)
 	err := cluster.Until(ctx, "the new leader's listing", func(context.Context) error {
-		if n := pages.Struck(); n <= int64(c.chunks/outside.KeysPerPage) {
+		if n := pages.Struck(); n <= int64(c.chunks/buckettest.KeysPerPage) {
 			return fmt.Errorf("it has read %d pages", n)
 		}
 		return nil
@@ -200,7 +201,7 @@ func (c *chunksBench) deletion(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	defer c.gate.Set(outside.Rule{Delay: 20 * time.Millisecond, Match: outside.IsDelete}).Remove()
+	defer c.gate.Set(outside.Rule{Delay: 20 * time.Millisecond, Match: buckettest.IsDelete}).Remove()
 	all := c.bucket.Len()
 	pruning, stopPruning := context.WithCancel(ctx)
 	pruned := make(chan struct{})

@@ -16,6 +16,7 @@ import (
 	"holdfast/chaos/cluster"
 	services "holdfast/chaos/internal/outside"
 	"holdfast/client"
+	"holdfast/client/bucket/buckettest"
 )
 
 // Released workers and clients move files beside current ones, which read the bucket themselves.
@@ -26,7 +27,7 @@ func TestCompatWorkersBesideABucket(t *testing.T) { eachReleaseFrom(t, 7, worker
 
 func workersBesideABucket(t *testing.T, released string, _ int) {
 	ctx := bounded(t)
-	var bucket services.Bucket
+	var bucket buckettest.Bucket
 	var signedReads atomic.Int64
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("X-Amz-Signature") {
@@ -76,7 +77,7 @@ func workersBesideABucket(t *testing.T, released string, _ int) {
 	}
 
 	bucket.Put("ref", []byte("from the bucket"))
-	url := "s3://" + services.BucketName + "/ref"
+	url := "s3://" + buckettest.DefaultName + "/ref"
 	setKey := func(ctx context.Context) error {
 		_, err := cl.SetSecret(ctx, "s3", client.SecretValue{Value: "access:secret", S3Endpoint: service.URL})
 		return err

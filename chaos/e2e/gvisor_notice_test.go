@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	mock "holdfast/chaos/internal/outside"
+	"holdfast/client/bucket/buckettest"
 )
 
 // The bucket takes the workspace's few files, but not the chunks that its processes need.
@@ -16,7 +17,7 @@ import (
 func TestGVisorSavesItsFilesWithinTheNotice(t *testing.T) {
 	t.Parallel()
 	m := startMachines(t, 1, "HOLDFAST_NOTICE=16s")
-	gate := &mock.Gate{Service: new(mock.Bucket)}
+	gate := &mock.Gate{Service: new(buckettest.Bucket)}
 	bucket := httptest.NewServer(gate)
 	t.Cleanup(bucket.Close)
 	m.ok(mock.UseBucket(m.ctx, m.cl, bucket.URL, "key"))
@@ -31,7 +32,7 @@ func TestGVisorSavesItsFilesWithinTheNotice(t *testing.T) {
 
 	throttled := gate.Set(mock.Rule{
 		Match:  func(r *http.Request) bool { return r.ContentLength > 256<<10 },
-		Refuse: mock.RefuseAsS3(http.StatusServiceUnavailable, "SlowDown"),
+		Refuse: buckettest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
 	})
 	m.stop(spot)
 	throttled.Remove()

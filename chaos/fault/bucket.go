@@ -13,11 +13,12 @@ import (
 	"holdfast/chaos/internal/outside"
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/bucket/buckettest"
 )
 
 // labBucket is the bucket of the setting storage.s3.
 type labBucket struct {
-	objects outside.Bucket
+	objects buckettest.Bucket
 	gate    outside.Gate
 
 	mu             sync.Mutex // held while the cluster is told of it; taken before Lab.mu
@@ -84,14 +85,14 @@ func (s *Strike) bucketRule() outside.Rule {
 		limit := rate.NewLimiter(rate.Limit(s.Step.With.Count("rate")), 1)
 		return outside.Rule{
 			Match:  func(*http.Request) bool { return !limit.Allow() },
-			Refuse: outside.RefuseAsS3(http.StatusServiceUnavailable, "SlowDown"),
+			Refuse: buckettest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
 		}
 	case "bucket-password":
 		expired := s.lab.bucketKey()
 		return outside.Rule{
-			Match:  func(r *http.Request) bool { return outside.SignedBy(r, expired) },
-			Refuse: outside.RefuseAsS3(http.StatusForbidden, "InvalidAccessKeyId"),
+			Match:  func(r *http.Request) bool { return buckettest.SignedBy(r, expired) },
+			Refuse: buckettest.Refuse(http.StatusForbidden, "InvalidAccessKeyId"),
 		}
 	}
-	return outside.Rule{Refuse: outside.RefuseAsS3(http.StatusInternalServerError, "InternalError")}
+	return outside.Rule{Refuse: buckettest.Refuse(http.StatusInternalServerError, "InternalError")}
 }

@@ -3,8 +3,6 @@ package bucket
 import (
 	"bytes"
 	"context"
-	"crypto/md5"
-	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -13,65 +11,32 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
+
+	"holdfast/client/bucket/buckettest"
 )
 
-// googleMock follows the documentation of Google Cloud Storage's XML API, for one
-// object and one upload at a time.
+// googleMock is a strict bucket, which can change a byte of each request on the way.
 type googleMock struct {
-	mu      sync.Mutex
-	object  []byte // nil if there is none
-	parts   []byte // nil without an upload
-	corrupt bool   // changes a byte of each request on the way
+	buckettest.Bucket
+	corrupt bool
 }
 
 func (m *googleMock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	refuse := func(status int, code string) {
-		w.WriteHeader(status)
-		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
-	}
 	body, _ := io.ReadAll(r.Body)
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	if m.corrupt && len(body) > 0 {
 		body[0]++
 	}
-	sum, claimed := md5.Sum(body), r.Header.Get("Content-MD5")
-	inUpload := r.URL.Query().Has("uploadId")
-	w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sum))
-	switch {
-	case !strings.HasPrefix(r.Host, "work."):
-		refuse(http.StatusNotFound, "NoSuchBucket")
-	case claimed != "" && claimed != base64.StdEncoding.EncodeToString(sum[:]):
-		refuse(http.StatusBadRequest, "BadDigest")
-	case r.Method == http.MethodPost && !inUpload:
-		m.parts = []byte{}
-		fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
-	case r.Method == http.MethodPost:
-		m.object = m.parts
-		m.parts = nil
-		fmt.Fprint(w, "<CompleteMultipartUploadResult><Bucket>work</Bucket></CompleteMultipartUploadResult>")
-	case r.Method == http.MethodPut && inUpload:
-		m.parts = append(m.parts, body...)
-	case r.Method == http.MethodPut:
-		m.object = body
-	case inUpload:
-		m.parts = nil
-		w.WriteHeader(http.StatusNoContent)
-	case m.object == nil:
-		refuse(http.StatusNotFound, "NoSuchKey")
-	default:
-		m.object = nil
-		w.WriteHeader(http.StatusNoContent)
-	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	m.Bucket.ServeHTTP(w, r)
 }
 
 // open uses Google's host name, by which the library chooses what it does, but
 // connects only to the mock.
 func (m *googleMock) open(t *testing.T, name string) *Bucket {
+	m.Strict = true
 	server := httptest.NewTLSServer(m)
 	t.Cleanup(server.Close)
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
@@ -93,8 +58,8 @@ func TestStreamsOfAnySizeReachGoogle(t *testing.T) {
 		m := new(googleMock)
 		data := bytes.Repeat([]byte("abc"), size/3+1)[:size]
 		err := m.open(t, "work").PutStream(t.Context(), "key", bytes.NewReader(data))
-		if err != nil || m.object == nil || !bytes.Equal(m.object, data) {
-			t.Errorf("stored %d of %d bytes: %v", len(m.object), size, err)
+		if stored, found := m.Get("key"); err != nil || !found || !bytes.Equal(stored, data) {
+			t.Errorf("stored %d of %d bytes: %v", len(stored), size, err)
 		}
 	}
 }
@@ -104,25 +69,26 @@ func TestFailedUploadLeavesNothing(t *testing.T) {
 		data := make([]byte, size)
 		m := &googleMock{corrupt: true}
 		err := m.open(t, "work").PutStream(t.Context(), "key", bytes.NewReader(data))
-		if err == nil || m.object != nil || m.parts != nil {
+		if err == nil || m.Len() > 0 {
 			t.Errorf("%d bytes, damaged on the way: %v", size, err)
 		}
 
 		m = new(googleMock)
 		cut := io.MultiReader(bytes.NewReader(data), iotest.ErrReader(io.ErrUnexpectedEOF))
 		err = m.open(t, "work").PutStream(t.Context(), "key", cut)
-		if !errors.Is(err, io.ErrUnexpectedEOF) || m.object != nil || m.parts != nil {
+		if !errors.Is(err, io.ErrUnexpectedEOF) || m.Len() > 0 {
 			t.Errorf("%d bytes of a source that fails: %v", size, err)
 		}
 	}
 }
 
 func TestRemovingAMissingObjectSucceeds(t *testing.T) {
-	m := &googleMock{object: []byte("x")}
+	m := new(googleMock)
+	m.Put("key", []byte("x"))
 	b := m.open(t, "work")
 	for range 2 {
-		if err := b.Remove(t.Context(), "key"); err != nil || m.object != nil {
-			t.Errorf("left %q: %v", m.object, err)
+		if err := b.Remove(t.Context(), "key"); err != nil || m.Len() > 0 {
+			t.Errorf("left %d objects: %v", m.Len(), err)
 		}
 	}
 	if m.open(t, "absent").Remove(t.Context(), "key") == nil {
@@ -155,8 +121,7 @@ func TestCheckListsOnlyIfReadingIsDenied(t *testing.T) {
 			if strings.HasPrefix(code, "NoSuch") {
 				status = http.StatusNotFound
 			}
-			w.WriteHeader(status)
-			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+			buckettest.Refuse(status, code)(w, r)
 		}))
 		defer server.Close()
 		b, err := Open(Config{URL: server.URL, Name: "work", Region: "auto", AccessKey: "a", SecretKey: "s"})

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,6 +21,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client"
+	"holdfast/client/bucket/buckettest"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/node"
 	"holdfast/node/nodetest"
@@ -150,37 +150,17 @@ func (c *faultyCluster) metrics() string {
 	return string(text)
 }
 
-// listingS3 is a bucket that keeps only the names of its objects. It must list them,
-// or the leader would report them as lost.
-type listingS3 struct {
-	keys sync.Map // to the time of the write
+// failingS3 is a bucket that can go down.
+type failingS3 struct {
+	buckettest.Bucket
 	down atomic.Bool
 }
 
-func (s *listingS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *failingS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.down.Load() {
 		panic(http.ErrAbortHandler) // a closed port could be taken by another test
 	}
-	_, _ = io.Copy(io.Discard, r.Body)
-	w.Header().Set("ETag", `"1"`)
-	key := strings.TrimPrefix(r.URL.Path, "/work/")
-	switch {
-	case r.URL.Query().Has("list-type"):
-		fmt.Fprint(w, "<ListBucketResult>")
-		for key, written := range s.keys.Range {
-			if strings.HasPrefix(key.(string), r.URL.Query().Get("prefix")) {
-				fmt.Fprintf(w, "<Contents><Key>%s</Key><LastModified>%s</LastModified></Contents>", key, written)
-			}
-		}
-		fmt.Fprint(w, "</ListBucketResult>")
-	case r.Method == http.MethodPut:
-		s.keys.Store(key, time.Now().UTC().Format(time.RFC3339))
-	case r.Method == http.MethodDelete:
-		s.keys.Delete(key)
-		w.WriteHeader(http.StatusNoContent)
-	default:
-		w.WriteHeader(http.StatusNotFound)
-	}
+	s.Bucket.ServeHTTP(w, r)
 }
 
 //test:cluster
@@ -201,7 +181,7 @@ func TestStatusNamesFiveFaults(t *testing.T) {
 	c.start(c.config("alder"))
 	c.addWorker("birch")
 	c.await(c.init.AdminToken, fmt.Sprintf("Features +level %d", node.FeatureLevel()-1), "cluster", "status")
-	bucket := new(listingS3)
+	bucket := new(failingS3)
 	s3 := httptest.NewServer(bucket)
 	defer s3.Close()
 	c.admin("secret", "set", "system.s3")

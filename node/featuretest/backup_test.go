@@ -236,7 +236,7 @@ func TestScheduledBackupsWithContent(t *testing.T) {
 	awaitBackup("s3", first)
 
 	// The blob store's only copy is lost, and the backup repairs it.
-	if lost := s3.remove("holdfast/"); lost != 1 {
+	if lost := s3.objects.Remove("holdfast/"); lost != 1 {
 		t.Fatalf("the blob store had %d objects", lost)
 	}
 	opened, err := bucket.Open(bucket.Config{URL: s3.URL, CACert: ca, Name: "work", Region: "here", AccessKey: "temporary", SecretKey: "secret", SessionToken: "session"})

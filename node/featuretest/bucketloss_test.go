@@ -44,7 +44,7 @@ func TestObjectsMissingFromTheBucketAreLost(t *testing.T) {
 	accessMust(backup.Create(ctx, loc, key, leader.Admin, backup.Options{}))(t)
 	awaitLost(t, leader, 0)
 
-	s3.remove("holdfast/")
+	s3.objects.Remove("holdfast/")
 	blobUpload(t, leader.Admin, []byte("this one is there"))
 	if _, err := blobRead(follower.Admin.OpenBlob(ctx, file)); !client.IsNotFound(err) {
 		t.Fatalf("reading a lost file: %v", err)

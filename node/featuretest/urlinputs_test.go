@@ -2,7 +2,6 @@ package featuretest
 
 import (
 	"crypto/md5"
-	"encoding/xml"
 	"fmt"
 	"maps"
 	"net/http"
@@ -13,21 +12,25 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/bucket/buckettest"
 	"holdfast/node/nodetest"
 )
 
 // labBucket serves the bucket "lab" to one access key, and counts the bytes that it is asked for.
 type labBucket struct {
-	host string
+	host    string
+	objects buckettest.Bucket
 
 	mu        sync.Mutex
 	accessKey string
-	objects   map[string]string
 	reads     map[string]int // of first ranges, by key
 }
 
 func newLabBucket(t *testing.T, r *egressRig, objects map[string]string) *labBucket {
-	b := &labBucket{accessKey: "access", objects: objects, reads: map[string]int{}}
+	b := &labBucket{accessKey: "access", objects: buckettest.Bucket{Name: "lab"}, reads: map[string]int{}}
+	for key, content := range objects {
+		b.objects.Put(key, []byte(content))
+	}
 	b.host = r.serve(t, "https", b.ServeHTTP)
 	b.setKey(t, r.Admin, "access")
 	return b
@@ -48,36 +51,14 @@ func (b *labBucket) change(f func()) {
 func (b *labBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	etag := func(content string) string { return fmt.Sprintf(`"%x"`, md5.Sum([]byte(content))) }
-	key, query := strings.TrimPrefix(r.URL.Path, "/lab/"), r.URL.Query()
-	content, found := b.objects[key]
-	switch {
-	case !strings.Contains(r.Header.Get("Authorization")+"="+query.Get("X-Amz-Credential"), "="+b.accessKey+"/"):
-		http.Error(w, "<Error><Code>InvalidAccessKeyId</Code></Error>", http.StatusForbidden)
-	case query.Has("list-type"):
-		type entry struct {
-			Key, ETag string
-			Size      int
-		}
-		var list struct {
-			XMLName  xml.Name `xml:"ListBucketResult"`
-			Contents []entry
-		}
-		for _, key := range slices.Sorted(maps.Keys(b.objects)) {
-			if strings.HasPrefix(key, query.Get("prefix")) {
-				list.Contents = append(list.Contents, entry{key, etag(b.objects[key]), len(b.objects[key])})
-			}
-		}
-		_ = xml.NewEncoder(w).Encode(list)
-	case !found:
-		http.Error(w, "<Error><Code>NoSuchKey</Code></Error>", http.StatusNotFound)
-	default:
-		if strings.HasPrefix(r.Header.Get("Range"), "bytes=0-") {
-			b.reads[key]++
-		}
-		w.Header().Set("ETag", etag(content))
-		http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader(content))
+	if !buckettest.SignedBy(r, b.accessKey) {
+		buckettest.Refuse(http.StatusForbidden, "InvalidAccessKeyId")(w, r)
+		return
 	}
+	if key, _ := b.objects.Key(r); strings.HasPrefix(r.Header.Get("Range"), "bytes=0-") {
+		b.reads[key]++
+	}
+	b.objects.ServeHTTP(w, r)
 }
 
 func readingURLs(script string, urls ...string) client.TaskSpec {
@@ -194,7 +175,7 @@ func TestURLInputs(t *testing.T) {
 
 	t.Run("a change fails the task, until a retry names the URL", func(t *testing.T) {
 		release := held(t, readingURLs("cat moving small", "s3://lab/moving", "s3://lab/small"))
-		b.change(func() { b.objects["moving"] = "new" })
+		b.objects.Put("moving", []byte("new"))
 		task, err := c.Wait(ctx, release())
 		secretOK(t, err)
 		if task.State != "failed" || !strings.Contains(task.Result.Message, `"s3://lab/moving": it has changed`) {
@@ -237,7 +218,7 @@ func TestURLInputs(t *testing.T) {
 	})
 
 	t.Run("a namesake cannot read a deleted namespace's copy", func(t *testing.T) {
-		b.change(func() { b.objects["private"] = "private" })
+		b.objects.Put("private", []byte("private"))
 		spec := readingURLs("cat private", "s3://lab/private")
 		spec.Constraints = nodetest.OnWorkers()
 		before := len(inputLayers(worker))

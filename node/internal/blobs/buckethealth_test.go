@@ -20,7 +20,7 @@ func TestProbeLeavesNothingInTheBucket(t *testing.T) {
 
 	// The bucket may carry out a write that a probe has given up on.
 	now := time.Now()
-	s.place(probe, []byte(probeObject), now.Add(-time.Hour))
+	s.inBucket.PutAt(probe, []byte(probeObject), now.Add(-time.Hour))
 	view := s.state.View()
 	s.ok(s.sweeperSince(view).sweep(t.Context(), view, true, now))
 	if s.bucketHas(probe) {

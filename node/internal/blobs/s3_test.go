@@ -1,16 +1,11 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"encoding/pem"
-	"encoding/xml"
-	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,6 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
 	"holdfast/node/internal/keyring"
 	"holdfast/node/internal/secrets"
@@ -27,15 +23,9 @@ import (
 type withBucket struct {
 	*soleVoter
 	config   S3Config
-	inBucket sync.Map // key to bucketObject
+	inBucket buckettest.Bucket
 	// intercept, if set, may respond in the bucket's place.
 	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) (handled bool)]
-}
-
-type bucketObject struct {
-	Key          string
-	LastModified time.Time
-	data         []byte
 }
 
 func newWithBucket(t *testing.T) *withBucket {
@@ -63,41 +53,11 @@ func (s *withBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if intercept := s.intercept.Load(); intercept != nil && (*intercept)(w, r) {
 		return
 	}
-	key := strings.TrimPrefix(r.URL.Path, "/work/")
-	object, found := s.inBucket.Load(key)
-	w.Header().Set("ETag", `"1"`)
-	switch {
-	case r.URL.Query().Has("list-type"):
-		var list struct {
-			XMLName  xml.Name `xml:"ListBucketResult"`
-			Contents []bucketObject
-		}
-		for key, object := range s.inBucket.Range {
-			if strings.HasPrefix(key.(string), r.URL.Query().Get("prefix")) {
-				list.Contents = append(list.Contents, object.(bucketObject))
-			}
-		}
-		_ = xml.NewEncoder(w).Encode(list) // the client reports a failure
-	case r.Method == http.MethodPut:
-		data, _ := io.ReadAll(r.Body) // a short object fails verification
-		s.place(key, data, time.Now())
-	case r.Method == http.MethodDelete:
-		s.inBucket.Delete(key)
-		w.WriteHeader(http.StatusNoContent)
-	case found:
-		http.ServeContent(w, r, "", time.Now(), bytes.NewReader(object.(bucketObject).data))
-	default:
-		w.WriteHeader(http.StatusNotFound)
-		fmt.Fprint(w, "<Error><Code>NoSuchKey</Code></Error>")
-	}
-}
-
-func (s *withBucket) place(key string, data []byte, at time.Time) {
-	s.inBucket.Store(key, bucketObject{key, at.UTC(), data})
+	s.inBucket.ServeHTTP(w, r)
 }
 
 func (s *withBucket) bucketHas(key string) bool {
-	_, ok := s.inBucket.Load(key)
+	_, ok := s.inBucket.Get(key)
 	return ok
 }
 
@@ -132,7 +92,7 @@ func TestWhatTheSweepDeletesInABucket(t *testing.T) {
 		"not holdfast's":            {"unrelated", day, true},
 	}
 	for _, c := range cases {
-		s.place(c.key, nil, now.Add(-c.age))
+		s.inBucket.PutAt(c.key, nil, now.Add(-c.age))
 	}
 	s.ok(s.sweeperSince(before).sweep(t.Context(), s.state.View(), true, now))
 	for name, c := range cases {
@@ -146,7 +106,7 @@ func TestUploadReplacesAnObjectThatIsDamagedInTheBucket(t *testing.T) {
 	s := newWithBucket(t)
 	chunk := s.upload(team, content)
 	damaged := s.keyOf(chunk)
-	s.place(damaged, []byte("damaged"), time.Now())
+	s.inBucket.PutAt(damaged, []byte("damaged"), time.Now())
 	if got, err := s.text(team, chunk.Digest, 0); codeOf(err) != client.CodeNotFound {
 		t.Fatalf("read %q, %v", got, err)
 	}
@@ -163,7 +123,7 @@ func TestRestoredClusterCopiesWhatItBorrows(t *testing.T) {
 	s := newWithBucket(t)
 	chunk, deleted := s.upload(team, content), s.upload(team, "the original cluster has deleted it")
 	original := s.keyOf(chunk)
-	s.inBucket.Delete(s.keyOf(deleted))
+	s.inBucket.Remove(s.keyOf(deleted))
 	s.host.ClusterID = "restored"
 	if missing, err := s.Missing(t.Context(), team, []blob.Chunk{chunk}); err != nil || len(missing) != 1 {
 		t.Errorf("a borrowed chunk counts as stored: %v, %v", missing, err)
@@ -177,7 +137,7 @@ func TestRestoredClusterCopiesWhatItBorrows(t *testing.T) {
 	if !s.bucketHas(original) {
 		t.Error("the original cluster's object was deleted")
 	}
-	s.inBucket.Delete(original)
+	s.inBucket.Remove(original)
 	if got, err := s.text(team, chunk.Digest, 0); err != nil || got != content {
 		t.Errorf("without the original, read %q, %v", got, err)
 	}
@@ -203,7 +163,7 @@ func TestListingFindsLostObjectsWithoutARead(t *testing.T) {
 		t.Fatalf("no listing found %d lost chunks", chunks)
 	}
 	awaitLost(0)
-	s.inBucket.Delete(s.keyOf(chunk))
+	s.inBucket.Remove(s.keyOf(chunk))
 	s.config.Region = "eu-west-1" // any change makes the leader list again
 	s.applyConfig()
 	awaitLost(1)

@@ -1,0 +1,231 @@
+// Package buckettest is an S3 service in memory, for tests and chaos runs. A handler in front of
+// it adds faults and credentials. It starts no goroutine, and its lock is a leaf.
+package buckettest
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/md5"
+	"encoding/base64"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httputil"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// DefaultName is that of a Bucket without a Name.
+const DefaultName = "work"
+
+// KeysPerPage is the length of one page of a listing.
+const KeysPerPage = 1000
+
+// Bucket serves one bucket, with what holdfast uses. It checks no signature.
+// The zero value is ready for use.
+type Bucket struct {
+	Name string
+	// Strict insists on checksums and, like Google Cloud Storage, refuses to delete a missing key.
+	Strict bool
+
+	mu      sync.Mutex
+	objects map[string]object
+	listing []string          // the sorted keys, as of the latest first page
+	uploads map[string][]byte // the parts so far, by key; they must come in order
+}
+
+type object struct {
+	data    []byte
+	written time.Time
+	sum     [md5.Size]byte
+}
+
+func (o object) etag() string { return fmt.Sprintf(`"%x"`, o.sum) }
+
+// Refuse responds with one of S3's errors.
+func Refuse(status int, code string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // or the client may see a broken connection instead
+		w.WriteHeader(status)
+		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
+	}
+}
+
+// SignedBy reports whether a request to S3 names an access key.
+func SignedBy(r *http.Request, accessKey string) bool {
+	return strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/") ||
+		strings.HasPrefix(r.URL.Query().Get("X-Amz-Credential"), accessKey+"/")
+}
+
+// IsListing reports whether a request lists objects.
+func IsListing(r *http.Request) bool { return r.URL.Query().Has("list-type") }
+
+// IsDelete reports whether a request deletes an object.
+func IsDelete(r *http.Request) bool { return r.Method == http.MethodDelete }
+
+// Put stores an object, and keeps data.
+func (b *Bucket) Put(key string, data []byte) { b.PutAt(key, data, time.Now()) }
+
+// PutAt is Put with the time at which the object was written.
+func (b *Bucket) PutAt(key string, data []byte, written time.Time) {
+	o := object{data, written.UTC(), md5.Sum(data)}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.objects == nil {
+		b.objects = map[string]object{}
+	}
+	b.objects[key] = o
+}
+
+// Get returns an object's content, which the caller must not change.
+func (b *Bucket) Get(key string) (data []byte, found bool) {
+	o, found := b.object(key)
+	return o.data, found
+}
+
+func (b *Bucket) object(key string) (o object, found bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	o, found = b.objects[key]
+	return o, found
+}
+
+// Remove deletes the objects with a prefix, and returns their number.
+func (b *Bucket) Remove(prefix string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	before := len(b.objects)
+	maps.DeleteFunc(b.objects, func(key string, _ object) bool { return strings.HasPrefix(key, prefix) })
+	return before - len(b.objects)
+}
+
+// Len returns the number of objects and unfinished uploads.
+func (b *Bucket) Len() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.objects) + len(b.uploads)
+}
+
+// Key returns the object that a request names, and false if it is for another bucket.
+func (b *Bucket) Key(r *http.Request) (key string, ok bool) {
+	name := cmp.Or(b.Name, DefaultName)
+	if strings.HasPrefix(r.Host, name+".") {
+		return strings.TrimPrefix(r.URL.Path, "/"), true
+	}
+	return strings.CutPrefix(r.URL.Path, "/"+name+"/")
+}
+
+func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, ours := b.Key(r)
+	o, found := b.object(key)
+	switch {
+	case !ours:
+		Refuse(http.StatusNotFound, "NoSuchBucket")(w, r)
+	case IsListing(r):
+		b.list(w, r)
+	case r.Method == http.MethodPut:
+		b.write(w, r, key)
+	case r.URL.Query().Has("uploads") || r.URL.Query().Has("uploadId"):
+		b.beginOrEndUpload(w, r, key)
+	case IsDelete(r) && (found || !b.Strict):
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		delete(b.objects, key)
+		w.WriteHeader(http.StatusNoContent)
+	case !found:
+		Refuse(http.StatusNotFound, "NoSuchKey")(w, r)
+	default:
+		w.Header().Set("ETag", o.etag())
+		http.ServeContent(w, r, "", o.written, bytes.NewReader(o.data))
+	}
+}
+
+// write stores an object or a part.
+func (b *Bucket) write(w http.ResponseWriter, r *http.Request, key string) {
+	body := io.Reader(r.Body)
+	if strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") {
+		body = httputil.NewChunkedReader(body)
+	}
+	data, err := io.ReadAll(body)
+	o, claimed := object{sum: md5.Sum(data)}, r.Header.Get("Content-MD5")
+	w.Header().Set("ETag", o.etag())
+	switch {
+	case err != nil:
+		Refuse(http.StatusBadRequest, "IncompleteBody")(w, r)
+	case claimed == "" && b.Strict:
+		Refuse(http.StatusBadRequest, "MissingContentMD5")(w, r)
+	case claimed != "" && claimed != base64.StdEncoding.EncodeToString(o.sum[:]):
+		Refuse(http.StatusBadRequest, "BadDigest")(w, r)
+	case r.URL.Query().Has("uploadId"):
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if parts, begun := b.uploads[key]; begun {
+			b.uploads[key] = append(parts, data...)
+		}
+	default:
+		b.Put(key, data)
+	}
+}
+
+func (b *Bucket) beginOrEndUpload(w http.ResponseWriter, r *http.Request, key string) {
+	begins := r.URL.Query().Has("uploads")
+	b.mu.Lock()
+	parts := b.uploads[key]
+	delete(b.uploads, key)
+	if begins {
+		if b.uploads == nil {
+			b.uploads = map[string][]byte{}
+		}
+		b.uploads[key] = nil
+	}
+	b.mu.Unlock()
+	switch {
+	case begins:
+		fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+	case IsDelete(r):
+		w.WriteHeader(http.StatusNoContent)
+	default:
+		b.Put(key, parts)
+		fmt.Fprintf(w, "<CompleteMultipartUploadResult><Bucket>%s</Bucket></CompleteMultipartUploadResult>", cmp.Or(b.Name, DefaultName))
+	}
+}
+
+func (b *Bucket) list(w http.ResponseWriter, r *http.Request) {
+	type listed struct {
+		Key, ETag    string
+		Size         int
+		LastModified time.Time
+	}
+	var page struct {
+		XMLName               xml.Name `xml:"ListBucketResult"`
+		IsTruncated           bool
+		NextContinuationToken string
+		Contents              []listed
+	}
+	query := r.URL.Query()
+	prefix, after := query.Get("prefix"), max(query.Get("continuation-token"), query.Get("start-after"))
+	b.mu.Lock()
+	if after == "" {
+		b.listing = slices.Sorted(maps.Keys(b.objects))
+	}
+	first, _ := slices.BinarySearch(b.listing, max(prefix, after+"\x00"))
+	for _, key := range b.listing[first:] {
+		if !strings.HasPrefix(key, prefix) {
+			break
+		}
+		if len(page.Contents) == KeysPerPage {
+			page.IsTruncated = true
+			break
+		}
+		if o, found := b.objects[key]; found {
+			page.Contents = append(page.Contents, listed{key, o.etag(), len(o.data), o.written})
+			page.NextContinuationToken = key
+		}
+	}
+	b.mu.Unlock()
+	_ = xml.NewEncoder(w).Encode(page) // the client reports a failure
+}
