@@ -62,8 +62,9 @@ func (s *Routes) registerBlobs(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "get-blob", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/blobs/{digest}", Tag: "storage", Namespaced: true,
 		Summary: "Download a blob", Long: true, Rate: pipeline.RateNone, Produces: core.Octets, Problems: reads,
-		Description: "The download starts at offset. Every chunk is verified as it is read.",
+		Description: "The download starts at offset, or is one file of a tar. Every chunk is verified as it is read.",
 	}, b.getBlob)
+	b.registerArchives(server)
 	core.Register(server, core.Operation{
 		ID: "list-outputs", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/outputs", Tag: "storage", Namespaced: true,
 		Summary: "Find the archives of tasks' declared outputs", Rate: pipeline.RateNone, Problems: reads,
@@ -199,23 +200,39 @@ func (b *blobRoutes) composeBlob(ctx context.Context, c *core.Call, in *core.Bod
 }
 
 type getBlobInput struct {
-	Digest string `path:"digest"`
-	Ticket string `query:"ticket" doc:"From list-outputs; without it the request counts as a file operation"`
-	Offset int64  `query:"offset" minimum:"0" doc:"Bytes to skip"`
+	BlobPath
+	Offset int64 `query:"offset" minimum:"0" doc:"Bytes to skip"`
+	Entry  int   `query:"entry" minimum:"0" doc:"Send only this file of a tar, as list-blob-entries numbers it"`
+}
+
+// open admits a download.
+func (b *blobRoutes) open(ctx context.Context, c *core.Call, path BlobPath, offset int64) (content io.Reader, release func(), err error) {
+	release, err = b.admit(ctx, c, path.Digest, path.Ticket)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = taskspec.GuardDigests(b.state, b.pipe, c.Caller).Check(path.Digest)
+	if err == nil {
+		content, err = b.archive.OpenDownload(ctx, c.Namespace, path.Digest, offset)
+	}
+	if err != nil {
+		release()
+		return nil, nil, err
+	}
+	return content, release, nil
 }
 
 func (b *blobRoutes) getBlob(ctx context.Context, c *core.Call, in *getBlobInput) (*core.Written, error) {
-	release, err := b.admit(ctx, c, in.Digest, in.Ticket)
+	if in.Entry > 0 && in.Offset > 0 {
+		return nil, problem.InvalidAt("query.offset", "cannot be combined with entry")
+	}
+	r, release, err := b.open(ctx, c, in.BlobPath, in.Offset)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if err := taskspec.GuardDigests(b.state, b.pipe, c.Caller).Check(in.Digest); err != nil {
-		return nil, err
-	}
-	r, err := b.archive.OpenDownload(ctx, c.Namespace, in.Digest, in.Offset)
-	if err != nil {
-		return nil, err
+	if in.Entry > 0 {
+		return nil, sendEntry(c.W, r, in.Entry)
 	}
 	c.W.Begin(core.Octets)
 	// After a bad chunk, flushing lets the client resume there and learn the reason.

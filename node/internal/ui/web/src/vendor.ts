@@ -1,5 +1,5 @@
 // Everything that the app may import from its libraries.
-export { createTarDecoder, packTar } from "modern-tar";
+export { packTar } from "modern-tar";
 export * from "preact";
 export * from "preact/hooks";
 export { jsx, jsxs } from "preact/jsx-runtime";

@@ -92,13 +92,19 @@ test("an admin invites a colleague, who enrolls; the link works once", async () 
 
 test("the colleague submits a script with a file, and downloads the result", async () => {
   const file = (name: string, text: string) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+  const sortScript = "sort words >sorted; truncate -s 314572796 sparse; printf tail >>sparse";
   await visit(bob, "submit");
-  await bob.getByLabel("Files", { exact: true }).setInputFiles([file("sort.sh", "sort words >sorted"), file("words", "b\na\n")]);
-  await fill(bob, { Command: "sh sort.sh", "Files to keep": "sorted" }, "Submit");
+  await bob.getByLabel("Files", { exact: true }).setInputFiles([file("sort.sh", sortScript), file("words", "b\na\n")]);
+  await fill(bob, { Command: "sh sort.sh", "Files to keep": "sorted, sparse" }, "Submit");
   await see(bob, "succeeded", ".badge");
   await follow(bob, "Browse outputs");
   const [download] = await Promise.all([bob.waitForEvent("download"), inRow(bob, "sorted", "Download")]);
   assert.equal(readFileSync(await download.path(), "utf8"), "a\nb\n");
+  await see(bob, "300 MiB", "td");
+  const [sparse] = await Promise.all([bob.waitForEvent("download"), inRow(bob, "sparse", "Download")]);
+  const content = readFileSync(await sparse.path());
+  assert.equal(content.length, 300 << 20);
+  assert.equal(String(content.subarray(-5)), "\0tail");
   assertNoErrors();
 });
 

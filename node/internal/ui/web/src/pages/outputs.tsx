@@ -1,4 +1,3 @@
-import { createTarDecoder, type ParsedTarEntry, type TarHeader } from "modern-tar";
 import { useState } from "preact/hooks";
 import { call, download, request } from "../api";
 import { Card, Empty, Loaded, Page } from "../components/basics";
@@ -17,41 +16,34 @@ interface Archive {
 /** Listing an archive reads all of it, so a larger one waits for a click. */
 const listedAtOnceBytes = 64 << 20;
 
-const pathOf = (archive: Archive) => withQuery(`/v1/blobs/${archive.digest}`, { ticket: archive.ticket });
+const pathOf = (archive: Archive, entry?: number) => withQuery(`/v1/blobs/${archive.digest}`, { ticket: archive.ticket, entry });
 
-/** Holds one entry in memory at a time. */
-async function* entriesOf(archive: Archive, signal?: AbortSignal): AsyncGenerator<ParsedTarEntry> {
-  const body = (await request(pathOf(archive), { signal })).body as ReadableStream<Uint8Array>;
-  const reader = body.pipeThrough(createTarDecoder({ strict: true })).getReader();
-  try {
-    for (let next = await reader.read(); !next.done; next = await reader.read()) {
-      yield next.value;
-      await next.value.body.pipeTo(new WritableStream()); // cancelling it would stall a later entry
-    }
-  } finally {
-    await reader.cancel();
-  }
+/** An entry by its whole path. The server decodes the archive, as the CLI does. */
+interface Stored extends Entry {
+  entry: number;
 }
 
-async function list(archive: Archive, signal: AbortSignal): Promise<TarHeader[]> {
-  const headers = [];
-  for await (const { header } of entriesOf(archive, signal)) headers.push(header);
-  return headers;
+async function list(archive: Archive, signal: AbortSignal): Promise<Stored[]> {
+  const response = await request(withQuery(`/v1/blobs/${archive.digest}/entries`, { ticket: archive.ticket }), { signal });
+  const lines = (await response.text()).split("\n").filter(Boolean);
+  const stored = lines.map((line): Stored => JSON.parse(line));
+  const byPath = new Map(stored.map((e) => [e.name, e]));
+  return stored.map((e) => (e.type === "hardlink" ? { ...(byPath.get(e.target ?? "") ?? e), name: e.name } : e));
 }
 
-async function extract(archive: Archive, path: string): Promise<Blob> {
-  for await (const { header, body } of entriesOf(archive)) if (header.name === path) return await new Response(body).blob();
-  throw new Error(`${path} is not in the archive.`);
+async function read(archive: Archive, stored: Stored[], path: string): Promise<Blob> {
+  const [file, other] = stored.filter((e) => e.name === path);
+  if (!file || other) throw new Error(`The page cannot tell ${path} from another name: use holdfast files.`);
+  return await (await request(pathOf(archive, file.entry))).blob();
 }
 
-function children(headers: TarHeader[], directory: string): Entry[] {
+function children(stored: Stored[], directory: string): Entry[] {
   const prefix = directory && `${directory}/`;
   const found = new Map<string, Entry>();
-  for (const h of headers) {
-    const [name, below] = h.name.startsWith(prefix) ? h.name.slice(prefix.length).split("/") : [];
-    if (!name) continue;
-    if (!below)
-      found.set(name, { name, type: h.type ?? "file", size: h.size, modified_at: h.mtime?.toISOString(), target: h.linkname });
+  for (const e of stored) {
+    const [name, below] = e.name.startsWith(prefix) ? e.name.slice(prefix.length).split("/") : [];
+    if (!name || name === ".") continue;
+    if (!below) found.set(name, { ...e, name });
     else if (!found.has(name)) found.set(name, { name, type: "directory", size: 0 });
   }
   return [...found.values()];
@@ -60,7 +52,7 @@ function children(headers: TarHeader[], directory: string): Entry[] {
 function Listing({ archive }: { archive: Archive }) {
   return (
     <Loaded from={useFetched(archive.digest, (signal) => list(archive, signal))}>
-      {(headers) => <Directory entries={children(headers, param("path"))} read={(path) => extract(archive, path)} />}
+      {(stored) => <Directory entries={children(stored, param("path"))} read={(path) => read(archive, stored, path)} />}
     </Loaded>
   );
 }
