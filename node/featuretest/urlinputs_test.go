@@ -138,6 +138,17 @@ func TestURLInputs(t *testing.T) {
 		})
 	})
 
+	t.Run("too many files are not blamed on their size", func(t *testing.T) {
+		for i := range 2100 {
+			b.objects.Put(fmt.Sprint("many/", i), nil)
+		}
+		for _, spec := range []client.TaskSpec{readingURLs("true", "s3://lab/many/"), readingURLs("seq 2100 | xargs touch", "s3://lab/small")} {
+			if task := runToEnd(t, c, spec); task.State != "failed" || !strings.Contains(task.Result.Message, "files and directories, however small") {
+				t.Errorf("%s: %+v", task.State, task.Result)
+			}
+		}
+	})
+
 	t.Run("refused at submission", func(t *testing.T) {
 		for url, want := range map[string]string{
 			"s3://lab/absent": "no such object", "s3://lab/none/": "no object matches", "s3://other/a": "secret set s3.other",

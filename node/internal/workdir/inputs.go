@@ -224,7 +224,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 				return blobs.TransferFailure(a.Postpone(ctx, fmt.Errorf("it waits for its input %w", err)))
 			}
 			if err != nil {
-				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), err)
+				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), blameFileCount(root, err))
 			}
 			gaps.add(in)
 			done++

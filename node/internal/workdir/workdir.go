@@ -130,7 +130,11 @@ func shareMemory(a *attempt.Attempt, volume *sandbox.Volume, mounted bool) {
 func noteFullDisk(spec *fsm.Spec, volume *sandbox.Volume, exit *worker.Exit) {
 	if _, full := volume.Used(); full && exit.Reason == fsm.EndExit && exit.Code != 0 {
 		exit.Reason = fsm.EndDiskLimit
-		addNote(exit, SizeAdvice(spec))
+		advice := SizeAdvice(spec)
+		if limit, reached := fileLimitReached(volume.Root()); reached {
+			advice = fileCountAdvice(limit)
+		}
+		addNote(exit, advice)
 	}
 }
 
