@@ -50,6 +50,20 @@ func (s *Store) Origins(j *fsm.Job) []fsm.JobID {
 	return slices.Sorted(maps.Keys(origins))
 }
 
+// Reusers returns the jobs that have reused results of a job, and so keep them when it is deleted.
+func (s *Store) Reusers(j *fsm.Job) (reusers []fsm.JobID) {
+	for later := range fsm.Jobs.Scan(s.host.State.View(), "", "") { // newest first
+		if later.ID <= j.ID {
+			break
+		}
+		hasReused := slices.ContainsFunc(later.Steps, func(step fsm.StepProgress) bool { return step.Reused > 0 })
+		if hasReused && later.Plan.Namespace == j.Plan.Namespace && slices.Contains(s.Origins(&later), j.ID) {
+			reusers = append(reusers, later.ID)
+		}
+	}
+	return reusers
+}
+
 // ReleaseOrigins deletes what was kept of deleted jobs only because another had reused it.
 func (s *Store) ReleaseOrigins(ctx context.Context, namespace string, origins []fsm.JobID) error {
 	for _, id := range origins {

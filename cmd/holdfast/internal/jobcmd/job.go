@@ -39,8 +39,15 @@ in dependency order. Submit one from a file, or give 'holdfast run' one of
 		Use: "delete ID", Short: "Delete a finished job with its logs and outputs", Args: cli.ExactArgs(1), Aliases: []string{"rm"},
 		Example: "  holdfast job delete j12",
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (map[string]string, error) {
-			return map[string]string{"deleted": args[0]}, cl.DeleteJob(ctx, args[0])
-		}, func(result map[string]string) { a.Say("job %s deleted", result["deleted"]) }),
+			result := map[string]string{"deleted": args[0]}
+			ctx = client.WithNotice(ctx, func(notice string) { result["notice"] = notice })
+			return result, cl.DeleteJob(ctx, args[0])
+		}, func(result map[string]string) {
+			a.Say("job %s deleted", result["deleted"])
+			if notice := result["notice"]; notice != "" {
+				a.Note("%s", cli.Clean(notice))
+			}
+		}),
 	})
 	return c
 }

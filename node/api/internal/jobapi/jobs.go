@@ -3,8 +3,10 @@ package jobapi
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jpillora/backoff"
@@ -148,11 +150,14 @@ func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput
 	if err != nil {
 		return nil, err
 	}
-	origins := s.blobs.Origins(&j)
+	origins, reusers := s.blobs.Origins(&j), s.blobs.Reusers(&j)
 	// The command may commit after its caller has hung up, and the files must go then too.
 	index, _, err := s.ProposeChange(context.WithoutCancel(ctx), c, fsm.CmdDeleteJob, in.Key, fsm.JobRef{ID: j.ID})
 	if err != nil {
 		return nil, err
+	}
+	if len(reusers) > 0 {
+		c.W.Header().Set(client.NoticeHeader, reusersNotice(reusers))
 	}
 	err = s.blobs.ReleaseJob(ctx, &j)
 	if err == nil {
@@ -162,6 +167,15 @@ func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput
 		return nil, problem.New(client.CodeUnavailable, "job %s is deleted, but its files stay until they expire or are pruned: %v", j.ID, err).WithEffect(problem.EffectOK)
 	}
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, nil
+}
+
+func reusersNotice(reusers []fsm.JobID) string {
+	const maxNamed = 10
+	names := strings.Trim(fmt.Sprint(reusers[:min(len(reusers), maxNamed)]), "[]")
+	if len(reusers) > maxNamed {
+		names += fmt.Sprintf(" and %d more", len(reusers)-maxNamed)
+	}
+	return "its reused results stay readable until the jobs that reuse them are deleted too: " + names
 }
 
 func (s *Routes) getJob(ctx context.Context, c *core.Call, in *jobInput) (*core.Reply[client.Job], error) {
