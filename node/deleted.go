@@ -90,7 +90,7 @@ func (n *Node) dropDeleted(ctx context.Context) error {
 	if err := n.dropDeletedSpares(ctx); err != nil {
 		return err
 	}
-	return n.dropDeletedNamespaces(ctx, workcopy.Feature.Of(n.features).Store)
+	return n.dropDeletedNamespaces(ctx, images.Feature.Of(n.features), workcopy.Feature.Of(n.features).Store)
 }
 
 func (n *Node) dropDeletedNamespaces(ctx context.Context, caches ...namespaceCache) error {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/treecache"
 	"holdfast/sandbox"
 )
@@ -45,6 +46,8 @@ type entry struct {
 	Config variant `json:"config"`
 	// Objects are those of the blob store that hold an imported image.
 	Objects []string `json:"objects,omitempty"`
+	// Reader is the namespace that pulled it from a registry.
+	Reader lifetime.ID `json:"reader,omitempty"`
 	// Parent is the key of the layer below, if any.
 	Parent string `json:"parent,omitempty"`
 	Layer  bool   `json:"layer,omitempty"` // it is no image

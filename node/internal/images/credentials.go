@@ -11,6 +11,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/events"
+	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/secrets"
 )
 
@@ -18,13 +19,15 @@ import (
 type access struct {
 	Mirror string           `cbor:"1,keyasint,omitempty"`
 	Auth   authn.AuthConfig `cbor:"2,keyasint"`
+	// Reader is the namespace with which the image leaves the node. An older server sends none.
+	Reader lifetime.ID `cbor:"205,keyasint,omitempty"`
 }
 
 func hasCredentials(image *fsm.Image) bool { return image.Secret != "" || image.Helper }
 
 func (s *Service) accessTo(namespace string, image *fsm.Image) (access, error) {
 	view := s.host.State.View()
-	a := access{Mirror: mirrors.Get(view)[image.Registry]}
+	a := access{Mirror: mirrors.Get(view)[image.Registry], Reader: lifetime.Of(view, namespace)}
 	if image.Helper {
 		var err error
 		a.Auth, err = s.credentialsFromHelper(image.Registry)

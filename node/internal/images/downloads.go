@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/internal/diskspace"
+	"holdfast/node/internal/lifetime"
 )
 
 const (
@@ -34,6 +35,37 @@ const (
 type downloads struct {
 	dir  string
 	disk *diskspace.Budget
+
+	reader lifetime.ID // if set, the files that are used get it as readerAttribute
+}
+
+// readerAttribute is the extended attribute of a download that names its namespace, as its key does not.
+const readerAttribute = "user.holdfast.reader"
+
+// of returns the downloads as one namespace uses them.
+func (d *downloads) of(reader lifetime.ID) *downloads {
+	return &downloads{dir: d.dir, disk: d.disk, reader: reader}
+}
+
+func (d *downloads) recordReader(file string) {
+	if d.reader != "" {
+		_ = unix.Setxattr(file, readerAttribute, []byte(d.reader), 0) // without it, the file stays until it is evicted
+	}
+}
+
+// byReader returns the paths of the files that have a reader.
+func (d *downloads) byReader() map[lifetime.ID][]string {
+	files := map[lifetime.ID][]string{}
+	entries, _ := os.ReadDir(d.dir) // it is created on first use
+	value := make([]byte, 256)
+	for _, e := range entries {
+		name := filepath.Join(d.dir, e.Name())
+		if n, err := unix.Getxattr(name, readerAttribute, value); err == nil {
+			reader := lifetime.ID(value[:n])
+			files[reader] = append(files[reader], name)
+		}
+	}
+	return files
 }
 
 // download describes content that is named by its digest.
@@ -56,6 +88,7 @@ func (d *downloads) openComplete(key string) (*os.File, error) {
 // in an earlier process.
 func (d *downloads) get(ctx context.Context, want download) (*os.File, error) {
 	if f, err := d.openComplete(want.key); err == nil {
+		d.recordReader(f.Name())
 		return f, nil
 	}
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
@@ -66,6 +99,7 @@ func (d *downloads) get(ctx context.Context, want download) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.recordReader(f.Name())
 	if err = lockFile(ctx, f); err == nil {
 		if err = d.complete(f, want); final(err) {
 			_ = os.Remove(f.Name())
@@ -162,6 +196,7 @@ func (d *downloads) remember(key, digest string) {
 	} else if os.MkdirAll(d.dir, 0o700) == nil {
 		_ = os.WriteFile(name, []byte(digest), 0o600) // without it, an outage refuses submissions
 	}
+	d.recordReader(name)
 }
 
 // forget removes the files whose keys start with prefix.

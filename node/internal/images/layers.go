@@ -59,6 +59,7 @@ func (u *unpacking) stack(ctx context.Context, image *entry, l layer) error {
 	e, err := u.cache.acquireLayer(ctx, keyOf("layer", u.scope, image.Parent, l.DiffID), func(e *entry) error {
 		unpacked = true
 		e.Objects = objects
+		e.Reader = image.Reader
 		u.cache.setParent(e, image.parent)
 		err := e.write(func(root *os.Root) error { return u.unpackInto(ctx, e, root, []layer{l}) })
 		e.Totals = u.unpacker.totals

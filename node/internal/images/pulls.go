@@ -174,6 +174,7 @@ func (s *Service) pull(ctx context.Context, r pullRequest, plan pullPlan, e *ent
 			return blobs.Feature.Of(s.host).FetchFrom(ctx, r.chunks, m, &s.pulls.running)
 		})
 	} else {
+		e.Reader = plan.Access.Reader
 		var files map[string]*os.File
 		e.Config, files, err = s.fetch(ctx, u.namespace, image, plan, report)
 		for _, f := range files {

@@ -51,7 +51,7 @@ type registry struct {
 // withRegistry calls f with an image's repository, and explains its error.
 func (s *Service) withRegistry(ctx context.Context, namespace string, image *fsm.Image, a access, f func(*registry) error) error {
 	host, repository, _ := split(image.Name)
-	r := &registry{ctx: ctx, downloads: s.downloads, namespace: namespace, host: host, throttles: &s.throttles}
+	r := &registry{ctx: ctx, downloads: s.downloads.of(a.Reader), namespace: namespace, host: host, throttles: &s.throttles}
 	r.elsewhere = func(key, digest string) []byte { return s.askServers(ctx, key, digest) }
 	mirror, err := url.Parse(a.Mirror)
 	if err != nil {

@@ -102,7 +102,7 @@ func startRegistry(t *testing.T) (*testRegistry, *Service) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	return r, &Service{host: &feature.Host{Log: hclog.NewNullLogger(), Outbound: dialer}, downloads: &downloads{dir, diskspace.New(dir)}, outageTimeout: time.Minute}
+	return r, &Service{host: &feature.Host{Log: hclog.NewNullLogger(), Outbound: dialer}, downloads: &downloads{dir: dir, disk: diskspace.New(dir)}, outageTimeout: time.Minute}
 }
 
 func TestLayersAreSharedAndResumed(t *testing.T) {
@@ -162,7 +162,7 @@ func TestLastGoodResponseOutlastsOutagesButNotDenials(t *testing.T) {
 		{403, "1", false}, {429, "1", false}, {429, image.Digest, false}, {0, image.Digest, true},
 	} {
 		r.status.Store(step.status)
-		found, err := s.checkAccess(t.Context(), "scope", step.reference, func(ctx context.Context, f func(*registry) error) error {
+		found, err := s.checkAccess(t.Context(), "", "scope", step.reference, func(ctx context.Context, f func(*registry) error) error {
 			return s.withRegistry(ctx, "a", image, access{Mirror: r.url}, f)
 		})
 		if (err == nil) != step.ok || step.ok && (found.digest != image.Digest || found.remembered != (step.status != 0)) {
@@ -191,7 +191,7 @@ func (s slowRegistry) RoundTrip(req *http.Request) (*http.Response, error) {
 
 func TestSlowRegistryIsAwaited(t *testing.T) {
 	dir := t.TempDir()
-	s := &Service{host: &feature.Host{Log: hclog.NewNullLogger()}, downloads: &downloads{dir, diskspace.New(dir)}}
+	s := &Service{host: &feature.Host{Log: hclog.NewNullLogger()}, downloads: &downloads{dir: dir, disk: diskspace.New(dir)}}
 	first, second, third := digestOfBytes([]byte("1")), digestOfBytes([]byte("2")), digestOfBytes([]byte("3"))
 	synctest.Test(t, func(t *testing.T) {
 		for _, step := range []struct {
@@ -203,7 +203,7 @@ func TestSlowRegistryIsAwaited(t *testing.T) {
 			{slowRegistry{time.Hour, third}, resolution{digest: second, remembered: true, timedOut: true}},
 		} {
 			connect := func() (*http.Client, error) { return &http.Client{Transport: step.slowRegistry}, nil }
-			found, err := s.checkAccess(t.Context(), "scope", "latest", func(ctx context.Context, f func(*registry) error) error {
+			found, err := s.checkAccess(t.Context(), "", "scope", "latest", func(ctx context.Context, f func(*registry) error) error {
 				return f(&registry{ctx: ctx, client: connect})
 			})
 			if err != nil || found != step.want {

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/lifetime"
 )
 
 const (
@@ -116,7 +117,7 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	}
 	ask := func(reference string) (resolution, error) {
 		s.recordSecretUse(principal, namespace, image)
-		return s.checkAccess(ctx, scope, reference, func(ctx context.Context, f func(*registry) error) error {
+		return s.checkAccess(ctx, access.Reader, scope, reference, func(ctx context.Context, f func(*registry) error) error {
 			return s.withRegistry(ctx, namespace, image, access, f)
 		})
 	}
@@ -171,7 +172,7 @@ func RememberedNotice(image *fsm.Image) string {
 
 // checkAccess returns the digest of a tag or digest. While the registry fails, that
 // is its last good response, unless it has denied access since.
-func (s *Service) checkAccess(ctx context.Context, scope, reference string, connect func(context.Context, func(*registry) error) error) (resolution, error) {
+func (s *Service) checkAccess(ctx context.Context, reader lifetime.ID, scope, reference string, connect func(context.Context, func(*registry) error) error) (resolution, error) {
 	key := scope + keyOf(reference)
 	last := s.downloads.recall(key)
 	if last != "" {
@@ -188,8 +189,8 @@ func (s *Service) checkAccess(ctx context.Context, scope, reference string, conn
 	})
 	switch {
 	case err == nil:
-		s.downloads.remember(key, digest)
-		s.downloads.remember(scope+keyOf(digest), digest)
+		s.downloads.of(reader).remember(key, digest)
+		s.downloads.of(reader).remember(scope+keyOf(digest), digest)
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
 		s.downloads.forget(scope)
 		s.contents.forget(scope)

@@ -48,7 +48,7 @@ const evictionOrder = 20
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	cache, incomplete := openCache(filepath.Join(h.DataDir, "images"), h.Disk)
 	h.Disk.AddCache(diskspace.Cache{Order: evictionOrder, Bytes: cache.idleBytes, Evict: cache.evict})
-	fetched := &downloads{filepath.Join(h.DataDir, "image-downloads"), h.Disk}
+	fetched := &downloads{dir: filepath.Join(h.DataDir, "image-downloads"), disk: h.Disk}
 	h.Disk.AddCache(diskspace.Cache{Order: evictionOrder - 1, Bytes: fetched.size, Evict: fetched.evict})
 	h.Go(func(context.Context) {
 		for _, dir := range incomplete {
