@@ -152,6 +152,9 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 	}
 	dropBlobs(tx, c.Name)
 	tx.dropLedgerOf(c.Name)
+	if tx.cluster.Level >= leftoversLevel {
+		dropRowsOf(tx, c.Name)
+	}
 	for t := range tokens.Scan(tx, "", "") {
 		if t.Terms != nil && t.Terms.Namespace == c.Name {
 			tx.applyRevokeToken(&RevokeToken{ID: t.ID})
@@ -173,3 +176,21 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 	}
 	return Result{}
 })
+
+// leftoversLevel is the feature level from which deleting a namespace calls dropRowsOf.
+const leftoversLevel = 9
+
+// dropRowsOf deletes a namespace's rows that describe work which is gone. A namesake would inherit them.
+func dropRowsOf(tx *Tx, namespace string) {
+	Prunings.Delete(tx, namespace)
+	deleteByPrefix(tx, PreviewRevocations, namespace+"/")
+	deleteByPrefix(tx, WorkspaceHeaderRules, namespace+"/")
+	deleteByPrefix(tx, failingOwners, namespace+"/")
+	deleteByPrefix(tx, AwaitedChunks, namespace+"/")
+}
+
+func deleteByPrefix[Row any](tx *Tx, table *Table[Row], prefix string) {
+	for row := range table.Scan(tx, prefix, "") {
+		table.Delete(tx, table.Key(row))
+	}
+}
