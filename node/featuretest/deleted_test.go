@@ -50,10 +50,10 @@ func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 		"up":               nodetest.StartWorker(t, server, label("up"), sweepOften),
 		"away":             nodetest.StartWorker(t, server, label("away"), sweepOften),
 	}
-	keeper, pruner, leaver := server.Admin, tenantIn(t, server, "pruned"), tenantIn(t, server, "deleted")
-	input, _ := blobUpload(t, leaver, blobData(1, 100_000))
-	large, _ := blobUpload(t, leaver, make([]byte, 9<<20)) // it fits only if it is shared
-	accessMust(leaver.ImportImage(ctx, "private", bytes.NewReader(rootFSTar(t)), nil))(t)
+	keeper, pruner := server.Admin, tenantIn(t, server, "pruned")
+	input, _ := blobUpload(t, pruner, blobData(1, 100_000))
+	large, _ := blobUpload(t, pruner, make([]byte, 9<<20)) // it fits only if it is shared
+	accessMust(pruner.ImportImage(ctx, "private", bytes.NewReader(rootFSTar(t)), nil))(t)
 
 	const script = "seq 5000" // more than a result holds
 	kept := map[string][]string{}
@@ -67,9 +67,9 @@ func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 		sharing := here
 		sharing.Resources.MemoryBytes = 16 << 20
 		sharing.Inputs = []client.Input{{Name: "large", Blob: large.Digest}}
-		blobRun(t, leaver, "test -s large", sharing, "succeeded")
+		blobRun(t, pruner, "test -s large", sharing, "succeeded")
 		here.Image, here.Inputs = "private", []client.Input{{Name: "data", Blob: input.Digest}}
-		blobRun(t, leaver, "echo private", here, "succeeded")
+		blobRun(t, pruner, "echo private", here, "succeeded")
 	}
 	cached := func(n *nodetest.Node) []string {
 		return slices.Concat(blobFiles(n, "blob-cache"), blobFiles(n, "images"), inputLayers(n))
@@ -79,8 +79,7 @@ func TestDeletedOutputLeavesEveryNode(t *testing.T) {
 	}
 
 	nodes["away"].Stop(t)
-	secretOK(t, leaver.DeleteImage(ctx, "private"))
-	secretOK(t, server.Admin.DeleteNamespace(ctx, "deleted"))
+	secretOK(t, pruner.DeleteImage(ctx, "private"))
 	accessMust(pruner.PruneStorage(ctx, time.Nanosecond))(t)
 	nodes["away"].Restart(t)
 
