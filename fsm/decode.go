@@ -222,6 +222,8 @@ func (w *wire) attemptResult() (r AttemptResult) {
 			r.StoreTime = w.duration()
 		case 159:
 			r.FilesInMemory = w.uint(1<<64 - 1)
+		case 205:
+			r.Reached = Reached(w.uint(1<<8 - 1))
 		case 210:
 			r.WaitCode = string(w.text(maxNameBytes))
 		case 211:
@@ -259,6 +261,7 @@ func appendAttemptResult(b []byte, r *AttemptResult) []byte {
 	f.int(157, int64(r.SetupTime))
 	f.int(158, int64(r.StoreTime))
 	f.uint(159, r.FilesInMemory)
+	f.uint(205, uint64(r.Reached))
 	f.text(210, r.WaitCode)
 	f.text(211, r.WaitSubject)
 	return f.done()

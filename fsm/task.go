@@ -285,6 +285,8 @@ type AttemptResult struct {
 	StoreTime     time.Duration `cbor:"158,keyasint,omitempty"` // of WallTime, after the command: its outputs and volumes
 	FilesInMemory uint64        `cbor:"159,keyasint,omitempty"` // bytes in a working directory without a disk, at its fullest
 
+	Reached Reached `cbor:"205,keyasint,omitempty"` // from ReachedLevel on
+
 	// With EndPostponed, from WaitCodeLevel on. See PostponeAttempt.
 	WaitCode    string `cbor:"210,keyasint,omitempty"`
 	WaitSubject string `cbor:"211,keyasint,omitempty"`

@@ -195,6 +195,7 @@ func exitOf(res sandbox.Result) worker.Exit {
 		CPUTime: res.Usage.CPU, MemoryPeakBytes: uint64(max(0, res.Usage.MemoryPeakBytes)), Weaker: res.Weaker, NotEnforced: res.NotEnforced,
 	}
 	exit.MemoryCacheBytes = uint64(max(0, res.Usage.MemoryCacheBytes))
+	exit.Reached = reachedOf(res)
 	if reason == fsm.EndExit {
 		exit.Code = int32(res.ExitCode)
 	}

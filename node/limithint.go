@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"strings"
 
+	"holdfast/fsm"
 	"holdfast/sandbox"
 )
 
 const shellCodeOfSIGBUS = 128 + 7
 
-// withLimitHints adds to a failed attempt's message which limits it reached and how
+// withLimitHints adds to an attempt's message which limits it reached and how
 // to raise them. Programs report these as unrelated errors, such as EAGAIN.
 func withLimitHints(res sandbox.Result, limits sandbox.Limits) sandbox.Result {
 	const raiseMemory = "raise --memory (resources.memory_bytes)"
@@ -36,4 +37,24 @@ func withLimitHints(res sandbox.Result, limits sandbox.Limits) sandbox.Result {
 	}
 	res.Message = strings.Join(parts, "; ")
 	return res
+}
+
+// reachedOf returns the limits of a result, without those of the working directory.
+func reachedOf(res sandbox.Result) (reached fsm.Reached) {
+	if res.MemoryReached || res.ShmFull {
+		reached |= fsm.ReachedMemory
+	}
+	if res.MemoryKills > 0 && !res.MemoryReached {
+		reached |= fsm.ReachedNodeMemory
+	}
+	if res.TmpFull {
+		reached |= fsm.ReachedSpace
+	}
+	if res.ScratchFull {
+		reached |= fsm.ReachedScratch
+	}
+	if res.PIDsReached {
+		reached |= fsm.ReachedPIDs
+	}
+	return reached
 }

@@ -73,7 +73,7 @@ func TestFailuresNameTheLimit(t *testing.T) {
 	const forks = "for i in 1 2 3 4 5 6; do sleep 30 & done"
 	runPrograms(t, []programCase{
 		{name: "pids", pids: 4, script: forks, fails: true, message: "4 processes and threads: raise --pids"},
-		{name: "pids, but succeeds", pids: 4, script: "(" + forks + ") || true"},
+		{name: "pids, but succeeds", pids: 4, script: "(" + forks + ") || true", message: "4 processes and threads: raise --pids"},
 		// These would get the cgroups of the tasks above, if those were reused.
 		{name: "no limit", script: "exit 1", fails: true},
 		{name: "no limit again", script: "exit 1", fails: true},

@@ -48,7 +48,7 @@ func TestThrashingNamesTheMemoryLimit(t *testing.T) {
 
 func TestScratchThatWasEmptiedAgainIsNamed(t *testing.T) {
 	r := testRuntime(t, 0)
-	for code, named := range map[string]bool{"1": true, "0": false} {
+	for _, code := range []string{"1", "0"} {
 		spec := shell("cat /dev/zero >/dev/shm/f; until [ -e /tmp/seen ]; do sleep 0.01; done; rm /dev/shm/f; exit " + code)
 		spec.Limits = Limits{MemoryBytes: 32 << 20, WallTime: time.Minute}
 		s, _, _ := start(t, r, spec)
@@ -58,7 +58,7 @@ func TestScratchThatWasEmptiedAgainIsNamed(t *testing.T) {
 			return s.shmFull
 		})
 		execScript(t.Context(), t, s, false, ": >/tmp/seen")
-		if res := s.Wait(); res.ShmFull != named || res.TmpFull {
+		if res := s.Wait(); !res.ShmFull || res.TmpFull {
 			t.Errorf("exit %s: %+v", code, res)
 		}
 	}

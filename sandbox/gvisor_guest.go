@@ -58,6 +58,7 @@ type Guest struct {
 	statusChanged chan struct{}             // capacity 1; busy or quiet may have changed
 	refusedAt     atomic.Pointer[time.Time] // see MayCheckpoint
 	memoryKills   atomic.Int64              // as the agent last reported
+	reachedAny    atomic.Bool               // likewise, of any limit
 
 	reached    agent.Reached // written by followStatus
 	stuck      bool          // its killed processes wait for a grant, see stuck.go
@@ -141,6 +142,7 @@ func (g *Guest) followStatus() *agent.Exit {
 		g.busy.Store(reply.Busy)
 		g.quiet.Store(reply.Quiet)
 		g.memoryKills.Store(reply.Reached.MemoryKills)
+		g.reachedAny.Store(reply.Reached != agent.Reached{})
 		select {
 		case g.statusChanged <- struct{}{}:
 		default:
@@ -213,12 +215,8 @@ func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result 
 	if kills > 0 {
 		res.blame(EndOutOfMemory, fmt.Sprintf("%d of its processes were killed at the memory limit of %d MiB", kills, limit>>20))
 	}
-	if !res.failed() {
-		return res
-	}
-	if full(g.scratch) {
-		res.blame(EndDiskLimit, "it failed with its scratch directory full")
-	}
+	res.blameScratch(g.scratch)
+	res.MemoryKills = kills
 	res.MemoryReached = kills > 0
 	res.PIDsReached = g.reached.PIDs
 	res.ShmFull = g.reached.Shm

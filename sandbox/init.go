@@ -173,10 +173,8 @@ func initTask(im *image) {
 	im.report.User = im.usage[0]*1e6 + im.usage[1]
 	im.report.System = im.usage[2]*1e6 + im.usage[3]
 	im.report.MaxRSS = im.usage[4]
-	if im.status != 0 {
-		im.report.TmpFull = isFull(im, "/tmp\x00")
-		im.report.ShmFull = isFull(im, "/dev/shm\x00")
-	}
+	im.report.TmpFull = isFull(im, "/tmp\x00")
+	im.report.ShmFull = isFull(im, "/dev/shm\x00")
 	left := leftBehind(im)
 	say(im, reportExited, left, 0)
 	if left == leftNothing {

@@ -63,3 +63,18 @@ func (g *Guest) Caveats() (weaker, notEnforced []string) {
 	}
 	return nil, g.group.NotEnforced()
 }
+
+// LimitWatcher is an instance that tells while it runs whether its result will name a limit.
+type LimitWatcher interface{ ReachedLimit() bool }
+
+// ReachedLimit implements LimitWatcher.
+func (s *Sandbox) ReachedLimit() (reached bool) {
+	s.withGroup(func() { reached = s.group.OOMKills() > 0 || s.group.PIDsReached() })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noteFull()
+	return reached || s.tmpFull || s.shmFull
+}
+
+// ReachedLimit implements LimitWatcher.
+func (g *Guest) ReachedLimit() bool { return g.reachedAny.Load() }

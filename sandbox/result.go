@@ -1,6 +1,9 @@
 package sandbox
 
-import "time"
+import (
+	"os"
+	"time"
+)
 
 // EndReason says why an attempt ended.
 type EndReason string
@@ -31,11 +34,14 @@ type Result struct {
 	// NotEnforced names the limits that were asked for and that this machine's
 	// kernel cannot enforce, for example cpu_time.
 	NotEnforced []string
-	// Likely causes of a failure; all are false if the attempt succeeded.
+	// The limits that it has reached: likely causes of a failure, or of a success that is incomplete.
 	PIDsReached   bool // a process or thread was refused at Limits.PIDs
 	TmpFull       bool // /tmp was full, or nearly, at some time
 	ShmFull       bool // likewise /dev/shm
 	MemoryReached bool // a process was killed at Limits.MemoryBytes, or it thrashed there
+	ScratchFull   bool // at its end
+	// MemoryKills counts its processes that were killed for memory: without MemoryReached, for the machine's.
+	MemoryKills int64
 }
 
 // Usage is what the attempt consumed, by the counters of its cgroups.
@@ -48,6 +54,17 @@ type Usage struct {
 
 // failed also covers a command that has exited with 0 after it was told to stop.
 func (r Result) failed() bool { return r.Reason != EndExit || r.ExitCode != 0 }
+
+// blameScratch names a scratch directory that is full.
+func (r *Result) blameScratch(scratch *os.File) {
+	r.ScratchFull = full(scratch)
+	switch {
+	case r.ScratchFull && r.failed():
+		r.blame(EndDiskLimit, "it failed with its scratch directory full")
+	case r.ScratchFull:
+		r.blame(EndDiskLimit, "its scratch directory was full")
+	}
+}
 
 // blame names a limit that the attempt has reached. That becomes the reason if the
 // command has failed by itself, and no other limit was blamed.

@@ -81,11 +81,10 @@ func (s *Sandbox) watch() {
 	cut := finish(s.streams)
 	use := s.group.Usage()
 	s.result = s.judge(last, err, why, use)
-	s.result.PIDsReached = (s.result.ExitCode != 0 || why != "") && s.group.PIDsReached()
-	if s.result.failed() {
-		s.result.TmpFull = last.TmpFull != 0 || s.tmpFull
-		s.result.ShmFull = last.ShmFull != 0 || s.shmFull
-	}
+	s.result.MemoryKills = use.OOMKills
+	s.result.PIDsReached = s.group.PIDsReached()
+	s.result.TmpFull = last.TmpFull != 0 || s.tmpFull
+	s.result.ShmFull = last.ShmFull != 0 || s.shmFull
 	s.gauge.explainThrashing(&s.result, s.limits.MemoryBytes)
 	s.result.NotEnforced = s.group.NotEnforced()
 	if s.limits.CPUTime > 0 {
@@ -225,11 +224,10 @@ func (s *Sandbox) judge(last report, err error, why EndReason, use cgroup.Usage)
 		res.MemoryReached = true
 		res.blame(EndOutOfMemory, fmt.Sprintf("the kernel killed %d of its processes at the limit of %d MiB", use.OOMKills, s.limits.MemoryBytes>>20))
 	case use.OOMKills > 0:
+		res.MemoryReached = true
 		res.Message = fmt.Sprintf("%d of its processes were killed at the limit of %d MiB", use.OOMKills, s.limits.MemoryBytes>>20)
 	}
-	if res.failed() && full(s.scratch) { // as with memory, a command that copes with it succeeds
-		res.blame(EndDiskLimit, "it failed with its scratch directory full")
-	}
+	res.blameScratch(s.scratch)
 	return res
 }
 

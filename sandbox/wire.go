@@ -135,7 +135,7 @@ type report struct {
 	System int64 // µs
 	MaxRSS int64 // KiB
 
-	TmpFull int64 // 1 if the command failed with /tmp full
+	TmpFull int64 // 1 if the command ended with /tmp full
 	ShmFull int64 // likewise for /dev/shm
 }
 

@@ -327,7 +327,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	}
 	result := fsm.AttemptResult{Reason: exit.Reason, ExitCode: exit.Code, Signal: exit.Signal, Message: exit.Message,
 		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, MemoryCacheBytes: exit.MemoryCacheBytes, WallTime: w.cfg.Now().Sub(begin),
-		SetupTime: setup, StoreTime: exit.StoreTime, FilesInMemory: exit.FilesInMemory,
+		SetupTime: setup, StoreTime: exit.StoreTime, FilesInMemory: exit.FilesInMemory, Reached: exit.Reached,
 		Tail: kept.Tail, StdoutBytes: kept.StdoutBytes, StderrBytes: kept.StderrBytes, Truncated: kept.Truncated,
 		Weaker: exit.Weaker, NotEnforced: exit.NotEnforced, Egress: exit.Egress}
 	if w.ctx.Err() != nil && a.forced == fsm.EndNone {

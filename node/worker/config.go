@@ -174,6 +174,7 @@ type Exit struct {
 
 	StoreTime     time.Duration // see fsm.AttemptResult
 	FilesInMemory uint64
+	Reached       fsm.Reached
 }
 
 // Outputs keeps what attempts write.

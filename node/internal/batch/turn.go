@@ -56,10 +56,12 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	weaker, notEnforced := t.Instance.(sandbox.Meter).Caveats()
 	used := sandbox.Measure(t.Instance)
 	res := sessions.RunAlone(t.Instance, command, out.Stdout, out.Stderr)
+	// The sandbox remembers a limit, so the next task would be blamed too.
+	atLimit := res.Message != "" || t.Instance.(sandbox.LimitWatcher).ReachedLimit()
 
 	t.mu.Lock()
 	interrupted := t.interrupted
-	t.passedOn = !interrupted && res.Reason == sandbox.EndExit && res.ExitCode == 0
+	t.passedOn = !interrupted && !atLimit && res.Reason == sandbox.EndExit && res.ExitCode == 0
 	t.mu.Unlock()
 	if !t.passedOn {
 		res = t.endSandbox(res, interrupted)
@@ -70,10 +72,10 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	t.result = res
 }
 
-// endSandbox ends the sandbox of a command that did not succeed, and adds what it knows of the cause.
+// endSandbox ends the sandbox of a command that did not succeed or reached a limit, and adds what it knows of the cause.
 func (t *turn) endSandbox(res sandbox.Result, interrupted bool) sandbox.Result {
 	killedForMemory := t.Load().MemoryKills > 0
-	failedByItself := res.Reason == sandbox.EndExit || res.Reason == sandbox.EndSignal
+	failedByItself := res.Reason == sandbox.EndExit && res.ExitCode != 0 || res.Reason == sandbox.EndSignal
 	if !interrupted {
 		if res.Reason == sandbox.EndLost { // it is probably ending, and Stop would replace its reason
 			select {
@@ -98,6 +100,8 @@ func (t *turn) endSandbox(res sandbox.Result, interrupted bool) sandbox.Result {
 		res.Reason = sandbox.EndLost
 		res.Message = end.Message
 	}
+	res.MemoryKills = end.MemoryKills
+	res.MemoryReached = res.MemoryReached || end.MemoryKills > 0 && end.MemoryReached
 	res.PIDsReached = end.PIDsReached
 	res.TmpFull = end.TmpFull
 	res.ShmFull = end.ShmFull

@@ -55,11 +55,13 @@ func (l *Leader) settle(ctx context.Context, report fsm.Report) (fsm.Result, err
 
 // dropNewerFields clears those at which a server of the cluster's level would stop.
 func dropNewerFields(reports []fsm.AttemptReport, level uint32) {
-	if level >= fsm.MemoryCacheLevel {
-		return
-	}
 	for i := range reports {
 		r := &reports[i].Result
-		r.MemoryCacheBytes, r.FilesInMemory, r.SetupTime, r.StoreTime = 0, 0, 0, 0
+		if level < fsm.MemoryCacheLevel {
+			r.MemoryCacheBytes, r.FilesInMemory, r.SetupTime, r.StoreTime = 0, 0, 0, 0
+		}
+		if level < fsm.ReachedLevel {
+			r.Reached = 0
+		}
 	}
 }

@@ -1,19 +1,14 @@
 package workdir
 
 import (
-	"context"
 	"sync"
 	"time"
-
-	"holdfast/node/internal/attempt"
-	"holdfast/node/worker"
-	"holdfast/sandbox"
 )
 
 // filesSampleEvery is longer than most short tasks, which then cost no sample but the last.
 const filesSampleEvery = 250 * time.Millisecond
 
-// fileGauge finds the most that a working directory in memory has held. A task may
+// fileGauge finds the most that a working directory has held. A task may
 // delete its scratch files before it ends, and still needs the space for them.
 type fileGauge struct {
 	used func() (bytes int64, full bool)
@@ -22,12 +17,7 @@ type fileGauge struct {
 	timer   *time.Timer
 	stopped bool
 	peak    int64
-}
-
-func reportFilesInMemory(a *attempt.Attempt, volume *sandbox.Volume) {
-	g := startFileGauge(volume.Used)
-	a.OnFinish(func(_ context.Context, exit *worker.Exit) { exit.FilesInMemory = uint64(g.stop()) })
-	a.Defer(func() { g.stop() })
+	wasFull bool // at any sample; final after stop
 }
 
 func startFileGauge(used func() (int64, bool)) *fileGauge {
@@ -48,7 +38,8 @@ func (g *fileGauge) tick() {
 }
 
 func (g *fileGauge) sample() {
-	bytes, _ := g.used()
+	bytes, full := g.used()
+	g.wasFull = g.wasFull || full
 	g.peak = max(g.peak, bytes)
 }
 

@@ -5,9 +5,14 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
+	"holdfast/node/worker"
+	"holdfast/sandbox"
 )
 
-// This file tells why a working directory is full.
+// This file tells whether and why a working directory is full.
 
 // spareInodes are free again after a failure, because the files that were being written are removed.
 const spareInodes = 16
@@ -38,4 +43,34 @@ func blameFileCount(root *os.Root, err error) error {
 		return err
 	}
 	return fmt.Errorf("the inputs have too many files: %s", fileCountAdvice(limit))
+}
+
+// watchSpace returns a function that tells an attempt's end how full its volume has been.
+func watchSpace(a *attempt.Attempt, volume *sandbox.Volume) (note func(*worker.Exit)) {
+	gauge := startFileGauge(volume.Used)
+	a.Defer(func() { gauge.stop() })
+	return func(exit *worker.Exit) {
+		peak := gauge.stop()
+		if a.Spec.DiskBytes == 0 {
+			exit.FilesInMemory = uint64(peak)
+		}
+		if gauge.wasFull {
+			noteFull(a.Spec, volume, exit)
+		}
+	}
+}
+
+// noteFull blames a volume that is still full for a failure, and otherwise warns of it.
+func noteFull(spec *fsm.Spec, volume *sandbox.Volume, exit *worker.Exit) {
+	exit.Reached |= fsm.ReachedSpace
+	advice := SizeAdvice(spec)
+	if limit, reached := fileLimitReached(volume.Root()); reached {
+		advice = fileCountAdvice(limit)
+	}
+	if _, full := volume.Used(); full && exit.Reason == fsm.EndExit && exit.Code != 0 {
+		exit.Reason = fsm.EndDiskLimit
+		addNote(exit, advice)
+		return
+	}
+	addNote(exit, "its working directory was full or nearly full, so files may be incomplete: "+advice)
 }

@@ -61,7 +61,6 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 	note := func(text string) { addNote(exit, text) }
 	volume := a.Sandbox.Volume
 	succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
-	noteFullDisk(a.Spec, volume, exit)
 	var wanted []string
 	for _, output := range a.Spec.Outputs {
 		wanted = append(wanted, path.Clean(output))

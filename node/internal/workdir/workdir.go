@@ -99,17 +99,19 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 			a.Sandbox.Overlay.Dirs = []string{Path}
 		}
 		if !hasFiles(a.Spec) { // the disk is for the root alone, and the image's working directory applies
-			a.OnFinish(func(_ context.Context, exit *worker.Exit) { noteFullDisk(a.Spec, volume, exit) })
+			noteSpace := watchSpace(a, volume)
+			a.OnFinish(func(_ context.Context, exit *worker.Exit) { noteSpace(exit) })
 			return nil
 		}
 	}
 	if mounted {
 		a.Sandbox.Volume = volume
 		a.Sandbox.WorkDir = cmp.Or(a.Spec.WorkDir, Path)
-		if a.Spec.DiskBytes == 0 {
-			reportFilesInMemory(a, volume)
-		}
-		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { storeOutputs(ctx, a, Bytes(a.Spec)+shared.bytes, exit) })
+		noteSpace := watchSpace(a, volume)
+		a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
+			noteSpace(exit)
+			storeOutputs(ctx, a, Bytes(a.Spec)+shared.bytes, exit)
+		})
 	}
 	return nil
 }
@@ -123,18 +125,6 @@ func shareMemory(a *attempt.Attempt, volume *sandbox.Volume, mounted bool) {
 	limits.MemoryBytes = max(total-used>>20<<20, sandbox.MinMemoryBytes)
 	if mounted { // with both directories full, a shell must still be able to run rm
 		limits.TmpBytes = min(limits.MemoryBytes/2, total/2-min(total/8, maxSpareBytes))
-	}
-}
-
-// noteFullDisk explains the failure of a command that filled its volume.
-func noteFullDisk(spec *fsm.Spec, volume *sandbox.Volume, exit *worker.Exit) {
-	if _, full := volume.Used(); full && exit.Reason == fsm.EndExit && exit.Code != 0 {
-		exit.Reason = fsm.EndDiskLimit
-		advice := SizeAdvice(spec)
-		if limit, reached := fileLimitReached(volume.Root()); reached {
-			advice = fileCountAdvice(limit)
-		}
-		addNote(exit, advice)
 	}
 }
 

@@ -106,7 +106,10 @@ func limitDifference(now, before *fsm.Spec, result *fsm.AttemptResult) string {
 	if result.Truncated && now.OutputLimitBytes != before.OutputLimitBytes {
 		return "its log was cut, and its output limit has changed"
 	}
-	// A shell's pipeline succeeds although one of its processes was killed.
+	if why := raisedLimit(now, before, result); why != "" {
+		return why
+	}
+	// Below fsm.ReachedLevel, only this tells that one of a pipeline's processes was killed.
 	limit := before.Shape.MemoryBytes
 	warnedAtTheLimit := result.Message != "" && result.MemoryPeakBytes+result.FilesInMemory >= limit-limit/10
 	if warnedAtTheLimit && now.Shape.MemoryBytes > limit {

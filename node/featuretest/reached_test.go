@@ -1,0 +1,55 @@
+package featuretest
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/client"
+)
+
+func smallStep(script string, batch int) client.StepSpec {
+	step := client.StepSpec{Array: "1-2", Batch: batch, MaxParallel: 1}
+	step.Command = mcpShell(script)
+	step.OptionalOutputs = []string{"none"} // for a working directory
+	step.Resources = client.Resources{MemoryBytes: 16 << 20, PIDs: 12}
+	step.Timeouts.Run = client.Duration(time.Minute)
+	return step
+}
+
+//test:cluster
+func TestSuccessAtALimitWarnsAndIsNotReusedUnderAHigherOne(t *testing.T) {
+	t.Parallel()
+	c := secretCluster(t, 1)[0].Admin
+	withDisk := func(s *client.StepSpec) { s.DiskBytes = 64 << 20 }
+	for name, limit := range map[string]struct {
+		script, warning string
+		raise           func(*client.StepSpec)
+	}{
+		"work":   {"seq 2000000 >out; true", "working directory was full", withDisk},
+		"tmp":    {"seq 2000000 >/tmp/out; true", "/tmp was full", withDisk},
+		"memory": {"dd if=/dev/zero bs=24M count=1 | wc -c", "raise --memory", func(s *client.StepSpec) { s.Resources.MemoryBytes = 128 << 20 }},
+		"pids":   {"(for i in $(seq 14); do sleep 60 & done); exit 0", "raise --pids", func(s *client.StepSpec) { s.Resources.PIDs = 64 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for _, batch := range []int{0, 2} {
+				step := smallStep(limit.script, batch)
+				job := resultsJob(t, c, step, "succeeded")
+				for i := range 2 {
+					if r := taskOfJob(t, c, job.ID, i).Result; !strings.Contains(r.Message, limit.warning) {
+						t.Errorf("task %d, with a batch of %d: %+v", i, batch, r)
+					}
+				}
+				reused := func() int {
+					return accessMust(c.PreviewJob(t.Context(), client.JobSpec{Reuse: job.ID, Steps: []client.StepSpec{step}}))(t).Steps[0].Reused
+				}
+				same := reused()
+				limit.raise(&step)
+				if higher := reused(); same != 2 || higher != 0 {
+					t.Errorf("with a batch of %d, %d tasks are reused under the same limit, and %d under a higher one", batch, same, higher)
+				}
+			}
+		})
+	}
+}
