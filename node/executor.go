@@ -172,7 +172,11 @@ func (r running) Wait() worker.Exit {
 	defer r.cancel()
 	defer r.abort()
 	defer r.attempt.Close()
-	res := r.Instance.Wait()
+	wait := sandbox.Instance.Wait
+	if spec := r.attempt.Spec; spec.Shape.RetryMemoryBytes > 0 && spec.Workspace == "" {
+		wait = waitStrictly
+	}
+	res := wait(r.Instance)
 	r.attempt.StopTimeout()
 	res.TmpFull = res.TmpFull && r.attempt.Spec.DiskBytes == 0 // otherwise the hook that made the disk explains it
 	exit := exitOf(withLimitHints(res, r.attempt.Sandbox.Limits))

@@ -53,3 +53,30 @@ func TestSuccessAtALimitWarnsAndIsNotReusedUnderAHigherOne(t *testing.T) {
 		})
 	}
 }
+
+//test:cluster
+func TestKilledChildMeansAnAttemptWithMoreMemory(t *testing.T) {
+	t.Parallel()
+	c := secretCluster(t, 1)[0].Admin
+	const hungry = "dd if=/dev/zero bs=24M count=1 2>/dev/null"
+	for name, script := range map[string]string{"succeeds": hungry + " | wc -c", "hangs": hungry + " >/dev/null || sleep 600; echo 25165824"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for _, batch := range []int{0, 2} {
+				step := smallStep(script, batch)
+				step.RetryMemoryBytes = 128 << 20
+				job := resultsJob(t, c, step, "succeeded")
+				for i := range 2 {
+					if task := taskOfJob(t, c, job.ID, i); task.Attempt < 2 || task.Result.Tail != "25165824\n" {
+						t.Errorf("task %d, with a batch of %d, ended in attempt %d: %+v", i, batch, task.Attempt, task.Result)
+					}
+				}
+				step.RetryMemoryBytes = 18 << 20
+				job = resultsJob(t, c, step, "failed")
+				if r := taskOfJob(t, c, job.ID, 0).Result; r.Reason != "out_of_memory" {
+					t.Errorf("at the largest size, with a batch of %d: %+v", batch, r)
+				}
+			}
+		})
+	}
+}
