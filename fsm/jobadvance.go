@@ -120,7 +120,7 @@ func (m *machine) releasable(namespace string, plan *StepPlan, active, left int)
 	ns, _ := FindNamespace(m, namespace)
 	usage, specBytes := m.usageOf(namespace), int64(len(plan.Spec)+jobStampBytes)
 	batch := min(releaseTasks, releaseBytes/specBytes)
-	if int64(active)-usage.Running > (windowBatches-1)*batch {
+	if int64(active)-usage.Running > (windowBatches-1)*batch || m.isHeld(plan) {
 		return 0
 	}
 	return int(max(0, min(

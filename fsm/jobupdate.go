@@ -74,6 +74,7 @@ var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *U
 	}
 	for _, step := range changed {
 		tx.withdrawExcess(&j, step)
+		tx.withdrawHeld(&j, step)
 		for _, element := range JobTasks(tx, StepRef{j.ID, step}, 0) {
 			if element.End == 0 {
 				tx.updateTask(tx.tasks.get(element.ID), c)

@@ -75,7 +75,7 @@ func TestHeldJobStartsNothing(t *testing.T) {
 	}
 	r.ok(CmdUpdateJob, UpdateJob{ID: 1, Steps: []int{0}, Held: new(false)})
 	r.runOn(1, "w", 0)
-	r.runOn(2, "w", 0)
+	r.runOn(other+1, "w", 0)
 	replay(t, r, len(r.log)-6)
 }
 

@@ -133,6 +133,8 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		case p.State == fsm.Queued && len(p.Waits) > 0:
 			needs := strings.Join(names(p.Waits), ", ")
 			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs})
+		case spec.Shape.Held && p.Active == 0 && !p.State.Terminal():
+			setReason(&step, &client.WaitReason{Code: client.WaitHeld, Text: "its job is held: see holdfast job release"})
 		case p.State == fsm.Queued && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
 			needs, partners := strings.Join(step.Needs, ", "), "the one of its index"
 			if plan.HasKeys() {
