@@ -231,7 +231,8 @@ func (j *Job) expectedOutputs(step int) int64 {
 // writersThatFit returns how many more tasks of a paced step the storage quota has space for. It leaves
 // space for one further task of any step, so that readers can store their own temporary outputs.
 func (m *machine) writersThatFit(j *Job, step int) int {
-	free, spare := j.Plan.StorageQuota-BlobUsage(m, j.Plan.Namespace), int64(0)
+	others := m.otherWritersThan(j)
+	free, spare := j.Plan.StorageQuota-BlobUsage(m, j.Plan.Namespace)-others.expectedBytes, others.largestBytes
 	for i, s := range j.Steps {
 		if j.Plan.Steps[i].Temporary && !s.State.Terminal() {
 			free -= int64(s.Active) * j.expectedOutputs(i)
@@ -243,7 +244,7 @@ func (m *machine) writersThatFit(j *Job, step int) int {
 	}
 	s := &j.Steps[step]
 	showsSize := s.Active == 0 && s.LargestOutputs == 0
-	if showsSize || m.onlyWayForward(j, step) {
+	if showsSize && m.mayMeasure(j, step, others) || m.onlyWayForward(j, step) && m.mayTakeLastSpace(j, step, others) {
 		return 1
 	}
 	return 0
