@@ -94,6 +94,14 @@ type Method[Req, Resp any] struct {
 	handle   Handler[Req, Resp]
 	bulk     time.Duration
 	stopping bool
+	onLeader bool
+}
+
+// OnLeader keeps a follower from handling its own attempts' calls, for a handler that
+// remembers something in memory. Call it where the method is defined.
+func (m *Method[Req, Resp]) OnLeader() *Method[Req, Resp] {
+	m.onLeader = true
+	return m
 }
 
 // Bulk makes the method's calls transfers, which may be large and take as long as they make
@@ -214,7 +222,7 @@ func (m *Method[Req, Resp]) try(ctx context.Context, a *Attempt, bytes int64, re
 	h := a.Host
 	leader := h.LeaderID()
 	switch {
-	case h.State != nil && (leader == h.NodeID || runningOn(h.State, h.NodeID, req.Ref, m.stopping) != nil):
+	case h.State != nil && (leader == h.NodeID || !m.onLeader && runningOn(h.State, h.NodeID, req.Ref, m.stopping) != nil):
 		resp, err = m.serve(ctx, h, h.NodeID, req)
 	case leader == "":
 		err = errors.New("no leader is known")

@@ -18,6 +18,9 @@ import (
 // renewEvery keeps the first chunks of very slow outputs within storage.grace.
 const renewEvery = 10 * time.Minute
 
+// giveBackTimeout is short, because it can delay the end of an attempt that was killed.
+const giveBackTimeout = 2 * time.Second
+
 var recordOutputs = DefineMethod("outputs", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (struct{}, error) {
 	files := fsm.TaskFiles{Namespace: task.Namespace(), Task: task.ID, Attempt: task.Attempt, Outputs: digest}
 	return struct{}{}, s.SetTaskFiles(ctx, files)
@@ -43,23 +46,37 @@ func SaveOutputs(ctx context.Context, a *attempt.Attempt, src blob.Source) error
 	if err != nil {
 		return err
 	}
-	missing := []string{chunks[0].Digest}
+	missing, added := []string{chunks[0].Digest}, []string(nil)
 	if len(chunks) > 1 || chunks[0].Size > transfer.SmallBytes { // otherwise asking costs as much as sending
 		if missing, err = findMissing.Call(ctx, a, chunks); err != nil {
 			return TransferFailure(err)
 		}
+		added = missing
 	}
 	if len(missing) > 0 {
 		recorded, err := sendMissing(ctx, a, src, chunks, missing)
 		if err != nil || recorded {
-			return err
+			return giveBack(ctx, a, added, err)
 		}
 	}
 	digest, err := SaveList(ctx, a, chunks)
 	if err == nil {
 		_, err = recordOutputs.Call(ctx, a, digest)
 	}
-	return TransferFailure(err)
+	return giveBack(ctx, a, added, TransferFailure(err))
+}
+
+// giveBack returns a save's error. Unless a later try can resume the save, it first lets the
+// quota have back the chunks that the store did not have before.
+func giveBack(ctx context.Context, a *attempt.Attempt, added []string, err error) error {
+	resumable := Temporary(err) && ctx.Err() == nil
+	if err == nil || resumable || len(added) == 0 {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveBackTimeout)
+	defer cancel()
+	_, _ = ExpireChunks.Call(ctx, a, added) // otherwise they expire like any unused upload
+	return err
 }
 
 // listInTurns hashes a source, with a turn for each chunk's worth. A small one needs none.

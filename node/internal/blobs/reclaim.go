@@ -77,5 +77,6 @@ func (s *Store) Expire(ctx context.Context, namespace string, digests []string) 
 
 // ExpireChunks is Expire for an attempt. Servers below fsm.BlobExpiryLevel lack it.
 var ExpireChunks = DefineMethod("expire", func(ctx context.Context, s *Store, task *attempt.Task, digests []string) (struct{}, error) {
+	s.dropReservation(task.Namespace(), task.ID)
 	return struct{}{}, s.Expire(ctx, task.Namespace(), digests)
-}).WhileStopping()
+}).WhileStopping().OnLeader()

@@ -29,8 +29,8 @@ type chunkReceipt struct {
 
 var (
 	findMissing = DefineMethod("missing", func(ctx context.Context, s *Store, task *attempt.Task, chunks []blob.Chunk) ([]string, error) {
-		return s.Missing(ctx, task.Namespace(), chunks)
-	}).WhileStopping()
+		return s.reserveMissing(ctx, task, chunks)
+	}).WhileStopping().OnLeader()
 	sendChunk = DefineMethod("put", func(ctx context.Context, s *Store, task *attempt.Task, c chunkData) (chunkReceipt, error) {
 		if c.Outputs && s.host.State.RequireLevel(fsm.PutOutputsLevel, "").Code == fsm.OK {
 			return s.putOutputs(ctx, task, c)

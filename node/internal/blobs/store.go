@@ -47,27 +47,28 @@ type Store struct {
 	// SweepEvery, if set, replaces sweepBucketEvery.
 	SweepEvery time.Duration
 
-	host        *feature.Host
-	objects     directory
-	cache       cache
-	bucket      atomic.Pointer[bucket]
-	inherited   atomic.Pointer[bucket] // of the cluster that this one was restored from
-	settled     sync.Map               // object to fsm.Blob, for this server's recent proposals that have an outcome
-	damaged     sync.Map               // S3 objects that failed verification, for an upload to replace
-	reading     sync.Map               // a pointer to the key of each blob of KeepWhileReading
-	stragglers  sync.RWMutex           // read-locked by each call to a voter, which may outlive its request
-	life        context.Context        // of those calls
-	stop        context.CancelFunc
-	missing     atomic.Int64  // chunks that this server lacks; negative until they are counted
-	fill        chan struct{} // asks maintain to copy them now
-	reclaimer   reclaimer
-	census      atomic.Pointer[census]
-	bucketLoss  atomic.Pointer[bucketLoss] // on the leader
-	relist      chan struct{}              // asks it to list the bucket now
-	writeFailed atomic.Bool                // makes the bucket monitor try a write
-	index       chunkIndex
-	direct      directReader
-	scrubbed    *prometheus.CounterVec
+	host         *feature.Host
+	objects      directory
+	cache        cache
+	bucket       atomic.Pointer[bucket]
+	inherited    atomic.Pointer[bucket] // of the cluster that this one was restored from
+	settled      sync.Map               // object to fsm.Blob, for this server's recent proposals that have an outcome
+	damaged      sync.Map               // S3 objects that failed verification, for an upload to replace
+	reading      sync.Map               // a pointer to the key of each blob of KeepWhileReading
+	stragglers   sync.RWMutex           // read-locked by each call to a voter, which may outlive its request
+	life         context.Context        // of those calls
+	stop         context.CancelFunc
+	missing      atomic.Int64  // chunks that this server lacks; negative until they are counted
+	fill         chan struct{} // asks maintain to copy them now
+	reclaimer    reclaimer
+	reservations reservations
+	census       atomic.Pointer[census]
+	bucketLoss   atomic.Pointer[bucketLoss] // on the leader
+	relist       chan struct{}              // asks it to list the bucket now
+	writeFailed  atomic.Bool                // makes the bucket monitor try a write
+	index        chunkIndex
+	direct       directReader
+	scrubbed     *prometheus.CounterVec
 
 	copying, downloading arrivals // to objects, to cache
 	ahead                *share.Pool
