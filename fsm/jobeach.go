@@ -30,7 +30,7 @@ func (p *JobPlan) featureLevel() uint32 {
 }
 
 func (c *SubmitJob) featureLevel() uint32 {
-	return max(c.Plan.featureLevel(), levelIf(c.Reuse != nil, ReuseLevel))
+	return max(c.Plan.featureLevel(), c.Reuse.featureLevel())
 }
 
 // eachScan is where the elements of a step with Each needs stand.

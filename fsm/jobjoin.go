@@ -1,10 +1,6 @@
 package fsm
 
 import (
-	"bufio"
-	"bytes"
-	"compress/flate"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,38 +24,19 @@ const pairingBytes = 12
 type Join struct {
 	Source     StepRef `cbor:"1,keyasint"`
 	SourceSize int     `cbor:"2,keyasint"`
-	// Groups has the group of each element of the step, and then of the source, as the
-	// varint of its difference from the one before. It is compressed with DEFLATE.
-	Groups []byte `cbor:"3,keyasint"`
+	Groups     []byte  `cbor:"3,keyasint"` // from packNumbers: of each element of the step, and then of the source
 }
 
 // NewJoin is for proposers. own and theirs have the groups of a step's elements and of its source's.
 // Groups count from 1, and 0 is for an element of the source that nothing needs.
 func NewJoin(source StepRef, own, theirs []int32) Join {
-	var varints []byte
-	last := int32(0)
-	for _, group := range slices.Concat(own, theirs) {
-		varints = binary.AppendVarint(varints, int64(group-last))
-		last = group
-	}
-	var packed bytes.Buffer
-	w, _ := flate.NewWriter(&packed, flate.DefaultCompression) // the level is valid, and a Buffer takes every write
-	_, _ = w.Write(varints)
-	_ = w.Close()
-	return Join{Source: source, SourceSize: len(theirs), Groups: packed.Bytes()}
+	return Join{Source: source, SourceSize: len(theirs), Groups: packNumbers(slices.Concat(own, theirs))}
 }
 
 func (j *Join) unpack(size int) (own, theirs []int32, err error) {
-	r := bufio.NewReader(flate.NewReader(bytes.NewReader(j.Groups)))
-	groups := make([]int32, size+j.SourceSize)
-	group := int64(0)
-	for i := range groups {
-		difference, err := binary.ReadVarint(r)
-		group += difference
-		if err != nil || group < 0 || group > int64(size) {
-			return nil, nil, errors.New("its join is damaged")
-		}
-		groups[i] = int32(group)
+	groups, ok := unpackNumbers(j.Groups, size+j.SourceSize, size)
+	if !ok {
+		return nil, nil, errors.New("its join is damaged")
 	}
 	return groups[:size:size], groups[size:], nil
 }

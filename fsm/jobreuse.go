@@ -11,6 +11,9 @@ const ReuseLevel = 8
 // MaxReuseRuns bounds the runs of all steps of a Reuse, which shares a command with a plan.
 const MaxReuseRuns = 5000
 
+// ReuseRunBytes is what a run takes at most. Packed runs may take as many bytes as MaxReuseRuns others.
+const ReuseRunBytes = 19
+
 // Reuse offers a new job the tasks of an earlier one. The proposer has compared their specs and items.
 type Reuse struct {
 	From   JobID       `cbor:"1,keyasint"`
@@ -23,6 +26,52 @@ type StepReuse struct {
 	From    int         `cbor:"1,keyasint,omitempty"` // the earlier step
 	Runs    []ReuseRun  `cbor:"2,keyasint,omitempty"` // ascending
 	Volumes []VolumeUse `cbor:"3,keyasint,omitempty"` // the versions that they have read
+
+	// Instead of Runs, from KeysLevel. See Pack.
+	Packed     []byte `cbor:"220,keyasint,omitempty"`
+	PackedRuns int    `cbor:"221,keyasint,omitempty"`
+}
+
+// Pack is for proposers. It compresses runs that ascend in both jobs.
+func (s *StepReuse) Pack(runs []ReuseRun) {
+	s.Runs, s.Packed, s.PackedRuns = nil, nil, len(runs)
+	if len(runs) == 0 {
+		return
+	}
+	// Three lists: the gap before each run, the earlier job's elements left out so far, and the run's length.
+	numbers := make([]int32, 3*len(runs))
+	end, total := 0, 0
+	for i, run := range runs {
+		numbers[i], numbers[len(runs)+i], numbers[2*len(runs)+i] = int32(run.Position-end), int32(run.From-total), int32(run.Count)
+		end, total = run.Position+run.Count, total+run.Count
+	}
+	s.Packed = packNumbers(numbers)
+}
+
+// runs returns those of a step of some size, in either form. They have yet to be checked.
+func (s *StepReuse) runs(size int) (runs []ReuseRun, ok bool) {
+	count := s.PackedRuns
+	if count <= 0 || count > size {
+		return s.Runs, count == 0
+	}
+	numbers, ok := unpackNumbers(s.Packed, 3*count, MaxJobTasks)
+	end, total := 0, 0
+	for i := 0; ok && i < count; i++ {
+		run := ReuseRun{Position: end + int(numbers[i]), From: total + int(numbers[count+i]), Count: int(numbers[2*count+i])}
+		runs = append(runs, run)
+		end, total = run.Position+run.Count, total+run.Count
+	}
+	return runs, ok
+}
+
+func (c *Reuse) featureLevel() uint32 {
+	switch {
+	case c == nil:
+		return 0
+	case slices.ContainsFunc(c.Steps, func(s StepReuse) bool { return s.PackedRuns != 0 || len(s.Packed) > 0 }):
+		return KeysLevel
+	}
+	return ReuseLevel
 }
 
 // ReuseRun is Count elements from Position, which equal those from position From of the earlier step.
@@ -46,7 +95,11 @@ func (c *Reuse) check(r Reader, plan *JobPlan) Result {
 			return refuse(CodeInvalid, "job %s has no step number %d", c.From, step.From)
 		}
 		next, size := 0, plan.Steps[i].Size()
-		for _, run := range step.Runs {
+		runs, ok := step.runs(size)
+		if !ok {
+			return refuse(CodeInvalid, "the list of the reused tasks of step %q is damaged", plan.Steps[i].Name)
+		}
+		for _, run := range runs {
 			if run.Position < next || run.Count < 1 || run.Count > size-run.Position || run.From < 0 || run.From > MaxJobTasks {
 				return refuse(CodeInvalid, "the reused tasks of step %q are out of order or bounds", plan.Steps[i].Name)
 			}
@@ -100,7 +153,8 @@ func (c *Reuse) offer(v View, j *Job, step int) (offered []offeredTask) {
 	// Only one job can have a temporary output, since that job deletes it.
 	takesOver := earlier.State.Terminal() && earlier.Owner == j.Owner
 	hasOutputs := len(plan.Template().Outputs) > 0
-	for _, run := range reuse.Runs {
+	runs, _ := reuse.runs(plan.Size()) // a submission checks them
+	for _, run := range runs {
 		for from, t := range jobElements(v, StepRef{c.From, reuse.From}, run.From) {
 			if from == run.From+run.Count {
 				break

@@ -19,8 +19,10 @@ const (
 	// A key takes its ID, its directory and that name's folded form, and their places in lists and a map.
 	keyOverheadBytes = 112
 	keyCopies        = 3
-	// joinBytes is what an element takes while a Join is made or unpacked.
-	joinBytes = 32
+	// joinBytes is what an element of a Join takes until the request ends, which unpacks it twice.
+	joinBytes = 24
+	// groupBytes is what a group takes, beside its values, while a Join is made.
+	groupBytes = 64
 )
 
 // keyColumns returns a step's key columns as the items' values name them.
@@ -58,7 +60,9 @@ func (m *Manager) planKeys(ctx context.Context, namespace string, step *client.S
 	if p := problem.FromResult(m.Host.State.RequireLevel(fsm.KeysLevel, "a step with a key")); p != nil {
 		return nil, p
 	}
-	ids, err := m.readKeyIDs(ctx, namespace, step, plan.Size(), prefix)
+	var memory scratchMemory
+	defer memory.release(ctx)
+	ids, err := m.readKeyIDs(ctx, namespace, step, plan.Size(), &memory, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -97,12 +101,12 @@ func inOrder[T any](list []T, order []int) []T {
 	return sorted
 }
 
-func (m *Manager) readKeyIDs(ctx context.Context, namespace string, step *client.StepSpec, size int, prefix string) ([]string, error) {
-	if err := reserve(ctx, int64(size)*keyOverheadBytes); err != nil {
+func (m *Manager) readKeyIDs(ctx context.Context, namespace string, step *client.StepSpec, size int, memory *scratchMemory, prefix string) ([]string, error) {
+	if err := memory.add(ctx, size*keyOverheadBytes); err != nil {
 		return nil, err
 	}
 	ids := make([]string, 0, size)
-	valuesOf, objectsDir, memory := step.Key.Reader(), patternDir(step.EachObject), textMeter{copies: keyCopies}
+	valuesOf, objectsDir := step.Key.Reader(), patternDir(step.EachObject)
 	add := func(item client.Item) error {
 		item.Line = strings.TrimPrefix(item.Line, objectsDir)
 		values, err := valuesOf(item)
@@ -114,10 +118,10 @@ func (m *Manager) readKeyIDs(ctx context.Context, namespace string, step *client
 			return problem.InvalidAt(prefix+"key", "item %d (%.80q): %s", len(ids)+1, item.Line, err)
 		}
 		ids = append(ids, strings.Clone(id)) // it may be part of a long line
-		return memory.add(ctx, id)
+		return memory.add(ctx, keyCopies*len(id))
 	}
 	if step.ItemsBlob != "" {
-		if err := reserve(ctx, itemsBlobBufferBytes); err != nil {
+		if err := memory.add(ctx, itemsBlobBufferBytes); err != nil {
 			return nil, err
 		}
 		err := m.blobItems(ctx, namespace, step.ItemsBlob, size, prefix)(func(_ string, item client.Item) error { return add(item) })
@@ -145,23 +149,6 @@ func patternDir(eachObject string) string {
 		pattern = pattern[:wildcard]
 	}
 	return pattern[:strings.LastIndex(pattern, "/")+1]
-}
-
-// textMeter charges a request for many short texts.
-type textMeter struct {
-	copies int
-	due    int64
-}
-
-func (t *textMeter) add(ctx context.Context, text string) error {
-	const batchBytes = 256 << 10
-	t.due += int64(t.copies * len(text))
-	if t.due < batchBytes {
-		return nil
-	}
-	bytes := t.due
-	t.due = 0
-	return reserve(ctx, bytes)
 }
 
 // whyNotEach says why a step cannot need a source element by element, or returns "".
@@ -259,7 +246,9 @@ func (m *Manager) groupKeys(ctx context.Context, namespace string, step, source 
 	if err := reserve(ctx, int64(step.Size()+source.Size())*joinBytes); err != nil {
 		return nil, nil, err
 	}
-	groups, memory := map[string]int32{}, textMeter{copies: 1}
+	var memory scratchMemory
+	defer memory.release(ctx)
+	groups := map[string]int32{}
 	number := func(of *fsm.StepPlan, adds bool) ([]int32, error) {
 		numbers := make([]int32, of.Size())
 		for position := range numbers {
@@ -276,7 +265,7 @@ func (m *Manager) groupKeys(ctx context.Context, namespace string, step, source 
 			}
 			if adds && groups[shared] == 0 {
 				groups[shared] = int32(len(groups) + 1)
-				if err := memory.add(ctx, shared); err != nil {
+				if err := memory.add(ctx, groupBytes+len(shared)); err != nil {
 					return nil, err
 				}
 			}

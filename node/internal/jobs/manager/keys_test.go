@@ -12,6 +12,7 @@ import (
 	"holdfast/client/jobfile"
 	"holdfast/fsm"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 // sheetStep has a task for each row of a table, whose rows are separated by slashes.
@@ -205,5 +206,58 @@ func TestKeysLastAsLongAsTheResultsThatTheyName(t *testing.T) {
 	r.ok(r.deleteJob(id))
 	if stored(j) {
 		t.Error("they outlive their job")
+	}
+}
+
+func TestScatteredKeysAreAllOffered(t *testing.T) {
+	r := newPipelineRig(t)
+	lines := func(stride int) client.StepSpec {
+		s := step("a", func(s *client.StepSpec) { s.Key = client.Key{"line"} })
+		for i := 0; i < 2*fsm.MaxReuseRuns+100; i += stride {
+			s.Lines = append(s.Lines, fmt.Sprintf("%05d", i))
+		}
+		return s
+	}
+	first := r.submit(t, lines(1))
+	r.finishAll()
+	if _, preview, err := r.trySubmit(first.ID, lines(2)); err != nil || toRun(preview) != "" {
+		t.Errorf("every other line is left: %q, %v", toRun(preview), err)
+	}
+}
+
+func TestAnOfferIsCutToItsSpace(t *testing.T) {
+	var runs []fsm.ReuseRun
+	for i := range 1000 {
+		runs = extend(runs, i, i*i)
+	}
+	for _, pack := range []bool{true, false} {
+		c, offer := comparison{runBytesLeft: 200}, fsm.StepReuse{Runs: runs}
+		leftOut := c.fit(&offer, pack)
+		if kept := len(offer.Runs) + offer.PackedRuns; kept == 0 || len(leftOut) == 0 || kept+len(leftOut) != len(runs) || c.runBytesLeft < 0 {
+			t.Errorf("packed %v: %d runs kept, %d left out, %d bytes left", pack, kept, len(leftOut), c.runBytesLeft)
+		}
+	}
+}
+
+// guards P10
+func TestTheKeysOfOneStepAtATimeAreCharged(t *testing.T) {
+	r := newPipelineRig(t)
+	var lines []string
+	for i := range 1000 {
+		lines = append(lines, fmt.Sprintf("%0100d", i))
+	}
+	plan := func(freeBytes int64) error {
+		var spec client.JobSpec
+		for _, name := range []string{"a", "b", "c", "d"} {
+			spec.Steps = append(spec.Steps, step(name, func(s *client.StepSpec) { s.Lines, s.Key = lines, client.Key{"line"} }))
+		}
+		account := share.NewBudget("requests", 128<<20, 1).NewAccount(testNamespace)
+		defer account.Close()
+		r.ok(account.Reserve(t.Context(), share.TurnBytes-freeBytes))
+		_, err := r.Plan(share.WithAccount(t.Context(), account), r.caller, &spec, "")
+		return err
+	}
+	if enough, tooLittle := plan(512<<10), plan(256<<10); enough != nil || tooLittle == nil {
+		t.Errorf("with space for one step: %v; without: %v", enough, tooLittle)
 	}
 }

@@ -28,3 +28,21 @@ func reserve(ctx context.Context, bytes int64) error {
 	}
 	return nil
 }
+
+// scratchMemory reserves, in batches, what a request needs only for a while.
+type scratchMemory struct{ used, reserved int64 }
+
+func (s *scratchMemory) add(ctx context.Context, bytes int) error {
+	const batchBytes = 64 << 10
+	s.used += int64(bytes)
+	if s.used-s.reserved < batchBytes {
+		return nil
+	}
+	if err := reserve(ctx, s.used-s.reserved); err != nil {
+		return err
+	}
+	s.reserved = s.used
+	return nil
+}
+
+func (s *scratchMemory) release(ctx context.Context) { share.AccountOf(ctx).Unreserve(s.reserved) }

@@ -27,12 +27,12 @@ type Reuse struct {
 // comparison is a Reuse while it is made.
 type comparison struct {
 	*Manager
-	view     fsm.View
-	caller   *pipeline.Caller
-	plan     *fsm.JobPlan
-	earlier  *fsm.Job
-	readable map[string]bool // by the owner of a task
-	runsLeft int
+	view         fsm.View
+	caller       *pipeline.Caller
+	plan         *fsm.JobPlan
+	earlier      *fsm.Job
+	readable     map[string]bool // by the owner of a task
+	runBytesLeft int
 
 	pairings  fsm.Pairings // of plan
 	content   *contentReader
@@ -70,7 +70,7 @@ func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *clien
 	if err := ReserveForTasks(ctx, plan); err != nil {
 		return nil, err
 	}
-	compare := &comparison{Manager: m, view: view, caller: c, plan: plan, earlier: &earlier, readable: map[string]bool{}, runsLeft: fsm.MaxReuseRuns}
+	compare := &comparison{Manager: m, view: view, caller: c, plan: plan, earlier: &earlier, readable: map[string]bool{}, runBytesLeft: fsm.MaxReuseRuns * fsm.ReuseRunBytes}
 	compare.pairings, _ = plan.Pairings() // Plan has made them
 	compare.content = &contentReader{Manager: m, namespace: plan.Namespace, trees: map[[2]string]bool{}}
 	compare.jobHashes = map[fsm.JobID]string{}
@@ -137,28 +137,45 @@ func (c *comparison) step(ctx context.Context, i int, reusable *bool) (offer fsm
 		}
 		// The state machine passes over a failed task itself, so that need not end a run.
 		offered := why == "" || t.End != 0 && t.End != fsm.Succeeded
-		if offered && !c.extend(&offer, position, at) {
-			why = cmp.Or(why, "the unchanged tasks are too scattered to list")
+		if offered {
+			offer.Runs = extend(offer.Runs, position, at)
 		}
 		changes[position] = why
+	}
+	for _, run := range c.fit(&offer, step.HasKeys()) {
+		for position := run.Position; position < run.Position+run.Count; position++ {
+			changes[position] = cmp.Or(changes[position], "the unchanged tasks are too scattered to list")
+		}
 	}
 	return offer, changes, nil
 }
 
-// extend adds an element to an offer, and reports whether there was space.
-func (c *comparison) extend(offer *fsm.StepReuse, position, from int) bool {
-	if n := len(offer.Runs); n > 0 {
-		if last := &offer.Runs[n-1]; last.Position+last.Count == position && last.From+last.Count == from {
+// extend adds an element to some runs.
+func extend(runs []fsm.ReuseRun, position, from int) []fsm.ReuseRun {
+	if n := len(runs); n > 0 {
+		if last := &runs[n-1]; last.Position+last.Count == position && last.From+last.Count == from {
 			last.Count++
-			return true
+			return runs
 		}
 	}
-	if c.runsLeft == 0 {
-		return false
+	return append(runs, fsm.ReuseRun{Position: position, From: from, Count: 1})
+}
+
+// fit shortens an offer to the space that is left in the command, and returns the runs that it leaves out.
+func (c *comparison) fit(offer *fsm.StepReuse, pack bool) (leftOut []fsm.ReuseRun) {
+	runs := offer.Runs
+	if !pack {
+		n := min(len(runs), c.runBytesLeft/fsm.ReuseRunBytes)
+		offer.Runs = slices.Clone(runs[:n])
+		c.runBytesLeft -= n * fsm.ReuseRunBytes
+		return runs[n:]
 	}
-	c.runsLeft--
-	offer.Runs = append(offer.Runs, fsm.ReuseRun{Position: position, From: from, Count: 1})
-	return true
+	offer.Pack(runs)
+	for len(offer.Packed) > c.runBytesLeft {
+		offer.Pack(runs[:offer.PackedRuns*3/4])
+	}
+	c.runBytesLeft -= len(offer.Packed)
+	return runs[offer.PackedRuns:]
 }
 
 // stepDifference says why none of a step's tasks can be kept, or returns "".
