@@ -40,23 +40,40 @@
 //   - accepted = queued + running + ended, over the cluster's life;
 //   - a task runs on one node, by its last attempt, and an attempt's number is
 //     used once: it is the fencing token (P2, P3);
-//   - a node's use is the sum over its running and superseded attempts, and
+//   - a node's use is the sum over its running and stopping attempts, and
 //     never over what it has, unless it registered again with less;
 //   - a line (class) is in the order of task IDs, whoever came back when;
 //   - a task's timer is a function of its recorded fields.
 //
-// A queued task is ready (in its class's line, where PlanView sees it and
-// Assign takes it) or held back: by a backoff, until a Tick after its due time;
-// or by a superseded attempt that may still run. An attempt is superseded by a
-// cancel or by the backstop of the run timeout, while its worker is alive. It
-// keeps its share of the worker's capacity, and no other attempt of the task
-// starts, until the worker reports it, restarts, is lost or is removed.
+// Within those two states:
+//
+//	            Assign              Report
+//	ready ----------------> running --------> ended
+//	 | ^                       |
+//	 v | Tick, when due        | failure, loss or PostponeAttempt
+//	not ready <----------------+
+//
+// A ready task is in its class's line, where PlanView sees it and Assign takes it.
+// A queued task is not ready in three cases:
+//
+//   - it is in the backoff after a failure;
+//   - it is postponed, because something that it needs is not there (postponed.go);
+//   - an earlier attempt is stopping.
+//
+// An attempt is superseded when it ceases to count: by a cancel, a postponement or the
+// backstop of the run timeout. If its worker is alive, it is then stopping. It keeps its
+// share of the worker's capacity, and no other attempt of the task starts, until the worker
+// reports it, restarts, is lost or is removed. A task is held only by its job (Shape.Held):
+// it stays ready, and the scheduler passes over it.
+//
+// The state does not decide why a task waits. Package node/internal/waiting derives that.
 //
 // Attempts end by failure (exit status, signal, timeout, memory, start), which
 // counts toward RetryLimit and waits for the backoff, or are lost with their
 // worker (loss, restart, removal, shutdown), which counts toward
-// MaxLostAttempts alone. The wait in the queue is counted over all attempts;
-// the backoff is no part of it. With RetryExitCodes, any other failure is final.
+// MaxLostAttempts alone. With RetryExitCodes, any other failure is final. A postponed
+// attempt counts toward neither. The queue timeout counts all the time that a task is ready or
+// postponed, over all attempts, but no backoff.
 //
 // Terminal tasks are kept for readers, the newest FinishedKept of them.
 //

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
+	"maps"
 	"testing"
 	"time"
 )
@@ -9,7 +11,7 @@ import (
 // postponeOnce postpones a task's attempt on n1, and lets time pass until the task is due.
 func (r *rig) postponeOnce(id TaskID, attempt uint32) {
 	r.t.Helper()
-	r.ok(CmdPostponeAttempt, PostponeAttempt{Task: id, Attempt: attempt, Message: "no registry"})
+	r.ok(CmdPostponeAttempt, PostponeAttempt{Task: id, Attempt: attempt, Message: "no registry", Code: "registry", Subject: "app:1"})
 	r.report(id, attempt, "n1", AttemptResult{Reason: EndCancelled})
 	r.now = max(r.now, r.task(id).RetryAt)
 	r.ok(CmdTick, nil)
@@ -70,7 +72,55 @@ func TestPostponedTaskSurvivesASnapshotAndPrefersAnotherNode(t *testing.T) {
 	if err := restored.Restore(&stored); err != nil {
 		t.Fatal(err)
 	}
-	if v, _ := restored.Task(id); v.Postponed() != "no registry" {
+	if v, _ := restored.Task(id); v.Postponed() != "no registry" || v.Result.WaitCode != "registry" || v.Result.WaitSubject != "app:1" {
 		t.Errorf("restored: %+v", v)
+	}
+}
+
+func TestSchedulersPostponementCountsAgainstTheQueueTimeout(t *testing.T) {
+	for level, want := range map[uint32]TaskState{WaitCodeLevel - 1: Queued, WaitCodeLevel: Expired} {
+		r := newLatestRig(t, Limits{})
+		r.s.m.cluster.Level = level
+		id := r.submit(Shape{CPUMillis: 100, MemoryBytes: 1 << 20, QueueTimeout: 150 * time.Second})
+		for range 3 {
+			r.ok(CmdPostponeTasks, PostponeTasks{Tasks: []TaskID{id}, Delay: time.Minute})
+			r.now += int64(time.Minute)
+			r.ok(CmdTick, nil)
+		}
+		if got := r.task(id).State; got != want {
+			t.Errorf("at level %d, the task is %v", level, got)
+		}
+	}
+}
+
+func TestPostponementsDoNotMoveAWorkspaceFromItsChanges(t *testing.T) {
+	for lost, want := range map[uint32]placement{1: placeAtHome, homeTries: placeAnywhere} {
+		w := WorkspaceRecord{Level: WaitCodeLevel, Run: &TaskView{Attempt: 2 * homeTries, Lost: lost}}
+		w.Home = NodeView{Registered: true, Node: Node{ID: "n1", CPUMillis: 1000}}
+		w.State.Dirty = true
+		if got := w.placement(true); got != want {
+			t.Errorf("with %d lost attempts: %v, want %v", lost, got, want)
+		}
+	}
+}
+
+func TestQueueGroups(t *testing.T) {
+	r := newLatestRig(t, Limits{})
+	shape := Shape{CPUMillis: 100, MemoryBytes: 1 << 20}
+	for _, code := range []string{"url", "url", "mount"} {
+		id := r.startAttempt(shape)
+		r.ok(CmdPostponeAttempt, PostponeAttempt{Task: id, Attempt: 1, Message: "down", Code: code})
+		r.report(id, 1, "n1", AttemptResult{Reason: EndCancelled})
+	}
+	r.startAttempt(shape)
+	for range 4 {
+		r.submit(shape)
+	}
+	got := map[string]int{}
+	for _, g := range r.s.QueueGroups(10) {
+		got[cmp.Or(g.First.Result, new(AttemptResult)).WaitCode] += g.Count
+	}
+	if want := map[string]int{"": 4, "url": 2, "mount": 1}; !maps.Equal(got, want) || len(r.s.QueueGroups(2)) != 2 {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/batch"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/selfcheck"
 	"holdfast/node/policy"
@@ -81,26 +80,34 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 	if err != nil {
 		a.Close()
 	}
-	if errors.Is(err, batch.ErrPrepareAgain) || errors.Is(err, errPreparedInOutage) {
+	if errors.Is(err, batch.ErrPrepareAgain) || errors.Is(err, errPrepareAgain) {
 		return e.Start(ctx, run, stdout, stderr)
 	}
 	return sb, err
 }
 
-var errPreparedInOutage = errors.New("the servers were out of reach while the attempt was prepared")
+var errPrepareAgain = errors.New("what kept the attempt from being prepared may have passed")
 
 // prepareAttempt runs the hooks, and returns once the worker has a lease.
 func prepareAttempt(ctx context.Context, a *attempt.Attempt) error {
 	err := a.Prepare(ctx, attemptHooks)
-	outage := a.AwaitLease(ctx)
-	claimsFiles := a.Spec.Durable || len(a.Spec.Shape.Volumes) > 0 // those are opened once for each attempt
-	if err != nil && outage && !claimsFiles && ctx.Err() == nil {
-		return errPreparedInOutage
+	lostServers := a.AwaitLease(ctx)
+	if err == nil || ctx.Err() != nil {
+		return cmp.Or(err, ctx.Err())
 	}
-	if !a.Spec.Durable {
-		err = blobs.PostponeOnOutage(ctx, a, err)
+	repeatable := !a.Spec.Durable && len(a.Spec.Shape.Volumes) == 0 // those files are opened once for each attempt
+	if lostServers && repeatable {
+		return errPrepareAgain
 	}
-	return cmp.Or(err, ctx.Err())
+	outage, blocked := errors.AsType[*attempt.Outage](err)
+	if !blocked {
+		return err
+	}
+	a.Postpone(ctx, outage.WaitReason)
+	if notPostponed := ctx.Err() == nil; notPostponed && repeatable {
+		return errPrepareAgain
+	}
+	return outage // without its wrappers, which might fail the task
 }
 
 // launch runs the attempt's hooks and starts its sandbox.

@@ -41,6 +41,7 @@ func TestRestoredWorkWaitsForContentOutsideItsSpec(t *testing.T) {
 		Command: []string{"tail", "-n1", "from/out"}, Inputs: []client.Input{{Name: "from", Task: archived.ID}}, Constraints: later,
 	}))(t)
 	queued := map[string]string{reader.ID: "50000\n"}
+	var arrays []string
 	plum, _ := blobUpload(t, c, []byte("plum\n"))
 	for want, step := range map[string]client.StepSpec{
 		"pear\n": {Lines: []string{"pear"}, TaskSpec: client.TaskSpec{Command: []string{"printenv", "HOLDFAST_ARRAY_LINE"}}},
@@ -51,6 +52,7 @@ func TestRestoredWorkWaitsForContentOutsideItsSpec(t *testing.T) {
 	} {
 		step.Constraints = later
 		array := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step}}))(t)
+		arrays = append(arrays, array.ID)
 		nodetest.Eventually(t, func() error {
 			for task, err := range c.JobTasks(ctx, array.ID) {
 				secretOK(t, err)
@@ -78,12 +80,17 @@ func TestRestoredWorkWaitsForContentOutsideItsSpec(t *testing.T) {
 	accessMust(c.StartWorkspace(ctx, "dev", client.WorkspaceStart{}))(t)
 	blobRun(t, c, "true", client.TaskSpec{}, "succeeded") // last in line
 	for id := range queued {
-		if task := accessMust(c.Get(ctx, id))(t); task.Attempt != 0 || !strings.Contains(task.Waiting, "missing since a restore") {
+		if task := accessMust(c.Get(ctx, id))(t); task.Attempt != 0 || !task.WaitingFor.Is(client.WaitRestore) || !strings.Contains(task.Waiting, "missing since a restore") {
 			t.Errorf("without its content: %+v", task)
 		}
 	}
-	if w := accessMust(c.Workspace(ctx, "dev"))(t); !strings.Contains(w.Waiting, "missing since a restore") {
+	if w := accessMust(c.Workspace(ctx, "dev"))(t); !w.WaitingFor.Is(client.WaitRestore) {
 		t.Errorf("without its save: %+v", w)
+	}
+	for _, id := range arrays {
+		if step := accessMust(c.Job(ctx, id))(t).Steps[0]; !step.WaitingFor.Is(client.WaitRestore) {
+			t.Errorf("without its content: %+v", step)
+		}
 	}
 	if _, err := blobRead(c.Output(ctx, logged.ID, client.OutputOptions{})); !client.IsNotFound(err) || !strings.Contains(err.Error(), "missing since a restore") {
 		t.Errorf("without its log: %v", err)

@@ -5,6 +5,9 @@
 // needs through a Method, which a server serves only to the node that currently
 // runs the attempt.
 //
+// A hook whose registry, host or file system fails asks a Dependency whether to try again,
+// and otherwise returns its Outage. The executor then postpones the attempt.
+//
 // Hooks and their callbacks run on the attempt's goroutine. Method.Call is safe
-// for concurrent use. The package starts no goroutines and has no locks.
+// for concurrent use. The package starts no goroutines, and its locks are leaves.
 package attempt

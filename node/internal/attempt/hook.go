@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"holdfast/fsm"
@@ -47,10 +48,22 @@ type Attempt struct {
 	// Connections describes those that the sandbox has to the outside. It is nil without a proxy.
 	Connections func() Connections
 
+	preparing atomic.Bool // its hooks are running
+	arrival   arrival
+
 	started  []func(sandbox.Instance)
 	finish   []func(context.Context, *worker.Exit)
 	cleanups []func()
 	notes    map[string]func() []byte
+}
+
+// Copy returns an attempt with all that the hooks have given this one.
+func (a *Attempt) Copy() *Attempt {
+	return &Attempt{
+		Run: a.Run, Host: a.Host, Sandbox: a.Sandbox, Streams: a.Streams, Memory: a.Memory, Booted: a.Booted,
+		KeptVolume: a.KeptVolume, Mounts: a.Mounts, Traffic: a.Traffic, Outside: a.Outside, Connections: a.Connections,
+		started: a.started, finish: a.finish, cleanups: a.cleanups, notes: a.notes,
+	}
 }
 
 // Connections is what an attempt would lose if its proxy closed.
@@ -63,8 +76,8 @@ type Connections struct {
 }
 
 // Hook prepares an attempt, and must return at once for a spec that does not use
-// its feature. A *worker.SpecError fails the attempt; after any other error it is
-// lost and may run elsewhere. ctx covers only the start.
+// its feature. An *Outage postpones the attempt, and a *worker.SpecError fails it. After
+// any other error it is lost and may run elsewhere. ctx covers only the start.
 type Hook func(ctx context.Context, a *Attempt) error
 
 // SetEnv sets a variable in the sandbox, replacing any earlier value.
@@ -86,6 +99,8 @@ func (a *Attempt) Defer(f func()) { a.cleanups = append(a.cleanups, f) }
 
 // Prepare runs the hooks. The executor must call Close whatever the outcome.
 func (a *Attempt) Prepare(ctx context.Context, hooks []Hook) error {
+	a.preparing.Store(true)
+	defer a.preparing.Store(false)
 	for _, hook := range hooks {
 		if err := hook(ctx, a); err != nil {
 			return err

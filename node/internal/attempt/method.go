@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
+	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
@@ -24,13 +25,11 @@ const (
 	// longTry is the most that a failed try counts for. The rest of its time was progress.
 	longTry = 15 * time.Second
 
-	// The pause between tries is a tenth of the time so far, within these bounds: short
-	// for a failover, but a long outage must not have every worker resend its chunks at full speed.
-	minRetryPause = 50 * time.Millisecond
-	maxRetryPause = 2 * time.Second
-
 	showFailureAfter = 2 * time.Second // outlasts a failover
 )
+
+// callPace is quick for a failover, but a long outage must not have every worker resend its chunks at full speed.
+var callPace = poll.Pace{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 
 // Ref names an attempt in a request.
 type Ref struct {
@@ -174,44 +173,60 @@ func (a *Attempt) load(bytes int64) rpc.Load {
 }
 
 // Move is Call for a Bulk method that carries a chunk of the given size, which has its
-// Turn. Any server may handle a large one.
+// Turn. Any server may handle a large one. A hook gets an *Outage while the servers
+// cannot get at stored content.
 func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, req Req) (Resp, error) {
 	defer stall.Pause(ctx)() // each try ends by itself
+	storage := a.Depend(client.WaitStorage, "")
 	hide := func() {}
 	defer func() { hide() }()
+	var blockedFor time.Duration // of failing, up to the latest response that reported an outage
 	for failing := time.Duration(0); ; {
 		began := time.Now()
 		resp, err := m.try(ctx, a, bytes, request[Req]{a.Ref(), req})
 		refusal, refused := errors.AsType[*rpc.Error](err)
 		switch {
+		case err == nil && bytes > 0:
+			storage.Progress()
+			return resp, nil
 		case err == nil, refused && refusal.Code == rpc.CodeForbidden:
 			return resp, err
 		case refused && refusal.Code == rpc.CodeInvalid:
 			return resp, &worker.SpecError{Err: err}
 		}
 		failing += min(time.Since(began), longTry)
-		pause := min(max(failing/10, minRetryPause), maxRetryPause)
-		failing += pause
+		blocked := refused && refusal.Code == rpc.CodeUnavailable && a.preparing.Load()
+		// A call that is not Bulk may be recording something, so it gets all of its time.
+		mayGiveUp := m.bulk > 0 || failing >= callTimeout
+		switch {
+		case blocked && mayGiveUp && storage.Overdue(0):
+			return resp, storage.GiveUp("it waits for stored files: " + err.Error())
+		case blocked:
+			blockedFor = failing
+		case failing-blockedFor >= callTimeout+m.bulk:
+			return resp, fmt.Errorf("call %s: %w", m.name, err)
+		}
+		failing += callPace.After(failing)
 		if failing > showFailureAfter {
 			hide()
-			hide = a.showFailure(err)
+			hide = a.showFailure(err, blocked)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil || failing >= callTimeout+m.bulk {
+		if ended := callPace.Sleep(ctx, failing); ended != nil {
 			return resp, fmt.Errorf("call %s: %w", m.name, err)
 		}
 	}
 }
 
 // showFailure adds the cause to the status of an attempt that says what it waits for.
-func (a *Attempt) showFailure(err error) (hide func()) {
-	const retrying = "; retrying after: "
+func (a *Attempt) showFailure(err error, blocked bool) (hide func()) {
 	return a.Show(func(status *Status) {
-		if status.Waiting != "" && !strings.Contains(status.Waiting, retrying) {
-			status.Waiting += retrying + err.Error()
+		if status.Waiting == "" || status.retrying {
+			return
+		}
+		status.retrying = true
+		status.Waiting += "; retrying after: " + err.Error()
+		if blocked {
+			status.Code, status.Subject = client.WaitStorage, ""
 		}
 	})
 }

@@ -10,9 +10,8 @@ import (
 	"holdfast/node/rpc"
 )
 
-// guards P7
-func TestOnlyTheRunningAttemptIsServed(t *testing.T) {
-	s := statetest.New(t)
+// startTask submits two tasks, and assigns the first.
+func startTask(t *testing.T, s *statetest.State) *fsm.TaskView {
 	s.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
 		ID: statetest.NodeID, Name: "n", Addr: "n:1", CPUMillis: 1000, MemoryBytes: 1 << 30, Incarnation: 1, FeatureLevel: fsm.FeatureLevel,
 	}})
@@ -22,6 +21,14 @@ func TestOnlyTheRunningAttemptIsServed(t *testing.T) {
 	}
 	s.Must(fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Spec: spec}, {Spec: spec}}})
 	s.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: 1, Attempt: 1, Node: statetest.NodeID}}})
+	task, _ := s.Task(1)
+	return task
+}
+
+// guards P7
+func TestOnlyTheRunningAttemptIsServed(t *testing.T) {
+	s := statetest.New(t)
+	startTask(t, s)
 
 	var served rpc.Code
 	for name, c := range map[string]struct {

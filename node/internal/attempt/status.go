@@ -32,10 +32,14 @@ type Status struct {
 	Subject string `cbor:"211,keyasint,omitempty"`
 	// Usage is nil unless the command runs.
 	Usage *Usage `cbor:"125,keyasint,omitempty"`
+
+	retrying bool // Waiting ends with the error of a call
 }
 
 // Wait sets the reason for which the attempt waits.
-func (s *Status) Wait(code, subject, text string) { s.Code, s.Subject, s.Waiting = code, subject, text }
+func (s *Status) Wait(code, subject, text string) {
+	s.Code, s.Subject, s.Waiting, s.retrying = code, subject, text, false
+}
 
 // WaitReason returns what a worker has said, within bounds and with a code that this release knows.
 func WaitReason(code, subject, text string) *client.WaitReason {
@@ -48,6 +52,7 @@ func WaitReason(code, subject, text string) *client.WaitReason {
 // StatusBoard holds the sources of the Status of a node's attempts.
 type StatusBoard struct {
 	outcomes *outcome.Tracker
+	outages  *recentOutages
 
 	mu      sync.Mutex
 	sources map[Ref][]*func(*Status) // oldest first; without empty lists
@@ -55,7 +60,7 @@ type StatusBoard struct {
 
 // Statuses lets servers ask a node for the Status of its attempts.
 var Statuses = feature.DefineEverywhere(func(h *feature.Host) (*StatusBoard, error) {
-	board := &StatusBoard{outcomes: h.Outcomes, sources: map[Ref][]*func(*Status){}}
+	board := &StatusBoard{outcomes: h.Outcomes, outages: newRecentOutages(), sources: map[Ref][]*func(*Status){}}
 	h.RPC.Handle(methodStatus, func(_ context.Context, _ string, body []byte) (any, error) {
 		var ref Ref
 		err := rpc.Decode(body, &ref)

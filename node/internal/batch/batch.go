@@ -126,7 +126,7 @@ func common(s sandbox.Spec) sandbox.Spec {
 
 // open starts an idle sandbox, which takes over all that the attempt's hooks hold.
 func (s *shared) open(ctx context.Context, a *attempt.Attempt, start StartFunc) error {
-	idle := *a
+	idle := a.Copy()
 	idle.Streams = sandbox.Streams{}
 	idle.Sandbox.Idle = true
 	idle.Sandbox.Limits.PIDs = cmp.Or(a.Sandbox.Limits.PIDs, sandbox.DefaultPIDs) + ownProcesses
@@ -135,7 +135,7 @@ func (s *shared) open(ctx context.Context, a *attempt.Attempt, start StartFunc) 
 	a.Defer(end)
 	stop := context.AfterFunc(ctx, end)
 	defer stop()
-	instance, err := start(life, &idle)
+	instance, err := start(life, idle)
 	if err != nil {
 		return err
 	}

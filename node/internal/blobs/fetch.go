@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"sync"
-	"time"
 
 	"holdfast/client"
 	"holdfast/node/internal/attempt"
@@ -18,16 +17,12 @@ var fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task 
 	return s.SealedChunk(ctx, task.Namespace(), digest)
 })
 
-// outageTimeout is how long an attempt waits for content that the servers cannot get at, as
-// while the bucket is down. It then gives up its node, in case another has more luck.
-const outageTimeout = 15 * time.Minute
-
 // ChunkSource returns the ciphertext of a chunk. It waits for its turn in transfer.Fetching.
 type ChunkSource func(ctx context.Context, p Part) ([]byte, error)
 
 // ChunksFor reads from an attempt's namespace, for as long as the attempt runs.
 func ChunksFor(a *attempt.Attempt) ChunkSource {
-	return outlastingOutages(func(ctx context.Context, p Part) ([]byte, error) {
+	return func(ctx context.Context, p Part) ([]byte, error) {
 		release, err := a.Turn(ctx, transfer.Fetching, p.Size)
 		if err != nil {
 			return nil, err
@@ -39,20 +34,6 @@ func ChunksFor(a *attempt.Attempt) ChunkSource {
 		}
 		sign := func(ctx context.Context) (signedChunk, error) { return signChunk.Call(ctx, a, p.Digest) }
 		return Feature.Of(a.Host).fromBucketOr(ctx, p, sign, fromServers)
-	})
-}
-
-// outlastingOutages repeats a read that the servers cannot serve yet. Each try of source makes
-// its own pauses, and gives up its turn at the end.
-func outlastingOutages(source ChunkSource) ChunkSource {
-	return func(ctx context.Context, p Part) ([]byte, error) {
-		began := time.Now()
-		for {
-			sealed, err := source(ctx, p)
-			if !hasCode(err, rpc.CodeUnavailable) || ctx.Err() != nil || time.Since(began) > outageTimeout {
-				return sealed, err
-			}
-		}
 	}
 }
 

@@ -53,20 +53,12 @@ func TransferFailure(err error) error {
 	return transferError{err}
 }
 
-// Temporary reports whether another attempt might not meet an error of a transfer.
+// Temporary reports whether another attempt might not meet an error of a transfer, or an outage.
 func Temporary(err error) bool {
 	_, transfer := errors.AsType[transferError](err)
 	_, final := errors.AsType[*worker.SpecError](err)
-	return transfer && !final
-}
-
-// PostponeOnOutage returns a hook's error. If the servers could not get at stored content, as
-// while the bucket is down, it first returns the task to the queue, so that no attempt is lost.
-func PostponeOnOutage(ctx context.Context, a *attempt.Attempt, err error) error {
-	if !hasCode(err, rpc.CodeUnavailable) || ctx.Err() != nil {
-		return err
-	}
-	return a.Postpone(ctx, err)
+	_, outage := errors.AsType[*attempt.Outage](err)
+	return (transfer || outage) && !final
 }
 
 // showProgress has the attempt's status describe a transfer, unless it has a graver reason to wait.

@@ -1,7 +1,6 @@
 package hostmounts
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/client"
 	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -16,37 +16,54 @@ import (
 	"holdfast/node/worker"
 )
 
-const (
-	// watchEvery is how often the mounts of a running attempt are probed.
-	watchEvery = 2 * time.Second
-	// awaitEvery is the same while something waits for them.
-	awaitEvery = 100 * time.Millisecond
-)
+// watchEvery is how often the mounts of a running attempt are probed.
+const watchEvery = 2 * time.Second
+
+// awaitPace is the same while something waits for them.
+var awaitPace = poll.Pace{Min: 100 * time.Millisecond}
 
 // Feature is a node's Prober.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Prober, error) { return newProber(h.Outcomes), nil })
 
-// Hook postpones an attempt whose host mounts do not respond, and watches those of one that starts.
+// Hook waits for an attempt's host mounts to respond, and watches those of one that starts.
 func Hook(ctx context.Context, a *attempt.Attempt) error {
 	if a.Host == nil || len(a.Spec.Mounts) == 0 {
 		return nil
 	}
 	p := Feature.Of(a.Host)
 	mounts := hostMounts()
-	err := p.checkAll(ctx, mounts, a.Spec.Mounts)
-	if errors.Is(err, errHung) {
-		return a.Postpone(ctx, err)
+	for _, granted := range a.Spec.Mounts {
+		share := a.Depend(client.WaitMount, granted.Source)
+		err := awaitPace.Until(ctx, func() error {
+			err := p.checkAll(ctx, mounts, granted)
+			if errors.Is(err, errHung) && share.Overdue(0) {
+				return poll.Final(share.GiveUp(err.Error()))
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		p.watch(a, mounts)
-	}
-	return err
+	p.watch(a, mounts)
+	return nil
 }
 
-func (p *Prober) checkAll(ctx context.Context, mounts []mount, granted []fsm.Mount) error {
+// mountError is a failed check of a mount.
+type mountError struct {
+	source string
+	err    error
+}
+
+func (e *mountError) Error() string {
+	return fmt.Sprintf("the file system of its mount %s %v", e.source, e.err)
+}
+func (e *mountError) Unwrap() error { return e.err }
+
+func (p *Prober) checkAll(ctx context.Context, mounts []mount, granted ...fsm.Mount) error {
 	for _, g := range granted {
 		if err := p.check(ctx, mountOf(g.Source, mounts), g.Source); err != nil {
-			return fmt.Errorf("the file system of its mount %s %w", g.Source, err)
+			return &mountError{g.Source, err}
 		}
 	}
 	return nil
@@ -55,17 +72,19 @@ func (p *Prober) checkAll(ctx context.Context, mounts []mount, granted []fsm.Mou
 // watcher is an attempt.Mounts.
 type watcher struct {
 	check func(context.Context) error
-	hung  atomic.Value // a string
+	hung  atomic.Pointer[mountError]
 }
 
 func (w *watcher) Hung() string {
-	why, _ := w.hung.Load().(string)
-	return why
+	if hung := w.hung.Load(); hung != nil {
+		return hung.Error()
+	}
+	return ""
 }
 
 func (w *watcher) Await(ctx context.Context) error {
 	// A check is short, and one that was interrupted would name nothing.
-	return poll.Pace{Min: awaitEvery}.Until(ctx, func() error { return w.check(context.WithoutCancel(ctx)) })
+	return awaitPace.Until(ctx, func() error { return w.check(context.WithoutCancel(ctx)) })
 }
 
 func (w *watcher) run(ctx context.Context) {
@@ -75,21 +94,25 @@ func (w *watcher) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		why := ""
+		var hung *mountError
 		if err := w.check(ctx); errors.Is(err, errHung) {
-			why = err.Error()
+			hung, _ = errors.AsType[*mountError](err)
 		}
-		w.hung.Store(why)
+		w.hung.Store(hung)
 	}
 }
 
 // watch lets an attempt say that a mount has hung since it started.
 func (p *Prober) watch(a *attempt.Attempt, mounts []mount) {
-	w := &watcher{check: func(ctx context.Context) error { return p.checkAll(ctx, mounts, a.Spec.Mounts) }}
+	w := &watcher{check: func(ctx context.Context) error { return p.checkAll(ctx, mounts, a.Spec.Mounts...) }}
 	a.Mounts = w
 	ctx, cancel := context.WithCancel(context.Background())
 	a.Defer(cancel)
-	a.Defer(a.Show(func(status *attempt.Status) { status.Waiting = cmp.Or(w.Hung(), status.Waiting) }))
+	a.Defer(a.Show(func(status *attempt.Status) {
+		if hung := w.hung.Load(); hung != nil {
+			status.Wait(client.WaitMount, hung.source, hung.Error())
+		}
+	}))
 	a.OnFinish(func(_ context.Context, exit *worker.Exit) {
 		succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
 		if why := w.Hung(); why != "" && !succeeded {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// hungAfter is long for a file server, and short for the CPUs that a waiting attempt holds.
+	// hungAfter is long for a file server.
 	hungAfter = 2 * time.Second
 	// maxProbes bounds the threads that can be stuck.
 	maxProbes = 64

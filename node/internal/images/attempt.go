@@ -36,7 +36,7 @@ type pullPlan struct {
 	Variants   []variant      `cbor:"5,keyasint"` // of Bundle
 
 	Documents   map[string][]byte `cbor:"71,keyasint,omitempty"` // see documentsOf
-	MayPostpone bool              `cbor:"72,keyasint,omitempty"` // the cluster's feature level allows it
+	MayPostpone bool              `cbor:"72,keyasint,omitempty"` // for workers of release 0.8: the cluster's feature level allows it
 	NoLogin     string            `cbor:"73,keyasint,omitempty"` // why a credential helper gave no Access
 }
 
@@ -90,9 +90,6 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	hide := s.showPull(a)
 	e, err := s.acquire(ctx, s.pullFor(a))
 	hide()
-	if outage, ok := errors.AsType[*outageError](err); ok {
-		return a.Postpone(ctx, fmt.Errorf("image %s: %w", image.Name, outage))
-	}
 	if err == nil {
 		a.Defer(func() { s.cache.release(e) })
 		err = s.checkShare(ctx, a, e)
@@ -101,7 +98,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		err = makeWritable(a, e)
 	}
 	if err != nil {
-		return startError(a.Spec, err)
+		return startError(image, err)
 	}
 	a.Sandbox.RootFS = e.rootFS()
 	e.Config.applyTo(a)
@@ -113,10 +110,9 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	return nil
 }
 
-// startError fails the attempt, or leaves it to be lost and tried again. A workspace
-// outlasts a registry's outage that way, as it does its node's.
-func startError(spec *fsm.Spec, err error) error {
-	if err = fmt.Errorf("image %s: %w", spec.Image.Name, err); final(err) || errors.Is(err, errPullStalled) && !spec.Durable {
+// startError fails the attempt if every other one would meet the error too.
+func startError(image *fsm.Image, err error) error {
+	if err = fmt.Errorf("image %s: %w", image.Name, err); final(err) {
 		return &worker.SpecError{Err: err}
 	}
 	return err

@@ -220,7 +220,7 @@ func (c *cache) acquireEntry(ctx context.Context, key string, layer bool, fill f
 		select {
 		case <-ctx.Done():
 		case <-filling:
-			if !layer && (final(e.err) || errors.Is(e.err, errPullStalled)) {
+			if !layer && final(e.err) {
 				return nil, e.err
 			}
 		}

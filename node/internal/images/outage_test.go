@@ -13,11 +13,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/authn"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/outcome"
 )
 
-func postponingPlan(r *testRegistry) pullPlan {
-	return pullPlan{CacheBytes: 1 << 30, MaxBytes: 1 << 30, Access: access{Mirror: r.url}, MayPostpone: true}
+func planFor(r *testRegistry) pullPlan {
+	return pullPlan{CacheBytes: 1 << 30, MaxBytes: 1 << 30, Access: access{Mirror: r.url}}
 }
 
 func fetchError(t *testing.T, s *Service, image *fsm.Image, plan pullPlan) error {
@@ -33,13 +34,13 @@ func TestDeniedPullWaitsOnlyIfItHasCredentials(t *testing.T) {
 	s.host.Outcomes = outcome.NewTracker(time.Now)
 	image := r.push("1", "layer")
 	r.status.Store(http.StatusUnauthorized)
-	if err := fetchError(t, s, image, postponingPlan(r)); !final(err) {
+	if err := fetchError(t, s, image, planFor(r)); !final(err) {
 		t.Errorf("without credentials: %v", err)
 	}
 
 	image.Secret = "login"
-	err := fetchError(t, s, image, postponingPlan(r))
-	if _, waits := errors.AsType[*outageError](err); !waits || !strings.Contains(err.Error(), "holdfast secret set login") {
+	err := fetchError(t, s, image, planFor(r))
+	if _, waits := errors.AsType[*attempt.Outage](err); !waits || !strings.Contains(err.Error(), "holdfast secret set login") {
 		t.Errorf("with a secret: %v", err)
 	}
 	if s.ongoingOutage("a", image) == nil || s.ongoingOutage("b", image) != nil {
@@ -50,7 +51,7 @@ func TestDeniedPullWaitsOnlyIfItHasCredentials(t *testing.T) {
 	}
 
 	r.status.Store(0)
-	if err := fetchError(t, s, image, postponingPlan(r)); err != nil || len(s.host.Outcomes.Failures()) > 0 {
+	if err := fetchError(t, s, image, planFor(r)); err != nil || len(s.host.Outcomes.Failures()) > 0 {
 		t.Errorf("with a new password: %v, %+v", err, s.host.Outcomes.Failures())
 	}
 }
@@ -60,8 +61,8 @@ func TestLongRetryAfterKeepsTheNodeAway(t *testing.T) {
 	r.status.Store(http.StatusTooManyRequests)
 	r.retryAfter.Store(600)
 	for _, tag := range []string{"1", "2"} {
-		err := fetchError(t, s, r.push(tag, "layer "+tag), postponingPlan(r))
-		_, waits := errors.AsType[*outageError](err)
+		err := fetchError(t, s, r.push(tag, "layer "+tag), planFor(r))
+		_, waits := errors.AsType[*attempt.Outage](err)
 		if !waits || !strings.Contains(err.Error(), "--image-secret") || !strings.Contains(err.Error(), "images.mirrors") {
 			t.Errorf("image %s: %v", tag, err)
 		}
@@ -95,7 +96,7 @@ func TestNodesGetManifestsFromTheirPlan(t *testing.T) {
 	image := r.push("1", "layer")
 	for range 3 {
 		_, worker := startRegistry(t)
-		plan := postponingPlan(r)
+		plan := planFor(r)
 		plan.Documents = server.documentsOf(t.Context(), "a", image, plan.Access)
 		if err := fetchError(t, worker, image, plan); err != nil {
 			t.Fatal(err)
@@ -106,7 +107,7 @@ func TestNodesGetManifestsFromTheirPlan(t *testing.T) {
 	}
 
 	_, worker := startRegistry(t)
-	plan := postponingPlan(r)
+	plan := planFor(r)
 	plan.Documents = map[string][]byte{image.Digest: []byte("{}")}
 	if err := fetchError(t, worker, image, plan); err == nil || !strings.Contains(err.Error(), "digest") {
 		t.Errorf("another manifest: %v", err)

@@ -11,42 +11,33 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jpillora/backoff"
-
+	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 )
 
-const (
-	firstRetryPause, lastRetryPause = 250 * time.Millisecond, 30 * time.Second
-	// defaultOutageTimeout is how long a pull keeps trying without getting any further, in a
-	// cluster that cannot postpone its task yet.
-	defaultOutageTimeout = 10 * time.Minute
-)
-
-// errPullStalled fails the attempt. Counting it as lost would repeat the wait a
-// hundred times, and blame the node.
-var errPullStalled = errors.New("the pull made no progress")
+// retryPause is between the tries of a pull, until its outage is overdue.
+const retryPause = time.Second
 
 // fetch downloads a registry's image for this node's architecture, and outlasts brief
-// failures of the registry. After others it returns an *outageError, if the plan allows
-// that. It returns the layers by digest, for the caller to close.
+// failures of the registry. After others it returns an *attempt.Outage.
+// It returns the layers by digest, for the caller to close.
 func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image, plan pullPlan, report func(pullState)) (v variant, layers map[string]*os.File, err error) {
+	source := attempt.Depend(s.host, namespace, client.WaitRegistry, image.Name)
+	source.Resumable = true
 	if plan.NoLogin != "" {
-		return v, nil, s.beginOutage(namespace, image, newOutage(plan.NoLogin, 0, 0))
+		return v, nil, s.giveUp(source, namespace, image, errors.New(plan.NoLogin), 0)
 	}
 	defer s.downloads.trim(plan.CacheBytes)
-	patience := s.patienceFor(namespace, image)
 	layers = map[string]*os.File{}
 	var complete, furthest int64 // bytes
 	advanced := time.Now()
-	pauses := backoff.Backoff{Min: firstRetryPause, Max: lastRetryPause}
 	progress := func(bytes int64) {
 		report(pullState{layer: len(layers) + 1, layers: len(v.Layers), bytes: complete + bytes})
 		if complete+bytes > furthest {
 			furthest = complete + bytes
 			advanced = time.Now()
-			patience = briefOutage
-			pauses.Reset()
+			source.Progress()
 		}
 	}
 	try := func(r *registry) error {
@@ -82,22 +73,20 @@ func (s *Service) fetch(ctx context.Context, namespace string, image *fsm.Image,
 		if err == nil || ctx.Err() != nil || slices.Contains(nodeFaults, errno) {
 			return v, layers, err
 		}
-		if outage := outageOf(image, err, time.Since(advanced), patience); outage != nil && plan.MayPostpone {
-			return v, layers, s.beginOutage(namespace, image, outage)
+		if advice := replaceableDenial(image, err); advice != nil {
+			return v, layers, s.giveUp(source, namespace, image, advice, 0)
 		}
 		if final(err) {
 			return v, layers, err
 		}
-		if time.Since(advanced) > s.outageTimeout {
-			return v, layers, fmt.Errorf("%w for %s: %w; try again once the registry works, or use 'holdfast image import'", errPullStalled, s.outageTimeout, err)
+		if source.Overdue(askedWait(err)) {
+			return v, layers, s.giveUp(source, namespace, image, err, time.Since(advanced))
 		}
 		report(pullState{bytes: furthest, err: err})
-		pause := max(pauses.Duration(), min(askedWait(err), lastRetryPause))
+		pause := max(retryPause, askedWait(err))
 		s.host.Log.Warn("an image pull failed and will be resumed", "name", image.Name, "error", err, "pause", pause)
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, pause) {
 			return v, layers, err
-		case <-time.After(pause):
 		}
 	}
 }

@@ -3,7 +3,6 @@ package images
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,7 +20,6 @@ import (
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/outbound"
-	"holdfast/node/worker"
 )
 
 // testRegistry has its token server and its storage at another private address.
@@ -102,7 +100,7 @@ func startRegistry(t *testing.T) (*testRegistry, *Service) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	return r, &Service{host: &feature.Host{Log: hclog.NewNullLogger(), Outbound: dialer}, downloads: &downloads{dir: dir, disk: diskspace.New(dir)}, outageTimeout: time.Minute}
+	return r, &Service{host: &feature.Host{Log: hclog.NewNullLogger(), Outbound: dialer}, downloads: &downloads{dir: dir, disk: diskspace.New(dir)}}
 }
 
 func TestLayersAreSharedAndResumed(t *testing.T) {
@@ -133,20 +131,6 @@ func TestWrongContentIsNotKept(t *testing.T) {
 	_, _, err := s.fetch(t.Context(), "a", image, pullPlan{CacheBytes: 1 << 30, MaxBytes: 1 << 30, Access: access{Mirror: r.url}}, func(pullState) {})
 	if files, _ := s.downloads.list(); !final(err) || len(files) != 2 {
 		t.Errorf("%v, with %d files beside the manifest and configuration", err, len(files)-2)
-	}
-}
-
-func TestStalledPullFailsTheAttempt(t *testing.T) {
-	r, s := startRegistry(t)
-	image := r.push("1", "layer")
-	r.status.Store(http.StatusTooManyRequests)
-	s.outageTimeout = 0
-	_, _, err := s.fetch(t.Context(), "a", image, pullPlan{CacheBytes: 1 << 30, MaxBytes: 1 << 30, Access: access{Mirror: r.url}}, func(pullState) {})
-	for _, workspace := range []bool{false, true} {
-		failed, ok := errors.AsType[*worker.SpecError](startError(&fsm.Spec{Image: image, Durable: workspace}, err))
-		if ok == workspace || ok && !strings.Contains(failed.Error(), "429 Too Many Requests") {
-			t.Errorf("workspace %v: fails %v with %v", workspace, ok, err)
-		}
 	}
 }
 

@@ -34,11 +34,10 @@ type Service struct {
 	contents  memo[Summary]
 	logins    memo[authn.AuthConfig] // from credential helpers, by registry
 	throttles recent[*throttledError]
-	outages   recent[*outageError]
+	outages   recent[givenUp]
 	synced    atomic.Pointer[time.Time] // the last read barrier
 
 	lastCacheBytes atomic.Int64 // the setting images.cache, as a server last told it
-	outageTimeout  time.Duration
 }
 
 // evictionOrder comes after the blob cache, whose content is closer at hand.
@@ -59,7 +58,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "holdfast_image_cache_bytes", Help: "Size of this node's unpacked images."},
 		func() float64 { return float64(cache.size()) })
 	unpacks := metrics.NewCounter(prometheus.CounterOpts{Name: "holdfast_image_unpacks_total", Help: "Images that this node has unpacked."})
-	s := &Service{host: h, cache: cache, downloads: fetched, unpacks: unpacks, outageTimeout: defaultOutageTimeout}
+	s := &Service{host: h, cache: cache, downloads: fetched, unpacks: unpacks}
 	s.pulls = newPullers()
 	h.Go(func(ctx context.Context) {
 		<-ctx.Done()

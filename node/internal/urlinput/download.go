@@ -21,7 +21,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/poll"
 	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -35,21 +37,15 @@ const (
 	parallelRanges = 8
 
 	stallTimeout = time.Minute
-	// The pause between tries is a tenth of the time without progress, within these bounds.
-	minPause = 200 * time.Millisecond
-	maxPause = 10 * time.Second
-
-	// A download without progress gives up, so that its task holds no capacity while it waits. One that
-	// has content to lose holds on for longer: for resumeTimeout, or as long as that content took.
-	startTimeout  = 5 * time.Second
-	resumeTimeout = 2 * time.Minute
 )
+
+var retryPace = poll.Pace{Min: 200 * time.Millisecond, Max: 10 * time.Second}
 
 var waitingForInputs = outcome.Define(outcome.Activity{
 	Code:    "inputs_waiting",
 	Summary: "Tasks wait, because {nodes} cannot download their inputs from a host{subjects}.",
 	Next:    "Fix the cause, such as an expired key of a bucket; the downloads then go on by themselves. 'holdfast get TASK' says what fails.",
-	After:   startTimeout / 2,
+	After:   attempt.OutageGrace / 2,
 	Expiry:  time.Minute, // its tasks may have been cancelled
 })
 
@@ -69,28 +65,26 @@ type Target struct {
 }
 
 // Download writes the pinned version of an input, and says in the attempt's status how far it
-// is, or what it waits for. After an *OutageError, the attempt should be postponed.
+// is, or what it waits for. A fault that lasts ends it with an *attempt.Outage.
 func Download(ctx context.Context, a *attempt.Attempt, t Target) error {
 	transport := newTransport(a.Host.Outbound)
 	defer transport.CloseIdleConnections()
-	subject := fmt.Sprintf("%s for %s", t.Remote.Access[0].Host, fsm.NamespaceName(a.Spec.Shape.Namespace))
+	host := t.Remote.Access[0].Host
+	subject := fmt.Sprintf("%s for %s", host, fsm.NamespaceName(a.Spec.Shape.Namespace))
 
 	var failure atomic.Pointer[error]
-	d := newDownload(t, transport, func(err error) {
+	d := newDownload(t, transport, a.Depend(client.WaitURL, host), func(err error) {
 		failure.Store(&err)
 		a.Host.Outcomes.Report(waitingForInputs, subject, err)
 	})
 	defer a.Show(func(s *attempt.Status) {
-		s.Waiting = fmt.Sprintf("downloading %s: %s", describe(t.Remote, ""), &d.progress)
+		s.Wait(client.WaitFetching, host, fmt.Sprintf("downloading %s: %s", describe(t.Remote, ""), &d.progress))
 		if err := failure.Load(); err != nil && *err != nil {
-			s.Waiting += fmt.Sprintf("; it waits, because %v", *err)
+			s.Wait(client.WaitURL, host, fmt.Sprintf("%s; it waits, because %v", s.Waiting, *err))
 		}
 	})()
 	return d.run(ctx)
 }
-
-// OutageError is a fault of a host or a key that has lasted for a while, and may pass.
-type OutageError struct{ error }
 
 type download struct {
 	Target
@@ -98,13 +92,11 @@ type download struct {
 	requests chan struct{} // holds a token for each that is under way
 	progress transfer.Progress
 	report   func(error) // gets the result of each request that can be repeated
-
-	began      time.Time
-	movedAfter atomic.Int64 // the time.Duration from began to the latest content; 0 before any
+	host     *attempt.Dependency
 }
 
-func newDownload(t Target, transport http.RoundTripper, report func(error)) *download {
-	d := &download{Target: t, requests: make(chan struct{}, parallelRanges), report: report, began: time.Now()}
+func newDownload(t Target, transport http.RoundTripper, host *attempt.Dependency, report func(error)) *download {
+	d := &download{Target: t, requests: make(chan struct{}, parallelRanges), report: report, host: host}
 	d.progress.Total = t.Remote.Size
 	d.client = newClient(transport, func(req *http.Request) error {
 		host, err := httpsHost(req)
@@ -249,7 +241,7 @@ func (r *byteRange) Write(p []byte) (int, error) {
 	n, err := r.file.WriteAt(p, r.next)
 	r.next += int64(n)
 	r.of.progress.Add(int64(n))
-	r.of.movedAfter.Store(int64(time.Since(r.of.began)))
+	r.of.host.Progress()
 	return n, err
 }
 
@@ -261,7 +253,8 @@ func (d *download) fetch(ctx context.Context, r *byteRange) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	for {
+	for advanced := time.Now(); ; {
+		before := r.next
 		err := withoutURL(d.request(ctx, r))
 		if isFinal(err) || errors.As(err, new(*fs.PathError)) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
@@ -270,16 +263,15 @@ func (d *download) fetch(ctx context.Context, r *byteRange) error {
 		if err == nil {
 			return nil
 		}
-		invested := time.Duration(d.movedAfter.Load())
-		stuck := time.Since(d.began) - invested
-		if invested == 0 && stuck > startTimeout || stuck > max(invested, resumeTimeout) {
-			return &OutageError{err}
+		if d.host.Overdue(0) {
+			return d.host.GiveUp(fmt.Sprintf("it waits for its input %s: %v", describe(d.Remote, r.Name), err))
+		}
+		if r.next > before {
+			advanced = time.Now()
 		}
 		r.link = "" // it or its key may have expired
-		select {
-		case <-time.After(min(max(stuck/10, minPause), maxPause)):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retryPace.Sleep(ctx, time.Since(advanced)); err != nil {
+			return err
 		}
 	}
 }

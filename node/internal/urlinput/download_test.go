@@ -18,8 +18,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/attempt"
 )
 
 // origin serves one object without a network. Its zero value is a well-behaved server.
@@ -87,7 +89,8 @@ func downloadFrom(t *testing.T, o *origin, change func(*fsm.Remote)) (took time.
 			return []string{"https://origin.test/f?hidden"}, nil
 		}
 		began := time.Now()
-		err = newDownload(Target{Input: fsm.Input{Name: "d/f", Remote: remote}, Root: root, Sign: sign}, o, func(error) {}).run(t.Context())
+		host := attempt.Depend(nil, "a", client.WaitURL, "origin.test:443")
+		err = newDownload(Target{Input: fsm.Input{Name: "d/f", Remote: remote}, Root: root, Sign: sign}, o, host, func(error) {}).run(t.Context())
 		took = time.Since(began)
 		got, readErr := root.ReadFile("d/f")
 		if err == nil && !bytes.Equal(got, content()) || err != nil && (readErr == nil || strings.Contains(err.Error(), "hidden")) {
@@ -152,15 +155,19 @@ func TestOutageEndsADownloadLaterIfItHasContent(t *testing.T) {
 	for _, c := range []struct {
 		served int64
 		want   time.Duration
-	}{{0, startTimeout}, {2, resumeTimeout}} {
+	}{{0, attempt.OutageGrace}, {2, time.Minute}} {
 		o := &origin{content: content(), etag: `"1"`, fault: func(n int64, resp *http.Response) {
-			time.Sleep(time.Millisecond)
+			if n == c.served { // the content takes 30 s, and the third range fails only after that
+				time.Sleep(30 * time.Second)
+			} else if n == c.served+1 && c.served > 0 {
+				time.Sleep(31 * time.Second)
+			}
 			if n > c.served {
 				resp.StatusCode = http.StatusForbidden // as for an expired key
 			}
 		}}
 		took, err := downloadFrom(t, o, func(r *fsm.Remote) { r.URL = "s3://lab/f" })
-		if !errors.As(err, new(*OutageError)) || took < c.want || took > c.want+2*maxPause {
+		if !errors.As(err, new(*attempt.Outage)) || took < c.want || took > c.want+2*retryPace.Max {
 			t.Errorf("after %d ranges: %v, after %v", c.served, err, took)
 		}
 	}

@@ -220,9 +220,6 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 			if err == nil {
 				err = shared.place(ctx, a, root, in, replace)
 			}
-			if errors.As(err, new(*urlinput.OutageError)) {
-				return blobs.TransferFailure(a.Postpone(ctx, fmt.Errorf("it waits for its input %w", err)))
-			}
 			if err != nil {
 				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), blameFileCount(root, err))
 			}

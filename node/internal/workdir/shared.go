@@ -15,6 +15,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/units"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -38,10 +39,18 @@ type layers struct {
 	tally client.InputTally
 	roots []*os.Root
 	bytes int64
+	// unpacked is whether the latest input got as far as being unpacked.
+	unpacked bool
 }
 
-// noSpaceError is a lack of disk space for a layer. Another node, or a later attempt, may have it.
+// noSpaceError is a disk that filled up while a layer was unpacked. The attempt is lost rather
+// than postponed, which bounds how often the content is fetched in vain.
 type noSpaceError struct{ error }
+
+// diskOutage postpones an attempt at once. Another node, or a later attempt, may find space.
+func diskOutage(format string, args ...any) error {
+	return &attempt.Outage{WaitReason: client.WaitReason{Code: client.WaitDisk, Text: fmt.Sprintf(format, args...)}}
+}
 
 // add shares an input, and reports false if it is to be copied instead.
 func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) (bool, error) {
@@ -60,6 +69,8 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 	switch {
 	case errors.Is(err, copystore.ErrNoLayers), errors.Is(err, blob.ErrDoesNotFit), full && mayFit:
 		return false, nil
+	case full && !l.unpacked:
+		return false, diskOutage("its input %.100q needs %s of disk space, which its node does not have: %v", in.Input.Name, units.FormatSize(size), err)
 	case full:
 		return false, noSpaceError{err}
 	case err != nil:
@@ -87,7 +98,18 @@ func (l *layers) blobLayer(ctx context.Context, a *attempt.Attempt, in resolvedI
 	for _, part := range in.Manifest.Parts {
 		shared.Objects = append(shared.Objects, part.Object)
 	}
-	return l.share(ctx, a, shared, wait)
+	return l.shareInput(ctx, a, shared, wait)
+}
+
+// shareInput is l.share, and sets l.unpacked.
+func (l *layers) shareInput(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (dir string, _ error) {
+	l.unpacked = false
+	unpack := in.Unpack
+	in.Unpack = func(dir *os.Root, reserve func(int64) error) error {
+		l.unpacked = true
+		return unpack(dir, reserve)
+	}
+	return l.share(ctx, a, in, wait)
 }
 
 func (l *layers) close() {

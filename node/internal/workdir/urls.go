@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
@@ -60,11 +61,11 @@ func download(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolve
 // submitter was permitted, so that a cached layer opens nothing more, also to a later namespace of the same name.
 func (l *layers) downloadLayer(ctx context.Context, a *attempt.Attempt, in resolvedInput, wait bool) (dir string, _ error) {
 	defer a.Show(func(s *attempt.Status) {
-		s.Waiting = fmt.Sprintf("its input %.100q waits for disk space, or for another task's download of it", in.Input.Name)
+		s.Wait(client.WaitFetching, "", fmt.Sprintf("its input %.100q waits for disk space, or for another task's download of it", in.Input.Name))
 	})()
 	remote, namespace := in.Input.Remote, fsm.NamespaceName(a.Spec.Shape.Namespace)
 	owner := cmp.Or(in.Lifetime, lifetime.Unknown(namespace))
-	return l.share(ctx, a, copystore.Input{
+	return l.shareInput(ctx, a, copystore.Input{
 		Namespace: namespace, Lifetime: owner, Size: remote.Size,
 		Key:    fmt.Sprintf("%s %#v %o %d %s", owner, *remote, in.Input.Mode, in.ModTime, in.Input.Name),
 		Unpack: func(dir *os.Root, reserve func(int64) error) error { return download(ctx, a, dir, in, false, reserve) },

@@ -146,9 +146,8 @@ func newVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error)
 	// disk and not even an idle node would have enough.
 	usage, _ := a.Host.Disk.Measure()
 	final := !errors.Is(err, syscall.ENOSPC) || a.Spec.Shape.DiskBytes == 0 && size > usage.TaskBytes
-	err = fmt.Errorf("create the working directory on disk: %w", err)
 	if final {
-		err = &worker.SpecError{Err: err}
+		return nil, &worker.SpecError{Err: fmt.Errorf("create the working directory on disk: %w", err)}
 	}
-	return nil, err
+	return nil, diskOutage("its node has no space for its working directory: %v", err)
 }

@@ -129,6 +129,10 @@ func (in *instance) useMemory(ctx context.Context, o origin) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if errors.As(err, new(*attempt.Outage)) {
+		in.restored = false // a postponed attempt uses up no try of the image
+		return err
+	}
 	if err != nil {
 		return in.fallBack(ctx, o, faultUnavailable, err)
 	}

@@ -249,9 +249,9 @@ func showJobProgress(ctx context.Context, a *cli.App, cl *client.Client, id stri
 	return cl.WaitJob(ctx, id, func(j *client.Job) bool {
 		a.Reached.Store(true)
 		n := j.Tasks
-		// The reason to be queued is said once, and a transfer's progress every few seconds.
+		// The reason to be queued is said once, and an outage or a transfer's progress every few seconds.
 		why := ""
-		if i := slices.IndexFunc(j.Steps, func(s client.JobStep) bool { return s.Tasks.Running > 0 && s.Reason != "" }); i >= 0 {
+		if i := slices.IndexFunc(j.Steps, hasNews); i >= 0 {
 			why = j.Steps[i].Reason
 		} else if said == "" && n.Running == 0 && (n.Pending == n.Total || j.Steps[0].State == "running") {
 			why = j.Steps[0].Reason
@@ -268,4 +268,10 @@ func showJobProgress(ctx context.Context, a *cli.App, cl *client.Client, id stri
 		}
 		return enough == nil || !enough(j)
 	})
+}
+
+// hasNews reports whether a step waits for something other than its turn.
+func hasNews(s client.JobStep) bool {
+	outage := s.WaitingFor.Is(client.WaitMount, client.WaitRegistry, client.WaitURL, client.WaitStorage, client.WaitDisk)
+	return outage || s.Tasks.Running > 0 && s.Reason != ""
 }

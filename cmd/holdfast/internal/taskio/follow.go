@@ -150,7 +150,9 @@ func tellWhyItWaits(ctx context.Context, a *cli.App, cl *client.Client, id strin
 				continue
 			}
 			// The reason to be queued is said once, and progress whenever it changes.
-			if t.Waiting != "" && t.Waiting != said && (said == "" || t.State != "queued" || isPostponed(t)) {
+			// The follower announces a retry itself.
+			isNews := said == "" && !t.WaitingFor.Is(client.WaitRetry) || t.State != "queued" || isPostponed(t)
+			if t.Waiting != "" && t.Waiting != said && isNews {
 				said = t.Waiting
 				a.Note("task %s waits: %s", id, cli.Clean(said))
 			}
