@@ -57,7 +57,7 @@ func Decode(data []byte, v any) error {
 		return &Error{Message: "the document is not valid UTF-8"}
 	}
 	dec := jsontext.NewDecoder(bytes.NewBuffer(data))
-	if err := check(dec, t, MaxElements); err != nil {
+	if err := check(dec, t, MaxElements, new(int64)); err != nil {
 		err.Path, err.Offset = strings.TrimPrefix(err.Path, "."), max(err.Offset, dec.InputOffset())
 		return err
 	}
@@ -71,11 +71,38 @@ func Decode(data []byte, v any) error {
 	return nil
 }
 
+// Size returns about how many bytes Decode would allocate for a value of the type of v,
+// without building it. Decode allocates nothing beyond the first fault, so neither is that counted.
+func Size(data []byte, v any) int64 {
+	size := int64(len(data)) // its strings
+	_ = check(jsontext.NewDecoder(bytes.NewBuffer(data)), reflect.TypeOf(v), MaxElements, &size)
+	return size
+}
+
+// mapSlots is the least number of entries for which a map has space.
+const mapSlots = 8
+
+// elementSize returns what the element at an index adds to a list, a map, or a value of any type.
+func (info *typeInfo) elementSize(index int) int64 {
+	const keyBytes, mapBytes = 16, 64
+	switch size := int64(info.elem.Size()); {
+	case info.fields != nil:
+		return 0
+	case info.want == kindNames['[']:
+		return size
+	case index == 0:
+		return mapBytes + mapSlots*(keyBytes+size)
+	default:
+		return 2 * (keyBytes + size) // it may be half empty
+	}
+}
+
 // check reads one value meant for type t without building it, and enforces the
-// limits. A list or map may have limit elements.
-func check(dec *jsontext.Decoder, t reflect.Type, limit int) *Error {
+// limits. A list or map may have limit elements. It adds to size what building it would take.
+func check(dec *jsontext.Decoder, t reflect.Type, limit int, size *int64) *Error {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
+		*size += int64(t.Size())
 	}
 	tok, err := dec.ReadToken()
 	if err != nil {
@@ -108,7 +135,8 @@ func check(dec *jsontext.Decoder, t reflect.Type, limit int) *Error {
 				return &Error{Message: suggest.UnknownField(name, info.fields)}
 			}
 		}
-		if bad := check(dec, next.typ, next.limit); bad != nil {
+		*size += info.elementSize(i)
+		if bad := check(dec, next.typ, next.limit, size); bad != nil {
 			if kind == '{' {
 				bad.Path = fmt.Sprintf(".%.64s%s", name, bad.Path)
 			} else {
