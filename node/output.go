@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/api"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/problem"
 	"holdfast/node/internal/share"
 	"holdfast/node/rpc"
 	"holdfast/node/worker/outputs"
@@ -56,6 +58,9 @@ func (b backend) Output(ctx context.Context, q api.OutputRequest) (io.ReadCloser
 		return io.NopCloser(eof{}), api.OutputInfo{Ended: true}, nil
 	}
 	q.Attempt = attempt
+	if p := problem.Overloaded(share.AccountOf(ctx).Await(ctx, n.storedReaderBytes(view, q))); p != nil {
+		return nil, api.OutputInfo{}, p
+	}
 	r, unreadable := n.replicatedOutput(ctx, view, q)
 	if r != nil {
 		return io.NopCloser(r), n.outputInfo(q), nil
@@ -89,6 +94,17 @@ func (b backend) Output(ctx context.Context, q api.OutputRequest) (io.ReadCloser
 		return nil, api.OutputInfo{}, cmp.Or(unreadable, fmt.Errorf("%w: task %s was restored from a backup that does not have the output of attempt %d", api.ErrNotFound, q.Task, attempt))
 	}
 	return nil, api.OutputInfo{}, fmt.Errorf("%w: no reachable node holds the output of attempt %d of task %s: it stays on the node that ran it", api.ErrNotFound, attempt, q.Task)
+}
+
+// storedReaderBytes returns what the reader of a stored log holds: the chunk that it is in.
+func (n *Node) storedReaderBytes(task *fsm.TaskView, q api.OutputRequest) int64 {
+	switch {
+	case q.Files:
+		return 0
+	case q.Attempt != task.Attempt: // the state does not have its size
+		return blob.MaxChunkBytes
+	}
+	return min(n.outputInfo(q).Total, blob.MaxChunkBytes)
 }
 
 // outputWait bounds how long a worker's state may take to catch up.

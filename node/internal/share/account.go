@@ -40,6 +40,14 @@ func (a *Account) Grow(amount int64) error {
 	return a.take(context.Background(), Claim{Namespace: a.namespace, Amount: amount, Lasting: true}, 0)
 }
 
+// Await is Grow for the first claim of an account, which may wait. It charges nothing up to FreeBytes.
+func (a *Account) Await(ctx context.Context, amount int64) error {
+	if a == nil || amount <= FreeBytes {
+		return nil
+	}
+	return a.take(ctx, Claim{Namespace: a.namespace, Amount: amount, Lasting: true}, WaitWithin(ctx))
+}
+
 func (a *Account) take(ctx context.Context, c Claim, wait time.Duration) error {
 	release, err := a.pool.Take(ctx, c, wait)
 	if err != nil {

@@ -57,6 +57,23 @@ func (a *Account) Reserve(ctx context.Context, bytes int64) error {
 	return nil
 }
 
+// Hold charges memory that is already in use, as far as the account's claims do not amount to it.
+// It takes a turn if it must, but does not wait, since the memory would be unpaid meanwhile.
+func (a *Account) Hold(bytes int64) error {
+	a.reserving.Lock()
+	defer a.reserving.Unlock()
+	a.mu.Lock()
+	missing := bytes - a.held
+	a.mu.Unlock()
+	if a.hasTurn || missing <= FreeBytes {
+		return nil
+	}
+	if err := a.Take(context.Background(), missing, 0); err == nil {
+		return nil
+	}
+	return a.takeTurn(context.Background(), 0)
+}
+
 // Unreserve lets a later Reserve use memory that is free again. The account keeps its claims.
 func (a *Account) Unreserve(bytes int64) {
 	if a == nil {
@@ -81,7 +98,12 @@ func (a *Account) cover(ctx context.Context, wanted int64) error {
 			return nil
 		}
 	}
-	release, err := a.turns.Take(ctx, Claim{Namespace: a.namespace}, turnWait)
+	return a.takeTurn(ctx, turnWait)
+}
+
+// takeTurn requires reserving.
+func (a *Account) takeTurn(ctx context.Context, wait time.Duration) error {
+	release, err := a.turns.Take(ctx, Claim{Namespace: a.namespace}, wait)
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,8 @@
 package clusterapi
 
 import (
-	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,6 +17,7 @@ import (
 	"holdfast/node/internal/inprocess"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 const (
@@ -34,6 +35,8 @@ type watches struct {
 	*Routes
 	mu   sync.Mutex
 	open map[string]int
+
+	buffers *share.Budget
 }
 
 func (s *Routes) registerWatch(server *core.Server) {
@@ -41,7 +44,7 @@ func (s *Routes) registerWatch(server *core.Server) {
 		ID: "watch", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/watch", Tag: "cluster", Long: true,
 		Produces: eventStreamType, Repeated: []string{"path"}, Summary: "Follow the responses of several reads",
 		Description: "Sends server-sent events with path, status and body whenever a response changes, and a heartbeat every second. Each read is authorized on its own.",
-	}, (&watches{Routes: s, open: map[string]int{}}).serve)
+	}, (&watches{Routes: s, open: map[string]int{}, buffers: server.Buffers}).serve)
 }
 
 type watchInput struct {
@@ -103,7 +106,7 @@ func (s *watches) serve(ctx context.Context, c *core.Call, in *watchInput) (*cor
 	c.W.Header().Set("X-Accel-Buffering", "no")
 	c.W.Begin(eventStreamType)
 	for _, read := range reads {
-		running.Go(func() { s.follow(ctx, read, &stale, send) })
+		running.Go(func() { s.follow(ctx, c, read, &stale, send) })
 	}
 	for ok := true; ok; ok = restFor(ctx, watchInterval) {
 		probe, stop := context.WithTimeout(ctx, core.ElectionWait)
@@ -140,22 +143,25 @@ func (s *watches) watchable(c *core.Call, path string) (read watchedRead, ok boo
 }
 
 // follow repeats a read through the whole request pipeline, and sends what changed.
-func (s *watches) follow(ctx context.Context, read watchedRead, stale *atomic.Bool, send func(client.WatchEvent)) {
-	var last []byte
+func (s *watches) follow(ctx context.Context, c *core.Call, read watchedRead, stale *atomic.Bool, send func(client.WatchEvent)) {
+	var last [sha256.Size]byte
 	for {
 		r, started := read.request.Clone(ctx), time.Now()
 		if read.allowsStale && stale.Load() {
 			r.URL.RawQuery += "&consistency=stale"
 		}
-		status, body := s.read(r)
+		account := s.buffers.NewAccount(c.Tenant())
+		status, body := s.read(r, account)
 		rest := max(read.interval, min(watchRestFactor*time.Since(started), maxWatchRest))
 		if status == http.StatusServiceUnavailable || stale.Load() { // it was waiting, not working
 			rest = read.interval
 		}
-		if !bytes.Equal(body, last) {
+		sum := sha256.Sum256(body)
+		if sum != last && status != statusNoSpace {
 			send(client.WatchEvent{Path: read.path, Status: status, Body: body})
+			last = sum
 		}
-		last = body
+		account.Close()
 		// Repeating a refused read would flood the audit log.
 		if status/100 == 4 && status != http.StatusTooManyRequests || !restFor(ctx, rest) {
 			return
@@ -163,11 +169,18 @@ func (s *watches) follow(ctx context.Context, read watchedRead, stale *atomic.Bo
 	}
 }
 
-func (s *watches) read(r *http.Request) (status int, body []byte) {
+// statusNoSpace is for a response that the caller's share has no space for. The next round tries again.
+const statusNoSpace = 0
+
+// read charges an account for the body, and for the two copies that sending it makes.
+func (s *watches) read(r *http.Request, account *share.Account) (status int, body []byte) {
 	resp, err := inprocess.Transport(s.ServeHTTP).RoundTrip(r)
 	if err == nil {
 		defer resp.Body.Close()
 		body, err = io.ReadAll(io.LimitReader(resp.Body, maxWatchedBytes+1))
+	}
+	if _, full := (&share.Buffer{Account: account, Copies: 3}).Fit(min(len(body), maxWatchedBytes)); full != nil {
+		return statusNoSpace, nil
 	}
 	if len(body) > maxWatchedBytes {
 		err = problem.New(client.CodeTooLarge, "the response is too large to watch: request it directly")

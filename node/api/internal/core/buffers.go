@@ -2,9 +2,12 @@ package core
 
 import (
 	"cmp"
+	"context"
 	"io"
 	"time"
 
+	"holdfast/client"
+	"holdfast/client/strictjson"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/share"
 )
@@ -13,8 +16,17 @@ const (
 	// bufferBytes bounds the bodies and results that requests keep in a server's memory.
 	bufferBytes = 128 << 20
 	bufferWait  = 5 * time.Second
-	// maxHeldBody is the most that any route keeps of a body at a time.
+	// minEncoders is how many responses are encoded at a time on a host with fewer CPUs.
+	minEncoders = 4
+	// maxHeldBody is the most that any route keeps of a body at a time, with all its copies.
 	maxHeldBody = 16 << 20
+	// unmeasuredBodyBytes spares the usual request a pass over its body.
+	unmeasuredBodyBytes = 1 << 10
+
+	// AdapterBodyCopies is Operation.BodyCopies for a body that is measured, decoded, and passed to another route.
+	AdapterBodyCopies = 4
+	// ShownBytes is what a stored byte can take in a response: decoded, and as JSON in a buffer that grows.
+	ShownBytes = 12
 )
 
 // tenant returns whose share a request counts against. Anybody can name a namespace,
@@ -26,19 +38,51 @@ func (c *Call) tenant(authorized bool) string {
 	return cmp.Or(c.Confined, c.Principal)
 }
 
+// Tenant returns whose share an authorized request counts against.
+func (c *Call) Tenant() string { return c.tenant(true) }
+
 // holdBody charges a body that its handler keeps in memory.
 func (c *Call) holdBody() *problem.Error {
 	if c.Op.Access.Public || !c.buffersBody() {
 		return nil
 	}
 	if body, ok := c.R.Body.(*unsizedBody); ok {
-		body.buffer = &share.Buffer{Account: c.Buffers}
+		body.buffer = &share.Buffer{Account: c.Buffers, Copies: int(c.Op.BodyCopies)}
 		return nil
 	}
 	if c.R.ContentLength <= share.FreeBytes {
 		return nil
 	}
-	return problem.Overloaded(c.Buffers.Take(c.R.Context(), min(c.R.ContentLength, maxHeldBody), bufferWait))
+	held := min(c.R.ContentLength, maxHeldBody/c.Op.BodyCopies)
+	return problem.Overloaded(c.Buffers.Take(c.R.Context(), c.Op.BodyCopies*held, bufferWait))
+}
+
+// reserveDecoded charges what a body will take once its handler has decoded it. Its length is
+// no measure: an element of three bytes can fill a struct of hundreds.
+func (c *Call) reserveDecoded(body []byte) *problem.Error {
+	if len(body) <= unmeasuredBodyBytes || c.Op.Body == nil || c.Op.Access.Public {
+		return nil
+	}
+	size := strictjson.Size(body, c.Op.Body)
+	if c.Op.MaxDecoded > 0 && size > c.Op.MaxDecoded {
+		return problem.New(client.CodeTooLarge, "the body has too many values: split it into several requests")
+	}
+	size += min(size, share.LargeBytes/2) // for what the handler makes of it
+	// A long request must not keep a turn while it waits.
+	if c.Op.Long && size > share.FreeBytes {
+		return problem.Overloaded(c.Buffers.Grow(size))
+	}
+	return problem.Overloaded(c.Buffers.Reserve(c.R.Context(), size))
+}
+
+// Reserve waits until a handler may take memory for its response, whose encoded text counts too.
+// It is for a response that can be far larger than its request. The largest get a turn, and are
+// not refused.
+func (c *Call) Reserve(ctx context.Context, bytes int) error {
+	if p := problem.Overloaded(c.Buffers.Reserve(ctx, int64(min(bytes, share.LargeBytes+1)))); p != nil {
+		return p
+	}
+	return nil
 }
 
 // buffersBody reports whether the route reads its body, or each message in it, at once.
@@ -61,7 +105,7 @@ func (b *unsizedBody) Read(p []byte) (int, error) {
 	if b.buffer == nil {
 		return n, err
 	}
-	b.read = min(b.read+n, maxHeldBody)
+	b.read = min(b.read+n, maxHeldBody/b.buffer.Copies)
 	if _, full := b.buffer.Fit(b.read); full != nil {
 		return 0, full
 	}

@@ -105,6 +105,10 @@ func (t *inputType) read(c *Call, bodyTimeout time.Duration) (any, *problem.Erro
 			}
 			return nil, p
 		}
+		_ = c.W.Controller.SetReadDeadline(time.Time{}) // it would end the wait
+		if p := c.reserveDecoded(body); p != nil {
+			return nil, p
+		}
 		in.Elem().FieldByIndex(t.body).SetBytes(body)
 	}
 	if len(invalid) > 0 {

@@ -42,6 +42,8 @@ type Operation struct {
 	RawQuery    bool     // parameters are not validated, and unknown ones are accepted
 	Consumes    []string // media types of the body; default JSON if body is set, else no body is read
 	MaxBody     int64    // bytes; default 64 KiB
+	MaxDecoded  int64    // bytes of the decoded body; default all that a large request may take
+	BodyCopies  int64    // how often the handler has the text of a body in memory; default 2
 	Produces    string   // media type of an answer that h writes itself, returning nil
 	Body        any      // a value of the body's type, for the description
 	Repeated    []string // query parameters that may come more than once
@@ -86,6 +88,7 @@ func (s *Server) add(op Operation, in, out reflect.Type, h handler) {
 	if op.Body != nil && op.Consumes == nil {
 		op.Consumes = []string{JSON}
 	}
+	op.BodyCopies = cmp.Or(op.BodyCopies, 2)
 	op.MaxBody = cmp.Or(op.MaxBody, 64<<10)
 	if op.Produces != "" || op.Status == 0 && st.output.body != nil {
 		op.Status = http.StatusOK
@@ -160,7 +163,7 @@ func (s *Server) serve(c *Call) {
 	}
 	out, p := s.run(c, in)
 	if p == nil {
-		c.Op.output.write(c.W, c.Op.Status, out)
+		c.Op.output.write(c, out, s.encoders)
 		return
 	}
 	s.LogFailure(c, p)

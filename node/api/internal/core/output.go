@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"holdfast/client"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 // outputType says how to respond with a handler's output. An output is a struct whose
@@ -53,7 +56,8 @@ func (t *outputType) describe(op Operation, schemas huma.Registry) *huma.Respons
 }
 
 // write responds with a pointer to an output. It is nil if the handler has responded itself.
-func (t *outputType) write(w *Response, status int, output any) {
+func (t *outputType) write(c *Call, output any, encoders *share.Pool) {
+	w, status := c.W, c.Op.Status
 	out := reflect.ValueOf(output).Elem()
 	if !out.IsValid() {
 		w.WriteHeader(status)
@@ -71,7 +75,59 @@ func (t *outputType) write(w *Response, status int, output any) {
 		w.WriteHeader(status)
 		return
 	}
-	w.writeJSON(status, JSON, out.FieldByIndex(t.body.Index).Interface())
+	body := out.FieldByIndex(t.body.Index).Interface()
+	// A public route has no tenant. What a command has written is charged already, and could not be fetched again.
+	if c.Op.public || c.Op.Mutation && c.Op.Long {
+		w.writeJSON(status, JSON, body)
+		return
+	}
+	text, err := c.encodeCharged(body, encoders)
+	if err != nil {
+		w.writeProblem(c.refuseResponse(err))
+		return
+	}
+	w.Header().Set("Content-Type", JSON)
+	w.WriteHeader(status)
+	if _, err := w.Write(text); err != nil {
+		panic(fmt.Errorf("write a response: %w", err)) // see encodeJSON
+	}
+}
+
+// encodeCharged returns the text of a response, if the caller's share has space for it: it stays
+// in memory for as long as the caller takes to read it. Its length is known only once it is
+// complete, so only a few are in the making at a time.
+func (c *Call) encodeCharged(body any, encoders *share.Pool) ([]byte, error) {
+	release, err := encoders.Take(context.Background(), share.Claim{Namespace: c.Tenant()}, share.MaxWait)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	out := chargedText{account: c.Buffers}
+	encodeJSON(&out, body)
+	return out.text, out.err
+}
+
+// chargedText takes a whole text in one Write. It keeps a copy, because the encoder's buffer
+// is as large as the largest that it has ever held.
+type chargedText struct {
+	account *share.Account
+	text    []byte
+	err     error
+}
+
+func (t *chargedText) Write(text []byte) (int, error) {
+	t.err = t.account.Hold(2 * int64(len(text))) // the garbage collector lets the heap double
+	if t.err == nil {
+		t.text = append(t.text, text...)
+	}
+	return len(text), nil
+}
+
+func (c *Call) refuseResponse(err error) *problem.Error {
+	if !c.Op.Mutation {
+		return problem.Overloaded(err)
+	}
+	return problem.New(client.CodeUnavailable, "the change was made (%.100s), but its result cannot be sent now: %s", c.Target, err).WithEffect(problem.EffectOK)
 }
 
 func headerText(v reflect.Value) string {
@@ -81,10 +137,14 @@ func headerText(v reflect.Value) string {
 	return v.String()
 }
 
-// writeJSON panics if the body cannot be sent, since only a cut connection says so after the status.
 func (w *Response) writeJSON(status int, contentType string, body any) {
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
+	encodeJSON(w, body)
+}
+
+// encodeJSON panics if the body cannot be sent, since only a cut connection says so after the status.
+func encodeJSON(w io.Writer, body any) {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(body); err != nil {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"path"
 	"reflect"
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -49,15 +50,16 @@ type Server struct {
 	Guests  *Slots // of the public routes of features
 	Buffers *share.Budget
 
-	mux     *http.ServeMux
-	actions map[string]Operation // by ID
-	routes  map[string]*Route    // by pattern of the mux
-	public  map[string]bool      // patterns of the mux that need no credential
-	unknown *Route               // requests that found no operation
-	next    atomic.Uint64
-	inputs  map[reflect.Type]*inputType // many routes share one
-	openAPI [2]document                 // JSON and YAML
-	docs    *Slots                      // of the API's description, which anybody may ask for
+	encoders *share.Pool
+	mux      *http.ServeMux
+	actions  map[string]Operation // by ID
+	routes   map[string]*Route    // by pattern of the mux
+	public   map[string]bool      // patterns of the mux that need no credential
+	unknown  *Route               // requests that found no operation
+	next     atomic.Uint64
+	inputs   map[reflect.Type]*inputType // many routes share one
+	openAPI  [2]document                 // JSON and YAML
+	docs     *Slots                      // of the API's description, which anybody may ask for
 }
 
 // Hooks let other protocols take part in a request before it has an operation. Each is optional.
@@ -80,20 +82,21 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("api: register metrics: %w", err)
 	}
 	s := &Server{
-		Config:  cfg,
-		Pipe:    cfg.Host.Pipeline,
-		Metrics: metrics,
-		Short:   NewSlots("requests", cfg.Limits.InFlight),
-		Long:    NewSlots("long requests", cfg.Limits.LongInFlight),
-		Guests:  NewSlots("requests without a credential", cfg.Limits.InFlight),
-		Buffers: share.NewBudget("requests and results", bufferBytes, int64(cfg.Limits.LargeInFlight)),
-		mux:     http.NewServeMux(),
-		actions: map[string]Operation{},
-		routes:  map[string]*Route{},
-		public:  map[string]bool{},
-		unknown: &Route{metrics: metrics.Of("unknown")},
-		inputs:  map[reflect.Type]*inputType{},
-		docs:    NewSlots("requests for this document", DocumentsInFlight),
+		Config:   cfg,
+		Pipe:     cfg.Host.Pipeline,
+		Metrics:  metrics,
+		Short:    NewSlots("requests", cfg.Limits.InFlight),
+		Long:     NewSlots("long requests", cfg.Limits.LongInFlight),
+		Guests:   NewSlots("requests without a credential", cfg.Limits.InFlight),
+		Buffers:  share.NewBudget("requests and results", bufferBytes, int64(cfg.Limits.LargeInFlight)),
+		encoders: share.NewPool("encoders of responses", int64(max(minEncoders, runtime.GOMAXPROCS(0)))),
+		mux:      http.NewServeMux(),
+		actions:  map[string]Operation{},
+		routes:   map[string]*Route{},
+		public:   map[string]bool{},
+		unknown:  &Route{metrics: metrics.Of("unknown")},
+		inputs:   map[reflect.Type]*inputType{},
+		docs:     NewSlots("requests for this document", DocumentsInFlight),
 	}
 	s.Pipe.SetRate(cfg.Limits.RatePerSecond, cfg.Limits.Burst)
 	s.mux.HandleFunc("/", s.notFound)

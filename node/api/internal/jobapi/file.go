@@ -1,11 +1,13 @@
 package jobapi
 
 import (
+	"bytes"
 	"context"
 	"net/http"
 
 	"holdfast/client"
 	"holdfast/client/jobfile"
+	"holdfast/client/textfile"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/problem"
 )
@@ -24,10 +26,18 @@ type jobFileText struct {
 	Content []byte `json:"content_base64"`
 }
 
-func decodeJobFile(_ context.Context, _ *core.Call, in *core.BodyInput) (*core.Reply[jobfile.JobFile], error) {
+func decodeJobFile(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[jobfile.JobFile], error) {
 	var req jobFileText
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
+	}
+	// A tree of YAML is a hundred times its text. Anchors let a few bytes stand for the largest file.
+	size := len(req.Content)
+	if bytes.Contains(req.Content, []byte("&")) && bytes.Contains(req.Content, []byte("*")) {
+		size = textfile.MaxSize
+	}
+	if err := c.Reserve(ctx, 100*size); err != nil {
+		return nil, err
 	}
 	file, err := jobfile.Decode(req.Name, req.Content)
 	if err != nil {

@@ -164,6 +164,13 @@ func (s *Routes) getSchedule(ctx context.Context, c *core.Call, in *scheduleInpu
 	if err != nil {
 		return nil, err
 	}
+	specs := 0
+	for _, step := range row.Plan.Steps {
+		specs += len(step.Spec)
+	}
+	if err := c.Reserve(ctx, core.ShownBytes*specs); err != nil {
+		return nil, err
+	}
 	out := s.manager.ScheduleDetails(c.Caller, row)
 	return &core.Reply[client.ScheduleDetails]{Freshness: core.Freshness{Index: s.state.Index()}, Body: out}, nil
 }

@@ -2,6 +2,7 @@ package mcpapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -10,10 +11,12 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/jsoncost"
 	"holdfast/node/internal/mcpserver"
 	"holdfast/node/internal/oauthserver"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 func (s *Routes) registerMCP(server *core.Server) {
@@ -21,7 +24,7 @@ func (s *Routes) registerMCP(server *core.Server) {
 	op := core.Operation{
 		ID: "use-mcp", Access: core.ForSignedIn, Method: http.MethodPost, Path: oauthserver.ResourcePath, Tag: "mcp",
 		Summary: "Model Context Protocol over streamable HTTP", Long: true, Rate: pipeline.RateNone, // see admitMCP
-		Consumes: []string{core.JSON}, Produces: core.JSON, MaxBody: mcpserver.MaxBody, Problems: []string{client.CodeNotFound},
+		Consumes: []string{core.JSON}, Produces: core.JSON, MaxBody: mcpserver.MaxBody, BodyCopies: core.AdapterBodyCopies, Problems: []string{client.CodeNotFound},
 		Description: "Takes an API token or an OAuth access token for MCP.",
 	}
 	core.Register(server, op, func(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Written, error) {
@@ -64,6 +67,21 @@ func (s *Routes) requireMCP() error {
 	return nil
 }
 
+// maxMessageCost allows the longest body with half of its bytes escaped.
+const maxMessageCost = 48 << 20
+
+// chargeMessage charges a body as decoded, since a message may hold values of any shape.
+func chargeMessage(c *core.Call, body []byte) *problem.Error {
+	cost, err := jsoncost.Of(body, maxMessageCost)
+	if errors.Is(err, jsoncost.ErrTooLarge) {
+		return problem.New(client.CodeTooLarge, "the message has too many values: %s", err)
+	}
+	if cost <= share.FreeBytes { // also after a syntax error, which the protocol reports in its own way
+		return nil
+	}
+	return problem.Overloaded(c.Buffers.Grow(cost))
+}
+
 // admitMCP checks the origin, and the rate limit that the body calls for.
 func (s *Routes) admitMCP(ctx context.Context, c *core.Call, in *core.BodyInput) (_ *mcpserver.Request, err error) {
 	_ = c.W.Controller.SetReadDeadline(time.Time{}) // the body is here; its deadline would cancel a long call
@@ -73,6 +91,9 @@ func (s *Routes) admitMCP(ctx context.Context, c *core.Call, in *core.BodyInput)
 	if origin := c.R.Header.Get("Origin"); origin != "" && !slices.Contains(core.CORSOrigins.Get(s.state), origin) {
 		s.pipe.Denied(c.Caller, c.Op.ID, origin, client.CodeForbidden)
 		return nil, problem.New(client.CodeForbidden, "origin %.100q is not in the setting http.cors_origins", origin)
+	}
+	if p := chargeMessage(c, in.RawBody); p != nil {
+		return nil, p
 	}
 	req := mcpserver.Parse(in.RawBody)
 	charge := func(class pipeline.RateClass) error {

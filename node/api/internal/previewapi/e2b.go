@@ -27,7 +27,8 @@ func (s *Routes) registerE2B(server *core.Server) {
 			Summary:     "The API of E2B's SDKs",
 			Description: "Each request is translated into calls of the workspace routes, which are authorized, rate-limited and audited as usual.",
 			Long:        true, RawQuery: true, Repeated: []string{"state"}, Rate: pipeline.RateNone, Produces: core.JSON, Problems: []string{client.CodeNotFound},
-			HoldsBody: func(c *core.Call) bool { return !isE2BUpload(c.R.URL.Path) }, // those are streamed
+			BodyCopies: core.AdapterBodyCopies,
+			HoldsBody:  func(c *core.Call) bool { return !isE2BUpload(c.R.URL.Path) }, // those are streamed
 		}, s.serveE2B)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 var (
@@ -27,7 +28,7 @@ func (st *stream) readLines(ctx context.Context, number uint64) {
 	defer close(st.read) // first: whoever sees the end of lines must not think that Read goes on
 	br := bufio.NewReaderSize(st.body, 64<<10)
 	for ; ; number++ {
-		raw, tooLong, err := readLine(br, int(st.s.limits.MaxSpecBody))
+		raw, tooLong, err := readLine(br, int(st.s.limits.MaxSpecBody), &st.buffer)
 		if trimmed := bytes.TrimSpace(raw); len(trimmed) > 0 || tooLong {
 			if !st.push(ctx, st.parse(number, trimmed, tooLong)) {
 				return
@@ -41,7 +42,7 @@ func (st *stream) readLines(ctx context.Context, number uint64) {
 		case st.body.Silent(err):
 			st.ended = fmt.Errorf("%w (%s)", errSilent, st.s.limits.StreamIdle)
 			return
-		case errors.Is(err, errEndless):
+		case errors.Is(err, errEndless), errors.As(err, new(*share.FullError)):
 			st.ended = err
 			return
 		default:
@@ -53,9 +54,14 @@ func (st *stream) readLines(ctx context.Context, number uint64) {
 
 // push waits for room, and reports whether there was any before ctx ended.
 func (st *stream) push(ctx context.Context, l line) bool {
+	whole := st.s.limits.StreamBytes
+	if _, err := st.buffer.Fit(min(int(st.unanswered.Load())+l.size, whole)); err != nil {
+		l.size = whole // its namespace has used up its share, so it goes alone
+	}
 	if st.room.Acquire(ctx, int64(l.size)) != nil {
 		return false
 	}
+	st.unanswered.Add(int64(l.size))
 	select {
 	case st.lines <- l:
 		return true
@@ -98,7 +104,7 @@ func (st *stream) auditGrant(l *line) {
 // readLine reads up to a newline or the end. Of a line that is longer than
 // most it keeps nothing, and reads on to its end: up to a bound, because such
 // a line costs the node and gives it nothing.
-func readLine(r *bufio.Reader, most int) (raw []byte, tooLong bool, err error) {
+func readLine(r *bufio.Reader, most int, buffer *share.Buffer) (raw []byte, tooLong bool, err error) {
 	const endless = 16 << 20
 	for skipped := 0; ; {
 		part, err := r.ReadSlice('\n')
@@ -113,6 +119,9 @@ func readLine(r *bufio.Reader, most int) (raw []byte, tooLong bool, err error) {
 		case raw == nil && err == nil:
 			return part, false, nil // the usual case: nothing to copy, used before the next read
 		default:
+			if _, full := buffer.Fit(len(raw) + len(part)); full != nil && len(raw)+len(part) > r.Size() {
+				return nil, false, full
+			}
 			raw = append(raw, part...)
 		}
 		if err == nil {

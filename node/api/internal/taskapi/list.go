@@ -34,6 +34,22 @@ type listInput struct {
 // of JSON.
 const pageSpecBytes = 4 << 20
 
+// reserveShown charges a request for showing tasks, of whose specs it shows at most a page.
+func reserveShown(ctx context.Context, c *core.Call, views []*fsm.TaskView, withSpecs bool) error {
+	const taskBytes = 2 << 10 // without its spec and the tail of its log
+	bytes, specs := 0, 0
+	for _, v := range views {
+		bytes += taskBytes
+		if v.Result != nil {
+			bytes += core.ShownBytes * len(v.Result.Tail)
+		}
+		if withSpecs {
+			specs += len(v.SpecBytes)
+		}
+	}
+	return c.Reserve(ctx, bytes+core.ShownBytes*min(specs, pageSpecBytes))
+}
+
 func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*core.Reply[client.TaskList], error) {
 	filter, err := in.filter()
 	if err != nil {
@@ -54,6 +70,9 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 	if len(views) > in.Limit {
 		views = views[:in.Limit]
 		out.Body.Cursor = encodeCursor(views[in.Limit-1].ID, in.signature())
+	}
+	if err := reserveShown(ctx, c, views, in.Spec); err != nil {
+		return nil, err
 	}
 	specs := 0
 	for i, v := range views {

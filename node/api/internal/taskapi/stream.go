@@ -18,6 +18,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 )
 
 const (
@@ -29,6 +30,8 @@ const (
 	// must fit into such an entry with its last line, of 64 KiB, and with what the
 	// state keeps of each spec beside it, which is less than the spec.
 	togetherBytes = 160 << 10
+	// idleStreamBytes is what a stream holds without a line: two buffers, and its queue.
+	idleStreamBytes = 192 << 10
 )
 
 func (s *Routes) registerStream(server *core.Server) {
@@ -58,17 +61,19 @@ type streamInput struct {
 // whatever has come while the last group was in flight: groups grow with the
 // load, and one line alone goes at once.
 type stream struct {
-	s      *Routes
-	c      *core.Call
-	caller atomic.Pointer[pipeline.Caller] // as of the last group
-	key    string
-	body   *core.IdleReader
-	lines  chan line
-	room   *semaphore.Weighted // bytes of lines without an answer
-	read   chan struct{}       // closed when the reader has ended
-	ended  error               // why it did, nil for the end of the body; read it after read
-	w      *bufio.Writer
-	enc    *json.Encoder
+	s          *Routes
+	c          *core.Call
+	caller     atomic.Pointer[pipeline.Caller] // as of the last group
+	key        string
+	body       *core.IdleReader
+	lines      chan line
+	room       *semaphore.Weighted // bytes of lines without an answer
+	unanswered atomic.Int64        // what is taken of room
+	buffer     share.Buffer        // the reader's; pays for those bytes, and for the line that it reads
+	read       chan struct{}       // closed when the reader has ended
+	ended      error               // why it did, nil for the end of the body; read it after read
+	w          *bufio.Writer
+	enc        *json.Encoder
 }
 
 // line is one line of the body, on its way to an answer.
@@ -86,11 +91,14 @@ func (s *Routes) submitStream(ctx context.Context, c *core.Call, in *streamInput
 	if _, err := s.RequestID(c, in.Key, 0); err != nil {
 		return nil, err
 	}
+	if p := problem.Overloaded(c.Buffers.Grow(idleStreamBytes)); p != nil {
+		return nil, p
+	}
 	// HTTP/1 would otherwise read the whole body before the first answer.
 	// HTTP/2 and 3 need no such switch, and refuse it.
 	_ = c.W.Controller.EnableFullDuplex()
 	st := &stream{
-		s: s, c: c, key: in.Key, read: make(chan struct{}),
+		s: s, c: c, key: in.Key, read: make(chan struct{}), buffer: share.Buffer{Account: c.Buffers},
 		body:  c.IdleBody(s.limits.StreamIdle),
 		lines: make(chan line, max(1, s.limits.StreamLines-core.GroupLines)),
 		room:  semaphore.NewWeighted(int64(s.limits.StreamBytes)),
@@ -198,6 +206,7 @@ func (st *stream) send(group []line) error {
 			return fmt.Errorf("write answers: %w", err)
 		}
 	}
+	st.unanswered.Add(-int64(size))
 	st.room.Release(int64(size))
 	if err := st.w.Flush(); err != nil {
 		return fmt.Errorf("write answers: %w", err)
@@ -214,7 +223,7 @@ func (st *stream) end() error {
 	case errors.Is(st.ended, errGone):
 		return st.ended
 	}
-	if errors.Is(st.ended, errSilent) { // who has more to send goes on with a new one
+	if errors.Is(st.ended, errSilent) || errors.As(st.ended, new(*share.FullError)) { // who has more to send goes on with a new one
 		return st.part(problem.New(client.CodeUnavailable, "the stream was ended: %s", st.ended))
 	}
 	return st.part(problem.New(client.CodeInvalid, "the stream was ended: %s", st.ended))

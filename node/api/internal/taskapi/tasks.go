@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/taskspec"
 )
 
@@ -28,7 +29,8 @@ func (s *Routes) registerTasks(server *core.Server) {
 		Summary:     "Submit many tasks, all or none",
 		Description: "All tasks are durable once acknowledged. If one is rejected, all are.",
 		MaxBody:     s.limits.MaxBatchBody, Body: client.SubmitBatch{},
-		Problems: []string{client.CodeQueueFull, client.CodeUnavailable, client.CodeConflict, client.CodeGrantDenied},
+		Problems:   []string{client.CodeQueueFull, client.CodeUnavailable, client.CodeConflict, client.CodeGrantDenied},
+		MaxDecoded: share.LargeBytes, // more would not fit in one command
 	}, s.submitBatch)
 	core.Register(server, core.Operation{
 		ID: "cancel-task", Method: http.MethodPost, Path: "/v1/tasks/{id}/cancel", Tag: "tasks", Namespaced: true, Mutation: true,

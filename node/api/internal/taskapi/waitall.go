@@ -10,8 +10,12 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/share"
 	"holdfast/node/internal/taskspec"
 )
+
+// viewBytes is about the size of an fsm.TaskView, without what it shares with the state.
+const viewBytes = 512
 
 func (s *Routes) registerWaitAll(server *core.Server) {
 	core.Register(server, core.Operation{
@@ -53,6 +57,8 @@ func (s *Routes) waitTasks(ctx context.Context, c *core.Call, in *waitTasksInput
 	if err != nil {
 		return nil, err
 	}
+	views := share.Buffer{Account: c.Buffers}
+	var finished []*fsm.TaskView // shown only at the end, since the wait may be long
 	result, specBytes := client.WaitResult{Finished: []client.Task{}}, 0
 	for i, id := range ids {
 		if specBytes > pageSpecBytes {
@@ -71,14 +77,23 @@ func (s *Routes) waitTasks(ctx context.Context, c *core.Call, in *waitTasksInput
 		case !view.State.Terminal():
 			result.Pending = append(result.Pending, req.IDs[i])
 		default:
-			task, err := taskspec.ShowTask(view, true)
-			if err != nil {
-				return nil, err
+			finished = append(finished, view)
+			if _, err := views.Fit(len(finished) * viewBytes); err != nil {
+				return nil, problem.Overloaded(err)
 			}
-			result.Finished = append(result.Finished, *task)
 			specBytes += len(view.SpecBytes)
 			fresh.Index = max(fresh.Index, view.Index)
 		}
+	}
+	if err := reserveShown(ctx, c, finished, true); err != nil {
+		return nil, err
+	}
+	for _, view := range finished {
+		task, err := taskspec.ShowTask(view, true)
+		if err != nil {
+			return nil, err
+		}
+		result.Finished = append(result.Finished, *task)
 	}
 	if err = ctx.Err(); err == nil {
 		_, err = s.pipe.Recheck(ctx, c.Caller, c.Op.ID, c.Resource())

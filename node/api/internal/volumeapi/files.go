@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/display"
@@ -209,6 +210,13 @@ func (s *Routes) write(ctx context.Context, c *core.Call, in *writeVolumeInput) 
 	mode, err := parseMode("query.mode", cmp.Or(in.Mode, "0"))
 	if err != nil {
 		return nil, err
+	}
+	chunk := int64(blob.MaxChunkBytes)
+	if c.R.ContentLength >= 0 {
+		chunk = min(chunk, c.R.ContentLength)
+	}
+	if p := problem.Overloaded(c.Buffers.Await(ctx, 2*chunk)); p != nil { // as it arrives, and encrypted
+		return nil, p
 	}
 	session, name, err := s.open(ctx, c, taskspec.WriteVolume, in.Name, in.Path)
 	if err != nil {

@@ -2,6 +2,7 @@ package workspaceapi
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -211,7 +212,21 @@ func newExecTail(account *share.Account, limit int) *execTail {
 	return &execTail{limit: limit, buffer: share.Buffer{Account: account, Copies: 2}}
 }
 
+// isBinary reports whether JSON would escape much of an output, at six bytes for each.
+func isBinary(output []byte) bool {
+	escaped := len(output) - len(bytes.ToValidUTF8(output, nil))
+	for _, b := range output {
+		if b < ' ' && b != '\n' && b != '\t' {
+			escaped++
+		}
+	}
+	return escaped > len(output)/8
+}
+
 func (t *execTail) add(out client.ExecOutput) error {
+	if isBinary(out.Stdout) || isBinary(out.Stderr) {
+		t.buffer.Copies = core.ShownBytes
+	}
 	t.stdout, t.stderr = t.cut(append(t.stdout, out.Stdout...)), t.cut(append(t.stderr, out.Stderr...))
 	return nil
 }

@@ -1,6 +1,7 @@
 package workspaceapi
 
 import (
+	"bytes"
 	"testing"
 
 	"holdfast/client"
@@ -10,9 +11,9 @@ import (
 // guards P10
 func TestBuffersHaveAShare(t *testing.T) {
 	pool := share.NewPool("bytes", 3*maxExecBytes)
-	run := func(namespace string, bytes int) *execTail {
+	run := func(namespace string, size int) *execTail {
 		tail := newExecTail(pool.NewAccount(namespace), maxExecBytes)
-		_ = tail.add(client.ExecOutput{Stdout: make([]byte, bytes)})
+		_ = tail.add(client.ExecOutput{Stdout: bytes.Repeat([]byte("y\n"), size/2)})
 		return tail
 	}
 	if run("flood", maxExecBytes).truncated {
@@ -23,5 +24,13 @@ func TestBuffersHaveAShare(t *testing.T) {
 	}
 	if run("other", 100<<10).truncated {
 		t.Error("another namespace's output was cut")
+	}
+}
+
+func TestBinaryOutputIsChargedAsEscaped(t *testing.T) {
+	pool := share.NewPool("bytes", 100*maxExecBytes)
+	_ = newExecTail(pool.NewAccount("a"), maxExecBytes).add(client.ExecOutput{Stdout: make([]byte, maxExecBytes)})
+	if pool.Used() < 6*maxExecBytes {
+		t.Errorf("%d bytes were charged", pool.Used())
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 )
 
@@ -36,6 +37,13 @@ func (s *Routes) createTemplate(ctx context.Context, c *core.Call, in *core.Body
 func (s *Routes) listTemplates(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.TemplateList], error) {
 	fresh, err := s.Barrier(ctx, in.ReadParams)
 	if err != nil {
+		return nil, err
+	}
+	stored := 0
+	for t := range fsm.Templates.Scan(s.state, c.Namespace+"/", "") {
+		stored += len(t.Spec) + listedRowBytes
+	}
+	if err := c.Reserve(ctx, core.ShownBytes*stored); err != nil {
 		return nil, err
 	}
 	list, err := s.manager.Templates(c.Namespace)

@@ -57,6 +57,9 @@ func (s *Routes) registerWorkspaces(server *core.Server) {
 	}), s.deleteWorkspace)
 }
 
+// listedRowBytes is about what a workspace or a template stores beside its labels or its spec.
+const listedRowBytes = 256
+
 // WorkspacePath is the path of one workspace.
 type WorkspacePath struct {
 	Name string `path:"name" maxLength:"63"`
@@ -67,7 +70,18 @@ func (s *Routes) listWorkspaces(ctx context.Context, c *core.Call, in *core.Read
 	if err != nil {
 		return nil, err
 	}
-	list := client.WorkspaceList{Workspaces: s.manager.ShowAll(ctx, c.Caller, s.state.Workspaces(c.Namespace+"/")...)}
+	records := s.state.Workspaces(c.Namespace + "/")
+	stored := 0
+	for _, w := range records {
+		stored += listedRowBytes
+		for _, label := range w.State.Labels {
+			stored += len(label.Key) + len(label.Value)
+		}
+	}
+	if err := c.Reserve(ctx, core.ShownBytes*stored); err != nil {
+		return nil, err
+	}
+	list := client.WorkspaceList{Workspaces: s.manager.ShowAll(ctx, c.Caller, records...)}
 	return &core.Reply[client.WorkspaceList]{Freshness: fresh, Body: list}, nil
 }
 

@@ -11,6 +11,19 @@ import (
 // jobKey matches what fsm.JobID.Key returns.
 var jobKey = regexp.MustCompile(`^f[0-9a-f]{15}$`)
 
+// listPageBytes ends a page of jobs early. It holds the longest page of jobs with a few steps each.
+const listPageBytes = 4 << 20
+
+// shownBytes returns about how long the text of a job's Summary can be.
+func shownBytes(j *fsm.Job) int {
+	const stepBytes, needBytes = 512, 200 // a need is named up to three times
+	bytes := 0
+	for i := range j.Plan.Steps {
+		bytes += stepBytes + needBytes*len(j.Plan.Steps[i].Needs)
+	}
+	return bytes
+}
+
 // Query selects a page of a namespace's jobs. An empty State, Schedule or Search matches all.
 type Query struct {
 	Namespace string
@@ -34,17 +47,18 @@ func (m *Manager) List(q Query) (client.JobList, error) {
 		return list, problem.InvalidAt("query.cursor", "is not the cursor of a page of jobs: pass it unchanged, or leave it out for the first page")
 	}
 	running := m.Host.State.RunningBySteps()
-	last := ""
+	last, bytes := "", 0
 	for j := range fsm.Jobs.Scan(m.Host.State, "", q.Cursor) {
 		if !q.matches(&j) {
 			continue
 		}
-		if len(list.Jobs) == q.Limit {
+		if len(list.Jobs) == q.Limit || bytes > listPageBytes {
 			list.Cursor = last
 			break
 		}
 		list.Jobs = append(list.Jobs, m.Summary(j, running))
 		last = j.ID.Key()
+		bytes += shownBytes(&j)
 	}
 	return list, nil
 }
