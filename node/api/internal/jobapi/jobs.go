@@ -183,6 +183,9 @@ func (s *Routes) getJob(ctx context.Context, c *core.Call, in *jobInput) (*core.
 	if err != nil {
 		return nil, err
 	}
+	if err := c.Reserve(ctx, manager.ShownCopies*manager.ShownBytes(&j)); err != nil {
+		return nil, err
+	}
 	return &core.Reply[client.Job]{Freshness: fresh, Body: s.manager.Show(ctx, c.Caller, j)}, nil
 }
 
@@ -231,7 +234,7 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 	if err != nil {
 		return nil, err
 	}
-	list, err := s.manager.List(manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
+	list, err := s.manager.List(ctx, manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
 	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, err
 }
 
@@ -263,6 +266,9 @@ func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInp
 		query.Outputs = func(id fsm.TaskID) (*client.Blob, error) {
 			return s.storage.StoredOutputs(ctx, c, j.Plan.Namespace, id)
 		}
+	}
+	if err := c.Reserve(ctx, manager.TaskPageBytes(&j, in.Logs)); err != nil {
+		return nil, err
 	}
 	page, err := s.manager.Tasks(ctx, c.Caller, &j, query)
 	if err != nil {

@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"context"
 	"regexp"
 
 	"holdfast/client"
@@ -11,18 +12,8 @@ import (
 // jobKey matches what fsm.JobID.Key returns.
 var jobKey = regexp.MustCompile(`^f[0-9a-f]{15}$`)
 
-// listPageBytes ends a page of jobs early. It holds the longest page of jobs with a few steps each.
-const listPageBytes = 4 << 20
-
-// shownBytes returns about how long the text of a job's Summary can be.
-func shownBytes(j *fsm.Job) int {
-	const stepBytes, needBytes = 512, 200 // a need is named up to three times
-	bytes := 0
-	for i := range j.Plan.Steps {
-		bytes += stepBytes + needBytes*len(j.Plan.Steps[i].Needs)
-	}
-	return bytes
-}
+// listPageBytes ends a page of jobs early. It holds the longest page of jobs with 20 steps each.
+const listPageBytes = 16 << 20
 
 // Query selects a page of a namespace's jobs. An empty State, Schedule or Search matches all.
 type Query struct {
@@ -41,7 +32,7 @@ func (q *Query) matches(j *fsm.Job) bool {
 }
 
 // List returns a page of jobs, newest first.
-func (m *Manager) List(q Query) (client.JobList, error) {
+func (m *Manager) List(ctx context.Context, q Query) (client.JobList, error) {
 	list := client.JobList{Jobs: []client.Job{}}
 	if q.Cursor != "" && !jobKey.MatchString(q.Cursor) {
 		return list, problem.InvalidAt("query.cursor", "is not the cursor of a page of jobs: pass it unchanged, or leave it out for the first page")
@@ -56,9 +47,12 @@ func (m *Manager) List(q Query) (client.JobList, error) {
 			list.Cursor = last
 			break
 		}
+		if err := reserve(ctx, int64(ShownCopies*ShownBytes(&j))); err != nil {
+			return list, err
+		}
 		list.Jobs = append(list.Jobs, m.Summary(j, running))
 		last = j.ID.Key()
-		bytes += shownBytes(&j)
+		bytes += ShownBytes(&j)
 	}
 	return list, nil
 }

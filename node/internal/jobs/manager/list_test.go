@@ -33,7 +33,7 @@ func TestListFiltersBeforeItPages(t *testing.T) {
 		q.Namespace = cmp.Or(q.Namespace, fsm.DefaultNamespace)
 		q.Limit = 2
 		for i, want := range c.pages {
-			page, err := r.List(q)
+			page, err := r.List(t.Context(), q)
 			if err != nil {
 				t.Fatalf("%s, page %d: %v", name, i+1, err)
 			}
@@ -55,7 +55,7 @@ func TestListRefusesWhatIsNoCursor(t *testing.T) {
 	j := r.submitJob(t, client.JobSpec{Steps: []client.StepSpec{step("a", nil)}})
 	cursor := j.ID.Key()
 	for _, bad := range []string{"xyz", "6", j.ID.String(), cursor[:15], cursor[:15] + "g", "0" + cursor[1:]} {
-		_, err := r.List(Query{Namespace: fsm.DefaultNamespace, Limit: 2, Cursor: bad})
+		_, err := r.List(t.Context(), Query{Namespace: fsm.DefaultNamespace, Limit: 2, Cursor: bad})
 		if err == nil || problem.From(err).Code() != client.CodeInvalid {
 			t.Errorf("%q: got %v", bad, err)
 		}
