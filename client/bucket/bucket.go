@@ -38,13 +38,27 @@ type Config struct {
 type Bucket struct {
 	*minio.Client
 	Config
-	transport    *http.Transport
-	pacer        *pacer
+	transport    *http.Transport // nil after OpenWith
+	pacer        *Pacer
 	wroteVersion atomic.Bool
 }
 
 // Open checks a configuration. It does not connect.
 func Open(c Config) (*Bucket, error) {
+	transport, err := newTransport(!strings.HasPrefix(c.URL, "http:"), c.CACert)
+	if err != nil {
+		return nil, err
+	}
+	b, err := OpenWith(c, NewPacer(watchedTransport{transport}))
+	if err == nil {
+		b.transport = transport
+	}
+	return b, err
+}
+
+// OpenWith is Open for a caller that makes the connections, and so ignores Config.CACert.
+// Buckets that share a Pacer slow down together.
+func OpenWith(c Config, pacer *Pacer) (*Bucket, error) {
 	u, err := url.Parse(c.URL)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("the S3 URL %q must look like https://host, without a path", c.URL)
@@ -52,11 +66,7 @@ func Open(c Config) (*Bucket, error) {
 	if err := s3utils.CheckValidBucketName(c.Name); err != nil {
 		return nil, fmt.Errorf("bucket %q: %w", c.Name, err)
 	}
-	b := &Bucket{Config: c}
-	if b.transport, err = newTransport(u.Scheme == "https", c.CACert); err != nil {
-		return nil, err
-	}
-	b.pacer = newPacer(watchedTransport{b.transport})
+	b := &Bucket{Config: c, pacer: pacer}
 	creds := credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken)
 	if c.InstanceRole {
 		// Without a proxy, which would return the credentials of its own host.
@@ -84,7 +94,7 @@ func newTransport(secure bool, caCert string) (*http.Transport, error) {
 
 // Close drops idle connections. The bucket may be nil.
 func (b *Bucket) Close() {
-	if b != nil {
+	if b != nil && b.transport != nil {
 		b.transport.CloseIdleConnections()
 	}
 }

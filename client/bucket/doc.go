@@ -1,5 +1,5 @@
-// Package bucket connects to an S3-compatible bucket, for the blob store and for
-// backups. It asks a metadata service for credentials only if Config.InstanceRole
+// Package bucket connects to an S3-compatible bucket, for the blob store, backups and
+// inputs. It asks a metadata service for credentials only if Config.InstanceRole
 // says so.
 //
 // When the service throttles, a Bucket spaces all of its requests out (pace.go). Its own

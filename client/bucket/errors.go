@@ -20,6 +20,12 @@ var (
 // IsThrottled reports whether err is ErrThrottled.
 func IsThrottled(err error) bool { return errors.Is(err, ErrThrottled) }
 
+// StatusOf returns the HTTP status with which the service refused a request, or 0.
+func StatusOf(err error) int {
+	refusal, _ := errors.AsType[minio.ErrorResponse](err)
+	return refusal.StatusCode
+}
+
 func isThrottling(status int, code string) bool {
 	codes := []string{"SlowDown", "SlowDownRead", "SlowDownWrite", "RequestLimitExceeded"}
 	return status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable && slices.Contains(codes, code)

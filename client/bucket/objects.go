@@ -126,8 +126,29 @@ func (b *Bucket) Readable(ctx context.Context, key string) error {
 	return err
 }
 
+// Stat describes an object.
+func (b *Bucket) Stat(ctx context.Context, key string) (info minio.ObjectInfo, _ error) {
+	err := persist(ctx, func() (err error) {
+		info, err = b.StatObject(ctx, b.Name, key, minio.StatObjectOptions{})
+		return err
+	})
+	return info, err
+}
+
 // List calls each for every object with a prefix.
 func (b *Bucket) List(ctx context.Context, prefix string, each func(key string, written time.Time)) error {
+	err := b.Walk(ctx, prefix, func(object minio.ObjectInfo) error {
+		each(object.Key, object.LastModified)
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("list s3://%s/%s: %w", b.Name, prefix, err)
+	}
+	return nil
+}
+
+// Walk is List with all that the listing says. An error of each ends it.
+func (b *Bucket) Walk(ctx context.Context, prefix string, each func(minio.ObjectInfo) error) error {
 	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
 	for {
 		from := options.StartAfter
@@ -136,16 +157,15 @@ func (b *Bucket) List(ctx context.Context, prefix string, each func(key string, 
 				if object.Err != nil {
 					return object.Err
 				}
-				each(object.Key, object.LastModified)
+				if err := each(object); err != nil {
+					return err
+				}
 				options.StartAfter = object.Key
 			}
 			return ctx.Err() // the iterator may end without reporting it
 		})
-		if err == nil {
-			return nil
-		}
 		if !IsThrottled(err) || options.StartAfter == from {
-			return fmt.Errorf("list s3://%s/%s: %w", b.Name, prefix, err)
+			return err
 		}
 	}
 }

@@ -29,8 +29,8 @@ const (
 	maxErrorBytes = 4096
 )
 
-// pacer is a transport that spaces its requests out while the service throttles them.
-type pacer struct {
+// Pacer is a transport that spaces its requests out while the service throttles them.
+type Pacer struct {
 	next http.RoundTripper
 	turn chan struct{} // held by the request that starts next
 
@@ -41,11 +41,13 @@ type pacer struct {
 	calmAt    time.Time // when the bucket stops counting as throttled
 }
 
-func newPacer(next http.RoundTripper) *pacer {
-	return &pacer{next: next, turn: make(chan struct{}, 1)}
+// NewPacer returns one that sends requests on to next.
+func NewPacer(next http.RoundTripper) *Pacer {
+	return &Pacer{next: next, turn: make(chan struct{}, 1)}
 }
 
-func (p *pacer) RoundTrip(req *http.Request) (*http.Response, error) {
+// RoundTrip implements http.RoundTripper.
+func (p *Pacer) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := p.wait(req.Context()); err != nil {
 		if req.Body != nil {
 			_ = req.Body.Close() // as a RoundTripper must
@@ -63,7 +65,7 @@ func (p *pacer) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-func (p *pacer) wait(ctx context.Context) error {
+func (p *Pacer) wait(ctx context.Context) error {
 	if p.start() == 0 {
 		return nil
 	}
@@ -85,7 +87,7 @@ func (p *pacer) wait(ctx context.Context) error {
 }
 
 // start counts a request and returns 0, or returns how long it is too early.
-func (p *pacer) start() time.Duration {
+func (p *Pacer) start() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -96,7 +98,7 @@ func (p *pacer) start() time.Duration {
 	return 0
 }
 
-func (p *pacer) slowDown(began time.Time, retryAfter time.Duration) {
+func (p *Pacer) slowDown(began time.Time, retryAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -110,7 +112,7 @@ func (p *pacer) slowDown(began time.Time, retryAfter time.Duration) {
 	p.calmAt = p.notBefore.Add(throttledFor)
 }
 
-func (p *pacer) speedUp() {
+func (p *Pacer) speedUp() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.gap -= p.gap / gapDecay

@@ -39,11 +39,10 @@ func (m inMemory) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 func openInMemory(t *testing.T, service inMemory) *Bucket {
-	b, err := Open(Config{URL: "http://127.0.0.1:1", Name: "work", Region: "auto", AccessKey: "a", SecretKey: "s"})
+	b, err := OpenWith(Config{URL: "http://127.0.0.1:1", Name: "work", Region: "auto", AccessKey: "a", SecretKey: "s"}, NewPacer(service))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.pacer.next = service
 	return b
 }
 

@@ -23,6 +23,7 @@ type labBucket struct {
 
 	mu        sync.Mutex
 	accessKey string
+	throttled int            // so many listings are refused
 	reads     map[string]int // of first ranges, by key
 }
 
@@ -55,6 +56,11 @@ func (b *labBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		buckettest.Refuse(http.StatusForbidden, "InvalidAccessKeyId")(w, r)
 		return
 	}
+	if buckettest.IsListing(r) && b.throttled > 0 {
+		b.throttled--
+		buckettest.Refuse(http.StatusServiceUnavailable, "SlowDown")(w, r)
+		return
+	}
 	if key, _ := b.objects.Key(r); strings.HasPrefix(r.Header.Get("Range"), "bytes=0-") {
 		b.reads[key]++
 	}
@@ -79,6 +85,7 @@ func TestURLInputs(t *testing.T) {
 		"ref.bin": strings.Repeat("r", 9<<20), "small": "s", "index/": "", "index/a b+c": "a", "index/d/empty": "", "index/d/e": "e",
 		"reads/1.fq": "one", "reads/2.fq": "two", "reads/notes": "", "both/a": "", "both/a/b": "", "up/../x": "", "moving": "old", "late": "late",
 	})
+	b.change(func() { b.throttled = 4 }) // more than the S3 library tries
 	refuses := func(t *testing.T, c *client.Client, spec client.TaskSpec, want string) {
 		t.Helper()
 		if _, err := c.Submit(ctx, spec); err == nil || !strings.Contains(err.Error(), want) {

@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-
 	"holdfast/client"
 	s3 "holdfast/client/bucket"
 	"holdfast/client/stall"
@@ -100,8 +98,7 @@ func (s *Store) putS3(ctx context.Context, b fsm.Blob, sealed []byte) error {
 		s.writeFailed.Store(true)
 	}
 	code := client.CodeUnavailable
-	refusal, _ := errors.AsType[minio.ErrorResponse](err)
-	if own == nil || refusal.StatusCode == http.StatusForbidden || refusal.StatusCode == http.StatusNotFound {
+	if status := s3.StatusOf(err); own == nil || status == http.StatusForbidden || status == http.StatusNotFound {
 		code = client.CodeConflict // retrying cannot help
 	}
 	return pipeline.Errorf(code, "write to the bucket of the setting storage.s3: %v", stall.Explain(ctx, err))

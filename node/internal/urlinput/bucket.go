@@ -9,11 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"holdfast/client"
+	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/outbound"
@@ -78,17 +77,17 @@ func hostOf(u *url.URL) (string, error) {
 	return target.String(), err
 }
 
-func parseKey(value []byte) (*credentials.Credentials, error) {
+func parseKey(value []byte) (key s3.Config, _ error) {
 	text := string(value)
 	if text == anonymous {
-		return credentials.NewStaticV4("", "", ""), nil
+		return key, nil
 	}
 	access, rest, _ := strings.Cut(text, ":")
 	secret, session, _ := strings.Cut(rest, ":")
 	if access == "" || secret == "" || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, fmt.Errorf("the key of a bucket must be one line, ACCESS_KEY:SECRET_KEY[:SESSION_TOKEN], or the word %s", anonymous)
+		return key, fmt.Errorf("the key of a bucket must be one line, ACCESS_KEY:SECRET_KEY[:SESSION_TOKEN], or the word %s", anonymous)
 	}
-	return credentials.NewStaticV4(access, secret, session), nil
+	return s3.Config{AccessKey: access, SecretKey: secret, SessionToken: session}, nil
 }
 
 // accessTo returns what reading a bucket takes in a namespace.
@@ -112,30 +111,37 @@ func (s *Service) keyOf(namespace string, access fsm.RemoteAccess) (fsm.StoredSe
 }
 
 // connect returns a client with the current version of a bucket's key. It makes no request.
-func (s *Service) connect(reader Reader, access fsm.RemoteAccess) (_ *minio.Client, isAnonymous bool, _ error) {
+func (s *Service) connect(reader Reader, access fsm.RemoteAccess, bucket string) (*s3.Bucket, error) {
 	secret, err := s.keyOf(reader.Namespace, access)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	value, err := secrets.Open(s.host.State, secret, secret.Current())
 	if err != nil {
-		return nil, false, rpc.Errorf(rpc.CodeInvalid, "%v: set the secret again", err)
+		return nil, rpc.Errorf(rpc.CodeInvalid, "%v: set the secret again", err)
 	}
-	key, err := parseKey(value)
+	config, err := parseKey(value)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	binding := secret.Current().Binding
 	endpoint, err := url.Parse(binding.S3Endpoint)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	s.recordUse(reader, secret)
-	c, err := minio.New(endpoint.Host, &minio.Options{
-		Creds: key, Secure: endpoint.Scheme == "https", Transport: meteredPages{s.transport}, MaxRetries: 3,
-		Region: cmp.Or(binding.S3Region, s3utils.GetRegionFromURL(*endpoint), "us-east-1"),
-	})
-	return c, string(value) == anonymous, err
+	config.URL, config.Name = binding.S3Endpoint, bucket
+	config.Region = cmp.Or(binding.S3Region, s3utils.GetRegionFromURL(*endpoint), "us-east-1")
+	return s3.OpenWith(config, s.pacerFor(pacedBucket{reader.Namespace, access.Host, bucket}))
+}
+
+// pacedBucket has the namespace, so that one tenant's requests never delay another's.
+type pacedBucket struct{ namespace, host, name string }
+
+func (s *Service) pacerFor(bucket pacedBucket) *s3.Pacer {
+	fresh := s3.NewPacer(meteredPages{s.transport})
+	known, _, _ := s.pacers.PeekOrAdd(bucket, fresh)
+	return cmp.Or(known, fresh)
 }
 
 func (s *Service) recordUse(reader Reader, secret fsm.StoredSecret) {
@@ -166,24 +172,24 @@ func (s *Service) Sign(ctx context.Context, reader Reader, r *fsm.Remote, names 
 	if !IsS3(r) || len(names) > maxLinks {
 		return nil, rpc.Errorf(rpc.CodeInvalid, "cannot sign %d links for %s", len(names), describe(r, ""))
 	}
-	c, isAnonymous, err := s.connect(reader, r.Access[0])
+	bucket, key := splitS3(r.URL)
+	c, err := s.connect(reader, r.Access[0], bucket)
 	if err != nil {
 		return nil, err
 	}
-	bucket, key := splitS3(r.URL)
 	for _, name := range names {
 		if IsPrefix(r) && checkKey(name) != nil || !IsPrefix(r) && name != "" {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "%s is not part of the input", describe(r, name))
 		}
-		if isAnonymous {
+		if isAnonymous := c.AccessKey == ""; isAnonymous {
 			links = append(links, fmt.Sprintf("%s/%s/%s", c.EndpointURL(), bucket, s3utils.EncodePath(key+name)))
 			continue
 		}
-		link, err := c.PresignedGetObject(ctx, bucket, key+name, linkLifetime, nil)
+		link, err := c.SignGet(ctx, key+name, linkLifetime)
 		if err != nil {
 			return nil, rpc.Errorf(rpc.CodeInvalid, "sign a link to %s: %v", describe(r, name), err)
 		}
-		links = append(links, link.String())
+		links = append(links, link)
 	}
 	return links, nil
 }

@@ -23,6 +23,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	s3 "holdfast/client/bucket"
 	"holdfast/client/poll"
 	"holdfast/client/stall"
 	"holdfast/fsm"
@@ -98,7 +99,7 @@ type download struct {
 func newDownload(t Target, transport http.RoundTripper, host *attempt.Dependency, report func(error)) *download {
 	d := &download{Target: t, requests: make(chan struct{}, parallelRanges), report: report, host: host}
 	d.progress.Total = t.Remote.Size
-	d.client = newClient(transport, func(req *http.Request) error {
+	d.client = newClient(s3.NewPacer(transport), func(req *http.Request) error {
 		host, err := httpsHost(req)
 		if err == nil && !slices.Contains(t.Remote.Access, fsm.RemoteAccess{Host: host}) { // never for a bucket
 			return refuse("it now leads to %s, which the policy was not asked about: submit the task again", host)

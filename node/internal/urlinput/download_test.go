@@ -106,7 +106,7 @@ func TestDownloadResumes(t *testing.T) {
 			if n < 3 {
 				breakAfter(resp, n*100)
 			} else if n < 6 {
-				resp.StatusCode = http.StatusServiceUnavailable
+				resp.StatusCode, resp.Body = http.StatusServiceUnavailable, http.NoBody
 			}
 		}}
 		_, err := downloadFrom(t, o, func(r *fsm.Remote) { r.SHA256 = blob.ChunkOf(content()).Digest })
@@ -170,5 +170,17 @@ func TestOutageEndsADownloadLaterIfItHasContent(t *testing.T) {
 		if !errors.As(err, new(*attempt.Outage)) || took < c.want || took > c.want+2*retryPace.Max {
 			t.Errorf("after %d ranges: %v, after %v", c.served, err, took)
 		}
+	}
+}
+
+func TestThrottledDownloadWaitsAsLongAsItIsAsked(t *testing.T) {
+	o := &origin{content: content(), etag: `"1"`, fault: func(n int64, resp *http.Response) {
+		if n == 1 {
+			resp.StatusCode = http.StatusTooManyRequests
+			resp.Header.Set("Retry-After", "3")
+		}
+	}}
+	if took, err := downloadFrom(t, o, nil); err != nil || took < 3*time.Second || o.requests.Load() != 4 {
+		t.Errorf("%d requests in %v: %v", o.requests.Load(), took, err)
 	}
 }

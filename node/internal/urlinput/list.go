@@ -47,32 +47,30 @@ func (p *Pinner) list(ctx context.Context, bucket, prefix string, match func(key
 		return nil, access, err
 	}
 	bytes := 0
-	for info := range c.ListObjectsIter(ctx, bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-		if info.Err != nil {
-			return nil, access, bucketError(info.Err, access)
-		}
+	err = c.Walk(ctx, prefix, func(info minio.ObjectInfo) error {
 		marksDirectory := strings.HasSuffix(info.Key, "/") && info.Size == 0
 		if marksDirectory || !match(info.Key) {
-			continue
+			return nil
 		}
 		o := object{Name: info.Key, Size: info.Size, Version: objectPin(info, access).Version}
 		if err := checkKey(o.Name); err != nil {
-			return nil, access, refusal{err}
+			return refusal{err}
 		}
 		if !strings.HasPrefix(o.Name, prefix) || o.Size < 0 || o.Size > maxObjectBytes || o.Version == "" || len(o.Version) > maxVersionBytes {
-			return nil, access, refuse("the bucket's entry for %.200q is not valid", o.Name)
+			return refuse("the bucket's entry for %.200q is not valid", o.Name)
 		}
 		if err := reserve(o); err != nil {
-			return nil, access, err
+			return err
 		}
 		objects = append(objects, o)
 		bytes += len(o.Name) + len(o.Version)
 		if len(objects) > maxListedObjects || bytes > maxListedBytes {
-			return nil, access, refuse("it has more than %d objects, or %d MiB of names: choose a longer prefix", maxListedObjects, maxListedBytes>>20)
+			return refuse("it has more than %d objects, or %d MiB of names: choose a longer prefix", maxListedObjects, maxListedBytes>>20)
 		}
-	}
-	if err := ctx.Err(); err != nil { // the iterator may end without reporting it
-		return nil, access, err
+		return nil
+	})
+	if err != nil {
+		return nil, access, bucketError(err, access)
 	}
 	if len(objects) == 0 {
 		return nil, access, refuse("no object matches it")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	s3 "holdfast/client/bucket"
 	"holdfast/node/internal/share"
 )
 
@@ -43,7 +44,7 @@ func TestPagesAreMeasuredBeforeTheyAreDecoded(t *testing.T) {
 				_, _ = io.WriteString(w, page)
 			}))
 			defer host.Close()
-			bucket, err := minio.New(host.Listener.Addr().String(), &minio.Options{Region: "r", Transport: meteredPages{host.Client().Transport}})
+			bucket, err := s3.OpenWith(s3.Config{URL: host.URL, Name: "lab", Region: "r"}, s3.NewPacer(meteredPages{host.Client().Transport}))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -53,11 +54,10 @@ func TestPagesAreMeasuredBeforeTheyAreDecoded(t *testing.T) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			objects := 0
-			for info := range bucket.ListObjectsIter(withPageMeter(t.Context(), account), "lab", minio.ListObjectsOptions{Recursive: true}) {
-				if err = info.Err; err == nil {
-					objects++
-				}
-			}
+			err = bucket.Walk(withPageMeter(t.Context(), account), "", func(minio.ObjectInfo) error {
+				objects++
+				return nil
+			})
 			runtime.ReadMemStats(&after)
 			if objects != c.objects || errors.Is(err, errLargePage) != (c.objects == 0) {
 				t.Errorf("%d objects, %v; want %d", objects, err, c.objects)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
+	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/lifetime"
@@ -34,6 +35,7 @@ const (
 	parallelLookups = 32  // of one submission
 	serverLookups   = 512 // of all submissions; see listingCost
 
+	maxPacers       = 1024 // buckets whose throttling a server remembers
 	maxRedirects    = 10
 	maxVersionBytes = 256
 
@@ -46,6 +48,7 @@ const (
 type Service struct {
 	host      *feature.Host
 	transport *http.Transport
+	pacers    *lru.Cache[pacedBucket, *s3.Pacer]
 	lookups   *share.Pool
 	listings  *share.Budget
 	recent    *lru.Cache[recentKey, pin]
@@ -68,13 +71,14 @@ type pin struct {
 var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	recent, err := lru.New[recentKey, pin](recentPins)
 	uses, usesErr := lru.New[keyUse, time.Time](recentUses)
-	s := &Service{host: h, transport: newTransport(h.Outbound), lookups: share.NewPool("lookups of URLs", serverLookups), recent: recent, uses: uses}
+	pacers, pacersErr := lru.New[pacedBucket, *s3.Pacer](maxPacers)
+	s := &Service{host: h, pacers: pacers, transport: newTransport(h.Outbound), lookups: share.NewPool("lookups of URLs", serverLookups), recent: recent, uses: uses}
 	s.listings = share.NewBudget("listings of buckets", listingBytes, share.Scale(h.MemoryBytes))
 	h.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		s.transport.CloseIdleConnections()
 	})
-	return s, errors.Join(err, usesErr)
+	return s, errors.Join(err, usesErr, pacersErr)
 })
 
 func newTransport(dialer *outbound.Dialer) *http.Transport {
@@ -206,7 +210,7 @@ func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
 }
 
 // openBucket returns a client for a bucket that the submitter may read.
-func (p *Pinner) openBucket(bucket string) (*minio.Client, fsm.RemoteAccess, error) {
+func (p *Pinner) openBucket(bucket string) (*s3.Bucket, fsm.RemoteAccess, error) {
 	access, ok := p.accessTo(p.Namespace, bucket)
 	if !ok {
 		if err := p.host.Barrier(context.Background()); err != nil { // it may just have been set through another node
@@ -220,7 +224,7 @@ func (p *Pinner) openBucket(bucket string) (*minio.Client, fsm.RemoteAccess, err
 	if err := p.permit(access); err != nil {
 		return nil, access, err
 	}
-	c, _, err := p.connect(p.Reader, access)
+	c, err := p.connect(p.Reader, access, bucket)
 	return c, access, err
 }
 
@@ -230,8 +234,8 @@ func (p *Pinner) lookUpObject(ctx context.Context, url string) (pin, error) {
 	if err != nil {
 		return pin{}, err
 	}
-	info, err := c.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
-	if minio.ToErrorResponse(err).StatusCode == http.StatusNotFound {
+	info, err := c.Stat(ctx, key)
+	if s3.StatusOf(err) == http.StatusNotFound {
 		if strings.ContainsAny(key, "*?[") {
 			return pin{}, refuse("no such object; for one task for each object that matches a pattern, use --each-input (each_object)")
 		}
@@ -249,7 +253,7 @@ func objectPin(info minio.ObjectInfo, access fsm.RemoteAccess) pin {
 }
 
 func bucketError(err error, access fsm.RemoteAccess) error {
-	switch status := minio.ToErrorResponse(err).StatusCode; {
+	switch status := s3.StatusOf(err); {
 	case err == nil || status == 0 || mayPass(status):
 		return err
 	case status == http.StatusNotFound:
