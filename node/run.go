@@ -70,16 +70,17 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	ended := make(chan error, 1)
 	go func() { ended <- n.Shutdown(context.WithoutCancel(ctx)) }()
 	select {
-	case err := <-ended:
-		// An ephemeral worker is also removed while it is down, and that is a normal end.
-		if errors.Is(cause, ErrRemoved) && (n.registered.Load() || n.ephemeral) {
-			n.markRemoved()
-			return nil
-		}
-		return errors.Join(cause, err)
-	case <-time.After(releasePatience):
-		return fmt.Errorf("%w (and shutdown did not finish within %v)", cause, releasePatience)
+	case err = <-ended:
+		err = errors.Join(cause, err)
+	case <-time.After(releasePatience): // on a slow machine, the isolation self-test takes longer
+		err = fmt.Errorf("%w (and shutdown did not finish within %v)", cause, releasePatience)
 	}
+	// An ephemeral worker is also removed while it is down, and that is a normal end.
+	if errors.Is(cause, ErrRemoved) && (n.registered.Load() || n.ephemeral) {
+		n.markRemoved()
+		return nil
+	}
+	return err
 }
 
 // markRemoved tells 'deploy down --purge' and a spot machine's unit that the cluster no longer needs these files.
