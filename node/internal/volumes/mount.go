@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
+	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
@@ -141,7 +142,7 @@ func (m *volumeMount) openCopy(ctx context.Context) (resumed bool, err error) {
 	options := copystore.Options{SizeBytes: m.Volume.DiskBytes(), Check: !m.Volume.Dirty}
 	if m.Mode == fsm.VolumeReadWrite {
 		id := CopyToResume(m.Volume, fsm.NodeID(s.host.NodeID), workcopy.HasUsers(m.Attempt.Spec))
-		m.Files, err = s.copies.Open(ctx, id, options)
+		m.Files, err = s.awaitCopy(ctx, id, options)
 		if workcopy.IsDamaged(err) {
 			s.host.Log.Warn("a volume's working copy is damaged, so its writer starts from the latest version", "volume", m.Volume.Key(), "error", err)
 		} else if !errors.Is(err, copystore.ErrNotFound) {
@@ -150,6 +151,26 @@ func (m *volumeMount) openCopy(ctx context.Context) (resumed bool, err error) {
 	}
 	m.Files, err = s.copies.Store.Create(ctx, options)
 	return false, err
+}
+
+// busyCopyTimeout outlasts the usual grace of a writer that was cancelled.
+const busyCopyTimeout = 30 * time.Second
+
+// awaitCopy opens a working copy once its last writer, which may still be stopping, has closed it.
+func (s *Service) awaitCopy(ctx context.Context, id string, options copystore.Options) (*copystore.Copy, error) {
+	wait, cancel := context.WithTimeout(ctx, busyCopyTimeout)
+	defer cancel()
+	var files *copystore.Copy
+	var openErr error
+	// Its result adds nothing: after the timeout, openErr is ErrBusy.
+	_ = poll.Pace{Min: 20 * time.Millisecond}.Until(wait, func() error {
+		files, openErr = s.copies.Open(ctx, id, options)
+		if errors.Is(openErr, copystore.ErrBusy) {
+			return openErr
+		}
+		return nil
+	})
+	return files, openErr
 }
 
 // fillCopy puts the version into a new copy, within the namespace's share of the disk.
