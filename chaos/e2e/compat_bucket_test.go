@@ -25,7 +25,8 @@ import (
 //test:cluster
 func TestCompatWorkersBesideABucket(t *testing.T) { eachReleaseFrom(t, 7, workersBesideABucket) }
 
-func workersBesideABucket(t *testing.T, released string, _ int) {
+func workersBesideABucket(t *testing.T, released string, level int) {
+	knowsBuckets := level >= 8
 	ctx := bounded(t)
 	var bucket buckettest.Bucket
 	var signedReads atomic.Int64
@@ -70,7 +71,7 @@ func workersBesideABucket(t *testing.T, released string, _ int) {
 			user.run("run --memory 64MiB --input in --output out --constraint index="+strconv.Itoa(worker), "--", "cp", "in", "out")
 			out, err := os.ReadFile(filepath.Join(user.home, "out"))
 			direct := signedReads.Load() > before
-			if !bytes.Equal(out, content) || direct != (worker == newWorker) {
+			if !bytes.Equal(out, content) || direct != (worker == newWorker || knowsBuckets) {
 				t.Errorf("%s client, worker %d: %d bytes came back (%v); read from the bucket: %v", name, worker, len(out), err, direct)
 			}
 		}
@@ -82,7 +83,12 @@ func workersBesideABucket(t *testing.T, released string, _ int) {
 		_, err := cl.SetSecret(ctx, "s3", client.SecretValue{Value: "access:secret", S3Endpoint: service.URL})
 		return err
 	}
-	if err := setKey(ctx); !client.IsConflict(err) || !strings.HasSuffix(err.Error(), "upgrade or remove these nodes: node2") {
+	if knowsBuckets {
+		until(t, ctx, "a key for URLs", setKey)
+		if got := current.run("run --memory 64MiB --constraint index="+strconv.Itoa(oldWorker)+" --input", url, "--", "cat", "ref"); got != "from the bucket" {
+			t.Errorf("a released worker read %q from a URL", got)
+		}
+	} else if err := setKey(ctx); !client.IsConflict(err) || !strings.HasSuffix(err.Error(), "upgrade or remove these nodes: node2") {
 		t.Errorf("a key for URLs beside a released worker: %v", err)
 	}
 	upgrade(c.Nodes[oldWorker])
