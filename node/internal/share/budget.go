@@ -30,6 +30,9 @@ func NewBudget(what string, bytes, turns int64) *Budget {
 	return &Budget{Pool: NewPool("bytes for "+what, bytes), turns: NewPool("turns for large "+what, turns)}
 }
 
+// Busy reports whether as much is in use as one large request takes.
+func (b *Budget) Busy() bool { return b.Used() > LargeBytes || b.turns.Used() > 0 }
+
 // NewAccount returns an empty account that can Reserve. The caller must close it.
 func (b *Budget) NewAccount(namespace string) *Account {
 	return &Account{pool: b.Pool, turns: b.turns, namespace: namespace}
