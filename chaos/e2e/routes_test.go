@@ -239,13 +239,23 @@ func TestEveryRouteKeepsToItsShare(t *testing.T) {
 	loginOK(t, modest.runTask())
 }
 
+// mappedMiB returns how much of a node's memory is file cache, which the kernel can take back:
+// its program, and the Raft log that earlier cases have filled.
+func mappedMiB(n *cluster.Node) (mib int) {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID())) // an ended process has none
+	_, rest, _ := strings.Cut(string(status), "RssFile:")
+	_, _ = fmt.Sscan(rest, &mib)
+	return mib >> 10
+}
+
 // checkPeaks judges the nodes' memory since its last call. It restarts a node that has taken too
 // much, so that the next case is judged on its own.
 func checkPeaks(t *testing.T, ctx context.Context, c *cluster.Cluster) {
 	for i, name := range []string{"server", "worker"} {
 		n := c.Nodes[i]
-		peak := peakMiB(n)
-		t.Logf("the %s held at most %d MiB", name, peak)
+		mapped := mappedMiB(n)
+		peak := peakMiB(n) - mapped
+		t.Logf("the %s held at most %d MiB, and has %d MiB of files mapped", name, peak, mapped)
 		if peak > 0 && peak <= nodeProcessMiB {
 			const resetPeak = "5"
 			loginOK(t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.PID()), []byte(resetPeak), 0))
