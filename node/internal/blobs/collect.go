@@ -15,6 +15,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/share"
 )
 
 // Refs is the set of things that must not be collected.
@@ -289,11 +290,19 @@ func (set chunkSet) has(chunk fsm.Blob) bool {
 	return ok
 }
 
+// concurrentCollections bounds their memory: each one reads the references of the whole state.
+const concurrentCollections = 2
+
 // collect marks and sweeps the rows with a key prefix.
 func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) error {
 	if err := s.barrier(ctx); err != nil {
 		return err
 	}
+	endTurn, err := s.collections.Take(ctx, share.Claim{Namespace: strings.TrimSuffix(prefix, "/")}, share.MaxWait)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	refs, err := references(s.host.State, s.host.AgeTime())
 	if err != nil {
 		return err

@@ -72,12 +72,15 @@ type Store struct {
 
 	copying, downloading arrivals // to objects, to cache
 	ahead                *share.Pool
+	collections          *share.Pool
 	objectsSync          sharedSync
 }
 
 // Feature is the blob store.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 	s := &Store{
+		collections: share.NewPool("collections of unused files", concurrentCollections),
+
 		host:    h,
 		ahead:   share.NewPool("chunks read ahead", chunksAheadPerNode),
 		objects: directory(filepath.Join(h.DataDir, "blobs")),
