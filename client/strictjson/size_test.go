@@ -6,6 +6,15 @@ import (
 	"testing"
 )
 
+// liveHeap collects twice, because what is in a sync.Pool survives one collection.
+func liveHeap() int64 {
+	runtime.GC()
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
 func TestSizeIsNearWhatDecodeKeeps(t *testing.T) {
 	type item struct {
 		Text   string            `json:"text"`
@@ -17,16 +26,15 @@ func TestSizeIsNearWhatDecodeKeeps(t *testing.T) {
 	// The text is too long for the decoder to share one copy among the elements.
 	for _, element := range []string{`{}`, `{"text":"` + strings.Repeat("x", 300) + `"}`, `{"values":{"a":"b"}}`, `{"values":{"a":"b","c":"d","e":"f"}}`} {
 		data := []byte(`{"items":[` + strings.Repeat(element+",", 50_000) + element + `]}`)
-		var before, after runtime.MemStats
-		var decoded document
-		runtime.GC()
-		runtime.ReadMemStats(&before)
-		if err := Decode(data, &decoded); err != nil {
+		decoded := new(document)
+		if err := Decode(data, decoded); err != nil {
 			t.Fatal(err)
 		}
-		runtime.GC()
-		runtime.ReadMemStats(&after)
-		kept, size := int64(after.HeapAlloc)-int64(before.HeapAlloc), Size(data, decoded)
+		// What is freed with the document is its own, whatever earlier tests have left on the heap.
+		withDocument := liveHeap()
+		decoded.Items = nil
+		kept := withDocument - liveHeap()
+		size := Size(data, *decoded)
 		if size < kept/2 || size > 3*kept {
 			t.Errorf("%s: Size is %d, and Decode keeps %d", element, size, kept)
 		}
