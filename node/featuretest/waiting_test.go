@@ -1,6 +1,7 @@
 package featuretest
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -29,20 +30,27 @@ type waitCase struct {
 	name    string
 	spec    client.TaskSpec
 	subject string
+	script  string   // of the task and the job; by default it does nothing
+	job     string   // its ID, once it has been submitted
+	tasks   []string // the job's task, and the other
 
 	// begin runs once the work has been submitted, and end once all of it has said why it waits.
 	// Without an end, the work is cancelled.
 	begin, end func()
 	// These are what a task and a workspace are refused with, instead of waiting.
 	noTask, noWorkspace string
+	// These leave out the kinds of work that the cause cannot affect.
+	onlyJob, onlyTasks bool
+	// spoils means that the wait follows a failed or lost attempt.
+	spoils bool
 	// onNode means that the work waits on its node, for longer than the test takes.
 	onNode bool
 	// vary changes spec before each use.
 	vary func()
 }
 
-func (w *waitCase) startWorker(t *testing.T, more ...func(*node.Config)) {
-	nodetest.StartWorker(t, w.Node, append(more, w.configure, w.label)...)
+func (w *waitCase) startWorker(t *testing.T, more ...func(*node.Config)) *nodetest.Node {
+	return nodetest.StartWorker(t, w.Node, append(more, w.configure, w.label)...)
 }
 
 func (w *waitCase) label(c *node.Config) { c.Labels = map[string]string{"cause": w.name} }
@@ -59,6 +67,15 @@ func (w *waitCase) occupy(t *testing.T, blocker client.TaskSpec, worker ...func(
 		return nil
 	})
 	w.end = func() { accessMust(w.c.Cancel(t.Context(), id))(t) }
+}
+
+// awaitOutput returns once every task has written something.
+func (w *waitCase) awaitOutput(t *testing.T) {
+	for _, id := range w.tasks {
+		output := accessMust(w.c.Output(t.Context(), id, client.OutputOptions{Follow: true}))(t)
+		accessMust(output.Read(make([]byte, 1)))(t)
+		output.Close()
+	}
 }
 
 // serveInput gives the work an input from a URL, whose host fails while down is set.
@@ -97,6 +114,20 @@ var waitCauses = map[string]func(*testing.T, *waitCase){
 		whole.Resources.CPUMillis = 1000
 		w.occupy(t, whole)
 		w.subject = w.name
+	},
+	client.WaitHeld: func(t *testing.T, w *waitCase) {
+		w.onlyJob = true
+		w.begin = func() {
+			accessMust(w.c.UpdateJob(t.Context(), w.job, client.JobUpdate{Held: new(true)}))(t)
+			w.startWorker(t)
+		}
+		w.end = func() { accessMust(w.c.UpdateJob(t.Context(), w.job, client.JobUpdate{Held: new(false)}))(t) }
+	},
+	client.WaitRetry: func(t *testing.T, w *waitCase) {
+		w.onlyTasks, w.spoils = true, true
+		w.script = "exit 1"
+		w.spec.Retry = client.Retry{Limit: 1, Backoff: client.Duration(time.Hour)}
+		w.startWorker(t)
 	},
 	client.WaitVolume: func(t *testing.T, w *waitCase) {
 		accessMust(w.c.CreateVolume(t.Context(), client.VolumeRequest{Name: "data", LimitBytes: 64 << 20}))(t)
@@ -180,8 +211,53 @@ func hangDirectory(t *testing.T, dir string) (end func()) {
 //test:cluster
 func TestEveryCauseOfWaiting(t *testing.T) {
 	t.Parallel()
+	checkWaitCauses(t, waitCauses)
+}
+
+// These causes take a lease, or several seconds, to show.
+//
+//test:full
+func TestSlowCausesOfWaiting(t *testing.T) {
+	t.Parallel()
+	checkWaitCauses(t, map[string]func(*testing.T, *waitCase){
+		client.WaitNodeLost: func(t *testing.T, w *waitCase) {
+			w.onNode, w.spoils = true, true
+			w.script = `echo ready; [ $HOLDFAST_ATTEMPT != 1 ] || sleep 600`
+			w.spec.LostAfter = client.Duration(time.Hour)
+			worker := w.startWorker(t)
+			w.begin = func() {
+				w.awaitOutput(t)
+				workspaceExpect(t, w.c, "dev", "true", "")
+				worker.Stop(t)
+			}
+			w.end = func() { worker.Restart(t) }
+		},
+		client.WaitFetching: func(t *testing.T, w *waitCase) {
+			var slow atomic.Bool
+			resumed := make(chan struct{})
+			host := w.serve(t, "https", func(resp http.ResponseWriter, r *http.Request) {
+				if slow.Load() {
+					select {
+					case <-resumed:
+					case <-r.Context().Done():
+					}
+				}
+				http.ServeContent(resp, r, "in", time.Unix(1e9, 0), strings.NewReader("content"))
+			})
+			w.onNode = true
+			w.vary = func() { w.spec.Inputs = []client.Input{{URL: "https://" + host + "/" + rand.Text()}} }
+			w.begin = func() {
+				slow.Store(true)
+				w.startWorker(t)
+			}
+			w.end = func() { close(resumed) }
+		},
+	})
+}
+
+func checkWaitCauses(t *testing.T, causes map[string]func(*testing.T, *waitCase)) {
 	shared := newEgressRig(t)
-	for code, arrange := range waitCauses {
+	for code, arrange := range causes {
 		t.Run(code, func(t *testing.T) {
 			t.Parallel()
 			w := &waitCase{egressRig: shared, name: strings.ReplaceAll(code, "_", "-")}
@@ -218,7 +294,8 @@ func (w *waitCase) check(t *testing.T, code string) {
 		}
 		return err == nil
 	}
-	job := accessMust(w.c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{{TaskSpec: running("sh", "-c", ":")}}}))(t)
+	script := cmp.Or(w.script, ":")
+	job := accessMust(w.c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{{TaskSpec: running("sh", "-c", script)}}}))(t)
 	tasks := make([]string, 1)
 	nodetest.Eventually(t, func() error {
 		tasks[0] = accessMust(w.c.Job(ctx, job.ID))(t).Steps[0].Task
@@ -227,12 +304,18 @@ func (w *waitCase) check(t *testing.T, code string) {
 		}
 		return nil
 	})
-	task, err := w.c.Submit(ctx, running("sh", "-c", ":"))
-	if accepted(err, w.noTask) {
-		tasks = append(tasks, task.ID)
+	if !w.onlyJob {
+		task, err := w.c.Submit(ctx, running("sh", "-c", script))
+		if accepted(err, w.noTask) {
+			tasks = append(tasks, task.ID)
+		}
 	}
-	_, err = w.c.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: new(running())})
-	hasWorkspace := accepted(err, w.noWorkspace)
+	hasWorkspace := false
+	if !w.onlyJob && !w.onlyTasks {
+		_, err := w.c.CreateWorkspace(ctx, client.WorkspaceRequest{Name: "dev", Spec: new(running())})
+		hasWorkspace = accepted(err, w.noWorkspace)
+	}
+	w.job, w.tasks = job.ID, tasks
 	if w.begin != nil {
 		w.begin()
 	}
@@ -272,13 +355,13 @@ func (w *waitCase) check(t *testing.T, code string) {
 		w.end()
 	} else {
 		want = "cancelled"
-		accessMust(w.c.Cancel(ctx, task.ID))(t)
+		accessMust(w.c.Cancel(ctx, tasks[1]))(t)
 		accessMust(w.c.CancelJob(ctx, job.ID))(t)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for _, id := range tasks {
-		if ended := accessMust(w.c.Wait(ctx, id))(t); ended.State != want || ended.Lost+ended.Failures > 0 {
+		if ended := accessMust(w.c.Wait(ctx, id))(t); ended.State != want || !w.spoils && ended.Lost+ended.Failures > 0 {
 			t.Errorf("task %s is %s after %d lost and %d failed attempts: %+v", id, ended.State, ended.Lost, ended.Failures, ended.Result)
 		}
 	}

@@ -38,8 +38,9 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 			setReason(&out.Steps[i], m.whyStepWaits(ctx, c, &j, i))
 		}
 	}
+	nodeIsLost := slices.ContainsFunc(m.Host.State.Nodes(), func(n fsm.NodeView) bool { return n.Lost && n.Running > 0 })
 	for i, step := range out.Steps {
-		if step.Tasks.Running > 0 && movesFiles(j.Plan.Steps[i].Template()) {
+		if step.Tasks.Running > 0 && (nodeIsLost || movesFiles(j.Plan.Steps[i].Template())) {
 			if why := m.whyStepWaits(ctx, c, &j, i); !why.Is(busyCodes...) {
 				setReason(&out.Steps[i], why)
 			}

@@ -161,7 +161,7 @@ func (m *Manager) ShowAll(ctx context.Context, c *pipeline.Caller, records ...fs
 	return list
 }
 
-// askStatuses asks the nodes of the workspaces that are starting, or have a mount that hangs.
+// askStatuses asks the nodes of the workspaces that are starting, or have a mount that hangs. A lost node takes no call.
 func (m *Manager) askStatuses(ctx context.Context, records []fsm.WorkspaceRecord, hung map[fsm.TaskID]string) []attempt.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusesTimeout)
 	defer cancel()
@@ -169,7 +169,8 @@ func (m *Manager) askStatuses(ctx context.Context, records []fsm.WorkspaceRecord
 	var calls errgroup.Group
 	calls.SetLimit(parallelStatuses)
 	for i, w := range records {
-		if w.Phase() == fsm.PhaseStarting || hung[w.Task] != "" && w.Assigned() {
+		blocked := w.Assigned() && (hung[w.Task] != "" || m.isLost(w.Run.Node))
+		if w.Phase() == fsm.PhaseStarting || blocked {
 			calls.Go(func() error {
 				statuses[i] = attempt.StatusOf(ctx, m.Host, w.Run)
 				return nil
@@ -178,6 +179,11 @@ func (m *Manager) askStatuses(ctx context.Context, records []fsm.WorkspaceRecord
 	}
 	_ = calls.Wait() // none fails
 	return statuses
+}
+
+func (m *Manager) isLost(id fsm.NodeID) bool {
+	node, _ := m.Host.State.Node(id)
+	return node.Lost
 }
 
 func (m *Manager) showStop(w fsm.Workspace) *client.WorkspaceStop {
