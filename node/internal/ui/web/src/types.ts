@@ -61,6 +61,7 @@ export interface ClusterNode {
   disk_bytes?: number;
   free_disk_bytes?: number;
   low_disk?: boolean;
+  exit_waits_for?: { text: string };
   labels?: Record<string, string>;
   weaker?: string[];
   cordon?: NodeNote;

@@ -52,6 +52,7 @@ export function NodePage({ id }: { id: string }) {
                 <Note verb="Drained" of={n.drain} />
               </Notice>
             )}
+            {n.exit_waits_for && <Notice>It has not exited yet, because {n.exit_waits_for.text}.</Notice>}
             {n.low_disk && <Notice>It is low on disk space.</Notice>}
             {n.weaker && <Notice>Its isolation lacks {n.weaker.join(", ")}.</Notice>}
             <div class="stats">
