@@ -58,7 +58,7 @@ func showTask(a *cli.App, t *client.Task) {
 	}
 	pairs = append(pairs, "Submitted", cli.Stamp(&t.SubmittedAt), "Started", cli.Stamp(t.StartedAt), "Finished", cli.Stamp(t.FinishedAt), "Retry at", cli.Stamp(t.RetryAt), "Waiting", t.Waiting)
 	pairs = append(pairs, liveFields(t)...)
-	if r := t.Result; r != nil {
+	if r := t.Result; r != nil && (r.Reason != "postponed" || r.Message != t.Waiting) {
 		pairs = append(pairs, "Ended", taskio.Ending(t),
 			"Usage", fmt.Sprintf("%.2f s CPU, %.2f s wall, %s memory", r.Usage.CPUSeconds, r.Usage.WallSeconds, cli.Size(r.Usage.MemoryPeakBytes)),
 			"File cache", fileCache(r.Usage),
