@@ -43,7 +43,7 @@ var smallFilesRatios = []scriptRatio{
 }
 
 var workRatios = []scriptRatio{
-	{figures.Figure{ID: "compute", What: "speed of one computation, beside a local one"}, computation, "holdfast run -- " + computation},
+	{figures.Figure{ID: "compute", What: "speed of one computation, beside a local one", Bound: figures.AtLeast, Target: 0.95}, computation, "holdfast run -- " + computation},
 	{figures.Figure{ID: "compute-max-cpus", What: "the same with --max-cpus 2", Bound: figures.AtLeast, Target: 0.95}, computation, "holdfast run --max-cpus 2 -- " + computation},
 	{figures.Figure{ID: "unchanged", What: "time of 20 tasks with a large unchanged input, beside none", Bound: figures.AtMost, Target: 1.5}, fmt.Sprintf(twentyTasks, "--input large"), fmt.Sprintf(twentyTasks, "")},
 	{figures.Figure{ID: "unchanged-hashed", What: "the same without remembered digests"}, "HOLDFAST_NO_DIGEST_CACHE=1 " + fmt.Sprintf(twentyTasks, "--input large"), fmt.Sprintf(twentyTasks, "")},

@@ -69,7 +69,7 @@ func (c *call) metrics(ctx context.Context) (any, error) {
 	now := c.host.Now().UTC()
 	cores := float64(max(ticks, 0)) / ticksPerSample
 	return []metric{{
-		Timestamp: now, TimestampUnix: now.Unix(), CPUCount: c.show(w).CPUCount, CPUUsedPct: min(100, 100*cores*1000/float64(max(w.Resources.CPUMillis, 1))),
+		Timestamp: now, TimestampUnix: now.Unix(), CPUCount: c.show(w).CPUCount, CPUUsedPct: min(100, 100*cores*1000/float64(max(w.Resources.CPUMillis, w.Resources.MaxCPUMillis, 1))),
 		MemUsed: min(kib<<10, w.Resources.MemoryBytes), MemTotal: w.Resources.MemoryBytes, DiskUsed: (blocks - free) * block, DiskTotal: blocks * block,
 	}}, nil
 }

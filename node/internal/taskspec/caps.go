@@ -6,10 +6,18 @@ import (
 	"holdfast/node/internal/problem"
 )
 
-const maxCPUField = "resources.max_cpu_millis"
+const (
+	maxCPUField = "resources.max_cpu_millis"
+	// defaultMaxCPUMillis is the limit of a spec that names no CPUs.
+	defaultMaxCPUMillis = 1000
+	maxCPULevel         = 6
+)
 
 func convertMaxCPU(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	spec.MaxCPUMillis = uint32(cpuRange.Within(f, maxCPUField, int64(t.Resources.MaxCPUMillis), 0))
+	if spec.MaxCPUMillis == defaultMaxCPUMillis && spec.Shape.CPUMillis > defaultMaxCPUMillis {
+		spec.MaxCPUMillis = 0 // as when a program raises the CPUs in a spec that the API has shown
+	}
 	if spec.MaxCPUMillis != 0 && spec.MaxCPUMillis < spec.Shape.CPUMillis {
 		f.Add(maxCPUField, "is %g CPUs, less than the %g that are reserved: raise --max-cpus, or lower --cpus", cpus(spec.MaxCPUMillis), cpus(spec.Shape.CPUMillis))
 	}
@@ -17,6 +25,31 @@ func convertMaxCPU(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 
 func showMaxCPU(spec *fsm.Spec, t *client.TaskSpec) {
 	t.Resources.MaxCPUMillis = int(spec.MaxCPUMillis)
+}
+
+// AllowIdleCPU lets an admitted spec use a whole CPU if neither its request nor its namespace names a limit.
+func (s *Admitter) AllowIdleCPU(asked client.Resources, spec *fsm.Spec) {
+	if asked.CPUMillis != 0 || spec.MaxCPUMillis != 0 || s.Host == nil || s.Host.State == nil {
+		return
+	}
+	if s.RequireLevel(maxCPULevel, "").Code != fsm.OK {
+		return
+	}
+	n, _ := fsm.FindNamespace(s.Host.State, fsm.NamespaceName(spec.Shape.Namespace))
+	if n.Quota.DefaultMaxCPUMillis == 0 {
+		spec.MaxCPUMillis = defaultMaxCPUMillis
+		spec.MaxCPUMillis = n.Quota.CapMaxCPU(spec)
+	}
+}
+
+// InheritedMaxCPU returns the limit that earlier resources keep when a change names no limit.
+// The default one gives way to CPUs that the change names, and any other grows with them.
+func InheritedMaxCPU(old, change client.Resources) int {
+	isDefault := old.CPUMillis == defaultCPUMillis && old.MaxCPUMillis == defaultMaxCPUMillis
+	if old.MaxCPUMillis == 0 || isDefault && change.CPUMillis != 0 {
+		return 0
+	}
+	return max(old.MaxCPUMillis, change.CPUMillis)
 }
 
 func cpus(millis uint32) float64 { return float64(millis) / 1000 }

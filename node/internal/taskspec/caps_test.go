@@ -3,8 +3,41 @@ package taskspec
 import (
 	"testing"
 
+	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/problem"
 )
+
+func TestChangedCPUsReplaceOnlyTheDefaultLimit(t *testing.T) {
+	type cpus struct{ reserved, limit int }
+	for _, c := range []struct{ old, change, want cpus }{
+		{cpus{500, 1000}, cpus{}, cpus{500, 1000}},
+		{cpus{500, 1000}, cpus{250, 0}, cpus{250, 0}},
+		{cpus{500, 1000}, cpus{2000, 0}, cpus{2000, 0}},
+		{cpus{500, 1000}, cpus{250, 3000}, cpus{250, 3000}},
+		{cpus{500, 2000}, cpus{250, 0}, cpus{250, 2000}},
+		{cpus{500, 2000}, cpus{3000, 0}, cpus{3000, 3000}},
+		{cpus{500, 0}, cpus{}, cpus{500, 0}},
+	} {
+		spec := func(c cpus) *client.TaskSpec {
+			return &client.TaskSpec{Resources: client.Resources{CPUMillis: c.reserved, MaxCPUMillis: c.limit}}
+		}
+		got := spec(c.old)
+		if err := ApplyChanges(got, spec(c.change)); err != nil || got.Resources != spec(c.want).Resources {
+			t.Errorf("%v changed by %v is %+v (%v), want %v", c.old, c.change, got.Resources, err, c.want)
+		}
+	}
+}
+
+func TestShownDefaultLimitDoesNotRefuseMoreCPUs(t *testing.T) {
+	for limit, refused := range map[int]bool{defaultMaxCPUMillis: false, 1500: true} {
+		var f problem.Faults
+		spec := Convert(&client.TaskSpec{Command: []string{"true"}, Resources: client.Resources{CPUMillis: 2000, MaxCPUMillis: limit}}, &f)
+		if (f.Problem() != nil) != refused || !refused && spec.MaxCPUMillis != 0 {
+			t.Errorf("a limit of %d became %d: %v", limit, spec.MaxCPUMillis, f.Problem())
+		}
+	}
+}
 
 func TestNamespaceCaps(t *testing.T) {
 	type ask struct {

@@ -85,6 +85,7 @@ func MergeVolumes(template, added []client.VolumeMount) []client.VolumeMount {
 // ApplyChanges sets the fields of a template's spec that another sets, but adds to its volumes.
 func ApplyChanges(spec, changes *client.TaskSpec) error {
 	volumes := MergeVolumes(spec.Volumes, changes.Volumes)
+	spec.Resources.MaxCPUMillis = InheritedMaxCPU(spec.Resources, changes.Resources)
 	text, _ := json.Marshal(changes) // only plain data
 	err := json.Unmarshal(text, spec)
 	spec.Volumes = volumes

@@ -16,7 +16,7 @@ import (
 // capFlags adds the flags of a quota that concern single tasks. apply sets those that were given.
 func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	priority := f.Int64("max-priority", 0, "highest --priority of a task; at 50 nobody overtakes ordinary work, and 0 is no limit")
-	f.Float64("default-max-cpus", 0, "the --max-cpus of a task that gives none; 0 keeps it to its --cpus")
+	f.Float64("default-max-cpus", 0, "the --max-cpus of a task that gives none; 0 keeps it to its --cpus, or to 1 without those")
 	f.Float64("max-cpus-ceiling", 0, "highest --max-cpus of a task; 0 is no limit")
 	lostAfter := f.Duration("default-lost-after", 0, "the --lost-after of a task that gives none; 0 goes by its age")
 	grace := f.Duration("max-grace", 0, "longest --grace of a task; 0 is no limit")

@@ -46,8 +46,8 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.StringArrayVarP(&s.labels, "label", "l", nil, "key=value, for filters (repeatable)")
 	f.StringVarP(&s.workDir, "work-dir", "w", "", "working directory (default /work with --input, --output or a --disk without --writable; else the image's; else /tmp)")
 	f.StringArrayVar(&s.mounts, "mount", nil, "grant a host path: PATH[:/target][:rw], as in .:/src (repeatable)")
-	f.Float64Var(&s.cpus, "cpus", 0, "number of CPUs, as in 2 or 0.25 (default 0.5)")
-	f.Float64Var(&s.maxCPUs, "max-cpus", 0, "use idle CPUs up to this number, while --cpus is what is reserved (default the namespace's, or --cpus)")
+	f.Float64Var(&s.cpus, "cpus", 0, "number of CPUs, as in 2 or 0.25 (default: reserve 0.5, and use up to 1)")
+	f.Float64Var(&s.maxCPUs, "max-cpus", 0, "use idle CPUs up to this number, while --cpus is what is reserved (default the namespace's, or --cpus, or 1)")
 	f.IntVar(&s.cpuMillis, "cpu-millis", 0, "thousandths of a CPU (default 500)")
 	f.StringVar(&s.Memory, "memory", "", "memory, as in 256MiB or 1GiB (default 512MiB)")
 	f.IntVar(&s.pids, "pids", 0, "processes and threads (default 32 per CPU, at least 256)")
@@ -113,6 +113,8 @@ func (s *Flags) Spec(f *pflag.FlagSet, command []string, stdin io.Reader) (clien
 	}
 	switch {
 	case !f.Changed("max-cpus"):
+	case f.Changed("cpus") && s.maxCPUs < s.cpus:
+		fail("max-cpus", fmt.Errorf("%v is less than the %v that are reserved: raise it, or lower --cpus", s.maxCPUs, s.cpus))
 	case s.maxCPUs >= 0.01 && s.maxCPUs <= 1024:
 		t.Resources.MaxCPUMillis = int(math.Round(s.maxCPUs * 1000))
 	default:

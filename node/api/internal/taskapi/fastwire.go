@@ -35,7 +35,7 @@ func appendText(b []byte, s string) []byte {
 	return append(appendHead(b, cborText, uint64(len(s))), s...)
 }
 
-// record appends a map with integer keys below 24, in rising order, and leaves
+// record appends a map with under 24 integer keys, in rising order, and leaves
 // out empty values. The head, one byte, is corrected at the end.
 type record struct {
 	b    []byte
@@ -46,7 +46,7 @@ func newRecord(b []byte) record { return record{append(b, cborMap<<5), len(b)} }
 
 func (r *record) key(k byte) {
 	r.b[r.head]++
-	r.b = append(r.b, k)
+	r.b = appendHead(r.b, cborUint, uint64(k))
 }
 
 func (r *record) uint(k byte, v uint64) {
@@ -82,7 +82,7 @@ func (r *record) array(k byte, n int) {
 // appendSpec write. Any other field, present or future, goes through the library.
 func common(s fsm.Spec) bool {
 	s.Name, s.Command, s.Env, s.WorkDir, s.PIDs, s.OutputLimitBytes, s.KillGrace = "", nil, nil, "", 0, 0, 0
-	s.Shape.Priority, s.Shape.CPUMillis, s.Shape.MemoryBytes = 0, 0, 0
+	s.Shape.Priority, s.Shape.CPUMillis, s.Shape.MemoryBytes, s.MaxCPUMillis = 0, 0, 0, 0
 	return reflect.ValueOf(&s).Elem().IsZero()
 }
 
@@ -105,7 +105,9 @@ func appendSpec(b []byte, s *fsm.Spec, shape []byte) []byte {
 	r.uint(8, uint64(s.OutputLimitBytes))
 	r.uint(9, uint64(s.KillGrace))
 	r.key(10)
-	return append(r.b, shape...)
+	r.b = append(r.b, shape...)
+	r.uint(100, uint64(s.MaxCPUMillis))
+	return r.b
 }
 
 // appendSubmit appends the head of a command that submits n tasks, each of

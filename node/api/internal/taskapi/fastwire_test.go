@@ -99,6 +99,7 @@ func storedSpec(t *rapid.T) fsm.Spec {
 			Name: in.Name, Command: in.Command, Env: in.Env, WorkDir: in.WorkDir, Priority: in.Priority, OutputLimit: in.OutputLimit,
 			Resources: client.Resources{CPUMillis: in.Resources.CPUMillis, MemoryBytes: in.Resources.MemoryBytes, PIDs: in.Resources.PIDs},
 		}
+		in.Resources.MaxCPUMillis = rapid.SampledFrom([]int{0, 1000, 70_000}).Draw(t, "max CPUs")
 		if !common(taskspec.Convert(&in, &problem.Faults{})) {
 			t.Fatalf("%+v misses the fast path", in)
 		}

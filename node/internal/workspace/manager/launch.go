@@ -126,11 +126,8 @@ func decodeWorkspaceSpec(encoded []byte) *fsm.Spec {
 }
 
 func mergeResources(old, r client.Resources) client.Resources {
-	if old.MaxCPUMillis != 0 { // it grows with a larger reservation
-		old.MaxCPUMillis = max(old.MaxCPUMillis, r.CPUMillis)
-	}
 	return client.Resources{
-		MaxCPUMillis: cmp.Or(r.MaxCPUMillis, old.MaxCPUMillis),
+		MaxCPUMillis: cmp.Or(r.MaxCPUMillis, taskspec.InheritedMaxCPU(old, r)),
 		CPUMillis:    cmp.Or(r.CPUMillis, old.CPUMillis), MemoryBytes: cmp.Or(r.MemoryBytes, old.MemoryBytes), PIDs: cmp.Or(r.PIDs, old.PIDs),
 		IOWeight: cmp.Or(r.IOWeight, old.IOWeight), IOReadBPS: cmp.Or(r.IOReadBPS, old.IOReadBPS), IOWriteBPS: cmp.Or(r.IOWriteBPS, old.IOWriteBPS),
 	}
