@@ -27,7 +27,7 @@ func StatusOf(err error) int {
 }
 
 func isThrottling(status int, code string) bool {
-	codes := []string{"SlowDown", "SlowDownRead", "SlowDownWrite", "RequestLimitExceeded"}
+	codes := []string{"SlowDown", "RequestLimitExceeded"}
 	return status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable && slices.Contains(codes, code)
 }
 
@@ -46,6 +46,8 @@ func classify(err error) error {
 	switch {
 	case isThrottling(refusal.StatusCode, refusal.Code):
 		return fmt.Errorf("%w: %w", ErrThrottled, err)
+	case refusal.Code == "SlowDownRead", refusal.Code == "SlowDownWrite": // MinIO's own message asks for fewer requests
+		return fmt.Errorf("the service has lost its quorum, so check its drives and nodes; it says: %w", err)
 	case refusal.Code == "InvalidObjectState":
 		return ErrArchived
 	case refusal.Code == minio.NoSuchKey:
