@@ -18,12 +18,7 @@ func (b *Bucket) WroteVersion() bool { return b.wroteVersion.Load() }
 // CheckVersions returns an error if deleting the objects with a prefix frees no space, because the
 // bucket keeps their versions. Only then does it need the right to read the lifecycle rules.
 func (b *Bucket) CheckVersions(ctx context.Context, prefix string) error {
-	versioned := b.WroteVersion()
-	if !versioned {
-		config, _ := b.GetBucketVersioning(ctx, b.Name) // without the right to ask, the next write tells
-		versioned = config.Enabled()
-	}
-	if !versioned {
+	if !b.keepsVersions(ctx) {
 		return ctx.Err()
 	}
 	rules, err := b.GetBucketLifecycle(ctx, b.Name)
@@ -38,6 +33,19 @@ func (b *Bucket) CheckVersions(ctx context.Context, prefix string) error {
 		return nil
 	}
 	return fmt.Errorf("bucket %s is versioned, and no lifecycle rule expires the noncurrent versions under %s", b.Name, prefix)
+}
+
+// keepsVersions trusts a write's version ID only if the service does not say whether it has
+// versioning. Cloudflare R2 has none, but returns IDs, and its object tokens may not ask.
+func (b *Bucket) keepsVersions(ctx context.Context) bool {
+	if strings.HasSuffix(b.EndpointURL().Hostname(), ".r2.cloudflarestorage.com") {
+		return false
+	}
+	config, err := b.GetBucketVersioning(ctx, b.Name)
+	if err == nil {
+		return config.Enabled()
+	}
+	return StatusOf(err) != http.StatusNotImplemented && b.WroteVersion()
 }
 
 func expiresVersions(rule lifecycle.Rule, prefix string) bool {
