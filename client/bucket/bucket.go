@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -18,8 +17,6 @@ import (
 
 // MetadataVariable is the environment variable in which AWS's tools take MetadataURL.
 const MetadataVariable = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
-
-const metadataTimeout = 5 * time.Second
 
 // Config names a bucket and the credentials for it.
 type Config struct {
@@ -32,7 +29,12 @@ type Config struct {
 	// its credentials. MetadataURL replaces the standard address that serves them.
 	InstanceRole bool
 	MetadataURL  string
+	// Role is InstanceRole for many Buckets, which then share its credentials.
+	Role *Role
 }
+
+// Anonymous reports whether requests go unsigned, as for a public bucket.
+func (c Config) Anonymous() bool { return c.AccessKey == "" && !c.InstanceRole && c.Role == nil }
 
 // Bucket is safe for concurrent use.
 type Bucket struct {
@@ -68,10 +70,10 @@ func OpenWith(c Config, pacer *Pacer) (*Bucket, error) {
 	}
 	b := &Bucket{Config: c, pacer: pacer}
 	creds := credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken)
-	if c.InstanceRole {
-		// Without a proxy, which would return the credentials of its own host.
-		direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: metadataTimeout}
-		creds = credentials.New(&credentials.IAM{Endpoint: strings.TrimSuffix(c.MetadataURL, "/"), Client: direct, Region: c.Region})
+	if c.Role != nil {
+		creds = c.Role.credentials
+	} else if c.InstanceRole {
+		creds = NewRole(c.MetadataURL, c.Region).credentials
 	}
 	b.Client, err = minio.New(u.Host, &minio.Options{Creds: creds, Region: c.Region, Secure: u.Scheme == "https", Transport: b.pacer, MaxRetries: 3})
 	return b, err

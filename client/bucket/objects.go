@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -126,13 +127,28 @@ func (b *Bucket) Readable(ctx context.Context, key string) error {
 	return err
 }
 
-// Stat describes an object.
-func (b *Bucket) Stat(ctx context.Context, key string) (info minio.ObjectInfo, _ error) {
+// Stat describes an object as it is stored.
+func (b *Bucket) Stat(ctx context.Context, key string) (minio.ObjectInfo, error) {
+	return b.stat(ctx, key, minio.StatObjectOptions{})
+}
+
+func (b *Bucket) stat(ctx context.Context, key string, options minio.StatObjectOptions) (info minio.ObjectInfo, _ error) {
 	err := persist(ctx, func() (err error) {
-		info, err = b.StatObject(ctx, b.Name, key, minio.StatObjectOptions{})
+		info, err = b.StatObject(ctx, b.Name, key, options)
+		if err == nil && IsDecoded(info.Headers) {
+			options.Set("Accept-Encoding", "gzip")
+			info, err = b.StatObject(ctx, b.Name, key, options)
+		}
 		return err
 	})
 	return info, err
+}
+
+// IsDecoded reports whether a response is for the decoded content of a gzip-encoded object. Google
+// Cloud Storage sends that, without a length or ranges, unless the request has Accept-Encoding: gzip.
+// Other services would take that header as leave to compress.
+func IsDecoded(response http.Header) bool {
+	return response.Get("X-Goog-Stored-Content-Encoding") == "gzip" && response.Get("Content-Encoding") != "gzip"
 }
 
 // List calls each for every object with a prefix.
@@ -149,7 +165,16 @@ func (b *Bucket) List(ctx context.Context, prefix string, each func(key string, 
 
 // Walk is List with all that the listing says. An error of each ends it.
 func (b *Bucket) Walk(ctx context.Context, prefix string, each func(minio.ObjectInfo) error) error {
-	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
+	return b.walk(ctx, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}, each)
+}
+
+// WalkLevel is Walk for one directory. In place of all keys that go on after a further slash, it
+// reports their start up to that slash, maybe more than once.
+func (b *Bucket) WalkLevel(ctx context.Context, prefix string, each func(minio.ObjectInfo) error) error {
+	return b.walk(ctx, minio.ListObjectsOptions{Prefix: prefix}, each)
+}
+
+func (b *Bucket) walk(ctx context.Context, options minio.ListObjectsOptions, each func(minio.ObjectInfo) error) error {
 	for {
 		from := options.StartAfter
 		err := persist(ctx, func() error {
@@ -160,7 +185,7 @@ func (b *Bucket) Walk(ctx context.Context, prefix string, each func(minio.Object
 				if err := each(object); err != nil {
 					return err
 				}
-				options.StartAfter = object.Key
+				options.StartAfter = max(options.StartAfter, object.Key) // a page has its directories last
 			}
 			return ctx.Err() // the iterator may end without reporting it
 		})

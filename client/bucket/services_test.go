@@ -1,12 +1,18 @@
 package bucket
 
 import (
+	"crypto/md5"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"holdfast/client/bucket/buckettest"
 )
 
 func TestLostQuorumIsAnOutage(t *testing.T) {
@@ -57,6 +63,62 @@ func TestVersionIDsWithoutVersioningAreNoFault(t *testing.T) {
 		}
 		if err := b.CheckVersions(t.Context(), "holdfast/"); (err != nil) != c.warns {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestPublicLinkGoesWhereRequestsGo(t *testing.T) {
+	for _, c := range []Config{
+		{URL: "https://s3.amazonaws.com", Name: "lab", Region: "eu-west-1"},
+		{URL: "https://s3.amazonaws.com", Name: "lab.data", Region: "eu-west-1"},
+		{URL: "https://storage.googleapis.com", Name: "lab", Region: "auto"},
+		{URL: "http://store.test:9000", Name: "lab", Region: "us-east-1"},
+	} {
+		var asked string
+		b, err := OpenWith(c, NewPacer(inMemory(func(w http.ResponseWriter, r *http.Request) {
+			asked = r.URL.String()
+			w.WriteHeader(http.StatusNotFound)
+		})))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = b.Stat(t.Context(), "d/a b+c") // only its request matters
+		if link, err := b.SignGet(t.Context(), "d/a b+c", time.Minute); link != asked || err != nil {
+			t.Errorf("the link is %s, but a request goes to %s: %v", link, asked, err)
+		}
+	}
+}
+
+func TestWalkLevelSkipsWhatIsBelowDirectories(t *testing.T) {
+	var store buckettest.Bucket
+	var want []string
+	for i := range buckettest.KeysPerPage {
+		store.Put(fmt.Sprintf("run/%04d.fq", i), nil)
+		store.Put(fmt.Sprintf("run/%04d/a", i/2), nil)
+		store.Put(fmt.Sprintf("run/%04d/b/c", i/2), nil)
+		want = append(want, fmt.Sprintf("run/%04d.fq", i), fmt.Sprintf("run/%04d/", i/2))
+	}
+	var got []string
+	err := openMock(t, store.ServeHTTP).WalkLevel(t.Context(), "run/", func(entry minio.ObjectInfo) error {
+		got = append(got, entry.Key)
+		return nil
+	})
+	slices.Sort(got)
+	slices.Sort(want)
+	if err != nil || !slices.Equal(got, slices.Compact(want)) {
+		t.Errorf("%d entries: %v", len(got), err)
+	}
+}
+
+func TestFindVersion(t *testing.T) {
+	var store buckettest.Versioned
+	store.Put("key", []byte("first"))
+	store.Put("key", []byte("second"))
+	store.Put("key2", []byte("another's"))
+	b := openMock(t, store.ServeHTTP)
+	for content, want := range map[string]string{"first": "0", "second": "1", "another's": ""} {
+		if id, err := b.FindVersion(t.Context(), "key", fmt.Sprintf(`"%x"`, md5.Sum([]byte(content)))); id != want || err != nil {
+			t.Errorf("%s has the version %q: %v", content, id, err)
 		}
 	}
 }

@@ -12,6 +12,35 @@ import (
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
 )
 
+// maxSearchedVersions bounds the versions of one object that FindVersion reads.
+const maxSearchedVersions = 10_000
+
+// FindVersion returns the ID of an object's version with an ETag, or "" if the bucket keeps none.
+// It also proves that the version may be read.
+func (b *Bucket) FindVersion(ctx context.Context, key, etag string) (id string, _ error) {
+	err := persist(ctx, func() error {
+		searched := 0
+		for version := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: key, Recursive: true, WithVersions: true}) {
+			searched++
+			if version.Err != nil || version.Key > key || searched > maxSearchedVersions {
+				return version.Err
+			}
+			if version.Key == key && !version.IsDeleteMarker && version.ETag == strings.Trim(etag, `"`) {
+				id = version.VersionID
+				return nil
+			}
+		}
+		return ctx.Err() // the iterator may end without reporting it
+	})
+	if err != nil || id == "" {
+		return "", err
+	}
+	if _, err := b.stat(ctx, key, minio.StatObjectOptions{VersionID: id}); err != nil {
+		return "", err
+	}
+	return id, nil
+}
+
 // WroteVersion reports whether the latest Put has created a version.
 func (b *Bucket) WroteVersion() bool { return b.wroteVersion.Load() }
 

@@ -1,5 +1,5 @@
 // Package buckettest is an S3 service in memory, for tests and chaos runs. A handler in front of
-// it adds faults and credentials. It starts no goroutine, and its lock is a leaf.
+// it adds faults and credentials. It starts no goroutine, and its locks are leaves.
 package buckettest
 
 import (
@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 )
 
 // DefaultName is that of a Bucket without a Name.
@@ -205,6 +206,7 @@ func (b *Bucket) list(w http.ResponseWriter, r *http.Request) {
 		IsTruncated           bool
 		NextContinuationToken string
 		Contents              []listed
+		CommonPrefixes        []struct{ Prefix string }
 	}
 	query := r.URL.Query()
 	prefix, after := query.Get("prefix"), max(query.Get("continuation-token"), query.Get("start-after"))
@@ -212,19 +214,24 @@ func (b *Bucket) list(w http.ResponseWriter, r *http.Request) {
 	if after == "" {
 		b.listing = slices.Sorted(maps.Keys(b.objects))
 	}
-	first, _ := slices.BinarySearch(b.listing, max(prefix, after+"\x00"))
-	for _, key := range b.listing[first:] {
-		if !strings.HasPrefix(key, prefix) {
+	for {
+		next, _ := slices.BinarySearch(b.listing, max(prefix, after+"\x00"))
+		if next == len(b.listing) || !strings.HasPrefix(b.listing[next], prefix) {
 			break
 		}
-		if len(page.Contents) == KeysPerPage {
+		if len(page.Contents)+len(page.CommonPrefixes) == KeysPerPage {
 			page.IsTruncated = true
 			break
 		}
-		if o, found := b.objects[key]; found {
+		key := b.listing[next]
+		after = key
+		if name, _, nested := strings.Cut(key[len(prefix):], "/"); nested && query.Get("delimiter") == "/" {
+			page.CommonPrefixes = append(page.CommonPrefixes, struct{ Prefix string }{prefix + name + "/"})
+			after = prefix + name + "/" + string(unicode.MaxRune)
+		} else if o, found := b.objects[key]; found {
 			page.Contents = append(page.Contents, listed{key, o.etag(), len(o.data), o.written})
-			page.NextContinuationToken = key
 		}
+		page.NextContinuationToken = after
 	}
 	b.mu.Unlock()
 	_ = xml.NewEncoder(w).Encode(page) // the client reports a failure
