@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/client/stall"
 )
 
@@ -21,6 +22,10 @@ const (
 	gapDecay = 16
 
 	maxRetryAfter = 30 * time.Second
+	// maxWebRetryAfter outlasts the windows of the usual rate limits, but not a wrong header.
+	maxWebRetryAfter = 15 * time.Minute
+	// maxWebWait is the longest pause that a web pacer makes by itself.
+	maxWebWait = time.Second
 	// throttledFor is how long a bucket counts as throttled after the latest sign of it.
 	throttledFor = 5 * time.Second
 	// throttleTimeout is how long one request is repeated while it is throttled.
@@ -33,6 +38,7 @@ const (
 type Pacer struct {
 	next http.RoundTripper
 	turn chan struct{} // held by the request that starts next
+	web  bool          // see NewWebPacer
 
 	mu        sync.Mutex
 	gap       time.Duration
@@ -46,6 +52,21 @@ func NewPacer(next http.RoundTripper) *Pacer {
 	return &Pacer{next: next, turn: make(chan struct{}, 1)}
 }
 
+// NewWebPacer is NewPacer for one host of any kind, and for callers that have better things to do
+// than wait. Every 503 slows it down, and a long pause fails its requests with a *PausedError.
+func NewWebPacer(next http.RoundTripper) *Pacer {
+	p := NewPacer(next)
+	p.web = true
+	return p
+}
+
+// PausedError is for a request that was not sent, because its host has asked for a pause.
+type PausedError struct{ Until time.Time }
+
+func (e *PausedError) Error() string {
+	return "its server limits requests, and asks for none until " + e.Until.UTC().Format("15:04:05 UTC")
+}
+
 // RoundTrip implements http.RoundTripper.
 func (p *Pacer) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := p.wait(req.Context()); err != nil {
@@ -56,13 +77,37 @@ func (p *Pacer) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	began := time.Now()
 	resp, err := p.next.RoundTrip(req)
-	if err == nil && asksToSlowDown(resp) {
-		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16)
-		p.slowDown(began, min(time.Duration(seconds)*time.Second, maxRetryAfter))
-	} else {
+	switch {
+	case err == nil && p.web && resp.StatusCode == http.StatusServiceUnavailable, err == nil && asksToSlowDown(resp):
+		p.slowDown(began, p.pauseAfter(resp.Header))
+	default:
 		p.speedUp()
 	}
 	return resp, err
+}
+
+// rateLimitReset finds the seconds in a RateLimit header, which Hugging Face sends instead of Retry-After.
+var rateLimitReset = lazyregexp.New(`;\s*r=0\s*;\s*t=(\d+)`)
+
+// pauseAfter returns the pause that a throttled response asks for, within bounds.
+func (p *Pacer) pauseAfter(response http.Header) time.Duration {
+	limit := maxRetryAfter
+	if p.web {
+		limit = maxWebRetryAfter
+	}
+	asked := response.Get("Retry-After")
+	if reset := rateLimitReset().FindStringSubmatch(response.Get("RateLimit")); asked == "" && reset != nil {
+		asked = reset[1]
+	}
+	if until, err := http.ParseTime(asked); err == nil {
+		now, err := http.ParseTime(response.Get("Date")) // the server's clock may differ
+		if err != nil {
+			now = time.Now()
+		}
+		return min(until.Sub(now), limit)
+	}
+	seconds, _ := strconv.ParseUint(asked, 10, 16) // the largest, if there are more
+	return min(time.Duration(seconds)*time.Second, limit)
 }
 
 func (p *Pacer) wait(ctx context.Context) error {
@@ -77,6 +122,9 @@ func (p *Pacer) wait(ctx context.Context) error {
 		return ctx.Err()
 	}
 	for pause := p.start(); pause > 0; pause = p.start() {
+		if p.web && pause > maxWebWait {
+			return &PausedError{time.Now().Add(pause)}
+		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -2,8 +2,11 @@ package bucket
 
 import (
 	"crypto/md5"
+	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -120,5 +123,41 @@ func TestFindVersion(t *testing.T) {
 		if id, err := b.FindVersion(t.Context(), "key", fmt.Sprintf(`"%x"`, md5.Sum([]byte(content)))); id != want || err != nil {
 			t.Errorf("%s has the version %q: %v", content, id, err)
 		}
+	}
+}
+
+func TestWebPacerSendsNothingDuringAPause(t *testing.T) {
+	const date = "Sun, 09 Sep 2001 01:46:"
+	for name, c := range map[string]struct {
+		status int
+		header http.Header
+		want   time.Duration
+	}{
+		"seconds":        {429, http.Header{"Retry-After": {"90"}}, 90 * time.Second},
+		"a date":         {503, http.Header{"Retry-After": {date + "50 GMT"}, "Date": {date + "10 GMT"}}, 40 * time.Second},
+		"RateLimit":      {429, http.Header{"Ratelimit": {`"resolvers";r=0;t=280`}}, 280 * time.Second},
+		"a wrong header": {429, http.Header{"Retry-After": {"1700000000"}}, maxWebRetryAfter},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			requests := 0
+			pacer := NewWebPacer(inMemory(func(w http.ResponseWriter, _ *http.Request) {
+				requests++
+				maps.Copy(w.Header(), c.header)
+				w.WriteHeader(c.status)
+			}))
+			send := func() error {
+				_, err := pacer.RoundTrip(httptest.NewRequest(http.MethodGet, "https://host.test/", nil))
+				return err
+			}
+			began := time.Now()
+			paused, _ := errors.AsType[*PausedError](errors.Join(send(), send()))
+			if paused == nil || paused.Until.Sub(began) != c.want || requests != 1 {
+				t.Fatalf("%s: %v, after %d requests", name, paused, requests)
+			}
+			time.Sleep(c.want - maxWebWait)
+			if err := send(); err != nil || time.Since(began) != c.want {
+				t.Errorf("%s: %v, after %v", name, err, time.Since(began))
+			}
+		})
 	}
 }
