@@ -30,6 +30,7 @@ type StepUsage struct {
 
 	SuggestedMemoryBytes int64    `json:"suggested_memory_bytes,omitempty" doc:"Omitted if the limit fits"`
 	SuggestedTimeout     Duration `json:"suggested_timeout,omitempty" doc:"Omitted if the limit fits"`
+	SuggestedBatch       int      `json:"suggested_batch,omitempty" doc:"For an array whose sandboxes cost more than its commands"`
 }
 
 // JobTimeline divides a job's time into equal intervals. Each of its lists has the mean

@@ -51,7 +51,7 @@ func seconds(n float64) string { return runTime(client.JobTask{WallSeconds: n}) 
 
 func memory(bytes int64) string { return peakMemory(client.JobTask{MemoryPeakBytes: bytes}) }
 
-// suggestion has the form of flags for run and job retry.
+// suggestion has the form of flags for run.
 func suggestion(s client.StepUsage) string {
 	var parts []string
 	if s.SuggestedMemoryBytes > 0 {
@@ -59,6 +59,9 @@ func suggestion(s client.StepUsage) string {
 	}
 	if s.SuggestedTimeout > 0 {
 		parts = append(parts, "--timeout "+time.Duration(s.SuggestedTimeout).String())
+	}
+	if s.SuggestedBatch > 0 {
+		parts = append(parts, fmt.Sprintf("--batch %d", s.SuggestedBatch))
 	}
 	if s.OutOfMemory > 0 {
 		parts = append(parts, fmt.Sprintf("(%d ran out of memory)", s.OutOfMemory))

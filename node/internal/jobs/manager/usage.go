@@ -77,7 +77,8 @@ func (s *stepMeter) add(v *fsm.TaskView) {
 
 // usage suggests less memory only if every task was measured.
 func (s *stepMeter) usage(step *fsm.StepPlan, complete bool) client.StepUsage {
-	shape := step.Template().Shape
+	spec := step.Template()
+	shape := spec.Shape
 	out := client.StepUsage{
 		Name: step.Name, Measured: len(s.times), MemoryBytes: int64(shape.MemoryBytes), Timeout: client.Duration(shape.RunTimeout),
 		OutOfMemory: s.outOfMemory, TimedOut: s.timedOut,
@@ -100,7 +101,34 @@ func (s *stepMeter) usage(step *fsm.StepPlan, complete bool) client.StepUsage {
 	if s.timedOut > 0 || nearTimeout {
 		out.SuggestedTimeout = client.Duration(min(2*max(s.killedAfter, shape.RunTimeout), fsm.MaxDuration))
 	}
+	if s.areManyAndBrief() && gainsFromBatches(spec) {
+		out.SuggestedBatch = suggestedBatch
+	}
 	return out
+}
+
+// A sandbox takes about 5 ms of CPU time, so batches matter only for many commands that take little more.
+const (
+	briefCommand   = 10 * time.Millisecond
+	manyCommands   = 200
+	suggestedBatch = 50
+)
+
+func (s *stepMeter) areManyAndBrief() bool {
+	var sum time.Duration
+	for _, t := range s.times {
+		sum += t
+	}
+	return len(s.times) >= manyCommands && sum < briefCommand*time.Duration(len(s.times))
+}
+
+// gainsFromBatches is false for a spec that has batches, may not have them, or needs a sandbox for each task.
+func gainsFromBatches(spec *fsm.Spec) bool {
+	writesVolume := slices.ContainsFunc(spec.Shape.Volumes, func(v fsm.VolumeMount) bool { return v.Mode != fsm.VolumeReadOnly })
+	hasStdin := len(spec.Stdin) > 0 || spec.StdinBlob != ""
+	hasProxy := len(spec.AllowHosts)+len(spec.Credentials) > 0
+	ownSandbox := writesVolume || hasStdin || hasProxy || spec.Scratch != nil || spec.CPUTimeLimit != 0
+	return spec.Shape.BatchSize <= 1 && spec.Shape.OnLost != fsm.OnLostFail && !ownSandbox
 }
 
 // leastSuggestedBytes leaves space for a shell and a working directory.

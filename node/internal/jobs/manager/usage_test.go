@@ -46,6 +46,38 @@ func TestUsageSuggestsASize(t *testing.T) {
 	}
 }
 
+func TestUsageSuggestsBatchesForManyBriefCommands(t *testing.T) {
+	for name, c := range map[string]struct {
+		tasks      int
+		last       time.Duration // the others take a millisecond
+		spec       fsm.Spec
+		wantsBatch bool
+	}{
+		"brief":           {tasks: 200, wantsBatch: true},
+		"few":             {tasks: 199},
+		"one takes most":  {tasks: 200, last: time.Minute},
+		"batched":         {tasks: 200, spec: fsm.Spec{Shape: fsm.Shape{BatchSize: 10}}},
+		"fails when lost": {tasks: 200, spec: fsm.Spec{Shape: fsm.Shape{OnLost: fsm.OnLostFail}}},
+		"has a network":   {tasks: 200, spec: fsm.Spec{AllowHosts: []string{"example.com"}}},
+	} {
+		var meter stepMeter
+		for i := range c.tasks {
+			result := &fsm.AttemptResult{WallTime: time.Millisecond}
+			if i == c.tasks-1 {
+				result.WallTime += c.last
+			}
+			meter.add(&fsm.TaskView{State: fsm.Succeeded, Result: result})
+		}
+		encoded, err := fsm.Marshal(c.spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := meter.usage(&fsm.StepPlan{Spec: encoded}, true).SuggestedBatch; (got > 1) != c.wantsBatch {
+			t.Errorf("%s: batches of %d", name, got)
+		}
+	}
+}
+
 func TestTimelineSeparatesWaitingTransfersAndRunning(t *testing.T) {
 	const start, second = int64(time.Hour), int64(time.Second)
 	line := newTimeline(start, start+timelineIntervals*second)

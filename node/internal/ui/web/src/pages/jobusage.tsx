@@ -22,6 +22,7 @@ interface StepUsage {
   timed_out?: number;
   suggested_memory_bytes?: number;
   suggested_timeout?: string;
+  suggested_batch?: number;
 }
 
 interface Timeline {
@@ -68,6 +69,7 @@ function Suggestion({ of: s }: { of: StepUsage }) {
   const limits = [
     s.suggested_memory_bytes && `${bytes(s.suggested_memory_bytes)} of memory`,
     s.suggested_timeout && `a timeout of ${duration(toSeconds(s.suggested_timeout))}`,
+    s.suggested_batch && `batches of ${s.suggested_batch}`,
   ];
   const causes = [
     s.out_of_memory && `${count(s.out_of_memory, "task")} ran out of memory`,
@@ -97,7 +99,7 @@ function Sizes({ steps, partial }: Usage) {
           "Median memory": (s) => s.median_memory_bytes && bytes(s.median_memory_bytes),
           Largest: (s) => s.max_memory_bytes && bytes(s.max_memory_bytes),
           Limit: (s) => bytes(s.memory_bytes),
-          Suggested: (s) => (s.suggested_memory_bytes || s.suggested_timeout) && <Suggestion of={s} />,
+          Suggested: (s) => (s.suggested_memory_bytes || s.suggested_timeout || s.suggested_batch) && <Suggestion of={s} />,
         }}
       />
     </Card>
