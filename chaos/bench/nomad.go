@@ -53,19 +53,19 @@ type nomad struct {
 	jobs   int
 }
 
-func startNomad(ctx context.Context) (scheduler, error) {
+func startNomad(ctx context.Context, slots int) (scheduler, error) {
 	p, err := newPeerNode()
 	if err != nil {
 		return nil, err
 	}
 	n := &nomad{peerNode: p, binary: filepath.Join(p.dir, "nomad")}
-	if err := n.start(ctx); err != nil {
+	if err := n.start(ctx, slots); err != nil {
 		return nil, errors.Join(err, n.close())
 	}
 	return n, nil
 }
 
-func (n *nomad) start(ctx context.Context) error {
+func (n *nomad) start(ctx context.Context, slots int) error {
 	n.env = []string{"NOMAD_ADDR=" + nomadAddress, "TMPDIR=" + n.dir}
 	installed, err := exec.LookPath("nomad")
 	if err != nil {
@@ -75,7 +75,7 @@ func (n *nomad) start(ctx context.Context) error {
 	if _, err := program(ctx, "cp", installed, n.binary); err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(n.dir, "agent.hcl"), fmt.Appendf(nil, nomadConfig, schedulerSlots*500), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(n.dir, "agent.hcl"), fmt.Appendf(nil, nomadConfig, slots*500), 0o644); err != nil {
 		return err
 	}
 	if err := n.serve(n.binary, "agent", "-dev", "-config=agent.hcl"); err != nil {

@@ -18,8 +18,9 @@ import (
 // schedulersInside is the value of -netns for the process that compares the schedulers.
 const schedulersInside = "schedulers"
 
-// schedulerSlots is how many tasks each scheduler may run at once.
-const schedulerSlots = 4
+// schedulerSlots are the numbers of tasks that each scheduler may run at once. Slurm and Nomad
+// refill theirs about once a second, so a few slots alone would understate them.
+var schedulerSlots = []int{4, 16, 100}
 
 // scheduler is one node that runs "/bin/echo x".
 type scheduler interface {
@@ -44,32 +45,58 @@ func (b *bench) measureSchedulers(ctx context.Context) error {
 	if _, err := program(ctx, "sh", "-ec", "ip link set lo up; ip address add 127.0.0.2/8 dev lo"); err != nil {
 		return err
 	}
+	for _, slots := range schedulerSlots {
+		if err := b.compareSchedulers(ctx, slots); err != nil {
+			return fmt.Errorf("with %d slots: %w", slots, err)
+		}
+	}
+	return nil
+}
+
+// compareSchedulers has the schedulers take turns. Only those with the fewest slots run lone tasks.
+func (b *bench) compareSchedulers(ctx context.Context, slots int) (err error) {
 	lone, array := 9, 100
 	if b.quick {
 		lone, array = 2, 8
 	}
-	for _, s := range []struct {
+	if slots != schedulerSlots[0] {
+		lone = 0
+	}
+	peers := []struct {
 		id, name string
-		start    func(context.Context) (scheduler, error)
-	}{{"holdfast", "holdfast", b.startHoldfastScheduler}, {"slurm", "Slurm", startSlurm}, {"nomad", "Nomad", startNomad}} {
-		loneID, arrayID := "lone/"+s.id, "short-array/"+s.id
-		b.set.Define(
-			figures.Figure{ID: loneID, What: "a lone task on " + s.name, Unit: "ms", Stat: figures.Median},
-			figures.Figure{ID: arrayID, What: fmt.Sprintf("%d tasks on %s", array, s.name), Unit: "ms", Stat: figures.Median},
-		)
-		running, err := s.start(ctx)
+		start    func(ctx context.Context, slots int) (scheduler, error)
+	}{{"holdfast", "holdfast", b.startHoldfastScheduler}, {"slurm", "Slurm", startSlurm}, {"nomad", "Nomad", startNomad}}
+	var running []scheduler
+	defer func() {
+		for _, s := range running {
+			err = errors.Join(err, s.close())
+		}
+	}()
+	for _, peer := range peers {
+		s, err := peer.start(ctx, slots)
 		if err != nil {
-			return fmt.Errorf("start %s: %w", s.name, err)
+			return fmt.Errorf("start %s: %w", peer.name, err)
 		}
-		err = running.echo(ctx, 1) // the first task warms the host
-		for i := 0; i < lone && err == nil; i++ {
-			err = b.timeEcho(ctx, running, loneID, 1)
+		running = append(running, s)
+		if err := s.echo(ctx, 1); err != nil { // the first task warms the host
+			return fmt.Errorf("%s: %w", peer.name, err)
 		}
-		for i := 0; i < b.repeat && err == nil; i++ {
-			err = b.timeEcho(ctx, running, arrayID, array)
-		}
-		if err := errors.Join(err, running.close()); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+	}
+	for round := range lone + b.repeat {
+		for i, peer := range peers {
+			tasks := 1
+			figure := figures.Figure{ID: "lone/" + peer.id, What: "a lone task on " + peer.name, Unit: "ms", Stat: figures.Median}
+			if round >= lone {
+				tasks = array
+				figure.ID = fmt.Sprintf("short-array/%s/%d", peer.id, slots)
+				figure.What = fmt.Sprintf("%d tasks on %s with %d slots", array, peer.name, slots)
+			}
+			if round == 0 || round == lone {
+				b.set.Define(figure)
+			}
+			if err := b.timeEcho(ctx, running[i], figure.ID, tasks); err != nil {
+				return fmt.Errorf("%s: %w", peer.name, err)
+			}
 		}
 	}
 	return nil
@@ -88,10 +115,10 @@ type holdfastScheduler struct {
 	cluster *cluster.Cluster
 }
 
-func (b *bench) startHoldfastScheduler(ctx context.Context) (scheduler, error) {
+func (b *bench) startHoldfastScheduler(ctx context.Context, slots int) (scheduler, error) {
 	c, err := b.start(ctx, true, func(o *cluster.Options) {
 		o.Nodes = 1
-		o.Env = append(o.Env, fmt.Sprintf("HOLDFAST_CPU_MILLIS=%d", schedulerSlots*500))
+		o.Env = append(o.Env, fmt.Sprintf("HOLDFAST_CPU_MILLIS=%d", slots*500), fmt.Sprintf("HOLDFAST_MEMORY_BYTES=%d", slots*512<<20))
 	})
 	return holdfastScheduler{b, c}, err
 }

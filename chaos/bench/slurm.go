@@ -33,19 +33,19 @@ PartitionName=all Nodes=one Default=YES
 
 type slurm struct{ *peerNode }
 
-func startSlurm(ctx context.Context) (scheduler, error) {
+func startSlurm(ctx context.Context, slots int) (scheduler, error) {
 	p, err := newPeerNode()
 	if err != nil {
 		return nil, err
 	}
 	s := slurm{p}
-	if err := s.start(ctx); err != nil {
+	if err := s.start(ctx, slots); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
 	return s, nil
 }
 
-func (s slurm) start(ctx context.Context) error {
+func (s slurm) start(ctx context.Context, slots int) error {
 	host, err := os.Hostname()
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (s slurm) start(ctx context.Context) error {
 	host, _, _ = strings.Cut(host, ".")
 	config := filepath.Join(s.dir, "slurm.conf")
 	s.env = []string{"SLURM_CONF=" + config}
-	if err := os.WriteFile(config, fmt.Appendf(nil, slurmConfig, host, s.dir, schedulerSlots), 0o644); err != nil {
+	if err := os.WriteFile(config, fmt.Appendf(nil, slurmConfig, host, s.dir, slots), 0o644); err != nil {
 		return err
 	}
 	if err := errors.Join(s.serve("slurmctld", "-D"), s.serve("slurmd", "-D", "-N", "one")); err != nil {
