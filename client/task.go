@@ -109,7 +109,7 @@ type Resources struct {
 	IOReadBPS   int64 `json:"io_read_bps,omitempty" minimum:"0" doc:"Bytes per second read from each disk, from 1 MiB; default no limit"`
 	IOWriteBPS  int64 `json:"io_write_bps,omitempty" minimum:"0" doc:"Bytes per second written to each disk, from 1 MiB; default no limit"`
 
-	MaxCPUMillis int `json:"max_cpu_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Use idle CPUs up to this in all, while cpu_millis is what is reserved; default the namespace's, or else cpu_millis"`
+	MaxCPUMillis int `json:"max_cpu_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Use idle CPUs up to this in all, while cpu_millis is what is reserved; default the namespace's, or else cpu_millis, or 1000 without that"`
 }
 
 // Constraint restricts the nodes by one of their labels.
