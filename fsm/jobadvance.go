@@ -125,10 +125,23 @@ func (m *machine) releasable(namespace string, plan *StepPlan, active, left int)
 	}
 	return int(max(0, min(
 		batch, int64(left), int64(cmp.Or(plan.maxActive(), unlimited)-active),
-		cmp.Or(ns.Quota.QueuedTasks, unlimited)-usage.Queued,
+		m.queueQuotaFor(plan, ns.Quota)-usage.Queued,
 		int64(m.limits.QueueBound)-int64(m.queueUse()),
 		(int64(m.limits.StateBytes)-int64(m.bytes()))/specBytes,
 	)))
+}
+
+// queueReserveLevel is the feature level from which arrays leave a part of a namespace's queue to other tasks.
+const queueReserveLevel = 9
+
+// queueQuotaFor returns how far a step may fill its namespace's queue. An array would take every
+// place as soon as it is free, so it leaves a tenth of them for submissions that cannot wait.
+func (m *machine) queueQuotaFor(plan *StepPlan, quota Quota) int64 {
+	places := cmp.Or(quota.QueuedTasks, unlimited)
+	if plan.Size() == 1 || m.cluster.Level < queueReserveLevel {
+		return places
+	}
+	return places - (quota.QueuedTasks+5)/10
 }
 
 // advanceJob makes the moves that are due. Result.Count is the number of new tasks.

@@ -18,6 +18,20 @@ func TestHeldArrayLeavesTheQueueToOthers(t *testing.T) {
 	r.expectRestToSucceed(4)
 }
 
+func TestArrayLeavesAPartOfTheQueueToOthers(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	r.ok(CmdPutNamespace, PutNamespace{Name: DefaultNamespace, Update: true, Quota: Quota{QueuedTasks: 20}})
+	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("a", 60))})
+	if queued := r.advanceJobs(); len(queued) != 18 {
+		t.Fatalf("the array has queued %d tasks", len(queued))
+	}
+	r.submit(Shape{})
+	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("b", 1))})
+	if queued := r.advanceJobs(); len(queued) != 20 {
+		t.Fatalf("with a task and a job of one, %d tasks are queued", len(queued))
+	}
+}
+
 func TestHeldJobEndsItsBatchesAfterTheirCurrentTasks(t *testing.T) {
 	r := newBatchRig(t, 6, 3, 0)
 	r.ok(CmdAssign, Assign{[]Assignment{{1, 1, "w"}, {2, 1, "w"}}})
