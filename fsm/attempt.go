@@ -195,7 +195,9 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 
 func (m *machine) fail(t *task, reason EndReason) {
 	t.failures++
-	m.noteNodeFailure(t)
+	if !m.isRefusal(t.result) {
+		m.noteNodeFailure(t)
+	}
 	if t.failures > t.shape.RetryLimit || !t.shape.retries(t.result) || m.failedOnlyToPublish(t) {
 		m.finish(t, Failed, reason)
 		return
@@ -267,4 +269,12 @@ func (m *machine) forget(t *task) {
 	m.tasks.remove(t)
 	m.releaseShape(t.shape)
 	m.releaseOwner(t.owner)
+}
+
+// refusalLevel is the feature level from which refused files do not count against a node.
+const refusalLevel = 9
+
+// isRefusal reports whether an attempt has failed because its files were not accepted, as under a full quota.
+func (m *machine) isRefusal(r *AttemptResult) bool {
+	return m.cluster.Level >= refusalLevel && r != nil && r.Reason == EndExit && r.ExitCode == ExitUnpublished && r.Message != ""
 }

@@ -102,3 +102,16 @@ func TestRetriesOfBadItemsBlameNoNode(t *testing.T) {
 		t.Errorf("failing nodes: %+v", failing)
 	}
 }
+
+func TestRefusedOutputsBlameNoNode(t *testing.T) {
+	r := newBatchRig(t, 3, 0, 0)
+	r.assign(1, 1, "w")
+	r.report(1, 1, "w", AttemptResult{Reason: EndExit, ExitCode: ExitUnpublished, Message: "the quota is full"})
+	if failing := r.job(1).Steps[0].Failing; len(failing) > 0 {
+		t.Errorf("failing nodes: %+v", failing)
+	}
+	r.runOn(2, "w", ExitUnpublished)
+	if failing := r.job(1).Steps[0].Failing; len(failing) != 1 {
+		t.Errorf("after a command's own exit code, the failing nodes are %+v", failing)
+	}
+}
