@@ -14,7 +14,7 @@ import (
 
 func (s *Routes) registerNames(server *core.Server) {
 	core.Register(server, core.Operation{
-		ID: "list-names", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/names", Tag: "cluster", Rate: pipeline.RateFollowUp, Repeated: []string{"id"},
+		ID: "list-names", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/names", Tag: "cluster", Rate: pipeline.RateFollowUp,
 		Summary:     "Look up the names of nodes and tokens",
 		Description: "Returns display names for owners and nodes. It leaves out a name that several nodes share, and the tokens of namespaces whose tasks the caller cannot list.",
 	}, s.listNames)

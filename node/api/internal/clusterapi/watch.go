@@ -42,7 +42,7 @@ type watches struct {
 func (s *Routes) registerWatch(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "watch", Access: core.ForSignedIn, Method: http.MethodGet, Path: "/v1/watch", Tag: "cluster", Long: true,
-		Produces: eventStreamType, Repeated: []string{"path"}, Summary: "Follow the responses of several reads",
+		Produces: eventStreamType, Summary: "Follow the responses of several reads",
 		Description: "Sends server-sent events with path, status and body whenever a response changes, and a heartbeat every second. Each read is authorized on its own.",
 	}, (&watches{Routes: s, open: map[string]int{}, buffers: server.Buffers}).serve)
 }

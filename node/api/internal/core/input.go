@@ -86,6 +86,16 @@ func (t *inputType) hasQueryParam(name string) bool {
 	return slices.ContainsFunc(t.params, func(p param) bool { return p.In == "query" && p.Name == name })
 }
 
+// repeatedParams returns the names of the query parameters that come once for each value.
+func (t *inputType) repeatedParams() (names []string) {
+	for _, p := range t.params {
+		if p.In == "query" && *p.Explode {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
 // read returns a pointer to a request's input.
 func (t *inputType) read(c *Call, bodyTimeout time.Duration) (any, *problem.Error) {
 	validate := !c.Op.RawQuery

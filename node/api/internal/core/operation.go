@@ -46,7 +46,7 @@ type Operation struct {
 	BodyCopies  int64    // how often the handler has the text of a body in memory; default 2
 	Produces    string   // media type of an answer that h writes itself, returning nil
 	Body        any      // a value of the body's type, for the description
-	Repeated    []string // query parameters that may come more than once
+	Repeated    []string // with RawQuery: query parameters that may come more than once
 	Problems    []string // codes besides those of every operation
 
 	Namespaced bool               // acts only in c.Namespace; other routes need a cluster-wide role
@@ -94,6 +94,7 @@ func (s *Server) add(op Operation, in, out reflect.Type, h handler) {
 		op.Status = http.StatusOK
 	}
 	op.Status = cmp.Or(op.Status, http.StatusNoContent)
+	op.Repeated = append(st.input.repeatedParams(), op.Repeated...)
 	st.Operation = op
 	s.DefineAction(op)
 	public, _ := s.Pipe.RoleHolds(0, op.ID)

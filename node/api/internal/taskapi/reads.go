@@ -21,7 +21,6 @@ func (s *Routes) registerReads(server *core.Server) {
 		ID: "list-tasks", Method: http.MethodGet, Path: "/v1/tasks", Tag: "tasks", Namespaced: true,
 		Summary:     "List tasks",
 		Description: "A task must match any of the states and all of the labels. Pass a page's cursor to get the next page; paging neither skips nor repeats tasks.",
-		Repeated:    []string{"state", "label"},
 		Problems:    readProblems[1:],
 	}, s.listTasks)
 	core.Register(server, core.Operation{
