@@ -9,6 +9,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
+	"holdfast/sandbox"
 )
 
 // Usage measures a job's tasks for a caller who may see them. It reads tasks for up to pageTime.
@@ -55,6 +56,7 @@ type stepMeter struct {
 	needed uint64          // the least memory limit that fits all of those
 
 	outOfMemory, timedOut int
+	ranOut                bool   // a task that succeeded had too little memory or space, so its peak says little
 	killedAtBytes         uint64 // the highest limits at which tasks failed
 	killedAfter           time.Duration
 }
@@ -64,6 +66,7 @@ func (s *stepMeter) add(v *fsm.TaskView) {
 	case v.State == fsm.Succeeded && r != nil:
 		s.times = append(s.times, r.WallTime)
 		s.memory = append(s.memory, r.MemoryPeakBytes)
+		s.ranOut = s.ranOut || r.Reached&(fsm.ReachedMemory|fsm.ReachedSpace) != 0
 		// The peak leaves out the inputs, and files may take half of the limit.
 		s.needed = max(s.needed, r.MemoryPeakBytes+r.FilesInMemory, 2*r.FilesInMemory)
 	case v.State == fsm.Failed && v.EndReason == fsm.EndOutOfMemory:
@@ -91,9 +94,14 @@ func (s *stepMeter) usage(step *fsm.StepPlan, complete bool) client.StepUsage {
 		out.MedianSeconds, out.MaxSeconds = s.times[n/2].Seconds(), longest.Seconds()
 		out.MedianMemoryBytes, out.MaxMemoryBytes = int64(s.memory[n/2]), int64(s.memory[n-1])
 	}
-	switch fitting := roundMemory(s.needed + s.needed/4); {
+	fitting := roundMemory(s.needed + s.needed/4)
+	if spec.Runtime == fsm.RuntimeGVisor {
+		fitting = max(fitting, sandbox.MinGuestMemoryBytes)
+	}
+	switch {
 	case s.outOfMemory > 0:
 		out.SuggestedMemoryBytes = int64(max(roundMemory(2*s.killedAtBytes), fitting))
+	case s.ranOut: // its warning names the flag that helps
 	case out.MaxMemoryBytes > out.MemoryBytes, complete && out.MaxMemoryBytes > 0 && fitting <= shape.MemoryBytes/2:
 		out.SuggestedMemoryBytes = int64(fitting)
 	}

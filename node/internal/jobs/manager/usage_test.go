@@ -6,6 +6,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/sandbox"
 )
 
 func TestUsageSuggestsASize(t *testing.T) {
@@ -22,6 +23,7 @@ func TestUsageSuggestsASize(t *testing.T) {
 		"far below the limit": {last: used(70, 0, time.Minute), memory: 96 * mib},
 		"near the limit":      {last: used(900, 0, time.Minute)},
 		"large inputs":        {last: used(70, 400, time.Minute)},
+		"filled /tmp":         {last: fsm.AttemptResult{Reason: fsm.EndExit, MemoryPeakBytes: 10 * mib, WallTime: time.Second, Reached: fsm.ReachedSpace}},
 		"killed":              {last: fsm.AttemptResult{Reason: fsm.EndOutOfMemory}, memory: 2048 * mib},
 		"timed out":           {last: fsm.AttemptResult{Reason: fsm.EndTimeout}, timeout: 2 * time.Hour},
 	} {
@@ -43,6 +45,18 @@ func TestUsageSuggestsASize(t *testing.T) {
 		if _, err := r.Usage(t.Context(), r.signIn(t, "bob"), j, false); err == nil {
 			t.Error("bob sees the usage of ann's tasks")
 		}
+	}
+}
+
+func TestUsageSuggestsNoLessThanGVisorNeeds(t *testing.T) {
+	var meter stepMeter
+	meter.add(&fsm.TaskView{State: fsm.Succeeded, Result: &fsm.AttemptResult{MemoryPeakBytes: 1 << 20}})
+	encoded, err := fsm.Marshal(fsm.Spec{Runtime: fsm.RuntimeGVisor, Shape: fsm.Shape{MemoryBytes: 512 << 20}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := meter.usage(&fsm.StepPlan{Spec: encoded}, true).SuggestedMemoryBytes; got != sandbox.MinGuestMemoryBytes {
+		t.Errorf("it suggests %d MiB", got>>20)
 	}
 }
 
