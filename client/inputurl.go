@@ -1,6 +1,8 @@
 package client
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 
 	"holdfast/client/lazyregexp"
@@ -14,14 +16,42 @@ var urlScheme = lazyregexp.New(`^[A-Za-z][A-Za-z0-9+.-]+://`) // one letter woul
 // IsURL reports whether an input's path is a URL, of any scheme.
 func IsURL(path string) bool { return urlScheme.MatchString(path) }
 
-// SplitInputURL splits URL[:NAME] at the last colon after the URL's host. A URL that has
-// such a colon itself needs a name, or a final colon.
-func SplitInputURL(word string) (url, name string) {
-	_, rest, _ := strings.Cut(word, "://")
+// ParseInputURL splits URL[:NAME] at the last colon after the URL's host. A URL that has such a
+// colon itself needs a name, or a final colon. #sha256=DIGEST may follow the URL or the name.
+//
+// A colon after the start of a query could belong to either, and is an error unless the URL
+// visibly ends there, as in URL#:NAME. The results then have the split at that colon.
+func ParseInputURL(word string) (url, name string, _ error) {
+	const digestMark = "#sha256="
+	scheme, rest, _ := strings.Cut(word, "://")
 	_, path, _ := strings.Cut(rest, "/")
 	if !strings.Contains(path, ":") {
-		return word, ""
+		return word, "", nil
 	}
 	colon := strings.LastIndexByte(word, ':')
-	return word[:colon], word[colon+1:]
+	url, name = word[:colon], word[colon+1:]
+	checksum := ""
+	if at := strings.Index(name, digestMark); at >= 0 {
+		name, checksum = name[:at], name[at:]
+	}
+	address, fragment, hasFragment := strings.Cut(url, "#")
+	endsInChecksum := strings.HasPrefix("#"+fragment, digestMark) && !strings.Contains(fragment, ":")
+	switch {
+	case checksum != "" && strings.Contains(url, digestMark):
+		return url, name, errors.New("it has two checksums")
+	case name == "", scheme == "s3", endsInChecksum: // a key may have ? and #, which mean nothing there
+	case hasFragment && fragment == "":
+		url = address
+	case strings.ContainsAny(url+name, "?#"), strings.HasPrefix(name, "/"):
+		return url + checksum, name, fmt.Errorf("%.80q may be part of the URL, or a name: if it is part of the URL, add a final colon; to name the file, write URL#:NAME", ":"+name)
+	}
+	return url + checksum, name, nil
+}
+
+// SplitInputURL is ParseInputURL without its error.
+//
+// Deprecated: Use ParseInputURL, which says when it cannot tell where the URL ends.
+func SplitInputURL(word string) (url, name string) {
+	url, name, _ = ParseInputURL(word)
+	return url, name
 }

@@ -1,8 +1,11 @@
 package client
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
-func TestSplitInputURL(t *testing.T) {
+func TestParseInputURL(t *testing.T) {
 	for word, want := range map[string][2]string{
 		"s3://lab":                   {"s3://lab", ""},
 		"s3://lab/a.bin:b":           {"s3://lab/a.bin", "b"},
@@ -10,12 +13,47 @@ func TestSplitInputURL(t *testing.T) {
 		"https://[::1]:8443/a:d/":    {"https://[::1]:8443/a", "d/"},
 		"s3://lab/at 10:00.csv:":     {"s3://lab/at 10:00.csv", ""},
 		"s3://lab/at 10:00.csv:name": {"s3://lab/at 10:00.csv", "name"},
+		"s3://lab/s?#.fq:in":         {"s3://lab/s?#.fq", "in"},
+
+		"https://host/a:ref.fa#sha256=12":       {"https://host/a#sha256=12", "ref.fa"},
+		"https://host/a#sha256=12:ref.fa":       {"https://host/a#sha256=12", "ref.fa"},
+		"s3://lab/a:ref.fa#sha256=12":           {"s3://lab/a#sha256=12", "ref.fa"},
+		"https://host/a?r=1:2-3:":               {"https://host/a?r=1:2-3", ""},
+		"https://host/a?r=1:2-3:#sha256=12":     {"https://host/a?r=1:2-3#sha256=12", ""},
+		"https://host/a?r=1:2-3#:ref.fa":        {"https://host/a?r=1:2-3", "ref.fa"},
+		"https://host/a?r=1:2-3#sha256=12:b":    {"https://host/a?r=1:2-3#sha256=12", "b"},
+		"https://host/a?sig=1#:b#sha256=12":     {"https://host/a?sig=1#sha256=12", "b"},
+		"https://host/a?region=chr1:1000-2000":  {},
+		"https://host/a?region=1:2-3#sha256=12": {},
+		"https://host/a?at=10:00:00":            {},
+		"https://host/File:a.png?raw=1":         {},
+		"https://host/a#sha256:12":              {},
+		"https://host/a:b#md5=12":               {},
+		"https://host/2020/https://other/a":     {},
+		"https://host/a#sha256=12:b#sha256=34":  {},
 	} {
-		if url, name := SplitInputURL(word); !IsURL(word) || [2]string{url, name} != want {
-			t.Errorf("%s: %q and %q", word, url, name)
+		url, name, err := ParseInputURL(word)
+		if refused := want[0] == ""; !IsURL(word) || refused != (err != nil) || !refused && [2]string{url, name} != want {
+			t.Errorf("%s: %q and %q: %v", word, url, name, err)
 		}
+	}
+	if url, name := SplitInputURL("https://host/a?sig=1:b"); url != "https://host/a?sig=1" || name != "b" {
+		t.Errorf("the older function gives %q and %q", url, name)
 	}
 	if IsURL("c://data") || IsURL("dir/s3://x") {
 		t.Error("a path passes for a URL")
 	}
+}
+
+func FuzzChecksumNeverBecomesAName(f *testing.F) {
+	for _, path := range []string{"a:b#sha256=1", "a#sha256=1:b", "a?b:c#:d", "a:"} {
+		f.Add(path)
+	}
+	f.Fuzz(func(t *testing.T, path string) {
+		const mark = "#sha256="
+		url, name, err := ParseInputURL("https://host/" + path)
+		if err == nil && (strings.Contains(name, mark) || strings.Contains(path, mark) && !strings.Contains(url, mark)) {
+			t.Errorf("%q gives %q and %q", path, url, name)
+		}
+	})
 }

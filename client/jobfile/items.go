@@ -118,13 +118,19 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 		return errors.New("it needs lines or rows, from --each-line or --each-row, or must be one pattern such as s3://BUCKET/DIR/*")
 	}
 	for _, template := range templates {
-		local, name := splitTemplate(template)
+		local, name, err := splitTemplate(template)
+		if err != nil {
+			return fmt.Errorf("%q: %w", template, err)
+		}
 		if !placeholder.MatchString(local) {
 			return fmt.Errorf("%q has no {} or {COLUMN}: give an input that all tasks share to --input (inputs)", template)
 		}
 		for i := range step.Items {
 			item := &step.Items[i]
 			in, err := itemInput(item, local, name, dir)
+			if err == nil && in.URL != "" && name != "" && !client.IsURL(template) {
+				in, err = namedURLInput(item, template, in.URL)
+			}
 			if err != nil {
 				return fmt.Errorf("%q: item %d (%.80q): %w", template, i+1, item.Line, err)
 			}
@@ -138,17 +144,45 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 }
 
 // splitTemplate splits at the last colon that belongs to no drive, host or placeholder.
-func splitTemplate(template string) (local, name string) {
-	masked := placeholder().ReplaceAllStringFunc(template, func(p string) string { return strings.Repeat("_", len(p)) })
+func splitTemplate(template string) (local, name string, _ error) {
 	if client.IsURL(template) {
-		url, name := client.SplitInputURL(masked)
-		return template[:len(url)], template[len(template)-len(name):]
+		return splitURLTemplate(template)
 	}
+	masked := placeholder().ReplaceAllStringFunc(template, func(p string) string { return strings.Repeat("_", len(p)) })
 	colon := strings.LastIndexByte(masked, ':')
 	if colon < len(filepath.VolumeName(template)) {
-		return template, ""
+		return template, "", nil
 	}
-	return template[:colon], template[colon+1:]
+	return template[:colon], template[colon+1:], nil
+}
+
+// splitURLTemplate is client.ParseInputURL, from which it hides what is inside the placeholders.
+func splitURLTemplate(template string) (url, name string, _ error) {
+	hidden := map[string]string{}
+	masked := placeholder().ReplaceAllStringFunc(template, func(p string) string {
+		mask := fmt.Sprintf("{%d}", len(hidden))
+		hidden[mask] = p
+		return mask
+	})
+	unmask := func(text string) string {
+		return placeholder().ReplaceAllStringFunc(text, func(mask string) string { return cmp.Or(hidden[mask], mask) })
+	}
+	url, name, err := client.ParseInputURL(masked)
+	if err != nil {
+		return "", "", errors.New(unmask(err.Error()))
+	}
+	return unmask(url), unmask(name), nil
+}
+
+// namedURLInput applies the rules for URLs to a template such as {url}:NAME, once its value has turned out to be one.
+func namedURLInput(item *client.Item, template, value string) (client.Input, error) {
+	scheme, _, _ := strings.Cut(value, "://")
+	start := scheme + "://host/"
+	url, name, err := splitURLTemplate(start + template)
+	if err != nil {
+		return client.Input{}, err
+	}
+	return itemInput(item, strings.TrimPrefix(url, start), name, "")
 }
 
 // itemInput returns no input if its whole path is one empty value, as for an optional file.

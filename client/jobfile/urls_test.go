@@ -31,3 +31,26 @@ func TestItemInputsMayBeURLs(t *testing.T) {
 		t.Errorf("a pattern gives %q: %v", step.EachObject, err)
 	}
 }
+
+func TestTemplateSaysWhereItsURLEnds(t *testing.T) {
+	const url = "https://host/a?r=1:2"
+	for template, want := range map[string]client.Input{
+		"{url}":                               {URL: url},
+		"{url}:ref.fa":                        {URL: url, Name: "ref.fa"},
+		"{url}:{id}.fa#sha256={sum}":          {URL: url + "#sha256=12", Name: "a.fa"},
+		"{url}#sha256={sum}:{id}.fa":          {URL: url + "#sha256=12", Name: "a.fa"},
+		"https://host/{id}:{id}#sha256={sum}": {URL: "https://host/a#sha256=12", Name: "a"},
+		"https://host/x?id={id}#:{id}":        {URL: "https://host/x?id=a", Name: "a"},
+		"https://host/{id}?region=chr1:{sum}": {},
+		"{url}?region=chr1:1-2":               {},
+	} {
+		items, err := RowItems("sheet", []byte("id,url,sum\na,"+url+",12\n"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = AddItemInputs(&client.StepSpec{Items: items}, []string{template}, "", false)
+		if refused := want.URL == ""; refused != (err != nil) || !refused && items[0].Inputs[0] != want {
+			t.Errorf("%s gives %+v: %v", template, items[0].Inputs, err)
+		}
+	}
+}

@@ -71,7 +71,8 @@ class Executor(concurrent.futures.Executor):
         env: Environment variables of the task.
         inputs: Local files and directories, as PATH[:NAME], for the task's working
             directory. They are uploaded once, now. Modules among them can be imported.
-            A PATH that is an s3:// or https:// URL is downloaded by the nodes.
+            A PATH that is an s3:// or https:// URL is downloaded by the nodes. After
+            a query, write URL#:NAME.
         outputs: Files, directories and patterns in the task's working directory. What
             a call writes there is copied to the same path below the directory that is
             current now, before its future is done.

@@ -21,6 +21,9 @@ func CompleteURLInput(in *client.Input) (*fsm.Remote, error) {
 	if err != nil {
 		return nil, err
 	}
+	if urlinput.HasChecksum(in.Name) && path.Base(in.Name) != base { // as an older client makes of URL:NAME#sha256=DIGEST
+		return nil, fmt.Errorf("the checksum in the name %.200q would not be verified: write URL#sha256=DIGEST:NAME", in.Name)
+	}
 	remote.Version = in.Version
 	isPrefix := urlinput.IsPrefix(remote)
 	if in.Name == "" || !isPrefix && strings.HasSuffix(in.Name, "/") { // as in cp

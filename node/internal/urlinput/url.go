@@ -10,6 +10,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/client/safetar"
 	"holdfast/fsm"
 )
@@ -50,9 +51,16 @@ func Parse(text string) (_ *fsm.Remote, name string, err error) {
 		return nil, "", errors.New("a URL must start with s3:// or https://, and name a bucket or a host")
 	case u.User != nil:
 		return nil, "", errors.New("a URL cannot have a user or a password, which every viewer could read")
+	case HasChecksum("#" + u.Fragment):
+		return nil, "", fmt.Errorf("its checksum would not be verified: only %sDIGEST is", digestMark)
 	}
 	return r, path.Base("/" + u.Path), nil
 }
+
+var checksumMark = lazyregexp.New(`(?i)#(md5|sha-?\d+)([=:]|$)`)
+
+// HasChecksum reports whether a text has what its author takes for a checksum, of any kind.
+func HasChecksum(text string) bool { return checksumMark.MatchString(text) }
 
 // Text returns what Parse was given.
 func Text(r *fsm.Remote) string {

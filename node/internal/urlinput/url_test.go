@@ -17,14 +17,17 @@ func TestParse(t *testing.T) {
 		"s3://lab/a#sha256=" + digest:       "a",
 		"https://host:8443/a%20b.txt?sig=1": "a b.txt",
 
-		"s3://lab/../other/a":            "",
-		"s3://lab//a":                    "",
-		"s3://lab/dir/#sha256=" + digest: "",
-		"s3://lab/a#sha256=abc":          "",
-		"s3:///a":                        "",
-		"http://host/a":                  "",
-		"https://user:password@host/a":   "",
-		"file:///etc/passwd":             "",
+		"s3://lab/../other/a":             "",
+		"s3://lab//a":                     "",
+		"s3://lab/dir/#sha256=" + digest:  "",
+		"s3://lab/a#sha256=abc":           "",
+		"https://host/a#md5=12":           "",
+		"https://host/a#SHA256=" + digest: "",
+		"https://host/a#sha256:" + digest: "",
+		"s3:///a":                         "",
+		"http://host/a":                   "",
+		"https://user:password@host/a":    "",
+		"file:///etc/passwd":              "",
 	} {
 		r, name, err := Parse(text)
 		if (err != nil) != (wantName == "") || err == nil && (name != wantName || Text(r) != text) {

@@ -35,7 +35,10 @@ func fileFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	disk := f.String("disk", "", "put /work on disk with this size, such as 20GiB (default half of --memory, in memory)")
 	return func(t *client.TaskSpec) (err error) {
 		for _, word := range *inputs {
-			in := ParseInput(word)
+			in, err := ParseInput(word)
+			if err != nil {
+				return err
+			}
 			if in.URL != "" {
 				t.Inputs = append(t.Inputs, in)
 				continue
@@ -60,14 +63,17 @@ func fileFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 }
 
 // ParseInput splits PATH[:NAME], unless the colon belongs to a drive or an existing file.
-func ParseInput(word string) client.Input {
+func ParseInput(word string) (client.Input, error) {
 	if client.IsURL(word) {
-		url, name := client.SplitInputURL(word)
-		return client.Input{URL: url, Name: name}
+		url, name, err := client.ParseInputURL(word)
+		if err != nil {
+			return client.Input{}, fmt.Errorf("--input %.200q: %w", word, err)
+		}
+		return client.Input{URL: url, Name: name}, nil
 	}
 	colon := strings.LastIndexByte(word, ':')
 	if _, err := os.Lstat(word); err == nil || colon < len(filepath.VolumeName(word)) {
-		return client.Input{Path: word}
+		return client.Input{Path: word}, nil
 	}
-	return client.Input{Path: word[:colon], Name: filepath.ToSlash(word[colon+1:])}
+	return client.Input{Path: word[:colon], Name: filepath.ToSlash(word[colon+1:])}, nil
 }

@@ -26,8 +26,9 @@ func TestScriptHints(t *testing.T) {
 	}
 	step := func(command string, inputs ...string) (s client.StepSpec) {
 		s.Command = strings.Fields(command)
-		for _, in := range inputs {
-			s.Inputs = append(s.Inputs, ParseInput(in))
+		for _, word := range inputs {
+			in, _ := ParseInput(word) // only a URL can be refused
+			s.Inputs = append(s.Inputs, in)
 		}
 		return s
 	}

@@ -76,7 +76,10 @@ func (f *retryFlags) parse() (err error) {
 	}
 	r.Timeout = client.Duration(f.timeout)
 	for _, word := range f.inputs {
-		in := clispec.ParseInput(word)
+		in, err := clispec.ParseInput(word)
+		if err != nil {
+			return cli.Usagef("%w", err)
+		}
 		in.FollowLinks = f.followLinks
 		r.Inputs = append(r.Inputs, in)
 	}

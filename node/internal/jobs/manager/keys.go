@@ -144,7 +144,7 @@ func patternDir(eachObject string) string {
 	if eachObject == "" {
 		return ""
 	}
-	pattern, _ := client.SplitInputURL(eachObject)
+	pattern, _, _ := client.ParseInputURL(eachObject) // expandObjects has reported an error
 	if wildcard := strings.IndexAny(pattern, `*?[\`); wildcard >= 0 {
 		pattern = pattern[:wildcard]
 	}

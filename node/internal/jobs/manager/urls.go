@@ -27,7 +27,10 @@ func expandObjects(ctx context.Context, pinner jobPinner, step *client.StepSpec,
 	if step.Array != "" || step.Lines != nil || step.Items != nil {
 		return problem.InvalidAt(at, "cannot be combined with array, lines or items")
 	}
-	pattern, name := client.SplitInputURL(step.EachObject)
+	pattern, name, err := client.ParseInputURL(step.EachObject)
+	if err != nil {
+		return problem.InvalidAt(at, "%s", err)
+	}
 	urls, err := pinner().Expand(ctx, pattern)
 	if err != nil {
 		return taskspec.URLProblem(err, at)
