@@ -1,6 +1,7 @@
 package taskspec
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,8 +31,11 @@ func (s *Admitter) InputLimits() *client.InputLimits {
 // TallyInputs counts the uploaded inputs of a spec, and refuses those that are missing or do not fit.
 func (s *Admitter) TallyInputs(spec *fsm.Spec, prefix string) (client.InputTally, *problem.Error) {
 	tally := client.InputTally{WorkBytes: workdir.Bytes(spec)}
-	// A workspace saves its inputs with its other files, so it needs a copy.
-	if spec.Workspace == "" && !slices.Equal(spec.Command, []string{WorkspaceCommand}) {
+	switch {
+	case spec.Workspace != "": // it saves its inputs with its other files, so it needs a copy
+	case slices.Equal(spec.Command, []string{WorkspaceCommand}): // a new one, whose disk may not be chosen yet
+		tally.WorkBytes = cmp.Or(spec.DiskBytes, workdir.WorkspaceDiskBytes(s.Host.State), tally.WorkBytes)
+	default:
 		tally.MaxSharedBytes = s.InputLimits().SharedBytes
 	}
 	namespace := fsm.NamespaceName(spec.Shape.Namespace)

@@ -23,6 +23,9 @@ const Path = "/work"
 // MinDiskBytes is the smallest working directory on disk.
 const MinDiskBytes = 8 << 20
 
+// defaultWorkspaceBytes is a bound, and no reservation: a workspace takes only what it writes.
+const defaultWorkspaceBytes = 8 << 30
+
 // maxSpareBytes is the most memory that /tmp leaves to processes when Path is full.
 const maxSpareBytes = 32 << 20
 
@@ -42,6 +45,15 @@ func hasFiles(spec *fsm.Spec) bool {
 // Bytes returns the size of a task's working directory.
 func Bytes(spec *fsm.Spec) int64 {
 	return cmp.Or(spec.DiskBytes, int64(spec.Shape.MemoryBytes/2), sandbox.DefaultMemoryBytes/2)
+}
+
+// WorkspaceDiskBytes returns the size of a workspace's disk if it asks for none, or 0 if its files are then in memory.
+func WorkspaceDiskBytes(state *fsm.State) int64 {
+	size := min(defaultWorkspaceBytes, blobs.MaxDisk(state))
+	if size < MinDiskBytes || state.RequireLevel(fsm.WorkspaceLevel, "").Code != fsm.OK {
+		return 0
+	}
+	return size
 }
 
 // SizeAdvice describes the working directory to a user who needs a larger one.

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/workcopy"
 	"holdfast/node/internal/workdir"
@@ -17,8 +16,6 @@ import (
 
 const (
 	defaultIdleTimeout = 30 * time.Minute
-	// defaultDiskBytes is a bound, and no reservation: a workspace takes only what it writes.
-	defaultDiskBytes = 8 << 30
 )
 
 // Launch is a workspace that is about to get a task: a new one, a fork, or one that
@@ -217,12 +214,11 @@ func (l *Launch) chooseTolerance(state *fsm.State) {
 
 func (l *Launch) chooseDisk(state *fsm.State) {
 	spec := l.Spec
-	size := min(defaultDiskBytes, blobs.MaxDisk(state))
 	switch {
 	case l.InMemory:
 		spec.DiskBytes = 0
-	case spec.Durable && spec.DiskBytes == 0 && size >= workdir.MinDiskBytes:
-		spec.DiskBytes = size
+	case spec.Durable && spec.DiskBytes == 0:
+		spec.DiskBytes = workdir.WorkspaceDiskBytes(state)
 	}
 	l.InMemory = spec.DiskBytes == 0
 	if !l.reserveDisk || l.InMemory {

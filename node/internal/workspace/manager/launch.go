@@ -115,7 +115,12 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 		return p
 	}
 	l.UseSpec(m.Host.State, decodeWorkspaceSpec(sub.Spec), diskGiven)
-	return nil
+	if l.InMemory { // the submission has counted on a disk
+		inMemory := *l.Spec
+		inMemory.Workspace, inMemory.DiskBytes = taskspec.WorkspaceCommand, 0
+		_, p = m.Specs.TallyInputs(&inMemory, "body.spec.")
+	}
+	return p
 }
 
 func decodeWorkspaceSpec(encoded []byte) *fsm.Spec {
