@@ -47,24 +47,8 @@ func serveCheckout(ctx context.Context, h *feature.Host, task *attempt.Task, req
 	if err != nil {
 		return checkout{}, rpc.Errorf(rpc.CodeInvalid, "%v: set the secret again", err)
 	}
-	if ok, err := charge(ctx, h, secret); !ok {
+	if ok, err := secrets.Feature.Of(h).Charge(ctx, secret); !ok {
 		return checkout{Denied: client.DeniedCredentialLimit}, err
 	}
 	return checkout{Name: secret.Name, Version: secret.Current().Version, Value: value, HasFallback: hasFallback}, nil
-}
-
-// charge counts a use. With a limit it commits first, so that the limit holds across nodes.
-func charge(ctx context.Context, h *feature.Host, secret fsm.StoredSecret) (allowed bool, err error) {
-	switch limit := secret.Current().Binding.DailyLimit; {
-	case limit == 0:
-		secrets.Feature.Of(h).CountUse(secret)
-		return true, nil
-	case secret.UsesOn(h.Now().UnixNano()) >= limit:
-		return false, nil // a task that keeps trying writes nothing to the log
-	}
-	result, err := h.Propose(ctx, "node:"+h.NodeID, fsm.CmdChargeCredential, fsm.ChargeCredential{Key: fsm.Secrets.Key(secret)})
-	if result.Code == fsm.CodeConflict {
-		return false, nil
-	}
-	return err == nil, err
 }

@@ -5,22 +5,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
+
+	"holdfast/node/internal/secrets"
 )
 
 const tokenAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_+/="
-
-// jsonEscapes are the optional ones that the encoders of PHP, Go, Gson and .NET use by default.
-var jsonEscapes = []*strings.Replacer{
-	strings.NewReplacer("/", `\/`),
-	strings.NewReplacer("&", `\u0026`, "<", `\u003c`, ">", `\u003e`),
-	strings.NewReplacer("&", `\u0026`, "<", `\u003c`, ">", `\u003e`, "'", `\u0027`, "=", `\u003d`),
-	strings.NewReplacer("&", `\u0026`, "<", `\u003C`, ">", `\u003E`, "'", `\u0027`, "+", `\u002B`),
-}
 
 // redactor overwrites values with as many asterisks, so Content-Length stays valid.
 type redactor struct {
@@ -32,12 +24,7 @@ type redactor struct {
 func newRedactor(values []string) *redactor {
 	r := new(redactor)
 	for _, v := range values {
-		quoted := strconv.Quote(v)
-		quoted = quoted[1 : len(quoted)-1]
-		r.values = append(r.values, v, url.QueryEscape(v), quoted)
-		for _, escapes := range jsonEscapes {
-			r.values = append(r.values, escapes.Replace(quoted))
-		}
+		r.values = append(r.values, secrets.Spellings(v)...)
 	}
 	slices.Sort(r.values)
 	r.values = slices.Compact(r.values)
