@@ -1,6 +1,7 @@
 package copystore
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -32,8 +33,12 @@ type Input struct {
 	Objects []string
 	// Lifetime is that of the namespace, for content from outside the blob store. Key must include it.
 	Lifetime lifetime.ID
-	// Required tries a layer on any file system, for content that cannot be copied instead.
+	// Required tries a layer on any file system, for content that cannot be copied instead, or is only copied from.
 	Required bool
+	// Spare is how much more disk space the namespace must have left, as for a copy of the layer.
+	Spare int64
+	// Progress, if set, is shared with Unpack, for content that arrives slowly.
+	Progress *Progress
 	// Unpack is called only if the node lacks the layer. It must call reserve before it
 	// has created many more files or directories than it has reserved.
 	Unpack func(dir *os.Root, reserve func(inodes int64) error) error
@@ -51,6 +56,11 @@ type inputLayer struct {
 	lifetime  lifetime.ID
 	bytes     int64 // including inodes
 	unwritten int64
+	grown     int64 // beyond the size in its name
+
+	// These are set if it is unfinished: the name of the layer that it is to become, and its Progress.State.
+	becomes string
+	state   any
 }
 
 func inputLayerName(in Input) string {
@@ -105,7 +115,7 @@ func (s *Store) pinInput(name string, in Input, admit Admission) (_ *inputLayer,
 
 	s.admitting.Lock()
 	defer s.admitting.Unlock()
-	if err := admit(in.Size, s.unwrittenInputs()); err != nil {
+	if err := admit(in.Size+in.Spare, s.unwrittenInputs()); err != nil {
 		return nil, false, err
 	}
 	s.mu.Lock()
@@ -128,33 +138,68 @@ func (s *Store) unpinInput(name string) {
 }
 
 func (s *Store) unpackInput(name string, layer *inputLayer, in Input, admit Admission) error {
-	if err := s.budget.EnsureMargin(s.unwrittenInputs()); err != nil {
-		return err
+	charge := func(bytes int64) error {
+		// This layer is partly written, so counting all of it as unwritten would count that twice.
+		if err := admit(bytes, s.unwrittenInputs()-layer.unwritten); err != nil {
+			return err
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		layer.bytes += bytes
+		return nil
 	}
 	reserve := func(inodes int64) error {
 		s.admitting.Lock()
 		defer s.admitting.Unlock()
-		// This layer is partly written, so counting all of it as unwritten would count that twice.
-		if err := admit(inodes*inodeBytes, s.unwrittenInputs()-in.Size); err != nil {
+		if err := charge(inodes * inodeBytes); err != nil {
+			return err
+		}
+		return s.reserveInodes(inodes)
+	}
+	progress := cmp.Or(in.Progress, new(Progress))
+	progress.Grow = func(bytes int64) error {
+		s.admitting.Lock()
+		defer s.admitting.Unlock()
+		if err := charge(bytes); err != nil {
 			return err
 		}
 		s.mu.Lock()
-		layer.bytes += inodes * inodeBytes
+		layer.grown += bytes
 		s.mu.Unlock()
-		return s.reserveInodes(inodes)
+		return s.budget.EnsureMargin(s.unwrittenInputs() + bytes)
 	}
 	err := s.fillLayer(name, func(dir string) error {
-		root, err := os.OpenRoot(dir)
-		if err != nil {
-			return err
+		s.takeUnfinished(name, layer, dir, progress)
+		err := s.budget.EnsureMargin(s.unwrittenInputs()) // only now, or it might evict those files
+		if err == nil {
+			err = unpackInto(dir, in, reserve)
 		}
-		defer root.Close()
-		return in.Unpack(root, reserve)
+		if err != nil && progress.State != nil {
+			s.keepUnfinished(name, layer, dir, progress)
+		}
+		return err
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	layer.unwritten = 0
 	return err
+}
+
+func unpackInto(dir string, in Input, reserve func(int64) error) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return in.Unpack(root, reserve)
+}
+
+// sizeOf is layerBytes with what an input has grown by. The caller holds mu.
+func (s *Store) sizeOf(name string) int64 {
+	if layer := s.inputs[name]; layer != nil {
+		return layerBytes(name) + layer.grown
+	}
+	return layerBytes(name)
 }
 
 func (s *Store) unwrittenInputs() (bytes int64) {

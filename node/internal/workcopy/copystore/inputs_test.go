@@ -118,3 +118,73 @@ func TestEmptyInputIsSharedAgainAfterARestart(t *testing.T) {
 		}
 	}
 }
+
+// guards P16
+func TestUnfinishedInputIsKeptLikeAnUnusedOne(t *testing.T) {
+	dir := t.TempDir()
+	s := inputStore(t, dir)
+	interrupted := errors.New("interrupted")
+	// share adds a byte to the file, and returns what it then has.
+	share := func(namespace string, result error) (text string) {
+		progress := new(Progress)
+		in := Input{Namespace: namespace, Lifetime: "a@1", Key: "key", Size: 1000, Progress: progress, Unpack: func(dir *os.Root, _ func(int64) error) error {
+			earlier, _ := dir.ReadFile("file")
+			if state, _ := progress.State.(string); state != string(earlier) {
+				t.Errorf("the file has %q, but the state is %q", earlier, state)
+			}
+			text = string(earlier) + "x"
+			progress.State, progress.Bytes = text, int64(len(text))
+			return errors.Join(dir.WriteFile("file", []byte(text), 0o644), result)
+		}}
+		_, release, err := s.ShareInput(t.Context(), in, admitAll)
+		if !errors.Is(err, result) {
+			t.Fatal(err)
+		}
+		if err == nil {
+			release()
+		}
+		return text
+	}
+	share("a", interrupted)
+	if share("a", interrupted) != "xx" || s.evictableBytes() != 2 || len(s.InputBytes()) != 0 || len(s.UnusedLayers()) != 0 {
+		t.Errorf("%d bytes are evictable, and %v are held", s.evictableBytes(), s.InputBytes())
+	}
+	if share("b", nil) != "x" || share("a", nil) != "xxx" || s.evictableBytes() != 2000 {
+		t.Errorf("the files did not go on in their own namespace; %d bytes are evictable", s.evictableBytes())
+	}
+	for name, remove := range map[string]func(){
+		"eviction": func() { s.evict(1 << 40) }, "expiry": func() { s.ExpireLayers(0) },
+		"deletion": func() { s.DropLifetime("a@1") }, "restart": func() { s = inputStore(t, dir) },
+	} {
+		s.evict(1 << 40)
+		share("a", interrupted)
+		remove()
+		if left, _ := os.ReadDir(s.layerDir("")); len(left) != 0 || share("a", nil) != "x" {
+			t.Errorf("%s left %v", name, left)
+		}
+	}
+}
+
+// guards P16
+func TestInputWithoutASizeIsChargedAsItGrows(t *testing.T) {
+	s := inputStore(t, t.TempDir())
+	progress := new(Progress)
+	var refused error
+	in := Input{Namespace: "a", Key: "key", Progress: progress, Unpack: func(*os.Root, func(int64) error) error {
+		refused = progress.Grow(1001)
+		return progress.Grow(1000)
+	}}
+	_, release, err := s.ShareInput(t.Context(), in, func(bytes, _ int64) error {
+		if bytes > 1000 {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	if err != nil || !errors.Is(refused, syscall.ENOSPC) || s.InputBytes()["a"] != 1000 {
+		t.Fatalf("it holds %v: %v, %v", s.InputBytes(), err, refused)
+	}
+	release()
+	if evictable := s.evictableBytes(); evictable != 1000 || s.evict(1) != 1000 {
+		t.Errorf("%d bytes are evictable", evictable)
+	}
+}

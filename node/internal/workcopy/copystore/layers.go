@@ -305,7 +305,7 @@ func (s *Store) unusedLayerBytes() (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, layer := range s.unusedLayers() {
-		bytes += layerBytes(layer.Name)
+		bytes += s.sizeOf(layer.Name)
 	}
 	return bytes
 }
@@ -361,10 +361,11 @@ func (s *Store) detachLayer(name string) (bytes int64, deleteFiles func()) {
 	if err := os.Rename(s.layerDir(name), s.layerDir(partial)); err != nil {
 		return 0, func() {}
 	}
+	bytes = s.sizeOf(name)
 	s.layers.Remove(name)
 	delete(s.inputs, name)
 	s.recent = slices.DeleteFunc(s.recent, func(r recentLayer) bool { return r.name == name })
-	return layerBytes(name), func() { _ = s.removeLayerDir(partial) } // CleanUp tries again
+	return bytes, func() { _ = s.removeLayerDir(partial) } // CleanUp tries again
 }
 
 func (s *Store) removePartialLayers() (err error) {
