@@ -110,7 +110,7 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 		step.Items = append(step.Items, client.Item{Line: line})
 	}
 	step.Lines = nil
-	if len(step.Items) == 0 && len(templates) == 1 && client.IsURL(templates[0]) && !placeholder.MatchString(templates[0]) {
+	if len(step.Items) == 0 && len(templates) == 1 && isObjectPattern(templates[0]) {
 		step.EachObject = templates[0]
 		return nil
 	}
@@ -141,6 +141,13 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 		}
 	}
 	return nil
+}
+
+// isObjectPattern reports whether a template is a URL whose braces, if any, hold alternatives such as {1,2}.
+func isObjectPattern(template string) bool {
+	return client.IsURL(template) && !slices.ContainsFunc(placeholder().FindAllString(template, -1), func(p string) bool {
+		return !strings.Contains(p, ",")
+	})
 }
 
 // splitTemplate splits at the last colon that belongs to no drive, host or placeholder.
@@ -223,6 +230,8 @@ func expand(template string, item *client.Item) (text string, err error) {
 		switch {
 		case p == "{}" && item.Values == nil:
 			value = item.Line
+		case !ok && strings.Contains(p, ","):
+			err = fmt.Errorf("alternatives such as %s work only in a pattern of objects, without lines or rows: give an input for each", p)
 		case item.Values == nil:
 			err = fmt.Errorf("%s is not {}, and lines have no columns: use --each-row (each_row)", p)
 		case !ok:

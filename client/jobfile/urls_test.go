@@ -2,6 +2,7 @@ package jobfile
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"holdfast/client"
@@ -52,5 +53,17 @@ func TestTemplateSaysWhereItsURLEnds(t *testing.T) {
 		if refused := want.URL == ""; refused != (err != nil) || !refused && items[0].Inputs[0] != want {
 			t.Errorf("%s gives %+v: %v", template, items[0].Inputs, err)
 		}
+	}
+}
+
+func TestBracesWithCommasAreAlternatives(t *testing.T) {
+	const pattern = "s3://lab/*_{1,2}.fq"
+	var step client.StepSpec
+	if err := AddItemInputs(&step, []string{pattern}, "", false); err != nil || step.EachObject != pattern {
+		t.Errorf("the pattern is %q: %v", step.EachObject, err)
+	}
+	step = client.StepSpec{Lines: []string{"a"}}
+	if err := AddItemInputs(&step, []string{"s3://lab/{}_{1,2}.fq"}, "", false); err == nil || !strings.Contains(err.Error(), "an input for each") {
+		t.Errorf("with lines: %v", err)
 	}
 }
