@@ -11,6 +11,19 @@ import (
 // CodeSourceFailed means that the host of an input's URL could not be reached, or failed.
 const CodeSourceFailed = "source_failed"
 
+// ReasonLookingUp is the Problem.Reason of CodeSourceFailed while a submission's URLs take longer than
+// one request. Repeating it with the same IdempotencyKey goes on from there, as a Client does by itself.
+const ReasonLookingUp = "looking_up"
+
+// IsLookingUp reports whether err is a problem with ReasonLookingUp.
+func IsLookingUp(err error) bool {
+	p, ok := errors.AsType[*Problem](err)
+	return ok && p.Reason == ReasonLookingUp
+}
+
+// InstanceRoleValue is the value of a bucket's secret that stands for the servers' own role. Only an admin may set it.
+const InstanceRoleValue = "instance-role"
+
 var urlScheme = lazyregexp.New(`^[A-Za-z][A-Za-z0-9+.-]+://`) // one letter would be a drive
 
 // IsURL reports whether an input's path is a URL, of any scheme.

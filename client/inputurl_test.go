@@ -1,8 +1,13 @@
 package client
 
 import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 func TestParseInputURL(t *testing.T) {
@@ -54,6 +59,39 @@ func FuzzChecksumNeverBecomesAName(f *testing.F) {
 		url, name, err := ParseInputURL("https://host/" + path)
 		if err == nil && (strings.Contains(name, mark) || strings.Contains(path, mark) && !strings.Contains(url, mark)) {
 			t.Errorf("%q gives %q and %q", path, url, name)
+		}
+	})
+}
+
+// slowLookups responds as a server does while a submission's URLs are throttled.
+type slowLookups struct {
+	left int
+	keys map[string]bool
+}
+
+func (s *slowLookups) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.keys[r.Header.Get("Idempotency-Key")] = true
+	s.left--
+	w := httptest.NewRecorder()
+	if s.left < 0 {
+		_, _ = io.WriteString(w, "{}")
+		return w.Result(), nil
+	}
+	w.Header().Set("Retry-After", "60")
+	w.WriteHeader(http.StatusTooManyRequests)
+	err := json.NewEncoder(w).Encode(Problem{Type: ProblemPrefix + CodeSourceFailed, Title: "waiting", Reason: ReasonLookingUp})
+	return w.Result(), err
+}
+
+func TestLookupsUseUpNoAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &slowLookups{left: 3 * DefaultAttempts, keys: map[string]bool{}}
+		c, err := New(Config{transport: server, CAPin: "unused", Addrs: []string{"n1:1"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.SubmitJob(t.Context(), JobSpec{}); err != nil || len(server.keys) != 1 {
+			t.Errorf("with the keys %v: %v", server.keys, err)
 		}
 	})
 }

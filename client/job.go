@@ -35,7 +35,7 @@ type StepSpec struct {
 
 	ItemsBlob string `json:"items_blob,omitempty" doc:"For more items than fit in a request: the digest of an uploaded blob with one on each line, in JSON. It needs an array with as many indexes. With a key, they must be sorted by the bytes of its values"`
 
-	EachObject string `json:"each_object,omitempty" example:"s3://lab/reads/*.fq" doc:"Instead of lines: one task per object that this PATTERN[:NAME] matches, with the object as an input and its URL as the line"`
+	EachObject string `json:"each_object,omitempty" example:"s3://lab/reads/*.fq" doc:"Instead of lines: one task per object that this PATTERN[:NAME] matches, with the object as an input and its URL as the line. A pattern that ends with / matches directories"`
 
 	Key Key `json:"key,omitempty" maxItems:"8" doc:"The columns that identify the items, instead of their indexes; for lines and objects, any one name"`
 

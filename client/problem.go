@@ -12,7 +12,7 @@ type Problem struct {
 	Status int            `json:"status"`
 	Detail string         `json:"detail,omitempty"`
 	Errors []ProblemField `json:"errors,omitempty" doc:"Errors by location in the request"`
-	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space or publishing"`
+	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space or publishing. Narrows down source_failed: looking_up"`
 }
 
 // ReasonNoSpace is the Problem.Reason of a conflict because a workspace's disk is full.

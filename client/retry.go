@@ -59,7 +59,8 @@ func (r *retrier) try(ctx context.Context, op string, fn attempt) error {
 		}
 		err = markUntrusted(err)
 		call.tried(addr, err)
-		if allowed > 1 && movesChunks(ctx) && HasCode(err, CodeOverloaded) {
+		takesTurns := movesChunks(ctx) && HasCode(err, CodeOverloaded) || IsLookingUp(err)
+		if allowed > 1 && takesTurns {
 			allowed++
 		}
 		again := ctx.Err() == nil && call.Attempts < allowed && r.worthRetry(ctx, err)

@@ -26,7 +26,7 @@ type SecretValue struct {
 	Fallback   *string `json:"fallback,omitempty" maxLength:"64" doc:"Secret to use while the host rejects this one; empty removes it"`
 	DailyLimit *uint64 `json:"daily_limit,omitempty" doc:"Most requests per UTC day; 0 removes the limit"`
 
-	S3Endpoint string `json:"s3_endpoint,omitempty" maxLength:"300" doc:"Instead of host: the value is ACCESS_KEY:SECRET_KEY[:SESSION_TOKEN] for this S3 service, and serves only inputs that name s3:// URLs. The secret's name is s3.BUCKET, or s3 for all buckets"`
+	S3Endpoint string `json:"s3_endpoint,omitempty" maxLength:"300" doc:"Instead of host: the value is ACCESS_KEY:SECRET_KEY[:SESSION_TOKEN], anonymous or instance-role for this S3 service, and serves only inputs that name s3:// URLs. The secret's name is s3.BUCKET, or s3 for all buckets"`
 	S3Region   string `json:"s3_region,omitempty" maxLength:"64" doc:"With s3_endpoint; default the region in an Amazon endpoint's name, or us-east-1"`
 }
 

@@ -53,32 +53,33 @@ import (
 // features are constructed in this order: each may use those above it, and one that
 // wraps the pipeline or another service sees a request before what it wraps.
 var features = []feature.Feature{
-	events.Feature,      // first, to see what the others audit and report
-	keyring.Feature,     // encrypts for secrets, sessions and blobs
-	secrets.Feature,     // the credentials of outside services
-	notify.Feature,      // sends alerts and sign-in codes
-	ratelimit.Feature,   // the pipeline's limiter
-	tokenusage.Feature,  // counts the uses of API tokens
-	identity.Feature,    // wraps the pipeline: sessions, then API tokens
-	oauthserver.Feature, // wraps identity with the audience of MCP
-	alerts.Feature,      // subscribes to events
-	attempt.Methods,     // what the hooks below ask of a server
-	attempt.Statuses,    // and what a server asks about their attempts
-	hostmounts.Feature,  // probes the file systems that tasks mount
-	blobs.Feature,       // stores for images, jobs, workspaces and backups
-	archive.Feature,     // keeps finished tasks in blobs
-	images.Feature,      // pulls with secrets, and keeps imports as blobs
-	urlinput.Feature,    // signs with secrets, and keeps listings as blobs
-	jobs.Feature,        // runs schedules as their owners, through identity
-	sessions.Feature,    // commands, files and ports in running tasks
-	egress.Feature,      // shares connections, and updates workspaces' hosts
-	workcopy.Feature,    // saves working copies to blobs
-	volumes.Feature,     // mounts them as volumes
-	workspace.Feature,   // and as the files of workspaces
-	buildcache.Feature,  // evicts the saves that builds have cached
-	ephemeral.Feature,   // lets workers go once their logs and copies are stored
-	backups.Feature,     // reads the state and blobs
-	mcpserver.Feature,   // this and e2b translate other protocols for the above
+	events.Feature,        // first, to see what the others audit and report
+	keyring.Feature,       // encrypts for secrets, sessions and blobs
+	secrets.Feature,       // the credentials of outside services
+	notify.Feature,        // sends alerts and sign-in codes
+	ratelimit.Feature,     // the pipeline's limiter
+	tokenusage.Feature,    // counts the uses of API tokens
+	identity.Feature,      // wraps the pipeline: sessions, then API tokens
+	oauthserver.Feature,   // wraps identity with the audience of MCP
+	alerts.Feature,        // subscribes to events
+	attempt.Methods,       // what the hooks below ask of a server
+	attempt.Statuses,      // and what a server asks about their attempts
+	hostmounts.Feature,    // probes the file systems that tasks mount
+	blobs.Feature,         // stores for images, jobs, workspaces and backups
+	archive.Feature,       // keeps finished tasks in blobs
+	images.Feature,        // pulls with secrets, and keeps imports as blobs
+	urlinput.HostsFeature, // paces the requests to the hosts of inputs
+	urlinput.Feature,      // signs with secrets, and keeps listings as blobs
+	jobs.Feature,          // runs schedules as their owners, through identity
+	sessions.Feature,      // commands, files and ports in running tasks
+	egress.Feature,        // shares connections, and updates workspaces' hosts
+	workcopy.Feature,      // saves working copies to blobs
+	volumes.Feature,       // mounts them as volumes
+	workspace.Feature,     // and as the files of workspaces
+	buildcache.Feature,    // evicts the saves that builds have cached
+	ephemeral.Feature,     // lets workers go once their logs and copies are stored
+	backups.Feature,       // reads the state and blobs
+	mcpserver.Feature,     // this and e2b translate other protocols for the above
 	e2b.Feature,
 	clock.Feature,     // ends the grace period after a gap in time
 	integrity.Feature, // this and the rest only observe
@@ -141,6 +142,7 @@ func (n *Node) buildFeatures(methods *rpc.Server) error {
 		LeaderTerm: func() (string, uint64) { l := n.group.Leader(); return l.ID, l.Term },
 	}
 	n.features.Pipeline.State = n.state
+	n.features.Grants = n.grants
 	if err := n.buildHost(); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/outcome"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/transfer"
+	"holdfast/node/policy"
 	"holdfast/node/rpc"
 	"holdfast/sandbox"
 )
@@ -33,6 +34,9 @@ type Host struct {
 	Now               func() time.Time
 	Pipeline          *pipeline.Pipeline // authorization and the audit log
 	AuditLog          *audit.Log         // for package events; others use Pipeline
+
+	// Grants is the policy that decides what specs may ask for. It is nil on a worker-only node.
+	Grants *policy.Grants
 
 	// Outcomes takes the results of background work and of calls to outside services.
 	Outcomes *outcome.Tracker

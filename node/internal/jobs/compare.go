@@ -12,6 +12,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
+	"holdfast/node/internal/urlinput"
 )
 
 // ErrItemsExpired says that an array's lines or items are no longer stored.
@@ -83,7 +84,7 @@ func (in ItemInput) Digest() string { return cmp.Or(in.PartDigest, in.Blob) }
 
 // SameButForContent reports whether two inputs differ in nothing that can change a result, except maybe their Digests.
 func (in ItemInput) SameButForContent(other ItemInput) bool {
-	sameRemote := in.Remote == other.Remote || encodeRecord(in.Remote) == encodeRecord(other.Remote)
+	sameRemote := in.Remote == other.Remote || encodeRecord(urlinput.Content(in.Remote)) == encodeRecord(urlinput.Content(other.Remote))
 	return sameRemote && in.Name == other.Name && in.Archive == other.Archive && in.Mode == other.Mode
 }
 

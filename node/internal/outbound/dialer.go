@@ -133,6 +133,30 @@ func (d *Dialer) Transport() *http.Transport {
 	}
 }
 
+// TransportWithTLS is Transport, but makes its HTTPS connections through another dialer, such as that of WithEnvironment.
+func (d *Dialer) TransportWithTLS(secure *Dialer) *http.Transport {
+	t := d.Transport()
+	t.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		host, _, err := net.SplitHostPort(address)
+		if err != nil {
+			return nil, err
+		}
+		raw, err := secure.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		conn := tls.Client(raw, &tls.Config{RootCAs: d.roots, ServerName: host})
+		if err := conn.HandshakeContext(ctx); err != nil {
+			raw.Close()
+			return nil, err
+		}
+		return conn, nil
+	}
+	return t
+}
+
 // DialContext opens a TCP connection. A refusal is a *BlockedError or ErrDenied.
 func (d *Dialer) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
 	conn, _, err := d.Dial(ctx, address)

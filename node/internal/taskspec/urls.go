@@ -39,31 +39,25 @@ func CompleteURLInput(in *client.Input) (*fsm.Remote, error) {
 // NewPinner returns a Pinner that reads only what the policy lets a caller read.
 func (s *Admitter) NewPinner(c *pipeline.Caller) *urlinput.Pinner {
 	reader := urlinput.Reader{Namespace: fsm.NamespaceName(c.Namespace), Principal: c.Principal, Purpose: "a submission"}
-	return urlinput.Feature.Of(s.Host).NewPinner(reader, func(access fsm.RemoteAccess) error {
+	pinner := urlinput.Feature.Of(s.Host).NewPinner(reader, func(access fsm.RemoteAccess) error {
 		if p := s.permitAccess(c, access); p != nil {
 			return p
 		}
 		return nil
 	})
+	// A stream is not repeated, and has one key for submissions that are hours apart.
+	if c.HTTP != nil && strings.HasPrefix(c.HTTP.Header.Get("Content-Type"), "application/json") {
+		pinner.Submission = fmt.Sprintf("%.*s", client.MaxIdempotencyKey, c.HTTP.Header.Get("Idempotency-Key"))
+	}
+	return pinner
 }
 
-// permitAccess asks the policy what it is asked about an allowed host, or about a credential.
 func (s *Admitter) permitAccess(c *pipeline.Caller, access fsm.RemoteAccess) *problem.Error {
 	if p := problem.FromResult(s.RequireLevel(fsm.RemoteLevel, "an input that names a URL")); p != nil {
 		return p
 	}
-	asked := fsm.Spec{Shape: fsm.Shape{Namespace: fsm.ShapeNamespace(c.Namespace)}}
-	place := "allow_hosts"
-	if access.Secret == "" {
-		asked.AllowHosts = []string{access.Host}
-	} else {
-		place = "credentials"
-		asked.Credentials = []fsm.Credential{{Name: access.Secret, Host: access.Host}}
-	}
-	for _, refusal := range s.Grants.Check(c.Principal, c.PolicyRole(), &asked) {
-		if strings.HasPrefix(refusal.Location, place) { // the others are about the empty spec
-			return problem.New(client.CodeGrantDenied, "an input reads from %s: %s", access.Host, refusal.Message)
-		}
+	if why := urlinput.WhyDenied(s.Grants, c, access); why != "" {
+		return problem.New(client.CodeGrantDenied, "an input reads from %s: %s", access.Host, why)
 	}
 	return nil
 }
@@ -128,9 +122,9 @@ func URLProblem(err error, at string) *problem.Error {
 	return p
 }
 
-// CountRemote is CountBlob for an input that names a URL. One that is not pinned yet counts as empty.
+// CountRemote is CountBlob for an input that names a URL. One without a size, or not pinned yet, counts as empty.
 func CountRemote(r *fsm.Remote, at string, tally *client.InputTally) *problem.Error {
-	if err := tally.Add(r.Size); err != nil {
+	if err := tally.Add(max(r.Size, 0)); err != nil {
 		return problem.InvalidAt(at, "%s", err)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"holdfast/node/internal/events"
 	"holdfast/node/internal/outbound"
 	"holdfast/node/internal/secrets"
+	"holdfast/node/internal/share"
 	"holdfast/node/rpc"
 )
 
@@ -61,10 +63,23 @@ func Bind(name, endpoint, region string, value []byte) (*fsm.HostBinding, error)
 	if prefix, _, _ := strings.Cut(name, "."); prefix != anyBucketSecret {
 		return nil, fmt.Errorf("the key of a bucket must be named %s.BUCKET, or %[1]s for all buckets", anyBucketSecret)
 	}
-	if _, err := parseKey(value); err != nil {
+	if IsRole(value) {
+		if name == anyBucketSecret { // it would open all that the role can read, such as the cluster's own bucket
+			return nil, fmt.Errorf("the servers' role is bound to one bucket at a time: name the secret %s.BUCKET", anyBucketSecret)
+		}
+	} else if _, err := parseKey(value); err != nil {
 		return nil, err
 	}
 	return &fsm.HostBinding{Host: host, S3Endpoint: u.Scheme + "://" + u.Host, S3Region: region}, nil
+}
+
+// IsRole reports whether the value of a bucket's secret stands for the servers' own role. Whoever
+// may store it chooses the host that gets the role's signatures, and must be an admin.
+func IsRole(value []byte) bool { return string(value) == client.InstanceRoleValue }
+
+// CheckRole returns a problem unless every server knows that value.
+func CheckRole(state *fsm.State) error {
+	return requireLevel(state, "a bucket that uses the servers' role")
 }
 
 // hostOf returns a URL's HOST:PORT, as the policy names it.
@@ -120,9 +135,11 @@ func (s *Service) connect(reader Reader, access fsm.RemoteAccess, bucket string)
 	if err != nil {
 		return nil, rpc.Errorf(rpc.CodeInvalid, "%v: set the secret again", err)
 	}
-	config, err := parseKey(value)
-	if err != nil {
-		return nil, err
+	config := s3.Config{Role: s.role}
+	if !IsRole(value) {
+		if config, err = parseKey(value); err != nil {
+			return nil, err
+		}
 	}
 	binding := secret.Current().Binding
 	endpoint, err := url.Parse(binding.S3Endpoint)
@@ -139,13 +156,17 @@ func (s *Service) connect(reader Reader, access fsm.RemoteAccess, bucket string)
 type pacedBucket struct{ namespace, host, name string }
 
 func (s *Service) pacerFor(bucket pacedBucket) *s3.Pacer {
-	fresh := s3.NewPacer(meteredPages{s.transport})
+	fresh := s3.NewPacer(meteredPages{s.hosts.transport})
 	known, _, _ := s.pacers.PeekOrAdd(bucket, fresh)
 	return cmp.Or(known, fresh)
 }
 
 func (s *Service) recordUse(reader Reader, secret fsm.StoredSecret) {
 	secrets.Feature.Of(s.host).CountUse(secret)
+	s.announceUse(reader, secret, "use a bucket")
+}
+
+func (s *Service) announceUse(reader Reader, secret fsm.StoredSecret, to string) {
 	use := keyUse{reader, secret.Name, secret.Current().CreatedAt}
 	last, known, _ := s.uses.PeekOrAdd(use, time.Now())
 	if known && time.Since(last) < useEventEvery {
@@ -154,16 +175,19 @@ func (s *Service) recordUse(reader Reader, secret fsm.StoredSecret) {
 	s.uses.Add(use, time.Now())
 	events.Feature.Of(s.host).Emit(client.Event{
 		Type: "secret.used", Principal: reader.Principal, Namespace: reader.Namespace, Target: fsm.Secrets.Key(secret),
-		Detail: fmt.Sprintf("version %d to read a bucket for %s", secret.Current().Version, reader.Purpose),
+		Detail: fmt.Sprintf("version %d to %s for %s", secret.Current().Version, to, reader.Purpose),
 	})
 }
 
 // Authorize returns an *rpc.Error if a namespace's tasks may no longer have a Remote, even from a node's cache.
 func (s *Service) Authorize(namespace string, r *fsm.Remote) error {
-	if !IsS3(r) {
-		return nil
+	var err error
+	switch {
+	case IsS3(r):
+		_, err = s.keyOf(namespace, r.Access[0])
+	case usesToken(r):
+		_, err = s.tokenOf(namespace, r.Access[0])
 	}
-	_, err := s.keyOf(namespace, r.Access[0])
 	return err
 }
 
@@ -178,18 +202,74 @@ func (s *Service) Sign(ctx context.Context, reader Reader, r *fsm.Remote, names 
 		return nil, err
 	}
 	for _, name := range names {
-		if IsPrefix(r) && checkKey(name) != nil || !IsPrefix(r) && name != "" {
-			return nil, rpc.Errorf(rpc.CodeInvalid, "%s is not part of the input", describe(r, name))
-		}
-		if isAnonymous := c.AccessKey == ""; isAnonymous {
-			links = append(links, fmt.Sprintf("%s/%s/%s", c.EndpointURL(), bucket, s3utils.EncodePath(key+name)))
-			continue
+		if err := checkPart(r, name); err != nil {
+			return nil, err
 		}
 		link, err := c.SignGet(ctx, key+name, linkLifetime)
 		if err != nil {
-			return nil, rpc.Errorf(rpc.CodeInvalid, "sign a link to %s: %v", describe(r, name), err)
+			return nil, signingError(c, describe(r, name), err)
 		}
 		links = append(links, link)
 	}
 	return links, nil
+}
+
+func checkPart(r *fsm.Remote, name string) error {
+	if !IsS3(r) || IsPrefix(r) && checkKey(name) != nil || !IsPrefix(r) && name != "" {
+		return rpc.Errorf(rpc.CodeInvalid, "%s is not an object of the input", describe(r, name))
+	}
+	return nil
+}
+
+// signingError is final, except for a role, whose credentials come from a service.
+func signingError(c *s3.Bucket, object string, err error) error {
+	code := rpc.CodeInvalid
+	if c.Role != nil {
+		code = rpc.CodeInternal
+	}
+	return rpc.Errorf(code, "sign a link to %s: %v", object, err)
+}
+
+// SignVersion is Sign for one object that has been overwritten or deleted. It searches the bucket's
+// versions by ETag, because a listing of objects has no version IDs. Only for a prefix does the
+// worker name the ETag, which it cannot guess for another version.
+func (s *Service) SignVersion(ctx context.Context, reader Reader, r *fsm.Remote, name, etag string) (string, error) {
+	if err := checkPart(r, name); err != nil {
+		return "", err
+	}
+	if !IsPrefix(r) {
+		etag = r.Version
+	}
+	bucket, key := splitS3(r.URL)
+	c, err := s.connect(reader, r.Access[0], bucket)
+	if err != nil {
+		return "", err
+	}
+	id, err := s.findVersion(ctx, reader.Namespace, c, key+name, etag)
+	switch status := s3.StatusOf(err); {
+	case status == http.StatusForbidden:
+		return "", rpc.Errorf(rpc.CodeInvalid, "the key in secret %q may not list and read earlier versions", r.Access[0].Secret)
+	case mayPass(status), status == 0 && err != nil && !isFinal(err):
+		return "", rpc.Errorf(rpc.CodeInternal, "search its earlier versions: %.300v", withoutURL(err))
+	case id == "":
+		return "", rpc.Errorf(rpc.CodeInvalid, "the bucket does not keep the submitted version")
+	}
+	link, err := c.SignGetVersion(ctx, key+name, id, linkLifetime)
+	if err != nil {
+		return "", signingError(c, describe(r, name), err)
+	}
+	return link, nil
+}
+
+func (s *Service) findVersion(ctx context.Context, namespace string, c *s3.Bucket, key, etag string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	release, err := s.lookups.Take(ctx, share.Claim{Namespace: namespace, Amount: listingCost}, lookupTimeout)
+	if err != nil {
+		return "", err
+	}
+	defer release()
+	pages := s.listings.NewAccount(namespace)
+	defer pages.Close()
+	return c.FindVersion(withPageMeter(ctx, pages), key, etag)
 }

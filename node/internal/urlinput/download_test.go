@@ -20,8 +20,10 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
+	"holdfast/node/worker"
 )
 
 // origin serves one object without a network. Its zero value is a well-behaved server.
@@ -48,6 +50,7 @@ func (o *origin) RoundTrip(req *http.Request) (*http.Response, error) {
 	w.Header().Set("ETag", o.etag)
 	http.ServeContent(w, req, "", time.Time{}, bytes.NewReader(o.content))
 	resp := w.Result()
+	resp.Request = req
 	if n := o.requests.Add(1); o.fault != nil {
 		o.fault(n, resp)
 	}
@@ -65,7 +68,7 @@ func breakAfter(resp *http.Response, bytes int64) {
 }
 
 var content = sync.OnceValue(func() []byte {
-	data := make([]byte, 2*rangeBytes+1000)
+	data := make([]byte, 2*minBucketRange+1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 	return data
 })
@@ -90,7 +93,9 @@ func downloadFrom(t *testing.T, o *origin, change func(*fsm.Remote)) (took time.
 		}
 		began := time.Now()
 		host := attempt.Depend(nil, "a", client.WaitURL, "origin.test:443")
-		err = newDownload(Target{Input: fsm.Input{Name: "d/f", Remote: remote}, Root: root, Sign: sign}, o, host, func(error) {}).run(t.Context())
+		target := Target{Input: fsm.Input{Name: "d/f", Remote: remote}, Root: root, Sign: sign}
+		target.PermitRedirect = func(context.Context, string) error { return &worker.SpecError{Err: errors.New("forbidden")} }
+		err = newDownload(target, s3.NewWebPacer(o), host, func(error) {}).run(t.Context())
 		took = time.Since(began)
 		got, readErr := root.ReadFile("d/f")
 		if err == nil && !bytes.Equal(got, content()) || err != nil && (readErr == nil || strings.Contains(err.Error(), "hidden")) {
@@ -112,18 +117,6 @@ func TestDownloadResumes(t *testing.T) {
 		_, err := downloadFrom(t, o, func(r *fsm.Remote) { r.SHA256 = blob.ChunkOf(content()).Digest })
 		if again := o.sentBytes.Load() - int64(len(content())); err != nil || again != 0 && !ignoresRanges {
 			t.Errorf("ignoring ranges %t: %d bytes were sent again: %v", ignoresRanges, again, err)
-		}
-	}
-}
-
-func TestDigestOverridesAChangedTime(t *testing.T) {
-	for digest, accepted := range map[string]bool{blob.ChunkOf(content()).Digest: true, strings.Repeat("0", 64): false, "": false} {
-		_, err := downloadFrom(t, &origin{content: content()}, func(r *fsm.Remote) {
-			r.Version = "Sun, 09 Sep 2001 01:46:40 GMT"
-			r.SHA256 = digest
-		})
-		if accepted != (err == nil) {
-			t.Errorf("with the digest %q: %v", digest, err)
 		}
 	}
 }
@@ -151,20 +144,25 @@ func TestDownloadRefusesOtherContent(t *testing.T) {
 	}
 }
 
+// slowly pauses before it ends a reader.
+type slowly time.Duration
+
+func (s slowly) Read([]byte) (int, error) {
+	time.Sleep(time.Duration(s))
+	return 0, io.EOF
+}
+
 func TestOutageEndsADownloadLaterIfItHasContent(t *testing.T) {
 	for _, c := range []struct {
 		served int64
 		want   time.Duration
-	}{{0, attempt.OutageGrace}, {2, time.Minute}} {
+	}{{0, attempt.OutageGrace}, {1, time.Minute}} {
 		o := &origin{content: content(), etag: `"1"`, fault: func(n int64, resp *http.Response) {
-			if n == c.served { // the content takes 30 s, and the third range fails only after that
-				time.Sleep(30 * time.Second)
-			} else if n == c.served+1 && c.served > 0 {
-				time.Sleep(31 * time.Second)
-			}
 			if n > c.served {
 				resp.StatusCode = http.StatusForbidden // as for an expired key
+				return
 			}
+			resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, 1), slowly(30*time.Second), resp.Body))
 		}}
 		took, err := downloadFrom(t, o, func(r *fsm.Remote) { r.URL = "s3://lab/f" })
 		if !errors.As(err, new(*attempt.Outage)) || took < c.want || took > c.want+2*retryPace.Max {
@@ -180,7 +178,7 @@ func TestThrottledDownloadWaitsAsLongAsItIsAsked(t *testing.T) {
 			resp.Header.Set("Retry-After", "3")
 		}
 	}}
-	if took, err := downloadFrom(t, o, nil); err != nil || took < 3*time.Second || o.requests.Load() != 4 {
+	if took, err := downloadFrom(t, o, nil); err != nil || took < 3*time.Second || o.requests.Load() != 2 {
 		t.Errorf("%d requests in %v: %v", o.requests.Load(), took, err)
 	}
 }

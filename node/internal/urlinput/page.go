@@ -29,6 +29,7 @@ var errLargePage = refuse("the bucket sends a page of its listing that is too la
 func pageCost(page []byte) int64 {
 	count := func(text string) int64 { return int64(bytes.Count(page, []byte(text))) }
 	entries := count("<Contents") + count(":Contents")
+	entries += count("<Version") + count(":Version") + count("<DeleteMarker") + count(":DeleteMarker") // in a listing of versions
 	elements := count("<") - count("</") + count("=")
 	return pageCopies*int64(len(page)) + entryCost*entries + elementCost*elements
 }

@@ -4,20 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
-	"slices"
-	"strconv"
+	"os"
 	"strings"
 	"sync"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/minio/minio-go/v7"
-	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
 	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/lifetime"
 	"holdfast/node/internal/outbound"
@@ -27,17 +27,13 @@ import (
 )
 
 const (
-	// MaxLookups bounds the URLs of one array that are looked up one by one.
-	MaxLookups = 10_000
-	// lookupTimeout is for all of a spec's or an array's URLs. A client waits a little longer.
-	lookupTimeout = 25 * time.Second
-
-	parallelLookups = 32  // of one submission
 	serverLookups   = 512 // of all submissions; see listingCost
-
-	maxPacers       = 1024 // buckets whose throttling a server remembers
-	maxRedirects    = 10
 	maxVersionBytes = 256
+
+	// UnknownSize is the size of a Remote whose server does not tell it.
+	UnknownSize = -1
+	// hostsLevel is the feature level from which every node knows UnknownSize, tokens and the servers' role.
+	hostsLevel = 9
 
 	// A submission that names the version which it expects need not ask the host again.
 	recentPins    = 1024
@@ -46,13 +42,18 @@ const (
 
 // Service is a server's part: it looks URLs up, and signs links.
 type Service struct {
-	host      *feature.Host
-	transport *http.Transport
-	pacers    *lru.Cache[pacedBucket, *s3.Pacer]
-	lookups   *share.Pool
-	listings  *share.Budget
-	recent    *lru.Cache[recentKey, pin]
-	uses      *lru.Cache[keyUse, time.Time] // when each was last recorded
+	host        *feature.Host
+	hosts       *Hosts
+	role        *s3.Role // the server's own; it makes no request until a secret names it
+	pacers      *lru.Cache[pacedBucket, *s3.Pacer]
+	lookups     *share.Pool
+	listings    *share.Budget
+	submissions *submissions
+	recent      *lru.Cache[recentKey, pin]
+	uses        *lru.Cache[keyUse, time.Time] // when each was last recorded
+
+	// store puts a listing into the blob store, and returns its digest.
+	store func(ctx context.Context, namespace string, write func(io.Writer) error) (string, error)
 }
 
 type recentKey struct {
@@ -64,6 +65,7 @@ type recentKey struct {
 type pin struct {
 	fsm.Remote
 	listing string // the blob of a prefix
+	decoded bool   // its server decodes it as it sends, and so cannot tell its size
 	at      time.Time
 }
 
@@ -72,28 +74,35 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	recent, err := lru.New[recentKey, pin](recentPins)
 	uses, usesErr := lru.New[keyUse, time.Time](recentUses)
 	pacers, pacersErr := lru.New[pacedBucket, *s3.Pacer](maxPacers)
-	s := &Service{host: h, pacers: pacers, transport: newTransport(h.Outbound), lookups: share.NewPool("lookups of URLs", serverLookups), recent: recent, uses: uses}
+	s := &Service{host: h, hosts: HostsFeature.Of(h), pacers: pacers, submissions: newSubmissions(), recent: recent, uses: uses}
+	s.role = s3.NewRole(os.Getenv(s3.MetadataVariable), "")
+	s.lookups = share.NewPool("lookups of URLs", serverLookups)
 	s.listings = share.NewBudget("listings of buckets", listingBytes, share.Scale(h.MemoryBytes))
-	h.Go(func(ctx context.Context) {
-		<-ctx.Done()
-		s.transport.CloseIdleConnections()
-	})
+	s.store = func(ctx context.Context, namespace string, write func(io.Writer) error) (string, error) {
+		stored, err := blobs.Feature.Of(h).Put(ctx, namespace, write)
+		return stored.Digest, err
+	}
+	h.Every(submissionLife, "forget unfinished lookups", s.submissions.sweep)
 	return s, errors.Join(err, usesErr, pacersErr)
 })
 
-func newTransport(dialer *outbound.Dialer) *http.Transport {
-	t := dialer.Transport()
-	t.DisableCompression = true // sizes and ranges are those of the stored bytes
-	t.ForceAttemptHTTP2 = false // it would put all ranges on one connection
-	t.MaxIdleConns, t.MaxIdleConnsPerHost = parallelLookups, parallelLookups
-	return t
+func requireLevel(state *fsm.State, what string) error {
+	if p := problem.FromResult(state.RequireLevel(hostsLevel, what)); p != nil {
+		return p
+	}
+	return nil
 }
 
 // Pinner pins the URLs of one spec or array, each once, so that all its tasks get the same version.
 type Pinner struct {
 	*Service
 	Reader
+	// Submission, if set, is the same for each request that repeats this one, and for no other of
+	// the principal. Lookups that outlast the request then end with client.ReasonLookingUp.
+	Submission string
+
 	permit func(fsm.RemoteAccess) error
+	tokens sync.Map // the result of tokensFor, by host
 
 	mu     sync.Mutex
 	pinned map[string]pin // by URL
@@ -118,22 +127,20 @@ func (p *Pinner) remember(found pin) {
 	p.pinned[found.URL] = found
 }
 
-// LookUp asks the hosts of some Remotes, several at a time. Its error names the URL. That
-// is one of permit's, or has the code client.CodeInvalid unless a later try may succeed.
-func (p *Pinner) LookUp(ctx context.Context, remotes []*fsm.Remote) error {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelLookups)
-	started := map[string]bool{}
+// pinsOf returns those that some Remotes have so far.
+func (p *Pinner) pinsOf(remotes []*fsm.Remote) (pins []pin) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, r := range remotes {
-		if started[r.URL] || p.Has(r.URL) {
-			continue
+		if found, known := p.pinned[r.URL]; known {
+			pins = append(pins, found)
 		}
-		started[r.URL] = true
-		group.Go(func() error { return explain(r, p.lookUp(ctx, r)) })
 	}
-	return group.Wait()
+	return pins
+}
+
+func (p *Pinner) submissionKey() submissionKey {
+	return submissionKey{lifetime.Of(p.host.State, p.Namespace), p.Principal, p.Submission}
 }
 
 // Pin completes a Remote that has been looked up. For a prefix it also returns the blob with its listing.
@@ -143,9 +150,12 @@ func (p *Pinner) Pin(r *fsm.Remote) (pinned *fsm.Remote, listing string, _ error
 	p.mu.Unlock()
 	found.SHA256 = r.SHA256
 	switch {
+	case r.SHA256 != "": // it decides, whatever the server says
 	case r.Version != "" && r.Version != found.Version:
 		return nil, "", explain(r, refuse("it has changed: its version is %.100s, not %.100s", found.Version, r.Version))
-	case found.Version == "" && r.SHA256 == "":
+	case found.Size == UnknownSize && !found.decoded:
+		return nil, "", explain(r, refuse("its server does not tell its size, so a missing end would go unnoticed: add %sDIGEST to the URL", digestMark))
+	case found.Version == "":
 		return nil, "", explain(r, refuse("its server sends neither a strong ETag nor a time, so a change would go unnoticed: add %sDIGEST to the URL", digestMark))
 	}
 	return &found.Remote, found.listing, nil
@@ -161,12 +171,21 @@ func isFinal(err error) bool {
 	return errors.As(err, new(refusal)) || errors.As(err, new(*outbound.BlockedError))
 }
 
+// isProblem reports whether an error is one for the caller as it is.
+func isProblem(err error) bool {
+	return errors.As(err, new(*problem.Error)) || errors.As(err, new(*pipeline.Error))
+}
+
+func isOverload(err error) bool {
+	return errors.As(err, new(*share.FullError)) || errors.Is(err, share.ErrTooLarge)
+}
+
 func explain(r *fsm.Remote, err error) error {
 	err = withoutURL(err)
 	switch {
-	case err == nil, errors.As(err, new(*problem.Error)), errors.As(err, new(*pipeline.Error)):
+	case err == nil, isProblem(err):
 		return err
-	case errors.As(err, new(*share.FullError)), errors.Is(err, share.ErrTooLarge):
+	case isOverload(err):
 		return problem.Overloaded(err)
 	case isFinal(err):
 		return pipeline.Errorf(client.CodeInvalid, "%s: %v", describe(r, ""), err)
@@ -174,18 +193,29 @@ func explain(r *fsm.Remote, err error) error {
 	return pipeline.Errorf(client.CodeSourceFailed, "%s cannot be read now: %.300v; try again later", describe(r, ""), err)
 }
 
-func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
-	namespace := lifetime.Of(p.host.State, p.Namespace)
-	found, isRecent := p.recent.Get(recentKey{namespace, r.URL, r.Version})
-	if isRecent && r.Version != "" && time.Since(found.at) < recentPinTime && p.Authorize(p.Namespace, &found.Remote) == nil {
-		p.remember(found)
-		for _, access := range found.Access {
-			if err := p.permit(access); err != nil {
-				return err
-			}
-		}
-		return nil
+// recall takes a pin from an earlier request of the submission, or a recent one of the expected
+// version. Its error is permit's.
+func (p *Pinner) recall(r *fsm.Remote) (known bool, _ error) {
+	key := p.submissionKey()
+	found, isOwn := p.submissions.find(key, r.URL)
+	known = isOwn
+	if !isOwn && r.Version != "" {
+		found, known = p.recent.Get(recentKey{key.namespace, r.URL, r.Version})
 	}
+	mayExpire := !isOwn || found.listing != ""
+	if !known || mayExpire && time.Since(found.at) >= recentPinTime || p.Authorize(p.Namespace, &found.Remote) != nil {
+		return false, nil
+	}
+	for _, access := range found.Access {
+		if err := p.permit(access); err != nil {
+			return true, err
+		}
+	}
+	p.remember(found)
+	return true, nil
+}
+
+func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
 	look, cost := p.lookUpFile, int64(1)
 	if IsPrefix(r) {
 		look, cost = p.lookUpPrefix, listingCost
@@ -197,15 +227,16 @@ func (p *Pinner) lookUp(ctx context.Context, r *fsm.Remote) error {
 		return err
 	}
 	defer release()
-	if found, err = look(ctx, r.URL); err != nil {
+	found, err := look(ctx, r.URL)
+	if err != nil {
 		return err
 	}
-	if len(found.Version) > maxVersionBytes || found.Size < 0 || found.Size > maxObjectBytes {
+	if len(found.Version) > maxVersionBytes || found.Size < 0 && IsS3(r) || found.Size > maxObjectBytes {
 		return refuse("its server gives no valid size or version")
 	}
 	found.URL, found.at = r.URL, time.Now()
 	p.remember(found)
-	p.recent.Add(recentKey{namespace, r.URL, found.Version}, found)
+	p.recent.Add(recentKey{lifetime.Of(p.host.State, p.Namespace), r.URL, found.Version}, found)
 	return nil
 }
 
@@ -236,20 +267,21 @@ func (p *Pinner) lookUpObject(ctx context.Context, url string) (pin, error) {
 	}
 	info, err := c.Stat(ctx, key)
 	if s3.StatusOf(err) == http.StatusNotFound {
-		if strings.ContainsAny(key, "*?[") {
+		if strings.ContainsAny(key, "*?[{") {
 			return pin{}, refuse("no such object; for one task for each object that matches a pattern, use --each-input (each_object)")
 		}
 		return pin{}, refuse("no such object or bucket; to name a prefix, end the URL with /")
 	}
-	return objectPin(info, access), bucketError(err, access)
+	found := fsm.Remote{Size: info.Size, Version: versionOf(info), Ranges: true, Access: []fsm.RemoteAccess{access}}
+	return pin{Remote: found}, bucketError(err, access)
 }
 
-func objectPin(info minio.ObjectInfo, access fsm.RemoteAccess) pin {
-	found := pin{Remote: fsm.Remote{Size: info.Size, Ranges: true, Access: []fsm.RemoteAccess{access}}}
-	if info.ETag != "" {
-		found.Version = `"` + strings.Trim(info.ETag, `"`) + `"`
+// versionOf returns an object's quoted ETag, or "".
+func versionOf(info minio.ObjectInfo) string {
+	if info.ETag == "" {
+		return ""
 	}
-	return found
+	return `"` + strings.Trim(info.ETag, `"`) + `"`
 }
 
 func bucketError(err error, access fsm.RemoteAccess) error {
@@ -261,82 +293,4 @@ func bucketError(err error, access fsm.RemoteAccess) error {
 	default:
 		return refuse("the bucket refuses it with status %d (%.200v): check the key and the region of secret %q", status, err, access.Secret)
 	}
-}
-
-func mayPass(status int) bool {
-	return status >= 500 || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
-}
-
-// lookUpFile asks for the first byte, because some servers refuse HEAD, and to learn whether ranges work.
-func (p *Pinner) lookUpFile(ctx context.Context, url string) (found pin, _ error) {
-	admit := func(req *http.Request) error {
-		host, err := httpsHost(req)
-		access := fsm.RemoteAccess{Host: host}
-		if err != nil || slices.Contains(found.Access, access) {
-			return err
-		}
-		found.Access = append(found.Access, access)
-		return p.permit(access)
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err == nil {
-		err = admit(req)
-	}
-	if err != nil {
-		return found, err
-	}
-	req.Header.Set("Range", "bytes=0-0")
-	resp, err := newClient(p.transport, admit).Do(req)
-	if err != nil {
-		return found, err
-	}
-	defer resp.Body.Close()
-	_, total, _ := strings.Cut(resp.Header.Get("Content-Range"), "/")
-	switch status := resp.StatusCode; {
-	case status == http.StatusOK:
-		found.Size = resp.ContentLength
-	case status == http.StatusPartialContent:
-		found.Ranges = true
-		if found.Size, err = strconv.ParseInt(total, 10, 64); err != nil {
-			found.Size = -1
-		}
-	case status == http.StatusRequestedRangeNotSatisfiable: // it is empty
-	case mayPass(status):
-		return found, statusError(resp)
-	default:
-		return found, refusal{statusError(resp)}
-	}
-	if found.Size < 0 {
-		return found, refuse("its server does not tell its size: download it, and give the file as an input")
-	}
-	found.Version = resp.Header.Get("ETag")
-	if !isETag(found.Version) { // a weak one does not stand for the bytes
-		found.Version = resp.Header.Get("Last-Modified")
-	}
-	return found, nil
-}
-
-func isETag(version string) bool { return strings.HasPrefix(version, `"`) }
-
-func statusError(resp *http.Response) error {
-	return fmt.Errorf("its server responds with %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
-}
-
-func httpsHost(req *http.Request) (string, error) {
-	host, err := hostOf(req.URL)
-	if err != nil || req.URL.Scheme != "https" {
-		return "", refuse("it leads to %.100q, which is not a host with HTTPS", req.URL.Scheme+"://"+req.URL.Host)
-	}
-	return host, nil
-}
-
-// newClient returns a client that follows a redirect only if admit allows it.
-func newClient(transport http.RoundTripper, admit func(*http.Request) error) *http.Client {
-	return &http.Client{Transport: transport, CheckRedirect: func(req *http.Request, via []*http.Request) error {
-		if len(via) > maxRedirects {
-			return refuse("it has more than %d redirects", maxRedirects)
-		}
-		req.Header.Del("Referer") // it has the query
-		return admit(req)
-	}}
 }

@@ -70,6 +70,22 @@ func Text(r *fsm.Remote) string {
 	return r.URL + digestMark + r.SHA256
 }
 
+// Content returns what identifies a Remote's bytes, without how they are reached, which can
+// differ from one lookup to the next. It returns nil for nil.
+func Content(r *fsm.Remote) *fsm.Remote {
+	switch {
+	case r == nil:
+		return nil
+	case r.SHA256 != "":
+		return &fsm.Remote{SHA256: r.SHA256, Size: r.Size}
+	}
+	content := &fsm.Remote{URL: r.URL, Version: r.Version, Size: r.Size}
+	if IsS3(r) { // the secret's endpoint is part of its address
+		content.Access = r.Access
+	}
+	return content
+}
+
 // IsS3 reports whether reading a Remote takes signed links.
 func IsS3(r *fsm.Remote) bool { return strings.HasPrefix(r.URL, s3Scheme) }
 

@@ -24,19 +24,14 @@ const (
 )
 
 // ShareInput implements workdir.ShareFunc.
-func ShareInput(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (string, error) {
-	if !sandbox.LayersWork() {
-		return "", copystore.ErrNoLayers
+func ShareInput(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (dir string, release func(), _ error) {
+	if !in.Required && !sandbox.LayersWork() {
+		return "", nil, copystore.ErrNoLayers
 	}
-	dir, release, err := Feature.Of(a.Host).shareInput(ctx, in, wait)
-	if err != nil {
-		return "", err
-	}
-	a.Defer(release)
-	return dir, nil
+	return Feature.Of(a.Host).shareInput(ctx, in, wait)
 }
 
-// ShareSave is ShareInput for a save that an attempt mounts read-only. It returns the layers, the topmost first.
+// ShareSave is ShareInput for a save that an attempt mounts read-only until it ends. It returns the layers, the topmost first.
 func (s *Service) ShareSave(ctx context.Context, a *attempt.Attempt, save copystore.Save, manifest blobs.Manifest, wait bool) ([]string, error) {
 	if !sandbox.LayersWork() {
 		return nil, copystore.ErrNoLayers

@@ -198,8 +198,8 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 }
 
 // PlaceInputs copies an attempt's inputs into root. With replace, they may overwrite files.
-func PlaceInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool) error {
-	return placeInputs(ctx, a, root, replace, new(layers))
+func PlaceInputs(ctx context.Context, a *attempt.Attempt, share ShareFunc, root *os.Root, replace bool) error {
+	return placeInputs(ctx, a, root, replace, &layers{share: share, copyAll: true})
 }
 
 // placeInputs adds the large inputs to shared, if that can share, and copies the others into root.
@@ -213,7 +213,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 		if err != nil {
 			return blobs.TransferFailure(err)
 		}
-		if shared.share != nil {
+		if !shared.copyAll {
 			shared.tally.MaxSharedBytes = page.MaxSharedBytes
 		}
 		for in, err := range readAhead(ctx, page.Inputs, open) {

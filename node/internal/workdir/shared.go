@@ -19,6 +19,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/urlinput"
 	"holdfast/node/internal/workcopy/copystore"
 )
 
@@ -26,9 +27,9 @@ import (
 // A server resolves every attempt's inputs in its own namespace first, so a layer
 // reaches only tasks that could have fetched its content.
 
-// ShareFunc returns the directory of an input's layer, and keeps it until the attempt ends.
+// ShareFunc returns the directory of an input's layer, and keeps it until release is called.
 // With wait, it waits for disk space that other attempts' inputs will give back.
-type ShareFunc func(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (string, error)
+type ShareFunc func(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (dir string, release func(), _ error)
 
 // inodeBatch is how many files and directories an archive reserves at a time.
 const inodeBatch = 1024
@@ -36,9 +37,11 @@ const inodeBatch = 1024
 // layers are the shared inputs of one attempt.
 type layers struct {
 	share ShareFunc
-	tally client.InputTally
-	roots []*os.Root
-	bytes int64
+	// copyAll is for a workspace, which saves its volume alone.
+	copyAll bool
+	tally   client.InputTally
+	roots   []*os.Root
+	bytes   int64
 	// unpacked is whether the latest input got as far as being unpacked.
 	unpacked bool
 }
@@ -58,11 +61,15 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 	if in.Input.Remote != nil {
 		size, shareLayer = in.Input.Remote.Size, l.downloadLayer
 	}
+	hasSize := size != urlinput.UnknownSize
+	if !hasSize {
+		size = client.MinSharedInputBytes // it may be large
+	}
 	if in.Input.Name == stdinName || !l.tally.Share(size) {
 		_ = l.tally.Copy(size) // the volume decides whether it fits
 		return false, nil
 	}
-	mayFit := !l.tally.NeedsSharing()
+	mayFit := hasSize && !l.tally.NeedsSharing()
 	// Attempts that wait while they hold layers could wait for each other.
 	dir, err := shareLayer(ctx, a, in, !mayFit && len(l.roots)+len(a.Sandbox.Attachments) == 0)
 	full := errors.Is(err, syscall.ENOSPC)
@@ -81,6 +88,13 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 		return false, err
 	}
 	l.roots = append(l.roots, root)
+	if !hasSize {
+		info, err := root.Stat(in.Input.Name)
+		if err != nil {
+			return false, err
+		}
+		size = info.Size()
+	}
 	l.bytes += size
 	a.Sandbox.VolumeLayers = append(a.Sandbox.VolumeLayers, dir)
 	return true, nil
@@ -101,7 +115,7 @@ func (l *layers) blobLayer(ctx context.Context, a *attempt.Attempt, in resolvedI
 	return l.shareInput(ctx, a, shared, wait)
 }
 
-// shareInput is l.share, and sets l.unpacked.
+// shareInput is l.share until the attempt ends, and sets l.unpacked.
 func (l *layers) shareInput(ctx context.Context, a *attempt.Attempt, in copystore.Input, wait bool) (dir string, _ error) {
 	l.unpacked = false
 	unpack := in.Unpack
@@ -109,7 +123,12 @@ func (l *layers) shareInput(ctx context.Context, a *attempt.Attempt, in copystor
 		l.unpacked = true
 		return unpack(dir, reserve)
 	}
-	return l.share(ctx, a, in, wait)
+	dir, release, err := l.share(ctx, a, in, wait)
+	if err != nil {
+		return "", err
+	}
+	a.Defer(release)
+	return dir, nil
 }
 
 func (l *layers) close() {

@@ -78,11 +78,8 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 		}
 		a.Defer(func() { volume.Close() })
 	}
-	shared := &layers{tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
+	shared := &layers{share: share, copyAll: a.Spec.Workspace != "", tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
 	defer shared.close()
-	if a.Spec.Workspace == "" { // a workspace saves the volume alone
-		shared.share = share
-	}
 	err = placeInputs(ctx, a, volume.Root(), false, shared)
 	if err == nil {
 		err = placeCheckpoint(ctx, a, volume.Root(), shared)

@@ -223,7 +223,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 		return err
 	}
 	defer dir.Close()
-	place := func() error { return workdir.PlaceInputs(ctx, a, dir, replace) }
+	place := func() error { return workdir.PlaceInputs(ctx, a, workcopy.ShareInput, dir, replace) }
 	if workcopy.HasUsers(a.Spec) {
 		err = withLowerLayers(a, files, func(layers []string) error { return giveInputs(dir, layers, *a.Sandbox.User, place) })
 	} else {

@@ -158,6 +158,10 @@ func (a *App) tellRetries(begun time.Time) func(client.RetryEvent) {
 	var last atomic.Int64 // of the last try's end
 	last.Store(begun.UnixNano())
 	return func(e client.RetryEvent) {
+		if p, ok := errors.AsType[*client.Problem](e.Err); ok && p.Reason == client.ReasonLookingUp {
+			a.Note("looking up the URLs: %s", Clean(p.Detail))
+			return
+		}
 		now := time.Now().UnixNano()
 		took := time.Duration(now - last.Swap(now+int64(e.Delay)))
 		stalled := e.Delay > 5*time.Second && client.HasCode(e.Err, client.CodeRateLimited) // a script would seem to hang

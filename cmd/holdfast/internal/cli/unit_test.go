@@ -101,6 +101,12 @@ func TestSlowTriesAreTold(t *testing.T) {
 				t.Errorf("after %v, before %v: %q, want %q", c.took, c.delay, got, c.want)
 			}
 		}
+		out.Reset()
+		a.ErrTTY = false // a script would seem to hang too
+		tell(client.RetryEvent{Err: &client.Problem{Reason: client.ReasonLookingUp, Detail: "133 of 150 are done"}})
+		if want := "holdfast: looking up the URLs: 133 of 150 are done\n"; out.String() != want {
+			t.Errorf("%q, want %q", out.String(), want)
+		}
 	})
 }
 

@@ -39,14 +39,15 @@ a task with 'holdfast run --use-secret NAME' or '--secret-env VAR=NAME'.`,
 }
 
 func secretSetCmd(a *cli.App) *cobra.Command {
-	var raw bool
+	var raw, role bool
 	var bind func([]byte) (client.SecretValue, error)
 	c := &cobra.Command{
 		Use: "set NAME", Short: "Set a secret from standard input", ValidArgsFunction: completeSecrets(a),
 		Long: `Set a secret from standard input, or from a hidden prompt on a terminal. A single
 line of text loses its line ending; anything else is stored exactly. At most 16 KiB.
 A new version keeps the --host, --fallback and --daily-limit of the last one.`,
-		Example: "  holdfast secret set API_KEY\n  holdfast secret set deploy.pem < deploy.pem\n  holdfast secret set MODEL_KEY --host api.example.com --daily-limit 5000",
+		Example: "  holdfast secret set API_KEY\n  holdfast secret set deploy.pem < deploy.pem\n  holdfast secret set MODEL_KEY --host api.example.com --daily-limit 5000\n" +
+			"  holdfast secret set s3.lab --s3-endpoint https://s3.eu-west-1.amazonaws.com --instance-role",
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 || len(args) == 1 && strings.Contains(args[0], "=") {
 				return cli.Usagef("give only the name, and the value on standard input: other users can see a command line")
@@ -54,18 +55,25 @@ A new version keeps the --host, --fallback and --daily-limit of the last one.`,
 			return cli.ExactArgs(1)(c, args)
 		},
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.SecretInfo, error) {
-			value, err := readSecretValue(a, raw)
-			if err != nil {
-				return nil, err
+			value := []byte(client.InstanceRoleValue)
+			if !role {
+				var err error
+				if value, err = readSecretValue(a, raw); err != nil {
+					return nil, err
+				}
 			}
 			secret, err := bind(value)
 			if err != nil {
 				return nil, err
 			}
+			if role && secret.S3Endpoint == "" {
+				return nil, cli.Usagef("--instance-role needs --s3-endpoint")
+			}
 			return cl.SetSecret(ctx, args[0], secret)
 		}, func(s *client.SecretInfo) { showSecretVersion(a, s) }),
 	}
 	bind = clispec.HostBindingFlags(c.Flags())
+	c.Flags().BoolVar(&role, "instance-role", false, "with --s3-endpoint: use the servers' own role instead of a key (admins only)")
 	c.Flags().BoolVar(&raw, "raw", false, "keep the line ending of a single line")
 	return c
 }

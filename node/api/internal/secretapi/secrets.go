@@ -26,12 +26,14 @@ const (
 	secretWriteTries = 16 // each conflict means that another write succeeded
 
 	actionSystemSecrets = "change-system-secrets"
+	actionBindRole      = "bind-instance-role"
 )
 
 func (s *Routes) registerSecrets(server *core.Server) {
 	reads := []string{client.CodeNotFound, client.CodeUnavailable, client.CodeStaleTooOld}
 	writes := []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable}
 	server.DefineAction(core.Operation{ID: actionSystemSecrets, Access: core.ForAdmin, Summary: "Change the secrets whose names start with system."})
+	server.DefineAction(core.Operation{ID: actionBindRole, Access: core.ForAdmin, Summary: "Let a namespace use a bucket with the servers' own role"})
 	core.Register(server, core.Operation{
 		ID: "list-secrets", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/secrets", Tag: "secrets",
 		Summary: "List secrets, without their values", Problems: reads,
@@ -152,6 +154,13 @@ func (s *Routes) mayChangeSecret(c *core.Call, at, name string) error {
 	return nil
 }
 
+func (s *Routes) mayBindRole(c *core.Call, name string) error {
+	if err := s.pipe.Check(c.Caller, actionBindRole, pipeline.Resource{Kind: "secret", Name: fsm.SecretKey(c.Namespace, name)}); err != nil {
+		return err
+	}
+	return urlinput.CheckRole(s.state)
+}
+
 // secretChange is a new value, or a rollback if Value is nil.
 type secretChange struct {
 	Name    string
@@ -163,6 +172,8 @@ type secretChange struct {
 	DailyLimit *uint64
 
 	S3Endpoint, S3Region string `json:",omitempty"`
+
+	mayBindRole func() error // asked once the value is known, which for a rollback is late
 }
 
 func newSecretValue(at, name, text string, raw []byte) (secretChange, error) {
@@ -273,6 +284,7 @@ func (s *Routes) proposeSecrets(ctx context.Context, c *core.Call, key string, c
 		}
 		view, cmd := s.state.View(), fsm.PutSecrets{Namespace: c.Namespace}
 		for _, change := range changes {
+			change.mayBindRole = func() error { return s.mayBindRole(c, change.Name) }
 			write, err := change.encrypt(view, active, c.Namespace)
 			if err != nil {
 				return 0, err
@@ -373,6 +385,9 @@ func (change secretChange) bucketBinding(old fsm.HostBinding, value []byte) (*fs
 	b, err := urlinput.Bind(change.Name, endpoint, region, value)
 	if err != nil {
 		return nil, problem.New(client.CodeInvalid, "%v", err)
+	}
+	if urlinput.IsRole(value) {
+		return b, change.mayBindRole()
 	}
 	return b, nil
 }

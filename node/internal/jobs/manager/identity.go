@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/urlinput"
 )
 
 // This file decides whether a task of an earlier job did the work that a step asks for.
@@ -24,6 +25,10 @@ func work(spec *fsm.Spec) *fsm.Spec {
 	}
 	if spec.Scratch != nil {
 		w.Scratch = &fsm.Scratch{Target: spec.Scratch.Target}
+	}
+	w.Inputs = slices.Clone(spec.Inputs)
+	for i, in := range w.Inputs {
+		w.Inputs[i].Remote = urlinput.Content(in.Remote)
 	}
 	w.Secrets = nil
 	for _, secret := range spec.Secrets { // the archive has no values

@@ -108,7 +108,9 @@ func (m *Manager) readKeyIDs(ctx context.Context, namespace string, step *client
 	ids := make([]string, 0, size)
 	valuesOf, objectsDir := step.Key.Reader(), patternDir(step.EachObject)
 	add := func(item client.Item) error {
-		item.Line = strings.TrimPrefix(item.Line, objectsDir)
+		if objectsDir != "" { // a directory's URL ends with a slash
+			item.Line = strings.TrimSuffix(strings.TrimPrefix(item.Line, objectsDir), "/")
+		}
 		values, err := valuesOf(item)
 		var id string
 		if err == nil {
@@ -145,7 +147,7 @@ func patternDir(eachObject string) string {
 		return ""
 	}
 	pattern, _, _ := client.ParseInputURL(eachObject) // expandObjects has reported an error
-	if wildcard := strings.IndexAny(pattern, `*?[\`); wildcard >= 0 {
+	if wildcard := strings.IndexAny(pattern, `*?[{\`); wildcard >= 0 {
 		pattern = pattern[:wildcard]
 	}
 	return pattern[:strings.LastIndex(pattern, "/")+1]

@@ -183,7 +183,7 @@ func TestKeysOfAnItemsBlob(t *testing.T) {
 }
 
 func TestObjectKeysLeaveOutThePatternsDirectory(t *testing.T) {
-	for _, pattern := range []string{"s3://lab/reads/*.fq", "s3://lab/reads/", "s3://lab/reads/s*/*.fq:in.fq"} {
+	for _, pattern := range []string{"s3://lab/reads/*.fq", "s3://lab/reads/", "s3://lab/reads/s*/*.fq:in.fq", "s3://lab/reads/{a,b}/*.fq", "s3://lab/reads/*/"} {
 		if got := patternDir(pattern); got != "s3://lab/reads/" {
 			t.Errorf("%s: %s", pattern, got)
 		}
