@@ -217,3 +217,59 @@ func checkInputsBypassedServers(t *testing.T, ctx context.Context, cl *client.Cl
 		t.Error("want an outage that tasks meet, one download for each node, and no input on a server")
 	}
 }
+
+func TestInteropURLInputsKeepTheirVersions(t *testing.T) {
+	needRoot(t)
+	if _, err := exec.LookPath("weed"); err != nil && os.Getenv("CI") != "true" {
+		t.Skip("needs weed, from SeaweedFS")
+	}
+	if !inPrivateNetwork(t) {
+		return
+	}
+	ctx := bounded(t)
+	s3 := startSeaweed(t, ctx)
+	if err := s3.EnableVersioning(ctx, "lab"); err != nil {
+		t.Fatal(err)
+	}
+	keys := []string{"ref", "runs/a/x_1.fq", "runs/a/x_2.fq", "runs/a/x_3.fq", "runs/a/deeper/y_1.fq", "runs/b/x_1.fq"}
+	write := func(text string) {
+		for _, key := range keys {
+			if _, err := s3.PutObject(ctx, "lab", key, strings.NewReader(text), int64(len(text)), minio.PutObjectOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	write("old")
+	c := start(t, ctx, cluster.Options{Env: []string{calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32"}})
+	user := labSubmitter(t, ctx, c, newBucketGateway(t, s3), scratch(t))
+	gate := user.run("run -d --constraint nowhere -- true")
+	const run = "run -d --memory 64MiB --input s3://lab/ref --after-any"
+	jobs := map[string]string{
+		user.run(run, gate, "--each-input", "s3://lab/runs/*/:run", "--", "sh", "-ec", "echo $HOLDFAST_ARRAY_LINE $(cat ref run/x_1.fq)"):       "s3://lab/runs/a/ oldold\ns3://lab/runs/b/ oldold\n",
+		user.run(run, gate, "--each-input", "s3://lab/runs/*/*_{1,2}.fq:in", "--", "sh", "-ec", "echo ${HOLDFAST_ARRAY_LINE#*runs/} $(cat in)"): "a/x_1.fq old\na/x_2.fq old\nb/x_1.fq old\n",
+	}
+	write("newer")
+	if err := s3.RemoveObject(ctx, "lab", "ref", minio.RemoveObjectOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	user.run("cancel", gate)
+	cl := dial(t, c)
+	for id, want := range jobs {
+		if _, err := cl.WaitJob(ctx, id, nil); err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for task, err := range cl.JobTasks(ctx, id) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got += user.run("logs", task.ID) + "\n"
+			if task.State != "succeeded" {
+				t.Log(user.run("get", task.ID))
+			}
+		}
+		if got != want {
+			t.Errorf("got %q, want %q\n%s", got, want, user.run("job tasks", id))
+		}
+	}
+}
