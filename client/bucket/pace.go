@@ -77,6 +77,7 @@ func (p *Pacer) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	began := time.Now()
 	resp, err := p.next.RoundTrip(req)
+	limitReply(req.Context(), resp)
 	switch {
 	case err == nil && p.web && resp.StatusCode == http.StatusServiceUnavailable, err == nil && asksToSlowDown(resp):
 		p.slowDown(began, p.pauseAfter(resp.Header))

@@ -35,17 +35,25 @@ type Bucket struct {
 
 	mu      sync.Mutex
 	objects map[string]object
-	listing []string          // the sorted keys, as of the latest first page
-	uploads map[string][]byte // the parts so far, by key; they must come in order
+	listing []string           // the sorted keys, as of the latest first page
+	uploads map[string]*upload // by ID
+	begun   int                // uploads so far
 }
 
 type object struct {
 	data    []byte
 	written time.Time
 	sum     [md5.Size]byte
+	parts   int         // 0 unless it was uploaded in parts
+	header  http.Header // its type and metadata
 }
 
-func (o object) etag() string { return fmt.Sprintf(`"%x"`, o.sum) }
+func (o object) etag() string {
+	if o.parts > 0 {
+		return fmt.Sprintf(`"%x-%d"`, o.sum, o.parts)
+	}
+	return fmt.Sprintf(`"%x"`, o.sum)
+}
 
 // Refuse responds with one of S3's errors.
 func Refuse(status int, code string) http.HandlerFunc {
@@ -73,7 +81,7 @@ func (b *Bucket) Put(key string, data []byte) { b.PutAt(key, data, time.Now()) }
 
 // PutAt is Put with the time at which the object was written.
 func (b *Bucket) PutAt(key string, data []byte, written time.Time) {
-	o := object{data, written.UTC(), md5.Sum(data)}
+	o := object{data: data, written: written.UTC(), sum: md5.Sum(data)}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.objects == nil {
@@ -130,8 +138,8 @@ func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		b.list(w, r)
 	case r.Method == http.MethodPut:
 		b.write(w, r, key)
-	case r.URL.Query().Has("uploads") || r.URL.Query().Has("uploadId"):
-		b.beginOrEndUpload(w, r, key)
+	case IsUploadStep(r):
+		b.serveUpload(w, r, key)
 	case IsDelete(r) && (found || !b.Strict):
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -140,6 +148,7 @@ func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !found:
 		Refuse(http.StatusNotFound, "NoSuchKey")(w, r)
 	default:
+		maps.Copy(w.Header(), o.header)
 		w.Header().Set("ETag", o.etag())
 		http.ServeContent(w, r, "", o.written, bytes.NewReader(o.data))
 	}
@@ -152,7 +161,7 @@ func (b *Bucket) write(w http.ResponseWriter, r *http.Request, key string) {
 		body = httputil.NewChunkedReader(body)
 	}
 	data, err := io.ReadAll(body)
-	o, claimed := object{sum: md5.Sum(data)}, r.Header.Get("Content-MD5")
+	o, claimed := object{data: data, sum: md5.Sum(data)}, r.Header.Get("Content-MD5")
 	w.Header().Set("ETag", o.etag())
 	switch {
 	case err != nil:
@@ -161,37 +170,12 @@ func (b *Bucket) write(w http.ResponseWriter, r *http.Request, key string) {
 		Refuse(http.StatusBadRequest, "MissingContentMD5")(w, r)
 	case claimed != "" && claimed != base64.StdEncoding.EncodeToString(o.sum[:]):
 		Refuse(http.StatusBadRequest, "BadDigest")(w, r)
-	case r.URL.Query().Has("uploadId"):
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if parts, begun := b.uploads[key]; begun {
-			b.uploads[key] = append(parts, data...)
+	case IsPart(r):
+		if begun := b.addPart(r, o); !begun {
+			Refuse(http.StatusNotFound, "NoSuchUpload")(w, r)
 		}
 	default:
 		b.Put(key, data)
-	}
-}
-
-func (b *Bucket) beginOrEndUpload(w http.ResponseWriter, r *http.Request, key string) {
-	begins := r.URL.Query().Has("uploads")
-	b.mu.Lock()
-	parts := b.uploads[key]
-	delete(b.uploads, key)
-	if begins {
-		if b.uploads == nil {
-			b.uploads = map[string][]byte{}
-		}
-		b.uploads[key] = nil
-	}
-	b.mu.Unlock()
-	switch {
-	case begins:
-		fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
-	case IsDelete(r):
-		w.WriteHeader(http.StatusNoContent)
-	default:
-		b.Put(key, parts)
-		fmt.Fprintf(w, "<CompleteMultipartUploadResult><Bucket>%s</Bucket></CompleteMultipartUploadResult>", cmp.Or(b.Name, DefaultName))
 	}
 }
 
