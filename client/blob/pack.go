@@ -87,6 +87,8 @@ type packer struct {
 
 	survey *survey // out, if it wants no content
 
+	visit func(h *tar.Header, from string) error // instead of tar, for Walk
+
 	segments     Segments // with AsSave
 	segmentEnded bool
 
@@ -174,6 +176,9 @@ func (p *packer) addEntry(name string, from source) error {
 	}
 	if info.IsDir() {
 		return p.addDir(h, from, f, info)
+	}
+	if p.visit != nil {
+		return p.visitFile(h, from.path, info)
 	}
 	return p.addFile(h, f, info)
 }
@@ -268,6 +273,9 @@ func (p *packer) count() Stats {
 
 // writeHeader writes an entry that has no content.
 func (p *packer) writeHeader(h *tar.Header) error {
+	if p.visit != nil {
+		return p.visitOther(h)
+	}
 	recorded, err := p.startEntry(h, 0)
 	if err != nil || p.tar == nil {
 		return err
