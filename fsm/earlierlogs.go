@@ -6,6 +6,9 @@ import "slices"
 // leaves, such logs are stored too, each as a row of StoredFiles that is marked Earlier.
 
 func (c *SetTaskFiles) featureLevel() uint32 {
+	if slices.ContainsFunc(c.Put, func(f TaskFiles) bool { return f.Objects != nil }) {
+		return OutputToLevel
+	}
 	return levelIf(slices.ContainsFunc(c.Put, func(f TaskFiles) bool { return f.Earlier }), EphemeralLevel)
 }
 

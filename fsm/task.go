@@ -169,6 +169,8 @@ type Spec struct {
 	InputTimes      []int64  `cbor:"40,keyasint,omitempty" level:"3,inputs.mod_time"`  // of the first Inputs, Unix ns; 0 = none
 	OptionalOutputs []string `cbor:"41,keyasint,omitempty" level:"3,optional_outputs"` // those of Outputs that may be missing
 
+	OutputTo *OutputTo `cbor:"230,keyasint,omitempty" level:"9,output_to"`
+
 	Image        *Image `cbor:"27,keyasint,omitempty" level:"2,image"`
 	NoEntrypoint bool   `cbor:"28,keyasint,omitempty" level:"2,no_entrypoint"`
 	Writable     bool   `cbor:"48,keyasint,omitempty" level:"3,writable"`

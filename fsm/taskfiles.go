@@ -65,6 +65,10 @@ type TaskFiles struct {
 
 	// Earlier marks a further row of the task, with only the log of an attempt that did not end it.
 	Earlier bool `cbor:"108,keyasint,omitempty"`
+
+	// Objects is the prefix that has the outputs, if they went to a bucket. Outputs then begins
+	// with their manifest, and Size is that of a tar of them. From OutputToLevel.
+	Objects *Remote `cbor:"230,keyasint,omitempty"`
 }
 
 // LogSpan is a range of bytes in a blob.
@@ -119,7 +123,7 @@ func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 				return r
 			}
 		} else if old, _ := StoredFiles.Get(tx, f.Key()); old.Attempt == f.Attempt {
-			f.Outputs = old.Outputs
+			f.Outputs, f.Objects = old.Outputs, old.Objects
 		}
 		if current {
 			f.StoredAt = tx.Now()

@@ -55,7 +55,8 @@ var tableCases = map[string]storeCase{
 	"workspace_ends": {way: "workspace"}, "templates": {way: "workspace"}, "preview_revocations": {way: "workspace"},
 
 	"unfinished jobs": whileRunning, "worker_attempts": whileRunning, "volume_pins": whileRunning, "volume_waiters": whileRunning,
-	"lifecycle_events": whileRunning, "memory_images": onlyGVisor, "memory_volumes": onlyGVisor,
+	"unfinished_uploads": {without: "its rows keep their namespace from being deleted; see TestOutputsInABucket"},
+	"lifecycle_events":   whileRunning, "memory_images": onlyGVisor, "memory_volumes": onlyGVisor,
 	"workspace_header_rules": {without: "its rows go with their workspace; see TestE2BRulesAddHeaders"},
 	"awaited_chunks":         {without: "it needs a restore"},
 	"token_usage":            {without: "it is written once a minute; see TestDeletedNamespaceLeavesNothing"},
