@@ -55,6 +55,8 @@ func (w world) Get(id cedar.EntityUID) (cedar.Entity, bool) {
 		e.Parents = cedar.NewEntityUIDSet(uid(typeNamespace, path.Dir(string(id.ID))))
 	case id.Type == typeHost:
 		e.Parents = cedar.NewEntityUIDSet(hostParents(string(id.ID))...)
+	case id.Type == typePrefix:
+		e.Parents = cedar.NewEntityUIDSet(prefixParents(string(id.ID))...)
 	case id.Type == typeRole:
 		if below := below(string(id.ID)); below != "" {
 			e.Parents = cedar.NewEntityUIDSet(uid(typeRole, below))

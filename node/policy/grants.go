@@ -27,6 +27,8 @@ const builtIn = BuiltIn + `// Network destinations: only admins, until other rul
 permit (principal in Role::"admin", action == Action::"connect", resource);
 // The servers' credential helpers for registries: likewise.
 permit (principal in Role::"admin", action == Action::"login", resource);
+// Writing outputs to a bucket: likewise.
+permit (principal in Role::"admin", action == Action::"upload", resource);
 `
 
 // Grants decides what a spec may ask for beyond the empty sandbox.
@@ -99,7 +101,7 @@ func (g *Grants) Namespaces() []string {
 func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client.ProblemField {
 	r := g.current()
 	asked := partsOf(spec)
-	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && len(r.runtime) == 0 && spec.Image == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
+	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && len(r.runtime) == 0 && spec.Image == nil && spec.OutputTo == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
 		return nil // most specs
 	}
 	who := g.entity(principal, role, spec.Shape.Namespace)
@@ -117,6 +119,7 @@ func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client
 		}
 	}
 	out = append(out, r.refusedEgress(who, spec)...)
+	out = append(out, r.refusedUpload(who, spec)...)
 	return append(out, r.refusedSecrets(who, spec)...)
 }
 

@@ -14,6 +14,12 @@ func FeatureLevel(text string) (level uint32, name string) {
 	list, _ := cedar.NewPolicyListFromBytes(ownRules, []byte(text)) // Validate reports errors
 	for _, rule := range list {
 		_ = visitNames(rule, func(id cedar.EntityUID) {
+			if concernsUploads(id) {
+				level, name = fsm.OutputToLevel, id.String()
+			}
+			if level == fsm.OutputToLevel {
+				return
+			}
 			if id == uid(typeAction, actionLogin) {
 				level, name = fsm.CredentialHelperLevel, id.String()
 			}

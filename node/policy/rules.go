@@ -19,13 +19,15 @@ import (
 
 // rules are the built-in ones and those of one text.
 type rules struct {
-	text    string
-	set     cedar.PolicyMap
-	egress  cedar.PolicyMap    // the part of set that decides connect
-	runtime cedar.PolicyMap    // the rules that forbid a runtime
-	paths   []string           // that rules name, sorted
-	hosts   []outbound.Pattern // that rules name
-	broken  error              // the text cannot be read: then nothing is granted
+	text     string
+	set      cedar.PolicyMap
+	egress   cedar.PolicyMap    // the part of set that decides connect
+	runtime  cedar.PolicyMap    // the rules that forbid a runtime
+	uploads  cedar.PolicyMap    // the part of set that decides upload
+	prefixes []string           // that rules name
+	paths    []string           // that rules name, sorted
+	hosts    []outbound.Pattern // that rules name
+	broken   error              // the text cannot be read: then nothing is granted
 
 	known *lru.Cache[asker, partSet]
 }
@@ -44,7 +46,7 @@ func newRules(text string) *rules {
 		}
 		for i, p := range list {
 			r.set[cedar.PolicyID(fmt.Sprintf("%s %d", part.name, i))] = p
-			if err := cmp.Or(names(p, named), r.addHosts(p)); err != nil {
+			if err := cmp.Or(names(p, named), r.addHosts(p), r.addPrefixes(p)); err != nil {
 				r.broken = fmt.Errorf("line %d: %w", p.Position().Line, err)
 				return r
 			}
@@ -52,6 +54,8 @@ func newRules(text string) *rules {
 	}
 	r.egress = maps.Clone(r.set)
 	maps.DeleteFunc(r.egress, func(_ cedar.PolicyID, p *cedar.Policy) bool { return !decidesEgress(p) })
+	r.uploads = maps.Clone(r.set)
+	maps.DeleteFunc(r.uploads, func(_ cedar.PolicyID, p *cedar.Policy) bool { return !decidesUploads(p) })
 	r.runtime = maps.Clone(r.set)
 	maps.DeleteFunc(r.runtime, func(_ cedar.PolicyID, p *cedar.Policy) bool { return p.Effect() != cedar.Forbid || !namesRuntime(p) })
 	r.paths = slices.Sorted(maps.Keys(named))
@@ -140,14 +144,14 @@ func entities(v cedar.Value) (out []cedar.EntityUID) {
 // vocabulary has the names of each type; nil where they are not fixed.
 func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 	switch t {
-	case typePrincipal, typeToken, typePath, typeHost, typeRegistry, typeSecret, typeNamespace, typeTenant:
+	case typePrincipal, typeToken, typePath, typeHost, typeRegistry, typeSecret, typeNamespace, typeTenant, typePrefix:
 		return nil, true
 	case typeRole:
 		for _, r := range ladder {
 			names = append(names, r.String())
 		}
 	case typeAction:
-		names = []string{"read", "write", "use", "connect", actionLogin}
+		names = []string{"read", "write", "use", "connect", actionLogin, actionUpload}
 	case typeRuntime:
 		names = []string{client.RuntimeNative, client.RuntimeGVisor}
 	case typePreview:
@@ -160,7 +164,7 @@ func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 
 func knownType(t cedar.EntityType) error {
 	if _, ok := vocabulary(t); !ok {
-		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Registry, Secret, Namespace, Network, Preview, Runtime or Grant", t)
+		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Prefix, Registry, Secret, Namespace, Network, Preview, Runtime or Grant", t)
 	}
 	return nil
 }
@@ -179,6 +183,8 @@ func known(t cedar.EntityType, id string) error {
 		return fmt.Errorf("invalid Tenant::%q: want the name of a namespace, without wildcards", id)
 	case t == typeHost:
 		return knownHost(id)
+	case t == typePrefix:
+		return knownPrefix(id)
 	case t == typeRegistry && !validRegistry(id):
 		return fmt.Errorf(`invalid Registry::%q: want "docker.io", "imported" or a lower-case HOST[:PORT], without wildcards or :443`, id)
 	case t == typePath && (!path.IsAbs(id) || path.Clean(id) != id):
@@ -199,12 +205,15 @@ func (r *rules) try() error {
 	for _, h := range r.hosts {
 		resources = append(resources, uid(typeHost, h.String()))
 	}
+	for _, prefix := range append([]string{"s3://any/"}, r.prefixes...) {
+		resources = append(resources, uid(typePrefix, prefix))
+	}
 	for _, p := range parts {
 		resources = append(resources, p.resource)
 	}
 	for _, role := range ladder {
 		who := g.entity("token:any", role, "")
-		for _, action := range []string{"read", "write", "use", "connect", actionLogin} {
+		for _, action := range []string{"read", "write", "use", "connect", actionLogin, actionUpload} {
 			for _, what := range resources {
 				if _, d := r.ask(who, action, what); len(d.Errors) > 0 {
 					return fmt.Errorf("line %d: %s: entities have no attributes", d.Errors[0].Position.Line, d.Errors[0].Message)
@@ -217,8 +226,11 @@ func (r *rules) try() error {
 
 func (r *rules) ask(who cedar.Entity, action string, what cedar.EntityUID) (cedar.Decision, cedar.Diagnostic) {
 	set := r.set
-	if action == "connect" {
+	switch action {
+	case "connect":
 		set = r.egress
+	case actionUpload:
+		set = r.uploads
 	}
 	return cedar.Authorize(set, world{who}, cedar.Request{Principal: who.UID, Action: uid(typeAction, action), Resource: what})
 }
@@ -238,7 +250,7 @@ func (r *rules) refuses(who cedar.Entity, action string, what cedar.EntityUID) s
 		return fmt.Sprintf("the rule at line %d of the cluster's policy forbids %s to %s %s", d.Reasons[0].Position.Line, who.UID.ID, action, what)
 	}
 	in := "=="
-	if what.Type == typePath {
+	if what.Type == typePath || what.Type == typePrefix {
 		in = "in"
 	}
 	return fmt.Sprintf("no rule lets %s %s %s: an admin can add one, as in: permit (principal == %s, action == %s, resource %s %s);",

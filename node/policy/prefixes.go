@@ -1,0 +1,76 @@
+package policy
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/cedar-policy/cedar-go"
+	"github.com/cedar-policy/cedar-go/x/exp/ast"
+
+	"holdfast/client"
+	"holdfast/client/lazyregexp"
+	"holdfast/fsm"
+)
+
+const typePrefix cedar.EntityType = "Prefix" // s3://BUCKET/PREFIX/; with what is below it
+
+// actionUpload on a prefix lets a task's outputs be written there.
+const actionUpload = "upload"
+
+var prefixID = lazyregexp.New(`^s3://([^/*]+/)+$`)
+
+func knownPrefix(id string) error {
+	if !prefixID.MatchString(id) {
+		return fmt.Errorf(`invalid Prefix::%q: want "s3://BUCKET/" or "s3://BUCKET/DIRECTORY/", with the last slash and without wildcards`, id)
+	}
+	return nil
+}
+
+// prefixParents puts s3://lab/a/b/ in s3://lab/a/.
+func prefixParents(id string) []cedar.EntityUID {
+	parent := id[:strings.LastIndexByte(strings.TrimSuffix(id, "/"), '/')+1]
+	if len(parent) <= len("s3://") {
+		return nil
+	}
+	return []cedar.EntityUID{uid(typePrefix, parent)}
+}
+
+func concernsUploads(id cedar.EntityUID) bool {
+	return id.Type == typePrefix || id == uid(typeAction, actionUpload)
+}
+
+// decidesUploads leaves out a permit that names neither upload nor a prefix, as decidesEgress does.
+func decidesUploads(rule *cedar.Policy) bool {
+	decides := rule.Effect() == cedar.Forbid
+	_ = visitNames(rule, func(id cedar.EntityUID) { decides = decides || concernsUploads(id) }) // newRules reports errors
+	return decides
+}
+
+// addPrefixes records the prefixes that a valid rule names.
+func (r *rules) addPrefixes(rule *cedar.Policy) error {
+	// With ==, a forbid would protect nothing below the prefix.
+	if eq, ok := rule.AST().Resource.(ast.ScopeTypeEq); ok && eq.Entity.Type == typePrefix {
+		return fmt.Errorf("%s is a group of objects: write resource in %[1]s", eq.Entity)
+	}
+	return visitNames(rule, func(id cedar.EntityUID) {
+		if id.Type == typePrefix && id.ID != "" {
+			r.prefixes = append(r.prefixes, string(id.ID))
+		}
+	})
+}
+
+// refusedUpload also asks about the prefixes that rules name below the spec's, since the task chooses its files' names.
+func (r *rules) refusedUpload(who cedar.Entity, spec *fsm.Spec) []client.ProblemField {
+	if spec.OutputTo == nil {
+		return nil
+	}
+	for _, prefix := range append([]string{spec.OutputTo.URL}, r.prefixes...) {
+		if !strings.HasPrefix(prefix, spec.OutputTo.URL) {
+			continue
+		}
+		if why := r.refuses(who, actionUpload, uid(typePrefix, prefix)); why != "" {
+			return []client.ProblemField{{Location: "output_to", Message: why}}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package policy
+
+import (
+	"strings"
+	"testing"
+
+	"holdfast/fsm"
+)
+
+// guards P7
+func TestWhoMayUpload(t *testing.T) {
+	const results = `permit (principal, action == Action::"upload", resource in Prefix::"s3://lab/results/");`
+	const released = results + `forbid (principal, action, resource in Prefix::"s3://lab/results/a/released/");`
+	for _, c := range []struct {
+		rules, url string
+		role       fsm.Role
+		refusal    string
+	}{
+		{"", "s3://lab/", fsm.RoleAdmin, ""},
+		{"", "s3://lab/a/", fsm.RoleOperator, `action == Action::"upload", resource in Prefix::"s3://lab/a/"`},
+		{`permit (principal, action, resource);`, "s3://lab/a/", fsm.RoleOperator, "no rule"},
+		{`permit (principal, action in [Action::"write", Action::"use", Action::"connect"], resource);`, "s3://lab/a/", fsm.RoleOperator, "no rule"},
+		{results, "s3://lab/results/", fsm.RoleSubmitter, ""},
+		{results, "s3://lab/results/a/b/", fsm.RoleSubmitter, ""},
+		{results, "s3://lab/", fsm.RoleSubmitter, "no rule"},
+		{results, "s3://lab/results-2/", fsm.RoleSubmitter, "no rule"},
+		{results, "s3://other/results/", fsm.RoleSubmitter, "no rule"},
+		{released, "s3://lab/results/b/", fsm.RoleSubmitter, ""},
+		{released, "s3://lab/results/a/", fsm.RoleSubmitter, "forbids"},
+		{released, "s3://lab/results/a/released/x/", fsm.RoleAdmin, "forbids"},
+	} {
+		g := NewGrants(func(string) string { return "" })
+		if err := g.Validate(c.rules); err != nil {
+			t.Fatal(err)
+		}
+		g.Set(c.rules)
+		refused := g.Check("token:a", c.role, &fsm.Spec{OutputTo: &fsm.OutputTo{URL: c.url}})
+		if (len(refused) == 0) != (c.refusal == "") || len(refused) > 0 && !strings.Contains(refused[0].Message, c.refusal) {
+			t.Errorf("%s to %s under %s: %v, want %q", c.role, c.url, c.rules, refused, c.refusal)
+		}
+	}
+	if level, _ := FeatureLevel(results + `permit (principal, action == Action::"login", resource);`); level != fsm.OutputToLevel {
+		t.Errorf("the rules need feature level %d", level)
+	}
+	for _, resource := range []string{`in Prefix::"s3://lab/results"`, `in Prefix::"s3://lab/*/"`, `in Prefix::"lab/"`, `== Prefix::"s3://lab/"`} {
+		if NewGrants(nil).Validate("forbid (principal, action, resource "+resource+");") == nil {
+			t.Errorf("accepted %s, which protects nothing", resource)
+		}
+	}
+}
