@@ -58,7 +58,7 @@ var layers = []struct{ name, packages string }{
 		relay seal selfcheck selftest settings share sso transfer treecache ui uplink`},
 	{"framework", "attempt feature leader lifetime pipeline problem statetest"},
 	{"security", "alerts events identity keyring notify oauthserver ratelimit secrets tokenusage"},
-	{"storage", "archive backups blobs buildcache clock hostmounts images urlinput volumefiles volumes workcopy workdir"},
+	{"storage", "archive backups blobs bucketoutput buildcache clock hostmounts images urlinput volumefiles volumes workcopy workdir"},
 	{"work", "activity batch egress ephemeral interpreter jobs sessions taskspec waiting workspace"},
 	{"adapters and monitors", "e2b grade health integrity mcpserver netmon nodeload"},
 }

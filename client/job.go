@@ -99,6 +99,8 @@ type JobStep struct {
 	HasOutputs       bool `json:"has_outputs,omitempty" doc:"Its tasks declare outputs"`
 	TemporaryOutputs bool `json:"temporary_outputs,omitempty" doc:"Its outputs are deleted once they have been read"`
 
+	OutputTo string `json:"output_to,omitempty" doc:"The bucket and prefix to which its outputs go"`
+
 	Priority    int      `json:"priority"`
 	Timeout     Duration `json:"timeout,omitempty" doc:"Longest run of one attempt"`
 	MaxParallel int      `json:"max_parallel,omitempty"`

@@ -54,6 +54,8 @@ type UploadPlan struct {
 // OutputList maps task IDs to tar archives of their declared outputs.
 type OutputList struct {
 	Outputs map[string]Blob `json:"outputs"`
+
+	Manifests map[string]Blob `json:"manifests,omitempty" doc:"For outputs in a bucket, a small tar that has their manifest instead of their content"`
 }
 
 // StorageUsage is a namespace's use of the blob store.
@@ -118,6 +120,20 @@ func (c *Client) Outputs(ctx context.Context, tasks ...string) (map[string]Blob,
 		maps.Copy(all, list.Outputs)
 	}
 	return all, nil
+}
+
+// OutputsOrManifest is Outputs for one task, but never leads to content in a bucket. For such
+// outputs, the tar has their manifest.
+func (c *Client) OutputsOrManifest(ctx context.Context, task string) (archive Blob, found bool, _ error) {
+	ticket, _ := c.uploadTicket.Load().(string)
+	list, err := getAs[OutputList](ctx, c, "list outputs", "/v1/outputs", url.Values{"tasks": {task}, "ticket": {ticket}})
+	if err != nil {
+		return Blob{}, false, err
+	}
+	if archive, found = list.Manifests[task]; !found {
+		archive, found = list.Outputs[task]
+	}
+	return archive, found, nil
 }
 
 // Storage returns the namespace's storage use and quota.

@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/backups"
 	"holdfast/node/internal/batch"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/buildcache"
 	"holdfast/node/internal/clock"
 	"holdfast/node/internal/e2b"
@@ -70,6 +71,8 @@ var features = []feature.Feature{
 	images.Feature,        // pulls with secrets, and keeps imports as blobs
 	urlinput.HostsFeature, // paces the requests to the hosts of inputs
 	urlinput.Feature,      // signs with secrets, and keeps listings as blobs
+	bucketoutput.Feature,  // writes outputs with the same keys
+	bucketoutput.Sender,   // and sends their parts from any node
 	jobs.Feature,          // runs schedules as their owners, through identity
 	sessions.Feature,      // commands, files and ports in running tasks
 	egress.Feature,        // shares connections, and updates workspaces' hosts

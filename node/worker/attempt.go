@@ -52,6 +52,8 @@ type attempt struct {
 	superseded bool          // the state no longer holds it
 	unwanted   bool          // lost, superseded or in the way of a shutdown, whatever came first
 
+	keptLonger time.Duration // from exitedAt; see Run.KeepFor
+
 	result   fsm.AttemptResult
 	deferred bool // its report can wait for others
 }

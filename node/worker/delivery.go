@@ -54,5 +54,16 @@ func (r Run) KeepsFor() time.Duration {
 	a := r.attempt
 	ran := a.exitedAt.Sub(a.beganAt)
 	limit := min(max(a.tolerance.At(ran), ran), maxKeep)
-	return limit - r.worker.clockOf(a).Sub(a.exitedAt)
+	return max(limit, a.keptLonger) - r.worker.clockOf(a).Sub(a.exitedAt)
+}
+
+// KeepFor makes KeepsFor at least d now. Call it after StopTimeout.
+func (r Run) KeepFor(d time.Duration) {
+	if r.worker == nil {
+		return
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	a := r.attempt
+	a.keptLonger = max(a.keptLonger, r.worker.clockOf(a).Sub(a.exitedAt)+d)
 }

@@ -76,6 +76,9 @@ class Executor(concurrent.futures.Executor):
         outputs: Files, directories and patterns in the task's working directory. What
             a call writes there is copied to the same path below the directory that is
             current now, before its future is done.
+        output_to: An s3://BUCKET/PREFIX/ below which the outputs are written, instead
+            of being copied back.
+        overwrite: Lets output_to also replace objects that holdfast did not write.
         profile: A profile of the `holdfast` command.
         namespace: The namespace to run in.
         flags: Further flags of `holdfast run`, such as ["--allow-host", "pypi.org"].
@@ -102,6 +105,8 @@ class Executor(concurrent.futures.Executor):
         env: Mapping[str, str] | None = None,
         inputs: Sequence[str | os.PathLike[str]] = (),
         outputs: Sequence[str | os.PathLike[str]] = (),
+        output_to: str | None = None,
+        overwrite: bool = False,
         profile: str | None = None,
         namespace: str | None = None,
         flags: Sequence[str] = (),
@@ -113,6 +118,8 @@ class Executor(concurrent.futures.Executor):
             raise ValueError("max_workers must be greater than 0")
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
+        if output_to is not None and not outputs:
+            raise ValueError("output_to needs outputs")
         options = {
             "image": image,
             "cpus": cpus,
@@ -125,6 +132,8 @@ class Executor(concurrent.futures.Executor):
             "namespace": namespace,
             "output": _runner.OUTCOME,
             "optional-output": _runner.CHANGES,
+            "output-to": output_to,
+            "overwrite": overwrite or None,
         }
         variables = env or {}
         words = [f"--{k}={v}" for k, v in options.items() if v is not None]

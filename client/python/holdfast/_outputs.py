@@ -1,5 +1,6 @@
 """Brings back the files that calls write."""
 
+import json
 import os
 import pickle
 import shutil
@@ -16,6 +17,7 @@ from ._errors import HoldfastError
 
 _SHOWN = 5  # names in a warning
 _COPY_BYTES = 1 << 20
+_MANIFEST = ".holdfast-manifest.jsonl"  # stands for the outputs that are in a bucket
 
 
 def _covers(pattern: str, name: str) -> bool:
@@ -38,6 +40,14 @@ def _copy_content(entry: tarfile.TarInfo, content: IO[bytes], file: IO[bytes]) -
         file.seek(offset)
         for done in range(0, length, _COPY_BYTES):
             file.write(content.read(min(_COPY_BYTES, length - done)))
+
+
+def _names_in_bucket(archive: tarfile.TarFile) -> set[str]:
+    if _MANIFEST not in archive.getnames():
+        return set()
+    manifest = archive.extractfile(_MANIFEST)
+    assert manifest
+    return {json.loads(line)["name"] for line in manifest}
 
 
 class Outputs:
@@ -75,6 +85,7 @@ class Outputs:
                         f"cannot copy back {name!r}: {error}: "
                         f"try holdfast files {task_id} --to DIR"
                     ) from error
+            copied |= changed & _names_in_bucket(archive)
         left = changed - copied
         skipped: set[str] = set()
         if "outputs: skipped" in message:

@@ -40,6 +40,8 @@ type Record struct {
 	LogsData    []byte         `cbor:"18,keyasint,omitempty"`
 	Streams     [2]fsm.LogSpan `cbor:"19,keyasint,omitzero"`
 
+	Objects *fsm.Remote `cbor:"230,keyasint,omitempty"` // as in fsm.TaskFiles
+
 	job       fsm.JobID // set while it is written
 	namespace string    // set once it is read
 }
@@ -48,7 +50,7 @@ func newRecord(t *fsm.TaskView, files fsm.TaskFiles) *Record {
 	return &Record{
 		ID: t.ID, Owner: t.Owner, State: t.State, EndReason: t.EndReason, Spec: fsm.WithoutSecrets(t.SpecBytes), Attempt: t.Attempt, Failures: t.Failures,
 		Lost: t.Lost, Node: t.Node, SubmittedAt: t.SubmittedAt, StartedAt: t.StartedAt, FinishedAt: t.FinishedAt, Index: t.Index, Result: t.Result,
-		Outputs: files.Outputs, Logs: files.Logs, Streams: files.Streams, job: t.Shape.Step.Job,
+		Outputs: files.Outputs, Objects: files.Objects, Logs: files.Logs, Streams: files.Streams, job: t.Shape.Step.Job,
 	}
 }
 
@@ -161,11 +163,15 @@ type Outputs struct {
 	Data   []byte // if they are in a segment
 	// Message is that of the task's result, which says what they lack.
 	Message string
+	// Objects is set if they are in a bucket, and the tar has only their manifest.
+	Objects *fsm.Remote
 }
 
 // FindOutputs returns the outputs of a task, archived or not, or nil.
 func (s *Archive) FindOutputs(ctx context.Context, namespace string, id fsm.TaskID) (*Outputs, error) {
-	b, ok := s.store.Outputs(namespace, id)
+	files, _ := s.host.State.FilesOf(namespace, id)
+	b, ok := fsm.Blobs.Get(s.host.State, namespace+"/"+files.Outputs)
+	objects := files.Objects
 	var result *fsm.AttemptResult
 	if task, inState := s.host.State.Task(id); inState {
 		result = task.Result
@@ -175,16 +181,16 @@ func (s *Archive) FindOutputs(ctx context.Context, namespace string, id fsm.Task
 		if a == nil {
 			return nil, err
 		}
-		result = a.Result
+		result, objects = a.Result, a.Objects
 		if len(a.OutputsData) > 0 {
-			return &Outputs{fmt.Sprintf("%s%016x", embeddedPrefix, uint64(id)), int64(len(a.OutputsData)), a.OutputsData, messageOf(result)}, nil
+			return &Outputs{fmt.Sprintf("%s%016x", embeddedPrefix, uint64(id)), int64(len(a.OutputsData)), a.OutputsData, messageOf(result), objects}, nil
 		}
 		b, ok = fsm.Blobs.Get(s.host.State, namespace+"/"+a.Outputs)
 	}
 	if !ok {
 		return nil, nil
 	}
-	return &Outputs{Digest: b.Digest, Size: b.Size, Message: messageOf(result)}, nil
+	return &Outputs{Digest: b.Digest, Size: b.Size, Message: messageOf(result), Objects: objects}, nil
 }
 
 func messageOf(result *fsm.AttemptResult) string {

@@ -85,6 +85,9 @@ func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*Record
 		if r := t.Result; r != nil {
 			more += int64(len(r.Tail) + len(r.Message) + 300*len(r.Egress))
 		}
+		if files.Objects != nil {
+			more += int64(recordBytes + len(files.Objects.URL))
+		}
 		if b, _ := fsm.Blobs.Get(state, files.Namespace+"/"+files.Outputs); b.Small {
 			more += b.Size
 		}

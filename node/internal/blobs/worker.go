@@ -32,7 +32,7 @@ func AttemptError(err error) error {
 // DefineMethod declares a call from a worker that acts in its task's namespace.
 func DefineMethod[Req, Resp any](name string, handle func(ctx context.Context, s *Store, task *attempt.Task, req Req) (Resp, error)) *attempt.Method[Req, Resp] {
 	return attempt.DefineMethod("blobs."+name, func(ctx context.Context, h *feature.Host, task *attempt.Task, req Req) (Resp, error) {
-		if task.Shape.WritesVolume() {
+		if task.Shape.WritesVolume() || task.Spec.OutputTo != nil { // for the latter, so that a full quota refuses no manifest
 			ctx = WithOverdraft(ctx, writerOverdraftBytes)
 		}
 		resp, err := handle(ctx, Feature.Of(h), task, req)

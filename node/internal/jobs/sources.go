@@ -95,6 +95,18 @@ func elementDir(ctx context.Context, h *feature.Host, namespace string, step *fs
 	return key.Dir, err
 }
 
+// ownDir is elementDir for a running task, or "" outside an array.
+func ownDir(ctx context.Context, h *feature.Host, task *attempt.Task) (string, error) {
+	if task.Spec.Element == nil {
+		return "", nil
+	}
+	step, err := findStep(h.State.View(), task.Shape.Namespace, task.Shape.Step)
+	if err != nil || len(step.Array) == 0 {
+		return "", err
+	}
+	return elementDir(ctx, h, task.Namespace(), step, task.Spec.Element.Position)
+}
+
 // sourceContent returns what SourceInputs reads and lists, without reading anything.
 func sourceContent(h *feature.Host, task *attempt.Task) (inputs []fsm.Input) {
 	sources, _ := sourcesOf(h.State.View(), task) // the attempt reports an error

@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/workdir"
 	"holdfast/node/rpc"
@@ -31,6 +32,7 @@ func init() {
 		Awaited: sourceContent,
 	})
 	blobs.Hold(holdFiles)
+	bucketoutput.NameItems(ownDir)
 }
 
 func setEnvironment(ctx context.Context, a *attempt.Attempt) error {

@@ -64,6 +64,9 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 		if p := s.AdmitURLs(c, spec, prefix); p != nil {
 			return p
 		}
+		if p := s.admitOutputTo(c, spec, prefix); p != nil {
+			return p
+		}
 		return s.admitSpecFields(principal, spec, prefix)
 	}
 	p := problem.New(client.CodeGrantDenied, client.SeeErrors)

@@ -30,6 +30,7 @@ var specFields = []specField{
 	{convert: convertSecretRefs, admit: (*Admitter).admitSecretRefs, show: showSecretRefs},
 	{admit: countDisk},
 	{convert: ConvertFiles, admit: admitFiles, show: ShowFiles},
+	{convert: convertOutputTo, show: showOutputTo}, // after the outputs
 	{convert: convertImage, admit: admitImage, show: showImage},
 	{convert: convertVolumes, admit: needLayers, show: showVolumes}, // after the files, which they must not hide
 	{convert: convertKeepTmp, show: showKeepTmp},

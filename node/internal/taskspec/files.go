@@ -55,7 +55,9 @@ func ConvertFiles(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	}
 	for i, output := range outputs {
 		at, name := fmt.Sprintf("outputs[%d]", i), path.Clean(output)
-		if output == "" || !blob.ValidName(name) {
+		if client.IsURL(output) {
+			f.Add(at, "%.200q is a URL: name a path in the working directory, and give the bucket in output_to", output)
+		} else if output == "" || !blob.ValidName(name) {
 			f.Add(at, "%.200q must be a relative path inside the working directory", output)
 		}
 		if _, err := blob.Matcher(name); err != nil {

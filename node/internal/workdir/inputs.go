@@ -78,6 +78,10 @@ type resolvedInput struct {
 	Data     []byte         `cbor:"41,keyasint,omitempty"`  // instead of Manifest, which would open a whole segment to the worker
 	Skipped  string         `cbor:"42,keyasint,omitempty"`  // what the task whose outputs these are left out of them
 	Lifetime lifetime.ID    `cbor:"205,keyasint,omitempty"` // of the namespace, for an input that names a URL
+
+	// For outputs that are in a bucket, the content is their record.
+	Objects *fsm.Remote `cbor:"230,keyasint,omitempty"`
+	Ticket  string      `cbor:"231,keyasint,omitempty"` // see sourceRef
 }
 
 type inputPage struct {
@@ -150,6 +154,9 @@ func resolvePage(ctx context.Context, h *feature.Host, task *attempt.Task, skip 
 		if in.Remote != nil {
 			parts += len(in.Remote.URL) >> 10
 		}
+		if resolved.Objects != nil {
+			parts++
+		}
 	}
 	return page, nil
 }
@@ -168,6 +175,11 @@ func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, in Input)
 		in.Archive = true
 		in.Data = outputs.Data
 		_, resolved.Skipped, _ = strings.Cut(outputs.Message, skippedNote)
+		if outputs.Objects != nil {
+			if err := resolveObjects(ctx, h, task, in.Task, outputs.Objects, &resolved); err != nil {
+				return resolved, err
+			}
+		}
 	}
 	resolved.Input = in.Input
 	resolved.ModTime = in.ModTime
@@ -204,6 +216,22 @@ func PlaceInputs(ctx context.Context, a *attempt.Attempt, share ShareFunc, root 
 
 // placeInputs adds the large inputs to shared, if that can share, and copies the others into root.
 func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool, shared *layers) error {
+	shared.copies = newObjectCopies(ctx)
+	err := placePages(ctx, a, root, replace, shared)
+	if err := shared.copies.finish(err); err != nil {
+		return err
+	}
+	return shared.checkOverlaps(root)
+}
+
+func inputError(root *os.Root, in resolvedInput, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), blameFileCount(root, err))
+}
+
+func placePages(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool, shared *layers) error {
 	var gaps inputGaps
 	open := func(ctx context.Context, m blobs.Manifest) io.Reader {
 		return blobs.Feature.Of(a.Host).Fetch(ctx, a, m)
@@ -221,7 +249,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 				err = shared.place(ctx, a, root, in, replace)
 			}
 			if err != nil {
-				return fmt.Errorf("input %.100q: %w", cmp.Or(in.Input.Name, "stdin"), blameFileCount(root, err))
+				return inputError(root, in, err)
 			}
 			gaps.add(in)
 			done++
@@ -229,7 +257,7 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace
 		}
 		if !page.More {
 			gaps.noteOnFinish(a)
-			return shared.checkOverlaps(root)
+			return nil
 		}
 	}
 }
@@ -242,6 +270,8 @@ func (l *layers) place(ctx context.Context, a *attempt.Attempt, root *os.Root, i
 		return err
 	case in.Input.Remote != nil:
 		return l.copyDownload(ctx, a, root, in, replace)
+	case in.Objects != nil:
+		return l.copies.start(a, root, in, replace)
 	}
 	return copyInput(ctx, a, root, in, replace)
 }

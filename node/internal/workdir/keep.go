@@ -14,6 +14,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/outcome"
 	"holdfast/node/worker"
 )
@@ -31,26 +32,52 @@ var keepingOutputs = outcome.Define(outcome.Activity{
 	After:   keepPace.Min,
 })
 
-// storeOrKeep stores an archive, and says what the attempt waits for while that fails.
-func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) error {
-	var failure atomic.Pointer[string]
-	hide := a.Show(func(s *attempt.Status) {
-		if text := failure.Load(); text != nil {
+// keeper repeats the steps of storing an attempt's outputs, and says what the attempt waits for
+// while one fails. It is safe for concurrent use.
+type keeper struct {
+	attempt *attempt.Attempt
+	subject string
+	failure atomic.Pointer[string]
+	failing atomic.Int32 // steps
+	hide    func()
+}
+
+func newKeeper(a *attempt.Attempt) *keeper {
+	k := &keeper{attempt: a, subject: fmt.Sprintf("%s/%s", fsm.NamespaceName(a.Spec.Shape.Namespace), a.Key.Task)}
+	k.hide = a.Show(func(s *attempt.Status) {
+		if text := k.failure.Load(); text != nil && k.failing.Load() > 0 {
 			s.Wait(client.WaitStoring, "", *text)
 		}
 	})
-	defer hide()
-	subject := fmt.Sprintf("%s/%s", fsm.NamespaceName(a.Spec.Shape.Namespace), a.Key.Task)
-	defer a.Host.Outcomes.Report(keepingOutputs, subject, nil)
-	onFailure := func(err error) {
+	return k
+}
+
+// persist is keepTrying for one step.
+func (k *keeper) persist(ctx context.Context, step func() error) error {
+	a, failed := k.attempt, false
+	err := keepTrying(ctx, a.MayRetry, func(err error) {
 		until := time.Now().Add(max(0, a.KeepsFor())).UTC().Format("2006-01-02 15:04 MST")
 		text := fmt.Sprintf("the command has ended, and its outputs are kept until %s, but cannot be stored yet: %v", until, err)
-		if failure.Swap(&text) == nil {
+		if k.failure.Swap(&text) == nil {
 			a.Host.Log.Warn("keeping a finished task's outputs until they can be stored", "task", a.Key.Task, "error", err)
 		}
-		a.Host.Outcomes.Report(keepingOutputs, subject, err)
+		if !failed {
+			failed = true
+			k.failing.Add(1)
+		}
+		a.Host.Outcomes.Report(keepingOutputs, k.subject, err)
+	}, step)
+	if failed && k.failing.Add(-1) == 0 {
+		a.Host.Outcomes.Report(keepingOutputs, k.subject, nil)
 	}
-	return keepTrying(ctx, a.MayRetry, onFailure, func() error { return blobs.SaveOutputs(ctx, a, archive) })
+	return err
+}
+
+// storeOrKeep stores an archive in the cluster.
+func storeOrKeep(ctx context.Context, a *attempt.Attempt, archive blob.Source) error {
+	k := newKeeper(a)
+	defer k.hide()
+	return k.persist(ctx, func() error { return blobs.SaveOutputs(ctx, a, archive) })
 }
 
 // keepTrying repeats a save while mayRetry allows. Each try sends only what is missing.
@@ -71,5 +98,6 @@ func fixable(err error) bool {
 	_, refused := errors.AsType[*worker.SpecError](err)
 	errno, _ := errors.AsType[syscall.Errno](err)
 	nodeIsShort := errno.Temporary() || errno == syscall.ENOMEM || errno == syscall.ENOSPC || errno == syscall.EIO
-	return blobs.Temporary(err) || refused || nodeIsShort
+	_, bucketFails := errors.AsType[*bucketoutput.Fault](err)
+	return blobs.Temporary(err) || refused || bucketFails || nodeIsShort
 }

@@ -16,6 +16,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/attempt"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/worker"
 )
 
@@ -73,7 +74,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 		}
 	}
 	var skipped, lost blob.Skipped
-	archive := func(w io.Writer) error {
+	options := func() blob.PackOptions {
 		skipped, lost = blob.Skipped{}, blob.Skipped{}
 		skip := func(err error) {
 			if isLinkToData(volume.Files(), found, err) {
@@ -82,11 +83,30 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 				skipped.Add(err)
 			}
 		}
-		return blob.Pack(volume.Files(), blob.PackOptions{
+		return blob.PackOptions{
 			Paths: found, MaxBytes: maxBytes, Unsafe: skip, Lost: lost.Add, Dirs: []string{Path},
 			Times: true, AnyName: true, Sparse: true, Portable: true,
-		})(w)
+		}
 	}
+	if a.Spec.OutputTo != nil && succeeded && exit.Code == 0 {
+		files, err := bucketoutput.Collect(volume.Files(), options())
+		if err == nil && lost.Count > 0 {
+			err = errors.New("they cannot keep " + lost.Names())
+		}
+		if err == nil {
+			err = storeInBucket(ctx, a, files, exit)
+		}
+		if err == nil && skipped.Count > 0 {
+			note(skippedNote + skipped.Names())
+		}
+		if err == nil {
+			return
+		}
+		note("the upload of the outputs failed: " + err.Error())
+		withholdSuccess(a, err, exit)
+		succeeded = false // the cluster keeps them, like those of any failure
+	}
+	archive := func(w io.Writer) error { return blob.Pack(volume.Files(), options())(w) }
 	if len(found) == 0 {
 		if len(wanted) == 0 || !succeeded || exit.Code != 0 {
 			return
@@ -102,11 +122,28 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 	case skipped.Count > 0:
 		note(skippedNote + skipped.Names())
 	}
-	cutShort := fixable(err) && a.KeepsFor() > 0 // as by a shutdown
-	switch {
-	case succeeded && (blobs.Temporary(err) || cutShort):
-		exit.Reason = fsm.EndLost
-	case succeeded && (err != nil || lost.Count > 0):
-		exit.Code = exitOutputsFailed
+	if succeeded && (err != nil || lost.Count > 0) {
+		withholdSuccess(a, err, exit)
 	}
+}
+
+func storeInBucket(ctx context.Context, a *attempt.Attempt, files *bucketoutput.Files, exit *worker.Exit) error {
+	k := newKeeper(a)
+	defer k.hide()
+	err := bucketoutput.Store(ctx, a, files, k.persist)
+	if note := files.Note(); err == nil && note != "" {
+		addNote(exit, note)
+	}
+	return err
+}
+
+// withholdSuccess is for a command whose outputs were not stored. Its task runs again if the
+// cluster or the node is to blame, and otherwise fails.
+func withholdSuccess(a *attempt.Attempt, err error, exit *worker.Exit) {
+	cutShort := fixable(err) && a.KeepsFor() > 0 // as by a shutdown
+	if blobs.Temporary(err) || cutShort || errors.Is(err, context.Canceled) {
+		exit.Reason = fsm.EndLost
+		return
+	}
+	exit.Code = exitOutputsFailed
 }

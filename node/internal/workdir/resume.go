@@ -22,7 +22,7 @@ import (
 // stores none, as on a node that dies, leaves those of the one before.
 var findCheckpoint = attempt.DefineMethod("blobs.checkpoint", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (*resolvedInput, error) {
 	files, _ := fsm.StoredFiles.Get(h.State, fsm.TaskFiles{Namespace: task.Namespace(), Task: task.ID}.Key())
-	if files.Outputs == "" {
+	if files.Outputs == "" || files.Objects != nil { // a result in a bucket is no checkpoint
 		return nil, nil
 	}
 	checkpoint, err := resolve(ctx, h, task, Input{Input: fsm.Input{Name: ".", Blob: files.Outputs, Archive: true}})

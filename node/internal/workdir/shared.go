@@ -44,6 +44,8 @@ type layers struct {
 	bytes   int64
 	// unpacked is whether the latest input got as far as being unpacked.
 	unpacked bool
+
+	copies *objectCopies // set by placeInputs
 }
 
 // noSpaceError is a disk that filled up while a layer was unpacked. The attempt is lost rather
@@ -60,6 +62,9 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 	size, shareLayer := in.Manifest.Size, l.blobLayer
 	if in.Input.Remote != nil {
 		size, shareLayer = in.Input.Remote.Size, l.downloadLayer
+	}
+	if in.Objects != nil {
+		size, shareLayer = in.Objects.Size, l.objectsLayer
 	}
 	hasSize := size != urlinput.UnknownSize
 	if !hasSize {

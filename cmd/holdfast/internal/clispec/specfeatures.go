@@ -21,6 +21,7 @@ var specFeatures = []specFeature{
 	{flags: egressFlags, grants: egressGrants},
 	{flags: imageFlags, grants: imageGrants},
 	{flags: fileFlags, grants: fileGrants},
+	{flags: outputToFlags, grants: outputToGrants},
 	{flags: kernelLimitFlags},
 	{flags: lostAfterFlags},
 	{flags: retryOnFlags},

@@ -29,6 +29,8 @@ const parallelDownloads = 4
 type filesOptions struct {
 	dir, step string
 	replace   bool
+	// skipBuckets leaves out the steps whose outputs went to a bucket.
+	skipBuckets bool
 }
 
 func JobFilesCmd(a *cli.App) *cobra.Command {
@@ -65,9 +67,11 @@ from another run, the command stops and changes nothing, unless you give --repla
 // steps returns those whose outputs are wanted. Temporary outputs come only on request.
 func (o filesOptions) steps(j *client.Job) []client.JobStep {
 	return slices.DeleteFunc(slices.Clone(j.Steps), func(s client.JobStep) bool {
-		return !s.HasOutputs || s.Name != o.step && (o.step != "" || s.TemporaryOutputs)
+		return !s.HasOutputs || o.leavesInBucket(s) || s.Name != o.step && (o.step != "" || s.TemporaryOutputs)
 	})
 }
+
+func (o filesOptions) leavesInBucket(s client.JobStep) bool { return o.skipBuckets && s.OutputTo != "" }
 
 // taskDownload is the outputs of one task, and where they go.
 type taskDownload struct {
@@ -147,7 +151,7 @@ func listDownloads(ctx context.Context, cl *client.Client, j *client.Job, o file
 		switch s := steps[t.Step]; {
 		case err != nil:
 			return nil, "", err
-		case t.State != "succeeded" || s.TemporaryOutputs && s.Name != o.step:
+		case t.State != "succeeded" || s.TemporaryOutputs && s.Name != o.step || o.leavesInBucket(s):
 		case t.Outputs == nil || len(s.Key) > 0 && t.Dir == "":
 			without = append(without, t)
 		case t.Dir != "" && !isFileName(t.Dir):

@@ -197,8 +197,10 @@ func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Jo
 	} else {
 		err = JobLogs(ctx, a, cl, j.ID, JobLogOptions{})
 	}
-	if err == nil && slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.HasOutputs && s.Tasks.Succeeded > 0 }) {
-		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, filesOptions{dir: j.ID}) }); err != nil {
+	noteBuckets(a, j)
+	o := filesOptions{dir: j.ID, skipBuckets: true}
+	if err == nil && slices.ContainsFunc(o.steps(j), func(s client.JobStep) bool { return s.Tasks.Succeeded > 0 }) {
+		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, o) }); err != nil {
 			err = fmt.Errorf("%w\nTry: holdfast job files %s --to DIR", err, j.ID)
 		} else if len(j.Steps) == 1 && len(j.Steps[0].Key) > 0 {
 			a.Note("the outputs are in %s", filepath.Join(j.ID, "KEY"))
@@ -215,6 +217,26 @@ func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Jo
 		showFirstFailure(ctx, a, cl, j.ID)
 	}
 	return JobOutcome(ctx, a, cl, j)
+}
+
+// noteBuckets says where the outputs are that are not copied here.
+func noteBuckets(a *cli.App, j *client.Job) {
+	for _, s := range j.Steps {
+		if s.OutputTo == "" || s.Tasks.Succeeded == 0 {
+			continue
+		}
+		place := s.OutputTo
+		if len(s.Key) > 0 {
+			place += "KEY/"
+		} else if s.Array {
+			place += "INDEX/"
+		}
+		if len(j.Steps) == 1 {
+			a.Note("the outputs are in %s", cli.Clean(place))
+		} else {
+			a.Note("the outputs of step %s are in %s", cli.Clean(s.Name), cli.Clean(place))
+		}
+	}
 }
 
 func cancelInterruptedJob(ctx context.Context, a *cli.App, cl *client.Client, id string) {

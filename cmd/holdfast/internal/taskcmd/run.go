@@ -32,6 +32,7 @@ The command is then optional, and follows the image's entrypoint, as in Docker.
 
 --input uploads local files into the working directory. If the task succeeds,
 each --output is copied to the same path here, replacing files of the same name.
+With --output-to, the outputs go to a bucket instead.
 
 --array, --each-line, --each-row, --after and --input-from submit a job; see
 'holdfast job'. --each-input gives each of its tasks the file that its line names.
@@ -64,7 +65,7 @@ With --json, the finished task is printed instead of its output.
 			if err != nil {
 				return cli.NotTheCommands(err)
 			}
-			if !detach && !step.IsArray() {
+			if !detach && !step.IsArray() && spec.OutputTo == "" {
 				if err := taskio.CheckOutputPlaces(spec.Outputs); err != nil {
 					return err
 				}

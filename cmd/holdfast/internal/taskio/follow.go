@@ -69,7 +69,7 @@ func FollowToEnd(ctx, interruptible context.Context, a *cli.App, cl *client.Clie
 	if t.Result != nil && len(t.Result.Weaker) > 0 && !a.JSON {
 		a.Note("task %s ran without these isolation features: %s", t.ID, strings.Join(t.Result.Weaker, ", "))
 	}
-	if err := copyBack(interruptible, a, cl, t, spec.Outputs); err != nil {
+	if err := copyBack(interruptible, a, cl, t, spec); err != nil {
 		return cli.SelfFailed(interruptible, err)
 	}
 	code := TaskCode(t)

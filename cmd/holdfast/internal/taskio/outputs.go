@@ -23,8 +23,13 @@ import (
 )
 
 // copyBack downloads the outputs of a task that run has followed to its end.
-func copyBack(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task, outputs []string) error {
+func copyBack(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task, spec client.TaskSpec) error {
+	outputs := spec.Outputs
 	if len(outputs) == 0 {
+		return nil
+	}
+	if spec.OutputTo != "" && t.State == "succeeded" {
+		a.Note("the outputs are in %s", cli.Clean(strings.TrimSuffix(spec.OutputTo, "/")+"/"))
 		return nil
 	}
 	if t.State == "cancelled" { // the command may still be writing a checkpoint

@@ -316,11 +316,10 @@ func (p *pipe) deliver(ctx context.Context, r Request, task *client.Task) {
 
 func (p *pipe) download(ctx context.Context, id, file string) error {
 	// For a single task, this is part of the upload's file operation.
-	found, err := p.client.Outputs(ctx, id)
+	archive, ok, err := p.client.OutputsOrManifest(ctx, id)
 	if err != nil {
 		return err
 	}
-	archive, ok := found[id]
 	if !ok {
 		return errors.New("they have expired")
 	}

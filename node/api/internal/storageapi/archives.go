@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/safetar"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
 )
@@ -59,14 +60,9 @@ type BlobPath struct {
 }
 
 func (b *blobRoutes) listEntries(ctx context.Context, c *core.Call, in *BlobPath) (*core.Written, error) {
-	content, release, err := b.open(ctx, c, *in, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
 	lines := json.NewEncoder(c.W)
 	number := 0
-	err = safetar.NewReader(content).Each(func(h *tar.Header) error {
+	err := b.eachHeader(ctx, c, *in, func(h *tar.Header) error {
 		number++
 		if number == 1 {
 			c.W.Begin(core.NDJSON)
@@ -77,6 +73,23 @@ func (b *blobRoutes) listEntries(ctx context.Context, c *core.Call, in *BlobPath
 		c.W.Begin(core.NDJSON)
 	}
 	return nil, archiveProblem(err)
+}
+
+func (b *blobRoutes) eachHeader(ctx context.Context, c *core.Call, path BlobPath, visit func(*tar.Header) error) error {
+	if bucketoutput.IsDigest(path.Digest) {
+		result, release, err := b.openObjects(ctx, c, path)
+		if err != nil {
+			return err
+		}
+		defer release()
+		return result.Headers(ctx, visit)
+	}
+	content, release, err := b.open(ctx, c, path, 0)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return safetar.NewReader(content).Each(visit)
 }
 
 // errEntrySent ends the reading of an archive early.

@@ -15,6 +15,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/display"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
@@ -61,7 +62,7 @@ func (s *Routes) registerBlobs(server *core.Server) {
 	}, b.composeBlob)
 	core.Register(server, core.Operation{
 		ID: "get-blob", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/blobs/{digest}", Tag: "storage", Namespaced: true,
-		Summary: "Download a blob", Long: true, Rate: pipeline.RateNone, Produces: core.Octets, Problems: reads,
+		Summary: "Download a blob", Long: true, Rate: pipeline.RateNone, Produces: core.Octets, Problems: append(reads, client.CodeSourceFailed),
 		Description: "The download starts at offset, or is one file of a tar. Every chunk is verified as it is read.",
 	}, b.getBlob)
 	b.registerArchives(server)
@@ -226,6 +227,9 @@ func (b *blobRoutes) getBlob(ctx context.Context, c *core.Call, in *getBlobInput
 	if in.Entry > 0 && in.Offset > 0 {
 		return nil, problem.InvalidAt("query.offset", "cannot be combined with entry")
 	}
+	if bucketoutput.IsDigest(in.Digest) {
+		return nil, b.sendObjects(ctx, c, in)
+	}
 	r, release, err := b.open(ctx, c, in.BlobPath, in.Offset)
 	if err != nil {
 		return nil, err
@@ -284,13 +288,26 @@ func (s *Routes) JobTicket(ctx context.Context, c *core.Call, j *fsm.Job, given 
 
 // StoredOutputs returns a task's archive with a ticket to download it, or nil.
 func (s *Routes) StoredOutputs(ctx context.Context, c *core.Call, namespace string, id fsm.TaskID) (*client.Blob, error) {
-	store := s.blobs
+	outputs, _, err := s.outputsAndRecord(ctx, c, namespace, id)
+	return outputs, err
+}
+
+// outputsAndRecord is StoredOutputs. For outputs in a bucket, it also returns what the cluster has of them.
+func (s *Routes) outputsAndRecord(ctx context.Context, c *core.Call, namespace string, id fsm.TaskID) (outputs, record *client.Blob, _ error) {
+	withTicket := func(digest string, size int64) (*client.Blob, error) {
+		ticket, err := s.blobs.Ticket(ctx, c.Principal, digest)
+		return &client.Blob{Namespace: namespace, Digest: digest, Size: size, Ticket: ticket}, err
+	}
 	found, err := s.archive.FindOutputs(ctx, namespace, id)
 	if found == nil {
-		return nil, err
+		return nil, nil, err
 	}
-	ticket, err := store.Ticket(ctx, c.Principal, found.Digest)
-	return &client.Blob{Namespace: namespace, Digest: found.Digest, Size: found.Size, Ticket: ticket}, err
+	stored, err := withTicket(found.Digest, found.Size)
+	if err != nil || found.Objects == nil {
+		return stored, nil, err
+	}
+	outputs, err = withTicket(bucketoutput.DigestOf(id, found.Objects), found.Objects.Size)
+	return outputs, stored, err
 }
 
 func (b *blobRoutes) listOutputs(ctx context.Context, c *core.Call, in *listOutputsInput) (*core.Reply[client.OutputList], error) {
@@ -301,7 +318,7 @@ func (b *blobRoutes) listOutputs(ctx context.Context, c *core.Call, in *listOutp
 	if err != nil {
 		return nil, err
 	}
-	list := client.OutputList{Outputs: map[string]client.Blob{}}
+	list := client.OutputList{Outputs: map[string]client.Blob{}, Manifests: map[string]client.Blob{}}
 	for _, name := range in.Tasks {
 		id, err := fsm.ParseTaskID(name)
 		if err != nil {
@@ -313,10 +330,15 @@ func (b *blobRoutes) listOutputs(ctx context.Context, c *core.Call, in *listOutp
 		} else if task != nil {
 			namespace = display.NamespaceOf(task)
 		}
-		if found, err := b.StoredOutputs(ctx, c, namespace, id); err != nil {
+		found, record, err := b.outputsAndRecord(ctx, c, namespace, id)
+		if err != nil {
 			return nil, err
-		} else if found != nil {
+		}
+		if found != nil {
 			list.Outputs[name] = *found
+		}
+		if record != nil {
+			list.Manifests[name] = *record
 		}
 	}
 	return &core.Reply[client.OutputList]{Freshness: fresh, Body: list}, nil

@@ -8,6 +8,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/archive"
 	"holdfast/node/internal/blobs"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/images"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/taskspec"
@@ -24,6 +25,7 @@ type Routes struct {
 	now     func() time.Time
 	archive *archive.Archive
 	blobs   *blobs.Store
+	objects *bucketoutput.Service
 	images  *images.Service
 	specs   *taskspec.Admitter
 }
@@ -38,6 +40,7 @@ func Register(server *core.Server, specs *taskspec.Admitter) *Routes {
 		now:     server.Now,
 		archive: core.Service(server, archive.Feature),
 		blobs:   core.Service(server, blobs.Feature),
+		objects: core.Service(server, bucketoutput.Feature),
 		images:  core.Service(server, images.Feature),
 	}
 	s.registerBlobs(server)

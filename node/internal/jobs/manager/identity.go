@@ -23,6 +23,9 @@ func work(spec *fsm.Spec) *fsm.Spec {
 	if spec.Image != nil {
 		w.Image = &fsm.Image{Digest: spec.Image.Digest}
 	}
+	if spec.OutputTo != nil {
+		w.OutputTo = &fsm.OutputTo{URL: spec.OutputTo.URL}
+	}
 	if spec.Scratch != nil {
 		w.Scratch = &fsm.Scratch{Target: spec.Scratch.Target}
 	}
@@ -50,6 +53,8 @@ func workDifference(now, earlier *fsm.Spec) string {
 		return "its image has changed"
 	case !slices.Equal(now.Outputs, earlier.Outputs):
 		return "it declares other outputs"
+	case destinationOf(now) != destinationOf(earlier):
+		return "its outputs go to another place"
 	case !bytes.Equal(now.Stdin, earlier.Stdin) || now.StdinBlob != earlier.StdinBlob:
 		return "its standard input has changed"
 	}

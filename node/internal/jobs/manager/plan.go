@@ -79,6 +79,9 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 	if err != nil {
 		return nil, problem.InvalidAt(prefix+"steps", "%s", err)
 	}
+	if p := checkDestinations(spec, plan, prefix); p != nil {
+		return nil, p
+	}
 	if p := m.planTemporary(spec, plan, prefix); p != nil {
 		return nil, p
 	}

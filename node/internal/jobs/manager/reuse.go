@@ -10,6 +10,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/archive"
+	"holdfast/node/internal/bucketoutput"
 	"holdfast/node/internal/jobs"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -224,6 +225,7 @@ type wanted struct {
 	work      *fsm.Spec
 	volumes   []fsm.Volume
 	temporary bool
+	objects   bucketoutput.Verifier
 }
 
 // taskDifference looks at a task's own spec, because a retry may have changed its step's.
@@ -259,7 +261,7 @@ func (c *comparison) taskDifference(ctx context.Context, t fsm.JobTask, want *wa
 	if stored, err := archive.Feature.Of(c.Host).HasResult(ctx, task, len(spec.Outputs) > 0); !stored {
 		return "its earlier outputs or logs are no longer stored", err
 	}
-	return "", nil
+	return c.objectsDifference(ctx, task.ID, want)
 }
 
 // warnings says what the comparison could not see.

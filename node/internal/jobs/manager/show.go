@@ -124,6 +124,7 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		spec := plan.Template()
 		step.Key = shownColumns(plan)
 		step.HasOutputs = len(spec.Outputs) > 0
+		step.OutputTo = destinationOf(spec)
 		step.TemporaryOutputs = plan.Temporary
 		step.UnmetNeeds = m.unmetNeeds(&j, i)
 		step.Priority = int(spec.Shape.Priority)

@@ -1,0 +1,276 @@
+package featuretest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/bucket/buckettest"
+	"holdfast/node"
+	"holdfast/node/nodetest"
+)
+
+// resultsBucket serves the bucket "lab". The key "reader" may not write, and parts wait for keys with "held" in them.
+type resultsBucket struct {
+	buckettest.Bucket
+	host    string
+	holding atomic.Bool
+}
+
+func newResultsBucket(t *testing.T, r *egressRig) *resultsBucket {
+	b := &resultsBucket{Bucket: buckettest.Bucket{Name: "lab", Strict: true}}
+	b.holding.Store(true)
+	b.host = r.serve(t, "https", func(w http.ResponseWriter, req *http.Request) {
+		switch {
+		case buckettest.SignedBy(req, "reader") && buckettest.IsUploadStep(req):
+			buckettest.Refuse(http.StatusForbidden, "AccessDenied")(w, req)
+		case b.holding.Load() && buckettest.IsPart(req) && strings.Contains(req.URL.Path, "held"):
+			buckettest.Refuse(http.StatusBadGateway, "Away")(w, req)
+		default:
+			b.ServeHTTP(w, req)
+		}
+	})
+	return b
+}
+
+func (b *resultsBucket) setKey(t *testing.T, c *client.Client, name, value string) {
+	t.Helper()
+	accessMust(c.SetSecret(t.Context(), name, client.SecretValue{Value: value, S3Endpoint: "https://" + b.host}))(t)
+}
+
+func (b *resultsBucket) expect(t *testing.T, key, want string) {
+	t.Helper()
+	if got, found := b.Get(key); !found || string(got) != want {
+		t.Errorf("%s has %.40q, want %q; the bucket has %q", key, got, want, b.Keys(""))
+	}
+}
+
+func writingTo(url, script string, outputs ...string) client.TaskSpec {
+	return client.TaskSpec{
+		Command: []string{"sh", "-ec", script}, Outputs: outputs, OutputTo: url,
+		Resources: client.Resources{CPUMillis: 100, MemoryBytes: 32 << 20}, Constraints: nodetest.OnWorkers(),
+	}
+}
+
+// awaitStoring returns a task once its outputs wait for something.
+func awaitStoring(t *testing.T, c *client.Client, spec client.TaskSpec, cause string) *client.Task {
+	t.Helper()
+	spec.LostAfter = client.Duration(time.Hour) // which is also how long any outputs are kept
+	id := accessMust(c.Submit(t.Context(), spec))(t).ID
+	var task *client.Task
+	nodetest.Eventually(t, func() error {
+		task = accessMust(c.Get(t.Context(), id))(t)
+		if !task.WaitingFor.Is(client.WaitStoring) || !strings.Contains(task.Waiting, cause) {
+			return fmt.Errorf("the task is %s: %q, %+v", task.State, task.Waiting, task.Result)
+		}
+		return nil
+	})
+	return task
+}
+
+//test:cluster
+func TestOutputsInABucket(t *testing.T) {
+	t.Parallel()
+	r := newEgressAuthority(t)
+	r.Node = nodetest.Start(t, 1, r.configure, func(c *node.Config) { c.FinishedKept = 6 })[0]
+	c, ctx := r.Admin, t.Context()
+	blobSetting(t, r.Node, "rate_limit.files", 0)
+	worker := nodetest.StartWorker(t, r.Node, r.configure)
+	b := newResultsBucket(t, r)
+	b.setKey(t, c, "s3.lab", "access:secret")
+	succeeds := func(t *testing.T, c *client.Client, spec client.TaskSpec) *client.Task {
+		t.Helper()
+		task := runToEnd(t, c, spec)
+		if task.State != "succeeded" {
+			t.Fatalf("%s: %+v", task.State, task.Result)
+		}
+		return task
+	}
+	reading := func(task *client.Task, script string) client.TaskSpec {
+		spec := writingTo("", script)
+		spec.Inputs = []client.Input{{Task: task.ID}}
+		return spec
+	}
+
+	var first *client.Task
+	t.Run("later tasks and downloads get the tree, until it changes", func(t *testing.T) {
+		first = succeeds(t, c, writingTo("s3://lab/one", `cd d; echo 'echo ran' >run; chmod 755 run; mkdir hollow; ln -s hollow link; touch -d @1000000000 run`, "d/"))
+		b.expect(t, "one/d/run", "echo ran\n")
+		if got := succeeds(t, c, reading(first, "test -d d/link/; stat -c %Y d/run; d/run")).Result.Tail; got != "1000000000\nran\n" {
+			t.Errorf("the later task printed %q", got)
+		}
+		if got := accessMust(os.ReadFile(filepath.Join(downloadOutputs(t, c, first.ID), "d/run")))(t); string(got) != "echo ran\n" {
+			t.Errorf("downloaded %q", got)
+		}
+		archive := accessMust(c.Outputs(ctx, first.ID))(t)[first.ID]
+		if _, lines := r.Do(t, http.MethodGet, "/v1/blobs/"+archive.Digest+"/entries", r.AdminToken, ""); !strings.Contains(lines, `"entry":4,"name":"d/run"`) {
+			t.Errorf("the entries are %s", lines)
+		}
+		if _, content := r.Do(t, http.MethodGet, "/v1/blobs/"+archive.Digest+"?entry=4", r.AdminToken, ""); content != "echo ran\n" {
+			t.Errorf("the entry has %q", content)
+		}
+		archive.Namespace, archive.Ticket = "", ""
+		if _, err := tenantIn(t, r.Node, "other").OpenBlob(ctx, archive); !client.IsNotFound(err) {
+			t.Errorf("another namespace: %v", err)
+		}
+
+		for key, size := range map[string]int{"small": 10, "shared": 5 << 20} { // a node keeps its copy of a large input
+			task := succeeds(t, c, writingTo("s3://lab/"+key, fmt.Sprintf("head -c %d /dev/zero >f", size), "f"))
+			succeeds(t, c, reading(task, fmt.Sprintf("test $(wc -c <f) = %d", size)))
+			b.Put(key+"/f", make([]byte, size))
+			if later := runToEnd(t, c, reading(task, "true")); later.State != "failed" || !strings.Contains(later.Result.Message, "changed or deleted since task "+task.ID) {
+				t.Errorf("%s: %s, %+v", key, later.State, later.Result)
+			}
+			if _, err := c.OpenBlob(ctx, accessMust(c.Outputs(ctx, task.ID))(t)[task.ID]); err == nil || !strings.Contains(err.Error(), key+`/f" has been changed`) {
+				t.Errorf("%s: %v", key, err)
+			}
+		}
+	})
+
+	t.Run("a keyed job is reused unless its objects have changed", func(t *testing.T) {
+		count := client.StepSpec{TaskSpec: writingTo("s3://lab/job/", "echo $HOLDFAST_ARRAY_LINE >out", "out"), Lines: []string{"a", "b c"}, Key: client.Key{"name"}, Batch: 2}
+		gather := client.StepSpec{TaskSpec: writingTo("s3://lab/job/", "cat count/*/out >out", "out"), InputsFrom: []string{"count"}}
+		count.Name, gather.Name = "count", "gather"
+		run := func(reuse string, wantReused int) string {
+			j := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{count, gather}, Reuse: reuse}))(t)
+			awaitInputJob(t, c, j.ID)
+			if j.Tasks.Reused != wantReused || j.Steps[0].OutputTo != "s3://lab/job/" {
+				t.Errorf("%+v, want %d reused", j, wantReused)
+			}
+			b.expect(t, "job/b_c/out", "b c\n")
+			b.expect(t, "job/out", "a\nb c\n")
+			return j.ID
+		}
+		second := run(run("", 0), 3)
+		b.Remove("job/b_c/out")
+		third := run(second, 1)
+
+		gather.OutputTo = "s3://lab/elsewhere/"
+		preview := accessMust(c.PreviewJob(ctx, client.JobSpec{Steps: []client.StepSpec{count, gather}, Reuse: third}))(t)
+		if text := fmt.Sprint(preview.Steps); preview.Steps[0].Reused != 2 || !strings.Contains(text, "another place") {
+			t.Errorf("with another prefix: %s", text)
+		}
+		twin := count
+		twin.Name = "twin"
+		if _, err := c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{count, twin}}); err == nil || !strings.Contains(err.Error(), "would both write") {
+			t.Errorf("two steps with the same objects: %v", err)
+		}
+		before := b.Keys("job/")
+		secretOK(t, c.DeleteJob(ctx, third))
+		accessMust(c.PruneStorage(ctx, 1<<50))(t)
+		if after := b.Keys("job/"); !slices.Equal(before, after) {
+			t.Errorf("deleting the job has left %q of %q", after, before)
+		}
+	})
+
+	t.Run("the archive keeps the manifest", func(t *testing.T) {
+		resultsAwaitListed(t, c, 6)
+		succeeds(t, c, reading(first, "d/run"))
+	})
+
+	t.Run("refused at submission", func(t *testing.T) {
+		b.setKey(t, c, "s3.absent", "access:secret")
+		b.setKey(t, c, "s3.public", "anonymous")
+		refuses := func(c *client.Client, spec client.TaskSpec, want string) {
+			t.Helper()
+			if _, err := c.Submit(ctx, spec); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", spec.OutputTo, err, want)
+			}
+		}
+		for url, want := range map[string]string{"s3://absent/": "does not exist", "s3://public/": "anonymous", "s3://other/": "secret set s3.other", "out/": "must look like"} {
+			refuses(c, writingTo(url, "true", "out"), want)
+		}
+		refuses(c, writingTo("s3://lab/", "true"), "needs outputs")
+		refuses(c, writingTo("", "true", "s3://lab/out"), "is a URL")
+		readOnly := tenantIn(t, r.Node, "readers")
+		b.setKey(t, readOnly, "s3.lab", "reader:secret")
+
+		submitter, spec := r.Client(t, r.Token(t, "submitter")), writingTo("s3://lab/team/a/", "touch out", "out")
+		connect := fmt.Sprintf(`permit (principal, action, resource in Host::%q);`, b.host)
+		upload := `permit (principal, action == Action::"upload", resource in Prefix::"s3://lab/team/");`
+		for rules, want := range map[string]string{connect: `Action::"upload"`, upload: "the outputs go to " + b.host} {
+			accessMust(c.SetPolicy(ctx, rules))(t)
+			refuses(submitter, spec, want)
+		}
+		accessMust(c.SetPolicy(ctx, connect+upload+`permit (principal in Tenant::"team", action == Action::"upload", resource);`))(t)
+		refuses(readOnly, spec, "status 403")
+		succeeds(t, submitter, spec)
+	})
+
+	t.Run("what does not reach the bucket stays in the cluster", func(t *testing.T) {
+		for script, want := range map[string]string{"exit 3": "", `touch "$(printf 'd/\377')"`: "not UTF-8"} {
+			task := runToEnd(t, c, writingTo("s3://lab/failed/", "echo partial >d/f; "+script, "d/"))
+			if task.State != "failed" || !strings.Contains(task.Result.Message, want) || len(b.Keys("failed/")) > 0 {
+				t.Errorf("%s: %+v, with %q", task.State, task.Result, b.Keys("failed/"))
+			}
+			blobExpectOutput(t, c, task.ID, []byte("partial"))
+		}
+		resumes := writingTo("s3://lab/resumed/", "echo $HOLDFAST_ATTEMPT >>f; test $HOLDFAST_ATTEMPT = 2", "f")
+		resumes.Resume, resumes.Retry = true, client.Retry{Limit: 1, Backoff: 1e6}
+		succeeds(t, c, resumes)
+		b.expect(t, "resumed/f", "1\n2\n")
+	})
+
+	team := tenantIn(t, r.Node, "team")
+	b.setKey(t, team, "s3.lab", "access:secret")
+	t.Run("a full quota does not matter", func(t *testing.T) {
+		blobSetting(t, r.Node, "storage.quotas", map[string]string{"team": "1B"})
+		succeeds(t, team, writingTo("s3://lab/quota/", "seq 100000 >f", "f"))
+	})
+
+	t.Run("a store without space makes the task wait", func(t *testing.T) {
+		blobSetting(t, r.Node, "storage.quotas", map[string]string{})
+		blobUpload(t, team, blobData(1, 17<<20)) // more than a manifest may exceed the quota by
+		blobSetting(t, r.Node, "storage.quotas", map[string]string{"team": "1B"})
+		task := awaitStoring(t, team, writingTo("s3://lab/full/", "touch f", "f"), "cannot store their manifest")
+		blobSetting(t, r.Node, "storage.quotas", map[string]string{})
+		if task = accessMust(team.Wait(ctx, task.ID))(t); task.State != "succeeded" || task.Attempt != 1 {
+			t.Errorf("attempt %d: %s, %+v", task.Attempt, task.State, task.Result)
+		}
+	})
+
+	t.Run("outputs wait on the worker", func(t *testing.T) {
+		b.Put("taken/f", []byte("the user's"))
+		inTheWay := awaitStoring(t, team, writingTo("s3://lab/taken/", "echo $HOLDFAST_ATTEMPT >f", "f"), "--overwrite")
+		b.Remove("taken/f")
+		outlasts := awaitStoring(t, team, writingTo("s3://lab/held/", "echo $HOLDFAST_ATTEMPT >f", "f"), "status 502")
+		cancelled := awaitStoring(t, team, writingTo("s3://lab/held-too/", "touch f", "f"), "status 502")
+		accessMust(team.Cancel(ctx, cancelled.ID))(t)
+		nodetest.Eventually(t, func() error {
+			if left := b.Unfinished(); !slices.Equal(left, []string{"held/f"}) {
+				return fmt.Errorf("unfinished: %q", left)
+			}
+			return nil
+		})
+		b.holding.Store(false)
+		for key, task := range map[string]*client.Task{"taken/f": inTheWay, "held/f": outlasts} {
+			if task = accessMust(team.Wait(ctx, task.ID))(t); task.State != "succeeded" {
+				t.Errorf("%s: %+v", task.State, task.Result)
+			}
+			b.expect(t, key, "1\n")
+		}
+	})
+
+	t.Run("a worker restarts in an upload", func(t *testing.T) {
+		b.holding.Store(true)
+		task := awaitStoring(t, team, writingTo("s3://lab/restart/", "echo again >f; test $HOLDFAST_ATTEMPT != 1 || touch held", "*"), "status 502")
+		worker.Restart(t)
+		if task = accessMust(team.Wait(ctx, task.ID))(t); task.State != "succeeded" || len(b.Unfinished()) > 0 {
+			t.Errorf("%s: %+v, with %q unfinished", task.State, task.Result, b.Unfinished())
+		}
+		b.expect(t, "restart/f", "again\n")
+	})
+
+	t.Run("a deleted namespace leaves its objects", func(t *testing.T) {
+		secretOK(t, team.DeleteSecret(ctx, "s3.lab"))
+		nodetest.Eventually(t, func() error { return c.DeleteNamespace(ctx, "team") })
+		b.expect(t, "restart/f", "again\n")
+	})
+}

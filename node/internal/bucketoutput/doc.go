@@ -1,0 +1,19 @@
+// Package bucketoutput writes a task's outputs to a user's bucket, and reads them back.
+//
+// Each file is a multipart upload, however small. A server begins it, the worker sends its
+// parts through signed links (upload.go), and a server completes it (steps.go). So the worker
+// has neither the key nor a way to change an object.
+//
+// Invariants:
+//
+//   - An upload is in fsm.UploadBatches before a link to it exists, and until it has been
+//     completed or aborted. The leader aborts those of attempts that have ended (abort.go).
+//   - An attempt begins no upload until those of the ended attempts with its directory have been
+//     aborted. A server that stalls between authorizing a completion and sending it therefore
+//     cannot overwrite a later result.
+//   - A task's stored outputs are its manifest, with each object's ETag (manifest.go). They are
+//     recorded after the last completion. Whatever reads the objects requires those ETags.
+//   - The package deletes no object.
+//
+// Functions wait for the goroutines that they start. The package has no locks of its own.
+package bucketoutput

@@ -1,0 +1,111 @@
+package bucketoutput
+
+import (
+	"archive/tar"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"holdfast/client/blob"
+	"holdfast/client/units"
+)
+
+// maxInflation bounds how much larger than the working directory its outputs may be, through
+// holes and through links, each of which becomes an object with all the content.
+const maxInflation = 64
+
+// Files are the outputs of a command that has ended.
+type Files struct {
+	root    *os.Root
+	entries []entry
+	sources []string    // by entry: the path of a file's content
+	own     blob.Source // a tar of those with ownPrefix
+	// hasOwn means that a program collects the result itself, and needs no manifest in the bucket.
+	hasOwn bool
+}
+
+// Collect lists what blob.Pack would store with some options. Its error wraps nothing that a retry could fix.
+func Collect(root *os.Root, o blob.PackOptions) (*Files, error) {
+	isOwn := func(name string) bool { return strings.HasPrefix(name, ownPrefix) }
+	f := &Files{root: root, own: blob.Bytes(make([]byte, 2*blockBytes))}
+	own := o
+	own.Paths = slices.DeleteFunc(slices.Clone(o.Paths), func(name string) bool { return !isOwn(name) || name == ManifestName })
+	if len(own.Paths) > 0 {
+		own.Unsafe, own.Lost = nil, nil
+		f.own, f.hasOwn = blob.Pack(root, own), true
+	}
+	if len(o.Paths) == 0 {
+		return f, nil
+	}
+	o.Ignore = func(name string, _ bool) bool { return isOwn(name) }
+	names, bytesLeft := 0, maxInflation*o.MaxBytes
+	return f, blob.Walk(root, o, func(h *tar.Header, from string) error {
+		names += len(h.Name) + len(h.Linkname)
+		switch {
+		case h.Name == ".":
+			return nil
+		case len(f.entries) == maxEntries || names > maxNamesBytes:
+			return fmt.Errorf("there are more than %d files and directories, or %d MiB of names: pack them into an archive", maxEntries, maxNamesBytes>>20)
+		case h.Size > bytesLeft:
+			return fmt.Errorf("with their holes and links filled in, they have more than %s: raise --disk", units.FormatSize(maxInflation*o.MaxBytes))
+		case !isText(h.Linkname):
+			return fmt.Errorf("the target of the link %.100q is not UTF-8 or has a control character", h.Name)
+		}
+		bytesLeft -= h.Size
+		f.entries = append(f.entries, entryOf(h))
+		f.sources = append(f.sources, from)
+		return nil
+	})
+}
+
+// Note names a link that has no object, or is "".
+func (f *Files) Note() string {
+	i := slices.IndexFunc(f.entries, func(e entry) bool { return e.Type == typeSymlink })
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf("links that lead to no file, such as %.100q, are only in the bucket's manifest", f.entries[i].Name)
+}
+
+// content is that of one object.
+type content interface {
+	io.ReaderAt
+	io.Closer
+}
+
+// object is something to upload.
+type object struct {
+	name string
+	size int64
+	open func() (content, error)
+	etag *string // is set once it is complete
+}
+
+func (f *Files) objects() (objects []object) {
+	for i := range f.entries {
+		e := &f.entries[i]
+		if e.Type != typeFile {
+			continue
+		}
+		open := func() (content, error) { return f.root.OpenFile(f.sources[i], os.O_RDONLY|syscall.O_NONBLOCK, 0) }
+		objects = append(objects, object{e.Name, e.Size, open, &e.ETag})
+	}
+	return objects
+}
+
+// addedBytes returns how much larger a tar of the outputs is than their record.
+func (f *Files) addedBytes(manifest []byte) (int64, error) {
+	size := int64(len(manifest))
+	added := -(blockBytes + size + int64(len(padding(size))))
+	for _, e := range f.entries {
+		header, err := e.encodedHeader()
+		if err != nil {
+			return 0, err
+		}
+		added += int64(len(header)+len(padding(e.Size))) + e.Size
+	}
+	return added, nil
+}
