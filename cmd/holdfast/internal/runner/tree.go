@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -27,11 +28,13 @@ Try it on this machine:
   holdfast dev                      start a one-node cluster, in one terminal
   holdfast run -- echo hello        run a task on it, in another
   holdfast workspace create dev     start a sandbox that keeps its files`,
-		SilenceErrors:     true,
-		SilenceUsage:      true,
-		PersistentPreRunE: cli.NoEmptyFlags,
-		Args:              cobra.ArbitraryArgs,
-		RunE:              cli.Group,
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		PersistentPreRunE: func(c *cobra.Command, args []string) error {
+			return cmp.Or(cli.NoEmptyFlags(c, args), cli.NoURLsAsPaths(c, args))
+		},
+		Args: cobra.ArbitraryArgs,
+		RunE: cli.Group,
 	}
 	root.SetHelpTemplate(root.HelpTemplate() + "{{if not .HasParent}}\n" + cli.ConnectionHelp + "\n" + cli.ExitHelp + "\n{{end}}")
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
