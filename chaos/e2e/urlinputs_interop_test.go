@@ -128,8 +128,12 @@ func labSubmitter(t *testing.T, ctx context.Context, c *cluster.Cluster, gateway
 	admin.write("rules.cedar", fmt.Sprintf(`permit (principal, action == Action::"connect", resource in Host::%q);
 permit (principal, action in [Action::"read", Action::"write"], resource in Path::%q);`, gateway.Listener.Addr(), dir))
 	admin.run("policy set rules.cedar")
+	return newSubmitter(admin, c)
+}
 
-	submitter := cliUser{t, ctx, program, scratch(t)}
+// newSubmitter returns a user with a submitter's token, and a profile with every node.
+func newSubmitter(admin cliUser, c *cluster.Cluster) cliUser {
+	submitter := cliUser{admin.t, admin.ctx, program, scratch(admin.t)}
 	admin.run("token create --role submitter --ttl 1h --name lab --token-out", filepath.Join(submitter.home, "token"))
 	var addrs []string
 	for _, n := range c.Nodes {
