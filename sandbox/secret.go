@@ -78,6 +78,7 @@ func fillSecrets(dir *os.File, secrets []Secret, user User) error {
 			return err
 		}
 	}
+	addPlaceholders(dir)
 	// A child that another goroutine has just cloned holds the files open until it execs or closes them.
 	err := remountReadOnly(dir)
 	for deadline := time.Now().Add(childPatience); errors.Is(err, unix.EBUSY) && time.Now().Before(deadline); {

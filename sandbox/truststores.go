@@ -20,6 +20,10 @@ const (
 	ChromiumPolicySecret = ".egress-chromium.json"
 )
 
+// linkedSecrets are those that an image links to. One that a sandbox lacks is an empty directory, which
+// Java and Chromium ignore. A dangling link would fail a copy of its directory.
+var linkedSecrets = []string{JavaTrustStoreSecret, ChromiumPolicySecret}
+
 // chromiumPolicyDirs are below /etc, for Chromium, Chrome and Chrome for Testing.
 var chromiumPolicyDirs = []string{"chromium/policies/managed", "opt/chrome/policies/managed", "opt/chrome_for_testing/policies/managed"}
 
@@ -43,6 +47,11 @@ var nodeTrustStores = [][2]string{
 // the image has something in the way of.
 func LinkTrustStores(root *os.Root) {
 	linkChromiumPolicies(root, "etc")
+	for _, name := range linkedSecrets { // for a sandbox that has no secrets to mount there
+		if placeholder := SecretsFolder[1:] + "/" + name; root.Mkdir(placeholder, 0o755) == nil {
+			_ = root.Chmod(placeholder, 0o755) // otherwise only root can copy it
+		}
+	}
 	for _, home := range javaHomes {
 		for _, pattern := range []string{home + "/lib/security", home + "/jre/lib/security"} {
 			dirs, _ := fs.Glob(root.FS(), pattern) // the patterns are valid
@@ -50,6 +59,15 @@ func LinkTrustStores(root *os.Root) {
 				// Java prefers this name to cacerts, which package managers must be able to replace.
 				_ = root.Symlink(SecretsFolder+"/"+JavaTrustStoreSecret, dir+"/jssecacerts")
 			}
+		}
+	}
+}
+
+// addPlaceholders completes a directory of secrets with the linkedSecrets that it lacks.
+func addPlaceholders(secrets *os.File) {
+	for _, name := range linkedSecrets {
+		if unix.Mkdirat(int(secrets.Fd()), name, 0o755) == nil {
+			_ = unix.Fchmodat(int(secrets.Fd()), name, 0o755, 0) // otherwise only root can copy it
 		}
 	}
 }

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"testing"
 )
 
@@ -27,5 +28,21 @@ func TestImageLinksToTheCAsAndKeepsItsOwn(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestLinksToAbsentCAsCanBeCopied(t *testing.T) {
+	const security = "/opt/java/openjdk/lib/security"
+	image := t.TempDir()
+	err := withRoot(image, func(root *os.Root) error {
+		err := errors.Join(root.Chmod(".", 0o755), root.MkdirAll(security[1:], 0o755), root.Mkdir("etc", 0o755))
+		return errors.Join(err, exec.Command("cp", "/bin/busybox", image).Run(), PrepareRootFS(root))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, secrets := range [][]Secret{nil, {{Name: "other"}}} {
+		spec := Spec{Command: []string{"/busybox", "cp", "-RL", security, "/etc/chromium", "/tmp"}, RootFS: image, Secrets: secrets}
+		wantExit(t, runSpec(t, testRuntime(t, 0), spec), 0)
 	}
 }

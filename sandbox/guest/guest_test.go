@@ -119,6 +119,7 @@ func TestGuest(t *testing.T) {
 		{"signals to the agent", `for signal in $(seq 64); do kill -$signal 1; done; sleep 0.5; echo alive`, nil, "alive\n", sandbox.EndExit},
 		{"root breaks the agent", `grep ' rw-p ' /proc/1/maps | while IFS='- ' read from to rest; do
 			dd if=/dev/zero of=/proc/1/mem bs=4096 seek=$((0x$from / 4096)) count=256 conv=notrunc; done; sleep 60`, nil, anyOutput, sandbox.EndSignal},
+		{"no dangling links to CAs", `cp -RL /run/secrets/.egress-ca.p12 /run/secrets/.egress-chromium.json /tmp`, nil, "", sandbox.EndExit},
 		{"nothing of the host", `ls /; ls /run/secrets; ip -o link | wc -l; nc -w 2 192.0.0.5 22 2>&1 | grep -c refused`, nil, "bin\ndev\netc\nproc\nrun\nsys\ntmp\n2\n1\n", sandbox.EndExit},
 		{"no route without a gateway", `nc -w 2 192.0.2.1 80 2>&1 | grep -o 'Network is unreachable'`, nil, "Network is unreachable\n", sandbox.EndExit},
 		{"one greedy process", `tail /dev/zero; echo $?`, nil, "Killed\n137\n", sandbox.EndExit},
