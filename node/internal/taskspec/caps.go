@@ -67,8 +67,8 @@ func holdToCaps(n fsm.Namespace, spec *fsm.Spec, prefix string) *problem.Error {
 	if spec.Shape.Priority == defaultPriority {
 		spec.Shape.Priority = n.Quota.CapPriority(defaultPriority)
 	}
-	if spec.KillGrace == defaultGrace {
-		spec.KillGrace = n.Quota.CapGrace(defaultGrace)
+	if spec.KillGrace == defaultGrace || spec.KillGrace == graceByDefault(spec.Docker) {
+		spec.KillGrace = n.Quota.CapGrace(spec.KillGrace)
 	}
 	if most := n.Quota.CapGrace(spec.KillGrace); most < spec.KillGrace {
 		return problem.InvalidAt(prefix+"timeouts.grace", "is %v, but namespace %s allows at most %v: lower --grace, or ask an admin to raise the namespace's --max-grace", spec.KillGrace, n.Name, most)

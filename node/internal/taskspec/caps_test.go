@@ -2,6 +2,7 @@ package taskspec
 
 import (
 	"testing"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -63,6 +64,20 @@ func TestNamespaceCaps(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%v became %v, want %v", asked, got, want)
+		}
+	}
+}
+
+func TestDockerGetsALongerGraceWithinTheCap(t *testing.T) {
+	for _, c := range []struct{ asked, most, want time.Duration }{
+		{0, 0, 15 * time.Second}, {0, 8 * time.Second, 8 * time.Second}, {5 * time.Second, 0, 5 * time.Second},
+	} {
+		task := client.TaskSpec{Command: []string{"true"}, Image: "box", Runtime: client.RuntimeGVisor, Docker: true}
+		task.Timeouts.Grace = client.Duration(c.asked)
+		spec := Convert(&task, new(problem.Faults))
+		p := holdToCaps(fsm.Namespace{Quota: fsm.Quota{MaxGrace: c.most}}, &spec, "")
+		if p != nil || spec.KillGrace != c.want {
+			t.Errorf("%+v: %v, %v", c, spec.KillGrace, p)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func Convert(t *client.TaskSpec, f *problem.Faults) fsm.Spec {
 		Env: Environment(t, f), Mounts: mounts(t, f), Shape: shape(t, f),
 		PIDs:             uint32(f.Within("resources.pids", int64(t.Resources.PIDs), DefaultPIDs(t.Resources), maxPIDs)),
 		OutputLimitBytes: f.Within("output_limit_bytes", t.OutputLimit, defaultOutput, maxOutput),
-		KillGrace:        f.Duration("timeouts.grace", t.Timeouts.Grace, defaultGrace, maxGrace),
+		KillGrace:        f.Duration("timeouts.grace", t.Timeouts.Grace, graceByDefault(t.Docker), maxGrace),
 		CPUTimeLimit:     f.Duration("timeouts.cpu", t.Timeouts.CPU, 0, fsm.MaxDuration),
 	}
 	command(t, f)

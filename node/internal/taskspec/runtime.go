@@ -3,6 +3,7 @@ package taskspec
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -12,6 +13,14 @@ import (
 
 // isWritable reports whether a spec asks for a writable root, which gVisor always has.
 func isWritable(t *client.TaskSpec) bool { return t.Writable || t.Runtime == client.RuntimeGVisor }
+
+// graceByDefault lets the Docker daemon give its containers their 10 seconds, and then end itself.
+func graceByDefault(docker bool) time.Duration {
+	if docker {
+		return 15 * time.Second
+	}
+	return defaultGrace
+}
 
 func convertRuntime(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	switch t.Runtime {

@@ -57,7 +57,7 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.StringVar(&s.placement, "placement", "", "spread or pack (default spread)")
 	f.DurationVar(&s.queueTimeout, "queue-timeout", 0, "maximum time in the queue (default no limit)")
 	f.DurationVar(&s.runTimeout, "timeout", 0, "maximum run time per attempt (default no limit)")
-	f.DurationVar(&s.grace, "grace", 0, "time between SIGTERM and SIGKILL (default 5s)")
+	f.DurationVar(&s.grace, "grace", 0, "time between SIGTERM and SIGKILL (default 5s, or 15s with --docker)")
 	f.IntVar(&s.retries, "retry", 0, "number of retries after a failure")
 	f.DurationVar(&s.backoff, "retry-backoff", 0, "delay before the first retry; doubles each time (default 1s)")
 	f.StringVar(&s.onLost, "on-lost", "", "when the worker is lost: retry or fail (default retry)")
