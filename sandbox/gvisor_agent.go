@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -109,6 +110,22 @@ func (g *Guest) OpenSession(ctx context.Context) (net.Conn, error) {
 // Dial implements Instance.
 func (g *Guest) Dial(ctx context.Context, port uint16) (*net.TCPConn, error) {
 	conn, _, err := g.request(ctx, agent.Request{Op: agent.OpDial, Port: port})
+	return conn, err
+}
+
+// ErrNotNested is returned by DialNested for an address that is not the sandbox's.
+var ErrNotNested = errors.New("the address is not on a network within the sandbox")
+
+// DialNested connects to an address on a network within a sandbox with Spec.Docker, such as a container's.
+func (g *Guest) DialNested(ctx context.Context, to netip.AddrPort) (*net.TCPConn, error) {
+	if !g.spec.Docker {
+		return nil, ErrNotNested
+	}
+	conn, reply, err := g.request(ctx, agent.Request{Op: agent.OpDialNested, Address: to})
+	if err == nil && reply.Outside {
+		conn.Close()
+		return nil, ErrNotNested
+	}
 	return conn, err
 }
 

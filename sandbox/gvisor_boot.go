@@ -267,6 +267,7 @@ func (g *Guest) runRequest(out Streams) agent.Run {
 	if spec.Docker {
 		run.Docker = true
 		run.DockerEnv = dockerEnv(spec.Env)
+		run.DockerCAs, run.DockerCAVariables = spec.containerCAs()
 	}
 	if spec.Idle {
 		return run

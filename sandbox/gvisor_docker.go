@@ -17,6 +17,9 @@ import (
 // DockerDir has the images, containers and volumes of a sandbox with Spec.Docker. See package nested.
 const DockerDir = "/var/lib/docker"
 
+// RestartedContainersMark exists in a sandbox with Spec.Docker that has started containers of an earlier run again.
+const RestartedContainersMark = "/dev/shm/.holdfast-restarted"
+
 // volumeDockerNext is a directory of the volume in which DockerDir is prepared.
 const volumeDockerNext = "docker-next"
 
@@ -146,4 +149,18 @@ func dockerEnv(env []string) (chosen [][]byte) {
 		}
 	}
 	return chosen
+}
+
+// containerCAs returns the file with the sandbox's CAs and the variables that name it, if it has CAs of its own.
+func (s Spec) containerCAs() (file string, variables []string) {
+	if !s.hasOwnCAs() {
+		return "", nil
+	}
+	file = s.SecretsDir() + "/" + CABundleSecret
+	for _, entry := range s.Env {
+		if name, value, _ := strings.Cut(entry, "="); value == file {
+			variables = append(variables, name)
+		}
+	}
+	return file, variables
 }

@@ -59,6 +59,9 @@ func readJSON(name string, value any) {
 }
 
 func restartContainers(ctx context.Context, list []container) error {
+	if len(list) > 0 {
+		_ = os.Mkdir(sandbox.RestartedContainersMark, 0o755) // an earlier daemon may have left it
+	}
 	var errs []error
 	for _, c := range list {
 		if err := callDocker(ctx, http.MethodPost, "/containers/"+c.ID+"/start"); err != nil {
@@ -67,6 +70,21 @@ func restartContainers(ctx context.Context, list []container) error {
 	}
 	if ctx.Err() == nil {
 		_ = os.Remove(restartList) // usually there is none
+	}
+	return errors.Join(errs...)
+}
+
+// explainKills returns nil if there were none.
+func explainKills(killed []owner, limitBytes int64) error {
+	var errs []error
+	for _, o := range killed {
+		victim := "the Docker daemon"
+		if !o.daemon {
+			c := container{Name: fmt.Sprintf("%.12s", o.container)} // it may have been removed
+			readJSON(sandbox.DockerDir+"/containers/"+o.container+"/config.v2.json", &c)
+			victim = "the container " + filepath.Base(c.Name)
+		}
+		errs = append(errs, fmt.Errorf("processes of %s were killed at the sandbox's memory limit of %d MiB: raise --memory", victim, limitBytes>>20))
 	}
 	return errors.Join(errs...)
 }

@@ -7,7 +7,7 @@
 // the node's end of the sandbox's link and with the node's key, so other users cannot borrow root.
 // Everything in it is part of a memory image, and carries on after a restore.
 //
-// With agent.Run.Docker it also runs the Docker daemon, and starts containers again.
+// With agent.Run.Docker it also runs the Docker daemon, adapts it to gVisor, and starts containers again.
 //
 // One goroutine reaps processes, one guards the memory limit, and each connection has one.
 // The guard polls only while memory grows, which the node reports.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox"
+	"holdfast/sandbox/internal/agent"
 )
 
 const (
@@ -39,6 +41,7 @@ type dockerDaemon struct {
 	mu      sync.Mutex   // leaf
 	start   *dockerStart // nil once its daemon has ended, or has failed to start
 	process *Process     // of the latest start
+	killed  []owner      // for memory, since the last command
 }
 
 // dockerStart is one start of the daemon and its containers.
@@ -53,7 +56,7 @@ func findProgram(name string) string {
 }
 
 // awaitDocker returns when the daemon is ready, and starts it if it does not run. warning names
-// containers that did not start again. The image of a build may not have Docker yet.
+// containers that did not start again or ran out of memory. The image of a build may not have Docker yet.
 func (m *Machine) awaitDocker(ctx context.Context) (warning, err error) {
 	start := m.startDocker()
 	if start == nil {
@@ -65,10 +68,23 @@ func (m *Machine) awaitDocker(ctx context.Context) (warning, err error) {
 		return nil, ctx.Err()
 	}
 	m.docker.mu.Lock()
-	defer m.docker.mu.Unlock()
 	warning = start.warning
 	start.warning = nil
-	return warning, start.err
+	killed := m.docker.killed
+	m.docker.killed = nil
+	m.docker.mu.Unlock()
+	return errors.Join(warning, explainKills(killed, m.limits().MemoryBytes)), start.err
+}
+
+// noteKill remembers that the memory guard kills a process of the daemon or of a container.
+func (d *dockerDaemon) noteKill(o owner) {
+	const maxNoted = 5
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ofDocker := o.daemon || o.container != ""
+	if ofDocker && len(d.killed) < maxNoted && !slices.Contains(d.killed, o) {
+		d.killed = append(d.killed, o)
+	}
 }
 
 // awaitContainers returns once a start of the daemon that is under way has ended.
@@ -118,12 +134,12 @@ func (m *Machine) runDocker(start *dockerStart) {
 
 // launchDocker returns when the daemon responds. After an error it has ended.
 func (m *Machine) launchDocker(ctx context.Context) (ended <-chan struct{}, err error) {
-	if err := m.docker.prepare(); err != nil {
+	if err := m.docker.prepare(m.limits()); err != nil {
 		return nil, err
 	}
 	log := &tailFile{name: dockerLog}
 	env := append(texts(m.limits().DockerEnv), "PATH="+dockerPrograms+":"+systemPath, "DOCKER_DRIVER=overlay2")
-	p, err := m.start(context.Background(), sandbox.Command{Command: []string{"dockerd"}, Env: env, WorkDir: "/", NoStdin: true}, startOptions{user: "0:0", oneOutput: true})
+	p, err := m.start(context.Background(), sandbox.Command{Command: []string{dockerStarter}, Env: env, WorkDir: "/", NoStdin: true}, startOptions{user: "0:0", oneOutput: true})
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +165,7 @@ func (m *Machine) launchDocker(ctx context.Context) (ended <-chan struct{}, err 
 	return exited, nil
 }
 
-func (d *dockerDaemon) prepare() error {
+func (d *dockerDaemon) prepare(config agent.Run) error {
 	_ = os.Remove(dockerPIDFile) // usually there is none
 	if d.mounted {
 		return nil
@@ -163,25 +179,26 @@ func (d *dockerDaemon) prepare() error {
 		}
 	}
 	d.mounted = true
-	err := os.Mkdir(dockerPrograms, 0o755)
-	// Distributions prefer the iptables that needs nftables, which gVisor lacks.
-	for _, name := range []string{"iptables", "ip6tables"} {
-		if legacy := findProgram(name + "-legacy"); legacy != "" {
-			err = errors.Join(err, os.Symlink(legacy, dockerPrograms+"/"+name))
-		}
-	}
-	return err
+	return installDockerPrograms(containerTrust{config.DockerCAs, config.DockerCAVariables})
 }
 
 // dockerProcesses returns those that the daemon has started. At a stop it ends them in good order.
 func (m *Machine) dockerProcesses() (daemon int, all []int) {
-	m.docker.mu.Lock()
-	p := m.docker.process
-	m.docker.mu.Unlock()
-	if p == nil || p.ctx.Err() != nil {
+	p := m.docker.running()
+	if p == nil {
 		return 0, nil
 	}
 	return p.pid, members(p.group)
+}
+
+// running returns the daemon's process, or nil.
+func (d *dockerDaemon) running() *Process {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.process == nil || d.process.ctx.Err() != nil {
+		return nil
+	}
+	return d.process
 }
 
 var dockerClient = http.Client{Transport: &http.Transport{

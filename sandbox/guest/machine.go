@@ -26,6 +26,8 @@ type Machine struct {
 
 	pidsReached, shmFull atomic.Bool
 
+	rescueLooks atomic.Int32 // that rescueConnections has left
+
 	growthReporters atomic.Int32  // open connections of agent.OpGrowth
 	grown           chan struct{} // capacity 1
 

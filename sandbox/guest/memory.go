@@ -1,10 +1,8 @@
 package guest
 
 import (
-	"cmp"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,13 +13,17 @@ import (
 )
 
 // To the host, a sandbox is one process, which it can only kill whole. So the sandbox's
-// cgroup has some headroom, and the agent kills the largest processes at the limit.
+// cgroup has some headroom, and the agent kills processes at the limit.
 const (
 	// releaseTime is how long gVisor may take to give back the memory of a process.
 	releaseTime = 2 * time.Second
 	// maxUnstopped is how many processes may run on while the agent chooses victims. It gets no
 	// more CPU time than each of them, so more could use up the headroom meanwhile.
 	maxUnstopped = 4
+	// censusRoomBytes cannot be used up during a census.
+	censusRoomBytes = 256 << 20
+	// maxCensusDelay is longer than the memory of a health check grows.
+	maxCensusDelay = 5 * time.Second
 )
 
 // guardMemory runs for ever, and sleeps while the agent is alone.
@@ -43,11 +45,17 @@ func (m *Machine) guardMemory() {
 		growth = max(before-free, growth/2)
 		growing := growth >= agent.GrowthBytes
 		room := free
-		if growing { // there is no time for a census
-			m.quiet.set(false)
+		if growing {
 			room = min(free, m.lookAtShm()/2)
+		}
+		// Growth is a sign of work, and leaves no time for a census. But Docker's health checks cause it too.
+		docker := m.limits().Docker
+		if hurried := growing && (!docker || room < censusRoomBytes); hurried {
+			if !docker || time.Since(last.at) > maxCensusDelay {
+				m.quiet.set(false)
+			}
 		} else if time.Since(last.at) >= censusInterval {
-			next := takeCensus(allProcesses())
+			next := m.takeCensus(last)
 			m.quiet.set(next.quietSince(last))
 			last = next
 			if !m.quiet.Load() {
@@ -111,7 +119,7 @@ func (m *Machine) enforceLimit(imminent bool, jobs []int) int64 {
 		}
 	}
 	if len(allProcesses()) > maxUnstopped {
-		jobs = takeCensus(jobs).stopped
+		jobs = stoppedOf(readStats(jobs))
 		m.signalAll(unix.SIGSTOP)
 		defer m.continueAllBut(jobs)
 	}
@@ -119,10 +127,10 @@ func (m *Machine) enforceLimit(imminent bool, jobs []int) int64 {
 	if free > 0 {
 		return free
 	}
-	victims := chooseVictims(processSizes(), -free)
+	victims := chooseVictims(m.processSizes(), -free)
 	m.noteKills(victims)
-	for _, pid := range victims {
-		_ = unix.Kill(pid, unix.SIGKILL) // it may have exited since
+	for _, p := range victims {
+		_ = unix.Kill(p.pid, unix.SIGKILL) // it may have exited since
 	}
 	for deadline := time.Now().Add(releaseTime); free <= 0 && time.Now().Before(deadline); free = m.freeBytes() {
 		time.Sleep(agent.MinLookPause)
@@ -149,38 +157,14 @@ func (m *Machine) continueAllBut(jobs []int) {
 	}
 }
 
-type processSize struct {
-	pid   int
-	bytes int64 // resident
-}
-
-// chooseVictims returns the largest processes, until they hold more than excessBytes.
-func chooseVictims(processes []processSize, excessBytes int64) (pids []int) {
-	slices.SortFunc(processes, func(a, b processSize) int { return cmp.Compare(b.bytes, a.bytes) })
-	for _, p := range processes {
-		if excessBytes < 0 {
-			break
-		}
+// noteKills tells the commands that started some processes why those end, and the next command of containers.
+func (m *Machine) noteKills(victims []processSize) {
+	m.memoryKills.Add(int64(len(victims)))
+	var pids []int
+	for _, p := range victims {
 		pids = append(pids, p.pid)
-		excessBytes -= p.bytes
+		m.docker.noteKill(p.owner)
 	}
-	return pids
-}
-
-func processSizes() (processes []processSize) {
-	for _, pid := range allProcesses() {
-		var size, residentPages int64
-		_, _ = fmt.Sscan(readSmall(fmt.Sprintf("/proc/%d/statm", pid)), &size, &residentPages) // it may have exited since
-		if residentPages > 0 {
-			processes = append(processes, processSize{pid, residentPages * int64(os.Getpagesize())})
-		}
-	}
-	return processes
-}
-
-// noteKills tells the commands that started some processes why those end.
-func (m *Machine) noteKills(pids []int) {
-	m.memoryKills.Add(int64(len(pids)))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.announce()

@@ -75,20 +75,32 @@ func (s *server) dial(port uint16) (*net.TCPConn, error) {
 	if forwarded { // it would lend the caller the sandbox's access to the outside
 		return nil, unix.ECONNREFUSED
 	}
-	conn, err := dialLoopback(v4)
+	conn, err := dialInside(v4)
 	if err == nil {
 		return conn, nil
 	}
-	if conn, _ := dialLoopback(netip.AddrPortFrom(netip.IPv6Loopback(), port)); conn != nil {
+	if conn, _ := dialInside(netip.AddrPortFrom(netip.IPv6Loopback(), port)); conn != nil {
 		return conn, nil
 	}
 	return nil, err
 }
 
+// isNested reports whether an address is on a network within the sandbox, such as one of Docker's.
+func isNested(addr netip.Addr) bool {
+	networks, _ := net.InterfaceAddrs() // what was listed is used
+	for _, network := range networks {
+		prefix, _ := netip.ParsePrefix(network.String()) // an invalid one contains nothing
+		if prefix.Contains(addr) && !addr.IsLoopback() && !prefix.Contains(agent.NodeAddress) {
+			return true
+		}
+	}
+	return false
+}
+
 // dialTimeout ends the wait for a server that accepts no connections.
 const dialTimeout = 10 * time.Second
 
-func dialLoopback(to netip.AddrPort) (*net.TCPConn, error) {
+func dialInside(to netip.AddrPort) (*net.TCPConn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
 	return agent.Redial(ctx, func(ctx context.Context) (*net.TCPConn, error) {
@@ -105,7 +117,7 @@ var nextSourcePorts = map[string]string{
 }
 
 // alternateSourcePorts spares restored programs the ports that they used before the save, on which
-// a connection can hang: see agent.Redial. A range that the user has set stays.
+// a connection takes a second longer: see rescueConnections. A range that the user has set stays.
 func alternateSourcePorts() {
 	const file = "/proc/sys/net/ipv4/ip_local_port_range"
 	if next, ours := nextSourcePorts[readSmall(file)]; ours {

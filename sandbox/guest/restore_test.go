@@ -175,3 +175,21 @@ func TestRestoredProgramsConnectFromOtherPorts(t *testing.T) {
 		memory = suspend(t, g)
 	}
 }
+
+// With so few source ports, a program's own connections meet those from before each restore.
+//
+//test:full
+func TestRestoredProgramsConnectFromTheSamePorts(t *testing.T) {
+	m := newMachine(t)
+	spec := m.spec(t, `[ -e /done ] || { echo 40000 40007 >`+portRange+`; httpd -p 8000; : >/done; }
+		for host in 127.0.0.1 [::1]; do for i in 1 2 3 4; do timeout 30 wget -qO /dev/null http://$host:8000/done || failed=$host; done; done
+		echo "${failed:-connected}" >>/done; sleep 600`)
+	var memory string
+	for starts := 1; starts <= 3; starts++ {
+		g := m.start(t, spec, memory)
+		if got := awaitLines(t, g, "/done", starts); got != strings.Repeat("connected\n", starts) {
+			t.Fatalf("at each start: %q", got)
+		}
+		memory = suspend(t, g)
+	}
+}

@@ -18,10 +18,11 @@ import (
 	"holdfast/sandbox/internal/agent"
 )
 
-// RunIfAgent does not return if this process is the agent of a sandbox. newHandler
+// RunIfAgent does not return if this process is the agent of a sandbox, or a helper of it. newHandler
 // returns what serves the connections of sandbox.Agent.OpenSession.
 func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
 	agent.Included.Store(true)
+	runIfDockerHelper()
 	namedAsAgent := len(os.Args) == 1 && (os.Args[0] == agent.Path || os.Args[0] == agent.BuildPath)
 	if !namedAsAgent || os.Getpid() != 1 {
 		return
@@ -97,8 +98,12 @@ func (s *server) serve(conn *net.TCPConn) {
 	case agent.OpSetKeys: // the first request after each start or restore
 		alternateSourcePorts()
 		s.mu.Lock()
+		restored := s.keys != agent.Keys{}
 		s.keys = req.Keys
 		s.mu.Unlock()
+		if restored {
+			go s.machine.rescueConnections()
+		}
 		reply(agent.Reply{}, nil)
 	case agent.OpRun:
 		s.machine.run(req.Run, reply)
@@ -129,6 +134,18 @@ func (s *server) serve(conn *net.TCPConn) {
 		}
 		if reply(agent.Reply{Refused: errors.Is(err, unix.ECONNREFUSED)}, err) {
 			splice(conn, port)
+		}
+	case agent.OpDialNested:
+		if !isNested(req.Address.Addr()) {
+			reply(agent.Reply{Outside: true}, nil)
+			return
+		}
+		container, err := dialInside(req.Address)
+		if err == nil {
+			defer container.Close()
+		}
+		if reply(agent.Reply{}, err) {
+			splice(conn, container)
 		}
 	case agent.OpSession:
 		if reply(agent.Reply{}, nil) {

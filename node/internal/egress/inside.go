@@ -2,10 +2,12 @@ package egress
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -45,8 +47,44 @@ func listsAsOwn(hostsFile, host string) bool {
 	return false
 }
 
+// nestedDialer is a sandbox that may have networks of its own.
+type nestedDialer interface {
+	DialNested(context.Context, netip.AddrPort) (*net.TCPConn, error)
+}
+
+var _ nestedDialer = (*sandbox.Guest)(nil)
+
+var errNotInside = errors.New("the target is not in the sandbox")
+
+// dialInside connects to a server of the sandbox, or of one of its containers.
+func (p *proxy) dialInside(ctx context.Context, target outbound.Pattern) (*net.TCPConn, error) {
+	if isLoopback(target) || isAlias(ctx, p.sandbox, target.Host) {
+		conn, err := p.sandbox.Dial(ctx, target.Port)
+		if err != nil && isLoopback(target) {
+			return nil, errNotInside // the node's port may be meant, and the denial says how to get it
+		}
+		if err != nil {
+			return nil, fmt.Errorf("nothing listens on port %d in the sandbox", target.Port)
+		}
+		return conn, nil
+	}
+	addr, err := netip.ParseAddr(target.Host)
+	guest, nests := p.sandbox.(nestedDialer)
+	if err != nil || !nests {
+		return nil, errNotInside
+	}
+	conn, err := guest.DialNested(ctx, netip.AddrPortFrom(addr, target.Port))
+	if errors.Is(err, sandbox.ErrNotNested) {
+		return nil, errNotInside
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is on a network within the sandbox: %w", addr, err)
+	}
+	return conn, nil
+}
+
 // serveInside passes a request for one of the sandbox's own servers back to it, and
-// reports whether it has responded. Such requests arrive under an alias, and when
+// reports whether it has responded. Such requests arrive under an alias or a container's address, and when
 // NO_PROXY is empty because another loopback port means the node's.
 func (p *proxy) serveInside(w http.ResponseWriter, r *http.Request, target outbound.Pattern) bool {
 	if target.Port == sandbox.ProxyPort || r.Method != http.MethodConnect && r.URL.Scheme != "http" {
@@ -57,15 +95,12 @@ func (p *proxy) serveInside(w http.ResponseWriter, r *http.Request, target outbo
 	case <-r.Context().Done():
 		return false
 	}
-	if !isLoopback(target) && !isAlias(r.Context(), p.sandbox, target.Host) {
+	raw, err := p.dialInside(r.Context(), target)
+	if err == errNotInside {
 		return false
 	}
-	raw, err := p.sandbox.Dial(r.Context(), target.Port)
-	if err != nil && isLoopback(target) {
-		return false // the node's port may be meant, and the denial says how to get it
-	}
 	if err != nil {
-		writeError(w, r, fmt.Errorf("nothing listens on port %d in the sandbox", target.Port))
+		writeError(w, r, err)
 		return true
 	}
 	conn := p.own(raw, func() {})

@@ -73,7 +73,7 @@ var (
 // Op is what a request does.
 type Op string
 
-// The operations. After the reply to OpDial or OpSession, the connection carries their data.
+// The operations. After the reply to OpDial, OpDialNested or OpSession, the connection carries their data.
 // After that to OpGrowth, the node sends a byte whenever the sandbox has taken GrowthBytes more
 // memory. An older agent closes the connection instead of replying.
 const (
@@ -88,6 +88,8 @@ const (
 	OpGrowth   Op = "growth"
 	OpBusy     Op = "busy"     // an older agent does not know it either
 	OpObstacle Op = "obstacle" // nor this
+
+	OpDialNested Op = "dial-nested" // nor this
 )
 
 // Request has the fields of its Op.
@@ -98,6 +100,8 @@ type Request struct {
 	Keys Keys   `json:",omitzero"`
 	Run  Run    `json:",omitzero"`
 	Port uint16 `json:",omitempty"`
+
+	Address netip.AddrPort `json:",omitzero"`
 
 	// Outside says whether the sandbox has a default route.
 	Outside bool `json:",omitempty"`
@@ -121,12 +125,17 @@ type Run struct {
 
 	Docker    bool     `json:",omitempty"` // such a sandbox has no memory image, so its agent knows the field
 	DockerEnv [][]byte `json:",omitempty"` // of the daemon
+
+	// DockerCAs is a file that containers are to trust, by means of the variables. It is "" without CAs of the sandbox's own.
+	DockerCAs         string   `json:",omitempty"`
+	DockerCAVariables []string `json:",omitempty"`
 }
 
 // Reply answers a request.
 type Reply struct {
 	Error   string `json:",omitempty"`
 	Refused bool   `json:",omitempty"` // nothing listens on the port
+	Outside bool   `json:",omitempty"` // the address of OpDialNested is not the sandbox's
 	Content []byte `json:",omitempty"`
 
 	NoDocker bool   `json:",omitempty"` // with the Error of OpRun: the image lacks the daemon
