@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/interpreter"
+	runtime "holdfast/sandbox"
 )
 
 // A template's commands are variables of its spec, so that snapshots and forks have them too.
@@ -43,8 +44,12 @@ exit 0`
 
 // The markers of these scripts are in memory, so they last as long as the sandbox's processes.
 const (
+	// A command may fail on the networks and containers of its last run. Then the ready command decides alone.
 	startScript = `mkdir /dev/shm/.holdfast-start 2>/dev/null || exit 0
-(eval "$` + StartVariable + `") || { echo "the start command ended with exit code $?" >/dev/shm/.holdfast-start/failed; exit 1; }`
+` + reuseContainersScript + `(eval "$` + StartVariable + `") && exit 0
+failure="the start command ended with exit code $?"
+[ -e ` + runtime.RestartedContainersMark + ` ] || echo "$failure" >/dev/shm/.holdfast-start/failed
+exit 1`
 	readyScript = readyToolsScript + `state=/dev/shm/.holdfast-start
 until [ -e $state/ready ] || { [ -d $state ] && output=$(eval "$` + ReadyVariable + `" 2>&1); }; do
 	[ ! -e $state/failed ] || { cat $state/failed; exit 1; }
@@ -53,6 +58,25 @@ until [ -e $state/ready ] || { [ -d $state ] && output=$(eval "$` + ReadyVariabl
 done
 : >$state/ready`
 )
+
+// reuseContainersScript makes each `docker run` in the text of a start command continue the container
+// that it made before a pause or a fork. A label identifies it by the arguments, and counts equal ones.
+const reuseContainersScript = `if [ -S /var/run/docker.sock ]; then
+	_run_container() (
+		as=$1 count=1
+		shift 3
+		sum=$(printf '%s\n' "$@" | cksum | tr -dc 0-9)
+		while [ -e /dev/shm/.holdfast-start/$sum-$count ]; do count=$((count + 1)); done
+		: >/dev/shm/.holdfast-start/$sum-$count
+		id=$(command $as docker ps --all --quiet --last 1 --filter label=holdfast.start=$sum-$count)
+		[ -n "$id" ] || exec $as docker run --label holdfast.start=$sum-$count "$@"
+		[ "$(command $as docker inspect --format '{{.Config.AttachStdout}}' $id)" = true ] || exec $as docker start $id
+		exec $as docker start --attach $id
+	)
+	docker() { if [ "${1-}" = run ]; then _run_container '' docker "$@"; else command docker "$@"; fi; }
+	sudo() { if [ "${1-} ${2-}" = 'docker run' ]; then _run_container sudo "$@"; else command sudo "$@"; fi; }
+fi
+`
 
 // readyToolsScript stands in for the programs of the SDKs' waitForPort and waitForProcess,
 // which E2B installs and small images lack.
