@@ -3,9 +3,12 @@
 package e2e
 
 import (
+	"archive/tar"
 	"bytes"
 	"context"
+	"crypto/tls"
 	_ "embed"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -39,6 +42,7 @@ type dockerHost struct {
 	*machines
 	registry        string
 	allowed, denied string // servers of 20 MB
+	secure          string // a server with the sandboxes' own CA
 }
 
 // dockerImages returns the directory with the tar files of the images.
@@ -51,14 +55,17 @@ func dockerImages(t *testing.T) string {
 }
 
 //go:embed testdata/compose.txtar
-var composeProject []byte
+var composeProject string
 
 // startDockerHost must run in a network namespace of its own.
 func startDockerHost(t *testing.T, nodes int, images string) dockerHost {
 	loginOK(t, exec.Command("ip", "address", "replace", outside+"/32", "dev", "lo").Run())
 	h := dockerHost{registry: serveImages(t, images), allowed: serveZeros(t), denied: serveZeros(t)}
+	ca := t.TempDir()
+	h.secure = servePong(t, newCertificate(t, ca))
+	env := []string{calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32," + outside + "/32", "HOLDFAST_SANDBOX_EGRESS_CA_FILE=" + ca + "/tls.pem"}
 	c, err := cluster.Start(t.Context(), cluster.Options{
-		Binary: program, Nodes: nodes, Env: []string{calm, "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32," + outside + "/32"},
+		Binary: program, Nodes: nodes, Env: env,
 		Listen: func(i int) (string, error) { return fmt.Sprintf("127.0.0.%d:7700", i+1), nil },
 	})
 	loginOK(t, err)
@@ -67,7 +74,8 @@ func startDockerHost(t *testing.T, nodes int, images string) dockerHost {
 	h.awaitGVisor()
 	h.holdfast("image", "import", images+"/docker.tar", "--name", "docker:local")
 
-	h.ok(txtar.Write(txtar.Parse(bytes.ReplaceAll(composeProject, []byte("REGISTRY"), []byte(h.registry))), h.dir+"/project"))
+	project := strings.NewReplacer("REGISTRY", h.registry, "TLS_PORT", strings.TrimPrefix(h.secure, outside+":")).Replace(composeProject)
+	h.ok(txtar.Write(txtar.Parse([]byte(project)), h.dir+"/project"))
 	h.ok(exec.Command("tar", "-C", h.dir+"/project", "-cf", h.dir+"/project.tar", ".").Run())
 	return h
 }
@@ -81,13 +89,61 @@ func serveImages(t *testing.T, dir string) (address string) {
 		loginOK(t, err)
 		base, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", RootFS: v1.RootFS{Type: "layers"}})
 		loginOK(t, err)
-		image, err := mutate.AppendLayers(base, layer)
+		image, err := mutate.AppendLayers(base, unusualLayer(t, "below"), layer, unusualLayer(t, "above"))
 		loginOK(t, err)
 		tag, err := name.NewTag(address + "/" + repository + ":1")
 		loginOK(t, err)
 		loginOK(t, remote.Write(tag, image))
 	}
 	return address
+}
+
+// unusualLayer has a directory with what gVisor cannot store, and a file with the text "loaded".
+func unusualLayer(t *testing.T, dir string) v1.Layer {
+	const text = "loaded\n"
+	attributes := map[string]string{
+		"SCHILY.xattr.security.capability":     "\x01\x00\x00\x02\x00\x20" + strings.Repeat("\x00", 14), // cap_net_raw=ep
+		"SCHILY.xattr.security.selinux":        "system_u:object_r:bin_t:s0",
+		"SCHILY.xattr.system.posix_acl_access": "\x02\x00\x00\x00\x01\x00\x07\x00\xff\xff\xff\xff\x04\x00\x05\x00\xff\xff\xff\xff\x20\x00\x05\x00\xff\xff\xff\xff",
+		"SCHILY.xattr.trusted.overlay.impure":  "y",
+	}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, header := range []tar.Header{
+		{Typeflag: tar.TypeDir},
+		{Typeflag: tar.TypeChar, Name: "null", Devmajor: 1, Devminor: 3},
+		{Typeflag: tar.TypeBlock, Name: "loop0", Devmajor: 7},
+		{Typeflag: tar.TypeFifo, Name: "pipe"},
+		{Typeflag: tar.TypeReg, Name: "ping", Uid: 1000660000, Size: int64(len(text)), PAXRecords: attributes},
+	} {
+		header.Name = dir + "/" + header.Name
+		header.Mode = 0o755
+		loginOK(t, w.WriteHeader(&header))
+	}
+	_, err := io.WriteString(w, text)
+	loginOK(t, errors.Join(err, w.Close()))
+	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(archive.Bytes())), nil })
+	loginOK(t, err)
+	return layer
+}
+
+// servePong responds to one command as Redis does to PING.
+func servePong(t *testing.T, config *tls.Config) (address string) {
+	listener, err := tls.Listen("tcp", outside+":0", config)
+	loginOK(t, err)
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			_, _ = conn.Read(make([]byte, 1024)) // the client reports errors
+			_, _ = io.WriteString(conn, "+PONG\r\n")
+			conn.Close()
+		}
+	}()
+	return listener.Addr().String()
 }
 
 func serveZeros(t *testing.T) (address string) {
@@ -101,7 +157,7 @@ func serveZeros(t *testing.T) (address string) {
 
 func (h dockerHost) flags(more ...string) []string {
 	return append(more, "--docker", "--runtime", "gvisor", "--image", "docker:local", "--memory", "2GiB", "--cpus", "1", "--max-cpus", "2",
-		"--allow-host", h.registry, "--allow-host", h.allowed)
+		"--allow-host", h.registry, "--allow-host", h.allowed, "--allow-host", h.secure)
 }
 
 // exec requires a script to succeed, and to print want among its notices.
@@ -136,11 +192,18 @@ func TestInteropDockerInAWorkspace(t *testing.T) {
 		return
 	}
 	h.exec("dev", "timeout 60 docker run --rm app wget -qO- http://"+h.allowed+" | wc -c", "20000000\n")
-	h.exec("dev", "docker run --rm app wget -T 5 -qO- http://"+h.denied+" | wc -c | grep -x 0", "0\n")
+	h.exec("dev", "timeout 60 docker run --rm app wget -qO- http://"+h.denied+" | wc -c | grep -x 0", "0\n")
 	h.exec("dev", "TESTCONTAINERS_RYUK_DISABLED=true node testcontainers.cjs", "+PONG")
 
+	h.exec("dev", "docker run --rm app cat /below/ping /above/ping", "loaded\nloaded\n")
+	h.exec("dev", "docker inspect app | grep -c SSL_CERT_FILE || true", "0\n")
+	h.exec("dev", "curl -s http://"+h.denied, "is denied")
+	h.exec("dev", "docker-compose exec -T cache redis-cli --tls -u redis://"+h.secure+" ping", "PONG")
+
+	h.exec("dev", "docker run -d --name slow "+h.registry+`/busybox:1 sh -c 'trap "sleep 7; echo ended in order; exit" TERM; while :; do sleep 60 & wait; done'`, "")
 	h.holdfast("workspace", "stop", "dev")
 	h.contains(h.passes("dev", 2), "it runs Docker")
+	h.exec("dev", "docker logs slow; docker rm -f slow", "ended in order")
 
 	h.contains(h.holdfast("workspace", "fork", "dev", "fork"), "it runs Docker")
 	h.passes("dev", 3)
@@ -149,6 +212,31 @@ func TestInteropDockerInAWorkspace(t *testing.T) {
 
 	h.loseNodeOf("dev")
 	h.passes("dev", 4)
+
+	h.holdfast("workspace", "stop", "dev")
+	h.holdfast("workspace", "start", "dev", "--idle-timeout", "15s") // five health checks
+	h.passes("dev", 5)
+	ctx, cancel := context.WithTimeout(h.ctx, 2*time.Minute)
+	defer cancel()
+	until(t, ctx, "the idle workspace to stop", func(ctx context.Context) error {
+		w, err := h.cl.Workspace(ctx, "dev")
+		if err == nil && w.State != "stopped" {
+			return fmt.Errorf("it is %s", w.State)
+		}
+		return err
+	})
+}
+
+func TestInteropDockerOutlivesAGreedyContainer(t *testing.T) {
+	images := dockerImages(t)
+	if repeatedInIsolation(t) {
+		return
+	}
+	h := startDockerHost(t, 1, images)
+	h.holdfast(append(h.flags("workspace", "create", "dev", "--input", "project.tar"), "--memory", "512MiB")...)
+	h.exec("dev", "tar -xf project.tar; sh outgrow.sh", "killed")
+	h.exec("dev", "true", "processes of the container workers were killed at the sandbox's memory limit of 512 MiB")
+	h.exec("dev", "pidof dockerd containerd | cmp daemon; docker exec server pidof dd; wget -Y off -qO- http://127.0.0.1:8080/passwd", "root:x")
 }
 
 // loseNodeOf saves a workspace, kills its node, and returns when it runs on another.
@@ -174,11 +262,25 @@ func TestInteropDockerInE2B(t *testing.T) {
 		return
 	}
 	h := startDockerHost(t, 3, os.Getenv("E2B_TEST_ISOLATED"))
-	h.holdfast("template", "create", "base", "--image", "docker:local", "--allow-host", h.registry, "--permit-hosts")
+	h.holdfast("template", "create", "base", "--image", "docker:local", "--allow-host", h.registry, "--allow-host", h.secure, "--permit-hosts")
 	shell := e2bShell(t, h.cluster, "sandbox.test:7700")
 	id := shell(t, h.cluster.Nodes[0], "node e2b-docker.ts "+h.registry+" "+h.dir+"/project.tar")
 	h.loseNodeOf(id)
 	shell(t, h.cluster.Running()[0], "node e2b-docker.ts --again "+id)
+}
+
+func TestInteropDockerInAStartCommand(t *testing.T) {
+	if os.Getenv("E2B_TEST_ISOLATED") == "" {
+		repeatWithoutNetwork(t, "E2B_TEST_ISOLATED="+dockerImages(t))
+		return
+	}
+	h := startDockerHost(t, 1, os.Getenv("E2B_TEST_ISOLATED"))
+	// The last command fails from the second start on, while the server is not yet ready.
+	start := fmt.Sprintf(`docker run -d --name web -p 8080:80 %s/busybox:1 sh -c 'echo start >>/tmp/starts; sleep 4; exec httpd -f -h /tmp' &&
+		for i in 1 2; do docker run -d --stop-signal KILL %[1]s/busybox:1 sleep 600; done && echo run >>/tmp/runs && docker network create once`, h.registry)
+	h.holdfast(h.flags("template", "create", "served", "--grace", "2s", "--env", "HOLDFAST_START_COMMAND="+start,
+		"--env", "HOLDFAST_READY_COMMAND=wget -Y off -qO- http://127.0.0.1:8080/starts")...)
+	e2bShell(t, h.cluster, "sandbox.test:7700")(t, h.cluster.Nodes[0], "node e2b-docker.ts --started served")
 }
 
 // TestInteropDockerFigures measures two ratios in a task. It fails only if the task does.

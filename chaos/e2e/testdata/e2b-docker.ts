@@ -2,6 +2,7 @@
 //
 //   node e2b-docker.ts REGISTRY PROJECT_TAR    prints the ID of a sandbox that has three rows
 //   node e2b-docker.ts --again ID              runs the project's test in that sandbox once more
+//   node e2b-docker.ts --started TEMPLATE      resumes and forks a sandbox whose start command runs three containers
 import assert from 'node:assert/strict'
 import { openAsBlob } from 'node:fs'
 import { Sandbox, Template } from 'e2b'
@@ -40,11 +41,25 @@ async function prepare(registry: string, project: string): Promise<void> {
   console.log(sandbox.sandboxId)
 }
 
+async function keepsItsContainers(template: string): Promise<void> {
+  const state = 'wget -Y off -qO- http://127.0.0.1:8080/starts | wc -l; for i in $(seq 60); do [ $(wc -l </tmp/runs) = $n ] && break; sleep 1; done; [ $i != 60 ] && docker ps -aq | wc -l'
+  const sandbox = await Sandbox.create(template, { timeoutMs })
+  assert.equal(await run(sandbox, `n=1; ${state}`), '1\n3\n')
+  await sandbox.pause()
+  await sandbox.connect({ timeoutMs })
+  assert.equal(await run(sandbox, `n=2; ${state}`), '2\n3\n')
+  const [fork] = await sandbox.fork({ timeoutMs })
+  if (!(fork instanceof Sandbox)) throw new Error('the fork failed', { cause: fork })
+  assert.equal(await run(fork, `n=3; ${state}`), '3\n3\n')
+}
+
 const [first = '', second = ''] = process.argv.slice(2)
 if (first === '--again') {
   const sandbox = await Sandbox.connect(second, { timeoutMs })
   await passes(sandbox, 4)
   await sandbox.kill()
+} else if (first === '--started') {
+  await keepsItsContainers(second)
 } else {
   await prepare(first, second)
 }
