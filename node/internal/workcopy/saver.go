@@ -35,6 +35,8 @@ type Saver struct {
 	Saved   string   // the digest of the last save, if the files descend from it
 	Omitted Omission // what the last capture left out
 	Failed  bool     // the last save has
+
+	OutsideDocker uint64 // of the last capture: see savefile.Result
 }
 
 // Save describes one save.
@@ -85,6 +87,7 @@ func (s *Saver) capture(ctx context.Context, sb sandbox.Instance) (string, time.
 	})
 	if err == nil {
 		s.Omitted = Incomplete(&result.Skipped, result.SkippedSystem)
+		s.OutsideDocker = result.OutsideDocker
 	}
 	return digest, result.Frozen, err
 }

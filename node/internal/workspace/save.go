@@ -83,7 +83,7 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		in.endSave(0, false, in.volumeErr)
 		return workcopy.Omission{}, in.volumeErr
 	}
-	before := in.saver.Saved
+	before, outsideDocker := in.saver.Saved, in.saver.OutsideDocker
 	freesImage := in.imageRecorded && in.atLevel(fsm.MemoryLevel)
 	frozen, err := in.saver.Save(ctx, workcopy.Save{
 		Sandbox: in.sandbox,
@@ -95,7 +95,11 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		},
 	})
 	publishing.Wait()
-	in.endSave(frozen+mounts.Frozen, before != "" && before != in.saver.Saved, err)
+	worked := before != "" && before != in.saver.Saved
+	if in.Spec.Docker && outsideDocker == in.saver.OutsideDocker { // the daemon records every health check
+		worked = false
+	}
+	in.endSave(frozen+mounts.Frozen, worked, err)
 	if err != nil {
 		return workcopy.Omission{}, err
 	}

@@ -52,3 +52,18 @@ func TestSaveKeepsTheLayersOfContainers(t *testing.T) {
 		t.Errorf("names that cannot be stored: %s", &save.Skipped)
 	}
 }
+
+func TestSaveTellsDockersChangesFromOthers(t *testing.T) {
+	live, store := t.TempDir(), new(chunkStore)
+	scriptIn(t, live, "mkdir -p work var/lib/docker/containers var/lib/docker-data")
+	for script, wantChange := range map[string]bool{
+		"echo >var/lib/docker/containers/health": false, "touch var/lib/docker/new": false,
+		"echo >work/file": true, "echo >var/lib/docker-data/file": true,
+	} {
+		before := store.pack(t, live).OutsideDocker
+		scriptIn(t, live, script)
+		if changed := store.pack(t, live).OutsideDocker != before; changed != wantChange {
+			t.Errorf("%s: changed = %t", script, changed)
+		}
+	}
+}

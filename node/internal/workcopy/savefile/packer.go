@@ -75,6 +75,8 @@ type Result struct {
 	Entries       int
 	Skipped       blob.Skipped
 	SkippedSystem bool // one of those lies outside /work
+	// OutsideDocker changes whenever a file outside sandbox.DockerDir does. It is valid only within this process.
+	OutsideDocker uint64
 	// Frozen is how long the files were frozen in all, and LongestFreeze at a time.
 	Frozen, LongestFreeze time.Duration
 }
@@ -123,6 +125,7 @@ func (p *Packer) Pack(ctx context.Context, layers Layers, o PackOptions) (Result
 	}
 	p.last = final.learned
 	result.Entries = final.entries
+	result.OutsideDocker = final.outsideDocker
 	result.Skipped = final.skipped
 	result.SkippedSystem = final.skippedSystem
 	for _, piece := range final.pieces {

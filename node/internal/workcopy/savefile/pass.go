@@ -19,6 +19,7 @@ import (
 
 	"holdfast/client/blob"
 	"holdfast/client/safetar"
+	"holdfast/sandbox"
 )
 
 const (
@@ -73,6 +74,7 @@ type pass struct {
 	skipped       blob.Skipped
 	skippedSystem bool
 	filledBytes   int64
+	outsideDocker uint64               // see Result
 	firstNames    map[fileID]*location // of files with several
 	emptyHome     []entry              // directories that are saved only if something lies in them
 
@@ -201,6 +203,7 @@ func (p *pass) add(e *entry) {
 	s.entries = append(s.entries, *e)
 	s.memoryBytes += entryBytes + len(e.archiveName) + len(e.layerPath) + len(e.hardLink)
 
+	from := len(s.fingerprint)
 	s.fingerprint = append(s.fingerprint, e.archiveName...)
 	s.fingerprint = append(s.fingerprint, 0, e.kind, e.layer)
 	s.fingerprint = append(s.fingerprint, e.hardLink...)
@@ -211,6 +214,9 @@ func (p *pass) add(e *entry) {
 
 	if e.layer != upperLayer {
 		return // the others never change
+	}
+	if !blob.Within(e.layerPath, sandbox.DockerDir[1:]) {
+		p.outsideDocker += maphash.Bytes(contentSeed, s.fingerprint[from:])
 	}
 	if !p.settled(e.stat) || p.inMemory && e.kind == tar.TypeReg {
 		s.unsettled = true
