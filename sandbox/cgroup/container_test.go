@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -70,5 +71,29 @@ func TestEvacuate(t *testing.T) {
 	check(evacuate(base, leaf))
 	if got, err := members(leaf); !slices.Equal(got, []int{other.Process.Pid}) {
 		t.Errorf("the leaf holds %v (%v), want %d", got, err, other.Process.Pid)
+	}
+}
+
+func TestSandboxesStayInAContainerThatSeesTheHostsCgroups(t *testing.T) {
+	id := strings.Repeat("0123456789abcdef", 4)
+	for _, own := range []string{
+		"/docker/" + id, "/kubepods/burstable/pod1/" + id, "/kubepods.slice/kubepods-pod1.slice/cri-containerd-" + id + ".scope",
+		"/machine.slice/libpod-" + id + ".scope/container",
+	} {
+		dir := tree(t, map[string]string{"v2/cgroup.controllers": "memory\n", "v2" + own + "/cgroup.controllers": "memory\n"})
+		v2 := Location{Memory, 2, dir + "/v2", dir + "/v2" + own, dir + "/v2" + own + "/node"}
+		for _, c := range []struct {
+			mount, self string
+			want        Location
+		}{
+			{mountLine("/", dir+"/v2", "cgroup2", ""), "0::" + own, v2},
+			{mountLine("/", dir+"/v2", "cgroup2", ""), "0::" + own + "/node", v2},
+			{mountLine("/", "/v1", "cgroup", "memory"), "5:pids:/\n4:cpu,memory:" + own, Location{Memory, 1, "/v1", "/v1" + own, ""}},
+			{mountLine(own, "/v1", "cgroup", "memory"), "4:memory:" + own, Location{Memory, 1, "/v1", "/v1", ""}},
+		} {
+			if got := Detect(Host{MountInfo: []byte(c.mount), SelfCgroup: []byte(c.self)})[Memory]; got != c.want {
+				t.Errorf("%s: %#v, want %#v", c.self, got, c.want)
+			}
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -71,30 +72,36 @@ func delegated(dir string) bool {
 	return false
 }
 
+// v1Controllers maps the options of a v1 mount to the controllers of this package.
+var v1Controllers = map[string]string{Memory: Memory, CPU: CPU, PIDs: PIDs, CPUAcct: CPUAcct, Freezer: Freezer, "blkio": IO}
+
 // Detect finds every controller it can. A controller that is missing from the
 // result is missing on the machine.
 func Detect(h Host) map[string]Location {
 	found := map[string]Location{}
 	v1, v2 := mounts(h.MountInfo)
 	for _, m := range v1 {
-		for _, c := range []string{Memory, CPU, PIDs, CPUAcct, Freezer} {
-			if slices.Contains(m.options, c) {
-				found[c] = Location{Controller: c, Version: 1, Mount: m.point, Base: m.point}
+		for _, option := range m.options {
+			c, used := v1Controllers[option]
+			if !used {
+				continue
 			}
-		}
-		if slices.Contains(m.options, "blkio") {
-			found[IO] = Location{Controller: IO, Version: 1, Mount: m.point, Base: m.point}
+			base := m.point
+			if own := ownDir(h.SelfCgroup, option, m); inContainer(own, m) {
+				base = own
+			}
+			found[c] = Location{Controller: c, Version: 1, Mount: m.point, Base: base}
 		}
 	}
 	for _, m := range v2 {
 		base, leaf := m.point, ""
-		switch own := ownV2(h.SelfCgroup, m); {
+		switch own := ownDir(h.SelfCgroup, "", m); {
 		case own == "":
-		case h.ours(own, m):
-			base, leaf = own, filepath.Join(own, "node")
 		case filepath.Base(own) == "node" && h.ours(filepath.Dir(own), m):
 			// A Runtime of this process entered the leaf before.
 			base, leaf = filepath.Dir(own), own
+		case h.ours(own, m):
+			base, leaf = own, filepath.Join(own, "node")
 		}
 		have, err := os.ReadFile(filepath.Join(base, "cgroup.controllers"))
 		if err != nil {
@@ -110,14 +117,23 @@ func Detect(h Host) map[string]Location {
 }
 
 // ours says whether the v2 directory is one that the node may divide, and must
-// leave for a leaf: delegated by systemd, or the root that a container sees.
+// leave for a leaf: delegated by systemd, or a container's.
 // The machine's true root has no cgroup.type, and may hold processes.
 func (h Host) ours(dir string, m mount) bool {
 	if dir == m.point {
 		_, err := os.Stat(filepath.Join(dir, "cgroup.type"))
 		return err == nil
 	}
-	return h.Delegated != nil && h.Delegated(dir)
+	return inContainer(dir, m) || h.Delegated != nil && h.Delegated(dir)
+}
+
+// containerName matches how Docker, containerd, CRI-O and Podman name a container's cgroup, with or without systemd.
+var containerName = regexp.MustCompile(`[/-][0-9a-f]{64}(\.scope)?(/|$)`)
+
+// inContainer reports whether a directory is within the cgroup of a container that shares the host's
+// cgroup namespace, as privileged ones do on Kubernetes. Any other container sees its cgroup as the root.
+func inContainer(dir string, m mount) bool {
+	return containerName.MatchString(strings.TrimPrefix(dir, m.point))
 }
 
 type mount struct {
@@ -152,14 +168,14 @@ func Unescape(s string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }
 
-// ownV2 returns the directory of this process's own v2 cgroup below m, or "".
-func ownV2(self []byte, m mount) string {
+// ownDir returns the directory of this process's own cgroup below m, or "". controller is "" for v2.
+func ownDir(self []byte, controller string, m mount) string {
 	for line := range strings.Lines(string(self)) {
-		p, ok := strings.CutPrefix(strings.TrimSpace(line), "0::")
-		if !ok {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // ID, controllers, path
+		if len(fields) != 3 || !slices.Contains(strings.Split(fields[1], ","), controller) {
 			continue
 		}
-		rel, err := filepath.Rel(m.root, p)
+		rel, err := filepath.Rel(m.root, fields[2])
 		if err != nil || rel == ".." || strings.HasPrefix(rel, "../") {
 			return "" // the mount shows another part of the tree (a container's)
 		}

@@ -19,7 +19,7 @@ const controlGroup = ".control"
 func (h Host) ResetUnit() error {
 	_, v2 := mounts(h.MountInfo)
 	for _, m := range v2 {
-		own := ownV2(h.SelfCgroup, m)
+		own := ownDir(h.SelfCgroup, "", m)
 		unit := filepath.Dir(own)
 		if filepath.Base(own) != controlGroup || !h.ours(unit, m) {
 			continue
