@@ -200,17 +200,9 @@ read from --join-token-file ("-" for standard input) or HOLDFAST_JOIN_TOKEN. Use
 		if err != nil {
 			return err
 		}
-		addrs := a.Conn.Addrs
-		if len(addrs) == 0 {
-			v, _, err := a.Lookup("HOLDFAST_ADDR")
-			if err != nil {
-				return err
-			}
-			addrs = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
-		}
-		r, err := node.Join(c.Context(), cfg, t, addrs)
+		r, err := join(c.Context(), a, cfg, t)
 		if err != nil {
-			return withJoinExitCode(c.Context(), err)
+			return err
 		}
 		return a.Emit(r, func() {
 			a.Fields("Cluster", r.ClusterID, "Node", r.NodeID, "Data", r.Data)
@@ -220,6 +212,22 @@ read from --join-token-file ("-" for standard input) or HOLDFAST_JOIN_TOKEN. Use
 	c.Flags().StringVar(&token, "token", "", "the join token; other users of this machine can see it")
 	c.Flags().StringVar(&tokenFile, "join-token-file", "", "file with the join token, - for standard input")
 	return c
+}
+
+func join(ctx context.Context, a *cli.App, cfg node.Config, token string) (*node.JoinResult, error) {
+	addrs := a.Conn.Addrs
+	if len(addrs) == 0 {
+		v, _, err := a.Lookup("HOLDFAST_ADDR")
+		if err != nil {
+			return nil, err
+		}
+		addrs = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
+	}
+	r, err := node.Join(ctx, cfg, token, addrs)
+	if err != nil {
+		return nil, withJoinExitCode(ctx, err)
+	}
+	return r, nil
 }
 
 func joinToken(a *cli.App, token, file string) (string, error) {

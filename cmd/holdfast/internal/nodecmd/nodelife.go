@@ -37,17 +37,29 @@ leadership, stops accepting attempts and gives running ones time to finish. A
 second SIGTERM or Ctrl-C exits immediately. A systemd service ignores SIGHUP.
 
 In order of precedence, settings come from flags, HOLDFAST_ variables, the
-configuration file and defaults. 'holdfast config validate' prints the result.`,
+configuration file and defaults. 'holdfast config validate' prints the result.
+
+If the data directory holds no node yet, as in a new container, it first joins
+a cluster with the token in HOLDFAST_JOIN_TOKEN, or in the file that
+HOLDFAST_JOIN_TOKEN_FILE names. Without a token, HOLDFAST_INIT=1 makes it create
+a new cluster. Later starts ignore these variables.`,
 		Example: "  holdfast start\n  holdfast start --data /srv/holdfast --label zone=a --label disk=ssd",
 	}, func(c *cobra.Command, cfg node.Config) error {
 		defer drainOnSignals(a, c)()
-		return stopped(c.Context(), node.Run(c.Context(), cfg, func(r node.Ready) {
+		ready := func(r node.Ready) {
 			if a.JSON {
 				_ = a.EmitLine(readyReport(r)) // a closed stdout must not stop a node
 				return
 			}
 			a.Note("node %s serves at %s", r.NodeID, r.Addr)
-		}))
+		}
+		err := node.Run(c.Context(), cfg, ready)
+		if errors.Is(err, node.ErrNotInitialised) {
+			if err = createNode(c.Context(), a, cfg, err); err == nil {
+				err = node.Run(c.Context(), cfg, ready)
+			}
+		}
+		return stopped(c.Context(), err)
 	})
 }
 
