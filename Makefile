@@ -178,9 +178,8 @@ test-deb: deps dist ## Run the packaged demo, then an operator's day and a spot 
 	cloud_init=$$(.ci/debian/cloud-init) && $(UNDER_SYSTEMD) .ci/debian/check "$$cloud_init" $(STEPS)
 
 .PHONY: test-container
-test-container: PLATFORMS := linux/amd64
-test-container: deps dist ## Build and use the container image with Docker in a virtual machine
-	prepared=$$(.ci/docker/prepare) && $(UNDER_SYSTEMD) .ci/docker/check "$$prepared" $(STEPS)
+test-container: deps ## Build the container image with buildah, and use it with Docker in a virtual machine
+	prepared=$$(.ci/docker/prepare) && .ci/docker/build "$$prepared" && $(UNDER_SYSTEMD) .ci/docker/check "$$prepared" $(STEPS)
 
 .PHONY: test-packages
 test-packages: deps dist test-install ## Build every package, and run the demo from this architecture's .deb
