@@ -89,7 +89,8 @@ func serveImages(t *testing.T, dir string) (address string) {
 		loginOK(t, err)
 		base, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", RootFS: v1.RootFS{Type: "layers"}})
 		loginOK(t, err)
-		image, err := mutate.AppendLayers(base, unusualLayer(t, "below"), layer, unusualLayer(t, "above"))
+		devices := repository != "busybox" // which then also loads in Docker 20.10
+		image, err := mutate.AppendLayers(base, unusualLayer(t, "below", devices), layer, unusualLayer(t, "above", devices))
 		loginOK(t, err)
 		tag, err := name.NewTag(address + "/" + repository + ":1")
 		loginOK(t, err)
@@ -99,7 +100,7 @@ func serveImages(t *testing.T, dir string) (address string) {
 }
 
 // unusualLayer has a directory with what gVisor cannot store, and a file with the text "loaded".
-func unusualLayer(t *testing.T, dir string) v1.Layer {
+func unusualLayer(t *testing.T, dir string, devices bool) v1.Layer {
 	const text = "loaded\n"
 	attributes := map[string]string{
 		"SCHILY.xattr.security.capability":     "\x01\x00\x00\x02\x00\x20" + strings.Repeat("\x00", 14), // cap_net_raw=ep
@@ -116,6 +117,9 @@ func unusualLayer(t *testing.T, dir string) v1.Layer {
 		{Typeflag: tar.TypeFifo, Name: "pipe"},
 		{Typeflag: tar.TypeReg, Name: "ping", Uid: 1000660000, Size: int64(len(text)), PAXRecords: attributes},
 	} {
+		if header.Devmajor != 0 && !devices {
+			continue
+		}
 		header.Name = dir + "/" + header.Name
 		header.Mode = 0o755
 		loginOK(t, w.WriteHeader(&header))
@@ -212,10 +216,16 @@ func TestInteropDockerInAWorkspace(t *testing.T) {
 
 	h.loseNodeOf("dev")
 	h.passes("dev", 4)
+}
 
-	h.holdfast("workspace", "stop", "dev")
-	h.holdfast("workspace", "start", "dev", "--idle-timeout", "15s") // five health checks
-	h.passes("dev", 5)
+func TestInteropDockerIsIdleDespiteHealthChecks(t *testing.T) {
+	images := dockerImages(t)
+	if repeatedInIsolation(t) {
+		return
+	}
+	h := startDockerHost(t, 1, images)
+	h.holdfast(h.flags("workspace", "create", "dev", "--input", "project.tar", "--idle-timeout", "15s")...) // five checks
+	h.exec("dev", "tar -xf project.tar; docker-compose up -d cache; until docker ps | grep '(healthy)'; do sleep 1; done", "healthy")
 	ctx, cancel := context.WithTimeout(h.ctx, 2*time.Minute)
 	defer cancel()
 	until(t, ctx, "the idle workspace to stop", func(ctx context.Context) error {
@@ -278,7 +288,7 @@ func TestInteropDockerInAStartCommand(t *testing.T) {
 	// The last command fails from the second start on, while the server is not yet ready.
 	start := fmt.Sprintf(`docker run -d --name web -p 8080:80 %s/busybox:1 sh -c 'echo start >>/tmp/starts; sleep 4; exec httpd -f -h /tmp' &&
 		for i in 1 2; do docker run -d --stop-signal KILL %[1]s/busybox:1 sleep 600; done && echo run >>/tmp/runs && docker network create once`, h.registry)
-	h.holdfast(h.flags("template", "create", "served", "--grace", "2s", "--env", "HOLDFAST_START_COMMAND="+start,
+	h.holdfast(h.flags("template", "create", "served", "--permit-hosts", "--grace", "2s", "--env", "HOLDFAST_START_COMMAND="+start,
 		"--env", "HOLDFAST_READY_COMMAND=wget -Y off -qO- http://127.0.0.1:8080/starts")...)
 	e2bShell(t, h.cluster, "sandbox.test:7700")(t, h.cluster.Nodes[0], "node e2b-docker.ts --started served")
 }

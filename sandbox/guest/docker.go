@@ -139,6 +139,7 @@ func (m *Machine) launchDocker(ctx context.Context) (ended <-chan struct{}, err 
 	}
 	log := &tailFile{name: dockerLog}
 	env := append(texts(m.limits().DockerEnv), "PATH="+dockerPrograms+":"+systemPath, "DOCKER_DRIVER=overlay2")
+	env = append(env, "XDG_RUNTIME_DIR="+dockerRunDir) // or each health check puts a file in /tmp, which looks like work
 	p, err := m.start(context.Background(), sandbox.Command{Command: []string{dockerStarter}, Env: env, WorkDir: "/", NoStdin: true}, startOptions{user: "0:0", oneOutput: true})
 	if err != nil {
 		return nil, err

@@ -63,13 +63,16 @@ done
 // that it made before a pause or a fork. A label identifies it by the arguments, and counts equal ones.
 const reuseContainersScript = `if [ -S /var/run/docker.sock ]; then
 	_run_container() (
-		as=$1 count=1
+		as=$1 file=1 equal=1
 		shift 3
-		sum=$(printf '%s\n' "$@" | cksum | tr -dc 0-9)
-		while [ -e /dev/shm/.holdfast-start/$sum-$count ]; do count=$((count + 1)); done
-		: >/dev/shm/.holdfast-start/$sum-$count
-		id=$(command $as docker ps --all --quiet --last 1 --filter label=holdfast.start=$sum-$count)
-		[ -n "$id" ] || exec $as docker run --label holdfast.start=$sum-$count "$@"
+		while [ -e /dev/shm/.holdfast-start/$file ]; do
+			[ "$(cat /dev/shm/.holdfast-start/$file)" != "$*." ] || equal=$((equal + 1))
+			file=$((file + 1))
+		done
+		printf %s. "$*" >/dev/shm/.holdfast-start/$file
+		label="holdfast.start=$equal $*"
+		id=$(command $as docker ps --all --quiet --last 1 --filter "label=$label")
+		[ -n "$id" ] || exec $as docker run --label "$label" "$@"
 		[ "$(command $as docker inspect --format '{{.Config.AttachStdout}}' $id)" = true ] || exec $as docker start $id
 		exec $as docker start --attach $id
 	)

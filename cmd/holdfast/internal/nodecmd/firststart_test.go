@@ -34,6 +34,7 @@ func TestFirstStartCreatesANodeOnlyIfAsked(t *testing.T) {
 		{map[string]string{token: "nonsense"}, "0.0.0.0:7700", "set HOLDFAST_ADVERTISE"},
 	} {
 		a := &cli.App{Out: io.Discard, Err: io.Discard, Env: func(name string) (string, bool) { return c.env[name], c.env[name] != "" }}
+		a.Begin(t.Context())
 		cfg := node.Defaults()
 		cfg.Data = t.TempDir() + "/data"
 		if c.listen != "" {

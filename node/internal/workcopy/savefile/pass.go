@@ -215,7 +215,7 @@ func (p *pass) add(e *entry) {
 	if e.layer != upperLayer {
 		return // the others never change
 	}
-	if !blob.Within(e.layerPath, sandbox.DockerDir[1:]) {
+	if e.kind != tar.TypeDir && !blob.Within(e.layerPath, sandbox.DockerDir[1:]) {
 		p.outsideDocker += maphash.Bytes(contentSeed, s.fingerprint[from:])
 	}
 	if !p.settled(e.stat) || p.inMemory && e.kind == tar.TypeReg {
