@@ -193,7 +193,8 @@ func devices(b *base) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	for _, name := range []string{"null", "zero", "full", "random", "urandom", "tty"} {
+	for _, node := range baseNodes {
+		name := filepath.Base(node.Path)
 		to := filepath.Join(dir, name)
 		if err := os.WriteFile(to, nil, 0o666); err != nil {
 			return err
@@ -207,7 +208,17 @@ func devices(b *base) error {
 			return fmt.Errorf("make device %s read-only: %w", name, err)
 		}
 	}
-	if err := errors.Join(os.Mkdir(dir+"/shm", 0o755), os.Mkdir(dir+"/pts", 0o755), os.Mkdir(b.at+BuildDir, 0o755)); err != nil {
+	if err := furnishDev(b.at); err != nil {
+		return err
+	}
+	b.dirs = append(b.dirs, "/dev")
+	return selfBind(dir)
+}
+
+// furnishDev adds to the /dev of a root what it has besides devices.
+func furnishDev(root string) error {
+	dir := root + "/dev"
+	if err := errors.Join(os.Mkdir(dir+"/shm", 0o755), os.Mkdir(dir+"/pts", 0o755), os.Mkdir(root+BuildDir, 0o755)); err != nil {
 		return err
 	}
 	for name, to := range map[string]string{"ptmx": "pts/ptmx", "fd": "/proc/self/fd", "stdin": "/proc/self/fd/0", "stdout": "/proc/self/fd/1", "stderr": "/proc/self/fd/2"} {
@@ -215,11 +226,7 @@ func devices(b *base) error {
 			return err
 		}
 	}
-	if err := os.WriteFile(b.at+NodePreload, []byte(nodePreload), 0o444); err != nil {
-		return err
-	}
-	b.dirs = append(b.dirs, "/dev")
-	return selfBind(dir)
+	return os.WriteFile(root+NodePreload, []byte(nodePreload), 0o444)
 }
 
 func emptyDirs(b *base) error {

@@ -66,12 +66,13 @@ type grants struct {
 	build        bool
 	user         *User
 	attachments  []Attachment
+	devices      *Devices
 
 	secretsLater bool // mount SecretsFolder now, and fill it in fit
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, false}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, false}
 }
 
 // none says whether there is nothing to attach.
@@ -118,7 +119,12 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req.View = c.view.dir
-	if err := c.takeGroup(name, lim, g.owner); err != nil {
+	if g.devices == nil {
+		err = c.takeGroup(name, lim, g.owner)
+	} else {
+		err = c.takeConfinedGroup(name, lim, g.devices)
+	}
+	if err != nil {
 		return err
 	}
 	if err := c.limit(lim); err != nil {
@@ -135,6 +141,13 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req.CgroupView = points
+	trees, err := c.openDeviceTrees(g.devices)
+	defer closeFiles(trees)
+	if err != nil {
+		return err
+	}
+	req.DeviceTrees = len(trees)
+	req.WritableProc = g.devices != nil && g.devices.WritableProc && c.rt.CanOpenProc()
 	streams, err := c.openStreams()
 	if err != nil {
 		return err
@@ -142,7 +155,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if g.stdin != nil {
 		streams[0] = g.stdin
 	}
-	files := slices.Concat(streams, procs, shown, granted)
+	files := slices.Concat(streams, procs, shown, trees, granted)
 	c.network = g.network
 	if g.network != NetworkNone {
 		if ns := c.rt.networks.take(g.owner); ns != nil {
@@ -154,6 +167,9 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	c.conn = conn
 	if pidfd >= 0 {
 		c.pidfd = os.NewFile(uintptr(pidfd), "init")
+	}
+	if err == nil && req.WritableProc {
+		err = c.pinOOMScore()
 	}
 	if err == nil {
 		c.broker.start(c)

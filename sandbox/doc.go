@@ -47,6 +47,9 @@
 // quota is lifted with each kill, and after the node's own death by a process that
 // waits for nothing else (undertaker.go).
 //
+// A sandbox with devices always starts cold, with a /dev and a /sys that the node has built
+// for it (devices.go).
+//
 // The node opens netlink sockets for a task, on one goroutine for each init (netlink.go).
 //
 // Freeze holds a volume still for a save. A process of its own makes and ends the

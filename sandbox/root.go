@@ -83,7 +83,7 @@ var ownDirs = []string{"/proc", "/tmp"}
 const rootSize = "size=1m,nr_inodes=2k"
 
 // root takes a copy of the template and adds what is each sandbox's own.
-func (s *script) root(l *launcher, req request) {
+func (s *script) root(l *launcher, req request, deviceMounts []int) {
 	// A proc of another pid namespace shows other processes, and the kernel
 	// refuses one while only a masked proc is in sight: so it comes while the
 	// launcher's whole one is, among the launcher's mounts, and belongs to none yet.
@@ -99,6 +99,8 @@ func (s *script) root(l *launcher, req request) {
 	}
 	s.do("unshare the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
 	s.do("attach proc", unix.SYS_MOVE_MOUNT, rProc, "", unix.AT_FDCWD, "/proc", unix.MOVE_MOUNT_F_EMPTY_PATH)
+	s.attachDeviceTree(deviceMounts, "/dev")
+	s.attachDeviceTree(deviceMounts, "/sys")
 	s.attachView()
 	// Kept open: below the read-only bind the file could not be written.
 	s.do("open the user sysctls", unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/sys/user", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0).into(rUserSysctl)
@@ -116,6 +118,7 @@ func (s *script) root(l *launcher, req request) {
 		s.mount("mask "+d, "/tmp", d, "", unix.MS_BIND, "")
 	}
 	s.group = 0
+	s.attachDeviceTree(deviceMounts, "/proc/driver")
 	s.scratch("mount ", 0, req.TmpBytes)
 	s.mount("mount /dev/pts", "devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, ptsOptions)
 }

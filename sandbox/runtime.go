@@ -47,6 +47,8 @@ type Config struct {
 	TrialDir string
 	// GVisor is the directory that Examine gives NewGVisor.
 	GVisor string
+	// Devices prepares for sandboxes with Spec.Devices.
+	Devices bool
 	// Logger may be nil.
 	Logger hclog.Logger
 }
@@ -147,6 +149,9 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 		return nil, fmt.Errorf("sandbox configuration: AllowMissing: %w", err)
 	}
 	host.uids, host.allow = [2]int{cfg.UIDBase, cfg.UIDCount}, cfg.AllowMissing
+	if cfg.Devices {
+		host.addDevicesController()
+	}
 	cl := class{root: cfg.Root, etc: cfg.Etc, off: off}
 	if err := cl.validate(); err != nil {
 		return nil, err

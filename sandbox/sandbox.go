@@ -15,7 +15,8 @@ type Sandbox struct {
 	rt      *Runtime
 	id      string
 	folders []string // see Holdings
-	granted bool     // it has paths of the host, which may hang
+	granted bool     // it has paths or devices of the host, which may hang
+	devices *Devices
 	limits  Limits
 	started time.Time
 	done    chan struct{} // closed when result is final
@@ -54,9 +55,10 @@ type Sandbox struct {
 
 func newSandbox(r *Runtime, spec Spec) *Sandbox {
 	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
-	// A warm cell already has its stdin, its user and its Landlock rules.
-	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil
-	s.granted = len(spec.Mounts) > 0 && !spec.proof()
+	// A warm cell already has its stdin, its user, its /dev and its Landlock rules.
+	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil || spec.Devices != nil
+	s.granted = len(spec.Mounts) > 0 && !spec.proof() || spec.Devices != nil
+	s.devices = spec.Devices
 	for _, m := range spec.Mounts {
 		if m.Writable {
 			s.folders = append(s.folders, m.Source)
@@ -80,6 +82,11 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 	var err error
 	if s.fence, err = spec.Deadline.enforce(s.l, s.group, s.pidfd, func() { s.force(nil) }); err != nil {
 		return err
+	}
+	if spec.beforeTask != nil {
+		if err := spec.beforeTask(pidOf(s.command)); err != nil {
+			return err
+		}
 	}
 	if err := sendFDs(s.conn, task, nil); err != nil {
 		return fmt.Errorf("hand over the task: %w", err)

@@ -71,7 +71,8 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s.ruleFD = ruleFD(fds)
 	sock, streams, rest := fds[0], fds[1:1+numStreams], fds[1+numStreams:]
 	cgroups, rest := rest[:req.Cgroups], rest[req.Cgroups:]
-	shown, mounts := rest[:len(req.CgroupView)], rest[len(req.CgroupView):]
+	shown, rest := rest[:len(req.CgroupView)], rest[len(req.CgroupView):]
+	trees, mounts := rest[:req.DeviceTrees], rest[req.DeviceTrees:]
 	s.do("keep the socket", unix.SYS_DUP3, sock, initSock, unix.O_CLOEXEC)
 	s.do("die with the launcher", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, int(unix.SIGKILL))
 	// Until the command's process has its session it is in this one's group: what is
@@ -79,10 +80,10 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s.do("lead a process group", unix.SYS_SETPGID, 0, 0)
 	s.cgroups(cgroups)
 	s.signals(l.ignored)
-	s.root(l, req)
+	s.root(l, req, trees)
 	s.attachCgroupView(req.CgroupView, shown)
 	s.grants(l, req.Mounts, mounts)
-	if req.Writable {
+	if req.Writable && !req.WritableProc {
 		s.readOnlyProc()
 	}
 	if req.Network != NetworkNone {

@@ -83,6 +83,8 @@ type Spec struct {
 
 	Attachments []Attachment
 
+	Devices *Devices `json:"-"` // nil is none; not on gVisor
+
 	// Docker has the image's Docker daemon ready for each command, on gVisor only.
 	Docker bool
 
@@ -94,6 +96,8 @@ type Spec struct {
 	// Gateway is like Proxy, for a gateway or the reason why this machine has none. The
 	// sandbox starts either way. Both functions run in its network namespace.
 	Gateway func(*Gateway, error) `json:"-"`
+
+	beforeTask func(pid int) error // gets the command's process while it waits; see Trace
 }
 
 // Scratch is a private writable folder, empty at the start and gone at the end.
@@ -238,6 +242,9 @@ func (s Spec) normalize() (Spec, error) {
 		return s, err
 	}
 	if err := s.validSecrets(); err != nil {
+		return s, err
+	}
+	if err := s.Devices.Validate(); err != nil {
 		return s, err
 	}
 	if s.Network == "" {

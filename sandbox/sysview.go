@@ -65,18 +65,20 @@ func openSysViews(base *os.File, owner User) (*sysViews, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = asLauncher(owner, func() error {
-		return cmp.Or(
-			writeFiles(root, sysfiles.CPUDir[1:], cpus.Topology()),
-			root.Mkdir(sysfiles.LimitsDir[1:], 0o755),
-			root.Symlink(path.Join(sysfiles.LimitsDir, sysfiles.Online), sysfiles.CPUDir[1:]+"/online"),
-		)
-	})
-	if err != nil {
+	if err := asLauncher(owner, func() error { return writeUsualSys(root, cpus) }); err != nil {
 		root.Close()
 		return nil, fmt.Errorf("write the sandboxes' /sys: %w", err)
 	}
 	return &sysViews{root: root, owner: owner, cpus: cpus}, nil
+}
+
+// writeUsualSys writes what the /sys of every sandbox has.
+func writeUsualSys(root *os.Root, cpus sysfiles.CPUs) error {
+	return cmp.Or(
+		writeFiles(root, sysfiles.CPUDir[1:], cpus.Topology()),
+		root.Mkdir(sysfiles.LimitsDir[1:], 0o755),
+		root.Symlink(path.Join(sysfiles.LimitsDir, sysfiles.Online), sysfiles.CPUDir[1:]+"/online"),
+	)
 }
 
 // writeFiles creates files, and their parents, below a directory.

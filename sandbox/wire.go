@@ -16,7 +16,8 @@ import (
 
 // request asks the launcher for one init. Its descriptors are, in order: the
 // init's end of its socket, the command's three streams, Cgroups cgroup.procs
-// files, one mount per entry of CgroupView and of Mounts, and a network namespace if Joins.
+// files, one mount per entry of CgroupView, DeviceTrees mounts, one per entry of Mounts, and a
+// network namespace if Joins.
 type request struct {
 	Kind      string        `json:"kind"`
 	UID       int           `json:"uid"` // within the launcher's user namespace, never 0
@@ -43,6 +44,9 @@ type request struct {
 
 	CgroupView []string `json:"cgroup_view,omitempty"` // where the sandbox sees its cgroups
 
+	DeviceTrees  int  `json:"device_trees,omitempty"`  // 0, or as many as deviceTrees
+	WritableProc bool `json:"writable_proc,omitempty"` // see Devices
+
 	Fence  uint64      `json:"fence,omitempty"`
 	Freeze string      `json:"freeze,omitempty"` // this and the next as in heldFence
 	Thaw   string      `json:"thaw,omitempty"`
@@ -51,7 +55,7 @@ type request struct {
 
 // descriptors counts those of a request for a sandbox, without the network namespace.
 func (r request) descriptors() int {
-	return 1 + numStreams + r.Cgroups + len(r.CgroupView) + len(r.Mounts)
+	return 1 + numStreams + r.Cgroups + len(r.CgroupView) + r.DeviceTrees + len(r.Mounts)
 }
 
 type fenceMove struct {

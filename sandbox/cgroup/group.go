@@ -91,17 +91,25 @@ func (m *Manager) New(name string, io bool) (*Group, error) {
 	}
 	g := &Group{}
 	for _, h := range m.hier {
-		if h.rare() && !io {
+		if wanted := io && h.controllers[0] == IO; h.rare() && !wanted {
 			continue
 		}
-		dir := groupDir{version: h.version, path: filepath.Join(h.dir, name), controllers: h.controllers, mount: h.mount, maxPIDs: h.maxPIDs}
-		if err := os.Mkdir(dir.path, 0o755); err != nil {
-			return nil, errors.Join(fmt.Errorf("make cgroup: %w", err), g.Remove())
+		if err := g.enter(h, name); err != nil {
+			return nil, errors.Join(err, g.Remove())
 		}
-		dir.openCounters()
-		g.dirs = append(g.dirs, dir)
 	}
 	return g, nil
+}
+
+// enter gives the group a directory in a hierarchy.
+func (g *Group) enter(h hierarchy, name string) error {
+	dir := groupDir{version: h.version, path: filepath.Join(h.dir, name), controllers: h.controllers, mount: h.mount, maxPIDs: h.maxPIDs}
+	if err := os.Mkdir(dir.path, 0o755); err != nil {
+		return fmt.Errorf("make cgroup: %w", err)
+	}
+	dir.openCounters()
+	g.dirs = append(g.dirs, dir)
+	return nil
 }
 
 // Limit sets the limits, and writes only what differs from those in force: each

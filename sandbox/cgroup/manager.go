@@ -26,10 +26,10 @@ type hierarchy struct {
 	maxPIDs     int64 // of one attempt; set by open
 }
 
-// rare is a hierarchy that only groups with a limit of IO enter: each one more
-// costs a grace period of the kernel, some ms on an idle machine.
+// rare is a hierarchy that only groups with a limit of IO, or with devices, enter: each one
+// more costs a grace period of the kernel, some ms on an idle machine.
 func (h hierarchy) rare() bool {
-	return len(h.controllers) == 1 && h.controllers[0] == IO
+	return len(h.controllers) == 1 && (h.controllers[0] == IO || h.controllers[0] == Devices)
 }
 
 // Manager makes and removes groups below one parent per hierarchy.
@@ -49,7 +49,7 @@ type Manager struct {
 // *ErrMissing, ErrBusy or what the file system said.
 func Open(loc map[string]Location, name string) (*Manager, error) {
 	m := &Manager{lock: -1}
-	for _, c := range []string{Memory, CPU, PIDs, CPUAcct, IO, Freezer} {
+	for _, c := range []string{Memory, CPU, PIDs, CPUAcct, IO, Freezer, Devices} {
 		l, ok := loc[c]
 		if !ok {
 			if slices.Contains(Required, c) {

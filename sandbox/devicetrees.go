@@ -1,0 +1,175 @@
+package sandbox
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// The node builds the deviceTrees of a sandbox, because only a file system that the host's root has
+// mounted can hold devices. Nothing in them comes from the task or its image.
+
+// openDeviceTrees returns a detached, read-only mount for each of deviceTrees, also along with an error.
+func (c *cell) openDeviceTrees(d *Devices) (trees []*os.File, err error) {
+	if d == nil {
+		return nil, nil
+	}
+	err = awaitThread(func() error {
+		if err := new(stage).enter(); err != nil {
+			return err
+		}
+		root, err := os.OpenRoot(".")
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		if err := cmp.Or(writeUsualDev(root), writeUsualSys(root, c.l.sys.cpus), root.MkdirAll("proc/driver", 0o755)); err != nil {
+			return err
+		}
+		if err := cmp.Or(addDeviceNodes(root, d.Nodes, c.who.host), addDeviceFiles(root, d.Files)); err != nil {
+			return err
+		}
+		for _, dir := range deviceTrees {
+			tree, err := sealTree(dir[1:])
+			if err != nil {
+				return err
+			}
+			trees = append(trees, tree)
+		}
+		return nil
+	})
+	if err != nil {
+		return trees, fmt.Errorf("provide the devices: %w", err)
+	}
+	return trees, nil
+}
+
+// writeUsualDev writes what the /dev of every sandbox has.
+func writeUsualDev(root *os.Root) error {
+	if err := root.Mkdir("dev", 0o755); err != nil {
+		return err
+	}
+	for _, n := range baseNodes {
+		if err := makeNode(root, n, 0o666); err != nil {
+			return err
+		}
+	}
+	return furnishDev(root.Name())
+}
+
+func makeNode(root *os.Root, n DeviceNode, mode uint32) error {
+	if err := root.MkdirAll(path.Dir(n.Path[1:]), 0o755); err != nil {
+		return err
+	}
+	dir, err := root.Open(path.Dir(n.Path[1:]))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := unix.Mknodat(int(dir.Fd()), path.Base(n.Path), unix.S_IFCHR|mode, int(unix.Mkdev(n.Major, n.Minor))); err != nil {
+		return fmt.Errorf("make %s, which takes the machine's own root with CAP_MKNOD: %w", n.Path, err)
+	}
+	return nil
+}
+
+func addDeviceNodes(root *os.Root, nodes []DeviceNode, owner User) error {
+	for _, n := range nodes {
+		mode := uint32(0o600)
+		if n.ReadOnly {
+			mode = 0o400
+		}
+		err := makeNode(root, n, mode)
+		if errors.Is(err, fs.ErrExist) {
+			continue
+		}
+		if err = cmp.Or(err, root.Lchown(n.Path[1:], int(owner.UID), int(owner.GID))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addDeviceFiles goes in the order of the paths, so that none is made through a link or in a mount.
+func addDeviceFiles(root *os.Root, files []DeviceFile) error {
+	added := map[string]bool{}
+	hidden := func(name string) bool {
+		for name != "/" && !added[name] {
+			name = path.Dir(name)
+		}
+		return name != "/"
+	}
+	for _, f := range slices.SortedStableFunc(slices.Values(files), func(a, b DeviceFile) int { return strings.Compare(a.Path, b.Path) }) {
+		if hidden(f.Path) {
+			continue
+		}
+		if _, err := root.Lstat(f.Path[1:]); err == nil {
+			continue
+		}
+		if err := addDeviceFile(root, f); err != nil {
+			return fmt.Errorf("add %s: %w", f.Path, err)
+		}
+		added[f.Path] = true
+	}
+	return nil
+}
+
+func addDeviceFile(root *os.Root, f DeviceFile) error {
+	name := f.Path[1:]
+	if err := root.MkdirAll(path.Dir(name), 0o755); err != nil {
+		return err
+	}
+	switch {
+	case f.Source != "":
+		return bindDeviceFile(root, name, f.Source)
+	case f.Link != "":
+		return root.Symlink(f.Link, name)
+	}
+	return root.WriteFile(name, []byte(f.Text), 0o444)
+}
+
+func bindDeviceFile(root *os.Root, name, source string) error {
+	fd, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", source, err)
+	}
+	mount := os.NewFile(uintptr(fd), source)
+	defer mount.Close()
+	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: roFlags, Propagation: unix.MS_PRIVATE}); err != nil {
+		return fmt.Errorf("make %s read-only: %w", source, err)
+	}
+	info, err := mount.Stat()
+	switch {
+	case err != nil:
+	case info.IsDir():
+		err = root.Mkdir(name, 0o755)
+	case info.Mode().IsRegular():
+		err = root.WriteFile(name, nil, 0o444)
+	default:
+		err = fmt.Errorf("%s is neither a file nor a directory", source)
+	}
+	if err != nil {
+		return err
+	}
+	return os.NewSyscallError("move_mount", unix.MoveMount(fd, "", unix.AT_FDCWD, name, unix.MOVE_MOUNT_F_EMPTY_PATH))
+}
+
+// sealTree clones a directory with what is mounted below. Writing to a device does not write to its file system.
+func sealTree(dir string) (*os.File, error) {
+	fd, err := unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_RECURSIVE)
+	if err != nil {
+		return nil, os.NewSyscallError("open_tree", err)
+	}
+	attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID, Propagation: unix.MS_PRIVATE}
+	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, attr); err != nil {
+		unix.Close(fd)
+		return nil, os.NewSyscallError("mount_setattr", err)
+	}
+	return os.NewFile(uintptr(fd), dir), nil
+}
