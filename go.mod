@@ -70,6 +70,7 @@ require (
 	golang.org/x/time v0.16.0
 	pgregory.net/rapid v1.3.0
 	software.sslmate.com/src/go-pkcs12 v0.8.0
+	tags.cncf.io/container-device-interface/specs-go v1.1.1
 )
 
 require (

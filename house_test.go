@@ -54,7 +54,7 @@ const nodePackages = "node/internal/"
 // own layer and of the layers below. Its sub-packages belong to its layer, and tests are exempt.
 var layers = []struct{ name, packages string }{
 	{"libraries", `
-		breaker certs diskspace display failurelog inprocess jsoncost outbound outcome peerlog pools
+		breaker certs devices diskspace display failurelog inprocess jsoncost outbound outcome peerlog pools
 		relay seal selfcheck selftest settings share sso transfer treecache ui uplink`},
 	{"framework", "attempt feature leader lifetime pipeline problem statetest"},
 	{"security", "alerts events identity keyring notify oauthserver ratelimit secrets tokenusage"},

@@ -35,6 +35,11 @@ type Node struct {
 	ExitWaitsFor *WaitReason `json:"exit_waits_for,omitempty" doc:"What keeps an ephemeral worker from its idle exit; only when one node is read"`
 
 	UnsavedWorkspaces []UnsavedWorkspace `json:"unsaved_workspaces,omitempty" doc:"Workspaces that may have files only on this node; left out of lists"`
+
+	Devices     Devices `json:"devices,omitempty" doc:"The units that it offers, by kind"`
+	UsedDevices Devices `json:"used_devices,omitempty"`
+	// DeviceReservePercent is the node's setting sandbox.device_reserve.
+	DeviceReservePercent int `json:"device_reserve_percent,omitempty" doc:"The part of its CPUs and memory that is kept for tasks with a device"`
 }
 
 // NodeList is every node.

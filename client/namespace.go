@@ -28,6 +28,9 @@ type Quota struct {
 
 	DefaultLostAfter Duration `json:"default_lost_after,omitempty" doc:"Default of a task's lost_after; at most 24h"`
 	MaxGrace         Duration `json:"max_grace,omitempty" doc:"Longest timeouts.grace of a task"`
+
+	// Unlike the other fields, a nil Devices makes SetQuota keep the limits. An empty one removes them.
+	Devices *Devices `json:"devices,omitempty" doc:"Units of all running tasks, by kind; further tasks wait"`
 }
 
 // NamespaceUsage is what counts against a Quota.
@@ -37,6 +40,8 @@ type NamespaceUsage struct {
 	CPUMillis   int64 `json:"cpu_millis"`
 	MemoryBytes int64 `json:"memory_bytes"`
 	Stopping    int64 `json:"stopping_tasks,omitempty" doc:"Cancelled or timed out, but not yet ended; their CPUs and memory count"`
+
+	Devices *Devices `json:"devices,omitempty"`
 }
 
 // NamespaceRequest asks for a new namespace.

@@ -32,6 +32,8 @@ type TaskSpec struct {
 
 	Volumes []VolumeMount `json:"volumes,omitempty" maxItems:"8" doc:"Volumes to mount"`
 
+	Devices Devices `json:"devices,omitempty" doc:"How many units of each kind of device the task gets, as in gpu: 1; 64 in all at most. It needs the native runtime. CUDA and ROCm have never been run with holdfast"`
+
 	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, before it is suspended and may be replaced; at most 24h. The default is its namespace's, or a tenth of its age, from the lease (45s for a workspace) up to 1h"`
 
 	Inputs    []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Files and directories to place in /work, which becomes the working directory. Each has one of path, blob and task, and they may not overwrite each other's files"`
@@ -200,6 +202,8 @@ type TaskResult struct {
 	Egress []HostTraffic `json:"egress,omitempty" doc:"Traffic and denials by destination"`
 
 	Volumes []VolumeUse `json:"volumes,omitempty" doc:"The versions that it read and published"`
+
+	Devices []string `json:"devices,omitempty" doc:"The units that it had, as KIND=NAME with its node's name for each"`
 }
 
 // Usage is what an attempt used.

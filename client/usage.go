@@ -32,6 +32,8 @@ type UsageRow struct {
 	MemoryUsedGiBHours     float64 `json:"memory_used_gib_hours" doc:"Each such attempt's peak, multiplied by its time"`
 	DiskReservedGiBHours   float64 `json:"disk_reserved_gib_hours" doc:"From disk_bytes"`
 	StoredGiBHours         float64 `json:"stored_gib_hours" doc:"What counts against the namespace's storage quota"`
+
+	DeviceHours *DeviceHours `json:"device_hours,omitempty" doc:"Units that were held, multiplied by the time, by kind"`
 }
 
 // UsageReport reports what was reserved and used over a period.

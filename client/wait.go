@@ -16,7 +16,7 @@ const (
 	WaitQueue        = "queue"         // a step waits for space in the queue
 	WaitStorageQuota = "storage_quota" // a step's outputs would not fit: the namespace
 	WaitHeld         = "held"          // its job is held
-	WaitQuota        = "quota"         // it would exceed a CPU or memory quota: the namespace
+	WaitQuota        = "quota"         // it would exceed a CPU, memory or device quota: the namespace
 	WaitTurn         = "turn"          // a node could take it, but other tasks go first
 	WaitCapacity     = "capacity"      // the nodes that could run it are busy
 	WaitNoNode       = "no_node"       // no node could run it, even if idle: the pool that cannot either
@@ -32,6 +32,7 @@ const (
 	WaitURL      = "url"      // the host of an input fails or refuses: the host
 	WaitStorage  = "storage"  // the servers cannot read stored files, as when their bucket is down
 	WaitDisk     = "disk"     // its node's disk is too small, full or failing
+	WaitDevice   = "device"   // its node has no unit free after all: the kind
 
 	WaitFetching = "fetching"  // its image or files are on their way to its node
 	WaitStoring  = "storing"   // its command has ended, and its outputs are not stored yet
@@ -43,7 +44,7 @@ const (
 var WaitCodes = []string{
 	WaitNeeds, WaitQueue, WaitStorageQuota, WaitHeld, WaitQuota, WaitTurn, WaitCapacity, WaitNoNode, WaitPool, WaitRetry,
 	WaitStopping, WaitVolume, WaitUnsaved, WaitRestore, WaitMount, WaitRegistry, WaitURL, WaitStorage, WaitDisk,
-	WaitFetching, WaitStoring, WaitNodeLost, WaitOther,
+	WaitDevice, WaitFetching, WaitStoring, WaitNodeLost, WaitOther,
 }
 
 // String returns the text, which is "" for a nil reason.

@@ -46,6 +46,7 @@ type WorkspaceOptions struct {
 // WorkspaceStart holds what changes when a workspace starts.
 type WorkspaceStart struct {
 	Resources   Resources `json:"resources,omitzero" doc:"New limits; zero keeps a limit"`
+	Devices     *Devices  `json:"devices,omitempty" doc:"New numbers of devices; 0 gives up a kind, and other kinds stay"`
 	DiskBytes   int64     `json:"disk_bytes,omitempty" minimum:"0"`
 	IdleTimeout Duration  `json:"idle_timeout,omitempty"`
 	FilesOnly   bool      `json:"files_only,omitempty" doc:"On the runtime gvisor, start without the earlier processes"`
@@ -121,6 +122,7 @@ type Workspace struct {
 	ProcessesLostAt *time.Time `json:"processes_lost_at,omitempty" doc:"When it last lost its processes without its user asking for that; never dismissed"`
 
 	Volumes *VolumeMounts `json:"volumes,omitempty"`
+	Devices *Devices      `json:"devices,omitempty" doc:"What it holds while it runs"`
 
 	Runtime    string `json:"runtime,omitempty" enum:"gvisor" doc:"Absent for the native runtime"`
 	MemorySize int64  `json:"memory_size,omitempty" doc:"Bytes of the memory image, if the last save has the running processes"`

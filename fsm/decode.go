@@ -228,6 +228,8 @@ func (w *wire) attemptResult() (r AttemptResult) {
 			r.WaitCode = string(w.text(maxNameBytes))
 		case 211:
 			r.WaitSubject = string(w.text(MaxMessageBytes))
+		case 240:
+			r.Devices = w.texts(MaxTaskDevices, MaxDeviceNameBytes)
 		default:
 			f.unknown(w, "an attempt's result")
 		}
@@ -264,5 +266,6 @@ func appendAttemptResult(b []byte, r *AttemptResult) []byte {
 	f.uint(205, uint64(r.Reached))
 	f.text(210, r.WaitCode)
 	f.text(211, r.WaitSubject)
+	f.texts(240, r.Devices)
 	return f.done()
 }

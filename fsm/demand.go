@@ -79,6 +79,7 @@ func (d *demandCount) add(m *machine, s *Shape, tasks int) {
 	cpu, memory := s.Charged()
 	usage.CPUMillis += int64(allowed) * cpu
 	usage.MemoryBytes += int64(allowed) * memory
+	usage.Devices = usage.Devices.Plus(s.Devices, int64(allowed))
 	d.usage[n.Name] = usage
 	if s.BatchSize > 0 {
 		d.batches[s.Step] += tasks

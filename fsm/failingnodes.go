@@ -162,13 +162,16 @@ func (m *machine) worthWaiting(t *task, avoid []NodeID, now int64) bool {
 		if slices.Contains(avoid, n.id) || !m.couldRun(n, &t.shape.Shape) {
 			return false
 		}
-		return waited < elsewhereWait || n.hasRoom(&t.shape.Shape) || n.makesWayFor(t, now)
+		w := n.workerView(0)
+		return waited < elsewhereWait || w.hasCapacity(&t.shape.Shape) || n.makesWayFor(t, now)
 	})
 }
 
 // couldRun reports whether a node would take a task if it were idle.
 func (m *machine) couldRun(n *node, s *Shape) bool {
-	return m.takesTasks(n) && s.CPUMillis <= n.desc.CPUMillis && s.ReservedBytes() <= n.desc.MemoryBytes &&
+	w := n.workerView(0)
+	cpu, memory := w.TotalFor(s)
+	return m.takesTasks(n) && int64(s.CPUMillis) <= cpu && int64(s.ReservedBytes()) <= memory &&
 		s.Fits(n.desc.Labels, n.desc.Abilities) && m.workerDisk(n).Holds(s, 0)
 }
 

@@ -205,8 +205,9 @@ func (m *machine) admitJob(p *JobPlan) Result {
 func (m *machine) planFitsNamespace(p *JobPlan) Result {
 	n, _ := FindNamespace(m, p.Namespace)
 	for _, s := range p.Steps {
-		if n.Quota.Headroom(NamespaceUsage{}, &s.Template().Shape) == 0 {
-			return refuse(CodeInvalid, "a task of step %q exceeds the whole CPU or memory quota of namespace %q: request less, or have the quota raised", s.Name, n.Name)
+		if shape := &s.Template().Shape; n.Quota.Headroom(NamespaceUsage{}, shape) == 0 {
+			what := cmp.Or(n.Quota.ExceededKind(NamespaceUsage{}, shape), "CPU or memory")
+			return refuse(CodeInvalid, "a task of step %q exceeds the whole %s quota of namespace %q: request less, or have the quota raised", s.Name, what, n.Name)
 		}
 	}
 	return m.RequireNamespace(n.Name)

@@ -48,6 +48,8 @@ type Consumption struct {
 	MemoryReserved int64 `cbor:"5,keyasint,omitempty"`
 	MemoryUsed     int64 `cbor:"6,keyasint,omitempty"`
 	DiskReserved   int64 `cbor:"7,keyasint,omitempty"`
+
+	DeviceMillis Devices `cbor:"240,keyasint,omitempty"` // units times milliseconds
 }
 
 func (c *Consumption) add(o Consumption) {
@@ -58,6 +60,7 @@ func (c *Consumption) add(o Consumption) {
 	c.MemoryReserved += o.MemoryReserved
 	c.MemoryUsed += o.MemoryUsed
 	c.DiskReserved += o.DiskReserved
+	c.DeviceMillis = c.DeviceMillis.Plus(o.DeviceMillis, 1)
 }
 
 // ledgerRow is one owner's day in a namespace. The row without an owner holds the
@@ -214,6 +217,7 @@ func (s attemptSpan) within(first, last Day) Consumption {
 		c.CPUReservedMicros = int64(s.reserved.CPUMillis) * millis
 		c.MemoryReserved = wholeMiB(s.reserved.MemoryBytes) * millis
 		c.DiskReserved = wholeMiB(uint64(s.reserved.DiskBytes)) * millis
+		c.DeviceMillis = c.DeviceMillis.Plus(s.reserved.Devices, millis)
 	}
 	if s.report != nil {
 		c.CPUUsedMicros = portion(max(s.report.CPUTime.Microseconds(), 0), millis, s.to-s.from)

@@ -29,7 +29,7 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 			note.Dead = false
 		})
 	}
-	n.desc = c.Node
+	n.describe(c.Node)
 	n.registered, n.lost = true, false
 	if restarted {
 		m.loseAttempts(n, m.now, "the worker restarted")

@@ -88,10 +88,16 @@ func (c *PutNamespace) validate() error {
 	case q.MaxCPUCeilingMillis > 0 && q.DefaultMaxCPUMillis > q.MaxCPUCeilingMillis:
 		return fmt.Errorf("the default for a task's --max-cpus is above its ceiling: change both together")
 	}
+	if err := c.Quota.Devices.validate(MaxQuotaDevices); err != nil {
+		return err
+	}
 	return ValidateNamespace(c.Name)
 }
 
 func (c *PutNamespace) featureLevel() uint32 {
+	if c.Quota.Devices != "" {
+		return DevicesLevel
+	}
 	if c.Quota.MaxGrace != 0 {
 		return StoppingLevel
 	}

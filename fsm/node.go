@@ -21,6 +21,7 @@ type node struct {
 	cpuMillis int64    // in use, by running and stopping attempts
 	memory    int64
 	disk      int64 // by running attempts only
+	devices   WorkerDevices
 }
 
 // stoppingAttempt was superseded while its worker was alive, and may still run. It
@@ -34,6 +35,8 @@ type stoppingAttempt struct {
 	MemoryBytes uint64 `cbor:"4,keyasint,omitempty"`
 
 	Charge stoppingCharge `cbor:"29,keyasint,omitzero"`
+
+	Devices Devices `cbor:"240,keyasint,omitempty"`
 }
 
 // removedNode is a member of the revocation set.
@@ -49,13 +52,14 @@ func (m *machine) takesTasks(n *node) bool {
 
 func (n *node) hasRoom(s *Shape) bool {
 	return n.cpuMillis+int64(s.CPUMillis) <= int64(n.desc.CPUMillis) &&
-		n.memory+int64(s.ReservedBytes()) <= int64(n.desc.MemoryBytes)
+		n.memory+int64(s.ReservedBytes()) <= int64(n.desc.MemoryBytes) && n.devices.Fits(s)
 }
 
 func (n *node) use(s *Shape, sign int64) {
 	n.cpuMillis += sign * int64(s.CPUMillis)
 	n.memory += sign * int64(s.ReservedBytes())
 	n.disk += sign * s.DiskBytes
+	n.devices.Used.Add(s, sign)
 }
 
 // attempts counts all that the node's worker holds.

@@ -64,6 +64,11 @@ func (s *State) openLines(workers []WorkerView, priority, limit int) []*class {
 }
 
 func (w *WorkerView) hasRoom(s *Shape) bool {
-	return w.FreeSlots > 0 && w.FreeCPUMillis >= int64(s.CPUMillis) && w.FreeMemoryBytes >= int64(s.ReservedBytes()) &&
-		w.Disk.Fits(s) && s.Fits(w.Labels, w.Abilities)
+	return w.FreeSlots > 0 && w.hasCapacity(s) && w.Disk.Fits(s) && s.Fits(w.Labels, w.Abilities)
+}
+
+// hasCapacity looks only at CPUs, memory and devices.
+func (w *WorkerView) hasCapacity(s *Shape) bool {
+	cpu, memory := w.FreeFor(s)
+	return cpu >= int64(s.CPUMillis) && memory >= int64(s.ReservedBytes()) && w.Devices.Fits(s)
 }

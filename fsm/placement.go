@@ -84,6 +84,7 @@ func (m *machine) reservesQuota(workers []WorkerView, q Quota, c *backlogClass) 
 	waited := m.now - m.tasks.get(c.head).dueAt
 	if waited < int64(ReserveAfter) || !slices.ContainsFunc(workers, func(w WorkerView) bool {
 		w.FreeCPUMillis, w.FreeMemoryBytes, w.Disk.UsedBytes = w.TotalCPUMillis, w.TotalMemoryBytes, 0
+		w.Devices.Used = DeviceUse{}
 		return w.hasRoom(&c.shape)
 	}) {
 		return false
@@ -94,6 +95,7 @@ func (m *machine) reservesQuota(workers []WorkerView, q Quota, c *backlogClass) 
 			if t.shape.Namespace == c.shape.Namespace && t.startedAt < m.now-waited/2 {
 				held.CPUMillis += int64(t.shape.CPUMillis)
 				held.MemoryBytes += int64(t.shape.MemoryBytes)
+				held.Devices = held.Devices.Plus(t.shape.Devices, 1)
 			}
 		}
 	}

@@ -25,6 +25,7 @@ type WorkerView struct {
 	FreeSlots        int // how many more attempts the state machine lets it have
 	Disk             WorkerDisk
 	TakenMemoryBytes int64 // by other programs; FreeMemoryBytes does not count them
+	Devices          WorkerDevices
 }
 
 // ClassView is the head of one line: tasks of equal priority and equal demands
@@ -81,6 +82,7 @@ func (n *node) workerView(slots int) WorkerView {
 		TotalMemoryBytes: int64(n.desc.MemoryBytes),
 		Running:          n.running.n,
 		FreeSlots:        max(0, slots-n.attempts()),
+		Devices:          n.devices,
 	}
 }
 
@@ -120,6 +122,7 @@ func (s *State) UsageByOwner(namespace string) map[string]NamespaceUsage {
 			if u := usage[t.owner.name]; t.shape.Namespace == namespace {
 				u.CPUMillis += int64(t.shape.CPUMillis)
 				u.MemoryBytes += int64(t.shape.MemoryBytes)
+				u.Devices = u.Devices.Plus(t.shape.Devices, 1)
 				usage[t.owner.name] = u
 			}
 		}

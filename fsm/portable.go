@@ -129,9 +129,10 @@ func (s *State) graft(m *machine) error {
 // graftNode adds a node whose attempts are all superseded.
 func (m *machine) graftNode(own *node, running []*task) {
 	n := &node{
-		id: own.id, desc: own.desc, tokenID: own.tokenID, registered: own.registered, draining: own.draining, lost: own.lost,
+		id: own.id, tokenID: own.tokenID, registered: own.registered, draining: own.draining, lost: own.lost,
 		stopping: slices.Clone(own.stopping),
 	}
+	n.describe(own.desc)
 	for _, t := range running {
 		n.stopping = append(n.stopping, m.stoppingOf(t, !t.awaitsTurn))
 	}

@@ -19,6 +19,8 @@ type Quota struct {
 
 	DefaultLostAfter time.Duration `cbor:"115,keyasint,omitempty"` // of Shape.LostAfter
 	MaxGrace         time.Duration `cbor:"29,keyasint,omitempty"`  // the ceiling of Spec.KillGrace
+
+	Devices Devices `cbor:"240,keyasint,omitempty"` // of running tasks; other kinds have no limit
 }
 
 // capsLevel is the feature level of a quota's caps on single tasks.
@@ -62,6 +64,8 @@ type NamespaceUsage struct {
 	Queued, Running        int64
 	CPUMillis, MemoryBytes int64 // of running tasks and stopping attempts
 	Stopping               int64 // see StoppingAttempt
+
+	Devices Devices // of running tasks and stopping attempts
 }
 
 // Headroom returns how many more tasks of a shape may run at a given usage.
@@ -73,6 +77,11 @@ func (q Quota) Headroom(u NamespaceUsage, s *Shape) int {
 	}
 	if q.MemoryBytes > 0 && memory > 0 {
 		n = min(n, (q.MemoryBytes-u.MemoryBytes)/memory)
+	}
+	for kind, units := range s.Devices.All() {
+		if limit := q.Devices.Count(kind); limit > 0 {
+			n = min(n, (limit-u.Devices.Count(kind))/units)
+		}
 	}
 	return int(max(n, 0))
 }
@@ -103,6 +112,7 @@ func (m *machine) count(t *task, queued, running int) {
 		cpu, memory := t.shape.Charged()
 		u.CPUMillis += int64(running) * cpu
 		u.MemoryBytes += int64(running) * memory
+		u.Devices = u.Devices.Plus(t.shape.Devices, int64(running))
 	}
 	m.setUsage(name, u)
 }

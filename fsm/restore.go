@@ -128,9 +128,10 @@ func (m *machine) restoreNode(record []byte) error {
 		return fmt.Errorf("node %s is out of order", r.Node.ID)
 	}
 	n := &node{
-		id: r.Node.ID, desc: r.Node, tokenID: r.TokenID, registered: r.Registered, draining: r.Draining, lost: r.Lost,
+		id: r.Node.ID, tokenID: r.TokenID, registered: r.Registered, draining: r.Draining, lost: r.Lost,
 		stopping: r.Stopping, batches: r.Batches,
 	}
+	n.describe(r.Node)
 	m.nodes[n.id] = n
 	m.nodeOrder = append(m.nodeOrder, n)
 	return nil
@@ -140,7 +141,7 @@ func (m *machine) restoreNode(record []byte) error {
 func (m *machine) link() error {
 	for _, n := range m.nodeOrder {
 		for _, a := range n.stopping {
-			if a.CPUMillis > maxCPUMillis || a.MemoryBytes > maxMemoryBytes {
+			if a.CPUMillis > maxCPUMillis || a.MemoryBytes > maxMemoryBytes || a.Devices.validate(MaxTaskDevices) != nil {
 				return fmt.Errorf("node %s: a stopping attempt of task %s is out of bounds", n.id, a.Task)
 			}
 			m.restoreStopping(n, a)

@@ -77,6 +77,7 @@ func placementShape(s *Shape) Shape {
 		Placement:        s.Placement,
 		Namespace:        s.Namespace,
 		Held:             s.Held,
+		Devices:          s.Devices,
 	}
 	if s.BatchSize > 0 { // batches are filled from a line that has only their step
 		placement.BatchSize = s.BatchSize

@@ -25,6 +25,7 @@ func (m *machine) stoppingOf(t *task, keepsReservation bool) stoppingAttempt {
 	charge := stoppingCharge{Namespace: NamespaceName(t.shape.Namespace), Step: t.shape.Step, Since: m.now, Owner: t.owner.name}
 	if keepsReservation {
 		a.CPUMillis, a.MemoryBytes = t.shape.CPUMillis, t.shape.ReservedBytes()
+		a.Devices = t.shape.Devices
 		charge.CPUMillis, charge.MemoryBytes = t.shape.Charged()
 	}
 	if m.cluster.Level >= StoppingLevel {
@@ -33,11 +34,13 @@ func (m *machine) stoppingOf(t *task, keepsReservation bool) stoppingAttempt {
 	return a
 }
 
-func (a stoppingAttempt) reserves() bool { return a.CPUMillis > 0 || a.MemoryBytes > 0 }
+func (a stoppingAttempt) reserves() bool {
+	return a.CPUMillis > 0 || a.MemoryBytes > 0 || a.Devices != ""
+}
 
 // countStopping counts a stopping attempt against its node and its namespace, or with -1 undoes that.
 func (m *machine) countStopping(n *node, a stoppingAttempt, sign int64) {
-	n.use(&Shape{CPUMillis: a.CPUMillis, MemoryBytes: a.MemoryBytes}, sign)
+	n.use(&Shape{CPUMillis: a.CPUMillis, MemoryBytes: a.MemoryBytes, Devices: a.Devices}, sign)
 	if a.Charge.Namespace == "" {
 		return
 	}
@@ -45,6 +48,7 @@ func (m *machine) countStopping(n *node, a stoppingAttempt, sign int64) {
 	u.Stopping += sign
 	u.CPUMillis += sign * a.Charge.CPUMillis
 	u.MemoryBytes += sign * a.Charge.MemoryBytes
+	u.Devices = u.Devices.Plus(a.Devices, sign)
 	m.setUsage(a.Charge.Namespace, u)
 }
 
@@ -63,6 +67,7 @@ func (m *machine) passReservation(n *node, ended stoppingAttempt) {
 	m.countStopping(n, *heir, -1)
 	heir.CPUMillis, heir.MemoryBytes = ended.CPUMillis, ended.MemoryBytes
 	heir.Charge.CPUMillis, heir.Charge.MemoryBytes = ended.Charge.CPUMillis, ended.Charge.MemoryBytes
+	heir.Devices = ended.Devices
 	heir.Charge.Since = m.now
 	m.countStopping(n, *heir, 1)
 }

@@ -132,6 +132,8 @@ type Shape struct {
 	RetryMemoryBytes uint64 `cbor:"31,keyasint,omitempty" level:"8,retry_memory_bytes"`
 
 	Volumes []VolumeMount `cbor:"191,keyasint,omitempty" level:"6,volumes"`
+
+	Devices Devices `cbor:"240,keyasint,omitempty" level:"9,devices"`
 }
 
 // Label is a key and a value on a task or a node.
@@ -292,6 +294,8 @@ type AttemptResult struct {
 	// With EndPostponed, from WaitCodeLevel on. See PostponeAttempt.
 	WaitCode    string `cbor:"210,keyasint,omitempty"`
 	WaitSubject string `cbor:"211,keyasint,omitempty"`
+
+	Devices []string `cbor:"240,keyasint,omitempty"` // its units, as KIND=NAME; only for a Shape with Devices
 }
 
 // Success reports whether the attempt ended as its owner wanted.

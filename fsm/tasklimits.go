@@ -42,6 +42,10 @@ func (m *machine) fitsQuota(s *Shape) Result {
 	if n.Quota.Headroom(NamespaceUsage{}, s) > 0 {
 		return Result{}
 	}
+	if kind := n.Quota.ExceededKind(NamespaceUsage{}, s); kind != "" {
+		return refuse(CodeInvalid, "a task with %d %s devices exceeds the whole quota of namespace %q, which is %d: request fewer, or have the quota raised",
+			s.Devices.Count(kind), kind, n.Name, n.Quota.Devices.Count(kind))
+	}
 	cpu, memory := s.Charged()
 	return refuse(CodeInvalid, "a task with %d CPU millis and %d MiB exceeds the whole quota of namespace %q: request less, or have the quota raised", cpu, memory>>20, n.Name)
 }
@@ -75,8 +79,12 @@ func (m *machine) memoryThatFits(s Shape, wanted uint64) uint64 {
 	overhead := s.ReservedBytes() - wanted
 	var largest uint64
 	for _, n := range m.nodeOrder {
-		if n.desc.CPUMillis >= s.CPUMillis && s.Fits(n.desc.Labels, n.desc.Abilities) {
-			largest = max(largest, n.desc.MemoryBytes)
+		w := n.workerView(0)
+		if m.cluster.Level < DevicesLevel {
+			w.Devices = WorkerDevices{} // an older replica sees no offer in the abilities
+		}
+		if cpu, memory := w.TotalFor(&s); cpu >= int64(s.CPUMillis) && s.Fits(w.Labels, w.Abilities) {
+			largest = max(largest, uint64(memory))
 		}
 	}
 	return min(wanted, largest-min(largest, overhead))

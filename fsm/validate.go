@@ -50,6 +50,9 @@ func (s *Shape) Validate() error {
 	if err := validateAbilities(s.Needs); err != nil {
 		return err
 	}
+	if err := s.Devices.validate(MaxTaskDevices); err != nil {
+		return err
+	}
 	return validateLabels(s.Labels)
 }
 
@@ -191,6 +194,9 @@ func (s *Shape) Fits(labels []Label, abilities []string) bool {
 		if !Meets(abilities, need) {
 			return false
 		}
+	}
+	if s.Devices != "" && DeviceOfferOf(abilities).Units.Lacks(s.Devices) != "" {
+		return false
 	}
 need:
 	for _, want := range s.Abilities {

@@ -74,6 +74,8 @@ type NodeView struct {
 	Superseded      int // attempts that are stopping
 
 	Ephemeral bool // see TokenTerms
+
+	Devices WorkerDevices
 }
 
 // Closed reports whether an operator keeps new work off the node.
@@ -83,7 +85,7 @@ func (m *machine) nodeView(n *node) NodeView {
 	return NodeView{
 		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Cordoned: m.cordoned(n), Lost: n.lost,
 		UsedCPUMillis: n.cpuMillis, UsedMemoryBytes: n.memory, Running: n.running.n, Superseded: len(n.stopping),
-		Ephemeral: m.ephemeral(n.id),
+		Ephemeral: m.ephemeral(n.id), Devices: n.devices,
 	}
 }
 

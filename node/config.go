@@ -112,6 +112,14 @@ type SandboxConfig struct {
 	// them: /srv/data to be read, /srv/out:rw to be written, too. The cluster's
 	// rules say to whom; what is not here, they cannot give to anybody.
 	Paths []string `yaml:"paths"`
+	// Devices are the GPUs and other devices that tasks may be granted: gpu=nvidia.com/gpu for those of a
+	// CDI spec, gpu=/dev/dri/renderD* for device nodes, kvm=/dev/kvm:slots=8 for one that tasks share.
+	Devices []string `yaml:"devices"`
+	// CDIDirs hold the CDI specs; /etc/cdi and /var/run/cdi by default.
+	CDIDirs []string `yaml:"cdi_dirs"`
+	// DeviceReserve is the percentage of the CPUs and memory that is kept for tasks with a device; by
+	// default 50 on a node with GPUs. -1 keeps none.
+	DeviceReserve int `yaml:"device_reserve"`
 	// UIDBase and UIDCount are the host user and group IDs that tasks run under.
 	// The default is 65,536 IDs above 2,000,000,000.
 	UIDBase  int `yaml:"uid_base"`
@@ -310,6 +318,13 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	if v, ok := lookup("HOLDFAST_SANDBOX_PATHS"); ok {
 		c.Sandbox.Paths = strings.FieldsFunc(v, func(r rune) bool { return r == ',' })
 	}
+	if v, ok := lookup("HOLDFAST_SANDBOX_DEVICES"); ok {
+		c.Sandbox.Devices = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
+	}
+	if v, ok := lookup("HOLDFAST_SANDBOX_CDI_DIRS"); ok {
+		c.Sandbox.CDIDirs = strings.FieldsFunc(v, func(r rune) bool { return r == ',' })
+	}
+	number("SANDBOX_DEVICE_RESERVE", func(n int64) { c.Sandbox.DeviceReserve = int(n) })
 	return errors.Join(errs...)
 }
 
@@ -419,6 +434,9 @@ func (c *Config) Validate() error {
 		bad("sandbox.uid_base, sandbox.uid_count", "%v", err)
 	}
 	if _, err := c.Sandbox.dialer(); err != nil {
+		errs = append(errs, err)
+	}
+	if err := c.Sandbox.deviceConfig().Validate(); err != nil {
 		errs = append(errs, err)
 	}
 	c.validateDeparture(bad)

@@ -237,7 +237,7 @@ func (n *Node) startSandboxes() error {
 	warm := n.warmMax()
 	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
 		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, Etc: n.cfg.Sandbox.Etc, AllowMissing: n.cfg.Sandbox.AllowMissing,
-		HostUsers: n.host.Users(), Logger: n.log.Named("sandbox"),
+		HostUsers: n.host.Users(), Devices: len(n.cfg.Sandbox.Devices) > 0, Logger: n.log.Named("sandbox"),
 	}))
 	if err != nil {
 		return fmt.Errorf("prepare sandboxes: %w", err)
@@ -252,7 +252,10 @@ func (n *Node) startSandboxes() error {
 	n.gvisor = sandbox.NewGVisor(rt, n.cfg.Sandbox.GVisor)
 	n.weaker = rt.Weaker()
 	n.tellWeaker()
-	return n.startSelfChecks()
+	if err := n.startSelfChecks(); err != nil {
+		return err
+	}
+	return n.offerDevices()
 }
 
 // tellWeaker records what this node's sandboxes do without: that is an event

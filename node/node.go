@@ -22,6 +22,7 @@ import (
 	"holdfast/node/forward"
 	"holdfast/node/internal/blobs"
 	"holdfast/node/internal/certs"
+	"holdfast/node/internal/devices"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/feature"
 	"holdfast/node/internal/health"
@@ -96,6 +97,7 @@ type Node struct {
 	proved     chan struct{}            // closed once every probe has had a turn
 	isolates   atomic.Bool              // the isolation self-test has passed: tasks may run here
 	checks     *selfcheck.Checker       // set with sandbox
+	devices    *devices.Pool            // nil without sandbox.devices
 	announced  atomic.Pointer[[]string] // the abilities of the last registration
 	outputs    *outputs.Store
 	disk       *diskspace.Budget

@@ -18,6 +18,7 @@ func (n *Node) buildHost() (err error) {
 	}
 	n.features.Outcomes = n.outcomes
 	n.features.Disk = n.disk
+	n.features.Devices = n.devices
 	n.features.CredentialHelpers = n.cfg.CredentialHelpers
 	n.features.MemoryBytes = n.offer.MemoryBytes
 	n.features.SandboxMemory = n.sandboxMemory

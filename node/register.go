@@ -57,6 +57,7 @@ func (n *Node) description() fsm.Node {
 	}
 	d.Abilities = append(d.Abilities, images.Ability(runtime.GOARCH))
 	d.Abilities = append(d.Abilities, n.host.Abilities()...)
+	d.Abilities = append(d.Abilities, n.devices.Abilities()...)
 	slices.Sort(d.Abilities)
 	return d
 }

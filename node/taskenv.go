@@ -10,12 +10,14 @@ import (
 	"holdfast/sandbox"
 )
 
+const taskPath = "/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/go/bin"
+
 // taskEnv returns an attempt's environment: the spec's variables, and a default
 // for each name that the spec leaves out.
 func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
 	limits := runtimeLimitEnv(run.Spec.Runtime == "", int64(run.Spec.Shape.MemoryBytes), max(int64(run.Spec.Shape.CPUMillis), maxCPUMillis))
 	defaults := append([]string{
-		"PATH=/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/go/bin",
+		"PATH=" + taskPath,
 		"HOME=/tmp",
 		"LANG=C.UTF-8",
 		fmt.Sprintf("HOLDFAST_TASK_ID=%s", run.Key.Task),

@@ -25,6 +25,8 @@ permit (principal in Role::"admin", action in [Action::"read", Action::"write"],
 // builtIn adds the rules of later feature levels to BuiltIn, whose value is released.
 const builtIn = BuiltIn + `// Network destinations: only admins, until other rules say more.
 permit (principal in Role::"admin", action == Action::"connect", resource);
+// The nodes' devices, such as GPUs: likewise.
+permit (principal in Role::"admin", action == Action::"attach", resource);
 // The servers' credential helpers for registries: likewise.
 permit (principal in Role::"admin", action == Action::"login", resource);
 // Writing outputs to a bucket: likewise.
@@ -101,11 +103,12 @@ func (g *Grants) Namespaces() []string {
 func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client.ProblemField {
 	r := g.current()
 	asked := partsOf(spec)
-	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && len(r.runtime) == 0 && spec.Image == nil && spec.OutputTo == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
+	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && spec.Shape.Devices == "" && len(r.runtime) == 0 && spec.Image == nil && spec.OutputTo == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
 		return nil // most specs
 	}
 	who := g.entity(principal, role, spec.Shape.Namespace)
 	out := append(r.refusedImage(who, spec), r.refusedRuntime(who, spec)...)
+	out = append(out, r.refusedDevices(who, spec)...)
 	for i, p := range parts {
 		if asked&(1<<i) != 0 {
 			if why := r.refuses(who, "use", p.resource); why != "" {

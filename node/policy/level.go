@@ -17,7 +17,10 @@ func FeatureLevel(text string) (level uint32, name string) {
 			if concernsUploads(id) {
 				level, name = fsm.OutputToLevel, id.String()
 			}
-			if level == fsm.OutputToLevel {
+			if concernsDevices(id) {
+				level, name = fsm.DevicesLevel, id.String()
+			}
+			if level >= min(fsm.OutputToLevel, fsm.DevicesLevel) {
 				return
 			}
 			if id == uid(typeAction, actionLogin) {

@@ -24,6 +24,7 @@ type rules struct {
 	egress   cedar.PolicyMap    // the part of set that decides connect
 	runtime  cedar.PolicyMap    // the rules that forbid a runtime
 	uploads  cedar.PolicyMap    // the part of set that decides upload
+	devices  cedar.PolicyMap    // the part of set that decides attach
 	prefixes []string           // that rules name
 	paths    []string           // that rules name, sorted
 	hosts    []outbound.Pattern // that rules name
@@ -59,6 +60,8 @@ func newRules(text string) *rules {
 	r.runtime = maps.Clone(r.set)
 	maps.DeleteFunc(r.runtime, func(_ cedar.PolicyID, p *cedar.Policy) bool { return p.Effect() != cedar.Forbid || !namesRuntime(p) })
 	r.paths = slices.Sorted(maps.Keys(named))
+	r.devices = maps.Clone(r.set)
+	maps.DeleteFunc(r.devices, func(_ cedar.PolicyID, p *cedar.Policy) bool { return !decidesDevices(p) })
 	return r
 }
 
@@ -144,14 +147,14 @@ func entities(v cedar.Value) (out []cedar.EntityUID) {
 // vocabulary has the names of each type; nil where they are not fixed.
 func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 	switch t {
-	case typePrincipal, typeToken, typePath, typeHost, typeRegistry, typeSecret, typeNamespace, typeTenant, typePrefix:
+	case typePrincipal, typeToken, typePath, typeHost, typeRegistry, typeSecret, typeNamespace, typeTenant, typePrefix, typeDevice:
 		return nil, true
 	case typeRole:
 		for _, r := range ladder {
 			names = append(names, r.String())
 		}
 	case typeAction:
-		names = []string{"read", "write", "use", "connect", actionLogin, actionUpload}
+		names = []string{"read", "write", "use", "connect", actionLogin, actionUpload, actionAttach}
 	case typeRuntime:
 		names = []string{client.RuntimeNative, client.RuntimeGVisor}
 	case typePreview:
@@ -164,7 +167,7 @@ func vocabulary(t cedar.EntityType) (names []string, ok bool) {
 
 func knownType(t cedar.EntityType) error {
 	if _, ok := vocabulary(t); !ok {
-		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Prefix, Registry, Secret, Namespace, Network, Preview, Runtime or Grant", t)
+		return fmt.Errorf("there is no type %s: want Principal, Token, Role, Tenant, Action, Path, Host, Prefix, Registry, Secret, Namespace, Network, Preview, Runtime, Device or Grant", t)
 	}
 	return nil
 }
@@ -187,6 +190,8 @@ func known(t cedar.EntityType, id string) error {
 		return knownPrefix(id)
 	case t == typeRegistry && !validRegistry(id):
 		return fmt.Errorf(`invalid Registry::%q: want "docker.io", "imported" or a lower-case HOST[:PORT], without wildcards or :443`, id)
+	case t == typeDevice:
+		return fsm.ValidateDeviceKind(id)
 	case t == typePath && (!path.IsAbs(id) || path.Clean(id) != id):
 		return fmt.Errorf("invalid path %q: want a clean absolute path", id)
 	}
@@ -211,9 +216,10 @@ func (r *rules) try() error {
 	for _, p := range parts {
 		resources = append(resources, p.resource)
 	}
+	resources = append(resources, r.namedDevices()...)
 	for _, role := range ladder {
 		who := g.entity("token:any", role, "")
-		for _, action := range []string{"read", "write", "use", "connect", actionLogin, actionUpload} {
+		for _, action := range []string{"read", "write", "use", "connect", actionLogin, actionUpload, actionAttach} {
 			for _, what := range resources {
 				if _, d := r.ask(who, action, what); len(d.Errors) > 0 {
 					return fmt.Errorf("line %d: %s: entities have no attributes", d.Errors[0].Position.Line, d.Errors[0].Message)
@@ -231,6 +237,8 @@ func (r *rules) ask(who cedar.Entity, action string, what cedar.EntityUID) (ceda
 		set = r.egress
 	case actionUpload:
 		set = r.uploads
+	case actionAttach:
+		set = r.devices
 	}
 	return cedar.Authorize(set, world{who}, cedar.Request{Principal: who.UID, Action: uid(typeAction, action), Resource: what})
 }

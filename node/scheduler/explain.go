@@ -85,7 +85,10 @@ func lacking(w *worker, shape *fsm.Shape) string {
 	if shape.GuestKernel {
 		wanted += " with gVisor's own"
 	}
-	switch {
+	totalCPU, totalMemory := w.TotalFor(shape)
+	freeCPU, freeMemory := w.FreeFor(shape)
+	free := w.Devices.Free()
+	switch kind := free.Lacks(shape.Devices); {
 	case w.Disk.Full:
 		return "1 has a full disk"
 	case !w.Disk.Holds(shape, 0):
@@ -94,14 +97,35 @@ func lacking(w *worker, shape *fsm.Shape) string {
 		return fmt.Sprintf("1 has only %d CPU millis, the task wants %d", w.TotalCPUMillis, cpu)
 	case uint64(max(w.TotalMemoryBytes, 0)) < memory:
 		return fmt.Sprintf("1 has only %s of memory, the task wants %s", size(w.TotalMemoryBytes), wanted)
-	case w.FreeCPUMillis < cpu:
-		return fmt.Sprintf("1 has %d of %d CPU millis free", max(w.FreeCPUMillis, 0), cpu)
-	case uint64(max(w.FreeMemoryBytes, 0)) < memory:
-		return fmt.Sprintf("1 has %s of %s of memory free", size(max(w.FreeMemoryBytes, 0)), size(int64(memory)))
+	case totalCPU < cpu:
+		return fmt.Sprintf("1 has only %d CPU millis for tasks without a device, the task wants %d", totalCPU, cpu)
+	case uint64(max(totalMemory, 0)) < memory:
+		return fmt.Sprintf("1 has only %s of memory for tasks without a device, the task wants %s", size(totalMemory), wanted)
+	case kind != "":
+		return fmt.Sprintf("1 has %d of %d %s devices free", max(free.Count(kind), 0), shape.Devices.Count(kind), kind)
+	case freeCPU < cpu:
+		return fmt.Sprintf("1 has %d of %d CPU millis free%s", max(freeCPU, 0), cpu, besidesKept(freeCPU < w.FreeCPUMillis))
+	case uint64(max(freeMemory, 0)) < memory:
+		return fmt.Sprintf("1 has %s of %s of memory free%s", size(max(freeMemory, 0)), size(int64(memory)), besidesKept(freeMemory < w.FreeMemoryBytes))
 	case !w.Disk.Fits(shape):
 		return fmt.Sprintf("1 has %s of %s of disk free", size(w.Disk.Free()), size(shape.DiskBytes))
 	}
 	return fmt.Sprintf("1 runs %d attempts, the most that one node may have", w.Running)
+}
+
+func besidesKept(kept bool) string {
+	if kept {
+		return " for tasks without a device"
+	}
+	return ""
+}
+
+// tooFew names what a worker lacks, as in "gpu devices" or "4 gpu devices (only 2)".
+func tooFew(kind string, offered fsm.Devices, shape *fsm.Shape) string {
+	if has := offered.Count(kind); has > 0 {
+		return fmt.Sprintf("%d %s devices (only %d)", shape.Devices.Count(kind), kind, has)
+	}
+	return kind + " devices"
 }
 
 // size is a number of bytes that people can compare.

@@ -12,7 +12,7 @@ type tenant struct {
 	fsm.NamespaceView
 	queue classHeap
 	last  position // see horizon
-	share float64  // of the cluster's CPU or memory, whichever is larger, per weight
+	share float64  // see dominantShare; per weight
 	turns float64  // see history.turns
 }
 
@@ -44,9 +44,23 @@ func (p *planner) addTenants(view fsm.PlanView, bounds Bounds) {
 
 // charge counts a task against its namespace's share and quota.
 func (p *planner) charge(t *tenant, shape *fsm.Shape) {
-	t.Usage.CPUMillis += int64(shape.CPUMillis)
-	t.Usage.MemoryBytes += int64(shape.MemoryBytes)
-	t.share = max(fraction(t.Usage.CPUMillis, p.cpuMillis), fraction(t.Usage.MemoryBytes, p.memoryBytes)) / float64(max(t.Quota.Weight, 1))
+	addUsage(&t.Usage, shape, 1)
+	t.share = p.dominantShare(t.Usage) / float64(max(t.Quota.Weight, 1))
+}
+
+func addUsage(u *fsm.NamespaceUsage, shape *fsm.Shape, sign int64) {
+	u.CPUMillis += sign * int64(shape.CPUMillis)
+	u.MemoryBytes += sign * int64(shape.MemoryBytes)
+	u.Devices = u.Devices.Plus(shape.Devices, sign)
+}
+
+// dominantShare is the largest part that a usage has of the cluster's CPUs, memory, or units of one kind.
+func (p *planner) dominantShare(u fsm.NamespaceUsage) float64 {
+	share := max(fraction(u.CPUMillis, p.cpuMillis), fraction(u.MemoryBytes, p.memoryBytes))
+	for kind, units := range u.Devices.All() {
+		share = max(share, fraction(units, p.devices.Count(kind)))
+	}
+	return share
 }
 
 // nextTenant returns the namespace whose first class goes next, or nil.

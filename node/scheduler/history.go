@@ -26,6 +26,7 @@ type details interface {
 	ReadySince(fsm.TaskID) (int64, bool)
 	HeldSince(fsm.NodeID, int64) (cpuMillis, memoryBytes int64)
 	DiskHeldSince(fsm.NodeID, int64) (bytes int64)
+	DevicesHeldSince(fsm.NodeID, int64) fsm.DeviceUse
 	ContentOf(fsm.TaskID) []fsm.Content
 	NodesToAvoid(fsm.TaskID, int64) []fsm.NodeID
 	WorkspaceNeeds(fsm.TaskID) fsm.WorkspaceNeeds

@@ -11,7 +11,8 @@ func FitsWhenIdle(view fsm.PlanView, shape *fsm.Shape) bool {
 	cpu, memory := shape.Charged()
 	return slices.ContainsFunc(view.Workers, func(v fsm.WorkerView) bool {
 		w := worker{WorkerView: v}
-		large := w.TotalCPUMillis >= cpu && w.TotalMemoryBytes >= memory && w.Disk.Holds(shape, 0)
+		totalCPU, totalMemory := w.TotalFor(shape)
+		large := totalCPU >= cpu && totalMemory >= memory && w.Disk.Holds(shape, 0)
 		return large && w.misfit(shape) == ""
 	})
 }

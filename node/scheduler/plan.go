@@ -28,7 +28,8 @@ type planner struct {
 	past                   *history
 	now                    int64
 	workers                []worker
-	cpuMillis, memoryBytes int64 // of all workers
+	cpuMillis, memoryBytes int64       // of all workers
+	devices                fsm.Devices // likewise
 	tenants                []*tenant
 	users                  map[userKey]*user
 	blocked                []*pending // they fit nowhere, and have not tried to reserve
@@ -50,6 +51,7 @@ func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 		p.workers[i] = worker{WorkerView: w, workspaces: usage[w.ID]}
 		p.cpuMillis += w.TotalCPUMillis
 		p.memoryBytes += w.TotalMemoryBytes
+		p.devices = p.devices.Plus(w.Devices.Total, 1)
 	}
 	// The tie-break between equal workers is their ID, whatever the view's order.
 	slices.SortFunc(p.workers, func(a, b worker) int { return cmp.Compare(a.ID, b.ID) })
@@ -169,20 +171,24 @@ func (w *worker) misfit(shape *fsm.Shape) string {
 			return "lack ability " + need
 		}
 	}
+	if kind := w.Devices.Total.Lacks(shape.Devices); kind != "" {
+		return "lack " + tooFew(kind, w.Devices.Total, shape)
+	}
 	return ""
 }
 
 // fits reports whether the free capacity suffices now.
 func (w *worker) fits(shape *fsm.Shape) bool {
-	return w.FreeCPUMillis >= int64(shape.CPUMillis) &&
-		w.FreeMemoryBytes >= 0 && uint64(w.FreeMemoryBytes) >= shape.ReservedBytes() &&
-		w.FreeSlots > 0 && w.Disk.Fits(shape)
+	cpu, memory := w.FreeFor(shape)
+	return cpu >= int64(shape.CPUMillis) && memory >= 0 && uint64(memory) >= shape.ReservedBytes() &&
+		w.FreeSlots > 0 && w.Disk.Fits(shape) && w.Devices.Fits(shape)
 }
 
 func (w *worker) take(shape *fsm.Shape) {
 	w.FreeCPUMillis -= int64(shape.CPUMillis)
 	w.FreeMemoryBytes -= int64(shape.ReservedBytes())
 	w.Disk.UsedBytes += shape.DiskBytes
+	w.Devices.Used.Add(shape, 1)
 	w.FreeSlots--
 	w.Running++
 }

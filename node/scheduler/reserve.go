@@ -60,7 +60,6 @@ func (p *planner) reserveAgainst(worker int) (reserved bool) {
 // bounded length are eventually waited for.
 func (p *planner) reserve(class *pending) bool {
 	task, cpu, memory := class.tasks[0].ID, int64(class.shape.CPUMillis), int64(class.shape.ReservedBytes())
-	disk := class.shape.DiskBytes
 	delete(p.past.reserved, task)
 	since, ok := p.past.state.ReadySince(task)
 	if !ok || p.now-since < int64(fsm.ReserveAfter) {
@@ -70,22 +69,56 @@ func (p *planner) reserve(class *pending) bool {
 	var least float64
 	for _, i := range class.eligible {
 		w := &p.workers[i]
-		missing := max(fraction(cpu-w.FreeCPUMillis, cpu), fraction(memory-w.FreeMemoryBytes, memory), fraction(disk-w.Disk.Free(), disk))
-		if w.TotalCPUMillis < cpu || w.TotalMemoryBytes < memory || best != nil && missing >= least || p.scans == maxReserveScans || slices.Contains(p.reserved, w) {
+		missing := w.missing(class.shape)
+		if totalCPU, totalMemory := w.TotalFor(class.shape); totalCPU < cpu || totalMemory < memory || best != nil && missing >= least || p.scans == maxReserveScans || slices.Contains(p.reserved, w) {
 			continue
 		}
 		p.scans++
-		old := since + (p.now-since)/2
-		heldCPU, heldMemory := p.past.state.HeldSince(w.ID, old)
-		if w.TotalCPUMillis-heldCPU >= cpu && w.TotalMemoryBytes-heldMemory >= memory && w.Disk.Holds(class.shape, p.past.state.DiskHeldSince(w.ID, old)) {
+		if later := p.withOnlyOlder(w, since+(p.now-since)/2); later.fits(class.shape) {
 			best, least = w, missing
 		}
 	}
 	if best == nil {
 		return false
 	}
-	best.take(class.shape)
+	best.setAside(class.shape)
 	p.charge(class.tenant, class.shape)
 	p.reserved, p.past.reserved[task] = append(p.reserved, best), true
 	return true
+}
+
+// missing is the largest part that a worker lacks now of anything that a task wants.
+func (w *worker) missing(shape *fsm.Shape) float64 {
+	cpu, memory, disk := int64(shape.CPUMillis), int64(shape.ReservedBytes()), shape.DiskBytes
+	freeCPU, freeMemory := w.FreeFor(shape)
+	missing := max(fraction(cpu-freeCPU, cpu), fraction(memory-freeMemory, memory), fraction(disk-w.Disk.Free(), disk))
+	for kind, units := range shape.Devices.All() {
+		missing = max(missing, fraction(units-w.Devices.Free().Count(kind), units))
+	}
+	return missing
+}
+
+// withOnlyOlder returns a worker as it would be with only the attempts that started before a time.
+func (p *planner) withOnlyOlder(w *worker, before int64) worker {
+	later := *w
+	heldCPU, heldMemory := p.past.state.HeldSince(w.ID, before)
+	later.FreeCPUMillis = w.TotalCPUMillis - heldCPU
+	later.FreeMemoryBytes = w.TotalMemoryBytes - heldMemory
+	later.FreeSlots = 1
+	later.Disk.UsedBytes = p.past.state.DiskHeldSince(w.ID, before)
+	later.Devices.Used = p.past.state.DevicesHeldSince(w.ID, before)
+	return later
+}
+
+// setAside is take for a task that does not fit yet. It leaves what is kept for tasks with a device.
+func (w *worker) setAside(shape *fsm.Shape) {
+	cpu, memory := w.Devices.Withheld(shape)
+	keptCPU, keptMemory := min(cpu, w.FreeCPUMillis), min(memory, w.FreeMemoryBytes)
+	w.take(shape)
+	if keptCPU > 0 {
+		w.FreeCPUMillis = max(w.FreeCPUMillis, keptCPU)
+	}
+	if keptMemory > 0 {
+		w.FreeMemoryBytes = max(w.FreeMemoryBytes, keptMemory)
+	}
 }

@@ -197,11 +197,11 @@ func (l *Loop) free(view *fsm.PlanView, w *fsm.WorkerView, reports []fsm.Attempt
 		w.FreeCPUMillis += int64(t.Shape.CPUMillis)
 		w.FreeMemoryBytes += int64(t.Shape.ReservedBytes())
 		w.Disk.UsedBytes -= t.Shape.DiskBytes
+		w.Devices.Used.Add(t.Shape, -1)
 		w.FreeSlots++
 		w.Running--
 		if at := slices.IndexFunc(view.Namespaces, func(n fsm.NamespaceView) bool { return n.Name == t.Shape.Namespace }); at >= 0 {
-			view.Namespaces[at].Usage.CPUMillis -= int64(t.Shape.CPUMillis)
-			view.Namespaces[at].Usage.MemoryBytes -= int64(t.Shape.MemoryBytes)
+			addUsage(&view.Namespaces[at].Usage, t.Shape, -1)
 		}
 	}
 }

@@ -50,9 +50,8 @@ func (p *planner) addUsers(t *tenant, list []fsm.ClassView) {
 }
 
 func (p *planner) chargeUser(u *user, shape *fsm.Shape) {
-	u.usage.CPUMillis += int64(shape.CPUMillis)
-	u.usage.MemoryBytes += int64(shape.MemoryBytes)
-	u.share = max(fraction(u.usage.CPUMillis, p.cpuMillis), fraction(u.usage.MemoryBytes, p.memoryBytes))
+	addUsage(&u.usage, shape, 1)
+	u.share = p.dominantShare(u.usage)
 }
 
 // serve counts a planned task against its user, which reorders the tenant's classes.

@@ -331,7 +331,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, MemoryCacheBytes: exit.MemoryCacheBytes, WallTime: w.cfg.Now().Sub(begin),
 		SetupTime: setup, StoreTime: exit.StoreTime, FilesInMemory: exit.FilesInMemory, Reached: exit.Reached,
 		Tail: kept.Tail, StdoutBytes: kept.StdoutBytes, StderrBytes: kept.StderrBytes, Truncated: kept.Truncated,
-		Weaker: exit.Weaker, NotEnforced: exit.NotEnforced, Egress: exit.Egress}
+		Weaker: exit.Weaker, NotEnforced: exit.NotEnforced, Egress: exit.Egress, Devices: exit.Devices}
 	if w.ctx.Err() != nil && a.forced == fsm.EndNone {
 		a.forced = fsm.EndLost
 	}

@@ -175,6 +175,7 @@ type Exit struct {
 	StoreTime     time.Duration // see fsm.AttemptResult
 	FilesInMemory uint64
 	Reached       fsm.Reached
+	Devices       []string
 }
 
 // Outputs keeps what attempts write.

@@ -138,7 +138,7 @@ func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (clien
 			old := req.Spec
 			*req = client.WorkspaceRequest{Spec: &client.TaskSpec{
 				Image: r.FromImage, Runtime: old.Runtime, Resources: old.Resources, DiskBytes: old.DiskBytes,
-				AllowHosts: old.AllowHosts, DenyAddresses: old.DenyAddresses, Credentials: old.Credentials,
+				AllowHosts: old.AllowHosts, DenyAddresses: old.DenyAddresses, Credentials: old.Credentials, Devices: old.Devices,
 			}}
 		}
 		if r.wantsDocker() {

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/audit"
+	"holdfast/node/internal/devices"
 	"holdfast/node/internal/diskspace"
 	"holdfast/node/internal/leader"
 	"holdfast/node/internal/outbound"
@@ -77,6 +78,9 @@ type Host struct {
 
 	// Disk must be asked before writing much under DataDir.
 	Disk *diskspace.Budget
+
+	// Devices are those that the node offers, or nil.
+	Devices *devices.Pool
 
 	// MemoryBytes is what the node offers to tasks.
 	MemoryBytes int64

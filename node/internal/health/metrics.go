@@ -36,6 +36,8 @@ var (
 	backupIntervalDesc = describe("holdfast_backup_interval_seconds", "Time between scheduled backups; 0 if there are none.")
 	diskFreeDesc       = describe("holdfast_node_disk_free_bytes", "Free space for a node's data directory, including its caches.", "node")
 	diskSizeDesc       = describe("holdfast_node_disk_size_bytes", "Size of the file system with a node's data directory.", "node")
+	devicesDesc        = describe("holdfast_node_devices", "Units of a kind of device that a node offers.", "node", "kind")
+	usedDevicesDesc    = describe("holdfast_node_devices_used", "Those of them that attempts hold.", "node", "kind")
 	workspacesDesc     = describe("holdfast_workspaces", "Workspaces by phase.", "phase")
 	asleepDesc         = describe("holdfast_workspaces_asleep", "Stopped workspaces whose processes carry on at their next use.")
 	unsavedDesc        = describe("holdfast_workspace_unsaved_age_seconds", "Age of the oldest unsaved change among the workspaces in a phase.", "phase")
@@ -68,7 +70,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	set(queueLimitDesc, float64(cluster.Settings.QueueBound))
 	f.clusterMetrics(set)
 	f.backupMetrics(set)
-	f.diskMetrics(set)
+	f.nodeMetrics(set)
 	f.workspaceMetrics(set)
 	demandMetrics(pools.Demand(c.host.State, c.host.Now()), set)
 	queued := waiting.CountQueued(ctx, c.host)
@@ -109,10 +111,10 @@ func (f *facts) backupMetrics(set setGauge) {
 	}
 }
 
-func (f *facts) diskMetrics(set setGauge) {
+func (f *facts) nodeMetrics(set setGauge) {
 	previous := ""
 	for _, n := range f.nodes {
-		if n.Lost || n.disk.TotalBytes == 0 {
+		if n.Lost {
 			continue
 		}
 		label := n.name()
@@ -120,8 +122,14 @@ func (f *facts) diskMetrics(set setGauge) {
 			label = string(n.ID)
 		}
 		previous = n.name()
-		set(diskFreeDesc, float64(n.disk.FreeBytes), label)
-		set(diskSizeDesc, float64(n.disk.TotalBytes), label)
+		if n.disk.TotalBytes > 0 {
+			set(diskFreeDesc, float64(n.disk.FreeBytes), label)
+			set(diskSizeDesc, float64(n.disk.TotalBytes), label)
+		}
+		for kind := range n.Devices.Total.Max(n.Devices.Used.Units).All() {
+			set(devicesDesc, float64(n.Devices.Total.Count(kind)), label, kind)
+			set(usedDevicesDesc, float64(n.Devices.Used.Units.Count(kind)), label, kind)
+		}
 	}
 }
 

@@ -66,7 +66,7 @@ func TestMetrics(t *testing.T) {
 	}
 	f.clusterMetrics(set)
 	f.backupMetrics(set)
-	f.diskMetrics(set)
+	f.nodeMetrics(set)
 	f.workspaceMetrics(set)
 	for key, want := range map[string]float64{
 		"holdfast_cluster_tasks queued":                          12,

@@ -14,9 +14,10 @@ import (
 var demandLabels = []string{"pool", "constraints", "abilities", "state"}
 
 var (
-	demandTasksDesc  = describe("holdfast_demand_tasks", "Tasks that wait for a node, are held by a quota or do not fit their pool, including those that arrays have yet to create.", demandLabels...)
-	demandCPUDesc    = describe("holdfast_demand_cpus", "CPUs that those tasks would reserve.", demandLabels...)
-	demandMemoryDesc = describe("holdfast_demand_memory_bytes", "Memory that those tasks would reserve.", demandLabels...)
+	demandTasksDesc   = describe("holdfast_demand_tasks", "Tasks that wait for a node, are held by a quota or do not fit their pool, including those that arrays have yet to create.", demandLabels...)
+	demandCPUDesc     = describe("holdfast_demand_cpus", "CPUs that those tasks would reserve.", demandLabels...)
+	demandMemoryDesc  = describe("holdfast_demand_memory_bytes", "Memory that those tasks would reserve.", demandLabels...)
+	demandDevicesDesc = describe("holdfast_demand_devices", "Devices that those tasks would hold.", append(slices.Clip(demandLabels), "kind")...)
 )
 
 func demandMetrics(groups []client.DemandGroup, set setGauge) {
@@ -26,6 +27,9 @@ func demandMetrics(groups []client.DemandGroup, set setGauge) {
 			set(demandTasksDesc, float64(sum.Tasks), labels...)
 			set(demandCPUDesc, float64(sum.CPUMillis)/1000, labels...)
 			set(demandMemoryDesc, float64(sum.MemoryBytes), labels...)
+			for kind, units := range sum.Devices.Get() {
+				set(demandDevicesDesc, float64(units), append(labels, kind)...)
+			}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package pools
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -9,11 +10,13 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/display"
 )
 
 const (
-	// maxGroups and maxTextBytes bound the series that tenants' constraints can add to the metrics.
+	// These bound the series that tenants' constraints and kinds of devices can add to the metrics.
 	maxGroups    = 64
+	maxKinds     = 16
 	maxTextBytes = 1024
 	// other is the constraint of the groups beyond those bounds. They still count for their pools.
 	other = "(other)"
@@ -35,7 +38,7 @@ func group(pools []Pool, demands []fsm.Demand, now time.Time) []client.DemandGro
 	all, rechecked := groups{}, map[string]bool{}
 	for _, d := range demands {
 		pool, _ := For(pools, d.Shape)
-		key := groupKey{pool.Name, describe(d.Shape.Constraints), strings.Join(slices.Sorted(slices.Values(d.Shape.Abilities)), " ")}
+		key := groupKey{pool.Name, describe(d.Shape.Constraints), describeAbilities(d.Shape)}
 		if len(key.constraints)+len(key.abilities) > maxTextBytes {
 			key = groupKey{pool: pool.Name, constraints: other}
 		}
@@ -47,6 +50,7 @@ func group(pools []Pool, demands []fsm.Demand, now time.Time) []client.DemandGro
 				rechecked[pool.Name] = true
 				g.Waiting = client.DemandSum{
 					Tasks: 1, CPUMillis: min(g.LargestCPUMillis, pool.Record.CPUMillis), MemoryBytes: min(g.LargestMemoryBytes, pool.Record.MemoryBytes),
+					Devices: g.LargestDevices,
 				}
 			}
 		}
@@ -73,11 +77,13 @@ func groupOf(d fsm.Demand) client.DemandGroup {
 	cpu, memory := int64(d.Shape.CPUMillis), int64(d.Shape.ReservedBytes())
 	sum := func(tasks int) client.DemandSum {
 		n := int64(tasks)
-		return client.DemandSum{Tasks: n, CPUMillis: n * cpu, MemoryBytes: n * min(memory, math.MaxInt64/max(n, 1))}
+		devices := display.Devices(fsm.Devices("").Plus(d.Shape.Devices, n)).OrNil()
+		return client.DemandSum{Tasks: n, CPUMillis: n * cpu, MemoryBytes: n * min(memory, math.MaxInt64/max(n, 1)), Devices: devices}
 	}
 	g := client.DemandGroup{Waiting: sum(d.Tasks), HeldByQuota: sum(d.HeldByQuota)}
 	if d.Tasks > 0 {
 		g.LargestCPUMillis, g.LargestMemoryBytes = cpu, memory
+		g.LargestDevices = display.Devices(d.Shape.Devices).OrNil()
 	}
 	return g
 }
@@ -93,12 +99,39 @@ func (all groups) add(key groupKey, more client.DemandGroup) {
 	g.Unschedulable = plus(g.Unschedulable, more.Unschedulable)
 	g.LargestCPUMillis = max(g.LargestCPUMillis, more.LargestCPUMillis)
 	g.LargestMemoryBytes = max(g.LargestMemoryBytes, more.LargestMemoryBytes)
+	g.LargestDevices = combine(g.LargestDevices, more.LargestDevices, func(a, b int64) int64 { return max(a, b) })
 }
 
 // plus saturates the memory, which a tenant could otherwise make negative.
 func plus(a, b client.DemandSum) client.DemandSum {
 	memory := a.MemoryBytes + min(b.MemoryBytes, math.MaxInt64-a.MemoryBytes)
-	return client.DemandSum{Tasks: a.Tasks + b.Tasks, CPUMillis: a.CPUMillis + b.CPUMillis, MemoryBytes: memory}
+	devices := combine(a.Devices, b.Devices, func(a, b int64) int64 { return a + b })
+	return client.DemandSum{Tasks: a.Tasks + b.Tasks, CPUMillis: a.CPUMillis + b.CPUMillis, MemoryBytes: memory, Devices: devices}
+}
+
+// combine merges two numbers of devices kind by kind, up to maxKinds.
+func combine(a, b *client.Devices, merge func(a, b int64) int64) *client.Devices {
+	if b == nil {
+		return a
+	}
+	all := client.Devices{}
+	maps.Copy(all, a.Get())
+	for _, kind := range slices.Sorted(maps.Keys(*b)) {
+		if _, known := all[kind]; known || len(all) < maxKinds {
+			all[kind] = merge(all[kind], (*b)[kind])
+		}
+	}
+	return &all
+}
+
+// describeAbilities lists what a node must offer, with each kind of device as "device:KIND".
+func describeAbilities(s *fsm.Shape) string {
+	words := slices.Clone(s.Abilities)
+	for kind := range s.Devices.All() {
+		words = append(words, "device:"+kind)
+	}
+	slices.Sort(words)
+	return strings.Join(words, " ")
 }
 
 func (all groups) sorted() []client.DemandGroup {

@@ -74,13 +74,21 @@ func (p Pool) seen() bool { return p.Record.Name != "" }
 // It returns "" if they can, or if the pool has never had one.
 func (p Pool) Misfit(s *fsm.Shape) string {
 	r := p.Record
+	offer := fsm.DeviceOfferOf(r.Abilities)
+	idle := fsm.WorkerView{TotalCPUMillis: r.CPUMillis, TotalMemoryBytes: r.MemoryBytes, Devices: offer.On(r.CPUMillis, r.MemoryBytes)}
+	cpuForIt, memoryForIt := idle.TotalFor(s)
+	kind := offer.Units.Lacks(s.Devices)
 	switch memory := int64(s.ReservedBytes()); {
 	case !p.seen():
 		return ""
+	case kind != "":
+		return fmt.Sprintf("have %d %s devices, the task wants %d", offer.Units.Count(kind), kind, s.Devices.Count(kind))
 	case r.CPUMillis < int64(s.CPUMillis):
 		return fmt.Sprintf("have only %d CPU millis, the task wants %d", r.CPUMillis, s.CPUMillis)
 	case r.MemoryBytes < memory:
 		return fmt.Sprintf("have only %s of memory, the task wants %s", units.FormatSize(r.MemoryBytes), units.FormatSize(memory))
+	case cpuForIt < int64(s.CPUMillis) || memoryForIt < memory:
+		return fmt.Sprintf("keep %d%% of their CPUs and memory for tasks with a device", offer.ReservePercent)
 	case r.DiskBytes > 0 && r.DiskBytes < s.DiskBytes:
 		return fmt.Sprintf("have only %s of disk, the task wants %s", units.FormatSize(r.DiskBytes), units.FormatSize(s.DiskBytes))
 	}

@@ -175,7 +175,7 @@ func shape(t *client.TaskSpec, f *problem.Faults) fsm.Shape {
 	s := fsm.Shape{
 		Priority:     defaultPriority,
 		CPUMillis:    uint32(cpuRange.Within(f, "resources.cpu_millis", int64(t.Resources.CPUMillis), defaultCPUMillis)),
-		MemoryBytes:  uint64(MemoryRange.Within(f, "resources.memory_bytes", t.Resources.MemoryBytes, defaultMemoryBytes)),
+		MemoryBytes:  uint64(MemoryRange.Within(f, "resources.memory_bytes", t.Resources.MemoryBytes, defaultMemoryOf(t))),
 		QueueTimeout: f.Duration("timeouts.queue", t.Timeouts.Queue, 0, fsm.MaxDuration),
 		RunTimeout:   f.Duration("timeouts.run", t.Timeouts.Run, 0, fsm.MaxDuration),
 		RetryLimit:   uint32(f.Within("retry.limit", int64(t.Retry.Limit), 0, maxRetries)),

@@ -24,6 +24,7 @@ type specField struct {
 // specFields are converted and admitted in this order.
 var specFields = []specField{
 	{convert: convertMaxCPU, admit: admitCaps, show: showMaxCPU},
+	{convert: convertDevices, admit: admitDevices, show: showDevices},
 	{convert: convertEgress, admit: admitEgress, show: showEgress},
 	{convert: convertDenyAddresses, show: showDenyAddresses},
 	{convert: convertLostAfter, show: showLostAfter},

@@ -59,6 +59,7 @@ func ResultOf(v *fsm.TaskView) *client.TaskResult {
 		StdoutBytes: r.StdoutBytes, StderrBytes: r.StderrBytes, Truncated: r.Truncated, Weaker: r.Weaker, NotEnforced: r.NotEnforced,
 	}
 	t.Usage.MemoryCacheBytes = int64(r.MemoryCacheBytes)
+	t.Devices = r.Devices
 	showVolumeUses(r.Volumes, t)
 	for _, host := range r.Egress {
 		t.Egress = append(t.Egress, client.HostTraffic(host))

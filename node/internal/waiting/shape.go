@@ -23,7 +23,8 @@ func ForShape(state *fsm.State, shape *fsm.Shape) *client.WaitReason {
 	namespace := fsm.NamespaceName(shape.Namespace)
 	n, _ := fsm.FindNamespace(state, namespace)
 	if usage := state.NamespaceUsage(namespace); n.Quota.Headroom(usage, shape) == 0 {
-		why := reason(client.WaitQuota, namespace, "it would exceed the CPU or memory quota of namespace %s", namespace)
+		what := cmp.Or(n.Quota.ExceededKind(usage, shape), "CPU or memory")
+		why := reason(client.WaitQuota, namespace, "it would exceed the %s quota of namespace %s", what, namespace)
 		if usage.Stopping > 0 {
 			why.Text += fmt.Sprintf(", which includes %d task(s) that are still stopping: see holdfast cancel --now", usage.Stopping)
 		}

@@ -40,6 +40,13 @@ type lateReporter interface {
 
 var _ lateReporter = (*sandbox.Guest)(nil)
 
+// worksOnDevice reports whether a workspace that nears its idle timeout has a device open. What a
+// device does takes no CPU time, and the node cannot measure it.
+func (in *instance) worksOnDevice(idleFor time.Duration) bool {
+	native, ok := in.sandbox.(*sandbox.Sandbox)
+	return ok && idleFor > in.Spec.IdleTimeout/2 && native.HasDeviceOpen()
+}
+
 // reportsProcesses costs less than a look.
 func (in *instance) reportsProcesses() bool {
 	guest, late := in.sandbox.(lateReporter)
@@ -105,6 +112,7 @@ func (in *instance) observe(now time.Time) {
 		return
 	}
 	load := in.sandbox.Load()
+	onDevice := in.worksOnDevice(now.Sub(usedAt))
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +127,7 @@ func (in *instance) observe(now time.Time) {
 	if load.CPU > in.load.CPU {
 		in.markChanged(now)
 	}
-	if in.busy(load, now) || in.inCallSince(in.observedAt) {
+	if in.busy(load, now) || in.inCallSince(in.observedAt) || onDevice {
 		in.usedAt = now
 	}
 	if load.MemoryBytes() > in.load.MemoryBytes()+workcopy.MinGrowthBytes {

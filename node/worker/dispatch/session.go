@@ -357,7 +357,7 @@ func firstPart(reports []fsm.AttemptReport) int {
 		for _, t := range r.Egress {
 			size += len(t.Host) + len(t.Reason) + 48 // keys and four counters
 		}
-		for _, names := range [][]string{r.Weaker, r.NotEnforced} {
+		for _, names := range [][]string{r.Weaker, r.NotEnforced, r.Devices} {
 			for _, name := range names {
 				size += len(name) + 2
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"holdfast/client"
@@ -194,6 +195,12 @@ func nodeOf(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
 		UsedCPUMillis: int(v.UsedCPUMillis), UsedMemoryBytes: v.UsedMemoryBytes, Running: v.Running,
 		Abilities: v.Abilities, Weaker: v.Weaker, FeatureLevel: int(v.FeatureLevel), NoTasks: v.NoTasks(), Ephemeral: v.Ephemeral,
 	}
+	if v.Devices.Total != "" {
+		n.Abilities = slices.DeleteFunc(slices.Clone(v.Abilities), fsm.IsDeviceAbility)
+		n.DeviceReservePercent = int(fsm.DeviceOfferOf(v.Abilities).ReservePercent)
+	}
+	n.Devices = display.Devices(v.Devices.Total)
+	n.UsedDevices = display.Devices(v.Devices.Used.Units)
 	if len(v.Abilities) == 1 && strings.HasPrefix(v.Abilities[0], fsm.MissingAbility) {
 		n.Abilities = nil
 	}

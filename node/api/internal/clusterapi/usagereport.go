@@ -119,6 +119,10 @@ func usageRows(ledger fsm.LedgerReport, by string, visible func(fsm.Account) boo
 		row.MemoryReservedGiBHours += float64(sum.MemoryReserved) / mibMillisPerGiBHour
 		row.MemoryUsedGiBHours += float64(sum.MemoryUsed) / mibMillisPerGiBHour
 		row.DiskReservedGiBHours += float64(sum.DiskReserved) / mibMillisPerGiBHour
+		for kind, millis := range sum.DeviceMillis.All() {
+			row.DeviceHours = cmp.Or(row.DeviceHours, &client.DeviceHours{})
+			(*row.DeviceHours)[kind] += float64(millis) / millisPerHour
+		}
 	}
 	for namespace, byteSeconds := range ledger.StoredByteSeconds {
 		if account := (fsm.Account{Namespace: namespace}); byteSeconds > 0 && visible(account) {

@@ -13,6 +13,7 @@ import (
 	"holdfast/node/internal/grade"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
+	"holdfast/node/internal/taskspec"
 )
 
 func (s *Routes) registerNamespaces(server *core.Server) {
@@ -29,7 +30,7 @@ func (s *Routes) registerNamespaces(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "set-namespace-quota", Access: core.ForAdmin, Method: http.MethodPut, Path: "/v1/namespaces/{name}/quota", Tag: "namespaces",
 		Summary: "Replace a namespace's quota", Mutation: true, Body: client.Quota{}, Problems: core.AccessProblems,
-		Description: "A limit that the body omits is removed, but those for each task stay until they are set to 0.",
+		Description: "A limit that the body omits is removed, but those for each task stay until they are set to 0, and those of devices until the body has devices.",
 	}, s.setQuota)
 	core.Register(server, core.Operation{
 		ID: "delete-namespace", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/namespaces/{name}", Tag: "namespaces", Status: http.StatusNoContent,
@@ -39,7 +40,7 @@ func (s *Routes) registerNamespaces(server *core.Server) {
 
 func (s *Routes) namespaceView(n fsm.Namespace) client.Namespace {
 	return client.Namespace{
-		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: showQuota(n.Quota), Usage: client.NamespaceUsage(s.state.NamespaceUsage(n.Name)),
+		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: showQuota(n.Quota), Usage: showUsage(s.state.NamespaceUsage(n.Name)),
 	}
 }
 
@@ -70,7 +71,11 @@ func (s *Routes) createNamespace(ctx context.Context, c *core.Call, in *core.Bod
 	if grade.Reserved(req.Name) {
 		return nil, problem.InvalidAt("body.name", "is reserved for the security grade: choose another name")
 	}
-	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: req.Name, Quota: storedQuota(req.Quota)})
+	quota, p := storedQuota(req.Quota, "body.quota.")
+	if p != nil {
+		return nil, p
+	}
+	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: req.Name, Quota: quota})
 }
 
 func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyInput) (*core.Reply[client.Namespace], error) {
@@ -89,7 +94,14 @@ func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyIn
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
 	}
-	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: in.Name, Quota: storedQuota(quota), Update: true})
+	stored, p := storedQuota(quota, "body.")
+	if p != nil {
+		return nil, p
+	}
+	if quota.Devices == nil {
+		stored.Devices = old.Quota.Devices
+	}
+	return s.putNamespace(ctx, c, in.Key, fsm.PutNamespace{Name: in.Name, Quota: stored, Update: true})
 }
 
 func (s *Routes) putNamespace(ctx context.Context, c *core.Call, key string, cmd fsm.PutNamespace) (*core.Reply[client.Namespace], error) {
@@ -109,11 +121,20 @@ func (s *Routes) deleteNamespace(ctx context.Context, c *core.Call, in *core.Nam
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, err
 }
 
-func storedQuota(q client.Quota) fsm.Quota {
+func storedQuota(q client.Quota, prefix string) (fsm.Quota, *problem.Error) {
+	f := &problem.Faults{Prefix: prefix}
+	devices := taskspec.ConvertDevices(q.Devices.Get(), fsm.MaxQuotaDevices, f)
 	return fsm.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: time.Duration(q.DefaultLostAfter),
-		MaxGrace: time.Duration(q.MaxGrace),
+		MaxGrace: time.Duration(q.MaxGrace), Devices: devices,
+	}, f.Problem()
+}
+
+func showUsage(u fsm.NamespaceUsage) client.NamespaceUsage {
+	return client.NamespaceUsage{
+		Queued: u.Queued, Running: u.Running, CPUMillis: u.CPUMillis, MemoryBytes: u.MemoryBytes, Stopping: u.Stopping,
+		Devices: display.Devices(u.Devices).OrNil(),
 	}
 }
 
@@ -121,6 +142,6 @@ func showQuota(q fsm.Quota) client.Quota {
 	return client.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: client.Duration(q.DefaultLostAfter),
-		MaxGrace: client.Duration(q.MaxGrace),
+		MaxGrace: client.Duration(q.MaxGrace), Devices: display.Devices(q.Devices).OrNil(),
 	}
 }

@@ -16,7 +16,7 @@ import (
 // other field, including any that is added later, may change a result.
 func work(spec *fsm.Spec) *fsm.Spec {
 	w := *spec
-	w.Shape = fsm.Shape{Volumes: spec.Shape.Volumes}
+	w.Shape = fsm.Shape{Volumes: spec.Shape.Volumes, Devices: spec.Shape.Devices}
 	w.Name, w.Element, w.Items, w.InputTimes, w.Resume = "", nil, nil, nil, false
 	w.PIDs, w.OpenFiles, w.FileWatches, w.MaxCPUMillis, w.IO = 0, 0, 0, 0, nil
 	w.DiskBytes, w.CPUTimeLimit, w.KillGrace, w.OutputLimitBytes, w.OnOutputLimit = 0, 0, 0, 0, 0
@@ -51,6 +51,8 @@ func workDifference(now, earlier *fsm.Spec) string {
 		return "its variables have changed"
 	case !reflect.DeepEqual(now.Image, earlier.Image):
 		return "its image has changed"
+	case now.Shape.Devices != earlier.Shape.Devices:
+		return "it has other devices"
 	case !slices.Equal(now.Outputs, earlier.Outputs):
 		return "it declares other outputs"
 	case destinationOf(now) != destinationOf(earlier):

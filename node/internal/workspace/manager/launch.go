@@ -10,7 +10,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/display"
 	"holdfast/node/internal/pipeline"
+	"holdfast/node/internal/pools"
 	"holdfast/node/internal/problem"
 	"holdfast/node/internal/taskspec"
 	"holdfast/node/internal/waiting"
@@ -138,11 +140,20 @@ func mergeResources(old, r client.Resources) client.Resources {
 	}
 }
 
+// mergeDevices leaves out the kinds that a change gives up.
+func mergeDevices(old, change client.Devices) client.Devices {
+	merged := client.Devices{}
+	maps.Copy(merged, old)
+	maps.Copy(merged, change)
+	maps.DeleteFunc(merged, func(_ string, units int64) bool { return units == 0 })
+	return merged
+}
+
 // inheritSpec gives a launch an earlier spec with new limits, if the policy allows the caller that now.
 func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, change client.WorkspaceStart) *problem.Error {
 	if spec == nil {
 		l.Notice = "started with default limits and no grants: the previous spec is no longer retained, or is not yours"
-		return m.describeLaunch(c, l, &client.TaskSpec{Resources: change.Resources, DiskBytes: change.DiskBytes})
+		return m.describeLaunch(c, l, &client.TaskSpec{Resources: change.Resources, DiskBytes: change.DiskBytes, Devices: change.Devices.Get()})
 	}
 	if p := m.checkProcessesFit(c.Namespace, l, spec, change.Resources.MemoryBytes); p != nil {
 		return p
@@ -150,7 +161,10 @@ func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, c
 	f := &problem.Faults{Prefix: "body."}
 	fsm.ApplyCaps(m.Host.State, spec)
 	resources := mergeResources(taskspec.Show(spec).Resources, change.Resources)
-	limits := taskspec.Convert(&client.TaskSpec{Command: spec.Command, DiskBytes: change.DiskBytes, Resources: resources}, f)
+	devices := mergeDevices(display.Devices(spec.Shape.Devices), change.Devices.Get())
+	limits := taskspec.Convert(&client.TaskSpec{Command: spec.Command, DiskBytes: change.DiskBytes, Resources: resources, Devices: devices}, f)
+	gainsDevices := spec.Shape.Devices.Lacks(limits.Shape.Devices) != ""
+	spec.Shape.Devices = limits.Shape.Devices
 	spec.Shape.CPUMillis = limits.Shape.CPUMillis
 	spec.Shape.MemoryBytes = limits.Shape.MemoryBytes
 	spec.MaxCPUMillis = limits.MaxCPUMillis
@@ -163,7 +177,8 @@ func (m *Manager) inheritSpec(c *Request, l *workspace.Launch, spec *fsm.Spec, c
 	if p := f.Problem(); p != nil {
 		return p
 	}
-	if change.Resources != (client.Resources{}) && !workspace.AnyNodeSuits(m.Host.State, &spec.Shape) { // later uses would inherit these limits
+	mayFit := change.Resources == (client.Resources{}) && (!gainsDevices || pools.MayStart(m.Host.State, &spec.Shape))
+	if !mayFit && !workspace.AnyNodeSuits(m.Host.State, &spec.Shape) { // later uses would inherit these limits
 		return problem.New(client.CodeConflict, "workspace %s cannot be placed with these limits, and nothing was changed: %s", l.Create.Name, waiting.ForShape(m.Host.State, &spec.Shape))
 	}
 	return m.Specs.Admit(c.Caller, spec, "body.spec.")

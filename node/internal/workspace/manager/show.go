@@ -87,6 +87,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord, status a
 		}
 		out.MemorySize = m.memorySize(w.Namespace, w.State.Memory.Image())
 		out.Resources = shown.Resources
+		out.Devices = shown.Devices.OrNil()
 		out.DiskBytes = workdir.Bytes(spec)
 		out.InMemory = spec.DiskBytes == 0
 		if w.SavedAt == 0 { // afterwards its files depend on that digest

@@ -3,6 +3,7 @@ package manager
 import (
 	"cmp"
 	"context"
+	"maps"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -34,7 +35,8 @@ func (m *Manager) Start(ctx context.Context, c *Request, name string, req client
 	}
 	// A retry finds the limits already changed.
 	now := m.Show(c.Caller, w)
-	if mergeResources(now.Resources, req.Resources) != now.Resources || req.DiskBytes != 0 && req.DiskBytes != now.DiskBytes || req.IdleTimeout != 0 && req.IdleTimeout != now.IdleTimeout {
+	sameDevices := maps.Equal(mergeDevices(now.Devices.Get(), req.Devices.Get()), now.Devices.Get())
+	if !sameDevices || mergeResources(now.Resources, req.Resources) != now.Resources || req.DiskBytes != 0 && req.DiskBytes != now.DiskBytes || req.IdleTimeout != 0 && req.IdleTimeout != now.IdleTimeout {
 		return nil, problem.New(client.CodeConflict, "workspace %s is %s: to change its limits, first run holdfast workspace stop %[1]s", w.Name, now.State)
 	}
 	out := &now

@@ -1,0 +1,280 @@
+package fsm
+
+import (
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+)
+
+// The state counts devices, such as GPUs, by kind. Which unit a task gets is up to its worker.
+
+const (
+	// DevicesLevel is the feature level of Shape.Devices, Quota.Devices and AttemptResult.Devices.
+	DevicesLevel = 9
+
+	// MaxDeviceKinds bounds the kinds of one task, node or quota.
+	MaxDeviceKinds = 8
+	// MaxTaskDevices bounds a task's units of all kinds together.
+	MaxTaskDevices = 64
+	// MaxNodeDevices bounds a node's units of one kind.
+	MaxNodeDevices = 4096
+	// MaxDeviceNameBytes bounds one of AttemptResult.Devices.
+	MaxDeviceNameBytes = 128
+	// MaxQuotaDevices bounds a quota's units of all kinds together.
+	MaxQuotaDevices = 1_000_000
+
+	// A node announces its devices among its abilities, as in "device:gpu=8" and "device-reserve:50".
+	devicePrefix  = "device:"
+	reservePrefix = "device-reserve:"
+)
+
+// Devices is a number of units for each of some kinds, as in "gpu=2,kvm=1". The kinds are sorted,
+// and no number is zero. It is text so that the structs that hold it stay comparable.
+type Devices string
+
+// DevicesOf returns so many units of one kind.
+func DevicesOf(kind string, units int64) Devices {
+	if units == 0 {
+		return ""
+	}
+	return Devices(kind + "=" + strconv.FormatInt(units, 10))
+}
+
+// All yields the kinds, in order, with their numbers.
+func (d Devices) All() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for rest := d; rest != ""; {
+			kind, units, after := rest.first()
+			if !yield(kind, units) {
+				return
+			}
+			rest = after
+		}
+	}
+}
+
+func (d Devices) first() (kind string, units int64, rest Devices) {
+	entry, after, _ := strings.Cut(string(d), ",")
+	kind, number, _ := strings.Cut(entry, "=")
+	units, _ = strconv.ParseInt(number, 10, 64) // validate refuses what is no number
+	return kind, units, Devices(after)
+}
+
+// Count returns the number of one kind.
+func (d Devices) Count(kind string) int64 {
+	for k, units := range d.All() {
+		if k == kind {
+			return units
+		}
+	}
+	return 0
+}
+
+// With returns d with another number for one kind.
+func (d Devices) With(kind string, units int64) Devices {
+	var entries []string
+	added := units == 0
+	for k, n := range d.All() {
+		if k >= kind && !added {
+			entries = append(entries, string(DevicesOf(kind, units)))
+			added = true
+		}
+		if k != kind {
+			entries = append(entries, string(DevicesOf(k, n)))
+		}
+	}
+	if !added {
+		entries = append(entries, string(DevicesOf(kind, units)))
+	}
+	return Devices(strings.Join(entries, ","))
+}
+
+// Plus adds o so many times. The result may have negative numbers.
+func (d Devices) Plus(o Devices, times int64) Devices {
+	for kind, units := range o.All() {
+		d = d.With(kind, d.Count(kind)+times*units)
+	}
+	return d
+}
+
+// Max returns the larger number of each kind.
+func (d Devices) Max(o Devices) Devices {
+	for kind, units := range o.All() {
+		d = d.With(kind, max(d.Count(kind), units))
+	}
+	return d
+}
+
+// Lacks returns the first kind of which d has fewer units than are wanted, or "".
+func (d Devices) Lacks(wanted Devices) (kind string) {
+	for kind, units := range wanted.All() {
+		if d.Count(kind) < units {
+			return kind
+		}
+	}
+	return ""
+}
+
+// ValidateDeviceKind checks that a kind's name is a DNS label.
+func ValidateDeviceKind(kind string) error { return validateDNSLabel("device kind", kind) }
+
+func (d Devices) validate(maxUnits int64) error {
+	var canonical Devices
+	var kinds, sum int64
+	for kind, units := range d.All() {
+		if err := ValidateDeviceKind(kind); err != nil {
+			return err
+		}
+		if units < 1 || units > maxUnits-sum {
+			return fmt.Errorf("the number of devices is out of range (max %d in all)", maxUnits)
+		}
+		sum += units
+		kinds++
+		if kinds > MaxDeviceKinds {
+			return fmt.Errorf("too many kinds of devices (max %d)", MaxDeviceKinds)
+		}
+		canonical = canonical.With(kind, units)
+	}
+	if canonical != d {
+		return fmt.Errorf("the devices %.70q are not in canonical form", d)
+	}
+	return nil
+}
+
+// DeviceOffer is what a node says of its devices.
+type DeviceOffer struct {
+	Units Devices
+	// ReservePercent is the part of its CPUs and memory that tasks without a device cannot take.
+	ReservePercent int64
+}
+
+// Abilities returns the form in which a node registers the offer.
+func (o DeviceOffer) Abilities() (abilities []string) {
+	for kind, units := range o.Units.All() {
+		abilities = append(abilities, devicePrefix+string(DevicesOf(kind, units)))
+	}
+	if o.Units != "" && o.ReservePercent > 0 {
+		abilities = append(abilities, reservePrefix+strconv.FormatInt(o.ReservePercent, 10))
+	}
+	return abilities
+}
+
+// IsDeviceAbility reports whether an ability is part of a DeviceOffer.
+func IsDeviceAbility(ability string) bool {
+	return strings.HasPrefix(ability, devicePrefix) || strings.HasPrefix(ability, reservePrefix)
+}
+
+// DeviceOfferOf is the inverse of DeviceOffer.Abilities. It skips what is malformed. Where a
+// pool's record has several numbers, the largest counts.
+func DeviceOfferOf(abilities []string) (o DeviceOffer) {
+	for _, ability := range abilities {
+		if text, ok := strings.CutPrefix(ability, devicePrefix); ok {
+			more := Devices(text)
+			if more.validate(MaxNodeDevices) == nil && !strings.Contains(text, ",") {
+				o.Units = o.Units.Max(more)
+			}
+		}
+		if text, ok := strings.CutPrefix(ability, reservePrefix); ok {
+			percent, _ := strconv.ParseInt(text, 10, 64)
+			o.ReservePercent = max(o.ReservePercent, min(percent, 100))
+		}
+	}
+	return o
+}
+
+// On returns the offer as it counts on an idle node of some size.
+func (o DeviceOffer) On(cpuMillis, memoryBytes int64) WorkerDevices {
+	return WorkerDevices{
+		Total:           o.Units,
+		KeptCPUMillis:   cpuMillis * o.ReservePercent / 100,
+		KeptMemoryBytes: memoryBytes * o.ReservePercent / 100,
+	}
+}
+
+// DeviceUse is what some attempts with devices hold.
+type DeviceUse struct {
+	Units                  Devices
+	CPUMillis, MemoryBytes int64
+}
+
+// Add counts an attempt if it has devices, or with -1 undoes that.
+func (u *DeviceUse) Add(s *Shape, sign int64) {
+	if s.Devices == "" {
+		return
+	}
+	u.Units = u.Units.Plus(s.Devices, sign)
+	u.CPUMillis += sign * int64(s.CPUMillis)
+	u.MemoryBytes += sign * int64(s.ReservedBytes())
+}
+
+// WorkerDevices is the devices of a WorkerView.
+type WorkerDevices struct {
+	Total Devices
+	Used  DeviceUse // by running and stopping attempts
+
+	// What tasks with a device can always have. Only the scheduler keeps others out of it.
+	KeptCPUMillis, KeptMemoryBytes int64
+}
+
+// Free returns the units that no attempt holds.
+func (d *WorkerDevices) Free() Devices { return d.Total.Plus(d.Used.Units, -1) }
+
+// Fits reports whether enough units are free for a task.
+func (d *WorkerDevices) Fits(s *Shape) bool {
+	return s.Devices == "" || d.Free().Lacks(s.Devices) == ""
+}
+
+// Withheld returns how much of the node's free capacity is not for a task, because it has no device.
+func (d *WorkerDevices) Withheld(s *Shape) (cpuMillis, memoryBytes int64) {
+	if s.Devices != "" {
+		return 0, 0
+	}
+	return max(0, d.KeptCPUMillis-d.Used.CPUMillis), max(0, d.KeptMemoryBytes-d.Used.MemoryBytes)
+}
+
+// FreeFor returns the free capacity that a task may take.
+func (w *WorkerView) FreeFor(s *Shape) (cpuMillis, memoryBytes int64) {
+	cpu, memory := w.Devices.Withheld(s)
+	return w.FreeCPUMillis - cpu, w.FreeMemoryBytes - memory
+}
+
+// TotalFor returns the capacity that a task could take if the worker were idle.
+func (w *WorkerView) TotalFor(s *Shape) (cpuMillis, memoryBytes int64) {
+	if s.Devices != "" {
+		return w.TotalCPUMillis, w.TotalMemoryBytes
+	}
+	return w.TotalCPUMillis - w.Devices.KeptCPUMillis, w.TotalMemoryBytes - w.Devices.KeptMemoryBytes
+}
+
+// describe replaces what a node has registered.
+func (n *node) describe(desc Node) {
+	used := n.devices.Used
+	n.desc = desc
+	n.devices = DeviceOfferOf(desc.Abilities).On(int64(desc.CPUMillis), int64(desc.MemoryBytes))
+	n.devices.Used = used
+}
+
+// DevicesHeldSince is HeldSince for the attempts that have devices.
+func (s *State) DevicesHeldSince(id NodeID, before int64) (held DeviceUse) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if n := s.m.nodes[id]; n != nil && n.devices.Used.Units != "" {
+		for t := n.running.head; t != nil; t = t.next {
+			if t.startedAt < before {
+				held.Add(&t.shape.Shape, 1)
+			}
+		}
+	}
+	return held
+}
+
+// ExceededKind returns the first kind of which the quota has too few units left for a task, or "".
+func (q Quota) ExceededKind(u NamespaceUsage, s *Shape) string {
+	for kind, units := range s.Devices.All() {
+		if limit := q.Devices.Count(kind); limit > 0 && u.Devices.Count(kind)+units > limit {
+			return kind
+		}
+	}
+	return ""
+}

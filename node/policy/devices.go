@@ -1,0 +1,47 @@
+package policy
+
+import (
+	"github.com/cedar-policy/cedar-go"
+
+	"holdfast/client"
+	"holdfast/fsm"
+)
+
+const (
+	typeDevice   = cedar.EntityType("Device") // a kind, as in gpu
+	actionAttach = "attach"
+)
+
+func concernsDevices(id cedar.EntityUID) bool {
+	return id.Type == typeDevice || id == uid(typeAction, actionAttach)
+}
+
+// decidesDevices leaves out a permit that names neither attach nor a device. It may have
+// been written before there were devices, and an upgrade must not widen it.
+func decidesDevices(rule *cedar.Policy) bool {
+	decides := rule.Effect() == cedar.Forbid
+	_ = visitNames(rule, func(id cedar.EntityUID) { decides = decides || concernsDevices(id) }) // newRules reports errors
+	return decides
+}
+
+// namedDevices returns the kinds that the rules name, and one that stands for all others.
+func (r *rules) namedDevices() []cedar.EntityUID {
+	named := []cedar.EntityUID{uid(typeDevice, "any")}
+	for _, rule := range r.devices {
+		_ = visitNames(rule, func(id cedar.EntityUID) { // newRules reports errors
+			if id.Type == typeDevice {
+				named = append(named, id)
+			}
+		})
+	}
+	return named
+}
+
+func (r *rules) refusedDevices(who cedar.Entity, spec *fsm.Spec) (out []client.ProblemField) {
+	for kind := range spec.Shape.Devices.All() {
+		if why := r.refuses(who, actionAttach, uid(typeDevice, kind)); why != "" {
+			out = append(out, client.ProblemField{Location: "devices." + kind, Message: why})
+		}
+	}
+	return out
+}

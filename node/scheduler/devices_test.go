@@ -1,0 +1,100 @@
+package scheduler
+
+import (
+	"slices"
+	"testing"
+
+	"holdfast/fsm"
+)
+
+// gpuNode has 1000 CPU millis, of which it keeps half for tasks with a device.
+func gpuNode(id string, units fsm.Devices) fsm.WorkerView {
+	w := node(id, 1000, 1000)
+	w.Devices = fsm.DeviceOffer{Units: units, ReservePercent: 50}.On(w.TotalCPUMillis, w.TotalMemoryBytes)
+	return w
+}
+
+func TestPlanCountsDevices(t *testing.T) {
+	view := fsm.PlanView{
+		Workers: []fsm.WorkerView{gpuNode("one", "gpu=1"), node("plain", 1000, 1000), gpuNode("three", "gpu=3")},
+		Classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, 1, 2), class(fsm.Shape{CPUMillis: 10, Devices: "gpu=1"}, 3, 4, 5)},
+	}
+	if got, want := text(Plan(view, wide)), []string{"1.1@three", "3.1@one", "4.1@three"}; !slices.Equal(got, want) {
+		t.Errorf("planned %v, want %v", got, want)
+	}
+	view.Workers[2].Devices.Used.Units = "gpu=2"
+	want := "0 of 3 nodes fit: 1 lacks 2 gpu devices (only 1), 1 lacks gpu devices, 1 has 1 of 2 gpu devices free"
+	if got := Explain(view, view.Classes[0].Shape); got != want {
+		t.Errorf("explained %q, want %q", got, want)
+	}
+}
+
+func TestTasksWithoutADeviceLeaveCapacityForThoseWithOne(t *testing.T) {
+	view := fsm.PlanView{
+		Workers: []fsm.WorkerView{gpuNode("w", "gpu=1")},
+		Classes: []fsm.ClassView{class(fsm.Shape{Priority: 100, CPUMillis: 250}, 1, 2, 3, 4), class(fsm.Shape{CPUMillis: 500, Devices: "gpu=1"}, 5)},
+	}
+	if got, want := text(Plan(view, wide)), []string{"1.1@w", "2.1@w", "5.1@w"}; !slices.Equal(got, want) {
+		t.Errorf("planned %v, want %v", got, want)
+	}
+	large := &fsm.Shape{CPUMillis: 600}
+	want := "0 of 1 nodes fit: 1 has only 500 CPU millis for tasks without a device, the task wants 600"
+	if got := Explain(view, large); got != want || FitsWhenIdle(view, large) {
+		t.Errorf("explained %q, want %q", got, want)
+	}
+	if !FitsNow(view, &fsm.Shape{CPUMillis: 1000, Devices: "gpu=1"}) {
+		t.Error("a task with a device cannot have the whole node")
+	}
+}
+
+func TestFairShareCountsDevices(t *testing.T) {
+	ask := func(namespace string) fsm.Shape {
+		return fsm.Shape{Namespace: namespace, CPUMillis: 10, Devices: "gpu=1"}
+	}
+	view := fsm.PlanView{
+		Workers: []fsm.WorkerView{gpuNode("w", "gpu=4")},
+		Classes: []fsm.ClassView{class(ask("hoards"), 1), class(ask("computes"), 2)},
+		Namespaces: []fsm.NamespaceView{
+			{Name: "computes", Usage: fsm.NamespaceUsage{CPUMillis: 400}},
+			{Name: "hoards", Usage: fsm.NamespaceUsage{CPUMillis: 30, Devices: "gpu=3"}},
+		},
+	}
+	view.Workers[0].Devices.Used.Units = "gpu=3"
+	if got := text(Plan(view, wide)); !slices.Equal(got, []string{"2.1@w"}) {
+		t.Errorf("planned %v", got)
+	}
+}
+
+// longWaiting is a state in which every task has been ready since time 0, and only old holds anything for long.
+type longWaiting struct {
+	known
+	old fsm.DeviceUse
+}
+
+func (longWaiting) ReadySince(fsm.TaskID) (int64, bool)                { return 0, true }
+func (longWaiting) HeldSince(fsm.NodeID, int64) (int64, int64)         { return 0, 0 }
+func (longWaiting) DiskHeldSince(fsm.NodeID, int64) int64              { return 0 }
+func (l longWaiting) DevicesHeldSince(fsm.NodeID, int64) fsm.DeviceUse { return l.old }
+
+func TestUnitsAreReservedForATaskThatSmallerOnesOvertake(t *testing.T) {
+	one := class(fsm.Shape{CPUMillis: 10, Devices: "gpu=1"}, 2)
+	for name, c := range map[string]struct {
+		first fsm.Shape
+		old   fsm.Devices
+		want  []string
+	}{
+		"short tasks hold the other unit":  {fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, "", nil},
+		"a service holds it":               {fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, "gpu=1", []string{"2.1@w"}},
+		"the one that waits has no device": {fsm.Shape{CPUMillis: 500}, "", []string{"2.1@w"}},
+	} {
+		w := gpuNode("w", "gpu=2")
+		w.FreeCPUMillis = 500
+		w.Devices.Used.Units = "gpu=1"
+		past := newHistory(nil, nil)
+		past.state = longWaiting{old: fsm.DeviceUse{Units: c.old}}
+		view := fsm.PlanView{Now: 2 * int64(fsm.ReserveAfter), Workers: []fsm.WorkerView{w}, Classes: []fsm.ClassView{class(c.first, 1), one}}
+		if got := text(past.plan(view, wide).plan); !slices.Equal(got, c.want) {
+			t.Errorf("%s: planned %v, want %v", name, got, c.want)
+		}
+	}
+}
