@@ -3,6 +3,7 @@ package accesscmd
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -42,6 +43,10 @@ func showNamespaces(a *cli.App, list ...client.Namespace) {
 		return format(used) + " of " + format(limit)
 	}
 	columns := []string{"NAME", "RUNNING", "QUEUED", "CPUS", "MEMORY", "WEIGHT"}
+	hasDevices := slices.ContainsFunc(list, func(n client.Namespace) bool { return n.Quota.Devices != nil || n.Usage.Devices != nil })
+	if hasDevices {
+		columns = append(columns, "DEVICES")
+	}
 	if slices.ContainsFunc(list, func(n client.Namespace) bool { return describeCaps(n.Quota) != "" }) {
 		columns = append(columns, "EACH TASK")
 	}
@@ -52,7 +57,11 @@ func showNamespaces(a *cli.App, list ...client.Namespace) {
 		if u.Stopping > 0 {
 			running += fmt.Sprintf(" and %d stopping", u.Stopping)
 		}
-		row := []string{n.Name, running, of(number, u.Queued, q.QueuedTasks), of(cpus, u.CPUMillis, q.CPUMillis), of(cli.Size, u.MemoryBytes, q.MemoryBytes), number(max(q.Weight, 1)), describeCaps(q)}
+		row := []string{n.Name, running, of(number, u.Queued, q.QueuedTasks), of(cpus, u.CPUMillis, q.CPUMillis), of(cli.Size, u.MemoryBytes, q.MemoryBytes), number(max(q.Weight, 1))}
+		if hasDevices {
+			row = append(row, cli.DeviceUse(u.Devices.Get(), q.Devices.Get()))
+		}
+		row = append(row, describeCaps(q))
 		t.Row(row[:len(columns)]...)
 	}
 	t.PrintThings(a.Out)
@@ -64,6 +73,8 @@ func quotaFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	cpus := f.Float64("max-cpus", 0, "most CPUs for running tasks, as in 8 or 0.5; 0 is no limit")
 	memory := f.String("max-memory", "", "most memory for running tasks, as in 16GiB; 0 is no limit")
 	weight := f.Int64("weight", 1, "share of a busy cluster, relative to other namespaces")
+	readDevices := cli.DeviceFlags(f, "max-gpus", "most GPUs for running tasks; 0 is no limit",
+		"max-device", "most devices of another kind for running tasks, as `KIND=N`; 0 is no limit (repeatable)")
 	applyCaps := capFlags(f)
 	return func(q *client.Quota) (err error) {
 		if *weight < 1 {
@@ -85,6 +96,16 @@ func quotaFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 			if q.MemoryBytes, err = units.ParseSize(*memory); err != nil {
 				return cli.Usagef("--max-memory: %w", err)
 			}
+		}
+		changed, err := readDevices()
+		if err != nil {
+			return err
+		}
+		if changed != nil {
+			limits := client.Devices{}
+			maps.Copy(limits, q.Devices.Get())
+			maps.Copy(limits, changed)
+			q.Devices = &limits
 		}
 		return applyCaps(q)
 	}
@@ -110,7 +131,8 @@ func namespaceQuotaCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "quota NAME", Short: "Show or change a namespace's quota", Args: cli.ExactArgs(1),
 		Long: `Show or change a namespace's quota. Limits that you do not give stay as they are.
-Tasks wait for CPU and memory; submissions beyond --max-queued are refused.`,
+Tasks wait for CPU, memory and devices; submissions beyond --max-queued are
+refused.`,
 		Example: "  holdfast namespace quota ml --max-queued 10000\n  holdfast namespace quota default --max-priority 50 --default-max-cpus 2 --max-cpus-ceiling 8",
 	}
 	apply := quotaFlags(c.Flags())

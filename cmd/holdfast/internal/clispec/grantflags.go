@@ -40,6 +40,7 @@ var Places = map[string]string{
 	"timeouts.queue": "queue-timeout", "timeouts.run": "timeout", "timeouts.grace": "grace", "timeouts.cpu": "cpu-time",
 	"retry.limit": "retry", "retry.backoff": "retry-backoff", "on_lost": "on-lost", "output_limit_bytes": "output-limit",
 	"on_output_limit": "on-output-limit", "scratch": "scratch", "scratch.keep": "keep", "secrets": "secret", "network": "network",
+	"devices": "device", "devices.gpu": "gpus",
 	"allow_hosts": "allow-host", "credentials": "credential", "image": "image", "image_secret": "image-secret",
 	"writable": "writable", "user": "user", "runtime": "runtime", "docker": "docker", "inputs": "input",
 	"outputs": "output", "disk_bytes": "disk", "stdin_blob": "stdin", "optional_outputs": "optional-output",

@@ -18,6 +18,7 @@ type specFeature struct {
 // specFeatures add flags to every command that builds a spec. List a new flag in
 // Places too, so that the server's errors name it.
 var specFeatures = []specFeature{
+	{flags: deviceFlags, grants: deviceGrants},
 	{flags: egressFlags, grants: egressGrants},
 	{flags: imageFlags, grants: imageGrants},
 	{flags: fileFlags, grants: fileGrants},

@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -26,10 +27,16 @@ run.`,
 				a.Say("No work waits for a node.")
 				return
 			}
-			t := a.Table("POOL", "CONSTRAINTS", "ABILITIES", "TASKS", "CPU", "MEMORY", "HELD BY QUOTA", "UNSCHEDULABLE")
+			columns := []string{"POOL", "CONSTRAINTS", "ABILITIES", "TASKS", "CPU", "MEMORY", "HELD BY QUOTA", "UNSCHEDULABLE"}
+			if slices.ContainsFunc(d.Groups, func(g client.DemandGroup) bool { return g.Waiting.Devices != nil }) {
+				columns = append(columns, "DEVICES")
+			}
+			t := a.Table(columns...)
 			for _, g := range d.Groups {
-				t.Row(g.Pool, g.Constraints, g.Abilities, fmt.Sprint(g.Waiting.Tasks),
-					fmt.Sprintf("%dm", g.Waiting.CPUMillis), cli.Size(g.Waiting.MemoryBytes), fmt.Sprint(g.HeldByQuota.Tasks), fmt.Sprint(g.Unschedulable.Tasks))
+				row := []string{g.Pool, g.Constraints, g.Abilities, fmt.Sprint(g.Waiting.Tasks),
+					fmt.Sprintf("%dm", g.Waiting.CPUMillis), cli.Size(g.Waiting.MemoryBytes), fmt.Sprint(g.HeldByQuota.Tasks), fmt.Sprint(g.Unschedulable.Tasks),
+					g.Waiting.Devices.Get().String()}
+				t.Row(row[:len(columns)]...)
 			}
 			t.Print(a.Out)
 		}),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -241,14 +242,20 @@ func listNodes(ctx context.Context, a *cli.App, cl *client.Client) error {
 		return err
 	}
 	return a.Emit(l, func() {
-		t := a.Table("ID", "NAME", "STATE", "ROLE", "ADDRESS", "CPU", "MEMORY", "RUNNING", "WEAKER", "LABELS")
+		columns := []string{"ID", "NAME", "STATE", "ROLE", "ADDRESS", "CPU", "MEMORY", "RUNNING", "WEAKER", "LABELS"}
+		if slices.ContainsFunc(l.Nodes, func(n client.Node) bool { return len(n.Devices)+len(n.UsedDevices) > 0 }) {
+			columns = append(columns, "DEVICES")
+		}
+		t := a.Table(columns...)
 		for _, n := range l.Nodes {
 			if n.State == "ready" && n.NoTasks != "" {
 				n.State += ",no-tasks"
 			}
-			t.Row(n.ID, n.Name, n.State, presentRole(&n), n.Addr,
+			row := []string{n.ID, n.Name, n.State, presentRole(&n), n.Addr,
 				fmt.Sprintf("%d/%dm", n.UsedCPUMillis, n.CPUMillis),
-				cli.Size(n.UsedMemoryBytes)+"/"+cli.Size(n.MemoryBytes), fmt.Sprint(n.Running), strings.Join(n.Weaker, ","), cli.Labels(n.Labels))
+				cli.Size(n.UsedMemoryBytes) + "/" + cli.Size(n.MemoryBytes), fmt.Sprint(n.Running), strings.Join(n.Weaker, ","), cli.Labels(n.Labels),
+				cli.DeviceUse(n.UsedDevices, n.Devices)}
+			t.Row(row[:len(columns)]...)
 		}
 		t.PrintThings(a.Out)
 		for _, n := range l.Nodes {
@@ -277,11 +284,19 @@ func freeDisk(n *client.Node) string {
 	return cli.Size(n.FreeDiskBytes) + " of " + cli.Size(n.DiskBytes) + " free"
 }
 
+func devicesOf(n *client.Node) string {
+	text := cli.DeviceUse(n.UsedDevices, n.Devices)
+	if n.DeviceReservePercent > 0 {
+		text += fmt.Sprintf("; %d%% of its CPUs and memory are kept for tasks with a device", n.DeviceReservePercent)
+	}
+	return text
+}
+
 func showNode(a *cli.App, n *client.Node) {
 	a.Fields("ID", n.ID, "Name", n.Name, "State", n.State, "Cordoned", describeNote(a, n.Cordon), "Drained", describeNote(a, n.Drain),
 		"Role", presentRole(n), "Address", n.Addr, "Version", n.Version, "Features", featureLevel(n.FeatureLevel),
 		"CPU", fmt.Sprintf("%d of %d millis", n.UsedCPUMillis, n.CPUMillis),
-		"Memory", cli.Size(n.UsedMemoryBytes)+" of "+cli.Size(n.MemoryBytes), "Disk", freeDisk(n),
+		"Memory", cli.Size(n.UsedMemoryBytes)+" of "+cli.Size(n.MemoryBytes), "Disk", freeDisk(n), "Devices", devicesOf(n),
 		"Running", fmt.Sprint(n.Running), "Labels", cli.Labels(n.Labels), "Abilities", strings.Join(n.Abilities, ", "),
 		"Weaker", strings.Join(n.Weaker, ", "), "No tasks", n.NoTasks, "Stays because", n.ExitWaitsFor.String(), "Gossip", n.Gossip)
 }

@@ -1,8 +1,11 @@
 package clustercmd
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,10 +23,10 @@ func UsageCmd(a *cli.App) *cobra.Command {
 counts every attempt, also of tasks that have since been archived or deleted.
 A period is whole days in UTC, up to 400 days back.
 
-CPU is in CPU hours, and the rest in GiB hours. Used memory is each attempt's
-peak, multiplied by its time. An attempt that still runs, or was lost before its
-node could report, counts only as reserved. Stored files belong to a namespace,
-not a user.`,
+CPU and devices are in hours of one, and the rest in GiB hours. Used memory is
+each attempt's peak, multiplied by its time. An attempt that still runs, or was
+lost before its node could report, counts only as reserved. Stored files belong
+to a namespace, not a user.`,
 		Example: `  holdfast usage
   holdfast usage --since 7d --by namespace --all-namespaces
   holdfast usage --since 2026-01-01 --until 2026-01-31 --csv >january.csv`,
@@ -67,21 +70,42 @@ not a user.`,
 }
 
 // usageFigures returns a row's numbers in the order of the columns.
-func usageFigures(r client.UsageRow, format func(float64) string) []string {
+func usageFigures(r client.UsageRow, kinds []string, format func(float64) string) []string {
 	cells := []string{strconv.FormatInt(r.Attempts, 10)}
 	for _, hours := range []float64{
 		r.RunHours, r.CPUReservedHours, r.CPUUsedHours, r.MemoryReservedGiBHours, r.MemoryUsedGiBHours, r.DiskReservedGiBHours, r.StoredGiBHours,
 	} {
 		cells = append(cells, format(hours))
 	}
+	for _, kind := range kinds {
+		cells = append(cells, format(deviceHours(r)[kind]))
+	}
 	return cells
+}
+
+func deviceHours(r client.UsageRow) client.DeviceHours {
+	return *cmp.Or(r.DeviceHours, &client.DeviceHours{})
+}
+
+// deviceKinds returns those that were used, each of which gets a column.
+func deviceKinds(report *client.UsageReport) (kinds []string) {
+	for _, r := range report.Rows {
+		kinds = slices.AppendSeq(kinds, maps.Keys(deviceHours(r)))
+	}
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
 }
 
 func showUsage(a *cli.App, report *client.UsageReport) {
 	a.Say("%s to %s (UTC); CPU in CPU hours, memory and storage in GiB hours", report.Since, report.Until)
-	t := a.Table("NAMESPACE", "OWNER", "ATTEMPTS", "HOURS", "CPU RESERVED", "CPU USED", "MEM RESERVED", "MEM USED", "DISK RESERVED", "STORED")
+	columns := []string{"NAMESPACE", "OWNER", "ATTEMPTS", "HOURS", "CPU RESERVED", "CPU USED", "MEM RESERVED", "MEM USED", "DISK RESERVED", "STORED"}
+	kinds := deviceKinds(report)
+	for _, kind := range kinds {
+		columns = append(columns, strings.ToUpper(cli.Clean(kind))+" HOURS")
+	}
+	t := a.Table(columns...)
 	for _, r := range report.Rows {
-		t.Row(append([]string{r.Namespace, r.Owner}, usageFigures(r, shortHours)...)...)
+		t.Row(append([]string{r.Namespace, r.Owner}, usageFigures(r, kinds, shortHours)...)...)
 	}
 	t.Print(a.Out)
 }
@@ -109,8 +133,12 @@ func writeUsageCSV(a *cli.App, report *client.UsageReport) error {
 		"since", "until", "namespace", "owner", "token_name", "attempts", "run_hours", "cpu_reserved_hours", "cpu_used_hours",
 		"memory_reserved_gib_hours", "memory_used_gib_hours", "disk_reserved_gib_hours", "stored_gib_hours",
 	}}
+	kinds := deviceKinds(report)
+	for _, kind := range kinds {
+		records[0] = append(records[0], "device_hours_"+spreadsheetText(kind))
+	}
 	for _, r := range report.Rows {
-		figures := usageFigures(r, func(hours float64) string { return strconv.FormatFloat(hours, 'f', 9, 64) })
+		figures := usageFigures(r, kinds, func(hours float64) string { return strconv.FormatFloat(hours, 'f', 9, 64) })
 		who := []string{report.Since, report.Until, spreadsheetText(r.Namespace), spreadsheetText(r.Owner), spreadsheetText(names[r.Owner])}
 		records = append(records, append(who, figures...))
 	}

@@ -40,7 +40,7 @@ func DoctorCmd(a *cli.App) *cobra.Command {
 			return listDoctors(a, c)
 		},
 	}
-	c.AddCommand(doctorNetworkCmd(a), doctorSandboxCmd(a))
+	c.AddCommand(doctorDevicesCmd(a), doctorNetworkCmd(a), doctorSandboxCmd(a))
 	return c
 }
 

@@ -20,7 +20,7 @@ func sealDisableCmd(*cli.App) *cobra.Command    { return cli.LinuxOnly("disable"
 
 func DoctorCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "doctor", Short: "Diagnose the cluster's network", Args: cobra.ArbitraryArgs, RunE: cli.Group}
-	c.AddCommand(doctorNetworkCmd(a), cli.LinuxOnly("sandbox"))
+	c.AddCommand(cli.LinuxOnly("devices"), doctorNetworkCmd(a), cli.LinuxOnly("sandbox"))
 	return c
 }
 

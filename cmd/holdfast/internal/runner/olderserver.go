@@ -46,6 +46,7 @@ var addedFields = map[string][]string{
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
 var fieldFlags = map[string][]string{
+	"devices":     {"gpus", "max-gpus", "max-device"},
 	"use_secrets": {"use-secret", "secret-env"},
 	"labels":      {"label", "metadata"},
 	"keys":        {"key"},

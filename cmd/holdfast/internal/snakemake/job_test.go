@@ -274,6 +274,17 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+func TestGPUResource(t *testing.T) {
+	given := client.TaskSpec{Devices: client.Devices{"kvm": 1}}
+	p, err := prepare(t, t.TempDir(), `{"threads": 1, "resources": {"gpu": 2}}`, "", given)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := p.Spec.Devices.String(); got != "gpu=2, kvm=1" || p.Spec.Resources.MemoryBytes != 4<<30 || len(given.Devices) != 1 {
+		t.Errorf("it has %s and %+v, and the flags now have %s", got, p.Spec.Resources, given.Devices)
+	}
+}
+
 func manyOutputs(format string) string {
 	var names []string
 	for i := range 100 {

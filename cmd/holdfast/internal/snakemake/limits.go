@@ -2,6 +2,8 @@ package snakemake
 
 import (
 	"cmp"
+	"maps"
+	"math"
 	"time"
 
 	"holdfast/client"
@@ -10,6 +12,10 @@ import (
 const (
 	defaultMemoryBytes = 1 << 30 // about what Snakemake assumes for a cluster job
 	defaultPIDs        = 256     // Snakemake, a shell and a pipeline of threaded programs
+
+	// As for any task with a GPU.
+	gpuMemoryBytes = 4 << 30
+	gpuPIDs        = 1024
 )
 
 // resource returns a numeric resource, or 0 for none or for Snakemake's "<TBD>".
@@ -34,8 +40,18 @@ func (j *Job) setLimits(spec *client.TaskSpec) {
 	if j.Threads > 1 || limits.CPUMillis == 0 {
 		limits.CPUMillis = 1000 * max(j.Threads, 1)
 	}
-	limits.MemoryBytes = cmp.Or(j.size("mem"), limits.MemoryBytes, defaultMemoryBytes)
-	limits.PIDs = cmp.Or(limits.PIDs, defaultPIDs)
+	if gpus := int64(math.Ceil(j.resource("gpu"))); gpus > 0 {
+		devices := client.Devices{}
+		maps.Copy(devices, spec.Devices) // other jobs share it
+		devices[client.GPU] = gpus
+		spec.Devices = devices
+	}
+	memoryBytes, pids := int64(defaultMemoryBytes), defaultPIDs
+	if spec.Devices[client.GPU] > 0 {
+		memoryBytes, pids = gpuMemoryBytes, gpuPIDs
+	}
+	limits.MemoryBytes = cmp.Or(j.size("mem"), limits.MemoryBytes, memoryBytes)
+	limits.PIDs = cmp.Or(limits.PIDs, pids)
 	// Not every node can make a disk, so ask for one only if /work in memory is too small.
 	if disk := j.size("disk"); disk > limits.MemoryBytes/2 {
 		spec.DiskBytes = max(spec.DiskBytes, disk)

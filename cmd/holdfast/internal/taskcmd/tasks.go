@@ -63,7 +63,7 @@ func showTask(a *cli.App, t *client.Task) {
 			"Usage", fmt.Sprintf("%.2f s CPU, %.2f s wall, %s memory", r.Usage.CPUSeconds, r.Usage.WallSeconds, cli.Size(r.Usage.MemoryPeakBytes)),
 			"File cache", fileCache(r.Usage),
 			"Output", fmt.Sprintf("%s stdout, %s stderr", cli.Size(r.StdoutBytes), cli.Size(r.StderrBytes)),
-			"Egress", taskio.DescribeEgress(r.Egress),
+			"Egress", taskio.DescribeEgress(r.Egress), "Devices", strings.Join(r.Devices, ", "),
 			"Ran without", strings.Join(r.Weaker, ", "), "Not enforced", strings.Join(r.NotEnforced, ", "), "Volumes", volumeUses(r), "Tail", r.Tail)
 	}
 	a.Fields(pairs...)

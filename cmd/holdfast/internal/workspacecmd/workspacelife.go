@@ -57,6 +57,7 @@ func launchCmd(a *cli.App, c *cobra.Command, launch func(context.Context, *clien
 	for name, usage := range map[string]string{
 		"cpus": "number of CPUs, as in 2 or 0.25", "cpu-millis": "thousandths of a CPU", "memory": "memory, as in 1GiB",
 		"pids": "processes and threads", "disk": "space for its files, as in 20GiB", "max-cpus": "use idle CPUs up to this number",
+		"gpus": "number of GPUs, or 0 to give them up", "device": "other devices, as `KIND=N`",
 	} {
 		all.Lookup(name).Usage = usage + " (default unchanged)"
 		f.AddFlag(all.Lookup(name))
@@ -71,6 +72,7 @@ func launchCmd(a *cli.App, c *cobra.Command, launch func(context.Context, *clien
 			return nil, err
 		}
 		req := client.WorkspaceStart{Resources: spec.Resources, DiskBytes: spec.DiskBytes, IdleTimeout: client.Duration(*idle), FilesOnly: *filesOnly}
+		req.Devices = spec.Devices.OrNil()
 		if req.WorkspaceOptions, err = options(); err != nil {
 			return nil, err
 		}
@@ -173,7 +175,7 @@ func workspaceGetCmd(a *cli.App) *cobra.Command {
 				space = cli.Size(w.DiskBytes) + " in memory"
 			}
 			a.Fields("Name", w.Name, "State", shownState(w), "Phase", w.Phase, "Owner", w.Owner, "Task", w.Task, "Node", w.Node,
-				"Labels", cli.Labels(labelsOfWorkspace(w)), "Image", w.Image, "Runtime", w.Runtime, "Memory", cli.Size(w.Resources.MemoryBytes), "Space", space, "Volumes", volumesOf(w),
+				"Labels", cli.Labels(labelsOfWorkspace(w)), "Image", w.Image, "Runtime", w.Runtime, "Memory", cli.Size(w.Resources.MemoryBytes), "Devices", w.Devices.Get().String(), "Space", space, "Volumes", volumesOf(w),
 				"Deadline", deadlineOf(w), "Auto-resume", autoResumeOf(w), "Saved", cli.Stamp(w.SavedAt), "Saved processes", savedProcesses(w), "Unsaved for", unsavedFor(*w), "Waiting", w.Waiting, "Notice", w.Notice)
 		}),
 	}

@@ -1,0 +1,24 @@
+package clispec
+
+import (
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+func deviceFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
+	read := cli.DeviceFlags(f, "gpus", "number of GPUs; the default memory is then 4GiB (CUDA and ROCm have never been run with holdfast)",
+		"device", "other devices that nodes offer, as `KIND=N` or KIND for one (repeatable)")
+	return func(t *client.TaskSpec) (err error) {
+		t.Devices, err = read()
+		return err
+	}
+}
+
+func deviceGrants(t *client.TaskSpec) []string {
+	if len(t.Devices) == 0 {
+		return nil
+	}
+	return []string{"devices " + t.Devices.String()}
+}
