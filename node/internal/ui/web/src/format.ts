@@ -1,3 +1,5 @@
+import type { Devices } from "./types";
+
 export const number = (n: number): string => n.toLocaleString(undefined, { maximumFractionDigits: n < 10 ? 2 : 1 });
 
 export const count = (n: number, noun: string): string => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
@@ -45,12 +47,32 @@ export function period(seconds: number): string {
 
 export const runtimeName = (runtime?: string): string => (runtime === "gvisor" ? "gVisor" : runtime || "native");
 
+export const deviceName = (kind: string): string => (kind === "gpu" ? "GPU" : `${kind} device`);
+
+export const deviceList = (devices: Devices = {}): string =>
+  Object.entries(devices)
+    .map(([kind, units]) => count(units, deviceName(kind)))
+    .join(", ");
+
+/** The kinds that any of the lists has, in order. */
+export const deviceKinds = (lists: (Devices | undefined)[]): string[] =>
+  [...new Set(lists.flatMap((devices) => Object.keys(devices ?? {})))].sort();
+
+/** A table's columns, one for each kind of device. */
+export const deviceColumns = <Cell>(kinds: string[], suffix: string, cell: (kind: string) => Cell): Record<string, Cell> =>
+  Object.fromEntries(kinds.map((kind) => [deviceName(kind) + suffix, cell(kind)]));
+
 /** The limits that a spec or a workspace names. */
-export function limitList(of: { resources?: { cpu_millis?: number; memory_bytes?: number }; disk_bytes?: number }): string {
+export function limitList(of: {
+  resources?: { cpu_millis?: number; memory_bytes?: number };
+  disk_bytes?: number;
+  devices?: Devices;
+}): string {
   const limits = [
     of.resources?.cpu_millis && count(of.resources.cpu_millis / 1000, "core"),
     of.resources?.memory_bytes && `${bytes(of.resources.memory_bytes)} of memory`,
     of.disk_bytes && `${bytes(of.disk_bytes)} for files`,
+    deviceList(of.devices),
   ];
   return limits.filter(Boolean).join(", ");
 }

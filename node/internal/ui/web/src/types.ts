@@ -45,6 +45,9 @@ export interface NodeNote {
   reason?: string;
 }
 
+/** A number for each kind of device. */
+export type Devices = Record<string, number>;
+
 export interface ClusterNode {
   id: string;
   name?: string;
@@ -56,6 +59,8 @@ export interface ClusterNode {
   memory_bytes: number;
   used_cpu_millis: number;
   used_memory_bytes: number;
+  devices?: Devices;
+  used_devices?: Devices;
   running: number;
   no_tasks?: string;
   disk_bytes?: number;
@@ -77,6 +82,7 @@ export interface TaskSpec {
   allow_hosts?: string[];
   disk_bytes?: number;
   resources?: { cpu_millis?: number; memory_bytes?: number };
+  devices?: Devices;
   timeouts?: { run?: string };
   output_limit_bytes?: number;
   labels?: Record<string, string>;
@@ -94,6 +100,7 @@ export interface TaskResult {
   stdout_bytes: number;
   stderr_bytes: number;
   truncated?: boolean;
+  devices?: string[];
   egress?: { host: string; connections: number; sent_bytes: number; received_bytes: number; denied?: number; reason?: string }[];
 }
 
@@ -190,6 +197,7 @@ export interface Workspace {
   image?: string;
   resources?: { cpu_millis?: number; memory_bytes?: number };
   disk_bytes?: number;
+  devices?: Devices;
   deadline?: string;
   on_deadline?: string;
   volumes?: { name: string; target: string; mode: string }[];

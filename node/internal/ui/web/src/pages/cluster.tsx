@@ -5,7 +5,7 @@ import { Plot } from "../components/plot";
 import { type Problem, Problems } from "../components/problems";
 import { Table } from "../components/table";
 import { cpuMeter, memoryMeter, useClusterUsage } from "../components/usage";
-import { byName, bytes, count, duration, labelList, number } from "../format";
+import { byName, bytes, count, deviceColumns, deviceKinds, deviceName, duration, labelList, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
@@ -79,21 +79,31 @@ function StoredFiles({ of, bucket }: { of?: Redundancy; bucket?: Bucket }) {
   );
 }
 
+export function Share({
+  label,
+  used,
+  limit,
+  format,
+}: {
+  label: string;
+  used: number;
+  limit: number;
+  format: (n: number) => string;
+}) {
+  return (
+    <Stat label={label} value={limit ? `${Math.round((100 * used) / limit)}%` : "–"}>
+      <Meter used={used} limit={limit} format={format} />
+    </Stat>
+  );
+}
+
 function Summary({ status }: { status: Status }) {
   const ready = useNodes().data?.nodes.filter((n) => n.state === "ready") ?? [];
   const name = useNodeName();
   const voters = status.members.filter((m) => m.role !== "replica");
   const healthy = voters.filter((m) => m.healthy).length;
   const alarm = !status.leader ? "bad" : undefined;
-  const capacity = (label: string, field: "cpu_millis" | "memory_bytes", format: (n: number) => string) => {
-    const used = ready.reduce((sum, n) => sum + n[`used_${field}`], 0);
-    const limit = ready.reduce((sum, n) => sum + n[field], 0);
-    return (
-      <Stat label={label} value={limit ? `${Math.round((100 * used) / limit)}%` : "–"}>
-        <Meter used={used} limit={limit} format={format} />
-      </Stat>
-    );
-  };
+  const total = (of: (n: ClusterNode) => number | undefined) => ready.reduce((sum, n) => sum + (of(n) ?? 0), 0);
   return (
     <div class="stats">
       <Stat label="Leader" value={name(status.leader) ?? "None"} tone={alarm}>
@@ -110,8 +120,22 @@ function Summary({ status }: { status: Status }) {
       <Stat label="Running" value={count(status.running, "task")}>
         {number(status.queued)} queued
       </Stat>
-      {capacity("CPU reserved", "cpu_millis", cores)}
-      {capacity("Memory reserved", "memory_bytes", bytes)}
+      <Share label="CPU reserved" used={total((n) => n.used_cpu_millis)} limit={total((n) => n.cpu_millis)} format={cores} />
+      <Share
+        label="Memory reserved"
+        used={total((n) => n.used_memory_bytes)}
+        limit={total((n) => n.memory_bytes)}
+        format={bytes}
+      />
+      {deviceKinds(ready.map((n) => n.devices)).map((kind) => (
+        <Share
+          key={kind}
+          label={`${deviceName(kind)}s reserved`}
+          used={total((n) => n.used_devices?.[kind])}
+          limit={total((n) => n.devices?.[kind])}
+          format={number}
+        />
+      ))}
     </div>
   );
 }
@@ -267,6 +291,12 @@ export function Cluster() {
                         {bytes(n.used_memory_bytes)} of {bytes(n.memory_bytes)} reserved
                       </small>
                     </>
+                  ),
+                  ...deviceColumns(
+                    deviceKinds(d.nodes.filter((n) => n.state !== "removed").map((n) => n.devices)),
+                    "s",
+                    (kind) => (n: ClusterNode) =>
+                      n.devices?.[kind] && <Meter used={n.used_devices?.[kind] ?? 0} limit={n.devices[kind]} format={number} />,
                   ),
                   Disk: (n) =>
                     n.disk_bytes && <Meter used={n.disk_bytes - (n.free_disk_bytes ?? 0)} limit={n.disk_bytes} format={bytes} />,

@@ -3,10 +3,11 @@ import { Card, Loaded, Meter, Page } from "../components/basics";
 import { Ask } from "../components/dialog";
 import { type Field, nameField, type Values } from "../components/form";
 import { Table } from "../components/table";
-import { bytes, number } from "../format";
+import { bytes, deviceColumns, deviceKinds, number } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { href } from "../router";
+import type { Devices } from "../types";
 import { cores } from "./cluster";
 
 const limits = [
@@ -20,8 +21,8 @@ type Quota = Partial<Record<(typeof limits)[number]["name"], number>>;
 
 interface Namespace {
   name: string;
-  quota: Quota;
-  usage: Record<"queued_tasks" | "running_tasks" | "cpu_millis" | "memory_bytes", number>;
+  quota: Quota & { devices?: Devices };
+  usage: Record<"queued_tasks" | "running_tasks" | "cpu_millis" | "memory_bytes", number> & { devices?: Devices };
 }
 
 const quotaFields = (quota: Quota = {}): Field[] =>
@@ -71,6 +72,13 @@ export function Namespaces() {
                 Queued: (n) => <Meter used={n.usage.queued_tasks} limit={n.quota.queued_tasks} format={number} />,
                 CPU: (n) => <Meter used={n.usage.cpu_millis} limit={n.quota.cpu_millis} format={cores} />,
                 Memory: (n) => <Meter used={n.usage.memory_bytes} limit={n.quota.memory_bytes} format={bytes} />,
+                ...deviceColumns(
+                  deviceKinds(d.namespaces.flatMap((n) => [n.quota.devices, n.usage.devices])),
+                  "s",
+                  (kind) => (n: Namespace) => (
+                    <Meter used={n.usage.devices?.[kind] ?? 0} limit={n.quota.devices?.[kind]} format={number} />
+                  ),
+                ),
                 Weight: (n) => n.quota.weight ?? 1,
               }}
               actions={(n) => (

@@ -1,19 +1,11 @@
 import { useCan } from "../access";
-import { Badge, Card, Facts, Loaded, Meter, Notice, Page, Stat } from "../components/basics";
+import { Badge, Card, Facts, Loaded, Notice, Page, Stat } from "../components/basics";
 import { NodeUsage, useClusterUsage } from "../components/usage";
-import { bytes, count, labelList } from "../format";
+import { bytes, count, deviceName, labelList, number } from "../format";
 import { useLive } from "../live";
 import { href } from "../router";
 import type { ClusterNode } from "../types";
-import { Cordon, cores, Drain, Note } from "./cluster";
-
-function Share({ label, used, limit, format }: { label: string; used: number; limit: number; format: (n: number) => string }) {
-  return (
-    <Stat label={label} value={limit ? `${Math.round((100 * used) / limit)}%` : "–"}>
-      <Meter used={used} limit={limit} format={format} />
-    </Stat>
-  );
-}
+import { Cordon, cores, Drain, Note, Share } from "./cluster";
 
 export function NodePage({ id }: { id: string }) {
   const can = useCan();
@@ -65,6 +57,15 @@ export function NodePage({ id }: { id: string }) {
               {host && <Share label="Memory in use" used={host.memory_bytes} limit={host.memory_limit_bytes} format={bytes} />}
               <Share label="CPU reserved" used={n.used_cpu_millis} limit={n.cpu_millis} format={cores} />
               <Share label="Memory reserved" used={n.used_memory_bytes} limit={n.memory_bytes} format={bytes} />
+              {Object.entries(n.devices ?? {}).map(([kind, units]) => (
+                <Share
+                  key={kind}
+                  label={`${deviceName(kind)}s reserved`}
+                  used={n.used_devices?.[kind] ?? 0}
+                  limit={units}
+                  format={number}
+                />
+              ))}
               {!!n.disk_bytes && (
                 <Share label="Disk used" used={n.disk_bytes - (n.free_disk_bytes ?? 0)} limit={n.disk_bytes} format={bytes} />
               )}

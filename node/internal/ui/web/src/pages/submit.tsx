@@ -22,6 +22,15 @@ export const resourceFields: Field[] = [
   { name: "cpu", label: "CPU cores", type: "number", min: 0.01, placeholder: "default", optional: true, half: true },
   { name: "memory", label: "Memory in MiB", type: "number", min: 4, placeholder: "default", optional: true, half: true },
   { name: "image", label: "Container image", placeholder: "none: use the node's programs", optional: true },
+  {
+    name: "gpus",
+    label: "GPUs",
+    type: "number",
+    min: 0,
+    placeholder: "none",
+    optional: true,
+    hint: "CUDA and ROCm have never been run with holdfast.",
+  },
 ];
 
 const fileFields = (hint: string): Field[] => [
@@ -90,6 +99,7 @@ export function specOf(v: Values): TaskSpec & { env?: object; use_secrets?: obje
     disk_bytes: v.disk ? Math.round(Number(v.disk) * 2 ** 10) * 2 ** 20 : undefined,
     allow_hosts: v.hosts ? commaList(v.hosts) : undefined,
     resources: { cpu_millis: Math.round(Number(v.cpu) * 1000), memory_bytes: Math.round(Number(v.memory) * 2 ** 20) },
+    devices: Number(v.gpus) ? { gpu: Number(v.gpus) } : undefined,
     timeouts: { run: v.timeout || undefined },
     outputs: v.outputs ? commaList(v.outputs) : undefined,
     env: v.env ? variables(v.env) : undefined,

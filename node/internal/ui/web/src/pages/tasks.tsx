@@ -9,7 +9,7 @@ import { Log } from "../components/log";
 import { Filters, filterValues, isFiltered, Pager, searchField, Table } from "../components/table";
 import { TaskTimeline } from "../components/timeline";
 import { LiveUsage } from "../components/usage";
-import { bytes, commandLine, count, duration, labelList, number, runtimeName, toSeconds, words } from "../format";
+import { bytes, commandLine, count, deviceList, duration, labelList, number, runtimeName, toSeconds, words } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
@@ -136,6 +136,7 @@ function Usage({ task: { spec, result, live, state, started_at, workspace } }: {
           Memory: live && against(live.memory_bytes, spec?.resources?.memory_bytes, bytes),
           "Peak memory": !live && against(usage?.memory_peak_bytes, spec?.resources?.memory_bytes, bytes),
           "Processes killed for memory": live && live.memory_kills > 0 && number(live.memory_kills),
+          Devices: (state !== "running" && result?.devices?.join(", ")) || deviceList(spec?.devices),
           "Run time": against(usage?.wall_seconds ?? elapsed, toSeconds(spec?.timeouts?.run), duration),
           Deadline: live?.deadline && <Time at={live.deadline} />,
           Output:

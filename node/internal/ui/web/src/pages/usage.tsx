@@ -3,9 +3,10 @@ import { Card, Loaded, Meter, Page } from "../components/basics";
 import type { Field } from "../components/form";
 import { Filters, filterValues, Table } from "../components/table";
 import { useFetched } from "../fetched";
-import { number } from "../format";
+import { deviceColumns, deviceKinds, number } from "../format";
 import { Name } from "../names";
 import { withQuery } from "../router";
+import type { Devices } from "../types";
 
 interface Row {
   namespace?: string;
@@ -18,6 +19,7 @@ interface Row {
   memory_used_gib_hours: number;
   disk_reserved_gib_hours: number;
   stored_gib_hours: number;
+  device_hours?: Devices;
 }
 
 const filters: Field[] = [
@@ -55,6 +57,11 @@ export function Usage() {
                 "Run hours": (r) => r.run_hours && hours(r.run_hours),
                 "CPU hours": (r) => usedOf(r.cpu_used_hours, r.cpu_reserved_hours),
                 "Memory GiB-hours": (r) => usedOf(r.memory_used_gib_hours, r.memory_reserved_gib_hours),
+                ...deviceColumns(
+                  deviceKinds(d.rows.map((r) => r.device_hours)),
+                  " hours",
+                  (kind) => (r: Row) => r.device_hours?.[kind] && hours(r.device_hours[kind]),
+                ),
                 "Disk GiB-hours": (r) => r.disk_reserved_gib_hours && hours(r.disk_reserved_gib_hours),
                 "Stored GiB-hours": (r) => r.stored_gib_hours && hours(r.stored_gib_hours),
               }}
