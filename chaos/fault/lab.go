@@ -34,6 +34,7 @@ type Options struct {
 	Workers  int    // worker-only nodes, in addition
 	Config   string // text of every node's configuration file
 	Env      map[string]string
+	Devices  []string // the sandbox.devices of each of the first nodes
 	DiskMiB  int
 	Needs    []scenario.Need
 	// Rootless has relays on the loopback stand for the switch.
@@ -229,6 +230,9 @@ func (l *Lab) wrap(i int, cmd *exec.Cmd) {
 	cmd.Path, cmd.Args[0] = binary, binary
 	if n.worker { // a large host, so that no task waits for a core
 		cmd.Env = append(cmd.Env, "HOLDFAST_CPU_MILLIS=128000", "HOLDFAST_LABELS="+WorkerLabel+"="+n.Name)
+	}
+	if i < len(l.opt.Devices) {
+		cmd.Env = append(cmd.Env, "HOLDFAST_SANDBOX_DEVICES="+l.opt.Devices[i])
 	}
 	if n.relay != nil {
 		cmd.Env = append(cmd.Env, "HOLDFAST_ADVERTISE="+n.relay.Addr)

@@ -46,9 +46,13 @@ func (r *runner) startOwn(ctx context.Context) (err error) {
 			first = r.opt.Previous
 		}
 	}
+	devices, err := r.makeStandIns()
+	if err != nil {
+		return err
+	}
 	lab, err := fault.Start(ctx, fault.Options{
 		Binary: r.opt.Binary, Previous: r.opt.Previous, First: first, Nodes: r.scn.Cluster.Nodes, Workers: r.scn.Cluster.Workers,
-		Config: r.scn.Cluster.Config, Env: r.scn.Cluster.Env, DiskMiB: r.scn.Cluster.DiskMiB,
+		Config: r.scn.Cluster.Config, Env: r.scn.Cluster.Env, DiskMiB: r.scn.Cluster.DiskMiB, Devices: devices,
 		Needs: r.scn.Needs(), Rootless: r.rootless, Seed: r.opt.Seed, Log: r.opt.Log, History: r.hist,
 		Note: func(format string, args ...any) { r.note(format, args...) },
 	})

@@ -66,9 +66,10 @@ type runner struct {
 	opt      Options
 	field    field
 	load     *workload.Load
-	users    *workload.Users    // nil if the scenario has none
-	counters *workload.Counters // likewise
-	files    *fileload.Load     // likewise
+	users    *workload.Users       // nil if the scenario has none
+	counters *workload.Counters    // likewise
+	files    *fileload.Load        // likewise
+	devices  *workload.DeviceTasks // likewise
 	hist     *history.Writer
 	meta     *history.Run
 	tap      *scenario.Watch
@@ -124,6 +125,7 @@ func (r *runner) all(ctx context.Context) (err error) {
 	r.stop = stop
 	bounded, cancel := context.WithTimeout(stoppable, r.scn.Stop.After.D())
 	defer cancel()
+	defer r.removeStandIns()
 	if err := r.begin(bounded); err != nil {
 		return err
 	}
@@ -212,6 +214,9 @@ func (r *runner) cluster(ctx context.Context) error {
 	if r.counters != nil {
 		defer r.counters.Close()
 	}
+	if r.devices != nil {
+		defer r.devices.Close()
+	}
 	if err := r.meta.Save(r.opt.Out); err != nil { // for whoever finds a killed run
 		return err
 	}
@@ -227,6 +232,9 @@ func (r *runner) cluster(ctx context.Context) error {
 	}
 	if r.counters != nil {
 		users.Go(func() { r.counters.Run(loadCtx) })
+	}
+	if r.devices != nil {
+		users.Go(func() { r.devices.Run(loadCtx) })
 	}
 	keeper := r.keep(loadCtx)
 
@@ -312,6 +320,9 @@ func (r *runner) settle(ctx context.Context) {
 	if r.files != nil {
 		r.verifyFiles(ctx)
 	}
+	if r.devices != nil {
+		r.verifyDevices(ctx)
+	}
 	r.tell("phase", "", "settle: wait for the last task")
 	short, cancel := context.WithTimeout(ctx, settlePatience)
 	defer cancel()
@@ -340,7 +351,7 @@ func (r *runner) loaded(ctx context.Context) error {
 		Writer: r.hist, Seed: r.opt.Seed, Clients: w.Clients, Rate: w.Rate, Mix: w.Mix, Tasks: w.Tasks,
 		ProbeEvery: w.Prober.Every.D(), ProbeTimeout: w.Prober.Timeout.D(),
 	}
-	if w.Users > 0 || w.Counters > 0 {
+	if w.Users > 0 || w.Counters > 0 || w.Devices > 0 {
 		cfg.ExtraRest = 8 * time.Second // their last checks run tasks
 	}
 	if err := r.field.reach(&cfg); err != nil {
@@ -353,6 +364,9 @@ func (r *runner) loaded(ctx context.Context) error {
 		return err
 	}
 	if err := r.createCounters(ctx, cfg); err != nil {
+		return err
+	}
+	if err := r.createDeviceTasks(ctx, cfg); err != nil {
 		return err
 	}
 	var err error

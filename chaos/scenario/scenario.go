@@ -63,6 +63,8 @@ type Workload struct {
 	// Counters are processes in gVisor workspaces that are paused, forked and drained; live only.
 	Counters int   `yaml:"counters,omitempty" json:"counters,omitempty"`
 	Files    Files `yaml:"files,omitempty" json:"files,omitzero"`
+	// Devices is a number of tasks that compete for stand-ins for GPUs; live only.
+	Devices int `yaml:"devices,omitempty" json:"devices,omitempty"`
 }
 
 // Prober writes to every node, whether or not the last write was answered.

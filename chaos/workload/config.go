@@ -167,3 +167,12 @@ func (c choice) draw(intn func(int) int) string {
 	}
 	panic("unreachable: n is below the last of upto")
 }
+
+// clientFor returns a client of all nodes, whose calls are not recorded.
+func (c Config) clientFor(namespace string) (*client.Client, error) {
+	sdk := client.Config{Token: c.Token, CAPin: c.CAPin, Namespace: namespace, NoProxy: true}
+	for _, node := range c.Nodes {
+		sdk.Addrs = append(sdk.Addrs, node.Addr)
+	}
+	return client.New(sdk)
+}

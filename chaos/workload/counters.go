@@ -62,11 +62,7 @@ var counterSteps = map[string]func(*counter, context.Context) error{
 // so it is only for throwaway clusters. graceful says that no fault may end a process;
 // otherwise a loss is a violation only if the cluster does not announce it.
 func NewCounters(ctx context.Context, cfg Config, n int, graceful bool) (*Counters, error) {
-	sdk := client.Config{Token: cfg.Token, CAPin: cfg.CAPin, Namespace: CountersNamespace, NoProxy: true}
-	for _, node := range cfg.Nodes {
-		sdk.Addrs = append(sdk.Addrs, node.Addr)
-	}
-	cl, err := client.New(sdk)
+	cl, err := cfg.clientFor(CountersNamespace)
 	if err != nil {
 		return nil, err
 	}
