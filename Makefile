@@ -22,7 +22,7 @@ PARALLEL    ?= 4
 GORACE      ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=67108864
 TOOLEXEC    ?= "$(CURDIR)/.ci/toolexec"
 # An emulated processor takes ten times as long: by default, what cgroups are for.
-V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf|LimitsAreShown|TestInterfaces|NamesEveryLimit|UsageIsShown|TestCgroup|PinningHasNoEffect|TestProve$$|AttackReleaseAgent|AttackWritableKernelFiles'
+V2FLAGS     ?= -test.v -test.run 'MemoryHog|TestCPU|TmpIsBounded|TimeoutKills|ReadRate|AttackForkBomb|TestFreeze|TestGateway|RootFSOfSeveralLayers|TmpIsPartOf|LimitsAreShown|TestInterfaces|NamesEveryLimit|UsageIsShown|TestCgroup|PinningHasNoEffect|TestProve$$|AttackReleaseAgent|AttackWritableKernelFiles|Device'
 # The packages that take longest go first: one that began last would leave a core
 # without work at the end.
 LONGEST     := ./node/featuretest ./sandbox ./chaos/e2e ./node ./chaos/docs ./cmd/holdfast ./chaos/run ./chaos/fault ./consensus/storage ./fsm ./consensus ./chaos/sim ./node/sim \
@@ -167,6 +167,11 @@ interop-ci: deps build ## Run one short case each with E2B's SDK, Snakemake and 
 test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
 	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
 	.ci/vm .ci/v2 $(V2FLAGS)
+
+.PHONY: test-gpu
+test-gpu: build ## Run tasks with GPUs in a virtual machine, on a real driver and Mesa
+	.ci/gpu/prepare
+	VM_GPUS=1 .ci/vm timeout 20m .ci/gpu/check
 
 # Runs a command in a virtual machine that boots this host's systemd.
 UNDER_SYSTEMD = $(if $(wildcard /lib/systemd/systemd),,$(error install systemd first)) VM_STEADY=1 .ci/vm exec '$(CURDIR)/.ci/debian/boot'
