@@ -147,6 +147,7 @@ func TestRefusalsNameTheFlags(t *testing.T) {
 	new(clispec.Flags).Add(flags)
 	fields := map[string]bool{}
 	keysOf(reflect.TypeFor[client.TaskSpec](), "json", "", fields, true)
+	fields["devices.gpu"] = fields["devices"] // a key of that map
 	for field, flag := range clispec.Places {
 		if !fields[field] || flags.Lookup(flag) == nil {
 			t.Errorf("%s is set by --%s: one of them does not exist", field, flag)
