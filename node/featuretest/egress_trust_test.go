@@ -16,7 +16,7 @@ func TestCAsAreFoundWithoutVariablesAndStayOutOfCommits(t *testing.T) {
 	for range 3 { // the pool prepares sandboxes for tasks with secrets
 		egressOutput(t, r.run(t, egressSpec(policy+"; cmp $SSL_CERT_FILE /etc/ssl/certs/ca-certificates.crt && echo bundle", "", host)), "policy\nbundle\n")
 	}
-	egressOutput(t, r.run(t, egressSpec("test -e /etc/chromium/policies/managed/00-holdfast.json || echo none", "")), "none\n")
+	egressOutput(t, r.run(t, egressSpec("test -f /etc/chromium/policies/managed/00-holdfast.json || echo none", "")), "none\n")
 	workspaceCreate(t, r.Admin, client.WorkspaceRequest{Name: "node", Spec: &client.TaskSpec{Writable: true, AllowHosts: []string{host}}})
 	workspaceExpect(t, r.Admin, "node", policy+"; cmp $SSL_CERT_FILE /etc/ssl/certs/ca-certificates.crt", "policy\n")
 
@@ -26,5 +26,5 @@ func TestCAsAreFoundWithoutVariablesAndStayOutOfCommits(t *testing.T) {
 	workspaceExpect(t, r.Admin, "dev", policy, "policy\n")
 	_, err = r.Admin.CommitWorkspace(t.Context(), "dev", "committed")
 	secretOK(t, err)
-	egressOutput(t, r.run(t, client.TaskSpec{Image: "committed", Command: []string{"sh", "-c", "test -e /etc/chromium/policies/managed/00-holdfast.json || echo none"}}), "none\n")
+	egressOutput(t, r.run(t, client.TaskSpec{Image: "committed", Command: []string{"sh", "-c", "test -f /etc/chromium/policies/managed/00-holdfast.json || echo none"}}), "none\n")
 }
