@@ -39,6 +39,10 @@ type Blob struct {
 	// Withdrawn marks a version of a volume that was deleted, replaced or restored. Only a
 	// volume that still has it gives access to it, until somebody stores its content again.
 	Withdrawn bool `cbor:"29,keyasint,omitempty"`
+
+	// Pack is the digest of the pack that has this chunk at Offset. It then has no Object. From PackLevel.
+	Pack   string `cbor:"250,keyasint,omitempty"`
+	Offset int64  `cbor:"251,keyasint,omitempty"`
 }
 
 // Key returns the blob's key in Blobs.
@@ -62,6 +66,9 @@ func (b Blob) Chunks() iter.Seq[string] {
 func (b Blob) Charge() int64 {
 	if len(b.Parts) > 0 {
 		return ListCharge(len(b.Parts) / digestBytes)
+	}
+	if b.Pack != "" {
+		return 0
 	}
 	if b.Small {
 		return b.Size
@@ -149,7 +156,7 @@ var CmdAddBlobKey = DefineCommand(120, "add_blob_key", 2, func(tx *Tx, k *BlobKe
 })
 
 // PutBlob records a durable chunk, or a list of recorded chunks. An existing row
-// stays, unless its object is the lost one named by Replaces.
+// stays, unless it is in a pack or its object is the lost one named by Replaces.
 type PutBlob struct {
 	Blob     Blob   `cbor:"1,keyasint"`
 	Quota    int64  `cbor:"2,keyasint,omitempty"` // exceeding it is CodeQueueFull; 0 is no limit
@@ -160,10 +167,16 @@ func (c *PutBlob) validate() error {
 	if b := c.Blob; !ValidDigest(b.Digest) || b.Size < 0 || len(b.Parts)%digestBytes != 0 || (b.Object == "") == (len(b.Parts) == 0) || b.Small || b.Withdrawn {
 		return errors.New("a blob needs a digest, and either an object or parts")
 	}
+	if c.Blob.Pack != "" || c.Blob.Offset != 0 {
+		return errors.New("a blob is recorded together with its pack")
+	}
 	return nil
 }
 
 func (c *PutBlob) featureLevel() uint32 {
+	if c.Blob.Pack != "" || c.Blob.Offset != 0 {
+		return PackLevel
+	}
 	if c.Blob.Withdrawn {
 		return WithdrawalLevel
 	}
@@ -188,13 +201,14 @@ func putBlob(tx *Tx, c *PutBlob) Result {
 			if r.Code != OK {
 				return r
 			}
-			if part.Object == "" {
+			if len(part.Parts) > 0 {
 				return refuse(CodeInvalid, "blob %s is a list, not a chunk", digest)
 			}
 			b.Size += part.Size
 		}
 	}
-	if old, ok := Blobs.Get(tx, b.Key()); !ok {
+	if old, ok := Blobs.Get(tx, b.Key()); !ok || old.Pack != "" {
+		expirePack(tx, old)
 		if chargeBlobs(tx, b.Namespace, b.Charge()); c.Quota > 0 && BlobUsage(tx, b.Namespace) > c.Quota {
 			return refuse(CodeQueueFull, "the storage quota is used up")
 		}
@@ -237,6 +251,9 @@ func touchBlob(tx *Tx, key string) {
 	if b, ok := Blobs.Get(tx, key); ok {
 		b.UsedAt = tx.Now()
 		Blobs.Put(tx, b)
+		if b.Pack != "" {
+			touchBlob(tx, b.Namespace+"/"+b.Pack)
+		}
 	}
 }
 

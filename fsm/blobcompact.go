@@ -17,7 +17,7 @@ type chunkKind struct {
 }
 
 func (b Blob) compact() any {
-	if b.Parts != nil {
+	if b.Parts != nil || b.Pack != "" || b.Offset != 0 {
 		return b
 	}
 	return &compactChunk{b.Size, b.UsedAt, b.Object, unique.Make(chunkKind{b.Namespace, b.KeyID, b.S3Dir, b.Small, b.Withdrawn})}
@@ -27,5 +27,5 @@ func (c *compactChunk) expand(key string) Blob {
 	kind := c.kind.Value()
 	digest := key[len(kind.namespace)+1:]
 	// Without field names, so that a new field of Blob does not compile until it is kept here.
-	return Blob{kind.namespace, digest, c.size, c.usedAt, nil, c.object, kind.keyID, kind.s3Dir, kind.small, kind.withdrawn}
+	return Blob{kind.namespace, digest, c.size, c.usedAt, nil, c.object, kind.keyID, kind.s3Dir, kind.small, kind.withdrawn, "", 0}
 }

@@ -21,5 +21,6 @@ func expireBlob(tx *Tx, key string) {
 	if b, ok := Blobs.Get(tx, key); ok {
 		b.UsedAt = 0
 		Blobs.Put(tx, b)
+		expirePack(tx, b)
 	}
 }

@@ -12,6 +12,10 @@ type PutOutputs struct {
 
 func (c *PutOutputs) validate() error { return c.Put.validate() }
 
+func (c *PutOutputs) featureLevel() uint32 {
+	return levelIf(c.Put.featureLevel() == PackLevel, PackLevel)
+}
+
 // CmdPutOutputs applies a PutOutputs.
 var CmdPutOutputs = DefineCommand(28, "put_outputs", PutOutputsLevel, func(tx *Tx, c *PutOutputs) Result {
 	if r := putBlob(tx, &c.Put); r.Code != OK {

@@ -98,6 +98,10 @@ func TestCompactChunkKeepsEveryField(t *testing.T) {
 	var b Blob
 	fillSample(reflect.ValueOf(&b).Elem(), "")
 	b.Parts = nil
+	if packed := Blobs.rowOf(Blobs.entryOf(b)); !reflect.DeepEqual(packed, b) {
+		t.Errorf("%+v became %+v", b, packed)
+	}
+	b.Pack, b.Offset = "", 0
 	e := Blobs.entryOf(b)
 	if _, compact := e.stored.(*compactChunk); !compact || !reflect.DeepEqual(Blobs.rowOf(e), b) {
 		t.Errorf("%+v became %+v, in a %T", b, Blobs.rowOf(e), e.stored)

@@ -116,7 +116,7 @@ func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 		t := tx.tasks.get(f.Task)
 		current := t != nil && t.attempt == f.Attempt && NamespaceName(t.shape.Namespace) == f.Namespace
 		if f.Outputs != "" {
-			if !current || t.state != Running && !tx.stopping(t) {
+			if !tx.acceptsOutputs(f) {
 				return refuse(CodeConflict, "attempt %d of task %s is no longer running", f.Attempt, f.Task)
 			}
 			if _, r := FindBlob(tx, f.Namespace, f.Outputs); r.Code != OK {
@@ -136,6 +136,15 @@ func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 		StoredFiles.Delete(tx, key)
 	}
 	return Result{}
+}
+
+// acceptsOutputs reports whether the attempt of a row is running or stopping.
+func (m *machine) acceptsOutputs(f TaskFiles) bool {
+	t := m.tasks.get(f.Task)
+	if t == nil || t.attempt != f.Attempt || NamespaceName(t.shape.Namespace) != f.Namespace {
+		return false
+	}
+	return t.state == Running || m.stopping(t)
 }
 
 // LogsInTail reports whether Tail is the whole output, all from one stream.
