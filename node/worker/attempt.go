@@ -23,6 +23,12 @@ const (
 	ended                // has a result, to be reported
 )
 
+// stopper is what an attempt needs of a Sandbox to end it.
+type stopper interface {
+	Stop(grace time.Duration)
+	Kill()
+}
+
 // attempt is one try of a task on this worker. Worker.mu guards it.
 type attempt struct {
 	key   protocol.Key
@@ -37,10 +43,12 @@ type attempt struct {
 	suspension
 
 	beganAt, exitedAt time.Time // of the sandbox and its command, by clockOf
+	handedOverAt      time.Time // when it gave up its turn in its batch early, or zero
 
-	sandbox Sandbox // nil until started
+	sandbox stopper // nil until started
 	cancel  context.CancelFunc
 	timeout *time.Timer
+	hurry   context.CancelFunc // tells its Delivery that it is awaited
 
 	runTimeout time.Duration // the spec's, until the job is updated
 
@@ -309,16 +317,21 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	if err != nil {
 		exit = w.notStarted(ctx, a, err)
 	}
+	if exit.Deliver != nil {
+		w.deliver(ctx, a, &exit)
+	}
 	exit = w.blameNode(ctx, a, Ending{Spec: a.spec, Exit: exit, Started: err == nil, OutputDropped: kept.Problem != ""})
+	failed := exit.Reason != fsm.EndExit || exit.Code != 0
+	if failed && a.batch != nil && exit.Deliver == nil {
+		w.awaitDeliveries(ctx, a.batch)
+	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if a.timeout != nil {
 		a.timeout.Stop()
 	}
-	need := a.demand()
-	w.free.CPUMillis += need.CPUMillis
-	w.free.MemoryBytes += need.MemoryBytes
+	end := w.vacate(a)
 	delete(w.live, a.key.Task)
 	w.metrics.running.Dec()
 	if a.suspended {
@@ -328,7 +341,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 		poke(w.watchFence) // it may have held back the executor's deadline
 	}
 	result := fsm.AttemptResult{Reason: exit.Reason, ExitCode: exit.Code, Signal: exit.Signal, Message: exit.Message,
-		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, MemoryCacheBytes: exit.MemoryCacheBytes, WallTime: w.cfg.Now().Sub(begin),
+		CPUTime: exit.CPUTime, MemoryPeakBytes: exit.MemoryPeakBytes, MemoryCacheBytes: exit.MemoryCacheBytes, WallTime: end.Sub(begin),
 		SetupTime: setup, StoreTime: exit.StoreTime, FilesInMemory: exit.FilesInMemory, Reached: exit.Reached,
 		Tail: kept.Tail, StdoutBytes: kept.StdoutBytes, StderrBytes: kept.StderrBytes, Truncated: kept.Truncated,
 		Weaker: exit.Weaker, NotEnforced: exit.NotEnforced, Egress: exit.Egress, Devices: exit.Devices}
@@ -349,7 +362,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	a.explainSuspension(&result)
 	w.finish(a, result)
 	w.startWaiting()
-	if a.batch.busy() && result.Success() {
+	if a.batch.busy() && result.Success() && a.handedOverAt.IsZero() { // a delivery has waited for others already
 		w.deferReport(a)
 	}
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/fsm"
@@ -17,9 +18,13 @@ type Batch struct {
 	// Kept belongs to the attempt that runs, which may leave a sandbox there for the next.
 	// The worker closes it unless that one starts at once.
 	Kept interface{ Close() }
+	// Lookups has what the servers have said about its next attempts.
+	Lookups sync.Map
 
 	current  *attempt // the latest that started; Worker.mu guards it
 	deadline Deadline // of its sandboxes; likewise
+
+	delivering []*attempt // earlier ones that have yet to store their results; likewise
 }
 
 func (b *Batch) busy() bool { return b != nil && b.current != nil && b.current.phase == running }
@@ -36,6 +41,21 @@ func (w *Worker) joinBatch(a *attempt, follows fsm.TaskID) {
 	} else {
 		a.batch = new(Batch)
 	}
+}
+
+// Following returns the first of the attempts that await their turn in this one's batch.
+func (r Run) Following(limit int) (keys []protocol.Key) {
+	if r.worker == nil || r.Batch == nil {
+		return nil
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	for _, a := range r.worker.queue {
+		if a.batch == r.Batch && len(keys) < limit {
+			keys = append(keys, a.key)
+		}
+	}
+	return keys
 }
 
 // endTurn closes what an attempt has kept for its batch, unless another has taken it over.

@@ -16,18 +16,8 @@ func TestBatchTakesTurnsAndSharesReports(t *testing.T) {
 		return workertest.Script{Runs: runs[k.Task], Exit: worker.Exit{Reason: fsm.EndExit}}
 	}
 	play(t, script, func(t *testing.T, l *leader) {
-		l.accept()
-		l.welcome()
-		spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{CPUMillis: 100, BatchSize: 4}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var batch protocol.Assign
-		for before := range fsm.TaskID(4) {
-			batch.Items = append(batch.Items, protocol.Assignment{Key: key(before+1, 1), Spec: spec, Follows: before})
-		}
+		l.assignBatch(t, 4)
 		began := time.Now()
-		l.say(&batch)
 		// The first two do not wait for the slow one, and the last is reported at once.
 		for _, want := range []time.Duration{260 * time.Millisecond, 1030 * time.Millisecond} {
 			r := l.report(time.Minute)

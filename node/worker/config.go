@@ -176,6 +176,9 @@ type Exit struct {
 	FilesInMemory uint64
 	Reached       fsm.Reached
 	Devices       []string
+
+	// Deliver, if set, is what remains to be done before the exit holds.
+	Deliver Delivery
 }
 
 // Outputs keeps what attempts write.

@@ -36,7 +36,8 @@
 //
 // The state frees capacity when it supersedes an attempt, which is before the
 // sandbox is dead. A new attempt therefore waits here until there is room, and
-// until no other attempt of the same task lives.
+// until no other attempt of the same task lives. In a batch, an attempt that has
+// only its result left to store hands its capacity to the next: see Delivery.
 //
 // # Who owns what
 //

@@ -1,0 +1,106 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"holdfast/fsm"
+)
+
+// maxDeliveries is how many attempts of a batch may have given up their turn with a result
+// that is still in the node's memory.
+const maxDeliveries = 32
+
+// deliveryWait is how long a failure waits for them.
+const deliveryWait = 2 * time.Second
+
+// Delivery stores a result that needs its sandbox no longer, and changes the exit if it cannot.
+// Until it returns, the attempt is neither ended nor reported. ctx ends if the attempt is killed.
+// It may wait a moment to share its work with others, until awaited is closed.
+type Delivery func(ctx context.Context, exit *Exit, awaited <-chan struct{})
+
+// deliver runs an exit's Delivery, beside the batch's next attempt if it can.
+func (w *Worker) deliver(ctx context.Context, a *attempt, exit *Exit) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	awaited, hurry := context.WithCancel(ctx)
+	defer hurry()
+	w.mu.Lock()
+	a.sandbox = delivering{cancel}
+	if a.killed() {
+		cancel()
+	}
+	a.hurry = hurry
+	goesOn := w.mayHandOver(a)
+	if goesOn {
+		w.handOver(a)
+	} else {
+		hurry()
+	}
+	w.mu.Unlock()
+	w.endTurn(a)
+
+	began := w.cfg.Now()
+	exit.Deliver(ctx, exit, awaited.Done())
+	if !goesOn {
+		exit.StoreTime += w.cfg.Now().Sub(began)
+	}
+}
+
+// awaitDeliveries lets the earlier results of a batch be reported before a failure, which may cancel their job.
+func (w *Worker) awaitDeliveries(ctx context.Context, b *Batch) {
+	ctx, cancel := context.WithTimeout(ctx, deliveryWait)
+	defer cancel()
+	_ = w.await(ctx, func() bool {
+		for _, a := range b.delivering {
+			a.hurry()
+		}
+		return len(b.delivering) == 0
+	})
+}
+
+// mayHandOver is false while results pile up, which stops the batch. The caller holds mu, as for handOver.
+func (w *Worker) mayHandOver(a *attempt) bool {
+	if a.batch == nil || a.forced != fsm.EndNone || len(a.batch.delivering) >= maxDeliveries {
+		return false
+	}
+	failing := slices.ContainsFunc(a.batch.delivering, func(earlier *attempt) bool { return earlier.keeping })
+	hasNext := slices.ContainsFunc(w.queue, func(next *attempt) bool { return next.batch == a.batch })
+	return hasNext && !failing
+}
+
+// handOver gives an attempt's turn and capacity to the next of its batch.
+func (w *Worker) handOver(a *attempt) {
+	a.handedOverAt = w.cfg.Now()
+	a.batch.current = nil
+	a.batch.delivering = append(a.batch.delivering, a)
+	// The sandbox is the next attempt's now. If that is replaced, this one must not thaw it (P3).
+	a.deadline = delivering{}
+	w.freeCapacity(a)
+	w.startWaiting()
+}
+
+// vacate frees what an attempt still has at its end, and returns when its turn ended. The caller holds mu.
+func (w *Worker) vacate(a *attempt) time.Time {
+	if a.handedOverAt.IsZero() {
+		w.freeCapacity(a)
+		return w.cfg.Now()
+	}
+	a.batch.delivering = slices.DeleteFunc(a.batch.delivering, func(other *attempt) bool { return other == a })
+	return a.handedOverAt
+}
+
+func (w *Worker) freeCapacity(a *attempt) {
+	need := a.demand()
+	w.free.CPUMillis += need.CPUMillis
+	w.free.MemoryBytes += need.MemoryBytes
+}
+
+// delivering stands in for the sandbox and the deadline of an attempt that has no process any more.
+type delivering struct{ cancel context.CancelFunc }
+
+func (d delivering) Kill()            { d.cancel() }
+func (delivering) Stop(time.Duration) {}
+func (delivering) Set(time.Time)      {}
+func (delivering) Suspends() bool     { return true }
