@@ -28,7 +28,7 @@ type runFunc func(ctx context.Context, tasks int) (time.Duration, error)
 func runArray(ctx context.Context, b *bench) error {
 	runners := []arrayRunner{
 		{"array", "run --array on three nodes", 0.35, b.holdfastArray(1)},
-		{"array-batch", "the same with --batch 50", 0.75, b.holdfastArray(50)},
+		{"array-batch", "the same with --batch 50", 0.8, b.holdfastArray(50)},
 		{"parallel", "GNU parallel -j4", 0, gnuParallel},
 		{"dask", "Dask with three workers", 0, dask(1)},
 		{"dask-batch", "Dask with 50 commands in a task", 0, dask(50)},

@@ -75,9 +75,22 @@ func authorize(ctx context.Context, h *feature.Host, peer string, ref Ref, orSto
 			return nil, rpc.Errorf(rpc.CodeForbidden, "node %s is not running attempt %d of task %s", peer, ref.Attempt, ref.Task)
 		}
 	}
+	return decodeTask(view)
+}
+
+// Sibling returns the task of an attempt that runs on the same node and in the same step as t, or nil.
+func (t *Task) Sibling(state *fsm.State, ref Ref) *fsm.TaskView {
+	view := runningOn(state, string(t.Node), ref, false)
+	if view == nil || view.Shape.Step != t.Shape.Step || view.Shape.Namespace != t.Shape.Namespace {
+		return nil
+	}
+	return view
+}
+
+func decodeTask(view *fsm.TaskView) (*Task, error) {
 	task := &Task{TaskView: view}
 	if err := fsm.Unmarshal(view.SpecBytes, &task.Spec); err != nil {
-		return nil, rpc.Errorf(rpc.CodeInternal, "decode the spec of task %s: %v", ref.Task, err)
+		return nil, rpc.Errorf(rpc.CodeInternal, "decode the spec of task %s: %v", view.ID, err)
 	}
 	return task, nil
 }
@@ -183,7 +196,7 @@ func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, r
 	var blockedFor time.Duration // of failing, up to the latest response that reported an outage
 	for failing := time.Duration(0); ; {
 		began := time.Now()
-		resp, err := m.try(ctx, a, bytes, request[Req]{a.Ref(), req})
+		resp, err := m.Try(ctx, a, bytes, req)
 		refusal, refused := errors.AsType[*rpc.Error](err)
 		switch {
 		case err == nil && bytes > 0:
@@ -231,7 +244,9 @@ func (a *Attempt) showFailure(err error, blocked bool) (hide func()) {
 	})
 }
 
-func (m *Method[Req, Resp]) try(ctx context.Context, a *Attempt, bytes int64, req request[Req]) (resp Resp, err error) {
+// Try is Move without retries, for a caller that has another way.
+func (m *Method[Req, Resp]) Try(ctx context.Context, a *Attempt, bytes int64, body Req) (resp Resp, err error) {
+	req := request[Req]{a.Ref(), body}
 	ctx, cancel := stall.Watch(ctx, max(tryTimeout, m.bulk))
 	defer cancel()
 	h := a.Host

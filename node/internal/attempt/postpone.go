@@ -59,7 +59,7 @@ func asMessage(text string) string {
 func (a *Attempt) Postpone(ctx context.Context, why client.WaitReason) {
 	defer a.Show(func(status *Status) { status.Wait(why.Code, why.Subject, why.Text) })()
 	req := postponeRequest{why.Text, why.Code, why.Subject}
-	postponed, err := postponeFor.try(ctx, a, 0, request[postponeRequest]{a.Ref(), req})
+	postponed, err := postponeFor.Try(ctx, a, 0, req)
 	if refusal, ok := errors.AsType[*rpc.Error](err); ok && refusal.Code == rpc.CodeNotFound {
 		postponed, _ = postponeText.Call(ctx, a, why.Text)
 	} else if err != nil {

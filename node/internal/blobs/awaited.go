@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -55,7 +56,8 @@ func (s *Store) Awaited(key string, known map[string]bool) bool {
 	awaited, ok := known[key]
 	if b, listed := fsm.Blobs.Get(s.host.State, key); !ok && listed {
 		for digest := range b.Chunks() {
-			if _, awaited = fsm.AwaitedChunks.Get(s.host.State, b.Namespace+"/"+digest); awaited {
+			chunk, _ := fsm.Blobs.Get(s.host.State, b.Namespace+"/"+digest)
+			if _, awaited = fsm.AwaitedChunks.Get(s.host.State, b.Namespace+"/"+cmp.Or(chunk.Pack, digest)); awaited {
 				break
 			}
 		}

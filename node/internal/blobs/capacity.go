@@ -30,7 +30,7 @@ type chunkShare struct{ held, allowed int64 }
 
 // shareOf requires mu, and an index that is up to date.
 func (x *chunkIndex) shareOf(namespace string, limit int) chunkShare {
-	free := int64(limit)
+	free := int64(limit) - x.packed
 	for _, sum := range x.byDir {
 		free -= int64(sum.Chunks)
 	}

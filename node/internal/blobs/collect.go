@@ -354,14 +354,23 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 			lists = append(lists, b)
 		}
 	}
+	var packed []fsm.Blob
+	packs := NewRefs()
 	for b := range fsm.Blobs.Scan(view, prefix, "") {
 		if len(b.Parts) > 0 {
 			continue
 		}
-		if kept := keep(b); !kept && !listed.has(b) {
+		switch kept := keep(b) || listed.has(b); {
+		case kept && b.Pack != "":
+			packs.Blob(b.Namespace, b.Pack)
+		case kept:
+		case b.Pack != "":
+			packed = append(packed, b)
+		default:
 			chunks = append(chunks, b)
 		}
 	}
+	chunks = slices.DeleteFunc(chunks, func(b fsm.Blob) bool { return packs.keys[b.Key()] })
 	// In this order, an interrupted collection leaves no dangling reference.
 	for batch := range slices.Chunk(release, keysPerCommand) {
 		if err := s.propose(ctx, fsm.CmdSetTaskFiles, fsm.SetTaskFiles{Release: batch}); err != nil {
@@ -373,7 +382,7 @@ func (s *Store) collect(ctx context.Context, prefix string, before cutoffs) erro
 			return err
 		}
 	}
-	for batch := range slices.Chunk(append(lists, chunks...), keysPerCommand) {
+	for batch := range slices.Chunk(slices.Concat(lists, packed, chunks), keysPerCommand) {
 		var sweep fsm.SweepBlobs
 		for _, b := range batch { // a blob that is used meanwhile is newer than all of them
 			sweep.Delete, sweep.Before = append(sweep.Delete, b.Key()), max(sweep.Before, b.UsedAt+1)

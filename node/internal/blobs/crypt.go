@@ -130,7 +130,11 @@ func (s *Store) part(b fsm.Blob) (Part, error) {
 
 // partOf takes the key that b.KeyID names.
 func partOf(b fsm.Blob, key []byte) Part {
-	return Part{Digest: b.Digest, Size: b.Size, Object: b.Object, Key: mac(key, "chunk", b.Namespace, b.Digest)}
+	p := Part{Digest: b.Digest, Size: b.Size, Object: b.Object, Key: mac(key, "chunk", b.Namespace, b.Digest)}
+	if b.Pack != "" {
+		p.Object = packedObject(p.Key)
+	}
+	return p
 }
 
 // Ticket returns proof that a principal's transfer of a blob has been counted

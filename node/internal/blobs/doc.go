@@ -3,7 +3,8 @@
 //
 // A blob is one chunk or a list of chunks (see client/blob). Each chunk is an
 // object: compressed, encrypted with its own key, and stored under a random name
-// on the voters' disks or in an S3 bucket. Raft holds only the metadata.
+// on the voters' disks or in an S3 bucket. Raft holds only the metadata. The small
+// outputs of batches share an object, called a pack (pack.go).
 //
 // Invariants:
 //

@@ -15,6 +15,7 @@ type chunkIndex struct {
 	view    fsm.View
 	byDir   map[string]holding  // by Blob.S3Dir
 	byOwner share.Holdings      // chunks by Blob.Namespace, without zeros
+	packed  int64               // those of them that are in packs, and so not in byDir
 	objects map[string]struct{} // nil until somebody asks
 }
 
@@ -33,17 +34,21 @@ func (x *chunkIndex) follow(state *fsm.State) {
 }
 
 func (x *chunkIndex) count(b fsm.Blob, sign int) {
-	if b.Object == "" {
+	if b.Object == "" && b.Pack == "" {
+		return
+	}
+	x.byOwner[b.Namespace] += int64(sign)
+	if x.byOwner[b.Namespace] == 0 {
+		delete(x.byOwner, b.Namespace)
+	}
+	if b.Pack != "" {
+		x.packed += int64(sign)
 		return
 	}
 	sum := x.byDir[b.S3Dir]
 	sum.Chunks += sign
 	sum.Bytes += int64(sign) * b.Size
 	x.byDir[b.S3Dir] = sum
-	x.byOwner[b.Namespace] += int64(sign)
-	if x.byOwner[b.Namespace] == 0 {
-		delete(x.byOwner, b.Namespace)
-	}
 	if sign < 0 {
 		delete(x.objects, b.Object)
 	} else if x.objects != nil {

@@ -34,6 +34,9 @@ func (s *Store) Manifest(ctx context.Context, namespace, digest string) (Manifes
 		return Manifest{}, err
 	}
 	m := Manifest{Size: b.Size, CacheBytes: cacheSetting.Get(s.host.State).bytes()}
+	if b.Pack != "" {
+		m.CacheBytes = 0 // a cache drops the objects that no row names
+	}
 	keys := map[string][]byte{}
 	for digest := range b.Chunks() {
 		chunk, err := s.Stat(ctx, namespace, digest)
@@ -150,6 +153,9 @@ func (s *Store) SealedChunk(ctx context.Context, namespace, digest string) ([]by
 	if err != nil {
 		return nil, err
 	}
+	if b.Pack != "" {
+		return s.sealPacked(ctx, b)
+	}
 	plain, sealed, err := s.loadChunk(ctx, newChunk(min(b.Size, blob.MaxChunkBytes)), b, forUser(b))
 	recycleChunk(plain)
 	return sealed, err
@@ -164,6 +170,9 @@ func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) 
 	b, err := s.Stat(ctx, namespace, digest)
 	if err != nil {
 		return nil, err
+	}
+	if b.Pack != "" {
+		return s.loadPacked(ctx, dst, b)
 	}
 	plain, _, err := s.loadChunk(ctx, dst, b, forUser(b))
 	return plain, err

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
@@ -74,6 +75,10 @@ type Store struct {
 	ahead                *share.Pool
 	collections          *share.Pool
 	objectsSync          sharedSync
+
+	packer    packer
+	packs     *lru.Cache[string, []byte] // the content of those that were read last, by object
+	unpacking arrivals                   // to packs
 }
 
 // Feature is the blob store.
@@ -86,6 +91,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 		objects: directory(filepath.Join(h.DataDir, "blobs")),
 		cache:   cache{directory: directory(filepath.Join(h.DataDir, "blob-cache"))},
 	}
+	s.packs, _ = lru.New[string, []byte](cachedPacks) // the size is valid
 	h.Disk.AddCache(diskspace.Cache{Order: 10, Bytes: s.cache.size, Evict: s.cache.evict})
 	h.Go(s.direct.closeAfter)
 	if !h.WorkerOnly() {
@@ -282,7 +288,7 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	defer cancel()
 	b := fsm.Blob{Namespace: namespace, Digest: digest, Size: int64(len(data)), Object: rand.Text()}
 	old, known := fsm.Blobs.Get(s.host.State, b.Key())
-	if known {
+	if known && old.Pack == "" { // a blob in a pack gets an object of its own
 		if lost, err := s.renew(ctx, []fsm.Blob{old}); err != nil {
 			return err
 		} else if len(lost) == 0 {

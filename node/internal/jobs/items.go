@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
@@ -216,7 +215,7 @@ type variable struct {
 	Value string `cbor:"2,keyasint"`
 }
 
-var fetchItemVariables = attempt.DefineMethod("jobs.item", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) ([]variable, error) {
+var fetchItemVariables = attempt.DefineLookup("jobs.item", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) ([]variable, error) {
 	item, err := readItem(ctx, h, task)
 	if err != nil {
 		return nil, blobs.AttemptError(err)
@@ -229,7 +228,7 @@ var fetchItemVariables = attempt.DefineMethod("jobs.item", func(ctx context.Cont
 		variables = append(variables, variable{"HOLDFAST_ARRAY_INPUT", item.Inputs[0].Name})
 	}
 	return variables, nil
-}).Bulk(time.Minute)
+})
 
 // ItemHook sets the variables of an array's item.
 func ItemHook(ctx context.Context, a *attempt.Attempt) error {

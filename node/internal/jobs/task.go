@@ -65,14 +65,14 @@ func findStep(v fsm.View, namespace string, ref fsm.StepRef) (*fsm.StepPlan, err
 	return &j.Plan.Steps[ref.Step], nil
 }
 
-var fetchLine = attempt.DefineMethod("jobs.line", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (string, error) {
+var fetchLine = attempt.DefineLookup("jobs.line", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (string, error) {
 	step, err := findStep(h.State.View(), task.Shape.Namespace, task.Shape.Step)
 	if err != nil {
 		return "", err
 	}
 	line, err := readLine(ctx, h, fsm.NamespaceName(task.Shape.Namespace), step.Lines, task.Spec.Element.Position)
 	return line, blobs.AttemptError(err)
-}).Bulk(time.Minute)
+})
 
 // holdFiles keeps what schedules and jobs may still read from being collected.
 func holdFiles(v fsm.View, refs *blobs.Refs) {

@@ -91,10 +91,10 @@ type inputPage struct {
 }
 
 // listInputs returns a page of an attempt's inputs, from the one with the given index.
-var listInputs = attempt.DefineMethod("blobs.inputs", func(ctx context.Context, h *feature.Host, task *attempt.Task, skip uint) (inputPage, error) {
+var listInputs = attempt.DefineLookup("blobs.inputs", func(ctx context.Context, h *feature.Host, task *attempt.Task, skip uint) (inputPage, error) {
 	page, err := resolvePage(ctx, h, task, skip)
 	return page, blobs.AttemptError(err)
-}).Bulk(time.Minute)
+})
 
 // allInputs returns what an attempt's working directory starts with, in order, and the
 // digest of the snapshot among them.
@@ -145,6 +145,9 @@ func resolvePage(ctx context.Context, h *feature.Host, task *attempt.Task, skip 
 			break
 		}
 		resolved, err := resolve(ctx, h, task, in)
+		if err == nil && len(inputs) <= smallInputsAhead { // the worker fetches more side by side
+			err = includePacked(ctx, h, task, &resolved)
+		}
 		if err != nil {
 			return page, err
 		}

@@ -22,6 +22,8 @@ import (
 
 const exitOutputsFailed = 125 // as when the CLI itself fails
 
+const notStoredNote = "the outputs were not stored: "
+
 // prepareOutput creates an output's parents, and itself if it ends in a slash. An
 // input's link that leads nowhere in the working directory makes way.
 func prepareOutput(root *os.Root, output string) error {
@@ -113,10 +115,19 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 		}
 		archive = blob.Bytes(make([]byte, 1024)) // an empty tar, for the tasks that depend on this one
 	}
-	err := storeOrKeep(ctx, a, archive)
+	var small []byte
+	if succeeded && exit.Code == 0 {
+		small = copyIfSmall(a, archive)
+	}
+	var err error
+	if small != nil && lost.Count == 0 {
+		exit.Deliver = deliverSmall(a, small)
+	} else {
+		err = storeOrKeep(ctx, a, archive)
+	}
 	switch {
 	case err != nil:
-		note("the outputs were not stored: " + err.Error())
+		note(notStoredNote + err.Error())
 	case lost.Count > 0:
 		note("the outputs cannot keep " + lost.Names())
 	case skipped.Count > 0:
