@@ -36,7 +36,7 @@ type TaskSpec struct {
 
 	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, before it is suspended and may be replaced; at most 24h. The default is its namespace's, or a tenth of its age, from the lease (45s for a workspace) up to 1h"`
 
-	Inputs    []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Files and directories to place in /work, which becomes the working directory. Each has one of path, blob and task, and they may not overwrite each other's files"`
+	Inputs    []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Files and directories to place in /work, which becomes the working directory. Each has one of path, blob, task and url, and they may not overwrite each other's files"`
 	Outputs   []string `json:"outputs,omitempty" maxItems:"64" doc:"Paths or patterns in /work that are stored before the task can succeed"`
 	DiskBytes int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"Disk space for /work, /tmp and a writable root together, from 8 MiB to storage.max_disk; without it /work has half of the memory limit, in memory"`
 	StdinBlob string   `json:"stdin_blob,omitempty" doc:"Digest of a blob to use as standard input"`
@@ -108,8 +108,8 @@ type Mount struct {
 // Resources bound an attempt; zero takes the default.
 type Resources struct {
 	CPUMillis   int   `json:"cpu_millis,omitempty" minimum:"0" maximum:"1024000" doc:"Thousandths of one CPU, at least 10; default 500"`
-	MemoryBytes int64 `json:"memory_bytes,omitempty" minimum:"0" doc:"Total for memory, swap, /tmp and /dev/shm, from 4 MiB to 1 PiB; default 512 MiB. On cgroup v1, TCP and UDP buffers may use another 25%"`
-	PIDs        int   `json:"pids,omitempty" minimum:"0" maximum:"1048576" doc:"Processes and threads, capped at 1/8 of the host's limit; default 32 per CPU, at least 256"`
+	MemoryBytes int64 `json:"memory_bytes,omitempty" minimum:"0" doc:"Total for memory, swap, /tmp and /dev/shm, from 4 MiB to 1 PiB; default 512 MiB, or 4 GiB with a GPU. On cgroup v1, TCP and UDP buffers may use another 25%"`
+	PIDs        int   `json:"pids,omitempty" minimum:"0" maximum:"1048576" doc:"Processes and threads, capped at 1/8 of the host's limit; default 32 per CPU, at least 256, or 1024 with a GPU"`
 	IOWeight    int   `json:"io_weight,omitempty" minimum:"0" maximum:"1000" doc:"Relative share of disk I/O under contention; default 100"`
 	IOReadBPS   int64 `json:"io_read_bps,omitempty" minimum:"0" doc:"Bytes per second read from each disk, from 1 MiB; default no limit"`
 	IOWriteBPS  int64 `json:"io_write_bps,omitempty" minimum:"0" doc:"Bytes per second written to each disk, from 1 MiB; default no limit"`
@@ -128,7 +128,7 @@ type Constraint struct {
 type Timeouts struct {
 	Queue Duration `json:"queue,omitempty" doc:"Total time in the queue, over all attempts, before the task expires"`
 	Run   Duration `json:"run,omitempty" doc:"Longest run of one attempt"`
-	Grace Duration `json:"grace,omitempty" doc:"Between SIGTERM and SIGKILL; default 5s, at most 1h"`
+	Grace Duration `json:"grace,omitempty" doc:"Between SIGTERM and SIGKILL; default 5s, or 15s with docker; at most 1h"`
 	CPU   Duration `json:"cpu,omitempty" doc:"CPU time limit per attempt, over all its processes; there is no grace period"`
 }
 

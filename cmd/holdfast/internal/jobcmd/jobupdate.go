@@ -42,8 +42,8 @@ them finish. The policy must allow the new values.`,
 func jobHoldCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "hold ID", Short: "Keep a job's tasks from starting", Args: cli.ExactArgs(1),
-		Long: `Keep a job's tasks from starting, until 'holdfast job release'. Tasks and batches
-that are running go on. A queue timeout keeps counting.`,
+		Long: `Keep a job's tasks from starting, until 'holdfast job release'. Running tasks go on,
+but their batches end after them. A queue timeout keeps counting.`,
 		Example: "  holdfast job hold j12\n  holdfast job hold j12 --step publish",
 	}
 	return withHeld(a, c, true, "held")

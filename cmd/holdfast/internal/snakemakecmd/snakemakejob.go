@@ -39,7 +39,7 @@ func snakemakeSubmitCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "submit [flags] JOBSCRIPT", Short: "Submit a job script, for Snakemake", Args: cli.ExactArgs(1),
 		Long: `Upload a job's inputs and what is new in the current directory, submit the job and
-print its task's ID. The rule's threads, mem_mb, disk_mb and runtime become the
+print its task's ID. The rule's threads, mem_mb, disk_mb, gpu and runtime become the
 task's limits; the flags are the defaults.`,
 		Example: "  holdfast snakemake submit --retry 2 .snakemake/tmp.x/snakejob.align.1.sh",
 		RunE: func(c *cobra.Command, args []string) error {

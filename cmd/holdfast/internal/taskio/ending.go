@@ -16,7 +16,7 @@ const TaskExitHelp = `Exit codes:
   128+n  killed by signal n; also 137 (SIGKILL) for out of memory
   130  cancelled
   152  CPU time limit exceeded (SIGXCPU)
-  153  output limit exceeded, or scratch directory full (SIGXFSZ)
+  153  output limit exceeded, or /work or the scratch directory full (SIGXFSZ)
   2    usage error or invalid spec`
 
 // TaskCode is the exit code that stands for a task's end.
