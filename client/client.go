@@ -271,7 +271,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r request, out any) 
 		return err
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	b, err := io.ReadAll(io.LimitReader(stall.Reader(ctx, resp.Body), maxAnswer+1))
 	if err != nil {
 		return fmt.Errorf("read the response: %w", err)
 	}

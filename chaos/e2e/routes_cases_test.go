@@ -171,17 +171,26 @@ func storageCases(f *routeFixture) []routeCase {
 	archive := archiveOfLongNames()
 	archiveDigest := blob.ChunkOf([]byte(archive)).Digest
 	stored := blob.ChunkOf([]byte(f.chunk))
+	var smallBlobs []client.Blob
+	var putSmall []routeCase
+	for i := range client.MaxBlobListBytes / client.MaxSmallBlobBytes {
+		content := strings.Repeat(fmt.Sprint(i), client.MaxSmallBlobBytes)
+		digest := blob.ChunkOf([]byte(content)).Digest
+		smallBlobs = append(smallBlobs, client.Blob{Digest: digest, Size: client.MaxSmallBlobBytes})
+		putSmall = append(putSmall, routeCase{action: "put-blob", on: digest, body: content, media: octets, count: 1})
+	}
 	files := map[string]string{}
 	for i := range 1000 {
 		files[fmt.Sprint(i)] = stored.Digest
 	}
-	return slices.Concat([]routeCase{
+	return slices.Concat(putSmall, []routeCase{
 		{action: "start-upload", body: asJSON(client.UploadRequest{Blobs: []client.ChunkList{{Chunks: chunks}}})},
 		{action: "put-blob", on: stored.Digest, body: f.chunk, media: octets},
 		{action: "compose-blob", body: asJSON(client.ChunkList{Chunks: slices.Repeat([]blob.Chunk{stored}, 1000)})},
 		{action: "get-blob", on: stored.Digest, count: manyRequests},
 		{action: "put-blob", on: archiveDigest, body: archive, media: octets, count: 1},
 		{action: "list-blob-entries", on: archiveDigest, count: manyRequests},
+		{action: "read-blobs", body: asJSON(client.BlobList{Blobs: smallBlobs}), count: manyRequests},
 		{action: "list-outputs", query: "tasks=" + repeated(f.finished, 500)},
 		{action: "import-image", body: asJSON(client.ImageImport{Name: "image", Files: files}), status: http.StatusUnprocessableEntity},
 		{action: "create-volume", body: `{"name":"v#"}`},

@@ -156,6 +156,9 @@ func (s *Archive) OpenLog(ctx context.Context, a *Record, stderr bool, offset in
 // No content has such a SHA-256.
 var embeddedPrefix = strings.Repeat("0", 48)
 
+// IsEmbedded reports whether a digest stands for outputs in a segment.
+func IsEmbedded(digest string) bool { return strings.HasPrefix(digest, embeddedPrefix) }
+
 // Outputs is the tar of a task's declared outputs.
 type Outputs struct {
 	Digest string // for OpenDownload

@@ -11,20 +11,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/text/unicode/norm"
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/taskio"
 )
-
-// parallelDownloads hides the round trips of a large array's small outputs. It is
-// half of what a node allows one principal.
-const parallelDownloads = 4
 
 type filesOptions struct {
 	dir, step string
@@ -98,31 +92,25 @@ func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job,
 	for _, d := range downloads {
 		meter.Total += d.Outputs.Size
 	}
-	var count atomic.Int64
-	fetch := func(ctx context.Context, d taskDownload) error {
-		got, err := meter.Download(ctx, cl, *d.Outputs, nil, cmp.Or(d.staged, d.to))
-		if err != nil {
-			return fmt.Errorf("download the outputs of task %s into %s: %w", d.ID, d.to, err)
-		}
-		count.Add(int64(got.Files))
-		return nil
-	}
-	if err := placeDownloads(ctx, j, o, downloads, fetch); err != nil {
-		return count.Load(), err
+	fetcher := &downloader{client: cl, meter: meter}
+	err = placeDownloads(ctx, j, o, downloads, fetcher.fetch)
+	files = fetcher.files.Load()
+	if err != nil {
+		return files, err
 	}
 	owned, beside := strangers(j, o, downloads)
 	for i := 0; o.replace && i < len(owned); i++ {
 		if err := os.RemoveAll(owned[i]); err != nil {
-			return count.Load(), err
+			return files, err
 		}
 	}
 	if len(beside) > 0 {
 		a.Warn("%s also has %d directories that are not from job %s, starting with %s", o.dir, len(beside), j.ID, cli.Clean(beside[0]))
 	}
 	if expired != "" {
-		return count.Load(), fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", o.dir, expired)
+		return files, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", o.dir, expired)
 	}
-	return count.Load(), nil
+	return files, nil
 }
 
 func mixedRuns(j *client.Job, name string) error {
@@ -220,7 +208,7 @@ func isClutter(name string) bool {
 }
 
 // placeDownloads fetches first into a staging area for the directories that exist, so that a refusal changes nothing.
-func placeDownloads(ctx context.Context, j *client.Job, o filesOptions, downloads []taskDownload, fetch func(context.Context, taskDownload) error) error {
+func placeDownloads(ctx context.Context, j *client.Job, o filesOptions, downloads []taskDownload, fetch fetchFunc) error {
 	var again, fresh []taskDownload
 	for _, d := range downloads {
 		if _, err := os.Lstat(d.to); err == nil && d.to != filepath.Clean(o.dir) {
@@ -234,20 +222,11 @@ func placeDownloads(ctx context.Context, j *client.Job, o filesOptions, download
 			return err
 		}
 	}
-	return fetchAll(ctx, fresh, fetch)
-}
-
-func fetchAll(ctx context.Context, downloads []taskDownload, fetch func(context.Context, taskDownload) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelDownloads)
-	for _, d := range downloads {
-		group.Go(func() error { return fetch(ctx, d) })
-	}
-	return group.Wait()
+	return fetch(ctx, fresh)
 }
 
 // refresh updates directories that exist.
-func refresh(ctx context.Context, j *client.Job, o filesOptions, downloads []taskDownload, fetch func(context.Context, taskDownload) error) error {
+func refresh(ctx context.Context, j *client.Job, o filesOptions, downloads []taskDownload, fetch fetchFunc) error {
 	staging, err := os.MkdirTemp(o.dir, ".holdfast-")
 	if err != nil {
 		return err
@@ -259,7 +238,7 @@ func refresh(ctx context.Context, j *client.Job, o filesOptions, downloads []tas
 			return err
 		}
 	}
-	if err := fetchAll(ctx, downloads, fetch); err != nil {
+	if err := fetch(ctx, downloads); err != nil {
 		return err
 	}
 	var extra []string

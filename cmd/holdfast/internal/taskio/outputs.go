@@ -117,19 +117,24 @@ func Download(ctx context.Context, a *cli.App, cl *client.Client, archive client
 
 // Download extracts an archive into dir, replacing files of the same names. It
 // changes nothing until the whole archive has arrived and is within outputs.
-func (m *downloadMeter) Download(ctx context.Context, cl *client.Client, archive client.Blob, outputs []string, dir string) (got blob.Stats, err error) {
+func (m *Meter) Download(ctx context.Context, cl *client.Client, archive client.Blob, outputs []string, dir string) (got blob.Stats, err error) {
 	r, err := cl.OpenBlob(ctx, archive)
 	if err != nil {
 		return got, err
 	}
 	defer r.Close()
+	return m.Extract(r, archive.Size, outputs, dir)
+}
+
+// Extract is Download for an archive that is open.
+func (m *Meter) Extract(r io.Reader, size int64, outputs []string, dir string) (got blob.Stats, err error) {
 	if _, err := os.Stat(dir); err != nil {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return got, err
 		}
 		defer os.Remove(dir) // only if it stays empty
 	}
-	limits := blob.ExtractOptions{MaxBytes: 64 * archive.Size, AnyName: true} // hard links may have to be copied
+	limits := blob.ExtractOptions{MaxBytes: 64 * size, AnyName: true} // hard links may have to be copied
 	for _, output := range outputs {
 		limits.Paths = append(limits.Paths, path.Clean(output))
 	}
@@ -248,18 +253,18 @@ func MoveEntry(from *os.Root, name, dir string) error {
 	return err
 }
 
-// DownloadMeter shows one progress bar for any number of downloads.
-type downloadMeter struct {
+// Meter shows one progress bar for any number of downloads.
+type Meter struct {
 	*cli.Progress
 	mu          sync.Mutex
 	done, Total int64
 }
 
-func DownloadMeter(a *cli.App, total int64) *downloadMeter {
-	return &downloadMeter{Progress: a.Progress("downloading"), Total: total}
+func DownloadMeter(a *cli.App, total int64) *Meter {
+	return &Meter{Progress: a.Progress("downloading"), Total: total}
 }
 
-func (m *downloadMeter) Write(p []byte) (int, error) {
+func (m *Meter) Write(p []byte) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.done += int64(len(p))

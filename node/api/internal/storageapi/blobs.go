@@ -66,6 +66,7 @@ func (s *Routes) registerBlobs(server *core.Server) {
 		Description: "The download starts at offset, or is one file of a tar. Every chunk is verified as it is read.",
 	}, b.getBlob)
 	b.registerArchives(server)
+	b.registerSmallBlobs(server)
 	core.Register(server, core.Operation{
 		ID: "list-outputs", Access: core.ForViewer, Method: http.MethodGet, Path: "/v1/outputs", Tag: "storage", Namespaced: true,
 		Summary: "Find the archives of tasks' declared outputs", Rate: pipeline.RateNone, Problems: reads,
