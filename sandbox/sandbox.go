@@ -50,7 +50,8 @@ type Sandbox struct {
 
 	endBounded bool // see boundEnd
 
-	tmpFull, shmFull bool // see noteFull; final once ended is set
+	tmpFull, shmFull bool   // see noteFull; final once ended is set
+	procRoot         string // the init's root in /proc, once noteFull has looked
 }
 
 func newSandbox(r *Runtime, spec Spec) *Sandbox {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"runtime"
 	"syscall"
 	"time"
@@ -245,15 +244,21 @@ func (s *Sandbox) noteFull() (leastFreeBytes int64) {
 	if !s.armed || s.ended {
 		return leastFreeBytes
 	}
-	root, err := os.OpenFile(fmt.Sprintf("/proc/%d/root", pidOf(s.pidfd)), unix.O_PATH, 0)
+	if s.procRoot == "" {
+		s.procRoot = fmt.Sprintf("/proc/%d/root", pidOf(s.pidfd))
+	}
+	root, err := unix.Open(s.procRoot, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return leastFreeBytes
 	}
-	defer root.Close()
+	defer unix.Close(root)
+	if signalFD(s.pidfd, 0, 0) != nil { // the ID may be another process's by now
+		return leastFreeBytes
+	}
 	isFull := func(name string) bool {
 		// A kill must not wait for a disk.
 		how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | resolveCached}
-		fd, err := unix.Openat2(int(root.Fd()), name, &how)
+		fd, err := unix.Openat2(root, name, &how)
 		if err != nil {
 			return false
 		}

@@ -20,7 +20,7 @@ type turn struct {
 	sandbox.Instance
 	done   chan struct{}
 	result sandbox.Result
-	before sandbox.Load // of the earlier turns
+	used   func() sandbox.Usage // since the turn began
 
 	mu          sync.Mutex
 	interrupted bool // by Kill or Stop
@@ -40,7 +40,7 @@ type (
 )
 
 func startTurn(ctx context.Context, instance sandbox.Instance, a *attempt.Attempt) sandbox.Instance {
-	t := &turn{Instance: instance, done: make(chan struct{}), before: instance.Load()}
+	t := &turn{Instance: instance, done: make(chan struct{}), used: sandbox.Measure(instance)}
 	command := sandbox.Command{Command: a.Sandbox.Command, Env: a.Sandbox.Env, WorkDir: a.Sandbox.WorkDir}
 	go t.run(ctx, command, a.Streams)
 	if host, direct := instance.(sandbox.Host); direct {
@@ -54,7 +54,6 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	stop := context.AfterFunc(ctx, func() { t.Kill(sandbox.EndCancelled) })
 	defer stop()
 	weaker, notEnforced := t.Instance.(sandbox.Meter).Caveats()
-	used := sandbox.Measure(t.Instance)
 	res := sessions.RunAlone(t.Instance, command, out.Stdout, out.Stderr)
 	// The sandbox remembers a limit, so the next task would be blamed too.
 	atLimit := res.Message != "" || t.Instance.(sandbox.LimitWatcher).ReachedLimit()
@@ -66,7 +65,7 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	if !t.passedOn {
 		res = t.endSandbox(res, interrupted)
 	}
-	res.Usage = used()
+	res.Usage = t.used()
 	res.Weaker = weaker
 	res.NotEnforced = notEnforced
 	t.result = res
@@ -137,8 +136,7 @@ func (t *turn) Load() sandbox.Load {
 	if ended(t) {
 		return sandbox.Load{}
 	}
-	load := t.Instance.Load()
-	load.CPU = max(0, load.CPU-t.before.CPU)
-	load.MemoryKills = max(0, load.MemoryKills-t.before.MemoryKills)
+	load := t.Instance.Load() // its kills are this turn's: a sandbox that had one is not passed on
+	load.CPU = t.used().CPU
 	return load
 }
