@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/fsm"
@@ -86,6 +87,27 @@ func TestFailureIsReportedAfterTheSuccessesBeforeIt(t *testing.T) {
 		l.assignBatch(t, 4)
 		if all := l.results(4); all[2].Task != 3 || time.Since(began) > 100*time.Millisecond {
 			t.Errorf("after %v: %+v", time.Since(began), all)
+		}
+	})
+}
+
+// guards P3
+func TestDeliveringAttemptDoesNotThawItsReplacedSuccessor(t *testing.T) {
+	script := func(k protocol.Key) workertest.Script {
+		if k.Task == 2 {
+			return workertest.Script{Runs: time.Hour, Dies: time.Second}
+		}
+		return delivers(func(ctx context.Context, _ *worker.Exit, _ <-chan struct{}) { <-ctx.Done() })
+	}
+	play(t, script, func(t *testing.T, l *leader) {
+		l.assignBatch(t, 2)
+		for l.accept(); l.exec.Book.Live() > 0; { // no session is welcomed until the sandbox is frozen
+			l.accept()
+		}
+		l.welcome(protocol.Revocation{Key: key(2, 1)})
+		synctest.Wait()
+		if live, held := l.exec.Book.Live(), l.w.Running(); live != 0 || held != 2 {
+			t.Errorf("%d of %d attempts make progress", live, held)
 		}
 	})
 }

@@ -231,3 +231,28 @@ func TestPackIsSentWhenDueFullOrAwaited(t *testing.T) {
 		})
 	}
 }
+
+// guards P15
+func TestRestoredBlobWaitsForItsPack(t *testing.T) {
+	old, restored := newLeader(t), newSoleVoter(t)
+	row := old.pack("one", "two")[1]
+	var backup, merged bytes.Buffer
+	snapshot := old.state.Snapshot()
+	defer snapshot.Release()
+	_, err := snapshot.WritePortable(&backup)
+	old.ok(err)
+	old.ok(restored.state.MergePortable(&backup, &merged))
+	old.ok(restored.state.Restore(&merged))
+	if !restored.Awaited(row.Key(), map[string]bool{}) {
+		t.Error("it does not wait")
+	}
+	for chunk := range Chunks(old.state.View()) {
+		content, err := old.ReadChunk(t.Context(), team, chunk.Digest)
+		old.ok(err)
+		old.ok(restored.RestoreChunk(t.Context(), team, chunk.Digest, content))
+	}
+	sameCharge := fsm.BlobUsage(restored.state, team) == fsm.BlobUsage(old.state, team)
+	if restored.Awaited(row.Key(), map[string]bool{}) || !restored.readable("two") || !sameCharge {
+		t.Errorf("after its content has arrived: %+v", fsm.Blobs.List(restored.state, ""))
+	}
+}
