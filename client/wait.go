@@ -25,7 +25,7 @@ const (
 	WaitStopping     = "stopping"      // an earlier attempt may still run: its node
 	WaitVolume       = "volume"        // a volume is in use, or being saved: the volume
 	WaitUnsaved      = "unsaved"       // a workspace's changes are on one node: the node
-	WaitRestore      = "restore"       // its content has not arrived since a restore
+	WaitRestore      = "restore"       // its content has not arrived since a restore, or it needs a take-over
 
 	WaitMount    = "mount"    // a file system does not respond: the mount's source
 	WaitRegistry = "registry" // a registry fails or refuses: the image

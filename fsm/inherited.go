@@ -1,8 +1,13 @@
 package fsm
 
+import "slices"
+
+// RestoredOutputsSetting names the setting that lets work write to an inherited OutputTo.
+const RestoredOutputsSetting = "backup.restored_outputs"
+
 // outwardSettings say where a cluster writes and whom it notifies. In a backup they
 // belong to the cluster that made it, which may still be running.
-var outwardSettings = []string{"alerts.sinks", "backup.s3", "storage.s3"}
+var outwardSettings = []string{"alerts.sinks", RestoredOutputsSetting, "backup.s3", "storage.s3"}
 
 // InheritedSetting is the value that an outward setting had in a restored backup.
 type InheritedSetting struct {
@@ -36,6 +41,9 @@ func holdOutwardSettings(tx *Tx, own, backup View) {
 	for _, name := range outwardSettings {
 		ours, set := SettingValues.Get(own, name)
 		theirs, inherited := SettingValues.Get(backup, name)
+		if name == RestoredOutputsSetting { // the original needed no setting for its own work
+			theirs, inherited = Setting{Name: name, JSON: "true"}, inheritsOutputs(tx)
+		}
 		if inherited && theirs != ours {
 			InheritedSettings.Put(tx, InheritedSetting{Name: name, JSON: theirs.JSON, Held: true})
 		}
@@ -45,6 +53,32 @@ func holdOutwardSettings(tx *Tx, own, backup View) {
 			SettingValues.Delete(tx, name)
 		}
 	}
+}
+
+// inheritsOutputs reports whether a task, job or schedule has an inherited OutputTo.
+// Finished jobs count, because they can be retried.
+func inheritsOutputs(tx *Tx) bool {
+	inSpec := func(encoded []byte) bool {
+		var spec Spec
+		return Unmarshal(encoded, &spec) == nil && spec.OutputTo.Inherited(tx.cluster.ID)
+	}
+	inStep := func(step StepPlan) bool { return inSpec(step.Spec) }
+	for j := range Jobs.Scan(tx, "", "") {
+		if slices.ContainsFunc(j.Plan.Steps, inStep) {
+			return true
+		}
+	}
+	for s := range Schedules.Scan(tx, "", "") {
+		if slices.ContainsFunc(s.Plan.Steps, inStep) {
+			return true
+		}
+	}
+	found := false
+	tx.tasks.ascend(0, len(tx.tasks.pages), func(t *task) bool {
+		found = !t.state.Terminal() && inSpec(t.spec)
+		return !found
+	})
+	return found
 }
 
 func endHold(tx *Tx, name string) {

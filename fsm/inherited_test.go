@@ -43,6 +43,37 @@ func TestRestoreHoldsOutwardSettings(t *testing.T) {
 	expect(source, own)
 }
 
+func TestRestoreHoldsTheOutputsOfAnotherCluster(t *testing.T) {
+	planOf := func(spec []byte) JobPlan {
+		return JobPlan{Namespace: "default", Steps: []StepPlan{{Name: "a", Spec: spec}}}
+	}
+	for kind, add := range map[string]func(*rig, []byte){
+		"task":     func(r *rig, spec []byte) { r.ok(CmdSubmit, Submit{Tasks: []Submission{{Spec: spec}}}) },
+		"job":      func(r *rig, spec []byte) { r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(spec)}) },
+		"schedule": func(r *rig, spec []byte) { Schedules.Put(r.s.m, Schedule{Name: "s", Plan: planOf(spec)}) },
+	} {
+		source, drill := newLatestRig(t, Limits{}), newLatestRig(t, Limits{})
+		drill.s.m.cluster.ID = "drill"
+		spec, _ := Marshal(Spec{Command: []string{"true"}, OutputTo: &OutputTo{URL: "s3://lab/out/", Cluster: source.s.m.cluster.ID}})
+		add(source, spec)
+		UploadBatches.Put(source.s.m, UploadBatch{Namespace: "default", Names: []string{"a"}, Uploads: []string{"u"}})
+		if err := source.restoreBackupOf(source); err != nil || len(HeldSettings(source.s)) > 0 {
+			t.Errorf("its own %s: holds %q: %v", kind, HeldSettings(source.s), err)
+		}
+
+		source.ok(CmdChangeSettings, ChangeSettings{Set: []Setting{{RestoredOutputsSetting, "true"}}}) // from its own take-over
+		if err := drill.restoreBackupOf(source); err != nil {
+			t.Fatal(err)
+		}
+		if held, _ := InheritedSettings.Get(drill.s, RestoredOutputsSetting); !held.Held || held.JSON != "true" || SettingValues.Len(drill.s) > 0 {
+			t.Errorf("%s: holds %+v, and uses %v", kind, held, SettingValues.List(drill.s, ""))
+		}
+		if UploadBatches.Len(drill.s) > 0 {
+			t.Errorf("%s: the drill would abort the original's uploads", kind)
+		}
+	}
+}
+
 func TestBackupFaults(t *testing.T) {
 	r := newLatestRig(t, Limits{})
 	r.ok(CmdSetBackupFault, BackupFault{Target: BackupSnapshot, Node: "removed", Error: "full"})

@@ -25,6 +25,12 @@ type OutputTo struct {
 	URL       string       `cbor:"1,keyasint"`           // s3://BUCKET/PREFIX/
 	Overwrite bool         `cbor:"2,keyasint,omitempty"` // also objects that no task wrote
 	Access    RemoteAccess `cbor:"3,keyasint,omitzero"`  // zero until the spec has been admitted
+	Cluster   string       `cbor:"4,keyasint,omitempty"` // the ID of the one that admitted it
+}
+
+// Inherited reports whether a destination, which may be nil, came to a cluster in the backup of another.
+func (to *OutputTo) Inherited(clusterID string) bool {
+	return to != nil && to.Cluster != "" && to.Cluster != clusterID
 }
 
 // UploadBatch has multipart uploads of one attempt that may be unfinished. It is recorded before

@@ -1,6 +1,7 @@
 package featuretest
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"os"
@@ -273,4 +274,34 @@ func TestOutputsInABucket(t *testing.T) {
 		nodetest.Eventually(t, func() error { return c.DeleteNamespace(ctx, "team") })
 		b.expect(t, "restart/f", "again\n")
 	})
+}
+
+//test:cluster
+func TestDrillLeavesResultsInABucketAlone(t *testing.T) {
+	t.Parallel()
+	r, ctx := newEgressAuthority(t), t.Context()
+	r.Node = nodetest.Start(t, 1, r.configure)[0]
+	drill := nodetest.Start(t, 1, r.configure)[0]
+	nodetest.StartWorker(t, r.Node, r.configure)
+	nodetest.StartWorker(t, drill, r.configure)
+	b := newResultsBucket(t, r)
+	b.setKey(t, r.Admin, "s3.lab", "access:secret")
+	id := awaitStoring(t, r.Admin, writingTo("s3://lab/held/", "printf result >f", "f"), "502").ID
+
+	var snapshot bytes.Buffer
+	accessMust(r.Admin.SnapshotSave(ctx, &snapshot))(t)
+	secretOK(t, drill.Admin.SnapshotRestore(ctx, bytes.NewReader(snapshot.Bytes())))
+	awaitWaitingText(t, drill.Admin, id, "holdfast backup take-over")
+	runToEnd(t, drill.Admin, writingTo("s3://lab/drill/", "printf own >f", "f"))
+	b.expect(t, "drill/f", "own")
+	if got := b.Unfinished(); len(got) != 1 {
+		t.Errorf("unfinished uploads: %q, want the original's", got)
+	}
+
+	b.holding.Store(false)
+	accessMust(r.Admin.Wait(ctx, id))(t)
+	b.Remove("held/f")
+	takeOver(t, drill)
+	accessMust(drill.Admin.Wait(ctx, id))(t)
+	b.expect(t, "held/f", "result")
 }

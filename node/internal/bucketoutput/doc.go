@@ -13,6 +13,7 @@
 //     cannot overwrite a later result.
 //   - A task's stored outputs are its manifest, with each object's ETag (manifest.go). They are
 //     recorded after the last completion. Whatever reads the objects requires those ETags.
+//   - Work from another cluster's backup writes and aborts nothing before a take-over (restored.go).
 //   - The package deletes no object.
 //
 // Functions wait for the goroutines that they start. The package has no locks of its own.

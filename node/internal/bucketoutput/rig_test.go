@@ -33,6 +33,8 @@ type rig struct {
 	state   *statetest.State
 	bucket  buckettest.Bucket
 	keyGone atomic.Bool
+	// admittedBy is the cluster of the tasks that start.
+	admittedBy string
 	// intercept, if set, reports whether it has handled a request itself.
 	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
 
@@ -63,6 +65,7 @@ func newRig(t *testing.T) *rig {
 
 	h := r.state.Host()
 	h.Outbound = must(outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}}))(t)
+	r.admittedBy = h.ClusterID
 	h.Propose = r.apply
 	if err := h.Build(urlinput.HostsFeature, urlinput.Feature, Feature, Sender); err != nil {
 		t.Fatal(err)
@@ -94,6 +97,7 @@ func (r *rig) on(intercept func(http.ResponseWriter, *http.Request) bool) {
 // start returns the running attempt of a new task.
 func (r *rig) start(overwrite bool) *attempt.Attempt {
 	spec := &fsm.Spec{Command: []string{"true"}, OutputTo: &fsm.OutputTo{URL: testURL, Overwrite: overwrite, Access: fsm.RemoteAccess{Host: "h:1", Secret: "s3.lab"}}}
+	spec.OutputTo.Cluster = r.admittedBy
 	r.tasks++
 	must(r.apply(r.t.Context(), "test", fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Spec: must(fsm.Marshal(*spec))(r.t)}}}))(r.t)
 	must(r.apply(r.t.Context(), "test", fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: r.tasks, Attempt: 1, Node: statetest.NodeID}}}))(r.t)

@@ -113,6 +113,9 @@ func defineStep[Req, Resp any](name string, handle func(*destination, context.Co
 		if err != nil {
 			return r, err
 		}
+		if why := whyHeld(h, task); why != "" { // the setting may have changed since Hook
+			return reply[Resp]{Fault: &Fault{faultOutage, why}}, nil
+		}
 		access := task.Spec.OutputTo.Access
 		d, err := Feature.Of(h).open(ReaderFor(task), access, url)
 		if err != nil { // the secret may be set again

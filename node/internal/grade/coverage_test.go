@@ -31,6 +31,7 @@ var accounted = map[string]string{
 	"it only observes":                            "network.cert_warning_days network.interval network.services network.timeout log.format log.max_mib log.keep",
 	"it names the node, and grants nothing":       "data name listen advertise peers labels tls.names",
 	"the policy says who may use them":            "credential_helpers sandbox.devices sandbox.cdi_dirs",
+	"the policy has already admitted that work":   "backup.restored_outputs",
 	"workers get only what a server would send":   "storage.direct_reads",
 	"it tunes availability":                       "drain stop_limit notice idle_exit workers.pools workers.remove_after lease stall_limit voters stable replace_after raft.heartbeat raft.election raft.leader_lease",
 	"it sets a capacity or a retention, and gives no access": "backup.keep backup.verify_interval egress.max_bytes egress.max_connections images.build_cache images.cache images.max_size " +

@@ -54,6 +54,7 @@ func (s *Admitter) admitOutputTo(c *pipeline.Caller, spec *fsm.Spec, prefix stri
 	pinner := urlinput.Feature.Of(s.Host).NewPinner(reader, permit)
 	var err error
 	to.Access, err = bucketoutput.Feature.Of(s.Host).Probe(context.Background(), pinner, to.URL) // it has its own timeout
+	to.Cluster = s.Host.ClusterID
 	spec.OutputTo = &to
 	return URLProblem(err, prefix+"output_to")
 }

@@ -21,8 +21,9 @@ func backupTakeOverCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "take-over", Short: "Use the buckets and alert sinks of the cluster that was restored", Args: cli.ExactArgs(0),
 		Long: `A restore holds back the backup's alerts.sinks, backup.s3 and storage.s3, because
-the cluster that made it may still use them. Run this command once this cluster
-replaces that one. To decide for one setting, set or unset it instead.`,
+the cluster that made it may still use them. Restored work with --output-to waits
+too, for backup.restored_outputs. Run this command once this cluster replaces
+that one. To decide for one setting, set or unset it instead.`,
 		Example: "  holdfast backup take-over --yes",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.With(func(cl *client.Client) error {
