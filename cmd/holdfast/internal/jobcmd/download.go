@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -18,8 +19,8 @@ import (
 // parallelDownloads hides round trips. It is half of what a node allows one principal.
 const parallelDownloads = 4
 
-// fetchFunc downloads the outputs of some tasks.
-type fetchFunc func(context.Context, []taskDownload) error
+// fetchFunc downloads the outputs of some tasks, and returns those that it got.
+type fetchFunc func(context.Context, []taskDownload) ([]taskDownload, error)
 
 // downloader fetches a job's outputs, the small ones many at a time.
 type downloader struct {
@@ -27,9 +28,11 @@ type downloader struct {
 	meter  *taskio.Meter
 	files  atomic.Int64
 	singly atomic.Bool // a request for many has failed, as it does on an older server
+	// gone says, by task ID, why outputs no longer exist, as when an object in a bucket has been changed.
+	gone map[string]error
 }
 
-func (d *downloader) fetch(ctx context.Context, downloads []taskDownload) error {
+func (d *downloader) fetch(ctx context.Context, downloads []taskDownload) ([]taskDownload, error) {
 	groups := groupSmall(downloads)
 	missed := make([][]taskDownload, len(groups))
 	err := inParallel(ctx, len(groups), func(ctx context.Context, i int) (err error) {
@@ -37,14 +40,35 @@ func (d *downloader) fetch(ctx context.Context, downloads []taskDownload) error 
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	rest := slices.Concat(missed...)
-	return inParallel(ctx, len(rest), func(ctx context.Context, i int) error {
+	var mu sync.Mutex
+	err = inParallel(ctx, len(rest), func(ctx context.Context, i int) error {
 		t := rest[i]
 		got, err := d.meter.Download(ctx, d.client, *t.Outputs, nil, cmp.Or(t.staged, t.to))
-		return d.count(t, got, err)
+		if !client.IsNotFound(err) {
+			return d.count(t, got, err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		d.gone[t.ID] = err
+		return nil
 	})
+	return slices.DeleteFunc(slices.Clone(downloads), d.isGone), err
+}
+
+func (d *downloader) isGone(t taskDownload) bool { return d.gone[t.ID] != nil }
+
+// incomplete returns an error if fetch has left out any of the downloads into a directory.
+func (d *downloader) incomplete(dir string, downloads []taskDownload) error {
+	at := slices.IndexFunc(downloads, d.isGone)
+	if at < 0 {
+		return nil
+	}
+	first := downloads[at]
+	return fmt.Errorf("%s is incomplete: the outputs of %d of %d tasks could not be downloaded, starting with task %s (%s): %w",
+		dir, len(d.gone), len(downloads), first.ID, first.to, d.gone[first.ID])
 }
 
 // fetchTogether returns the downloads that need a request of their own.

@@ -92,7 +92,7 @@ func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job,
 	for _, d := range downloads {
 		meter.Total += d.Outputs.Size
 	}
-	fetcher := &downloader{client: cl, meter: meter}
+	fetcher := &downloader{client: cl, meter: meter, gone: map[string]error{}}
 	err = placeDownloads(ctx, j, o, downloads, fetcher.fetch)
 	files = fetcher.files.Load()
 	if err != nil {
@@ -107,10 +107,11 @@ func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job,
 	if len(beside) > 0 {
 		a.Warn("%s also has %d directories that are not from job %s, starting with %s", o.dir, len(beside), j.ID, cli.Clean(beside[0]))
 	}
+	err = fetcher.incomplete(o.dir, downloads)
 	if expired != "" {
-		return files, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", o.dir, expired)
+		err = errors.Join(err, fmt.Errorf("%s is incomplete: some outputs have expired, starting with those of task %s", o.dir, expired))
 	}
-	return files, nil
+	return files, err
 }
 
 func mixedRuns(j *client.Job, name string) error {
@@ -222,10 +223,13 @@ func placeDownloads(ctx context.Context, j *client.Job, o filesOptions, download
 			return err
 		}
 	}
-	return fetch(ctx, fresh)
+	if _, err := fetch(ctx, fresh); err != nil {
+		return fmt.Errorf("%s is incomplete: %w", o.dir, err)
+	}
+	return nil
 }
 
-// refresh updates directories that exist.
+// refresh updates directories that exist. It leaves alone those whose outputs are gone.
 func refresh(ctx context.Context, j *client.Job, o filesOptions, downloads []taskDownload, fetch fetchFunc) error {
 	staging, err := os.MkdirTemp(o.dir, ".holdfast-")
 	if err != nil {
@@ -238,7 +242,8 @@ func refresh(ctx context.Context, j *client.Job, o filesOptions, downloads []tas
 			return err
 		}
 	}
-	if err := fetch(ctx, downloads); err != nil {
+	downloads, err = fetch(ctx, downloads)
+	if err != nil {
 		return err
 	}
 	var extra []string
