@@ -115,7 +115,8 @@ func AddItemInputs(step *client.StepSpec, templates []string, dir string, follow
 		return nil
 	}
 	if len(step.Items) == 0 {
-		return errors.New("it needs lines or rows, from --each-line or --each-row, or must be one pattern such as s3://BUCKET/DIR/*")
+		return errors.New("it needs lines or rows, from --each-line or --each-row, or must be one pattern such as s3://BUCKET/DIR/*; " +
+			"in a pattern, braces list alternatives with commas, as in {1,2,3}, and take no range or single word")
 	}
 	for _, template := range templates {
 		local, name, err := splitTemplate(template)

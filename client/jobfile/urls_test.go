@@ -62,6 +62,11 @@ func TestBracesWithCommasAreAlternatives(t *testing.T) {
 	if err := AddItemInputs(&step, []string{pattern}, "", false); err != nil || step.EachObject != pattern {
 		t.Errorf("the pattern is %q: %v", step.EachObject, err)
 	}
+	for _, template := range []string{"s3://lab/{1..3}.fq", "s3://lab/{r1}/a.fq"} {
+		if err := AddItemInputs(new(client.StepSpec), []string{template}, "", false); err == nil || !strings.Contains(err.Error(), "{1,2,3}") {
+			t.Errorf("%s: %v", template, err)
+		}
+	}
 	step = client.StepSpec{Lines: []string{"a"}}
 	if err := AddItemInputs(&step, []string{"s3://lab/{}_{1,2}.fq"}, "", false); err == nil || !strings.Contains(err.Error(), "an input for each") {
 		t.Errorf("with lines: %v", err)

@@ -298,7 +298,36 @@ func (p *Pinner) expand(ctx context.Context, pattern string) ([]string, error) {
 	if err := g.run(ctx, first); err != nil {
 		return nil, bucketError(err, access)
 	}
-	return p.pinMatches(ctx, bucket, access, g.found.objects)
+	urls, err := p.pinMatches(ctx, bucket, access, g.found.objects)
+	if err != nil {
+		return nil, err
+	}
+	if err := requireAlternatives(bucket, key, urls); err != nil {
+		return nil, err
+	}
+	return urls, nil
+}
+
+// requireAlternatives refuses braces that spell out an object or a directory in which the sorted
+// URLs have no match, as in {a,typo}/*.fq. Those beside or after a wildcard, as in *.{fq,fastq}, need none.
+func requireAlternatives(bucket, key string, urls []string) error {
+	texts, err := expandBraces(key)
+	if err != nil || len(texts) == 1 {
+		return err
+	}
+	root := s3Scheme + bucket + "/"
+	for _, text := range texts {
+		literal := root + text
+		if wild := strings.IndexAny(text, wildcards); wild >= 0 {
+			literal = root + text[:strings.LastIndexByte(text[:wild], '/')+1]
+		}
+		at, found := slices.BinarySearch(urls, literal)
+		foundBelow := strings.HasSuffix(literal, "/") && at < len(urls) && strings.HasPrefix(urls[at], literal)
+		if !found && !foundBelow {
+			return refuse("no object matches its alternative %.200q: correct that, or leave it out", text)
+		}
+	}
+	return nil
 }
 
 // pinMatches leaves out the directories that have nothing but a marker.

@@ -29,24 +29,26 @@ func TestPatterns(t *testing.T) {
 	r := newRig(t)
 	r.serveKeys("r/", "r/a_1.fq", "r/a_2.fq", "r/a_3.fq", "r/empty/", "r/s1/x.fq", "r/s1/out/y.fq", "r/s2/x.fq", "r/s2/z.txt", "r/t/x.fq", "r/{a,b}.txt", "rr/x.fq", "top.fq")
 	for pattern, want := range map[string]string{
-		"*.fq":                "top.fq",
-		"r/*.fq":              "r/a_1.fq r/a_2.fq r/a_3.fq",
-		"r/*_{1,2}.fq":        "r/a_1.fq r/a_2.fq",
-		"r/{a_{1,3},t/x}.fq":  "r/a_1.fq r/a_3.fq r/t/x.fq",
-		"r/{*,a*}_1.fq":       "r/a_1.fq",
-		`r/\{a,b\}*`:          "r/{a,b}.txt",
-		"r/s?/x.fq":           "r/s1/x.fq r/s2/x.fq",
-		"r/[st]*/*.fq":        "r/s1/x.fq r/s2/x.fq r/t/x.fq",
-		"r/s[12]/*.txt":       "r/s2/z.txt",
-		"*/*/out/*":           "r/s1/out/y.fq",
-		"r/s*/**/*.fq":        "r/s1/out/y.fq r/s1/x.fq r/s2/x.fq",
-		"r/s2/":               "r/s2/x.fq r/s2/z.txt",
-		"r/*/":                "r/s1/ r/s2/ r/t/",
-		"*/":                  "r/ rr/",
-		"r/{s1,t,missing}/":   "r/s1/ r/t/",
-		"r/*/out/":            "r/s1/out/",
-		"**/out/":             "r/s1/out/",
-		"r/{s1/,a_1.fq,a_1/}": "r/a_1.fq r/s1/",
+		"*.fq":                  "top.fq",
+		"r/*.fq":                "r/a_1.fq r/a_2.fq r/a_3.fq",
+		"r/*_{1,2}.fq":          "r/a_1.fq r/a_2.fq",
+		"r/{a_{1,3},t/x}.fq":    "r/a_1.fq r/a_3.fq r/t/x.fq",
+		"r/{*,a*}_1.fq":         "r/a_1.fq",
+		`r/\{a,b\}*`:            "r/{a,b}.txt",
+		"r/s?/x.fq":             "r/s1/x.fq r/s2/x.fq",
+		"r/[st]*/*.fq":          "r/s1/x.fq r/s2/x.fq r/t/x.fq",
+		"r/s[12]/*.txt":         "r/s2/z.txt",
+		"*/*/out/*":             "r/s1/out/y.fq",
+		"r/s*/**/*.fq":          "r/s1/out/y.fq r/s1/x.fq r/s2/x.fq",
+		"r/s2/":                 "r/s2/x.fq r/s2/z.txt",
+		"r/*/":                  "r/s1/ r/s2/ r/t/",
+		"*/":                    "r/ rr/",
+		"r/t/*.{fq,fastq}":      "r/t/x.fq",
+		"r/{s1,t}/*.{fq,fastq}": "r/s1/x.fq r/t/x.fq",
+		"r/{s1,t}/":             "r/s1/ r/t/",
+		"r/*/out/":              "r/s1/out/",
+		"**/out/":               "r/s1/out/",
+		"r/{s1/,a_1.fq}":        "r/a_1.fq r/s1/",
 	} {
 		if got, err := r.expand(pattern); got != want || err != nil {
 			t.Errorf("%s matches %q, want %q: %v", pattern, got, want, err)
@@ -54,6 +56,8 @@ func TestPatterns(t *testing.T) {
 	}
 	for pattern, want := range map[string]string{
 		"r/a_1.fq": "want an s3:// URL with *", "r/e*/": "no object matches", "r/*.bam": "no object matches", "r/**/": "use */",
+		"r/{s1,typo}/x.fq": `"r/typo/x.fq"`, "r/{s1,typo}/*.fq": `"r/typo/*.fq"`, "r/{s1,empty}/": `"r/empty/"`,
+		"r/{a_1.fq,a_1}": `"r/a_1"`, "r/{a_1.fq,a_1/}": `"r/a_1/"`,
 		"r/[*": "pattern", "r/{..,a}/*": "cannot be a file's path", strings.Repeat("{a,b}", 7): "more than 64 patterns",
 	} {
 		_, err := r.expand(pattern)
