@@ -1,6 +1,7 @@
 package bucketoutput
 
 import (
+	"archive/tar"
 	"bytes"
 	"cmp"
 	"context"
@@ -8,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"strconv"
 	"strings"
 
@@ -122,10 +124,16 @@ func (r *Result) problem(name string, err error) error {
 // that prefix instead of looking each one up. It is for one goroutine.
 type Verifier struct {
 	URL string // may be empty for a single result
+	// NeedsManifest also requires the manifest's object, if the task wrote one. It may be
+	// that of another task with the same directory.
+	NeedsManifest bool
 
 	asked  int
 	listed map[[16]byte]bool // by fingerprint; nil until the prefix has been listed
 }
+
+// anyETag is for an object that only has to exist. No file in a manifest has it.
+const anyETag = ""
 
 func fingerprint(url, etag string) [16]byte {
 	sum := sha256.Sum256([]byte(url + "\x00" + etag))
@@ -164,6 +172,14 @@ func (v *Verifier) Verify(ctx context.Context, r *Result) error {
 			unsure = unsure[:0]
 		}
 	}
+	if v.NeedsManifest && !v.listed[fingerprint(r.url()+ManifestName, anyETag)] {
+		_, err := tar.NewReader(record).Next()
+		if err == io.EOF { // see Files.hasOwn
+			unsure = append(unsure, entry{Name: ManifestName, ETag: anyETag})
+		} else if err != nil {
+			return err
+		}
+	}
 	return r.problem("", d.requireUnchanged(ctx, unsure))
 }
 
@@ -178,14 +194,20 @@ func (v *Verifier) listIfMany(ctx context.Context, r *Result) error {
 		return err
 	}
 	v.listed = map[[16]byte]bool{}
-	_, _ = d.list(ctx, "", maxListedObjects, func(name, etag string) { v.listed[fingerprint(url+name, etag)] = true }) // the lookups meet a lasting error too
+	_, _ = d.list(ctx, "", maxListedObjects, func(name, etag string) { // the lookups meet a lasting error too
+		if path.Base(name) == ManifestName {
+			etag = anyETag
+		}
+		v.listed[fingerprint(url+name, etag)] = true
+	})
 	return nil
 }
 
 func (d *directory) requireUnchanged(ctx context.Context, files []entry) error {
 	return d.forEach(ctx, len(files), requestTimeout, func(ctx context.Context, i int) error {
 		now, err := d.lookUp(ctx, files[i].Name)
-		if err == nil && now.etag != files[i].ETag {
+		unchanged := now.exists && (files[i].ETag == anyETag || files[i].ETag == now.etag)
+		if err == nil && !unchanged {
 			return &ChangedError{d.url + files[i].Name}
 		}
 		return err

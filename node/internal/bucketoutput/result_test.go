@@ -134,6 +134,29 @@ func TestVerifierNoticesChanges(t *testing.T) {
 	}
 }
 
+func TestVerifierNoticesADeletedManifest(t *testing.T) {
+	t.Parallel()
+	for _, asked := range []int{0, fewNames} { // with lookups, and with a listing
+		r := newRig(t)
+		verify := func(result *Result) error {
+			return (&Verifier{NeedsManifest: true, asked: asked}).Verify(t.Context(), result)
+		}
+		dir := writeFiles(t, map[string]string{"a": "1", ownPrefix + "outcome": "2"})
+		neverHadOne := r.store(must(collect(t, dir, 1<<30, ownPrefix+"outcome", "a"))(t))
+		must(0, verify(neverHadOne))(t)
+
+		result := r.store(filesOf(t, map[string]string{"b": "3"}))
+		r.store(filesOf(t, map[string]string{"c": "its task replaces the manifest"}))
+		must(0, verify(result))(t)
+
+		r.bucket.Remove("out/" + ManifestName)
+		if err := verify(result); !errors.As(err, new(*ChangedError)) {
+			t.Errorf("after %d objects: %v", asked, err)
+		}
+		must(0, result.WriteTar(t.Context(), io.Discard, 0))(t)
+	}
+}
+
 // A worker writes the record, and servers and other workers read it.
 func FuzzRecord(f *testing.F) {
 	for _, manifest := range []string{

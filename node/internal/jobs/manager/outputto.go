@@ -69,6 +69,7 @@ func (c *comparison) objectsDifference(ctx context.Context, task fsm.TaskID, wan
 		return "its bucket has another secret or endpoint", nil
 	}
 	want.objects.URL = want.spec.OutputTo.URL
+	want.objects.NeedsManifest = true // programs that watch the bucket wait for it
 	err = want.objects.Verify(ctx, result)
 	if errors.As(err, new(*bucketoutput.ChangedError)) {
 		return "its outputs in the bucket have been changed or deleted", nil
