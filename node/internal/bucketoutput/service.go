@@ -1,6 +1,7 @@
 package bucketoutput
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -225,6 +226,8 @@ func (s *Service) Probe(ctx context.Context, pinner *urlinput.Pinner, url string
 		return access, nil
 	case errors.As(err, new(*share.FullError)):
 		return access, problem.Overloaded(err)
+	case errors.Is(err, errUnreadable):
+		return access, pipeline.Errorf(client.CodeInvalid, "the key in secret %q can write to %s, but not read there: allow that too, because the results are read with it", access.Secret, url)
 	case isRefusal(err), urlinput.IsFinal(err), errors.Is(err, errAnonymous):
 		return access, pipeline.Errorf(client.CodeInvalid, "cannot write to %s: %s", url, explain(err, access))
 	}
@@ -233,7 +236,9 @@ func (s *Service) Probe(ctx context.Context, pinner *urlinput.Pinner, url string
 
 var errAnonymous = errors.New("its secret is anonymous: store a key that may write")
 
-// tryRights lists, begins an upload and aborts it.
+var errUnreadable = errors.New("the key may not read")
+
+// tryRights lists, begins an upload, aborts it, and reads.
 func (d *directory) tryRights(ctx context.Context) error {
 	const name = ownPrefix + "probe"
 	if d.bucket.Anonymous() {
@@ -246,5 +251,23 @@ func (d *directory) tryRights(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return d.bucket.AbortUpload(ctx, d.prefix+name, upload)
+	if err := d.bucket.AbortUpload(ctx, d.prefix+name, upload); err != nil {
+		return err
+	}
+	return d.tryReading(ctx, name)
+}
+
+// tryReading looks up a name that has no object. Amazon S3 also refuses that to a key that may read,
+// if it may list only some prefixes. So a refusal counts only if the key can list at the bucket's top.
+func (d *directory) tryReading(ctx context.Context, name string) error {
+	if _, err := d.bucket.Stat(ctx, d.prefix+name); !errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	top := *d
+	top.prefix = ""
+	_, err := top.list(ctx, name, 1, func(string, string) {})
+	if isRefusal(err) {
+		return nil
+	}
+	return cmp.Or(err, errUnreadable)
 }
