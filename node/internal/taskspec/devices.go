@@ -57,7 +57,11 @@ func convertDevices(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 // admitDevices is not part of convertDevices, because a workspace can get devices when it starts again.
 func admitDevices(_ *Admitter, _ string, spec *fsm.Spec, prefix string) *problem.Error {
 	if spec.Shape.Devices != "" && spec.Runtime == fsm.RuntimeGVisor {
-		return problem.InvalidAt(prefix+"devices", "cannot be combined with the runtime gvisor, whose own kernel cannot reach the node's drivers: use the native runtime")
+		at := prefix + "devices"
+		if spec.Shape.Devices.Count(client.GPU) > 0 {
+			at += "." + client.GPU // the CLI then names --gpus
+		}
+		return problem.InvalidAt(at, "cannot be combined with the runtime gvisor, whose own kernel cannot reach the node's drivers: use the native runtime")
 	}
 	return nil
 }

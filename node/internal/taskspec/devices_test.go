@@ -45,7 +45,7 @@ func TestDevicesThatAreRefused(t *testing.T) {
 		}
 	}
 	onGVisor := &fsm.Spec{Runtime: fsm.RuntimeGVisor, Shape: fsm.Shape{Devices: "gpu=1"}}
-	if p := s.Admit(&pipeline.Caller{}, onGVisor, ""); p == nil || !strings.Contains(p.Errors[0].Message, "use the native runtime") {
+	if p := s.Admit(&pipeline.Caller{}, onGVisor, ""); p == nil || p.Errors[0].Location != "devices.gpu" || !strings.Contains(p.Errors[0].Message, "use the native runtime") {
 		t.Errorf("on gVisor: %v", p)
 	}
 }
