@@ -1,6 +1,8 @@
 package taskspec
 
 import (
+	"cmp"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/feature"
@@ -71,6 +73,7 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 	}
 	p := problem.New(client.CodeGrantDenied, client.SeeErrors)
 	for _, e := range refused[:min(len(refused), problem.MaxFaults)] {
+		e.Message = cmp.Or(s.whyNotOffered(e.Location), e.Message)
 		e.Location = prefix + e.Location
 		p.Errors = append(p.Errors, e)
 	}

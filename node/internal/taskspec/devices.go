@@ -1,8 +1,11 @@
 package taskspec
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -64,6 +67,26 @@ func admitDevices(_ *Admitter, _ string, spec *fsm.Spec, prefix string) *problem
 		return problem.InvalidAt(at, "cannot be combined with the runtime gvisor, whose own kernel cannot reach the node's drivers: use the native runtime")
 	}
 	return nil
+}
+
+// whyNotOffered replaces the policy's refusal at a place in a spec, if that is a kind of device
+// which no node offers. The kind is probably mistyped, and no rule would help. Otherwise it returns "".
+func (s *Admitter) whyNotOffered(location string) string {
+	kind, isDevice := strings.CutPrefix(location, "devices.")
+	if !isDevice {
+		return ""
+	}
+	offered := map[string]bool{}
+	for _, w := range s.Host.State.PlanView(0, 0).Workers {
+		for other := range w.Devices.Total.All() {
+			offered[other] = true
+		}
+	}
+	if offered[kind] {
+		return ""
+	}
+	kinds := cmp.Or(strings.Join(slices.Sorted(maps.Keys(offered)), ", "), "none")
+	return fmt.Sprintf("no node offers %q devices now, and the policy does not let you attach them; the nodes offer: %s", kind, kinds)
 }
 
 func showDevices(spec *fsm.Spec, t *client.TaskSpec) { t.Devices = display.Devices(spec.Shape.Devices) }

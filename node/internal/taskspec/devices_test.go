@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/pipeline"
 	"holdfast/node/internal/problem"
@@ -47,5 +48,29 @@ func TestDevicesThatAreRefused(t *testing.T) {
 	onGVisor := &fsm.Spec{Runtime: fsm.RuntimeGVisor, Shape: fsm.Shape{Devices: "gpu=1"}}
 	if p := s.Admit(&pipeline.Caller{}, onGVisor, ""); p == nil || p.Errors[0].Location != "devices.gpu" || !strings.Contains(p.Errors[0].Message, "use the native runtime") {
 		t.Errorf("on gVisor: %v", p)
+	}
+}
+
+type noDevices struct{}
+
+func (noDevices) Check(_ string, _ fsm.Role, spec *fsm.Spec) (refused []client.ProblemField) {
+	for kind := range spec.Shape.Devices.All() {
+		refused = append(refused, client.ProblemField{Location: "devices." + kind, Message: "add a rule"})
+	}
+	return refused
+}
+
+func TestMistypedDeviceGetsTheOfferedKinds(t *testing.T) {
+	state := statetest.New(t)
+	state.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
+		ID: statetest.NodeID, Name: "n", Addr: "n:1", CPUMillis: 1000, MemoryBytes: 1 << 30, Incarnation: 1, FeatureLevel: fsm.FeatureLevel,
+		Abilities: fsm.DeviceOffer{Units: "gpu=2,kvm=1"}.Abilities(),
+	}})
+	s := &Admitter{Host: state.Host(), Grants: noDevices{}, RequireLevel: state.RequireLevel}
+	for devices, want := range map[fsm.Devices]string{"gpus=1": "the nodes offer: gpu, kvm", "gpu=1": "add a rule"} {
+		p := s.Admit(&pipeline.Caller{}, &fsm.Spec{Shape: fsm.Shape{Devices: devices}}, "body.")
+		if p == nil || !strings.HasSuffix(p.Errors[0].Message, want) {
+			t.Errorf("%s: %v", devices, p)
+		}
 	}
 }
