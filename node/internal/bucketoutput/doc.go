@@ -16,5 +16,5 @@
 //   - Work from another cluster's backup writes and aborts nothing before a take-over (restored.go).
 //   - The package deletes no object.
 //
-// Functions wait for the goroutines that they start. The package has no locks of its own.
+// Functions wait for the goroutines that they start. No other lock is taken under that of a partProgress.
 package bucketoutput

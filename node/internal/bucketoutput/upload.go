@@ -321,7 +321,6 @@ func (b *openBatch) sendPart(ctx context.Context, p part) (string, error) {
 	})
 	if err == nil {
 		b.sentBytes.Add(p.length)
-		b.progress.Add(p.length)
 	}
 	return etag, err
 }
@@ -359,6 +358,8 @@ func (b *openBatch) tryPart(ctx context.Context, p part) (etag string, _ error) 
 func (u *uploader) put(ctx context.Context, link string, body *io.SectionReader, sum []byte) (etag string, _ error) {
 	ctx, cancel := stall.Watch(ctx, stallTimeout)
 	defer cancel()
+	sent := &partProgress{whole: &u.progress}
+	defer sent.settle(0)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, link, http.NoBody)
 	if err != nil {
 		return "", errors.New("the signed link is malformed")
@@ -366,7 +367,8 @@ func (u *uploader) put(ctx context.Context, link string, body *io.SectionReader,
 	if body.Size() > 0 {
 		req.ContentLength = body.Size()
 		req.GetBody = func() (io.ReadCloser, error) { // also for a connection that the bucket has closed
-			return io.NopCloser(stall.Reader(ctx, io.NewSectionReader(body, 0, body.Size()))), nil
+			counted := &countingReader{Reader: io.NewSectionReader(body, 0, body.Size()), part: sent}
+			return io.NopCloser(stall.Reader(ctx, counted)), nil
 		}
 		req.Body, _ = req.GetBody()
 	}
@@ -389,5 +391,6 @@ func (u *uploader) put(ctx context.Context, link string, body *io.SectionReader,
 	case !validETag(etag):
 		return "", errors.New("the bucket gives a part no valid ETag")
 	}
+	sent.settle(body.Size())
 	return etag, nil
 }
