@@ -16,6 +16,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/archive"
+	"holdfast/node/internal/problem"
 )
 
 // store uploads some files, and returns them as a finished task has them.
@@ -184,4 +185,12 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("%q is left", &record)
 		}
 	})
+}
+
+func TestOutageOfAResultBlamesNoInput(t *testing.T) {
+	t.Parallel()
+	result := newRig(t).store(filesOf(t, map[string]string{"a": "1"}))
+	if title := problem.From(result.problem("a", io.ErrUnexpectedEOF)).Title; !strings.Contains(title, "bucket") {
+		t.Errorf("the title is %q", title)
+	}
 }

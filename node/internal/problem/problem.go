@@ -48,7 +48,7 @@ var codes = map[string]problemType{
 
 	client.CodeStorageFull:         {http.StatusInsufficientStorage, "Not enough storage"},
 	client.CodeRegistryFailed:      {http.StatusFailedDependency, "The image registry failed"},
-	client.CodeSourceFailed:        {http.StatusFailedDependency, "The host of an input failed"},
+	client.CodeSourceFailed:        {http.StatusFailedDependency, "A bucket or outside host failed"},
 	client.CodeMFARequired:         {http.StatusForbidden, "A second factor must be enrolled"},
 	client.CodeStepUpRequired:      {http.StatusForbidden, "A recent second factor is required"},
 	client.CodeProviderUnavailable: {http.StatusBadGateway, "An outside service failed"},
