@@ -2,6 +2,7 @@ package taskio
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -128,26 +129,25 @@ func (m *Meter) Download(ctx context.Context, cl *client.Client, archive client.
 
 // Extract is Download for an archive that is open.
 func (m *Meter) Extract(r io.Reader, size int64, outputs []string, dir string) (got blob.Stats, err error) {
-	if _, err := os.Stat(dir); err != nil {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return got, err
-		}
-		defer os.Remove(dir) // only if it stays empty
-	}
+	dir = filepath.Clean(dir)
+	_, err = os.Lstat(dir)
+	isNew := err != nil
 	limits := blob.ExtractOptions{MaxBytes: 64 * size, AnyName: true} // hard links may have to be copied
 	for _, output := range outputs {
 		limits.Paths = append(limits.Paths, path.Clean(output))
 	}
 	// The user may have linked an output's directory to a disk that has the space.
-	disk := dir
-	if len(outputs) > 0 {
+	disk, mode := dir, fs.FileMode(0o700)
+	if isNew {
+		disk, mode = filepath.Dir(dir), 0o755 // the staging directory will become dir
+	} else if len(outputs) > 0 {
 		first, _, _ := strings.Cut(limits.Paths[0], "/")
 		if LinksToDir(filepath.Join(dir, first)) {
 			disk = filepath.Join(dir, first)
 		}
 	}
-	name, err := os.MkdirTemp(disk, ".holdfast-")
-	if err != nil {
+	name := filepath.Join(disk, ".holdfast-"+rand.Text())
+	if err := os.MkdirAll(name, mode); err != nil {
 		return got, err
 	}
 	defer os.RemoveAll(name)
@@ -162,7 +162,26 @@ func (m *Meter) Extract(r io.Reader, size int64, outputs []string, dir string) (
 		}
 		return got, err
 	}
+	if isNew {
+		staging.Close() // Windows renames no directory that is open
+		return got, moveToNew(name, dir, got)
+	}
 	return got, merge(staging, dir, outputs)
+}
+
+// moveToNew gives a directory a name that was free. An empty one stays behind.
+func moveToNew(staged, dir string, got blob.Stats) error {
+	if got.Files == 0 {
+		entries, err := os.ReadDir(staged)
+		if len(entries) == 0 {
+			return err
+		}
+	}
+	err := os.Rename(staged, dir)
+	if errors.Is(err, fs.ErrExist) { // another download has made it meanwhile
+		return Merge(staged, dir)
+	}
+	return err
 }
 
 // Merge moves everything in one directory into another.
