@@ -2,7 +2,6 @@ package worker
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"holdfast/fsm"
@@ -18,13 +17,11 @@ type Batch struct {
 	// Kept belongs to the attempt that runs, which may leave a sandbox there for the next.
 	// The worker closes it unless that one starts at once.
 	Kept interface{ Close() }
-	// Lookups has what the servers have said about its next attempts.
-	Lookups sync.Map
+	// Lookups belongs to it too, and has what the servers have said about the next attempts.
+	Lookups any
 
 	current  *attempt // the latest that started; Worker.mu guards it
 	deadline Deadline // of its sandboxes; likewise
-
-	delivering []*attempt // earlier ones that have yet to store their results; likewise
 }
 
 func (b *Batch) busy() bool { return b != nil && b.current != nil && b.current.phase == running }

@@ -53,28 +53,39 @@ func (w *Worker) awaitDeliveries(ctx context.Context, b *Batch) {
 	ctx, cancel := context.WithTimeout(ctx, deliveryWait)
 	defer cancel()
 	_ = w.await(ctx, func() bool {
-		for _, a := range b.delivering {
+		pending := w.handedOver(b)
+		for _, a := range pending {
 			a.hurry()
 		}
-		return len(b.delivering) == 0
+		return len(pending) == 0
 	})
+}
+
+// handedOver returns the earlier attempts of a batch that have yet to store their results. The caller holds mu.
+func (w *Worker) handedOver(b *Batch) (pending []*attempt) {
+	for _, a := range w.live {
+		if a.batch == b && !a.handedOverAt.IsZero() {
+			pending = append(pending, a)
+		}
+	}
+	return pending
 }
 
 // mayHandOver is false while results pile up, which stops the batch. The caller holds mu, as for handOver.
 func (w *Worker) mayHandOver(a *attempt) bool {
-	if a.batch == nil || a.forced != fsm.EndNone || len(a.batch.delivering) >= maxDeliveries {
+	if a.batch == nil || a.forced != fsm.EndNone {
 		return false
 	}
-	failing := slices.ContainsFunc(a.batch.delivering, func(earlier *attempt) bool { return earlier.keeping })
+	pending := w.handedOver(a.batch)
+	failing := slices.ContainsFunc(pending, func(earlier *attempt) bool { return earlier.keeping })
 	hasNext := slices.ContainsFunc(w.queue, func(next *attempt) bool { return next.batch == a.batch })
-	return hasNext && !failing
+	return hasNext && !failing && len(pending) < maxDeliveries
 }
 
 // handOver gives an attempt's turn and capacity to the next of its batch.
 func (w *Worker) handOver(a *attempt) {
 	a.handedOverAt = w.cfg.Now()
 	a.batch.current = nil
-	a.batch.delivering = append(a.batch.delivering, a)
 	// The sandbox is the next attempt's now. If that is replaced, this one must not thaw it (P3).
 	a.deadline = delivering{}
 	w.freeCapacity(a)
@@ -87,7 +98,6 @@ func (w *Worker) vacate(a *attempt) time.Time {
 		w.freeCapacity(a)
 		return w.cfg.Now()
 	}
-	a.batch.delivering = slices.DeleteFunc(a.batch.delivering, func(other *attempt) bool { return other == a })
 	return a.handedOverAt
 }
 

@@ -69,8 +69,7 @@ func (l *Lookup[Req, Resp]) Call(ctx context.Context, a *Attempt, req Req) (Resp
 	if a.Batch == nil || req != zero || !a.Host.WorkerOnly() {
 		return l.one.Call(ctx, a, req)
 	}
-	known, _ := a.Batch.Lookups.LoadOrStore(l, new(lookahead))
-	encoded := known.(*lookahead).take(a.Ref(), func() ([]Ref, [][]byte) {
+	encoded := a.lookaheadFor(l.one.name).take(a.Ref(), func() ([]Ref, [][]byte) {
 		refs := []Ref{a.Ref()}
 		for _, key := range a.Following(aheadAttempts - 1) {
 			refs = append(refs, Ref{key.Task, key.Attempt})
@@ -89,6 +88,17 @@ func (l *Lookup[Req, Resp]) Call(ctx context.Context, a *Attempt, req Req) (Resp
 type lookahead struct {
 	responses       map[Ref][]byte
 	askedAt, usedAt time.Time
+}
+
+func (a *Attempt) lookaheadFor(method string) *lookahead {
+	if a.Batch.Lookups == nil {
+		a.Batch.Lookups = map[string]*lookahead{}
+	}
+	byMethod := a.Batch.Lookups.(map[string]*lookahead)
+	if byMethod[method] == nil {
+		byMethod[method] = new(lookahead)
+	}
+	return byMethod[method]
 }
 
 // take returns the response for an attempt, or nil if it has to make its own call.
