@@ -75,6 +75,9 @@ func (d *smallDisk) fillUp() {
 
 func (d *smallDisk) free() {
 	d.t.Helper()
+	if err := os.Truncate(d.fill, 0); err != nil { // a child that was forked during fillUp may still have it open
+		d.t.Fatal(err)
+	}
 	if err := os.Remove(d.fill); err != nil {
 		d.t.Fatal(err)
 	}

@@ -21,7 +21,11 @@ func fillDisk(t *testing.T, dir string, leave int64) (free func()) {
 	f := accessMust(os.CreateTemp(dir, "fill"))(t)
 	defer f.Close()
 	secretOK(t, unix.Fallocate(int(f.Fd()), 0, 0, int64(fs.Bavail)*fs.Bsize-leave))
-	return func() { secretOK(t, os.Remove(f.Name())) }
+	return func() {
+		// A process that another test has just forked may have the file open, and would keep its space.
+		secretOK(t, os.Truncate(f.Name(), 0))
+		secretOK(t, os.Remove(f.Name()))
+	}
 }
 
 // guards P16

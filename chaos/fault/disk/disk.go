@@ -121,7 +121,11 @@ func grow(f *os.File) error {
 // Free gives the room back for good: a power failure would undo a removal that was
 // not synced.
 func (d *Disk) Free() error {
-	err := os.Remove(filepath.Join(d.Mount, fillName))
+	fill := filepath.Join(d.Mount, fillName)
+	err := os.Truncate(fill, 0) // a child that was forked during Fill may still have it open
+	if err == nil {
+		err = os.Remove(fill)
+	}
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
