@@ -100,6 +100,7 @@ var features = []feature.Feature{
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
 	hostmounts.Hook,                   // first: an attempt that it postpones has prepared nothing
+	attempt.DiskHook,                  // likewise
 	bucketoutput.Hook,                 // likewise
 	grade.Hook,                        // before any hook that dials
 	batch.Hook,                        // offers the working directory of a running sandbox

@@ -292,6 +292,14 @@ func TestStoredDataOnAFullDisk(t *testing.T) {
 	things := storeEverything(t, n)
 
 	free := fillDisk(t, n.Config.Data, 6<<20)
+	early := accessMust(c.Submit(ctx, client.TaskSpec{Command: []string{"echo", "whole"}}))(t) // before the leader knows
+	nodetest.Eventually(t, func() error {
+		task := accessMust(c.Get(ctx, early.ID))(t)
+		if task.State == "succeeded" {
+			t.Fatalf("a task ran on a full disk: %s", task.Result.Message)
+		}
+		return storedMismatch([]byte(task.Waiting), "has a full disk", nil)
+	})
 	if _, err := c.Upload(ctx, nil, blob.Bytes(blobData(32, 3<<20))); err == nil {
 		t.Error("a full disk took an upload")
 	}
@@ -305,4 +313,7 @@ func TestStoredDataOnAFullDisk(t *testing.T) {
 	}
 	free()
 	things.check(t, c)
+	accessMust(c.Wait(ctx, early.ID))(t)
+	log, err := blobRead(c.Output(ctx, early.ID, client.OutputOptions{}))
+	secretOK(t, storedMismatch(log, "whole", err))
 }

@@ -129,6 +129,9 @@ func (b *Budget) take(n int64, keepMargin bool) error {
 // Ensure makes space to write n bytes, or returns a *FullError.
 func (b *Budget) Ensure(n int64) error { return b.take(n, false) }
 
+// EnsureForTask returns a *FullError while Usage.Full holds.
+func (b *Budget) EnsureForTask() error { return b.Ensure(minFreeBytes) }
+
 // EnsureMargin is Ensure for a writer that must also leave the margin free.
 func (b *Budget) EnsureMargin(n int64) error { return b.take(n, true) }
 
