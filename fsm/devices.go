@@ -24,7 +24,9 @@ const (
 	// MaxQuotaDevices bounds a quota's units of all kinds together.
 	MaxQuotaDevices = 1_000_000
 
-	// A node announces its devices among its abilities, as in "device:gpu=8" and "device-reserve:50".
+	// A node announces its devices among its abilities, as in "device:gpu=8",
+	// "device-per-task:gpu=2" and "device-reserve:50".
+	perTaskPrefix = "device-per-task:"
 	devicePrefix  = "device:"
 	reservePrefix = "device-reserve:"
 )
@@ -145,14 +147,31 @@ func (d Devices) validate(maxUnits int64) error {
 // DeviceOffer is what a node says of its devices.
 type DeviceOffer struct {
 	Units Devices
+	// PerTask is the most that one task can have, because it gets only one slot of a shared
+	// device. Of a kind that is not listed, it can have all units.
+	PerTask Devices
 	// ReservePercent is the part of its CPUs and memory that tasks without a device cannot take.
 	ReservePercent int64
+}
+
+// ForOneTask returns the most units of each kind that one task can have.
+func (o DeviceOffer) ForOneTask() Devices {
+	most := o.Units
+	for kind, units := range o.PerTask.All() {
+		if units < most.Count(kind) {
+			most = most.With(kind, units)
+		}
+	}
+	return most
 }
 
 // Abilities returns the form in which a node registers the offer.
 func (o DeviceOffer) Abilities() (abilities []string) {
 	for kind, units := range o.Units.All() {
 		abilities = append(abilities, devicePrefix+string(DevicesOf(kind, units)))
+	}
+	for kind, units := range o.PerTask.All() {
+		abilities = append(abilities, perTaskPrefix+string(DevicesOf(kind, units)))
 	}
 	if o.Units != "" && o.ReservePercent > 0 {
 		abilities = append(abilities, reservePrefix+strconv.FormatInt(o.ReservePercent, 10))
@@ -162,19 +181,15 @@ func (o DeviceOffer) Abilities() (abilities []string) {
 
 // IsDeviceAbility reports whether an ability is part of a DeviceOffer.
 func IsDeviceAbility(ability string) bool {
-	return strings.HasPrefix(ability, devicePrefix) || strings.HasPrefix(ability, reservePrefix)
+	return strings.HasPrefix(ability, devicePrefix) || strings.HasPrefix(ability, perTaskPrefix) || strings.HasPrefix(ability, reservePrefix)
 }
 
 // DeviceOfferOf is the inverse of DeviceOffer.Abilities. It skips what is malformed. Where a
 // pool's record has several numbers, the largest counts.
 func DeviceOfferOf(abilities []string) (o DeviceOffer) {
 	for _, ability := range abilities {
-		if text, ok := strings.CutPrefix(ability, devicePrefix); ok {
-			more := Devices(text)
-			if more.validate(MaxNodeDevices) == nil && !strings.Contains(text, ",") {
-				o.Units = o.Units.Max(more)
-			}
-		}
+		o.Units = o.Units.Max(announced(ability, devicePrefix))
+		o.PerTask = o.PerTask.Max(announced(ability, perTaskPrefix))
 		if text, ok := strings.CutPrefix(ability, reservePrefix); ok {
 			percent, _ := strconv.ParseInt(text, 10, 64)
 			o.ReservePercent = max(o.ReservePercent, min(percent, 100))
@@ -183,10 +198,20 @@ func DeviceOfferOf(abilities []string) (o DeviceOffer) {
 	return o
 }
 
+// announced returns the units of one kind that follow a prefix in an ability, or none.
+func announced(ability, prefix string) Devices {
+	text, ok := strings.CutPrefix(ability, prefix)
+	if !ok || strings.Contains(text, ",") || Devices(text).validate(MaxNodeDevices) != nil {
+		return ""
+	}
+	return Devices(text)
+}
+
 // On returns the offer as it counts on an idle node of some size.
 func (o DeviceOffer) On(cpuMillis, memoryBytes int64) WorkerDevices {
 	return WorkerDevices{
 		Total:           o.Units,
+		ForOneTask:      o.ForOneTask(),
 		KeptCPUMillis:   cpuMillis * o.ReservePercent / 100,
 		KeptMemoryBytes: memoryBytes * o.ReservePercent / 100,
 	}
@@ -210,8 +235,9 @@ func (u *DeviceUse) Add(s *Shape, sign int64) {
 
 // WorkerDevices is the devices of a WorkerView.
 type WorkerDevices struct {
-	Total Devices
-	Used  DeviceUse // by running and stopping attempts
+	Total      Devices
+	ForOneTask Devices   // see DeviceOffer.PerTask
+	Used       DeviceUse // by running and stopping attempts
 
 	// What tasks with a device can always have. Only the scheduler keeps others out of it.
 	KeptCPUMillis, KeptMemoryBytes int64

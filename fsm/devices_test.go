@@ -47,6 +47,7 @@ func TestShapeHasOneFormOfItsDevices(t *testing.T) {
 
 func FuzzDeviceOffer(f *testing.F) {
 	f.Add("device:gpu=8", "device-reserve:50")
+	f.Add("device:gpu=8", "device-per-task:gpu=2")
 	f.Add("device:gpu=1,kvm=1", "device:gpu=-1")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		offer := DeviceOfferOf([]string{a, b})

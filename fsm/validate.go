@@ -195,7 +195,7 @@ func (s *Shape) Fits(labels []Label, abilities []string) bool {
 			return false
 		}
 	}
-	if s.Devices != "" && DeviceOfferOf(abilities).Units.Lacks(s.Devices) != "" {
+	if s.Devices != "" && DeviceOfferOf(abilities).ForOneTask().Lacks(s.Devices) != "" {
 		return false
 	}
 need:

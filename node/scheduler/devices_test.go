@@ -29,6 +29,23 @@ func TestPlanCountsDevices(t *testing.T) {
 	}
 }
 
+func TestSlotsOfOneDeviceAreNotSeveralDevices(t *testing.T) {
+	shared := node("shared", 1000, 1000)
+	shared.Devices = fsm.DeviceOffer{Units: "gpu=8", PerTask: "gpu=1"}.On(1000, 1000)
+	view := fsm.PlanView{
+		Workers: []fsm.WorkerView{shared, gpuNode("two", "gpu=2")},
+		Classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, 1, 2), class(fsm.Shape{CPUMillis: 10, Devices: "gpu=1"}, 3, 4)},
+	}
+	if got, want := text(Plan(view, wide)), []string{"1.1@two", "3.1@shared", "4.1@shared"}; !slices.Equal(got, want) {
+		t.Errorf("planned %v, want %v", got, want)
+	}
+	view.Workers = view.Workers[:1]
+	two := view.Classes[0].Shape
+	if got, want := Explain(view, two), "0 of 1 nodes fit: 1 lacks 2 gpu devices (only 1)"; got != want || FitsWhenIdle(view, two) {
+		t.Errorf("explained %q, want %q", got, want)
+	}
+}
+
 func TestTasksWithoutADeviceLeaveCapacityForThoseWithOne(t *testing.T) {
 	view := fsm.PlanView{
 		Workers: []fsm.WorkerView{gpuNode("w", "gpu=1")},

@@ -171,8 +171,8 @@ func (w *worker) misfit(shape *fsm.Shape) string {
 			return "lack ability " + need
 		}
 	}
-	if kind := w.Devices.Total.Lacks(shape.Devices); kind != "" {
-		return "lack " + tooFew(kind, w.Devices.Total, shape)
+	if kind := w.Devices.ForOneTask.Lacks(shape.Devices); kind != "" {
+		return "lack " + tooFew(kind, w.Devices.ForOneTask, shape)
 	}
 	return ""
 }

@@ -24,9 +24,6 @@ var DevicesHook Hook = func(ctx context.Context, a *Attempt) error {
 		return &worker.SpecError{Err: errors.New("a sandbox on gVisor can have no devices")}
 	}
 	grant, err := a.awaitDevices(ctx)
-	if errors.Is(err, devices.ErrSlots) {
-		return &worker.SpecError{Err: err}
-	}
 	if err != nil {
 		return err
 	}

@@ -119,7 +119,7 @@ func (p *Pool) refresh() (offered []stock) {
 	for _, l := range p.leases {
 		leased = append(leased, l.grant.Devices.Claims...)
 	}
-	var units fsm.Devices
+	var units, perTask fsm.Devices
 	for _, u := range inv.units {
 		attempts, sandboxes := u.countIn(leased), u.countIn(claims)
 		lingers := attempts == 0 && sandboxes >= u.slots && p.node.Now().Sub(p.released[u.claims[0]]) > lingerAfter
@@ -129,9 +129,10 @@ func (p *Pool) refresh() (offered []stock) {
 		}
 		offered = append(offered, stock{u, max(attempts, sandboxes)})
 		units = units.With(u.kind, min(units.Count(u.kind)+int64(u.slots), fsm.MaxNodeDevices))
+		perTask = perTask.With(u.kind, min(perTask.Count(u.kind)+1, fsm.MaxTaskDevices))
 	}
 	p.report(inv.faults)
-	p.announce(fsm.DeviceOffer{Units: units, ReservePercent: p.config.reserveFor(units)})
+	p.announce(fsm.DeviceOffer{Units: units, PerTask: perTask, ReservePercent: p.config.reserveFor(units)})
 	return offered
 }
 
@@ -190,9 +191,6 @@ func (e *BusyError) Error() string {
 	return fmt.Sprintf("it waits for a %s device: on its node one has gone, or an earlier task's processes still have it", e.Kind)
 }
 
-// ErrSlots means that a task wants more units than a node has, although it has so many slots.
-var ErrSlots = errors.New("a task gets at most one slot of each shared device")
-
 // Take gives a holder some units until release is called, once. Those who name the same holder
 // meanwhile get the same units.
 func (p *Pool) Take(holder any, wanted fsm.Devices) (g *Grant, release func(), err error) {
@@ -216,20 +214,12 @@ func (p *Pool) Take(holder any, wanted fsm.Devices) (g *Grant, release func(), e
 func pick(offered []stock, wanted fsm.Devices) (units []*unit, err error) {
 	slices.SortStableFunc(offered, func(a, b stock) int { return cmp.Compare(a.users, b.users) })
 	for kind, number := range wanted.All() {
-		var all, slots, taken int64
+		var taken int64
 		for _, s := range offered {
-			if s.kind != kind {
-				continue
-			}
-			all++
-			slots += int64(s.slots)
-			if taken < number && s.users < s.slots {
+			if s.kind == kind && taken < number && s.users < s.slots {
 				units = append(units, s.unit)
 				taken++
 			}
-		}
-		if all < number && slots >= number {
-			return nil, fmt.Errorf("it wants %d %s devices, but its node has %d, and %w", number, kind, all, ErrSlots)
 		}
 		if taken < number {
 			return nil, &BusyError{kind}

@@ -66,9 +66,12 @@ func TestSharedSlots(t *testing.T) {
 	m := newMachine(t, "dev/a", "dev/b")
 	p := m.pool("gpu=ROOT/dev/?:slots=2")
 	m.want(p, "gpu=4")
-	if _, _, err := p.Take(new(int), "gpu=3"); !errors.Is(err, ErrSlots) {
-		t.Errorf("three of two devices: %v", err)
+	for wanted, fits := range map[fsm.Devices]bool{"gpu=2": true, "gpu=3": false} {
+		if got := (&fsm.Shape{Devices: wanted}).Fits(nil, p.Abilities()); got != fits {
+			t.Errorf("%s fits two shared devices: %v", wanted, got)
+		}
 	}
+	wantBusy(t, p, "gpu=3")
 	var got []string
 	for range 4 {
 		g, _ := m.take(p, "gpu=1")

@@ -10,7 +10,7 @@ import (
 func TestWorkWithDevicesGoesToAPoolThatHasThem(t *testing.T) {
 	r := newRig(t)
 	r.start("a", "small", gib)
-	r.start("b", "large", gib, fsm.DeviceOffer{Units: "gpu=2", ReservePercent: 50}.Abilities()...)
+	r.start("b", "large", gib, fsm.DeviceOffer{Units: "gpu=8", PerTask: "gpu=2", ReservePercent: 50}.Abilities()...)
 	r.remove("a")
 	r.remove("b")
 	two, four := &fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, &fsm.Shape{CPUMillis: 10, Devices: "gpu=4"}

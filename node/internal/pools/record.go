@@ -77,12 +77,12 @@ func (p Pool) Misfit(s *fsm.Shape) string {
 	offer := fsm.DeviceOfferOf(r.Abilities)
 	idle := fsm.WorkerView{TotalCPUMillis: r.CPUMillis, TotalMemoryBytes: r.MemoryBytes, Devices: offer.On(r.CPUMillis, r.MemoryBytes)}
 	cpuForIt, memoryForIt := idle.TotalFor(s)
-	kind := offer.Units.Lacks(s.Devices)
+	kind := idle.Devices.ForOneTask.Lacks(s.Devices)
 	switch memory := int64(s.ReservedBytes()); {
 	case !p.seen():
 		return ""
 	case kind != "":
-		return fmt.Sprintf("have %d %s devices, the task wants %d", offer.Units.Count(kind), kind, s.Devices.Count(kind))
+		return fmt.Sprintf("have %d %s devices, the task wants %d", idle.Devices.ForOneTask.Count(kind), kind, s.Devices.Count(kind))
 	case r.CPUMillis < int64(s.CPUMillis):
 		return fmt.Sprintf("have only %d CPU millis, the task wants %d", r.CPUMillis, s.CPUMillis)
 	case r.MemoryBytes < memory:
