@@ -28,6 +28,16 @@ func fillDisk(t *testing.T, dir string, leave int64) (free func()) {
 	}
 }
 
+// onOwnDisk gives a server a disk that fillDisk may fill.
+func onOwnDisk(t *testing.T) func(*node.Config) {
+	return func(c *node.Config) {
+		dir := c.Data
+		secretOK(t, os.MkdirAll(dir, 0o700))
+		secretOK(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=256m,mode=700"))
+		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	}
+}
+
 // guards P16
 //
 //test:cluster

@@ -2,7 +2,9 @@ package featuretest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -38,6 +40,44 @@ func outputsOfStep(t *testing.T, c *client.Client, job, step string) (list []cli
 		}
 	}
 	return list
+}
+
+// storedPack runs small batches until one has outputs in a pack. On a busy machine, tasks can end too far apart.
+func storedPack(t *testing.T, n *nodetest.Node) storedThing {
+	ctx := t.Context()
+	step := packedStep("out", `echo "<$HOLDFAST_TASK_ID>" >out`)
+	step.Lines = step.Lines[:4]
+	step.Constraints = nil
+	var job string
+	var packed []string
+	nodetest.Eventually(t, func() error {
+		job = resultsJob(t, n.Admin, step, "succeeded").ID
+		for task, err := range n.Admin.JobOutputs(ctx, job, "out") {
+			secretOK(t, err)
+			if b, _ := fsm.Blobs.Get(secretHost(n).State, "default/"+task.Outputs.Digest); b.Pack != "" {
+				packed = append(packed, task.ID)
+			}
+		}
+		if len(packed) == 0 {
+			secretOK(t, n.Admin.DeleteJob(ctx, job))
+			return errors.New("nothing was packed")
+		}
+		return nil
+	})
+	check := func(c *client.Client) error {
+		outputs, err := c.Outputs(ctx, packed...)
+		if err != nil {
+			return err
+		}
+		for _, task := range packed {
+			archive, err := blobRead(c.OpenBlob(ctx, outputs[task]))
+			if err := storedMismatch(archive, "<"+task+">", err); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return storedThing{check: check, delete: func(c *client.Client) error { return c.DeleteJob(ctx, job) }}
 }
 
 //test:cluster
@@ -99,15 +139,54 @@ func TestBatchWaitsForAFullQuota(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]
 	nodetest.StartWorker(t, n)
-	ctx, c := t.Context(), n.Admin
 	blobSetting(t, n, "storage.quota", "1MiB")
+	expectBatchToWait(t, n.Admin, "quota", func() { blobSetting(t, n, "storage.quota", "10MiB") })
+}
+
+//test:cluster
+func TestBatchWaitsForAServersFullDisk(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("mounting a small disk needs root")
+	}
+	n := nodetest.Start(t, 1, onOwnDisk(t))[0]
+	nodetest.StartWorker(t, n)
+	free := fillDisk(t, n.Config.Data, 6<<20)
+	expectBatchToWait(t, n.Admin, "is full", free)
+}
+
+//test:cluster
+func TestPacksInTheClustersBucket(t *testing.T) {
+	t.Parallel()
+	s3, n := newS3Mock(t, "access", ""), secretCluster(t, 1)[0]
+	useBucket(t, n, "storage.s3", s3.config())
+	blobSetting(t, n, "storage.direct_reads", true)
+	nodetest.StartWorker(t, n)
+	pack := storedPack(t, n)
+	secretOK(t, pack.check(n.Admin))
+	for _, b := range fsm.Blobs.List(secretHost(n).State, "") {
+		if b.Pack != "" { // it has no object that a worker could read itself
+			spec := client.TaskSpec{Constraints: nodetest.OnWorkers(), Inputs: []client.Input{{Name: "in", Blob: b.Digest}}}
+			blobRun(t, n.Admin, "sha256sum in | grep "+b.Digest, spec, "succeeded")
+		}
+	}
+	s3.gone.Store(true)
+	expectBatchToWait(t, n.Admin, "storage.s3", func() { s3.gone.Store(false) })
+}
+
+// expectBatchToWait runs a batch whose outputs cannot be stored until fix is called. No task may run twice.
+func expectBatchToWait(t *testing.T, c *client.Client, why string, fix func()) {
+	t.Helper()
+	ctx := t.Context()
 	step := packedStep("out", "head -c 50000 /dev/urandom >out")
+	step.Lines = nil
+	step.Array = fmt.Sprintf("0-%d", packedItems-1)
 	step.LostAfter = client.Duration(10 * time.Minute)
 	job := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step}}))(t)
 	var s client.JobStep
 	nodetest.Eventually(t, func() error {
 		s = accessMust(c.Job(ctx, job.ID))(t).Steps[0]
-		if !strings.Contains(s.Reason, "quota") {
+		if !strings.Contains(s.Reason, why) {
 			return fmt.Errorf("%+v", s)
 		}
 		return nil
@@ -115,7 +194,7 @@ func TestBatchWaitsForAFullQuota(t *testing.T) {
 	if stored := outputsOfStep(t, c, job.ID, "out"); s.Tasks.Succeeded > len(stored) {
 		t.Errorf("%d tasks have succeeded with %d outputs", s.Tasks.Succeeded, len(stored))
 	}
-	blobSetting(t, n, "storage.quota", "10MiB")
+	fix()
 	awaitInputJob(t, c, job.ID)
 	for i := range packedItems {
 		if task := taskOfJob(t, c, job.ID, i); task.Attempt != 1 {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
-	"golang.org/x/sys/unix"
 
 	"holdfast/client"
 	"holdfast/client/backup"
@@ -102,8 +101,10 @@ func storedWorkspace(t *testing.T, c *client.Client, name, want string) error {
 
 func storeEverything(t *testing.T, n *nodetest.Node) storedThings {
 	ctx, c := t.Context(), n.Admin
+	blobSetting(t, n, "rate_limit.files", 0)
 	things := storedThings{}
 
+	things["archived pack"] = storedPack(t, n)
 	archived, thing := storedResults(t, n, 30000)
 	things["archived task"] = thing
 	nodetest.Eventually(t, func() error {
@@ -114,6 +115,7 @@ func storeEverything(t *testing.T, n *nodetest.Node) storedThings {
 		return nil
 	})
 	_, things["result, log and output"] = storedResults(t, n, 20000)
+	things["pack"] = storedPack(t, n)
 
 	data := blobData(31, 100_000)
 	upload, _ := blobUpload(t, c, data)
@@ -282,12 +284,7 @@ func TestStoredDataOnAFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("running tasks needs root")
 	}
-	n := nodetest.Start(t, 1, storedArchivesEarly, func(c *node.Config) {
-		dir := c.Data
-		secretOK(t, os.MkdirAll(dir, 0o700))
-		secretOK(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=256m,mode=700"))
-		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	})[0]
+	n := nodetest.Start(t, 1, storedArchivesEarly, onOwnDisk(t))[0]
 	ctx, c := t.Context(), n.Admin
 	things := storeEverything(t, n)
 
