@@ -287,11 +287,21 @@ func TestDrillLeavesResultsInABucketAlone(t *testing.T) {
 	b := newResultsBucket(t, r)
 	b.setKey(t, r.Admin, "s3.lab", "access:secret")
 	id := awaitStoring(t, r.Admin, writingTo("s3://lab/held/", "printf result >f", "f"), "502").ID
+	nightly := client.ScheduleSpec{Name: "nightly", ScheduleRules: client.ScheduleRules{Cron: "@every 8760h"}}
+	nightly.Job.Steps = []client.StepSpec{{TaskSpec: writingTo("s3://lab/nightly/", "printf tick >f", "f")}}
+	accessMust(r.Admin.CreateSchedule(ctx, nightly))(t)
 
 	var snapshot bytes.Buffer
 	accessMust(r.Admin.SnapshotSave(ctx, &snapshot))(t)
 	secretOK(t, drill.Admin.SnapshotRestore(ctx, bytes.NewReader(snapshot.Bytes())))
 	awaitWaitingText(t, drill.Admin, id, "holdfast backup take-over")
+	job := accessMust(drill.Admin.RunSchedule(ctx, nightly.Name))(t).ID
+	nodetest.Eventually(t, func() error {
+		if step := accessMust(drill.Admin.Job(ctx, job))(t).Steps[0]; !step.WaitingFor.Is(client.WaitRestore) {
+			return fmt.Errorf("the restored schedule's job does not wait: %+v", step)
+		}
+		return nil
+	})
 	runToEnd(t, drill.Admin, writingTo("s3://lab/drill/", "printf own >f", "f"))
 	b.expect(t, "drill/f", "own")
 	if got := b.Unfinished(); len(got) != 1 {
@@ -304,4 +314,6 @@ func TestDrillLeavesResultsInABucketAlone(t *testing.T) {
 	takeOver(t, drill)
 	accessMust(drill.Admin.Wait(ctx, id))(t)
 	b.expect(t, "held/f", "result")
+	awaitInputJob(t, drill.Admin, job)
+	b.expect(t, "nightly/f", "tick")
 }
