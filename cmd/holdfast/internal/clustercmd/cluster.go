@@ -110,8 +110,12 @@ func showCluster(a *cli.App, s *client.ClusterStatus) {
 	if s.Leader != "" {
 		leader = memberName(s, s.Leader) + " at " + s.LeaderAddr
 	}
+	term := "unknown" // until a restarted server has heard of a leader
+	if s.Term > 0 {
+		term = fmt.Sprint(s.Term)
+	}
 	showProblems(a, s)
-	a.Fields("Cluster", s.ClusterID, "Leader", leader, "Term", fmt.Sprint(s.Term),
+	a.Fields("Cluster", s.ClusterID, "Leader", leader, "Term", term,
 		"Index", fmt.Sprintf("%d applied, %d committed, on %s", s.Index, s.CommitIndex, memberName(s, s.AnsweredBy)),
 		"Tasks", fmt.Sprintf("%d queued, %d running, %d ended", s.Queued, s.Running, s.Finished),
 		"Tolerates", fmt.Sprintf("the failure of %d voter(s)", s.Tolerates), "Files", storedFiles(s),
