@@ -67,6 +67,8 @@ type RemovalCheck struct {
 	LostBytes     map[string]int64 `json:"lost_bytes,omitempty" doc:"Their size by namespace"`
 
 	Workspaces []UnsavedWorkspace `json:"workspaces,omitempty" doc:"Workspaces that may have files only on this node"`
+
+	BreaksQuorum bool `json:"breaks_quorum,omitempty" doc:"No majority of healthy voters would remain, so accepting a loss does not help"`
 }
 
 // UnsavedWorkspace is a workspace that may have files which only one node holds.

@@ -79,6 +79,14 @@ func checkChange(members []Member, gains, loses string) error {
 	return fmt.Errorf("%w: %s %d of %d voters would be healthy", ErrUnsafe, change, healthy, voters)
 }
 
+// JudgeRemoval is CheckRemoval by the members' known health, without a proof of it.
+func JudgeRemoval(members []Member, id string) error {
+	if !memberOf(members, id).Voter {
+		return nil
+	}
+	return checkChange(members, Successor(members, id), id)
+}
+
 // CheckRemoval fails with ErrUnsafe if Expel would now leave no majority of healthy voters.
 func (g *Group) CheckRemoval(ctx context.Context, id string) error {
 	if !memberOf(g.Members(), id).Voter {

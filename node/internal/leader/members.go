@@ -101,6 +101,10 @@ func (l *Leader) Remove(ctx context.Context, g *consensus.Group, id string, guar
 	}
 	if id == l.cfg.ID && len(g.Members()) > 1 {
 		// Checked here because leadership may have returned since the caller looked.
+		// What the next leader would refuse is not worth an election.
+		if err := awaitHealthy(ctx, func() error { return consensus.JudgeRemoval(g.Members(), id) }); err != nil {
+			return err
+		}
 		if err := guard(ctx, id); err != nil {
 			return err
 		}

@@ -177,6 +177,9 @@ func RemoveOptions(a *cli.App, node string, yes, acceptLoss bool) (o client.Remo
 			if check.Unreachable && check.LostChunks > 0 {
 				advice = "Start it again and repeat this command, or pass --accept-data-loss if its disk is gone"
 			}
+			if check.BreaksQuorum {
+				advice = "No majority of healthy voters would remain either. Repair or add a server first; 'holdfast cluster status' shows which are healthy"
+			}
 			return cli.Exit(cli.ExitConflict, fmt.Errorf("%s was not removed: %s\n%s", node, check, advice))
 		}
 		a.Warn("%s", cli.Clean(fmt.Sprintf("without %s, %s", node, check.Loss())))

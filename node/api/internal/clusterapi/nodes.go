@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"holdfast/client"
+	"holdfast/consensus"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/display"
@@ -163,6 +164,7 @@ func (s *Routes) checkRemoval(ctx context.Context, _ *core.Call, in *NodePath) (
 		return nil, err
 	}
 	check := s.blobs.CheckRemoval(ctx, in.ID)
+	check.BreaksQuorum = consensus.JudgeRemoval(s.blobs.Members(ctx), in.ID) != nil
 	check.Workspaces, err = s.copies.CheckRemoval(ctx, fsm.NodeID(in.ID))
 	if err != nil {
 		return nil, err
