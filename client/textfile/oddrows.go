@@ -29,6 +29,19 @@ func (t *Table) noteOddRows() {
 	}
 }
 
+// noteJoinedRows points out lines that each look like a row, but that stray quotes, such as
+// ditto marks, have made into one.
+func (t *Table) noteJoinedRows(separator rune) {
+	isPartial := func(line string) bool { return strings.Count(line, string(separator)) < len(t.Columns)-1 }
+	for _, row := range t.Rows {
+		breaks := strings.Count(row.Text, "\n")
+		if breaks > 0 && !slices.ContainsFunc(strings.Split(row.Text, "\n"), isPartial) {
+			t.Notes = append(t.Notes, fmt.Sprintf("lines %d to %d count as one row, because a quoted value spans them: remove the quotes if they are separate rows", row.Line, row.Line+breaks))
+			return
+		}
+	}
+}
+
 // isMissing reports whether a value is one of the usual ways to write none.
 func isMissing(value string) bool {
 	return slices.Contains([]string{"", "-", ".", "na", "n/a", "#n/a", "nan", "null", "none"}, strings.ToLower(strings.TrimSpace(value)))

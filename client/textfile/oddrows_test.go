@@ -32,3 +32,20 @@ func TestRowsOfUnitsAndTotalsAreNoted(t *testing.T) {
 		}
 	}
 }
+
+func TestRowsThatQuotesJoinAreNoted(t *testing.T) {
+	for text, want := range map[string]string{
+		"id\tn\tnote\na\t1\tliver\nb\t2\t\"\nc\t3\t\"\nd\t4\tlung\n": "lines 3 to 4",
+		"id,note,n\na,\"big,1\nb,small,2\nc,5\",3\nd,none,4\n":       "lines 2 to 4",
+		"id,n,note\na,1,\"cold,\nand dry\"\nb,2,warm\n":              "",
+	} {
+		table, err := ReadTable("t.csv", []byte(text))
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+			continue
+		}
+		if got, _, _ := strings.Cut(strings.Join(table.Notes, "; "), " count as one row"); got != want {
+			t.Errorf("%q: the notes are %q, want %q", text, table.Notes, want)
+		}
+	}
+}

@@ -100,6 +100,7 @@ func (r *reading) read(text []byte) (*Table, error) {
 		return nil, err
 	}
 	table.noteOddRows()
+	table.noteJoinedRows(r.separator)
 	return table, nil
 }
 
