@@ -50,8 +50,8 @@ func HintResult(a *cli.App, t *client.Task) {
 }
 
 func warnTruncated(a *cli.App, t *client.Task) {
-	if _, why, byNode := strings.Cut(t.Result.Message, "the output is truncated: "); byNode && t.Result.Truncated {
-		a.Warn("task %s: the output is truncated: %s", t.ID, cli.Clean(why))
+	if why := WhyNodeCut(t.Result.Message); why != "" && t.Result.Truncated {
+		a.Warn("task %s: the output is truncated: %s", t.ID, why)
 	} else if t.Result.Truncated {
 		a.Warn("task %s wrote more output than its limit kept: the output is truncated; raise --output-limit", t.ID)
 	}
@@ -112,4 +112,10 @@ func Logs(ctx context.Context, a *cli.App, cl *client.Client, id string, o clien
 		a.Note("task %s wrote only to stderr: holdfast logs --stderr %s", t.ID, t.ID)
 	}
 	return nil
+}
+
+// WhyNodeCut returns what a result's message says about output that its node could not keep, or "".
+func WhyNodeCut(message string) string {
+	_, why, _ := strings.Cut(message, "the output is truncated: ")
+	return cli.Clean(why)
 }
