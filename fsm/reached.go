@@ -14,4 +14,5 @@ const (
 	ReachedScratch                        // the scratch directory was full
 	ReachedPIDs                           // a process or thread was refused
 	ReachedNodeMemory                     // a process was killed because the machine ran out of memory
+	ReachedNodeOutput                     // the node cut the log below its limit, as on a full disk
 )

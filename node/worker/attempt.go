@@ -357,6 +357,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 		}
 	}
 	if kept.Problem != "" {
+		result.Reached |= fsm.ReachedNodeOutput
 		addNote(&result, "the output is truncated: "+kept.Problem)
 	}
 	a.explainSuspension(&result)

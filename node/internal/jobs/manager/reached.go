@@ -17,6 +17,8 @@ func raisedLimit(now, before *fsm.Spec, result *fsm.AttemptResult) string {
 	switch {
 	case reached&fsm.ReachedNodeMemory != 0:
 		return "one of its processes was killed when its node ran out of memory"
+	case reached&fsm.ReachedNodeOutput != 0 && len(before.Outputs) == 0: // the log is its only result
+		return "its node could not keep all of its log"
 	case reached&fsm.ReachedMemory != 0 && now.Shape.MemoryBytes > before.Shape.MemoryBytes:
 		return "it reached its memory limit, which has been raised"
 	case reached&fsm.ReachedMemory != 0 && now.Shape.RetryMemoryBytes > before.Shape.MemoryBytes:

@@ -30,6 +30,7 @@ func TestResultRunsAgainOnlyIfALimitThatItReachedIsHigher(t *testing.T) {
 		{fsm.AttemptResult{Reached: fsm.ReachedScratch}, []string{"scratch"}},
 		{fsm.AttemptResult{Reached: fsm.ReachedPIDs}, []string{"pids"}},
 		{fsm.AttemptResult{Reached: fsm.ReachedNodeMemory}, []string{"nothing", "memory", "less", "retry", "disk", "scratch", "pids"}},
+		{fsm.AttemptResult{Reached: fsm.ReachedNodeOutput}, []string{"nothing", "memory", "less", "retry", "disk", "scratch", "pids"}},
 	} {
 		for name, change := range changes {
 			now := before
@@ -38,5 +39,12 @@ func TestResultRunsAgainOnlyIfALimitThatItReachedIsHigher(t *testing.T) {
 				t.Errorf("%+v, with a change of %s: %q", c.result, name, why)
 			}
 		}
+	}
+}
+
+func TestOutputsAreReusedAlthoughTheNodeCutTheLog(t *testing.T) {
+	spec := &fsm.Spec{Outputs: []string{"out"}}
+	if why := limitDifference(spec, spec, &fsm.AttemptResult{Truncated: true, Reached: fsm.ReachedNodeOutput}); why != "" {
+		t.Errorf("it runs again: %s", why)
 	}
 }
