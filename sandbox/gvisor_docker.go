@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/sandbox/internal/agent"
 	"holdfast/sandbox/nested"
 )
 
@@ -77,6 +78,13 @@ func (b *jailBuilder) addDocker(layers []string) error {
 		return err
 	}
 	return b.share(mount, mountTarget{Target: DockerDir, Dir: true, Writable: true})
+}
+
+// markKilledWhole tells the next agent with these files that this one could not keep the memory limit.
+func (g *Guest) markKilledWhole() {
+	if g.spec.Docker {
+		_ = g.spec.Overlay.Volume.Upper().Mkdir(DockerDir[1:]+agent.KilledWholeMark, 0o700) // on a full disk, its containers start as usual
+	}
 }
 
 func openWithoutLinks(dir string) (*os.File, error) {

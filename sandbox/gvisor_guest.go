@@ -117,7 +117,11 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 
 	g.gauge.stop()
 	use := g.group.Usage()
-	g.result = g.judge(<-exited, why, use)
+	exit := <-exited
+	g.result = g.judge(exit, why, use)
+	if exit == nil && use.OOMKills > 0 && !use.HostOOM {
+		g.markKilledWhole()
+	}
 	g.gauge.explainThrashing(&g.result, g.spec.Limits.MemoryBytes)
 	g.result.Message = join(g.result.Message, finish(g.streams))
 	g.result.Message = join(g.result.Message, keepScratch(out.Files, g.scratch))

@@ -249,6 +249,27 @@ func TestInteropDockerOutlivesAGreedyContainer(t *testing.T) {
 	h.exec("dev", "pidof dockerd containerd | cmp daemon; docker exec server pidof dd; wget -Y off -qO- http://127.0.0.1:8080/passwd", "root:x")
 }
 
+func TestInteropDockerDoesNotRepeatAKillOfTheWholeSandbox(t *testing.T) {
+	images := dockerImages(t)
+	if repeatedInIsolation(t) {
+		return
+	}
+	h := startDockerHost(t, 1, images)
+	h.holdfast(append(h.flags("workspace", "create", "dev"), "--memory", "512MiB")...)
+	image := h.registry + "/busybox:1"
+	h.exec("dev", "docker run -d --name bystander --stop-signal KILL "+image+" sleep 600", "")
+	for _, policy := range []string{"no", "always"} {
+		const greedy = " sh -c 'until [ -e /go ]; do sleep 0.1; done; exec dd if=/dev/zero of=/dev/null bs=1500M'"
+		h.exec("dev", "docker run -d --name greedy --restart "+policy+" "+image+greedy, "")
+		out, _ := h.try("", "workspace", "exec", "dev", "--timeout", "1m", "--", "sh", "-c", "docker exec greedy touch /go; sleep 60")
+		h.contains(out, "the whole sandbox was killed")
+		h.exec("dev", `test -z "$(docker ps -q)"`, "were not started again: bystander, greedy")
+		h.exec("dev", "docker rm greedy; docker start bystander", "")
+	}
+	h.holdfast("workspace", "stop", "dev")
+	h.exec("dev", "docker exec bystander echo again", "again")
+}
+
 // loseNodeOf saves a workspace, kills its node, and returns when it runs on another.
 func (h dockerHost) loseNodeOf(workspace string) {
 	h.holdfast("workspace", "save", workspace)

@@ -56,6 +56,9 @@ func editBundle(args []string) error {
 			return nil
 		})
 	}
+	if wasKilledWhole() {
+		return errKilledWhole
+	}
 	dir := flagValue(args, "--bundle")
 	return editJSON(dir+"/config.json", func(config object) error {
 		maps.DeleteFunc(child(child(config, "linux"), "sysctl"), func(name string, _ any) bool { return !canSetSysctl(name) })

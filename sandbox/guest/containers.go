@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/sandbox"
+	"holdfast/sandbox/internal/agent"
 )
 
 // Docker starts only the containers with a restart policy again. The agent starts all that were
@@ -20,6 +22,18 @@ import (
 // A daemon that is stopped corrects them too, so they are listed in a file before either.
 
 const restartList = sandbox.DockerDir + "/holdfast-restart.json"
+
+// One long system call can outrun the memory guard. A container that made it would end the sandbox
+// at every start, and nothing says which one it was. So none starts while this mark exists, not
+// even by its restart policy.
+const killedWholeMark = sandbox.DockerDir + agent.KilledWholeMark
+
+var errKilledWhole = errors.New("the whole sandbox was killed at its memory limit")
+
+func wasKilledWhole() bool {
+	_, err := os.Lstat(killedWholeMark)
+	return err == nil
+}
 
 // container has the fields of Docker's config.v2.json that matter here.
 type container struct {
@@ -62,6 +76,9 @@ func restartContainers(ctx context.Context, list []container) error {
 	if len(list) > 0 {
 		_ = os.Mkdir(sandbox.RestartedContainersMark, 0o755) // an earlier daemon may have left it
 	}
+	if wasKilledWhole() {
+		return leaveStopped(list)
+	}
 	var errs []error
 	for _, c := range list {
 		if err := callDocker(ctx, http.MethodPost, "/containers/"+c.ID+"/start"); err != nil {
@@ -72,6 +89,19 @@ func restartContainers(ctx context.Context, list []container) error {
 		_ = os.Remove(restartList) // usually there is none
 	}
 	return errors.Join(errs...)
+}
+
+// leaveStopped forgets the containers that were running, and returns a warning that names them.
+func leaveStopped(list []container) error {
+	_ = os.Remove(restartList) // there is none without containers
+	if err := os.RemoveAll(killedWholeMark); err != nil || len(list) == 0 {
+		return err
+	}
+	var names []string
+	for _, c := range list {
+		names = append(names, filepath.Base(c.Name))
+	}
+	return fmt.Errorf("%w, so these containers were not started again: %s. Raise --memory, or run 'docker start' for those that fit", errKilledWhole, strings.Join(names, ", "))
 }
 
 // explainKills returns nil if there were none.

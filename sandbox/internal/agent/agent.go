@@ -148,6 +148,9 @@ type Reply struct {
 	Reached Reached `json:",omitzero"` // in each reply to OpRun, except from an older agent
 }
 
+// KilledWholeMark exists in Docker's directory after the host has killed the whole sandbox for memory.
+const KilledWholeMark = "/holdfast-killed-whole"
+
 // Reached has the limits that a sandbox has reached so far.
 type Reached struct {
 	MemoryKills int64
