@@ -246,6 +246,8 @@ func TestInteropDockerOutlivesAGreedyContainer(t *testing.T) {
 	h.holdfast(append(h.flags("workspace", "create", "dev", "--input", "project.tar"), "--memory", "512MiB")...)
 	h.exec("dev", "tar -xf project.tar; sh outgrow.sh", "killed")
 	h.exec("dev", "true", "processes of the container workers were killed at the sandbox's memory limit of 512 MiB")
+	h.exec("dev", "docker run --name files --tmpfs /t:size=2g "+h.registry+"/busybox:1 dd if=/dev/zero of=/t/f bs=64k || echo ended with $?", "ended with 137")
+	h.exec("dev", "true", "processes of the container files were killed")
 	h.exec("dev", "pidof dockerd containerd | cmp daemon; docker exec server pidof dd; wget -Y off -qO- http://127.0.0.1:8080/passwd", "root:x")
 }
 

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // daemonAllowance is how much memory a process of the Docker daemon may hold before it competes
@@ -62,7 +65,40 @@ func (m *Machine) processSizes() (processes []processSize) {
 			processes = append(processes, p)
 		}
 	}
+	chargeMemoryFiles(processes)
 	return processes
+}
+
+// containerBundles has a directory for each running container, named by its ID.
+const containerBundles = dockerRunDir + "/containerd/daemon/io.containerd.runtime.v2.task/moby/"
+
+// chargeMemoryFiles adds the files in a container's own tmpfs mounts to its first process, whose end frees them.
+func chargeMemoryFiles(processes []processSize) {
+	firstOf := map[string]int{}
+	for i, p := range processes {
+		id := p.owner.container
+		if _, known := firstOf[id]; !known && id != "" {
+			firstOf[id], _ = strconv.Atoi(readSmall(containerBundles + id + "/init.pid")) // a build step has none there
+		}
+		if p.pid == firstOf[id] {
+			// Shared memory is usually one of those files, and is counted already.
+			processes[i].privateBytes += max(0, memoryFileBytes(id, p.pid)-p.sharedBytes)
+		}
+	}
+}
+
+func memoryFileBytes(container string, pid int) (bytes int64) {
+	var config struct {
+		Mounts []struct{ Type, Destination string }
+	}
+	readJSON(containerBundles+container+"/config.json", &config)
+	for _, mount := range config.Mounts {
+		var fs unix.Statfs_t
+		if mount.Type == "tmpfs" && unix.Statfs(fmt.Sprintf("/proc/%d/root%s", pid, mount.Destination), &fs) == nil && fs.Type == unix.TMPFS_MAGIC {
+			bytes += int64(fs.Blocks-fs.Bfree) * fs.Bsize
+		}
+	}
+	return bytes
 }
 
 // sumMappings reads /proc/PID/smaps, the only file in which gVisor tells anonymous memory from mapped files.
