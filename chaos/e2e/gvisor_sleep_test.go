@@ -139,13 +139,6 @@ func TestGVisorSleepsAndWakes(t *testing.T) {
 		})
 	}
 	awaitSleep(a, b)
-	s.contains(s.holdfast("workspace", "list", "--state", "asleep"), a.name, "asleep")
-
-	t.Log("only an admitted request wakes it")
-	got, _ := s.get(s.ctx, node, &client.Preview{URL: a.preview.URL, Token: b.preview.Token}, "/")
-	if !strings.HasPrefix(got, "401") || !s.workspace(a.name).Asleep {
-		t.Errorf("another's token got %q, or woke it", got)
-	}
 	var visitors errgroup.Group
 	for range 8 {
 		visitors.Go(func() error {
@@ -161,9 +154,17 @@ func TestGVisorSleepsAndWakes(t *testing.T) {
 	t.Log("its user's stop holds, unless it asks to resume")
 	awaitSleep(b, a)
 	s.holdfast("workspace", "stop", b.name)
-	got, _ = s.get(s.ctx, node, b.preview, "/")
+	got, _ := s.get(s.ctx, node, b.preview, "/")
 	s.contains(got, "502", "not running")
 	s.holdfast("workspace", "update", b.name, "--auto-resume")
+
+	// Only now does it stay asleep. The leader resumes one that its node has interrupted at work.
+	t.Log("only an admitted request wakes it")
+	s.contains(s.holdfast("workspace", "list", "--state", "asleep"), b.name, "asleep")
+	got, _ = s.get(s.ctx, node, &client.Preview{URL: b.preview.URL, Token: a.preview.Token}, "/")
+	if !strings.HasPrefix(got, "401") || !s.workspace(b.name).Asleep {
+		t.Errorf("another's token got %q, or woke it", got)
+	}
 	s.ok(s.visit(node, b))
 }
 
