@@ -15,7 +15,7 @@ var (
 	bracketed  = lazyregexp.New(`^(\[.*\]|\(.*\))$`)
 )
 
-// noteOddRows points out a row of units or of totals. Only the user knows that it is no data.
+// noteOddRows points out a row of units or of totals, or one that is commented out. Only the user knows that it is no data.
 func (t *Table) noteOddRows() {
 	if len(t.Rows) < 2 {
 		return
@@ -23,6 +23,11 @@ func (t *Table) noteOddRows() {
 	first, last := t.Rows[0], t.Rows[len(t.Rows)-1]
 	if looksLikeUnits(first, t.Rows[1:min(len(t.Rows), sampleRows)]) {
 		t.Notes = append(t.Notes, fmt.Sprintf("line %d looks like units, and counts as a row: remove it unless it is data", first.Line))
+	}
+	hasHash := func(row Row) bool { return strings.HasPrefix(row.Text, "#") }
+	lacksHash := func(row Row) bool { return !hasHash(row) }
+	if i := slices.IndexFunc(t.Rows, hasHash); i >= 0 && slices.ContainsFunc(t.Rows, lacksHash) {
+		t.Notes = append(t.Notes, fmt.Sprintf("line %d looks like a comment, and counts as a row: remove it unless it is data", t.Rows[i].Line))
 	}
 	if looksLikeTotals(last, t.Rows[:len(t.Rows)-1]) {
 		t.Notes = append(t.Notes, fmt.Sprintf("line %d looks like a total, and counts as a row: remove it unless it is data", last.Line))

@@ -15,7 +15,9 @@ func TestRowsOfUnitsAndTotalsAreNoted(t *testing.T) {
 		"id,mass\na,1\nb,5\nTOTAL (n=2),6\n":            "line 4 looks like a total",
 		"n,id,mass\n1,a,1\n2,b,5\n,Mean,3\n":            "line 4 looks like a total",
 		"id\tmass\na\t1,5\nb\t5,1\n\t6,6\n":             "line 4 looks like a total",
+		"id,mass\na,1\n#b,5\nc,2\n":                     "line 3 looks like a comment",
 
+		"colour,n\n#fff,1\n#000,5\n":                 "",
 		"id,mass\na,1\nb,2\nc,3\n":                   "",
 		"id,mass\na,NA\nb,2\nc,4\n":                  "",
 		"id,mass\na,1\nb,2\n,4\n":                    "",
