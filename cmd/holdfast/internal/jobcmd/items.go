@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -60,6 +61,7 @@ func (s *StepFlags) addItems(a *cli.App, step *client.StepSpec) (err error) {
 			return cli.Usagef("%s: %w", s.eachRow, err)
 		}
 	}
+	warnOfPaddedKey(a, step)
 	if err := jobfile.AddItemInputs(step, s.eachInput, "", s.followLinks); err != nil {
 		return cli.Usagef("--each-input: %w", err)
 	}
@@ -79,7 +81,32 @@ func addFileItems(a *cli.App, step *jobfile.FileStep, dir string) (field string,
 			return "command", err
 		}
 	}
+	warnOfPaddedKey(a, &step.StepSpec)
 	return "each_input", jobfile.AddItemInputs(&step.StepSpec, step.EachInput, dir, false)
+}
+
+// warnOfPaddedKey points out white space that a key hides, but that the task's variable has.
+func warnOfPaddedKey(a *cli.App, step *client.StepSpec) {
+	if value := paddedKeyValue(step); value != "" {
+		a.Warn("the key ignores the white space around %.80q, but its task gets the value as written: remove the space unless it is meant", value)
+	}
+}
+
+// paddedKeyValue returns the first such value, or "".
+func paddedKeyValue(step *client.StepSpec) string {
+	isPadded := func(value string) bool { return value != strings.TrimSpace(value) }
+	for _, column := range step.Key {
+		if i := slices.IndexFunc(step.Lines, isPadded); i >= 0 {
+			return step.Lines[i]
+		}
+		name := client.ValueName(column)
+		for _, item := range step.Items {
+			if isPadded(item.Values[name]) {
+				return item.Values[name]
+			}
+		}
+	}
+	return ""
 }
 
 // columnHint catches a placeholder in a command, where nothing is substituted.
