@@ -6,6 +6,7 @@ import (
 	"net"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 )
 
 const low, high = 20000, 32000
@@ -20,6 +21,8 @@ func init() { nextPort.Store(rand.Uint32N(high - low)) }
 // that a busy test cannot lose the port between this look and the node's bind.
 // One process is given none twice, for a node that is down has its port still.
 func FreeAddr() (string, error) {
+	syscall.ForkLock.RLock() // a child that inherited these sockets would keep the port until its exec
+	defer syscall.ForkLock.RUnlock()
 	for range 200 {
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(low+int(nextPort.Add(1)%(high-low))))
 		t, err := net.Listen("tcp4", addr)

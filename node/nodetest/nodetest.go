@@ -96,8 +96,10 @@ func (n *Node) start(t testing.TB) {
 	t.Helper()
 	tls, err := client.TLSConfig(n.CAPin, nil)
 	must(t, err)
-	n.Node, err = node.Start(t.Context(), n.Config, failurelog.New(t, n.Config.Name))
-	must(t, err)
+	awaitFreePort(n.Config.Listen, timeout) // another test may have got it while the node was stopped
+	started, err := node.Start(t.Context(), n.Config, failurelog.New(t, n.Config.Name))
+	must(t, err) // the cleanups of earlier starts still need n.Node
+	n.Node = started
 	n.Config.Listen = n.Addr()
 	n.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: tls}, Timeout: timeout}
 	running := n
@@ -129,24 +131,32 @@ func (n *Node) Stop(t testing.TB) {
 	must(t, n.Shutdown(ctx))
 	if n.stopped != n.Node {
 		n.stopped = n.Node
-		awaitFreePort(n.Config.Listen)
+		awaitFreePort(n.Config.Listen, 5*time.Second)
 	}
 }
 
 // awaitFreePort lets a stopped node start again at its address. A child that another
 // test has just forked holds the node's sockets until it execs. If the port stays in
 // use, that start says so.
-func awaitFreePort(addr string) {
-	deadline := time.Now().Add(5 * time.Second)
-	for tick := time.Tick(5 * time.Millisecond); time.Now().Before(deadline); <-tick {
-		socket, err := net.ListenPacket("udp", addr)
-		if err == nil {
-			socket.Close()
-		}
-		if !errors.Is(err, syscall.EADDRINUSE) {
-			return
-		}
+func awaitFreePort(addr string, limit time.Duration) {
+	deadline := time.Now().Add(limit)
+	for tick := time.Tick(5 * time.Millisecond); portInUse(addr) && time.Now().Before(deadline); {
+		<-tick
 	}
+}
+
+func portInUse(addr string) bool {
+	syscall.ForkLock.RLock() // or a child could inherit these sockets in turn
+	defer syscall.ForkLock.RUnlock()
+	socket, udpErr := net.ListenPacket("udp", addr)
+	if udpErr == nil {
+		socket.Close()
+	}
+	listener, tcpErr := net.Listen("tcp", addr)
+	if tcpErr == nil {
+		listener.Close()
+	}
+	return errors.Is(errors.Join(udpErr, tcpErr), syscall.EADDRINUSE)
 }
 
 // Restart stops the node if it runs, and starts it from its data directory.
