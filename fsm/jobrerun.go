@@ -168,9 +168,11 @@ func (r *Rerun) plan(step int) *stepRerun {
 	if len(r.cmd.Steps) > 0 && len(r.cmd.Positions) == 0 {
 		s.reopens = s.reopens || slices.Contains(r.cmd.Steps, step) && progress.State.Terminal()
 	}
+	// With keys, what runs again in a needed step may have no partner here.
+	partnersDecide := func(n Need) bool { return n.Each && progress.State == Succeeded && r.job.Plan.Steps[step].HasKeys() }
 	var staleBefore TaskID
 	for _, n := range needs {
-		if n.IsStep() && r.plan(n.Step).reopens {
+		if n.IsStep() && r.plan(n.Step).reopens && !partnersDecide(n) {
 			s.reopens = true
 		}
 		if n.Each {

@@ -78,6 +78,7 @@ func TestKeyedReuseRunsWhatAnEditTouches(t *testing.T) {
 	for _, c := range []struct{ lanes, samples, want string }{
 		{"c,1/b,2/b,1", "c/b", ""},
 		{"a,1/b,1/b,2/c,1", "a/b/c", "align[a,1] its key is new; merge[a] its key is new; report[] " + needsChanged},
+		{"a,1/b,1/b,2/c,1", "b/c", "align[a,1] its key is new"},
 		{"b,1/c,1", "b/c", "merge[b] " + needsChanged + "; report[] " + stale},
 		{"b,1/b,3/c,1", "b/c", "align[b,3] its key is new; merge[b] " + needsChanged + "; report[] " + stale},
 		{"b,1/b,2", "b", "report[] " + needsChanged},
