@@ -8,6 +8,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/leader"
+	"holdfast/node/worker/lease"
 )
 
 // mostHosts bounds how many machines a run sees.
@@ -195,9 +196,13 @@ func (w *World) remove(h *host) {
 	w.leaving.Add(1)
 	w.group.Go(func() {
 		defer w.leaving.Done()
-		for w.ctx.Err() == nil {
-			if err := w.removeOnce(h); err == nil {
+		for began := time.Now(); w.ctx.Err() == nil; {
+			err := w.removeOnce(h)
+			if err == nil {
 				break
+			}
+			if errors.Is(err, lease.ErrExtended) && time.Since(began) > comeBack/2 {
+				w.declareDead(h)
 			}
 			sleep(w.ctx, 200*time.Millisecond)
 		}
@@ -207,6 +212,19 @@ func (w *World) remove(h *host) {
 		h.removed = true
 		w.mu.Unlock()
 	})
+}
+
+// declareDead does what a refused removal advises, if the machine is down. A clock that has
+// jumped makes attempts look old, and their tolerance can then outlast the run.
+func (w *World) declareDead(h *host) {
+	p := w.leader()
+	if p == nil || h.is(func(h *host) bool { return h.proc != nil }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, 10*time.Second)
+	defer cancel()
+	err := p.leader.Commit(ctx, fsm.CmdDeclareDead, fsm.DeclareDead{Node: fsm.NodeID(h.id)})
+	w.trace("declare %s dead: %v", h.id, err)
 }
 
 // removeOnce is node's way to remove a member, on the leader.
