@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.10.0"
+const thisRelease = "0.11.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -42,7 +42,8 @@ var addedFields = map[string][]string{
 		"any_names", "docker", "each_object", "ephemeral", "follow_tags", "held", "max_grace", "retry_memory_bytes", "reusable", "reuse",
 		"s3_endpoint", "s3_region", "temporary_outputs", "url", "version",
 	},
-	"0.9.0": {"devices", "env", "join_addr", "key", "keys", "output_to", "overwrite"},
+	"0.9.0":  {"devices", "env", "join_addr", "key", "keys", "output_to", "overwrite"},
+	"0.10.0": {"borrow", "follow_urls", "partners", "preemptible", "s3_encryption", "s3_kms_key"},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
