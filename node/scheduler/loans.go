@@ -38,7 +38,7 @@ func (c *pending) viewpoint() viewpoint {
 	switch {
 	case c.borrows:
 		v.priority = 0
-	case c.user.paused && !v.preemptible:
+	case c.user.paused && !v.preemptible && !c.shape.IsWorkspace():
 		v.priority = noVictims
 	}
 	return v
