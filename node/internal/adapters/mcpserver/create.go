@@ -34,7 +34,12 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 	if err != nil {
 		return p, err
 	}
-	apply := func(base *client.WorkspaceRequest) error { return taskspec.ApplyChanges(base.Spec, &changes) }
+	apply := func(base *client.WorkspaceRequest) error {
+		if a.AllowHosts != nil { // ApplyChanges takes an empty list for an absent one
+			base.Spec.AllowHosts = nil
+		}
+		return taskspec.ApplyChanges(base.Spec, &changes)
+	}
 	unchanged := reflect.ValueOf(changes).IsZero() && len(a.Files) == 0
 	switch {
 	case a.Template != "" && a.From != "":
@@ -53,9 +58,14 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 	default:
 		p.Spec = &changes
 	}
-	if err == nil {
-		p.later, err = c.addFiles(ctx, p.Spec, a.Files)
+	if err != nil {
+		return p, err
 	}
+	closesHosts := a.AllowHosts != nil && len(a.AllowHosts) == 0
+	if closesHosts && len(p.Spec.Credentials) > len(a.Credentials) {
+		p.notice = workcopy.JoinNotices(p.notice, "it can still reach the hosts of the credentials that it inherits")
+	}
+	p.later, err = c.addFiles(ctx, p.Spec, a.Files)
 	return p, err
 }
 
