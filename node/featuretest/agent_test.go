@@ -24,6 +24,8 @@ func TestAgentTools(t *testing.T) {
 	n := nodes[0]
 	accessMust(n.Admin.SetSetting(t.Context(), "rate_limit.mcp", 0))(t)
 	t.Run("paths", func(t *testing.T) { agentPaths(t, n) })
+	t.Run("files in /work", func(t *testing.T) { agentFindsFilesInWork(t, n) })
+	t.Run("parallel edits", func(t *testing.T) { agentEditsInParallel(t, nodes) })
 	t.Run("from", func(t *testing.T) { agentFrom(t, n) })
 	t.Run("run a template", func(t *testing.T) { agentRunsTemplate(t, n) })
 	t.Run("cancel", func(t *testing.T) { agentCancels(t, n, nodes[1]) })
@@ -85,6 +87,11 @@ func agentFrom(t *testing.T, n *nodetest.Node) {
 		s.want("workspace_hosts", mcpJSON{"workspace": "copy"}, `["other.test"]`)
 		s.want("workspace_delete", mcpJSON{"workspace": "copy"}, "ok: ")
 	}
+	s.want("workspace_create", mcpJSON{"workspace": "copy", "from": "source", "allow_hosts": []string{}}, "ok: ", "hosts of the credentials")
+	if hosts := fmt.Sprint(s.want("workspace_hosts", mcpJSON{"workspace": "copy"}, "ok: ")); strings.Contains(hosts, "added.test") {
+		t.Errorf("an empty list left %s", hosts)
+	}
+	s.want("workspace_delete", mcpJSON{"workspace": "copy"}, "ok: ")
 	mcpConnect(t, n, n.Token(t, "submitter"), "").want("workspace_create", mcpJSON{"workspace": "copy", "from": "source"}, "error: ", "not yours")
 	s.want("workspace_create", mcpJSON{"workspace": "copy", "from": "typo"}, "error: ", "does not exist")
 

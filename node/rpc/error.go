@@ -17,6 +17,7 @@ const (
 	CodeUnavailable      // definite: this node cannot do it now
 	CodeTooOld           // the peer's release lacks what the cluster uses
 	CodeNoSpace          // a workspace's disk is full
+	CodeChanged          // a workspace's file is not as the request expects
 )
 
 // Error is a handler's error as the other side sees it. Handlers return one to

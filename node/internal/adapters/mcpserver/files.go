@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/storage/workdir"
+	"holdfast/node/internal/work/sessions"
 	"holdfast/node/internal/work/workspace"
 )
 
@@ -46,13 +48,44 @@ func (c *call) workDir(ctx context.Context, name string) (string, error) {
 	return workspace.WorkDir(record.Spec()), nil
 }
 
-// locate returns the absolute path of a workspace's file.
-func (c *call) locate(ctx context.Context, a workspaceArgs, name string) (string, error) {
-	dir, err := c.workDir(ctx, a.Workspace)
+// openedFile is a workspace's file. The notice says if it is not where its name says.
+type openedFile struct {
+	io.ReadCloser
+	path, notice string
+}
+
+// openFile looks for a relative name in the working directory, and then in /work, where
+// a workspace's inputs are.
+func (c *call) openFile(ctx context.Context, workspace, name string, offset int64) (openedFile, error) {
+	dir, err := c.workDir(ctx, workspace)
 	if err != nil {
-		return "", err
+		return openedFile{}, err
 	}
-	return resolve(dir, name)
+	asked, err := resolve(dir, name)
+	if err != nil {
+		return openedFile{}, err
+	}
+	content, err := sessions.ReadFileFrom(ctx, c.Client, workspace, asked, offset)
+	inWork, _ := resolve(workdir.Path, name) // it has just been accepted
+	if err == nil || inWork == asked {
+		return openedFile{ReadCloser: content, path: asked}, err
+	}
+	outOfReach := client.IsConflict(err) && !blob.Within(asked, workdir.Path) && !c.may(ctx, "exec-workspace", workspace)
+	if !client.IsNotFound(err) && !outOfReach {
+		return openedFile{}, err
+	}
+	content, failed := sessions.ReadFileFrom(ctx, c.Client, workspace, inWork, offset)
+	if failed != nil {
+		return openedFile{}, err
+	}
+	return openedFile{content, inWork, fmt.Sprintf("%s was not found, so this is %s", asked, inWork)}, nil
+}
+
+// may reports whether the caller holds an action on a workspace.
+func (c *call) may(ctx context.Context, action, name string) bool {
+	caller := requestOf(ctx).Caller
+	record, exists := c.host.State.Workspace(caller.Namespace + "/" + name)
+	return exists && c.host.Pipeline.Check(caller, action, workspace.Resource(record.Workspace)) == nil
 }
 
 func resolve(dir, name string) (string, error) {

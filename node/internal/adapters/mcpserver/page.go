@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
@@ -36,8 +37,9 @@ const (
 )
 
 type pageArgs struct {
-	Offset   int64 `json:"offset,omitempty" jsonschema:"Byte to start at: 0, or next_offset of the previous page"`
-	MaxBytes int   `json:"max_bytes,omitempty" jsonschema:"Page size; default 16384"`
+	Offset   int64  `json:"offset,omitempty" jsonschema:"Byte to start at: 0, or next_offset of the previous page"`
+	MaxBytes int    `json:"max_bytes,omitempty" jsonschema:"Page size; default 16384"`
+	Encoding string `json:"encoding,omitempty" jsonschema:"Decode text that is not UTF-8, such as latin1"`
 }
 
 type page struct {
@@ -46,6 +48,7 @@ type page struct {
 	NextOffset int64  `json:"next_offset"`
 	More       bool   `json:"more" jsonschema:"More bytes are available now"`
 	Image      string `json:"image,omitempty" jsonschema:"Says that the whole file is attached as an image"`
+	Notice     string `json:"notice,omitempty"`
 }
 
 // readPrefix reads up to limit bytes, and does not end inside a character.
@@ -64,10 +67,34 @@ func readPrefix(r io.Reader, limit int) (data []byte, more bool, err error) {
 
 // read returns the page from a reader that is at its offset.
 func (a pageArgs) read(r io.Reader) (page, error) {
+	if a.Encoding != "" {
+		return a.readEncoded(r)
+	}
 	data, more, err := readPrefix(r, cmp.Or(a.MaxBytes, defaultPageBytes))
 	p := page{Content: string(data), NextOffset: a.Offset + int64(len(data)), More: more}
 	if !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
 		p.Content, p.Base64 = base64.StdEncoding.EncodeToString(data), true
+		p.Notice = encodingAdvice(data)
+	}
+	return p, err
+}
+
+// readEncoded is read for text in another encoding. Offsets still count the file's bytes.
+func (a pageArgs) readEncoded(r io.Reader) (page, error) {
+	e, err := findEncoding(a.Encoding)
+	if err != nil {
+		return page{}, err
+	}
+	limit := max(cmp.Or(a.MaxBytes, defaultPageBytes), utf8.UTFMax)
+	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	if err != nil {
+		return page{}, err
+	}
+	more := len(data) > limit
+	text, used, err := decodePrefix(e, data[:min(len(data), limit)], !more)
+	p := page{Content: text, NextOffset: a.Offset + int64(used), More: more}
+	if strings.ContainsRune(text, utf8.RuneError) {
+		p.Notice = "U+FFFD stands for bytes that are not valid " + a.Encoding
 	}
 	return p, err
 }
@@ -93,6 +120,7 @@ func (c *call) readPage(a pageArgs, r io.Reader) (page, error) {
 		return page{}, err
 	}
 	p, err := pageArgs{MaxBytes: imagePageBytes}.read(bytes.NewReader(data))
+	p.Notice = "" // it is no text
 	if len(data) > maxImageBytes {
 		p.Image = fmt.Sprintf("%s, not attached because it exceeds %d bytes: scale it down first", kind, maxImageBytes)
 		return p, err

@@ -104,6 +104,13 @@ func TestEdit(t *testing.T) {
 		{"a b", editArgs{OldText: " b"}, "a"},
 		{"b b", editArgs{OldText: "b", NewText: "c", ReplaceAll: true}, "c c"},
 		{"a\r\nb\r\n", editArgs{OldText: "a\nb", NewText: "c\nd"}, "c\r\nd\r\n"},
+		{"a\r\nb\r\n", editArgs{OldText: "a", NewText: "c\nd"}, "c\r\nd\r\nb\r\n"},
+		{"a\r\nb", editArgs{OldText: "\nb", NewText: ""}, "a"},
+		{"a\r\nb\r\n", editArgs{OldText: "\r\n", NewText: "\n", ReplaceAll: true}, "a\nb\n"},
+		{"a\r\n", editArgs{OldText: "a", NewText: "c\r\nd\ne"}, "c\r\nd\ne\r\n"},
+		{"a\r\nb\n", editArgs{OldText: "b", NewText: "c\nd"}, "a\r\nc\nd\n"},
+		{"a\r\nb\n", editArgs{OldText: "a\nb", NewText: "c\nd"}, "c\r\nd\n"},
+		{"a", editArgs{OldText: "a", NewText: "c\nd"}, "c\nd"},
 		{"b b", editArgs{OldText: "b"}, "occurs 2 times"},
 		{"aaa", editArgs{OldText: "aa"}, "occurs 2 times"},
 		{"a", editArgs{OldText: "b"}, "does not occur"},
@@ -129,7 +136,7 @@ func TestImagesAreAttachedAndStillPaged(t *testing.T) {
 		c, paged := &call{}, []byte{}
 		for p := (page{More: true}); p.More; {
 			var err error
-			if p, err = c.readPage(pageArgs{p.NextOffset, tc.size}, bytes.NewReader(tc.file[p.NextOffset:])); err != nil {
+			if p, err = c.readPage(pageArgs{Offset: p.NextOffset, MaxBytes: tc.size}, bytes.NewReader(tc.file[p.NextOffset:])); err != nil {
 				t.Fatal(err)
 			}
 			data := []byte(p.Content)

@@ -8,7 +8,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"holdfast/client"
-	"holdfast/node/internal/work/sessions"
+	"holdfast/node/internal/storage/workcopy"
 )
 
 func (s *Server) addWorkspaceTools() {
@@ -84,16 +84,14 @@ type readArgs struct {
 }
 
 func (c *call) readFile(ctx context.Context, a readArgs) (page, error) {
-	name, err := c.locate(ctx, a.workspaceArgs, a.Path)
-	if err != nil {
-		return page{}, err
-	}
-	f, err := sessions.ReadFileFrom(ctx, c.Client, a.Workspace, name, a.Offset)
+	f, err := c.openFile(ctx, a.Workspace, a.Path, a.Offset)
 	if err != nil {
 		return page{}, err
 	}
 	defer f.Close()
-	return c.readPage(a.pageArgs, f)
+	p, err := c.readPage(a.pageArgs, f)
+	p.Notice = workcopy.JoinNotices(f.notice, p.Notice)
+	return p, err
 }
 
 type saveArgs struct {

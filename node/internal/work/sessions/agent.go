@@ -169,7 +169,7 @@ func relayFrames(agent net.Conn, p *peer) (client.ExecResult, error) {
 
 func checkedError(e *rpc.Error) *rpc.Error {
 	code := rpc.CodeInternal
-	if e.Code == rpc.CodeNotFound || e.Code == rpc.CodeNoSpace || e.Code == rpc.CodeOverloaded {
+	if e.Code == rpc.CodeNotFound || e.Code == rpc.CodeNoSpace || e.Code == rpc.CodeOverloaded || e.Code == rpc.CodeChanged {
 		code = e.Code
 	}
 	return rpc.Errorf(code, "%s", checkedText(e.Message))

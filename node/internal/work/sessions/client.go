@@ -147,6 +147,7 @@ type Request struct {
 	AskRoot  bool                 `cbor:"117,keyasint,omitempty"` // root creates a missing directory that the user may not, and gives it to the user
 	Metadata *client.FileMetadata `cbor:"88,keyasint"`            // see Options
 	GiveFile bool                 `cbor:"87,keyasint,omitempty"`  // see Options
+	IfSHA256 []byte               `cbor:"470,keyasint,omitempty"` // see ReplaceFile
 
 	Handle  string `cbor:"85,keyasint,omitempty"` // names a session that can be rejoined; set by Run
 	Rejoins Op     `cbor:"86,keyasint,omitempty"` // for OpRejoin: that session's operation
@@ -181,6 +182,8 @@ func refusal(e *rpc.Error) error {
 		code = client.CodeInvalid
 	case rpc.CodeNoSpace:
 		return &pipeline.Error{Code: code, Title: "Failed in the workspace", Detail: fmt.Sprintf("%.1000s", e.Message), Reason: client.ReasonNoSpace}
+	case rpc.CodeChanged:
+		return &pipeline.Error{Code: code, Detail: ErrChanged.Error(), Reason: reasonChanged}
 	case rpc.CodeInternal: // such as an error of its file system
 		return &pipeline.Error{Code: code, Title: "Failed in the workspace", Detail: fmt.Sprintf("%.1000s", e.Message)}
 	}
@@ -314,6 +317,10 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	if offset := OptionsOf(ctx).readFrom; req.Op == OpRead && offset > 0 {
 		req.Op = OpReadFrom
 		req.Offset = offset
+	}
+	if expect := OptionsOf(ctx).expect; req.Op == OpWrite && expect != nil {
+		req.IfSHA256 = expect.sum
+		req.Key = expect.key
 	}
 	req.User = s.User
 	req.InPlace = OptionsOf(ctx).InPlace

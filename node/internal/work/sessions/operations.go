@@ -70,6 +70,9 @@ func (in *target) performHere(ctx context.Context, req Request, p *peer) (result
 	case OpRead, OpReadFrom:
 		err = in.read(req, out)
 	case OpWrite:
+		if req.IfSHA256 != nil {
+			return result, in.writeIfUnchanged(ctx, req, p)
+		}
 		err = in.write(req, p)
 	case OpPack:
 		err = in.packForBuild(req, out)

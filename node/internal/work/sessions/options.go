@@ -25,6 +25,8 @@ type Options struct {
 	LogAs string
 	// readFrom is the offset at which a file is read; see ReadFileFrom.
 	readFrom int64
+	// expect makes a write conditional; see ReplaceFile.
+	expect *expectation
 	// MergedSpec says that a new workspace's spec was made from that of its source, so nothing is lost.
 	MergedSpec bool
 }

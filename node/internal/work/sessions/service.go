@@ -73,6 +73,7 @@ type resources struct {
 	retries         retries
 	links           links
 	makingDirs      sync.Mutex   // keeps uploads from a new directory that is still root's
+	editing         sync.Mutex   // held by writeIfUnchanged
 	buildStep       sync.Mutex   // held while one runs
 	knownWorkDir    atomic.Value // the path that makeWorkDir has found or created
 }
