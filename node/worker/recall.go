@@ -2,6 +2,7 @@ package worker
 
 import (
 	"slices"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/worker/protocol"
@@ -105,9 +106,20 @@ func (r Run) Preempt(why string, urgent bool) {
 		return
 	}
 	a.interrupt(fsm.EndPreempted, why)
-	if urgent && a.exitedAt.IsZero() {
-		a.end(fsm.EndPreempted, false)
+	if urgent {
+		a.endGrace()
 	}
+}
+
+// endGrace kills a command that is being stopped. Unlike a kill of the attempt, that
+// leaves it to store its outputs, which may hold a finished checkpoint.
+func (a *attempt) endGrace() {
+	now := time.Now()
+	if a.killed() || !a.exitedAt.IsZero() || !now.Before(a.graceEnds) {
+		return
+	}
+	a.graceEnds = now
+	a.sandbox.Stop(0)
 }
 
 // Preempted reports whether the attempt has been stopped for other work. Its task will run again,
