@@ -248,6 +248,7 @@ func backoff(base time.Duration, n uint32) time.Duration {
 
 // requeue puts a task that was taken from its worker back to the queue.
 func (m *machine) requeue(t *task, dueAt int64) {
+	m.recordPastAttempt(t)
 	t.state = Queued
 	t.dueAt = dueAt
 	m.count(t, 1, 0)
@@ -278,8 +279,10 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	switch state {
 	case Succeeded:
 		m.totals.Succeeded++
+		m.noteRanToEnd(t)
 	case Failed:
 		m.totals.Failed++
+		m.noteRanToEnd(t)
 	case Cancelled:
 		m.totals.Cancelled++
 		m.noteCancelled(t)
@@ -303,7 +306,7 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 }
 
 func (m *machine) forget(t *task) {
-	m.forgetWorkerAttempts(t)
+	m.forgetPastAttempts(t)
 	m.touch(t)
 	m.finished.remove(t)
 	m.tasks.remove(t)

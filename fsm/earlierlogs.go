@@ -2,8 +2,8 @@ package fsm
 
 import "slices"
 
-// The log of an attempt that another follows stays on its node. Before an ephemeral worker
-// leaves, such logs are stored too, each as a row of StoredFiles that is marked Earlier.
+// The log of an attempt that another follows stays on its node. If its task resumes, or before an
+// ephemeral worker leaves, it is stored too, as a row of StoredFiles that is marked Earlier.
 
 func (c *SetTaskFiles) featureLevel() uint32 {
 	if slices.ContainsFunc(c.Put, func(f TaskFiles) bool { return f.Objects != nil }) {
@@ -24,19 +24,26 @@ func (m *machine) putEarlierLog(f TaskFiles) {
 	markSmall(m, f.Namespace, f.Logs)
 }
 
-// forgetEarlierLogs runs when a task leaves the state. The archive has only its last attempt.
+// forgetEarlierLogs runs when a task leaves the state.
 func (m *machine) forgetEarlierLogs(t *task) {
 	ranOnce := t.attempt <= 1 && t.failures+t.lost == 0 && t.preempted == nil
+	if m.cluster.Level >= PastAttemptsLevel {
+		ranOnce = !t.mayHavePast()
+	}
 	if ranOnce || StoredFiles.Len(m) == 0 {
 		return
 	}
-	prefix := TaskFiles{Namespace: NamespaceName(t.shape.Namespace), Task: t.id}.Key() + "/"
-	for _, f := range StoredFiles.List(m, prefix) {
+	for _, f := range EarlierLogs(m, NamespaceName(t.shape.Namespace), t.id) {
 		StoredFiles.Delete(m, f.Key())
 	}
 }
 
-// EarlierLog returns where the log of an attempt was stored when its worker left.
+// EarlierLogs returns the stored logs of the attempts that did not end a task, in order.
+func EarlierLogs(r Reader, namespace string, id TaskID) []TaskFiles {
+	return StoredFiles.List(r, TaskFiles{Namespace: namespace, Task: id}.Key()+"/")
+}
+
+// EarlierLog returns where the log of an attempt that did not end its task was stored.
 func EarlierLog(r Reader, task *TaskView, attempt uint32) (TaskFiles, bool) {
 	return StoredFiles.Get(r, TaskFiles{Namespace: NamespaceName(task.Shape.Namespace), Task: task.ID, Attempt: attempt, Earlier: true}.Key())
 }
@@ -47,7 +54,7 @@ func (s *State) EarlierAttemptsOn(node NodeID) (attempts []Assignment) {
 	defer s.mu.RUnlock()
 	m := s.m
 	add := func(t *task) {
-		if t.last == node {
+		if t.last == node && !m.latestIsPast(t) {
 			attempts = append(attempts, Assignment{Task: t.id, Attempt: t.attempt, Node: node})
 		}
 	}
@@ -63,7 +70,7 @@ func (s *State) EarlierAttemptsOn(node NodeID) (attempts []Assignment) {
 			add(timer.t)
 		}
 	}
-	for h := range workerHistories.Scan(m, "", "") {
+	for h := range attemptHistories.Scan(m, "", "") {
 		for _, a := range h.Attempts {
 			if a.Node == node {
 				attempts = append(attempts, Assignment{Task: h.Task, Attempt: a.Attempt, Node: node})

@@ -101,6 +101,15 @@ func (r *rig) node(id NodeID, change func(*Node)) {
 	r.ok(CmdRegisterNode, RegisterNode{Node: n})
 }
 
+// nodesAt makes a cluster of some nodes at a feature level.
+func (r *rig) nodesAt(level, cpuMillis uint32, ids ...NodeID) {
+	r.t.Helper()
+	for _, id := range ids {
+		r.node(id, func(n *Node) { n.FeatureLevel, n.CPUMillis = FeatureLevel, cpuMillis })
+	}
+	r.ok(CmdSetFeatureLevel, SetFeatureLevel{level})
+}
+
 func (r *rig) assign(id TaskID, attempt uint32, n NodeID) bool {
 	r.t.Helper()
 	return r.ok(CmdAssign, Assign{Assignments: []Assignment{{Task: id, Attempt: attempt, Node: n}}}).Count == 1

@@ -10,6 +10,8 @@ const (
 	maxPauseDoublings = 14 // almost six days
 	// cancellationsKept is how long they are remembered after the end of a pause.
 	cancellationsKept = 15 * time.Minute
+	// cancellationStreakLevel is the feature level from which a task that runs to its end resets the count.
+	cancellationStreakLevel = 11
 )
 
 // preemptor is a user who has recently preempted the work of others.
@@ -49,8 +51,12 @@ func (p preemptor) forgiven(now int64) bool {
 	return durationBetween(max(p.CancelledAt, p.pausedUntil()), now) > cancellationsKept
 }
 
-// PreemptsAfter returns the time, in Unix nanoseconds, before which a task's owner preempts nothing.
+// PreemptsAfter returns the time, in Unix nanoseconds, before which a task preempts nothing. Its
+// owner's pause does not hold a workspace.
 func PreemptsAfter(r Reader, t *TaskView) int64 {
+	if t.Shape.IsWorkspace() {
+		return 0
+	}
 	return findPreemptor(r, t.Shape.Namespace, t.Owner).pausedUntil()
 }
 
@@ -75,6 +81,21 @@ func (m *machine) noteCancelled(t *task) {
 	}
 	p.Cancellations++
 	p.CancelledAt = m.now
+	preemptors.Put(m, p)
+}
+
+// noteRanToEnd ends a row of cancellations, unless that has already led to a pause which still lasts.
+// Only an ordinary task that came after the last cancelled one is between them: older work goes on regardless.
+func (m *machine) noteRanToEnd(t *task) {
+	if m.cluster.Level < cancellationStreakLevel || t.shape.Preemptible {
+		return
+	}
+	p := findPreemptor(m, t.shape.Namespace, t.owner.name)
+	cameLater := t.id == p.Task || t.submittedAt >= p.CancelledAt
+	if p.Cancellations == 0 || !cameLater || m.now < p.pausedUntil() {
+		return
+	}
+	p.Cancellations = 0
 	preemptors.Put(m, p)
 }
 

@@ -127,6 +127,7 @@ func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 		}
 		if current {
 			f.StoredAt = tx.Now()
+			expireReplacedOutputs(tx, f)
 			StoredFiles.Put(tx, f)
 			markSmall(tx, f.Namespace, f.Outputs)
 			markSmall(tx, f.Namespace, f.Logs)
@@ -136,6 +137,21 @@ func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 		StoredFiles.Delete(tx, key)
 	}
 	return Result{}
+}
+
+// expireReplacedOutputs lets the quota have back the outputs that a row is about to replace,
+// such as the previous checkpoint. The collector keeps what anything else refers to.
+func expireReplacedOutputs(tx *Tx, next TaskFiles) {
+	if tx.cluster.Level < PastAttemptsLevel {
+		return
+	}
+	old, _ := StoredFiles.Get(tx, next.Key())
+	if old.Outputs == "" || old.Outputs == next.Outputs {
+		return
+	}
+	kept, _ := Blobs.Get(tx, next.Namespace+"/"+next.Outputs)
+	kept.Namespace = next.Namespace
+	expireSave(tx, old.Outputs, kept)
 }
 
 // acceptsOutputs reports whether the attempt of a row is running or stopping.

@@ -24,6 +24,8 @@ type TaskView struct {
 	Claimed NodeID // Queued: where it starts once the attempts that it has preempted are gone
 
 	Preemptions Preemptions
+
+	Past []PastAttempt // as from PastAttempts; only State.Task sets it
 }
 
 func (t *task) view() *TaskView {
@@ -51,7 +53,11 @@ func (s *State) Task(id TaskID) (*TaskView, bool) {
 	if t == nil {
 		return nil, false
 	}
-	return s.m.viewWithClaim(t), true
+	v := s.m.viewWithClaim(t)
+	if t.mayHavePast() {
+		v.Past = PastAttempts(s.m, id)
+	}
+	return v, true
 }
 
 // Forgotten reports whether a task was here and is kept no more. One that this

@@ -1,0 +1,189 @@
+package fsm
+
+import (
+	"iter"
+	"slices"
+	"time"
+)
+
+// PastAttemptsLevel is the feature level from which the state records each attempt that did not
+// end its task, and replaced outputs expire. Before, it notes only which ones worker-only nodes ran.
+const PastAttemptsLevel = 11
+
+const maxPastAttempts = 32 // per task; older ones are forgotten
+
+const specKeyMounts = 6
+
+// PastAttempt is an attempt after which its task returned to the queue.
+type PastAttempt struct {
+	Attempt uint32 `cbor:"1,keyasint"`
+	Node    NodeID `cbor:"2,keyasint"`
+
+	// The rest is from PastAttemptsLevel on. Times are Unix ns.
+	StartedAt int64 `cbor:"450,keyasint,omitempty"`
+	EndedAt   int64 `cbor:"451,keyasint,omitempty"`
+	// Unreported means that its worker did not say how it ended, so its sizes are unknown.
+	Unreported bool        `cbor:"452,keyasint,omitempty"`
+	Result     PastOutcome `cbor:"453,keyasint,omitzero"`
+}
+
+// PastOutcome is the part of an AttemptResult that outlives the next attempt.
+type PastOutcome struct {
+	Reason          EndReason     `cbor:"1,keyasint,omitempty"`
+	WallTime        time.Duration `cbor:"2,keyasint,omitempty"`
+	SetupTime       time.Duration `cbor:"3,keyasint,omitempty"`
+	StoreTime       time.Duration `cbor:"4,keyasint,omitempty"`
+	MemoryPeakBytes uint64        `cbor:"5,keyasint,omitempty"`
+	FilesInMemory   uint64        `cbor:"6,keyasint,omitempty"`
+	Reached         Reached       `cbor:"7,keyasint,omitempty"`
+	StdoutBytes     int64         `cbor:"8,keyasint,omitempty"`
+	StderrBytes     int64         `cbor:"9,keyasint,omitempty"`
+	Truncated       bool          `cbor:"10,keyasint,omitempty"`
+}
+
+// Outcome returns what is kept of a result once another attempt follows.
+func (r *AttemptResult) Outcome() PastOutcome {
+	return PastOutcome{
+		Reason: r.Reason, WallTime: r.WallTime, SetupTime: r.SetupTime, StoreTime: r.StoreTime,
+		MemoryPeakBytes: r.MemoryPeakBytes, FilesInMemory: r.FilesInMemory, Reached: r.Reached,
+		StdoutBytes: r.StdoutBytes, StderrBytes: r.StderrBytes, Truncated: r.Truncated,
+	}
+}
+
+func (a PastAttempt) onlyNamesWorker() bool { return a.EndedAt == 0 }
+
+// attemptHistory lists a task's past attempts, oldest first. Their nodes are
+// on record so that no other worker can supply their output.
+type attemptHistory struct {
+	Task     TaskID        `cbor:"1,keyasint"`
+	Attempts []PastAttempt `cbor:"2,keyasint"`
+	Resumes  bool          `cbor:"450,keyasint,omitempty"` // see TaskView.Resumes
+}
+
+var attemptHistories = DefineTable(Table[attemptHistory]{
+	Name: "worker_attempts", Section: 111, Level: 2, Backup: BackupReplace,
+	Key: func(h attemptHistory) string { return h.Task.String() },
+})
+
+func (m *machine) addPastAttempt(t *task, a PastAttempt) {
+	h, _ := attemptHistories.Get(m, t.id.String())
+	kept := h.Attempts[max(0, len(h.Attempts)+1-maxPastAttempts):]
+	h.Task = t.id
+	h.Attempts = append(slices.Clone(kept), a)
+	h.Resumes = m.cluster.Level >= PastAttemptsLevel && resumes(&t.shape.Shape, t.spec)
+	attemptHistories.Put(m, h)
+}
+
+// recordPastAttempt runs when a task returns to the queue. It leaves out attempts whose command
+// never began: an outage causes any number of those.
+func (m *machine) recordPastAttempt(t *task) {
+	r := t.result
+	if m.cluster.Level < PastAttemptsLevel || r.Reason == EndPostponed {
+		return
+	}
+	lostSilently := r.Reason == EndLost && r.StdoutBytes+r.StderrBytes == 0
+	m.addPastAttempt(t, PastAttempt{
+		Attempt: t.attempt, Node: t.last, StartedAt: t.startedAt, EndedAt: m.now,
+		Unreported: t.stopping > 0 || lostSilently, Result: r.Outcome(),
+	})
+}
+
+// recordWorkerAttempt runs before a new attempt replaces a task's latest, which may have ended below
+// PastAttemptsLevel. It writes nothing below feature level 2, where there are no worker-only nodes.
+func (m *machine) recordWorkerAttempt(t *task) {
+	if t.last == "" || !isWorker(m, t.last) || m.latestIsPast(t) {
+		return
+	}
+	neverBegan := t.result != nil && t.result.Reason == EndPostponed
+	if neverBegan && m.cluster.Level >= PastAttemptsLevel {
+		return
+	}
+	m.addPastAttempt(t, PastAttempt{Attempt: t.attempt, Node: t.last})
+}
+
+// latestIsPast reports whether a task's latest attempt is on record.
+func (m *machine) latestIsPast(t *task) bool {
+	h, found := attemptHistories.Get(m, t.id.String())
+	return found && len(h.Attempts) > 0 && h.Attempts[len(h.Attempts)-1].Attempt == t.attempt
+}
+
+// mayHavePast saves most tasks the search for a history.
+func (t *task) mayHavePast() bool {
+	return t.attempt > 1 || t.attempt == 1 && t.state != Running && t.state != Succeeded
+}
+
+func (m *machine) forgetPastAttempts(t *task) {
+	m.forgetEarlierLogs(t)
+	if t.mayHavePast() && attemptHistories.Len(m) > 0 {
+		attemptHistories.Delete(m, t.id.String())
+	}
+}
+
+// PastAttempts returns the latest attempts of a task that began and did not end it, oldest first.
+// They are shared, and must not be changed.
+func PastAttempts(r Reader, id TaskID) []PastAttempt {
+	h, _ := attemptHistories.Get(r, id.String())
+	if slices.ContainsFunc(h.Attempts, PastAttempt.onlyNamesWorker) {
+		return slices.DeleteFunc(slices.Clone(h.Attempts), PastAttempt.onlyNamesWorker)
+	}
+	return h.Attempts
+}
+
+// ResumedAttempts yields the past attempts of the tasks that resume.
+func ResumedAttempts(r Reader) iter.Seq2[TaskID, PastAttempt] {
+	return func(yield func(TaskID, PastAttempt) bool) {
+		for h := range attemptHistories.Scan(r, "", "") {
+			for _, a := range h.Attempts {
+				if h.Resumes && !yield(h.Task, a) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Resumes reports whether an attempt may continue the work of the one before, because
+// it gets that one's outputs, or what it wrote to a volume or a mount.
+func (v *TaskView) Resumes() bool { return resumes(v.Shape, v.SpecBytes) }
+
+func resumes(s *Shape, spec []byte) bool {
+	if s.IsWorkspace() {
+		return false
+	}
+	var mounts []Mount
+	if encoded := specField(spec, specKeyMounts); encoded != nil {
+		_ = Unmarshal(encoded, &mounts) // a worker fails a task whose spec it cannot read
+	}
+	writesMount := slices.ContainsFunc(mounts, func(m Mount) bool { return m.Writable })
+	writesVolume := slices.ContainsFunc(s.Volumes, func(v VolumeMount) bool { return v.Mode != VolumeReadOnly })
+	return writesMount || writesVolume || specField(spec, specKeyResume) != nil
+}
+
+// UnrecordedBefore returns the number below which a task has had attempts that Past
+// lacks, because they are too old or ended below PastAttemptsLevel. Otherwise it returns 0.
+func (v *TaskView) UnrecordedBefore() uint32 {
+	counted := int64(v.Failures) + int64(v.Lost) + v.Preemptions.Count
+	if v.State == Failed {
+		counted-- // that one ended the task
+	}
+	complete := counted <= int64(len(v.Past))
+	switch {
+	case len(v.Past) == maxPastAttempts && v.Past[0].Attempt > 1, len(v.Past) > 0 && !complete:
+		return v.Past[0].Attempt
+	case !complete && v.Attempt > 1:
+		return v.Attempt
+	}
+	return 0
+}
+
+// WorkerOf returns the worker-only node that ran an attempt before a task's latest,
+// or "" if none is on record.
+func (s *State) WorkerOf(id TaskID, attempt uint32) NodeID {
+	h, _ := attemptHistories.Get(s, id.String())
+	for _, a := range h.Attempts {
+		if a.Attempt == attempt && (a.onlyNamesWorker() || isWorker(s, a.Node)) {
+			return a.Node
+		}
+	}
+	return ""
+}
