@@ -53,11 +53,11 @@ type StepUsage struct {
 }
 
 // JobTimeline divides a job's time into equal intervals. Each of its lists has the mean
-// number of tasks in each interval. It shows each task's latest attempt, and no reused task.
+// number of tasks in each interval. It shows the attempts that are on record, and no reused task.
 type JobTimeline struct {
 	From    time.Time      `json:"from"`
 	To      time.Time      `json:"to"`
-	Waiting []float64      `json:"waiting" doc:"Created but not started; includes earlier attempts"`
+	Waiting []float64      `json:"waiting" doc:"In the queue, before or between attempts"`
 	Nodes   []NodeTimeline `json:"nodes"`
 	Steps   []StepTimeline `json:"steps,omitempty" doc:"The first 64 that have started a task"`
 }

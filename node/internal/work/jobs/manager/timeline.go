@@ -29,38 +29,62 @@ func newTimeline(from, to int64) *timeline {
 	return &timeline{from: from, to: max(to, from+1), waiting: make([]float64, timelineIntervals), nodes: map[fsm.NodeID]*client.NodeTimeline{}}
 }
 
-// phases are the times of a task's latest attempt. Before it starts, all are the end of its wait.
+// phases are the times of an attempt. Before it starts, all are the end of its wait.
 type phases struct{ began, commandBegan, commandEnded, end int64 }
 
 func (p phases) length() int64 { return p.end - p.began }
 
+// phasesOf is for a task's latest attempt, unless the task has returned to the queue after it.
 func phasesOf(v *fsm.TaskView, now int64) (p phases, started bool) {
 	end := cmp.Or(v.FinishedAt, now)
-	if v.StartedAt == 0 || v.State == fsm.Queued || v.Follows != 0 {
+	isPast := len(v.Past) > 0 && v.Past[len(v.Past)-1].Attempt == v.Attempt
+	if v.StartedAt == 0 || v.State == fsm.Queued || v.Follows != 0 || isPast {
 		return phases{end, end, end, end}, false
 	}
-	p = phases{v.StartedAt, v.StartedAt, end, end}
-	if r := v.Result; r != nil && v.State.Terminal() && r.Reason == v.EndReason && r.WallTime > 0 {
+	var outcome fsm.PastOutcome
+	if r := v.Result; r != nil && v.State.Terminal() && r.Reason == v.EndReason {
+		outcome = r.Outcome()
+	}
+	return phasesBetween(v.StartedAt, end, outcome), true
+}
+
+func phasesBetween(start, end int64, r fsm.PastOutcome) phases {
+	p := phases{start, start, end, end}
+	if r.WallTime > 0 {
 		p.began = max(p.began, end-int64(r.WallTime)) // in a batch, it has awaited its turn
 		p.commandBegan = min(p.began+int64(r.SetupTime), end)
 		p.commandEnded = max(end-int64(r.StoreTime), p.commandBegan)
 	}
-	return p, true
+	return p
 }
 
 // add takes the tasks step by step.
 func (l *timeline) add(step string, v *fsm.TaskView) {
-	p, started := phasesOf(v, l.to)
-	l.cover(l.waiting, v.SubmittedAt, p.began)
-	if !started {
-		return
+	waitsFrom := v.SubmittedAt
+	var counted []*client.NodeTimeline
+	draw := func(id fsm.NodeID, p phases) {
+		l.cover(l.waiting, waitsFrom, p.began)
+		waitsFrom = p.end
+		if lane := l.step(step); lane != nil {
+			if len(counted) == 0 {
+				lane.Tasks++
+			}
+			l.coverPhases(lane.Transferring, lane.Running, p)
+		}
+		node := l.node(id)
+		if !slices.Contains(counted, node) {
+			counted = append(counted, node)
+			node.Tasks++
+		}
+		l.coverPhases(node.Transferring, node.Running, p)
 	}
-	node := l.node(v.Node)
-	node.Tasks++
-	l.coverPhases(node.Transferring, node.Running, p)
-	if lane := l.step(step); lane != nil {
-		lane.Tasks++
-		l.coverPhases(lane.Transferring, lane.Running, p)
+	for _, past := range v.Past {
+		draw(past.Node, phasesBetween(past.StartedAt, past.EndedAt, past.Result))
+	}
+	if p, started := phasesOf(v, l.to); started {
+		draw(v.Node, p)
+	} else {
+		l.cover(l.waiting, waitsFrom, p.began)
 	}
 }
 

@@ -71,11 +71,12 @@ func (m *Manager) Usage(ctx context.Context, c *pipeline.Caller, j *fsm.Job, wit
 // stepMeter collects the results of a step's tasks.
 type stepMeter struct {
 	times  []time.Duration // of those that succeeded
-	memory []uint64        // likewise
+	memory []uint64        // likewise, over all their attempts
 	needed uint64          // the least memory limit that fits all of those
 
 	outOfMemory, timedOut int
 	ranOut                bool   // a task that succeeded had too little memory or space, so its peak says little
+	partlyMeasured        bool   // a task has resumed from attempts that are not on record
 	killedAtBytes         uint64 // the highest limits at which tasks failed
 	killedAfter           time.Duration
 }
@@ -84,10 +85,14 @@ func (s *stepMeter) add(v *fsm.TaskView) {
 	switch r := v.Result; {
 	case v.State == fsm.Succeeded && r != nil:
 		s.times = append(s.times, r.WallTime)
-		s.memory = append(s.memory, r.MemoryPeakBytes)
-		s.ranOut = s.ranOut || r.Reached&(fsm.ReachedMemory|fsm.ReachedSpace) != 0
-		// The peak leaves out the inputs, and files may take half of the limit.
-		s.needed = max(s.needed, r.MemoryPeakBytes+r.FilesInMemory, 2*r.FilesInMemory)
+		peak := r.MemoryPeakBytes
+		s.addAttempt(r.Outcome())
+		for _, past := range v.Past {
+			peak = max(peak, past.Result.MemoryPeakBytes)
+			s.addAttempt(past.Result)
+		}
+		s.memory = append(s.memory, peak)
+		s.partlyMeasured = s.partlyMeasured || v.UnrecordedBefore() > 0 && v.Resumes()
 	case v.State == fsm.Failed && v.EndReason == fsm.EndOutOfMemory:
 		s.outOfMemory++
 		s.killedAtBytes = max(s.killedAtBytes, v.Shape.MemoryBytes)
@@ -95,6 +100,15 @@ func (s *stepMeter) add(v *fsm.TaskView) {
 		s.timedOut++
 		s.killedAfter = max(s.killedAfter, v.Shape.RunTimeout)
 	}
+}
+
+func (s *stepMeter) addAttempt(r fsm.PastOutcome) {
+	// An attempt that was killed for memory has the limit as its peak, and a later one may have had more.
+	if r.Reason != fsm.EndOutOfMemory {
+		s.ranOut = s.ranOut || r.Reached&(fsm.ReachedMemory|fsm.ReachedSpace) != 0
+	}
+	// The peak leaves out the inputs, and files may take half of the limit.
+	s.needed = max(s.needed, r.MemoryPeakBytes+r.FilesInMemory, 2*r.FilesInMemory)
 }
 
 // usage suggests less memory only if every task was measured.
@@ -105,6 +119,7 @@ func (s *stepMeter) usage(step *fsm.StepPlan, complete bool) client.StepUsage {
 		Name: step.Name, Measured: len(s.times), MemoryBytes: int64(shape.MemoryBytes), Timeout: client.Duration(shape.RunTimeout),
 		OutOfMemory: s.outOfMemory, TimedOut: s.timedOut,
 	}
+	complete = complete && !s.partlyMeasured
 	var longest time.Duration
 	if n := len(s.times); n > 0 {
 		slices.Sort(s.times)
