@@ -173,6 +173,9 @@ type JobTask struct {
 
 	TruncatedByNode bool `json:"truncated_by_node,omitempty" doc:"Its node could not keep all output within the limit; the message says why"`
 	OutOfSpace      bool `json:"out_of_space,omitempty" doc:"Its working directory or /tmp was too small"`
+
+	Attempt int              `json:"attempt,omitempty" doc:"Number of the latest attempt"`
+	Earlier *EarlierAttempts `json:"earlier,omitempty" doc:"With logs=true, as in a task"`
 }
 
 // JobTaskList is one page of a job's tasks, by step and then by index.

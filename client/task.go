@@ -178,6 +178,8 @@ type Task struct {
 	WaitingFor *WaitReason `json:"waiting_for,omitempty" doc:"The reason in waiting, with its code and subject"`
 
 	Preemptions Preemptions `json:"preemptions,omitzero"`
+
+	Earlier *EarlierAttempts `json:"earlier,omitempty" doc:"The attempts before the latest; only when a single task is fetched"`
 }
 
 // Terminal reports whether the task can never change again.

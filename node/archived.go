@@ -20,8 +20,11 @@ func (n *Node) archivedOutput(ctx context.Context, q api.OutputRequest) (io.Read
 		return nil, api.OutputInfo{}, err
 	case task == nil:
 		return nil, api.OutputInfo{}, fmt.Errorf("%w: no task %s", api.ErrNotFound, q.Task)
-	case q.Files || q.Attempt != 0 && q.Attempt != task.Attempt:
-		return nil, api.OutputInfo{}, fmt.Errorf("%w: task %s is archived with only the logs and outputs of its last attempt", api.ErrNotFound, q.Task)
+	case q.Files:
+		return nil, api.OutputInfo{}, fmt.Errorf("%w: task %s is archived with only its logs and outputs", api.ErrNotFound, q.Task)
+	case q.Attempt != 0 && q.Attempt != task.Attempt:
+		r, err := store.OpenEarlierLog(ctx, task, q.Attempt, q.Stderr, q.Offset)
+		return io.NopCloser(r), api.OutputInfo{Attempt: q.Attempt}, err
 	}
 	info := api.OutputInfo{Attempt: task.Attempt, Ended: true}
 	if r := task.Result; r != nil && r.Reason == task.EndReason {

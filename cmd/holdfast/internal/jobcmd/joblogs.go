@@ -19,7 +19,7 @@ import (
 type JobLogOptions struct {
 	step                   string
 	Stderr, Follow, prefix bool
-	failed                 bool
+	AllAttempts, failed    bool
 	keys                   []string
 }
 
@@ -31,6 +31,7 @@ func jobLogsCmd(a *cli.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&o.Stderr, "stderr", false, "print standard error instead of standard output")
 	c.Flags().BoolVarP(&o.Follow, "follow", "f", false, "print each further task's output when it ends, until the job does")
+	taskio.AddAllAttempts(c.Flags(), &o.AllAttempts)
 	c.Flags().BoolVar(&o.failed, "failed", false, "only the tasks that failed")
 	c.Flags().BoolVar(&o.prefix, "prefix", false, "start each line with its task's step, and its key or its index and item")
 	c.Flags().StringArrayVar(&o.keys, "key", nil, "only the tasks with this `key`, or whose key starts with these values, as in liver7 or liver7,L1 (repeatable)")
@@ -64,7 +65,9 @@ type jobLogPrinter struct {
 	JobLogOptions
 	printed           map[string]bool
 	gone, cut, warned []client.JobTask
-	listed            bool // any task, in any state
+	resumed           []client.JobTask // whose earlier output was left out
+	incomplete        []error          // of those whose earlier output could not be read
+	listed            bool             // any task, in any state
 }
 
 // JobLogs prints the output of a job's finished tasks, or one step's, in order.
@@ -103,10 +106,50 @@ func JobLogs(ctx context.Context, a *cli.App, cl *client.Client, id string, o Jo
 		a.Warn("the output of %d of the tasks is truncated, starting with %s: %s", len(p.cut), taskLabel(p.cut[0]), advice)
 	}
 	warnOfResults(a, p.warned)
+	if len(p.resumed) > 0 {
+		a.Warn("%d of the tasks resumed, starting with %s, and the output of their earlier attempts is left out\nTo print it too: holdfast job logs %s",
+			len(p.resumed), taskLabel(p.resumed[0]), p.withAllAttempts(id))
+	}
 	if len(p.gone) > 0 {
 		return fmt.Errorf("the logs of %d tasks of job %s are no longer retained", len(p.gone), id)
 	}
+	if len(p.incomplete) > 0 {
+		return fmt.Errorf("the earlier output of %d tasks of job %s is incomplete, starting with %w", len(p.incomplete), id, p.incomplete[0])
+	}
 	return nil
+}
+
+// withAllAttempts returns the arguments of job logs that print the same stream of every attempt.
+func (o JobLogOptions) withAllAttempts(id string) string {
+	if o.Stderr {
+		return id + " --stderr --all-attempts"
+	}
+	return id + " --all-attempts"
+}
+
+// printEarlier prints what a task's earlier attempts wrote, or notes that it is left out.
+func (p *jobLogPrinter) printEarlier(ctx context.Context, a *cli.App, cl *client.Client, t client.JobTask, stream string, out io.Writer) error {
+	if !p.AllAttempts {
+		if taskio.LeavesOutEarlier(t.Earlier, stream) {
+			p.resumed = append(p.resumed, client.JobTask{Step: t.Step, Index: t.Index, Key: t.Key, Line: t.Line})
+		}
+		return nil
+	}
+	if olderServer := t.Attempt == 0; olderServer {
+		task, err := cl.Get(ctx, t.ID)
+		if client.IsNotFound(err) {
+			return nil // so is its latest output, which the caller reports
+		}
+		if err != nil {
+			return err
+		}
+		t.Earlier = taskio.EarlierOf(task)
+	}
+	missed, err := taskio.CopyEarlier(ctx, a, cl, t.ID, t.Earlier, taskio.Stream{Name: stream, To: out})
+	if missed != nil {
+		p.incomplete = append(p.incomplete, fmt.Errorf("%s: %w", taskLabel(t), missed))
+	}
+	return err
 }
 
 // warnOfResults points out the tasks that succeeded with a warning.
@@ -136,6 +179,9 @@ func (p *jobLogPrinter) print(ctx context.Context, a *cli.App, cl *client.Client
 		out := &prefixWriter{to: a.Out}
 		if p.prefix {
 			out.prefix = taskLabel(t) + ": "
+		}
+		if err := p.printEarlier(ctx, a, cl, t, stream, out); err != nil {
+			return err
 		}
 		if p.Stderr {
 			t.Stdout = nil

@@ -36,6 +36,7 @@ type StepFlags struct {
 	null        bool
 	reuse       reuseFlags
 	reusable    bool
+	AllAttempts bool // as in JobLogOptions
 }
 
 func (s *StepFlags) AddArray(f *pflag.FlagSet) {
@@ -187,15 +188,15 @@ func RunJob(ctx context.Context, a *cli.App, cl *client.Client, flags *StepFlags
 		return fmt.Errorf("job %s did not start: %s\n%s", id, cli.Clean(j.Steps[0].Reason), nextCommands(ctx, cl, j, surveyFailures(ctx, cl, j)))
 	}
 	j.Steps[0].HasOutputs = len(task.Outputs) > 0 // an older server does not say
-	return JobResults(ctx, a, cl, j)
+	return JobResults(ctx, a, cl, j, flags.AllAttempts)
 }
 
 // JobResults prints a finished job's output, copies its outputs here and sets the exit code.
-func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job) (err error) {
+func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, allAttempts bool) (err error) {
 	if a.JSON {
 		err = a.Emit(j, nil)
 	} else {
-		err = JobLogs(ctx, a, cl, j.ID, JobLogOptions{})
+		err = JobLogs(ctx, a, cl, j.ID, JobLogOptions{AllAttempts: allAttempts})
 	}
 	noteBuckets(a, j)
 	o := filesOptions{dir: j.ID, skipBuckets: true}

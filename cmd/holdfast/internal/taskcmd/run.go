@@ -66,6 +66,9 @@ With --json, the finished task is printed instead of its output.
 			if err != nil {
 				return err
 			}
+			if step.AllAttempts && (detach || a.JSON) {
+				return cli.Usagef("--all-attempts prints output, which --detach and --json do not: give it to 'holdfast logs' later")
+			}
 			spec, err := flags.Spec(c.Flags(), args, a.In)
 			if err != nil {
 				return cli.NotTheCommands(err)
@@ -94,6 +97,7 @@ With --json, the finished task is printed instead of its output.
 	step.AddDependencies(c.Flags())
 	step.AddReuse(c.Flags())
 	clispec.CompleteSpecWords(c)
+	taskio.AddAllAttempts(c.Flags(), &step.AllAttempts)
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "print the task's ID and leave it running")
 	c.Flags().StringVar(&key, "idempotency-key", "", "submit at most once per key, even if this command is repeated")
 	return c

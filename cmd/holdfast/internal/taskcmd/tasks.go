@@ -303,7 +303,7 @@ func emitJobLine(a *cli.App, j *client.Job) error {
 
 func LogsCmd(a *cli.App) *cobra.Command {
 	var o client.OutputOptions
-	var stderr bool
+	var stderr, allAttempts bool
 	c := &cobra.Command{
 		Use: "logs TASK", Short: "Print a task's output", Args: cli.ExactArgs(1), Aliases: []string{"output"},
 		Example:           "  holdfast logs t1042\n  holdfast logs -f --stderr t1042",
@@ -319,13 +319,19 @@ func LogsCmd(a *cli.App) *cobra.Command {
 			if o.Offset < 0 || o.Attempt < 0 {
 				return cli.Usagef("--offset and --attempt must not be negative")
 			}
+			if allAttempts && (o.Offset != 0 || o.Attempt != 0) {
+				return cli.Usagef("--offset and --attempt are for one attempt: omit them or --all-attempts")
+			}
 			if cli.IsJobID(args[0]) {
 				if o.Offset != 0 || o.Attempt != 0 {
 					return cli.Usagef("--offset and --attempt need a task: see holdfast job tasks %s", cli.Clean(args[0]))
 				}
 				return a.With(func(cl *client.Client) error {
-					return jobcmd.JobLogs(c.Context(), a, cl, args[0], jobcmd.JobLogOptions{Stderr: stderr, Follow: o.Follow})
+					return jobcmd.JobLogs(c.Context(), a, cl, args[0], jobcmd.JobLogOptions{Stderr: stderr, Follow: o.Follow, AllAttempts: allAttempts})
 				})
+			}
+			if allAttempts {
+				return a.With(func(cl *client.Client) error { return taskio.AllLogs(c.Context(), a, cl, args[0], o) })
 			}
 			return a.With(func(cl *client.Client) error { return taskio.Logs(c.Context(), a, cl, args[0], o) })
 		},
@@ -335,6 +341,7 @@ func LogsCmd(a *cli.App) *cobra.Command {
 	f.BoolVar(&stderr, "stderr", false, "print standard error instead of standard output")
 	f.Int64Var(&o.Offset, "offset", 0, "bytes to skip")
 	f.IntVar(&o.Attempt, "attempt", 0, "number of the attempt (default the latest)")
+	taskio.AddAllAttempts(f, &allAttempts)
 	return c
 }
 

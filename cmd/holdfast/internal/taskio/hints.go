@@ -97,6 +97,9 @@ func Logs(ctx context.Context, a *cli.App, cl *client.Client, id string, o clien
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	t, err := cl.Get(ctx, id)
+	if err == nil && o.Attempt == 0 && o.Offset == 0 {
+		warnLeftOut(a, t, o.Stream)
+	}
 	if err == nil && o.Follow && t.State == "running" {
 		// The output ends a moment before the result is recorded.
 		t, err = settled(ctx, a, cl, id, cmp.Or(o.Attempt, t.Attempt))

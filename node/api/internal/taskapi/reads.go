@@ -60,6 +60,7 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 	}
 	out.Body.ArrayKey, out.Body.ArrayLine = s.itemsFor(c).of(ctx, view)
 	taskspec.ExplainCancelled(s.state, view, out.Body)
+	out.Body.Earlier = taskspec.EarlierAttempts(view)
 	out.Body.Stopping = s.state.Stopping(id)
 	out.Body.Unschedulable = view.State == fsm.Queued && view.RetryAt == 0 && s.specs.Unschedulable(view.Shape)
 	status := attempt.StatusOf(ctx, s.host, view)

@@ -44,6 +44,10 @@ type Record struct {
 
 	Preemptions fsm.Preemptions `cbor:"360,keyasint,omitzero"`
 
+	// From fsm.PastAttemptsLevel.
+	Past        []fsm.PastAttempt `cbor:"450,keyasint,omitempty"`
+	EarlierLogs []fsm.TaskFiles   `cbor:"451,keyasint,omitempty"`
+
 	job       fsm.JobID // set while it is written
 	namespace string    // set once it is read
 }
@@ -64,7 +68,7 @@ func (a *Record) View() *fsm.TaskView {
 	return &fsm.TaskView{
 		ID: a.ID, Owner: a.Owner, State: a.State, EndReason: a.EndReason, Shape: &spec.Shape, SpecBytes: a.Spec, Attempt: a.Attempt, Failures: a.Failures,
 		Lost: a.Lost, Node: a.Node, SubmittedAt: a.SubmittedAt, StartedAt: a.StartedAt, FinishedAt: a.FinishedAt, Index: a.Index, Result: a.Result,
-		Preemptions: a.Preemptions,
+		Preemptions: a.Preemptions, Past: a.Past,
 	}
 }
 
@@ -153,6 +157,16 @@ func (s *Archive) OpenLog(ctx context.Context, a *Record, stderr bool, offset in
 		return nil, pipeline.Errorf(client.CodeNotFound, "the output of task %s has expired, or could not be copied from its node", a.ID)
 	}
 	return io.NewSectionReader(bytes.NewReader(a.LogsData), span.Offset, span.Size), nil
+}
+
+// OpenEarlierLog is OpenLog for an attempt that did not end the task.
+func (s *Archive) OpenEarlierLog(ctx context.Context, a *Record, attempt uint32, stderr bool, offset int64) (io.Reader, error) {
+	for _, files := range a.EarlierLogs {
+		if files.Attempt == attempt {
+			return s.store.OpenStoredLog(ctx, files, stderr, offset)
+		}
+	}
+	return nil, pipeline.Errorf(client.CodeNotFound, "task %s is archived without the output of attempt %d", a.ID, attempt)
 }
 
 // embeddedPrefix and a task's number stand for the digest of outputs in a segment.

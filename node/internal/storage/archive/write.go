@@ -26,6 +26,10 @@ const (
 	ownSegmentTasks = 256
 	// recordBytes bounds what a Record takes beside its spec, result and content.
 	recordBytes = 1024
+	// pastBytes bounds a past attempt, and an earlier log's row.
+	pastBytes = 256
+	// segmentEarlierLogs keeps the digests of a segment within the size of a command.
+	segmentEarlierLogs = 2048
 )
 
 // Archive is a server's access to archived tasks.
@@ -79,9 +83,12 @@ func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*Record
 	}
 	slices.SortFunc(tasks, func(a, b *fsm.TaskView) int { return cmp.Or(cmp.Compare(owner(a), owner(b)), cmp.Compare(a.ID, b.ID)) })
 	var size int64
+	var earlierLogs int
 	for i, t := range tasks {
 		files, _ := state.FilesOf(fsm.NamespaceName(t.Shape.Namespace), t.ID)
-		more := int64(recordBytes + len(t.SpecBytes))
+		record := newRecord(t, files)
+		record.addPast(state, fsm.NamespaceName(t.Shape.Namespace))
+		more := int64(recordBytes + len(t.SpecBytes) + pastBytes*(len(record.Past)+len(record.EarlierLogs)))
 		if r := t.Result; r != nil {
 			more += int64(len(r.Tail) + len(r.Message) + 300*len(r.Egress))
 		}
@@ -95,13 +102,24 @@ func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*Record
 			more += files.Streams[0].Size + files.Streams[1].Size
 		}
 		size += more
-		if i == 0 || size > blob.MaxChunkBytes || owner(t) != owner(tasks[i-1]) || len(segments[len(segments)-1]) == fsm.MaxSegmentTasks {
+		earlierLogs += len(record.EarlierLogs)
+		full := i > 0 && (size > blob.MaxChunkBytes || earlierLogs > segmentEarlierLogs || len(segments[len(segments)-1]) == fsm.MaxSegmentTasks)
+		if i == 0 || full || owner(t) != owner(tasks[i-1]) {
 			segments = append(segments, nil)
 			size = more
+			earlierLogs = len(record.EarlierLogs)
 		}
-		segments[len(segments)-1] = append(segments[len(segments)-1], newRecord(t, files))
+		segments[len(segments)-1] = append(segments[len(segments)-1], record)
 	}
 	return segments
+}
+
+// addPast adds nothing below fsm.PastAttemptsLevel, since an older server could not read the segment.
+func (a *Record) addPast(state fsm.Reader, namespace string) {
+	a.Past = fsm.PastAttempts(state, a.ID)
+	if len(a.Past) > 0 {
+		a.EarlierLogs = fsm.EarlierLogs(state, namespace, a.ID)
+	}
 }
 
 // archive stores records as a segment, and removes their tasks from the state.
@@ -182,6 +200,9 @@ func groupsOf(records []*Record) (groups []fsm.SegmentGroup) {
 		for ; len(records) > 0 && order(first, records[0]) == 0; records = records[1:] {
 			ids = append(ids, records[0].ID)
 			digests = append(digests, records[0].Outputs, records[0].Logs)
+			for _, files := range records[0].EarlierLogs {
+				digests = append(digests, files.Logs)
+			}
 		}
 		digests = slices.DeleteFunc(digests, func(digest string) bool { return digest == "" })
 		slices.Sort(digests)

@@ -109,6 +109,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Store, error) {
 		h.Lead(s.bucketDuty())
 		h.Lead(s.adoptDuty())
 		h.Lead(s.logsDuty())
+		h.Lead(s.resumedLogsDuty())
 	}
 	return s, nil
 })

@@ -27,7 +27,6 @@ func (s *Store) UnstoredResults(node fsm.NodeID) (tasks []*fsm.TaskView) {
 }
 
 // unstoredAttempts returns a node's attempts that did not end their tasks, and may have a log.
-// Each is the view of a task that is queued after that attempt.
 func (s *Store) unstoredAttempts(node fsm.NodeID) (tasks []*fsm.TaskView) {
 	state := s.host.State
 	since := s.host.Leader.Time().Add(-LogsWindow).UnixNano()
@@ -39,13 +38,18 @@ func (s *Store) unstoredAttempts(node fsm.NodeID) (tasks []*fsm.TaskView) {
 		if _, stored := fsm.EarlierLog(state, task, a.Attempt); stored {
 			continue
 		}
-		then := *task
-		then.State = fsm.Queued
-		then.Attempt = a.Attempt
-		then.Result = nil // it may be another attempt's
-		tasks = append(tasks, &then)
+		tasks = append(tasks, queuedAfter(task, a.Attempt))
 	}
 	return tasks
+}
+
+// queuedAfter returns a task as it was after one of its earlier attempts.
+func queuedAfter(task *fsm.TaskView, attempt uint32) *fsm.TaskView {
+	then := *task
+	then.State = fsm.Queued
+	then.Attempt = attempt
+	then.Result = nil // it may be another attempt's
+	return &then
 }
 
 // StoreLogsOf copies the logs that only a worker has, those of earlier attempts too. It runs on the leader.
@@ -80,6 +84,11 @@ func (s *Store) OpenEarlierLog(ctx context.Context, task *fsm.TaskView, attempt 
 	if !stored {
 		return nil, nil
 	}
+	return s.OpenStoredLog(ctx, files, stderr, offset)
+}
+
+// OpenStoredLog reads a stream from the blob that a row names.
+func (s *Store) OpenStoredLog(ctx context.Context, files fsm.TaskFiles, stderr bool, offset int64) (io.Reader, error) {
 	span := SpanOf(files.Streams, stderr, offset)
 	r, err := s.Open(ctx, files.Namespace, files.Logs, span.Offset)
 	if err != nil {

@@ -27,6 +27,8 @@ const (
 
 	// maxInlineLogBytes bounds a log that is part of a JSON response.
 	maxInlineLogBytes = 256 << 10
+	// earlierAttemptBytes is about the size of a client.EarlierAttempt in JSON.
+	earlierAttemptBytes = 256
 )
 
 // TaskQuery selects a page of a job's tasks, and what is shown of each.
@@ -144,6 +146,8 @@ func (p *taskPage) add(ctx context.Context, step *fsm.StepPlan, position int, t 
 		}
 		if p.withLogs {
 			p.addLog(&task, v)
+			task.Earlier = taskspec.EarlierAttempts(v)
+			p.textBytes += earlierAttemptBytes * int64(len(v.Past))
 		}
 	}
 	if p.query.Outputs != nil {
@@ -193,6 +197,7 @@ func (p *taskPage) storedLog(id fsm.TaskID, stderr bool, size int64) *string {
 
 // showAttempt adds where a task ran, what it used and how it ended.
 func showAttempt(task *client.JobTask, v *fsm.TaskView, now time.Time) {
+	task.Attempt = int(v.Attempt)
 	task.Node = string(v.Node)
 	task.Stdout = wholeStdout(v)
 	task.Truncated = v.Result != nil && v.Result.Truncated

@@ -180,6 +180,7 @@ func TestCallerWithoutAccessToTasksSeesOnlyStates(t *testing.T) {
 	bare := client.JobTask{ID: "t1", Step: "s0", Index: new(int64(1)), State: "failed"}
 	whole := bare
 	whole.Node = statetest.NodeID
+	whole.Attempt = 1
 	whole.Reason = "exit"
 	whole.ExitCode = 3
 	whole.Message = "private"
