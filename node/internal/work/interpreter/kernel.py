@@ -2,6 +2,7 @@
 
 import ast
 import base64
+import builtins
 import contextlib
 import fcntl
 import importlib
@@ -258,6 +259,7 @@ class Plain:
         self.bridge = sys.modules["__main__"]  # keeps this file's globals alive
         self.main = sys.modules["__main__"] = types.ModuleType("__main__")
         vars(self.main)["_magic"] = self.magic
+        vars(builtins)["display"] = self.display  # as in IPython, modules have it too
         self.results: dict[str, Any] = {}
         exec(RESULTS, self.results)  # noqa: S102
         self.results["show_images"](lambda image: self.show(image, False))
@@ -303,6 +305,14 @@ class Plain:
             stream.drain()
         importlib.invalidate_caches()
 
+    def display(self, *values: Any, raw: bool = False, **_: object) -> None:  # noqa: ANN401
+        sys.stdout.flush()
+        for value in values:
+            if raw:
+                emit_result(value, False)
+            else:
+                self.show(value, False)
+
     def show(self, value: Any, main: bool) -> None:  # noqa: ANN401
         bundle: Event = {"text/plain": repr(value)}
         if isinstance(value, (dict, list)):
@@ -311,6 +321,10 @@ class Plain:
             bundle["text/html"] = value._repr_html_()
         with contextlib.suppress(AttributeError, TypeError, ValueError):
             bundle["image/png"] = base64.b64encode(value._repr_png_()).decode()
+        figures = sys.modules.get("matplotlib.figure")
+        if figures and isinstance(value, figures.Figure) and not main:
+            value.savefig(png := io.BytesIO(), format="png")
+            bundle["image/png"] = base64.b64encode(png.getvalue()).decode()
         emit_result({k: v for k, v in bundle.items() if v is not None}, main)
 
     def run(self, code: str, silent: bool = False) -> None:
@@ -372,9 +386,7 @@ class Plain:
             self.show(value, True)
         if pyplot := sys.modules.get("matplotlib.pyplot"):
             for figure in map(pyplot.figure, pyplot.get_fignums()):
-                figure.savefig(png := io.BytesIO(), format="png")
-                image = base64.b64encode(png.getvalue()).decode()
-                emit_result({"text/plain": repr(figure), "image/png": image}, False)
+                self.show(figure, False)
             pyplot.close("all")
 
 

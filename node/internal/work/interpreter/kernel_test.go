@@ -64,3 +64,9 @@ func TestPlainPythonTakesCommonMagics(t *testing.T) {
 	expect(request{}, "%load_ext autoreload", "%load_ext has no effect without ipykernel\n")
 	expect(request{}, "try:\n  %timeit 1\nexcept NotImplementedError as e:\n  print(str(e)[:21])", "%timeit needs IPython\n")
 }
+
+func TestPlainPythonHasDisplay(t *testing.T) {
+	expect := startPlainPython(t)
+	expect(request{}, "print('a', end='')\ndisplay([1], 'b')\ndisplay({'text/plain': 'c'}, raw=True, display_id=True)\n4", "a[1]'b'c4")
+	expect(request{}, "display = 5\ndel display\nexec('display(6)', {})", "6")
+}
