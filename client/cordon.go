@@ -11,6 +11,8 @@ type NodeNote struct {
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason,omitempty"`
+
+	MoveAt *time.Time `json:"move_at,omitempty" doc:"Of a drain with move_after: when the workspaces that still run are moved"`
 }
 
 // CordonRequest stops or again allows new work on a node, and moves nothing.
@@ -25,6 +27,8 @@ type ReasonedDrainRequest struct {
 	Reason string `json:"reason,omitempty" maxLength:"256" doc:"One line, shown in listings; from feature level 5"`
 
 	Checkpoint bool `json:"checkpoint,omitempty" doc:"Stop the tasks with resume, each with its grace, so that they move; from feature level 7"`
+
+	MoveAfter *Duration `json:"move_after,omitempty" doc:"Give running workspaces this long to end before they move. If absent, an earlier request's time stays; from feature level 11"`
 }
 
 // Cordon keeps new work off a node. What runs there stays. The reason may be empty.
@@ -39,13 +43,17 @@ func (c *Client) Uncordon(ctx context.Context, id string, opts ...CallOption) (*
 
 // DrainBecause is Drain with a reason, which may be empty.
 func (c *Client) DrainBecause(ctx context.Context, id, reason string, opts ...CallOption) (*Node, error) {
-	return mutateAs[Node](ctx, c, "drain node "+id, http.MethodPost, nodePath(id)+"/drain", ReasonedDrainRequest{Drain: true, Reason: reason}, opts)
+	return c.DrainWith(ctx, id, ReasonedDrainRequest{Drain: true, Reason: reason}, opts...)
 }
 
 // DrainAndCheckpoint is DrainBecause, and also moves the tasks with Resume: each gets
 // SIGTERM and its grace, and goes on elsewhere from its outputs.
 func (c *Client) DrainAndCheckpoint(ctx context.Context, id, reason string, opts ...CallOption) (*Node, error) {
-	req := ReasonedDrainRequest{Drain: true, Reason: reason, Checkpoint: true}
+	return c.DrainWith(ctx, id, ReasonedDrainRequest{Drain: true, Reason: reason, Checkpoint: true}, opts...)
+}
+
+// DrainWith is Drain with all its options.
+func (c *Client) DrainWith(ctx context.Context, id string, req ReasonedDrainRequest, opts ...CallOption) (*Node, error) {
 	return mutateAs[Node](ctx, c, "drain node "+id, http.MethodPost, nodePath(id)+"/drain", req, opts)
 }
 

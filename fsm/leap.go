@@ -27,7 +27,7 @@ func (m *machine) leap(to int64) {
 	})
 	// These bound the wait for a node that has unsaved changes.
 	rewrite(m, Volumes, func(v *Volume) bool { return skip(&v.AwaySince) })
-	rewrite(m, NodeNotes, func(n *NodeNote) bool { return skip(&n.LostAt) })
+	rewrite(m, NodeNotes, func(n *NodeNote) bool { return skip(&n.LostAt, &n.MoveAt) })
 	m.tasks.ascend(0, len(m.tasks.pages), func(t *task) bool {
 		if t.state.Terminal() {
 			return true

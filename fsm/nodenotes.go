@@ -5,10 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // CordonLevel is the feature level from which nodes can be cordoned, and the state has NodeNotes.
 const CordonLevel = 5
+
+// DrainDelayLevel is the feature level of CloseNode.MoveAfter.
+const DrainDelayLevel = 11
 
 // MaxReasonBytes bounds the reason for a cordon or a drain.
 const MaxReasonBytes = 256
@@ -31,6 +35,8 @@ type NodeNote struct {
 
 	Dead       bool `cbor:"115,keyasint,omitempty"` // see DeclareDead
 	Checkpoint bool `cbor:"116,keyasint,omitempty"` // see CloseNode; it ends with the drain
+
+	MoveAt int64 `cbor:"460,keyasint,omitempty"` // until then the drain leaves running workspaces alone
 }
 
 // NodeNotes has a row for each node with something to note.
@@ -81,6 +87,9 @@ func (m *machine) noteDrain(n *node, reason string) {
 	m.editNote(n, func(note *NodeNote) {
 		note.Drain = m.closure(note.Drain, n.draining, reason)
 		note.Checkpoint = note.Checkpoint && n.draining
+		if !n.draining {
+			note.MoveAt = 0
+		}
 	})
 }
 
@@ -113,16 +122,26 @@ type CloseNode struct {
 
 	// Checkpoint has a drain stop the tasks that resume from their outputs, so that they move.
 	Checkpoint bool `cbor:"115,keyasint,omitempty"`
+	// MoveAfter is how long from now a drain lets running workspaces stay. nil keeps an earlier time.
+	MoveAfter *time.Duration `cbor:"460,keyasint,omitempty"`
 }
 
 func (c *CloseNode) featureLevel() uint32 {
+	if c.MoveAfter != nil {
+		return DrainDelayLevel
+	}
 	if c.Checkpoint {
 		return LongWorkLevel
 	}
 	return CordonLevel
 }
 
-func (c *CloseNode) validate() error { return errors.Join(c.Node.validate(), ValidateReason(c.Reason)) }
+func (c *CloseNode) validate() error {
+	if c.MoveAfter != nil && (*c.MoveAfter < 0 || *c.MoveAfter > MaxDuration) {
+		return errors.New("the time before workspaces move must be between 0s and " + MaxDuration.String())
+	}
+	return errors.Join(c.Node.validate(), ValidateReason(c.Reason))
+}
 
 // CmdCloseNode applies CloseNode.
 var CmdCloseNode = DefineCommand(130, "close_node", CordonLevel, func(tx *Tx, c *CloseNode) Result {
@@ -134,6 +153,9 @@ var CmdCloseNode = DefineCommand(130, "close_node", CordonLevel, func(tx *Tx, c 
 		n.draining = c.Closed
 		if c.Checkpoint {
 			tx.editNote(n, func(note *NodeNote) { note.Checkpoint = true })
+		}
+		if c.MoveAfter != nil {
+			tx.editNote(n, func(note *NodeNote) { note.MoveAt = tx.Now() + int64(*c.MoveAfter) })
 		}
 		tx.noteDrain(n, c.Reason)
 	} else {

@@ -77,6 +77,9 @@ func describeNote(a *cli.App, note *client.NodeNote) string {
 		by = name + " (" + by + ")"
 	}
 	text := fmt.Sprintf("by %s at %s", by, cli.Stamp(&note.At))
+	if note.MoveAt != nil {
+		text += " (workspaces may stay until " + cli.Stamp(note.MoveAt) + ")"
+	}
 	if note.Reason != "" {
 		text += ": " + note.Reason
 	}

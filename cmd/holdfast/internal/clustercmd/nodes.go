@@ -58,26 +58,31 @@ func NodesCmd(a *cli.App) *cobra.Command {
 func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 	var wait, checkpoint bool
 	var reason string
+	var moveAfter time.Duration
 	c := &cobra.Command{
 		Use: name + " NODE...", Short: short, Args: cli.SomeIDs, ValidArgsFunction: completeNodes(a),
 		Example: "  holdfast nodes " + name + " NODE",
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.With(func(cl *client.Client) error {
 				set := func(id string) (*client.Node, error) {
-					if checkpoint {
-						return cl.DrainAndCheckpoint(c.Context(), id, reason)
+					if !drain {
+						return cl.Drain(c.Context(), id, false)
 					}
-					if drain {
-						return cl.DrainBecause(c.Context(), id, reason)
+					req := client.ReasonedDrainRequest{Drain: true, Reason: reason, Checkpoint: checkpoint}
+					if c.Flags().Changed("move-after") {
+						req.MoveAfter = new(client.Duration(moveAfter))
 					}
-					return cl.Drain(c.Context(), id, false)
+					return cl.DrainWith(c.Context(), id, req)
 				}
 				var drained []string // all before any wait, so that tasks do not move between them
 				err := a.Each(args, func(id string) error {
 					var n *client.Node
 					err := byName(c.Context(), cl, id, func(id string) (err error) { n, err = set(id); return err })
 					if err != nil {
-						return cli.AtFlag(err, "body.reason", "--reason")
+						return cli.AtFlag(cli.AtFlag(err, "body.reason", "--reason"), "body.move_after", "--move-after")
+					}
+					if n.Drain != nil && n.Drain.MoveAt != nil && time.Until(*n.Drain.MoveAt) > time.Second {
+						a.Note("workspaces may stay on %s until %s; --move-after 0s moves them now", cli.Clean(cmp.Or(n.Name, n.ID)), cli.Stamp(n.Drain.MoveAt))
 					}
 					if wait {
 						drained = append(drained, n.ID)
@@ -98,7 +103,9 @@ func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 	if drain {
 		c.Flags().BoolVar(&wait, "wait", false, "return when the nodes' tasks have finished and their workspaces are saved")
 		c.Flags().BoolVar(&checkpoint, "checkpoint", false, "also move tasks with --resume: each gets SIGTERM now, and then its --grace")
+		c.Flags().DurationVar(&moveAfter, "move-after", 0, "give running workspaces and E2B sandboxes this long to end before they move; 0s ends an earlier wait")
 		c.Flags().StringVar(&reason, "reason", "", reasonUsage)
+		c.Example += "\n  holdfast nodes drain --wait --move-after 30m NODE"
 		c.Example += "\n  holdfast nodes drain --wait --reason 'new disk' NODE\n  holdfast nodes drain --wait --checkpoint NODE"
 	}
 	return c

@@ -54,6 +54,9 @@ func (s *Routes) closeNode(ctx context.Context, c *core.Call, key string, cmd fs
 	if cmd.Checkpoint {
 		feature, level = "a drain with checkpoints", fsm.LongWorkLevel
 	}
+	if cmd.MoveAfter != nil {
+		feature, level = "a drain that waits for workspaces", fsm.DrainDelayLevel
+	}
 	if err := s.state.RequireLevel(level, feature).Err(); err != nil {
 		return nil, err
 	}

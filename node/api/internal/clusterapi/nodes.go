@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/consensus"
@@ -29,7 +30,7 @@ func (s *Routes) registerNodes(server *core.Server) {
 	}, s.getNode)
 	core.Register(server, core.Operation{
 		ID: "drain-node", Method: http.MethodPost, Path: "/v1/nodes/{id}/drain", Tag: "nodes", Mutation: true,
-		Summary: "Drain or undrain a node", Description: "Running tasks continue, unless checkpoint moves them. Workspaces are saved and move.",
+		Summary: "Drain or undrain a node", Description: "Running tasks continue, unless checkpoint moves them. Workspaces are saved and move, at once or after move_after.",
 		MaxBody: 4 << 10, Body: client.ReasonedDrainRequest{},
 		Problems: []string{client.CodeNotFound, client.CodeConflict, client.CodeUnavailable},
 	}, s.drainNode)
@@ -111,6 +112,8 @@ func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*
 		Drain      *bool  `json:"drain"`
 		Reason     string `json:"reason"`
 		Checkpoint bool   `json:"checkpoint"`
+
+		MoveAfter *client.Duration `json:"move_after"`
 	}
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
@@ -125,8 +128,18 @@ func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*
 		}
 		c.Target += " checkpoint=true"
 	}
-	if req.Reason != "" || req.Checkpoint {
-		return s.closeNode(ctx, c, in.Key, fsm.CloseNode{Node: fsm.NodeID(in.ID), Drain: true, Closed: *req.Drain, Reason: req.Reason, Checkpoint: req.Checkpoint})
+	moveAfter := (*time.Duration)(req.MoveAfter)
+	if moveAfter != nil {
+		if !*req.Drain {
+			return nil, problem.InvalidAt("body.move_after", "needs drain to be true")
+		}
+		if *moveAfter < 0 || *moveAfter > fsm.MaxDuration {
+			return nil, problem.InvalidAt("body.move_after", "must be between 0s and %v", fsm.MaxDuration)
+		}
+		c.Target += fmt.Sprintf(" move_after=%v", *moveAfter)
+	}
+	if req.Reason != "" || req.Checkpoint || moveAfter != nil {
+		return s.closeNode(ctx, c, in.Key, fsm.CloseNode{Node: fsm.NodeID(in.ID), Drain: true, Closed: *req.Drain, Reason: req.Reason, Checkpoint: req.Checkpoint, MoveAfter: moveAfter})
 	}
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDrainNode, in.Key, fsm.DrainNode{Node: fsm.NodeID(in.ID), Drain: *req.Drain})
 	if err != nil {
@@ -181,6 +194,9 @@ func (s *Routes) nodeWithDisk(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.
 	note, _ := fsm.NodeNotes.Get(s.state, n.ID)
 	n.Cordon = showClosure(note.Cordon)
 	n.Drain = showClosure(note.Drain)
+	if n.Drain != nil {
+		n.Drain.MoveAt = display.OptionalTime(note.MoveAt)
+	}
 	n.LostGVisor = note.LostGVisor(v)
 	d, _ := fsm.NodeDisks.Get(s.state, n.ID)
 	n.DiskBytes, n.FreeDiskBytes, n.LowDisk = d.TotalBytes, d.FreeBytes, d.Low

@@ -163,12 +163,13 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	c.beginPass(ctx)
 	state := c.host.State
 	nodes := state.Nodes()
+	now := c.host.Leader.Time().UnixNano()
 	draining := map[fsm.NodeID]bool{}
 	for _, n := range nodes {
-		draining[n.ID] = n.Draining
+		note, _ := fsm.NodeNotes.Get(state, string(n.ID))
+		draining[n.ID] = n.Draining && now >= note.MoveAt
 	}
 	records := state.Workspaces("")
-	now := c.host.Leader.Time().UnixNano()
 	deletable := c.host.AgeTime().Add(time.Minute).UnixNano() // ordinary skew must not cause a save before each deletion
 	for _, w := range records {
 		if w.DeadlineAt(now) > deletable { // the time is in doubt, so its deadline only stops it
