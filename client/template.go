@@ -17,6 +17,8 @@ type TemplateRequest struct {
 	PublicPorts bool `json:"public_ports,omitempty" doc:"Whoever knows the ID of an E2B sandbox reaches its ports, if the policy lets its creator share previews"`
 	AutoResume  bool `json:"auto_resume,omitempty" doc:"The default of auto_resume for its workspaces"`
 	Replace     bool `json:"replace,omitempty" doc:"Take the place of a template of this name, if the caller may delete that"`
+
+	OnLoss string `json:"on_loss,omitempty" doc:"What E2B's calls do after a sandbox has lost files or processes: warn, fail or fail-always. It sets the variable HOLDFAST_ON_LOSS; from feature level 11"`
 }
 
 // Template is a named image or save with limits and grants, from which E2B's SDKs

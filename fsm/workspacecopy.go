@@ -37,12 +37,14 @@ type OpenWorkspace struct {
 	Damaged bool             `cbor:"3,keyasint,omitempty"` // the copy that it replaces is
 
 	Restores bool `cbor:"90,keyasint,omitempty"` // the attempt starts from the memory image
+	// Recoverable promises a SetWorkspaceRecoverable before the attempt's first change.
+	Recoverable bool `cbor:"460,keyasint,omitempty"`
 }
 
 func (c *OpenWorkspace) validate() error { return validateText("copy", c.Copy, 1, maxNameBytes) }
 
 func (c *OpenWorkspace) featureLevel() uint32 {
-	return max(levelIf(c.Damaged, WorkspaceRescueLevel), levelIf(c.Restores, RuntimeLevel))
+	return max(levelIf(c.Damaged, WorkspaceRescueLevel), levelIf(c.Restores, RuntimeLevel), levelIf(c.Recoverable, RealLossLevel))
 }
 
 // CmdOpenWorkspace has a Result.Count of 1 if it rolls the workspace back.

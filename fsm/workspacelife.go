@@ -6,6 +6,8 @@ package fsm
 // opened makes a copy the current one. Leaving a dirty copy is a rollback.
 func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledBack bool) {
 	r.State.Losses = r.lossesAt(c)
+	r.State.Recoverable = r.recoverableAt(c)
+	r.State.RecoverableSeq = 0
 	r.State.Resumed = r.State.Copy.ID != ""
 	if !c.Restores && (r.State.Dirty || r.State.Memory.Blob != "") {
 		r = r.loseProcesses()
@@ -99,6 +101,7 @@ func (r WorkspaceRecord) withoutNode(id NodeID) WorkspaceRecord {
 func (r WorkspaceRecord) restored(own WorkspaceRecord) WorkspaceRecord {
 	unsaved := r.State.Dirty || own.State.Dirty
 	r.State.Left = own.State.Left
+	r.State.Recoverable = false // that was as of the backup
 	if own.State.Copy.ID != "" {
 		r.State.Copy = own.State.Copy
 		r.State.CopyTask = own.State.CopyTask

@@ -1,6 +1,9 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestLossesAreThoseThatNobodyAskedFor(t *testing.T) {
 	const now, task = 7, 2
@@ -30,5 +33,78 @@ func TestLossesAreThoseThatNobodyAskedFor(t *testing.T) {
 		if next, _ := r.opened(open); next.State.Losses != c.before.Losses {
 			t.Errorf("%s: recorded below its feature level", name)
 		}
+	}
+}
+
+func TestRestartOfARecoverableWorkspaceIsNoLoss(t *testing.T) {
+	same, other := WorkspaceCopy{ID: "same"}, WorkspaceCopy{ID: "other"}
+	for name, c := range map[string]struct {
+		before                      WorkspaceState
+		restores, lost, recoverable bool
+	}{
+		"the first start":               {recoverable: true},
+		"a lost node":                   {before: WorkspaceState{Copy: other, Dirty: true, Recoverable: true}, recoverable: true},
+		"a lost node, after a change":   {before: WorkspaceState{Copy: other, Dirty: true}, lost: true, recoverable: true},
+		"a crash":                       {before: WorkspaceState{Copy: same, Dirty: true, Recoverable: true}, recoverable: true},
+		"a crash, with unsaved changes": {before: WorkspaceState{Copy: same, Dirty: true}, lost: true},
+		"a move":                        {before: WorkspaceState{Copy: other, CopyTask: 2, Recoverable: true}, recoverable: true},
+		"a move with processes":         {before: WorkspaceState{Copy: other, CopyTask: 2}, restores: true},
+	} {
+		c.before.RecoverableSeq = 9
+		r := WorkspaceRecord{State: c.before, Level: RealLossLevel, Run: &TaskView{StartedAt: 7}}
+		open := &OpenWorkspace{By: WorkspaceAttempt{Task: 2}, Copy: same.ID, Restores: c.restores, Recoverable: true}
+		next, _ := r.opened(open)
+		if lost := next.UntoldLosses() != (LossTimes{}); lost != c.lost || next.State.Recoverable != c.recoverable || next.State.RecoverableSeq != 0 {
+			t.Errorf("%s: got %+v", name, next.State)
+		}
+		open.Recoverable = false
+		if next, _ := r.opened(open); next.State.Recoverable {
+			t.Errorf("%s: recoverable on a node that has promised nothing", name)
+		}
+	}
+
+	backup := WorkspaceRecord{State: WorkspaceState{Copy: same, Dirty: true, Recoverable: true}, Level: RealLossLevel, Run: &TaskView{StartedAt: 7}}
+	if next, _ := backup.restored(WorkspaceRecord{}).opened(&OpenWorkspace{Copy: other.ID}); next.UntoldLosses().FilesAt == 0 {
+		t.Error("the restore of a backup is no loss")
+	}
+}
+
+func TestLossesAreToldOnce(t *testing.T) {
+	r := newLatestRig(t, Limits{})
+	by := WorkspaceAttempt{Key: "default/dev", Task: r.openDev(), Attempt: 1}
+	dev := func() WorkspaceRecord {
+		w, _ := r.s.Workspace(by.Key)
+		return w
+	}
+	evict := func() LossTimes {
+		r.now += int64(time.Second)
+		r.ok(CmdUpdateWorkspace, UpdateWorkspace{Key: by.Key, CreatedAt: dev().CreatedAt, Evicted: true})
+		return dev().UntoldLosses()
+	}
+	tell := func(losses LossTimes) LossTimes {
+		r.ok(CmdTellWorkspaceLosses, TellWorkspaceLosses{Key: by.Key, CreatedAt: dev().CreatedAt, Losses: losses})
+		return dev().UntoldLosses()
+	}
+
+	r.ok(CmdSetWorkspaceRecoverable, SetWorkspaceRecoverable{By: by, Seq: 1, Recoverable: true})
+	if got := evict(); got != (LossTimes{}) {
+		t.Errorf("a recoverable workspace has lost %+v", got)
+	}
+	r.ok(CmdSetWorkspaceRecoverable, SetWorkspaceRecoverable{By: by, Seq: 3})
+	r.ok(CmdSetWorkspaceRecoverable, SetWorkspaceRecoverable{By: by, Seq: 2, Recoverable: true}) // it was delayed
+	first, second := evict(), evict()
+	if first.ProcessesAt == 0 || tell(first) != second {
+		t.Errorf("after the losses %+v and %+v, and news of the first: %+v", first, second, dev().UntoldLosses())
+	}
+	if got := tell(second); got != (LossTimes{}) || dev().State.Losses.ProcessesAt == 0 {
+		t.Errorf("after news of both: %+v of %+v", got, dev().State.Losses)
+	}
+
+	by.Attempt++
+	if got := r.do(CmdSetWorkspaceRecoverable, SetWorkspaceRecoverable{By: by, Seq: 4, Recoverable: true}); got.Code != CodeConflict {
+		t.Errorf("a claim of another attempt: %+v", got)
+	}
+	if got := r.do(CmdTellWorkspaceLosses, TellWorkspaceLosses{Key: by.Key, CreatedAt: 1}); got.Code != CodeNotFound {
+		t.Errorf("news for a namesake: %+v", got)
 	}
 }

@@ -152,7 +152,7 @@ var CmdFailWorkspaceRestore = DefineCommand(155, "fail_workspace_restore", Runti
 	next := WorkspaceMemory{Error: c.Error}
 	expireMemory(tx, w.Namespace, w.State.Memory, next)
 	w.State.Memory = next
-	noteLoss(tx, &w.State.Losses.ProcessesAt, true)
+	noteLoss(tx, &w.State.Losses.ProcessesAt, !w.State.Recoverable)
 	tx.putWorkspace(w)
 	return Result{}
 })

@@ -44,7 +44,11 @@ type WorkspaceState struct {
 
 	Memory WorkspaceMemory `cbor:"91,keyasint,omitzero"`
 
-	Losses WorkspaceLosses `cbor:"85,keyasint,omitzero"`
+	Losses     WorkspaceLosses `cbor:"85,keyasint,omitzero"`
+	ToldLosses LossTimes       `cbor:"460,keyasint,omitzero"`
+	// Recoverable means that it has no processes, and nothing that its last save lacks.
+	Recoverable    bool   `cbor:"461,keyasint,omitempty"`
+	RecoverableSeq uint64 `cbor:"462,keyasint,omitempty"` // of CopyAttempt's last SetWorkspaceRecoverable
 
 	FormerOwner string `cbor:"120,keyasint,omitempty"` // from a transfer until the next start
 
@@ -256,14 +260,14 @@ var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, 
 		deleteWorkspace(tx, w.Workspace, StopDeadline)
 		return Result{}
 	case c.Dismiss:
-		noteLoss(tx, &state.Losses.FilesAt, state.awaitsRollback())
+		noteLoss(tx, &state.Losses.FilesAt, state.awaitsRollback() && !state.Recoverable)
 		state.Rollback = Rollback{}
 	case c.StayStopped == w.Task:
 		state = w.endWait(tx.Now()).State
 		state.SleptByNode = false
 	case c.Evicted:
 		state.EvictedAt = tx.Now()
-		noteLoss(tx, &state.Losses.ProcessesAt, state.Memory.Image() == "")
+		noteLoss(tx, &state.Losses.ProcessesAt, state.Memory.Image() == "" && !state.Recoverable)
 	}
 	c.Options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)

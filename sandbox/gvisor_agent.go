@@ -147,3 +147,9 @@ func (g *Guest) AskBusy(ctx context.Context) bool {
 	}
 	return reply.Busy
 }
+
+// HoldsOnlyFiles reports whether the sandbox is known to have neither processes nor data in /dev/shm.
+func (g *Guest) HoldsOnlyFiles(ctx context.Context) bool {
+	reply, err := g.call(ctx, agent.Request{Op: agent.OpBusy})
+	return err == nil && reply.OnlyFiles
+}

@@ -144,7 +144,7 @@ func TestGVisorKeepsMemory(t *testing.T) {
 	m.contains(out, "without the saved processes")
 
 	m.holdfast("workspace", "stop", "again", "--files-only")
-	m.sh("again", "cat count", "holdfast: the workspace was restarted with all its files; earlier processes have ended\n3\n")
+	m.sh("again", "cat count", "holdfast: the workspace was restarted with its files, except those in /tmp; earlier processes have ended\n3\n")
 }
 
 // guards P15
@@ -198,7 +198,7 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 	node := m.cluster.Nodes[0]
 	kill(t, node)
 	restart(t, m.ctx, m.cluster, node)
-	m.sh("dev", "cat count; ps | grep -c 'rea[d] line'", "holdfast: the workspace was interrupted and restarted; earlier processes have ended, and if its node's host or disk failed, writes that were not synced may be missing\n3\n0\n")
+	m.sh("dev", "cat count; ps | grep -c 'rea[d] line'", "holdfast: the workspace was interrupted and restarted; earlier processes have ended, /tmp was emptied, and if its node's host or disk failed, writes that were not synced may be missing\n3\n0\n")
 
 	t.Log("a disk that fills up during the checkpoint")
 	m.sh("dev", "head -c 30000000 /dev/urandom >/dev/shm/data", "")

@@ -34,6 +34,11 @@ func (m *Machine) lookAtShm() (freeBytes int64) {
 	return int64(shm.Bavail) * shm.Bsize
 }
 
+func shmIsEmpty() bool {
+	var shm unix.Statfs_t
+	return unix.Statfs("/dev/shm", &shm) == nil && shm.Bavail == shm.Blocks
+}
+
 // reportReached tells the node at once, because a sandbox that it kills sends no last report.
 func (m *Machine) reportReached() {
 	m.mu.Lock()

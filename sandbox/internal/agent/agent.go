@@ -145,6 +145,8 @@ type Reply struct {
 	Quiet bool  `json:",omitempty"` // they use next to no CPU; an older agent never says so
 	Exit  *Exit `json:",omitempty"` // in the last reply to OpRun
 
+	OnlyFiles bool `json:",omitempty"` // for OpBusy: it has neither processes nor data in /dev/shm; an older agent never says so
+
 	Reached Reached `json:",omitzero"` // in each reply to OpRun, except from an older agent
 }
 

@@ -58,7 +58,7 @@ With --from-save, everybody who may create workspaces in the namespace can read 
 save's files. Name a template base or code-interpreter-v1 to change what
 Sandbox.create() starts.`,
 		Example: `  holdfast template create python --image python:3.13 --memory 2GiB --allow-host pypi.org --permit-hosts
-  holdfast template create project --from-save prepared`,
+  holdfast template create project --from-save prepared --on-loss fail`,
 	}
 	var flags clispec.Flags
 	f := c.Flags()
@@ -69,6 +69,7 @@ Sandbox.create() starts.`,
 	save := f.String("from-save", "", "start with the files, image, limits and grants of this named save")
 	public := f.Bool("public-ports", false, "let whoever knows an E2B sandbox's ID reach its ports")
 	autoResume := f.Bool("auto-resume", false, "let a request to a port start its workspaces, whoever stopped them")
+	onLoss := f.String("on-loss", "", "after an E2B sandbox has lost files or processes: warn (default) on stderr, fail the next call, or fail-always")
 	replace := f.Bool("replace", false, "take the place of a template of this name")
 	permit := f.Bool("permit-hosts", false, "also let the namespace's submitters connect to its hosts, as 'policy permit-host' does; for admins")
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Template, error) {
@@ -83,9 +84,9 @@ Sandbox.create() starts.`,
 		if spec.Image != "" {
 			a.Note("trying the template, which may have to pull its image")
 		}
-		t, err := cl.CreateTemplate(ctx, client.TemplateRequest{Name: args[0], Spec: &spec, Save: *save, PublicPorts: *public, AutoResume: *autoResume, Replace: *replace})
+		t, err := cl.CreateTemplate(ctx, client.TemplateRequest{Name: args[0], Spec: &spec, Save: *save, PublicPorts: *public, AutoResume: *autoResume, Replace: *replace, OnLoss: *onLoss})
 		if err != nil {
-			return nil, clispec.ByWorkspaceFlags(err)
+			return nil, clispec.ByWorkspaceFlags(cli.AtFlag(err, "body.on_loss", "--on-loss"))
 		}
 		if *permit {
 			if _, err := clustercmd.PermitHosts(ctx, a, cl, t.Spec.AllowHosts, false); err != nil {

@@ -104,6 +104,8 @@ func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: s
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
+func (w *testWorkspace) BeginChange(context.Context) (func(), error) { return func() {}, nil }
+
 func (w *testWorkspace) BeginCall() func() {
 	w.calls.Add(1)
 	return func() { w.calls.Add(-1) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 )
 
 // Options change the sessions of a request that comes from this process: E2B's API and
@@ -29,6 +30,10 @@ type Options struct {
 	expect *expectation
 	// MergedSpec says that a new workspace's spec was made from that of its source, so nothing is lost.
 	MergedSpec bool
+	// Admit, if set, gets the workspace once its sandbox has accepted a session, and may refuse the
+	// request. The record has all that the workspace lost before that sandbox started.
+	// It is not asked about a request that only observes.
+	Admit func(fsm.WorkspaceRecord) error
 }
 
 type optionsKey struct{}
@@ -53,6 +58,15 @@ func LogAs(ctx context.Context, text string) context.Context {
 
 // Observes reports whether a request follows output or changes.
 func (r *Request) Observes() bool { return r.Op == OpWatch || r.Op == OpAttach && r.Follow }
+
+// changes reports whether a request can change a sandbox that has no processes.
+func (r *Request) changes() bool {
+	switch r.operation() {
+	case OpRead, OpReadFrom, OpStat, OpList, OpWatch, OpPack, OpProcesses, OpProcess, OpAttach, OpSignal, OpInput, OpConnect:
+		return false
+	}
+	return true
+}
 
 // MayStart reports whether a request is a use that starts a stopped workspace. One that
 // follows output or changes only observes, and its client may repeat it by itself.

@@ -40,6 +40,9 @@ type Workspace interface {
 	Closing() bool
 	// BeginWrite marks the start of an operation that may change files.
 	BeginWrite() (done func())
+	// BeginChange marks the start of one that does so by itself, or starts a process.
+	// After an error, the operation must not happen.
+	BeginChange(ctx context.Context) (done func(), err error)
 	// BeginCall marks the start of an operation that a sleep would cut off.
 	BeginCall() (done func())
 	// Control performs OpSave, OpStop or OpRelocate.
@@ -295,6 +298,13 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 	}
 	done := in.workspace.BeginWrite()
 	defer done()
+	if req.changes() {
+		changed, err := in.workspace.BeginChange(ctx)
+		if err != nil {
+			return result, err
+		}
+		defer changed()
+	}
 	return in.operate(ctx, req, p)
 }
 

@@ -112,6 +112,7 @@ func (in *instance) observe(now time.Time) {
 		return
 	}
 	load := in.sandbox.Load()
+	usesShm := in.tracksStake && in.usesSharedMemory(load)
 	onDevice := in.worksOnDevice(now.Sub(usedAt))
 
 	s.mu.Lock()
@@ -141,6 +142,7 @@ func (in *instance) observe(now time.Time) {
 		in.cpuMillis = 0
 	}
 	in.load = load
+	in.stake.usesShm = usesShm
 	in.observedAt = now
 }
 

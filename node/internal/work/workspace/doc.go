@@ -26,6 +26,7 @@
 //
 //   - A memory image is restored only onto the files of its save, and only while the copy is
 //     clean. A loss of processes is announced until the workspace is used.
+//   - While the state has a workspace as recoverable, no request changes it.
 //   - A workspace that a node suspends with processes runs again, unless its user stops it.
 //
 // Every decision is a pure function. The replicated ones are in fsm/workspacelife.go and
@@ -42,7 +43,7 @@
 //	on any server    origin.go, remote.go, removal.go, notice.go
 //	for the leader   balance.go, suspend.go
 //	events           instance.go, activity.go, monitor.go, sleep.go, pressure.go, shutdown.go, endings.go
-//	effects          effects.go, open.go, save.go, volumes.go, finish.go, loss.go
+//	effects          effects.go, open.go, save.go, volumes.go, finish.go, loss.go, stake.go
 //	for memory       memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package agentstore keeps the programs that memory images need.

@@ -105,6 +105,7 @@ func (in *instance) saveBeforeEnding(cause lifecycle.Cause) error {
 	if err != nil {
 		return fmt.Errorf("the workspace keeps running, because it cannot be saved: %w", err)
 	}
+	in.observe(time.Now()) // requests have gone on during the save
 	in.service.mu.Lock()
 	defer in.service.mu.Unlock()
 	if cause == lifecycle.Idle && time.Since(in.usedAt) < in.Spec.IdleTimeout { // the save has found changes

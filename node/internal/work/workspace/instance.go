@@ -25,6 +25,7 @@ type instance struct {
 	volumes      volumes.Mounts  // saved together with files
 	level        uint32          // the cluster's, when it started
 	restored     bool            // it starts from a memory image
+	tracksStake  bool            // see stake
 	foreignAgent bool            // that image has the agent of another build
 
 	ctx        context.Context // ends with the sandbox
@@ -40,6 +41,7 @@ type instance struct {
 	requests    []chan error // of the sessions that wait for an ending
 	interrupted interruption // as of its checkpoint, or of when life closed
 	activity
+	stake      stake
 	schedule   workcopy.Schedule
 	autosaving bool
 	memoryUse

@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/fsm"
@@ -49,4 +50,27 @@ func LifecycleOf(labels []fsm.Label) (l Lifecycle) {
 		l.Timeout = ResumeTimeout(autoResume)
 	}
 	return l
+}
+
+// OnLossVariable holds an OnLoss. It is a variable of the spec, so that snapshots, forks and built templates have it too.
+const OnLossVariable = "HOLDFAST_ON_LOSS"
+
+// OnLoss is what E2B's API does after a sandbox has lost files or processes.
+type OnLoss string
+
+// The values of OnLoss.
+const (
+	WarnOnLoss       OnLoss = "warn" // the default
+	FailOnLoss       OnLoss = "fail"
+	FailAlwaysOnLoss OnLoss = "fail-always" // for a program that repeats a failed call
+)
+
+// OnLossOf reads a spec, which may be nil.
+func OnLossOf(spec *fsm.Spec) OnLoss {
+	for _, value := range []OnLoss{FailOnLoss, FailAlwaysOnLoss} {
+		if spec != nil && slices.Contains(spec.Env, OnLossVariable+"="+string(value)) {
+			return value
+		}
+	}
+	return WarnOnLoss
 }

@@ -42,6 +42,7 @@ type interruption struct {
 	hadProcesses, hadSessions    bool
 	idleFor                      time.Duration
 	memoryBytes, lackedDiskBytes int64
+	stake                        stakeSnapshot
 }
 
 // interruption requires Service.mu.
@@ -50,7 +51,7 @@ func (in *instance) interruption(now time.Time) interruption {
 	hasSessions := in.otherSessions() > 0
 	return interruption{
 		inUse: hasSessions || justUsed, hadProcesses: in.hasProcesses(), hadSessions: hasSessions,
-		idleFor: now.Sub(in.usedAt), memoryBytes: in.load.MemoryBytes(), lackedDiskBytes: in.lackedBytes,
+		idleFor: now.Sub(in.usedAt), memoryBytes: in.load.MemoryBytes(), lackedDiskBytes: in.lackedBytes, stake: in.snapshotStake(),
 	}
 }
 

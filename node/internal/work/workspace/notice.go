@@ -41,10 +41,18 @@ func CommandNotice(w fsm.WorkspaceRecord, fresh bool) string {
 }
 
 func restartedNotice(w fsm.WorkspaceRecord) string {
-	if w.State.Losses.Unclean {
-		return "the workspace was interrupted and restarted; earlier processes have ended, and if its node's host or disk failed, writes that were not synced may be missing"
+	const unsynced = "and if its node's host or disk failed, writes that were not synced may be missing"
+	spec := w.Spec()
+	keepsTmp := spec != nil && spec.KeepTmp
+	switch {
+	case w.State.Losses.Unclean && keepsTmp:
+		return "the workspace was interrupted and restarted; earlier processes have ended, " + unsynced
+	case w.State.Losses.Unclean:
+		return "the workspace was interrupted and restarted; earlier processes have ended, /tmp was emptied, " + unsynced
+	case keepsTmp:
+		return "the workspace was restarted with all its files; earlier processes have ended"
 	}
-	return "the workspace was restarted with all its files; earlier processes have ended"
+	return "the workspace was restarted with its files, except those in /tmp; earlier processes have ended"
 }
 
 // lostProcesses reports whether a workspace on gVisor has a loss of processes to announce.

@@ -101,7 +101,12 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 	}
 
 	recorded = true // even after an error, whose outcome is unknown
-	hasNotice, err := in.recordOpening(ctx, fsm.OpenWorkspace{Copy: files.ID(), Damaged: damaged && o.Level >= fsm.WorkspaceRescueLevel, Restores: in.restored})
+	in.tracksStake = o.Level >= fsm.RealLossLevel && savesEverything(in.Spec)
+	in.stake.claimed = in.tracksStake
+	hasNotice, err := in.recordOpening(ctx, fsm.OpenWorkspace{
+		Copy: files.ID(), Damaged: damaged && o.Level >= fsm.WorkspaceRescueLevel, Restores: in.restored,
+		Recoverable: in.tracksStake && !in.volumes.AnyFailed(),
+	})
 	if err != nil {
 		return err
 	}
@@ -124,7 +129,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 }
 
 func (in *instance) recordOpening(ctx context.Context, cmd fsm.OpenWorkspace) (hasNotice bool, err error) {
-	if cmd.Damaged || cmd.Restores {
+	if cmd.Damaged || cmd.Restores || cmd.Recoverable {
 		return recordOpenWith.Call(ctx, in.Attempt, cmd)
 	}
 	return recordOpen.Call(ctx, in.Attempt, cmd.Copy)

@@ -69,6 +69,7 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 	}
 	newFormat := in.updateFormat(ctx)
 	changed, used := in.beginSave(time.Now())
+	stake := in.stakeBeforeSave(kind, memory != nil)
 	var mounts volumes.Outcome
 	var publishing sync.WaitGroup
 	if changed || kind != saveAutomatic {
@@ -104,6 +105,9 @@ func (in *instance) saveLocked(ctx context.Context, kind saveKind, memory *check
 		return workcopy.Omission{}, err
 	}
 	in.reportUse = in.reportUse && !used
+	if complete := in.saver.Omitted.Message == "" && mounts.Err == nil && in.volumeErr == nil; complete {
+		in.claimRecoverable(ctx, stake)
+	}
 	if kind == saveFinal { // the leader publishes what is left
 		return in.saver.Omitted, nil
 	}

@@ -43,9 +43,10 @@ func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace,
 		session, err := m.connectWorkspace(ctx, c, w, wait)
 		if err == nil {
 			m.allowRejoin(c, w, session)
+			return m.admit(ctx, w, req, session)
 		}
 		if err != ErrTaskEnded {
-			return session, err
+			return nil, err
 		}
 		record := m.Record(w)
 		if req.Observes() && record.Suspended() {
@@ -71,6 +72,25 @@ func (m *Manager) useWorkspace(ctx context.Context, c *Request, w fsm.Workspace,
 			return nil, err
 		}
 	}
+}
+
+// admit applies sessions.Options.Admit, and closes a session that it refuses.
+func (m *Manager) admit(ctx context.Context, w fsm.Workspace, req sessions.Request, session *sessions.Session) (_ *sessions.Session, err error) {
+	admit := sessions.OptionsOf(ctx).Admit
+	if admit == nil || req.Observes() {
+		return session, nil
+	}
+	if m.Record(w).State.Memory.Restored { // its node may just have recorded that this failed
+		err = m.Refresh(ctx)
+	}
+	if err == nil {
+		err = admit(m.Record(w))
+	}
+	if err != nil {
+		session.Close()
+		return nil, err
+	}
+	return session, nil
 }
 
 // connectWorkspace returns ErrTaskEnded for a stopped workspace.

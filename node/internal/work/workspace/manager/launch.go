@@ -108,6 +108,9 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 	if t.Preemptible {
 		return problem.InvalidAt("body.spec.preemptible", "is only for tasks: a workspace has no command to run again")
 	}
+	if p := m.checkOnLoss(t.Env[workspace.OnLossVariable], "body.spec.env."+workspace.OnLossVariable); p != nil {
+		return p
+	}
 	diskGiven := t.DiskBytes != 0
 	if diskGiven && l.InMemory {
 		return problem.InvalidAt("body.in_memory", "cannot be combined with a disk size: the files get half of the memory")
@@ -126,6 +129,17 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 		_, p = m.Specs.TallyInputs(&inMemory, "body.spec.")
 	}
 	return p
+}
+
+// checkOnLoss refuses a workspace.OnLoss that would have no effect.
+func (m *Manager) checkOnLoss(value, location string) *problem.Error {
+	switch workspace.OnLoss(value) {
+	case "", workspace.WarnOnLoss:
+		return nil
+	case workspace.FailOnLoss, workspace.FailAlwaysOnLoss:
+		return problem.From(m.Host.State.RequireLevel(fsm.RealLossLevel, "failing after a sandbox's loss").Err())
+	}
+	return problem.InvalidAt(location, "is %.64q, want warn, fail or fail-always", value)
 }
 
 func decodeWorkspaceSpec(encoded []byte) *fsm.Spec {

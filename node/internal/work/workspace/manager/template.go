@@ -87,6 +87,15 @@ func (m *Manager) CreateTemplate(ctx context.Context, c *Request, req client.Tem
 			return nil, 0, err
 		}
 	}
+	if req.OnLoss != "" {
+		if p := m.checkOnLoss(req.OnLoss, "body.on_loss"); p != nil {
+			return nil, 0, p
+		}
+		if spec.Env == nil {
+			spec.Env = map[string]string{}
+		}
+		spec.Env[workspace.OnLossVariable] = req.OnLoss
+	}
 	if req.Replace {
 		if err := m.Host.Pipeline.Check(c.Caller, "delete-template", pipeline.Resource{Kind: "template", Name: t.Name, Owner: t.Owner}); err != nil {
 			return nil, 0, err
