@@ -19,6 +19,7 @@ import (
 	"holdfast/client/imagebuild"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/work/workspace"
 )
 
 const (
@@ -140,6 +141,9 @@ func (c *call) base(ctx context.Context, r *recipe, options buildOptions) (clien
 				Image: r.FromImage, Runtime: old.Runtime, Resources: old.Resources, DiskBytes: old.DiskBytes,
 				AllowHosts: old.AllowHosts, DenyAddresses: old.DenyAddresses, Credentials: old.Credentials, Devices: old.Devices,
 			}}
+			if onLoss := old.Env[workspace.OnLossVariable]; onLoss != "" {
+				req.Spec.Env = map[string]string{workspace.OnLossVariable: onLoss}
+			}
 		}
 		if r.wantsDocker() {
 			req.Spec.Docker = true

@@ -45,13 +45,23 @@ func (c *call) execute(ctx context.Context) (any, error) {
 	}}
 	defer out.close()
 	out.start()
+	c.warnOfLoss(ctx, func(text string) error {
+		line, _ := json.Marshal(object{"type": "stderr", "text": text, "timestamp": c.host.Now().UnixNano()})
+		return out.send(append(line, '\n'))
+	})
 	err = c.kernels().Run(ctx, kernel, body.Code, body.EnvVars, func(e interpreter.Event) error {
 		return out.send(withoutQuotes(withLookUpAdvice(e)))
 	})
 	if err == nil || ctx.Err() != nil {
 		return nil, nil
 	}
-	if status, _ := describe(cmp.Or(c.alive(ctx), err)); status == http.StatusBadGateway {
+	status, _ := describe(cmp.Or(c.alive(ctx), err))
+	cut := status == http.StatusBadGateway
+	if !cut && c.losses.strict() { // an error in the result would count as the code's own
+		l, unknown := c.lossUnder(ctx)
+		cut = l != nil || unknown != nil
+	}
+	if cut {
 		panic(http.ErrAbortHandler) // after a cut the SDKs check the sandbox, and raise their exception
 	}
 	_, message := describe(err)

@@ -158,15 +158,11 @@ func (c *call) plan(ctx context.Context, id string, n *newSandbox) (sandboxPlan,
 
 // launch creates a sandbox, and returns once it is ready or has been deleted again.
 func (c *call) launch(ctx context.Context, plan sandboxPlan) (*client.Workspace, error) {
-	creating, cancel := lingering(ctx)
-	defer cancel()
-	w, err := c.withHeaders(creating, plan.Name, plan.headers, func() (*client.Workspace, error) {
-		return c.API.CreateWorkspace(creating, plan.WorkspaceRequest)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return c.awaitNew(ctx, w, plan.Spec, plan.public)
+	l := launch{name: plan.Name, headers: plan.headers, create: func(ctx context.Context) (*client.Workspace, error) {
+		return c.API.CreateWorkspace(ctx, plan.WorkspaceRequest)
+	}}
+	c.begin(ctx, &l)
+	return c.complete(ctx, &l, plan.Spec, plan.public)
 }
 
 // openNew deletes a new sandbox for which there are no tokens, since nobody learns its ID.
@@ -188,6 +184,8 @@ func (c *call) await(ctx context.Context, w *client.Workspace) (*client.Workspac
 	}
 	if w, err = c.API.Workspace(ctx, w.Name); err == nil && w.State != "running" {
 		err = refuse(http.StatusTooManyRequests, "no node can start the sandbox now: "+w.Waiting)
+	} else if err == nil && c.onLostNode(w.Name) {
+		err = errNodeLost
 	} else if err == nil && w.Phase == string(fsm.PhaseRunning) { // it has started, and yet takes no session
 		err = refuse(http.StatusTooManyRequests, "the sandbox is still being paused or moved: try again")
 	}
@@ -207,6 +205,8 @@ func (c *call) explainUnplaced(ctx context.Context, name string, cause error) er
 // awaitNew deletes a sandbox that does not start, since nobody learns its ID.
 // A fork has no spec, and needs no set-up.
 func (c *call) awaitNew(ctx context.Context, w *client.Workspace, spec *client.TaskSpec, public bool) (*client.Workspace, error) {
+	ctx, stop := c.whileNodeLives(ctx, w.Name)
+	defer stop()
 	started, err := c.await(ctx, w)
 	if client.IsConflict(err) {
 		err = c.explainUnplaced(ctx, w.Name, err)
@@ -219,6 +219,9 @@ func (c *call) awaitNew(ctx context.Context, w *client.Workspace, spec *client.T
 	}
 	if err == nil && public {
 		err = c.publish(ctx, started)
+	}
+	if err != nil && context.Cause(ctx) == errNodeLost {
+		err = errNodeLost
 	}
 	if err != nil {
 		discard(ctx, c.API, w.Name)

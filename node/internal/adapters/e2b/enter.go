@@ -66,10 +66,13 @@ func (c *call) enterWithEitherToken(ctx context.Context) error {
 	return err
 }
 
-// explain replaces the error of a call in a sandbox that was paused or killed meanwhile.
+// explain replaces the error of a call in a sandbox that has lost something, or was paused or killed meanwhile.
 func (c *call) explain(ctx context.Context, err error) error {
 	if !client.IsConflict(err) {
 		return err
+	}
+	if lost := c.failForLoss(ctx); lost != nil {
+		return lost
 	}
 	return cmp.Or(c.alive(ctx), err)
 }

@@ -159,6 +159,9 @@ func setUp(ctx context.Context, api *client.Client, w *client.Workspace, spec *c
 	if err != nil {
 		return nil, err
 	}
+	if r.Reason == "lost" {
+		return nil, errNodeLost
+	}
 	found := map[string]string{labelUser: strings.TrimSpace(r.Stdout)}
 	if spec.WorkDir == "" {
 		if _, err := api.MakeWorkspaceDir(ctx, w.Name, home); err != nil { // the image may be read-only
@@ -192,6 +195,9 @@ func runStartCommand(ctx context.Context, api *client.Client, w *client.Workspac
 	}, nil)
 	if err != nil || r.ExitCode == 0 {
 		return err
+	}
+	if r.Reason == "lost" {
+		return errNodeLost
 	}
 	why := cmp.Or(r.Message, "the template did not start")
 	timedOut := r.Reason == "timeout" // otherwise the start command has ended

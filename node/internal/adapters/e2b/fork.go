@@ -25,12 +25,6 @@ type forkResult struct {
 	Error   *errorBody `json:"error,omitempty"`
 }
 
-// launch is a sandbox that was created and may not run yet, or why it was not created.
-type launch struct {
-	workspace *client.Workspace
-	err       error
-}
-
 func (c *call) fork(ctx context.Context) (any, error) {
 	body := struct {
 		Timeout *int64
@@ -56,8 +50,15 @@ func (c *call) fork(ctx context.Context) (any, error) {
 	}
 	options := client.WorkspaceOptions{TTL: timeout, OnDeadline: source.OnDeadline}
 	var results []forkResult
-	for _, l := range c.launchForks(ctx, source, options, headers, body.Count) {
-		results = append(results, c.awaitFork(ctx, l, Pass(source) != ""))
+	save := forkSavePrefix + strings.ToLower(rand.Text())
+	if body.Count > 1 {
+		defer c.deleteForkSaves(ctx, save)
+	}
+	for _, l := range c.launchForks(ctx, source, options, headers, save, body.Count) {
+		results = append(results, c.awaitFork(ctx, &l, Pass(source) != ""))
+	}
+	if lost := c.failForLoss(ctx); lost != nil { // the source was not copied
+		return nil, lost
 	}
 	if ctx.Err() != nil { // nobody learns the IDs of those that were ready in time
 		for _, result := range results {
@@ -70,32 +71,30 @@ func (c *call) fork(ctx context.Context) (any, error) {
 	return results, nil
 }
 
-// launchForks copies one instant of a sandbox. Each call of ForkWorkspace would take its own.
-func (c *call) launchForks(ctx context.Context, source *client.Workspace, options client.WorkspaceOptions, headers egress.Headers, count int) []launch {
+// launchForks begins the forks of a sandbox. Several start from a save, because each call of
+// ForkWorkspace would copy another instant.
+func (c *call) launchForks(ctx context.Context, source *client.Workspace, options client.WorkspaceOptions, headers egress.Headers, save string, count int) []launch {
 	ctx, cancel := lingering(ctx)
 	defer cancel()
-	launches := make([]launch, count)
-	if count == 1 {
-		req := client.WorkspaceFork{Name: newID(c.Caller.Namespace, rand.Text())}
-		req.WorkspaceOptions = options
-		launches[0].workspace, launches[0].err = c.withHeaders(ctx, req.Name, headers, func() (*client.Workspace, error) {
-			return c.API.ForkWorkspace(ctx, source.Name, req)
-		})
-		return launches
+	var unsaved error
+	if count > 1 {
+		_, unsaved = c.API.CreateWorkspaceSave(c.watchLosses(ctx), source.Name, save)
+		options.Labels = source.Labels
 	}
-	save := forkSavePrefix + strings.ToLower(rand.Text())
-	defer c.deleteForkSaves(ctx, save)
-	_, unsaved := c.API.CreateWorkspaceSave(ctx, source.Name, save)
-	options.Labels = source.Labels
+	launches := make([]launch, count)
 	for i := range launches {
-		if unsaved != nil {
-			launches[i].err = unsaved
-			continue
+		name := newID(c.Caller.Namespace, rand.Text())
+		launches[i] = launch{name: name, headers: headers, err: unsaved, create: func(ctx context.Context) (*client.Workspace, error) {
+			if count > 1 {
+				return c.API.CreateWorkspace(ctx, client.WorkspaceRequest{Name: name, FromSave: save, WorkspaceOptions: options})
+			}
+			req := client.WorkspaceFork{Name: name}
+			req.WorkspaceOptions = options
+			return c.API.ForkWorkspace(c.watchLosses(ctx), source.Name, req)
+		}}
+		if unsaved == nil {
+			c.begin(ctx, &launches[i])
 		}
-		req := client.WorkspaceRequest{Name: newID(c.Caller.Namespace, rand.Text()), FromSave: save, WorkspaceOptions: options}
-		launches[i].workspace, launches[i].err = c.withHeaders(ctx, req.Name, headers, func() (*client.Workspace, error) {
-			return c.API.CreateWorkspace(ctx, req)
-		})
 	}
 	return launches
 }
@@ -116,11 +115,8 @@ func (c *call) deleteForkSaves(ctx context.Context, own string) {
 	}
 }
 
-func (c *call) awaitFork(ctx context.Context, l launch, public bool) forkResult {
-	w, err := l.workspace, l.err
-	if err == nil {
-		w, err = c.awaitNew(ctx, w, nil, public)
-	}
+func (c *call) awaitFork(ctx context.Context, l *launch, public bool) forkResult {
+	w, err := c.complete(ctx, l, nil, public)
 	var s sandbox
 	if err == nil {
 		s, err = c.openNew(ctx, w)

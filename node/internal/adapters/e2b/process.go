@@ -16,6 +16,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/work/interpreter"
+	runtime "holdfast/sandbox"
 )
 
 // inputChunkBytes is the most that a process takes in one call.
@@ -176,6 +177,10 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warn
 	if warning != "" {
 		fmt.Fprint(stderr, warning)
 	}
+	c.warnOfLoss(ctx, func(text string) error {
+		_, err := fmt.Fprint(stderr, text)
+		return err
+	})
 	r, err := c.API.AttachProcess(ctx, c.Sandbox, p.ID, client.AttachOptions{Offset: offset, Stdout: stdout, Stderr: stderr, Dropped: func(n int64) {
 		fmt.Fprintf(stderr, "holdfast: %d bytes of output were dropped\n", n)
 	}})
@@ -192,6 +197,18 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warn
 		if lost {
 			return cmp.Or(err, refuse(http.StatusBadGateway, "the process was lost when its sandbox restarted"))
 		}
+	}
+	if signalled := r.Reason == "signal" || r.ExitCode > 128; signalled || c.losses.strict() {
+		l, err := c.lossUnder(ctx)
+		if l != nil {
+			return refuse(http.StatusBadGateway, "the process was lost: "+l.String())
+		}
+		if err != nil && signalled && c.losses.strict() {
+			return err
+		}
+	}
+	if strings.Contains(r.Message, runtime.DiscardedOutput) {
+		fmt.Fprintf(stderr, "holdfast: %s\n", runtime.DiscardedOutput)
 	}
 	if r.Reason == "timeout" {
 		return connect.NewError(connect.CodeDeadlineExceeded, errors.New("the command timed out"))
@@ -285,6 +302,7 @@ func (c *call) sendSignal(ctx context.Context, in *processRequest) (object, erro
 	if !ok {
 		return nil, refuse(http.StatusBadRequest, "the signal must be SIGNAL_SIGTERM or SIGNAL_SIGKILL")
 	}
+	ctx = withoutLossWatch(ctx) // programs kill commands while they clean up
 	p, err := c.running(ctx, in)
 	if err == nil {
 		_, err = c.API.SignalProcess(ctx, c.Sandbox, p.ID, signal)

@@ -47,7 +47,7 @@ func inSandbox(ctx context.Context, method func(*call, context.Context) error) e
 	c := callOf(ctx)
 	err := c.enter(ctx)
 	if err == nil {
-		err = c.explain(ctx, method(c, c.asUser(ctx)))
+		err = c.explain(ctx, method(c, c.watchLosses(c.asUser(ctx))))
 	}
 	if _, translated := errors.AsType[*connect.Error](err); translated || err == nil {
 		return err

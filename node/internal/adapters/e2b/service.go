@@ -80,6 +80,8 @@ type call struct {
 	w http.ResponseWriter
 	r *http.Request
 
+	losses lossWatch
+
 	// Set by enter.
 	dir       string            // where commands start, and what paths are relative to
 	env       map[string]string // for every process
@@ -144,7 +146,7 @@ func routes() *router {
 			if err := c.enter(ctx); err != nil {
 				return nil, err
 			}
-			response, err := h(c, c.asUser(ctx))
+			response, err := h(c, c.watchLosses(c.asUser(ctx)))
 			return response, c.explain(ctx, err)
 		})
 	}
@@ -154,7 +156,7 @@ func routes() *router {
 			if err := c.enterWithEitherToken(ctx); err != nil {
 				return nil, err
 			}
-			response, err := h(c, ctx)
+			response, err := h(c, c.watchLosses(ctx))
 			return response, c.explain(ctx, err)
 		})
 	}

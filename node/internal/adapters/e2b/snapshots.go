@@ -30,9 +30,9 @@ func (c *call) createSnapshot(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	req := client.WorkspaceSaveRequest{Name: cmp.Or(body.Name, newID(c.Caller.Namespace, rand.Text())), FilesOnly: body.filesOnly(), Replace: body.Name != ""}
-	save, err := c.API.CreateWorkspaceSaveWith(ctx, c.r.PathValue("id"), req)
+	save, err := c.API.CreateWorkspaceSaveWith(c.watchLosses(ctx), c.r.PathValue("id"), req)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(c.failForLoss(ctx), err)
 	}
 	return snapshot{save.Name, []string{save.Name}}, nil
 }

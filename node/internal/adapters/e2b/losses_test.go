@@ -1,0 +1,148 @@
+package e2b
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/work/sessions"
+	"holdfast/node/internal/work/workspace"
+	runtime "holdfast/sandbox"
+)
+
+// lossRig has routes that admit sessions as the workspace API does.
+type lossRig struct {
+	*rig
+	record   fsm.WorkspaceRecord
+	result   client.ExecResult // of each process
+	onAttach func()
+	admitted int
+}
+
+func newLossRig(t *testing.T, onLoss workspace.OnLoss) *lossRig {
+	r := &lossRig{rig: newRig(t), record: fsm.WorkspaceRecord{Durable: true, Level: fsm.RealLossLevel}, result: client.ExecResult{Reason: "exit"}, onAttach: func() {}}
+	r.record.State.Spec, _ = fsm.Marshal(fsm.Spec{Env: []string{workspace.OnLossVariable + "=" + string(onLoss)}})
+	r.service.host.Propose = func(context.Context, string, fsm.CommandType, any) (fsm.Result, error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.record.State.ToldLosses = fsm.LossTimes{FilesAt: r.record.State.Losses.FilesAt, ProcessesAt: r.record.State.Losses.ProcessesAt}
+		return fsm.Result{}, nil
+	}
+	p := client.Process{ID: "p", PID: 7}
+	for route, response := range map[string]any{
+		"POST processes": p, "GET processes": client.ProcessList{}, "GET processes/7": p, "POST processes/p/signal": p, "POST processes/p/input": p,
+	} {
+		r.handle(strings.Replace(route, " ", " /v1/workspaces/box/", 1), func(req *http.Request) any {
+			if admit := sessions.OptionsOf(req.Context()).Admit; admit != nil && admit(r.record) != nil {
+				return conflict
+			}
+			r.admitted++
+			return response
+		})
+	}
+	r.handle("GET /v1/workspaces/box/processes/p/output", func(*http.Request) any {
+		r.onAttach()
+		return client.ProcessOutput{End: true, Result: &r.result}
+	})
+	return r
+}
+
+func (r *lossRig) lose() { r.record.State.Losses.ProcessesAt++ }
+
+// command returns the stream of a command, with its stderr decoded.
+func (r *lossRig) command() string {
+	const message = `{"process":{"cmd":"true"}}`
+	body := string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))) + message
+	req := newRequest(r.Context(), "POST /process.Process/Start", strings.NewReader(body))
+	req.Header.Set("Content-Type", "application/connect+json")
+	return regexp.MustCompile(`"stderr":"[^"]*`).ReplaceAllStringFunc(r.serve("box", req), func(field string) string {
+		text, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(field, `"stderr":"`))
+		return "stderr: " + string(text)
+	})
+}
+
+func (r *lossRig) expectSilentCommand() {
+	r.Helper()
+	if got := r.command(); !strings.Contains(got, `"exitCode":0`) || strings.Contains(got, "stderr") {
+		r.Errorf("got %q", got)
+	}
+}
+
+const (
+	lossText      = "the cluster interrupted this sandbox"
+	listProcesses = "POST /process.Process/List"
+)
+
+func TestFirstCommandOrCellWarnsOfALoss(t *testing.T) {
+	r := newLossRig(t, "")
+	r.expectSilentCommand()
+	r.lose()
+	r.expect(r.inside(listProcesses, ""), "200 ") // it has no stderr
+	r.expect(r.command(), "stderr: holdfast: "+lossText, "background processes", `"exitCode":0`)
+	r.expectSilentCommand()
+
+	r.record.State.Losses.FilesAt++
+	r.expect(r.inside("POST /execute", ""), lossText, "changes to its files", `"type":"stderr"`)
+	r.expectSilentCommand()
+}
+
+func TestFirstCallFailsAfterALoss(t *testing.T) {
+	r := newLossRig(t, workspace.FailOnLoss)
+	for _, call := range []func() string{
+		r.command,
+		func() string { return r.inside("POST /execute", "") },
+		func() string { return r.inside("POST /contexts", "") },
+		func() string { return r.inside(listProcesses, "") },
+	} {
+		r.lose()
+		r.expect(r.inside("GET /health", ""), "204 ")
+		r.expect(r.inside("POST /process.Process/SendSignal", `{"process":{"pid":7},"signal":9}`), "200 ")
+		r.admitted = 0
+		r.expect(call(), lossText, "was not carried out")
+		if r.admitted > 0 {
+			t.Errorf("the failed call had %d sessions", r.admitted)
+		}
+		r.expectSilentCommand()
+	}
+
+	r = newLossRig(t, workspace.FailAlwaysOnLoss)
+	r.lose()
+	for range 2 {
+		r.expect(r.command(), lossText, "Create a new sandbox")
+	}
+}
+
+func TestProcessThatALossEndsHasNoExitCode(t *testing.T) {
+	for onLoss, result := range map[workspace.OnLoss]client.ExecResult{
+		workspace.WarnOnLoss: {Reason: "signal", ExitCode: 143},
+		workspace.FailOnLoss: {Reason: "exit", ExitCode: 1},
+	} {
+		r := newLossRig(t, onLoss)
+		r.result, r.onAttach = result, r.lose
+		r.expect(r.command(), `"error":{"code":"unavailable"`, lossText)
+		r.onAttach = func() {}
+		r.expect(r.command(), lossText) // the first may have been in the background
+	}
+
+	r := newLossRig(t, workspace.FailOnLoss)
+	r.expect(r.inside("POST /execute", ""), "KernelError") // its kernel ends by itself
+	r.onAttach = r.lose
+	defer func() {
+		if recover() != http.ErrAbortHandler {
+			t.Error("the cell's stream was not cut")
+		}
+	}()
+	r.inside("POST /execute", "")
+}
+
+func TestDiscardedOutputIsAnnounced(t *testing.T) {
+	r := newLossRig(t, "")
+	r.result.Message = runtime.DiscardedOutput
+	r.expect(r.command(), "stderr: holdfast: background processes were still writing", `"exitCode":0`)
+}
