@@ -11,7 +11,7 @@ type sandboxArgs struct {
 	Files        []file            `json:"files,omitempty" jsonschema:"Files to create first"`
 	Env          map[string]string `json:"env,omitempty" jsonschema:"Environment variables"`
 	Image        string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. By default the node's own programs are available, read-only"`
-	Writable     bool              `json:"writable,omitempty" jsonschema:"Make the image writable, so that apt-get, pip and sudo work"`
+	Writable     bool              `json:"writable,omitempty" jsonschema:"Allow pip and sudo. For apt-get, also give an image"`
 	Runtime      string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
 	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
 	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
