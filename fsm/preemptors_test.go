@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func (r *rig) submitAs(owner string, s Shape) TaskID {
+func (r *rig) submitFor(owner string, s Shape) TaskID {
 	r.t.Helper()
 	command, err := NewCommand(CmdSubmit, RequestID{}, owner, Submit{[]Submission{{Shape: s, Spec: spec(r.t, "")}}})
 	if err != nil {
@@ -19,9 +19,9 @@ func (r *rig) submitAs(owner string, s Shape) TaskID {
 func playPreemptor(t *testing.T, level uint32, steps string) time.Duration {
 	r := newRigAt(t, level)
 	victim := r.started(r.wholeNode(true))
-	older := r.submitAs("bob", Shape{})
+	older := r.submitFor("bob", Shape{})
 	preempt := func(owner string, end func(TaskID)) {
-		id := r.submitAs(owner, r.wholeNode(false))
+		id := r.submitFor(owner, r.wholeNode(false))
 		attempt := r.task(victim).Attempt
 		r.claim(id, victim)
 		r.report(victim, attempt, "w", AttemptResult{Reason: EndPreempted})
@@ -47,11 +47,11 @@ func playPreemptor(t *testing.T, level uint32, steps string) time.Duration {
 		case 'f': // preempts, and fails
 			preempt("bob", func(id TaskID) { r.report(id, 1, "w", AttemptResult{Reason: EndExit, ExitCode: 1}) })
 		case 'n': // succeeds without preempting
-			r.attemptOn(r.submitAs("bob", Shape{}), AttemptResult{Reason: EndExit})
+			r.attemptOn(r.submitFor("bob", Shape{}), AttemptResult{Reason: EndExit})
 		case 'u': // cancels a task that has preempted nothing
-			r.ok(CmdCancel, Cancel{[]TaskID{r.submitAs("bob", Shape{})}})
+			r.ok(CmdCancel, Cancel{[]TaskID{r.submitFor("bob", Shape{})}})
 		case 'p': // a preemptible task succeeds
-			r.attemptOn(r.submitAs("bob", Shape{Preemptible: true}), AttemptResult{Reason: EndExit})
+			r.attemptOn(r.submitFor("bob", Shape{Preemptible: true}), AttemptResult{Reason: EndExit})
 		case 'o': // a task from before succeeds
 			r.attemptOn(older, AttemptResult{Reason: EndExit})
 		case 'a': // alice preempts her own task, and cancels
