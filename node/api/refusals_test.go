@@ -440,7 +440,8 @@ func TestOpenAPI(t *testing.T) {
 			}
 			ids[op.OperationID] = true
 			for status, r := range op.Responses {
-				if status[0] >= '4' && r.Content["application/problem+json"] == nil {
+				notReady := status == "503" && path == "/readyz"
+				if status[0] >= '4' && !notReady && r.Content["application/problem+json"] == nil {
 					t.Errorf("%s %s: %s is no problem", method, path, status)
 				}
 			}
@@ -459,6 +460,14 @@ func TestOpenAPI(t *testing.T) {
 	}
 	if ref := doc.Paths["/v1/tasks"]["post"].RequestBody.Content["application/json"].Schema["$ref"]; ref != "#/components/schemas/TaskSpec" {
 		t.Errorf("the body of a submission is %v", ref)
+	}
+	for _, status := range []string{"400", "408", "415", "503"} {
+		if _, ok := doc.Paths["/v1/tasks"]["post"].Responses[status]; !ok {
+			t.Errorf("a submission lacks the response %s", status)
+		}
+	}
+	if doc.Paths["/readyz"]["get"].Responses["503"].Content["application/json"] == nil {
+		t.Error("a probe lacks the response that it is not ready")
 	}
 	// Every reference leads somewhere.
 	for _, part := range strings.Split(mentioned, "#/components/schemas/")[1:] {

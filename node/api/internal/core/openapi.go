@@ -55,7 +55,7 @@ func binarySchema() *huma.Schema { return &huma.Schema{Type: "string", Format: "
 // always are the problems that every operation with a principal can answer.
 var always = []string{
 	client.CodeInvalid, client.CodeUnauthenticated, client.CodeTokenExpired, client.CodeForbidden,
-	client.CodeRateLimited, client.CodeOverloaded, client.CodeInternal,
+	client.CodeRateLimited, client.CodeOverloaded, client.CodeInternal, client.CodeUnavailable,
 }
 
 // describeOperation turns an operation into huma's, with its problems by
@@ -87,7 +87,10 @@ func (s *Server) describeOperation(st *Route, schemas huma.Registry) *huma.Opera
 	if len(op.Consumes) > 0 {
 		list = append(list, client.CodeTooLarge)
 	}
-	byStatus := map[int][]string{}
+	if len(op.Consumes) > 0 || len(st.input.params) > 0 {
+		list = append(list, client.CodeInvalid)
+	}
+	byStatus := malformed(op)
 	for _, code := range list {
 		status := problem.StatusOf(code)
 		if !slices.Contains(byStatus[status], code) {
@@ -102,7 +105,23 @@ func (s *Server) describeOperation(st *Route, schemas huma.Registry) *huma.Opera
 			Content:     map[string]*huma.MediaType{problem.MediaType: {Schema: schema}},
 		}
 	}
+	if st.output.isProbe {
+		success := hop.Responses[strconv.Itoa(op.Status)]
+		hop.Responses[strconv.Itoa(http.StatusServiceUnavailable)] = &huma.Response{
+			Description: "Not ready, with the reasons", Headers: success.Headers, Content: success.Content,
+		}
+	}
 	return hop
+}
+
+// malformed returns the problems of a request that cannot be read, whose statuses are not those of their codes.
+func malformed(op Operation) map[int][]string {
+	byStatus := map[int][]string{http.StatusBadRequest: {client.CodeInvalid}, http.StatusRequestURITooLong: {client.CodeTooLarge}}
+	if len(op.Consumes) > 0 {
+		byStatus[http.StatusRequestTimeout] = []string{client.CodeInvalid}
+		byStatus[http.StatusUnsupportedMediaType] = []string{client.CodeInvalid}
+	}
+	return byStatus
 }
 
 // describeBody returns nil for an operation that reads no body.

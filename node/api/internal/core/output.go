@@ -24,10 +24,11 @@ type outputType struct {
 	body    *reflect.StructField
 	status  *reflect.StructField
 	headers []reflect.StructField
+	isProbe bool // it has the same body with 503
 }
 
 func newOutputType(t reflect.Type) *outputType {
-	out := new(outputType)
+	out := &outputType{isProbe: t == reflect.TypeFor[ReadyOutput]()}
 	for _, f := range reflect.VisibleFields(t) {
 		switch {
 		case f.Name == "Body":
