@@ -217,15 +217,36 @@ func (c *Client) CopyToVolume(ctx context.Context, name, target, local string, p
 	// With their final names, the server need not rewrite the uploaded chunks.
 	rename := func(entry string) string { return path.Join(".", target, strings.TrimPrefix(entry+"/", top+"/")) }
 	archive := blob.Pack(root, blob.PackOptions{Paths: []string{top}, Snapshot: true, Rename: rename, AsSave: true})
+	changed, err := c.extractIntoVolume(ctx, v, archive, progress)
+	if IsForbidden(err) {
+		// The archive may equal a version of somebody else's volume, whose digest gives no access.
+		// With a further block at its end it has the same files, and a digest of its own.
+		return c.extractIntoVolume(ctx, v, withEmptyBlock(archive), progress)
+	}
+	return changed, err
+}
+
+func withEmptyBlock(archive blob.Source) blob.Source {
+	const tarBlockBytes = 512
+	return func(w io.Writer) error {
+		if err := archive(w); err != nil {
+			return err
+		}
+		_, err := w.Write(make([]byte, tarBlockBytes))
+		return err
+	}
+}
+
+func (c *Client) extractIntoVolume(ctx context.Context, v *Volume, archive blob.Source, progress TransferProgress) (*Volume, error) {
 	upload := transfer{client: c, progress: progress, sources: []blob.Source{archive}}
 	upload.check = func(*InputLimits) error {
 		if size := upload.blobs[0].Size; size > v.LimitBytes {
-			return fmt.Errorf("the files take %d MiB, and the limit of volume %s is %d MiB: run holdfast volume update %[2]s --size SIZE", size>>20+1, name, v.LimitBytes>>20)
+			return fmt.Errorf("the files take %d MiB, and the limit of volume %s is %d MiB: run holdfast volume update %[2]s --size SIZE", size>>20+1, v.Name, v.LimitBytes>>20)
 		}
 		return nil
 	}
 	if err := upload.run(ctx); err != nil {
 		return nil, err
 	}
-	return c.EditVolume(ctx, name, VolumeEdit{Op: "extract", Blob: upload.blobs[0].Digest})
+	return c.EditVolume(ctx, v.Name, VolumeEdit{Op: "extract", Blob: upload.blobs[0].Digest})
 }
