@@ -25,7 +25,7 @@ import (
 
 // e2bScopes are those of a personal token for the SDKs. A template's build stores an
 // image, and deletes the one that it replaces.
-var e2bScopes = []string{"workspaces:read", "workspaces:write", "import-image", "list-images", "delete-image"}
+var e2bScopes = []string{"workspaces:read", "workspaces:write", "volumes:read", "volumes:write", "import-image", "list-images", "delete-image"}
 
 func E2bCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
@@ -38,8 +38,9 @@ func E2bCmd(a *cli.App) *cobra.Command {
 for a POSIX shell. They include a secret: the key is the connection's API token.
 
 Without one, this creates a token for the current namespace: after 'holdfast login'
-a personal token that reaches only workspaces and images, and on a socket a submitter's.
-It keeps that token and the cluster's CA certificate beside the profiles, and uses them again.
+a personal token that reaches only workspaces, volumes and images, and on a socket a
+submitter's. It keeps that token and the cluster's CA certificate beside the profiles, and
+uses them again.
 
 The SDKs take one address. If that server is lost, run this again.`,
 		Example: `  eval "$(holdfast e2b env)"
@@ -159,6 +160,7 @@ func e2bToken(ctx context.Context, a *cli.App, cl *client.Client, cfg client.Con
 	}
 	namespace := cmp.Or(cfg.Namespace, "default")
 	file := filepath.Join(dir, url.QueryEscape(me.Principal+"@"+namespace)+".token")
+	var outdated string
 	if token, err := cli.ReadSecret(file); err == nil {
 		probe := client.Config{Addrs: []string{addr}, Token: token, CAPin: cfg.CAPin, CACert: cfg.CACert, SystemRoots: cfg.SystemRoots}
 		if cfg.UnixSocket != "" {
@@ -169,8 +171,15 @@ func e2bToken(ctx context.Context, a *cli.App, cl *client.Client, cfg client.Con
 			return "", err
 		}
 		defer holder.Close()
-		if _, err := holder.WhoAmI(ctx); !client.HasCode(err, client.CodeUnauthenticated) && !client.HasCode(err, client.CodeTokenExpired) {
-			return token, err
+		self, err := holder.PersonalTokens(ctx)
+		if err != nil && !client.IsUnauthenticated(err) {
+			return "", err
+		}
+		if err == nil {
+			if !slices.ContainsFunc(self.Tokens, lacksVolumes) {
+				return token, nil
+			}
+			outdated = token
 		}
 	}
 	req, personal := client.TokenRequest{Name: "e2b", Role: "submitter", Namespace: namespace}, strings.HasPrefix(me.Principal, "user:")
@@ -178,9 +187,19 @@ func e2bToken(ctx context.Context, a *cli.App, cl *client.Client, cfg client.Con
 		req.Restrictions = &client.TokenRestrictions{Scopes: e2bScopes}
 	}
 	created, err := accesscmd.CreateToken(ctx, a, cl, req, personal)
+	if err != nil && outdated != "" {
+		a.Warn("the stored token cannot use volumes, and no new one was created: %s", cli.Clean(err.Error()))
+		return outdated, nil
+	}
 	if err != nil {
 		return "", fmt.Errorf("E2B's SDKs need an API token: pass one with --token-file: %w", err)
 	}
 	a.Note("created token %s for E2B's SDKs, and stored it in %s", created.ID, file)
 	return created.Secret, atomicfile.WriteFile(file, []byte(created.Secret+"\n"))
+}
+
+// lacksVolumes reports whether a personal token has the scopes that an earlier release gave it.
+// Its successor acts as the same user, and so reaches the same sandboxes.
+func lacksVolumes(t client.Token) bool {
+	return t.Restrictions != nil && !slices.Contains(t.Restrictions.Scopes, "create-volume")
 }
