@@ -24,6 +24,16 @@ func (c *Client) RotateToken(ctx context.Context, id string, req TokenRotation, 
 	return mutateAs[NewToken](ctx, c, "rotate token "+id, http.MethodPost, "/v1/tokens/"+url.PathEscape(id)+"/rotate", req, opts)
 }
 
+// TokenRenewal asks for a later expiry.
+type TokenRenewal struct {
+	TTL Duration `json:"ttl" doc:"How long the token is valid from now on"`
+}
+
+// RenewToken moves an API token's expiry, which may have passed. It keeps its ID and secret.
+func (c *Client) RenewToken(ctx context.Context, id string, req TokenRenewal, opts ...CallOption) (*Token, error) {
+	return mutateAs[Token](ctx, c, "renew token "+id, http.MethodPost, "/v1/tokens/"+url.PathEscape(id)+"/renew", req, opts)
+}
+
 // PersonalTokenRequest asks for a token that acts as the signed-in user.
 type PersonalTokenRequest struct {
 	Name         string             `json:"name,omitempty" maxLength:"128"`

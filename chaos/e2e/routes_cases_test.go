@@ -257,6 +257,7 @@ func accountCases() []routeCase {
 		// These change one row, whatever they name.
 		refused(http.StatusUnprocessableEntity, "{}", "bind-role unbind-role"),
 		refused(http.StatusNotFound, "{}", "revoke-session revoke-personal-token revoke-token rotate-token"),
+		refused(http.StatusNotFound, `{"ttl":"1h"}`, "renew-token"),
 	)
 }
 

@@ -17,8 +17,8 @@ var roles = []string{"viewer", "submitter", "operator", "admin", "node", "worker
 
 func TokenCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "token", Short: "Create, list, rotate and revoke tokens", Aliases: []string{"tokens"},
-		Long: `Create, list, rotate and revoke tokens. Their roles:
+		Use: "token", Short: "Create, list, rotate, renew and revoke tokens", Aliases: []string{"tokens"},
+		Long: `Create, list, rotate, renew and revoke tokens. Their roles:
   viewer     reads
   submitter  reads, submits, cancels its own tasks
   operator   also cancels any task, drains nodes, transfers leadership
@@ -29,7 +29,7 @@ func TokenCmd(a *cli.App) *cobra.Command {
   worker     only lets a machine join to run tasks`,
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
-	c.AddCommand(tokenCreateCmd(a), tokenListCmd(a), tokenRotateCmd(a), tokenRevokeCmd(a))
+	c.AddCommand(tokenCreateCmd(a), tokenListCmd(a), tokenRotateCmd(a), tokenRenewCmd(a), tokenRevokeCmd(a))
 	return c
 }
 

@@ -16,8 +16,9 @@ func tokenRotateCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "rotate [TOKEN-ID]", Short: "Give a token a new secret",
 		Long: `Give a token a new secret and print it once. Without an ID, the token that you
-connect with rotates itself. The token keeps its ID, roles and tasks. The old
-secret works until the overlap ends; use --overlap 0 if it has leaked.`,
+connect with rotates itself. The token keeps its ID, roles, tasks and expiry,
+which 'holdfast token renew' moves. The old secret works until the overlap ends;
+use --overlap 0 if it has leaked. Commands that are running follow their --token-file.`,
 		Example: `  holdfast token rotate k7m2qx4t9a --overlap 1d
   holdfast token rotate --token-file ci.token --token-out ci.token --force`,
 		Args: func(c *cobra.Command, args []string) error { return cli.ExactArgs(min(len(args), 1))(c, args) },

@@ -59,6 +59,7 @@ func Register(server *core.Server, minter Minter) {
 		return
 	}
 	s.registerTokenRotation(server)
+	s.registerTokenRenewal(server)
 	s.registerPersonalTokens(server)
 	s.registerLogin(server)
 	s.registerAccount(server)

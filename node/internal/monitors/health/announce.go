@@ -17,7 +17,7 @@ const announceEvery = 15 * time.Second
 // announced are the conditions whose cause does not always have an event of its own.
 var announced = []string{
 	"disk_full", "files_unavailable", "backup_overdue", "work_blocked", "pool_empty", "gvisor_lost", "workspace_evicted",
-	"time_wrong", "clock_skew", "deletions_held", "alerts_undelivered", "pool_unsuitable",
+	"time_wrong", "clock_skew", "deletions_held", "alerts_undelivered", "pool_unsuitable", "token_expiring",
 }
 
 func needsEvent(code string) bool {

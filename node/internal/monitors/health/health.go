@@ -69,6 +69,8 @@ type facts struct {
 	workspaces []workspaceFacts
 	volumes    []fsm.VolumeRecord
 	sinks      []alerts.SinkFailure
+
+	expiringTokens []fsm.TokenView
 }
 
 // node is a node with what it has reported of its disk.
@@ -108,6 +110,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.sinks = alerts.FailingSinks(s.host.State.View())
 	f.clock = <-clocks
 	f.tenants = tenantFactsOf(s.host.State, f.clock.Time)
+	f.expiringTokens = expiringTokens(s.host.State, f.clock.Time)
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
 	f.losses = lossesOf(s.host.State, f.clock.Time)

@@ -58,6 +58,7 @@ var checks = []check{
 	{"workspace_rolled_back", client.SeverityWarning, rolledBack},
 	{"volume_unpublished", client.SeverityWarning, volumesUnpublished},
 	{"certificate_expiring", client.SeverityWarning, certificateExpiring},
+	{"token_expiring", client.SeverityWarning, tokenExpiring},
 	{"level_held", client.SeverityWarning, levelHeld},
 	{"workspace_old_mode", client.SeverityWarning, oldMode},
 }

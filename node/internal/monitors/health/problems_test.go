@@ -121,6 +121,7 @@ var faults = map[string]struct {
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},
 	"volume_unpublished":     {func(f *facts) { f.volumes = []fsm.VolumeRecord{{Volume: fsm.Volume{SaveError: "hidden-quota"}}} }, "1 volume"},
 	"certificate_expiring":   {func(f *facts) { f.reports[0].Expiring, f.reports[1].Expiring = []string{"w"}, []string{"w"} }, "certificate of w will"},
+	"token_expiring":         {func(f *facts) { f.expiringTokens = []fsm.TokenView{{ID: "key", Expires: testNow.UnixNano()}} }, "token renew key --ttl"},
 	"level_held": {func(f *facts) {
 		f.status.FeatureLevel = 3
 		f.nodes[3].FeatureLevel = 3
