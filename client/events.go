@@ -22,6 +22,7 @@ type Event struct {
 	Type      string    `json:"type" example:"auth.failed"`
 	Severity  string    `json:"severity" enum:"info,warning,critical"`
 	Principal string    `json:"principal,omitempty"`
+	Token     string    `json:"token,omitempty" doc:"ID of the personal token that was used, or of the token that was refused"`
 	Source    string    `json:"source,omitempty" doc:"Network address of the client or peer"`
 	Namespace string    `json:"namespace,omitempty"`
 	Action    string    `json:"action,omitempty"`
@@ -42,11 +43,17 @@ func IsLifecycleType(kind string) bool {
 	return false
 }
 
-// EventCommandStarted is the type of the events that EventQuery.Commands selects.
-const EventCommandStarted = "command.started"
+// The types of the events that EventQuery.Commands selects.
+const (
+	EventCommandStarted   = "command.started"   // in a workspace or a running task
+	EventCommandSubmitted = "command.submitted" // as a step of a job
+	EventCommandDeleted   = "command.deleted"   // with its job
+)
 
 // IsCommandType reports whether a type or category needs EventQuery.Commands.
-func IsCommandType(kind string) bool { return kind == "command" || kind == EventCommandStarted }
+func IsCommandType(kind string) bool {
+	return kind == "command" || kind == EventCommandStarted || kind == EventCommandSubmitted || kind == EventCommandDeleted
+}
 
 // EventQuery selects events. Empty fields match everything.
 type EventQuery struct {
@@ -54,7 +61,7 @@ type EventQuery struct {
 	Severity     string   // this or higher
 	Since, Until time.Time
 	Node         string // name or ID
-	Principal    string
+	Principal    string // token:ID also matches Event.Token
 	Source       string // with or without a port
 	Namespace    string
 	Target       string // a substring
@@ -65,7 +72,7 @@ type EventQuery struct {
 	// Lifecycle selects the events of the workspaces and jobs in the client's namespace, which its
 	// members may read, instead of the security events. Namespace must then be empty.
 	Lifecycle bool
-	// Commands likewise selects the commands that were run in its sandboxes, which its admins may read.
+	// Commands likewise selects the commands of its sandboxes and jobs, which its admins and auditors may read.
 	Commands bool
 }
 

@@ -1,7 +1,7 @@
 // Package audit keeps what happened in files that tell when they were changed.
 //
 // Each record is one line of JSON in <dir>/audit-<first seq>.jsonl: seq, time,
-// principal, source, action, target, outcome, and prev, the hash of the record
+// principal, token, source, action, target, outcome, and prev, the hash of the record
 // before. Its own hash is HMAC-SHA-256 of the line without it, under the
 // configured key (SHA-256 without one). Verify finds edited, deleted, inserted
 // and reordered records and files missing between others; Check goes on behind

@@ -138,7 +138,12 @@ func (l *Log) End(principal, source, action, target, outcome string) {
 
 // EndIn is End with a namespace, which only the observer sees.
 func (l *Log) EndIn(namespace, principal, source, action, target, outcome string) {
-	r := Record{Time: l.cfg.Now(), Principal: principal, Source: source, Action: action, Target: target, Outcome: outcome}
+	l.EndRecord(Record{Principal: principal, Source: source, Action: action, Target: target, Outcome: outcome}, namespace)
+}
+
+// EndRecord is EndIn for a record, whose time and place in the chain it sets.
+func (l *Log) EndRecord(r Record, namespace string) {
+	r.Time = l.cfg.Now()
 	if observe := l.observer.Load(); observe != nil {
 		(*observe)(r, namespace)
 	}
@@ -152,13 +157,18 @@ func (l *Log) Note(principal, source, action, target, outcome string) {
 
 // NoteIn is Note with a namespace, which only the observer sees.
 func (l *Log) NoteIn(namespace, principal, source, action, target, outcome string) {
+	l.NoteRecord(Record{Principal: principal, Source: source, Action: action, Target: target, Outcome: outcome}, namespace)
+}
+
+// NoteRecord is NoteIn for a record, whose time and place in the chain it sets.
+func (l *Log) NoteRecord(r Record, namespace string) {
 	l.mu.Lock()
 	closed := l.closed
 	l.mu.Unlock()
 	if !closed {
 		select {
 		case l.slots <- struct{}{}:
-			l.EndIn(namespace, principal, source, action, target, outcome)
+			l.EndRecord(r, namespace)
 			return
 		default:
 		}

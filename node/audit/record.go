@@ -18,6 +18,7 @@ type Record struct {
 	Seq       uint64    `json:"seq"` // from 1, without gaps
 	Time      time.Time `json:"time"`
 	Principal string    `json:"principal,omitempty"` // empty: no credential
+	Token     string    `json:"token,omitempty"`     // ID of a personal token that was used, or of a token that was refused
 	Source    string    `json:"source,omitempty"`    // address of the caller
 	Action    string    `json:"action"`
 	Target    string    `json:"target,omitempty"`
@@ -29,15 +30,15 @@ type Record struct {
 // maxField bounds each text of a record; the rest is cut.
 const maxField = 4 << 10
 
-// maxLine bounds a line: five texts in which every byte takes six.
-const maxLine = 6*5*maxField + 1<<10
+// maxLine bounds a line: six texts in which every byte takes six.
+const maxLine = 6*6*maxField + 1<<10
 
 var genesis = strings.Repeat("0", 2*sha256.Size)
 
 // seal computes the hash and returns the line, with its newline. The hash is
 // the last field and covers the record without it: one encoding serves both.
 func (r *Record) seal(mac hash.Hash) ([]byte, error) {
-	for _, s := range []*string{&r.Principal, &r.Source, &r.Action, &r.Target, &r.Outcome} {
+	for _, s := range []*string{&r.Principal, &r.Token, &r.Source, &r.Action, &r.Target, &r.Outcome} {
 		if len(*s) > maxField {
 			*s = (*s)[:maxField]
 		}

@@ -21,16 +21,17 @@ func EventsCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "events", Short: "Search security events, or those of workspaces and jobs", Args: cli.ExactArgs(0),
 		Long: `Search the security events of all nodes: refusals, logins, key and policy
-changes, secret use, sandbox limit kills, rejected peers and network problems.
+changes, secret use, reads of other people's files and logs, sandbox limit kills,
+rejected peers and network problems.
 
 With --lifecycle, search what happened in one namespace instead: workspaces that
 were created, stopped, resumed or deleted, and jobs that ended. Every member of
-the namespace may do so. With --commands, its admins see the commands and code
-that were run in its workspaces, without the values of its secrets.
+the namespace may do so. With --commands, its admins and auditors see the commands
+and code of its workspaces and jobs, without the values of its secrets.
 
 Times are in UTC. If a node does not respond, it is named, the events of the
 others are shown, and the exit code is 5.`,
-		Example: "  holdfast events --summary --since 24h\n  holdfast events --type auth,access.denied --source 192.0.2.7\n  holdfast events --follow --severity warning --json\n  holdfast events --lifecycle --follow\n  holdfast events --commands --namespace research --target research/dev\n  holdfast events --type job.failed --since 24h",
+		Example: "  holdfast events --summary --since 24h\n  holdfast events --type auth,access.denied --source 192.0.2.7\n  holdfast events --follow --severity warning --json\n  holdfast events --lifecycle --follow\n  holdfast events --commands --namespace research --target research/dev\n  holdfast events --type content.read --target user:bob\n  holdfast events --type job.failed --since 24h",
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if follow && (q.Summary || until != "") {
 				return cli.Usagef("--follow cannot be combined with --summary or --until")
@@ -75,12 +76,12 @@ others are shown, and the exit code is 5.`,
 	f := c.Flags()
 	f.StringSliceVar(&q.Types, "type", nil, "types such as auth.failed, or categories such as auth")
 	f.BoolVar(&q.Lifecycle, "lifecycle", false, "the namespace's workspaces and jobs; implied by one of their types")
-	f.BoolVar(&q.Commands, "commands", false, "the commands that were run in the namespace's workspaces; for its admins")
+	f.BoolVar(&q.Commands, "commands", false, "the commands of the namespace's workspaces and jobs; for its admins and auditors")
 	f.StringVar(&q.Severity, "severity", "", "least severity: info, warning or critical")
 	f.StringVar(&since, "since", "", "from this date, time or age, such as 2h")
 	f.StringVar(&until, "until", "", "before this date, time or age")
 	f.StringVar(&q.Node, "node", "", "recorded by the node with this name or ID")
-	f.StringVar(&q.Principal, "principal", "", "caused by this principal")
+	f.StringVar(&q.Principal, "principal", "", "caused by this principal; token:ID also finds a personal or refused token")
 	f.StringVar(&q.Source, "source", "", "from this network address")
 	f.StringVar(&q.Target, "target", "", "with this text in the target")
 	f.BoolVar(&probes, "probes", false, "include the events that 'holdfast security grade' caused")
@@ -112,7 +113,7 @@ func printEvents(a *cli.App, list *client.EventList) {
 func securityEventLine(e client.Event) string {
 	line := fmt.Sprintf("%s  %-8s %-17s", cli.Stamp(&e.Time), e.Severity, e.Type)
 	for _, field := range [][2]string{
-		{"node", e.Node}, {"principal", e.Principal}, {"source", e.Source}, {"namespace", e.Namespace},
+		{"node", e.Node}, {"principal", e.Principal}, {"token", e.Token}, {"source", e.Source}, {"namespace", e.Namespace},
 		{"action", e.Action}, {"target", e.Target}, {"outcome", e.Outcome}, {"detail", e.Detail},
 	} {
 		if quoted := strconv.Quote(field[1]); strings.ContainsAny(quoted, ` =\`) {

@@ -20,7 +20,8 @@ type auditFilter struct {
 }
 
 func (f *auditFilter) takes(r *node.AuditRecord) bool {
-	return strings.Contains(r.Principal, f.principal) && strings.Contains(r.Source, f.source) &&
+	byToken := r.Token != "" && strings.Contains("token:"+r.Token, f.principal)
+	return (byToken || strings.Contains(r.Principal, f.principal)) && strings.Contains(r.Source, f.source) &&
 		strings.Contains(r.Action, f.action) && strings.Contains(r.Target, f.target) && strings.Contains(r.Outcome, f.outcome) &&
 		!r.Time.Before(f.since) && (f.until.IsZero() || r.Time.Before(f.until))
 }
@@ -111,6 +112,9 @@ func auditLine(a *cli.App, r *node.AuditRecord) error {
 		if s != "" {
 			line += "  " + s
 		}
+	}
+	if r.Token != "" {
+		line += "  with token:" + r.Token
 	}
 	_, err := fmt.Fprintln(a.Out, strings.ReplaceAll(cli.Clean(line), "\n", " "))
 	return err

@@ -22,8 +22,8 @@ func (s *Routes) registerEvents(server *core.Server) {
 		Description: "Returns the newest matches or a summary. Send the response's cursor to get later ones.",
 	}, s.listLifecycleEvents)
 	core.Register(server, core.Operation{
-		ID: "list-command-events", Access: core.ForAdmin, Method: http.MethodGet, Path: "/v1/command-events", Tag: "workspaces", Long: true,
-		Summary: "Search the commands that were run in a namespace's sandboxes", Namespaced: true, Problems: []string{client.CodeNotFound},
+		ID: "list-command-events", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/command-events", Tag: "workspaces", Long: true,
+		Summary: "Search the commands of a namespace's sandboxes and jobs", Namespaced: true, Problems: []string{client.CodeNotFound},
 		Description: "The values of secrets are masked. Send the response's cursor to get later ones.",
 	}, s.listCommandEvents)
 }
@@ -36,7 +36,7 @@ type EventFilter struct {
 	Since           time.Time `query:"since" doc:"Only events at or after this time, in RFC 3339"`
 	Until           time.Time `query:"until" doc:"Only events before this time, in RFC 3339"`
 	Node            string    `query:"node" doc:"Name or ID"`
-	Principal       string    `query:"principal" doc:"Only events of this principal, such as user:alice"`
+	Principal       string    `query:"principal" doc:"Only events of this principal, such as user:alice. token:ID also finds the uses of a personal token, and refused tries"`
 	Source          string    `query:"source" doc:"An address, with or without its port"`
 	Target          string    `query:"target" doc:"A substring of the target"`
 	HideProbes      bool      `query:"hide_probes" doc:"Leave out events that the cluster's self-tests caused"`

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/storage/archive"
@@ -42,6 +43,11 @@ func (s *Server) TaskIn(ctx context.Context, namespace string, id fsm.TaskID) (*
 		return nil, err
 	}
 	return task.View(), nil
+}
+
+// TaskResource describes a task to the pipeline.
+func TaskResource(v *fsm.TaskView) pipeline.Resource {
+	return pipeline.Resource{Kind: "task", Name: v.ID.String(), Owner: v.Owner, Namespace: display.NamespaceOf(v)}
 }
 
 // TaskPath is the path of one task.

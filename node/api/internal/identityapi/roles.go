@@ -84,7 +84,9 @@ func (s *Routes) actions() (list []client.Action) {
 		}
 		op := s.action(name)
 		a := client.Action{Name: name, Namespaced: s.pipe.Namespaced(name), Summary: op.Summary}
-		if reads, _ := s.pipe.RoleHolds(fsm.RoleAuditor, name); pipeline.AdminOnly(name) {
+		reads, _ := s.pipe.RoleHolds(fsm.RoleAuditor, name)
+		reads = reads && name != "list-command-events" // workspaces:read shows nothing from inside a sandbox
+		if pipeline.AdminOnly(name) {
 			a.Summary += " (cannot be delegated)"
 		} else if op.Tag != "" && reads && !op.Mutation {
 			a.Group = op.Tag + ":read"

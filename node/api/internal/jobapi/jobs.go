@@ -90,6 +90,7 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 	if j, ok := fsm.Jobs.Get(s.state, fsm.JobID(result.First).Key()); ok && j.RequestHash != cmd.RequestHash {
 		return nil, problem.New(client.CodeConflict, "this Idempotency-Key was used for another job, %s: use a new key", j.ID)
 	}
+	s.logCommands(c, client.EventCommandSubmitted, &fsm.Job{ID: fsm.JobID(result.First), Owner: c.Principal, Plan: *plan})
 	if err == nil {
 		out.Body.Warnings = append(s.manager.Warnings(ctx, c.Caller, plan), reuse.Warnings...)
 		out.Body.Joins = s.manager.Joins(c.Caller, plan)
@@ -157,6 +158,7 @@ func (s *Routes) deleteJob(ctx context.Context, c *core.Call, in *changeJobInput
 	if err != nil {
 		return nil, err
 	}
+	s.logCommands(c, client.EventCommandDeleted, &j)
 	if len(reusers) > 0 {
 		c.W.Header().Set(client.NoticeHeader, reusersNotice(reusers))
 	}
@@ -274,6 +276,9 @@ func (s *Routes) listJobTasks(ctx context.Context, c *core.Call, in *jobTasksInp
 		query.Outputs = func(id fsm.TaskID) (*client.Blob, error) {
 			return s.storage.StoredOutputs(ctx, c, j.Plan.Namespace, id)
 		}
+	}
+	if in.Logs || in.Outputs {
+		s.pipe.NoteRead(c.Caller, c.Op.ID, pipeline.Resource{Kind: "job", Name: j.ID.String(), Owner: j.Owner, Namespace: j.Plan.Namespace})
 	}
 	if err := c.Reserve(ctx, manager.TaskPageBytes(&j, in.Logs)); err != nil {
 		return nil, err

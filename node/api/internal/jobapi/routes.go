@@ -7,6 +7,7 @@ import (
 	"holdfast/node/api/internal/storageapi"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/storage/blobs"
+	"holdfast/node/internal/work/commandlog"
 	"holdfast/node/internal/work/jobs/manager"
 	"holdfast/node/internal/work/taskspec"
 )
@@ -44,4 +45,8 @@ func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.Ope
 	s.registerUpdate(server)
 	s.registerUsage(server)
 	s.registerSchedules(server)
+}
+
+func (s *Routes) logCommands(c *core.Call, kind string, j *fsm.Job) {
+	commandlog.RecordJob(s.manager.Host, c.Caller, kind, c.Op.ID, j)
 }

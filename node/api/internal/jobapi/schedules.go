@@ -242,5 +242,6 @@ func (s *Routes) runSchedule(ctx context.Context, c *core.Call, in *core.NameInp
 		return nil, err
 	}
 	c.Target = fsm.JobID(result.First).String()
+	s.logCommands(c, client.EventCommandSubmitted, &fsm.Job{ID: fsm.JobID(result.First), Owner: c.Principal, Plan: row.Plan})
 	return s.changedJob(ctx, c, index)
 }

@@ -225,6 +225,7 @@ func (b *blobRoutes) open(ctx context.Context, c *core.Call, path BlobPath, offs
 		release()
 		return nil, nil, err
 	}
+	b.noteSaveReads(c, path.Digest)
 	return content, release, nil
 }
 
@@ -340,6 +341,7 @@ func (b *blobRoutes) listOutputs(ctx context.Context, c *core.Call, in *listOutp
 			return nil, err
 		} else if task != nil {
 			namespace = display.NamespaceOf(task)
+			b.pipe.NoteRead(c.Caller, c.Op.ID, core.TaskResource(task))
 		}
 		found, record, err := b.outputsAndRecord(ctx, c, namespace, id)
 		if err != nil {

@@ -3,6 +3,7 @@ package storageapi
 import (
 	"context"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -75,6 +76,7 @@ func (b *blobRoutes) readBlobs(ctx context.Context, c *core.Call, in *core.BodyI
 			found.Contents[req.Blobs[i].Digest] = content
 		}
 	}
+	b.noteSaveReads(c, slices.Collect(maps.Keys(found.Contents))...)
 	return &core.Reply[client.BlobContents]{Body: found}, nil
 }
 

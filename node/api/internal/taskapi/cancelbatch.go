@@ -51,7 +51,7 @@ func (s *Routes) cancelTasks(ctx context.Context, c *core.Call, in *core.BodyInp
 	c.Target = fmt.Sprintf("%d tasks, %d skipped", len(unfinished), len(result.Skipped))
 	if len(unfinished) > 0 {
 		for ids := range slices.Chunk(unfinished, idsPerAuditRecord) {
-			s.pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, fmt.Sprint(ids), "started")
+			s.pipe.Note(c.Caller, c.Op.ID, fmt.Sprint(ids), "started")
 		}
 		var applied bool
 		if fresh.Index, applied, err = s.ProposeChange(ctx, c, fsm.CmdCancel, in.Key, fsm.Cancel{Tasks: unfinished}); err != nil {

@@ -66,7 +66,7 @@ func (s *Routes) sum(c *pipeline.Caller, action, tasks, unit string, r refusals)
 	}
 	for _, rest := range r {
 		if rest.outcome == problem.EffectUnknown { // no mere refusal, of which some may be left out
-			s.pipe.Audit.Note(c.Principal, c.Source, action, manyOf(rest.n, unit), rest.outcome)
+			s.pipe.Note(c, action, manyOf(rest.n, unit), rest.outcome)
 		} else {
 			s.pipe.Denied(c, action, manyOf(rest.n, unit), rest.outcome)
 		}

@@ -41,7 +41,7 @@ func (s *Routes) killTasks(ctx context.Context, c *core.Call, in *core.BodyInput
 	}
 	c.Target = fmt.Sprintf("%d tasks", len(ids))
 	for batch := range slices.Chunk(ids, idsPerAuditRecord) {
-		s.pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, fmt.Sprint(batch), "started")
+		s.pipe.Note(c.Caller, c.Op.ID, fmt.Sprint(batch), "started")
 		// Killing twice is harmless, so a retry needs no key.
 		if fresh.Index, _, err = s.ProposeChange(ctx, c, fsm.CmdKillStopping, "", fsm.KillStopping{Tasks: batch}); err != nil {
 			return nil, err

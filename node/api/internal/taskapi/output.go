@@ -80,9 +80,11 @@ func (s *Routes) sendOutput(ctx context.Context, c *core.Call, task core.TaskPat
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.RequireTask(ctx, c, id); err != nil {
+	view, err := s.RequireTask(ctx, c, id)
+	if err != nil {
 		return nil, err
 	}
+	s.pipe.NoteRead(c.Caller, c.Op.ID, core.TaskResource(view))
 	q.Task = id
 	out, info, err := s.backend.Output(ctx, q)
 	if err != nil {

@@ -168,7 +168,7 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 		return nil, problem.InvalidAt("body.build_mounts", "needs build_step, and a workspace whose spec has build")
 	}
 	c.Target += fmt.Sprintf(" %.200q", s.logCommand(ctx, c, session.Task, req.Command))
-	s.pipe.Audit.Note(c.Principal, c.Source, c.Op.ID, c.Target, "started") // the end may be days away
+	s.pipe.Note(c.Caller, c.Op.ID, c.Target, "started") // the end may be days away
 	notice := s.manager.SessionNotice(session, spec)
 	// From here on a failure is a result: a client may retry after an error status.
 	run := func(output func(client.ExecOutput) error) *client.ExecResult {

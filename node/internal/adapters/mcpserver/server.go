@@ -137,7 +137,7 @@ func (s *Server) callTool(ctx context.Context, req *mcp.CallToolRequest, next mc
 			outcome = "ok"
 		}
 	}
-	s.host.Pipeline.Audit.Note(caller.Principal, caller.Source, "call-tool", name, outcome)
+	s.host.Pipeline.Note(caller, "call-tool", name, outcome)
 	m.calls.WithLabelValues(name, outcome).Inc()
 	m.duration.WithLabelValues(name).Observe(time.Since(started).Seconds())
 	return result, err

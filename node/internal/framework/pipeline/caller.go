@@ -89,7 +89,9 @@ func (p *Pipeline) Authenticate(ctx context.Context, cred Credential) (*Caller, 
 	if r := cred.HTTP; r != nil {
 		request = redact(r.Method + " " + r.URL.Path)
 	}
-	p.Audit.Note(c.Principal, c.Source, request, "", code)
+	record := p.recordOf(c, request, "", code)
+	record.Token = p.triedToken(c)
+	p.note(record, "")
 	return nil, Errorf(code, "%s", err)
 }
 

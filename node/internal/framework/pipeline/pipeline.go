@@ -32,6 +32,7 @@ type Pipeline struct {
 	base    Policy
 	rates   *rates
 	denials *rates
+	reads   readLog
 }
 
 // New returns a pipeline in which base decides the actions that have no rule
@@ -39,7 +40,7 @@ type Pipeline struct {
 func New(identify Identifier, base Policy, audit Audit, now func() time.Time) *Pipeline {
 	p := &Pipeline{
 		Identify: identify, Audit: audit, now: now, base: base,
-		actions: map[string]definition{}, denials: newRates(denialsPerSecond, DenialBurst),
+		actions: map[string]definition{}, denials: newRates(denialsPerSecond, DenialBurst), reads: newReadLog(),
 	}
 	p.Decide = p.decideByRoles
 	return p

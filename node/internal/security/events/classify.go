@@ -5,6 +5,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/audit"
+	"holdfast/node/internal/framework/pipeline"
 )
 
 // changeTypes maps a word of an action, such as set-policy, to the type of event
@@ -22,11 +23,13 @@ var changeTypes = map[string]string{
 
 // classify returns the event that an audit record stands for, if any.
 func classify(r audit.Record) (client.Event, bool) {
-	e := client.Event{Severity: client.SeverityWarning, Principal: r.Principal, Source: r.Source, Action: r.Action, Target: r.Target, Outcome: r.Outcome}
+	e := client.Event{Severity: client.SeverityWarning, Principal: r.Principal, Token: r.Token, Source: r.Source, Action: r.Action, Target: r.Target, Outcome: r.Outcome}
 	switch {
 	case r.Action == "node.connect", r.Action == "node.join" && r.Outcome != "ok":
 		e.Type = "peer.rejected"
 	case strings.HasPrefix(r.Action, emittedPrefix):
+	case r.Outcome == pipeline.OutcomeRead:
+		e.Type, e.Severity, e.Outcome = "content.read", client.SeverityInfo, "ok"
 	case r.Action == audit.ActionWitness && r.Outcome != "ok":
 		e.Type, e.Severity = "audit.truncated", client.SeverityCritical
 	case r.Outcome == client.CodeTokenExpired: // routine for short-lived tokens

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -25,7 +26,7 @@ const (
 	methodCommands = "events.commands"
 	// MaxCommandBytes bounds a command's text. An event's other fields are short, so it is no larger than others.
 	MaxCommandBytes = 2000
-	// commandBytes is a namespace's daily limit on each server: about 25,000 commands.
+	// commandBytes is a namespace's daily limit for each type on each server: about 25,000 commands.
 	commandBytes = 8 << 20
 )
 
@@ -56,10 +57,10 @@ func (s *Service) commandStore(name string) *store {
 	return s.commands.stores[name]
 }
 
-// RecordCommand logs the start of a command without blocking. The caller has removed secrets from e.Detail.
+// RecordCommand logs a command, by default its start, without blocking. The caller has removed secrets from e.Detail.
 func (s *Service) RecordCommand(e client.Event) {
 	e.Time = s.host.Now().UTC()
-	e.Type = client.EventCommandStarted
+	e.Type = cmp.Or(e.Type, client.EventCommandStarted)
 	e.Severity = client.SeverityInfo
 	e.Node = s.nodeName()
 	if len(e.Detail) > MaxCommandBytes {
@@ -83,7 +84,8 @@ func (s *Service) flushCommands() (err error) {
 func (s *Service) QueryCommands(ctx context.Context, q client.EventQuery) (client.EventList, error) {
 	for _, kind := range q.Types {
 		if !client.IsCommandType(kind) && category(kind) != "events" {
-			return client.EventList{}, pipeline.Errorf(client.CodeInvalid, "commands have the type %s: search for %.64q separately", client.EventCommandStarted, kind)
+			return client.EventList{}, pipeline.Errorf(client.CodeInvalid, "commands have the types %s, %s and %s: search for %.64q separately",
+				client.EventCommandStarted, client.EventCommandSubmitted, client.EventCommandDeleted, kind)
 		}
 	}
 	if _, exists := fsm.FindNamespace(s.host.State, q.Namespace); !exists {
@@ -127,5 +129,5 @@ func (s *Service) expireCommands(now time.Time, days int) error {
 
 // isGapInCommands reports whether an event says that commands were dropped, which concerns every target.
 func isGapInCommands(e client.Event) bool {
-	return e.Type == "events.dropped" && e.Target == client.EventCommandStarted
+	return e.Type == "events.dropped" && client.IsCommandType(e.Target)
 }

@@ -76,9 +76,14 @@ func (s *Service) Emit(e client.Event) {
 	if e.Detail != "" {
 		target += " (" + e.Detail + ")"
 	}
-	s.host.AuditLog.Note(e.Principal, e.Source, emittedPrefix+e.Type, target, cmp.Or(e.Outcome, "ok"))
+	s.host.AuditLog.NoteRecord(audit.Record{
+		Principal: e.Principal, Token: e.Token, Source: e.Source, Action: AuditAction(e.Type), Target: target, Outcome: cmp.Or(e.Outcome, "ok"),
+	}, "")
 	s.record(e)
 }
+
+// AuditAction returns the action of the audit record that goes with an event of a type.
+func AuditAction(kind string) string { return emittedPrefix + kind }
 
 // Subscribe has f called with each of this node's events. Only constructors call
 // it. f must be safe for concurrent use and must not block.

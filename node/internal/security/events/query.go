@@ -34,9 +34,10 @@ func AtLeast(severity, least string) bool {
 
 func matches(q client.EventQuery, e client.Event) bool {
 	is := func(want, got string) bool { return want == "" || want == got }
+	byPrincipal := is(q.Principal, e.Principal) || e.Token != "" && q.Principal == "token:"+e.Token
 	return HasType(e, q.Types) && AtLeast(e.Severity, q.Severity) && !(e.Probe && q.HideProbes) &&
 		!e.Time.Before(q.Since) && (q.Until.IsZero() || e.Time.Before(q.Until)) &&
-		is(q.Principal, e.Principal) && is(q.Namespace, e.Namespace) &&
+		byPrincipal && is(q.Namespace, e.Namespace) &&
 		(is(q.Source, e.Source) || q.Source == SourceHost(e)) && (strings.Contains(e.Target, q.Target) || isGapInCommands(e))
 }
 

@@ -16,6 +16,7 @@ var knownTypes = []string{
 	"auth.expired", "auth.failed",
 	"backup.accessed", "backup.damaged", "backup.failed",
 	"cluster.problem",
+	"content.read",
 	"credential.rejected",
 	"disk.low",
 	"egress.call_cut", "egress.denied", "egress.traffic",

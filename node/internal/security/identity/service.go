@@ -113,6 +113,7 @@ func (s *Service) emit(c *pipeline.Caller, user string, e client.Event) {
 	if e.Source = c.Source; user != "" {
 		e.Principal = "user:" + user
 	}
+	e.Token = s.host.Pipeline.PersonalToken(c)
 	if e.Outcome != "" {
 		e.Severity = cmp.Or(e.Severity, client.SeverityWarning)
 	}

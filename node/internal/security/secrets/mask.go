@@ -10,18 +10,28 @@ import (
 // minMaskedBytes keeps values such as "1" from being masked, and so given away, wherever they occur.
 const minMaskedBytes = 4
 
-// Mask returns the first limit bytes of a text, with *** in place of the inline secrets
-// and of every kept version of a namespace's stored ones.
-func Mask(r fsm.Reader, namespace string, inline []fsm.Secret, text string, limit int) string {
+// Masker hides every kept version of a namespace's stored secrets.
+type Masker struct{ values [][]byte }
+
+// NewMasker decrypts them once, for any number of texts.
+func NewMasker(r fsm.Reader, namespace string) (m Masker) {
+	for _, secret := range fsm.Secrets.List(r, fsm.SecretKey(namespace, "")) {
+		for _, version := range secret.Versions {
+			value, _ := Open(r, secret, version) // no sandbox gets one that cannot be opened
+			m.values = append(m.values, value)
+		}
+	}
+	return m
+}
+
+// Mask returns the first limit bytes of a text, with *** in place of the stored and the inline secrets.
+func (m Masker) Mask(inline []fsm.Secret, text string, limit int) string {
 	hidden := make([]bool, min(len(text), limit))
 	for _, secret := range inline {
 		markValue(hidden, text, secret.Value)
 	}
-	for _, secret := range fsm.Secrets.List(r, fsm.SecretKey(namespace, "")) {
-		for _, version := range secret.Versions {
-			value, _ := Open(r, secret, version) // no sandbox gets one that cannot be opened
-			markValue(hidden, text, value)
-		}
+	for _, value := range m.values {
+		markValue(hidden, text, value)
 	}
 	var masked strings.Builder
 	for i := range hidden {

@@ -17,7 +17,7 @@ func TestMask(t *testing.T) {
 		"?key=r2%2Fd2":             "?key=***",
 		"cut in the value hunter2": "cut in the value ***...",
 	} {
-		if got := Mask(state, "default", inline, text, 20); got != want {
+		if got := NewMasker(state, "default").Mask(inline, text, 20); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

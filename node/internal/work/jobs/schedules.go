@@ -13,6 +13,7 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/events"
 	"holdfast/node/internal/security/identity"
+	"holdfast/node/internal/work/commandlog"
 )
 
 // Which ticks run late after they were missed.
@@ -143,6 +144,8 @@ func fire(ctx context.Context, h *feature.Host, admit Admit, repin Repin, s fsm.
 		e := client.Event{Type: "schedule.fired", Severity: "info", Principal: s.Owner, Namespace: s.Plan.Namespace, Target: s.Name, Detail: s.LastJob.String()}
 		if s.Skipped != "" {
 			e.Type, e.Detail = "schedule.skipped", s.Skipped
+		} else {
+			commandlog.RecordJob(h, &pipeline.Caller{Principal: s.Owner}, client.EventCommandSubmitted, "run-schedule", &fsm.Job{ID: s.LastJob, Owner: s.Owner, Plan: s.Plan})
 		}
 		events.Feature.Of(h).Emit(e)
 	}

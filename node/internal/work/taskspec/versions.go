@@ -41,7 +41,7 @@ func GuardDigests(state fsm.Reader, pipe *pipeline.Pipeline, c *pipeline.Caller)
 }
 
 // Check refuses a digest that is a version only of volumes which the caller may not read,
-// or that no volume has any more.
+// or that no volume has any more. It records the use of somebody else's.
 func (g DigestGuard) Check(digests ...string) error {
 	readable := func(v *fsm.Volume) bool { return CheckVolume(g.pipe, g.caller, ReadVolume, *v) == nil }
 	for _, digest := range digests {
@@ -53,9 +53,23 @@ func (g DigestGuard) Check(digests ...string) error {
 			return pipeline.Errorf(client.CodeNotFound, "blob %s has been deleted: upload it again", digest)
 		case len(owners) > 0 && !slices.ContainsFunc(owners, readable):
 			return pipeline.Errorf(client.CodeForbidden, "blob %s has the files of a volume that you may not read: ask its owner to share it", digest)
+		default:
+			g.noteRead(owners)
 		}
 	}
 	return nil
+}
+
+func (g DigestGuard) noteRead(volumes []*fsm.Volume) {
+	var objects []pipeline.Resource
+	for _, v := range volumes {
+		objects = append(objects, volumeResource(v))
+	}
+	g.pipe.NoteSharedRead(g.caller, ReadVolume, objects)
+}
+
+func volumeResource(v *fsm.Volume) pipeline.Resource {
+	return pipeline.Resource{Kind: "volume", Name: v.Name, Namespace: v.Namespace, Owner: v.Owner}
 }
 
 func (s *Admitter) admitDigests(c *pipeline.Caller, spec *fsm.Spec) *problem.Error {

@@ -150,6 +150,7 @@ func (s *Admitter) AdmitVolumes(c *pipeline.Caller, spec *fsm.Spec, prefix strin
 			p.Errors = []client.ProblemField{{Location: fmt.Sprintf("%svolumes[%d].name", prefix, i), Message: problem.From(err).Detail}}
 			return p
 		}
+		s.Host.Pipeline.NoteRead(c, "mount-volume", volumeResource(&v))
 	}
 	return nil
 }

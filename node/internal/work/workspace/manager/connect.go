@@ -31,6 +31,9 @@ func (m *Manager) Open(ctx context.Context, c *Request, name string, req session
 	if err != nil {
 		return nil, err
 	}
+	if !c.Mutation || req.Op == sessions.OpConnect {
+		m.noteRead(c, w, req)
+	}
 	return m.useWorkspace(ctx, c, w, req)
 }
 

@@ -80,7 +80,10 @@ func (m *Manager) authorizeOwned(c *Request, action string, r pipeline.Resource)
 	}
 	err := check(c.Caller, action, r)
 	if _, ownOnly := m.Host.Pipeline.RoleHolds(fsm.RoleOperator, action); err == nil && ownOnly && c.Mutation && c.Session != "" && r.Owner != c.Principal {
-		return identity.Feature.Of(m.Host).RequireStepUp(c.Caller)
+		err = identity.Feature.Of(m.Host).RequireStepUp(c.Caller)
+	}
+	if err == nil && c.Mutation && copiesFiles(action) {
+		m.Host.Pipeline.NoteRead(c.Caller, c.Action, r)
 	}
 	return err
 }

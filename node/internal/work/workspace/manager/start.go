@@ -83,7 +83,7 @@ func (m *Manager) startOnUse(ctx context.Context, c *Request, w fsm.Workspace, c
 		}
 		now, ok = m.Host.State.Workspace(w.Key())
 		if err == nil {
-			m.Host.Pipeline.Audit.Note(c.Principal, c.Source, "start-workspace", w.Key(), "ok")
+			m.Host.Pipeline.Note(c.Caller, "start-workspace", w.Key(), "ok")
 		} else if ok && now.Task == w.Task {
 			return w, err
 		}

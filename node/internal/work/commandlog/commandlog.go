@@ -1,0 +1,74 @@
+// Package commandlog words the commands of sandboxes and jobs for their namespace's log, without secrets.
+package commandlog
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/client/lazyregexp"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/security/events"
+	"holdfast/node/internal/security/secrets"
+)
+
+// maxRecordBytes bounds a job's commands in the audit log, which has no daily limit.
+const maxRecordBytes = 1000
+
+var plainWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)
+
+// ShellLine quotes words as a shell needs them.
+func ShellLine(words []string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = word
+		if !plainWord.MatchString(word) {
+			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(quoted, " ")
+}
+
+// WithoutSecrets returns as much of a command as the logs keep.
+func WithoutSecrets(stored secrets.Masker, spec *fsm.Spec, words ...string) []string {
+	const separator = "\x00" // which no argument contains
+	text := stored.Mask(spec.Secrets, strings.Join(words, separator), events.MaxCommandBytes)
+	return strings.Split(pipeline.HideTokens(text), separator)
+}
+
+// RecordJob logs the command of each step of a job, as an event of a type such as client.EventCommandSubmitted.
+// The audit log gets the start of the first ones.
+func RecordJob(h *feature.Host, c *pipeline.Caller, kind, action string, j *fsm.Job) {
+	stored := secrets.NewMasker(h.State, fsm.ShapeNamespace(j.Plan.Namespace))
+	target := j.Plan.Namespace + "/" + j.ID.String()
+	var starts []string
+	for i := range j.Plan.Steps {
+		step := describeStep(stored, &j.Plan.Steps[i])
+		detail := step
+		if j.Owner != c.Principal {
+			detail = "owner " + j.Owner + ", " + step
+		}
+		events.Feature.Of(h).RecordCommand(client.Event{
+			Type: kind, Principal: c.Principal, Token: h.Pipeline.PersonalToken(c), Source: c.Source,
+			Namespace: j.Plan.Namespace, Action: action, Target: target, Detail: detail,
+		})
+		starts = append(starts, fmt.Sprintf("%.200q", step))
+	}
+	record := target + " " + strings.Join(starts, " ")
+	h.Pipeline.Note(c, events.AuditAction(kind), record[:min(len(record), maxRecordBytes)], "ok")
+}
+
+func describeStep(stored secrets.Masker, step *fsm.StepPlan) string {
+	spec := step.Template()
+	about := "step " + step.Name
+	if size := step.Size(); size > 1 {
+		about += fmt.Sprintf(", %d tasks", size)
+	}
+	if image := spec.Image; image != nil {
+		about += ", image " + cmp.Or(image.Name, image.Digest)
+	}
+	return about + ": " + ShellLine(WithoutSecrets(stored, spec, spec.Command...))
+}
