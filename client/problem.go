@@ -12,8 +12,12 @@ type Problem struct {
 	Status int            `json:"status"`
 	Detail string         `json:"detail,omitempty"`
 	Errors []ProblemField `json:"errors,omitempty" doc:"Errors by location in the request"`
-	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space or publishing. Narrows down source_failed: looking_up"`
+	Reason string         `json:"reason,omitempty" doc:"Narrows down unavailable: no_leader or no_effect. Either means that nothing was changed. Narrows down conflict: no_space or publishing. Narrows down source_failed: looking_up. Narrows down a 401 or 403: access_ended, while the request was under way"`
 }
+
+// ReasonAccessEnded is the Problem.Reason of a request whose caller lost access while it was
+// under way. It may have had an effect.
+const ReasonAccessEnded = "access_ended"
 
 // ReasonNoSpace is the Problem.Reason of a conflict because a workspace's disk is full.
 const ReasonNoSpace = "no_space"

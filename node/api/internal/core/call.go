@@ -26,12 +26,16 @@ type Call struct {
 	R       *http.Request
 
 	// reach is where the objects of a long request are, which its rechecks read.
-	reach atomic.Pointer[string]
+	reach  atomic.Pointer[string]
+	object atomic.Pointer[func() pipeline.Resource] // see DependOn
 }
 
 // Resource is the resource on which a request is authorized before its handler runs,
 // and again while a long one does.
 func (c *Call) Resource() pipeline.Resource {
+	if current := c.object.Load(); current != nil {
+		return (*current)()
+	}
 	r := pipeline.Resource{Name: c.R.URL.Path}
 	if c.Requested != "" {
 		r.Name += "?namespace=" + c.Requested
@@ -62,7 +66,8 @@ type Response struct {
 	Status     int
 	failed     bool // a write failed: the caller is gone
 
-	budget *share.Budget // may be nil
+	budget *share.Budget          // may be nil
+	cutoff atomic.Pointer[cutoff] // while the handler of a long request runs
 }
 
 // Unwrap is for http.ResponseController.
@@ -79,10 +84,14 @@ func (w *Response) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *Response) Write(b []byte) (int, error) {
+func (w *Response) Write(b []byte) (n int, err error) {
 	w.WriteHeader(http.StatusOK)
 	w.extend()
-	n, err := w.ResponseWriter.Write(b)
+	if cutoff := w.cutoff.Load(); cutoff != nil {
+		n, err = cutoff.write(w.ResponseWriter, b)
+	} else {
+		n, err = w.ResponseWriter.Write(b)
+	}
 	w.failed = w.failed || err != nil
 	return n, err
 }

@@ -186,7 +186,7 @@ func (s *Server) run(c *Call, in any) (any, *problem.Error) {
 	ctx = share.WithAccount(ctx, c.Buffers)
 	if op.Long && !op.Unwatched && !op.public {
 		var stop func()
-		ctx, stop = s.Pipe.Watch(ctx, c.Caller, op.ID, c.Resource)
+		ctx, stop = s.watchAccess(ctx, c)
 		defer stop()
 	}
 	var out any
@@ -205,7 +205,7 @@ func (s *Server) run(c *Call, in any) (any, *problem.Error) {
 		return out, nil
 	}
 	if lost, ok := errors.AsType[*pipeline.Error](context.Cause(ctx)); ok {
-		err = lost
+		err = endedAccess(lost)
 	}
 	if e, ok := errors.AsType[*pipeline.Error](err); ok {
 		SetRateHeaders(c.W.Header(), e.Allowance)

@@ -72,6 +72,7 @@ func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path st
 		return nil, "", err
 	}
 	if !c.Op.Mutation {
+		s.pipe.NoteRead(c.Caller, c.Op.ID, pipeline.Resource{Kind: "volume", Name: fmt.Sprintf("%s %.200q", v.Name, name), Owner: v.Owner})
 		if err := s.flush(ctx, c, v); err != nil {
 			return nil, "", err
 		}
@@ -125,6 +126,7 @@ func (s *Routes) read(ctx context.Context, c *core.Call, in *readVolumeInput) (*
 		return nil, err
 	}
 	defer session.Close()
+	s.endWithSharing(c, session.Volume)
 	tree, err := session.Latest()
 	if err != nil {
 		return nil, err
@@ -138,6 +140,22 @@ func (s *Routes) read(ctx context.Context, c *core.Call, in *readVolumeInput) (*
 	}
 	c.W.Begin(core.Octets)
 	return nil, core.Send(c.W, content, false)
+}
+
+// endWithSharing ends a download once the volume is no longer the caller's, or shared with them.
+func (s *Routes) endWithSharing(c *core.Call, opened fsm.Volume) {
+	principal := c.Principal
+	c.DependOn(func() pipeline.Resource {
+		v, r := opened.Ref().Find(s.state)
+		if r.Code != fsm.OK { // a reader keeps its version
+			v = opened
+		}
+		resource := pipeline.Resource{Kind: "volume", Name: v.Name, Owner: v.Owner}
+		if v.Sharing >= fsm.ShareReading {
+			resource.Owner = principal
+		}
+		return resource
+	})
 }
 
 func sendArchive(c *core.Call, store volumefiles.Store, tree *volumefiles.Tree, name string) error {
