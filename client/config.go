@@ -35,7 +35,12 @@ type Config struct {
 	UnixSocket string
 	// Token is the API token, "hf_<id>_<secret>".
 	Token string
-	// Session, if set, is used instead of Token, and refreshed as needed.
+	// CurrentToken, if set beside Token, returns the token for each request, such as
+	// the latest in a file. After a 401 it is called with the rejected token, and
+	// the request is repeated if it returns another. It must be safe for concurrent use.
+	CurrentToken func(ctx context.Context, rejected string) string
+	// Session, if set, is used instead of Token. It is refreshed as needed, also
+	// while a request or stream is open.
 	Session *Session
 	// OnStepUp, if set, is called when a change needs a recent second factor. It
 	// should call StepUp; the change is then sent again.

@@ -74,8 +74,8 @@ func dialFast(ctx context.Context, addr string, tc *tls.Config, cfg Config, work
 	s, err := newFastSession(dctx, ctx, conn, cfg)
 	if err != nil {
 		_ = conn.CloseWithError(0, "") // the first error is the one to tell
-		if cfg.Session != nil && HasCode(err, CodeTokenExpired) {
-			if _, err = cfg.bearer(ctx, cfg.Token); err == nil {
+		if IsUnauthenticated(err) {
+			if _, err = cfg.replacement(ctx, cfg.Token, err); err == nil {
 				err = errRefreshed
 			}
 		}
@@ -83,6 +83,9 @@ func dialFast(ctx context.Context, addr string, tc *tls.Config, cfg Config, work
 	}
 	work.Go(s.write)
 	work.Go(s.read)
+	if cfg.Session != nil {
+		work.Go(func() { cfg.keepSessionAlive(s.ctx) })
+	}
 	return s, nil
 }
 

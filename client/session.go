@@ -1,20 +1,13 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"io"
-	"net/http"
 	"time"
 )
 
 // refreshTimeout leaves time to retry a refresh whose response was lost, within
 // the 15 seconds for which the cluster accepts a repeat.
 const refreshTimeout = 5 * time.Second
-
-// errRefreshed makes the retrier repeat a request.
-var errRefreshed = errors.New("the access token had expired and was refreshed: try again")
 
 // SessionTokens is what a client stores of a session.
 type SessionTokens struct {
@@ -50,6 +43,38 @@ func NewSession(tokens SessionTokens, store SessionStore) *Session {
 	return s
 }
 
+func (s *Session) acquire(ctx context.Context) error {
+	select {
+	case s.lock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s *Session) release() { <-s.lock }
+
+func (s *Session) current(ctx context.Context) (SessionTokens, error) {
+	if err := s.acquire(ctx); err != nil {
+		return SessionTokens{}, err
+	}
+	defer s.release()
+	return s.tokens, nil
+}
+
+// reload takes the tokens from the store, where a new sign-in may have put others, and returns the access token.
+func (s *Session) reload(ctx context.Context) (string, error) {
+	if err := s.acquire(ctx); err != nil {
+		return "", err
+	}
+	defer s.release()
+	err := s.store(ctx, func(t *SessionTokens) error {
+		s.tokens = *t
+		return nil
+	})
+	return s.tokens.AccessToken, err
+}
+
 // BearerToken returns Token, or the current access token of Session.
 func (c Config) BearerToken(ctx context.Context) (string, error) { return c.bearer(ctx, "") }
 
@@ -57,14 +82,12 @@ func (c Config) BearerToken(ctx context.Context) (string, error) { return c.bear
 func (c Config) bearer(ctx context.Context, rejected string) (string, error) {
 	s := c.Session
 	if s == nil {
-		return c.Token, nil
+		return c.apiToken(ctx, ""), nil
 	}
-	select {
-	case s.lock <- struct{}{}:
-		defer func() { <-s.lock }()
-	case <-ctx.Done():
-		return "", ctx.Err()
+	if err := s.acquire(ctx); err != nil {
+		return "", err
 	}
+	defer s.release()
 	usable := func(t *SessionTokens) bool { return t.AccessToken != rejected && time.Now().Before(t.RefreshAt) }
 	if usable(&s.tokens) {
 		return s.tokens.AccessToken, nil
@@ -98,28 +121,6 @@ func (c Config) refresh(ctx context.Context, token string) (*LoginResult, error)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(refreshTimeout, cancel) })()
 	return anonymous.Refresh(detached, token)
-}
-
-// open sends r with the client's credential. If an access token has expired
-// early, it refreshes the session and sends r again.
-func (c *Client) open(ctx context.Context, addr string, r request) (*http.Response, error) {
-	token, err := c.cfg.BearerToken(ctx)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := c.openAs(ctx, addr, token, r)
-	if c.cfg.Session == nil || !HasCode(err, CodeTokenExpired) {
-		return resp, err
-	}
-	if token, err = c.cfg.bearer(ctx, token); err != nil {
-		return nil, err
-	}
-	if body, ok := r.body.(*bytes.Reader); ok {
-		r.body = io.NewSectionReader(body, 0, body.Size())
-	} else if r.body != nil {
-		return nil, errRefreshed
-	}
-	return c.openAs(ctx, addr, token, r)
 }
 
 // unary is roundTrip, repeated once after Config.OnStepUp.

@@ -64,6 +64,19 @@ func (f sessionFile) Save(t client.SessionTokens) error {
 	return WritePrivate(string(f), b)
 }
 
+// Swap stores tokens, and returns the session that they replace, if there was one.
+func (f sessionFile) Swap(ctx context.Context, t client.SessionTokens) (earlier *client.Session, _ error) {
+	var old client.SessionTokens
+	err := f.Locked(ctx, func() error {
+		old, _ = f.load() // a damaged file is replaced too
+		return f.Save(t)
+	})
+	if err != nil || old.RefreshToken == "" {
+		return nil, err
+	}
+	return client.NewSession(old, nil), nil
+}
+
 // update is a client.SessionStore.
 func (f sessionFile) update(ctx context.Context, change func(*client.SessionTokens) error) error {
 	return f.Locked(ctx, func() error {

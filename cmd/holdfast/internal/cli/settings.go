@@ -206,6 +206,7 @@ func (a *App) ClientConfig() (client.Config, error) {
 		if len(strings.Fields(cfg.Token)) > 1 {
 			return cfg, Usagef("token file, from %s: %s holds more than a token: keep only the word that begins with hf_", a.given(a.Conn.TokenFile, "--token-file", r), r.TokenFile)
 		}
+		cfg.CurrentToken = followTokenFile(r.TokenFile, cfg.Token)
 	}
 	if r.CACert != "" {
 		if cfg.CACert, err = textfile.ReadFile(r.CACert, textfile.MaxSize); err != nil {

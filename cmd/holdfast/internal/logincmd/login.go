@@ -94,9 +94,7 @@ func login(ctx context.Context, a *cli.App, o loginOptions) error {
 	if err != nil {
 		return err
 	}
-	_ = endSession(ctx, a, cfg) // usually there is no earlier one, or it has expired
-	f := a.SessionFile(cfg)
-	if err := f.Locked(ctx, func() error { return f.Save(r.Tokens()) }); err != nil {
+	if err := replaceSession(ctx, a, cfg, r.Tokens()); err != nil {
 		return err
 	}
 	if hasToken {
@@ -187,6 +185,22 @@ func answerChallenge(ctx context.Context, a *cli.App, cl *client.Client, challen
 		return err
 	})
 	return r, err
+}
+
+// replaceSession stores a new session before it revokes the earlier one, so that running commands always find a good one.
+func replaceSession(ctx context.Context, a *cli.App, cfg client.Config, tokens client.SessionTokens) error {
+	earlier, err := a.SessionFile(cfg).Swap(ctx, tokens)
+	if err != nil || earlier == nil {
+		return err
+	}
+	cfg.Session = earlier
+	cl, err := client.New(cfg)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	_ = cl.Logout(ctx) // usually it has expired
+	return nil
 }
 
 // endSession revokes the stored session, and keeps it for another try if that fails.
