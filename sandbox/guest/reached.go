@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/sandbox"
 	"holdfast/sandbox/internal/agent"
 )
 
@@ -34,9 +35,12 @@ func (m *Machine) lookAtShm() (freeBytes int64) {
 	return int64(shm.Bavail) * shm.Bsize
 }
 
-func shmIsEmpty() bool {
-	var shm unix.Statfs_t
-	return unix.Statfs("/dev/shm", &shm) == nil && shm.Bavail == shm.Blocks
+func (m *Machine) shmIsEmpty() (empty bool) {
+	_ = m.Files("", "", func(files *sandbox.Files) error { // after an error, it is not known to be
+		empty = files.SharedMemoryIsEmpty()
+		return nil
+	})
+	return empty
 }
 
 // reportReached tells the node at once, because a sandbox that it kills sends no last report.

@@ -109,7 +109,7 @@ func (s *server) serve(conn *net.TCPConn) {
 		s.machine.run(req.Run, reply)
 	case agent.OpBusy:
 		busy, _ := s.machine.state()
-		reply(agent.Reply{Busy: busy, OnlyFiles: !busy && shmIsEmpty()}, nil)
+		reply(agent.Reply{Busy: busy, OnlyFiles: !busy && s.machine.shmIsEmpty()}, nil)
 	case agent.OpObstacle:
 		reply(agent.Reply{Obstacle: findObstacle()}, nil)
 	case agent.OpStop:

@@ -38,7 +38,7 @@ var recordDisruption = attempt.DefineMethod("workspace.disrupted", func(ctx cont
 
 // interruption is what a workspace was doing when its sandbox was ended.
 type interruption struct {
-	inUse                        bool
+	inUse, usedShm               bool
 	hadProcesses, hadSessions    bool
 	idleFor                      time.Duration
 	memoryBytes, lackedDiskBytes int64
@@ -50,7 +50,7 @@ func (in *instance) interruption(now time.Time) interruption {
 	justUsed := !in.life.Ending.Cause.Optional() && now.Sub(in.usedAt) < monitorInterval
 	hasSessions := in.otherSessions() > 0
 	return interruption{
-		inUse: hasSessions || justUsed, hadProcesses: in.hasProcesses(), hadSessions: hasSessions,
+		inUse: hasSessions || justUsed, usedShm: in.stake.usesShm, hadProcesses: in.hasProcesses(), hadSessions: hasSessions,
 		idleFor: now.Sub(in.usedAt), memoryBytes: in.load.MemoryBytes(), lackedDiskBytes: in.lackedBytes, stake: in.snapshotStake(),
 	}
 }
@@ -78,7 +78,7 @@ func disruptionOf(life lifecycle.Life, was interruption, kept bool) (d disruptio
 	e := life.Ending
 	meantToKeep := e.Cause != lifecycle.Unplanned && life.KeepsMemory()
 	d = disruption{Why: e.Why, Evicted: e.Evicted, Lost: was.hadProcesses && !kept && (e.Evicted || meantToKeep)}
-	return d, d.Lost || e.Evicted && was.inUse
+	return d, d.Lost || e.Evicted && (was.inUse || was.usedShm)
 }
 
 // reportDisruption follows the final save of a planned ending.

@@ -19,6 +19,7 @@ func TestDisruptions(t *testing.T) {
 		"a busy one sleeps":           {e: eviction, was: busy, canKeep: true, kept: true, is: true},
 		"a native one gives way":      {e: eviction, was: idle, is: true, lost: true},
 		"it had no processes":         {e: eviction},
+		"it had data in /dev/shm":     {e: eviction, was: interruption{usedShm: true}, is: true},
 		"a checkpoint fails":          {e: shutdown, was: idle, canKeep: true, is: true, lost: true},
 		"a native one's node stops":   {e: shutdown, was: busy},
 		"it ends by itself":           {was: busy, canKeep: true},

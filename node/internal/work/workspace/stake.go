@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
@@ -161,14 +159,10 @@ func (in *instance) usesSharedMemory(load sandbox.Load) bool {
 	if !native || load.Processes > in.ownProcesses {
 		return false
 	}
-	var shm unix.Statfs_t
-	err := host.Files("", func(files *sandbox.Files) error {
-		dir, err := files.WithoutLinks().Open("/dev/shm", unix.O_PATH|unix.O_DIRECTORY)
-		if err != nil {
-			return err
-		}
-		defer dir.Close()
-		return unix.Fstatfs(int(dir.Fd()), &shm)
+	var empty bool
+	_ = host.Files("", func(files *sandbox.Files) error { // it fails once the sandbox has ended
+		empty = files.SharedMemoryIsEmpty()
+		return nil
 	})
-	return err != nil || shm.Bfree != shm.Blocks
+	return !empty
 }
