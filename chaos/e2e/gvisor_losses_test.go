@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -15,18 +14,30 @@ import (
 
 const lossText = "the cluster interrupted this sandbox"
 
-// lossCluster has a node that takes all new sandboxes, and that E2B's client does not use.
+// lossCluster is three nodes, whose templates have one runtime. E2B's client uses the first.
 type lossCluster struct {
 	*machines
-	api    e2bClient
-	victim *cluster.Node
+	api     e2bClient
+	runtime string
 }
 
-func startLossCluster(t *testing.T) *lossCluster {
-	m := startMachines(t, 3)
-	m.cl = dial(t, m.cluster, m.cluster.Nodes[0])
-	m.holdfast("nodes", "cordon", m.cluster.Nodes[0].ID, m.cluster.Nodes[1].ID)
-	return &lossCluster{m, m.dialE2B(), m.cluster.Nodes[2]}
+func onBothRuntimes(t *testing.T, test func(*lossCluster)) {
+	for _, runtime := range []string{"native", "gvisor"} {
+		t.Run(runtime, func(t *testing.T) {
+			m := startNativeMachines(t, cluster.Options{Nodes: 3, Env: []string{"HOLDFAST_CPU_MILLIS=2000"}})
+			if runtime == "gvisor" {
+				m.awaitGVisor()
+			}
+			m.cl = dial(t, m.cluster, m.cluster.Nodes[0])
+			test(&lossCluster{m, m.dialE2B(), runtime})
+		})
+	}
+}
+
+// cordon leaves one node for new sandboxes, and returns it.
+func (c *lossCluster) cordon() *cluster.Node {
+	c.holdfast("nodes", "cordon", c.cluster.Nodes[0].ID, c.cluster.Nodes[1].ID)
+	return c.cluster.Nodes[2]
 }
 
 func (c *lossCluster) uncordon() {
@@ -34,7 +45,7 @@ func (c *lossCluster) uncordon() {
 }
 
 func (c *lossCluster) template(name string, flags ...string) {
-	c.holdfast(append([]string{"template", "create", name, "--image", "box:1", "--memory", "128MiB"}, flags...)...)
+	c.holdfast(append([]string{"template", "create", name, "--runtime", c.runtime, "--image", "box:1", "--memory", "128MiB"}, flags...)...)
 }
 
 func (c *lossCluster) sandbox(template, script string) (box e2bSandbox) {
@@ -56,96 +67,90 @@ func (c *lossCluster) expectLoss(box e2bSandbox, wants ...string) {
 	c.ok(c.api.expect(c.ctx, box, "ls refused 2>/dev/null; echo usable", "usable\n"))
 }
 
-const startServer = "sleep 600 >/dev/null 2>&1 &"
+const (
+	startServer  = "sleep 600 >/dev/null 2>&1 &"
+	countServers = "ps | grep -c 'slee[p] 600'"
+)
 
 // guards P17
 func TestGVisorAndNativeTellWhatADrainCosts(t *testing.T) {
 	t.Parallel()
-	c := startLossCluster(t)
+	onBothRuntimes(t, (*lossCluster).testDrain)
+}
+
+func (c *lossCluster) testDrain() {
+	victim := c.cordon()
 	c.template("warns")
 	c.template("fails", "--on-loss", "fail")
-	c.template("guest", "--on-loss", "fail", "--runtime", "gvisor")
-	warned, failed, guest := c.sandbox("warns", startServer), c.sandbox("fails", startServer), c.sandbox("guest", startServer)
-	shared, busy := c.sandbox("fails", "echo text >/dev/shm/file"), c.sandbox("fails", "true")
-	started, outcome := make(startedWriter), make(chan error, 1)
-	go func() {
-		outcome <- c.api.run(c.ctx, busy, "trap 'exit 1' TERM; echo started; sleep 600 & wait", started)
-	}()
-	<-started
+	warned, serving := c.sandbox("warns", startServer), c.sandbox("fails", startServer)
+	shared, idle := c.sandbox("fails", "echo text >/dev/shm/file"), c.sandbox("fails", "true")
 	c.uncordon()
+	c.contains(c.holdfast("nodes", "drain", victim.ID, "--move-after", "1h"), "workspaces may stay")
+	c.ok(c.api.expect(c.ctx, serving, "sleep 2; "+countServers, "1\n")) // the leader looks once a second
+	c.ok(c.api.expect(c.ctx, idle, "echo text >/tmp/file", ""))
+	started, outcome := make(startedWriter), make(chan error, 1)
+	if c.runtime == "native" {
+		go func() {
+			outcome <- c.api.run(c.ctx, serving, "trap 'exit 1' TERM; echo started; sleep 600 & wait", started)
+		}()
+		<-started
+	}
+	c.holdfast("nodes", "drain", victim.ID, "--move-after", "0s", "--wait")
 
-	c.contains(c.holdfast("nodes", "drain", c.victim.ID, "--move-after", "2s"), "workspaces may stay")
-	node, err := c.cl.Node(c.ctx, c.victim.ID)
-	c.ok(err)
+	c.ok(c.api.expect(c.ctx, idle, "cat /tmp/file", "text\n"))
+	if c.runtime == "gvisor" {
+		c.ok(c.api.expect(c.ctx, warned, countServers, "1\n"))
+		c.ok(c.api.expect(c.ctx, serving, countServers, "1\n"))
+		c.ok(c.api.expect(c.ctx, shared, "cat /dev/shm/file", "text\n"))
+		return
+	}
 	c.contains(fmt.Sprint(<-outcome), "the process was lost")
-	if early := time.Until(*node.Drain.MoveAt); early > 0 {
-		t.Errorf("a command was ended %v too early", early)
-	}
-	c.holdfast("nodes", "drain", c.victim.ID, "--wait")
-
-	for _, box := range []e2bSandbox{failed, shared, busy} {
-		c.expectLoss(box, "background processes")
-	}
-	c.ok(c.api.expect(c.ctx, guest, "ps | grep -c 'slee[p] 600'", "1\n"))
+	c.expectLoss(serving, "background processes")
+	c.expectLoss(shared, "/dev/shm")
 	c.ok(c.api.write(c.ctx, warned, "file", "text"))
 	var output strings.Builder
 	c.ok(c.api.run(c.ctx, warned, "cat file", &output))
 	c.contains(output.String(), "holdfast: "+lossText, "\ntext")
 	c.ok(c.api.expect(c.ctx, warned, "cat file", "text"))
-
-	idle := c.sandbox("fails", "echo text >/tmp/file")
-	c.holdfast("nodes", "undrain", c.victim.ID)
-	c.holdfast("nodes", "drain", c.nodeOf(idle.ID).ID, "--wait")
-	c.ok(c.api.expect(c.ctx, idle, "cat /tmp/file", "text\n"))
 }
 
 // guards P17
 func TestGVisorAndNativeTellWhatAFailureCosts(t *testing.T) {
 	t.Parallel()
-	c := startLossCluster(t)
-	c.template("patient")
-	var saved, written, serving []e2bSandbox
-	for _, runtime := range []string{"native", "gvisor"} {
-		c.template(runtime, "--on-loss", "fail", "--runtime", runtime, "--lost-after", "3s")
-		saved = append(saved, c.sandbox(runtime, "echo text >file"))
-		written = append(written, c.sandbox(runtime, "true"))
-		serving = append(serving, c.sandbox(runtime, startServer))
-	}
-	for i := range saved {
-		for _, box := range []e2bSandbox{saved[i], written[i], serving[i]} {
-			c.holdfast("workspace", "save", box.ID)
-		}
-		c.ok(c.api.expect(c.ctx, saved[i], "true", ""))
-		c.holdfast("workspace", "save", saved[i].ID)
-		read, err := c.api.open(c.ctx, "GET /files?path=file", nil, "X-Access-Token", saved[i].Token)
-		c.ok(err)
-		read.Close()
-	}
-	for _, box := range written {
-		c.ok(c.api.write(c.ctx, box, "file", "text"))
-	}
-	c.ok(c.victim.Pause()) // so that the leader takes it for alive a little longer
-	defer kill(t, c.victim)
+	onBothRuntimes(t, (*lossCluster).testFailure)
+}
 
-	// This sandbox would wait 45 seconds for the node.
+func (c *lossCluster) testFailure() {
+	victim := c.cordon()
+	c.template("patient")
+	c.template("fails", "--on-loss", "fail", "--lost-after", "3s")
+	saved, written, serving := c.sandbox("fails", "echo text >file"), c.sandbox("fails", "true"), c.sandbox("fails", startServer)
+	for _, box := range []e2bSandbox{written, serving, saved} {
+		c.holdfast("workspace", "save", box.ID)
+	}
+	read, err := c.api.open(c.ctx, "GET /files?path=file", nil, "X-Access-Token", saved.Token)
+	c.ok(err)
+	read.Close()
+	c.ok(c.api.write(c.ctx, written, "file", "text"))
+	c.ok(victim.Pause()) // so that the leader takes it for alive a little longer
+
 	created := make(chan error, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(c.ctx, 40*time.Second)
+		ctx, cancel := context.WithTimeout(c.ctx, 40*time.Second) // a workspace waits 45 seconds for its node
 		defer cancel()
 		var box e2bSandbox
 		err := c.api.call(ctx, "POST /sandboxes", e2bBody{"templateID": "patient"}, &box)
 		if err == nil {
-			err = c.api.run(ctx, box, "true", io.Discard)
+			err = c.api.expect(ctx, box, "echo ready", "ready\n")
 		}
 		created <- err
 	}()
-	until(t, c.ctx, "the node to be lost", nodeState(c.cl, c.victim.ID, "lost"))
+	until(c.T, c.ctx, "the node to be lost", nodeState(c.cl, victim.ID, "lost"))
+	kill(c.T, victim)
 	c.uncordon()
 
-	for i := range saved { // the first calls wait for the restart
-		c.expectLoss(written[i], "changes to its files")
-		c.expectLoss(serving[i], "background processes")
-		c.ok(c.api.expect(c.ctx, saved[i], "cat file", "text\n"))
-	}
+	c.expectLoss(written, "changes to its files") // the call waits for the restart
+	c.expectLoss(serving, "background processes")
+	c.ok(c.api.expect(c.ctx, saved, "cat file", "text\n"))
 	c.ok(<-created)
 }

@@ -38,6 +38,13 @@ func startMachines(t *testing.T, nodes int, env ...string) *machines {
 }
 
 func startMachinesWith(t *testing.T, opt cluster.Options) *machines {
+	m := startNativeMachines(t, opt)
+	m.awaitGVisor()
+	return m
+}
+
+// startNativeMachines also works where there is no gVisor.
+func startNativeMachines(t *testing.T, opt cluster.Options) *machines {
 	needRoot(t)
 	ctx := bounded(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "served") }))
@@ -51,7 +58,6 @@ func startMachinesWith(t *testing.T, opt cluster.Options) *machines {
 		t.Fatalf("%v: %s", err, text)
 	}
 	m.holdfast("image", "import", dir+"/box.tar", "--name", "box:1")
-	m.awaitGVisor()
 	return m
 }
 
