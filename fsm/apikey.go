@@ -131,6 +131,7 @@ func (m *machine) countLiveTokens(namespace string) (n int) {
 
 // dropToken deletes a token and the rows that refer to it.
 func (m *machine) dropToken(id string) bool {
+	m.rememberToken(id)
 	DropBindings(m, "token:"+id)
 	TokenUsages.Delete(m, id)
 	TokenOrigins.Delete(m, id)
@@ -198,6 +199,9 @@ func ownerBehind(r Reader, creator string) string {
 	if id, ok := strings.CutPrefix(creator, "token:"); ok {
 		if o, ok := TokenOrigins.Get(r, id); ok {
 			return o.Owner
+		}
+		if f, _ := FormerOwners.Get(r, creator); f.Owner != "" { // it was revoked during its request
+			return f.Owner
 		}
 	}
 	return creator

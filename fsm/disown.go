@@ -13,6 +13,8 @@ func (m *machine) disown(user string) {
 		return
 	}
 	from, to := User{Name: user}.Principal(), FormerPrincipal(user)
+	m.disownSecretReaders(from, to)
+	m.disownFormerTokens(from, to)
 	for o := range TokenOrigins.Scan(m, "", "") {
 		switch t, _ := FindToken(m, o.ID); {
 		case o.Creator != from:
@@ -26,7 +28,7 @@ func (m *machine) disown(user string) {
 	}
 	for u := range Users.Scan(m, "", "") {
 		if u.Invitation != nil && u.Invitation.By == from {
-			u.Invitation = &Invitation{By: to, Expires: u.Invitation.Expires}
+			u.Invitation = &Invitation{By: to, Expires: u.Invitation.Expires, Through: u.Invitation.Through}
 			Users.Put(m, u)
 		}
 	}
@@ -47,9 +49,7 @@ func (m *machine) disown(user string) {
 	if old := m.owners[from]; old != nil {
 		m.tasks.ascend(1, len(m.tasks.pages), func(t *task) bool {
 			if t.owner == old {
-				m.touch(t)
-				m.refile(t, func() { t.owner = m.acquireOwner([]byte(to)) })
-				m.releaseOwner(old)
+				m.setOwner(t, to)
 			}
 			return old.refs > 0
 		})

@@ -11,7 +11,7 @@ func (r *rig) rotateKey(id string) {
 }
 
 func putSecret(name string, version uint32, keyID, data string) PutSecrets {
-	return PutSecrets{"default", []SecretWrite{{Name: name, Version: version, Value: Sealed{KeyID: keyID, Data: []byte(data)}}}}
+	return PutSecrets{Namespace: "default", Writes: []SecretWrite{{Name: name, Version: version, Value: Sealed{KeyID: keyID, Data: []byte(data)}}}}
 }
 
 func TestKeyIsDroppedOnlyWhenUnused(t *testing.T) {

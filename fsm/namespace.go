@@ -174,6 +174,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 			Bindings.Delete(tx, b.key())
 		}
 	}
+	tx.forgetRolesIn(c.Name)
 	tx.killStopping(func(a stoppingAttempt) bool { return a.Charge.Namespace == c.Name })
 	tx.forgetJobsOf(c.Name)
 	for t := tx.finished.head; t != nil; {

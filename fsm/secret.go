@@ -33,6 +33,9 @@ type StoredSecret struct {
 	Uses       uint64          `cbor:"4,keyasint,omitempty"`
 	LastUsedAt int64           `cbor:"5,keyasint,omitempty"`
 	DayUses    uint64          `cbor:"6,keyasint,omitempty"` // on the UTC day of LastUsedAt
+
+	// Readers owned work that names the secret, and had the right to it, when its value was set.
+	Readers []string `cbor:"410,keyasint,omitempty"`
 }
 
 // SecretVersion is one value of a secret.
@@ -69,7 +72,7 @@ func (s StoredSecret) size() (n int64) {
 	for _, v := range s.Versions {
 		n += int64(len(v.Value.Data)) + secretVersionOverhead
 	}
-	return n
+	return n + int64(len(s.Readers))*secretReaderBytes
 }
 
 // SecretKey returns a key of Secrets. The empty namespace is the default one.
@@ -121,6 +124,8 @@ func init() {
 type PutSecrets struct {
 	Namespace string        `cbor:"1,keyasint"`
 	Writes    []SecretWrite `cbor:"2,keyasint"`
+
+	Readers []SecretReader `cbor:"410,keyasint,omitempty"`
 }
 
 // SecretWrite is a new version. Its ciphertext is bound to the version number,
@@ -135,6 +140,7 @@ type SecretWrite struct {
 }
 
 func (c *PutSecrets) featureLevel() (level uint32) {
+	level = levelIf(len(c.Readers) > 0, InventoryLevel)
 	for _, w := range c.Writes {
 		if b := w.Binding; b != nil {
 			level = max(level, levelIf(b.S3Endpoint != "", RemoteLevel), levelIf(b.S3Encryption+b.S3KMSKey != "", BucketEncryptionLevel))
@@ -174,7 +180,7 @@ var CmdPutSecrets = DefineCommand(23, "put_secrets", 2, func(tx *Tx, c *PutSecre
 		}
 		restored, _ := s.Find(w.RestoredFrom)
 		growth -= s.size()
-		s.Namespace, s.Name = c.Namespace, w.Name
+		s.Namespace, s.Name, s.Readers = c.Namespace, w.Name, c.readersOf(w.Name)
 		s.Versions = slices.Concat(s.Versions[max(0, len(s.Versions)+1-SecretVersionsKept):], []SecretVersion{{
 			Version: w.Version, Value: w.Value, CreatedAt: tx.Now(), CreatedBy: tx.Principal(),
 			RestoredFrom: w.RestoredFrom, SetAt: cmp.Or(restored.SetAt, tx.Now()), Binding: w.Binding,

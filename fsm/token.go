@@ -41,11 +41,7 @@ func (m *machine) applyCreateToken(c *CreateToken) Result {
 		return r
 	}
 	if tokens.Len(m) >= m.limits.Tokens {
-		for t := range tokens.Scan(m, "", "") {
-			if t.Expires != 0 && t.Expires <= m.now {
-				m.dropToken(t.ID)
-			}
-		}
+		m.dropExpiredTokens()
 		if n := tokens.Len(m); n >= m.limits.Tokens {
 			return refuse(CodeConflict, "there are %d tokens, the bound: revoke some", n)
 		}

@@ -36,6 +36,8 @@ type User struct {
 type Invitation struct {
 	By      string `cbor:"1,keyasint"` // a principal
 	Expires int64  `cbor:"2,keyasint"`
+
+	Through string `cbor:"410,keyasint,omitempty"` // the token of By that made it; from InventoryLevel
 }
 
 // Principal returns the user's name in task records, role bindings and the audit log.
@@ -87,6 +89,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if i := c.User.Invitation; i != nil && i.Through != "" {
+		return InventoryLevel
+	}
 	return levelIf(c.User.Invitation != nil || c.User.RequireMFA, 3)
 }
 
@@ -135,9 +140,12 @@ type DeleteUser struct {
 
 // CmdDeleteUser applies a DeleteUser.
 var CmdDeleteUser = DefineCommand(76, "delete_user", 2, func(tx *Tx, c *DeleteUser) Result {
-	if !Users.Delete(tx, c.Name) {
+	u, ok := Users.Get(tx, c.Name)
+	if !ok {
 		return refuse(CodeNotFound, "user %.70q does not exist", c.Name)
 	}
+	tx.rememberUser(u)
+	Users.Delete(tx, c.Name)
 	Lockouts.Delete(tx, c.Name)
 	endSessions(tx, c.Name, "")
 	DropBindings(tx, "user:"+c.Name)

@@ -49,7 +49,8 @@ var (
 // tableCases is keyed by the names of the replicated tables.
 var tableCases = map[string]storeCase{
 	"namespaces": {way: "access"}, "tokens": {way: "access"}, "token_origins": {way: "access"}, "bindings": {way: "access"},
-	"secrets": {way: "secret"}, "secret_totals": {way: "secret"},
+	"former_owners": {without: "a deleted namespace's tokens leave no rows; see TestFormerOwnersGoWithTheirNamespace"},
+	"secrets":       {way: "secret"}, "secret_totals": {way: "secret"},
 	"blobs": {way: "upload"}, "blob_usage": {way: "upload"}, "prunings": {way: "pruning"},
 	"tasks": {way: "job"}, "jobs": {way: "job"}, "job_tasks": {way: "job"}, "task_files": {way: "job"}, "ledger": {way: "job"},
 	"archive_segments": {way: "archive"}, "failing_owners": {way: "failure"}, "schedules": {way: "schedule"},
