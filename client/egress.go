@@ -58,7 +58,7 @@ func (t HostTraffic) Advice() string {
 	case DeniedByteLimit:
 		return "the attempt reached its traffic limit: see the setting egress.max_bytes"
 	case DeniedCredential:
-		return "the credential was deleted or bound to another host: see 'holdfast secret list'"
+		return "the credential was deleted or bound to another host, or a rule now forbids it: see 'holdfast secret list' and 'holdfast policy show'"
 	case DeniedCredentialLimit:
 		return "the credential reached its --daily-limit, which resets at 00:00 UTC"
 	}

@@ -34,6 +34,7 @@ const (
 	WaitStorage  = "storage"  // the servers cannot read stored files, as when their bucket is down
 	WaitDisk     = "disk"     // its node's disk is too small, full or failing
 	WaitDevice   = "device"   // its node has no unit free after all: the kind
+	WaitOwner    = "owner"    // its owner has lost the right to a secret or a mount that it needs
 
 	WaitFetching = "fetching"  // its image or files are on their way to its node
 	WaitStoring  = "storing"   // its command has ended, and its outputs are not stored yet
@@ -45,7 +46,7 @@ const (
 var WaitCodes = []string{
 	WaitNeeds, WaitQueue, WaitStorageQuota, WaitHeld, WaitQuota, WaitTurn, WaitCapacity, WaitNoNode, WaitPool, WaitRetry,
 	WaitStopping, WaitVolume, WaitUnsaved, WaitRestore, WaitMount, WaitRegistry, WaitURL, WaitStorage, WaitDisk,
-	WaitDevice, WaitFetching, WaitStoring, WaitNodeLost, WaitOther,
+	WaitDevice, WaitOwner, WaitFetching, WaitStoring, WaitNodeLost, WaitOther,
 }
 
 // String returns the text, which is "" for a nil reason.

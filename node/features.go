@@ -27,6 +27,7 @@ import (
 	"holdfast/node/internal/security/keyring"
 	"holdfast/node/internal/security/notify"
 	"holdfast/node/internal/security/oauthserver"
+	"holdfast/node/internal/security/owners"
 	"holdfast/node/internal/security/ratelimit"
 	"holdfast/node/internal/security/secrets"
 	"holdfast/node/internal/security/tokenusage"
@@ -62,6 +63,7 @@ var features = []feature.Feature{
 	ratelimit.Feature,     // the pipeline's limiter
 	tokenusage.Feature,    // counts the uses of API tokens
 	identity.Feature,      // wraps the pipeline: sessions, then API tokens
+	owners.Feature,        // guards secrets from the work of those who have left
 	oauthserver.Feature,   // wraps identity with the audience of MCP
 	alerts.Feature,        // subscribes to events
 	attempt.Methods,       // what the hooks below ask of a server
@@ -102,6 +104,7 @@ var features = []feature.Feature{
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
 	hostmounts.Hook,                   // first: an attempt that it postpones has prepared nothing
+	owners.Hook,                       // likewise
 	attempt.DiskHook,                  // likewise
 	bucketoutput.Hook,                 // likewise
 	attempt.DevicesHook,               // likewise
@@ -127,6 +130,7 @@ func requireControls(list []feature.Feature) error {
 	for name, control := range map[string]feature.Feature{
 		"rate limiter": ratelimit.Feature, "session checks": identity.Feature, "token audience check": oauthserver.Feature,
 		"security events": events.Feature, "alerts": alerts.Feature, "key rotation": keyring.Feature, "state comparison": integrity.Feature,
+		"check of secrets' readers": owners.Feature,
 	} {
 		if !slices.Contains(list, control) {
 			return fmt.Errorf("this build lacks a security control, the %s: add it to the list in node/features.go", name)

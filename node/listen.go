@@ -180,7 +180,11 @@ func (n *Node) lookupToken(id string) (auth.Token, bool) {
 
 // tokenName is for rules that name tokens.
 func (n *Node) tokenName(id string) string {
-	v, _ := n.state.TokenByID(id)
+	v, exists := n.state.TokenByID(id)
+	if !exists { // rules still decide about its work
+		former, _ := fsm.FormerOwners.Get(n.state, "token:"+id)
+		v.Name, v.Terms = former.Name, &former.Terms
+	}
 	if v.TermsOrZero().Delegated {
 		return ""
 	}

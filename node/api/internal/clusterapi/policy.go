@@ -23,7 +23,7 @@ func (s *Routes) registerPolicy(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "set-policy", Method: http.MethodPost, Path: "/v1/policy", Tag: "cluster", Mutation: true,
 		Summary:     "Replace the custom rules of the grant policy",
-		Description: "Takes effect on each node as it applies the change. Rules with syntax errors or unknown names are rejected. Tasks already submitted are affected only by a rule that forbids a prefix.",
+		Description: "Takes effect on each node as it applies the change. Rules with syntax errors or unknown names are rejected. Tasks already submitted are affected only by a rule that forbids a secret, a mount or a prefix.",
 		MaxBody:     6*fsm.MaxPolicyBytes + 1<<10, Body: client.PolicyRequest{},
 		Problems: []string{client.CodeConflict, client.CodeUnavailable},
 	}, s.setPolicy)

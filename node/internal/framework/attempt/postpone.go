@@ -49,6 +49,18 @@ func proposePostponement(ctx context.Context, h *feature.Host, task *Task, req p
 	return err == nil, err
 }
 
+// Postpone lets a handler return its task to the queue. The error, which is never nil, ends the worker's call.
+func (t *Task) Postpone(ctx context.Context, h *feature.Host, why client.WaitReason) error {
+	postponed, err := proposePostponement(ctx, h, t, postponeRequest{why.Text, why.Code, why.Subject})
+	if err != nil {
+		return err
+	}
+	if !postponed { // the cluster's feature level is too low, so the task fails
+		return rpc.Errorf(rpc.CodeInvalid, "%s", why.Text)
+	}
+	return rpc.Errorf(rpc.CodeForbidden, "%s", why.Text)
+}
+
 func asMessage(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), fsm.MaxMessageBytes)], "")
 }

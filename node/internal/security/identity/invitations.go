@@ -44,6 +44,9 @@ func (s *Service) Invite(ctx context.Context, c *pipeline.Caller, req client.Inv
 	token := "hfi_" + name + "_" + randomText()
 	a.Password, a.InvitationDigest = newHash(), digest(token)
 	a.Invitation = &fsm.Invitation{By: s.personBehind(c), Expires: s.now() + int64(ttl)}
+	if a.Invitation.By != c.Principal && s.host.State.RequireLevel(fsm.InventoryLevel, "").Code == fsm.OK {
+		a.Invitation.Through = c.Principal
+	}
 	a.signOut()
 	if err := s.save(ctx, a); err != nil {
 		return out, err

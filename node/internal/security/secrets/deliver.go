@@ -55,7 +55,7 @@ func deliver(ctx context.Context, a *attempt.Attempt) error {
 
 // resolve runs on a server. It reads one view, so that secrets which were
 // imported together are delivered together.
-func resolve(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) ([]resolved, error) {
+func resolve(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) ([]resolved, error) {
 	var values []resolved
 	view, used := h.State.View(), map[string]fsm.StoredSecret{}
 	for _, ref := range task.Spec.UseSecrets {
@@ -83,6 +83,11 @@ func resolve(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{})
 		}
 		values = append(values, resolved{Ref: ref, Value: value, CreatedAt: secret.Current().CreatedAt, KeptSince: kept[0], Kept: kept})
 		used[key] = secret
+	}
+	if guard := Feature.Of(h).Guard; guard != nil {
+		if err := guard(ctx, view, task); err != nil {
+			return nil, err
+		}
 	}
 	for key, secret := range used {
 		Feature.Of(h).CountUse(secret)

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/settings"
 	"holdfast/node/internal/security/keyring"
@@ -33,6 +34,9 @@ var ErrNotFound = errors.New("secret does not exist")
 
 // Service reads secrets on a server.
 type Service struct {
+	// Guard, which another feature's constructor sets, can refuse a task the values that its secrets have in a view.
+	Guard func(context.Context, fsm.View, *attempt.Task) error
+
 	host *feature.Host
 	wake chan struct{}
 

@@ -47,7 +47,7 @@ func (s *Service) PermitRedirect(task *attempt.Task, host string) error {
 	}
 	owner, err := ownerOf(s.host, task)
 	if err != nil {
-		return rpc.Errorf(rpc.CodeInvalid, "the policy cannot permit that to %s, because %v: submit the task again", task.Owner, err)
+		return rpc.Errorf(rpc.CodeInvalid, "the policy cannot permit that to %s, who %v: submit the task again", task.Owner, err)
 	}
 	if why := WhyDenied(s.host.Grants, owner, fsm.RemoteAccess{Host: target.String()}); why != "" {
 		return rpc.Errorf(rpc.CodeInvalid, "%s", why)
@@ -56,8 +56,7 @@ func (s *Service) PermitRedirect(task *attempt.Task, host string) error {
 }
 
 func ownerOf(h *feature.Host, task *attempt.Task) (*pipeline.Caller, error) {
-	owner := &pipeline.Caller{Principal: task.Owner, Credential: pipeline.Credential{Requested: task.Namespace()}}
-	return owner, identity.Feature.Of(h).ActAs(owner, task.SubmittedAt)
+	return identity.Owner(h.Pipeline, task.Owner, task.Namespace())
 }
 
 // CallersReadRule returns nil if the policy forbids no prefix.

@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/security/owners"
 	"holdfast/node/internal/security/secrets"
 	"holdfast/node/rpc"
 )
@@ -35,11 +36,11 @@ func serveCheckout(ctx context.Context, h *feature.Host, task *attempt.Task, req
 	}
 	granted, view := task.Spec.Credentials[i], h.State.View()
 	secret, ok := secrets.BoundTo(view, task.Shape.Namespace, granted.Name, granted.Host)
-	if !ok {
+	if !ok || owners.ForbidsCredential(h, task, granted.Name) {
 		return checkout{Denied: client.DeniedCredential}, nil
 	}
 	fallback, hasFallback := secrets.BoundTo(view, task.Shape.Namespace, granted.Fallback, granted.Host)
-	hasFallback = hasFallback && secret.Current().Binding.Fallback == granted.Fallback
+	hasFallback = hasFallback && secret.Current().Binding.Fallback == granted.Fallback && !owners.ForbidsCredential(h, task, granted.Fallback)
 	if hasFallback && req.Rejected == secret.Current().Version {
 		secret, hasFallback = fallback, false
 	}

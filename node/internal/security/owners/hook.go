@@ -1,0 +1,93 @@
+package owners
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/security/secrets"
+	"holdfast/node/rpc"
+)
+
+// Feature keeps new values of secrets from the work of those who have lost the right to them.
+var Feature = feature.Define(func(h *feature.Host) (struct{}, error) {
+	secrets.Feature.Of(h).Guard = func(ctx context.Context, view fsm.View, task *attempt.Task) error {
+		why := withheld(view, NewRights(h), task)
+		if why == "" {
+			return nil
+		}
+		// The server postpones the attempt itself, because an older worker would not.
+		return task.Postpone(ctx, h, waitReason(why))
+	}
+	return struct{}{}, nil
+})
+
+func waitReason(why string) client.WaitReason {
+	return client.WaitReason{Code: client.WaitOwner, Text: why + "; an admin can transfer or stop this work"}
+}
+
+// withheld says why a task may not have the values that its secrets have in a view, or returns "".
+func withheld(view fsm.View, rights *Rights, task *attempt.Task) string {
+	since := admittedAt(view, task)
+	for _, name := range readSecrets(&task.Spec) {
+		secret, exists := fsm.Secrets.Get(view, fsm.SecretKey(task.Namespace(), name))
+		if !exists || secret.SetWhileEntitled(task.Owner, since) {
+			continue
+		}
+		if why := rights.Of(task.Owner, task.Namespace()).LacksSecret(name); why != "" {
+			return fmt.Sprintf("secret %s was set after its owner lost the right to it: %s", name, why)
+		}
+	}
+	return ""
+}
+
+// admittedAt returns when a task's owner was admitted with it. Jobs and workspaces get
+// further tasks without their owner.
+func admittedAt(view fsm.View, task *attempt.Task) int64 {
+	if w, ok := fsm.Workspaces.Get(view, task.Namespace()+"/"+task.Spec.Workspace); ok {
+		return min(w.CreatedAt, task.SubmittedAt)
+	}
+	if j, ok := fsm.Jobs.Get(view, task.Shape.Step.Job.Key()); ok {
+		return min(j.SubmittedAt, task.SubmittedAt)
+	}
+	return task.SubmittedAt
+}
+
+// obstacle says what a task must wait for before anything is prepared for it, or returns "".
+var obstacle = attempt.DefineMethod("owner", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (string, error) {
+	rights := NewRights(h)
+	if why := withheld(h.State.View(), rights, task); why != "" || !h.Grants.HasOwnRules() {
+		return why, nil
+	}
+	return rights.Of(task.Owner, task.Namespace()).ForbidsStart(&task.Spec), nil
+})
+
+// Hook postpones an attempt that needs what a rule has since forbidden to its owner.
+var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
+	// The secrets' own hook decides last. Asking here spares a waiting task from fetching its inputs again and again.
+	mayBeWaiting := a.Key.Attempt > 1 && len(a.Spec.UseSecrets) > 0
+	mounts := len(a.Spec.Mounts) > 0 && (a.Batch == nil || a.Batch.Kept == nil) // a batch's sandbox has them already
+	if !mayBeWaiting && !mounts && len(storageKeys(a.Spec)) == 0 {
+		return nil
+	}
+	why, err := obstacle.Try(ctx, a, 0, struct{}{})
+	if refusal, ok := errors.AsType[*rpc.Error](err); ok && refusal.Code == rpc.CodeNotFound {
+		return nil // an older server
+	}
+	if err != nil {
+		why, err = obstacle.Call(ctx, a, struct{}{})
+	}
+	if err != nil || why == "" {
+		return err
+	}
+	return &attempt.Outage{WaitReason: waitReason(why)}
+}
+
+// ForbidsCredential reports whether a rule forbids a running task's owner a credential of the proxy.
+func ForbidsCredential(h *feature.Host, task *attempt.Task, name string) bool {
+	return h.Grants.HasOwnRules() && NewRights(h).Of(task.Owner, task.Namespace()).ForbidsKey(name) != ""
+}
