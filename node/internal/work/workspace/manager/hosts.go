@@ -192,8 +192,8 @@ func (m *Manager) importerMayConnect(c *Request, image *fsm.Image, hosts *fsm.Sp
 		if row.Digest != image.Digest {
 			return false
 		}
-		importer := &pipeline.Caller{Principal: row.Owner, Credential: pipeline.Credential{Requested: c.Namespace}}
-		return row.Owner == c.Principal || identity.Feature.Of(m.Host).ActAs(importer, row.ImportedAt) == nil && m.refusedHost(importer, hosts) == ""
+		importer, _ := identity.Owner(m.Host.Pipeline, row.Owner, c.Namespace) // one who has left, with their last roles
+		return row.Owner == c.Principal || m.refusedHost(importer, hosts) == ""
 	})
 }
 

@@ -193,7 +193,8 @@ func (m *Manager) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t 
 	if importer == "" || importer == c.Principal {
 		return nil
 	}
-	if !m.authorMaySubmit(c.Namespace, t) {
+	vetted := !added && importer == t.author && m.unchangedSince(c.Namespace, image.Name, t.createdAt)
+	if !vetted && !m.authorMaySubmit(c.Namespace, t) {
 		return problem.InvalidAt("body.spec.image", "was imported by %s and chosen by the template's author %s, who could not run it with these grants: "+
 			"to trust it with them, create a template of your own with the image %s@%s", importer, t.author, image.Name, image.Digest)
 	}
@@ -201,10 +202,17 @@ func (m *Manager) trustTemplateImage(ctx context.Context, c *pipeline.Caller, t 
 	return nil
 }
 
-// authorMaySubmit reports whether a template's author could now submit its spec.
+// unchangedSince reports whether a tag has named the same image since a time.
+func (m *Manager) unchangedSince(namespace, tag string, since int64) bool {
+	row, ok := fsm.Images.Get(m.Host.State, namespace+"/"+tag)
+	return ok && row.ImportedAt <= since
+}
+
+// authorMaySubmit reports whether a template's author could submit its spec now or, if they
+// have lost access, with the roles that they last held. They can no longer change the image.
 func (m *Manager) authorMaySubmit(namespace string, t *resolvedTemplate) bool {
-	author := &pipeline.Caller{Principal: t.author, Credential: pipeline.Credential{Requested: namespace}}
-	if identity.Feature.Of(m.Host).ActAs(author, t.createdAt) != nil || m.Host.Pipeline.Check(author, "create-workspace", pipeline.Resource{}) != nil {
+	author, _ := identity.Owner(m.Host.Pipeline, t.author, namespace)
+	if m.Host.Pipeline.Check(author, "create-workspace", pipeline.Resource{}) != nil {
 		return false
 	}
 	trial := *t.Spec
