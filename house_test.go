@@ -109,6 +109,7 @@ var resources = map[string][]string{
 	"jobapi":       {"storageapi"},
 	"workspaceapi": {"storageapi"},
 	"previewapi":   {"workspaceapi"},
+	"ownerapi":     {"workspaceapi"},
 	"mcpapi":       {},
 }
 

@@ -62,12 +62,16 @@ type SecretInfo struct {
 
 	S3Encryption string `json:"s3_encryption,omitempty"`
 	S3KMSKey     string `json:"s3_kms_key,omitempty"`
+
+	Work *SecretWork `json:"work,omitempty" doc:"After a change, and with the history"`
 }
 
 // SecretList is a list of secrets.
 type SecretList struct {
 	Secrets []SecretInfo `json:"secrets"`
 	Next    string       `json:"next,omitempty" doc:"Pass as after to get the next page"`
+
+	Work *SecretWork `json:"work,omitempty" doc:"After an import"`
 }
 
 // SecretHistory is a secret with the versions that can be restored.

@@ -205,6 +205,9 @@ func storageCases(f *routeFixture) []routeCase {
 		{action: "import-secrets", body: asJSON(client.SecretImport{Secrets: secrets}), count: 8},
 		{action: "set-secret", on: "s0", body: asJSON(client.SecretValue{Value: strings.Repeat("x", 16<<10)})},
 		{action: "rollback-secret", on: "s0", body: `{}`},
+		{action: "stop-secret-leavers", body: `{"names":[` + repeated(`"s0"`, 1000) + `]}`, count: 8},
+		{action: "list-owned", count: 8},
+		{action: "stop-owned", body: `{"owner":"user:nobody"}`, count: 8},
 		{action: "list-secrets", count: manyRequests},
 		{action: "get-secret", on: "s0"},
 		{action: "list-command-events", query: "limit=1000", count: manyRequests},
@@ -264,7 +267,7 @@ func accountCases() []routeCase {
 // clusterCases are the routes that need a cluster-wide role, which no tenant has.
 func clusterCases() []routeCase {
 	return refused(http.StatusForbidden, "{}", `
-		invite-user list-users create-user delete-user update-user list-leftovers stop-user-leftovers
+		invite-user list-users create-user delete-user update-user list-leftovers stop-user-leftovers revoke-user-access transfer-owned
 		create-role delete-role update-role check-cluster-bucket
 		create-namespace delete-namespace set-namespace-quota list-host-keys pin-host-key forget-host-key
 		list-nodes remove-node get-node cordon-node declare-dead-node drain-node forget-node-gvisor check-node-removal

@@ -6,6 +6,7 @@ import (
 	"holdfast/node/api/internal/identityapi"
 	"holdfast/node/api/internal/jobapi"
 	"holdfast/node/api/internal/mcpapi"
+	"holdfast/node/api/internal/ownerapi"
 	"holdfast/node/api/internal/previewapi"
 	"holdfast/node/api/internal/secretapi"
 	"holdfast/node/api/internal/storageapi"
@@ -42,6 +43,7 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 	jobapi.Register(s, specs, backend.openLog, storage)
 	workspaces := workspaceapi.NewManager(s, specs)
 	workspaceapi.Register(s, workspaces, storage)
+	ownerapi.Register(s, workspaces)
 	previewapi.Register(s, workspaces, cfg.Grants)
 	mcpapi.Register(s, workspaces)
 	if registerForTests != nil {

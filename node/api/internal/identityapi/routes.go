@@ -10,7 +10,6 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/identity"
 	"holdfast/node/internal/security/tokenusage"
-	"holdfast/node/internal/work/workspace"
 )
 
 // maxName bounds the bytes in the name of a token or a role.
@@ -33,7 +32,6 @@ type Routes struct {
 	rand         io.Reader
 	backendState func() core.State
 	action       func(id string) core.Operation
-	copies       *workspace.Service
 	identity     *identity.Service
 	usage        *tokenusage.Counter
 	minter       Minter
@@ -50,7 +48,6 @@ func Register(server *core.Server, minter Minter) {
 		rand:         server.Rand,
 		backendState: server.Backend.State,
 		action:       server.Action,
-		copies:       core.Service(server, workspace.Feature),
 		identity:     core.Service(server, identity.Feature),
 		usage:        core.Service(server, tokenusage.Feature),
 	}
@@ -65,7 +62,6 @@ func Register(server *core.Server, minter Minter) {
 	s.registerAccount(server)
 	s.registerUsers(server)
 	s.registerInvitations(server)
-	s.registerLeftovers(server)
 	s.registerRoles(server)
 	s.registerNamespaces(server)
 }

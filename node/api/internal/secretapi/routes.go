@@ -6,6 +6,7 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/keyring"
 )
@@ -15,6 +16,7 @@ type Routes struct {
 	core.Reader
 	core.Proposer
 
+	host    *feature.Host
 	state   *fsm.State
 	pipe    *pipeline.Pipeline
 	now     func() time.Time
@@ -25,6 +27,7 @@ type Routes struct {
 func Register(server *core.Server) {
 	s := &Routes{
 		Reader: server, Proposer: server,
+		host:    server.Host,
 		state:   server.Host.State,
 		pipe:    server.Pipe,
 		now:     server.Now,

@@ -17,8 +17,10 @@ import (
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/lib/outbound"
+	"holdfast/node/internal/security/owners"
 	secretstore "holdfast/node/internal/security/secrets"
 	"holdfast/node/internal/storage/urlinput"
+	"holdfast/node/internal/work/handover"
 	"holdfast/node/internal/work/taskspec"
 )
 
@@ -43,7 +45,7 @@ func (s *Routes) registerSecrets(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "get-secret", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/secrets/{name}", Tag: "secrets",
 		Summary: "Get a secret's history, without its values", Problems: reads,
-		Description: "Returns the secret's versions, age and use.",
+		Description: "Returns the secret's versions, age and use, and the work that matters if it is replaced.",
 	}, s.getSecret)
 	core.Register(server, core.Operation{
 		ID: "set-secret", Access: core.ForOperator, Namespaced: true, Method: http.MethodPut, Path: "/v1/secrets/{name}", Tag: "secrets",
@@ -134,6 +136,7 @@ func (s *Routes) getSecret(ctx context.Context, c *core.Call, in *secretReadInpu
 		return nil, err
 	}
 	history := client.SecretHistory{SecretInfo: s.secretInfo(secret)}
+	history.Work = handover.SecretWork(s.host, c.Caller, []string{secret.Name})
 	for _, v := range secret.Versions {
 		history.Versions = append(history.Versions, client.SecretVersion{
 			Version: v.Version, CreatedAt: display.Time(v.CreatedAt), CreatedBy: v.CreatedBy, RestoredFrom: v.RestoredFrom,
@@ -250,7 +253,9 @@ func (s *Routes) changeSecret(ctx context.Context, c *core.Call, key string, cha
 	if err != nil {
 		return nil, err
 	}
-	return &core.Reply[client.SecretInfo]{Freshness: list.Freshness, Body: list.Body.Secrets[0]}, nil
+	info := list.Body.Secrets[0]
+	info.Work = list.Body.Work
+	return &core.Reply[client.SecretInfo]{Freshness: list.Freshness, Body: info}, nil
 }
 
 func (s *Routes) changeSecrets(ctx context.Context, c *core.Call, key string, changes []secretChange) (*core.Reply[client.SecretList], error) {
@@ -269,7 +274,15 @@ func (s *Routes) changeSecrets(ctx context.Context, c *core.Call, key string, ch
 		}
 		out.Body.Secrets = append(out.Body.Secrets, s.secretInfo(secret))
 	}
+	out.Body.Work = handover.SecretWork(s.host, c.Caller, namesOf(changes))
 	return out, nil
+}
+
+func namesOf(changes []secretChange) (names []string) {
+	for _, change := range changes {
+		names = append(names, change.Name)
+	}
+	return names
 }
 
 // proposeSecrets encrypts and commits, again if another write took a version number.
@@ -284,7 +297,11 @@ func (s *Routes) proposeSecrets(ctx context.Context, c *core.Call, key string, c
 		if err != nil {
 			return 0, err
 		}
+		if err := s.Refresh(ctx); err != nil { // a right may just have been taken away through another node
+			return 0, err
+		}
 		view, cmd := s.state.View(), fsm.PutSecrets{Namespace: c.Namespace}
+		cmd.Readers = owners.NewRights(s.host).Readers(c.Namespace, namesOf(changes))
 		for _, change := range changes {
 			change.mayBindRole = func() error { return s.mayBindRole(c, change.Name) }
 			write, err := change.encrypt(view, active, c.Namespace)

@@ -70,6 +70,10 @@ func formerAction(action string) string {
 	switch action {
 	case "list-blob-entries", "read-blobs":
 		return "get-blob"
+	case "list-owned":
+		return "list-leftovers"
+	case "stop-owned":
+		return "stop-user-leftovers"
 	}
 	return action
 }

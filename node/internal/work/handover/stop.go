@@ -1,0 +1,157 @@
+package handover
+
+import (
+	"context"
+	"time"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/security/identity"
+	"holdfast/node/internal/work/workspace"
+)
+
+const (
+	// entriesPerCommand keeps a command well within its size.
+	entriesPerCommand = 1000
+	// proposeTimeout outlasts a failover.
+	proposeTimeout = 15 * time.Second
+	// revokePasses bounds how often tokens are sought that were issued while others were being revoked.
+	revokePasses = 10
+)
+
+func propose(ctx context.Context, h *feature.Host, c *pipeline.Caller, kind fsm.CommandType, body any) (fsm.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	return h.Propose(ctx, c.Principal, kind, body)
+}
+
+// stopper stops entries, and reports them.
+type stopper struct {
+	*report
+	host   *feature.Host
+	caller *pipeline.Caller
+	tasks  []client.Leftover // yet to be cancelled
+}
+
+// command proposes a command whose object may have ended meanwhile.
+func (s *stopper) command(ctx context.Context, kind fsm.CommandType, body any) error {
+	result, err := propose(ctx, s.host, s.caller, kind, body)
+	if result.Code == fsm.CodeNotFound || result.Code == fsm.CodeConflict {
+		return nil
+	}
+	return err
+}
+
+func (s *stopper) stop(ctx context.Context, item client.Leftover) {
+	state, key := s.host.State, item.Namespace+"/"+item.ID
+	var err error
+	switch fsm.OwnedKind(item.Kind) {
+	case fsm.OwnedToken:
+		err = s.command(ctx, fsm.CmdRevokeToken, fsm.RevokeToken{ID: item.ID})
+	case fsm.OwnedInvitation:
+		_, err = identity.Feature.Of(s.host).UpdateUser(ctx, s.caller, item.ID, client.UserUpdate{Disabled: new(true)})
+	case fsm.OwnedSchedule:
+		if schedule, _ := fsm.Schedules.Get(state, key); schedule.Owner == item.Owner {
+			err = s.command(ctx, fsm.CmdChangeSchedule, fsm.ChangeSchedule{Ref: schedule.Ref()})
+		}
+	case fsm.OwnedJob:
+		id, _ := fsm.ParseJobID(item.ID)
+		err = s.command(ctx, fsm.CmdCancelJob, fsm.JobRef{ID: id})
+	case fsm.OwnedWorkspace:
+		if w, _ := fsm.Workspaces.Get(state, key); w.Owner == item.Owner {
+			err = workspace.Feature.Of(s.host).StopFilesOnly(ctx, w, s.caller.Principal, "stopped by "+s.caller.Principal)
+		}
+	case fsm.OwnedTask:
+		s.tasks = append(s.tasks, item)
+		if len(s.tasks) == entriesPerCommand {
+			s.cancelTasks(ctx)
+		}
+		return
+	default:
+		err = problem.New(client.CodeInternal, "a %s cannot be stopped", item.Kind)
+	}
+	s.add(item, err)
+}
+
+func (s *stopper) cancelTasks(ctx context.Context) {
+	if len(s.tasks) == 0 {
+		return
+	}
+	var cancel fsm.Cancel
+	for _, item := range s.tasks {
+		id, _ := fsm.ParseTaskID(item.ID)
+		cancel.Tasks = append(cancel.Tasks, id)
+	}
+	err := s.command(ctx, fsm.CmdCancel, cancel)
+	for _, item := range s.tasks {
+		s.add(item, err)
+	}
+	s.tasks = nil
+}
+
+// revokeTokens revokes those that are chosen, and any that they issue meanwhile.
+func (s *stopper) revokeTokens(ctx context.Context, sel Selection, chosen func(fsm.Owned) bool) {
+	tried := map[string]bool{}
+	for pass := 1; ; pass++ {
+		before := len(tried)
+		for o := range sel.entries(s.host, fsm.OwnedToken) {
+			if tried[o.ID] || !chosen(o) {
+				continue
+			}
+			tried[o.ID] = true
+			if pass > revokePasses {
+				s.add(show(o), problem.New(client.CodeConflict, "new tokens keep being issued"))
+			} else {
+				s.stop(ctx, show(o))
+			}
+		}
+		if len(tried) == before || pass > revokePasses {
+			return
+		}
+	}
+}
+
+// Stop revokes the selected tokens and invitations, pauses the schedules, cancels the
+// jobs and tasks, and stops the workspaces. It deletes no files.
+func Stop(ctx context.Context, h *feature.Host, c *pipeline.Caller, sel Selection) client.Leftovers {
+	s := &stopper{report: newReport(sel.Namespace), host: h, caller: c}
+	s.revokeTokens(ctx, sel, stoppable)
+	for o := range sel.entries(h) {
+		switch {
+		case o.Kind == fsm.OwnedToken:
+		case stoppable(o):
+			s.stop(ctx, show(o))
+		default:
+			s.keep(o)
+		}
+	}
+	s.cancelTasks(ctx)
+	return s.Leftovers
+}
+
+// RevokeAccess ends a user's sessions and personal tokens and, with keys, the other tokens
+// and the invitations that they have issued. It returns what it ended, and stops no work.
+func RevokeAccess(ctx context.Context, h *feature.Host, c *pipeline.Caller, user string, keys bool) (client.Leftovers, error) {
+	sel := Selection{Principal: fsm.User{Name: user}.Principal()}
+	s := &stopper{report: newReport(""), host: h, caller: c}
+	for o := range sel.entries(h, fsm.OwnedSession) {
+		s.keep(o)
+	}
+	_, exists := fsm.Users.Get(h.State, user)
+	deleted := !exists && (known(h.State, sel) || len(fsm.WithIssued(h.State, fsm.FormerPrincipal(user))) > 1)
+	if !deleted { // first, because a session can create personal tokens
+		if _, err := identity.Feature.Of(h).UpdateUser(ctx, c, user, client.UserUpdate{SignOut: true}); err != nil {
+			return client.Leftovers{}, err
+		}
+	}
+	s.revokeTokens(ctx, sel, func(o fsm.Owned) bool { return o.Active && (keys || o.Personal) })
+	if keys {
+		for o := range sel.entries(h, fsm.OwnedInvitation) {
+			s.stop(ctx, show(o))
+		}
+	}
+	return s.Leftovers, nil
+}

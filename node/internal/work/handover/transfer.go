@@ -1,0 +1,207 @@
+package handover
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/security/identity"
+	"holdfast/node/internal/security/owners"
+	"holdfast/node/internal/storage/urlinput"
+	"holdfast/node/internal/work/taskspec"
+)
+
+// Transfer gives a part of the inventory to another owner.
+type Transfer struct {
+	Selection
+	To    string
+	Kinds []string // by default all but tokens
+	IDs   []string // by default all
+
+	// Workspace stops and transfers one.
+	Workspace func(ctx context.Context, namespace, name string) error
+}
+
+// transferable lists the kinds that can change their owner.
+func transferable() []fsm.OwnedKind {
+	return slices.DeleteFunc(fsm.OwnedKinds(), func(k fsm.OwnedKind) bool { return k == fsm.OwnedSession || k == fsm.OwnedInvitation })
+}
+
+func (t *Transfer) kinds() (kinds []fsm.OwnedKind, _ error) {
+	if len(t.Kinds) == 0 {
+		return slices.DeleteFunc(transferable(), func(k fsm.OwnedKind) bool { return k == fsm.OwnedToken }), nil
+	}
+	for _, name := range t.Kinds {
+		kind := fsm.OwnedKind(name)
+		if !slices.Contains(transferable(), kind) {
+			return nil, problem.InvalidAt("body.kinds", "has %.64q, want some of %v", name, transferable())
+		}
+		if kind == fsm.OwnedToken && !strings.HasPrefix(t.To, "user:") {
+			return nil, problem.InvalidAt("body.to", "only a user can take over tokens")
+		}
+		kinds = append(kinds, kind)
+	}
+	return kinds, nil
+}
+
+// checkRecipient also refuses a caller who holds less than the recipient, in whose name the work will run.
+func (t *Transfer) checkRecipient(h *feature.Host, c *pipeline.Caller) error {
+	recipient := &pipeline.Caller{Principal: t.To}
+	switch {
+	case t.To == t.Principal:
+		return problem.InvalidAt("body.to", "is the present owner")
+	case strings.HasPrefix(t.To, fsm.FormerPrincipal("")), identity.Feature.Of(h).ActAs(recipient, now(h)) != nil:
+		return problem.InvalidAt("body.to", "%s does not exist, or is disabled or expired", t.To)
+	case recipient.Personal():
+		return problem.InvalidAt("body.to", "%s is a personal token: name its user instead", t.To)
+	}
+	return h.Pipeline.MayActAs(c, recipient)
+}
+
+// Run transfers what the principal owns, and what its revoked and expired tokens have left. A token
+// that still works keeps its own. It returns what has moved, and what could not.
+func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller) (client.Leftovers, error) {
+	kinds, err := t.kinds()
+	if err != nil {
+		return client.Leftovers{}, err
+	}
+	if err := h.State.RequireLevel(fsm.InventoryLevel, "transferring what a principal owns").Err(); err != nil {
+		return client.Leftovers{}, err
+	}
+	if err := t.checkRecipient(h, c); err != nil {
+		return client.Leftovers{}, err
+	}
+	m := &mover{Transfer: t, report: newReport(t.Selection.Namespace), host: h, caller: c, rights: owners.NewRights(h)}
+	staying := map[string]bool{t.To: true}
+	for o := range (Selection{Principal: t.Principal}).entries(h, fsm.OwnedToken) {
+		if o.Active {
+			staying["token:"+o.ID] = true
+		}
+	}
+	for _, kind := range fsm.OwnedKinds() {
+		if !slices.Contains(kinds, kind) {
+			continue
+		}
+		m.pending = map[fsm.Account][]fsm.Owned{}
+		for o := range t.entries(h, kind) {
+			if !staying[o.Owner] && t.selects(o) {
+				m.move(ctx, o)
+			}
+		}
+		for account := range m.pending {
+			m.flush(ctx, account)
+		}
+	}
+	return m.Leftovers, nil
+}
+
+func (t *Transfer) selects(o fsm.Owned) bool {
+	switch {
+	case o.Step.Job != 0: // it goes with its job
+		return false
+	case o.Kind == fsm.OwnedToken && (o.Personal || !o.Active):
+		return false
+	}
+	return len(t.IDs) == 0 || slices.Contains(t.IDs, o.ID)
+}
+
+// mover carries out a Transfer.
+type mover struct {
+	*Transfer
+	*report
+	host    *feature.Host
+	caller  *pipeline.Caller
+	rights  *owners.Rights
+	pending map[fsm.Account][]fsm.Owned // of one kind
+}
+
+func (m *mover) move(ctx context.Context, o fsm.Owned) {
+	if o.Kind == fsm.OwnedWorkspace {
+		m.add(show(o), m.Workspace(ctx, o.Namespace, o.ID))
+		return
+	}
+	if why := m.refusal(o); why != "" {
+		m.add(show(o), problem.New(client.CodeGrantDenied, "%s", why))
+		return
+	}
+	account := fsm.Account{Namespace: o.Namespace, Owner: o.Owner}
+	m.pending[account] = append(m.pending[account], o)
+	if len(m.pending[account]) == entriesPerCommand/4 { // an image's name can be long
+		m.flush(ctx, account)
+	}
+}
+
+func (m *mover) flush(ctx context.Context, account fsm.Account) {
+	batch := m.pending[account]
+	delete(m.pending, account)
+	cmd := fsm.TransferOwned{Kind: batch[0].Kind, Namespace: account.Namespace, From: account.Owner, To: m.To}
+	for _, o := range batch {
+		cmd.IDs = append(cmd.IDs, o.ID)
+	}
+	result, err := propose(ctx, m.host, m.caller, fsm.CmdTransferOwned, cmd)
+	if err == nil && int(result.Count) < len(batch) { // some have ended meanwhile
+		arrived := map[string]bool{}
+		filter := fsm.InventoryFilter{Owners: map[string]bool{m.To: true}, Namespace: account.Namespace, Kinds: []fsm.OwnedKind{cmd.Kind}}
+		for o := range m.host.State.Inventory(filter, now(m.host)) {
+			arrived[o.ID] = true
+		}
+		batch = slices.DeleteFunc(batch, func(o fsm.Owned) bool { return !arrived[o.ID] })
+	}
+	for _, o := range batch {
+		m.add(show(o), err)
+	}
+}
+
+// refusal says why the recipient could not have created an entry, or returns "".
+func (m *mover) refusal(o fsm.Owned) string {
+	if o.Kind == fsm.OwnedToken {
+		return ""
+	}
+	h, recipient := m.host, m.rights.Of(m.To, o.Namespace)
+	if recipient.Lost != "" {
+		return m.To + " may not submit in namespace " + o.Namespace + ": bind the submitter role to them there first"
+	}
+	if o.Kind == fsm.OwnedSchedule {
+		if err := h.Pipeline.Check(recipient.Caller, "create-schedule", pipeline.Resource{}); err != nil {
+			return err.Error()
+		}
+	}
+	for _, spec := range o.Specs() {
+		if why := refusedSpec(h, recipient.Caller, spec); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+func refusedSpec(h *feature.Host, c *pipeline.Caller, spec *fsm.Spec) string {
+	if refused := h.Grants.Check(c.Principal, c.PolicyRole(), spec); len(refused) > 0 {
+		return refused[0].Message
+	}
+	for _, mount := range spec.Shape.Volumes {
+		v, _ := fsm.FindVolume(h.State, c.Namespace, mount.Name)
+		if taskspec.CheckMount(h.Pipeline, c, mount.Mode, v) != nil {
+			return c.Principal + " may not mount volume " + mount.Name + ": share it, or transfer it too"
+		}
+	}
+	var accesses []fsm.RemoteAccess
+	if spec.OutputTo != nil {
+		accesses = append(accesses, spec.OutputTo.Access)
+	}
+	for _, in := range spec.Inputs {
+		if in.Remote != nil {
+			accesses = append(accesses, in.Remote.Access...)
+		}
+	}
+	for _, access := range slices.Compact(accesses) {
+		if why := urlinput.WhyDenied(h.Grants, c, access); why != "" {
+			return why
+		}
+	}
+	return ""
+}
