@@ -89,7 +89,11 @@ func rolePutCmd(a *cli.App, verb, short string, put func(*client.Client, context
 	actions := c.Flags().StringSlice("action", nil, "action, group or pattern from 'holdfast role actions' (repeatable)")
 	_ = c.MarkFlagRequired("action")
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Role, error) {
-		return put(cl, ctx, client.RoleRequest{Name: args[0], Actions: *actions})
+		role, err := put(cl, ctx, client.RoleRequest{Name: args[0], Actions: *actions})
+		if err == nil && verb == "update" {
+			a.NoteStranded(ctx, cl)
+		}
+		return role, err
 	}, func(r *client.Role) { a.Say("role %s has %d action(s)", cli.Clean(r.Name), len(r.Actions)) })
 	return c
 }
@@ -121,10 +125,25 @@ func roleBindCmd(a *cli.App, verb, short, adverb string, change func(*client.Cli
 		done, err := change(cl, ctx, b)
 		if err == nil && verb == "bind" {
 			warnUnknownUser(ctx, a, cl, done.Subject)
+		} else if err == nil {
+			noteUnbound(ctx, a, cl, done)
 		}
 		return done, err
 	}, func(b *client.Binding) { a.Say("%s %s has %s", cli.Clean(b.Subject), adverb, describeBinding(*b)) })
 	return c
+}
+
+// noteUnbound says what a binding's subject still has where it applied.
+func noteUnbound(ctx context.Context, a *cli.App, cl *client.Client, b *client.Binding) {
+	kind, name, _ := strings.Cut(b.Subject, ":")
+	switch {
+	case kind == "group":
+		a.NoteStranded(ctx, cl)
+	case b.Namespace == client.ClusterWide:
+		noteRemaining(ctx, a, cl, owner{kind: kind, name: name})
+	default:
+		noteRemaining(ctx, a, cl, owner{kind, name, b.Namespace})
+	}
 }
 
 // warnUnknownUser catches typos, if the caller may list users. It is no error,
@@ -134,8 +153,8 @@ func warnUnknownUser(ctx context.Context, a *cli.App, cl *client.Client, subject
 	if !ok {
 		return
 	}
-	if d, err := cl.CanI(ctx, "list-users"); err != nil || !d.Allowed {
-		return // trying anyway would be recorded as a denial
+	if !cli.May(ctx, cl, "list-users") {
+		return
 	}
 	if l, err := cl.Users(ctx); err == nil && !slices.ContainsFunc(l.Users, func(u client.User) bool { return u.Name == name }) {
 		a.Warn("there is no user %q yet: whoever gets that name will have the role", name)

@@ -29,7 +29,8 @@ func TokenCmd(a *cli.App) *cobra.Command {
   worker     only lets a machine join to run tasks`,
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
-	c.AddCommand(tokenCreateCmd(a), tokenListCmd(a), tokenRotateCmd(a), tokenRenewCmd(a), tokenRevokeCmd(a))
+	c.AddCommand(tokenCreateCmd(a), tokenListCmd(a), tokenRotateCmd(a), tokenRenewCmd(a), tokenRevokeCmd(a), tokenLeftoversCmd(a),
+		transferCmd(a, "token", "TOKEN-ID", "  holdfast token transfer k7m2qx4t9a --to token:p3w6zr5n2c\n  holdfast token transfer k7m2qx4t9a --to user:bob --kind volume"))
 	return c
 }
 
@@ -231,9 +232,11 @@ func tokenListCmd(a *cli.App) *cobra.Command {
 }
 
 func tokenRevokeCmd(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use: "revoke TOKEN-ID...", Short: "Revoke tokens immediately", Args: cli.SomeIDs, Aliases: []string{"rm"},
-		Example: "  holdfast token revoke k7m2qx4t9a",
+	c := &cobra.Command{
+		Use: "revoke TOKEN-ID...", Short: "Revoke tokens immediately, and list what they leave behind", Args: cli.SomeIDs, Aliases: []string{"rm"},
+		Long: "Revoke tokens immediately. The tokens and invitations that they created keep working,\n" +
+			"and their work goes on, unless you pass --stop." + narrowingHelp,
+		Example: "  holdfast token revoke k7m2qx4t9a\n  holdfast token revoke k7m2qx4t9a --stop",
 		ValidArgsFunction: func(c *cobra.Command, given []string, _ string) ([]string, cobra.ShellCompDirective) {
 			return a.Complete(c, given, func(ctx context.Context, cl *client.Client) (map[string]string, error) {
 				l, err := cl.Tokens(ctx)
@@ -247,28 +250,47 @@ func tokenRevokeCmd(a *cli.App) *cobra.Command {
 				return out, nil
 			})
 		},
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.With(func(cl *client.Client) error {
-				return a.Each(args, func(given string) error {
-					id := tokenID(given)
-					err := cl.RevokeToken(c.Context(), id)
-					if client.HasCode(err, client.CodeForbidden) { // it may be the caller's personal token
-						if own := cl.RevokePersonalToken(c.Context(), id); !client.IsNotFound(own) {
-							err = own
-						}
-					}
-					if err != nil {
-						return err
-					}
-					if a.JSON {
-						return a.EmitLine(map[string]string{"revoked": id})
-					}
-					a.Say("%s  revoked", id)
-					return nil
-				})
-			})
-		},
 	}
+	stop := stopFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return a.With(func(cl *client.Client) error {
+			return a.Each(args, func(given string) error { return revokeToken(c.Context(), a, cl, ownerOf(a, "token", given), *stop) })
+		})
+	}
+	return c
+}
+
+func revokeToken(ctx context.Context, a *cli.App, cl *client.Client, token owner, stop bool) error {
+	var left *client.Leftovers
+	if !stop {
+		left = token.remaining(ctx, a, cl) // first, because the token may be the caller's
+	}
+	err := cl.RevokeToken(ctx, token.name)
+	if client.HasCode(err, client.CodeForbidden) { // it may be the caller's personal token
+		if own := cl.RevokePersonalToken(ctx, token.name); !client.IsNotFound(own) {
+			err = own
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		if err := a.EmitLine(map[string]string{"revoked": token.name}); err != nil {
+			return err
+		}
+	}
+	a.Say("%s  revoked", token.name)
+	if stop {
+		if left, err = token.visit(ctx, cl, true); err != nil {
+			return fmt.Errorf("%s is revoked, but: %w\nRun %s", token, err, token.command("leftovers", "--stop"))
+		}
+	}
+	if left == nil {
+		return nil
+	}
+	left.Unknown = false // a personal token leaves no trace
+	a.NoteLeftovers(left.Items)
+	return token.summarize(a, left, stop)
 }
 
 // tokenID is the ID of a token, also for who has the whole token at hand, as one who

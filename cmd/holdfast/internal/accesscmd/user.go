@@ -3,6 +3,8 @@ package accesscmd
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +22,8 @@ func UserCmd(a *cli.App) *cobra.Command {
 		return userChangeCmd(a, verb, short, func() (client.UserUpdate, error) { return update, nil })
 	}
 	c.AddCommand(userCreateCmd(a), userInviteCmd(a), userUpdateCmd(a), userResetPasswordCmd(a), userPasswdCmd(a), userDeleteCmd(a),
-		userDisableCmd(a), userLeftoversCmd(a),
+		userDisableCmd(a), userLeftoversCmd(a), userRevokeAccessCmd(a),
+		transferCmd(a, "user", "NAME", "  holdfast user transfer alice --to user:bob\n  holdfast user transfer alice --to user:bob --kind token"),
 		fixed("enable", "Let a disabled user sign in again", client.UserUpdate{Disabled: new(false)}),
 		fixed("unlock", "End a lockout after failed attempts", client.UserUpdate{Unlock: true}),
 		fixed("reset-mfa", "Remove a user's second factors and end their sessions", client.UserUpdate{ResetMFA: true}),
@@ -76,14 +79,28 @@ func userCreateCmd(a *cli.App) *cobra.Command {
 func userChangeCmd(a *cli.App, verb, short string, build func() (client.UserUpdate, error)) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " NAME", Short: short, Args: cli.ExactArgs(1), Example: "  holdfast user " + verb + " alice",
-		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.User, error) {
-			update, err := build()
-			if err != nil {
-				return nil, err
-			}
-			return cl.UpdateUser(ctx, args[0], update)
-		}, func(u *client.User) { printUsers(a, *u) }),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.With(func(cl *client.Client) error {
+				update, err := build()
+				if err != nil {
+					return err
+				}
+				u, err := cl.UpdateUser(c.Context(), args[0], update)
+				if err == nil {
+					err = a.Emit(u, func() { printUsers(a, *u) })
+				}
+				if err == nil && mayReduceRights(update) {
+					noteRemaining(c.Context(), a, cl, owner{kind: "user", name: u.Name})
+				}
+				return err
+			})
+		},
 	}
+}
+
+func mayReduceRights(u client.UserUpdate) bool {
+	endsSessions := u.SignOut || u.ResetMFA || u.Password != nil
+	return endsSessions || u.Groups != nil || u.Role != nil && *u.Role != "admin"
 }
 
 func userUpdateCmd(a *cli.App) *cobra.Command {
@@ -136,7 +153,10 @@ func userPasswdCmd(a *cli.App) *cobra.Command {
 		if change.New, err = a.PromptNewPassword(*stdin); err != nil {
 			return err
 		}
-		return cl.ChangePassword(ctx, change)
+		if err = cl.ChangePassword(ctx, change); err == nil {
+			notePersonalTokens(ctx, a, cl)
+		}
+		return err
 	})
 	return c
 }
@@ -164,8 +184,30 @@ func SessionCmd(a *cli.App) *cobra.Command {
 	c.AddCommand(list, &cobra.Command{
 		Use: "revoke SESSION-ID...", Short: "End sessions", Args: cli.SomeIDs, Aliases: []string{"rm"}, Example: "  holdfast session revoke 2bd806k7m2qx4t5ahw3c",
 		RunE: a.AccountAction("revoked", func(ctx context.Context, cl *client.Client, args []string) error {
-			return a.Each(args, func(id string) error { return cl.RevokeSession(ctx, id) })
+			return revokeSessions(ctx, a, cl, args)
 		}),
 	})
 	return c
+}
+
+// revokeSessions also says what the sessions' users still have.
+func revokeSessions(ctx context.Context, a *cli.App, cl *client.Client, ids []string) error {
+	users, signedOut := map[string]bool{}, false
+	if l, err := cl.Sessions(ctx, ""); err == nil {
+		for _, s := range l.Sessions {
+			if slices.Contains(ids, s.ID) {
+				users[s.User] = true
+				signedOut = signedOut || s.Current
+			}
+		}
+	}
+	if err := a.Each(ids, func(id string) error { return cl.RevokeSession(ctx, id) }); err != nil || signedOut {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		if !noteRemaining(ctx, a, cl, owner{kind: "user", name: name}) { // then they were the caller's own
+			notePersonalTokens(ctx, a, cl)
+		}
+	}
+	return nil
 }

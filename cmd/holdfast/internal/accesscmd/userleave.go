@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +13,7 @@ import (
 
 const leftoversHelp = `The API tokens and invitations that a user created keep working without them, as do
 their schedules, jobs, tasks and workspaces, and those of their tokens. --stop revokes,
-pauses, cancels and stops all of these. It deletes no files.`
+pauses, cancels and stops all of these. It deletes no files.` + narrowingHelp
 
 func stopFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("stop", false, "also stop the tokens, invitations, schedules, jobs, tasks and workspaces left behind")
@@ -73,11 +71,11 @@ type removal struct {
 	Leftovers *client.Leftovers `json:"leftovers,omitempty"`
 }
 
-// afterRemoval lists or stops a user's leftovers. The list goes to standard error, so
-// that standard output has only the result of the removal.
+// afterRemoval lists or stops a user's leftovers.
 func afterRemoval(ctx context.Context, a *cli.App, cl *client.Client, name string, stop bool, out removal, human func()) (err error) {
-	if out.Leftovers, err = visitLeftovers(ctx, cl, name, stop); err != nil && stop {
-		return fmt.Errorf("%s has lost access, but: %w\nRun 'holdfast user leftovers %[1]s --stop'", cli.Clean(name), err)
+	user := ownerOf(a, "user", name)
+	if out.Leftovers, err = user.visit(ctx, cl, stop); err != nil && stop {
+		return fmt.Errorf("%s has lost access, but: %w\nRun %s", user, err, user.command("leftovers", "--stop"))
 	}
 	if err := a.Emit(out, human); err != nil {
 		return err
@@ -86,69 +84,70 @@ func afterRemoval(ctx context.Context, a *cli.App, cl *client.Client, name strin
 		a.Note("%s", cli.Clean(err.Error()))
 		return nil
 	}
-	if l := out.Leftovers; !a.JSON && !a.Quiet && len(l.Items) > 0 {
-		leftoverTable(a, l).PrintThings(a.Err)
-	}
-	return summarizeLeftovers(a, name, out.Leftovers, stop)
-}
-
-func visitLeftovers(ctx context.Context, cl *client.Client, name string, stop bool) (*client.Leftovers, error) {
-	if stop {
-		return cl.StopLeftovers(ctx, name)
-	}
-	return cl.Leftovers(ctx, name)
+	out.Leftovers.Unknown = false // before feature level 11, a deleted user is
+	a.NoteLeftovers(out.Leftovers.Items)
+	return user.summarize(a, out.Leftovers, stop)
 }
 
 func userLeftoversCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "leftovers NAME", Short: "List or stop what a user leaves behind, also after their deletion", Args: cli.ExactArgs(1),
-		Long: leftoversHelp, Example: "  holdfast user leftovers alice\n  holdfast user leftovers alice --stop",
+		Use: "leftovers [NAME]", Short: "List or stop what a user leaves behind, also after their deletion",
+		Long:    leftoversHelp + "\n\nWithout a name, list the work of all users and tokens that have lost access, or a secret\nor mount that the work needs.",
+		Example: "  holdfast user leftovers alice\n  holdfast user leftovers alice --stop --namespace lab\n  holdfast user leftovers",
 	}
 	stop := stopFlag(c)
+	c.Args = func(c *cobra.Command, args []string) error {
+		if len(args) == 0 && !*stop {
+			return nil
+		}
+		return cli.ExactArgs(1)(c, args)
+	}
+	stranded := cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.Leftovers, error) {
+		return cl.ListOwned(ctx, client.LeftoverQuery{OnlyNamespace: a.Conn.Namespace})
+	}, func(l *client.Leftovers) {
+		a.LeftoverTable(l.Items).PrintThings(a.Out)
+		if len(l.Items) > 0 {
+			a.Note("in all: %s", cli.CountKinds(l.Counts))
+		}
+	})
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.With(func(cl *client.Client) error {
-			l, err := visitLeftovers(c.Context(), cl, args[0], *stop)
-			if err == nil {
-				err = a.Emit(l, func() { leftoverTable(a, l).PrintThings(a.Out) })
-			}
-			if err != nil {
-				return err
-			}
-			return summarizeLeftovers(a, args[0], l, *stop)
-		})
+		if len(args) == 0 {
+			return stranded(c, args)
+		}
+		return listLeftovers(a, "user", stop)(c, args)
 	}
 	return c
 }
 
-func leftoverTable(a *cli.App, l *client.Leftovers) *cli.Table {
-	t := a.Table("KIND", "ID", "NAME", "NAMESPACE", "OWNER")
-	for _, item := range l.Items {
-		t.Row(item.Kind, item.ID, item.Name, item.Namespace, item.Owner)
+func userRevokeAccessCmd(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "revoke-access NAME", Short: "End a user's sessions and personal tokens, and leave their work running", Args: cli.ExactArgs(1),
+		Long: `End a user's sessions and personal tokens, such as the one from 'holdfast e2b env', as
+after the loss of a laptop. Their work goes on, and they can sign in again. If their
+password may be known too, run 'holdfast user reset-password' first.`,
+		Example: "  holdfast user revoke-access alice\n  holdfast user revoke-access alice --keys",
 	}
-	return t
-}
-
-func summarizeLeftovers(a *cli.App, name string, l *client.Leftovers, stopped bool) error {
-	name = cli.Clean(name)
-	if l.InPolicy {
-		a.Warn("the policy names user:%s, and would apply to a new user of that name: see 'holdfast policy show'", name)
+	keys := c.Flags().Bool("keys", false, "also revoke the tokens and invitations that they issued, directly or through other tokens")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return a.With(func(cl *client.Client) error {
+			user := owner{kind: "user", name: args[0]}
+			l, err := cl.RevokeAccess(c.Context(), user.name, client.AccessRevocation{Keys: *keys})
+			if err == nil {
+				err = a.Emit(l, func() { a.LeftoverTable(l.Items).PrintThings(a.Out) })
+			}
+			if err != nil {
+				return err
+			}
+			a.WarnOfFailures(l)
+			if l.Failed > 0 {
+				return fmt.Errorf("%d could not be revoked: run the command again", l.Failed)
+			}
+			ended := map[string]int{"session": l.Sessions, "token": 0}
+			maps.Copy(ended, l.Counts)
+			a.Note("ended %s", cli.CountKinds(ended))
+			noteRemaining(c.Context(), a, cl, user)
+			return nil
+		})
 	}
-	var counts []string
-	for _, kind := range slices.Sorted(maps.Keys(l.Counts)) {
-		counts = append(counts, fmt.Sprintf("%d %s(s)", l.Counts[kind], cli.Clean(kind)))
-	}
-	for _, item := range l.Items {
-		if item.Error != "" {
-			a.Warn("%s", cli.Clean(item.Kind+" "+item.ID+": "+item.Error))
-		}
-	}
-	switch all := strings.Join(counts, ", "); {
-	case l.Failed > 0:
-		return fmt.Errorf("%d could not be stopped: run 'holdfast user leftovers %s --stop' again", l.Failed, name)
-	case all != "" && stopped:
-		a.Note("stopped %s", all)
-	case all != "":
-		a.Note("%s leaves behind %s; to stop them, run 'holdfast user leftovers %[1]s --stop'", name, all)
-	}
-	return nil
+	return c
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -80,7 +81,12 @@ func settingsChangeCmd(a *cli.App, c *cobra.Command, read func([]string, *client
 		if c.Flags().Changed("if-version") {
 			change.IfVersion = version
 		}
-		return cl.ChangeSettings(ctx, change)
+		const providers = "login.providers" // their rules give roles
+		r, err := cl.ChangeSettings(ctx, change)
+		if err == nil && (change.Set[providers] != nil || slices.Contains(change.Unset, providers)) {
+			a.NoteStranded(ctx, cl)
+		}
+		return r, err
 	}, func(r *client.Revision) { a.Say("settings version %d is in force", r.Version) })
 	return c
 }

@@ -72,8 +72,8 @@ func policySetCmd(a *cli.App) *cobra.Command {
 		Use: "set FILE", Short: "Replace the custom policy rules", Args: cli.ExactArgs(1),
 		Long: `Replace the custom rules with those in a file, or standard input for "-". An
 empty file leaves only the built-in rules. Rules with unknown names are
-rejected. Tasks already submitted are affected only by a rule that forbids
-reading a prefix.`,
+rejected. Work already submitted is affected only by a rule that forbids a
+secret, a mount, or reading a prefix.`,
 		Example: "  holdfast policy set rules.cedar",
 		RunE: func(c *cobra.Command, args []string) error {
 			text, err := readRules(a, args[0])
@@ -88,6 +88,7 @@ reading a prefix.`,
 				if p.Warning != "" {
 					a.Warn("%s", cli.Clean(p.Warning))
 				}
+				a.NoteStranded(c.Context(), cl)
 				return a.Emit(p, func() { a.Say("the policy holds from log index %d on", p.Index) })
 			})
 		},

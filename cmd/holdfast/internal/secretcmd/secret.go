@@ -40,6 +40,7 @@ a task with 'holdfast run --use-secret NAME' or '--secret-env VAR=NAME'.`,
 
 func secretSetCmd(a *cli.App) *cobra.Command {
 	var raw, role bool
+	var r replacement
 	var bind func([]byte) (client.SecretValue, error)
 	c := &cobra.Command{
 		Use: "set NAME", Short: "Set a secret from standard input", ValidArgsFunction: completeSecrets(a),
@@ -69,9 +70,10 @@ A new version keeps the --host, --fallback and --daily-limit of the last one.`,
 			if role && secret.S3Endpoint == "" {
 				return nil, cli.Usagef("--instance-role needs --s3-endpoint")
 			}
-			return cl.SetSecret(ctx, args[0], secret)
+			return r.record(cl.SetSecret(ctx, args[0], secret))
 		}, func(s *client.SecretInfo) { showSecretVersion(a, s) }),
 	}
+	r.reportWork(a, c)
 	bind = clispec.HostBindingFlags(c.Flags())
 	c.Flags().BoolVar(&role, "instance-role", false, "with --s3-endpoint: use the servers' own role instead of a key (admins only)")
 	c.Flags().BoolVar(&raw, "raw", false, "keep the line ending of a single line")
@@ -149,7 +151,8 @@ func showSecretVersion(a *cli.App, s *client.SecretInfo) {
 }
 
 func secretImportCmd(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var r replacement
+	c := &cobra.Command{
 		Use: "import FILE", Short: "Set secrets from a .env file", Args: cli.ExactArgs(1),
 		Long: `Set one secret per variable of a .env file (- for standard input), all or none.
 Empty variables are skipped, as are HOLDFAST_ variables, which configure this CLI.`,
@@ -159,13 +162,15 @@ Empty variables are skipped, as are HOLDFAST_ variables, which configure this CL
 			if err != nil {
 				return nil, cli.Usagef("%w", err)
 			}
-			return cl.ImportSecrets(ctx, secrets)
+			return r.recordAll(cl.ImportSecrets(ctx, secrets))
 		}, func(list *client.SecretList) {
 			for _, s := range list.Secrets {
 				showSecretVersion(a, &s)
 			}
 		}),
 	}
+	r.reportWork(a, c)
+	return c
 }
 
 func readEnvSecrets(a *cli.App, file string) (secrets []client.Secret, err error) {
@@ -235,13 +240,15 @@ func secretHistoryCmd(a *cli.App) *cobra.Command {
 				t.Row(fmt.Sprint(v.Version), cli.Stamp(&v.CreatedAt), v.CreatedBy, change)
 			}
 			t.PrintThings(a.Out)
+			noteWork(a, history.Work)
 		}),
 	}
 }
 
 func secretRollbackCmd(a *cli.App) *cobra.Command {
 	var version uint64
-	return &cobra.Command{
+	var r replacement
+	c := &cobra.Command{
 		Use: "rollback NAME [VERSION]", Short: "Restore an earlier value, by default the previous one", ValidArgsFunction: completeSecrets(a),
 		Example: "  holdfast secret rollback API_KEY\n  holdfast secret rollback API_KEY 3",
 		Args: func(c *cobra.Command, args []string) (err error) {
@@ -254,9 +261,11 @@ func secretRollbackCmd(a *cli.App) *cobra.Command {
 			return cli.ExactArgs(1)(c, args)
 		},
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.SecretInfo, error) {
-			return cl.RollbackSecret(ctx, args[0], uint32(version))
+			return r.record(cl.RollbackSecret(ctx, args[0], uint32(version)))
 		}, func(s *client.SecretInfo) { showSecretVersion(a, s) }),
 	}
+	r.reportWork(a, c)
+	return c
 }
 
 func secretDeleteCmd(a *cli.App) *cobra.Command {
