@@ -81,6 +81,11 @@ func (c *client) shape() fsm.Shape {
 	if s.CPUMillis == 200 { // no draw of its own, so that recorded seeds keep their load
 		s.LostAfter = 6 * time.Second
 	}
+	if c.w.cfg.Preemption {
+		s.CPUMillis *= 2 // so that the nodes are full
+		s.Priority = pick(c.rng, uint8(0), 10)
+		s.Preemptible = s.OnLost == fsm.OnLostRetry && c.rng.IntN(4) > 0
+	}
 	return s
 }
 

@@ -36,6 +36,7 @@ type Config struct {
 	Herd          bool          // sometimes a hundred clients come at once
 	Faults        []string      // in use
 	SwapAddresses bool          // a machine restarts at the address of another that is down
+	Preemption    bool          // half of the tasks are preemptible, and the others take their place
 
 	thawsBeforeKill bool // a test's negative control
 	votes           voteRecord
@@ -83,6 +84,7 @@ func Draw(seed uint64, span time.Duration) Config {
 		}
 	}
 	c.SwapAddresses = r.IntN(2) == 0
+	c.Preemption = seed%2 == 0
 	return c
 }
 
@@ -92,7 +94,7 @@ var sharpest = []string{"leader isolated and suspected", "leader and few, then i
 
 // String is the configuration in one line.
 func (c Config) String() string {
-	return fmt.Sprintf("seed %d: %d nodes, lease %v, heartbeat %v/%v, rpc %v, stall %v, queue %d, snapshots %d B/%d entries/%d trailing, delay %v+%v, disk %v, %d clients every %v, tasks %v, doubles %v, reports %v, swapped addresses %t, faults every %v for %v: %q",
+	return fmt.Sprintf("seed %d: %d nodes, lease %v, heartbeat %v/%v, rpc %v, stall %v, queue %d, snapshots %d B/%d entries/%d trailing, delay %v+%v, disk %v, %d clients every %v, tasks %v, doubles %v, reports %v, swapped addresses %t, preemption %t, faults every %v for %v: %q",
 		c.Seed, c.Nodes, c.Lease, c.Timing.Heartbeat, c.Timing.Lease, c.RPCTimeout, c.StallLimit, c.Proposer.QueueCommands,
-		c.Snapshot.Bytes, c.Snapshot.Entries, c.Snapshot.TrailingLogs, c.Delay, c.Spread, c.DiskMost, c.Clients, c.Think, c.TaskMean, c.Doubles, c.Reports, c.SwapAddresses, c.FaultMean, c.HoldMean, c.Faults)
+		c.Snapshot.Bytes, c.Snapshot.Entries, c.Snapshot.TrailingLogs, c.Delay, c.Spread, c.DiskMost, c.Clients, c.Think, c.TaskMean, c.Doubles, c.Reports, c.SwapAddresses, c.Preemption, c.FaultMean, c.HoldMean, c.Faults)
 }

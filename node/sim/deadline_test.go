@@ -12,6 +12,7 @@ func TestSuspensionAndItsNegativeControl(t *testing.T) {
 	resumed, caught := false, false
 	for seed := uint64(firstSeed); seed < firstSeed+maxSeeds && !(resumed && caught); seed++ {
 		cfg := Draw(seed, 10*time.Second)
+		cfg.Preemption = false
 		cfg.Lease = 1500 * time.Millisecond
 		cfg.HoldMean = 2 * cfg.Lease
 		cfg.TaskMean = 2 * time.Second

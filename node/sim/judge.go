@@ -62,8 +62,10 @@ func (w *World) figures() {
 	w.net.mu.Lock()
 	sent, held := w.net.seen.sent, w.net.seen.held
 	w.net.mu.Unlock()
+	preemptions := w.leaderCounts().Preemptions.Count
 	w.logMu.Lock()
 	defer w.logMu.Unlock()
+	w.counts["preemptions"] = int(preemptions)
 	w.counts["tasks"], w.counts["entries"], w.counts["attempts"] = tasks, entries, attempts
 	w.counts["messages"], w.counts["messages held"] = sent, held
 }
@@ -285,6 +287,12 @@ func (w *World) compareTask(v *fsm.TaskView, owners map[string]fsm.TaskID) {
 	}
 	if v.State == fsm.Failed && v.EndReason == fsm.EndExit && v.Failures != v.Shape.RetryLimit+1 {
 		w.problem("retries", "%s was given up after %d failures with a retry limit of %d", v.ID, v.Failures, v.Shape.RetryLimit)
+	}
+	if v.Preemptions.Count > 0 && !v.Shape.Preemptible {
+		w.problem("preemption", "%s is not preemptible, and was preempted %d times", v.ID, v.Preemptions.Count)
+	}
+	if starts, causes := w.ledger.startsOf(v), int(v.Failures+v.Lost)+int(v.Preemptions.Count); starts > causes+1 {
+		w.problem("twice", "%s started %d times after %d failures, losses and preemptions", v.ID, starts, causes)
 	}
 	if why := w.ledger.confirm(v); why != "" {
 		w.problem("ledger", "%s: %s", v.ID, why)

@@ -92,6 +92,16 @@ func (l *ledger) alive() (n int) {
 	return n
 }
 
+// startsOf is how many sandboxes a task has had.
+func (l *ledger) startsOf(v *fsm.TaskView) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for attempt := range v.Attempt {
+		n += len(l.starts[protocol.Key{Task: v.ID, Attempt: attempt + 1}])
+	}
+	return n
+}
+
 // confirm says what the ledger has against a task's final state, "" = nothing.
 func (l *ledger) confirm(v *fsm.TaskView) string {
 	if v.State != fsm.Succeeded {

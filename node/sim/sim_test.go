@@ -157,6 +157,9 @@ func TestSimulation(t *testing.T) {
 		if *simVerbose {
 			fmt.Printf("  trace %016x, %v simulated,%s\n", r.Trace, r.Spent.Round(time.Millisecond), report(r))
 		}
+		if usual := *simSeed == 0 && *simSeeds == 0 && *simSeconds == 0; usual && cfg.Preemption && r.Counts["preemptions"] == 0 {
+			t.Errorf("seed %d preempts nothing", cfg.Seed)
+		}
 		if len(r.Problems) == 0 {
 			continue
 		}
@@ -187,7 +190,9 @@ func TestKnownSeeds(t *testing.T) {
 			t.Fatalf("%q: %v", line, err)
 		}
 		ran++
-		for _, p := range simulate(t, Draw(seed, span), nil).Problems {
+		cfg := Draw(seed, span)
+		cfg.Preemption = cfg.Preemption && slices.Contains(fields, "preemption") // the load with which it was found
+		for _, p := range simulate(t, cfg, nil).Problems {
 			t.Errorf("seed %d: %v", seed, p)
 		}
 		if raceDetector {
