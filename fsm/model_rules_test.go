@@ -14,6 +14,8 @@ type modelTask struct {
 	last                    NodeID // of the last attempt that ended
 	due, started, waited    int64
 	ready                   bool
+	preemptions             int64
+	returns                 int // to the queue
 }
 
 type modelNode struct {
@@ -74,6 +76,7 @@ func (t *modelTask) leave() {
 
 func (m *model) back(t *modelTask, due int64, held bool) {
 	t.leave()
+	t.returns++
 	t.state, t.due = Queued, due
 	t.ready = due <= m.now && !held
 }
@@ -134,7 +137,7 @@ func (m *model) tick() {
 		if t.state == Queued && !t.ready && t.due <= m.now && !m.hasStopping(id) {
 			t.ready = true
 		}
-		if t.state == Queued && (t.ready || m.hasStopping(id)) && t.shape.QueueTimeout > 0 &&
+		if t.state == Queued && (t.ready || m.hasStopping(id)) && t.shape.QueueTimeout > 0 && t.preemptions == 0 &&
 			t.due+int64(t.shape.QueueTimeout)-t.waited <= m.now {
 			m.end(t, Expired)
 		}

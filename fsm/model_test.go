@@ -25,6 +25,8 @@ var shapes = []Shape{
 var modelShapes = slices.Concat(shapes, []Shape{
 	{CPUMillis: 500, RunTimeout: 10 * time.Second, RetryLimit: 2, RetryExitCodes: []int32{2}},
 	{CPUMillis: 500, RunTimeout: 10 * time.Second, RetryLimit: 2, RetryExitCodes: []int32{1, 124}},
+	{CPUMillis: 3000, Preemptible: true, QueueTimeout: 15 * time.Second, RetryLimit: 1},
+	{CPUMillis: 2000, Preemptible: true, Priority: 10, RunTimeout: 10 * time.Second},
 })
 
 // walk drives a state and the model side by side.
@@ -89,12 +91,15 @@ func (w *walk) Assign(t *rapid.T) {
 func (w *walk) Report(t *rapid.T) {
 	id, mt := w.anyTask(t)
 	nid := anyNode(t)
+	if mt.state == Running && rapid.Bool().Draw(t, "from its node") {
+		nid = mt.node
+	}
 	n := w.m.nodes[nid]
 	if !n.registered {
 		t.Skip("not registered")
 	}
 	attempt := max(1, mt.attempt) - uint32(rapid.SampledFrom([]int{0, 0, 0, 1}).Draw(t, "back"))
-	reason := rapid.SampledFrom([]EndReason{EndExit, EndExit, EndSignal, EndLost, EndShutdown}).Draw(t, "reason")
+	reason := rapid.SampledFrom([]EndReason{EndExit, EndExit, EndSignal, EndLost, EndShutdown, EndPreempted}).Draw(t, "reason")
 	code := rapid.Int32Range(0, 2).Draw(t, "code")
 	stopping := n.stopping[key(id, attempt)]
 	want := stopping == nil && mt.state == Running && mt.node == nid && mt.attempt == attempt
@@ -108,7 +113,10 @@ func (w *walk) Report(t *rapid.T) {
 		delete(n.stopping, key(id, attempt))
 		w.m.releaseOf(map[string]*modelTask{key(id, attempt): stopping})
 	case !want:
-	case reason == EndLost || reason == EndShutdown:
+	case reason == EndPreempted && mt.shape.Preemptible:
+		mt.preemptions++
+		w.m.back(mt, w.now, false)
+	case reason == EndLost || reason == EndShutdown || reason == EndPreempted:
 		w.m.loseTask(mt, w.now)
 	case reason == EndExit && code == 0:
 		w.m.end(mt, Succeeded)
@@ -143,7 +151,7 @@ func (w *walk) Register(t *rapid.T) {
 	if restart || !n.registered {
 		n.incarnation++
 	}
-	w.ok(CmdRegisterNode, RegisterNode{Node: Node{ID: id, CPUMillis: uint32(n.cpu), MemoryBytes: uint64(n.mem), Incarnation: n.incarnation}})
+	w.ok(CmdRegisterNode, RegisterNode{Node: Node{ID: id, CPUMillis: uint32(n.cpu), MemoryBytes: uint64(n.mem), Incarnation: n.incarnation, FeatureLevel: FeatureLevel}})
 	if restart {
 		w.m.lose(id, w.now)
 	}
@@ -184,6 +192,9 @@ func (w *walk) Check(t *rapid.T) {
 		if v.State != mt.state || v.Attempt != mt.attempt || v.Failures != mt.failures || v.Lost != mt.lost || v.Node != cmp.Or(mt.node, mt.last) {
 			t.Fatalf("task %s: %+v, model %+v", id, v, mt)
 		}
+		if v.Preemptions.Count != mt.preemptions || len(v.Past) != min(mt.returns, maxPastAttempts) {
+			t.Fatalf("task %s has the past %+v and %+v, model %+v", id, v.Past, v.Preemptions, mt)
+		}
 		if mt.state == Queued && (v.RetryAt == 0) != mt.ready {
 			t.Fatalf("task %s: retry at %d, model %+v", id, v.RetryAt, mt)
 		}
@@ -213,13 +224,17 @@ func (w *walk) Check(t *rapid.T) {
 
 func (w *walk) checkPlan(t *rapid.T, lines map[uint8][]TaskID) {
 	got := map[uint8][]TaskID{}
-	last, head := uint8(maxPriority), TaskID(0)
+	heads := map[bool]TaskID{} // by Preemptible
+	last := uint8(maxPriority)
 	for _, c := range w.s.PlanView(1<<20, 1<<20).Classes {
 		p := c.Shape.Priority
-		if p > last || p == last && c.Tasks[0].ID <= head {
+		if p < last {
+			clear(heads)
+		}
+		if p > last || c.Tasks[0].ID <= heads[c.Shape.Preemptible] {
 			t.Fatalf("classes out of order")
 		}
-		last, head = p, c.Tasks[0].ID
+		last, heads[c.Shape.Preemptible] = p, c.Tasks[0].ID
 		if c.Ready != len(c.Tasks) {
 			t.Fatalf("class of %d tasks shows %d", c.Ready, len(c.Tasks))
 		}
@@ -250,8 +265,7 @@ func TestModel(t *testing.T) {
 	suite.Mark(t, suite.NoRace)
 	rapid.Check(t, func(rt *rapid.T) {
 		r := newRig(rt, Limits{})
-		r.node("n1", nil)
-		r.node("n2", nil)
+		r.nodesAt(FeatureLevel, 4000, "n1", "n2")
 		node := func() *modelNode {
 			return &modelNode{cpu: 4000, mem: 4 << 30, incarnation: 1, registered: true, stopping: map[string]*modelTask{}}
 		}

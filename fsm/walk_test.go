@@ -19,6 +19,7 @@ type walker struct {
 	seen    map[string]bool
 	visited int
 	ended   int
+	claimed int // attempts that began because their victims were gone
 }
 
 // walkState is a point of the walk: its log, and the names of its last moves.
@@ -63,6 +64,10 @@ func (w *walker) moves(s *State) map[string]move {
 			if v.Attempt < 3 {
 				add(fmt.Sprintf("assign %s to %s", id, n), CmdAssign, Assign{[]Assignment{{id, v.Attempt + 1, n}}})
 			}
+			other, _ := s.Task(walkTasks[0] + walkTasks[1] - id)
+			if v.Attempt < 3 && (v.Shape.Preemptible || other.Shape.Preemptible) {
+				add(fmt.Sprintf("preempt on %s for %s", n, id), CmdPreempt, Preempt{[]Claim{{For: Assignment{id, v.Attempt + 1, n}, Victims: []TaskID{other.ID}}}})
+			}
 			node, _ := s.Node(n)
 			for _, attempt := range []uint32{v.Attempt, v.Attempt - 1} {
 				if attempt == 0 || attempt > 3 {
@@ -71,6 +76,10 @@ func (w *walker) moves(s *State) map[string]move {
 				put := idle
 				if v.State == Running && v.Node == n && v.Attempt == attempt {
 					put = add
+				}
+				if v.Shape.Preemptible {
+					put(fmt.Sprintf("report %s/%d from %s: preempted", id, attempt, n), CmdReport, Report{n, node.Incarnation,
+						[]AttemptReport{{Task: id, Attempt: attempt, Result: AttemptResult{Reason: EndPreempted}}}})
 				}
 				for _, code := range []int32{0, 1} {
 					put(fmt.Sprintf("report %s/%d from %s: %d", id, attempt, n, code), CmdReport, Report{n, node.Incarnation,
@@ -85,10 +94,10 @@ func (w *walker) moves(s *State) map[string]move {
 		add(fmt.Sprintf("expire %s", n), CmdExpireWorker, ExpireWorker{n, node.Incarnation})
 		idle(fmt.Sprintf("expire old %s", n), CmdExpireWorker, ExpireWorker{n, node.Incarnation - 1})
 		if node.Incarnation < 3 {
-			next := Node{ID: n, CPUMillis: 1000, Incarnation: node.Incarnation + 1}
+			next := Node{ID: n, CPUMillis: 1000, Incarnation: node.Incarnation + 1, FeatureLevel: FeatureLevel}
 			add(fmt.Sprintf("restart %s", n), CmdRegisterNode, RegisterNode{next})
 		}
-		again := Node{ID: n, CPUMillis: 1000, Incarnation: node.Incarnation}
+		again := Node{ID: n, CPUMillis: 1000, Incarnation: node.Incarnation, FeatureLevel: FeatureLevel}
 		add(fmt.Sprintf("return %s", n), CmdRegisterNode, RegisterNode{again})
 	}
 	add("tick", CmdTick, nil)
@@ -104,10 +113,10 @@ func (w *walker) essence(s *State) string {
 		if t.node != nil {
 			fmt.Fprintf(&b, " on %s", t.node.id)
 		}
-		b.WriteByte('\n')
+		fmt.Fprintf(&b, " %d %s\n", t.preemptions().Count, s.m.viewWithClaim(t).Claimed)
 	}
 	for _, n := range s.m.nodeOrder {
-		fmt.Fprintf(&b, "%s %v %d %v\n", n.id, n.lost, n.desc.Incarnation, n.stopping)
+		fmt.Fprintf(&b, "%s %v %d %v %v\n", n.id, n.lost, n.desc.Incarnation, n.stopping, s.Recalls(n.id))
 	}
 	return b.String()
 }
@@ -147,11 +156,18 @@ func (w *walker) check(before, after *State, path []string, idle bool) {
 	for _, id := range walkTasks {
 		was, _ := before.Task(id)
 		is, _ := after.Task(id)
+		gotItsClaim := was.Claimed != "" && is.State == Running
+		changedCode := is.Result != nil && was.Result != nil && is.Result.ExitCode != was.Result.ExitCode
+		gotItsUsage := is.State == Cancelled && is.Result != nil && is.Result.Reason == EndCancelled // from its stopping attempt
+		if gotItsClaim {
+			w.claimed++
+		}
 		switch {
-		case idle && (is.State != was.State || is.Attempt != was.Attempt || is.Failures != was.Failures || is.Lost != was.Lost):
+		case !is.Shape.Preemptible && is.Preemptions.Count > 0, is.Preemptions != was.Preemptions && is.Failures+is.Lost != was.Failures+was.Lost:
+			w.t.Fatalf("%v: a preemption took %s from %+v to %+v", path, id, was, is)
+		case idle && !gotItsClaim && (is.State != was.State || is.Attempt != was.Attempt || is.Failures != was.Failures || is.Lost != was.Lost):
 			w.t.Fatalf("%v: what is superseded took effect: %s went from %+v to %+v", path, id, was, is)
-		case was.State.Terminal() && (is.State != was.State || is.Result != nil && was.Result != nil && is.Result.ExitCode != was.Result.ExitCode ||
-			is.FinishedAt != was.FinishedAt):
+		case was.State.Terminal() && (is.State != was.State || is.FinishedAt != was.FinishedAt || changedCode && !gotItsUsage):
 			w.t.Fatalf("%v: terminal task %s changed from %+v to %+v", path, id, was, is)
 		case is.Attempt < was.Attempt || is.Attempt > was.Attempt+1:
 			w.t.Fatalf("%v: attempt of %s went from %d to %d", path, id, was.Attempt, is.Attempt)
@@ -171,6 +187,11 @@ func (w *walker) check(before, after *State, path []string, idle bool) {
 		// Each task takes a whole node: two attempts at once would show.
 		if n.Running != running[n.ID] || n.UsedCPUMillis != int64(1000*(n.Running+n.Superseded)) || n.UsedCPUMillis > 1000 {
 			w.t.Fatalf("%v: node %+v", path, n)
+		}
+		for _, recall := range after.Recalls(n.ID) {
+			if victim, _ := after.Task(recall.Task); !victim.Shape.Preemptible || victim.State != Running || victim.Attempt != recall.Attempt {
+				w.t.Fatalf("%v: %+v concerns %+v", path, recall, victim)
+			}
 		}
 		if n.Lost && n.Running+n.Superseded > 0 {
 			w.t.Fatalf("%v: lost node %s still runs something", path, n.ID)
@@ -192,9 +213,7 @@ func (w *walker) walkFrom(at walkState, depth int) {
 func TestAllShortOrders(t *testing.T) {
 	suite.Mark(t, suite.NoRace)
 	r := newRig(t, Limits{})
-	for _, n := range []NodeID{"n1", "n2"} {
-		r.node(n, func(n *Node) { n.CPUMillis = 1000 })
-	}
+	r.nodesAt(FeatureLevel, 1000, "n1", "n2")
 	r.submit(Shape{CPUMillis: 1000, RetryLimit: 1, RunTimeout: time.Minute})
 	r.submit(Shape{CPUMillis: 1000, RetryLimit: 1, RetryBackoff: time.Minute, QueueTimeout: 365 * 24 * time.Hour})
 	w := &walker{t: t, seen: map[string]bool{}}
@@ -211,4 +230,18 @@ func TestAllShortOrders(t *testing.T) {
 		t.Fatalf("visited %d orders, %d ended: the walk does not walk", w.visited, w.ended)
 	}
 	t.Logf("%d transitions, %d distinct states", w.visited, len(w.seen))
+}
+
+// guards P2, P3, P9
+func TestAllShortOrdersWithPreemption(t *testing.T) {
+	suite.Mark(t, suite.NoRace)
+	r := newRig(t, Limits{})
+	r.nodesAt(FeatureLevel, 1000, "n1", "n2")
+	r.assign(r.submit(Shape{CPUMillis: 1000, RetryLimit: 1, RunTimeout: time.Minute, Preemptible: true}), 1, "n1")
+	r.submit(Shape{CPUMillis: 1000, RetryLimit: 1, QueueTimeout: 365 * 24 * time.Hour})
+	w := &walker{t: t, seen: map[string]bool{}}
+	w.walkFrom(walkState{r.log, r.now, nil}, 4)
+	if w.claimed == 0 {
+		t.Fatalf("no task got the place of its victim in %d orders", w.visited)
+	}
 }
