@@ -109,7 +109,13 @@ export interface Preemptions {
   lost_seconds: number;
 }
 
+export interface EarlierAttempts {
+  attempts?: { attempt: number; node: string; started_at: string; ended_at: string; reason: string }[];
+  unlisted_before?: number;
+}
+
 export interface Task {
+  earlier?: EarlierAttempts;
   id: string;
   state: string;
   name?: string;

@@ -50,7 +50,7 @@ export function TaskTimeline({ task: t }: { task: Task }) {
   const retried = t.attempt > 1;
   return (
     <Timeline
-      note={retried && "Only the latest attempt's times are kept."}
+      note={!!t.earlier?.unlisted_before && `The times before attempt ${t.earlier.unlisted_before} are not kept.`}
       moments={[
         {
           at: t.submitted_at,
@@ -61,6 +61,18 @@ export function TaskTimeline({ task: t }: { task: Task }) {
             </>
           ),
         },
+        ...(t.earlier?.attempts ?? []).map(
+          (a): Moment => ({
+            at: a.started_at,
+            title: `Attempt ${a.attempt} started`,
+            detail: (
+              <>
+                on <Name of={a.node} />, and ended after {between(a.started_at, a.ended_at)}: {a.reason.replaceAll("_", " ")}
+              </>
+            ),
+            kind: "trouble",
+          }),
+        ),
         t.started_at && {
           at: t.started_at,
           title: retried ? `Attempt ${t.attempt} started` : "Started",

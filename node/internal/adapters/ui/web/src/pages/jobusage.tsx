@@ -191,7 +191,7 @@ function Lanes({ timeline: { from, to, waiting, nodes, steps = [] }, slowest = [
   const top = Math.max(1, ...nodes.map((n) => peakOf(phasesOf(n))));
   if (!nodes.length && !waiting.some(Boolean)) return null;
   return (
-    <Card title="Timeline" note="How many tasks were at each stage. Only latest attempts count, and no reused tasks.">
+    <Card title="Timeline" note="How many tasks were at each stage. Reused tasks are left out.">
       <div class="lanes">
         <span>
           Queue <small>up to {number(peakOf({ waiting }))}</small>
