@@ -279,6 +279,9 @@ func (b *jailBuilder) addVolume() error {
 	if err := v.handOver(volumeFiles, b.user); err != nil {
 		return err
 	}
+	if err := b.addAnnex(v, dir, b.shareDir); err != nil {
+		return err
+	}
 	files := dir + "/" + volumeFiles
 	if layers := b.guest.spec.VolumeLayers; len(layers) > 0 {
 		mapping, err := newIDMapping(User{}, b.user)
@@ -290,11 +293,15 @@ func (b *jailBuilder) addVolume() error {
 			return err
 		}
 	}
-	mount, err := cloneMount(files, 0, -1)
+	return b.shareDir(files, mountTarget{Target: v.target, Dir: true, Writable: true})
+}
+
+func (b *jailBuilder) shareDir(dir string, m mountTarget) error {
+	mount, err := cloneMount(dir, 0, -1)
 	if err != nil {
 		return err
 	}
-	return b.share(mount, mountTarget{Target: v.target, Dir: true, Writable: true})
+	return b.share(mount, m)
 }
 
 // addRoot returns the path of the guest's root, which has every mount point.

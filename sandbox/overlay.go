@@ -143,6 +143,9 @@ func (s *stage) build(g grants, mapping int) error {
 		if err = cmp.Or(err, v.handOver(volumeFiles, s.user)); err != nil {
 			return err
 		}
+		if err := s.addAnnex(v, dir, s.export); err != nil {
+			return err
+		}
 		files := dir + "/" + volumeFiles
 		if len(g.layers) > 0 {
 			if files, err = s.addVolumeLayers(v, dir, g.layers, mapping); err != nil {

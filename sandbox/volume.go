@@ -26,7 +26,7 @@ type Volume struct {
 	mount  *os.File // detached; see stage.attachVolume
 	dir    *os.File // its top directory
 
-	top, root, upper, merged, layered *os.Root
+	top, root, upper, merged, layered, annex *os.Root
 
 	onDisk, persistent bool
 	image              fs.FileInfo // of its file, if it is persistent
@@ -217,7 +217,7 @@ func (v *Volume) Close() error {
 }
 
 func (v *Volume) release() (err error) {
-	for _, root := range []*os.Root{v.layered, v.merged, v.upper, v.root, v.top} {
+	for _, root := range []*os.Root{v.annex, v.layered, v.merged, v.upper, v.root, v.top} {
 		if root != nil {
 			err = errors.Join(err, root.Close())
 		}

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"errors"
 	"io/fs"
+	"os"
 	"syscall"
 )
 
@@ -12,16 +13,25 @@ func (v *Volume) Empty() error {
 	if v.layered != nil {
 		return errors.New("a volume cannot be changed beneath its layers")
 	}
-	entries, err := fs.ReadDir(v.root.FS(), ".")
+	if v.annex != nil {
+		if err := emptyDir(v.annex, 0o755); err != nil {
+			return err
+		}
+	}
+	return emptyDir(v.root, 0o700)
+}
+
+func emptyDir(dir *os.Root, mode fs.FileMode) error {
+	entries, err := fs.ReadDir(dir.FS(), ".")
 	if err != nil {
 		return err
 	}
 	for _, entry := range entries {
-		if err := RemoveTree(v.root, entry.Name()); err != nil {
+		if err := RemoveTree(dir, entry.Name()); err != nil {
 			return err
 		}
 	}
-	return v.top.Chmod(volumeFiles, 0o700)
+	return dir.Chmod(".", mode)
 }
 
 // HandOver gives what the caller has written to Root since Empty to the sandbox's user.
@@ -31,5 +41,11 @@ func (v *Volume) HandOver() error {
 		return err
 	}
 	owner := info.Sys().(*syscall.Stat_t)
-	return v.handOver(volumeFiles, User{UID: owner.Uid, GID: owner.Gid})
+	user := User{UID: owner.Uid, GID: owner.Gid}
+	if v.annex != nil {
+		if err := v.handOver(volumeAnnex, user); err != nil {
+			return err
+		}
+	}
+	return v.handOver(volumeFiles, user)
 }

@@ -227,6 +227,7 @@ func PlaceInputs(ctx context.Context, a *attempt.Attempt, share ShareFunc, root 
 // placeInputs adds the large inputs to shared, if that can share, and copies the others into root.
 func placeInputs(ctx context.Context, a *attempt.Attempt, root *os.Root, replace bool, shared *layers) error {
 	shared.copies = newObjectCopies(ctx)
+	shared.keys = cmp.Or(shared.keys, plainKeyTable(root))
 	err := placePages(ctx, a, root, replace, shared)
 	if err := shared.copies.finish(err); err != nil {
 		return err
@@ -274,6 +275,9 @@ func placePages(ctx context.Context, a *attempt.Attempt, root *os.Root, replace 
 
 // place shares one input, or copies it into root.
 func (l *layers) place(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolvedInput, replace bool) error {
+	if in.Piece > 0 {
+		return l.keys.addPiece(in)
+	}
 	isShared, err := l.add(ctx, a, in)
 	switch {
 	case err != nil || isShared:
@@ -290,8 +294,6 @@ func (l *layers) place(ctx context.Context, a *attempt.Attempt, root *os.Root, i
 func copyInput(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolvedInput, replace bool) error {
 	content := io.MultiReader(bytes.NewReader(in.Data), blobs.Feature.Of(a.Host).Fetch(ctx, a, in.Manifest))
 	switch {
-	case in.Piece > 0:
-		return placePiece(root, in)
 	case in.Input.Archive:
 		err := placeArchive(root, in, content, blob.ExtractOptions{MaxBytes: Bytes(a.Spec), Snapshot: in.Snapshot, Replace: replace})
 		if errors.Is(err, blob.ErrDoesNotFit) {

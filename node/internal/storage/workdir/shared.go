@@ -46,6 +46,7 @@ type layers struct {
 	unpacked bool
 
 	copies *objectCopies // set by placeInputs
+	keys   *keyTable     // placeInputs sets a plainKeyTable if it is nil
 }
 
 // noSpaceError is a disk that filled up while a layer was unpacked. The attempt is lost rather

@@ -78,7 +78,8 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 		}
 		a.Defer(func() { volume.Close() })
 	}
-	shared := &layers{share: share, copyAll: a.Spec.Workspace != "", tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
+	keys := &keyTable{open: volume.Annex}
+	shared := &layers{share: share, keys: keys, copyAll: a.Spec.Workspace != "", tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
 	defer shared.close()
 	err = placeInputs(ctx, a, volume.Root(), false, shared)
 	if err == nil {
@@ -88,6 +89,9 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 		if err == nil {
 			err = shared.prepareOutput(volume.Root(), output)
 		}
+	}
+	if err == nil {
+		err = keys.link(volume.Root())
 	}
 	switch {
 	case blobs.Temporary(err), errors.As(err, new(noSpaceError)), err != nil && ctx.Err() != nil:
@@ -118,6 +122,8 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 		a.Sandbox.WorkDir = cmp.Or(a.Spec.WorkDir, Path)
 		noteSpace := watchSpace(a, volume)
 		a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
+			a.StopTimeout()
+			keys.replaceLinks(volume.Files(), a.Spec)
 			noteSpace(exit)
 			storeOutputs(ctx, a, Bytes(a.Spec)+shared.bytes, exit)
 		})
