@@ -33,7 +33,8 @@ DIR/STEP/INDEX for an array. STEP is left out if there is only one, or with --st
 
 Files of the same names are overwritten. If another run's outputs would remain in
 those directories, the command stops and changes nothing. Other files get a warning.
---replace deletes both; in DIR itself, only what matches the declared outputs.`,
+--replace deletes both in the directories of steps and tasks. In DIR itself, it deletes
+only unchanged files that an earlier download of the same step has put there.`,
 		Example: "  holdfast job files j12 --to results\n  holdfast job files j13 --to results --replace",
 	}
 	var o filesOptions
@@ -95,12 +96,16 @@ func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job,
 		meter.Total += d.Outputs.Size
 	}
 	fetcher := &downloader{client: cl, meter: meter, gone: map[string]error{}}
-	left := newLeftovers(cl, j, o, downloads)
+	record := loadDownloadRecord(a.CachePath("downloads"), o.dir)
+	left := newLeftovers(cl, j, o, downloads, record)
 	if err := placeDownloads(ctx, o.dir, downloads, left, fetcher.fetch); err != nil {
 		return got, err
 	}
 	meter.Clear()
 	left.report(a)
+	if err := record.save(); err != nil && o.replace {
+		a.Warn("a later --replace will keep these files, because their download cannot be recorded: %v", err)
+	}
 	got = downloadCounts{fetcher.files.Load(), len(expired)}
 	return got, errors.Join(fetcher.incomplete(o.dir, downloads), reportExpired(a, o.dir, downloads, expired))
 }
@@ -184,9 +189,11 @@ func placeDownloads(ctx context.Context, dir string, downloads []taskDownload, l
 	if err := left.find(ctx, again); err != nil {
 		return err
 	}
-	if _, err := fetch(ctx, fresh); err != nil {
+	fresh, err = fetch(ctx, fresh)
+	if err != nil {
 		return fmt.Errorf("%s is incomplete: %w", dir, err)
 	}
+	left.remember(slices.Concat(fresh, again))
 	for _, name := range left.toDelete {
 		if err := os.RemoveAll(name); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,12 +24,14 @@ import (
 //
 // The directories of steps and tasks belong to the job: --replace deletes anything else there, and without
 // it, what another run has left stops the download. The destination itself may hold anything of the
-// user's, so only what matches the declared outputs counts there, and it stops nothing.
+// user's, so only what matches the declared outputs counts there, and it stops nothing. Of that,
+// --replace deletes only what is unchanged since an earlier download of the step.
 type leftovers struct {
 	client    *client.Client
 	job       *client.Job
 	options   filesOptions
 	downloads []taskDownload
+	record    *downloadRecord
 
 	// By step.
 	matchers map[string]func(name string) bool
@@ -38,9 +41,9 @@ type leftovers struct {
 	toDelete, stale, kept []string
 }
 
-func newLeftovers(cl *client.Client, j *client.Job, o filesOptions, downloads []taskDownload) *leftovers {
+func newLeftovers(cl *client.Client, j *client.Job, o filesOptions, downloads []taskDownload, record *downloadRecord) *leftovers {
 	return &leftovers{
-		client: cl, job: j, options: o, downloads: downloads,
+		client: cl, job: j, options: o, downloads: downloads, record: record,
 		matchers: map[string]func(string) bool{}, differs: map[string]bool{}, reuses: map[string]bool{},
 	}
 }
@@ -84,11 +87,22 @@ func (l *leftovers) addOwned(name string, isStale bool) {
 }
 
 // addShared is for an entry of the destination itself that looks like an output.
-func (l *leftovers) addShared(name string, mayDelete bool) {
-	if l.options.replace && mayDelete {
-		l.toDelete = append(l.toDelete, name)
-	} else {
+func (l *leftovers) addShared(step, name string, mayDelete bool) {
+	if !mayDelete {
 		l.kept = append(l.kept, name)
+		return
+	}
+	downloaded, others := l.record.split(stepIdentity(l.job, step), name)
+	l.toDelete = append(l.toDelete, downloaded...)
+	l.kept = append(l.kept, others...)
+}
+
+// remember records the downloads of the steps that have no directory of their own.
+func (l *leftovers) remember(downloads []taskDownload) {
+	for _, d := range downloads {
+		if l.options.stepDir(l.job, d.Step) == filepath.Clean(l.options.dir) {
+			l.record.add(stepIdentity(l.job, d.Step), cmp.Or(d.staged, d.to), d.to)
+		}
 	}
 }
 
@@ -123,7 +137,7 @@ func (l *leftovers) inDestination(ctx context.Context, d taskDownload, name stri
 	}
 	outputs, _ := l.outputsAt(ctx, d.Step, d.to, name)
 	for _, output := range outputs {
-		l.addShared(filepath.Join(d.to, output), mayDelete)
+		l.addShared(d.Step, filepath.Join(d.to, output), mayDelete)
 	}
 }
 
@@ -148,7 +162,7 @@ func (l *leftovers) inStepDir(ctx context.Context, s client.JobStep, isTarget fu
 			outputs, _ := l.outputsAt(ctx, s.Name, name, ".")
 			l.addOwned(name, likeTask && hasOtherRun && len(outputs) > 0)
 		case likeTask:
-			l.addShared(name, l.options.replace && l.hasOnlyOutputs(ctx, s.Name, name))
+			l.addShared(s.Name, name, l.options.replace && l.hasOnlyOutputs(ctx, s.Name, name))
 		}
 	}
 }

@@ -61,6 +61,7 @@ func TestDownloadsAmongOtherFiles(t *testing.T) {
 	const mixed, alsoHas = "would be mixed", "also has"
 	for name, c := range map[string]struct {
 		downloaded, others              string // what is there: directories of this job's tasks, and other files
+		recorded, otherStep, edited     string // among the others: from a download of this step or of another, and changed since
 		options                         filesOptions
 		expired                         string
 		reused, anyOutput, inCurrentDir bool
@@ -81,10 +82,13 @@ func TestDownloadsAmongOtherFiles(t *testing.T) {
 		"one with replace":            {expired: "t1 t2", others: "a/1/x.html", options: filesOptions{replace: true}, fails: "only copy"},
 		"an expired task":             {expired: "t1", fails: "is incomplete"},
 		"one step":                    {others: "y.html", options: filesOptions{step: "r"}, says: alsoHas},
-		"one step, replaced":          {others: "notes out/y y.html", options: filesOptions{step: "r", replace: true}, deleted: "out/y y.html"},
-		"the same, where one works":   {others: "out/y y.html", options: filesOptions{step: "r", replace: true}, inCurrentDir: true, deleted: "out/y", says: alsoHas},
+		"one step, replaced":          {others: "notes out/y y.html", recorded: "out/y y.html", options: filesOptions{step: "r", replace: true}, deleted: "out/y y.html"},
+		"the same, where one works":   {others: "out/y y.html", recorded: "out/y y.html", options: filesOptions{step: "r", replace: true}, inCurrentDir: true, deleted: "out/y", says: alsoHas},
 		"the same, with the output *": {others: "notes", options: filesOptions{step: "r", replace: true}, anyOutput: true, says: alsoHas},
-		"one array, replaced":         {others: "2024/notes 2024/x.html 3/x.html", options: filesOptions{step: "a", replace: true}, deleted: "3/x.html", says: alsoHas},
+		"one array, replaced":         {others: "2024/notes 2024/x.html 3/x.html 4/x.html", recorded: "3/x.html", options: filesOptions{step: "a", replace: true}, deleted: "3/x.html", says: alsoHas},
+		"the user's, like outputs":    {others: "notes.html out/notes", options: filesOptions{step: "r", replace: true}, says: alsoHas},
+		"another step's download":     {others: "y.html z.html", recorded: "z.html", otherStep: "y.html z.html", options: filesOptions{step: "r", replace: true}, says: alsoHas},
+		"an edited download":          {others: "out/d/y out/d/z", recorded: "out/d/y out/d/z", edited: "out/d/z", options: filesOptions{step: "r", replace: true}, deleted: "out/d/y", says: alsoHas},
 	} {
 		cl := serveOnSocket(t, twoSteps(t, map[bool]string{true: "*", false: "log"}[c.anyOutput], strings.Fields(c.expired), c.reused))
 		t.Run(name, func(t *testing.T) {
@@ -106,9 +110,28 @@ func TestDownloadsAmongOtherFiles(t *testing.T) {
 			for name := range strings.FieldsSeq(c.others) {
 				create(name, taskTime.Add(time.Hour))
 			}
+			cache := t.TempDir()
+			record := loadDownloadRecord(filepath.Join(cache, "holdfast", "downloads"), dir)
+			download := func(step, names string) {
+				staged := t.TempDir()
+				for name := range strings.FieldsSeq(names) {
+					check(t, os.MkdirAll(filepath.Dir(filepath.Join(staged, name)), 0o755))
+					check(t, os.Link(filepath.Join(dir, name), filepath.Join(staged, name)))
+				}
+				record.add("/"+step, staged, dir)
+			}
+			download("other", c.otherStep)
+			download(c.options.step, c.recorded)
+			check(t, record.save())
+			for name := range strings.FieldsSeq(c.edited) {
+				create(name, taskTime.Add(2*time.Hour))
+			}
 			before := listFiles(t, dir)
 			var said strings.Builder
-			a := &cli.App{Out: io.Discard, Err: &said, Env: func(string) (string, bool) { return "", false }}
+			a := &cli.App{Out: io.Discard, Err: &said, Env: func(name string) (string, bool) {
+				value, set := map[string]string{"XDG_CACHE_HOME": cache}[name]
+				return value, set
+			}}
 			j := &client.Job{ID: "j1", FinishedAt: &taskTime, Steps: []client.JobStep{
 				{Name: "a", Array: true, HasOutputs: true, Tasks: client.JobCounts{Succeeded: 2}}, {Name: "r", HasOutputs: true, Tasks: client.JobCounts{Succeeded: 1}},
 			}}
@@ -124,6 +147,19 @@ func TestDownloadsAmongOtherFiles(t *testing.T) {
 				t.Errorf("deleted %q", deleted)
 			}
 		})
+	}
+}
+
+func TestOldDownloadRecordsArePruned(t *testing.T) {
+	cache := t.TempDir()
+	for i, name := range []string{"d", "a", "c", "b"} {
+		file, at := filepath.Join(cache, name), taskTime.Add(time.Duration(i)*time.Hour)
+		check(t, os.WriteFile(file, nil, 0o600))
+		check(t, os.Chtimes(file, at, at))
+		pruneDownloadRecords(cache, 4)
+	}
+	if left := listFiles(t, cache); !slices.Equal(left, []string{"b", "c"}) {
+		t.Errorf("%q are left", left)
 	}
 }
 
