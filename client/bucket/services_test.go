@@ -114,14 +114,16 @@ func TestWalkLevelSkipsWhatIsBelowDirectories(t *testing.T) {
 }
 
 func TestFindVersion(t *testing.T) {
-	var store buckettest.Versioned
-	store.Put("key", []byte("first"))
-	store.Put("key", []byte("second"))
-	store.Put("key2", []byte("another's"))
-	b := openMock(t, store.ServeHTTP)
-	for content, want := range map[string]string{"first": "0", "second": "1", "another's": ""} {
-		if id, err := b.FindVersion(t.Context(), "key", fmt.Sprintf(`"%x"`, md5.Sum([]byte(content)))); id != want || err != nil {
-			t.Errorf("%s has the version %q: %v", content, id, err)
+	for _, google := range []bool{false, true} {
+		store := buckettest.Versioned{Google: google}
+		store.Put("key", []byte("first"))
+		store.Put("key", []byte("second"))
+		store.Put("key2", []byte("another's"))
+		b := openMock(t, store.ServeHTTP)
+		for content, want := range map[string]string{"first": "0", "second": "1", "another's": ""} {
+			if id, err := b.FindVersion(t.Context(), "key", fmt.Sprintf(`"%x"`, md5.Sum([]byte(content)))); id != want || err != nil {
+				t.Errorf("Google %t: %s has the version %q: %v", google, content, id, err)
+			}
 		}
 	}
 }

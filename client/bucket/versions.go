@@ -15,30 +15,50 @@ import (
 // maxSearchedVersions bounds the versions of one object that FindVersion reads.
 const maxSearchedVersions = 10_000
 
+// ErrVersionFormat means that a service lists versions in a format other than that of Amazon S3.
+var ErrVersionFormat = errors.New("the bucket lists versions in an unknown format")
+
 // FindVersion returns the ID of an object's version with an ETag, or "" if the bucket keeps none.
 // It also proves that the version may be read.
 func (b *Bucket) FindVersion(ctx context.Context, key, etag string) (id string, _ error) {
+	etag = strings.Trim(etag, `"`)
+	options := minio.ListObjectsOptions{Prefix: key, Recursive: true, WithVersions: true}
+	id, err := b.searchVersions(ctx, options, etag)
+	if errors.Is(err, ErrVersionFormat) {
+		// Google Cloud Storage uses Amazon's format only on request. It refuses x-goog headers beside x-amz ones.
+		options.Set("X-Amz-Interop-List-Objects-Format", "enabled")
+		id, err = b.searchVersions(ctx, options, etag)
+	}
+	if err != nil || id == "" {
+		return "", err
+	}
+	info, err := b.stat(ctx, key, minio.StatObjectOptions{VersionID: id})
+	if err != nil || strings.Trim(info.ETag, `"`) != etag { // a service may ignore the ID
+		return "", err
+	}
+	return id, nil
+}
+
+func (b *Bucket) searchVersions(ctx context.Context, options minio.ListObjectsOptions, etag string) (string, error) {
+	key, id := options.Prefix, ""
 	err := persist(ctx, func() error {
 		searched := 0
-		for version := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: key, Recursive: true, WithVersions: true}) {
+		for version := range b.ListObjectsIter(ctx, b.Name, options) {
 			searched++
 			if version.Err != nil || version.Key > key || searched > maxSearchedVersions {
 				return version.Err
 			}
-			if version.Key == key && !version.IsDeleteMarker && version.ETag == strings.Trim(etag, `"`) {
+			if version.Key == key && !version.IsDeleteMarker && version.ETag == etag {
 				id = version.VersionID
 				return nil
 			}
 		}
 		return ctx.Err() // the iterator may end without reporting it
 	})
-	if err != nil || id == "" {
-		return "", err
+	if err != nil && strings.HasPrefix(err.Error(), "unrecognized option:") { // the library has no type for this
+		return "", ErrVersionFormat
 	}
-	if _, err := b.stat(ctx, key, minio.StatObjectOptions{VersionID: id}); err != nil {
-		return "", err
-	}
-	return id, nil
+	return id, err
 }
 
 // WroteVersion reports whether the latest Put has created a version.

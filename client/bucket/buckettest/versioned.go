@@ -3,6 +3,7 @@ package buckettest
 import (
 	"bytes"
 	"encoding/xml"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -15,6 +16,8 @@ import (
 // Versioned is a Bucket that keeps every version which its own Put has stored.
 type Versioned struct {
 	Bucket
+	// Google lists versions as Google Cloud Storage does, unless a request asks for Amazon's format.
+	Google bool
 
 	history  sync.Mutex
 	versions map[string][]object // oldest first; an index is an ID
@@ -42,6 +45,8 @@ func (v *Versioned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch refuse := v.refusal(r); {
 	case refuse != nil:
 		refuse(w, r)
+	case ours && query.Has("versions") && v.Google && r.Header.Get("X-Amz-Interop-List-Objects-Format") != "enabled":
+		_, _ = io.WriteString(w, "<ListBucketResult><Name/><Prefix/><Marker/><GenerationMarker/><IsTruncated>false</IsTruncated></ListBucketResult>")
 	case ours && query.Has("versions"):
 		listVersions(w, versions, query.Get("prefix"))
 	case !ours || !query.Has("versionId"):

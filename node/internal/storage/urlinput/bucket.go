@@ -254,6 +254,8 @@ func (s *Service) SignVersion(ctx context.Context, reader Reader, r *fsm.Remote,
 	switch status := s3.StatusOf(err); {
 	case status == http.StatusForbidden:
 		return "", rpc.Errorf(rpc.CodeInvalid, "the key in secret %q may not list and read earlier versions", r.Access[0].Secret)
+	case errors.Is(err, s3.ErrVersionFormat):
+		return "", rpc.Errorf(rpc.CodeInvalid, "%v", err)
 	case mayPass(status), status == 0 && err != nil && !isFinal(err):
 		return "", rpc.Errorf(rpc.CodeInternal, "search its earlier versions: %.300v", withoutURL(err))
 	case id == "":

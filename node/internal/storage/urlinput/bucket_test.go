@@ -85,6 +85,26 @@ func TestOverwrittenObjectThatIsGoneFailsItsTask(t *testing.T) {
 	}
 }
 
+func TestOverwrittenObjectAtGoogle(t *testing.T) {
+	r := newRig(t)
+	store := &buckettest.Versioned{Bucket: buckettest.Bucket{Name: "lab"}, Google: true}
+	var ignoresRequest atomic.Bool
+	r.serveBucket(labKey, func(w http.ResponseWriter, req *http.Request) {
+		if ignoresRequest.Load() {
+			req.Header.Del("X-Amz-Interop-List-Objects-Format")
+		}
+		store.ServeHTTP(w, req)
+	})
+	store.Put("a", text)
+	first, second := r.task("s3://lab/a"), r.task("s3://lab/a")
+	store.Put("a", []byte("after"))
+	first.wantContent(text)
+	ignoresRequest.Store(true)
+	err := second.run()
+	r.wantError(err, `"s3://lab/a": it has changed`)
+	r.wantError(err, "lists versions in an unknown format")
+}
+
 func TestDigestAcceptsAnObjectThatWasUploadedAgain(t *testing.T) {
 	r := newRig(t)
 	var etag atomic.Value // it depends on the parts of an upload
