@@ -21,6 +21,11 @@ type Trial struct {
 	Err     error
 }
 
+// MetadataRequest names the Trial that reads back the metadata with which an upload began.
+const MetadataRequest = "read metadata back"
+
+const probeField = "Holdfast-Probe"
+
 // cleanUpTimeout is for removing what a diagnosis has written, even after its own time is up.
 const cleanUpTimeout = 3 * time.Second
 
@@ -59,7 +64,13 @@ func (b *Bucket) Diagnose(ctx context.Context, prefix string) []Trial {
 	if written {
 		readable = d.key
 	}
-	d.tryReading(ctx, readable)
+	info, found := d.tryReading(ctx, readable)
+	d.try(Trial{Request: MetadataRequest, Right: "s3:GetObject"}, completed && found, func() error {
+		if info.UserMetadata[probeField] != trialContent {
+			return errors.New("the service, or a proxy, drops the x-amz-meta headers by which holdfast recognizes its outputs")
+		}
+		return nil
+	})
 	d.tryConfiguration(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()
@@ -85,7 +96,7 @@ func (b *Bucket) someKey(ctx context.Context, prefix string) (string, error) {
 func (d *diagnosis) tryUpload(ctx context.Context) (completed bool) {
 	var upload, etag string
 	begin := func() (err error) {
-		upload, _, err = d.BeginUpload(ctx, d.key, "text/plain", map[string]string{"Holdfast-Probe": trialContent})
+		upload, _, err = d.BeginUpload(ctx, d.key, "text/plain", map[string]string{probeField: trialContent})
 		return err
 	}
 	begun := d.try(Trial{Request: "begin an upload", Right: "s3:PutObject"}, true, begin)
@@ -119,9 +130,8 @@ func (d *diagnosis) tryUpload(ctx context.Context) (completed bool) {
 }
 
 // tryReading skips its requests if key is "".
-func (d *diagnosis) tryReading(ctx context.Context, key string) {
-	var info minio.ObjectInfo
-	found := d.try(Trial{Request: "look an object up", Right: "s3:GetObject"}, key != "", func() (err error) {
+func (d *diagnosis) tryReading(ctx context.Context, key string) (info minio.ObjectInfo, found bool) {
+	found = d.try(Trial{Request: "look an object up", Right: "s3:GetObject"}, key != "", func() (err error) {
 		info, err = d.Stat(ctx, key)
 		return err
 	})
@@ -137,6 +147,7 @@ func (d *diagnosis) tryReading(ctx context.Context, key string) {
 		_, err := d.FindVersion(ctx, key, info.ETag)
 		return err
 	})
+	return info, found
 }
 
 func (b *Bucket) readByLink(ctx context.Context, key, etag string) error {

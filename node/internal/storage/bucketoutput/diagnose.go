@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"holdfast/client"
 	s3 "holdfast/client/bucket"
@@ -63,7 +64,11 @@ func (s *Service) DiagnoseSetting(ctx context.Context, setting blobs.S3Config, p
 		return client.BucketReport{}, problem.New(client.CodeInvalid, "%v", err)
 	}
 	defer bucket.Close()
-	return diagnose(ctx, bucket, prefix), nil
+	report := diagnose(ctx, bucket, prefix)
+	report.Checks = slices.DeleteFunc(report.Checks, func(check client.BucketCheck) bool {
+		return check.Request == s3.MetadataRequest // only outputs need that
+	})
+	return report, nil
 }
 
 func diagnose(ctx context.Context, bucket *s3.Bucket, prefix string) client.BucketReport {

@@ -46,3 +46,23 @@ func TestDiagnosisNamesTheRequestThatFails(t *testing.T) {
 		}
 	}
 }
+
+func TestDiagnosisFindsLostMetadata(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.bucket.SecretKey = "" // the requests are changed on their way
+	r.on(func(_ http.ResponseWriter, req *http.Request) bool {
+		req.Header.Del("X-Amz-Meta-Holdfast-Probe")
+		return false
+	})
+	d := must(r.open(urlinput.Reader{}, fsm.RemoteAccess{}, testURL))(t)
+	var failed []string
+	for _, check := range diagnose(t.Context(), d.bucket, d.prefix).Checks {
+		if check.Status == "failed" {
+			failed = append(failed, check.Error)
+		}
+	}
+	if len(failed) != 1 || !strings.Contains(failed[0], "drops the x-amz-meta headers") {
+		t.Errorf("the failures are %q", failed)
+	}
+}
