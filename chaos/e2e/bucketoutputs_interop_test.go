@@ -469,7 +469,7 @@ def edit(name, text):
         raise ValueError
 
 os.mkdir("data")
-for name in "abc":
+for name in "abcd":
     edit(name, "old")
 with holdfast.Executor(inputs=["data"], outputs=["data/"], output_to="s3://lab/run/") as executor:
     list(executor.map(edit, "abc", ["new"] * 3))
@@ -479,8 +479,8 @@ with holdfast.Executor(inputs=["data"], outputs=["data/"], output_to="s3://lab/r
 `)
 	r.run(program, "secret", "set", "s3.lab", "--instance-role", "--s3-endpoint", service.URL)
 	r.run(debianPython, "main.py")
-	for name, want := range map[string]string{"results/2": "xx", "data/a": "new", "data/b": "newer", "data/c": "new"} {
-		if got, _ := bucket.Get("run/" + name); string(got) != want || bucket.Len() != 5 {
+	for name, want := range map[string]string{"results/2": "xx", "data/a": "new", "data/b": "newer", "data/c": "new", "data/d": "old"} {
+		if got, _ := bucket.Get("run/" + name); string(got) != want || bucket.Len() != 6 {
 			t.Errorf("%s has %q, want %q; the bucket has %q", name, got, want, bucket.Keys(""))
 		}
 	}

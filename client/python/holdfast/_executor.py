@@ -80,7 +80,8 @@ class Executor(concurrent.futures.Executor):
             a call writes there is copied to the same path below the directory that is
             current now, before its future is done.
         output_to: An s3://BUCKET/PREFIX/ below which the outputs are written, instead
-            of being copied back. What a call that raises has changed is left out.
+            of being copied back. What a call that raises has changed is left out, and
+            unchanged inputs are written only where there is no object.
         overwrite: Lets output_to replace any object that is in its way.
         profile: A profile of the `holdfast` command.
         namespace: The namespace to run in.

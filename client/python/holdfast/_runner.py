@@ -25,6 +25,7 @@ INITIALIZER = ".holdfast-initializer"
 OUTCOME = ".holdfast-outcome"
 CHANGES = ".holdfast-changes"  # the names of the files that the calls changed, if any
 PUBLISH = ".holdfast-publish"  # tells the node which of those may go to a bucket
+WITHHELD = ".holdfast-withheld"  # and which may not; all other files are unchanged
 
 # Without outputs, changes are only worth a warning, and not a search of large inputs.
 MAX_WATCHED = 10_000
@@ -199,9 +200,10 @@ class Publication:
         return changed < self._finished_before
 
     def write(self, changed: list[str], all_returned: bool) -> None:
-        names = changed if all_returned else filter(self._is_finished, changed)
-        with open(self._path, "wb") as file:
-            file.writelines(os.fsencode(name) + b"\n" for name in names)
+        finished = {name for name in changed if all_returned or self._is_finished(name)}
+        for path, names in (PUBLISH, finished), (WITHHELD, set(changed) - finished):
+            with open(os.path.join(self._work, path), "wb") as file:
+                file.writelines(os.fsencode(name) + b"\n" for name in names)
 
 
 @contextlib.contextmanager

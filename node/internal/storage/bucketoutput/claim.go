@@ -46,8 +46,11 @@ func (d *destination) claimRow() *fsm.UploadBatch {
 }
 
 // claim can be repeated. Once it has succeeded, no ended attempt of the namespace can still change the directory.
-func (d *destination) claim(ctx context.Context) error {
+func (d *destination) claim(ctx context.Context, alone bool) error {
 	row := d.claimRow()
+	if alone {
+		row.Claim.Shared = false
+	}
 	waiting, cancel := context.WithTimeout(ctx, claimWait)
 	defer cancel()
 	err := claimPace.Until(waiting, func() error {

@@ -18,6 +18,7 @@
 //     The package deletes no other object of a task.
 //   - An attempt holds a claim to its directory from its first check until its manifest is complete (claim.go).
 //   - Replacing the result of other work is refused, or noted in the task's result (owner.go).
+//     Where it would be refused, an object with the same bytes stays as it is (check.go).
 //
 // Functions wait for the goroutines that they start. No other lock is taken under that of a partProgress.
 package bucketoutput

@@ -25,7 +25,10 @@ const maxInflation = 64
 const (
 	// selectionName is a file in which a program that collects the result itself may list, one in
 	// each line, the only files that become objects.
-	selectionName     = ownPrefix + "publish"
+	selectionName = ownPrefix + "publish"
+	// withheldName may list in the same way the other files that it has changed. The rest are then
+	// unchanged inputs, which become objects where there are none.
+	withheldName      = ownPrefix + "withheld"
 	maxSelectionBytes = 64 << 20
 )
 
@@ -35,6 +38,8 @@ type Files struct {
 	entries []entry
 	sources []string    // by entry: the path of a file's content
 	own     blob.Source // a tar of those with ownPrefix
+	// unchanged are in no manifest, because another task may replace them at once.
+	unchanged []object
 	// hasOwn means that a program collects the result itself, and needs no manifest in the bucket.
 	hasOwn bool
 }
@@ -80,38 +85,57 @@ func Collect(root *os.Root, o blob.PackOptions) (*Files, error) {
 
 // keepSelected drops the files that selectionName does not list, if that exists.
 func (f *Files) keepSelected() error {
-	info, err := f.root.Lstat(selectionName)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil || !info.Mode().IsRegular() || info.Size() > maxSelectionBytes {
-		return fmt.Errorf("%s must be a file of at most %d MiB", selectionName, maxSelectionBytes>>20)
-	}
-	file, err := f.root.OpenFile(selectionName, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
+	selected, err := f.readList(selectionName)
+	if selected == nil {
 		return err
 	}
-	defer file.Close()
-	selected := map[string]bool{}
-	for i, e := range f.entries {
-		selected[e.Name], selected[f.sources[i]] = false, false
-	}
-	lines := bufio.NewScanner(file)
-	for lines.Scan() {
-		if _, isOutput := selected[string(lines.Bytes())]; isOutput {
-			selected[lines.Text()] = true
-		}
+	withheld, err := f.readList(withheldName)
+	if err != nil {
+		return err
 	}
 	entries, sources := f.entries, f.sources
 	f.entries, f.sources = nil, nil
 	for i, e := range entries {
 		isRefusedLater := !isText(e.Name) // no line can name it
-		if e.Type != typeFile || selected[e.Name] || selected[sources[i]] || isRefusedLater {
+		switch {
+		case e.Type != typeFile || selected[e.Name] || selected[sources[i]] || isRefusedLater:
 			f.entries = append(f.entries, e)
 			f.sources = append(f.sources, sources[i])
+		case withheld != nil && !withheld[e.Name] && !withheld[sources[i]]:
+			f.unchanged = append(f.unchanged, f.objectOf(&entries[i], sources[i]))
 		}
 	}
-	return lines.Err()
+	return nil
+}
+
+// readList reports for each entry and source whether a file has a line with its name. It returns nil without that file.
+func (f *Files) readList(name string) (map[string]bool, error) {
+	info, err := f.root.Lstat(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil || !info.Mode().IsRegular() || info.Size() > maxSelectionBytes {
+		return nil, fmt.Errorf("%s must be a file of at most %d MiB", name, maxSelectionBytes>>20)
+	}
+	file, err := f.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	listed := map[string]bool{}
+	for i, e := range f.entries {
+		listed[e.Name], listed[f.sources[i]] = false, false
+	}
+	lines := bufio.NewScanner(file)
+	for lines.Scan() {
+		if _, isOutput := listed[string(lines.Bytes())]; isOutput {
+			listed[lines.Text()] = true
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return nil, err
+	}
+	return listed, nil
 }
 
 // Note names a link that has no object, or is "".
@@ -153,15 +177,17 @@ func (o object) checksum(offset, length int64) ([]byte, error) {
 }
 
 func (f *Files) objects() (objects []object) {
-	for i := range f.entries {
-		e := &f.entries[i]
-		if e.Type != typeFile {
-			continue
+	for i, e := range f.entries {
+		if e.Type == typeFile {
+			objects = append(objects, f.objectOf(&f.entries[i], f.sources[i]))
 		}
-		open := func() (content, error) { return f.root.OpenFile(f.sources[i], os.O_RDONLY|syscall.O_NONBLOCK, 0) }
-		objects = append(objects, object{e.Name, e.Size, open, &e.ETag})
 	}
 	return objects
+}
+
+func (f *Files) objectOf(e *entry, source string) object {
+	open := func() (content, error) { return f.root.OpenFile(source, os.O_RDONLY|syscall.O_NONBLOCK, 0) }
+	return object{e.Name, e.Size, open, &e.ETag}
 }
 
 // addedBytes returns how much larger a tar of the outputs is than their record.

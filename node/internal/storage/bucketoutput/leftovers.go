@@ -116,5 +116,5 @@ func (d *destination) isLeftover(name string, old found) bool {
 		return old.batch != ""
 	}
 	ofThisDirectory := old.owner.namespace == d.namespace && old.owner.depth == strings.Count(name, "/")
-	return ofThisDirectory && d.writer().otherSteps[old.owner.step] == ""
+	return ofThisDirectory && d.writer().otherSteps[old.owner.step] == nil
 }

@@ -1,14 +1,17 @@
 package bucketoutput
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/framework/feature"
 )
 
 // This file records whose an object is, and decides who may replace it.
@@ -59,18 +62,30 @@ func workOf(spec *fsm.Spec) string {
 // writer is a task as the owner of its objects.
 type writer struct {
 	owner
-	otherSteps map[string]string // the names of its job's, by their digests
-	reuses     bool              // its job has taken over results of an earlier one
+	otherSteps map[string]*otherStep // of its job, by the digests of their names
+	reuses     bool                  // its job has taken over results of an earlier one
+	hasKey     bool
+	rows       func() string // see RowsFunc; "" outside a job, and in a schedule
 }
 
-func writerOf(state fsm.Reader, task *attempt.Task) writer {
+// RowsFunc returns a digest of the rows from which a job's task is computed, also through earlier steps, or "".
+type RowsFunc func(context.Context, *feature.Host, *attempt.Task) string
+
+var rowsOf RowsFunc = func(context.Context, *feature.Host, *attempt.Task) string { return "" }
+
+// DigestRows registers, during package initialization, how tasks with the same key are told apart.
+func DigestRows(digest RowsFunc) { rowsOf = digest }
+
+func writerOf(ctx context.Context, h *feature.Host, task *attempt.Task) writer {
 	w := writer{owner: owner{namespace: task.Namespace(), work: workOf(&task.Spec), job: noJob, step: noJob, submittedAt: task.SubmittedAt}}
-	j, inJob := fsm.Jobs.Get(state, task.Shape.Step.Job.Key())
+	w.rows = func() string { return "" }
+	j, inJob := fsm.Jobs.Get(h.State, task.Shape.Step.Job.Key())
 	if !inJob {
 		return w
 	}
 	step := &j.Plan.Steps[task.Shape.Step.Step]
 	w.job, w.step, w.reuses = shortDigest(uint64(j.ID), j.SubmittedAt), shortDigest(step.Name), j.ReusedFrom != 0
+	w.hasKey = step.HasKeys()
 	switch {
 	case j.Schedule != "":
 		w.work = shortDigest(j.Schedule, step.Name)
@@ -79,18 +94,33 @@ func writerOf(state fsm.Reader, task *attempt.Task) writer {
 	default:
 		w.work = shortDigest(w.work, step.Name, step.Lines)
 	}
-	w.otherSteps = map[string]string{}
-	for _, other := range j.Plan.Steps {
-		w.otherSteps[shortDigest(other.Name)] = other.Name
+	if j.Schedule == "" {
+		w.rows = sync.OnceValue(func() string { return rowsOf(ctx, h, task) })
 	}
-	delete(w.otherSteps, w.step)
+	w.otherSteps = otherStepsOf(h.State, &j, task.Shape.Step.Step)
 	return w
 }
 
-func (d *destination) metadata(batch, name string) map[string]string {
-	o := d.writer().owner
-	o.depth = strings.Count(name, "/")
-	return map[string]string{taskField: d.task.ID.String(), markerField: d.marker(batch, name), ownerField: o.String()}
+// objectKind marks the objects that are not simply a task's output.
+type objectKind string
+
+const (
+	kindUnchangedInput objectKind = "unchanged-input"
+	// kindSharingManifest lists objects of other tasks too.
+	kindSharingManifest objectKind = "sharing-manifest"
+)
+
+func (d *destination) metadata(batch, name string, kind objectKind) map[string]string {
+	me := d.writer()
+	me.depth = strings.Count(name, "/")
+	fields := map[string]string{taskField: d.task.ID.String(), markerField: d.marker(batch, name), ownerField: me.owner.String()}
+	if rows := me.rows(); rows != "" {
+		fields[rowsField] = rows
+	}
+	if kind == kindUnchangedInput || kind == kindSharingManifest {
+		fields[kindField] = string(kind)
+	}
+	return fields
 }
 
 // ranAlongside reports whether an object's task was unfinished when this one was submitted, and has not failed since.
@@ -102,33 +132,54 @@ func (d *destination) ranAlongside(old found) bool {
 	return !other.State.Terminal() || other.State == fsm.Succeeded && other.FinishedAt > d.task.SubmittedAt
 }
 
-// mayReplace returns a Fault if an object must be left alone. Otherwise it reports whether the
-// user must be told. A later task that differs may well be a corrected rerun, so it is not refused.
-func (d *destination) mayReplace(name string, old found) (tell bool, _ error) {
-	conflict := func(whose string) (bool, error) {
-		return false, &Fault{faultConflict, fmt.Sprintf("%.200q exists, and %s: move it away, choose another prefix, or use --overwrite", d.url+name, whose)}
+// verdict says what a task may do with an object that has the name of one of its outputs.
+type verdict struct {
+	// spare means that the object stays if it has the output's bytes.
+	spare bool
+	// conflict, if set, is the Fault that forbids replacing it.
+	conflict error
+	// tell means that the user must be told if it is replaced.
+	tell bool
+}
+
+// judge does not refuse a later task that differs, because that may well be a corrected rerun.
+func (d *destination) judge(name string, old found) verdict {
+	conflict := func(whose string) verdict {
+		text := fmt.Sprintf("%.200q exists, and %s: move it away, choose another prefix, or use --overwrite", d.url+name, whose)
+		return verdict{spare: name != ManifestName, conflict: &Fault{faultConflict, text}}
 	}
-	isManifest := name == ManifestName && (old.batch != "" || old.empty) // see withdrawManifest
+	isManifest := name == ManifestName && (old.batch != "" || old.size == 0) // see withdrawManifest
 	if !old.exists || isManifest || d.task.Spec.OutputTo.Overwrite {
-		return false, nil
+		return verdict{}
 	}
 	me, other := d.writer(), old.owner
-	inThisRun := other.job != noJob && (other.job == me.job || me.reuses)
+	inThisJob := other.job != noJob && other.job == me.job
+	inThisRun := inThisJob || other.job != noJob && me.reuses
+	step := me.otherSteps[other.step]
+	// A reused job's step may have had another destination.
+	ofOtherStep := step != nil && (inThisJob || inThisRun && step.writesTo(d.url+name))
 	switch {
 	case old.batch == "":
 		return conflict("holdfast did not write it")
 	case other == owner{}:
-		return old.task != d.task.ID, nil
+		return verdict{tell: old.task != d.task.ID}
 	case other.namespace != me.namespace:
 		return conflict("is a result of another namespace")
-	case inThisRun && me.otherSteps[other.step] != "":
-		return conflict(fmt.Sprintf("is a result of step %q", me.otherSteps[other.step]))
-	case inThisRun && other.step == me.step:
-		return false, nil
+	case ofOtherStep:
+		if why := step.whyKept(); why != "" {
+			return conflict(why)
+		}
+		return verdict{spare: true, tell: true}
+	case inThisJob && other.step == me.step:
+		return verdict{}
+	case inThisRun && other.step == me.step: // a step without a key is meant to follow the sheet
+		return verdict{tell: me.hasKey && old.rows != "" && old.rows != me.rows()}
 	case other.work == me.work:
-		return d.ranAlongside(old), nil
+		return verdict{tell: d.ranAlongside(old) || old.rows != me.rows()}
+	case old.kind == kindUnchangedInput && collectsItself(&d.task.Spec):
+		return verdict{}
 	case d.ranAlongside(old) && !collectsItself(&d.task.Spec):
 		return conflict(fmt.Sprintf("is a result of task %s, which did other work at the same time", old.task))
 	}
-	return true, nil
+	return verdict{tell: true}
 }

@@ -49,6 +49,8 @@ const (
 	taskField   = "Holdfast-Task"
 	markerField = "Holdfast-Upload"
 	ownerField  = "Holdfast-Owner"
+	rowsField   = "Holdfast-Rows"
+	kindField   = "Holdfast-Kind"
 )
 
 // Service is a server's part.
@@ -148,11 +150,13 @@ func (d *directory) list(ctx context.Context, prefix string, limit int, each fun
 // found is what a bucket has under a name.
 type found struct {
 	exists bool
-	empty  bool
+	size   int64
 	etag   string
 	batch  string // the ID of the batch that wrote it, or "" if no task did
 	task   fsm.TaskID
 	owner  owner
+	rows   string // see RowsFunc; release 0.10.0 wrote none
+	kind   objectKind
 }
 
 // marker ties a batch's ID to an object's key, so that a user's copy of the object does not count as a task's.
@@ -178,17 +182,19 @@ func (d *directory) lookUp(ctx context.Context, name string) (found, error) {
 	}
 	marker := info.UserMetadata[markerField]
 	batch, _, _ := strings.Cut(marker, ".")
-	object := found{exists: true, empty: info.Size == 0, etag: strings.Trim(info.ETag, `"`)}
+	object := found{exists: true, size: info.Size, etag: strings.Trim(info.ETag, `"`)}
 	if marker == d.marker(batch, name) {
 		object.batch, object.owner = batch, parseOwner(info.UserMetadata[ownerField])
+		object.rows, object.kind = info.UserMetadata[rowsField], objectKind(info.UserMetadata[kindField])
 		object.task, _ = fsm.ParseTaskID(info.UserMetadata[taskField]) // it was written with the marker
 	}
 	return object, nil
 }
 
 // isRefusal reports whether a bucket has responded, and will respond alike until its key or its rights change.
-func isRefusal(err error) bool {
-	status := s3.StatusOf(err)
+func isRefusal(err error) bool { return isRefusalStatus(s3.StatusOf(err)) }
+
+func isRefusalStatus(status int) bool {
 	return status >= 300 && status < 500 && status != http.StatusTooManyRequests && status != http.StatusRequestTimeout
 }
 

@@ -1,7 +1,6 @@
 package bucketoutput
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -125,7 +124,7 @@ func defineStep[Req, Resp any](name string, handle func(*destination, context.Co
 		if err != nil { // the secret may be set again
 			return reply[Resp]{Fault: &Fault{faultOutage, err.Error()}}, nil
 		}
-		me := sync.OnceValue(func() writer { return writerOf(h.State, task) })
+		me := sync.OnceValue(func() writer { return writerOf(ctx, h, task) })
 		r.Value, err = handle(&destination{d, task, me}, ctx, req)
 		if errors.As(err, new(*rpc.Error)) {
 			return r, err
@@ -140,6 +139,7 @@ var (
 	beginStep    = defineStep("begin", (*destination).begin)
 	signStep     = defineStep("sign", (*destination).sign)
 	completeStep = defineStep("complete", (*destination).complete)
+	readStep     = defineStep("read", (*destination).signRead)
 	finishStep   = defineStep("finish", (*destination).finish)
 )
 
@@ -155,79 +155,6 @@ func (d *destination) checkNames(names []string, most int) error {
 	return nil
 }
 
-type checkedName struct {
-	Name     string `cbor:"1,keyasint"`
-	IsObject bool   `cbor:"2,keyasint,omitempty"`
-}
-
-// findings is the result of a check. A server of level 9 sends none.
-type findings struct {
-	Claimed  bool   `cbor:"1,keyasint,omitempty"` // the worker must call finishStep
-	Used     bool   `cbor:"2,keyasint,omitempty"` // an earlier task may have written to the directory
-	Replaced sample `cbor:"3,keyasint,omitempty"` // what the user must be told of
-}
-
-// check claims the directory, and finds a conflict before anything is sent or replaced. A conflict
-// releases the claim, so the worker must then begin with its first names again.
-func (d *destination) check(ctx context.Context, req []checkedName) (findings, error) {
-	overwrite := d.task.Spec.OutputTo.Overwrite
-	var all, names []string
-	for _, checked := range req {
-		all = append(all, checked.Name)
-		if checked.IsObject && !overwrite {
-			names = append(names, checked.Name)
-		}
-	}
-	if err := d.checkNames(all, maxCheckedNames); err != nil {
-		return findings{}, err
-	}
-	if d.host.State.RequireLevel(fsm.ClaimLevel, "").Code != fsm.OK {
-		return d.inspect(ctx, names)
-	}
-	if err := d.claim(ctx); err != nil {
-		return findings{}, err
-	}
-	result, err := d.inspect(ctx, names)
-	if errors.As(err, new(*Fault)) {
-		err = cmp.Or(d.release(ctx), err)
-	}
-	result.Claimed = true
-	result.Used = result.Used || overwrite
-	return result, err
-}
-
-func (d *destination) inspect(ctx context.Context, names []string) (findings, error) {
-	if len(names) > fewNames {
-		listed := make(map[string]bool, len(names))
-		for _, name := range names {
-			listed[name] = false
-		}
-		complete, err := d.list(ctx, "", 3*maxCheckedNames, func(name, _ string) {
-			if _, wanted := listed[name]; wanted {
-				listed[name] = true
-			}
-		})
-		if err != nil {
-			return findings{}, err
-		}
-		names = slices.DeleteFunc(names, func(name string) bool { return complete && !listed[name] })
-	}
-	exists, replaced := make([]bool, len(names)), make([]sample, len(names))
-	err := d.forEach(ctx, len(names), requestTimeout, func(ctx context.Context, i int) error {
-		old, err := d.lookUp(ctx, names[i])
-		if err != nil {
-			return err
-		}
-		exists[i] = old.exists
-		tell, err := d.mayReplace(names[i], old)
-		if tell {
-			replaced[i] = sampleOf(names[i], old)
-		}
-		return err
-	})
-	return findings{Used: slices.Contains(exists, true), Replaced: merge(replaced...)}, err
-}
-
 // batchRef names a batch in a request. Its ID is empty until it has begun.
 type batchRef struct {
 	Lane uint8  `cbor:"1,keyasint,omitempty"`
@@ -235,9 +162,10 @@ type batchRef struct {
 }
 
 type beginRequest struct {
-	Batch batchRef `cbor:"1,keyasint"`
-	Names []string `cbor:"2,keyasint"`
-	MD5s  [][]byte `cbor:"3,keyasint,omitempty"` // of the first parts; a worker of level 9 sends none
+	Batch batchRef   `cbor:"1,keyasint"`
+	Names []string   `cbor:"2,keyasint"`
+	MD5s  [][]byte   `cbor:"3,keyasint,omitempty"` // of the first parts; a worker of level 9 sends none
+	Kind  objectKind `cbor:"4,keyasint,omitempty"` // of all
 }
 
 type begun struct {
@@ -272,7 +200,7 @@ func (d *destination) begin(ctx context.Context, req beginRequest) (begun, error
 	uploads, repeated := make([]string, len(req.Names)), make([]bool, len(req.Names))
 	err := d.forEach(ctx, len(uploads), requestTimeout, func(ctx context.Context, i int) (err error) {
 		name := req.Names[i]
-		uploads[i], repeated[i], err = d.bucket.BeginUpload(ctx, d.prefix+name, mime.TypeByExtension(path.Ext(name)), d.metadata(batch.ID, name))
+		uploads[i], repeated[i], err = d.bucket.BeginUpload(ctx, d.prefix+name, mime.TypeByExtension(path.Ext(name)), d.metadata(batch.ID, name, req.Kind))
 		return err
 	})
 	batch.Uploads, batch.Strays = uploads, slices.Contains(repeated, true)
@@ -383,7 +311,7 @@ func (d *destination) completeOne(ctx context.Context, withdraw *withdrawals, ba
 	case upload == "":
 		return "", s3.ErrUploadGone
 	}
-	if _, err := d.mayReplace(name, old); err != nil {
+	if err := d.judge(name, old).conflict; err != nil {
 		return "", err
 	}
 	if err := withdraw.before(ctx, name, old); err != nil {

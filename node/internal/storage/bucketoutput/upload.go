@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -122,29 +121,54 @@ func (u *uploader) record(ctx context.Context, files *Files, manifest []byte) er
 
 // upload writes the objects and then their manifest, which it returns.
 func (u *uploader) upload(ctx context.Context, files *Files) (manifest []byte, _ error) {
-	objects := files.objects()
-	for _, o := range objects {
-		u.progress.Total += o.size
-	}
-	defer u.attempt.Show(func(s *attempt.Status) {
-		if s.Waiting == "" {
-			s.Wait(client.WaitStoring, "", fmt.Sprintf("uploading its outputs to %s: %s", u.attempt.Spec.OutputTo.URL, &u.progress))
-		}
-	})()
-	if err := u.check(ctx, files); err != nil {
+	candidates, err := u.candidatesOf(files)
+	if err != nil {
 		return nil, err
 	}
-	if err := u.sendAll(ctx, objects); err != nil {
+	hide := u.show(func() string { return "checking which objects exist" })
+	err = u.check(ctx, candidates)
+	hide()
+	if err != nil {
+		return nil, err
+	}
+	var outputs, unchanged []object
+	var manifestKind objectKind
+	for _, c := range candidates {
+		switch {
+		case c.spared:
+			*c.etag, manifestKind = c.equals, kindSharingManifest
+		case c.missing:
+			unchanged = append(unchanged, c.object)
+			u.progress.Total += c.size
+		case c.isObject && c.open != nil:
+			outputs = append(outputs, c.object)
+			u.progress.Total += c.size
+		}
+	}
+	defer u.show(u.progress.String)()
+	if err := u.sendAll(ctx, outputs, ""); err != nil {
+		return nil, err
+	}
+	if err := u.sendAll(ctx, unchanged, kindUnchangedInput); err != nil {
 		return nil, err
 	}
 	text := encodeManifest(files.entries)
 	if !files.hasOwn {
 		open := func() (content, error) { return inMemory{bytes.NewReader(text)}, nil }
-		if err := u.sendAll(ctx, []object{{ManifestName, int64(len(text)), open, new(string)}}); err != nil {
+		if err := u.sendAll(ctx, []object{{ManifestName, int64(len(text)), open, new(string)}}, manifestKind); err != nil {
 			return nil, err
 		}
 	}
-	return text, u.finish(ctx, objects, !files.hasOwn)
+	return text, u.finish(ctx, files.objects(), !files.hasOwn)
+}
+
+// show says how far the upload is, until hide is called.
+func (u *uploader) show(progress func() string) (hide func()) {
+	return u.attempt.Show(func(s *attempt.Status) {
+		if s.Waiting == "" {
+			s.Wait(client.WaitStoring, "", fmt.Sprintf("uploading its outputs to %s: %s", u.attempt.Spec.OutputTo.URL, progress()))
+		}
+	})
 }
 
 // finish lets the next task have the directory, and notes what has become of earlier results.
@@ -169,39 +193,6 @@ func (u *uploader) finish(ctx context.Context, objects []object, hasManifest boo
 type inMemory struct{ *bytes.Reader }
 
 func (inMemory) Close() error { return nil }
-
-// check has a server look at all names.
-func (u *uploader) check(ctx context.Context, files *Files) error {
-	var req []checkedName
-	for _, e := range files.entries {
-		req = append(req, checkedName{e.Name, e.Type == typeFile})
-	}
-	if !files.hasOwn {
-		req = append(req, checkedName{ManifestName, true})
-	}
-	spellings := map[string]string{}
-	for _, name := range req {
-		if err := checkName(u.attempt.Spec.OutputTo.URL, name.Name); err != nil { // a message could not even carry some
-			return err
-		}
-		if other, taken := spellings[s3.Slashed(name.Name)]; taken && other != name.Name {
-			return fmt.Errorf("%.100q and %.100q are one object on some services: rename one", other, name.Name)
-		}
-		spellings[s3.Slashed(name.Name)] = name.Name
-	}
-	return u.keepTrying(ctx, func() error {
-		var all findings
-		for some := range slices.Chunk(req, maxCheckedNames) {
-			found, err := call(ctx, u.attempt, checkStep, some)
-			if err != nil {
-				return err
-			}
-			all = findings{all.Claimed || found.Claimed, all.Used || found.Used, merge(all.Replaced, found.Replaced)}
-		}
-		u.findings = all
-		return nil
-	})
-}
 
 // call asks a server once, or for as long as a failover takes.
 func call[Req, Resp any](ctx context.Context, a *attempt.Attempt, step *attempt.Method[Req, reply[Resp]], req Req) (Resp, error) {
@@ -265,14 +256,14 @@ func batchesOf(objects []object) (batches [][]object) {
 	return batches
 }
 
-func (u *uploader) sendAll(ctx context.Context, objects []object) error {
+func (u *uploader) sendAll(ctx context.Context, objects []object, kind objectKind) error {
 	batches := batchesOf(objects)
 	var taken atomic.Int64
 	lanes, ctx := errgroup.WithContext(ctx)
 	for lane := range uint8(min(len(batches), fsm.UploadLanes)) {
 		lanes.Go(func() error {
 			for i := taken.Add(1) - 1; i < int64(len(batches)); i = taken.Add(1) - 1 {
-				if err := u.sendBatch(ctx, lane, batches[i]); err != nil {
+				if err := u.sendBatch(ctx, lane, batches[i], kind); err != nil {
 					return err
 				}
 			}
@@ -283,9 +274,9 @@ func (u *uploader) sendAll(ctx context.Context, objects []object) error {
 }
 
 // sendBatch begins again if the bucket has lost an upload.
-func (u *uploader) sendBatch(ctx context.Context, lane uint8, objects []object) (err error) {
+func (u *uploader) sendBatch(ctx context.Context, lane uint8, objects []object, kind objectKind) (err error) {
 	for range maxBeginnings {
-		b := &openBatch{uploader: u, ref: batchRef{Lane: lane}}
+		b := &openBatch{uploader: u, ref: batchRef{Lane: lane}, kind: kind}
 		err = b.send(ctx, objects)
 		if !errors.Is(err, s3.ErrUploadGone) {
 			break
@@ -299,6 +290,7 @@ func (u *uploader) sendBatch(ctx context.Context, lane uint8, objects []object) 
 type openBatch struct {
 	*uploader
 	ref       batchRef
+	kind      objectKind
 	sentBytes atomic.Int64
 }
 
@@ -321,7 +313,7 @@ func (b *openBatch) send(ctx context.Context, objects []object) error {
 			return err
 		}
 	}
-	began, err := take(ctx, b.uploader, beginStep, beginRequest{b.ref, req.Names, sums})
+	began, err := take(ctx, b.uploader, beginStep, beginRequest{b.ref, req.Names, sums, b.kind})
 	if err != nil {
 		return err
 	}

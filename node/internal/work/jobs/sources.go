@@ -98,6 +98,18 @@ func elementKey(ctx context.Context, h *feature.Host, namespace string, step *fs
 	return key, err
 }
 
+// VisitDirs calls visit with the directory of each element of an array.
+func VisitDirs(ctx context.Context, h *feature.Host, namespace string, step *fsm.StepPlan, visit func(string)) error {
+	for position := range step.Size() {
+		key, err := elementKey(ctx, h, namespace, step, position)
+		if err != nil {
+			return err
+		}
+		visit(key.Dir)
+	}
+	return nil
+}
+
 // ownDir returns the directory of a running task's element, or "" outside an array.
 func ownDir(ctx context.Context, h *feature.Host, task *attempt.Task) (string, error) {
 	if task.Spec.Element == nil {

@@ -33,6 +33,7 @@ func init() {
 	})
 	blobs.Hold(holdFiles)
 	bucketoutput.NameItems(ownDir)
+	bucketoutput.DigestRows(digestRows)
 }
 
 func setEnvironment(ctx context.Context, a *attempt.Attempt) error {
