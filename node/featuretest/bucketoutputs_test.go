@@ -174,25 +174,49 @@ func TestOutputsInABucket(t *testing.T) {
 	})
 
 	t.Run("a step leaves the result of another alone", func(t *testing.T) {
-		step := func(name string, needs ...string) client.StepSpec {
-			s := client.StepSpec{TaskSpec: writingTo("s3://lab/steps/", "printf "+name+" >results/summary.txt", "results/"), Needs: needs}
+		step := func(name, url string, needs ...string) client.StepSpec {
+			s := client.StepSpec{TaskSpec: writingTo(url, "printf "+name+" >results/summary.txt", "results/"), Needs: needs}
 			s.Name = name
 			return s
 		}
-		id := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step("a"), step("b", "a")}}))(t).ID
+		reader := step("reader", "", "b")
+		reader.InputsFrom = []string{"a"}
+		id := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step("a", "s3://lab/steps/"), step("b", "s3://lab/steps/", "a"), reader}}))(t).ID
 		nodetest.Eventually(t, func() error {
-			if got := fmt.Sprintf("%+v", accessMust(c.Job(ctx, id))(t).Steps[1]); !strings.Contains(got, `is a result of step "a"`) {
+			if got := fmt.Sprintf("%+v", accessMust(c.Job(ctx, id))(t).Steps[1]); !strings.Contains(got, `is a result of step "a", which step "reader" has yet to read`) {
 				return errors.New(got)
 			}
 			return nil
 		})
 		b.expect(t, "steps/results/summary.txt", "a")
 		accessMust(c.RerunJob(ctx, id, client.JobRerun{Step: "b", All: true, Overwrite: true}))(t)
-		awaitInputJob(t, c, id)
+		accessMust(c.WaitJob(ctx, id, nil))(t) // the reader fails
 		b.expect(t, "steps/results/summary.txt", "b")
 
 		succeeds(t, c, writingTo("s3://lab/fewer/", "touch 1 2", "*"))
 		mcpContains(t, succeeds(t, c, writingTo("s3://lab/fewer/", "touch 1", "*")).Result.Message, `in the bucket: "1"`, `does not list: "2"`)
+	})
+
+	t.Run("a second batch says what it replaces and what it leaves", func(t *testing.T) {
+		batch := func(files map[string]string) (warnings, message string) {
+			align := client.StepSpec{TaskSpec: writingTo("", "echo $HOLDFAST_ROW_FILE >bam", "bam"), Key: client.Key{"sample"}}
+			for sample, file := range files {
+				align.Items = append(align.Items, client.Item{Line: sample + "," + file, Values: map[string]string{"SAMPLE": sample, "FILE": file}})
+			}
+			sort := client.StepSpec{TaskSpec: writingTo("s3://lab/batches/", "true", "bam"), Key: align.Key, AfterEach: []string{"align"}, InputsFrom: []string{"align"}}
+			align.Name, sort.Name = "align", "sort"
+			j := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{align, sort}}))(t)
+			awaitInputJob(t, c, j.ID)
+			return strings.Join(j.Warnings, "\n"), fmt.Sprintf("%+v", accessMust(c.Job(ctx, j.ID))(t).Steps[1])
+		}
+		batch(map[string]string{"S1": "a", "S2": "b"})
+		warnings, message := batch(map[string]string{"S1": "a"})
+		mcpContains(t, warnings, `which stay: "S2/"`)
+		if strings.Contains(message, "replaced") {
+			t.Errorf("the same row again: %s", message)
+		}
+		_, message = batch(map[string]string{"S1": "other"})
+		mcpContains(t, message, `replaced other results in the bucket: "bam"`)
 	})
 
 	t.Run("the archive keeps the manifest", func(t *testing.T) {

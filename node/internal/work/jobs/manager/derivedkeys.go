@@ -21,17 +21,26 @@ type derivation struct {
 	job    *client.JobSpec
 	prefix string
 	ids    map[int][]string // by step; nil while it is visited, and if it has no source
+	steps  []*derivedStep   // each after the one that it follows
 }
 
-// deriveKeys gives each such step a line for each distinct key of the step that it follows. It returns the keys' IDs by step.
-func (m *Manager) deriveKeys(ctx context.Context, c *pipeline.Caller, job *client.JobSpec, prefix string) (map[int][]string, error) {
-	d := derivation{m, c, job, prefix, map[int][]string{}}
+// derivedStep is a step that takes its keys from another.
+type derivedStep struct {
+	index  int
+	ids    []string
+	from   fsm.Need
+	places []int // of its key columns in those of the source
+}
+
+// deriveKeys gives each such step a line for each distinct key of the step that it follows. It returns those steps, each after its source.
+func (m *Manager) deriveKeys(ctx context.Context, c *pipeline.Caller, job *client.JobSpec, prefix string) ([]*derivedStep, error) {
+	d := derivation{m, c, job, prefix, map[int][]string{}, nil}
 	for i := range job.Steps {
 		if err := d.derive(ctx, i); err != nil {
 			return nil, err
 		}
 	}
-	return d.ids, nil
+	return d.steps, nil
 }
 
 // derive uses the first step in after_each whose key has all the columns. Without one, planKeyColumns refuses the step.
@@ -83,6 +92,7 @@ func (d *derivation) takeKeys(ctx context.Context, i int, n fsm.Need, source *fs
 	if errors.Is(err, jobs.ErrItemsExpired) {
 		return problem.InvalidAt(at, "the keys of job %s have expired", n.Job)
 	}
+	d.steps = append(d.steps, &derivedStep{i, d.ids[i], n, places})
 	return err
 }
 

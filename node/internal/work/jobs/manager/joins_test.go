@@ -113,13 +113,13 @@ func TestAStepWithoutRowsTakesDistinctKeys(t *testing.T) {
 
 func TestWarningsAboutMixedSamples(t *testing.T) {
 	r := newPipelineRig(t)
-	a := sheetStep(t, "a", "sample,replicate,lane/s1,1,1/s2,1,1", "sample", "replicate", "lane")
+	a := sheetStep(t, "a", "sample,replicate,lane/s1,1,1/s2,1,1/s2,1,2", "sample", "replicate", "lane")
 	renamed := sheetStep(t, "b", "sample_id,replicate/s1,1/s2,1", "sample_id", "replicate")
 	unpaired, wantsLane := renamed, rowless("b", "a", "sample")
 	unpaired.InputsFrom = []string{"a"}
 	wantsLane.Command = []string{"sh", "-c", "echo $HOLDFAST_ROW_SAMPLE $HOLDFAST_ROW_LANE"}
 	for want, s := range map[string]client.StepSpec{
-		"every task of step b gets the outputs of all 2 tasks of a":                   unpaired,
+		"every task of step b gets the outputs of all 3 tasks of a":                   unpaired,
 		"step b joins a only on replicate, so each sample_id gets every sample, lane": reading(renamed, "a"),
 		"step b uses HOLDFAST_ROW_LANE, which will be empty":                          wantsLane,
 		"": withRoles(renamed, "a", "sample_id"),

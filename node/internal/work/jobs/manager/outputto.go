@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/storage/bucketoutput"
 	"holdfast/node/internal/storage/urlinput"
+	"holdfast/node/internal/work/jobs"
 )
 
 // This file has what is special about steps whose outputs go to a bucket.
@@ -46,6 +49,24 @@ func checkDestinations(spec *client.JobSpec, plan *fsm.JobPlan, prefix string) *
 		}
 	}
 	return nil
+}
+
+// otherDirsTimeout is for all steps, while their submitter waits.
+const otherDirsTimeout = 5 * time.Second
+
+// otherDirs warns of the results of tasks that a plan's arrays lack, such as those of a withdrawn sample.
+func (m *Manager) otherDirs(ctx context.Context, c *pipeline.Caller, plan *fsm.JobPlan) (warnings []string) {
+	ctx, cancel := context.WithTimeout(ctx, otherDirsTimeout)
+	defer cancel()
+	for i := range plan.Steps {
+		step := &plan.Steps[i]
+		if step.Template().OutputTo == nil {
+			continue
+		}
+		ownDirs := func(visit func(string)) error { return jobs.VisitDirs(ctx, m.Host, plan.Namespace, step, visit) }
+		warnings = append(warnings, bucketoutput.Feature.Of(m.Host).OtherDirs(ctx, c, plan, i, ownDirs))
+	}
+	return warnings
 }
 
 func destinationOf(spec *fsm.Spec) string {

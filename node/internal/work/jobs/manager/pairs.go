@@ -16,7 +16,7 @@ import (
 
 // Warnings returns what looks wrong in a plan, but may be meant.
 func (m *Manager) Warnings(ctx context.Context, c *pipeline.Caller, plan *fsm.JobPlan) []string {
-	warnings := m.InputCollisions(ctx, plan)
+	warnings := append(m.InputCollisions(ctx, plan), m.otherDirs(ctx, c, plan)...)
 	pairings, _ := plan.Pairings() // Plan has made them
 	sheets := map[jobs.Elements]sheet{}
 	for i := range plan.Steps {
@@ -36,6 +36,9 @@ func (m *Manager) Warnings(ctx context.Context, c *pipeline.Caller, plan *fsm.Jo
 			}
 			source := sourceOf(m.Host.State, plan, n)
 			warnings = append(warnings, partialJoin(step, source, n))
+			if m.seesItems(c, n.Job) {
+				warnings = append(warnings, m.unjoinedColumn(ctx, plan.Namespace, step, source, n, pairings.Of(i, n)))
+			}
 			switch {
 			case checked[n.Source()] || !m.seesItems(c, n.Job):
 			case isOnlyRole(step, n): // such as a control, which most samples are not
@@ -54,22 +57,80 @@ const rowPrefix = "HOLDFAST_ROW_"
 
 var rowVariable = lazyregexp.New(rowPrefix + `\w+`)
 
-// unsetColumn finds a variable that a command expects, although its step has only the columns of its key.
+// unsetColumn finds a variable that a command expects, although its step has no sheet, and a task lacks that column.
 func (m *Manager) unsetColumn(ctx context.Context, namespace string, step *fsm.StepPlan, command string) string {
 	variables := rowVariable().FindAllString(command, -1)
+	variables = slices.DeleteFunc(variables, func(variable string) bool {
+		return slices.Contains(step.KeyColumns, strings.TrimPrefix(variable, rowPrefix))
+	})
 	if !step.HasKeys() || len(variables) == 0 {
 		return ""
 	}
-	first, err := jobs.ElementsOf(step).Read(ctx, m.Host, namespace, 0)
-	if err != nil || len(first.Values) > len(step.KeyColumns) {
-		return ""
-	}
-	for _, variable := range variables {
-		if !slices.Contains(step.KeyColumns, strings.TrimPrefix(variable, rowPrefix)) {
-			return fmt.Sprintf("step %s uses %.100s, which will be empty: its tasks have only the columns of its key, %s", step.Name, variable, strings.Join(shownColumns(step), ", "))
+	elements := jobs.ElementsOf(step)
+	for position := range step.Size() {
+		row, err := elements.Read(ctx, m.Host, namespace, position)
+		if err != nil || len(row.Values) > len(step.KeyColumns) && !isDerivedRow(step, row) {
+			return ""
+		}
+		for _, variable := range variables {
+			if _, set := row.Values[strings.TrimPrefix(variable, rowPrefix)]; !set {
+				return fmt.Sprintf("step %s uses %.100s, which will be empty: %s has only the columns of its key, and those on which its rows in an earlier step agree",
+					step.Name, variable, m.label(ctx, namespace, step, position))
+			}
 		}
 	}
 	return ""
+}
+
+// unjoinedColumn finds a row that has a value for a key column of its partners, but is not joined on it, and so gets partners with another.
+func (m *Manager) unjoinedColumn(ctx context.Context, namespace string, step, source *fsm.StepPlan, n fsm.Need, pairing *fsm.Pairing) string {
+	for at, joined := range jobs.JoinColumns(step, source, n) {
+		if joined != "" {
+			continue
+		}
+		position, partner, found := m.findOtherValue(ctx, namespace, step, source, pairing, at)
+		if !found {
+			continue
+		}
+		column, remedy := strings.ToLower(source.KeyColumns[at]), "add it to the step's key"
+		if n.Role != "" {
+			remedy = fmt.Sprintf("add {%s: %[1]s} to the match of %s", column, n.Role)
+		}
+		return fmt.Sprintf("%s gets %s, although its row has another %s: to join on that column too, %s",
+			m.label(ctx, namespace, step, position), m.label(ctx, namespace, source, partner), column, remedy)
+	}
+	return ""
+}
+
+// findOtherValue returns the first element whose row disagrees with a partner on one of the source's key columns.
+// It finds none unless every row has that column.
+func (m *Manager) findOtherValue(ctx context.Context, namespace string, step, source *fsm.StepPlan, pairing *fsm.Pairing, column int) (position, partner int, found bool) {
+	elements := jobs.ElementsOf(step)
+	agreed := map[int32]uint64{} // the hash of the value that all partners of a group have, by its first
+	for at := range step.Size() {
+		row, err := elements.Read(ctx, m.Host, namespace, at)
+		value, has := row.Values[source.KeyColumns[column]]
+		if err != nil || !has {
+			return 0, 0, false
+		}
+		value = strings.TrimSpace(value)
+		partners, hash := pairing.Partners(at), maphash.String(columnSeed, value)
+		if found || value == "" || len(partners) == 0 || agreed[partners[0]] == hash {
+			continue
+		}
+		for _, other := range partners {
+			key, err := jobs.ReadKey(ctx, m.Host, namespace, source, int(other))
+			if err != nil {
+				return 0, 0, false
+			}
+			if key.Values()[column] != value {
+				position, partner, found = at, int(other), true
+				break
+			}
+		}
+		agreed[partners[0]] = hash
+	}
+	return position, partner, found
 }
 
 // isOnlyRole reports whether a step needs a source in one role, and in no other way.

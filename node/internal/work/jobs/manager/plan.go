@@ -92,7 +92,15 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 		return nil, p
 	}
 	for i := range spec.Steps {
-		if err := m.planElements(ctx, c, pinner, &spec.Steps[i], derived[i], &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i)); err != nil {
+		if slices.ContainsFunc(derived, func(d *derivedStep) bool { return d.index == i }) {
+			continue
+		}
+		if err := m.planElements(ctx, c, pinner, &spec.Steps[i], &plan.Steps[i], fmt.Sprintf("%ssteps[%d].", prefix, i)); err != nil {
+			return nil, err
+		}
+	}
+	for _, d := range derived {
+		if err := m.planDerived(ctx, c, spec, plan, d, fmt.Sprintf("%ssteps[%d].", prefix, d.index)); err != nil {
 			return nil, err
 		}
 	}
@@ -105,11 +113,11 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 	return plan, nil
 }
 
-// planElements stores a step's keys, lines and items. derived has its keys if they are from deriveKeys.
-func (m *Manager) planElements(ctx context.Context, c *pipeline.Caller, pinner jobPinner, step *client.StepSpec, derived []string, plan *fsm.StepPlan, prefix string) (err error) {
+// planElements stores a step's keys, lines and items.
+func (m *Manager) planElements(ctx context.Context, c *pipeline.Caller, pinner jobPinner, step *client.StepSpec, plan *fsm.StepPlan, prefix string) (err error) {
 	var order []int
 	if plan.HasKeys() {
-		if order, err = m.planKeys(ctx, c.Namespace, step, derived, plan, prefix); err != nil {
+		if order, err = m.planKeys(ctx, c.Namespace, step, nil, plan, prefix); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/work/jobs"
@@ -75,9 +76,14 @@ func (e *elementComparison) difference(ctx context.Context, position, at int) (s
 	if err != nil {
 		return "", err
 	}
-	if e.step.HasKeys() && len(before.Values) == 0 && len(now.Values) == 1 { // 0.9.0 gave a line no variable for its key
-		if why, err := e.readsChanged(ctx, rowPrefix+e.step.KeyColumns[0]); why != "" || err != nil {
-			return why, err
+	if e.onlyGainsColumns(now, before) {
+		for _, column := range slices.Sorted(maps.Keys(now.Values)) {
+			if _, had := before.Values[column]; had {
+				continue
+			}
+			if why, err := e.readsChanged(ctx, rowPrefix+column); why != "" || err != nil {
+				return why, err
+			}
 		}
 		before.Values = now.Values
 	}
@@ -99,6 +105,13 @@ func (e *elementComparison) difference(ctx context.Context, position, at int) (s
 		}
 	}
 	return "", nil
+}
+
+// onlyGainsColumns is for the plans of earlier releases. 0.9.0 gave a line no variable for its key,
+// and 0.10.0 gave a derived step none for its other columns.
+func (e *elementComparison) onlyGainsColumns(now, before jobs.Element) bool {
+	hadOnlyItsKey := len(before.Values) == 0 || len(before.Values) == len(e.step.KeyColumns) && isDerivedRow(e.step, before)
+	return e.step.HasKeys() && hadOnlyItsKey && len(now.Values) > len(before.Values) && (now.Line == before.Line || len(now.Values) == 1)
 }
 
 // rowDifference is for elements whose lines or values differ.

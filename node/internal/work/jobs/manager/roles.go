@@ -81,6 +81,10 @@ func (j *join) rowValue(ctx context.Context, elements jobs.Elements, position in
 		return "", err
 	}
 	value, found := row.Values[column]
+	if !found && isDerivedRow(j.step, row) {
+		return "", problem.InvalidAt(j.at+".match", "%s has no column %q: it has those on which all its rows in the earlier step agree, so give them the same value",
+			j.label(ctx, j.namespace, j.step, position), strings.ToLower(column))
+	}
 	if !found {
 		others := strings.Join(slices.Sorted(maps.Keys(row.Values)), ", ")
 		return "", problem.InvalidAt(j.at+".match", "%s has no column %q: use %.500s",
