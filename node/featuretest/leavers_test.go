@@ -195,15 +195,15 @@ func (l *leaver) wantOutput(t *testing.T, name, want string) {
 	}
 }
 
-func (l *leaver) wantWaiting(t *testing.T, id string) {
+func awaitWaitForOwner(t *testing.T, c *client.Client, id, because string) {
 	t.Helper()
 	nodetest.Eventually(t, func() error {
-		task := accessMust(l.admin.Get(t.Context(), id))(t)
+		task := accessMust(c.Get(t.Context(), id))(t)
 		if task.FinishedAt != nil {
 			t.Fatalf("task %s is %s with %+v", id, task.State, task.Result)
 		}
-		if !task.WaitingFor.Is(client.WaitOwner) || !strings.Contains(task.WaitingFor.Text, l.because) {
-			return fmt.Errorf("task %s is %s and waits for %q, want %q", id, task.State, task.WaitingFor, l.because)
+		if !task.WaitingFor.Is(client.WaitOwner) || !strings.Contains(task.WaitingFor.Text, because) {
+			return fmt.Errorf("task %s is %s and waits for %q, want %q", id, task.State, task.WaitingFor, because)
 		}
 		return nil
 	})
@@ -266,9 +266,10 @@ func (l *leaver) checkWaiting(t *testing.T) {
 		l.wantOutput(t, "kept", "new")
 		return
 	}
-	l.wantWaiting(t, l.ids["task kept"])
-	l.wantWaiting(t, l.taskOfJob(t, "kept"))
-	l.wantWaiting(t, accessMust(l.admin.StartWorkspace(t.Context(), "kept", client.WorkspaceStart{}))(t).Task)
+	workspace := accessMust(l.admin.StartWorkspace(t.Context(), "kept", client.WorkspaceStart{}))(t)
+	for _, id := range []string{l.ids["task kept"], l.taskOfJob(t, "kept"), workspace.Task} {
+		awaitWaitForOwner(t, l.admin, id, l.because)
+	}
 }
 
 func (l *leaver) handOver(t *testing.T, heirToken string) {

@@ -3,6 +3,7 @@ package featuretest
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -17,6 +18,7 @@ func TestLeaversKeepWhatTheyCannotRead(t *testing.T) {
 	suite.Mark(t, suite.Cluster)
 	t.Parallel()
 	r, shared, ctx := newEgressAuthority(t), t.TempDir(), t.Context()
+	secretOK(t, os.Chown(shared, 4242, 4242)) // a writable grant cannot be root's
 	configure := func(c *node.Config) {
 		r.configure(c)
 		c.Sandbox.Paths = []string{shared + ":rw"}
@@ -41,6 +43,9 @@ func TestLeaversKeepWhatTheyCannotRead(t *testing.T) {
 		return client.TaskSpec{Command: []string{"true"}, Mounts: []client.Mount{{Source: shared, Target: "/data", Writable: writable}}}
 	}
 	reads, writes, printsPassword := submit(mounting(false)), submit(mounting(true)), submit(leaverReading("password"))
+	batch := client.StepSpec{TaskSpec: leaverReading("password"), Array: "1-6", Batch: 3}
+	batch.Constraints = nodetest.OnWorkers()
+	array := accessMust(ci.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{batch}}))(t).ID
 	secretOK(t, r.Admin.RevokeToken(ctx, key.ID))
 	secretSet(t, r.Admin, "password", "new")
 	work := accessMust(r.Admin.SetSecret(ctx, "key", client.SecretValue{Value: "second-key"}))(t).Work
@@ -60,14 +65,23 @@ func TestLeaversKeepWhatTheyCannotRead(t *testing.T) {
 	if task := accessMust(r.Admin.Wait(ctx, reads))(t); task.State != "succeeded" {
 		t.Errorf("no rule forbids reading, but: %+v", task.Result)
 	}
-	(&leaver{admin: r.Admin, lossOfRight: lossOfRight{because: "forbids"}}).wantWaiting(t, writes)
-	(&leaver{admin: r.Admin, lossOfRight: lossOfRight{because: "was revoked"}}).wantWaiting(t, printsPassword)
+	awaitWaitForOwner(t, r.Admin, writes, "forbids")
+	awaitWaitForOwner(t, r.Admin, printsPassword, "was revoked")
+	for task, err := range r.Admin.JobTasks(ctx, array) {
+		awaitWaitForOwner(t, r.Admin, accessMust(task, err)(t).ID, "was revoked")
+	}
 	if task := accessMust(r.Admin.Get(ctx, printsPassword))(t); task.Lost+task.Failures > 0 {
 		t.Errorf("waiting was counted: %+v", task)
 	}
 	forbid()
 	if task := accessMust(r.Admin.Wait(ctx, writes))(t); task.State != "succeeded" {
 		t.Errorf("the rule is gone, but: %+v", task.Result)
+	}
+
+	successor := accessToken(t, r.Admin, client.TokenRequest{Role: "submitter"})
+	accessMust(r.Admin.TransferOwned(ctx, client.LeftoverTransfer{Owner: "token:" + key.ID, To: "token:" + successor.ID, Kinds: []string{"job"}}))(t)
+	if job := accessMust(r.Admin.WaitJob(ctx, array, nil))(t); job.State != "succeeded" {
+		t.Errorf("after its transfer: %+v", job)
 	}
 
 	stopped := accessMust(r.Admin.StopSecretLeavers(ctx, "key", "password"))(t)
