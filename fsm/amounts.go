@@ -82,28 +82,12 @@ func (w *WorkerView) Total() Resources {
 
 // Available returns the free capacity that a task may take. It has devices only if the task wants some.
 func (w *WorkerView) Available(s *Shape) Resources {
-	free := w.availableBesidesDevices(s)
+	cpu, memory := w.FreeFor(s)
+	free := Resources{CPUMillis: cpu, MemoryBytes: memory, DiskBytes: w.Disk.Free()}
 	if s.Devices != "" {
 		free.Devices = w.Devices.Free()
 	}
 	return free
-}
-
-func (w *WorkerView) availableBesidesDevices(s *Shape) Resources {
-	cpu, memory := w.FreeFor(s)
-	return Resources{CPUMillis: cpu, MemoryBytes: memory, DiskBytes: w.Disk.Free()}
-}
-
-// HasRoom reports whether the worker has the free capacity for a task. Shape.Fits checks the rest.
-func (w *WorkerView) HasRoom(s *Shape) bool {
-	return w.FreeSlots > 0 && !w.Disk.Full && w.hasCapacity(s)
-}
-
-// hasCapacity reports whether Available covers a task's reservation, without allocating.
-func (w *WorkerView) hasCapacity(s *Shape) bool {
-	wanted := s.Reservation()
-	wanted.Devices = ""
-	return w.availableBesidesDevices(s).Covers(wanted) && w.Devices.Fits(s)
 }
 
 // Take counts one attempt's reservation, or with -1 undoes that.

@@ -105,8 +105,7 @@ func (m *machine) fits(n *node, s *Shape) bool {
 
 // hasCapacity is fits without regard to whether the node takes tasks.
 func (m *machine) hasCapacity(n *node, s *Shape) bool {
-	return n.hasRoom(s) && n.attempts() < m.limits.RunningPerNode &&
-		s.Fits(n.desc.Labels, n.desc.Abilities) && m.headroom(s) > 0
+	return m.admits(n, s) && m.headroom(s) > 0
 }
 
 // applyReport ends attempts of one worker.

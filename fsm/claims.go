@@ -9,6 +9,9 @@ import "slices"
 // MaxClaims bounds the tasks that wait for their victims, which every entry examines.
 const MaxClaims = 1024
 
+// moveClaimLevel is the feature level from which a claimant can start on another node.
+const moveClaimLevel = 11
+
 type storedClaim struct {
 	Task TaskID `cbor:"1,keyasint"`
 	Node NodeID `cbor:"2,keyasint"`
@@ -26,7 +29,8 @@ type Preempt struct {
 	Claims []Claim `cbor:"1,keyasint"`
 }
 
-// Claim is an assignment that has to wait for some attempts to stop.
+// Claim is an assignment that has to wait for some attempts to stop. For a task that has a claim
+// already, it names a node on which that can start at once.
 type Claim struct {
 	For     Assignment `cbor:"1,keyasint"`
 	Victims []TaskID   `cbor:"2,keyasint,omitempty"` // besides those that are stopping already
@@ -48,10 +52,14 @@ var CmdPreempt = DefineCommand(41, "preempt", PreemptionLevel, func(tx *Tx, c *P
 
 func (m *machine) applyClaim(c Claim, leaving departures) (granted bool) {
 	t, n := m.tasks.get(c.For.Task), m.nodes[c.For.Node]
-	if t == nil || !t.ready || t.shape.Preemptible || c.For.Attempt != t.attempt+1 {
+	if t == nil || n == nil || c.For.Attempt != t.attempt+1 || !m.couldRun(n, &t.shape.Shape) {
 		return false
 	}
-	if n == nil || !m.couldRun(n, &t.shape.Shape) || m.batchHeadroom(&t.shape.Shape) == 0 || claims.Len(m) >= MaxClaims {
+	if !t.ready {
+		return m.moveClaim(t, n, leaving)
+	}
+	precedence := m.precedenceOf(&t.shape.Shape, t.owner.name)
+	if precedence == (Precedence{}) || m.batchHeadroom(&t.shape.Shape) == 0 || claims.Len(m) >= MaxClaims {
 		return false
 	}
 	if m.claimantWritesVolumeOf(t) {
@@ -61,11 +69,14 @@ func (m *machine) applyClaim(c Claim, leaving departures) (granted bool) {
 	if !m.filesAllow(t, n) {
 		return m.assignAll([]assignment{{task: t.id, attempt: c.For.Attempt, node: n}}) > 0 // it waits for them, or goes to them
 	}
-	namespace, _ := FindNamespace(m, NamespaceName(t.shape.Namespace))
 	for _, id := range c.Victims {
 		victim := m.tasks.get(id)
-		preemptible := victim != nil && victim.state == Running && victim.shape.Preemptible
-		if preemptible && m.victimPriority(&victim.shape.Shape) <= namespace.Quota.CapPriority(t.shape.Priority) {
+		if victim == nil || victim.state != Running || !victim.shape.Preemptible {
+			continue
+		}
+		loan := victim.loan(1)
+		m.protect(&loan)
+		if precedence.Preempts(&loan) {
 			m.preempt(victim)
 			m.notePreemptor(t, victim)
 			leaving.add(victim)
@@ -81,6 +92,55 @@ func (m *machine) applyClaim(c Claim, leaving departures) (granted bool) {
 	m.setTimer(t)
 	claims.Put(m, storedClaim{t.id, n.id, inLine})
 	return true
+}
+
+// moveClaim gives a claimant a node on which it fits now. settleClaims then starts it.
+func (m *machine) moveClaim(t *task, n *node, leaving departures) (moved bool) {
+	c, has := claims.Get(m, sortableKey(uint64(t.id)))
+	if !has || m.claimant(c) == nil || !m.isMovable(t) {
+		return false
+	}
+	if fits, _ := m.prospects(t, n, leaving); !fits {
+		return false
+	}
+	c.Node = n.id
+	claims.Put(m, c)
+	return true
+}
+
+// isMovable reports whether a claimant has its quota, and files that let it start on any node.
+func (m *machine) isMovable(t *task) bool {
+	s := &t.shape.Shape
+	namespace := m.viewNamespace(s.Namespace)
+	if m.cluster.Level < moveClaimLevel || s.Held || namespace.Quota.Headroom(namespace.Usage, s) == 0 {
+		return false
+	}
+	for _, mount := range s.Volumes {
+		v, _ := FindVolume(m, NamespaceName(s.Namespace), mount.Name)
+		if where, _ := m.volumePlacement(t, mount.Mode, m.joinVolume(v)); where != placeAnywhere {
+			return false
+		}
+	}
+	if !s.IsWorkspace() {
+		return true
+	}
+	w := m.workspaceOf(t)
+	return w.placement(true) == placeAnywhere && !m.earlierSandboxMayRun(w)
+}
+
+// markMovable completes the views of claims for the scheduler.
+func (m *machine) markMovable(list []ClaimView) {
+	for i := range list {
+		c, t := &list[i], m.tasks.get(list[i].Task.ID)
+		c.Movable = m.isMovable(t)
+		if !c.Movable {
+			continue
+		}
+		c.Avoids = slices.Concat(m.triedNodesOf(t), m.failingNodes(t, m.now))
+		for _, f := range (nodeSearch{m, t, m.now}).unitsToAvoid() {
+			c.Avoids = append(c.Avoids, f.Streak.Node)
+		}
+	}
 }
 
 // filesAllow reports whether a task's volumes and working copy would let it start on a node.
@@ -158,7 +218,8 @@ func (m *machine) prospects(t *task, n *node, leaving departures) (fits, mayFit 
 	}
 	namespace, _ := FindNamespace(m, NamespaceName(s.Namespace))
 	hasQuota := namespace.Quota.Headroom(m.usageOf(namespace.Name), s) > 0
-	hasSpace := m.hasSpace(n, s) && n.hasRoom(s) && n.attempts() < m.limits.RunningPerNode
+	w := m.workerFor(n, s)
+	hasSpace := w.HasRoom(s) && !n.overdrawn()
 	if hasSpace && leaving.on[n] && s.Devices != "" { // the free units may be of another model, or broken
 		search := nodeSearch{m, t, m.now}
 		hasSpace = search.hasOtherUnitsFree(n, unitsOn(n.id, search.unitsToAvoid()))
@@ -223,6 +284,11 @@ type ClaimView struct {
 	Owner          string
 	Shape          *Shape // shared
 	CPULimitMillis int64
+	Task           QueuedTask
+
+	// These are set only in a view with classes.
+	Movable bool     // it may start on another node that has the capacity free
+	Avoids  []NodeID // but not on these
 }
 
 func (m *machine) viewClaims() (list []ClaimView) {
@@ -231,7 +297,7 @@ func (m *machine) viewClaims() (list []ClaimView) {
 	}
 	for c := range claims.Scan(m, "", "") {
 		if t := m.claimant(c); t != nil {
-			list = append(list, ClaimView{c.Node, t.owner.name, &t.shape.Shape, t.cpuLimit()})
+			list = append(list, ClaimView{Node: c.Node, Owner: t.owner.name, Shape: &t.shape.Shape, CPULimitMillis: t.cpuLimit(), Task: QueuedTask{t.id, t.attempt + 1}})
 		}
 	}
 	return list

@@ -65,6 +65,7 @@ func (m *machine) applySetFeatureLevel(e *envelope) (Result, error) {
 	m.cluster.Level = c.Level
 	m.resetRunTimers()
 	m.releaseWorkspaceCPUs()
+	m.updateSeparateGPUs()
 	m.recordPolicy("", "set before the upgrade")
 	m.changes = append(m.changes, Change{Kind: ChangeCluster})
 	return Result{}, nil

@@ -31,6 +31,8 @@ const (
 	perTaskPrefix = "device-per-task:"
 	devicePrefix  = "device:"
 	reservePrefix = "device-reserve:"
+	// defaultReserve comes with a reserve that nobody has configured. Earlier releases skip it.
+	defaultReserve = reservePrefix + "default"
 )
 
 // Devices is a number of units for each of some kinds, as in "gpu=2,kvm=1". The kinds are sorted,
@@ -173,6 +175,8 @@ type DeviceOffer struct {
 	PerTask Devices
 	// ReservePercent is the part of its CPUs and memory that tasks without a device cannot take.
 	ReservePercent int64
+	// ReserveIsDefault is true if nobody has configured that. See ReserveWaiver.
+	ReserveIsDefault bool
 	// OtherGPUs are the units that are GPUs, of other kinds than "gpu".
 	OtherGPUs Devices
 }
@@ -202,6 +206,9 @@ func (o DeviceOffer) Abilities() (abilities []string) {
 	if o.ReservePercent > 0 { // also while all units are withdrawn
 		abilities = append(abilities, reservePrefix+strconv.FormatInt(o.ReservePercent, 10))
 	}
+	if o.ReserveIsDefault {
+		abilities = append(abilities, defaultReserve)
+	}
 	return abilities
 }
 
@@ -217,6 +224,7 @@ func DeviceOfferOf(abilities []string) (o DeviceOffer) {
 		o.Units = o.Units.Max(announced(ability, devicePrefix))
 		o.PerTask = o.PerTask.Max(announced(ability, perTaskPrefix))
 		o.OtherGPUs = o.OtherGPUs.Max(announced(ability, isGPUPrefix))
+		o.ReserveIsDefault = o.ReserveIsDefault || ability == defaultReserve
 		if text, ok := strings.CutPrefix(ability, reservePrefix); ok {
 			percent, _ := strconv.ParseInt(text, 10, 64)
 			o.ReservePercent = max(o.ReservePercent, min(percent, 100))
@@ -241,6 +249,7 @@ func (o DeviceOffer) On(cpuMillis, memoryBytes int64) WorkerDevices {
 		ForOneTask:      o.ForOneTask(),
 		KeptCPUMillis:   cpuMillis * o.ReservePercent / 100,
 		KeptMemoryBytes: memoryBytes * o.ReservePercent / 100,
+		KeptByDefault:   o.ReserveIsDefault,
 	}
 }
 
@@ -270,6 +279,8 @@ type WorkerDevices struct {
 
 	// What tasks with a device can always have. Only the scheduler keeps others out of it.
 	KeptCPUMillis, KeptMemoryBytes int64
+	KeptByDefault                  bool
+	Waiver                         *ReserveWaiver // nil if it keeps that from every task
 }
 
 // Free returns the units that no attempt holds.
@@ -296,20 +307,6 @@ func (d *WorkerDevices) Withheld(s *Shape) (cpuMillis, memoryBytes int64) {
 	return max(0, d.KeptCPUMillis-d.Used.CPUMillis), max(0, d.KeptMemoryBytes-d.Used.MemoryBytes)
 }
 
-// FreeFor returns the free capacity that a task may take.
-func (w *WorkerView) FreeFor(s *Shape) (cpuMillis, memoryBytes int64) {
-	cpu, memory := w.Devices.Withheld(s)
-	return w.FreeCPUMillis - cpu, w.FreeMemoryBytes - memory
-}
-
-// TotalFor returns the capacity that a task could take if the worker were idle.
-func (w *WorkerView) TotalFor(s *Shape) (cpuMillis, memoryBytes int64) {
-	if s.Devices != "" {
-		return w.TotalCPUMillis, w.TotalMemoryBytes
-	}
-	return w.TotalCPUMillis - w.Devices.KeptCPUMillis, w.TotalMemoryBytes - w.Devices.KeptMemoryBytes
-}
-
 // describe replaces what a node has registered.
 func (n *node) describe(desc Node) {
 	used := n.devices.Used
@@ -320,8 +317,9 @@ func (n *node) describe(desc Node) {
 
 // ExceededKind returns the first kind of which the quota has too few units left for a task, or "".
 func (q Quota) ExceededKind(u NamespaceUsage, s *Shape) string {
-	for kind, units := range s.chargedDevices().All() {
-		if limit := q.Devices.Count(kind); limit > 0 && u.Devices.Count(kind)+units > limit {
+	used := q.Counted(u.Devices)
+	for kind, units := range q.Counted(s.chargedDevices()).All() {
+		if limit := q.Devices.Count(kind); limit > 0 && used.Count(kind)+units > limit {
 			return kind
 		}
 	}

@@ -128,14 +128,6 @@ func (m *machine) failingNodes(t *task, now int64) (nodes []NodeID) {
 	return nodes
 }
 
-// couldRun reports whether a node would take a task if it were idle.
-func (m *machine) couldRun(n *node, s *Shape) bool {
-	w := n.workerView(0)
-	w.Disk = m.workerDisk(n)
-	idle := w.Idle()
-	return m.takesTasks(n) && idle.HasRoom(s) && s.Fits(n.desc.Labels, n.desc.Abilities)
-}
-
 // makesWayFor reports whether a busy node runs a task of the same step, or has just
 // started one from the same line. Either will leave space of the right size.
 func (n *node) makesWayFor(t *task, now int64) bool {

@@ -4,11 +4,14 @@ import "strings"
 
 // A GPU of the kind "gpu" also counts under its model, so "gpu=2,gpu-model-t4=2" is two units.
 // A GPU that is offered under another name goes only to tasks that ask for that name, because
-// the policy permits kinds. It still counts against the quota of GPUs.
+// the policy permits kinds. It still counts against the quota of GPUs, unless its kind has a larger one.
 
 const (
 	gpuKind        = "gpu"
 	gpuModelPrefix = "gpu-model-"
+
+	// separateGPUsLevel is the feature level of Quota.SeparateGPUs.
+	separateGPUsLevel = 11
 
 	// NoUnits stands in a change of devices for a kind that is given up.
 	NoUnits = -1
@@ -95,4 +98,44 @@ func (m *machine) countOtherGPUs(t *task, n *node) (corrected bool) {
 	encodedShape, _ := Marshal(shape) // both were decoded from CBOR
 	encodedSpec, _ := Marshal(spec)
 	return m.replaceTaskSpec(t, encodedShape, encodedSpec) == nil
+}
+
+// Counted returns charged devices as they count against the quota.
+func (q Quota) Counted(charged Devices) Devices {
+	for kind := range q.SeparateGPUs.All() {
+		charged = charged.With(gpuKind, max(0, charged.Count(gpuKind)-charged.Count(kind)))
+	}
+	return charged
+}
+
+// separateGPUs returns the limits of those kinds of GPUs whose own limit exceeds that of all GPUs,
+// which would otherwise be without effect. A kind is a GPU if it was known as one, or a node says so.
+func (m *machine) separateGPUs(limits, known Devices) Devices {
+	all := limits.Count(gpuKind)
+	larger := limits.filter(func(_ string, units int64) bool { return all > 0 && units > all })
+	if larger == "" || m.cluster.Level < separateGPUsLevel {
+		return ""
+	}
+	for _, n := range m.nodeOrder {
+		known = known.Max(DeviceOfferOf(n.desc.Abilities).OtherGPUs)
+	}
+	return larger.filter(func(kind string, _ int64) bool { return known.Count(kind) > 0 })
+}
+
+// updateSeparateGPUs follows a change of the feature level, of the nodes' offers, or of all quotas.
+func (m *machine) updateSeparateGPUs() {
+	for _, n := range Namespaces.List(m, "") {
+		separate := m.separateGPUs(n.Quota.Devices, n.Quota.SeparateGPUs)
+		if separate != n.Quota.SeparateGPUs {
+			n.Quota.SeparateGPUs = separate
+			Namespaces.Put(m, n)
+		}
+	}
+}
+
+func init() {
+	OnRestore(func(tx *Tx, _, _ View) error {
+		tx.updateSeparateGPUs()
+		return nil
+	})
 }

@@ -76,7 +76,7 @@ func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 	case plan.MaxFailures > 0 && s.Failed >= plan.MaxFailures:
 		move = stepMove{end: Failed, reason: fmt.Sprintf("stopped at the failure limit of %d; %s", plan.MaxFailures, s.FirstLoss)}
 	case left > 0:
-		move.release = m.releasable(j.Plan.Namespace, plan, s.Active, left)
+		move.release = m.releasable(j, plan, s.Active, left)
 		if j.startsInAnyOrder(step) {
 			scan := m.scanEach(j, step, move.release)
 			move.release, move.pass = len(scan.ready), scan.next > s.Next
@@ -116,32 +116,18 @@ func pastTense(s TaskState) string {
 
 // releasable returns how many of a step's remaining tasks to create now. It
 // observes every bound that would make Submit refuse them for now.
-func (m *machine) releasable(namespace string, plan *StepPlan, active, left int) int {
-	ns, _ := FindNamespace(m, namespace)
-	usage, specBytes := m.usageOf(namespace), int64(len(plan.Spec)+jobStampBytes)
+func (m *machine) releasable(j *Job, plan *StepPlan, active, left int) int {
+	usage, specBytes := m.usageOf(j.Plan.Namespace), int64(len(plan.Spec)+jobStampBytes)
 	batch := min(releaseTasks, releaseBytes/specBytes)
 	if int64(active)-usage.Running > (windowBatches-1)*batch || m.isHeld(plan) {
 		return 0
 	}
 	return int(max(0, min(
 		batch, int64(left), int64(cmp.Or(plan.maxActive(), unlimited)-active),
-		m.queueQuotaFor(plan, ns.Quota)-usage.Queued,
+		m.queuePlacesFor(j, plan),
 		int64(m.limits.QueueBound)-int64(m.queueUse()),
 		(int64(m.limits.StateBytes)-int64(m.bytes()))/specBytes,
 	)))
-}
-
-// queueReserveLevel is the feature level from which arrays leave a part of a namespace's queue to other tasks.
-const queueReserveLevel = 9
-
-// queueQuotaFor returns how far a step may fill its namespace's queue. An array would take every
-// place as soon as it is free, so it leaves a tenth of them for submissions that cannot wait.
-func (m *machine) queueQuotaFor(plan *StepPlan, quota Quota) int64 {
-	places := cmp.Or(quota.QueuedTasks, unlimited)
-	if plan.Size() == 1 || m.cluster.Level < queueReserveLevel {
-		return places
-	}
-	return places - (quota.QueuedTasks+5)/10
 }
 
 // advanceJob makes the moves that are due. Result.Count is the number of new tasks.

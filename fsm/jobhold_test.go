@@ -4,7 +4,7 @@ import "testing"
 
 func TestHeldArrayLeavesTheQueueToOthers(t *testing.T) {
 	r := newJobRig(t, Limits{})
-	r.ok(CmdPutNamespace, PutNamespace{Name: DefaultNamespace, Update: true, Quota: Quota{QueuedTasks: 3}})
+	r.ok(CmdPutNamespace, PutNamespace{Name: DefaultNamespace, Update: true, Quota: Quota{QueuedTasks: 4}})
 	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("a", 5))})
 	r.assign(1, 1, "w")
 	r.advanceJobs()
@@ -22,13 +22,15 @@ func TestArrayLeavesAPartOfTheQueueToOthers(t *testing.T) {
 	r := newJobRig(t, Limits{})
 	r.ok(CmdPutNamespace, PutNamespace{Name: DefaultNamespace, Update: true, Quota: Quota{QueuedTasks: 20}})
 	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("a", 60))})
-	if queued := r.advanceJobs(); len(queued) != 18 {
+	if queued := r.advanceJobs(); len(queued) != 16 {
 		t.Fatalf("the array has queued %d tasks", len(queued))
 	}
-	r.submit(Shape{})
+	for range 3 {
+		r.submit(Shape{})
+	}
 	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("b", 1))})
 	if queued := r.advanceJobs(); len(queued) != 20 {
-		t.Fatalf("with a task and a job of one, %d tasks are queued", len(queued))
+		t.Fatalf("with three tasks and a job of one, %d tasks are queued", len(queued))
 	}
 }
 

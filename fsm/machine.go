@@ -47,6 +47,7 @@ type machine struct {
 	defaultUsage NamespaceUsage
 	shares       map[userKey]Resources // see UserView.Share
 	unshared     map[string]Resources  // see NamespaceView.Unshared
+	requeued     map[string]int64      // by a namespace's name: see task.isRequeuedLoan
 
 	// Of snapshots.
 	gen   uint32
@@ -81,6 +82,7 @@ func newMachine(limits Limits) *machine {
 		usage:     map[string]NamespaceUsage{},
 		shares:    map[userKey]Resources{},
 		unshared:  map[string]Resources{},
+		requeued:  map[string]int64{},
 		requests:  requestTable{byID: map[RequestID]uint64{}},
 		cluster:   cluster{Level: BaseFeatureLevel},
 	}

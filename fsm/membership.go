@@ -34,6 +34,9 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 	if n.devices.Total != offered {
 		m.forgetFailingUnits(n.id)
 	}
+	if DeviceOfferOf(n.desc.Abilities).OtherGPUs != "" {
+		m.updateSeparateGPUs()
+	}
 	n.registered, n.lost = true, false
 	if restarted {
 		m.loseAttempts(n, m.now, "the worker restarted")

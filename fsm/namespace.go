@@ -95,6 +95,9 @@ func (c *PutNamespace) validate() error {
 }
 
 func (c *PutNamespace) featureLevel() uint32 {
+	if c.Quota.Reclaim || c.Quota.SeparateGPUs != "" {
+		return publicPreemptionLevel
+	}
 	if c.Quota.Borrow {
 		return PreemptionLevel
 	}
@@ -127,7 +130,9 @@ var CmdPutNamespace = DefineCommand(45, "put_namespace", 2, func(tx *Tx, c *PutN
 	default:
 		n.CreatedAt = tx.Now()
 	}
+	known := n.Quota.SeparateGPUs
 	n.Quota = c.Quota
+	n.Quota.SeparateGPUs = tx.separateGPUs(n.Quota.Devices, known)
 	Namespaces.Put(tx, n)
 	return Result{}
 })

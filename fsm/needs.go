@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -47,4 +48,19 @@ func Meets(abilities []string, need string) bool {
 		rest, below := strings.CutPrefix(wanted, strings.TrimSuffix(offered, "/"))
 		return ok && below && (rest == "" || rest[0] == '/') && (writable || !writes)
 	})
+}
+
+// MissingAbility returns the first of a task's Abilities and Needs that the worker lacks, or "".
+func (w *WorkerView) MissingAbility(s *Shape) string {
+	for _, ability := range s.Abilities {
+		if !slices.Contains(w.Abilities, ability) {
+			return cmp.Or(ability, `""`)
+		}
+	}
+	for _, need := range s.Needs {
+		if !Meets(w.Abilities, need) {
+			return cmp.Or(need, `""`)
+		}
+	}
+	return ""
 }

@@ -21,7 +21,7 @@ type node struct {
 	used     Resources // by running and stopping attempts; the latter hold no disk
 	cpuLimit int64     // see WorkerView.CPULimitMillis
 	devices  WorkerDevices
-	loans    []Loan // of its running tasks, without Priority and Leaving
+	loans    []Loan // of its running tasks, without Priority, Leaving and Excess
 }
 
 // stoppingAttempt was superseded while its worker was alive, and may still run. It
@@ -48,12 +48,6 @@ type removedNode struct {
 
 func (m *machine) takesTasks(n *node) bool {
 	return n.registered && !n.lost && !n.draining && n.desc.CPUMillis > 0 && !m.cordoned(n) && !m.outdated(n)
-}
-
-// hasRoom is what commands enforce. Only the scheduler counts disk, and what is kept for tasks with a device.
-func (n *node) hasRoom(s *Shape) bool {
-	after := n.used.Plus(s.Reservation(), 1)
-	return after.CPUMillis <= int64(n.desc.CPUMillis) && after.MemoryBytes <= int64(n.desc.MemoryBytes) && n.devices.Fits(s)
 }
 
 func (n *node) use(reservation Resources, sign int64) {

@@ -33,11 +33,12 @@ func (s *State) Openings(perClass, classes int) PlanView {
 // openLines returns the first of one priority, by their oldest task.
 func (s *State) openLines(v PlanView, priority, limit int) []*class {
 	type line struct {
-		class *class // its shape never changes, all else only under the lock
-		head  TaskID
+		class      *class // its shape never changes, all else only under the lock
+		head       TaskID
+		precedence Precedence
 	}
 	var found, some []line
-	withoutVictims := v.WorkersFor(uint8(priority))
+	withoutVictims := map[Precedence][]WorkerView{}
 	for from, more := 0, true; more; from += linesAtOnce {
 		s.mu.RLock()
 		all := s.m.lines[priority].items
@@ -45,16 +46,18 @@ func (s *State) openLines(v PlanView, priority, limit int) []*class {
 		some = some[:0]
 		for _, c := range all[min(from, len(all)):min(from+linesAtOnce, len(all))] {
 			if s.m.headroom(&c.shape) > 0 {
-				some = append(some, line{c, c.head})
+				some = append(some, line{c, c.head, s.m.precedenceOf(&c.shape, c.owner)})
 			}
 		}
 		s.mu.RUnlock()
 		for _, l := range some {
-			shape, workers := &l.class.shape, withoutVictims
-			if shape.Preemptible {
-				workers = v.Workers
+			workers, known := withoutVictims[l.precedence]
+			if !known {
+				workers = v.WorkersWithout(l.precedence)
+				withoutVictims[l.precedence] = workers
 			}
-			if slices.ContainsFunc(workers, func(w WorkerView) bool { return w.HasRoom(shape) && shape.Fits(w.Labels, w.Abilities) }) {
+			shape := &l.class.shape
+			if slices.ContainsFunc(workers, func(w WorkerView) bool { return w.HasRoom(shape) && w.Suits(shape) }) {
 				found = append(found, l)
 			}
 		}

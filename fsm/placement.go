@@ -15,9 +15,6 @@ const ReserveAfter = 5 * time.Second
 // PackingLevel is the feature level of the placement Auto. From it on, a workspace reserves no CPU.
 const PackingLevel = 10
 
-// DefaultPriority is the priority of a task that names none.
-const DefaultPriority = 50
-
 // NamespaceView is a namespace with ready tasks.
 type NamespaceView struct {
 	Name  string // as a Shape stores it
@@ -51,7 +48,7 @@ type backlogClass class
 
 func (c *backlogClass) setPos(p int) { c.backlogPos = p }
 func (c *backlogClass) less(o *backlogClass) bool {
-	return c.shape.Rank() > o.shape.Rank() || c.shape.Rank() == o.shape.Rank() && c.head < o.head
+	return CompareOwn(&c.shape, c.head, &o.shape, o.head) < 0
 }
 
 // compare orders classes by namespace, rank and age.
@@ -59,7 +56,7 @@ func (c *backlogClass) compare(o *backlogClass) int {
 	if c.shape.Namespace != o.shape.Namespace {
 		return cmp.Compare(c.shape.Namespace, o.shape.Namespace)
 	}
-	return cmp.Or(cmp.Compare(o.shape.Rank(), c.shape.Rank()), cmp.Compare(c.head, o.head))
+	return CompareOwn(&c.shape, c.head, &o.shape, o.head)
 }
 
 func (m *machine) findBacklog(user userKey) (at int, found bool) {
@@ -95,11 +92,16 @@ func (m *machine) moveInBacklog(c *class) {
 	}
 }
 
+// viewNamespace takes a name as a Shape stores it.
+func (m *machine) viewNamespace(stored string) NamespaceView {
+	n, _ := FindNamespace(m, NamespaceName(stored))
+	return NamespaceView{Name: stored, Quota: n.Quota, Usage: m.usageOf(n.Name), Unshared: m.unshared[stored]}
+}
+
 // viewBacklog adds a user, its namespace and its first classes to a view.
 func (m *machine) viewBacklog(v *PlanView, b *backlog, perClass, classes int) {
 	if len(v.Namespaces) == 0 || v.Namespaces[len(v.Namespaces)-1].Name != b.namespace {
-		n, _ := FindNamespace(m, NamespaceName(b.namespace))
-		v.Namespaces = append(v.Namespaces, NamespaceView{Name: b.namespace, Quota: n.Quota, Usage: m.usageOf(n.Name), Unshared: m.unshared[b.namespace]})
+		v.Namespaces = append(v.Namespaces, m.viewNamespace(b.namespace))
 	}
 	pausedUntil := findPreemptor(m, b.namespace, b.owner).pausedUntil()
 	v.Users = append(v.Users, UserView{Namespace: b.namespace, Owner: b.owner, Share: m.shares[b.userKey], PreemptsAfter: pausedUntil})

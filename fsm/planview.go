@@ -6,7 +6,8 @@ import "slices"
 // of the lines. It is a copy, so planning needs no lock; Assign checks the
 // plan against the state again.
 type PlanView struct {
-	Now     int64 // the state's time, Unix ns
+	Now     int64  // the state's time, Unix ns
+	Level   uint32 // the cluster's feature level
 	Workers []WorkerView
 	Classes []ClassView
 
@@ -64,19 +65,19 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	m := s.m
-	v := PlanView{Now: m.now, Workers: make([]WorkerView, 0, len(m.nodeOrder))}
+	v := PlanView{Now: m.now, Level: m.cluster.Level, Workers: make([]WorkerView, 0, len(m.nodeOrder))}
+	waiver := m.reserveWaiver()
 	for _, n := range m.nodeOrder {
 		if m.takesTasks(n) {
-			w := n.workerView(m.limits.RunningPerNode)
-			w.Devices.Used.Units = m.unitsInUse(n)
-			report, known := NodeDisks.Get(m, string(n.id))
-			w.Disk = n.diskAs(report, known)
-			w.TakenMemoryBytes = report.TakenMemoryBytes
-			w.Ephemeral = slices.Contains(w.Labels, Label{LabelEphemeral, "true"})
+			w := m.viewWorker(n)
+			w.Devices.Waiver = waiver
 			v.Workers = append(v.Workers, w)
 		}
 	}
 	v.Loans, v.Claims = m.viewLoans(), m.viewClaims()
+	if classes > 0 {
+		m.markMovable(v.Claims)
+	}
 	listed := 0
 	for i := range m.backlogs {
 		listed += min(m.backlogs[i].classes.len(), max(classes, 0))
@@ -86,6 +87,17 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 		m.viewBacklog(&v, &m.backlogs[i], perClass, classes)
 	}
 	return v
+}
+
+// viewWorker is node.workerView with what the tables know of the node.
+func (m *machine) viewWorker(n *node) WorkerView {
+	w := n.workerView(m.limits.RunningPerNode)
+	w.Devices.Used.Units = m.unitsInUse(n)
+	report, known := NodeDisks.Get(m, string(n.id))
+	w.Disk = n.diskAs(report, known)
+	w.TakenMemoryBytes = report.TakenMemoryBytes
+	w.Ephemeral = slices.Contains(w.Labels, Label{LabelEphemeral, "true"})
+	return w
 }
 
 func (n *node) workerView(slots int) WorkerView {

@@ -53,3 +53,13 @@ var CmdSetPool = DefineCommand(108, "set_pool", PoolLevel, func(tx *Tx, c *SetPo
 	Pools.Put(tx, c.Pool)
 	return Result{}
 })
+
+// Worker returns an idle worker of the pool. The state does not know its labels.
+func (r PoolRecord) Worker() WorkerView {
+	w := WorkerView{
+		Abilities: r.Abilities, TotalCPUMillis: r.CPUMillis, TotalMemoryBytes: r.MemoryBytes,
+		Disk:    WorkerDisk{Known: r.DiskBytes > 0, TotalBytes: r.DiskBytes},
+		Devices: DeviceOfferOf(r.Abilities).On(r.CPUMillis, r.MemoryBytes),
+	}
+	return w.Idle()
+}

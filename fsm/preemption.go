@@ -74,13 +74,17 @@ func (m *machine) countPreemption(t *task) {
 type Loan struct {
 	Node           NodeID
 	Owner          string
-	Shape          *Shape  // as in a ClassView
-	CPULimitMillis int64   // of each
-	Models         Devices // that each holds without having asked for them
-	Count          int64   // a negative one corrects another entry of its list
-	Priority       uint8   // the least that may preempt them
-	Leaving        bool    // they have been told to stop
+	Shape          *Shape    // as in a ClassView
+	CPULimitMillis int64     // of each
+	Models         Devices   // that each holds without having asked for them
+	Count          int64     // a negative one corrects another entry of its list
+	Priority       uint8     // the least that may preempt them
+	Leaving        bool      // they have been told to stop
+	Excess         Resources // by how much their namespace's preemptible tasks exceed its quota
 }
+
+// Borrowed reports whether the loan's namespace is beyond its quota.
+func (l *Loan) Borrowed() bool { return l.Excess != Resources{} }
 
 func (t *task) loan(count int64) Loan {
 	return Loan{Node: t.node.id, Owner: t.owner.name, Shape: &t.shape.class.shape, CPULimitMillis: t.cpuLimit(), Count: count}
@@ -123,16 +127,6 @@ func (n *node) countLoan(l Loan) {
 	}
 }
 
-// victimPriority returns the least priority that may preempt a shape. A priority does not
-// protect the tasks of a namespace that is beyond its quota.
-func (m *machine) victimPriority(s *Shape) uint8 {
-	n, _ := FindNamespace(m, NamespaceName(s.Namespace))
-	if n.Quota.Borrowed(m.usageOf(n.Name)) != (Resources{}) {
-		return 0
-	}
-	return n.Quota.CapPriority(s.Priority)
-}
-
 // loanOf returns the zero Loan for a running task that is not preemptible, and for a victim that
 // is overdue, as one may be whose command has ended and whose outputs cannot be stored.
 func (m *machine) loanOf(t *task) Loan {
@@ -140,7 +134,7 @@ func (m *machine) loanOf(t *task) Loan {
 		return Loan{}
 	}
 	l := m.loanWithModels(t, 1)
-	l.Priority = m.victimPriority(l.Shape)
+	m.protect(&l)
 	if recalls.Len(m) == 0 {
 		return l
 	}
@@ -177,7 +171,7 @@ func (m *machine) viewLoans() (list []Loan) {
 		}
 	}
 	for i := range list {
-		list[i].Priority = m.victimPriority(list[i].Shape)
+		m.protect(&list[i])
 	}
 	return list
 }
@@ -191,9 +185,14 @@ func (w *WorkerView) TakeLoan(l *Loan, sign int64) {
 	w.CPULimitMillis += sign * l.Count * l.CPULimitMillis
 }
 
-// WorkersFor returns the workers as they would be without the attempts that a task of some priority may preempt.
+// WorkersFor is WorkersWithout for an ordinary task of some priority against everyone.
 func (v PlanView) WorkersFor(priority uint8) []WorkerView {
-	if len(v.Loans) == 0 {
+	return v.WorkersWithout(Precedence{ordinary: true, public: priority, own: priority})
+}
+
+// WorkersWithout returns the workers as they would be without the attempts that a task may preempt.
+func (v PlanView) WorkersWithout(p Precedence) []WorkerView {
+	if len(v.Loans) == 0 || p == (Precedence{}) {
 		return v.Workers
 	}
 	workers := slices.Clone(v.Workers)
@@ -202,7 +201,7 @@ func (v PlanView) WorkersFor(priority uint8) []WorkerView {
 		byID[workers[i].ID] = &workers[i]
 	}
 	for i, l := range v.Loans {
-		if w := byID[l.Node]; w != nil && l.Priority <= priority {
+		if w := byID[l.Node]; w != nil && p.Preempts(&v.Loans[i]) {
 			w.TakeLoan(&v.Loans[i], -1)
 		}
 	}
@@ -229,8 +228,9 @@ func (q Quota) Borrowed(u NamespaceUsage) Resources {
 		CPUMillis:   beyond(u.CPUMillis, q.CPUMillis, u.Preemptible.CPUMillis),
 		MemoryBytes: beyond(u.MemoryBytes, q.MemoryBytes, u.Preemptible.MemoryBytes),
 	}
+	used, lent := q.Counted(u.Devices), q.Counted(u.Preemptible.Devices)
 	for kind, limit := range q.Devices.All() {
-		borrowed.Devices = borrowed.Devices.With(kind, beyond(u.Devices.Count(kind), limit, u.Preemptible.Devices.Count(kind)))
+		borrowed.Devices = borrowed.Devices.With(kind, beyond(used.Count(kind), limit, lent.Count(kind)))
 	}
 	return borrowed
 }

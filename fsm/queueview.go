@@ -18,22 +18,6 @@ type QueuePlace struct {
 	Rivals  int  // other users whose tasks rank the same, and take turns with its owner's
 }
 
-// Rank orders one user's tasks: by priority, and then ordinary before preemptible. Higher goes first.
-func (s *Shape) Rank() int { return rank(s.Priority, s.Preemptible) }
-
-// PublicRank is a shape's Rank against other users. Priorities below the default order only a user's
-// own tasks. The cap applies here because a task may have been queued before it was set.
-func (q *Quota) PublicRank(s *Shape) int {
-	return rank(q.CapPriority(max(s.Priority, DefaultPriority)), s.Preemptible)
-}
-
-func rank(priority uint8, preemptible bool) int {
-	if preemptible {
-		return 2 * int(priority)
-	}
-	return 2*int(priority) + 1
-}
-
 // PlaceInQueue is not ok unless the task is ready. It ignores that tasks may need different nodes.
 func (s *State) PlaceInQueue(id TaskID) (place QueuePlace, ok bool) {
 	s.mu.RLock()
@@ -71,11 +55,11 @@ func (p *placeCount) visit() bool {
 
 func (p *placeCount) addOwn(b *backlog) {
 	b.classes.ascend(func(c *backlogClass) bool {
-		switch order := cmp.Compare(c.shape.Rank(), p.t.shape.Rank()); {
-		case order < 0, order == 0 && c.head >= p.t.id:
+		switch {
+		case CompareOwn(&c.shape, c.head, &p.t.shape.Shape, p.t.id) >= 0:
 			return false
 		case c.shape.Held:
-		case order > 0:
+		case c.shape.Rank() > p.t.shape.Rank():
 			p.Ahead += c.fresh.n + c.back.len()
 		default:
 			p.addEarlier(c)
@@ -146,7 +130,11 @@ func (s *State) Waiters() (list []Waiters) {
 		j, _ := Jobs.Get(s, a.ID.Key())
 		w := Waiters{Account: Account{a.Namespace, j.Owner}}
 		for i, step := range j.Steps {
-			if plan := &j.Plan.Steps[i]; step.Active > 0 && !step.State.Terminal() && !plan.byElement() {
+			plan := &j.Plan.Steps[i]
+			if step.State.Terminal() || len(step.Waits) > 0 && step.Active == 0 || plan.byElement() {
+				continue
+			}
+			if step.Active > 0 || !plan.Template().Shape.Held { // the queue may have no place for its first task
 				w.Uncreated += plan.Size() - step.Active - step.Succeeded - step.Failed - step.Cancelled
 			}
 		}

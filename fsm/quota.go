@@ -24,6 +24,11 @@ type Quota struct {
 
 	// Borrow lets preemptible tasks exceed the limits. They then hold up no other task of the namespace.
 	Borrow bool `cbor:"360,keyasint,omitempty"`
+	// Reclaim lets preemptible tasks within the limits preempt the borrowers of other namespaces.
+	Reclaim bool `cbor:"440,keyasint,omitempty"`
+
+	// SeparateGPUs is the part of Devices that does not count against the limit of "gpu". The state sets it.
+	SeparateGPUs Devices `cbor:"441,keyasint,omitempty"`
 }
 
 // capsLevel is the feature level of a quota's caps on single tasks.
@@ -89,9 +94,10 @@ func (q Quota) Headroom(u NamespaceUsage, s *Shape) int {
 	if q.MemoryBytes > 0 && memory > 0 {
 		n = min(n, (q.MemoryBytes-u.MemoryBytes)/memory)
 	}
-	for kind, units := range s.chargedDevices().All() {
+	used := q.Counted(u.Devices)
+	for kind, units := range q.Counted(s.chargedDevices()).All() {
 		if limit := q.Devices.Count(kind); limit > 0 {
-			n = min(n, (limit-u.Devices.Count(kind))/units)
+			n = min(n, (limit-used.Count(kind))/units)
 		}
 	}
 	return int(max(n, 0))
@@ -119,6 +125,12 @@ func (m *machine) count(t *task, queued, running int) {
 	u := m.usageOf(name)
 	u.Queued += int64(queued)
 	u.Running += int64(running)
+	if queued != 0 && t.isRequeuedLoan() {
+		m.requeued[name] += int64(queued)
+		if m.requeued[name] == 0 {
+			delete(m.requeued, name)
+		}
+	}
 	if !t.awaitsTurn {
 		u = u.With(&t.shape.Shape, int64(running))
 	}
@@ -155,8 +167,10 @@ func (m *machine) admitToNamespace(subs []submission) Result {
 	if !ok {
 		return m.RequireNamespace(n.Name)
 	}
+	preemptible := false
 	for i := range subs {
 		s := &subs[i].shape.Shape
+		preemptible = preemptible || s.Preemptible
 		if s.Namespace != ShapeNamespace(n.Name) {
 			return refuse(CodeInvalid, "the tasks of a submission must be in one namespace")
 		}
@@ -164,7 +178,7 @@ func (m *machine) admitToNamespace(subs []submission) Result {
 			return m.fitsQuota(s)
 		}
 	}
-	if limit, queued := n.Quota.QueuedTasks, m.usageOf(n.Name).Queued; limit > 0 && queued+int64(len(subs)) > limit {
+	if limit, queued := n.Quota.QueuedTasks, m.queuedAgainst(&n, preemptible); limit > 0 && queued+int64(len(subs)) > limit {
 		return refuse(CodeQueueFull, "namespace %q has %d queued tasks, and %d more would exceed its quota of %d", n.Name, queued, len(subs), limit)
 	}
 	return Result{}

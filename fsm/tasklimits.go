@@ -50,7 +50,7 @@ func (m *machine) fitsQuota(s *Shape) Result {
 	}
 	if kind := n.Quota.ExceededKind(NamespaceUsage{}, s); kind != "" {
 		return refuse(CodeInvalid, "a task with %d %s devices exceeds the whole quota of namespace %q, which is %d: request fewer, or have the quota raised",
-			s.chargedDevices().Count(kind), kind, n.Name, n.Quota.Devices.Count(kind))
+			n.Quota.Counted(s.chargedDevices()).Count(kind), kind, n.Name, n.Quota.Devices.Count(kind))
 	}
 	cpu, memory := s.Charged()
 	return refuse(CodeInvalid, "a task with %d CPU millis and %d MiB exceeds the whole quota of namespace %q: request less, or have the quota raised", cpu, memory>>20, n.Name)
@@ -87,8 +87,9 @@ func (m *machine) memoryThatFits(s Shape, wanted uint64) uint64 {
 	var largest uint64
 	for _, n := range m.nodeOrder {
 		w := n.workerView(0)
-		if m.cluster.Level < DevicesLevel {
-			w.Devices = WorkerDevices{} // an older replica sees no offer in the abilities
+		waived := m.cluster.Level >= waiverLevel && w.Devices.KeptByDefault
+		if waived || m.cluster.Level < DevicesLevel { // an older replica sees no offer in the abilities
+			w.Devices = WorkerDevices{}
 		}
 		if cpu, memory := w.TotalFor(&s); cpu >= int64(s.CPUMillis) && s.Fits(w.Labels, w.Abilities) {
 			largest = max(largest, uint64(memory))

@@ -217,9 +217,3 @@ func (s nodeSearch) available(n *node) bool {
 	}
 	return s.m.hasSpace(&later, shape)
 }
-
-// hasSpace is the scheduler's test of a node's free CPUs, memory, devices and disk.
-func (m *machine) hasSpace(n *node, s *Shape) bool {
-	w := n.workerView(0)
-	return w.hasCapacity(s) && m.workerDisk(n).Fits(s)
-}

@@ -181,31 +181,3 @@ func (c *Constraint) Matches(labels []Label) bool {
 	}
 	return false
 }
-
-// Fits reports whether a worker with these labels and abilities may run tasks
-// of the shape, capacity aside. The scheduler asks the same question.
-func (s *Shape) Fits(labels []Label, abilities []string) bool {
-	for i := range s.Constraints {
-		if !s.Constraints[i].Matches(labels) {
-			return false
-		}
-	}
-	for _, need := range s.Needs {
-		if !Meets(abilities, need) {
-			return false
-		}
-	}
-	if s.Devices != "" && DeviceOfferOf(abilities).ForOneTask().Lacks(s.Devices) != "" {
-		return false
-	}
-need:
-	for _, want := range s.Abilities {
-		for _, have := range abilities {
-			if have == want {
-				continue need
-			}
-		}
-		return false
-	}
-	return true
-}

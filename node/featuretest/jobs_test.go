@@ -45,7 +45,7 @@ func TestJobsAccess(t *testing.T) {
 	peer, _ := submitter("a")
 	outsider, _ := submitter("b")
 
-	accessMust(n.Admin.SetQuota(ctx, "a", client.Quota{QueuedTasks: 3}))(t)
+	accessMust(n.Admin.SetQuota(ctx, "a", client.Quota{QueuedTasks: 4}))(t) // an array leaves one place
 	key := client.IdempotencyKey("k")
 	job := accessMust(owner.SubmitJob(ctx, jobsParked("1-100"), key))(t)
 	if again := accessMust(owner.SubmitJob(ctx, jobsParked("1-100"), key))(t); again.ID != job.ID {

@@ -21,6 +21,7 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	lostAfter := f.Duration("default-lost-after", 0, "the --lost-after of a task that gives none; 0 goes by its age")
 	grace := f.Duration("max-grace", 0, "longest --grace of a task; 0 is no limit")
 	borrow := f.Bool("borrow", false, "let preemptible tasks exceed the quota, on capacity that nobody else wants")
+	reclaim := f.Bool("reclaim", false, "let preemptible tasks within the quota preempt those of namespaces that are beyond theirs")
 	setCPUs := func(name string, millis *int64) error {
 		cpus, _ := f.GetFloat64(name) // defined above
 		if inRange := cpus >= 0.01 && cpus <= 1024; cpus != 0 && !inRange {
@@ -53,6 +54,9 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 		if f.Changed("borrow") {
 			q.Borrow = borrow
 		}
+		if f.Changed("reclaim") {
+			q.Reclaim = reclaim
+		}
 		return cmp.Or(setCPUs("default-max-cpus", &q.DefaultMaxCPUMillis), setCPUs("max-cpus-ceiling", &q.MaxCPUCeilingMillis))
 	}
 }
@@ -76,6 +80,9 @@ func describeCaps(q client.Quota) string {
 	}
 	if q.Borrow != nil && *q.Borrow {
 		caps = append(caps, "may borrow if preemptible")
+	}
+	if q.Reclaim != nil && *q.Reclaim {
+		caps = append(caps, "reclaims from borrowers")
 	}
 	return strings.Join(caps, ", ")
 }

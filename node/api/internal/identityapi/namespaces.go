@@ -40,7 +40,7 @@ func (s *Routes) registerNamespaces(server *core.Server) {
 
 func (s *Routes) namespaceView(n fsm.Namespace) client.Namespace {
 	return client.Namespace{
-		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: showQuota(n.Quota), Usage: showUsage(s.state.NamespaceUsage(n.Name)),
+		Name: n.Name, CreatedAt: display.OptionalTime(n.CreatedAt), Quota: showQuota(n.Quota), Usage: showUsage(n.Quota, s.state.NamespaceUsage(n.Name)),
 	}
 }
 
@@ -91,6 +91,7 @@ func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyIn
 		DefaultLostAfter:    client.Duration(old.Quota.DefaultLostAfter),
 		MaxGrace:            client.Duration(old.Quota.MaxGrace),
 		Borrow:              new(old.Quota.Borrow),
+		Reclaim:             new(old.Quota.Reclaim),
 	}
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
@@ -131,25 +132,29 @@ func storedQuota(q client.Quota, prefix string) (fsm.Quota, *problem.Error) {
 	return fsm.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: time.Duration(q.DefaultLostAfter),
-		MaxGrace: time.Duration(q.MaxGrace), Devices: devices, Borrow: q.Borrow != nil && *q.Borrow,
+		MaxGrace: time.Duration(q.MaxGrace), Devices: devices, Borrow: q.Borrow != nil && *q.Borrow, Reclaim: q.Reclaim != nil && *q.Reclaim,
 	}, f.Problem()
 }
 
-func showUsage(u fsm.NamespaceUsage) client.NamespaceUsage {
+func showUsage(q fsm.Quota, u fsm.NamespaceUsage) client.NamespaceUsage {
 	return client.NamespaceUsage{
 		Queued: u.Queued, Running: u.Running, CPUMillis: u.CPUMillis, MemoryBytes: u.MemoryBytes, Stopping: u.Stopping,
-		Devices: display.Devices(u.Devices).OrNil(),
+		Devices: display.Devices(q.Counted(u.Devices)).OrNil(),
 	}
 }
 
-func showQuota(q fsm.Quota) client.Quota {
-	var borrow *bool // omitted while it is off, so that a client can send the quota to an older server
-	if q.Borrow {
-		borrow = new(true)
+// omitIfOff lets a client send a quota to a server that does not know the option.
+func omitIfOff(option bool) *bool {
+	if !option {
+		return nil
 	}
+	return &option
+}
+
+func showQuota(q fsm.Quota) client.Quota {
 	return client.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: client.Duration(q.DefaultLostAfter),
-		MaxGrace: client.Duration(q.MaxGrace), Devices: display.Devices(q.Devices).OrNil(), Borrow: borrow,
+		MaxGrace: client.Duration(q.MaxGrace), Devices: display.Devices(q.Devices).OrNil(), Borrow: omitIfOff(q.Borrow), Reclaim: omitIfOff(q.Reclaim),
 	}
 }

@@ -145,6 +145,7 @@ func (p *Pool) refresh() (offered []stock) {
 	p.checkCUDA(inv.units)
 	offer := offerOf(offered)
 	offer.ReservePercent = p.config.reserveFor(p.hasGPUs)
+	offer.ReserveIsDefault = offer.ReservePercent > 0 && p.config.ReservePercent == 0
 	p.announce(offer)
 	return offered
 }

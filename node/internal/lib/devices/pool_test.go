@@ -144,7 +144,7 @@ func TestReserveOutlastsTheGPUs(t *testing.T) {
 	m.must(os.Remove(m.root + "/dev/nvidia0"))
 	running.Refresh()
 	for _, p := range []*Pool{running, m.pool("gpu=ROOT/dev/nvidia0"), m.pool("a100=nvidia.com/gpu")} {
-		if offer := fsm.DeviceOfferOf(p.Abilities()); offer != (fsm.DeviceOffer{ReservePercent: gpuReservePercent}) {
+		if offer := fsm.DeviceOfferOf(p.Abilities()); offer != (fsm.DeviceOffer{ReservePercent: gpuReservePercent, ReserveIsDefault: true}) {
 			t.Errorf("%s: %+v", p.config.Offers, offer)
 		}
 	}

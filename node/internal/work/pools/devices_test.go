@@ -29,3 +29,16 @@ func TestWorkWithDevicesGoesToAPoolThatHasThem(t *testing.T) {
 		t.Errorf("the demand is %v", waiting)
 	}
 }
+
+func TestPoolGivesUpItsDefaultReserveOnlyIfNoOtherCouldRunTheTask(t *testing.T) {
+	r := newRig(t)
+	r.start("a", "small", 8*gib, fsm.DeviceOffer{Units: "t4=1", ReservePercent: 50, ReserveIsDefault: true}.Abilities()...)
+	large := &fsm.Shape{MemoryBytes: 6 * gib}
+	if misfit := r.small().Misfit(large); misfit != "" {
+		t.Errorf("its workers %s", misfit)
+	}
+	r.start("b", "large", 8*gib)
+	if pool, _ := For(All(r.State.State), large); pool.Name != "large" {
+		t.Errorf("the task counts for the pool %s", pool.Name)
+	}
+}

@@ -27,7 +27,8 @@ type Pool struct {
 	Labels      map[string]string `json:"labels,omitempty"`
 	StartWithin client.Duration   `json:"start_within,omitempty"`
 
-	Record fsm.PoolRecord `json:"-"` // set by All; zero until it has had a worker
+	Record fsm.PoolRecord     `json:"-"` // set by All; zero until it has had a worker
+	waiver *fsm.ReserveWaiver // likewise
 }
 
 var setting = settings.Define("workers.pools", "Pools of ephemeral workers that scale from zero, each with a name, its workers' labels, and start_within (default 10m).",
@@ -39,10 +40,15 @@ var setting = settings.Define("workers.pools", "Pools of ephemeral workers that 
 	}))
 
 // All returns the pools in the operator's order.
-func All(r fsm.Reader) []Pool {
-	pools := slices.Clone(setting.Get(r))
+func All(state *fsm.State) []Pool {
+	pools := slices.Clone(setting.Get(state))
+	if len(pools) == 0 {
+		return pools
+	}
+	waiver := state.ReserveWaiver()
 	for i := range pools {
-		pools[i].Record, _ = fsm.Pools.Get(r, pools[i].Name)
+		pools[i].Record, _ = fsm.Pools.Get(state, pools[i].Name)
+		pools[i].waiver = waiver
 	}
 	return pools
 }

@@ -73,34 +73,23 @@ func (p Pool) seen() bool { return p.Record.Name != "" }
 // Misfit says why the pool's workers cannot run a shape, as in "have only 1 GiB of memory, ...".
 // It returns "" if they can, or if the pool has never had one.
 func (p Pool) Misfit(s *fsm.Shape) string {
-	r := p.Record
-	offer := fsm.DeviceOfferOf(r.Abilities)
-	idle := fsm.WorkerView{TotalCPUMillis: r.CPUMillis, TotalMemoryBytes: r.MemoryBytes, Devices: offer.On(r.CPUMillis, r.MemoryBytes)}
-	cpuForIt, memoryForIt := idle.TotalFor(s)
-	kind := idle.Devices.ForOneTask.Lacks(s.Devices)
-	switch memory := int64(s.ReservedBytes()); {
+	r, idle := p.Record, p.Record.Worker()
+	idle.Devices.Waiver = p.waiver
+	switch lack := idle.Lacks(s); {
 	case !p.seen():
-		return ""
-	case kind != "":
+	case lack.Has(fsm.LackOffer):
+		kind := idle.Devices.ForOneTask.Lacks(s.Devices)
 		return fmt.Sprintf("have %d %s devices, the task wants %d", idle.Devices.ForOneTask.Count(kind), kind, s.Devices.Count(kind))
-	case r.CPUMillis < int64(s.CPUMillis):
+	case lack.Has(fsm.LackCPU):
 		return fmt.Sprintf("have only %d CPU millis, the task wants %d", r.CPUMillis, s.CPUMillis)
-	case r.MemoryBytes < memory:
-		return fmt.Sprintf("have only %s of memory, the task wants %s", units.FormatSize(r.MemoryBytes), units.FormatSize(memory))
-	case cpuForIt < int64(s.CPUMillis) || memoryForIt < memory:
-		return fmt.Sprintf("keep %d%% of their CPUs and memory for tasks with a device", offer.ReservePercent)
-	case r.DiskBytes > 0 && r.DiskBytes < s.DiskBytes:
+	case lack.Has(fsm.LackMemory):
+		return fmt.Sprintf("have only %s of memory, the task wants %s", units.FormatSize(r.MemoryBytes), units.FormatSize(int64(s.ReservedBytes())))
+	case lack.Has(fsm.LackKeptCPU | fsm.LackKeptMemory):
+		return fmt.Sprintf("keep %d%% of their CPUs and memory for tasks with a device", fsm.DeviceOfferOf(r.Abilities).ReservePercent)
+	case lack.Has(fsm.LackDisk):
 		return fmt.Sprintf("have only %s of disk, the task wants %s", units.FormatSize(r.DiskBytes), units.FormatSize(s.DiskBytes))
-	}
-	for _, ability := range s.Abilities {
-		if !slices.Contains(r.Abilities, ability) {
-			return "lack ability " + ability
-		}
-	}
-	for _, need := range s.Needs {
-		if !fsm.Meets(r.Abilities, need) {
-			return "lack ability " + need
-		}
+	case lack.Has(fsm.LackAbility):
+		return "lack ability " + idle.MissingAbility(s)
 	}
 	return ""
 }

@@ -80,7 +80,8 @@ func (s *Admitter) affordable(shape *fsm.Shape, most fsm.Resources) fsm.Resource
 		lowerTo(cmp.Or(w.Devices.KeptCPUMillis, w.TotalCPUMillis), cmp.Or(w.Devices.KeptMemoryBytes, w.TotalMemoryBytes), units, of)
 	}
 	n, _ := fsm.FindNamespace(s.Host.State, fsm.NamespaceName(shape.Namespace))
-	lowerTo(n.Quota.CPUMillis, n.Quota.MemoryBytes, gpusOf(shape), max(gpusOf(shape), n.Quota.Devices.Count(client.GPU)))
+	gpuQuota := n.Quota.Devices.Count(client.GPU) + n.Quota.SeparateGPUs.Sum()
+	lowerTo(n.Quota.CPUMillis, n.Quota.MemoryBytes, gpusOf(shape), max(gpusOf(shape), gpuQuota))
 	return most
 }
 
@@ -98,14 +99,13 @@ func largestShare(wanted, offered fsm.Devices) (units, of int64) {
 // workersFor returns those that suit a shape, including one that its pool could start.
 func (s *Admitter) workersFor(shape *fsm.Shape) (workers []fsm.WorkerView) {
 	for _, w := range s.Host.State.PlanView(0, 0).Workers {
-		if shape.Fits(w.Labels, w.Abilities) {
+		if w.Suits(shape) {
 			workers = append(workers, w)
 		}
 	}
 	pool, _ := pools.For(pools.All(s.Host.State), shape)
 	if r := pool.Record; r.CPUMillis > 0 && pool.Misfit(shape) == "" {
-		devices := fsm.DeviceOfferOf(r.Abilities).On(r.CPUMillis, r.MemoryBytes)
-		workers = append(workers, fsm.WorkerView{TotalCPUMillis: r.CPUMillis, TotalMemoryBytes: r.MemoryBytes, Devices: devices})
+		workers = append(workers, r.Worker())
 	}
 	return workers
 }

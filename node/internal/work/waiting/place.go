@@ -3,6 +3,7 @@ package waiting
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -63,10 +64,25 @@ func addPlace(h *feature.Host, task *fsm.TaskView, why *client.WaitReason) {
 		return
 	}
 	why.Ahead = place.Ahead
+	if why.Code == client.WaitCapacity && behindProtectedLoans(h.State, task) {
+		why.Text += "; its priority is too low to preempt the tasks that have the capacity"
+	}
 	why.Text += describePlace(place) + describeKept(h.State, task, reservations(h))
 	if until := display.Time(fsm.PreemptsAfter(h.State, task)); until.After(h.ClusterTime()) && !task.Shape.Preemptible {
 		why.Text += "; it preempts nothing before " + until.Format(time.RFC3339) + ", because several of its owner's tasks have preempted others and were then cancelled or expired"
 	}
+}
+
+// behindProtectedLoans reports whether an ordinary task would fit only without preemptible tasks that it may not stop.
+func behindProtectedLoans(state *fsm.State, task *fsm.TaskView) bool {
+	view := state.PlanView(0, 0)
+	if task.Shape.Preemptible || len(view.Loans) == 0 {
+		return false
+	}
+	fitsOn := func(workers []fsm.WorkerView) bool { return scheduler.FitsNow(fsm.PlanView{Workers: workers}, task.Shape) }
+	n, _ := fsm.FindNamespace(state, fsm.NamespaceName(task.Shape.Namespace))
+	precedence := fsm.PrecedenceOf(task.Shape, task.Owner, &fsm.NamespaceView{Quota: n.Quota}, view.Level)
+	return !fitsOn(view.WorkersWithout(precedence)) && fitsOn(view.WorkersFor(math.MaxUint8))
 }
 
 func describePlace(p fsm.QueuePlace) string {

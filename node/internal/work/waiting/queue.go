@@ -104,10 +104,12 @@ func (c *census) byShare(loads map[string]load) []string {
 func (c *census) showNamespace(name string) client.QueueNamespace {
 	n, _ := fsm.FindNamespace(c.state, name)
 	usage, q := c.state.NamespaceUsage(name), n.Quota
+	charged := usage.Charge()
+	charged.Devices = q.Counted(charged.Devices)
 	out := client.QueueNamespace{
 		Name: name, QueueLoad: c.show(c.namespaces[name]), Delayed: max(0, int(usage.Queued)-c.namespaces[name].queued), Weight: max(q.Weight, 1),
 		Quota:   showAmount(fsm.Resources{CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Devices: q.Devices}),
-		Charged: showAmount(usage.Charge()), Borrowed: showAmount(q.Borrowed(usage)), Users: []client.QueueUser{},
+		Charged: showAmount(charged), Borrowed: showAmount(q.Borrowed(usage)), Users: []client.QueueUser{},
 	}
 	owners := c.byShare(c.users[name])
 	for _, owner := range owners[:min(len(owners), maxUsers)] {

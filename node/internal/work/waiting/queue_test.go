@@ -68,3 +68,14 @@ func TestWaitNamesIdleWorkspaces(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitNamesAPriorityThatIsTooLowToPreempt(t *testing.T) {
+	sweep := fsm.Shape{CPUMillis: 4000, Priority: 60, Preemptible: true}
+	for shape, want := range map[*fsm.Shape]bool{{CPUMillis: 1000, Priority: 59}: true, {CPUMillis: 1000, Priority: 60}: false, {CPUMillis: 5000}: false} {
+		s := withTasks(t, sweep, *shape)
+		task, _ := s.Task(2)
+		if got := behindProtectedLoans(s.State, task); got != want {
+			t.Errorf("%+v: got %v", shape, got)
+		}
+	}
+}

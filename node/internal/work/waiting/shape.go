@@ -52,17 +52,17 @@ func yieldsToWorkspaces(state *fsm.State, view fsm.PlanView, shape *fsm.Shape) b
 	}
 	isWorkspace := func(h fsm.Holding) bool { return h.Shape.IsWorkspace() }
 	return !slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool {
-		return w.HasRoom(shape) && shape.Fits(w.Labels, w.Abilities) && !slices.ContainsFunc(state.HoldingsOn(w.ID), isWorkspace)
+		return w.Lacks(shape) == 0 && !slices.ContainsFunc(state.HoldingsOn(w.ID), isWorkspace)
 	})
 }
 
 // behindWorkspaces reports whether what workspaces reserve keeps a task off every node that could run it.
 func behindWorkspaces(state *fsm.State, view fsm.PlanView, shape *fsm.Shape) bool {
 	return !slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool {
-		idle := w.Idle()
-		if !idle.HasRoom(shape) || !shape.Fits(w.Labels, w.Abilities) {
+		if !w.CouldRun(shape) {
 			return false
 		}
+		idle := w.Idle()
 		for _, h := range state.HoldingsOn(w.ID) {
 			if h.Shape.IsWorkspace() {
 				idle.Take(h.Shape.Reservation(), 1)

@@ -1,0 +1,147 @@
+package fsm
+
+// This file alone decides whether a task fits a node. The scheduler, the commands, the reasons to
+// wait and the status all ask WorkerView.Lacks, or one of its two halves.
+
+// Lack is a set of the things that keep a task off a node. Zero means that it fits.
+type Lack uint16
+
+const (
+	LackLabel   Lack = 1 << iota // a constraint is not met
+	LackAbility                  // or one of Shape.Needs
+	LackOffer                    // the node offers one task too few devices
+
+	LackCPU
+	LackMemory
+	LackKeptCPU    // enough is free, but some of it is kept for tasks with a device
+	LackKeptMemory // likewise
+	LackDevices
+	LackDisk
+	LackFullDisk // the node takes no task at all
+	LackSlot     // it has the most attempts that a node may have
+
+	// advisoryLacks do not make a command refuse an assignment. The worker checks its disk again.
+	advisoryLacks = LackKeptCPU | LackKeptMemory | LackDisk | LackFullDisk
+)
+
+// Has reports whether any of some things is lacking.
+func (l Lack) Has(some Lack) bool { return l&some != 0 }
+
+// Lacks returns what keeps a task from starting on the worker now. Quotas are not a node's concern.
+func (w *WorkerView) Lacks(s *Shape) Lack { return w.lacksTraits(s) | w.lacksCapacity(s) }
+
+// Suits reports whether a task may run on the worker, whatever the worker's size and load.
+func (w *WorkerView) Suits(s *Shape) bool { return w.lacksTraits(s) == 0 }
+
+// HasRoom reports whether the worker has the free capacity for a task. Suits checks the rest.
+func (w *WorkerView) HasRoom(s *Shape) bool { return w.lacksCapacity(s) == 0 }
+
+// CouldRun reports whether a task would lack nothing if the worker were idle.
+func (w *WorkerView) CouldRun(s *Shape) bool {
+	idle := w.Idle()
+	return idle.HasRoom(s) && idle.Suits(s)
+}
+
+// Fits is WorkerView.Suits for a node with these labels and abilities.
+func (s *Shape) Fits(labels []Label, abilities []string) bool {
+	w := WorkerView{Labels: labels, Abilities: abilities}
+	if s.Devices != "" {
+		w.Devices.ForOneTask = DeviceOfferOf(abilities).ForOneTask()
+	}
+	return w.Suits(s)
+}
+
+func (w *WorkerView) lacksTraits(s *Shape) (lack Lack) {
+	for i := range s.Constraints {
+		if !s.Constraints[i].Matches(w.Labels) {
+			lack |= LackLabel
+			break
+		}
+	}
+	if w.MissingAbility(s) != "" {
+		lack |= LackAbility
+	}
+	if w.Devices.ForOneTask.Lacks(s.Devices) != "" {
+		lack |= LackOffer
+	}
+	return lack
+}
+
+// lacksCapacity lets a task that wants none of something have a worker that is overdrawn in it.
+func (w *WorkerView) lacksCapacity(s *Shape) (lack Lack) {
+	wanted := s.Reservation()
+	cpu, memory := w.FreeFor(s)
+	switch {
+	case wanted.CPUMillis > max(w.FreeCPUMillis, 0):
+		lack |= LackCPU
+	case wanted.CPUMillis > max(cpu, 0):
+		lack |= LackKeptCPU
+	}
+	switch {
+	case wanted.MemoryBytes > max(w.FreeMemoryBytes, 0):
+		lack |= LackMemory
+	case wanted.MemoryBytes > max(memory, 0):
+		lack |= LackKeptMemory
+	}
+	if !w.Devices.Fits(s) {
+		lack |= LackDevices
+	}
+	if wanted.DiskBytes > w.Disk.Free() {
+		lack |= LackDisk
+	}
+	if w.Disk.Full {
+		lack |= LackFullDisk
+	}
+	if w.FreeSlots <= 0 {
+		lack |= LackSlot
+	}
+	return lack
+}
+
+// Worker returns a registered node as the scheduler would see it, also while it takes no tasks.
+func (s *State) Worker(id NodeID) (w WorkerView, ok bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	n := s.m.nodes[id]
+	if n == nil || !n.registered {
+		return w, false
+	}
+	w = s.m.viewWorker(n)
+	if w.Devices.KeptByDefault {
+		w.Devices.Waiver = s.m.reserveWaiver()
+	}
+	return w, true
+}
+
+// workerFor returns a node as the state machine weighs it for one task.
+func (m *machine) workerFor(n *node, s *Shape) WorkerView {
+	w := n.workerView(m.limits.RunningPerNode)
+	w.Disk = m.workerDisk(n)
+	if w.needsWaiver(s) {
+		w.Devices.Waiver = m.reserveWaiver()
+	}
+	return w
+}
+
+// admits reports whether commands let a task onto a node, apart from its quota and from whether the node takes tasks.
+func (m *machine) admits(n *node, s *Shape) bool {
+	w := n.workerView(m.limits.RunningPerNode)
+	return !n.overdrawn() && w.Lacks(s)&^advisoryLacks == 0
+}
+
+// overdrawn reports whether a node's attempts hold more than it offers, as after it has lowered its offer.
+func (n *node) overdrawn() bool {
+	return n.used.CPUMillis > int64(n.desc.CPUMillis) || n.used.MemoryBytes > int64(n.desc.MemoryBytes)
+}
+
+// hasSpace reports whether a node has the free CPUs, memory, devices and disk for a task.
+func (m *machine) hasSpace(n *node, s *Shape) bool {
+	w := m.workerFor(n, s)
+	return w.lacksCapacity(s)&^LackSlot == 0
+}
+
+// couldRun reports whether a node would take a task if it were idle.
+func (m *machine) couldRun(n *node, s *Shape) bool {
+	w := m.workerFor(n, s)
+	return m.takesTasks(n) && w.CouldRun(s)
+}
