@@ -19,7 +19,7 @@ func TestPlanCountsDevices(t *testing.T) {
 		Workers: []fsm.WorkerView{gpuNode("one", "gpu=1"), node("plain", 1000, 1000), gpuNode("three", "gpu=3")},
 		Classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, 1, 2), class(fsm.Shape{CPUMillis: 10, Devices: "gpu=1"}, 3, 4, 5)},
 	}
-	if got, want := text(Plan(view, wide)), []string{"1.1@three", "3.1@one", "4.1@three"}; !slices.Equal(got, want) {
+	if got, want := text(firstRound(view, wide)), []string{"1.1@three", "3.1@one", "4.1@three"}; !slices.Equal(got, want) {
 		t.Errorf("planned %v, want %v", got, want)
 	}
 	view.Workers[2].Devices.Used.Units = "gpu=2"
@@ -36,7 +36,7 @@ func TestSlotsOfOneDeviceAreNotSeveralDevices(t *testing.T) {
 		Workers: []fsm.WorkerView{shared, gpuNode("two", "gpu=2")},
 		Classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 10, Devices: "gpu=2"}, 1, 2), class(fsm.Shape{CPUMillis: 10, Devices: "gpu=1"}, 3, 4)},
 	}
-	if got, want := text(Plan(view, wide)), []string{"1.1@two", "3.1@shared", "4.1@shared"}; !slices.Equal(got, want) {
+	if got, want := text(firstRound(view, wide)), []string{"1.1@two", "3.1@shared", "4.1@shared"}; !slices.Equal(got, want) {
 		t.Errorf("planned %v, want %v", got, want)
 	}
 	view.Workers = view.Workers[:1]
@@ -51,7 +51,7 @@ func TestTasksWithoutADeviceLeaveCapacityForThoseWithOne(t *testing.T) {
 		Workers: []fsm.WorkerView{gpuNode("w", "gpu=1")},
 		Classes: []fsm.ClassView{class(fsm.Shape{Priority: 100, CPUMillis: 250}, 1, 2, 3, 4), class(fsm.Shape{CPUMillis: 500, Devices: "gpu=1"}, 5)},
 	}
-	if got, want := text(Plan(view, wide)), []string{"1.1@w", "2.1@w", "5.1@w"}; !slices.Equal(got, want) {
+	if got, want := text(firstRound(view, wide)), []string{"1.1@w", "2.1@w", "5.1@w"}; !slices.Equal(got, want) {
 		t.Errorf("planned %v, want %v", got, want)
 	}
 	large := &fsm.Shape{CPUMillis: 600}
@@ -77,7 +77,7 @@ func TestFairShareCountsDevices(t *testing.T) {
 		},
 	}
 	view.Workers[0].Devices.Used.Units = "gpu=3"
-	if got := text(Plan(view, wide)); !slices.Equal(got, []string{"2.1@w"}) {
+	if got := text(firstRound(view, wide)); !slices.Equal(got, []string{"2.1@w"}) {
 		t.Errorf("planned %v", got)
 	}
 }
@@ -110,10 +110,20 @@ func TestUnitsAreReservedForATaskThatSmallerOnesOvertake(t *testing.T) {
 		past := newHistory(nil, nil)
 		past.state = longWaiting{old: c.old}
 		view := fsm.PlanView{Now: 2 * int64(fsm.ReserveAfter), Workers: []fsm.WorkerView{w}, Classes: []fsm.ClassView{class(c.first, 1), one}}
-		if got := text(past.plan(view, wide).plan); !slices.Equal(got, c.want) {
+		if got := text(past.round(view, wide, nil).plan); !slices.Equal(got, c.want) {
 			t.Errorf("%s: planned %v, want %v", name, got, c.want)
 		}
 	}
 }
 
 func (known) UnitsToAvoid(fsm.TaskID, int64) []fsm.AvoidedUnits { return nil }
+
+func TestGPUOfAnotherKindFitsAnIdleNode(t *testing.T) {
+	view := fsm.PlanView{Workers: []fsm.WorkerView{gpuNode("w", "t4=1")}}
+	if !FitsWhenIdle(view, &fsm.Shape{Devices: "t4=1", OtherGPUs: 1}) {
+		t.Error("its node must also offer the kind gpu, under which its quota counts it")
+	}
+	if FitsWhenIdle(view, new(fsm.Shape{CPUMillis: 2000}.Bursting())) {
+		t.Error("a workspace fits a node that is smaller than its limits")
+	}
+}

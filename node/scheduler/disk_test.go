@@ -24,7 +24,7 @@ func TestPlanCountsDisk(t *testing.T) {
 		},
 		Classes: []fsm.ClassView{class(fsm.Shape{DiskBytes: 40 * mib}, 1, 2, 3), class(fsm.Shape{}, 4)},
 	}
-	if got, want := text(Plan(view, wide)), []string{"1.1@large", "2.1@large", "4.1@small"}; !slices.Equal(got, want) {
+	if got, want := text(firstRound(view, wide)), []string{"1.1@large", "2.1@large", "4.1@small"}; !slices.Equal(got, want) {
 		t.Errorf("planned %v, want %v", got, want)
 	}
 	want := "0 of 3 nodes fit: 1 has 90 MiB of 95 MiB of disk free, 1 has a full disk, 1 has only 30 MiB of disk, the task wants 95 MiB"

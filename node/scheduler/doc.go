@@ -1,7 +1,8 @@
 // Package scheduler decides on the leader which worker runs which task.
 //
-// Plan is a pure function over a view of the state: the same view gives the
-// same assignments. Its order is priority, then fair share between namespaces
+// A plan is a function of a view of the state and of the leader's history: the same
+// give the same assignments. Package fsm says whether a task fits a worker, and how
+// priorities compare. The order is priority, then fair share between namespaces
 // and between their users, then first come (fairshare.go). A class is a set of one
 // user's queued tasks that no worker could tell apart (same priority, demands,
 // constraints, abilities and placement), so one that cannot be placed is set aside
@@ -10,20 +11,23 @@
 // one plan no worker is promised more than it has. Because the state machine
 // checks each assignment again, a stale plan costs a round, never an overlap.
 //
-// Loop adds what one view cannot tell (history.go): it reserves capacity or quota for a
+// The history adds what one view cannot tell (history.go): it reserves capacity or quota for a
 // task that smaller ones keep overtaking (reserve.go), and prefers workers that
 // have recently fetched a task's image and inputs. A task avoids the workers where
 // it or its array has failed, and lets others pass meanwhile (elsewhere.go).
 //
 // An ordinary task is planned as if the attempts that it may preempt were not there (loans.go).
-// If they are in its way, the plan has an fsm.Claim with victims for it (victims.go).
+// If they are in its way, the plan has an fsm.Claim with victims for it (victims.go), on the
+// worker where those are cheapest (harm.go). It still takes a worker that becomes free
+// (claimants.go), and what it has taken is not lent again at once (retaken.go). Preemptible
+// tasks beyond their quota go last (borrowers.go).
 //
 // Durable workspaces reserve next to nothing. They are placed by what nodes really use
 // (workspaces.go), which the leader measures and the Loop adds its own placements to
 // (usage.go). A Shedder picks those that should leave a full node (shed.go). A node that
 // lacks their image is passed over while it fetches that (images.go).
 //
-// Loop runs Plan whenever the state changed in a way that could matter, with
+// Loop plans whenever the state changed in a way that could matter, with
 // one batch of assignments in flight at a time, so that each plan sees the
 // effects of the one before. It also proposes the tick that moves the timers
 // of the state when the earliest is due. It never polls. The workers' reports

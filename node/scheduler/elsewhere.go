@@ -7,24 +7,76 @@ import (
 	"holdfast/fsm"
 )
 
-// avoidRecheck is how soon the loop notices that a task no longer avoids a worker.
-const avoidRecheck = time.Second
+// A free worker or unit may be free because it is broken, so a task that avoids it may preempt
+// elsewhere. That is a detour. A task gets one, because it may well be at fault itself.
+
+const (
+	// avoidRecheck is how soon the loop notices that a task no longer avoids a worker.
+	avoidRecheck = time.Second
+	// unitWait is how long a task avoids a unit unless others' successes show that to be broken.
+	unitWait = 30 * time.Second
+	// maxDetoured bounds history.detoured.
+	maxDetoured = 1 << 16
+)
 
 // pickElsewhere is pick among the workers that a class's next task does not avoid. It also
 // reports whether the task avoids the worker that would otherwise be chosen.
 func (p *planner) pickElsewhere(class *pending) (chosen choice, avoids bool) {
-	open := p.groupOf(class).open
+	task, open := class.tasks[0].ID, p.groupOf(class).open
 	chosen = p.pick(class, open)
 	if chosen.at < 0 {
 		return chosen, false
 	}
-	avoided := p.avoidedBy(class.tasks[0].ID)
-	if !avoided[p.workers[chosen.at].ID] {
-		return chosen, false
+	if avoided := p.avoidedBy(task); avoided[p.workers[chosen.at].ID] {
+		p.validFor = min(p.validFor, avoidRecheck)
+		chosen, avoids = p.pickOther(class, chosen, avoided), true
 	}
-	p.validFor = min(p.validFor, avoidRecheck)
-	others := slices.DeleteFunc(slices.Clone(open), func(i int) bool { return avoided[p.workers[i].ID] })
-	return p.pick(class, others), true
+	if chosen.at < 0 || !p.lacksOnlyGoodUnits(class, &p.workers[chosen.at]) {
+		return chosen, avoids
+	}
+	chosen.detour = true
+	if since, _ := p.past.state.ReadySince(task); p.past.detoured[task] && p.now-since < int64(unitWait) {
+		p.validFor = min(p.validFor, avoidRecheck)
+		return choice{at: -1}, true
+	}
+	return chosen, avoids
+}
+
+// pickOther replaces the choice of a worker that a task avoids.
+func (p *planner) pickOther(class *pending, first choice, avoided map[fsm.NodeID]bool) choice {
+	task := class.tasks[0].ID
+	without := func(unwanted func(fsm.NodeID) bool) choice {
+		return p.pick(class, slices.DeleteFunc(slices.Clone(class.group.open), func(i int) bool { return unwanted(p.workers[i].ID) }))
+	}
+	preempts := func(c choice) bool { return p.delayFor(&p.workers[c.at], class.shape) == needsVictims }
+	other := without(func(id fsm.NodeID) bool { return avoided[id] })
+	if other.at < 0 || !preempts(other) || preempts(first) {
+		return other
+	}
+	if !p.past.detoured[task] {
+		other.detour = true
+		return other
+	}
+	// It takes what is free after all, if possible not where it has just been.
+	t, found := p.past.state.Task(task)
+	badUnits := p.lackGoodUnits(task)
+	free := without(func(id fsm.NodeID) bool { return found && id == t.Node || slices.Contains(badUnits, id) })
+	switch {
+	case free.at >= 0 && !preempts(free):
+		return free
+	case slices.Contains(badUnits, p.workers[first.at].ID): // its worker would refuse them
+		return other
+	}
+	return first
+}
+
+// lacksOnlyGoodUnits reports whether a task would need no victims on a worker, but for the units that it avoids.
+func (p *planner) lacksOnlyGoodUnits(class *pending, w *worker) bool {
+	if !p.viewpoint.mayPreempt() || p.delayFor(w, class.shape) == needsVictims {
+		return false
+	}
+	units := p.avoidedInOutlook(class, w).MustBeFree
+	return units != "" && w.outlook.after.Devices.Free().Lacks(units) != ""
 }
 
 func (p *planner) avoidedBy(task fsm.TaskID) (avoided map[fsm.NodeID]bool) {

@@ -25,7 +25,7 @@ func TestTaskWaitsForAnotherWorkerAndLetsOthersPass(t *testing.T) {
 		},
 		Classes: []fsm.ClassView{{Shape: &fsm.Shape{CPUMillis: 1000}, Tasks: []fsm.QueuedTask{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}}},
 	}
-	round := past.plan(view, Bounds{Tasks: 64, Classes: 64})
+	round := past.round(view, Bounds{Tasks: 64, Classes: 64}, nil)
 	want := []fsm.Assignment{{Task: 1, Node: "busy"}, {Task: 3, Node: "idle"}, {Task: 4, Node: "idle"}}
 	if !slices.Equal(round.plan, want) || round.validFor != avoidRecheck {
 		t.Errorf("plan %v, valid for %v", round.plan, round.validFor)

@@ -15,10 +15,7 @@ const maxReasons = 5
 // FitsNow reports whether some worker could start a task of this shape now, so that
 // it waits only for the tasks ahead of it.
 func FitsNow(view fsm.PlanView, shape *fsm.Shape) bool {
-	return slices.ContainsFunc(view.Workers, func(v fsm.WorkerView) bool {
-		w := worker{WorkerView: v}
-		return w.suits(shape) && w.fits(shape)
-	})
+	return slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool { return w.Lacks(shape) == 0 })
 }
 
 // Explain says for people why a task of this shape waits, as in "0 of 3 nodes
@@ -31,15 +28,14 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 	var short []string // one reason per node that only lacks free capacity
 	fit := 0
 	for i := range view.Workers {
-		w := worker{WorkerView: view.Workers[i]}
-		reason := w.misfit(shape)
-		switch {
-		case reason != "":
-			counts[reason]++
-		case w.fits(shape):
+		w := &view.Workers[i]
+		switch lack := w.Lacks(shape); {
+		case lack == 0:
 			fit++
+		case lack.Has(fsm.LackLabel | fsm.LackAbility | fsm.LackOffer):
+			counts[misfit(w, shape, lack)]++
 		default:
-			short = append(short, lacking(&w, shape))
+			short = append(short, lacking(w, shape, lack))
 		}
 	}
 	if fit > 0 {
@@ -75,34 +71,23 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 	return fmt.Sprintf("0 of %d nodes fit: %s", len(view.Workers), strings.Join(reasons, ", "))
 }
 
-// misfit says why a task may not run on a worker, whatever its load; "" if it may.
-func (w *worker) misfit(shape *fsm.Shape) string {
-	for i := range shape.Constraints {
-		if c := &shape.Constraints[i]; !c.Matches(w.Labels) {
-			return "lack label " + describe(c)
-		}
+// misfit says why a task may not run on a worker, whatever its load.
+func misfit(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
+	switch {
+	case lack.Has(fsm.LackLabel):
+		unmet := slices.IndexFunc(shape.Constraints, func(c fsm.Constraint) bool { return !c.Matches(w.Labels) })
+		return "lack label " + describe(&shape.Constraints[unmet])
+	case lack.Has(fsm.LackAbility):
+		return "lack ability " + w.MissingAbility(shape)
 	}
-	for _, ability := range shape.Abilities {
-		if !slices.Contains(w.Abilities, ability) {
-			return "lack ability " + ability
-		}
-	}
-	for _, need := range shape.Needs {
-		if !fsm.Meets(w.Abilities, need) {
-			return "lack ability " + need
-		}
-	}
-	if kind := w.Devices.ForOneTask.Lacks(shape.Devices); kind != "" {
-		return "lack " + tooFew(kind, w.Devices.ForOneTask, shape)
-	}
-	return ""
+	return "lack " + tooFew(w.Devices.ForOneTask.Lacks(shape.Devices), w.Devices.ForOneTask, shape)
 }
 
 // plural turns what lacking says of one node into the rest of a sentence on several.
 var plural = strings.NewReplacer("1 has ", "have ", "1 runs ", "run ")
 
 // lacking names the first capacity that does not suffice on one worker.
-func lacking(w *worker, shape *fsm.Shape) string {
+func lacking(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 	cpu, memory := int64(shape.CPUMillis), shape.ReservedBytes()
 	wanted := size(int64(memory))
 	if shape.GuestKernel {
@@ -110,27 +95,29 @@ func lacking(w *worker, shape *fsm.Shape) string {
 	}
 	totalCPU, totalMemory := w.TotalFor(shape)
 	freeCPU, freeMemory := w.FreeFor(shape)
-	free := w.Devices.Free()
-	switch kind := free.Lacks(shape.Devices); {
-	case w.Disk.Full:
+	idle := w.Idle()
+	switch always := idle.Lacks(shape); {
+	case lack.Has(fsm.LackFullDisk):
 		return "1 has a full disk"
-	case !w.Disk.Holds(shape, 0):
+	case always.Has(fsm.LackDisk):
 		return fmt.Sprintf("1 has only %s of disk, the task wants %s", size(w.Disk.TotalBytes), size(shape.DiskBytes))
-	case w.TotalCPUMillis < cpu:
+	case always.Has(fsm.LackCPU):
 		return fmt.Sprintf("1 has only %d CPU millis, the task wants %d", w.TotalCPUMillis, cpu)
-	case uint64(max(w.TotalMemoryBytes, 0)) < memory:
+	case always.Has(fsm.LackMemory):
 		return fmt.Sprintf("1 has only %s of memory, the task wants %s", size(w.TotalMemoryBytes), wanted)
-	case totalCPU < cpu:
+	case always.Has(fsm.LackKeptCPU):
 		return fmt.Sprintf("1 has only %d CPU millis for tasks without a device, the task wants %d", totalCPU, cpu)
-	case uint64(max(totalMemory, 0)) < memory:
+	case always.Has(fsm.LackKeptMemory):
 		return fmt.Sprintf("1 has only %s of memory for tasks without a device, the task wants %s", size(totalMemory), wanted)
-	case kind != "":
+	case lack.Has(fsm.LackDevices):
+		free := w.Devices.Free()
+		kind := free.Lacks(shape.Devices)
 		return fmt.Sprintf("1 has %d of %d %s devices free", max(free.Count(kind), 0), shape.Devices.Count(kind), kind)
-	case freeCPU < cpu:
+	case lack.Has(fsm.LackCPU | fsm.LackKeptCPU):
 		return fmt.Sprintf("1 has %d of %d CPU millis free%s", max(freeCPU, 0), cpu, besidesKept(freeCPU < w.FreeCPUMillis))
-	case uint64(max(freeMemory, 0)) < memory:
+	case lack.Has(fsm.LackMemory | fsm.LackKeptMemory):
 		return fmt.Sprintf("1 has %s of %s of memory free%s", size(max(freeMemory, 0)), size(int64(memory)), besidesKept(freeMemory < w.FreeMemoryBytes))
-	case !w.Disk.Fits(shape):
+	case lack.Has(fsm.LackDisk):
 		return fmt.Sprintf("1 has %s of %s of disk free", size(w.Disk.Free()), size(shape.DiskBytes))
 	}
 	return fmt.Sprintf("1 runs %d attempts, the most that one node may have", w.Running)

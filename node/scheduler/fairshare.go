@@ -21,6 +21,9 @@ type tenant struct {
 	offered  int       // how many of those have had the chance to reserve it
 	attempts timeline[fsm.NamespaceUsage]
 	outlook  *outlook[fsm.NamespaceUsage] // nil unless preemptible attempts count against its quota
+
+	borrowers  []*waiter // see keepsQuotaForBorrower
+	keepsQuota bool
 }
 
 // use counts an attempt against the quota, or with -1 undoes that.
@@ -69,14 +72,14 @@ func (c *pending) Compare(o *pending) int { return c.turn().Compare(o.turn()) }
 
 // turn is what decides a task's place in the order of all.
 type turn struct {
-	user    *user
-	task    fsm.TaskID
-	shape   *fsm.Shape
-	holds   bool // a claim
-	borrows bool
+	user  *user
+	task  fsm.TaskID
+	shape *fsm.Shape
+	holds bool // a claim
+	last  bool
 }
 
-func (c *pending) turn() turn { return turn{c.user, c.tasks[0].ID, c.shape, c.holds, c.borrows} }
+func (c *pending) turn() turn { return turn{c.user, c.tasks[0].ID, c.shape, c.holds, c.last} }
 
 // Compare orders tasks by rank, and then by weighted dominant resource fairness. Those that hold a
 // claim have had their turn, so a change of shares cannot take it back. Borrowers go last.
@@ -87,14 +90,14 @@ func (a turn) Compare(b turn) int {
 		byRank = cmp.Compare(y.Quota.PublicRank(b.shape), x.Quota.PublicRank(a.shape))
 	}
 	switch {
-	case a.borrows != b.borrows:
-		return cmp.Compare(oneIf(a.borrows), oneIf(b.borrows))
+	case a.last != b.last:
+		return cmp.Compare(oneIf(a.last), oneIf(b.last))
 	case byRank != 0:
 		return byRank
 	case a.holds != b.holds:
 		return cmp.Compare(oneIf(b.holds), oneIf(a.holds))
 	case a.user == b.user:
-		return cmp.Compare(a.task, b.task)
+		return fsm.CompareOwn(a.shape, a.task, b.shape, b.task)
 	case x == y:
 		return cmp.Or(cmp.Compare(a.user.shareFor(a.shape), b.user.shareFor(b.shape)), cmp.Compare(a.user.served, b.user.served), cmp.Compare(a.task, b.task))
 	default:
@@ -124,6 +127,11 @@ func (p *planner) addShare(u *user, shape *fsm.Shape) {
 func (p *planner) advance(class *pending, tasks int) {
 	class.tasks = class.tasks[tasks:]
 	class.holds = false
+	p.reorder(class)
+}
+
+// reorder follows a change of the class whose turn it is.
+func (p *planner) reorder(class *pending) {
 	u, t := class.user, class.user.tenant
 	u.line.updateFirst(len(class.tasks) > 0)
 	t.line.updateFirst(len(u.line) > 0)

@@ -21,6 +21,7 @@ const (
 
 // details is what reservation, locality and retries read. *fsm.State has it.
 type details interface {
+	Task(fsm.TaskID) (*fsm.TaskView, bool)
 	ReadySince(fsm.TaskID) (int64, bool)
 	HoldingsOn(fsm.NodeID) []fsm.Holding
 	HoldingsIn(namespace string) []fsm.Holding
@@ -49,6 +50,9 @@ type history struct {
 	cached  map[cacheEntry]int64 // to when a task last used it
 	served  map[userKey]uint64   // to started, when the user last started a task
 	started uint64
+
+	retaken  map[site][]retaken
+	detoured map[fsm.TaskID]bool // the tasks that have had their detour
 }
 
 func newHistory(state State, usage *Usage) *history {
@@ -57,7 +61,7 @@ func newHistory(state State, usage *Usage) *history {
 	return h
 }
 
-// plan is Plan with the history.
+// plan is round for a view that cannot be widened.
 func (h *history) plan(view fsm.PlanView, bounds Bounds) *planner {
 	p := newPlanner(view, bounds, h)
 	p.run()
@@ -70,6 +74,7 @@ func (h *history) record(p *planner) {
 		return
 	}
 	h.recordUsers(p)
+	h.recordPreemptions(p)
 	if len(p.placed) > 0 {
 		h.usage.add(p.placed)
 		h.recordImages(p)
@@ -80,6 +85,18 @@ func (h *history) record(p *planner) {
 	}
 	for _, entry := range p.fetched {
 		h.cached[entry] = p.now
+	}
+}
+
+func (h *history) recordPreemptions(p *planner) {
+	for s, list := range p.retaken {
+		h.setRetaken(s, list)
+	}
+	for _, task := range p.detours {
+		if h.detoured == nil || len(h.detoured) >= maxDetoured {
+			h.detoured = map[fsm.TaskID]bool{}
+		}
+		h.detoured[task] = true
 	}
 }
 

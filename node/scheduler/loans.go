@@ -10,36 +10,51 @@ import (
 // the attempts that it may preempt, so they change neither its turn nor what it reserves. A
 // preemptible task does not see the reservations of tasks that may preempt it, so it fills them.
 
-const (
-	// noVictims is the priority of a viewpoint from which nothing may be preempted.
-	noVictims = -1
-	// memoryRecheck is how soon preemptible tasks get the memory that workspaces have stopped using.
-	memoryRecheck = time.Second
-)
+// memoryRecheck is how soon preemptible tasks get the memory that workspaces have stopped using.
+const memoryRecheck = time.Second
 
-// viewpoint decides which loans and reservations a class sees.
+// viewpoint decides which loans and reservations a class sees. It names no more than that
+// takes, because the workers are counted again whenever it changes.
 type viewpoint struct {
+	precedence  fsm.Precedence
 	preemptible bool
-	priority    int
+
+	// Of a preemptible class, as a victim.
+	priority uint8
+	borrows  bool
+	user     *user // only if it has a lowPriority
 }
 
-// preempts reports whether a task of this viewpoint may stop one of another.
+// mayPreempt includes the ordinary tasks that can only wait for the victims of others.
+func (v viewpoint) mayPreempt() bool { return !v.preemptible || v.precedence != fsm.Precedence{} }
+
+// preempts reports whether an ordinary task of this viewpoint may stop one of another.
 func (v viewpoint) preempts(o viewpoint) bool {
-	return !v.preemptible && o.preemptible && v.priority >= o.priority
+	if v.preemptible || !o.preemptible {
+		return false
+	}
+	l := fsm.Loan{Shape: &fsm.Shape{}, Priority: o.priority}
+	if o.user != nil {
+		l.Shape, l.Owner = o.user.lowPriority, o.user.owner
+	}
+	return v.precedence.Preempts(&l)
 }
 
 // ignores reports whether a task can have a loan's capacity.
 func (v viewpoint) ignores(l *fsm.Loan) bool {
-	return !v.preemptible && l.Count != 0 && (l.Leaving || v.priority >= int(l.Priority))
+	return l.Count != 0 && (l.Leaving && !v.preemptible || v.precedence.Preempts(l))
 }
 
 func (c *pending) viewpoint() viewpoint {
-	v := viewpoint{c.shape.Preemptible, int(c.user.tenant.Quota.CapPriority(c.shape.Priority))}
-	switch {
-	case c.borrows:
-		v.priority = 0
-	case c.user.paused && !v.preemptible && !c.shape.IsWorkspace():
-		v.priority = noVictims
+	if !c.shape.Preemptible {
+		return viewpoint{precedence: c.precedence}
+	}
+	v := viewpoint{preemptible: true, borrows: c.borrows}
+	if !c.borrows {
+		v.precedence, v.priority = c.precedence, c.user.tenant.Quota.CapPriority(c.shape.Priority)
+	}
+	if c.user.lowPriority != nil {
+		v.user = c.user
 	}
 	return v
 }
@@ -70,7 +85,7 @@ func (p *planner) workerByID(id fsm.NodeID) *worker {
 
 // addLoans counts a view's claims as if they had started, and takes note of its loans.
 func (p *planner) addLoans(view fsm.PlanView) {
-	p.claims = len(view.Claims)
+	p.claims = view.Claims
 	for _, c := range view.Claims {
 		if w := p.workerByID(c.Node); w != nil {
 			w.take(c.Shape, c.CPULimitMillis, 1)
@@ -85,11 +100,12 @@ func (p *planner) addLoans(view fsm.PlanView) {
 		p.addLoan(l)
 	}
 	for _, c := range view.Classes {
-		if c.Shape == nil || !c.Shape.Preemptible || len(c.Tasks) == 0 {
+		if c.Shape == nil || len(c.Tasks) == 0 {
 			continue
 		}
 		if w := p.workerByID(p.past.claims[c.Tasks[0].ID].node); w != nil {
-			w.promised = true
+			w.promised = w.promised || c.Shape.Preemptible
+			w.awaited = w.awaited || !c.Shape.Preemptible || c.Shape.Priority > fsm.DefaultPriority
 		}
 	}
 }
@@ -102,7 +118,9 @@ func (p *planner) addLoan(l fsm.Loan) {
 		on.borrowers += int(l.Count)
 		if on.outlook == nil {
 			on.outlook = &outlook[fsm.WorkerView]{after: on.WorkerView}
+			on.leastProtection = l.Protection()
 		}
+		on.leastProtection = min(on.leastProtection, l.Protection())
 	}
 	if t != nil {
 		t.lent = t.lent.Plus(l.Shape.Share(), l.Count)
@@ -121,6 +139,7 @@ func (p *planner) addLoan(l fsm.Loan) {
 
 // expectReturn takes the attempts of a loan that has been added out of the outlooks.
 func (p *planner) expectReturn(l *fsm.Loan) {
+	p.noteReturn(l)
 	if at, found := p.find(l.Node); found && p.workers[at].outlook != nil {
 		o := p.workers[at].outlook
 		o.after.TakeLoan(l, -1)
@@ -159,6 +178,12 @@ func (p *planner) lookFrom(v viewpoint) {
 	}
 	for _, w := range p.reserved {
 		if w.hidden != w.viewpoint.preempts(v) {
+			w.toggle()
+			changed = true
+		}
+	}
+	for _, w := range p.withheld {
+		if w.hidden != v.mayPreempt() {
 			w.toggle()
 			changed = true
 		}
@@ -205,18 +230,18 @@ func (w *waiter) toggle() {
 	w.user.tenant.Usage = w.user.tenant.Usage.Plus(w.keptQuota, sign)
 }
 
-// mustBorrow reports whether a class that has had its ordinary turn can start only beyond the quota.
-func (c *pending) mustBorrow() bool {
-	t := c.user.tenant
-	return !c.borrows && c.shape.Preemptible && t.Quota.Borrow && t.Quota.OwnHeadroom(t.Usage, c.shape) == 0
-}
-
 // hasOrdinaryWork is for the viewpoint of a preemptible task.
 func (w *worker) hasOrdinaryWork() bool { return w.Running > w.borrowers }
 
-// sparesWorkspaces reports whether a preemptible task would leave the worker's workspaces enough
-// memory. Otherwise the worker would stop it again at once.
-func (w *worker) sparesWorkspaces(shape *fsm.Shape) bool {
-	left := w.FreeMemoryBytes - w.TakenMemoryBytes - shape.Reservation().MemoryBytes
-	return w.workspaces.MemoryBytes == 0 || float64(w.workspaces.MemoryBytes) <= FullShare*float64(left)
+// hasRoomIn is WorkerView.HasRoom for the worker as it is, or as it will be. A preemptible task
+// must also leave its workspaces enough memory. Otherwise the worker would stop it again at once.
+func (w *worker) hasRoomIn(view *fsm.WorkerView, shape *fsm.Shape) bool {
+	if !view.HasRoom(shape) {
+		return false
+	}
+	if !shape.Preemptible || w.workspaces.MemoryBytes == 0 {
+		return true
+	}
+	left := view.FreeMemoryBytes - view.TakenMemoryBytes - shape.Reservation().MemoryBytes
+	return float64(w.workspaces.MemoryBytes) <= FullShare*float64(left)
 }

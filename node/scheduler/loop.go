@@ -159,6 +159,7 @@ func (l *Loop) Run(ctx context.Context) {
 		round := past.round(view, bounds, l.foresee(reports))
 		again = min(again, round.validFor)
 		l.metrics.planSeconds.Observe(l.cfg.Now().Sub(begin).Seconds())
+		l.metrics.examined.Add(float64(round.examined + round.checks))
 		walled := len(round.plan) == 0 && round.cutShort && len(view.Workers) > 0
 		if walled && round.canWiden {
 			bounds.Classes = min(4*bounds.Classes, lastClasses)
@@ -366,7 +367,7 @@ func (l *Loop) commit(ctx context.Context, reports []*ends, commands [][]byte) (
 type metrics struct {
 	planSeconds          prometheus.Histogram
 	assigned, passedOver prometheus.Counter
-	failures             prometheus.Counter
+	failures, examined   prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) metrics {
@@ -379,9 +380,10 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		assigned:   counter("holdfast_scheduler_assigned_total", "Attempts started."),
 		passedOver: counter("holdfast_scheduler_passed_over_total", "Planned assignments that no longer fitted the state."),
 		failures:   counter("holdfast_scheduler_failures_total", "Batches of assignments that were not committed."),
+		examined:   counter("holdfast_scheduler_examined_total", "Pairs of a task and a node that plans have weighed."),
 	}
 	if reg != nil {
-		reg.MustRegister(m.planSeconds, m.assigned, m.passedOver, m.failures)
+		reg.MustRegister(m.planSeconds, m.assigned, m.passedOver, m.failures, m.examined)
 	}
 	return m
 }

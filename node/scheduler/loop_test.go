@@ -41,8 +41,9 @@ func newCluster(t testing.TB, nodes int, cpu uint32) *cluster {
 		if i > 0 {
 			c.do(fsm.CmdAdmitNode, fsm.AdmitNode{TokenID: "j", Hash: [32]byte{1}, Node: id})
 		}
-		c.do(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{ID: id, Addr: "a:1", CPUMillis: cpu, MemoryBytes: 1 << 40, Incarnation: 1}})
+		c.do(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{ID: id, Addr: "a:1", CPUMillis: cpu, MemoryBytes: 1 << 40, Incarnation: 1, FeatureLevel: fsm.FeatureLevel}})
 	}
+	c.do(fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: fsm.FeatureLevel})
 	return c
 }
 
@@ -324,7 +325,7 @@ func BenchmarkPlanMillionQueued(b *testing.B) {
 	bounds := Bounds{Tasks: largeRound, Classes: firstClasses}
 	b.ReportAllocs()
 	for b.Loop() {
-		if n := len(Plan(c.state.PlanView(bounds.Tasks, bounds.Classes), bounds)); n != largeRound {
+		if n := len(firstRound(c.state.PlanView(bounds.Tasks, bounds.Classes), bounds)); n != largeRound {
 			b.Fatalf("planned %d", n)
 		}
 	}

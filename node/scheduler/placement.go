@@ -32,6 +32,7 @@ type choice struct {
 	cpuLimit int64
 	use      Use
 	cold     fsm.NodeID // see Images.Placed
+	detour   bool       // it preempts to avoid capacity that is free
 }
 
 // wishes are what may differ between the tasks of a class.
@@ -62,6 +63,7 @@ func (p *planner) pick(class *pending, among []int) choice {
 
 // cheapest returns the worker with the lowest cost of those on which a task fits, or -1.
 func (p *planner) cheapest(among []int, shape *fsm.Shape, costOn func(*worker) cost) int {
+	p.examined += len(among)
 	best, least := -1, cost{}
 	for _, i := range among {
 		w := &p.workers[i]
@@ -80,7 +82,7 @@ func (p *planner) taskCost(w *worker, shape *fsm.Shape, wants *wishes) cost {
 	cached := p.cachedBytes(w, wants.content)
 	bonus := cacheBonus(cached, max(fraction(wanted.CPUMillis, w.TotalCPUMillis), fraction(wanted.MemoryBytes, w.TotalMemoryBytes)))
 	spareBytes := w.FreeMemoryBytes - w.TakenMemoryBytes - wanted.MemoryBytes
-	delay := w.delayCost(shape)
+	delay := p.delayCost(w, shape)
 	neighbours := oneIf(!shape.Preemptible && delay == startsNow) * float64(w.borrowers)
 	switch shape.Placement {
 	case fsm.Spread:
@@ -89,7 +91,7 @@ func (p *planner) taskCost(w *worker, shape *fsm.Shape, wants *wishes) cost {
 		return cost{delay, oneIf(spareBytes < 0), w.freeShare() - bonus, -float64(w.Running)}
 	}
 	// Auto is best fit in absolute numbers, which leaves the largest nodes for last.
-	shortage := float64(max(0, workspaceGrowth*w.workspaces.MemoryBytes-spareBytes))
+	shortage := w.shortage(shape)
 	crowding := w.crowding(wants.cpuLimit, bonus)
 	ownUnits, otherUnits := w.freeUnits(shape)
 	keptAlive := oneIf(w.Ephemeral) + oneIf(w.Ephemeral && w.Running == 0)
@@ -97,14 +99,20 @@ func (p *planner) taskCost(w *worker, shape *fsm.Shape, wants *wishes) cost {
 	if shape.Preemptible { // the gaps beside ordinary work are where more of that will want to go
 		inTheWay := oneIf(w.hasOrdinaryWork())
 		if shape.Devices != "" {
-			return cost{shortage, keptAlive, inTheWay, ownUnits, otherUnits, crowding, -float64(cached), cpus, memory}
+			return cost{delay, shortage, keptAlive, inTheWay, ownUnits, otherUnits, crowding, -float64(cached), cpus, memory}
 		}
-		return cost{shortage, crowding, otherUnits, keptAlive, inTheWay, -float64(cached), cpus, memory}
+		return cost{delay, shortage, crowding, otherUnits, keptAlive, inTheWay, -float64(cached), cpus, memory}
 	}
 	if shape.Devices != "" { // a whole node of devices is worth more than idle CPUs
 		return cost{delay, shortage, keptAlive, ownUnits, otherUnits, crowding, -float64(cached), cpus, memory, neighbours}
 	}
 	return cost{delay, shortage, crowding, otherUnits, keptAlive, -float64(cached), cpus, memory, neighbours}
+}
+
+// shortage returns the bytes of memory that a task would take from other programs, or from the growth of workspaces.
+func (w *worker) shortage(shape *fsm.Shape) float64 {
+	spareBytes := w.FreeMemoryBytes - w.TakenMemoryBytes - shape.Reservation().MemoryBytes
+	return float64(max(0, workspaceGrowth*w.workspaces.MemoryBytes-spareBytes))
 }
 
 // crowding is 0 if a task and all others on the worker could use as much CPU as they may.

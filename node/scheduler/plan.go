@@ -19,6 +19,8 @@ type Bounds struct{ Tasks, Classes int }
 // the plan is full before such a class runs out. Classes that were left out
 // begin after the last one listed for their user, so a plan does not go
 // beyond that point: it would overtake them.
+//
+// Deprecated: Use Loop. Without its history, a plan reserves and preempts nothing.
 func Plan(view fsm.PlanView, bounds Bounds) []fsm.Assignment {
 	return new(history).plan(view, bounds).plan
 }
@@ -35,7 +37,8 @@ type planner struct {
 	changed       []int         // the workers whose capacity was taken, in order
 	groups        map[groupKey]*group
 	hasWorkspaces bool
-	ending        map[fsm.TaskID]bool // see release
+	ending        map[fsm.TaskID]bool      // see release
+	endingCharges map[string]fsm.Resources // of those, by namespace
 
 	tenants map[string]*tenant
 	users   map[userKey]*user
@@ -45,11 +48,18 @@ type planner struct {
 	reserved []*waiter
 	checks   int // see maxReserveChecks
 
-	viewpoint viewpoint // of workers and tenants
-	loans     []loan
-	claims    int                         // in the state
-	victimsOf map[fsm.TaskID][]fsm.TaskID // has the tasks of plan that need an fsm.Claim
-	preempted map[fsm.TaskID]bool         // all those victims
+	viewpoint  viewpoint // of workers and tenants
+	loans      []loan
+	claims     []fsm.ClaimView             // in the state
+	victimsOf  map[fsm.TaskID][]fsm.TaskID // has the tasks of plan that need an fsm.Claim
+	preempted  map[fsm.TaskID]bool         // all those victims
+	returned   map[string]fsm.Resources    // by the victims of each namespace that borrows
+	repayments int                         // how often that has ended some borrowing
+	detours    []fsm.TaskID                // see history.detoured
+
+	retaken    map[site][]retaken // history.retaken after this plan, for the sites that it has examined
+	withheld   []*withheld
+	withheldAt map[site]bool
 
 	plan       []fsm.Assignment
 	fetched    []cacheEntry           // what the plan makes workers cache
@@ -59,15 +69,19 @@ type planner struct {
 	validFor time.Duration // after this, the same state may give another plan
 	cutShort bool          // it was the turn of a class that the view may have left out
 	deepest  int           // the most classes of one user that were examined
+	examined int           // pairs of a task and a worker, besides checks
 }
 
 func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 	p := &planner{past: past, now: view.Now, bounds: bounds, validFor: time.Hour, groups: map[groupKey]*group{}}
 	p.viewpoint = viewpoint{preemptible: true} // no loan is hidden yet
 	p.addUsers(view)
-	if len(p.users) == 0 {
+	if len(p.users)+len(view.Claims) == 0 {
 		return p
 	}
+	p.victimsOf, p.preempted = map[fsm.TaskID][]fsm.TaskID{}, map[fsm.TaskID]bool{}
+	p.returned = map[string]fsm.Resources{}
+	p.retaken, p.withheldAt = map[site][]retaken{}, map[site]bool{}
 	// The tie-break between equal workers is their ID, whatever the view's order.
 	for i := 1; i < len(view.Workers); i++ {
 		if view.Workers[i].ID < view.Workers[i-1].ID {
@@ -96,9 +110,10 @@ func (p *planner) release(t *fsm.TaskView) {
 		return
 	}
 	if p.ending == nil {
-		p.ending = map[fsm.TaskID]bool{}
+		p.ending, p.endingCharges = map[fsm.TaskID]bool{}, map[string]fsm.Resources{}
 	}
 	p.ending[t.ID] = true
+	p.endingCharges[t.Shape.Namespace] = p.endingCharges[t.Shape.Namespace].Plus(t.Shape.Charge(), 1)
 	var cpuLimit int64
 	if p.past.state != nil {
 		cpuLimit = p.past.state.CPULimit(t.ID)
@@ -123,6 +138,7 @@ func (p *planner) count(shape *fsm.Shape, owner string, sign int64) {
 
 // run gives each class its turn, until the plan is full or all are set aside.
 func (p *planner) run() {
+	p.moveClaimants()
 	p.lineUp()
 	for len(p.plan) < p.bounds.Tasks && len(p.line) > 0 {
 		class := p.line[0].next()
@@ -142,12 +158,10 @@ func (p *planner) run() {
 }
 
 // try starts the next task of the class whose turn it is, or sets it aside. If a task that it would
-// overtake makes a reservation instead, the class stays in line.
+// overtake makes a reservation instead, or the capacity is withheld, the class stays in line.
 func (p *planner) try(class *pending) {
 	p.lookFrom(class.viewpoint())
-	if class.mustBorrow() {
-		class.borrows, class.group = true, nil
-		p.advance(class, 0) // it goes behind everybody else
+	if moved := p.putLast(class); moved {
 		return
 	}
 	// Quota and capacity only shrink while a plan grows: the rest of the class cannot fit either.
@@ -157,7 +171,10 @@ func (p *planner) try(class *pending) {
 	}
 	switch chosen, avoids := p.pickElsewhere(class); {
 	case chosen.at >= 0:
-		yields := p.reserveAgainst(class, chosen.at)
+		yields := p.withhold(class, chosen.at)
+		if !yields {
+			yields = p.reserveAgainst(class, chosen.at)
+		}
 		if !yields {
 			p.assign(class, chosen)
 		}
@@ -168,20 +185,13 @@ func (p *planner) try(class *pending) {
 			p.validFor = min(p.validFor, memoryRecheck)
 		}
 		class.group.measure(p.workers)
+		p.examined += len(class.group.open)
 		p.setAside(class, len(class.tasks))
 	}
 }
 
-// assign plans the next task of the class whose turn it is.
-func (p *planner) assign(class *pending, chosen choice) {
-	if p.needsClaim(class, chosen.at) {
-		found := p.preemptFor(class, chosen.at)
-		if !found {
-			p.validFor = min(p.validFor, reserveRecheck)
-			p.setAside(class, len(class.tasks))
-			return
-		}
-	}
+// place adds a class's next task to the plan, and counts it on its worker.
+func (p *planner) place(class *pending, chosen choice) fsm.Assignment {
 	task, w := class.tasks[0], &p.workers[chosen.at]
 	w.take(class.shape, chosen.cpuLimit, 1)
 	if class.shape.Preemptible {
@@ -197,9 +207,32 @@ func (p *planner) assign(class *pending, chosen choice) {
 		p.placed[task.ID] = taskUse{Use: chosen.use, node: w.ID, placedAt: p.now}
 		p.placements = append(p.placements, placement{task.ID, w.ID, chosen.cold})
 	}
-	p.plan = append(p.plan, fsm.Assignment{Task: task.ID, Attempt: task.NextAttempt, Node: w.ID})
 	for _, c := range chosen.content {
 		p.fetched = append(p.fetched, cacheEntry{w.ID, c.Key})
+	}
+	a := fsm.Assignment{Task: task.ID, Attempt: task.NextAttempt, Node: w.ID}
+	p.plan = append(p.plan, a)
+	return a
+}
+
+// assign plans the next task of the class whose turn it is.
+func (p *planner) assign(class *pending, chosen choice) {
+	forSpace, forQuota := p.needsClaim(class, chosen.at)
+	if forSpace || forQuota {
+		found := p.preemptFor(class, chosen.at)
+		if !found {
+			p.validFor = min(p.validFor, reserveRecheck)
+			p.setAside(class, len(class.tasks))
+			return
+		}
+	}
+	a := p.place(class, chosen)
+	if chosen.detour {
+		p.detours = append(p.detours, a.Task)
+	}
+	if p.viewpoint.mayPreempt() {
+		p.noteRetaken(site{node: a.Node}, a, class.shape, forSpace)
+		p.noteRetaken(site{namespace: class.shape.Namespace}, a, class.shape, forQuota)
 	}
 	u := class.user
 	u.tenant.use(class.shape, 1)
@@ -216,9 +249,13 @@ type pending struct {
 	shape   *fsm.Shape
 	tasks   []fsm.QueuedTask
 	user    *user
-	holds   bool   // its next task has a claim from an earlier plan
-	borrows bool   // its tasks would exceed the quota
-	waiter  waiter // its first task that was set aside, if any
-	group   *group // nil until groupOf
-	ranking *ranking
+	holds   bool // its next task has a claim from an earlier plan
+	borrows bool // its tasks would exceed the quota
+	last    bool // it goes behind the others: see putLast
+
+	precedence fsm.Precedence // unless it borrows
+	losses     map[int]loss   // by worker
+	waiter     waiter         // its first task that was set aside, if any
+	group      *group         // nil until groupOf
+	ranking    *ranking
 }

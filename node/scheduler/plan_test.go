@@ -27,6 +27,18 @@ func class(shape fsm.Shape, ids ...fsm.TaskID) fsm.ClassView {
 	return c
 }
 
+// firstRound is what a new leader's loop plans for a view of tasks that have just arrived.
+func firstRound(view fsm.PlanView, bounds Bounds) []fsm.Assignment {
+	return newHistory(nil, new(Usage)).round(view, bounds, nil).plan
+}
+
+func TestDeprecatedPlanStillPlans(t *testing.T) {
+	view := fsm.PlanView{Workers: []fsm.WorkerView{node("a", 1000, 1000)}, Classes: []fsm.ClassView{class(fsm.Shape{CPUMillis: 600}, 1, 2)}}
+	if got := text(Plan(view, wide)); !slices.Equal(got, []string{"1.1@a"}) {
+		t.Errorf("planned %v", got)
+	}
+}
+
 func text(plan []fsm.Assignment) (s []string) {
 	for _, a := range plan {
 		s = append(s, fmt.Sprintf("%d.%d@%s", a.Task, a.Attempt, a.Node))
@@ -84,7 +96,7 @@ func TestPlan(t *testing.T) {
 			if c.bounds == (Bounds{}) {
 				c.bounds = wide
 			}
-			got := text(Plan(fsm.PlanView{Workers: c.workers, Classes: c.classes}, c.bounds))
+			got := text(firstRound(fsm.PlanView{Workers: c.workers, Classes: c.classes}, c.bounds))
 			if diff := cmp.Diff(c.want, got); diff != "" {
 				t.Error(diff)
 			}
@@ -145,12 +157,12 @@ func TestPlanProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		view := drawView(t)
 		limit := rapid.IntRange(1, 60).Draw(t, "limit")
-		plan := Plan(view, Bounds{Tasks: limit, Classes: 100})
+		plan := firstRound(view, Bounds{Tasks: limit, Classes: 100})
 
 		shuffled := view
 		shuffled.Workers = rapid.Permutation(view.Workers).Draw(t, "workersOrder")
 		shuffled.Classes = rapid.Permutation(view.Classes).Draw(t, "classesOrder")
-		if diff := cmp.Diff(plan, Plan(shuffled, Bounds{Tasks: limit, Classes: 100})); diff != "" {
+		if diff := cmp.Diff(plan, firstRound(shuffled, Bounds{Tasks: limit, Classes: 100})); diff != "" {
 			t.Fatalf("the plan depends on the order of the view: %s", diff)
 		}
 		if len(plan) > limit {

@@ -63,7 +63,7 @@ func TestChoiceOfVictims(t *testing.T) {
 		"none while a node is free":   {2, times(2, two), job{size: cpus(4)}, "1", "00"},
 		"none in vain":                {1, []job{{size: cpus(2)}, two}, job{size: cpus(3)}, "-", "00"},
 		"none of a higher priority":   {1, []job{two, sweep(cpus(2), priority(51))}, job{size: cpus(3)}, "-", "00"},
-		"none for a lower priority":   {1, times(2, two), job{size: cpus(1), change: priority(49)}, "-", "00"},
+		"none for a lower priority":   {1, times(2, two), job{size: cpus(1), user: "sweeper", change: priority(49)}, "-", "00"},
 		"none for preemptible work":   {1, times(2, two), sweep(cpus(1), priority(100)), "-", "00"},
 		"no ordinary task":            {1, []job{{size: cpus(4), change: priority(0)}}, job{size: cpus(1), change: priority(100)}, "-", "0"},
 		"for memory":                  {1, times(2, sweep(memory)), job{size: memory}, "0", "01"},

@@ -21,7 +21,7 @@ func TestPriorityCapRestoresFairShare(t *testing.T) {
 			class.Tasks = append(class.Tasks, fsm.QueuedTask{ID: id + 1, NextAttempt: 1})
 		}
 		modest := 0
-		for _, a := range Plan(view, Bounds{Tasks: 64, Classes: 64}) {
+		for _, a := range firstRound(view, Bounds{Tasks: 64, Classes: 64}) {
 			if a.Task > 10 {
 				modest++
 			}

@@ -11,6 +11,7 @@ import (
 )
 
 // world is a random cluster of unequal nodes, in which one of two namespaces has a quota.
+// In every other one, an endless preemptible sweep fills what is idle. That must not matter to ordinary tasks.
 type world struct {
 	*rig
 	random   *rand.Rand
@@ -35,9 +36,28 @@ func forRandomWorlds(t *testing.T, count uint64, play func(*world)) {
 			simulate(t, w.machines, func(r *rig) {
 				w.rig = r
 				r.setQuota("limited", fsm.Quota{CPUMillis: w.quota.cpuMillis, MemoryBytes: w.quota.memoryBytes, Devices: fsm.DevicesOf("gpu", w.quota.gpus)})
+				if seed%2 == 1 {
+					w.startSweep()
+				}
 				play(w)
 			})
 		})
+	}
+}
+
+func (w *world) startSweep() {
+	next := func() {
+		j := w.job("sweeper", smallSize)
+		j.change = preemptible
+		w.submit(j)
+	}
+	w.onStop = func(task *run) {
+		if task.user == "sweeper" && task.ended {
+			next()
+		}
+	}
+	for range 12 {
+		next()
 	}
 }
 
@@ -68,7 +88,7 @@ func (w *world) fitsBeside(j job, counts func(*run) bool) bool {
 			withoutGPU = size{free.cpuMillis / 2, free.memoryBytes / 2, 0}
 		}
 		for _, task := range w.order {
-			if task.ended || task.node != nodeID(i) || !counts(task) {
+			if task.ended || task.node != nodeID(i) || task.user == "sweeper" || !counts(task) {
 				continue
 			}
 			free = free.plus(task.size, -1)

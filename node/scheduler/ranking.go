@@ -41,6 +41,7 @@ func (p *planner) bestRanked(class *pending, wants wishes) int {
 		unranked = p.changed[r.seen:]
 	}
 	r.seen = len(p.changed)
+	p.examined += len(unranked)
 	for _, at := range unranked {
 		w := &p.workers[at]
 		if _, isOpen := slices.BinarySearch(open, at); isOpen && w.fits(class.shape) {

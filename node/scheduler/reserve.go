@@ -48,7 +48,7 @@ type waiter struct {
 
 // setAside leaves some tasks of the class whose turn it is for a later plan.
 func (p *planner) setAside(class *pending, tasks int) {
-	if w := &class.waiter; w.shape == nil && p.past.state != nil && !class.borrows {
+	if w := &class.waiter; w.shape == nil && p.past.state != nil {
 		*w = waiter{turn: class.turn(), viewpoint: class.viewpoint(), attempt: class.tasks[0].NextAttempt}
 		p.block(w)
 	}
@@ -119,7 +119,7 @@ func (p *planner) defendWorker(against *pending, at int) (reserved bool) {
 			}
 			p.reserveOn(w, closest)
 			reserved = true
-		} else if w.user.claims < maxUserClaims && on.couldRun(w.shape) {
+		} else if w.user.claims < maxUserClaims && on.CouldRun(w.shape) {
 			p.grantClaim(w, claim{})
 		}
 	}
@@ -161,11 +161,11 @@ func (p *planner) cutoff(w *waiter) int64 { return w.since + (p.now-w.since)/2 }
 // willFit reports whether a task can expect to fit on a worker if nothing else starts there.
 func (p *planner) willFit(w *waiter, at int) bool {
 	on := &p.workers[at]
-	if !on.couldRun(w.shape) {
+	if !on.CouldRun(w.shape) || on.keptAliveBy(w.viewpoint) {
 		return false
 	}
 	later, _ := p.attemptsOn(on, w.viewpoint).before(p.cutoff(w), p.now)
-	return later.HasRoom(w.shape)
+	return on.hasRoomIn(later, w.shape)
 }
 
 func (p *planner) worthWaitingFor(w *waiter, at int) bool {
@@ -208,7 +208,7 @@ func (p *planner) reserveOn(w *waiter, at int) {
 		on.besideReserved = on.Available(&fsm.Shape{}).MemoryBytes
 	}
 	on.besideReserved = min(on.besideReserved, later.Available(w.shape).MemoryBytes-wanted.MemoryBytes)
-	if w.shape.Devices == "" { // it must leave what is kept for tasks with a device
+	if w.shape.Devices == "" && !on.WaivesReserve(w.shape) { // it must leave what is kept for tasks with a device
 		free := on.Available(w.shape)
 		wanted.CPUMillis = min(wanted.CPUMillis, max(free.CPUMillis, 0))
 		wanted.MemoryBytes = min(wanted.MemoryBytes, max(free.MemoryBytes, 0))
@@ -277,6 +277,13 @@ type Reservation struct {
 func (p *planner) reservations() (list []Reservation) {
 	for _, w := range p.reserved {
 		list = append(list, Reservation{w.task, p.past.claims[w.task].node})
+	}
+	for _, w := range p.withheld {
+		r := Reservation{Task: w.Task}
+		if w.on != nil {
+			r.Node = w.on.ID
+		}
+		list = append(list, r)
 	}
 	return list
 }

@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"holdfast/fsm"
 	"holdfast/node/scheduler"
 )
@@ -58,8 +60,10 @@ type rig struct {
 	woken  chan struct{} // a task has started, or is recalled
 	depose context.CancelFunc
 
-	slowVictims bool       // the test calls stopVictims itself
-	onStop      func(*run) // if set, it is called after each end and preemption
+	slowVictims bool                 // the test calls stopVictims itself
+	onStop      func(*run)           // if set, it is called after each end and preemption
+	onChange    func(fsm.Change)     // if set, it is called with mu
+	metrics     *prometheus.Registry // of the loop
 
 	mu       sync.Mutex
 	runs     map[fsm.TaskID]*run
@@ -72,7 +76,7 @@ type rig struct {
 func simulate(t *testing.T, machines []size, play func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, state: fsm.New(fsm.Limits{}), runs: map[fsm.TaskID]*run{}, woken: make(chan struct{}, 1)}
-		r.loop = scheduler.NewLoop(scheduler.Config{State: r.state, Propose: r.propose})
+		r.newLoop()
 		r.do(fsm.CmdInitCluster, fsm.InitCluster{ClusterID: "c", CACert: []byte{1}, CAKey: []byte{1}, First: "first"})
 		r.do(fsm.CmdSetFeatureLevel, fsm.SetFeatureLevel{Level: fsm.FeatureLevel})
 		r.do(fsm.CmdCreateToken, fsm.CreateToken{ID: "j", Role: fsm.RoleNode, Hash: [32]byte{1}})
@@ -81,7 +85,28 @@ func simulate(t *testing.T, machines []size, play func(*rig)) {
 		}
 		r.elect()
 		play(r)
+		if refused := r.counted("passed_over") + r.counted("failures"); refused > 0 {
+			t.Errorf("the state machine disagreed with %v of the scheduler's decisions", refused)
+		}
 	})
+}
+
+func (r *rig) newLoop() {
+	r.metrics = prometheus.NewRegistry()
+	r.loop = scheduler.NewLoop(scheduler.Config{State: r.state, Propose: r.propose, Registerer: r.metrics})
+}
+
+// counted returns one of the loop's counters.
+func (r *rig) counted(name string) float64 {
+	families, err := r.metrics.Gather()
+	r.check(err)
+	for _, f := range families {
+		if f.GetName() == "holdfast_scheduler_"+name+"_total" {
+			return f.GetMetric()[0].GetCounter().GetValue()
+		}
+	}
+	r.t.Fatalf("no counter %s", name)
+	return 0
 }
 
 // elect starts a loop that remembers nothing.
@@ -89,7 +114,7 @@ func (r *rig) elect() {
 	if r.depose != nil {
 		r.depose()
 		synctest.Wait()
-		r.loop = scheduler.NewLoop(scheduler.Config{State: r.state, Propose: r.propose})
+		r.newLoop()
 	}
 	var term context.Context
 	term, r.depose = context.WithCancel(r.t.Context())
@@ -99,14 +124,18 @@ func (r *rig) elect() {
 
 func nodeID(i int) fsm.NodeID { return fsm.NodeID(fmt.Sprintf("n%04d", i)) }
 
-// join adds a node. One with GPUs keeps half of its CPUs and memory for them, as by default.
+// join adds a node. One with GPUs keeps half of its CPUs and memory for them, as if configured so.
 func (r *rig) join(m size, labels ...fsm.Label) fsm.NodeID {
+	return r.joinWith(m, fsm.DeviceOffer{Units: fsm.DevicesOf("gpu", m.gpus), ReservePercent: 50 * min(m.gpus, 1)}, labels...)
+}
+
+func (r *rig) joinWith(m size, offer fsm.DeviceOffer, labels ...fsm.Label) fsm.NodeID {
 	id := nodeID(r.nodes)
 	r.nodes++
 	r.do(fsm.CmdAdmitNode, fsm.AdmitNode{TokenID: "j", Hash: [32]byte{1}, Node: id})
 	r.do(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
 		ID: id, Addr: "a:1", Incarnation: 1, FeatureLevel: fsm.FeatureLevel, Labels: labels, CPUMillis: uint32(m.cpuMillis), MemoryBytes: uint64(m.memoryBytes),
-		Abilities: fsm.DeviceOffer{Units: fsm.DevicesOf("gpu", m.gpus), ReservePercent: 50 * min(m.gpus, 1)}.Abilities(),
+		Abilities: offer.Abilities(),
 	}})
 	return id
 }
@@ -121,6 +150,9 @@ func (r *rig) propose(_ context.Context, commands [][]byte) ([]fsm.Result, error
 func (r *rig) apply(commands [][]byte) ([]fsm.Result, error) {
 	applied, err := r.state.Apply(r.state.Index()+1, fsm.EncodeBatch(time.Now().UnixNano(), commands))
 	for _, c := range applied.Changes {
+		if r.onChange != nil {
+			r.onChange(c)
+		}
 		switch c.Kind {
 		case fsm.ChangeAssigned:
 			r.start(r.runs[c.Task], c.Node)

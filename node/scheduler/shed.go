@@ -93,7 +93,7 @@ func (s *Shedder) shedOne(source *worker, residents []Resident, workers []worker
 		for i := range workers {
 			w := &workers[i]
 			spare := w.memoryShare(d.memoryBytes()) <= spareShare && w.hasCapacity(&d)
-			if spare && w.loadWith(&d) < least && w.fits(d.shape) && w.suits(d.shape) && s.warm(r, w) {
+			if spare && w.loadWith(&d) < least && w.fits(d.shape) && w.Suits(d.shape) && s.warm(r, w) {
 				target, least = w, w.loadWith(&d)
 			}
 		}

@@ -129,12 +129,16 @@ func cpuTime(t *testing.T) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
+// maxExaminedPerNode bounds how often a task's end makes the scheduler weigh each node. It must not
+// grow with the queue: looking at every node for every queued task would be far beyond it.
+const maxExaminedPerNode = 80
+
 // The times are only reported, because they depend on the machine.
 func TestTraceCost(t *testing.T) {
 	machines, pods := unequalCluster(t)
 	queued, few := 20_000, min(100, len(machines))
 	if *nodesFile == "" {
-		queued, few = 100, 10
+		queued, few = 1000, 10
 	}
 	random := rand.New(rand.NewPCG(*traceSeed, 0))
 	random.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
@@ -147,12 +151,17 @@ func TestTraceCost(t *testing.T) {
 			before := len(r.order)
 			victims := random.Perm(before)[:min(before, *traceEnds)]
 			runtime.GC()
-			begun := cpuTime(t)
+			begun, examined := cpuTime(t), r.counted("examined")
 			for _, i := range victims {
 				r.end(r.order[i])
 				r.pass(time.Second)
 			}
 			took = (cpuTime(t) - begun) / time.Duration(len(victims))
+			perNode := (r.counted("examined") - examined) / float64(len(victims)*len(machines))
+			t.Logf("one task's end weighs each of %d nodes %.1f times", len(machines), perNode)
+			if perNode > maxExaminedPerNode {
+				t.Errorf("want at most %d", maxExaminedPerNode)
+			}
 			if len(r.order) == before {
 				t.Error("no task took the place of those that ended")
 			}
@@ -250,7 +259,8 @@ func TestTraceLending(t *testing.T) {
 		}
 		return hours
 	}
-	var alone, beside, percentInUse float64
+	var alone, beside, percentInUse, lentHours, lostHours float64
+	var victims int
 	simulate(t, machines, func(r *rig) { alone = meanWait(r.replay(jobs)) })
 	simulate(t, machines, func(r *rig) {
 		random := rand.New(rand.NewPCG(*traceSeed, 1))
@@ -263,6 +273,13 @@ func TestTraceLending(t *testing.T) {
 		seen, started := 0, 0
 		r.onStop = func(task *run) {
 			gpuHours += float64(task.gpus) * max(0, min(time.Since(begun), period)-task.started.Sub(begun)).Hours()
+			if hours := float64(task.gpus) * time.Since(task.started).Hours(); task.user == "filler" {
+				lentHours += hours
+				if !task.ended {
+					lostHours += hours
+					victims++
+				}
+			}
 			for ; seen < len(r.order); seen++ {
 				if r.order[seen].user != "filler" {
 					started++
@@ -279,6 +296,7 @@ func TestTraceLending(t *testing.T) {
 		percentInUse = 100 * gpuHours / (8 * float64(len(machines)) * period.Hours())
 	})
 	t.Logf("GPUs in use: %.1f %%; mean wait of the trace's tasks: %.3f h, %.2f times the %.3f h without preemptible work", percentInUse, beside, beside/alone, alone)
+	t.Logf("preemptible work that is lost: %.1f %% of %.0f GPU hours, in %d preemptions", 100*lostHours/lentHours, lentHours, victims)
 	if percentInUse < 97 || beside > limit*alone {
 		t.Errorf("want 97 %% and at most %v times", limit)
 	}

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/fsm"
@@ -20,8 +21,9 @@ type user struct {
 	last    horizon // of those
 
 	standing
-	paused       bool   // it may not preempt
-	served       uint64 // when it last started a task; it decides between equal shares
+	paused       bool       // its tasks may not preempt
+	lowPriority  *fsm.Shape // of an ordinary class that is weaker against the user's own loans, or nil
+	served       uint64     // when it last started a task; it decides between equal shares
 	claims       int
 	reservations int
 }
@@ -29,7 +31,7 @@ type user struct {
 // horizon is the last place in a user's line of which a view tells the truth.
 type horizon struct {
 	bounded bool // the view may have left out classes
-	rank    int
+	shape   *fsm.Shape
 	task    fsm.TaskID
 }
 
@@ -37,10 +39,7 @@ type horizon struct {
 func (h horizon) before(class *pending) bool { return h.bounded && h.precedes(class) }
 
 func (h horizon) precedes(class *pending) bool {
-	if class.shape.Rank() != h.rank {
-		return class.shape.Rank() < h.rank
-	}
-	return class.tasks[0].ID > h.task
+	return fsm.CompareOwn(h.shape, h.task, class.shape, class.tasks[0].ID) < 0
 }
 
 // addUsers groups a view's classes by namespace and user. It forgets the claims of
@@ -80,6 +79,18 @@ func (p *planner) addUsers(view fsm.PlanView) {
 			}
 		}
 	}
+	anyBorrowed := slices.ContainsFunc(view.Loans, func(l fsm.Loan) bool { return l.Borrowed() })
+	for i := range all {
+		class, u := &all[i], all[i].user
+		paused := u.paused && !class.shape.IsWorkspace()
+		if paused || class.shape.Preemptible && !anyBorrowed {
+			continue
+		}
+		class.precedence = fsm.PrecedenceOf(class.shape, u.owner, &u.tenant.NamespaceView, view.Level)
+		if !class.shape.Preemptible && class.shape.Priority < fsm.DefaultPriority {
+			u.lowPriority = class.shape
+		}
+	}
 }
 
 func (p *planner) userOf(key userKey) *user {
@@ -101,7 +112,7 @@ func (p *planner) userOf(key userKey) *user {
 // add takes a class from a view that has at most so many of each user.
 func (u *user) add(class *pending, limit int) {
 	if u.classes == 0 || u.last.precedes(class) {
-		u.last = horizon{rank: class.shape.Rank(), task: class.tasks[0].ID}
+		u.last = horizon{shape: class.shape, task: class.tasks[0].ID}
 	}
 	u.line = append(u.line, class)
 	u.classes++

@@ -16,7 +16,7 @@ func TestUsersOfANamespaceTakeTurns(t *testing.T) {
 		past, classes := newHistory(nil, nil), []fsm.ClassView{many, one}
 		var order []fsm.TaskID
 		for range 2 / slots {
-			round := past.plan(fsm.PlanView{Workers: []fsm.WorkerView{worker}, Classes: classes}, Bounds{Tasks: 64, Classes: 64})
+			round := past.round(fsm.PlanView{Workers: []fsm.WorkerView{worker}, Classes: classes}, Bounds{Tasks: 64, Classes: 64}, nil)
 			past.record(round)
 			for _, a := range round.plan {
 				order = append(order, a.Task)

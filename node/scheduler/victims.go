@@ -1,20 +1,15 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
 
 	"holdfast/fsm"
 )
 
-// This file chooses the attempts that an ordinary task preempts.
+// This file chooses the attempts that a task preempts on a worker. harm.go chooses the worker.
 
-const (
-	// maxVictimNodes bounds the equally good workers whose victims are compared.
-	maxVictimNodes = 16
-	// maxPlanVictims keeps a plan within one entry of the log.
-	maxPlanVictims = 4096
-)
+// maxPlanVictims keeps a plan within one entry of the log.
+const maxPlanVictims = 4096
 
 // What a task must wait for on a worker where it fits from its viewpoint.
 const (
@@ -23,11 +18,11 @@ const (
 	needsVictims
 )
 
-func (w *worker) delayFor(shape *fsm.Shape) float64 {
+func (p *planner) delayFor(w *worker, shape *fsm.Shape) float64 {
 	switch o := w.outlook; {
-	case o == nil || shape.Preemptible:
+	case o == nil || !p.viewpoint.mayPreempt():
 		return startsNow
-	case !o.after.HasRoom(shape):
+	case !w.hasRoomIn(&o.after, shape):
 		return needsVictims
 	case o.leaving:
 		return awaitsVictims
@@ -35,13 +30,13 @@ func (w *worker) delayFor(shape *fsm.Shape) float64 {
 	return startsNow
 }
 
-// delayCost counts the gap that a preemptible task has reserved as filled. Otherwise such
-// gaps would draw ordinary tasks onto every node.
-func (w *worker) delayCost(shape *fsm.Shape) float64 {
+// delayCost counts the gap that a preemptible task has reserved as filled, so that other
+// free capacity is taken first.
+func (p *planner) delayCost(w *worker, shape *fsm.Shape) float64 {
 	if w.promised && !shape.Preemptible {
 		return needsVictims
 	}
-	return w.delayFor(shape)
+	return p.delayFor(w, shape)
 }
 
 // lacksQuota reports whether the namespace's own preemptible tasks are in a task's way.
@@ -49,27 +44,25 @@ func (t *tenant) lacksQuota(shape *fsm.Shape) bool {
 	return t.outlook != nil && t.Quota.Headroom(t.outlook.after, shape) == 0
 }
 
-// needsClaim reports whether a class's next task cannot simply be assigned to a worker.
-func (p *planner) needsClaim(class *pending, at int) bool {
-	t := class.user.tenant
-	awaitsQuota := t.outlook != nil && t.outlook.leaving || t.lacksQuota(class.shape)
-	w := &p.workers[at]
-	units := p.avoidedInOutlook(class, w).MustBeFree
-	awaitsUnits := units != "" && w.outlook.after.Devices.Free().Lacks(units) != ""
-	return !class.shape.Preemptible && (awaitsQuota || awaitsUnits || w.delayFor(class.shape) != startsNow)
+// needsClaim reports why a class's next task cannot simply be assigned to a worker, if it cannot.
+func (p *planner) needsClaim(class *pending, at int) (forSpace, forQuota bool) {
+	if !p.viewpoint.mayPreempt() {
+		return false, false
+	}
+	t, w := class.user.tenant, &p.workers[at]
+	forSpace = p.delayFor(w, class.shape) != startsNow || p.lacksOnlyGoodUnits(class, w)
+	forQuota = t.outlook != nil && t.outlook.leaving || t.lacksQuota(class.shape)
+	return forSpace, forQuota
 }
 
 // preemptFor chooses the victims for a class's next task. It fails if the state has changed since the view.
 func (p *planner) preemptFor(class *pending, at int) (ok bool) {
-	if p.claims+len(p.victimsOf) >= fsm.MaxClaims || len(p.preempted) >= maxPlanVictims {
+	if len(p.claims)+len(p.victimsOf) >= fsm.MaxClaims || len(p.preempted) >= maxPlanVictims {
 		return false
 	}
 	victims, ok := p.victimsOn(class, at)
 	if !ok {
 		return false
-	}
-	if p.victimsOf == nil {
-		p.victimsOf, p.preempted = map[fsm.TaskID][]fsm.TaskID{}, map[fsm.TaskID]bool{}
 	}
 	var ids []fsm.TaskID
 	for _, v := range victims {
@@ -81,40 +74,7 @@ func (p *planner) preemptFor(class *pending, at int) (ok bool) {
 	return true
 }
 
-// leastHarmful returns the worker whose victims have the lowest priority, and then lose the least
-// work, of those that suit a task as well as the best.
-func (p *planner) leastHarmful(class *pending, among []int, best int, costOn func(*worker) cost) int {
-	if best < 0 || p.workers[best].delayFor(class.shape) != needsVictims {
-		return best
-	}
-	wanted, compared := costOn(&p.workers[best]), 0
-	var least []float64
-	for _, at := range among {
-		if compared == maxVictimNodes {
-			break
-		}
-		if w := &p.workers[at]; !w.fits(class.shape) || costOn(w) != wanted {
-			continue
-		}
-		compared++
-		victims, ok := p.victimsOn(class, at)
-		if harm := p.harmOf(victims, at); ok && (least == nil || slices.Compare(harm, least) < 0) {
-			best, least = at, harm
-		}
-	}
-	return best
-}
-
-func (p *planner) harmOf(victims []*fsm.Holding, at int) []float64 {
-	var priority, work float64
-	for _, v := range victims {
-		priority = max(priority, float64(v.Loan.Priority))
-		work += float64(max(p.now-v.StartedAt, 1)) * largestPart(v.Shape.Reservation(), p.workers[at].Total())
-	}
-	return []float64{priority, work}
-}
-
-// loadCandidates returns the possible victims: the lowest priority first, and then the youngest.
+// loadCandidates returns the possible victims, the cheapest first.
 func (o *outlook[T]) loadCandidates(load func() []fsm.Holding) []fsm.Holding {
 	if o == nil {
 		return nil
@@ -122,9 +82,7 @@ func (o *outlook[T]) loadCandidates(load func() []fsm.Holding) []fsm.Holding {
 	if !o.loaded {
 		o.loaded = true
 		o.candidates = slices.DeleteFunc(load(), func(h fsm.Holding) bool { return h.Loan.Count == 0 || h.Loan.Leaving })
-		slices.SortFunc(o.candidates, func(a, b fsm.Holding) int {
-			return cmp.Or(cmp.Compare(a.Loan.Priority, b.Loan.Priority), cmp.Compare(b.StartedAt, a.StartedAt), cmp.Compare(b.Task, a.Task))
-		})
+		slices.SortFunc(o.candidates, fsm.CompareVictims)
 	}
 	return o.candidates
 }
@@ -142,7 +100,7 @@ type eviction struct {
 
 func (e *eviction) hasSpace() bool {
 	hasUnits := e.avoided.MustBeFree == "" || e.space.Devices.Free().Lacks(e.avoided.MustBeFree) == ""
-	return e.worker.outlook == nil || e.space.HasRoom(e.shape) && hasUnits
+	return e.worker.outlook == nil || e.worker.hasRoomIn(&e.space, e.shape) && hasUnits
 }
 
 func (e *eviction) hasQuota() bool {
@@ -189,14 +147,22 @@ func (p *planner) victimsOn(class *pending, at int) (victims []*fsm.Holding, ok 
 		e.usage = t.outlook.after
 	}
 	taken := map[fsm.TaskID]bool{}
-	take := func(candidates []fsm.Holding, enough func() bool) {
+	takeIf := func(candidates []fsm.Holding, enough func() bool, wanted func(*fsm.Loan) bool) {
 		for i := 0; i < len(candidates) && !enough(); i++ {
 			h := &candidates[i]
-			if p.viewpoint.ignores(&h.Loan) && !taken[h.Task] && !p.preempted[h.Task] && !p.ending[h.Task] {
+			available := p.viewpoint.ignores(&h.Loan) && !taken[h.Task] && !p.preempted[h.Task] && !p.ending[h.Task]
+			if available && wanted(&h.Loan) {
 				taken[h.Task] = true
 				e.victims = append(e.victims, h)
 				e.count(h, -1)
 			}
+		}
+	}
+	take := func(candidates []fsm.Holding, enough func() bool) {
+		// The attempts of a namespace come first only until it is back within its quota.
+		takeIf(candidates, enough, func(l *fsm.Loan) bool { return !l.Borrowed() || p.repays(l, e.victims) })
+		if !class.shape.Preemptible {
+			takeIf(candidates, enough, p.staysPreemptible)
 		}
 	}
 	onWorker := w.outlook.loadCandidates(func() []fsm.Holding { return p.past.state.HoldingsOn(w.ID) })

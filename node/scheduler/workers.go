@@ -22,8 +22,11 @@ type worker struct {
 	attempts       timeline[fsm.WorkerView]
 
 	promised  bool                     // a preemptible task had reserved it in the last plan
+	awaited   bool                     // an ordinary one had, or one of a raised priority
 	borrowers int                      // its preemptible attempts
 	outlook   *outlook[fsm.WorkerView] // nil if the view has none
+
+	leastProtection int // of those attempts
 }
 
 // take counts an attempt, or with -1 undoes that.
@@ -35,19 +38,6 @@ func (w *worker) take(shape *fsm.Shape, cpuLimit, sign int64) {
 	}
 }
 
-// suits reports whether a task may run on a worker, whatever its load.
-func (w *worker) suits(shape *fsm.Shape) bool {
-	// Shape.Fits would parse the offer of devices again.
-	rest := fsm.Shape{Constraints: shape.Constraints, Abilities: shape.Abilities, Needs: shape.Needs}
-	return w.Devices.ForOneTask.Lacks(shape.Devices) == "" && rest.Fits(w.Labels, w.Abilities)
-}
-
-// couldRun reports whether a task would fit on the worker if that were idle.
-func (w *worker) couldRun(shape *fsm.Shape) bool {
-	idle := w.Idle()
-	return idle.HasRoom(shape) && w.suits(shape)
-}
-
 // fits reports whether the free capacity suffices now. A workspace need not wait for a
 // reservation that can be met beside it.
 func (w *worker) fits(shape *fsm.Shape) bool {
@@ -57,7 +47,7 @@ func (w *worker) fits(shape *fsm.Shape) bool {
 		beside.FreeMemoryBytes += max(0, w.besideReserved-memory)
 		return beside.HasRoom(shape)
 	}
-	return w.HasRoom(shape) && (!shape.Preemptible || w.sparesWorkspaces(shape))
+	return w.hasRoomIn(&w.WorkerView, shape)
 }
 
 // find returns the index of a worker.
@@ -92,6 +82,7 @@ type group struct {
 	measured bool
 	outdated bool            // the viewpoint has changed
 	largest  []fsm.Resources // every open worker has at most one of these available
+	waivers  []int           // one open worker of each size that may waive its reserve
 }
 
 type groupKey struct {
@@ -115,11 +106,11 @@ func (p *planner) groupOf(class *pending) *group {
 		g = &group{shape: fsm.Shape{Devices: s.Devices, Constraints: s.Constraints, Abilities: s.Abilities, Needs: s.Needs}}
 		for i := range p.workers {
 			w := &p.workers[i]
-			keepsAlive := class.borrows && w.Ephemeral && !w.hasOrdinaryWork()
-			if w.Devices.Fits(s) && w.suits(s) && !keepsAlive {
+			if w.Devices.Fits(s) && w.Suits(s) && !w.keptAliveBy(p.viewpoint) {
 				g.open = append(g.open, i)
 			}
 		}
+		p.examined += len(p.workers)
 		p.groups[key] = g
 	}
 	class.group = g
@@ -137,7 +128,12 @@ func (p *planner) mayFit(class *pending) bool {
 	}
 	wanted := class.shape.Reservation()
 	wanted.Devices = ""
-	return g.covers(wanted)
+	return g.covers(wanted) || g.waivesFor(class.shape, p.workers)
+}
+
+// waivesFor reports whether a task may take a reserve for devices, which largest leaves out.
+func (g *group) waivesFor(shape *fsm.Shape, workers []worker) bool {
+	return slices.ContainsFunc(g.waivers, func(at int) bool { return workers[at].WaivesReserve(shape) })
 }
 
 func (g *group) covers(wanted fsm.Resources) bool {
@@ -147,9 +143,15 @@ func (g *group) covers(wanted fsm.Resources) bool {
 // measure brings largest up to date. Capacity only shrinks, so it remains an upper bound.
 func (g *group) measure(workers []worker) {
 	g.measured = true
-	g.largest = g.largest[:0]
+	g.largest, g.waivers = g.largest[:0], g.waivers[:0]
 	for _, i := range g.open {
 		w := &workers[i]
+		sameSize := func(at int) bool {
+			return workers[at].TotalCPUMillis == w.TotalCPUMillis && workers[at].TotalMemoryBytes == w.TotalMemoryBytes
+		}
+		if g.shape.Devices == "" && w.Devices.KeptByDefault && !slices.ContainsFunc(g.waivers, sameSize) {
+			g.waivers = append(g.waivers, i)
+		}
 		if !w.HasRoom(&g.shape) {
 			continue
 		}

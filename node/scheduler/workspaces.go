@@ -86,9 +86,13 @@ func (p *planner) bonusFor(d *demand, w *worker) float64 {
 // pickForWorkspace is pick for a durable workspace.
 func (p *planner) pickForWorkspace(class *pending, among []int) choice {
 	d := p.demandOf(class)
-	best := p.cheapest(among, d.shape, func(w *worker) cost { return p.workspaceCost(&d, w) })
+	costOn := func(w *worker) cost { return p.workspaceCost(&d, w) }
+	best := p.leastHarmful(class, among, p.cheapest(among, d.shape, costOn), costOn)
 	if best >= 0 && d.wouldKeepAlive(&p.workers[best]) {
-		calm := slices.DeleteFunc(slices.Clone(among), func(i int) bool { return !p.workers[i].staysCalm(&d) })
+		delay := p.workspaceDelay(&d, &p.workers[best])
+		calm := slices.DeleteFunc(slices.Clone(among), func(i int) bool {
+			return !p.workers[i].staysCalm(&d) || p.workspaceDelay(&d, &p.workers[i]) > delay
+		})
 		instead := p.cheapest(calm, d.shape, func(w *worker) cost {
 			if w.Ephemeral {
 				return cost{1, -float64(w.Running)}
@@ -114,9 +118,18 @@ func (p *planner) workspaceCost(d *demand, w *worker) cost {
 	if d.shape.Placement == fsm.Auto && d.shape.Devices != "" {
 		units, _ = w.freeUnits(d.shape)
 	}
-	delay := w.delayFor(d.shape)
+	return cost{oneIf(!pinnedHere), oneIf(!capacity), p.workspaceDelay(d, w), units, load - p.bonusFor(d, w), float64(w.Running)}
+}
+
+// workspaceDelay is delayFor by what workspaces really use. One victim frees the reservations of
+// hundreds, but their worker would then stop further victims for their memory, or run out of CPUs.
+func (p *planner) workspaceDelay(d *demand, w *worker) float64 {
 	takesMemory := w.outlook != nil && w.outlook.after.FreeMemoryBytes-w.TakenMemoryBytes < w.workspaces.MemoryBytes+d.memoryBytes()
-	return cost{oneIf(!pinnedHere), oneIf(!capacity), delay, oneIf(takesMemory), units, load - p.bonusFor(d, w), float64(w.Running)}
+	busy := len(p.loans) > 0 && fraction(w.workspaces.CPUMillis, w.TotalCPUMillis) > calmCPUShare
+	if takesMemory || busy {
+		return needsVictims
+	}
+	return p.delayFor(w, d.shape)
 }
 
 // wouldKeepAlive reports whether the workspace has no reason but the load to be on an ephemeral worker.
@@ -132,7 +145,7 @@ func (w *worker) staysCalm(d *demand) bool {
 	return others+limit <= w.TotalCPUMillis && w.loadWith(d) <= spareShare
 }
 
-// PlanWith is Plan for a leader that has just begun its term, and knows the workspaces' use.
+// PlanWith returns what starts at once under a leader that has just begun its term, and knows the workspaces' use.
 func PlanWith(state *fsm.State, usage *Usage, bounds Bounds) []fsm.Assignment {
 	view := state.PlanView(bounds.Tasks, bounds.Classes)
 	assignments, _ := newHistory(state, usage).plan(view, bounds).split()

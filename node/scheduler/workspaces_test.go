@@ -46,7 +46,7 @@ func historyOf(state known) *history {
 // placeOne plans one task, and counts it in the view.
 func placeOne(h *history, view *fsm.PlanView, shape fsm.Shape, id fsm.TaskID) fsm.NodeID {
 	view.Classes = []fsm.ClassView{class(shape, id)}
-	p := h.plan(*view, wide)
+	p := h.round(*view, wide, nil)
 	h.record(p)
 	for i := range p.workers {
 		view.Workers[i] = p.workers[i].WorkerView
