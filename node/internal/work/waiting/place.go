@@ -79,7 +79,9 @@ func behindProtectedLoans(state *fsm.State, task *fsm.TaskView) bool {
 	if task.Shape.Preemptible || len(view.Loans) == 0 {
 		return false
 	}
-	fitsOn := func(workers []fsm.WorkerView) bool { return scheduler.FitsNow(fsm.PlanView{Workers: workers}, task.Shape) }
+	fitsOn := func(workers []fsm.WorkerView) bool {
+		return scheduler.FitsNow(fsm.PlanView{Workers: workers}, task.Shape)
+	}
 	n, _ := fsm.FindNamespace(state, fsm.NamespaceName(task.Shape.Namespace))
 	precedence := fsm.PrecedenceOf(task.Shape, task.Owner, &fsm.NamespaceView{Quota: n.Quota}, view.Level)
 	return !fitsOn(view.WorkersWithout(precedence)) && fitsOn(view.WorkersFor(math.MaxUint8))
