@@ -271,6 +271,9 @@ func revokeToken(ctx context.Context, a *cli.App, cl *client.Client, token owner
 			err = own
 		}
 	}
+	if stop && client.IsNotFound(err) {
+		return fmt.Errorf("%w\nIf it was revoked earlier, run %s", err, token.command("leftovers", "--stop"))
+	}
 	if err != nil {
 		return err
 	}
@@ -288,7 +291,10 @@ func revokeToken(ctx context.Context, a *cli.App, cl *client.Client, token owner
 	if left == nil {
 		return nil
 	}
-	left.Unknown = false // a personal token leaves no trace
+	if stop && left.Unknown {
+		a.Warn("nothing belongs to %s; if it was a personal token, its work is its user's: see 'holdfast user leftovers NAME'", token)
+	}
+	left.Unknown = false // it has just been found
 	a.NoteLeftovers(left.Items)
 	return token.summarize(a, left, stop)
 }

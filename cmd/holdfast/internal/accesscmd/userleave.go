@@ -84,7 +84,7 @@ func afterRemoval(ctx context.Context, a *cli.App, cl *client.Client, name strin
 		a.Note("%s", cli.Clean(err.Error()))
 		return nil
 	}
-	out.Leftovers.Unknown = false // before feature level 11, a deleted user is
+	out.Leftovers.Unknown = false // a cluster below feature level 11 forgets a deleted user
 	a.NoteLeftovers(out.Leftovers.Items)
 	return user.summarize(a, out.Leftovers, stop)
 }
