@@ -146,3 +146,17 @@ func TestDiscardedOutputIsAnnounced(t *testing.T) {
 	r.result.Message = runtime.DiscardedOutput
 	r.expect(r.command(), "stderr: holdfast: background processes were still writing", `"exitCode":0`)
 }
+
+func TestBuildFromAnImageKeepsOnlyOnLoss(t *testing.T) {
+	r := newRig(t)
+	r.request.Template = func(_ context.Context, _ string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
+		req := client.WorkspaceRequest{Spec: &client.TaskSpec{Env: map[string]string{workspace.OnLossVariable: "fail", "OTHER": "value"}}}
+		err := customize(&req)
+		return req, false, err
+	}
+	c := &call{Request: r.request, Service: r.service}
+	req, _, err := c.base(t.Context(), &recipe{FromImage: "debian:12"}, buildOptions{})
+	if err != nil || len(req.Spec.Env) != 1 || req.Spec.Env[workspace.OnLossVariable] != "fail" {
+		t.Errorf("got %v, %v", req.Spec.Env, err)
+	}
+}
