@@ -41,6 +41,8 @@ type TaskSpec struct {
 	DiskBytes int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"Disk space for /work, /tmp and a writable root together, from 8 MiB to storage.max_disk; without it /work has half of the memory limit, in memory"`
 	StdinBlob string   `json:"stdin_blob,omitempty" doc:"Digest of a blob to use as standard input"`
 
+	FilesFrom string `json:"files_from,omitempty" maxLength:"128" doc:"Start with a private copy of the files of template:NAME, of the stopped workspace:NAME, or of the save with this digest. Nothing else is inherited, and only a template's name is returned"`
+
 	RetryExitCodes   []int `json:"retry_exit_codes,omitempty" maxItems:"255" doc:"Retry only after these exit codes, where 124 includes a timeout and 137 running out of memory; default after any failure"`
 	RetryMemoryBytes int64 `json:"retry_memory_bytes,omitempty" minimum:"0" doc:"A task that is killed for memory runs again with twice as much, up to this, without using a retry"`
 	Resume           bool  `json:"resume,omitempty" doc:"Start each attempt with the outputs that the last one stored, in place of inputs of the same names"`

@@ -216,6 +216,10 @@ type Spec struct {
 
 	// MaxCPUMillis lets an attempt use idle CPUs beyond Shape.CPUMillis, up to this in all.
 	MaxCPUMillis uint32 `cbor:"100,keyasint,omitempty" level:"6,resources.max_cpu_millis"`
+
+	Save *TaskSave `cbor:"470,keyasint,omitempty" level:"11,files_from"`
+	// OneCommand stops a workspace whenever it has nothing to do. See CommandResult.
+	OneCommand bool `cbor:"471,keyasint,omitempty" level:"11,workspace"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

@@ -59,6 +59,8 @@ type WorkspaceState struct {
 	Suspension   Suspension `cbor:"70,keyasint,omitzero"`  // of its last final save, unless a user has started it since
 	ResumeOn     NodeID     `cbor:"71,keyasint,omitempty"` // of the StartWorkspace of its latest task
 	WaitingSince int64      `cbor:"72,keyasint,omitempty"` // it has not run since: see WorkspaceRecord.DeadlineAt
+
+	Command *CommandResult `cbor:"470,keyasint,omitempty"`
 }
 
 // WorkspaceCopy is a workspace's files on one node.

@@ -113,6 +113,7 @@ var attemptHooks = []attempt.Hook{
 	images.Hook,                       // early: an image only gives defaults
 	volumes.Hook,                      // finishes after the outputs, which decide on success
 	workdir.Hook(workcopy.ShareInput), // the working directory, with the inputs
+	workspace.TaskHook,                // likewise, for a task that starts from a save
 	sessions.Hook,                     // further commands for tasks that are not workspaces
 	workspace.Hook,                    // needs that directory, and saves it before it is removed
 	egress.Hook,                       // the proxy's variables replace an image's

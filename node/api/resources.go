@@ -42,6 +42,7 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 	volumeapi.Register(s)
 	jobapi.Register(s, specs, backend.openLog, storage)
 	workspaces := workspaceapi.NewManager(s, specs)
+	specs.FindSave = workspaces.FindTaskSave
 	workspaceapi.Register(s, workspaces, storage)
 	ownerapi.Register(s, workspaces)
 	previewapi.Register(s, workspaces, cfg.Grants)

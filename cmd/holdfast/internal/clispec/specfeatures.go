@@ -23,6 +23,7 @@ var specFeatures = []specFeature{
 	{flags: imageFlags, grants: imageGrants},
 	{flags: fileFlags, grants: fileGrants},
 	{flags: outputToFlags, grants: outputToGrants},
+	{flags: filesFromFlags},
 	{flags: kernelLimitFlags},
 	{flags: lostAfterFlags},
 	{flags: retryOnFlags},

@@ -47,6 +47,9 @@ func shortDigest(parts ...any) string {
 // workOf leaves out the limits, and the versions of URLs and images.
 func workOf(spec *fsm.Spec) string {
 	parts := []any{spec.Command, spec.Env, spec.Stdin, spec.StdinBlob}
+	if spec.Save != nil {
+		parts = append(parts, spec.Save.Blob)
+	}
 	if spec.Image != nil {
 		parts = append(parts, spec.Image.Name)
 	}

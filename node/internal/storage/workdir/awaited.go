@@ -43,7 +43,10 @@ func MissingContent(h *feature.Host, task *fsm.TaskView) string {
 		return ""
 	}
 	// Viewers see this, so it has only a digest that the spec shows them anyway.
-	if _, digest, _ := strings.Cut(key, "/"); !bytes.Contains(task.SpecBytes, []byte(digest)) {
+	_, digest, _ := strings.Cut(key, "/")
+	var spec fsm.Spec
+	isSave := fsm.Unmarshal(task.SpecBytes, &spec) == nil && spec.Save != nil && spec.Save.Blob == digest
+	if isSave || !bytes.Contains(task.SpecBytes, []byte(digest)) {
 		return "its content has been missing since a restore: run 'holdfast backup restore --content-only'"
 	}
 	return fmt.Sprintf("its content (blob %s) has been missing since a restore: run 'holdfast backup restore --content-only', or upload it again", key)

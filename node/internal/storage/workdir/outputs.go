@@ -59,21 +59,20 @@ func isLinkToData(root *os.Root, outputs []string, skipped error) bool {
 
 // storeOutputs stores the outputs, even of a failed or cancelled command, and withholds
 // success unless they are durable.
-func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit *worker.Exit) {
+func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxBytes int64, exit *worker.Exit) {
 	a.StopTimeout()
 	preempted := a.Preempted()
 	if preempted && !a.Spec.Resume {
 		return // nothing would read them, and another task waits
 	}
 	note := func(text string) { addNote(exit, text) }
-	volume := a.Sandbox.Volume
 	succeeded := exit.Reason == fsm.EndExit && exit.Code == 0 && !preempted
 	var wanted []string
 	for _, output := range a.Spec.Outputs {
 		wanted = append(wanted, path.Clean(output))
 	}
-	removeKeyTable(volume.Files(), a.Spec)
-	found, missing := blob.Glob(volume.Files(), wanted, Path)
+	removeKeyTable(dir, a.Spec)
+	found, missing := blob.Glob(dir, wanted, Path)
 	for _, output := range missing {
 		if succeeded && !slices.Contains(a.Spec.OptionalOutputs, output) {
 			exit.Code = exitOutputsFailed
@@ -84,7 +83,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 	options := func() blob.PackOptions {
 		skipped, lost = blob.Skipped{}, blob.Skipped{}
 		skip := func(err error) {
-			if isLinkToData(volume.Files(), found, err) {
+			if isLinkToData(dir, found, err) {
 				lost.Add(err)
 			} else {
 				skipped.Add(err)
@@ -96,7 +95,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 		}
 	}
 	if a.Spec.OutputTo != nil && succeeded && exit.Code == 0 {
-		files, err := bucketoutput.Collect(volume.Files(), options())
+		files, err := bucketoutput.Collect(dir, options())
 		if err == nil && lost.Count > 0 {
 			err = errors.New("they cannot keep " + lost.Names())
 		}
@@ -113,7 +112,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, maxBytes int64, exit 
 		withholdSuccess(a, err, exit)
 		succeeded = false // the cluster keeps them, like those of any failure
 	}
-	archive := func(w io.Writer) error { return blob.Pack(volume.Files(), options())(w) }
+	archive := func(w io.Writer) error { return blob.Pack(dir, options())(w) }
 	if len(found) == 0 {
 		if len(wanted) == 0 || !succeeded || exit.Code != 0 {
 			return

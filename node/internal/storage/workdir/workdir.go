@@ -67,7 +67,7 @@ func SizeAdvice(spec *fsm.Spec) string {
 
 func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	mounted := Needed(a.Spec)
-	if !mounted && a.Spec.StdinBlob == "" || a.Spec.Durable { // that brings its own volume
+	if !mounted && a.Spec.StdinBlob == "" || a.Spec.Durable || a.Spec.Save != nil { // those bring their own volumes
 		return nil
 	}
 	var err error
@@ -125,7 +125,7 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 			a.StopTimeout()
 			keys.replaceLinks(volume.Files(), a.Spec)
 			noteSpace(exit)
-			storeOutputs(ctx, a, Bytes(a.Spec)+shared.bytes, exit)
+			storeOutputs(ctx, a, volume.Files(), Bytes(a.Spec)+shared.bytes, exit)
 		})
 	}
 	return nil

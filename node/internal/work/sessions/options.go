@@ -34,6 +34,8 @@ type Options struct {
 	// request. The record has all that the workspace lost before that sandbox started.
 	// It is not asked about a request that only observes.
 	Admit func(fsm.WorkspaceRecord) error
+	// OneCommand gives a new workspace fsm.Spec.OneCommand, once the cluster can.
+	OneCommand bool
 }
 
 type optionsKey struct{}

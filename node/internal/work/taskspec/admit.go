@@ -22,6 +22,8 @@ type Admitter struct {
 	Grants Grants
 	// RequireLevel is that of the state which will store the task.
 	RequireLevel func(level uint32, what string) fsm.Result
+	// FindSave looks up a spec's files_from for a caller. It is nil without workspaces.
+	FindSave func(c *pipeline.Caller, from string) (FoundSave, error)
 }
 
 // Submission checks a spec that a principal submits, and encodes it for the
@@ -52,6 +54,9 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 		return p
 	}
 	if p := s.admitDigests(c, spec); p != nil {
+		return p
+	}
+	if p := s.admitSave(c, spec, prefix); p != nil {
 		return p
 	}
 	if p := s.AdmitVolumes(c, spec, prefix); p != nil {

@@ -30,6 +30,7 @@ var specFields = []specField{
 	{convert: convertLostAfter, show: showLostAfter},
 	{convert: convertSecretRefs, admit: (*Admitter).admitSecretRefs, show: showSecretRefs},
 	{admit: countDisk},
+	{convert: convertFilesFrom, show: showFilesFrom}, // before the files, since it needs /work
 	{convert: ConvertFiles, admit: admitFiles, show: ShowFiles},
 	{convert: convertOutputTo, show: showOutputTo}, // after the outputs
 	{convert: convertImage, admit: admitImage, show: showImage},

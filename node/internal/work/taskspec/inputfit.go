@@ -33,6 +33,7 @@ func (s *Admitter) TallyInputs(spec *fsm.Spec, prefix string) (client.InputTally
 	tally := client.InputTally{WorkBytes: workdir.Bytes(spec)}
 	switch {
 	case spec.Workspace != "": // it saves its inputs with its other files, so it needs a copy
+	case spec.Save != nil: // it has its save in the place of shared inputs
 	case slices.Equal(spec.Command, []string{WorkspaceCommand}): // a new one, whose disk may not be chosen yet
 		tally.WorkBytes = cmp.Or(spec.DiskBytes, workdir.WorkspaceDiskBytes(s.Host.State), tally.WorkBytes)
 	default:

@@ -47,6 +47,7 @@
 //	for memory       memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package agentstore keeps the programs that memory images need.
+// tasksave.go starts tasks from saves, and onecommand.go stops a workspace after its only command.
 // spare.go and package spares boot sandboxes ahead of their workspaces.
 // level2.go serves workspaces from before they were durable.
 //

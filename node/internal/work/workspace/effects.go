@@ -108,7 +108,8 @@ func (in *instance) saveBeforeEnding(cause lifecycle.Cause) error {
 	in.observe(time.Now()) // requests have gone on during the save
 	in.service.mu.Lock()
 	defer in.service.mu.Unlock()
-	if cause == lifecycle.Idle && time.Since(in.usedAt) < in.Spec.IdleTimeout { // the save has found changes
+	commandEnded := in.Spec.OneCommand && in.life.Ending.FilesOnly                               // it does not wait for the idle timeout
+	if cause == lifecycle.Idle && !commandEnded && time.Since(in.usedAt) < in.Spec.IdleTimeout { // the save has found changes
 		return lifecycle.ErrInUse
 	}
 	return nil

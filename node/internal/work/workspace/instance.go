@@ -51,6 +51,7 @@ type instance struct {
 // started requires Service.mu.
 func (in *instance) started(load sandbox.Load, now time.Time) {
 	in.activity = activity{load: load, ownProcesses: load.Processes, observedAt: now, usedAt: now.Add(-in.idleBefore)}
+	in.leftAt = now
 	in.since = now
 	if in.restored {
 		in.ownProcesses = 1 // the others are its user's
@@ -84,6 +85,7 @@ func (in *instance) Enter() (leave func(used bool), ok bool) {
 		in.step(lifecycle.Leave{})
 		if used {
 			in.usedAt = time.Now()
+			in.leftAt = in.usedAt
 		}
 	}, true
 }

@@ -147,6 +147,7 @@ func (l *Launch) Inherit(spec *fsm.Spec, diskBytes int64) error {
 	l.Create.IdleTimeout = cmp.Or(l.Create.IdleTimeout, spec.IdleTimeout)
 	l.reserveDisk = diskBytes != 0 || spec.Shape.DiskBytes != 0 || !spec.Durable && spec.DiskBytes != 0
 	l.InMemory = l.InMemory || spec.Durable && spec.DiskBytes == 0
+	spec.OneCommand = spec.OneCommand && l.Create.Replaces != 0 // a copy is for further work
 	if spec.Name == spec.Workspace {
 		spec.Name = l.Create.Name
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -147,15 +148,15 @@ func (s *Service) resumeCopy(ctx context.Context, in *instance, o origin) (*copy
 		s.copies.ForgetStarts(o.Copy)
 		return nil, &worker.SpecError{Err: fmt.Errorf("its sandbox failed to start %d times in a row: see the log of node %s", failures, s.host.NodeID)}
 	}
-	options := copyOptions(in)
+	options := copyOptions(in.Attempt)
 	options.Check = !o.Dirty || failures > 0
 	return s.copies.Open(ctx, o.Copy, options)
 }
 
-func copyOptions(in *instance) copystore.Options {
-	options := copystore.Options{SizeBytes: workdir.Bytes(in.Spec), ReservedBytes: in.Spec.Shape.DiskBytes, InMemory: in.Spec.DiskBytes <= 0}
-	if in.Sandbox.Writable {
-		options.Image = in.Sandbox.RootFS
+func copyOptions(a *attempt.Attempt) copystore.Options {
+	options := copystore.Options{SizeBytes: workdir.Bytes(a.Spec), ReservedBytes: a.Spec.Shape.DiskBytes, InMemory: a.Spec.DiskBytes <= 0}
+	if a.Sandbox.Writable {
+		options.Image = a.Sandbox.RootFS
 	}
 	return options
 }
@@ -222,12 +223,17 @@ func fillError(ctx context.Context, in *instance, err error) error {
 
 // placeInputs writes the attempt's inputs into the working directory of a copy.
 func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy, replace bool) error {
+	return fillWorkDir(a, files, func(dir *os.Root) error { return workdir.PlaceInputs(ctx, a, workcopy.ShareInput, dir, replace) })
+}
+
+// fillWorkDir lets fill add files to the working directory of a copy, for the sandbox's user.
+func fillWorkDir(a *attempt.Attempt, files *copystore.Copy, fill func(dir *os.Root) error) error {
 	dir, err := files.OpenWorkDir()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	place := func() error { return workdir.PlaceInputs(ctx, a, workcopy.ShareInput, dir, replace) }
+	place := func() error { return fill(dir) }
 	if workcopy.HasUsers(a.Spec) {
 		err = withLowerLayers(a, files, func(layers []string) error { return giveInputs(dir, layers, *a.Sandbox.User, place) })
 	} else {
@@ -242,29 +248,33 @@ func placeInputs(ctx context.Context, a *attempt.Attempt, files *copystore.Copy,
 // tmpInRootLevel is the feature level from which every node restores a memory image without a mount at /tmp.
 const tmpInRootLevel = 6
 
-// mountFiles puts the files into the sandbox's spec.
 func (in *instance) mountFiles() {
-	spec := &in.Sandbox
-	spec.Overlay = in.files.Overlay()
+	mountFiles(in.Attempt, in.files)
+	in.Sandbox.SeparateTmp = in.level < tmpInRootLevel && !in.Sandbox.Build
+}
+
+// mountFiles puts the files into the sandbox's spec.
+func mountFiles(a *attempt.Attempt, files *copystore.Copy) {
+	spec := &a.Sandbox
+	spec.Overlay = files.Overlay()
 	if spec.Build {
 		spec.Overlay.KeepTmp = true
 		spec.WorkDir = "/"
 		return
 	}
 	spec.Overlay.Dirs = []string{workdir.Path}
-	spec.Overlay.KeepTmp = in.Spec.KeepTmp
-	spec.SeparateTmp = in.level < tmpInRootLevel
-	spec.WorkDir = WorkDir(in.Spec)
+	spec.Overlay.KeepTmp = a.Spec.KeepTmp
+	spec.WorkDir = WorkDir(a.Spec)
 	savesHome := !spec.Writable && !mountsOverHome(spec)
 	if savesHome {
 		spec.Overlay.Dirs = append(spec.Overlay.Dirs, HomeDir)
 	}
-	homeIsVolume := !spec.Writable && slices.ContainsFunc(in.Spec.Shape.Volumes, servesAsHome)
-	if (savesHome || homeIsVolume) && !setsHome(in.Spec) {
-		in.SetEnv("HOME", HomeDir)
+	homeIsVolume := !spec.Writable && slices.ContainsFunc(a.Spec.Shape.Volumes, servesAsHome)
+	if (savesHome || homeIsVolume) && !setsHome(a.Spec) {
+		a.SetEnv("HOME", HomeDir)
 	}
-	if !in.files.OnDisk() { // the kernel charges what this process wrote to this process
-		wholeMiB := in.files.UsedBytes() >> 20 << 20
+	if !files.OnDisk() { // the kernel charges what this process wrote to this process
+		wholeMiB := files.UsedBytes() >> 20 << 20
 		spec.Limits.MemoryBytes = max(spec.Limits.MemoryBytes-wholeMiB, sandbox.MinMemoryBytes)
 	}
 }

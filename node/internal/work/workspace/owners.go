@@ -119,16 +119,19 @@ func hasNativeFiles(spec *fsm.Spec, o origin) bool {
 
 // restoreSave fills a new copy from the workspace's last save.
 func (s *Service) restoreSave(ctx context.Context, in *instance, files *copystore.Copy, o origin) error {
-	save := s.storedSave(ctx, in, o)
-	native := hasNativeFiles(in.Spec, o)
+	return restoreInto(ctx, in.Attempt, files, s.storedSave(ctx, in, o), hasNativeFiles(in.Spec, o))
+}
+
+// restoreInto fills a new copy. native says that the save lacks the owners that the sandbox has.
+func restoreInto(ctx context.Context, a *attempt.Attempt, files *copystore.Copy, save copystore.Save, native bool) error {
 	// In a shared layer, writing to a file would separate it from its hard links. The steps of a
 	// build would then have other results after a cached step than after one that ran.
-	save.Private = native || in.Spec.Build
+	save.Private = native || a.Spec.Build
 	if err := files.Restore(ctx, save); err != nil || !native {
 		return err
 	}
-	err := sandbox.ReadRootFS(in.Sandbox.RootFS, func(image *os.Root) error {
-		return adoptNativeFiles(files.Overlay().Volume.Upper(), image, *in.Sandbox.User)
+	err := sandbox.ReadRootFS(a.Sandbox.RootFS, func(image *os.Root) error {
+		return adoptNativeFiles(files.Overlay().Volume.Upper(), image, *a.Sandbox.User)
 	})
 	if err != nil {
 		return err

@@ -36,6 +36,8 @@ type Service struct {
 	spares      spares.Pool[spare]
 	sparesTaken prometheus.Counter
 
+	taskCopies sync.Map // the namespace of each *copystore.Copy that a task has borrowed
+
 	seenLevel     atomic.Uint32   // see atLevel
 	storing       atomic.Int32    // final saves that are under way, and have not failed
 	keepingMemory context.Context // ends when a shutdown can wait no longer
@@ -70,6 +72,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Log.Warn("could not clean up after the workspaces of an earlier process", "error", err)
 	}
 	s.copies.CountOpen(s.openCopies)
+	s.copies.CountOpen(s.openTaskCopies)
 	s.serveReports()
 	s.serveBalance()
 	s.serveSpares()
@@ -140,6 +143,9 @@ func (s *Service) add(in *instance, sb sandbox.Instance) {
 	in.started(load, time.Now())
 	delete(s.starting, in)
 	s.instances[in.Ref()] = in
+	if in.Spec.OneCommand {
+		in.background.Go(in.stopWhenDone)
+	}
 	if s.monitoring {
 		return
 	}

@@ -88,7 +88,7 @@ func spareKind(in *instance, o origin) (kind spares.Kind, ok bool) {
 // newCopy returns a spare's copy, which has the save already, and sets Attempt.Booted. Without
 // a spare it returns an empty copy.
 func (s *Service) newCopy(ctx context.Context, in *instance, o origin) (*copystore.Copy, error) {
-	options := copyOptions(in)
+	options := copyOptions(in.Attempt)
 	kind, ok := spareKind(in, o)
 	if !ok {
 		return s.createCopy(ctx, in, options)
@@ -140,7 +140,7 @@ func (s *Service) bootSpare(ctx context.Context, model *instance, o origin) (spa
 	if free, wanted := s.host.Disk.Spare(), o.Size+spareDiskBytes; free < wanted {
 		return spare{}, &diskspace.FullError{Wanted: wanted, Free: max(free, 0)}
 	}
-	options := copyOptions(model)
+	options := copyOptions(model.Attempt)
 	options.ReservedBytes = 0
 	options.Hidden = true
 	files, err := s.copies.Store.Create(ctx, options)

@@ -15,6 +15,8 @@ func checkBatch(step *client.StepSpec, f *problem.Faults) {
 	switch size := f.Within("batch", int64(step.Batch), 0, fsm.MaxBatchSize); {
 	case size > 0 && step.Array == "" && step.Lines == nil:
 		f.Add("batch", "applies only to an array")
+	case size > 1 && step.FilesFrom != "":
+		f.Add("batch", "cannot be combined with files_from: each task gets its own copy of those files")
 	case size > 1 && step.OnLost == "fail":
 		f.Add("batch", "cannot be combined with on_lost fail: a lost node would fail tasks that never began")
 	}

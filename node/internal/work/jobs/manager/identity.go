@@ -51,6 +51,8 @@ func workDifference(now, earlier *fsm.Spec) string {
 		return "its variables have changed"
 	case !reflect.DeepEqual(now.Image, earlier.Image):
 		return "its image has changed"
+	case !reflect.DeepEqual(now.Save, earlier.Save):
+		return "it starts from other files"
 	case now.Shape.Devices != earlier.Shape.Devices:
 		return "it has other devices"
 	case !slices.Equal(now.Outputs, earlier.Outputs):

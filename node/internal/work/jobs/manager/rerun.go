@@ -140,6 +140,11 @@ func (m *Manager) revisedSpecs(c *pipeline.Caller, j *fsm.Job, cmd *fsm.RerunJob
 			spec.OutputTo.Overwrite = true
 			overwrites = true
 		}
+		if len(req.Inputs) > 0 && taskspec.HasPrivateSave(spec) { // a new script could print its files
+			if err := m.Host.Pipeline.Check(c, "read-workspace-file", pipeline.Resource{Kind: "job", Name: j.ID.String(), Owner: j.Owner}); err != nil {
+				return nil, problem.From(err)
+			}
+		}
 		checkReplacements(spec, req.Inputs, originals, f)
 		replaceInputs(spec, req.Inputs, used, f)
 		taskspec.CheckSandbox(spec, f)

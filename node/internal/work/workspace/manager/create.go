@@ -46,6 +46,10 @@ func (m *Manager) Create(ctx context.Context, c *Request, req client.WorkspaceRe
 	if p != nil {
 		return nil, p
 	}
+	if sessions.OptionsOf(ctx).OneCommand && m.Host.State.RequireLevel(fsm.OneCommandLevel, "").Code == fsm.OK {
+		l.Spec.OneCommand = true
+		l.Spec.KeepTmp = true // its results may be there
+	}
 	m.adoptSpecLabels(l, req.Spec)
 	if req.Spec != nil {
 		noteReplacedSpec(l, earlier, req.Spec, sessions.OptionsOf(ctx).MergedSpec)

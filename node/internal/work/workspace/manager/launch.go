@@ -111,6 +111,9 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 	if p := m.checkOnLoss(t.Env[workspace.OnLossVariable], "body.spec.env."+workspace.OnLossVariable); p != nil {
 		return p
 	}
+	if t.FilesFrom != "" {
+		return problem.InvalidAt("body.spec.files_from", "is only for tasks: give a workspace from, from_save or template")
+	}
 	diskGiven := t.DiskBytes != 0
 	if diskGiven && l.InMemory {
 		return problem.InvalidAt("body.in_memory", "cannot be combined with a disk size: the files get half of the memory")

@@ -1,0 +1,79 @@
+package workdir
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/storage/workcopy/copystore"
+	"holdfast/node/worker"
+	"holdfast/sandbox"
+)
+
+// This file is for a task that starts from a save. Its working directory is a part of
+// Attempt.Sandbox.Overlay, which package workspace fills.
+
+// NewVolume returns an empty volume of the task's size, which the caller must close.
+func NewVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error) {
+	return newVolume(ctx, a)
+}
+
+// FillCopy puts a task's inputs into upper, the working directory in the volume of a copy, and
+// has its outputs stored when it ends.
+func FillCopy(ctx context.Context, a *attempt.Attempt, share ShareFunc, files *copystore.Copy, upper *os.Root) error {
+	overlay := files.Overlay()
+	if err := placeInputs(ctx, a, upper, true, &layers{share: share, copyAll: true}); err != nil {
+		return err
+	}
+	wanted := slices.Clone(a.Spec.Outputs)
+	if below, ok := strings.CutPrefix(a.Spec.WorkDir, Path+"/"); ok {
+		wanted = append(wanted, below+"/")
+	}
+	prepareOver(upper, overlay.Layers, wanted)
+
+	_, layerBytes := files.BaseLayer()
+	noteSpace := watchSpace(a, overlay.Volume)
+	a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
+		noteSpace(exit)
+		if len(a.Spec.Outputs) == 0 {
+			return
+		}
+		dir, err := overlay.Volume.Merged().OpenRoot(Path[1:])
+		if err != nil { // in a writable root, the command can remove it
+			addNote(exit, notStoredNote+err.Error())
+			if exit.Code == 0 {
+				withholdSuccess(a, err, exit)
+			}
+			return
+		}
+		defer dir.Close()
+		storeOutputs(ctx, a, dir, Bytes(a.Spec)+layerBytes, exit)
+	})
+	return nil
+}
+
+// prepareOver is prepareOutput over the layers of a save.
+func prepareOver(upper *os.Root, layerDirs, outputs []string) {
+	var below layers
+	defer below.close()
+	for _, dir := range layerDirs {
+		if root, err := openWorkDirOf(dir); err == nil { // a save may lack it
+			below.roots = append(below.roots, root)
+		}
+	}
+	for _, output := range outputs {
+		_ = below.prepareOutput(upper, output) // what the save has in its way stays, and the command meets that
+	}
+}
+
+// openWorkDirOf does not follow a link that a save has in the place of Path.
+func openWorkDirOf(layer string) (*os.Root, error) {
+	name := filepath.Join(layer, Path)
+	if info, err := os.Lstat(name); err != nil || !info.IsDir() {
+		return nil, os.ErrNotExist
+	}
+	return os.OpenRoot(name)
+}
