@@ -115,7 +115,8 @@ func agentRunsTemplate(t *testing.T, n *nodetest.Node) {
 	run := mcpJSON{"template": "project", "command": mcpShell("printf $A; cat saved new - | tee out; exit 3"), "files": mcpFiles("new", "c"), "stdin": "d"}
 	s.want("run_command", run, "error: ", `"exit_code":3`, `"stdout":"abcd"`)
 	s.want("workspace_list", mcpJSON{}, `"workspaces":[]`)
-	s.want("submit_task", run, "error: ", "call run_command")
+	id := s.want("submit_task", run, "ok: ")["task_id"]
+	s.want("get_task", mcpJSON{"task_id": id, "wait_seconds": 50}, `"exit_code":3`, `"stdout":"abcd"`)
 	run["wait_seconds"] = 0
 	r := s.want("run_command", run, `"state":"running"`)
 	s.want("workspace_get_process", mcpJSON{"workspace": r["workspace"], "process": r["process"], "wait_seconds": 50}, `"exit_code":3`)

@@ -51,7 +51,7 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 		return p, nil
 	case a.From != "":
 		p.WorkspaceRequest, p.notice, err = requestOf(ctx).Source(ctx, a.Workspace, a.From, apply)
-		if source, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + a.From); source.Assigned() && a.From != a.Workspace {
+		if source, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + a.From); source.Assigned() && a.Workspace != "" && a.From != a.Workspace {
 			p.notice = workcopy.JoinNotices(p.notice, "its files are from the last save of "+a.From+": for later changes, call workspace_save first, or use workspace_fork")
 		}
 		p.InMemory = p.InMemory && a.DiskMiB == 0 && a.Runtime != client.RuntimeGVisor

@@ -28,7 +28,7 @@ type execArgs struct {
 
 type execReport struct {
 	ExitCode  int      `json:"exit_code"`
-	Reason    string   `json:"reason" jsonschema:"How it ended, such as exit, timeout or out_of_memory"`
+	Reason    string   `json:"reason"`
 	Message   string   `json:"message,omitempty" jsonschema:"What went wrong"`
 	Stdout    string   `json:"stdout"`
 	Stderr    string   `json:"stderr"`

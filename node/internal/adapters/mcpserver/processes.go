@@ -59,6 +59,9 @@ func describeProcess(id string, result *client.ExecResult, output tail) processR
 }
 
 func (c *call) getProcess(ctx context.Context, a processArgs) (processReport, error) {
+	if r, ok := c.keptProcess(ctx, a); ok {
+		return r, nil
+	}
 	var output tail
 	limited, cancel := context.WithTimeout(ctx, cmp.Or(seconds(a.WaitSeconds), time.Minute))
 	defer cancel()
@@ -68,6 +71,11 @@ func (c *call) getProcess(ctx context.Context, a processArgs) (processReport, er
 	})
 	if attached && limited.Err() != nil { // it still runs
 		err = nil
+	}
+	if err != nil { // its workspace may just have stopped
+		if r, ok := c.keptProcess(ctx, a); ok {
+			return r, nil
+		}
 	}
 	return describeProcess(a.Process, result, output), err
 }

@@ -10,12 +10,12 @@ import (
 type sandboxArgs struct {
 	Files        []file            `json:"files,omitempty" jsonschema:"Files to create first"`
 	Env          map[string]string `json:"env,omitempty" jsonschema:"Environment variables"`
-	Image        string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. By default the node's own programs are available, read-only"`
+	Image        string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. Default: the node's programs, read-only"`
 	Writable     bool              `json:"writable,omitempty" jsonschema:"Allow pip and sudo. For apt-get, also give an image"`
 	Runtime      string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
-	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"Destinations to open, as HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for every public host, subject to the cluster's policy. By default there is no network"`
-	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps an environment variable to the name of a stored secret. The variable holds a placeholder, which becomes the real value in HTTPS request headers to the secret's host"`
-	Volumes      []string          `json:"volumes,omitempty" jsonschema:"Existing volumes to mount, as NAME:/path[:MODE]. MODE is ro (default), cache (private, published on success) or rw (one writer at a time; the files outlive the sandbox)"`
+	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for all public hosts, as policy permits. Default none, or a source's, which [] clears"`
+	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps a variable to a stored secret's name. It holds a placeholder, which becomes the secret in HTTPS headers to its host"`
+	Volumes      []string          `json:"volumes,omitempty" jsonschema:"Existing volumes, as NAME:/path[:MODE]. MODE is ro (default), cache (private, published on success) or rw (kept; one writer at a time)"`
 	CPUMillis    int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
 	MaxCPUMillis int               `json:"max_cpu_millis,omitempty" jsonschema:"Use idle CPUs beyond cpu_millis, up to this"`
 	MemoryMiB    int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`

@@ -25,6 +25,28 @@ func inputSchema[In any]() *jsonschema.Schema {
 	return schema
 }
 
+// outputSchema allows further members, which keeps the list of tools short and lets a later release add some.
+func outputSchema[Out any]() *jsonschema.Schema {
+	schema, err := jsonschema.For[Out](nil)
+	if err != nil {
+		panic(fmt.Sprintf("mcpserver: %v", err))
+	}
+	allowMore(schema)
+	return schema
+}
+
+func allowMore(s *jsonschema.Schema) {
+	if s.Properties != nil {
+		s.AdditionalProperties = nil
+	}
+	if s.Items != nil {
+		allowMore(s.Items)
+	}
+	for _, property := range s.Properties {
+		allowMore(property)
+	}
+}
+
 // restrict adds bounds, and keeps to the part of JSON Schema that all model APIs accept.
 func restrict(name string, s *jsonschema.Schema) {
 	if len(s.Types) == 2 { // "null" and another, which Gemini refuses

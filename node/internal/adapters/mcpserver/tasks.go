@@ -9,7 +9,6 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"holdfast/client"
-	"holdfast/client/blob"
 )
 
 const (
@@ -26,7 +25,7 @@ func (s *Server) addTaskTools() {
 		`Only the outputs are kept afterwards; use a workspace to run several commands on the same files. ` +
 		`If state is still queued or running, the command continues: follow the hints, and do not run it again.`, runsCode}, (*call).runCommand)
 	addTool(s, tool{"submit_task", "submit-task", "Start a command as run_command does, but return its task_id at once. " +
-		"Use it for long or parallel work, then call get_task.", runsCode}, (*call).submitTask)
+		"Then call get_task. For many similar commands, prepare a workspace, and give it in from with a list of items: they run across the cluster, each on a copy of its files.", runsCode}, (*call).submitTask)
 	addTool(s, tool{"get_task", "get-task", "Get a task's state and, once it has finished, its exit code and the start of its output. " +
 		"Set wait_seconds instead of calling repeatedly.", reads}, (*call).getTask)
 	addTool(s, tool{"list_tasks", "list-tasks", "List tasks, newest first.", reads}, (*call).listTasks)
@@ -65,7 +64,7 @@ type taskSummary struct {
 	Name     string `json:"name,omitempty"`
 	State    string `json:"state" jsonschema:"queued, running, succeeded, failed, cancelled or expired"`
 	ExitCode *int   `json:"exit_code,omitempty"`
-	Reason   string `json:"reason,omitempty" jsonschema:"How it ended, such as exit, timeout or out_of_memory"`
+	Reason   string `json:"reason,omitempty"`
 }
 
 type taskReport struct {
@@ -146,25 +145,6 @@ func (c *call) preview(ctx context.Context, r *taskReport, stream string, size i
 	return string(data)
 }
 
-func (c *call) submit(ctx context.Context, a submitArgs, p plan) (*client.Task, error) {
-	if len(p.later) > 0 {
-		return nil, fmt.Errorf("file %.200q: a task takes files only inside /work; a workspace takes them anywhere", p.later[0].path)
-	}
-	spec := *p.Spec
-	spec.NoEntrypoint = spec.Image != ""
-	spec.Name, spec.Command = a.Name, a.Command
-	spec.Timeouts.Run = client.Duration(cmp.Or(seconds(a.TimeoutSeconds), defaultTimeout))
-	for _, name := range a.Outputs {
-		spec.Outputs = append(spec.Outputs, relative(name))
-	}
-	if len(a.Stdin) <= maxInlineStdin {
-		spec.Stdin = a.Stdin
-	} else if err := c.UploadInputs(ctx, client.UploadOptions{Stdin: blob.Bytes([]byte(a.Stdin))}, &spec); err != nil {
-		return nil, err
-	}
-	return c.Submit(ctx, spec, c.once...)
-}
-
 // await returns a task once it has finished, or as it is after the timeout.
 func (c *call) await(ctx context.Context, id string, timeout time.Duration) (*client.Task, error) {
 	if timeout > 0 {
@@ -185,7 +165,11 @@ func (c *call) runCommand(ctx context.Context, a runArgs) (taskReport, error) {
 	if p.needsWorkspace() {
 		return c.runInWorkspace(ctx, a, p)
 	}
-	t, err := c.submit(ctx, a.submitArgs, p)
+	spec, err := c.taskSpec(ctx, a.submitArgs, p)
+	if err != nil {
+		return taskReport{}, err
+	}
+	t, err := c.Submit(ctx, spec, c.once...)
 	if err != nil {
 		return taskReport{}, err
 	}
@@ -210,32 +194,32 @@ func (c *call) runCommand(ctx context.Context, a runArgs) (taskReport, error) {
 	return c.report(ctx, t), nil
 }
 
-func (c *call) submitTask(ctx context.Context, a submitArgs) (taskSummary, error) {
-	p, err := c.plan(ctx, createArgs{sandboxArgs: a.sandboxArgs, Template: a.Template})
-	if err != nil {
-		return taskSummary{}, err
-	}
-	if p.needsWorkspace() {
-		return taskSummary{}, fmt.Errorf("template %s has files or a working directory, which a task cannot take: call run_command with wait_seconds 0", a.Template)
-	}
-	t, err := c.submit(ctx, a, p)
-	if err != nil {
-		return taskSummary{}, err
-	}
-	return summarize(t), nil
-}
-
 type getArgs struct {
 	taskArgs
-	WaitSeconds int `json:"wait_seconds,omitempty" jsonschema:"Wait up to this long for the task to finish; default 0, at most 50"`
+	WaitSeconds int    `json:"wait_seconds,omitempty" jsonschema:"Wait up to this long for the task to finish; default 0, at most 50"`
+	Cursor      string `json:"cursor,omitempty" jsonschema:"For further items"`
 }
 
-func (c *call) getTask(ctx context.Context, a getArgs) (taskReport, error) {
+func (c *call) getTask(ctx context.Context, a getArgs) (progressReport, error) {
+	if isSweep(a.TaskID) {
+		j, err := c.awaitSweep(ctx, a.TaskID, seconds(a.WaitSeconds))
+		if err != nil {
+			return progressReport{}, err
+		}
+		return c.reportSweep(ctx, j, a.Cursor)
+	}
 	t, err := c.await(ctx, a.TaskID, seconds(a.WaitSeconds))
 	if err != nil {
-		return taskReport{}, err
+		return progressReport{}, err
 	}
-	return c.report(ctx, t), nil
+	if r, ok := c.reportCommand(ctx, t); ok {
+		return progressReport{taskReport: r}, nil
+	}
+	r := c.report(ctx, t)
+	if t.Workspace != "" {
+		r.hint("This is the state of workspace %s, not of a command in it.", t.Workspace)
+	}
+	return progressReport{taskReport: r}, nil
 }
 
 // cancel is Cancel, except that a finished task is not an error.
@@ -248,6 +232,9 @@ func (c *call) cancel(ctx context.Context, id string) (*client.Task, error) {
 }
 
 func (c *call) cancelTask(ctx context.Context, a taskArgs) (taskSummary, error) {
+	if isSweep(a.TaskID) {
+		return c.cancelSweep(ctx, a.TaskID)
+	}
 	t, err := c.cancel(ctx, a.TaskID)
 	if err != nil {
 		return taskSummary{}, err
@@ -280,7 +267,12 @@ func (c *call) listTasks(ctx context.Context, a listArgs) (taskList, error) {
 	}
 	list := taskList{[]taskSummary{}, found.Cursor}
 	for _, t := range found.Tasks {
-		list.Tasks = append(list.Tasks, summarize(&t))
+		summary := summarize(&t)
+		// The API has applied the filter to the workspace's own state.
+		if r, ok := c.reportCommand(ctx, &t); ok {
+			summary = r.taskSummary
+		}
+		list.Tasks = append(list.Tasks, summary)
 	}
 	return list, nil
 }
@@ -293,6 +285,9 @@ type outputArgs struct {
 }
 
 func (c *call) readOutput(ctx context.Context, a outputArgs) (page, error) {
+	if isSweep(a.TaskID) {
+		return page{}, fmt.Errorf("%s is a sweep: give the task_id of one of its items, which get_task lists", a.TaskID)
+	}
 	if a.File != "" {
 		return c.readOutputFile(ctx, a)
 	}

@@ -1,6 +1,7 @@
 package mcpserver
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -10,9 +11,12 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/work/sessions"
 )
 
-// This file runs a command on a template's files, which only a workspace can start from.
+// This file runs a command on a template's files, in a workspace that keeps all of its results.
+// The workspace's node stops it once the command has ended.
 
 const (
 	// resultLife is how long such a workspace outlasts its command's timeout.
@@ -37,7 +41,7 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 	p.IdleTimeout = client.Duration(timeout + resultLife)
 	p.TTL = new(p.IdleTimeout)
 	p.OnDeadline = "delete"
-	if _, err := c.CreateWorkspace(ctx, p.WorkspaceRequest, c.once...); err != nil {
+	if _, err := c.CreateWorkspace(sessions.WithOptions(ctx, sessions.Options{OneCommand: true}), p.WorkspaceRequest, c.once...); err != nil {
 		return taskReport{}, err
 	}
 	process, err := c.startCommand(ctx, a.commandArgs, p, timeout)
@@ -62,7 +66,7 @@ func (c *call) startCommand(ctx context.Context, a commandArgs, p plan, timeout 
 	if err := c.write(ctx, p.Name, p.later); err != nil {
 		return nil, err
 	}
-	req := client.ProcessRequest{Command: a.Command, Timeout: client.Duration(timeout), OpenStdin: a.Stdin != ""}
+	req := client.ProcessRequest{Command: a.Command, Timeout: client.Duration(timeout), OpenStdin: a.Stdin != "", Tag: sessions.OneCommandTag}
 	process, err := c.StartProcess(ctx, p.Name, req, c.once...)
 	if err != nil {
 		return nil, err
@@ -93,17 +97,60 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 		r.hint("The command continues. Call workspace_get_process with wait_seconds for its result.")
 		return r
 	}
+	r.setResult(result)
+	r.Hints = hintsFor(result.Reason, p.Command)
+	if r.Truncated {
+		r.hint("This is the end of the output. To get all of it, redirect it to a file in outputs.")
+	}
+	return r
+}
+
+func (r *taskReport) setResult(result *client.ExecResult) {
 	r.State = "succeeded"
 	if result.ExitCode != 0 {
 		r.State = "failed"
 	}
 	r.ExitCode, r.Reason = &result.ExitCode, result.Reason
 	r.Message = toolTerms.Replace(result.Message)
-	r.Hints = hintsFor(result.Reason, p.Command)
-	if r.Truncated {
-		r.hint("This is the end of the output. To get all of it, redirect it to a file in outputs.")
+}
+
+// keptResult returns how a workspace's command has ended, or nil if the caller cannot know.
+func (c *call) keptResult(ctx context.Context, workspace string) *fsm.CommandResult {
+	record, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + workspace)
+	if record.State.Command == nil || !c.may(ctx, "attach-process", workspace) {
+		return nil
 	}
-	return r
+	return record.State.Command
+}
+
+func execResult(kept *fsm.CommandResult) *client.ExecResult {
+	return &client.ExecResult{ExitCode: int(kept.ExitCode), Reason: kept.Reason, Message: kept.Message}
+}
+
+// keptProcess describes a workspace's command without starting the workspace, if that has ended.
+func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, bool) {
+	if c.host.Barrier(ctx) != nil {
+		return processReport{}, false // the attempt to attach says why
+	}
+	kept := c.keptResult(ctx, a.Workspace)
+	if kept == nil || kept.Process != a.Process {
+		return processReport{}, false
+	}
+	output := tail{data: bytes.ToValidUTF8(kept.Output, []byte("\uFFFD")), truncated: kept.Truncated}
+	return describeProcess(kept.Process, execResult(kept), output), true
+}
+
+// reportCommand describes the task of such a workspace by its command, once that has ended.
+func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport, ok bool) {
+	kept := c.keptResult(ctx, t.Workspace)
+	if kept == nil || kept.Task.String() != t.ID {
+		return r, false
+	}
+	r.TaskID, r.Name = t.ID, t.Name
+	r.Workspace, r.Process = t.Workspace, kept.Process
+	r.setResult(execResult(kept))
+	r.hint("Call workspace_get_process for its output.")
+	return r, true
 }
 
 func (c *call) discard(ctx context.Context, workspace string) {

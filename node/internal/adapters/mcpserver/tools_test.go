@@ -83,6 +83,15 @@ func TestSchemasSuitModelAPIs(t *testing.T) {
 	}
 }
 
+// Every conversation pays for the list.
+func TestToolListStaysSmall(t *testing.T) {
+	const maxBytes = 36_000
+	list, err := json.Marshal(listTools(t))
+	if err != nil || len(list) > maxBytes {
+		t.Errorf("the tools take %d bytes, want at most %d: %v", len(list), maxBytes, err)
+	}
+}
+
 func TestNullIsAbsent(t *testing.T) {
 	for in, want := range map[string]string{
 		`null`: ``, ``: ``, `{"a":null,"offset":1125899906842623}`: `{"offset":1125899906842623}`,

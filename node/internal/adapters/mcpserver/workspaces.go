@@ -31,22 +31,22 @@ func (s *Server) addWorkspaceTools() {
 		mcp.ToolAnnotations{IdempotentHint: true}}, (*call).changeHosts)
 	addTool(s, tool{"workspace_stop", "stop-workspace", "Save a workspace and end its processes. Its next use starts it again.", destroys}, (*call).stopWorkspace)
 	addTool(s, tool{"workspace_list", "list-workspaces", "List workspaces by name.", reads}, (*call).listWorkspaces)
-	addTool(s, tool{"template_list", "list-templates", "List the templates, and your named saves, that workspace_create and run_command can start from.", reads}, (*call).listTemplates)
+	addTool(s, tool{"template_list", "list-templates", "List the templates, and your named saves, that a workspace or a command can start from.", reads}, (*call).listTemplates)
 	addTool(s, tool{"workspace_delete", "delete-workspace", "Stop a workspace and discard its files.", destroys}, (*call).deleteWorkspace)
 }
 
 type workspaceArgs struct {
-	Workspace string `json:"workspace" jsonschema:"The workspace's name: lower-case letters, digits and hyphens"`
+	Workspace string `json:"workspace" jsonschema:"Its name: a-z, 0-9 and hyphens"`
 }
 
 type workspaceSummary struct {
 	Workspace string `json:"workspace"`
-	State     string `json:"state" jsonschema:"queued, running, stopped or deleted"`
+	State     string `json:"state"`
 	Owner     string `json:"owner,omitempty"`
 	TaskID    string `json:"task_id,omitempty" jsonschema:"get_task says why it is queued"`
-	Save      string `json:"save,omitempty" jsonschema:"Digest of the last save"`
+	Save      string `json:"save,omitempty"`
 	Notice    string `json:"notice,omitempty"`
-	WorkDir   string `json:"work_dir,omitempty" jsonschema:"Where commands start, and what paths are relative to"`
+	WorkDir   string `json:"work_dir,omitempty" jsonschema:"Where commands and paths start"`
 }
 
 func summarizeWorkspace(w *client.Workspace) workspaceSummary {
