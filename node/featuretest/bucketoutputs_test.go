@@ -207,7 +207,11 @@ func TestOutputsInABucket(t *testing.T) {
 			align.Name, sort.Name = "align", "sort"
 			j := accessMust(c.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{align, sort}}))(t)
 			awaitInputJob(t, c, j.ID)
-			return strings.Join(j.Warnings, "\n"), fmt.Sprintf("%+v", accessMust(c.Job(ctx, j.ID))(t).Steps[1])
+			for task, err := range c.JobOutputs(ctx, j.ID, "sort") {
+				secretOK(t, err)
+				message += accessMust(c.Get(ctx, task.ID))(t).Result.Message
+			}
+			return strings.Join(j.Warnings, "\n"), message
 		}
 		batch(map[string]string{"S1": "a", "S2": "b"})
 		warnings, message := batch(map[string]string{"S1": "a"})
