@@ -23,6 +23,7 @@ const (
 // A personal token is left out: nothing belongs to it, and its user makes a new one.
 func expiringTokens(state *fsm.State, now time.Time) []fsm.TokenView {
 	var found []fsm.TokenView
+	owners := map[string]bool{}
 	for _, t := range state.Tokens() {
 		if t.Expires == 0 || t.Role == fsm.RoleNode || t.TermsOrZero().Personal {
 			continue
@@ -31,12 +32,28 @@ func expiringTokens(state *fsm.State, now time.Time) []fsm.TokenView {
 		if left <= 0 || left > min(tokenNotice, life/4) {
 			continue
 		}
-		usage, _ := fsm.TokenUsages.Get(state, t.ID)
-		usedLately := now.Sub(time.Unix(0, usage.LastUsed)) < tokenInUse
-		if usedLately && life > shortLivedToken {
-			found = append(found, t)
+		found = append(found, t)
+		owners["token:"+t.ID] = true
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	hasSchedule, hasFiles := map[string]bool{}, map[string]bool{}
+	kinds := []fsm.OwnedKind{fsm.OwnedSchedule, fsm.OwnedWorkspace, fsm.OwnedVolume}
+	for item := range state.Inventory(fsm.InventoryFilter{Owners: owners, Kinds: kinds}, now.UnixNano()) {
+		if item.Kind != fsm.OwnedSchedule {
+			hasFiles[item.Owner] = true
+		} else if item.Active {
+			hasSchedule[item.Owner] = true
 		}
 	}
+	found = slices.DeleteFunc(found, func(t fsm.TokenView) bool {
+		usage, _ := fsm.TokenUsages.Get(state, t.ID)
+		usedLately := now.Sub(time.Unix(0, usage.LastUsed)) < tokenInUse
+		longLived := time.Duration(t.Expires-t.CreatedAt) > shortLivedToken
+		inUse := hasSchedule["token:"+t.ID] || longLived && (usedLately || hasFiles["token:"+t.ID])
+		return !inUse
+	})
 	slices.SortStableFunc(found, func(a, b fsm.TokenView) int { return cmp.Compare(a.Expires, b.Expires) })
 	return found
 }

@@ -39,3 +39,17 @@ func TestWarnsOnlyOfTokensInUseThatExpireSoon(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleTokenWithAVolumeIsInUse(t *testing.T) {
+	state := statetest.New(t)
+	expires := state.Time.Add(30 * 24 * time.Hour)
+	for _, id := range []string{"owner", "other"} {
+		state.Must(fsm.CmdCreateToken, fsm.CreateToken{ID: id, Role: fsm.RoleSubmitter, Hash: [32]byte{1}, Expires: expires.UnixNano()})
+	}
+	if _, err := state.Propose(t.Context(), "token:owner", fsm.CmdCreateVolume, fsm.CreateVolume{Namespace: fsm.DefaultNamespace, Name: "data", LimitBytes: 1 << 30}); err != nil {
+		t.Fatal(err)
+	}
+	if got := expiringTokens(state.State, expires.Add(-time.Hour)); len(got) != 1 || got[0].ID != "owner" {
+		t.Errorf("got %+v", got)
+	}
+}
