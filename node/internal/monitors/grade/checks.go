@@ -42,7 +42,8 @@ var categories = []struct {
 		{"admin-mfa", "Every admin user has MFA", normal, checkAdminMFA, "holdfast settings set mfa.required_roles '[admin]'"},
 		{"first-token", "The first admin token is revoked", normal, checkFirstToken, fixNodes},
 		{"rotation", "No key is overdue for rotation", normal, checkRotation, "holdfast keyring rotate"},
-		{"admin-tokens", "Admin tokens expire, and their creators are here", normal, checkAdminTokens, fixNodes},
+		{"admin-tokens", "Admin and join tokens expire", normal, checkAdminTokens, fixNodes},
+		{"leavers", "No key or work outlives its owner's rights", normal, checkLeavers, fixNodes},
 		{"sign-in-settings", "Sign-in settings are within safe bounds", normal, checkSettings("sign-in-settings"), fixNodes},
 	}},
 	{"api", "API security", 85, []check{

@@ -104,7 +104,7 @@ func TestInteropGrade(t *testing.T) {
 	if history := must(c.Admin.SecurityGrades(ctx)).Grades; len(history) != 2 || history[0].ID != 2 || history[0].Checks != nil {
 		t.Errorf("history: %+v", history)
 	}
-	if first := must(c.Admin.SecurityGrade(ctx, 1)); len(first.Checks) != 53 {
+	if first := must(c.Admin.SecurityGrade(ctx, 1)); len(first.Checks) != 54 {
 		t.Errorf("stored grade: %+v", first)
 	}
 	g := must(c.Admin.RunSecurityGrade(ctx))

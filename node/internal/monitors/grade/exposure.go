@@ -127,11 +127,10 @@ func requireTendedTokens(tokens []client.Token, now time.Time, isAdmin func(clie
 		}
 		limited := t.ExpiresAt != nil && t.ExpiresAt.Sub(now) <= 366*day || t.RotateEvery > 0 && time.Duration(t.RotateEvery) <= 366*day
 		fix := "holdfast token revoke " + t.ID + "  # replace it with one that has --ttl or --rotate-every"
-		powerful := t.Role == "node" || isAdmin(t)
-		requireOr(fix, limited || !powerful, "token %s is an admin's or admits servers, and neither expires nor rotates within a year", t.ID)
-		requireOr(fix, !t.OwnerGone || !powerful, "token %s is an admin's or admits servers, and its creator %s has left", t.ID, t.Owner)
+		powerful := t.Role == "node" || t.Role == fsm.WorkerRole || isAdmin(t)
+		requireOr(fix, limited || !powerful, "token %s is an admin's or admits nodes, and neither expires nor rotates within a year", t.ID)
 	}
-	return "every admin and server join token expires or rotates within a year, and none is from a disabled or deleted user"
+	return "every admin and join token expires or rotates within a year"
 }
 
 func checkAdminTokens(p *probe) string {

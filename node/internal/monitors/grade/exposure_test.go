@@ -77,7 +77,7 @@ func TestExposures(t *testing.T) {
 			NodeOptions{Paths: []string{"/etc"}}.inspect, NodeOptions{Paths: []string{"/"}}.inspect, NodeOptions{Paths: []string{"/usr/local:rw"}}.inspect,
 			NodeOptions{AllowMissing: []string{"landlock"}}.inspect, NodeOptions{EgressAllow: []string{"0.0.0.0/0"}}.inspect,
 			token(client.Token{Role: "admin"}), token(client.Token{Role: "admin", Name: "first admin", CreatedBy: "user:a"}),
-			token(client.Token{Role: "admin", ExpiresAt: new(now.Add(day)), OwnerGone: true}),
+			token(client.Token{Role: "worker", ExpiresAt: new(now.AddDate(9, 0, 0))}),
 			copies(nil), copies(&client.Redundancy{Wanted: 2, UnderReplicated: 1}), backup(nil), backup(new(now.Add(-day))), previews("example.com"),
 			anyHost("principal"), anyHost(`principal in Role::"operator"`),
 			anyHost(`principal in Tenant::"default"`), anyHost(`principal in Tenant::"ml"`),

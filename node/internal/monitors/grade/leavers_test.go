@@ -1,0 +1,64 @@
+package grade_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/chaos/suite"
+	"holdfast/client"
+	"holdfast/node/internal/monitors/grade"
+)
+
+// issuer returns the client of a new admin user.
+func (c *cluster) issuer(t *testing.T, name string) *client.Client {
+	const password = "correct horse battery staple"
+	must(c.Admin.CreateUser(t.Context(), client.UserRequest{Name: name, Role: "admin", Password: password}))
+	return c.Client(t, must(c.Client(t, "").Login(t.Context(), name, password)).AccessToken)
+}
+
+func TestGradeFindsWhatOutlivesItsOwnersRights(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	c, ctx := startCluster(t, 1), t.Context()
+	run := grade.Feature.Of(c.host).StartRun(t)
+	expect := func(status string, evidence ...string) {
+		t.Helper()
+		got := run("leavers", grade.Weakness{})
+		for _, text := range evidence {
+			if !strings.Contains(got.Evidence, text) {
+				t.Errorf("no %q in %q", text, got.Evidence)
+			}
+		}
+		if got.Status != status {
+			t.Fatalf("got %+v, want %s", got, status)
+		}
+	}
+	create := func(by *client.Client, role string) *client.NewToken {
+		return must(by.CreateToken(ctx, client.TokenRequest{Role: role, TTL: client.Duration(time.Hour)}))
+	}
+	ann := c.issuer(t, "ann")
+	admin, join, viewer := create(ann, "admin"), create(ann, "worker"), create(ann, "viewer")
+	must(ann.CreatePersonalToken(ctx, client.PersonalTokenRequest{}))
+	must(ann.Invite(ctx, client.InvitationRequest{Name: "bob", Role: "admin"}))
+	first := create(c.Admin, "admin")
+	create(c.Client(t, first.Secret), "admin")
+	ok(c.Admin.RevokeToken(ctx, first.ID))
+	expect(client.CheckPassed)
+
+	must(c.Admin.UpdateUser(ctx, "ann", client.UserUpdate{Role: new("submitter")}))
+	expect(client.CheckFailed, admin.ID+" still works, but its creator user:ann does not hold", "may no longer admit nodes", "invitation bob")
+	ok(c.Admin.RevokeToken(ctx, admin.ID))
+	ok(c.Admin.RevokeToken(ctx, join.ID))
+	ok(c.Admin.DeleteUser(ctx, "bob"))
+	expect(client.CheckPassed)
+
+	nowhere := []client.Constraint{{Key: "absent", Op: "exists"}}
+	task := must(ann.Submit(ctx, client.TaskSpec{Command: []string{"true"}, Constraints: nowhere}))
+	ok(c.Admin.DeleteUser(ctx, "ann"))
+	expect(client.CheckFailed, viewer.ID+" still works, but its creator deleted:ann")
+	ok(c.Admin.RevokeToken(ctx, viewer.ID))
+	expect(client.CheckFailed, "task default/"+task.ID)
+	must(c.Admin.Cancel(ctx, task.ID))
+	expect(client.CheckPassed)
+}
