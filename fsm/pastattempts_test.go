@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"encoding/hex"
 	"strings"
 	"testing"
 	"time"
@@ -108,6 +109,25 @@ func TestWhatResumes(t *testing.T) {
 		encoded, err := Marshal(c.spec)
 		if got := resumes(&c.spec.Shape, encoded); err != nil || got != c.want {
 			t.Errorf("%s: %v, %v", name, got, err)
+		}
+	}
+}
+
+func TestReplacedCheckpointLeavesAChunkThatWasUploadedAgain(t *testing.T) {
+	r := newRigAt(t, PastAttemptsLevel)
+	id := r.started(Shape{Preemptible: true})
+	own, shared := r.putChunk(DefaultNamespace, "a", 1), r.putChunk(DefaultNamespace, "b", 1)
+	parts, _ := hex.DecodeString(own + shared)
+	list := Blob{Namespace: DefaultNamespace, Digest: strings.Repeat("c", 2*digestBytes), Parts: parts}
+	r.ok(CmdPutOutputs, PutOutputs{PutBlob{Blob: list}, id, 1})
+	r.report(id, 1, "w", AttemptResult{Reason: EndPreempted})
+	r.now += second
+	r.ok(CmdSweepBlobs, SweepBlobs{Touch: []string{DefaultNamespace + "/" + shared, list.Key()}})
+	r.assign(id, 2, "w")
+	r.ok(CmdSetTaskFiles, SetTaskFiles{Put: []TaskFiles{{Namespace: DefaultNamespace, Task: id, Attempt: 2, Outputs: r.putChunk(DefaultNamespace, "d", 1)}}})
+	for digest, expires := range map[string]bool{list.Digest: true, own: true, shared: false} {
+		if b, _ := FindBlob(r.s, DefaultNamespace, digest); (b.UsedAt == 0) != expires {
+			t.Errorf("%+v", b)
 		}
 	}
 }

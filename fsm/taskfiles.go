@@ -149,9 +149,13 @@ func expireReplacedOutputs(tx *Tx, next TaskFiles) {
 	if old.Outputs == "" || old.Outputs == next.Outputs {
 		return
 	}
-	kept, _ := Blobs.Get(tx, next.Namespace+"/"+next.Outputs)
-	kept.Namespace = next.Namespace
-	expireSave(tx, old.Outputs, kept)
+	replaced, _ := FindBlob(tx, old.Namespace, old.Outputs)
+	for digest := range replaced.Chunks() {
+		if b, _ := FindBlob(tx, old.Namespace, digest); b.UsedAt <= old.StoredAt { // otherwise an upload may count on it
+			expireBlob(tx, b.Key())
+		}
+	}
+	expireBlob(tx, replaced.Key())
 }
 
 // acceptsOutputs reports whether the attempt of a row is running or stopping.
