@@ -25,8 +25,8 @@ type Flags struct {
 	labels                                                     []string
 	cpuMillis, memoryBytes                                     int64
 
-	// variablesDoNotLast keeps them out of the config.yaml of a new node.
-	variablesDoNotLast bool
+	// runsNode is set for the commands that may get their variables at every start.
+	runsNode bool
 }
 
 func (n *Flags) Add(f *pflag.FlagSet) {
@@ -78,7 +78,8 @@ func Config(a *cli.App, f *pflag.FlagSet, n *Flags) (node.Config, error) {
 	if err := n.apply(f, &cfg); err != nil {
 		return cfg, err
 	}
-	if n.variablesDoNotLast {
+	// A join secret means an orchestrator, whose next start may withdraw a variable.
+	if n.runsNode && cfg.Join.HasSecret() {
 		_ = n.apply(f, &lasting) // as above
 		cfg.Lasting = &lasting
 	}
@@ -150,8 +151,7 @@ func configText(cfg node.Config) (configDoc, error) {
 
 // nodeCmd makes a command that gets a node's configuration.
 func nodeCmd(a *cli.App, c *cobra.Command, run func(*cobra.Command, node.Config) error) *cobra.Command {
-	// init and join are run once, but start and dev get their environment every time.
-	f := Flags{variablesDoNotLast: c.Name() == "start" || c.Name() == "dev"}
+	f := Flags{runsNode: c.Name() == "start" || c.Name() == "dev"}
 	f.Add(c.Flags())
 	c.Args = cli.ExactArgs(0)
 	c.RunE = func(c *cobra.Command, _ []string) error {
