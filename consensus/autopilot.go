@@ -2,8 +2,8 @@ package consensus
 
 import (
 	"context"
+	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,7 +15,7 @@ type AutopilotConfig struct {
 	Disabled bool
 	// MaxVoters: 5. More make every commit wait for more disks.
 	MaxVoters int
-	// Interval between two looks: 1 s. One look makes at most one change.
+	// Interval between two looks: 1 s. One look promotes, demotes, replaces or removes one server.
 	Interval time.Duration
 	// Stable is how long a server must be healthy before it may vote: 10 s.
 	Stable time.Duration
@@ -121,6 +121,7 @@ const (
 	planNothing planAction = iota
 	planPromote
 	planDemote
+	planReplace // the server's vote goes to its Successor
 	planRemove
 )
 
@@ -129,75 +130,93 @@ type planStep struct {
 	id     string
 }
 
-// planVoters says which one change of the configuration to make next. Pure.
+// judge gives a member the leader's opinion of it.
+func (c *AutopilotConfig) judge(m *Member, st memberState, now time.Time) {
+	m.Healthy, m.StableSince = st.healthy, st.stableSince
+	m.Stable = st.healthy && now.Sub(st.stableSince) >= c.Stable
+	m.Dead = !m.Leader && !st.silentSince.IsZero() && now.Sub(st.silentSince) >= c.Dead
+}
+
+// planVoters says which change of the configuration to make next. Pure.
 //
-// Voters come in odd numbers: an even one tolerates no more failures than the
-// odd one below it and needs one more disk for each commit. So a lone voter
-// stays alone until two servers are stable, and so on up to MaxVoters. A voter
-// that is dead is replaced: first the stable server gets its vote, then the
-// dead one loses its, so that there is no moment with fewer healthy voters. It
-// stays as a replica until an operator removes it. Without a replacement, or
-// without a majority of healthy voters after the change, nothing happens.
-// The leader, self, is never demoted. Who left for good is taken out first: its
-// vote counts in every majority, and nobody will cast it.
+// Who left for good is taken out first: its vote counts in every majority, and nobody
+// will cast it. The rest is NextVoteChange.
 func planVoters(cfg AutopilotConfig, now time.Time, self string, servers []raft.Server, states map[string]memberState) planStep {
-	var voters, dead, candidates []string
-	var gone []raft.Server
-	healthy := 0
+	var members []Member
+	var gone []string
 	for _, s := range servers {
-		id := string(s.ID)
-		m := states[id]
-		if id != self && cfg.removed(id) {
-			gone = append(gone, s)
-			if s.Suffrage == raft.Voter {
-				voters = append(voters, id)
-			}
-			continue
+		m := Member{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == self}
+		if !m.Leader && cfg.removed(m.ID) {
+			gone = append(gone, m.ID)
+		} else {
+			cfg.judge(&m, states[m.ID], now)
 		}
-		switch {
-		case s.Suffrage == raft.Voter:
-			voters = append(voters, id)
-			if m.healthy {
-				healthy++
-			}
-			if id != self && !m.silentSince.IsZero() && now.Sub(m.silentSince) >= cfg.Dead {
-				dead = append(dead, id)
-			}
-		case m.healthy && now.Sub(m.stableSince) >= cfg.Stable:
-			candidates = append(candidates, id)
+		members = append(members, m)
+	}
+	for _, id := range gone {
+		if checkChange(members, "", id) == nil {
+			return planStep{planRemove, id}
 		}
 	}
-	slices.Sort(dead)
-	// The longest stable first; by ID among equals, so that the choice does
-	// not hang on the order of the configuration.
-	slices.SortFunc(candidates, func(a, b string) int {
-		if c := states[a].stableSince.Compare(states[b].stableSince); c != 0 {
-			return c
-		}
-		return strings.Compare(a, b)
-	})
-	n := len(voters)
-	for _, s := range gone {
-		left := n
-		if s.Suffrage == raft.Voter {
-			left--
-		}
-		if safe(healthy, left) {
-			return planStep{planRemove, string(s.ID)}
-		}
-	}
-	pair := n%2 == 1 && n+2 <= cfg.MaxVoters && len(candidates) >= 2
-	replace := n%2 == 1 && n <= cfg.MaxVoters && len(dead) > 0
-	complete := n%2 == 0 && n < cfg.MaxVoters
-	switch {
-	case !safe(healthy, n):
-		return planStep{} // nothing could be committed
-	case len(dead) > 0 && (n%2 == 0 || n > cfg.MaxVoters) && safe(healthy, n-1):
-		return planStep{planDemote, dead[0]}
-	case len(candidates) > 0 && (pair || replace || complete) && safe(healthy+1, n+1):
-		return planStep{planPromote, candidates[0]}
+	switch change := NextVoteChange(members, cfg.MaxVoters); {
+	case change.Demote != "" && change.Promote != "":
+		return planStep{planReplace, change.Demote}
+	case change.Demote != "":
+		return planStep{planDemote, change.Demote}
+	case change.Promote != "":
+		return planStep{planPromote, change.Promote}
 	}
 	return planStep{}
+}
+
+// VoteChange names a server that loses its vote, and one that then gets a vote. Either may be "".
+type VoteChange struct{ Demote, Promote string }
+
+// NextVoteChange is autopilot's next step, for members as the leader sees them.
+//
+// Voters come in odd numbers: an even one tolerates no more failures than the odd one below
+// it, and needs one more disk for each commit. So a lone voter stays alone until two replicas
+// are stable, and so on up to maxVoters.
+//
+// A dead voter is replaced, and stays as a replica until an operator removes it. It loses its
+// vote first. While both voted, the majority would be larger, and the loss of the successor
+// would end the quorum. Without a successor, or without a healthy majority, nothing happens.
+func NextVoteChange(members []Member, maxVoters int) VoteChange {
+	healthy, voters := tally(members, func(m Member) bool { return m.Voter })
+	var dead []string
+	candidates := 0
+	for _, m := range members {
+		if m.Voter && m.Dead {
+			dead = append(dead, m.ID)
+		}
+		if !m.Voter && m.Stable {
+			candidates++
+		}
+	}
+	even := voters%2 == 0
+	switch {
+	case !safe(healthy, voters):
+		return VoteChange{} // nothing could be committed
+	case len(dead) > 0 && (even || voters > maxVoters):
+		return VoteChange{Demote: slices.Min(dead)}
+	case len(dead) > 0 && candidates > 0:
+		return VoteChange{Demote: slices.Min(dead), Promote: firstReplica(members)}
+	case even && voters < maxVoters && candidates > 0, !even && voters+2 <= maxVoters && candidates >= 2:
+		return VoteChange{Promote: firstReplica(members)}
+	}
+	return VoteChange{}
+}
+
+// MarkDue sets Member.Due.
+func MarkDue(members []Member, maxVoters int) {
+	later := slices.Clone(members)
+	for i := range later {
+		later[i].Stable = later[i].Healthy
+	}
+	promotes := NextVoteChange(later, maxVoters).Promote != ""
+	for i, m := range members {
+		members[i].Due = promotes && m.Healthy && !m.Voter
+	}
 }
 
 // safe reports whether healthy voters are a majority of voters.
@@ -224,15 +243,30 @@ func (g *Group) carryOut(ctx context.Context, step planStep) error {
 	switch step.action {
 	case planPromote:
 		return g.Promote(ctx, step.id)
-	case planDemote:
+	case planDemote, planReplace:
 		if may := g.cfg.Autopilot.MayDemote; may != nil {
 			if err := may(ctx, step.id); err != nil {
 				return err
 			}
+		}
+		if step.action == planReplace {
+			return g.configure(ctx, "replace", func(of *office) error { return g.passOnVote(of, step.id) })
 		}
 		return g.configure(ctx, "demote", func(of *office) error { return g.demote(of, step.id) })
 	case planRemove:
 		return g.RemoveServer(ctx, step.id)
 	}
 	return nil
+}
+
+// DemoteDead takes the vote of a dead voter that has no successor. Autopilot gives it back
+// if the server returns. It refuses (ErrUnsafe) a server that is not Dead, and asks MayDemote.
+func (g *Group) DemoteDead(ctx context.Context, id string) error {
+	if g.leadership.office.Load() == nil {
+		return g.notLeader()
+	}
+	if !memberOf(g.Members(), id).Dead {
+		return fmt.Errorf("%w: node %s has not been silent for %v", ErrUnsafe, id, g.cfg.Autopilot.Dead)
+	}
+	return g.carryOut(ctx, planStep{planDemote, id})
 }

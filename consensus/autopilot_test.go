@@ -35,8 +35,9 @@ func TestPlanVoters(t *testing.T) {
 		{"five voters are enough", []memberState{stable, stable, stable, stable, stable}, []memberState{stable, stable}, planStep{}},
 		{"a late voter is not dead", []memberState{stable, stable, late}, []memberState{stable}, planStep{}},
 		{"a dead voter without a replacement", []memberState{stable, stable, dead}, []memberState{fresh}, planStep{}},
-		{"a dead voter: first the replacement", []memberState{stable, stable, dead}, []memberState{stable}, planStep{planPromote, "n4"}},
-		{"a dead voter: then its vote", []memberState{stable, stable, dead, stable}, nil, planStep{planDemote, "n3"}},
+		{"a dead voter is replaced", []memberState{stable, stable, dead}, []memberState{stable}, planStep{planReplace, "n3"}},
+		{"also before a pair is added", []memberState{stable, stable, dead}, []memberState{stable, stable}, planStep{planReplace, "n3"}},
+		{"a dead voter of an even number", []memberState{stable, stable, dead, stable}, nil, planStep{planDemote, "n3"}},
 		{"no majority is healthy", []memberState{stable, dead, dead}, []memberState{stable}, planStep{}},
 		{"a dead non-voter is left alone", []memberState{stable, stable, stable}, []memberState{dead}, planStep{}},
 	} {
@@ -113,12 +114,12 @@ func TestPlanIsSafeAndComesToRest(t *testing.T) {
 			for i := range list {
 				if string(list[i].ID) == step.id {
 					list[i].Suffrage = raft.Voter
-					if step.action == planDemote {
+					if step.action != planPromote {
 						list[i].Suffrage = raft.Nonvoter
 					}
 				}
 			}
-			if step.action == planDemote && step.id == "n1" {
+			if step.action != planPromote && step.id == "n1" {
 				t.Fatal("demoted the leader")
 			}
 			if h, v := healthy(); h <= v/2 {
@@ -217,7 +218,7 @@ func TestAutopilotGrowsAndHeals(t *testing.T) {
 			t.Fatal("a voter that is silent for 20 s was replaced")
 		}
 		elapse(20 * time.Second)
-		if got := voters(); len(got) != 4 {
+		if got := voters(); len(got) != 3 || !slices.Contains(got, nodeID(victim)) {
 			t.Fatalf("%v vote, although the demotion is postponed", got)
 		}
 		copied.Store(true)
@@ -229,6 +230,70 @@ func TestAutopilotGrowsAndHeals(t *testing.T) {
 			t.Error("the dead voter is gone from the configuration")
 		}
 		c.must(testCommand{Key: "k", Value: "w"})
+	})
+}
+
+// With both voting, the loss of the successor would end the quorum.
+//
+// guards P19
+func TestSuccessorNeverVotesBesideADeadVoter(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	for name, byAutopilot := range map[string]bool{"autopilot": true, "removal": false} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 4, 3, func(c *Config) { c.Autopilot.Disabled = !byAutopilot }, func(t *testing.T, c *cluster) {
+				c.startAll()
+				c.must(testCommand{Key: "k", Value: "v"})
+				l := c.leader()
+				victim := c.others(l)[0]
+				c.stop(victim)
+				elapse(5 * time.Second)
+				if !byAutopilot {
+					if err := l.group.Expel(within(t, time.Minute), nodeID(victim), noRevocation); err != nil {
+						t.Fatal(err)
+					}
+				}
+				elapse(40 * time.Second)
+				if !memberOf(l.group.Members(), "n4").Voter {
+					t.Fatal("the replica has no vote")
+				}
+				for index := uint64(1); index <= l.group.raft.LastIndex(); index++ {
+					var entry raft.Log
+					if l.logs.GetLog(index, &entry) != nil || entry.Type != raft.LogConfiguration {
+						continue
+					}
+					servers := raft.DecodeConfiguration(entry.Data).Servers
+					voters := slices.DeleteFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+					if len(voters) > 3 {
+						t.Errorf("entry %d has the voters %v", index, voters)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestDemoteDead(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	simulate(t, 5, 5, func(c *Config) { c.Autopilot.Disabled = false }, func(t *testing.T, c *cluster) {
+		c.startAll()
+		c.must(testCommand{Key: "k", Value: "v"})
+		g, rest := c.leader().group, c.others(c.leader())
+		c.stop(rest[0])
+		c.stop(rest[1])
+		elapse(5 * time.Second)
+		if err := g.DemoteDead(within(t, time.Minute), nodeID(rest[0])); !errors.Is(err, ErrUnsafe) {
+			t.Fatalf("after 5 s: %v", err)
+		}
+		elapse(30 * time.Second)
+		if err := g.DemoteDead(within(t, time.Minute), nodeID(rest[0])); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "three voters", func() bool { return Tolerates(g.Members()) == 1 })
+		c.start(rest[0])
+		c.start(rest[1])
+		eventually(t, "both to be due", func() bool { return memberOf(g.Members(), nodeID(rest[0])).Due })
+		elapse(15 * time.Second)
+		eventually(t, "five voters", func() bool { return Tolerates(g.Members()) == 2 })
 	})
 }
 

@@ -40,6 +40,9 @@ func (g *Group) storedApplied() position {
 	return stored
 }
 
+// Replaying reports whether this node has yet to apply entries that it had applied before its start.
+func (g *Group) Replaying() bool { return g.AppliedIndex() < g.storedApplied().index }
+
 // positionOf returns zero for an entry that is not in the log.
 func (g *Group) positionOf(index uint64) position {
 	var entry raft.Log

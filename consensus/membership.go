@@ -22,6 +22,9 @@ type Member struct {
 	Healthy     bool
 	StableSince time.Time // since when it is healthy; zero if it is not
 	Changing    bool      // it is gaining or losing its vote, and that is not committed yet
+	Stable      bool      // it has been healthy for long enough to get a vote
+	Dead        bool      // it has been silent for long enough to lose its vote
+	Due         bool      // it is a replica, and autopilot is going to promote one
 
 	stored uint64 // see contact
 }
@@ -43,9 +46,12 @@ func (g *Group) Members() []Member {
 		m.Changing = changing != nil && *changing == id
 		if st, ok := states[id]; ok {
 			m.LastContact, m.LastIndex, m.stored = st.health.LastContact, st.health.LastIndex, st.health.stored
-			m.Healthy, m.StableSince = st.healthy, st.stableSince
+			g.cfg.Autopilot.judge(&m, st, g.cfg.Now())
 		}
 		out = append(out, m)
+	}
+	if !g.cfg.Autopilot.Disabled {
+		MarkDue(out, g.cfg.Autopilot.MaxVoters)
 	}
 	slices.SortFunc(out, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	return out
@@ -179,16 +185,12 @@ func (g *Group) promote(of *office, id string) error {
 // again; or it was told, and the next leader's autopilot takes it out (see
 // AutopilotConfig.Removed).
 //
-// A voter's Successor is promoted before all that, so that the group tolerates as many
-// failures throughout.
+// A voter's Successor gets its vote in the first step: see passOnVote.
 //
 // Errors are revoke's and those of RemoveServer.
 func (g *Group) Expel(ctx context.Context, id string, revoke func(ctx context.Context, term uint64) error) error {
 	return g.configure(ctx, "expel", func(of *office) error {
-		if err := g.promoteSuccessor(of, id); err != nil {
-			return err
-		}
-		if err := g.demote(of, id); err != nil {
+		if err := g.passOnVote(of, id); err != nil {
 			return err
 		}
 		if err := revoke(of.ctx, of.term); err != nil {
@@ -198,12 +200,23 @@ func (g *Group) Expel(ctx context.Context, id string, revoke func(ctx context.Co
 	})
 }
 
-func (g *Group) promoteSuccessor(of *office, id string) error {
+// passOnVote takes a server's vote, and promotes its Successor if it has one. The order keeps
+// the group as tolerant as it was: a healthy voter goes last, and any other first.
+func (g *Group) passOnVote(of *office, id string) error {
 	if id == g.id || Successor(g.Members(), id) == "" {
-		return nil
+		return g.demote(of, id)
 	}
 	successor, err := g.planRemoval(of.ctx, id)
 	if err != nil {
+		return err
+	}
+	if memberOf(g.Members(), id).Healthy {
+		if err := g.promote(of, successor); err != nil {
+			return err
+		}
+		return g.demote(of, id)
+	}
+	if err := g.demote(of, id); err != nil {
 		return err
 	}
 	return g.promote(of, successor)

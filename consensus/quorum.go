@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -39,18 +40,26 @@ func Tolerates(members []Member) int {
 	return min(with, without)
 }
 
-// Successor returns the healthy replica that gets a vote before the voter id loses its
+// Successor returns the healthy replica that gets a vote when the voter id loses its
 // own, or "". An even number of voters needs none: it tolerates as much with one fewer.
 func Successor(members []Member, id string) string {
 	_, voters := tally(members, func(m Member) bool { return m.Voter })
 	if voters%2 == 0 || !memberOf(members, id).Voter {
 		return ""
 	}
-	i := slices.IndexFunc(members, func(m Member) bool { return !m.Voter && m.Healthy })
-	if i < 0 {
+	return firstReplica(members)
+}
+
+// firstReplica returns the replica that has been healthy for longest, or "". Among equals the
+// ID decides, so that the choice does not depend on the order of the configuration.
+func firstReplica(members []Member) string {
+	replicas := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Voter || !m.Healthy })
+	if len(replicas) == 0 {
 		return ""
 	}
-	return members[i].ID
+	return slices.MinFunc(replicas, func(a, b Member) int {
+		return cmp.Or(a.StableSince.Compare(b.StableSince), cmp.Compare(a.ID, b.ID))
+	}).ID
 }
 
 // memberOf returns the zero Member for a server that is none.
