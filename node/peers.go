@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
+	"net/netip"
+	"slices"
 	"time"
 
 	"holdfast/fsm"
@@ -21,6 +23,9 @@ func (n *Node) keepPeers() {
 	for round := 0; ; round++ {
 		if n.group.Leader().Self && n.state.HasWorkers() {
 			n.callLostWorkers(round)
+		}
+		if isName(n.addr) && n.state.HasWorkers() {
+			n.callUnconnectedWorkers(round)
 		}
 		if n.group.Leader().ID == "" || n.missesMembers() {
 			n.discover(n.ctx)
@@ -121,6 +126,29 @@ func (n *Node) callLostWorkers(round int) {
 			_ = conn.Close() // a worker that is back has its own
 		})
 	}
+}
+
+// unconnectedWorkersPerRound reaches some hundred workers in the time that a new leader gives them.
+const unconnectedWorkersPerRound = 32
+
+// callUnconnectedWorkers dials the live workers that have no connection to this server. After a
+// restart at a new IP address, their DNS caches may give them the old one for longer than their
+// tasks can wait. The call shows them the new one: see transport.Mux.Dial.
+func (n *Node) callUnconnectedWorkers(round int) {
+	unconnected := slices.DeleteFunc(n.state.Nodes(), func(v fsm.NodeView) bool {
+		live := v.Registered && !v.Lost && !v.Removed
+		return !live || !n.state.IsWorker(v.ID) || n.mux.FromWorker(string(v.ID), transport.RPC) != nil
+	})
+	for i := range min(len(unconnected), unconnectedWorkersPerRound) {
+		w := unconnected[(round*unconnectedWorkersPerRound+i)%len(unconnected)]
+		n.work.Go(func() { _, _ = n.mux.Dial(n.ctx, w.Addr, transport.RPC, string(w.ID)) }) // the next round tries again
+	}
+}
+
+// isName reports whether a host:port needs a lookup.
+func isName(addr string) bool {
+	_, err := netip.ParseAddrPort(addr)
+	return err != nil
 }
 
 // refusalPatience bounds the question to one member: a refusal comes within a

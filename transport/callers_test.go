@@ -2,7 +2,9 @@ package transport_test
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"net"
 	"testing"
 	"time"
 
@@ -63,4 +65,35 @@ func TestServerCallsAWorkerOverItsConnection(t *testing.T) {
 	}
 	check(worker.Close())
 	poll.True(t, "the connection's end", func() bool { return server.FromWorker(worker.ID, transport.RPC) == nil })
+}
+
+// The name leads to a socket that does not respond, as an old address from a cache does.
+func TestDialFollowsANodeThatHasMoved(t *testing.T) {
+	t.Parallel()
+	ctx, cluster := t.Context(), transporttest.New(t, "moved")
+	old, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer old.Close()
+	name := fmt.Sprintf("localhost:%d", old.LocalAddr().(*net.UDPAddr).Port)
+	start := func() *transporttest.Node {
+		n := cluster.Node(t, func(c *transport.Config) { c.Limits.Handshake = 2 * time.Second })
+		n.HandleStream(transport.RPC, 7, func(context.Context, *transport.Stream) {})
+		return n.Start(t)
+	}
+	moved, dialler := start(), start()
+	if _, err := moved.Dial(ctx, dialler.Addr().String(), transport.RPC, dialler.ID); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := dialler.Dial(ctx, old.LocalAddr().String(), transport.RPC, moved.ID); err == nil {
+		t.Error("a dial of an IP address went elsewhere")
+	}
+	conn, err := dialler.Dial(ctx, name, transport.RPC, moved.ID)
+	if err != nil || conn.PeerNodeID() != moved.ID {
+		t.Fatalf("the dial by name: %v", err)
+	}
+	if dialler.Peek(name, transport.RPC, moved.ID) != conn {
+		t.Error("the connection is not shared under its name")
+	}
 }

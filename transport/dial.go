@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 
 	"holdfast/transport/pki"
 
@@ -42,6 +44,9 @@ func (d *dialling) conn() *Conn {
 // caller's ctx ends. wantNode is the node that must answer at addr; "" takes
 // any node of the cluster. For the classes Join and Client the server is
 // checked in the same way, but no certificate is presented.
+//
+// If addr is a name that does not lead to wantNode, Dial also tries the address of an open
+// connection with that node. It may have moved, while a cache still gives its old address.
 func (m *Mux) Dial(ctx context.Context, addr string, class Class, wantNode string) (*Conn, error) {
 	if class.ALPN() == "" {
 		return nil, fmt.Errorf("dial %s: %w: %s", addr, ErrBadClass, class)
@@ -156,13 +161,46 @@ func (m *Mux) file(k dialKey, d *dialling, c *Conn, err error) {
 }
 
 func (m *Mux) dial(k dialKey) (*Conn, error) {
+	c, err := m.dialAt(k, k.addr)
+	if err == nil {
+		return c, nil
+	}
+	if addr, moved := m.movedTo(k); moved {
+		if c, again := m.dialAt(k, addr); again == nil {
+			return c, nil
+		}
+	}
+	return nil, err
+}
+
+// movedTo returns the address of an open connection with the node that k wants, unless the name in k leads there.
+func (m *Mux) movedTo(k dialKey) (addr string, moved bool) {
+	if _, err := netip.ParseAddrPort(k.addr); err == nil || k.want == "" {
+		return "", false
+	}
+	addrs := m.PeerAddrs()[k.want]
+	if len(addrs) == 0 {
+		return "", false
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, m.cfg.Limits.Handshake)
+	defer cancel()
+	if named, err := m.resolve(ctx, k.addr); err == nil {
+		addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == named.String() })
+	}
+	if len(addrs) == 0 {
+		return "", false
+	}
+	return addrs[0], true
+}
+
+func (m *Mux) dialAt(k dialKey, addr string) (*Conn, error) {
 	conf, err := m.clientTLS(k.class, k.want)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, m.cfg.Limits.Dial)
 	defer cancel()
-	q, err := m.handshake(ctx, k.addr, k.class, conf)
+	q, err := m.handshake(ctx, addr, k.class, conf)
 	if err != nil {
 		return nil, err
 	}
