@@ -67,8 +67,32 @@ func (c *Client) PreviewRestore(ctx context.Context, r io.ReadSeeker) (*RestoreP
 // SaveState is SnapshotSave that also returns the chunks which the snapshot lists.
 // Package backup makes whole backups with it.
 func (c *Client) SaveState(ctx context.Context, w io.Writer) (chunks []StoredChunk, err error) {
+	return c.saveState(ctx, w, nil)
+}
+
+// Survivor is a source for package backup that also works when the cluster has lost its quorum.
+// It then has the state of the server that responds, which may lack the latest changes, and the
+// chunks that the running servers hold.
+type Survivor struct{ c *Client }
+
+// WithoutQuorum returns that source.
+func (c *Client) WithoutQuorum() Survivor { return Survivor{c} }
+
+func withoutQuorum() url.Values { return url.Values{"without_quorum": {"true"}} }
+
+// SaveState is like [Client.SaveState]. Without a quorum, a notice says how recent the state is.
+func (s Survivor) SaveState(ctx context.Context, w io.Writer) ([]StoredChunk, error) {
+	return s.c.saveState(ctx, w, withoutQuorum())
+}
+
+// ReadChunk is like [Client.ReadChunk], but a chunk that no running server holds counts as lost.
+func (s Survivor) ReadChunk(ctx context.Context, chunk StoredChunk) ([]byte, error) {
+	return s.c.readChunk(ctx, chunk, withoutQuorum())
+}
+
+func (c *Client) saveState(ctx context.Context, w io.Writer, query url.Values) (chunks []StoredChunk, err error) {
 	err = c.try(ctx, "save the state", func(ctx context.Context, addr string) error {
-		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: "/v1/backup"})
+		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: "/v1/backup", query: query})
 		if err != nil {
 			return err
 		}
@@ -109,10 +133,14 @@ func readState(parts *multipart.Reader, w io.Writer) (chunks []StoredChunk, err 
 // ReadChunk returns the content of a chunk. The error has CodeNotFound if the
 // chunk was deleted or is lost.
 func (c *Client) ReadChunk(ctx context.Context, chunk StoredChunk) (data []byte, err error) {
+	return c.readChunk(ctx, chunk, nil)
+}
+
+func (c *Client) readChunk(ctx context.Context, chunk StoredChunk, query url.Values) (data []byte, err error) {
 	err = c.try(movingChunks(ctx), "read a chunk", func(ctx context.Context, addr string) error {
 		ctx, cancel := limitAttempt(ctx, max(c.cfg.Timeout, chunkTimeout))
 		defer cancel()
-		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: chunk.path()})
+		resp, err := c.open(ctx, addr, request{method: http.MethodGet, path: chunk.path(), query: query})
 		if err != nil {
 			return err
 		}

@@ -8,10 +8,11 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/api"
+	"holdfast/node/internal/storage/backups"
 	"holdfast/node/internal/storage/blobs"
 )
 
-// connectBlobs gives a server's blob store the voters and the workers' logs.
+// connectBlobs gives a server's blob store the voters and the workers' logs, and its backups the log's progress.
 func (n *Node) connectBlobs() {
 	store := blobs.Feature.Of(n.features)
 	store.SweepEvery = n.cfg.SweepEvery
@@ -32,6 +33,7 @@ func (n *Node) connectBlobs() {
 		return r, err
 	}
 	n.blobs.Store(store)
+	backups.Feature.Of(n.features).Replaying = n.group.Replaying
 }
 
 // mayDemote keeps autopilot from demoting a dead voter before the others have

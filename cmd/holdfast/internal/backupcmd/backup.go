@@ -95,22 +95,35 @@ func byteProgress(a *cli.App, what string) (backup.Progress, func()) {
 func backupCreateCmd(a *cli.App) *cobra.Command {
 	var keys newSecretFlags
 	var opt backup.Options
+	var withoutQuorum bool
 	c := atLocation(a, &cobra.Command{
 		Use: "create LOCATION", Short: "Add a backup of the running cluster to a directory or bucket",
 		Long: `Add a backup while the cluster keeps working. Only content that LOCATION lacks is
 copied, so an interrupted backup resumes. A share of the content that is already
 there is verified, and replaced if it is damaged. If the cluster has lost some
-content, the rest is backed up and the exit code is 1.`,
+content, the rest is backed up and the exit code is 1.
+
+If the quorum is lost for good, --without-quorum backs up a surviving server's
+state, and the content that the running servers hold. Keep that backup away from
+the server's data directory, and restore it into a new cluster.`,
 		Example: `  holdfast backup create --new-key-file backup.key /srv/backup
-  holdfast backup create --key-file backup.key --keep 14 s3://backups/holdfast`,
+  holdfast backup create --key-file backup.key --keep 14 s3://backups/holdfast
+  holdfast backup create --without-quorum --new-key-file rescue.key /srv/rescue`,
 	}, func(ctx context.Context, loc backup.Location) error {
 		if opt.Keep < 0 {
 			return cli.Usagef("--keep must not be negative")
+		}
+		if withoutQuorum && opt.Keep > 0 {
+			return cli.Usagef("--without-quorum takes no --keep: an earlier backup may have what this one lacks")
 		}
 		return a.With(func(cl *client.Client) error {
 			status, err := cl.Cluster(ctx)
 			if err != nil {
 				return err
+			}
+			var source backup.Source = cl
+			if withoutQuorum {
+				source = cl.WithoutQuorum()
 			}
 			names, err := backup.Names(ctx, loc)
 			if err != nil {
@@ -126,8 +139,11 @@ content, the rest is backed up and the exit code is 1.`,
 			var done func()
 			opt.Series = fmt.Sprintf("%.8s", status.ClusterID)
 			opt.Progress, done = byteProgress(a, "copying")
-			created, err := backup.Create(ctx, loc, secret, cl, opt)
+			created, err := backup.Create(ctx, loc, secret, source, opt)
 			if done(); created == nil {
+				if status.Leader == "" && !withoutQuorum {
+					return fmt.Errorf("%w\nIf the quorum is lost for good, pass --without-quorum", err)
+				}
 				return err
 			}
 			a.WarnIfAny(created.Notice)
@@ -136,8 +152,10 @@ content, the rest is backed up and the exit code is 1.`,
 			}
 			if created.Missing > 0 {
 				err = errors.Join(err, fmt.Errorf("the backup lacks %d of %d chunks, which the cluster has lost: see 'holdfast cluster status'", created.Missing, created.Chunks))
-			} else if err := cl.RecordBackup(ctx); err != nil {
-				a.Warn("the time of the backup was not recorded: %s", cli.Clean(err.Error()))
+			} else if !withoutQuorum {
+				if err := cl.RecordBackup(ctx); err != nil {
+					a.Warn("the time of the backup was not recorded: %s", cli.Clean(err.Error()))
+				}
 			}
 			return errors.Join(err, damageError(created.Damaged), a.Emit(created, func() {
 				a.Say("created backup %s in %s: %s of content, %s of it new", created.Name, loc, cli.Size(created.ContentBytes), cli.Size(created.CopiedBytes))
@@ -149,6 +167,7 @@ content, the rest is backed up and the exit code is 1.`,
 	})
 	keys.add(c.Flags())
 	c.Flags().IntVar(&opt.Keep, "keep", 0, "afterwards keep only this many of the backups that this command made of this cluster (default all)")
+	c.Flags().BoolVar(&withoutQuorum, "without-quorum", false, "if there is no leader, back up what the responding server has, which may lack the latest changes")
 	c.Flags().BoolVar(&opt.Recheck, "recheck", false, "read all the content that is already there instead of a share, and replace what is damaged; also report backups whose state or index is damaged")
 	return c
 }

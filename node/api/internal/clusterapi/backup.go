@@ -11,6 +11,7 @@ import (
 	"mime/multipart"
 	"net/http"
 	"net/textproto"
+	"strings"
 	"time"
 
 	"holdfast/client"
@@ -109,11 +110,34 @@ func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *stru
 	return &core.Reply[client.RestorePreview]{Freshness: fresh, Body: preview}, nil
 }
 
-func (b *backupRoutes) saveBackup(ctx context.Context, c *core.Call, _ *struct{}) (*core.Written, error) {
-	if _, err := b.Barrier(ctx, core.ReadParams{}); err != nil {
+type saveBackupInput struct {
+	WithoutQuorum bool `query:"without_quorum" doc:"If there is no leader, save this server's own state, which may lack the latest changes"`
+}
+
+// awaitState waits for the state to back up. It returns a notice if that may be out of date.
+func (b *backupRoutes) awaitState(ctx context.Context, withoutQuorum bool) (notice string, err error) {
+	if !withoutQuorum {
+		_, err := b.Barrier(ctx, core.ReadParams{})
+		return "", err
+	}
+	election, cancel := context.WithTimeout(ctx, core.ElectionWait)
+	defer cancel()
+	if _, err := b.Barrier(election, core.ReadParams{}); err == nil {
+		return "", nil
+	}
+	last, err := b.backups.AwaitOwnState(ctx)
+	if err != nil {
+		return "", problem.New(client.CodeUnavailable, "%v", err)
+	}
+	return fmt.Sprintf("This server reaches no quorum, so the backup lacks anything that was written after %s.", last.UTC().Format(time.RFC3339)), nil
+}
+
+func (b *backupRoutes) saveBackup(ctx context.Context, c *core.Call, in *saveBackupInput) (*core.Written, error) {
+	outdated, err := b.awaitState(ctx, in.WithoutQuorum)
+	if err != nil {
 		return nil, err
 	}
-	if notice := workspace.BackupNotice(b.state); notice != "" {
+	if notice := strings.TrimSpace(outdated + " " + workspace.BackupNotice(b.state)); notice != "" {
 		c.W.Header().Set(client.NoticeHeader, notice)
 	}
 	out := bufio.NewWriterSize(c.W, 64<<10) // keeps the first error
@@ -123,7 +147,7 @@ func (b *backupRoutes) saveBackup(ctx context.Context, c *core.Call, _ *struct{}
 	if err != nil {
 		return nil, err
 	}
-	chunks, err := b.backups.SaveState(ctx, part)
+	chunks, err := b.backups.SaveOwnState(part)
 	if err == nil {
 		part, err = parts.CreatePart(textproto.MIMEHeader{"Content-Type": {"application/x-ndjson"}})
 	}
@@ -147,13 +171,23 @@ type chunkInput struct {
 	Digest string `path:"digest" doc:"SHA-256 of the content, in lower-case hex"`
 }
 
-func (b *backupRoutes) getChunk(ctx context.Context, c *core.Call, in *chunkInput) (*core.Written, error) {
+type getChunkInput struct {
+	Owner         string `path:"owner" doc:"The chunk's namespace"`
+	Digest        string `path:"digest" doc:"SHA-256 of the content, in lower-case hex"`
+	WithoutQuorum bool   `query:"without_quorum" doc:"Report a chunk as not found if no running server holds it"`
+}
+
+func (b *backupRoutes) getChunk(ctx context.Context, c *core.Call, in *getChunkInput) (*core.Written, error) {
 	release, err := takeTurn(ctx, b.slots)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	data, err := b.blobs.ReadChunk(ctx, in.Owner, in.Digest)
+	read := b.blobs.ReadChunk
+	if in.WithoutQuorum {
+		read = b.blobs.ReadSurvivingChunk
+	}
+	data, err := read(ctx, in.Owner, in.Digest)
 	if err == nil {
 		c.W.Begin(core.Octets)
 		err = core.Send(c.W, bytes.NewReader(data), false) // in pieces, each with its own deadline

@@ -50,6 +50,9 @@ var (
 
 // Service writes one server's backups.
 type Service struct {
+	// Replaying is consensus.Group.Replaying. The node sets it before it serves.
+	Replaying func() bool
+
 	host           *feature.Host
 	dir, prefix    string // the prefix lets servers share a directory
 	state, content schedule

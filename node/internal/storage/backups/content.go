@@ -15,6 +15,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/backup"
 	"holdfast/client/bucket"
+	"holdfast/client/poll"
 	"holdfast/client/sealed"
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
@@ -78,6 +79,31 @@ func (s *Service) SaveState(ctx context.Context, w io.Writer) ([]client.StoredCh
 	if err := s.host.Barrier(ctx); err != nil {
 		return nil, err
 	}
+	return s.SaveOwnState(w)
+}
+
+// replayTimeout outlasts the wait for a leader after which a server replays its log by itself.
+const replayTimeout = 20 * time.Second
+
+// AwaitOwnState waits until a server that has started without a leader has its state back. It
+// returns the time of the last write in it.
+func (s *Service) AwaitOwnState(ctx context.Context) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, replayTimeout)
+	defer cancel()
+	err := poll.Pace{Min: 100 * time.Millisecond}.Until(ctx, func() error {
+		if s.Replaying() {
+			return errors.New("this server is still reading its log: try again")
+		}
+		if _, known := s.host.State.Cluster(); !known {
+			return errors.New("this server never received the cluster's state: ask another")
+		}
+		return nil
+	})
+	return time.Unix(0, s.host.State.Now()), err
+}
+
+// SaveOwnState is SaveState of this server's state as it is.
+func (s *Service) SaveOwnState(w io.Writer) ([]client.StoredChunk, error) {
 	snapshot := s.host.State.Snapshot()
 	defer snapshot.Release()
 	if _, err := snapshot.WritePortable(w); err != nil {

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -11,6 +14,9 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 )
+
+// survivorTimeout is what a dead server adds to the search for a chunk.
+const survivorTimeout = 2 * time.Second
 
 // Chunks yields every chunk that a view of the state lists.
 func Chunks(view fsm.View) iter.Seq[client.StoredChunk] {
@@ -37,6 +43,37 @@ func (s *Store) ReadChunk(ctx context.Context, namespace, digest string) ([]byte
 		return nil, err
 	}
 	return s.load(ctx, nil, namespace, digest)
+}
+
+// ReadSurvivingChunk is ReadChunk for a cluster without a quorum. It does not wait for servers
+// that may be gone for good: a chunk that no running server holds is not found.
+func (s *Store) ReadSurvivingChunk(ctx context.Context, namespace, digest string) ([]byte, error) {
+	b, _ := fsm.Blobs.Get(s.host.State, namespace+"/"+digest)
+	onDisks := b.Object != "" && b.S3Dir == ""
+	if onDisks && !s.objects.has(b.Object) && !s.anyPeerHolds(ctx, b.Object) {
+		return nil, pipeline.Errorf(client.CodeNotFound, "no running server holds chunk %.12s", b.Digest)
+	}
+	return s.ReadChunk(ctx, namespace, digest)
+}
+
+func (s *Store) anyPeerHolds(ctx context.Context, object string) bool {
+	ctx, cancel := context.WithTimeout(ctx, survivorTimeout)
+	defer cancel()
+	var held atomic.Bool
+	var asking sync.WaitGroup
+	for _, server := range s.host.State.Servers() {
+		if server.Removed {
+			continue
+		}
+		asking.Go(func() {
+			if s.ask(ctx, string(server.ID), methodHas, peerRequest{Object: object}) == nil {
+				held.Store(true)
+				cancel()
+			}
+		})
+	}
+	asking.Wait()
+	return held.Load()
 }
 
 // RestoreChunk stores the content of a chunk that the state lists.
