@@ -52,6 +52,8 @@ type Config struct {
 	ReservedMemoryBytes int64 `yaml:"reserved_memory_bytes"`
 	// OutputBytes bounds the folder of task outputs.
 	OutputBytes int64 `yaml:"output_bytes"`
+	// CacheMinFree is the percentage of the data directory's file system that caches leave free.
+	CacheMinFree int `yaml:"cache_min_free"`
 	// Log is how the node speaks.
 	Log LogConfig `yaml:"log"`
 	// Drain is how long a stopping node lets running tasks finish.
@@ -60,6 +62,8 @@ type Config struct {
 	StopLimit Duration `yaml:"stop_limit"`
 	// Notice is how long an ephemeral worker has to shut down; 30 seconds by default.
 	Notice Duration `yaml:"notice"`
+	// NoticeDrain is how much of the notice running tasks get to finish; by default a sixth, or Drain if that is less.
+	NoticeDrain Duration `yaml:"notice_drain"`
 	// IdleExit is how long an ephemeral worker may be idle before it leaves; for ever by default.
 	IdleExit Duration `yaml:"idle_exit"`
 	// Lease is how long a silent worker keeps its attempts.
@@ -309,6 +313,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	number("MEMORY_BYTES", func(n int64) { c.MemoryBytes = n })
 	number("RESERVED_MEMORY_BYTES", func(n int64) { c.ReservedMemoryBytes = n })
 	number("OUTPUT_BYTES", func(n int64) { c.OutputBytes = n })
+	number("CACHE_MIN_FREE", func(n int64) { c.CacheMinFree = int(n) })
 	number("SANDBOX_WARM_MAX", func(n int64) { c.Sandbox.WarmMax = int(n) })
 	number("SANDBOX_UID_BASE", func(n int64) { c.Sandbox.UIDBase = int(n) })
 	number("SANDBOX_UID_COUNT", func(n int64) { c.Sandbox.UIDCount = int(n) })
@@ -316,6 +321,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	duration("DRAIN", &c.Drain)
 	duration("STOP_LIMIT", &c.StopLimit)
 	duration("NOTICE", &c.Notice)
+	duration("NOTICE_DRAIN", &c.NoticeDrain)
 	duration("IDLE_EXIT", &c.IdleExit)
 	duration("LEASE", &c.Lease)
 	duration("STALL_LIMIT", &c.StallLimit)
@@ -394,6 +400,9 @@ func (c *Config) Validate() error {
 	}
 	if c.Voters < 1 || c.Voters > 9 || c.Voters%2 == 0 {
 		bad("voters", "%d: want an odd number from 1 to 9", c.Voters)
+	}
+	if c.CacheMinFree < 0 || c.CacheMinFree > 90 {
+		bad("cache_min_free", "%d: want a percentage from 0 to 90", c.CacheMinFree)
 	}
 	if c.ReservedMemoryBytes < 0 {
 		bad("reserved_memory_bytes", "must not be negative")

@@ -48,9 +48,23 @@ func (f folder) markEphemeral(is bool) error {
 
 func (c *Config) notice() time.Duration { return cmp.Or(time.Duration(c.Notice), defaultNotice) }
 
+func (c *Config) drainWithinNotice() Duration {
+	return cmp.Or(c.NoticeDrain, min(c.Drain, Duration(c.notice()/6)))
+}
+
+// killWithinNotice is when commands are killed: after half of the notice. A longer drain than
+// the default leaves them the same share of the rest, which is two fifths.
+func (c *Config) killWithinNotice() time.Duration {
+	notice, drain := c.notice(), time.Duration(c.NoticeDrain)
+	return max(notice/2, drain+(notice-drain)*2/5)
+}
+
 func (c *Config) validateDeparture(bad func(key, format string, args ...any)) {
 	if d := c.notice(); d < 5*time.Second || d > 24*time.Hour {
 		bad("notice", "%v: want 5s to 24h", d)
+	}
+	if d, most := time.Duration(c.NoticeDrain), c.notice()*3/4; d < 0 || d > most {
+		bad("notice_drain", "%v: want at most three quarters of the notice, %v", d, most)
 	}
 	if d := time.Duration(c.IdleExit); d != 0 && d < time.Second {
 		bad("idle_exit", "%v: at least 1s, or 0s for never", d)
@@ -61,7 +75,7 @@ func (c *Config) validateDeparture(bad func(key, format string, args ...any)) {
 func (n *Node) applyEphemeral() error {
 	n.ephemeral = n.folder.isEphemeral()
 	if n.ephemeral {
-		n.cfg.Drain = min(n.cfg.Drain, Duration(n.cfg.notice()/6))
+		n.cfg.Drain = n.cfg.drainWithinNotice()
 	} else if n.cfg.IdleExit != 0 && n.folder.initialised() {
 		return errors.New("configuration: idle_exit is only for an ephemeral worker: remove it, or join with a token from 'holdfast token create --role worker --ephemeral'")
 	}
@@ -76,8 +90,8 @@ func (n *Node) connectEphemeral() {
 
 var errNoticeOver = errors.New("the notice ended before this worker had left the cluster; start it again to store what it still holds")
 
-// drainAndLeave is the drain of an ephemeral worker. Commands have half of the notice to end,
-// and workspaces to store their memory. The other half is for the files that they leave.
+// drainAndLeave is the drain of an ephemeral worker. Commands have until killWithinNotice to end,
+// and workspaces to store their memory. The rest is for the files that they leave.
 func (n *Node) drainAndLeave(ctx context.Context) error {
 	n.leaving.Store(true)
 	notice := n.cfg.notice()
@@ -85,11 +99,11 @@ func (n *Node) drainAndLeave(ctx context.Context) error {
 	var draining sync.WaitGroup
 	defer draining.Wait()
 	defer cancel()
-	halfTime := time.AfterFunc(notice/2, func() {
+	kill := time.AfterFunc(n.cfg.killWithinNotice(), func() {
 		n.worker.EndGraces()
 		workspace.Feature.Of(n.features).GiveUpMemory()
 	})
-	defer halfTime.Stop()
+	defer kill.Stop()
 	// A result that still cannot be stored would keep its task from running elsewhere.
 	lastCall := time.AfterFunc(notice-notice/10, func() { n.worker.GiveUpResults() })
 	defer lastCall.Stop()

@@ -26,7 +26,7 @@ const (
 // service manager should wait longer than that before it kills the node. The node
 // asks systemd for the time that it needs.
 func (c Config) StopTimeout() time.Duration {
-	return time.Duration(c.Drain+c.StopLimit) + 2*reportPatience + workspace.MaxDrainExtension
+	return time.Duration(max(c.Drain, c.NoticeDrain)+c.StopLimit) + 2*reportPatience + workspace.MaxDrainExtension
 }
 
 // Shutdown ends the node politely: no new tasks, leadership moves first,

@@ -165,6 +165,7 @@ const auditLabel = "holdfast/audit/v1"
 func (n *Node) openOutputs() (err error) {
 	key := n.creds.storeKey
 	n.disk = diskspace.New(n.cfg.Data)
+	n.disk.CacheMinFree = n.cfg.CacheMinFree
 	n.outputs, err = outputs.Open(outputs.Config{
 		Dir: n.folder.outputs(), Key: key.Subkey(storage.LabelOutputs), MaxBytes: n.cfg.OutputBytes, Logger: n.log.Named("outputs"),
 		Forgotten: n.state.Forgotten, Space: n.disk.Ensure,

@@ -33,6 +33,10 @@ type Cache struct {
 
 // Budget shares out one file system. Its methods are safe for concurrent use.
 type Budget struct {
+	// CacheMinFree is the percentage of the file system that caches leave free, if that is
+	// more than the margin. It refuses no write. Set it before the first use.
+	CacheMinFree int
+
 	dir     string
 	refused chan struct{}
 	caches  atomic.Pointer[[]Cache]
@@ -211,7 +215,7 @@ func (b *Budget) Measure() (u Usage, ok bool) {
 	if !ok {
 		return u, false
 	}
-	s = b.evict(s, 0)
+	s = b.evict(s, max(0, s.total/100*int64(b.CacheMinFree)-s.margin))
 	free, reserved := s.free+b.cached(), b.reserved.Load()
 	u = Usage{TotalBytes: s.total, FreeBytes: max(0, free), TaskBytes: max(0, free+reserved-s.margin), Full: free < minFreeBytes}
 	u.Low = u.Full || free+reserved < min(s.total/lowShare, maxLowBytes)

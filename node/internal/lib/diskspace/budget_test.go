@@ -14,9 +14,8 @@ import (
 
 const mib = 1 << 20
 
-// A disk of 64 MiB keeps 4 for the log and 4 as its margin.
-// guards P16
-func TestBudget(t *testing.T) {
+// smallDisk has 64 MiB, of which it keeps 4 for the log and 4 as its margin.
+func smallDisk(t *testing.T) string {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64m"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip("mounting a small disk needs root")
@@ -24,6 +23,32 @@ func TestBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+func TestCachesLeaveAShareFree(t *testing.T) {
+	dir := smallDisk(t)
+	if err := os.WriteFile(filepath.Join(dir, "cache"), make([]byte, 40*mib), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for percent, wantMiB := range map[int]int64{0: 0, 25: 0, 50: 12} {
+		b := New(dir)
+		b.CacheMinFree = percent
+		var asked int64
+		b.AddCache(Cache{Bytes: func() int64 { return 0 }, Evict: func(want int64) int64 {
+			asked = want
+			return 0
+		}})
+		usage, _ := b.Measure()
+		if (asked+mib/2)/mib != wantMiB || usage.TaskBytes != 16*mib {
+			t.Errorf("with %d %%, the cache was asked for %d bytes, and tasks may have %d", percent, asked, usage.TaskBytes)
+		}
+	}
+}
+
+// guards P16
+func TestBudget(t *testing.T) {
+	dir := smallDisk(t)
 	write := func(name string, size int) error {
 		return os.WriteFile(filepath.Join(dir, name), make([]byte, size), 0o600)
 	}
