@@ -78,6 +78,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	f.nodeMetrics(set)
 	f.workspaceMetrics(set)
 	demandMetrics(pools.Demand(c.host.State, c.host.Now()), set)
+	poolMetrics(pools.All(c.host.State), f.nodes, set)
 	queued := waiting.CountQueued(ctx, c.host)
 	for _, code := range client.WaitCodes {
 		set(waitingDesc, float64(queued[code]), code)

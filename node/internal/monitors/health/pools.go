@@ -18,7 +18,25 @@ var (
 	demandCPUDesc     = describe("holdfast_demand_cpus", "CPUs that those tasks would reserve.", demandLabels...)
 	demandMemoryDesc  = describe("holdfast_demand_memory_bytes", "Memory that those tasks would reserve.", demandLabels...)
 	demandDevicesDesc = describe("holdfast_demand_devices", "Devices that those tasks would hold.", append(slices.Clip(demandLabels), "kind")...)
+
+	poolCPUDesc    = describe("holdfast_pool_used_cpus", "CPUs that running work reserves on a pool's workers.", "pool")
+	poolMemoryDesc = describe("holdfast_pool_used_memory_bytes", "Memory that running work reserves on a pool's workers.", "pool")
 )
+
+// poolMetrics are for an autoscaler that also scales in, and so must count the work that runs.
+func poolMetrics(declared []pools.Pool, nodes []node, set setGauge) {
+	for _, pool := range declared {
+		var cpuMillis, memoryBytes int64
+		for _, n := range nodes {
+			if pool.Has(n.NodeView) {
+				cpuMillis += n.UsedCPUMillis
+				memoryBytes += n.UsedMemoryBytes
+			}
+		}
+		set(poolCPUDesc, float64(cpuMillis)/1000, pool.Name)
+		set(poolMemoryDesc, float64(memoryBytes), pool.Name)
+	}
+}
 
 func demandMetrics(groups []client.DemandGroup, set setGauge) {
 	for _, g := range groups {

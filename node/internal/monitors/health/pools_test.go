@@ -1,8 +1,11 @@
 package health
 
 import (
+	"maps"
 	"testing"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -97,4 +100,25 @@ func TestWorkThatIsTooLargeDoesNotBlameTheAutoscaler(t *testing.T) {
 	r.want("when the worker has left", "pool_unsuitable")
 	r.Time = r.Time.Add(2 * time.Minute)
 	r.want("when no other follows", "pool_unsuitable")
+}
+
+func TestPoolMetricsCountRunningWork(t *testing.T) {
+	r := newPoolRig(t, 1000)
+	r.declare()
+	r.start("spot")
+	nodes := nodesOf(r.State.State)
+	for i := range nodes {
+		nodes[i].UsedCPUMillis, nodes[i].UsedMemoryBytes = 500, 64
+	}
+	got := map[string]float64{}
+	poolMetrics(pools.All(r.State.State), nodes, func(d *prometheus.Desc, value float64, labels ...string) {
+		got[metricName.FindString(d.String())+" "+labels[0]] = value
+	})
+	want := map[string]float64{
+		"holdfast_pool_used_cpus spot": 0.5, "holdfast_pool_used_memory_bytes spot": 64,
+		"holdfast_pool_used_cpus other": 0, "holdfast_pool_used_memory_bytes other": 0,
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
 }
