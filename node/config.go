@@ -284,6 +284,7 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	}
 	text("JOIN_SERVER_SECRET_FILE", &c.Join.ServerSecretFile)
 	text("JOIN_WORKER_SECRET_FILE", &c.Join.WorkerSecretFile)
+	text("JOIN_DISCOVERY", &c.Join.Discovery)
 	if v, ok := lookup("HOLDFAST_JOIN_EPHEMERAL"); ok {
 		var err error
 		if c.Join.Ephemeral, err = strconv.ParseBool(v); err != nil {

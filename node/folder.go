@@ -60,6 +60,11 @@ func (f folder) initialised() bool {
 	return err == nil
 }
 
+func fileExists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
 // make creates the folder for a new node.
 func (f folder) make() error {
 	if f.initialised() {

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -54,7 +55,7 @@ func Form(ctx context.Context, cfg Config) error {
 	}
 	defer func() { _ = mux.Close() }()
 
-	f := &former{cfg: cfg, log: log, mux: mux}
+	f := &former{cfg: cfg, log: log, mux: mux, lookup: net.DefaultResolver.LookupHost}
 	try := func() error { return formation.JoinAny(ctx, f, f.Survey(ctx)) }
 	if cfg.Join.isServer() {
 		candidate := formation.NewCandidate(rand.Uint64(), cfg.Peers)
@@ -118,22 +119,30 @@ func serveCandidate(cfg Config, candidate *formation.Candidate) (*transport.Mux,
 
 // former implements formation.Actions.
 type former struct {
-	cfg Config
-	log hclog.Logger
-	mux *transport.Mux
+	cfg    Config
+	log    hclog.Logger
+	mux    *transport.Mux
+	lookup func(ctx context.Context, host string) ([]string, error)
 }
 
 func (f *former) Survey(ctx context.Context) []formation.Response {
 	addrs := f.cfg.Peers
 	if !f.cfg.Join.isServer() {
-		addrs = expandNames(ctx, addrs, net.DefaultResolver.LookupHost)
+		addrs = expandNames(ctx, addrs, f.lookup)
 	}
-	survey := make([]formation.Response, len(addrs))
+	var survey []formation.Response
+	for _, addr := range addrs {
+		survey = append(survey, formation.Response{Addr: addr})
+	}
+	survey = append(survey, f.discover(ctx)...)
 	var asking sync.WaitGroup
-	for i, addr := range addrs {
+	for i, r := range survey {
+		if r.Err != nil {
+			continue
+		}
 		asking.Go(func() {
-			answer, err := f.ask(ctx, addr, joinRequest{})
-			survey[i] = formation.Response{Addr: addr, Err: err}
+			answer, err := f.ask(ctx, r.Addr, joinRequest{})
+			survey[i].Err = err
 			if err == nil {
 				survey[i].Status = *answer.Status
 			}
@@ -141,6 +150,23 @@ func (f *former) Survey(ctx context.Context) []formation.Response {
 	}
 	asking.Wait()
 	return survey
+}
+
+// discover returns an empty response for each address of join.discovery.
+func (f *former) discover(ctx context.Context) (found []formation.Response) {
+	name := f.cfg.Join.Discovery
+	if name == "" {
+		return nil
+	}
+	host, port, _ := net.SplitHostPort(name) // Validate has checked it
+	ips, err := f.lookup(ctx, host)
+	if err != nil {
+		return []formation.Response{{Addr: name, Err: err, Discovered: true}}
+	}
+	for _, ip := range slices.Sorted(slices.Values(ips)) {
+		found = append(found, formation.Response{Addr: net.JoinHostPort(ip, port), Discovered: true})
+	}
+	return found
 }
 
 // ask sends a request, and accepts the response only of a server that has the secret.

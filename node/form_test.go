@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,7 +37,7 @@ func newFormer(t *testing.T, join JoinConfig, peer string) *former {
 	mux, err := transport.Listen(transport.Config{Addr: "127.0.0.1:0"})
 	succeeds(t, err)
 	t.Cleanup(func() { _ = mux.Close() })
-	f := &former{cfg: testConfig(t, "new"), log: hclog.NewNullLogger(), mux: mux}
+	f := &former{cfg: testConfig(t, "new"), log: hclog.NewNullLogger(), mux: mux, lookup: net.DefaultResolver.LookupHost}
 	f.cfg.Join, f.cfg.Peers = join, []string{peer}
 	return f
 }
@@ -121,6 +122,8 @@ func TestFormRefusesBadSettings(t *testing.T) {
 		"are the same":   {ServerSecretFile: secret, WorkerSecretFile: secret},
 		"absolute path":  {ServerSecretFile: "secret"},
 		"no such file":   {WorkerSecretFile: secret + ".absent"},
+		"join.discovery": {ServerSecretFile: secret, Discovery: "servers.test"},
+		"name in peers":  {WorkerSecretFile: secret, Discovery: "servers.test:7700"},
 		"join.ephemeral": {ServerSecretFile: secret, Ephemeral: true},
 	} {
 		if err := Form(t.Context(), newFormer(t, join, "127.0.0.1:0").cfg); !strings.Contains(fmt.Sprint(err), want) {
@@ -129,6 +132,16 @@ func TestFormRefusesBadSettings(t *testing.T) {
 	}
 	if err := newFormer(t, JoinConfig{ServerSecretFile: secret}, "shared.test:7700").Found(t.Context()); err == nil {
 		t.Error("a cluster was founded behind a single name that may be shared")
+	}
+}
+
+func TestFailedDiscoveryIsAnObstacle(t *testing.T) {
+	f := newFormer(t, JoinConfig{ServerSecretFile: newSecretFile(t), Discovery: "servers.test:7700"}, "127.0.0.1:0")
+	failure := errors.New("no such host")
+	f.lookup = func(context.Context, string) ([]string, error) { return nil, failure }
+	survey := f.Survey(t.Context())
+	if len(survey) != 2 || !survey[1].Discovered || !errors.Is(survey[1].Err, failure) {
+		t.Errorf("%+v", survey)
 	}
 }
 

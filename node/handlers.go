@@ -53,6 +53,7 @@ func (n *Node) serveRPC() *rpc.Server {
 		return n.group.Members(), nil
 	})
 	s.Handle(methodNotReady, func(context.Context, string, []byte) (any, error) { return backend{n}.NotReady(), nil })
+	s.Handle(methodDemoteDead, n.answerDemoteDead)
 	s.Handle(methodWitness, n.answerWitness)
 	s.HandleStream(methodOutput, n.serveOutput)
 	s.HandleStream(methodFiles, n.serveFiles)

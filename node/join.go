@@ -138,6 +138,11 @@ func enrol(cfg Config, level uint32, pin string, ask func(joinRequest) (*joinAns
 	if err := f.markEphemeral(answer.Ephemeral); err != nil {
 		return nil, err
 	}
+	if !pki.IsWorker(creds.set.Peer.Leaf) {
+		if err := writePrivate(f.copyingMark(), nil); err != nil {
+			return nil, err
+		}
+	}
 	if err := f.saveBundle(answer.bundle()); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"time"
@@ -25,6 +26,9 @@ type JoinConfig struct {
 	WorkerSecretFile string `yaml:"worker_secret_file"`
 	// Ephemeral makes that worker leave the cluster when it stops.
 	Ephemeral bool `yaml:"ephemeral"`
+	// Discovery is a host:port whose name resolves to all running servers. A new server looks
+	// for its cluster there too, in case the peers are out of date.
+	Discovery string `yaml:"discovery"`
 }
 
 // HasSecret reports whether either file is set.
@@ -41,6 +45,12 @@ func (c JoinConfig) validate(peers []string, bad func(key, format string, args .
 	}
 	if c.Ephemeral && (c.isServer() || !c.HasSecret()) {
 		bad("join.ephemeral", "needs join.worker_secret_file, and no join.server_secret_file")
+	}
+	if _, _, err := net.SplitHostPort(c.Discovery); c.Discovery != "" && err != nil {
+		bad("join.discovery", "%q: want host:port", c.Discovery)
+	}
+	if c.Discovery != "" && !c.isServer() {
+		bad("join.discovery", "needs join.server_secret_file; give a worker that name in peers")
 	}
 	distinct := slices.Compact(slices.Sorted(slices.Values(peers)))
 	if c.HasSecret() && (len(peers) == 0 || len(distinct) < len(peers)) {
@@ -123,7 +133,7 @@ func (n *Node) answerSecret(ctx context.Context, conn *transport.Conn, q *joinRe
 // to know nothing of secrets.
 func (n *Node) admitBySecret(ctx context.Context, q *joinRequest, principal, source string) (joinAnswer, string) {
 	if n.group.Leader().ID == "" {
-		return refuse("unavailable", "its cluster has no leader: a majority of the voters must be running"), ""
+		return refuse("unavailable", "its cluster has no leader: a majority of the voters must be running; if their disks are lost, see 'Quorum loss' in the manual"), ""
 	}
 	id, secret, err := auth.NewToken(rand.Reader)
 	if err != nil {

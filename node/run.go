@@ -35,7 +35,8 @@ type Ready struct {
 
 // Run runs the node in cfg.Data until ctx ends, then drains it. It calls
 // ready once the node is a registered member that knows its leader. A node that leaves its cluster while it
-// runs ends without an error, as does an ephemeral worker that was removed earlier.
+// runs ends without an error, as does an ephemeral worker that was removed earlier. A server with a
+// join secret that was removed earlier waits until ctx ends.
 func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	logger, closer, err := NewLogger(cfg.Log)
 	if err != nil {
@@ -52,6 +53,11 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 		if err := awaitOwnName(ctx, cfg, logger, net.DefaultResolver.LookupHost); err != nil {
 			return err
 		}
+	}
+	// An orchestrator restarts a server whatever its exit code.
+	orchestrated := cfg.Join.isServer() && !folder(cfg.Data).isWorker()
+	if orchestrated && folder(cfg.Data).initialised() && fileExists(folder(cfg.Data).removedMark()) {
+		return waitAsRemoved(ctx, cfg, logger, ErrRemoved)
 	}
 	n, err := Start(ctx, cfg, logger)
 	if err != nil {
@@ -86,12 +92,17 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 		n.markRemoved()
 		return nil
 	}
+	if orchestrated && (errors.Is(cause, ErrRemoved) || errors.Is(cause, errRefused)) {
+		return waitAsRemoved(ctx, cfg, logger, cause)
+	}
 	return err
 }
 
+func (f folder) removedMark() string { return f.path("removed") }
+
 // markRemoved tells 'deploy down --purge' and a spot machine's unit that the cluster no longer needs these files.
 func (n *Node) markRemoved() {
-	if err := os.WriteFile(n.folder.path("removed"), nil, 0o600); err != nil {
+	if err := os.WriteFile(n.folder.removedMark(), nil, 0o600); err != nil {
 		n.log.Warn("could not record this node's removal in its data directory", "error", err)
 	}
 }

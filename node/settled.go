@@ -3,13 +3,13 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"holdfast/client"
-	"holdfast/consensus"
+	"holdfast/client/poll"
+	"holdfast/node/internal/lib/rollcall"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/rpc"
 )
@@ -23,29 +23,29 @@ const (
 
 // settling is the state of the probe /settledz.
 type settling struct {
-	calls coalescer[rollCall] // anyone may probe, so one runs at a time
-	done  atomic.Bool         // this server has settled since it started
+	calls   coalescer[rollcall.Roll] // anyone may probe, so one runs at a time
+	done    atomic.Bool              // this server has settled since it started
+	copying atomic.Bool              // the copying mark exists
 }
 
-// rollCall is the leader's view of the servers, in which a voter is healthy only if it has also
+// callRoll returns the leader's view of the servers, in which a voter is healthy only if it has also
 // just said that it is ready. The leader takes seconds to miss one, and a replacement can start sooner.
-type rollCall struct {
-	members []consensus.Member
-	files   *client.Redundancy
-}
-
-func (n *Node) callRoll(ctx context.Context) (rollCall, error) {
-	members := n.membersFromLeader(ctx)
+func (n *Node) callRoll(ctx context.Context) (rollcall.Roll, error) {
+	roll := rollcall.Roll{Members: n.membersFromLeader(ctx)}
 	short, cancel := context.WithTimeout(ctx, rollCallTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
-	for i, m := range members {
+	for i, m := range roll.Members {
 		if m.Voter && m.Healthy && m.ID != n.id {
-			calls.Go(func() { members[i].Healthy = n.peerIsReady(short, m.ID) })
+			calls.Go(func() { roll.Members[i].Healthy = n.peerIsReady(short, m.ID) })
 		}
 	}
+	if !n.settling.done.Load() && n.mayShrink() {
+		roll.Peers = n.comparePeers(short)
+	}
 	calls.Wait()
-	return rollCall{members, blobs.Feature.Of(n.features).Redundancy(ctx, members)}, nil
+	roll.Files = blobs.Feature.Of(n.features).Redundancy(ctx, roll.Members)
+	return roll, nil
 }
 
 func (n *Node) peerIsReady(ctx context.Context, id string) bool {
@@ -55,52 +55,6 @@ func (n *Node) peerIsReady(ctx context.Context, id string) bool {
 		return remote.Code == rpc.CodeNotFound // an older release, which is at least running
 	}
 	return err == nil && len(reasons) == 0
-}
-
-func (r rollCall) countVoters() (all, unready int) {
-	for _, m := range r.members {
-		if !m.Voter && !m.Changing {
-			continue
-		}
-		all++
-		if !m.Healthy || m.Changing {
-			unready++
-		}
-	}
-	return all, unready
-}
-
-// clusterUnsettled says why no server should go now. The reasons are public, and name nothing.
-func (r rollCall) clusterUnsettled() (why []string) {
-	voters, unready := r.countVoters()
-	if unready > 0 {
-		why = append(why, fmt.Sprintf("%d of %d voters are ready", voters-unready, voters))
-	} else if consensus.Tolerates(r.members) == 0 {
-		why = append(why, "the cluster has fewer than 3 voters")
-	}
-	if r.files == nil {
-		why = append(why, "the copies of stored files have not been counted yet")
-	} else if r.files.UnderReplicated+r.files.Unavailable > 0 {
-		why = append(why, "some stored files have too few copies")
-	}
-	return why
-}
-
-// serverUnsettled says why a server has not yet taken its place. A voter that restarts while
-// another is down has: it should get clients.
-func (r rollCall) serverUnsettled(id string) []string {
-	self := memberByID(r.members, id)
-	voters, _ := r.countVoters()
-	switch {
-	case !self.Healthy:
-		return []string{"this server has not caught up with the leader"}
-	case !self.Voter, self.Changing:
-		return r.clusterUnsettled() // it may be needed as a voter
-	case voters > 2 && voters%2 == 0:
-		// A successor votes beside its predecessor until the files have been copied.
-		return r.clusterUnsettled()
-	}
-	return nil
 }
 
 // Unsettled implements clusterapi.Settler.
@@ -115,11 +69,35 @@ func (b backend) Unsettled(ctx context.Context, onlyThisServer bool) []string {
 		return []string{"the other servers did not respond in time"}
 	}
 	if !onlyThisServer {
-		return roll.clusterUnsettled()
+		return roll.ClusterUnsettled()
 	}
-	why = roll.serverUnsettled(n.id)
+	why = roll.ServerUnsettled(n.id, n.settling.copying.Load())
 	if len(why) == 0 {
 		n.settling.done.Store(true)
 	}
 	return why
+}
+
+// copyingMark exists from a server's joining until it has first held its copies of the stored
+// files. It tells a new voter, which must copy them to be settled, from one that restarts.
+func (f folder) copyingMark() string { return f.path("copying-files") }
+
+// awaitFirstCopies removes the copying mark. A replica keeps it, since it needs no copies yet.
+func (n *Node) awaitFirstCopies() {
+	if !n.settling.copying.Load() {
+		return
+	}
+	err := poll.Pace{Min: 100 * time.Millisecond, Max: time.Second}.Until(n.ctx, func() error {
+		if !memberByID(n.group.Members(), n.id).Voter {
+			return errors.New("this server has no vote")
+		}
+		return blobs.Feature.Of(n.features).AwaitOwnCopies(n.ctx)
+	})
+	if err != nil {
+		return // the node is stopping
+	}
+	n.settling.copying.Store(false)
+	if err := os.Remove(n.folder.copyingMark()); err != nil {
+		n.log.Warn("could not record that this server holds its files; the next start checks them again", "error", err)
+	}
 }

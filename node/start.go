@@ -87,6 +87,8 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 	n.work.Go(n.keepCertificate)
 	n.work.Go(n.keepPeers)
 	n.work.Go(n.replacePredecessors)
+	n.work.Go(n.awaitFirstCopies)
+	n.work.Go(n.watchPeerList)
 	n.work.Go(n.watchDuplicates)
 	n.work.Go(n.keepWitnesses)
 	n.work.Go(n.watchLog)
@@ -191,6 +193,7 @@ func (n *Node) joinGroup() error {
 	n.bulk = &rpc.Client{Open: n.openStream(transport.Bulk)}
 	n.reads.ask, n.hashes.ask = n.askReadIndex, n.hashState
 	n.settling.calls.ask = n.callRoll
+	n.settling.copying.Store(fileExists(n.folder.copyingMark()))
 	n.newLeader()
 	n.newWorker()
 	stable := time.Duration(n.cfg.Stable)

@@ -20,17 +20,25 @@ import (
 	"holdfast/client/unixsock"
 )
 
-// orchestrator starts three servers with the same settings, each behind its own cable.
+// orchestrator starts servers with the same settings, each behind its own cable.
 type orchestrator struct {
 	*testing.T
 	ctx     context.Context
 	wires   *wires
 	dir     string
-	servers [3]*proc.Process
+	servers []*proc.Process
 }
 
-func newOrchestrator(t *testing.T) *orchestrator {
-	o := &orchestrator{T: t, ctx: bounded(t), wires: layWires(t, 3), dir: scratch(t)}
+// hosts stands in for DNS: a name of all servers, and one of the first.
+const hosts = `127.0.0.1 localhost
+10.77.0.1 servers.test s0.test
+10.77.0.2 servers.test
+10.77.0.3 servers.test
+`
+
+func newOrchestrator(t *testing.T, servers int) *orchestrator {
+	o := &orchestrator{T: t, ctx: bounded(t), wires: layWires(t, servers), dir: scratch(t), servers: make([]*proc.Process, servers)}
+	o.check(os.WriteFile(o.dir+"/hosts", []byte(hosts), 0o644))
 	o.check(os.Mkdir(o.dir+"/secrets", 0o700))
 	o.check(os.WriteFile(o.dir+"/secrets/server", []byte(rand.Text()+rand.Text()), 0o600))
 	o.check(os.Chmod(o.dir+"/secrets/server", 0o644))
@@ -60,7 +68,7 @@ func (o *orchestrator) volume(i int) string { return fmt.Sprintf("%s/s%d", o.dir
 // start gives the server its secret on a read-only mount.
 func (o *orchestrator) start(i int, env ...string) {
 	cmd := exec.Command("nsenter", "--net=/proc/"+o.wires.nodes[i]+"/ns/net", "unshare", "--mount",
-		"sh", "-ec", `mount -o bind,ro "$1" "$1"; exec "$0" start`, program, o.dir+"/secrets")
+		"sh", "-ec", `mount -o bind,ro "$1" "$1"; mount --bind "$2" /etc/hosts; exec "$0" start`, program, o.dir+"/secrets", o.dir+"/hosts")
 	cmd.Env = []string{
 		"PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "HOLDFAST_STABLE=500ms", "HOLDFAST_DRAIN=0s", "HOLDFAST_STALL_LIMIT=30s",
 		"HOLDFAST_PEERS=10.77.0.1:7700,10.77.0.2:7700,10.77.0.3:7700", "HOLDFAST_JOIN_SERVER_SECRET_FILE=" + o.dir + "/secrets/server",
@@ -113,12 +121,17 @@ func (o *orchestrator) await(i int, path string) {
 	until(o.T, o.ctx, fmt.Sprintf("%s of s%d", path, i), func(context.Context) error { return o.probe(i, path) })
 }
 
-func (o *orchestrator) holdfast(i int, args ...string) string {
-	o.Helper()
-	var stderr strings.Builder
+func (o *orchestrator) command(i int, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(o.ctx, program, args...)
 	cmd.Env = []string{"HOME=" + o.dir, "GORACE=atexit_sleep_ms=0", "HOLDFAST_SOCKET=" + o.volume(i) + "/holdfast.sock"}
 	cmd.Dir = o.dir
+	return cmd
+}
+
+func (o *orchestrator) holdfast(i int, args ...string) string {
+	o.Helper()
+	var stderr strings.Builder
+	cmd := o.command(i, args...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -173,7 +186,7 @@ func TestServersFormOneCluster(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			newOrchestrator(t).formUnderFaults(seed)
+			newOrchestrator(t, 3).formUnderFaults(seed)
 		})
 	}
 }
@@ -182,7 +195,7 @@ func TestServersFormOneCluster(t *testing.T) {
 func TestFormedClusterOutlivesItsVolumes(t *testing.T) {
 	suite.Mark(t, suite.Cluster)
 	t.Parallel()
-	o := newOrchestrator(t)
+	o := newOrchestrator(t, 3)
 	o.formUnderFaults(100)
 	if config, err := os.ReadFile(o.volume(0) + "/config.yaml"); err != nil || strings.Contains(string(config), "10.77.") {
 		t.Errorf("the variables of the first start must not last: %s, %v", config, err)

@@ -23,11 +23,14 @@ type Response struct {
 	Addr string
 	Status
 	Err error
+	// Discovered marks an address of the name that all servers share, rather than one of the peers.
+	Discovered bool
 }
 
 // Actions are a Candidate's effects.
 type Actions interface {
-	// Survey asks every peer, and returns the responses in the order of the list.
+	// Survey asks every peer, and returns the responses in the order of the list. Those of the
+	// discovered addresses follow, sorted; a failed lookup is one response with an error.
 	Survey(ctx context.Context) []Response
 	// Join and Found store the node's identity. After an error, it has none.
 	Join(ctx context.Context, addr string) error
@@ -63,7 +66,11 @@ func (c *Candidate) Try(ctx context.Context, do Actions) error {
 		return err
 	}
 	return c.attempt(func() error {
-		for i, again := range do.Survey(ctx) {
+		second := do.Survey(ctx)
+		if !slices.EqualFunc(first, second, func(a, b Response) bool { return a.Addr == b.Addr }) {
+			return errors.New("the addresses of the servers' name have changed")
+		}
+		for i, again := range second {
 			isSelf := first[i].Process == c.Status().Process
 			changed := again.Err != nil || again.Status != first[i].Status
 			if changed && !isSelf {
@@ -102,6 +109,7 @@ func (c *Candidate) mayFound(survey []Response) error {
 			obstacles = append(obstacles, fmt.Errorf("%s has not said whether it has a cluster: %w", r.Addr, r.Err))
 		case r.Busy:
 			obstacles = append(obstacles, fmt.Errorf("%s is founding or joining a cluster", r.Addr))
+		case r.Discovered: // it can only object
 		case r.Peers != own.Peers:
 			obstacles = append(obstacles, fmt.Errorf("%s has the peers %.500q: give every server the same list", r.Addr, r.Peers))
 		case addrs[r.Process] != "":
@@ -116,10 +124,19 @@ func (c *Candidate) mayFound(survey []Response) error {
 		return errors.Join(obstacles...)
 	case addrs[own.Process] == "":
 		return errors.New("no peer has a cluster yet, and this server founds none because it is not among the peers")
+	case lookupIsStale(survey, own.Process):
+		return errors.New("the servers' name does not lead to this server yet, so it may lack others too")
 	case lowest != own.Process:
 		return fmt.Errorf("%s is about to found the cluster", addrs[lowest])
 	}
 	return nil
+}
+
+// lookupIsStale reports whether addresses were discovered, but not that of the process which asked.
+func lookupIsStale(survey []Response, process uint64) bool {
+	discovered := slices.DeleteFunc(slices.Clone(survey), func(r Response) bool { return !r.Discovered })
+	hasSelf := slices.ContainsFunc(discovered, func(r Response) bool { return r.Process == process })
+	return len(discovered) > 0 && !hasSelf
 }
 
 // JoinAny joins through the first member in a survey that admits the node. It is all that a worker does.

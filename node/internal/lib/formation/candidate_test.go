@@ -45,3 +45,39 @@ func TestCandidateSaysWhyItWaits(t *testing.T) {
 		}
 	}
 }
+
+// discovering has the candidate as its only peer, and a series of lookups.
+type discovering struct {
+	scripted
+	lookups [][]Response
+}
+
+func (d *discovering) Survey(context.Context) []Response {
+	survey := []Response{{Addr: "a", Status: d.a}}
+	for i, r := range d.lookups[0] {
+		r.Addr, r.Discovered = fmt.Sprint("ip", i), true
+		survey = append(survey, r)
+	}
+	d.lookups = d.lookups[1:]
+	return survey
+}
+
+// guards P18
+func TestDiscoveredServersCanOnlyObject(t *testing.T) {
+	peers := []string{"a"}
+	self, other := Response{Status: NewCandidate(5, peers).Status()}, Response{Status: NewCandidate(1, names).Status()}
+	for want, lookups := range map[string][][]Response{
+		"founds":                       {{self, other}, {self, other}},
+		"joins ip1":                    {{self, {Status: Status{Cluster: "x"}}}},
+		"ip1 has not said":             {{self, {Err: errFault}}},
+		"ip1 is founding or joining":   {{self, {Status: Status{Process: 1, Busy: true}}}},
+		"does not lead to this server": {{other}},
+		"have changed":                 {{self}, {self, other}},
+		"ip1 did not confirm":          {{self, other}, {self, {Status: Status{Cluster: "x"}}}},
+	} {
+		got := fmt.Sprint(NewCandidate(5, peers).Try(t.Context(), &discovering{scripted{a: self.Status}, lookups}))
+		if !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -18,5 +18,9 @@
 // None of this depends on time or on stored state. It assumes that the list names every
 // running server.
 //
+// An orchestrator can start servers that the list lacks. A candidate therefore also asks every
+// address of a DNS name that the servers share. Such a server may admit it, or keep it from
+// founding. But the name is never proof that there is no cluster, because responses are cached.
+//
 // A Candidate's lock guards only its status. The package starts no goroutines.
 package formation
