@@ -11,6 +11,9 @@ image:
 # By default the chart makes one, and keeps it across upgrades.
 existingSecret: ""
 
+# For the condition of a chart that depends on this one. It has no effect here.
+enabled: true
+
 # HOLDFAST_ variables for every node. Servers and workers can each have further ones.
 env: {}
 
@@ -26,16 +29,42 @@ servers:
   env: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {} # by default, servers prefer different hosts
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccountName: "" # of an existing account; its API token is not mounted
+  runtimeClassName: ""
+  priorityClassName: ""
+  extraVolumes: []
+  extraVolumeMounts: []
+  shareHost: false # true lets pods with the same HOLDFAST_SANDBOX_DEVICES run on one host
 
 # Workers' pods are privileged.
 workers:
+  enabled: true # false leaves only workerPools
   replicas: 1 # null leaves the number to an autoscaler
   resources:
     limits: { cpu: 2, memory: 4Gi } # a worker's capacity
-  gracePeriodSeconds: 690 # to save workspaces
+  storage:
+    size: "" # a volume of this size for each pod, in place of an emptyDir on the host's disk
+    className: ""
+  gracePeriodSeconds: 690 # half of it for tasks to finish, and the rest to store their files
   env: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  podLabels: {}
+  podAnnotations: {}
+  serviceAccountName: "" # of an existing account; its API token is not mounted
+  runtimeClassName: ""
+  priorityClassName: ""
+  extraVolumes: []
+  extraVolumeMounts: []
+  shareHost: false # true lets pods with the same HOLDFAST_SANDBOX_DEVICES run on one host
+
+# Further pools of workers, by name. A pool has the values of "workers" that it does not
+# set, and adds to their env. Unless it sets HOLDFAST_LABELS, its label is pool=NAME.
+workerPools: {}
 
 service:
   type: ClusterIP
@@ -44,5 +73,7 @@ service:
 
 # Further names or addresses under which clients reach the servers.
 tlsNames: []
+# A Secret of type kubernetes.io/tls with your own certificate for clients.
+tlsSecret: ""
 
 clusterDomain: cluster.local

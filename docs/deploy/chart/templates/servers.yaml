@@ -1,5 +1,16 @@
 {{- $name := include "holdfast.name" . }}
-{{- $shared := dict "root" . "role" .Values.servers }}
+{{- $labels := include "holdfast.serverLabels" . }}
+{{- $apart := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml $labels))) }}
+{{- $affinity := dict "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list $apart)) }}
+{{- $shared := dict "root" . "role" .Values.servers "labels" $labels "affinity" $affinity }}
+{{- if .Values.tlsSecret }}
+{{- $_ := set $shared "mounts" (list (dict "name" "holdfast-tls" "mountPath" "/run/holdfast-tls" "readOnly" true)) }}
+{{- end }}
+{{- /* A removed server is not ready, so this counts those that may still vote. */}}
+{{- $ready := include "holdfast.installed" . | fromJson | dig "status" "readyReplicas" 0 | int }}
+{{- if le (mul 2 .Values.servers.replicas) $ready }}
+{{- fail (printf "%d servers are ready, and %d would be no majority of them: first run 'holdfast nodes remove' for those with the highest numbers, and wait until their pods are not ready" $ready (int .Values.servers.replicas)) }}
+{{- end }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $tlsNames := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) }}
 apiVersion: apps/v1
@@ -14,25 +25,22 @@ spec:
   selector:
     matchLabels: {{- include "holdfast.serverLabels" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "holdfast.serverLabels" . | nindent 8 }}
+    metadata: {{- include "holdfast.podMetadata" $shared | nindent 6 }}
     spec:
       {{- include "holdfast.pod" $shared | nindent 6 }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "holdfast.serverLabels" . | nindent 20 }}
       containers:
         - name: holdfast
           command: [holdfast, start]
           {{- include "holdfast.container" $shared | nindent 10 }}
+            - { name: HOLDFAST_PEERS, value: {{ include "holdfast.peers" . | quote }} }
+            - { name: HOLDFAST_JOIN_DISCOVERY, value: "{{ include "holdfast.serverDomain" . }}:7700" }
             - { name: HOLDFAST_JOIN_SERVER_SECRET_FILE, value: /run/holdfast-join/server }
             - { name: HOLDFAST_ADVERTISE, value: "$(HOLDFAST_NAME).{{ include "holdfast.serverDomain" . }}:7700" }
             - { name: HOLDFAST_TLS_NAMES, value: {{ concat $tlsNames (.Values.tlsNames | default list) | join "," | quote }} }
+            {{- if .Values.tlsSecret }}
+            - { name: HOLDFAST_TLS_CERT_FILE, value: /run/holdfast-tls/tls.crt }
+            - { name: HOLDFAST_TLS_KEY_FILE, value: /run/holdfast-tls/tls.key }
+            {{- end }}
             {{- if not .Values.servers.runTasks }}
             - { name: HOLDFAST_CPU_MILLIS, value: "-1" }
             {{- end }}
@@ -59,6 +67,12 @@ spec:
         - name: join
           secret:
             secretName: {{ include "holdfast.secret" . | quote }}
+        {{- with .Values.tlsSecret }}
+        - { name: holdfast-tls, secret: { secretName: {{ quote . }} } }
+        {{- end }}
+        {{- range .Values.servers.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -69,7 +83,7 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.servers.storage.size }}
+            storage: {{ include "holdfast.claimSize" . }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
