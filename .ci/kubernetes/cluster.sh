@@ -17,7 +17,9 @@ prepare_machine() {
   ip route add default dev node
   echo 1 >/proc/sys/net/ipv4/ip_forward
   echo "nameserver $node_ip" >/etc/resolv.conf
-  cp -a "$prepared"/runtime/usr/lib/x86_64-linux-gnu/. /usr/lib/x86_64-linux-gnu
+  # ./prepare downloads only the libraries that the host lacks.
+  libraries=$prepared/runtime/usr/lib/x86_64-linux-gnu
+  if [ -d "$libraries" ]; then cp -a "$libraries/." /usr/lib/x86_64-linux-gnu; fi
 }
 
 start_containerd() {
@@ -119,6 +121,6 @@ start_kubernetes() {
   daemon kube-controller-manager "${alone[@]}" \
     --controllers statefulset,deployment,replicaset,endpoint,endpointslice,disruption,persistentvolume-binder,pvc-protection
   start_node
-  add_volumes volume{1..4}
+  add_volumes volume{1..7}
   within 300 kubectl wait --for condition=Ready node/vm
 }
