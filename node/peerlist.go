@@ -54,9 +54,12 @@ func (n *Node) watchPeerList() {
 			continue // its view of the servers may be old
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, peerListEvery)
-		mismatch := n.comparePeers(ctx)
+		roll := rollcall.Roll{Peers: n.comparePeers(ctx)}
 		cancel()
-		err := n.describeMismatch(mismatch)
+		if len(roll.Peers.Unlisted) > 0 {
+			roll.Members = n.membersFromLeader(n.ctx)
+		}
+		err := n.describeMismatch(roll)
 		n.outcomes.Report(matchingPeers, "", err)
 		text := fmt.Sprint(err)
 		if text == previous && text != logged {
@@ -66,7 +69,7 @@ func (n *Node) watchPeerList() {
 			}
 		}
 		previous = text
-		n.outcomes.Report(outcome.Background, "take the votes of departed servers", n.demoteDeparted(mismatch))
+		n.outcomes.Report(outcome.Background, "take the votes of departed servers", n.demoteDeparted(roll.Departed()))
 	}
 }
 
@@ -103,8 +106,12 @@ func (n *Node) identify(ctx context.Context, peers []string) map[string][]string
 	return ids
 }
 
-// describeMismatch returns nil if there is none.
-func (n *Node) describeMismatch(m rollcall.Mismatch) error {
+// describeMismatch returns nil unless there is certainly one.
+func (n *Node) describeMismatch(roll rollcall.Roll) error {
+	if roll.PeersUncertain() {
+		return nil
+	}
+	m := roll.Peers
 	var parts, unlisted []string
 	for _, id := range m.Unlisted {
 		v, _ := n.state.Node(fsm.NodeID(id))
@@ -130,16 +137,13 @@ func (n *Node) mayShrink() bool {
 }
 
 // demoteDeparted takes one vote. That leaves an even number, and autopilot takes the other.
-func (n *Node) demoteDeparted(mismatch rollcall.Mismatch) error {
-	if len(mismatch.Unlisted) == 0 || !n.mayShrink() {
+func (n *Node) demoteDeparted(departed []consensus.Member) error {
+	mayReturn := slices.ContainsFunc(departed, func(m consensus.Member) bool { return !m.Dead })
+	if len(departed) == 0 || mayReturn || !n.mayShrink() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, demoteTimeout)
 	defer cancel()
-	departed := rollcall.Roll{Members: n.membersFromLeader(ctx), Peers: mismatch}.Departed()
-	if len(departed) == 0 || slices.ContainsFunc(departed, func(m consensus.Member) bool { return !m.Dead }) {
-		return nil
-	}
 	id := departed[0].ID
 	err := n.atLeader(ctx, methodDemoteDead, id, func(ctx context.Context) error { return n.group.DemoteDead(ctx, id) })
 	if err == nil {

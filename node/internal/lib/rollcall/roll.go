@@ -69,11 +69,17 @@ func (r Roll) ServerUnsettled(id string, isNew bool) []string {
 	return nil
 }
 
+// PeersUncertain reports whether a peer that does not respond may be another name for a server that is down.
+func (r Roll) PeersUncertain() bool {
+	unlistedDown := slices.ContainsFunc(r.Members, func(m consensus.Member) bool { return !m.Healthy && slices.Contains(r.Peers.Unlisted, m.ID) })
+	return unlistedDown && len(r.Peers.Absent) > 0
+}
+
 // Departed returns the voters that are down and not among the peers, if there are at least two:
 // the cluster then tolerates more without their votes. One alone might as well keep its vote.
 func (r Roll) Departed() (departed []consensus.Member) {
-	if len(r.Peers.Absent) > 0 {
-		return nil // such a peer may be another name for a server that is down
+	if r.PeersUncertain() {
+		return nil
 	}
 	for _, m := range r.Members {
 		if m.Voter && !m.Healthy && slices.Contains(r.Peers.Unlisted, m.ID) {

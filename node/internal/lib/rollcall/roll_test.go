@@ -95,3 +95,13 @@ func TestComparePeers(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentPeerMayBeAServerThatIsDown(t *testing.T) {
+	for members, want := range map[string]bool{"VVv": true, "VVV": false, "vVV": false} {
+		roll := rollOf(members, nil)
+		roll.Peers = Mismatch{Unlisted: []string{"2"}, Absent: []string{"c.example:7700"}}
+		if got := roll.PeersUncertain(); got != want {
+			t.Errorf("%s: uncertain is %t", members, got)
+		}
+	}
+}
