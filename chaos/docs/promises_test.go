@@ -9,7 +9,7 @@ import (
 
 var (
 	testFuncRE = regexp.MustCompile(`^func (Test[A-Za-z0-9_]+)\(`)
-	promiseRE  = regexp.MustCompile(`\bP(1[0-8]|[1-9])\b`)
+	promiseRE  = regexp.MustCompile(`\bP(1[0-9]|[1-9])\b`)
 	namedRE    = regexp.MustCompile("`(Test[A-Za-z0-9_]+)`")
 )
 
@@ -79,7 +79,7 @@ func TestPromises(t *testing.T) {
 			t.Errorf("%s: none of its tests both says that it guards it and runs on every change", row[0])
 		}
 	}
-	for i := 1; i <= 18; i++ {
+	for i := 1; i <= 19; i++ {
 		if p := fmt.Sprintf("P%d", i); !promises[p] {
 			t.Errorf("promise %s is not on the page", p)
 		}

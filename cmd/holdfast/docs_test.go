@@ -108,6 +108,7 @@ func TestConfigurationPage(t *testing.T) {
 		"peers": "a:1,b:2", "labels": "k=v", "cpu_millis": "77", "memory_bytes": "77", "reserved_memory_bytes": "77", "output_bytes": "77", "sandbox.warm_max": "77", "voters": "7",
 		"drain": "77s", "stop_limit": "77s", "lease": "77s", "stall_limit": "77s", "stable": "77s", "replace_after": "77s", "sandbox.allow_missing": "landlock",
 		"sandbox.uid_base": "77", "sandbox.uid_count": "77", "sandbox.device_reserve": "77", "notice": "77s", "idle_exit": "77s", "join.ephemeral": "1",
+		"notice_drain": "77s", "cache_min_free": "77",
 	}
 	for key, row := range table {
 		variable, flag := strings.Trim(row[1], "`"), strings.TrimPrefix(strings.Trim(row[2], "`"), "--")

@@ -95,7 +95,7 @@ var fileCases = map[string]storeCase{
 	"log.tail": ofTheCluster, "agents": ofTheCluster, "removed": ofTheCluster, "backups.mounted": ofTheCluster,
 	"backups-content.mounted": ofTheCluster, "hold-feature-level": ofTheCluster, "deploy-drained": ofTheCluster,
 	"deploy-unverified": ofTheCluster, "quarantined": ofTheCluster, "join.lock": ofTheCluster, "peers.json": ofTheCluster, "removed-servers": ofTheCluster,
-	"config.yaml": ofTheCluster, "holdfast.sock": ofTheCluster,
+	"config.yaml": ofTheCluster, "copying-files": ofTheCluster, "holdfast.sock": ofTheCluster,
 }
 
 // dataDirUsers has, for each package of node/internal that uses Host.DataDir, the entries that it writes.
