@@ -47,6 +47,8 @@ type TaskSpec struct {
 	RetryMemoryBytes int64 `json:"retry_memory_bytes,omitempty" minimum:"0" doc:"A task that is killed for memory runs again with twice as much, up to this, without using a retry"`
 	Resume           bool  `json:"resume,omitempty" doc:"Start each attempt with the outputs that the last one stored, in place of inputs of the same names"`
 
+	AwaitBackground bool `json:"await_background,omitempty" doc:"When the command exits, give busy background processes up to 5s before they are killed; by default only its filters get that time"`
+
 	Preemptible bool `json:"preemptible,omitempty" doc:"Let other work of at least its priority stop the task, which then runs again without using a retry. Its grace is at most 2m, and on_lost cannot be fail"`
 
 	Runtime string `json:"runtime,omitempty" enum:"native,gvisor" doc:"gvisor gives the task a kernel of its own, with real users and root, and lets a workspace keep its processes. It needs an image, and implies writable; default native"`

@@ -220,6 +220,9 @@ type Spec struct {
 	Save *TaskSave `cbor:"470,keyasint,omitempty" level:"11,files_from"`
 	// OneCommand stops a workspace whenever it has nothing to do. See CommandResult.
 	OneCommand bool `cbor:"471,keyasint,omitempty" level:"11,workspace"`
+
+	// AwaitBackground lets all processes that the command has left run on for a moment, not only its filters.
+	AwaitBackground bool `cbor:"480,keyasint,omitempty" level:"11,await_background"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

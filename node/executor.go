@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/selfcheck"
+	"holdfast/node/internal/storage/workdir"
 	"holdfast/node/internal/work/batch"
 	"holdfast/node/policy"
 	"holdfast/node/worker"
@@ -54,6 +56,7 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 	}
 	spec.Build = s.ForBuild()
 	spec.Docker = s.Docker
+	spec.Ending = endingOf(run)
 	if s.IO != nil {
 		spec.Limits.IOWeight, spec.Limits.IOReadBPS, spec.Limits.IOWriteBPS = int64(s.IO.Weight), s.IO.ReadBPS, s.IO.WriteBPS
 	}
@@ -84,6 +87,18 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 		return e.Start(ctx, run, stdout, stderr)
 	}
 	return sb, err
+}
+
+// endingOf says what follows the exit of a task's command. A workspace has none.
+func endingOf(run worker.Run) sandbox.Ending {
+	if run.Spec.Workspace != "" {
+		return sandbox.Ending{}
+	}
+	ending := sandbox.Ending{OnlyFilters: !run.Spec.AwaitBackground, Exited: run.CommandExited}
+	for _, output := range run.Spec.Outputs {
+		ending.Outputs = append(ending.Outputs, path.Join(workdir.Path, output))
+	}
+	return ending
 }
 
 var errPrepareAgain = errors.New("what kept the attempt from being prepared may have passed")

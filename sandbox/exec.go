@@ -41,6 +41,8 @@ type Command struct {
 	KillRemaining bool // end it like the sandbox's own command: Stop signals it first, and otherwise its exit kills what it has started
 	KeepEnv       bool // do not set HOME and USER for another user
 	Unshare       bool // on gVisor, its mounts, host name and IPC objects end with it
+
+	Ending Ending // with KillRemaining
 }
 
 // Process is a command started by Exec. The caller must call Wait once.
@@ -59,6 +61,7 @@ type Process struct {
 
 	killRemaining bool
 	awaitsOutputs bool
+	ending        Ending
 
 	pid, supervisor int    // inside the sandbox; 0 if it did not start
 	failure         Result // in that case
@@ -90,6 +93,7 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize) // sending reports a lack of space
 	}
 	p := &Process{sandbox: s, ended: make(chan struct{}), conn: os.NewFile(uintptr(pair[0]), "exec"), terminal: c.Terminal, killRemaining: c.KillRemaining}
+	p.ending = c.Ending
 	p.awaitsOutputs = c.AwaitOutputs && !c.Terminal
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	s.withGroup(func() { p.oomKills = s.group.OOMKills() })
@@ -259,6 +263,9 @@ func (p *Process) Wait(stdout, stderr io.Writer) Result {
 	interrupted := !p.stop() // from here on, a timeout spares the background processes
 	if p.pid != 0 && !interrupted && !p.terminal && !p.sandbox.inGrace() {
 		remains := lateoutput.Remains{Pipes: p.outputs, Processes: p.descendants, Stdin: p.stdinName, ToKill: p.killRemaining}
+		remains.OnlyFilters = p.ending.OnlyFilters
+		remains.Outputs = p.ending.Outputs
+		p.ending.ReportExit()
 		res.Message = join(res.Message, late.Wait(p.ctx, remains))
 	}
 	if p.pid != 0 && p.killRemaining {

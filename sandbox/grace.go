@@ -50,12 +50,14 @@ func (s *Sandbox) awaitLateOutput() (message string) {
 	if s.inGrace() {
 		return ""
 	}
+	s.ending.ReportExit()
 	closeFiles(s.inputs[:])
 	processes := func() []int {
 		pids, _ := s.group.PIDs() // then only their output shows that they are busy
 		return withoutExecs(pids, pidOf(s.pidfd))
 	}
-	return s.late.Wait(context.Background(), lateoutput.Remains{Pipes: s.outputs[:], Processes: processes, ToKill: true})
+	remains := lateoutput.Remains{Pipes: s.outputs[:], Processes: processes, ToKill: true, OnlyFilters: s.ending.OnlyFilters, Outputs: s.ending.Outputs}
+	return s.late.Wait(context.Background(), remains)
 }
 
 // withoutExecs leaves out the init, and the commands of Exec with all that they have started.

@@ -264,6 +264,8 @@ func namespacePIDs(pid int) [][]byte {
 func (g *Guest) runRequest(out Streams) agent.Run {
 	spec := g.spec
 	run := agent.Run{WorkDir: spec.WorkDir, UID: g.user.UID, GID: g.user.GID, MemoryBytes: spec.Limits.MemoryBytes, PIDs: spec.Limits.PIDs}
+	run.OnlyFilters = spec.Ending.OnlyFilters
+	run.Outputs = spec.Ending.Outputs
 	if spec.Docker {
 		run.Docker = true
 		run.DockerEnv = dockerEnv(spec.Env)

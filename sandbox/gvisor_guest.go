@@ -15,7 +15,6 @@ import (
 
 	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/agent"
-	"holdfast/sandbox/internal/lateoutput"
 )
 
 // Guest is a sandbox on gVisor. It is an Instance, an Agent and a Checkpointer, and is
@@ -144,6 +143,9 @@ func (g *Guest) followStatus() *agent.Exit {
 		if reply.Exit != nil {
 			return reply.Exit
 		}
+		if reply.CommandExited {
+			g.spec.Ending.ReportExit()
+		}
 		g.busy.Store(reply.Busy)
 		g.quiet.Store(reply.Quiet)
 		g.memoryKills.Store(reply.Reached.MemoryKills)
@@ -213,8 +215,8 @@ func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result 
 	case exit == nil:
 		res.Message = "the sandbox vanished without a report"
 	}
-	if exit != nil && exit.OutputCut {
-		res.Message = join(res.Message, lateoutput.Killed)
+	if exit != nil {
+		res.Message = join(res.Message, printable(exit.Warning))
 	}
 	kills := g.reached.MemoryKills
 	if exit != nil {

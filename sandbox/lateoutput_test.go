@@ -3,6 +3,7 @@ package sandbox
 import (
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"holdfast/sandbox/internal/lateoutput"
@@ -59,5 +60,45 @@ func TestFilterIntoAFileFinishesBeforeTheKill(t *testing.T) {
 	}
 	if _, out := execScript(t.Context(), t, idle, false, "cat /tmp/result"); out != "whole\n" {
 		t.Errorf("the file has %q", out)
+	}
+}
+
+func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
+	inParallel(t)
+	r := testRuntime(t, 0)
+	idle := idleSandbox(t, r, Limits{})
+	const ready = "until [ -s /tmp/answer ]; do sleep 0.01; done"
+	for name, c := range map[string]struct{ script, stdout, warning string }{
+		"a filter":              {script: "exec > >(sleep 0.4; sort | cat); echo one", stdout: "one\n"},
+		"a filter on a FIFO":    {script: "mkfifo /tmp/fifo; (exec 3</tmp/fifo; sleep 0.4; cat <&3) & echo one >/tmp/fifo", stdout: "one\n"},
+		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; sleep 100) & " + ready + "; echo one", stdout: "one\n"},
+		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready},
+		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready},
+		"a writer of an output": {script: "(echo; sleep 100) >/tmp/answer & " + ready, warning: `the output "/tmp/answer" may be incomplete`},
+	} {
+		command := []string{"bash", "-c", "rm -f /tmp/answer; " + c.script}
+		var exits atomic.Int32
+		ending := Ending{OnlyFilters: true, Outputs: []string{"/tmp/answer"}, Exited: func() { exits.Add(1) }}
+		check := func(as string, res Result, stdout string) {
+			warned := strings.HasPrefix(res.Message, c.warning) && (res.Message == "") == (c.warning == "")
+			if stdout != c.stdout || res.failed() || !warned || exits.Swap(0) != 1 {
+				t.Errorf("%s, as a %s: %q, %+v", name, as, stdout, res)
+			}
+		}
+
+		spec := shell("")
+		spec.Command = command
+		spec.Ending = ending
+		s, stdout, _ := start(t, r, spec)
+		res := s.Wait()
+		check("task", res, stdout.String())
+
+		p, err := idle.Exec(t.Context(), Command{Command: command, Env: spec.Env, NoStdin: true, KillRemaining: true, Ending: ending})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		res = p.Wait(&out, io.Discard)
+		check("task of a batch", res, out.String())
 	}
 }

@@ -29,6 +29,7 @@ type Sandbox struct {
 	noWarm     bool // one from the pool failed
 	streams    []*stream
 	late       lateoutput.Watcher
+	ending     Ending
 	files      io.WriteCloser // see Streams
 	stopTimers []func() bool
 	result     Result
@@ -58,7 +59,7 @@ type Sandbox struct {
 }
 
 func newSandbox(r *Runtime, spec Spec) *Sandbox {
-	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
+	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, ending: spec.Ending, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
 	// A warm cell already has its stdin, its user, its /dev and its Landlock rules.
 	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil || spec.Devices != nil
 	s.granted = len(spec.Mounts) > 0 && !spec.proof() || spec.Devices != nil

@@ -90,6 +90,8 @@ type Spec struct {
 
 	Deadline *Deadline `json:"-"` // nil is none
 
+	Ending Ending `json:"-"`
+
 	// Proxy, if set, gets a listener on the sandbox's ProxyPort before the command
 	// starts, and another if the start is retried. It must not block, and owns them.
 	Proxy func(net.Listener) `json:"-"`

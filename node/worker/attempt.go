@@ -51,6 +51,7 @@ type attempt struct {
 	hurry   context.CancelFunc // tells its Delivery that it is awaited
 
 	runTimeout time.Duration // the spec's, until the job is updated
+	overtime   time.Duration // see CommandExited
 
 	forced     fsm.EndReason // why we end it; EndNone = it ends by itself
 	why        string        // replaces forcedMessage

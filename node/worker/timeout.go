@@ -29,7 +29,21 @@ func (w *Worker) armTimeout(a *attempt) {
 }
 
 func (w *Worker) timeLeft(a *attempt) time.Duration {
-	return a.runTimeout - w.clockOf(a).Sub(a.beganAt)
+	return a.runTimeout + a.overtime - w.clockOf(a).Sub(a.beganAt)
+}
+
+// lateOutputTime is more than a sandbox gives the processes that its command has left.
+const lateOutputTime = 30 * time.Second
+
+// CommandExited keeps the run timeout from ending an attempt whose command has exited in time.
+// It only postpones the timeout, because the news may come from inside the sandbox.
+func (r Run) CommandExited() {
+	if r.worker == nil {
+		return
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	r.attempt.overtime = lateOutputTime
 }
 
 // TimeLeft returns how much longer the command may run. Suspended time does not count.

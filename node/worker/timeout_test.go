@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/worker/protocol"
 	"holdfast/node/worker/workertest"
 )
 
@@ -35,6 +36,35 @@ func TestRunningAttemptGetsItsJobsNewTimeout(t *testing.T) {
 				v, _ := c.Leader().State.Task(1)
 				if v.Attempt != 1 || v.EndReason != fsm.EndTimeout || v.Result.WallTime.Round(time.Second) != updated {
 					t.Errorf("attempt %d ended with %+v", v.Attempt, v.Result)
+				}
+			})
+		})
+	}
+}
+
+func TestTimeoutEndsWithTheCommand(t *testing.T) {
+	const timeout = 20 * time.Second
+	for name, c := range map[string]struct {
+		script workertest.Script
+		want   fsm.EndReason
+	}{
+		"its filter takes longer": {workertest.Script{ExitsAfter: timeout - time.Second, Runs: timeout + 4*time.Second}, fsm.EndExit},
+		"it is itself too slow":   {workertest.Script{Runs: timeout + 4*time.Second}, fsm.EndTimeout},
+		"the news was false":      {workertest.Script{ExitsAfter: time.Second, Runs: time.Hour}, fsm.EndTimeout},
+	} {
+		c.script.Exit.Reason = fsm.EndExit
+		script := func(protocol.Key) workertest.Script { return c.script }
+		t.Run(name, func(t *testing.T) {
+			simulate(t, workertest.Config{Script: script}, func(t *testing.T, cluster *workertest.Cluster) {
+				shape := fsm.Shape{CPUMillis: 500, RunTimeout: timeout}
+				spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: shape})
+				if err != nil {
+					t.Fatal(err)
+				}
+				cluster.Do(cluster.Leader(), fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Shape: shape, Spec: spec}}})
+				cluster.Await(3*timeout, "it ended", func() bool { return cluster.Terminal(1, 1) == 1 })
+				if v, _ := cluster.Leader().State.Task(1); v.EndReason != c.want {
+					t.Errorf("it ended with %+v", v.Result)
 				}
 			})
 		})

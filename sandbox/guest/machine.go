@@ -125,15 +125,19 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 		m.startDocker()
 	}
 	exited := make(chan agent.Exit, 1)
-	go func() { exited <- m.runCommand(config) }()
+	commandExited := make(chan struct{}, 1)
+	go func() { exited <- m.runCommand(config, func() { commandExited <- struct{}{} }) }()
+	late := false
 	for {
 		busy, changed := m.state()
-		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load(), Reached: m.reached()}, nil) {
+		if !reply(agent.Reply{Busy: busy, Quiet: m.quiet.Load(), Reached: m.reached(), CommandExited: late}, nil) {
 			return
 		}
 		select {
 		case <-changed:
 		case <-m.quiet.changed:
+		case <-commandExited:
+			late = true
 		case exit := <-exited:
 			m.lookAtLimits()
 			reply(agent.Reply{Exit: &exit, Reached: m.reached()}, nil)
@@ -144,7 +148,7 @@ func (m *Machine) run(config agent.Run, reply func(agent.Reply, error) bool) {
 
 // runCommand runs the sandbox's own command on the agent's streams. After a stop it
 // also waits for all other processes.
-func (m *Machine) runCommand(config agent.Run) agent.Exit {
+func (m *Machine) runCommand(config agent.Run, exited func()) agent.Exit {
 	if len(config.Command) == 0 {
 		<-m.stopping.Done()
 		m.leading.Lock() // after this, no process leads
@@ -153,6 +157,7 @@ func (m *Machine) runCommand(config agent.Run) agent.Exit {
 		return agent.Exit{Status: uint32(unix.SIGTERM)}
 	}
 	c := sandbox.Command{Command: texts(config.Command), Env: texts(config.Env), WorkDir: config.WorkDir}
+	c.Ending = sandbox.Ending{OnlyFilters: config.OnlyFilters, Outputs: config.Outputs, Exited: exited}
 	p, err := m.startWithDocker(context.Background(), c, startOptions{stdin: os.Stdin, oneOutput: config.OneOutput})
 	if err != nil {
 		return agent.Exit{StartError: fmt.Sprintf("%.1000s", err)}
@@ -160,7 +165,7 @@ func (m *Machine) runCommand(config agent.Run) agent.Exit {
 	defer m.lead(p)()
 	p.endsSandbox = true
 	p.Wait(os.Stdout, os.Stderr)
-	return agent.Exit{Status: uint32(p.status), MemoryKills: m.memoryKills.Load(), OutputCut: p.outputCut}
+	return agent.Exit{Status: uint32(p.status), MemoryKills: m.memoryKills.Load(), Warning: p.lateWarning}
 }
 
 // lead makes a stop signal a process first, and the others once it has exited.

@@ -50,8 +50,9 @@ type Process struct {
 	beforeLastOutput func() // may be nil
 	killRemaining    bool
 	awaitsOutputs    bool
-	endsSandbox      bool // it is the sandbox's own command
-	outputCut        bool // see lateoutput
+	endsSandbox      bool   // it is the sandbox's own command
+	lateWarning      string // see lateoutput
+	ending           sandbox.Ending
 }
 
 // PID returns the command's process ID.
@@ -146,9 +147,11 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 	interrupted := !p.stop() // from here on, a timeout spares the background processes
 	if !interrupted && !p.terminal && p.machine.stopping.Err() == nil {
 		remains := lateoutput.Remains{Pipes: p.outputs, Processes: p.descendants, Stdin: p.stdinName, ToKill: p.killRemaining || p.endsSandbox}
-		message := late.Wait(p.ctx, remains)
-		p.outputCut = message != ""
-		result.Message = cmp.Or(result.Message, message)
+		remains.OnlyFilters = p.ending.OnlyFilters
+		remains.Outputs = p.ending.Outputs
+		p.ending.ReportExit()
+		p.lateWarning = late.Wait(p.ctx, remains)
+		result.Message = cmp.Or(result.Message, p.lateWarning)
 	}
 	if p.killRemaining && p.machine.stopping.Err() == nil {
 		p.signalUntilGone(true, unix.SIGKILL, killTimeout)

@@ -63,6 +63,7 @@ func (m *Machine) start(ctx context.Context, c sandbox.Command, o startOptions) 
 	}
 	p := &Process{machine: m, terminal: c.Terminal, exited: make(chan unix.WaitStatus, 1), ended: make(chan struct{}), killsBefore: m.memoryKills.Load()}
 	p.killRemaining = c.KillRemaining
+	p.ending = c.Ending
 	p.awaitsOutputs = c.AwaitOutputs && !c.Terminal
 	theirs, err := p.openStreams(c, account.User)
 	defer closeFiles(theirs)

@@ -90,6 +90,9 @@ type Script struct {
 	Stubborn  bool
 	StartFail error
 	NoFreeze  bool // it is killed at its deadline, like a task that writes to the host
+
+	// ExitsAfter, if set, is when its command exits and leaves a process until Runs is over.
+	ExitsAfter time.Duration
 }
 
 // ErrCrashed is what a start gets in a process that has crashed.
@@ -167,6 +170,9 @@ func (e *Executor) Start(ctx context.Context, run worker.Run, stdout, _ io.Write
 	e.mu.Unlock()
 	_, _ = fmt.Fprintf(stdout, "%s/%d\n", run.Key.Task, run.Key.Attempt)
 	p.arm(script.Runs, script.Exit)
+	if script.ExitsAfter > 0 {
+		time.AfterFunc(script.ExitsAfter, run.CommandExited)
+	}
 	if d, ok := run.Deadline.(*deadline); ok {
 		d.watch(p)
 	}

@@ -123,6 +123,10 @@ type Run struct {
 	MemoryBytes  int64
 	PIDs         int64
 
+	// These are as in sandbox.Ending.
+	OnlyFilters bool     `json:",omitempty"`
+	Outputs     []string `json:",omitempty"`
+
 	Docker    bool     `json:",omitempty"` // such a sandbox has no memory image, so its agent knows the field
 	DockerEnv [][]byte `json:",omitempty"` // of the daemon
 
@@ -145,6 +149,8 @@ type Reply struct {
 	Quiet bool  `json:",omitempty"` // they use next to no CPU; an older agent never says so
 	Exit  *Exit `json:",omitempty"` // in the last reply to OpRun
 
+	CommandExited bool `json:",omitempty"` // for OpRun: only what the command has left is running
+
 	OnlyFiles bool `json:",omitempty"` // for OpBusy: it has neither processes nor data in /dev/shm; an older agent never says so
 
 	Reached Reached `json:",omitzero"` // in each reply to OpRun, except from an older agent
@@ -163,7 +169,7 @@ type Reached struct {
 type Exit struct {
 	Status      uint32 // as from wait4
 	StartError  string `json:",omitempty"`
-	OutputCut   bool   `json:",omitempty"` // see lateoutput.Killed
+	Warning     string `json:",omitempty"` // see lateoutput
 	MemoryKills int64  `json:",omitempty"`
 }
 

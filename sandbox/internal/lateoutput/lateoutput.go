@@ -4,15 +4,17 @@
 // has written. A server in the background holds the same pipes and never closes them. So the
 // wait lasts until the pipes are closed, the remaining processes are idle, or a limit is reached.
 // A filter is never idle. If it would be killed, it gets its time even if it writes only to a file.
+//
+// A task's result must not change after its command's exit, except through such filters. So with
+// Remains.OnlyFilters, all other processes are killed at once.
 package lateoutput
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -64,11 +66,24 @@ type Remains struct {
 	Processes func() []int // their IDs in this process's /proc
 	Stdin     string       // the PipeName of its own input, which a server may have inherited
 	ToKill    bool         // they are killed after the wait
+
+	// With ToKill, these are as in sandbox.Ending.
+	OnlyFilters bool
+	Outputs     []string
 }
 
-// Wait returns Killed or Discarded if it has given up on output, and otherwise "".
+// Wait returns a warning if it has given up on output, and otherwise "".
 // The pipes may still hold bytes afterwards.
 func (w *Watcher) Wait(ctx context.Context, r Remains) (message string) {
+	if !r.ToKill || !r.OnlyFilters {
+		return w.await(ctx, r, func(pids []int) bool { return hasFilter(pids, r.Stdin) })
+	}
+	sorter := newSorter(r)
+	message = w.await(ctx, r, sorter.killOthers)
+	return cmp.Or(message, sorter.warning)
+}
+
+func (w *Watcher) await(ctx context.Context, r Remains, hasFilter func(pids []int) bool) (message string) {
 	limit := commandLimit
 	if r.ToKill {
 		limit = taskLimit
@@ -84,7 +99,7 @@ func (w *Watcher) Wait(ctx context.Context, r Remains) (message string) {
 			return ""
 		}
 		pids := r.Processes()
-		filtering := hasFilter(pids, r.Stdin)
+		filtering := hasFilter(pids)
 		// A filter that is still starting has no pipe as its input yet.
 		computing := cpu.busy(pids)
 		if !open && !filtering && !computing {
@@ -152,17 +167,9 @@ func (c *cpuWatch) busy(pids []int) (busy bool) {
 	before := c.ticks
 	c.ticks = 0
 	for _, pid := range pids {
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		// These follow the name, which may contain anything: see proc_pid_stat(5).
-		const state, utime, stime = 0, 11, 12
-		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-		if len(fields) <= stime {
-			continue // it has exited
-		}
-		user, _ := strconv.Atoi(fields[utime])
-		system, _ := strconv.Atoi(fields[stime])
-		c.ticks += user + system
-		busy = busy || fields[state] == "R" || fields[state] == "D"
+		p, _ := readProcess(pid) // one that has exited adds nothing
+		c.ticks += p.ticks
+		busy = busy || p.active
 	}
 	return busy || c.ticks != before
 }

@@ -121,6 +121,7 @@ func canShare(s sandbox.Spec) bool {
 func common(s sandbox.Spec) sandbox.Spec {
 	s.ID = ""
 	s.Env = nil
+	s.Ending = sandbox.Ending{}
 	return s
 }
 

@@ -41,7 +41,7 @@ type (
 
 func startTurn(ctx context.Context, instance sandbox.Instance, a *attempt.Attempt) sandbox.Instance {
 	t := &turn{Instance: instance, done: make(chan struct{}), used: sandbox.Measure(instance)}
-	command := sandbox.Command{Command: a.Sandbox.Command, Env: a.Sandbox.Env, WorkDir: a.Sandbox.WorkDir}
+	command := sandbox.Command{Command: a.Sandbox.Command, Env: a.Sandbox.Env, WorkDir: a.Sandbox.WorkDir, Ending: a.Sandbox.Ending}
 	go t.run(ctx, command, a.Streams)
 	if host, direct := instance.(sandbox.Host); direct {
 		return hostTurn{t, host}

@@ -31,6 +31,8 @@ type relayed struct {
 	Released  bool     `cbor:"85,keyasint,omitempty"` // it begins after an OpRelease
 	Workspace string   `cbor:"86,keyasint,omitempty"`
 	Build     bool     `cbor:"127,keyasint,omitempty"`
+
+	Ending *sandbox.Ending `cbor:"128,keyasint,omitempty"` // of RunAlone
 }
 
 const maxRelayedBytes = 4 << 20
@@ -63,6 +65,10 @@ func serveAsAgent(m machine, shared *resources, conn net.Conn) {
 	a.Spec = &fsm.Spec{DiskBytes: r.DiskBytes, Writable: true, Workspace: r.Workspace}
 	a.Key.Attempt = r.Attempt
 	in := &target{Attempt: a, resources: shared, machine: m, now: time.Now}
+	if r.Ending != nil {
+		in.ending = *r.Ending
+		in.ending.Exited = func() { _ = p.send(frame{Exited: true}) } // the result would fail too
+	}
 	in.answer(context.Background(), r.Request, p, in.performHere)
 }
 

@@ -51,7 +51,7 @@ func runThroughAgent(instance sandbox.Instance, c sandbox.Command, stdout, stder
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
 	req := Request{Op: OpExec, Command: c.Command, NoInput: true, BuildStep: true}
-	if rpc.WriteFrame(conn, relayed{Request: req, Env: c.Env, WorkDir: c.WorkDir}) != nil {
+	if rpc.WriteFrame(conn, relayed{Request: req, Env: c.Env, WorkDir: c.WorkDir, Ending: &c.Ending}) != nil {
 		return sandbox.Result{}, errAgentLost
 	}
 	for {
@@ -61,6 +61,8 @@ func runThroughAgent(instance sandbox.Instance, c sandbox.Command, stdout, stder
 			return sandbox.Result{}, errAgentLost
 		case f.Err != nil:
 			return sandbox.Result{}, checkedError(f.Err)
+		case f.Exited:
+			c.Ending.ReportExit()
 		case f.Output.Result != nil:
 			return sandboxResult(checkedResult(*f.Output.Result)), nil
 		}

@@ -171,6 +171,8 @@ type frame struct {
 	Interrupted bool   `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
 	Rejoined    *int64 `cbor:"87,keyasint,omitempty"` // accepts an OpRejoin: the frames of input that the agent has
 	Linked      bool   `cbor:"88,keyasint,omitempty"` // from the agent to the node: the session can now be rejoined
+
+	Exited bool `cbor:"128,keyasint,omitempty"` // from the agent to RunAlone: see sandbox.Ending
 }
 
 func refusal(e *rpc.Error) error {

@@ -38,6 +38,7 @@ func Lost(err error) *client.ExecResult {
 func (in *target) command(req Request) sandbox.Command {
 	c := sandbox.Command{Command: req.Command, Env: slices.Clone(in.Sandbox.Env), WorkDir: path.Clean(req.Path), NoStdin: req.NoInput}
 	c.KillRemaining = req.BuildStep
+	c.Ending = in.ending
 	c.AwaitOutputs = req.SSH
 	c.TerminalModes = req.TerminalModes
 	c.KeepEnv = req.BuildStep

@@ -56,6 +56,7 @@ type target struct {
 	sandbox   sandbox.Instance // nil in an agent
 	done      <-chan struct{}  // of sandbox
 	workspace Workspace        // nil for other tasks
+	ending    sandbox.Ending   // in an agent, for the command of RunAlone
 	startedAt time.Time
 	executed  atomic.Bool
 	relayed   relayedLinks

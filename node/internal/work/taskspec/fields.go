@@ -35,6 +35,7 @@ var specFields = []specField{
 	{convert: convertOutputTo, show: showOutputTo}, // after the outputs
 	{convert: convertImage, admit: admitImage, show: showImage},
 	{convert: convertVolumes, admit: needLayers, show: showVolumes}, // after the files, which they must not hide
+	{convert: convertAwaitBackground, show: showAwaitBackground},
 	{convert: convertKeepTmp, show: showKeepTmp},
 	{convert: convertKernelLimits, show: showKernelLimits},
 	{admit: DeriveNeeds}, // after the fields that give a spec a disk or inputs

@@ -24,6 +24,14 @@ func showKeepTmp(spec *fsm.Spec, t *client.TaskSpec) {
 	t.KeepTmp = spec.KeepTmp
 }
 
+func convertAwaitBackground(t *client.TaskSpec, spec *fsm.Spec, _ *problem.Faults) {
+	spec.AwaitBackground = t.AwaitBackground
+}
+
+func showAwaitBackground(spec *fsm.Spec, t *client.TaskSpec) {
+	t.AwaitBackground = spec.AwaitBackground
+}
+
 func convertBuild(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	spec.Build = t.Build
 	if t.Build && (t.Image == "" || !spec.Writable) {

@@ -105,6 +105,9 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 	if len(t.Command)+len(t.Outputs)+len(t.Stdin)+len(t.StdinBase64)+len(t.StdinBlob) > 0 {
 		return problem.InvalidAt("body.spec", "a workspace has no command, stdin or outputs: run commands and copy files after creating it")
 	}
+	if t.AwaitBackground {
+		return problem.InvalidAt("body.spec.await_background", "is only for tasks: a workspace keeps its background processes")
+	}
 	if t.Preemptible {
 		return problem.InvalidAt("body.spec.preemptible", "is only for tasks: a workspace has no command to run again")
 	}

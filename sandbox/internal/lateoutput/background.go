@@ -1,0 +1,143 @@
+package lateoutput
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// busyTicks is the CPU time from which an active process has been computing, and not just starting.
+const busyTicks = 2
+
+// sorter kills the processes that a command has left, except for its filters.
+type sorter struct {
+	stdin   string
+	outputs []string
+	filters map[int]bool    // a filter stays one when it has closed its input
+	killed  map[int]process // their readers may still have been starting
+	warning string
+}
+
+func newSorter(r Remains) *sorter {
+	return &sorter{stdin: r.Stdin, outputs: r.Outputs, filters: map[int]bool{}, killed: map[int]process{}}
+}
+
+// killOthers reports whether it has spared a process.
+func (s *sorter) killOthers(pids []int) (spared bool) {
+	all := map[int]process{}
+	for _, pid := range pids {
+		p, alive := readProcess(pid)
+		if _, dying := s.killed[pid]; alive && !dying {
+			p.readDescriptors(s.stdin)
+			all[pid] = p
+		}
+	}
+	others := s.sort(all)
+	// No process may react to the death of another, as sort would to the end of its input.
+	for _, p := range others {
+		_ = unix.Kill(p.pid, unix.SIGSTOP) // it may have exited since
+	}
+	for _, p := range others {
+		_ = unix.Kill(p.pid, unix.SIGKILL)
+		s.killed[p.pid] = p
+	}
+	if s.warning == "" {
+		s.warning = s.warn(others)
+	}
+	return len(others) < len(all)
+}
+
+// sort records the filters, and returns the processes that are certainly none.
+func (s *sorter) sort(all map[int]process) (others []process) {
+	writers := map[string][]process{}
+	for _, p := range slices.AppendSeq(slices.Collect(maps.Values(all)), maps.Values(s.killed)) {
+		for _, pipe := range p.writes {
+			writers[pipe] = append(writers[pipe], p)
+		}
+	}
+	ordered := slices.SortedFunc(maps.Values(all), func(a, b process) int {
+		if a.olderThan(b) {
+			return -1
+		}
+		return 1
+	})
+	// A parent is older than its children, and in a pipeline a writer is older than its reader.
+	for _, p := range ordered {
+		fedByCommand := func(pipe string) bool {
+			return !slices.ContainsFunc(writers[pipe], func(w process) bool { return s.isSource(w, p, all) })
+		}
+		_, hasParent := all[p.parent]
+		// A shell forks a filter before it connects its input.
+		mayBeStarting := p.active && p.mayBeFork && p.ticks == 0 && !hasParent
+		switch {
+		case s.filters[p.pid] || s.filters[p.parent] || slices.ContainsFunc(p.reads, fedByCommand):
+			s.filters[p.pid] = true
+		case !mayBeStarting:
+			others = append(others, p)
+		}
+	}
+	return others
+}
+
+// isSource reports whether a pipe's writer makes its reader part of a background job, as in
+// "solver | sort &". One that came later has only inherited the command's end of the pipe, as the
+// server in "exec > >(tee log); server &".
+func (s *sorter) isSource(writer, reader process, all map[int]process) bool {
+	if s.filters[writer.pid] {
+		return false
+	}
+	if writer.olderThan(reader) {
+		return true
+	}
+	for range len(all) { // reused IDs could form a cycle
+		if writer.pid == reader.pid {
+			return true
+		}
+		writer = all[writer.parent]
+	}
+	return false
+}
+
+// warn names a killed process whose work may be missed.
+func (s *sorter) warn(killed []process) string {
+	const advice = "let the command wait for it, or use --await-background"
+	for _, p := range killed {
+		for _, file := range p.files {
+			if s.isOutput(file) {
+				return fmt.Sprintf("the output %.200q may be incomplete: the background process %q was writing it when the command exited, and was killed; %s", file, p.name, advice)
+			}
+		}
+	}
+	for _, p := range killed {
+		if p.active && p.ticks >= busyTicks {
+			return fmt.Sprintf("the background process %q was still busy when the command exited, and was killed; if its work matters, %s", p.name, advice)
+		}
+	}
+	return ""
+}
+
+// isOutput reports whether an output names the file, or a directory above it.
+func (s *sorter) isOutput(file string) bool {
+	for ; strings.HasPrefix(file, "/") && file != "/"; file = path.Dir(file) {
+		for _, output := range s.outputs {
+			if matches(output, file) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// matches errs towards a warning: of a pattern with **, it compares only the start and the last name.
+func matches(pattern, file string) bool {
+	if start, _, deep := strings.Cut(pattern, "**"); deep {
+		start = start[:strings.IndexAny(start+"*", "*?[")]
+		return strings.HasPrefix(file, start) && matches(strings.ReplaceAll(path.Base(pattern), "**", "*"), path.Base(file))
+	}
+	matched, _ := path.Match(pattern, file) // an invalid pattern is a plain name
+	return matched || pattern == file
+}

@@ -1,0 +1,73 @@
+package lateoutput
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestOnlyFiltersAreSpared(t *testing.T) {
+	a, b := []string{"pipe:[1]"}, []string{"pipe:[2]"}
+	for name, c := range map[string]struct {
+		left   []process
+		killed []int
+	}{
+		"solver &":                      {[]process{{pid: 3, active: true}}, []int{3}},
+		"tool > >(gzip)":                {[]process{{pid: 3, reads: a}}, nil},
+		"tool > >(sleep 1; gzip)":       {[]process{{pid: 3, reads: a}, {pid: 4, parent: 3}}, nil},
+		"sort <fifo | gzip &":           {[]process{{pid: 3, reads: a, writes: b}, {pid: 4, reads: b}}, nil},
+		"solver | sort &":               {[]process{{pid: 3, writes: a}, {pid: 4, reads: a}}, []int{3, 4}},
+		"the same, after IDs wrapped":   {[]process{{pid: 9, writes: a}, {pid: 4, startedAt: 1, reads: a}}, []int{9, 4}},
+		"solver > >(sort) &":            {[]process{{pid: 3, writes: a}, {pid: 4, parent: 3, reads: a}}, []int{3, 4}},
+		"sort < <(solver) &":            {[]process{{pid: 3, reads: a}, {pid: 4, parent: 3, writes: a}}, []int{3, 4}},
+		"exec > >(tee); server &":       {[]process{{pid: 3, reads: a}, {pid: 4, writes: a}}, []int{4}},
+		"a server that holds its fifo":  {[]process{{pid: 3, reads: a, writes: a}}, []int{3}},
+		"a fork that has yet to run":    {[]process{{pid: 3, active: true, mayBeFork: true}}, nil},
+		"a subshell that computes":      {[]process{{pid: 3, active: true, mayBeFork: true, ticks: 1}}, []int{3}},
+		"a subshell that waits":         {[]process{{pid: 3, mayBeFork: true}}, []int{3}},
+		"the fork of a background loop": {[]process{{pid: 3}, {pid: 4, parent: 3, active: true, mayBeFork: true}}, []int{3, 4}},
+	} {
+		all := map[int]process{}
+		for _, p := range c.left {
+			all[p.pid] = p
+		}
+		var killed []int
+		for _, p := range newSorter(Remains{}).sort(all) {
+			killed = append(killed, p.pid)
+		}
+		if !slices.Equal(killed, c.killed) {
+			t.Errorf("%s: %v are killed, want %v", name, killed, c.killed)
+		}
+	}
+}
+
+func TestSorterRemembersEarlierRounds(t *testing.T) {
+	pipe := []string{"pipe:[1]"}
+	s := newSorter(Remains{})
+	s.sort(map[int]process{3: {pid: 3, reads: pipe}})
+	if others := s.sort(map[int]process{3: {pid: 3}}); len(others) != 0 {
+		t.Error("a filter that has closed its input is killed")
+	}
+	s.killed[5] = process{pid: 5, writes: pipe}
+	if others := s.sort(map[int]process{6: {pid: 6, reads: pipe}}); len(others) != 1 {
+		t.Error("the reader of a killed writer is taken for a filter")
+	}
+}
+
+func TestWarningNamesWhatMayBeMissed(t *testing.T) {
+	s := newSorter(Remains{Outputs: []string{"/work/answer", "/work/out", "/work/*.csv", "/work/runs/**/*.txt", "/work/a[1"}})
+	for file, warns := range map[string]bool{
+		"/work/answer": true, "/work/out/deep/file": true, "/work/a.csv": true, "/work/runs/a/b/c.txt": true, "/work/a[1": true,
+		"/work/server.log": false, "/work/outer": false, "/tmp/answer": false, "/work/runs/a/c.log": false, "/work/c.txt": false,
+	} {
+		if warning := s.warn([]process{{files: []string{file}}}); strings.Contains(warning, file) != warns {
+			t.Errorf("a writer of %s: %q", file, warning)
+		}
+	}
+	if warning := s.warn([]process{{name: "solver", active: true, ticks: busyTicks}}); !strings.Contains(warning, `"solver" was still busy`) {
+		t.Errorf("a busy process: %q", warning)
+	}
+	if warning := s.warn([]process{{name: "starting", active: true}, {name: "idle", ticks: 100}}); warning != "" {
+		t.Errorf("no busy process: %q", warning)
+	}
+}
