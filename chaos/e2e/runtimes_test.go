@@ -60,8 +60,15 @@ func conformingTask(m *machines, box []string) {
 	m.contains(out, "stopping")
 	out, _ = run("", "--", "sh", "-c", throughAFilter)
 	m.contains(out, "one\ntwo\n")
-	out, _ = run("", "--", "sh", "-c", "while echo x; do sleep 0.02; done &")
+	out, err = run("", "--await-background", "--timeout", "4s", "--", "sh", "-c", "while echo x; do sleep 0.02; done &")
+	m.ok(err)
 	m.contains(out, "its output may be incomplete")
+	out, err = run("", "--output", "answer", "--", "sh", "-c", "(echo early; sleep 1; echo late) >answer & until [ -s answer ]; do sleep 0.01; done")
+	m.ok(err)
+	m.contains(out, `the output "/work/answer" may be incomplete`)
+	if answer, _ := os.ReadFile(dir + "/answer"); string(answer) != "early\n" {
+		m.Errorf("the output is %q", answer)
+	}
 }
 
 // throughAFilter exits before any of its output is written.

@@ -27,6 +27,7 @@ var specFeatures = []specFeature{
 	{flags: kernelLimitFlags},
 	{flags: lostAfterFlags},
 	{flags: retryOnFlags},
+	{flags: backgroundFlag},
 	{flags: secretRefFlags, grants: secretRefGrants},
 	{flags: volumeFlags, grants: volumeGrants},
 }
