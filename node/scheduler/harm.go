@@ -74,16 +74,23 @@ func (p *planner) leastHarmful(class *pending, among []int, best int, costOn fun
 
 func (w *worker) harmBesidesLoss(shape *fsm.Shape, c cost) harm {
 	h := harm{rest: c}
-	switch {
-	case shape.IsWorkspace():
+	if shape.IsWorkspace() {
 		h.wish, h.packing = cost{c[0], c[1]}, c // its files and its memory, and then the load
-	case shape.Placement != fsm.Auto:
-		h.wish = c
-	default:
-		h.wish[0] = oneIf(w.shortage(shape) > 0)
+		return h
 	}
-	if shape.Devices != "" && !shape.IsWorkspace() {
+	if shape.Placement != fsm.Auto {
+		h.wish = c
+		return h
+	}
+	h.wish[0] = oneIf(w.shortage(shape) > 0)
+	// Following the youngest victims would put ordinary work on every node, and large tasks would wait.
+	switch {
+	case shape.Devices != "":
 		h.packing[0], _ = w.freeUnits(shape)
+	case w.FreeCPUMillis < w.TotalCPUMillis:
+		h.packing[1] = float64(w.FreeCPUMillis)
+	default:
+		h.packing[0] = 1 // whatever its size
 	}
 	return h
 }

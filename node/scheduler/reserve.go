@@ -208,7 +208,7 @@ func (p *planner) reserveOn(w *waiter, at int) {
 		on.besideReserved = on.Available(&fsm.Shape{}).MemoryBytes
 	}
 	on.besideReserved = min(on.besideReserved, later.Available(w.shape).MemoryBytes-wanted.MemoryBytes)
-	if w.shape.Devices == "" && !on.WaivesReserve(w.shape) { // it must leave what is kept for tasks with a device
+	if w.shape.Devices == "" { // it must leave what is kept for tasks with a device
 		free := on.Available(w.shape)
 		wanted.CPUMillis = min(wanted.CPUMillis, max(free.CPUMillis, 0))
 		wanted.MemoryBytes = min(wanted.MemoryBytes, max(free.MemoryBytes, 0))

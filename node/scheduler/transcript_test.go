@@ -125,7 +125,7 @@ type options struct {
 	cpus                                      float64
 	memoryMiB, gpus, maxPriority              int64
 	count                                     int
-	user, namespace                           string
+	user, namespace, zone, unit               string
 	priority                                  uint8
 	retries                                   uint32
 	duration, backoff                         time.Duration
@@ -142,6 +142,8 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	f.IntVar(&o.count, "count", 1, "")
 	f.StringVar(&o.user, "user", "", "")
 	f.StringVar(&o.namespace, "in", "", "")
+	f.StringVar(&o.zone, "zone", "", "")
+	f.StringVar(&o.unit, "unit", "", "")
 	f.Uint8Var(&o.priority, "priority", fsm.DefaultPriority, "")
 	f.Uint32Var(&o.retries, "retry", 0, "")
 	f.DurationVar(&o.duration, "for", 0, "")
@@ -162,7 +164,7 @@ func (s *transcript) do(words []string) {
 	case "node":
 		s.addNodes(o)
 	case "quota":
-		s.setQuota(args[0], fsm.Quota{CPUMillis: int64(1000 * o.cpus), MaxPriority: o.maxPriority, Borrow: o.borrow, Reclaim: o.reclaim})
+		s.setQuota(args[0], fsm.Quota{CPUMillis: int64(1000 * o.cpus), Devices: fsm.DevicesOf("gpu", o.gpus), MaxPriority: o.maxPriority, Borrow: o.borrow, Reclaim: o.reclaim})
 	case "submit":
 		s.submitNamed(args[0], o)
 	case "wait":
@@ -191,7 +193,7 @@ func (s *transcript) do(words []string) {
 }
 
 func (s *transcript) doToTask(command string, task *run, o options) {
-	if task == nil || task.node == "" {
+	if task == nil || task.node == "" && command != "cancel" {
 		s.t.Fatalf("%s needs a running task, and has %+v", command, task)
 	}
 	report := func(result fsm.AttemptResult) {
@@ -204,6 +206,13 @@ func (s *transcript) doToTask(command string, task *run, o options) {
 	switch command {
 	case "end":
 		s.end(task)
+	case "cancel":
+		s.rig.do(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{task.id}})
+		if task.node != "" {
+			report(fsm.AttemptResult{Reason: fsm.EndCancelled})
+		}
+	case "hold": // its worker has given it this GPU
+		s.holdUnit(task, o.unit, "gpu=1")
 	case "fail":
 		report(fsm.AttemptResult{Reason: fsm.EndExit, ExitCode: 1})
 	case "postpone": // as while its bucket is down
@@ -224,6 +233,9 @@ func (s *transcript) addNodes(o options) {
 	if o.ephemeral {
 		labels = append(labels, spot)
 	}
+	if o.zone != "" {
+		labels = append(labels, fsm.Label{Key: "zone", Value: o.zone})
+	}
 	for range o.count {
 		s.joinWith(size{int64(1000 * o.cpus), cmp.Or(o.memoryMiB<<20, 64*gib), o.gpus}, offer, labels...)
 		s.loop.Wake()
@@ -238,6 +250,9 @@ func (s *transcript) submitNamed(name string, o options) {
 		shape.Priority, shape.Preemptible, shape.RetryLimit, shape.RetryBackoff = o.priority, o.preemptible, o.retries, o.backoff
 		if o.spread {
 			shape.Placement = fsm.Spread
+		}
+		if o.zone != "" {
+			shape.Constraints = []fsm.Constraint{{Key: "zone", Op: fsm.In, Values: []string{o.zone}}}
 		}
 		if o.workspace {
 			asWorkspace(spec)
