@@ -17,8 +17,10 @@ const (
 	evictionMemory = 10 * time.Minute
 )
 
+// suits ignores a full disk, which is a problem of its own.
 func (n node) suits(s *fsm.Shape) bool {
-	return n.Up() && n.CPUMillis >= s.CPUMillis && n.MemoryBytes >= s.ReservedBytes() && s.Fits(n.Labels, n.Abilities)
+	n.worker.Disk.Full = false
+	return n.Up() && n.worker.CouldRun(s)
 }
 
 // workBlocked leaves out work that no node suits at all, which is its submitter's to correct.

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/statetest"
 )
 
 func TestWorkIsBlockedOnlyWithoutAnOpenNode(t *testing.T) {
 	f := healthy()
-	f.nodes[3].Abilities = []string{"gvisor"}
+	f.nodes[3].worker.Abilities = []string{"gvisor"}
 	f.nodes[3].Cordoned = true
 	f.queued = []*fsm.Shape{{CPUMillis: 1}, {CPUMillis: 1 << 20}}
 	if p := workBlocked(f, seesAll); p != nil {
@@ -30,6 +31,21 @@ func TestWorkIsBlockedOnlyWithoutAnOpenNode(t *testing.T) {
 	if p := workBlocked(f, seesAll); p != nil {
 		t.Errorf("without work: %+v", p)
 	}
+}
+
+func TestWorkIsBlockedWhileItsOnlyLargeDiskIsCordoned(t *testing.T) {
+	r := poolRig{statetest.New(t), t}
+	r.Must(fsm.CmdCreateToken, fsm.CreateToken{ID: "t", Role: fsm.RoleNode, Hash: [32]byte{1}, Terms: &fsm.TokenTerms{Worker: true, Ephemeral: true}})
+	for name, bytes := range map[string]int64{"small": 1 << 30, "large": 100 << 30} {
+		r.start(name)
+		r.Must(fsm.CmdSetNodeDisk, fsm.NodeDisk{Node: fsm.NodeID(name), TotalBytes: bytes, FreeBytes: bytes, TaskBytes: bytes})
+	}
+	shape := fsm.Shape{CPUMillis: 1, DiskBytes: 10 << 30}
+	spec, _ := fsm.Marshal(fsm.Spec{Shape: shape})
+	r.Must(fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Shape: shape, Spec: spec}}})
+	r.want("while both are open", "")
+	r.Must(fsm.CmdCloseNode, fsm.CloseNode{Node: "large", Closed: true})
+	r.want("with the large one cordoned", "work_blocked")
 }
 
 func TestAnEvictionIsForgotten(t *testing.T) {

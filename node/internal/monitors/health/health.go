@@ -76,8 +76,9 @@ type facts struct {
 // node is a node with what it has reported of its disk.
 type node struct {
 	fsm.NodeView
-	disk fsm.NodeDisk
-	note fsm.NodeNote
+	disk   fsm.NodeDisk
+	note   fsm.NodeNote
+	worker fsm.WorkerView
 }
 
 func (n node) name() string { return cmp.Or(n.Name, string(n.ID)) }
@@ -125,7 +126,8 @@ func nodesOf(state *fsm.State) (nodes []node) {
 		if v.Registered && !departed {
 			disk, _ := fsm.NodeDisks.Get(state, string(v.ID))
 			note, _ := fsm.NodeNotes.Get(state, string(v.ID))
-			nodes = append(nodes, node{v, disk, note})
+			worker, _ := state.Worker(v.ID)
+			nodes = append(nodes, node{v, disk, note, worker})
 		}
 	}
 	slices.SortFunc(nodes, func(a, b node) int { return cmp.Compare(a.name(), b.name()) })

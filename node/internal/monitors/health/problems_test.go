@@ -34,7 +34,7 @@ func healthy() *facts {
 	for _, name := range []string{"a", "b", "c", "w"} {
 		f.nodes = append(f.nodes, node{NodeView: fsm.NodeView{Registered: true, Node: fsm.Node{
 			ID: fsm.NodeID(name), Name: name, FeatureLevel: 4, CPUMillis: 1000, Abilities: []string{sandbox.AbilityDisk},
-		}}})
+		}}, worker: fsm.WorkerView{TotalCPUMillis: 1000}})
 		if name != "w" {
 			f.status.Members = append(f.status.Members, client.Member{ID: name, Name: name, Role: "voter", Healthy: true})
 			f.reports = append(f.reports, report{id: name, server: name})
