@@ -92,6 +92,11 @@ func agentFrom(t *testing.T, n *nodetest.Node) {
 		t.Errorf("an empty list left %s", hosts)
 	}
 	s.want("workspace_delete", mcpJSON{"workspace": "copy"}, "ok: ")
+	accessMust(n.Admin.CreateTemplate(ctx, client.TemplateRequest{Name: "online", Spec: &client.TaskSpec{AllowHosts: []string{"template.test"}}}))(t)
+	s.want("workspace_create", mcpJSON{"workspace": "copy", "template": "online", "allow_hosts": []string{}}, "ok: ", "has the template's hosts")
+	s.want("workspace_hosts", mcpJSON{"workspace": "copy"}, `["template.test"]`)
+	s.want("workspace_delete", mcpJSON{"workspace": "copy"}, "ok: ")
+	s.want("run_command", mcpJSON{"command": []string{"true"}, "template": "online", "allow_hosts": []string{}}, "ok: ", "has the template's hosts")
 	mcpConnect(t, n, n.Token(t, "submitter"), "").want("workspace_create", mcpJSON{"workspace": "copy", "from": "source"}, "error: ", "not yours")
 	s.want("workspace_create", mcpJSON{"workspace": "copy", "from": "typo"}, "error: ", "does not exist")
 

@@ -34,8 +34,9 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 	if err != nil {
 		return p, err
 	}
+	wantsNoHosts := a.AllowHosts != nil && len(a.AllowHosts) == 0
 	apply := func(base *client.WorkspaceRequest) error {
-		if a.AllowHosts != nil { // ApplyChanges takes an empty list for an absent one
+		if wantsNoHosts && a.From != "" { // ApplyChanges takes an empty list for an absent one
 			base.Spec.AllowHosts = nil
 		}
 		return taskspec.ApplyChanges(base.Spec, &changes)
@@ -61,8 +62,10 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 	if err != nil {
 		return p, err
 	}
-	closesHosts := a.AllowHosts != nil && len(a.AllowHosts) == 0
-	if closesHosts && len(p.Spec.Credentials) > len(a.Credentials) {
+	if wantsNoHosts && len(p.Spec.AllowHosts) > 0 {
+		p.notice = workcopy.JoinNotices(p.notice, "it has the template's hosts, which an empty allow_hosts does not clear: remove them from a workspace with workspace_hosts")
+	}
+	if wantsNoHosts && len(p.Spec.Credentials) > len(a.Credentials) {
 		p.notice = workcopy.JoinNotices(p.notice, "it can still reach the hosts of the credentials that it inherits")
 	}
 	p.later, err = c.addFiles(ctx, p.Spec, a.Files)

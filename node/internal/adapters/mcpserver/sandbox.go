@@ -13,7 +13,7 @@ type sandboxArgs struct {
 	Image        string            `json:"image,omitempty" jsonschema:"Container image, such as python:3.13-slim; its entrypoint is not used. Default: the node's programs, read-only"`
 	Writable     bool              `json:"writable,omitempty" jsonschema:"Allow pip and sudo. For apt-get, also give an image"`
 	Runtime      string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
-	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for all public hosts, as policy permits. Default none, or a source's, which [] clears"`
+	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for all public hosts, as policy permits. Default none, or a source's; [] clears from's"`
 	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps a variable to a stored secret's name. It holds a placeholder, which becomes the secret in HTTPS headers to its host"`
 	Volumes      []string          `json:"volumes,omitempty" jsonschema:"Existing volumes, as NAME:/path[:MODE]. MODE is ro (default), cache (private, published on success) or rw (kept; one writer at a time)"`
 	CPUMillis    int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`

@@ -162,9 +162,18 @@ func (c *call) runCommand(ctx context.Context, a runArgs) (taskReport, error) {
 	if err != nil {
 		return taskReport{}, err
 	}
+	run := c.runAsTask
 	if p.needsWorkspace() {
-		return c.runInWorkspace(ctx, a, p)
+		run = c.runInWorkspace
 	}
+	r, err := run(ctx, a, p)
+	if p.notice != "" {
+		r.hint("Of its sandbox: %s.", p.notice)
+	}
+	return r, err
+}
+
+func (c *call) runAsTask(ctx context.Context, a runArgs, p plan) (taskReport, error) {
 	spec, err := c.taskSpec(ctx, a.submitArgs, p)
 	if err != nil {
 		return taskReport{}, err
