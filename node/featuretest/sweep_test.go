@@ -52,6 +52,7 @@ func TestSweep(t *testing.T) {
 	t.Run("summary", func(t *testing.T) { sweepSummary(t, team) })
 	t.Run("private saves", func(t *testing.T) { sweepKeepsSavesPrivate(t, team) })
 	t.Run("run_command", func(t *testing.T) { commandsFreeTheQuota(t, team) })
+	t.Run("what a command leaves", func(t *testing.T) { commandsKeepWhatTheyLeave(t, team) })
 }
 
 func sweepItems(count int) (items []string) {
@@ -169,6 +170,9 @@ func sweepKeepsSavesPrivate(t *testing.T, team sweepTeam) {
 			loginWant(t, client.CodeForbidden, loginErr(team.n.Client(t, stranger).Submit(ctx, spec)))
 		}
 	}
+	scoped := client.TokenRequest{Role: "submitter", Namespace: "research", Restrictions: &client.TokenRestrictions{Scopes: []string{"submit-task"}}}
+	spec.FilesFrom = digest
+	loginWant(t, client.CodeForbidden, loginErr(team.n.Client(t, accessToken(t, team.n.Admin, scoped).Secret).Submit(ctx, spec)))
 	for _, spec.FilesFrom = range []string{"mine", "workspace:typo", "template:typo", "template:project", strings.Repeat("0", 64)} {
 		loginWant(t, client.CodeInvalid, loginErr(owner.Submit(ctx, spec)))
 	}
@@ -193,7 +197,7 @@ func commandsFreeTheQuota(t *testing.T, team sweepTeam) {
 	waiting := run("until [ -e end ]; do sleep 0.2; done")
 	var ended []mcpJSON
 	for range 4 { // with the first, one more than the quota has room for
-		ended = append(ended, run("sleep 600 >/dev/null 2>&1 & echo result | tee out /tmp/out; exit 3"))
+		ended = append(ended, run("echo result | tee out /tmp/out; exit 3"))
 	}
 	s.sh(waiting["workspace"].(string), "touch end", "ok: ")
 	nodetest.Eventually(t, func() error { return team.checkIdle(t) })
@@ -209,8 +213,37 @@ func commandsFreeTheQuota(t *testing.T, team sweepTeam) {
 	s.want("get_task", mcpJSON{"task_id": w.Task}, `"state":"failed"`, `"exit_code":3`)
 	stranger := mcpConnect(t, team.n, team.token(t, "submitter"), "")
 	stranger.want("workspace_get_process", mcpJSON{"workspace": name, "process": ended[0]["process"]}, "error: ", "not yours")
+	s.want("workspace_get_process", mcpJSON{"workspace": name, "process": waiting["process"]}, "error: ", "has no process")
 	for _, path := range []string{"out", "/tmp/out"} {
 		s.want("workspace_read_file", mcpJSON{"workspace": name, "path": path}, `"content":"result\n"`)
 	}
 	nodetest.Eventually(t, func() error { return team.checkIdle(t) })
+}
+
+func commandsKeepWhatTheyLeave(t *testing.T, team sweepTeam) {
+	s := mcpConnect(t, team.n, team.token(t, "submitter"), "")
+	run := func(script string) string {
+		r := s.want("run_command", mcpJSON{"template": "project", "command": mcpShell(script), "outputs": []string{"out"}}, `"exit_code":0`, "takes quota")
+		return r["workspace"].(string)
+	}
+	awaitStop := func(name string) {
+		nodetest.Eventually(t, func() error {
+			if w := accessMust(team.admin.Workspace(t.Context(), name))(t); w.State != "stopped" {
+				return fmt.Errorf("workspace %s is %s", name, w.State)
+			}
+			return nil
+		})
+	}
+	daemon := run("sleep 600 >/dev/null 2>&1 & echo $! >out")
+	shared := run("echo kept >/dev/shm/out")
+	reused := run("true")
+	later := s.want("workspace_start_process", mcpJSON{"workspace": reused, "command": []string{"echo", "later"}}, "ok: ")["process"]
+	awaitStop(run("sleep 2")) // the others have had longer
+
+	s.want("workspace_get_process", mcpJSON{"workspace": reused, "process": later}, `"output":"later\n"`)
+	s.want("workspace_delete", mcpJSON{"workspace": reused}, "ok: ")
+	s.sh(shared, "cat /dev/shm/out; rm /dev/shm/out", `"stdout":"kept\n"`)
+	s.sh(daemon, "kill $(cat out)", `"exit_code":0`)
+	awaitStop(shared)
+	awaitStop(daemon)
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // This file runs a command on a template's files, in a workspace that keeps all of its results.
-// The workspace's node stops it once the command has ended.
+// The workspace's node stops it once nothing runs in it.
 
 const (
 	// resultLife is how long such a workspace outlasts its command's timeout.
@@ -24,6 +24,8 @@ const (
 	deleteTimeout   = 10 * time.Second
 	inputChunkBytes = 512 << 10 // the most that a process takes in one call
 )
+
+const holdsQuota = "Processes that the command leaves behind keep the workspace running, and it takes quota until they end or you call workspace_delete."
 
 func (p plan) needsWorkspace() bool { return p.From != "" || p.FromSave != "" || p.Spec.WorkDir != "" }
 
@@ -59,6 +61,7 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 	}
 	r.Workspace, r.Process = p.Name, process.ID
 	r.hint("Read its files with workspace_read_file, and then call workspace_delete. Otherwise the workspace is deleted after %v.", timeout+resultLife)
+	r.hint(holdsQuota)
 	return r, nil
 }
 
@@ -150,6 +153,9 @@ func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport,
 	r.Workspace, r.Process = t.Workspace, kept.Process
 	r.setResult(execResult(kept))
 	r.hint("Call workspace_get_process for its output.")
+	if !t.Terminal() {
+		r.hint(holdsQuota)
+	}
 	return r, true
 }
 

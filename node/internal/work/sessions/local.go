@@ -39,15 +39,11 @@ func (s *Service) observe(ctx context.Context, ref attempt.Ref, use func(*Sessio
 	return use(&Session{conn: ours})
 }
 
-// Processes lists the background processes of a workspace on this node, and reports whether it
-// has also run a command in the foreground.
-func (s *Service) Processes(ctx context.Context, ref attempt.Ref) (_ []client.Process, executed bool, _ error) {
-	if in := s.running(ref); in != nil {
-		executed = in.executed.Load()
-	}
+// Processes lists the background processes of a workspace on this node.
+func (s *Service) Processes(ctx context.Context, ref attempt.Ref) ([]client.Process, error) {
 	var list client.ProcessList
 	err := s.observe(ctx, ref, func(session *Session) error { return session.Call(ctx, Request{Op: OpProcesses}, &list) })
-	return list.Processes, executed, err
+	return list.Processes, err
 }
 
 // LastOutput returns up to limit bytes from the end of the output of a process that has ended.

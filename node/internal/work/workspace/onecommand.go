@@ -13,9 +13,10 @@ import (
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/work/sessions"
 	"holdfast/node/internal/work/workspace/lifecycle"
+	"holdfast/sandbox"
 )
 
-// This file stops a workspace with Spec.OneCommand whenever it has nothing to do, so that it does
+// This file stops a workspace with Spec.OneCommand whenever a stop would lose nothing, so that it does
 // not hold its namespace's quota. The command's result goes into the state first.
 
 const (
@@ -51,7 +52,7 @@ func (in *instance) lookAtCommand(ctx context.Context, recorded bool) bool {
 		return recorded
 	}
 	s, lookedAt := in.service, time.Now()
-	processes, executed, err := s.sessions.Processes(ctx, in.Ref())
+	processes, err := s.sessions.Processes(ctx, in.Ref())
 	if err != nil {
 		return recorded
 	}
@@ -62,19 +63,31 @@ func (in *instance) lookAtCommand(ctx context.Context, recorded bool) bool {
 		}
 		recorded = true
 	}
-	if slices.ContainsFunc(processes, func(p client.Process) bool { return p.Result == nil }) {
+	// A stop would forget the result of any other process.
+	if slices.ContainsFunc(processes, func(p client.Process) bool { return p.Result == nil || p.Tag != sessions.OneCommandTag }) {
 		return recorded
 	}
-	startedOthers := slices.ContainsFunc(processes, func(p client.Process) bool { return p.Tag != sessions.OneCommandTag })
+	if in.holdsMoreThanFiles(ctx) {
+		return recorded
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// What the command itself has left behind does not count, as it would not in a task.
-	serves := (executed || startedOthers) && in.hasProcesses()
 	unused := in.life.Sessions == 0 && lookedAt.Sub(in.leftAt) >= commandLinger
-	if unused && !serves && !in.life.Leaving() && !in.schedule.Pausing(lookedAt) {
+	if unused && !in.life.Leaving() && !in.schedule.Pausing(lookedAt) {
 		in.step(lifecycle.End{Cause: lifecycle.Idle, Why: "its command has ended", FilesOnly: true, Grace: in.Spec.KillGrace})
 	}
 	return recorded
+}
+
+// holdsMoreThanFiles reports whether a command has left a daemon, or data in /dev/shm, for later calls.
+func (in *instance) holdsMoreThanFiles(ctx context.Context) bool {
+	if guest, ok := in.sandbox.(*sandbox.Guest); ok { // only its agent can tell for sure
+		return in.Spec.Docker || !guest.HoldsOnlyFiles(ctx)
+	}
+	in.observe(time.Now())
+	in.service.mu.Lock()
+	defer in.service.mu.Unlock()
+	return in.hasProcesses() || in.stake.usesShm
 }
 
 func (in *instance) recordResult(ctx context.Context, p client.Process) error {
