@@ -15,7 +15,7 @@ import (
 
 type submitTaskArgs struct {
 	submitArgs
-	From        string   `json:"from,omitempty" jsonschema:"Like template, for a workspace with its current files"`
+	From        string   `json:"from,omitempty" jsonschema:"Like template, for a workspace's current files, except /tmp"`
 	Items       []string `json:"items,omitempty" jsonschema:"Run the command once for each, in $HOLDFAST_ARRAY_LINE; up to 1000"`
 	WaitSeconds int      `json:"wait_seconds,omitempty" jsonschema:"Wait for the items; at most 50"`
 }
