@@ -62,7 +62,8 @@ func scriptHints(step client.StepSpec, dir string) (hints []string) {
 	if err != nil {
 		return hints
 	}
-	if !sent && len(step.InputsFrom) == 0 && !mayBeOnTheNode(spec, script) {
+	getsOtherFiles := len(step.InputsFrom) > 0 || spec.FilesFrom != ""
+	if !sent && !getsOtherFiles && !mayBeOnTheNode(spec, script) {
 		hints = append(hints, fmt.Sprintf("%s is a file here, but the task does not get it: %s", script, howToSend(script)))
 	}
 	if hint := slurmHint(script, head); hint != "" {

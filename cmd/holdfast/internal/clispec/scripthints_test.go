@@ -36,6 +36,8 @@ func TestScriptHints(t *testing.T) {
 	onImage.Image = "python"
 	fed.InputsFrom = []string{"t1"}
 	piped.Stdin = "#SBATCH --partition=a\n"
+	fromSave := step("python3 job.py")
+	fromSave.FilesFrom = "template:project"
 	const (
 		unsent = "job.py is a file here, but the task does not get it: add --input job.py"
 		slurm  = " have no effect: use the flags --memory, --cpus"
@@ -52,6 +54,7 @@ func TestScriptHints(t *testing.T) {
 		{step("python3 /work/job.py", "."), ""},
 		{step("python3 bin/job.py", "job.py:bin/"), ""},
 		{step("python3 -m job.py"), ""},
+		{fromSave, ""},
 		{step("echo job.py"), ""},
 		{step("/bin/true"), ""},
 		{step("sh missing.sh"), ""},
