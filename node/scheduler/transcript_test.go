@@ -164,7 +164,10 @@ func (s *transcript) do(words []string) {
 	case "node":
 		s.addNodes(o)
 	case "quota":
-		s.setQuota(args[0], fsm.Quota{CPUMillis: int64(1000 * o.cpus), Devices: fsm.DevicesOf("gpu", o.gpus), MaxPriority: o.maxPriority, Borrow: o.borrow, Reclaim: o.reclaim})
+		s.setQuota(args[0], fsm.Quota{
+			CPUMillis: int64(1000 * o.cpus), MemoryBytes: o.memoryMiB << 20, Devices: fsm.DevicesOf("gpu", o.gpus),
+			MaxPriority: o.maxPriority, Borrow: o.borrow, Reclaim: o.reclaim,
+		})
 	case "submit":
 		s.submitNamed(args[0], o)
 	case "wait":
