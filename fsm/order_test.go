@@ -49,6 +49,27 @@ func TestWhoMayPreemptWhom(t *testing.T) {
 	}
 }
 
+func TestClaimStaysWhileAnotherWriterHoldsItsVolume(t *testing.T) {
+	for mode, moves := range map[VolumeMode]bool{VolumeReadOnly: true, VolumeReadWrite: false} {
+		r := newJobRig(t, Limits{})
+		r.ok(CmdCreateVolume, CreateVolume{Namespace: DefaultNamespace, Name: "data", LimitBytes: 1 << 20})
+		victim, shape := r.started(r.wholeNode(true)), r.wholeNode(false)
+		shape.Volumes = []VolumeMount{{Name: "data", Target: "/d", Mode: mode}}
+		step := r.step("a", 1)
+		step.Spec, _ = Marshal(Spec{Command: []string{"true"}, Shape: shape})
+		r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(step)})
+		waiter := r.advanceJobs()[0].ID
+		r.claim(waiter, victim)
+		r.submit(Shape{Volumes: []VolumeMount{{Name: "data", Target: "/d", Mode: VolumeReadWrite}}})
+		r.node("x", func(n *Node) { n.FeatureLevel = FeatureLevel })
+		movable := r.s.PlanView(1, 1).Claims[0].Movable
+		r.ok(CmdPreempt, Preempt{[]Claim{{For: Assignment{waiter, 1, "x"}}}})
+		if v := r.task(waiter); movable != moves || (v.Node == "x") != moves || (v.Claimed == "w") == moves {
+			t.Errorf("mode %d: movable is %v, and the task %+v", mode, movable, v)
+		}
+	}
+}
+
 func TestClaimMovesToFreeCapacity(t *testing.T) {
 	for level, moves := range map[uint32]bool{moveClaimLevel - 1: false, moveClaimLevel: true} {
 		r := newRigAt(t, level)
