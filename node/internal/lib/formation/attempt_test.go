@@ -60,6 +60,7 @@ func TestWhatACandidateDoesAndShows(t *testing.T) {
 		"a peer becomes busy":      {surveys: [][]Response{{b, c}, {b, busy}}},
 		"a peer falls silent":      {surveys: [][]Response{{b, c}, {b, silent}}},
 		"a peer restarts":          {surveys: [][]Response{{b, c}, {b, idle("c", 8)}}},
+		"an address changes":       {surveys: [][]Response{{b, c}, {b, idle("d", 7)}}},
 		"a peer gets a cluster":    {surveys: [][]Response{{b, c}, {b, member("c")}}},
 		"a failed response":        {surveys: [][]Response{{b, silentMember}}},
 		"a member after idle ones": {surveys: [][]Response{{b, member("c")}}, did: "c (busy true, attempt 1)", succeeds: true},
