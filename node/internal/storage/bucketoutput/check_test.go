@@ -11,7 +11,9 @@ import (
 
 	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/storage/urlinput"
+	"holdfast/node/policy"
 )
 
 // recordWrites returns a function that lists the objects that have been completed since.
@@ -54,6 +56,26 @@ func TestEqualBytesLeaveTheObjectUntouched(t *testing.T) {
 	}
 	d := must(r.open(urlinput.Reader{}, fsm.RemoteAccess{}, testURL))(t)
 	must(0, d.requireUnchanged(t.Context(), files.entries))(t)
+}
+
+func TestObjectThatMayNotBeReadIsNotCompared(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.host.Pipeline = pipeline.New(nil, policy.Default(), nil, r.host.Now)
+	r.host.Pipeline.State = r.host.State
+	r.host.Grants = policy.NewGrants(func(string) string { return "" })
+	r.host.Grants.Set(`forbid (principal, action == Action::"read", resource in Prefix::"s3://lab/out/private/");`)
+	d := r.destinationOf(r.start(false))
+	for name, readable := range map[string]bool{"public/a": true, "private/a": false} {
+		r.bucket.Put("out/"+name, []byte("same"))
+		result, err := d.inspect(t.Context(), []checkedName{{Name: name, IsObject: true, Size: new(int64(len("same")))}})
+		if (len(result.Similar) == 1) != readable || strings.Contains(fmt.Sprint(err), "--overwrite") == readable {
+			t.Errorf("%s: the check gives %+v, %v", name, result, err)
+		}
+		if _, err := d.signRead(t.Context(), name); (err == nil) != readable {
+			t.Errorf("%s: signing a link gives %v", name, err)
+		}
+	}
 }
 
 func TestComparisonThatFails(t *testing.T) {
