@@ -143,3 +143,25 @@ func TestDirectoriesOfWithdrawnTasksAreNamed(t *testing.T) {
 		t.Errorf("without the right to list: %q", got)
 	}
 }
+
+func TestTasksShareWhatTheyReadInARoleOrSpread(t *testing.T) {
+	for name, c := range map[string]struct {
+		role   string
+		key    []string
+		shares bool
+	}{
+		"its own sample":        {key: []string{"SAMPLE"}},
+		"a control":             {key: []string{"SAMPLE"}, role: "control", shares: true},
+		"a sample's chromosome": {key: []string{"SAMPLE", "CHROMOSOME"}, shares: true},
+	} {
+		two := []fsm.IndexRange{{Count: 2, Stride: 1}}
+		j := &fsm.Job{Steps: make([]fsm.StepProgress, 2)}
+		j.Plan.Steps = []fsm.StepPlan{
+			{Array: two, KeyColumns: []string{"SAMPLE"}},
+			{Array: two, KeyColumns: c.key, Needs: []fsm.Need{{Each: true, Role: c.role}}, Sources: []fsm.StepRef{{}}, SourceDirs: []string{c.role}},
+		}
+		if got := sharesInputs(j, 1, 0); got != c.shares {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
