@@ -81,7 +81,7 @@ class Executor(concurrent.futures.Executor):
             current now, before its future is done.
         output_to: An s3://BUCKET/PREFIX/ below which the outputs are written, instead
             of being copied back. What a call that raises has changed is left out, and
-            unchanged inputs are written only where there is no object.
+            unchanged inputs never replace a result there.
         overwrite: Lets output_to replace any object that is in its way.
         profile: A profile of the `holdfast` command.
         namespace: The namespace to run in.

@@ -23,7 +23,7 @@ type checkedName struct {
 	Size *int64 `cbor:"3,keyasint,omitempty"`
 	// DiffersFrom is the ETag of an object that has turned out to have other bytes.
 	DiffersFrom string `cbor:"4,keyasint,omitempty"`
-	// IsUnchanged, instead of IsObject, is for an input that becomes an object only if there is none.
+	// IsUnchanged, instead of IsObject, is for an input that becomes an object only if there is none, or an outdated copy.
 	IsUnchanged bool `cbor:"5,keyasint,omitempty"`
 	// Alone asks for a claim that no other task shares. It is the same for all names.
 	Alone bool `cbor:"6,keyasint,omitempty"`
@@ -38,7 +38,7 @@ type findings struct {
 	// Similar has the ETags of the objects that stay if they have their files' bytes. The worker must
 	// check again if one has not.
 	Similar []similar `cbor:"4,keyasint,omitempty"`
-	// Missing has the positions of the unchanged inputs that have no object.
+	// Missing has the positions of the unchanged inputs that have no object, or only an outdated copy.
 	Missing []int `cbor:"5,keyasint,omitempty"`
 }
 
@@ -84,10 +84,14 @@ func (d *destination) inspect(ctx context.Context, req []checkedName) (findings,
 	if err != nil {
 		return findings{}, err
 	}
+	outdated, err := d.outdatedSources(ctx, req, listed)
+	if err != nil {
+		return findings{}, err
+	}
 	each := make([]findings, len(positions))
 	err = d.forEach(ctx, len(positions), requestTimeout, func(ctx context.Context, i int) (err error) {
 		checked := req[positions[i]]
-		if checked.IsUnchanged && listed[checked.Name] {
+		if checked.IsUnchanged && listed[checked.Name] && !outdated[sourceOf(&d.task.Spec, checked.Name)] {
 			return nil
 		}
 		var old found
@@ -97,7 +101,7 @@ func (d *destination) inspect(ctx context.Context, req []checkedName) (findings,
 			}
 		}
 		if checked.IsUnchanged {
-			if !old.exists {
+			if !old.exists || d.isOutdatedCopy(checked.Name, old) {
 				each[i].Missing = []int{positions[i]}
 			}
 			return nil

@@ -123,6 +123,9 @@ func (d *destination) metadata(batch, name string, kind objectKind) map[string]s
 	if kind == kindUnchangedInput || kind == kindSharingManifest {
 		fields[kindField] = string(kind)
 	}
+	if kind == kindUnchangedInput {
+		fields[sourceField] = sourceOf(&d.task.Spec, name)
+	}
 	return fields
 }
 

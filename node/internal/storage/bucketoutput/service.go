@@ -51,6 +51,7 @@ const (
 	ownerField  = "Holdfast-Owner"
 	rowsField   = "Holdfast-Rows"
 	kindField   = "Holdfast-Kind"
+	sourceField = "Holdfast-Source"
 )
 
 // Service is a server's part.
@@ -157,6 +158,7 @@ type found struct {
 	owner  owner
 	rows   string // see RowsFunc; release 0.10.0 wrote none
 	kind   objectKind
+	source string // of kindUnchangedInput; see sourceOf
 }
 
 // marker ties a batch's ID to an object's key, so that a user's copy of the object does not count as a task's.
@@ -186,6 +188,7 @@ func (d *directory) lookUp(ctx context.Context, name string) (found, error) {
 	if marker == d.marker(batch, name) {
 		object.batch, object.owner = batch, parseOwner(info.UserMetadata[ownerField])
 		object.rows, object.kind = info.UserMetadata[rowsField], objectKind(info.UserMetadata[kindField])
+		object.source = info.UserMetadata[sourceField]
 		object.task, _ = fsm.ParseTaskID(info.UserMetadata[taskField]) // it was written with the marker
 	}
 	return object, nil
