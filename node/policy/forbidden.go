@@ -2,6 +2,9 @@ package policy
 
 import (
 	"cmp"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/cedar-policy/cedar-go"
 
@@ -13,11 +16,45 @@ type Admitted struct {
 	rules     *rules
 	who       cedar.Entity
 	namespace string
+	// others are who else a forgotten owner may have been.
+	others []cedar.Entity
 }
 
 // Admitted returns the questions about the work of one owner in a namespace.
 func (g *Grants) Admitted(namespace, owner string, role fsm.Role) Admitted {
-	return Admitted{g.current(), g.entity(owner, role, namespace), namespace}
+	return Admitted{rules: g.current(), who: g.entity(owner, role, namespace), namespace: namespace}
+}
+
+// Forgotten is Admitted for an owner whose role, and name as a token, are no longer known. A
+// rule's exceptions may have covered them, so it forbids only what it would whatever those were.
+func (g *Grants) Forgotten(namespace, owner string) Admitted {
+	a := g.Admitted(namespace, owner, fsm.RoleSubmitter)
+	var names []cedar.EntityUID
+	if strings.HasPrefix(owner, "token:") {
+		names = a.rules.tokenNames()
+	}
+	for _, role := range []fsm.Role{fsm.RoleSubmitter, fsm.RoleOperator, fsm.RoleAdmin} {
+		unnamed := g.entity(owner, role, namespace)
+		a.others = append(a.others, unnamed)
+		for _, name := range names {
+			groups := append(unnamed.Parents.Slice(), name)
+			a.others = append(a.others, cedar.Entity{UID: unnamed.UID, Parents: cedar.NewEntityUIDSet(groups...)})
+		}
+	}
+	return a
+}
+
+// tokenNames returns those that appear in rules which forbid.
+func (r *rules) tokenNames() []cedar.EntityUID {
+	names := map[cedar.EntityUID]bool{}
+	for _, rule := range r.set {
+		_ = visitNames(rule, func(id cedar.EntityUID) { // newRules reports errors
+			if id.Type == typeToken && rule.Effect() == cedar.Forbid {
+				names[id] = true
+			}
+		})
+	}
+	return slices.Collect(maps.Keys(names))
 }
 
 // HasOwnRules reports whether there are any besides the built-in ones, which forbid nothing.
@@ -52,7 +89,8 @@ func (a Admitted) ForbidsMount(m fsm.Mount) (why string) {
 }
 
 func (a Admitted) forbids(action string, what cedar.EntityUID) string {
-	if !a.rules.forbids(a.who, action, what) {
+	spared := func(who cedar.Entity) bool { return !a.rules.forbids(who, action, what) }
+	if spared(a.who) || slices.ContainsFunc(a.others, spared) {
 		return ""
 	}
 	return a.rules.refuses(a.who, action, what)

@@ -34,9 +34,7 @@ type Owner struct {
 
 	gone   string // Lost, if they have no access to any namespace
 	policy policy.Admitted
-	// unknown is set for a token of which nothing was kept. A rule's exceptions may have named it.
-	unknown bool
-	asked   map[question]string
+	asked  map[question]string
 }
 
 type question struct {
@@ -63,10 +61,22 @@ func (r *Rights) Of(principal, namespace string) *Owner {
 	} else if !maySubmit {
 		o.Lost = fmt.Sprintf("%s may no longer submit in namespace %s", principal, namespace)
 	}
-	o.unknown = lost != nil && len(c.Roles) == 0 && strings.HasPrefix(principal, "token:")
-	o.policy = h.Grants.Admitted(namespace, principal, max(c.PolicyRole(), fsm.RoleSubmitter))
+	if lost != nil && !remembered(h.State, principal) {
+		o.policy = h.Grants.Forgotten(namespace, principal)
+	} else {
+		o.policy = h.Grants.Admitted(namespace, principal, max(c.PolicyRole(), fsm.RoleSubmitter))
+	}
 	r.owners[account] = o
 	return o
+}
+
+// remembered reports whether the state has the roles of an owner who has lost access.
+// It lacks those of one who was revoked or deleted below fsm.InventoryLevel.
+func remembered(r fsm.Reader, principal string) bool {
+	name, isUser := strings.CutPrefix(principal, "user:")
+	_, exists := fsm.Users.Get(r, name)
+	_, isFormer := fsm.FormerOwners.Get(r, principal)
+	return isUser && exists || isFormer
 }
 
 func (o *Owner) ask(q question, decide func() string) string {
@@ -88,17 +98,11 @@ func (o *Owner) LacksSecret(name string) string {
 
 // ForbidsKey names a rule against a secret that the owner's work uses without reading it, or returns "".
 func (o *Owner) ForbidsKey(name string) string {
-	if o.unknown {
-		return ""
-	}
 	return o.ask(question{key: name}, func() string { return o.policy.ForbidsSecret(name) })
 }
 
 // ForbidsStart names a rule against a mount of a spec, or a key that its start needs, or returns "".
 func (o *Owner) ForbidsStart(spec *fsm.Spec) (why string) {
-	if o.unknown {
-		return ""
-	}
 	for _, name := range storageKeys(spec) {
 		why = cmp.Or(why, o.ForbidsKey(name))
 	}
