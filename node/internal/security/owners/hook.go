@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/lib/outcome"
 	"holdfast/node/internal/security/secrets"
 	"holdfast/node/rpc"
 )
@@ -20,11 +22,24 @@ var Feature = feature.Define(func(h *feature.Host) (struct{}, error) {
 		if why == "" {
 			return nil
 		}
+		reportWaiting(h, task, why)
 		// The server postpones the attempt itself, because an older worker would not.
 		return task.Postpone(ctx, h, waitReason(why))
 	}
 	return struct{}{}, nil
 })
+
+var waitingForOwner = outcome.Define(outcome.Activity{
+	Code:          "owner_lost_right",
+	Summary:       "Tasks or workspaces wait, because {nodes} found that their owners{subjects} have lost the right to a secret or a mount.",
+	Next:          "Run 'holdfast user leftovers' to list that work, then transfer or stop it.",
+	AboutSubjects: true,
+	Expiry:        time.Minute, // exceeds the pause between two attempts
+})
+
+func reportWaiting(h *feature.Host, task *attempt.Task, why string) {
+	h.Outcomes.Report(waitingForOwner, task.Owner, errors.New(why))
+}
 
 func waitReason(why string) client.WaitReason {
 	return client.WaitReason{Code: client.WaitOwner, Text: why + "; an admin can transfer or stop this work"}
@@ -39,7 +54,7 @@ func withheld(view fsm.View, rights *Rights, task *attempt.Task) string {
 			continue
 		}
 		if why := rights.Of(task.Owner, task.Namespace()).LacksSecret(name); why != "" {
-			return fmt.Sprintf("secret %s was set after its owner lost the right to it: %s", name, why)
+			return fmt.Sprintf("secret %s is newer than this work, whose owner has lost the right to it: %s", name, why)
 		}
 	}
 	return ""
@@ -60,10 +75,14 @@ func admittedAt(view fsm.View, task *attempt.Task) int64 {
 // obstacle says what a task must wait for before anything is prepared for it, or returns "".
 var obstacle = attempt.DefineMethod("owner", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (string, error) {
 	rights := NewRights(h)
-	if why := withheld(h.State.View(), rights, task); why != "" || !h.Grants.HasOwnRules() {
-		return why, nil
+	why := withheld(h.State.View(), rights, task)
+	if why == "" && h.Grants.HasOwnRules() {
+		why = rights.Of(task.Owner, task.Namespace()).ForbidsStart(&task.Spec)
 	}
-	return rights.Of(task.Owner, task.Namespace()).ForbidsStart(&task.Spec), nil
+	if why != "" {
+		reportWaiting(h, task, why)
+	}
+	return why, nil
 })
 
 // Hook postpones an attempt that needs what a rule has since forbidden to its owner.
