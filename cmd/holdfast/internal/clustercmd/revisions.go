@@ -67,7 +67,7 @@ func revisionCmds(a *cli.App, of client.Versioned) []*cobra.Command {
 		Example: fmt.Sprintf("  holdfast %s rollback\n  holdfast %[1]s rollback 3", name),
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.Revision, error) {
 			r, err := cl.RollBack(ctx, of, versions[0])
-			if err == nil && name == "policy" {
+			if err == nil { // among the settings, identity providers' rules give roles
 				a.NoteStranded(ctx, cl)
 			}
 			return r, err
