@@ -31,6 +31,8 @@ func ParsePrincipal(at, text string) (string, error) {
 		return "", problem.InvalidAt(at, "is not a token ID: use the ten characters between hf_ and the next _")
 	case kind == "token":
 		return text, nil
+	case kind == "user" && strings.HasPrefix(name, fsm.FormerPrincipal("")): // no user's name has a colon
+		return ParsePrincipal(at, name)
 	case kind == "user", kind == "deleted":
 		return kind + ":" + identity.Normalize(name), nil
 	}
