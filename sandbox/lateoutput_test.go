@@ -74,6 +74,8 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; sleep 100) & " + ready + "; echo one", stdout: "one\n"},
 		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready},
 		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready},
+		"work that starts last": {script: "(while :; do :; done) &", warning: `the background process "bash" was still busy`},
+		"a job on a pipe":       {script: "echo | (sleep 2; true) & sleep 0.2", warning: `the background process "bash" ran on`},
 		"a writer of an output": {script: "(echo; sleep 100) >/tmp/answer & " + ready, warning: `the output "/tmp/answer" may be incomplete`},
 	} {
 		command := []string{"bash", "-c", "rm -f /tmp/answer; " + c.script}

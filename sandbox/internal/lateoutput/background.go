@@ -6,12 +6,17 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// busyTicks is the CPU time from which an active process has been computing, and not just starting.
-const busyTicks = 2
+const (
+	// busyTicks is the CPU time from which an active process has been computing, and not just starting.
+	busyTicks = 2
+	// settleTime is how long a process that is just starting has to finish, idle or get busy.
+	settleTime = 300 * time.Millisecond
+)
 
 // sorter kills the processes that a command has left, except for its filters.
 type sorter struct {
@@ -20,10 +25,12 @@ type sorter struct {
 	filters map[int]bool    // a filter stays one when it has closed its input
 	killed  map[int]process // their readers may still have been starting
 	warning string
+
+	exitedAt time.Time
 }
 
 func newSorter(r Remains) *sorter {
-	return &sorter{stdin: r.Stdin, outputs: r.Outputs, filters: map[int]bool{}, killed: map[int]process{}}
+	return &sorter{stdin: r.Stdin, outputs: r.Outputs, filters: map[int]bool{}, killed: map[int]process{}, exitedAt: time.Now()}
 }
 
 // killOthers reports whether it has spared a process.
@@ -33,10 +40,15 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 		p, alive := readProcess(pid)
 		if _, dying := s.killed[pid]; alive && !dying {
 			p.readDescriptors(s.stdin)
+			p.readThreads()
 			all[pid] = p
 		}
 	}
 	others := s.sort(all)
+	settled := time.Since(s.exitedAt) >= settleTime
+	if !settled && isStarting(others) {
+		return true
+	}
 	// No process may react to the death of another, as sort would to the end of its input.
 	for _, p := range others {
 		_ = unix.Kill(p.pid, unix.SIGSTOP) // it may have exited since
@@ -48,7 +60,24 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 	if s.warning == "" {
 		s.warning = s.warn(others)
 	}
+	if s.warning == "" && settled {
+		s.warning = s.warnOfJob(all)
+	}
 	return len(others) < len(all)
+}
+
+// isStarting reports whether some processes are active, but none has computed for long, with its
+// ancestors and their children. It is then too early to tell "sleep 100 &" from work that would be missed.
+func isStarting(others []process) (starting bool) {
+	ticks := map[int]int{}
+	for _, p := range others { // a parent comes first
+		ticks[p.pid] = ticks[p.parent] + p.ticks + p.childTicks
+		if p.active && ticks[p.pid] >= busyTicks {
+			return false
+		}
+		starting = starting || p.active
+	}
+	return starting
 }
 
 // sort records the filters, and returns the processes that are certainly none.
@@ -113,8 +142,23 @@ func (s *sorter) warn(killed []process) string {
 		}
 	}
 	for _, p := range killed {
-		if p.active && p.ticks >= busyTicks {
+		if p.active {
 			return fmt.Sprintf("the background process %q was still busy when the command exited, and was killed; if its work matters, %s", p.name, advice)
+		}
+	}
+	return ""
+}
+
+// warnOfJob names a filter that may well be none. Once cat has exited, the solver of
+// "cat problem | solver &" looks like the gzip of "tool > >(gzip) & wait".
+func (s *sorter) warnOfJob(all map[int]process) string {
+	if len(s.outputs) == 0 {
+		return ""
+	}
+	for _, pid := range slices.Sorted(maps.Keys(all)) {
+		if p := all[pid]; s.filters[pid] && p.inShellJob && slices.ContainsFunc(p.reads, isAnonymousPipe) {
+			return fmt.Sprintf("the background process %q ran on after the command exited, because it reads a pipe, and may have changed an output; "+
+				"let the command wait for it or kill it", p.name)
 		}
 	}
 	return ""

@@ -1,9 +1,15 @@
 package lateoutput
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestOnlyFiltersAreSpared(t *testing.T) {
@@ -67,7 +73,97 @@ func TestWarningNamesWhatMayBeMissed(t *testing.T) {
 	if warning := s.warn([]process{{name: "solver", active: true, ticks: busyTicks}}); !strings.Contains(warning, `"solver" was still busy`) {
 		t.Errorf("a busy process: %q", warning)
 	}
-	if warning := s.warn([]process{{name: "starting", active: true}, {name: "idle", ticks: 100}}); warning != "" {
+	if warning := s.warn([]process{{name: "idle", ticks: 100}}); warning != "" {
 		t.Errorf("no busy process: %q", warning)
+	}
+}
+
+func TestStartingWorkIsNotKilledUnnoticed(t *testing.T) {
+	for name, c := range map[string]struct {
+		left     []process
+		starting bool
+	}{
+		"plot &":                   {[]process{{pid: 3, active: true}}, true},
+		"(plot; touch done) &":     {[]process{{pid: 3}, {pid: 4, parent: 3, active: true}}, true},
+		"beside an idle server":    {[]process{{pid: 3, ticks: 100}, {pid: 4, active: true}}, true},
+		"only an idle server":      {[]process{{pid: 3, ticks: 100}}, false},
+		"beside a solver":          {[]process{{pid: 3, active: true}, {pid: 4, active: true, ticks: busyTicks}}, false},
+		"a loop of short commands": {[]process{{pid: 3, childTicks: busyTicks}, {pid: 4, parent: 3, active: true}}, false},
+	} {
+		if got := isStarting(c.left); got != c.starting {
+			t.Errorf("%s: starting is %v", name, got)
+		}
+	}
+	if newSorter(Remains{}).warn([]process{{name: "cp", active: true}}) == "" {
+		t.Error("a loop's short command is killed without a warning")
+	}
+}
+
+func TestFilterThatMayBeAJobIsNamed(t *testing.T) {
+	pipe, fifo, outputs := []string{"pipe:[1]"}, []string{"/tmp/fifo"}, []string{"/work/answer"}
+	for name, c := range map[string]struct {
+		left    process
+		outputs []string
+		warns   bool
+	}{
+		"cat problem | solver &":   {process{reads: pipe, inShellJob: true}, outputs, true},
+		"the same without outputs": {process{reads: pipe, inShellJob: true}, nil, false},
+		"tool > >(gzip)":           {process{reads: pipe}, outputs, false},
+		"gzip <fifo &":             {process{reads: fifo, inShellJob: true}, outputs, false},
+	} {
+		c.left.pid = 3
+		all := map[int]process{3: c.left}
+		s := newSorter(Remains{Outputs: c.outputs})
+		s.sort(all)
+		if warning := s.warnOfJob(all); (warning != "") != c.warns {
+			t.Errorf("%s: %q", name, warning)
+		}
+	}
+}
+
+func TestFIFOIsAnInputOnAnyDescriptor(t *testing.T) {
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	if err := unix.Mkfifo(fifo, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.OpenFile(fifo, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	p := process{pid: os.Getpid()}
+	p.readDescriptors("")
+	if !slices.Contains(p.reads, fifo) {
+		t.Errorf("it reads %q", p.reads)
+	}
+}
+
+func TestShellJobIsRecognized(t *testing.T) {
+	// The subshell has set its signals once it prints.
+	job := exec.CommandContext(t.Context(), "bash", "-c", `(echo $BASHPID; exec >&-; read <&3) &`)
+	input, hold, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer input.Close()
+	defer hold.Close()
+	job.ExtraFiles = []*os.File{input}
+	job.Stderr = os.Stderr
+	out, err := job.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(out)))
+	if p, _ := readProcess(pid); !p.inShellJob {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestBusyThreadMakesItsProcessActive(t *testing.T) {
+	p, _ := readProcess(os.Getpid())
+	p.active = false // as if the first thread waited for this one
+	p.readThreads()
+	if !p.active {
+		t.Errorf("%+v", p)
 	}
 }

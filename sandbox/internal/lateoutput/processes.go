@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,8 +12,12 @@ import (
 )
 
 const (
-	// maxDescriptors bounds the work for one process.
+	// These bound the work for one process.
 	maxDescriptors = 256
+	maxThreads     = 256
+
+	// shellJobSignals are those that a shell makes a command ignore if it starts it with &.
+	shellJobSignals = 1<<(unix.SIGINT-1) | 1<<(unix.SIGQUIT-1)
 	// forkNoExec is the kernel's PF_FORKNOEXEC.
 	forkNoExec = 0x40
 )
@@ -23,7 +28,10 @@ type process struct {
 	name        string
 	active      bool // it runs, or waits for a CPU or a disk
 	ticks       int  // of CPU time
+	childTicks  int  // those of its children that have exited
 	startedAt   int  // in ticks
+	threaded    bool
+	inShellJob  bool // it or an ancestor was started with &
 	mayBeFork   bool // it has not called exec, or the kernel does not say
 
 	// These are set by readDescriptors.
@@ -37,12 +45,16 @@ func (p process) olderThan(other process) bool {
 
 // readProcess reports false if the process has exited.
 func readProcess(pid int) (process, bool) {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	return readStat(pid, fmt.Sprintf("/proc/%d/stat", pid))
+}
+
+func readStat(pid int, file string) (process, bool) {
+	stat, _ := os.ReadFile(file)
 	// The name may contain anything. For the fields after it, see proc_pid_stat(5).
-	const state, ppid, flags, utime, stime, starttime = 0, 1, 6, 11, 12, 19
+	const state, ppid, flags, utime, stime, cutime, cstime, threads, starttime, sigignore = 0, 1, 6, 11, 12, 13, 14, 17, 19, 30
 	nameEnd := strings.LastIndexByte(string(stat), ')')
 	fields := strings.Fields(string(stat[nameEnd+1:]))
-	if nameEnd < 0 || len(fields) <= starttime {
+	if nameEnd < 0 || len(fields) <= sigignore {
 		return process{}, false
 	}
 	number := func(field int) int {
@@ -54,8 +66,27 @@ func readProcess(pid int) (process, bool) {
 		pid: pid, parent: number(ppid), name: name,
 		active: fields[state] == "R" || fields[state] == "D",
 		ticks:  number(utime) + number(stime), startedAt: number(starttime),
-		mayBeFork: number(flags) == 0 || number(flags)&forkNoExec != 0,
+		mayBeFork:  number(flags) == 0 || number(flags)&forkNoExec != 0,
+		childTicks: number(cutime) + number(cstime), threaded: number(threads) > 1,
+		inShellJob: number(sigignore)&shellJobSignals == shellJobSignals,
 	}, true
+}
+
+// readThreads makes a process active if any of its threads is. Its own state is that of the first.
+func (p *process) readThreads() {
+	if p.active || !p.threaded {
+		return
+	}
+	dir, err := os.Open(fmt.Sprintf("/proc/%d/task", p.pid))
+	if err != nil {
+		return // it has exited
+	}
+	defer dir.Close()
+	ids, _ := dir.Readdirnames(maxThreads)
+	p.active = slices.ContainsFunc(ids, func(id string) bool {
+		thread, _ := readStat(p.pid, dir.Name()+"/"+id+"/stat")
+		return thread.active
+	})
 }
 
 func (p *process) readDescriptors(commandStdin string) {
@@ -68,7 +99,7 @@ func (p *process) readDescriptors(commandStdin string) {
 	for _, fd := range fds {
 		link := dir.Name() + "/" + fd
 		target, _ := os.Readlink(link)
-		anonymous := strings.HasPrefix(target, "pipe:")
+		anonymous := isAnonymousPipe(target)
 		kind := uint16(unix.S_IFIFO)
 		if !anonymous {
 			kind = fileType(link)
@@ -88,6 +119,8 @@ func (p *process) readDescriptors(commandStdin string) {
 		}
 	}
 }
+
+func isAnonymousPipe(name string) bool { return strings.HasPrefix(name, "pipe:") }
 
 // fileType does not wait for the server of a network file system.
 func fileType(link string) uint16 {
