@@ -75,11 +75,11 @@ var lossesOfRights = []lossOfRight{
 	}, "was revoked"},
 	{"key-unbound", true, leaverUnbind, "may no longer submit"},
 	{"key-forbidden", true, leaverForbid, "forbids"},
-	{"key-expired", true, func(t *testing.T, l *leaver) { loginAwait(t, l.self, client.CodeTokenExpired) }, ""}, // last: see shortLife
+	{"key-expired", true, func(t *testing.T, l *leaver) { loginAwait(t, l.self, client.CodeTokenExpired) }, ""},
 }
 
-// shortLife is that of the key which expires. It must outlast the key's own steps up to the submissions.
-const shortLife = 15 * time.Second
+// shortLife is that of the key which expires. It must outlast acquire, and after a renewal submit.
+const shortLife = 30 * time.Second
 
 func (n loginNode) clientIn(t *testing.T, namespace, token string) *client.Client {
 	c := accessMust(client.New(accessConfig(n.Node, token, namespace)))(t)
@@ -172,6 +172,10 @@ func (l *leaver) acquire(t *testing.T) {
 // submit queues work while the node is cordoned.
 func (l *leaver) submit(t *testing.T) {
 	ctx := t.Context()
+	if l.name == "key-expired" {
+		renewal := client.TokenRenewal{TTL: client.Duration(shortLife)}
+		accessMust(l.n.Admin.RenewToken(ctx, strings.TrimPrefix(l.principal, "token:"), renewal))(t)
+	}
 	for name, spec := range map[string]client.TaskSpec{"early": leaverReading("early"), "kept": leaverReading("late"), "spare": accessParked} {
 		l.ids["task "+name] = accessMust(l.self.Submit(ctx, spec))(t).ID
 		l.ids["job "+name] = accessMust(l.self.SubmitJob(ctx, leaverJob(spec)))(t).ID
