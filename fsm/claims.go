@@ -136,10 +136,11 @@ func (m *machine) markMovable(list []ClaimView) {
 		if !c.Movable {
 			continue
 		}
-		c.Avoids = slices.Concat(m.triedNodesOf(t), m.failingNodes(t, m.now))
+		avoided := slices.Concat(m.triedNodesOf(t), m.failingNodes(t, m.now))
 		for _, f := range (nodeSearch{m, t, m.now}).unitsToAvoid() {
-			c.Avoids = append(c.Avoids, f.Streak.Node)
+			avoided = append(avoided, f.Streak.Node)
 		}
+		c.avoided = &avoided
 	}
 }
 
@@ -287,8 +288,13 @@ type ClaimView struct {
 	Task           QueuedTask
 
 	// These are set only in a view with classes.
-	Movable bool     // it may start on another node that has the capacity free
-	Avoids  []NodeID // but not on these
+	Movable bool      // it may start on another node that has the capacity free
+	avoided *[]NodeID // a pointer, because released programs may compare views
+}
+
+// Avoids reports whether a movable task must not move to a node.
+func (c ClaimView) Avoids(id NodeID) bool {
+	return c.avoided != nil && slices.Contains(*c.avoided, id)
 }
 
 func (m *machine) viewClaims() (list []ClaimView) {

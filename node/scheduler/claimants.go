@@ -21,7 +21,7 @@ func (p *planner) moveClaimants() {
 		class := &pending{shape: c.Shape, tasks: []fsm.QueuedTask{c.Task}}
 		free := p.freeWorkersFor(class, c.Node)
 		fitsNowhere[demand{c.Shape, c.Node}] = len(free) == 0
-		free = slices.DeleteFunc(free, func(at int) bool { return slices.Contains(c.Avoids, p.workers[at].ID) })
+		free = slices.DeleteFunc(free, func(at int) bool { return c.Avoids(p.workers[at].ID) })
 		if len(free) == 0 {
 			continue
 		}
