@@ -11,8 +11,9 @@
 // The table is fixed, because an operation that two nodes judge differently
 // would depend on which one is asked.
 //
-// Ownership: a submitter may cancel its own tasks only. Reading is not divided
-// by owner: every viewer sees every task, its spec and its output.
+// Ownership: a submitter may cancel its own tasks only. A role holds in the
+// namespaces where it is bound, and there a viewer sees every owner's tasks,
+// with their specs and output. Other namespaces are hidden.
 //
 // # Grants
 //
