@@ -82,6 +82,8 @@ type WhoAmI struct {
 	User        *User  `json:"user,omitempty"`
 	SessionID   string `json:"session_id,omitempty"`
 	MFARequired bool   `json:"mfa_required,omitempty" doc:"The user must enroll a factor before doing anything else"`
+
+	HostAccount *HostAccount `json:"host_account,omitempty" doc:"The account that the caller's tasks can ask for"`
 }
 
 // SessionInfo describes a session.

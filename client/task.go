@@ -49,6 +49,9 @@ type TaskSpec struct {
 
 	AwaitBackground bool `json:"await_background,omitempty" doc:"When the command exits, give busy background processes up to 5s before they are killed; by default only its filters get that time"`
 
+	HostAccount bool     `json:"host_account,omitempty" doc:"Run as the host account that an admin has bound to the submitter, with its groups, USER and HOME. Mounts are used as that person; native tasks only"`
+	Hide        []string `json:"hide,omitempty" maxItems:"8" doc:"With host_account, directories of the host that the mounts show as empty, besides the CLI's own in the home"`
+
 	Preemptible bool `json:"preemptible,omitempty" doc:"Let other work of at least its priority stop the task, which then runs again without using a retry. Its grace is at most 2m, and on_lost cannot be fail"`
 
 	Runtime string `json:"runtime,omitempty" enum:"native,gvisor" doc:"gvisor gives the task a kernel of its own, with real users and root, and lets a workspace keep its processes. It needs an image, and implies writable; default native"`

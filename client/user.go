@@ -20,6 +20,8 @@ type User struct {
 
 	InvitedUntil *time.Time `json:"invited_until,omitempty" doc:"The user has not accepted their invitation, which expires at this time"`
 	RequireMFA   bool       `json:"require_mfa,omitempty" doc:"The user needs a second factor whatever their roles"`
+
+	HostAccount *HostAccount `json:"host_account,omitempty" doc:"The account that the user's tasks can ask for"`
 }
 
 // UserList is the response of Users.
@@ -47,6 +49,9 @@ type UserUpdate struct {
 
 	RequireMFA *bool  `json:"require_mfa,omitempty"`
 	ObjectID   string `json:"object_id,omitempty" doc:"Links an account that is still keyed by Entra's sub claim to the user's object ID"`
+
+	HostAccount       *HostAccount `json:"host_account,omitempty" doc:"Binds the user to this account. It needs the action bind-host-account, as does removing one"`
+	RemoveHostAccount bool         `json:"remove_host_account,omitempty"`
 }
 
 // PasswordChange is the request of ChangePassword.

@@ -37,17 +37,20 @@ func cutPath(ability string) (dir string, writable, ok bool) {
 }
 
 // Meets reports whether a node with these abilities meets one of a Shape's Needs: it
-// has that ability, or offers a tree that contains that path.
+// has that ability, or offers a tree that contains that path, or a range that contains that ID.
 func Meets(abilities []string, need string) bool {
-	wanted, writes, isPath := cutPath(need)
-	if !isPath {
-		return slices.Contains(abilities, need)
+	if _, _, isPath := cutPath(need); !isPath {
+		return slices.Contains(abilities, need) || meetsAccountNeed(abilities, need)
 	}
-	return slices.ContainsFunc(abilities, func(ability string) bool {
-		offered, writable, ok := cutPath(ability)
-		rest, below := strings.CutPrefix(wanted, strings.TrimSuffix(offered, "/"))
-		return ok && below && (rest == "" || rest[0] == '/') && (writable || !writes)
-	})
+	return slices.ContainsFunc(abilities, func(ability string) bool { return containsTree(ability, need) })
+}
+
+// containsTree reports whether one PathAbility allows all that another does.
+func containsTree(ability, need string) bool {
+	offered, writable, isOffer := cutPath(ability)
+	wanted, writes, isNeed := cutPath(need)
+	rest, below := strings.CutPrefix(wanted, strings.TrimSuffix(offered, "/"))
+	return isOffer && isNeed && below && (rest == "" || rest[0] == '/') && (writable || !writes)
 }
 
 // MissingAbility returns the first of a task's Abilities and Needs that the worker lacks, or "".

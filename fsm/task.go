@@ -223,6 +223,8 @@ type Spec struct {
 
 	// AwaitBackground lets all processes that the command has left run on for a moment, not only its filters.
 	AwaitBackground bool `cbor:"480,keyasint,omitempty" level:"11,await_background"`
+
+	RunAs *RunAs `cbor:"490,keyasint,omitempty" level:"11,host_account"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

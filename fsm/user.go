@@ -29,6 +29,8 @@ type User struct {
 
 	Invitation *Invitation `cbor:"14,keyasint,omitempty"` // until the user has set a password
 	RequireMFA bool        `cbor:"15,keyasint,omitempty"` // whatever their roles
+
+	HostAccount *HostAccount `cbor:"490,keyasint,omitempty"` // from HostAccountLevel
 }
 
 // Invitation is a link with which a new user sets a password. Its secret's digest is in
@@ -89,6 +91,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if c.User.HostAccount != nil {
+		return HostAccountLevel
+	}
 	if i := c.User.Invitation; i != nil && i.Through != "" {
 		return InventoryLevel
 	}
