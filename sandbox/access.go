@@ -10,6 +10,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -100,7 +101,7 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 	}
 	defer root.Close()
 	return s.awaitCall(func() error {
-		if err := becomeUser(s.who.host); err != nil {
+		if err := s.who.assume(); err != nil {
 			return fmt.Errorf("take on the sandbox's user: %w", err)
 		}
 		f := &Files{root: root, native: s}
@@ -116,12 +117,15 @@ func (s *Sandbox) Files(within string, use func(*Files) error) error {
 	})
 }
 
-// becomeUser changes only this thread, unlike the wrappers in package unix. The
+// assume changes only this thread, unlike the wrappers in package unix. The
 // effective ID matters too: root owns the launcher's user namespace, and so has
 // every capability in it.
-func becomeUser(user User) error {
+func (who identity) assume() error {
+	if _, _, e := unix.RawSyscall(unix.SYS_SETGROUPS, uintptr(len(who.groups)), uintptr(unsafe.Pointer(unsafe.SliceData(who.groups))), 0); e != 0 {
+		return e
+	}
 	const keep = ^uintptr(0)
-	for _, call := range [][4]uintptr{{unix.SYS_SETGROUPS}, {unix.SYS_SETRESGID, keep, uintptr(user.GID), keep}, {unix.SYS_SETRESUID, keep, uintptr(user.UID), keep}} {
+	for _, call := range [][4]uintptr{{unix.SYS_SETRESGID, keep, uintptr(who.host.GID), keep}, {unix.SYS_SETRESUID, keep, uintptr(who.host.UID), keep}} {
 		if _, _, e := unix.RawSyscall(call[0], call[1], call[2], call[3]); e != 0 {
 			return e
 		}

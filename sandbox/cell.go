@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -67,12 +68,13 @@ type grants struct {
 	user         *User
 	attachments  []Attachment
 	devices      *Devices
+	account      *HostAccount
 
 	secretsLater bool // mount SecretsFolder now, and fill it in fit
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, false}
+	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, s.Account, false}
 }
 
 // none says whether there is nothing to attach.
@@ -99,7 +101,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if c.uid, err = c.rt.takeUser(); err != nil {
 		return err
 	}
-	if c.who, err = c.rt.identityOf(c.uid, hostUserOf(g.mounts)); err != nil {
+	if c.who, err = c.rt.identityOf(c.uid, g); err != nil {
 		return err
 	}
 	if c.l, err = c.rt.launch(); err != nil {
@@ -160,6 +162,14 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		streams[0] = g.stdin
 	}
 	files := slices.Concat(streams, procs, shown, trees, granted)
+	if g.account != nil {
+		ns, err := c.openAccount(&req, g)
+		if err != nil {
+			return err
+		}
+		defer ns.Close()
+		files = append(files, ns)
+	}
 	c.network = g.network
 	if g.network != NetworkNone {
 		if ns := c.rt.networks.take(g.owner); ns != nil {
@@ -292,6 +302,9 @@ func (c *cell) explain(req request, e unix.Errno) error {
 	if _, a, err := c.l.call(req, nil); err == nil && a.Step != "" {
 		step = a.Step
 	}
+	if target, ok := strings.CutPrefix(step, mountPointStep); ok {
+		return badMountPoint(target, e)
+	}
 	return &ErrCannotIsolate{
 		Ability: "setup",
 		Reason:  fmt.Sprintf("%s: %v", step, e),
@@ -301,10 +314,14 @@ func (c *cell) explain(req request, e unix.Errno) error {
 
 func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, err error) {
 	owner := func(uid, gid uint32) (int, error) {
-		fd, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerUID: uid, OwnerGID: gid}, nil)
+		fd, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerUID: uid, OwnerGID: gid, AllGroups: c.rt.groups.shared}, nil)
 		return fd, err
 	}
-	for i, m := range g.mounts {
+	for _, i := range mountOrder(g.mounts) {
+		m := g.mounts[i]
+		if inFile := slices.ContainsFunc(targets, func(t mountTarget) bool { return !t.Dir && within(m.Target, t.Target) }); inFile {
+			return files, nil, badMountPoint(m.Target, unix.ENOTDIR)
+		}
 		m.off = c.rt.off
 		fd, dir, err := openInTime(m, func() (int, bool, error) { return openGrant(m, fmt.Sprintf("Mounts[%d].Source", i), owner) })
 		if err != nil {
@@ -312,7 +329,10 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		}
 		c.meets = c.meets || dir
 		files = append(files, os.NewFile(uintptr(fd), m.Source))
-		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable})
+		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable, Nested: outerOf(g.mounts, i) >= 0})
+	}
+	if files, targets, err = addCovers(g, files, targets); err != nil {
+		return files, nil, err
 	}
 	if len(g.secrets) > 0 || g.secretsLater {
 		f, err := openSecrets()

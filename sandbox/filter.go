@@ -18,7 +18,7 @@ var setupCalls = []int{
 	unix.SYS_CLONE3, unix.SYS_UNSHARE, unix.SYS_SETNS,
 	unix.SYS_MOUNT, unix.SYS_UMOUNT2, unix.SYS_MOVE_MOUNT, unix.SYS_PIVOT_ROOT, unix.SYS_CHROOT,
 	unix.SYS_FSOPEN, unix.SYS_FSCONFIG, unix.SYS_FSMOUNT, unix.SYS_OPEN_TREE,
-	unix.SYS_SETHOSTNAME, unix.SYS_PRLIMIT64,
+	unix.SYS_SETHOSTNAME, unix.SYS_PRLIMIT64, unix.SYS_OPENAT2,
 }
 
 // filterCalls puts this thread, and all inits that it forks, behind the tasks'

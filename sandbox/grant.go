@@ -19,7 +19,11 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 		fd, err := grantSelf()
 		return fd, false, err
 	}
-	src, err := openSource(m)
+	var src int
+	err = m.account.call(func() (err error) {
+		src, err = openSource(m)
+		return err
+	})
 	if errors.Is(err, unix.ELOOP) {
 		return -1, false, invalid(field, "%s has a symbolic link in it: give the path that it leads to", m.Source)
 	}

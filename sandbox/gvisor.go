@@ -243,6 +243,9 @@ func (g *GVisor) newAdmitted(spec Spec, program AgentProgram) (*Guest, error) {
 
 // ValidateForGVisor reports the first grant or limit that gVisor cannot provide, as *ErrInvalidSpec.
 func (s Spec) ValidateForGVisor() error {
+	if s.Account != nil {
+		return invalid("Account", "needs the native runtime")
+	}
 	for i, m := range s.Mounts {
 		if m.HostUser != (User{}) {
 			return invalid(fmt.Sprintf("Mounts[%d].Source", i), "is offered under an account of the host, which gVisor cannot use")

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -251,7 +252,9 @@ func (b *jailBuilder) addGrants() error {
 			return err
 		}
 	}
-	for i, m := range g.spec.Mounts {
+	placed := map[int]string{} // by index
+	for _, i := range mountOrder(g.spec.Mounts) {
+		m := g.spec.Mounts[i]
 		fd, isDir, err := openGrant(m, fmt.Sprintf("Mounts[%d].Source", i), func(uid, gid uint32) (int, error) {
 			return newIDMapping(User{uid, gid}, user)
 		})
@@ -260,6 +263,14 @@ func (b *jailBuilder) addGrants() error {
 		}
 		if err := b.share(os.NewFile(uintptr(fd), m.Source), mountTarget{Target: m.Target, Dir: isDir}); err != nil {
 			return err
+		}
+		placed[i] = "." + b.binds[len(b.binds)-1].source
+		if outer := outerOf(g.spec.Mounts, i); outer >= 0 {
+			// gVisor looks again, but only in the guest's own files.
+			point := placed[outer] + strings.TrimPrefix(m.Target, g.spec.Mounts[outer].Target)
+			if err := checkMountPoint(unix.AT_FDCWD, point, isDir); err != nil {
+				return badMountPoint(m.Target, err)
+			}
 		}
 	}
 	return nil

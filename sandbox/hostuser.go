@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"syscall"
@@ -13,54 +14,96 @@ import (
 // MaxHostUsers keeps the launcher's ID maps within the page that the kernel accepts.
 const MaxHostUsers = 64
 
+// MaxAccountRanges does the same for each of Config.AccountUIDs and AccountGIDs.
+const MaxAccountRanges = 16
+
+// IDRange is the host's user or group IDs from First to Last.
+type IDRange struct{ First, Last uint32 }
+
+func (r IDRange) size() int { return int(r.Last-r.First) + 1 }
+
 // idMap is the user or group IDs of the launcher's namespace: the range, then the extra ones.
 type idMap struct {
 	base, count int
-	extra       []uint32 // IDs on the host
+	extra       []IDRange // ascending and disjoint
+	shared      bool      // the IDs from sharedIDOffset up are there too, unchanged
 }
 
 // idMaps returns the maps for a configuration whose range has been checked.
 func idMaps(cfg Config) (users, groups idMap, err error) {
-	users = idMap{base: cfg.UIDBase, count: cfg.UIDCount}
-	groups = users
 	if len(cfg.HostUsers) > MaxHostUsers {
 		return users, groups, fmt.Errorf("%d host users, at most %d", len(cfg.HostUsers), MaxHostUsers)
 	}
-	for _, u := range cfg.HostUsers {
-		if err := users.add(u.UID); err != nil {
-			return users, groups, fmt.Errorf("host user %w", err)
-		}
-		if err := groups.add(u.GID); err != nil {
-			return users, groups, fmt.Errorf("host group %w", err)
-		}
+	if n := max(len(cfg.AccountUIDs), len(cfg.AccountGIDs)); n > MaxAccountRanges {
+		return users, groups, fmt.Errorf("%d ranges of accounts, at most %d", n, MaxAccountRanges)
 	}
+	uids, gids := slices.Clone(cfg.AccountUIDs), slices.Clone(cfg.AccountGIDs)
+	for _, u := range cfg.HostUsers {
+		uids = append(uids, IDRange{u.UID, u.UID})
+		gids = append(gids, IDRange{u.GID, u.GID})
+	}
+	if users, err = newIDMap(cfg, uids); err != nil {
+		return users, groups, fmt.Errorf("host user %w", err)
+	}
+	if groups, err = newIDMap(cfg, gids); err != nil {
+		return users, groups, fmt.Errorf("host group %w", err)
+	}
+	groups.shared = hasSharedIDs() && cfg.UIDBase+cfg.UIDCount <= sharedIDOffset
 	return users, groups, nil
 }
 
-func (m *idMap) add(id uint32) error {
-	switch {
-	case id == 0 || id > maxUserID:
-		return fmt.Errorf("%d: want an ID from 1 to %d", id, maxUserID)
-	case int(id) >= m.base && int(id) < m.base+m.count:
-		return fmt.Errorf("%d is in the range of the sandboxes' own IDs", id)
-	case !slices.Contains(m.extra, id):
-		m.extra = append(m.extra, id)
+func newIDMap(cfg Config, extra []IDRange) (idMap, error) {
+	m := idMap{base: cfg.UIDBase, count: cfg.UIDCount}
+	slices.SortFunc(extra, func(a, b IDRange) int { return cmp.Compare(a.First, b.First) })
+	for _, r := range extra {
+		switch last := len(m.extra) - 1; {
+		case r.First == 0 || r.First > r.Last || r.Last > maxUserID:
+			return m, fmt.Errorf("%d: want an ID from 1 to %d", r.First, maxUserID)
+		case int(r.Last) >= m.base && int(r.First) < m.base+m.count:
+			return m, fmt.Errorf("%d is in the range of the sandboxes' own IDs", max(int(r.First), m.base))
+		case last >= 0 && r.First <= m.extra[last].Last:
+			m.extra[last].Last = max(m.extra[last].Last, r.Last)
+		default:
+			m.extra = append(m.extra, r)
+		}
 	}
-	return nil
+	return m, nil
 }
 
 // inside returns an extra ID as the launcher sees it.
 func (m idMap) inside(id uint32) (int, bool) {
-	i := slices.Index(m.extra, id)
-	return m.count + i, i >= 0
+	next := m.count
+	for _, r := range m.extra {
+		if r.First <= id && id <= r.Last {
+			return next + int(id-r.First), true
+		}
+		next += r.size()
+	}
+	return 0, false
 }
 
 func (m idMap) mappings() []syscall.SysProcIDMap {
 	list := []syscall.SysProcIDMap{{ContainerID: 0, HostID: m.base, Size: m.count}}
-	for i, id := range m.extra {
-		list = append(list, syscall.SysProcIDMap{ContainerID: m.count + i, HostID: int(id), Size: 1})
+	next := m.count
+	for _, r := range m.extra {
+		list = append(list, syscall.SysProcIDMap{ContainerID: next, HostID: int(r.First), Size: r.size()})
+		next += r.size()
+	}
+	if m.shared {
+		list = append(list, syscall.SysProcIDMap{ContainerID: sharedIDOffset, HostID: sharedIDOffset, Size: maxSharedID + 1})
 	}
 	return list
+}
+
+// otherGroups returns the lines of a gid_map that give every group but one and root's an ID that no
+// process has. The kernel lets nobody write to a file whose group a mount does not map, not even its owner.
+func otherGroups(except uint32) (lines string) {
+	for _, r := range []IDRange{{1, min(except-1, maxSharedID)}, {except + 1, maxSharedID}} {
+		if r.First <= r.Last {
+			lines += idRange(r.First, sharedIDOffset+r.First, r.size())
+		}
+	}
+	return lines
 }
 
 // hostUserOf returns the account that some mounts ask for, or the zero User.
@@ -87,21 +130,31 @@ func validHostUsers(mounts []Mount) error {
 // identity is who a sandbox is outside itself.
 type identity struct {
 	host     User
-	uid, gid int // in the launcher's namespace
+	groups   []uint32 // supplementary, on the host
+	uid, gid int      // in the launcher's namespace
 }
 
-// identityOf returns the identity for a slot of the range, or that of a host user if one is given.
-func (r *Runtime) identityOf(slot int, hostUser User) (identity, error) {
-	if hostUser == (User{}) {
+// identityOf returns the identity for a slot of the range, or that of a host user if the grants have one.
+func (r *Runtime) identityOf(slot int, g grants) (identity, error) {
+	who := identity{host: hostUserOf(g.mounts)}
+	if g.account != nil {
+		who = identity{host: g.account.user(), groups: g.account.supplementary()}
+	} else if who.host == (User{}) {
 		id := uint32(r.uidBase + slot)
 		return identity{host: User{id, id}, uid: slot, gid: slot}, nil
 	}
-	uid, knownUser := r.users.inside(hostUser.UID)
-	gid, knownGroup := r.groups.inside(hostUser.GID)
+	var knownUser, knownGroup bool
+	who.uid, knownUser = r.users.inside(who.host.UID)
+	who.gid, knownGroup = r.groups.inside(who.host.GID)
 	if !knownUser || !knownGroup {
-		return identity{}, invalid("Mounts", "host user %d:%d is not in Config.HostUsers", hostUser.UID, hostUser.GID)
+		return identity{}, invalid("Mounts", "host user %d:%d is not in Config.HostUsers, or the ranges of accounts", who.host.UID, who.host.GID)
 	}
-	return identity{host: hostUser, uid: uid, gid: gid}, nil
+	for _, group := range who.groups {
+		if _, known := r.groups.inside(group); !known {
+			return identity{}, invalid("Account", "group %d is not in Config.AccountGIDs", group)
+		}
+	}
+	return who, nil
 }
 
 // ids returns the user and group, for chown.

@@ -109,7 +109,8 @@ type script struct {
 	names []string
 	full  bool
 
-	ruleFD int // see the function
+	ruleFD   int // see the function
+	uid, gid int // of the task, in the launcher's namespace
 }
 
 // What a child does after its script.

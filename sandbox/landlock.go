@@ -91,22 +91,33 @@ func (s *script) landlock(abi int, req request) {
 		s.landlockAllow("/proc", file)
 	}
 	for _, m := range req.Mounts {
+		rights := file
+		if m.Dir {
+			rights = tree
+		}
 		switch {
-		case m.Root && m.Writable: // that includes /proc, hence readOnlyProc
+		case !m.Writable:
+		case m.Root: // that includes /proc, hence readOnlyProc
 			s.landlockAllow("/", tree)
-		case m.Writable && m.Dir:
-			s.landlockAllow(m.Target, tree)
-		case m.Writable:
-			s.landlockAllow(m.Target, file)
+		case m.Nested:
+			s.openMountPoint(m.Target)
+			s.landlockAllowOpened(m.Target, rights)
+		default:
+			s.landlockAllow(m.Target, rights)
 		}
 	}
 	s.do("enforce the Landlock rules", unix.SYS_LANDLOCK_RESTRICT_SELF, rRuleset, 0)
 }
 
 func (s *script) landlockAllow(path string, rights uint64) {
+	s.do("open "+path, unix.SYS_OPENAT, unix.AT_FDCWD, path, unix.O_PATH|unix.O_CLOEXEC, 0).into(rFile)
+	s.landlockAllowOpened(path, rights)
+}
+
+// landlockAllowOpened adds a rule for the path that is open in rFile.
+func (s *script) landlockAllowOpened(path string, rights uint64) {
 	rule := binary.NativeEndian.AppendUint64(nil, rights)
 	rule = binary.NativeEndian.AppendUint32(rule, uint32(s.ruleFD))
-	s.do("open "+path, unix.SYS_OPENAT, unix.AT_FDCWD, path, unix.O_PATH|unix.O_CLOEXEC, 0).into(rFile)
 	s.do("place "+path, unix.SYS_DUP3, rFile, s.ruleFD, unix.O_CLOEXEC)
 	s.do("allow changes in "+path, unix.SYS_LANDLOCK_ADD_RULE, rRuleset, unix.LANDLOCK_RULE_PATH_BENEATH, s.bytes(rule), 0)
 }

@@ -152,6 +152,8 @@ func (l *launcher) serve() error {
 		l.removeFence(req.Fence)
 	case kindOwner:
 		fd, err = l.ownerNamespace(req)
+	case kindAccount:
+		fd, err = l.accountNamespace(req)
 	default:
 		err = fmt.Errorf("unknown request %q", req.Kind)
 	}
@@ -281,11 +283,12 @@ func (l *launcher) ownerNamespace(req request) (int, error) {
 	defer unix.Close(pidfd)
 	defer func() { _ = unix.PidfdSendSignal(pidfd, unix.SIGKILL, nil, 0) }()
 	proc := "/proc/" + strconv.Itoa(pid)
-	for file, line := range map[string]string{
-		"/uid_map": fmt.Sprintf("%d %d 1\n", req.OwnerUID, req.UID),
-		"/gid_map": fmt.Sprintf("%d %d 1\n", req.OwnerGID, req.GID),
-	} {
-		if err := os.WriteFile(proc+file, []byte(line), 0); err != nil {
+	groups := idRange(req.OwnerGID, uint32(req.GID), 1)
+	if req.AllGroups {
+		groups += otherGroups(req.OwnerGID)
+	}
+	for file, lines := range map[string]string{"/uid_map": idRange(req.OwnerUID, uint32(req.UID), 1), "/gid_map": groups} {
+		if err := os.WriteFile(proc+file, []byte(lines), 0); err != nil {
 			return -1, fmt.Errorf("map the grant's owner: %w", err)
 		}
 	}

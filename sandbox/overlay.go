@@ -283,7 +283,7 @@ func (s *stage) prepareTreeTmp(merged *os.Root, build bool) error {
 		_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
 	}
 	for i, m := range s.targets {
-		if !within(m.Target, tmp.Target) {
+		if !within(m.Target, tmp.Target) || m.Nested {
 			continue
 		}
 		if err := makeMountPoint(merged, m); err != nil {
@@ -389,7 +389,9 @@ func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) err
 		carried = slices.Concat(carriedDirs, NodeSkeleton().mountPoints())
 		sudo = nodeSudoPath
 	}
-	points := slices.DeleteFunc(slices.Clone(s.targets), func(m mountTarget) bool { return inScratch(m.Target) || within(m.Target, BuildDir) })
+	points := slices.DeleteFunc(slices.Clone(s.targets), func(m mountTarget) bool {
+		return inScratch(m.Target) || within(m.Target, BuildDir) || m.Nested
+	})
 	for _, dir := range carried {
 		if dir != "/tmp" || !ownTmp {
 			points = append(points, mountTarget{Target: dir, Dir: true})

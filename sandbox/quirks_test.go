@@ -87,7 +87,8 @@ func TestUserNamespaceIsCreatedWithSysAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := newScript(im, 0, thenExit)
-	s.identity(defaultUIDStart, defaultUIDStart, User{taskID, taskID}, 0, 0)
+	s.setIDs(defaultUIDStart, defaultUIDStart)
+	s.ownUserNamespace(User{taskID, taskID})
 	steps := s.steps[:slices.IndexFunc(s.steps, func(st step) bool { return st.trap == unix.SYS_UNSHARE })]
 	var caps [2]unix.CapUserData
 	var uid int

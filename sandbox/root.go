@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -19,37 +18,15 @@ import (
 
 // template makes that namespace and keeps it open.
 func (l *launcher) template() error {
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return fmt.Errorf("make a socket for the template of roots: %w", err)
-	}
-	defer closeAll(pair[:1])
-	names, err := l.writeTemplate(pair[1])
-	if err != nil {
+	err := l.withHolder(unix.CLONE_NEWNS, l.writeTemplate, func(proc string) (err error) {
+		l.root, err = unix.Open(proc+"/ns/mnt", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		if err == nil && l.class.off&ctlHost != 0 {
+			l.below, err = unix.Open(proc+"/root", unix.O_PATH|unix.O_CLOEXEC, 0)
+		}
 		return err
-	}
-	pid, pidfd, err := l.clone(unix.CLONE_NEWNS)
-	unix.Close(pair[1])
+	})
 	if err != nil {
-		return err
-	}
-	defer unix.Close(pidfd)
-	defer func() { _ = unix.PidfdSendSignal(pidfd, unix.SIGKILL, nil, 0) }()
-	b := make([]byte, reportSize+1)
-	n, err := unix.Read(pair[0], b)
-	if rep, failed := decodeReport(b[:max(n, 0)]); failed {
-		return fmt.Errorf("make the template of roots: %s: %w", names[rep.Step], unix.Errno(rep.Errno))
-	}
-	if err != nil || n != 1 {
-		return fmt.Errorf("make the template of roots: its process died (%d, %v)", n, err)
-	}
-	proc := "/proc/" + strconv.Itoa(pid)
-	l.root, err = unix.Open(proc+"/ns/mnt", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err == nil && l.class.off&ctlHost != 0 {
-		l.below, err = unix.Open(proc+"/root", unix.O_PATH|unix.O_CLOEXEC, 0)
-	}
-	if err != nil {
-		return fmt.Errorf("open the template of roots: %w", err)
+		return fmt.Errorf("make the template of roots: %w", err)
 	}
 	return nil
 }
@@ -182,6 +159,10 @@ func (s *script) grants(l *launcher, mounts []mountTarget, fds []int) {
 }
 
 func (s *script) grant(m mountTarget, fd int) {
+	if m.Nested {
+		s.innerGrant(m, fd)
+		return
+	}
 	for i := 1; i < len(m.Target); i++ {
 		if m.Target[i] == '/' {
 			// /tmp exists, and grants may share parents.

@@ -173,7 +173,7 @@ func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
 		return nil, err
 	}
 	defer source.Close()
-	points := slices.DeleteFunc(slices.Clone(targets), func(m mountTarget) bool { return inScratch(m.Target) })
+	points := slices.DeleteFunc(slices.Clone(targets), func(m mountTarget) bool { return inScratch(m.Target) || m.Nested })
 	for _, dir := range carriedDirs {
 		points = append(points, mountTarget{Target: dir, Dir: true})
 	}
@@ -203,14 +203,7 @@ func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
 }
 
 func hasMountPoint(root *os.File, m mountTarget) bool {
-	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_SYMLINKS}
-	fd, err := unix.Openat2(int(root.Fd()), m.Target, &how)
-	if err != nil {
-		return false
-	}
-	defer unix.Close(fd)
-	var st unix.Stat_t
-	return unix.Fstat(fd, &st) == nil && (st.Mode&unix.S_IFMT == unix.S_IFDIR) == m.Dir
+	return checkMountPoint(int(root.Fd()), m.Target, m.Dir) == nil
 }
 
 // overlay puts a layer of empty mount points over the others, hiding any link in their
@@ -260,7 +253,7 @@ func (s *script) rootFS(l *launcher, kind mountTarget, root int, mounts []mountT
 	s.do("enter the image", unix.SYS_FCHDIR, root)
 	s.pivot()
 	for i, m := range mounts {
-		if inScratch(m.Target) {
+		if inScratch(m.Target) || m.Nested {
 			s.grant(m, fds[i])
 		} else {
 			s.do("attach the grant at "+m.Target, unix.SYS_MOVE_MOUNT, fds[i], "", unix.AT_FDCWD, m.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)

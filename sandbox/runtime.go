@@ -28,6 +28,8 @@ type Config struct {
 	UIDBase, UIDCount int
 	// HostUsers are the accounts that a Mount may name. Root is refused.
 	HostUsers []User
+	// AccountUIDs and AccountGIDs are the IDs that a Spec's Account may have.
+	AccountUIDs, AccountGIDs []IDRange
 	// Warm is how many sandboxes are kept ready from the first task on, and
 	// WarmMax how many at most when many are asked for at a time; at least Warm.
 	// Each takes some 0.5 MiB and saves its task some ms. Zero keeps none; every

@@ -61,7 +61,7 @@ type Sandbox struct {
 func newSandbox(r *Runtime, spec Spec) *Sandbox {
 	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, ending: spec.Ending, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
 	// A warm cell already has its stdin, its user, its /dev and its Landlock rules.
-	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil || spec.Devices != nil
+	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil || spec.Devices != nil || spec.Account != nil
 	s.granted = len(spec.Mounts) > 0 && !spec.proof() || spec.Devices != nil
 	s.devices = spec.Devices
 	for _, m := range spec.Mounts {

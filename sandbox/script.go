@@ -69,6 +69,7 @@ const plain = unix.MS_NOSUID | unix.MS_NODEV
 func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s := l.script(req.Off, thenTask)
 	s.ruleFD = ruleFD(fds)
+	s.uid, s.gid = req.UID, req.GID
 	sock, streams, rest := fds[0], fds[1:1+numStreams], fds[1+numStreams:]
 	cgroups, rest := rest[:req.Cgroups], rest[req.Cgroups:]
 	shown, rest := rest[:len(req.CgroupView)], rest[len(req.CgroupView):]
@@ -82,6 +83,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s.signals(l.ignored)
 	s.root(l, req, trees)
 	s.attachCgroupView(req.CgroupView, shown)
+	s.account(req.Account)
 	s.grants(l, req.Mounts, mounts)
 	if req.Writable && !req.WritableProc {
 		s.readOnlyProc()
@@ -92,7 +94,14 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 		s.group = 0
 	}
 	s.do("set hostname", unix.SYS_SETHOSTNAME, "sandbox", len("sandbox"))
-	s.identity(req.UID, req.GID, *cmp.Or(req.User, &User{taskID, taskID}), l.lastCap, req.Watches)
+	s.group = ctlUser
+	s.setIDs(req.UID, req.GID)
+	if req.Account != nil {
+		s.do("enter the account's user namespace", unix.SYS_SETNS, mounts[len(req.Mounts)], unix.CLONE_NEWUSER)
+	} else {
+		s.ownUserNamespace(*cmp.Or(req.User, &User{taskID, taskID}))
+	}
+	s.dropPrivileges(l.lastCap, req.Watches)
 	s.group = ctlNoNewPrivs
 	s.do("set no_new_privs", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	s.rlimits(l.limits, req)
@@ -111,6 +120,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 // waits already, and gives its scratch folders another size. No task has run in there: nobody can be in the way.
 func (l *launcher) writeAttach(req request, fds []int) ([]string, error) {
 	s := l.script(req.Off, thenExit)
+	s.uid, s.gid = req.UID, req.GID
 	s.do("keep the socket", unix.SYS_DUP3, fds[0], initSock, unix.O_CLOEXEC)
 	s.do("enter the sandbox's mounts", unix.SYS_SETNS, fds[1], unix.CLONE_NEWNS)
 	if req.TmpBytes > 0 {
@@ -165,23 +175,29 @@ func (s *script) stamps() {
 	s.group = 0
 }
 
-// identity gives up root of the launcher's namespace for a user of its own, and
-// puts that user into a namespace where it is the only one and owns nothing:
-// mounts, network and processes belong to the launcher's namespace.
-func (s *script) identity(uid, gid int, inside User, lastCap int, watches int64) {
-	s.group = ctlUser
-	// Ubuntu's AppArmor restricts a user namespace whose creator lacks CAP_SYS_ADMIN. The
-	// unshare below resets this bit and drops all capabilities in the launcher's namespace.
+// setIDs gives up root of the launcher's namespace for a user of its own.
+func (s *script) setIDs(uid, gid int) {
+	// Ubuntu's AppArmor restricts a user namespace whose creator lacks CAP_SYS_ADMIN. Entering
+	// one resets this bit and drops all capabilities in the launcher's namespace.
 	const noSetuidFixup = 1 << 2
 	s.do("keep capabilities until the unshare", unix.SYS_PRCTL, unix.PR_SET_SECUREBITS, noSetuidFixup)
 	s.do("set group", unix.SYS_SETRESGID, gid, gid, gid)
 	s.do("set user", unix.SYS_SETRESUID, uid, uid, uid)
+}
+
+// ownUserNamespace puts the user into a namespace where it is the only one and owns
+// nothing: mounts, network and processes belong to the launcher's namespace.
+func (s *script) ownUserNamespace(inside User) {
 	// Files in /proc/self belong to root while a process is not dumpable.
 	s.do("be dumpable for the maps", unix.SYS_PRCTL, unix.PR_SET_DUMPABLE, 1)
 	s.do("unshare the user namespace", unix.SYS_UNSHARE, unix.CLONE_NEWUSER)
-	s.procFile("self/uid_map", fmt.Sprintf("%d %d 1", inside.UID, uid))
+	s.procFile("self/uid_map", fmt.Sprintf("%d %d 1", inside.UID, s.uid))
 	s.procFile("self/setgroups", "deny")
-	s.procFile("self/gid_map", fmt.Sprintf("%d %d 1", inside.GID, gid))
+	s.procFile("self/gid_map", fmt.Sprintf("%d %d 1", inside.GID, s.gid))
+}
+
+// dropPrivileges follows the entry into the sandbox's user namespace.
+func (s *script) dropPrivileges(lastCap int, watches int64) {
 	s.watches(watches)
 	s.group = ctlNested
 	s.do("open max_user_namespaces", unix.SYS_OPENAT, rUserSysctl, "max_user_namespaces", unix.O_WRONLY|unix.O_CLOEXEC, 0).into(rFile)

@@ -74,6 +74,8 @@ type Spec struct {
 	Overlay *Overlay // nil is none
 	User    *User    // nil is 1000:1000
 
+	Account *HostAccount // nil is none; not on gVisor
+
 	Volume *Volume // nil is none
 	// VolumeLayers are host directories that show through Volume, copy-on-write, the
 	// topmost first. They are like Overlay.Layers in all other respects.
@@ -110,7 +112,8 @@ type Scratch struct {
 }
 
 // Mount grants one host file or folder. The grant covers one file system: what
-// the host has mounted below Source is not part of it.
+// the host has mounted below Source is not part of it. Target may lie inside
+// another mount, if it exists there and no symbolic link leads to it.
 //
 // A writable Source must belong to a user and group other than root, and its
 // file system must support idmapped mounts. There is no quota on what the task
@@ -126,6 +129,8 @@ type Mount struct {
 	// HostUser, unless it is zero, is one of Config.HostUsers. The whole sandbox then runs
 	// under that account, and Source's permissions apply to it, whatever its owner and file system.
 	HostUser User
+
+	account *HostAccount // the spec's
 
 	self bool    // Source is this program: for Prove
 	off  control // for tests: leave setuid bits in force, say
@@ -256,8 +261,10 @@ func (s Spec) normalize() (Spec, error) {
 		return s, invalid("Network", "%q, want %s or %s", s.Network, NetworkLoopback, NetworkNone)
 	}
 	var err error
-	s.Limits, err = s.Limits.normalize()
-	return s, err
+	if s.Limits, err = s.Limits.normalize(); err != nil {
+		return s, err
+	}
+	return s.withAccount()
 }
 
 func validID(id string) error {
@@ -368,15 +375,17 @@ func validMounts(mounts []Mount) error {
 		if m.Source == "/" {
 			return invalid(field+".Source", "the whole host cannot be granted")
 		}
-		if err := validTarget(field+".Target", m.Target, mounts[:i]); err != nil {
+		if err := validTarget(field+".Target", m.Target, nil); err != nil {
 			return err
+		}
+		if j := slices.IndexFunc(mounts[:i], func(o Mount) bool { return o.Target == m.Target }); j >= 0 {
+			return invalid(field+".Target", "%s is the target of Mounts[%d] too", m.Target, j)
 		}
 	}
 	return validHostUsers(mounts)
 }
 
-// validTarget checks where something is to be attached, beside the grants
-// before it.
+// validTarget checks where something is to be attached, beside some grants.
 func validTarget(field, target string, others []Mount) error {
 	if err := cleanAbsolute(field, target); err != nil {
 		return err

@@ -16,8 +16,8 @@ import (
 
 // request asks the launcher for one init. Its descriptors are, in order: the
 // init's end of its socket, the command's three streams, Cgroups cgroup.procs
-// files, one mount per entry of CgroupView, DeviceTrees mounts, one per entry of Mounts, and a
-// network namespace if Joins.
+// files, one mount per entry of CgroupView, DeviceTrees mounts, one per entry of Mounts, the
+// user namespace of an Account, and a network namespace if Joins.
 type request struct {
 	Kind      string        `json:"kind"`
 	UID       int           `json:"uid"` // within the launcher's user namespace, never 0
@@ -42,6 +42,9 @@ type request struct {
 	Step      int           `json:"step,omitempty"`
 	Until     int64         `json:"until,omitempty"` // kindHold and kindFence: ns of CLOCK_BOOTTIME
 
+	AllGroups bool            `json:"all_groups,omitempty"` // kindOwner: add otherGroups
+	Account   *accountRequest `json:"account,omitempty"`
+
 	CgroupView []string `json:"cgroup_view,omitempty"` // where the sandbox sees its cgroups
 
 	DeviceTrees  int  `json:"device_trees,omitempty"`  // 0, or as many as deviceTrees
@@ -58,7 +61,11 @@ type request struct {
 
 // descriptors counts those of a request for a sandbox, without the network namespace.
 func (r request) descriptors() int {
-	return 1 + numStreams + r.Cgroups + len(r.CgroupView) + r.DeviceTrees + len(r.Mounts)
+	n := 1 + numStreams + r.Cgroups + len(r.CgroupView) + r.DeviceTrees + len(r.Mounts)
+	if r.Account != nil {
+		n++
+	}
+	return n
 }
 
 type fenceMove struct {
@@ -70,6 +77,7 @@ type fenceMove struct {
 const (
 	kindSandbox = "sandbox" // an init; answered with its pidfd
 	kindOwner   = "owner"   // a user namespace for an idmapped mount; answered with it
+	kindAccount = "account" // the user namespace of a sandbox with an account; likewise
 	kindHold    = "hold"    // the deadline of every sandbox
 	kindFence   = "fence"   // the deadline of one sandbox; its descriptors are those of heldFence
 	kindMove    = "move"    // new values for such deadlines
@@ -86,6 +94,7 @@ type mountTarget struct {
 	Writable bool   `json:"writable"`
 	Root     bool   `json:"root,omitempty"`     // see rootfs.go
 	Prepared bool   `json:"prepared,omitempty"` // its mount point exists
+	Nested   bool   `json:"nested,omitempty"`   // its mount point is in an earlier grant
 	NoSuid   bool   `json:"-"`                  // for a guest; no native mount honours setuid bits
 
 	NodePrograms bool `json:"node_programs,omitempty"` // with Root; see Spec

@@ -1,0 +1,306 @@
+package sandbox
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// HostAccount is a person's account on the host, within Config.AccountUIDs and AccountGIDs. A
+// sandbox that has one runs under it, and reaches its mounts only as that person could.
+// Without a RootFS, it also has the account's IDs and names inside.
+type HostAccount struct {
+	Name   string
+	UID    uint32
+	Groups []Group // the first is the primary one
+	Home   string
+	// Hidden are host directories that every mount shows as empty. They may have links in them.
+	Hidden []string
+}
+
+// Group is a group of a HostAccount.
+type Group struct {
+	Name string // may be empty
+	ID   uint32
+}
+
+// maxAccountGroups keeps a gid_map within the page that the kernel accepts.
+const maxAccountGroups = 64
+
+func (a *HostAccount) user() User { return User{a.UID, a.Groups[0].ID} }
+
+func (a *HostAccount) supplementary() (ids []uint32) {
+	for _, g := range a.Groups[1:] {
+		ids = append(ids, g.ID)
+	}
+	return ids
+}
+
+// withAccount checks the spec's account, and gives it to every mount.
+func (s Spec) withAccount() (Spec, error) {
+	a := s.Account
+	if a == nil {
+		return s, nil
+	}
+	if len(a.Groups) == 0 || len(a.Groups) > maxAccountGroups {
+		return s, invalid("Account", "%d groups, want 1 to %d", len(a.Groups), maxAccountGroups)
+	}
+	fields := a.Name + a.Home
+	for _, g := range a.Groups {
+		fields += g.Name
+	}
+	if strings.ContainsAny(fields, ":\n\x00") {
+		return s, invalid("Account", "a name or the home has a colon or a control character")
+	}
+	s.Mounts = slices.Clone(s.Mounts)
+	for i := range s.Mounts {
+		s.Mounts[i].HostUser = a.user()
+		s.Mounts[i].account = a
+	}
+	return s, nil
+}
+
+// call runs f with the account's credentials, or with the node's if a is nil. An NFS
+// server gives root no access to a home, and a local file system gives it too much.
+func (a *HostAccount) call(f func() error) error {
+	if a == nil {
+		return f()
+	}
+	return awaitThread(func() error {
+		if err := (identity{host: a.user(), groups: a.supplementary()}).assume(); err != nil {
+			return fmt.Errorf("take on the account %s: %w", a.Name, err)
+		}
+		return f()
+	})
+}
+
+// etcFiles returns /etc/passwd and /etc/group with the account in place of the usual user.
+func (a *HostAccount) etcFiles() (passwd, group string) {
+	passwd = fmt.Sprintf("root:x:0:0:root:/:/usr/sbin/nologin\n%s:x:%d:%d::%s:/bin/bash\n", a.Name, a.UID, a.Groups[0].ID, a.Home)
+	group = "root:x:0:\n"
+	for _, g := range a.Groups {
+		group += fmt.Sprintf("%s:x:%d:%s\n", cmp.Or(g.Name, fmt.Sprint(g.ID)), g.ID, a.Name)
+	}
+	return passwd + "nobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n", group + "nogroup:x:65534:\n"
+}
+
+// accountRequest is what the launcher knows of a HostAccount.
+type accountRequest struct {
+	Groups []uint32 `json:"groups,omitempty"` // the supplementary ones, in the launcher's namespace
+	UIDMap string   `json:"uid_map"`
+	GIDMap string   `json:"gid_map"`
+	Passwd string   `json:"passwd,omitempty"` // this and the next cover those of /etc
+	Group  string   `json:"group,omitempty"`
+}
+
+// openAccount completes a request for a sandbox with an account, and returns its user namespace.
+func (c *cell) openAccount(req *request, g grants) (*os.File, error) {
+	req.Account = &accountRequest{}
+	inside := *cmp.Or(g.user, &User{taskID, taskID})
+	if g.rootFS == "" && g.user == nil { // an image has its own accounts
+		inside = c.who.host
+		req.Account.Passwd, req.Account.Group = g.account.etcFiles()
+	}
+	req.Account.UIDMap = idRange(inside.UID, uint32(c.who.uid), 1)
+	req.Account.GIDMap = idRange(inside.GID, uint32(c.who.gid), 1)
+	mapped := []uint32{inside.GID}
+	for _, group := range c.who.groups {
+		gid, _ := c.rt.groups.inside(group) // identityOf has checked it
+		req.Account.Groups = append(req.Account.Groups, uint32(gid))
+		if !slices.Contains(mapped, group) && gid != c.who.gid { // an unmapped group still grants access
+			req.Account.GIDMap += idRange(group, uint32(gid), 1)
+			mapped = append(mapped, group)
+		}
+	}
+	fd, _, err := c.l.call(request{Kind: kindAccount, UID: req.UID, GID: req.GID, Account: req.Account}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "user namespace"), nil
+}
+
+// accountNamespace makes the user namespace of a sandbox with an account. An init cannot
+// do that itself, because only a process in the parent namespace may map several groups.
+func (l *launcher) accountNamespace(req request) (int, error) {
+	if req.Account == nil || req.UID <= 0 || req.GID <= 0 {
+		return -1, errors.New("a request for an account's namespace has no account")
+	}
+	write := func(sock int) ([]string, error) {
+		s := l.script(0, thenHold)
+		s.do("keep the socket", unix.SYS_DUP3, sock, initSock, unix.O_CLOEXEC)
+		s.setIDs(req.UID, req.GID) // the kernel counts processes and watches for a namespace's creator
+		s.do("unshare the user namespace", unix.SYS_UNSHARE, unix.CLONE_NEWUSER)
+		s.do("say that it stands", unix.SYS_WRITE, initSock, "x", 1)
+		return s.end()
+	}
+	fd := -1
+	err := l.withHolder(0, write, func(proc string) (err error) {
+		for _, file := range [][2]string{{"uid_map", req.Account.UIDMap}, {"setgroups", "deny"}, {"gid_map", req.Account.GIDMap}} {
+			if err := os.WriteFile(proc+"/"+file[0], []byte(file[1]), 0); err != nil {
+				return err
+			}
+		}
+		fd, err = unix.Open(proc+"/ns/user", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		return err
+	})
+	if err != nil {
+		return -1, fmt.Errorf("make the user namespace of an account: %w", err)
+	}
+	return fd, nil
+}
+
+// withHolder runs a script in new namespaces, and calls use with its process's directory in /proc.
+// The script ends by writing one byte to the socket that write is given.
+func (l *launcher) withHolder(flags uint64, write func(sock int) ([]string, error), use func(proc string) error) error {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("make a socket: %w", err)
+	}
+	defer closeAll(pair[:1])
+	var pid, pidfd int
+	names, err := write(pair[1])
+	if err == nil {
+		pid, pidfd, err = l.clone(flags)
+	}
+	unix.Close(pair[1])
+	if err != nil {
+		return err
+	}
+	defer unix.Close(pidfd)
+	defer func() { _ = unix.PidfdSendSignal(pidfd, unix.SIGKILL, nil, 0) }()
+	b := make([]byte, reportSize+1)
+	n, err := unix.Read(pair[0], b)
+	if rep, failed := decodeReport(b[:max(n, 0)]); failed {
+		return fmt.Errorf("%s: %w", names[rep.Step], unix.Errno(rep.Errno))
+	}
+	if err != nil || n != 1 {
+		return fmt.Errorf("its process died (%d, %v)", n, err)
+	}
+	return use("/proc/" + strconv.Itoa(pid))
+}
+
+// account comes before the grants, whose mount points are looked up with its groups.
+func (s *script) account(a *accountRequest) {
+	if a == nil {
+		return
+	}
+	var list []byte
+	for _, gid := range a.Groups {
+		list = binary.NativeEndian.AppendUint32(list, gid)
+	}
+	s.do("set groups", unix.SYS_SETGROUPS, len(a.Groups), s.bytes(list))
+	if a.Passwd != "" {
+		s.coverFile("/etc/passwd", a.Passwd)
+		s.coverFile("/etc/group", a.Group)
+	}
+}
+
+// maxCovers keeps the descriptors of a request within one message.
+const maxCovers = 32
+
+// coveredTargets returns where a sandbox's mounts would show its account's hidden directories.
+func coveredTargets(a *HostAccount, mounts []Mount) (targets []string, _ error) {
+	for _, hidden := range a.Hidden {
+		// A home that is not mounted may hang without holding up the task.
+		near := func(m Mount) bool {
+			return within(hidden, m.Source) || within(m.Source, hidden) || within(m.Source, a.Home)
+		}
+		if !slices.ContainsFunc(mounts, near) {
+			continue
+		}
+		real, mount, err := a.resolve(hidden)
+		if err != nil {
+			return nil, err
+		}
+		if real == "" {
+			continue
+		}
+		for i, m := range mounts {
+			if within(m.Source, real) {
+				return nil, invalid(fmt.Sprintf("Mounts[%d].Source", i), "%s is hidden from tasks, since it may hold your sign-in", hidden)
+			}
+			target := m.Target + strings.TrimPrefix(real, m.Source)
+			// A grant leaves out what the host has mounted below its source.
+			shown := within(real, m.Source) && within(m.Source, mount) && innermost(mounts, target) == i
+			if shown && !slices.Contains(targets, target) {
+				targets = append(targets, target)
+			}
+		}
+	}
+	if len(targets) > maxCovers {
+		return nil, invalid("Mounts", "they show the hidden directories in %d places, at most %d", len(targets), maxCovers)
+	}
+	return targets, nil
+}
+
+// resolve returns the path of a directory without links, and the top of the host's mount that
+// has it. Both are "" if the account reaches no directory there.
+func (a *HostAccount) resolve(dir string) (real, mount string, _ error) {
+	found := make(chan [2]string, 1)
+	_, _, err := openInTime(Mount{Source: dir}, func() (int, bool, error) {
+		return -1, false, a.call(func() error {
+			real, err := filepath.EvalSymlinks(dir + "/")
+			if err != nil {
+				return err
+			}
+			top, err := mountTop(real)
+			found <- [2]string{real, top}
+			return err
+		})
+	})
+	switch {
+	case err == nil:
+		paths := <-found
+		return paths[0], paths[1], nil
+	case blamesPath(err):
+		return "", "", nil
+	}
+	return "", "", fmt.Errorf("look for the hidden directory %s: %w", dir, err)
+}
+
+// mountTop returns the nearest mount point at or above a directory, or "" for the root.
+func mountTop(dir string) (string, error) {
+	for ; dir != "/"; dir = filepath.Dir(dir) {
+		var st unix.Statx_t
+		if err := unix.Statx(unix.AT_FDCWD, dir, unix.AT_SYMLINK_NOFOLLOW, 0, &st); err != nil {
+			return "", err
+		}
+		if st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+			return dir, nil
+		}
+	}
+	return "", nil
+}
+
+// addCovers adds an empty, read-only directory for each of coveredTargets, after the grants.
+func addCovers(g grants, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
+	if g.account == nil {
+		return files, targets, nil
+	}
+	covered, err := coveredTargets(g.account, g.mounts)
+	if err != nil {
+		return files, nil, err
+	}
+	for _, target := range covered {
+		inCover := slices.ContainsFunc(covered, func(other string) bool { return other != target && within(target, other) })
+		if inCover {
+			continue
+		}
+		const flags = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
+		empty, err := newMount("tmpfs", flags, [][2]string{{"mode", "0755"}})
+		if err != nil {
+			return files, nil, err
+		}
+		files = append(files, empty)
+		targets = append(targets, mountTarget{Target: target, Dir: true, Nested: true})
+	}
+	return files, targets, nil
+}

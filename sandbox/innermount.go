@@ -1,0 +1,97 @@
+package sandbox
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// A mount may lie inside another. Its mount point is then a file of the host's, which others
+// may be changing. So it is never created, and it is opened once, without following a link.
+
+// innermost returns the index of the mount that shows a path of the sandbox, or -1.
+func innermost(mounts []Mount, target string) int {
+	found := -1
+	for i, m := range mounts {
+		if within(target, m.Target) && (found < 0 || len(m.Target) > len(mounts[found].Target)) {
+			found = i
+		}
+	}
+	return found
+}
+
+// outerOf returns the index of the mount that has the mount point of another, or -1.
+func outerOf(mounts []Mount, i int) int {
+	return innermost(mounts, mounts[i].Target[:strings.LastIndexByte(mounts[i].Target, '/')])
+}
+
+// mountOrder returns the indexes of mounts, each after those that it lies in.
+func mountOrder(mounts []Mount) []int {
+	order, depth := make([]int, len(mounts)), make([]int, len(mounts))
+	for i := range mounts {
+		order[i] = i
+		for outer := outerOf(mounts, i); outer >= 0; outer = outerOf(mounts, outer) {
+			depth[i]++
+		}
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(depth[a], depth[b]) })
+	return order
+}
+
+// mountPointStep begins the name of each step whose failure is the fault of a spec.
+const mountPointStep = "use the mount point "
+
+// badMountPoint explains why a mount cannot lie inside another.
+func badMountPoint(target string, err error) error {
+	why := err.Error()
+	switch {
+	case errors.Is(err, unix.ENOENT):
+		why = "it does not exist: create it on the host"
+	case errors.Is(err, unix.ELOOP):
+		why = "a symbolic link leads to it: mount the path that the link leads to instead"
+	case errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.EINVAL):
+		why = "a directory can be mounted only on a directory, and a file only on a file"
+	}
+	return invalid("Mounts", "the mount point %s lies inside another mount, and %s", target, why)
+}
+
+// openMountPoint leaves the mount point in rFile.
+func (s *script) openMountPoint(target string) {
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
+	raw := unsafe.Slice((*byte)(unsafe.Pointer(&how)), unsafe.Sizeof(how))
+	s.do(mountPointStep+target, unix.SYS_OPENAT2, unix.AT_FDCWD, target, s.bytes(raw), len(raw)).into(rFile)
+}
+
+// innerGrant attaches a mount inside another. It looks for the mount point as the task's
+// user, who may be the only one with access.
+func (s *script) innerGrant(m mountTarget, fd int) {
+	s.do("look as the task's group", unix.SYS_SETFSGID, s.gid)
+	s.do("look as the task's user", unix.SYS_SETFSUID, s.uid)
+	s.openMountPoint(m.Target)
+	s.do("look as the launcher", unix.SYS_SETFSUID, 0)
+	s.do("look as the launcher's group", unix.SYS_SETFSGID, 0)
+	s.do(mountPointStep+m.Target, unix.SYS_MOVE_MOUNT, fd, "", rFile, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
+}
+
+// checkMountPoint says why a path below a directory cannot take a file or directory, or returns nil.
+func checkMountPoint(root int, relative string, dir bool) error {
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_SYMLINKS}
+	fd, err := unix.Openat2(root, relative, &how)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	if err := unix.Fstat(fd, &st); err != nil {
+		return fmt.Errorf("inspect it: %w", err)
+	}
+	if isDir := st.Mode&unix.S_IFMT == unix.S_IFDIR; isDir != dir {
+		return unix.ENOTDIR
+	}
+	return nil
+}
