@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/client"
 	"holdfast/client/textfile"
 	"holdfast/client/units"
 	"holdfast/fsm"
@@ -120,6 +121,15 @@ type SandboxConfig struct {
 	// them: /srv/data to be read, /srv/out:rw to be written, too. The cluster's
 	// rules say to whom; what is not here, they cannot give to anybody.
 	Paths []string `yaml:"paths"`
+	// AccountPaths are like Paths, for the tasks that run as their owner's host account.
+	AccountPaths []string `yaml:"account_paths"`
+	// AccountHomes are the trees in which those tasks may mount their account's home.
+	AccountHomes []string `yaml:"account_homes"`
+	// AccountUIDs and AccountGIDs are the IDs that such an account may have, as in 1000-59999.
+	AccountUIDs []string `yaml:"account_uids"`
+	AccountGIDs []string `yaml:"account_gids"`
+	// LocalAccount is the host account of those who use the node's socket. It is for a cluster of one node.
+	LocalAccount *client.HostAccount `yaml:"-" json:"-"`
 	// Devices are the GPUs and other devices that tasks may be granted: gpu=nvidia.com/gpu for those of a
 	// CDI spec, gpu=/dev/dri/renderD* for device nodes, kvm=/dev/kvm:slots=8 for one that tasks share.
 	Devices []string `yaml:"devices"`
@@ -334,8 +344,16 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	if v, ok := lookup("HOLDFAST_SANDBOX_ETC"); ok {
 		c.Sandbox.Etc = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
 	}
-	if v, ok := lookup("HOLDFAST_SANDBOX_PATHS"); ok {
-		c.Sandbox.Paths = strings.FieldsFunc(v, func(r rune) bool { return r == ',' })
+	for name, list := range map[string]*[]string{
+		"HOLDFAST_SANDBOX_PATHS":         &c.Sandbox.Paths,
+		"HOLDFAST_SANDBOX_ACCOUNT_PATHS": &c.Sandbox.AccountPaths,
+		"HOLDFAST_SANDBOX_ACCOUNT_HOMES": &c.Sandbox.AccountHomes,
+		"HOLDFAST_SANDBOX_ACCOUNT_UIDS":  &c.Sandbox.AccountUIDs,
+		"HOLDFAST_SANDBOX_ACCOUNT_GIDS":  &c.Sandbox.AccountGIDs,
+	} {
+		if v, ok := lookup(name); ok {
+			*list = strings.FieldsFunc(v, func(r rune) bool { return r == ',' })
+		}
 	}
 	if v, ok := lookup("HOLDFAST_SANDBOX_DEVICES"); ok {
 		c.Sandbox.Devices = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
@@ -451,6 +469,9 @@ func (c *Config) Validate() error {
 	}
 	if _, err := policy.NewHost(c.Sandbox.Paths); err != nil {
 		bad("sandbox.paths", "%v", err)
+	}
+	if err := c.Sandbox.ValidateAccounts(); err != nil {
+		errs = append(errs, err)
 	}
 	if err := c.Sandbox.ValidateUIDs(); err != nil {
 		bad("sandbox.uid_base, sandbox.uid_count", "%v", err)

@@ -69,11 +69,9 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 	if s.Scratch != nil {
 		spec.Scratch = &sandbox.Scratch{Target: s.Scratch.Target, Bytes: s.Scratch.Bytes, Inodes: int64(s.Scratch.Inodes)}
 	}
-	for _, m := range s.Mounts {
-		if err := e.host.Check(m); err != nil {
-			return nil, &worker.SpecError{Err: err}
-		}
-		spec.Mounts = append(spec.Mounts, sandbox.Mount{Source: m.Source, Target: m.Target, Writable: m.Writable, HostUser: e.host.UserFor(m)})
+	var err error
+	if spec.Mounts, err = e.host.Mounts(s); err != nil {
+		return nil, &worker.SpecError{Err: err}
 	}
 	a := &attempt.Attempt{Run: run, Sandbox: spec, Streams: sandbox.Streams{Stdout: stdout, Stderr: stderr, Files: run.Files}}
 	if e.features != nil {
@@ -245,6 +243,10 @@ func (n *Node) startSandboxes() error {
 	if n.host, err = policy.NewHost(n.cfg.Sandbox.Paths, n.cfg.Data); err != nil {
 		return fmt.Errorf("sandbox.paths: %w", err)
 	}
+	if err := n.host.OfferAccounts(n.cfg.Sandbox.accountOptions()); err != nil {
+		return err
+	}
+	accountUIDs, accountGIDs := n.host.AccountIDs()
 	name := n.cfg.Cgroup
 	if name == "" {
 		name = n.id[:12] // several nodes may share a host
@@ -252,7 +254,8 @@ func (n *Node) startSandboxes() error {
 	warm := n.warmMax()
 	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
 		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, Etc: n.cfg.Sandbox.Etc, AllowMissing: n.cfg.Sandbox.AllowMissing,
-		HostUsers: n.host.Users(), Devices: len(n.cfg.Sandbox.Devices) > 0, Logger: n.log.Named("sandbox"),
+		HostUsers: n.host.Users(), AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
+		Devices: len(n.cfg.Sandbox.Devices) > 0, Logger: n.log.Named("sandbox"),
 	}))
 	if err != nil {
 		return fmt.Errorf("prepare sandboxes: %w", err)

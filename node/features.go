@@ -111,6 +111,7 @@ var attemptHooks = []attempt.Hook{
 	grade.Hook,                        // before any hook that dials
 	batch.Hook,                        // offers the working directory of a running sandbox
 	images.Hook,                       // early: an image only gives defaults
+	owners.AccountHook,                // replaces an image's HOME
 	volumes.Hook,                      // finishes after the outputs, which decide on success
 	workdir.Hook(workcopy.ShareInput), // the working directory, with the inputs
 	workspace.TaskHook,                // likewise, for a task that starts from a save
@@ -157,6 +158,7 @@ func (n *Node) buildFeatures(methods *rpc.Server) error {
 	}
 	n.features.Pipeline.State = n.state
 	n.features.Grants = n.grants
+	n.features.LocalAccount = identity.StoredHostAccount(n.cfg.Sandbox.LocalAccount)
 	if err := n.buildHost(); err != nil {
 		return err
 	}

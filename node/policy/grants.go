@@ -116,8 +116,12 @@ func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client
 			}
 		}
 	}
+	refusesMount := func(m fsm.Mount) string { return r.refusesPath(who, m) }
+	if spec.RunAs != nil { // the account's own permissions take the place of a permit
+		refusesMount = Admitted{rules: r, who: who}.ForbidsMount
+	}
 	for i, m := range spec.Mounts {
-		if why := r.refusesPath(who, m); why != "" {
+		if why := refusesMount(m); why != "" {
 			out = append(out, client.ProblemField{Location: fmt.Sprintf("mounts[%d].source", i), Message: why})
 		}
 	}

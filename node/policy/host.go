@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"errors"
 	"fmt"
 	"path"
 	"path/filepath"
@@ -18,6 +17,8 @@ import (
 type Host struct {
 	paths  []hostPath
 	hidden []string
+
+	accounts accounts
 }
 
 type hostPath struct {
@@ -57,17 +58,23 @@ func (h *Host) Abilities() []string {
 	if h == nil {
 		return nil
 	}
-	trees := slices.Clone(h.paths)
+	forAccounts := h.accounts.abilities()
+	return append(treeAbilities(h.paths, maxPathAbilities-len(forAccounts), fsm.PathAbility), forAccounts...)
+}
+
+// treeAbilities names some trees in at most limit abilities, which must be two or more.
+func treeAbilities(paths []hostPath, limit int, name func(dir string, writable bool) string) []string {
+	trees := slices.Clone(paths)
 	for {
 		var list []string
 		deepest := 0
 		for _, p := range trees {
-			list = append(list, fsm.PathAbility(p.path, p.writable))
+			list = append(list, name(p.path, p.writable))
 			deepest = max(deepest, strings.Count(p.path, "/"))
 		}
 		slices.Sort(list)
 		list = slices.Compact(list)
-		if len(list) <= maxPathAbilities {
+		if len(list) <= limit {
 			return list
 		}
 		for i, p := range trees {
@@ -78,15 +85,55 @@ func (h *Host) Abilities() []string {
 	}
 }
 
-// Check says why this host does not grant a path, or nil.
-func (h *Host) Check(m fsm.Mount) error {
-	for _, p := range h.hidden {
-		if within(m.Source, p) || within(p, m.Source) {
-			return fmt.Errorf("%s cannot be granted: the node's own data is there", m.Source)
+// Mounts returns a spec's mounts for its sandbox, or why this host does not grant them or the spec's account.
+func (h *Host) Mounts(spec *fsm.Spec) (mounts []sandbox.Mount, _ error) {
+	userFor := h.UserFor
+	if as := spec.RunAs; as != nil {
+		if err := h.checkAccount(&as.Account, spec.Mounts); err != nil {
+			return nil, err
+		}
+		userFor = func(fsm.Mount) sandbox.User { return sandbox.User{UID: as.Account.UID, GID: as.Account.Group.ID} }
+	} else {
+		for _, m := range spec.Mounts {
+			if err := h.Check(m); err != nil {
+				return nil, err
+			}
 		}
 	}
+	for _, m := range spec.Mounts {
+		mounts = append(mounts, sandbox.Mount{Source: m.Source, Target: m.Target, Writable: m.Writable, HostUser: userFor(m)})
+	}
+	return mounts, nil
+}
+
+// Check says why this host does not grant a path, or nil.
+func (h *Host) Check(m fsm.Mount) error {
+	if err := h.checkHidden(m); err != nil {
+		return err
+	}
+	err := checkOffered(h.paths, "sandbox.paths", m)
+	if err != nil && checkOffered(slices.Concat(h.accounts.paths, h.accounts.homes), "", m) == nil {
+		return fmt.Errorf("%w. It is offered to tasks with --host-account", err)
+	}
+	return err
+}
+
+func (h *Host) checkHidden(m fsm.Mount) error {
+	for _, p := range h.hidden {
+		if within(m.Source, p) {
+			return fmt.Errorf("%s cannot be granted: the node's own data is there", m.Source)
+		}
+		if within(p, m.Source) {
+			return fmt.Errorf("%s cannot be granted: the node's own data is there, in %s. Start the node with --data outside it, or mount a directory beside that one", m.Source, p)
+		}
+	}
+	return nil
+}
+
+// checkOffered says why the paths of a configuration key do not allow a mount, or nil.
+func checkOffered(paths []hostPath, key string, m fsm.Mount) error {
 	readable := false
-	for _, p := range h.paths {
+	for _, p := range paths {
 		if !within(m.Source, p.path) {
 			continue
 		}
@@ -96,7 +143,7 @@ func (h *Host) Check(m fsm.Mount) error {
 		readable = true
 	}
 	if readable {
-		return fmt.Errorf("%s is granted read-only here: the node's owner would have to add %q to its sandbox.paths", m.Source, m.Source+":rw")
+		return fmt.Errorf("%s is granted read-only here: the node's owner would have to add %q to its %s", m.Source, m.Source+":rw", key)
 	}
-	return errors.New(m.Source + " is not granted here: the node's owner would have to add it to its sandbox.paths, or choose other nodes by a constraint")
+	return fmt.Errorf("%s is not granted here: the node's owner would have to add it to its %s, or choose other nodes by a constraint", m.Source, key)
 }

@@ -78,7 +78,7 @@ func misfit(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 		unmet := slices.IndexFunc(shape.Constraints, func(c fsm.Constraint) bool { return !c.Matches(w.Labels) })
 		return "lack label " + describe(&shape.Constraints[unmet])
 	case lack.Has(fsm.LackAbility):
-		return "lack ability " + w.MissingAbility(shape)
+		return lackOfAbility(w.MissingAbility(shape))
 	}
 	return "lack " + tooFew(w.Devices.ForOneTask.Lacks(shape.Devices), w.Devices.ForOneTask, shape)
 }

@@ -33,13 +33,14 @@ func (s *Routes) registerUsers(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "update-user", Access: core.ForAdmin, Method: http.MethodPatch, Path: "/v1/users/{name}", Tag: "users", Summary: "Change, disable or reset a user",
 		Mutation: true, Body: client.UserUpdate{}, Problems: problems,
-		Description: "Changes only the fields that the body sets.",
+		Description: "Changes only the fields that the body sets. A host account needs the action bind-host-account.",
 	}, s.updateUser)
 	core.Register(server, core.Operation{
 		ID: "delete-user", Access: core.ForAdmin, Method: http.MethodDelete, Path: "/v1/users/{name}", Tag: "users", Summary: "Delete a user",
 		Mutation: true, Status: http.StatusNoContent, Problems: problems,
 		Description: "Also ends the user's sessions.",
 	}, s.deleteUser)
+	server.DefineAction(core.Operation{ID: identity.BindHostAccount, Access: core.ForAdmin, Summary: "Change a user's host account, or how a user who has one signs in"})
 	server.DefineAction(core.Operation{ID: listAllSessions, Access: core.ForAuditor, Summary: "List other users' sessions"})
 	server.DefineAction(core.Operation{ID: revokeAnySession, Access: core.ForAdmin, Summary: "Revoke another user's session"})
 	core.Register(server, core.Operation{
@@ -90,7 +91,7 @@ func (s *Routes) updateUser(ctx context.Context, c *core.Call, in *updateUserInp
 		recorded.Password = new("reset")
 	}
 	change, _ := json.Marshal(recorded) // strings and booleans always encode
-	c.Target = fmt.Sprintf("%s %.300s", in.Name, change)
+	c.Target = fmt.Sprintf("%s %.900s", in.Name, change)
 	u, err := s.identity.UpdateUser(ctx, c.Caller, in.Name, req)
 	return &core.Reply[client.User]{Body: u}, err
 }

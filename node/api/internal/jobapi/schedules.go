@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/jobs/manager"
+	"holdfast/node/internal/work/taskspec"
 )
 
 func (s *Routes) registerSchedules(server *core.Server) {
@@ -226,6 +227,9 @@ func (s *Routes) runSchedule(ctx context.Context, c *core.Call, in *core.NameInp
 	row, err := s.findSchedule(ctx, c, core.ReadParams{})
 	if err != nil {
 		return nil, err
+	}
+	if c.Principal != row.Owner && taskspec.UsesHostAccount(&row.Plan) { // the job would be the caller's
+		return nil, problem.New(client.CodeForbidden, "schedule %q runs as its owner's host account, so only %s may run it by hand", row.Name, row.Owner)
 	}
 	if row, err = s.repin(ctx, c, row); err != nil {
 		return nil, err

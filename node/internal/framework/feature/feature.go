@@ -39,6 +39,9 @@ type Host struct {
 	// Grants is the policy that decides what specs may ask for. It is nil on a worker-only node.
 	Grants *policy.Grants
 
+	// LocalAccount is the host account of those who use the node's socket, or nil.
+	LocalAccount *fsm.HostAccount
+
 	// Outcomes takes the results of background work and of calls to outside services.
 	Outcomes *outcome.Tracker
 

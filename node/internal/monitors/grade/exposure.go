@@ -29,18 +29,25 @@ func requireTLS(text string) {
 }
 
 // NodeOptions are the options of a node's configuration that can weaken its sandboxes.
-type NodeOptions struct{ Paths, AllowMissing, EgressAllow []string }
+type NodeOptions struct {
+	Paths, AllowMissing, EgressAllow []string
+	Accounts                         policy.AccountOptions
+}
+
+// The IDs below these belong to the system's own accounts. Group 100 is "users".
+const (
+	firstOrdinaryID = 1000
+	usersGroup      = "100"
+)
 
 func (o NodeOptions) inspect() string {
 	require(len(o.AllowMissing) == 0, "sandbox.allow_missing runs tasks without %s", some(o.AllowMissing, ", "))
-	for _, offer := range o.Paths {
-		p, options, _ := strings.Cut(offer, ":")
-		writable := slices.Contains(strings.Split(options, ":"), "rw")
-		exposes := func(system string) bool { return p == "/" || strings.HasPrefix(system+"/", p+"/") }
-		inside := func(system string) bool { return strings.HasPrefix(p+"/", system+"/") }
-		require(!slices.ContainsFunc(systemPaths, exposes) && !inside("/root") && !inside("/proc") && !inside("/etc/ssh") && path.Base(p) != ".ssh" &&
-			!(writable && slices.ContainsFunc([]string{"/bin", "/boot", "/dev", "/etc", "/lib", "/run", "/sbin", "/sys", "/usr"}, inside)),
-			"sandbox.paths offers %s, which belongs to the host's system", offer)
+	requireNoSystemPath("sandbox.paths", o.Paths)
+	requireNoSystemPath("sandbox.account_paths", o.Accounts.Paths)
+	requireNoSystemID("sandbox.account_uids", o.Accounts.UIDs)
+	requireNoSystemID("sandbox.account_gids", slices.DeleteFunc(slices.Clone(o.Accounts.GIDs), func(text string) bool { return text == usersGroup }))
+	for _, offer := range o.Accounts.Homes {
+		require(offer != "/" && offer != "/:rw", "sandbox.account_homes lets any directory be named as a home")
 	}
 	for _, text := range o.EgressAllow {
 		r, err := pipeline.ParseRange(text)
@@ -50,6 +57,24 @@ func (o NodeOptions) inspect() string {
 		}
 	}
 	return "no isolation layer is waived, and no system path, loopback or metadata address is on offer"
+}
+
+func requireNoSystemPath(key string, offers []string) {
+	for _, offer := range offers {
+		p, options, _ := strings.Cut(offer, ":")
+		writable := slices.Contains(strings.Split(options, ":"), "rw")
+		exposes := func(system string) bool { return p == "/" || strings.HasPrefix(system+"/", p+"/") }
+		inside := func(system string) bool { return strings.HasPrefix(p+"/", system+"/") }
+		require(!slices.ContainsFunc(systemPaths, exposes) && !inside("/root") && !inside("/proc") && !inside("/etc/ssh") && path.Base(p) != ".ssh" &&
+			!(writable && slices.ContainsFunc([]string{"/bin", "/boot", "/dev", "/etc", "/lib", "/run", "/sbin", "/sys", "/usr"}, inside)),
+			"%s offers %s, which belongs to the host's system", key, offer)
+	}
+}
+
+func requireNoSystemID(key string, ranges []string) {
+	for _, text := range ranges {
+		require(must(fsm.ParseIDRange(text)).First >= firstOrdinaryID, "%s offers %s, with IDs of the host's system", key, text)
+	}
 }
 
 // stranger is a caller whom a policy knows only by role and namespace.

@@ -143,6 +143,7 @@ func (s *Service) Describe(u fsm.User) client.User {
 		Name: u.Name, RequireMFA: u.RequireMFA, Role: roleOf(s.host.State, u), Groups: u.Groups, Provider: u.Provider, MFA: u.Factors,
 		Disabled: u.Disabled, Locked: fsm.LockedOut(s.host.State, u.Name, s.now()), CreatedAt: time.Unix(0, u.CreatedAt).UTC(),
 	}
+	out.HostAccount = showHostAccount(u.HostAccount)
 	if u.Invitation != nil {
 		out.InvitedUntil = new(time.Unix(0, u.Invitation.Expires).UTC())
 	}
@@ -152,6 +153,7 @@ func (s *Service) Describe(u fsm.User) client.User {
 // WhoAmI describes any caller.
 func (s *Service) WhoAmI(c *pipeline.Caller) client.WhoAmI {
 	who := client.WhoAmI{Principal: c.Principal, Role: cmp.Or(c.CustomRole, c.Role.String()), SessionID: c.Session}
+	who.HostAccount = showHostAccount(s.host.AccountOf(c.Principal))
 	if u, ok := s.userOf(c); ok {
 		who.User, who.MFARequired = new(s.Describe(u)), s.mustEnroll(c) || onlyDormant(c)
 	}
@@ -207,6 +209,9 @@ func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req
 		if err := c.MayIssueCredentials(); err != nil {
 			return err
 		}
+	}
+	if err := s.applyHostAccount(c, a, req, changesSignIn); err != nil {
+		return err
 	}
 	if a.Provider != "" && (req.Role != nil || req.Groups != nil || req.Password != nil) {
 		return invalid("the role, groups and password of %s come from provider %s: change its rules, or bind a role", a.Name, a.Provider)

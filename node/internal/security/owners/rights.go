@@ -113,14 +113,21 @@ func (o *Owner) ForbidsStart(spec *fsm.Spec) (why string) {
 }
 
 // Stranded says why the owner of an entry of the inventory has lost access, or one of the
-// secrets or mounts that it runs with. Otherwise it returns "".
+// secrets, mounts or the host account that it runs with. Otherwise it returns "".
 func (r *Rights) Stranded(item fsm.Owned) string {
 	o := r.Of(item.Owner, cmp.Or(item.Namespace, fsm.DefaultNamespace))
-	if o.Lost != "" || !r.host.Grants.HasOwnRules() {
+	mayHaveAccount := item.Mentions(item.Owner) // as its fsm.RunAs would
+	if o.Lost != "" || !r.host.Grants.HasOwnRules() && !mayHaveAccount {
 		return o.Lost
 	}
 	var why string
 	for _, spec := range item.Specs() {
+		if spec.RunAs != nil {
+			why = cmp.Or(why, r.lacksAccount(item.Owner, cmp.Or(item.Namespace, fsm.DefaultNamespace), spec.RunAs))
+		}
+		if !r.host.Grants.HasOwnRules() {
+			continue
+		}
 		why = cmp.Or(why, o.ForbidsStart(spec))
 		for _, name := range slices.Concat(readSecrets(spec), proxyKeys(spec)) {
 			why = cmp.Or(why, o.LacksSecret(name))

@@ -180,6 +180,9 @@ func (m *mover) refusal(o fsm.Owned) string {
 }
 
 func refusedSpec(h *feature.Host, c *pipeline.Caller, spec *fsm.Spec) string {
+	if spec.RunAs != nil {
+		return "it runs as its owner's host account, which nobody can take over: stop it, and submit it again"
+	}
 	if refused := h.Grants.Check(c.Principal, c.PolicyRole(), spec); len(refused) > 0 {
 		return refused[0].Message
 	}

@@ -38,6 +38,8 @@ var specFields = []specField{
 	{convert: convertAwaitBackground, show: showAwaitBackground},
 	{convert: convertKeepTmp, show: showKeepTmp},
 	{convert: convertKernelLimits, show: showKernelLimits},
+	{convert: convertHostAccount, show: showHostAccount},
+	{admit: admitInnerMounts},
 	{admit: DeriveNeeds}, // after the fields that give a spec a disk or inputs
 	{convert: convertRetryOptions, show: showRetryOptions},
 	{convert: convertPreemptible, show: showPreemptible},

@@ -6,6 +6,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/pools"
+	"holdfast/node/policy"
 	"holdfast/sandbox"
 )
 
@@ -23,19 +24,17 @@ const maxPathNeeds = 62
 // DeriveNeeds tells the scheduler what a spec needs of a node, once the cluster can store that.
 func DeriveNeeds(s *Admitter, _ string, spec *fsm.Spec, _ string) *problem.Error {
 	spec.Shape.Needs = nil // an inherited spec may have others
-	if spec.DiskBytes == 0 && len(spec.Mounts) == 0 && len(spec.Inputs) == 0 && spec.Items == nil {
+	if spec.DiskBytes == 0 && len(spec.Mounts) == 0 && len(spec.Inputs) == 0 && spec.Items == nil && spec.RunAs == nil {
 		return nil
 	}
 	if s.Host == nil || s.Host.State == nil || s.Host.State.RequireLevel(fsm.NeedsLevel, "").Code != fsm.OK {
 		return nil
 	}
-	for _, m := range spec.Mounts[:min(len(spec.Mounts), maxPathNeeds)] {
-		spec.Shape.Needs = append(spec.Shape.Needs, fsm.PathAbility(m.Source, m.Writable))
-	}
-	// A path that no node offers is most likely a mistake. The attempt then fails
-	// and says what to configure, where the task would otherwise wait for ever.
-	if len(spec.Mounts) > 0 && !s.anyNodeMeets(&spec.Shape) {
-		spec.Shape.Needs = nil
+	if spec.RunAs != nil { // it waits for a node that allows them
+		needs := policy.AccountNeeds(&spec.RunAs.Account, spec.Mounts)
+		spec.Shape.Needs = needs[:min(len(needs), maxPathNeeds)]
+	} else {
+		s.needPaths(spec)
 	}
 	if spec.DiskBytes > 0 {
 		spec.Shape.Needs = append(spec.Shape.Needs, sandbox.AbilityDisk)
@@ -46,6 +45,17 @@ func DeriveNeeds(s *Admitter, _ string, spec *fsm.Spec, _ string) *problem.Error
 	slices.Sort(spec.Shape.Needs)
 	spec.Shape.Needs = slices.Compact(spec.Shape.Needs)
 	return nil
+}
+
+func (s *Admitter) needPaths(spec *fsm.Spec) {
+	for _, m := range spec.Mounts[:min(len(spec.Mounts), maxPathNeeds)] {
+		spec.Shape.Needs = append(spec.Shape.Needs, fsm.PathAbility(m.Source, m.Writable))
+	}
+	// A path that no node offers is most likely a mistake. The attempt then fails
+	// and says what to configure, where the task would otherwise wait for ever.
+	if len(spec.Mounts) > 0 && !s.anyNodeMeets(&spec.Shape) {
+		spec.Shape.Needs = nil
+	}
 }
 
 // anyNodeMeets reports whether a node has the labels and abilities for a shape, or

@@ -24,6 +24,11 @@ type Rerun struct {
 // PlanRerun checks a request to retry or rerun a job. prefix starts the locations in a problem.
 func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job, req *client.JobRerun, prefix string) (*Rerun, error) {
 	c = inNamespaceOf(j, c)
+	if len(req.Inputs) > 0 {
+		if p := mayReplaceInputs(m.Host.State.View(), c, j); p != nil {
+			return nil, p
+		}
+	}
 	cmd, p := selectTasks(j, req, prefix)
 	if len(req.Keys) > 0 && p == nil {
 		cmd, p = m.selectKeys(ctx, j, req, prefix)

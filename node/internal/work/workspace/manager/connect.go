@@ -225,10 +225,28 @@ func (m *Manager) HoldsGrants(c *pipeline.Caller, task *fsm.TaskView) (*fsm.Spec
 	return spec, nil
 }
 
+// mayUseAccount lets only its owner into a task that runs as a host account, while they still have that.
+func (m *Manager) mayUseAccount(c *pipeline.Caller, task *fsm.TaskView) error {
+	var spec fsm.Spec
+	if err := fsm.Unmarshal(task.SpecBytes, &spec); err != nil || spec.RunAs == nil {
+		return err
+	}
+	if c.Principal != task.Owner || c.Principal != spec.RunAs.Principal {
+		return problem.New(client.CodeGrantDenied, "task %s runs as its owner's host account, so only %s can enter it", task.ID, task.Owner)
+	}
+	if why := m.Host.WhyUnbound(spec.RunAs); why != "" {
+		return problem.New(client.CodeGrantDenied, "task %s cannot be entered: %s", task.ID, why)
+	}
+	return nil
+}
+
 // OpenTask authorizes the request and connects to any running task.
 func (m *Manager) OpenTask(ctx context.Context, c *Request, task *fsm.TaskView) (*sessions.Session, error) {
 	id := task.ID
 	if err := m.authorizeOwned(c, c.Action, pipeline.Resource{Kind: "task", Name: id.String(), Owner: task.Owner, Namespace: display.NamespaceOf(task)}); err != nil {
+		return nil, err
+	}
+	if err := m.mayUseAccount(c.Caller, task); err != nil {
 		return nil, err
 	}
 	session, err := m.OpenAttempt(ctx, c, id, attemptWait)

@@ -108,6 +108,9 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 	if t.AwaitBackground {
 		return problem.InvalidAt("body.spec.await_background", "is only for tasks: a workspace keeps its background processes")
 	}
+	if t.HostAccount {
+		return problem.InvalidAt("body.spec.host_account", "is only for tasks: others can be given a workspace, its forks and its saves")
+	}
 	if t.Preemptible {
 		return problem.InvalidAt("body.spec.preemptible", "is only for tasks: a workspace has no command to run again")
 	}

@@ -1,0 +1,34 @@
+package feature
+
+import (
+	"fmt"
+	"strings"
+
+	"holdfast/fsm"
+)
+
+// AccountOf returns the host account that a principal's tasks may ask for, or nil. An API
+// token has none, whoever made it. A personal token's principal is its user.
+func (h *Host) AccountOf(principal string) *fsm.HostAccount {
+	switch kind, name, _ := strings.Cut(principal, ":"); kind {
+	case "user":
+		u, _ := fsm.Users.Get(h.State, name)
+		return u.HostAccount
+	case "local":
+		return h.LocalAccount
+	}
+	return nil
+}
+
+// WhyUnbound says why work may no longer run as the account that it was admitted with, or returns "".
+// Its supplementary groups may have changed.
+func (h *Host) WhyUnbound(as *fsm.RunAs) string {
+	then, now := &as.Account, h.AccountOf(as.Principal)
+	switch {
+	case now == nil:
+		return fmt.Sprintf("%s is no longer bound to the host account %s", as.Principal, then.Name)
+	case now.Name != then.Name || now.UID != then.UID || now.Group.ID != then.Group.ID || now.Home != then.Home:
+		return fmt.Sprintf("the host account of %s has changed since this work was submitted", as.Principal)
+	}
+	return ""
+}

@@ -1,0 +1,25 @@
+package scheduler
+
+import (
+	"fmt"
+	"strings"
+
+	"holdfast/fsm"
+)
+
+// lackOfAbility says of some nodes that they lack an ability or need.
+func lackOfAbility(need string) string {
+	for _, option := range []struct{ prefix, format string }{
+		{fsm.AccountUIDPrefix, "lack user %s in sandbox.account_uids"},
+		{fsm.AccountGIDPrefix, "lack group %s in sandbox.account_gids"},
+		{fsm.AccountPathPrefix + fsm.PathAbility("", false), "lack %s in sandbox.account_paths"},
+		{fsm.AccountPathPrefix + fsm.PathAbility("", true), "lack %s:rw in sandbox.account_paths"},
+		{fsm.AccountHomePrefix + fsm.PathAbility("", false), "lack %s in sandbox.account_homes"},
+		{fsm.AccountHomePrefix + fsm.PathAbility("", true), "lack %s:rw in sandbox.account_homes"},
+	} {
+		if subject, ok := strings.CutPrefix(need, option.prefix); ok {
+			return fmt.Sprintf(option.format, subject)
+		}
+	}
+	return "lack ability " + need
+}
