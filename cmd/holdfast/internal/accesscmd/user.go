@@ -53,6 +53,11 @@ func printUsers(a *cli.App, users ...client.User) {
 		t.Row(u.Name, u.Role, state, cmp.Or(u.Provider, "password"), strings.Join(u.MFA, ","), strings.Join(u.Groups, ","), cli.Stamp(&u.CreatedAt))
 	}
 	t.PrintThings(a.Out)
+	for _, u := range users {
+		if u.HostAccount != nil {
+			a.Say("host account of %s: %s", u.Name, cli.DescribeHostAccount(u.HostAccount))
+		}
+	}
 }
 
 func userCreateCmd(a *cli.App) *cobra.Command {
@@ -100,15 +105,19 @@ func userChangeCmd(a *cli.App, verb, short string, build func() (client.UserUpda
 
 func mayReduceRights(u client.UserUpdate) bool {
 	endsSessions := u.SignOut || u.ResetMFA || u.Password != nil
-	return endsSessions || u.Groups != nil || u.Role != nil && *u.Role != "admin"
+	return endsSessions || u.RemoveHostAccount || u.Groups != nil || u.Role != nil && *u.Role != "admin"
 }
 
 func userUpdateCmd(a *cli.App) *cobra.Command {
 	var role, objectID string
 	var groups []string
 	var noGroups, requireMFA bool
+	var host hostAccountFlags
 	var c *cobra.Command
-	c = userChangeCmd(a, "update", "Change a user's role, groups or need of a second factor", func() (u client.UserUpdate, _ error) {
+	c = userChangeCmd(a, "update", "Change a user's role, groups, host account or need of a second factor", func() (u client.UserUpdate, _ error) {
+		if err := host.apply(c, &u); err != nil {
+			return u, err
+		}
 		if u.ObjectID = objectID; c.Flags().Changed("require-mfa") {
 			u.RequireMFA = &requireMFA
 		}
@@ -119,11 +128,12 @@ func userUpdateCmd(a *cli.App) *cobra.Command {
 			u.Groups = &groups
 		}
 		if u == (client.UserUpdate{}) || noGroups && len(groups) > 0 {
-			return u, cli.Usagef("pass --role, --require-mfa, --object-id, or one of --group and --no-groups")
+			return u, cli.Usagef("pass --role, --require-mfa, --object-id, --host-account, --no-host-account, or one of --group and --no-groups")
 		}
 		return u, nil
 	})
-	c.Example += " --role operator"
+	c.Example += " --role operator\n  holdfast user update alice --host-account alice\n  holdfast user update bob --host-account bob:1502:1502:/home/bob --host-group lab:2000"
+	host.add(c)
 	c.Flags().StringVar(&role, "role", "", userRoleHelp)
 	c.Flags().StringSliceVar(&groups, "group", []string{}, "replace the groups; repeatable")
 	c.Flags().BoolVar(&noGroups, "no-groups", false, "remove the user from all groups")

@@ -28,6 +28,7 @@ var specFeatures = []specFeature{
 	{flags: lostAfterFlags},
 	{flags: retryOnFlags},
 	{flags: backgroundFlag},
+	{flags: hostAccountFlag, grants: hostAccountGrants},
 	{flags: secretRefFlags, grants: secretRefGrants},
 	{flags: volumeFlags, grants: volumeGrants},
 }

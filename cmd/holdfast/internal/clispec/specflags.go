@@ -6,7 +6,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -44,8 +43,8 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.StringVar(&s.name, "name", "", "task name, for display and filtering")
 	f.StringArrayVarP(&s.env, "env", "e", nil, "environment variable as KEY=value; KEY alone copies your value (repeatable)")
 	f.StringArrayVarP(&s.labels, "label", "l", nil, "key=value, for filters (repeatable)")
-	f.StringVarP(&s.workDir, "work-dir", "w", "", "working directory (default /work with --input, --output or a --disk without --writable; else the image's; else /tmp)")
-	f.StringArrayVar(&s.mounts, "mount", nil, "grant a host path: PATH[:/target][:rw], as in .:/src (repeatable)")
+	f.StringVarP(&s.workDir, "work-dir", "w", "", "working directory; a relative one must be in a --mount (default /work with --input, --output or a --disk without --writable; else the image's; else /tmp)")
+	f.StringArrayVar(&s.mounts, "mount", nil, "grant a host path: PATH[:/target][:rw][:resolve], as in .:/src; resolve follows links on this machine (repeatable)")
 	f.Float64Var(&s.cpus, "cpus", 0, "number of CPUs, as in 2 or 0.25 (default: reserve 0.5, and use up to 1)")
 	f.Float64Var(&s.maxCPUs, "max-cpus", 0, "use idle CPUs up to this number, while --cpus is what is reserved (default the namespace's, or --cpus, or 1)")
 	f.IntVar(&s.cpuMillis, "cpu-millis", 0, "thousandths of a CPU (default 500)")
@@ -162,6 +161,7 @@ func (s *Flags) Spec(f *pflag.FlagSet, command []string, stdin io.Reader) (clien
 			errs = append(errs, err)
 		}
 	}
+	fail("work-dir", resolveWorkDir(&t))
 	if len(errs) > 0 {
 		return t, cli.Usagef("%w", errors.Join(errs...))
 	}
@@ -215,48 +215,6 @@ func ParseLabels(words []string) (map[string]string, error) {
 		out[k] = v
 	}
 	return out, nil
-}
-
-// parseMount reads PATH[:/target][:ro|:rw]. A relative PATH is resolved on this
-// machine, including symbolic links, which workers refuse.
-func parseMount(s string) (client.Mount, error) {
-	bad := fmt.Errorf("%q: want PATH[:/target][:rw]", s)
-	parts := strings.Split(s, ":")
-	m := client.Mount{Source: parts[0]}
-	rest := parts[1:]
-	if n := len(rest); n > 0 && (rest[n-1] == "rw" || rest[n-1] == "ro") {
-		m.Writable = rest[n-1] == "rw"
-		rest = rest[:n-1]
-	}
-	if len(rest) > 1 || m.Source == "" {
-		return m, bad
-	}
-	if len(rest) == 1 {
-		if m.Target = rest[0]; !strings.HasPrefix(m.Target, "/") {
-			return m, bad
-		}
-	}
-	if !strings.HasPrefix(m.Source, "/") {
-		dir, err := os.Getwd()
-		if err == nil {
-			// Not filepath.Join, which would apply ".." before following links.
-			m.Source, err = filepath.EvalSymlinks(dir + string(filepath.Separator) + m.Source)
-		}
-		if err != nil {
-			return m, fmt.Errorf("%q: a relative path must exist on this machine: %w", s, err)
-		}
-	}
-	m.Source, m.Target = withoutSlash(m.Source), withoutSlash(m.Target)
-	return m, nil
-}
-
-// withoutSlash takes off what the shell's completion puts behind a folder, and the
-// cluster refuses.
-func withoutSlash(path string) string {
-	if short := strings.TrimRight(path, "/"); short != "" {
-		return short
-	}
-	return path
 }
 
 // parseConstraint reads key=a,b or key==a,b or key!=a,b or key or !key.

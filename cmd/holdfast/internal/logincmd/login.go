@@ -250,6 +250,9 @@ func WhoamiCmd(a *cli.App) *cobra.Command {
 			t := a.Table("PRINCIPAL", "ROLE", "GROUPS", "MFA", "SESSION")
 			t.Row(w.Principal, w.Role, strings.Join(u.Groups, ","), strings.Join(u.MFA, ","), w.SessionID)
 			t.PrintThings(a.Out)
+			if w.HostAccount != nil {
+				a.Say("host account: %s", cli.DescribeHostAccount(w.HostAccount))
+			}
 			warnIfMFAMissing(a, w)
 		}),
 	}

@@ -131,6 +131,7 @@ data directory cannot be reused; to come back, join as a new node.`,
 
 func DevCmd(a *cli.App) *cobra.Command {
 	var temporary bool
+	var account string
 	c := nodeCmd(a, &cobra.Command{
 		Use: "dev", Short: "Run a single-node development cluster",
 		Long: `Run a single-node cluster in the foreground until Ctrl-C. It listens on a free
@@ -138,6 +139,9 @@ loopback port, the same as last time if possible, and keeps its data in
 ~/.local/share/holdfast/dev unless you pass --data or --temporary. You can grant
 tasks any of your files. It needs root, and exits with 7 on a host that cannot
 run tasks.
+
+A task with --host-account runs as the user who ran sudo. To let it mount that
+user's whole home, keep --data outside it.
 
 Unless configured otherwise, commands find it through its socket:
 
@@ -149,6 +153,12 @@ Unless configured otherwise, commands find it through its socket:
 			return err
 		}
 		defer clean()
+		if cfg.Sandbox.LocalAccount, err = devAccount(a, c, cfg.Sandbox, account); err != nil {
+			return err
+		}
+		if err := cfg.Sandbox.ValidateAccounts(); err != nil {
+			return cli.Usagef("%w", err)
+		}
 		defer drainOnSignals(a, c)()
 		return stopped(c.Context(), runDev(c.Context(), a, cfg, func(r node.Ready) {
 			rememberDevAddress(cfg.Data, r.Addr)
@@ -175,6 +185,7 @@ Unless configured otherwise, commands find it through its socket:
 		c.Flags().Lookup(flag).DefValue = value
 	}
 	c.Flags().BoolVar(&temporary, "temporary", false, "keep the data in a temporary directory and remove it at the end")
+	c.Flags().StringVar(&account, "host-account", "", "the account of tasks with --host-account: "+cli.HostAccountSyntax+" (default the user who ran sudo)")
 	return c
 }
 
@@ -197,7 +208,7 @@ func devConfig(a *cli.App, c *cobra.Command, cfg node.Config, temporary bool) (n
 		cfg.Log.Level = "error"
 	}
 	if len(cfg.Sandbox.Paths) == 0 {
-		cfg.Sandbox.Paths = []string{"/:rw"} // who runs it has the machine, and the only token
+		cfg.Sandbox.Paths = devPaths
 	}
 	switch {
 	case temporary && said("data", "HOLDFAST_DATA"):

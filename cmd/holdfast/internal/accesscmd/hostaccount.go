@@ -1,0 +1,50 @@
+package accesscmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+// hostAccountFlags are those of 'user update' for a user's host account.
+type hostAccountFlags struct {
+	account string
+	groups  []string
+	remove  bool
+}
+
+func (h *hostAccountFlags) add(c *cobra.Command) {
+	c.Flags().StringVar(&h.account, "host-account", "", "let the user's tasks run as this account of the nodes: "+cli.HostAccountSyntax+"; a name alone is looked up on this machine")
+	c.Flags().StringSliceVar(&h.groups, "host-group", nil, "with --host-account, a further group as NAME:GID; repeatable (default those of a looked-up account, from GID 1000 up)")
+	c.Flags().BoolVar(&h.remove, "no-host-account", false, "remove the user's host account")
+	c.MarkFlagsMutuallyExclusive("host-account", "no-host-account")
+}
+
+func (h *hostAccountFlags) apply(c *cobra.Command, u *client.UserUpdate) (err error) {
+	u.RemoveHostAccount = h.remove
+	if !c.Flags().Changed("host-account") {
+		if len(h.groups) > 0 {
+			return cli.Usagef("--host-group needs --host-account, because it replaces the whole account")
+		}
+		return nil
+	}
+	if u.HostAccount, err = cli.ParseHostAccount(c.Context(), h.account); err != nil {
+		return cli.Usagef("--host-account: %w", err)
+	}
+	if c.Flags().Changed("host-group") {
+		u.HostAccount.Groups = nil
+	}
+	for _, text := range h.groups {
+		g, err := cli.ParseHostGroup(text)
+		if err != nil {
+			return cli.Usagef("--host-group: %w", err)
+		}
+		if g.ID == u.HostAccount.GID {
+			u.HostAccount.Group = g.Name
+			continue
+		}
+		u.HostAccount.Groups = append(u.HostAccount.Groups, g)
+	}
+	return nil
+}

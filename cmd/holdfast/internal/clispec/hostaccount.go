@@ -1,0 +1,40 @@
+package clispec
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+)
+
+func hostAccountFlag(f *pflag.FlagSet) func(*client.TaskSpec) error {
+	wanted := f.Bool("host-account", false, "run as your account on the nodes, and use mounts as that person; see 'holdfast whoami'")
+	return func(t *client.TaskSpec) error {
+		if *wanted {
+			UseHostAccount(t)
+		}
+		return nil
+	}
+}
+
+func hostAccountGrants(t *client.TaskSpec) []string {
+	if !t.HostAccount {
+		return nil
+	}
+	return []string{"host account"}
+}
+
+// UseHostAccount makes a task run as its submitter's account. It hides this program's
+// sign-in, which need not be where nodes look for it.
+func UseHostAccount(t *client.TaskSpec) {
+	t.HostAccount = true
+	profiles := (&cli.App{Env: os.LookupEnv}).ProfilesPath()
+	dir, err := filepath.EvalSymlinks(filepath.Dir(profiles))
+	if err == nil && strings.HasPrefix(dir, "/") {
+		t.Hide = append(t.Hide, dir)
+	}
+}
