@@ -93,10 +93,15 @@ func (g *Gateway) listen() (err error) {
 	if g.Listener, err = listenTCP(netip.MustParseAddr(GatewayAddress).As4(), listenerPort); err != nil {
 		return fmt.Errorf("open the gateway's socket: %w", err)
 	}
-	// With SO_REUSEADDR a task can still run a name server of its own.
-	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
-		return withDescriptor(socket, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
-	}}
+	// Each connection occupies the port that the task has dialled, and inherits the option.
+	listener, err := g.Listener.SyscallConn()
+	if err != nil {
+		return err
+	}
+	if err := sharePort(listener); err != nil {
+		return fmt.Errorf("open the gateway's socket: %w", err)
+	}
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error { return sharePort(socket) }}
 	dns, err := config.ListenPacket(context.Background(), "udp4", "0.0.0.0:53")
 	if err != nil {
 		return fmt.Errorf("open the name server's socket: %w", err)
@@ -104,6 +109,11 @@ func (g *Gateway) listen() (err error) {
 	g.DNS = dns.(*net.UDPConn)
 	g.raw, g.rawErr = openRawSocket()
 	return g.steering.add(everythingOutside, g.Listener)
+}
+
+// sharePort lets a task run a server of its own on the port of one of the gateway's sockets.
+func sharePort(socket syscall.RawConn) error {
+	return withDescriptor(socket, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
 }
 
 func withDescriptor(socket syscall.RawConn, use func(fd int) error) (err error) {

@@ -78,6 +78,23 @@ func TestGateway(t *testing.T) {
 	expect("127.0.0.1/80", "own")
 }
 
+func TestTaskListensOnAPortThatItCalls(t *testing.T) {
+	s := idleSandbox(t, testRuntime(t, 0), Limits{})
+	g, err := s.OpenGateway()
+	if err != nil {
+		t.Fatal(err)
+	}
+	greet(t, g)
+	const script = `sub call { $c = IO::Socket::INET->new("198.18.0.9:8080") or die "call: $!"; print scalar <$c>; $c }
+		close call(); $open = call();
+		$server = IO::Socket::INET->new(LocalPort => 8080, Listen => 5, ReuseAddr => 1) or die "listen: $!";
+		call(); IO::Socket::INET->new("127.0.0.1:8080") and $server->accept and print "own\n"`
+	_, got := execScript(t.Context(), t, s, false, "perl -MIO::Socket::INET -e '"+script+"'")
+	if want := strings.Repeat("gateway 198.18.0.9:8080\n", 3) + "own\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestGatewayHoldsHandshakes(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
 	s := idleSandbox(t, testRuntime(t, 0), Limits{})
