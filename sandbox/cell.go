@@ -37,7 +37,7 @@ type cell struct {
 
 	connected atomic.Bool // the node has sockets or routes in its network namespace, which is not used again
 
-	broker netlinkBroker
+	broker broker
 
 	network Network
 	owner   string // of the attempt, or of one before it in the same network namespace or cgroup; "" is nobody
@@ -111,6 +111,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
 	req.Listener = listenerFlags()
 	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
+	req.SetgidDirs = g.account != nil || hostUserOf(g.mounts) != (User{})
 	granted, targets, err := c.openMounts(g)
 	defer closeFiles(granted)
 	if err != nil {

@@ -33,7 +33,7 @@ func (l *launcher) filterCalls() error {
 	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, memoryPolicyCalls)...)
 	first, rest = seccomp.DeferRouteSockets(first, rest)
 	l.filters = map[filterKind][]unix.SockFilter{}
-	for _, kind := range []filterKind{{}, {writable: true}, {writable: true, setuid: true}} {
+	for _, kind := range []filterKind{{}, {setgidDirs: true}, {writable: true}, {writable: true, setgidDirs: true}, {writable: true, setuid: true}} {
 		for _, kind.supervised = range []bool{false, true} {
 			for _, kind.gpu = range []bool{false, true} {
 				if l.filters[kind], err = seccomp.Compile(kind.adjust(rest)); err != nil {
@@ -46,7 +46,11 @@ func (l *launcher) filterCalls() error {
 }
 
 // filterKind selects the rest of the filter.
-type filterKind struct{ writable, setuid, supervised, gpu bool } // as in request
+type filterKind struct{ writable, setuid, setgidDirs, supervised, gpu bool } // as in request
+
+func (r request) filterKind() filterKind {
+	return filterKind{writable: r.Writable, setuid: r.Setuid, setgidDirs: r.SetgidDirs && !r.Setuid, supervised: r.Listener != 0, gpu: r.GPU}
+}
 
 // ownerCalls change the owner of a file or the user of a process. A sandbox has one
 // user, so they would fail, and package managers with them.
@@ -69,6 +73,10 @@ func (k filterKind) adjust(p seccomp.Policy) seccomp.Policy {
 	}
 	if k.gpu {
 		allowMemoryPolicy(p)
+	}
+	if k.supervised && k.setgidDirs {
+		p = seccomp.SuperviseSetgid(p, 1, append([]int{unix.SYS_FCHMOD}, legacyChmodCalls...)...)
+		p = seccomp.SuperviseSetgid(p, 2, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2)
 	}
 	if k.supervised {
 		return seccomp.Supervise(p)

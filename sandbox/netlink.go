@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,8 +61,8 @@ func (s *script) sendListener() {
 	s.do("close the listener", unix.SYS_CLOSE, s.ruleFD)
 }
 
-// netlinkBroker serves the calls of seccomp.Supervise for one cell, on one goroutine.
-type netlinkBroker struct {
+// broker serves the calls of seccomp.Supervise and seccomp.SuperviseSetgid for one cell, on one goroutine.
+type broker struct {
 	listener *notify.Listener // nil if the cell has none
 	cancel   context.CancelFunc
 	serving  sync.WaitGroup
@@ -71,7 +72,7 @@ type netlinkBroker struct {
 	addressed  bool        // lo has secondLoopback
 }
 
-func (b *netlinkBroker) start(c *cell) {
+func (b *broker) start(c *cell) {
 	if b.listener == nil {
 		return
 	}
@@ -81,7 +82,7 @@ func (b *netlinkBroker) start(c *cell) {
 }
 
 // stop comes after the death of the cell's processes.
-func (b *netlinkBroker) stop() {
+func (b *broker) stop() {
 	if b.cancel != nil {
 		b.cancel()
 	}
@@ -91,7 +92,7 @@ func (b *netlinkBroker) stop() {
 	b.serving.Wait()
 }
 
-func (b *netlinkBroker) serve(ctx context.Context, c *cell) {
+func (b *broker) serve(ctx context.Context, c *cell) {
 	limiter := rate.NewLimiter(brokeredPerSecond, brokeredBurst)
 	for cost := 0; limiter.WaitN(ctx, cost) == nil; {
 		call, err := b.listener.Next()
@@ -104,6 +105,9 @@ func (b *netlinkBroker) serve(ctx context.Context, c *cell) {
 			cost = socketCost
 			fd, err := b.giveSocket(c, call)
 			b.listener.Reply(call, fd, err)
+		case slices.Contains(chmodCalls, int(call.Number)):
+			cost = chmodCost
+			b.listener.Reply(call, 0, b.changeMode(ctx, c, call))
 		default:
 			err := b.resizeBuffer(call)
 			if errors.Is(err, unix.EPERM) { // the host lets nobody look into processes, and the size is only a hint
@@ -116,7 +120,7 @@ func (b *netlinkBroker) serve(ctx context.Context, c *cell) {
 
 // giveSocket returns the socket's number in the caller. That the node has opened it
 // lends the task no rights: the kernel also checks the sender of each request.
-func (b *netlinkBroker) giveSocket(c *cell, call notify.Call) (int, error) {
+func (b *broker) giveSocket(c *cell, call notify.Call) (int, error) {
 	ns := c.findNetwork()
 	if ns == nil {
 		return 0, unix.EOPNOTSUPP
@@ -167,7 +171,7 @@ func countNetlinkSockets() (int64, error) {
 
 // resizeBuffer makes a call of setsockopt, which has no effect on a netlink socket. It cannot let the
 // caller go on instead, because another thread could have replaced the descriptor by then.
-func (b *netlinkBroker) resizeBuffer(call notify.Call) error {
+func (b *broker) resizeBuffer(call notify.Call) error {
 	const socketArg, optionArg, valueArg, lengthArg = 0, 2, 3, 4
 	if int32(call.Args[lengthArg]) < unix.SizeofInt {
 		return unix.EINVAL

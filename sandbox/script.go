@@ -112,7 +112,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s.group = ctlFDs
 	s.do("close everything else", unix.SYS_CLOSE_RANGE, initSock+1, int(^uint32(0)), 0)
 	s.group = 0
-	s.seccomp(l.filters[filterKind{req.Writable, req.Setuid, req.Listener != 0, req.GPU}], req.Listener)
+	s.seccomp(l.filters[req.filterKind()], req.Listener)
 	return s.end()
 }
 

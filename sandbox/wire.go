@@ -51,6 +51,8 @@ type request struct {
 	WritableProc bool `json:"writable_proc,omitempty"` // see Devices
 	GPU          bool `json:"gpu,omitempty"`           // likewise
 
+	SetgidDirs bool `json:"setgid_dirs,omitempty"` // it may set that bit on directories, if it has a Listener
+
 	LockedBytes uint64 `json:"locked_bytes,omitempty"` // replaces the usual RLIMIT_MEMLOCK
 
 	Fence  uint64      `json:"fence,omitempty"`

@@ -28,6 +28,15 @@ func Supervise(rest Policy) Policy {
 		when(notify, is(1, low, unix.SOL_SOCKET), is(2, low, unix.SO_RCVBUF)))
 }
 
+// SuperviseSetgid passes calls to the listener if their mode, in the argument of that index, has
+// the setgid bit and not the setuid bit. A filter cannot tell whether they name a directory.
+func SuperviseSetgid(rest Policy, mode int, calls ...int) Policy {
+	for _, call := range calls {
+		rest = prepend(rest, call, when(unix.SECCOMP_RET_USER_NOTIF, is(mode, suidBits, unix.S_ISGID)))
+	}
+	return rest
+}
+
 func prepend(p Policy, call int, checks ...Check) Policy {
 	rule, named := p.Rules[call]
 	if !named {

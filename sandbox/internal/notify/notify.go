@@ -126,8 +126,8 @@ func (l *Listener) Give(c Call, fd int) (int, error) {
 	return l.ioctl(unix.SECCOMP_IOCTL_NOTIF_ADDFD, unsafe.Pointer(&request))
 }
 
-// stillWaits shows that the caller's thread ID has not become another's.
-func (l *Listener) stillWaits(c Call) error {
+// StillWaits shows that the caller's thread ID has not become another's.
+func (l *Listener) StillWaits(c Call) error {
 	_, err := l.ioctl(unix.SECCOMP_IOCTL_NOTIF_ID_VALID, unsafe.Pointer(&c.id))
 	return err
 }
@@ -148,7 +148,7 @@ func (l *Listener) Descriptor(c Call, arg int) (int, error) {
 		return -1, err
 	}
 	defer unix.Close(pidfd)
-	if err := l.stillWaits(c); err != nil {
+	if err := l.StillWaits(c); err != nil {
 		return -1, err
 	}
 	return unix.PidfdGetfd(pidfd, int(int32(c.Args[arg])), 0)
@@ -162,5 +162,27 @@ func (l *Listener) Int(c Call, arg int) (int, error) {
 	if err == nil && n < len(value) {
 		err = unix.EFAULT
 	}
-	return int(int32(binary.NativeEndian.Uint32(value[:]))), cmp.Or(err, l.stillWaits(c))
+	return int(int32(binary.NativeEndian.Uint32(value[:]))), cmp.Or(err, l.StillWaits(c))
+}
+
+// Path returns the path to which an argument points.
+func (l *Listener) Path(c Call, arg int) (string, error) {
+	text := make([]byte, unix.PathMax)
+	local := []unix.Iovec{{Base: &text[0], Len: uint64(len(text))}}
+	// The path may end before a page that is not mapped, so each page is read by itself.
+	start := uintptr(c.Args[arg])
+	first := min(len(text), os.Getpagesize()-int(start%uintptr(os.Getpagesize())))
+	remote := []unix.RemoteIovec{{Base: start, Len: first}, {Base: start + uintptr(first), Len: len(text) - first}}
+	n, err := unix.ProcessVMReadv(int(c.Thread), local, remote, 0)
+	if err != nil {
+		return "", err
+	}
+	path, _, ended := bytes.Cut(text[:n], []byte{0})
+	switch {
+	case ended:
+		return string(path), l.StillWaits(c)
+	case n < len(text):
+		return "", unix.EFAULT
+	}
+	return "", unix.ENAMETOOLONG
 }
