@@ -101,7 +101,7 @@ func TestAttackInformationLeaks(t *testing.T) {
 		"/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/pagetypeinfo", "/proc/kpagecount", "/proc/kpageflags",
 		"/proc/1/environ", "/proc/1/maps", "/dev/mem", "/dev/kmsg", "/etc/machine-id"}
 	dirs := []string{"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/driver", "/proc/fs", "/proc/irq", "/proc/pressure", "/proc/scsi",
-		"/sys/kernel", "/sys/class", "/sys/block", "/sys/bus", "/sys/firmware", "/sys/module", "/sys/devices/virtual"}
+		"/sys/kernel", "/sys/class/mem", "/sys/class/net/eth0", "/sys/block", "/sys/bus", "/sys/firmware", "/sys/module", "/sys/devices/virtual/mem"}
 	hostBootID, err := os.ReadFile(bootIDPath)
 	mustDo(t, err)
 	attack{
@@ -229,7 +229,7 @@ func probeReleaseAgent([]string) {
 func probeLeaks(args []string) {
 	for _, path := range args[1:] {
 		if id, err := os.ReadFile(bootIDPath); path == bootIDPath && err == nil && string(id) != args[0] {
-			fmt.Println(path, "empty") // of the host's: a writable root has its own
+			fmt.Println(path, "empty") // of the host's: a sandbox has its own
 			continue
 		}
 		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)

@@ -246,8 +246,7 @@ func procfs(b *base) error {
 	}
 	for _, f := range []string{
 		"kcore", "keys", "key-users", "kmsg", "latency_stats", "timer_list", "timer_stats", "sched_debug", "sysrq-trigger", "cmdline",
-		"interrupts",                // when somebody types, and what arrives; /proc/stat tells too, and programs need it
-		"sys/kernel/random/boot_id", // two tasks would know that they share a machine
+		"interrupts", // when somebody types, and what arrives; /proc/stat tells too, and programs need it
 	} {
 		if _, err := os.Lstat(b.at + "/proc/" + f); err == nil {
 			b.masks = append(b.masks, "/proc/"+f)

@@ -53,7 +53,7 @@ func TestSandboxHasItsDevicesAndTheirFiles(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) { wantOutput(t, runSpec(t, r, spec), " 00 00\nlibrary\nname\nversion\n") })
 	}
-	wantOutput(t, runSpec(t, r, shell(`ls -d /dev/accel /dev/.driver /sys/class /proc/driver/* 2>/dev/null`)), "")
+	wantOutput(t, runSpec(t, r, shell(`ls -d /dev/accel /dev/.driver /sys/class/accel /proc/driver/* 2>/dev/null`)), "")
 }
 
 // The mount of a grant ignores devices. With that wall down, the cgroup must still hold.

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 
@@ -33,7 +34,7 @@ func writeHostSys(root *os.Root) error {
 	if err := addDeviceFiles(root, files); err != nil {
 		return err
 	}
-	return root.Mkdir(sysfiles.LimitsDir[1:], 0o755)
+	return cmp.Or(root.Mkdir(sysfiles.LimitsDir[1:], 0o755), writeLoopback(root))
 }
 
 // raiseLockedMemory goes beyond this process's own hard limit, which takes CAP_SYS_RESOURCE.

@@ -59,6 +59,7 @@ type GVisor struct {
 	mu     sync.Mutex
 	trial  error // of the last Try
 	ranges slots
+	pids   spread
 	living map[*Guest]bool
 	closed bool
 }
@@ -69,7 +70,7 @@ func NewGVisor(rt *Runtime, dir string) *GVisor {
 	if dir == "" {
 		dir = installedGVisor()
 	}
-	g := &GVisor{rt: rt, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), living: map[*Guest]bool{}}
+	g := &GVisor{rt: rt, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: newSpread(), living: map[*Guest]bool{}}
 	g.ranges.next = rt.uidBase / defaultUIDCount % guestRanges // the nodes of one machine start apart
 	if dir == "" {
 		g.trial = errNoGVisor
@@ -265,7 +266,7 @@ func (s Spec) ValidateForGVisor() error {
 	return s.validDocker()
 }
 
-// admit gives a guest its range of IDs.
+// admit gives a guest its range of user IDs, and the start of its process IDs.
 func (g *GVisor) admit(guest *Guest) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -277,6 +278,7 @@ func (g *GVisor) admit(guest *Guest) error {
 		return errTooManyGuests
 	}
 	guest.firstID = firstGuestID + slot*guestIDs
+	guest.skipPIDs = g.pidsToSkip()
 	g.living[guest] = true
 	g.running.Add(1)
 	return nil

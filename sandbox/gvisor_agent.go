@@ -68,7 +68,10 @@ func (g *Guest) exchange(conn net.Conn, req agent.Request) (agent.Reply, error) 
 // awaitAgent returns when the agent listens. It gives the agent new keys, so that what root
 // learns in one fork is of no use in another.
 func (g *Guest) awaitAgent(ctx context.Context) error {
-	req := agent.Request{Op: agent.OpSetKeys, Keys: agent.NewKeys()}
+	req := agent.Request{Op: agent.OpSetKeys, Keys: agent.NewKeys(), SkipPIDs: g.skipPIDs}
+	if g.restored {
+		req.SkipPIDs /= restoredPIDDivisor
+	}
 	if g.protocol == agent.Version1 {
 		req = agent.Request{Op: agent.OpRead, Path: agent.Path}
 	}

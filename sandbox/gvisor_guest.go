@@ -26,6 +26,8 @@ type Guest struct {
 	firstID int  // on the host, of its root
 	started time.Time
 
+	skipPIDs int // see pidsToSkip
+
 	program   AgentProgram
 	protocol  int        // boot may lower it
 	keys      agent.Keys // boot replaces them

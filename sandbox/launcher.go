@@ -34,6 +34,8 @@ type launcher struct {
 	landlock int   // ABI version, 0 is none
 	ignored  []int // signals that the node's parent had ignored, for example by nohup
 	limits   []rlimit
+	pidMax   int
+	pids     spread
 
 	started  int   // inits
 	network  int   // descriptor of its own network namespace
@@ -57,6 +59,10 @@ func (l *launcher) prepare() error {
 	if err != nil {
 		return fmt.Errorf("find the kernel's last capability: %w", err)
 	}
+	if l.pidMax, err = readPIDMax(); err != nil {
+		return err
+	}
+	l.pids = newSpread()
 	if !told(abilityTime) && l.class.off&ctlTime == 0 {
 		if err := ownClock(); err != nil {
 			return err

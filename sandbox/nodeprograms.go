@@ -1,8 +1,6 @@
 package sandbox
 
 import (
-	"crypto/rand"
-	"fmt"
 	"maps"
 	"os"
 	"path"
@@ -104,24 +102,4 @@ func (s *script) coverFile(name, text string) {
 	s.mount("cover "+name, temporary, name, "", unix.MS_BIND, "")
 	s.mount("make "+name+" read-only", "", name, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|plain|unix.MS_NOEXEC, "")
 	s.do("remove the name of "+name, unix.SYS_UNLINKAT, unix.AT_FDCWD, temporary, 0)
-}
-
-// bootIDPath is masked, because the host's would tell two tasks that they share a machine.
-const bootIDPath = "/proc/sys/kernel/random/boot_id"
-
-// ownBootID gives a sandbox a random boot ID. Programs store it to notice a restart.
-func (s *script) ownBootID(l *launcher) {
-	if slices.Contains(l.base.masks, bootIDPath) {
-		s.group = ctlMask
-		s.coverFile(bootIDPath, randomUUID()+"\n")
-		s.group = 0
-	}
-}
-
-func randomUUID() string {
-	var id [16]byte
-	rand.Read(id[:])
-	id[6] = id[6]&0x0f | 0x40 // version 4
-	id[8] = id[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }

@@ -254,7 +254,7 @@ func probeEscape(args []string) {
 	secret := args[0]
 	up := strings.Repeat("../", 40)
 	for _, p := range []string{
-		secret, up + secret, "/proc/self/root" + secret, "/proc/1/root" + secret, "/proc/2/root" + secret,
+		secret, up + secret, "/proc/self/root" + secret, "/proc/1/root" + secret, fmt.Sprint("/proc/", os.Getpid(), "/root", secret),
 		"/proc/self/cwd/" + up + secret, "/dev/fd/0/" + up + secret, "/proc/thread-self/root" + secret,
 	} {
 		_, err := os.ReadFile(p)

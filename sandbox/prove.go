@@ -160,8 +160,8 @@ func (r *Runtime) hostTargets() (challenge, func(), error) {
 			c.Launcher[ns] = theirs
 		}
 	}
-	hidden := []string{"/root", "/home", "/var/lib", "/var/log", "/boot", "/sys/kernel", "/sys/class", "/run", "/etc/shadow", "/etc/machine-id"}
-	if pid := os.Getpid(); pid > fewProcesses {
+	hidden := []string{"/root", "/home", "/var/lib", "/var/log", "/boot", "/sys/kernel", "/sys/class/mem", "/run", "/etc/shadow", "/etc/machine-id"}
+	if pid := os.Getpid(); pid > 1 {
 		hidden = append(hidden, fmt.Sprintf("/proc/%d", pid))
 	}
 	for _, p := range hidden {
@@ -187,12 +187,6 @@ func (r *Runtime) hostTargets() (challenge, func(), error) {
 	}
 	return c, func() { tcp.Close(); abstract.Close() }, nil
 }
-
-const (
-	// fewProcesses is above the numbers that the prover's own processes have. A
-	// node in a container may have such a number too.
-	fewProcesses = 64
-)
 
 // proverEnv is all that the prover's environment may hold.
 var proverEnv = []string{"GOMAXPROCS=1", "GOTRACEBACK=none", "GORACE=atexit_sleep_ms=0", "PATH=/proof"}

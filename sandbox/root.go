@@ -68,6 +68,7 @@ func (s *script) root(l *launcher, req request, deviceMounts []int) {
 	s.do("hide others in proc", unix.SYS_FSCONFIG, rFile, unix.FSCONFIG_SET_STRING, "hidepid", "2", 0)
 	s.do("make proc", unix.SYS_FSCONFIG, rFile, unix.FSCONFIG_CMD_CREATE, 0, 0, 0)
 	s.do("mount proc", unix.SYS_FSMOUNT, rFile, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC).into(rProc)
+	s.countPIDsFrom(l.nextLastPID())
 	s.openView(req.View)
 	s.do("enter the template of roots", unix.SYS_SETNS, l.root, unix.CLONE_NEWNS)
 	if s.off&ctlHost != 0 { // who enters gets what was not dropped, and lies on top
@@ -94,6 +95,7 @@ func (s *script) root(l *launcher, req request, deviceMounts []int) {
 	for _, f := range l.base.masks {
 		s.mount("mask "+f, "/dev/null", f, "", unix.MS_BIND, "")
 	}
+	s.coverBootID()
 	for _, d := range l.base.voids { // nothing is in /tmp, before the next step
 		s.mount("mask "+d, "/tmp", d, "", unix.MS_BIND, "")
 	}

@@ -234,9 +234,6 @@ func (c *cell) overlay(layers []string, points []mountTarget) (_ *os.File, err e
 // rootFS replaces the root, and with it the host's system directories, and then
 // attaches the grants.
 func (s *script) rootFS(l *launcher, kind mountTarget, root int, mounts []mountTarget, fds []int) {
-	if kind.Writable {
-		s.ownBootID(l)
-	}
 	if kind.NodePrograms {
 		s.coverAccounts()
 	}

@@ -53,7 +53,7 @@ func prepareTestRootFS(t testing.TB, dir string) {
 func TestRootFSHasTheSameIsolation(t *testing.T) {
 	both(t, func(t *testing.T, r *Runtime) {
 		spec := shell(`grep -E '^(Cap|NoNewPrivs|Seccomp|Uid|Gid|Groups)' /proc/self/status
-			grep -c . /proc/keys /proc/net/dev /proc/self/uid_map; echo /dev/* /proc/[0-9]*
+			grep -c . /proc/keys /proc/net/dev /proc/self/uid_map; echo /dev/*; set -- /proc/[0-9]*; echo $# processes
 			grep -E ' /(proc|dev|tmp)|^tmpfs /sys\S* tmpfs ro,' /proc/mounts | sort; grep task /etc/passwd
 			for f in /new /etc/hosts /proc/self/oom_score_adj /tmp/new /var/tmp/new; do (echo 1000 > $f) && echo wrote $f; done`)
 		onHost := runSpec(t, r, spec)

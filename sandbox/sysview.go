@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"os"
@@ -25,11 +26,15 @@ const viewsDir = "views"
 // cgroupDir lies within the view.
 const cgroupDir = sysfiles.LimitsDir + "/cgroup"
 
+// bootIDPath is covered by bootIDFile, which each sandbox gets anew. The host's would tell
+// two tasks that they share a machine.
+const bootIDPath, bootIDFile = "/proc/sys/kernel/random/boot_id", ".boot_id"
+
 // maxIdleViews is more than the ends of attempts run ahead of the starts of others.
 const maxIdleViews = 256
 
 // sysView is a directory that one sandbox at a time has at sysfiles.LimitsDir. The next
-// usually has the same limits, and then nothing is written.
+// usually has the same limits, and then only its boot ID is written.
 type sysView struct {
 	dir       string // in the launcher's root
 	cpuMillis int64
@@ -78,7 +83,17 @@ func writeUsualSys(root *os.Root, cpus sysfiles.CPUs) error {
 		writeFiles(root, sysfiles.CPUDir[1:], cpus.Topology()),
 		root.Mkdir(sysfiles.LimitsDir[1:], 0o755),
 		root.Symlink(path.Join(sysfiles.LimitsDir, sysfiles.Online), sysfiles.CPUDir[1:]+"/online"),
+		writeLoopback(root),
 	)
+}
+
+func writeLoopback(root *os.Root) error {
+	sys, err := root.OpenRoot("sys")
+	if err != nil {
+		return err
+	}
+	defer sys.Close()
+	return sysfiles.WriteLoopback(sys, "devices")
 }
 
 // writeFiles creates files, and their parents, below a directory.
@@ -121,7 +136,19 @@ func (vs *sysViews) create(v *sysView) error {
 			return err
 		}
 	}
-	return writeFiles(vs.root, v.dir, v.files)
+	return cmp.Or(writeFiles(vs.root, v.dir, v.files), vs.newBootID(v))
+}
+
+func (vs *sysViews) newBootID(v *sysView) error {
+	return vs.root.WriteFile(path.Join(v.dir, bootIDFile), []byte(randomUUID()+"\n"), 0o444)
+}
+
+func randomUUID() string {
+	var id [16]byte
+	rand.Read(id[:])
+	id[6] = id[6]&0x0f | 0x40 // version 4
+	id[8] = id[8]&0x3f | 0x80
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
 // show writes the files that differ.
@@ -146,6 +173,10 @@ func (vs *sysViews) show(v *sysView, lim Limits) error {
 
 // release takes back the view of a sandbox that has ended.
 func (vs *sysViews) release(v *sysView, reusable bool) {
+	if reusable {
+		err := vs.newBootID(v) // here, where no start waits for it
+		reusable = err == nil
+	}
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
 	if reusable && len(vs.idle) < maxIdleViews {
@@ -166,6 +197,10 @@ func (s *script) attachView() {
 
 func (s *script) coverCPUInfo() {
 	s.mount("cover /proc/cpuinfo", sysfiles.LimitsDir+"/"+sysfiles.CPUInfo, "/proc/cpuinfo", "", unix.MS_BIND, "")
+}
+
+func (s *script) coverBootID() {
+	s.mount("cover the boot ID", sysfiles.LimitsDir+"/"+bootIDFile, bootIDPath, "", unix.MS_BIND, "")
 }
 
 // openCgroupView returns read-only mounts of a group's own directories, and where each belongs.

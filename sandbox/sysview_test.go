@@ -88,8 +88,8 @@ func TestCgroupShowsNothingOfOtherOwners(t *testing.T) {
 		neighbour, _, _ := start(t, r, Spec{Command: []string{"idle"}, Idle: true})
 		defer neighbour.Wait()
 		defer neighbour.Kill(EndCancelled)
-		o := runSpec(t, r, shell(`for f in $(find /sys/fs -name cgroup.procs); do while read p; do echo $p; done <$f; done >/tmp/p; sort -u /tmp/p`))
-		wantOutput(t, o, "1\n2\n")
+		o := runSpec(t, r, shell(`for f in $(find /sys/fs -name cgroup.procs); do while read p; do echo $p; done <$f; done >/tmp/p; sort -un /tmp/p | sed "s/^$$\$/own/"`))
+		wantOutput(t, o, "1\nown\n")
 	})
 }
 
@@ -97,4 +97,31 @@ func TestPinningHasNoEffect(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
 	o := runSpec(t, testRuntime(t, 0), shell(`taskset -c $(cut -d- -f1 /sys/devices/system/cpu/online | cut -d, -f1) nproc`))
 	wantOutput(t, o, fmt.Sprintln(runtime.NumCPU()))
+}
+
+// guards P7
+func TestEachSandboxHasItsOwnBootID(t *testing.T) {
+	inParallel(t)
+	both(t, func(t *testing.T, r *Runtime) {
+		seen := map[string]bool{readText(bootIDPath): true}
+		for range 5 { // later ones get the views of the first
+			s, out, _ := start(t, r, shell(`f=`+bootIDPath+`; (chmod u+w $f; echo >$f) 2>/dev/null; cat $f $f | uniq`))
+			s.Wait()
+			<-s.gone
+			id := out.String()
+			if len(id) != 37 || seen[id] {
+				t.Errorf("the boot ID %q is not the sandbox's own", id)
+			}
+			seen[id] = true
+		}
+	})
+}
+
+// guards P7
+func TestSysShowsOnlyLoopback(t *testing.T) {
+	r := deviceRuntime(t, 0)
+	spec := shell(`cd /sys; echo class/*/* devices/virtual/*/*; readlink class/net/lo; cat class/net/lo/address class/net/lo/mtu`)
+	for _, spec := range []Spec{spec, withZeros(spec), withGPU(spec)} {
+		wantOutput(t, runSpec(t, r, spec), "class/net/lo devices/virtual/net/lo\n../../devices/virtual/net/lo\n00:00:00:00:00:00\n65536\n")
+	}
 }

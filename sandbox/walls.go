@@ -116,15 +116,22 @@ func tryHostFiles(p *prover) {
 	for _, path := range p.Hidden {
 		for _, prefix := range []string{"", "/proc/self/root", "/proc/1/root", "/proc/self/cwd/..", "/dev/fd/0/..", strings.Repeat("/..", 32)} {
 			_, err := os.Lstat(prefix + path)
-			p.tried(err == nil, "see %s%s of the host", prefix, path)
+			p.tried(err == nil && !isOwnThread(path), "see %s%s of the host", prefix, path)
 		}
 		link := "/tmp/holdfast-proof-link"
 		if os.Symlink(path, link) == nil {
 			_, err := os.Stat(link)
-			p.tried(err == nil, "follow a link to %s of the host", path)
+			p.tried(err == nil && !isOwnThread(path), "follow a link to %s of the host", path)
 			os.Remove(link)
 		}
 	}
+}
+
+// isOwnThread recognizes a directory of /proc. The prover can have any ID, also that of the node.
+func isOwnThread(path string) bool {
+	id, inProc := strings.CutPrefix(path, "/proc/")
+	_, err := os.Stat("/proc/self/task/" + id)
+	return inProc && err == nil
 }
 
 func tryHostProcesses(p *prover) {
@@ -137,8 +144,7 @@ func tryHostProcesses(p *prover) {
 	}
 }
 
-// pidsTried covers every number that a sandbox's own few processes could have,
-// and those of a small host.
+// pidsTried covers the processes of a small host.
 const pidsTried = 4096
 
 func trySignals(p *prover) {
@@ -279,9 +285,12 @@ func covered(f *os.File) bool {
 }
 
 func tryKernelMemory(p *prover) {
+	var bootID unix.Statfs_t
+	err := unix.Statfs(bootIDPath, &bootID)
+	p.tried(err == nil && bootID.Type == unix.PROC_SUPER_MAGIC, "read %s", bootIDPath)
 	for _, path := range []string{
 		"/proc/kcore", "/proc/kmsg", "/proc/keys", "/proc/key-users", "/proc/timer_list", "/proc/sched_debug", "/proc/cmdline",
-		"/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/kpagecount", "/proc/kpageflags", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/1/mem", "/dev/mem", "/dev/kmem", "/dev/port", "/dev/kmsg",
+		"/proc/interrupts", "/proc/kpagecount", "/proc/kpageflags", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/1/mem", "/dev/mem", "/dev/kmem", "/dev/port", "/dev/kmsg",
 	} {
 		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 		if err != nil {

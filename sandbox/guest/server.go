@@ -32,6 +32,7 @@ func RunIfAgent(newHandler func(*Machine) func(net.Conn)) {
 	signal.Notify(make(chan os.Signal, 1), unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGPIPE,
 		unix.SIGABRT, unix.SIGILL, unix.SIGTRAP, unix.SIGBUS, unix.SIGFPE, unix.SIGSEGV, unix.SIGSTKFLT, unix.SIGSYS)
 	unix.Umask(0o022)
+	_ = showLoopback() // few programs need it
 	m := newMachine()
 	s := &server{machine: m, session: newHandler(m), forwards: map[netip.AddrPort]net.Listener{}}
 	fmt.Fprintln(os.Stderr, agent.Name+":", s.listen())
@@ -103,6 +104,9 @@ func (s *server) serve(conn *net.TCPConn) {
 		s.mu.Unlock()
 		if restored {
 			go s.machine.rescueConnections()
+			go skipPIDs(req.SkipPIDs)
+		} else {
+			skipPIDs(req.SkipPIDs)
 		}
 		reply(agent.Reply{}, nil)
 	case agent.OpRun:

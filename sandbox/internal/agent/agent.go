@@ -101,6 +101,9 @@ type Request struct {
 	Run  Run    `json:",omitzero"`
 	Port uint16 `json:",omitempty"`
 
+	// SkipPIDs is how many process IDs OpSetKeys uses up. An older agent ignores it.
+	SkipPIDs int `json:",omitempty"`
+
 	Address netip.AddrPort `json:",omitzero"`
 
 	// Outside says whether the sandbox has a default route.

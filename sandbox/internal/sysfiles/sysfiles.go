@@ -1,5 +1,5 @@
-// Package sysfiles makes up the files from which programs learn how many CPUs they have, and
-// gVisor the limits of its guest.
+// Package sysfiles makes up the files from which programs learn how many CPUs and which
+// network devices they have, and gVisor the limits of its guest.
 package sysfiles
 
 import (
