@@ -58,5 +58,9 @@ func runtimeLimitEnv(native bool, memoryBytes, cpuMillis int64) []string {
 		"OMPI_MCA_hwloc_base_binding_policy=none",
 		// Open MPI 4 does not check whether a process may read another's memory.
 		"OMPI_MCA_btl_vader_single_copy_mechanism=none",
+		// Nor does MPICH 5, which aborts at its first large message.
+		"MPIR_CVAR_CH4_CMA_ENABLE=0",
+		// Open MPI 5 crashes on gVisor if PMIx keeps its data in shared memory.
+		"PMIX_MCA_gds=hash",
 	}
 }
