@@ -101,7 +101,7 @@ func TestAttackInformationLeaks(t *testing.T) {
 		"/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/slabinfo", "/proc/vmallocinfo", "/proc/pagetypeinfo", "/proc/kpagecount", "/proc/kpageflags",
 		"/proc/1/environ", "/proc/1/maps", "/dev/mem", "/dev/kmsg", "/etc/machine-id"}
 	dirs := []string{"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/driver", "/proc/fs", "/proc/irq", "/proc/pressure", "/proc/scsi",
-		"/sys/kernel", "/sys/class/mem", "/sys/class/net/eth0", "/sys/block", "/sys/bus", "/sys/firmware", "/sys/module", "/sys/devices/virtual/mem"}
+		"/sys/kernel", "/sys/class/mem", "/sys/class/net/eth0", "/sys/block", "/sys/bus", "/sys/firmware", "/sys/module", "/sys/devices/virtual"}
 	hostBootID, err := os.ReadFile(bootIDPath)
 	mustDo(t, err)
 	attack{

@@ -88,12 +88,7 @@ func writeUsualSys(root *os.Root, cpus sysfiles.CPUs) error {
 }
 
 func writeLoopback(root *os.Root) error {
-	sys, err := root.OpenRoot("sys")
-	if err != nil {
-		return err
-	}
-	defer sys.Close()
-	return sysfiles.WriteLoopback(sys, "devices")
+	return writeFiles(root, sysfiles.LoopbackDir[1:], sysfiles.Loopback())
 }
 
 // writeFiles creates files, and their parents, below a directory.

@@ -120,8 +120,8 @@ func TestEachSandboxHasItsOwnBootID(t *testing.T) {
 // guards P7
 func TestSysShowsOnlyLoopback(t *testing.T) {
 	r := deviceRuntime(t, 0)
-	spec := shell(`cd /sys; echo class/*/* devices/virtual/*/*; readlink class/net/lo; cat class/net/lo/address class/net/lo/mtu`)
+	spec := shell(`cd /sys; echo class/*/*; stat -c %F class/net/lo; cat class/net/lo/address class/net/lo/mtu`)
 	for _, spec := range []Spec{spec, withZeros(spec), withGPU(spec)} {
-		wantOutput(t, runSpec(t, r, spec), "class/net/lo devices/virtual/net/lo\n../../devices/virtual/net/lo\n00:00:00:00:00:00\n65536\n")
+		wantOutput(t, runSpec(t, r, spec), "class/net/lo\ndirectory\n00:00:00:00:00:00\n65536\n")
 	}
 }

@@ -1,7 +1,6 @@
 package guest
 
 import (
-	"cmp"
 	"io/fs"
 	"os"
 
@@ -43,13 +42,13 @@ func showLoopback() error {
 			return err
 		}
 	}
-	sys, err := os.OpenRoot("/sys")
-	if err != nil {
+	if err := os.MkdirAll(sysfiles.LoopbackDir, 0o755); err != nil {
 		return err
 	}
-	defer sys.Close()
-	return cmp.Or(
-		sysfiles.WriteLoopback(sys, "class/.devices"),
-		unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|flags, ""),
-	)
+	for name, text := range sysfiles.Loopback() {
+		if err := os.WriteFile(sysfiles.LoopbackDir+"/"+name, []byte(text), 0o444); err != nil {
+			return err
+		}
+	}
+	return os.NewSyscallError("mount", unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|flags, ""))
 }

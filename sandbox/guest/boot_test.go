@@ -56,7 +56,7 @@ func TestForksGoOnWithDifferentProcessIDs(t *testing.T) {
 
 func TestGuestShowsLoopbackInSys(t *testing.T) {
 	m := newMachine(t)
-	out, _ := m.run(t, m.spec(t, `cd /sys/class; ls net; test -L net/lo && cat net/lo/mtu; ls -d power_supply; touch new; wc -c </proc/sys/kernel/random/boot_id`))
+	out, _ := m.run(t, m.spec(t, `cd /sys/class; ls net; test -L net/lo || cat net/lo/mtu; ls -d power_supply; touch new; wc -c </proc/sys/kernel/random/boot_id`))
 	if want := "lo\n65536\npower_supply\ntouch: new: Read-only file system\n37\n"; out != want {
 		t.Errorf("got %q, want %q", out, want)
 	}

@@ -1,29 +1,14 @@
 package sysfiles
 
-import (
-	"os"
-	"path"
-)
+// LoopbackDir is where the files of Loopback belong. Unlike the kernel's it is no link, so that UCX
+// keeps to shared memory. It would otherwise send large messages over TCP, since it cannot read
+// another process's memory, and MPICH 4 would now and then hang in MPI_Finalize.
+const LoopbackDir = "/sys/class/net/lo"
 
-// loopback has the attributes that lo has on every machine. See the kernel's sysfs-class-net.
-var loopback = map[string]string{
-	"addr_len": "6", "address": "00:00:00:00:00:00", "broadcast": "00:00:00:00:00:00", "carrier": "1", "flags": "0x9",
-	"ifindex": "1", "iflink": "1", "mtu": "65536", "operstate": "unknown", "type": "772", "uevent": "INTERFACE=lo\nIFINDEX=1",
-}
-
-// WriteLoopback gives a /sys its class/net, with only lo. That is a link into the
-// directory devices, because UCX ignores other entries.
-func WriteLoopback(sys *os.Root, devices string) error {
-	dir := path.Join(devices, "virtual/net/lo")
-	for _, name := range []string{dir, "class/net"} {
-		if err := sys.MkdirAll(name, 0o755); err != nil {
-			return err
-		}
+// Loopback returns the attributes that lo has on every machine. See the kernel's sysfs-class-net.
+func Loopback() map[string]string {
+	return map[string]string{
+		"addr_len": "6\n", "address": "00:00:00:00:00:00\n", "broadcast": "00:00:00:00:00:00\n", "carrier": "1\n", "flags": "0x9\n",
+		"ifindex": "1\n", "iflink": "1\n", "mtu": "65536\n", "operstate": "unknown\n", "type": "772\n", "uevent": "INTERFACE=lo\nIFINDEX=1\n",
 	}
-	for name, text := range loopback {
-		if err := sys.WriteFile(path.Join(dir, name), []byte(text+"\n"), 0o444); err != nil {
-			return err
-		}
-	}
-	return sys.Symlink("../../"+dir, "class/net/lo")
 }
