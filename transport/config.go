@@ -24,6 +24,10 @@ type Config struct {
 	// PacketConn, if set, is used instead of a new socket; the Mux closes it.
 	// This is the seam for faults: wrap a socket here. A wrapped socket costs
 	// GSO and ECN (20 to 35 % more CPU), so leave it nil otherwise.
+	//
+	// A wrapper loses nothing if it has all methods of a *net.UDPConn, and the method
+	// Divert(datagram []byte, from netip.AddrPort) bool. The Mux then sends with WriteMsgUDP,
+	// reads from the kernel itself, and skips each datagram for which Divert returns true.
 	PacketConn net.PacketConn
 
 	// NodeID is the fingerprint of this node's key. ClusterID is empty on a

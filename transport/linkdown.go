@@ -7,7 +7,7 @@ import (
 )
 
 // quic-go ends a connection at the first packet that the kernel refuses to send, as it does
-// while an interface is down or has no address. The sockets here report that packet as sent.
+// while an interface is down or has no address. tolerantSocket and batchSocket report that packet as sent.
 
 // tunableSocket is a wrapped socket whose options quic-go can still set.
 type tunableSocket interface {
@@ -15,26 +15,6 @@ type tunableSocket interface {
 	syscall.Conn
 	SetReadBuffer(bytes int) error
 	SetWriteBuffer(bytes int) error
-}
-
-func tolerateLinkDown(socket net.PacketConn) net.PacketConn {
-	switch s := socket.(type) {
-	case *net.UDPConn:
-		return tolerantUDP{s}
-	case tunableSocket:
-		return tolerantSocket{s}
-	}
-	return socket
-}
-
-type tolerantUDP struct{ *net.UDPConn }
-
-func (s tolerantUDP) WriteMsgUDP(packet, oob []byte, to *net.UDPAddr) (int, int, error) {
-	n, oobn, err := s.UDPConn.WriteMsgUDP(packet, oob, to)
-	if countsAsLost(packet, err) {
-		return len(packet), len(oob), nil
-	}
-	return n, oobn, err
 }
 
 type tolerantSocket struct{ tunableSocket }

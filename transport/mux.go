@@ -86,7 +86,7 @@ func Listen(cfg Config) (*Mux, error) {
 	m.gate = newGate(&m.cfg.Limits)
 	m.ctx, m.cancel = context.WithCancel(context.Background()) // the Mux's own life
 	m.tr = &quic.Transport{
-		Conn:                tolerateLinkDown(pc),
+		Conn:                socketForQUIC(pc),
 		ConnectionIDLength:  connIDBytes,
 		VerifySourceAddress: m.gate.suspicious,
 		ConnContext:         m.admit,

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"net"
 	"net/netip"
 	"testing"
 )
@@ -13,10 +14,11 @@ func TestWhichDatagramsAreDiverted(t *testing.T) {
 	}
 	defer c.Close()
 	defer close(release)
-	if _, err := c.WriteTo([]byte("x"), c.LocalAddr()); err != nil {
+	own := c.LocalAddr().(*net.UDPAddr)
+	if _, _, err := c.WriteMsgUDP([]byte("x"), nil, own); err != nil {
 		t.Fatal(err)
 	}
-	peer := keyOf(c.LocalAddr())
+	peer := own.AddrPort()
 	stranger := func(n int) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), uint16(n)) }
 	for _, step := range []struct {
 		name, datagram string
@@ -29,12 +31,12 @@ func TestWhichDatagramsAreDiverted(t *testing.T) {
 		{"a handshake from a peer's address", "hello", peer, false},
 		{"the peer's traffic after that", "other", peer, false},
 	} {
-		if c.divert([]byte(step.datagram), step.from) != step.diverted {
+		if c.Divert([]byte(step.datagram), step.from) != step.diverted {
 			t.Errorf("%s: want diverted = %v", step.name, step.diverted)
 		}
 	}
 	for n := range 2 * maxClients {
-		if !c.divert([]byte("hello"), stranger(n)) || !c.divert([]byte("other"), stranger(1)) {
+		if !c.Divert([]byte("hello"), stranger(n)) || !c.Divert([]byte("other"), stranger(1)) {
 			t.Fatalf("client %d reached the node", n)
 		}
 	}

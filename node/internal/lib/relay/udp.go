@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -18,11 +17,10 @@ const (
 	maxNodePeers = 1 << 16
 )
 
-// PacketConn is a node's UDP socket without the datagrams of clients, which it
-// relays. It hides ReadMsgUDP, with which quic-go would bypass ReadFrom.
+// PacketConn is a node's UDP socket, which also receives the datagrams of clients.
+// Its reader must offer each datagram to Divert, as package transport does.
 type PacketConn struct {
-	net.PacketConn
-	udp      *net.UDPConn
+	*net.UDPConn
 	servers  Servers
 	isClient func(datagram []byte) bool
 	ctx      context.Context
@@ -49,39 +47,20 @@ func ListenUDP(addr string, servers Servers, isClient func(datagram []byte) bool
 	if err != nil {
 		return nil, err
 	}
-	c := &PacketConn{PacketConn: socket, udp: socket.(*net.UDPConn), servers: servers, isClient: isClient, flows: map[netip.AddrPort]*flow{}}
+	c := &PacketConn{UDPConn: socket.(*net.UDPConn), servers: servers, isClient: isClient, flows: map[netip.AddrPort]*flow{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }
 
-// SyscallConn lets quic-go set socket options.
-func (c *PacketConn) SyscallConn() (syscall.RawConn, error) { return c.udp.SyscallConn() }
-
-// SetReadBuffer sets the size of the socket's receive buffer.
-func (c *PacketConn) SetReadBuffer(bytes int) error { return c.udp.SetReadBuffer(bytes) }
-
-// SetWriteBuffer sets the size of the socket's send buffer.
-func (c *PacketConn) SetWriteBuffer(bytes int) error { return c.udp.SetWriteBuffer(bytes) }
-
-// ReadFrom returns the next datagram that is for the node itself.
-func (c *PacketConn) ReadFrom(b []byte) (int, net.Addr, error) {
-	for {
-		n, from, err := c.udp.ReadFrom(b)
-		if err != nil || !c.divert(b[:n], keyOf(from)) {
-			return n, from, err
-		}
-	}
-}
-
-// WriteTo sends a datagram of the node itself.
-func (c *PacketConn) WriteTo(b []byte, to net.Addr) (int, error) {
+// WriteMsgUDP sends datagrams of the node itself.
+func (c *PacketConn) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
 	c.mu.Lock()
 	if time.Since(c.rotated) > flowIdle || len(c.peers) >= maxNodePeers {
 		c.peers, c.oldPeers, c.rotated = map[netip.AddrPort]bool{}, c.peers, time.Now()
 	}
-	c.peers[keyOf(to)] = true
+	c.peers[unmapped(to.AddrPort())] = true
 	c.mu.Unlock()
-	return c.udp.WriteTo(b, to)
+	return c.UDPConn.WriteMsgUDP(b, oob, to)
 }
 
 // Close closes the socket and ends all flows.
@@ -90,16 +69,16 @@ func (c *PacketConn) Close() error {
 	c.cancel()
 	c.mu.Unlock()
 	defer c.running.Wait()
-	return c.udp.Close()
+	return c.UDPConn.Close()
 }
 
-func keyOf(addr net.Addr) netip.AddrPort {
-	a := addr.(*net.UDPAddr).AddrPort()
+func unmapped(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }
 
-// divert relays or drops a client's datagram, and returns false for any other.
-func (c *PacketConn) divert(datagram []byte, from netip.AddrPort) bool {
+// Divert relays or drops a client's datagram, and returns false for any other.
+func (c *PacketConn) Divert(datagram []byte, from netip.AddrPort) bool {
+	from = unmapped(from)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := c.flows[from]
@@ -147,6 +126,6 @@ func (c *PacketConn) serveFlow(f *flow, client netip.AddrPort) {
 		if err != nil {
 			return
 		}
-		_, _ = c.udp.WriteToUDPAddrPort(b[:n], client)
+		_, _ = c.WriteToUDPAddrPort(b[:n], client)
 	}
 }
