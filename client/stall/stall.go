@@ -12,14 +12,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"time"
 )
 
-// pieceBytes is the most that a Writer writes between two reports. It takes about a second
-// at 250 kbit/s.
-const pieceBytes = 32 << 10
+const (
+	// pieceBytes is what a Writer writes between two reports. It takes about a second at 250 kbit/s.
+	pieceBytes = 32 << 10
+	// The size doubles up to maxPieceBytes while pieces take less than fastPiece, because the
+	// sender of a fast link pauses after each.
+	maxPieceBytes = 256 << 10
+	fastPiece     = 10 * time.Millisecond
+)
 
 // ErrStalled is wrapped by the cause of a context that its watchdog has ended.
 var ErrStalled = errors.New("no progress")
@@ -114,13 +118,18 @@ type writer struct {
 }
 
 func (w writer) Write(p []byte) (written int, _ error) {
-	for piece := range slices.Chunk(p, pieceBytes) {
-		n, err := w.w.Write(piece)
+	for size := pieceBytes; written < len(p); {
+		began := time.Now()
+		n, err := w.w.Write(p[written:min(written+size, len(p))])
 		written += n
 		if err != nil {
 			return written, err
 		}
 		Progress(w.ctx)
+		size = min(2*size, maxPieceBytes)
+		if time.Since(began) >= fastPiece {
+			size = pieceBytes
+		}
 	}
 	return written, nil
 }

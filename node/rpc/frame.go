@@ -40,6 +40,13 @@ func must[T any](v T, err error) T {
 // Encode gives v's CBOR as rpc puts it on the wire.
 func Encode(v any) ([]byte, error) { return encMode.Marshal(v) }
 
+// encodeLarge is Encode without its second copy of the result.
+func encodeLarge(v any) ([]byte, error) {
+	var encoded bytes.Buffer
+	err := encMode.MarshalToBuffer(v, &encoded)
+	return encoded.Bytes(), err
+}
+
 // Decode reads CBOR that came from a peer.
 func Decode(b []byte, v any) error { return decMode.Unmarshal(b, v) }
 

@@ -60,7 +60,7 @@ func newPacedOpener(stream net.Conn, growth *share.Account) *pacedOpener {
 }
 
 func (o *pacedOpener) receive() {
-	buf := make([]byte, paceChunk/4)
+	buf := make([]byte, paceChunk)
 	for err := error(nil); err == nil; {
 		var n int
 		n, err = o.Conn.Read(buf)

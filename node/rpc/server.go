@@ -145,7 +145,7 @@ func (s *Server) answer(ctx context.Context, peer string, handle Unary, body []b
 		}
 		return reply{Err: e}
 	}
-	b, err := encMode.Marshal(v)
+	b, err := encodeLarge(v)
 	if err != nil {
 		return reply{Err: &Error{Code: CodeInternal, Message: fmt.Sprintf("encode answer: %v", err)}}
 	}

@@ -64,7 +64,7 @@ type Transfer struct {
 // Transfer is Call for a request or response that may be large. It reports its
 // progress to the watchdogs of ctx; see package stall.
 func (c *Client) Transfer(ctx context.Context, node string, t Transfer) error {
-	request, err := Encode(t.Request)
+	request, err := encodeLarge(t.Request)
 	if err != nil {
 		return fmt.Errorf("rpc: encode %T: %w", t.Request, err)
 	}

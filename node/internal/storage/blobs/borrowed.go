@@ -104,7 +104,7 @@ func (s *Store) adopt(ctx context.Context, b fsm.Blob) error {
 	if usage, _ := s.host.Disk.Measure(); usage.Low && s3Setting.Get(s.host.State).URL == "" {
 		return errLowDisk
 	}
-	data, _, err := s.loadChunk(ctx, nil, b, inBackground(b))
+	data, err := s.loadChunk(ctx, nil, b, inBackground(b))
 	if err != nil {
 		return err
 	}

@@ -77,6 +77,16 @@ func (p Part) open(dst []byte, sealed io.Reader) ([]byte, error) {
 	return s2.Decode(dst, buf.Bytes())
 }
 
+// authenticate verifies an object without expanding it. Any change fails the decryption.
+func (p Part) authenticate(sealed []byte) error {
+	r, err := storage.NewSealReader(bytes.NewReader(sealed), p.Key, sealLabel)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, r)
+	return err
+}
+
 // currentKey returns the ID of the key for new chunks, which changes whenever the
 // keyring is rotated.
 func (s *Store) currentKey(ctx context.Context) (string, error) {

@@ -1,17 +1,14 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"sync"
 	"time"
 
 	"holdfast/client"
 	s3 "holdfast/client/bucket"
 	"holdfast/client/stall"
-	"holdfast/consensus/storage"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/pipeline"
@@ -140,11 +137,7 @@ func (d *directReader) read(ctx context.Context, signed signedChunk, p Part) ([]
 	if err != nil {
 		return nil, stall.Explain(ctx, err)
 	}
-	plain, err := storage.NewSealReader(bytes.NewReader(sealed), p.Key, sealLabel)
-	if err == nil {
-		_, err = io.Copy(io.Discard, plain)
-	}
-	if err != nil {
+	if p.authenticate(sealed) != nil {
 		return nil, errNotTheChunk
 	}
 	return sealed, nil

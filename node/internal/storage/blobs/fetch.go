@@ -79,7 +79,7 @@ func (s *Store) fetchPart(ctx context.Context, source ChunkSource, p Part, cache
 		if err != nil {
 			return nil, err
 		}
-		plain, intact := s.loadLocal(newChunk(p.Size), nil, p)
+		plain, intact := s.openLocal(newChunk(p.Size), p)
 		release()
 		if intact {
 			return plain, nil

@@ -98,7 +98,7 @@ func (s *Store) loadPacked(ctx context.Context, dst []byte, b fsm.Blob) ([]byte,
 	defer loaded()
 	content, cached := s.packs.Get(pack.Object)
 	if !cached {
-		content, _, err = s.loadChunk(ctx, nil, pack, forUser(pack))
+		content, err = s.loadChunk(ctx, nil, pack, forUser(pack))
 		if err != nil {
 			return nil, err
 		}

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"holdfast/client"
-	"holdfast/client/blob"
 	s3 "holdfast/client/bucket"
 	"holdfast/client/stall"
 	"holdfast/fsm"
@@ -119,24 +118,17 @@ func (r *reader) WriteTo(w io.Writer) (total int64, _ error) {
 	}
 }
 
-// loadLocal reads a chunk from this node's disk into dst, and its object into sealed
-// unless that is nil. It deletes a damaged copy.
-func (s *Store) loadLocal(dst []byte, sealed *bytes.Buffer, p Part) (plain []byte, ok bool) {
+// loadLocal reports whether read has accepted a copy of a chunk on this node's disk. It deletes a damaged copy.
+func (s *Store) loadLocal(p Part, read func(object *os.File) error) bool {
 	for _, dir := range []directory{s.objects, s.cache.directory} {
 		f, err := os.Open(dir.path(p.Object))
 		if err != nil {
 			continue
 		}
-		object := io.Reader(f)
-		if sealed != nil {
-			sealed.Reset()
-			sealed.Grow(int(p.Size) + sealOverheadBytes)
-			object = io.TeeReader(f, sealed)
-		}
-		plain, err = p.open(dst, object)
+		err = read(f)
 		if f.Close(); err == nil {
 			s.cache.used(p.Object, s.host.Now())
-			return plain, true
+			return true
 		}
 		if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
 			continue
@@ -144,7 +136,17 @@ func (s *Store) loadLocal(dst []byte, sealed *bytes.Buffer, p Part) (plain []byt
 		s.host.Log.Warn("deleting a damaged copy of a blob", "file", dir.path(p.Object), "error", err)
 		dir.remove(p.Object)
 	}
-	return nil, false
+	return false
+}
+
+// openLocal is loadLocal for a chunk's content, in dst if that is large enough.
+func (s *Store) openLocal(dst []byte, p Part) (content []byte, ok bool) {
+	var plain []byte
+	intact := s.loadLocal(p, func(object *os.File) (err error) {
+		plain, err = p.open(dst, object)
+		return err
+	})
+	return plain, intact
 }
 
 // SealedChunk returns the ciphertext of a chunk on a server.
@@ -156,9 +158,7 @@ func (s *Store) SealedChunk(ctx context.Context, namespace, digest string) ([]by
 	if b.Pack != "" {
 		return s.sealPacked(ctx, b)
 	}
-	plain, sealed, err := s.loadChunk(ctx, newChunk(min(b.Size, blob.MaxChunkBytes)), b, forUser(b))
-	recycleChunk(plain)
-	return sealed, err
+	return s.loadSealed(ctx, b, forUser(b))
 }
 
 func forUser(b fsm.Blob) rpc.Load { return rpc.Load{Namespace: b.Namespace, Bytes: b.Size} }
@@ -174,30 +174,54 @@ func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) 
 	if b.Pack != "" {
 		return s.loadPacked(ctx, dst, b)
 	}
-	plain, _, err := s.loadChunk(ctx, dst, b, forUser(b))
+	return s.loadChunk(ctx, dst, b, forUser(b))
+}
+
+// loadChunk returns the content of an intact copy of a chunk, in dst if that is large enough.
+func (s *Store) loadChunk(ctx context.Context, dst []byte, b fsm.Blob, load rpc.Load) ([]byte, error) {
+	p, err := s.part(b)
+	if err != nil {
+		return nil, err
+	}
+	defer stall.Pause(ctx)()
+	plain, ok := s.openLocal(dst, p)
+	if ok {
+		return plain, nil
+	}
+	_, err = s.loadRemote(ctx, b, load, func(sealed []byte) (err error) {
+		plain, err = p.open(dst, bytes.NewReader(sealed))
+		return err
+	})
 	return plain, err
 }
 
-// loadChunk finds an intact copy of a chunk. A voter stores one that it lacks.
-func (s *Store) loadChunk(ctx context.Context, dst []byte, b fsm.Blob, load rpc.Load) (plain, sealed []byte, err error) {
-	defer stall.Pause(ctx)()
-	ctx, cancel := stall.Watch(ctx, stallTimeout)
-	defer cancel()
+// loadSealed returns an intact copy of a chunk's object.
+func (s *Store) loadSealed(ctx context.Context, b fsm.Blob, load rpc.Load) ([]byte, error) {
 	p, err := s.part(b)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	var local bytes.Buffer
-	if plain, ok := s.loadLocal(dst, &local, p); ok {
-		return plain, local.Bytes(), nil
+	defer stall.Pause(ctx)()
+	var sealed []byte
+	intact := s.loadLocal(p, func(object *os.File) (err error) {
+		if sealed, err = readSealed(object, p.Size); err != nil {
+			return err
+		}
+		return p.authenticate(sealed)
+	})
+	if intact {
+		return sealed, nil
 	}
-	verify := func(sealed []byte) (err error) {
-		plain, err = p.open(dst, bytes.NewReader(sealed))
-		return err
-	}
+	return s.loadRemote(ctx, b, load, p.authenticate)
+}
+
+// loadRemote finds a copy that passes verify on another server or in the bucket. A voter stores one that it lacks.
+func (s *Store) loadRemote(ctx context.Context, b fsm.Blob, load rpc.Load, verify func(sealed []byte) error) (sealed []byte, _ error) {
+	ctx, cancel := stall.Watch(ctx, stallTimeout)
+	defer cancel()
 	release, err := s.host.Transfers.Turn(ctx, transfer.Copying, load)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer release()
 	switch {
@@ -218,7 +242,7 @@ func (s *Store) loadChunk(ctx context.Context, dst []byte, b fsm.Blob, load rpc.
 	case err != nil:
 		err = pipeline.Errorf(client.CodeUnavailable, "read chunk %.12s: %v", b.Digest, stall.Explain(ctx, err))
 	}
-	return plain, sealed, err
+	return sealed, err
 }
 
 // copyHere is fromPeers for a voter, which may already be receiving the object.

@@ -190,8 +190,8 @@ func (s *Store) repair(ctx context.Context, missing map[string]fsm.Blob) error {
 				s.missing.Add(-1)
 				return nil
 			}
-			_, sealed, err := s.loadChunk(ctx, nil, b, inBackground(b))
-			// loadChunk stores only on a voter, and not what it found in the cache.
+			sealed, err := s.loadSealed(ctx, b, inBackground(b))
+			// loadSealed stores only on a voter, and not what it found in the cache.
 			if row, _ := fsm.Blobs.Get(s.host.State, b.Key()); err == nil && row.Object == b.Object && !s.objects.has(b.Object) {
 				err = s.keep(b.Object, sealed)
 			}
