@@ -132,6 +132,10 @@ func (b *bench) measureInside(ctx context.Context, out io.Writer) error {
 		err := b.measureTransfers(ctx, word)
 		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))
 	}
+	if b.child == cpuCostInside {
+		err := b.measureCPUCost(ctx)
+		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))
+	}
 	if b.child == schedulersInside {
 		err := b.measureSchedulers(ctx)
 		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))

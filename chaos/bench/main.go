@@ -75,6 +75,7 @@ func suites() []suite {
 		{"released-array", "arrays of short tasks, beside the released version", runReleasedArray},
 		{"saves", "a node's first fork, copying files, and SQLite under automatic saves", runSaves},
 		{"volumes", "a start with a large volume, and publishing a small change", runVolumes},
+		{"cpu-cost", "CPU time of large inputs, outputs and forwarded ports, beside TLS", runCPUCost},
 		{"soak", "false elections and refusals under full load", runSoak},
 	}, transferSuites()...)
 }

@@ -172,13 +172,18 @@ func awaitFile(ctx context.Context, pattern string) error {
 	}
 }
 
-// cli runs a command of the binary as the cluster's admin.
-func (w *workspaceBench) cli(ctx context.Context, args ...string) error {
+// command prepares a command of the binary for the cluster's admin.
+func (w *workspaceBench) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, w.binary, args...)
 	cmd.Env = []string{
 		"HOME=" + folder(w.cluster), "HOLDFAST_ADDR=" + w.cluster.Nodes[0].Addr, "HOLDFAST_TOKEN=" + w.cluster.AdminToken, "HOLDFAST_CA_PIN=" + w.cluster.CAPin,
 	}
-	if out, err := cmd.CombinedOutput(); err != nil {
+	return cmd
+}
+
+// cli runs such a command to its end.
+func (w *workspaceBench) cli(ctx context.Context, args ...string) error {
+	if out, err := w.command(ctx, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("holdfast %q: %w\n%s", args, err, out)
 	}
 	return nil
