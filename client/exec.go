@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -123,6 +124,7 @@ func (c *Client) streamExec(ctx context.Context, addr string, r request, s *Exec
 	rest, input := io.Pipe()
 	context.AfterFunc(ctx, func() { input.CloseWithError(ctx.Err()) })
 	r.header.Set("Content-Type", "application/x-ndjson")
+	r.header.Set(RawStreamsHeader, "true")
 	if s.Stdin != nil || s.Resize != nil || s.Controls != nil {
 		r.length, r.body = -1, struct {
 			io.Reader
@@ -134,16 +136,21 @@ func (c *Client) streamExec(ctx context.Context, addr string, r request, s *Exec
 		return nil, err
 	}
 	defer resp.Body.Close()
-	for lines, first := json.NewDecoder(resp.Body), true; ; first = false {
-		var out ExecOutput
-		if err := lines.Decode(&out); err != nil {
+	lines := execReader{in: bufio.NewReader(resp.Body)}
+	for first := true; ; first = false {
+		out, err := lines.next()
+		if err != nil {
 			return nil, fmt.Errorf("the session ended without a result: %w", err)
 		}
 		if first {
 			if s.Started != nil {
 				s.Started(out.Notice)
 			}
-			go s.sendStdin(input)
+			if out.Raw && s.Stdin != nil {
+				go sendRawStdin(input, s.Stdin)
+			} else {
+				go s.sendStdin(input)
+			}
 			go sendEach(ctx, input, s.Resize, func(size TerminalSize) ExecInput { return ExecInput{Resize: &size} })
 			go sendEach(ctx, input, s.Controls, func(in ExecInput) ExecInput { return in })
 		}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"holdfast/client/bulkcopy"
 )
 
 // PreviewRequest asks for a URL at which a browser reaches a workspace's port.
@@ -45,6 +47,9 @@ func (c *Client) RevokePreviews(ctx context.Context, name string, opts ...CallOp
 // HalfCloseHeader asks for a connection to a port that stays open after the port has finished sending.
 const HalfCloseHeader = "Holdfast-Half-Close"
 
+// ConnectionLimitHeader, in the response for a connection to a port, has PortConn.Limit.
+const ConnectionLimitHeader = "Holdfast-Connection-Limit"
+
 // PortConn is a TCP connection to a port in a workspace or a task.
 type PortConn struct {
 	net.Conn          // the read side
@@ -53,6 +58,7 @@ type PortConn struct {
 	broken   atomic.Pointer[error]
 	complete atomic.Bool // all that the server sent has been read
 	done     <-chan struct{}
+	limit    int
 }
 
 // DialWorkspace connects to a port on a workspace's loopback interface. ctx bounds
@@ -82,6 +88,7 @@ func (c *Client) dialPort(ctx context.Context, path string) (conn *PortConn, err
 		}
 		read, received := net.Pipe()
 		opened := &PortConn{Conn: read, write: write, cancel: cancel, done: life.Done()}
+		opened.limit, _ = strconv.Atoi(resp.Header.Get(ConnectionLimitHeader)) // earlier releases send none
 		conn = opened
 		go func() {
 			defer cancel()
@@ -102,7 +109,7 @@ func (p *PortConn) receive(to io.WriteCloser, resp *http.Response) error {
 	if resp.Header.Get(HalfCloseHeader) != "" { // earlier releases end both directions together
 		download = httputil.NewChunkedReader(resp.Body)
 	}
-	if _, err := io.Copy(to, download); err != nil {
+	if err := bulkcopy.Copy(to, download); err != nil {
 		return err
 	}
 	p.complete.Store(true)
@@ -110,6 +117,10 @@ func (p *PortConn) receive(to io.WriteCloser, resp *http.Response) error {
 	_, err := io.Copy(io.Discard, resp.Body)
 	return err
 }
+
+// Limit returns how many such connections the workspace or task takes at a time, to all its
+// ports together. It is 0 if a node is of a release that does not tell.
+func (p *PortConn) Limit() int { return max(p.limit, 0) }
 
 // Done is closed when the connection has ended in both directions.
 func (p *PortConn) Done() <-chan struct{} { return p.done }

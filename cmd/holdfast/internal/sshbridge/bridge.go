@@ -22,6 +22,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"holdfast/client"
+	"holdfast/client/bulkcopy"
 )
 
 // DefaultUser is the SSH user name that stands for the workspace's own user.
@@ -141,10 +142,10 @@ func relay(ctx context.Context, channel ssh.Channel, requests <-chan *ssh.Reques
 		time.AfterFunc(abortLinger, cancel)
 	}()
 	go func() {
-		_, _ = io.Copy(port, channel) // the other direction reports a broken connection
+		_ = bulkcopy.Copy(port, channel) // the other direction reports a broken connection
 		_ = port.CloseWrite()
 	}()
-	_, err := io.Copy(channel, port)
+	err := bulkcopy.Copy(channel, port)
 	if closedByClient := err == io.EOF || ctx.Err() != nil; closedByClient {
 		return nil
 	}

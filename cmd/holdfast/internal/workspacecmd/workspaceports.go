@@ -3,11 +3,9 @@ package workspacecmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -16,9 +14,6 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/taskio"
 )
-
-// maxForwarded is below a workspace's own limit, so that further connections wait.
-const maxForwarded = 48
 
 func parsePort(text string) (int, error) {
 	port, err := strconv.ParseUint(text, 10, 16)
@@ -60,7 +55,8 @@ func workspaceForwardCmd(a *cli.App) *cobra.Command {
 
 LOCAL 0 takes any free port. Every program and user on this machine can use the
 local port. Each connection goes through any node, so forwarding continues when
-a node fails or the workspace moves.`,
+a node fails or the workspace moves. At least 200 connections can be open at a
+time, and further ones wait.`,
 		Example: "  holdfast workspace forward dev 3000\n  holdfast workspace forward dev 8080:3000 15432:5432",
 	}
 	return forwardCmd(a, c, func(ctx context.Context, cl *client.Client, name string) (portTarget, error) {
@@ -145,7 +141,7 @@ func forwardAll(ctx context.Context, a *cli.App, target portTarget, all []forwar
 	defer stop()
 	serving, ctx := errgroup.WithContext(ctx)
 	for _, f := range all {
-		serving.Go(func() error { return forward(ctx, a, target, f) })
+		serving.Go(func() error { return newForwarder(a, target, f).serve(ctx) })
 	}
 	if target.awaitEnd != nil {
 		serving.Go(func() error {
@@ -158,52 +154,6 @@ func forwardAll(ctx context.Context, a *cli.App, target portTarget, all []forwar
 		})
 	}
 	return serving.Wait()
-}
-
-func forward(ctx context.Context, a *cli.App, target portTarget, f forwarding) error {
-	var connections sync.WaitGroup
-	defer connections.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	slots := make(chan struct{}, maxForwarded)
-	context.AfterFunc(ctx, func() { f.listener.Close() })
-	for {
-		slots <- struct{}{}
-		local, err := f.listener.Accept()
-		if ctx.Err() != nil {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		connections.Go(func() {
-			defer func() { <-slots }()
-			if err := relayPort(ctx, target, f.Port, local.(*net.TCPConn)); err != nil && ctx.Err() == nil {
-				a.WarnIfAny(err.Error())
-			}
-		})
-	}
-}
-
-// relayPort returns only errors of dialing. Later ones reset the local connection.
-func relayPort(ctx context.Context, target portTarget, port int, local *net.TCPConn) error {
-	defer local.Close()
-	remote, err := target.dial(ctx, target.name, port)
-	if err != nil {
-		return err
-	}
-	defer remote.Close()
-	defer context.AfterFunc(ctx, func() { remote.Close(); local.Close() })()
-	go func() {
-		_, _ = io.Copy(remote, local) // the other direction reports a broken connection
-		_ = remote.CloseWrite()
-	}()
-	if _, err := io.Copy(local, remote); err != nil {
-		_ = local.SetLinger(0) // so that a cut response does not look complete
-		return nil
-	}
-	_ = local.CloseWrite() // the client may be gone
-	<-remote.Done()
-	return nil
 }
 
 func workspacePreviewCmd(a *cli.App) *cobra.Command {

@@ -1,20 +1,13 @@
 package workspaceapi
 
 import (
-	"bufio"
 	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"time"
-
-	jsonv2 "github.com/go-json-experiment/json"
-	jsonv1 "github.com/go-json-experiment/json/v1"
-	"golang.org/x/sys/unix"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -29,9 +22,6 @@ import (
 )
 
 const maxExecBytes = 1 << 20 // of a request, a line, and each output that is not streamed
-
-// lenientInput accepts what encoding/json does, without its pass that only validates.
-var lenientInput = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv1.ReportErrorsWithLegacySemantics(false))
 
 // resultLinger is the time that a caller who is still sending input gets to read the result.
 const resultLinger = time.Second
@@ -73,6 +63,8 @@ func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sess
 	return s.manager.OpenTask(ctx, s.request(c), task)
 }
 
+func wantsRawStreams(c *core.Call) bool { return c.R.Header.Get(client.RawStreamsHeader) == "true" }
+
 // readExecRequest also returns the further input of a streamed request. body is nil for any other.
 func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req client.ExecRequest, streams sessions.Streams, p *problem.Error) {
 	if body == nil {
@@ -86,27 +78,14 @@ func (s *Routes) readExecRequest(c *core.Call, body *core.IdleReader) (req clien
 		return req, streams, p
 	}
 	body.Idle = s.limits.BodyTimeout
-	lines := bufio.NewScanner(body)
-	lines.Buffer(nil, maxExecBytes)
+	lines := newInputLines(body, wantsRawStreams(c))
 	if !lines.Scan() {
 		return req, streams, problem.InvalidAt("body", "must start with a request on one line of up to %d bytes", maxExecBytes)
 	}
 	body.Done()
 	body.Idle = manager.MaxIdleTimeout // nobody has to type
 	streams.Interrupt = body.End
-	streams.Input = func() (in client.ExecInput, err error) {
-		if !lines.Scan() {
-			return in, cmp.Or(lines.Err(), io.EOF)
-		}
-		// encoding/json scans each line twice, which would bound the speed of rsync and scp.
-		if err := jsonv2.Unmarshal(lines.Bytes(), &in, lenientInput); err != nil {
-			return in, fmt.Errorf("invalid input line: %w", err)
-		}
-		if in.Signal != "" && unix.SignalNum(in.Signal) == 0 {
-			return in, fmt.Errorf("invalid input line: unknown signal %.20q: want a name such as SIGINT", in.Signal)
-		}
-		return in, nil
-	}
+	streams.Input = lines.next
 	p = core.Decode(lines.Bytes(), &req)
 	return req, streams, p
 }
@@ -190,10 +169,14 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func() (*sessions.
 	if command.SSH {
 		defer c.W.AllowPauses(ctx, manager.MaxIdleTimeout)()
 	}
-	c.W.Begin(core.NDJSON)
-	send := func(out client.ExecOutput) error { return cmp.Or(json.NewEncoder(c.W).Encode(out), c.W.Flush()) }
-	if send(client.ExecOutput{Notice: notice}) == nil {
-		_ = send(client.ExecOutput{Result: run(send)}) // the client may be gone
+	lines := outputLines{to: c.W, raw: wantsRawStreams(c)}
+	if lines.raw {
+		c.W.Begin(core.Octets)
+	} else {
+		c.W.Begin(core.NDJSON)
+	}
+	if lines.begin(notice) == nil {
+		_ = lines.send(client.ExecOutput{Result: run(lines.send)}) // the client may be gone
 		body.Linger(resultLinger)
 	}
 	return nil, nil

@@ -201,7 +201,7 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 		return nil, err
 	}
 	defer session.Close()
-	streams := sessions.Streams{Interrupt: body.End, Input: bodyInputs(body, sessions.UploadChunkBytes)}
+	streams := sessions.Streams{Interrupt: body.End, Input: bodyInputs(body)}
 	if in.Build && in.Blob != "" {
 		stored, err := s.manager.OpenStored(ctx, c.Caller, "query.blob", in.Blob)
 		if err != nil {
@@ -214,10 +214,15 @@ func (s *Routes) writeWorkspaceFile(ctx context.Context, c *core.Call, in *write
 }
 
 // bodyInputs makes a request's raw body the input of a session.
-func bodyInputs(body *core.IdleReader, chunkBytes int) func() (client.ExecInput, error) {
-	buf := make([]byte, chunkBytes)
+func bodyInputs(body *core.IdleReader) func() (client.ExecInput, error) {
+	buf := make([]byte, sessions.ChunkBytes)
+	filled := false
 	return func() (client.ExecInput, error) {
+		if filled && len(buf) < sessions.UploadChunkBytes { // most connections never send so much
+			buf = make([]byte, sessions.UploadChunkBytes)
+		}
 		n, err := body.Read(buf)
+		filled = n == len(buf)
 		if body.Done(); err != nil && err != io.EOF {
 			err = problem.InvalidAt("body", "cannot be read: %s", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httputil"
+	"strconv"
 	"sync"
 
 	"holdfast/client"
@@ -57,7 +58,7 @@ func (s *Routes) connectTaskPort(ctx context.Context, c *core.Call, in *taskPort
 func (s *Routes) relayPort(ctx context.Context, c *core.Call, port int, open func(*sessions.Request) (*sessions.Session, error)) (*core.Written, error) {
 	body := s.duplexBody(c)
 	body.Idle = manager.MaxIdleTimeout
-	req := sessions.Request{Op: sessions.OpConnect, Port: uint16(port)}
+	req := sessions.Request{Op: sessions.OpConnect, Port: uint16(port), Forwarded: true}
 	session, err := open(&req)
 	if err != nil {
 		return nil, err
@@ -73,8 +74,11 @@ func (s *Routes) relayPort(ctx context.Context, c *core.Call, port int, open fun
 		finish = sync.OnceFunc(func() { _ = cmp.Or(chunks.Close(), c.W.Flush()) }) // the client notices a missing end
 	}
 	_, err = session.Run(ctx, req, sessions.Streams{
-		Input: bodyInputs(body, sessions.ChunkBytes), Interrupt: body.End, HalfClosed: finish,
-		Connected: func() {
+		Input: bodyInputs(body), Interrupt: body.End, HalfClosed: finish,
+		Connected: func(maxForwarded int) {
+			if maxForwarded > 0 {
+				c.W.Header().Set(client.ConnectionLimitHeader, strconv.Itoa(maxForwarded))
+			}
 			c.W.Begin(core.Octets)
 			_ = c.W.Flush() // reading reports a broken connection
 		},

@@ -128,6 +128,7 @@ func (in *target) relay(ctx context.Context, req Request, p *peer) (client.ExecR
 		defer in.relayed.open.Add(-1)
 	}
 	first := relayed{Request: req, Env: in.Sandbox.Env, WorkDir: in.Sandbox.WorkDir, DiskBytes: in.Spec.DiskBytes, Attempt: in.Ref().Attempt}
+	first.Request.RawOutput = false // an agent's frames are checked, and kept for a rejoin
 	first.Build = in.Sandbox.Build
 	first.Workspace = in.Spec.Workspace
 	first.Released = in.relayed.releases.Load() > 0

@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,14 +22,13 @@ import (
 const (
 	method = "workspace.session"
 
-	// ChunkBytes is the most data in one frame.
-	ChunkBytes  = 32 << 10
-	inputWindow = 8 // frames that the node has not acknowledged
-	// UploadChunkBytes and uploadWindow replace those for a file's content. Each frame wakes
-	// several threads, which costs more than copying ChunkBytes does.
+	// ChunkBytes is the most output in one frame.
+	ChunkBytes = 32 << 10
+	// UploadChunkBytes is the most input in one frame. Each frame wakes several threads,
+	// which costs more than copying ChunkBytes does.
 	UploadChunkBytes = 128 << 10
-	uploadWindow     = 3
-	// largeChunkBytes replaces ChunkBytes in the download of an archive, of which a node serves few at a time.
+	// largeChunkBytes replaces ChunkBytes in the download of an archive, of which a node serves
+	// few at a time, and for raw output.
 	largeChunkBytes = 256 << 10
 
 	heartbeat      = 2 * time.Second
@@ -128,7 +128,9 @@ type Request struct {
 	Follow    bool              `cbor:"21,keyasint,omitempty"`
 	Port      uint16            `cbor:"22,keyasint,omitempty"`
 
-	LargeChunks bool `cbor:"95,keyasint,omitempty"` // the server reads frames of largeChunkBytes; set by Run
+	LargeChunks bool `cbor:"95,keyasint,omitempty"`  // the server reads frames of largeChunkBytes; set by Run
+	RawOutput   bool `cbor:"140,keyasint,omitempty"` // the server reads frames with RawBytes; set by Run
+	Forwarded   bool `cbor:"141,keyasint,omitempty"` // for OpConnect: it is no preview, and must leave space for those
 
 	SSH           bool   `cbor:"105,keyasint,omitempty"` // see client.ExecRequest
 	TerminalModes []byte `cbor:"106,keyasint,omitempty"`
@@ -167,6 +169,10 @@ type frame struct {
 	Connected  bool `cbor:"20,keyasint,omitempty"`  // see OpConnect
 	HalfClosed bool `cbor:"105,keyasint,omitempty"` // see Request.HalfClose
 
+	RawBytes     int  `cbor:"140,keyasint,omitempty"` // of output follow this frame; see raw.go
+	RawStderr    bool `cbor:"141,keyasint,omitempty"` // they are not stdout
+	MaxForwarded int  `cbor:"142,keyasint,omitempty"` // with Connected: how many requests with Forwarded the sandbox takes
+
 	Closing     bool   `cbor:"85,keyasint,omitempty"` // during OpConnect: the workspace is about to stop or move
 	Interrupted bool   `cbor:"86,keyasint,omitempty"` // in the last frame: the sandbox ended before the operation did
 	Rejoined    *int64 `cbor:"87,keyasint,omitempty"` // accepts an OpRejoin: the frames of input that the agent has
@@ -201,6 +207,9 @@ type Session struct {
 	// attempt that carries on with the workspace's processes, or fails if there will be none.
 	Reopen func(context.Context, Op) (*Session, error)
 
+	pools     *pools // the server's; without them, output is never raw
+	namespace string
+
 	mu     sync.Mutex // for Close; only Run replaces conn
 	conn   net.Conn
 	closed bool
@@ -225,7 +234,7 @@ func (s *Service) OpenKind(ctx context.Context, task *fsm.TaskView, kind Kind) (
 	if err != nil {
 		return nil, err
 	}
-	session := &Session{Task: task, conn: conn}
+	session := &Session{Task: task, conn: conn, pools: s.pools, namespace: fsm.NamespaceName(task.Shape.Namespace)}
 	defer context.AfterFunc(ctx, session.Close)()
 	f, err := session.readWithin(silenceTimeout)
 	for err == nil && f.Queued {
@@ -290,13 +299,21 @@ func (s *Session) readWithin(timeout time.Duration) (f frame, err error) {
 	return f, err
 }
 
+func (s *Session) readFull(b []byte) error {
+	if err := s.conn.SetReadDeadline(time.Now().Add(outageTimeout)); err != nil {
+		return err
+	}
+	_, err := io.ReadFull(s.conn, b)
+	return err
+}
+
 // Streams carries a session's data. Every field is optional.
 type Streams struct {
 	Initial    []byte                           // comes before all other input
 	Input      func() (client.ExecInput, error) // until io.EOF; another error ends the session
 	Interrupt  func()                           // makes a blocked Input return
-	Output     func(client.ExecOutput) error    // gets an empty value for each heartbeat
-	Connected  func()                           // OpConnect has reached its port
+	Output     func(client.ExecOutput) error    // gets an empty value for each heartbeat; it must not keep the data
+	Connected  func(maxForwarded int)           // OpConnect has reached its port; an older node tells no limit
 	HalfClosed func()                           // that port has finished sending
 	Closing    func()                           // the workspace of an OpConnect is about to stop or move
 }
@@ -311,11 +328,7 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	context.AfterFunc(ctx, s.Close)
-	chunkBytes, window := ChunkBytes, inputWindow
-	if req.Op == OpWrite || req.Op == OpUnpack {
-		chunkBytes, window = UploadChunkBytes, uploadWindow
-	}
-	unacknowledged := make(chan struct{}, window)
+	unacknowledged := newWindow()
 	if offset := OptionsOf(ctx).readFrom; req.Op == OpRead && offset > 0 {
 		req.Op = OpReadFrom
 		req.Offset = offset
@@ -333,11 +346,12 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 		streams.Output = wholeLines(streams.Output)
 	}
 	req.LargeChunks = req.Op == OpRead && req.Archive || req.Op == OpPack
+	req.RawOutput = (req.Op == OpConnect || req.Op == OpExec) && streams.Output != nil && s.pools != nil
 	req.NoInput = streams.Input == nil && len(streams.Initial) == 0 && req.Terminal == nil
-	x := newExchange(s, req, window, streams.Output)
+	x := newExchange(s, req, streams.Output)
 	if rpc.WriteFrame(s.conn, x.request) == nil && !req.NoInput { // reading reports a broken connection
 		feeding.Go(func() {
-			if err := x.feed(ctx, streams, chunkBytes, unacknowledged); err != nil {
+			if err := x.feed(ctx, streams, unacknowledged); err != nil {
 				cancel(err)
 			}
 		})
@@ -358,15 +372,17 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 		case f.Output.Result != nil:
 			return f.Output.Result, nil
 		case f.Connected && streams.Connected != nil:
-			streams.Connected()
+			streams.Connected(f.MaxForwarded)
 		case f.HalfClosed && streams.HalfClosed != nil:
 			streams.HalfClosed()
 		case f.Closing && streams.Closing != nil:
 			streams.Closing()
 		case f.Ack:
-			select {
-			case <-unacknowledged:
-			default:
+			unacknowledged.acknowledge()
+		case f.RawBytes != 0:
+			err := x.receiveRaw(f, streams.Output)
+			if err != nil {
+				return nil, cmp.Or(context.Cause(ctx), err)
 			}
 		case streams.Output != nil:
 			if err := streams.Output(f.Output); err != nil {
@@ -377,22 +393,21 @@ func (s *Session) Run(ctx context.Context, req Request, streams Streams) (*clien
 }
 
 // feed returns only errors of Input: after a failed write a result may still arrive.
-func (x *exchange) feed(ctx context.Context, streams Streams, chunkBytes int, unacknowledged chan<- struct{}) (err error) {
+func (x *exchange) feed(ctx context.Context, streams Streams, unacknowledged *window) (err error) {
 	open := true
 	send := func(in client.ExecInput) {
-		select {
-		case unacknowledged <- struct{}{}:
-			open = x.send(in)
-		case <-ctx.Done():
+		if unacknowledged.take(ctx, len(in.Stdin)) != nil {
 			open = false
+			return
 		}
+		open = x.send(in)
 	}
 	for in := (client.ExecInput{Stdin: streams.Initial}); open; in, err = streams.Input() {
 		if err != nil && err != io.EOF {
 			return err
 		}
-		for ; len(in.Stdin) > chunkBytes; in.Stdin = in.Stdin[chunkBytes:] {
-			send(client.ExecInput{Stdin: in.Stdin[:chunkBytes]})
+		for ; len(in.Stdin) > UploadChunkBytes; in.Stdin = in.Stdin[UploadChunkBytes:] {
+			send(client.ExecInput{Stdin: in.Stdin[:UploadChunkBytes]})
 		}
 		last := err != nil || streams.Input == nil
 		in.EOF = in.EOF || last

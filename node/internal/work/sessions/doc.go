@@ -5,7 +5,8 @@
 // attempt. Nothing happens until that node has accepted the session, so opening can
 // be retried and a command still runs at most once. The node acknowledges input, so
 // a command that does not read cannot stall the connection between the two. Output
-// is paced by package rpc for the same reason.
+// is paced by package rpc for the same reason. Large output of commands and ports
+// travels between the frames, as raw bytes (raw.go).
 //
 // Sessions, and all that they make a node hold, count against their namespace's
 // shares (shares.go). A session that does not fit waits for its turn.

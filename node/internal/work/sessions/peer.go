@@ -25,6 +25,7 @@ type peer struct {
 	endCall func()
 
 	largeChunks bool // see Request
+	rawOutput   bool // likewise
 	interrupted bool // see frame
 }
 
@@ -85,6 +86,24 @@ func (p *peer) Read(b []byte) (int, error) {
 	return n, nil
 }
 
+// writeInput passes on the session's input without a copy.
+func (p *peer) writeInput(w io.Writer) error {
+	for {
+		in, ok := p.next()
+		if !ok {
+			return io.ErrUnexpectedEOF
+		}
+		if len(in.Stdin) > 0 {
+			if _, err := w.Write(in.Stdin); err != nil {
+				return err
+			}
+		}
+		if in.EOF {
+			return nil
+		}
+	}
+}
+
 // repeat sends a frame as a heartbeat, until ctx ends or the connection breaks.
 func (p *peer) repeat(ctx context.Context, f frame) {
 	for tick := time.Tick(heartbeat); ; {
@@ -107,18 +126,26 @@ type output struct {
 
 func (o output) Write(b []byte) (n int, err error) {
 	size := ChunkBytes
-	if o.peer.largeChunks {
+	if o.peer.largeChunks || o.peer.rawOutput {
 		size = largeChunkBytes
 	}
 	for chunk := range slices.Chunk(b, size) {
-		out := client.ExecOutput{Stdout: chunk}
-		if o.stderr {
-			out = client.ExecOutput{Stderr: chunk}
+		if o.peer.rawOutput && len(chunk) >= minRawBytes {
+			err = o.peer.sendRaw(chunk, o.stderr)
+		} else {
+			err = o.peer.send(frame{Output: outputOf(chunk, o.stderr)})
 		}
-		if err := o.peer.send(frame{Output: out}); err != nil {
+		if err != nil {
 			return n, err
 		}
 		n += len(chunk)
 	}
 	return n, nil
+}
+
+func outputOf(data []byte, stderr bool) client.ExecOutput {
+	if stderr {
+		return client.ExecOutput{Stderr: data}
+	}
+	return client.ExecOutput{Stdout: data}
 }

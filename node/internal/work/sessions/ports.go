@@ -38,8 +38,14 @@ func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
 	if port == sandbox.ProxyPort && in.Sandbox.Proxy != nil { // it adds the workspace's credentials to requests
 		return fmt.Errorf("port %d is the sandbox's egress proxy, which only its own commands may use", port)
 	}
+	if req.Forwarded {
+		if !awaitTurn(ctx, in.forwarded, dialTimeout) {
+			return rpc.Errorf(rpc.CodeOverloaded, "the sandbox has %d forwarded connections to its ports, the most at one time: close some", in.pools.maxForwarded)
+		}
+		defer in.forwarded.Release(1)
+	}
 	if !awaitTurn(ctx, in.ports, dialTimeout) {
-		return rpc.Errorf(rpc.CodeOverloaded, "the sandbox has %d connections to its ports, the most at one time: close some streams or WebSockets", maxConnections)
+		return rpc.Errorf(rpc.CodeOverloaded, "the sandbox has %d connections to its ports, the most at one time: close some streams or WebSockets", in.pools.maxConnections)
 	}
 	defer in.ports.Release(1)
 	timeout := dialTimeout
@@ -66,17 +72,17 @@ func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
 		case <-ctx.Done():
 		}
 	}()
-	if err := p.send(frame{Connected: true}); err != nil {
+	if err := p.send(frame{Connected: true, MaxForwarded: int(in.pools.maxForwarded)}); err != nil {
 		return err
 	}
 	uploaded := make(chan struct{})
 	p.work.Go(func() {
 		defer close(uploaded)
-		if _, err := io.Copy(conn, p); err == nil {
+		if err := p.writeInput(conn); err == nil {
 			_ = conn.CloseWrite() // reading reports a broken connection
 		}
 	})
-	_, err = io.Copy(&portOutput{peer: p, workspace: in.workspace}, conn)
+	err = in.download(&portOutput{peer: p, workspace: in.workspace}, conn)
 	if err != nil || !req.HalfClose || in.stopping() {
 		return err
 	}
@@ -137,7 +143,7 @@ func (s *Session) Dial(ctx context.Context, port uint16, closing func()) (net.Co
 	conn := &portConn{Conn: theirs, session: s}
 	conn.running.Go(func() {
 		_, err := s.Run(context.WithoutCancel(ctx), Request{Op: OpConnect, Port: port}, Streams{
-			Connected: func() { dialed <- nil },
+			Connected: func(int) { dialed <- nil },
 			Closing:   closing,
 			Interrupt: func() { _ = ours.SetReadDeadline(time.Unix(1, 0)) },
 			Input: func() (client.ExecInput, error) {

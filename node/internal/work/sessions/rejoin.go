@@ -36,9 +36,8 @@ func (r *Request) rejoinable() bool {
 	return true
 }
 
-// newExchange is for a request with up to window frames of unacknowledged input.
-func newExchange(s *Session, req Request, window int, output func(client.ExecOutput) error) *exchange {
-	x := &exchange{session: s, request: req, began: time.Now(), to: s.conn, sent: backlog{maxFrames: window, maxBytes: rpc.MaxFrameBytes}}
+func newExchange(s *Session, req Request, output func(client.ExecOutput) error) *exchange {
+	x := &exchange{session: s, request: req, began: time.Now(), to: s.conn, sent: backlog{maxFrames: inputWindow, maxBytes: rpc.MaxFrameBytes}}
 	if s.Reopen != nil && req.rejoinable() {
 		x.request.Handle = rand.Text()
 	}

@@ -71,6 +71,7 @@ type target struct {
 type resources struct {
 	pools           *pools
 	commands, ports *semaphore.Weighted
+	forwarded       *semaphore.Weighted // the part of ports that is not kept for previews
 	hungUp          *semaphore.Weighted // commands of SSH sessions whose callers have left
 	watches         atomic.Int32
 	processes       *processTable
@@ -86,7 +87,8 @@ func newResources(p *pools, namespace string) *resources {
 	return &resources{
 		pools: p, processes: newProcessTable(p.processMemory, namespace),
 		links:    links{all: map[string]*link{}},
-		commands: semaphore.NewWeighted(maxCommands), ports: semaphore.NewWeighted(maxConnections), hungUp: semaphore.NewWeighted(maxRunning),
+		commands: semaphore.NewWeighted(maxCommands), hungUp: semaphore.NewWeighted(maxRunning),
+		ports: semaphore.NewWeighted(p.maxConnections), forwarded: semaphore.NewWeighted(p.maxForwarded),
 	}
 }
 
@@ -270,6 +272,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 // answer performs a request and sends its result.
 func (in *target) answer(ctx context.Context, req Request, p *peer, perform func(context.Context, Request, *peer) (client.ExecResult, error)) {
 	p.largeChunks = req.LargeChunks
+	p.rawOutput = req.RawOutput
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.work.Go(func() {

@@ -13,12 +13,13 @@ import (
 	"holdfast/node/rpc"
 )
 
-// What sessions can make a node hold. docs/limits.md lists these bounds. share.Scale multiplies the first four.
+// What sessions can make a node hold. docs/limits.md lists these bounds. share.Scale multiplies the first five.
 const (
-	nodeSessions = 512
-	nodeControls = 512 // saves, stops and moves
-	nodeListings = 8
-	nodeArchives = 32
+	nodeSessions     = 512
+	nodeControls     = 512 // saves, stops and moves
+	nodeListings     = 8
+	nodeArchives     = 32
+	nodeLargeBuffers = 64 // of largeChunkBytes
 	// nodeWatches leaves some of the 128 inotify instances that Linux allows root by default.
 	nodeWatches = 96
 
@@ -29,9 +30,15 @@ const (
 
 	// One task's commands and background processes fit into a workspace's default
 	// process limit together, at three processes each.
-	maxCommands    = 96
-	maxRunning     = 200
-	maxConnections = 64
+	maxCommands = 96
+	maxRunning  = 200
+
+	// sandboxConnections to its ports are a namespace's share of the streams between two of the
+	// smallest nodes. sandboxForwarded leaves more of them than one server's previews of a port use.
+	// share.Scale multiplies both by up to maxConnectionScale.
+	sandboxConnections = 256
+	sandboxForwarded   = 200
+	maxConnectionScale = 2
 )
 
 // Kind says which bounds a session counts against. The numbers are part of the wire format.
@@ -56,7 +63,9 @@ func (k Kind) claim(namespace string) share.Claim {
 type pools struct {
 	sessions, controls          *share.Pool
 	listings, archives, watches *share.Pool
-	processMemory               *share.Pool
+	processMemory, largeBuffers *share.Pool
+
+	maxConnections, maxForwarded int64 // for each sandbox
 }
 
 func newPools(offeredBytes int64) *pools {
@@ -68,6 +77,10 @@ func newPools(offeredBytes int64) *pools {
 		archives:      share.NewPool("archives being read or written", scale*nodeArchives),
 		watches:       share.NewPool("file watches", nodeWatches),
 		processMemory: share.NewPool("bytes for background processes", max(offeredBytes/processMemoryPart, minProcessMemoryBytes)),
+		largeBuffers:  share.NewPool("large buffers", scale*nodeLargeBuffers),
+
+		maxConnections: min(scale, maxConnectionScale) * sandboxConnections,
+		maxForwarded:   min(scale, maxConnectionScale) * sandboxForwarded,
 	}
 }
 
