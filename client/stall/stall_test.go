@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,4 +54,28 @@ func TestOnlyWorkThatStopsIsEnded(t *testing.T) {
 			})
 		})
 	}
+}
+
+// fadingLink is fast for its first pieces, and then a slowLink.
+type fadingLink struct {
+	fast  int
+	sizes []int
+}
+
+func (l *fadingLink) Write(p []byte) (int, error) {
+	l.sizes = append(l.sizes, len(p)/pieceBytes)
+	if len(l.sizes) <= l.fast {
+		return len(p), nil
+	}
+	return slowLink{}.Write(p)
+}
+
+func TestPiecesAreLargeOnlyWhileTheLinkIsFast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := &fadingLink{fast: 4}
+		n, err := Writer(t.Context(), link).Write(make([]byte, 25*pieceBytes))
+		if want := []int{1, 2, 4, 8, 8, 1, 1}; n != 25*pieceBytes || err != nil || !slices.Equal(link.sizes, want) {
+			t.Errorf("wrote pieces of %v, want %v: %v", link.sizes, want, err)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -305,6 +306,34 @@ func TestSeveralChunksAreConfirmedOnlyByAMajority(t *testing.T) {
 			began := time.Now()
 			if got := c.confirmStored(t.Context(), rows); got != want || time.Since(began) > 0 {
 				t.Errorf("got %t after %s, want %t at once", got, time.Since(began), want)
+			}
+		})
+	}
+}
+
+// guards P13
+func TestWorkerGetsAnIntactCopyInPlaceOfADamagedOne(t *testing.T) {
+	for faults, want := range map[string]string{
+		"ok damaged ok":      "ok damaged ok",
+		"ok damaged damaged": "lacks damaged damaged",
+	} {
+		inBubble(t, faults, func(t *testing.T) {
+			c := newServers(t, 3)
+			chunk := c.upload(team, content)
+			c.inject(faults)
+			file := c.objects.path(c.contentRow().Object)
+			intact, err := os.ReadFile(file)
+			c.ok(err)
+			flipped := slices.Clone(intact)
+			flipped[len(flipped)-20] ^= 1
+			c.ok(os.WriteFile(file, flipped, 0o600))
+
+			sealed, err := c.SealedChunk(t.Context(), team, chunk.Digest)
+			if repairable := strings.HasSuffix(faults, "ok"); repairable != (err == nil) || repairable != slices.Equal(sealed, intact) {
+				t.Errorf("got %d bytes: %v", len(sealed), err)
+			}
+			if got := c.copies(); got != want {
+				t.Errorf("the copies are %s, want %s", got, want)
 			}
 		})
 	}
