@@ -288,6 +288,8 @@ func (s *StepProgress) noteLoss(j *Job, at StepElement, t JobTask, kept *task, l
 	plan := &j.Plan.Steps[at.Step.Step]
 	name := "task " + t.ID.String()
 	switch {
+	case t.skipped():
+		name = plan.Label(at.Position)
 	case plan.HasKeys():
 		name = fmt.Sprintf("%s (%s)", plan.Label(at.Position), name)
 		s.LostKeys = []StepElement{at}

@@ -113,7 +113,7 @@ func (m *machine) scanEach(j *Job, step, limit int) eachScan {
 			break
 		}
 		position := order.position(rank)
-		if find(position).ID != 0 {
+		if t := find(position); t.ID != 0 || t.skipped() {
 			if rank == scan.next {
 				scan.next++
 			}

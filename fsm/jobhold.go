@@ -1,11 +1,11 @@
 package fsm
 
-// holdLevel is the feature level from which a held step gets no new tasks, and a held array
+// HoldLevel is the feature level from which a held step gets no new tasks, and a held array
 // gives up those that have not started.
-const holdLevel = 9
+const HoldLevel = 9
 
 func (m *machine) isHeld(step *StepPlan) bool {
-	return m.cluster.Level >= holdLevel && step.Template().Shape.Held
+	return m.cluster.Level >= HoldLevel && step.Template().Shape.Held
 }
 
 // withdrawHeld cancels the untried tasks of a held array, to free the queue. Their elements get

@@ -147,6 +147,9 @@ func (r *Rerun) stoppedEarly(step int) bool {
 			failed++
 		}
 	}
+	for range skippedPositions(r.view, StepRef{r.job.ID, step}) {
+		created++
+	}
 	cutShort := r.job.Steps[step].State.Terminal() && created < plan.Size() && !plan.byElement()
 	return cutShort || plan.MaxFailures > 0 && failed >= plan.MaxFailures
 }
@@ -191,6 +194,7 @@ func (r *Rerun) plan(step int) *stepRerun {
 			s.reopens = true
 		}
 	}
+	r.dropSkipped(step)
 	return s
 }
 
@@ -291,7 +295,7 @@ func (m *machine) reopenStep(j *Job, step int, positions []int) {
 			_, dropped := slices.BinarySearch(positions, position)
 			leftByRetry := !j.startsInAnyOrder(step) && position >= old.Next && t.End != Succeeded // see retryJob
 			switch {
-			case t.ID == 0:
+			case t.ID == 0 && !t.skipped():
 			case !dropped && !leftByRetry:
 				m.countJobTask(&s, j, StepElement{page.Step, position}, t)
 			case t.End == 0:

@@ -9,7 +9,7 @@ import (
 // jobPageSize trades the number of rows against the copy that each write makes.
 const jobPageSize = 64
 
-// JobTask is the latest task of one element of a step.
+// JobTask is the latest task of one element of a step. See also CancelElements.
 type JobTask struct {
 	ID  TaskID    `cbor:"1,keyasint,omitempty"`
 	End TaskState `cbor:"2,keyasint,omitempty"` // 0 while it is unfinished
@@ -123,7 +123,9 @@ func (m *machine) recordJobTasks(step StepRef, positions []int, t JobTask) {
 				page.Tasks = append(page.Tasks, JobTask{})
 			}
 			page.Tasks[i] = t
-			t.ID++
+			if !t.skipped() {
+				t.ID++
+			}
 		}
 		jobPages.Put(m, page)
 	}
