@@ -17,6 +17,8 @@ type JobSpec struct {
 	Reuse string     `json:"reuse,omitempty" maxLength:"24" example:"j12" doc:"An earlier job, whose successful tasks are kept where they did the same work"`
 
 	Env map[string]string `json:"env,omitempty" doc:"Variables of every step; a step's own env takes precedence"`
+
+	Held bool `json:"held,omitempty" doc:"Start no task until the job is released"`
 }
 
 // StepSpec is a task spec with dependencies and, optionally, an array. Its Name

@@ -46,3 +46,15 @@ type JobUpdate struct {
 func (c *Client) UpdateJob(ctx context.Context, id string, update JobUpdate, opts ...CallOption) (*Job, error) {
 	return mutateAs[Job](ctx, c, "update job "+id, http.MethodPatch, jobPath(id), update, opts)
 }
+
+// JobSelection names elements of an array.
+type JobSelection struct {
+	Step    string `json:"step,omitempty" maxLength:"256" doc:"Required if the job has several arrays"`
+	Indexes string `json:"indexes" example:"7,12-15" doc:"Up to 10,000 indexes"`
+}
+
+// CancelJobTasks cancels elements of an array, also those that have no task yet. The
+// others go on.
+func (c *Client) CancelJobTasks(ctx context.Context, id string, which JobSelection, opts ...CallOption) (*Job, error) {
+	return mutateAs[Job](ctx, c, "cancel tasks of job "+id, http.MethodPost, jobPath(id)+"/cancel-tasks", which, opts)
+}

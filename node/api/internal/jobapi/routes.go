@@ -44,6 +44,9 @@ func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.Ope
 	s.registerRerun(server)
 	s.registerUpdate(server)
 	s.registerUsage(server)
+	s.registerRecords(server)
+	s.registerCancelTasks(server)
+	s.registerPartitions(server)
 	s.registerSchedules(server)
 }
 

@@ -31,7 +31,7 @@ var accounted = map[string]string{
 	"a short or exposed secret is refused":        "join.server_secret_file join.worker_secret_file",
 	"it only observes":                            "network.cert_warning_days network.interval network.services network.timeout log.format log.max_mib log.keep",
 	"it names the node, and grants nothing":       "data name listen advertise peers labels tls.names",
-	"the policy says who may use them":            "credential_helpers sandbox.devices sandbox.cdi_dirs",
+	"the policy says who may use them":            "credential_helpers sandbox.devices sandbox.cdi_dirs slurm.partitions",
 	"the policy has already admitted that work":   "backup.restored_outputs",
 	"workers get only what a server would send":   "storage.direct_reads",
 	"it tunes availability":                       "drain stop_limit notice notice_drain idle_exit join.discovery join.ephemeral workers.pools workers.remove_after lease stall_limit voters stable replace_after raft.heartbeat raft.election raft.leader_lease",

@@ -52,7 +52,8 @@ func StoredHostAccount(a *client.HostAccount) *fsm.HostAccount {
 	return stored
 }
 
-func showHostAccount(a *fsm.HostAccount) *client.HostAccount {
+// ShowHostAccount is the inverse of StoredHostAccount.
+func ShowHostAccount(a *fsm.HostAccount) *client.HostAccount {
 	if a == nil {
 		return nil
 	}

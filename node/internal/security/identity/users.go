@@ -143,7 +143,7 @@ func (s *Service) Describe(u fsm.User) client.User {
 		Name: u.Name, RequireMFA: u.RequireMFA, Role: roleOf(s.host.State, u), Groups: u.Groups, Provider: u.Provider, MFA: u.Factors,
 		Disabled: u.Disabled, Locked: fsm.LockedOut(s.host.State, u.Name, s.now()), CreatedAt: time.Unix(0, u.CreatedAt).UTC(),
 	}
-	out.HostAccount = showHostAccount(u.HostAccount)
+	out.HostAccount = ShowHostAccount(u.HostAccount)
 	if u.Invitation != nil {
 		out.InvitedUntil = new(time.Unix(0, u.Invitation.Expires).UTC())
 	}
@@ -153,7 +153,7 @@ func (s *Service) Describe(u fsm.User) client.User {
 // WhoAmI describes any caller.
 func (s *Service) WhoAmI(c *pipeline.Caller) client.WhoAmI {
 	who := client.WhoAmI{Principal: c.Principal, Role: cmp.Or(c.CustomRole, c.Role.String()), SessionID: c.Session}
-	who.HostAccount = showHostAccount(s.host.AccountOf(c.Principal))
+	who.HostAccount = ShowHostAccount(s.host.AccountOf(c.Principal))
 	if u, ok := s.userOf(c); ok {
 		who.User, who.MFARequired = new(s.Describe(u)), s.mustEnroll(c) || onlyDormant(c)
 	}

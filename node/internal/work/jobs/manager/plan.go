@@ -78,6 +78,11 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 			return nil, p
 		}
 		plan.Steps[i].Spec = sub.Spec
+		if spec.Held {
+			if p := m.planHeld(&plan.Steps[i]); p != nil {
+				return nil, p
+			}
+		}
 		if p := m.planBatch(spec.Steps[i].Batch, &plan.Steps[i]); p != nil {
 			return nil, p
 		}

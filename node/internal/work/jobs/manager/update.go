@@ -76,3 +76,18 @@ func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.
 	}
 	return cmd, f.Problem()
 }
+
+// planHeld makes a new step wait for its job's release.
+func (m *Manager) planHeld(step *fsm.StepPlan) *problem.Error {
+	if p := problem.FromResult(m.Host.State.RequireLevel(fsm.HoldLevel, "submitting a held job")); p != nil {
+		return p
+	}
+	spec := step.Template()
+	spec.Shape.Held = true
+	sub, p := taskspec.EncodeUpdated(spec)
+	if p != nil {
+		return p
+	}
+	step.Spec = sub.Spec
+	return nil
+}

@@ -1,0 +1,30 @@
+package jobapi
+
+import (
+	"context"
+	"net/http"
+
+	"holdfast/client"
+	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/security/identity"
+	"holdfast/node/internal/work/partitions"
+)
+
+func (s *Routes) registerPartitions(server *core.Server) {
+	core.Register(server, core.Operation{
+		ID: "list-partitions", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/partitions", Tag: "jobs",
+		Summary: "List the partitions for Slurm's commands, with their nodes", Problems: []string{client.CodeUnavailable, client.CodeStaleTooOld},
+		Description: "Each sbatch reads them, so it counts as a follow-up.", Rate: pipeline.RateFollowUp,
+	}, s.listPartitions)
+}
+
+func (s *Routes) listPartitions(ctx context.Context, c *core.Call, in *core.ReadInput) (*core.Reply[client.PartitionList], error) {
+	fresh, err := s.Barrier(ctx, in.ReadParams)
+	if err != nil {
+		return nil, err
+	}
+	list := partitions.List(s.state)
+	list.HostAccount = identity.ShowHostAccount(s.manager.Host.AccountOf(c.Principal))
+	return &core.Reply[client.PartitionList]{Freshness: fresh, Body: list}, nil
+}
