@@ -205,6 +205,9 @@ func known(words []string) error {
 	if cmd == root || cmd.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		return errors.New("no such command")
 	}
+	if cmd.Parent().Name() == "slurm" { // these read Slurm's options themselves
+		return nil
+	}
 	return flagsOf(cmd, rest)
 }
 

@@ -24,6 +24,7 @@ import (
 	"holdfast/cmd/holdfast/internal/nodecmd"
 	"holdfast/cmd/holdfast/internal/runner"
 	"holdfast/cmd/holdfast/internal/secretcmd"
+	"holdfast/cmd/holdfast/internal/slurmcmd"
 	"holdfast/cmd/holdfast/internal/snakemakecmd"
 	"holdfast/cmd/holdfast/internal/taskcmd"
 	"holdfast/cmd/holdfast/internal/workspacecmd"
@@ -43,6 +44,7 @@ var commands = runner.Commands{
 	{Group: runner.Work, Build: taskcmd.FilesCmd},
 	{Group: runner.Work, Build: taskcmd.UpdateCmd},
 	{Group: runner.Work, Build: taskcmd.CancelCmd},
+	{Group: runner.Work, Build: slurmcmd.SlurmCmd},
 	{Group: runner.Node, Build: nodecmd.DevCmd},
 	{Group: runner.Node, Build: nodecmd.InitCmd},
 	{Group: runner.Node, Build: nodecmd.JoinCmd},
@@ -116,7 +118,7 @@ func realMain() int {
 		Interrupt: stop,
 		Version:   buildInfo().Version,
 	}
-	return commands.Run(ctx, a, os.Args[1:])
+	return commands.Run(ctx, a, slurmcmd.Arguments(os.Args))
 }
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

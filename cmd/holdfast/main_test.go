@@ -24,7 +24,11 @@ import (
 
 func TestMain(m *testing.M) {
 	sandbox.RunIfChild()
-	testscript.Main(m, map[string]func(){"holdfast": func() { os.Exit(realMain()) }, "standin": standIn})
+	programs := map[string]func(){"standin": standIn}
+	for name := range strings.FieldsSeq("holdfast sbatch srun squeue sacct scancel scontrol sinfo") {
+		programs[name] = func() { os.Exit(realMain()) }
+	}
+	testscript.Main(m, programs)
 }
 
 // useBuiltBinary makes a script run the binary that make test has built, if there is one.

@@ -25,6 +25,7 @@ var interpreters = []string{"sh", "bash", "dash", "zsh", "python", "Rscript", "j
 var slurmFlags = map[string]string{
 	"--mem": "--memory", "--mem-per-cpu": "--memory", "--cpus-per-task": "--cpus", "-c": "--cpus", "--time": "--timeout", "-t": "--timeout",
 	"--array": "--array", "-a": "--array", "--job-name": "--name", "-J": "--name", "--dependency": "--after", "--tmp": "--disk",
+	"--gres": "--gpus", "--gpus": "--gpus", "-G": "--gpus",
 }
 
 func WarnAboutScript(a *cli.App, step client.StepSpec, dir string) {
@@ -164,6 +165,10 @@ func readHead(file string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, scriptHeadBytes))
 }
 
+// slurmLosses follows the hint about a script's #SBATCH lines.
+const slurmLosses = ". The script also gets no SLURM_ variables, none of your own, no GPU without --gpus, and a home that vanishes. " +
+	"To run it as Slurm would, use 'holdfast slurm sbatch': see \"Coming from Slurm\" in the manual"
+
 // slurmHint says that a script's #SBATCH lines are ignored, and which flags replace them.
 func slurmHint(name string, script []byte) string {
 	found := false
@@ -185,7 +190,7 @@ func slurmHint(name string, script []byte) string {
 	case !found:
 		return ""
 	case len(flags) == 0:
-		return fmt.Sprintf("the #SBATCH lines of %s have no effect: see the flags of holdfast run", name)
+		return fmt.Sprintf("the #SBATCH lines of %s have no effect: see the flags of holdfast run%s", name, slurmLosses)
 	}
-	return fmt.Sprintf("the #SBATCH lines of %s have no effect: use the flags %s", name, strings.Join(flags, ", "))
+	return fmt.Sprintf("the #SBATCH lines of %s have no effect: use the flags %s%s", name, strings.Join(flags, ", "), slurmLosses)
 }

@@ -61,10 +61,10 @@ func TestScriptHints(t *testing.T) {
 		{step("sh off.sh", "off.sh"), ""},
 		{onImage, ""},
 		{fed, ""},
-		{step("bash src/job.sh", "src"), "the #SBATCH lines of src/job.sh" + slurm},
-		{step("./job.sh", "src/job.sh"), "the #SBATCH lines of ./job.sh" + slurm},
-		{step("sh src/job.sh"), "src/job.sh is a file here, but the task does not get it: add --input src/job.sh:src/job.sh\nthe #SBATCH lines of src/job.sh" + slurm},
-		{piped, "the #SBATCH lines of standard input have no effect: see the flags of holdfast run"},
+		{step("bash src/job.sh", "src"), "the #SBATCH lines of src/job.sh" + slurm + slurmLosses},
+		{step("./job.sh", "src/job.sh"), "the #SBATCH lines of ./job.sh" + slurm + slurmLosses},
+		{step("sh src/job.sh"), "src/job.sh is a file here, but the task does not get it: add --input src/job.sh:src/job.sh\nthe #SBATCH lines of src/job.sh" + slurm + slurmLosses},
+		{piped, "the #SBATCH lines of standard input have no effect: see the flags of holdfast run" + slurmLosses},
 	} {
 		if got := strings.Join(scriptHints(c.step, dir), "\n"); got != c.want {
 			t.Errorf("%v with %v:\n got %q\nwant %q", c.step.Command, c.step.Inputs, got, c.want)

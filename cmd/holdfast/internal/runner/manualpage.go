@@ -16,7 +16,7 @@ var manualPages = map[string]string{
 	"files": "data", "image": "images", "init": "install", "job": "jobs", "join": "operate", "keyring": "keyring",
 	"login": "users", "mcp": "mcp", "namespace": "namespaces", "nodes": "operate", "policy": "grants", "role": "tokens",
 	"run": "submit", "schedule": "jobs", "seal": "keyring", "secret": "secrets", "security": "security-grade",
-	"settings": "reference-settings", "snakemake": "snakemake", "snapshot": "backup", "start": "configuration",
+	"settings": "reference-settings", "slurm": "slurm", "snakemake": "snakemake", "snapshot": "backup", "start": "configuration",
 	"storage": "storage", "submit": "submit", "token": "tokens", "ui": "dashboard", "usage": "namespaces", "user": "users",
 	"queue": "preemption", "volume": "volumes", "workspace": "workspaces",
 }

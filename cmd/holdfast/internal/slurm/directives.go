@@ -1,0 +1,188 @@
+package slurm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The options that describe a job, for NewParser.
+const (
+	honoured = `job-name|J= output|o= error|e= input|i= open-mode= chdir|workdir|D= partition|p= time|t= comment=
+		mem= mem-per-cpu= mem-per-gpu= tmp= nodes|N= ntasks|n= ntasks-per-node|tasks-per-node= cpus-per-task|c= mincpus= exclusive
+		gres= gpus|G= gpus-per-node= gpus-per-task= cpus-per-gpu= constraint|C= nodelist|w= exclude|x=
+		dependency|d= kill-on-invalid-dep= begin|b= hold|H nice signal= requeue no-requeue export= quiet|Q verbose|v version|V`
+
+	// ignored options cannot change a job's results.
+	ignored = `mail-type= mail-user= account|A= qos|q= reservation= wckey= licenses|L= clusters|cluster|M= cluster-constraint= prefer= priority=
+		time-min= hint= threads-per-core= ntasks-per-core= ntasks-per-socket= sockets-per-node= cores-per-socket= extra-node-info|B=
+		distribution|m= cpu-freq= gpu-bind= gpu-freq= mem-bind= gres-flags= switches= contiguous no-kill|k oversubscribe|share|s overcommit|O
+		acctg-freq= propagate get-user-env spread-job use-min-nodes wait-all-nodes= network= mcs-label= delay-boot= power= reboot
+		core-spec|S= thread-spec= profile=`
+
+	unsupported = `deadline= bb= bbf= container= container-image= container-mounts= uid= gid= export-file= nodefile|F=
+		ntasks-per-gpu= gpus-per-socket= batch=`
+
+	// SbatchOptions are those of sbatch and of directives.
+	SbatchOptions = honoured + " " + ignored + " " + unsupported + " array|a= wrap= parsable wait|W test-only ignore-pbs"
+	// SrunOptions are those of srun outside a job.
+	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty unbuffered|u mpi= cpu-bind= kill-on-bad-exit|K exact overlap preserve-env|E"
+)
+
+// inputVariables gives the option that each variable with the prefix SBATCH_ sets.
+var inputVariables = [][2]string{
+	{"ACCOUNT", "account"}, {"ARRAY_INX", "array"}, {"CONSTRAINT", "constraint"}, {"CONTAINER", "container"}, {"CPUS_PER_GPU", "cpus-per-gpu"},
+	{"ERROR", "error"}, {"EXCLUSIVE", "exclusive"}, {"EXPORT", "export"}, {"GPUS", "gpus"}, {"GPUS_PER_NODE", "gpus-per-node"},
+	{"GPUS_PER_TASK", "gpus-per-task"}, {"GRES", "gres"}, {"IGNORE_PBS", "ignore-pbs"}, {"INPUT", "input"}, {"JOB_NAME", "job-name"},
+	{"MEM_PER_CPU", "mem-per-cpu"}, {"MEM_PER_GPU", "mem-per-gpu"}, {"MEM_PER_NODE", "mem"}, {"NO_REQUEUE", "no-requeue"},
+	{"OPEN_MODE", "open-mode"}, {"OUTPUT", "output"}, {"PARTITION", "partition"}, {"QOS", "qos"}, {"REQUEUE", "requeue"},
+	{"RESERVATION", "reservation"}, {"SIGNAL", "signal"}, {"TIMELIMIT", "time"}, {"WAIT", "wait"},
+}
+
+// FromEnvironment returns the options that SBATCH_ variables set. They come between
+// directives and the command line.
+func FromEnvironment(lookup func(string) (string, bool)) (options Options) {
+	for _, v := range inputVariables {
+		if value, _ := lookup("SBATCH_" + v[0]); value != "" {
+			options = append(options, Option{Name: v[1], Value: value, Where: "SBATCH_" + v[0]})
+		}
+	}
+	return options
+}
+
+// Script is a batch script, and what its comments ask for.
+type Script struct {
+	Name     string // for messages
+	Path     string // absolute; empty unless it is from a file
+	Text     string
+	Options  Options
+	Warnings []string
+
+	foreign error // it has only another scheduler's directives
+}
+
+// ReadScript reads the directives before a script's first command.
+func ReadScript(name, text string) (*Script, error) {
+	switch {
+	case strings.TrimSpace(text) == "":
+		return nil, errors.New("the batch script is empty")
+	case !strings.HasPrefix(text, "#!"):
+		return nil, fmt.Errorf("%s does not look like a batch script: its first line must name an interpreter, as in #!/bin/sh", name)
+	case strings.Contains(text, "\x00"):
+		return nil, fmt.Errorf("%s contains a NUL byte: to run a program, use --wrap", name)
+	case strings.Contains(text, "\r\n"):
+		return nil, fmt.Errorf(`%s has DOS line breaks (\r\n): convert it, for example with dos2unix`, name)
+	}
+	s, parser := &Script{Name: name, Text: text}, NewParser(SbatchOptions)
+	number, inHeader := 0, true
+	for line := range strings.SplitSeq(text, "\n") {
+		number++
+		rest, isDirective := strings.CutPrefix(line, "#SBATCH")
+		if !isDirective {
+			rest, isDirective = strings.CutPrefix(line, "#SLURM ")
+		}
+		trimmed := strings.TrimSpace(line)
+		switch {
+		case isDirective && !inHeader:
+			s.Warnings = append(s.Warnings, fmt.Sprintf("%s:%d: as in Slurm, directives after the first command have no effect", name, number))
+			return s, nil
+		case isDirective:
+			if err := s.addDirective(parser, fmt.Sprintf("%s:%d", name, number), rest); err != nil {
+				return nil, fmt.Errorf("%s:%d: %w", name, number, err)
+			}
+		case inHeader && s.foreign == nil && (strings.HasPrefix(line, "#PBS ") || strings.HasPrefix(line, "#BSUB ")):
+			s.foreign = fmt.Errorf("%s:%d: #PBS and #BSUB lines are not read: use #SBATCH, or pass --ignore-pbs", name, number)
+		case trimmed != "" && trimmed[0] != '#':
+			inHeader = false
+		}
+	}
+	return s, nil
+}
+
+func (s *Script) addDirective(parser *Parser, where, text string) error {
+	words, err := splitDirective(text)
+	if err != nil {
+		return err
+	}
+	options, rest, err := parser.Parse(words, false)
+	switch {
+	case err != nil:
+		return err
+	case slices.Contains(rest, "hetjob") || slices.Contains(rest, "packjob"):
+		return errors.New("heterogeneous jobs are not supported: submit each part as a job")
+	case len(rest) > 0:
+		return fmt.Errorf("invalid directive: %q is not an option", rest[0])
+	}
+	for _, o := range options {
+		o.Where = where
+		s.Options = append(s.Options, o)
+	}
+	return nil
+}
+
+// splitDirective follows Slurm rather than the shell: nothing is expanded, a backslash
+// escapes inside any quotes, and an unquoted # starts a comment even within a word.
+func splitDirective(text string) (words []string, err error) {
+	var word []byte
+	var quote byte
+	endWord := func() {
+		if len(word) > 0 {
+			words = append(words, string(word))
+		}
+		word = nil
+	}
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\' && i+1 < len(text):
+			i++
+			word = append(word, text[i])
+		case quote != 0 && c == quote:
+			quote = 0
+		case quote != 0:
+			word = append(word, c)
+		case c == '"' || c == '\'':
+			quote = c
+		case c == '#':
+			i = len(text)
+		case strings.IndexByte(" \t\r\v\f", c) >= 0:
+			endWord()
+		default:
+			word = append(word, c)
+		}
+	}
+	if quote != 0 {
+		return nil, fmt.Errorf("unmatched %c", quote)
+	}
+	endWord()
+	return words, nil
+}
+
+// namesIn returns the long names of some options for NewParser.
+func namesIn(options string) (names []string) {
+	for option := range strings.FieldsSeq(options) {
+		name, _, _ := strings.Cut(strings.TrimSuffix(option, "="), "|")
+		names = append(names, name)
+	}
+	return names
+}
+
+// checkSupported refuses what would change the result, and warns of what is ignored.
+func checkSupported(options Options) (warnings []string, err error) {
+	if o, ok := options.Last(namesIn(unsupported)...); ok {
+		return nil, o.Errorf("this option is not supported")
+	}
+	if o, ok := options.Last("begin"); ok && !strings.EqualFold(o.Value, "now") {
+		return nil, o.Errorf("a job cannot wait for a time: use --hold and scontrol release, or holdfast schedule")
+	}
+	var unused []string
+	for _, name := range namesIn(ignored) {
+		if options.Has(name) {
+			unused = append(unused, "--"+name)
+		}
+	}
+	if len(unused) > 0 {
+		warnings = append(warnings, "these options have no effect here: "+strings.Join(unused, ", "))
+	}
+	return warnings, nil
+}

@@ -1,0 +1,344 @@
+package slurm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/lazyregexp"
+)
+
+const (
+	// Label marks a step as a Slurm job. Its value is the partition.
+	Label = "slurm.partition"
+	// ClusterName is what scripts and reports call the cluster.
+	ClusterName = "holdfast"
+
+	// requeueCode is the exit code with which runtime/job asks for another attempt.
+	requeueCode = 213
+	maxRequeues = 1000
+	// maxNameBytes and maxNeeds are limits of a job.
+	maxNameBytes, maxNeeds = 128, 100
+	defaultPriority        = 50
+)
+
+// Submission is all that decides about a job.
+type Submission struct {
+	Options     Options // from every source
+	Script      *Script // nil if Interactive
+	Arguments   []string
+	Interactive bool // the job waits for StepCommand, which runs Arguments
+
+	Cluster *client.PartitionList
+	Host    string // the submitter's
+	Dir     string // of the submission
+	Umask   int
+	Environ []string // NAME=VALUE
+
+	// LoginEnviron returns the variables of a fresh login, for jobs that do not export all.
+	LoginEnviron func() []string
+	// Resolve follows the links in the path of a directory.
+	Resolve func(dir string) (string, error)
+	// Task returns the ID of an element's task, for a dependency on it.
+	Task func(Ref) (string, error)
+	// Namesakes returns the IDs of the submitter's unfinished jobs of a name, newest first.
+	Namesakes func(name string) ([]string, error)
+}
+
+// builder makes a job for one partition. It keeps the first error, and goes on with harmless values.
+type builder struct {
+	*Submission
+	partition client.Partition
+	nodes     []client.PartitionNode // on which the job could run
+	step      client.StepSpec
+	env       map[string]string
+	settings  []string // assignments for runtime/job
+	warnings  []string
+	err       error
+
+	tasks, cpus int64
+}
+
+func (b *builder) fail(err error) { b.err = cmp.Or(b.err, err) }
+
+func (b *builder) check(o Option, err error) {
+	if err != nil {
+		b.fail(o.Errorf("%w", err))
+	}
+}
+
+func (b *builder) set(name, value string) { b.settings = append(b.settings, name+"="+quote(value)) }
+
+// Job returns the job, and warnings for its submitter. Of several partitions it takes the first that fits.
+func (s *Submission) Job() (*client.JobSpec, []string, error) {
+	warnings, err := checkSupported(s.Options)
+	if err != nil {
+		return nil, nil, err
+	}
+	if s.Cluster.HostAccount == nil {
+		return nil, nil, errors.New("a job runs as your account on the nodes, and you have none: an admin can run 'holdfast user update YOU --host-account NAME', or start 'holdfast dev' with --host-account")
+	}
+	partitions, err := s.partitions()
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, p := range partitions {
+		b := &builder{Submission: s, partition: p, env: map[string]string{}, warnings: warnings}
+		job := b.build()
+		if b.err == nil {
+			return job, b.warnings, nil
+		}
+		err = cmp.Or(err, b.err)
+	}
+	return nil, nil, err
+}
+
+func (s *Submission) partitions() (chosen []client.Partition, err error) {
+	all := s.Cluster.Partitions
+	o, _ := s.Options.Last("partition")
+	if o.Value == "" {
+		return all[:1], nil
+	}
+	for name := range strings.SplitSeq(o.Value, ",") {
+		if i := slices.IndexFunc(all, func(p client.Partition) bool { return p.Name == name }); i >= 0 {
+			chosen = append(chosen, all[i])
+		}
+	}
+	if len(chosen) > 0 {
+		return chosen, nil
+	}
+	var names []string
+	for _, p := range all {
+		names = append(names, p.Name)
+	}
+	return nil, o.Errorf("invalid partition: pass -p with one of %s, or have an admin add it to the setting slurm.partitions", strings.Join(names, ", "))
+}
+
+func (b *builder) build() *client.JobSpec {
+	name := b.Options.Value("job-name")
+	b.describe(name)
+	b.countTasks()
+	b.checkScript()
+	b.chooseNodes()
+	b.chooseDevices()
+	b.chooseCPUs()
+	b.chooseMemory()
+	b.chooseDisk()
+	b.chooseTime()
+	b.chooseArray()
+	b.chooseSignal()
+	b.chooseRequeue()
+	b.choosePriority()
+	b.choosePaths()
+	if b.err != nil {
+		return nil // before the requests for dependencies
+	}
+	b.chooseDependencies(name)
+	b.pack()
+	b.step.Env = b.env
+	b.step.Labels = map[string]string{Label: b.partition.Name}
+	b.step.AllowHosts = b.partition.AllowHosts
+	shown := strings.ToValidUTF8(printable(name)[:min(len(printable(name)), maxNameBytes)], "")
+	return &client.JobSpec{Name: shown, Steps: []client.StepSpec{b.step}, Held: b.Options.Has("hold")}
+}
+
+// describe sets the variables that do not depend on resources.
+func (b *builder) describe(name string) {
+	account := b.Cluster.HostAccount
+	for variable, value := range map[string]string{
+		"JOB_NAME": name, "JOB_PARTITION": b.partition.Name, "CLUSTER_NAME": ClusterName, "SUBMIT_DIR": b.Dir, "SUBMIT_HOST": b.Host,
+		"JOB_USER": account.Name, "JOB_UID": itoa(account.UID), "JOB_GID": itoa(account.GID),
+		"JOB_ACCOUNT": b.Options.Value("account"), "JOB_QOS": b.Options.Value("qos"), "JOB_COMMENT": b.Options.Value("comment"),
+		"JOB_CONSTRAINTS": b.Options.Value("constraint"), "JOB_DEPENDENCY": b.Options.Value("dependency"),
+	} {
+		if value != "" {
+			b.env["SLURM_"+variable] = value
+		}
+	}
+	b.set("umask", fmt.Sprintf("%04o", b.Umask))
+}
+
+// launchPattern finds a line that runs srun unconditionally. Others are checked when they run.
+var launchPattern = lazyregexp.New(`^(?:(?:time|exec|\w+=\S*)\s+)*srun\s(.*)`)
+
+// checkScript refuses at submission what runtime/srun would refuse only after a wait in the queue.
+func (b *builder) checkScript() {
+	if b.Script == nil {
+		return
+	}
+	b.warnings = slices.Concat(b.warnings, b.Script.Warnings)
+	switch foreign := b.Script.foreign; {
+	case foreign == nil || b.Options.Has("ignore-pbs"):
+	case len(b.Script.Options) == 0:
+		b.fail(foreign)
+	default:
+		b.warnings = append(b.warnings, foreign.Error())
+	}
+	lines := strings.Split(b.Script.Text, "\n")
+	for i, line := range lines {
+		mayBeSkipped := strings.Contains(line, "<<") || strings.HasPrefix(line, "exit") || strings.Contains(line, "SLURM_NTASKS=")
+		if mayBeSkipped {
+			return
+		}
+		if !strings.Contains(line, "srun") || !launchPattern.MatchString(line) {
+			continue
+		}
+		command := launchPattern().FindStringSubmatch(line)[1]
+		for next := i + 1; strings.HasSuffix(command, `\`) && next < len(lines); next++ {
+			command = strings.TrimSuffix(command, `\`) + lines[next]
+		}
+		if tasks := b.tasksOfStep(strings.Fields(command)); tasks > 1 {
+			b.fail(fmt.Errorf("%s:%d: srun would start %d tasks, and can start only one: use mpirun for MPI, or srun --ntasks=1", b.Script.Name, i+1, tasks))
+			return
+		}
+	}
+}
+
+// tasksOfStep returns 0 if only running the script can tell.
+func (b *builder) tasksOfStep(words []string) int64 {
+	options, rest, err := NewParser(SrunOptions+" label|l").Parse(words, false)
+	mayBeOptions := len(rest) == 0 || strings.ContainsAny(rest[0], "$`") && !strings.Contains(rest[0], "/")
+	if err != nil || mayBeOptions {
+		return 0
+	}
+	for _, name := range []string{"ntasks", "ntasks-per-node"} {
+		if options.Has(name) {
+			tasks, _ := parseCount(options.Value(name))
+			return tasks
+		}
+	}
+	return b.tasks
+}
+
+func (b *builder) chooseArray() {
+	o, ok := b.Options.Last("array")
+	if !ok {
+		return
+	}
+	ranges, limit, limited := strings.Cut(o.Value, "%")
+	indexes, err := ParseIndexes(ranges)
+	if err != nil || len(indexes) == 0 {
+		b.check(o, cmp.Or(err, errors.New("names no index")))
+		return
+	}
+	if limited {
+		n, err := strconv.ParseUint(strings.TrimSuffix(limit, "]"), 10, 31)
+		if err != nil {
+			b.check(o, errors.New("after % comes the most elements that run at once"))
+		}
+		b.step.MaxParallel = int(min(n, maxElements))
+	}
+	b.step.Array = formatRuns(indexes, true)
+	b.env["SLURM_ARRAY_TASK_COUNT"], b.env["SLURM_ARRAY_TASK_STEP"] = itoa(len(indexes)), itoa(stepOf(indexes))
+	b.env["SLURM_ARRAY_TASK_MIN"], b.env["SLURM_ARRAY_TASK_MAX"] = itoa(indexes[0]), itoa(indexes[len(indexes)-1])
+}
+
+func (b *builder) chooseSignal() {
+	o, ok := b.Options.Last("signal")
+	if !ok {
+		return
+	}
+	m := signalPattern().FindStringSubmatch(o.Value)
+	if m == nil {
+		b.check(o, errors.New("want [B:]SIGNAL[@SECONDS]"))
+		return
+	}
+	name, err := SignalName(m[2])
+	b.check(o, err)
+	target := "steps"
+	if strings.ContainsAny(m[1], "Bb") {
+		target = "batch"
+	}
+	b.set("signal", name)
+	b.set("signal_target", target)
+	b.set("signal_seconds", itoa(number(cmp.Or(m[3], "60"))))
+}
+
+func (b *builder) chooseRequeue() {
+	b.step.Preemptible = b.partition.Preemptible
+	b.set("preemptible", strconv.FormatBool(b.partition.Preemptible))
+	b.set("grace", itoa(int64(time.Duration(b.step.Timeouts.Grace)/time.Second)))
+	o, _ := b.Options.Last("requeue", "no-requeue")
+	if o.Name == "no-requeue" && b.partition.Preemptible {
+		b.check(o, fmt.Errorf("partition %s is preemptible, so its jobs may run again: choose another", b.partition.Name))
+	}
+	if o.Name == "no-requeue" || b.Interactive {
+		if !b.partition.Preemptible {
+			b.step.OnLost = "fail"
+		}
+		return
+	}
+	b.set("requeue_code", itoa(requeueCode))
+	b.step.RetryExitCodes = []int{requeueCode}
+	b.step.Retry = client.Retry{Limit: maxRequeues, Backoff: client.Duration(time.Millisecond)}
+}
+
+// choosePriority lets a nice job yield to its owner's others.
+func (b *builder) choosePriority() {
+	o, ok := b.Options.Last("nice")
+	if !ok {
+		return
+	}
+	nice, err := strconv.Atoi(cmp.Or(b.Options.Value("nice"), "100"))
+	if err != nil || nice < 0 {
+		b.check(o, errors.New("want a number that is not negative"))
+	}
+	b.step.Priority = new(defaultPriority - (min(nice, 100*defaultPriority)+99)/100)
+}
+
+func (b *builder) chooseDependencies(name string) {
+	o, _ := b.Options.Last("dependency")
+	if strings.Contains(o.Value, "?") {
+		b.check(o, errors.New("alternatives with ? are not supported"))
+		return
+	}
+	previous := "afterany" // the kind of a bare ID, as in afterok:1,2
+	for _, entry := range strings.FieldsFunc(o.Value, func(r rune) bool { return r == ',' }) {
+		kind, ids, hasIDs := strings.Cut(entry, ":")
+		if _, err := ParseRef(entry); err == nil {
+			kind, ids, hasIDs = "", entry, true
+		}
+		switch {
+		case kind == "singleton":
+			namesakes, err := b.Namesakes(name)
+			b.check(o, err)
+			b.step.AfterAny = append(b.step.AfterAny, namesakes[:min(len(namesakes), maxNeeds)]...)
+		case !hasIDs || !slices.Contains([]string{"", "afterok", "afterany", "aftercorr"}, kind):
+			b.check(o, errors.New("want singleton, or afterok, afterany or aftercorr with the IDs of jobs; no other kind is supported"))
+		default:
+			previous = cmp.Or(kind, previous)
+			for id := range strings.SplitSeq(ids, ":") {
+				b.check(o, b.addNeed(previous, id))
+			}
+		}
+	}
+	// A job that must succeed has also finished, and a step takes the weaker of two needs.
+	b.step.AfterAny = slices.DeleteFunc(b.step.AfterAny, func(id string) bool { return slices.Contains(b.step.Needs, id) })
+}
+
+func (b *builder) addNeed(kind, text string) error {
+	ref, err := ParseRef(text)
+	if err != nil {
+		return err
+	}
+	id := ref.JobID()
+	if !ref.IsWholeJob() {
+		if id, err = b.Task(ref); err != nil {
+			return err
+		}
+	}
+	switch {
+	case kind == "afterany":
+		b.step.AfterAny = append(b.step.AfterAny, id)
+	case kind == "aftercorr" && b.step.Array != "":
+		b.step.AfterEach = append(b.step.AfterEach, id)
+	default:
+		b.step.Needs = append(b.step.Needs, id)
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+package slurm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/units"
+)
+
+const (
+	// minMemoryMiB leaves the shell programs around a script enough to start.
+	minMemoryMiB = 16
+	// Slurm does not limit processes and threads, so a job gets many more than a task's default.
+	basePIDs, pidsPerCPU = 4096, 128
+	defaultGrace         = 30 * time.Second
+	// nameLabel is the label by which --nodelist and --exclude find a node.
+	nameLabel = "name"
+)
+
+// count returns an option's number, or fallback.
+func (b *builder) count(name string, fallback int64) int64 {
+	o, ok := b.Options.Last(name)
+	if !ok {
+		return fallback
+	}
+	n, err := parseCount(o.Value)
+	b.check(o, err)
+	return max(n, 1)
+}
+
+// countTasks refuses what needs several nodes.
+func (b *builder) countTasks() {
+	const oneNode = "a job runs on one node: ask for one, and use --array to spread work"
+	if o, ok := b.Options.Last("nodes"); ok {
+		least, _, _ := strings.Cut(o.Value, "-")
+		n, err := parseCount(least)
+		b.check(o, err)
+		if n > 1 {
+			b.check(o, errors.New(oneNode))
+		}
+	}
+	perNode := b.count("ntasks-per-node", 0)
+	b.tasks = b.count("ntasks", max(perNode, 1))
+	o, given := b.Options.Last("ntasks", "ntasks-per-node")
+	if perNode > 0 && b.tasks > perNode {
+		b.check(o, fmt.Errorf("%d tasks with %d per node need several nodes, but %s", b.tasks, perNode, oneNode))
+	}
+	if b.Interactive && b.tasks > 1 {
+		b.check(o, errors.New("srun starts only one task: use --cpus-per-task, and mpirun for MPI"))
+	}
+	b.env["SLURM_TASKS_PER_NODE"] = itoa(b.tasks)
+	if given || b.Interactive {
+		b.env["SLURM_NTASKS"], b.env["SLURM_NPROCS"] = itoa(b.tasks), itoa(b.tasks)
+	}
+	if perNode > 0 {
+		b.env["SLURM_NTASKS_PER_NODE"] = itoa(perNode)
+	}
+}
+
+// addDevices reads NAME[:MODEL][:COUNT], separated by commas.
+func (b *builder) addDevices(o Option, list string, factor int64) {
+	for entry := range strings.SplitSeq(strings.ToLower(list), ",") {
+		parts := strings.Split(strings.TrimPrefix(strings.TrimPrefix(entry, "gres:"), "gres/"), ":")
+		count := int64(1)
+		if n, err := strconv.ParseUint(parts[len(parts)-1], 10, 16); err == nil && len(parts) > 1 {
+			count, parts = int64(n), parts[:len(parts)-1]
+		}
+		switch {
+		case count == 0 || entry == "none":
+		case len(parts) > 2 || len(parts) == 2 && parts[0] != "gpu" || slices.Contains(parts, ""):
+			b.check(o, errors.New("want a number of GPUs, with or without a model, as in --gres=gpu:a100:2 or --gpus=2"))
+		default:
+			b.step.Devices[parts[0]] += count * factor
+			if len(parts) == 2 {
+				b.step.Devices[client.GPUModelPrefix+parts[1]] += count * factor
+			}
+		}
+	}
+}
+
+func (b *builder) chooseDevices() {
+	b.step.Devices = client.Devices{}
+	gres, hasGres := b.Options.Last("gres")
+	if hasGres {
+		b.addDevices(gres, gres.Value, 1)
+	}
+	for _, name := range []string{"gpus-per-task", "gpus-per-node", "gpus"} { // the last is the total
+		o, ok := b.Options.Last(name)
+		if !ok {
+			continue
+		}
+		for kind := range b.step.Devices {
+			if kind == "gpu" || strings.HasPrefix(kind, client.GPUModelPrefix) {
+				delete(b.step.Devices, kind)
+			}
+		}
+		factor := int64(1)
+		if name == "gpus-per-task" {
+			factor = b.tasks
+		}
+		b.addDevices(o, "gpu:"+strings.ReplaceAll(o.Value, ",", ",gpu:"), factor)
+		b.env["SLURM_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = o.Value
+	}
+	if !hasGres && !b.Options.Has("gpus-per-task", "gpus-per-node", "gpus") && b.partition.GPUs > 0 {
+		b.step.Devices["gpu"] = int64(b.partition.GPUs)
+	}
+	if gpus := b.step.Devices["gpu"]; gpus > 0 {
+		b.env["SLURM_GPUS_ON_NODE"] = itoa(gpus)
+	}
+	b.narrow([]string{"gres", "gpus", "gpus-per-node", "gpus-per-task"}, "has these devices: "+b.step.Devices.String(), func(n client.PartitionNode) bool {
+		for kind, units := range b.step.Devices {
+			if n.Devices[kind] < units {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// narrow keeps the nodes that fit. If none is left, and none can be started, it blames one of some options.
+func (b *builder) narrow(options []string, what string, fits func(client.PartitionNode) bool) {
+	had := len(b.nodes) > 0
+	b.nodes = slices.DeleteFunc(b.nodes, func(n client.PartitionNode) bool { return !fits(n) })
+	if !had || len(b.nodes) > 0 || b.Cluster.Elastic {
+		return
+	}
+	err := fmt.Errorf("no suitable node of partition %s %s; see sinfo -Nl", b.partition.Name, what)
+	if o, ok := b.Options.Last(options...); ok {
+		err = o.Errorf("%w", err)
+	}
+	b.fail(err)
+}
+
+// least returns the smallest value among the nodes that are left, or 0.
+func (b *builder) least(value func(client.PartitionNode) int64) (least int64) {
+	for i, n := range b.nodes {
+		if i == 0 || value(n) < least {
+			least = value(n)
+		}
+	}
+	return least
+}
+
+func (b *builder) chooseCPUs() {
+	perTask := b.count("cpus-per-task", 1)
+	if b.Options.Has("cpus-per-task") {
+		b.env["SLURM_CPUS_PER_TASK"] = itoa(perTask)
+	}
+	b.cpus = max(b.tasks*perTask, b.count("mincpus", 1), b.step.Devices["gpu"]*b.count("cpus-per-gpu", 0))
+	b.narrow([]string{"cpus-per-task", "ntasks", "ntasks-per-node", "mincpus", "cpus-per-gpu"}, fmt.Sprintf("has %d CPUs", b.cpus),
+		func(n client.PartitionNode) bool { return n.CPUMillis >= b.cpus*1000 })
+	if b.Options.Has("exclusive") {
+		b.cpus = max(b.cpus, b.least(func(n client.PartitionNode) int64 { return n.CPUMillis / 1000 }))
+	}
+	b.step.Resources.CPUMillis = int(min(b.cpus, 1<<20)) * 1000
+	b.step.Resources.PIDs = int(min(basePIDs+pidsPerCPU*b.cpus, 1<<20))
+	b.env["SLURM_CPUS_ON_NODE"], b.env["SLURM_JOB_CPUS_PER_NODE"] = itoa(b.cpus), itoa(b.cpus)
+}
+
+func (b *builder) chooseMemory() {
+	kinds := []string{"mem", "mem-per-cpu", "mem-per-gpu"}
+	o, given := b.Options.Last(kinds...)
+	for _, other := range b.Options {
+		if slices.Contains(kinds, other.Name) && other.Name != o.Name {
+			b.check(o, fmt.Errorf("cannot be combined with %s", other))
+		}
+	}
+	var mib int64
+	if given {
+		var err error
+		mib, err = parseSize(o.Value)
+		b.check(o, err)
+	} else {
+		o.Name = "mem-per-cpu"
+		bytes, _ := units.ParseSize(b.partition.MemoryPerCPU) // the server has checked it
+		mib = cmp.Or(bytes, b.least(func(n client.PartitionNode) int64 { return n.MemoryBytes * 1000 / n.CPUMillis })) / mebibyte
+	}
+	switch {
+	case mib == 0 && len(b.nodes) == 0 && given:
+		b.check(o, errors.New("no node shows how much all of its memory is: give a size"))
+	case mib == 0 && len(b.nodes) == 0:
+		return // a task's default
+	case mib == 0:
+		mib = b.least(func(n client.PartitionNode) int64 { return n.MemoryBytes / mebibyte })
+		b.env["SLURM_MEM_PER_NODE"] = itoa(mib)
+	case o.Name == "mem":
+		b.env["SLURM_MEM_PER_NODE"] = itoa(mib)
+	case o.Name == "mem-per-cpu":
+		b.env["SLURM_MEM_PER_CPU"] = itoa(mib)
+		mib *= b.cpus
+	case b.step.Devices["gpu"] == 0:
+		b.check(o, errors.New("the job has no GPU"))
+	default:
+		b.env["SLURM_MEM_PER_GPU"] = itoa(mib)
+		mib *= b.step.Devices["gpu"]
+	}
+	mib = min(max(mib, minMemoryMiB), 1<<30)
+	b.step.Resources.MemoryBytes = mib * mebibyte
+	b.narrow(kinds, "has "+sizeText(mib)+" of memory", func(n client.PartitionNode) bool { return n.MemoryBytes >= mib*mebibyte })
+}
+
+func (b *builder) chooseDisk() {
+	if o, ok := b.Options.Last("tmp"); ok {
+		mib, err := parseSize(o.Value)
+		b.check(o, err)
+		if mib > 0 {
+			b.step.DiskBytes = max(mib, minMemoryMiB) * mebibyte
+		}
+	}
+}
+
+func (b *builder) chooseTime() {
+	limit, most := time.Duration(cmp.Or(b.partition.Time, b.partition.MaxTime)), time.Duration(b.partition.MaxTime)
+	if o, ok := b.Options.Last("time"); ok {
+		asked, err := parseTime(o.Value)
+		b.check(o, err)
+		if most != 0 && (asked == 0 || asked > most) {
+			b.check(o, fmt.Errorf("partition %s allows at most %s", b.partition.Name, longTime(most)))
+		}
+		limit = asked
+	}
+	b.step.Timeouts.Run = client.Duration(limit)
+	b.step.Timeouts.Grace = cmp.Or(b.partition.Grace, client.Duration(defaultGrace))
+}
+
+// chooseNodes turns features and names of nodes into constraints.
+func (b *builder) chooseNodes() {
+	for _, n := range b.Cluster.Nodes {
+		if slices.Contains(n.Partitions, b.partition.Name) {
+			b.nodes = append(b.nodes, n)
+		}
+	}
+	b.step.Constraints = slices.Clone(b.partition.Constraints)
+	if o, ok := b.Options.Last("constraint"); ok {
+		b.requireFeatures(o)
+	}
+	for _, name := range []string{"exclude", "nodelist"} {
+		if o, ok := b.Options.Last(name); ok && o.Value != "" {
+			b.requireNames(o)
+		}
+	}
+}
+
+func (b *builder) requireFeatures(o Option) {
+	if strings.ContainsAny(o.Value, "|*[]()") {
+		b.check(o, errors.New("features can only be joined with &: name one, or use a partition"))
+	}
+	for _, feature := range strings.FieldsFunc(o.Value, func(r rune) bool { return r == '&' || r == ',' }) {
+		b.step.Constraints = append(b.step.Constraints, client.Constraint{Key: feature, Op: "exists"})
+		b.narrow([]string{o.Name}, "has the label "+feature, func(n client.PartitionNode) bool { return slices.Contains(n.Features, feature) })
+	}
+}
+
+func (b *builder) requireNames(o Option) {
+	names, err := Hostnames(o.Value)
+	b.check(o, err)
+	wanted := o.Name == "nodelist"
+	if wanted && len(names) > 1 && !b.Options.Has("nodes") {
+		b.check(o, errors.New("a job runs on one node: name only one, or add --nodes=1 to take any of them"))
+	}
+	named := slices.DeleteFunc(slices.Clone(b.nodes), func(n client.PartitionNode) bool { return !slices.Contains(names, n.Name) })
+	changesNothing := !wanted && len(named) == 0 || wanted && len(b.nodes) == 1 && len(named) == 1 && !b.Cluster.Elastic
+	if changesNothing {
+		return
+	}
+	constraint := client.Constraint{Key: nameLabel, Op: "in", Values: names}
+	if !wanted {
+		constraint = client.Constraint{Key: nameLabel, Op: "not_in"}
+	}
+	for _, n := range named {
+		if !slices.Contains(n.Features, nameLabel) {
+			b.check(o, fmt.Errorf("nodes are chosen by their labels: an admin can give node %s the label %s=%[1]s", n.Name, nameLabel))
+		}
+		if !wanted {
+			constraint.Values = append(constraint.Values, n.Name)
+		}
+	}
+	b.step.Constraints = append(b.step.Constraints, constraint)
+	b.narrow([]string{o.Name}, "is left", func(n client.PartitionNode) bool { return slices.Contains(names, n.Name) == wanted })
+}

@@ -1,0 +1,320 @@
+package slurm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/client"
+)
+
+// The states that a job can have here.
+const (
+	Pending     = "PENDING"
+	Running     = "RUNNING"
+	Completing  = "COMPLETING"
+	Completed   = "COMPLETED"
+	Cancelled   = "CANCELLED"
+	Failed      = "FAILED"
+	Timeout     = "TIMEOUT"
+	OutOfMemory = "OUT_OF_MEMORY"
+	NodeFail    = "NODE_FAIL"
+)
+
+// stateCodes also has the states that never occur, because clients filter by them.
+var stateCodes = [][2]string{
+	{Pending, "PD"}, {Running, "R"}, {Completing, "CG"}, {Completed, "CD"}, {Cancelled, "CA"}, {Failed, "F"}, {Timeout, "TO"},
+	{OutOfMemory, "OOM"}, {NodeFail, "NF"}, {"SUSPENDED", "S"}, {"PREEMPTED", "PR"}, {"BOOT_FAIL", "BF"}, {"DEADLINE", "DL"},
+	{"CONFIGURING", "CF"}, {"RESIZING", "RS"}, {"RESV_DEL_HOLD", "RD"}, {"REQUEUED", "RQ"}, {"REQUEUE_FED", "RF"}, {"REQUEUE_HOLD", "RH"},
+	{"REVOKED", "RV"}, {"SIGNALING", "SI"}, {"SPECIAL_EXIT", "SE"}, {"STAGE_OUT", "SO"}, {"STOPPED", "ST"},
+}
+
+// ParseStates takes names, codes and "all", and returns names.
+func ParseStates(list []string) (states []string, err error) {
+	for _, text := range list {
+		before := len(states)
+		for _, state := range stateCodes {
+			if upper := strings.ToUpper(text); upper == state[0] || upper == state[1] || upper == "ALL" {
+				states = append(states, state[0])
+			}
+		}
+		if len(states) == before {
+			return nil, fmt.Errorf("invalid job state %.40q: want one such as PENDING, RUNNING, COMPLETED or FAILED", text)
+		}
+	}
+	return states, nil
+}
+
+// Row is a job, an element of an array, or those elements that have never started.
+type Row struct {
+	Job     *client.JobRecord
+	Indexes []int64
+	Task    client.TaskRecord // zero if it has never started
+	State   string
+
+	folded  bool // it stands for any number of elements
+	isBatch bool // it is the step that sacct shows below a job
+	now     time.Time
+}
+
+// Rows returns the rows of some records, oldest job first. Unless expand is set, the
+// elements that have never started share a row for each state.
+func Rows(records []client.JobRecord, selection Selection, expand bool, now time.Time) (rows []Row, err error) {
+	for len(records) > 0 {
+		first := len(records) - 1
+		for first > 0 && records[first-1].ID == records[first].ID {
+			first--
+		}
+		if rows, err = appendJob(rows, records[first:], selection, expand, now); err != nil {
+			return nil, err
+		}
+		records = records[:first]
+	}
+	return rows, nil
+}
+
+// appendJob takes all records of one job.
+func appendJob(rows []Row, parts []client.JobRecord, selection Selection, expand bool, now time.Time) ([]Row, error) {
+	job := &parts[len(parts)-1]
+	id := Number(job.ID)
+	unstarted := map[string][]int64{}
+	for _, part := range parts {
+		for _, task := range part.Started {
+			if selection.has(id, task.Index) {
+				rows = append(rows, Row{Job: job, Indexes: []int64{task.Index}, Task: task, State: stateOf(task), now: now})
+			}
+		}
+		for state, text := range map[string]string{Pending: part.Pending, Cancelled: part.Cancelled} {
+			indexes, err := ParseIndexes(text)
+			if err != nil {
+				return nil, fmt.Errorf("job %d: %w", id, err)
+			}
+			indexes = slices.DeleteFunc(indexes, func(index int64) bool { return !selection.has(id, index) })
+			unstarted[state] = append(unstarted[state], indexes...)
+		}
+	}
+	for _, state := range []string{Cancelled, Pending} {
+		indexes := unstarted[state]
+		namedAlone := len(indexes) == 1 && !selection.has(id, -1)
+		if !expand && !namedAlone && len(indexes) > 0 {
+			rows = append(rows, Row{Job: job, Indexes: indexes, State: state, folded: true, now: now})
+			continue
+		}
+		for i := range indexes {
+			rows = append(rows, Row{Job: job, Indexes: indexes[i : i+1], State: state, now: now})
+		}
+	}
+	return rows, nil
+}
+
+func stateOf(t client.TaskRecord) string {
+	switch {
+	case t.Stopping:
+		return Completing
+	case t.State == "queued":
+		return Pending
+	case t.State == "running":
+		return Running
+	case t.State == "succeeded":
+		return Completed
+	case t.State == "cancelled":
+		return Cancelled
+	case t.Reason == "timeout":
+		return Timeout
+	case t.Reason == "out_of_memory":
+		return OutOfMemory
+	case t.Reason == "lost" || t.Reason == "shutdown":
+		return NodeFail
+	}
+	return Failed
+}
+
+// Number is the ID of the job, or of the whole array.
+func (r *Row) Number() int64 { return Number(r.Job.ID) }
+
+// IsArray reports whether the row is part of an array.
+func (r *Row) IsArray() bool { return r.Job.Steps[0].Array }
+
+// Unfinished reports whether squeue shows the row by default.
+func (r *Row) Unfinished() bool {
+	return r.State == Pending || r.State == Running || r.State == Completing
+}
+
+// ID is the form that commands show and take, such as 12, 12_3 or 12_[4-9%2].
+func (r *Row) ID() string {
+	switch {
+	case !r.IsArray():
+		return r.Job.ID[1:]
+	case r.folded:
+		return r.Job.ID[1:] + "_[" + r.indexText() + "]"
+	}
+	return r.Job.ID[1:] + "_" + r.indexText()
+}
+
+func (r *Row) indexText() string {
+	switch limit := r.Job.Steps[0].MaxParallel; {
+	case !r.IsArray():
+		return "N/A"
+	case !r.folded:
+		return itoa(r.Indexes[0])
+	case limit > 0:
+		return FormatIndexes(r.Indexes) + "%" + itoa(limit)
+	}
+	return FormatIndexes(r.Indexes)
+}
+
+// rawID is the row's SLURM_JOB_ID.
+func (r *Row) rawID() string {
+	if r.IsArray() && r.Task.ID != "" {
+		return itoa(elementBase + Number(r.Task.ID))
+	}
+	return r.Job.ID[1:]
+}
+
+// variable returns one of the job's SLURM_ variables, or fallback.
+func (r *Row) variable(name, fallback string) string {
+	return cmp.Or(r.Job.Spec.Env["SLURM_"+name], fallback)
+}
+
+// User is the name of the job's host account.
+func (r *Row) User() string { return r.variable("JOB_USER", r.Job.Owner) }
+
+// Name is the job's.
+func (r *Row) Name() string { return r.variable("JOB_NAME", r.Job.Name) }
+
+func (r *Row) partition() string { return r.Job.Spec.Labels[Label] }
+
+func (r *Row) code() string {
+	return stateCodes[slices.IndexFunc(stateCodes, func(s [2]string) bool { return s[0] == r.State })][1]
+}
+
+func (r *Row) node() string {
+	if r.State == Pending {
+		return ""
+	}
+	return r.Task.NodeName
+}
+
+func (r *Row) start() time.Time {
+	if r.State == Pending || r.Task.StartedAt == nil {
+		return time.Time{}
+	}
+	return *r.Task.StartedAt
+}
+
+// end is zero while the row is unfinished.
+func (r *Row) end() time.Time {
+	switch {
+	case r.Task.FinishedAt != nil:
+		return *r.Task.FinishedAt
+	case r.Job.FinishedAt != nil:
+		return *r.Job.FinishedAt
+	}
+	return time.Time{}
+}
+
+// expectedEnd is the time limit's for a row that runs.
+func (r *Row) expectedEnd() time.Time {
+	if r.State == Running && r.limit() > 0 {
+		return r.start().Add(r.limit())
+	}
+	return r.end()
+}
+
+func (r *Row) elapsed() time.Duration {
+	if r.start().IsZero() {
+		return 0
+	}
+	return max(0, cmp.Or(r.end(), r.now).Sub(r.start()))
+}
+
+func (r *Row) limit() time.Duration { return time.Duration(r.Job.Spec.Timeouts.Run) }
+
+func (r *Row) cpus() int { return (r.Job.Spec.Resources.CPUMillis + 999) / 1000 }
+
+func (r *Row) memory() string { return sizeText(r.Job.Spec.Resources.MemoryBytes / mebibyte) }
+
+func (r *Row) tres() string {
+	gpus := ""
+	if n := r.Job.Spec.Devices["gpu"]; n > 0 {
+		gpus = "gres/gpu=" + itoa(n) + ","
+	}
+	return fmt.Sprintf("billing=%d,cpu=%[1]d,%smem=%s,node=1", r.cpus(), gpus, r.memory())
+}
+
+// ExitCode returns the script's exit code, and the signal that ended it.
+func (r *Row) ExitCode() (code, signal int) {
+	switch r.State {
+	case OutOfMemory:
+		return 0, 125 // Slurm's mark for it
+	case Failed, NodeFail:
+		signal = slices.Index(signalNames, strings.TrimPrefix(r.Task.Signal, "SIG")) + 1
+		if signal == 0 {
+			return max(r.Task.ExitCode, 1), 0
+		}
+	}
+	return 0, signal
+}
+
+func (r *Row) exitText() string {
+	code, signal := r.ExitCode()
+	return itoa(code) + ":" + itoa(signal)
+}
+
+func (r *Row) reason() string {
+	step := &r.Job.Steps[0]
+	switch {
+	case r.State == Failed:
+		return "NonZeroExitCode"
+	case r.State == Timeout:
+		return "TimeLimit"
+	case r.State == OutOfMemory:
+		return "OutOfMemory"
+	case r.State == Cancelled && len(step.UnmetNeeds) > 0:
+		return "DependencyNeverSatisfied"
+	case r.State != Pending:
+		return "None"
+	case r.Job.Held:
+		return "JobHeldUser"
+	case step.WaitingFor.Is(client.WaitNeeds):
+		return "Dependency"
+	case step.MaxParallel > 0 && step.Tasks.Running >= step.MaxParallel:
+		return "JobArrayTaskLimit"
+	}
+	return "Resources"
+}
+
+// file returns the path of a log file, or of the input.
+func (r *Row) file(variable string) string {
+	pattern := r.variable(variable, "")
+	if pattern == "" && variable == "JOB_STDERR" {
+		pattern = r.variable("JOB_STDOUT", "")
+	}
+	index := "4294967294" // Slurm's "no value"
+	if r.IsArray() && !r.folded {
+		index = r.indexText()
+	}
+	return absolute(expandName(cmp.Or(pattern, "/dev/null"), map[byte]string{
+		'A': r.Job.ID[1:], 'a': index, 'j': r.rawID(), 'J': r.rawID(), 'u': r.User(), 'x': r.Name(), 'n': "0", 't': "0", 's': "batch",
+	}), r.Job.Spec.WorkDir)
+}
+
+// Filter selects rows. Empty lists select all.
+type Filter struct {
+	Users, Names, Partitions, Accounts, Nodes, States []string
+
+	Self []string // names that also stand for the caller, whose account may have another
+}
+
+// Apply returns the rows that match.
+func (f *Filter) Apply(rows []Row) []Row {
+	in := func(list []string, value string) bool { return len(list) == 0 || slices.Contains(list, value) }
+	namesSelf := slices.ContainsFunc(f.Users, func(user string) bool { return slices.Contains(f.Self, user) })
+	return slices.DeleteFunc(rows, func(r Row) bool {
+		ofUser := in(f.Users, r.User()) || in(f.Users, r.variable("JOB_UID", "")) || namesSelf && r.Job.Mine
+		ofJob := in(f.Names, r.Name()) && in(f.Partitions, r.partition()) && in(f.Accounts, r.variable("JOB_ACCOUNT", ""))
+		return !ofUser || !ofJob || !in(f.Nodes, r.node()) || !in(f.States, r.State)
+	})
+}

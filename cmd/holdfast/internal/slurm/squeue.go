@@ -1,0 +1,211 @@
+package slurm
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/client"
+)
+
+// SqueueOptions are for NewParser.
+const SqueueOptions = `jobs|j= user|users|u= me states|t= partition|p= name|n= account|A= nodelist|w= array|r noheader|h long|l
+	format|o= Format|O= sort|S= all|a clusters|cluster|M= local noconvert version|V`
+
+const (
+	queueFormat     = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
+	longQueueFormat = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
+	dateLayout      = "Mon Jan 02 15:04:05 2006"
+)
+
+func variable(name, fallback string) func(*Row) string {
+	return func(r *Row) string { return r.variable(name, fallback) }
+}
+
+func queueFields() []field[Row] {
+	return []field[Row]{
+		{'i', "jobarrayid", "JOBID", (*Row).ID},
+		{'A', "jobid", "JOBID", (*Row).rawID},
+		{'F', "arrayjobid", "ARRAY_JOB_ID", func(r *Row) string { return itoa(r.Number()) }},
+		{'K', "arraytaskid", "ARRAY_TASK_ID", (*Row).indexText},
+		{'j', "name", "NAME", (*Row).Name},
+		{'P', "partition", "PARTITION", (*Row).partition},
+		{'u', "username", "USER", (*Row).User},
+		{'U', "userid", "UID", variable("JOB_UID", "")},
+		{'G', "groupid", "GROUP", variable("JOB_GID", "")},
+		{'t', "statecompact", "ST", (*Row).code},
+		{'T', "state", "STATE", func(r *Row) string { return r.State }},
+		{'r', "reason", "REASON", (*Row).reason},
+		{'R', "reasonlist", "NODELIST(REASON)", func(r *Row) string {
+			if reason := r.reason(); reason != "None" {
+				return "(" + reason + ")"
+			}
+			return r.node()
+		}},
+		{'N', "nodelist", "NODELIST", (*Row).node},
+		{'B', "batchhost", "EXEC_HOST", func(r *Row) string { return cmp.Or(r.node(), "n/a") }},
+		{'M', "timeused", "TIME", func(r *Row) string { return shortTime(r.elapsed()) }},
+		{'l', "timelimit", "TIME_LIMIT", func(r *Row) string { return limitText(r.limit(), shortTime, "UNLIMITED") }},
+		{'L', "timeleft", "TIME_LEFT", func(r *Row) string {
+			return limitText(r.limit(), func(limit time.Duration) string { return shortTime(max(0, limit-r.elapsed())) }, "UNLIMITED")
+		}},
+		{'V', "submittime", "SUBMIT_TIME", func(r *Row) string { return timeText(r.Job.SubmittedAt, "N/A") }},
+		{'S', "starttime", "START_TIME", func(r *Row) string { return timeText(r.start(), "N/A") }},
+		{'e', "endtime", "END_TIME", func(r *Row) string { return timeText(r.expectedEnd(), "N/A") }},
+		{'D', "numnodes", "NODES", constant[Row]("1")},
+		{'C', "numcpus", "CPUS", func(r *Row) string { return itoa(r.cpus()) }},
+		{'c', "mincpus", "MIN_CPUS", func(r *Row) string { return itoa(r.cpus()) }},
+		{'m', "minmemory", "MIN_MEMORY", func(r *Row) string {
+			if perCPU := number(r.variable("MEM_PER_CPU", "")); perCPU > 0 {
+				return sizeText(perCPU)
+			}
+			return r.memory()
+		}},
+		{'b', "tres-per-node gres", "TRES_PER_NODE", func(r *Row) string {
+			if gpus := r.Job.Spec.Devices["gpu"]; gpus > 0 {
+				return "gres:gpu:" + itoa(gpus)
+			}
+			return "N/A"
+		}},
+		{'a', "account", "ACCOUNT", variable("JOB_ACCOUNT", "(null)")},
+		{'q', "qos", "QOS", variable("JOB_QOS", "normal")},
+		{'k', "comment", "COMMENT", variable("JOB_COMMENT", "(null)")},
+		{'E', "dependency", "DEPENDENCY", (*Row).dependency},
+		{'f', "feature", "FEATURES", variable("JOB_CONSTRAINTS", "(null)")},
+		{'o', "command", "COMMAND", variable("JOB_COMMAND", "(null)")},
+		{'Z', "workdir", "WORK_DIR", func(r *Row) string { return r.Job.Spec.WorkDir }},
+		{'Q', "prioritylong", "PRIORITY", func(r *Row) string { return itoa(r.Job.Steps[0].Priority) }},
+		{'p', "priority", "PRIORITY", func(r *Row) string { return fmt.Sprintf("%.2f", float64(r.Job.Steps[0].Priority)/100) }},
+		{'v', "reservation", "RESERVATION", constant[Row]("(null)")},
+		{'Y', "schednodes", "SCHEDNODES", constant[Row]("(null)")},
+		{0, "numtasks", "TASKS", variable("NTASKS", "1")},
+		{0, "tres-alloc tres", "TRES_ALLOC", (*Row).tres},
+		{0, "cluster", "CLUSTER", constant[Row](ClusterName)},
+		{0, "exit_code", "EXIT_CODE", (*Row).exitText},
+		{0, "restartcnt", "RESTART_COUNT", func(r *Row) string { return itoa(max(0, r.Task.Attempt-1)) }},
+		{0, "stdout", "STDOUT", func(r *Row) string { return r.file("JOB_STDOUT") }},
+		{0, "stderr", "STDERR", func(r *Row) string { return r.file("JOB_STDERR") }},
+	}
+}
+
+func (r *Row) dependency() string {
+	if r.Job.Steps[0].WaitingFor.Is(client.WaitNeeds) {
+		return r.variable("JOB_DEPENDENCY", "(null)")
+	}
+	return "(null)"
+}
+
+// WriteQueue prints rows as squeue does.
+func WriteQueue(out io.Writer, options Options, rows []Row) error {
+	format := queueFormat
+	if options.Has("long") {
+		format = longQueueFormat
+	}
+	columns, err := chooseColumns(options, format, queueFields())
+	if err != nil {
+		return err
+	}
+	if err := sortRows(rows, cmp.Or(options.Value("sort"), "P,t")); err != nil {
+		return err
+	}
+	if options.Has("long") && !options.Has("noheader") {
+		fmt.Fprintln(out, time.Now().Format(dateLayout))
+	}
+	return writeTable(out, columns, rows, !options.Has("noheader"))
+}
+
+// sortRows takes the letters of fields, each after "-" if it descends.
+func sortRows(rows []Row, order string) error {
+	fields, keys := queueFields(), strings.Split(order, ",")
+	for _, key := range slices.Backward(keys) {
+		letter := strings.TrimLeft(key, "+-")
+		i := slices.IndexFunc(fields, func(f field[Row]) bool { return string(f.letter) == letter })
+		if i < 0 {
+			return fmt.Errorf("cannot sort by %.20q", key)
+		}
+		sign := 1
+		if key[0] == '-' {
+			sign = -1
+		}
+		type keyed struct {
+			text string
+			row  Row
+		}
+		sorted := make([]keyed, len(rows))
+		for j := range rows {
+			sorted[j] = keyed{sortKey(&rows[j], fields[i]), rows[j]}
+		}
+		slices.SortStableFunc(sorted, func(a, b keyed) int { return sign * strings.Compare(a.text, b.text) })
+		for j := range sorted {
+			rows[j] = sorted[j].row
+		}
+	}
+	return nil
+}
+
+// sortKey pads numbers, so that they sort as text.
+func sortKey(r *Row, f field[Row]) string {
+	switch f.letter {
+	case 'P', 't':
+		return f.value(r)
+	case 'i':
+		return fmt.Sprintf("%020d%020d", r.Number(), r.Indexes[0])
+	case 'M':
+		return fmt.Sprintf("%020d", r.elapsed())
+	case 'l':
+		return fmt.Sprintf("%020d", cmp.Or(r.limit(), maxTime))
+	case 'L':
+		return fmt.Sprintf("%020d", max(0, cmp.Or(r.limit(), maxTime)-r.elapsed()))
+	case 'm':
+		return fmt.Sprintf("%020d", r.Job.Spec.Resources.MemoryBytes)
+	}
+	text := f.value(r)
+	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return fmt.Sprintf("%020d", n)
+	}
+	return text
+}
+
+// Describe returns a row as scontrol show job does, in lines. why says in words what it waits for, or why it has ended.
+func (r *Row) Describe(why string) []string {
+	first := "JobId=" + r.rawID()
+	if r.IsArray() {
+		first += fmt.Sprintf(" ArrayJobId=%d ArrayTaskId=%s", r.Number(), r.indexText())
+	}
+	if limit := r.Job.Steps[0].MaxParallel; limit > 0 {
+		first += " ArrayTaskThrottle=" + itoa(limit)
+	}
+	lines := []string{
+		first + " JobName=" + r.Name(),
+		fmt.Sprintf("UserId=%s(%s)", r.User(), r.variable("JOB_UID", "")),
+		fmt.Sprintf("Priority=%d Account=%s QOS=%s", r.Job.Steps[0].Priority, r.variable("JOB_ACCOUNT", "(null)"), r.variable("JOB_QOS", "normal")),
+		fmt.Sprintf("JobState=%s Reason=%s Dependency=%s", r.State, r.reason(), r.dependency()),
+		fmt.Sprintf("Requeue=%d Restarts=%d ExitCode=%s", min(1, len(r.Job.Spec.RetryExitCodes)), max(0, r.Task.Attempt-1), r.exitText()),
+		fmt.Sprintf("RunTime=%s TimeLimit=%s", longTime(r.elapsed()), limitText(r.limit(), longTime, "UNLIMITED")),
+		"SubmitTime=" + timeText(r.Job.SubmittedAt, "Unknown"),
+		fmt.Sprintf("StartTime=%s EndTime=%s", timeText(r.start(), "Unknown"), timeText(r.expectedEnd(), "Unknown")),
+		"Partition=" + r.partition(),
+		"NodeList=" + r.node(),
+		fmt.Sprintf("NumNodes=1 NumCPUs=%d NumTasks=%s CPUs/Task=%s", r.cpus(), r.variable("NTASKS", "1"), r.variable("CPUS_PER_TASK", "1")),
+		"TRES=" + r.tres(),
+		"Command=" + r.variable("JOB_COMMAND", "(null)"),
+		"WorkDir=" + r.Job.Spec.WorkDir,
+		"StdErr=" + r.file("JOB_STDERR"),
+		"StdIn=" + r.file("JOB_STDIN"),
+		"StdOut=" + r.file("JOB_STDOUT"),
+	}
+	if comment := r.variable("JOB_COMMENT", ""); comment != "" {
+		lines = append(lines, "Comment="+comment)
+	}
+	if why != "" {
+		lines = append(lines, "SystemComment="+why)
+	}
+	for i := range lines {
+		lines[i] = printable(lines[i])
+	}
+	return lines
+}

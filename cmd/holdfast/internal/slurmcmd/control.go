@@ -1,0 +1,313 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+const (
+	// indexesPerRequest stays within the API's 1,000 ranges, even if no two are adjacent.
+	indexesPerRequest = 1000
+	controlTimeout    = client.Duration(30 * time.Second)
+)
+
+func scancel() command {
+	return command{
+		use: "scancel [OPTION...] [ID...]", short: "Cancel batch jobs, or send them a signal",
+		long: `An ID is a job's, or names elements of an array as in 12_3 or 12_[3-5]. A job that has
+ended, or is unknown, is passed over.
+
+  -u, --user NAME       or --me; also -n, -p, -t, -A and -w. Without IDs and -u, only your jobs
+  -s, --signal SIGNAL   send it to the steps of running jobs instead
+  -b, --batch           with -s, to the script alone
+  -f, --full            with -s, to the script and its steps`,
+		example: "  holdfast slurm scancel 12 13_4\n  holdfast slurm scancel --me --state PENDING",
+		options: "user|u= me name|jobname|n= partition|p= state|t= account|A= nodelist|w= signal|s= batch|b full|f quiet|Q verbose|v ctld clusters|cluster|M= version|V",
+		mixed:   true, attempts: writeAttempts, run: (*invocation).scancel,
+	}
+}
+
+func (in *invocation) scancel(ctx context.Context) error {
+	refs, err := in.refs(in.words)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(in.words, func(word string) bool { return strings.Contains(word, ".") }) {
+		return errors.New("a step cannot be cancelled alone: name its job")
+	}
+	filter, err := in.filter("state", "account")
+	if err != nil {
+		return err
+	}
+	selects := slices.Concat(filter.Users, filter.Names, filter.Partitions, filter.States, filter.Accounts, filter.Nodes)
+	if len(refs) == 0 && len(selects) == 0 && !in.given.Has("me") {
+		return errors.New("No job identification provided") //lint:ignore ST1005 these are Slurm's words
+	}
+	signal, err := slurm.SignalName(cmp.Or(in.given.Value("signal"), "KILL"))
+	if err != nil {
+		return err
+	}
+	if err := in.connect(); err != nil {
+		return err
+	}
+	mine := in.given.Has("me") || len(refs) == 0 && len(filter.Users) == 0
+	rows, err := in.rows(ctx, refs, client.JobRecordFilter{Unfinished: true, Mine: mine}, false)
+	if err != nil {
+		return err
+	}
+	rows = filter.Apply(rows)
+	if signal != "KILL" {
+		return in.signal(ctx, rows, signal)
+	}
+	partial := len(filter.States)+len(filter.Nodes) > 0
+	isWhole := func(job int64) bool {
+		named := slices.ContainsFunc(refs, func(r slurm.Ref) bool { return r.Job == job && r.IsWholeJob() })
+		return !partial && (named || len(refs) == 0)
+	}
+	var failures []error
+	// The newest go first, so that the end of a job does not start one that waits for it.
+	for _, group := range slices.Backward(byJob(rows)) {
+		failures = append(failures, in.cancel(ctx, group, isWhole(group[0].Number())))
+	}
+	return errors.Join(failures...)
+}
+
+// byJob splits rows that are in the order of their jobs.
+func byJob(rows []slurm.Row) (groups [][]slurm.Row) {
+	for i, row := range rows {
+		if i == 0 || row.Job.ID != rows[i-1].Job.ID {
+			groups = append(groups, nil)
+		}
+		groups[len(groups)-1] = append(groups[len(groups)-1], row)
+	}
+	return groups
+}
+
+// indexLists returns the indexes of some rows, in parts that each fit in a request.
+func indexLists(rows []slurm.Row) (lists []string) {
+	var indexes []int64
+	for _, row := range rows {
+		indexes = append(indexes, row.Indexes...)
+	}
+	slices.Sort(indexes)
+	for part := range slices.Chunk(indexes, indexesPerRequest) {
+		lists = append(lists, slurm.FormatIndexes(part))
+	}
+	return lists
+}
+
+// cancel takes rows of one job. With --signal KILL, they get no grace period.
+func (in *invocation) cancel(ctx context.Context, rows []slurm.Row, whole bool) error {
+	id := rows[0].Job.ID
+	if whole || !rows[0].IsArray() {
+		if _, err := in.api.CancelJob(ctx, id); err != nil && !client.IsConflict(err) {
+			return err
+		}
+	} else {
+		for _, list := range slices.Backward(indexLists(rows)) {
+			if _, err := in.api.CancelJobTasks(ctx, id, client.JobSelection{Indexes: list}); err != nil {
+				return err
+			}
+		}
+	}
+	if !in.given.Has("signal") {
+		return nil
+	}
+	_, err := in.api.Kill(ctx, []string{id})
+	return err
+}
+
+func (in *invocation) signal(ctx context.Context, rows []slurm.Row, signal string) error {
+	target := "steps"
+	switch {
+	case in.given.Has("full"):
+		target = "all"
+	case in.given.Has("batch"):
+		target = "batch"
+	}
+	var failures []error
+	for _, row := range rows {
+		if row.State != slurm.Running {
+			in.warn("job %s does not run, and gets no signal", row.ID())
+			continue
+		}
+		result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: slurm.SignalCommand(signal, target), Timeout: controlTimeout}, nil)
+		switch {
+		case err != nil:
+			failures = append(failures, fmt.Errorf("job %s: %w", row.ID(), err))
+		case result.ExitCode == 1 && target == "steps":
+			in.warn("job %s has no step from srun to signal: use --batch or --full", row.ID())
+		case result.Reason == "timeout":
+			failures = append(failures, fmt.Errorf("job %s has not taken the signal", row.ID()))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+func scontrol() command {
+	return command{
+		use: "scontrol [OPTION...] COMMAND", short: "Show, hold, release or requeue batch jobs",
+		long: `  show job [ID]          SystemComment says what it waits for; -o prints one line for each
+  show hostnames LIST    expand a list such as gpu[01-04]
+  hold ID...             start no more of a job or a whole array
+  release ID...
+  requeue ID...          run it again from the start
+
+To change a job's limits, use 'holdfast job update'.`,
+		example: "  holdfast slurm scontrol show job 12\n  holdfast slurm scontrol hold 12",
+		options: "oneliner|o details|d all|a quiet|Q verbose|v clusters|cluster|M= local version|V",
+		mixed:   true, attempts: writeAttempts, run: (*invocation).scontrol,
+	}
+}
+
+func (in *invocation) scontrol(ctx context.Context) error {
+	words := strings.Fields(strings.ReplaceAll(strings.Join(in.words, " "), "=", " "))
+	words = append(words, "", "")
+	verb, topic := strings.ToLower(words[0]), strings.ToLower(words[1])
+	ids := words[1:]
+	if strings.HasPrefix(topic, "job") || verb == "show" {
+		ids = words[2:]
+	}
+	ids = slices.DeleteFunc(slices.Clone(ids), func(word string) bool { return word == "" })
+	var act func(context.Context, slurm.Ref, []slurm.Row) error
+	switch {
+	case verb == "show" && strings.HasPrefix(topic, "hostname"):
+		hosts, err := slurm.Hostnames(strings.Join(ids, ","))
+		for _, host := range hosts {
+			fmt.Fprintln(in.Out, host)
+		}
+		return err
+	case verb == "show" && strings.HasPrefix(topic, "job"):
+		act = in.showJob
+	case verb == "hold" || verb == "uhold" || verb == "release":
+		act = func(ctx context.Context, ref slurm.Ref, rows []slurm.Row) error {
+			return in.hold(ctx, ref, rows, verb != "release")
+		}
+	case verb == "requeue":
+		act = in.requeue
+	default:
+		return errors.New("want show job, show hostnames, hold, release or requeue; see also sinfo, and 'holdfast job update'")
+	}
+	refs, err := in.refs(ids)
+	if err != nil {
+		return err
+	}
+	if len(refs) == 0 && verb != "show" {
+		return fmt.Errorf("%s needs the ID of a job", verb)
+	}
+	if err := in.connect(); err != nil {
+		return err
+	}
+	if len(refs) == 0 {
+		rows, err := in.rows(ctx, nil, client.JobRecordFilter{Since: time.Now().Add(-recent)}, false)
+		in.describe(rows, "")
+		return err
+	}
+	var failures []error
+	for _, ref := range refs {
+		rows, err := in.rowsOf(ctx, ref)
+		if err == nil {
+			err = act(ctx, ref, rows)
+		}
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}
+
+func (in *invocation) showJob(ctx context.Context, _ slurm.Ref, rows []slurm.Row) error {
+	job, err := in.api.Job(ctx, rows[0].Job.ID)
+	if err == nil {
+		in.describe(rows, job.Steps[0].Reason)
+	}
+	return err
+}
+
+// describe adds why to the rows that it can be about.
+func (in *invocation) describe(rows []slurm.Row, why string) {
+	separator, end := "\n   ", "\n\n"
+	if in.given.Has("oneliner") {
+		separator, end = " ", "\n"
+	}
+	for _, row := range rows {
+		lines := row.Describe(why)
+		if row.IsArray() && row.Task.ID != "" {
+			lines = row.Describe("")
+		}
+		fmt.Fprint(in.Out, strings.Join(lines, separator), end)
+	}
+}
+
+func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row, held bool) error {
+	job := rows[0].Job
+	if !ref.IsWholeJob() {
+		return fmt.Errorf("an array is held and released as a whole: name job %d", rows[0].Number())
+	}
+	if job.Terminal() {
+		return fmt.Errorf("job %d has already finished", ref.Job)
+	}
+	_, err := in.api.UpdateJob(ctx, job.ID, client.JobUpdate{Held: &held})
+	return err
+}
+
+// requeue has a running task end its own attempt, so that the next one cannot overlap with it.
+func (in *invocation) requeue(ctx context.Context, ref slurm.Ref, rows []slurm.Row) error {
+	job := rows[0].Job
+	if len(job.Spec.RetryExitCodes) == 0 {
+		return fmt.Errorf("job %d has --no-requeue, or is interactive", rows[0].Number())
+	}
+	var ended []slurm.Row
+	acted := false
+	for _, row := range rows {
+		switch row.State {
+		case slurm.Pending:
+			continue
+		case slurm.Completing:
+			return fmt.Errorf("job %s is still stopping: try again when squeue no longer lists it", row.ID())
+		case slurm.Running:
+			result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: slurm.RequeueCommand, Timeout: controlTimeout}, nil)
+			if err != nil {
+				return fmt.Errorf("job %s: %w", row.ID(), err)
+			}
+			if result.Reason == "timeout" || result.Stderr != "" {
+				return fmt.Errorf("job %s was not requeued: %s", row.ID(), cmp.Or(result.Stderr, result.Reason))
+			}
+		default:
+			ended = append(ended, row)
+		}
+		acted = true
+	}
+	if !acted {
+		return fmt.Errorf("job %s is pending execution", rows[0].ID())
+	}
+	if len(ended) == 0 {
+		return nil
+	}
+	if !rows[0].IsArray() || ref.IsWholeJob() && job.Terminal() {
+		return in.rerun(ctx, job.ID, client.JobRerun{All: true})
+	}
+	for _, list := range indexLists(ended) {
+		if err := in.rerun(ctx, job.ID, client.JobRerun{Indexes: list}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (in *invocation) rerun(ctx context.Context, id string, which client.JobRerun) error {
+	job, err := in.api.RerunJob(ctx, id, which)
+	if err != nil {
+		return err
+	}
+	for _, warning := range job.Warnings {
+		in.warn("%s", warning)
+	}
+	return nil
+}

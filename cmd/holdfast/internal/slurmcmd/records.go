@@ -1,0 +1,128 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/user"
+	"slices"
+	"time"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+// idsPerRequest is the API's limit.
+const idsPerRequest = 200
+
+var errUnknownJob = errors.New("Invalid job id specified") //lint:ignore ST1005 clients match Slurm's words
+
+// records never returns a part of the list, which would look like jobs that have ended.
+func (in *invocation) records(ctx context.Context, f client.JobRecordFilter) (records []client.JobRecord, err error) {
+	f.Label = slurm.Label
+	for record, err := range in.api.JobRecords(ctx, f) {
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, record)
+	}
+	return records, nil
+}
+
+// resolve turns the SLURM_JOB_ID of an element into its array and index. It leaves an unknown one as it is.
+func (in *invocation) resolve(ctx context.Context, ref slurm.Ref) (slurm.Ref, error) {
+	if ref.TaskID() == "" {
+		return ref, nil
+	}
+	task, err := in.api.Get(ctx, ref.TaskID())
+	switch {
+	case client.IsNotFound(err):
+		return ref, nil
+	case err != nil || task.ArrayIndex == nil:
+		return ref, err
+	}
+	return slurm.Ref{Job: slurm.Number(task.Job), Indexes: []int64{*task.ArrayIndex}}, nil
+}
+
+// rows returns the rows of some jobs or, without refs, of all that pass the filter.
+func (in *invocation) rows(ctx context.Context, refs []slurm.Ref, f client.JobRecordFilter, expand bool) (rows []slurm.Row, err error) {
+	if len(refs) == 0 {
+		records, err := in.records(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		return slurm.Rows(records, nil, expand, time.Now())
+	}
+	refs = slices.Clone(refs)
+	for i := range refs {
+		if refs[i], err = in.resolve(ctx, refs[i]); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(refs, func(a, b slurm.Ref) int { return cmp.Compare(b.Job, a.Job) })
+	var ids []string
+	for _, ref := range refs {
+		ids = append(ids, ref.JobID())
+	}
+	var records []client.JobRecord
+	for f.IDs = range slices.Chunk(slices.Compact(ids), idsPerRequest) {
+		some, err := in.records(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, some...)
+	}
+	return slurm.Rows(records, slurm.Select(refs), expand, time.Now())
+}
+
+// rowsOf is rows for one job, which must exist.
+func (in *invocation) rowsOf(ctx context.Context, ref slurm.Ref) ([]slurm.Row, error) {
+	rows, err := in.rows(ctx, []slurm.Ref{ref}, client.JobRecordFilter{}, false)
+	if err == nil && len(rows) == 0 {
+		err = fmt.Errorf("%w: %d", errUnknownJob, ref.Job)
+	}
+	return rows, err
+}
+
+// filter reads the options that select rows. The commands differ in two of their names.
+func (in *invocation) filter(states, accounts string) (f slurm.Filter, err error) {
+	f = slurm.Filter{Users: in.given.List("user"), Partitions: in.given.List("partition"), Accounts: in.given.List(accounts)}
+	if in.given.Has("name") {
+		f.Names = append(in.given.List("name"), in.given.Value("name")) // a name may hold a space
+	}
+	if len(f.Users) > 0 {
+		name, _ := in.Env("USER")
+		f.Self = []string{name}
+		if self, err := user.Current(); err == nil {
+			f.Self = []string{self.Username, self.Uid}
+		}
+	}
+	if f.Nodes, err = slurm.Hostnames(in.given.Value("nodelist")); err != nil {
+		return f, err
+	}
+	f.States, err = slurm.ParseStates(in.given.List(states))
+	return f, err
+}
+
+// refs reads the values of --jobs, and further words.
+func (in *invocation) refs(words []string) ([]slurm.Ref, error) {
+	words = slices.Clone(words)
+	for _, o := range in.given {
+		if o.Name == "jobs" {
+			words = append(words, o.Value)
+		}
+	}
+	refs, err := slurm.ParseRefs(words)
+	if err == nil && len(refs) == 0 && len(words) > 0 {
+		err = errors.New("the list of job IDs is empty") // rather than take it for all jobs
+	}
+	return refs, err
+}
+
+// defaultFrom gives an option the value of a variable, unless one of some others is given.
+func (in *invocation) defaultFrom(variable, option string, unless ...string) {
+	if value, _ := in.Env(variable); value != "" && !in.given.Has(append(unless, option)...) {
+		in.given = append(in.given, slurm.Option{Name: option, Value: value, Where: variable})
+	}
+}

@@ -1,0 +1,242 @@
+package slurmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/cmd/holdfast/internal/taskio"
+)
+
+const (
+	// maxScriptBytes is Slurm's limit. What must fit in a job is the compressed script.
+	maxScriptBytes = 4 << 20
+	loginTimeout   = 20 * time.Second
+)
+
+const resourceHelp = `  -p, --partition NAME      also -C for a node's label, -w and -x
+  -t, --time TIME           MINUTES, HH:MM:SS or DAYS-HH:MM
+  -c, --cpus-per-task N     also --exclusive
+      --mem SIZE            in MiB, or with G or T; also --mem-per-cpu and --tmp
+      --gres gpu[:MODEL]:N  or --gpus
+  -d, --dependency LIST     afterok, afterany, aftercorr or singleton
+  -J, --job-name NAME
+  -o, --output PATTERN      with %j, %x, %A and %a; also -e, -i and --open-mode
+  -D, --chdir DIR
+      --export LIST         ALL, NONE, or names and NAME=VALUE`
+
+func sbatch() command {
+	return command{
+		use: "sbatch [OPTION...] [SCRIPT [ARGUMENT...]]", short: "Submit a batch script",
+		long: `Without SCRIPT, it reads standard input. Options override SBATCH_ variables, which override
+the script's #SBATCH lines. An option that cannot be honoured is refused if it would change
+the result, and otherwise gives a warning.
+
+` + resourceHelp + `
+  -n, --ntasks N            reserve CPUs for N tasks, on one node
+  -a, --array INDEXES       as in 1-100%10
+      --signal [B:]SIG@SECONDS   before the time limit, and at a preemption
+      --wrap COMMAND        instead of a script
+  -H, --hold                also --nice, --no-requeue and --test-only
+  -W, --wait                exit with the job's code
+      --parsable            print only the ID`,
+		example: "  holdfast slurm sbatch job.sh\n  holdfast slurm sbatch --array 1-10 --mem 4G --wrap 'python3 fit.py $SLURM_ARRAY_TASK_ID'",
+		options: slurm.SbatchOptions, attempts: writeAttempts, run: (*invocation).sbatch,
+	}
+}
+
+func (in *invocation) sbatch(ctx context.Context) error {
+	script, name, err := in.readScript()
+	if err != nil {
+		return err
+	}
+	s := &slurm.Submission{Script: script, Arguments: in.words[min(1, len(in.words)):]}
+	s.Options = slices.Concat(slurm.Options{{Name: "job-name", Value: name}}, script.Options, slurm.FromEnvironment(in.Env), in.given)
+	spec, warnings, err := in.plan(ctx, s)
+	if err != nil {
+		return err
+	}
+	if s.Options.Has("test-only") {
+		in.warnAll(s, warnings, nil)
+		step := spec.Steps[0]
+		fmt.Fprintf(in.Err, "sbatch: Job would use %d processors in partition %s\n", step.Resources.CPUMillis/1000, step.Labels[slurm.Label])
+		return nil
+	}
+	job, err := in.api.SubmitJob(ctx, *spec)
+	if err != nil {
+		return fmt.Errorf("Batch job submission failed: %w", err) //lint:ignore ST1005 clients match Slurm's words
+	}
+	switch {
+	case s.Options.Has("parsable"):
+		fmt.Fprintln(in.Out, slurm.Number(job.ID))
+	case !s.Options.Has("quiet"):
+		fmt.Fprintln(in.Out, "Submitted batch job", slurm.Number(job.ID))
+	}
+	in.warnAll(s, warnings, job)
+	if s.Options.Has("wait") {
+		return in.awaitEnd(ctx, job.ID)
+	}
+	return nil
+}
+
+// warnAll adds the server's warnings, which say what may keep a job from starting.
+func (in *invocation) warnAll(s *slurm.Submission, warnings []string, job *client.Job) {
+	if s.Options.Has("quiet") {
+		warnings = nil
+	}
+	if job != nil {
+		warnings = slices.Concat(warnings, job.Warnings)
+	}
+	for _, warning := range warnings {
+		in.warn("%s", warning)
+	}
+}
+
+// readScript also returns the job's default name.
+func (in *invocation) readScript() (script *slurm.Script, name string, err error) {
+	if in.given.Has("wrap") {
+		if len(in.words) > 0 {
+			return nil, "", errors.New("--wrap takes the whole command as one word, and no script or arguments")
+		}
+		script, err = slurm.ReadScript("--wrap", "#!/bin/sh\n"+in.given.Value("wrap")+"\n")
+		if err == nil {
+			script.Options = nil
+		}
+		return script, "wrap", err
+	}
+	if len(in.words) == 0 {
+		script, err = readScriptFrom("standard input", in.In)
+		return script, "sbatch", err
+	}
+	file, err := os.Open(in.words[0])
+	if found, _ := exec.LookPath(in.words[0]); errors.Is(err, os.ErrNotExist) && found != "" {
+		file, err = os.Open(found)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	defer file.Close()
+	if script, err = readScriptFrom(in.words[0], file); err != nil {
+		return nil, "", err
+	}
+	script.Path, err = filepath.Abs(file.Name())
+	return script, filepath.Base(in.words[0]), err
+}
+
+func readScriptFrom(name string, r io.Reader) (*slurm.Script, error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxScriptBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxScriptBytes {
+		return nil, fmt.Errorf("%s has more than %d MiB", name, maxScriptBytes>>20)
+	}
+	return slurm.ReadScript(name, string(text))
+}
+
+// plan connects, completes a submission with what this machine and the cluster know, and returns its job.
+func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *client.JobSpec, warnings []string, err error) {
+	if s.Dir, err = resolveDir("."); err != nil {
+		return nil, nil, err
+	}
+	if !strings.HasPrefix(s.Dir, "/") {
+		return nil, nil, errors.New("submit from a machine that shares its directories with the nodes")
+	}
+	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
+	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), resolveDir
+	s.LoginEnviron = func() []string { return in.loginEnviron(ctx) }
+	s.Task = func(ref slurm.Ref) (string, error) { return in.taskOf(ctx, ref) }
+	s.Namesakes = func(name string) ([]string, error) { return in.namesakes(ctx, name) }
+	if err := in.connect(); err != nil {
+		return nil, nil, err
+	}
+	if s.Cluster, err = in.api.Partitions(ctx); err != nil {
+		return nil, nil, err
+	}
+	if spec, warnings, err = s.Job(); err != nil {
+		return nil, nil, err
+	}
+	clispec.UseHostAccount(&spec.Steps[0].TaskSpec)
+	return spec, warnings, nil
+}
+
+func resolveDir(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(dir)
+}
+
+// loginEnviron asks a login shell here, as Slurm asks one on the node. Without one, the job has a task's defaults.
+func (in *invocation) loginEnviron(ctx context.Context) []string {
+	const marker = "\x00environment\x00" // a profile may print before it
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	shell := exec.CommandContext(ctx, "/bin/bash", "-lc", `printf '\0environment\0'; env -0`)
+	shell.WaitDelay = time.Second
+	shell.Env = []string{"PATH=/usr/local/bin:/usr/bin:/bin"}
+	for _, name := range []string{"HOME", "USER", "LOGNAME", "SHELL"} {
+		if value, ok := in.Env(name); ok {
+			shell.Env = append(shell.Env, name+"="+value)
+		}
+	}
+	out, err := shell.Output()
+	_, variables, found := strings.Cut(string(out), marker)
+	if !found {
+		in.warn("the job lacks the variables of a login, because a login shell did not print them (%v)", err)
+	}
+	return strings.Split(variables, "\x00")
+}
+
+func (in *invocation) taskOf(ctx context.Context, ref slurm.Ref) (string, error) {
+	rows, err := in.rowsOf(ctx, ref)
+	if err != nil {
+		return "", err
+	}
+	if len(rows) > 1 || rows[0].Task.ID == "" {
+		return "", errors.New("a job can depend on a whole array, or on one element that has started")
+	}
+	return rows[0].Task.ID, nil
+}
+
+func (in *invocation) namesakes(ctx context.Context, name string) (ids []string, err error) {
+	rows, err := in.rows(ctx, nil, client.JobRecordFilter{Mine: true, Unfinished: true}, false)
+	for _, row := range slices.Backward(rows) {
+		if row.Name() == name {
+			ids = append(ids, row.Job.ID)
+		}
+	}
+	return slices.Compact(ids), err
+}
+
+// awaitEnd exits with the highest code of a job's elements, or with 1 if one did not complete otherwise.
+func (in *invocation) awaitEnd(ctx context.Context, id string) error {
+	rows, err := taskio.Persist(ctx, in.App, id, func() ([]slurm.Row, error) {
+		if _, err := in.api.WaitJob(ctx, id, nil); err != nil {
+			return nil, err
+		}
+		return in.rowsOf(ctx, slurm.Ref{Job: slurm.Number(id)})
+	})
+	if err != nil {
+		return err
+	}
+	worst := 0
+	for _, row := range rows {
+		if code, _ := row.ExitCode(); row.State != slurm.Completed {
+			worst = max(worst, code, 1)
+		}
+	}
+	return cli.Silently(worst)
+}

@@ -1,0 +1,156 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+// recent is how long squeue can show a job that has ended, as with Slurm's default MinJobAge.
+const recent = 5 * time.Minute
+
+func squeue() command {
+	return command{
+		use: "squeue [OPTION...]", short: "List the batch jobs that wait or run",
+		long: `If the cluster does not respond, it prints no list and exits with 1.
+
+  -j, --jobs IDS        also 12_3 and 12_[3-5]
+  -u, --user NAMES      or --me; also -p, -n, -A and -w for partitions, names, accounts and nodes
+  -t, --states LIST     "all" adds the jobs of the last five minutes
+  -r, --array           a line for each waiting element
+  -o, --format FORMAT   as in "%.18i %j %T"; or -O with names, or -l
+  -S, --sort FIELDS     letters of the format, as in -M,i
+  -h, --noheader`,
+		example: "  holdfast slurm squeue --me\n  holdfast slurm squeue -h -j 12 -o %T",
+		options: slurm.SqueueOptions, mixed: true, attempts: readAttempts, run: (*invocation).squeue,
+	}
+}
+
+func (in *invocation) squeue(ctx context.Context) error {
+	in.defaultFrom("SQUEUE_FORMAT", "format", "Format", "long")
+	in.defaultFrom("SQUEUE_FORMAT2", "Format", "format", "long")
+	in.defaultFrom("SQUEUE_SORT", "sort")
+	filter, err := in.filter("states", "account")
+	if err != nil {
+		return err
+	}
+	refs, err := in.refs(in.words)
+	if err != nil {
+		return err
+	}
+	if err := in.connect(); err != nil {
+		return err
+	}
+	unfinished := []string{slurm.Pending, slurm.Running, slurm.Completing}
+	if len(filter.States) == 0 {
+		filter.States = unfinished
+	}
+	wantsEnded := slices.ContainsFunc(filter.States, func(state string) bool { return !slices.Contains(unfinished, state) })
+	query := client.JobRecordFilter{Mine: in.given.Has("me"), Unfinished: !wantsEnded}
+	if len(refs) == 0 {
+		query.Since = time.Now().Add(-recent)
+	}
+	rows, err := in.rows(ctx, refs, query, in.given.Has("array"))
+	if err != nil {
+		return err
+	}
+	if len(refs) == 1 && len(rows) == 0 {
+		if _, err := in.rowsOf(ctx, refs[0]); err != nil {
+			return err
+		}
+	}
+	return slurm.WriteQueue(in.Out, in.given, filter.Apply(slurm.Between(rows, query.Since, time.Time{})))
+}
+
+func sacct() command {
+	return command{
+		use: "sacct [OPTION...]", short: "List batch jobs, also those that have ended",
+		long: `By default it lists your jobs since midnight.
+
+  -j, --jobs IDS          of any user and time
+  -u, --user NAMES        or -a for all; also --name, -r, -A and -N
+  -S, --starttime TIME    as in 2026-03-01T08:00 or now-2days; also -E
+  -s, --state LIST
+  -X, --allocations       leave out the lines of the step "batch"
+  -o, --format FIELDS     as in JobID,State%20,MaxRSS; -e lists them
+  -P, --parsable2         separate with |; also -p, --delimiter and --units
+  -n, --noheader`,
+		example: "  holdfast slurm sacct -j 12 -o JobID,State,Elapsed,MaxRSS",
+		options: slurm.SacctOptions, mixed: true, attempts: readAttempts, run: (*invocation).sacct,
+	}
+}
+
+func (in *invocation) sacct(ctx context.Context) error {
+	if in.given.Has("helpformat") {
+		fmt.Fprintln(in.Out, strings.Join(slurm.AccountingFields(), "\n"))
+		return nil
+	}
+	if len(in.words) > 0 {
+		return fmt.Errorf("unknown argument %q: name jobs with -j", in.words[0])
+	}
+	in.defaultFrom("SACCT_FORMAT", "format", "brief", "long")
+	filter, err := in.filter("state", "accounts")
+	if err != nil {
+		return err
+	}
+	refs, err := in.refs(nil)
+	if err != nil {
+		return err
+	}
+	var start, end time.Time
+	if len(refs) == 0 || in.given.Has("starttime") {
+		if start, err = slurm.ParseMoment(cmp.Or(in.given.Value("starttime"), "midnight"), time.Now()); err != nil {
+			return err
+		}
+	}
+	if in.given.Has("endtime") {
+		if end, err = slurm.ParseMoment(in.given.Value("endtime"), time.Now()); err != nil {
+			return err
+		}
+	}
+	if err := in.connect(); err != nil {
+		return err
+	}
+	query := client.JobRecordFilter{Since: start, Mine: len(refs) == 0 && !in.given.Has("user", "allusers")}
+	rows, err := in.rows(ctx, refs, query, in.given.Has("array"))
+	if err != nil {
+		return err
+	}
+	return slurm.WriteAccounting(in.Out, in.given, filter.Apply(slurm.Between(rows, start, end)))
+}
+
+func sinfo() command {
+	return command{
+		use: "sinfo [OPTION...]", short: "List partitions and their nodes",
+		long: `An admin defines partitions in the setting slurm.partitions. The default one has a star.
+
+  -p, --partition NAMES   also -n for nodes, and -t for states
+  -N, --Node              a line for each node; with -l, its CPUs, memory, GPUs and labels
+  -s, --summarize
+  -o, --format FORMAT     as in "%P %c %m %G"; or -O with names
+  -h, --noheader`,
+		example: "  holdfast slurm sinfo\n  holdfast slurm sinfo -Nl",
+		options: slurm.SinfoOptions, mixed: true, attempts: readAttempts, run: (*invocation).sinfo,
+	}
+}
+
+func (in *invocation) sinfo(ctx context.Context) error {
+	if len(in.words) > 0 {
+		return fmt.Errorf("unknown argument %q", in.words[0])
+	}
+	in.defaultFrom("SINFO_FORMAT", "format", "Format", "long", "Node", "summarize")
+	if err := in.connect(); err != nil {
+		return err
+	}
+	cluster, err := in.api.Partitions(ctx)
+	if err != nil {
+		return err
+	}
+	return slurm.WriteInfo(in.Out, in.given, cluster)
+}

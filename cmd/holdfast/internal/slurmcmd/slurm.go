@@ -1,0 +1,216 @@
+// Package slurmcmd has Slurm's commands, which submit and show ordinary jobs.
+package slurmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+const (
+	// readAttempts outlast an election, within the ten seconds that Parsl allows a command.
+	readAttempts = 12
+	// writeAttempts take about a minute.
+	writeAttempts = 60
+
+	// followedVersion is the Slurm whose formats these commands have. Clients parse it.
+	followedVersion = "22.05.8"
+
+	// connectionOptions are holdfast's own global flags.
+	connectionOptions = "addr= token-file= ca-pin= ca-cert= system-roots socket= namespace= json"
+)
+
+// command is one of Slurm's.
+type command struct {
+	use, short, long, example string
+
+	options  string // for slurm.NewParser
+	mixed    bool   // options may follow other words
+	attempts int
+	run      func(*invocation, context.Context) error
+}
+
+func commands() []command {
+	return []command{sbatch(), srun(), squeue(), sacct(), scancel(), scontrol(), sinfo()}
+}
+
+func (c command) name() string { return strings.Fields(c.use)[0] }
+
+// SlurmCmd returns the group of Slurm's commands.
+func SlurmCmd(a *cli.App) *cobra.Command {
+	group := &cobra.Command{
+		Use: "slurm", Short: "Use Slurm's commands and batch scripts", Args: cobra.ArbitraryArgs, RunE: cli.Group,
+		Long: `Use Slurm's commands and batch scripts.
+
+They take Slurm's options, print its formats, and exit with 1 after any error. A job runs
+on one node, as your host account, with your environment, home and working directory.
+'holdfast slurm link' lets scripts and tools call them by their own names.`,
+		Example: "  holdfast slurm sbatch job.sh\n  holdfast slurm link ~/.local/bin",
+	}
+	for _, c := range commands() {
+		group.AddCommand(c.cobra(a))
+	}
+	group.AddCommand(linkCmd(a))
+	return group
+}
+
+// Arguments returns the arguments for holdfast of a program that may have been called through a link.
+func Arguments(argv []string) []string {
+	name := strings.TrimSuffix(filepath.Base(argv[0]), ".exe")
+	if slices.ContainsFunc(commands(), func(c command) bool { return c.name() == name }) {
+		return slices.Concat([]string{"slurm", name}, argv[1:])
+	}
+	return argv[1:]
+}
+
+func (c command) cobra(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: c.use, Short: c.short, Long: c.short + ".\n\n" + c.long, Example: c.example,
+		DisableFlagParsing: true, DisableFlagsInUseLine: true,
+		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // the root's checks are for holdfast's flags
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in := &invocation{App: a, command: c}
+			return in.report(cmd.Context(), in.start(cmd, args))
+		},
+	}
+}
+
+// invocation is one call of a command.
+type invocation struct {
+	*cli.App
+	command
+
+	given slurm.Options
+	words []string
+	api   *client.Client // set by connect
+
+	toldWait atomic.Bool
+}
+
+func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
+	if _, inJob := in.Env("HOLDFAST_TASK_ID"); inJob {
+		if err := execInJob(slurm.Dir+"/bin/"+in.name(), args); !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	options := in.options + " " + connectionOptions
+	if !strings.Contains(options, "profile=") {
+		options += " profile="
+	}
+	in.given, in.words, err = slurm.NewParser(options).Parse(args, in.mixed)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w; see %s --help", err, in.name())
+	case in.given.Has("help"):
+		return cmd.Help()
+	case in.given.Has("version"):
+		fmt.Fprintf(in.Out, "slurm %s\n", followedVersion)
+		return nil
+	case in.given.Has("json"):
+		return errors.New("--json is not supported: use --parsable or a format, or 'holdfast job list --json'")
+	}
+	if err := in.applyGlobalFlags(cmd); err != nil {
+		return err
+	}
+	defer func() {
+		if in.api != nil {
+			in.api.Close()
+		}
+	}()
+	return in.run(in, cmd.Context())
+}
+
+// applyGlobalFlags takes holdfast's options out of the given ones. Slurm's --profile is thus only a directive.
+func (in *invocation) applyGlobalFlags(cmd *cobra.Command) error {
+	flags := cmd.Root().PersistentFlags()
+	var rest slurm.Options
+	for _, o := range in.given {
+		value := o.Value
+		switch {
+		case o.Name == "quiet" || flags.Lookup(o.Name) == nil:
+			rest = append(rest, o)
+			continue
+		case o.Name == "system-roots":
+			value = "true"
+		}
+		if err := flags.Set(o.Name, value); err != nil {
+			return o.Errorf("%w", err)
+		}
+	}
+	in.given = rest
+	return nil
+}
+
+// report prints an error as Slurm's commands do.
+func (in *invocation) report(ctx context.Context, err error) error {
+	exit, hasCode := errors.AsType[*cli.ExitError](err)
+	if err == nil || hasCode && exit.Err == nil || ctx.Err() != nil {
+		return err
+	}
+	message := err.Error()
+	if p, ok := errors.AsType[*client.Problem](err); ok && p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path") {
+		message = "Slurm's commands need holdfast 0.11.0 or later, and the server is older"
+	}
+	fmt.Fprintf(in.Err, "%s: error: %s\n", in.name(), cli.Clean(message))
+	if hint := in.Hint(err); hint != "" {
+		fmt.Fprintln(in.Err, hint)
+	}
+	return cli.Silently(cli.ExitFailure)
+}
+
+// warn is silent if a program reads both streams from one pipe. batchtools does, and takes any
+// further word for a job's ID.
+func (in *invocation) warn(format string, args ...any) {
+	if !sharesPipe(os.Stdout, os.Stderr) {
+		fmt.Fprintf(in.Err, "%s: warning: %s\n", in.name(), cli.Clean(fmt.Sprintf(format, args...)))
+	}
+}
+
+func sharesPipe(a, b *os.File) bool {
+	first, err := a.Stat()
+	if err != nil || first.Mode().Type() != os.ModeNamedPipe {
+		return false
+	}
+	second, err := b.Stat()
+	return err == nil && os.SameFile(first, second)
+}
+
+func (in *invocation) connect() error {
+	cfg, err := in.ClientConfig()
+	if err != nil {
+		return err
+	}
+	if cfg.Retry.Attempts == 0 {
+		cfg.Retry.Attempts = in.attempts
+	}
+	cfg.OnRetry = in.tellWait
+	in.api, err = client.New(cfg)
+	return err
+}
+
+// tellWait says once why a command takes long.
+func (in *invocation) tellWait(e client.RetryEvent) {
+	const quietAttempts = 6 // about a second
+	limited := client.HasCode(e.Err, client.CodeRateLimited)
+	if !limited && e.Attempt < quietAttempts {
+		return
+	}
+	switch told := in.toldWait.Swap(true); {
+	case told:
+	case limited:
+		in.warn("waiting for your rate limit; an admin can raise it with the setting rate_limit.overrides")
+	default:
+		in.warn("%v; trying again", e.Err)
+	}
+}

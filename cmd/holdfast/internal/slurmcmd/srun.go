@@ -1,0 +1,120 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/poll"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/execcmd"
+	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/cmd/holdfast/internal/taskio"
+)
+
+// cleanupTimeout bounds what srun still asks of the cluster after its command.
+const cleanupTimeout = 10 * time.Second
+
+var startPace = poll.Pace{Min: 5 * time.Millisecond, Max: 500 * time.Millisecond}
+
+func srun() command {
+	return command{
+		use: "srun [OPTION...] COMMAND [ARGUMENT...]", short: "Run one task as a job, with your input and output",
+		long: `It exits with the command's code. Ctrl-C or a lost connection ends the job.
+Inside a batch script, srun runs its command there as a step.
+
+      --pty                 run it in a terminal
+` + resourceHelp,
+		example: "  holdfast slurm srun -c 4 make test\n  holdfast slurm srun --gpus 1 --pty bash",
+		options: slurm.SrunOptions, attempts: writeAttempts, run: (*invocation).srun,
+	}
+}
+
+func (in *invocation) srun(ctx context.Context) error {
+	if len(in.words) == 0 {
+		return errors.New("no command was given")
+	}
+	s := &slurm.Submission{Interactive: true, Arguments: in.words}
+	s.Options = slices.Concat(slurm.Options{{Name: "job-name", Value: path.Base(in.words[0])}}, in.given)
+	spec, warnings, err := in.plan(ctx, s)
+	if err != nil {
+		return err
+	}
+	job, err := in.api.SubmitJob(ctx, *spec)
+	if err != nil {
+		return err
+	}
+	in.warnAll(s, warnings, job)
+	result, err := in.runStep(ctx, job.ID)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	if err != nil {
+		_, _ = in.api.CancelJob(cleanup, job.ID) // if that fails too, the job ends for lack of its step
+		return err
+	}
+	// The job's own end says whether a limit or a cancellation stopped the command.
+	if _, err := in.api.WaitJob(cleanup, job.ID, nil); err == nil {
+		rows, _ := in.rowsOf(cleanup, slurm.Ref{Job: slurm.Number(job.ID)})
+		if len(rows) > 0 && rows[0].State != slurm.Completed && rows[0].State != slurm.Failed {
+			fmt.Fprintf(in.Err, "srun: error: job %s has ended as %s\n", rows[0].ID(), rows[0].State)
+			return cli.Silently(max(result.ExitCode, 1))
+		}
+	}
+	if result.Message != "" {
+		in.warn("%s", result.Message)
+	}
+	return cli.Silently(result.ExitCode)
+}
+
+func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResult, error) {
+	task, err := in.awaitStart(ctx, job)
+	if err != nil {
+		return nil, err
+	}
+	req, terminal := client.ExecRequest{Command: slurm.StepCommand}, in.given.Has("pty")
+	if terminal {
+		req.Terminal = new(execcmd.TerminalSize())
+	}
+	streams, restore := execcmd.Streams(ctx, in.App, true, terminal)
+	result, err := in.api.Exec(ctx, task, req, streams)
+	restore()
+	if err == nil {
+		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
+		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: slurm.FinishCommand, Timeout: client.Duration(time.Second)}, nil)
+	}
+	return result, err
+}
+
+// awaitStart returns the job's task once its command runs.
+func (in *invocation) awaitStart(ctx context.Context, id string) (task string, err error) {
+	var final error
+	begun, told := time.Now(), in.given.Has("quiet")
+	err = startPace.For(ctx, "the job's start", func() error {
+		var job *client.Job
+		job, final = taskio.Persist(ctx, in.App, id, func() (*client.Job, error) { return in.api.Job(ctx, id) })
+		if final != nil {
+			return nil
+		}
+		step := job.Steps[0]
+		if job.Terminal() {
+			final = fmt.Errorf("job %d did not start: %s", slurm.Number(id), step.Reason)
+			return nil
+		}
+		if task = step.Task; step.Tasks.Running > 0 {
+			if t, err := in.api.Get(ctx, task); err == nil && t.Live != nil {
+				return nil
+			}
+		}
+		if !told && time.Since(begun) > time.Second {
+			told = true
+			in.warn("job %d queued and waiting for resources: %s", slurm.Number(id), cmp.Or(step.Reason, "it is starting"))
+		}
+		return errors.New("it waits")
+	})
+	return task, cmp.Or(final, err)
+}
