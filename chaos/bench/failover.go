@@ -136,6 +136,10 @@ func (b *bench) measureInside(ctx context.Context, out io.Writer) error {
 		err := b.measureCPUCost(ctx)
 		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))
 	}
+	if b.child == sbatchInside {
+		err := b.measureSbatch(ctx)
+		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))
+	}
 	if b.child == schedulersInside {
 		err := b.measureSchedulers(ctx)
 		return errors.Join(err, json.NewEncoder(out).Encode(b.set.Figures()))

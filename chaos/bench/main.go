@@ -62,6 +62,7 @@ func suites() []suite {
 		{"isolation", "one sandbox, beside bubblewrap, crun, runc and none", runIsolation},
 		{"sandbox", "lives of tasks in real sandboxes", runSandbox},
 		{"schedulers", "a lone task and an array, beside Slurm and Nomad", runSchedulers},
+		{"sbatch", "a loop of sbatch calls, and squeue with a long queue, beside Slurm", runSbatch},
 		{"array", "an array with its output, beside xargs, GNU parallel and Dask", runArray},
 		{"analysis", "a computation, and a large unchanged input", runWork},
 		{"pipeline", "a pipeline's second run, beside its first", runPipeline},

@@ -41,8 +41,7 @@ func runSchedulers(ctx context.Context, b *bench) error {
 func (b *bench) measureSchedulers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 12*time.Minute)
 	defer cancel()
-	// With no address but 127.0.0.1, glibc resolves nothing for Slurm.
-	if _, err := program(ctx, "sh", "-ec", "ip link set lo up; ip address add 127.0.0.2/8 dev lo"); err != nil {
+	if err := raiseLoopback(ctx); err != nil {
 		return err
 	}
 	for _, slots := range schedulerSlots {
@@ -51,6 +50,12 @@ func (b *bench) measureSchedulers(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// raiseLoopback adds a second address, because with only 127.0.0.1, glibc resolves nothing for Slurm.
+func raiseLoopback(ctx context.Context) error {
+	_, err := program(ctx, "sh", "-ec", "ip link set lo up; ip address add 127.0.0.2/8 dev lo")
+	return err
 }
 
 // compareSchedulers has the schedulers take turns. Only those with the fewest slots run lone tasks.

@@ -1,0 +1,20 @@
+# Maps a function through batchtools, while the leader is killed. The directive for mail gives a warning,
+# which batchtools would take for a part of the job's ID.
+library(batchtools)
+writeLines(c(
+  "#!/bin/bash",
+  "#SBATCH --job-name=<%= job.name %> --output=<%= log.file %> --time=10 --mem=400 --mail-type=END",
+  "Rscript -e 'batchtools::doJobCollection(\"<%= uri %>\")'"
+), "slurm.tmpl")
+registry <- makeRegistry("registry", conf.file = NA)
+registry$cluster.functions <- makeClusterFunctionsSlurm("slurm.tmpl", array.jobs = FALSE, scheduler.latency = 0, fs.latency = 5)
+batchMap(function(n) {
+  while (!file.exists("killed")) Sys.sleep(0.1)
+  n * n
+}, n = 1:5)
+submitJobs(1:4)
+stopifnot(nrow(findOnSystem()) == 4)
+file.create("kill-the-leader")
+while (!file.exists("killed")) Sys.sleep(0.1)
+submitJobs(5)
+stopifnot(waitForJobs(sleep = 1), unlist(reduceResultsList()) == (1:5)^2)
