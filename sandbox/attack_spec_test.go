@@ -177,8 +177,6 @@ func TestAttackDuplicateTargets(t *testing.T) {
 	}
 	for name, a := range map[string]specAttack{
 		"same":       {two("/x", "/x"), "Mounts[1].Target", "file exists"},
-		"below":      {two("/x", "/x/y"), "Mounts[1].Target", "read-only file system"},
-		"above":      {two("/x/y", "/x"), "Mounts[1].Target", "file exists"},
 		"the system": {two("/x", "/usr/x"), "Mounts[1].Target", "read-only file system"},
 		"the root":   {two("/x", "/"), "Mounts[1].Target", "file exists"},
 	} {

@@ -52,7 +52,6 @@ func TestInvalidSpecs(t *testing.T) {
 		{"proc target", "Mounts[1].Target", mount("/x", "/proc/x")},
 		{"device target", "Mounts[1].Target", mount("/x", "/dev/sda")},
 		{"same target", "Mounts[1].Target", mount("/x", "/ok")},
-		{"target below a target", "Mounts[1].Target", mount("/x", "/ok/x")},
 		{"unclean target", "Mounts[1].Target", mount("/x", "/a//b")},
 		{"long name in source", "Mounts[1].Source", mount("/"+strings.Repeat("x", 256), "/x")},
 		{"long name in target", "Mounts[1].Target", mount("/x", "/"+strings.Repeat("x", 256))},

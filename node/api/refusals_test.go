@@ -327,12 +327,12 @@ func TestReadConsistency(t *testing.T) {
 func TestSpecsThatNoNodeCouldStart(t *testing.T) {
 	h := newHarness(t, nil)
 	for body, place := range map[string]string{
-		`{"command":["x"],"resources":{"memory_bytes":1048576}}`:                                     "body.resources.memory_bytes",
-		`{"command":["x"],"resources":{"cpu_millis":1}}`:                                             "body.resources.cpu_millis",
-		`{"command":["x"],"mounts":[{"source":"/srv/a"},{"source":"/etc/shadow"}]}`:                  "body.mounts[1].target",
-		`{"command":["x"],"mounts":[{"source":"/"  ,"target":"/host"}]}`:                             "body.mounts[0].source",
-		`{"command":["x"],"mounts":[{"source":"/srv/a"},{"source":"/srv/a/b"}],"name":"one in one"}`: "body.mounts[1].target",
-		`{"command":["x"],"scratch":{"target":"/usr/x"}}`:                                            "body.scratch.target",
+		`{"command":["x"],"resources":{"memory_bytes":1048576}}`:                           "body.resources.memory_bytes",
+		`{"command":["x"],"resources":{"cpu_millis":1}}`:                                   "body.resources.cpu_millis",
+		`{"command":["x"],"mounts":[{"source":"/srv/a"},{"source":"/etc/shadow"}]}`:        "body.mounts[1].target",
+		`{"command":["x"],"mounts":[{"source":"/"  ,"target":"/host"}]}`:                   "body.mounts[0].source",
+		`{"command":["x"],"mounts":[{"source":"/srv/a"}],"scratch":{"target":"/srv/a/b"}}`: "body.scratch.target",
+		`{"command":["x"],"scratch":{"target":"/usr/x"}}`:                                  "body.scratch.target",
 	} {
 		p := h.do("POST", "/v1/tasks", "ann:submitter", body).problem(t, 422, client.CodeInvalid)
 		if len(p.Errors) != 1 || !strings.EqualFold(p.Errors[0].Location, place) {
