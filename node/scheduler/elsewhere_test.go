@@ -15,6 +15,36 @@ type avoiding struct {
 
 func (a avoiding) NodesToAvoid(id fsm.TaskID, _ int64) []fsm.NodeID { return a.nodes[id] }
 
+// avoidingUnits is a state in which every task avoids some units.
+type avoidingUnits struct {
+	details
+	units []fsm.AvoidedUnits
+}
+
+func (a avoidingUnits) UnitsToAvoid(fsm.TaskID, int64) []fsm.AvoidedUnits { return a.units }
+
+func TestAvoidedUnitCountsAsFreeOnceItsHolderIsAboutToGo(t *testing.T) {
+	const holder = fsm.TaskID(9)
+	for name, c := range map[string]struct {
+		leaving, preempted, ending bool
+		want                       fsm.Devices
+	}{
+		"it stays":               {want: "gpu=1"},
+		"it is stopping":         {leaving: true, want: "gpu=2"},
+		"this round preempts it": {preempted: true, want: "gpu=2"},
+		"it has just succeeded":  {ending: true, want: "gpu=2"},
+	} {
+		held := fsm.UnitHolder{Holding: fsm.Holding{Task: holder, Loan: fsm.Loan{Leaving: c.leaving}}, Units: "gpu=1"}
+		past := newHistory(nil, nil)
+		past.state = avoidingUnits{units: []fsm.AvoidedUnits{{Node: "other", MustBeFree: "gpu=7"}, {Node: "a", MustBeFree: "gpu=1", Holders: []fsm.UnitHolder{held}}}}
+		p := &planner{past: past, preempted: map[fsm.TaskID]bool{holder: c.preempted}, ending: map[fsm.TaskID]bool{holder: c.ending}}
+		task := &pending{shape: &fsm.Shape{Devices: "gpu=1"}, tasks: []fsm.QueuedTask{{ID: 1}}}
+		if got := p.avoidedInOutlook(task, &worker{WorkerView: fsm.WorkerView{ID: "a"}, outlook: new(outlook[fsm.WorkerView])}).MustBeFree; got != c.want {
+			t.Errorf("%s: %s must be free, want %s", name, got, c.want)
+		}
+	}
+}
+
 func TestTaskWaitsForAnotherWorkerAndLetsOthersPass(t *testing.T) {
 	past := newHistory(nil, nil)
 	past.state = avoiding{fsm.New(fsm.Limits{}), map[fsm.TaskID][]fsm.NodeID{1: {"idle"}, 2: {"idle"}}}

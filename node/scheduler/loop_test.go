@@ -331,3 +331,21 @@ func BenchmarkPlanMillionQueued(b *testing.B) {
 	}
 	b.ReportMetric(float64(largeRound)*float64(b.N)/b.Elapsed().Seconds(), "assignments/s")
 }
+
+func TestPostponedTaskLeavesItsTurnToTheNextAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1000)
+		first := c.submit(2, fsm.Shape{CPUMillis: 1000})
+		c.loop.Postpone = func(plan []fsm.Assignment) fsm.PostponeTasks {
+			if plan[0].Task != first {
+				return fsm.PostponeTasks{}
+			}
+			return fsm.PostponeTasks{Tasks: []fsm.TaskID{first}, Delay: time.Minute}
+		}
+		c.lead(func() {
+			advance(10 * time.Millisecond)
+			c.is(first, fsm.Queued)
+			c.is(first+1, fsm.Running)
+		})
+	})
+}

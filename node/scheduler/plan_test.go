@@ -228,6 +228,8 @@ func TestPlanProperties(t *testing.T) {
 func TestExplain(t *testing.T) {
 	x := fsm.Label{Key: "zone", Value: "x"}
 	workers := []fsm.WorkerView{node("a", 1000, 200, x), node("b", 1000, 1000), node("c", 1000, 1000)}
+	crowded := node("d", 1000, 1000)
+	crowded.FreeMemoryBytes = 400
 	shape := fsm.Shape{CPUMillis: 500, Constraints: []fsm.Constraint{{Key: "zone", Op: fsm.In, Values: []string{"x"}}}}
 	for _, c := range []struct {
 		name    string
@@ -244,6 +246,9 @@ func TestExplain(t *testing.T) {
 		{"memory", workers[:1], fsm.Shape{MemoryBytes: 9000}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 9000 bytes"},
 		{"much memory", workers[:1], fsm.Shape{MemoryBytes: 3 << 30}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3072 MiB"},
 		{"gVisor", workers[:1], fsm.Shape{MemoryBytes: 3 << 30, GuestKernel: true}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3552 MiB with gVisor's own"},
+		{"free memory", []fsm.WorkerView{crowded}, fsm.Shape{MemoryBytes: 600}, "0 of 1 nodes fit: 1 has 400 bytes of 600 bytes of memory free"},
+		{"the most frequent first", workers, fsm.Shape{Abilities: []string{"kvm"}, Constraints: []fsm.Constraint{{Key: "zone", Op: fsm.In, Values: []string{"x", "y"}}}},
+			"0 of 3 nodes fit: 2 lack label zone in (x, y), 1 lacks ability kvm"},
 		{"ability", workers[:1], fsm.Shape{Abilities: []string{"kvm"}}, "0 of 1 nodes fit: 1 lacks ability kvm"},
 	} {
 		if got := Explain(fsm.PlanView{Workers: c.workers}, &c.shape); got != c.want {

@@ -38,6 +38,17 @@ type job struct {
 	change          func(*fsm.Spec)
 }
 
+func (j job) spec() fsm.Spec {
+	spec := fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{
+		Namespace: j.namespace, Priority: fsm.DefaultPriority, Placement: fsm.Auto,
+		CPUMillis: uint32(j.cpuMillis), MemoryBytes: uint64(j.memoryBytes), Devices: fsm.DevicesOf("gpu", j.gpus),
+	}}
+	if j.change != nil {
+		j.change(&spec)
+	}
+	return spec
+}
+
 // run is what has become of a job.
 type run struct {
 	job
@@ -61,6 +72,7 @@ type rig struct {
 	depose context.CancelFunc
 
 	slowVictims bool                 // the test calls stopVictims itself
+	unnoticed   bool                 // changes do not wake the loop
 	onStop      func(*run)           // if set, it is called after each end and preemption
 	onChange    func(fsm.Change)     // if set, it is called with mu
 	metrics     *prometheus.Registry // of the loop
@@ -161,7 +173,9 @@ func (r *rig) apply(commands [][]byte) ([]fsm.Result, error) {
 			r.wake()
 		}
 	}
-	r.loop.Notify(applied.Changes)
+	if !r.unnoticed {
+		r.loop.Notify(applied.Changes)
+	}
 	return applied.Results, err
 }
 
@@ -216,13 +230,7 @@ func (r *rig) submit(jobs ...job) (runs []*run) {
 func (r *rig) submitTogether(jobs []job) (runs []*run) {
 	var commands [][]byte
 	for _, j := range jobs {
-		spec := fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{
-			Namespace: j.namespace, Priority: fsm.DefaultPriority, Placement: fsm.Auto,
-			CPUMillis: uint32(j.cpuMillis), MemoryBytes: uint64(j.memoryBytes), Devices: fsm.DevicesOf("gpu", j.gpus),
-		}}
-		if j.change != nil {
-			j.change(&spec)
-		}
+		spec := j.spec()
 		encoded, err := fsm.Marshal(spec)
 		r.check(err)
 		commands = append(commands, r.command(cmp.Or(j.user, "someone"), fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Shape: spec.Shape, Spec: encoded}}}))
@@ -235,6 +243,24 @@ func (r *rig) submitTogether(jobs []job) (runs []*run) {
 		r.check(result.Err())
 		r.runs[result.First] = &run{job: jobs[i], id: result.First, submitted: time.Now()}
 		runs = append(runs, r.runs[result.First])
+	}
+	return runs
+}
+
+// submitArray queues a job of one step, and returns the tasks that it creates at once.
+func (r *rig) submitArray(j job, count, maxParallel int) (runs []*run) {
+	encoded, err := fsm.Marshal(j.spec())
+	r.check(err)
+	step := fsm.StepPlan{Name: "a", Spec: encoded, Array: []fsm.IndexRange{{Count: count, Stride: 1}}, MaxParallel: maxParallel}
+	plan := fsm.JobPlan{Namespace: fsm.NamespaceName(j.namespace), Steps: []fsm.StepPlan{step}}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	results, err := r.apply([][]byte{r.command(j.user, fsm.CmdSubmitJob, fsm.SubmitJob{Plan: plan})})
+	r.check(err)
+	r.check(results[0].Err())
+	for _, task := range fsm.JobTasks(r.state, fsm.StepRef{Job: fsm.JobID(results[0].First)}, 0) {
+		r.runs[task.ID] = &run{job: j, id: task.ID, submitted: time.Now()}
+		runs = append(runs, r.runs[task.ID])
 	}
 	return runs
 }

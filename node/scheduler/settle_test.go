@@ -30,6 +30,29 @@ func (c *cluster) is(id fsm.TaskID, want fsm.TaskState) {
 	}
 }
 
+func TestOnlyTheSuccessOfTheCurrentAttemptIsForeseen(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1000)
+		running := c.submit(2, fsm.Shape{CPUMillis: 1000})
+		c.lead(func() { advance(10 * time.Millisecond) })
+		for name, change := range map[string]func(*fsm.Report){
+			"its success":     func(*fsm.Report) {},
+			"a failure":       func(r *fsm.Report) { r.Reports[0].Result.ExitCode = 1 },
+			"a loss":          func(r *fsm.Report) { r.Reports[0].Result.Reason = fsm.EndLost },
+			"another attempt": func(r *fsm.Report) { r.Reports[0].Attempt++ },
+			"another node":    func(r *fsm.Report) { r.Node = "other" },
+			"a queued task":   func(r *fsm.Report) { *r = c.report(running+1, 0) },
+			"an unknown task": func(r *fsm.Report) { r.Reports[0].Task += 9 },
+		} {
+			report := c.report(running, 0)
+			change(&report)
+			if foreseen := len(c.loop.foresee([]*ends{{report: report}})) > 0; foreseen != (name == "its success") {
+				t.Errorf("%s frees its capacity in advance: %v", name, foreseen)
+			}
+		}
+	})
+}
+
 // One commit ends attempts and gives their places away.
 func TestReportsShareARoundWithAssignments(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -99,6 +100,12 @@ func playTranscript(t *testing.T, text string) string {
 
 func shortName(id fsm.NodeID) string { return "n" + cmp.Or(strings.TrimLeft(string(id), "n0"), "0") }
 
+func (s *transcript) nodeNamed(name string) fsm.NodeID {
+	number, err := strconv.Atoi(strings.TrimPrefix(name, "n"))
+	s.check(err)
+	return nodeID(number)
+}
+
 func (s *transcript) note(what string, task fsm.TaskID) {
 	at := slices.IndexFunc(s.events, func(e event) bool { return e.what == what })
 	if at < 0 {
@@ -122,15 +129,16 @@ func (s *transcript) takeEvents() (lines []string) {
 
 // options are those of all commands.
 type options struct {
-	cpus                                      float64
-	memoryMiB, gpus, maxPriority              int64
-	count                                     int
-	user, namespace, zone, unit               string
+	cpus, maxCPUs                             float64
+	memoryMiB, gpus, maxPriority, weight      int64
+	count, parallel                           int
+	user, namespace, zone, unit, input        string
 	priority                                  uint8
-	retries                                   uint32
+	retries, batch                            uint32
 	duration, backoff                         time.Duration
 	preemptible, workspace, spread, ephemeral bool
-	borrow, reclaim, defaultReserve           bool
+	borrow, reclaim, defaultReserve, pack     bool
+	unnoticed                                 bool // the loop sees the submission only with the next report
 }
 
 func (s *transcript) parse(args []string) (o options, rest []string) {
@@ -139,6 +147,11 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	f.Int64Var(&o.memoryMiB, "mib", 0, "")
 	f.Int64Var(&o.gpus, "gpus", 0, "")
 	f.Int64Var(&o.maxPriority, "max-priority", 0, "")
+	f.Float64Var(&o.maxCPUs, "max-cpus", 0, "")
+	f.Int64Var(&o.weight, "weight", 0, "")
+	f.IntVar(&o.parallel, "parallel", 0, "")
+	f.Uint32Var(&o.batch, "batch", 0, "")
+	f.StringVar(&o.input, "input", "", "")
 	f.IntVar(&o.count, "count", 1, "")
 	f.StringVar(&o.user, "user", "", "")
 	f.StringVar(&o.namespace, "in", "", "")
@@ -150,7 +163,7 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	f.DurationVar(&o.backoff, "backoff", time.Second, "")
 	for name, value := range map[string]*bool{
 		"preemptible": &o.preemptible, "workspace": &o.workspace, "spread": &o.spread, "ephemeral": &o.ephemeral,
-		"borrow": &o.borrow, "reclaim": &o.reclaim, "default-reserve": &o.defaultReserve,
+		"borrow": &o.borrow, "reclaim": &o.reclaim, "default-reserve": &o.defaultReserve, "pack": &o.pack, "unnoticed": &o.unnoticed,
 	} {
 		f.BoolVar(value, name, false, "")
 	}
@@ -166,7 +179,7 @@ func (s *transcript) do(words []string) {
 	case "quota":
 		s.setQuota(args[0], fsm.Quota{
 			CPUMillis: int64(1000 * o.cpus), MemoryBytes: o.memoryMiB << 20, Devices: fsm.DevicesOf("gpu", o.gpus),
-			MaxPriority: o.maxPriority, Borrow: o.borrow, Reclaim: o.reclaim,
+			MaxPriority: o.maxPriority, Weight: o.weight, Borrow: o.borrow, Reclaim: o.reclaim,
 		})
 	case "submit":
 		s.submitNamed(args[0], o)
@@ -174,6 +187,10 @@ func (s *transcript) do(words []string) {
 		d, err := time.ParseDuration(args[0])
 		s.check(err)
 		s.pass(d)
+	case "cordon", "uncordon":
+		s.rig.do(fsm.CmdCloseNode, fsm.CloseNode{Node: s.nodeNamed(args[0]), Closed: words[0] == "cordon"})
+	case "crowd": // other programs on the node's host take memory
+		s.rig.do(fsm.CmdSetNodeDisk, fsm.NodeDisk{Node: s.nodeNamed(args[0]), TaskBytes: 1024 * gib, TakenMemoryBytes: o.memoryMiB << 20})
 	case "elect":
 		s.elect()
 	case "slow-victims": // they stop only at the next "stop-victims"
@@ -200,7 +217,7 @@ func (s *transcript) doToTask(command string, task *run, o options) {
 		s.t.Fatalf("%s needs a running task, and has %+v", command, task)
 	}
 	report := func(result fsm.AttemptResult) {
-		ended := fsm.AttemptReport{Task: task.id, Attempt: task.attempt, Result: result}
+		ended := fsm.AttemptReport{Task: task.id, Attempt: task.attempt, Result: result, Unstarted: command == "give-back"}
 		node := task.node
 		task.node = ""
 		_, err := s.loop.Settle(s.t.Context(), fsm.Report{Node: node, Incarnation: 1, Reports: []fsm.AttemptReport{ended}})
@@ -208,7 +225,12 @@ func (s *transcript) doToTask(command string, task *run, o options) {
 	}
 	switch command {
 	case "end":
+		s.recalled = slices.DeleteFunc(s.recalled, func(victim *run) bool { return victim == task })
 		s.end(task)
+	case "give-back": // it had not begun
+		report(fsm.AttemptResult{Reason: fsm.EndCancelled})
+	case "lose":
+		report(fsm.AttemptResult{Reason: fsm.EndLost})
 	case "cancel":
 		s.rig.do(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{task.id}})
 		if task.node != "" {
@@ -248,9 +270,20 @@ func (s *transcript) addNodes(o options) {
 
 func (s *transcript) submitNamed(name string, o options) {
 	j := job{size: size{int64(1000 * cmp.Or(o.cpus, 1)), cmp.Or(o.memoryMiB, 256) << 20, o.gpus}, user: cmp.Or(o.user, name), namespace: o.namespace, duration: o.duration}
+	var inputs []fsm.Input
+	if o.input != "" {
+		blob := fsm.Blob{Namespace: fsm.NamespaceName(o.namespace), Digest: fmt.Sprintf("%064x", o.input), Object: o.input, Size: gib}
+		s.rig.do(fsm.CmdPutBlob, fsm.PutBlob{Blob: blob})
+		inputs = []fsm.Input{{Name: o.input, Blob: blob.Digest}}
+	}
 	j.change = func(spec *fsm.Spec) {
 		shape := &spec.Shape
 		shape.Priority, shape.Preemptible, shape.RetryLimit, shape.RetryBackoff = o.priority, o.preemptible, o.retries, o.backoff
+		shape.BatchSize, spec.MaxCPUMillis = o.batch, uint32(1000*o.maxCPUs)
+		spec.Inputs = inputs
+		if o.pack {
+			shape.Placement = fsm.Pack
+		}
 		if o.spread {
 			shape.Placement = fsm.Spread
 		}
@@ -261,7 +294,16 @@ func (s *transcript) submitNamed(name string, o options) {
 			asWorkspace(spec)
 		}
 	}
-	for i, task := range s.submit(times(o.count, j)...) {
+	s.unnoticed = o.unnoticed
+	var runs []*run
+	if o.batch > 0 || o.parallel > 0 {
+		runs = s.submitArray(j, o.count, o.parallel)
+	} else {
+		runs = s.submitTogether(times(o.count, j))
+	}
+	synctest.Wait()
+	s.unnoticed = false
+	for i, task := range runs {
 		own := name
 		if o.count > 1 {
 			own += fmt.Sprint(i + 1)

@@ -147,6 +147,7 @@ func TestShed(t *testing.T) {
 	type scene struct {
 		view      fsm.PlanView
 		residents []Resident
+		images    Images
 	}
 	for name, c := range map[string]struct {
 		change func(*scene)
@@ -158,13 +159,21 @@ func TestShed(t *testing.T) {
 		"it has just moved":       {func(s *scene) { s.residents[1].Task.Attempt = 2 }, "[3]"},
 		"no capacity to spare":    {func(s *scene) { s.view.Workers[1].FreeMemoryBytes = 5 * gib }, "[]"},
 		"its node is cordoned":    {func(s *scene) { s.view.Workers = s.view.Workers[1:] }, "[]"},
+		"it is packed":            {func(s *scene) { s.residents[1].Task.Shape.Placement = fsm.Pack }, "[3]"},
+		"it moved long ago":       {func(s *scene) { s.residents[1].Task.Attempt, s.residents[1].Task.StartedAt = 2, -int64(settleTime) }, "[2]"},
+		"the other has no disk":   {func(s *scene) { s.view.Workers[1].Disk = fsm.WorkerDisk{Known: true, TotalBytes: growthBytes - 1} }, "[]"},
+		"the other has no slot":   {func(s *scene) { s.view.Workers[1].FreeSlots = 0 }, "[]"},
+		"the other's CPU is busy": {func(s *scene) { s.residents = append(s.residents, resident(4, "b", Use{CPUMillis: 8000}, 0)) }, "[]"},
+		"the other lacks images":  {func(s *scene) { s.images = &imageOn{warm: "a"} }, "[]"},
+		"the other has the image": {func(s *scene) { s.images = &imageOn{warm: "b"} }, "[2]"},
+		"other programs press":    {func(s *scene) { s.residents[0].Measured, s.view.Workers[0].TakenMemoryBytes = Use{}, 6*gib }, "[2]"},
 		"the other does not suit": {func(s *scene) { s.residents[1].Task.Shape.Abilities = []string{"gvisor"} }, "[3]"},
 	} {
-		s := scene{fsm.PlanView{Workers: []fsm.WorkerView{machine("a", 10*gib), machine("b", 10*gib)}}, []Resident{
+		s := scene{view: fsm.PlanView{Workers: []fsm.WorkerView{machine("a", 10*gib), machine("b", 10*gib)}}, residents: []Resident{
 			resident(1, "a", Use{MemoryBytes: 6 * gib}, 0), resident(2, "a", Use{MemoryBytes: gib}, time.Hour), resident(3, "a", Use{MemoryBytes: gib}, time.Minute),
 		}}
 		c.change(&s)
-		var shedder Shedder
+		shedder := Shedder{Images: s.images}
 		shedAt := func(at time.Duration) string {
 			s.view.Now = int64(time.Minute + at)
 			var tasks []uint64
@@ -176,5 +185,79 @@ func TestShed(t *testing.T) {
 		if got, want := shedAt(0)+shedAt(shedAfter-1)+shedAt(shedAfter)+shedAt(shedAfter+shedInterval-1), "[][]"+c.want+"[]"; got != want {
 			t.Errorf("%s: it sheds %s, want %s", name, got, want)
 		}
+	}
+}
+
+func TestFewWorkspacesAreShedAtOnce(t *testing.T) {
+	view := fsm.PlanView{Workers: []fsm.WorkerView{machine("spare", 1000*gib)}}
+	var residents []Resident
+	for id := range fsm.TaskID(maxShed + 1) {
+		pressed := machine(id.String(), 10*gib)
+		pressed.TakenMemoryBytes = 7*gib + int64(id)<<20
+		view.Workers = append(view.Workers, pressed)
+		residents = append(residents, resident(id, pressed.ID, Use{MemoryBytes: gib}, time.Hour))
+	}
+	var shedder Shedder
+	view.Now = int64(time.Minute)
+	shedder.Shed(view, residents)
+	view.Now += int64(shedAfter)
+	if moves := shedder.Shed(view, residents); len(moves) != maxShed || moves[0].Task.ID != maxShed {
+		t.Errorf("want %d moves, from the fullest node first: %+v", maxShed, moves)
+	}
+}
+
+func TestWhenAWorkspaceMayKeepAnEphemeralNodeAlive(t *testing.T) {
+	for name, c := range map[string]struct {
+		needs  fsm.WorkspaceNeeds
+		spread bool
+		change func(permanent *fsm.WorkerView)
+		want   fsm.NodeID
+	}{
+		"not only for less load":      {want: "permanent"},
+		"for its working copy":        {needs: fsm.WorkspaceNeeds{Home: "ephemeral"}, want: "ephemeral"},
+		"after it was shed":           {needs: fsm.WorkspaceNeeds{Left: "permanent"}, want: "ephemeral"},
+		"if it asks to be spread":     {spread: true, want: "ephemeral"},
+		"if the other is half full":   {change: func(w *fsm.WorkerView) { w.TakenMemoryBytes = 6 * gib }, want: "ephemeral"},
+		"if the other's CPUs are due": {change: func(w *fsm.WorkerView) { w.CPULimitMillis = 7001 }, want: "ephemeral"},
+		"not while one CPU is left":   {change: func(w *fsm.WorkerView) { w.CPULimitMillis = 7000 }, want: "permanent"},
+	} {
+		h := historyOf(known{needs: map[fsm.TaskID]fsm.WorkspaceNeeds{1: c.needs}})
+		ephemeral, permanent := machine("ephemeral", 10*gib), machine("permanent", 10*gib)
+		ephemeral.Ephemeral, permanent.TakenMemoryBytes = true, 2*gib
+		if c.change != nil {
+			c.change(&permanent)
+		}
+		shape := workspaceShape(gib)
+		if !c.spread {
+			shape.Placement = fsm.Auto
+		}
+		if got := placeOne(h, &fsm.PlanView{Workers: []fsm.WorkerView{ephemeral, permanent}}, shape, 1); got != c.want {
+			t.Errorf("%s: it goes to the %s node", name, got)
+		}
+	}
+}
+
+// withInput is a state in which only some tasks have an input.
+type withInput struct {
+	known
+	tasks []fsm.TaskID
+}
+
+func (w withInput) ContentOf(id fsm.TaskID) []fsm.Content {
+	if slices.Contains(w.tasks, id) {
+		return []fsm.Content{{Key: "input", Bytes: 20 * gib}}
+	}
+	return nil
+}
+
+func TestTasksOfOneClassFollowTheirOwnInputs(t *testing.T) {
+	h := newHistory(nil, new(Usage))
+	h.state = withInput{tasks: []fsm.TaskID{1, 4}}
+	shape := fsm.Shape{CPUMillis: 100}
+	view := fsm.PlanView{Workers: []fsm.WorkerView{machine("a", gib), machine("b", gib)}}
+	placeOne(h, &view, shape, 1)
+	view.Classes = []fsm.ClassView{class(shape, 2, 3, 4, 5, 6, 7, 8)}
+	if got := text(h.round(view, wide, nil).plan)[:4]; !slices.Equal(got, []string{"2.1@b", "3.1@a", "4.1@a", "5.1@b"}) {
+		t.Errorf("planned %v", got)
 	}
 }
