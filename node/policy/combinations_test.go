@@ -70,6 +70,8 @@ func TestEachPartOfASpecIsAsked(t *testing.T) {
 		{forbidUse(`Runtime::"gvisor"`), fsm.Spec{Runtime: fsm.RuntimeGVisor}, "runtime"},
 		{`permit (principal, action, resource == Runtime::"native");`, fsm.Spec{}, ""},
 		{`forbid (principal, action, resource == Runtime::"native") when { principal.x };`, fsm.Spec{}, "runtime"},
+		{`forbid (principal, action, resource == Runtime::"native") when { principal in Tenant::"team" };`, fsm.Spec{}, "runtime"},
+		{`forbid (principal, action, resource == Runtime::"native") when { principal in Tenant::"ml" };`, fsm.Spec{}, ""},
 		{onlyPaths, fsm.Spec{}, ""}, // it is from before there were runtimes
 
 		{`permit (principal, action == Action::"attach", resource);`, fsm.Spec{Shape: fsm.Shape{Devices: "gpu=1"}}, ""},

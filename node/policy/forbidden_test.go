@@ -40,3 +40,53 @@ func TestRulesAboutAForgottenOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichMountsOfAdmittedWorkAreForbidden(t *testing.T) {
+	g := with(t, `
+		forbid (principal, action, resource in Path::"/data/private");
+		forbid (principal, action == Action::"write", resource in Path::"/srv/reference");`)
+	admitted := g.Admitted(fsm.DefaultNamespace, "token:x", fsm.RoleSubmitter)
+	for m, want := range map[fsm.Mount]bool{
+		{Source: "/data/private/a"}:                true,
+		{Source: "/data"}:                          true,
+		{Source: "/data/public", Writable: true}:   false, // no rule permits it, but none forbids it
+		{Source: "/srv/reference"}:                 false,
+		{Source: "/srv/reference", Writable: true}: true,
+		{Source: "/srv"}:                           false,
+		{Source: "/srv", Writable: true}:           true,
+	} {
+		if why := admitted.ForbidsMount(m); (why != "") != want {
+			t.Errorf("%+v: %q", m, why)
+		}
+	}
+}
+
+func TestWhichSecretsOfAdmittedWorkAreForbidden(t *testing.T) {
+	for _, c := range []struct {
+		rules            string
+		role             fsm.Role
+		refuses, forbids bool
+	}{
+		{"", fsm.RoleSubmitter, false, false},
+		{"", fsm.RoleViewer, true, false},
+		{forbidUse(`Grant::"secrets"`), fsm.RoleSubmitter, true, true},
+		{forbidUse(`Secret::"team/key"`), fsm.RoleSubmitter, true, true},
+		{forbidUse(`Namespace::"team"`), fsm.RoleSubmitter, true, true},
+		{forbidUse(`Secret::"default/key"`), fsm.RoleSubmitter, false, false},
+		{`forbid (principal in Tenant::"team", action, resource is Secret);`, fsm.RoleSubmitter, true, true},
+		{`forbid (principal, action, resource is Secret) unless { principal in Role::"admin" };`, fsm.RoleAdmin, false, false},
+	} {
+		admitted := with(t, c.rules).Admitted("team", "token:x", c.role)
+		refused, forbidden := admitted.RefusesSecret("key"), admitted.ForbidsSecret("key")
+		if (refused != "") != c.refuses || (forbidden != "") != c.forbids {
+			t.Errorf("%s for a %s: refused %q, forbidden %q", c.rules, c.role, refused, forbidden)
+		}
+	}
+}
+
+func TestOnlyOwnRulesCanForbid(t *testing.T) {
+	var none *Grants
+	if none.HasOwnRules() || with(t, "").HasOwnRules() || !with(t, forbidUse(`Grant::"env"`)).HasOwnRules() {
+		t.Error("HasOwnRules must be true exactly if a text is set")
+	}
+}
