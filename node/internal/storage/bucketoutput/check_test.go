@@ -180,3 +180,12 @@ func TestUnchangedInputsAreWrittenAlone(t *testing.T) {
 	}
 	r.expectNothingUnfinished()
 }
+
+func TestUnreadableManifestAboveDoesNotStopAReplacement(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.publish(r.start(false), filesOf(t, map[string]string{"a": "old"}))
+	r.refuse(func(req *http.Request) bool { return req.URL.Path == "/lab/"+ManifestName })
+	r.publish(r.start(false), filesOf(t, map[string]string{"a": "new"}))
+	r.expect("a", "new")
+}

@@ -165,3 +165,72 @@ func TestTasksShareWhatTheyReadInARoleOrSpread(t *testing.T) {
 		}
 	}
 }
+
+func TestStepKeepsWhatALaterOneHasFinished(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	j, _ := fsm.Jobs.Get(r.state, r.submitJob(r.step("align"), r.step("sort", 0)).Key())
+	j.Steps = slices.Clone(j.Steps)
+	j.Steps[1].State = fsm.Succeeded
+	if got := whyKept(r.state, &j, 0, 1); got != `is a result of step "sort"` {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestNeedOfAnotherJobOrdersNoSteps(t *testing.T) {
+	plan := &fsm.JobPlan{Steps: []fsm.StepPlan{{}, {Needs: []fsm.Need{{Job: 7}}}}}
+	if follows(plan, 1, 0) {
+		t.Error("a step follows the first of its own job because it needs another job")
+	}
+}
+
+func TestOnlyReadersOfThatVeryStepKeepItsObjects(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	reading := func(ref fsm.StepRef) fsm.JobID {
+		step := r.step("later")
+		step.Needs, step.Sources = []fsm.Need{{Job: ref.Job}}, []fsm.StepRef{ref}
+		return r.submitJob(step)
+	}
+	job := r.submitJob(r.step("a"), r.step("b", 0))
+	twin := r.submitJob(r.step("a"), r.step("b", 0))
+	reading(fsm.StepRef{Job: twin})
+	reading(fsm.StepRef{Job: job, Step: 1})
+	cancelled := reading(fsm.StepRef{Job: job})
+	r.state.Must(fsm.CmdCancelJob, fsm.JobRef{ID: cancelled})
+	r.state.Must(fsm.CmdAdvanceJob, fsm.JobRef{ID: cancelled})
+	j, _ := fsm.Jobs.Get(r.state, job.Key())
+	if got := whyKept(r.state, &j, 1, 0); got != "" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestWhichDirectoriesAreNoWithdrawnTasks(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.publish(r.start(false, into(testURL+"lone/", "f")), filesOf(t, map[string]string{"f": ""}))
+	earlier := r.step("report")
+	spec := earlier.Template()
+	spec.OutputTo.URL += "S1/"
+	earlier.Spec = must(fsm.Marshal(spec))(t)
+	r.succeed(r.startStep(r.submitJob(earlier), 0), map[string]string{"f": ""})
+
+	array := r.step("align")
+	array.Array = []fsm.IndexRange{{Count: 1, Stride: 1}}
+	local := fsm.StepPlan{Name: "report", Array: array.Array, Spec: must(fsm.Marshal(fsm.Spec{Command: []string{"true"}}))(t)}
+	for name, c := range map[string]struct {
+		namespace string
+		steps     []fsm.StepPlan
+		want      string
+	}{
+		"a step that no longer writes": {fsm.DefaultNamespace, []fsm.StepPlan{array, local}, `"S1/" of task t2`},
+		"another namespace":            {"team", []fsm.StepPlan{array}, ""},
+		"no array":                     {fsm.DefaultNamespace, []fsm.StepPlan{r.step("align")}, ""},
+		"no destination":               {fsm.DefaultNamespace, []fsm.StepPlan{local}, ""},
+	} {
+		warning := r.OtherDirs(t.Context(), &pipeline.Caller{Namespace: c.namespace}, &fsm.JobPlan{Steps: c.steps}, 0, func(func(string)) error { return nil })
+		if _, named, _ := strings.Cut(warning, "which stay: "); named != c.want {
+			t.Errorf("%s: %q", name, warning)
+		}
+	}
+}

@@ -43,6 +43,7 @@ func TestWhatCountsAsTheSameWork(t *testing.T) {
 		"a large stdin":       {func(s *fsm.Spec) { s.StdinBlob = "x" }, false},
 		"the image":           {func(s *fsm.Spec) { s.Image.Name = "other" }, false},
 		"no image":            {func(s *fsm.Spec) { s.Image = nil }, false},
+		"a workspace's save":  {func(s *fsm.Spec) { s.Save = &fsm.TaskSave{Blob: "saved"} }, false},
 		"an input's name":     {func(s *fsm.Spec) { s.Inputs[0].Name = "other" }, false},
 		"an input's content":  {func(s *fsm.Spec) { s.Inputs[0].Blob = "other" }, false},
 		"an input's URL":      {func(s *fsm.Spec) { s.Inputs[1].Remote.URL = "s3://lab/other" }, false},
@@ -101,6 +102,37 @@ func TestWriterOfAJobsTask(t *testing.T) {
 	}
 }
 
+func TestTicksOfAScheduleAreTheSameWork(t *testing.T) {
+	state := statetest.New(t)
+	step := fsm.StepPlan{Name: "a", Spec: must(fsm.Marshal(fsm.Spec{Command: []string{"true"}}))(t)}
+	for _, name := range []string{"daily", "weekly"} {
+		schedule := fsm.Schedule{Name: name, NextAt: 1, Plan: fsm.JobPlan{Namespace: fsm.DefaultNamespace, Steps: []fsm.StepPlan{step}}}
+		state.Must(fsm.CmdCreateSchedule, schedule)
+		schedule, _ = fsm.Schedules.Get(state, schedule.Key())
+		state.Must(fsm.CmdFireSchedule, fsm.FireSchedule{Ref: schedule.Ref(), Due: 1, At: 1, Next: 2})
+	}
+	workFor := func(job fsm.JobID, date string) string {
+		view := &fsm.TaskView{Shape: &fsm.Shape{Step: fsm.StepRef{Job: job}}}
+		return writerOf(t.Context(), state.Host(), &attempt.Task{TaskView: view, Spec: fsm.Spec{Env: []string{"DATE=" + date}}}).work
+	}
+	if workFor(1, "monday") != workFor(1, "tuesday") {
+		t.Error("another tick is other work")
+	}
+	if workFor(1, "monday") == workFor(2, "monday") {
+		t.Error("another schedule is the same work")
+	}
+}
+
+func TestObjectRecordsTheRowsOfItsTask(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	d := r.destinationOf(r.start(false))
+	d.writer = func() writer { return writer{rows: func() string { return "digest" }} }
+	if got := d.metadata("batch", "a", "")[rowsField]; got != "digest" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestWhoMayReplaceAnObject(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -130,45 +162,50 @@ func TestWhoMayReplaceAnObject(t *testing.T) {
 		name string
 		old  found
 		with string // overwrite, reuses, reuses by key, collects or alone
+		rows string // of the writer
 		want string // or a part of the refusal
 	}{
-		"nothing":                        {old: found{}, want: silently},
-		"the user's":                     {old: found{exists: true, size: 1}, want: "did not write it"},
-		"the user's, empty":              {old: found{exists: true}, want: "did not write it"},
-		"the user's, with the flag":      {old: found{exists: true}, with: "overwrite", want: silently},
-		"the user's manifest":            {name: ManifestName, old: found{exists: true, size: 1}, want: "did not write it"},
-		"a withdrawn manifest":           {name: ManifestName, old: found{exists: true}, want: silently},
-		"other work's manifest":          {name: ManifestName, old: of(running, "other", noJob, noJob), want: silently},
-		"an old release's":               {old: found{exists: true, batch: "b", task: before.Key.Task}, want: withNote},
-		"its own, from an old release":   {old: found{exists: true, batch: "b", task: me.Key.Task}, want: silently},
-		"another namespace's":            {old: foreign, want: "another namespace"},
-		"another step's":                 {old: of(before, "other", "job", "sibling"), want: `step "b"`},
-		"another job's other step":       {old: of(before, "other", "earlier", "sibling"), want: withNote},
-		"a reused job's other step":      {old: of(before, "other", "earlier", "sibling"), with: "reuses", want: `step "b"`},
-		"an ancestor's":                  {old: of(before, "other", "job", "ancestor"), want: withNote},
-		"a step's with another prefix":   {old: of(before, "other", "job", "moved"), want: `step "c"`},
-		"a reused step's that has moved": {old: of(before, "other", "earlier", "moved"), with: "reuses", want: withNote},
-		"its own step's, of other rows":  {old: withRows(of(before, "other", "job", "step")), with: "reuses by key", want: silently},
-		"its key's, of other rows":       {old: withRows(of(before, "other", "earlier", "step")), with: "reuses by key", want: withNote},
-		"its key's, of unknown rows":     {old: of(before, "other", "earlier", "step"), with: "reuses by key", want: silently},
-		"a summary's, of other rows":     {old: withRows(of(before, "other", "earlier", "step")), with: "reuses", want: silently},
-		"the same work, of other rows":   {old: withRows(of(before, "same", noJob, noJob)), want: withNote},
-		"an unchanged input":             {old: input, want: "at the same time"},
-		"an input, for a collector":      {old: input, with: "collects", want: silently},
-		"its own step's":                 {old: of(running, "other", "job", "step"), want: silently},
-		"a reused job's same step":       {old: of(before, "other", "earlier", "step"), with: "reuses", want: silently},
-		"a reused job's removed step":    {old: of(before, "other", "earlier", "gone"), with: "reuses", want: withNote},
-		"another job's same step":        {old: of(before, "other", "earlier", "step"), want: withNote},
-		"a lone task's, for another":     {old: of(before, "other", noJob, noJob), with: "alone", want: withNote},
-		"the same work, earlier":         {old: of(before, "same", noJob, noJob), want: silently},
-		"the same work, alongside":       {old: of(running, "same", noJob, noJob), want: withNote},
-		"its own earlier attempt's":      {old: of(me, "same", noJob, noJob), want: silently},
-		"other work that runs":           {old: of(running, "other", noJob, noJob), want: "at the same time"},
-		"other work that has ended":      {old: of(succeeded, "other", noJob, noJob), want: "at the same time"},
-		"other work that has failed":     {old: of(failed, "other", noJob, noJob), want: withNote},
-		"other work, for a collector":    {old: of(running, "other", noJob, noJob), with: "collects", want: withNote},
-		"another cluster's task":         {old: namesake, want: withNote},
-		"a forgotten task's":             {old: found{exists: true, batch: "b", task: 99, owner: namesake.owner}, want: withNote},
+		"nothing":                         {old: found{}, want: silently},
+		"the user's":                      {old: found{exists: true, size: 1}, want: "did not write it"},
+		"the user's, empty":               {old: found{exists: true}, want: "did not write it"},
+		"the user's, with the flag":       {old: found{exists: true}, with: "overwrite", want: silently},
+		"the user's manifest":             {name: ManifestName, old: found{exists: true, size: 1}, want: "did not write it"},
+		"a withdrawn manifest":            {name: ManifestName, old: found{exists: true}, want: silently},
+		"other work's manifest":           {name: ManifestName, old: of(running, "other", noJob, noJob), want: silently},
+		"an old release's":                {old: found{exists: true, batch: "b", task: before.Key.Task}, want: withNote},
+		"its own, from an old release":    {old: found{exists: true, batch: "b", task: me.Key.Task}, want: silently},
+		"another namespace's":             {old: foreign, want: "another namespace"},
+		"another step's":                  {old: of(before, "other", "job", "sibling"), want: `step "b"`},
+		"another job's other step":        {old: of(before, "other", "earlier", "sibling"), want: withNote},
+		"a reused job's other step":       {old: of(before, "other", "earlier", "sibling"), with: "reuses", want: `step "b"`},
+		"an ancestor's":                   {old: of(before, "other", "job", "ancestor"), want: withNote},
+		"a step's with another prefix":    {old: of(before, "other", "job", "moved"), want: `step "c"`},
+		"a reused step's that has moved":  {old: of(before, "other", "earlier", "moved"), with: "reuses", want: withNote},
+		"its own step's, of other rows":   {old: withRows(of(before, "other", "job", "step")), with: "reuses by key", want: silently},
+		"its key's, of other rows":        {old: withRows(of(before, "other", "earlier", "step")), with: "reuses by key", want: withNote},
+		"its key's, of unknown rows":      {old: of(before, "other", "earlier", "step"), with: "reuses by key", want: silently},
+		"its key's, of the same rows":     {old: withRows(of(before, "other", "earlier", "step")), with: "reuses by key", rows: "other rows", want: silently},
+		"its key's, of unknown rows too":  {old: of(before, "other", "earlier", "step"), with: "reuses by key", rows: "rows", want: silently},
+		"a lone task's, in a reused job":  {old: of(before, "other", noJob, "sibling"), with: "reuses", want: withNote},
+		"a reused step's that wrote none": {old: of(before, "other", "earlier", "local"), with: "reuses", want: withNote},
+		"a summary's, of other rows":      {old: withRows(of(before, "other", "earlier", "step")), with: "reuses", want: silently},
+		"the same work, of other rows":    {old: withRows(of(before, "same", noJob, noJob)), want: withNote},
+		"an unchanged input":              {old: input, want: "at the same time"},
+		"an input, for a collector":       {old: input, with: "collects", want: silently},
+		"its own step's":                  {old: of(running, "other", "job", "step"), want: silently},
+		"a reused job's same step":        {old: of(before, "other", "earlier", "step"), with: "reuses", want: silently},
+		"a reused job's removed step":     {old: of(before, "other", "earlier", "gone"), with: "reuses", want: withNote},
+		"another job's same step":         {old: of(before, "other", "earlier", "step"), want: withNote},
+		"a lone task's, for another":      {old: of(before, "other", noJob, noJob), with: "alone", want: withNote},
+		"the same work, earlier":          {old: of(before, "same", noJob, noJob), want: silently},
+		"the same work, alongside":        {old: of(running, "same", noJob, noJob), want: withNote},
+		"its own earlier attempt's":       {old: of(me, "same", noJob, noJob), want: silently},
+		"other work that runs":            {old: of(running, "other", noJob, noJob), want: "at the same time"},
+		"other work that has ended":       {old: of(succeeded, "other", noJob, noJob), want: "at the same time"},
+		"other work that has failed":      {old: of(failed, "other", noJob, noJob), want: withNote},
+		"other work, for a collector":     {old: of(running, "other", noJob, noJob), with: "collects", want: withNote},
+		"another cluster's task":          {old: namesake, want: withNote},
+		"a forgotten task's":              {old: found{exists: true, batch: "b", task: 99, owner: namesake.owner}, want: withNote},
 	} {
 		d := r.destinationOf(me)
 		d.task.Spec.OutputTo = &fsm.OutputTo{URL: testURL, Overwrite: c.with == "overwrite"}
@@ -176,10 +213,11 @@ func TestWhoMayReplaceAnObject(t *testing.T) {
 			d.task.Spec.Outputs = []string{ownPrefix + "outcome"}
 		}
 		w := writer{owner: owner{"default", "same", "job", "step", 0, 0}, reuses: strings.HasPrefix(c.with, "reuses"), hasKey: c.with == "reuses by key"}
-		w.rows = func() string { return "" }
+		w.rows = func() string { return c.rows }
 		w.otherSteps = map[string]*otherStep{
 			"sibling":  {func() string { return testURL }, func() string { return `is a result of step "b"` }},
 			"moved":    {func() string { return "s3://lab/elsewhere/" }, func() string { return `is a result of step "c"` }},
+			"local":    {func() string { return "" }, func() string { return `is a result of step "d"` }},
 			"ancestor": {func() string { return testURL }, func() string { return "" }},
 		}
 		if c.with == "alone" {

@@ -14,6 +14,7 @@ func TestRestoredTaskWaitsForTheTakeOver(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	must(0, Hook(t.Context(), r.start(false)))(t)
+	must(0, Hook(t.Context(), r.start(false, func(spec *fsm.Spec) { spec.OutputTo = nil })))(t)
 
 	r.admittedBy = "original"
 	restored, files := r.start(true), filesOf(t, map[string]string{"a": "new"})

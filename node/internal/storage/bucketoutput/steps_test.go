@@ -332,3 +332,16 @@ func TestRecordMustBeginWithItsManifest(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestBatchTakesNoPartsBeforeItsUploadsHaveBegun(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	d := r.destinationOf(r.start(false))
+	ref := batchRef{ID: "recorded"}
+	batch := d.newBatch(ref)
+	batch.Names, batch.Strays = []string{"a"}, true
+	r.state.Must(fsm.CmdRecordUploads, fsm.RecordUploads{Batch: batch})
+	if _, err := d.sign(t.Context(), signRequest{Batch: ref, Part: 1}); !errors.Is(err, s3.ErrUploadGone) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -310,6 +310,7 @@ func TestParseURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"s3://lab": "s3://lab/", "s3://lab/a b": "s3://lab/a b/", "s3://lab/a/b/": "s3://lab/a/b/",
 		"out/": "", "https://lab/a/": "", "s3://": "", "s3://lab//": "", "s3://lab/a/../b/": "", "s3://lab/./": "", `s3://lab/a/..\b/`: "", "s3://lab/*/": "", "s3://lab/{sample}/": "", "s3://lab/\x1b/": "",
+		"s3://lab/" + strings.Repeat("a", maxPrefixBytes): "",
 	} {
 		if got, err := ParseURL(text); (err != nil) != (want == "") || err == nil && got != want {
 			t.Errorf("%q: %q, %v", text, got, err)
