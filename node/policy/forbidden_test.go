@@ -90,3 +90,15 @@ func TestOnlyOwnRulesCanForbid(t *testing.T) {
 		t.Error("HasOwnRules must be true exactly if a text is set")
 	}
 }
+
+// guards P7
+func TestHostAccountNeedsNoPermitButHeedsAForbid(t *testing.T) {
+	g := with(t, `forbid (principal, action, resource in Path::"/data/private");`)
+	for source, want := range map[string]bool{"/data/public": true, "/data/private": false, "/data": false} {
+		spec := read(source)
+		spec.RunAs = new(fsm.RunAs)
+		if refused := g.Check("token:x", fsm.RoleSubmitter, spec); (len(refused) == 0) != want {
+			t.Errorf("%s: %v", source, refused)
+		}
+	}
+}

@@ -49,3 +49,19 @@ func TestHost(t *testing.T) {
 		}
 	}
 }
+
+// guards P7
+func TestHostChecksEveryMountOfASpec(t *testing.T) {
+	h, err := NewHost([]string{"/srv:user=4001:group=4100"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec := read("/srv/a")
+	if mounts, err := h.Mounts(spec); err != nil || len(mounts) != 1 || mounts[0].HostUser.UID != 4001 {
+		t.Errorf("a granted path: %+v, %v", mounts, err)
+	}
+	spec.Mounts = append(spec.Mounts, fsm.Mount{Source: "/etc"})
+	if mounts, err := h.Mounts(spec); err == nil {
+		t.Errorf("with another path: %+v", mounts)
+	}
+}
