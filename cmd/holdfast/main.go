@@ -34,6 +34,7 @@ import (
 // that was asked for, so the small ones that scripts call in loops come first.
 var commands = runner.Commands{
 	{Group: runner.Self, Build: versionCmd},
+	{Group: runner.Work, Build: slurmcmd.SlurmCmd},
 	{Group: runner.Work, Build: taskcmd.GetCmd},
 	{Group: runner.Work, Build: taskcmd.ListCmd},
 	{Group: runner.Work, Build: clustercmd.QueueCmd},
@@ -44,7 +45,6 @@ var commands = runner.Commands{
 	{Group: runner.Work, Build: taskcmd.FilesCmd},
 	{Group: runner.Work, Build: taskcmd.UpdateCmd},
 	{Group: runner.Work, Build: taskcmd.CancelCmd},
-	{Group: runner.Work, Build: slurmcmd.SlurmCmd},
 	{Group: runner.Node, Build: nodecmd.DevCmd},
 	{Group: runner.Node, Build: nodecmd.InitCmd},
 	{Group: runner.Node, Build: nodecmd.JoinCmd},

@@ -55,9 +55,11 @@ func (b *builder) pack() {
 		arguments = append(arguments, quote(word))
 	}
 	b.settings = append(b.settings, "arguments=("+strings.Join(arguments, " ")+")")
+	environ := b.exported()
+	b.checkSearchPath(environ)
 	files := [][2]string{
 		{"settings", strings.Join(b.settings, "\n") + "\n"},
-		{"environment", strings.Join(append(b.exported(), ""), "\x00")},
+		{"environment", strings.Join(append(environ, ""), "\x00")},
 		{"common", runtimeFile("common")}, {"job", runtimeFile("job")},
 		{"bin/srun", runtimeFile("srun")}, {"bin/scontrol", runtimeFile("scontrol")},
 	}

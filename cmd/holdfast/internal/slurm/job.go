@@ -37,6 +37,7 @@ type Submission struct {
 	Cluster *client.PartitionList
 	Host    string // the submitter's
 	Dir     string // of the submission
+	Home    string // the submitter's HOME, which may lead to the account's through a link
 	Umask   int
 	Environ []string // NAME=VALUE
 
@@ -88,7 +89,7 @@ func (s *Submission) Job() (*client.JobSpec, []string, error) {
 		return nil, nil, err
 	}
 	for _, p := range partitions {
-		b := &builder{Submission: s, partition: p, env: map[string]string{}, warnings: warnings}
+		b := &builder{Submission: s, partition: p, env: map[string]string{}, warnings: slices.Clip(warnings)}
 		job := b.build()
 		if b.err == nil {
 			return job, b.warnings, nil

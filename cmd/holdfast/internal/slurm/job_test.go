@@ -135,6 +135,23 @@ func TestWhatIsIgnoredGivesAWarning(t *testing.T) {
 	}
 }
 
+func TestSubmittersProgramsAreFoundOrMissed(t *testing.T) {
+	s, err := submission("true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Home, s.Cluster.HostAccount.Home = "/u/ada", "/home/ada"
+	s.Resolve = func(dir string) (string, error) { return strings.Replace(dir, "/u/", "/home/", 1), nil }
+	s.Environ = []string{"PATH=/u/ada/bin:/opt/conda/bin:/apps/bin:.:/usr/local/bin:/usr/bin:/snap/bin"}
+	job, warnings, err := s.Job()
+	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "the job lacks /opt/conda/bin from") {
+		t.Fatalf("got %q, %v", warnings, err)
+	}
+	if mounts := job.Steps[0].Mounts; !slices.Contains(mounts, client.Mount{Source: "/home/ada", Target: "/u/ada", Writable: true}) {
+		t.Errorf("the home is not where its user knows it: %+v", mounts)
+	}
+}
+
 func unpack(t *testing.T, job *client.JobSpec, name string) string {
 	t.Helper()
 	var bundle []byte

@@ -32,11 +32,40 @@ func (b *builder) mount(source, target string, writable bool) {
 // systemDirs are in every sandbox, and read-only.
 var systemDirs = []string{"/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"}
 
-// share mounts a directory, unless a mount has it already.
+// has reports whether a directory is in the sandbox.
+func (b *builder) has(dir string) bool {
+	_, mounted := b.deepestMount(dir)
+	return mounted || dir == "/" || slices.ContainsFunc(systemDirs, func(system string) bool { return within(dir, system) })
+}
+
+// share mounts a directory, unless the job has it already.
 func (b *builder) share(dir string) {
-	inSystem := dir == "/" || slices.ContainsFunc(systemDirs, func(system string) bool { return within(dir, system) })
-	if _, mounted := b.deepestMount(dir); !mounted && !inSystem {
+	if !b.has(dir) {
 		b.mount(dir, dir, true)
+	}
+}
+
+// checkSearchPath warns of programs, such as a conda environment's, in whose place the system's would silently run.
+func (b *builder) checkSearchPath(environ []string) {
+	var search string
+	for _, variable := range environ {
+		if value, ok := strings.CutPrefix(variable, "PATH="); ok {
+			search = value
+		}
+	}
+	var missing []string
+	for dir := range strings.SplitSeq(search, ":") {
+		if dir == "/usr/bin" {
+			break
+		}
+		real, err := b.Resolve(dir)
+		if path.IsAbs(dir) && err == nil && (!b.has(dir) || !b.has(real)) && !slices.Contains(missing, dir) {
+			missing = append(missing, dir)
+		}
+	}
+	if len(missing) > 0 {
+		b.warnings = append(b.warnings, fmt.Sprintf("the job lacks %s from your PATH, so other programs may run instead: an admin can add to the paths of partition %s",
+			strings.Join(missing, ", "), b.partition.Name))
 	}
 }
 
@@ -55,6 +84,10 @@ func (b *builder) choosePaths() {
 	}
 	if home := b.Cluster.HostAccount.Home; home != "" && b.partition.Home != "none" {
 		b.mount(home, home, b.partition.Home != "ro")
+		real, _ := b.Resolve(b.Home)
+		if _, linkIsMounted := b.deepestMount(b.Home); real == home && path.IsAbs(b.Home) && !linkIsMounted {
+			b.mount(home, path.Clean(b.Home), b.partition.Home != "ro")
+		}
 	}
 	b.step.WorkDir = b.Dir
 	if o, ok := b.Options.Last("chdir"); ok {

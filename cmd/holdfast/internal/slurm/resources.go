@@ -78,7 +78,8 @@ func (b *builder) addDevices(o Option, list string, factor int64) {
 		default:
 			b.step.Devices[parts[0]] += count * factor
 			if len(parts) == 2 {
-				b.step.Devices[client.GPUModelPrefix+parts[1]] += count * factor
+				model := strings.NewReplacer("_", "-", ".", "-").Replace(parts[1]) // a node's models have only hyphens
+				b.step.Devices[client.GPUModelPrefix+model] += count * factor
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func ParseStates(list []string) (states []string, err error) {
 type Row struct {
 	Job     *client.JobRecord
 	Indexes []int64
-	Task    client.TaskRecord // zero if it has never started
+	Task    *client.TaskRecord // all zero if it has never started
 	State   string
 
 	folded  bool // it stands for any number of elements
@@ -81,8 +81,8 @@ func appendJob(rows []Row, parts []client.JobRecord, selection Selection, expand
 	id := Number(job.ID)
 	unstarted := map[string][]int64{}
 	for _, part := range parts {
-		for _, task := range part.Started {
-			if selection.has(id, task.Index) {
+		for i := range part.Started {
+			if task := &part.Started[i]; selection.has(id, task.Index) {
 				rows = append(rows, Row{Job: job, Indexes: []int64{task.Index}, Task: task, State: stateOf(task), now: now})
 			}
 		}
@@ -91,25 +91,29 @@ func appendJob(rows []Row, parts []client.JobRecord, selection Selection, expand
 			if err != nil {
 				return nil, fmt.Errorf("job %d: %w", id, err)
 			}
-			indexes = slices.DeleteFunc(indexes, func(index int64) bool { return !selection.has(id, index) })
+			if selection != nil {
+				indexes = slices.DeleteFunc(indexes, func(index int64) bool { return !selection.has(id, index) })
+			}
 			unstarted[state] = append(unstarted[state], indexes...)
 		}
 	}
+	none := new(client.TaskRecord)
 	for _, state := range []string{Cancelled, Pending} {
 		indexes := unstarted[state]
 		namedAlone := len(indexes) == 1 && !selection.has(id, -1)
 		if !expand && !namedAlone && len(indexes) > 0 {
-			rows = append(rows, Row{Job: job, Indexes: indexes, State: state, folded: true, now: now})
+			rows = append(rows, Row{Job: job, Indexes: indexes, Task: none, State: state, folded: true, now: now})
 			continue
 		}
+		rows = slices.Grow(rows, len(indexes))
 		for i := range indexes {
-			rows = append(rows, Row{Job: job, Indexes: indexes[i : i+1], State: state, now: now})
+			rows = append(rows, Row{Job: job, Indexes: indexes[i : i+1], Task: none, State: state, now: now})
 		}
 	}
 	return rows, nil
 }
 
-func stateOf(t client.TaskRecord) string {
+func stateOf(t *client.TaskRecord) string {
 	switch {
 	case t.Stopping:
 		return Completing
@@ -263,9 +267,14 @@ func (r *Row) exitText() string {
 	return itoa(code) + ":" + itoa(signal)
 }
 
+// FailedToStart reports whether the node could not start the script, which then has no log file.
+func (r *Row) FailedToStart() bool { return r.State == Failed && r.Task.Reason == "start_failed" }
+
 func (r *Row) reason() string {
 	step := &r.Job.Steps[0]
 	switch {
+	case r.FailedToStart():
+		return "JobLaunchFailure"
 	case r.State == Failed:
 		return "NonZeroExitCode"
 	case r.State == Timeout:
@@ -312,9 +321,13 @@ type Filter struct {
 func (f *Filter) Apply(rows []Row) []Row {
 	in := func(list []string, value string) bool { return len(list) == 0 || slices.Contains(list, value) }
 	namesSelf := slices.ContainsFunc(f.Users, func(user string) bool { return slices.Contains(f.Self, user) })
+	var job *client.JobRecord // an array's rows are neighbours, so it is judged once
+	matches := false
 	return slices.DeleteFunc(rows, func(r Row) bool {
-		ofUser := in(f.Users, r.User()) || in(f.Users, r.variable("JOB_UID", "")) || namesSelf && r.Job.Mine
-		ofJob := in(f.Names, r.Name()) && in(f.Partitions, r.partition()) && in(f.Accounts, r.variable("JOB_ACCOUNT", ""))
-		return !ofUser || !ofJob || !in(f.Nodes, r.node()) || !in(f.States, r.State)
+		if r.Job != job {
+			ofUser := in(f.Users, r.User()) || in(f.Users, r.variable("JOB_UID", "")) || namesSelf && r.Job.Mine
+			job, matches = r.Job, ofUser && in(f.Names, r.Name()) && in(f.Partitions, r.partition()) && in(f.Accounts, r.variable("JOB_ACCOUNT", ""))
+		}
+		return !matches || !in(f.Nodes, r.node()) || !in(f.States, r.State)
 	})
 }

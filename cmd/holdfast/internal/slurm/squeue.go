@@ -14,11 +14,12 @@ import (
 
 // SqueueOptions are for NewParser.
 const SqueueOptions = `jobs|j= user|users|u= me states|t= partition|p= name|n= account|A= nodelist|w= array|r noheader|h long|l
-	format|o= Format|O= sort|S= all|a clusters|cluster|M= local noconvert version|V`
+	format|o= Format|O= sort|S= start all|a clusters|cluster|M= local noconvert version|V`
 
 const (
 	queueFormat     = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
 	longQueueFormat = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
+	startFormat     = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R"
 	dateLayout      = "Mon Jan 02 15:04:05 2006"
 )
 
@@ -102,14 +103,18 @@ func (r *Row) dependency() string {
 // WriteQueue prints rows as squeue does.
 func WriteQueue(out io.Writer, options Options, rows []Row) error {
 	format := queueFormat
-	if options.Has("long") {
+	switch {
+	case options.Has("start"):
+		format = startFormat
+		rows = slices.DeleteFunc(rows, func(r Row) bool { return r.State != Pending })
+	case options.Has("long"):
 		format = longQueueFormat
 	}
 	columns, err := chooseColumns(options, format, queueFields())
 	if err != nil {
 		return err
 	}
-	if err := sortRows(rows, cmp.Or(options.Value("sort"), "P,t")); err != nil {
+	if rows, err = sortRows(rows, cmp.Or(options.Value("sort"), "P,t")); err != nil {
 		return err
 	}
 	if options.Has("long") && !options.Has("noheader") {
@@ -119,32 +124,33 @@ func WriteQueue(out io.Writer, options Options, rows []Row) error {
 }
 
 // sortRows takes the letters of fields, each after "-" if it descends.
-func sortRows(rows []Row, order string) error {
-	fields, keys := queueFields(), strings.Split(order, ",")
-	for _, key := range slices.Backward(keys) {
+func sortRows(rows []Row, order string) ([]Row, error) {
+	fields := queueFields()
+	positions := make([]int, len(rows))
+	for i := range positions {
+		positions[i] = i
+	}
+	texts := make([]string, len(rows))
+	for _, key := range slices.Backward(strings.Split(order, ",")) {
 		letter := strings.TrimLeft(key, "+-")
-		i := slices.IndexFunc(fields, func(f field[Row]) bool { return string(f.letter) == letter })
-		if i < 0 {
-			return fmt.Errorf("cannot sort by %.20q", key)
+		at := slices.IndexFunc(fields, func(f field[Row]) bool { return string(f.letter) == letter })
+		if at < 0 {
+			return nil, fmt.Errorf("cannot sort by %.20q", key)
 		}
 		sign := 1
 		if key[0] == '-' {
 			sign = -1
 		}
-		type keyed struct {
-			text string
-			row  Row
+		for i := range rows {
+			texts[i] = sortKey(&rows[i], fields[at])
 		}
-		sorted := make([]keyed, len(rows))
-		for j := range rows {
-			sorted[j] = keyed{sortKey(&rows[j], fields[i]), rows[j]}
-		}
-		slices.SortStableFunc(sorted, func(a, b keyed) int { return sign * strings.Compare(a.text, b.text) })
-		for j := range sorted {
-			rows[j] = sorted[j].row
-		}
+		slices.SortStableFunc(positions, func(a, b int) int { return sign * strings.Compare(texts[a], texts[b]) })
 	}
-	return nil
+	sorted := make([]Row, len(rows))
+	for i, position := range positions {
+		sorted[i] = rows[position]
+	}
+	return sorted, nil
 }
 
 // sortKey pads numbers, so that they sort as text.

@@ -125,6 +125,13 @@ func pad(text string, width int, right bool) string {
 // uncutHeaders are of the columns whose values Slurm lets overflow.
 var uncutHeaders = []string{"TIME", "TIME_LIMIT", "TIME_LEFT", "TIMELIMIT"}
 
+func (c *column[T]) cell(value string) string {
+	if len(value) > c.width && slices.Contains(uncutHeaders, c.header) {
+		return value + c.suffix
+	}
+	return pad(printable(value), c.width, c.right) + c.suffix
+}
+
 func writeTable[T any](out io.Writer, columns []column[T], rows []T, header bool) error {
 	for i := range columns {
 		if c := &columns[i]; c.width == fitted {
@@ -134,21 +141,21 @@ func writeTable[T any](out io.Writer, columns []column[T], rows []T, header bool
 			}
 		}
 	}
-	w := bufio.NewWriter(out) // Flush reports what failed before
+	w := bufio.NewWriterSize(out, 64<<10) // Flush reports what failed before
 	if header {
 		for _, c := range columns {
 			_, _ = w.WriteString(pad(c.header, c.width, c.right) + c.suffix)
 		}
 		_ = w.WriteByte('\n')
 	}
+	// Most of an element's values are those of the row above, so each column keeps its last cell.
+	values, cells := make([]string, len(columns)), make([]string, len(columns))
 	for i := range rows {
-		for _, c := range columns {
-			text := printable(c.value(&rows[i]))
-			if len(text) <= c.width || !slices.Contains(uncutHeaders, c.header) {
-				text = pad(text, c.width, c.right)
+		for j := range columns {
+			if value := columns[j].value(&rows[i]); i == 0 || value != values[j] {
+				values[j], cells[j] = value, columns[j].cell(value)
 			}
-			_, _ = w.WriteString(text)
-			_, _ = w.WriteString(c.suffix)
+			_, _ = w.WriteString(cells[j])
 		}
 		_ = w.WriteByte('\n')
 	}

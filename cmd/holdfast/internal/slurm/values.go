@@ -225,6 +225,8 @@ func hostNumbers(ranges string) (numbers []string, err error) {
 func shortTime(d time.Duration) string {
 	s := int64(d / time.Second)
 	switch {
+	case s == 0:
+		return "0:00" // of every row that waits
 	case d >= day:
 		return longTime(d)
 	case d >= time.Hour:

@@ -238,7 +238,7 @@ func (in *invocation) describe(rows []slurm.Row, why string) {
 	}
 	for _, row := range rows {
 		lines := row.Describe(why)
-		if row.IsArray() && row.Task.ID != "" {
+		if row.IsArray() && row.Task.ID != "" && !row.FailedToStart() {
 			lines = row.Describe("")
 		}
 		fmt.Fprint(in.Out, strings.Join(lines, separator), end)

@@ -90,13 +90,16 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	return nil
 }
 
-// warnAll adds the server's warnings, which say what may keep a job from starting.
+// warnAll adds what the server knows, above all if no node can run the job.
 func (in *invocation) warnAll(s *slurm.Submission, warnings []string, job *client.Job) {
 	if s.Options.Has("quiet") {
 		warnings = nil
 	}
 	if job != nil {
 		warnings = slices.Concat(warnings, job.Warnings)
+		if why := job.Steps[0].WaitingFor; why.Is(client.WaitNoNode) {
+			warnings = append(warnings, "the job waits: "+why.Text)
+		}
 	}
 	for _, warning := range warnings {
 		in.warn("%s", warning)
@@ -154,6 +157,7 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 		return nil, nil, errors.New("submit from a machine that shares its directories with the nodes")
 	}
 	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
+	s.Home, _ = in.Env("HOME")
 	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), resolveDir
 	s.LoginEnviron = func() []string { return in.loginEnviron(ctx) }
 	s.Task = func(ref slurm.Ref) (string, error) { return in.taskOf(ctx, ref) }
@@ -168,7 +172,34 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 		return nil, nil, err
 	}
 	clispec.UseHostAccount(&spec.Steps[0].TaskSpec)
+	data := in.localData()
+	for _, m := range spec.Steps[0].Mounts {
+		if strings.HasPrefix(data, m.Source+"/") {
+			return nil, nil, fmt.Errorf("a job needs %s, but no parent of the node's data directory, %s, may be mounted: start 'holdfast dev' with --data outside it, such as /var/lib/holdfast-dev", m.Source, data)
+		}
+	}
 	return spec, warnings, nil
+}
+
+// localData returns the data directory of a node on this machine that gets the job, or "".
+// The node would refuse to mount a parent of it, but only as the job starts, without a log file.
+func (in *invocation) localData() string {
+	target, err := in.Resolve()
+	if err != nil {
+		return ""
+	}
+	socket := target.Socket
+	if len(target.Addrs) == 1 && strings.HasPrefix(target.Addrs[0], "127.0.0.1:") {
+		socket = filepath.Join(cli.DevData(in.Env), "holdfast.sock")
+	}
+	real, err := filepath.EvalSymlinks(socket)
+	if err != nil {
+		return ""
+	}
+	if _, err := os.Stat(filepath.Join(filepath.Dir(real), "node.crt")); err != nil {
+		return "" // it is forwarded from elsewhere
+	}
+	return filepath.Dir(real)
 }
 
 func resolveDir(dir string) (string, error) {
@@ -232,11 +263,15 @@ func (in *invocation) awaitEnd(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	worst := 0
+	worst, hasNoLog := 0, false
 	for _, row := range rows {
 		if code, _ := row.ExitCode(); row.State != slurm.Completed {
 			worst = max(worst, code, 1)
 		}
+		hasNoLog = hasNoLog || row.Task.ID == "" || row.FailedToStart()
+	}
+	if hasNoLog {
+		fmt.Fprintf(in.Err, "sbatch: error: %s\n", cli.Clean(rows[0].Job.Steps[0].Reason))
 	}
 	return cli.Silently(worst)
 }

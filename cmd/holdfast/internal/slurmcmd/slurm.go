@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -20,9 +21,12 @@ import (
 
 const (
 	// readAttempts outlast an election, within the ten seconds that Parsl allows a command.
-	readAttempts = 12
+	readAttempts = 11
 	// writeAttempts take about a minute.
 	writeAttempts = 60
+
+	// gcPercent spares most commands a collection, which would take a tenth of their time.
+	gcPercent = 400
 
 	// followedVersion is the Slurm whose formats these commands have. Clients parse it.
 	followedVersion = "22.05.8"
@@ -104,6 +108,7 @@ func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
 			return err
 		}
 	}
+	debug.SetGCPercent(gcPercent)
 	options := in.options + " " + connectionOptions
 	if !strings.Contains(options, "profile=") {
 		options += " profile="

@@ -5,10 +5,10 @@ cat >job.sh <<'END'
 greet() { echo "hello $1"; }
 export -f greet
 export file=mine output=mine
-srun -n1 bash -c 'greet $SLURM_STEP_ID; echo $file $output $SLURM_NTASKS $SLURM_PROCID'
-srun --ntasks=1 --unbuffered --output step-%s-%t --error step-errors sh -c 'echo out; echo err >&2'
-echo piped | srun -n 1 -l cat
-srun -n1 sh -c 'exit 5' 2>/dev/null
+srun -Q -n1 bash -c 'greet $SLURM_STEP_ID; echo $file $output $SLURM_NTASKS $SLURM_PROCID'
+srun --quiet --ntasks=1 --unbuffered --output step-%s-%t --error step-errors sh -c 'echo out; echo err >&2'
+echo piped | srun -Q -n 1 -l cat
+srun -Q -n1 sh -c 'exit 5' 2>/dev/null
 echo "exit $?"
 # Only two run at once.
 for n in 1 2 3 4; do
