@@ -44,6 +44,9 @@ func eachMessage(t *testing.T, visit func(file, text string)) {
 
 func addFlagNames(names map[string]bool, cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { names[f.Name] = true })
+	for _, name := range slurmOptions(cmd) {
+		names[name] = true
+	}
 	for _, child := range cmd.Commands() {
 		addFlagNames(names, child)
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,6 +17,7 @@ import (
 	"holdfast/chaos/docs"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/nodecmd"
+	"holdfast/cmd/holdfast/internal/slurmcmd"
 	"holdfast/node"
 )
 
@@ -205,10 +207,12 @@ func known(words []string) error {
 	if cmd == root || cmd.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
 		return errors.New("no such command")
 	}
-	if cmd.Parent().Name() == "slurm" { // these read Slurm's options themselves
-		return nil
-	}
 	return flagsOf(cmd, rest)
+}
+
+// slurmOptions returns the long and short names of the options that a command reads itself.
+func slurmOptions(cmd *cobra.Command) []string {
+	return strings.Fields(strings.NewReplacer("|", " ", "=", " ").Replace(cmd.Annotations[slurmcmd.OptionsKey]))
 }
 
 // flagsOf checks names alone: values may be the shell's to make.
@@ -216,6 +220,7 @@ func flagsOf(cmd *cobra.Command, words []string) error {
 	for _, w := range words {
 		name, _, _ := strings.Cut(w, "=")
 		switch {
+		case slices.Contains(slurmOptions(cmd), strings.TrimLeft(name, "-")):
 		case strings.HasPrefix(name, "--"):
 			if cmd.Flags().Lookup(name[2:]) == nil && cmd.InheritedFlags().Lookup(name[2:]) == nil && name != "--help" {
 				return fmt.Errorf("no flag %s", name)

@@ -35,6 +35,9 @@ const (
 	connectionOptions = "addr= token-file= ca-pin= ca-cert= system-roots socket= namespace= json"
 )
 
+// OptionsKey names the annotation with a command's options, which are not cobra's flags. They are in the form of slurm.NewParser.
+const OptionsKey = "slurm options"
+
 // command is one of Slurm's.
 type command struct {
 	use, short, long, example string
@@ -81,6 +84,7 @@ func Arguments(argv []string) []string {
 func (c command) cobra(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: c.use, Short: c.short, Long: c.short + ".\n\n" + c.long, Example: c.example,
+		Annotations:        map[string]string{OptionsKey: c.options},
 		DisableFlagParsing: true, DisableFlagsInUseLine: true,
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // the root's checks are for holdfast's flags
 		RunE: func(cmd *cobra.Command, args []string) error {
