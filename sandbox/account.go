@@ -247,7 +247,11 @@ func (a *HostAccount) resolve(dir string) (real, mount string, _ error) {
 	found := make(chan [2]string, 1)
 	_, _, err := openInTime(Mount{Source: dir}, func() (int, bool, error) {
 		return -1, false, a.call(func() error {
-			real, err := filepath.EvalSymlinks(dir + "/")
+			// Unlike EvalSymlinks, this reports a loop of links as ELOOP.
+			if _, err := os.Stat(dir + "/"); err != nil {
+				return err
+			}
+			real, err := filepath.EvalSymlinks(dir)
 			if err != nil {
 				return err
 			}
@@ -260,7 +264,7 @@ func (a *HostAccount) resolve(dir string) (real, mount string, _ error) {
 	case err == nil:
 		paths := <-found
 		return paths[0], paths[1], nil
-	case blamesPath(err):
+	case blamesPath(err), errors.Is(err, unix.ELOOP):
 		return "", "", nil
 	}
 	return "", "", fmt.Errorf("look for the hidden directory %s: %w", dir, err)

@@ -110,8 +110,8 @@ func TestAccountHidesDirectories(t *testing.T) {
 	if o := runSpec(t, r, spec); o.stdout != "tokentoken" {
 		t.Fatalf("without hiding: %s", o)
 	}
-	mustDo(t, os.Remove(signIn+"/config.yaml"))
-	a.Hidden = []string{a.Home + "/.config/holdfast", a.Home + "/missing", signIn}
+	mustDo(t, os.Remove(signIn+"/config.yaml"), os.Symlink("loop", a.Home+"/loop"))
+	a.Hidden = []string{a.Home + "/.config/holdfast", a.Home + "/missing", a.Home + "/loop", signIn}
 	if o := runSpec(t, r, spec); o.stdout != "" || !strings.Contains(o.stderr, "Read-only") {
 		t.Errorf("%s", o)
 	}
