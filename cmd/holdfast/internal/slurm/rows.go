@@ -141,11 +141,6 @@ func (r *Row) Number() int64 { return Number(r.Job.ID) }
 // IsArray reports whether the row is part of an array.
 func (r *Row) IsArray() bool { return r.Job.Steps[0].Array }
 
-// Unfinished reports whether squeue shows the row by default.
-func (r *Row) Unfinished() bool {
-	return r.State == Pending || r.State == Running || r.State == Completing
-}
-
 // ID is the form that commands show and take, such as 12, 12_3 or 12_[4-9%2].
 func (r *Row) ID() string {
 	switch {

@@ -49,7 +49,7 @@ func (in *invocation) scancel(ctx context.Context) error {
 	}
 	selects := slices.Concat(filter.Users, filter.Names, filter.Partitions, filter.States, filter.Accounts, filter.Nodes)
 	if len(refs) == 0 && len(selects) == 0 && !in.given.Has("me") {
-		return errors.New("No job identification provided") //lint:ignore ST1005 these are Slurm's words
+		return errNoJob
 	}
 	signal, err := slurm.SignalName(cmp.Or(in.given.Value("signal"), "KILL"))
 	if err != nil {

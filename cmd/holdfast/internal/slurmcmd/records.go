@@ -16,8 +16,6 @@ import (
 // idsPerRequest is the API's limit.
 const idsPerRequest = 200
 
-var errUnknownJob = errors.New("Invalid job id specified") //lint:ignore ST1005 clients match Slurm's words
-
 // records never returns a part of the list, which would look like jobs that have ended.
 func (in *invocation) records(ctx context.Context, f client.JobRecordFilter) (records []client.JobRecord, err error) {
 	f.Label = slurm.Label

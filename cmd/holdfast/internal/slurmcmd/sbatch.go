@@ -75,7 +75,7 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	}
 	job, err := in.api.SubmitJob(ctx, *spec)
 	if err != nil {
-		return fmt.Errorf("Batch job submission failed: %w", err) //lint:ignore ST1005 clients match Slurm's words
+		return fmt.Errorf("%w: %w", errSubmission, err)
 	}
 	switch {
 	case s.Options.Has("parsable"):

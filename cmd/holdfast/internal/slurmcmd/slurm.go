@@ -38,6 +38,17 @@ const (
 // OptionsKey names the annotation with a command's options, which are not cobra's flags. They are in the form of slurm.NewParser.
 const OptionsKey = "slurm options"
 
+// slurmError has Slurm's own words, which clients match.
+type slurmError string
+
+func (e slurmError) Error() string { return string(e) }
+
+const (
+	errUnknownJob slurmError = "Invalid job id specified"
+	errNoJob      slurmError = "No job identification provided"
+	errSubmission slurmError = "Batch job submission failed"
+)
+
 // command is one of Slurm's.
 type command struct {
 	use, short, long, example string
