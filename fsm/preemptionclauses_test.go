@@ -151,6 +151,25 @@ func TestPreemptionTakesAWholeBatchAndKeepsItsUpdate(t *testing.T) {
 	}
 }
 
+func TestVictimStaysPreemptedWhenItsJobIsUpdated(t *testing.T) {
+	for name, update := range map[string]UpdateJob{
+		"a hold":     {ID: 1, Steps: []int{0}, Held: new(true)},
+		"new limits": {ID: 1, Steps: []int{0}, Limits: TaskLimits{CPUMillis: 3000}},
+	} {
+		r := newJobRig(t, Limits{})
+		r.submitArrayAs("alice", 1, r.wholeNode(true))
+		const victim = 1
+		r.assign(victim, 1, "w")
+		if !r.claim(r.submit(r.wholeNode(false)), victim) {
+			t.Fatal("the claim is refused")
+		}
+		r.ok(CmdUpdateJob, update)
+		if recalls := r.s.Recalls("w"); len(recalls) != 1 || !recalls[0].Preempt {
+			t.Errorf("after %s, the worker is no longer told to stop the victim: %+v", name, recalls)
+		}
+	}
+}
+
 func TestHeldJobGivesUpItsClaim(t *testing.T) {
 	r := newJobRig(t, Limits{})
 	victim := r.started(r.wholeNode(true))
