@@ -106,6 +106,18 @@ func TestManifestsOfNestedDirectories(t *testing.T) {
 	expect(outer, inner, "out/d/0", "out/d/1")
 }
 
+func TestReplacingALeftoverKeepsTheManifestOfALaterTask(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.publish(r.start(false), filesOf(t, map[string]string{"d/leftover": "first"}))
+	r.publish(r.start(false), filesOf(t, map[string]string{"result": "second"}))
+	manifest, _ := r.bucket.Get("out/" + ManifestName)
+
+	r.publish(r.start(false, into(testURL+"d/")), filesOf(t, map[string]string{"leftover": "third"}))
+	r.expect("d/leftover", "third")
+	r.expect(ManifestName, string(manifest))
+}
+
 func TestEarlierResultsAreNamed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
