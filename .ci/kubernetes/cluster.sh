@@ -121,6 +121,6 @@ start_kubernetes() {
   daemon kube-controller-manager "${alone[@]}" \
     --controllers statefulset,deployment,replicaset,endpoint,endpointslice,disruption,persistentvolume-binder,pvc-protection
   start_node
-  add_volumes volume{1..7}
+  add_volumes volume{1..9} # none is used twice: three at first, then one, two and three replacements
   within 300 kubectl wait --for condition=Ready node/vm
 }
