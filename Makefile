@@ -189,6 +189,10 @@ lint-examples: ## Lint and type-check the Python package, and the examples for M
 	@EXAMPLES=e2b .ci/mcp-examples
 	@.ci/lint-python
 
+.PHONY: lint-shell
+lint-shell: ## Check the shell programs of Slurm jobs with ShellCheck
+	@.ci/lint-shell
+
 .PHONY: lint-workflows
 lint-workflows: ## Check the GitHub workflows with actionlint
 	@.ci/lint-workflows

@@ -31,11 +31,16 @@ def square(n: int) -> int:
 
 executor = submitit.AutoExecutor(folder="logs")
 assert executor.cluster == "slurm", executor.cluster
-executor.update_parameters(timeout_min=60, slurm_partition="spare", mem_gb=0.25, slurm_array_parallelism=2)
+executor.update_parameters(
+    timeout_min=60, slurm_partition="spare", mem_gb=0.25, slurm_array_parallelism=2
+)
 
 training = executor.submit(Training())
 await_file("training")
-subprocess.run(["sbatch", "--wait", "--array=1-3", "--output=/dev/null", "--wrap=sleep 3"], check=True)
+subprocess.run(
+    ["sbatch", "--wait", "--array=1-3", "--output=/dev/null", "--wrap=sleep 3"],
+    check=True,
+)
 assert training.result() == 2, training.stdout()
 
 squares = executor.map_array(square, range(6))
