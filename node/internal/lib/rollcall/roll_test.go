@@ -42,6 +42,8 @@ func TestSettled(t *testing.T) {
 		{"vVV", enough, false, false, false},
 		{"RVR", enough, false, false, false},
 		{"CVV", enough, false, false, false},
+		{"VVVCV", enough, false, true, false},
+		{"VVVC", enough, false, false, false},
 		{"RVVv", enough, false, false, false},
 		{"VVVv", enough, false, false, false},
 		{"VVVc", enough, false, false, false},

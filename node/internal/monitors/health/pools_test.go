@@ -110,12 +110,13 @@ func TestPoolMetricsCountRunningWork(t *testing.T) {
 	for i := range nodes {
 		nodes[i].UsedCPUMillis, nodes[i].UsedMemoryBytes = 500, 64
 	}
+	nodes = append(nodes, nodes...) // two workers
 	got := map[string]float64{}
 	poolMetrics(pools.All(r.State.State), nodes, func(d *prometheus.Desc, value float64, labels ...string) {
 		got[metricName.FindString(d.String())+" "+labels[0]] = value
 	})
 	want := map[string]float64{
-		"holdfast_pool_used_cpus spot": 0.5, "holdfast_pool_used_memory_bytes spot": 64,
+		"holdfast_pool_used_cpus spot": 1, "holdfast_pool_used_memory_bytes spot": 128,
 		"holdfast_pool_used_cpus other": 0, "holdfast_pool_used_memory_bytes other": 0,
 	}
 	if !maps.Equal(got, want) {
