@@ -129,13 +129,13 @@ func (b *builder) build() *client.JobSpec {
 	b.chooseDevices()
 	b.chooseCPUs()
 	b.chooseMemory()
-	b.chooseDisk()
 	b.chooseTime()
 	b.chooseArray()
 	b.chooseSignal()
 	b.chooseRequeue()
 	b.choosePriority()
 	b.choosePaths()
+	b.chooseDisk()
 	if b.err != nil {
 		return nil // before the requests for dependencies
 	}

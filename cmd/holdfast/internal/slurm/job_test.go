@@ -99,7 +99,7 @@ func TestRefusalsNameTheirLine(t *testing.T) {
 	for _, directives := range []string{
 		"-N 2", "-n 8 --ntasks-per-node=4", "-w a,b", "-w b", "hetjob", "--begin=16:00", "--container-image=x", "--deadline=now",
 		"-d afternotok:1", "-d after:1", "-d afterok:1?afterok:2", "-d afterok:", "-C a|b", "-C amd", "-p old", "-c 17", "--mem=65G", "--gres=gpu",
-		"-p gpu -G a100:1", "-p gpu -t 2:00:00", "-p gpu --no-requeue", "--mem-per-gpu=1G", "--mem=1 --mem-per-cpu=1", "-a 1-2000000", "-a 1%x",
+		"-p gpu -G a100:1", "-p gpu -t 2:00:00", "-p gpu -t 0", "-p gpu --no-requeue", "--mem-per-gpu=1G", "--mem=1 --mem-per-cpu=1", "-a 1-2000000", "-a 1%x",
 		"-o /tmp/log", "-o /apps/log", "-p gpu -o /home/ada/log", "-e ../../log", "--signal=X", "--ti=5", "--nosuch", "stray", "-J 'a",
 	} {
 		if _, _, err := jobOf("#SBATCH " + directives); err == nil || !strings.HasPrefix(err.Error(), "job.sh:2: ") {

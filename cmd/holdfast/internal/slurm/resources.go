@@ -206,13 +206,22 @@ func (b *builder) chooseMemory() {
 	b.narrow(kinds, "has "+sizeText(mib)+" of memory", func(n client.PartitionNode) bool { return n.MemoryBytes >= mib*mebibyte })
 }
 
+// chooseDisk needs the mounts. A disk also gives a task /work, which many sites use for shared files.
 func (b *builder) chooseDisk() {
-	if o, ok := b.Options.Last("tmp"); ok {
-		mib, err := parseSize(o.Value)
-		b.check(o, err)
-		if mib > 0 {
-			b.step.DiskBytes = max(mib, minMemoryMiB) * mebibyte
-		}
+	sharesWork := slices.ContainsFunc(b.step.Mounts, func(m client.Mount) bool { return within(m.Target, "/work") })
+	b.set("shares_work", strconv.FormatBool(sharesWork))
+	o, ok := b.Options.Last("tmp")
+	if !ok {
+		return
+	}
+	mib, err := parseSize(o.Value)
+	b.check(o, err)
+	switch {
+	case mib == 0:
+	case sharesWork:
+		b.warnings = append(b.warnings, o.String()+": a job that uses /work cannot have a disk, so its /tmp is in memory and holds half of --mem")
+	default:
+		b.step.DiskBytes = max(mib, minMemoryMiB) * mebibyte
 	}
 }
 
