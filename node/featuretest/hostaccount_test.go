@@ -85,6 +85,7 @@ func TestHostAccount(t *testing.T) {
 	t.Run("runs as its owner", lab.testRuns)
 	t.Run("waits for a node", lab.testPlacement)
 	t.Run("is closed to others", lab.testOthers)
+	t.Run("guards distant inputs", lab.testDistantInputs)
 	t.Run("follows its binding", lab.testChanges)
 }
 
@@ -197,6 +198,20 @@ func (lab *accountLab) testOthers(t *testing.T) {
 	accessMust(helpdesk.UpdateUser(ctx, "bob", reset))(t)
 	loginWant(t, client.CodeForbidden, loginErr(helpdesk.UpdateUser(ctx, "ada", reset)))
 	loginWant(t, client.CodeForbidden, loginErr(helpdesk.UpdateUser(ctx, "bob", client.UserUpdate{HostAccount: &lab.account})))
+}
+
+// An input reaches the account through any number of jobs that have none.
+func (lab *accountLab) testDistantInputs(t *testing.T) {
+	ctx := t.Context()
+	inputs := []client.Input{{Name: "data", Blob: accessMust(lab.ada.Upload(ctx, nil, blob.Bytes([]byte("a"))))(t)[0].Digest}}
+	finish := func(spec client.TaskSpec, needs ...string) string {
+		job := accessMust(lab.ada.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{{TaskSpec: spec, Needs: needs}}}))(t)
+		return accessMust(lab.ada.WaitJob(ctx, job.ID, nil))(t).ID
+	}
+	plain := client.TaskSpec{Command: []string{"true"}, Inputs: inputs}
+	first := finish(plain)
+	finish(lab.spec("true"), finish(plain, first))
+	loginWant(t, client.CodeForbidden, loginErr(lab.Admin.RerunJob(ctx, first, client.JobRerun{All: true, Inputs: inputs})))
 }
 
 func (lab *accountLab) testChanges(t *testing.T) {
