@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -299,12 +300,17 @@ func (s *Session) readWithin(timeout time.Duration) (f frame, err error) {
 	return f, err
 }
 
+// readFull allows each ChunkBytes the time of a frame, because many sessions may share a slow link.
 func (s *Session) readFull(b []byte) error {
-	if err := s.conn.SetReadDeadline(time.Now().Add(outageTimeout)); err != nil {
-		return err
+	for piece := range slices.Chunk(b, ChunkBytes) {
+		if err := s.conn.SetReadDeadline(time.Now().Add(outageTimeout)); err != nil {
+			return err
+		}
+		if _, err := io.ReadFull(s.conn, piece); err != nil {
+			return err
+		}
 	}
-	_, err := io.ReadFull(s.conn, b)
-	return err
+	return nil
 }
 
 // Streams carries a session's data. Every field is optional.

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"holdfast/client"
 	"holdfast/client/poll"
@@ -129,6 +131,54 @@ func TestBadRawOutputEndsTheSession(t *testing.T) {
 		if !errors.Is(err, c.want) || session.pools.largeBuffers.Used() != 0 {
 			t.Errorf("%s: %v, with %d buffers in use", name, err, session.pools.largeBuffers.Used())
 		}
+	}
+}
+
+// receiveStderr runs a command whose node sends data as raw stderr, with a pause before each ChunkBytes.
+func receiveStderr(t *testing.T, server *pools, data []byte, pause time.Duration) (stderr []byte, _ error) {
+	ours, theirs := net.Pipe()
+	sent := make(chan struct{})
+	defer func() { <-sent }()
+	go func() {
+		defer close(sent)
+		defer theirs.Close()
+		_ = rpc.ReadFrame(theirs, new(Request))                                 // the reader reports a failure
+		_ = rpc.WriteFrame(theirs, frame{RawBytes: len(data), RawStderr: true}) // likewise
+		for piece := range slices.Chunk(data, ChunkBytes) {
+			time.Sleep(pause)
+			_, _ = theirs.Write(piece) // likewise
+		}
+		_ = rpc.WriteFrame(theirs, frame{Output: client.ExecOutput{Result: &client.ExecResult{}}}) // likewise
+	}()
+	session := &Session{conn: ours, pools: server, namespace: "team"}
+	_, err := session.Run(t.Context(), Request{Op: OpExec}, Streams{Output: func(out client.ExecOutput) error {
+		stderr = append(stderr, out.Stderr...)
+		return nil
+	}})
+	return stderr, err
+}
+
+func TestRawStderrStaysStderrInASmallBuffer(t *testing.T) {
+	server := newPools(0)
+	for err := error(nil); err == nil; {
+		_, err = server.largeBuffers.TryTake(share.Claim{Namespace: "team"})
+	}
+	data := make([]byte, 2*ChunkBytes+77)
+	rand.Read(data)
+	got, err := receiveStderr(t, server, data, 0)
+	if err != nil || !bytes.Equal(got, data) {
+		t.Errorf("stderr has %d bytes, want the %d that were sent: %v", len(got), len(data), err)
+	}
+}
+
+func TestRawOutputOutlastsASlowLinkButNotASilentOne(t *testing.T) {
+	for pause, want := range map[time.Duration]error{outageTimeout - time.Second: nil, outageTimeout + time.Second: ErrLost} {
+		synctest.Test(t, func(t *testing.T) {
+			_, err := receiveStderr(t, newPools(0), make([]byte, largeChunkBytes), pause)
+			if !errors.Is(err, want) {
+				t.Errorf("with %v for each piece: got %v, want %v", pause, err, want)
+			}
+		})
 	}
 }
 
