@@ -127,6 +127,9 @@ func TestAccountHidesDirectories(t *testing.T) {
 
 func TestOwnerWritesToDirectoriesOfOtherGroups(t *testing.T) {
 	if !hasSharedIDs() {
+		if os.Getenv("CI") == "true" {
+			t.Fatal("CI must run the sandbox's tests with all of the host's groups")
+		}
 		t.Skip("this user namespace has only some of the host's groups")
 	}
 	r := testRuntime(t, 0)
