@@ -212,7 +212,8 @@ func WriteAccounting(out io.Writer, options Options, rows []Row) error {
 	}
 	for _, r := range rows {
 		writeRow(r)
-		if r.isBatch = !options.Has("allocations") && !r.start().IsZero(); r.isBatch {
+		r.isBatch = !options.Has("allocations") && !r.start().IsZero()
+		if r.isBatch {
 			writeRow(r)
 		}
 	}
