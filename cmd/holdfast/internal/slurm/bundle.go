@@ -133,7 +133,9 @@ func (b *builder) exported() []string {
 	return slices.DeleteFunc(environ, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		_, described := b.env[name]
-		return name == "" || described || strings.HasPrefix(name, "HOLDFAST_") || slices.Contains(localVariables, name)
+		assigned := slices.Contains(items, variable)
+		local := slices.Contains(localVariables, name) && !assigned
+		return name == "" || described || strings.HasPrefix(name, "HOLDFAST_") || local
 	})
 }
 

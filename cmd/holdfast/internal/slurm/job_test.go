@@ -179,6 +179,7 @@ func TestEnvironmentAndScriptAreOnlyInSecrets(t *testing.T) {
 		"":                            {"KEY=private", "OTHER=1", "BASH_FUNC_module%%=() { :; }"},
 		`--export="ALL,A='private,'"`: {"KEY=private", "OTHER=1", "BASH_FUNC_module%%=() { :; }", "A=private,"},
 		"--export=KEY,HOLDFAST_TOKEN": {"LOGIN=1", "KEY=private"},
+		"--export=USER=db":            {"LOGIN=1", "USER=db"},
 		"--export=NONE":               {"LOGIN=1"},
 	} {
 		job, _, err := jobOf("#SBATCH " + export + "\necho private")
