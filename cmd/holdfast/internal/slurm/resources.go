@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -114,6 +115,11 @@ func (b *builder) chooseDevices() {
 	if gpus := b.step.Devices["gpu"]; gpus > 0 {
 		b.env["SLURM_GPUS_ON_NODE"] = itoa(gpus)
 	}
+	var counts []string
+	for _, kind := range slices.Sorted(maps.Keys(b.step.Devices)) {
+		counts = append(counts, kind+"="+itoa(b.step.Devices[kind]))
+	}
+	b.set("devices", strings.Join(counts, " "))
 	b.narrow([]string{"gres", "gpus", "gpus-per-node", "gpus-per-task"}, "has these devices: "+b.step.Devices.String(), func(n client.PartitionNode) bool {
 		for kind, units := range b.step.Devices {
 			if n.Devices[kind] < units {
