@@ -62,6 +62,7 @@ func (b *builder) pack() {
 		{"environment", strings.Join(append(environ, ""), "\x00")},
 		{"common", runtimeFile("common")}, {"job", runtimeFile("job")},
 		{"bin/srun", runtimeFile("srun")}, {"bin/scontrol", runtimeFile("scontrol")},
+		{"refused", "\n"}, {"requeue", "\n"}, {"cancel", "\n"}, // each reserves a block for mark in runtime/common
 	}
 	if b.Interactive {
 		files = append(files, [2]string{"step", runtimeFile("step")}, [2]string{"slurm_script", runtimeFile("allocation")})
