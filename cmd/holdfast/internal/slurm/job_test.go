@@ -61,6 +61,7 @@ func TestDirectivesBecomeASpec(t *testing.T) {
 		"":                                  {fmt.Sprintf(`"cpu_millis":1000,"memory_bytes":%d`, 2*gib), `"work_dir":"/lab/run"`, `"retry_exit_codes":[213]`},
 		"-n 2 -c 3 --mem-per-cpu=1G":        {fmt.Sprintf(`"cpu_millis":6000,"memory_bytes":%d`, 6*gib), `"SLURM_NTASKS":"2"`},
 		"--exclusive --mem=0":               {fmt.Sprintf(`"cpu_millis":8000,"memory_bytes":%d`, 16*gib)},
+		"--exclusive --mem=32G":             {`"cpu_millis":16000`},
 		"-c 12 --mem=0":                     {fmt.Sprintf(`"memory_bytes":%d`, 64*gib)},
 		"-t 2-0:00":                         {`"run":"48h0m0s"`},
 		"-t 1:30 -N 1-4":                    {`"run":"2m0s"`},

@@ -163,6 +163,9 @@ func (b *builder) chooseCPUs() {
 	b.narrow([]string{"cpus-per-task", "ntasks", "ntasks-per-node", "mincpus", "cpus-per-gpu"}, fmt.Sprintf("has %d CPUs", b.cpus),
 		func(n client.PartitionNode) bool { return n.CPUMillis >= b.cpus*1000 })
 	if b.Options.Has("exclusive") {
+		if mib, err := parseSize(b.Options.Value("mem")); err == nil {
+			b.requireMemory([]string{"mem"}, mib)
+		}
 		b.cpus = max(b.cpus, b.least(func(n client.PartitionNode) int64 { return n.CPUMillis / 1000 }))
 	}
 	b.step.Resources.CPUMillis = int(min(b.cpus, 1<<20)) * 1000
@@ -209,7 +212,11 @@ func (b *builder) chooseMemory() {
 	}
 	mib = min(max(mib, minMemoryMiB), 1<<30)
 	b.step.Resources.MemoryBytes = mib * mebibyte
-	b.narrow(kinds, "has "+sizeText(mib)+" of memory", func(n client.PartitionNode) bool { return n.MemoryBytes >= mib*mebibyte })
+	b.requireMemory(kinds, mib)
+}
+
+func (b *builder) requireMemory(options []string, mib int64) {
+	b.narrow(options, "has "+sizeText(mib)+" of memory", func(n client.PartitionNode) bool { return n.MemoryBytes/mebibyte >= mib })
 }
 
 // chooseDisk needs the mounts. A disk also gives a task /work, which many sites use for shared files.
