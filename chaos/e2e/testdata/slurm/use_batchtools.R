@@ -1,6 +1,7 @@
-# Maps a function through batchtools, while the leader is killed. The directive for mail gives a warning,
-# which batchtools would take for a part of the job's ID.
+# Maps a function through batchtools, while the leader is killed. The directive for mail and the PATH give warnings,
+# which batchtools must not take for a part of the job's ID.
 library(batchtools)
+Sys.setenv(PATH = paste0("/var:", Sys.getenv("PATH")))
 writeLines(c(
   "#!/bin/bash",
   "#SBATCH --job-name=<%= job.name %> --output=<%= log.file %> --time=10 --mem=400 --mail-type=END",

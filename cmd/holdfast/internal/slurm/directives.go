@@ -167,22 +167,30 @@ func namesIn(options string) (names []string) {
 	return names
 }
 
-// checkSupported refuses what would change the result, and warns of what is ignored.
-func checkSupported(options Options) (warnings []string, err error) {
+// checkSupported refuses what would change the result.
+func checkSupported(options Options) error {
 	if o, ok := options.Last(namesIn(unsupported)...); ok {
-		return nil, o.Errorf("this option is not supported")
+		return o.Errorf("this option is not supported")
 	}
 	if o, ok := options.Last("begin"); ok && !strings.EqualFold(o.Value, "now") {
-		return nil, o.Errorf("a job cannot wait for a time: use --hold and scontrol release, or holdfast schedule")
+		return o.Errorf("a job cannot wait for a time: use --hold and scontrol release, or holdfast schedule")
 	}
+	return nil
+}
+
+// Notices returns the warnings about what is ignored without changing the job's result.
+func (s *Submission) Notices() (warnings []string) {
 	var unused []string
 	for _, name := range namesIn(ignored) {
-		if options.Has(name) {
+		if s.Options.Has(name) {
 			unused = append(unused, "--"+name)
 		}
 	}
 	if len(unused) > 0 {
 		warnings = append(warnings, "these options have no effect here: "+strings.Join(unused, ", "))
 	}
-	return warnings, nil
+	if s.Script != nil {
+		warnings = append(warnings, s.Script.Warnings...)
+	}
+	return warnings
 }

@@ -77,8 +77,7 @@ func (b *builder) set(name, value string) { b.settings = append(b.settings, name
 
 // Job returns the job, and warnings for its submitter. Of several partitions it takes the first that fits.
 func (s *Submission) Job() (*client.JobSpec, []string, error) {
-	warnings, err := checkSupported(s.Options)
-	if err != nil {
+	if err := checkSupported(s.Options); err != nil {
 		return nil, nil, err
 	}
 	if s.Cluster.HostAccount == nil {
@@ -89,7 +88,7 @@ func (s *Submission) Job() (*client.JobSpec, []string, error) {
 		return nil, nil, err
 	}
 	for _, p := range partitions {
-		b := &builder{Submission: s, partition: p, env: map[string]string{}, warnings: slices.Clip(warnings)}
+		b := &builder{Submission: s, partition: p, env: map[string]string{}}
 		job := b.build()
 		if b.err == nil {
 			return job, b.warnings, nil
@@ -172,7 +171,6 @@ func (b *builder) checkScript() {
 	if b.Script == nil {
 		return
 	}
-	b.warnings = slices.Concat(b.warnings, b.Script.Warnings)
 	switch foreign := b.Script.foreign; {
 	case foreign == nil || b.Options.Has("ignore-pbs"):
 	case len(b.Script.Options) == 0:

@@ -129,7 +129,12 @@ func TestOnlyACertainLaunchOfSeveralTasksIsRefused(t *testing.T) {
 }
 
 func TestWhatIsIgnoredGivesAWarning(t *testing.T) {
-	_, warnings, err := jobOf("#SBATCH --mail-type=END -A lab\n#PBS -N x\ntrue\n#SBATCH -N 2")
+	s, err := submission("#SBATCH --mail-type=END -A lab\n#PBS -N x\ntrue\n#SBATCH -N 2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, warnings, err := s.Job()
+	warnings = append(warnings, s.Notices()...)
 	text := strings.Join(warnings, "\n")
 	if err != nil || !strings.Contains(text, "--mail-type, --account") || !strings.Contains(text, "job.sh:3: #PBS") || !strings.Contains(text, "job.sh:5: ") {
 		t.Errorf("got %q, %v", warnings, err)

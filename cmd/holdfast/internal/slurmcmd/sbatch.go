@@ -1,6 +1,7 @@
 package slurmcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ func (in *invocation) sbatch(ctx context.Context) error {
 		return err
 	}
 	if s.Options.Has("test-only") {
-		in.warnAll(s, warnings, nil)
+		in.warnAll(s, warnings)
 		step := spec.Steps[0]
 		fmt.Fprintf(in.Err, "sbatch: Job would use %d processors in partition %s\n", step.Resources.CPUMillis/1000, step.Labels[slurm.Label])
 		return nil
@@ -77,28 +78,37 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errSubmission, err)
 	}
+	warnings = append(warnings, serverWarnings(job)...)
 	switch {
 	case s.Options.Has("parsable"):
 		fmt.Fprintln(in.Out, slurm.Number(job.ID))
-	case !s.Options.Has("quiet"):
+	case s.Options.Has("quiet"):
+	case len(warnings) > 0 && sharesPipe(os.Stdout, os.Stderr):
+		// batchtools splits all the output at spaces, so one must follow the ID. Slurm has this form too.
+		fmt.Fprintln(in.Out, "Submitted batch job", slurm.Number(job.ID), "on cluster", slurm.ClusterName)
+	default:
 		fmt.Fprintln(in.Out, "Submitted batch job", slurm.Number(job.ID))
 	}
-	in.warnAll(s, warnings, job)
+	in.warnAll(s, warnings)
 	if s.Options.Has("wait") {
 		return in.awaitEnd(ctx, job.ID)
 	}
 	return nil
 }
 
-// warnAll adds what the server knows, above all if no node can run the job.
-func (in *invocation) warnAll(s *slurm.Submission, warnings []string, job *client.Job) {
-	if s.Options.Has("quiet") {
-		warnings = nil
+// serverWarnings says above all if no node can run the job.
+func serverWarnings(job *client.Job) []string {
+	warnings := slices.Clone(job.Warnings)
+	if why := job.Steps[0].WaitingFor; why.Is(client.WaitNoNode) {
+		warnings = append(warnings, "the job waits: "+why.Text)
 	}
-	if job != nil {
-		warnings = slices.Concat(warnings, job.Warnings)
-		if why := job.Steps[0].WaitingFor; why.Is(client.WaitNoNode) {
-			warnings = append(warnings, "the job waits: "+why.Text)
+	return warnings
+}
+
+func (in *invocation) warnAll(s *slurm.Submission, warnings []string) {
+	if !s.Options.Has("quiet") {
+		for _, notice := range s.Notices() {
+			in.notice("%s", notice)
 		}
 	}
 	for _, warning := range warnings {
@@ -159,7 +169,11 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
 	s.Home, _ = in.Env("HOME")
 	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), resolveDir
-	s.LoginEnviron = func() []string { return in.loginEnviron(ctx) }
+	var loginErr error
+	s.LoginEnviron = func() (environ []string) {
+		environ, loginErr = in.loginEnviron(ctx)
+		return environ
+	}
 	s.Task = func(ref slurm.Ref) (string, error) { return in.taskOf(ctx, ref) }
 	s.Namesakes = func(name string) ([]string, error) { return in.namesakes(ctx, name) }
 	if err := in.connect(); err != nil {
@@ -170,6 +184,9 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	}
 	if spec, warnings, err = s.Job(); err != nil {
 		return nil, nil, err
+	}
+	if loginErr != nil {
+		warnings = append(warnings, loginErr.Error())
 	}
 	clispec.UseHostAccount(&spec.Steps[0].TaskSpec)
 	data := in.localData()
@@ -211,7 +228,7 @@ func resolveDir(dir string) (string, error) {
 }
 
 // loginEnviron asks a login shell here, as Slurm asks one on the node. Without one, the job has a task's defaults.
-func (in *invocation) loginEnviron(ctx context.Context) []string {
+func (in *invocation) loginEnviron(ctx context.Context) ([]string, error) {
 	const marker = "\x00environment\x00" // a profile may print before it
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
@@ -226,9 +243,9 @@ func (in *invocation) loginEnviron(ctx context.Context) []string {
 	out, err := shell.Output()
 	_, variables, found := strings.Cut(string(out), marker)
 	if !found {
-		in.warn("the job lacks the variables of a login, because a login shell did not print them (%v)", err)
+		return nil, fmt.Errorf("the job lacks the variables of a login, because a login shell did not print them (%w)", cmp.Or(err, io.ErrUnexpectedEOF))
 	}
-	return strings.Split(variables, "\x00")
+	return strings.Split(variables, "\x00"), nil
 }
 
 func (in *invocation) taskOf(ctx context.Context, ref slurm.Ref) (string, error) {

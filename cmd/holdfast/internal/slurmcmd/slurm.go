@@ -189,11 +189,15 @@ func (in *invocation) report(ctx context.Context, err error) error {
 	return cli.Silently(cli.ExitFailure)
 }
 
-// warn is silent if a program reads both streams from one pipe. batchtools does, and takes any
-// further word for a job's ID.
 func (in *invocation) warn(format string, args ...any) {
+	fmt.Fprintf(in.Err, "%s: warning: %s\n", in.name(), cli.Clean(fmt.Sprintf(format, args...)))
+}
+
+// notice warns of what cannot change a result. It is silent if a program reads both streams from
+// one pipe, since that may take the text for a job's ID.
+func (in *invocation) notice(format string, args ...any) {
 	if !sharesPipe(os.Stdout, os.Stderr) {
-		fmt.Fprintf(in.Err, "%s: warning: %s\n", in.name(), cli.Clean(fmt.Sprintf(format, args...)))
+		in.warn(format, args...)
 	}
 }
 
@@ -229,8 +233,8 @@ func (in *invocation) tellWait(e client.RetryEvent) {
 	switch told := in.toldWait.Swap(true); {
 	case told:
 	case limited:
-		in.warn("waiting for your rate limit; an admin can raise it with the setting rate_limit.overrides")
+		in.notice("waiting for your rate limit; an admin can raise it with the setting rate_limit.overrides")
 	default:
-		in.warn("%v; trying again", e.Err)
+		in.notice("%v; trying again", e.Err)
 	}
 }

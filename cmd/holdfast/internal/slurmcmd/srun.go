@@ -49,7 +49,7 @@ func (in *invocation) srun(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	in.warnAll(s, warnings, job)
+	in.warnAll(s, append(warnings, serverWarnings(job)...))
 	result, err := in.runStep(ctx, job.ID)
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -112,7 +112,7 @@ func (in *invocation) awaitStart(ctx context.Context, id string) (task string, e
 		}
 		if !told && time.Since(begun) > time.Second {
 			told = true
-			in.warn("job %d queued and waiting for resources: %s", slurm.Number(id), cmp.Or(step.Reason, "it is starting"))
+			in.notice("job %d queued and waiting for resources: %s", slurm.Number(id), cmp.Or(step.Reason, "it is starting"))
 		}
 		return errors.New("it waits")
 	})
