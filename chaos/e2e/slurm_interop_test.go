@@ -7,6 +7,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -140,6 +141,14 @@ func userOfHoldfast(t *testing.T, ctx context.Context, nodes, cpus int, others .
 	if out, err := u.run(ctx, ".", "./holdfast slurm link bin"); err != nil {
 		t.Fatal(err, out)
 	}
+	// A job that is submitted before its node has registered gets a warning.
+	until(t, ctx, "idle nodes", func(ctx context.Context) error {
+		out, err := u.run(ctx, ".", "sinfo --noheader --Node --partition=batch --format=%T")
+		if out != strings.Repeat("idle\n", nodes) {
+			return errors.Join(errors.New(out), err)
+		}
+		return nil
+	})
 	return u, c
 }
 
