@@ -38,6 +38,7 @@ type Submission struct {
 	Host    string // the submitter's
 	Dir     string // of the submission
 	Home    string // the submitter's HOME, which may lead to the account's through a link
+	Now     time.Time
 	Umask   int
 	Environ []string // NAME=VALUE
 
@@ -267,6 +268,7 @@ func (b *builder) chooseRequeue() {
 		b.check(o, fmt.Errorf("partition %s is preemptible, so its jobs may run again: choose another", b.partition.Name))
 	}
 	if o.Name == "no-requeue" || b.Interactive {
+		b.set("submitted", itoa(b.Now.Unix()))
 		if !b.partition.Preemptible {
 			b.step.OnLost = "fail"
 		}
