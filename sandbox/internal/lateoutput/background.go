@@ -16,6 +16,8 @@ const (
 	busyTicks = 2
 	// settleTime is how long a process that is just starting has to finish, idle or get busy.
 	settleTime = 300 * time.Millisecond
+
+	advice = "let the command wait for it, or use --await-background"
 )
 
 // sorter kills the processes that a command has left, except for its filters.
@@ -59,6 +61,9 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 	}
 	if s.warning == "" {
 		s.warning = s.warn(others)
+	}
+	if s.warning == "" {
+		s.warning = s.warnOfParent(all)
 	}
 	if s.warning == "" && settled {
 		s.warning = s.warnOfJob(all)
@@ -109,7 +114,36 @@ func (s *sorter) sort(all map[int]process) (others []process) {
 			others = append(others, p)
 		}
 	}
+	before := len(s.filters)
+	for _, p := range others {
+		if s.awaitsFIFOReader(p, ordered) {
+			s.filters[p.pid] = true
+		}
+	}
+	if len(s.filters) > before {
+		return s.sort(all) // their parents and the readers of their output may be filters too
+	}
 	return others
+}
+
+// awaitsFIFOReader reports whether a process only waits for filters, of which one reads a named pipe.
+// The subshell of "(sort <fifo >tmp; mv tmp out) &" does. An anonymous pipe does not count, because
+// any background loop can have a pipeline whose first command has exited.
+func (s *sorter) awaitsFIFOReader(p process, all []process) (awaits bool) {
+	if p.active {
+		return false
+	}
+	isNamed := func(pipe string) bool { return !isAnonymousPipe(pipe) }
+	for _, child := range all {
+		if child.parent != p.pid || !p.olderThan(child) { // reused IDs could form a cycle
+			continue
+		}
+		if !s.filters[child.pid] {
+			return false
+		}
+		awaits = awaits || slices.ContainsFunc(child.reads, isNamed) || s.awaitsFIFOReader(child, all)
+	}
+	return awaits
 }
 
 // isSource reports whether a pipe's writer makes its reader part of a background job, as in
@@ -133,7 +167,6 @@ func (s *sorter) isSource(writer, reader process, all map[int]process) bool {
 
 // warn names a killed process whose work may be missed.
 func (s *sorter) warn(killed []process) string {
-	const advice = "let the command wait for it, or use --await-background"
 	for _, p := range killed {
 		for _, file := range p.files {
 			if s.isOutput(file) {
@@ -144,6 +177,19 @@ func (s *sorter) warn(killed []process) string {
 	for _, p := range killed {
 		if p.active {
 			return fmt.Sprintf("the background process %q was still busy when the command exited, and was killed; if its work matters, %s", p.name, advice)
+		}
+	}
+	return ""
+}
+
+// warnOfParent names a killed process that was idle only because it waited for a busy filter, as the
+// subshell of "(cat data | sort >tmp; mv tmp out) &" does.
+func (s *sorter) warnOfParent(all map[int]process) string {
+	for _, pid := range slices.Sorted(maps.Keys(all)) {
+		p := all[pid]
+		parent, killed := s.killed[p.parent]
+		if killed && s.filters[pid] && p.active {
+			return fmt.Sprintf("the background process %q was waiting for %q when the command exited, and was killed; if its work matters, %s", parent.name, p.name, advice)
 		}
 	}
 	return ""

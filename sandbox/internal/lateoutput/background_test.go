@@ -14,6 +14,7 @@ import (
 
 func TestOnlyFiltersAreSpared(t *testing.T) {
 	a, b := []string{"pipe:[1]"}, []string{"pipe:[2]"}
+	fifo := []string{"/tmp/fifo"}
 	for name, c := range map[string]struct {
 		left   []process
 		killed []int
@@ -22,6 +23,10 @@ func TestOnlyFiltersAreSpared(t *testing.T) {
 		"tool > >(gzip)":                {[]process{{pid: 3, reads: a}}, nil},
 		"tool > >(sleep 1; gzip)":       {[]process{{pid: 3, reads: a}, {pid: 4, parent: 3}}, nil},
 		"sort <fifo | gzip &":           {[]process{{pid: 3, reads: a, writes: b}, {pid: 4, reads: b}}, nil},
+		"(sort <fifo; mv) &":            {[]process{{pid: 3}, {pid: 4, parent: 3, reads: fifo}}, nil},
+		"(script fifo; echo) | gzip &":  {[]process{{pid: 3, writes: a}, {pid: 4, reads: a}, {pid: 5, parent: 3}, {pid: 6, parent: 5, reads: fifo}}, nil},
+		"(sort <fifo & solver) &":       {[]process{{pid: 3}, {pid: 4, parent: 3, reads: fifo}, {pid: 5, parent: 3}}, []int{3, 5}},
+		"a loop of pipelines":           {[]process{{pid: 3}, {pid: 4, parent: 3, reads: a}}, []int{3}},
 		"solver | sort &":               {[]process{{pid: 3, writes: a}, {pid: 4, reads: a}}, []int{3, 4}},
 		"the same, after IDs wrapped":   {[]process{{pid: 9, writes: a}, {pid: 4, startedAt: 1, reads: a}}, []int{9, 4}},
 		"solver > >(sort) &":            {[]process{{pid: 3, writes: a}, {pid: 4, parent: 3, reads: a}}, []int{3, 4}},
@@ -75,6 +80,17 @@ func TestWarningNamesWhatMayBeMissed(t *testing.T) {
 	}
 	if warning := s.warn([]process{{name: "idle", ticks: 100}}); warning != "" {
 		t.Errorf("no busy process: %q", warning)
+	}
+}
+
+func TestKilledParentOfABusyFilterIsNamed(t *testing.T) {
+	all := map[int]process{3: {pid: 3, name: "bash"}, 4: {pid: 4, parent: 3, name: "sort", active: true, reads: []string{"pipe:[1]"}}}
+	s := newSorter(Remains{})
+	for _, p := range s.sort(all) {
+		s.killed[p.pid] = p
+	}
+	if warning := s.warnOfParent(all); !strings.Contains(warning, `"bash" was waiting for "sort"`) {
+		t.Errorf("the warning is %q", warning)
 	}
 }
 
