@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client"
@@ -86,14 +87,25 @@ func (r *downloadRecord) add(step, dir, to string) {
 	})
 }
 
-// split divides a file or directory into what is unchanged since a download of a step, and the rest.
-func (r *downloadRecord) split(step, start string) (downloaded, others []string) {
+// isUnchanged reports whether a file is as a download of a step has left it.
+func (r *downloadRecord) isUnchanged(identity, file string) bool {
+	info, err := os.Lstat(file)
+	return err == nil && r.files[r.key(file)] == describeFile(identity, info)
+}
+
+// isFromOtherStep reports whether a file came from a step of another name, in whichever job.
+func (r *downloadRecord) isFromOtherStep(name, file string) bool {
+	recorded, known := r.files[r.key(file)]
+	return known && !strings.HasSuffix(recorded.Step, "/"+name)
+}
+
+// splitFiles divides a file or directory into what an earlier download has left, and the rest.
+func splitFiles(start string, isDownloaded func(file string) bool) (downloaded, others []string) {
 	_ = filepath.WalkDir(start, func(file string, entry fs.DirEntry, err error) error {
 		if err == nil && (entry.IsDir() || isClutter(entry.Name())) {
 			return nil
 		}
-		info, statErr := os.Lstat(file)
-		if err == nil && statErr == nil && r.files[r.key(file)] == describeFile(step, info) {
+		if err == nil && isDownloaded(file) {
 			downloaded = append(downloaded, file)
 		} else {
 			others = append(others, file)

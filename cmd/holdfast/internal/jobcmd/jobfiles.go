@@ -33,13 +33,14 @@ DIR/STEP/INDEX for an array. STEP is left out if there is only one, or with --st
 
 Files of the same names are overwritten. If another run's outputs would remain in
 those directories, the command stops and changes nothing. Other files get a warning.
---replace deletes both in the directories of steps and tasks. In DIR itself, it deletes
+--replace deletes both below DIR/STEP. In DIR/KEY and DIR/INDEX, it deletes only the
+step's earlier downloads and what matches its declared outputs. In DIR itself, it deletes
 only unchanged files that an earlier download of the same step has put there.`,
 		Example: "  holdfast job files j12 --to results\n  holdfast job files j13 --to results --replace",
 	}
 	var o filesOptions
 	c.Flags().StringVar(&o.dir, "to", "", "`directory` to download into (default the job's ID)")
-	c.Flags().BoolVar(&o.replace, "replace", false, "delete whatever else the directories of the job's steps and tasks hold")
+	c.Flags().BoolVar(&o.replace, "replace", false, "delete other runs' outputs, and whatever else is below DIR/STEP")
 	return onJobStep(a, c, func(ctx context.Context, cl *client.Client, j *client.Job, step string) error {
 		o.dir, o.step = cmp.Or(o.dir, j.ID), step
 		got, err := jobFiles(ctx, a, cl, j, o)

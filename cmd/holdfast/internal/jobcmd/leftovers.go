@@ -26,6 +26,9 @@ import (
 // it, what another run has left stops the download. The destination itself may hold anything of the
 // user's, so only what matches the declared outputs counts there, and it stops nothing. Of that,
 // --replace deletes only what is unchanged since an earlier download of the step.
+//
+// A task's directory directly in the destination, such as data/sample1, may be shared with the user
+// and with other steps. There --replace deletes only the outputs of other runs of the step.
 type leftovers struct {
 	client    *client.Client
 	job       *client.Job
@@ -92,7 +95,24 @@ func (l *leftovers) addShared(step, name string, mayDelete bool) {
 		l.kept = append(l.kept, name)
 		return
 	}
-	downloaded, others := l.record.split(stepIdentity(l.job, step), name)
+	l.deleteDownloaded(name, func(file string) bool { return l.record.isUnchanged(stepIdentity(l.job, step), file) })
+}
+
+// replaceInSharedTaskDir is for an extra entry of a task's directory that is directly in the destination.
+func (l *leftovers) replaceInSharedTaskDir(ctx context.Context, d taskDownload, entry string) {
+	byPattern := l.patternsSuffice(ctx, d.Step)
+	l.deleteDownloaded(filepath.Join(d.to, entry), func(file string) bool {
+		if l.record.isUnchanged(stepIdentity(l.job, d.Step), file) {
+			return true
+		}
+		name, _ := filepath.Rel(d.to, file) // it is below that
+		isOutput := byPattern && l.matcher(ctx, d.Step)(filepath.ToSlash(name))
+		return isOutput && !l.record.isFromOtherStep(d.Step, file)
+	})
+}
+
+func (l *leftovers) deleteDownloaded(name string, isDownloaded func(file string) bool) {
+	downloaded, others := splitFiles(name, isDownloaded)
 	l.toDelete = append(l.toDelete, downloaded...)
 	l.kept = append(l.kept, others...)
 }
@@ -120,6 +140,10 @@ func (l *leftovers) inTaskDir(ctx context.Context, d taskDownload) error {
 	for _, name := range extra {
 		if d.to == filepath.Clean(l.options.dir) {
 			l.inDestination(ctx, d, name)
+			continue
+		}
+		if l.options.replace && l.options.stepDir(l.job, d.Step) == filepath.Clean(l.options.dir) {
+			l.replaceInSharedTaskDir(ctx, d, name)
 			continue
 		}
 		outputs, _ := l.outputsAt(ctx, d.Step, d.to, name)
