@@ -2,7 +2,9 @@ package accesscmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -37,10 +39,43 @@ func (o owner) visit(ctx context.Context, cl *client.Client, stop bool) (*client
 		return cl.StopLeftovers(ctx, o.name)
 	case whole:
 		return cl.Leftovers(ctx, o.name)
-	case stop:
-		return cl.StopOwned(ctx, o.query())
 	}
-	return cl.ListOwned(ctx, o.query())
+	call := cl.ListOwned
+	if stop {
+		call = cl.StopOwned
+	}
+	l, err := call(ctx, o.query())
+	if o.kind == "user" && isUnknownRoute(err) {
+		return o.visitOlderServer(ctx, cl, stop)
+	}
+	return l, err
+}
+
+// isUnknownRoute goes by the text, because earlier releases have no code for it.
+func isUnknownRoute(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path: GET /openapi.json")
+}
+
+var errCannotNarrow = errors.New("nothing was stopped, because this server's release cannot limit --stop to one namespace")
+
+// visitOlderServer lists all of a user's leftovers. It stops them only if none is outside the namespace.
+func (o owner) visitOlderServer(ctx context.Context, cl *client.Client, stop bool) (*client.Leftovers, error) {
+	l, err := cl.Leftovers(ctx, o.name)
+	if err != nil || !stop {
+		return l, err
+	}
+	inside := map[string]int{}
+	for _, item := range l.Items {
+		if item.Namespace == o.namespace {
+			inside[item.Kind]++
+		}
+	}
+	if !maps.Equal(inside, l.Counts) {
+		o.namespace = ""
+		return nil, fmt.Errorf("%w\nTo stop %s in all namespaces, run %s", errCannotNarrow, cli.CountKinds(l.Counts), o.command("leftovers", "--stop"))
+	}
+	return cl.StopLeftovers(ctx, o.name)
 }
 
 // command returns a command line about the owner, for advice.

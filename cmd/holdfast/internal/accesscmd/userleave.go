@@ -2,6 +2,7 @@ package accesscmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 
@@ -74,7 +75,11 @@ type removal struct {
 // afterRemoval lists or stops a user's leftovers.
 func afterRemoval(ctx context.Context, a *cli.App, cl *client.Client, name string, stop bool, out removal, human func()) (err error) {
 	user := ownerOf(a, "user", name)
-	if out.Leftovers, err = user.visit(ctx, cl, stop); err != nil && stop {
+	out.Leftovers, err = user.visit(ctx, cl, stop)
+	if errors.Is(err, errCannotNarrow) {
+		return fmt.Errorf("%s has lost access, but %w", user, err)
+	}
+	if err != nil && stop {
 		return fmt.Errorf("%s has lost access, but: %w\nRun %s", user, err, user.command("leftovers", "--stop"))
 	}
 	if err := a.Emit(out, human); err != nil {
