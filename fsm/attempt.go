@@ -291,6 +291,7 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	}
 	m.endRecall(t)
 	m.forgetTried(t)
+	m.keepLastCheckpoint(t)
 	m.releaseUnits(t)
 	m.finished.push(t)
 	m.change(ChangeTerminal, t, "")

@@ -89,6 +89,7 @@ func (m *machine) releaseStopping(n *node, a stoppingAttempt) {
 		m.touch(t)
 		m.place(t)
 	}
+	m.keepLastCheckpoint(t)
 }
 
 // loseAttempts ends every attempt of a node, stopping ones too, because its

@@ -124,6 +124,8 @@ func setTaskFiles(tx *Tx, c *SetTaskFiles) Result {
 			}
 		} else if old, _ := StoredFiles.Get(tx, f.Key()); old.Attempt == f.Attempt {
 			f.Outputs, f.Objects = old.Outputs, old.Objects
+		} else if current && tx.endedWithCheckpoint(t, old) {
+			f.Outputs = old.Outputs
 		}
 		if current {
 			f.StoredAt = tx.Now()
