@@ -32,7 +32,7 @@ type Options struct {
 	MergedSpec bool
 	// Admit, if set, gets the workspace once its sandbox has accepted a session, and may refuse the
 	// request. The record has all that the workspace lost before that sandbox started.
-	// It is not asked about a request that only observes.
+	// It is not asked about a request that only observes. It is asked before a stopped workspace is copied.
 	Admit func(fsm.WorkspaceRecord) error
 	// OneCommand gives a new workspace fsm.Spec.OneCommand, once the cluster can.
 	OneCommand bool

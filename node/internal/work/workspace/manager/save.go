@@ -96,7 +96,10 @@ func (m *Manager) savedWithMemory(ctx context.Context, c *Request, name string, 
 		return saved, omitted, err
 	}
 	if record := m.Record(w); record.SaveIsCurrent() {
-		return record, omitted, nil
+		if admit := sessions.OptionsOf(ctx).Admit; admit != nil {
+			err = admit(record)
+		}
+		return record, omitted, err
 	}
 	session, err := m.useWorkspace(ctx, c, w, sessions.Request{Op: sessions.OpSave})
 	if err != nil {
