@@ -98,6 +98,9 @@ func (m *Machine) state() (busy bool, changed <-chan struct{}) {
 	return m.busy, m.changed
 }
 
+// Stopping reports whether the sandbox's processes are being ended.
+func (m *Machine) Stopping() bool { return m.stopping.Err() != nil }
+
 func (m *Machine) limits() agent.Run {
 	m.mu.Lock()
 	defer m.mu.Unlock()

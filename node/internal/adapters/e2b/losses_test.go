@@ -141,6 +141,18 @@ func TestProcessThatALossEndsHasNoExitCode(t *testing.T) {
 	r.inside("POST /execute", "")
 }
 
+func TestProcessThatAStopEndsHasNoExitCode(t *testing.T) {
+	for _, onLoss := range []workspace.OnLoss{workspace.WarnOnLoss, workspace.FailOnLoss} {
+		for _, code := range []int{0, 1, 143} {
+			r := newLossRig(t, onLoss)
+			r.result = client.ExecResult{Reason: "exit", ExitCode: code, Message: sessions.StopNote}
+			r.expect(r.command(), `"error":{"code":"unavailable"`, "was stopped")
+			r.onAttach = r.lose
+			r.expect(r.command(), `"error":{"code":"unavailable"`, lossText)
+		}
+	}
+}
+
 func TestDiscardedOutputIsAnnounced(t *testing.T) {
 	r := newLossRig(t, "")
 	r.result.Message = runtime.DiscardedOutput

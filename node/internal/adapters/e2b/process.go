@@ -16,6 +16,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/work/interpreter"
+	"holdfast/node/internal/work/sessions"
 	runtime "holdfast/sandbox"
 )
 
@@ -198,10 +199,15 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warn
 			return cmp.Or(err, refuse(http.StatusBadGateway, "the process was lost when its sandbox restarted"))
 		}
 	}
-	if signalled := r.Reason == "signal" || r.ExitCode > 128; signalled || c.losses.strict() {
+	stopped := sessions.EndedByStop(r)
+	signalled := r.Reason == "signal" || r.ExitCode > 128
+	if stopped || signalled || c.losses.strict() {
 		l, err := c.lossUnder(ctx)
 		if l != nil {
 			return refuse(http.StatusBadGateway, "the process was lost: "+l.String())
+		}
+		if stopped { // it is paused, or has yet to restart
+			return cmp.Or(c.alive(ctx), refuse(http.StatusBadGateway, "the process was lost when its sandbox was stopped"))
 		}
 		if err != nil && signalled && c.losses.strict() {
 			return err

@@ -110,7 +110,7 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 
 func (r *taskReport) setResult(result *client.ExecResult) {
 	r.State = "succeeded"
-	if result.ExitCode != 0 {
+	if result.ExitCode != 0 || sessions.EndedByStop(result) {
 		r.State = "failed"
 	}
 	r.ExitCode, r.Reason = &result.ExitCode, result.Reason

@@ -186,6 +186,8 @@ func (w Workspace) Run(ctx context.Context, c Context, code string, env map[stri
 		return nil
 	case client.IsConflict(err): // the workspace has stopped, and input would start it
 		return err
+	case err == nil && result != nil && sessions.EndedByStop(result):
+		return errors.New("the code context ended because its sandbox was stopped or moved, and its variables are lost")
 	case err == nil && result != nil:
 		return fmt.Errorf("the code context ended (%s, exit code %d), and its variables are lost; if it ran out of memory, raise the limit. %s",
 			result.Reason, result.ExitCode, strings.ToValidUTF8(string(bytes.TrimSpace(stderr)), ""))

@@ -48,6 +48,30 @@ func TestHowACommandEnds(t *testing.T) {
 	}
 }
 
+func TestCommandThatExitsAtAStop(t *testing.T) {
+	for name, c := range map[string]struct {
+		command          string
+		stops, requested bool
+		exitCode         int
+	}{
+		"no stop":            {command: "true"},
+		"success at a drain": {command: "true", stops: true, exitCode: 125},
+		"failure at a drain": {command: "cat", stops: true, exitCode: 3},
+		"its user's stop":    {command: "true", stops: true, requested: true},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			w := newTwoNodes(t).startWorkspace("team")
+			w.signalled.Store(c.stops)
+			w.stopRequested = c.requested
+			discard := func(client.ExecOutput) error { return nil }
+			result, err := w.mustOpen(KindCommand).Run(t.Context(), Request{Op: OpExec, Command: []string{c.command}, Timeout: time.Minute}, Streams{Initial: []byte("text"), Output: discard})
+			if err != nil || result.ExitCode != c.exitCode || EndedByStop(result) != c.stops {
+				t.Errorf("got %+v, %v", result, err)
+			}
+		})
+	}
+}
+
 func TestHangingUpEndsACommandThatDoesNotRead(t *testing.T) {
 	for name, node := range map[string]func(*twoNodes) *Service{
 		"on the same node": func(n *twoNodes) *Service { return n.worker },

@@ -67,6 +67,8 @@ type testWorkspace struct {
 
 	agentDelay        time.Duration // before it accepts a session
 	stopping          atomic.Bool
+	signalled         atomic.Bool // its processes are being ended
+	stopRequested     bool
 	calls             atomic.Int32 // that a sleep would cut off
 	sessions          atomic.Int32 // that have entered and not left
 	started, commands atomic.Int32 // so far, and running
@@ -102,6 +104,8 @@ func (n *twoNodes) start(namespace, name string, origin *testWorkspace) *testWor
 func (w *testWorkspace) Done() <-chan struct{} { return w.done }
 func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: sandbox.EndCancelled} }
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
+func (w *testWorkspace) Stopping() bool        { return w.signalled.Load() }
+func (w *testWorkspace) StopRequested() bool   { return w.stopRequested }
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
 func (w *testWorkspace) BeginChange(context.Context) (func(), error) { return func() {}, nil }
@@ -163,7 +167,7 @@ func (w *testWorkspace) exec(ctx context.Context, c sandbox.Command, _ string) (
 }
 
 // testCommand is "cat", which exits with 3 at the end of its input, or "sleep", which
-// reads nothing and ends only by a signal.
+// reads nothing and ends only by a signal. "true" exits with 0 at once.
 type testCommand struct {
 	net.Conn  // the writing end of stdin
 	stdin     net.Conn
@@ -192,6 +196,9 @@ func (c *testCommand) Signal(signal unix.Signal) {
 func (c *testCommand) Wait(stdout, _ io.Writer) sandbox.Result {
 	defer c.workspace.commands.Add(-1)
 	defer c.stdin.Close()
+	if c.name == "true" {
+		return sandbox.Result{Reason: sandbox.EndExit}
+	}
 	copied := make(chan struct{})
 	if c.name == "cat" {
 		go func() {

@@ -38,6 +38,8 @@ type Workspace interface {
 	Enter() (leave func(used bool), ok bool)
 	// Closing reports whether Enter refuses sessions.
 	Closing() bool
+	// StopRequested reports whether its user or its deadline is stopping it.
+	StopRequested() bool
 	// BeginWrite marks the start of an operation that may change files.
 	BeginWrite() (done func())
 	// BeginChange marks the start of one that does so by itself, or starts a process.
@@ -203,7 +205,11 @@ func (in *target) ended() bool { return isClosed(in.done) }
 
 // stopping reports whether the sandbox has ended, or its processes are being ended.
 func (in *target) stopping() bool {
-	sb, tells := in.sandbox.(interface{ Stopping() bool })
+	type stopper interface{ Stopping() bool }
+	sb, tells := in.sandbox.(stopper)
+	if in.sandbox == nil {
+		sb, tells = in.machine.(stopper)
+	}
 	return in.ended() || tells && sb.Stopping()
 }
 
