@@ -56,7 +56,8 @@ func (n *Node) watchPeerList() {
 		ctx, cancel := context.WithTimeout(n.ctx, peerListEvery)
 		roll := rollcall.Roll{Peers: n.comparePeers(ctx)}
 		cancel()
-		if len(roll.Peers.Unlisted) > 0 {
+		roll.Vanished = n.findVanished()
+		if len(roll.Peers.Unlisted)+len(roll.Vanished) > 0 {
 			roll.Members = n.membersFromLeader(n.ctx)
 		}
 		err := n.describeMismatch(roll)
@@ -73,7 +74,8 @@ func (n *Node) watchPeerList() {
 	}
 }
 
-func (n *Node) comparePeers(ctx context.Context) rollcall.Mismatch {
+// advertisedAddrs returns the servers' advertised addresses by ID.
+func (n *Node) advertisedAddrs() map[string]string {
 	servers := map[string]string{}
 	for _, m := range n.group.Members() {
 		servers[m.ID] = firstAddr(&m)
@@ -81,7 +83,19 @@ func (n *Node) comparePeers(ctx context.Context) rollcall.Mismatch {
 			servers[m.ID] = v.Addr
 		}
 	}
-	return rollcall.ComparePeers(n.cfg.Peers, servers, func(peers []string) map[string][]string { return n.identify(ctx, peers) })
+	return servers
+}
+
+// findVanished finds none on a follower, since only the leader knows which servers are dead.
+func (n *Node) findVanished() []string {
+	ctx, cancel := context.WithTimeout(n.ctx, peerListEvery)
+	defer cancel()
+	lookup := func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }
+	return rollcall.FindVanished(n.group.Members(), n.advertisedAddrs(), lookup)
+}
+
+func (n *Node) comparePeers(ctx context.Context) rollcall.Mismatch {
+	return rollcall.ComparePeers(n.cfg.Peers, n.advertisedAddrs(), func(peers []string) map[string][]string { return n.identify(ctx, peers) })
 }
 
 // identify returns the IDs of the nodes that respond at each address.
@@ -147,7 +161,7 @@ func (n *Node) demoteDeparted(departed []consensus.Member) error {
 	id := departed[0].ID
 	err := n.atLeader(ctx, methodDemoteDead, id, func(ctx context.Context) error { return n.group.DemoteDead(ctx, id) })
 	if err == nil {
-		n.log.Warn("a server that is down and not among the peers has lost its vote", "node", id)
+		n.log.Warn("a server that is down, and missing from the peers or from DNS, has lost its vote", "node", id)
 	}
 	return err
 }

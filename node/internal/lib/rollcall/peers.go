@@ -1,8 +1,12 @@
 package rollcall
 
 import (
+	"errors"
 	"maps"
+	"net"
 	"slices"
+
+	"holdfast/consensus"
 )
 
 // Mismatch is the difference between a list of peers and the cluster's servers.
@@ -38,4 +42,24 @@ func ComparePeers(peers []string, servers map[string]string, identify func(peers
 		}
 	}
 	return m
+}
+
+// FindVanished returns the IDs of the dead voters whose host names no longer exist. That is the
+// only sign of an orchestrator that has scaled in without changing the list of peers.
+// It takes the servers' advertised addresses by ID.
+func FindVanished(members []consensus.Member, servers map[string]string, lookup func(host string) ([]string, error)) (ids []string) {
+	for _, m := range members {
+		if !m.Voter || !m.Dead {
+			continue
+		}
+		host, _, err := net.SplitHostPort(servers[m.ID])
+		if err != nil {
+			continue
+		}
+		_, err = lookup(host)
+		if failure, ok := errors.AsType[*net.DNSError](err); ok && failure.IsNotFound {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }

@@ -13,6 +13,8 @@ type Roll struct {
 	Members []consensus.Member // as the leader sees them
 	Files   *client.Redundancy // nil if they have not been counted
 	Peers   Mismatch           // of this server's list
+
+	Vanished []string // see FindVanished
 }
 
 func (r Roll) countVoters() (all, unready int) {
@@ -75,14 +77,16 @@ func (r Roll) PeersUncertain() bool {
 	return unlistedDown && len(r.Peers.Absent) > 0
 }
 
-// Departed returns the voters that are down and not among the peers, if there are at least two:
-// the cluster then tolerates more without their votes. One alone might as well keep its vote.
+// Departed returns the voters that are down, and have vanished or are not among the peers.
+// There must be at least two: the cluster then tolerates more without their votes.
+// One alone might as well keep its vote.
 func (r Roll) Departed() (departed []consensus.Member) {
 	if r.PeersUncertain() {
 		return nil
 	}
 	for _, m := range r.Members {
-		if m.Voter && !m.Healthy && slices.Contains(r.Peers.Unlisted, m.ID) {
+		gone := slices.Contains(r.Peers.Unlisted, m.ID) || slices.Contains(r.Vanished, m.ID)
+		if m.Voter && !m.Healthy && gone {
 			departed = append(departed, m)
 		}
 	}

@@ -2,6 +2,7 @@ package rollcall
 
 import (
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 
@@ -104,6 +105,33 @@ func TestSilentPeerMayBeAServerThatIsDown(t *testing.T) {
 		roll.Peers = Mismatch{Unlisted: []string{"2"}, Absent: []string{"c.example:7700"}}
 		if got := roll.PeersUncertain(); got != want {
 			t.Errorf("%s: uncertain is %t", members, got)
+		}
+	}
+}
+
+func TestListedVotersDepartWhenTheirNamesVanish(t *testing.T) {
+	servers := map[string]string{"0": "a:1", "1": "b:1", "2": "c:1", "3": "d:1", "4": "e:1"}
+	notFound := &net.DNSError{IsNotFound: true}
+	for name, c := range map[string]struct {
+		members string
+		dead    bool
+		lookup  error
+		want    int
+	}{
+		"scaled in":       {"VVVvv", true, notFound, 2},
+		"restarting":      {"VVVvv", false, notFound, 0},
+		"only down":       {"VVVvv", true, nil, 0},
+		"DNS is down":     {"VVVvv", true, &net.DNSError{IsTimeout: true}, 0},
+		"only one":        {"VVVVv", true, notFound, 0},
+		"already demoted": {"VVVrr", true, notFound, 0},
+	} {
+		roll := rollOf(c.members, nil)
+		for i, m := range roll.Members {
+			roll.Members[i].Dead = c.dead && !m.Healthy
+		}
+		roll.Vanished = FindVanished(roll.Members, servers, func(string) ([]string, error) { return nil, c.lookup })
+		if got := len(roll.Departed()); got != c.want {
+			t.Errorf("%s: %d have departed, want %d", name, got, c.want)
 		}
 	}
 }
