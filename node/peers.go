@@ -171,7 +171,7 @@ func (n *Node) missesMembers() bool {
 // removal, often before the removal itself has reached it. One member's word
 // is not enough: it may be the one that went bad.
 func (n *Node) refusedByMajority(ctx context.Context) bool {
-	others, refused := 0, 0
+	others, refused, accepted := 0, 0, 0
 	for _, m := range n.group.Members() {
 		if m.ID == n.id {
 			continue
@@ -187,6 +187,17 @@ func (n *Node) refusedByMajority(ctx context.Context) bool {
 		if transport.RefusedByPeer(err) || transport.RevokedByPeer(err) {
 			refused++
 		}
+		if err == nil {
+			accepted++
+		}
+	}
+	return mostRefuse(others, refused, accepted)
+}
+
+// mostRefuse ignores silent members once two have refused. They may be gone for good, as after scaling in.
+func mostRefuse(others, refused, accepted int) bool {
+	if refused >= 2 {
+		return refused > accepted
 	}
 	return 2*refused > others
 }
