@@ -27,6 +27,22 @@ func (f *facts) down(m client.Member) bool {
 	return f.status.Leader != "" && !m.Healthy && m.ID != f.status.AnsweredBy
 }
 
+// downIfAllReplaced returns the IDs of the servers that are down, provided that for each of them
+// a healthy server has the same name and address.
+func (f *facts) downIfAllReplaced() (ids []string) {
+	for _, old := range f.status.Members {
+		if !f.down(old) {
+			continue
+		}
+		replaces := func(m client.Member) bool { return m.Healthy && m.Name == old.Name && m.Addr == old.Addr }
+		if !slices.ContainsFunc(f.status.Members, replaces) {
+			return nil
+		}
+		ids = append(ids, old.ID)
+	}
+	return ids
+}
+
 // waitsForDisk reports whether a server is running, and says that it cannot write.
 // That is a problem of its own, and no reason to start or remove the server.
 func (f *facts) waitsForDisk(m client.Member) bool {
@@ -83,10 +99,14 @@ func serverDown(f *facts, viewer Viewer) *client.ClusterProblem {
 	if f.status.Tolerates > 0 {
 		margin = fmt.Sprintf("The cluster tolerates %s.", count(f.status.Tolerates, "more failure"))
 	}
+	next := f.restartOrRemove(names, lastID)
+	if replaced := f.downIfAllReplaced(); len(replaced) > 0 {
+		next = fmt.Sprintf("A new server has the same name and address. Remove the old one with 'holdfast nodes remove %s'.", replaced[0])
+	}
 	return &client.ClusterProblem{
 		Summary:  fmt.Sprintf("%s %s down, or not keeping up with the leader. %s", named("Server", names), pick(len(names), "is", "are"), margin),
 		Cause:    viewer.cause(causesOf(exits)),
-		Next:     f.restartOrRemove(names, lastID),
+		Next:     next,
 		Subjects: names,
 	}
 }

@@ -36,9 +36,14 @@ func filesUnavailable(f *facts, _ Viewer) *client.ClusterProblem {
 	if r == nil || r.Unavailable == 0 {
 		return nil
 	}
+	next := "Start that server again. Removing it would lose the files."
+	if replaced := f.downIfAllReplaced(); len(replaced) > 0 {
+		next = fmt.Sprintf("A new server has taken its place. If the old disk is gone, run 'holdfast nodes remove --accept-data-loss %s', "+
+			"and bring the files back from a backup. Otherwise start a server from that disk, at another address.", replaced[0])
+	}
 	return &client.ClusterProblem{
 		Summary: fmt.Sprintf("%s of stored files cannot be read: only a server that is down may have a copy.", count(r.Unavailable, "chunk")),
-		Next:    "Start that server again. Removing it would lose the files.",
+		Next:    next,
 	}
 }
 
