@@ -1,8 +1,11 @@
 package node
 
 import (
+	"net"
 	"testing"
 	"time"
+
+	"holdfast/transport"
 )
 
 func TestBusyWhileEntriesAreApplied(t *testing.T) {
@@ -18,5 +21,23 @@ func TestBusyWhileEntriesAreApplied(t *testing.T) {
 	applied++
 	if !busy() {
 		t.Error("an entry was applied")
+	}
+}
+
+func TestNameIsNotProbedWithoutAConnection(t *testing.T) {
+	mux, err := transport.Listen(transport.Config{Addr: "127.0.0.1:0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = mux.Close() }()
+	_, port, _ := net.SplitHostPort(mux.Addr().String())
+	for host, want := range map[string]bool{"127.0.0.1": true, "localhost": false} {
+		conn, err := dialProbe(mux, net.JoinHostPort(host, port))
+		if err == nil {
+			_ = conn.Close()
+		}
+		if probed := err == nil; probed != want {
+			t.Errorf("%s: probed is %t: %v", host, probed, err)
+		}
 	}
 }

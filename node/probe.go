@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +26,7 @@ func (n *Node) startProber(methods *rpc.Server) {
 	var telling atomic.Bool
 	n.prober = evidence.New(evidence.Config{
 		Busy: busyWhile(n.group.AppliedIndex, n.now), IdleInterval: idleProbeInterval,
+		Dial: func(addr string) (net.Conn, error) { return dialProbe(n.mux, addr) },
 		Report: func(leader string, kind transport.Evidence) {
 			n.evidence(leader, kind)
 			if telling.CompareAndSwap(false, true) {
@@ -37,6 +40,19 @@ func (n *Node) startProber(methods *rpc.Server) {
 		n.prober.Wake()
 		return nil, nil
 	})
+}
+
+// dialProbe opens the prober's socket. For a name it uses the address of the Raft connection.
+// A DNS cache may still give the leader's previous address, whose refusal would depose a healthy leader.
+func dialProbe(mux *transport.Mux, addr string) (net.Conn, error) {
+	if isName(addr) {
+		conn := mux.Peek(addr, transport.Raft, "")
+		if conn == nil {
+			return nil, fmt.Errorf("no connection to %s yet", addr)
+		}
+		addr = conn.RemoteAddr().String()
+	}
+	return net.Dial("udp", addr)
 }
 
 // wakeProbers has the other voters check for themselves: the first in rank may be idle.
