@@ -46,9 +46,9 @@ func (o NodeOptions) inspect() string {
 	requireNoSystemPath("sandbox.account_paths", o.Accounts.Paths)
 	requireNoSystemID("sandbox.account_uids", o.Accounts.UIDs)
 	requireNoSystemID("sandbox.account_gids", slices.DeleteFunc(slices.Clone(o.Accounts.GIDs), func(text string) bool { return text == usersGroup }))
-	for _, offer := range o.Accounts.Homes {
-		require(offer != "/" && offer != "/:rw", "sandbox.account_homes lets any directory be named as a home")
-	}
+	// An admin can name any directory in these trees as a home.
+	isHomes := func(offer string) bool { return offer == "/home" || offer == "/home:rw" }
+	requireNoSystemPath("sandbox.account_homes", slices.DeleteFunc(slices.Clone(o.Accounts.Homes), isHomes))
 	for _, text := range o.EgressAllow {
 		r, err := pipeline.ParseRange(text)
 		try(err)

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/framework/settings"
+	"holdfast/node/policy"
 )
 
 // Bounded lists the settings that have a bound, for the external tests.
@@ -61,6 +62,8 @@ func TestExposures(t *testing.T) {
 			return requireNamedHosts("permit (" + principal + `, action == Action::"connect", resource in Host::"*:22");`)
 		}
 	}
+	type offered = policy.AccountOptions
+	accounts := func(o offered) func() string { return NodeOptions{Accounts: o}.inspect }
 	previews := func(domain string) func() string {
 		return func() string { requireOwnDomain(domain, []string{"https://hf.example.com"}); return "apart" }
 	}
@@ -69,12 +72,16 @@ func TestExposures(t *testing.T) {
 			rules(""), rules(`permit (principal, action == Action::"read", resource in Path::"/srv/data");`),
 			rules(`permit (principal in Tenant::"ml", action == Action::"read", resource in Path::"/srv/data");`),
 			NodeOptions{Paths: []string{"/srv/out:rw", "/home/ci/data"}, EgressAllow: []string{"10.1.0.0/16"}}.inspect,
+			accounts(offered{UIDs: []string{"1000-59999"}, GIDs: []string{"100", "1000-59999"}}),
+			accounts(offered{Paths: []string{"/mnt/lab:rw"}, Homes: []string{"/home", "/home:rw", "/var/home:rw"}}),
 			token(client.Token{Role: "viewer"}), token(client.Token{Role: "admin", ExpiresAt: new(now.Add(day))}),
 			copies(&client.Redundancy{Wanted: 2}), backup(&now), previews("example.net:7700"), anyHost(`principal == Token::"ci"`),
 		},
 		client.CheckFailed: {
 			rules(`permit (principal, action, resource);`), rules(`permit (principal, action == Action::"read", resource in Path::"/etc");`),
 			NodeOptions{Paths: []string{"/etc"}}.inspect, NodeOptions{Paths: []string{"/"}}.inspect, NodeOptions{Paths: []string{"/usr/local:rw"}}.inspect,
+			accounts(offered{UIDs: []string{"999-2000"}}), accounts(offered{GIDs: []string{"100-2000"}}), accounts(offered{Paths: []string{"/home"}}),
+			accounts(offered{Homes: []string{"/"}}), accounts(offered{Homes: []string{"/home", "/etc"}}), accounts(offered{Homes: []string{"/var:rw"}}),
 			NodeOptions{AllowMissing: []string{"landlock"}}.inspect, NodeOptions{EgressAllow: []string{"0.0.0.0/0"}}.inspect,
 			token(client.Token{Role: "admin"}), token(client.Token{Role: "admin", Name: "first admin", CreatedBy: "user:a"}),
 			token(client.Token{Role: "worker", ExpiresAt: new(now.AddDate(9, 0, 0))}),
