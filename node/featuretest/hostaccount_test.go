@@ -243,6 +243,7 @@ func (lab *accountLab) testChanges(t *testing.T) {
 	changed.UID++
 	lab.bind(t, changed)
 	lab.awaitReason(t, otherUser(), client.WaitOwner, "has changed")
+	awaitCause(t, lab.Node, "owner_lost_right", "host account")
 
 	lab.update(t, "ada", client.UserUpdate{RemoveHostAccount: true})
 	lab.awaitReason(t, removed(), client.WaitOwner, "no longer bound")

@@ -53,7 +53,11 @@ func judgeAccount(h *feature.Host, task *attempt.Task) accountVerdict {
 }
 
 var askAccount = attempt.DefineMethod("host-account", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (accountVerdict, error) {
-	return judgeAccount(h, task), nil
+	verdict := judgeAccount(h, task)
+	if verdict.Refusal != "" {
+		reportWaiting(h, task, verdict.Refusal)
+	}
+	return verdict, nil
 })
 
 // AccountHook gives an attempt its host account, or postpones it while its owner has lost that.

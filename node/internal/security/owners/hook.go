@@ -31,7 +31,7 @@ var Feature = feature.Define(func(h *feature.Host) (struct{}, error) {
 
 var waitingForOwner = outcome.Define(outcome.Activity{
 	Code:          "owner_lost_right",
-	Summary:       "Tasks or workspaces wait, because {nodes} found that their owners{subjects} have lost the right to a secret or a mount.",
+	Summary:       "Tasks or workspaces wait, because {nodes} found that their owners{subjects} have lost the right to a secret, a mount or a host account.",
 	Next:          "Run 'holdfast user leftovers' to list that work, then transfer or stop it.",
 	AboutSubjects: true,
 	Expiry:        time.Minute, // exceeds the pause between two attempts
