@@ -1,6 +1,7 @@
 package featuretest
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
@@ -86,6 +88,7 @@ func TestHostAccount(t *testing.T) {
 	t.Run("waits for a node", lab.testPlacement)
 	t.Run("is closed to others", lab.testOthers)
 	t.Run("guards distant inputs", lab.testDistantInputs)
+	t.Run("is closed to an owner who has lost it", lab.testLostAccess)
 	t.Run("follows its binding", lab.testChanges)
 }
 
@@ -212,6 +215,27 @@ func (lab *accountLab) testDistantInputs(t *testing.T) {
 	first := finish(plain)
 	finish(lab.spec("true"), finish(plain, first))
 	loginWant(t, client.CodeForbidden, loginErr(lab.Admin.RerunJob(ctx, first, client.JobRerun{All: true, Inputs: inputs})))
+}
+
+func (lab *accountLab) testLostAccess(t *testing.T) {
+	running := accessMust(lab.ada.Submit(t.Context(), lab.spec("sleep 600")))(t).ID
+	withoutGroup := lab.account
+	withoutGroup.Groups = nil
+	for name, loss := range map[string]client.UserUpdate{"a group": {HostAccount: &withoutGroup}, "the account": {RemoveHostAccount: true}} {
+		t.Run(name, func(t *testing.T) {
+			defer lab.bind(t, lab.account)
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			streams := &client.ExecStreams{Started: func(string) { lab.update(t, "ada", loss) }}
+			result, err := lab.ada.Exec(ctx, running, client.ExecRequest{Command: []string{"sleep", "600"}}, streams)
+			if ctx.Err() != nil || err == nil && result.ExitCode == 0 {
+				t.Errorf("an open command was not ended: %+v, %v", result, err)
+			}
+			loginWant(t, client.CodeGrantDenied, loginErr(lab.ada.Exec(t.Context(), running, client.ExecRequest{Command: []string{"id"}}, nil)))
+			loginWant(t, client.CodeGrantDenied, loginErr(lab.ada.DialTask(t.Context(), running, 8888)))
+		})
+	}
+	accessMust(lab.ada.Cancel(t.Context(), running))(t)
 }
 
 func (lab *accountLab) testChanges(t *testing.T) {

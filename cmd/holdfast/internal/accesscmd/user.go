@@ -105,7 +105,8 @@ func userChangeCmd(a *cli.App, verb, short string, build func() (client.UserUpda
 
 func mayReduceRights(u client.UserUpdate) bool {
 	endsSessions := u.SignOut || u.ResetMFA || u.Password != nil
-	return endsSessions || u.RemoveHostAccount || u.Groups != nil || u.Role != nil && *u.Role != "admin"
+	rebinds := u.HostAccount != nil || u.RemoveHostAccount
+	return endsSessions || rebinds || u.Groups != nil || u.Role != nil && *u.Role != "admin"
 }
 
 func userUpdateCmd(a *cli.App) *cobra.Command {

@@ -60,7 +60,23 @@ func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sess
 	if !ok {
 		return nil, core.NoTask(id)
 	}
+	s.endWithAccount(c, task)
 	return s.manager.OpenTask(ctx, s.request(c), task)
+}
+
+// endWithAccount ends a request once a task's owner has lost any part of the host account that it runs as.
+func (s *Routes) endWithAccount(c *core.Call, task *fsm.TaskView) {
+	var spec fsm.Spec
+	err := fsm.Unmarshal(task.SpecBytes, &spec) // OpenTask reports it
+	if err != nil || spec.RunAs == nil {
+		return
+	}
+	as, opened := spec.RunAs, c.Resource()
+	c.DependOn(func() pipeline.Resource {
+		current := opened
+		current.Refusal = s.manager.Host.WhyReduced(as)
+		return current
+	})
 }
 
 func wantsRawStreams(c *core.Call) bool { return c.R.Header.Get(client.RawStreamsHeader) == "true" }

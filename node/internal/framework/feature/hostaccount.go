@@ -2,6 +2,7 @@ package feature
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"holdfast/fsm"
@@ -29,6 +30,24 @@ func (h *Host) WhyUnbound(as *fsm.RunAs) string {
 		return fmt.Sprintf("%s is no longer bound to the host account %s", as.Principal, then.Name)
 	case now.Name != then.Name || now.UID != then.UID || now.Group.ID != then.Group.ID || now.Home != then.Home:
 		return fmt.Sprintf("the host account of %s has changed since this work was submitted", as.Principal)
+	}
+	return ""
+}
+
+// WhyReduced is WhyUnbound that also counts the loss of a supplementary group, which a
+// sandbox that is already running keeps.
+func (h *Host) WhyReduced(as *fsm.RunAs) string {
+	var kept []fsm.HostGroup
+	if now := h.AccountOf(as.Principal); now != nil {
+		kept = now.Groups
+	}
+	if why := h.WhyUnbound(as); why != "" {
+		return why
+	}
+	for _, g := range as.Account.Groups {
+		if !slices.ContainsFunc(kept, func(k fsm.HostGroup) bool { return k.ID == g.ID }) {
+			return fmt.Sprintf("%s has lost group %d since this work was submitted", as.Principal, g.ID)
+		}
 	}
 	return ""
 }

@@ -25,6 +25,9 @@ type Resource struct {
 
 	// Namespace is the object's, or fsm.AllNamespaces; by default the request's.
 	Namespace string
+
+	// Refusal, if set, says why the object is closed to the caller whatever their roles.
+	Refusal string
 }
 
 // definition is what the pipeline knows of an action.
@@ -191,6 +194,8 @@ func (p *Pipeline) Check(c *Caller, action string, r Resource) error {
 		return Errorf(client.CodeForbidden, "the scopes of this credential do not include %s", action)
 	case p.State != nil && AdminOnly(action) && !c.IsClusterAdmin():
 		return Errorf(client.CodeForbidden, "%s needs a cluster-wide admin without scopes", action)
+	case r.Refusal != "":
+		return Errorf(client.CodeForbidden, "%s", r.Refusal)
 	}
 	for _, guard := range p.Guards {
 		if err := guard(c, action, r); err != nil {

@@ -225,7 +225,7 @@ func (m *Manager) HoldsGrants(c *pipeline.Caller, task *fsm.TaskView) (*fsm.Spec
 	return spec, nil
 }
 
-// mayUseAccount lets only its owner into a task that runs as a host account, while they still have that.
+// mayUseAccount lets only its owner into a task that runs as a host account, while they still have all of that.
 func (m *Manager) mayUseAccount(c *pipeline.Caller, task *fsm.TaskView) error {
 	var spec fsm.Spec
 	if err := fsm.Unmarshal(task.SpecBytes, &spec); err != nil || spec.RunAs == nil {
@@ -234,7 +234,7 @@ func (m *Manager) mayUseAccount(c *pipeline.Caller, task *fsm.TaskView) error {
 	if c.Principal != task.Owner || c.Principal != spec.RunAs.Principal {
 		return problem.New(client.CodeGrantDenied, "task %s runs as its owner's host account, so only %s can enter it", task.ID, task.Owner)
 	}
-	if why := m.Host.WhyUnbound(spec.RunAs); why != "" {
+	if why := m.Host.WhyReduced(spec.RunAs); why != "" {
 		return problem.New(client.CodeGrantDenied, "task %s cannot be entered: %s", task.ID, why)
 	}
 	return nil
