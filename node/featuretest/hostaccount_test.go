@@ -1,6 +1,7 @@
 package featuretest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io/fs"
@@ -270,12 +271,24 @@ func (lab *accountLab) testChanges(t *testing.T) {
 	awaitCause(t, lab.Node, "owner_lost_right", "host account")
 
 	lab.update(t, "ada", client.UserUpdate{RemoveHostAccount: true})
-	lab.awaitReason(t, removed(), client.WaitOwner, "no longer bound")
+	waiting := removed()
+	lab.awaitReason(t, waiting, client.WaitOwner, "no longer bound")
 	loginWant(t, client.CodeGrantDenied, loginErr(lab.ada.RunSchedule(ctx, "yearly")))
 
+	var snapshot bytes.Buffer
+	accessMust(lab.Admin.SnapshotSave(ctx, &snapshot))(t)
 	secretOK(t, lab.Admin.DeleteUser(ctx, "ada"))
 	namesake, _ := lab.user(t, "ada", "submitter")
 	loginWant(t, client.CodeGrantDenied, loginErr(namesake.Submit(ctx, lab.spec("true"))))
 	lab.bind(t, lab.account)
 	lab.awaitReason(t, deleted(), client.WaitOwner, "deleted")
+
+	secretOK(t, lab.Admin.SnapshotRestore(ctx, bytes.NewReader(snapshot.Bytes())))
+	lab.awaitReason(t, waiting, client.WaitOwner, "another user with the same name")
+
+	// Without the namesake, the restore brings back the work's own user.
+	secretOK(t, lab.Admin.DeleteUser(ctx, "ada"))
+	secretOK(t, lab.Admin.SnapshotRestore(ctx, bytes.NewReader(snapshot.Bytes())))
+	lab.bind(t, lab.account)
+	lab.wantOutput(t, waiting, "4001 4100\n")
 }
