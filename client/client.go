@@ -75,7 +75,7 @@ func New(cfg Config) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		rt = watchSilence(t)
+		rt = spreadStreams(t)
 	}
 	c.http = &http.Client{
 		Transport: rt,

@@ -91,7 +91,7 @@ func behindCutLink(t *testing.T) (*Client, *cutLink) {
 		t.Fatal(err)
 	}
 	transport.DialContext, transport.TLSClientConfig = link.dial, &tls.Config{InsecureSkipVerify: true}
-	cfg.transport = watchSilence(transport)
+	cfg.transport = spreadStreams(transport)
 	c, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

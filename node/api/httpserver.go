@@ -41,7 +41,8 @@ func NewHTTPServer(h http.Handler, logger hclog.Logger, connContext func(context
 			// Bytes that cannot be written for so long end the connection,
 			// also where no handler is writing.
 			WriteByteTimeout: core.OutageTimeout,
-			// What a stream or connection may send before the handler reads.
+			// What a stream or connection may send before the handler reads. The SDK relies
+			// on their ratio: see streamsPerPool in package client.
 			MaxReceiveBufferPerStream:     1 << 20,
 			MaxReceiveBufferPerConnection: 4 << 20,
 		},
