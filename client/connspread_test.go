@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -117,6 +118,28 @@ func TestStreamsInSequenceShareOneConnection(t *testing.T) {
 		}
 		if n := dials.Load(); n != 1 {
 			t.Errorf("%d connections, want 1", n)
+		}
+	})
+}
+
+func TestCancelEndsACommandThatReadsNoInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := portServer(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() {
+			_, err := c.ExecWorkspace(ctx, "dev", ExecRequest{}, &ExecStreams{Stdin: strings.NewReader(strings.Repeat("x", 2<<20))})
+			ended <- err
+		}()
+		synctest.Wait()
+		cancel()
+		select {
+		case err := <-ended:
+			if !errors.Is(err, context.Canceled) {
+				t.Errorf("the command ended with %v", err)
+			}
+		case <-time.After(time.Minute):
+			t.Error("the command is still running")
 		}
 	})
 }

@@ -74,15 +74,23 @@ func (t *watchingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 		return nil, call.explain(err)
 	}
 	call.body, resp.Body = resp.Body, call
+	call.closeBody = sync.OnceValue(call.body.Close)
+	call.duplex = resp.ProtoMajor == 2 && req.ContentLength < 0
+	if call.duplex {
+		// net/http does not notice a cancellation while the request's body waits for flow control.
+		context.AfterFunc(call.ctx, func() { _ = call.closeBody() })
+	}
 	return resp, nil
 }
 
 // watchedCall is a request in progress, and then the body of its response.
 type watchedCall struct {
-	keep   keeping
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	body   io.ReadCloser
+	keep      keeping
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	body      io.ReadCloser
+	closeBody func() error // net/http would return unread bytes to the window at every call
+	duplex    bool         // the request's body may still be under way
 }
 
 func (c *watchedCall) gotConn(info httptrace.GotConnInfo) {
@@ -93,8 +101,13 @@ func (c *watchedCall) gotConn(info httptrace.GotConnInfo) {
 }
 
 func (c *watchedCall) explain(err error) error {
-	if err != nil && err != io.EOF && context.Cause(c.ctx) == errSilent {
+	switch {
+	case err == nil || err == io.EOF:
+		return err
+	case context.Cause(c.ctx) == errSilent:
 		return errSilent
+	case c.duplex && c.ctx.Err() != nil:
+		return c.ctx.Err() // err may only say that the body was closed
 	}
 	return err
 }
@@ -106,7 +119,7 @@ func (c *watchedCall) Read(b []byte) (int, error) {
 
 func (c *watchedCall) Close() error {
 	defer c.cancel(nil)
-	return c.body.Close()
+	return c.closeBody()
 }
 
 // watchedConn takes any byte for a sign of life: on a full link, a ping waits behind an upload.
