@@ -20,7 +20,7 @@ const (
 
 var (
 	nameForm    = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
-	promiseForm = regexp.MustCompile(`^P([1-9]|1[0-8])$`)
+	promiseForm = regexp.MustCompile(`^P([1-9]|1[0-9])$`)
 )
 
 func fill[T comparable](field *T, value T) {
@@ -118,7 +118,7 @@ func (s *Scenario) problem() (string, error) {
 	}
 	for i, p := range s.Guards {
 		if !promiseForm.MatchString(p) {
-			return fmt.Sprintf("guards[%d]", i), fmt.Errorf("%q is not a promise; they are P1 to P18", p)
+			return fmt.Sprintf("guards[%d]", i), fmt.Errorf("%q is not a promise; they are P1 to P19", p)
 		}
 	}
 	for _, weights := range []struct {

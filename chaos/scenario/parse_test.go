@@ -73,7 +73,7 @@ func TestParseErrors(t *testing.T) {
 		{head + "random: {pick: [{fault: kill, at: 1s}]}\n", 3, "random.pick[0].at", "no time"},
 		{head + "tiers: [moon]\n", 3, "tiers[0]", "unknown tier"},
 		{head + "tiers: [sim]\nschedule: [{at: 1s, fault: twin}]\n", 3, "tiers[0]", "no fault twin"},
-		{head + "guards: [P99]\n", 3, "guards[0]", "P1 to P18"},
+		{head + "guards: [P99]\n", 3, "guards[0]", "P1 to P19"},
 		{"", 0, "", "documents"},
 	} {
 		_, err := Parse([]byte(c.text))
