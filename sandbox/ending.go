@@ -4,7 +4,7 @@ package sandbox
 // With the zero value, those that are busy or hold its output get up to 5 seconds.
 type Ending struct {
 	// OnlyFilters gives that time only to the processes that read what the command wrote to a
-	// pipe, and to their children. The others are killed at once.
+	// pipe, and to their children. The others are killed at once, unless one may be shutting down.
 	OnlyFilters bool `cbor:"1,keyasint,omitempty"`
 	// Outputs are absolute paths or patterns. The result warns if a process that is killed at
 	// once was writing at or below one.

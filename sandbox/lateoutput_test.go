@@ -68,12 +68,16 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 	r := testRuntime(t, 0)
 	idle := idleSandbox(t, r, Limits{})
 	const ready = "until [ -s /tmp/answer ]; do sleep 0.01; done"
+	const killed = "the background process"
+	const helper = " TERM; sleep 100 & echo >/tmp/answer; wait) & " + ready + "; kill $!"
 	for name, c := range map[string]struct{ script, stdout, warning string }{
 		"a filter":              {script: "exec > >(sleep 0.4; sort | cat); echo one", stdout: "one\n"},
 		"a filter on a FIFO":    {script: "mkfifo /tmp/fifo; (exec 3</tmp/fifo; sleep 0.4; cat <&3) & echo one >/tmp/fifo", stdout: "one\n"},
-		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; sleep 100) & " + ready + "; echo one", stdout: "one\n"},
-		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready},
-		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready},
+		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; exec sleep 100) & " + ready + "; echo one", stdout: "one\n"},
+		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready, warning: killed},
+		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready, warning: killed},
+		"a helper that stops":   {script: "(trap 'sleep 0.05; echo last'" + helper, stdout: "last\n", warning: "background processes ran on"},
+		"a helper that is slow": {script: "(trap 'sleep 100; echo last'" + helper, warning: killed},
 		"work that starts last": {script: "(while :; do :; done) &", warning: `the background process "bash" was still busy`},
 		"a job on a pipe":       {script: "echo | (sleep 2; true) & sleep 0.2", warning: `the background process "bash" ran on`},
 		"a writer of an output": {script: "(echo; sleep 100) >/tmp/answer & " + ready, warning: `the output "/tmp/answer" may be incomplete`},

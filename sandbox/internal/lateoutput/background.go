@@ -28,6 +28,8 @@ type sorter struct {
 	killed  map[int]process // their readers may still have been starting
 	warning string
 
+	idleWarning string // the least specific one
+
 	exitedAt time.Time
 }
 
@@ -35,8 +37,8 @@ func newSorter(r Remains) *sorter {
 	return &sorter{stdin: r.Stdin, outputs: r.Outputs, filters: map[int]bool{}, killed: map[int]process{}, exitedAt: time.Now()}
 }
 
-// killOthers reports whether it has spared a process.
-func (s *sorter) killOthers(pids []int) (spared bool) {
+// read leaves out the processes that have exited or been killed.
+func (s *sorter) read(pids []int) map[int]process {
 	all := map[int]process{}
 	for _, pid := range pids {
 		p, alive := readProcess(pid)
@@ -46,6 +48,12 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 			all[pid] = p
 		}
 	}
+	return all
+}
+
+// killOthers reports whether it has spared a process.
+func (s *sorter) killOthers(pids []int) (spared bool) {
+	all := s.read(pids)
 	others := s.sort(all)
 	settled := time.Since(s.exitedAt) >= settleTime
 	if !settled && isStarting(others) {
@@ -67,6 +75,9 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 	}
 	if s.warning == "" && settled {
 		s.warning = s.warnOfJob(all)
+	}
+	if s.idleWarning == "" {
+		s.idleWarning = warnOfIdle(others)
 	}
 	return len(others) < len(all)
 }

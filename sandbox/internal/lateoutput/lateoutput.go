@@ -6,7 +6,7 @@
 // A filter is never idle. If it would be killed, it gets its time even if it writes only to a file.
 //
 // A task's result must not change after its command's exit, except through such filters. So with
-// Remains.OnlyFilters, all other processes are killed at once.
+// Remains.OnlyFilters, all other processes are killed at once, unless one may be shutting down.
 package lateoutput
 
 import (
@@ -79,8 +79,20 @@ func (w *Watcher) Wait(ctx context.Context, r Remains) (message string) {
 		return w.await(ctx, r, func(pids []int) bool { return hasFilter(pids, r.Stdin) })
 	}
 	sorter := newSorter(r)
-	message = w.await(ctx, r, sorter.killOthers)
-	return cmp.Or(message, sorter.warning)
+	others := sorter.sort(sorter.read(r.Processes()))
+	var ranOn string
+	if helper, found := findHelper(others, ticksSinceBoot()); found {
+		// A helper may pause although it holds none of the pipes.
+		mayPause := func(pids []int) bool { return len(pids) > 0 && time.Since(sorter.exitedAt) < idleAfter }
+		message = w.await(ctx, r, mayPause)
+		ranOn = warnOfHelper(helper, r.Outputs)
+	}
+	unfinished := w.await(ctx, r, sorter.killOthers)
+	message = cmp.Or(message, unfinished, sorter.warning, sorter.idleWarning)
+	if message != "" && ranOn != "" {
+		return message + "; " + ranOn
+	}
+	return cmp.Or(message, ranOn)
 }
 
 func (w *Watcher) await(ctx context.Context, r Remains, hasFilter func(pids []int) bool) (message string) {

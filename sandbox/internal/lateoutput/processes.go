@@ -18,6 +18,8 @@ const (
 
 	// shellJobSignals are those that a shell makes a command ignore if it starts it with &.
 	shellJobSignals = 1<<(unix.SIGINT-1) | 1<<(unix.SIGQUIT-1)
+	// stopSignals are those with which a script ends a helper. SIGINT is left out, because every shell and Python handle it.
+	stopSignals = 1<<(unix.SIGTERM-1) | 1<<(unix.SIGHUP-1) | 1<<(unix.SIGUSR1-1) | 1<<(unix.SIGUSR2-1)
 	// forkNoExec is the kernel's PF_FORKNOEXEC.
 	forkNoExec = 0x40
 )
@@ -33,6 +35,7 @@ type process struct {
 	threaded    bool
 	inShellJob  bool // it or an ancestor was started with &
 	mayBeFork   bool // it has not called exec, or the kernel does not say
+	handlesStop bool // it catches one of stopSignals; gVisor does not say
 
 	// These are set by readDescriptors.
 	reads, writes []string // pipes: as its standard input, or with a name; and all that it can write to
@@ -51,10 +54,10 @@ func readProcess(pid int) (process, bool) {
 func readStat(pid int, file string) (process, bool) {
 	stat, _ := os.ReadFile(file)
 	// The name may contain anything. For the fields after it, see proc_pid_stat(5).
-	const state, ppid, flags, utime, stime, cutime, cstime, threads, starttime, sigignore = 0, 1, 6, 11, 12, 13, 14, 17, 19, 30
+	const state, ppid, flags, utime, stime, cutime, cstime, threads, starttime, sigignore, sigcatch = 0, 1, 6, 11, 12, 13, 14, 17, 19, 30, 31
 	nameEnd := strings.LastIndexByte(string(stat), ')')
 	fields := strings.Fields(string(stat[nameEnd+1:]))
-	if nameEnd < 0 || len(fields) <= sigignore {
+	if nameEnd < 0 || len(fields) <= sigcatch {
 		return process{}, false
 	}
 	number := func(field int) int {
@@ -68,7 +71,8 @@ func readStat(pid int, file string) (process, bool) {
 		ticks:  number(utime) + number(stime), startedAt: number(starttime),
 		mayBeFork:  number(flags) == 0 || number(flags)&forkNoExec != 0,
 		childTicks: number(cutime) + number(cstime), threaded: number(threads) > 1,
-		inShellJob: number(sigignore)&shellJobSignals == shellJobSignals,
+		inShellJob:  number(sigignore)&shellJobSignals == shellJobSignals,
+		handlesStop: number(sigcatch)&stopSignals != 0 && fields[state] != "Z",
 	}, true
 }
 

@@ -1,0 +1,58 @@
+package lateoutput
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// tick is the unit of the times in /proc.
+	tick = 10 * time.Millisecond
+	// A process is computing if it has used more CPU time than an interpreter needs to start, and
+	// at least one part in computingShare of its lifetime.
+	computingTicks = 10
+	computingShare = 4
+)
+
+// findHelper returns a process that may be shutting down, as after "kill $helper" without "wait".
+// The kernel shows only that a process has a handler, and not whether the signal has come. So there
+// is no helper beside a process that is computing, which is more likely to overwrite a result.
+func findHelper(others []process, nowTicks int) (helper process, found bool) {
+	isComputing := func(p process) bool {
+		return p.active && p.ticks >= computingTicks && p.ticks*computingShare >= nowTicks-p.startedAt
+	}
+	i := slices.IndexFunc(others, func(p process) bool { return p.handlesStop })
+	if i < 0 || slices.ContainsFunc(others, isComputing) {
+		return process{}, false
+	}
+	return others[i], true
+}
+
+func ticksSinceBoot() int {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // every supported kernel has this clock
+	return int(time.Duration(now.Nano()) / tick)
+}
+
+// warnOfHelper is for a helper that was given time, and may well have been none.
+func warnOfHelper(helper process, outputs []string) string {
+	if len(outputs) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("background processes ran on after the command exited, because %q might have been shutting down, and may have changed an output; "+
+		"let the command kill it and wait for it", helper.name)
+}
+
+// warnOfIdle names a killed process that may only have paused before its last output.
+func warnOfIdle(killed []process) string {
+	for _, p := range killed {
+		mayWrite := p.handlesStop || len(p.writes) > 0
+		if mayWrite && p.name != "sleep" {
+			return fmt.Sprintf("the background process %q had not ended when the command exited, and was killed; if it had more to write, let the command wait for it", p.name)
+		}
+	}
+	return ""
+}

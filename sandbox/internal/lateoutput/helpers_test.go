@@ -1,0 +1,39 @@
+package lateoutput
+
+import "testing"
+
+func TestHelperGetsTimeUnlessAProcessComputes(t *testing.T) {
+	const now = 1000
+	for name, c := range map[string]struct {
+		left  []process
+		found bool
+	}{
+		"no handler":               {[]process{{}}, false},
+		"asleep in its handler":    {[]process{{handlesStop: true, ticks: 900}}, true},
+		"a monitor that has woken": {[]process{{handlesStop: true, active: true, ticks: 50}}, true},
+		"a young interpreter":      {[]process{{handlesStop: true, active: true, ticks: 5, startedAt: 990}}, true},
+		"a solver with a handler":  {[]process{{handlesStop: true, active: true, ticks: 50, startedAt: 900}}, false},
+		"timeout 60 solver &":      {[]process{{handlesStop: true}, {active: true, ticks: 900}}, false},
+	} {
+		if _, found := findHelper(c.left, now); found != c.found {
+			t.Errorf("%s: found is %v", name, found)
+		}
+	}
+}
+
+func TestIdleProcessThatMayWriteIsNamed(t *testing.T) {
+	stdout := []string{"pipe:[1]"}
+	for name, c := range map[string]struct {
+		killed process
+		warns  bool
+	}{
+		"(sleep 0.1; echo) &": {process{name: "sh", writes: stdout}, true},
+		"a slow handler":      {process{name: "sh", handlesStop: true}, true},
+		"sleep 100 &":         {process{name: "sleep", writes: stdout}, false},
+		"server >log 2>&1 &":  {process{name: "server"}, false},
+	} {
+		if warning := warnOfIdle([]process{c.killed}); (warning != "") != c.warns {
+			t.Errorf("%s: %q", name, warning)
+		}
+	}
+}
