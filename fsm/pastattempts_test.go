@@ -150,3 +150,29 @@ func TestReplacedCheckpointExpires(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedCheckpointStaysIfItWasUploadedAgain(t *testing.T) {
+	for _, isList := range []bool{false, true} {
+		r := newRigAt(t, PastAttemptsLevel)
+		upload := func() string {
+			first := r.putChunk(DefaultNamespace, "a", 1)
+			if !isList {
+				return first
+			}
+			parts, _ := hex.DecodeString(first + r.putChunk(DefaultNamespace, "b", 1))
+			list := Blob{Namespace: DefaultNamespace, Digest: strings.Repeat("c", 2*digestBytes), Parts: parts}
+			r.ok(CmdPutBlob, PutBlob{Blob: list})
+			return list.Digest
+		}
+		id := r.started(Shape{Preemptible: true})
+		r.ok(CmdSetTaskFiles, SetTaskFiles{Put: []TaskFiles{{Namespace: DefaultNamespace, Task: id, Attempt: 1, Outputs: upload()}}})
+		r.report(id, 1, "w", AttemptResult{Reason: EndPreempted})
+		r.now += second
+		digest := upload()
+		r.assign(id, 2, "w")
+		r.storeOutputsOf(id, "d")
+		if b, _ := FindBlob(r.s, DefaultNamespace, digest); b.UsedAt == 0 {
+			t.Errorf("the upload has expired: %+v", b)
+		}
+	}
+}

@@ -152,12 +152,16 @@ func expireReplacedOutputs(tx *Tx, next TaskFiles) {
 		return
 	}
 	replaced, _ := FindBlob(tx, old.Namespace, old.Outputs)
+	uploadedAgain := replaced.UsedAt > old.StoredAt
 	for digest := range replaced.Chunks() {
 		if b, _ := FindBlob(tx, old.Namespace, digest); b.UsedAt <= old.StoredAt { // otherwise an upload may count on it
 			expireBlob(tx, b.Key())
+			uploadedAgain = false // an upload renews every chunk, and the collector only the list
 		}
 	}
-	expireBlob(tx, replaced.Key())
+	if !uploadedAgain {
+		expireBlob(tx, replaced.Key())
+	}
 }
 
 // acceptsOutputs reports whether the attempt of a row is running or stopping.
