@@ -90,7 +90,9 @@ func (s *State) graft(m *machine) error {
 	restored := m.cluster
 	m.cluster = own.cluster
 	m.cluster.Settings = restored.Settings
-	m.cluster.Policy = cmp.Or(own.cluster.Policy, restored.Policy)
+	m.cluster.Policy = restored.Policy
+	m.separateNamesakes(own.tables)
+	m.cluster.Policy = cmp.Or(own.cluster.Policy, m.cluster.Policy)
 	m.index = own.index
 	since := max(0, own.now-m.now) // the time in between was nobody's in a queue
 	m.now = max(m.now, own.now)

@@ -149,15 +149,20 @@ var CmdDeleteUser = DefineCommand(76, "delete_user", 2, func(tx *Tx, c *DeleteUs
 	if !ok {
 		return refuse(CodeNotFound, "user %.70q does not exist", c.Name)
 	}
-	tx.rememberUser(u)
-	Users.Delete(tx, c.Name)
-	Lockouts.Delete(tx, c.Name)
-	endSessions(tx, c.Name, "")
-	DropBindings(tx, "user:"+c.Name)
-	tx.retireFromPolicy(c.Name)
-	tx.disown(c.Name)
+	tx.deleteUser(u)
 	return Result{}
 })
+
+func (m *machine) deleteUser(u User) {
+	m.rememberUser(u)
+	m.recordDeletion(u)
+	Users.Delete(m, u.Name)
+	Lockouts.Delete(m, u.Name)
+	endSessions(m, u.Name, "")
+	DropBindings(m, u.Principal())
+	m.retireFromPolicy(u.Name)
+	m.disown(u.Name)
+}
 
 // CountFailure counts a failed attempt. It stores nothing for an unknown user.
 type CountFailure struct {

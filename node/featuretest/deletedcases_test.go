@@ -50,6 +50,7 @@ var (
 var tableCases = map[string]storeCase{
 	"namespaces": {way: "access"}, "tokens": {way: "access"}, "token_origins": {way: "access"}, "bindings": {way: "access"},
 	"former_owners": {without: "a deleted namespace's tokens leave no rows; see TestFormerOwnersGoWithTheirNamespace"},
+	"past_users":    {without: "users belong to no namespace"},
 	"secrets":       {way: "secret"}, "secret_totals": {way: "secret"},
 	"blobs": {way: "upload"}, "blob_usage": {way: "upload"}, "prunings": {way: "pruning"},
 	"tasks": {way: "job"}, "jobs": {way: "job"}, "job_tasks": {way: "job"}, "task_files": {way: "job"}, "ledger": {way: "job"},

@@ -284,7 +284,7 @@ func (lab *accountLab) testChanges(t *testing.T) {
 	lab.awaitReason(t, deleted(), client.WaitOwner, "deleted")
 
 	secretOK(t, lab.Admin.SnapshotRestore(ctx, bytes.NewReader(snapshot.Bytes())))
-	lab.awaitReason(t, waiting, client.WaitOwner, "another user with the same name")
+	lab.awaitReason(t, waiting, client.WaitOwner, "deleted")
 
 	// Without the namesake, the restore brings back the work's own user.
 	secretOK(t, lab.Admin.DeleteUser(ctx, "ada"))
