@@ -2,6 +2,9 @@ package handover
 
 import (
 	"context"
+	"iter"
+	"maps"
+	"slices"
 	"time"
 
 	"holdfast/client"
@@ -34,6 +37,15 @@ type stopper struct {
 	host   *feature.Host
 	caller *pipeline.Caller
 	tasks  []client.Leftover // yet to be cancelled
+	owners map[string]bool   // all that entries has found
+}
+
+// entries also covers the tokens that s has revoked, which the state forgets below fsm.InventoryLevel.
+func (s *stopper) entries(sel Selection, kinds ...fsm.OwnedKind) iter.Seq[fsm.Owned] {
+	state := s.host.State
+	principals := slices.AppendSeq(sel.principals(state), maps.Keys(s.owners))
+	s.owners = fsm.WithIssued(state, principals...)
+	return state.Inventory(fsm.InventoryFilter{Owners: s.owners, Namespace: sel.Namespace, Kinds: kinds}, now(s.host))
 }
 
 // command proposes a command whose object may have ended meanwhile.
@@ -97,7 +109,7 @@ func (s *stopper) revokeTokens(ctx context.Context, sel Selection, chosen func(f
 	tried := map[string]bool{}
 	for pass := 1; ; pass++ {
 		before := len(tried)
-		for o := range sel.entries(s.host, fsm.OwnedToken) {
+		for o := range s.entries(sel, fsm.OwnedToken) {
 			if tried[o.ID] || !chosen(o) {
 				continue
 			}
@@ -119,7 +131,7 @@ func (s *stopper) revokeTokens(ctx context.Context, sel Selection, chosen func(f
 func Stop(ctx context.Context, h *feature.Host, c *pipeline.Caller, sel Selection) client.Leftovers {
 	s := &stopper{report: newReport(sel.Namespace), host: h, caller: c}
 	s.revokeTokens(ctx, sel, stoppable)
-	for o := range sel.entries(h) {
+	for o := range s.entries(sel) {
 		switch {
 		case o.Kind == fsm.OwnedToken:
 		case stoppable(o):
@@ -149,7 +161,7 @@ func RevokeAccess(ctx context.Context, h *feature.Host, c *pipeline.Caller, user
 	}
 	s.revokeTokens(ctx, sel, func(o fsm.Owned) bool { return o.Active && (keys || o.Personal) })
 	if keys {
-		for o := range sel.entries(h, fsm.OwnedInvitation) {
+		for o := range s.entries(sel, fsm.OwnedInvitation) {
 			s.stop(ctx, show(o))
 		}
 	}

@@ -1,0 +1,40 @@
+package handover
+
+import (
+	"testing"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/framework/statetest"
+)
+
+var admin = &pipeline.Caller{Principal: "user:admin"}
+
+// issue creates a key that lasts an hour.
+func issue(s *statetest.State, id, creator string) {
+	expires := s.Time.Add(time.Hour).UnixNano()
+	s.Must(fsm.CmdCreateToken, fsm.CreateToken{ID: id, Creator: creator, Role: fsm.RoleAdmin, Hash: [32]byte{1}, Expires: expires})
+}
+
+// guards P8
+func TestStopCancelsTheWorkOfTheKeysThatItRevokes(t *testing.T) {
+	spec, err := fsm.Marshal(fsm.Spec{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, level := range []uint32{fsm.InventoryLevel - 1, fsm.InventoryLevel} {
+		for _, principal := range []string{"user:ann", "token:parent"} {
+			s := statetest.NewAt(t, level)
+			issue(s, "parent", "user:ann")
+			issue(s, "child", "token:parent")
+			if _, err := s.Propose(t.Context(), "token:child", fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Spec: spec}}}); err != nil {
+				t.Fatal(err)
+			}
+			stopped := Stop(t.Context(), s.Host(), admin, Selection{Principal: principal})
+			if left := s.List(fsm.Filter{States: []fsm.TaskState{fsm.Queued}, Limit: 1}); len(left) > 0 {
+				t.Errorf("at level %d, %s has left a task; stopped: %v", level, principal, stopped.Counts)
+			}
+		}
+	}
+}
