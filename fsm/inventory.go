@@ -44,6 +44,9 @@ type Owned struct {
 	Personal bool    // of a token
 	Step     StepRef // of a job's task
 
+	// Renewable marks an API key, which a renewal makes active again after it has expired.
+	Renewable bool
+
 	specs [][]byte
 }
 
@@ -173,7 +176,7 @@ func ownedToken(r Reader, t storedToken, now int64) (Owned, bool) {
 	usable := (t.Expires == 0 || now < t.Expires) && (t.Uses == 0 || t.Used < t.Uses)
 	return Owned{
 		ID: t.ID, Name: t.Name, Namespace: terms.Namespace, Owner: origin.Owner, Issuer: origin.Creator, CreatedAt: t.CreatedAt,
-		Active: usable, Personal: terms.Personal,
+		Active: usable, Personal: terms.Personal, Renewable: !terms.Personal && t.Role != RoleNode,
 	}, true
 }
 

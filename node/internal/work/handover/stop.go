@@ -104,6 +104,9 @@ func (s *stopper) cancelTasks(ctx context.Context) {
 	s.tasks = nil
 }
 
+// revocable includes an expired key, because a renewal would let its old secret in again.
+func revocable(token fsm.Owned) bool { return token.Active || token.Renewable }
+
 // revokeTokens revokes those that are chosen, and any that they issue meanwhile.
 func (s *stopper) revokeTokens(ctx context.Context, sel Selection, chosen func(fsm.Owned) bool) {
 	tried := map[string]bool{}
@@ -130,7 +133,7 @@ func (s *stopper) revokeTokens(ctx context.Context, sel Selection, chosen func(f
 // jobs and tasks, and stops the workspaces. It deletes no files.
 func Stop(ctx context.Context, h *feature.Host, c *pipeline.Caller, sel Selection) client.Leftovers {
 	s := &stopper{report: newReport(sel.Namespace), host: h, caller: c}
-	s.revokeTokens(ctx, sel, stoppable)
+	s.revokeTokens(ctx, sel, revocable)
 	for o := range s.entries(sel) {
 		switch {
 		case o.Kind == fsm.OwnedToken:
@@ -159,7 +162,7 @@ func RevokeAccess(ctx context.Context, h *feature.Host, c *pipeline.Caller, user
 			return client.Leftovers{}, err
 		}
 	}
-	s.revokeTokens(ctx, sel, func(o fsm.Owned) bool { return o.Active && (keys || o.Personal) })
+	s.revokeTokens(ctx, sel, func(o fsm.Owned) bool { return revocable(o) && (keys || o.Personal) })
 	if keys {
 		for o := range s.entries(sel, fsm.OwnedInvitation) {
 			s.stop(ctx, show(o))

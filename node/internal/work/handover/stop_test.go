@@ -38,3 +38,21 @@ func TestStopCancelsTheWorkOfTheKeysThatItRevokes(t *testing.T) {
 		}
 	}
 }
+
+// guards P8
+func TestExpiredKeysAreRevokedToo(t *testing.T) {
+	for _, command := range []string{"stop", "revoke-access --keys", "revoke-access"} {
+		s := statetest.New(t)
+		issue(s, "old", fsm.FormerPrincipal("ann"))
+		s.Time = s.Time.Add(2 * time.Hour)
+		if command == "stop" {
+			Stop(t.Context(), s.Host(), admin, Selection{Principal: "user:ann"})
+		} else if _, err := RevokeAccess(t.Context(), s.Host(), admin, "ann", command == "revoke-access --keys"); err != nil {
+			t.Fatal(err)
+		}
+		_, err := s.Propose(t.Context(), admin.Principal, fsm.CmdRenewToken, fsm.RenewToken{ID: "old", Expires: s.Time.Add(time.Hour).UnixNano()})
+		if renewed, want := err == nil, command == "revoke-access"; renewed != want {
+			t.Errorf("after %s, the key can be renewed: %t, want %t", command, renewed, want)
+		}
+	}
+}
