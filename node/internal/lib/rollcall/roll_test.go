@@ -135,3 +135,12 @@ func TestListedVotersDepartWhenTheirNamesVanish(t *testing.T) {
 		}
 	}
 }
+
+// The lookups take time, so the members are a newer view than the vanished names.
+func TestVoterThatReturnsDuringTheLookupHasNotDeparted(t *testing.T) {
+	roll := rollOf("VVVVv", nil)
+	roll.Vanished = []string{"3", "4"}
+	if departed := roll.Departed(); len(departed) > 0 {
+		t.Errorf("departed: %v", departed)
+	}
+}
