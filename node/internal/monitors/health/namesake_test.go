@@ -33,3 +33,17 @@ func TestNoAdviceToStartAReplacedServer(t *testing.T) {
 		t.Error(next)
 	}
 }
+
+func TestReplacementNeedsTheSameNameAndAddress(t *testing.T) {
+	for name, down := range map[string]client.Member{
+		"another address": {ID: "old", Name: "c", Addr: "elsewhere:7700", Role: "replica"},
+		"another name":    {ID: "old", Name: "other", Role: "replica"},
+	} {
+		f := healthy()
+		f.status.Redundancy.Unavailable = 1
+		f.status.Members = append(f.status.Members, down)
+		if next := filesUnavailable(f, seesAll).Next; strings.Contains(next, "--accept-data-loss") {
+			t.Errorf("%s: %s", name, next)
+		}
+	}
+}
