@@ -2,7 +2,6 @@ package accesscmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 
@@ -14,7 +13,7 @@ import (
 
 const leftoversHelp = `The API tokens and invitations that a user created keep working without them, as do
 their schedules, jobs, tasks and workspaces, and those of their tokens. --stop revokes,
-pauses, cancels and stops all of these. It deletes no files.` + narrowingHelp
+pauses, cancels and stops all of these. It deletes no files.`
 
 func stopFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("stop", false, "also stop the tokens, invitations, schedules, jobs, tasks and workspaces left behind")
@@ -72,13 +71,10 @@ type removal struct {
 	Leftovers *client.Leftovers `json:"leftovers,omitempty"`
 }
 
-// afterRemoval lists or stops a user's leftovers.
+// afterRemoval lists or stops a user's leftovers. The removal applies to every namespace, so --namespace does not narrow them.
 func afterRemoval(ctx context.Context, a *cli.App, cl *client.Client, name string, stop bool, out removal, human func()) (err error) {
-	user := ownerOf(a, "user", name)
+	user := owner{kind: "user", name: name}
 	out.Leftovers, err = user.visit(ctx, cl, stop)
-	if errors.Is(err, errCannotNarrow) {
-		return fmt.Errorf("%s has lost access, but %w", user, err)
-	}
 	if err != nil && stop {
 		return fmt.Errorf("%s has lost access, but: %w\nRun %s", user, err, user.command("leftovers", "--stop"))
 	}
@@ -97,7 +93,7 @@ func afterRemoval(ctx context.Context, a *cli.App, cl *client.Client, name strin
 func userLeftoversCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "leftovers [NAME]", Short: "List or stop what a user leaves behind, also after their deletion",
-		Long:    leftoversHelp + "\n\nWithout a name, list the work of all users and tokens that have lost access, or a secret\nor mount that the work needs.",
+		Long:    leftoversHelp + narrowingHelp + "\n\nWithout a name, list the work of all users and tokens that have lost access, or a secret\nor mount that the work needs.",
 		Example: "  holdfast user leftovers alice\n  holdfast user leftovers alice --stop --namespace lab\n  holdfast user leftovers",
 	}
 	stop := stopFlag(c)
