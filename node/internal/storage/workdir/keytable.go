@@ -80,12 +80,13 @@ func removeKeyTable(root *os.Root, spec *fsm.Spec) {
 }
 
 // replaceLinks copies the table to where the command has made its link an output, as with mv.
-func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) {
+// It can only warn of a link inside an archive.
+func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) {
 	if t.dir == nil {
-		return
+		return ""
 	}
 	removeKeyTable(root, spec)
-	var links []string
+	var links, archives []string
 	collect := func(skipped error) {
 		if entry, ok := errors.AsType[*safetar.EntryError](skipped); ok {
 			if target, _ := root.Readlink(entry.Name); target == keyTableTarget {
@@ -95,16 +96,22 @@ func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) {
 	}
 	found := outputsIn(root, spec)
 	if len(found) == 0 {
-		return
+		return ""
 	}
 	// Storing the outputs meets the same errors, and reports the links that remain.
 	options := blob.PackOptions{Paths: found, Unsafe: collect, Lost: collect, Dirs: []string{Path}, AnyName: true}
-	_ = blob.Walk(root, options, func(*tar.Header, string) error { return nil })
+	_ = blob.Walk(root, options, func(h *tar.Header, from string) error {
+		if h.Typeflag == tar.TypeReg && len(archives) < maxSearchedArchives && tarName.MatchString(from) {
+			archives = append(archives, from)
+		}
+		return nil
+	})
 	for _, name := range links {
 		if err := t.copyTo(root, name); err != nil {
-			return
+			break
 		}
 	}
+	return warnOfArchivedLink(root, archives)
 }
 
 func (t *keyTable) copyTo(root *os.Root, name string) error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"testing"
 
 	"holdfast/fsm"
@@ -56,6 +57,27 @@ func TestTheKeyTableIsAnOutputOnlyOnRequest(t *testing.T) {
 		_, err := work.Lstat(c.name)
 		if got, _ := work.ReadFile(c.name); string(got) != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
+}
+
+func TestArchivedLinkToTheKeyTableIsNamed(t *testing.T) {
+	for script, warns := range map[string]bool{
+		"tar cf out/x.tar --exclude out .":                                       true,
+		"tar czf out/x.tgz .holdfast-keys":                                       true,
+		"truncate -s 9M a; tar cf out/x.tar --no-recursion . a .holdfast-keys":   true,
+		"truncate -s 9M a; tar cf out/x.tar a":                                   false,
+		"touch a; tar czf out/x.tar.gz --exclude out --exclude .holdfast-keys .": false,
+	} {
+		table, work := placedKeyTable(t, []byte("table"))
+		command := exec.CommandContext(t.Context(), "sh", "-ec", "mkdir out; "+script)
+		command.Dir = work.Name()
+		if out, err := command.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", script, err, out)
+		}
+		warning := table.replaceLinks(work, &fsm.Spec{Outputs: []string{"out"}, Element: &fsm.JobElement{HasSources: true}})
+		if (warning != "") != warns {
+			t.Errorf("%s: %q", script, warning)
 		}
 	}
 }

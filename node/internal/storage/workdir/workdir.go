@@ -123,7 +123,10 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 		noteSpace := watchSpace(a, volume)
 		a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
 			a.StopTimeout()
-			keys.replaceLinks(volume.Files(), a.Spec)
+			warning := keys.replaceLinks(volume.Files(), a.Spec)
+			if warning != "" {
+				addNote(exit, warning)
+			}
 			noteSpace(exit)
 			storeOutputs(ctx, a, volume.Files(), Bytes(a.Spec)+shared.bytes, exit)
 		})
