@@ -52,7 +52,7 @@ func (m *Manager) planDerived(ctx context.Context, c *pipeline.Caller, spec *cli
 		return err
 	}
 	// The rows need no check, because each is part of one that has passed it.
-	rows := &derivedRows{m, c.Namespace, plan.KeyColumns, ids, jobs.ElementsOf(source), lanes}
+	rows := &derivedRows{m, c.Namespace, plan.KeyColumns, source.KeyColumns, ids, jobs.ElementsOf(source), lanes}
 	return m.storeItems(ctx, rows.items(ctx), itemSummary{count: len(ids)}, plan, prefix)
 }
 
@@ -78,6 +78,7 @@ type derivedRows struct {
 	*Manager
 	namespace  string
 	keyColumns []string
+	sourceKey  []string
 	ids        []string
 	source     jobs.Elements
 	lanes      []lane
@@ -123,6 +124,10 @@ func (r *derivedRows) visitWindow(ctx context.Context, first int, lanes []lane, 
 		}
 	}
 	for at, row := range rows {
+		// A merged sample has no lane, even if it is made of only one.
+		for _, column := range r.sourceKey {
+			delete(row, column)
+		}
 		for i, value := range (jobs.Key{ID: r.ids[first+at]}).Values() {
 			row[r.keyColumns[i]] = value
 		}

@@ -41,6 +41,14 @@ func TestOneSheetHasLanesAndControls(t *testing.T) {
 	}
 }
 
+func TestSampleOfOneLaneHasNoLane(t *testing.T) {
+	r := newPipelineRig(t)
+	id, _ := r.run(0, sheetStep(t, "align", "sample,lane,group/s,1,g", "sample", "lane"), rowless("merge", "align", "sample"))
+	if got := r.rowOf(id, 1, 0); got != "map[GROUP:g SAMPLE:s]" {
+		t.Errorf("the row is %s", got)
+	}
+}
+
 func TestDerivedRowsOfSeveralWindows(t *testing.T) {
 	r := newPipelineRig(t)
 	const samples = rowsAtOnce + 2

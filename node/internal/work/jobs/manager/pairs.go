@@ -74,7 +74,7 @@ func (m *Manager) unsetColumn(ctx context.Context, namespace string, step *fsm.S
 		}
 		for _, variable := range variables {
 			if _, set := row.Values[strings.TrimPrefix(variable, rowPrefix)]; !set {
-				return fmt.Sprintf("step %s uses %.100s, which will be empty: %s has only the columns of its key, and those on which its rows in an earlier step agree",
+				return fmt.Sprintf("step %s uses %.100s, which will be empty: %s has only the columns of its key, and those on which its rows in an earlier step agree, except for that step's key",
 					step.Name, variable, m.label(ctx, namespace, step, position))
 			}
 		}
