@@ -171,7 +171,7 @@ var CmdRescueWorkspace = DefineCommand(153, "rescue_workspace", WorkspaceRescueL
 		return refuse(CodeConflict, "workspace %.130q has changed since its files were read", c.OpenedBy.Key)
 	}
 	if c.Missing {
-		tx.putWorkspace(w.loseCopy(RollbackDamaged))
+		tx.putNotingRollback(w, w.loseCopy(RollbackDamaged))
 		return Result{}
 	}
 	save := &RecordWorkspaceSave{By: c.OpenedBy, Blob: c.Blob, Error: c.Error, Automatic: true, Final: true}
@@ -228,7 +228,7 @@ func (m *machine) loseWorkspaceCopies(id NodeID) {
 	for w := range Workspaces.Scan(m, "", "") {
 		r := m.joinWorkspace(w)
 		if r.State.Copies().anyOn(id) {
-			m.putWorkspace(r.withoutNode(id))
+			m.putNotingRollback(r, r.withoutNode(id))
 		}
 	}
 }
@@ -243,7 +243,7 @@ func init() {
 				before.State, before.Durable = WorkspaceStates.Get(own, w.Key())
 			}
 			if r := tx.joinWorkspace(w); r.Durable {
-				tx.putWorkspace(r.restored(before))
+				tx.putNotingRollback(r, r.restored(before))
 			}
 		}
 		return nil

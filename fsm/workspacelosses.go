@@ -49,6 +49,16 @@ func noteLoss(tx *Tx, at *int64, lost bool) {
 	}
 }
 
+// putNotingRollback stores a workspace that may have been rolled back while it was not running.
+// The record of the loss cannot wait for its next start, because it may be copied before that.
+func (m *machine) putNotingRollback(old, next WorkspaceRecord) {
+	lost := next.State.Rollback != old.State.Rollback && !next.State.Recoverable
+	if lost && m.cluster.Level >= RealLossLevel {
+		next.State.Losses.FilesAt = m.now
+	}
+	m.putWorkspace(next)
+}
+
 // recoverableAt reports whether a workspace is recoverable once an attempt has opened a copy.
 // Restored processes and the unsaved changes of an earlier attempt are at stake from the start.
 func (r WorkspaceRecord) recoverableAt(c *OpenWorkspace) bool {

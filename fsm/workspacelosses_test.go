@@ -69,6 +69,27 @@ func TestRestartOfARecoverableWorkspaceIsNoLoss(t *testing.T) {
 	}
 }
 
+func TestRollbackIsALossBeforeTheNextStart(t *testing.T) {
+	for name, rollBack := range map[string]func(*rig){
+		"a removed node": func(r *rig) { r.ok(CmdRemoveNode, RemoveNode{"n1"}) },
+		"a restore": func(r *rig) {
+			if err := r.restoreBackupOf(r); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		for _, recoverable := range []bool{false, true} {
+			r := newJobRig(t, Limits{})
+			r.ok(CmdSetWorkspaceRecoverable, SetWorkspaceRecoverable{By: WorkspaceAttempt{devKey, r.openDev(), 1}, Seq: 1, Recoverable: recoverable})
+			rollBack(r)
+			want := !recoverable || name == "a restore"
+			if got := r.dev().UntoldLosses(); (got.FilesAt != 0) != want {
+				t.Errorf("%s, recoverable %v: %+v", name, recoverable, got)
+			}
+		}
+	}
+}
+
 func TestLossesAreToldOnce(t *testing.T) {
 	r := newLatestRig(t, Limits{})
 	by := WorkspaceAttempt{Key: "default/dev", Task: r.openDev(), Attempt: 1}
