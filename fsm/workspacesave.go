@@ -31,9 +31,13 @@ type WorkspaceSave struct {
 	CreatedAt int64  `cbor:"7,keyasint,omitempty"`
 	Recovered bool   `cbor:"8,keyasint,omitempty"`
 	Memory    string `cbor:"90,keyasint,omitempty"` // an image of the same instant as Blob
+	// Losses are passed on to the workspaces that start from it.
+	Losses LossTimes `cbor:"460,keyasint,omitzero"`
 }
 
-func (s *WorkspaceSave) featureLevel() uint32 { return levelIf(s.Memory != "", RuntimeLevel) }
+func (s *WorkspaceSave) featureLevel() uint32 {
+	return max(levelIf(s.Memory != "", RuntimeLevel), levelIf(s.Losses != LossTimes{}, RealLossLevel))
+}
 
 // WorkspaceSaves is keyed by namespace/name.
 var WorkspaceSaves = DefineTable(Table[WorkspaceSave]{

@@ -166,10 +166,12 @@ type StartWorkspace struct {
 	Memory    string           `cbor:"90,keyasint,omitempty"` // the image that belongs to Create.From
 	// ResumeOn is set if the leader resumes a suspended workspace. The scheduler prefers that node.
 	ResumeOn NodeID `cbor:"70,keyasint,omitempty"`
+	// Losses are those that a new workspace inherits from its source.
+	Losses LossTimes `cbor:"460,keyasint,omitzero"`
 }
 
 func (c *StartWorkspace) featureLevel() uint32 {
-	return max(levelIf(c.Memory != "", RuntimeLevel), levelIf(c.ResumeOn != "", SuspendLevel), c.Options.level())
+	return max(levelIf(c.Memory != "", RuntimeLevel), levelIf(c.ResumeOn != "", SuspendLevel), levelIf(c.Losses != LossTimes{}, RealLossLevel), c.Options.level())
 }
 
 func (c *StartWorkspace) validate() error {
@@ -207,6 +209,7 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	}
 	if !old.Durable {
 		state = WorkspaceState{Namespace: w.Namespace, Name: w.Name, InputsSaved: old.SavedAttempt != 0}
+		state.Losses = WorkspaceLosses{FilesAt: c.Losses.FilesAt, ProcessesAt: c.Losses.ProcessesAt}
 	}
 	if c.NewInputs {
 		state.InputsCopied, state.InputsSaved = false, false

@@ -73,6 +73,7 @@ func (l *Launch) Fork(source fsm.WorkspaceRecord) *fsm.Spec {
 func (l *Launch) FromSave(save fsm.WorkspaceSave) *fsm.Spec {
 	l.Create.From = save.Blob
 	l.Memory = save.Memory
+	l.Losses = save.Losses
 	spec := new(fsm.Spec)
 	if fsm.Unmarshal(save.Spec, spec) != nil {
 		return nil

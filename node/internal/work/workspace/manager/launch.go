@@ -42,6 +42,7 @@ func (m *Manager) Fork(ctx context.Context, c *Request, name string, req client.
 	}
 	l.Notice = workcopy.JoinNotices(omitted.Message, workspace.RolledBackSourceNotice(source))
 	spec := l.Fork(source)
+	l.Losses = lossesOfCopy(ctx, source, req.FilesOnly)
 	m.limitMemory(c, l, workspace.Resource(source.Workspace), req.FilesOnly)
 	if req.NoVolumes {
 		leaveOutVolumes(l, spec)

@@ -42,6 +42,7 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 		return nil, 0, err
 	}
 	save := fsm.WorkspaceSave{Namespace: w.Namespace, Name: req.Name, Owner: w.Owner, Workspace: w.Name, Blob: w.Blob}
+	save.Losses = lossesOfCopy(ctx, w, req.FilesOnly)
 	if !req.FilesOnly {
 		save.Memory = w.State.Memory.Image()
 		omitted.Message = workcopy.JoinNotices(omitted.Message, workspace.LostSourceNotice(w))
@@ -63,6 +64,23 @@ func (m *Manager) SaveAs(ctx context.Context, c *Request, name string, req clien
 	out := m.ShowSave(c.Caller, save)
 	out.Notice = omitted.Message
 	return &out, index, err
+}
+
+// lossesOfCopy returns what a fork or a named save lacks without its user knowing that.
+// Only a caller that watches for losses needs them; the others get a notice with the response.
+func lossesOfCopy(ctx context.Context, source fsm.WorkspaceRecord, filesOnly bool) fsm.LossTimes {
+	if sessions.OptionsOf(ctx).Admit == nil || source.Level < fsm.RealLossLevel {
+		return fsm.LossTimes{}
+	}
+	losses := source.UntoldLosses()
+	stoppedWithoutMemory := source.Ended() && source.State.Memory.Error != "" && source.State.Memory.Image() == ""
+	switch {
+	case filesOnly || !onGVisor(source.Spec()):
+		losses.ProcessesAt = 0 // the copy would not have had them
+	case stoppedWithoutMemory && !source.State.Recoverable:
+		losses.ProcessesAt = source.SavedAt // the source records this only at its next start
+	}
+	return losses
 }
 
 // saveCommand returns the command that stores a named save. Only one that replaces another needs a newer cluster.
