@@ -52,8 +52,11 @@ func (c *call) execute(ctx context.Context) (any, error) {
 	err = c.kernels().Run(ctx, kernel, body.Code, body.EnvVars, func(e interpreter.Event) error {
 		return out.send(withoutQuotes(withLookUpAdvice(e)))
 	})
-	if err == nil || ctx.Err() != nil {
+	if err == nil {
 		return nil, nil
+	}
+	if ctx.Err() != nil { // the caller has left, or this server is shutting down
+		panic(http.ErrAbortHandler) // the SDKs take any complete response for a finished cell
 	}
 	status, _ := describe(cmp.Or(c.alive(ctx), err))
 	cut := status == http.StatusBadGateway

@@ -153,6 +153,19 @@ func TestProcessThatAStopEndsHasNoExitCode(t *testing.T) {
 	}
 }
 
+func TestCellIsCutWhenItsServerStops(t *testing.T) {
+	r := newLossRig(t, "")
+	ctx, stopServer := context.WithCancel(t.Context())
+	defer stopServer()
+	r.onAttach = stopServer
+	defer func() {
+		if recover() != http.ErrAbortHandler {
+			t.Error("the cell's stream was not cut")
+		}
+	}()
+	r.serve("box", newRequest(ctx, "POST /execute", strings.NewReader("{}")))
+}
+
 func TestDiscardedOutputIsAnnounced(t *testing.T) {
 	r := newLossRig(t, "")
 	r.result.Message = runtime.DiscardedOutput
