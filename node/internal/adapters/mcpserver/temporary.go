@@ -6,7 +6,9 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -20,9 +22,10 @@ import (
 
 const (
 	// resultLife is how long such a workspace outlasts its command's timeout.
-	resultLife      = time.Hour
-	deleteTimeout   = 10 * time.Second
-	inputChunkBytes = 512 << 10 // the most that a process takes in one call
+	resultLife       = time.Hour
+	deleteTimeout    = 10 * time.Second
+	inputChunkBytes  = 512 << 10 // the most that a process takes in one call
+	atomicInputBytes = 4 << 10   // PIPE_BUF: this much arrives whole or not at all
 )
 
 const holdsQuota = "Processes that the command leaves behind keep the workspace running, and it takes quota until they end or you call workspace_delete."
@@ -66,13 +69,23 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 }
 
 func (c *call) startCommand(ctx context.Context, a commandArgs, p plan, timeout time.Duration) (*client.Process, error) {
-	if err := c.write(ctx, p.Name, p.later); err != nil {
+	started, err := c.startedEarlier(ctx, p.Name)
+	if kept := c.keptResult(ctx, p.Name); kept != nil {
+		return &client.Process{ID: kept.Process}, nil
+	}
+	if err == nil && !started { // otherwise the command may have changed these files
+		err = c.write(ctx, p.Name, p.later)
+	}
+	if err != nil {
 		return nil, err
 	}
 	req := client.ProcessRequest{Command: a.Command, Timeout: client.Duration(timeout), OpenStdin: a.Stdin != "", Tag: sessions.OneCommandTag}
 	process, err := c.StartProcess(ctx, p.Name, req, c.once...)
 	if err != nil {
 		return nil, err
+	}
+	if started && len(a.Stdin) > atomicInputBytes {
+		return process, c.checkInputClosed(ctx, p.Name, process.ID)
 	}
 	left := len(a.Stdin)
 	for chunk := range slices.Chunk([]byte(a.Stdin), inputChunkBytes) {
@@ -88,11 +101,53 @@ func (c *call) startCommand(ctx context.Context, a commandArgs, p plan, timeout 
 	return process, nil
 }
 
+// startedEarlier reports whether this request is a retry, and an earlier try has started its command.
+func (c *call) startedEarlier(ctx context.Context, workspace string) (bool, error) {
+	if c.once == nil {
+		return false, nil
+	}
+	state, err := c.latestState(ctx, workspace)
+	neverRan := state.CopyTask == 0
+	if err != nil || neverRan {
+		return false, err
+	}
+	_, err = c.AttachProcess(ctx, workspace, sessions.OneCommandTag, client.AttachOptions{NoFollow: true, Stdout: io.Discard, Stderr: io.Discard})
+	if !client.IsNotFound(err) && !client.IsForbidden(err) {
+		return err == nil, err
+	}
+	state, err = c.latestState(ctx, workspace)
+	if state.Resumed || state.Rollback.Happened() {
+		return false, errors.New("the sandbox was interrupted, and the command may have run: call again to run it in a new one")
+	}
+	return false, err
+}
+
+func (c *call) latestState(ctx context.Context, workspace string) (fsm.WorkspaceState, error) {
+	err := c.host.Barrier(ctx)
+	record, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + workspace)
+	return record.State, err
+}
+
+// checkInputClosed fails if a process still takes input, since nobody knows how much an earlier try has sent.
+func (c *call) checkInputClosed(ctx context.Context, workspace, process string) error {
+	err := c.SendProcessInput(ctx, workspace, process, client.ExecInput{Stdin: []byte{0}}) // an empty write always succeeds
+	if client.IsConflict(err) {
+		return nil
+	}
+	return cmp.Or(err, errors.New("the command was started and stopped, because a server failed while its stdin was being sent: call again"))
+}
+
 // awaitProcess describes a process once it has ended, or when ctx does.
 func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Process) (r taskReport) {
 	var stdout, stderr tail
 	// An error would hide the process, and invite running the command twice.
 	result, err := c.AttachProcess(ctx, workspace, p.ID, client.AttachOptions{Stdout: &stdout, Stderr: &stderr})
+	kept := c.keptResult(ctx, workspace)
+	onlyKept := err != nil && kept != nil // the workspace has stopped since
+	if onlyKept {
+		result, err = execResult(kept), nil
+		stdout, stderr = keptOutput(kept), tail{}
+	}
 	r.Stdout, r.Stderr = string(stdout.data), string(stderr.data)
 	r.Truncated = stdout.truncated || stderr.truncated
 	if err != nil || result == nil {
@@ -102,6 +157,9 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 	}
 	r.setResult(result)
 	r.Hints = hintsFor(result.Reason, p.Command)
+	if onlyKept {
+		r.hint("Its stdout includes its stderr.")
+	}
 	if r.Truncated {
 		r.hint("This is the end of the output. To get all of it, redirect it to a file in outputs.")
 	}
@@ -139,8 +197,12 @@ func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, b
 	if kept == nil || kept.Process != a.Process {
 		return processReport{}, false
 	}
-	output := tail{data: bytes.ToValidUTF8(kept.Output, []byte("\uFFFD")), truncated: kept.Truncated}
-	return describeProcess(kept.Process, execResult(kept), output), true
+	return describeProcess(kept.Process, execResult(kept), keptOutput(kept)), true
+}
+
+// keptOutput returns the end of a command's stdout and stderr together.
+func keptOutput(kept *fsm.CommandResult) tail {
+	return tail{data: bytes.ToValidUTF8(kept.Output, []byte("\uFFFD")), truncated: kept.Truncated}
 }
 
 // reportCommand describes the task of such a workspace by its command, once that has ended.
