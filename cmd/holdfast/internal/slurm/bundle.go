@@ -18,7 +18,10 @@ var runtimeFiles embed.FS
 
 const (
 	// Dir is where a job unpacks its bundle. The programs in runtime know it too.
-	Dir = "/tmp/.slurm"
+	// It is the task's scratch directory, because scripts empty and fill /tmp.
+	Dir = "/run/sbatch"
+	// dirInodes is the most that a task may ask for. Each step of srun leaves two empty files.
+	dirInodes = 1 << 20
 
 	secretBytes = 16 << 10
 	// maxBundleBytes leaves a quarter of a spec's 64 KiB for its other fields.
@@ -26,7 +29,7 @@ const (
 )
 
 var (
-	jobCommand = []string{"/bin/bash", "-c", "mkdir -m 700 " + Dir + " && cat /run/secrets/slurm.* | tar -xzmC " + Dir + " && . " + Dir + "/job"}
+	jobCommand = []string{"/bin/bash", "-c", "cat /run/secrets/slurm.* | tar -xzmC " + Dir + " && . " + Dir + "/job"}
 
 	// StepCommand runs the command of an interactive job. The job then waits for FinishCommand, so that no output is lost.
 	StepCommand   = whenReady("-p", "progress", ". "+Dir+"/step")
@@ -78,6 +81,7 @@ func (b *builder) pack() {
 		b.step.Secrets = append(b.step.Secrets, client.Secret{Name: fmt.Sprint("slurm.", len(b.step.Secrets)), ValueBase64: part})
 	}
 	b.step.Command = jobCommand
+	b.step.Scratch = &client.Scratch{Target: Dir, Bytes: minMemoryMiB * mebibyte, Inodes: dirInodes}
 }
 
 // runtimeFile leaves out comments, because the state keeps a copy for each task.
