@@ -122,7 +122,7 @@ func (b *builder) exported() []string {
 	case !given || first == "ALL":
 		environ = slices.Clone(b.Environ)
 	case first != "NIL":
-		environ = b.LoginEnviron()
+		environ = slices.DeleteFunc(b.LoginEnviron(), describesAccount)
 	}
 	for _, item := range items {
 		if strings.Contains(item, "=") {
@@ -135,17 +135,42 @@ func (b *builder) exported() []string {
 			}
 		}
 	}
-	return slices.DeleteFunc(environ, func(variable string) bool {
+	hadHome := slices.ContainsFunc(environ, isHome)
+	environ = slices.DeleteFunc(environ, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		_, described := b.env[name]
 		assigned := slices.Contains(items, variable)
-		local := slices.Contains(localVariables, name) && !assigned
+		local := b.isLocal(variable) && !assigned
 		return name == "" || described || strings.HasPrefix(name, "HOLDFAST_") || local
 	})
+	lostHome := hadHome && !slices.ContainsFunc(environ, isHome)
+	if lostHome && b.Home != "" && b.partition.Home != "none" {
+		b.warnings = append(b.warnings, fmt.Sprintf("the job cannot see %s, so its HOME is that of the account %s: set HOME to a shared directory", b.Home, b.Cluster.HostAccount.Name))
+	}
+	return environ
+}
+
+func isHome(variable string) bool { return strings.HasPrefix(variable, "HOME=") }
+
+func describesAccount(variable string) bool {
+	return isHome(variable) || strings.HasPrefix(variable, "USER=") || strings.HasPrefix(variable, "LOGNAME=")
+}
+
+// isLocal reports whether one of the submitter's variables would be wrong in the job.
+func (b *builder) isLocal(variable string) bool {
+	name, value, _ := strings.Cut(variable, "=")
+	switch {
+	case isHome(variable):
+		dir := absolute(value, b.step.WorkDir)
+		return dir != "/tmp" && !b.has(dir)
+	case describesAccount(variable):
+		return int64(b.UID) != int64(b.Cluster.HostAccount.UID)
+	}
+	return slices.Contains(localVariables, name)
 }
 
 // localVariables describe the submitter's machine, or a shell's own state.
-var localVariables = strings.Fields(`HOME USER LOGNAME HOSTNAME PWD OLDPWD SHLVL _ XDG_RUNTIME_DIR
+var localVariables = strings.Fields(`HOSTNAME PWD OLDPWD SHLVL _ XDG_RUNTIME_DIR
 	CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES HIP_VISIBLE_DEVICES GPU_DEVICE_ORDINAL
 	SLURM_ARRAY_TASK_ID SLURM_ARRAY_JOB_ID SLURM_RESTART_COUNT SLURM_STEP_ID SLURM_JOB_STDOUT SLURM_JOB_STDERR SLURM_JOB_STDIN`)
 

@@ -40,6 +40,7 @@ type Submission struct {
 	Home    string // the submitter's HOME, which may lead to the account's through a link
 	Now     time.Time
 	Umask   int
+	UID     int      // the submitter's
 	Environ []string // NAME=VALUE
 
 	// LoginEnviron returns the variables of a fresh login, for jobs that do not export all.

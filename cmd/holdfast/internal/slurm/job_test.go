@@ -202,6 +202,35 @@ func TestEnvironmentAndScriptAreOnlyInSecrets(t *testing.T) {
 	}
 }
 
+func TestChangedHomeAndUserReachTheJob(t *testing.T) {
+	for _, c := range []struct {
+		home, export, want string
+		uid, warnings      int
+	}{
+		{"/lab/clean", "ALL", "HOME=/lab/clean USER=db ", 1500, 0},
+		{"/lab/clean", "HOME", "HOME=/lab/clean ", 1500, 0},
+		{"/lab/clean", "NONE", "", 1500, 0},
+		{"/tmp", "ALL", "HOME=/tmp ", 0, 0},
+		{"/root", "ALL", "", 0, 1},
+		{"/root", "ALL,HOME=/x", "HOME=/x ", 0, 0},
+	} {
+		s, err := submission("#SBATCH --export=" + c.export)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Home, s.UID, s.Environ = c.home, c.uid, []string{"HOME=" + c.home, "USER=db"}
+		s.LoginEnviron = func() []string { return slices.Clone(s.Environ) }
+		job, warnings, err := s.Job()
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := strings.ReplaceAll(unpack(t, job, "environment"), "\x00", " ")
+		if got != c.want || len(warnings) != c.warnings {
+			t.Errorf("%+v: got %q, %q", c, got, warnings)
+		}
+	}
+}
+
 func TestLargeScriptTakesSeveralSecrets(t *testing.T) {
 	var text strings.Builder
 	for text.Len() < 50_000 {
