@@ -58,6 +58,7 @@ type attemptHistory struct {
 	Task     TaskID        `cbor:"1,keyasint"`
 	Attempts []PastAttempt `cbor:"2,keyasint"`
 	Resumes  bool          `cbor:"450,keyasint,omitempty"` // see TaskView.Resumes
+	Restores uint32        `cbor:"451,keyasint,omitempty"` // see countRestore
 }
 
 var attemptHistories = DefineTable(Table[attemptHistory]{

@@ -120,6 +120,7 @@ var attemptHooks = []attempt.Hook{
 	egress.Hook,                       // the proxy's variables replace an image's
 	jobs.Hook,                         // the HOLDFAST_ variables of jobs and arrays
 	jobs.ItemHook,                     // and those of an array's item
+	jobs.RestartHook,                  // and SLURM_RESTART_COUNT
 	attempt.DriversHook,               // extends the search paths of an image
 	attempt.UsageHook,                 // only watches
 	attempt.DeadlineHook,              // after those that take time

@@ -38,7 +38,6 @@ type Submission struct {
 	Host    string // the submitter's
 	Dir     string // of the submission
 	Home    string // the submitter's HOME, which may lead to the account's through a link
-	Now     time.Time
 	Umask   int
 	UID     int      // the submitter's
 	Environ []string // NAME=VALUE
@@ -269,7 +268,6 @@ func (b *builder) chooseRequeue() {
 		b.check(o, fmt.Errorf("partition %s is preemptible, so its jobs may run again: choose another", b.partition.Name))
 	}
 	if o.Name == "no-requeue" || b.Interactive {
-		b.set("submitted", itoa(b.Now.Unix()))
 		if !b.partition.Preemptible {
 			b.step.OnLost = "fail"
 		}

@@ -169,7 +169,6 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
 	s.Home, _ = in.Env("HOME")
 	s.UID = os.Getuid()
-	s.Now = time.Now()
 	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), resolveDir
 	var loginErr error
 	s.LoginEnviron = func() (environ []string) {
