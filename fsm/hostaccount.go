@@ -41,9 +41,6 @@ type RunAs struct {
 	Principal string      `cbor:"1,keyasint,omitempty"`
 	Account   HostAccount `cbor:"2,keyasint,omitzero"`
 	Hide      []string    `cbor:"3,keyasint,omitempty"` // host directories that the mounts show as empty
-
-	// UserCreatedAt tells the submitter from another user of that name, to whom a restore can give the work.
-	UserCreatedAt int64 `cbor:"4,keyasint,omitempty"`
 }
 
 // Validate refuses root, and whatever could not be a line of /etc/passwd or /etc/group.

@@ -21,16 +21,6 @@ func (h *Host) AccountOf(principal string) *fsm.HostAccount {
 	return nil
 }
 
-// UserCreatedAt returns when a principal's user was created, or 0 if it is no user.
-func (h *Host) UserCreatedAt(principal string) int64 {
-	name, isUser := strings.CutPrefix(principal, "user:")
-	if !isUser {
-		return 0
-	}
-	u, _ := fsm.Users.Get(h.State, name)
-	return u.CreatedAt
-}
-
 // WhyUnbound says why work may no longer run as the account that it was admitted with, or returns "".
 // Its supplementary groups may have changed.
 func (h *Host) WhyUnbound(as *fsm.RunAs) string {
@@ -38,8 +28,6 @@ func (h *Host) WhyUnbound(as *fsm.RunAs) string {
 	switch {
 	case now == nil:
 		return fmt.Sprintf("%s is no longer bound to the host account %s", as.Principal, then.Name)
-	case h.UserCreatedAt(as.Principal) != as.UserCreatedAt:
-		return fmt.Sprintf("this work was submitted by another user with the same name as %s", as.Principal)
 	case now.Name != then.Name || now.UID != then.UID || now.Group.ID != then.Group.ID || now.Home != then.Home:
 		return fmt.Sprintf("the host account of %s has changed since this work was submitted", as.Principal)
 	}

@@ -56,7 +56,7 @@ func (s *Admitter) admitHostAccount(c *pipeline.Caller, spec *fsm.Spec, prefix s
 	if account == nil {
 		return accountDenied(prefix, whyNoAccount(c.Principal))
 	}
-	spec.RunAs = &fsm.RunAs{Principal: c.Principal, Account: *account, Hide: as.Hide, UserCreatedAt: s.Host.UserCreatedAt(c.Principal)}
+	spec.RunAs = &fsm.RunAs{Principal: c.Principal, Account: *account, Hide: as.Hide}
 	return nil
 }
 
