@@ -78,6 +78,7 @@ func (t *spreadingTransport) CloseIdleConnections() {
 	}
 }
 
+// releasingBody is the body of a response that holds something until it is closed.
 type releasingBody struct {
 	io.ReadCloser
 	release func()

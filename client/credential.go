@@ -42,19 +42,8 @@ func (c *Client) open(ctx context.Context, addr string, r request) (*http.Respon
 		stop()
 		return nil, err
 	}
-	resp.Body = sessionBody{resp.Body, stop}
+	resp.Body = releasingBody{resp.Body, stop}
 	return resp, nil
-}
-
-// sessionBody is the body of a response that keeps a session alive.
-type sessionBody struct {
-	io.ReadCloser
-	stop func()
-}
-
-func (b sessionBody) Close() error {
-	defer b.stop()
-	return b.ReadCloser.Close()
 }
 
 // openWithRetry sends r once more if its credential is refused and there is a newer one.
