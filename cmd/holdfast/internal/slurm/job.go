@@ -125,6 +125,7 @@ func (b *builder) build() *client.JobSpec {
 	b.describe(name)
 	b.countTasks()
 	b.checkScript()
+	b.checkReplacedPath()
 	b.chooseNodes()
 	b.chooseDevices()
 	b.chooseCPUs()
@@ -194,6 +195,34 @@ func (b *builder) checkScript() {
 		}
 		if tasks := b.tasksOfStep(strings.Fields(command)); tasks > 1 {
 			b.fail(fmt.Errorf("%s:%d: srun would start %d tasks, and can start only one: use mpirun for MPI, or srun --ntasks=1", b.Script.Name, i+1, tasks))
+			return
+		}
+	}
+}
+
+var (
+	pathAssignmentPattern = lazyregexp.New(`^\s*(?:export\s+)?PATH=(.*)`)
+	slurmCommandPattern   = lazyregexp.New(`^[^#]*\b(srun|sbatch|scontrol|scancel)\s`)
+)
+
+// checkReplacedPath warns of a script that takes the job's Slurm commands out of its PATH, and then uses one.
+func (b *builder) checkReplacedPath() {
+	if b.Script == nil {
+		return
+	}
+	replacedAt := 0
+	for i, line := range strings.Split(b.Script.Text, "\n") {
+		if m := pathAssignmentPattern().FindStringSubmatch(line); m != nil {
+			keepsCommands := strings.Contains(m[1], "PATH") || strings.Contains(m[1], Dir)
+			if !keepsCommands {
+				replacedAt = i + 1
+			}
+		}
+		if replacedAt == 0 {
+			continue
+		}
+		if m := slurmCommandPattern().FindStringSubmatch(line); m != nil {
+			b.warnings = append(b.warnings, fmt.Sprintf("%s:%d: this PATH may lack the job's %s: put %s/bin first in it", b.Script.Name, replacedAt, m[1], Dir))
 			return
 		}
 	}

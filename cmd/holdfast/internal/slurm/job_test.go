@@ -158,6 +158,21 @@ func TestSubmittersProgramsAreFoundOrMissed(t *testing.T) {
 	}
 }
 
+func TestReplacedPathGivesAWarning(t *testing.T) {
+	for body, want := range map[string]int{
+		"export PATH=/usr/bin\nsrun a\nsrun b": 1,
+		"PATH=/apps:$PATH\nsrun a":             0,
+		"PATH=/run/sbatch/bin:/bin\nsrun a":    0,
+		"PYTHONPATH=/apps\nsrun a":             0,
+		"srun a\nPATH=/bin\n# srun b":          0,
+	} {
+		_, warnings, err := jobOf(body)
+		if err != nil || len(warnings) != want {
+			t.Errorf("%q: got %q, %v", body, warnings, err)
+		}
+	}
+}
+
 func unpack(t *testing.T, job *client.JobSpec, name string) string {
 	t.Helper()
 	var bundle []byte
