@@ -79,7 +79,8 @@ func List(state *fsm.State) client.PartitionList {
 		if n.Removed || n.CPUMillis == 0 {
 			continue
 		}
-		node := show(n)
+		disk, _ := fsm.NodeDisks.Get(state, string(n.ID))
+		node := show(n, disk)
 		for _, p := range list.Partitions {
 			if has(p, n.Labels) {
 				node.Partitions = append(node.Partitions, p.Name)
@@ -103,7 +104,7 @@ func has(p client.Partition, labels []fsm.Label) bool {
 	return true
 }
 
-func show(n fsm.NodeView) client.PartitionNode {
+func show(n fsm.NodeView, disk fsm.NodeDisk) client.PartitionNode {
 	node := client.PartitionNode{
 		Name: cmp.Or(n.Name, string(n.ID)), State: "up", Devices: display.Devices(n.Devices.Total),
 		CPUMillis: int64(n.CPUMillis), UsedCPUMillis: n.UsedCPUMillis, MemoryBytes: int64(n.MemoryBytes),
@@ -111,7 +112,7 @@ func show(n fsm.NodeView) client.PartitionNode {
 	switch {
 	case !n.Up():
 		node.State = "down"
-	case n.Closed():
+	case n.Closed() || disk.Full:
 		node.State = "closed"
 	}
 	for _, label := range n.Labels {

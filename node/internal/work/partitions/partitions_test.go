@@ -49,3 +49,16 @@ func TestNodesAreInThePartitionsThatTheyMatch(t *testing.T) {
 		t.Errorf("the node is in %q", got)
 	}
 }
+
+func TestNodeWithAFullDiskIsClosed(t *testing.T) {
+	r := statetest.New(t)
+	r.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
+		ID: statetest.NodeID, Addr: "n:1", CPUMillis: 8000, MemoryBytes: 8 << 30, Incarnation: 1, FeatureLevel: fsm.FeatureLevel,
+	}})
+	for full, want := range map[bool]string{true: "closed", false: "up"} {
+		r.Must(fsm.CmdSetNodeDisk, fsm.NodeDisk{Node: statetest.NodeID, Low: true, Full: full})
+		if got := List(r.Host().State).Nodes[0].State; got != want {
+			t.Errorf("full=%v: the node is %s, want %s", full, got, want)
+		}
+	}
+}
