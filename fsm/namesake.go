@@ -73,6 +73,20 @@ func (m *machine) separateNamesakes(own View) {
 	secretTotals.store(m, nil) // a deletion adjusts them, but the restore charges the backup's secrets anew
 }
 
+// mergedNamesakes lists the users who were created separately in the cluster and in the backup, and
+// whom a restore takes for one person. That is wrong if the deletion of one was not recorded.
+func mergedNamesakes(own, backup View) []string {
+	var names []string
+	for saved := range Users.Scan(backup, "", "") {
+		present, taken := Users.Get(own, saved.Name)
+		createdTwice := taken && present.CreatedAt != saved.CreatedAt
+		if createdTwice && !wasDeleted(own, saved) && !wasDeleted(backup, present) {
+			names = append(names, saved.Name)
+		}
+	}
+	return names
+}
+
 func init() {
 	OnRestore(func(tx *Tx, _, _ View) error {
 		for u := range Users.Scan(tx, "", "") { // a user whom the restore brings back is no longer deleted

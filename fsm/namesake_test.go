@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -117,6 +119,30 @@ func TestRestoreGivesALeaverNothingOfALaterNamesake(t *testing.T) {
 	r.equip()
 	earlier.restore(r)
 	earlier.wantInherited(false)
+}
+
+func TestPreviewListsMergedNamesakes(t *testing.T) {
+	check := func(what string, cluster, backup namesakeRig, want bool) {
+		t.Helper()
+		changes, _, err := cluster.s.PreviewRestore(bytes.NewReader(portable(t, backup.s)))
+		got := slices.ContainsFunc(changes, func(c RestoreChange) bool {
+			return c.Kind == "namesakes" && slices.Contains(c.Names, "dan")
+		})
+		if err != nil || got != want {
+			t.Errorf("%s: dan is listed: %t, want %t (%v)", what, got, want, err)
+		}
+	}
+	r := newNamesakeRig(t)
+	r.create(time.Second)
+	first, _ := Users.Get(r.s, "dan")
+	earlier := r.backup()
+	check("the same user", r, earlier, false)
+	check("a free name", newNamesakeRig(t), earlier, false)
+	r.replace()
+	check("the cluster knows of the deletion", r, earlier, false)
+	check("the backup knows of the deletion", earlier, r, false)
+	pastUsers.Delete(r.s.m, pastUserOf(first).key())
+	check("the deletion was not recorded", r, earlier, true)
 }
 
 func TestPastUsersAreBounded(t *testing.T) {

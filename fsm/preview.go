@@ -44,8 +44,9 @@ func (p *restorePreview) note(kind, effect, name string) {
 // was taken. It compares the outcome of a real merge, so it covers every table.
 func (s *State) PreviewRestore(r io.Reader) (changes []RestoreChange, savedAt int64, err error) {
 	m, err := readSnapshot(r, s.limits, kindPortable)
+	var backup View
 	if err == nil {
-		savedAt = m.now
+		savedAt, backup = m.now, m.tables
 		err = s.graft(m)
 	}
 	if err != nil {
@@ -66,6 +67,9 @@ func (s *State) PreviewRestore(r io.Reader) (changes []RestoreChange, savedAt in
 		if def != nil && def.backup != BackupOmit && !slices.Contains(bookkeeping, def.name) {
 			p.compareTable(uint8(section), own, m.tables)
 		}
+	}
+	for _, name := range mergedNamesakes(own, backup) {
+		p.note("namesakes", EffectAdded, name) // the CLI warns of this kind
 	}
 	order := []string{EffectRemoved, EffectReverted, EffectRerun, EffectAdded}
 	slices.SortStableFunc(p, func(a, b RestoreChange) int {

@@ -33,11 +33,17 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 		} else if err != nil {
 			return false, err
 		}
-		return false, a.Emit(preview, func() { printPreview(a, a.Out, preview) })
+		err = a.Emit(preview, func() { printPreview(a, a.Out, preview) })
+		warnOfNamesakes(a, preview)
+		return false, err
+	}
+	if flags.yes {
+		checkForNamesakes(ctx, a, cl, state)
 	}
 	err := a.Confirm(flags.yes, func() (string, error) {
 		if preview, err := cl.PreviewRestore(ctx, state); err == nil {
 			printPreview(a, a.Err, preview)
+			warnOfNamesakes(a, preview)
 		} else if client.IsNotFound(err) {
 			a.Warn("The server is too old to list what would change.")
 		} else {
@@ -47,6 +53,30 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 		return fmt.Sprintf("Replace every task, job and workspace of %s with those of %s, and revive the users, tokens and secrets deleted since?", cluster, name), err
 	})
 	return err == nil, err
+}
+
+// checkForNamesakes is for a restore that shows no preview. A failure does not prevent the restore.
+func checkForNamesakes(ctx context.Context, a *cli.App, cl *client.Client, state io.ReadSeeker) {
+	list, err := cl.Users(ctx)
+	noUsers := client.IsNotFound(err) || err == nil && len(list.Users) == 0
+	if noUsers {
+		return // a preview would upload the state for nothing
+	}
+	preview, err := cl.PreviewRestore(ctx, state)
+	if err == nil {
+		warnOfNamesakes(a, preview)
+	} else if !client.IsNotFound(err) {
+		a.Warn("Could not compare the backup's users with this cluster's: %s", cli.Clean(err.Error()))
+	}
+}
+
+func warnOfNamesakes(a *cli.App, p *client.RestorePreview) {
+	for _, c := range p.Changes {
+		if c.Kind == "namesakes" {
+			a.Warn("%d user(s) get the role bindings and work of another account with their name in the backup: %s.\n"+
+				"If that was another person, delete the user after the restore, and create them again.", c.Count, cli.Clean(strings.Join(c.Names, ", ")))
+		}
+	}
 }
 
 var restoreEffects = map[string]string{
