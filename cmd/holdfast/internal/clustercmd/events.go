@@ -55,6 +55,9 @@ others are shown, and the exit code is 5.`,
 			if security {
 				q.Namespace, _ = c.Flags().GetString("namespace") // a profile's namespace hides no events
 			}
+			if q.Principal != "" {
+				warnOfOmissions(a, q)
+			}
 			return a.With(func(cl *client.Client) error {
 				if follow {
 					return followEvents(c.Context(), a, cl, q)
@@ -89,6 +92,20 @@ others are shown, and the exit code is 5.`,
 	f.BoolVar(&q.Summary, "summary", false, "count the events by type")
 	f.BoolVarP(&follow, "follow", "f", false, "keep printing new events")
 	return c
+}
+
+// warnOfOmissions keeps a search by principal from passing for all that somebody has done.
+func warnOfOmissions(a *cli.App, q client.EventQuery) {
+	if name, deleted := strings.CutPrefix(q.Principal, "deleted:"); deleted {
+		a.Warn("the events from before the deletion have the principal user:%s", cli.Clean(name))
+	} else if !strings.Contains(q.Principal, ":") {
+		a.Warn("--principal must match exactly: write user:NAME for a user, or token:ID for a token")
+	}
+	narrowed := q.Lifecycle || q.Commands || len(q.Types) > 0
+	if !narrowed {
+		a.Warn("security events leave out routine work, such as submitting a task. For every change, run\n" +
+			"'holdfast audit show --principal' on each server. 'holdfast list -A --owner' lists a user's or API key's tasks.")
+	}
 }
 
 func printEvents(a *cli.App, list *client.EventList) {
