@@ -164,6 +164,10 @@ var CmdRotateToken = DefineCommand(51, "rotate_token", 2, func(tx *Tx, c *Rotate
 		return refuse(CodeNotFound, "no API token %q", c.ID)
 	}
 	if t.Expires != 0 && t.Expires <= tx.Now() {
+		renewable := tx.cluster.Level >= InventoryLevel && !TokenView(t).TermsOrZero().Personal
+		if renewable {
+			return refuse(CodeConflict, "token %s has expired: run 'holdfast token renew' first, or create a new one", c.ID)
+		}
 		return refuse(CodeConflict, "token %s has expired: create a new one", c.ID)
 	}
 	current := c.Presented != nil && *c.Presented == t.Hash

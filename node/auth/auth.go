@@ -25,7 +25,9 @@ var (
 
 type expiredError struct{}
 
-func (expiredError) Error() string { return "the token has expired: ask an admin for a new one" }
+func (expiredError) Error() string {
+	return "the token has expired: ask an admin for a new one, or to extend an API key with 'holdfast token renew'"
+}
 
 // Expired tells an expired token from an unknown one without naming this
 // package.
