@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"holdfast/client"
+	"holdfast/node/internal/work/sessions"
 )
 
 const (
@@ -81,7 +82,7 @@ func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error
 	if err != nil {
 		return execReport{}, err
 	}
-	c.failed = r.ExitCode != 0
+	c.failed = r.ExitCode != 0 || sessions.EndedByStop(r)
 	return execReport{
 		r.ExitCode, r.Reason, toolTerms.Replace(r.Message), string(stdout.data), string(stderr.data),
 		stdout.truncated || stderr.truncated, toolTerms.Replace(r.Notice), hintsFor(r.Reason, a.Command),

@@ -91,7 +91,6 @@ func (in *target) performByAgent(ctx context.Context, req Request, p *peer) (cli
 	if err != nil {
 		result = *Lost(err)
 	}
-	result = in.withoutFalseSuccess(result)
 	return in.withDenials(result, before), nil
 }
 

@@ -94,7 +94,6 @@ func (in *target) launch(ctx context.Context, req Request) (process command, wai
 		defer cancel()
 		result := resultOf(process.Wait(stdout, stderr))
 		result = in.withStopNote(result)
-		result = in.withoutFalseSuccess(result)
 		return in.withDenials(result, before)
 	}, nil
 }
@@ -103,7 +102,7 @@ func (in *target) launch(ctx context.Context, req Request) (process command, wai
 // It is a text so that it passes through servers of any release.
 const StopNote = "the workspace was stopped or moved while the command ran"
 
-// EndedByStop reports whether a command's exit code is only its response to its workspace's stop.
+// EndedByStop reports whether a command's exit code may be only its response to its workspace's stop.
 func EndedByStop(result *client.ExecResult) bool { return strings.HasPrefix(result.Message, StopNote) }
 
 func (in *target) withStopNote(result client.ExecResult) client.ExecResult {
@@ -112,16 +111,6 @@ func (in *target) withStopNote(result client.ExecResult) client.ExecResult {
 		result.Message = strings.TrimSpace(StopNote + "\n" + result.Message)
 	}
 	return result
-}
-
-// withoutFalseSuccess reports a command as lost if it exited with 0 at a stop that nobody asked for.
-// An agent does not know the cause of a stop, and leaves this to its node.
-func (in *target) withoutFalseSuccess(result client.ExecResult) client.ExecResult {
-	exitedCleanly := result.ExitCode == 0 && EndedByStop(&result)
-	if !exitedCleanly || in.workspace == nil || in.workspace.StopRequested() {
-		return result
-	}
-	return resultOf(sandbox.Result{Reason: sandbox.EndLost, Message: result.Message})
 }
 
 // withDenials explains what the egress proxy has refused since an earlier look.

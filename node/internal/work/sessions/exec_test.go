@@ -50,21 +50,21 @@ func TestHowACommandEnds(t *testing.T) {
 
 func TestCommandThatExitsAtAStop(t *testing.T) {
 	for name, c := range map[string]struct {
-		command          string
-		stops, requested bool
-		exitCode         int
+		command       string
+		stops, builds bool
+		exitCode      int
 	}{
 		"no stop":            {command: "true"},
-		"success at a drain": {command: "true", stops: true, exitCode: 125},
+		"success at a drain": {command: "true", stops: true},
 		"failure at a drain": {command: "cat", stops: true, exitCode: 3},
-		"its user's stop":    {command: "true", stops: true, requested: true},
+		"a build":            {command: "true", builds: true},
+		"a build at a drain": {command: "true", stops: true, builds: true, exitCode: 125},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			w := newTwoNodes(t).startWorkspace("team")
 			w.signalled.Store(c.stops)
-			w.stopRequested = c.requested
 			discard := func(client.ExecOutput) error { return nil }
-			result, err := w.mustOpen(KindCommand).Run(t.Context(), Request{Op: OpExec, Command: []string{c.command}, Timeout: time.Minute}, Streams{Initial: []byte("text"), Output: discard})
+			result, err := w.mustOpen(KindCommand).Run(t.Context(), Request{Op: OpExec, Command: []string{c.command}, BuildStep: c.builds, Timeout: time.Minute}, Streams{Initial: []byte("text"), Output: discard})
 			if err != nil || result.ExitCode != c.exitCode || EndedByStop(result) != c.stops {
 				t.Errorf("got %+v, %v", result, err)
 			}

@@ -67,8 +67,7 @@ type testWorkspace struct {
 
 	agentDelay        time.Duration // before it accepts a session
 	stopping          atomic.Bool
-	signalled         atomic.Bool // its processes are being ended
-	stopRequested     bool
+	signalled         atomic.Bool  // its processes are being ended
 	calls             atomic.Int32 // that a sleep would cut off
 	sessions          atomic.Int32 // that have entered and not left
 	started, commands atomic.Int32 // so far, and running
@@ -105,7 +104,6 @@ func (w *testWorkspace) Done() <-chan struct{} { return w.done }
 func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: sandbox.EndCancelled} }
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
 func (w *testWorkspace) Stopping() bool        { return w.signalled.Load() }
-func (w *testWorkspace) StopRequested() bool   { return w.stopRequested }
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
 func (w *testWorkspace) BeginChange(context.Context) (func(), error) { return func() {}, nil }

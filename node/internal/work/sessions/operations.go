@@ -38,6 +38,10 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 	} else {
 		result, err = in.performByAgent(ctx, req, p)
 	}
+	stepMayBeIncomplete := req.BuildStep && result.ExitCode == 0 && EndedByStop(&result)
+	if stepMayBeIncomplete { // the builder repeats a lost step
+		result = resultOf(sandbox.Result{Reason: sandbox.EndLost, Message: result.Message})
+	}
 	if req.Op == OpExec && (result.ExitCode == 0 || result.Reason == string(sandbox.EndTimeout)) {
 		result.Message = attempt.NoteThrottling(result.Message, used(), in.Sandbox.Limits)
 	}

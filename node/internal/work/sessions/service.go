@@ -38,8 +38,6 @@ type Workspace interface {
 	Enter() (leave func(used bool), ok bool)
 	// Closing reports whether Enter refuses sessions.
 	Closing() bool
-	// StopRequested reports whether its user or its deadline is stopping it.
-	StopRequested() bool
 	// BeginWrite marks the start of an operation that may change files.
 	BeginWrite() (done func())
 	// BeginChange marks the start of one that does so by itself, or starts a process.

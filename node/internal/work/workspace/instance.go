@@ -97,13 +97,6 @@ func (in *instance) Closing() bool {
 	return in.life.Closed()
 }
 
-// StopRequested implements sessions.Workspace.
-func (in *instance) StopRequested() bool {
-	in.service.mu.Lock()
-	defer in.service.mu.Unlock()
-	return in.life.Ending.Cause == lifecycle.Request
-}
-
 // BeginWrite implements sessions.Workspace.
 func (in *instance) BeginWrite() (done func()) {
 	in.addWriters(1)
