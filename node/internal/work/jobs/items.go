@@ -29,6 +29,16 @@ const maxContentBlobs = 32
 type Item struct {
 	Values map[string]string `json:"v,omitempty"`
 	Inputs []ItemInput       `json:"i,omitempty"`
+	// Inherited has a derived row's columns outside its key. They choose its partners, and set no variables.
+	Inherited map[string]string `json:"h,omitempty"`
+}
+
+// Columns returns a new map of the item's own and inherited values.
+func (i Item) Columns() map[string]string {
+	columns := make(map[string]string, len(i.Values)+len(i.Inherited))
+	maps.Copy(columns, i.Inherited)
+	maps.Copy(columns, i.Values)
+	return columns
 }
 
 // ItemInput is an input of an Item.

@@ -15,7 +15,7 @@ import (
 	"holdfast/node/internal/work/jobs"
 )
 
-// This file gives each task of a derivedStep the columns on which the rows that it merges agree.
+// This file gives each row of a derivedStep the columns on which the rows that it merges agree.
 
 const (
 	// rowsAtOnce are merged in one pass, which reads their source's rows in the order in which they are stored.
@@ -53,7 +53,7 @@ func (m *Manager) planDerived(ctx context.Context, c *pipeline.Caller, spec *cli
 	}
 	// The rows need no check, because each is part of one that has passed it.
 	rows := &derivedRows{m, c.Namespace, plan.KeyColumns, source.KeyColumns, ids, jobs.ElementsOf(source), lanes}
-	return m.storeItems(ctx, rows.items(ctx), itemSummary{count: len(ids)}, plan, prefix)
+	return m.storeItems(ctx, rows.items(ctx), itemSummary{count: len(ids), derived: true}, plan, prefix)
 }
 
 // lanesOf returns a source's lanes, ordered by the windows of rowsAtOnce rows that they belong to. ids must ascend.
@@ -112,11 +112,11 @@ func (r *derivedRows) visitWindow(ctx context.Context, first int, lanes []lane, 
 		}
 		at := int(l.row) - first
 		if rows[at] != nil {
-			keepAgreed(rows[at], element.Values)
+			keepAgreed(rows[at], element.Columns())
 			continue
 		}
 		rows[at] = map[string]string{}
-		for column, value := range element.Values {
+		for column, value := range element.Columns() {
 			rows[at][column] = value
 			if err := memory.add(ctx, valueBytes+len(column)+len(value)); err != nil {
 				return err
@@ -136,6 +136,16 @@ func (r *derivedRows) visitWindow(ctx context.Context, first int, lanes []lane, 
 		}
 	}
 	return nil
+}
+
+func splitByKey(row map[string]string, keyColumns []string) (key, rest map[string]string) {
+	key = map[string]string{}
+	rest = maps.Clone(row)
+	for _, column := range keyColumns {
+		key[column] = row[column]
+		delete(rest, column)
+	}
+	return key, rest
 }
 
 func keepAgreed(row, lane map[string]string) {

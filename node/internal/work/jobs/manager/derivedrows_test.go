@@ -15,7 +15,7 @@ import (
 func (r *pipelineRig) rowOf(id fsm.JobID, step, position int) string {
 	row, err := jobs.ElementsOf(&r.job(id).Plan.Steps[step]).Read(r.t.Context(), r.Host, testNamespace, position)
 	r.ok(err)
-	return fmt.Sprint(row.Values)
+	return fmt.Sprint(row.Columns())
 }
 
 func TestOneSheetHasLanesAndControls(t *testing.T) {
@@ -65,17 +65,21 @@ func TestDerivedRowsOfSeveralWindows(t *testing.T) {
 	}
 }
 
-func TestReuseOfADerivedStepThatHadOnlyItsKey(t *testing.T) {
-	for command, want := range map[string]int{"$HOLDFAST_ROW_GROUP": 0, "$HOLDFAST_ROW_SAMPLE": 1} {
-		r := newPipelineRig(t)
-		align, merge := sheetStep(t, "align", "sample,lane,group/s,1,g/s,2,g", "sample", "lane"), rowless("merge", "align", "sample")
-		merge.Command = []string{command}
-		earlier := merge
-		earlier.Lines = []string{"s"} // as 0.10.0 planned it
-		first, _ := r.run(0, align, earlier)
-		if _, preview := r.run(first, align, merge); preview.Steps[1].Reused != want {
-			t.Errorf("%s: %+v", command, preview.Steps)
-		}
+func TestInheritedColumnsSetNoVariables(t *testing.T) {
+	r := newPipelineRig(t)
+	align, merge := sheetStep(t, "align", "sample,lane,group/s,1,g/s,2,g", "sample", "lane"), rowless("merge", "align", "sample")
+	merge.Command = []string{"${HOLDFAST_ROW_GROUP:-all}"}
+	earlier := merge
+	earlier.Lines = []string{"s"} // as 0.10.0 planned it
+	first, _ := r.run(0, align, earlier)
+	id, preview := r.run(first, align, merge)
+	if preview.Steps[1].Reused != 1 {
+		t.Errorf("it is not reused: %+v", preview.Steps)
+	}
+	row, err := jobs.ElementsOf(&r.job(id).Plan.Steps[1]).Read(t.Context(), r.Host, testNamespace, 0)
+	r.ok(err)
+	if got := fmt.Sprint(row.Values); got != "map[SAMPLE:s]" {
+		t.Errorf("its variables are %s", got)
 	}
 }
 

@@ -105,6 +105,7 @@ type itemSummary struct {
 	count       int
 	hasContent  bool
 	needSharing bool
+	derived     bool // their values outside the key are inherited
 
 	hasURLs bool
 	pinner  *urlinput.Pinner // nil until they have been looked up
@@ -194,6 +195,9 @@ func (m *Manager) storeItems(ctx context.Context, items itemSource, found itemSu
 			converted := convertItem(item, spec, at, new(problem.Faults))
 			if err := found.pinItem(converted, prefix+at); err != nil {
 				return err
+			}
+			if found.derived {
+				converted.Values, converted.Inherited = splitByKey(converted.Values, plan.KeyColumns)
 			}
 			return add(converted)
 		})

@@ -57,26 +57,19 @@ const rowPrefix = "HOLDFAST_ROW_"
 
 var rowVariable = lazyregexp.New(rowPrefix + `\w+`)
 
-// unsetColumn finds a variable that a command expects, although its step has no sheet, and a task lacks that column.
+// unsetColumn finds a variable that a command expects, although its step has only the columns of its key.
 func (m *Manager) unsetColumn(ctx context.Context, namespace string, step *fsm.StepPlan, command string) string {
 	variables := rowVariable().FindAllString(command, -1)
-	variables = slices.DeleteFunc(variables, func(variable string) bool {
-		return slices.Contains(step.KeyColumns, strings.TrimPrefix(variable, rowPrefix))
-	})
 	if !step.HasKeys() || len(variables) == 0 {
 		return ""
 	}
-	elements := jobs.ElementsOf(step)
-	for position := range step.Size() {
-		row, err := elements.Read(ctx, m.Host, namespace, position)
-		if err != nil || len(row.Values) > len(step.KeyColumns) && !isDerivedRow(step, row) {
-			return ""
-		}
-		for _, variable := range variables {
-			if _, set := row.Values[strings.TrimPrefix(variable, rowPrefix)]; !set {
-				return fmt.Sprintf("step %s uses %.100s, which will be empty: %s has only the columns of its key, and those on which its rows in an earlier step agree, except for that step's key",
-					step.Name, variable, m.label(ctx, namespace, step, position))
-			}
+	first, err := jobs.ElementsOf(step).Read(ctx, m.Host, namespace, 0)
+	if err != nil || len(first.Values) > len(step.KeyColumns) {
+		return ""
+	}
+	for _, variable := range variables {
+		if !slices.Contains(step.KeyColumns, strings.TrimPrefix(variable, rowPrefix)) {
+			return fmt.Sprintf("step %s uses %.100s, which will be empty: its tasks have only the columns of its key, %s", step.Name, variable, strings.Join(shownColumns(step), ", "))
 		}
 	}
 	return ""
@@ -109,7 +102,7 @@ func (m *Manager) findOtherValue(ctx context.Context, namespace string, step, so
 	agreed := map[int32]uint64{} // the hash of the value that all partners of a group have, by its first
 	for at := range step.Size() {
 		row, err := elements.Read(ctx, m.Host, namespace, at)
-		value, has := row.Values[source.KeyColumns[column]]
+		value, has := row.Columns()[source.KeyColumns[column]]
 		if err != nil || !has {
 			return 0, 0, false
 		}

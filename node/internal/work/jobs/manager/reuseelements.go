@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/work/jobs"
@@ -76,14 +75,9 @@ func (e *elementComparison) difference(ctx context.Context, position, at int) (s
 	if err != nil {
 		return "", err
 	}
-	if e.onlyGainsColumns(now, before) {
-		for _, column := range slices.Sorted(maps.Keys(now.Values)) {
-			if _, had := before.Values[column]; had {
-				continue
-			}
-			if why, err := e.readsChanged(ctx, rowPrefix+column); why != "" || err != nil {
-				return why, err
-			}
+	if e.step.HasKeys() && len(before.Values) == 0 && len(now.Values) == 1 { // 0.9.0 gave a line no variable for its key
+		if why, err := e.readsChanged(ctx, rowPrefix+e.step.KeyColumns[0]); why != "" || err != nil {
+			return why, err
 		}
 		before.Values = now.Values
 	}
@@ -91,6 +85,9 @@ func (e *elementComparison) difference(ctx context.Context, position, at int) (s
 		if why, err := e.rowDifference(ctx, now, before); why != "" || err != nil {
 			return why, err
 		}
+	}
+	if len(before.Inherited) > 0 && !maps.Equal(now.Inherited, before.Inherited) { // 0.10.0 stored none
+		return "the columns that it inherits have changed", nil
 	}
 	const inputsChanged = "its own inputs have changed"
 	if len(now.Inputs) != len(before.Inputs) {
@@ -105,13 +102,6 @@ func (e *elementComparison) difference(ctx context.Context, position, at int) (s
 		}
 	}
 	return "", nil
-}
-
-// onlyGainsColumns is for the plans of earlier releases. 0.9.0 gave a line no variable for its key,
-// and 0.10.0 gave a derived step none for its other columns.
-func (e *elementComparison) onlyGainsColumns(now, before jobs.Element) bool {
-	hadOnlyItsKey := len(before.Values) == 0 || len(before.Values) == len(e.step.KeyColumns) && isDerivedRow(e.step, before)
-	return e.step.HasKeys() && hadOnlyItsKey && len(now.Values) > len(before.Values) && (now.Line == before.Line || len(now.Values) == 1)
 }
 
 // rowDifference is for elements whose lines or values differ.

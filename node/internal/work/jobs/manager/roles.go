@@ -80,7 +80,7 @@ func (j *join) rowValue(ctx context.Context, elements jobs.Elements, position in
 	if err != nil {
 		return "", err
 	}
-	value, found := row.Values[column]
+	value, found := row.Columns()[column]
 	if !found && isDerivedRow(j.step, row) {
 		return "", problem.InvalidAt(j.at+".match", "%s has no column %q: it has those on which all its rows in the earlier step agree, so give them the same value; if it is in that step's key, add it to this one's",
 			j.label(ctx, j.namespace, j.step, position), strings.ToLower(column))
