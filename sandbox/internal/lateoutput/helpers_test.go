@@ -1,6 +1,28 @@
 package lateoutput
 
-import "testing"
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestHandlerIsAssumedIfTheKernelHidesIt(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "stat")
+	for upToFlags, want := range map[string]bool{
+		"7 (sh) S 1 2 2 0 0 0":        true,
+		"7 (sh) Z 1 2 2 0 0 0":        false,
+		"7 (sleep) S 1 2 2 0 0 0":     false,
+		"7 (sh) S 1 2 2 0 -1 4194304": false,
+	} {
+		if err := os.WriteFile(file, []byte(upToFlags+strings.Repeat(" 0", 43)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if p, alive := readStat(7, file); !alive || p.handlesStop != want {
+			t.Errorf("%s: %+v", upToFlags, p)
+		}
+	}
+}
 
 func TestHelperGetsTimeUnlessAProcessComputes(t *testing.T) {
 	const now = 1000

@@ -35,7 +35,7 @@ type process struct {
 	threaded    bool
 	inShellJob  bool // it or an ancestor was started with &
 	mayBeFork   bool // it has not called exec, or the kernel does not say
-	handlesStop bool // it catches one of stopSignals; gVisor does not say
+	handlesStop bool // it catches one of stopSignals, or the kernel does not say
 
 	// These are set by readDescriptors.
 	reads, writes []string // pipes: as its standard input, or with a name; and all that it can write to
@@ -65,6 +65,9 @@ func readStat(pid int, file string) (process, bool) {
 		return n
 	}
 	_, name, _ := strings.Cut(string(stat[:nameEnd]), "(")
+	// gVisor shows neither flags nor handlers, so any program that could have a handler counts.
+	mayHideHandler := number(flags) == 0 && name != "sleep"
+	handlesStop := number(sigcatch)&stopSignals != 0 || mayHideHandler
 	return process{
 		pid: pid, parent: number(ppid), name: name,
 		active: fields[state] == "R" || fields[state] == "D",
@@ -72,7 +75,7 @@ func readStat(pid int, file string) (process, bool) {
 		mayBeFork:  number(flags) == 0 || number(flags)&forkNoExec != 0,
 		childTicks: number(cutime) + number(cstime), threaded: number(threads) > 1,
 		inShellJob:  number(sigignore)&shellJobSignals == shellJobSignals,
-		handlesStop: number(sigcatch)&stopSignals != 0 && fields[state] != "Z",
+		handlesStop: handlesStop && fields[state] != "Z",
 	}, true
 }
 
