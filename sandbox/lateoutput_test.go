@@ -77,6 +77,7 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready, warning: killed},
 		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready, warning: killed},
 		"a helper that stops":   {script: "(trap 'sleep 0.05; echo last'" + helper, stdout: "last\n", warning: "background processes ran on"},
+		"a helper that is busy": {script: "(trap 'for ((i=0; i<50000; i++)); do :; done; echo last'" + helper, stdout: "last\n", warning: "background processes ran on"},
 		"a helper that is slow": {script: "(trap 'sleep 100; echo last'" + helper, warning: killed},
 		"work that starts last": {script: "(while :; do :; done) &", warning: `the background process "bash" was still busy`},
 		"a job on a pipe":       {script: "echo | (sleep 2; true) & sleep 0.2", warning: `the background process "bash" ran on`},

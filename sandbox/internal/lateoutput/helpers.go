@@ -17,6 +17,26 @@ const (
 	computingShare = 4
 )
 
+// helperCandidates returns the processes that are no filters. A subshell that a signal has just woken
+// looks like a filter that is starting, so it waits up to settleTime to tell them apart.
+func (s *sorter) helperCandidates(pids func() []int) []process {
+	for {
+		all := s.read(pids())
+		others := s.sort(all)
+		for _, p := range others {
+			delete(all, p.pid)
+		}
+		undecided := false
+		for _, p := range all {
+			undecided = undecided || p.handlesStop && !s.filters[p.pid]
+		}
+		if !undecided || time.Since(s.exitedAt) >= settleTime {
+			return others
+		}
+		time.Sleep(tick / 2)
+	}
+}
+
 // findHelper returns a process that may be shutting down, as after "kill $helper" without "wait".
 // The kernel shows only that a process has a handler, and not whether the signal has come. So there
 // is no helper beside a process that is computing, which is more likely to overwrite a result.

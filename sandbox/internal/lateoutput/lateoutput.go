@@ -79,7 +79,7 @@ func (w *Watcher) Wait(ctx context.Context, r Remains) (message string) {
 		return w.await(ctx, r, func(pids []int) bool { return hasFilter(pids, r.Stdin) })
 	}
 	sorter := newSorter(r)
-	others := sorter.sort(sorter.read(r.Processes()))
+	others := sorter.helperCandidates(r.Processes)
 	var ranOn string
 	if helper, found := findHelper(others, ticksSinceBoot()); found {
 		// A helper may pause although it holds none of the pipes.
