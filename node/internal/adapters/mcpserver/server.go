@@ -172,7 +172,7 @@ type call struct {
 func addTool[In, Out any](s *Server, t tool, run func(*call, context.Context, In) (Out, error)) {
 	s.actions[t.name] = t.action
 	described := &mcp.Tool{Name: t.name, Description: t.description, Annotations: &t.hints, InputSchema: inputSchema[In](), OutputSchema: outputSchema[Out]()}
-	mcp.AddTool(s.sdk, described, func(ctx context.Context, req *mcp.CallToolRequest, in In) (_ *mcp.CallToolResult, out Out, err error) {
+	mcp.AddTool(s.sdk, described, func(ctx context.Context, req *mcp.CallToolRequest, in In) (_ *mcp.CallToolResult, out any, err error) {
 		r := requestOf(ctx)
 		if err := s.host.Pipeline.Authorize(r.Caller, t.action, pipeline.Resource{Name: t.name}); err != nil {
 			return nil, out, err
@@ -186,16 +186,13 @@ func addTool[In, Out any](s *Server, t tool, run func(*call, context.Context, In
 		}
 		ctx = sessions.WithOptions(ctx, sessions.Options{NoRoot: true}) // the tools act only as the workspace's user
 		var notice atomic.Pointer[string]
+		notice.Store(new(""))
 		out, err = run(c, client.WithNotice(ctx, func(text string) { notice.Store(&text) }), in)
 		if r.cancelled.Err() != nil {
 			return nil, out, errCancelled
 		}
 		r.unavailable.Store(client.HasCode(err, client.CodeUnavailable))
-		content := append([]mcp.Content{&mcp.TextContent{Text: resultText(out)}}, c.images...)
-		if text := notice.Load(); text != nil { // such as a rollback of the workspace
-			content = append(content, &mcp.TextContent{Text: "Notice: " + toolTerms.Replace(*text)})
-		}
-		return &mcp.CallToolResult{IsError: c.failed, Content: content}, out, explain(err)
+		return c.respond(out, explain(err), toolTerms.Replace(*notice.Load()))
 	})
 }
 
