@@ -130,7 +130,7 @@ func (c *call) latestState(ctx context.Context, workspace string) (fsm.Workspace
 
 // checkInputClosed fails if a process still takes input, since nobody knows how much an earlier try has sent.
 func (c *call) checkInputClosed(ctx context.Context, workspace, process string) error {
-	err := c.SendProcessInput(ctx, workspace, process, client.ExecInput{Stdin: []byte{0}}) // an empty write always succeeds
+	err := c.SendProcessInput(ctx, workspace, process, client.ExecInput{}) // with OneCommandTag, even this fails once stdin is closed
 	if client.IsConflict(err) {
 		return nil
 	}

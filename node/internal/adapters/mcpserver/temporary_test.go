@@ -27,6 +27,7 @@ type retryRig struct {
 
 	hasProcess, stdinClosed bool
 	effects                 []string
+	stdin                   string
 }
 
 func newRetryRig(t *testing.T) *retryRig {
@@ -68,7 +69,10 @@ func (r *retryRig) startWorkspace(replaces fsm.TaskID) {
 
 func (r *retryRig) serve(w http.ResponseWriter, req *http.Request) {
 	if req.Body != nil {
-		_, _ = io.Copy(io.Discard, req.Body)
+		body, _ := io.ReadAll(req.Body)
+		var input client.ExecInput
+		_ = json.Unmarshal(body, &input) // other requests have no stdin
+		r.stdin += string(input.Stdin)
 	}
 	refuse := func(status int, code string) {
 		w.Header().Set("Content-Type", "application/problem+json")
@@ -122,6 +126,9 @@ func TestRetriedCommandIsNotPreparedAgain(t *testing.T) {
 			process, err := r.startCommand(r.ctx, commandArgs{Command: []string{"cat"}, Stdin: c.stdin}, p, time.Minute)
 			if got := strings.Join(r.effects, " "); got != c.effects {
 				t.Errorf("its effects are %q, want %q", got, c.effects)
+			}
+			if r.stdin != "" && r.stdin != c.stdin {
+				t.Errorf("the command was sent %.20q", r.stdin)
 			}
 			if c.refusal != "" {
 				if err == nil || !strings.Contains(err.Error(), c.refusal) {

@@ -19,10 +19,11 @@ import (
 )
 
 type process struct {
-	info    client.Process // as at the start
-	handle  command
-	output  *outputLog
-	writing chan struct{} // held during a write; nil without standard input
+	info        client.Process // as at the start
+	handle      command
+	output      *outputLog
+	writing     chan struct{} // held during a write; nil without standard input
+	inputClosed bool          // guarded by writing
 
 	done    chan struct{} // closed when the next two are set
 	result  client.ExecResult
@@ -144,7 +145,8 @@ func (p *process) input(ctx context.Context, in client.ExecInput) error {
 	case in.Resize != nil:
 		p.handle.Resize(in.Resize.Rows, in.Resize.Columns)
 	}
-	if len(in.Stdin) == 0 && !in.EOF {
+	empty := len(in.Stdin) == 0 && !in.EOF
+	if empty && p.info.Tag != OneCommandTag {
 		return nil
 	}
 	select {
@@ -152,6 +154,12 @@ func (p *process) input(ctx context.Context, in client.ExecInput) error {
 		defer func() { <-p.writing }()
 	case <-ctx.Done():
 		return errors.New("the request was interrupted, and no input was written")
+	}
+	if empty { // a retried run_command asks whether an earlier try has sent everything
+		if p.inputClosed {
+			return errors.New("the process's standard input is closed")
+		}
+		return nil
 	}
 	// A process that does not read must not hold the session after its caller has left.
 	interrupted := make(chan struct{})
@@ -162,6 +170,7 @@ func (p *process) input(ctx context.Context, in client.ExecInput) error {
 	n, err := p.handle.Write(in.Stdin)
 	if err == nil && in.EOF {
 		p.handle.CloseStdin()
+		p.inputClosed = true
 	}
 	if !stop() {
 		<-interrupted
@@ -171,6 +180,7 @@ func (p *process) input(ctx context.Context, in client.ExecInput) error {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("the request was interrupted after %d of %d bytes of input", n, len(in.Stdin))
 	case err != nil && len(in.Stdin) > 0:
+		p.inputClosed = true
 		return fmt.Errorf("the process's standard input was closed after %d of %d bytes", n, len(in.Stdin))
 	}
 	return nil
