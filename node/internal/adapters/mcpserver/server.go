@@ -37,6 +37,7 @@ type service struct {
 	calls    *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 	running  *runningCalls
+	stopping *atomic.Bool // the node is shutting down
 }
 
 // Feature holds the tools' metrics, and the calls that other servers can cancel.
@@ -49,7 +50,12 @@ var Feature = feature.Define(func(h *feature.Host) (service, error) {
 			Name: "holdfast_mcp_tool_duration_seconds", Help: "Duration of MCP tool calls.", Buckets: prometheus.ExponentialBuckets(0.004, 4, 9),
 		}, []string{"tool"}),
 		&runningCalls{byKey: map[callKey][]*Request{}},
+		new(atomic.Bool),
 	}
+	h.Go(func(ctx context.Context) {
+		<-ctx.Done()
+		m.stopping.Store(true)
+	})
 	h.RPC.Handle(rpcCancel, m.running.serveCancel)
 	m.calls.WithLabelValues("run_command", "ok") // so that both are exported before the first call
 	m.duration.WithLabelValues("run_command")
@@ -165,6 +171,8 @@ type call struct {
 	req  *mcp.CallToolRequest
 	once []client.CallOption // the request's idempotency key, if any
 
+	stopping *atomic.Bool // see service
+
 	failed bool          // set by a tool whose command ran and failed
 	images []mcp.Content // attached to the result
 }
@@ -180,7 +188,7 @@ func addTool[In, Out any](s *Server, t tool, run func(*call, context.Context, In
 		if r.cancelled.Err() != nil { // while it waited for the rate limit
 			return nil, out, errCancelled
 		}
-		c := &call{Client: r.API, host: s.host, req: req}
+		c := &call{Client: r.API, host: s.host, req: req, stopping: Feature.Of(s.host).stopping}
 		if r.IdempotencyKey != "" {
 			c.once = []client.CallOption{client.IdempotencyKey(r.IdempotencyKey)}
 		}

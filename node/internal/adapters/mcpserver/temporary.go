@@ -221,7 +221,12 @@ func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport,
 	return r, true
 }
 
+// discard deletes a call's workspace, unless the call will continue on another server.
 func (c *call) discard(ctx context.Context, workspace string) {
+	endedByShutdown := ctx.Err() != nil && c.stopping.Load()
+	if endedByShutdown && c.once != nil {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deleteTimeout)
 	defer cancel()
 	_ = c.DeleteWorkspace(ctx, workspace) // otherwise its deadline does

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,7 +53,7 @@ func newRetryRig(t *testing.T) *retryRig {
 		t.Fatal(err)
 	}
 	t.Cleanup(api.Close)
-	r.call = &call{Client: api, host: host, once: []client.CallOption{client.IdempotencyKey("key")}}
+	r.call = &call{Client: api, host: host, stopping: new(atomic.Bool), once: []client.CallOption{client.IdempotencyKey("key")}}
 	r.ctx = context.WithValue(t.Context(), requestKey{}, &Request{Caller: caller})
 	return r
 }
@@ -93,6 +94,8 @@ func (r *retryRig) serve(w http.ResponseWriter, req *http.Request) {
 	case route == "processes" && !r.hasProcess:
 		r.hasProcess = true
 		r.effects = append(r.effects, "start")
+	case req.Method == http.MethodDelete:
+		r.effects = append(r.effects, "delete")
 	case req.Method == http.MethodPut:
 		r.effects = append(r.effects, "write")
 	}
@@ -141,6 +144,32 @@ func TestRetriedCommandIsNotPreparedAgain(t *testing.T) {
 			}
 			if report := r.awaitProcess(r.ctx, "w", process); report.State != "succeeded" {
 				t.Errorf("got %+v", report)
+			}
+		})
+	}
+}
+
+func TestShutdownLeavesWorkspaceForRetry(t *testing.T) {
+	for name, c := range map[string]struct{ stopping, cancelled, noKey, kept bool }{
+		"ended by a shutdown": {stopping: true, cancelled: true, kept: true},
+		"cannot be retried":   {stopping: true, cancelled: true, noKey: true},
+		"finished in time":    {stopping: true},
+		"abandoned":           {cancelled: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRetryRig(t)
+			r.stopping.Store(c.stopping)
+			ctx, cancel := context.WithCancel(r.ctx)
+			defer cancel()
+			if c.cancelled {
+				cancel()
+			}
+			if c.noKey {
+				r.once = nil
+			}
+			r.discard(ctx, "w")
+			if kept := len(r.effects) == 0; kept != c.kept {
+				t.Errorf("its effects are %q", r.effects)
 			}
 		})
 	}
