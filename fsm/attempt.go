@@ -211,6 +211,7 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 		if r.ExitCode == 0 {
 			m.noteOwnerSuccess(t)
 			m.noteUnitSuccess(t)
+			m.warnOfEarlierMemoryKill(t)
 			m.finish(t, Succeeded, EndExit)
 			return
 		}

@@ -64,7 +64,6 @@ func ResultOf(v *fsm.TaskView) *client.TaskResult {
 	t.TruncatedByNode = r.Reached&fsm.ReachedNodeOutput != 0
 	t.OutOfSpace = r.Reached&fsm.ReachedSpace != 0
 	showVolumeUses(r.Volumes, t)
-	warnOfEarlierMemoryKill(v, t)
 	for _, host := range r.Egress {
 		t.Egress = append(t.Egress, client.HostTraffic(host))
 	}
