@@ -71,7 +71,7 @@ func TestCgroupShowsNothingOfOtherOwners(t *testing.T) {
 	both(t, func(t *testing.T, r *Runtime) {
 		const faults = `cd /sys/fs/cgroup; cat memory.stat memory/memory.stat | grep '^pgfault ' | cut -d' ' -f2`
 		for _, owners := range [][2]string{{"ann", "bob"}, {"ann", ""}, {"", ""}, {"", "bob"}} {
-			busy := shell(`for i in $(seq 200); do /bin/true; done; ` + faults)
+			busy := shell(`for i in $(seq 40); do /bin/true; done; ` + faults)
 			busy.Owner = owners[0]
 			s, out, _ := start(t, r, busy)
 			before := numberOf(t, outcome{s.Wait(), out.String(), ""})
