@@ -34,8 +34,17 @@ func ShellLine(words []string) string {
 
 // WithoutSecrets returns as much of a command as the logs keep.
 func WithoutSecrets(stored secrets.Masker, spec *fsm.Spec, words ...string) []string {
-	const separator = "\x00" // which no argument contains
-	text := stored.Mask(spec.Secrets, strings.Join(words, separator), events.MaxCommandBytes)
+	masked := stored.Mask(events.MaxCommandBytes, joinWords(spec, words))
+	return wordsWithoutTokens(masked[0])
+}
+
+const separator = "\x00" // which no argument contains
+
+func joinWords(spec *fsm.Spec, words []string) secrets.Text {
+	return secrets.Text{Text: strings.Join(words, separator), Inline: spec.Secrets}
+}
+
+func wordsWithoutTokens(text string) []string {
 	return strings.Split(pipeline.HideTokens(text), separator)
 }
 
@@ -45,8 +54,7 @@ func RecordJob(h *feature.Host, c *pipeline.Caller, kind, action string, j *fsm.
 	stored := secrets.NewMasker(h.State, fsm.ShapeNamespace(j.Plan.Namespace))
 	target := j.Plan.Namespace + "/" + j.ID.String()
 	var starts []string
-	for i := range j.Plan.Steps {
-		step := describeStep(stored, &j.Plan.Steps[i])
+	for _, step := range describeSteps(stored, j.Plan.Steps) {
 		detail := step
 		if j.Owner != c.Principal {
 			detail = "owner " + j.Owner + ", " + step
@@ -61,8 +69,20 @@ func RecordJob(h *feature.Host, c *pipeline.Caller, kind, action string, j *fsm.
 	h.Pipeline.Note(c, events.AuditAction(kind), record[:min(len(record), maxRecordBytes)], "ok")
 }
 
-func describeStep(stored secrets.Masker, step *fsm.StepPlan) string {
-	spec := step.Template()
+func describeSteps(stored secrets.Masker, steps []fsm.StepPlan) (lines []string) {
+	var commands []secrets.Text
+	for i := range steps {
+		spec := steps[i].Template()
+		lines = append(lines, stepHeading(&steps[i], spec))
+		commands = append(commands, joinWords(spec, spec.Command))
+	}
+	for i, masked := range stored.Mask(events.MaxCommandBytes, commands...) {
+		lines[i] += ": " + ShellLine(wordsWithoutTokens(masked))
+	}
+	return lines
+}
+
+func stepHeading(step *fsm.StepPlan, spec *fsm.Spec) string {
 	about := "step " + step.Name
 	if size := step.Size(); size > 1 {
 		about += fmt.Sprintf(", %d tasks", size)
@@ -70,5 +90,5 @@ func describeStep(stored secrets.Masker, step *fsm.StepPlan) string {
 	if image := spec.Image; image != nil {
 		about += ", image " + cmp.Or(image.Name, image.Digest)
 	}
-	return about + ": " + ShellLine(WithoutSecrets(stored, spec, spec.Command...))
+	return about
 }
