@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -148,27 +147,9 @@ func (f *flooder) flood(ctx context.Context, r route, c routeCase, meanwhile fun
 	}
 	if enough == nil {
 		distinct := slices.Sorted(maps.Keys(seen))
-		err := fmt.Errorf("no request got as far as the case means it to: %q", distinct[:min(len(distinct), 2)])
-		if slices.ContainsFunc(distinct, func(refusal string) bool { return strings.HasPrefix(refusal, "429 ") }) {
-			return errors.Join(err, errShareInUse)
-		}
-		return err
+		return fmt.Errorf("no request got as far as the case means it to: %q", distinct[:min(len(distinct), 2)])
 	}
 	return nil
-}
-
-var errShareInUse = errors.New("the tenant's share was in use")
-
-// floodWhenFree repeats a flood that found no free share. The abandoned requests of the case
-// before it keep theirs until the server has finished with them.
-func (f *flooder) floodWhenFree(ctx context.Context, r route, c routeCase, meanwhile func()) (err error) {
-	for range 4 {
-		err = f.flood(ctx, r, c, meanwhile)
-		if !errors.Is(err, errShareInUse) {
-			break
-		}
-	}
-	return err
 }
 
 // startSmallServer starts a server and a worker of size 1, without limits on the rate of requests.
@@ -255,7 +236,7 @@ permit (principal, action == Action::"upload", resource);`, fixture.bucketHost))
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			var guard sync.WaitGroup
 			guard.Go(func() { capMemory(t, ctx, c.Nodes) })
-			err := f.floodWhenFree(ctx, r, one, func() {
+			err := f.flood(ctx, r, one, func() {
 				if err := modest.submitAndCancel(ctx); err != nil {
 					t.Errorf("the other tenant: %v", err)
 				}
