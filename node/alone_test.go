@@ -37,6 +37,13 @@ func TestStatusOfTheFirstServerAfterAPowerCut(t *testing.T) {
 	startAlone := func() []client.ClusterProblem {
 		n := startNode(t, first.cfg)
 		defer stop(n)
+		// A slow start uses up stateTimeout, and the status then has IDs until the names are replayed.
+		until(t, "it has replayed its log", func() error {
+			if n.group.Replaying() {
+				return fmt.Errorf("it has applied %d entries", n.group.AppliedIndex())
+			}
+			return nil
+		})
 		status, err := socketClient(t, n).Cluster(t.Context())
 		if err != nil {
 			t.Fatal(err)
