@@ -21,6 +21,9 @@ import (
 // tellTimeout bounds the record of a warning, which holds up a command's output.
 const tellTimeout = 5 * time.Second
 
+// stopWarning is for a command that exited by itself during a stop, which may be a clean shutdown.
+const stopWarning = "the sandbox was stopped or moved while the command ran, so its work may be incomplete"
+
 // The metadata by which a program learns what its sandbox has lost. The SDKs pass on no other
 // field, and no header.
 const (

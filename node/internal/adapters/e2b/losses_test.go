@@ -142,14 +142,29 @@ func TestProcessThatALossEndsHasNoExitCode(t *testing.T) {
 }
 
 func TestProcessThatAStopEndsHasNoExitCode(t *testing.T) {
-	for _, onLoss := range []workspace.OnLoss{workspace.WarnOnLoss, workspace.FailOnLoss} {
-		for _, code := range []int{0, 1, 143} {
+	for onLoss, codes := range map[workspace.OnLoss][]int{
+		workspace.WarnOnLoss:       {143},
+		workspace.FailOnLoss:       {0, 1, 143},
+		workspace.FailAlwaysOnLoss: {0},
+	} {
+		for _, code := range codes {
 			r := newLossRig(t, onLoss)
 			r.result = client.ExecResult{Reason: "exit", ExitCode: code, Message: sessions.StopNote}
 			r.expect(r.command(), `"error":{"code":"unavailable"`, "was stopped")
 			r.onAttach = r.lose
 			r.expect(r.command(), `"error":{"code":"unavailable"`, lossText)
 		}
+	}
+}
+
+func TestProcessThatExitsDuringAStopKeepsItsCodeByDefault(t *testing.T) {
+	for code, end := range map[int]string{0: `"exitCode":0`, 1: `"exitCode":1`} {
+		r := newLossRig(t, "")
+		r.result = client.ExecResult{Reason: "exit", ExitCode: code, Message: sessions.StopNote}
+		r.onAttach = r.lose
+		r.expect(r.command(), "stderr: holdfast: "+stopWarning, end)
+		r.onAttach = func() {}
+		r.expect(r.command(), lossText)
 	}
 }
 

@@ -201,7 +201,7 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warn
 	}
 	stopped := sessions.EndedByStop(r)
 	signalled := r.Reason == "signal" || r.ExitCode > 128
-	if stopped || signalled || c.losses.strict() {
+	if signalled || c.losses.strict() {
 		l, err := c.lossUnder(ctx)
 		if l != nil {
 			return refuse(http.StatusBadGateway, "the process was lost: "+l.String())
@@ -212,6 +212,9 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warn
 		if err != nil && signalled && c.losses.strict() {
 			return err
 		}
+	}
+	if stopped {
+		fmt.Fprintf(stderr, "holdfast: %s\n", stopWarning)
 	}
 	if strings.Contains(r.Message, runtime.DiscardedOutput) {
 		fmt.Fprintf(stderr, "holdfast: %s\n", runtime.DiscardedOutput)

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/work/sessions"
+	"holdfast/node/internal/work/workspace"
 )
 
 const (
@@ -82,9 +83,30 @@ func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error
 	if err != nil {
 		return execReport{}, err
 	}
-	c.failed = r.ExitCode != 0 || sessions.EndedByStop(r)
+	c.failed = c.commandFailed(ctx, a.Workspace, r)
 	return execReport{
 		r.ExitCode, r.Reason, toolTerms.Replace(r.Message), string(stdout.data), string(stderr.data),
-		stdout.truncated || stderr.truncated, toolTerms.Replace(r.Notice), hintsFor(r.Reason, a.Command),
+		stdout.truncated || stderr.truncated, toolTerms.Replace(r.Notice), commandHints(r, a.Command),
 	}, nil
+}
+
+// commandFailed judges a command of a workspace. An exit code of 0 during a stop may mean a clean
+// shutdown or unfinished work, so the workspace's OnLoss decides.
+func (c *call) commandFailed(ctx context.Context, name string, result *client.ExecResult) bool {
+	if result.ExitCode != 0 {
+		return true
+	}
+	if !sessions.EndedByStop(result) {
+		return false
+	}
+	record, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + name)
+	return workspace.OnLossOf(record.Spec()) != workspace.WarnOnLoss
+}
+
+// commandHints is hintsFor for a command of a workspace.
+func commandHints(result *client.ExecResult, command []string) []string {
+	if sessions.EndedByStop(result) {
+		return []string{"The command was told to stop, so its work may be incomplete whatever its exit code. Check its results, or run it again."}
+	}
+	return hintsFor(result.Reason, command)
 }

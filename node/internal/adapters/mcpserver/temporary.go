@@ -155,8 +155,8 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 		r.hint("The command continues. Call workspace_get_process with wait_seconds for its result.")
 		return r
 	}
-	r.setResult(result)
-	r.Hints = hintsFor(result.Reason, p.Command)
+	r.setResult(result, c.commandFailed(ctx, workspace, result))
+	r.Hints = commandHints(result, p.Command)
 	if onlyKept {
 		r.hint("Its stdout includes its stderr.")
 	}
@@ -166,9 +166,9 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 	return r
 }
 
-func (r *taskReport) setResult(result *client.ExecResult) {
+func (r *taskReport) setResult(result *client.ExecResult, failed bool) {
 	r.State = "succeeded"
-	if result.ExitCode != 0 || sessions.EndedByStop(result) {
+	if failed {
 		r.State = "failed"
 	}
 	r.ExitCode, r.Reason = &result.ExitCode, result.Reason
@@ -213,7 +213,9 @@ func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport,
 	}
 	r.TaskID, r.Name = t.ID, t.Name
 	r.Workspace, r.Process = t.Workspace, kept.Process
-	r.setResult(execResult(kept))
+	result := execResult(kept)
+	r.setResult(result, c.commandFailed(ctx, t.Workspace, result))
+	r.Hints = commandHints(result, nil)
 	r.hint("Call workspace_get_process for its output.")
 	if !t.Terminal() {
 		r.hint(holdsQuota)

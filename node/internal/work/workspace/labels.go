@@ -55,7 +55,7 @@ func LifecycleOf(labels []fsm.Label) (l Lifecycle) {
 // OnLossVariable holds an OnLoss. It is a variable of the spec, so that snapshots, forks and built templates have it too.
 const OnLossVariable = "HOLDFAST_ON_LOSS"
 
-// OnLoss is what E2B's API does after a sandbox has lost files or processes.
+// OnLoss is what E2B's API does after a sandbox has lost files or processes. MCP applies it to a command that a stop ends.
 type OnLoss string
 
 // The values of OnLoss.
