@@ -3,6 +3,7 @@ package workdir
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -69,7 +70,10 @@ func (t *keyTable) link(root *os.Root) error {
 	if err := root.Remove(keyTableName); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return root.Symlink(keyTableTarget, keyTableName)
+	if err := root.Symlink(keyTableTarget, keyTableName); err != nil {
+		return err
+	}
+	return t.watchLink(root)
 }
 
 // removeKeyTable keeps the table out of outputs such as "*", with which it would reach the next step.
@@ -80,11 +84,12 @@ func removeKeyTable(root *os.Root, spec *fsm.Spec) {
 }
 
 // replaceLinks copies the table to where the command has made its link an output, as with mv.
-// It can only warn of a link inside an archive.
+// It can only warn of a link inside an archive, or outside the outputs.
 func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) {
 	if t.dir == nil {
 		return ""
 	}
+	warning = t.warnOfCopiedLink(root)
 	removeKeyTable(root, spec)
 	var links, archives []string
 	collect := func(skipped error) {
@@ -96,7 +101,7 @@ func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) 
 	}
 	found := outputsIn(root, spec)
 	if len(found) == 0 {
-		return ""
+		return warning
 	}
 	// Storing the outputs meets the same errors, and reports the links that remain.
 	options := blob.PackOptions{Paths: found, Unsafe: collect, Lost: collect, Dirs: []string{Path}, AnyName: true}
@@ -110,8 +115,9 @@ func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) 
 		if err := t.copyTo(root, name); err != nil {
 			break
 		}
+		warning = "" // the outputs have the table
 	}
-	return warnOfArchivedLink(root, archives)
+	return cmp.Or(warnOfArchivedLink(root, archives), warning)
 }
 
 func (t *keyTable) copyTo(root *os.Root, name string) error {
