@@ -28,8 +28,8 @@ func TestCopiedLinkToTheKeyTableIsNoticed(t *testing.T) {
 	} {
 		for _, outputs := range [][]string{nil, {"."}} {
 			table, work := placedKeyTable(t, []byte("table"))
-			onHost := filepath.Join(table.dir.Name(), keyTableName)
-			if err := errors.Join(work.Remove(keyTableName), work.Symlink(onHost, keyTableName), markLinkUnused(work)); err != nil {
+			onHost := filepath.Join(table.dir.Name(), filepath.Base(keyTableTarget))
+			if err := errors.Join(work.Remove(keyTableName), work.Symlink(onHost, keyTableName), markLinkUnused(work, keyTableName)); err != nil {
 				t.Fatal(err)
 			}
 			command := exec.CommandContext(t.Context(), "sh", "-ec", "rm -rf ../copy; "+script)
@@ -42,5 +42,13 @@ func TestCopiedLinkToTheKeyTableIsNoticed(t *testing.T) {
 				t.Errorf("%s with the outputs %q: %q", script, outputs, warning)
 			}
 		}
+	}
+}
+
+func TestResolvedKeyTableKeepsItsName(t *testing.T) {
+	table, _ := placedKeyTable(t, []byte("table"))
+	resolved, err := filepath.EvalSymlinks(filepath.Join(table.dir.Name(), filepath.Base(keyTableTarget)))
+	if filepath.Base(resolved) != keyTableName {
+		t.Errorf("the link resolves to %q, %v", resolved, err)
 	}
 }

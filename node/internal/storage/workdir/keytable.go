@@ -23,7 +23,7 @@ const (
 	// keyTableName is hidden, has no extension and is outside the steps' directories, so that a command's patterns miss it.
 	// It is a link, so that a search for files misses it too.
 	keyTableName   = ".holdfast-keys"
-	keyTableTarget = sandbox.AnnexDir + "/" + keyTableName
+	keyTableTarget = sandbox.AnnexDir + "/" + secondLinkName
 	// pieceBytes keeps a page of inputs within a message.
 	pieceBytes = 256 << 10
 )
