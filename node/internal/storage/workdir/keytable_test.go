@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"holdfast/fsm"
@@ -76,7 +77,7 @@ func TestArchivedLinkToTheKeyTableIsNamed(t *testing.T) {
 			t.Fatalf("%s: %v: %s", script, err, out)
 		}
 		warning := table.replaceLinks(work, &fsm.Spec{Outputs: []string{"out"}, Element: &fsm.JobElement{HasSources: true}})
-		if (warning != "") != warns {
+		if (warning != "") != warns || strings.Contains(warning, "out/x.") != warns {
 			t.Errorf("%s: %q", script, warning)
 		}
 	}
