@@ -61,6 +61,7 @@ func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error
 	defer cancel(nil)
 	deadline := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 	defer deadline.Stop()
+	failedByStop := c.stopRule(ctx, a.Workspace)
 	var stdout, stderr tail
 	var started *client.ExecResult // the result if the deadline passes
 	r, err := c.ExecWorkspace(ctx, a.Workspace, client.ExecRequest{
@@ -83,22 +84,27 @@ func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error
 	if err != nil {
 		return execReport{}, err
 	}
-	c.failed = c.commandFailed(ctx, a.Workspace, r)
+	c.failed = r.ExitCode != 0 || failedByStop(r)
 	return execReport{
 		r.ExitCode, r.Reason, toolTerms.Replace(r.Message), string(stdout.data), string(stderr.data),
 		stdout.truncated || stderr.truncated, toolTerms.Replace(r.Notice), commandHints(r, a.Command),
 	}, nil
 }
 
-// commandFailed judges a command of a workspace. An exit code of 0 during a stop may mean a clean
-// shutdown or unfinished work, so the workspace's OnLoss decides.
-func (c *call) commandFailed(ctx context.Context, name string, result *client.ExecResult) bool {
-	if result.ExitCode != 0 {
-		return true
+// stopRule returns a function that reports whether a stop has failed a command. An exit code of 0 during
+// a stop may mean a clean shutdown or unfinished work, so the workspace's OnLoss decides.
+// Call it before waiting for the command, because a deleted workspace has no record.
+func (c *call) stopRule(ctx context.Context, name string) func(*client.ExecResult) bool {
+	wasStrict := c.failsOnLoss(ctx, name)
+	return func(result *client.ExecResult) bool {
+		if result == nil || !sessions.EndedByStop(result) {
+			return false
+		}
+		return wasStrict || c.failsOnLoss(ctx, name) // a follower may not have known a new workspace
 	}
-	if !sessions.EndedByStop(result) {
-		return false
-	}
+}
+
+func (c *call) failsOnLoss(ctx context.Context, name string) bool {
 	record, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + name)
 	return workspace.OnLossOf(record.Spec()) != workspace.WarnOnLoss
 }

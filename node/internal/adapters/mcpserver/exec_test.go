@@ -18,6 +18,9 @@ func newResultRig(t *testing.T, onLoss workspace.OnLoss, result client.ExecResul
 	spec, _ := fsm.Marshal(fsm.Spec{Workspace: "box", Env: []string{workspace.OnLossVariable + "=" + string(onLoss)}})
 	r.state.Must(fsm.CmdCreateWorkspace, fsm.CreateWorkspace{Name: "box", Owner: "local:ann", Task: fsm.Submission{Spec: spec}})
 	serve := func(w http.ResponseWriter, _ *http.Request) {
+		if r.beforeResult != nil {
+			r.beforeResult()
+		}
 		w.Header().Set("Content-Type", "application/x-ndjson")
 		_ = json.NewEncoder(w).Encode(client.ProcessOutput{End: true, Result: &result})
 	}
@@ -55,5 +58,28 @@ func TestCommandThatExitsDuringAStop(t *testing.T) {
 				t.Errorf("run_command: %+v", run)
 			}
 		})
+	}
+}
+
+func TestOnLossOutlastsADeletedWorkspace(t *testing.T) {
+	box := workspaceArgs{Workspace: "box"}
+	for tool, fails := range map[string]func(*retryRig) bool{
+		"workspace_exec": func(r *retryRig) bool {
+			_, err := r.execWorkspace(r.ctx, execArgs{workspaceArgs: box})
+			return err != nil || r.failed
+		},
+		"run_command": func(r *retryRig) bool {
+			return r.awaitProcess(r.ctx, "box", &client.Process{ID: "p"}).State == "failed"
+		},
+	} {
+		for onLoss, want := range map[workspace.OnLoss]bool{workspace.WarnOnLoss: false, workspace.FailOnLoss: true} {
+			r := newResultRig(t, onLoss, client.ExecResult{Reason: "exit", Message: sessions.StopNote})
+			r.beforeResult = func() {
+				r.state.Must(fsm.CmdDeleteWorkspace, fsm.DeleteWorkspace{Namespace: fsm.DefaultNamespace, Name: "box"})
+			}
+			if got := fails(r); got != want {
+				t.Errorf("%s with %s: failed is %v", tool, onLoss, got)
+			}
+		}
 	}
 }

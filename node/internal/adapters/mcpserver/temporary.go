@@ -139,6 +139,7 @@ func (c *call) checkInputClosed(ctx context.Context, workspace, process string) 
 
 // awaitProcess describes a process once it has ended, or when ctx does.
 func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Process) (r taskReport) {
+	failedByStop := c.stopRule(ctx, workspace)
 	var stdout, stderr tail
 	// An error would hide the process, and invite running the command twice.
 	result, err := c.AttachProcess(ctx, workspace, p.ID, client.AttachOptions{Stdout: &stdout, Stderr: &stderr})
@@ -155,7 +156,7 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 		r.hint("The command continues. Call workspace_get_process with wait_seconds for its result.")
 		return r
 	}
-	r.setResult(result, c.commandFailed(ctx, workspace, result))
+	r.setResult(result, failedByStop(result))
 	r.Hints = commandHints(result, p.Command)
 	if onlyKept {
 		r.hint("Its stdout includes its stderr.")
@@ -166,9 +167,9 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 	return r
 }
 
-func (r *taskReport) setResult(result *client.ExecResult, failed bool) {
+func (r *taskReport) setResult(result *client.ExecResult, failedByStop bool) {
 	r.State = "succeeded"
-	if failed {
+	if result.ExitCode != 0 || failedByStop {
 		r.State = "failed"
 	}
 	r.ExitCode, r.Reason = &result.ExitCode, result.Reason
@@ -214,7 +215,8 @@ func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport,
 	r.TaskID, r.Name = t.ID, t.Name
 	r.Workspace, r.Process = t.Workspace, kept.Process
 	result := execResult(kept)
-	r.setResult(result, c.commandFailed(ctx, t.Workspace, result))
+	failedByStop := c.stopRule(ctx, t.Workspace)
+	r.setResult(result, failedByStop(result))
 	r.Hints = commandHints(result, nil)
 	r.hint("Call workspace_get_process for its output.")
 	if !t.Terminal() {

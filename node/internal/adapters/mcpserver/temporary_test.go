@@ -29,6 +29,7 @@ type retryRig struct {
 	hasProcess, stdinClosed bool
 	effects                 []string
 	stdin                   string
+	beforeResult            func() // for newResultRig
 }
 
 func newRetryRig(t *testing.T) *retryRig {
