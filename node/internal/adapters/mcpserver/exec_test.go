@@ -68,6 +68,10 @@ func TestOnLossOutlastsADeletedWorkspace(t *testing.T) {
 			_, err := r.execWorkspace(r.ctx, execArgs{workspaceArgs: box})
 			return err != nil || r.failed
 		},
+		"workspace_get_process": func(r *retryRig) bool {
+			_, err := r.getProcess(r.ctx, processArgs{workspaceArgs: box, Process: "p"})
+			return err != nil || r.failed
+		},
 		"run_command": func(r *retryRig) bool {
 			return r.awaitProcess(r.ctx, "box", &client.Process{ID: "p"}).State == "failed"
 		},
@@ -80,6 +84,25 @@ func TestOnLossOutlastsADeletedWorkspace(t *testing.T) {
 			if got := fails(r); got != want {
 				t.Errorf("%s with %s: failed is %v", tool, onLoss, got)
 			}
+		}
+	}
+}
+
+func TestKeptResultOfACommandThatExitedDuringAStop(t *testing.T) {
+	for onLoss, state := range map[workspace.OnLoss]string{workspace.WarnOnLoss: "succeeded", workspace.FailOnLoss: "failed"} {
+		r := newRetryRig(t)
+		r.state.Must(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{r.by.Task}})
+		r.startWorkspace(r.by.Task, workspace.OnLossVariable+"="+string(onLoss))
+		result := fsm.CommandResult{Process: "p", Reason: "exit", Message: sessions.StopNote}
+		r.state.Must(fsm.CmdRecordCommand, fsm.RecordCommand{By: r.by, Result: result})
+
+		task, _ := r.reportCommand(r.ctx, &client.Task{ID: r.by.Task.String(), Workspace: "w"})
+		if task.State != state {
+			t.Errorf("get_task with %s: %+v", onLoss, task)
+		}
+		_, err := r.getProcess(r.ctx, processArgs{workspaceArgs: workspaceArgs{Workspace: "w"}, Process: "p"})
+		if err != nil || r.failed != (state == "failed") {
+			t.Errorf("workspace_get_process with %s: failed is %v, %v", onLoss, r.failed, err)
 		}
 	}
 }

@@ -198,7 +198,10 @@ func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, b
 	if kept == nil || kept.Process != a.Process {
 		return processReport{}, false
 	}
-	return describeProcess(kept.Process, execResult(kept), keptOutput(kept)), true
+	result := execResult(kept)
+	failedByStop := c.stopRule(ctx, a.Workspace)
+	c.failed = failedByStop(result)
+	return describeProcess(kept.Process, result, keptOutput(kept)), true
 }
 
 // keptOutput returns the end of a command's stdout and stderr together.

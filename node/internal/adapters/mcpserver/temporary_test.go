@@ -59,9 +59,9 @@ func newRetryRig(t *testing.T) *retryRig {
 	return r
 }
 
-func (r *retryRig) startWorkspace(replaces fsm.TaskID) {
+func (r *retryRig) startWorkspace(replaces fsm.TaskID, env ...string) {
 	shape := fsm.Shape{CPUMillis: 500, MemoryBytes: 64 << 20}
-	spec, _ := fsm.Marshal(fsm.Spec{Workspace: "w", Durable: true, Shape: shape})
+	spec, _ := fsm.Marshal(fsm.Spec{Workspace: "w", Durable: true, Shape: shape, Env: env})
 	create := fsm.CreateWorkspace{Name: "w", Owner: "local:ann", Replaces: replaces, Task: fsm.Submission{Shape: shape, Spec: spec}}
 	task := r.state.Must(fsm.CmdStartWorkspace, fsm.StartWorkspace{Create: create}).First
 	r.by = fsm.WorkspaceAttempt{Key: "default/w", Task: task, Attempt: 1}
