@@ -52,6 +52,7 @@ func TestSweep(t *testing.T) {
 	t.Run("summary", func(t *testing.T) { sweepSummary(t, team) })
 	t.Run("private saves", func(t *testing.T) { sweepKeepsSavesPrivate(t, team) })
 	t.Run("run_command", func(t *testing.T) { commandsFreeTheQuota(t, team) })
+	t.Run("an interrupted command", func(t *testing.T) { interruptedCommandsHaveNotSucceeded(t, team) })
 	t.Run("what a command leaves", func(t *testing.T) { commandsKeepWhatTheyLeave(t, team) })
 }
 
@@ -218,6 +219,20 @@ func commandsFreeTheQuota(t *testing.T, team sweepTeam) {
 		s.want("workspace_read_file", mcpJSON{"workspace": name, "path": path}, `"content":"result\n"`)
 	}
 	nodetest.Eventually(t, func() error { return team.checkIdle(t) })
+}
+
+func interruptedCommandsHaveNotSucceeded(t *testing.T, team sweepTeam) {
+	s := mcpConnect(t, team.n, team.token(t, "submitter"), "")
+	r := s.want("run_command", mcpJSON{"template": "project", "name": "cut", "command": mcpShell("sleep 600"), "wait_seconds": 0}, `"state":"running"`)
+	s.want("workspace_create", mcpJSON{"workspace": "plain", "template": "project"}, "ok: ")
+	s.sh("plain", "true", "ok: ")
+	for name, want := range map[string]string{r["workspace"].(string): `"reason":"lost"`, "plain": `"state":"succeeded"`} {
+		w := accessMust(team.admin.Workspace(t.Context(), name))(t)
+		s.want("get_task", mcpJSON{"task_id": w.Task}, `"state":"running"`)
+		accessMust(team.admin.StopWorkspace(t.Context(), name))(t)
+		s.want("get_task", mcpJSON{"task_id": w.Task, "wait_seconds": 50}, want)
+	}
+	s.want("list_tasks", mcpJSON{"name": "cut"}, `"state":"failed"`)
 }
 
 func commandsKeepWhatTheyLeave(t *testing.T, team sweepTeam) {

@@ -211,6 +211,12 @@ func keptOutput(kept *fsm.CommandResult) tail {
 
 // reportCommand describes the task of such a workspace by its command, once that has ended.
 func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport, ok bool) {
+	if c.commandWasLost(ctx, t) {
+		r.TaskID, r.Name = t.ID, t.Name
+		r.Workspace = t.Workspace
+		r.setResult(sessions.Lost(errNoResult), true)
+		return r, true
+	}
 	kept := c.keptResult(ctx, t.Workspace)
 	if kept == nil || kept.Task.String() != t.ID {
 		return r, false
@@ -226,6 +232,19 @@ func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport,
 		r.hint(holdsQuota)
 	}
 	return r, true
+}
+
+var errNoResult = errors.New("the workspace stopped before its command had a result: check its files, or run the command again")
+
+// commandWasLost reports whether such a workspace's clean stop would pass for its command's success.
+func (c *call) commandWasLost(ctx context.Context, t *client.Task) bool {
+	record, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + t.Workspace)
+	stopped := record.Run != nil && record.Run.ID.String() == t.ID && record.Run.State == fsm.Succeeded
+	if !stopped || record.State.Command != nil || record.ResumableImage() != "" {
+		return false
+	}
+	spec := record.Spec()
+	return spec != nil && spec.OneCommand
 }
 
 // discard deletes a call's workspace, unless the call will continue on another server.
