@@ -54,6 +54,7 @@ func (r Roll) ServerUnsettled(id string, isNew bool) []string {
 		self = r.Members[i]
 	}
 	voters, _ := r.countVoters()
+	demoting := slices.ContainsFunc(r.Members, func(m consensus.Member) bool { return m.Changing && !m.Voter })
 	switch {
 	case !self.Healthy:
 		return []string{"this server has not caught up with the leader"}
@@ -65,7 +66,7 @@ func (r Roll) ServerUnsettled(id string, isNew bool) []string {
 		return []string{"this new server is still copying the stored files"}
 	case len(r.Departed()) > 0:
 		return []string{"servers that are down and no longer among the peers still have votes"}
-	case voters > 2 && voters%2 == 0:
+	case demoting, voters > 2 && voters%2 == 0:
 		return r.ClusterUnsettled() // the voters are halfway through a change
 	}
 	return nil

@@ -48,6 +48,10 @@ func TestSettled(t *testing.T) {
 		{"RVVv", enough, false, false, false},
 		{"VVVv", enough, false, false, false},
 		{"VVVc", enough, false, false, false},
+		{"VVVcv", enough, false, false, false},
+		{"VVVrv", enough, false, false, false},
+		{"VVVrc", enough, false, false, false},
+		{"VVVrr", enough, true, true, false},
 	} {
 		roll := rollOf(c.members, c.files)
 		cluster, server, newServer := roll.ClusterUnsettled(), roll.ServerUnsettled("0", false), roll.ServerUnsettled("0", true)
