@@ -12,7 +12,7 @@ import (
 // which it does only when every node has registered with that level.
 const (
 	BaseFeatureLevel = 1
-	FeatureLevel     = 11
+	FeatureLevel     = 12
 )
 
 // commandDef is what this release knows of a command type.

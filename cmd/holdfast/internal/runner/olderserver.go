@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.11.0"
+const thisRelease = "0.12.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -44,6 +44,10 @@ var addedFields = map[string][]string{
 	},
 	"0.9.0":  {"devices", "env", "join_addr", "key", "keys", "output_to", "overwrite"},
 	"0.10.0": {"borrow", "follow_urls", "partners", "preemptible", "s3_encryption", "s3_kms_key"},
+	"0.11.0": {
+		"await_background", "files_from", "hide", "host_account", "move_after", "on_loss", "raw", "raw_stdin", "reclaim", "remove_host_account",
+		"without_quorum",
+	},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
