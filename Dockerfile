@@ -1,4 +1,4 @@
-# holdfast with gVisor, built from source. See docs/container.md.
+# holdfast with gVisor, built from source. See docs/start/container.md.
 #
 #   docker build -t holdfast .
 

@@ -39,7 +39,7 @@ build: ## Build bin/holdfast
 .PHONY: install
 install: $(if $(shell command -v $(GO) 2>/dev/null),build) ## Install the binary, unit, completions, man pages and docs under PREFIX
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' .ci/install $(BIN)
-	@echo 'Installed $(DESTDIR)$(PREFIX)/bin/holdfast. To start a node, see docs/install.md.'
+	@echo 'Installed $(DESTDIR)$(PREFIX)/bin/holdfast. To start a node, see docs/start/install.md.'
 
 .PHONY: dist
 dist: build ## Build .deb packages, archives, the Python wheel and checksums in dist/
@@ -234,7 +234,7 @@ lint: ## gofmt, go vet, staticcheck, import rules, file sizes
 	$(GO) test -count=1 -run 'TestImportRules|TestImportProblem|TestFileSizes|TestTopLevelFolders' .
 
 .PHONY: bench
-bench: build ## Measure the figures of docs/benchmarks.md
+bench: build ## Measure the figures of docs/reference/benchmarks.md
 	@./.ci/bench
 
 .PHONY: bench-sandbox

@@ -32,7 +32,7 @@ type TaskSpec struct {
 
 	Volumes []VolumeMount `json:"volumes,omitempty" maxItems:"8" doc:"Volumes to mount"`
 
-	Devices Devices `json:"devices,omitempty" doc:"How many units of each kind of device the task gets, as in gpu: 1, or gpu-model-t4: 1 for one model; 64 in all at most. It needs the native runtime; see docs/devices.md"`
+	Devices Devices `json:"devices,omitempty" doc:"How many units of each kind of device the task gets, as in gpu: 1, or gpu-model-t4: 1 for one model; 64 in all at most. It needs the native runtime; see docs/run/devices.md"`
 
 	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, before it is suspended and may be replaced; at most 24h. The default is its namespace's, or a tenth of its age, from the lease (45s for a workspace) up to 1h"`
 

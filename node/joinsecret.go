@@ -133,7 +133,7 @@ func (n *Node) answerSecret(ctx context.Context, conn *transport.Conn, q *joinRe
 // to know nothing of secrets.
 func (n *Node) admitBySecret(ctx context.Context, q *joinRequest, principal, source string) (joinAnswer, string) {
 	if n.group.Leader().ID == "" {
-		return refuse("unavailable", "its cluster has no leader: a majority of the voters must be running; if their disks are lost, see 'Quorum loss' in the manual"), ""
+		return refuse("unavailable", "its cluster has no leader: a majority of the voters must be running; if their disks are lost, see operate/recovery.md#quorum-loss in the manual"), ""
 	}
 	id, secret, err := auth.NewToken(rand.Reader)
 	if err != nil {

@@ -140,7 +140,7 @@ func TestAttackMeeting(t *testing.T) {
 // notice when anybody on the machine opens one.
 func TestChannelsThatStay(t *testing.T) {
 	r := testRuntime(t, 0)
-	const gone = "is no channel any more: tell docs/isolation.md"
+	const gone = "is no channel any more: tell docs/internals/isolation.md"
 	if o := meet(t, r); missingLines(o, []string{"lock EAGAIN"}) != nil {
 		t.Errorf("a lock on a system file %s: %s", gone, o)
 	}

@@ -142,7 +142,7 @@ const (
 func TestUnchargedMemoryThatStays(t *testing.T) {
 	inParallel(t)
 	if o, got := hoard(t, testRuntime(t, 0), "locks"); got != 2*hoardLimit {
-		t.Errorf("locks on files are held back at %d MiB: tell docs/isolation.md: %s", got, o)
+		t.Errorf("locks on files are held back at %d MiB: tell docs/internals/isolation.md: %s", got, o)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// docs/isolation.md shows every threat with its test and with what the test's
+// docs/internals/isolation.md shows every threat with its test and with what the test's
 // twins do without. This keeps it from saying what is not so.
 
 // controlWords are what the page calls what can be switched off.
@@ -114,7 +114,7 @@ func switchedOff(uses map[string]map[string]bool, test string) (words []string) 
 var rowRE = regexp.MustCompile("^\\| (.+) \\| (.+) \\| `(Test\\w+(?:`, `Test\\w+)*)` \\| (.+) \\|$")
 
 func TestIsolationPage(t *testing.T) {
-	page, err := os.ReadFile("../docs/isolation.md")
+	page, err := os.ReadFile("../docs/internals/isolation.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The figures of docs/benchmarks.md: each benchmark reports percentiles of its
+// The figures of docs/reference/benchmarks.md: each benchmark reports percentiles of its
 // operations. What is compared runs the same payload, a program that does
 // nothing but exit.
 

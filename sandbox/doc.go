@@ -3,7 +3,7 @@
 //
 // Runtime starts sandboxes on the host's kernel, and the rest of this text describes
 // those. GVisor starts them on a kernel of their own (gvisor*.go, package guest, and
-// docs/design.md). Callers know either as an Instance.
+// docs/internals/design.md). Callers know either as an Instance.
 //
 // # Who does what
 //
@@ -77,7 +77,7 @@
 // /proc/stat and the like; locks on system files, and inotify, reach across
 // sandboxes.
 //
-// docs/isolation.md lists the attacks that are tried, each with the walls that
+// docs/internals/isolation.md lists the attacks that are tried, each with the walls that
 // hold it. A test keeps it true.
 //
 // # Invariants

@@ -247,7 +247,7 @@ func TestPassedStdoutDoesNotHang(t *testing.T) {
 }
 
 // Memory stays for as long as anybody has it, and nobody's limit counts it then. This is
-// known, and told in docs/isolation.md.
+// known, and told in docs/internals/isolation.md.
 func TestPassedMemoryStays(t *testing.T) {
 	r := testRuntime(t, 0)
 	dir := hostDir(t, 1234, 0o777, 0o644)

@@ -1,4 +1,4 @@
-# Sourced by ./check: the life of a spot machine that has the cloud-init file of docs/cloud.md.
+# Sourced by ./check: the life of a spot machine that has the cloud-init file of docs/operate/cloud.md.
 # The machine is a container with its own systemd, disk and network, so that it can reboot and
 # power off while the server runs on. Each step needs install_packages and spot_boot.
 spot_steps=(spot_boot spot_task spot_crash spot_reset spot_reboot spot_shutdown spot_removed spot_idle spot_refused)
@@ -49,11 +49,11 @@ YAML
 # seed_machine follows the manual: it creates the token, and puts it in the cloud-init file.
 seed_machine() {
   local seed=$root/var/lib/cloud/seed/nocloud create token
-  create=$(grep '^holdfast token create .*--join-addr' docs/cloud.md)
+  create=$(grep '^holdfast token create .*--join-addr' docs/operate/cloud.md)
   token=$($create --name spot)
   mkdir -p $seed
   echo 'instance-id: spot' >$seed/meta-data
-  sed -n '/^#cloud-config$/,/^```$/p' docs/cloud.md | sed "\$d; s/JOIN_TOKEN/$token/" >$seed/user-data
+  sed -n '/^#cloud-config$/,/^```$/p' docs/operate/cloud.md | sed "\$d; s/JOIN_TOKEN/$token/" >$seed/user-data
 }
 
 # The kernel ends a container's PID 1 with SIGHUP for a reboot, and with SIGINT for a power-off.

@@ -8,7 +8,6 @@ part of the site. The command reference comes from the binary HOLDFAST.
 
 import json
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -17,7 +16,6 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
 
 PROJECT = {"Contributing": "CONTRIBUTING.md", "Changelog": "CHANGELOG.md"}
 
@@ -32,7 +30,7 @@ def read_parts(index: str) -> Parts:
     parts: Parts = {}
     for section in index.split("\n## ")[1:]:
         title, _, body = section.partition("\n")
-        pages = re.findall(r"^- \[(.+?)\]\(([\w-]+\.md)\)", body, re.MULTILINE)
+        pages = re.findall(r"^- \[(.+?)\]\(([\w/-]+\.md)\)", body, re.MULTILINE)
         if pages:
             parts[title] = dict(pages)
     parts["Project"] = PROJECT
@@ -41,13 +39,9 @@ def read_parts(index: str) -> Parts:
 
 def stage(holdfast: str, source: Path) -> None:
     """Copies the pages into one directory, in the Markdown that MkDocs reads."""
-    shutil.copytree(
-        ROOT / "docs", source, ignore=shutil.ignore_patterns("node_modules")
-    )
-    for name in PROJECT.values():
-        shutil.copy(ROOT / name, source)
-    for page in source.glob("*.md"):
-        text = re.sub(r"\]\((\.\./|docs/)", "](", page.read_text())
+    subprocess.run([HERE / "copy", source], check=True)
+    for page in source.rglob("*.md"):
+        text = page.read_text()
         text = re.sub(r"(?m)^(```\w+) .*", r"\1", text)  # instructions for the tests
         page.write_text(text)
     subprocess.run([holdfast, "manual", "markdown", source / "commands"], check=True)
@@ -124,7 +118,9 @@ def main(holdfast: str, site: Path) -> None:
         if built.returncode != 0:
             sys.exit(built.returncode)
         listed = {page for pages in parts.values() for page in pages.values()}
-        unlisted = {page.name for page in source.glob("*.md")} - listed - {"README.md"}
+        written = set(source.rglob("*.md")) - set(source.glob("commands/*"))
+        names = {str(page.relative_to(source)) for page in written}
+        unlisted = names - listed - {"README.md"}
         for part, pages in parts.items():
             words = sum(len((source / p).read_text().split()) for p in pages.values())
             print(f"{part}: {len(pages)} pages, {words} words")

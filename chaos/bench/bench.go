@@ -169,7 +169,7 @@ func (b *bench) write(m machine) error {
 	return os.WriteFile(strings.TrimSuffix(b.out, ".json")+".md", []byte(table.String()), 0o644)
 }
 
-// print writes the machine and the table, as docs/benchmarks.md shows them.
+// print writes the machine and the table, as docs/reference/benchmarks.md shows them.
 func (b *bench) print(w io.Writer, m machine) error {
 	for _, line := range m.Lines() {
 		if _, err := fmt.Fprintf(w, "- %s\n", line); err != nil {

@@ -1,4 +1,4 @@
-// Command bench measures the figures of docs/benchmarks.md: holdfast beside
+// Command bench measures the figures of docs/reference/benchmarks.md: holdfast beside
 // etcd and beside the stock raft library, failover between network
 // namespaces, memory, restarts, and a soak of the timers. `make bench` builds
 // what it needs and runs it.

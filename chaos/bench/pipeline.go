@@ -10,7 +10,7 @@ import (
 )
 
 // pipelinePage has the example's files. The path is from the repository's root.
-const pipelinePage = "docs/pipelines.md"
+const pipelinePage = "docs/run/pipelines.md"
 
 // pipelineSetup runs the example once, then edits its last step and inserts a sample.
 const pipelineSetup = `{ echo sample; seq -f 's%%g' %[1]d; } >samples.csv

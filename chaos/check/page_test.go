@@ -13,11 +13,11 @@ import (
 // The reference says which checks there are, what a violation of each means, and
 // which promises they guard.
 func TestPageListsEveryCheck(t *testing.T) {
-	page, err := os.ReadFile("../../docs/chaos.md")
+	page, err := os.ReadFile("../../docs/operate/chaos.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	reference, err := os.ReadFile("../../docs/chaos-scenarios.md")
+	reference, err := os.ReadFile("../../docs/reference/chaos-scenarios.md")
 	if err != nil {
 		t.Fatal(err)
 	}

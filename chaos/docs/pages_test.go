@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -67,27 +66,23 @@ func needRoot(t *testing.T) {
 
 const root = "../.."
 
-// manualIndex is the name under which pages returns docs/README.md.
-const manualIndex = "index"
+const (
+	manualDir = root + "/docs"
+	readme    = "../README.md"
+)
 
-// pages are the project's, by name.
+// pages are the manual's and the README, by their paths from manualDir.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no pages in docs: %v", err)
+	out, err := docs.Pages(manualDir)
+	if err != nil {
+		t.Fatal(err)
 	}
-	out := map[string]string{}
-	for _, f := range append(files, filepath.Join(root, "README.md")) {
-		b, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if f == filepath.Join(root, "docs", "README.md") {
-			f = manualIndex
-		}
-		out[filepath.Base(f)] = string(b)
+	text, err := os.ReadFile(filepath.Join(manualDir, readme))
+	if err != nil {
+		t.Fatal(err)
 	}
+	out[readme] = string(text)
 	return out
 }
 
@@ -103,10 +98,10 @@ func TestPages(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		t.Run(name, func(t *testing.T) {
-			if !runs(blocks) {
-				return
-			}
+		if !runs(blocks) {
+			continue
+		}
+		t.Run(filepath.Base(name), func(t *testing.T) {
 			needRoot(t)
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -173,66 +168,4 @@ func TestPrints(t *testing.T) {
 			t.Errorf("%q: %v, want %v", want, err, ok)
 		}
 	}
-}
-
-// A page must not speak of another machine's folders or of the tools around
-// the project.
-func TestPagesLinkToWhatIsThere(t *testing.T) {
-	for name, text := range pages(t) {
-		dir := filepath.Join(root, "docs")
-		if name == "README.md" {
-			dir = root
-		}
-		for _, part := range strings.Split(text, "](")[1:] {
-			link, _, _ := strings.Cut(part, ")")
-			target, anchor, _ := strings.Cut(link, "#")
-			if strings.Contains(link, "://") {
-				continue
-			}
-			file := filepath.Join(dir, target)
-			if target == "" {
-				file = filepath.Join(dir, name)
-			}
-			b, err := os.ReadFile(file)
-			if err != nil {
-				if st, serr := os.Stat(file); serr != nil || !st.IsDir() {
-					t.Errorf("%s links to %s, which is not there", name, link)
-				}
-				continue
-			}
-			if anchor != "" && !hasHeading(string(b), anchor) {
-				t.Errorf("%s links to %s, which has no such heading", name, link)
-			}
-		}
-	}
-}
-
-func TestIndexLinksEveryPage(t *testing.T) {
-	all := pages(t)
-	for name := range all {
-		if name != manualIndex && name != "README.md" && !strings.Contains(all[manualIndex], "]("+name+")") {
-			t.Errorf("docs/README.md does not link to %s", name)
-		}
-	}
-}
-
-func hasHeading(text, anchor string) bool {
-	for line := range strings.Lines(text) {
-		if !strings.HasPrefix(line, "#") {
-			continue
-		}
-		var slug strings.Builder
-		for _, r := range strings.ToLower(strings.TrimSpace(strings.TrimLeft(line, "#"))) {
-			switch {
-			case r == ' ':
-				slug.WriteByte('-')
-			case r == '-' || r == '_' || r >= 'a' && r <= 'z' || r >= '0' && r <= '9':
-				slug.WriteRune(r)
-			}
-		}
-		if slug.String() == anchor {
-			return true
-		}
-	}
-	return false
 }

@@ -81,7 +81,7 @@ func newCromwellUser(t *testing.T, nodes int) (*researcher, *cluster.Cluster, st
 	r.dir = filepath.Join(filepath.Dir(r.dir), "work") // Cromwell's own scripts do not quote every path
 	r.env[1] += ":" + filepath.Dir(cromwell)           // for its Python
 
-	page, pageErr := os.ReadFile("../../docs/cromwell.md")
+	page, pageErr := os.ReadFile("../../docs/run/cromwell.md")
 	config, configErr := os.ReadFile("../../docs/deploy/cromwell.conf")
 	if err := errors.Join(pageErr, configErr); err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ func collectTools(t *testing.T, dir string) {
 		cd apt && dpkg-scanpackages . >Packages`, dir, debianRoot(t))
 }
 
-// TestInteropE2BEvaluation follows docs/evaluations.md, with a harness that uses E2B's SDK as Harbor does.
+// TestInteropE2BEvaluation follows docs/agents/evaluations.md, with a harness that uses E2B's SDK as Harbor does.
 func TestInteropE2BEvaluation(t *testing.T) {
 	packages := os.Getenv("E2B_TEST_PACKAGES")
 	if packages == "" {

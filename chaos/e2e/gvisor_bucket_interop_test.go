@@ -22,7 +22,7 @@ for name in rclone fusermount3; do
 done
 tar --numeric-owner -cf ../rclone.tar .`
 
-// mountBucket follows docs/gvisor.md. rclone itself would wait for a mount of the type fuse.rclone.
+// mountBucket follows docs/agents/gvisor.md. rclone itself would wait for a mount of the type fuse.rclone.
 const mountBucket = `mkdir -p /bucket
 RCLONE_DAEMON_WAIT=0 rclone mount :s3:work /bucket --daemon --allow-other --vfs-cache-mode writes --vfs-write-back 0
 until grep -q ' /bucket fuse ' /proc/mounts; do sleep 0.1; done`

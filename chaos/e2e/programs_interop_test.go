@@ -73,7 +73,7 @@ func (h programHost) inTask(t *testing.T, runtime, script string, flags ...strin
 	return javaNotice.ReplaceAllString(out, ""), err
 }
 
-// programFlags are what docs/spec.md tells the users of a program to add.
+// programFlags are what docs/run/sandbox.md tells the users of a program to add.
 var programFlags = map[string][]string{
 	"LaTeX": {"--mount", "/var/lib/texmf:/var/lib/texmf"},
 }

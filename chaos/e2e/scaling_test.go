@@ -175,7 +175,7 @@ func TestSurvivorBacksUpWithoutAQuorum(t *testing.T) {
 		o.check(os.RemoveAll(o.volume(i)))
 		o.start(i, discovery)
 	}
-	o.awaitLog(1, "Quorum loss")
+	o.awaitLog(1, "quorum-loss")
 	until(t, o.ctx, "long enough for the survivor to store its position in the log", func(context.Context) error {
 		if got := fmt.Sprint(o.probe(0, "/readyz")); !strings.Contains(got, "for more than 5s") {
 			return errors.New(got)

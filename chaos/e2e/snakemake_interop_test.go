@@ -414,7 +414,7 @@ func TestInteropWorkflowsGiveTheSameFiles(t *testing.T) {
 
 func TestInteropSnakemakeExampleOfTheManual(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/snakemake.md")
+	page, err := os.ReadFile("../../docs/run/snakemake.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 	"holdfast/client"
 )
 
-// nodeProcessMiB is what the process of a node of size 1 may hold itself. docs/limits.md states it.
+// nodeProcessMiB is what the process of a node of size 1 may hold itself. docs/reference/limits.md states it.
 const nodeProcessMiB = 512
 
 // tenant is a submitter in a namespace of its own.

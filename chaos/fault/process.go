@@ -136,7 +136,7 @@ func grouped(s *Strike, controller string, set, bit func(*Node, *group.Group) er
 
 // freeze stands the node and all its tasks still together, as a paused virtual
 // machine does. Beyond the lease no software on the node can keep a task from
-// an effect after the thaw, so freezes are shorter; see docs/chaos.md.
+// an effect after the thaw, so freezes are shorter; see docs/operate/chaos.md.
 func freeze(s *Strike) actions {
 	return grouped(s, "freezer",
 		func(n *Node, g *group.Group) error {

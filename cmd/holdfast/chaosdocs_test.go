@@ -17,7 +17,7 @@ func TestChaosPage(t *testing.T) {
 	for _, f := range scenario.Faults {
 		faults[f.Name] = true
 	}
-	sameKeys(t, "faults", faults, column(t, "chaos-scenarios.md", "Faults"))
+	sameKeys(t, "faults", faults, column(t, "reference/chaos-scenarios.md", "Faults"))
 
 	var real []string // what the simulation does not have
 	for _, f := range scenario.Faults {
@@ -25,7 +25,7 @@ func TestChaosPage(t *testing.T) {
 			real = append(real, f.Name)
 		}
 	}
-	_, missing, _ := strings.Cut(string(page(t, "chaos.md")), "are not simulated:")
+	_, missing, _ := strings.Cut(string(page(t, "operate/chaos.md")), "are not simulated:")
 	missing, _, _ = strings.Cut(missing, ". A scenario")
 	var told []string
 	for _, m := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(missing, -1) {
@@ -43,10 +43,10 @@ func TestChaosPage(t *testing.T) {
 		}
 	}
 	fields["schedule"], fields["random.pick"] = true, true
-	sameKeys(t, "fields of a scenario", fields, column(t, "chaos-scenarios.md", "Fields"))
+	sameKeys(t, "fields of a scenario", fields, column(t, "reference/chaos-scenarios.md", "Fields"))
 
 	roles := strings.Join(scenario.RoleHelp(), " ")
-	for target := range column(t, "chaos-scenarios.md", "Targets") {
+	for target := range column(t, "reference/chaos-scenarios.md", "Targets") {
 		for _, name := range strings.Split(strings.ReplaceAll(target, "`", ""), ", ") {
 			if !strings.Contains(roles, name) {
 				t.Errorf("the page has the target %s, which does not exist", name)

@@ -30,6 +30,16 @@ func page(t *testing.T, name string) string {
 	return string(b)
 }
 
+func allPages(t *testing.T) map[string]string {
+	t.Helper()
+	pages, err := docs.Pages(filepath.Join("..", "..", "docs"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages["../README.md"] = page(t, "../README.md")
+	return pages
+}
+
 func column(t *testing.T, name, heading string) map[string][]string {
 	t.Helper()
 	rows, err := docs.Table(page(t, name), heading)
@@ -47,13 +57,9 @@ func column(t *testing.T, name, heading string) map[string][]string {
 // page that start with the given columns.
 func documented(t *testing.T, columns ...string) map[string][]string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	out := map[string][]string{}
-	for _, f := range files {
-		for _, row := range docs.Rows(page(t, filepath.Base(f)), columns...) {
+	for _, text := range allPages(t) {
+		for _, row := range docs.Rows(text, columns...) {
 			out[row[0]] = row
 		}
 	}
@@ -135,17 +141,9 @@ func TestConfigurationPage(t *testing.T) {
 // TestCommandsOfPages wants every command line of the pages to name a command
 // and flags that exist, also in blocks that no test runs.
 func TestCommandsOfPages(t *testing.T) {
-	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	seen := 0
-	for _, f := range append(files, filepath.Join("..", "..", "README.md")) {
-		b, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		blocks, err := docs.Blocks(string(b))
+	for name, text := range allPages(t) {
+		blocks, err := docs.Blocks(text)
 		if err != nil {
 			continue // chaos/docs says so
 		}
@@ -161,7 +159,7 @@ func TestCommandsOfPages(t *testing.T) {
 				}
 				seen++
 				if err := known(words); err != nil {
-					t.Errorf("%s, block at line %d: holdfast %s: %v", filepath.Base(f), block.Line, strings.Join(words, " "), err)
+					t.Errorf("%s, block at line %d: holdfast %s: %v", name, block.Line, strings.Join(words, " "), err)
 				}
 			}
 		}

@@ -1,4 +1,4 @@
-# Three servers on one machine; see container.md in the manual.
+# Three servers on one machine; see start/container.md in the manual.
 
 x-server: &server
   image: holdfast

@@ -1,5 +1,5 @@
 # Alerting rules for holdfast. Scrape each cluster's servers under a job of its own,
-# whose name starts with "holdfast". See alerts.md.
+# whose name starts with "holdfast". See operate/alerts.md.
 groups:
   - name: holdfast
     rules:

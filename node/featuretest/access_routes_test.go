@@ -38,7 +38,7 @@ type accessRoute struct {
 func accessRoutes(t *testing.T, n *nodetest.Node) (routes []accessRoute) {
 	row := regexp.MustCompile("(?m)^\\| `([A-Z]+)` \\| `(/[^`]*)` \\| (\\w+) \\|")
 	documented := map[string]string{}
-	pages, _ := filepath.Glob("../../docs/*.md")
+	pages, _ := filepath.Glob("../../docs/reference/*.md")
 	for _, page := range pages {
 		for _, m := range row.FindAllStringSubmatch(string(accessMust(os.ReadFile(page))(t)), -1) {
 			documented[m[1]+" "+m[2]] = m[3]

@@ -83,7 +83,7 @@ var tableCases = map[string]storeCase{
 
 var untilCompacted = storeCase{without: "Raft's history is encrypted, no request reads it, and later snapshots replace it"}
 
-// fileCases is keyed by the entries of the data directory, as in docs/formats.md.
+// fileCases is keyed by the entries of the data directory, as in docs/internals/formats.md.
 var fileCases = map[string]storeCase{
 	"outputs": {way: "job"}, "blobs": {way: "upload"}, "blob-cache": {way: "upload"}, "workspaces": {way: "URL"},
 	"images": {way: "registry image"}, "image-downloads": {way: "registry image"},

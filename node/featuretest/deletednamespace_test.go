@@ -47,7 +47,7 @@ func tableNames(t *testing.T) map[byte]string {
 
 // documentedFiles returns the entries of the data directory according to the manual.
 func documentedFiles(t *testing.T) (names []string) {
-	_, section, _ := strings.Cut(string(accessMust(os.ReadFile("../../docs/formats.md"))(t)), "## Data directory")
+	_, section, _ := strings.Cut(string(accessMust(os.ReadFile("../../docs/internals/formats.md"))(t)), "## Data directory")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, row := range regexp.MustCompile("(?m)^\\| (`[^|]*) \\|").FindAllStringSubmatch(section, -1) {
 		for name := range strings.SplitSeq(row[1], ", ") {
@@ -97,7 +97,7 @@ func TestEveryStoreHasADeletionCase(t *testing.T) {
 	for user, entries := range dataDirUsers {
 		for _, entry := range entries {
 			if _, found := fileCases[entry]; !found {
-				t.Errorf("package %s writes %q, which docs/formats.md and fileCases must list", user, entry)
+				t.Errorf("package %s writes %q, which docs/internals/formats.md and fileCases must list", user, entry)
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func (s stores) add(store, item string, marked bool) {
 	s.content[store] = content
 }
 
-// readTables splits a snapshot into its records. See docs/formats.md.
+// readTables splits a snapshot into its records. See docs/internals/formats.md.
 func readTables(t *testing.T, n *nodetest.Node, names map[byte]string) stores {
 	const headerBytes, trailer = len("HFSTATE") + 2, 255
 	snapshot := secretHost(n).State.Snapshot()

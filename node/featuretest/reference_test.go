@@ -17,7 +17,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
-var updateReferences = flag.Bool("update", false, "write docs/reference-*.md")
+var updateReferences = flag.Bool("update", false, "write docs/reference/*.md")
 
 type referenceSchema struct {
 	Ref                 string `json:"$ref"`
@@ -71,7 +71,7 @@ func (api referenceAPI) routes(t *testing.T) string {
 	}
 	page := "`GET /openapi.json` has the parameters and bodies; [HTTP API](api.md) explains what all routes share. The least role `none`\n" +
 		"needs no credential, and `any` is every authenticated caller. Some roles may act only on what they own.\n" +
-		"[Roles and scopes](tokens.md#roles) name a route by its action.\n"
+		"[Roles and scopes](../operate/tokens.md#roles) name a route by its action.\n"
 	for _, tag := range api.Tags {
 		page += fmt.Sprintf("\n## %s\n\n%s\n\n| method | path | least role | action | description |\n|---|---|---|---|---|\n%s", tag.Name, tag.Description, rows[tag.Name])
 		delete(rows, tag.Name)
@@ -119,7 +119,7 @@ func (api referenceAPI) fields(t *testing.T, prefix string, object referenceSche
 }
 
 func referenceSettings(t *testing.T, n *nodetest.Node) string {
-	page, group := "[Cluster settings](configuration.md#cluster-settings) explains how to change them.\n", ""
+	page, group := "[Cluster settings](../operate/configuration.md#cluster-settings) explains how to change them.\n", ""
 	for _, s := range accessMust(n.Admin.Settings(t.Context()))(t).Settings {
 		if prefix, _, _ := strings.Cut(s.Name, "."); prefix != group {
 			page, group = page+"\n## "+prefix+"\n\n| setting | default | description |\n|---|---|---|\n", prefix
@@ -142,17 +142,17 @@ func TestReferences(t *testing.T) {
 	for name, text := range map[string]string{
 		"routes":   "# Route reference" + generated + api.routes(t),
 		"settings": "# Settings reference" + generated + referenceSettings(t, n),
-		"spec": "# Spec field reference" + generated + "[Task spec](spec.md) explains units, limits and grants.\n\n" +
+		"spec": "# Spec field reference" + generated + "[The sandbox of a task](../run/sandbox.md) explains units, limits and grants.\n\n" +
 			"| spec field | type | limits | description |\n|---|---|---|---|\n" + api.fields(t, "", api.Components.Schemas["TaskSpec"]),
 	} {
-		path := "../../docs/reference-" + name + ".md"
+		path := "../../docs/reference/" + name + ".md"
 		if *updateReferences {
 			if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if diff := gocmp.Diff(string(accessMust(os.ReadFile(path))(t)), text); diff != "" {
-			t.Errorf("docs/reference-%s.md is out of date; run make docs:\n%s", name, diff)
+			t.Errorf("docs/reference/%s.md is out of date; run make docs:\n%s", name, diff)
 		}
 	}
 }

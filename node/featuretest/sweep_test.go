@@ -11,7 +11,7 @@ import (
 	"holdfast/node/nodetest"
 )
 
-// sweepTeam is a namespace with a quota and a template, as in docs/agent-setup.md.
+// sweepTeam is a namespace with a quota and a template, as in docs/agents/agent-setup.md.
 type sweepTeam struct {
 	n     *nodetest.Node
 	admin *client.Client

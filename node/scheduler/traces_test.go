@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// These tests are the benchmarks of scheduling: see docs/benchmarks.md. Without flags they
+// These tests are the benchmarks of scheduling: see docs/reference/benchmarks.md. Without flags they
 // replay small workloads of their own.
 var (
 	nodesFile = flag.String("nodes", "", "CSV file of nodes, with the columns cpu_milli, memory_mib and gpu")

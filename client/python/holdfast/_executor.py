@@ -64,7 +64,7 @@ class Executor(concurrent.futures.Executor):
         max_cpus: Lets a task use idle CPUs up to this number, beyond those it reserves.
         memory: Memory per task, in bytes or as in "2GiB". Half of it is the most
             that pickled arguments and results may take, unless there is a disk.
-        gpus: GPUs per task, as in 2 or "t4:2"; see docs/devices.md.
+        gpus: GPUs per task, as in 2 or "t4:2"; see docs/run/devices.md.
         disk: The size of the working directory, on the node's disk.
         timeout: Seconds per attempt.
         retries: Further attempts after a task crashes or reaches a limit. An exception

@@ -1,4 +1,4 @@
-# See kubernetes.md in the manual.
+# See operate/kubernetes.md in the manual.
 
 # No registry has the image. Build the Dockerfile, and push it to yours.
 image:

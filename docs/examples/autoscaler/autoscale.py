@@ -1,7 +1,7 @@
 """Starts ephemeral workers as local processes while work waits for their pool.
 
 It never stops one: each exits when it has been idle. For a cloud, replace
-start_worker with a call that adds a machine. See docs/cloud.md.
+start_worker with a call that adds a machine. See docs/operate/cloud.md.
 """
 
 import argparse

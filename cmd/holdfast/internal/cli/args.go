@@ -83,7 +83,7 @@ func LinuxOnly(name string) *cobra.Command {
 		Use: name, Short: "(Linux only)", DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return Usagef("'%s' needs Linux; the %s build has only the client commands\n"+
-				"Run it on a Linux host, or in Docker (container.md in the manual).\nTo use a cluster from here, see: holdfast config set --help", c.CommandPath(), runtime.GOOS)
+				"Run it on a Linux host, or in Docker (start/container.md in the manual).\nTo use a cluster from here, see: holdfast config set --help", c.CommandPath(), runtime.GOOS)
 		},
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // DockerAdvice is for people who cannot run a node on their own machine, or prefer not to.
-const DockerAdvice = "To run a node in Docker instead, see container.md in the manual."
+const DockerAdvice = "To run a node in Docker instead, see start/container.md in the manual."
 
 // Sudo returns a shell command that runs this program as root, although sudo resets the PATH.
 func Sudo(arguments string) string {

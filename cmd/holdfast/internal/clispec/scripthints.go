@@ -167,7 +167,7 @@ func readHead(file string) ([]byte, error) {
 
 // slurmLosses follows the hint about a script's #SBATCH lines.
 const slurmLosses = ". The script also gets no SLURM_ variables, none of your own, no GPU without --gpus, and a home that vanishes. " +
-	"To run it as Slurm would, use 'holdfast slurm sbatch': see \"Coming from Slurm\" in the manual"
+	"To run it as Slurm would, use 'holdfast slurm sbatch': see run/slurm.md in the manual"
 
 // slurmHint says that a script's #SBATCH lines are ignored, and which flags replace them.
 func slurmHint(name string, script []byte) string {

@@ -23,7 +23,7 @@ func doctorDevicesCmd(a *cli.App) *cobra.Command {
 		Long: `Run one of this machine's programs in a sandbox with each unit in sandbox.devices,
 and list the host's files that it could not open there. Without a program, only
 open the unit's device nodes. This needs root but no node, and skips the units
-that tasks have. Run it before you offer new hardware; see docs/devices.md.
+that tasks have. Run it before you offer new hardware; see docs/run/devices.md.
 
 Exit codes:
   0    the program succeeded with every unit that is free

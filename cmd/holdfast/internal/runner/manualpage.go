@@ -11,14 +11,51 @@ import (
 
 // manualPages has the page that explains a top-level command. Other commands point to the contents.
 var manualPages = map[string]string{
-	"alerts": "alerts", "audit": "events", "backup": "backup", "ca": "keyring", "chaos": "chaos", "cluster": "operate",
-	"cromwell": "cromwell", "deploy": "deploy", "dev": "quickstart", "e2b": "e2b", "events": "events", "exec": "exec",
-	"files": "data", "image": "images", "init": "install", "job": "jobs", "join": "operate", "keyring": "keyring",
-	"login": "users", "mcp": "mcp", "namespace": "namespaces", "nodes": "operate", "policy": "grants", "role": "tokens",
-	"run": "submit", "schedule": "jobs", "seal": "keyring", "secret": "secrets", "security": "security-grade",
-	"settings": "reference-settings", "slurm": "slurm", "snakemake": "snakemake", "snapshot": "backup", "start": "configuration",
-	"storage": "storage", "submit": "submit", "token": "tokens", "ui": "dashboard", "usage": "namespaces", "user": "users",
-	"queue": "preemption", "volume": "volumes", "workspace": "workspaces",
+	"alerts":    "operate/alerts.md",
+	"audit":     "operate/events.md",
+	"backup":    "operate/backup.md",
+	"ca":        "operate/keyring.md",
+	"chaos":     "operate/chaos.md",
+	"cluster":   "operate/cluster.md",
+	"config":    "start/connect.md",
+	"cromwell":  "run/cromwell.md",
+	"deploy":    "operate/deploy.md",
+	"dev":       "start/quickstart.md",
+	"e2b":       "agents/e2b.md",
+	"events":    "operate/events.md",
+	"exec":      "agents/exec.md",
+	"files":     "run/data.md",
+	"image":     "run/images.md",
+	"init":      "start/install.md",
+	"job":       "run/jobs.md",
+	"join":      "operate/cluster.md",
+	"keyring":   "operate/keyring.md",
+	"login":     "start/connect.md",
+	"mcp":       "agents/mcp.md",
+	"namespace": "operate/namespaces.md",
+	"nodes":     "operate/cluster.md",
+	"policy":    "operate/policy.md",
+	"queue":     "run/preemption.md",
+	"role":      "operate/tokens.md",
+	"run":       "run/submit.md",
+	"schedule":  "run/jobs.md",
+	"seal":      "operate/keyring.md",
+	"secret":    "run/secrets.md",
+	"security":  "operate/security-grade.md",
+	"settings":  "reference/settings.md",
+	"slurm":     "run/slurm.md",
+	"snakemake": "run/snakemake.md",
+	"snapshot":  "operate/backup.md",
+	"start":     "operate/configuration.md",
+	"storage":   "operate/storage.md",
+	"submit":    "run/submit.md",
+	"template":  "agents/templates.md",
+	"token":     "operate/tokens.md",
+	"ui":        "run/dashboard.md",
+	"usage":     "operate/namespaces.md",
+	"user":      "operate/users.md",
+	"volume":    "run/volumes.md",
+	"workspace": "agents/workspaces.md",
 }
 
 // pointToManual ends every command's help with its page of the manual.
@@ -35,7 +72,7 @@ func manualPage(c *cobra.Command) string {
 	for c.HasParent() && c.Parent().HasParent() {
 		c = c.Parent()
 	}
-	return cmp.Or(manualPages[c.Name()], "README") + ".md"
+	return cmp.Or(manualPages[c.Name()], "README.md")
 }
 
 // locatePage looks where an installation and a clone have the manual.

@@ -10,7 +10,7 @@ import (
 func TestHelpNamesAPageOfTheManual(t *testing.T) {
 	const clone = "../../../../"
 	for command, page := range manualPages {
-		if got := locatePage(clone+"bin/holdfast", page+".md"); got != clone+"docs/"+page+".md" {
+		if got := locatePage(clone+"bin/holdfast", page); got != clone+"docs/"+page {
 			t.Errorf("%s points to a page that does not exist: %s", command, got)
 		}
 	}
@@ -23,7 +23,7 @@ func TestHelpNamesAPageOfTheManual(t *testing.T) {
 	root.SetOut(&out)
 	root.SetArgs([]string{"job", "files", "--help"})
 	err := root.Execute()
-	if err != nil || !strings.HasSuffix(out.String(), "\nManual: docs/jobs.md in holdfast's source\n") {
+	if err != nil || !strings.HasSuffix(out.String(), "\nManual: docs/run/jobs.md in holdfast's source\n") {
 		t.Errorf("%v: %s", err, &out)
 	}
 }

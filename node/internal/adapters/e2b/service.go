@@ -233,7 +233,7 @@ func unsupportedRoute(r *http.Request) error {
 	case strings.Contains(path, "/secrets"):
 		return unsupported("E2B's secrets", "use 'holdfast secret set', and a template with --secret or --credential")
 	}
-	return unsupported("this part of E2B's API", "see docs/e2b.md for what it does")
+	return unsupported("this part of E2B's API", "see docs/agents/e2b.md for what it does")
 }
 
 // statuses are those of problem codes in E2B's API.

@@ -8,7 +8,7 @@ import (
 
 // Activity is a kind of work that can fail, and what the status then says.
 type Activity struct {
-	Code string // of the problem; docs/operate.md lists it
+	Code string // of the problem; docs/operate/cluster.md lists it
 	// Summary is one or more sentences. In it, {nodes} becomes "node a" or "nodes a, b",
 	// and {subjects} becomes " (x, y)", or nothing if the caller may not see them.
 	Summary  string

@@ -1,5 +1,5 @@
 // Package share divides what a node has of something among namespaces, so that no
-// tenant can use it up. docs/limits.md lists what is divided.
+// tenant can use it up. docs/reference/limits.md lists what is divided.
 //
 // A namespace may hold three quarters of what the other namespaces leave. One that is
 // alone thus gets most of a Pool, a newcomer finds space at once, and namespaces that

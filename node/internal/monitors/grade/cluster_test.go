@@ -96,7 +96,7 @@ func TestInteropGrade(t *testing.T) {
 
 	c.harden(t)
 	must(c.Admin.SetSetting(ctx, "rate_limit.auth", 5)) // a stricter limit makes checks wait, not fail
-	c.expect(t, "A", "ssh content-backup")              // docs/security-grade.md goes all the way
+	c.expect(t, "A", "ssh content-backup")              // docs/operate/security-grade.md goes all the way
 	must(c.Admin.ChangeSettings(ctx, client.SettingsChange{Unset: []string{"rate_limit.auth"}}))
 
 	c.Stop(t)

@@ -1,4 +1,4 @@
-// Package grade runs the security self-assessment of docs/security-grade.md.
+// Package grade runs the security self-assessment of docs/operate/security-grade.md.
 //
 // One server takes a replicated lease, creates temporary principals, calls the
 // servers' listeners as a client would, and asks every node to inspect itself.

@@ -73,7 +73,7 @@ func TestCanaryIsFoundAtAnyOffset(t *testing.T) {
 }
 
 func TestEveryCheckIsDocumented(t *testing.T) {
-	page := string(must(os.ReadFile("../../../../docs/security-grade.md")))
+	page := string(must(os.ReadFile("../../../../docs/operate/security-grade.md")))
 	for _, category := range categories {
 		for _, c := range category.checks {
 			if row := "| `" + c.id + "` | " + map[int]string{normal: "1", critical: "3"}[c.weight] + " |"; !strings.Contains(page, row) {

@@ -17,13 +17,13 @@ func failed(a *outcome.Activity, subject, err string) []outcome.Failure {
 }
 
 func TestEveryActivityIsAProblemWithoutACheck(t *testing.T) {
-	manual, err := os.ReadFile("../../../../docs/operate.md")
+	manual, err := os.ReadFile("../../../../docs/operate/cluster.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range outcome.Activities() {
 		if !strings.Contains(string(manual), "`"+a.Code+"`") {
-			t.Errorf("docs/operate.md does not list %s", a.Code)
+			t.Errorf("docs/operate/cluster.md does not list %s", a.Code)
 		}
 		if hasCheck(a) {
 			continue

@@ -35,10 +35,10 @@ func TestRulesAndManualMatchTheMetrics(t *testing.T) {
 			t.Errorf("a rule uses %s, which does not exist", name)
 		}
 	}
-	manual := read("../../../../docs/alerts.md")
+	manual := read("../../../../docs/operate/metrics.md")
 	for _, name := range exported {
 		if !slices.Contains(manual, name) {
-			t.Errorf("docs/alerts.md lacks %s", name)
+			t.Errorf("docs/operate/metrics.md lacks %s", name)
 		}
 	}
 }

@@ -21,7 +21,7 @@ type check struct {
 }
 
 // checks finds the problems that are conditions of the cluster. Work that fails needs none:
-// see package outcome. Causes come before their effects. docs/operate.md lists the codes.
+// see package outcome. Causes come before their effects. docs/operate/cluster.md lists the codes.
 var checks = []check{
 	{codeNoLeader, client.SeverityCritical, noLeader},
 	{"state_diverged", client.SeverityCritical, stateDiverged},

@@ -142,7 +142,7 @@ func TestEachFaultIsOneProblem(t *testing.T) {
 	if found := healthy().problems(seesAll); found == nil || len(found) > 0 {
 		t.Errorf("a healthy cluster has %#v", found)
 	}
-	manual, err := os.ReadFile("../../../../docs/operate.md")
+	manual, err := os.ReadFile("../../../../docs/operate/cluster.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +159,7 @@ func TestEachFaultIsOneProblem(t *testing.T) {
 				t.Errorf("got %+v, want one that says %q", found, faults[c.code].says)
 			}
 			if !strings.Contains(string(manual), "`"+c.code+"`") {
-				t.Error("docs/operate.md does not list it")
+				t.Error("docs/operate/cluster.md does not list it")
 			}
 		})
 	}

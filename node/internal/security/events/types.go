@@ -9,7 +9,7 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 )
 
-// knownTypes lists every type of event, as does docs/events.md.
+// knownTypes lists every type of event, as does docs/operate/events.md.
 var knownTypes = []string{
 	"access.changed", "access.denied", "access.limited",
 	"audit.expired", "audit.truncated",

@@ -9,7 +9,7 @@ import (
 )
 
 func TestKnownTypesAreTheDocumentedOnes(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/events.md")
+	page, err := os.ReadFile("../../../../docs/operate/events.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ func (a *mailAuth) reset()           { a.current = nil }
 // mailAdvice explains the status codes with which Microsoft 365 refuses all passwords.
 func mailAdvice(err error) string {
 	if text := err.Error(); strings.Contains(text, "5.7.30 ") || strings.Contains(text, "5.7.139 ") {
-		return "; Microsoft 365 is ending SMTP with passwords: use a connector or a relay, as docs/alerts.md describes"
+		return "; Microsoft 365 is ending SMTP with passwords: use a connector or a relay, as docs/operate/alerts.md describes"
 	}
 	return ""
 }

@@ -36,7 +36,7 @@ const sweepDuty = "sweep the S3 bucket"
 var FreeingSpace = outcome.Define(outcome.Activity{
 	Code:           "bucket_keeps_versions",
 	Summary:        "An S3 bucket{subjects} keeps the old versions of deleted objects, as seen from {nodes}, so it only grows.",
-	Next:           "Add a lifecycle rule that expires noncurrent versions, as in docs/storage.md, and allow s3:GetLifecycleConfiguration.",
+	Next:           "Add a lifecycle rule that expires noncurrent versions, as in docs/operate/storage.md, and allow s3:GetLifecycleConfiguration.",
 	PublicSubjects: true,
 })
 

@@ -13,7 +13,7 @@ import (
 	"holdfast/node/rpc"
 )
 
-// What sessions can make a node hold. docs/limits.md lists these bounds. share.Scale multiplies the first five.
+// What sessions can make a node hold. docs/reference/limits.md lists these bounds. share.Scale multiplies the first five.
 const (
 	nodeSessions     = 512
 	nodeControls     = 512 // saves, stops and moves

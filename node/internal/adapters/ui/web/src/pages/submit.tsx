@@ -29,7 +29,7 @@ export const resourceFields: Field[] = [
     min: 0,
     placeholder: "none",
     optional: true,
-    hint: "Read docs/devices.md before you rely on them.",
+    hint: "Read docs/run/devices.md before you rely on them.",
   },
 ];
 
