@@ -130,7 +130,7 @@ func (m *model) releaseOf(freed map[string]*modelTask) {
 func (m *model) tick() {
 	for i, t := range m.tasks {
 		id := TaskID(i + 1)
-		if t.state == Running && t.shape.RunTimeout > 0 && t.started+int64(t.shape.RunTimeout+RunTimeoutGrace) <= m.now {
+		if t.state == Running && t.shape.RunTimeout > 0 && t.started+int64(t.shape.RunTimeout+RunTimeoutGrace+RunTimerSlack) <= m.now {
 			m.nodes[t.node].stopping[key(id, t.attempt)] = t
 			m.failTask(t, 124, true)
 		}

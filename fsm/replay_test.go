@@ -1,0 +1,256 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"hash"
+	"hash/fnv"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"holdfast/chaos/suite"
+)
+
+// A node that replays its log after an upgrade must come to the same state as before. The
+// recorded logs hold every release to that. They began as the logs of this repository's tests,
+// and were varied at random to reach the rules in which several features meet.
+//
+// Each released level has golden files with digests of what the logs lead to: decisions*.golden
+// for their entries, and restores*.golden for restores and an upgrade after the last entry. The open
+// level has only decisions.golden, so that features which are built side by side share few files.
+
+const (
+	// entriesPerDigest is how closely a failure is located.
+	entriesPerDigest = 8
+	// Logs from up to this level are also replayed at all lower ones, to digests that 0.11.0 wrote.
+	backfilledLevel = 11
+	// quickShare is the part of the main set that the quick suite replays in every way: one log in so many.
+	quickShare = 24
+)
+
+// outcome accumulates results, changes and states.
+type outcome struct {
+	sum     hash.Hash32
+	digests []uint32
+}
+
+func (o *outcome) apply(s *State, entry []byte) error {
+	applied, err := s.Apply(s.Index()+1, entry)
+	for _, r := range applied.Results {
+		fmt.Fprintf(o.sum, "%d %d %d;", r.Code, r.First, r.Count) // a refusal's wording may change
+	}
+	for _, c := range applied.Changes {
+		fmt.Fprintf(o.sum, "%d %d %d %s;", c.Kind, c.Task, c.Attempt, c.Node)
+	}
+	return err
+}
+
+func (o *outcome) addDigest(s *State) {
+	state := s.Hash()
+	o.sum.Write(state[:])
+	o.digests = append(o.digests, o.sum.Sum32())
+}
+
+// decisions returns a digest after every few entries. With restarts, the state is replaced by
+// its snapshot each time. An error ends the list.
+func (l recordedLog) decisions(restarts bool) (_ []uint32, err error) {
+	s, o := New(l.Limits), outcome{sum: fnv.New32a()}
+	for i, entry := range l.Entries {
+		if err := o.apply(s, entry); err != nil {
+			return o.digests, err
+		}
+		if (i+1)%entriesPerDigest != 0 && i+1 < len(l.Entries) {
+			continue
+		}
+		o.addDigest(s)
+		if restarts {
+			if s, err = restarted(s); err != nil {
+				return o.digests, err
+			}
+		}
+	}
+	return o.digests, nil
+}
+
+func restarted(s *State) (*State, error) {
+	snap := s.Snapshot()
+	defer snap.Release()
+	var stored bytes.Buffer
+	if _, err := snap.WriteTo(&stored); err != nil {
+		return nil, err
+	}
+	next := New(s.limits)
+	return next, next.Restore(&stored)
+}
+
+// stateAfter applies the first entries of a log.
+func (l recordedLog) stateAfter(t tester, entries int) *State {
+	s := New(l.Limits)
+	for i, entry := range l.Entries[:entries] {
+		if _, err := s.Apply(uint64(i+1), entry); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s
+}
+
+const restoreCases = "a backup from the level below, one from halfway, one restored halfway, one restored into a new cluster, and an upgrade"
+
+// restores returns a digest for each of restoreCases.
+func (l recordedLog) restores(t tester, level uint32) []uint32 {
+	log, older := l.atLevel(level), l.atLevel(max(level-1, BaseFeatureLevel))
+	older.Limits = log.Limits // its replica is upgraded already
+	entries := len(l.Entries)
+	last, halfway, below := log.stateAfter(t, entries), log.stateAfter(t, entries/2), older.stateAfter(t, entries)
+	fresh := newRig(t, log.Limits)
+	fresh.node("new", func(n *Node) { n.FeatureLevel = level })
+	fresh.ok(CmdSetFeatureLevel, SetFeatureLevel{level})
+
+	o := outcome{sum: fnv.New32a()}
+	o.restore(t, last, below)
+	o.restore(t, last, halfway)
+	o.restore(t, halfway, last)
+	o.restore(t, fresh.s, last)
+	o.upgrade(t, below, level)
+	return o.digests
+}
+
+// restore adds the state that a backup of source would give own, or its refusal.
+func (o *outcome) restore(t tester, own, source *State) {
+	snap := source.Snapshot()
+	defer snap.Release()
+	var backup bytes.Buffer
+	if _, err := snap.WritePortable(&backup); err != nil {
+		t.Fatal(err)
+	}
+	err := own.MergePortable(&backup, o.sum)
+	fmt.Fprint(o.sum, err == nil)
+	o.digests = append(o.digests, o.sum.Sum32())
+}
+
+// upgrade raises the level of the nodes and then that of the cluster.
+func (o *outcome) upgrade(t tester, s *State, level uint32) {
+	var cmds [][]byte
+	for _, n := range s.m.nodeOrder {
+		upgraded := n.desc
+		upgraded.FeatureLevel = level
+		cmds = append(cmds, cmd(t, CmdRegisterNode, RequestID{}, RegisterNode{upgraded}))
+	}
+	cmds = append(cmds, cmd(t, CmdSetFeatureLevel, RequestID{}, SetFeatureLevel{level}))
+	if err := o.apply(s, EncodeBatch(s.Now(), cmds)); err != nil {
+		t.Fatal(err)
+	}
+	deadline, _ := s.NextDeadline() // timers are not in the hash
+	fmt.Fprint(o.sum, deadline)
+	o.addDigest(s)
+}
+
+// formatDigests gives the line of one log.
+func formatDigests(digests []uint32) string {
+	var line []byte
+	for _, d := range digests {
+		line = hex.AppendEncode(line, []byte{byte(d >> 24), byte(d >> 16), byte(d >> 8), byte(d)})
+	}
+	return string(line) + "\n"
+}
+
+func parseDigests(line string) (digests []uint32) {
+	for ; len(line) >= 8; line = line[8:] {
+		var d uint32
+		_, _ = fmt.Sscanf(line[:8], "%x", &d) // otherwise it differs
+		digests = append(digests, d)
+	}
+	return digests
+}
+
+// golden returns the digests of each log, or nil if the level is open and has no such file.
+// With -update it first writes the file, but never replaces one of a released level.
+func (set logSet) golden(t *testing.T, kind string, level uint32, compute func(recordedLog) []uint32) (digests [][]uint32) {
+	name, open := strings.TrimSuffix(kind+"-"+set.name, "-"), level > releasedLevel
+	if open && name != "decisions" {
+		return nil
+	}
+	path := fmt.Sprintf("testdata/v%d/%s.golden", level, name)
+	text, err := os.ReadFile(path)
+	if *update && (open || os.IsNotExist(err)) {
+		text, err = nil, nil
+		for _, log := range set.logs {
+			text = append(text, formatDigests(compute(log))...)
+		}
+		writeTestdata(t, path, text)
+	}
+	for line := range strings.Lines(string(text)) {
+		digests = append(digests, parseDigests(line))
+	}
+	if err != nil || len(digests) != len(set.logs) {
+		t.Fatalf("%s has %d lines for %d logs (%v); after freezing a level, run: %s", path, len(digests), len(set.logs), err, updateDigests)
+	}
+	return digests
+}
+
+const updateDigests = "go test ./fsm -run TestRecordedLogs -update"
+
+func (set logSet) check(t *testing.T, level uint32, full bool) {
+	advice := "a released level must decide as it did: make the change depend on the newest level"
+	if level > releasedLevel {
+		advice = "if that is intended, run: " + updateDigests
+	}
+	decisions := set.golden(t, "decisions", level, func(l recordedLog) []uint32 {
+		digests, _ := l.atLevel(level).decisions(false) // an error is reported below
+		return digests
+	})
+	restores := set.golden(t, "restores", level, func(l recordedLog) []uint32 { return l.restores(t, level) })
+	for i, recorded := range set.logs {
+		sampled := full || (i+int(level))%quickShare == 0
+		thorough := sampled || set.name != ""
+		if !thorough && level < releasedLevel {
+			continue
+		}
+		log := recorded.atLevel(level)
+		got, err := log.decisions(false)
+		want := got
+		if decisions != nil {
+			want = decisions[i]
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Fatalf("log %d has another outcome (error: %v); %s\n%s", i+1, err, advice, log.describe(got, want))
+		}
+		if sampled || level == FeatureLevel {
+			if got, err := log.decisions(true); err != nil || !slices.Equal(got, want) {
+				t.Fatalf("log %d has another outcome with restarts (error: %v)\n%s", i+1, err, log.describe(got, want))
+			}
+		}
+		if thorough && restores != nil {
+			if got := recorded.restores(t, level); !slices.Equal(got, restores[i]) {
+				t.Fatalf("after log %d, %s give %08x, want %08x; %s", i+1, restoreCases, got, restores[i], advice)
+			}
+		}
+	}
+}
+
+func checkLogSets(t *testing.T, full bool) {
+	for _, set := range readLogSets(t) {
+		first := set.logs[0].Limits.FeatureLevel
+		if first <= backfilledLevel {
+			first = BaseFeatureLevel
+		}
+		for level := first; level <= FeatureLevel; level++ {
+			t.Run(fmt.Sprintf("%s/level%d", cmp.Or(set.name, "main"), level), func(t *testing.T) { set.check(t, level, full) })
+		}
+	}
+}
+
+// guards P9, P11
+func TestRecordedLogsKeepTheirOutcome(t *testing.T) {
+	suite.Mark(t, suite.NoRace)
+	checkLogSets(t, false)
+}
+
+func TestEveryLogAtEveryLevel(t *testing.T) {
+	suite.Mark(t, suite.Full, suite.NoRace)
+	checkLogSets(t, true)
+}
