@@ -98,18 +98,16 @@ func recordDelivery(tx *Tx, id string, d AlertDelivery) {
 	}
 }
 
+// silenceRestoredAlerts ends the pending deliveries of a backup's alerts.
 // Restoring a backup must not page anyone about the past.
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		for a := range Alerts.Scan(backup, "", "") {
-			if _, ours := Alerts.Get(own, a.ID()); ours {
-				continue
-			}
-			for _, d := range a.Deliveries {
-				d.Done, d.Error = true, "still pending when the backup was made"
-				recordDelivery(tx, a.ID(), d)
-			}
+func silenceRestoredAlerts(tx *Tx, own, backup View) {
+	for a := range Alerts.Scan(backup, "", "") {
+		if _, ours := Alerts.Get(own, a.ID()); ours {
+			continue
 		}
-		return nil
-	})
+		for _, d := range a.Deliveries {
+			d.Done, d.Error = true, "still pending when the backup was made"
+			recordDelivery(tx, a.ID(), d)
+		}
+	}
 }

@@ -39,17 +39,8 @@ func (m *machine) assign(a *assignment) bool {
 	if corrected := m.countOtherGPUs(t, n); corrected {
 		return true
 	}
-	var fits bool
-	if t.shape.BurstCPUMillis == 0 {
-		fits = m.fits(n, &t.shape.Shape)
-	} else {
-		n, fits = m.homeFor(t, n)
-	}
-	if len(t.shape.Volumes) > 0 {
-		n, fits = m.placeWithVolumes(t, n, fits)
-	}
+	n, fits := m.chooseNode(t, n)
 	if n == nil {
-		m.awaitFiles(t)
 		return true
 	}
 	if !fits {
@@ -152,15 +143,14 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 			result.Reason = EndShutdown
 		}
 		m.touch(t)
-		result.Volumes = m.volumeUsesOf(t)
-		m.chargeAttempt(t, &result)
+		m.onReport(t, &result)
 		m.endAttempt(t)
 		m.settle(t, &result, m.now)
-		m.noteReportedEnd(t)
+		m.afterReport(t)
 	}
 	clear(reports) // they point to tails
 	for _, step := range held {
-		m.withdrawReturned(step)
+		m.onHeldReturned(step)
 	}
 	return Result{Count: count}, nil
 }
@@ -198,20 +188,18 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 		// The worker's end, not the command's. Cancelled comes from a worker
 		// that was told so by mistake: this attempt is not superseded.
 		t.lost++
-		m.noteLoss(t)
+		m.onLoss(t)
 		if t.shape.OnLost == OnLostFail || t.lost >= MaxLostAttempts {
 			m.finish(t, Failed, EndLost)
 			return
 		}
 		m.requeue(t, notBefore)
 	case EndPreempted:
-		m.countPreemption(t)
+		m.onPreemption(t)
 		m.requeue(t, notBefore)
 	case EndExit:
 		if r.ExitCode == 0 {
-			m.noteOwnerSuccess(t)
-			m.noteUnitSuccess(t)
-			m.warnOfEarlierMemoryKill(t)
+			m.onSuccess(t)
 			m.finish(t, Succeeded, EndExit)
 			return
 		}
@@ -227,10 +215,8 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 
 func (m *machine) fail(t *task, reason EndReason) {
 	t.failures++
-	if !m.isRefusal(t.result) {
-		m.noteNodeFailure(t)
-	}
-	if t.failures > t.shape.RetryLimit || !t.shape.retries(t.result) || m.failedOnlyToPublish(t) {
+	m.onFailure(t)
+	if t.failures > t.shape.RetryLimit || !t.shape.retries(t.result) || m.forbidsRetry(t) {
 		m.finish(t, Failed, reason)
 		return
 	}
@@ -255,7 +241,7 @@ func (m *machine) requeue(t *task, dueAt int64) {
 	if t.stopping > 0 || dueAt > m.now {
 		m.change(ChangeQueued, t, "") // place says so only when the task may run
 	}
-	m.releaseUnits(t)
+	m.onRequeue(t)
 	m.place(t)
 	m.endRecall(t)
 }
@@ -279,30 +265,17 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	switch state {
 	case Succeeded:
 		m.totals.Succeeded++
-		m.noteRanToEnd(t)
 	case Failed:
 		m.totals.Failed++
-		m.noteRanToEnd(t)
 	case Cancelled:
 		m.totals.Cancelled++
-		m.noteCancelled(t)
 	case Expired:
 		m.totals.Expired++
-		m.noteCancelled(t)
 	}
-	m.endRecall(t)
-	m.forgetTried(t)
-	m.keepLastCheckpoint(t)
-	m.releaseUnits(t)
+	m.beforeTerminal(t)
 	m.finished.push(t)
 	m.change(ChangeTerminal, t, "")
-	if len(t.shape.Volumes) > 0 {
-		m.releaseTaskVolumes(t)
-	}
-	if t.shape.Step.Job != 0 {
-		m.jobTaskFinished(t)
-	}
-	m.workspaceTaskFinished(t)
+	m.afterTerminal(t)
 	m.trimFinished()
 }
 

@@ -12,18 +12,16 @@ var AwaitedChunks = DefineTable(Table[AwaitedChunk]{
 	Name: "awaited_chunks", Section: 185, Level: 3, Backup: BackupOmit, Key: func(c AwaitedChunk) string { return c.Key },
 })
 
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		if tx.cluster.Level < AwaitedChunks.Level {
-			return nil
+// awaitRestoredChunks notes the chunks that only the backup knows.
+func awaitRestoredChunks(tx *Tx, own, backup View) {
+	if tx.cluster.Level < AwaitedChunks.Level {
+		return
+	}
+	for b := range Blobs.Scan(backup, "", "") {
+		if _, here := Blobs.Get(own, b.Key()); !here && b.Object != "" {
+			AwaitedChunks.Put(tx, AwaitedChunk{Key: b.Key(), Since: tx.Now()})
 		}
-		for b := range Blobs.Scan(backup, "", "") {
-			if _, here := Blobs.Get(own, b.Key()); !here && b.Object != "" {
-				AwaitedChunks.Put(tx, AwaitedChunk{Key: b.Key(), Since: tx.Now()})
-			}
-		}
-		return nil
-	})
+	}
 }
 
 // FoundChunks names chunks that are no longer awaited.

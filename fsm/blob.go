@@ -101,15 +101,13 @@ var (
 	})
 )
 
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		for b := range Blobs.Scan(backup, "", "") {
-			if _, counted := Blobs.Get(own, b.Key()); !counted {
-				chargeBlobs(tx, b.Namespace, b.Charge())
-			}
+// chargeRestoredBlobs counts the blobs that only the backup has against their namespaces.
+func chargeRestoredBlobs(tx *Tx, own, backup View) {
+	for b := range Blobs.Scan(backup, "", "") {
+		if _, counted := Blobs.Get(own, b.Key()); !counted {
+			chargeBlobs(tx, b.Namespace, b.Charge())
 		}
-		return nil
-	})
+	}
 }
 
 // BlobUsage returns how many bytes a namespace has used of its storage quota.

@@ -320,3 +320,12 @@ func (m *machine) viewWithClaim(t *task) *TaskView {
 	}
 	return v
 }
+
+func (m *machine) countClaims(step StepRef) (count int) {
+	for _, c := range m.viewClaims() {
+		if c.Shape.Step == step {
+			count++
+		}
+	}
+	return count
+}

@@ -63,10 +63,7 @@ func (m *machine) applySetFeatureLevel(e *envelope) (Result, error) {
 		return Result{}, &newerError{fmt.Sprintf("feature level %d", c.Level)}
 	}
 	m.cluster.Level = c.Level
-	m.resetRunTimers()
-	m.releaseWorkspaceCPUs()
-	m.updateSeparateGPUs()
-	m.recordPolicy("", "set before the upgrade")
+	m.onLevelRaised()
 	m.changes = append(m.changes, Change{Kind: ChangeCluster})
 	return Result{}, nil
 }

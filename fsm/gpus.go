@@ -132,10 +132,3 @@ func (m *machine) updateSeparateGPUs() {
 		}
 	}
 }
-
-func init() {
-	OnRestore(func(tx *Tx, _, _ View) error {
-		tx.updateSeparateGPUs()
-		return nil
-	})
-}

@@ -42,12 +42,10 @@ var heldUnits = DefineTable(Table[HoldUnits]{
 	Key: func(h HoldUnits) string { return h.Task.String() },
 })
 
-func init() {
-	OnRestore(func(tx *Tx, _, _ View) error { // a restore supersedes every attempt, and reuses the IDs of jobs
-		deleteByPrefix(tx, heldUnits, "")
-		deleteByPrefix(tx, failingUnits, "")
-		return nil
-	})
+// forgetAllUnits follows a restore, which supersedes every attempt and reuses the IDs of jobs.
+func forgetAllUnits(tx *Tx) {
+	deleteByPrefix(tx, heldUnits, "")
+	deleteByPrefix(tx, failingUnits, "")
 }
 
 // CmdHoldUnits applies HoldUnits. It does nothing if the attempt has ended.

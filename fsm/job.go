@@ -90,14 +90,12 @@ var (
 	jobLedgers = DefineTable(Table[jobLedger]{Name: "job_ledger", Section: 142, Level: 2, Backup: BackupReplace, Key: func(jobLedger) string { return jobLedgerKey }})
 )
 
-func init() {
-	OnRestore(func(tx *Tx, own, _ View) error { // an ID is never given twice
-		before, _ := jobLedgers.Get(own, jobLedgerKey)
-		if ledger, _ := jobLedgers.Get(tx, jobLedgerKey); before.Last > ledger.Last {
-			jobLedgers.Put(tx, jobLedger{before.Last, ledger.Cost})
-		}
-		return nil
-	})
+// keepLastJobID keeps a restore from giving a job's ID twice.
+func keepLastJobID(tx *Tx, own View) {
+	before, _ := jobLedgers.Get(own, jobLedgerKey)
+	if ledger, _ := jobLedgers.Get(tx, jobLedgerKey); before.Last > ledger.Last {
+		jobLedgers.Put(tx, jobLedger{before.Last, ledger.Cost})
+	}
 }
 
 // SubmitJob creates a job for the command's principal. Result.First is its ID.

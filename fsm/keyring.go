@@ -105,18 +105,16 @@ var CmdDropKey = DefineCommand(21, "drop_key", 2, func(tx *Tx, c *DropKey) Resul
 	return Result{}
 })
 
+// retireRestoredKeys numbers the keys that only the backup has.
 // A backup's keys join as retired data keys. Their signing keys are discarded,
 // or a restore would revive a key that was rotated because it had leaked.
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		version := lastKeyVersion(own)
-		for _, k := range KeysByVersion(backup) {
-			if _, known := Keyring.Get(own, k.ID); !known {
-				version++
-				k.Version, k.SigningSeed, k.RetiredAt = version, nil, max(tx.Now(), 1)
-				Keyring.Put(tx, k)
-			}
+func retireRestoredKeys(tx *Tx, own, backup View) {
+	version := lastKeyVersion(own)
+	for _, k := range KeysByVersion(backup) {
+		if _, known := Keyring.Get(own, k.ID); !known {
+			version++
+			k.Version, k.SigningSeed, k.RetiredAt = version, nil, max(tx.Now(), 1)
+			Keyring.Put(tx, k)
 		}
-		return nil
-	})
+	}
 }

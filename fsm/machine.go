@@ -102,8 +102,7 @@ func (m *machine) applyBatch(index uint64, unixNano int64, cmds [][]byte) (Appli
 		}
 		results[i] = r
 	}
-	m.settleClaims()
-	m.wakeVolumeWaiters(before)
+	m.afterBatch(before)
 	return Applied{Results: results, Changes: m.changes}, nil
 }
 

@@ -32,7 +32,7 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 	offered := n.devices.Total
 	n.describe(c.Node)
 	if n.devices.Total != offered {
-		m.forgetFailingUnits(n.id)
+		m.onDevicesChanged(n)
 	}
 	if DeviceOfferOf(n.desc.Abilities).OtherGPUs != "" {
 		m.updateSeparateGPUs()
@@ -109,9 +109,7 @@ func (m *machine) applyRemoveNode(c *RemoveNode) Result {
 	i, _ := findNode(m.nodeOrder, n.id)
 	m.nodeOrder = slices.Delete(m.nodeOrder, i, i+1)
 	m.addRemoved(removedNode{ID: n.id, Name: n.desc.Name, RemovedAt: m.now})
-	m.loseWorkspaceCopies(n.id)
-	m.loseVolumeCopies(n.id)
-	NodeNotes.Delete(m, string(n.id))
+	m.onNodeRemoved(n)
 	m.changeNode(n.id)
 	m.changes = append(m.changes, Change{Kind: ChangeToken, Node: n.id}) // the revocation set
 	return Result{}

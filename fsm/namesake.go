@@ -87,12 +87,10 @@ func mergedNamesakes(own, backup View) []string {
 	return names
 }
 
-func init() {
-	OnRestore(func(tx *Tx, _, _ View) error {
-		for u := range Users.Scan(tx, "", "") { // a user whom the restore brings back is no longer deleted
-			pastUsers.Delete(tx, pastUserOf(u).key())
-		}
-		tx.trimPastUsers()
-		return nil
-	})
+// reviveRestoredUsers brings the list of deleted users in line with a restore.
+func reviveRestoredUsers(tx *Tx) {
+	for u := range Users.Scan(tx, "", "") { // a user whom the restore brings back is no longer deleted
+		pastUsers.Delete(tx, pastUserOf(u).key())
+	}
+	tx.trimPastUsers()
 }

@@ -46,13 +46,11 @@ var recalls = DefineTable(Table[storedRecall]{
 	Key: func(r storedRecall) string { return recallKey(r.Node, r.Task) },
 })
 
-func init() {
-	OnRestore(func(tx *Tx, own, _ View) error { // a restore supersedes every attempt
-		for r := range recalls.Scan(own, "", "") {
-			recalls.Delete(tx, recalls.Key(r))
-		}
-		return nil
-	})
+// dropRecalls follows a restore, which supersedes every attempt.
+func dropRecalls(tx *Tx, own View) {
+	for r := range recalls.Scan(own, "", "") {
+		recalls.Delete(tx, recalls.Key(r))
+	}
 }
 
 // recall asks for a running task's attempt. The limits add to those of an earlier recall.

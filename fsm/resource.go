@@ -279,10 +279,5 @@ func (m *machine) mergeTables(own View) error {
 		}
 		m.tables = m.tables.with(uint8(s), merged)
 	}
-	for _, fix := range restoreHooks {
-		if err := fix(m, own, backup); err != nil {
-			return err
-		}
-	}
-	return nil
+	return m.onRestore(own, backup)
 }

@@ -1,12 +1,10 @@
 package fsm
 
-func init() { OnRestore(countRestore) }
-
 // countRestore marks the unfinished tasks that a node has had. A restore queues
 // them without a failure or a loss, although their command may have run.
-func countRestore(tx *Tx, _, _ View) error {
+func countRestore(tx *Tx) {
 	if tx.cluster.Level < PastAttemptsLevel {
-		return nil
+		return
 	}
 	tx.tasks.ascend(0, len(tx.tasks.pages), func(t *task) bool {
 		if t.attempt > 0 && !t.state.Terminal() {
@@ -17,7 +15,6 @@ func countRestore(tx *Tx, _, _ View) error {
 		}
 		return true
 	})
-	return nil
 }
 
 // Restarts returns how often a failure, a loss, a preemption or a restore has queued

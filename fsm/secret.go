@@ -109,15 +109,13 @@ func chargeSecrets(tx *Tx, namespace string, delta int64) int64 {
 	return total.Bytes
 }
 
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		for s := range Secrets.Scan(backup, "", "") {
-			if _, kept := Secrets.Get(own, Secrets.Key(s)); !kept {
-				chargeSecrets(tx, s.Namespace, s.size())
-			}
+// chargeRestoredSecrets counts the secrets that only the backup has against their namespaces.
+func chargeRestoredSecrets(tx *Tx, own, backup View) {
+	for s := range Secrets.Scan(backup, "", "") {
+		if _, kept := Secrets.Get(own, Secrets.Key(s)); !kept {
+			chargeSecrets(tx, s.Namespace, s.size())
 		}
-		return nil
-	})
+	}
 }
 
 // PutSecrets adds a version to each of several secrets: all of them or none.

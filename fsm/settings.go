@@ -128,19 +128,17 @@ func (m *machine) recordPolicy(principal, comment string) {
 	}
 }
 
+// restoreSettings reconciles the settings, the policy and their histories.
 // Two histories cannot be merged. A cluster that has one keeps it, and whatever
 // the backup changed becomes a new version.
-func init() {
-	OnRestore(func(tx *Tx, own, backup View) error {
-		holdOutwardSettings(tx, own, backup)
-		for _, history := range []*Table[Revision]{SettingsHistory, PolicyHistory} {
-			if history.Len(own) > 0 {
-				history.store(tx, own.tree(history.Section))
-			}
+func restoreSettings(tx *Tx, own, backup View) {
+	holdOutwardSettings(tx, own, backup)
+	for _, history := range []*Table[Revision]{SettingsHistory, PolicyHistory} {
+		if history.Len(own) > 0 {
+			history.store(tx, own.tree(history.Section))
 		}
-		const comment = "restored from a backup"
-		addRevision(tx, SettingsHistory, Revision{At: tx.Now(), Comment: comment, Settings: SettingValues.List(tx, "")})
-		tx.recordPolicy("", comment)
-		return nil
-	})
+	}
+	const comment = "restored from a backup"
+	addRevision(tx, SettingsHistory, Revision{At: tx.Now(), Comment: comment, Settings: SettingValues.List(tx, "")})
+	tx.recordPolicy("", comment)
 }

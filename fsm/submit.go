@@ -37,7 +37,7 @@ func (m *machine) applySubmit(e *envelope) (Result, error) {
 	}
 	r := m.admitToNamespace(subs)
 	if r.Code == OK {
-		r = m.claimSubmittedVolumes(subs)
+		r = m.onSubmit(subs)
 	}
 	if r.Code != OK {
 		for _, s := range subs {

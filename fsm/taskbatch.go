@@ -165,12 +165,7 @@ func (m *machine) batchHeadroom(s *Shape) int {
 			}
 		}
 	}
-	for _, c := range m.viewClaims() {
-		if c.Shape.Step == s.Step {
-			left--
-		}
-	}
-	return max(left, 0)
+	return max(left-m.promisedTo(s.Step), 0)
 }
 
 // linkBatches checks a restored node's batches, and marks the tasks that await their turn.

@@ -74,14 +74,12 @@ var UploadBatches = DefineTable(Table[UploadBatch]{
 	Name: "unfinished_uploads", Section: 102, Level: OutputToLevel, Backup: BackupOmit, Namespaced: true, Key: UploadBatch.Key,
 })
 
-func init() {
-	OnRestore(func(tx *Tx, _, _ View) error { // the numbers of their attempts may be used again
-		for b := range UploadBatches.Scan(tx, "", "") {
-			b.Void = true
-			UploadBatches.Put(tx, b)
-		}
-		return nil
-	})
+// voidUploads follows a restore, after which the numbers of the uploads' attempts may be used again.
+func voidUploads(tx *Tx) {
+	for b := range UploadBatches.Scan(tx, "", "") {
+		b.Void = true
+		UploadBatches.Put(tx, b)
+	}
 }
 
 func (m *machine) mayComplete(b *UploadBatch) bool {

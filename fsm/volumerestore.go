@@ -8,10 +8,8 @@ import (
 	"slices"
 )
 
-// A restore keeps the files of the cluster's own volumes. Tasks and workspaces are the
+// restoreVolumes keeps the files of the cluster's own volumes. Tasks and workspaces are the
 // backup's, and so are their holds.
-func init() { OnRestore(restoreVolumes) }
-
 func restoreVolumes(tx *Tx, own, backup View) error {
 	for v := range Volumes.Scan(own, "", "") {
 		v.Holder = VolumeHolder{}

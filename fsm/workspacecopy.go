@@ -233,19 +233,17 @@ func (m *machine) loseWorkspaceCopies(id NodeID) {
 	}
 }
 
-func init() {
-	OnRestore(func(tx *Tx, own, _ View) error {
-		for w := range Workspaces.Scan(tx, "", "") {
-			var before WorkspaceRecord
-			// A later workspace of the same name may be somebody else's.
-			if same, ok := Workspaces.Get(own, w.Key()); ok && same.CreatedAt == w.CreatedAt && same.Owner == w.Owner {
-				before.Workspace = same
-				before.State, before.Durable = WorkspaceStates.Get(own, w.Key())
-			}
-			if r := tx.joinWorkspace(w); r.Durable {
-				tx.putNotingRollback(r, r.restored(before))
-			}
+// restoreWorkspaces reconciles a backup's workspaces with the working copies on this cluster's nodes.
+func restoreWorkspaces(tx *Tx, own View) {
+	for w := range Workspaces.Scan(tx, "", "") {
+		var before WorkspaceRecord
+		// A later workspace of the same name may be somebody else's.
+		if same, ok := Workspaces.Get(own, w.Key()); ok && same.CreatedAt == w.CreatedAt && same.Owner == w.Owner {
+			before.Workspace = same
+			before.State, before.Durable = WorkspaceStates.Get(own, w.Key())
 		}
-		return nil
-	})
+		if r := tx.joinWorkspace(w); r.Durable {
+			tx.putNotingRollback(r, r.restored(before))
+		}
+	}
 }

@@ -1,0 +1,169 @@
+package fsm
+
+// A hook says what follows an event. It is the only way for an area to call a higher one, and it
+// holds little but calls. Their order is part of the outcome, because a table write adds a Change:
+// never reorder them, and let a new call do nothing below its feature level.
+
+// onSubmit may refuse tasks that their namespace has admitted, before they are queued.
+func (m *machine) onSubmit(subs []submission) Result {
+	return m.claimSubmittedVolumes(subs)
+}
+
+// chooseNode returns the node on which a task that was assigned to n must run, and whether it fits there.
+// Without a node, the task has been postponed until its files are available.
+func (m *machine) chooseNode(t *task, n *node) (_ *node, fits bool) {
+	if t.shape.BurstCPUMillis == 0 {
+		fits = m.fits(n, &t.shape.Shape)
+	} else {
+		n, fits = m.homeFor(t, n)
+	}
+	if len(t.shape.Volumes) > 0 {
+		n, fits = m.placeWithVolumes(t, n, fits)
+	}
+	if n == nil {
+		m.awaitFiles(t)
+	}
+	return n, fits
+}
+
+// promisedTo returns how many tasks of a step have been promised a place, and are not running yet.
+func (m *machine) promisedTo(step StepRef) int {
+	return m.countClaims(step)
+}
+
+// onReport completes the result that a worker has reported, while the task is still on its node.
+func (m *machine) onReport(t *task, result *AttemptResult) {
+	result.Volumes = m.volumeUsesOf(t)
+	m.chargeAttempt(t, result)
+}
+
+// onSuccess follows an attempt that exited with 0, before its task finishes.
+func (m *machine) onSuccess(t *task) {
+	m.noteOwnerSuccess(t)
+	m.noteUnitSuccess(t)
+	m.warnOfEarlierMemoryKill(t)
+}
+
+// onFailure follows a failed attempt, before the task is retried or finishes.
+func (m *machine) onFailure(t *task) {
+	if !m.isRefusal(t.result) {
+		m.noteNodeFailure(t)
+	}
+}
+
+// forbidsRetry reports whether a failure is final although the task has retries left.
+func (m *machine) forbidsRetry(t *task) bool {
+	return m.failedOnlyToPublish(t)
+}
+
+// onLoss follows an attempt that was lost with its worker.
+func (m *machine) onLoss(t *task) {
+	m.noteLoss(t)
+}
+
+// onPreemption follows a preempted attempt, before its task is queued again.
+func (m *machine) onPreemption(t *task) {
+	m.countPreemption(t)
+}
+
+// onRequeue follows a task's return to the queue, before it is put in line.
+func (m *machine) onRequeue(t *task) {
+	m.releaseUnits(t)
+}
+
+// beforeTerminal runs when a task has its terminal state, before ChangeTerminal announces it.
+func (m *machine) beforeTerminal(t *task) {
+	switch t.state {
+	case Succeeded, Failed:
+		m.noteRanToEnd(t)
+	case Cancelled, Expired:
+		m.noteCancelled(t)
+	}
+	m.endRecall(t)
+	m.forgetTried(t)
+	m.keepLastCheckpoint(t)
+	m.releaseUnits(t)
+}
+
+// afterTerminal runs after ChangeTerminal, before the task can be forgotten.
+func (m *machine) afterTerminal(t *task) {
+	if len(t.shape.Volumes) > 0 {
+		m.releaseTaskVolumes(t)
+	}
+	if t.shape.Step.Job != 0 {
+		m.jobTaskFinished(t)
+	}
+	m.workspaceTaskFinished(t)
+}
+
+// afterReport runs when a reported attempt's task has finished or is queued again.
+func (m *machine) afterReport(t *task) {
+	m.noteReportedEnd(t)
+}
+
+// onHeldReturned follows a report in which a worker gave back unstarted tasks of a held step.
+func (m *machine) onHeldReturned(step StepRef) {
+	m.withdrawReturned(step)
+}
+
+// afterBatch follows the last command of a log entry. It gets the tables from before the first.
+func (m *machine) afterBatch(before View) {
+	m.settleClaims()
+	m.wakeVolumeWaiters(before)
+}
+
+// onDevicesChanged follows a node's registration with other devices than before.
+func (m *machine) onDevicesChanged(n *node) {
+	m.forgetFailingUnits(n.id)
+}
+
+// onNodeRemoved runs when a node has lost its attempts and left the cluster.
+func (m *machine) onNodeRemoved(n *node) {
+	m.loseWorkspaceCopies(n.id)
+	m.loseVolumeCopies(n.id)
+	NodeNotes.Delete(m, string(n.id))
+}
+
+// onLevelRaised runs when the cluster has a new feature level. It may have skipped some.
+func (m *machine) onLevelRaised() {
+	m.resetRunTimers()
+	m.releaseWorkspaceCPUs()
+	m.updateSeparateGPUs()
+	m.recordPolicy("", "set before the upgrade")
+}
+
+// onBlobDeleted deletes the rows that describe a blob's content.
+func (m *machine) onBlobDeleted(b Blob) {
+	MemoryVolumes.Delete(m, b.Key())
+	MemoryImages.Delete(m, b.Key())
+	forgetAgentPrograms(m, b)
+}
+
+// onRestore reconciles the tables after those of a backup have been merged with the cluster's own. An
+// error refuses the backup. The steps that other packages gave to OnRestore run last.
+func (m *machine) onRestore(own, backup View) error {
+	silenceRestoredAlerts(m, own, backup)
+	awaitRestoredChunks(m, own, backup)
+	chargeRestoredBlobs(m, own, backup)
+	withdrawVolumeBlobs(m, own, backup)
+	m.updateSeparateGPUs()
+	forgetAllUnits(m)
+	keepLastJobID(m, own)
+	retireRestoredKeys(m, own, backup)
+	reviveRestoredUsers(m)
+	dropRecalls(m, own)
+	countRestore(m)
+	chargeRestoredSecrets(m, own, backup)
+	restoreSettings(m, own, backup)
+	voidUploads(m)
+	if err := restoreVolumes(m, own, backup); err != nil {
+		return err
+	}
+	restoreWorkspaces(m, own)
+	for _, fix := range restoreHooks {
+		if err := fix(m, own, backup); err != nil {
+			return err
+		}
+	}
+	return nil
+}
