@@ -73,10 +73,10 @@ func (c *CreateToken) featureLevel() uint32 {
 		return EphemeralLevel
 	}
 	if c.Creator != "" || c.Terms != nil && c.Terms.Personal {
-		return 3
+		return tokenCreatorLevel
 	}
 	if c.Terms != nil || c.Role == RoleAuditor || c.Role == RoleNone {
-		return 2
+		return tokenTermsLevel
 	}
 	return BaseFeatureLevel
 }

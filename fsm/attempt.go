@@ -288,9 +288,6 @@ func (m *machine) forget(t *task) {
 	m.releaseOwner(t.owner)
 }
 
-// refusalLevel is the feature level from which refused files do not count against a node.
-const refusalLevel = 9
-
 // isRefusal reports whether an attempt has failed because its files were not accepted, as under a full quota.
 func (m *machine) isRefusal(r *AttemptResult) bool {
 	return m.cluster.Level >= refusalLevel && r != nil && r.Reason == EndExit && r.ExitCode == ExitUnpublished && r.Message != ""

@@ -129,7 +129,7 @@ func chargeBlobs(tx *Tx, namespace string, n int64) {
 
 // markSmall lowers the charge of a blob that holds a task's outputs or logs.
 func markSmall(tx *Tx, namespace, digest string) {
-	if b, ok := Blobs.Get(tx, namespace+"/"+digest); ok && tx.cluster.Level >= 3 && !b.Small && b.Object != "" && b.Size < minBlobCharge {
+	if b, ok := Blobs.Get(tx, namespace+"/"+digest); ok && tx.cluster.Level >= smallBlobLevel && !b.Small && b.Object != "" && b.Size < minBlobCharge {
 		b.Small = true
 		Blobs.Put(tx, b)
 		chargeBlobs(tx, namespace, b.Charge()-minBlobCharge)
@@ -182,9 +182,9 @@ func (c *PutBlob) featureLevel() uint32 {
 		return MemoryLevel
 	}
 	if c.Blob.Small {
-		return 3
+		return smallBlobLevel
 	}
-	return 2
+	return Blobs.Level
 }
 
 // CmdPutBlob applies a PutBlob.

@@ -1,8 +1,5 @@
 package fsm
 
-// BlobExpiryLevel is the feature level of ExpireBlobs.
-const BlobExpiryLevel = 4
-
 // ExpireBlobs ends the grace period of blobs, by key. The collector still keeps those
 // that are referenced.
 type ExpireBlobs struct {

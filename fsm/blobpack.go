@@ -6,12 +6,8 @@ import "errors"
 // with its own digest and lifetime, but has a place in the pack instead of an object. The pack
 // is charged for all of them, and the collector keeps it for as long as one is left.
 
-const (
-	// PackLevel is the feature level of CmdPutPack.
-	PackLevel = 9
-	// MaxPackedBytes is the size of the largest blob in a pack.
-	MaxPackedBytes = minBlobCharge - 1
-)
+// MaxPackedBytes is the size of the largest blob in a pack.
+const MaxPackedBytes = minBlobCharge - 1
 
 // PutPack records a pack, and the outputs in it. It skips those of attempts that no longer run.
 type PutPack struct {

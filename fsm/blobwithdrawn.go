@@ -1,8 +1,5 @@
 package fsm
 
-// WithdrawalLevel is the feature level of Blob.Withdrawn.
-const WithdrawalLevel = 8
-
 // withdrawBlob marks a version that a volume or a pin lets go of. Its row stays until the
 // next collection, and nothing else would then say that its content is private.
 func withdrawBlob(tx *Tx, namespace, digest string) {

@@ -31,9 +31,9 @@ func (c *SetCheckpoint) validate() error { return c.Node.validate() }
 
 func (c *SetCheckpoint) featureLevel() uint32 {
 	if c.Kind == CheckpointContent {
-		return 3
+		return contentCheckpointLevel
 	}
-	return 2
+	return Checkpoints.Level
 }
 
 // CmdSetCheckpoint applies SetCheckpoint.

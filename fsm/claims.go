@@ -9,9 +9,6 @@ import "slices"
 // MaxClaims bounds the tasks that wait for their victims, which every entry examines.
 const MaxClaims = 1024
 
-// moveClaimLevel is the feature level from which a claimant can start on another node.
-const moveClaimLevel = 11
-
 type storedClaim struct {
 	Task TaskID `cbor:"1,keyasint"`
 	Node NodeID `cbor:"2,keyasint"`

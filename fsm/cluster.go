@@ -83,9 +83,6 @@ func (c *SetPolicy) validate() error {
 	return cmp.Or(validateText("policy", c.Text, 0, MaxPolicyBytes), validateText("digest", c.IfDigest, 0, maxNameBytes))
 }
 
-// PolicyDigestLevel is the feature level of SetPolicy.IfDigest.
-const PolicyDigestLevel = 4
-
 func (c *SetPolicy) featureLevel() uint32 {
 	if c.IfDigest != "" {
 		return PolicyDigestLevel

@@ -5,9 +5,6 @@ import "sync"
 // A node keeps some CPUs and memory for tasks with a device. If it does so only by default, a task
 // that no node could run otherwise may take them.
 
-// waiverLevel is the feature level from which a default reserve is waived.
-const waiverLevel = 11
-
 // ReserveWaiver knows the tasks that no worker could run, even when idle, within its reserve.
 type ReserveWaiver struct {
 	fleet []WorkerView // those that take tasks, and one of each pool; none has a Waiver

@@ -11,9 +11,6 @@ import (
 // The state counts devices, such as GPUs, by kind. Which unit a task gets is up to its worker.
 
 const (
-	// DevicesLevel is the feature level of Shape.Devices, Quota.Devices and AttemptResult.Devices.
-	DevicesLevel = 9
-
 	// MaxDeviceKinds bounds the kinds of one task, node or quota.
 	MaxDeviceKinds = 8
 	// MaxTaskDevices bounds a task's units of all kinds together.

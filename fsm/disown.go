@@ -9,7 +9,7 @@ func FormerPrincipal(user string) string { return "deleted:" + user }
 // disown passes all that a user owns or created to FormerPrincipal. It changes tasks,
 // so the command must not be refused afterwards. List every table with owners here.
 func (m *machine) disown(user string) {
-	if m.cluster.Level < 3 {
+	if m.cluster.Level < disownLevel {
 		return
 	}
 	from, to := User{Name: user}.Principal(), FormerPrincipal(user)
@@ -55,9 +55,6 @@ func (m *machine) disown(user string) {
 		})
 	}
 }
-
-// RetiredRulesLevel is the feature level from which deleting a user changes the policy.
-const RetiredRulesLevel = 4
 
 // retireFromPolicy makes the rules that name a user name FormerPrincipal instead. The
 // history changes too, or a rollback would give them to a new user of that name.

@@ -35,9 +35,6 @@ type HostBinding struct {
 	S3KMSKey     string `cbor:"331,keyasint,omitempty"`
 }
 
-// BucketEncryptionLevel is the feature level from which every server can ask a bucket for server-side encryption.
-const BucketEncryptionLevel = 10
-
 // UsesOn returns the uses on the UTC day of a time.
 func (s StoredSecret) UsesOn(unixNano int64) uint64 {
 	const day = int64(24 * time.Hour)

@@ -2,9 +2,6 @@ package fsm
 
 import "slices"
 
-// EphemeralLevel is the feature level of ephemeral workers, and from which the state forgets removed workers.
-const EphemeralLevel = 8
-
 // RemovedWorkersKept is how many removed workers stay in the revocation set. Tasks and
 // events that are still fresh can then name them.
 const RemovedWorkersKept = 256

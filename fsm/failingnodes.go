@@ -9,8 +9,6 @@ const (
 	// failingStreak is how many attempts of an array must fail in a row on a node before
 	// the array avoids it.
 	failingStreak = 3
-	// firstFailuresLevel is the feature level from which retries do not count against a node.
-	firstFailuresLevel = 6
 	// The first pause is short, because a few bad items can meet on a good node. Each
 	// further failure doubles it.
 	firstNodePause = time.Second

@@ -92,5 +92,5 @@ func (s *State) Stopping(id TaskID) bool {
 }
 
 func (m *machine) stopping(t *task) bool {
-	return m.cluster.Level >= 3 && t.state == Cancelled && t.stopping > 0
+	return m.cluster.Level >= stoppingOutputsLevel && t.state == Cancelled && t.stopping > 0
 }

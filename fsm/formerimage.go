@@ -6,8 +6,6 @@ import (
 )
 
 const (
-	formerImagesLevel = 6
-
 	// Beyond these, the oldest are forgotten.
 	maxFormerImages  = 5000 // per namespace
 	maxFormerDigests = 16   // per name

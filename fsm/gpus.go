@@ -10,9 +10,6 @@ const (
 	gpuKind        = "gpu"
 	gpuModelPrefix = "gpu-model-"
 
-	// separateGPUsLevel is the feature level of Quota.SeparateGPUs.
-	separateGPUsLevel = 11
-
 	// NoUnits stands in a change of devices for a kind that is given up.
 	NoUnits = -1
 )

@@ -1,8 +1,5 @@
 package fsm
 
-// GuestKernelLevel is the feature level of Shape.GuestKernel.
-const GuestKernelLevel = 5
-
 // ReservedBytes returns how much of its node's memory a task takes. With GuestKernel that is all
 // that the sandbox's cgroup allows. Replicas must agree on it, so another sum needs another field.
 func (s *Shape) ReservedBytes() uint64 {

@@ -8,9 +8,6 @@ import (
 
 // A worker picks the units of an attempt, and records them before the command starts.
 
-// UnitsLevel is the feature level of HoldUnits, failing units, Shape.OtherGPUs and TaskLimits.Devices.
-const UnitsLevel = 10
-
 // Unit is one device of a node.
 type Unit struct {
 	Name string `cbor:"1,keyasint"` // as in AttemptResult.Devices

@@ -8,9 +8,6 @@ import (
 	"strings"
 )
 
-// HostAccountLevel is the feature level of User.HostAccount, Spec.RunAs and mounts inside other mounts.
-const HostAccountLevel = 11
-
 const (
 	// MaxHostGroups leaves half of a shape's needs for its mounts.
 	MaxHostGroups = 32

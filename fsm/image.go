@@ -18,15 +18,12 @@ type Image struct {
 	Helper bool `cbor:"71,keyasint,omitempty"`
 }
 
-// CredentialHelperLevel is the feature level of Image.Helper, and of the policy's action login.
-const CredentialHelperLevel = 8
-
 // ImportedRegistry is what the policy calls the source of imported images.
 const ImportedRegistry = "imported"
 
 // maxImages is for a namespace. Each template that was built has one.
 func maxImages(level uint32) int {
-	if level < 5 {
+	if level < moreImagesLevel {
 		return 1000
 	}
 	return 2 * maxTemplates

@@ -6,10 +6,6 @@ import (
 	"slices"
 )
 
-// InventoryLevel is the feature level from which the state remembers revoked tokens and deleted
-// users, records who may read a secret's value, and can transfer all that a principal owns.
-const InventoryLevel = 11
-
 // OwnedKind is a kind of thing that a principal owns or has issued. The names are stored.
 type OwnedKind string
 

@@ -312,7 +312,7 @@ func (m *machine) evictJobsFor(p *JobPlan, reused JobID) bool {
 	var holders []*holder
 	byNamespace := map[string]*holder{}
 	holderOf := func(namespace string) *holder {
-		if m.cluster.Level < 3 {
+		if m.cluster.Level < jobEvictionLevel {
 			namespace = ""
 		}
 		if byNamespace[namespace] == nil {

@@ -280,9 +280,6 @@ func (m *machine) jobTaskFinished(t *task) {
 	Jobs.Put(m, j)
 }
 
-// lostIndexLevel is the feature level from which LostKeys also has an element without a key.
-const lostIndexLevel = 10
-
 // noteLoss describes a task that did not succeed. kept is nil if the state no longer has it.
 func (s *StepProgress) noteLoss(j *Job, at StepElement, t JobTask, kept *task, level uint32) {
 	plan := &j.Plan.Steps[at.Step.Step]

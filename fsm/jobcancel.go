@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// CancelElementsLevel is the feature level of CancelElements.
-const CancelElementsLevel = 11
-
 // CancelElements cancels some elements of a step, also those that have no task yet. Such
 // an element is skipped: its JobTask is Cancelled, and has no ID. Result.Count is the
 // number of elements that had not ended.

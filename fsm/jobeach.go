@@ -31,10 +31,10 @@ func (p *JobPlan) featureLevel() uint32 {
 	}
 	for _, s := range p.Steps {
 		if len(s.SourceDirs) > 0 || slices.ContainsFunc(s.Needs, func(n Need) bool { return n.Any || n.Each }) {
-			return 3
+			return elementNeedsLevel
 		}
 	}
-	return 2
+	return Jobs.Level
 }
 
 func (c *SubmitJob) featureLevel() uint32 {

@@ -1,9 +1,5 @@
 package fsm
 
-// HoldLevel is the feature level from which a held step gets no new tasks, and a held array
-// gives up those that have not started.
-const HoldLevel = 9
-
 func (m *machine) isHeld(step *StepPlan) bool {
 	return m.cluster.Level >= HoldLevel && step.Template().Shape.Held
 }

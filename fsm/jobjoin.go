@@ -12,12 +12,6 @@ import (
 // the key columns that both steps have. An element's partners are the other step's elements in its
 // group. Without a Join, its partner is the element at its own position.
 
-// KeysLevel is the feature level of steps with keys.
-const KeysLevel = 9
-
-// RolesLevel is the feature level of needs with a Role, and of steps with an Order.
-const RolesLevel = 10
-
 // MaxJoinedElements bounds the elements on both sides of all Joins of a job, so that the job fits in a row.
 const MaxJoinedElements = 3_000_000
 

@@ -2,10 +2,6 @@ package fsm
 
 import "slices"
 
-// sharedPacingLevel is the feature level from which jobs with temporary outputs pace
-// themselves together, because they have one storage quota.
-const sharedPacingLevel = 9
-
 // otherWriters is what a namespace's other jobs with temporary outputs need of its storage quota.
 type otherWriters struct {
 	jobs          []Job

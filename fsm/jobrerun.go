@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// RerunLevel is the feature level of RerunJob, UpdateJob and FailingNode.
-const RerunLevel = 4
-
 // RerunJob runs some of a job's tasks again, and with them every stale task. A task is
 // stale if something that it needs runs again, or has done so since the task was created.
 // A command that selects nothing runs only the stale tasks.

@@ -5,9 +5,6 @@ import "slices"
 // A job that reuses another starts with that job's unchanged tasks in its pages, and is then
 // retried: the rules for stale results decide which of them it keeps. Tasks are shared, not copied.
 
-// ReuseLevel is the feature level of Reuse and of temporary outputs.
-const ReuseLevel = 8
-
 // MaxReuseRuns bounds the runs of all steps of a Reuse, which shares a command with a plan.
 const MaxReuseRuns = 5000
 

@@ -1,8 +1,5 @@
 package fsm
 
-// WarningsLevel is the feature level from which a job counts the tasks that succeed with a warning.
-const WarningsLevel = 8
-
 func (m *machine) succeededWithWarning(t *task) bool {
 	return m.cluster.Level >= WarningsLevel && t.state == Succeeded && t.result != nil && t.result.Message != ""
 }

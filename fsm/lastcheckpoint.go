@@ -4,9 +4,6 @@ package fsm
 // cancelled while it fetches its checkpoint. A task with Spec.Resume then keeps the checkpoint
 // as its outputs, because that holds the work of all earlier attempts.
 
-// lastCheckpointLevel is the feature level from which it does.
-const lastCheckpointLevel = 11
-
 // endedWithCheckpoint reports whether a task has ended without success, and its row of
 // StoredFiles is the checkpoint of an attempt before the last.
 func (m *machine) endedWithCheckpoint(t *task, f TaskFiles) bool {

@@ -1,8 +1,5 @@
 package fsm
 
-// LeapLevel is the feature level from which setting the time forward shortens no running work.
-const LeapLevel = 7
-
 // leap sets the state's time forward. The time that it skips has not passed for tasks and
 // running workspaces, so their deadlines move with it. Credentials and stored data do age.
 func (m *machine) leap(to int64) {

@@ -9,8 +9,6 @@ import (
 // written as attempts end, so it does not depend on how long their tasks are kept.
 
 const (
-	// LedgerLevel is the feature level from which usage is recorded.
-	LedgerLevel = 4
 	// LedgerDays is how long a day's rows are kept: a year, and time to report on it.
 	LedgerDays = 400
 	// OtherOwners stands for the owners beyond maxLedgerOwners.

@@ -2,10 +2,6 @@ package fsm
 
 import "strings"
 
-// LifecycleLevel is the feature level from which the state records why workspaces end, and
-// announces the life of workspaces and the end of jobs.
-const LifecycleLevel = 8
-
 // maxLifecycleEvents is a backstop: the leader removes events within a second.
 const maxLifecycleEvents = 20_000
 

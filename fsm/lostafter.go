@@ -15,13 +15,10 @@ const (
 	// By default an attempt tolerates a tenth of its age, up to five minutes. See also State.ToleranceOf.
 	defaultLostAfterParts = 10
 	maxDefaultLostAfter   = 5 * time.Minute
-	lostAfterLevel        = 2
 
 	// WorkspaceLostAfter is the Shape.MinLostAfter of a workspace. It covers 30 s without
 	// a server, and the election and reconnection that follow.
 	WorkspaceLostAfter = 45 * time.Second
-	// MinLostAfterLevel is the feature level from which every node honours Shape.MinLostAfter.
-	MinLostAfterLevel = 5
 )
 
 // LeaseExtension returns how much longer than the lease an attempt may run

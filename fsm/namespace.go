@@ -192,9 +192,6 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 	return Result{}
 })
 
-// leftoversLevel is the feature level from which deleting a namespace calls dropRowsOf.
-const leftoversLevel = 9
-
 // dropRowsOf deletes a namespace's rows that describe work which is gone. A namesake would inherit them.
 func dropRowsOf(tx *Tx, namespace string) {
 	Prunings.Delete(tx, namespace)

@@ -6,9 +6,6 @@ import (
 	"strings"
 )
 
-// NeedsLevel is the feature level from which a Shape has Needs.
-const NeedsLevel = 4
-
 // The prefixes of the abilities and needs that stand for a host's directory tree.
 const (
 	readPrefix  = "path:"

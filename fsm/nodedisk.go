@@ -17,9 +17,6 @@ type NodeDisk struct {
 	TakenMemoryBytes int64 `cbor:"70,keyasint,omitempty"`
 }
 
-// TakenMemoryLevel is the feature level of NodeDisk.TakenMemoryBytes.
-const TakenMemoryLevel = 6
-
 func (d *NodeDisk) featureLevel() uint32 { return levelIf(d.TakenMemoryBytes != 0, TakenMemoryLevel) }
 
 // NodeDisks has a row for each node that has reported its disk.

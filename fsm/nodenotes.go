@@ -8,12 +8,6 @@ import (
 	"time"
 )
 
-// CordonLevel is the feature level from which nodes can be cordoned, and the state has NodeNotes.
-const CordonLevel = 5
-
-// DrainDelayLevel is the feature level of CloseNode.MoveAfter.
-const DrainDelayLevel = 11
-
 // MaxReasonBytes bounds the reason for a cordon or a drain.
 const MaxReasonBytes = 256
 

@@ -8,10 +8,6 @@ import "cmp"
 // DefaultPriority is the priority of a task that names none.
 const DefaultPriority = 50
 
-// publicPreemptionLevel is the feature level from which a low priority does not weaken a task
-// against the preemptible work of other users, and of Quota.Reclaim.
-const publicPreemptionLevel = 11
-
 // Rank orders one user's tasks: by priority, and then ordinary before preemptible. Higher goes first.
 func (s *Shape) Rank() int { return rank(s.Priority, s.Preemptible) }
 

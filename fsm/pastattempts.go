@@ -6,10 +6,6 @@ import (
 	"time"
 )
 
-// PastAttemptsLevel is the feature level from which the state records each attempt that did not
-// end its task, and replaced outputs expire. Before, it notes only which ones worker-only nodes ran.
-const PastAttemptsLevel = 11
-
 const maxPastAttempts = 32 // per task; older ones are forgotten
 
 const specKeyMounts = 6

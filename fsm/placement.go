@@ -12,9 +12,6 @@ import (
 // ReserveAfter is how long a task waits before capacity is kept idle for it.
 const ReserveAfter = 5 * time.Second
 
-// PackingLevel is the feature level of the placement Auto. From it on, a workspace reserves no CPU.
-const PackingLevel = 10
-
 // NamespaceView is a namespace with ready tasks.
 type NamespaceView struct {
 	Name  string // as a Shape stores it

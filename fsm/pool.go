@@ -2,9 +2,6 @@ package fsm
 
 import "errors"
 
-// PoolLevel is the feature level from which the state remembers the pools' workers.
-const PoolLevel = 9
-
 // maxPoolRecords leaves room for the setting's 32 pools and those that it has just dropped.
 const maxPoolRecords = 64
 

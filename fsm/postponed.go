@@ -9,14 +9,6 @@ import (
 // A task is postponed when something that it needs is not there: by its worker
 // (PostponeAttempt), by the scheduler (PostponeTasks) or by Assign (awaitFiles).
 
-const (
-	// PostponeLevel is the feature level from which an attempt can be postponed.
-	PostponeLevel = 8
-	// WaitCodeLevel is the feature level from which a postponed attempt has a code and a subject,
-	// and every postponement counts against the queue timeout.
-	WaitCodeLevel = 9
-)
-
 // The pause before the next attempt doubles with each one. The longest is how late a task
 // notices that its wait is over.
 const (

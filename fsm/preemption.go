@@ -9,8 +9,6 @@ import (
 // (claims.go), or its worker stops it for a workspace. Either way the worker reports EndPreempted.
 
 const (
-	// PreemptionLevel is the feature level of Shape.Preemptible and Quota.Borrow.
-	PreemptionLevel = 10
 	// MaxPreemptibleGrace bounds the Spec.KillGrace of a preemptible task.
 	MaxPreemptibleGrace = 2 * time.Minute
 	// CheckpointTime is how long a victim tries to store its outputs while that fails.

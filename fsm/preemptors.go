@@ -10,8 +10,6 @@ const (
 	maxPauseDoublings = 14 // almost six days
 	// cancellationsKept is how long they are remembered after the end of a pause.
 	cancellationsKept = 15 * time.Minute
-	// cancellationStreakLevel is the feature level from which a task that runs to its end resets the count.
-	cancellationStreakLevel = 11
 )
 
 // preemptor is a user who has recently preempted the work of others.

@@ -37,7 +37,7 @@ var CmdRevokePreviews = DefineCommand(176, "revoke_previews", 3, func(tx *Tx, c 
 	last, _ := PreviewRevocations.Get(tx, key)
 	for r := range PreviewRevocations.Scan(tx, "", "") {
 		old := r.Namespace + "/" + r.Workspace
-		expired := tx.cluster.Level < 4 && tx.Now()-r.At > 2*int64(MaxPreviewLife)
+		expired := tx.cluster.Level < lastingRevocationLevel && tx.Now()-r.At > 2*int64(MaxPreviewLife)
 		if _, ok := Workspaces.Get(tx, old); !ok || expired {
 			PreviewRevocations.Delete(tx, old)
 		}

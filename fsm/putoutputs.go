@@ -1,8 +1,5 @@
 package fsm
 
-// PutOutputsLevel is the feature level of CmdPutOutputs.
-const PutOutputsLevel = 7
-
 // PutOutputs records a chunk, and that it is all of an attempt's outputs, in one commit.
 type PutOutputs struct {
 	Put     PutBlob `cbor:"1,keyasint"`

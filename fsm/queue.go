@@ -18,7 +18,7 @@ func (t *task) timerAt(level uint32) (at int64, ok bool) {
 	case t.state == Running && t.shape.RunTimeout > 0:
 		// A timely result may be reported as late as LostAfter allows.
 		limit := t.shape.RunTimeout + t.shape.LostAfter + specGrace(t.spec) + RunTimeoutGrace
-		if level >= 3 && transfersFiles(t.spec) || len(t.shape.Volumes) > 0 {
+		if level >= transferGraceLevel && transfersFiles(t.spec) || len(t.shape.Volumes) > 0 {
 			limit += TransferGrace
 		}
 		if level >= LongWorkLevel {

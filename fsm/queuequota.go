@@ -6,13 +6,6 @@ import "cmp"
 // free, so they leave a tenth to submissions that cannot wait. An array whose owner has work in line
 // leaves another tenth, because fair share can serve only those who have a task in the queue.
 
-const (
-	// queueReserveLevel is the feature level from which arrays leave the first tenth.
-	queueReserveLevel = 9
-	// sharedQueueLevel is that of the second, and of not counting preempted tasks.
-	sharedQueueLevel = 11
-)
-
 // isRequeuedLoan reports whether a queued task is preemptible and has been on a node.
 func (t *task) isRequeuedLoan() bool { return t.shape.Preemptible && t.last != "" }
 

@@ -31,9 +31,6 @@ type Quota struct {
 	SeparateGPUs Devices `cbor:"441,keyasint,omitempty"`
 }
 
-// capsLevel is the feature level of a quota's caps on single tasks.
-const capsLevel = 6
-
 // CapPriority returns what a priority counts as in the namespace.
 func (q Quota) CapPriority(priority uint8) uint8 {
 	if q.MaxPriority == 0 {

@@ -1,8 +1,5 @@
 package fsm
 
-// ReachedLevel is the feature level of AttemptResult.Reached.
-const ReachedLevel = 9
-
 // Reached is a set of limits that an attempt has run into. A command can succeed regardless,
 // with an incomplete result.
 type Reached uint8

@@ -9,10 +9,6 @@ import (
 // state never takes back an attempt whose work is still wanted. It recalls it, and the attempt
 // stays current until the worker reports it, either as unstarted or with its result.
 
-// RecallLevel is the feature level from which a job's update recalls attempts, and an
-// unstarted attempt does not count as lost.
-const RecallLevel = 10
-
 // returnedCode is the AttemptResult.WaitCode of an attempt that came back unstarted.
 const returnedCode = "returned"
 

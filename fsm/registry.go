@@ -6,15 +6,6 @@ import (
 	"slices"
 )
 
-// BaseFeatureLevel is what an empty state starts with, and FeatureLevel what
-// this release knows. A command type, version or field that is new in a level
-// may be proposed only once SetFeatureLevel has raised the cluster to it,
-// which it does only when every node has registered with that level.
-const (
-	BaseFeatureLevel = 1
-	FeatureLevel     = 12
-)
-
 // commandDef is what this release knows of a command type.
 type commandDef struct {
 	name      string

@@ -1,8 +1,5 @@
 package fsm
 
-// RemoteLevel is the feature level of inputs that name a URL, and of the secrets for their buckets.
-const RemoteLevel = 8
-
 // Remote is the content of an input that names a URL, as it was at submission. An array's
 // items store it as JSON.
 type Remote struct {

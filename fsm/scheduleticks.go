@@ -28,9 +28,6 @@ type StepImage struct {
 	Abilities []string `cbor:"3,keyasint,omitempty"` // of the step's shape, which include the image's architecture
 }
 
-// FollowURLsLevel is the feature level of a ScheduleSource.
-const FollowURLsLevel = 10
-
 // ScheduleSource is a schedule's job as it was submitted.
 type ScheduleSource struct {
 	Job   string   `cbor:"1,keyasint"`           // a blob with its JSON

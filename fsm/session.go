@@ -127,15 +127,7 @@ type RefreshSession struct {
 	Grace time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
-func (c *RefreshSession) featureLevel() uint32 { return levelIf(c.Grace != 0, 3) }
-
-// levelIf returns the level of a field that is set, for a featureLevel method.
-func levelIf(set bool, level uint32) uint32 {
-	if set {
-		return level
-	}
-	return BaseFeatureLevel
-}
+func (c *RefreshSession) featureLevel() uint32 { return levelIf(c.Grace != 0, sessionGraceLevel) }
 
 // The outcomes of RefreshSession, in Result.Count.
 const (

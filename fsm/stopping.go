@@ -5,9 +5,6 @@ import "slices"
 // A stopping attempt can go on for its whole grace period, and for as long as it stores
 // its outputs. This file keeps it charged to its namespace until its worker reports the end.
 
-// StoppingLevel is the feature level of stoppingCharge, KillStopping and Quota.MaxGrace.
-const StoppingLevel = 8
-
 // stoppingCharge is what a stopping attempt owes. It outlasts the task, which may be archived.
 type stoppingCharge struct {
 	Namespace   string  `cbor:"1,keyasint"` // its name; "" if it was superseded below StoppingLevel

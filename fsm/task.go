@@ -276,9 +276,6 @@ type Mount struct {
 	Writable bool   `cbor:"3,keyasint,omitempty"`
 }
 
-// MemoryCacheLevel is the feature level of AttemptResult.MemoryCacheBytes.
-const MemoryCacheLevel = 8
-
 // AttemptResult is what a worker reports about one attempt.
 type AttemptResult struct {
 	Reason          EndReason     `cbor:"1,keyasint"`

@@ -2,10 +2,6 @@ package fsm
 
 import "slices"
 
-// SteeringLevel is the feature level of TaskLimits, held jobs, Shape.RetryMemoryBytes,
-// FailingOwners, and of schedules that follow tags or count their failures.
-const SteeringLevel = 8
-
 // TaskLimits replace those of a task that is not running. Zero fields change nothing.
 type TaskLimits struct {
 	CPUMillis   uint32 `cbor:"1,keyasint,omitempty"`

@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// UpdateTaskLevel is the feature level from which a task's timeout can change, and a cancelled task keeps its usage.
-const UpdateTaskLevel = 7
-
 // UpdateTask changes a queued or running task. Zero fields change nothing.
 type UpdateTask struct {
 	ID         TaskID        `cbor:"1,keyasint"`

@@ -35,9 +35,6 @@ var Templates = DefineTable(Table[Template]{
 
 func (t *Template) validate() error { return validateDNSLabel("template", t.Name) }
 
-// TemplateImageLevel is the feature level of Template.ImportedImage.
-const TemplateImageLevel = 5
-
 func (t *Template) featureLevel() uint32 {
 	return max(levelIf(t.AutoResume, SleepLevel), levelIf(t.ImportedImage, TemplateImageLevel))
 }
@@ -50,7 +47,7 @@ func createTemplate(tx *Tx, t *Template) Result {
 		return refuse(CodeExists, "template %q already exists: delete it first, or choose another name", t.Name)
 	}
 	limit := maxTemplates
-	if tx.cluster.Level < 5 {
+	if tx.cluster.Level < moreTemplatesLevel {
 		limit = maxTemplatesBefore5
 	}
 	count, bytes := 0, len(t.Spec)
@@ -61,7 +58,7 @@ func createTemplate(tx *Tx, t *Template) Result {
 	if len(t.Spec) > MaxTemplateBytes || count >= limit {
 		return refuse(CodeConflict, "a namespace has at most %d templates, with specs of up to %d KiB", limit, MaxTemplateBytes>>10)
 	}
-	if tx.cluster.Level >= 5 && bytes > maxAllTemplatesBytes {
+	if tx.cluster.Level >= moreTemplatesLevel && bytes > maxAllTemplatesBytes {
 		return refuse(CodeConflict, "the specs of a namespace's templates have at most %d MiB in all: delete some", maxAllTemplatesBytes>>20)
 	}
 	t.CreatedAt = tx.Now()

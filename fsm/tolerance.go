@@ -2,10 +2,6 @@ package fsm
 
 import "time"
 
-// LongWorkLevel is the feature level from which default tolerances grow longer, the run
-// timer allows for suspensions, and a node can be declared dead.
-const LongWorkLevel = 7
-
 const (
 	// MaxSuspension is how long a worker keeps an attempt frozen while it waits for a leader.
 	MaxSuspension = 72 * time.Hour

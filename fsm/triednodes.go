@@ -9,7 +9,6 @@ import (
 // that is not in it, and otherwise the one that they tried longest ago.
 
 const (
-	triedNodesLevel = 10
 	// maxTriedNodes bounds a history. A task that has filled it tries all nodes in turn.
 	maxTriedNodes = 16
 	// elsewhereWait is how long a task waits for other nodes whose work does not move.

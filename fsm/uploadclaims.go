@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// ClaimLevel is the feature level of a DirectoryClaim.
-const ClaimLevel = 10
-
 // ClaimLane is the Lane of a claim's row in UploadBatches.
 const ClaimLane = UploadLanes
 

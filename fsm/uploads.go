@@ -7,9 +7,6 @@ import (
 	"slices"
 )
 
-// OutputToLevel is the feature level of outputs that go to a user's bucket.
-const OutputToLevel = 9
-
 // Bounds of the table UploadBatches.
 const (
 	UploadLanes       = 4  // batches of one attempt

@@ -97,7 +97,7 @@ func (c *PutUser) featureLevel() uint32 {
 	if i := c.User.Invitation; i != nil && i.Through != "" {
 		return InventoryLevel
 	}
-	return levelIf(c.User.Invitation != nil || c.User.RequireMFA, 3)
+	return levelIf(c.User.Invitation != nil || c.User.RequireMFA, invitationLevel)
 }
 
 // CmdPutUser applies a PutUser. CodeConflict means that the proposer should read the user again.
@@ -111,7 +111,7 @@ var CmdPutUser = DefineCommand(75, "put_user", 2, func(tx *Tx, c *PutUser) Resul
 		return refuse(CodeConflict, "user %q was changed concurrently: try again", u.Name)
 	case !exists && Users.Len(tx) >= maxUsers:
 		return refuse(CodeInvalid, "too many users (max %d): delete some", maxUsers)
-	case !exists, u.Subject != old.Subject && tx.cluster.Level >= 3:
+	case !exists, u.Subject != old.Subject && tx.cluster.Level >= uniqueSubjectLevel:
 		if other, taken := UserBySubject(tx, u.Issuer, u.Subject); taken {
 			return refuse(CodeExists, "this identity belongs to user %q", other.Name)
 		}

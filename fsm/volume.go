@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// VolumeLevel is the feature level from which there are volumes.
-const VolumeLevel = 6
-
 const (
 	maxVolumes         = 1000 // per namespace
 	maxVolumeNameBytes = 63

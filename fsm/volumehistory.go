@@ -6,10 +6,6 @@ import (
 	"time"
 )
 
-// VolumeHistoryLevel is the feature level from which volumes keep earlier versions, and tasks
-// record which they have used.
-const VolumeHistoryLevel = 7
-
 const (
 	// VolumeHistoryAge is for how long a version may be kept after it was replaced.
 	VolumeHistoryAge   = 24 * time.Hour

@@ -6,8 +6,6 @@ import (
 )
 
 const (
-	// OneCommandLevel is the feature level of Spec.OneCommand.
-	OneCommandLevel = 11
 	// MaxCommandOutputBytes bounds CommandResult.Output.
 	MaxCommandOutputBytes = 8 << 10
 	// MaxCommandMessageBytes bounds CommandResult.Message.

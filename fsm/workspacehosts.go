@@ -5,15 +5,8 @@ import (
 	"slices"
 )
 
-// HostsLevel is the feature level from which a workspace's hosts can change, and a
-// spec or a policy can name every public host.
-const HostsLevel = 4
-
 // MaxAllowHosts bounds Spec.AllowHosts.
 const MaxAllowHosts = 64
-
-// DenyAddressesLevel is the feature level of Spec.DenyAddresses.
-const DenyAddressesLevel = 6
 
 // MaxDenyAddresses bounds Spec.DenyAddresses, which is searched for every connection.
 const MaxDenyAddresses = 256

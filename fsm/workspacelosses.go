@@ -1,12 +1,5 @@
 package fsm
 
-// lossesLevel is the feature level of WorkspaceLosses.
-const lossesLevel = 6
-
-// RealLossLevel is the feature level from which the restart of a recoverable workspace is no
-// loss, and the state knows of which losses a workspace's user has been told.
-const RealLossLevel = 11
-
 // WorkspaceLosses says when a workspace last lost something without its user asking for that.
 // Unlike a notice, it is never dismissed, so a program can check it after its work.
 type WorkspaceLosses struct {

@@ -6,14 +6,6 @@ import (
 	"slices"
 )
 
-// RuntimeLevel is the feature level from which a task can choose its runtime, and a
-// workspace can keep its memory.
-const RuntimeLevel = 4
-
-// MemoryLevel is the feature level from which a memory image outlasts an upgrade and a
-// failed restore, and a loss of processes is announced until the workspace is used.
-const MemoryLevel = 5
-
 // maxFailedRestores bounds WorkspaceMemory.FailedOn. Nodes give up sooner.
 const maxFailedRestores = 8
 

@@ -17,10 +17,6 @@ const (
 // WorkspacePhases lists every phase.
 var WorkspacePhases = []WorkspacePhase{PhaseQueued, PhaseWaiting, PhaseStarting, PhaseRunning, PhaseUnsaved, PhaseStopped}
 
-// WorkspaceRescueLevel is the feature level from which the leader saves a working copy
-// that no sandbox uses, and a workspace never leaves unsaved changes on a live node.
-const WorkspaceRescueLevel = 4
-
 // WorkspaceRecord joins all that the state knows of one workspace at one moment.
 // Every decision of the life cycle is a pure function of it.
 type WorkspaceRecord struct {

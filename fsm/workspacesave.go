@@ -10,10 +10,6 @@ const (
 	maxWorkspaceSaves = 1000 // per namespace
 	maxBuildCache     = 5000 // further saves per namespace
 
-	// BuildLevel is the feature level from which builds keep owners and have mounts.
-	BuildLevel = 5
-	// BuildRootLevel is that of Spec.Build.
-	BuildRootLevel = 6
 	// BuildCachePrefix starts the names of the saves in which builds cache their steps.
 	BuildCachePrefix = "build-cache-"
 	// BuildImagePrefix starts the names of those that only hold an image while a build runs.

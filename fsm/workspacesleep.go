@@ -1,9 +1,5 @@
 package fsm
 
-// SleepLevel is the feature level from which a request to a port can wake a workspace, and
-// the scheduler decides where one with a clean working copy resumes.
-const SleepLevel = 5
-
 // Asleep reports whether the workspace has stopped, and its processes carry on at its next start.
 func (r WorkspaceRecord) Asleep() bool { return r.Ended() && r.ResumableImage() != "" }
 

@@ -5,10 +5,6 @@ import (
 	"time"
 )
 
-// WorkspaceLevel is the feature level from which workspaces are durable: their
-// files stay on a node's disk, and their specs outlive their tasks.
-const WorkspaceLevel = 3
-
 const (
 	maxWorkspaceLabels     = 64
 	maxWorkspaceLabelBytes = 16 << 10

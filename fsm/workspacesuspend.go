@@ -5,10 +5,6 @@ import (
 	"time"
 )
 
-// SuspendLevel is the feature level from which the leader resumes the workspaces that nodes
-// have suspended, and a workspace's time to live passes only while it may run.
-const SuspendLevel = 6
-
 // A deadline moves by at most this much for one wait, so that a workspace which can never run
 // still expires.
 const (
