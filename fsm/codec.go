@@ -7,6 +7,8 @@ import (
 	"fmt"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"holdfast/fsm/internal/wire"
 )
 
 // encMode writes and decMode reads what is too rare to be worth code of its
@@ -20,7 +22,7 @@ func newModes() (cbor.EncMode, cbor.DecMode, cbor.DecMode) {
 	em, encErr := enc.EncMode()
 	dec := cbor.DecOptions{
 		DupMapKey:        cbor.DupMapKeyEnforcedAPF,
-		MaxNestedLevels:  maxDepth,
+		MaxNestedLevels:  wire.MaxDepth,
 		MaxArrayElements: MaxTasksPerSubmit,
 		MaxMapPairs:      64,
 		IndefLength:      cbor.IndefLengthForbidden,
@@ -30,7 +32,7 @@ func newModes() (cbor.EncMode, cbor.DecMode, cbor.DecMode) {
 		ExtraReturnErrors: cbor.ExtraDecErrorUnknownField,
 	}
 	dm, decErr := dec.DecMode()
-	dec.MaxArrayElements, dec.MaxMapPairs, dec.MaxNestedLevels = maxRowBytes, maxRowBytes, 2*maxDepth
+	dec.MaxArrayElements, dec.MaxMapPairs, dec.MaxNestedLevels = maxRowBytes, maxRowBytes, 2*wire.MaxDepth
 	dec.UTF8 = cbor.UTF8DecodeInvalid
 	rm, rowErr := dec.DecMode()
 	if err := errors.Join(encErr, decErr, rowErr); err != nil {
@@ -61,7 +63,7 @@ func decodeCanonical(mode cbor.DecMode, b []byte, v any) error {
 		return fmt.Errorf("encode again: %w", err)
 	}
 	if !bytes.Equal(canonical, b) {
-		return &decodeError{problem: "the input is not in the canonical encoding"}
+		return &wire.Error{Problem: "the input is not in the canonical encoding"}
 	}
 	return nil
 }
@@ -147,8 +149,8 @@ func splitBatch(b []byte, cmds [][]byte) (unixNano int64, _ [][]byte, err error)
 // isUnknownField reports whether a decoding error means that the input comes
 // from a newer release.
 func isUnknownField(err error) bool {
-	if e, ok := errors.AsType[*decodeError](err); ok {
-		return e.unknown
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		return e.Unknown
 	}
 	_, ok := errors.AsType[*cbor.UnknownFieldError](err)
 	return ok

@@ -1,5 +1,7 @@
 package fsm
 
+import "holdfast/fsm/internal/wire"
+
 // envelope is a Command as it is read: everything aliases the input.
 type envelope struct {
 	version   uint8
@@ -12,36 +14,36 @@ type envelope struct {
 // decodeEnvelope reads a command up to its body. The body is the last field,
 // so it is what is left: decoding it proves that it is one whole item.
 func decodeEnvelope(b []byte) (e envelope, err error) {
-	w := wire{b: b}
+	w := wire.NewReader(b)
 	if len(b) > MaxCommandBytes {
-		w.fail("a command of %d bytes is over the limit of %d", len(b), MaxCommandBytes)
+		w.Fail("a command of %d bytes is over the limit of %d", len(b), MaxCommandBytes)
 	}
-	f := w.fields()
-	for f.next(&w) {
-		switch f.key {
+	f := w.Fields()
+	for f.Next(&w) {
+		switch f.Key {
 		case 1:
-			e.version = uint8(w.uint(255))
+			e.version = uint8(w.Uint(255))
 		case 2:
-			e.kind = CommandType(w.uint(255))
+			e.kind = CommandType(w.Uint(255))
 		case 3:
-			if id := w.bytes(len(e.requestID)); len(id) == len(e.requestID) {
+			if id := w.Bytes(len(e.requestID)); len(id) == len(e.requestID) {
 				e.requestID = RequestID(id)
 			} else {
-				w.fail("a request ID has %d bytes, want %d", len(id), len(e.requestID))
+				w.Fail("a request ID has %d bytes, want %d", len(id), len(e.requestID))
 			}
 		case 4:
-			e.principal = w.text(maxNameBytes)
+			e.principal = w.Text(maxNameBytes)
 		case 5:
-			e.body = b[w.off:]
-			if f.left == 0 {
-				return e, w.err
+			e.body = w.Rest()
+			if f.Last() {
+				return e, w.Err()
 			}
-			w.raw(len(b))
+			w.Raw(len(b))
 		default:
-			f.unknown(&w, "the command")
+			f.Unknown(&w, "the command")
 		}
 	}
-	return e, w.end()
+	return e, w.End()
 }
 
 // submission is a Submission as it is read.
@@ -53,74 +55,74 @@ type submission struct {
 
 // decodeSubmit appends a Submit's tasks, which alias the input, to subs.
 func decodeSubmit(b []byte, subs []submission) ([]submission, error) {
-	w := wire{b: b}
-	f := w.fields()
-	for f.next(&w) {
-		if f.key != 1 {
-			f.unknown(&w, "submit")
+	w := wire.NewReader(b)
+	f := w.Fields()
+	for f.Next(&w) {
+		if f.Key != 1 {
+			f.Unknown(&w, "submit")
 			break
 		}
-		for n := w.array(MaxTasksPerSubmit); n > 0 && w.err == nil; n-- {
+		for n := w.Array(MaxTasksPerSubmit); n > 0 && w.Err() == nil; n-- {
 			var s submission
 			var before []byte
 			if len(subs) > 0 {
 				before = subs[len(subs)-1].encodedShape
 			}
-			sf := w.fields()
-			for sf.next(&w) {
-				switch sf.key {
+			sf := w.Fields()
+			for sf.Next(&w) {
+				switch sf.Key {
 				case 1:
-					s.encodedShape = w.rawLike(before, maxShapeBytes)
+					s.encodedShape = w.RawLike(before, maxShapeBytes)
 				case 2:
-					s.spec = w.raw(MaxSpecBytes)
+					s.spec = w.Raw(MaxSpecBytes)
 				default:
-					sf.unknown(&w, "a submission")
+					sf.Unknown(&w, "a submission")
 				}
 			}
-			if w.err == nil && (s.encodedShape == nil || len(s.spec) == 0 || s.spec[0]>>5 != majorMap) {
-				w.fail("a submission lacks its shape or its spec")
+			if w.Err() == nil && (s.encodedShape == nil || len(s.spec) == 0 || s.spec[0]>>5 != wire.MajorMap) {
+				w.Fail("a submission lacks its shape or its spec")
 			}
 			subs = append(subs, s)
 		}
 	}
-	if w.err == nil && len(subs) == 0 {
-		w.fail("submit has no task")
+	if w.Err() == nil && len(subs) == 0 {
+		w.Fail("submit has no task")
 	}
-	return subs, w.end()
+	return subs, w.End()
 }
 
 // decodeAssign appends an Assign's assignments to as. Node IDs alias the
 // input through intern, which maps them to known nodes.
 func decodeAssign(b []byte, as []assignment, find func([]byte) *node) ([]assignment, error) {
-	w := wire{b: b}
-	f := w.fields()
-	for f.next(&w) {
-		if f.key != 1 {
-			f.unknown(&w, "assign")
+	w := wire.NewReader(b)
+	f := w.Fields()
+	for f.Next(&w) {
+		if f.Key != 1 {
+			f.Unknown(&w, "assign")
 			break
 		}
-		for n := w.array(MaxTasksPerSubmit); n > 0 && w.err == nil; n-- {
+		for n := w.Array(MaxTasksPerSubmit); n > 0 && w.Err() == nil; n-- {
 			var a assignment
-			af := w.fields()
-			for af.next(&w) {
-				switch af.key {
+			af := w.Fields()
+			for af.Next(&w) {
+				switch af.Key {
 				case 1:
-					a.task = TaskID(w.uint(maxTaskID))
+					a.task = TaskID(w.Uint(maxTaskID))
 				case 2:
-					a.attempt = uint32(w.uint(1<<32 - 1))
+					a.attempt = uint32(w.Uint(1<<32 - 1))
 				case 3:
-					a.node = find(w.text(maxNameBytes))
+					a.node = find(w.Text(maxNameBytes))
 				default:
-					af.unknown(&w, "an assignment")
+					af.Unknown(&w, "an assignment")
 				}
 			}
 			as = append(as, a)
 		}
 	}
-	if w.err == nil && len(as) == 0 {
-		w.fail("assign has no assignment")
+	if w.Err() == nil && len(as) == 0 {
+		w.Fail("assign has no assignment")
 	}
-	return as, w.end()
+	return as, w.End()
 }
 
 // assignment is an Assignment as it is read; node is nil if unknown.
@@ -136,45 +138,45 @@ const maxTaskID = 1 << 62
 // decodeReport reads a Report, its reports appended to rs. Only strings and
 // tails of results are copied out of the input.
 func decodeReport(b []byte, rs []AttemptReport) (node []byte, incarnation uint64, _ []AttemptReport, err error) {
-	w := wire{b: b}
-	f := w.fields()
-	for f.next(&w) {
-		switch f.key {
+	w := wire.NewReader(b)
+	f := w.Fields()
+	for f.Next(&w) {
+		switch f.Key {
 		case 1:
-			node = w.text(maxNameBytes)
+			node = w.Text(maxNameBytes)
 		case 2:
-			incarnation = w.uint(1<<64 - 1)
+			incarnation = w.Uint(1<<64 - 1)
 		case 3:
-			for n := w.array(MaxTasksPerSubmit); n > 0 && w.err == nil; n-- {
+			for n := w.Array(MaxTasksPerSubmit); n > 0 && w.Err() == nil; n-- {
 				var r AttemptReport
-				rf := w.fields()
-				for rf.next(&w) {
-					switch rf.key {
+				rf := w.Fields()
+				for rf.Next(&w) {
+					switch rf.Key {
 					case 1:
-						r.Task = TaskID(w.uint(maxTaskID))
+						r.Task = TaskID(w.Uint(maxTaskID))
 					case 2:
-						r.Attempt = uint32(w.uint(1<<32 - 1))
+						r.Attempt = uint32(w.Uint(1<<32 - 1))
 					case 3:
-						r.Result = w.attemptResult()
+						r.Result = readAttemptResult(&w)
 					case 310:
-						r.Unstarted = w.bool()
+						r.Unstarted = w.Bool()
 					default:
-						rf.unknown(&w, "an attempt's report")
+						rf.Unknown(&w, "an attempt's report")
 					}
 				}
-				if w.err == nil && !reportable(r.Result.Reason) {
-					w.fail("%s is not a reason that a worker reports", r.Result.Reason)
+				if w.Err() == nil && !reportable(r.Result.Reason) {
+					w.Fail("%s is not a reason that a worker reports", r.Result.Reason)
 				}
 				rs = append(rs, r)
 			}
 		default:
-			f.unknown(&w, "report")
+			f.Unknown(&w, "report")
 		}
 	}
-	if w.err == nil && len(rs) == 0 {
-		w.fail("report is empty")
+	if w.Err() == nil && len(rs) == 0 {
+		w.Fail("report is empty")
 	}
-	return node, incarnation, rs, w.end()
+	return node, incarnation, rs, w.End()
 }
 
 // reportable says whether a worker can say that an attempt ended so.
@@ -182,92 +184,92 @@ func reportable(r EndReason) bool {
 	return r > EndNone && r <= lastReason && r != EndQueueTimeout || r == EndPreempted
 }
 
-func (w *wire) attemptResult() (r AttemptResult) {
-	f := w.fields()
-	for f.next(w) {
-		switch f.key {
+func readAttemptResult(w *wire.Reader) (r AttemptResult) {
+	f := w.Fields()
+	for f.Next(w) {
+		switch f.Key {
 		case 1:
-			r.Reason = EndReason(w.uint(255))
+			r.Reason = EndReason(w.Uint(255))
 		case 2:
-			r.ExitCode = int32(w.int(1<<31 - 1))
+			r.ExitCode = int32(w.Int(1<<31 - 1))
 		case 3:
-			r.Signal = string(w.text(maxSignalBytes))
+			r.Signal = string(w.Text(maxSignalBytes))
 		case 4:
-			r.Message = string(w.text(MaxMessageBytes))
+			r.Message = string(w.Text(MaxMessageBytes))
 		case 5:
-			r.CPUTime = w.duration()
+			r.CPUTime = w.Duration()
 		case 6:
-			r.MemoryPeakBytes = w.uint(1<<64 - 1)
+			r.MemoryPeakBytes = w.Uint(1<<64 - 1)
 		case 7:
-			r.WallTime = w.duration()
+			r.WallTime = w.Duration()
 		case 8:
-			r.Tail = append([]byte(nil), w.bytes(MaxTailBytes)...)
+			r.Tail = append([]byte(nil), w.Bytes(MaxTailBytes)...)
 		case 9:
-			r.StdoutBytes = w.int(1<<63 - 1)
+			r.StdoutBytes = w.Int(1<<63 - 1)
 		case 10:
-			r.StderrBytes = w.int(1<<63 - 1)
+			r.StderrBytes = w.Int(1<<63 - 1)
 		case 11:
-			r.Truncated = w.bool()
+			r.Truncated = w.Bool()
 		case 12:
-			r.Weaker = w.texts(maxWeaker, maxWeakerBytes)
+			r.Weaker = w.Texts(maxWeaker, maxWeakerBytes)
 		case 13:
-			r.NotEnforced = w.texts(maxNotEnforced, maxNotEnforcedBytes)
+			r.NotEnforced = w.Texts(maxNotEnforced, maxNotEnforcedBytes)
 		case 14:
-			r.Egress = w.traffic()
+			r.Egress = readTraffic(w)
 		case 59:
-			r.MemoryCacheBytes = w.uint(1<<64 - 1)
+			r.MemoryCacheBytes = w.Uint(1<<64 - 1)
 		case 135:
-			r.Volumes = w.volumeUses()
+			r.Volumes = readVolumeUses(w)
 		case 157:
-			r.SetupTime = w.duration()
+			r.SetupTime = w.Duration()
 		case 158:
-			r.StoreTime = w.duration()
+			r.StoreTime = w.Duration()
 		case 159:
-			r.FilesInMemory = w.uint(1<<64 - 1)
+			r.FilesInMemory = w.Uint(1<<64 - 1)
 		case 205:
-			r.Reached = Reached(w.uint(1<<8 - 1))
+			r.Reached = Reached(w.Uint(1<<8 - 1))
 		case 210:
-			r.WaitCode = string(w.text(maxNameBytes))
+			r.WaitCode = string(w.Text(maxNameBytes))
 		case 211:
-			r.WaitSubject = string(w.text(MaxMessageBytes))
+			r.WaitSubject = string(w.Text(MaxMessageBytes))
 		case 240:
-			r.Devices = w.texts(MaxTaskDevices, MaxDeviceNameBytes)
+			r.Devices = w.Texts(MaxTaskDevices, MaxDeviceNameBytes)
 		default:
-			f.unknown(w, "an attempt's result")
+			f.Unknown(w, "an attempt's result")
 		}
 	}
 	if r.CPUTime < 0 || r.WallTime < 0 || r.SetupTime < 0 || r.StoreTime < 0 || r.StdoutBytes < 0 || r.StderrBytes < 0 {
-		w.fail("an attempt's result has a negative measure")
+		w.Fail("an attempt's result has a negative measure")
 	}
 	return r
 }
 
 // appendAttemptResult is the inverse, and writes what the library would.
 func appendAttemptResult(b []byte, r *AttemptResult) []byte {
-	f := newFieldWriter(b)
-	f.key(1)
-	f.b = appendHead(f.b, majorUint, uint64(r.Reason))
-	f.int(2, int64(r.ExitCode))
-	f.text(3, r.Signal)
-	f.text(4, r.Message)
-	f.int(5, int64(r.CPUTime))
-	f.uint(6, r.MemoryPeakBytes)
-	f.int(7, int64(r.WallTime))
-	f.bytes(8, r.Tail)
-	f.int(9, r.StdoutBytes)
-	f.int(10, r.StderrBytes)
-	f.bool(11, r.Truncated)
-	f.texts(12, r.Weaker)
-	f.texts(13, r.NotEnforced)
-	f.traffic(14, r.Egress)
-	f.uint(59, r.MemoryCacheBytes)
-	f.volumeUses(135, r.Volumes)
-	f.int(157, int64(r.SetupTime))
-	f.int(158, int64(r.StoreTime))
-	f.uint(159, r.FilesInMemory)
-	f.uint(205, uint64(r.Reached))
-	f.text(210, r.WaitCode)
-	f.text(211, r.WaitSubject)
-	f.texts(240, r.Devices)
-	return f.done()
+	f := wire.NewMapWriter(b)
+	f.Key(1)
+	f.Buf = wire.AppendHead(f.Buf, wire.MajorUint, uint64(r.Reason))
+	f.Int(2, int64(r.ExitCode))
+	f.Text(3, r.Signal)
+	f.Text(4, r.Message)
+	f.Int(5, int64(r.CPUTime))
+	f.Uint(6, r.MemoryPeakBytes)
+	f.Int(7, int64(r.WallTime))
+	f.Bytes(8, r.Tail)
+	f.Int(9, r.StdoutBytes)
+	f.Int(10, r.StderrBytes)
+	f.Bool(11, r.Truncated)
+	f.Texts(12, r.Weaker)
+	f.Texts(13, r.NotEnforced)
+	writeTraffic(&f, 14, r.Egress)
+	f.Uint(59, r.MemoryCacheBytes)
+	writeVolumeUses(&f, 135, r.Volumes)
+	f.Int(157, int64(r.SetupTime))
+	f.Int(158, int64(r.StoreTime))
+	f.Uint(159, r.FilesInMemory)
+	f.Uint(205, uint64(r.Reached))
+	f.Text(210, r.WaitCode)
+	f.Text(211, r.WaitSubject)
+	f.Texts(240, r.Devices)
+	return f.Done()
 }

@@ -50,11 +50,11 @@ type demandCount struct {
 func (d *demandCount) addReady(m *machine) {
 	var classes []*backlogClass
 	for i := range m.backlogs {
-		classes = append(classes, m.backlogs[i].classes.items...)
+		classes = append(classes, m.backlogs[i].classes.Items...)
 	}
 	slices.SortFunc(classes, (*backlogClass).compare)
 	for _, c := range classes {
-		d.add(m, &c.shape, c.fresh.n+c.back.len())
+		d.add(m, &c.shape, c.fresh.n+c.back.Len())
 	}
 }
 

@@ -66,7 +66,7 @@ func TestDisownCoversEveryTableWithOwners(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", def.name, err)
 		}
-		tree := m.tables.tree(uint8(section)).put(e)
+		tree := m.tables.tree(uint8(section)).Put(e)
 		m.tables = m.tables.with(uint8(section), tree)
 		m.disown("u")
 		for _, row := range m.tables.rows(uint8(section)) {

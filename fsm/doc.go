@@ -28,7 +28,7 @@
 // 4.2.1). The envelope of a command is Command; the bodies stand beside the
 // command types. Batches are described at EncodeBatch, snapshots in frames.go
 // and record.go. The hot formats (envelope, Submit, Assign, Report, task
-// records) are read by a strict reader (wire.go) that refuses any other
+// records) are read by a strict reader (internal/wire) that refuses any other
 // encoding of the same values; for the others the general library is set to
 // refuse duplicate keys, tags and indefinite lengths.
 //

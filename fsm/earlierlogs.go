@@ -59,13 +59,13 @@ func (s *State) EarlierAttemptsOn(node NodeID) (attempts []Assignment) {
 		}
 	}
 	for i := range m.backlogs {
-		for _, c := range m.backlogs[i].classes.items {
-			for _, t := range c.back.items {
+		for _, c := range m.backlogs[i].classes.Items {
+			for _, t := range c.back.Items {
 				add((*task)(t))
 			}
 		}
 	}
-	for _, timer := range m.timers.items {
+	for _, timer := range m.timers.Items {
 		if awaitsRetry := timer.t.state == Queued && !timer.t.ready; awaitsRetry {
 			add(timer.t)
 		}

@@ -1,6 +1,10 @@
 package fsm
 
-import "time"
+import (
+	"time"
+
+	"holdfast/fsm/internal/wire"
+)
 
 const (
 	// MaxEgressHosts bounds AttemptResult.Egress.
@@ -78,50 +82,50 @@ type HostTraffic struct {
 	Reason        string `cbor:"6,keyasint,omitempty"` // of the last denial
 }
 
-func (w *wire) traffic() (list []HostTraffic) {
-	for n := w.array(MaxEgressHosts); n > 0 && w.err == nil; n-- {
+func readTraffic(w *wire.Reader) (list []HostTraffic) {
+	for n := w.Array(MaxEgressHosts); n > 0 && w.Err() == nil; n-- {
 		var t HostTraffic
-		f := w.fields()
-		for f.next(w) {
-			switch f.key {
+		f := w.Fields()
+		for f.Next(w) {
+			switch f.Key {
 			case 1:
-				t.Host = string(w.text(maxHostBytes))
+				t.Host = string(w.Text(maxHostBytes))
 			case 2:
-				t.Connections = int64(w.uint(1<<63 - 1))
+				t.Connections = int64(w.Uint(1<<63 - 1))
 			case 3:
-				t.SentBytes = int64(w.uint(1<<63 - 1))
+				t.SentBytes = int64(w.Uint(1<<63 - 1))
 			case 4:
-				t.ReceivedBytes = int64(w.uint(1<<63 - 1))
+				t.ReceivedBytes = int64(w.Uint(1<<63 - 1))
 			case 5:
-				t.Denied = int64(w.uint(1<<63 - 1))
+				t.Denied = int64(w.Uint(1<<63 - 1))
 			case 6:
-				t.Reason = string(w.text(maxDenialBytes))
+				t.Reason = string(w.Text(maxDenialBytes))
 			default:
-				f.unknown(w, "a host's traffic")
+				f.Unknown(w, "a host's traffic")
 			}
 		}
 		list = append(list, t)
 	}
 	if len(list) == 0 {
-		w.fail("an empty array must be omitted")
+		w.Fail("an empty array must be omitted")
 	}
 	return list
 }
 
-func (f *fieldWriter) traffic(key uint64, list []HostTraffic) {
+func writeTraffic(f *wire.MapWriter, key uint64, list []HostTraffic) {
 	if len(list) == 0 {
 		return
 	}
-	f.key(key)
-	f.b = appendHead(f.b, majorArray, uint64(len(list)))
+	f.Key(key)
+	f.Buf = wire.AppendHead(f.Buf, wire.MajorArray, uint64(len(list)))
 	for _, t := range list {
-		item := newFieldWriter(f.b)
-		item.text(1, t.Host)
-		item.int(2, t.Connections)
-		item.int(3, t.SentBytes)
-		item.int(4, t.ReceivedBytes)
-		item.int(5, t.Denied)
-		item.text(6, t.Reason)
-		f.b = item.done()
+		item := wire.NewMapWriter(f.Buf)
+		item.Text(1, t.Host)
+		item.Int(2, t.Connections)
+		item.Int(3, t.SentBytes)
+		item.Int(4, t.ReceivedBytes)
+		item.Int(5, t.Denied)
+		item.Text(6, t.Reason)
+		f.Buf = item.Done()
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"holdfast/fsm/internal/wire"
 )
 
 func TestEgressResultEncoding(t *testing.T) {
@@ -13,9 +15,9 @@ func TestEgressResultEncoding(t *testing.T) {
 	if got := appendAttemptResult(nil, &result); err != nil || !bytes.Equal(got, want) {
 		t.Fatalf("encoded as %x, want %x (%v)", got, want, err)
 	}
-	w := wire{b: want}
-	if got := w.attemptResult(); w.end() != nil || !reflect.DeepEqual(got, result) {
-		t.Fatalf("decoded as %+v (%v)", got, w.err)
+	w := wire.NewReader(want)
+	if got := readAttemptResult(&w); w.End() != nil || !reflect.DeepEqual(got, result) {
+		t.Fatalf("decoded as %+v (%v)", got, w.Err())
 	}
 }
 

@@ -135,16 +135,3 @@ func TestResignKeepsGoodSnapshots(t *testing.T) {
 		t.Fatal("the checksum is not the CRC-32C of everything before it")
 	}
 }
-
-// FuzzWire compares the strict reader with the library on arbitrary items.
-func FuzzWire(f *testing.F) {
-	f.Add([]byte{0xa1, 0x01, 0x83, 0x20, 0x41, 0x00, 0xf5})
-	f.Add(payload(f))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		w := wire{b: b}
-		w.skip(maxDepth)
-		if w.end() == nil && cbor.Wellformed(b) != nil {
-			t.Fatalf("accepted % x, which the library refuses", b)
-		}
-	})
-}

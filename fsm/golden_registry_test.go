@@ -176,7 +176,7 @@ func snapshotKeepsItsBytes(t *testing.T, level uint32) {
 		t.Fatal(err)
 	}
 	for section, def := range tableDefs[:firstTestNumber] {
-		if def != nil && def.level <= level && s.View().tree(uint8(section)).len() == 0 {
+		if def != nil && def.level <= level && s.View().tree(uint8(section)).Len() == 0 {
 			t.Errorf("the table %s has no row", def.name)
 		}
 	}

@@ -1,5 +1,7 @@
 package fsm
 
+import "holdfast/fsm/internal/wire"
+
 // This file tells the scheduler who holds what. None of it is stored or affects a command's outcome.
 
 // Holding is a running attempt that has a reservation.
@@ -85,8 +87,8 @@ func (s *State) CPULimit(id TaskID) int64 {
 func (t *task) cpuLimit() int64 {
 	limit := int64(t.shape.CPUMillis)
 	if raw := specField(t.spec, specKeyMaxCPU); raw != nil && !t.shape.IsWorkspace() {
-		w := wire{b: raw}
-		limit = max(limit, int64(w.uint(maxCPUMillis)))
+		w := wire.NewReader(raw)
+		limit = max(limit, int64(w.Uint(maxCPUMillis)))
 	}
 	return limit
 }

@@ -52,7 +52,7 @@ func TestInventoryCoversEveryTableWithOwners(t *testing.T) {
 			t.Fatalf("%s: %v", def.name, err)
 		}
 		s := newLatestRig(t, Limits{}).s
-		s.m.tables = s.m.tables.with(uint8(section), s.m.tables.tree(uint8(section)).put(e))
+		s.m.tables = s.m.tables.with(uint8(section), s.m.tables.tree(uint8(section)).Put(e))
 		found := slices.Collect(s.Inventory(InventoryFilter{Owners: map[string]bool{"user:u": true}}, 0))
 		if len(found) != 1 {
 			t.Errorf("the table %s names a principal, but the inventory lists %d of its rows: add it there, or to notOwned", def.name, len(found))

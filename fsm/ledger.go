@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"time"
+
+	"holdfast/fsm/internal/rowtree"
 )
 
 // The ledger sums what attempts reserved and used, by day, namespace and owner. It is
@@ -111,7 +113,7 @@ func (m *machine) openLedgerRow(day Day, namespace, owner string) ledgerRow {
 // putLedgerRow is Put without a ChangeTable, which would wake the leader's duties
 // after every attempt.
 func (m *machine) putLedgerRow(row ledgerRow) {
-	tree := m.tables.tree(ledger.Section).put(&rowEntry{row.key(), row})
+	tree := m.tables.tree(ledger.Section).Put(&rowtree.Entry{Key: row.key(), Value: row})
 	m.tables = m.tables.with(ledger.Section, tree)
 }
 

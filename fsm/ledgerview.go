@@ -44,7 +44,7 @@ func addConsumption(sums map[Account]Consumption, a Account, c Consumption) {
 // firstRecordedDay is the day of the oldest row or running attempt.
 func (m *machine) firstRecordedDay(now int64) Day {
 	first := DayOf(now)
-	if oldest := m.tables.tree(ledger.Section).first(); oldest != nil {
+	if oldest := m.tables.tree(ledger.Section).First(); oldest != nil {
 		first = min(first, ledger.rowOf(oldest).Day)
 	}
 	for _, n := range m.nodeOrder {

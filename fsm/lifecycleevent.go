@@ -55,8 +55,8 @@ func (m *machine) announce(e LifecycleEvent) {
 		return
 	}
 	e.At = m.now
-	if last := m.tables.tree(LifecycleEvents.Section).last(); last != nil {
-		newest, _ := LifecycleEvents.Get(m, last.key)
+	if last := m.tables.tree(LifecycleEvents.Section).Last(); last != nil {
+		newest, _ := LifecycleEvents.Get(m, last.Key)
 		e.At = max(e.At, newest.At+1)
 	}
 	LifecycleEvents.Put(m, e)

@@ -3,6 +3,8 @@ package fsm
 import (
 	"strings"
 	"time"
+
+	"holdfast/fsm/internal/wire"
 )
 
 // Filter selects tasks. Zero fields select all.
@@ -110,20 +112,20 @@ func NameContains(name, part string) bool {
 // specName reads Spec.Name, the first field of a canonical encoding, without
 // decoding the rest.
 func specName(spec []byte) string {
-	w := wire{b: spec}
-	f := w.fields()
-	if !f.next(&w) || f.key != 1 {
+	w := wire.NewReader(spec)
+	f := w.Fields()
+	if !f.Next(&w) || f.Key != 1 {
 		return ""
 	}
-	return string(w.text(len(spec)))
+	return string(w.Text(len(spec)))
 }
 
 // specGrace reads Spec.KillGrace of a canonical encoding, without decoding the rest.
 func specGrace(spec []byte) time.Duration {
-	w := wire{b: spec}
-	for f := w.fields(); f.next(&w) && f.key <= 9; w.skip(maxDepth) {
-		if f.key == 9 {
-			return time.Duration(w.uint(uint64(maxGrace)))
+	w := wire.NewReader(spec)
+	for f := w.Fields(); f.Next(&w) && f.Key <= 9; w.Skip(wire.MaxDepth) {
+		if f.Key == 9 {
+			return time.Duration(w.Uint(uint64(maxGrace)))
 		}
 	}
 	return 0

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"strings"
+
+	"holdfast/fsm/internal/heap"
 )
 
 // priorities is the number of lines: 0 to maxPriority.
@@ -35,9 +37,9 @@ type machine struct {
 	owners     map[string]*owner
 	nodeOrder  []*node // sorted by ID
 	removedAt  map[NodeID]int
-	lines      [priorities]minHeap[*class]
+	lines      [priorities]heap.Min[*class]
 	backlogs   []backlog // the same classes by namespace and owner, sorted
-	timers     minHeap[timer]
+	timers     heap.Min[timer]
 	finished   taskList // oldest first
 	queued     int
 	running    int

@@ -160,7 +160,7 @@ var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c
 		if def == nil || !def.namespaced {
 			continue
 		}
-		if tx.tables.tree(uint8(section)).hasPrefix(c.Name + "/") {
+		if tx.tables.tree(uint8(section)).HasPrefix(c.Name + "/") {
 			return refuse(CodeConflict, "namespace %q still has %s: delete them first", c.Name, def.name)
 		}
 	}

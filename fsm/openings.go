@@ -41,7 +41,7 @@ func (s *State) openLines(v PlanView, priority, limit int) []*class {
 	withoutVictims := map[Precedence][]WorkerView{}
 	for from, more := 0, true; more; from += linesAtOnce {
 		s.mu.RLock()
-		all := s.m.lines[priority].items
+		all := s.m.lines[priority].Items
 		more = len(all) > from+linesAtOnce
 		some = some[:0]
 		for _, c := range all[min(from, len(all)):min(from+linesAtOnce, len(all))] {

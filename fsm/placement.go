@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"holdfast/fsm/internal/heap"
+	"holdfast/fsm/internal/wire"
 )
 
 // This file derives what the scheduler needs for fair share, reservation and
@@ -37,14 +40,14 @@ type UserView struct {
 // backlog holds a user's non-empty classes, by rank and then by age.
 type backlog struct {
 	userKey
-	classes minHeap[*backlogClass]
+	classes heap.Min[*backlogClass]
 	ready   int // tasks
 }
 
 type backlogClass class
 
-func (c *backlogClass) setPos(p int) { c.backlogPos = p }
-func (c *backlogClass) less(o *backlogClass) bool {
+func (c *backlogClass) SetPos(p int) { c.backlogPos = p }
+func (c *backlogClass) Less(o *backlogClass) bool {
 	return CompareOwn(&c.shape, c.head, &o.shape, o.head) < 0
 }
 
@@ -78,12 +81,12 @@ func (m *machine) moveInBacklog(c *class) {
 	}
 	switch classes := &m.backlogs[at].classes; {
 	case c.backlogPos == 0:
-		classes.push((*backlogClass)(c))
+		classes.Push((*backlogClass)(c))
 	case c.head != 0:
-		classes.fix(c.backlogPos)
+		classes.Fix(c.backlogPos)
 	default:
-		classes.remove(c.backlogPos)
-		if classes.len() == 0 {
+		classes.Remove(c.backlogPos)
+		if classes.Len() == 0 {
 			m.backlogs = slices.Delete(m.backlogs, at, at+1)
 		}
 	}
@@ -106,7 +109,7 @@ func (m *machine) viewBacklog(v *PlanView, b *backlog, perClass, classes int) {
 		return
 	}
 	ns := &v.Namespaces[len(v.Namespaces)-1]
-	b.classes.ascend(func(c *backlogClass) bool {
+	b.classes.Ascend(func(c *backlogClass) bool {
 		batches := m.batchHeadroom(&c.shape)
 		if batches == 0 {
 			return true
@@ -193,10 +196,10 @@ const (
 
 // specField returns one encoded field of a spec without decoding the rest, or nil.
 func specField(spec []byte, key uint64) []byte {
-	w := wire{b: spec}
-	for f := w.fields(); f.next(&w); w.skip(maxDepth) {
-		if f.key == key {
-			return w.raw(MaxSpecBytes)
+	w := wire.NewReader(spec)
+	for f := w.Fields(); f.Next(&w); w.Skip(wire.MaxDepth) {
+		if f.Key == key {
+			return w.Raw(MaxSpecBytes)
 		}
 	}
 	return nil

@@ -80,7 +80,7 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 	}
 	listed := 0
 	for i := range m.backlogs {
-		listed += min(m.backlogs[i].classes.len(), max(classes, 0))
+		listed += min(m.backlogs[i].classes.Len(), max(classes, 0))
 	}
 	v.Classes = slices.Grow(v.Classes, listed)
 	for i := range m.backlogs {
@@ -118,7 +118,7 @@ func (n *node) workerView(slots int) WorkerView {
 
 // view merges the two parts of the line by ID.
 func (c *class) view(limit int) ClassView {
-	ready := c.fresh.n + c.back.len()
+	ready := c.fresh.n + c.back.Len()
 	v := ClassView{Shape: &c.shape, Ready: ready, Owner: c.owner, Tasks: make([]QueuedTask, 0, max(0, min(limit, ready)))}
 	add := func(t *task) bool {
 		if len(v.Tasks) >= limit {
@@ -128,7 +128,7 @@ func (c *class) view(limit int) ClassView {
 		return true
 	}
 	fresh := c.fresh.head
-	c.back.ascend(func(b *taskBack) bool {
+	c.back.Ascend(func(b *taskBack) bool {
 		for ; fresh != nil && fresh.id < b.id; fresh = fresh.next {
 			if !add(fresh) {
 				return false

@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"holdfast/fsm/internal/rowtree"
 )
 
 // What a restore does to something.
@@ -115,19 +117,19 @@ var bookkeeping = []string{
 func (p *restorePreview) compareTable(section uint8, own, merged View) {
 	before, after := own.tree(section), merged.tree(section)
 	def := tableDefs[section]
-	note := func(effect string, e *rowEntry) {
-		kind, name := describeRow(e.key, def.rowOf(e))
+	note := func(effect string, e *rowtree.Entry) {
+		kind, name := describeRow(e.Key, def.rowOf(e))
 		p.note(cmp.Or(kind, strings.ReplaceAll(def.name, "_", " ")), effect, name)
 	}
-	for e := range before.from("") {
-		if next := after.get(e.key); next == nil {
+	for e := range before.From("") {
+		if next := after.Get(e.Key); next == nil {
 			note(EffectRemoved, e)
 		} else if def.backup == BackupReplace && !sameRow(def.rowOf(e), def.rowOf(next)) {
 			note(EffectReverted, e)
 		}
 	}
-	for e := range after.from("") {
-		if before.get(e.key) == nil {
+	for e := range after.From("") {
+		if before.Get(e.Key) == nil {
 			note(EffectAdded, e)
 		}
 	}

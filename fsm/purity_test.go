@@ -3,8 +3,6 @@ package fsm
 import (
 	"fmt"
 	"go/ast"
-	"go/parser"
-	"go/token"
 	"go/types"
 	"os"
 	"path/filepath"
@@ -36,32 +34,20 @@ var (
 	deniedUses = map[string][]string{"fmt": {"Print", "Printf", "Println", "Scan", "Scanf", "Scanln"}}
 )
 
-type noImports struct{}
-
-func (noImports) Import(path string) (*types.Package, error) {
-	p := types.NewPackage(path, filepath.Base(path))
-	p.MarkComplete()
-	return p, nil
-}
-
 // impurities lists what in the files could make two replicas differ: clocks,
 // randomness, goroutines, input and output, and the order of maps.
-func impurities(fset *token.FileSet, files []*ast.File) []string {
+func impurities(src source) []string {
+	fset, files, info := src.fset, src.files, src.info
 	var found []string
 	report := func(n ast.Node, format string, args ...any) {
 		p := fset.Position(n.Pos())
 		found = append(found, fmt.Sprintf("%s:%d: %s", filepath.Base(p.Filename), p.Line, fmt.Sprintf(format, args...)))
 	}
-	// Imports resolve to empty packages: maps are recognised by types that
-	// are written in this package, and what comes from elsewhere is unknown.
-	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
-	conf := types.Config{Importer: noImports{}, Error: func(error) {}}
-	conf.Check("fsm", fset, files, info) //nolint: the errors are those of the empty imports
 	for _, file := range files {
 		packages := map[string]string{}
 		for _, imp := range file.Imports {
 			path, _ := strconv.Unquote(imp.Path.Value)
-			if !slices.Contains(allowedImports, path) {
+			if !slices.Contains(allowedImports, path) && !strings.HasPrefix(path, "holdfast/fsm/internal/") {
 				report(imp, "imports %s", path)
 			}
 			name := filepath.Base(path)
@@ -115,42 +101,20 @@ func isMap(t types.Type) bool {
 	return ok
 }
 
-func parseAll(t *testing.T, pattern string) (*token.FileSet, []*ast.File) {
-	t.Helper()
-	fset := token.NewFileSet()
-	names, err := filepath.Glob(pattern)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var files []*ast.File
-	for _, name := range names {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
-		}
-		f, err := parser.ParseFile(fset, name, nil, parser.ParseComments)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, f)
-	}
-	return fset, files
-}
-
 // guards P9
 func TestPackageIsPure(t *testing.T) {
-	suite.Mark(t, suite.RaceIfFull)
-	fset, files := parseAll(t, "*.go")
-	if len(files) < 20 {
-		t.Fatalf("found %d files: the test looks in the wrong place", len(files))
-	}
-	for _, problem := range impurities(fset, files) {
-		t.Error(problem)
+	suite.Mark(t, suite.NoRace)
+	for dir := range strings.Lines(goList(t, "-f", "{{.Dir}}", "./...")) {
+		for _, problem := range impurities(loadSource(t, strings.TrimSpace(dir))) {
+			t.Error(problem)
+		}
 	}
 }
 
 // The check finds what it is there for: each line of the fixtures that has a
 // want comment, and no other.
 func TestPurityCheckFindsImpurities(t *testing.T) {
+	suite.Mark(t, suite.NoRace)
 	want := map[string]string{}
 	names, _ := filepath.Glob("testdata/impure/*.go")
 	comment := regexp.MustCompile(`// want "(.*)"`)
@@ -168,8 +132,7 @@ func TestPurityCheckFindsImpurities(t *testing.T) {
 	if len(want) < 10 {
 		t.Fatalf("only %d expectations in the fixtures", len(want))
 	}
-	fset, files := parseAll(t, "testdata/impure/*.go")
-	for _, got := range impurities(fset, files) {
+	for _, got := range impurities(loadSource(t, "testdata/impure")) {
 		place, problem, _ := strings.Cut(got, ": ")
 		if want[place] != problem {
 			t.Errorf("found %q, want %q there", got, want[place])

@@ -6,8 +6,8 @@ type timer struct {
 	t  *task
 }
 
-func (a timer) less(b timer) bool { return a.at < b.at || a.at == b.at && a.t.id < b.t.id }
-func (a timer) setPos(p int)      { a.t.timerPos = int32(p) }
+func (a timer) Less(b timer) bool { return a.at < b.at || a.at == b.at && a.t.id < b.t.id }
+func (a timer) SetPos(p int)      { a.t.timerPos = int32(p) }
 
 // timerAt returns a task's next deadline: a function of its recorded fields
 // and the feature level alone, so that a restored state has the same timers.
@@ -47,12 +47,12 @@ func (m *machine) setTimer(t *task) {
 	at, ok := t.timerAt(m.cluster.Level)
 	switch {
 	case ok && t.timerPos == 0:
-		m.timers.push(timer{at, t})
+		m.timers.Push(timer{at, t})
 	case ok:
-		m.timers.items[t.timerPos-1].at = at
-		m.timers.fix(int(t.timerPos))
+		m.timers.Items[t.timerPos-1].at = at
+		m.timers.Fix(int(t.timerPos))
 	case t.timerPos != 0:
-		m.timers.remove(int(t.timerPos))
+		m.timers.Remove(int(t.timerPos))
 	}
 }
 
@@ -62,7 +62,7 @@ func (m *machine) line(t *task) {
 	if t.attempt == 0 && (c.fresh.tail == nil || c.fresh.tail.id < t.id) {
 		c.fresh.push(t)
 	} else {
-		c.back.push((*taskBack)(t))
+		c.back.Push((*taskBack)(t))
 	}
 	m.moveClass(c)
 	m.countReady(c, 1)
@@ -72,7 +72,7 @@ func (m *machine) line(t *task) {
 func (m *machine) unline(t *task) {
 	c := classOf(t)
 	if t.backPos != 0 {
-		c.back.remove(int(t.backPos))
+		c.back.Remove(int(t.backPos))
 	} else {
 		c.fresh.remove(t)
 	}
@@ -90,8 +90,8 @@ func (m *machine) moveClass(c *class) {
 	if c.fresh.head != nil {
 		head = c.fresh.head.id
 	}
-	if c.back.len() > 0 && (head == 0 || c.back.items[0].id < head) {
-		head = c.back.items[0].id
+	if c.back.Len() > 0 && (head == 0 || c.back.Items[0].id < head) {
+		head = c.back.Items[0].id
 	}
 	lines := &m.lines[c.shape.Priority]
 	switch {
@@ -99,13 +99,13 @@ func (m *machine) moveClass(c *class) {
 		return
 	case c.pos == 0:
 		c.head = head
-		lines.push(c)
+		lines.Push(c)
 	case head == 0:
-		lines.remove(c.pos)
+		lines.Remove(c.pos)
 		c.head = 0
 	default:
 		c.head = head
-		lines.fix(c.pos)
+		lines.Fix(c.pos)
 	}
 	m.moveInBacklog(c)
 }

@@ -12,9 +12,9 @@ func (s *State) QueueGroups(limit int) (groups []QueueGroup) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for i := range s.m.backlogs {
-		for _, c := range s.m.backlogs[i].classes.items {
+		for _, c := range s.m.backlogs[i].classes.Items {
 			if len(groups) < limit {
-				groups = append(groups, QueueGroup{s.m.tasks.get(c.head).view(), c.fresh.n + c.back.len()})
+				groups = append(groups, QueueGroup{s.m.tasks.get(c.head).view(), c.fresh.n + c.back.Len()})
 			}
 		}
 	}
@@ -25,7 +25,7 @@ func (s *State) QueueGroups(limit int) (groups []QueueGroup) {
 		workspace TaskID
 	}
 	positions := map[likeness]int{}
-	for _, timer := range s.m.timers.items {
+	for _, timer := range s.m.timers.Items {
 		t := timer.t
 		if t.state != Queued || t.ready {
 			continue

@@ -57,7 +57,7 @@ func (m *machine) hasWorkInLine(user userKey, least int) (has bool) {
 	if !found {
 		return false
 	}
-	m.backlogs[at].classes.ascend(func(c *backlogClass) bool {
+	m.backlogs[at].classes.Ascend(func(c *backlogClass) bool {
 		has = !c.shape.Held && c.shape.Rank() >= least
 		return c.shape.Held
 	})

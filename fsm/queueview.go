@@ -54,13 +54,13 @@ func (p *placeCount) visit() bool {
 }
 
 func (p *placeCount) addOwn(b *backlog) {
-	b.classes.ascend(func(c *backlogClass) bool {
+	b.classes.Ascend(func(c *backlogClass) bool {
 		switch {
 		case CompareOwn(&c.shape, c.head, &p.t.shape.Shape, p.t.id) >= 0:
 			return false
 		case c.shape.Held:
 		case c.shape.Rank() > p.t.shape.Rank():
-			p.Ahead += c.fresh.n + c.back.len()
+			p.Ahead += c.fresh.n + c.back.Len()
 		default:
 			p.addEarlier(c)
 		}
@@ -76,7 +76,7 @@ func (p *placeCount) addEarlier(c *backlogClass) {
 		p.Ahead++
 		return p.visit()
 	}
-	c.back.ascend(func(other *taskBack) bool { return add((*task)(other)) })
+	c.back.Ascend(func(other *taskBack) bool { return add((*task)(other)) })
 	for other := c.fresh.head; add(other); {
 		other = other.next
 	}
@@ -88,14 +88,14 @@ func (p *placeCount) addOther(b *backlog) {
 	theirs, _ := FindNamespace(p.m, NamespaceName(b.namespace))
 	usage := p.m.usageOf(theirs.Name)
 	isRival := false
-	b.classes.ascend(func(c *backlogClass) bool {
+	b.classes.Ascend(func(c *backlogClass) bool {
 		lacksQuota := theirs.Name != home.Name && theirs.Quota.OwnHeadroom(usage, &c.shape) == 0
 		switch order := cmp.Compare(theirs.Quota.PublicRank(&c.shape), home.Quota.PublicRank(&p.t.shape.Shape)); {
 		case order < 0:
 			return false
 		case c.shape.Held, lacksQuota:
 		case order > 0:
-			p.Ahead += c.fresh.n + c.back.len()
+			p.Ahead += c.fresh.n + c.back.Len()
 		default:
 			isRival = true
 			return false
@@ -146,7 +146,7 @@ func (s *State) Waiters() (list []Waiters) {
 }
 
 func (m *machine) longestWait(b *backlog) (since int64) {
-	for _, c := range b.classes.items[:min(b.classes.len(), maxAgedClasses)] {
+	for _, c := range b.classes.Items[:min(b.classes.Len(), maxAgedClasses)] {
 		for _, t := range []*task{m.tasks.get(c.head), c.fresh.head} {
 			if t != nil && !c.shape.Held && (since == 0 || t.waitingSince() < since) {
 				since = t.waitingSince()

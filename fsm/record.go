@@ -1,5 +1,7 @@
 package fsm
 
+import "holdfast/fsm/internal/wire"
+
 // The records of a snapshot. Tasks and remembered requests are written and
 // read by hand, because there are a million of them; the others by the
 // library.
@@ -33,69 +35,69 @@ func (n *node) record() nodeRecord {
 
 // appendTask appends a task's record.
 func appendTask(b []byte, t *task) []byte {
-	f := newFieldWriter(b)
-	f.uint(1, uint64(t.id))
-	f.key(2)
-	f.b = append(f.b, t.shape.key...)
-	f.key(3)
-	f.b = append(f.b, t.spec...)
-	f.text(4, t.owner.name)
-	f.uint(5, uint64(t.state))
-	f.uint(6, uint64(t.reason))
-	f.uint(7, uint64(t.attempt))
-	f.uint(8, uint64(t.failures))
-	f.uint(9, uint64(t.lost))
+	f := wire.NewMapWriter(b)
+	f.Uint(1, uint64(t.id))
+	f.Key(2)
+	f.Buf = append(f.Buf, t.shape.key...)
+	f.Key(3)
+	f.Buf = append(f.Buf, t.spec...)
+	f.Text(4, t.owner.name)
+	f.Uint(5, uint64(t.state))
+	f.Uint(6, uint64(t.reason))
+	f.Uint(7, uint64(t.attempt))
+	f.Uint(8, uint64(t.failures))
+	f.Uint(9, uint64(t.lost))
 	if t.node != nil {
-		f.text(10, string(t.node.id))
+		f.Text(10, string(t.node.id))
 	}
-	f.int(11, t.submittedAt)
-	f.int(12, t.startedAt)
-	f.int(13, t.finishedAt)
-	f.int(14, t.dueAt)
-	f.int(15, t.waited)
-	f.bool(16, t.ready)
-	f.uint(17, t.index)
-	f.uint(18, t.finishSeq)
+	f.Int(11, t.submittedAt)
+	f.Int(12, t.startedAt)
+	f.Int(13, t.finishedAt)
+	f.Int(14, t.dueAt)
+	f.Int(15, t.waited)
+	f.Bool(16, t.ready)
+	f.Uint(17, t.index)
+	f.Uint(18, t.finishSeq)
 	if t.result != nil {
-		f.key(19)
-		f.b = appendAttemptResult(f.b, t.result)
+		f.Key(19)
+		f.Buf = appendAttemptResult(f.Buf, t.result)
 	}
 	if t.last != "" {
-		f.text(20, string(t.last))
+		f.Text(20, string(t.last))
 	}
 	if p := t.preempted; p != nil {
-		f.int(360, p.Count)
-		f.int(361, p.LostMillis)
+		f.Int(360, p.Count)
+		f.Int(361, p.LostMillis)
 	}
-	return f.done()
+	return f.Done()
 }
 
 func appendRemembered(b []byte, r *remembered) []byte {
-	f := newFieldWriter(b)
-	f.bytes(1, r.id[:])
-	f.uint(2, uint64(r.first))
-	f.uint(3, uint64(r.count))
-	return f.done()
+	f := wire.NewMapWriter(b)
+	f.Bytes(1, r.id[:])
+	f.Uint(2, uint64(r.first))
+	f.Uint(3, uint64(r.count))
+	return f.Done()
 }
 
 func decodeRemembered(b []byte) (r remembered, err error) {
-	w := wire{b: b}
-	f := w.fields()
-	for f.next(&w) {
-		switch f.key {
+	w := wire.NewReader(b)
+	f := w.Fields()
+	for f.Next(&w) {
+		switch f.Key {
 		case 1:
-			if id := w.bytes(len(r.id)); len(id) == len(r.id) {
+			if id := w.Bytes(len(r.id)); len(id) == len(r.id) {
 				r.id = RequestID(id)
 			} else {
-				w.fail("a request ID has %d bytes", len(id))
+				w.Fail("a request ID has %d bytes", len(id))
 			}
 		case 2:
-			r.first = TaskID(w.uint(maxTaskID))
+			r.first = TaskID(w.Uint(maxTaskID))
 		case 3:
-			r.count = uint32(w.uint(1<<32 - 1))
+			r.count = uint32(w.Uint(1<<32 - 1))
 		default:
-			f.unknown(&w, "the request")
+			f.Unknown(&w, "the request")
 		}
 	}
-	return r, w.end()
+	return r, w.End()
 }

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"holdfast/fsm/internal/rowtree"
 )
 
 // Table describes a replicated resource: rows ordered by a string key. Snapshots,
@@ -41,8 +43,8 @@ type tableDef struct {
 	level  uint32
 	backup BackupMode
 	local  func(row any) bool
-	decode func(record []byte) (*rowEntry, error)
-	rowOf  func(*rowEntry) any
+	decode func(record []byte) (*rowtree.Entry, error)
+	rowOf  func(*rowtree.Entry) any
 	row    any // a pointer to a zero row, for the golden files
 
 	namespaced bool
@@ -66,13 +68,13 @@ func DefineTable[Row any](t Table[Row]) *Table[Row] {
 	tableDefs[s] = &tableDef{
 		name: t.Name, level: t.Level, backup: t.Backup, namespaced: t.Namespaced, row: new(Row),
 		local: func(row any) bool { return t.Backup == BackupOmit || t.Local != nil && t.Local(row.(Row)) },
-		rowOf: func(e *rowEntry) any {
-			if compact, ok := e.stored.(compacted[Row]); ok {
-				return compact.expand(e.key)
+		rowOf: func(e *rowtree.Entry) any {
+			if compact, ok := e.Value.(compacted[Row]); ok {
+				return compact.expand(e.Key)
 			}
-			return e.stored
+			return e.Value
 		},
-		decode: func(record []byte) (*rowEntry, error) {
+		decode: func(record []byte) (*rowtree.Entry, error) {
 			var row Row
 			if err := decodeCanonical(rowMode, record, &row); err != nil {
 				return nil, err
@@ -89,23 +91,23 @@ type (
 	compacted[Row any] interface{ expand(key string) Row }
 )
 
-func (t *Table[Row]) entryOf(row Row) *rowEntry {
-	e := &rowEntry{t.Key(row), row}
-	if c, ok := e.stored.(compactor); ok {
-		e.stored = c.compact()
+func (t *Table[Row]) entryOf(row Row) *rowtree.Entry {
+	e := &rowtree.Entry{Key: t.Key(row), Value: row}
+	if c, ok := e.Value.(compactor); ok {
+		e.Value = c.compact()
 	}
 	return e
 }
 
 // rowOf returns the zero row for nil.
-func (t *Table[Row]) rowOf(e *rowEntry) (row Row) {
+func (t *Table[Row]) rowOf(e *rowtree.Entry) (row Row) {
 	if e == nil {
 		return row
 	}
-	if row, plain := e.stored.(Row); plain {
+	if row, plain := e.Value.(Row); plain {
 		return row
 	}
-	return e.stored.(compacted[Row]).expand(e.key)
+	return e.Value.(compacted[Row]).expand(e.Key)
 }
 
 // OnRestore registers, during package initialization, a function that runs after
@@ -118,7 +120,7 @@ type Reader interface{ View() View }
 
 // View is an immutable copy of all tables. It is free to take and needs no lock
 // or release. Use one for several reads that must agree with each other.
-type View struct{ trees []*rowTree } // by section
+type View struct{ trees []*rowtree.Tree } // by section
 
 // View returns v.
 func (v View) View() View { return v }
@@ -130,15 +132,15 @@ func (s *State) View() View {
 	return s.m.tables
 }
 
-func (v View) tree(s uint8) *rowTree {
+func (v View) tree(s uint8) *rowtree.Tree {
 	if int(s) >= len(v.trees) {
 		return nil
 	}
 	return v.trees[s]
 }
 
-func (v View) with(s uint8, tree *rowTree) View {
-	trees := make([]*rowTree, max(len(v.trees), int(s)+1))
+func (v View) with(s uint8, tree *rowtree.Tree) View {
+	trees := make([]*rowtree.Tree, max(len(v.trees), int(s)+1))
 	copy(trees, v.trees)
 	trees[s] = tree
 	return View{trees}
@@ -147,8 +149,8 @@ func (v View) with(s uint8, tree *rowTree) View {
 // rows yields the keys and rows of a section's table.
 func (v View) rows(s uint8) iter.Seq2[string, any] {
 	return func(yield func(string, any) bool) {
-		for e := range v.tree(s).from("") {
-			if !yield(e.key, tableDefs[s].rowOf(e)) {
+		for e := range v.tree(s).From("") {
+			if !yield(e.Key, tableDefs[s].rowOf(e)) {
 				return
 			}
 		}
@@ -157,12 +159,12 @@ func (v View) rows(s uint8) iter.Seq2[string, any] {
 
 // Get returns the row with a key.
 func (t *Table[Row]) Get(r Reader, key string) (Row, bool) {
-	e := r.View().tree(t.Section).get(key)
+	e := r.View().tree(t.Section).Get(key)
 	return t.rowOf(e), e != nil
 }
 
 // Len returns the number of rows.
-func (t *Table[Row]) Len(r Reader) int { return r.View().tree(t.Section).len() }
+func (t *Table[Row]) Len(r Reader) int { return r.View().tree(t.Section).Len() }
 
 // List returns the rows whose keys have a prefix, in key order.
 func (t *Table[Row]) List(r Reader, prefix string) []Row {
@@ -178,8 +180,8 @@ func (t *Table[Row]) Scan(r Reader, prefix, after string) iter.Seq[Row] {
 		from = max(prefix, after+"\x00")
 	}
 	return func(yield func(Row) bool) {
-		for e := range tree.from(from) {
-			if !strings.HasPrefix(e.key, prefix) || !yield(t.rowOf(e)) {
+		for e := range tree.From(from) {
+			if !strings.HasPrefix(e.Key, prefix) || !yield(t.rowOf(e)) {
 				return
 			}
 		}
@@ -191,7 +193,7 @@ func (t *Table[Row]) Scan(r Reader, prefix, after string) iter.Seq[Row] {
 // number of changes, but across a restored snapshot every row counts as written.
 func (t *Table[Row]) Diff(before, after View) iter.Seq2[Row, Row] {
 	return func(yield func(Row, Row) bool) {
-		for a, b := range diffRows(before.tree(t.Section), after.tree(t.Section)) {
+		for a, b := range rowtree.Diff(before.tree(t.Section), after.tree(t.Section)) {
 			if !yield(t.rowOf(a), t.rowOf(b)) {
 				return
 			}
@@ -205,20 +207,20 @@ func (t *Table[Row]) Changed(a, b View) bool { return a.tree(t.Section) != b.tre
 
 // Put adds a row, or replaces the one with the same key.
 func (t *Table[Row]) Put(tx *Tx, row Row) {
-	t.store(tx, tx.tables.tree(t.Section).put(t.entryOf(row)))
+	t.store(tx, tx.tables.tree(t.Section).Put(t.entryOf(row)))
 }
 
 // Delete removes a row and reports whether it existed.
 func (t *Table[Row]) Delete(tx *Tx, key string) bool {
 	tree := tx.tables.tree(t.Section)
-	found := tree.get(key) != nil
+	found := tree.Get(key) != nil
 	if found {
-		t.store(tx, tree.without(key))
+		t.store(tx, tree.Without(key))
 	}
 	return found
 }
 
-func (t *Table[Row]) store(tx *Tx, tree *rowTree) {
+func (t *Table[Row]) store(tx *Tx, tree *rowtree.Tree) {
 	tx.tables = tx.tables.with(t.Section, tree)
 	if n := len(tx.changes); t.Level > BaseFeatureLevel && (n == 0 || tx.changes[n-1].Kind != ChangeTable) {
 		tx.changes = append(tx.changes, Change{Kind: ChangeTable})
@@ -240,7 +242,7 @@ func (v View) write(f *frameWriter, from, to section, portable bool) {
 }
 
 // rowReader gathers the rows of a snapshot, by section.
-type rowReader [len(tableDefs)][]*rowEntry
+type rowReader [len(tableDefs)][]*rowtree.Entry
 
 func (r *rowReader) restore(s section, record []byte, level uint32) error {
 	def := tableDefs[s]
@@ -251,8 +253,8 @@ func (r *rowReader) restore(s section, record []byte, level uint32) error {
 	if err != nil {
 		return err
 	}
-	if n := len(r[s]); n > 0 && r[s][n-1].key >= e.key {
-		return fmt.Errorf("row %q is out of order", e.key)
+	if n := len(r[s]); n > 0 && r[s][n-1].Key >= e.Key {
+		return fmt.Errorf("row %q is out of order", e.Key)
 	}
 	r[s] = append(r[s], e)
 	return nil
@@ -261,7 +263,7 @@ func (r *rowReader) restore(s section, record []byte, level uint32) error {
 func (r *rowReader) view() (v View) {
 	for s, entries := range r {
 		if len(entries) > 0 {
-			v = v.with(uint8(s), buildRowTree(entries))
+			v = v.with(uint8(s), rowtree.Build(entries))
 		}
 	}
 	return v
@@ -272,9 +274,9 @@ func (m *machine) mergeTables(own View) error {
 	backup := m.tables
 	for s, tree := range own.trees {
 		merged := backup.tree(uint8(s))
-		for e := range tree.from("") {
+		for e := range tree.From("") {
 			if def := tableDefs[s]; def.backup == BackupMerge || def.local(def.rowOf(e)) {
-				merged = merged.put(e)
+				merged = merged.Put(e)
 			}
 		}
 		m.tables = m.tables.with(uint8(s), merged)

@@ -41,7 +41,7 @@ var (
 
 // LatestRevision returns the newest revision of a history, or version 0.
 func LatestRevision(r Reader, history *Table[Revision]) Revision {
-	return history.rowOf(r.View().tree(history.Section).last())
+	return history.rowOf(r.View().tree(history.Section).Last())
 }
 
 // addRevision appends r to a history unless it changes nothing.

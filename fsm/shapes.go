@@ -1,6 +1,11 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+
+	"holdfast/fsm/internal/heap"
+	"holdfast/fsm/internal/wire"
+)
 
 // shape is a Shape that at least one task has. Tasks of equal shape share one,
 // found by its encoding: a submission whose shape is known costs one map
@@ -19,10 +24,10 @@ type class struct {
 	shape Shape // the fields that matter for placement, alone
 	refs  int   // shapes
 
-	fresh taskList           // never ran: ascending, because IDs are
-	back  minHeap[*taskBack] // came back for another attempt: in any order
-	head  TaskID             // least ID of both
-	pos   int                // in machine.lines[priority], 0 = empty
+	fresh taskList            // never ran: ascending, because IDs are
+	back  heap.Min[*taskBack] // came back for another attempt: in any order
+	head  TaskID              // least ID of both
+	pos   int                 // in machine.lines[priority], 0 = empty
 
 	// A shape's class is in no line itself. It has one for each owner with ready tasks.
 	byOwner map[*owner]*class
@@ -31,8 +36,8 @@ type class struct {
 	backlogPos int // in its owner's backlog, 0 = empty
 }
 
-func (c *class) less(o *class) bool { return c.head < o.head }
-func (c *class) setPos(p int)       { c.pos = p }
+func (c *class) Less(o *class) bool { return c.head < o.head }
+func (c *class) SetPos(p int)       { c.pos = p }
 
 // classOf returns the class in which a task waits.
 func classOf(t *task) *class {
@@ -51,8 +56,8 @@ func classOf(t *task) *class {
 // taskBack is a task as an item of class.back.
 type taskBack task
 
-func (t *taskBack) less(o *taskBack) bool { return t.id < o.id }
-func (t *taskBack) setPos(p int)          { t.backPos = int32(p) }
+func (t *taskBack) Less(o *taskBack) bool { return t.id < o.id }
+func (t *taskBack) SetPos(p int)          { t.backPos = int32(p) }
 
 // owner is a principal that at least one task belongs to.
 type owner struct {
@@ -154,7 +159,7 @@ func (m *machine) releaseOwner(o *owner) {
 // one, because tasks are classed by it.
 func decodeShape(encoded []byte) (*Shape, error) {
 	if len(encoded) > maxShapeBytes {
-		return nil, &decodeError{problem: fmt.Sprintf("a shape of %d bytes is over the limit of %d", len(encoded), maxShapeBytes)}
+		return nil, &wire.Error{Problem: fmt.Sprintf("a shape of %d bytes is over the limit of %d", len(encoded), maxShapeBytes)}
 	}
 	s := new(Shape)
 	if err := decodeStrict(encoded, s); err != nil {

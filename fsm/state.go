@@ -77,10 +77,10 @@ func (s *State) Now() int64 {
 func (s *State) NextDeadline() (unixNano int64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.m.timers.len() == 0 {
+	if s.m.timers.Len() == 0 {
 		return 0, false
 	}
-	return s.m.timers.items[0].at, true
+	return s.m.timers.Items[0].at, true
 }
 
 // Counts says how many tasks there are.

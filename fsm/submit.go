@@ -3,6 +3,8 @@ package fsm
 import (
 	"bytes"
 	"slices"
+
+	"holdfast/fsm/internal/wire"
 )
 
 // applySubmit puts tasks into the queue: all or none.
@@ -96,7 +98,7 @@ func (m *machine) applyCancel(c *Cancel) Result {
 
 func (c *Cancel) validate() error {
 	if len(c.Tasks) == 0 {
-		return &decodeError{problem: "cancel names no task"}
+		return &wire.Error{Problem: "cancel names no task"}
 	}
 	return nil
 }

@@ -97,8 +97,8 @@ func TestBatchHoldsOneReservation(t *testing.T) {
 					}
 				}
 				n, cpu := s.m.nodes["w"], int64(firsts*batchCPUMillis)
-				if firsts > maxParallel || len(all) > firsts*size || n.attempts() != len(all) || n.used.CPUMillis != cpu || s.m.defaultUsage.CPUMillis != cpu || s.m.timers.len() != firsts {
-					t.Fatalf("%d tasks in %d batches, with %d timers: %+v", len(all), firsts, s.m.timers.len(), n)
+				if firsts > maxParallel || len(all) > firsts*size || n.attempts() != len(all) || n.used.CPUMillis != cpu || s.m.defaultUsage.CPUMillis != cpu || s.m.timers.Len() != firsts {
+					t.Fatalf("%d tasks in %d batches, with %d timers: %+v", len(all), firsts, s.m.timers.Len(), n)
 				}
 			}
 			if !reflect.DeepEqual(r.s.Running("w"), restarted.Running("w")) {

@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"time"
+
+	"holdfast/fsm/internal/wire"
 )
 
 // TransferGrace is added to RunTimeoutGrace for a task with files, volumes or an image, because
@@ -16,9 +18,9 @@ const (
 )
 
 func transfersFiles(spec []byte) bool {
-	w := wire{b: spec}
-	for f := w.fields(); f.next(&w); w.skip(maxDepth) {
-		if f.key == specKeyInputs || f.key == specKeyOutputs || f.key == specKeyStdinBlob || f.key == specKeyImage {
+	w := wire.NewReader(spec)
+	for f := w.Fields(); f.Next(&w); w.Skip(wire.MaxDepth) {
+		if f.Key == specKeyInputs || f.Key == specKeyOutputs || f.Key == specKeyStdinBlob || f.Key == specKeyImage {
 			return true
 		}
 	}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"bytes"
 	"fmt"
+
+	"holdfast/fsm/internal/wire"
 )
 
 // taskReader reads tasks' records into a machine. It makes room for many tasks
@@ -60,66 +62,66 @@ func (r *taskReader) keep(spec []byte) []byte {
 
 // decode fills a task from its record. The task is in no list yet.
 func (r *taskReader) decode(b []byte, t *task) error {
-	m, w := r.m, wire{b: b}
+	m, w := r.m, wire.NewReader(b)
 	var shapeKey, ownerName, nodeID []byte
-	f := w.fields()
-	for f.next(&w) {
-		switch f.key {
+	f := w.Fields()
+	for f.Next(&w) {
+		switch f.Key {
 		case 1:
-			t.id = TaskID(w.uint(maxTaskID))
+			t.id = TaskID(w.Uint(maxTaskID))
 		case 2:
-			shapeKey = w.rawLike(r.shapeKey, maxShapeBytes)
+			shapeKey = w.RawLike(r.shapeKey, maxShapeBytes)
 		case 3:
-			t.spec = r.keep(w.raw(MaxSpecBytes))
+			t.spec = r.keep(w.Raw(MaxSpecBytes))
 		case 4:
-			ownerName = w.text(maxNameBytes)
+			ownerName = w.Text(maxNameBytes)
 		case 5:
-			t.state = TaskState(w.uint(uint64(Expired)))
+			t.state = TaskState(w.Uint(uint64(Expired)))
 		case 6:
-			t.reason = EndReason(w.uint(uint64(lastReason)))
+			t.reason = EndReason(w.Uint(uint64(lastReason)))
 		case 7:
-			t.attempt = uint32(w.uint(1<<32 - 1))
+			t.attempt = uint32(w.Uint(1<<32 - 1))
 		case 8:
-			t.failures = uint32(w.uint(1<<32 - 1))
+			t.failures = uint32(w.Uint(1<<32 - 1))
 		case 9:
-			t.lost = uint32(w.uint(1<<32 - 1))
+			t.lost = uint32(w.Uint(1<<32 - 1))
 		case 10:
-			nodeID = w.text(maxKeyBytes)
+			nodeID = w.Text(maxKeyBytes)
 		case 11:
-			t.submittedAt = w.int(1<<63 - 1)
+			t.submittedAt = w.Int(1<<63 - 1)
 		case 12:
-			t.startedAt = w.int(1<<63 - 1)
+			t.startedAt = w.Int(1<<63 - 1)
 		case 13:
-			t.finishedAt = w.int(1<<63 - 1)
+			t.finishedAt = w.Int(1<<63 - 1)
 		case 14:
-			t.dueAt = w.int(1<<63 - 1)
+			t.dueAt = w.Int(1<<63 - 1)
 		case 15:
-			t.waited = w.int(1<<63 - 1)
+			t.waited = w.Int(1<<63 - 1)
 		case 16:
-			t.ready = w.bool()
+			t.ready = w.Bool()
 		case 17:
-			t.index = w.uint(1<<64 - 1)
+			t.index = w.Uint(1<<64 - 1)
 		case 18:
-			t.finishSeq = w.uint(1<<64 - 1)
+			t.finishSeq = w.Uint(1<<64 - 1)
 		case 19:
-			result := w.attemptResult()
+			result := readAttemptResult(&w)
 			t.result = &result
 		case 20:
-			t.last = m.internNode(w.text(maxKeyBytes))
+			t.last = m.internNode(w.Text(maxKeyBytes))
 		case 360:
-			t.preempted = &Preemptions{Count: int64(w.uint(1 << 62))}
+			t.preempted = &Preemptions{Count: int64(w.Uint(1 << 62))}
 		case 361:
-			t.preempted = &Preemptions{Count: t.preemptions().Count, LostMillis: int64(w.uint(1<<63 - 1))}
+			t.preempted = &Preemptions{Count: t.preemptions().Count, LostMillis: int64(w.Uint(1<<63 - 1))}
 		default:
-			f.unknown(&w, "the task")
+			f.Unknown(&w, "the task")
 		}
 	}
-	if err := w.end(); err != nil {
+	if err := w.End(); err != nil {
 		return err
 	}
 	if nodeID != nil {
 		if t.node = m.nodes[NodeID(nodeID)]; t.node == nil {
-			return &decodeError{problem: "task " + t.id.String() + " runs on the unknown node " + string(nodeID)}
+			return &wire.Error{Problem: "task " + t.id.String() + " runs on the unknown node " + string(nodeID)}
 		}
 	}
 	if err := t.check(m); err != nil {
@@ -173,5 +175,5 @@ func (t *task) check(m *machine) error {
 	default:
 		return nil
 	}
-	return &decodeError{problem: "task " + t.id.String() + ": " + problem}
+	return &wire.Error{Problem: "task " + t.id.String() + ": " + problem}
 }

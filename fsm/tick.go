@@ -1,5 +1,7 @@
 package fsm
 
+import "holdfast/fsm/internal/wire"
+
 // applyTick moves timers that are due at the batch's time, at most TickBatch.
 // Result: Count of timers moved.
 func (m *machine) applyTick(e *envelope) (Result, error) {
@@ -7,8 +9,8 @@ func (m *machine) applyTick(e *envelope) (Result, error) {
 		return Result{}, err
 	}
 	var count uint32
-	for count < TickBatch && m.timers.len() > 0 && m.timers.items[0].at <= m.now {
-		m.expire(m.timers.items[0].t)
+	for count < TickBatch && m.timers.Len() > 0 && m.timers.Items[0].at <= m.now {
+		m.expire(m.timers.Items[0].t)
 		count++
 	}
 	return Result{Count: count}, nil
@@ -16,7 +18,7 @@ func (m *machine) applyTick(e *envelope) (Result, error) {
 
 func checkTick(body []byte) error {
 	if len(body) != 0 {
-		return &decodeError{problem: "tick has no body"}
+		return &wire.Error{Problem: "tick has no body"}
 	}
 	return nil
 }

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"holdfast/fsm/internal/wire"
+)
 
 // This file records which versions of its volumes a task has read and published.
 
@@ -113,43 +117,43 @@ func (r *Rerun) nextVersion(volume string) (version uint64, read bool) {
 	return 0, false
 }
 
-func (w *wire) volumeUses() (list []VolumeUse) {
-	for n := w.array(MaxVolumeMounts); n > 0 && w.err == nil; n-- {
+func readVolumeUses(w *wire.Reader) (list []VolumeUse) {
+	for n := w.Array(MaxVolumeMounts); n > 0 && w.Err() == nil; n-- {
 		var use VolumeUse
-		for f := w.fields(); f.next(w); {
-			switch f.key {
+		for f := w.Fields(); f.Next(w); {
+			switch f.Key {
 			case 1:
-				use.Name = string(w.text(maxVolumeNameBytes))
+				use.Name = string(w.Text(maxVolumeNameBytes))
 			case 2:
-				use.Read = w.uint(1<<64 - 1)
+				use.Read = w.Uint(1<<64 - 1)
 			case 3:
-				use.Published = w.uint(1<<64 - 1)
+				use.Published = w.Uint(1<<64 - 1)
 			case 4:
-				use.Continued = w.bool()
+				use.Continued = w.Bool()
 			default:
-				f.unknown(w, "the use of a volume")
+				f.Unknown(w, "the use of a volume")
 			}
 		}
 		list = append(list, use)
 	}
 	if len(list) == 0 {
-		w.fail("an empty array must be omitted")
+		w.Fail("an empty array must be omitted")
 	}
 	return list
 }
 
-func (f *fieldWriter) volumeUses(key uint64, list []VolumeUse) {
+func writeVolumeUses(f *wire.MapWriter, key uint64, list []VolumeUse) {
 	if len(list) == 0 {
 		return
 	}
-	f.key(key)
-	f.b = appendHead(f.b, majorArray, uint64(len(list)))
+	f.Key(key)
+	f.Buf = wire.AppendHead(f.Buf, wire.MajorArray, uint64(len(list)))
 	for _, use := range list {
-		item := newFieldWriter(f.b)
-		item.text(1, use.Name)
-		item.uint(2, use.Read)
-		item.uint(3, use.Published)
-		item.bool(4, use.Continued)
-		f.b = item.done()
+		item := wire.NewMapWriter(f.Buf)
+		item.Text(1, use.Name)
+		item.Uint(2, use.Read)
+		item.Uint(3, use.Published)
+		item.Bool(4, use.Continued)
+		f.Buf = item.Done()
 	}
 }

@@ -1,7 +1,6 @@
 package impure
 
 import (
-	"crypto/rand" // want "imports crypto/rand"
 	"fmt"
 	"log"          // want "imports log"
 	"maps"         // want "imports maps"
@@ -25,3 +24,5 @@ func clocks() time.Duration {
 	println("hello")         // want "prints"
 	return time.Since(start) // want "uses time.Since"
 }
+
+var _ = []any{log.Print, maps.Clone[set], rand.Int, net.Dial, os.Open, wall.Second}

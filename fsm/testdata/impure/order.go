@@ -1,6 +1,10 @@
 package impure
 
-import "time"
+import (
+	"crypto/rand" // want "imports crypto/rand"
+	"time"
+	"unicode" // want "imports unicode"
+)
 
 type set map[string]int
 
@@ -15,6 +19,9 @@ func order(h *holder, plain map[int]int, list []int) (n int) {
 	}
 	for name := range h.byName { // want "ranges over a map"
 		n += len(name)
+	}
+	for range unicode.Scripts { // want "ranges over a map"
+		n += len(rand.Text())
 	}
 	go order(h, nil, nil)  // want "starts a goroutine"
 	done := make(chan int) // want "has a channel"
